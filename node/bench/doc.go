@@ -22,7 +22,7 @@
 // with both nodes ready and the files in a directory beside the outbox, before the first
 // of them is renamed into it, and stops when nothing is left of them there, in the outbox
 // and in its queue. So the relay is charged for the producer, and its ratio is rather too
-// low than too high.
+// low than too high. A file of [Latency] counts on both sides when a consumer has seen it.
 //
 // [Queue] and [Backlog] are about what has piled up: the outbox is full before the
 // uploader starts, and the clock starts with its process. Their rates are compared with

@@ -23,24 +23,37 @@ type copier struct {
 	alone    bool // each file has its own sync
 }
 
+// openCopier opens the directories that the workload's files go from and to.
+func (m measurement) openCopier(source, target string) (c copier, err error) {
+	c.content = m.files
+	if c.src, err = disk.Open(source); err != nil {
+		return c, err
+	}
+	if c.dst, err = disk.Open(target); err != nil {
+		return c, errors.Join(err, c.src.Close())
+	}
+	return c, nil
+}
+
+func (c copier) close() { _, _ = c.src.Close(), c.dst.Close() }
+
 // limit has the workload copied within dir, and notes what that took.
-func (m measurement) limit(ctx context.Context, dir string) (err error) {
+func (m measurement) limit(ctx context.Context, dir string) error {
 	m.step("limit")
-	c, source, target := copier{content: m.files}, filepath.Join(dir, "source"), filepath.Join(dir, "target")
+	source, target := filepath.Join(dir, "source"), filepath.Join(dir, "target")
 	if err := errors.Join(m.files.create(ctx, source), os.Mkdir(target, 0o750)); err != nil {
 		return err
 	}
-	if c.src, err = disk.Open(source); err != nil {
+	c, err := m.openCopier(source, target)
+	if err != nil {
 		return err
 	}
-	defer func() { _ = c.src.Close() }()
-	if c.dst, err = disk.Open(target); err != nil {
-		return err
-	}
-	defer func() { _ = c.dst.Close() }()
+	defer c.close()
 	c.alone = m.w.Name == Latency || errors.Is(c.dst.SyncAll(), errors.ErrUnsupported)
 	if m.w.Name == Latency {
-		err = m.spaced(ctx, &m.row.Limit, func(i int) (time.Time, error) { return c.copy(ctx, i, i+1) })
+		var delays Spread
+		delays, err = m.spaced(ctx, target, func(i int) error { return c.copy(ctx, i, i+1) })
+		m.row.Limit.addDelays(delays)
 	} else {
 		begin := time.Now()
 		err = c.copyAll(ctx)
@@ -55,46 +68,41 @@ func (m measurement) limit(ctx context.Context, dir string) (err error) {
 func (c copier) copyAll(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for part := range parts {
-		g.Go(func() error {
-			_, err := c.copy(ctx, c.files*part/parts, c.files*(part+1)/parts)
-			return err
-		})
+		g.Go(func() error { return c.copy(ctx, c.files*part/parts, c.files*(part+1)/parts) })
 	}
 	return g.Wait()
 }
 
-// copy moves the files first to end-1, each step for all of them before the next, and
-// returns when they were visible.
-func (c copier) copy(ctx context.Context, first, end int) (visible time.Time, err error) {
+// copy moves the files first to end-1, each step for all of them before the next.
+func (c copier) copy(ctx context.Context, first, end int) error {
 	if first == end {
-		return visible, nil
+		return nil
 	}
 	buf := c.buffer()
 	for i := first; i < end; i++ {
 		if err := c.write(ctx, i, buf); err != nil {
-			return visible, err
+			return err
 		}
 	}
 	if !c.alone {
 		if err := c.dst.SyncAll(); err != nil {
-			return visible, err
+			return err
 		}
 	}
 	for i := first; i < end; i++ {
 		if err := c.dst.Rename("."+nameOf(i), c.dst, nameOf(i)); err != nil {
-			return visible, err
+			return err
 		}
 	}
-	visible = time.Now()
 	if err := c.dst.Sync(); err != nil {
-		return visible, err
+		return err
 	}
 	for i := first; i < end; i++ {
 		if err := c.src.Remove(nameOf(i)); err != nil {
-			return visible, err
+			return err
 		}
 	}
-	return visible, nil
+	return nil
 }
 
 // write copies file i to its name for the time being.
@@ -108,6 +116,4 @@ func (c copier) write(ctx context.Context, i int, buf []byte) error {
 }
 
 // produce renames file i into an outbox, as a producer does.
-func produce(from, outbox string, i int) error {
-	return os.Rename(filepath.Join(from, nameOf(i)), filepath.Join(outbox, nameOf(i)))
-}
+func (c copier) produce(i int) error { return c.src.Rename(nameOf(i), c.dst, nameOf(i)) }

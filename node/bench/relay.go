@@ -47,7 +47,7 @@ func newRelay(dir string) (*relay, error) {
 		dir: dir, source: filepath.Join(dir, "source"), outbox: filepath.Join(dir, "outbox"),
 		queue: filepath.Join(dir, "outbox", ".relay", "queues", "inbox@inbox_1"), inbox: filepath.Join(dir, "inbox"),
 	}
-	if err := errors.Join(os.Mkdir(r.outbox, 0o750), os.Mkdir(r.inbox, 0o750)); err != nil {
+	if err := errors.Join(os.Mkdir(r.source, 0o750), os.Mkdir(r.outbox, 0o750), os.Mkdir(r.inbox, 0o750)); err != nil {
 		return nil, err
 	}
 	for range nodeFiles {

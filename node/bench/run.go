@@ -123,25 +123,6 @@ func (m measurement) step(what string) {
 	m.cfg.Progress(fmt.Sprintf("%s, run %d of %d: %s", m.w.Name, m.run+1, m.cfg.Runs, what))
 }
 
-// spaced has a file handed over now and then, and notes how long each took until it was
-// visible.
-func (m measurement) spaced(ctx context.Context, took *Times, deliver func(i int) (visible time.Time, err error)) error {
-	delays := make(Spread, m.w.Files)
-	for i := range delays {
-		begin := time.Now()
-		visible, err := deliver(i)
-		if err != nil {
-			return err
-		}
-		delays[i] = visible.Sub(begin).Seconds()
-		if err := pause(ctx, m.w.Every); err != nil {
-			return err
-		}
-	}
-	took.addDelays(delays)
-	return nil
-}
-
 // pause waits, or returns the reason why the context ended.
 func pause(ctx context.Context, d time.Duration) error {
 	select {

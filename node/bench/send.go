@@ -25,14 +25,24 @@ func (m measurement) send(ctx context.Context, r *relay, begin time.Time) error 
 	limit := m.w.patience()
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%w: not all has arrived within %v", ErrStalled, limit))
 	defer cancel()
-	if m.w.Name == Latency {
-		return m.sendSpaced(ctx, r)
+	p, err := m.openCopier(r.source, r.outbox)
+	if err != nil {
+		return err
+	}
+	defer p.close()
+	if took := &m.row.Relay; m.w.Name == Latency {
+		delays, err := m.spaced(ctx, r.inbox, p.produce)
+		if err == nil {
+			took.addDelays(delays)
+			took.FirstSeconds = append(took.FirstSeconds, delays[0])
+		}
+		return err
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	if !m.w.waits() {
 		g.Go(func() error {
 			for i := range m.w.Files {
-				if err := produce(r.source, r.outbox, i); err != nil {
+				if err := p.produce(i); err != nil {
 					return err
 				}
 			}
@@ -43,63 +53,53 @@ func (m measurement) send(ctx context.Context, r *relay, begin time.Time) error 
 	return g.Wait()
 }
 
-// sendSpaced renames a file now and then, and measures each until it is visible.
-func (m measurement) sendSpaced(ctx context.Context, r *relay) error {
-	took, begin := &m.row.Relay, time.Now()
-	return m.spaced(ctx, &took.Times, func(i int) (time.Time, error) {
-		if err := produce(r.source, r.outbox, i); err != nil {
-			return time.Time{}, err
-		}
-		for {
-			if _, err := os.Lstat(filepath.Join(r.inbox, nameOf(i))); err == nil {
-				if i == 0 {
-					took.FirstSeconds = append(took.FirstSeconds, time.Since(begin).Seconds())
-				}
-				return time.Now(), nil
-			}
-			if err := pause(ctx, 50*time.Microsecond); err != nil {
-				return time.Time{}, err
-			}
-		}
+// awaitAll waits until nothing is left of the files on their way to the inbox. To read a
+// directory takes the processor and the directory's lock from the nodes, so it waits for
+// the last file first, which costs neither.
+func (m measurement) awaitAll(ctx context.Context, r *relay, begin time.Time) error {
+	took := &m.row.Relay
+	err := until(ctx, lookEvery, func() (bool, error) {
+		arrived, err := list(r.inbox, 2) // one of them may be .relay
+		return len(arrived) > 0, err
 	})
+	if err != nil {
+		return err
+	}
+	took.FirstSeconds = append(took.FirstSeconds, time.Since(begin).Seconds())
+	seldom := lookEvery * time.Duration(min(1+m.w.Files/2000, 5)) // a hundredth of what the files take
+	err = until(ctx, seldom, func() (bool, error) {
+		_, err := os.Lstat(filepath.Join(r.inbox, nameOf(m.w.Files-1)))
+		return err == nil, nil
+	})
+	if err == nil {
+		err = until(ctx, lookEvery, r.isEmpty)
+	}
+	took.Seconds = append(took.Seconds, time.Since(begin).Seconds())
+	return err
 }
 
-// awaitAll waits until nothing is left of the files on their way to the inbox.
-func (m measurement) awaitAll(ctx context.Context, r *relay, begin time.Time) error {
-	for first := 0.0; ; {
-		left, err := r.left()
-		if err != nil {
+// until asks again and again until something is so.
+func until(ctx context.Context, every time.Duration, is func() (bool, error)) error {
+	for {
+		if so, err := is(); so || err != nil {
 			return err
 		}
-		seconds := time.Since(begin).Seconds()
-		arrived, err := list(r.inbox, 2) // one of them may be .relay
-		if err != nil {
-			return err
-		}
-		if first == 0 && len(arrived) > 0 {
-			first = seconds
-		}
-		if !left {
-			took := &m.row.Relay
-			took.Seconds, took.FirstSeconds = append(took.Seconds, seconds), append(took.FirstSeconds, first)
-			return nil
-		}
-		if err := pause(ctx, lookEvery); err != nil {
+		if err := pause(ctx, every); err != nil {
 			return err
 		}
 	}
 }
 
-// left reports whether files are on their way to the inbox. It looks in the order in
-// which they pass, so that none can slip by; and first of all into the queue, which is
+// isEmpty reports whether no file is on its way to the inbox. It looks in the order in
+// which files pass, so that none can slip by; and first of all into the queue, which is
 // seldom empty before the end. To find the first file in a directory that had a hundred
 // thousand more takes long.
-func (r *relay) left() (bool, error) {
+func (r *relay) isEmpty() (bool, error) {
 	for _, dir := range []string{r.queue, r.source, r.outbox, r.queue} {
 		names, err := list(dir, 2) // one of them may be .relay
 		if len(names) > 0 || err != nil {
-			return true, err
+			return false, err
 		}
 	}
-	return false, nil
+	return true, nil
 }

@@ -1,0 +1,67 @@
+package bench
+
+import (
+	"context"
+	"log/slog"
+	"runtime"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// spaced has a file delivered now and then, and returns how long each took until a consumer saw it
+// in the directory target. The limit and the relay have the same consumer, so both pay for waking it.
+func (m measurement) spaced(ctx context.Context, target string, deliver func(i int) error) (Spread, error) {
+	dir, err := disk.Open(target)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = dir.Close() }()
+	events := intake.New(intake.Config{Watch: true}.Defaults(), dir, slog.New(slog.DiscardHandler))
+	events.Watch()
+	defer func() { _ = events.Close() }()
+	delays := make(Spread, m.w.Files)
+	for i := range delays {
+		var begin, seen time.Time
+		g, both := errgroup.WithContext(ctx)
+		g.Go(func() (err error) {
+			seen, err = awaitFile(both, dir, nameOf(i), events.Wake())
+			return err
+		})
+		g.Go(func() error {
+			begin = time.Now()
+			return deliver(i)
+		})
+		if err := g.Wait(); err != nil {
+			return nil, err
+		}
+		delays[i] = seen.Sub(begin).Seconds()
+		if err := pause(ctx, m.w.Every); err != nil {
+			return nil, err
+		}
+	}
+	return delays, nil
+}
+
+// awaitFile returns when a name was seen in a directory. On Linux an event tells of it: to look
+// again and again takes the processor from the nodes, and a timer there is up to a millisecond late.
+func awaitFile(ctx context.Context, dir disk.Dir, name string, event <-chan struct{}) (time.Time, error) {
+	every := 50 * time.Microsecond
+	if runtime.GOOS == "linux" {
+		every = lookEvery // should there be no events
+	}
+	for {
+		select {
+		case <-ctx.Done():
+			return time.Time{}, context.Cause(ctx)
+		case <-event:
+		case <-time.After(every):
+		}
+		if _, err := dir.Stat(name); err == nil {
+			return time.Now(), nil
+		}
+	}
+}
