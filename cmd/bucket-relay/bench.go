@@ -55,6 +55,7 @@ makes creating files slow for a minute after many were deleted. --ext4 SIZE and
 Linux).`,
 		Example: `  bucket-relay bench --quick
   bucket-relay bench --dir /srv/gateway --workload small,latency
+  bucket-relay bench --workload small,large --key
   bucket-relay bench --workload backlog --runs 1
   sudo bucket-relay bench --dir /var/tmp --ext4 8GiB --markdown`,
 	}
@@ -69,6 +70,7 @@ Linux).`,
 	ext4 := cmd.Flags().String("ext4", "", "measure on an ext4 image of this size, such as 8GiB (root, Linux)")
 	xfs := cmd.Flags().String("xfs", "", "the same with XFS")
 	cmd.Flags().StringVar(&cfg.ProfileDir, "profile", "", "a directory for CPU profiles of both nodes of each run")
+	cmd.Flags().BoolVar(&cfg.Key, "key", false, "give the nodes a network key, so that files travel over TLS")
 	cmd.Flags().Uint64Var(&cfg.Seed, "seed", 1, "of the files' content")
 	markdown := cmd.Flags().Bool("markdown", false, "print the table as Markdown")
 	_ = cmd.Flags().MarkHidden("drain") // of use to older versions
@@ -130,6 +132,9 @@ func printBench(w io.Writer, r bench.Report, markdown bool) {
 		fmt.Sprintf("machine: %s, %s, %s, %s, %s", console.Count(m.Cores, "core", "cores"), m.CPU, m.Kernel, m.Platform, m.Go),
 		"disk: " + m.FileSystem,
 		fmt.Sprintf("bucket-relay %s, %s, took %s", r.Version, r.Started.Format(time.RFC3339), console.Age(console.Seconds(r.TookSeconds))),
+	}
+	if r.Key {
+		notes = append(notes, "the nodes had a network key: files travelled over TLS")
 	}
 	for _, row := range r.Rows {
 		table.Add(benchCells(row)...)

@@ -28,6 +28,8 @@ type Config struct {
 	Workloads []Workload
 	// Runs is how often everything is measured. A median of fewer than three means little.
 	Runs int
+	// Key gives both nodes a network key, so that files travel over TLS.
+	Key bool
 	// Seed of the files' content.
 	Seed uint64
 	// ImageSize, if not empty, is that of a file system, such as "8GiB", which is made in a

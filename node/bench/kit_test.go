@@ -34,9 +34,12 @@ func TestMain(m *testing.M) {
 func runNode(config string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
-	cfg, err := node.Load(config, func(string) string { return "" }, node.Overrides{})
+	cfg, err := node.Load(config, os.Getenv, node.Overrides{})
 	if err != nil {
 		return err
+	}
+	if os.Getenv(needsKeyVar) != "" && cfg.Security.KeyFile == "" {
+		return errors.New("no key")
 	}
 	n, err := node.Open(ctx, cfg, "test", nil)
 	if err != nil {
@@ -63,6 +66,9 @@ func runNode(config string) error {
 // spoilVar names a file that a node cuts short in its inbox, if it is there, before it
 // ends.
 const spoilVar = "BENCH_TEST_SPOIL"
+
+// needsKeyVar has a node end that was given no network key.
+const needsKeyVar = "BENCH_TEST_NEEDS_KEY"
 
 // testConfig measures in a directory of the test, with the test binary as node.
 func testConfig(t *testing.T, workloads ...Workload) Config {

@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,8 +14,6 @@ import (
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sync/errgroup"
-
-	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
 // nodeLimit is for a node to become ready, and to end after it was told to. One that is
@@ -27,6 +26,9 @@ const nodeLimit = time.Minute
 func (m measurement) start(ctx context.Context, nodes *errgroup.Group, r *relay, name string, used *Usage) error {
 	cmd := exec.CommandContext(ctx, m.cfg.Binary, "start", "--config", filepath.Join(r.dir, name+".yaml"))
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, "BUCKET_RELAY_") })
+	if m.cfg.Key {
+		cmd.Env = append(cmd.Env, "BUCKET_RELAY_KEY_FILE="+filepath.Join(r.dir, keyFile))
+	}
 	if m.cfg.ProfileDir != "" {
 		file := fmt.Sprintf("%s-%d-%s.pprof", m.w.Name, m.run+1, name)
 		cmd.Env = append(cmd.Env, "BUCKET_RELAY_CPUPROFILE="+filepath.Join(m.cfg.ProfileDir, file))
@@ -50,23 +52,22 @@ func (m measurement) start(ctx context.Context, nodes *errgroup.Group, r *relay,
 	return nil
 }
 
-// awaitReady waits for the node with this port of its admin API.
+// awaitReady waits for the node with this port of its admin API. The probe needs no token.
 func awaitReady(ctx context.Context, port any) error {
-	admin, err := httpapi.NewClient(fmt.Sprintf("127.0.0.1:%d", port))
+	ctx, cancel := context.WithTimeoutCause(ctx, nodeLimit, fmt.Errorf("%w: a node is not ready after %v", ErrStalled, nodeLimit))
+	defer cancel()
+	probe, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://127.0.0.1:%d/readyz", port), nil)
 	if err != nil {
 		return err
 	}
-	defer admin.Close()
-	ctx, cancel := context.WithTimeoutCause(ctx, nodeLimit, fmt.Errorf("%w: a node is not ready after %v", ErrStalled, nodeLimit))
-	defer cancel()
-	for {
-		if status, err := admin.Status(ctx); err == nil && status.Ready {
-			return nil
+	direct := &http.Transport{DisableKeepAlives: true}
+	return until(ctx, lookEvery, func() (bool, error) {
+		resp, err := direct.RoundTrip(probe)
+		if err != nil {
+			return false, nil // it does not listen yet
 		}
-		if err := pause(ctx, 2*time.Millisecond); err != nil {
-			return err
-		}
-	}
+		return resp.StatusCode == http.StatusOK, resp.Body.Close()
+	})
 }
 
 // peakRSS returns the most memory that a running process had at a time, in bytes, or 0

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
@@ -33,6 +34,9 @@ collectors: [ { cluster: inbox, id: inbox_1, spool: inbox } ]
 `,
 	"static.yaml": "clusters: { inbox: [ { id: inbox_1, address: 127.0.0.1, port: %[3]d } ] }\n",
 }
+
+// keyFile has the network key, which the nodes are given if that is asked for.
+const keyFile = "network.key"
 
 // relay is an uploader and a collector in one directory. A file goes from source, unless
 // it is in the outbox from the start, through outbox and queue to the inbox.
@@ -68,7 +72,7 @@ func newRelay(dir string) (*relay, error) {
 			return nil, err
 		}
 	}
-	return r, nil
+	return r, disk.ReplaceFile(d, keyFile, []byte(keyring.NewKey(time.Now()).Secret()+"\n"), 0o600)
 }
 
 // relay sends the workload through two new nodes in dir and notes what that took.

@@ -12,6 +12,7 @@ type Report struct {
 	Started     time.Time `json:"started"`
 	TookSeconds float64   `json:"took_s"`
 	Runs        int       `json:"runs"`
+	Key         bool      `json:"key"` // the nodes had a network key
 	Machine     Machine   `json:"machine"`
 	Rows        []Row     `json:"rows"`
 }

@@ -52,7 +52,7 @@ func Run(ctx context.Context, cfg Config) (report Report, err error) {
 // measureAll makes all runs, of all workloads in each that have not failed.
 func measureAll(ctx context.Context, cfg Config, dir string) (Report, error) {
 	started := time.Now()
-	report := Report{Version: cfg.Version, Started: started.UTC(), Runs: cfg.Runs, Machine: thisMachine(dir)}
+	report := Report{Version: cfg.Version, Started: started.UTC(), Runs: cfg.Runs, Key: cfg.Key, Machine: thisMachine(dir)}
 	if strings.HasPrefix(report.Machine.FileSystem, "tmpfs") {
 		cfg.Progress("warning: " + dir + " is in memory, so the figures say nothing about a disk; choose one with --dir")
 	}

@@ -53,6 +53,16 @@ func TestRunMeasuresEverything(t *testing.T) {
 	}
 }
 
+func TestNodesHaveAKeyWhenAskedTo(t *testing.T) {
+	t.Setenv(needsKeyVar, "1")
+	cfg := testConfig(t, Workload{Name: Small, Files: 20, FileBytes: 100})
+	for _, cfg.Key = range []bool{false, true} {
+		if report, err := Run(t.Context(), cfg); (err == nil) != cfg.Key || report.Key != cfg.Key {
+			t.Errorf("key %v: the report says %v: %v", cfg.Key, report.Key, err)
+		}
+	}
+}
+
 // TestStopCleansUp ends a measurement at each of its kinds of steps.
 func TestStopCleansUp(t *testing.T) {
 	for _, at := range []string{"limit", "making the files", "relay"} {
