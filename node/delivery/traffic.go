@@ -152,11 +152,12 @@ func (q *queue) batchBytesLocked() int64 {
 
 // weightOf is what a batch of small files counts for as long as it is under way: its
 // bytes, for those that are in memory. One that is open takes a descriptor and
-// counts half, so there are some 512 of them.
+// counts a quarter, so there are some 1,024 of them, or four batches of quickBytes: with fewer
+// the processors rest while the collector syncs.
 func weightOf(batch []*delivery) (sum int64) {
 	for _, d := range batch {
 		if size := d.item.Size; size > heldFile {
-			sum += size / 2
+			sum += size / 4
 		} else {
 			sum += size
 		}

@@ -67,8 +67,8 @@ func TestSmallFilesUnderWayAreBounded(t *testing.T) {
 		bytes, open int64 // at most, at the same time
 	}{
 		{heldFile, underWayMost + batchBytes, 0},
-		{heldFile + 1, 2*underWayMost + quickBytes, 2*underWayMost/heldFile + quickBytes/heldFile},
-		{smallFile, 2*underWayMost + quickBytes, 2*underWayMost/smallFile + quickBytes/smallFile},
+		{heldFile + 1, 4*underWayMost + quickBytes, 4*underWayMost/heldFile + quickBytes/heldFile},
+		{smallFile, 4*underWayMost + quickBytes, 4*underWayMost/smallFile + quickBytes/smallFile},
 	} {
 		to := newTestQueue(30)
 		to.pace = batchFiles
@@ -83,6 +83,9 @@ func TestSmallFilesUnderWayAreBounded(t *testing.T) {
 			}
 			to.count(batch, 1)
 			bytes, files = bytes+bytesOf(batch), files+int64(len(batch))
+		}
+		if to.requests() < fewRequests {
+			t.Errorf("files of %d bytes: %d requests under way, want %d, so that some are written while others are synced", c.size, to.requests(), fewRequests)
 		}
 		if bytes < underWayMost || bytes > c.bytes || c.open > 0 && files > c.open {
 			t.Errorf("files of %d bytes: %d files of %d bytes under way in %d requests, want %d to %d bytes and at most %d open",
