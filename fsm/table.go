@@ -109,13 +109,16 @@ func SortCollectors(cs []Collector) {
 	slices.SortFunc(cs, func(a, b Collector) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-var identForm = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:-]{0,99}$`)
-
 // CheckIdent reports whether s can name a cluster, a collector or a node: 1–100
 // letters, digits, dots, underscores, colons and hyphens, beginning with a
 // letter or a digit. Such a name is safe in a path, a header and a URL.
 func CheckIdent(s string) error {
-	if !identForm.MatchString(s) {
+	ok := len(s) >= 1 && len(s) <= 100
+	for i := 0; ok && i < len(s); i++ { // no regexp: each file that travels asks three times
+		c := s[i]
+		ok = 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || i > 0 && strings.IndexByte("._:-", c) >= 0
+	}
+	if !ok {
 		return fmt.Errorf("%.100q: want 1-100 letters, digits, '.', '_', ':' or '-', beginning with a letter or digit", s)
 	}
 	return nil

@@ -23,9 +23,13 @@ func NewSpoolID() SpoolID {
 }
 
 // String returns the id in the form xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx.
-func (id SpoolID) String() string {
-	h := hex.EncodeToString(id[:])
-	return h[:8] + "-" + h[8:12] + "-" + h[12:16] + "-" + h[16:20] + "-" + h[20:]
+func (id SpoolID) String() string { return string(id.appendTo(make([]byte, 0, 36))) }
+
+func (id SpoolID) appendTo(b []byte) []byte {
+	for _, group := range [][]byte{id[:4], id[4:6], id[6:8], id[8:10]} {
+		b = append(hex.AppendEncode(b, group), '-')
+	}
+	return hex.AppendEncode(b, id[10:])
 }
 
 // MarshalText has logs and JSON show the id as String does, and not as bytes.
@@ -61,7 +65,8 @@ type ID struct {
 
 // String returns the canonical text form.
 func (id ID) String() string {
-	return id.Spool.String() + "." + formatClaimID(id.Epoch, id.Seq)
+	b := append(id.Spool.appendTo(make([]byte, 0, 70)), '.')
+	return string(appendClaimID(b, id.Epoch, id.Seq))
 }
 
 // MarshalText is that of SpoolID.

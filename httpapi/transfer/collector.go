@@ -223,6 +223,9 @@ func (c *Collector) receipt(r Receipt, err error, name string) (Receipt, error) 
 }
 
 func (c *Collector) logDelivery(r Receipt, started time.Time) {
+	if !c.cfg.Logger.Enabled(context.Background(), slog.LevelDebug) {
+		return
+	}
 	c.cfg.Logger.Debug("file delivered", "item", r.ID, "name", r.Name, "published_as", r.PublishedAs,
 		"bytes", r.Size, "duplicate", r.Duplicate, "duration", time.Since(started))
 }

@@ -55,8 +55,8 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (answerFunc, error) {
 type batchRun struct {
 	*Collector
 	peer    string
-	results []Result   // one for each part so far
-	waiting []delivery // whole, and not yet published
+	results []Result    // one for each part so far
+	waiting []*delivery // whole, and not yet published
 }
 
 // readParts reads the batch to its end, or to where it breaks. The part in
@@ -71,7 +71,7 @@ func (b *batchRun) readParts(parts *batchReader) {
 			err = fmt.Errorf("%w: more than %d parts", httpapi.ErrTooLarge, maxBatchParts)
 		}
 		b.results = append(b.results, Result{})
-		part := delivery{number: len(b.results) - 1, started: time.Now()}
+		part := &delivery{number: len(b.results) - 1, started: time.Now()}
 		if err != nil {
 			b.conclude(part, Receipt{}, err)
 			if errors.Is(err, errPart) {
@@ -95,7 +95,7 @@ func (b *batchRun) readParts(parts *batchReader) {
 }
 
 // stage writes a part to the inbox and leaves it waiting there.
-func (b *batchRun) stage(part delivery, body io.Reader) (err error) {
+func (b *batchRun) stage(part *delivery, body io.Reader) (err error) {
 	select {
 	case b.slots <- struct{}{}:
 	default: // waits with none of its own held back, so that batches cannot wait for each other
@@ -196,7 +196,7 @@ func (b *batchRun) drop() {
 }
 
 // conclude answers a part with a receipt, or with what was in its way.
-func (b *batchRun) conclude(part delivery, r Receipt, err error) {
+func (b *batchRun) conclude(part *delivery, r Receipt, err error) {
 	receipt, err := b.receipt(r, err, part.Name)
 	if err != nil {
 		p := httpapi.ProblemOf(err)

@@ -255,8 +255,9 @@ type resultLine struct {
 // encodeResults gives the answer to a batch: one JSON object a line, a receipt
 // with its status or a problem document, in the order of the parts.
 func encodeResults(results []Result) []byte {
-	var out bytes.Buffer
-	enc := json.NewEncoder(&out) // ends each object with a newline; strings and numbers always encode
+	const usualLine = 320 // bytes
+	out := bytes.NewBuffer(make([]byte, 0, usualLine*len(results)))
+	enc := json.NewEncoder(out) // ends each object with a newline; strings and numbers always encode
 	for _, r := range results {
 		if r.Err != nil {
 			_ = enc.Encode(httpapi.ProblemOf(r.Err))
@@ -273,7 +274,7 @@ func encodeResults(results []Result) []byte {
 // An error says that the answer is not one of ours, or was cut; the results
 // before it are returned with it and hold.
 func decodeResults(r io.Reader, n int) ([]Result, error) {
-	var results []Result
+	results := make([]Result, 0, n)
 	lines := bufio.NewReaderSize(r, maxAnswerBytes)
 	for {
 		line, err := lines.ReadSlice('\n')

@@ -234,6 +234,10 @@ func (s *Sender) answerTime(size int64) time.Duration {
 // passing is an offer as it leaves this node, which has its place in the hops.
 func (s *Sender) passing(o Offer) Offer {
 	o.digestFollows = o.Unchanged != nil
+	if o.Hops == "" {
+		o.Hops = s.nodeID
+		return o
+	}
 	// Whoever can write the outbox can write hops that can't be read; they must not stop the file.
 	hops, err := parseHops(o.Hops)
 	switch {

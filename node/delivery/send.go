@@ -62,8 +62,8 @@ func (d *delivery) streams() bool {
 func (q *queue) deliver(r *request) {
 	began := time.Now()
 	results := make([]transfer.Result, len(r.batch))
-	var offers []transfer.Offer
-	var sent []*transfer.Result // those of the offers
+	offers := make([]transfer.Offer, 0, len(r.batch))
+	sent := make([]*transfer.Result, 0, len(r.batch)) // those of the offers
 	marks, closes := q.marks()
 	var releases []func()
 	for i, d := range r.batch {
@@ -139,6 +139,11 @@ func (q *queue) open(d *delivery, stream bool) (offer transfer.Offer, release fu
 		o.Digest, err = q.u.hashLarge(d, f)
 		o.Body = f
 		return o, closeFile, err
+	}
+	if text, is := f.InMemory(); is {
+		sum := spool.Digest(sha256.Sum256(text))
+		o.Digest, o.Body = &sum, bytes.NewReader(text)
+		return o, nil, f.Close()
 	}
 	lent, err := q.u.readSmall(f)
 	sum := spool.Digest(sha256.Sum256(*lent))

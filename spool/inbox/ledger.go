@@ -46,8 +46,8 @@ type ledger struct {
 type ledgerWrite struct {
 	prepare   []row               // put as PREPARED, or rewritten
 	undo      []itemKey           // PREPARED no more, and not delivered either
-	delivered []row               // S9: from PREPARED to DELIVERED
 	marks     map[epochKey]uint64 // new marks, only higher ones
+	delivered []row               // S9: from PREPARED to DELIVERED, unless a mark stands for it by now
 	sweep     []epochKey          // epochs that may have rows below their mark
 	now       time.Time           // rows that expired before are dropped
 	times     []byte              // see unread; put beside the rest
@@ -90,16 +90,16 @@ func applyWrite(tx *bbolt.Tx, w ledgerWrite) ([]epochKey, error) {
 			return nil, err
 		}
 	}
-	for _, r := range w.delivered {
-		if err := deliver(tx, r); err != nil {
-			return nil, err
-		}
-	}
 	for e, seq := range w.marks {
 		if err := tx.Bucket(bucketMarks).Put(e.bytes(), encodeMark(e, seq)); err != nil {
 			return nil, err
 		}
 		w.sweep = append(w.sweep, e)
+	}
+	for _, r := range w.delivered {
+		if err := deliver(tx, r); err != nil {
+			return nil, err
+		}
 	}
 	if err := expire(tx, w.now); err != nil {
 		return nil, err

@@ -218,6 +218,7 @@ func (p *publisher) publishGroup(group []*staging) {
 	}
 	group = tellRefused(group)
 	w := p.due()
+	w.prepare = make([]row, 0, len(group))
 	for _, s := range group {
 		w.prepare = append(w.prepare, s.row)
 	}
@@ -273,6 +274,7 @@ func (p *publisher) moveGroup(names *names, group []*staging) error {
 			return err
 		}
 		disk.Crash(disk.PointInboxSynced)
+		p.published = slices.Grow(p.published, len(done))
 		told := make([]Publication, 0, len(done))
 		for _, s := range done { // S8
 			p.published = append(p.published, s.row)

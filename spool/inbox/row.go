@@ -119,7 +119,10 @@ func parseStageName(name string) (itemKey, bool) {
 
 // ledgerKey is the key in the ledger: the kind, then the 32 bytes.
 func (k itemKey) ledgerKey() []byte {
-	return append([]byte{byte(k.kind)}, k.b[:]...)
+	b := make([]byte, 1+len(k.b))
+	b[0] = byte(k.kind)
+	copy(b[1:], k.b[:])
+	return b
 }
 
 func parseLedgerKey(b []byte) (itemKey, error) {

@@ -108,7 +108,8 @@ func (q *Queue) open(it Item) (disk.File, disk.Stat, error) {
 type File struct {
 	*io.SectionReader
 	item Item
-	file disk.File // nil: a small one that was read ahead, and is given from memory
+	file disk.File // nil: a small one that was read ahead, and is given from text
+	text []byte
 }
 
 // Open opens an item's file for reading, never through a symbolic link of
@@ -132,7 +133,7 @@ func (q *Queue) Open(it Item) (*File, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &File{io.NewSectionReader(bytes.NewReader(text), 0, it.Size), it, nil}, nil
+		return &File{io.NewSectionReader(bytes.NewReader(text), 0, it.Size), it, nil, text}, nil
 	}
 	f, st, err := q.open(it)
 	if err != nil {
@@ -141,8 +142,12 @@ func (q *Queue) Open(it Item) (*File, error) {
 	if err := it.isStill(st); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return &File{io.NewSectionReader(f, 0, it.Size), it, f}, nil
+	return &File{io.NewSectionReader(f, 0, it.Size), it, f, nil}, nil
 }
+
+// InMemory returns the bytes of a file that was read ahead. They outlast Close, and nobody may
+// change them: other queues have the same.
+func (f *File) InMemory() (text []byte, is bool) { return f.text, f.file == nil }
 
 // Close closes the file.
 func (f *File) Close() error {

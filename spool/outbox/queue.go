@@ -357,6 +357,7 @@ func (q *Queue) Take(ctx context.Context, n int) (items []Item, err error) {
 			}
 			continue
 		}
+		items = slices.Grow(items, len(ws))
 		for _, w := range ws {
 			it, there, err := q.look(w)
 			switch {
