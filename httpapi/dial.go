@@ -2,9 +2,11 @@ package httpapi
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"sync"
 	"time"
 )
@@ -75,7 +77,7 @@ func NewTransport(cfg DialConfig) *http.Transport {
 	}
 }
 
-// writeChunk is how much one deadline covers: with a stall of 5 s a peer that
+// writeChunk is how much a peer has to take within a stall: with a stall of 5 s a peer that
 // takes less than 13 KiB/s is cut, which is below what our servers ask for.
 const writeChunk = 64 << 10
 
@@ -87,20 +89,26 @@ type stallConn struct {
 	stall time.Duration
 }
 
-// Write sends p in chunks, each under a deadline of its own.
-func (c *stallConn) Write(p []byte) (int, error) {
-	sent := 0
-	for {
-		chunk := p[sent:min(len(p), sent+writeChunk)]
-		if err := c.SetWriteDeadline(time.Now().Add(c.stall)); err != nil {
+// stallLooks is how often a write that waits looks at its progress within a stall.
+const stallLooks = 10
+
+// Write gives all of p to the system at once: a call for each chunk would take a tenth more of
+// a sender's processor time for a large file.
+func (c *stallConn) Write(p []byte) (sent int, err error) {
+	for taken, looks := 0, 0; looks < stallLooks; {
+		if err := c.SetWriteDeadline(time.Now().Add(c.stall / stallLooks)); err != nil {
 			return sent, err
 		}
-		n, err := c.Conn.Write(chunk)
-		sent += n
-		if err != nil || sent == len(p) {
-			return sent, err
+		var n int
+		n, err = c.Conn.Write(p[sent:])
+		if sent += n; !errors.Is(err, os.ErrDeadlineExceeded) {
+			break
+		}
+		if looks++; sent-taken >= writeChunk {
+			taken, looks = sent, 0
 		}
 	}
+	return sent, err
 }
 
 // copyBufs holds the buffers of ReadFrom, so that a stream of large files

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,6 +22,35 @@ func TestWritesHaveADeadline(t *testing.T) {
 	if n != 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("got %d, %v, want nothing written before the deadline", n, err)
 	}
+}
+
+// One write may be of many chunks. The stall counts from the last chunk that was taken, and
+// a peer that only sips does not keep the connection.
+func TestALongWriteIsCutOneStallAfterItsLastChunk(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const stall = 5 * time.Second
+		near, far := net.Pipe()
+		var peer sync.WaitGroup
+		var lastChunk time.Time
+		peer.Go(func() {
+			for range 3 {
+				<-time.After(stall * 3 / 4)
+				_, _ = io.CopyN(io.Discard, far, writeChunk)
+				lastChunk = time.Now()
+			}
+			for err := error(nil); err == nil; _, err = io.CopyN(io.Discard, far, 1000) {
+				<-time.After(time.Second)
+			}
+		})
+		n, err := (&stallConn{Conn: near, stall: stall}).Write(make([]byte, 8*writeChunk))
+		cut := time.Now()
+		_ = near.Close()
+		peer.Wait()
+		if after := cut.Sub(lastChunk); n/writeChunk != 3 || !errors.Is(err, os.ErrDeadlineExceeded) || after < stall || after > stall*11/10 {
+			t.Errorf("%d bytes, and %v after the last chunk: %v", n, after, err)
+		}
+	})
 }
 
 func TestWhoDoesNotProveHimselfIsGivenUp(t *testing.T) {

@@ -143,11 +143,12 @@ func (x *exchange) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// WriteTo is used for a body that goes in chunks: io.Copy would make them of 32 KiB.
+// WriteTo is used for a body that goes in chunks. io.Copy would make them of 32 KiB, and each
+// costs both ends three system calls. Only the largest files get the largest ones, since
+// many may be under way.
 func (x *exchange) WriteTo(w io.Writer) (int64, error) {
-	buf := smallBuffers.Get().(*[smallBuffer]byte)
-	defer smallBuffers.Put(buf)
-	return io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{x}, buf[:])
+	chunk := smallBuffer * min(1+x.size/(64<<20), 4)
+	return io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{x}, make([]byte, chunk))
 }
 
 // trace sets the clock for what comes next. The dial has its own timeout, and so has
