@@ -50,6 +50,7 @@ type exchange struct {
 
 	exposed  atomic.Bool    // the peer may have something of the body, or all of an empty one
 	left     atomic.Int64   // what the transport has not taken of the body
+	written  atomic.Bool    // the connection has taken all of the request, which may be long after left is 0
 	answered atomic.Bool    // resp is there
 	reading  sync.WaitGroup // until the transport reads no more
 	readErr  error          // why our own file could not be read; valid when reading is over
@@ -165,6 +166,7 @@ func (x *exchange) trace() *httptrace.ClientTrace {
 		WroteRequest: func(w httptrace.WroteRequestInfo) {
 			if w.Err == nil {
 				x.clock.Reset(x.wait)
+				x.written.Store(true)
 			}
 		},
 	}
@@ -174,7 +176,7 @@ func (x *exchange) trace() *httptrace.ClientTrace {
 // of ours is not the collector's fault, and a collector that takes nothing is cut by the
 // connection.
 func (x *exchange) late() {
-	if x.exposed.Load() && x.left.Load() > 0 && !x.answered.Load() && x.ctx.Err() == nil {
+	if x.exposed.Load() && !x.written.Load() && !x.answered.Load() && x.ctx.Err() == nil {
 		x.clock.Reset(x.wait)
 		return
 	}
