@@ -1,9 +1,21 @@
 package fsm
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 )
+
+// The table refuses by this rule, so it must stay the same in every version.
+func TestCheckIdentForEveryByte(t *testing.T) {
+	rule := regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:-]{0,99}$`)
+	for i := range 1 << 16 {
+		s := string([]byte{byte(i >> 8), byte(i)})
+		if err := CheckIdent(s); (err == nil) != rule.MatchString(s) {
+			t.Fatalf("%q: %v", s, err)
+		}
+	}
+}
 
 func TestCheckIdent(t *testing.T) {
 	for _, good := range []string{"a", "json_consumer_1", "n1.example:2-b", "0", strings.Repeat("x", 100)} {
