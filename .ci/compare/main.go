@@ -86,7 +86,7 @@ func (s setup) measure(ctx context.Context) (err error) {
 			}
 		}
 	}
-	alone, err := s.bench(ctx, "latency,queue", s.scale/2, s.runs)
+	alone, err := s.bench(ctx, "latency,queue", s.scale/2, s.runs, false)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}

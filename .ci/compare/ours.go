@@ -54,9 +54,9 @@ type (
 )
 
 // bench runs bucket-relay bench, which makes its own files and compares every copy.
-func (s setup) bench(ctx context.Context, workloads string, scale float64, runs int) (r report, err error) {
+func (s setup) bench(ctx context.Context, workloads string, scale float64, runs int, key bool) (r report, err error) {
 	cmd := exec.CommandContext(ctx, filepath.Join(s.bin, "bucket-relay"), "bench", "--json", "--dir", s.dir,
-		"--workload", workloads, "--scale", fmt.Sprint(scale), "--runs", fmt.Sprint(runs))
+		"--workload", workloads, "--scale", fmt.Sprint(scale), "--runs", fmt.Sprint(runs), fmt.Sprint("--key=", key))
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // it has nodes to end
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
@@ -66,18 +66,21 @@ func (s setup) bench(ctx context.Context, workloads string, scale float64, runs 
 	return r, errors.Join(err, json.Unmarshal(out, &r)) // what it could measure is there even then
 }
 
-// carryOurs measures the relay and the best copy, which take turns of their own.
+// carryOurs measures the relay without a key and with one. The best copy takes turns with both.
 func (s setup) carryOurs(ctx context.Context, l load, ours []*tool) error {
-	r, err := s.bench(ctx, l.workload, l.scale, 1)
-	if err != nil {
-		ours[0].took(l, math.Inf(1))
-		ours[1].took(l, math.Inf(1))
-		return err
+	plain, keyed, limit := ours[0], ours[1], ours[2]
+	for _, relay := range []*tool{plain, keyed} {
+		r, err := s.bench(ctx, l.workload, l.scale, 1, relay == keyed)
+		if err != nil {
+			relay.took(l, math.Inf(1))
+			limit.took(l, math.Inf(1))
+			return err
+		}
+		if len(r.Rows) != 1 || r.Rows[0].Files != l.files {
+			return fmt.Errorf("bucket-relay bench measured %+v, not %d files", r.Rows, l.files)
+		}
+		relay.took(l, r.Rows[0].Relay.Seconds.Median)
+		limit.took(l, r.Rows[0].Limit.Seconds.Median)
 	}
-	if len(r.Rows) != 1 || r.Rows[0].Files != l.files {
-		return fmt.Errorf("bucket-relay bench measured %+v, not %d files", r.Rows, l.files)
-	}
-	ours[0].took(l, r.Rows[0].Relay.Seconds.Median)
-	ours[1].took(l, r.Rows[0].Limit.Seconds.Median)
 	return nil
 }

@@ -26,13 +26,15 @@ func (t *tool) took(l load, seconds float64) {
 	t.seconds[l.workload] = append(t.seconds[l.workload], seconds)
 }
 
-// ours are measured by bucket-relay bench: the relay, and what it calls the limit.
+// ours are measured by bucket-relay bench: the relay, the same with a key, and what it calls the limit.
 func ours() []*tool {
 	return []*tool{
 		{
 			name:     "**bucket-relay**",
 			powerCut: "[nothing is lost, nothing comes twice](guarantees.md)",
 			behind:   "on disk, in a queue for each receiver; a full inbox refuses, and the files stay",
+		}, {
+			name: "the same with a [network key](security.md)", powerCut: "the same", behind: "the same",
 		}, {
 			name:     "best durable copy, in one process",
 			powerCut: "nothing is lost",
