@@ -23,6 +23,6 @@
 //
 // The package knows no directory, no rule of routing and no raft: whatever it
 // needs from the rest of the node it declares as an interface, which the package
-// node fulfils. It does not look for the leader either: Forward marks a request that a node passes on, and
+// node implements. It does not look for the leader either: Forward marks a request that a node passes on, and
 // Forwarded tells the one that gets it.
 package httpapi

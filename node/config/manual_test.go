@@ -132,7 +132,7 @@ func TestTheManualTellsTheTruthAboutEachKey(t *testing.T) {
 		if len(with.problems) == 0 && reflect.DeepEqual(with.config, without.config) {
 			t.Errorf("%s: %s changes nothing", row.path, row.example)
 		}
-		if reloads := len(Reloadable(without.config, with.config)) == 0; reloads != (row.now == "yes") {
+		if reloads := len(needsRestart(without.config, with.config)) == 0; reloads != (row.now == "yes") {
 			t.Errorf("%s: taken over by a reload: %v, the manual says %q", row.path, reloads, row.now)
 		}
 		value, isValue := strings.CutPrefix(row.fallback, "`")

@@ -41,10 +41,6 @@ func (c Config) Again() (Config, error) {
 	return c.source.again()
 }
 
-// Reloadable names what differs between the configuration a node runs with and a new one but
-// cannot change while it runs; it is empty when a reload can take everything over.
-func Reloadable(running, next Config) []string { return Differences(InForce(running, next), next) }
-
 // Differences names what differs between two configurations, by the keys of the file and in their
 // order. Outboxes and inboxes are told by their paths, so they may change their places.
 func Differences(was, is Config) []string {

@@ -131,7 +131,7 @@ func TestRunTestsNamesTheLineOfEachFailure(t *testing.T) {
 	}
 }
 
-func TestReloadableNamesWhatNeedsARestart(t *testing.T) {
+func TestAReloadNamesWhatNeedsARestart(t *testing.T) {
 	dir := configDir(t)
 	const text = "name: a\nuploaders:\n  - { spool: out, nexthop: '\"c1\"', filter: x }\ncollectors:\n  - { id: i, cluster: c, port: 1, spool: in }\n"
 	mustWrite(t, dir+"/one.yaml", "clusters: { c: [ { id: i, address: 127.0.0.1, port: 1 } ] }\n")
@@ -159,7 +159,7 @@ func TestReloadableNamesWhatNeedsARestart(t *testing.T) {
 	} {
 		from, to, _ := strings.Cut(change, "=>")
 		next := mustLoad(t, dir, strings.Replace(text, from, to, 1))
-		got := strings.ReplaceAll(strings.Join(Reloadable(running, next), ", "), dir, "DIR")
+		got := strings.ReplaceAll(strings.Join(needsRestart(running, next), ", "), dir, "DIR")
 		if strings.ReplaceAll(got, `\`, "/") != want {
 			t.Errorf("%q: %q, want %q", change, got, want)
 		}
@@ -169,10 +169,13 @@ func TestReloadableNamesWhatNeedsARestart(t *testing.T) {
 func TestClustersThatAreTheSameNeedNoRestart(t *testing.T) {
 	dir := configDir(t)
 	with := func(key string) Config { return mustLoad(t, dir, "clusters: { k: { mode: key, key: '"+key+"' } }\n") }
-	if got := Reloadable(with("^(a+)b"), with("^(a+)b")); got != nil {
+	if got := needsRestart(with("^(a+)b"), with("^(a+)b")); got != nil {
 		t.Errorf("the same: %q", got)
 	}
-	if got := Reloadable(with("x"), with("y")); len(got) != 1 || got[0] != "clusters" {
+	if got := needsRestart(with("x"), with("y")); len(got) != 1 || got[0] != "clusters" {
 		t.Errorf("another key: %q", got)
 	}
 }
+
+// needsRestart names what differs in a new configuration and cannot change while a node runs.
+func needsRestart(running, next Config) []string { return Differences(InForce(running, next), next) }

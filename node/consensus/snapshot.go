@@ -56,7 +56,7 @@ func (s *savedSink) ID() string    { return "saved" }
 // Load replaces the state of the whole network by a snapshot that Save wrote. It
 // returns once a quorum has it. On the leader only. The servers stay as they are,
 // and so do the collectors that are registered now, whatever the snapshot says of
-// them: what is owed to one must not be forgiven by the way. A token that is revoked stays so.
+// them: their pending deliveries must not be dropped on the side. A token that is revoked stays so.
 //
 // Errors: *NotLeaderError; fsm.ErrBadSnapshot, ErrTooLarge, ErrOutdated and ErrWrongNetwork (unless force):
 // nothing was changed; ErrUnavailable when it took longer than ctx allows: it may or may not

@@ -33,7 +33,7 @@ var (
 const (
 	tlsHandshake   = 0x16                   // first byte of a TLS connection, of none of ours
 	plainRemember  = 30 * time.Second       // before an address that speaks plain is asked for TLS again
-	farewellTime   = 250 * time.Millisecond // for the last words on a connection that takes nothing
+	closeTime      = 250 * time.Millisecond // for the last words on a connection that takes nothing
 	handshakeBytes = 1
 	// maxProof is how much a stranger may send before he has proved himself, in bytes: maxUnproved of
 	// them do it at a time. Members need one or two thousand, and some hundred for each more key.
@@ -219,7 +219,7 @@ func (q *quick) Read(p []byte) (int, error) {
 }
 
 func (q *quick) Close() error {
-	cut := time.AfterFunc(farewellTime, func() { _ = q.NetConn().Close() })
+	cut := time.AfterFunc(closeTime, func() { _ = q.NetConn().Close() })
 	defer cut.Stop()
 	return q.Conn.Close()
 }

@@ -195,7 +195,7 @@ func (g *Guard) DialNamed(ctx context.Context, address, name string, dial Dialer
 	return g.keep(conn)
 }
 
-// memberListener keeps the connections of members in sight.
+// memberListener keeps track of the connections of members.
 type memberListener struct {
 	net.Listener
 	guard *Guard

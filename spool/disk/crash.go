@@ -5,8 +5,8 @@ package disk
 type CrashPoint string
 
 // The crash points of an outbox (U) and an inbox (C, S), in the order of the
-// steps. The letters are those of the design's table of steps; S1–S9 crash
-// right after the step.
+// steps. S1–S9 are the steps that package inbox lists, and crash right after
+// the step.
 const (
 	PointClaimRenamed  CrashPoint = "U0.claim-renamed"  // renamed into its queue, or marked there, not yet synced
 	PointClaimed       CrashPoint = "U1.claimed"        // claim durable, nothing offered

@@ -40,19 +40,19 @@ type Result struct {
 // longTime is how long a command runs until somebody is told.
 const longTime = 15 * time.Minute
 
-// verdict is what the end of a command means for its file.
-type verdict int
+// decision is what the end of a command means for its file.
+type decision int
 
 const (
-	isDone    verdict = iota
-	isRefused         // exit code 65: set aside at once
-	hasFailed         // uses up a try
-	isLater           // exit code 75: uses up none
-	isBlocked         // uses up none, and others would fare no better: all wait
+	isDone    decision = iota
+	isRefused          // exit code 65: set aside at once
+	hasFailed          // uses up a try
+	isLater            // exit code 75: uses up none
+	isBlocked          // uses up none, and others would fare no better: all wait
 )
 
 // judge gives the meaning of an end.
-func judge(e ended) verdict {
+func judge(e ended) decision {
 	switch {
 	case !e.started, e.code == exitNoRight, e.code == exitNoFind:
 		return isBlocked
@@ -93,7 +93,7 @@ func (r *runner) attempt(t *taken) Result {
 }
 
 // runFor runs the command for a file and publishes what it writes.
-func (r *runner) runFor(t *taken, said *tail, res *Result) (verdict, ended) {
+func (r *runner) runFor(t *taken, said *tail, res *Result) (decision, ended) {
 	out, err := r.begin(t)
 	if err != nil {
 		return isBlocked, ended{err: err}
@@ -167,7 +167,7 @@ func (r *runner) deliver(t *taken, out *output) (as string, err error) {
 }
 
 // settle brings a file to where its try has led it.
-func (r *runner) settle(t *taken, v verdict, e ended, said *tail, res *Result) {
+func (r *runner) settle(t *taken, v decision, e ended, said *tail, res *Result) {
 	switch {
 	case v == isDone:
 		res.Outcome = r.settled(Done, func() error { return disk.RemoveIfThere(t.dir, t.name) })
@@ -188,7 +188,7 @@ func (r *runner) settle(t *taken, v verdict, e ended, said *tail, res *Result) {
 const maxIdleWaits = 6
 
 // nextTry says where a file waits, and for how long.
-func (r *runner) nextTry(t *taken, v verdict) (slot, time.Duration) {
+func (r *runner) nextTry(t *taken, v decision) (slot, time.Duration) {
 	tries, waits := t.try, t.waits+1
 	pause := r.cfg.seams.pause(waits)
 	switch v {
