@@ -158,6 +158,7 @@ func (x *exchange) trace() *httptrace.ClientTrace {
 	return &httptrace.ClientTrace{
 		GotConn: func(c httptrace.GotConnInfo) { x.access.Check(c.Conn) },
 		WroteHeaders: func() {
+			x.written.Store(false)  // a connection that was closed before the body counts as written, too
 			if x.left.Load() == 0 { // a small body leaves with them
 				x.exposed.Store(true)
 			}
@@ -176,7 +177,8 @@ func (x *exchange) trace() *httptrace.ClientTrace {
 // of ours is not the collector's fault, and a collector that takes nothing is cut by the
 // connection.
 func (x *exchange) late() {
-	if x.exposed.Load() && !x.written.Load() && !x.answered.Load() && x.ctx.Err() == nil {
+	sending := x.left.Load() > 0 || !x.written.Load()
+	if x.exposed.Load() && sending && !x.answered.Load() && x.ctx.Err() == nil {
 		x.clock.Reset(x.wait)
 		return
 	}

@@ -268,25 +268,37 @@ func TestSlowDiskIsNoSilenceOfTheCollector(t *testing.T) {
 }
 
 // The end of a file is read some time before a slow way has taken it. The time for the answer
-// counts from then on, whenever the clock looks in between.
+// counts from then on, whenever the clock looks in between, and also for a request that is
+// repeated because its first connection was closed.
 func TestSlowWayIsNoSilenceOfTheCollector(t *testing.T) {
 	t.Parallel()
 	for size := 2 * expectAbove; size <= 4*expectAbove; size += 8 << 10 {
-		synctest.Test(t, func(t *testing.T) {
-			o := offerOf("a", bytesOf(size))
-			s := newPipedSender(t, func(p *patience) { p.firstByte, p.goodput = 5*time.Second, 1<<40 }, func(c *wireConn) {
-				head, err := c.readHead()
-				c.say(100, nil)
-				for ; err == nil; _, err = io.CopyN(io.Discard, head.Body, 16<<10) {
-					<-time.After(900 * time.Millisecond)
+		for _, repeated := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				first, o := offerOf("a", bytesOf(1)), offerOf("b", bytesOf(size))
+				slow := func(c *wireConn) {
+					head, err := c.readHead()
+					c.say(100, nil)
+					for ; err == nil; _, err = io.CopyN(io.Discard, head.Body, 16<<10) {
+						<-time.After(900 * time.Millisecond)
+					}
+					c.say(201, mustJSON(t, receiptOf(o)))
 				}
-				c.say(201, mustJSON(t, receiptOf(o)))
+				s := newPipedSender(t, func(p *patience) { p.firstByte, p.goodput = 5*time.Second, 1<<40 }, func(c *wireConn) {
+					if serveOnce(t, c, first); repeated {
+						_, _ = c.readHead()
+						return
+					}
+					slow(c)
+				}, slow)
+				for _, o := range []Offer{first, o} {
+					if _, err := s.Put(t.Context(), piped, o); err != nil {
+						t.Errorf("%d bytes, repeated %v: %v", o.Size, repeated, err)
+					}
+					<-time.After(time.Second) // until the collector is done
+				}
 			})
-			if _, err := s.Put(t.Context(), piped, o); err != nil {
-				t.Errorf("%d bytes: %v", size, err)
-				<-time.After(time.Minute) // until the collector has noticed
-			}
-		})
+		}
 	}
 }
 
