@@ -67,14 +67,15 @@ func (s setup) bench(ctx context.Context, workloads string, scale float64, runs 
 }
 
 // carryOurs measures the relay without a key and with one. The best copy takes turns with both.
-func (s setup) carryOurs(ctx context.Context, l load, ours []*tool) error {
+func (s setup) carryOurs(ctx context.Context, l load, ours []*tool) (failed error) {
 	plain, keyed, limit := ours[0], ours[1], ours[2]
 	for _, relay := range []*tool{plain, keyed} {
 		r, err := s.bench(ctx, l.workload, l.scale, 1, relay == keyed)
 		if err != nil {
 			relay.took(l, math.Inf(1))
 			limit.took(l, math.Inf(1))
-			return err
+			failed = errors.Join(failed, err)
+			continue
 		}
 		if len(r.Rows) != 1 || r.Rows[0].Files != l.files {
 			return fmt.Errorf("bucket-relay bench measured %+v, not %d files", r.Rows, l.files)
@@ -82,5 +83,5 @@ func (s setup) carryOurs(ctx context.Context, l load, ours []*tool) error {
 		relay.took(l, r.Rows[0].Relay.Seconds.Median)
 		limit.took(l, r.Rows[0].Limit.Seconds.Median)
 	}
-	return nil
+	return failed
 }
