@@ -23,6 +23,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/each"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
@@ -100,7 +101,7 @@ func (in *inboxes) open(ctx context.Context, c config.Collector, former fsm.Coll
 	r.each.look()
 	r.inbox.Store(box)
 	r.server = newServer(transfer.NewCollector(transfer.CollectorConfig{
-		ID: string(c.ID), Former: string(former), Cluster: string(c.Cluster), NodeID: in.nodeID, Network: in.network.ID,
+		ID: string(c.ID), Former: string(former), Cluster: string(c.Cluster), NodeID: in.nodeID, Network: in.network.ID, MaxOpenFiles: disk.MaxOpenFiles(),
 		Inbox: func() transfer.Inbox { return r.inbox.Load() }, Subdirectories: c.Subdirectories, Authorize: in.senders.noting(in.allow), Logger: log,
 	}), log)
 	r.server.start(transfer.Listener{Listener: in.guard.ListenAll(ln)}, func(err error) {

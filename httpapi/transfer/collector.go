@@ -55,6 +55,8 @@ type CollectorConfig struct {
 	Inbox func() Inbox
 	// Subdirectories says that the inbox takes names with slashes.
 	Subdirectories bool
+	// MaxOpenFiles is the limit of the process, of which batches take a quarter at most; 0 for none.
+	MaxOpenFiles int
 	// Authorize decides who may deliver; nil lets everybody.
 	Authorize httpapi.Authorize
 	// Logger gets a line per file at debug, and refusals that someone may have
@@ -88,9 +90,13 @@ type Collector struct {
 
 // NewCollector returns the endpoint of one collector.
 func NewCollector(cfg CollectorConfig) *Collector {
+	slots := maxStagedParts
+	if cfg.MaxOpenFiles > 0 {
+		slots = min(slots, max(1, cfg.MaxOpenFiles/4))
+	}
 	return &Collector{
 		cfg: cfg, origin: http.NewCrossOriginProtection(), window: rateWindow,
-		slots: make(chan struct{}, maxStagedParts), large: make(chan struct{}, maxLarge), warned: map[string]time.Time{},
+		slots: make(chan struct{}, slots), large: make(chan struct{}, maxLarge), warned: map[string]time.Time{},
 	}
 }
 

@@ -388,3 +388,11 @@ func TestPanicInABatchLeavesNothing(t *testing.T) {
 		t.Errorf("%d places not given back", len(c.slots))
 	}
 }
+
+func TestBatchesLeaveMostOfTheOpenFilesToOthers(t *testing.T) {
+	for limit, want := range map[int]int{0: maxStagedParts, 3: 1, 1024: 256, 65536: maxStagedParts} {
+		if got := cap(NewCollector(CollectorConfig{MaxOpenFiles: limit}).slots); got != want {
+			t.Errorf("limit %d: %d parts may be open, want %d", limit, got, want)
+		}
+	}
+}

@@ -5,12 +5,15 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // view is how a queue stands: its files, and whether they go on by themselves.
@@ -134,6 +137,9 @@ func (q *queue) viewFaultsLocked(v *view) {
 		case codeUnreadable:
 			v.status, v.reason = httpapi.StatusStuck, fmt.Sprintf("%s can't be read: %s", d.item.Name, d.why)
 			v.remedy = fmt.Sprintf("give the node's user the right to read it; it lies in .relay of %s", q.u.outbox)
+			if strings.Contains(v.reason, syscall.EMFILE.Error()) {
+				v.remedy = intake.MoreOpenFiles
+			}
 			return
 		case transfer.CodeNoSubdirectories:
 			v.status, v.reason = httpapi.StatusStuck, fmt.Sprintf("collector %s takes no files into directories, e.g. %s", q.id, d.item.Name)

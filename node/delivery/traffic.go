@@ -29,6 +29,8 @@ type traffic struct {
 	paused       Pause // while it holds, none begins
 	smallSending int
 	smallWeight  int64 // of the small files in them
+	smallOpen    int   // those of them that are open, and not in memory
+	openMost     int   // with so many no further batch begins; 0: no limit
 	largeSending int
 	smallLast    bool // the last request carried small files
 	itemsSending int
@@ -45,6 +47,11 @@ func (t *traffic) count(batch []*delivery, n int) {
 	}
 	t.smallSending += n
 	t.smallWeight += int64(n) * weightOf(batch)
+	for _, d := range batch {
+		if d.item.Size > heldFile {
+			t.smallOpen += n
+		}
+	}
 }
 
 // takeLocked removes the files of the next request from the queue: a batch of small ones or
@@ -109,7 +116,7 @@ func (q *queue) mayStartSmallLocked() bool {
 	switch {
 	case q.smallSending == 0:
 		return true
-	case q.requests() >= q.limitLocked(), q.smallWeight >= underWayMost:
+	case q.requests() >= q.limitLocked(), q.smallWeight >= underWayMost, q.openMost > 0 && q.smallOpen >= q.openMost:
 		return false
 	}
 	return q.smallSending < eagerConns || q.small.fills(q.batchSizeLocked(), q.batchBytesLocked())

@@ -3,8 +3,9 @@ package delivery
 import (
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/spool"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // A collector that is not known to work gets one request at a time; only a
@@ -112,6 +113,29 @@ func TestOnlyAQuickCollectorGetsLargeBatches(t *testing.T) {
 		}
 		if got := bytesOf(to.takeLocked(time.Now(), 4)); got != c.want {
 			t.Errorf("files of %d bytes at a pace of %d: a batch of %d bytes, want %d", c.size, c.pace, got, c.want)
+		}
+	}
+}
+
+func TestFewerBatchesBeginWhereFewFilesMayBeOpen(t *testing.T) {
+	for size, want := range map[int64]int{heldFile: 4, heldFile + 1: 2} {
+		to := newTestQueue(30)
+		to.pace, to.openMost = batchFiles, 100
+		for range 4096 {
+			to.push(deliveryOf(size))
+		}
+		for range 2 { // those that have ended count no more
+			var batches [][]*delivery
+			for batch := to.takeLocked(time.Now(), 30); batch != nil; batch = to.takeLocked(time.Now(), 30) {
+				to.count(batch, 1)
+				batches = append(batches, batch)
+			}
+			if len(batches) != want {
+				t.Errorf("files of %d bytes: %d batches of %d, want %d", size, len(batches), len(batches[0]), want)
+			}
+			for _, batch := range batches {
+				to.count(batch, -1)
+			}
 		}
 	}
 }

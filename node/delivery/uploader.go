@@ -72,6 +72,9 @@ type Config struct {
 	Spool   string        // what the outbox is called
 	History *history.Log  // is told what happens to files; may be nil
 	Logger  *slog.Logger
+	// MaxOpenFiles is the limit of the process; 0 for none. The collectors share a quarter of it, and
+	// each may have one batch more.
+	MaxOpenFiles int
 }
 
 // Uploader empties one outbox: it claims what is ready into the queues of those that it
@@ -180,8 +183,12 @@ func (u *Uploader) SetRoutes(r Routes) {
 		}
 	}
 	room := max(roomLeast, u.cfg.Window/max(1, len(listed)))
+	open := 0
+	if u.cfg.MaxOpenFiles > 0 {
+		open = max(1, u.cfg.MaxOpenFiles/4/max(1, len(listed)))
+	}
 	for _, q := range u.queues {
-		q.setLimits(room, r.pausedAt(q.cluster, q.id))
+		q.setLimits(room, open, r.pausedAt(q.cluster, q.id))
 	}
 	for _, p := range u.pools {
 		signal(p.wake)

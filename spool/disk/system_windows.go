@@ -55,3 +55,6 @@ func ownerOf(fs.FileInfo) (uid, gid uint32) { return 0, 0 }
 
 // linksOf is 1: nobody tells here how many names a file has.
 func linksOf(fs.FileInfo) uint64 { return 1 }
+
+// MaxOpenFiles is 0: there is no limit to speak of.
+func MaxOpenFiles() int { return 0 }

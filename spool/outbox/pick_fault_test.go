@@ -177,3 +177,10 @@ func TestDoneFilesSurviveAFailureOfEachStep(t *testing.T) {
 		}
 	}
 }
+
+func TestTooManyOpenFilesAreNoMatterOfRights(t *testing.T) {
+	reason := intake.Unreadable + disk.ErrWords(&os.PathError{Op: "open", Path: "a", Err: syscall.EMFILE})
+	if got := intake.Remedy(reason, true); got != intake.MoreOpenFiles {
+		t.Errorf("%s: %s", reason, got)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -28,6 +29,9 @@ const (
 	NotRenamed   = "stuck: still has the name of an unfinished upload: rename it, or allow the name with final_names"
 )
 
+// MoreOpenFiles is the remedy when the process has run out of them.
+const MoreOpenFiles = "raise the limit of open files (LimitNOFILE, ulimit -n) and restart"
+
 // Remedy says what somebody must do about files that stay for a reason of Stats, rejected or
 // waiting; "" when they go on by themselves.
 func Remedy(reason string, rejected bool) string {
@@ -36,6 +40,8 @@ func Remedy(reason string, rejected bool) string {
 		return "rename them, or allow the names with final_names"
 	case reason == UnreadDir:
 		return fmt.Sprintf("give the node's user the right to read them; below %d others none is read", spool.MaxDepth)
+	case strings.HasSuffix(reason, syscall.EMFILE.Error()):
+		return MoreOpenFiles
 	case strings.HasPrefix(reason, Unreadable):
 		return "give the node's user the right to read them"
 	case strings.HasPrefix(reason, Unclaimed):
