@@ -50,7 +50,7 @@ func TestAFileFromADirectoryIsFoundWhileItWaits(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, "exit 1")
 	w.cfg.Subdirectories = true
-	w.cfg.seams.pause = func(int) time.Duration { return time.Hour }
+	w.cfg.seams.pause = nil // many seconds; a longer one would be taken for a clock that was set back
 	if err := os.Mkdir(filepath.Join(w.in, "2026"), 0o750); err != nil {
 		t.Fatal(err)
 	}
