@@ -1,10 +1,11 @@
 package network
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
+	"hash/maphash"
 	"net/http"
 	"slices"
 	"sync"
@@ -37,16 +38,17 @@ type follower struct {
 	foreign func(ctx context.Context, server *httpapi.Client) error
 	ours    func(server string) // told of a server that does; nil is told nothing
 
-	server string // the one asked last
-	known  string // the last one that answered
-	failed int    // servers in a row that did not answer
+	order  maphash.Seed // in which it asks the servers
+	server string       // the one asked last
+	known  string       // the last one that answered
+	failed int          // servers in a row that did not answer
 
 	why       obstacle             // no table comes
 	hasLeader atomic.Pointer[bool] // by the last answer; false while none comes, nil before, and where servers don't say
 }
 
 func newFollower(s self, servers func() []string, belongs func(networkID string) error) *follower {
-	f := &follower{self: s, wait: followWait, servers: servers, belongs: belongs}
+	f := &follower{self: s, wait: followWait, servers: servers, belongs: belongs, order: maphash.MakeSeed()}
 	f.report("no server of the network has answered yet")
 	return f
 }
@@ -91,17 +93,18 @@ func (f *follower) follow(ctx context.Context, wanted func() bool) {
 	}
 }
 
-// next is the server to ask: the last one while it answers and is there, else another at random, so
-// that the followers spread over the servers.
+// next is the server to ask: the last one while it answers and is there, else the one after it in
+// an order that is this follower's own. So the followers spread over the servers, and each has
+// asked all others before it comes back to one that failed.
 func (f *follower) next(servers []string) string {
-	at, others := slices.Index(servers, f.server), len(servers)
-	if at >= 0 {
-		others = max(1, others-1)
-		if f.failed == 0 {
-			return f.server
-		}
+	servers = slices.Compact(slices.SortedFunc(slices.Values(servers), func(a, b string) int {
+		return cmp.Compare(maphash.String(f.order, a), maphash.String(f.order, b))
+	}))
+	at := slices.Index(servers, f.server)
+	if at >= 0 && f.failed == 0 {
+		return f.server
 	}
-	return servers[(at+1+rand.IntN(others))%len(servers)]
+	return servers[(at+1)%len(servers)]
 }
 
 // ask waits at the server for a table above the one at hand. The first question

@@ -157,28 +157,44 @@ func TestFollowerTriesTheOriginalsProtocolOnlyWhereItMayBe(t *testing.T) {
 	eventually(t, "an answer", func() (bool, string) { return said() != "nothing yet", said() })
 }
 
-func TestFollowersBeginAtDifferentServers(t *testing.T) {
+// Followers spread over the servers at first, and those of one that fails over the others.
+func TestFollowersSpreadOverTheServers(t *testing.T) {
 	t.Parallel()
-	servers := []string{"http://a:1", "http://b:1", "http://c:1"}
-	first := map[string]int{}
-	for range 60 {
-		first[new(follower).next(servers)]++
+	servers := []string{"a", "b", "c"}
+	ways := map[string]int{}
+	for range 6000 {
+		f := newFollower(self{}, nil, nil)
+		f.server = f.next(servers)
+		if got := f.next(servers); got != f.server {
+			t.Fatalf("%s answers, and %s is asked", f.server, got)
+		}
+		f.failed++
+		ways[f.server+f.next(servers)]++
 	}
-	for _, s := range servers {
-		if first[s] < 5 {
-			t.Errorf("of 60 followers %d begin at %s", first[s], s)
+	for _, way := range []string{"ab", "ac", "ba", "bc", "ca", "cb"} {
+		if ways[way] < 500 {
+			t.Errorf("of 6000 followers %d ask %c and then %c, want about 1000", ways[way], way[0], way[1])
 		}
 	}
-	f := &follower{server: "http://a:1"}
-	if got := f.next(servers); got != f.server {
-		t.Errorf("%s answers, and %s is asked", f.server, got)
-	}
-	for f.failed = range 20 {
-		if got := f.next(servers); f.failed > 0 && got == f.server {
-			t.Errorf("%s does not answer, and is asked again", got)
+}
+
+// The pause doubles with each failure, so a follower that went to and fro between two dead servers
+// would be without news for many seconds beside one that lives.
+func TestFollowerAsksEveryServerBeforeOneAgain(t *testing.T) {
+	t.Parallel()
+	for listed, want := range map[string]string{"a": "a", "ab": "ab", "abcde": "abcde", "abacb": "abc"} {
+		servers, f := strings.Split(listed, ""), newFollower(self{}, nil, nil)
+		for range 20 {
+			var asked []string
+			for range want {
+				slices.Reverse(servers) // the order in which they are named may change
+				f.server = f.next(servers)
+				f.failed++
+				asked = append(asked, f.server)
+			}
+			if strings.Join(slices.Sorted(slices.Values(asked)), "") != want {
+				t.Fatalf("of %v it asks %v, want each once", servers, asked)
+			}
 		}
-	}
-	if got := f.next(servers[:1]); got != f.server {
-		t.Errorf("the only one is %s", got)
 	}
 }

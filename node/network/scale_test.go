@@ -104,10 +104,8 @@ func TestFollowersSeeAChangeWithinTwoSeconds(t *testing.T) {
 	followers := make([]*tableStore, n)
 	for i := range followers {
 		followers[i] = newTableStore(fsm.Table{})
-		f := &follower{
-			self: self{tables: followers[i], log: slog.New(slog.DiscardHandler), clients: newClientPool(httpapi.Access{})}, wait: followWait,
-			servers: func() []string { return slices.Clone(addrs) }, belongs: func(string) error { return nil },
-		}
+		f := newFollower(self{tables: followers[i], log: slog.New(slog.DiscardHandler), clients: newClientPool(httpapi.Access{})},
+			func() []string { return addrs }, func(string) error { return nil })
 		loops.Go(func() {
 			defer f.clients.close()
 			f.follow(ctx, func() bool { return true })
@@ -124,10 +122,10 @@ func TestFollowersSeeAChangeWithinTwoSeconds(t *testing.T) {
 		t.Errorf("one change took %s to reach everybody, more than %s", took[9], limit)
 	}
 	for _, v := range voters[:2] {
-		v.server.CloseClientConnections()
-		if err := v.server.Listener.Close(); err != nil {
+		if err := v.server.Listener.Close(); err != nil { // first, or its followers would come back
 			t.Error(err)
 		}
+		v.server.CloseClientConnections()
 		took := mustSee(t, followers, index, change())
 		t.Logf("all have a change %s after one of those who tell it has died", took)
 		if full && took > limit*5/2 {
