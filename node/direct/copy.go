@@ -35,8 +35,9 @@ type oneCopy struct {
 	progress Progress
 	choice   []fsm.Collector // who may get it, the preferred one first; at least one
 	at       int             // whose turn it is
+	failed   int             // how many of choice, from the first on, have failed
 
-	unknown   time.Time // when a collector may have got it without saying so; zero: surely none has
+	unknown   time.Time // when the collector may have got it in this turn without saying so; zero: it has not
 	resume    bool      // the collector may hold part of it
 	duplicate bool      // another collector may have it
 	failing   time.Time // since when it fails without getting further; zero before the first failure
@@ -106,9 +107,9 @@ func (c *oneCopy) attempt(ctx context.Context) (transfer.Receipt, error) {
 
 // note remembers a failure, and says for how long it has been so, and whose turn is next.
 //
-// The time begins with that of the collector: when one is down, each file after the first
-// makes only one attempt more. While a collector may have the file, only that one can
-// tell; after the cluster's failover_after another one gets it, marked as a possible
+// The time begins with that of the collector that began to fail last: when all are down, each file
+// after the first makes only one attempt more at each. While a collector may have the file, only
+// that one can tell; after the cluster's failover_after another one gets it, marked as a possible
 // duplicate.
 func (c *oneCopy) note(e *transfer.SendError) (since time.Duration, next int) {
 	c.mu.Lock()
@@ -118,10 +119,10 @@ func (c *oneCopy) note(e *transfer.SendError) (since time.Duration, next int) {
 	if further || all[c.to().ID].IsZero() {
 		all[c.to().ID] = now
 	}
-	if further || c.failing.IsZero() {
-		c.failing = all[c.to().ID]
+	if began := all[c.to().ID]; (further || c.at == c.failed) && began.After(c.failing) {
+		c.failing = began
 	}
-	c.furthest = max(c.furthest, c.sent)
+	c.failed, c.furthest = max(c.failed, c.at+1), max(c.furthest, c.sent)
 	if e.Outcome == transfer.Unknown && c.unknown.IsZero() {
 		c.unknown = now
 	}
@@ -129,7 +130,8 @@ func (c *oneCopy) note(e *transfer.SendError) (since time.Duration, next int) {
 	if len(c.choice) == 1 || !c.unknown.IsZero() && now.Sub(c.unknown) < c.cluster.FailoverAfter {
 		return now.Sub(c.failing), c.at
 	}
-	c.resume, c.duplicate = false, !c.unknown.IsZero()
+	c.duplicate = c.duplicate || !c.unknown.IsZero()
+	c.resume, c.unknown = false, time.Time{}
 	return now.Sub(c.failing), (c.at + 1) % len(c.choice)
 }
 

@@ -134,6 +134,35 @@ func TestGivesNobodyUpWhoGetsFurther(t *testing.T) {
 	})
 }
 
+// A collector that stands in for a dead one has the whole timeout, and only once: also where other
+// files get through to it in between.
+func TestGivesEachCollectorItsOwnTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Sender{failing: map[fsm.CollectorID]time.Time{"a": time.Now().Add(-time.Hour)}}
+		c := &oneCopy{Sender: s, choice: []fsm.Collector{{ID: "a"}, {ID: "b"}}}
+		for i, want := range []time.Duration{time.Hour, 0, time.Second, 2 * time.Second} {
+			var since time.Duration
+			if since, c.at = c.note(&transfer.SendError{Outcome: transfer.Refused}); since != want {
+				t.Errorf("attempt %d: fails since %s, want %s", i+1, since, want)
+			}
+			delete(s.failing, "b")
+			time.Sleep(time.Second)
+		}
+	})
+}
+
+func TestWaitsForEachCollectorThatMayHaveTheFile(t *testing.T) {
+	a, b := newFakeCollector(t, "a", cut), newFakeCollector(t, "b", full)
+	c, d := newFakeCollector(t, "c", cutOnce), newFakeCollector(t, "d", nil)
+	got := sendTo(t, fsm.ModeOne, "1ms", time.Minute, []string{"x"}, a, b, c, d)[0]
+	if !got.Arrived() || got.Receipts[0].Collector != "c" {
+		t.Fatalf("%+v; want a receipt of c, which lost one answer", got)
+	}
+	if _, h := c.seen(); h.Get("Relay-Possible-Duplicate") != "?1" {
+		t.Error("not marked as a possible duplicate, though a may have it")
+	}
+}
+
 func TestRefusesWhatIsNotForGood(t *testing.T) {
 	tooLarge := func(_ int, w http.ResponseWriter, r *http.Request) bool {
 		httpapi.WriteProblem(w, r, httpapi.ErrTooLarge)
