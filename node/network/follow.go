@@ -97,14 +97,14 @@ func (f *follower) follow(ctx context.Context, wanted func() bool) {
 // an order that is this follower's own. So the followers spread over the servers, and each has
 // asked all others before it comes back to one that failed.
 func (f *follower) next(servers []string) string {
-	servers = slices.Compact(slices.SortedFunc(slices.Values(servers), func(a, b string) int {
-		return cmp.Compare(maphash.String(f.order, a), maphash.String(f.order, b))
-	}))
-	at := slices.Index(servers, f.server)
-	if at >= 0 && f.failed == 0 {
+	if f.failed == 0 && slices.Contains(servers, f.server) {
 		return f.server
 	}
-	return servers[(at+1)%len(servers)]
+	// The hashes form a ring, in which the last one has its place also when it is no longer named.
+	from := maphash.String(f.order, f.server) + 1
+	return slices.MinFunc(servers, func(a, b string) int {
+		return cmp.Compare(maphash.String(f.order, a)-from, maphash.String(f.order, b)-from)
+	})
 }
 
 // ask waits at the server for a table above the one at hand. The first question

@@ -198,3 +198,16 @@ func TestFollowerAsksEveryServerBeforeOneAgain(t *testing.T) {
 		}
 	}
 }
+
+func TestFollowerGoesOnFromAServerThatIsNoLongerNamed(t *testing.T) {
+	t.Parallel()
+	for range 100 {
+		servers, f := []string{"a", "b", "c"}, newFollower(self{}, nil, nil)
+		first := f.next(servers)
+		f.server, f.failed = first, 1
+		f.server = f.next(servers)
+		if f.next(slices.DeleteFunc(servers, func(s string) bool { return s == f.server })) == first {
+			t.Fatalf("after %s and %s it asks %[1]s again", first, f.server)
+		}
+	}
+}
