@@ -88,7 +88,7 @@ func (b *batchRun) readParts(parts *batchReader) {
 		if _, err := io.Copy(io.Discard, parts); err != nil {
 			return // what is behind a part that was cut has no answer
 		}
-		if len(b.waiting) == publishWindow {
+		if len(b.waiting) >= min(publishWindow, cap(b.slots)/4) { // a slow sender must not hold all slots
 			b.publish()
 		}
 	}

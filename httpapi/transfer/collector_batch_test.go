@@ -261,26 +261,30 @@ func TestPartsArePublishedTogether(t *testing.T) {
 }
 
 // A window is published while the rest of the batch is still read, so that a
-// batch has a bounded number of files open.
+// batch has a bounded number of files open, and leaves most slots to others.
 func TestWindowIsPublishedBeforeTheRest(t *testing.T) {
 	t.Parallel()
-	in := newFakeInbox(t)
-	published := make(chan struct{}, publishWindow+1)
-	in.publish = func(spool.Arrival) error { published <- struct{}{}; return nil }
-	in.begin = func(a spool.Arrival) error {
-		if a.Name == fmt.Sprintf("f%d", publishWindow) {
-			select {
-			case <-published:
-			case <-time.After(time.Minute):
-				return errors.New("nothing published before")
+	for slots, window := range map[int]int{maxStagedParts: publishWindow, 256: 64} {
+		in := newFakeInbox(t)
+		published := make(chan struct{}, window+1)
+		in.publish = func(spool.Arrival) error { published <- struct{}{}; return nil }
+		in.begin = func(a spool.Arrival) error {
+			if a.Name == fmt.Sprintf("f%d", window) {
+				select {
+				case <-published:
+				case <-time.After(time.Minute):
+					return errors.New("nothing published before")
+				}
 			}
+			return nil
 		}
-		return nil
-	}
-	s := serveCollector(t, in, nil)
-	for i, a := range s.postParts(parts(publishWindow + 1)...) {
-		if a.Err != nil {
-			t.Fatalf("part %d: %v", i, a.Err)
+		c := newTestCollector(in)
+		c.slots = make(chan struct{}, slots)
+		s := serveHandler(t, c)
+		for i, a := range s.postParts(parts(window + 1)...) {
+			if a.Err != nil {
+				t.Fatalf("part %d: %v", i, a.Err)
+			}
 		}
 	}
 }
