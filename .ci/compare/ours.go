@@ -78,7 +78,7 @@ func (s setup) carryOurs(ctx context.Context, l load, ours []*tool) (failed erro
 			continue
 		}
 		if len(r.Rows) != 1 || r.Rows[0].Files != l.files {
-			return fmt.Errorf("bucket-relay bench measured %+v, not %d files", r.Rows, l.files)
+			return errors.Join(failed, fmt.Errorf("bucket-relay bench measured %+v, not %d files", r.Rows, l.files))
 		}
 		relay.took(l, r.Rows[0].Relay.Seconds.Median)
 		limit.took(l, r.Rows[0].Limit.Seconds.Median)
