@@ -19,7 +19,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/node/routing"
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -64,8 +63,8 @@ func (o *outboxes) open(ctx context.Context, c config.Uploader) (*uploaderRole, 
 	}
 	table, _ := o.network.Table()
 	u := delivery.Open(delivery.Config{
-		MaxOpenFiles: disk.MaxOpenFiles(),
-		MaxConn:      maxConn, Window: c.Window, MaxAge: c.MaxAge, Network: o.network.ID, Spool: c.Name, History: o.history, Logger: log,
+		MaxConn: maxConn, Window: c.Window, MaxAge: c.MaxAge, Network: o.network.ID, Spool: c.Name, History: o.history, Logger: log,
+		OpenFiles: o.files,
 	}, ob, send, o.routesOf(c, table))
 	r := &uploaderRole{cfg: c, name: c.Name, outbox: ob, uploader: u, sender: s, rated: rated, log: log}
 	r.look()

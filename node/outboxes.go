@@ -17,9 +17,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -46,6 +48,7 @@ type outboxes struct {
 	access  httpapi.Access // to collectors
 	history *history.Log
 	pauses  *pauses
+	files   *delivery.OpenFiles
 	noted   *datadir.Index[formerPlace] // what the next start has to know of former ones
 	moved   chan struct{}               // capacity 1: an outbox may be another directory
 	rescans *cron.Cron
@@ -73,8 +76,8 @@ func newOutboxes(life context.Context, cfg config.Config, nodeID string, n *netw
 		return nil, err
 	}
 	o := &outboxes{
-		pauses: paused,
-		life:   life, log: log, nodeID: nodeID, network: n, access: access, history: past, noted: noted, moved: make(chan struct{}, 1),
+		pauses: paused, files: delivery.NewOpenFiles(disk.MaxOpenFiles()),
+		life: life, log: log, nodeID: nodeID, network: n, access: access, history: past, noted: noted, moved: make(chan struct{}, 1),
 		rescans: cron.New(cron.WithLocation(time.UTC), cron.WithLogger(cron.DiscardLogger),
 			cron.WithChain(cron.SkipIfStillRunning(cron.DiscardLogger), cron.Recover(cron.DiscardLogger))),
 		scans: map[string]cron.EntryID{}, cfg: slices.Clone(cfg.Uploaders), waiting: map[string]formerPlace{}, why: map[string]error{},

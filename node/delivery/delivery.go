@@ -21,6 +21,7 @@ type delivery struct {
 	unknown   time.Time         // since when its collector may have it without our knowing; zero: it has not
 	duplicate bool              // another collector may have it already
 	resume    bool              // its collector may have a part of it
+	reserved  bool              // OpenFiles counts it
 	mismatch  int               // how often its digest did not match there
 	code, why string            // the last failure
 	until     time.Time         // when it is tried again, if it waits for a reason of its own
@@ -175,15 +176,15 @@ func (l *line) takeProbe() []*delivery {
 		d := l.ds[i]
 		l.ds = slices.Insert(slices.Delete(l.ds, i, i+1), 0, d)
 	}
-	return l.take(1, batchBytes)
+	return l.take(1)
 }
 
 // fills reports whether there is enough for a full batch of n files, or of most bytes.
 func (l *line) fills(n int, most int64) bool { return len(l.ds) >= n || l.bytes >= most }
 
-// take removes up to a batch of n files, or fewer that have the bytes of one: most in all, and
+// nextBatch returns the first n files, or fewer that have the bytes of one: most in all, and
 // batchBytes of files that are in memory while they are sent.
-func (l *line) take(n int, most int64) []*delivery {
+func (l *line) nextBatch(n int, most int64) []*delivery {
 	k, bytes, held := 0, int64(0), int64(0)
 	for k < min(n, len(l.ds)) && bytes < most && held < batchBytes {
 		size := l.ds[k].item.Size
@@ -192,13 +193,18 @@ func (l *line) take(n int, most int64) []*delivery {
 		}
 		k++
 	}
-	if k == 0 {
+	return l.ds[:k]
+}
+
+// take removes up to k files.
+func (l *line) take(k int) []*delivery {
+	if k = min(k, len(l.ds)); k == 0 {
 		return nil
 	}
 	batch := slices.Clone(l.ds[:k])
 	clear(l.ds[:k])
 	l.ds = l.ds[k:]
-	l.bytes -= bytes
+	l.bytes -= bytesOf(batch)
 	if len(l.ds) == 0 {
 		l.ds = nil // gives the array back
 	}

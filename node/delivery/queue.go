@@ -73,10 +73,10 @@ func (q *queue) hasBegun() bool {
 	return q.files != nil
 }
 
-func (q *queue) setLimits(room, open int, p Pause) {
+func (q *queue) setLimits(room int, p Pause) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.room, q.openMost, q.paused = room, open, p
+	q.room, q.paused = room, p
 	signal(q.wake)
 }
 

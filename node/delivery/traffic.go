@@ -29,8 +29,6 @@ type traffic struct {
 	paused       Pause // while it holds, none begins
 	smallSending int
 	smallWeight  int64 // of the small files in them
-	smallOpen    int   // those of them that are open, and not in memory
-	openMost     int   // with so many no further batch begins; 0: no limit
 	largeSending int
 	smallLast    bool // the last request carried small files
 	itemsSending int
@@ -47,11 +45,6 @@ func (t *traffic) count(batch []*delivery, n int) {
 	}
 	t.smallSending += n
 	t.smallWeight += int64(n) * weightOf(batch)
-	for _, d := range batch {
-		if d.item.Size > heldFile {
-			t.smallOpen += n
-		}
-	}
 }
 
 // takeLocked removes the files of the next request from the queue: a batch of small ones or
@@ -77,7 +70,8 @@ func (q *queue) takeLocked(now time.Time, maxConn int) []*delivery {
 		}
 	}
 	if q.mayStartSmallLocked() {
-		if batch := q.small.take(q.batchSizeLocked(), q.batchBytesLocked()); batch != nil {
+		n := q.u.cfg.OpenFiles.reserve(q.small.nextBatch(q.batchSizeLocked(), q.batchBytesLocked()), q.smallSending == 0)
+		if batch := q.small.take(n); batch != nil {
 			q.smallLast = true
 			return batch
 		}
@@ -89,7 +83,7 @@ func (q *queue) takeLocked(now time.Time, maxConn int) []*delivery {
 }
 
 func (q *queue) takeLargeLocked() []*delivery {
-	batch := q.large.take(1, batchBytes)
+	batch := q.large.take(1)
 	if batch != nil {
 		q.smallLast = false
 	}
@@ -116,7 +110,7 @@ func (q *queue) mayStartSmallLocked() bool {
 	switch {
 	case q.smallSending == 0:
 		return true
-	case q.requests() >= q.limitLocked(), q.smallWeight >= underWayMost, q.openMost > 0 && q.smallOpen >= q.openMost:
+	case q.requests() >= q.limitLocked(), q.smallWeight >= underWayMost:
 		return false
 	}
 	return q.smallSending < eagerConns || q.small.fills(q.batchSizeLocked(), q.batchBytesLocked())

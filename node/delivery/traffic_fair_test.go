@@ -26,7 +26,7 @@ type testQueue struct {
 }
 
 func newTestQueue(maxConn int) *testQueue {
-	c := &testQueue{maxConn: maxConn, queue: newQueue(&Uploader{cfg: Config{MaxConn: maxConn}}, "c", "a")}
+	c := &testQueue{maxConn: maxConn, queue: newQueue(&Uploader{cfg: Config{MaxConn: maxConn, OpenFiles: NewOpenFiles(0)}}, "c", "a")}
 	c.kind, c.limit, c.room = peerRelay, limiter{limit: maxConn}, 4096
 	return c
 }

@@ -1,10 +1,15 @@
 package delivery
 
 import (
+	"os"
+	"path/filepath"
+	"strconv"
 	"testing"
-
+	"testing/synctest"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -117,25 +122,48 @@ func TestOnlyAQuickCollectorGetsLargeBatches(t *testing.T) {
 	}
 }
 
-func TestFewerBatchesBeginWhereFewFilesMayBeOpen(t *testing.T) {
-	for size, want := range map[int64]int{heldFile: 4, heldFile + 1: 2} {
-		to := newTestQueue(30)
-		to.pace, to.openMost = batchFiles, 100
-		for range 4096 {
-			to.push(deliveryOf(size))
-		}
+// The first queue takes all that may be open. The second goes on all the same, with little.
+func TestQueuesShareWhatMayBeOpen(t *testing.T) {
+	for size, want := range map[int64][]int{heldFile: {256, 256}, heldFile + 1: {100, openLeast}} {
+		shared := NewOpenFiles(400)
 		for range 2 { // those that have ended count no more
-			var batches [][]*delivery
-			for batch := to.takeLocked(time.Now(), 30); batch != nil; batch = to.takeLocked(time.Now(), 30) {
-				to.count(batch, 1)
-				batches = append(batches, batch)
+			var begun []*delivery
+			for i, files := range want {
+				to := newTestQueue(30)
+				to.pace, to.u.cfg.OpenFiles = batchFiles, shared
+				for range 4096 {
+					to.push(deliveryOf(size))
+				}
+				for batch := to.takeLocked(time.Now(), 30); batch != nil; batch = to.takeLocked(time.Now(), 30) {
+					to.count(batch, 1)
+					begun = append(begun, batch...)
+				}
+				if to.itemsSending != files {
+					t.Errorf("queue %d sends %d files of %d bytes, want %d", i, to.itemsSending, size, files)
+				}
 			}
-			if len(batches) != want {
-				t.Errorf("files of %d bytes: %d batches of %d, want %d", size, len(batches), len(batches[0]), want)
-			}
-			for _, batch := range batches {
-				to.count(batch, -1)
-			}
+			shared.release(append(begun, deliveryOf(size))) // a probe was never counted
 		}
 	}
+}
+
+func TestRequestsGiveTheirOpenFilesBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a"))
+		b.cfg.OpenFiles = NewOpenFiles(80)
+		for i := range 50 {
+			if err := os.WriteFile(filepath.Join(b.dir, strconv.Itoa(i)), make([]byte, heldFile+1), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		b.net.set(func(string, transfer.Offer, bool) error { return failWith(transfer.Refused, transfer.CodeUnreachable) })
+		b.start()
+		b.pass(time.Minute)
+		b.net.set(nil)
+		b.pass(time.Hour)
+		b.stop()
+		if got, free := len(b.net.got("a")), b.cfg.OpenFiles.free; got != 50 || free != 20 {
+			t.Errorf("%d of 50 files have arrived, and %d of 20 may be opened", got, free)
+		}
+	})
 }

@@ -72,9 +72,8 @@ type Config struct {
 	Spool   string        // what the outbox is called
 	History *history.Log  // is told what happens to files; may be nil
 	Logger  *slog.Logger
-	// MaxOpenFiles is the limit of the process; 0 for none. The collectors share a quarter of it, and
-	// each may have one batch more.
-	MaxOpenFiles int
+	// OpenFiles is shared by the uploaders of a process; nil for no limit.
+	OpenFiles *OpenFiles
 }
 
 // Uploader empties one outbox: it claims what is ready into the queues of those that it
@@ -112,6 +111,9 @@ type Uploader struct {
 // in its queues is taken up again.
 func Open(cfg Config, ob *outbox.Outbox, send Sender, r Routes) *Uploader {
 	ctx, cancel := context.WithCancel(context.Background())
+	if cfg.OpenFiles == nil {
+		cfg.OpenFiles = NewOpenFiles(0)
+	}
 	u := &Uploader{
 		cfg: cfg, outbox: ob, send: send, ctx: ctx, cancel: cancel,
 		queues: map[string]*queue{}, pools: map[fsm.ClusterName]*pool{},
@@ -183,12 +185,8 @@ func (u *Uploader) SetRoutes(r Routes) {
 		}
 	}
 	room := max(roomLeast, u.cfg.Window/max(1, len(listed)))
-	open := 0
-	if u.cfg.MaxOpenFiles > 0 {
-		open = max(1, u.cfg.MaxOpenFiles/4/max(1, len(listed)))
-	}
 	for _, q := range u.queues {
-		q.setLimits(room, open, r.pausedAt(q.cluster, q.id))
+		q.setLimits(room, r.pausedAt(q.cluster, q.id))
 	}
 	for _, p := range u.pools {
 		signal(p.wake)
