@@ -29,6 +29,8 @@ The relay is two nodes, an uploader and a collector, as 'start' runs them, over
 HTTP on loopback with nothing tuned and nothing left out. Every file is compared
 byte for byte at the end. Runs of the two take turns; the ratio is that of one
 run, and the median of the runs' ratios is printed with the lowest and highest.
+Small and medium also have a floor: the copy with the relay's claims and digests,
+but with no wire and no ledger.
 
 Workloads:
   small     10,000 files of 1 KiB
@@ -138,11 +140,17 @@ func printBench(w io.Writer, r bench.Report, markdown bool) {
 	}
 	for _, row := range r.Rows {
 		table.Add(benchCells(row)...)
+		if len(row.Floor) > 0 {
+			notes = append(notes, fmt.Sprintf("%s: the floor, a copy with the relay's claims and digests, takes %s", row.Name, timeText(row.Floor)))
+		}
 		if row.Name == bench.Latency {
 			relay, limit := row.Relay.Latency, row.Limit.Latency
 			notes = append(notes, fmt.Sprintf("latency: p99 %s, at most %s; of the limit, %s and %s",
 				timeText(relay.P99), timeText(relay.Max), timeText(limit.P99), timeText(limit.Max)))
 		}
+	}
+	for _, warning := range r.Warnings {
+		notes = append(notes, "warning: "+warning)
 	}
 	print, bullet := table.Print, ""
 	if markdown {

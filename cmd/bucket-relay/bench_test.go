@@ -18,9 +18,10 @@ func TestPrintBench(t *testing.T) {
 		Machine: bench.Machine{Cores: 2, CPU: "Z80", Kernel: "6.1", Platform: "linux/amd64", Go: "go1", FileSystem: "xfs on /dev/x"},
 		Rows: []bench.Row{
 			{
-				Workload: bench.Workload{Name: bench.Small, Files: 1000, FileBytes: 1 << 10}, Limit: bench.Times{Seconds: bench.Spread{1, 0.5, 0.25}},
-				Relay: bench.Relay{Times: bench.Times{Seconds: bench.Spread{4, 2, 1}}, FirstSeconds: bench.Spread{0.005}, Uploader: usage, Collector: usage},
-				Ratio: bench.Spread{0.25, 0.2, 0.3},
+				Workload: bench.Workload{Name: bench.Small, Files: 1000, FileBytes: 1 << 10},
+				Limit:    bench.Limit{Times: bench.Times{Seconds: bench.Spread{1, 0.5, 0.25}}},
+				Relay:    bench.Relay{Times: bench.Times{Seconds: bench.Spread{4, 2, 1}}, FirstSeconds: bench.Spread{0.005}, Uploader: usage, Collector: usage},
+				Ratio:    bench.Spread{0.25, 0.2, 0.3},
 			},
 			latency,
 			{Workload: bench.Workload{Name: bench.Medium, Files: 7, FileBytes: 1 << 10}, Error: "medium, run 2: broken"},

@@ -23,6 +23,9 @@ import (
 // writing, unless one is running. So the disk is busy from the start.
 const earlyBytes = 8 << 20
 
+// sourcesText says in a report what create does.
+const sourcesText = "incompressible, made and synced before the clock starts; the page cache holds them for both sides"
+
 // content makes the bytes of a workload's files from their number, so that a copy can
 // be compared without its source. The bytes do not compress.
 type content struct {

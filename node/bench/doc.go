@@ -10,7 +10,8 @@
 //     ordinary configuration, over loopback HTTP in a static network; see relay.go.
 //
 // Runs take turns in which of the two goes first, since what was done just before
-// weighs on what follows. A ratio is that of one run.
+// weighs on what follows. A ratio is that of one run. After both comes the floor of
+// [Small] and [Medium], which shows what a relay's guarantees cost by themselves; see floor.go.
 //
 // # What is fair
 //

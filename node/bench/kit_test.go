@@ -77,7 +77,7 @@ func testConfig(t *testing.T, workloads ...Workload) Config {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Config{Dir: t.TempDir(), Binary: self, Workloads: workloads, Runs: 1, Seed: 7, Progress: func(string) {}}
+	return Config{Dir: t.TempDir(), Binary: self, Version: "test", Workloads: workloads, Runs: 1, Seed: 7, Progress: func(string) {}}
 }
 
 // mustBeGone fails the test if anything is left in dir, or a process that was

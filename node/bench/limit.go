@@ -2,7 +2,10 @@ package bench
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"time"
@@ -21,6 +24,7 @@ type copier struct {
 	content
 	src, dst disk.Dir
 	alone    bool // each file has its own sync
+	digests  bool // each byte goes through two SHA-256, as at the two ends of a relay
 }
 
 // openCopier opens the directories that the workload's files go from and to.
@@ -40,6 +44,30 @@ func (c copier) close() { _, _ = c.src.Close(), c.dst.Close() }
 // limit has the workload copied within dir, and notes what that took.
 func (m measurement) limit(ctx context.Context, dir string) error {
 	m.step("limit")
+	return m.withCopier(ctx, dir, func(c copier, target string) (err error) {
+		took, atOnce := &m.row.Limit, 1
+		begin, used := time.Now(), processorTime()
+		if m.w.Name == Latency {
+			var delays Spread
+			delays, err = m.spaced(ctx, target, func(i int) error { return c.copy(ctx, i, i+1) })
+			took.addDelays(delays)
+		} else {
+			atOnce = min(parts, c.files)
+			err = c.inParts(ctx, c.copy)
+			took.Seconds = append(took.Seconds, time.Since(begin).Seconds())
+		}
+		took.CPUSeconds = append(took.CPUSeconds, (processorTime() - used).Seconds())
+		took.Best = fmt.Sprintf("syncfs x%d", atOnce)
+		if c.alone {
+			took.Best = fmt.Sprintf("fsync x%d", atOnce)
+		}
+		took.Ways = []Timing{{Way: took.Best, Seconds: took.Seconds}}
+		return err
+	})
+}
+
+// withCopier makes the workload's files in dir, has them copied, and compares the copies.
+func (m measurement) withCopier(ctx context.Context, dir string, copyAll func(c copier, target string) error) error {
 	source, target := filepath.Join(dir, "source"), filepath.Join(dir, "target")
 	if err := errors.Join(m.files.create(ctx, source), os.Mkdir(target, 0o750)); err != nil {
 		return err
@@ -50,34 +78,24 @@ func (m measurement) limit(ctx context.Context, dir string) error {
 	}
 	defer c.close()
 	c.alone = m.w.Name == Latency || errors.Is(c.dst.SyncAll(), errors.ErrUnsupported)
-	if m.w.Name == Latency {
-		var delays Spread
-		delays, err = m.spaced(ctx, target, func(i int) error { return c.copy(ctx, i, i+1) })
-		m.row.Limit.addDelays(delays)
-	} else {
-		begin := time.Now()
-		err = c.copyAll(ctx)
-		m.row.Limit.Seconds = append(m.row.Limit.Seconds, time.Since(begin).Seconds())
-	}
-	if err != nil {
+	if err := copyAll(c, target); err != nil {
 		return err
 	}
 	return c.check(target)
 }
 
-func (c copier) copyAll(ctx context.Context) error {
+// inParts calls do for all parts that have files, at the same time.
+func (c copier) inParts(ctx context.Context, do func(ctx context.Context, first, end int) error) error {
 	g, ctx := errgroup.WithContext(ctx)
-	for part := range parts {
-		g.Go(func() error { return c.copy(ctx, c.files*part/parts, c.files*(part+1)/parts) })
+	n := min(parts, c.files)
+	for part := range n {
+		g.Go(func() error { return do(ctx, c.files*part/n, c.files*(part+1)/n) })
 	}
 	return g.Wait()
 }
 
 // copy moves the files first to end-1, each step for all of them before the next.
 func (c copier) copy(ctx context.Context, first, end int) error {
-	if first == end {
-		return nil
-	}
 	buf := c.buffer()
 	for i := first; i < end; i++ {
 		if err := c.write(ctx, i, buf); err != nil {
@@ -112,7 +130,11 @@ func (c copier) write(ctx context.Context, i int, buf []byte) error {
 		return err
 	}
 	defer func() { _ = f.Close() }()
-	return writeFile(ctx, c.dst, "."+nameOf(i), f, buf, c.alone)
+	var from io.Reader = f
+	if c.digests {
+		from = io.TeeReader(f, io.MultiWriter(sha256.New(), sha256.New()))
+	}
+	return writeFile(ctx, c.dst, "."+nameOf(i), from, buf, c.alone)
 }
 
 // produce renames file i into an outbox, as a producer does.

@@ -15,28 +15,56 @@ import (
 type Machine struct {
 	Cores      int    `json:"cores"`
 	CPU        string `json:"cpu"`
+	Memory     int64  `json:"memory_bytes,omitempty"`
 	Kernel     string `json:"kernel"`
 	Platform   string `json:"platform"` // as linux/amd64
 	Go         string `json:"go"`
+	Dir        string `json:"dir"`         // where the files were
 	FileSystem string `json:"file_system"` // that was measured, as "ext4 on /dev/vda"
 }
 
 // thisMachine describes the machine and the file system of dir.
 func thisMachine(dir string) Machine {
-	m := Machine{Cores: runtime.NumCPU(), Platform: runtime.GOOS + "/" + runtime.GOARCH, Go: runtime.Version(), FileSystem: fileSystemOf(dir)}
-	if release, err := os.ReadFile("/proc/sys/kernel/osrelease"); err == nil {
-		m.Kernel = "Linux " + strings.TrimSpace(string(release))
+	m := Machine{
+		Cores: runtime.NumCPU(), Kernel: outputOf("uname", "-sr"), Platform: runtime.GOOS + "/" + runtime.GOARCH, Go: runtime.Version(),
+		Dir: dir, FileSystem: fileSystemOf(dir),
 	}
-	cpus, _ := os.ReadFile("/proc/cpuinfo") // on Linux only
+	if runtime.GOOS == "darwin" {
+		m.CPU = outputOf("sysctl", "-n", "machdep.cpu.brand_string")
+		_, _ = fmt.Sscan(outputOf("sysctl", "-n", "hw.memsize"), &m.Memory)
+		return m
+	}
+	cpus, _ := os.ReadFile("/proc/cpuinfo")
 	_, model, _ := strings.Cut(string(cpus), "model name\t: ")
 	m.CPU, _, _ = strings.Cut(model, "\n")
+	memory, _ := os.ReadFile("/proc/meminfo")
+	_, _ = fmt.Sscanf(string(memory), "MemTotal: %d kB", &m.Memory)
+	m.Memory <<= 10
 	return m
 }
 
+// warnings say what about the disk makes the figures mean less.
+func (m Machine) warnings() []string {
+	switch {
+	case strings.HasPrefix(m.FileSystem, "tmpfs"), strings.HasPrefix(m.FileSystem, "ramfs"):
+		return []string{m.Dir + " is in memory, so the figures say nothing about a disk; choose one with --dir"}
+	case strings.HasPrefix(m.FileSystem, noJournal):
+		return []string{noJournal + " creates files slowly for a minute after many were removed; --ext4 measures on an image that has one"}
+	}
+	return nil
+}
+
+// outputOf returns what a program prints, or nothing where there is no such program.
+func outputOf(program string, args ...string) string {
+	out, _ := exec.Command(program, args...).Output()
+	return strings.TrimSpace(string(out))
+}
+
+const noJournal = "ext4 without a journal"
+
 // fileSystemOf words the mount that dir is below.
 func fileSystemOf(dir string) string {
-	out, _ := exec.Command("findmnt", "--noheadings", "--output", "FSTYPE,SOURCE,MAJ:MIN", "--target", dir).Output()
-	found := strings.Fields(string(out))
+	found := strings.Fields(outputOf("findmnt", "--noheadings", "--output", "FSTYPE,SOURCE,MAJ:MIN", "--target", dir))
 	if len(found) != 3 {
 		return ""
 	}
@@ -44,7 +72,7 @@ func fileSystemOf(dir string) string {
 	device, err := filepath.EvalSymlinks("/sys/dev/block/" + found[2])
 	journals, _ := filepath.Glob("/proc/fs/jbd2/" + filepath.Base(device) + "-*")
 	if found[0] == "ext4" && err == nil && len(journals) == 0 {
-		return "ext4 without a journal on " + found[1]
+		return noJournal + " on " + found[1]
 	}
 	return found[0] + " on " + found[1]
 }

@@ -93,7 +93,7 @@ func (m measurement) relay(ctx context.Context, dir string) error {
 	if err := m.through(ctx, r); err != nil {
 		return err
 	}
-	m.row.Relay.Arrived = m.w.Files
+	m.row.Relay.Arrived, m.row.Relay.ByRun = m.w.Files, m.row.Relay.Seconds
 	return m.files.check(r.inbox)
 }
 
@@ -108,21 +108,28 @@ func (m measurement) through(ctx context.Context, r *relay) (err error) {
 			err = failed
 		}
 	}()
-	if err := m.start(ctx, nodes, r, "collector", &m.row.Relay.Collector); err != nil {
+	took, begin := &m.row.Relay, time.Now()
+	if err := m.start(ctx, nodes, r, "collector", &took.Collector); err != nil {
 		return err
 	}
 	if err := awaitReady(ctx, r.ports[1]); err != nil {
 		return err
 	}
-	begin := time.Now()
-	if err := m.start(ctx, nodes, r, "uploader", &m.row.Relay.Uploader); err != nil {
+	collectorReady, begin := time.Since(begin), time.Now()
+	if err := m.start(ctx, nodes, r, "uploader", &took.Uploader); err != nil {
 		return err
 	}
-	if !m.w.waits() {
-		if err := awaitReady(ctx, r.ports[0]); err != nil {
-			return err
-		}
-		begin = time.Now()
+	g, both := errgroup.WithContext(ctx)
+	if m.w.waits() {
+		g.Go(func() error { return m.send(both, r, begin) })
 	}
-	return m.send(ctx, r, begin)
+	g.Go(func() error {
+		err := awaitReady(both, r.ports[0])
+		took.ReadySeconds = append(took.ReadySeconds, max(collectorReady, time.Since(begin)).Seconds())
+		return err
+	})
+	if err := g.Wait(); err != nil || m.w.waits() {
+		return err
+	}
+	return m.send(ctx, r, time.Now())
 }

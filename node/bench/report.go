@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Report is what Run found. Its JSON is for programs: names keep their meaning.
+// Report is what Run found. Its JSON is for programs: names are added, never changed or taken away.
 type Report struct {
 	Version     string    `json:"version"`
 	Started     time.Time `json:"started"`
@@ -14,6 +14,8 @@ type Report struct {
 	Runs        int       `json:"runs"`
 	Key         bool      `json:"key"` // the nodes had a network key
 	Machine     Machine   `json:"machine"`
+	Sources     string    `json:"sources"`            // how they are made, in words
+	Warnings    []string  `json:"warnings,omitempty"` // why the figures may mean less than they seem to
 	Rows        []Row     `json:"rows"`
 }
 
@@ -21,15 +23,42 @@ type Report struct {
 type Row struct {
 	Workload
 	// Error, if not empty, says why it could not be measured. Nothing but Workload
-	// is set then.
+	// and Against is set then.
 	Error string `json:"error,omitempty"`
 	// Limit is that of the best durable copy in one process. Queue and Backlog have none.
-	Limit Times `json:"limit,omitzero"`
-	Relay Relay `json:"relay"`
+	Limit Limit `json:"limit,omitzero"`
+	// Floor is the seconds of that copy with a relay's claims and digests, but no wire and
+	// no ledger. Small and Medium have one.
+	Floor Spread `json:"floor_s,omitempty"`
+	Relay Relay  `json:"relay"`
+	// Against says what Ratio is to: "limit" or "small".
+	Against Name `json:"against"`
 	// Ratio is how much of the limit the relay reaches: 1 is as fast, 0.5 takes twice
 	// the time. For Latency it is that of the medians of single files, for Queue and
 	// Backlog that of the rate to Small's in the same run; none if Small has failed.
 	Ratio Spread `json:"ratio"`
+}
+
+// newRow returns the row of a workload that is not measured yet.
+func newRow(w Workload) Row {
+	if w.waits() {
+		return Row{Workload: w, Against: Small}
+	}
+	return Row{Workload: w, Against: "limit"}
+}
+
+// Limit is what the copy in one process made of a workload.
+type Limit struct {
+	Times
+	CPUSeconds Spread   `json:"cpu_s"` // user and system
+	Best       string   `json:"best"`  // how it synced and how many parts it copied at a time, as "syncfs x16"
+	Ways       []Timing `json:"ways"`  // has Best alone
+}
+
+// Timing is what a way to copy took in each run.
+type Timing struct {
+	Way     string    `json:"way"`
+	Seconds []float64 `json:"seconds"`
 }
 
 // Times are what a workload took in each run.
@@ -49,10 +78,13 @@ type Relay struct {
 	// in the inbox and no claim is left. For Queue and Backlog, from the start of the
 	// uploader's process; for Latency, from rename to visible.
 	Times
-	Arrived      int    `json:"arrived,omitempty"` // files
-	FirstSeconds Spread `json:"first_s"`           // until the first file is visible
-	Uploader     Usage  `json:"uploader"`
-	Collector    Usage  `json:"collector"`
+	ByRun        []float64 `json:"by_run"`            // Seconds, of each run
+	Arrived      int       `json:"arrived,omitempty"` // files
+	FirstSeconds Spread    `json:"first_s"`           // until the first file is visible
+	DropSeconds  Spread    `json:"drop_s"`            // of the renames into the outbox
+	ReadySeconds Spread    `json:"ready_s"`           // from the start of a node until it is ready; the slower of the two
+	Uploader     Usage     `json:"uploader"`
+	Collector    Usage     `json:"collector"`
 }
 
 // Usage is what a process used from its start to its end.

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -52,12 +51,13 @@ func Run(ctx context.Context, cfg Config) (report Report, err error) {
 // measureAll makes all runs, of all workloads in each that have not failed.
 func measureAll(ctx context.Context, cfg Config, dir string) (Report, error) {
 	started := time.Now()
-	report := Report{Version: cfg.Version, Started: started.UTC(), Runs: cfg.Runs, Key: cfg.Key, Machine: thisMachine(dir)}
-	if strings.HasPrefix(report.Machine.FileSystem, "tmpfs") {
-		cfg.Progress("warning: " + dir + " is in memory, so the figures say nothing about a disk; choose one with --dir")
+	report := Report{Version: cfg.Version, Started: started.UTC(), Runs: cfg.Runs, Key: cfg.Key, Machine: thisMachine(dir), Sources: sourcesText}
+	report.Warnings = report.Machine.warnings()
+	for _, warning := range report.Warnings {
+		cfg.Progress("warning: " + warning)
 	}
 	for _, w := range cfg.Workloads {
-		report.Rows = append(report.Rows, Row{Workload: w})
+		report.Rows = append(report.Rows, newRow(w))
 	}
 	var failed []error
 	for run := range cfg.Runs {
@@ -76,7 +76,7 @@ func measureAll(ctx context.Context, cfg Config, dir string) (Report, error) {
 			if err != nil {
 				err = fmt.Errorf("%s, run %d: %w", w.Name, run+1, err)
 				failed = append(failed, err)
-				*row = Row{Workload: w, Error: err.Error()}
+				*row = Row{Workload: w, Against: row.Against, Error: err.Error()}
 				continue
 			}
 			row.compare(report.Rows)
@@ -97,7 +97,7 @@ type measurement struct {
 }
 
 // measure takes the limit and the relay in turns, each in a directory of its own: each
-// second run begins with the relay.
+// second run begins with the relay. The floor comes after both.
 func (m measurement) measure(ctx context.Context) error {
 	sides := []func(ctx context.Context, dir string) error{m.limit, m.relay}
 	if m.w.waits() {
@@ -105,6 +105,9 @@ func (m measurement) measure(ctx context.Context) error {
 	}
 	if m.run%2 == 1 {
 		slices.Reverse(sides)
+	}
+	if m.w.Name == Small || m.w.Name == Medium {
+		sides = append(sides, m.floor)
 	}
 	for _, side := range sides {
 		dir, err := os.MkdirTemp(m.dir, string(m.w.Name)+".")

@@ -4,7 +4,6 @@ package bench
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"os"
 	"path/filepath"
@@ -48,9 +47,7 @@ func TestRunMeasuresEverything(t *testing.T) {
 	if m := report.Machine; m.Cores < 1 || m.Platform == "" {
 		t.Errorf("machine %+v", m)
 	}
-	if text, err := json.Marshal(report); err != nil || !strings.Contains(string(text), `"ratio":{"max":`) {
-		t.Errorf("%v: %s", err, text)
-	}
+	mustHaveReleasedFields(t, report)
 }
 
 func TestNodesHaveAKeyWhenAskedTo(t *testing.T) {
@@ -65,12 +62,15 @@ func TestNodesHaveAKeyWhenAskedTo(t *testing.T) {
 
 // TestStopCleansUp ends a measurement at each of its kinds of steps.
 func TestStopCleansUp(t *testing.T) {
-	for _, at := range []string{"limit", "making the files", "relay"} {
+	for _, at := range []string{"limit", "making the files", "relay", "floor"} {
 		t.Run(at, func(t *testing.T) {
 			cfg := testConfig(t, Workload{Name: Latency, Files: 2, FileBytes: 10, Every: time.Hour})
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			if at != "limit" {
+			switch at {
+			case "floor":
+				cfg.Workloads = []Workload{{Name: Small, Files: 20, FileBytes: 1}}
+			case "making the files", "relay":
 				cfg.Workloads = []Workload{{Name: Queue, Files: 3000, FileBytes: 1}}
 			}
 			cfg.Progress = func(text string) {

@@ -30,8 +30,16 @@ func (m measurement) send(ctx context.Context, r *relay, begin time.Time) error 
 		return err
 	}
 	defer p.close()
-	if took := &m.row.Relay; m.w.Name == Latency {
-		delays, err := m.spaced(ctx, r.inbox, p.produce)
+	took := &m.row.Relay
+	took.DropSeconds = append(took.DropSeconds, 0)
+	produce := func(i int) error {
+		before := time.Now()
+		err := p.produce(i)
+		took.DropSeconds[len(took.DropSeconds)-1] += time.Since(before).Seconds()
+		return err
+	}
+	if m.w.Name == Latency {
+		delays, err := m.spaced(ctx, r.inbox, produce)
 		if err == nil {
 			took.addDelays(delays)
 			took.FirstSeconds = append(took.FirstSeconds, delays[0])
@@ -42,7 +50,7 @@ func (m measurement) send(ctx context.Context, r *relay, begin time.Time) error 
 	if !m.w.waits() {
 		g.Go(func() error {
 			for i := range m.w.Files {
-				if err := p.produce(i); err != nil {
+				if err := produce(i); err != nil {
 					return err
 				}
 			}

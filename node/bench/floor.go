@@ -1,0 +1,44 @@
+package bench
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// floor has the workload copied within dir as the limit does, with what no relay of this kind
+// can do without: it claims each file by a rename into a queue, syncs that, and makes a digest
+// for each end. What the relay takes beyond it goes to the producer, the wire and the ledger.
+func (m measurement) floor(ctx context.Context, dir string) error {
+	m.step("floor")
+	path := filepath.Join(dir, "queue")
+	if err := os.Mkdir(path, 0o750); err != nil {
+		return err
+	}
+	queue, err := disk.Open(path)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = queue.Close() }()
+	return m.withCopier(ctx, dir, func(c copier, _ string) error {
+		outbox := c.src
+		c.src, c.digests = queue, true
+		begin := time.Now()
+		err := c.inParts(ctx, func(ctx context.Context, first, end int) error {
+			for i := first; i < end; i++ {
+				if err := outbox.Rename(nameOf(i), queue, nameOf(i)); err != nil {
+					return err
+				}
+			}
+			if err := queue.Sync(); err != nil {
+				return err
+			}
+			return c.copy(ctx, first, end)
+		})
+		m.row.Floor = append(m.row.Floor, time.Since(begin).Seconds())
+		return err
+	})
+}
