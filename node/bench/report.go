@@ -125,7 +125,11 @@ func (s Spread) At(share float64) float64 {
 	if len(s) == 0 {
 		return 0
 	}
-	return slices.Sorted(slices.Values(s))[int(share*float64(len(s)-1)+0.5)]
+	sorted := slices.Sorted(slices.Values(s))
+	if share == 0.5 { // of an even number, the mean of the two in the middle
+		return (sorted[(len(s)-1)/2] + sorted[len(s)/2]) / 2
+	}
+	return sorted[int(share*float64(len(s)-1)+0.5)]
 }
 
 // MarshalJSON implements json.Marshaler.

@@ -139,6 +139,7 @@ func TestSpread(t *testing.T) {
 		want   float64
 	}{
 		{nil, 0.5, 0}, {Spread{4}, 0.99, 4}, {Spread{3, 1, 2}, 0.5, 2}, {Spread{3, 1, 2}, 0, 1}, {Spread{3, 1, 2}, 1, 3},
+		{Spread{4, 1}, 0.5, 2.5}, {Spread{9, 1, 2, 4}, 0.5, 3},
 	} {
 		if got := c.values.At(c.share); got != c.want {
 			t.Errorf("%v of %v: got %v, want %v", c.share, c.values, got, c.want)
