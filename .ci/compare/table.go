@@ -48,7 +48,8 @@ func rate(l load, seconds []float64) string {
 	if math.IsInf(s[len(s)-1], 1) {
 		return "failed"
 	}
-	text := fmt.Sprintf("%.0f%s", amount/s[len(s)/2], unit)
+	median := (s[(len(s)-1)/2] + s[len(s)/2]) / 2
+	text := fmt.Sprintf("%.0f%s", amount/median, unit)
 	if len(s) > 1 {
 		text += fmt.Sprintf(" (%.0f-%.0f)", amount/s[len(s)-1], amount/s[0])
 	}
