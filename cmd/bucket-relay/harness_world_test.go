@@ -322,12 +322,15 @@ func (n *node) spools(into any) {
 }
 
 // claimed lists the files that are under way, as paths below .relay. One that is for
-// several collectors counts once for each.
+// several collectors counts once for each. A walk misses a file that moves to a queue which it has
+// passed, so it takes several to say that there is none.
 func (o *outbox) claimed() []string {
 	var out []string
-	for _, dir := range []string{"queues", "old"} {
-		for _, name := range listFiles(o.t, filepath.Join(o.dir, ".relay", dir)) {
-			out = append(out, filepath.Join(dir, name))
+	for walk := 0; walk < 3 && len(out) == 0; walk++ {
+		for _, dir := range []string{"old", "queues"} {
+			for _, name := range listFiles(o.t, filepath.Join(o.dir, ".relay", dir)) {
+				out = append(out, filepath.Join(dir, name))
+			}
 		}
 	}
 	return out

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -185,19 +186,17 @@ func idOf(name string) string {
 }
 
 // awaitAll waits until everything that was handed over is published and nothing
-// is left on the outbox's side.
+// is left on the outbox's side. That side alone does not tell: a look can miss a file that moves.
 func (r *cutRun) awaitAll() {
 	r.t.Helper()
 	waitFor(r.t, 2*patienceLimit, "all files published", func() (bool, string) {
-		held := r.held()
-		return len(held) == 0, fmt.Sprintf("%d of %d are held", len(held), r.producer.samples.made())
-	})
-	published := r.published()
-	for _, name := range r.producer.names() {
-		if published[idOf(name)] == 0 {
-			r.t.Errorf("%s is lost", name)
+		if held := r.held(); len(held) > 0 {
+			return false, fmt.Sprintf("%d of %d are held", len(held), r.producer.samples.made())
 		}
-	}
+		published := r.published()
+		lost := slices.DeleteFunc(r.producer.names(), func(name string) bool { return published[idOf(name)] > 0 })
+		return len(lost) == 0, fmt.Sprintf("lost: %q", lost)
+	})
 }
 
 // checkOnce fails the test if anything was published twice. A file that was not

@@ -125,7 +125,7 @@ func cutAtStep(t *testing.T, point string, nth int, scene cutScene) {
 func (r *cutRun) awaitIdleOrDead() {
 	r.t.Helper()
 	waitFor(r.t, patienceLimit, "wave over", func() (bool, string) {
-		left := append(r.out.claimed(), r.out.waiting()...)
+		left := append(r.out.waiting(), r.out.claimed()...) // in the order in which files move
 		return !r.owner.running() || len(left) == 0, fmt.Sprintf("left %q", left)
 	})
 }
