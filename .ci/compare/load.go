@@ -28,8 +28,8 @@ func (s setup) loads() []load {
 	some := func(n float64) int { return max(int(n*s.scale), 1) }
 	return []load{
 		{"small", s.scale, some(10_000), 1 << 10},
-		{"medium", 0.3 * s.scale, some(3_000), 100 << 10}, // of 10,000
-		{"large", s.scale, 1, int64(some(2 << 30))},
+		{"medium", 0.3 * s.scale, some(3_000), 100 << 10},      // of 10,000
+		{"large", s.scale, 1, int64(max(some(2<<30), 16<<20))}, // bench goes no lower
 	}
 }
 

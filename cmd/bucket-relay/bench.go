@@ -68,7 +68,7 @@ Linux).`,
 	cmd.Flags().IntVar(&cfg.Runs, "runs", 3, "how often; with --quick, once unless given")
 	scale := cmd.Flags().Float64("scale", 1, "how many files, or bytes of the large one: 0.1 is a tenth")
 	cmd.Flags().Bool("drain", true, "wait until all of backlog is through, which it always does")
-	quick := cmd.Flags().Bool("quick", false, "a tenth of everything, one run")
+	quick := cmd.Flags().Bool("quick", false, "fewer and smaller files, one run")
 	ext4 := cmd.Flags().String("ext4", "", "measure on an ext4 image of this size, such as 8GiB (root, Linux)")
 	xfs := cmd.Flags().String("xfs", "", "the same with XFS")
 	cmd.Flags().StringVar(&cfg.ProfileDir, "profile", "", "a directory for CPU profiles of both nodes of each run")
@@ -81,8 +81,9 @@ Linux).`,
 	completeFlag(cmd, "workload", words("small", "medium", "large", "latency", "queue", "backlog"))
 	noCompletion(cmd, "runs", "scale", "ext4", "xfs", "seed")
 	return localCommand(cmd, func(ctx context.Context, c *call) (err error) {
+		all := bench.Standard()
 		if *quick {
-			*scale /= 10
+			all = bench.Quick()
 		}
 		if *quick && !cmd.Flags().Changed("runs") {
 			cfg.Runs = 1
@@ -93,11 +94,15 @@ Linux).`,
 		if c.json && *markdown || *ext4 != "" && *xfs != "" {
 			return usageError{errors.New("--json and --markdown, --ext4 and --xfs: not both")}
 		}
-		if cfg.Workloads, err = bench.Pick(*names, *scale); err != nil {
+		if cfg.Workloads, err = bench.Pick(all, *names, *scale); err != nil {
 			return usageError{err}
 		}
-		if cfg.Image, cfg.ImageSize = "ext4", *ext4; *xfs != "" {
-			cfg.Image, cfg.ImageSize = "xfs", *xfs
+		size := *ext4
+		if cfg.Image = "ext4"; *xfs != "" {
+			cfg.Image, size = "xfs", *xfs
+		}
+		if cfg.ImageBytes, err = bench.ParseImageSize(size); err != nil {
+			return usageError{fmt.Errorf("--%s %q: %w", cfg.Image, size, err)}
 		}
 		return measure(ctx, c, cfg, *markdown)
 	})

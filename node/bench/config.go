@@ -32,10 +32,11 @@ type Config struct {
 	Key bool
 	// Seed of the files' content.
 	Seed uint64
-	// ImageSize, if not empty, is that of a file system, such as "8GiB", which is made in a
+	// ImageBytes, if not 0, is the size of a file system which is made in a
 	// file in Dir and measured in place of Dir's own. Image is its kind, "ext4" or "xfs".
 	// Linux, root.
-	Image, ImageSize string
+	ImageBytes int64
+	Image      string
 	// ProfileDir, if not empty, is a directory that gets a CPU profile of each node
 	// of each run: <workload>-<run>-uploader.pprof, -collector.pprof.
 	ProfileDir string

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"os/exec"
+	"strconv"
 	"strings"
 )
 
@@ -17,15 +19,29 @@ var makeFileSystem = map[string][]string{
 	"xfs":  {"-q", "-K"},
 }
 
+// ParseImageSize reads a size such as 512MiB or 8G; all units are powers of 1024. Empty is 0.
+func ParseImageSize(text string) (int64, error) {
+	if text == "" {
+		return 0, nil
+	}
+	digits := strings.TrimRight(text, "KMGTiB")
+	shift, known := map[string]int{"": 0, "B": 0, "K": 10, "M": 20, "G": 30, "T": 40}[strings.TrimSuffix(text[len(digits):], "iB")]
+	n, err := strconv.ParseInt(digits, 10, 64)
+	if err != nil || !known || n < 1 || n > math.MaxInt64>>shift {
+		return 0, errors.New("want a size such as 512MiB or 8GiB")
+	}
+	return n << shift, nil
+}
+
 // mountImage makes a file system of a kind in a file of a size, and mounts it.
-func mountImage(ctx context.Context, kind, file, size, dir string) error {
+func mountImage(ctx context.Context, kind, file, dir string, size int64) error {
 	if os.Geteuid() != 0 {
 		return errors.New("only root may mount it: run this with sudo, or measure the disk as it is")
 	}
 	if err := os.Mkdir(dir, 0o750); err != nil {
 		return err
 	}
-	if _, err := runTool(ctx, "fallocate", "--length", size, file); err != nil {
+	if _, err := runTool(ctx, "fallocate", "--length", strconv.FormatInt(size, 10), file); err != nil {
 		return err
 	}
 	if _, err := runTool(ctx, "mkfs."+kind, append(makeFileSystem[kind], file)...); err != nil {

@@ -21,7 +21,7 @@ func TestImageIsMeasuredAndUnmounted(t *testing.T) {
 		stop bool
 	}{{"ext4", false}, {"ext4", true}, {"xfs", false}} {
 		cfg := testConfig(t, Workload{Name: Small, Files: 20, FileBytes: 1 << 10})
-		cfg.Image, cfg.ImageSize = c.kind, "512MiB"
+		cfg.Image, cfg.ImageBytes = c.kind, 512<<20
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		cfg.Progress = func(text string) {
@@ -52,7 +52,7 @@ func TestImageIsMeasuredAndUnmounted(t *testing.T) {
 // TestAnImageIsRefusedWhenItIsTooSmall for what is to be measured in it.
 func TestAnImageIsRefusedWhenItIsTooSmall(t *testing.T) {
 	cfg := testConfig(t, Workload{Name: Large, Files: 1, FileBytes: 200 << 20})
-	cfg.Image, cfg.ImageSize = "ext4", "256MiB"
+	cfg.Image, cfg.ImageBytes = "ext4", 256<<20
 	if _, err := Run(t.Context(), cfg); !errors.Is(err, ErrSpace) {
 		t.Errorf("got %v", err)
 	}

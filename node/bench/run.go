@@ -34,10 +34,10 @@ func Run(ctx context.Context, cfg Config) (report Report, err error) {
 	if err != nil {
 		return Report{}, err
 	}
-	if cfg.ImageSize != "" {
+	if cfg.ImageBytes != 0 {
 		image := filepath.Join(dir, "image")
 		dir = filepath.Join(dir, "mounted")
-		if err := mountImage(ctx, cfg.Image, image, cfg.ImageSize, dir); err != nil {
+		if err := mountImage(ctx, cfg.Image, image, dir, cfg.ImageBytes); err != nil {
 			return Report{}, fmt.Errorf("%s image: %w", cfg.Image, err)
 		}
 		defer func() { err = errors.Join(err, unmount(dir)) }()

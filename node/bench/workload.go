@@ -29,23 +29,42 @@ type Workload struct {
 	Every     time.Duration `json:"every_ns,omitempty"` // Latency: between one file and the next
 }
 
-// Pick returns the workloads with these names, scaled: a scale of 0.1 gives a tenth of
-// the files, or of the one file's bytes. Queue and Backlog bring Small along, which they
-// are compared with.
-func Pick(names []string, scale float64) ([]Workload, error) {
-	if len(names) == 0 {
-		return nil, errors.New("no workload given")
-	}
-	if !(scale > 0 && scale <= 100) {
-		return nil, fmt.Errorf("scale %v: want more than 0, at most 100", scale)
-	}
-	all := []Workload{
+// largeLeast is the smallest that Large is scaled to: a relay sends smaller files in another way.
+const largeLeast = 16 << 20
+
+// Standard returns all workloads at their full size.
+func Standard() []Workload {
+	return []Workload{
 		{Name: Small, Files: 10_000, FileBytes: 1 << 10},
 		{Name: Medium, Files: 10_000, FileBytes: 100 << 10},
 		{Name: Large, Files: 1, FileBytes: 2 << 30},
 		{Name: Latency, Files: 400, FileBytes: 1 << 10, Every: 50 * time.Millisecond},
 		{Name: Queue, Files: 200_000, FileBytes: 1 << 10},
 		{Name: Backlog, Files: 1_000_000, FileBytes: 1 << 10},
+	}
+}
+
+// Quick returns all workloads at a size that takes seconds.
+func Quick() []Workload {
+	return []Workload{
+		{Name: Small, Files: 1_000, FileBytes: 1 << 10},
+		{Name: Medium, Files: 300, FileBytes: 100 << 10},
+		{Name: Large, Files: 1, FileBytes: 256 << 20},
+		{Name: Latency, Files: 40, FileBytes: 1 << 10, Every: 50 * time.Millisecond},
+		{Name: Queue, Files: 5_000, FileBytes: 1 << 10},
+		{Name: Backlog, Files: 50_000, FileBytes: 1 << 10},
+	}
+}
+
+// Pick returns those of all workloads that have these names, scaled: a scale of 0.1 gives a tenth of
+// the files, or of the one file's bytes. Queue and Backlog bring Small along, which they
+// are compared with.
+func Pick(all []Workload, names []string, scale float64) ([]Workload, error) {
+	if len(names) == 0 {
+		return nil, errors.New("no workload given")
+	}
+	if !(scale > 0 && scale <= 100) {
+		return nil, fmt.Errorf("scale %v: want more than 0, at most 100", scale)
 	}
 	wanted := make(map[Name]bool)
 	for _, name := range names {
@@ -56,10 +75,10 @@ func Pick(names []string, scale float64) ([]Workload, error) {
 		wanted[all[at].Name] = true
 		wanted[Small] = wanted[Small] || all[at].waits()
 	}
-	all = slices.DeleteFunc(all, func(w Workload) bool { return !wanted[w.Name] })
+	all = slices.DeleteFunc(slices.Clone(all), func(w Workload) bool { return !wanted[w.Name] })
 	for i := range all {
 		if w := &all[i]; w.Name == Large {
-			w.FileBytes = max(int64(math.Round(float64(w.FileBytes)*scale)), 1)
+			w.FileBytes = max(int64(math.Round(float64(w.FileBytes)*scale)), largeLeast)
 		} else {
 			w.Files = max(int(math.Round(float64(w.Files)*scale)), 1)
 		}

@@ -7,7 +7,7 @@ import (
 )
 
 func TestPick(t *testing.T) {
-	got, err := Pick([]string{"queue", "large"}, 0.1)
+	got, err := Pick(Standard(), []string{"queue", "large"}, 0.1)
 	if err != nil || !slices.EqualFunc(got, []Name{Small, Large, Queue}, func(w Workload, n Name) bool { return w.Name == n }) {
 		t.Fatalf("got %v, %v; want small, which queue is compared with, large and queue", got, err)
 	}
@@ -23,7 +23,7 @@ func TestPick(t *testing.T) {
 		{"small", 0, "scale 0"},
 		{"small", 101, "scale 101"},
 	} {
-		if _, err := Pick([]string{c.name}, c.scale); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := Pick(Standard(), []string{c.name}, c.scale); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%v x %v: got %v, want %q", c.name, c.scale, err, c.want)
 		}
 	}
