@@ -88,7 +88,8 @@ func (b *batchRun) readParts(parts *batchReader) {
 		if _, err := io.Copy(io.Discard, parts); err != nil {
 			return // what is behind a part that was cut has no answer
 		}
-		if len(b.waiting) >= min(publishWindow, cap(b.slots)/4) { // a slow sender must not hold all slots
+		// A sender may stall, with several batches: none holds more slots than it leaves free.
+		if len(b.waiting) >= min(publishWindow, cap(b.slots)/4, cap(b.slots)-len(b.slots)) {
 			b.publish()
 		}
 	}

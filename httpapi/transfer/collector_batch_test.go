@@ -261,10 +261,10 @@ func TestPartsArePublishedTogether(t *testing.T) {
 }
 
 // A window is published while the rest of the batch is still read, so that a
-// batch has a bounded number of files open, and leaves most slots to others.
+// batch has a bounded number of files open, and leaves slots to others.
 func TestWindowIsPublishedBeforeTheRest(t *testing.T) {
 	t.Parallel()
-	for slots, window := range map[int]int{maxStagedParts: publishWindow, 256: 64} {
+	for window, slots := range map[int]struct{ all, taken int }{publishWindow: {maxStagedParts, 0}, 64: {256, 0}, 32: {256, 192}} {
 		in := newFakeInbox(t)
 		published := make(chan struct{}, window+1)
 		in.publish = func(spool.Arrival) error { published <- struct{}{}; return nil }
@@ -279,7 +279,10 @@ func TestWindowIsPublishedBeforeTheRest(t *testing.T) {
 			return nil
 		}
 		c := newTestCollector(in)
-		c.slots = make(chan struct{}, slots)
+		c.slots = make(chan struct{}, slots.all)
+		for range slots.taken {
+			c.slots <- struct{}{}
+		}
 		s := serveHandler(t, c)
 		for i, a := range s.postParts(parts(window + 1)...) {
 			if a.Err != nil {
