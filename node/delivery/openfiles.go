@@ -25,12 +25,13 @@ func NewOpenFiles(limit int) *OpenFiles {
 }
 
 // reserve returns how many of the small files, from the first on, may begin, and counts them until
-// release. Alone says that their queue has no other batch under way, whose end would wake it.
-func (o *OpenFiles) reserve(files []*delivery, alone bool) int {
+// release. With what it has under way, their queue holds no more than it leaves to the others: its
+// collector may be slow.
+func (o *OpenFiles) reserve(files []*delivery, underWay *traffic) int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	most, open := o.free, 0
-	if alone {
+	most, open := (o.free-underWay.smallOpen)/2, 0
+	if underWay.smallSending == 0 { // no batch will end and wake it
 		most = max(most, openLeast)
 	}
 	for i, d := range files {

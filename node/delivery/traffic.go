@@ -29,6 +29,7 @@ type traffic struct {
 	paused       Pause // while it holds, none begins
 	smallSending int
 	smallWeight  int64 // of the small files in them
+	smallOpen    int   // how many of those are open, and not in memory
 	largeSending int
 	smallLast    bool // the last request carried small files
 	itemsSending int
@@ -45,6 +46,11 @@ func (t *traffic) count(batch []*delivery, n int) {
 	}
 	t.smallSending += n
 	t.smallWeight += int64(n) * weightOf(batch)
+	for _, d := range batch {
+		if d.item.Size > heldFile {
+			t.smallOpen += n
+		}
+	}
 }
 
 // takeLocked removes the files of the next request from the queue: a batch of small ones or
@@ -70,7 +76,7 @@ func (q *queue) takeLocked(now time.Time, maxConn int) []*delivery {
 		}
 	}
 	if q.mayStartSmallLocked() {
-		n := q.u.cfg.OpenFiles.reserve(q.small.nextBatch(q.batchSizeLocked(), q.batchBytesLocked()), q.smallSending == 0)
+		n := q.u.cfg.OpenFiles.reserve(q.small.nextBatch(q.batchSizeLocked(), q.batchBytesLocked()), &q.traffic)
 		if batch := q.small.take(n); batch != nil {
 			q.smallLast = true
 			return batch

@@ -122,9 +122,10 @@ func TestOnlyAQuickCollectorGetsLargeBatches(t *testing.T) {
 	}
 }
 
-// The first queue takes all that may be open. The second goes on all the same, with little.
+// A queue whose collector does not answer leaves as much as it holds. When nothing is left, the
+// next goes on all the same, with little.
 func TestQueuesShareWhatMayBeOpen(t *testing.T) {
-	for size, want := range map[int64][]int{heldFile: {256, 256}, heldFile + 1: {100, openLeast}} {
+	for size, want := range map[int64][]int{heldFile: {256, 256}, heldFile + 1: {50, 25, openLeast, openLeast, openLeast}} {
 		shared := NewOpenFiles(400)
 		for range 2 { // those that have ended count no more
 			var begun []*delivery
