@@ -35,14 +35,13 @@ type oneCopy struct {
 	progress Progress
 	choice   []fsm.Collector // who may get it, the preferred one first; at least one
 	at       int             // whose turn it is
-	failed   int             // how many of choice, from the first on, have failed
 
 	unknown   time.Time // when the collector may have got it in this turn without saying so; zero: it has not
 	resume    bool      // the collector may hold part of it
 	duplicate bool      // another collector may have it
 	failing   time.Time // since when it fails without getting further; zero before the first failure
 	sent      int64     // how far the attempt under way has read
-	furthest  int64     // how far any attempt has read
+	furthest  []int64   // how far any attempt has read, for those of choice that have failed
 }
 
 // to is the collector whose turn it is.
@@ -62,7 +61,7 @@ func (c *oneCopy) run(ctx context.Context) (transfer.Receipt, error) {
 		}
 		since, next := c.note(failed)
 		if next > c.at {
-			c.at = next
+			c.turnTo(next)
 			continue
 		}
 		if since >= c.cfg.Timeout {
@@ -74,28 +73,38 @@ func (c *oneCopy) run(ctx context.Context) (transfer.Receipt, error) {
 		case <-ctx.Done():
 			return receipt, ctx.Err()
 		case <-time.After(pause):
-			c.at = next
+			c.turnTo(next)
 		}
 	}
 }
 
+// turnTo gives a collector its turn. What was read for another says nothing of it.
+func (c *oneCopy) turnTo(next int) {
+	if next != c.at {
+		c.at = next
+		c.moved(0)
+	}
+}
+
+// moved notes how far the file is read.
+func (c *oneCopy) moved(upTo int64) {
+	c.progress.Moved(upTo - c.sent)
+	c.sent = upTo
+}
+
 // attempt offers the file once.
 func (c *oneCopy) attempt(ctx context.Context) (transfer.Receipt, error) {
-	moved := func(upTo int64) {
-		c.progress.Moved(upTo - c.sent)
-		c.sent = upTo
-	}
 	c.mu.Lock()
 	peer := delivery.PeerIn(c.network, c.to())
 	c.mu.Unlock()
-	o := transfer.Offer{Cluster: c.cfg.Cluster, Resume: c.resume, PossibleDuplicate: c.duplicate, Body: reads{c.file, moved}}
+	o := transfer.Offer{Cluster: c.cfg.Cluster, Resume: c.resume, PossibleDuplicate: c.duplicate, Body: reads{c.file, c.moved}}
 	o.Key, o.Name, o.Size, o.MTime = c.id, c.file.stat.Name(), c.file.stat.Size(), c.file.stat.ModTime().UTC()
 	o.Digest = &c.file.digest
 	receipt, err := c.sender.Put(ctx, peer, o)
 	if err != nil {
 		return receipt, err
 	}
-	moved(c.file.stat.Size()) // a duplicate or a resumed file costs no body
+	c.moved(c.file.stat.Size()) // a duplicate or a resumed file costs no body
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.Sender.failing, c.to().ID)
@@ -115,14 +124,18 @@ func (c *oneCopy) note(e *transfer.SendError) (since time.Duration, next int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now, all := time.Now(), c.Sender.failing
-	further := !c.failing.IsZero() && c.sent > c.furthest
+	first := c.at == len(c.furthest)
+	if first {
+		c.furthest = append(c.furthest, c.sent)
+	}
+	further := c.sent > c.furthest[c.at]
 	if further || all[c.to().ID].IsZero() {
 		all[c.to().ID] = now
 	}
-	if began := all[c.to().ID]; (further || c.at == c.failed) && began.After(c.failing) {
+	if began := all[c.to().ID]; (further || first) && began.After(c.failing) {
 		c.failing = began
 	}
-	c.failed, c.furthest = max(c.failed, c.at+1), max(c.furthest, c.sent)
+	c.furthest[c.at] = max(c.furthest[c.at], c.sent)
 	if e.Outcome == transfer.Unknown && c.unknown.IsZero() {
 		c.unknown = now
 	}

@@ -134,6 +134,28 @@ func TestGivesNobodyUpWhoGetsFurther(t *testing.T) {
 	})
 }
 
+// A collector that stands in begins with the first byte, wherever the one before has stopped.
+func TestJudgesEachCollectorByHowFarItGot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Sender{failing: map[fsm.CollectorID]time.Time{}}
+		c := &oneCopy{Sender: s, progress: &sums{}, choice: []fsm.Collector{{ID: "a"}, {ID: "b"}}}
+		for i, step := range []struct {
+			sent int64
+			want time.Duration
+		}{{900, 0}, {0, 0}, {900, time.Second}, {200, 0}, {900, time.Second}, {200, 2 * time.Second}} {
+			if step.sent > 0 { // else it fails before anything is read
+				c.moved(step.sent)
+			}
+			since, next := c.note(&transfer.SendError{Outcome: transfer.Unknown})
+			c.turnTo(next)
+			if since != step.want {
+				t.Errorf("attempt %d: fails since %s, want %s", i+1, since, step.want)
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}
+
 // A collector that stands in for a dead one has the whole timeout, and only once: also where other
 // files get through to it in between.
 func TestGivesEachCollectorItsOwnTime(t *testing.T) {
