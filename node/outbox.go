@@ -62,10 +62,9 @@ func (o *outboxes) open(ctx context.Context, c config.Uploader) (*uploaderRole, 
 		send, maxConn = rated, delivery.RatedConns(c.Rate, c.MaxConn)
 	}
 	table, _ := o.network.Table()
-	u := delivery.Open(delivery.Config{
-		MaxConn: maxConn, Window: c.Window, MaxAge: c.MaxAge, Network: o.network.ID, Spool: c.Name, History: o.history, Logger: log,
-		OpenFiles: o.files,
-	}, ob, send, o.routesOf(c, table))
+	own := o.common
+	own.MaxConn, own.Window, own.MaxAge, own.Spool, own.Logger = maxConn, c.Window, c.MaxAge, c.Name, log
+	u := delivery.Open(own, ob, send, o.routesOf(c, table))
 	r := &uploaderRole{cfg: c, name: c.Name, outbox: ob, uploader: u, sender: s, rated: rated, log: log}
 	r.look()
 	return r, nil

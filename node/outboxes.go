@@ -45,10 +45,9 @@ type outboxes struct {
 	log     *slog.Logger
 	nodeID  string
 	network *network.Network
-	access  httpapi.Access // to collectors
-	history *history.Log
+	access  httpapi.Access  // to collectors
+	common  delivery.Config // what all uploaders share
 	pauses  *pauses
-	files   *delivery.OpenFiles
 	noted   *datadir.Index[formerPlace] // what the next start has to know of former ones
 	moved   chan struct{}               // capacity 1: an outbox may be another directory
 	rescans *cron.Cron
@@ -76,8 +75,8 @@ func newOutboxes(life context.Context, cfg config.Config, nodeID string, n *netw
 		return nil, err
 	}
 	o := &outboxes{
-		pauses: paused, files: delivery.NewOpenFiles(disk.MaxOpenFiles()),
-		life: life, log: log, nodeID: nodeID, network: n, access: access, history: past, noted: noted, moved: make(chan struct{}, 1),
+		pauses: paused, common: delivery.Config{Network: n.ID, History: past, OpenFiles: delivery.NewOpenFiles(disk.MaxOpenFiles())},
+		life: life, log: log, nodeID: nodeID, network: n, access: access, noted: noted, moved: make(chan struct{}, 1),
 		rescans: cron.New(cron.WithLocation(time.UTC), cron.WithLogger(cron.DiscardLogger),
 			cron.WithChain(cron.SkipIfStillRunning(cron.DiscardLogger), cron.Recover(cron.DiscardLogger))),
 		scans: map[string]cron.EntryID{}, cfg: slices.Clone(cfg.Uploaders), waiting: map[string]formerPlace{}, why: map[string]error{},

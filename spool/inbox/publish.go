@@ -70,9 +70,9 @@ func (in *Inbox) PublishAll(all []spool.Staging) []spool.Result {
 
 // tell answers whoever waits; only the first answer counts.
 func (s *staging) tell(receipt spool.Receipt, err error) {
-	if !s.told {
-		s.told = true
-		s.answer <- spool.Result{Receipt: receipt, Err: err}
+	select {
+	case s.answer <- spool.Result{Receipt: receipt, Err: err}:
+	default:
 	}
 }
 

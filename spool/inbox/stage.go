@@ -65,8 +65,7 @@ type staging struct {
 	named   bool       // its entry in stage/ is durable: S4 is over
 
 	refusal error             // why it was not published, definitely
-	told    bool              // there is an answer
-	answer  chan spool.Result // capacity 1
+	answer  chan spool.Result // capacity 1; read once
 }
 
 // stageNew is S1: an empty file in stage/ for a key that the caller owns.
