@@ -72,7 +72,7 @@ type QueueChanged struct {
 	Time time.Time `json:"time,omitzero"`
 }
 
-// Queues are what the outboxes of a node owe to each collector.
+// Queues are what waits in the outboxes of a node for each collector.
 //
 // Queues returns at once. MoveQueue and DropQueue get a valid request, with
 // Before set, and take as long as they need; what they counted in Files is durable

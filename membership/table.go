@@ -152,7 +152,7 @@ func (t *table) foreign() []Member {
 }
 
 // otherNetwork reports whether two nodes belong to different networks. One that
-// belongs to none yet is welcome everywhere.
+// belongs to none yet is accepted everywhere.
 func otherNetwork(a, b string) bool { return a != "" && b != "" && a != b }
 
 // find returns the entry of a name in gossip, nil if there

@@ -59,7 +59,7 @@ type Spool struct {
 	Published uint64 `json:"published"`           // inbox: files since its node started
 }
 
-// Target is what an outbox owes to a collector.
+// Target is what waits in an outbox for a collector.
 type Target struct {
 	Collector string `json:"collector"`
 	Cluster   string `json:"cluster"`

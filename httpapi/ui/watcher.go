@@ -21,7 +21,7 @@ type Watcher struct {
 	board *board // of watchLoop alone
 
 	mu      sync.Mutex
-	shut    bool
+	closing bool
 	viewers map[*viewer]bool
 	latest  []byte             // the last picture of the run under way; nil before its first
 	cancel  context.CancelFunc // of that run; nil while nobody watches
@@ -54,8 +54,8 @@ func Open(cfg Config) (*Watcher, error) {
 // nil always, and may be called again.
 func (w *Watcher) Close() error {
 	w.mu.Lock()
-	if !w.shut {
-		w.shut = true
+	if !w.closing {
+		w.closing = true
 		close(w.closed)
 	}
 	if w.cancel != nil {
@@ -73,7 +73,7 @@ func (w *Watcher) Close() error {
 func (w *Watcher) watch() (*viewer, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.shut {
+	if w.closing {
 		return nil, ErrClosed
 	}
 	if len(w.viewers) >= MaxWatchers {

@@ -13,7 +13,7 @@ import (
 // A voter that is cut off is not handed anything, however often that is asked for. The
 // leader that lost its leadership meanwhile takes commands when it leads again: raft
 // would refuse them for ever (hashicorp/raft#696).
-func TestTransferToOneThatDoesNotFollowWedgesNobody(t *testing.T) {
+func TestTransferToOneThatDoesNotFollowBlocksNobody(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		next := other(n, leader)

@@ -132,7 +132,7 @@ func TestRegistrarKeepsIdAndPort(t *testing.T) {
 // Who changes the id in the configuration has the same inbox, and what is pending for it
 // under the old one still comes. An operator takes that out of the table when nothing
 // is pending for it any more; until then the new one can't have its place.
-func TestRenamedCollectorTakesWhatIsOwedToItsOldName(t *testing.T) {
+func TestRenamedCollectorTakesWhatWaitsForItsOldName(t *testing.T) {
 	dir, tables := t.TempDir(), newTableStore(fsm.Table{})
 	network := gives(tables, 10100)
 	rename := func(id fsm.CollectorID) *registrar {

@@ -151,7 +151,7 @@ func (s *tableStore) setAbsent(absent map[fsm.CollectorID]time.Time) {
 	}
 	for id, since := range absent {
 		if _, known := s.absent[id]; !known && s.log != nil {
-			s.log.Warn("collector is absent, what it is owed waits until it is back or somebody removes it",
+			s.log.Warn("collector is absent, its files wait until it is back or somebody removes it",
 				"collector", id, "last_heartbeat", since)
 		}
 	}

@@ -179,7 +179,7 @@ func TestSyncPassesOverDirectoriesOfOthers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &shut{Dir: in}
+	d := &forbidden{Dir: in}
 	tree := disk.NewTree(d)
 	if err := tree.Put(beside, "x", "a/x", false); err != nil {
 		t.Fatal(err)
@@ -190,15 +190,15 @@ func TestSyncPassesOverDirectoriesOfOthers(t *testing.T) {
 	}
 }
 
-// shut lets nobody into the directories below.
-type shut struct {
+// forbidden lets nobody into the directories below.
+type forbidden struct {
 	disk.Dir
 	now bool
 }
 
-func (s *shut) Unwrap() disk.Dir { return s.Dir }
+func (s *forbidden) Unwrap() disk.Dir { return s.Dir }
 
-func (s *shut) Sub(name string, create bool) (disk.Dir, error) {
+func (s *forbidden) Sub(name string, create bool) (disk.Dir, error) {
 	if s.now {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrPermission}
 	}

@@ -33,19 +33,19 @@ function styleSheet() {
   document.head.append(link);
 }
 
-// Stream keeps an event stream open while the page is in sight. A browser has few
+// Stream keeps an event stream open while the page is visible. A browser has few
 // connections for one server, and pages in the background would hold them all.
 class Stream {
   constructor(url, picture, silence) {
     Object.assign(this, { url, picture, silence, heard: Date.now(), opened: 0, pause: 1000 });
     this.watch = setInterval(() => this.check(), 500);
-    this.sight = () => (document.hidden ? this.shut() : this.open());
-    document.addEventListener('visibilitychange', this.sight);
-    this.sight();
+    this.followVisibility = () => (document.hidden ? this.disconnect() : this.open());
+    document.addEventListener('visibilitychange', this.followVisibility);
+    this.followVisibility();
   }
 
   open() {
-    this.shut();
+    this.disconnect();
     this.opened = Date.now();
     this.heard = Math.max(this.heard, this.opened - SILENCE / 2);
     this.source = new EventSource(this.url);
@@ -62,7 +62,7 @@ class Stream {
     this.source.onerror = () => {
       // After an HTTP error it is closed for good, and nobody would try again.
       if (this.source?.readyState !== EventSource.CLOSED) return;
-      this.shut();
+      this.disconnect();
       this.again = setTimeout(() => this.open(), this.pause);
       this.pause = Math.min(this.pause * 2, 8000);
     };
@@ -75,16 +75,16 @@ class Stream {
     if (this.source && silent > GIVE_UP && Date.now() - this.opened > GIVE_UP) this.open();
   }
 
-  shut() {
+  disconnect() {
     clearTimeout(this.again);
     this.source?.close();
     this.source = null;
   }
 
   close() {
-    this.shut();
+    this.disconnect();
     clearInterval(this.watch);
-    document.removeEventListener('visibilitychange', this.sight);
+    document.removeEventListener('visibilitychange', this.followVisibility);
   }
 }
 

@@ -200,7 +200,7 @@ func TestLateRefusalDeposesNobody(t *testing.T) {
 	})
 }
 
-// A node that was away for long is in sight again a moment before it answers.
+// A node that was away for long is reachable again a moment before it answers.
 func TestPeerThatComesBackIsNoFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
@@ -216,7 +216,7 @@ func TestPeerThatComesBackIsNoFailure(t *testing.T) {
 	})
 }
 
-func TestPeerInSightThatDoesNotAnswerIsLoggedOnce(t *testing.T) {
+func TestReachablePeerThatDoesNotAnswerIsLoggedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		c := contacts{log: slog.New(slog.NewTextHandler(&out, nil))}

@@ -12,20 +12,20 @@ const nameOf = (report) => JSON.stringify([report.host, report.seq]);
 class Feed {
   constructor(url, changed) {
     Object.assign(this, { url, changed, points: [], arrived: null, ahead: 0, pause: 500, opened: 0, cut: false, began: Date.now() });
-    document.addEventListener('visibilitychange', () => this.sight());
+    document.addEventListener('visibilitychange', () => this.followVisibility());
     setInterval(() => this.check(), 250);
-    this.sight();
+    this.followVisibility();
   }
 
-  // sight keeps the stream only while the page is seen: a browser has six
+  // followVisibility keeps the stream only while the page is seen: a browser has six
   // connections for one server, and pages in the background would use them up.
-  sight() {
-    if (document.hidden) this.shut();
+  followVisibility() {
+    if (document.hidden) this.disconnect();
     else this.open();
   }
 
   open() {
-    this.shut();
+    this.disconnect();
     this.opened = Date.now();
     const source = (this.source = new EventSource(this.url));
     source.onopen = () => {
@@ -39,7 +39,7 @@ class Feed {
       this.cut = true;
       // After an HTTP error the browser closes it for good; then we try again.
       if (source.readyState === EventSource.CLOSED && source === this.source) {
-        this.shut();
+        this.disconnect();
         this.again = setTimeout(() => this.open(), this.pause);
         this.pause = Math.min(this.pause * 2, 5000);
       }
@@ -47,7 +47,7 @@ class Feed {
     };
   }
 
-  shut() {
+  disconnect() {
     clearTimeout(this.again);
     this.source?.close();
     this.source = null;
