@@ -20,6 +20,9 @@ import (
 // after the fifth failure in a row the pause, 2 to 4 s, grows no more.
 const pauseDoublings = 5
 
+// fillTime is more than it takes to fill the buffers on the way to a collector that takes nothing.
+const fillTime = time.Second
+
 var (
 	// errInterrupted is what a file fails with when the context ends.
 	errInterrupted = errors.New("interrupted before it was acknowledged")
@@ -42,6 +45,8 @@ type oneCopy struct {
 	failing   time.Time // since when it fails without getting further; zero before the first failure
 	sent      int64     // how far the attempt under way has read
 	furthest  []int64   // how far any attempt has read, for those of choice that have failed
+	firstRead time.Time // in this turn; zero: there was none
+	flowed    bool      // the reads of this turn went on for longer than fillTime
 }
 
 // to is the collector whose turn it is.
@@ -81,9 +86,18 @@ func (c *oneCopy) run(ctx context.Context) (transfer.Receipt, error) {
 // turnTo gives a collector its turn. What was read for another says nothing of it.
 func (c *oneCopy) turnTo(next int) {
 	if next != c.at {
-		c.at = next
+		c.at, c.firstRead, c.flowed = next, time.Time{}, false
 		c.moved(0)
 	}
+}
+
+// read notes that an attempt has read the file so far.
+func (c *oneCopy) read(upTo int64) {
+	if c.firstRead.IsZero() {
+		c.firstRead = time.Now()
+	}
+	c.flowed = time.Since(c.firstRead) > fillTime
+	c.moved(upTo)
 }
 
 // moved notes how far the file is read.
@@ -97,7 +111,7 @@ func (c *oneCopy) attempt(ctx context.Context) (transfer.Receipt, error) {
 	c.mu.Lock()
 	peer := delivery.PeerIn(c.network, c.to())
 	c.mu.Unlock()
-	o := transfer.Offer{Cluster: c.cfg.Cluster, Resume: c.resume, PossibleDuplicate: c.duplicate, Body: reads{c.file, c.moved}}
+	o := transfer.Offer{Cluster: c.cfg.Cluster, Resume: c.resume, PossibleDuplicate: c.duplicate, Body: reads{c.file, c.read}}
 	o.Key, o.Name, o.Size, o.MTime = c.id, c.file.stat.Name(), c.file.stat.Size(), c.file.stat.ModTime().UTC()
 	o.Digest = &c.file.digest
 	receipt, err := c.sender.Put(ctx, peer, o)
@@ -128,7 +142,7 @@ func (c *oneCopy) note(e *transfer.SendError) (since time.Duration, next int) {
 	if first {
 		c.furthest = append(c.furthest, c.sent)
 	}
-	further := c.sent > c.furthest[c.at]
+	further := c.sent > c.furthest[c.at] || first && c.flowed
 	if further || all[c.to().ID].IsZero() {
 		all[c.to().ID] = now
 	}

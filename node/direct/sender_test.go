@@ -134,6 +134,31 @@ func TestGivesNobodyUpWhoGetsFurther(t *testing.T) {
 	})
 }
 
+// A collector that took a file for a while has got further, however long ago it failed for another
+// one. What only fills the buffers on the way does not count, nor does what the one before took.
+func TestAFirstAttemptMayGetFurther(t *testing.T) {
+	for flows, want := range map[time.Duration]time.Duration{0: time.Hour, time.Minute: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			long := time.Now().Add(-time.Hour)
+			s := &Sender{failing: map[fsm.CollectorID]time.Time{"a": long, "b": long}}
+			c := &oneCopy{Sender: s, progress: &sums{}, choice: []fsm.Collector{{ID: "a"}, {ID: "b"}}}
+			c.read(100)
+			time.Sleep(flows)
+			c.read(900)
+			since, next := c.note(&transfer.SendError{Outcome: transfer.Unknown})
+			if since != want {
+				t.Errorf("read for %s: fails since %s, want %s", flows, since, want)
+			}
+			c.turnTo(next)
+			time.Sleep(time.Minute)
+			c.read(100)
+			if since, _ := c.note(&transfer.SendError{Outcome: transfer.Unknown}); since != want+time.Minute {
+				t.Errorf("read for %s: with the next it fails since %s, want %s", flows, since, want+time.Minute)
+			}
+		})
+	}
+}
+
 // A collector that stands in begins with the first byte, wherever the one before has stopped.
 func TestJudgesEachCollectorByHowFarItGot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
