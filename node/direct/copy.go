@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -155,11 +156,20 @@ func (c *oneCopy) note(e *transfer.SendError) (since time.Duration, next int) {
 	}
 	c.resume = c.resume || e.Outcome != transfer.Refused
 	if len(c.choice) == 1 || !c.unknown.IsZero() && now.Sub(c.unknown) < c.cluster.FailoverAfter {
+		if c.standInComesLocked() {
+			return now.Sub(c.unknown), c.at
+		}
 		return now.Sub(c.failing), c.at
 	}
 	c.duplicate = c.duplicate || !c.unknown.IsZero()
 	c.resume, c.unknown = false, time.Time{}
 	return now.Sub(c.failing), (c.at + 1) % len(c.choice)
+}
+
+// standInComesLocked reports whether a collector that has not failed gets the file within the timeout.
+func (c *oneCopy) standInComesLocked() bool {
+	works := func(to fsm.Collector) bool { return c.Sender.failing[to.ID].IsZero() }
+	return c.cluster.FailoverAfter < c.cfg.Timeout && slices.ContainsFunc(c.choice[c.at+1:], works)
 }
 
 // file is one open file on its way to a cluster. After openFile it does not

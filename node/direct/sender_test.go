@@ -198,6 +198,22 @@ func TestGivesEachCollectorItsOwnTime(t *testing.T) {
 	})
 }
 
+// A file that a dead collector may have is not given up shortly before another one would take it.
+func TestWaitsForAStandInThatWorks(t *testing.T) {
+	for _, c := range []struct {
+		failover time.Duration
+		standIn  time.Time // fails since
+		givenUp  bool
+	}{{30 * time.Second, time.Time{}, false}, {30 * time.Second, time.Now(), true}, {time.Hour, time.Time{}, true}} {
+		s := &Sender{failing: map[fsm.CollectorID]time.Time{"a": time.Now().Add(-time.Hour), "b": c.standIn}}
+		s.cfg.Timeout, s.cluster.FailoverAfter = time.Minute, c.failover
+		one := &oneCopy{Sender: s, choice: []fsm.Collector{{ID: "a"}, {ID: "b"}}}
+		if since, next := one.note(&transfer.SendError{Outcome: transfer.Unknown}); next != 0 || (since >= s.cfg.Timeout) != c.givenUp {
+			t.Errorf("%+v: fails since %s, and it is the turn of %d", c, since, next)
+		}
+	}
+}
+
 func TestWaitsForEachCollectorThatMayHaveTheFile(t *testing.T) {
 	a, b := newFakeCollector(t, "a", cut), newFakeCollector(t, "b", full)
 	c, d := newFakeCollector(t, "c", cutOnce), newFakeCollector(t, "d", nil)
