@@ -19,6 +19,9 @@ var makeFileSystem = map[string][]string{
 	"xfs":  {"-q", "-K"},
 }
 
+// imageLeast is the size in bytes below which an image has no room beside its journal.
+const imageLeast = 64 << 20
+
 // ParseImageSize reads a size such as 512MiB or 8G; all units are powers of 1024. Empty is 0.
 func ParseImageSize(text string) (int64, error) {
 	if text == "" {
@@ -29,6 +32,9 @@ func ParseImageSize(text string) (int64, error) {
 	n, err := strconv.ParseInt(digits, 10, 64)
 	if err != nil || !known || n < 1 || n > math.MaxInt64>>shift {
 		return 0, errors.New("want a size such as 512MiB or 8GiB")
+	}
+	if n<<shift < imageLeast {
+		return 0, fmt.Errorf("too small: want at least %d MiB", imageLeast>>20)
 	}
 	return n << shift, nil
 }
