@@ -109,7 +109,10 @@ func TestReloadTakesOtherOutboxes(t *testing.T) {
 	arrives(t, n, filepath.Join(dir, "in", "b"), "2")
 
 	mustWrite(t, filepath.Join(out, "stays"), "3")
-	eventually(t, "the file waits", func() (bool, string) { return n.Spools().Spools[0].Queued == 1, "" })
+	eventually(t, "the file waits", func() (bool, string) {
+		s := n.Spools().Spools[0]
+		return s.Queued == 1 && s.InFlight == 0 && len(s.Waiting) == 1 && s.Waiting[0].Sample == "stays", fmt.Sprintf("%+v", s)
+	})
 	done = reload(func(c *config.Config) { c.Uploaders = []config.Uploader{with(other, 3)} })
 	if len(done.Changed) != 2 || !strings.HasSuffix(done.Changed[0], "out is gone") || !strings.HasSuffix(done.Changed[1], "again: 1") {
 		t.Errorf("one that is gone: %+v", done)

@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
 // pairOf lays out one outbox and one inbox with a node each, none of which runs.
@@ -151,9 +153,7 @@ func TestOneOfTwoCollectorsHasTheFilesWhenTheUploaderDies(t *testing.T) {
 	up.startReady()
 	p.drop(300)
 	r1.await(patienceLimit, s.made())
-	if n := len(out.claimed()); n != s.made() {
-		t.Errorf("%d files are claimed while one of two collectors lacks them, want %d", n, s.made())
-	}
+	out.awaitClaimed(s.made()) // for the second alone, once the receipts of the first are in
 	up.kill()
 	down1.kill()
 	down1.restart()
@@ -293,7 +293,11 @@ func TestRestoredOutboxSetsAsideWhatIsSettled(t *testing.T) {
 	down.startReady()
 	up.restart()
 	r.await(patienceLimit, s.made())
-	out.awaitEmpty(patienceLimit)
+	waitFor(t, patienceLimit, "all is over", func() (bool, string) { // only when the removals are synced
+		var answer httpapi.Spools
+		up.spools(&answer)
+		return answer.Spools[0].Queued+answer.Spools[0].InFlight == 0, fmt.Sprintf("%+v", answer)
+	})
 	p.drop(1) // carries the marks
 	r.await(patienceLimit, s.made())
 	out.awaitEmpty(patienceLimit)

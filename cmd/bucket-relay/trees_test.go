@@ -89,9 +89,10 @@ func TestDirectoriesTravel(t *testing.T) {
 	if original.puts["original/x"] > 0 {
 		t.Error("the original's collector was sent a file that it would lose")
 	}
-	if got := string(up.command("trace", files[0])); !strings.Contains(got, "was delivered to collector deep") {
-		t.Errorf("trace of %s:\n%s", files[0], got)
-	}
+	waitFor(t, patienceLimit, "the receipt in the trace of "+files[0], func() (bool, string) {
+		got := string(up.command("trace", files[0]))
+		return strings.Contains(got, "was delivered to collector deep"), got
+	})
 
 	flat.options = []string{"subdirectories: true"}
 	down.writeConfig()
