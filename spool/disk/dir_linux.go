@@ -21,11 +21,15 @@ type osDir struct {
 
 // Open opens a directory by path. Links on the way are the operator's.
 func Open(path string) (Dir, error) {
-	f, err := os.OpenFile(path, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	var fd int
+	err := retry(func() (e error) { // os.OpenFile would offer it to the poller, with four calls more
+		fd, e = unix.Open(path, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+		return e
+	})
 	if err != nil {
-		return nil, err
+		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
 	}
-	return &osDir{f: f, path: path}, nil
+	return &osDir{f: os.NewFile(uintptr(fd), path), path: path}, nil
 }
 
 func (d *osDir) fd() int      { return int(d.f.Fd()) }
