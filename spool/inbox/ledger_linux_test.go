@@ -1,0 +1,41 @@
+package inbox
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// A killed process may leave a commit in the page cache alone. A power cut would take it back after
+// recovery has acted on it.
+func TestLedgerIsSyncedBeforeItIsBelieved(t *testing.T) {
+	dir := t.TempDir()
+	mustClose(t, mustInbox(t, dir))
+	path := filepath.Join(dir, relayDir, ledgerFile)
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = f.Close() }()
+	if _, err := f.Write(text); err != nil {
+		t.Fatal(err)
+	}
+	dirty := func() uint64 {
+		var st unix.Cachestat_t
+		if err := unix.Cachestat(uint(f.Fd()), &unix.CachestatRange{}, &st, 0); err != nil {
+			t.Skipf("needs cachestat(2), of Linux 6.5: %v", err)
+		}
+		return st.Dirty
+	}
+	if dirty() == 0 {
+		t.Skip("this file system tells of no pages that are not synced")
+	}
+	mustInbox(t, dir)
+	want(t, "pages that are not synced", dirty(), 0)
+}
