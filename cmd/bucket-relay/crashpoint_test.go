@@ -54,6 +54,10 @@ var crashCases = map[string]crashCase{
 	"S9.delivered":      {"down", "", plain},
 	"C1.partial-kept":   {"down", "stage", cutting},
 	"C3.recovered-some": {"down", "", recovering},
+
+	"S5.prepared alone":  {"down", "stage", oneByOne},
+	"S6.published alone": {"down", "", oneByOne},
+	"S7.only-ahead":      {"down", "", oneByOne},
 }
 
 // TestEveryCrashPoint kills the process at each crash point of the spool, at the first
@@ -252,7 +256,7 @@ func (r *crashRun) checkDeath(left string) {
 	case "dead":
 		there = len(r.out.dead()) > 0
 	case "stage":
-		there = len(listFiles(r.t, filepath.Join(r.in.dir, ".relay", "stage"))) > 0
+		there = len(r.in.staged()) > 0
 	case "archive":
 		there = len(listFiles(r.t, filepath.Join(r.dir, "archive"))) > 0
 	}

@@ -18,6 +18,15 @@ var plain = scenario{
 	},
 }
 
+// oneByOne relays files that come alone, to an inbox that is mostly idle.
+var oneByOne = scenario{
+	build: plain.build,
+	wave: func(r *crashRun) {
+		r.producer.drop(1)
+		r.awaitDelivered()
+	},
+}
+
 // pair lays out one outbox, one inbox and a node for each. The options are
 // those of the outbox.
 func (r *crashRun) pair(options ...string) {

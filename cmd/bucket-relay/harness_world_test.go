@@ -379,11 +379,17 @@ func (o *outbox) awaitClaimed(n int) {
 	})
 }
 
+// staged lists the files on their way into the inbox, without the one for rows that are written ahead.
+func (in *inbox) staged() []string {
+	in.t.Helper()
+	return slices.DeleteFunc(listFiles(in.t, filepath.Join(in.dir, ".relay", "stage")), func(name string) bool { return name == "probe.new" })
+}
+
 // checkStage waits until no stage file is left: an orphan would stay for ever.
 func (in *inbox) checkStage() {
 	in.t.Helper()
 	waitFor(in.t, patienceLimit, "stage of "+in.id+" empty", func() (bool, string) {
-		left := listFiles(in.t, filepath.Join(in.dir, ".relay", "stage"))
+		left := in.staged()
 		return len(left) == 0, fmt.Sprintf("%d stage files: %q", len(left), left[:min(3, len(left))])
 	})
 }

@@ -425,3 +425,39 @@ func TestReleasedLedgerIsWhole(t *testing.T) {
 	}
 	in.checkStage()
 }
+
+// TestReleasedVersionAfterARowWasWrittenAhead goes back to the released version after a kill, and
+// forward again. That one removes the file, of whose row it knows nothing; so the row must be gone, too.
+func TestReleasedVersionAfterARowWasWrittenAhead(t *testing.T) {
+	t.Parallel()
+	released, w := releasedBinary(t), newWorld(t)
+	in := w.inbox("c1", "c")
+	down, key := w.node("down", in), map[string]string{"Idempotency-Key": "once"}
+	down.bin = crashBinary(t)
+	down.startReady("BUCKET_RELAY_CRASH=S5.prepared:1")
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, fmt.Sprintf("http://127.0.0.1:%d/a", in.port), bytes.NewReader(storedBody("a")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.Header.Set("Idempotency-Key", "once")
+	if resp, err := harnessClient.Do(req); err == nil {
+		_ = resp.Body.Close()
+		t.Fatalf("the collector was not killed, and says %s", resp.Status)
+	}
+	down.awaitEnd(patienceLimit)
+	if all := listFiles(t, filepath.Join(in.dir, ".relay", "stage")); len(all) != 2 {
+		t.Fatalf("in stage/ are %q, want the file and its row", all)
+	}
+	down.bin = released
+	down.startReady()
+	down.stop()
+	down.bin = ""
+	down.startReady()
+	if status, _, body := in.request(http.MethodPut, "a", key, storedBody("a")); status != http.StatusCreated {
+		t.Errorf("sent again: %d %s", status, body)
+	}
+	readInboxOf(t, in.dir, identifyStored, nil).checkIDs("a")
+	if dead := listFiles(t, filepath.Join(in.dir, ".relay", "dead")); len(dead) > 0 {
+		t.Errorf("set aside: %q", dead)
+	}
+}

@@ -28,6 +28,7 @@ const (
 	PointPublishedSome CrashPoint = "S6.published-some" // some of the group renamed
 	PointPublished     CrashPoint = "S6.published"      // all of the group renamed, not synced
 	PointInboxSynced   CrashPoint = "S7.inbox-synced"   // inbox synced, nobody told
+	PointOnlyAhead     CrashPoint = "S7.only-ahead"     // the same, of a file whose row is written ahead and not committed
 	PointAnswered      CrashPoint = "S8.answered"       // waiting requests told, DELIVERED not written
 	PointDelivered     CrashPoint = "S9.delivered"      // DELIVERED written with a later group
 	PointPartialKept   CrashPoint = "C1.partial-kept"   // part of a large file synced for a resume

@@ -34,6 +34,10 @@ type Dir interface {
 	Create(name string, mode fs.FileMode) (File, error)
 	// Append opens an existing regular file for reading and writing; writes go to its end.
 	Append(name string) (File, error)
+	// Overwrite puts text at the beginning of an existing regular file, durably. It is quicker than a
+	// write and a Sync where the file does not grow: its times may be lost. After an error or a crash any
+	// part of the text may be there.
+	Overwrite(name string, text []byte) error
 	// Stat describes the name itself, not what a link points to.
 	Stat(name string) (Stat, error)
 	// Rename moves name to another open directory, replacing what is there.

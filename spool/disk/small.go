@@ -18,21 +18,35 @@ func ReplaceFile(d Dir, name string, text []byte, mode fs.FileMode) error {
 	if err := RemoveIfThere(d, fresh); err != nil {
 		return err
 	}
-	f, err := d.Create(fresh, mode)
-	if err != nil {
+	if err := CreateFile(d, fresh, text, mode); err != nil {
 		return err
-	}
-	_, err = f.Write(text)
-	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
-		return errors.Join(err, d.Remove(fresh))
 	}
 	if err := d.Rename(fresh, d, name); err != nil {
 		return err
 	}
 	return d.Sync()
+}
+
+// CreateFile makes a small file whose text is durable; its name is with the next sync of the directory.
+// It fails if the name is taken, and removes what it could not finish.
+func CreateFile(d Dir, name string, text []byte, mode fs.FileMode) error {
+	f, err := d.Create(name, mode)
+	if err != nil {
+		return err
+	}
+	if err := writeAll(f, text); err != nil {
+		return errors.Join(err, d.Remove(name))
+	}
+	return nil
+}
+
+// writeAll writes to a file, syncs it and closes it.
+func writeAll(f File, text []byte) error {
+	_, err := f.Write(text)
+	if err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
 }
 
 // ReadSmall reads a whole file of at most limit bytes.

@@ -68,6 +68,7 @@ type seams struct {
 	commit     func(write func() error) error      // around every ledger transaction; nil: write()
 	now        func() time.Time                    // nil: time.Now
 	retryAfter time.Duration                       // between attempts to come back; 0: 1 s
+	idleAfter  time.Duration                       // after its last group the inbox is idle; 0: idleAfter
 	together   int                                 // files that share a sync of all at least; 0: togetherFrom
 	resumeFrom int64                               // bytes from which a part of a cut upload is kept; 0: 1 MiB
 	directFrom int64                               // bytes from which a file is written directly; 0: directFrom
@@ -98,6 +99,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.seams.retryAfter == 0 {
 		c.seams.retryAfter = time.Second
+	}
+	if c.seams.idleAfter == 0 {
+		c.seams.idleAfter = idleAfter
 	}
 	if c.seams.together == 0 {
 		c.seams.together = togetherFrom

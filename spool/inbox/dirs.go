@@ -22,6 +22,8 @@ const (
 	stageDir  = "stage"
 	deadDir   = "dead"
 	probeName = "probe" // a file of the self-test; no stage file has this name
+	// probeMoved is what it is renamed to. Every release removes that as a file without a key.
+	probeMoved = plainPrefix + "00000000000000000000000000000000"
 
 	reasonSuffix = ".reason.json"
 )
@@ -120,14 +122,13 @@ func (d *dirs) sameFileSystem() error {
 func (d *dirs) probe(mode fs.FileMode, gid int) (chmod bool, err error) {
 	chmod, err = d.tryProbe(mode, gid)
 	if disk.IsFull(err) {
-		return true, errors.Join(disk.RemoveIfThere(d.stage, probeName), disk.RemoveIfThere(d.stage, probeName+newSuffix))
+		return true, errors.Join(disk.RemoveIfThere(d.stage, probeName), disk.RemoveIfThere(d.stage, probeMoved))
 	}
 	return chmod, err
 }
 
 func (d *dirs) tryProbe(mode fs.FileMode, gid int) (chmod bool, err error) {
-	other := probeName + newSuffix
-	if err := errors.Join(disk.RemoveIfThere(d.stage, probeName), disk.RemoveIfThere(d.stage, other)); err != nil {
+	if err := errors.Join(disk.RemoveIfThere(d.stage, probeName), disk.RemoveIfThere(d.stage, probeMoved)); err != nil {
 		return false, err
 	}
 	f, err := d.stage.Create(probeName, mode)
@@ -150,10 +151,10 @@ func (d *dirs) tryProbe(mode fs.FileMode, gid int) (chmod bool, err error) {
 	if err := errors.Join(err, f.Close()); err != nil {
 		return false, err
 	}
-	if err := d.stage.RenameNew(probeName, d.stage, other); err != nil {
+	if err := d.stage.RenameNew(probeName, d.stage, probeMoved); err != nil {
 		return false, fmt.Errorf("%w: renaming without replacing does not work here: %w", spool.ErrUnsafe, err)
 	}
-	if err := d.stage.Remove(other); err != nil {
+	if err := d.stage.Remove(probeMoved); err != nil {
 		return false, err
 	}
 	return chmod, d.stage.Sync()

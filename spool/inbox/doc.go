@@ -20,6 +20,7 @@
 //	      foreign.<sha-256 of key> bytes under somebody else's key
 //	      plain.<random>           bytes without a key
 //	      probe                    a test file, there for a moment
+//	      probe.new                a row that was written ahead
 //	    dead/
 //	      <random>.<name>          what lay in stage/ and is not ours, or an old ledger
 //	      <random>.<name>.reason.json  why it was set aside
@@ -32,6 +33,9 @@
 //	S3 sync the file               S7 sync <inbox>
 //	S4 sync stage/                 S8 answer
 //	                               S9 DELIVERED, with a later group's commit
+//
+// For a file that comes alone to an idle inbox S5 writes the row ahead, and the commit
+// follows S7; see ahead.go.
 //
 // A recovery needs only ledger.db and stage/. PREPARED with its file in stage/:
 // S6 and S7 again. PREPARED without: published, since nothing but S6 removes a
@@ -59,4 +63,12 @@
 // A mark stands for every row of its epoch up to seq: the sender has said that
 // they are over, the rows are dropped, and a late duplicate is answered from
 // the one number. Seq ffffffffffffffff closes an epoch for good.
+//
+// # Format of a row that was written ahead
+//
+// It has 4,096 bytes. It counts as a PREPARED row while the transaction that it names is the
+// last one of the ledger that it names. The checksum is over all before it.
+//
+//	01 | uuid of the ledger (16) | bbolt's transaction id (8) | k (33)
+//	| length (2) row | zeros | checksum (4)
 package inbox

@@ -52,6 +52,18 @@ type scenario struct {
 	dir   string
 	items []*sent
 	eat   bool // a reader takes each file once its receipt is out
+	way   func(*Config)
+}
+
+// eachWay runs a test with rows that are committed first, and with rows that are written ahead.
+func eachWay(t *testing.T, test func(t *testing.T, way func(*Config))) {
+	t.Parallel()
+	for name, way := range map[string]func(*Config){"committed": func(*Config) {}, "ahead": alwaysIdle} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, way)
+		})
+	}
 }
 
 func (sc *scenario) item(key, name, text string) *sent {
@@ -266,7 +278,7 @@ func (sc *scenario) mustList() string {
 func (sc *scenario) finish(fd *disktest.Disk, when string) {
 	sc.t.Helper()
 	for round := range 2 {
-		in, err := faultInbox(sc.dir, fd)
+		in, err := faultInbox(sc.dir, fd, sc.way)
 		if err != nil {
 			sc.t.Fatalf("%s: reopen: %v", when, err)
 		}
@@ -295,11 +307,11 @@ func (sc *scenario) finish(fd *disktest.Disk, when string) {
 }
 
 // countOps runs the scenario without a fault.
-func countOps(t *testing.T) []disktest.Op {
+func countOps(t *testing.T, way func(*Config)) []disktest.Op {
 	t.Helper()
 	fd := disktest.New(t)
-	sc := &scenario{t: t, dir: disktest.MemDir(t)}
-	in, err := faultInbox(sc.dir, fd)
+	sc := &scenario{t: t, dir: disktest.MemDir(t), way: way}
+	in, err := faultInbox(sc.dir, fd, sc.way)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -312,16 +324,17 @@ func countOps(t *testing.T) []disktest.Op {
 // TestEveryDiskOperationFails fails each change in turn, alone and with those
 // after it, so that coming back fails, too: nothing that was refused appears,
 // nothing with a receipt is lost or doubled.
-func TestEveryDiskOperationFails(t *testing.T) {
-	t.Parallel()
-	ops := countOps(t)
+func TestEveryDiskOperationFails(t *testing.T) { eachWay(t, everyDiskOperationFails) }
+
+func everyDiskOperationFails(t *testing.T, way func(*Config)) {
+	ops := countOps(t, way)
 	for _, cause := range []error{syscall.EIO, syscall.ENOSPC} {
 		for _, more := range []int{0, 2, 9} {
 			for n := 1; n <= len(ops)+1; n++ {
 				when := fmt.Sprintf("%v at op %d and %d more", cause, n, more)
 				fd := disktest.New(t)
 				fd.FailAt(n, cause, more)
-				runFault(t, fd, nil, when)
+				runFault(t, way, fd, nil, when)
 				if t.Failed() {
 					t.Fatalf("%s; ops: %v", when, ops[max(0, n-3):min(n+1, len(ops))])
 				}
@@ -332,21 +345,22 @@ func TestEveryDiskOperationFails(t *testing.T) {
 
 // TestKillAtEveryStepThenPowerCut ends the process before each change, lets the
 // next one recover and give out receipts, and cuts the power under that one.
-func TestKillAtEveryStepThenPowerCut(t *testing.T) {
-	t.Parallel()
-	ops := countOps(t)
+func TestKillAtEveryStepThenPowerCut(t *testing.T) { eachWay(t, killAtEveryStepThenPowerCut) }
+
+func killAtEveryStepThenPowerCut(t *testing.T, way func(*Config)) {
+	ops := countOps(t, way)
 	for n := 1; n <= len(ops)+1; n++ {
 		when := fmt.Sprintf("killed at op %d", n)
 		fd := disktest.New(t)
 		fd.FailAt(n, disktest.ErrPowerCut)
-		sc := &scenario{t: t, dir: disktest.MemDir(t)}
-		in, err := faultInbox(sc.dir, fd)
+		sc := &scenario{t: t, dir: disktest.MemDir(t), way: way}
+		in, err := faultInbox(sc.dir, fd, sc.way)
 		if err == nil {
 			sc.run(in)
 			_ = in.Close() // the dead process's descriptors and lock
 		}
 		fd.Revive()
-		if in, err = faultInbox(sc.dir, fd); err != nil {
+		if in, err = faultInbox(sc.dir, fd, sc.way); err != nil {
 			t.Fatalf("%s: reopen: %v", when, err)
 		}
 		sc.check(when+", reopened", false)
@@ -365,9 +379,10 @@ func TestKillAtEveryStepThenPowerCut(t *testing.T) {
 
 // TestPowerCutAtEveryStep cuts the power before each change, and so after each
 // one, with nothing unsynced surviving and with random parts of it surviving.
-func TestPowerCutAtEveryStep(t *testing.T) {
-	t.Parallel()
-	ops := countOps(t)
+func TestPowerCutAtEveryStep(t *testing.T) { eachWay(t, powerCutAtEveryStep) }
+
+func powerCutAtEveryStep(t *testing.T, way func(*Config)) {
+	ops := countOps(t, way)
 	for n := 1; n <= len(ops)+1; n++ {
 		for seed := range uint64(3) {
 			when := fmt.Sprintf("power cut at op %d, seed %d", n, seed)
@@ -377,7 +392,7 @@ func TestPowerCutAtEveryStep(t *testing.T) {
 			if seed > 0 {
 				rng = rand.New(rand.NewPCG(seed, uint64(n)))
 			}
-			runFault(t, fd, rng, when)
+			runFault(t, way, fd, rng, when)
 			if t.Failed() {
 				t.Fatalf("%s; ops: %v", when, ops[max(0, n-3):min(n+1, len(ops))])
 			}
@@ -387,10 +402,10 @@ func TestPowerCutAtEveryStep(t *testing.T) {
 
 // runFault runs the scenario on a disk with a fault ahead, twice: with the
 // files left alone and with a reader that takes them. rng as in restore.
-func runFault(t *testing.T, fd *disktest.Disk, rng *rand.Rand, when string) {
+func runFault(t *testing.T, way func(*Config), fd *disktest.Disk, rng *rand.Rand, when string) {
 	t.Helper()
-	sc := &scenario{t: t, dir: disktest.MemDir(t), eat: rng != nil && rng.IntN(2) == 0}
-	in, err := faultInbox(sc.dir, fd)
+	sc := &scenario{t: t, dir: disktest.MemDir(t), eat: rng != nil && rng.IntN(2) == 0, way: way}
+	in, err := faultInbox(sc.dir, fd, sc.way)
 	if err == nil {
 		sc.run(in)
 		if err := in.Close(); err != nil && !errors.Is(err, disktest.ErrPowerCut) {
@@ -399,7 +414,7 @@ func runFault(t *testing.T, fd *disktest.Disk, rng *rand.Rand, when string) {
 	}
 	fd.Restore(rng, sc.dir)
 	if len(sc.items) == 0 { // it did not open; a restart must heal that
-		if in, err = faultInbox(sc.dir, fd); err != nil {
+		if in, err = faultInbox(sc.dir, fd, sc.way); err != nil {
 			t.Fatalf("%s: open after the fault: %v", when, err)
 		}
 		sc.run(in)

@@ -92,6 +92,9 @@ func (in *Inbox) tellLeft() {
 // dropParts removes the parts of uploads from the directory that was the inbox. Their senders begin
 // anew at the next one, and nobody else would give the room back.
 func (in *Inbox) dropParts() error {
+	if err := in.dirs.dropAhead(); err != nil { // its row was promised to nobody
+		return err
+	}
 	return disk.Each(in.dirs.stage, func(e disk.Entry) error {
 		k, ours := parseStageName(e.Name)
 		if !ours {

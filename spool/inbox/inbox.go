@@ -134,6 +134,9 @@ func (in *Inbox) openLedger(again bool) (made bool, err error) {
 		return false, err
 	}
 	l.commit = in.cfg.seams.commit
+	if err := l.commitAhead(in.dirs.relay, in.cfg.seams.now()); err != nil {
+		return false, errors.Join(err, l.close())
+	}
 	in.ledger.Store(l)
 	return made, nil
 }

@@ -119,6 +119,7 @@ type publisher struct {
 	// Of the goroutine alone, and of those who open the inbox and who stopped it.
 	published []row      // in the inbox, but only PREPARED in the ledger: S9 is due
 	sweeps    []epochKey // epochs with acknowledged rows to drop
+	lastGroup time.Time  // when it was over
 	taken     bool       // a name of the last group was: those of the next are looked at first
 }
 
@@ -175,6 +176,7 @@ func (p *publisher) publishLoop() {
 		}
 		if group := p.take(); len(group) > 0 || len(p.sweeps) > 0 {
 			p.publishGroup(group)
+			p.lastGroup = time.Now()
 			continue
 		}
 		select {
@@ -186,6 +188,7 @@ func (p *publisher) publishLoop() {
 			} else {
 				p.published = nil
 			}
+			_ = p.in.dirs.stage.Remove(aheadName) // it is void, and the next start may be another user's
 			return
 		}
 	}
@@ -217,31 +220,42 @@ func (p *publisher) publishGroup(group []*staging) {
 		s.refusal = names.choose(&s.row)
 	}
 	group = tellRefused(group)
+	// S5: from here on the items are published, now or after a restart.
+	ahead := p.writeAhead(group)
+	if !ahead {
+		if err := p.commit(group); err != nil {
+			p.inDoubt(group, err)
+			return
+		}
+	}
+	if len(group) == 0 {
+		return
+	}
+	disk.Crash(disk.PointPrepared)
+	if err := p.moveGroup(names, group, ahead); err != nil {
+		p.inDoubt(group, err)
+	}
+	p.taken = names.taken
+}
+
+// commit gives the items of a group their PREPARED rows in the ledger, together with what is due.
+func (p *publisher) commit(group []*staging) error {
 	w := p.due()
 	w.prepare = make([]row, 0, len(group))
 	for _, s := range group {
 		w.prepare = append(w.prepare, s.row)
 	}
-	// S5: from here on the items are published, now or after a restart.
-	if err := in.write(w); err != nil {
-		p.inDoubt(group, err)
-		return
+	if err := p.in.write(w); err != nil {
+		return err
 	}
 	if len(w.delivered) > 0 {
 		disk.Crash(disk.PointDelivered)
 	}
 	p.published = nil
 	if len(w.marks) > 0 {
-		in.dropIdle(false)
+		p.in.dropIdle(false)
 	}
-	if len(group) == 0 {
-		return
-	}
-	disk.Crash(disk.PointPrepared)
-	if err := p.moveGroup(names, group); err != nil {
-		p.inDoubt(group, err)
-	}
-	p.taken = names.taken
+	return nil
 }
 
 // syncNames is S4: the entry of each file in stage/ must be durable before its row is, or
@@ -258,9 +272,9 @@ func (p *publisher) syncNames(group []*staging) error {
 	return nil
 }
 
-// moveGroup is S6 to S8 for items with a PREPARED row. After an error it is not known
-// which of those without an answer are in the inbox.
-func (p *publisher) moveGroup(names *names, group []*staging) error {
+// moveGroup is S6 to S8 for items with a PREPARED row, which may only be written ahead. After an
+// error it is not known which of those without an answer are in the inbox.
+func (p *publisher) moveGroup(names *names, group []*staging, ahead bool) error {
 	in, now := p.in, p.in.cfg.seams.now()
 	done, failed, err := in.rename(names, group, func() { disk.Crash(disk.PointPublishedSome) }) // S6
 	if err != nil {
@@ -274,6 +288,12 @@ func (p *publisher) moveGroup(names *names, group []*staging) error {
 			return err
 		}
 		disk.Crash(disk.PointInboxSynced)
+		if ahead { // a receipt rests on the ledger alone
+			disk.Crash(disk.PointOnlyAhead)
+			if err := p.commit(done); err != nil {
+				return err
+			}
+		}
 		p.published = slices.Grow(p.published, len(done))
 		told := make([]Publication, 0, len(done))
 		for _, s := range done { // S8

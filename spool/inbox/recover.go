@@ -18,7 +18,7 @@ import (
 // but for those that have a PREPARED row.
 //
 //  1. Sync stage/, the inbox, and the directories in it that files were on their way to: what is
-//     seen next is what a power cut leaves.
+//     seen next is what a power cut leaves. A row that was written ahead is in the ledger by now.
 //  2. A PREPARED row whose stage file is there: S6 did not happen. Rename.
 //  3. A PREPARED row without: it was published, since only S6 removes a
 //     prepared stage file. The inbox is not looked at; its reader may have
@@ -38,7 +38,7 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 	for _, r := range published {
 		in.dirs.root.Doubt(r.publishedAs)
 	}
-	if err := errors.Join(in.dirs.stage.Sync(), in.dirs.root.Sync()); err != nil {
+	if err := errors.Join(in.dirs.dropAhead(), in.dirs.root.Sync()); err != nil {
 		return nil, err
 	}
 	epochs, sweeps, err := in.ledger.Load().epochs()
@@ -104,7 +104,7 @@ func (in *Inbox) sortStage(ctx context.Context, prepared map[itemKey]row, w *led
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if e.Name == probeName || e.Name == probeName+newSuffix {
+		if e.Name == probeName {
 			return disk.RemoveIfThere(in.dirs.stage, e.Name)
 		}
 		k, ours := parseStageName(e.Name)

@@ -23,7 +23,7 @@ var ErrPowerCut = errors.New("power is cut")
 // Looking (stat, open for reading, list) is not counted, but for readlink.
 type Op struct {
 	N    int    // from 1 on, since the last reset
-	Kind string // create write truncate sync dirsync syncall rename link symlink readlink remove mkdir rmdir times owner tag reserve
+	Kind string // create write overwrite overwritten truncate sync dirsync syncall rename link symlink readlink remove mkdir rmdir times owner tag reserve
 	Dir  string // path of the directory
 	Name string // "" for dirsync and syncall
 }
