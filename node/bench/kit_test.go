@@ -34,6 +34,9 @@ func TestMain(m *testing.M) {
 func runNode(config string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
+	if order := os.Getenv(bareVar); order != "" && order != "ours" {
+		return runBare(ctx, config, order)
+	}
 	cfg, err := node.Load(config, os.Getenv, node.Overrides{})
 	if err != nil {
 		return err
@@ -71,7 +74,7 @@ const spoilVar = "BENCH_TEST_SPOIL"
 const needsKeyVar = "BENCH_TEST_NEEDS_KEY"
 
 // testConfig measures in a directory of the test, with the test binary as node.
-func testConfig(t *testing.T, workloads ...Workload) Config {
+func testConfig(t testing.TB, workloads ...Workload) Config {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
