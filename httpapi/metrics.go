@@ -106,7 +106,7 @@ var (
 	metricLast       = gauge("inbox_last_file_timestamp_seconds", "When a file came to an inbox last; while there was none, when the inbox was new.", "inbox", "collector")
 	metricDuplicates = total("inbox_duplicate_files_total", "Files that came again to an inbox and were answered with their first receipt.", "inbox", "collector")
 	metricRenamed    = total("inbox_renamed_files_total", "Files that were published under another name, since theirs was taken.", "inbox", "collector")
-	metricSyncFails  = total("inbox_sync_failures_total", "Failed syncs of an inbox. Each cost files, which are sent again.", "inbox", "collector")
+	metricSyncFails  = total("inbox_sync_failures_total", "Failed syncs of an inbox. Files that they cost are sent again.", "inbox", "collector")
 	metricInboxDead  = gauge("inbox_dead_files", "Dead letters of an inbox: files that 'bucket-relay each' has set aside.", "inbox", "collector")
 	metricRefused    = total("inbox_refused_connections_total", "Connections to an inbox that its limits turned away.", "inbox", "collector")
 )

@@ -254,7 +254,7 @@ type InboxCounts struct {
 	Published  uint64 `json:"published"`
 	Renamed    uint64 `json:"renamed"`    // published under another name, since theirs was taken
 	Duplicates uint64 `json:"duplicates"` // answered with an earlier receipt
-	// SyncFailures counts failed syncs. Each cost files that were not acknowledged.
+	// SyncFailures counts failed syncs. Files that they cost were not acknowledged.
 	SyncFailures uint64 `json:"sync_failures"`
 	// RefusedConns counts connections turned away by the limits of the listener.
 	RefusedConns uint64 `json:"refused_connections"`

@@ -4,8 +4,11 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"hash/crc32"
+	"io"
 	"io/fs"
+	"sync"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -21,7 +24,7 @@ import (
 const (
 	// aheadName is the file in stage/. Releases that don't know it take it for a test file, and
 	// remove it before anything else. It must not outlast them: they remove a stage file without a row,
-	// and the row would then say that the file was published.
+	// and the row would then say that the file was published. If it was, they publish it again.
 	aheadName = "probe.new"
 	// aheadBytes is its size. Every row fits, so writing one changes a block and nothing else.
 	aheadBytes   = 4 << 10
@@ -31,12 +34,34 @@ const (
 	idleAfter = 5 * time.Millisecond
 )
 
+// pause is the time between the end of the last group and the coming of the next file. Safe for concurrent use.
+type pause struct {
+	mu       sync.Mutex
+	from, to time.Time
+}
+
+func (p *pause) begin() { p.set(&p.from) }
+func (p *pause) end()   { p.set(&p.to) }
+
+func (p *pause) set(t *time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	*t = time.Now()
+}
+
+// length is negative when the file came during the last group.
+func (p *pause) length() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.to.Sub(p.from)
+}
+
 // writeAhead is S5 for a file that came alone to an idle inbox. When it returns false the
 // group has to be committed first, which voids what a failed write may have left.
 //
 // Without a reserve the commit may find no room. Then it is better to refuse the file than to leave it in doubt.
 func (p *publisher) writeAhead(group []*staging) bool {
-	if len(group) != 1 || p.in.cfg.ReserveBytes < 0 || time.Since(p.lastGroup) < p.in.cfg.seams.idleAfter {
+	if len(group) != 1 || p.in.cfg.ReserveBytes < 0 || p.pause.length() < p.in.cfg.seams.idleAfter {
 		return false
 	}
 	head, err := p.in.ledger.Load().aheadHead()
@@ -63,12 +88,14 @@ func (d *dirs) createAhead(text []byte) error {
 
 // commitAhead commits a row that was written ahead, if no transaction has come since.
 func (l *ledger) commitAhead(relay disk.Dir, now time.Time) error {
-	text, err := disk.ReadSmall(disk.NewTree(relay), stageDir+"/"+aheadName, aheadBytes)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, spool.ErrNotRegular) {
+	text, err := readAhead(relay)
+	switch {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, spool.ErrNotRegular):
 		return nil
-	}
-	if err != nil {
+	case errors.Is(err, spool.ErrUnsafe):
 		return err
+	case err != nil:
+		return fmt.Errorf("%w; if that lasts, remove the file: one that was on its way may then be published again", err)
 	}
 	head, err := l.aheadHead()
 	if r, ok := decodeAhead(head, text); ok && err == nil {
@@ -77,7 +104,16 @@ func (l *ledger) commitAhead(relay disk.Dir, now time.Time) error {
 	return err
 }
 
-// dropAhead removes the file for good. That comes before any stage file without a row is removed.
+func readAhead(relay disk.Dir) ([]byte, error) {
+	f, err := disk.NewTree(relay).Open(stageDir + "/" + aheadName)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }() // nothing was written
+	return io.ReadAll(io.LimitReader(f, aheadBytes))
+}
+
+// dropAhead removes the file and syncs stage/. That comes before any stage file without a row is removed.
 func (d *dirs) dropAhead() error {
 	if err := disk.RemoveIfThere(d.stage, aheadName); err != nil {
 		return err

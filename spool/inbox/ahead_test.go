@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -18,7 +19,7 @@ import (
 )
 
 // alwaysIdle has the row of every file that comes alone written ahead.
-func alwaysIdle(c *Config) { c.ReserveBytes, c.seams.idleAfter = 1, -1 }
+func alwaysIdle(c *Config) { c.ReserveBytes, c.seams.idleAfter = 1, -time.Hour }
 
 // stepsOf lists what was done to the disk once the bytes were written.
 func stepsOf(fd *disktest.Disk) string {
@@ -40,7 +41,7 @@ func TestOnlyALoneFileOfAnIdleInboxIsVisibleBeforeItsCommit(t *testing.T) {
 	}{
 		"idle":              {alwaysIdle, ahead},
 		"busy":              {func(c *Config) { c.ReserveBytes, c.seams.idleAfter = 1, time.Hour }, committed},
-		"without a reserve": {func(c *Config) { c.ReserveBytes, c.seams.idleAfter = -1, -1 }, committed},
+		"without a reserve": {func(c *Config) { c.ReserveBytes, c.seams.idleAfter = -1, -time.Hour }, committed},
 	} {
 		dir, fd := disktest.MemDir(t), disktest.New(t)
 		in := mustFaultInbox(t, dir, fd, c.change)
@@ -51,6 +52,51 @@ func TestOnlyALoneFileOfAnIdleInboxIsVisibleBeforeItsCommit(t *testing.T) {
 		mustClose(t, in)
 		want(t, name+": stage", below(t, dir, stageDir), []string{})
 	}
+}
+
+// The pause that counts is that before a file comes, however long its own syncs take.
+func TestSlowDiskDoesNotMakeAnInboxIdle(t *testing.T) {
+	dir, fd := disktest.MemDir(t), disktest.New(t)
+	synctest.Test(t, func(t *testing.T) {
+		in := mustFaultInbox(t, dir, fd, func(c *Config) { c.ReserveBytes = 1 })
+		fd.FailWhen(func(op disktest.Op) error {
+			if strings.HasSuffix(op.Kind, "sync") {
+				time.Sleep(2 * idleAfter)
+			}
+			return nil
+		})
+		mustPut(t, in, testID(1), "first", "text")
+		for i, pause := range []time.Duration{0, idleAfter / 2, idleAfter} {
+			time.Sleep(pause)
+			fd.Reset()
+			mustPut(t, in, testID(uint64(2+i)), pause.String(), "text")
+			want(t, "ahead after "+pause.String(), strings.Contains(stepsOf(fd), "overwrite"), pause == idleAfter)
+		}
+	})
+}
+
+func TestNameThatIsTakenAfterTheRowWasWrittenAhead(t *testing.T) {
+	dir, fd := disktest.MemDir(t), disktest.New(t)
+	mustWrite(t, filepath.Join(dir, "b"), "theirs")
+	renames := 0
+	in := mustFaultInbox(t, dir, fd, alwaysIdle)
+	fd.FailWhen(func(op disktest.Op) error {
+		if op.Kind == "rename" {
+			renames++
+		} else if renames == 2 {
+			return disktest.ErrPowerCut
+		}
+		return nil
+	})
+	_, err := put(in, arrival(testID(1), "b", "ours"), "ours")
+	wantErr(t, "put", err, spool.ErrInDoubt)
+	_ = in.Close()
+	fd.Revive()
+	p, err := mustFaultInbox(t, dir, fd).Progress(testID(1))
+	if err != nil || p.Receipt == nil || p.Receipt.PublishedAs != "b~2" {
+		t.Errorf("receipt: %+v, %v", p.Receipt, err)
+	}
+	want(t, "files", files(t, dir), "b=theirs b~2=ours")
 }
 
 // cutAt sends a second file, b, to an idle inbox, and cuts the power before the first step of a kind.
@@ -99,50 +145,17 @@ func TestRowOfARefusedFileIsVoid(t *testing.T) {
 
 // A row that could not be read at one start must not count at a later one: its file was removed.
 func TestRowThatWasPassedOverIsGone(t *testing.T) {
-	dir, fd := disktest.MemDir(t), disktest.New(t)
-	cutAt(t, dir, fd, "rename")
-	mustWrite(t, filepath.Join(dir, relayDir, stageDir, aheadName), "torn")
-	in := mustFaultInbox(t, dir, fd)
-	fd.CutPower()
-	_ = in.Close()
-	fd.Restore(nil, dir)
-	want(t, "it is back", slices.Contains(below(t, dir, stageDir), aheadName), false)
-	want(t, "dead", below(t, dir, deadDir), []string{})
-	mustPut(t, mustFaultInbox(t, dir, fd), testID(2), "b", "two")
-}
-
-// An inbox that is left loses its stage files without rows, and may be put back.
-func TestRowGoesWithTheStageFilesOfAReplacedInbox(t *testing.T) {
-	dir, fd := filepath.Join(disktest.MemDir(t), "inbox"), disktest.New(t)
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Error(err)
-		}
-	}
-	must(os.Mkdir(dir, 0o750))
-	in := mustFaultInbox(t, dir, fd, alwaysIdle)
-	mustPut(t, in, testID(1), "a", "one")
-	fd.FailWhen(failFrom("overwritten", func() { must(errors.Join(os.Rename(dir, dir+".old"), os.Mkdir(dir, 0o750))) }))
-	_, err := put(in, arrival(testID(2), "b", "two"), "two")
-	wantErr(t, "put", err, spool.ErrInDoubt)
-	fd.FailWhen(nil)
-	mustFollow(t, in)
-	mustPut(t, mustInbox(t, dir+".old"), testID(2), "b", "two")
-}
-
-// failFrom fails the first step of a kind, after it has done something, and all later ones.
-func failFrom(kind string, do func()) func(disktest.Op) error {
-	failing := false
-	return func(op disktest.Op) error {
-		if !failing && op.Kind != kind {
-			return nil
-		}
-		if !failing {
-			do()
-		}
-		failing = true
-		return syscall.EIO
+	for _, size := range []int{0, 4, aheadBytes, aheadBytes + 1} {
+		dir, fd := disktest.MemDir(t), disktest.New(t)
+		cutAt(t, dir, fd, "rename")
+		mustWrite(t, filepath.Join(dir, relayDir, stageDir, aheadName), strings.Repeat("x", size))
+		in := mustFaultInbox(t, dir, fd)
+		fd.CutPower()
+		_ = in.Close()
+		fd.Restore(nil, dir)
+		want(t, "it is back", slices.Contains(below(t, dir, stageDir), aheadName), false)
+		want(t, "dead", below(t, dir, deadDir), []string{})
+		mustPut(t, mustFaultInbox(t, dir, fd), testID(2), "b", "two")
 	}
 }
 

@@ -43,7 +43,7 @@ type Config struct {
 	// MaxFileBytes is the largest accepted file; 0 means no limit.
 	MaxFileBytes int64
 	// ReserveBytes is the room left free on the file system. 0 means 1 % of
-	// it, at most 256 MiB; negative means none.
+	// it, at most 256 MiB; negative means none, and that no row is written ahead.
 	ReserveBytes int64
 	// Published is told of files that are in the inbox for good, and owns what it is told. The next ones
 	// wait until it returns. After a crash it may be told of some again. Nil is for nobody.

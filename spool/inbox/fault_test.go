@@ -3,6 +3,7 @@
 package inbox
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -24,7 +25,7 @@ func faultInbox(dir string, fd *disktest.Disk, change ...func(*Config)) (*Inbox,
 		c.Subdirectories = true
 		c.seams.resumeFrom = 8
 		c.seams.openDir = fd.Open
-		c.seams.retryAfter = time.Millisecond
+		c.seams.retryAfter = cmp.Or(c.seams.retryAfter, time.Millisecond)
 		c.seams.together = 2
 		c.seams.commit = func(write func() error) error {
 			if err := fd.Step("commit", "ledger.db"); err != nil {

@@ -92,7 +92,11 @@ func (in *Inbox) tellLeft() {
 // dropParts removes the parts of uploads from the directory that was the inbox. Their senders begin
 // anew at the next one, and nobody else would give the room back.
 func (in *Inbox) dropParts() error {
-	if err := in.dirs.dropAhead(); err != nil { // its row was promised to nobody
+	l, now := in.ledger.Load(), in.cfg.seams.now()
+	if err := l.commitAhead(in.dirs.relay, now); err != nil {
+		return err
+	}
+	if err := in.dirs.dropAhead(); err != nil {
 		return err
 	}
 	return disk.Each(in.dirs.stage, func(e disk.Entry) error {
@@ -100,7 +104,7 @@ func (in *Inbox) dropParts() error {
 		if !ours {
 			return nil
 		}
-		_, state, err := in.find(k)
+		_, state, err := l.find(k, now) // the index does not know of a commit in doubt
 		if err != nil || state != rowNone {
 			return err // it may be more than a part
 		}

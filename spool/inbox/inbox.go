@@ -134,11 +134,13 @@ func (in *Inbox) openLedger(again bool) (made bool, err error) {
 		return false, err
 	}
 	l.commit = in.cfg.seams.commit
-	if err := l.commitAhead(in.dirs.relay, in.cfg.seams.now()); err != nil {
-		return false, errors.Join(err, l.close())
+	in.ledger.Store(l) // whatever follows: an inbox that takes this one's place learns from it
+	// A process that was killed may have written a commit and not synced it. Recovery
+	// removes files on its word.
+	if err := l.db.Sync(); err != nil {
+		return false, fmt.Errorf("ledger: %w", err)
 	}
-	in.ledger.Store(l)
-	return made, nil
+	return made, l.commitAhead(in.dirs.relay, in.cfg.seams.now())
 }
 
 // write commits a transaction, and with it the next rows of those that are to be dropped.

@@ -233,6 +233,16 @@ func (x *index) takeMarks() map[epochKey]uint64 {
 	return marks
 }
 
+// preparing notes that files are parts no more, and not to be cleared away: from here on they may
+// have rows, also if writing those fails.
+func (x *index) preparing(group []*staging) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for _, s := range group {
+		delete(x.parts, s.key)
+	}
+}
+
 // committed notes what a transaction put into the ledger.
 func (x *index) committed(w ledgerWrite) {
 	x.mu.Lock()
@@ -241,7 +251,6 @@ func (x *index) committed(w ledgerWrite) {
 		delete(x.parts, r.key)
 	}
 	for _, r := range w.prepare {
-		delete(x.parts, r.key) // not to be cleared away: its row stands
 		if r.key.kind == keyItem {
 			e := x.epochs[r.key.epoch()]
 			e.top = max(e.top, r.key.id().Seq)

@@ -57,15 +57,8 @@ func openLedger(relay disk.Dir, again bool, setAside func(from disk.Dir, name, w
 	if err != nil {
 		return nil, false, err
 	}
-	if l, err = openBolt(relay, ledgerFile, 0); err != nil {
-		return nil, false, err
-	}
-	// A process that was killed may have written a commit and not synced it. Recovery
-	// removes files on its word.
-	if err := l.db.Sync(); err != nil {
-		return nil, false, errors.Join(fmt.Errorf("ledger: %w", err), l.close())
-	}
-	return l, made, nil
+	l, err = openBolt(relay, ledgerFile, 0)
+	return l, made, err
 }
 
 // checkLedger reads the whole ledger and compares its id.

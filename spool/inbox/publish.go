@@ -105,6 +105,7 @@ type publisher struct {
 	life  context.Context // ended by stop
 	end   context.CancelFunc
 	ended sync.WaitGroup
+	pause pause
 
 	mu       sync.Mutex
 	waiting  []*staging // as many as stagings are in PublishAll
@@ -119,7 +120,6 @@ type publisher struct {
 	// Of the goroutine alone, and of those who open the inbox and who stopped it.
 	published []row      // in the inbox, but only PREPARED in the ledger: S9 is due
 	sweeps    []epochKey // epochs with acknowledged rows to drop
-	lastGroup time.Time  // when it was over
 	taken     bool       // a name of the last group was: those of the next are looked at first
 }
 
@@ -139,6 +139,7 @@ func (p *publisher) stop() {
 
 // add is S3 for some items, and puts them into one group, but for those beyond groupFiles.
 func (p *publisher) add(group []*staging) {
+	p.pause.end()
 	p.sync(group)
 	group = tellRefused(group)
 	p.mu.Lock()
@@ -176,7 +177,7 @@ func (p *publisher) publishLoop() {
 		}
 		if group := p.take(); len(group) > 0 || len(p.sweeps) > 0 {
 			p.publishGroup(group)
-			p.lastGroup = time.Now()
+			p.pause.begin()
 			continue
 		}
 		select {
@@ -220,6 +221,7 @@ func (p *publisher) publishGroup(group []*staging) {
 		s.refusal = names.choose(&s.row)
 	}
 	group = tellRefused(group)
+	in.index.preparing(group)
 	// S5: from here on the items are published, now or after a restart.
 	ahead := p.writeAhead(group)
 	if !ahead {

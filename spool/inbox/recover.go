@@ -17,8 +17,9 @@ import (
 // start and after a failure. Keys that are under way are left to their owners,
 // but for those that have a PREPARED row.
 //
-//  1. Sync stage/, the inbox, and the directories in it that files were on their way to: what is
-//     seen next is what a power cut leaves. A row that was written ahead is in the ledger by now.
+//  1. Remove the row that was written ahead, which the ledger has by now if it counts. Sync stage/,
+//     the inbox, and the directories in it that files were on their way to: what is seen next is
+//     what a power cut leaves.
 //  2. A PREPARED row whose stage file is there: S6 did not happen. Rename.
 //  3. A PREPARED row without: it was published, since only S6 removes a
 //     prepared stage file. The inbox is not looked at; its reader may have
@@ -46,7 +47,7 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 		return nil, err
 	}
 	in.index.load(epochs)
-	in.publisher.sweeps, in.publisher.published = sweeps, nil
+	in.publisher.sweeps = sweeps
 	var w ledgerWrite
 	if noStage && len(published) > 0 {
 		in.log.Warn("stage/ was gone, and files on their way with it: they are published when they are sent again", "files", len(published))
@@ -84,6 +85,7 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 	if err := in.write(w); err != nil {
 		return nil, err
 	}
+	in.publisher.published = nil // not before: an inbox that takes this one's place learns of them
 	for _, s := range failed {
 		_, state, err := in.find(s.row.key)
 		if err == nil && state == rowNone && !in.index.isUnderWay(s.row.key) {

@@ -36,7 +36,7 @@ type Stats struct {
 	Renamed   int64
 	// Duplicates counts arrivals of items that had been published before.
 	Duplicates int64
-	// SyncFailures counts failed fsyncs; each has cost one item or group its bytes.
+	// SyncFailures counts failed fsyncs; most have cost one item or group its bytes.
 	SyncFailures int64
 }
 

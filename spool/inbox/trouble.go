@@ -10,7 +10,7 @@ import (
 )
 
 // syncFailed counts a failed sync of a file or of stage/. The bytes concerned
-// are gone and were dropped, so one failure costs one item or group. Two in
+// are gone and were dropped, so one failure costs one item or group at most. Two in
 // short order are taken for a disk that is dying; a full one is none, and shows
 // here, too, with delayed allocation.
 func (p *publisher) syncFailed(err error) {

@@ -1,0 +1,108 @@
+//go:build unix
+
+package inbox
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
+)
+
+// movable opens an inbox that has delivered the file a, and does not try to come back from a failure.
+// swap exchanges its directory with another one.
+func movable(t *testing.T, way func(*Config)) (in *Inbox, fd *disktest.Disk, swap func()) {
+	t.Helper()
+	dir, fd := filepath.Join(disktest.MemDir(t), "inbox"), disktest.New(t)
+	wantErr(t, "mkdir", errors.Join(os.Mkdir(dir, 0o750), os.Mkdir(dir+".other", 0o750)), nil)
+	in = mustFaultInbox(t, dir, fd, way, func(c *Config) { c.seams.retryAfter = time.Hour })
+	mustPut(t, in, testID(1), "a", "one")
+	return in, fd, func() {
+		wantErr(t, "swap", errors.Join(os.Rename(dir, dir+".away"), os.Rename(dir+".other", dir), os.Rename(dir+".away", dir+".other")), nil)
+	}
+}
+
+// A full disk is a reason to put another directory in the place of an inbox.
+func TestInboxWhoseRecoveryFailedHandsOnItsDeliveries(t *testing.T) {
+	eachWay(t, func(t *testing.T, way func(*Config)) {
+		in, fd, swap := movable(t, way)
+		fd.FailWhen(func(op disktest.Op) error {
+			if op.Kind == "commit" {
+				return syscall.ENOSPC
+			}
+			return nil
+		})
+		_, err := put(in, arrival(testID(2), "b", "two"), "two")
+		wantErr(t, "put", err, spool.ErrInDoubt)
+		swap()
+		fd.FailWhen(nil)
+		wantDelivered(t, mustFollow(t, in), testID(1), "a", "one")
+	})
+}
+
+// An inbox that is left loses its stage files without rows, and may be put back.
+func TestFileInDoubtComesOnceToAnInboxThatIsPutBack(t *testing.T) {
+	eachWay(t, func(t *testing.T, way func(*Config)) {
+		for n := 1; ; n++ {
+			in, fd, swap := movable(t, way)
+			fd.FailAt(n, syscall.EIO, 1000)
+			if _, err := put(in, arrival(testID(2), "b", "two"), "two"); err == nil {
+				return
+			}
+			fd.FailWhen(nil)
+			for range 2 {
+				swap()
+				in = mustFollow(t, in)
+			}
+			_, _ = put(in, arrival(testID(2), "b", "two"), "two") // published, or answered with its receipt
+			if got := files(t, in.cfg.Dir); got != "a=one b=two" {
+				t.Fatalf("the disk failed from step %d on: %s", n, got)
+			}
+		}
+	})
+}
+
+// An old part is cleared away when room is short. One that was completed may have a row.
+func TestResumedFileInDoubtIsNotClearedAway(t *testing.T) {
+	eachWay(t, func(t *testing.T, way func(*Config)) {
+		dir, fd := disktest.MemDir(t), disktest.New(t)
+		var later atomic.Int64
+		in := mustFaultInbox(t, dir, fd, way, func(c *Config) {
+			c.seams.now = func() time.Time { return time.Now().Add(time.Duration(later.Load())) }
+		})
+		a := arrival(testID(1), "a", longText)
+		keepHalf(t, in, a, longText, 20)
+		other := mustBegin(t, in, spool.Arrival{Name: "stream", Size: -1})
+		s, err := in.Resume(a, 20)
+		wantErr(t, "resume", err, nil)
+		mustFill(t, s, longText[20:])
+		full := false
+		fd.FailWhen(func(op disktest.Op) error { // from the moment when its row is written
+			if full = full || op.Kind == "committed" || op.Kind == "rename"; full && op.Kind != "remove" && op.Kind != "dirsync" {
+				return syscall.ENOSPC
+			}
+			return nil
+		})
+		_, err = s.Publish()
+		wantErr(t, "publish", err, spool.ErrInDoubt)
+
+		later.Store(int64(partAge + time.Hour))
+		fd.SetSpace(func(disk.Space) disk.Space { return disk.Space{TotalBytes: 1 << 40} })
+		_, err = other.Write([]byte(strings.Repeat("x", largeFile)))
+		wantErr(t, "another file", err, spool.ErrFull)
+		wantErr(t, "drop", other.Drop(), nil)
+		fd.SetSpace(nil)
+		fd.FailWhen(nil)
+		waitBack(t, in)
+		_, _ = put(in, a, longText) // published, or answered with its receipt
+		want(t, "files", files(t, dir), "a="+longText)
+	})
+}
