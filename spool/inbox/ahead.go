@@ -86,22 +86,22 @@ func (d *dirs) createAhead(text []byte) error {
 	return d.stage.Sync()
 }
 
-// commitAhead commits a row that was written ahead, if no transaction has come since.
-func (l *ledger) commitAhead(relay disk.Dir, now time.Time) error {
+// rowsAhead returns the row that was written ahead, if no transaction has come since.
+func (l *ledger) rowsAhead(relay disk.Dir) ([]row, error) {
 	text, err := readAhead(relay)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, spool.ErrNotRegular):
-		return nil
+		return nil, nil
 	case errors.Is(err, spool.ErrUnsafe):
-		return err
+		return nil, err
 	case err != nil:
-		return fmt.Errorf("%w; if that lasts, remove the file: one that was on its way may then be published again", err)
+		return nil, fmt.Errorf("%w; if that lasts, remove the file: one that was on its way may then be published again", err)
 	}
 	head, err := l.aheadHead()
-	if r, ok := decodeAhead(head, text); ok && err == nil {
-		_, err = l.write(ledgerWrite{prepare: []row{r}, now: now})
+	if r, ok := decodeAhead(head, text); ok {
+		return []row{r}, err
 	}
-	return err
+	return nil, err
 }
 
 func readAhead(relay disk.Dir) ([]byte, error) {
@@ -113,7 +113,7 @@ func readAhead(relay disk.Dir) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, aheadBytes))
 }
 
-// dropAhead removes the file and syncs stage/. That comes before any stage file without a row is removed.
+// dropAhead removes the file, whatever is in it, and syncs stage/.
 func (d *dirs) dropAhead() error {
 	if err := disk.RemoveIfThere(d.stage, aheadName); err != nil {
 		return err

@@ -135,12 +135,7 @@ func (in *Inbox) openLedger(again bool) (made bool, err error) {
 	}
 	l.commit = in.cfg.seams.commit
 	in.ledger.Store(l) // whatever follows: an inbox that takes this one's place learns from it
-	// A process that was killed may have written a commit and not synced it. Recovery
-	// removes files on its word.
-	if err := l.db.Sync(); err != nil {
-		return false, fmt.Errorf("ledger: %w", err)
-	}
-	return made, l.commitAhead(in.dirs.relay, in.cfg.seams.now())
+	return made, l.confirm(in.dirs.relay, in.cfg.seams.now())
 }
 
 // write commits a transaction, and with it the next rows of those that are to be dropped.

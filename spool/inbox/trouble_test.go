@@ -106,3 +106,32 @@ func TestResumedFileInDoubtIsNotClearedAway(t *testing.T) {
 		want(t, "files", files(t, dir), "a="+longText)
 	})
 }
+
+// A commit whose sync has failed is there for whoever reads, and gone after a power cut. Here it
+// takes back the row of a file that could not be renamed: with that row and without its bytes the
+// file would count as published.
+func TestCommitThatIsNotOnTheDiskIsNotBelieved(t *testing.T) {
+	dir, fd := disktest.MemDir(t), disktest.New(t)
+	ledger := filepath.Join(dir, relayDir, ledgerFile)
+	var onDisk []byte
+	loseNext := false
+	in := mustInbox(t, dir, func(c *Config) {
+		c.seams.openDir = fd.Open
+		c.seams.commit = func(write func() error) error {
+			err := write()
+			if loseNext {
+				loseNext = false
+				return syscall.EIO
+			}
+			text, readErr := os.ReadFile(ledger)
+			onDisk = text
+			return errors.Join(err, readErr)
+		}
+	})
+	fd.FailWhen(on("rename", "", func() error { loseNext = true; return syscall.EIO }))
+	_, err := put(in, arrival(testID(1), "a", "text"), "text")
+	wantErr(t, "put", err, spool.ErrIO)
+	mustClose(t, in)
+	mustWrite(t, ledger, string(onDisk))
+	mustPut(t, mustInbox(t, dir), testID(1), "a", "text")
+}
