@@ -120,6 +120,11 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 		in.counts.forgot.Store(true)
 		in.log.Warn(forgot)
 	}
+	if former != nil && !hadStage { // recovery would take back their rows
+		if err := in.write(ledgerWrite{delivered: former.publisher.published}); err != nil {
+			return err
+		}
+	}
 	_, err = in.recover(ctx, !hadStage)
 	return err
 }
@@ -135,7 +140,7 @@ func (in *Inbox) openLedger(again bool) (made bool, err error) {
 	}
 	l.commit = in.cfg.seams.commit
 	in.ledger.Store(l) // whatever follows: an inbox that takes this one's place learns from it
-	return made, l.confirm(in.dirs.relay, in.cfg.seams.now())
+	return made, l.confirm(in.dirs.relay)
 }
 
 // write commits a transaction, and with it the next rows of those that are to be dropped.

@@ -149,12 +149,13 @@ func writeLedgerID(relay disk.Dir, id spool.SpoolID) error {
 // confirm comes before files are removed on the ledger's word. It commits a row that was written
 // ahead, and commits without one, too: the last commit may be in memory alone, after a kill or a sync that
 // failed, and to sync a second time does not help with the latter. Where there is no room, a sync has to do.
-func (l *ledger) confirm(relay disk.Dir, now time.Time) error {
+func (l *ledger) confirm(relay disk.Dir) error {
 	rows, err := l.rowsAhead(relay)
 	if err != nil {
 		return err
 	}
-	if _, err = l.write(ledgerWrite{prepare: rows, now: now}); disk.IsFull(err) && len(rows) == 0 {
+	// Without a time nothing expires, which would take room.
+	if _, err = l.write(ledgerWrite{prepare: rows}); disk.IsFull(err) && len(rows) == 0 {
 		return l.db.Sync()
 	}
 	return err

@@ -118,7 +118,7 @@ type publisher struct {
 	last          syncResult    // guarded by syncing
 
 	// Of the goroutine alone, and of those who open the inbox and who stopped it.
-	published []row      // in the inbox, but only PREPARED in the ledger: S9 is due
+	published []row      // in the inbox, and S9 is due; an inbox that takes this one's place learns of them
 	sweeps    []epochKey // epochs with acknowledged rows to drop
 	taken     bool       // a name of the last group was: those of the next are looked at first
 }
@@ -293,6 +293,7 @@ func (p *publisher) moveGroup(names *names, group []*staging, ahead bool) error 
 		if ahead { // a receipt rests on the ledger alone
 			disk.Crash(disk.PointOnlyAhead)
 			if err := p.commit(done); err != nil {
+				p.published = append(p.published, done[0].row)
 				return err
 			}
 		}

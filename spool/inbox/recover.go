@@ -83,9 +83,10 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 		w.undo = append(w.undo, s.row.key)
 	}
 	if err := in.write(w); err != nil {
+		in.publisher.published = w.delivered
 		return nil, err
 	}
-	in.publisher.published = nil // not before: an inbox that takes this one's place learns of them
+	in.publisher.published = nil
 	for _, s := range failed {
 		_, state, err := in.find(s.row.key)
 		if err == nil && state == rowNone && !in.index.isUnderWay(s.row.key) {

@@ -33,19 +33,58 @@ func movable(t *testing.T, way func(*Config)) (in *Inbox, fd *disktest.Disk, swa
 // A full disk is a reason to put another directory in the place of an inbox.
 func TestInboxWhoseRecoveryFailedHandsOnItsDeliveries(t *testing.T) {
 	eachWay(t, func(t *testing.T, way func(*Config)) {
-		in, fd, swap := movable(t, way)
-		fd.FailWhen(func(op disktest.Op) error {
-			if op.Kind == "commit" {
-				return syscall.ENOSPC
-			}
-			return nil
-		})
-		_, err := put(in, arrival(testID(2), "b", "two"), "two")
-		wantErr(t, "put", err, spool.ErrInDoubt)
-		swap()
-		fd.FailWhen(nil)
-		wantDelivered(t, mustFollow(t, in), testID(1), "a", "one")
+		for _, full := range []string{"commit", "committed"} {
+			in, fd, swap := movable(t, way)
+			fd.FailWhen(noRoomFor(full))
+			_, err := put(in, arrival(testID(2), "b", "two"), "two")
+			wantErr(t, "put", err, spool.ErrInDoubt)
+			old := files(t, in.cfg.Dir)
+			swap()
+			fd.FailWhen(nil)
+			in = mustFollow(t, in)
+			wantDelivered(t, in, testID(1), "a", "one")
+			_, _ = put(in, arrival(testID(2), "b", "two"), "two") // published, or answered with its receipt
+			want(t, full+": files", strings.TrimSpace(old+" "+files(t, in.cfg.Dir)), "a=one b=two")
+		}
 	})
+}
+
+func TestRecoveryThatFailsHandsOnWhatItHasPublished(t *testing.T) {
+	in, fd, swap := movable(t, func(*Config) {})
+	commits := 0
+	fd.FailWhen(func(op disktest.Op) error {
+		if op.Kind == "commit" {
+			commits++
+		}
+		if op.Kind == "committed" && commits == 1 || op.Kind == "commit" && commits == 3 { // the file's, and the last of recovery
+			return syscall.EIO
+		}
+		return nil
+	})
+	_, err := put(in, arrival(testID(2), "b", "two"), "two")
+	wantErr(t, "put", err, spool.ErrInDoubt)
+	want(t, "files", files(t, in.cfg.Dir), "a=one b=two")
+	swap()
+	wantDelivered(t, mustFollow(t, in), testID(2), "b", "two")
+}
+
+func noRoomFor(kind string) func(disktest.Op) error {
+	return func(op disktest.Op) error {
+		if op.Kind == kind {
+			return syscall.ENOSPC
+		}
+		return nil
+	}
+}
+
+// Without stage/ a recovery can't tell what was published. The inbox that ran until then can.
+func TestInboxInTroubleHandsOnItsDeliveriesWhenStageIsRemoved(t *testing.T) {
+	in, _, _ := movable(t, func(*Config) {})
+	s := mustBegin(t, in, arrival(testID(2), "b", ""))
+	wantErr(t, "remove", os.RemoveAll(filepath.Join(in.cfg.Dir, relayDir, stageDir)), nil)
+	_, err := s.Publish()
+	wantErr(t, "publish", err, spool.ErrUnavailable)
+	wantDelivered(t, mustFollow(t, in), testID(1), "a", "one")
 }
 
 // An inbox that is left loses its stage files without rows, and may be put back.
