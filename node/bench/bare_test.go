@@ -34,8 +34,8 @@ const (
 	fileAlone = "file-alone"
 	// inOrder syncs the queue, the file, its name and a row, one after the other.
 	inOrder = "in-order"
-	// atOnce syncs the queue, the file and a row at the same time, and the name not at all: no
-	// order that keeps the promises can be quicker.
+	// atOnce syncs the queue, the file and a row at the same time, and the name not at all, as
+	// a relay could that has a spare file with a durable name.
 	atOnce = "at-once"
 )
 
