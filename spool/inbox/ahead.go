@@ -73,6 +73,9 @@ func (p *publisher) writeAhead(group []*staging) bool {
 		err = d.createAhead(text)
 	}
 	if err != nil {
+		if !disk.IsFull(err) { // nobody is refused, so nothing else tells; a second failure stops the inbox
+			p.in.log.Warn("row can't be written ahead, the file goes on without that", "err", err, "remedy", "check the disk of the inbox")
+		}
 		p.syncFailed(err)
 		_ = d.stage.Remove(aheadName) // it may be half made
 	}

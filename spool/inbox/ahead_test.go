@@ -5,6 +5,7 @@ package inbox
 import (
 	"encoding/hex"
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -162,12 +163,14 @@ func TestRowThatWasPassedOverIsGone(t *testing.T) {
 func TestRowThatCantBeWrittenAheadIsCommitted(t *testing.T) {
 	for cause, failures := range map[error]int{syscall.ENOSPC: 0, syscall.EIO: 1} {
 		dir, fd := disktest.MemDir(t), disktest.New(t)
-		in := mustFaultInbox(t, dir, fd, alwaysIdle)
+		var log strings.Builder
+		in := mustFaultInbox(t, dir, fd, alwaysIdle, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 		fd.Reset()
 		fd.FailWhen(on("create", aheadName, func() error { return cause }))
 		mustPut(t, in, testID(1), "a", "one")
 		want(t, "steps", stepsOf(fd), "sync dirsync create remove commit committed rename dirsync")
 		want(t, "failed syncs", in.Stats().SyncFailures, failures)
+		want(t, "warnings", strings.Count(log.String(), "level=WARN"), failures)
 	}
 }
 
