@@ -9,7 +9,7 @@ import (
 )
 
 // A killed process may leave a commit in the page cache alone. A power cut would take it back after
-// recovery has acted on it.
+// recovery has acted on it. Here there is no room for the commit that would make it durable.
 func TestLedgerIsSyncedBeforeItIsBelieved(t *testing.T) {
 	dir := t.TempDir()
 	mustClose(t, mustInbox(t, dir))
@@ -36,6 +36,6 @@ func TestLedgerIsSyncedBeforeItIsBelieved(t *testing.T) {
 	if dirty() == 0 {
 		t.Skip("this file system tells of no pages that are not synced")
 	}
-	mustInbox(t, dir)
+	mustInbox(t, dir, func(c *Config) { c.seams.commit = func(func() error) error { return unix.ENOSPC } })
 	want(t, "pages that are not synced", dirty(), 0)
 }
