@@ -160,7 +160,7 @@ func TestClientFollowsTheNetwork(t *testing.T) {
 	if st := far.status(); st.Role != "client" || st.NetworkID != nodes[0].status().NetworkID {
 		t.Errorf("%+v", st)
 	}
-	far.awaitCollectors("c1", "c2")
+	far.awaitCollectors("c1", "c2", "far")
 	relayed(t, out, ins, 20)
 	relayed(t, back, []*inbox{in}, 20)
 	nodes[0].kill()

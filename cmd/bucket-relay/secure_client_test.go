@@ -370,7 +370,9 @@ func TestAClientNodeGoesOnWhenItsNetworkIsClosed(t *testing.T) {
 	r.await(patienceLimit, s.made())
 	r.check(s.made())
 	out.awaitEmpty(patienceLimit)
-	if c, known := far.collector(id); !known || c.Node != far.status().NodeID {
-		t.Errorf("collector %s is now %+v", id, c)
-	}
+	// Files come by the members' table. The client's own copy follows it.
+	waitFor(t, patienceLimit, "the client node has its collector "+id, func() (bool, string) {
+		c, known := far.collector(id)
+		return known && c.Node == far.status().NodeID, fmt.Sprintf("%+v", far.table())
+	})
 }
