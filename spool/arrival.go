@@ -25,6 +25,9 @@ type Arrival struct {
 	MTime time.Time
 	// Hops goes with the file as an extended attribute, where there are any.
 	Hops string
+	// Alone says that no others come with it. If it is small and one Write has all of it, an idle
+	// inbox makes it durable there, and Publish has less to wait for.
+	Alone bool
 }
 
 // Staging is a file on its way into an inbox. One goroutine at a time may use it.

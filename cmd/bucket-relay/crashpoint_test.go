@@ -55,7 +55,9 @@ var crashCases = map[string]crashCase{
 	"C1.partial-kept":   {"down", "stage", cutting},
 	"C3.recovered-some": {"down", "", recovering},
 
-	"S5.prepared alone":  {"down", "stage", oneByOne},
+	"U1.claimed alone":   {"up", "claims", oneByOne},
+	"S4.spare-made":      {"down", "", oneByOne},
+	"S5.spare-filled":    {"down", "", oneByOne},
 	"S6.published alone": {"down", "", oneByOne},
 	"S7.only-ahead":      {"down", "", oneByOne},
 }

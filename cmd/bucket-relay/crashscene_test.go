@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 )
 
 // plain relays small files from one outbox to one inbox.
@@ -18,14 +19,18 @@ var plain = scenario{
 	},
 }
 
-// oneByOne relays files that come alone, to an inbox that is mostly idle.
+// oneByOne relays files that come alone, to an idle inbox.
 var oneByOne = scenario{
 	build: plain.build,
 	wave: func(r *crashRun) {
+		letInboxesRest()
 		r.producer.drop(1)
 		r.awaitDelivered()
 	},
 }
+
+// letInboxesRest takes the time after which an inbox is idle, which nothing but that time tells.
+func letInboxesRest() { <-time.After(10 * time.Millisecond) }
 
 // pair lays out one outbox, one inbox and a node for each. The options are
 // those of the outbox.

@@ -379,11 +379,15 @@ func (o *outbox) awaitClaimed(n int) {
 	})
 }
 
-// staged lists the files on their way into the inbox, without the one for rows that are written ahead.
+// staged lists the files on their way into the inbox, without the spare and the one for its row.
 func (in *inbox) staged() []string {
 	in.t.Helper()
-	return slices.DeleteFunc(listFiles(in.t, filepath.Join(in.dir, ".relay", "stage")), func(name string) bool { return name == "probe.new" })
+	return slices.DeleteFunc(listFiles(in.t, filepath.Join(in.dir, ".relay", "stage")), func(name string) bool {
+		return name == "probe.new" || name == spareFile
+	})
 }
+
+const spareFile = "plain.00000000000000000000000000000001"
 
 // checkStage waits until no stage file is left: an orphan would stay for ever.
 func (in *inbox) checkStage() {

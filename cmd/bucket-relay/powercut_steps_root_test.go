@@ -25,7 +25,7 @@ type cutScene struct {
 
 // small relays a batch; mixed also relays a file that does not come in one piece; lone relays one alone.
 var (
-	lone  = func(r *cutRun) { r.hand(1, -1) }
+	lone  = func(r *cutRun) { letInboxesRest(); r.hand(1, -1) }
 	small = func(r *cutRun) { r.hand(12, -1) }
 	mixed = func(r *cutRun) { r.hand(6, -1); r.hand(1, 3<<20) }
 )
@@ -68,8 +68,10 @@ var cutScenes = map[string]cutScene{
 	"C1.partial-kept":   {owner: "down", build: withCutter, wave: cutHalfWay},
 	"C3.recovered-some": {owner: "down", wave: dieTwice},
 
-	"S5.prepared alone": {owner: "down", wave: lone},
-	"S7.only-ahead":     {owner: "down", wave: lone},
+	"S4.spare-made":      {owner: "down", wave: lone},
+	"S5.spare-filled":    {owner: "down", wave: lone},
+	"S6.published alone": {owner: "down", wave: lone},
+	"S7.only-ahead":      {owner: "down", wave: lone},
 }
 
 // TestPowerCutAfterEveryStep kills a process at each crash point and cuts the

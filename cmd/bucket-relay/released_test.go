@@ -427,36 +427,45 @@ func TestReleasedLedgerIsWhole(t *testing.T) {
 }
 
 // TestReleasedVersionAfterARowWasWrittenAhead goes back to the released version after a kill, and
-// forward again. That one removes the file, of whose row it knows nothing; so the row must be gone, too.
+// forward again. That one removes the spare, of whose row it knows nothing; so the row must be gone, too.
 func TestReleasedVersionAfterARowWasWrittenAhead(t *testing.T) {
 	t.Parallel()
 	released, w := releasedBinary(t), newWorld(t)
 	in := w.inbox("c1", "c")
-	down, key := w.node("down", in), map[string]string{"Idempotency-Key": "once"}
+	down := w.node("down", in)
 	down.bin = crashBinary(t)
-	down.startReady("BUCKET_RELAY_CRASH=S5.prepared:1")
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, fmt.Sprintf("http://127.0.0.1:%d/a", in.port), bytes.NewReader(storedBody("a")))
-	if err != nil {
-		t.Fatal(err)
-	}
-	req.Header.Set("Idempotency-Key", "once")
-	if resp, err := harnessClient.Do(req); err == nil {
+	down.startReady("BUCKET_RELAY_CRASH=S5.spare-filled:1")
+	var names []string
+	waitFor(t, patienceLimit, "a file goes into the spare", func() (bool, string) {
+		letInboxesRest()
+		name := fmt.Sprint("a", len(names))
+		names = append(names, name)
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, fmt.Sprintf("http://127.0.0.1:%d/%s", in.port, name), bytes.NewReader(storedBody(name)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Header.Set("Idempotency-Key", name)
+		resp, err := harnessClient.Do(req)
+		if err != nil {
+			return true, ""
+		}
 		_ = resp.Body.Close()
-		t.Fatalf("the collector was not killed, and says %s", resp.Status)
-	}
+		return false, resp.Status
+	})
 	down.awaitEnd(patienceLimit)
 	if all := listFiles(t, filepath.Join(in.dir, ".relay", "stage")); len(all) != 2 {
-		t.Fatalf("in stage/ are %q, want the file and its row", all)
+		t.Fatalf("in stage/ are %q, want the spare and its row", all)
 	}
 	down.bin = released
 	down.startReady()
 	down.stop()
 	down.bin = ""
 	down.startReady()
-	if status, _, body := in.request(http.MethodPut, "a", key, storedBody("a")); status != http.StatusCreated {
+	last := names[len(names)-1]
+	if status, _, body := in.request(http.MethodPut, last, map[string]string{"Idempotency-Key": last}, storedBody(last)); status != http.StatusCreated {
 		t.Errorf("sent again: %d %s", status, body)
 	}
-	readInboxOf(t, in.dir, identifyStored, nil).checkIDs("a")
+	readInboxOf(t, in.dir, identifyStored, nil).checkIDs(names...)
 	if dead := listFiles(t, filepath.Join(in.dir, ".relay", "dead")); len(dead) > 0 {
 		t.Errorf("set aside: %q", dead)
 	}

@@ -47,7 +47,7 @@ func (c *Collector) put(r *http.Request, body io.Reader) (answerFunc, error) {
 			return nil, &spool.OffsetError{Have: p.Offset}
 		}
 	}
-	d.offset = 0
+	d.offset, d.Alone = 0, d.complete
 	st, err := c.cfg.Inbox().Begin(d.Arrival)
 	return c.finish(d, st, err, body)
 }
@@ -262,6 +262,9 @@ func (c *Collector) receive(w io.Writer, r io.Reader, offset, size int64) (int64
 	}
 	buf := smallBuffers.Get().(*[smallBuffer]byte)
 	defer smallBuffers.Put(buf)
+	if left := size - offset; left > 0 && left < smallBuffer {
+		return fill(w, r, buf[:left], nil) // they are written when they are there; the end of the body may come later
+	}
 	return fill(w, r, buf[:], nil)
 }
 

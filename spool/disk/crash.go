@@ -24,7 +24,9 @@ const (
 	PointStageWritten  CrashPoint = "S2.stage-written"  // all bytes written, digest checked
 	PointStageSynced   CrashPoint = "S3.stage-synced"   // file synced
 	PointStageDir      CrashPoint = "S4.stage-dir"      // stage/ synced, no row
-	PointPrepared      CrashPoint = "S5.prepared"       // row committed or written ahead, file in stage/
+	PointSpareMade     CrashPoint = "S4.spare-made"     // an empty spare file, stage/ not synced
+	PointPrepared      CrashPoint = "S5.prepared"       // row committed, file in stage/
+	PointSpareFilled   CrashPoint = "S5.spare-filled"   // row written ahead, file in the spare
 	PointPublishedSome CrashPoint = "S6.published-some" // some of the group renamed
 	PointPublished     CrashPoint = "S6.published"      // all of the group renamed, not synced
 	PointInboxSynced   CrashPoint = "S7.inbox-synced"   // inbox synced, nobody told

@@ -208,7 +208,7 @@ func (f osFile) Stat() (Stat, error) {
 	return fromFileInfo(fi), nil
 }
 
-func (f osFile) SetTimes(mtime time.Time) error { return os.Chtimes(f.Name(), time.Time{}, mtime) }
+func (f osFile) SetTimes(mtime time.Time) error { return os.Chtimes(f.Name(), time.Now(), mtime) }
 
 func (f osFile) SetOwner(mode fs.FileMode, gid int) error {
 	if gid >= 0 {

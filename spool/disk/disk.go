@@ -105,7 +105,7 @@ type File interface {
 	// are gone and the file must not be synced again (see the package comment).
 	Sync() error
 	Truncate(size int64) error
-	// SetTimes sets the modification time.
+	// SetTimes sets the modification time, and that of the last access to now.
 	SetTimes(mtime time.Time) error
 	// SetOwner sets mode and, unless it is negative, the group.
 	SetOwner(mode fs.FileMode, gid int) error

@@ -244,7 +244,7 @@ func futimens(fd int, mtime time.Time) error {
 	if err != nil {
 		return err
 	}
-	ts := [2]unix.Timespec{{Nsec: unix.UTIME_OMIT}, at}
+	ts := [2]unix.Timespec{{Nsec: unix.UTIME_NOW}, at}
 	_, _, errno := unix.Syscall6(unix.SYS_UTIMENSAT, uintptr(fd), 0, uintptr(unsafe.Pointer(&ts)), 0, 0, 0)
 	if errno != 0 {
 		return errno

@@ -8,8 +8,6 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
-	"sync"
-	"time"
 
 	"go.etcd.io/bbolt"
 
@@ -17,79 +15,59 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// A commit takes two syncs. For a file that comes alone to an idle inbox, S5 takes one: its row is
-// written ahead to a file of its own, and committed between S7 and S8. That file names the
-// ledger's last transaction, so the next one voids it, whatever that does.
+// The row of the file in the spare is written ahead of its commit, to a file of its own, with one
+// sync. That file names the ledger's last transaction, so the next one voids it, whatever that does.
 
 const (
 	// aheadName is the file in stage/. Releases that don't know it take it for a test file, and
-	// remove it before anything else. It must not outlast them: they remove a stage file without a row,
+	// remove it before anything else. It must not outlast them: they remove the spare,
 	// and the row would then say that the file was published. If it was, they publish it again.
 	aheadName = "probe.new"
 	// aheadBytes is its size. Every row fits, so writing one changes a block and nothing else.
-	aheadBytes   = 4 << 10
-	aheadVersion = 1
-	// idleAfter is how long after its last group an inbox is idle. A busier one
-	// has no use for a sync more with each file.
-	idleAfter = 5 * time.Millisecond
+	aheadBytes = 4 << 10
+	// aheadVersion 1 had no spare, and is read the same way.
+	aheadVersion = 2
 )
 
-// pause is the time between the end of the last group and the coming of the next file. Safe for concurrent use.
-type pause struct {
-	mu       sync.Mutex
-	from, to time.Time
-}
-
-func (p *pause) begin() { p.set(&p.from) }
-func (p *pause) end()   { p.set(&p.to) }
-
-func (p *pause) set(t *time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	*t = time.Now()
-}
-
-// length is negative when the file came during the last group.
-func (p *pause) length() time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.to.Sub(p.from)
-}
-
-// writeAhead is S5 for a file that came alone to an idle inbox. When it returns false the
-// group has to be committed first, which voids what a failed write may have left.
-//
-// Without a reserve the commit may find no room. Then it is better to refuse the file than to leave it in doubt.
-func (p *publisher) writeAhead(group []*staging) bool {
-	if len(group) != 1 || p.in.cfg.ReserveBytes < 0 || p.pause.length() < p.in.cfg.seams.idleAfter {
-		return false
-	}
-	head, err := p.in.ledger.Load().aheadHead()
-	if err != nil {
-		return false // the commit says why
-	}
-	d, text := p.in.dirs, encodeAhead(head, group[0].row)
-	if err = d.stage.Overwrite(aheadName, text); errors.Is(err, fs.ErrNotExist) {
-		err = d.createAhead(text)
-	}
-	if err != nil {
-		if !disk.IsFull(err) { // nobody is refused, so nothing else tells; a second failure stops the inbox
-			p.in.log.Warn("row can't be written ahead, the file goes on without that", "err", err, "remedy", "check the disk of the inbox")
-		}
-		p.syncFailed(err)
-		_ = d.stage.Remove(aheadName) // it may be half made
-	}
-	return err == nil
-}
-
-func (d *dirs) createAhead(text []byte) error {
-	if err := disk.CreateFile(d.stage, aheadName, text, 0o644); err != nil {
+// createAhead makes the file without a row, unless it is there.
+func (d *dirs) createAhead() error {
+	if _, err := d.stage.Stat(aheadName); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return d.stage.Sync()
+	return disk.CreateFile(d.stage, aheadName, make([]byte, aheadBytes), 0o644)
 }
 
-// rowsAhead returns the row that was written ahead, if no transaction has come since.
+func (in *Inbox) writeAhead(r row) error {
+	head, err := in.ledger.Load().aheadHead()
+	if err != nil {
+		return err
+	}
+	return in.dirs.stage.Overwrite(aheadName, encodeAhead(head, r))
+}
+
+// confirm comes before files are removed on the ledger's word. It commits the row that was written
+// ahead if that counts, and commits without one, too: the last commit may be in memory alone, after a kill or a sync that
+// failed, and to sync a second time does not help with the latter. Where there is no room, a sync has to do.
+func (in *Inbox) confirm() error {
+	l := in.ledger.Load()
+	rows, err := l.rowsAhead(in.dirs.relay)
+	if err != nil {
+		return err
+	}
+	for _, r := range rows { // the rename, too, may be in memory alone, and the ledger knows no spare
+		in.dirs.root.Doubt(r.publishedAs)
+		if err := in.dirs.root.Sync(); err != nil {
+			return err
+		}
+	}
+	// Without a time nothing expires, which would take room.
+	if _, err = l.write(ledgerWrite{prepare: rows}); disk.IsFull(err) && len(rows) == 0 {
+		return l.db.Sync()
+	}
+	return err
+}
+
+// rowsAhead returns the row that was written ahead, if the spare is gone and no transaction has come since.
 func (l *ledger) rowsAhead(relay disk.Dir) ([]row, error) {
 	text, err := readAhead(relay)
 	switch {
@@ -100,11 +78,20 @@ func (l *ledger) rowsAhead(relay disk.Dir) ([]row, error) {
 	case err != nil:
 		return nil, fmt.Errorf("%w; if that lasts, remove the file: one that was on its way may then be published again", err)
 	}
-	head, err := l.aheadHead()
-	if r, ok := decodeAhead(head, text); ok {
-		return []row{r}, err
+	if _, err := disk.NewTree(relay).Stat(stageDir + "/" + spareName); !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
 	}
-	return nil, err
+	head, err := l.aheadHead()
+	if err != nil {
+		return nil, err
+	}
+	if first(text) == 1 {
+		head[0] = 1
+	}
+	if r, ok := decodeAhead(head, text); ok {
+		return []row{r}, nil
+	}
+	return nil, nil
 }
 
 func readAhead(relay disk.Dir) ([]byte, error) {

@@ -131,7 +131,7 @@ func (d *dirs) tryProbe(mode fs.FileMode, gid int) (chmod bool, err error) {
 	if err := errors.Join(disk.RemoveIfThere(d.stage, probeName), disk.RemoveIfThere(d.stage, probeMoved)); err != nil {
 		return false, err
 	}
-	f, err := d.stage.Create(probeName, mode)
+	f, err := d.stage.Create(probeName, stageMode(mode))
 	if err != nil {
 		return false, err
 	}
@@ -159,6 +159,10 @@ func (d *dirs) tryProbe(mode fs.FileMode, gid int) (chmod bool, err error) {
 	}
 	return chmod, d.stage.Sync()
 }
+
+// stageMode is the mode of a file that is to have another when it is whole. Until then we must be able to
+// open it again, and to give it its tag.
+func stageMode(published fs.FileMode) fs.FileMode { return published | 0o600 }
 
 // inPlace reports an error when the paths no longer lead to the directories
 // that are open: files published in them would be seen by nobody. It is a

@@ -3,7 +3,7 @@
 // takes a file as a [spool.Staging] and answers with a [spool.Receipt].
 //
 // A file's way in: arrival.go decides whether it is new, stage.go takes its bytes, publish.go
-// carries it into the inbox with others, under the name that names.go chooses. What a crash
+// carries it into the inbox with others, or spare.go alone, under the name that names.go chooses. What a crash
 // left is the matter of recover.go. The package knows no network and no cluster.
 //
 // # On disk
@@ -19,8 +19,9 @@
 //	      <id>                     bytes of an item of ours
 //	      foreign.<sha-256 of key> bytes under somebody else's key
 //	      plain.<random>           bytes without a key
+//	      plain.00…01              the spare: empty, or the bytes of a file that came alone
 //	      probe                    a test file, there for a moment
-//	      probe.new                a row that was written ahead
+//	      probe.new                the row of the file in the spare, written ahead
 //	    dead/
 //	      <random>.<name>          what lay in stage/ and is not ours, or an old ledger
 //	      <random>.<name>.reason.json  why it was set aside
@@ -34,8 +35,8 @@
 //	S4 sync stage/                 S8 answer
 //	                               S9 DELIVERED, with a later group's commit
 //
-// For a file that comes alone to an idle inbox S5 writes the row ahead, and the commit
-// follows S7; see ahead.go.
+// For a small file that comes alone to an idle inbox S1 and S4 were taken beforehand. S5 writes
+// the row ahead while S3 runs, and the commit follows S7; see spare.go.
 //
 // A recovery needs only ledger.db and stage/. PREPARED with its file in stage/:
 // S6 and S7 again. PREPARED without: published, since nothing but S6 removes a
@@ -67,8 +68,9 @@
 // # Format of a row that was written ahead
 //
 // It has 4,096 bytes. It counts as a PREPARED row while the transaction that it names is the
-// last one of the ledger that it names. The checksum is over all before it.
+// last one of the ledger that it names, and there is no spare. The checksum is over all before it.
+// Version 01 is the same; its file had the name of its key.
 //
-//	01 | uuid of the ledger (16) | bbolt's transaction id (8) | k (33)
+//	02 | uuid of the ledger (16) | bbolt's transaction id (8) | k (33)
 //	| length (2) row | zeros | checksum (4)
 package inbox

@@ -56,10 +56,10 @@ type scenario struct {
 	way   func(*Config)
 }
 
-// eachWay runs a test with rows that are committed first, and with rows that are written ahead.
+// eachWay runs a test without the spare, and with it.
 func eachWay(t *testing.T, test func(t *testing.T, way func(*Config))) {
 	t.Parallel()
-	for name, way := range map[string]func(*Config){"committed": func(*Config) {}, "ahead": alwaysIdle} {
+	for name, way := range map[string]func(*Config){"usual": func(*Config) {}, "spare": alwaysIdle} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			test(t, way)
@@ -110,6 +110,7 @@ func (sc *scenario) send(in *Inbox, it *sent) {
 	if it.key == "" && (it.acked || it.doubt) {
 		return // each plain arrival is a new file
 	}
+	in.publisher.work() // the spare is made by now, if one is due
 	r, err := put(in, arrival(it.key, it.name, it.text), it.text)
 	sc.told(it, r, err)
 }

@@ -93,7 +93,10 @@ func (in *Inbox) tellLeft() {
 // anew at the next one, and nobody else would give the room back.
 func (in *Inbox) dropParts() error {
 	l, now := in.ledger.Load(), in.cfg.seams.now()
-	if err := l.confirm(in.dirs.relay); err != nil {
+	if err := in.confirm(); err != nil {
+		return err
+	}
+	if err := in.publisher.dropSpare(); err != nil {
 		return err
 	}
 	return disk.Each(in.dirs.stage, func(e disk.Entry) error {

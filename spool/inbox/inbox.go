@@ -140,11 +140,11 @@ func (in *Inbox) openLedger(again bool) (made bool, err error) {
 	}
 	l.commit = in.cfg.seams.commit
 	in.ledger.Store(l) // whatever follows: an inbox that takes this one's place learns from it
-	return made, l.confirm(in.dirs.relay)
+	return made, in.confirm()
 }
 
 // write commits a transaction, and with it the next rows of those that are to be dropped.
-// Only the publisher's goroutine calls it, and whoever opens the inbox.
+// The caller has the publisher's turn, or opens the inbox.
 func (in *Inbox) write(w ledgerWrite) error {
 	w.sweep, w.now = in.publisher.sweeps, in.cfg.seams.now()
 	if w.empty() {
@@ -154,6 +154,7 @@ func (in *Inbox) write(w ledgerWrite) error {
 		in.counts.last.Store(w.now.Unix())
 	}
 	w.times = in.counts.times()
+	in.publisher.spare.holder.Store(nil) // its row is void after this
 	left, err := in.ledger.Load().write(w)
 	if err != nil {
 		return err

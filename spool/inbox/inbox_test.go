@@ -49,8 +49,9 @@ func arrival(key, name, text string) spool.Arrival {
 	return spool.Arrival{Key: key, Name: name, Size: int64(len(text)), Digest: &d}
 }
 
-// put sends one item whole.
+// put sends one item whole, and alone.
 func put(in *Inbox, a spool.Arrival, text string) (spool.Receipt, error) {
+	a.Alone = true
 	s, err := in.Begin(a)
 	if err != nil {
 		return spool.Receipt{}, err

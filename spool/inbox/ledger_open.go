@@ -146,21 +146,6 @@ func writeLedgerID(relay disk.Dir, id spool.SpoolID) error {
 	return disk.ReplaceFile(relay, ledgerIDFile, []byte(ledgerIDPrefix+id.String()+"\n"), 0o640)
 }
 
-// confirm comes before files are removed on the ledger's word. It commits a row that was written
-// ahead, and commits without one, too: the last commit may be in memory alone, after a kill or a sync that
-// failed, and to sync a second time does not help with the latter. Where there is no room, a sync has to do.
-func (l *ledger) confirm(relay disk.Dir) error {
-	rows, err := l.rowsAhead(relay)
-	if err != nil {
-		return err
-	}
-	// Without a time nothing expires, which would take room.
-	if _, err = l.write(ledgerWrite{prepare: rows}); disk.IsFull(err) && len(rows) == 0 {
-		return l.db.Sync()
-	}
-	return err
-}
-
 // keepID writes ledger-id again if somebody has removed it beside a ledger that is in use: a job that
 // removes old files takes it for one, and the next start would take that for a person's word.
 func (l *ledger) keepID(relay disk.Dir) error {

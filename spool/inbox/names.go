@@ -175,7 +175,7 @@ func (in *Inbox) rename(names *names, group []*staging, between func()) (done, f
 			if try+i > 0 {
 				between()
 			}
-			stays, err := in.renameOne(s.row)
+			stays, err := in.renameOne(s.key.stageName(), s.row)
 			switch {
 			case err == nil:
 				done = append(done, s)
@@ -218,10 +218,10 @@ func (in *Inbox) renumber(names *names, taken []*staging) (again, refused []*sta
 // renameOne moves one item. When that fails, stays reports that the stage file
 // was seen to be still there, or that somebody else removed it; in both cases
 // the item is not in the inbox.
-func (in *Inbox) renameOne(r row) (stays bool, err error) {
-	stage, root, from := in.dirs.stage, in.dirs.root, r.key.stageName()
+func (in *Inbox) renameOne(from string, r row) (stays bool, err error) {
+	stage, root := in.dirs.stage, in.dirs.root
 	replace := in.cfg.OnConflict == ConflictReplace
-	if replace && in.newerThere(r) {
+	if replace && in.newerThere(from, r) {
 		return true, spool.ErrNewer
 	}
 	if err = root.Put(stage, from, r.publishedAs, replace); err == nil {
@@ -289,12 +289,12 @@ func (o origin) newerThan(p origin) bool {
 // newerThere reports whether the file that a staged one would replace is a later state of
 // it. It is asked right before the rename, since that file may itself be on its way when
 // the group is prepared. A file that can't be read is replaced.
-func (in *Inbox) newerThere(r row) bool {
+func (in *Inbox) newerThere(from string, r row) bool {
 	there, ok := originAt(in.dirs.root, r.publishedAs)
 	if !ok {
 		return false
 	}
-	staged, ok := originAt(in.dirs.stage, r.key.stageName())
+	staged, ok := originAt(in.dirs.stage, from)
 	return ok && there.newerThan(staged)
 }
 

@@ -19,7 +19,7 @@ const partAge = 7 * 24 * time.Hour
 // keep makes what came durable, name and all, if it is worth it and the item is not
 // over, and else drops it.
 func (s *staging) keep() error {
-	if s.err != nil || s.key.kind == keyPlain || s.n < s.in.cfg.seams.resumeFrom {
+	if s.err != nil || s.text != nil || s.key.kind == keyPlain || s.n < s.in.cfg.seams.resumeFrom {
 		return s.drop()
 	}
 	if err := s.sync(); err != nil {
@@ -49,6 +49,7 @@ func (s *staging) drop() error {
 func (in *Inbox) removeStage(k itemKey) error {
 	err := disk.RemoveIfThere(in.dirs.stage, k.stageName())
 	in.index.removed(k, err == nil)
+	in.publisher.spare.stale.Store(true)
 	return err
 }
 

@@ -46,7 +46,7 @@ func (in *Inbox) PublishAll(all []spool.Staging) []spool.Result {
 	}
 	var whole []*staging
 	for i, s := range begun {
-		if s == nil {
+		if s == nil || s.text != nil && s.err == nil && s.hasDigest() && in.publisher.publishSpare(s) {
 			continue
 		}
 		if out[i].Err = s.finalize(); out[i].Err == nil {
@@ -105,7 +105,7 @@ type publisher struct {
 	life  context.Context // ended by stop
 	end   context.CancelFunc
 	ended sync.WaitGroup
-	pause pause
+	spare spare
 
 	mu       sync.Mutex
 	waiting  []*staging // as many as stagings are in PublishAll
@@ -117,7 +117,10 @@ type publisher struct {
 	syncing       sync.Mutex    // held while one runs
 	last          syncResult    // guarded by syncing
 
-	// Of the goroutine alone, and of those who open the inbox and who stopped it.
+	// turn is held by the goroutine while it works, and by who uses the spare. It guards all
+	// below, and is not needed by those who open the inbox and who stopped it.
+	turn      sync.Mutex
+	lastGroup time.Time  // when it ended
 	published []row      // in the inbox, and S9 is due; an inbox that takes this one's place learns of them
 	sweeps    []epochKey // epochs with acknowledged rows to drop
 	taken     bool       // a name of the last group was: those of the next are looked at first
@@ -139,7 +142,9 @@ func (p *publisher) stop() {
 
 // add is S3 for some items, and puts them into one group, but for those beyond groupFiles.
 func (p *publisher) add(group []*staging) {
-	p.pause.end()
+	if len(group) == 0 {
+		return
+	}
 	p.sync(group)
 	group = tellRefused(group)
 	p.mu.Lock()
@@ -175,24 +180,47 @@ func (p *publisher) publishLoop() {
 			}
 			continue
 		}
-		if group := p.take(); len(group) > 0 || len(p.sweeps) > 0 {
-			p.publishGroup(group)
-			p.pause.begin()
+		if p.work() {
 			continue
 		}
 		select {
 		case <-p.wake:
 		case <-p.life.Done():
-			// The ledger is brought up to date. If that fails, recovery finds out the same.
-			if err := p.in.write(p.due()); err != nil {
-				p.in.log.Warn("ledger is behind at the end", "err", err)
-			} else {
-				p.published = nil
-			}
-			_ = p.in.dirs.stage.Remove(aheadName) // it is void, and the next start may be another user's
+			p.tidy()
 			return
 		}
 	}
+}
+
+// tidy brings the ledger up to date at the end. If that fails, recovery finds out the same.
+func (p *publisher) tidy() {
+	if p.in.index.trouble() != nil {
+		return // a transaction would void the row of a file in doubt
+	}
+	if err := p.in.write(p.due()); err != nil {
+		p.in.log.Warn("ledger is behind at the end", "err", err)
+	} else {
+		p.published = nil
+	}
+	_ = p.dropSpare() // the next start may be another user's
+}
+
+// work publishes the next group, or sees to the spare when there is none. It reports whether
+// there may be more to do.
+func (p *publisher) work() bool {
+	p.turn.Lock()
+	defer p.turn.Unlock()
+	if p.in.index.trouble() != nil { // of the file in the spare, whose turn it was
+		return true
+	}
+	group := p.take()
+	if len(group) == 0 && len(p.sweeps) == 0 {
+		p.renewSpare()
+		return false
+	}
+	p.publishGroup(group)
+	p.lastGroup = time.Now()
+	return true
 }
 
 // due is what the ledger is to have with the next transaction whoever comes: S9 for the
@@ -223,18 +251,15 @@ func (p *publisher) publishGroup(group []*staging) {
 	group = tellRefused(group)
 	in.index.preparing(group)
 	// S5: from here on the items are published, now or after a restart.
-	ahead := p.writeAhead(group)
-	if !ahead {
-		if err := p.commit(group); err != nil {
-			p.inDoubt(group, err)
-			return
-		}
+	if err := p.commit(group); err != nil {
+		p.inDoubt(group, err)
+		return
 	}
 	if len(group) == 0 {
 		return
 	}
 	disk.Crash(disk.PointPrepared)
-	if err := p.moveGroup(names, group, ahead); err != nil {
+	if err := p.moveGroup(names, group); err != nil {
 		p.inDoubt(group, err)
 	}
 	p.taken = names.taken
@@ -274,40 +299,18 @@ func (p *publisher) syncNames(group []*staging) error {
 	return nil
 }
 
-// moveGroup is S6 to S8 for items with a PREPARED row, which may only be written ahead. After an
+// moveGroup is S6 to S8 for items with a PREPARED row. After an
 // error it is not known which of those without an answer are in the inbox.
-func (p *publisher) moveGroup(names *names, group []*staging, ahead bool) error {
+func (p *publisher) moveGroup(names *names, group []*staging) error {
 	in, now := p.in, p.in.cfg.seams.now()
 	done, failed, err := in.rename(names, group, func() { disk.Crash(disk.PointPublishedSome) }) // S6
 	if err != nil {
 		return err
 	}
 	if len(done) > 0 {
-		disk.Crash(disk.PointPublished)
-		// S7: until the inbox is synced, a power cut may take the names back.
-		if err := in.dirs.root.Sync(); err != nil {
-			in.counts.syncFailures.Add(1)
+		if err := p.answer(done, now, false); err != nil {
 			return err
 		}
-		disk.Crash(disk.PointInboxSynced)
-		if ahead { // a receipt rests on the ledger alone
-			disk.Crash(disk.PointOnlyAhead)
-			if err := p.commit(done); err != nil {
-				p.published = append(p.published, done[0].row)
-				return err
-			}
-		}
-		p.published = slices.Grow(p.published, len(done))
-		told := make([]Publication, 0, len(done))
-		for _, s := range done { // S8
-			p.published = append(p.published, s.row)
-			in.published(s.row)
-			receipt := s.row.receipt(false)
-			told = append(told, Publication{receipt, now, s.whole.Hops})
-			s.tell(receipt, nil)
-		}
-		disk.Crash(disk.PointAnswered)
-		in.cfg.Published(told)
 	}
 	if len(failed) == 0 {
 		return nil
@@ -322,6 +325,37 @@ func (p *publisher) moveGroup(names *names, group []*staging, ahead bool) error 
 		return err
 	}
 	tellRefused(failed)
+	return nil
+}
+
+// answer is S7 and S8 for items that were renamed at a time. Ahead says that the ledger lacks the row of the one.
+func (p *publisher) answer(done []*staging, at time.Time, ahead bool) error {
+	in := p.in
+	disk.Crash(disk.PointPublished)
+	// S7: until the inbox is synced, a power cut may take the names back.
+	if err := in.dirs.root.Sync(); err != nil {
+		in.counts.syncFailures.Add(1)
+		return err
+	}
+	disk.Crash(disk.PointInboxSynced)
+	if ahead { // a receipt rests on the ledger alone
+		disk.Crash(disk.PointOnlyAhead)
+		if err := p.commit(done); err != nil {
+			p.published = append(p.published, done[0].row)
+			return err
+		}
+	}
+	p.published = slices.Grow(p.published, len(done))
+	told := make([]Publication, 0, len(done))
+	for _, s := range done { // S8
+		p.published = append(p.published, s.row)
+		in.published(s.row)
+		receipt := s.row.receipt(false)
+		told = append(told, Publication{receipt, at, s.whole.Hops})
+		s.tell(receipt, nil)
+	}
+	disk.Crash(disk.PointAnswered)
+	in.cfg.Published(told)
 	return nil
 }
 

@@ -17,7 +17,7 @@ import (
 // start and after a failure. Keys that are under way are left to their owners,
 // but for those that have a PREPARED row.
 //
-//  1. Remove the row that was written ahead, which the ledger has by now if it counts. Sync stage/,
+//  1. Remove the spare and its row, which the ledger has by now if it counts. Sync stage/,
 //     the inbox, and the directories in it that files were on their way to: what is seen next is
 //     what a power cut leaves.
 //  2. A PREPARED row whose stage file is there: S6 did not happen. Rename.
@@ -39,7 +39,7 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 	for _, r := range published {
 		in.dirs.root.Doubt(r.publishedAs)
 	}
-	if err := errors.Join(in.dirs.dropAhead(), in.dirs.root.Sync()); err != nil {
+	if err := errors.Join(in.publisher.dropSpare(), in.dirs.root.Sync()); err != nil {
 		return nil, err
 	}
 	epochs, sweeps, err := in.ledger.Load().epochs()

@@ -49,7 +49,8 @@ type staging struct {
 	whole spool.Arrival
 	row   // but for the key empty until all is there
 
-	f       disk.File // nil once it is closed
+	f       disk.File // nil once it is closed, and while the file may go into the spare or is there
+	text    []byte    // of a file that went into the spare, should it need a stage file after all
 	hash    hash.Hash
 	n       int64 // bytes in the file
 	resumed bool  // some of them came before this staging
@@ -68,33 +69,45 @@ type staging struct {
 	answer  chan spool.Result // capacity 1; read once
 }
 
-// stageNew is S1: an empty file in stage/ for a key that the caller owns.
+// stageNew begins a file for a key that the caller owns.
 func (in *Inbox) stageNew(k itemKey, a spool.Arrival) (*staging, error) {
 	if err := in.room(a.Size); err != nil {
 		return nil, err
 	}
 	s := &staging{in: in, row: row{key: k}, whole: a, hash: sha256.New(), doubts: in.publisher.doubts.Load()}
+	if s.mayUseSpare() {
+		return s, nil // its first bytes decide
+	}
+	if err := s.create(); err != nil {
+		return nil, err
+	}
+	if err := s.reserve(); err != nil {
+		return nil, errors.Join(err, s.drop())
+	}
+	return s, nil
+}
+
+// create is S1: an empty file in stage/.
+func (s *staging) create() error {
+	in := s.in
 	create := func() (err error) {
-		s.f, err = in.dirs.stage.Create(k.stageName(), in.cfg.FileMode)
+		s.f, err = in.dirs.stage.Create(s.key.stageName(), stageMode(in.cfg.FileMode))
 		return err
 	}
 	err := create()
 	if errors.Is(err, fs.ErrExist) {
 		// Parts of an earlier try. Nobody else uses them, as the key is ours,
 		// and they have no row, or the caller would not be here.
-		if err = in.removeStage(k); err == nil {
+		if err = in.removeStage(s.key); err == nil {
 			err = create()
 		}
 	}
 	if err != nil {
-		return nil, diskError(err)
+		return diskError(err)
 	}
-	in.index.begun(k)
+	in.index.begun(s.key)
 	disk.Crash(disk.PointStageCreated)
-	if err := s.reserve(); err != nil {
-		return nil, errors.Join(err, s.drop())
-	}
-	return s, nil
+	return nil
 }
 
 // reserve asks the file system for the room of a large file at once, so that
@@ -124,6 +137,14 @@ func (s *staging) Write(p []byte) (int, error) {
 	}
 	if s.err != nil || len(p) == 0 {
 		return 0, s.err
+	}
+	if s.f == nil {
+		if int64(len(p)) == s.whole.Size && s.in.publisher.fillSpare(s, p) {
+			return len(p), nil
+		}
+		if s.err = s.create(); s.err != nil {
+			return 0, s.err
+		}
 	}
 	n, err := s.store(p)
 	s.n += int64(n)
@@ -230,40 +251,51 @@ func (s *staging) finalize() error {
 	if s.whole.Size >= 0 && s.n != s.whole.Size {
 		return fmt.Errorf("%w: %d of %d bytes", spool.ErrShort, s.n, s.whole.Size)
 	}
-	r := row{key: s.key, name: s.whole.Name, publishedAs: s.whole.Name, size: s.n, text: s.whole.Key}
-	s.hash.Sum(r.digest[:0])
-	if want := s.whole.Digest; want != nil && *want != r.digest {
+	if s.text != nil {
+		if err := s.leaveSpare(); err != nil {
+			return err
+		}
+	}
+	s.row = s.rowOf(s.n, spool.Digest(s.hash.Sum(nil)))
+	if !s.hasDigest() {
 		if s.resumed {
 			return &spool.OffsetError{Have: 0}
 		}
-		return fmt.Errorf("%w: it is %s, not %s", spool.ErrDigest, r.digest, want)
+		return fmt.Errorf("%w: it is %s, not %s", spool.ErrDigest, s.digest, s.whole.Digest)
 	}
-	if s.key.kind == keyForeign {
-		r.expires = s.in.cfg.seams.now().Add(foreignKeyAge).UTC().Truncate(time.Second)
-	}
-	if err := s.setAttributes(); err != nil {
+	if err := s.setAttributes(s.f); err != nil {
 		return diskError(err)
 	}
 	disk.Crash(disk.PointStageWritten)
-	s.row = r
 	return nil
 }
 
-func (s *staging) setAttributes() error {
+func (s *staging) rowOf(size int64, digest spool.Digest) row {
+	r := row{key: s.key, name: s.whole.Name, publishedAs: s.whole.Name, size: size, digest: digest, text: s.whole.Key}
+	if s.key.kind == keyForeign {
+		r.expires = s.in.cfg.seams.now().Add(foreignKeyAge).UTC().Truncate(time.Second)
+	}
+	return r
+}
+
+// hasDigest reports whether the row has the digest that was announced, if one was.
+func (s *staging) hasDigest() bool { return s.whole.Digest == nil || *s.whole.Digest == s.digest }
+
+func (s *staging) setAttributes(f disk.File) error {
 	if tag := s.in.tagOf(s.key, s.whole); tag != "" {
-		if err := s.f.SetTag(tag); err != nil && disk.IsFull(err) {
+		if err := f.SetTag(tag); err != nil && disk.IsFull(err) {
 			return err // another failure only costs the loop check of a later node, and newerThere
 		}
 	}
 	if s.in.chmod || s.in.gid >= 0 {
-		if err := s.f.SetOwner(s.in.cfg.FileMode, s.in.gid); err != nil {
+		if err := f.SetOwner(s.in.cfg.FileMode, s.in.gid); err != nil {
 			return err
 		}
 	}
 	if s.whole.MTime.IsZero() {
 		return nil
 	}
-	return s.f.SetTimes(s.whole.MTime)
+	return f.SetTimes(s.whole.MTime)
 }
 
 // sync is S3.
@@ -334,6 +366,10 @@ func (s *staging) begin() error {
 // end gives back all that the staging holds; the key last.
 func (s *staging) end() {
 	s.close()
+	if p := s.in.publisher; s.text != nil { // the next spare is due
+		p.spare.holder.CompareAndSwap(s, nil)
+		p.signal()
+	}
 	s.in.index.release(s.key)
 	s.in.index.leave()
 }

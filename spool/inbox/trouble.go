@@ -55,11 +55,20 @@ func (p *publisher) comeBack() bool {
 		case <-p.life.Done():
 			return false
 		case <-timer.C:
-			if _, err := p.reopen(); err != nil {
-				p.fail(err)
-			}
+			p.tryAgain()
 			return true
 		}
+	}
+}
+
+func (p *publisher) tryAgain() {
+	p.turn.Lock()
+	defer p.turn.Unlock()
+	if p.in.index.trouble() == nil { // the file in the spare was in doubt, and has seen to it
+		return
+	}
+	if _, err := p.reopen(); err != nil {
+		p.fail(err)
 	}
 }
 

@@ -25,6 +25,7 @@ func movable(t *testing.T, way func(*Config)) (in *Inbox, fd *disktest.Disk, swa
 	wantErr(t, "mkdir", errors.Join(os.Mkdir(dir, 0o750), os.Mkdir(dir+".other", 0o750)), nil)
 	in = mustFaultInbox(t, dir, fd, way, func(c *Config) { c.seams.retryAfter = time.Hour })
 	mustPut(t, in, testID(1), "a", "one")
+	in.publisher.work() // the spare is made by now, if one is due
 	return in, fd, func() {
 		wantErr(t, "swap", errors.Join(os.Rename(dir, dir+".away"), os.Rename(dir+".other", dir), os.Rename(dir+".away", dir+".other")), nil)
 	}

@@ -1,0 +1,131 @@
+//go:build unix
+
+package inbox
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
+)
+
+// spareSteps is more than the changes that the files of sendThree and the end of the inbox make, and
+// startSteps more than those of a start up to its first commit, and of removing the spare after it.
+const spareSteps, startSteps = 51, 14
+
+// sendThree sends a file, all of another one but for its end, and a third. It returns those with a receipt.
+func (in *spareInbox) sendThree() (acked map[string]bool) {
+	_, errB := put(in.Inbox, arrival(testID(2), "sub/b", "two"), "two")
+	in.steps()
+	a := arrival(testID(3), "c", "three")
+	a.Alone = true
+	if s, err := in.Begin(a); err == nil {
+		_, _ = s.Write([]byte("three"))
+		_ = s.Keep()
+	}
+	in.steps()
+	_, errD := put(in.Inbox, arrival(testID(4), "d", "four"), "four")
+	in.steps()
+	return map[string]bool{"sub/b": errB == nil, "d": errD == nil}
+}
+
+// wantEachOnce has a reader take what is there, and sends all three again.
+func (in *spareInbox) wantEachOnce(when string, acked map[string]bool) {
+	t := in.t
+	t.Helper()
+	all := []struct{ name, text string }{{"sub/b", "two"}, {"c", "three"}, {"d", "four"}}
+	taken := map[string]bool{}
+	for _, f := range all {
+		text, err := os.ReadFile(filepath.Join(in.dir, f.name))
+		taken[f.name] = err == nil && os.Remove(filepath.Join(in.dir, f.name)) == nil
+		if acked[f.name] && err != nil || err == nil && (string(text) != f.text || f.name == "c") {
+			t.Fatalf("%s: %s has %q, %v; receipts: %v", when, f.name, text, err, acked)
+		}
+	}
+	in.Inbox = mustFaultInbox(t, in.dir, in.fd, alwaysIdle)
+	for i, f := range all {
+		_, err := put(in.Inbox, arrival(testID(uint64(2+i)), f.name, f.text), f.text)
+		if _, had := errors.AsType[*spool.DeliveredError](err); !had {
+			wantErr(t, when, err, nil)
+		}
+		if _, err := os.Stat(filepath.Join(in.dir, f.name)); (err == nil) == taken[f.name] {
+			t.Fatalf("%s: %s was there: %v, and is now: %v", when, f.name, taken[f.name], err == nil)
+		}
+	}
+	want(t, when+": dead", below(t, in.dir, deadDir), []string{})
+}
+
+// TestSpareThroughEveryFault has the disk fail from each step on, or the power, and cuts the power at the end.
+func TestSpareThroughEveryFault(t *testing.T) {
+	t.Parallel()
+	withSpare(t, func(t *testing.T, in *spareInbox) {
+		in.sendThree()
+		mustClose(t, in.Inbox)
+		if steps := in.steps(); len(steps) >= spareSteps || !in.tookSpare() {
+			t.Fatalf("not every step of the spare is tried: %q", steps)
+		}
+	})
+	for _, cause := range []error{disktest.ErrPowerCut, syscall.EIO, syscall.ENOSPC} {
+		for _, more := range []int{0, 1, 4, 1000} {
+			for n := 1; n <= spareSteps; n++ {
+				withSpare(t, func(_ *testing.T, in *spareInbox) {
+					in.fd.FailAt(n, cause, more)
+					acked := in.sendThree()
+					_ = in.Close()
+					in.fd.Restore(nil, in.dir)
+					in.wantEachOnce(fmt.Sprintf("%v at step %d and %d more", cause, n, more), acked)
+				})
+			}
+		}
+	}
+}
+
+// TestSpareThroughAKillAndAPowerCutInTheNextStart: what the killed process did is there for the next one to see, and
+// not durable.
+func TestSpareThroughAKillAndAPowerCutInTheNextStart(t *testing.T) {
+	t.Parallel()
+	for n := 1; n <= spareSteps; n++ {
+		for m := 1; m <= startSteps; m++ {
+			withSpare(t, func(_ *testing.T, in *spareInbox) {
+				in.fd.FailAt(n, disktest.ErrPowerCut)
+				acked := in.sendThree()
+				_ = in.Close()
+				in.fd.Revive()
+				in.fd.FailAt(m, disktest.ErrPowerCut)
+				if next, err := faultInbox(in.dir, in.fd, alwaysIdle); err == nil {
+					_ = next.Close()
+				}
+				in.fd.Restore(nil, in.dir)
+				in.wantEachOnce(fmt.Sprintf("killed at step %d, power cut at %d of the start", n, m), acked)
+			})
+		}
+	}
+}
+
+// Where the ledger has no room for an empty commit, nothing but its removal voids the row.
+func TestSpareOutlastsItsRowOnAFullDisk(t *testing.T) {
+	for m := 1; m <= startSteps; m++ {
+		withSpare(t, func(_ *testing.T, in *spareInbox) {
+			in.fill(3, "c", "three")
+			in.fd.CutPower()
+			_ = in.Close()
+			in.fd.Revive()
+			in.fd.FailWhen(func(op disktest.Op) error {
+				if op.N == m {
+					return disktest.ErrPowerCut
+				}
+				return noRoomFor("commit")(op)
+			})
+			if next, err := faultInbox(in.dir, in.fd, alwaysIdle); err == nil {
+				_ = next.Close()
+			}
+			in.fd.Revive()
+			in.wantEachOnce(fmt.Sprintf("killed at step %d of the start", m), nil)
+		})
+	}
+}

@@ -1,0 +1,356 @@
+//go:build unix
+
+package inbox
+
+import (
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
+)
+
+// alwaysIdle has every small file that comes alone go into the spare, once there is one.
+func alwaysIdle(c *Config) { c.ReserveBytes, c.seams.idleAfter = 1, -time.Hour }
+
+// spareInbox is an inbox in a bubble, where a test knows when the spare is ready.
+type spareInbox struct {
+	*Inbox
+	t   *testing.T
+	dir string
+	fd  *disktest.Disk
+}
+
+// withSpare runs a test with an idle inbox that has published the file a.
+func withSpare(t *testing.T, test func(*testing.T, *spareInbox), change ...func(*Config)) {
+	t.Helper()
+	dir, fd := filepath.Join(disktest.MemDir(t), "inbox"), disktest.New(t)
+	wantErr(t, "mkdir", os.Mkdir(dir, 0o750), nil)
+	synctest.Test(t, func(t *testing.T) {
+		in := &spareInbox{mustFaultInbox(t, dir, fd, append([]func(*Config){alwaysIdle}, change...)...), t, dir, fd}
+		mustPut(t, in.Inbox, testID(1), "a", "one")
+		in.rest()
+		test(t, in)
+	})
+}
+
+// rest waits until the inbox has nothing to do, and forgets what was done to the disk.
+func (in *spareInbox) rest() {
+	synctest.Wait()
+	in.fd.Reset()
+}
+
+// fill sends all of a file but for its end.
+func (in *spareInbox) fill(seq uint64, name, text string) spool.Staging {
+	in.t.Helper()
+	a := arrival(testID(seq), name, text)
+	a.Alone = true
+	s := mustBegin(in.t, in.Inbox, a)
+	mustFill(in.t, s, text)
+	return s
+}
+
+// tookSpare reports whether a file was renamed from the spare since the last rest.
+func (in *spareInbox) tookSpare() bool {
+	return slices.ContainsFunc(in.fd.Ops(), func(op disktest.Op) bool { return op.Kind == "rename" && op.Name == spareName })
+}
+
+// cutPower starts the inbox again after a power cut.
+func (in *spareInbox) cutPower() {
+	in.t.Helper()
+	in.fd.CutPower()
+	_ = in.Close()
+	in.fd.Restore(nil, in.dir)
+	in.Inbox = mustFaultInbox(in.t, in.dir, in.fd, alwaysIdle)
+}
+
+func (in *spareInbox) staged(name string) string {
+	return filepath.Join(in.dir, relayDir, stageDir, name)
+}
+
+// steps lists the kinds of what was done to the disk since the last rest.
+func (in *spareInbox) steps() (kinds []string) {
+	synctest.Wait()
+	for _, op := range in.fd.Ops() {
+		kinds = append(kinds, op.Kind)
+	}
+	return kinds
+}
+
+func TestLoneFileIsDurableBeforeItsEndAndVisibleAtOnceAfterIt(t *testing.T) {
+	withSpare(t, func(t *testing.T, in *spareInbox) {
+		s := in.fill(2, "b", "two")
+		want(t, "before its end", slices.Sorted(slices.Values(in.steps())), []string{"overwrite", "overwritten", "sync", "times", "write"})
+		want(t, "files", files(t, in.dir), "a=one")
+		in.rest()
+		r, err := s.Publish()
+		wantErr(t, "publish", err, nil)
+		want(t, "receipt", r, spool.Receipt{ID: testID(2), Name: "b", PublishedAs: "b", Size: 3, SHA256: *arrival("", "", "two").Digest})
+		want(t, "after it", strings.Join(in.steps(), " "), "rename dirsync commit committed create write sync dirsync")
+		want(t, "files", files(t, in.dir), "a=one b=two")
+		mustClose(t, in.Inbox)
+		want(t, "stage", below(t, in.dir, stageDir), []string{})
+	})
+}
+
+func TestWhichFilesTakeTheSpare(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*Config)
+		size   int
+		takes  bool
+	}{
+		"small":             {alwaysIdle, 1, true},
+		"the largest":       {alwaysIdle, spareBytes, true},
+		"larger":            {alwaysIdle, spareBytes + 1, false},
+		"empty":             {alwaysIdle, 0, false},
+		"busy":              {func(c *Config) { c.seams.idleAfter = time.Hour }, 1, false},
+		"without a reserve": {func(c *Config) { c.ReserveBytes = -1 }, 1, false},
+	} {
+		withSpare(t, func(t *testing.T, in *spareInbox) {
+			mustPut(t, in.Inbox, testID(2), "b", strings.Repeat("x", c.size))
+			want(t, name, in.tookSpare(), c.takes)
+		}, c.change)
+	}
+	withSpare(t, func(t *testing.T, in *spareInbox) {
+		s := mustBegin(t, in.Inbox, arrival(testID(2), "b", "two"))
+		mustFill(t, s, "two")
+		_, err := s.Publish()
+		wantErr(t, "publish", err, nil)
+		want(t, "one of a batch", in.tookSpare(), false)
+	})
+}
+
+// The pause that counts is that before a file comes, however long its own syncs take.
+func TestSlowDiskDoesNotMakeAnInboxIdle(t *testing.T) {
+	withSpare(t, func(t *testing.T, in *spareInbox) {
+		in.fd.FailWhen(func(op disktest.Op) error {
+			if op.Kind == "commit" {
+				time.Sleep(2 * idleAfter)
+			}
+			return nil
+		})
+		for i, pause := range []time.Duration{0, idleAfter / 2, idleAfter, 0} {
+			time.Sleep(pause)
+			in.rest()
+			mustPut(t, in.Inbox, testID(uint64(2+i)), "b", "text")
+			want(t, "the spare after "+pause.String(), in.tookSpare(), pause == idleAfter)
+		}
+	}, func(c *Config) { c.seams.idleAfter = idleAfter })
+}
+
+func TestFileOfTheSpareLooksLikeAnyOther(t *testing.T) {
+	for _, mtime := range []time.Time{{}, time.Unix(1e9, 0)} {
+		withSpare(t, func(t *testing.T, in *spareInbox) {
+			old := time.Unix(1e8, 0)
+			wantErr(t, "age", os.Chtimes(in.staged(spareName), old, old), nil)
+			a := arrival(testID(2), "sub/b", "two")
+			a.MTime, a.Hops = mtime, "n1"
+			_, err := put(in.Inbox, a, "two")
+			wantErr(t, "put", err, nil)
+			want(t, "the spare", in.tookSpare(), true)
+			path := filepath.Join(in.dir, "sub", "b")
+			fi, err := os.Stat(path)
+			wantErr(t, "stat", err, nil)
+			want(t, "mode", fi.Mode(), fs.FileMode(0o440))
+			if got := fi.ModTime(); got.Equal(old) || !mtime.IsZero() && !got.Equal(mtime) {
+				t.Errorf("modified at %v, want %v", got, mtime)
+			}
+			var st unix.Stat_t
+			wantErr(t, "stat", unix.Stat(path, &st), nil)
+			want(t, "read when the spare was made", st.Atim.Nano() == old.UnixNano(), false)
+		}, func(c *Config) { c.FileMode = 0o440 })
+	}
+}
+
+// A user who is not root can't open such a file to go on with it, nor give it its tag.
+func TestStageFileMayBeWrittenWhateverItsModeWillBe(t *testing.T) {
+	withSpare(t, func(t *testing.T, in *spareInbox) {
+		keepHalf(t, in.Inbox, arrival(testID(2), "b", longText), longText, 20)
+		for _, name := range []string{spareName, testID(2)} {
+			fi, err := os.Stat(in.staged(name))
+			wantErr(t, "stat", err, nil)
+			want(t, name, fi.Mode()&0o600, fs.FileMode(0o600))
+		}
+	}, func(c *Config) { c.FileMode = 0o440 })
+}
+
+func TestFileInTheSpareThatDoesNotEndIsNotPublished(t *testing.T) {
+	for name, end := range map[string]func(*spareInbox, spool.Staging){
+		"cut":     func(in *spareInbox, s spool.Staging) { wantErr(in.t, "keep", s.Keep(), nil) },
+		"dropped": func(in *spareInbox, s spool.Staging) { wantErr(in.t, "drop", s.Drop(), nil) },
+		"never":   func(in *spareInbox, _ spool.Staging) { in.cutPower() },
+		"too long": func(in *spareInbox, s spool.Staging) {
+			_, _ = s.Write([]byte("more"))
+			wantRefused(in.t, s, spool.ErrTooLarge)
+		},
+		"not whole": func(in *spareInbox, s spool.Staging) {
+			s.Announce(spool.Digest{1})
+			wantRefused(in.t, s, spool.ErrDigest)
+		},
+	} {
+		for _, cut := range []bool{false, true} {
+			withSpare(t, func(t *testing.T, in *spareInbox) {
+				end(in, in.fill(2, "b", longText))
+				if in.rest(); cut {
+					_ = os.Remove(in.staged(spareName)) // as a job does that removes old files
+					in.cutPower()
+				}
+				want(t, name, files(t, in.dir), "a=one")
+				mustPut(t, in.Inbox, testID(2), "b", "two")
+				want(t, name+": the next spare", in.tookSpare(), !cut && name != "never")
+				want(t, name, files(t, in.dir), "a=one b=two")
+			})
+		}
+	}
+}
+
+func wantRefused(t *testing.T, s spool.Staging, why error) {
+	t.Helper()
+	_, err := s.Publish()
+	wantErr(t, "publish", err, why)
+}
+
+// Their commit voids its row: from the spare it would be published without one.
+func TestFileInTheSpareHoldsUpNobodyAndTakesTheUsualWayAfterOthers(t *testing.T) {
+	withSpare(t, func(t *testing.T, in *spareInbox) {
+		s := in.fill(2, "b", "two")
+		mustPut(t, in.Inbox, testID(3), "b", "three")
+		r, err := s.Publish()
+		wantErr(t, "publish", err, nil)
+		want(t, "name", r.PublishedAs, "b~2")
+		want(t, "the spare", in.tookSpare(), false)
+		want(t, "files", files(t, in.dir), "a=one b=three b~2=two")
+	})
+}
+
+func TestFileInTheSpareWhoseNameIsTaken(t *testing.T) {
+	for conflict, c := range map[Conflict]struct {
+		err   error
+		files string
+	}{
+		ConflictSuffix:  {nil, "a=one b=theirs b~2=ours"},
+		ConflictReplace: {nil, "a=one b=ours"},
+		ConflictReject:  {spool.ErrNameTaken, "a=one b=theirs"},
+	} {
+		withSpare(t, func(t *testing.T, in *spareInbox) {
+			s := in.fill(2, "b", "ours")
+			mustWrite(t, filepath.Join(in.dir, "b"), "theirs")
+			_, err := s.Publish()
+			wantErr(t, string(conflict), err, c.err)
+			in.cutPower()
+			want(t, string(conflict), files(t, in.dir), c.files)
+			p, _ := in.Progress(testID(2))
+			want(t, "receipt", p.Receipt != nil, c.err == nil)
+		}, func(cfg *Config) { cfg.OnConflict = conflict })
+	}
+	withSpare(t, func(t *testing.T, in *spareInbox) {
+		want(t, "taken before", mustPut(t, in.Inbox, testID(2), "a", "two").PublishedAs, "a~2")
+		want(t, "renames", strings.Count(strings.Join(in.steps(), " "), "rename"), 1)
+	})
+}
+
+func TestOlderStateInTheSpareReplacesNoNewerOne(t *testing.T) {
+	withSpare(t, func(t *testing.T, in *spareInbox) {
+		newer, older := arrival(testID(3), "b", "new"), arrival(testID(2), "b", "old")
+		newer.MTime, older.MTime = time.Unix(2e9, 0), time.Unix(1e9, 0)
+		_, err := put(in.Inbox, newer, "new")
+		wantErr(t, "newer", err, nil)
+		if _, has := originAt(in.dirs.root, "b"); !has {
+			t.Skip("no extended attributes here")
+		}
+		in.rest()
+		_, err = put(in.Inbox, older, "old")
+		wantErr(t, "older", err, spool.ErrNewer)
+	}, func(c *Config) { c.OnConflict = ConflictReplace })
+}
+
+func TestSpareThatSomebodyHasTouchedIsNotUsed(t *testing.T) {
+	for name, touch := range map[string]func(in *spareInbox) error{
+		"removed":     func(in *spareInbox) error { return os.Remove(in.staged(spareName)) },
+		"row removed": func(in *spareInbox) error { return os.Remove(in.staged(aheadName)) },
+		"written to":  func(in *spareInbox) error { return os.WriteFile(in.staged(spareName), []byte("x"), 0o600) },
+		"linked":      func(in *spareInbox) error { return os.Link(in.staged(spareName), in.dir+".backup") },
+	} {
+		withSpare(t, func(t *testing.T, in *spareInbox) {
+			wantErr(t, name, touch(in), nil)
+			mustPut(t, in.Inbox, testID(2), "b", "two")
+			want(t, name, in.tookSpare(), false)
+			in.rest()
+			mustPut(t, in.Inbox, testID(3), "c", "three")
+			want(t, name+": the next one", in.tookSpare(), true)
+			want(t, name, files(t, in.dir), "a=one b=two c=three")
+			want(t, name+": failed syncs", in.Stats().SyncFailures, 0)
+		})
+	}
+}
+
+// Recovery takes a stage file for that of the row with its key.
+func TestEarlierTryDoesNotOutlastTheFile(t *testing.T) {
+	for _, dropped := range []bool{false, true} {
+		withSpare(t, func(t *testing.T, in *spareInbox) {
+			a := arrival(testID(2), "b", longText)
+			keepHalf(t, in.Inbox, a, longText, 20)
+			if dropped {
+				s, err := in.Resume(a, 20)
+				wantErr(t, "resume", errors.Join(err, s.Drop()), nil)
+			}
+			in.fd.FailWhen(func(op disktest.Op) error {
+				if op.Kind == "committed" {
+					return disktest.ErrPowerCut
+				}
+				return nil
+			})
+			_, _ = put(in.Inbox, a, longText)
+			in.cutPower()
+			wantDelivered(t, in.Inbox, testID(2), "b", longText)
+			want(t, "files", files(t, in.dir), "a=one b="+longText)
+			want(t, "dead", below(t, in.dir, deadDir), []string{})
+		})
+	}
+}
+
+func TestSpareIsNotPublishedInAnInboxThatWasMovedAway(t *testing.T) {
+	for _, late := range []bool{false, true} {
+		withSpare(t, func(t *testing.T, in *spareInbox) {
+			var s spool.Staging
+			if late {
+				s = in.fill(2, "b", "two")
+				time.Sleep(2 * lookLasts)
+			}
+			wantErr(t, "move", os.Rename(in.dir, in.dir+".away"), nil)
+			if !late {
+				s = in.fill(2, "b", "two")
+			}
+			wantRefused(t, s, spool.ErrUnavailable)
+			want(t, "files", files(t, in.dir+".away"), "a=one")
+		})
+	}
+}
+
+func TestFileGoesOnWithoutASpareThatFails(t *testing.T) {
+	for _, kind := range []string{"overwrite", "write", "sync"} {
+		for cause, failures := range map[error]int{syscall.ENOSPC: 0, syscall.EIO: 1} {
+			var log strings.Builder
+			withSpare(t, func(t *testing.T, in *spareInbox) {
+				in.fd.FailWhen(on(kind, "", func() error { return cause }))
+				mustPut(t, in.Inbox, testID(2), "b", "two")
+				want(t, kind+": the spare", in.tookSpare(), false)
+				want(t, kind+": failed syncs", in.Stats().SyncFailures, failures)
+				in.cutPower()
+				want(t, kind, files(t, in.dir), "a=one b=two")
+			}, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+			want(t, kind+": warnings", strings.Count(log.String(), `level=WARN msg="spare file`), failures)
+		}
+	}
+}
