@@ -1,8 +1,11 @@
 package main_test
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"maps"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -200,5 +203,46 @@ func TestReleasedClientAndPresentMember(t *testing.T) {
 				readInboxOf(t, n.inboxes[0].dir, identifyStored, nil).checkIDs(sent...)
 			}
 		})
+	}
+}
+
+// TestReleasedNodesAndLoneFiles: this uploader holds back the end of a lone file, and trusts that no collector publishes it without.
+func TestReleasedNodesAndLoneFiles(t *testing.T) {
+	t.Parallel()
+	released := releasedBinary(t)
+	for _, bins := range [][2]string{{"", released}, {released, ""}, {"", ""}} {
+		w, s := newWorld(t), newSamples(1)
+		in, out := w.inbox("c1", "json"), w.outbox("out", "json")
+		up, down := w.node("up", out), w.node("down", in)
+		up.bin, down.bin = bins[0], bins[1]
+		startAll(down, up)
+		reader, producer := readInbox(t, in.dir, takeSome), newProducer(t, out.dir, s)
+		for range 5 {
+			letInboxesRest()
+			sendWithoutAnEnd(t, in)
+			letInboxesRest()
+			producer.drop(1)
+			reader.await(patienceLimit, s.made())
+			out.awaitEmpty(patienceLimit)
+		}
+		in.checkStage()
+		reader.check(s.made())
+	}
+}
+
+// sendWithoutAnEnd sends all bytes of a file but not the last chunk, and wants it refused.
+func sendWithoutAnEnd(t *testing.T, in *inbox) {
+	t.Helper()
+	conn, err := net.DialTCP("tcp", nil, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: in.port})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = conn.Close() }()
+	_, err = io.WriteString(conn, "PUT /cut HTTP/1.1\r\nHost: 127.0.0.1\r\nIdempotency-Key: cut\r\nUpload-Length: 4\r\nTransfer-Encoding: chunked\r\n\r\n4\r\ntext\r\n")
+	if err = errors.Join(err, conn.CloseWrite()); err != nil {
+		t.Fatal(err)
+	}
+	if answer, err := io.ReadAll(conn); !strings.Contains(string(answer), "short-body") {
+		t.Fatalf("a body without an end: %s, %v", answer, err)
 	}
 }

@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -38,9 +39,10 @@ var (
 // transport's goroutines read the body.
 type exchange struct {
 	body    io.Reader
-	size    int64         // of body
-	trailer http.Header   // is sent behind the body, with what it holds then; nil for none
-	wait    time.Duration // how long the answer may take once all is sent
+	size    int64           // of body
+	trailer http.Header     // is sent behind the body, with what it holds then; nil for none
+	release <-chan struct{} // a small body ends when it is closed; nil for at once
+	wait    time.Duration   // how long the answer may take once all is sent
 	access  httpapi.Access
 
 	caller context.Context
@@ -98,9 +100,15 @@ func (x *exchange) setBody(req *http.Request) error {
 		if _, x.readErr = io.ReadFull(x.body, small); x.readErr != nil {
 			return x.readErr
 		}
+		if x.release != nil {
+			req.ContentLength = -1 // in chunks it has an end apart from its bytes
+		}
 		req.GetBody = func() (io.ReadCloser, error) {
-			if len(small) == 0 {
+			switch {
+			case len(small) == 0:
 				return http.NoBody, nil
+			case x.release != nil:
+				return io.NopCloser(heldBody{x, bytes.NewReader(small)}), nil
 			}
 			return io.NopCloser(bytes.NewReader(small)), nil // the transport knows this type
 		}
@@ -108,6 +116,37 @@ func (x *exchange) setBody(req *http.Request) error {
 	var err error
 	req.Body, err = req.GetBody()
 	return err
+}
+
+// heldBody is a small body that ends when the exchange is released.
+type heldBody struct {
+	x    *exchange
+	text *bytes.Reader
+}
+
+func (b heldBody) Read(p []byte) (int, error) {
+	if b.text.Len() > 0 {
+		return b.text.Read(p)
+	}
+	return 0, cmp.Or(b.await(), io.EOF)
+}
+
+// WriteTo saves the buffer of io.Copy.
+func (b heldBody) WriteTo(w io.Writer) (int64, error) {
+	n, err := b.text.WriteTo(w)
+	if err != nil {
+		return n, err
+	}
+	return n, b.await()
+}
+
+func (b heldBody) await() error {
+	select {
+	case <-b.x.release:
+		return nil
+	case <-b.x.ctx.Done():
+		return context.Cause(b.x.ctx)
+	}
 }
 
 // open gives the transport the body, again if nothing was read of it.

@@ -75,6 +75,10 @@ type Offer struct {
 	// an error makes the collector drop them, and is that of the call, with
 	// CodeSource. It needs a PUT of its own: no Resume, no batch.
 	Unchanged func() error
+	// Release, if not nil, holds back the end of the body until it is closed. The collector has the bytes
+	// meanwhile, and publishes nothing: if the context ends first, it never does. It is for a
+	// small file with a digest and a PUT of its own.
+	Release <-chan struct{}
 
 	// digestFollows says that the digest comes in the trailer. The Trailer header
 	// says so too, but is gone where a proxy drops trailers, and the check with it.
@@ -94,6 +98,8 @@ func (o Offer) check() error {
 		return errors.New("no digest")
 	case o.Unchanged != nil && (o.Resume || o.Size <= expectAbove):
 		return errors.New("a file without a digest is sent whole, and is not a small one")
+	case o.Release != nil && (o.Resume || o.Size == 0 || o.Size > expectAbove):
+		return errors.New("a file whose end is held back is a small one, and is sent whole")
 	case o.Cluster != "" && fsm.CheckIdent(o.Cluster) != nil:
 		return fmt.Errorf("cluster %w", fsm.CheckIdent(o.Cluster))
 	}
@@ -202,10 +208,10 @@ func (s *Sender) put(ctx context.Context, peer Peer, o Offer, offset int64) (Rec
 		h.Set("Content-Type", partialType)
 		h.Set(headerComplete, formatBool(true))
 	}
-	if offset > 0 || o.Unchanged != nil { // a body with a trailer has no Content-Length
+	if offset > 0 || o.Unchanged != nil || o.Release != nil { // a body in chunks has no Content-Length
 		h.Set(headerLength, formatCount(o.Size))
 	}
-	x := &exchange{body: io.NewSectionReader(o.Body, start, o.Size-start), size: o.Size - start, wait: s.answerTime(o.Size), access: s.access}
+	x := &exchange{body: io.NewSectionReader(o.Body, start, o.Size-start), size: o.Size - start, release: o.Release, wait: s.answerTime(o.Size), access: s.access}
 	var hashed *hashedFile
 	if o.Unchanged != nil {
 		hashed = newHashedFile(x.body, o)

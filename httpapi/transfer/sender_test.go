@@ -246,6 +246,8 @@ func TestOffersThatNobodyCanTake(t *testing.T) {
 		"no name":     func(o *Offer) { o.Name = "" },
 		"no body":     func(o *Offer) { o.Body = nil },
 		"size":        func(o *Offer) { o.Size = -1 },
+		"held, empty": func(o *Offer) { o.Size, o.Release = 0, make(chan struct{}) },
+		"held, large": func(o *Offer) { o.Size, o.Release = expectAbove+1, make(chan struct{}) },
 	} {
 		o := good
 		change(&o)

@@ -23,7 +23,8 @@ type tableEntry struct {
 // seen is what a collector's answers tell of it.
 type seen struct {
 	kind    peerKind
-	noBatch bool // refuses batches as such
+	noBatch bool      // refuses batches as such
+	earlyAt time.Time // no request begins early before: one has failed
 	breaker breaker
 	limit   limiter // of requests under way
 	pace    int     // files that it takes in about a second

@@ -23,8 +23,9 @@ type request struct {
 	node  string   // that runs the collector
 	kind  peerKind // as it was known to be
 	batch []*delivery
-	full  bool // carries as much as one may
-	era   int  // of the limit that let it start
+	early *early // was begun for a file that was to come, maybe one of these; nil for none
+	full  bool   // carries as much as one may
+	era   int    // of the limit that let it start
 }
 
 // start begins as many requests as may run now.
@@ -43,6 +44,7 @@ func (q *queue) start() {
 		}
 		r := &request{peer: q.peer, node: q.node, kind: q.kind, batch: batch, era: q.limit.era,
 			full: batch[0].item.Size > smallFile || len(batch) >= q.batchSizeLocked() || bytesOf(batch) >= q.batchBytesLocked()}
+		r.early, q.early = q.early, nil
 		if q.kind == peerUnknown || q.breaker.open() {
 			r.era = noEra // it only finds out whether and what the collector is
 		}
@@ -77,8 +79,15 @@ func (q *queue) deliver(r *request) {
 		}
 		o.Settled = marks
 		o.Resume = r.kind != peerOriginal && d.resume && o.Size >= resumable
+		if r.early.is(r.peer, o) {
+			if result, stands := q.release(r.early); stands {
+				results[i], closes = result, closes && r.early.closes
+				continue
+			}
+		}
 		offers, sent = append(offers, o), append(sent, &results[i])
 	}
+	r.early.end()
 	q.u.exchange(r.peer, offers, sent)
 	for _, release := range releases { // before the end of this request lets another start
 		release()
@@ -126,6 +135,11 @@ func (q *queue) open(d *delivery, stream bool) (offer transfer.Offer, release fu
 	if err != nil {
 		return transfer.Offer{}, nil, err
 	}
+	return q.offerOf(d, f, stream)
+}
+
+// offerOf is open for a file that is open already.
+func (q *queue) offerOf(d *delivery, f *outbox.File, stream bool) (offer transfer.Offer, release func(), err error) {
 	o := transfer.Offer{
 		Arrival: spool.Arrival{Key: d.item.ID.String(), Name: d.item.Name, Size: f.Size(), MTime: d.item.MTime, Hops: f.Hops()},
 		Cluster: string(q.cluster), PossibleDuplicate: d.duplicate,

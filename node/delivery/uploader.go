@@ -120,6 +120,7 @@ func Open(cfg Config, ob *outbox.Outbox, send Sender, r Routes) *Uploader {
 	}
 	u.SetRoutes(r)
 	u.attachAll()
+	ob.SetViewer(u.viewer)
 	u.wg.Go(u.pickLoop)
 	return u
 }

@@ -22,8 +22,8 @@ import (
 //	K6 the queues hand it out
 //
 // Before K3 markers mean nothing, since they have no body. A file that has its new
-// name and no more is found in its queues by the next start, under an id that
-// nobody was offered.
+// name and no more is found in its queues by the next start, with an id
+// under which nobody has published it.
 
 // claim is one file on its way into its queues.
 type claim struct {
@@ -99,6 +99,7 @@ func (o *Outbox) enqueue(c *claims) error {
 	if len(c.files) > 0 {
 		disk.Crash(disk.PointClaimRenamed)
 	}
+	o.preview(c)
 	o.unfinished = c
 	return o.finishClaims()
 }

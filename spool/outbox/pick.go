@@ -20,6 +20,7 @@ type claiming struct {
 	olds        []*Queue // directories of version 1
 	countsLinks bool     // the file system was seen to do so
 	needsCopies bool     // it can't have markers; see copies.go
+	viewer      Viewer   // nil: nobody
 }
 
 // Pick finds up to max files that are ready and puts them into their queues, which
