@@ -2,7 +2,6 @@ package transfer
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -50,12 +49,13 @@ type exchange struct {
 	cancel context.CancelCauseFunc
 	clock  *time.Timer
 
-	exposed  atomic.Bool    // the peer may have something of the body, or all of an empty one
-	left     atomic.Int64   // what the transport has not taken of the body
-	written  atomic.Bool    // the connection has taken all of the request, which may be long after left is 0
-	answered atomic.Bool    // resp is there
-	reading  sync.WaitGroup // until the transport reads no more
-	readErr  error          // why our own file could not be read; valid when reading is over
+	conn     atomic.Pointer[net.Conn] // of the last try
+	exposed  atomic.Bool              // the peer may have something of the body, all of an empty one, or the end of a held one
+	left     atomic.Int64             // what the transport has not taken of the body
+	written  atomic.Bool              // the connection has taken all of the request, which may be long after left is 0
+	answered atomic.Bool              // resp is there
+	reading  sync.WaitGroup           // until the transport reads no more
+	readErr  error                    // why our own file could not be read; valid when reading is over
 	resp     *http.Response
 }
 
@@ -118,37 +118,6 @@ func (x *exchange) setBody(req *http.Request) error {
 	return err
 }
 
-// heldBody is a small body that ends when the exchange is released.
-type heldBody struct {
-	x    *exchange
-	text *bytes.Reader
-}
-
-func (b heldBody) Read(p []byte) (int, error) {
-	if b.text.Len() > 0 {
-		return b.text.Read(p)
-	}
-	return 0, cmp.Or(b.await(), io.EOF)
-}
-
-// WriteTo saves the buffer of io.Copy.
-func (b heldBody) WriteTo(w io.Writer) (int64, error) {
-	n, err := b.text.WriteTo(w)
-	if err != nil {
-		return n, err
-	}
-	return n, b.await()
-}
-
-func (b heldBody) await() error {
-	select {
-	case <-b.x.release:
-		return nil
-	case <-b.x.ctx.Done():
-		return context.Cause(b.x.ctx)
-	}
-}
-
 // open gives the transport the body, again if nothing was read of it.
 func (x *exchange) open() (io.ReadCloser, error) {
 	if x.exposed.Load() {
@@ -195,10 +164,13 @@ func (x *exchange) WriteTo(w io.Writer) (int64, error) {
 // every write.
 func (x *exchange) trace() *httptrace.ClientTrace {
 	return &httptrace.ClientTrace{
-		GotConn: func(c httptrace.GotConnInfo) { x.access.Check(c.Conn) },
+		GotConn: func(c httptrace.GotConnInfo) {
+			x.access.Check(c.Conn)
+			x.conn.Store(&c.Conn)
+		},
 		WroteHeaders: func() {
-			x.written.Store(false)  // a connection that was closed before the body counts as written, too
-			if x.left.Load() == 0 { // a small body leaves with them
+			x.written.Store(false)                      // a connection that was closed before the body counts as written, too
+			if x.left.Load() == 0 && x.release == nil { // a small body leaves with them
 				x.exposed.Store(true)
 			}
 		},

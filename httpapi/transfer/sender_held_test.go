@@ -4,10 +4,13 @@ import (
 	"context"
 	"io"
 	"log"
+	"net"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"net/http/httputil"
 	"net/url"
 	"testing"
+	"time"
 )
 
 // heldPut sends a file whose end is held back, directly or through a proxy. It returns when the inbox has all bytes.
@@ -69,10 +72,45 @@ func TestHeldFileThatIsNotReleasedIsNotPublished(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		in, result := heldPut(ctx, t, o, proxy)
 		cancel()
-		wantSendError(t, <-result, Unknown, CodeCanceled)
+		wantSendError(t, <-result, Refused, CodeCanceled)
 		waitForKept(t, in, o.Key)
 		if _, published := in.file("a"); published {
 			t.Error("it is published")
 		}
+	}
+}
+
+// Before the release another collector may have the file at once; after it nobody knows.
+func TestCollectorThatLeavesAHeldFile(t *testing.T) {
+	t.Parallel()
+	for _, outcome := range []Outcome{Refused, Unknown} {
+		w := newWire(t, func(c *wireConn) {
+			if outcome == Unknown {
+				_ = c.readWhole()
+			} else if r, err := c.readHead(); err == nil {
+				_, _ = io.ReadFull(r.Body, make([]byte, 4))
+			}
+		})
+		o, release := offerOf("a", []byte("text")), make(chan struct{})
+		o.Release = release
+		ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{GotConn: func(c httptrace.GotConnInfo) {
+			go func() {
+				if outcome == Refused {
+					awaitClosed(c.Conn)
+				}
+				close(release)
+			}()
+		}})
+		_, err := newTestSender(t).Put(ctx, w.peer(), o)
+		wantSendError(t, err, outcome, CodeCut)
+	}
+}
+
+// awaitClosed returns when a connection was closed on this side.
+func awaitClosed(c net.Conn) {
+	tick := time.NewTicker(time.Millisecond)
+	defer tick.Stop()
+	for c.SetReadDeadline(time.Time{}) == nil {
+		<-tick.C
 	}
 }

@@ -11,12 +11,12 @@ import (
 // A small file that is claimed alone for an idle queue is sent while its claim is synced, but for
 // the end of its body, without which no collector publishes it. The file then takes its usual way.
 // The request that is to send it takes the early one over if it would make the same offer, and
-// releases that end. Any other early request is cut, and counts for nothing.
+// releases that end. Any other early request is cut, and is no attempt.
 
 const (
 	// earlyWait is how long an early request waits to be taken over. Collectors wait for ten times as long.
 	earlyWait = time.Second
-	// earlyPause is how long none begins after one has failed: a proxy may refuse a body in chunks.
+	// earlyPause is how long none begins after one has failed: a proxy may refuse a body in chunks, or the disk be too slow.
 	earlyPause = time.Minute
 )
 
@@ -24,7 +24,6 @@ const (
 type early struct {
 	peer    transfer.Peer
 	offer   transfer.Offer
-	closes  bool // its marks close every earlier run
 	release chan struct{}
 	cancel  context.CancelFunc
 	limit   *time.Timer   // cancels it
@@ -42,12 +41,18 @@ func (u *Uploader) viewer(name string, size int64) func(outbox.Item, *outbox.Fil
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	// The original's collector would publish a body without an end.
-	if !q.listed || q.kind != peerRelay || q.breaker.open() || q.paused.holds() || q.requests() > 0 || time.Now().Before(q.earlyAt) {
+	if !q.mayBeginEarlyLocked() {
 		return nil
 	}
 	peer := q.peer
 	return func(it outbox.Item, f *outbox.File) { q.sendEarly(peer, it, f) }
+}
+
+// mayBeginEarlyLocked reports whether a request could begin now, and would have nothing to tell but its file. The
+// original's collector keeps what came of a body without an end.
+func (q *queue) mayBeginEarlyLocked() bool {
+	idle := q.listed && !q.breaker.open() && !q.paused.holds() && q.requests() == 0
+	return idle && q.kind == peerRelay && q.toldEarlier && !time.Now().Before(q.earlyAt)
 }
 
 func (q *queue) sendEarly(peer transfer.Peer, it outbox.Item, f *outbox.File) {
@@ -58,7 +63,7 @@ func (q *queue) sendEarly(peer transfer.Peer, it outbox.Item, f *outbox.File) {
 	}
 	ctx, cancel := context.WithCancel(q.u.ctx)
 	e := &early{peer: peer, release: make(chan struct{}), cancel: cancel, limit: time.AfterFunc(earlyWait, cancel), done: make(chan struct{})}
-	o.Settled, e.closes = q.marks()
+	o.Settled, _ = q.marks()
 	o.Release = e.release
 	e.offer = o
 	q.mu.Lock()
@@ -85,24 +90,20 @@ func (e *early) is(peer transfer.Peer, o transfer.Offer) bool {
 // release lets an early request end, and reports whether its result stands. If not, the file was
 // not published, and is to be sent the usual way.
 func (q *queue) release(e *early) (_ transfer.Result, stands bool) {
-	if !e.limit.Stop() {
-		return transfer.Result{}, false
-	}
-	select {
-	case <-e.done: // whatever was said, the collector never had all of the request
-	default:
+	inTime := e.limit.Stop()
+	if inTime {
 		close(e.release)
-		<-e.done
-		if e.result.Err == nil {
-			return e.result, true
-		}
-		stands = sendError(e.result.Err).Outcome == transfer.Unknown
 	}
-	q.u.cfg.Logger.Debug("early request failed, none for a minute", "collector", q.id, "err", e.result.Err)
+	<-e.done
+	err := e.result.Err
+	if inTime && (err == nil || turnedAway(sendError(err))) {
+		return e.result, true // any other request would have had the same answer
+	}
+	q.u.cfg.Logger.Debug("early request failed, none for a minute", "collector", q.id, "err", err)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.earlyAt = time.Now().Add(earlyPause)
-	return e.result, stands
+	return e.result, inTime && sendError(err).Outcome == transfer.Unknown
 }
 
 // end cuts a request, if there is one and it is not over.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -124,6 +125,65 @@ func TestFileWhoseClaimIsLateIsSentAgain(t *testing.T) {
 	}
 }
 
+func TestRequestThatIsBeingCutIsNotTakenOver(t *testing.T) {
+	withEarly(t, func(_ *testing.T, b *earlyBench) {
+		b.send("a", takes(earlyWait+b.net.delay/2))
+		b.pass(earlyWait/2 + 2*b.net.delay)
+		b.wantHas("x", "first", "a")
+		b.send("b", nil) // the disk may be as slow again, and the collector still busy with what was cut
+		b.wantBegun("a")
+	})
+}
+
+func TestCollectorThatCantBeReachedIsWaitedForOnce(t *testing.T) {
+	withEarly(t, func(_ *testing.T, b *earlyBench) {
+		b.net.set(func(string, transfer.Offer, bool) error { return failWith(transfer.Refused, transfer.CodeUnreachable) })
+		b.send("a", nil)
+		b.wantOffers(2)
+	})
+}
+
+func TestOnlySmallFilesForAnIdleCollectorBeginEarly(t *testing.T) {
+	withEarly(t, func(t *testing.T, b *earlyBench) {
+		for size, begins := range map[int64]bool{0: false, 1: true, heldFile: true, heldFile + 1: false} {
+			if got := b.up.viewer("c@x", size) != nil; got != begins {
+				t.Errorf("%d bytes: %v", size, got)
+			}
+		}
+		for name, change := range map[string]func(*queue){
+			"it left the table": func(q *queue) { q.listed = false },
+			"it fails":          func(q *queue) { q.breaker.state = fails },
+			"it has a request":  func(q *queue) { q.largeSending = 1 },
+			"it lacks marks":    func(q *queue) { q.toldEarlier = false },
+		} {
+			q := &queue{tableEntry: tableEntry{listed: true}, seen: seen{kind: peerRelay, toldEarlier: true}}
+			before := q.mayBeginEarlyLocked()
+			if change(q); !before || q.mayBeginEarlyLocked() {
+				t.Errorf("%s: before %v, then %v", name, before, q.mayBeginEarlyLocked())
+			}
+		}
+	})
+}
+
+func TestOnlyTheSameOfferTakesAnEarlyRequestOver(t *testing.T) {
+	same := transfer.Offer{Arrival: spool.Arrival{Key: "id", Name: "a", Digest: &spool.Digest{1}, MTime: time.Unix(1, 0), Hops: "n1"}}
+	e := &early{offer: same}
+	for name, change := range map[string]func(*transfer.Offer){
+		"":          func(o *transfer.Offer) { o.Digest = &spool.Digest{1} },
+		"id":        func(o *transfer.Offer) { o.Key = "another" },
+		"name":      func(o *transfer.Offer) { o.Name = "b" },
+		"no digest": func(o *transfer.Offer) { o.Digest = nil },
+		"time":      func(o *transfer.Offer) { o.MTime = time.Unix(2, 0) },
+		"hops":      func(o *transfer.Offer) { o.Hops = "" },
+		"duplicate": func(o *transfer.Offer) { o.PossibleDuplicate = true },
+	} {
+		o := same
+		if change(&o); e.is(transfer.Peer{}, o) != (name == "") {
+			t.Errorf("with another %q it is taken over: %v", name, name != "")
+		}
+	}
+}
+
 // Size and time are the same, so only the bytes tell.
 func TestFileThatChangesWhileItsClaimIsSyncedArrivesAsItIsThen(t *testing.T) {
 	withEarly(t, func(t *testing.T, b *earlyBench) {
@@ -170,7 +230,7 @@ func TestFileGoesToTheAddressThatItsCollectorHasAfterTheClaim(t *testing.T) {
 	})
 }
 
-// It would publish a body that never ends.
+// It keeps what came of a body that never ends.
 func TestOriginalsCollectorIsSentNothingEarly(t *testing.T) {
 	withEarly(t, func(_ *testing.T, b *earlyBench) {
 		b.send("a", nil)

@@ -54,7 +54,8 @@ func (f *fakeNet) Put(ctx context.Context, to transfer.Peer, o transfer.Offer) (
 		select {
 		case <-o.Release:
 		case <-ctx.Done():
-			return transfer.Receipt{}, failWith(transfer.Unknown, transfer.CodeCanceled)
+			time.Sleep(f.delay)
+			return transfer.Receipt{}, failWith(transfer.Refused, transfer.CodeCanceled)
 		}
 	}
 	time.Sleep(f.delay)

@@ -81,7 +81,7 @@ func (q *queue) deliver(r *request) {
 		o.Resume = r.kind != peerOriginal && d.resume && o.Size >= resumable
 		if r.early.is(r.peer, o) {
 			if result, stands := q.release(r.early); stands {
-				results[i], closes = result, closes && r.early.closes
+				results[i] = result
 				continue
 			}
 		}
