@@ -96,7 +96,7 @@ func (p part) continues(a spool.Arrival) bool {
 }
 
 // openKept opens the stage file for appending and puts its bytes into the digest. A
-// file with fewer of them is given up.
+// file with fewer of them is given up, as is a whole one whose mode does not let us write.
 func (s *staging) openKept() error {
 	f, err := s.in.dirs.stage.Append(s.key.stageName())
 	if err == nil {
@@ -106,7 +106,7 @@ func (s *staging) openKept() error {
 		}
 		_ = f.Close()
 	}
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.ErrUnexpectedEOF) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, fs.ErrPermission) {
 		return errors.Join(s.in.removeStage(s.key), &spool.OffsetError{Have: 0})
 	}
 	return diskError(err)

@@ -173,6 +173,7 @@ func (p *publisher) take() []*staging {
 // publishLoop runs until stop. While the inbox is in trouble it refuses what
 // comes and tries to come back.
 func (p *publisher) publishLoop() {
+	defer p.tidy()
 	for {
 		if p.in.index.trouble() != nil {
 			if !p.comeBack() {
@@ -186,7 +187,6 @@ func (p *publisher) publishLoop() {
 		select {
 		case <-p.wake:
 		case <-p.life.Done():
-			p.tidy()
 			return
 		}
 	}
@@ -194,15 +194,17 @@ func (p *publisher) publishLoop() {
 
 // tidy brings the ledger up to date at the end. If that fails, recovery finds out the same.
 func (p *publisher) tidy() {
+	if p.spare.state != spareMoving {
+		_ = p.dropSpare() // the next start may be another user's
+	}
 	if p.in.index.trouble() != nil {
 		return // a transaction would void the row of a file in doubt
 	}
 	if err := p.in.write(p.due()); err != nil {
 		p.in.log.Warn("ledger is behind at the end", "err", err)
-	} else {
-		p.published = nil
+		return
 	}
-	_ = p.dropSpare() // the next start may be another user's
+	p.published = nil
 }
 
 // work publishes the next group, or sees to the spare when there is none. It reports whether

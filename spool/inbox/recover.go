@@ -184,6 +184,9 @@ func (in *Inbox) keepOrRemove(k itemKey) error {
 	// An offset counts bytes on stable storage. A file that can't be synced is
 	// not one to go on with.
 	f, err := in.dirs.stage.Append(name)
+	if errors.Is(err, fs.ErrPermission) { // it was whole, and has its mode
+		return in.removeStage(k)
+	}
 	if err != nil {
 		return err
 	}

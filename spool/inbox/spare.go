@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io/fs"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -21,8 +23,8 @@ import (
 // While the spare is there the row promises nothing: the file stays in memory, and can take the
 // usual way at any time.
 //
-//	spareGone ── renewSpare ─▶ spareReady ── fillSpare ─▶ spareUsed ── publishSpare ─▶ spareGone
-//	                                                          └── dropSpare ─▶ spareGone
+//	Gone ── renewSpare ─▶ Ready ── fillSpare ─▶ Used ── publishSpare ─▶ Moving ── commit ─▶ Gone
+//	                                              └── dropSpare ─▶ Gone    └── recovery ─▶ Gone
 
 const (
 	// spareName is that of a file without a key, which every release removes at a start.
@@ -40,15 +42,17 @@ const (
 type spareState uint8
 
 const (
-	spareGone  spareState = iota // no row counts; a file of that name is a leftover
-	spareReady                   // empty, and durable
-	spareUsed                    // it may have bytes, and a row
+	spareGone   spareState = iota // no row counts; a file of that name is a leftover
+	spareReady                    // empty, and durable
+	spareUsed                     // it may have bytes, and a row; it was not published
+	spareMoving                   // it may be published, and only its row can tell
 )
 
 // spare is what the publisher knows of the spare file.
 type spare struct {
-	state  spareState // guarded by turn, like the next two
+	state  spareState // guarded by turn, like the next three
 	wanted bool       // a file came that has used it, or could have
+	warned bool       // the log has told of a failure
 	filled time.Time  // when the holder got it
 	// holder is whose bytes and row are durable, until it ends or a transaction voids the row.
 	holder atomic.Pointer[staging]
@@ -86,6 +90,7 @@ func (p *publisher) fillSpare(s *staging, text []byte) bool {
 		return false
 	}
 	if !p.syncSpare(s, text, r) {
+		_ = p.dropSpare() // else with the next one
 		return false
 	}
 	disk.Crash(disk.PointSpareFilled)
@@ -141,12 +146,16 @@ func (s *staging) writeSpare(f disk.File, text []byte) error {
 	return f.Sync()
 }
 
-// spareFailed tells of what refuses nobody. A second failure stops the inbox.
+// spareFailed tells of what refuses nobody: once, until the spare has served again. A second
+// error of the disk itself stops the inbox.
 func (p *publisher) spareFailed(err error) {
-	if !disk.IsFull(err) {
+	if !disk.IsFull(err) && !p.spare.warned {
+		p.spare.warned = true
 		p.in.log.Warn("spare file can't be used, files go on without it", "err", err, "remedy", "check the disk of the inbox")
 	}
-	p.syncFailed(err)
+	if errors.Is(err, syscall.EIO) {
+		p.syncFailed(err)
+	}
 }
 
 // publishSpare is S6 to S8 for the file in the spare. It reports whether the file has its
@@ -154,29 +163,40 @@ func (p *publisher) spareFailed(err error) {
 func (p *publisher) publishSpare(s *staging) bool {
 	p.turn.Lock()
 	defer p.turn.Unlock()
-	in, group := p.in, []*staging{s}
-	if p.spare.holder.Load() != s || in.index.trouble() != nil {
+	if p.spare.holder.Load() != s || p.in.index.trouble() != nil {
 		return false
 	}
-	if time.Since(p.spare.filled) > lookLasts && in.dirs.inPlace() != nil {
+	if time.Since(p.spare.filled) > lookLasts && p.in.dirs.inPlace() != nil {
 		return false
 	}
 	p.spare.holder.Store(nil)
-	now := in.cfg.seams.now()
-	stays, err := in.renameOne(spareName, s.row)
-	if stays {
+	p.spare.state = spareMoving
+	switch stays, err := p.moveSpare(s); {
+	case stays:
+		p.spare.state = spareUsed
 		return false
-	}
-	if err == nil {
-		err = p.answer(group, now, true)
-	}
-	if err != nil {
-		p.inDoubt(group, err)
-	} else {
-		p.spare.state = spareGone
+	case err != nil:
+		p.inDoubt([]*staging{s}, err)
+	default:
+		p.spare.state, p.spare.warned = spareGone, false
 	}
 	p.lastGroup = time.Now()
 	return true
+}
+
+// moveSpare returns what renameOne does. bbolt panics over a broken page, and net/http would
+// catch that and leave the inbox running without a word.
+func (p *publisher) moveSpare(s *staging) (stays bool, err error) {
+	defer func() {
+		if broken := recover(); broken != nil {
+			err = fmt.Errorf("%v", broken)
+		}
+	}()
+	now := p.in.cfg.seams.now()
+	if stays, err = p.in.renameOne(spareName, s.row); err != nil {
+		return stays, err
+	}
+	return false, p.answer([]*staging{s}, now, true)
 }
 
 // leaveSpare gives a file that is in memory a stage file of its own.
@@ -227,7 +247,8 @@ func (p *publisher) makeSpare() error {
 	return nil
 }
 
-// dropSpare removes the row for good, and then the spare.
+// dropSpare removes the row for good, and then the spare. A row is not left lying that is of no more
+// use: a job that removes old files could take the spare, which has the time of its source.
 func (p *publisher) dropSpare() error {
 	p.spare.holder.Store(nil)
 	p.spare.state = spareUsed

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
@@ -128,4 +129,62 @@ func TestSpareOutlastsItsRowOnAFullDisk(t *testing.T) {
 			in.wantEachOnce(fmt.Sprintf("killed at step %d of the start", m), nil)
 		})
 	}
+}
+
+// Were the row left, a job that removes old files would make a refused file count as published.
+func TestRowOfARefusedFileIsNotLeftLying(t *testing.T) {
+	for name, refuse := range map[string]func(*spareInbox){
+		"no room": func(in *spareInbox) {
+			in.fd.FailWhen(noRoomFor("write"))
+			_, err := put(in.Inbox, arrival(testID(2), "b", "two"), "two")
+			wantErr(in.t, "put", err, spool.ErrFull)
+		},
+		"in trouble": func(in *spareInbox) {
+			s := in.fill(2, "b", "two")
+			in.fd.FailWhen(on("create", probeName, func() error { return syscall.EIO }))
+			in.publisher.fail(syscall.EIO)
+			wantRefused(in.t, s, spool.ErrUnavailable)
+			time.Sleep(in.cfg.seams.retryAfter)
+		},
+		"closed in trouble": func(in *spareInbox) {
+			in.fill(2, "b", "two")
+			in.publisher.fail(syscall.EIO)
+			mustClose(in.t, in.Inbox)
+		},
+	} {
+		withSpare(t, func(_ *testing.T, in *spareInbox) {
+			refuse(in)
+			in.rest()
+			_ = os.Remove(in.staged(spareName))
+			in.fd.CutPower()
+			_ = in.Close()
+			in.fd.Restore(nil, in.dir)
+			_ = os.Remove(in.staged(spareName))
+			in.wantEachOnce(name, nil)
+		})
+	}
+}
+
+// The directory that was the inbox loses its parts, and may be put back.
+func TestSpareOutlastsItsRowInAFullInboxThatIsReplaced(t *testing.T) {
+	withSpare(t, func(t *testing.T, in *spareInbox) {
+		in.fill(3, "c", "three")
+		first := on("remove", aheadName, func() error { return syscall.EIO })
+		in.fd.FailWhen(func(op disktest.Op) error { return errors.Join(first(op), noRoomFor("commit")(op)) })
+		in.stop()
+		wantErr(t, "drop parts", errors.Join(in.dropParts(), in.Close()), nil)
+		in.fd.Revive()
+		in.wantEachOnce("put back", nil)
+	})
+}
+
+// bbolt panics over a broken page, and net/http catches a panic.
+func TestPanicInTheCommitOfTheSparePublishesItOnce(t *testing.T) {
+	withSpare(t, func(t *testing.T, in *spareInbox) {
+		in.ledger.Load().commit = func(func() error) error { panic("a broken page") } // until it is opened again
+		mustPut(t, in.Inbox, testID(2), "b", "two")
+		in.rest()
+		wantDelivered(t, in.Inbox, testID(2), "b", "two")
+		want(t, "files", files(t, in.dir), "a=one b=two")
+	})
 }

@@ -215,6 +215,109 @@ func TestFileInTheSpareThatDoesNotEndIsNotPublished(t *testing.T) {
 	}
 }
 
+// A disk may keep the second removal and forget the first, and then the row would say "published".
+func TestRowIsGoneForGoodBeforeTheSpareGoes(t *testing.T) {
+	withSpare(t, func(t *testing.T, in *spareInbox) {
+		in.fill(2, "b", "two")
+		in.rest()
+		mustClose(t, in.Inbox)
+		ops := in.fd.Ops()
+		want(t, "steps", []string{ops[0].Name, ops[1].Kind, ops[2].Name}, []string{aheadName, "dirsync", spareName})
+	})
+}
+
+func TestInboxInTroubleNeitherFillsNorPublishesItsSpare(t *testing.T) {
+	for _, filled := range []bool{false, true} {
+		withSpare(t, func(t *testing.T, in *spareInbox) {
+			a := arrival(testID(2), "b", "two")
+			a.Alone = true
+			s := mustBegin(t, in.Inbox, a)
+			if filled {
+				mustFill(t, s, "two")
+			}
+			in.publisher.fail(syscall.EIO)
+			if in.rest(); !filled {
+				mustFill(t, s, "two")
+			}
+			wantRefused(t, s, spool.ErrUnavailable)
+			want(t, "a row was written", slices.Contains(in.steps(), "overwrite"), false)
+			want(t, "files", files(t, in.dir), "a=one")
+		})
+	}
+}
+
+// The goroutine may learn of its end before it learns of the trouble.
+func TestEndOfAnInboxLeavesTheRowOfAFileInDoubt(t *testing.T) {
+	withSpare(t, func(t *testing.T, in *spareInbox) {
+		in.fd.FailWhen(func(op disktest.Op) error {
+			if op.Kind == "dirsync" {
+				return syscall.EIO
+			}
+			return nil
+		})
+		_, err := put(in.Inbox, arrival(testID(2), "b", "two"), "two")
+		wantErr(t, "put", err, spool.ErrInDoubt)
+		in.stop()
+		in.fd.FailWhen(nil)
+		in.publisher.tidy()
+		mustClose(t, in.Inbox)
+		wantDelivered(t, mustFaultInbox(t, in.dir, in.fd), testID(2), "b", "two")
+	})
+}
+
+// The collector's buffer serves another request as soon as Write returns.
+func TestFileInTheSpareKeepsItsOwnBytes(t *testing.T) {
+	withSpare(t, func(t *testing.T, in *spareInbox) {
+		s, buffer := mustBegin(t, in.Inbox, spool.Arrival{Name: "b", Size: 3, Alone: true}), []byte("two")
+		_, err := s.Write(buffer)
+		wantErr(t, "write", err, nil)
+		copy(buffer, "xxx")
+		mustPut(t, in.Inbox, testID(3), "c", "three")
+		_, err = s.Publish()
+		wantErr(t, "publish", err, nil)
+		want(t, "files", files(t, in.dir), "a=one b=two c=three")
+	})
+}
+
+func TestWholeFileThatMayNotBeWrittenIsSentAgain(t *testing.T) {
+	if os.Getuid() == 0 {
+		t.Skip("root may write to any file")
+	}
+	for _, restart := range []bool{false, true} {
+		withSpare(t, func(t *testing.T, in *spareInbox) {
+			a := arrival(testID(2), "b", longText)
+			s := mustBegin(t, in.Inbox, a)
+			mustFill(t, s, longText)
+			in.fd.FailWhen(on("rename", "", func() error { return syscall.ENOSPC }))
+			if wantRefused(t, s, spool.ErrFull); restart {
+				in.cutPower()
+			}
+			_, err := in.Resume(a, a.Size)
+			if off, is := errors.AsType[*spool.OffsetError](err); !is || off.Have != 0 {
+				t.Errorf("resume: %v, want to be told to begin anew", err)
+			}
+		}, func(c *Config) { c.FileMode = 0o440 })
+	}
+}
+
+func TestSpareThatCantBeMadeIsToldOnceAndStopsNothing(t *testing.T) {
+	var log strings.Builder
+	withSpare(t, func(t *testing.T, in *spareInbox) {
+		in.fd.FailWhen(func(op disktest.Op) error {
+			if op.Kind == "create" && op.Name == spareName {
+				return syscall.EMFILE
+			}
+			return nil
+		})
+		for seq := range uint64(3) {
+			mustPut(t, in.Inbox, testID(2+seq), "b", "two")
+			in.rest()
+		}
+		want(t, "failed syncs", in.Stats().SyncFailures, 0)
+	}, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+	want(t, "warnings", strings.Count(log.String(), "level=WARN"), 1)
+}
+
 func wantRefused(t *testing.T, s spool.Staging, why error) {
 	t.Helper()
 	_, err := s.Publish()
@@ -347,6 +450,7 @@ func TestFileGoesOnWithoutASpareThatFails(t *testing.T) {
 				mustPut(t, in.Inbox, testID(2), "b", "two")
 				want(t, kind+": the spare", in.tookSpare(), false)
 				want(t, kind+": failed syncs", in.Stats().SyncFailures, failures)
+				in.rest()
 				in.cutPower()
 				want(t, kind, files(t, in.dir), "a=one b=two")
 			}, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })

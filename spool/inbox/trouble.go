@@ -77,6 +77,11 @@ func (p *publisher) tryAgain() {
 // the inbox takes files again. published is what recover returns.
 func (p *publisher) reopen() (published map[itemKey]row, err error) {
 	in := p.in
+	if p.spare.state == spareUsed { // here it is known that its file was not published
+		if err := p.dropSpare(); err != nil {
+			return nil, err
+		}
+	}
 	if err := in.dirs.inPlace(); err != nil {
 		return nil, err
 	}
