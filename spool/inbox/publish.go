@@ -132,7 +132,12 @@ func newPublisher(in *Inbox) *publisher {
 	return p
 }
 
-func (p *publisher) start() { p.ended.Go(p.publishLoop) }
+func (p *publisher) start() {
+	p.ended.Go(func() {
+		p.publishLoop()
+		p.tidy()
+	})
+}
 
 // stop ends the goroutine. Nothing may wait any more.
 func (p *publisher) stop() {
@@ -173,7 +178,6 @@ func (p *publisher) take() []*staging {
 // publishLoop runs until stop. While the inbox is in trouble it refuses what
 // comes and tries to come back.
 func (p *publisher) publishLoop() {
-	defer p.tidy()
 	for {
 		if p.in.index.trouble() != nil {
 			if !p.comeBack() {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -24,7 +25,8 @@ import (
 // usual way at any time.
 //
 //	Gone ── renewSpare ─▶ Ready ── fillSpare ─▶ Used ── publishSpare ─▶ Moving ── commit ─▶ Gone
-//	                                              └── dropSpare ─▶ Gone    └── recovery ─▶ Gone
+//	                                              └── dropSpare ─▶ Gone    ├── recovery ─▶ Gone
+//	                                                                       └── the rename is refused ─▶ Used
 
 const (
 	// spareName is that of a file without a key, which every release removes at a start.
@@ -163,6 +165,7 @@ func (p *publisher) spareFailed(err error) {
 func (p *publisher) publishSpare(s *staging) bool {
 	p.turn.Lock()
 	defer p.turn.Unlock()
+	defer passPanicOn()
 	if p.spare.holder.Load() != s || p.in.index.trouble() != nil {
 		return false
 	}
@@ -171,32 +174,31 @@ func (p *publisher) publishSpare(s *staging) bool {
 	}
 	p.spare.holder.Store(nil)
 	p.spare.state = spareMoving
-	switch stays, err := p.moveSpare(s); {
-	case stays:
+	group, now := []*staging{s}, p.in.cfg.seams.now()
+	stays, err := p.in.renameOne(spareName, s.row)
+	if stays {
 		p.spare.state = spareUsed
 		return false
-	case err != nil:
-		p.inDoubt([]*staging{s}, err)
-	default:
+	}
+	if err == nil {
+		err = p.answer(group, now, true)
+	}
+	if err != nil {
+		p.inDoubt(group, err)
+	} else {
 		p.spare.state, p.spare.warned = spareGone, false
 	}
 	p.lastGroup = time.Now()
 	return true
 }
 
-// moveSpare returns what renameOne does. bbolt panics over a broken page, and net/http would
-// catch that and leave the inbox running without a word.
-func (p *publisher) moveSpare(s *staging) (stays bool, err error) {
-	defer func() {
-		if broken := recover(); broken != nil {
-			err = fmt.Errorf("%v", broken)
-		}
-	}()
-	now := p.in.cfg.seams.now()
-	if stays, err = p.in.renameOne(spareName, s.row); err != nil {
-		return stays, err
+// passPanicOn has a panic end the process, as one in a group does. bbolt panics over a broken page and
+// keeps its lock; net/http would catch that, and leave the inbox hanging without a word.
+func passPanicOn() {
+	if broken := recover(); broken != nil {
+		go func(text string) { panic(text) }(fmt.Sprintf("%v\n%s", broken, debug.Stack()))
+		select {} // with the turn
 	}
-	return false, p.answer([]*staging{s}, now, true)
 }
 
 // leaveSpare gives a file that is in memory a stage file of its own.

@@ -6,9 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -178,13 +181,26 @@ func TestSpareOutlastsItsRowInAFullInboxThatIsReplaced(t *testing.T) {
 	})
 }
 
-// bbolt panics over a broken page, and net/http catches a panic.
-func TestPanicInTheCommitOfTheSparePublishesItOnce(t *testing.T) {
-	withSpare(t, func(t *testing.T, in *spareInbox) {
-		in.ledger.Load().commit = func(func() error) error { panic("a broken page") } // until it is opened again
-		mustPut(t, in.Inbox, testID(2), "b", "two")
-		in.rest()
-		wantDelivered(t, in.Inbox, testID(2), "b", "two")
-		want(t, "files", files(t, in.dir), "a=one b=two")
-	})
+// bbolt panics over a broken page. The test runs itself, since the right end is that of the process.
+func TestPanicInTheCommitOfTheSpareEndsTheProcess(t *testing.T) {
+	const dirVar = "INBOX_TEST_PANIC"
+	if dir := os.Getenv(dirVar); dir != "" {
+		synctest.Test(t, func(t *testing.T) {
+			in := mustInbox(t, dir, alwaysIdle)
+			synctest.Wait()
+			mustPut(t, in, testID(1), "a", "one")
+			synctest.Wait()
+			in.ledger.Load().commit = func(func() error) error { panic("a broken page") }
+			defer func() { _ = recover(); os.Exit(0) }() // as net/http, which goes on
+			mustPut(t, in, testID(2), "b", "two")
+		})
+	}
+	dir := t.TempDir()
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
+	cmd.Env = append(os.Environ(), dirVar+"="+dir)
+	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "a broken page") {
+		t.Fatalf("the process ended with %v:\n%s", err, out)
+	}
+	wantDelivered(t, mustInbox(t, dir), testID(2), "b", "two")
+	want(t, "files", files(t, dir), "a=one b=two")
 }

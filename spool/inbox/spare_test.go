@@ -39,6 +39,7 @@ func withSpare(t *testing.T, test func(*testing.T, *spareInbox), change ...func(
 	wantErr(t, "mkdir", os.Mkdir(dir, 0o750), nil)
 	synctest.Test(t, func(t *testing.T) {
 		in := &spareInbox{mustFaultInbox(t, dir, fd, append([]func(*Config){alwaysIdle}, change...)...), t, dir, fd}
+		in.rest()
 		mustPut(t, in.Inbox, testID(1), "a", "one")
 		in.rest()
 		test(t, in)
