@@ -53,6 +53,7 @@ type exchange struct {
 	exposed  atomic.Bool              // the peer may have something of the body, all of an empty one, or the end of a held one
 	left     atomic.Int64             // what the transport has not taken of the body
 	written  atomic.Bool              // the connection has taken all of the request, which may be long after left is 0
+	repeated atomic.Bool              // it was exposed on an earlier connection, which gave no answer
 	answered atomic.Bool              // resp is there
 	reading  sync.WaitGroup           // until the transport reads no more
 	readErr  error                    // why our own file could not be read; valid when reading is over
@@ -167,6 +168,7 @@ func (x *exchange) trace() *httptrace.ClientTrace {
 		GotConn: func(c httptrace.GotConnInfo) {
 			x.access.Check(c.Conn)
 			x.conn.Store(&c.Conn)
+			x.repeated.Store(x.exposed.Load())
 		},
 		WroteHeaders: func() {
 			x.written.Store(false)                      // a connection that was closed before the body counts as written, too
@@ -262,12 +264,20 @@ func (x *exchange) refusal() *SendError {
 	return refusedBy(httpapi.ReadProblem(x.resp.StatusCode, x.resp.Header, body), x.exposed.Load())
 }
 
+// ofAllTries corrects the outcome of a refusal, which tells only of the transport's last try.
+func (x *exchange) ofAllTries(e *SendError) *SendError {
+	if x.repeated.Load() && (e.Outcome == Refused || e.Outcome == Passing) {
+		e.Outcome = Unknown
+	}
+	return e
+}
+
 // receipt reads the answer, checks it against the offer, and ends the exchange. The digest of
 // a file that was hashed on its way comes from hashed.
 func (x *exchange) receipt(o Offer, hashed *hashedFile) (Receipt, error) {
 	status := x.resp.StatusCode
 	if status/100 != 2 {
-		return Receipt{}, x.refusal()
+		return Receipt{}, x.ofAllTries(x.refusal())
 	}
 	body, err := x.answer()
 	if err != nil {

@@ -34,7 +34,9 @@ func (b heldBody) await() error {
 	select {
 	case <-b.x.release:
 	case <-b.x.ctx.Done():
-		return context.Cause(b.x.ctx)
+	}
+	if err := context.Cause(b.x.ctx); err != nil {
+		return err
 	}
 	// The transport closes a connection that the peer has left, but tells nobody while it waits for a body.
 	// It sets no deadlines, so this only asks whether it has.

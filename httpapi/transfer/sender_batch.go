@@ -48,7 +48,7 @@ func (s *Sender) PutBatch(ctx context.Context, peer Peer, offers []Offer) ([]Res
 	results, err := decodeResults(x.resp.Body, len(offers))
 	for i, r := range results {
 		if p, ok := errors.AsType[*httpapi.Problem](r.Err); ok {
-			results[i].Err = refusedBy(p, true)
+			results[i].Err = x.ofAllTries(refusedBy(p, true))
 		} else if err := checkReceipt(r.Receipt, offers[i]); err != nil {
 			results[i] = Result{Err: err}
 		}
@@ -137,5 +137,5 @@ func (x *exchange) refusedBatch() error {
 	if e.Outcome == Permanent || foreign {
 		e.Outcome, e.Code = Passing, CodeNoBatch
 	}
-	return e
+	return x.ofAllTries(e)
 }

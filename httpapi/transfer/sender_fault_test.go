@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -490,5 +491,49 @@ func TestNoProxyIsAsked(t *testing.T) {
 	// net/http never asks one for loopback, so a request would show nothing.
 	if httpapi.NewTransport(httpapi.DialConfig{}).Proxy != nil {
 		t.Error("the transport asks for a proxy")
+	}
+}
+
+// The collector may have published the file before it died. A proxy says 503 to the second try, and
+// another collector must not get the file as if nobody had it.
+func TestRefusalOfARepeatedRequestTellsNothingOfTheFirst(t *testing.T) {
+	t.Parallel()
+	o := offerOf("a", []byte("text"))
+	put := func(s *Sender, to Peer) error {
+		_, err := s.Put(t.Context(), to, o)
+		return err
+	}
+	putBatch := func(s *Sender, to Peer) error {
+		results, _ := s.PutBatch(t.Context(), to, []Offer{o})
+		return results[0].Err
+	}
+	refuse := func(status int) func(*wireConn) { return func(c *wireConn) { c.say(status, nil) } }
+	for name, c := range map[string]struct {
+		send   func(*Sender, Peer) error
+		answer func(*wireConn)
+	}{
+		"503":           {put, refuse(http.StatusServiceUnavailable)},
+		"404":           {put, refuse(http.StatusNotFound)},
+		"503 for batch": {putBatch, refuse(http.StatusServiceUnavailable)},
+		"503 in a line": {putBatch, func(c *wireConn) {
+			line := encodeResults([]Result{{Err: spool.ErrUnavailable}})
+			_, _ = fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n%s", answersType, len(line), line)
+		}},
+	} {
+		w := newWire(t, func(conn *wireConn) {
+			_ = conn.readWhole()
+			c.answer(conn)
+			_ = conn.readWhole()
+		}, func(conn *wireConn) {
+			_ = conn.readWhole()
+			c.answer(conn)
+		})
+		s := newTestSender(t)
+		for try := range 2 {
+			e, _ := errors.AsType[*SendError](c.send(s, w.peer()))
+			if repeated := w.accepted() == 2; e == nil || (e.Outcome == Unknown) != repeated {
+				t.Errorf("%s, request %d, repeated %v: %+v", name, try, repeated, e)
+			}
+		}
 	}
 }
