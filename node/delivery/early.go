@@ -14,6 +14,8 @@ import (
 // releases that end. Any other early request is cut, and is no attempt.
 
 const (
+	// earlyAfter is how long after its last request a queue is idle. A busier inbox does not use the time.
+	earlyAfter = 5 * time.Millisecond
 	// earlyWait is how long an early request waits to be taken over. Collectors wait for ten times as long.
 	earlyWait = time.Second
 	// earlyPause is how long none begins after one has failed: a proxy may refuse a body in chunks, or the disk be too slow.
@@ -51,7 +53,7 @@ func (u *Uploader) viewer(name string, size int64) func(outbox.Item, *outbox.Fil
 // mayBeginEarlyLocked reports whether a request could begin now, and would have nothing to tell but its file. The
 // original's collector keeps what came of a body without an end.
 func (q *queue) mayBeginEarlyLocked() bool {
-	idle := q.listed && !q.breaker.open() && !q.paused.holds() && q.requests() == 0
+	idle := q.listed && !q.breaker.open() && !q.paused.holds() && q.requests() == 0 && time.Since(q.lastEnd) >= earlyAfter
 	return idle && q.kind == peerRelay && q.toldEarlier && !time.Now().Before(q.earlyAt)
 }
 

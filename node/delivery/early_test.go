@@ -135,6 +135,16 @@ func TestRequestThatIsBeingCutIsNotTakenOver(t *testing.T) {
 	})
 }
 
+func TestFileRightAfterAnotherDoesNotBeginEarly(t *testing.T) {
+	withEarly(t, func(_ *testing.T, b *earlyBench) {
+		b.drop("a")
+		b.pass(earlyAfter)
+		b.send("b", nil)
+		b.wantBegun("a")
+		b.wantHas("x", "first", "a", "b")
+	})
+}
+
 func TestCollectorThatCantBeReachedIsWaitedForOnce(t *testing.T) {
 	withEarly(t, func(_ *testing.T, b *earlyBench) {
 		b.net.set(func(string, transfer.Offer, bool) error { return failWith(transfer.Refused, transfer.CodeUnreachable) })
@@ -151,10 +161,11 @@ func TestOnlySmallFilesForAnIdleCollectorBeginEarly(t *testing.T) {
 			}
 		}
 		for name, change := range map[string]func(*queue){
-			"it left the table": func(q *queue) { q.listed = false },
-			"it fails":          func(q *queue) { q.breaker.state = fails },
-			"it has a request":  func(q *queue) { q.largeSending = 1 },
-			"it lacks marks":    func(q *queue) { q.toldEarlier = false },
+			"it left the table":   func(q *queue) { q.listed = false },
+			"it fails":            func(q *queue) { q.breaker.state = fails },
+			"it has a request":    func(q *queue) { q.largeSending = 1 },
+			"it has just had one": func(q *queue) { q.lastEnd = time.Now() },
+			"it lacks marks":      func(q *queue) { q.toldEarlier = false },
 		} {
 			q := &queue{tableEntry: tableEntry{listed: true}, seen: seen{kind: peerRelay, toldEarlier: true}}
 			before := q.mayBeginEarlyLocked()

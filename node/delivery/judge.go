@@ -47,6 +47,7 @@ func (q *queue) judge(r *request, results []transfer.Result, took time.Duration,
 	q.mu.Lock()
 	q.measureLocked(r, results, took, now)
 	q.count(r.batch, -1)
+	q.lastEnd = now
 	q.u.cfg.OpenFiles.release(r.batch)
 	if r.peer == q.peer { // else it tells of an address that was left
 		q.judgeCollectorLocked(results, now, closes)

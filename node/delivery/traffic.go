@@ -33,7 +33,8 @@ type traffic struct {
 	largeSending int
 	smallLast    bool // the last request carried small files
 	itemsSending int
-	early        *early // is not counted before a request takes it over; nil for none
+	lastEnd      time.Time // of a request
+	early        *early    // is not counted before a request takes it over; nil for none
 }
 
 func (t *traffic) requests() int { return t.smallSending + t.largeSending }
