@@ -35,7 +35,7 @@ const (
 	// inOrder syncs the queue, the file, its name and a row, one after the other.
 	inOrder = "in-order"
 	// atOnce syncs the queue, the file and a row at the same time, and the name not at all, as
-	// a relay could that has a spare file with a durable name.
+	// ours does, which has a spare file with a durable name.
 	atOnce = "at-once"
 )
 
