@@ -25,6 +25,9 @@ type Arrival struct {
 	MTime time.Time
 	// Hops goes with the file as an extended attribute, where there are any.
 	Hops string
+	// PossibleDuplicate reports that another collector may have published the file too.
+	// It is stored in the file's tag; see [PossibleDuplicate].
+	PossibleDuplicate bool
 	// Alone says that no others come with it. If it is small and one Write has all of it, an idle
 	// inbox makes it durable there, and Publish has less to wait for.
 	Alone bool
@@ -150,7 +153,15 @@ func (d *Digest) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// HopsOf returns the hops that the tag of a file has.
+// DuplicateTag is the last line of the tag of a file that is a possible duplicate. The tag is
+// the extended attribute that an inbox sets on a published file. Its first line lists the hops.
+const DuplicateTag = "\npossible-duplicate"
+
+// PossibleDuplicate reports whether a file's tag marks it as a possible duplicate:
+// at this hop or an earlier one, another collector may have published the file too.
+func PossibleDuplicate(tag string) bool { return strings.HasSuffix(tag, DuplicateTag) }
+
+// HopsOf returns the hops in a file's tag.
 func HopsOf(tag string) string {
 	hops, _, _ := strings.Cut(tag, "\n")
 	return hops
