@@ -17,71 +17,79 @@ import (
 )
 
 const (
-	// workers publish, and as many store. With 2 cores, more are no faster.
+	// workers is the number of publishers, and of goroutines that write received files.
 	workers = 4
-	// batchFiles and batchBytes bound what a worker publishes before it waits for the
-	// broker's word. A request to nsqd has at most 5 MiB.
+	// batchFiles and batchBytes limit a batch, for publishers and for the consumer.
+	// nsqd accepts requests of up to 5 MiB.
 	batchFiles, batchBytes = 256, 4 << 20
+	// linger is how long the consumer waits for a batch to fill. Without the wait, the
+	// batch size would depend on how a client library hands over its messages.
+	linger = 250 * time.Millisecond
+	// inFlight is the number of unacknowledged messages that a broker may deliver: a
+	// batch for each writer, and one that is being filled.
+	inFlight = (workers + 1) * batchFiles
 )
 
 // message is a file on its way through a broker.
 type message struct {
 	name string
 	data []byte
-	done func() error // tells the broker that it was stored; nil before it was there
+	done func() error // acknowledges a received message; nil when publishing
 }
 
-// broker is what a carrier needs of a client of NSQ or NATS.
+// broker is the part of an NSQ or NATS client that moves files.
 type broker struct {
-	publish  func(context.Context, []message) error // returns when the broker has confirmed all
+	// publish returns when the broker has confirmed every message. worker is in [0, workers).
+	publish  func(ctx context.Context, worker int, batch []message) error
 	received <-chan message
 }
 
-// through carries all files of a turn through a broker. A source is removed when the
-// broker has confirmed the message. With durable, what is stored is synced before the
-// broker is told, many files at a time, which is much faster than one by one.
-func (t turn) through(ctx context.Context, b broker, durable bool) error {
-	g, ctx := errgroup.WithContext(ctx)
-	size := int(min(batchFiles, max(batchBytes/t.bytes, 1)))
+// batchSize is the number of files in a full batch.
+func (t turn) batchSize() int { return int(min(batchFiles, max(batchBytes/t.bytes, 1))) }
+
+// through moves all files of a turn through a broker. A source file is removed when the
+// broker has confirmed its message. With durable, the consumer syncs each batch before
+// it acknowledges the messages.
+func (t turn) through(ctx context.Context, b broker, durable bool) (result, error) {
+	begin := time.Now()
 	files, err := os.ReadDir(t.source)
 	if err != nil {
-		return err
+		return result{}, err
 	}
-	var next, stored atomic.Int64
-	for range workers {
+	g, ctx := errgroup.WithContext(ctx)
+	size := t.batchSize()
+	var next, syncs atomic.Int64
+	batches := make(chan []message)
+	g.Go(func() error { return collect(ctx, b.received, batches, len(files), size) })
+	for worker := range workers {
 		g.Go(func() error {
 			for {
 				end := int(next.Add(int64(size)))
 				if end-size >= len(files) {
 					return nil
 				}
-				if err := t.publish(ctx, b, files[end-size:min(end, len(files))]); err != nil {
+				if err := t.publish(ctx, b, worker, files[end-size:min(end, len(files))]); err != nil {
 					return err
 				}
 			}
 		})
-	}
-	all := make(chan struct{})
-	for range workers {
 		g.Go(func() error {
-			for {
-				batch, err := take(ctx, b.received, all)
-				if len(batch) == 0 || err != nil {
-					return err
-				}
+			for batch := range batches {
 				if err := t.store(batch, durable); err != nil {
 					return err
 				}
-				if stored.Add(int64(len(batch))) == int64(len(files)) {
-					close(all)
+				if durable {
+					syncs.Add(1)
 				}
 			}
+			return nil
 		})
 	}
-	return g.Wait()
+	err = g.Wait()
+	return result{took: time.Since(begin), syncs: int(syncs.Load())}, err
 }
 
-func (t turn) publish(ctx context.Context, b broker, files []os.DirEntry) error {
+func (t turn) publish(ctx context.Context, b broker, worker int, files []os.DirEntry) error {
 	batch := make([]message, 0, len(files))
 	for _, f := range files {
 		data, err := os.ReadFile(filepath.Join(t.source, f.Name()))
@@ -90,7 +98,7 @@ func (t turn) publish(ctx context.Context, b broker, files []os.DirEntry) error 
 		}
 		batch = append(batch, message{name: f.Name(), data: data})
 	}
-	if err := b.publish(ctx, batch); err != nil {
+	if err := b.publish(ctx, worker, batch); err != nil {
 		return err
 	}
 	for _, m := range batch {
@@ -101,30 +109,47 @@ func (t turn) publish(ctx context.Context, b broker, files []os.DirEntry) error 
 	return nil
 }
 
-// take waits for a message and returns it with those that are there too; none if all
-// have been stored.
-func take(ctx context.Context, received <-chan message, all <-chan struct{}) (batch []message, err error) {
-	select {
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
-	case <-all:
-		return nil, nil
-	case m := <-received:
-		batch = append(batch, m)
+// collect groups total messages into batches of up to size, and then closes batches.
+// It does not linger after the last message, which favours the brokers: a real consumer
+// cannot know that no more will come.
+func collect(ctx context.Context, received <-chan message, batches chan<- []message, total, size int) error {
+	defer close(batches)
+	for total > 0 {
+		batch, err := fill(ctx, received, min(size, total))
+		if err != nil {
+			return err
+		}
+		total -= len(batch)
+		select {
+		case batches <- batch:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
 	}
-	for len(batch) < batchFiles {
+	return nil
+}
+
+// fill returns size messages, or those that arrive within linger of the first.
+func fill(ctx context.Context, received <-chan message, size int) (batch []message, err error) {
+	var timeout <-chan time.Time
+	for len(batch) < size {
 		select {
 		case m := <-received:
-			batch = append(batch, m)
-		default:
+			if batch = append(batch, m); timeout == nil {
+				timeout = time.After(linger)
+			}
+		case <-timeout:
 			return batch, nil
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
 		}
 	}
 	return batch, nil
 }
 
-// store writes files under names for the time being and renames them, as a careful
-// consumer does even if it does not sync.
+// store writes a batch under temporary names and renames the files, so that a reader
+// never sees part of a file. With durable, it syncs the data before the renames and the
+// directory after them.
 func (t turn) store(batch []message, durable bool) error {
 	dir, err := os.Open(t.target)
 	if err != nil {
@@ -159,14 +184,14 @@ func (t turn) store(batch []message, durable bool) error {
 	return nil
 }
 
-// serve starts a server that listens on address, and waits until it does. stop ends it.
+// serve starts a server that listens on address, and waits until it accepts connections.
 func serve(ctx context.Context, address, name string, args ...string) (stop func() error, err error) {
 	cmd := exec.CommandContext(ctx, name, args...)
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
 	stop = func() error {
-		_ = cmd.Process.Signal(syscall.SIGTERM) // one that has ended says so to Wait
+		_ = cmd.Process.Signal(syscall.SIGTERM) // Wait reports a server that has already exited
 		if err := cmd.Wait(); err != nil {
 			return fmt.Errorf("%s: %w", filepath.Base(name), err)
 		}
@@ -187,7 +212,7 @@ func serve(ctx context.Context, address, name string, args ...string) (stop func
 	}
 }
 
-// freeAddress returns an address of this machine that nobody listens on.
+// freeAddress returns an unused loopback address.
 func freeAddress() (string, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

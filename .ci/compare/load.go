@@ -16,7 +16,10 @@ import (
 // turnLimit ends a turn that hangs. The slowest take a minute.
 const turnLimit = 5 * time.Minute
 
-// load is what is carried: files of one size.
+// benchLarge and benchLargeMin are the full and the smallest size of the large file of bucket-relay bench.
+const benchLarge, benchLargeMin = 2 << 30, 16 << 20
+
+// load is a set of files of one size.
 type load struct {
 	workload string  // of bucket-relay bench
 	scale    float64 // of that workload
@@ -25,11 +28,15 @@ type load struct {
 }
 
 func (s setup) loads() []load {
-	some := func(n float64) int { return max(int(n*s.scale), 1) }
+	large := int64(s.largeMiB) << 20
+	if large == 0 {
+		large = max(int64(math.Round(benchLarge*s.scale)), benchLargeMin)
+	}
+	some := func(n float64) int { return max(int(math.Round(n*s.scale)), 1) }
 	return []load{
 		{"small", s.scale, some(10_000), 1 << 10},
-		{"medium", 0.3 * s.scale, some(3_000), 100 << 10},      // of 10,000
-		{"large", s.scale, 1, int64(max(some(2<<30), 16<<20))}, // bench goes no lower
+		{"medium", 0.3 * s.scale, some(3_000), 100 << 10}, // bench has 10,000
+		{"large", float64(large) / benchLarge, 1, large},
 	}
 }
 
@@ -59,7 +66,7 @@ type turn struct {
 	source, target string // both within dir
 }
 
-// carryOthers has each tool but ours carry a load, and compares what arrived.
+// carryOthers runs one turn for each of the other tools.
 func (s setup) carryOthers(ctx context.Context, l load, tools []*tool) (failed error) {
 	originals := filepath.Join(s.dir, "originals")
 	if err := l.create(originals); err != nil {
@@ -69,48 +76,52 @@ func (s setup) carryOthers(ctx context.Context, l load, tools []*tool) (failed e
 		if tool.largest > 0 && l.bytes > tool.largest {
 			continue
 		}
-		took, err := s.turn(ctx, l, tool, originals)
+		r, err := s.turn(ctx, l, tool, originals)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		if err != nil {
 			fmt.Fprintf(os.Stderr, "  %s: failed\n", tool.name)
-			tool.took(l, math.Inf(1))
+			tool.record(l, math.Inf(1), 0)
 			failed = errors.Join(failed, fmt.Errorf("%s: %w", tool.name, err))
 			continue
 		}
-		fmt.Fprintf(os.Stderr, "  %s: %.2f s\n", tool.name, took.Seconds())
-		tool.took(l, took.Seconds())
+		fmt.Fprintf(os.Stderr, "  %s: %.2f s\n", tool.name, r.took.Seconds())
+		tool.record(l, r.took.Seconds(), r.syncs)
 	}
 	return errors.Join(failed, os.RemoveAll(originals))
 }
 
-func (s setup) turn(ctx context.Context, l load, tool *tool, originals string) (took time.Duration, err error) {
+func (s setup) turn(ctx context.Context, l load, tool *tool, originals string) (r result, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, turnLimit, fmt.Errorf("not done within %v", turnLimit))
 	defer cancel()
 	t := turn{load: l, bin: s.bin, dir: filepath.Join(s.dir, "turn")}
 	t.source, t.target = filepath.Join(t.dir, "source"), filepath.Join(t.dir, "target")
 	defer func() { err = errors.Join(err, os.RemoveAll(t.dir)) }()
 	if err := os.MkdirAll(t.target, 0o750); err != nil {
-		return 0, err
+		return result{}, err
 	}
-	// Copies, not links: to remove a file's last name costs more than to remove another.
+	// Copy instead of linking, because removing a file's last link costs more than removing another.
 	if err := run(ctx, "cp", "-r", originals, t.source); err != nil {
-		return 0, err
+		return result{}, err
 	}
 	if err := run(ctx, "sync"); err != nil {
-		return 0, err
+		return result{}, err
 	}
-	if took, err = tool.carry(ctx, t); err != nil {
-		return 0, errors.Join(err, context.Cause(ctx))
+	if r, err = tool.carry(ctx, t); err != nil {
+		return result{}, errors.Join(err, context.Cause(ctx))
 	}
-	if left, err := os.ReadDir(t.source); err != nil || len(left) > 0 {
-		return 0, fmt.Errorf("%d files are left in the source: %w", len(left), err)
+	left, err := os.ReadDir(t.source)
+	if err != nil {
+		return result{}, err
 	}
-	return took, run(ctx, "diff", "--recursive", "--brief", originals, t.target)
+	if len(left) > 0 {
+		return result{}, fmt.Errorf("%d files are left in the source", len(left))
+	}
+	return r, run(ctx, "diff", "--recursive", "--brief", originals, t.target)
 }
 
-// run runs a program to its end. What it printed is in the error.
+// run runs a program and waits for it. An error includes its output.
 func run(ctx context.Context, name string, args ...string) error {
 	out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
 	if err != nil {

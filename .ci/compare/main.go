@@ -1,15 +1,15 @@
-// Command compare measures bucket-relay beside NSQ, NATS and rsync: each carries the
-// same files from a directory to another on one disk, in turns. It prints a table as
-// Markdown. ../benchmarks builds what it needs and runs it.
+// Command compare measures bucket-relay against NSQ, NATS and rsync, and prints a Markdown
+// table. The tools take turns moving the same files between two directories on one file
+// system. ../benchmarks builds the programs and runs this command.
 //
-// A turn begins with the files in the source directory, synced, and with the tool's
-// servers ready. It ends when every file has its name in the target directory and none
-// is left in the source. Then every copy is compared byte for byte.
+// A turn starts when the source files are synced and the tool's servers are ready. It ends
+// when every file has its final name in the target directory and the source directory is
+// empty. Every copy is then compared byte for byte.
 //
-// A message broker needs a program that reads the files and one that writes them. Both
-// are in this process, see broker.go. That favours the brokers: their users run two.
+// A message broker needs a publisher and a consumer. Both run in this process and are the
+// same code for NSQ and NATS; see broker.go.
 //
-// It is a module of its own, so that the product does not depend on what it is compared with.
+// This is a separate module, so that the product does not depend on the other tools.
 package main
 
 import (
@@ -29,11 +29,12 @@ func main() {
 	var s setup
 	flag.StringVar(&s.bin, "bin", "bin", "the directory of bucket-relay, nsqd and nats-server")
 	flag.StringVar(&s.dir, "dir", os.TempDir(), "a directory on the disk to measure")
-	flag.IntVar(&s.runs, "runs", 3, "how often")
-	flag.Float64Var(&s.scale, "scale", 1, "how many files, or bytes of the large one: 0.1 is a tenth")
+	flag.IntVar(&s.runs, "runs", 3, "number of runs")
+	flag.Float64Var(&s.scale, "scale", 1, "factor for the number of files and the size of the large file")
+	flag.IntVar(&s.largeMiB, "large", 0, "size of the large file in MiB, at least 16 (default: 2048 times the scale)")
 	flag.Parse()
-	if flag.NArg() > 0 || s.runs < 1 || s.runs > 100 || !(s.scale > 0 && s.scale <= 1) {
-		fmt.Fprintln(os.Stderr, "compare: want 1 to 100 runs, a scale above 0 and up to 1, and no arguments")
+	if flag.NArg() > 0 || s.runs < 1 || s.runs > 100 || !(s.scale > 0 && s.scale <= 1) || s.largeMiB != 0 && s.largeMiB < benchLargeMin>>20 {
+		fmt.Fprintln(os.Stderr, "compare: want 1 to 100 runs, a scale above 0 and up to 1, a large file of at least 16 MiB, and no arguments")
 		os.Exit(2)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -44,16 +45,17 @@ func main() {
 	}
 }
 
-// setup says what to measure, where and with what.
+// setup holds the command line flags.
 type setup struct {
 	bin, dir string
 	runs     int
 	scale    float64
+	largeMiB int // 0 means that scale decides
 }
 
 func (s setup) measure(ctx context.Context) (err error) {
 	begun := time.Now()
-	versions, err := s.versions(ctx) // and whether all are there
+	versions, err := s.versions(ctx) // also fails early if a tool is missing
 	if err != nil {
 		return err
 	}
@@ -74,12 +76,12 @@ func (s setup) measure(ctx context.Context) (err error) {
 				func() error { return s.carryOurs(ctx, l, ours) },
 				func() error { return s.carryOthers(ctx, l, turns) },
 			}
-			if run%2 == 1 { // what was done just before weighs on what follows
+			if run%2 == 1 { // a turn affects the next one, so alternate the order
 				slices.Reverse(sides)
 				slices.Reverse(turns)
 			}
 			for _, side := range sides {
-				failed = errors.Join(failed, side()) // the table says so, and the others go on
+				failed = errors.Join(failed, side()) // the table shows the failure, and the other tools continue
 				if ctx.Err() != nil {
 					return context.Cause(ctx)
 				}
@@ -91,6 +93,7 @@ func (s setup) measure(ctx context.Context) (err error) {
 		return context.Cause(ctx)
 	}
 	printTable(os.Stdout, loads, append(ours, others...))
+	printBatches(os.Stdout, loads, others)
 	printNotes(os.Stdout, alone, versions, time.Since(begun))
 	return errors.Join(failed, err)
 }

@@ -12,137 +12,151 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// carryNATS carries the files through a JetStream in files. With durable, the server
-// syncs each message before it confirms it.
-func carryNATS(durable bool) carrier {
-	return func(ctx context.Context, t turn) (took time.Duration, err error) {
+// carryNATS moves the files through JetStream with file storage. With syncAlways, the
+// server syncs each message before it confirms it. With durable, the consumer syncs.
+func carryNATS(syncAlways, durable bool) carrier {
+	return func(ctx context.Context, t turn) (_ result, err error) {
 		address, err := freeAddress()
 		if err != nil {
-			return 0, err
+			return result{}, err
 		}
-		// A slow disk leaves more of a large file in the server's memory than it takes by default.
+		// On a slow disk, a large file overflows the server's default buffer.
 		settings := "max_buffered_size: 1GB"
-		if durable {
+		if syncAlways {
 			settings += ", sync_interval: always"
 		}
 		config := filepath.Join(t.dir, "nats.conf")
 		text := fmt.Sprintf("listen: %q\njetstream { store_dir: %q, %s }\n", address, filepath.Join(t.dir, "nats"), settings)
 		if err := os.WriteFile(config, []byte(text), 0o640); err != nil {
-			return 0, err
+			return result{}, err
 		}
 		stop, err := serve(ctx, address, filepath.Join(t.bin, "nats-server"), "--config", config)
 		if err != nil {
-			return 0, err
+			return result{}, err
 		}
 		defer func() { err = errors.Join(err, stop()) }()
 		conn, err := nats.Connect("nats://" + address)
 		if err != nil {
-			return 0, err
+			return result{}, err
 		}
 		defer conn.Close()
 		js, err := jetstream.New(conn)
 		if err != nil {
-			return 0, err
+			return result{}, err
 		}
 		if t.bytes > int64(conn.MaxPayload()) {
 			return t.throughObjects(ctx, js, durable)
 		}
-		return t.throughStream(ctx, js, durable)
+		return t.throughStreams(ctx, js, durable)
 	}
 }
 
-// throughStream carries each file as a message that is removed from the stream when it
-// was stored.
-func (t turn) throughStream(ctx context.Context, js jetstream.JetStream, durable bool) (time.Duration, error) {
-	_, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "files", Subjects: []string{"files"}, Retention: jetstream.WorkQueuePolicy})
-	if err != nil {
-		return 0, err
+// throughStreams sends each file as one message. Each publisher has its own stream,
+// because the server writes and syncs the messages of one stream one at a time.
+func (t turn) throughStreams(ctx context.Context, js jetstream.JetStream, durable bool) (result, error) {
+	received := make(chan message, inFlight)
+	for worker := range workers {
+		consuming, err := consumeStream(ctx, js, streamOf(worker), received)
+		if err != nil {
+			return result{}, err
+		}
+		defer consuming.Stop()
 	}
-	consumer, err := js.CreateConsumer(ctx, "files", jetstream.ConsumerConfig{Durable: "carry", AckPolicy: jetstream.AckExplicitPolicy})
+	return t.through(ctx, broker{received: received, publish: func(ctx context.Context, worker int, batch []message) error {
+		return publishToStream(ctx, js, streamOf(worker), batch)
+	}}, durable)
+}
+
+// streamOf returns the name and the subject of a publisher's stream.
+func streamOf(worker int) string { return fmt.Sprint("files", worker) }
+
+// consumeStream creates a stream and forwards its messages to received. The stream has
+// the default retention policy and keeps acknowledged messages. A work queue would remove
+// them, at the cost of another write for each message.
+func consumeStream(ctx context.Context, js jetstream.JetStream, name string, received chan<- message) (jetstream.ConsumeContext, error) {
+	stream, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: name, Subjects: []string{name}})
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	received := make(chan message)
-	consuming, err := consumer.Consume(func(m jetstream.Msg) {
+	consumer, err := stream.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: "carry", AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: inFlight})
+	if err != nil {
+		return nil, err
+	}
+	return consumer.Consume(func(m jetstream.Msg) {
 		select {
 		case received <- message{m.Headers().Get("Name"), m.Data(), m.Ack}:
 		case <-ctx.Done():
 		}
-	})
-	if err != nil {
-		return 0, err
-	}
-	defer consuming.Stop()
-
-	begin := time.Now()
-	err = t.through(ctx, broker{received: received, publish: func(ctx context.Context, batch []message) error {
-		var confirmed []jetstream.PubAckFuture
-		for _, m := range batch {
-			f, err := js.PublishMsgAsync(&nats.Msg{Subject: "files", Header: nats.Header{"Name": {m.name}}, Data: m.data})
-			if err != nil {
-				return err
-			}
-			confirmed = append(confirmed, f)
-		}
-		for _, f := range confirmed {
-			select {
-			case <-f.Ok():
-			case err := <-f.Err():
-				return err
-			case <-ctx.Done():
-				return context.Cause(ctx)
-			}
-		}
-		return nil
-	}}, durable)
-	return time.Since(begin), err
+	}, jetstream.PullMaxBytes(2*batchBytes)) // the server disconnects a client that has 64 MiB pending
 }
 
-// throughObjects carries files that are too large for a message through an object
-// store, which cuts them into messages. A file is there for others when all of it is.
-func (t turn) throughObjects(ctx context.Context, js jetstream.JetStream, durable bool) (time.Duration, error) {
+// publishToStream sends a batch without waiting, and then waits for all confirmations.
+func publishToStream(ctx context.Context, js jetstream.JetStream, subject string, batch []message) error {
+	var confirmations []jetstream.PubAckFuture
+	for _, m := range batch {
+		f, err := js.PublishMsgAsync(&nats.Msg{Subject: subject, Header: nats.Header{"Name": {m.name}}, Data: m.data})
+		if err != nil {
+			return err
+		}
+		confirmations = append(confirmations, f)
+	}
+	for _, f := range confirmations {
+		select {
+		case <-f.Ok():
+		case err := <-f.Err():
+			return err
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// throughObjects moves files that are too large for a message through the object store,
+// which splits them into chunks. An object can be read only when it is complete.
+func (t turn) throughObjects(ctx context.Context, js jetstream.JetStream, durable bool) (result, error) {
 	objects, err := js.CreateObjectStore(ctx, jetstream.ObjectStoreConfig{Bucket: "files"})
 	if err != nil {
-		return 0, err
+		return result{}, err
 	}
 	files, err := os.ReadDir(t.source)
 	if err != nil {
-		return 0, err
+		return result{}, err
 	}
 	begin := time.Now()
 	for _, f := range files {
 		source, staged := filepath.Join(t.source, f.Name()), filepath.Join(t.target, "."+f.Name())
 		if err := put(ctx, objects, source); err != nil {
-			return 0, err
+			return result{}, err
 		}
 		if err := os.Remove(source); err != nil {
-			return 0, err
+			return result{}, err
 		}
 		if err := objects.GetFile(ctx, source, staged); err != nil {
-			return 0, err
+			return result{}, err
 		}
 		if durable {
 			if err := run(ctx, "sync", staged); err != nil {
-				return 0, err
+				return result{}, err
 			}
 		}
 		if err := os.Rename(staged, filepath.Join(t.target, f.Name())); err != nil {
-			return 0, err
+			return result{}, err
 		}
 		if durable {
 			if err := run(ctx, "sync", t.target); err != nil {
-				return 0, err
+				return result{}, err
 			}
 		}
 		if err := objects.Delete(ctx, source); err != nil {
-			return 0, err
+			return result{}, err
 		}
 	}
-	return time.Since(begin), nil
+	return result{took: time.Since(begin)}, nil
 }
 
-// put stores a file in pieces nearly as large as a message may be. With the usual 128 KiB the client
-// gives up while a server that syncs each has thousands of them before it.
+// put stores a file in chunks close to the maximum message size. With the default of
+// 128 KiB, the client times out while the server syncs a backlog of thousands of chunks.
 func put(ctx context.Context, objects jetstream.ObjectStore, path string) error {
 	f, err := os.Open(path)
 	if err != nil {

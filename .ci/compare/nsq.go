@@ -11,36 +11,36 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-// carryNSQ carries the files through an nsqd with its own defaults.
+// carryNSQ moves the files through nsqd with its default settings. With durable, the consumer syncs.
 func carryNSQ(durable bool) carrier {
-	return func(ctx context.Context, t turn) (took time.Duration, err error) {
+	return func(ctx context.Context, t turn) (_ result, err error) {
 		address, err := freeAddress()
 		if err != nil {
-			return 0, err
+			return result{}, err
 		}
 		data := filepath.Join(t.dir, "nsqd")
 		if err := os.Mkdir(data, 0o750); err != nil {
-			return 0, err
+			return result{}, err
 		}
 		stop, err := serve(ctx, address, filepath.Join(t.bin, "nsqd"), "--data-path", data, "--log-level", "error",
 			"--tcp-address", address, "--http-address", "127.0.0.1:0", "--broadcast-address", "127.0.0.1")
 		if err != nil {
-			return 0, err
+			return result{}, err
 		}
 		defer func() { err = errors.Join(err, stop()) }()
 
 		cfg := nsq.NewConfig()
-		cfg.MaxInFlight = workers * batchFiles          // so that each worker finds a batch
-		cfg.OutputBufferTimeout = 25 * time.Millisecond // or the last files wait for a quarter of a second
+		cfg.MaxInFlight = inFlight
+		cfg.OutputBufferTimeout = 25 * time.Millisecond // the default delays the last files by 250 ms
 		producer, err := nsq.NewProducer(address, cfg)
 		if err != nil {
-			return 0, err
+			return result{}, err
 		}
 		defer producer.Stop()
 		producer.SetLoggerLevel(nsq.LogLevelError)
 		consumer, err := nsq.NewConsumer("files", "carry", cfg)
 		if err != nil {
-			return 0, err
+			return result{}, err
 		}
 		defer func() { consumer.Stop(); <-consumer.StopChan }()
 		consumer.SetLoggerLevel(nsq.LogLevelError)
@@ -52,17 +52,15 @@ func carryNSQ(durable bool) carrier {
 			return nil
 		}))
 		if err := consumer.ConnectToNSQD(address); err != nil {
-			return 0, err
+			return result{}, err
 		}
 
-		begin := time.Now()
-		err = t.through(ctx, broker{received: received, publish: func(_ context.Context, batch []message) error {
+		return t.through(ctx, broker{received: received, publish: func(_ context.Context, _ int, batch []message) error {
 			bodies := make([][]byte, len(batch))
 			for i, m := range batch {
 				bodies[i] = append(append([]byte(m.name), 0), m.data...)
 			}
 			return producer.MultiPublish("files", bodies)
 		}}, durable)
-		return time.Since(begin), err
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// report is what is read of the output of bucket-relay bench --json.
+// report holds the fields of bucket-relay bench --json that the table needs.
 type report struct {
 	Version string    `json:"version"`
 	Started time.Time `json:"started"`
@@ -57,31 +57,31 @@ type (
 func (s setup) bench(ctx context.Context, workloads string, scale float64, runs int, key bool) (r report, err error) {
 	cmd := exec.CommandContext(ctx, filepath.Join(s.bin, "bucket-relay"), "bench", "--json", "--dir", s.dir,
 		"--workload", workloads, "--scale", fmt.Sprint(scale), "--runs", fmt.Sprint(runs), fmt.Sprint("--key=", key))
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // it has nodes to end
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // bench must stop its nodes
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
 		err = fmt.Errorf("bucket-relay bench: %w", err)
 	}
-	return r, errors.Join(err, json.Unmarshal(out, &r)) // what it could measure is there even then
+	return r, errors.Join(err, json.Unmarshal(out, &r)) // a failed bench still reports its other workloads
 }
 
-// carryOurs measures the relay without a key and with one. The best copy takes turns with both.
+// carryOurs measures the relay without and with a network key. Both runs also measure the best durable copy.
 func (s setup) carryOurs(ctx context.Context, l load, ours []*tool) (failed error) {
 	plain, keyed, limit := ours[0], ours[1], ours[2]
 	for _, relay := range []*tool{plain, keyed} {
 		r, err := s.bench(ctx, l.workload, l.scale, 1, relay == keyed)
 		if err != nil {
-			relay.took(l, math.Inf(1))
-			limit.took(l, math.Inf(1))
+			relay.record(l, math.Inf(1), 0)
+			limit.record(l, math.Inf(1), 0)
 			failed = errors.Join(failed, err)
 			continue
 		}
 		if len(r.Rows) != 1 || r.Rows[0].Files != l.files {
 			return errors.Join(failed, fmt.Errorf("bucket-relay bench measured %+v, not %d files", r.Rows, l.files))
 		}
-		relay.took(l, r.Rows[0].Relay.Seconds.Median)
-		limit.took(l, r.Rows[0].Limit.Seconds.Median)
+		relay.record(l, r.Rows[0].Relay.Seconds.Median, 0)
+		limit.record(l, r.Rows[0].Limit.Seconds.Median, 0)
 	}
 	return failed
 }

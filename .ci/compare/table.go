@@ -14,13 +14,13 @@ import (
 )
 
 func printTable(w io.Writer, loads []load, tools []*tool) {
-	heads := []string{"", "after a power cut", "files that can't be carried yet"}
+	heads := []string{"", "after a power cut", "backlog"}
 	rules := []string{"---", "---", "---"}
 	for i, l := range loads {
 		head := fmt.Sprintf("%d x %s", l.files, size(l.bytes))
 		heads, rules = slices.Insert(heads, 1+i, head), slices.Insert(rules, 1+i, "--:")
 	}
-	fmt.Fprintln(w) // Markdown wants it after a comment
+	fmt.Fprintln(w) // Markdown needs an empty line after a comment
 	line := func(cells []string) { fmt.Fprintln(w, "| "+strings.Join(cells, " | ")+" |") }
 	line(heads)
 	line(rules)
@@ -29,13 +29,27 @@ func printTable(w io.Writer, loads []load, tools []*tool) {
 		for _, l := range loads {
 			cells = append(cells, rate(l, t.seconds[l.workload]))
 		}
-		line(append(cells, t.powerCut, t.behind))
+		line(append(cells, t.powerCut, t.backlog))
 	}
 	fmt.Fprintln(w)
 }
 
-// rate is what was carried in a second: in the median run and, of several, in the
-// slowest and the fastest.
+// printBatches reports how many files each broker's consumer wrote per sync.
+func printBatches(w io.Writer, loads []load, tools []*tool) {
+	for _, t := range tools {
+		var sizes []string
+		for _, l := range loads {
+			if seconds, syncs := t.seconds[l.workload], t.syncs[l.workload]; syncs > 0 && !slices.Contains(seconds, math.Inf(1)) {
+				sizes = append(sizes, fmt.Sprintf("%.0f of %s", float64(l.files*len(seconds))/float64(syncs), size(l.bytes)))
+			}
+		}
+		if len(sizes) > 0 {
+			fmt.Fprintf(w, "- Files per consumer sync (%s): %s.\n", t.name, strings.Join(sizes, ", "))
+		}
+	}
+}
+
+// rate formats the median throughput and, for several runs, the lowest and the highest.
 func rate(l load, seconds []float64) string {
 	if len(seconds) == 0 {
 		return "-"
@@ -66,29 +80,28 @@ func size(bytes int64) string {
 	return fmt.Sprintf("%d GiB", bytes)
 }
 
-// printNotes words what bucket-relay does that the others are not measured in, and what
-// it was measured on.
+// printNotes prints the figures that are measured only for bucket-relay, and the test setup.
 func printNotes(w io.Writer, r report, others string, took time.Duration) {
 	for _, row := range r.Rows {
 		relay := row.Relay
 		switch row.Name {
 		case "latency":
-			fmt.Fprintf(w, "- A file that is put into an idle outbox is in the inbox after %.1f ms (p99 %.1f ms); the best durable copy takes %.1f ms (p99 %.1f ms).\n",
+			fmt.Fprintf(w, "- A file in an idle outbox reaches the inbox in %.1f ms (p99 %.1f ms). The best durable copy takes %.1f ms (p99 %.1f ms).\n",
 				1e3*relay.Latency.P50.Median, 1e3*relay.Latency.P99.Median, 1e3*row.Limit.Latency.P50.Median, 1e3*row.Limit.Latency.P99.Median)
 		case "queue":
-			fmt.Fprintf(w, "- Of %d files of 1 KiB that wait when a node starts, the first is in the inbox after %.2f s, and %.0f follow each second. The uploader takes %.0f MiB of memory at most, the collector %.0f MiB.\n",
+			fmt.Fprintf(w, "- With a backlog of %d files of 1 KiB at startup, the first file arrives after %.2f s and the rest at %.0f files/s. Peak memory is %.0f MiB for the uploader and %.0f MiB for the collector.\n",
 				row.Files, relay.First.Median, float64(row.Files)/relay.Seconds.Median, relay.Uploader.Memory.Median/(1<<20), relay.Collector.Memory.Median/(1<<20))
 		}
 	}
-	runs := "in one run"
+	runs := "One run"
 	if r.Runs > 1 {
-		runs = fmt.Sprintf("%d times: the median, and in brackets the slowest and the fastest", r.Runs)
+		runs = fmt.Sprintf("Median of %d runs, with the slowest and the fastest in brackets", r.Runs)
 	}
-	fmt.Fprintf(w, "- Measured on %s %s, in %v, with bucket-relay %s, %s, %d cores, %s, %s, %s.\n\n", r.Started.Format(time.DateOnly), runs,
+	fmt.Fprintf(w, "- %s. Measured on %s in %v with bucket-relay %s, %s, %d cores, %s, %s, %s.\n\n", runs, r.Started.Format(time.DateOnly),
 		took.Round(time.Second), r.Version, others, r.Machine.Cores, r.Machine.CPU, r.Machine.Kernel, r.Machine.Disk)
 }
 
-// versions are those of the other tools, by their own word.
+// versions returns the versions that the other tools report.
 func (s setup) versions(ctx context.Context) (string, error) {
 	number := regexp.MustCompile(`\d+\.\d+\.\d+`)
 	var all []string

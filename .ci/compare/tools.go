@@ -5,88 +5,102 @@ import (
 	"time"
 )
 
-// carrier carries all files of a turn, and returns how long it took without the start
-// and the end of its servers.
-type carrier func(context.Context, turn) (time.Duration, error)
+// carrier moves all files of a turn.
+type carrier func(context.Context, turn) (result, error)
+
+// result is the measurement of one turn.
+type result struct {
+	took  time.Duration // without starting and stopping servers
+	syncs int           // batches that a broker's consumer synced; 0 for other tools
+}
 
 // tool is a row of the table.
 type tool struct {
 	name     string
-	powerCut string // what may be lost or come twice after one
-	behind   string // where files are that it can't carry yet, and what happens when they are too many
+	powerCut string // what a power cut can lose or duplicate
+	backlog  string // where undelivered files wait, and what happens when there are too many
 	carry    carrier
-	largest  int64                // file in bytes; 0 is any
-	seconds  map[string][]float64 // by workload, of each run
+	largest  int64                // file size in bytes; 0 means no limit
+	seconds  map[string][]float64 // of each run, by workload
+	syncs    map[string]int       // of all runs together, by workload
 }
 
-func (t *tool) took(l load, seconds float64) {
+// record adds one run. A failed run takes infinitely long.
+func (t *tool) record(l load, seconds float64, syncs int) {
 	if t.seconds == nil {
-		t.seconds = make(map[string][]float64)
+		t.seconds, t.syncs = make(map[string][]float64), make(map[string]int)
 	}
 	t.seconds[l.workload] = append(t.seconds[l.workload], seconds)
+	t.syncs[l.workload] += syncs
 }
 
-// ours are measured by bucket-relay bench: the relay, the same with a key, and what it calls the limit.
+// ours returns the rows that bucket-relay bench measures: the relay, the relay with a
+// network key, and the best durable copy.
 func ours() []*tool {
 	return []*tool{
 		{
 			name:     "**bucket-relay**",
-			powerCut: "[nothing is lost, nothing comes twice](guarantees.md)",
-			behind:   "on disk, in a queue for each receiver; a full inbox refuses, and the files stay",
+			powerCut: "no loss; [duplicates only in a window of milliseconds](guarantees.md)",
+			backlog:  "on disk, in one queue per collector; files stay there while an inbox is full",
 		}, {
-			name: "the same with a [network key](security.md)", powerCut: "the same", behind: "the same",
+			name: "the same with a [network key](security.md)", powerCut: "the same", backlog: "the same",
 		}, {
 			name:     "best durable copy, in one process",
-			powerCut: "nothing is lost",
-			behind:   "it has no queue, and copies on one machine",
+			powerCut: "no loss",
+			backlog:  "no queue; it copies on one machine",
 		},
 	}
 }
 
-// others carry with their own defaults, but for what their names say. What is said of
-// NSQ is in nsqd/topic.go, channel.go and options.go; of NATS, in server/filestore.go
-// (defaultSyncInterval). rsync's system calls show what it syncs.
+// others returns the other tools. The claims about NSQ follow nsqd/topic.go, channel.go and
+// options.go. Those about NATS follow server/filestore.go (defaultSyncInterval). Those about
+// rsync follow its system calls.
 func others() []*tool {
 	const largestNSQ = 1<<20 - 1<<10 // nsqd's --max-msg-size, with room for the name
 	return []*tool{
 		{
 			name:     "NSQ",
-			powerCut: "confirmed messages are lost, which are in memory, and files just written",
-			behind:   "10,000 in memory, the others on disk until it is full; then publishing fails",
+			powerCut: "loses confirmed messages that are in memory, and recently written files",
+			backlog:  "10,000 in memory, the rest on disk until it is full; then publishing fails",
 			carry:    carryNSQ(false), largest: largestNSQ,
 		}, {
 			name:     "NSQ, consumer syncs",
-			powerCut: "confirmed messages are lost",
-			behind:   "the same",
+			powerCut: "loses confirmed messages that are in memory",
+			backlog:  "the same",
 			carry:    carryNSQ(true), largest: largestNSQ,
 		}, {
 			name:     "NATS JetStream",
-			powerCut: "messages of the last 2 minutes may be lost, though confirmed, and files just written",
-			behind:   "on disk, in the stream, up to its limit; then publishing fails or the oldest are dropped, as configured",
-			carry:    carryNATS(false),
+			powerCut: "can lose confirmed messages of the last 2 minutes, and recently written files",
+			backlog:  "on disk, in the stream, up to its limit; then publishing fails or the oldest are dropped, as configured",
+			carry:    carryNATS(false, false),
+		}, {
+			name:     "NATS, consumer syncs",
+			powerCut: "can lose confirmed messages of the last 2 minutes",
+			backlog:  "the same",
+			carry:    carryNATS(false, true),
 		}, {
 			name:     "NATS, `sync_interval: always`, consumer syncs",
-			powerCut: "nothing is lost; a file may come twice",
-			behind:   "the same",
-			carry:    carryNATS(true),
+			powerCut: "no loss; duplicates are possible",
+			backlog:  "the same",
+			carry:    carryNATS(true, true),
 		}, {
 			name:     "`rsync --remove-source-files`",
-			powerCut: "files are lost: nothing is synced before sources are removed",
-			behind:   "in the source, until somebody calls it again",
+			powerCut: "loses files: it removes sources without a sync",
+			backlog:  "in the source directory, until the next run",
 			carry:    carryRsync(),
 		}, {
 			name:     "the same with `--fsync`",
-			powerCut: "a file may be lost: its bytes are synced, its new name is not",
-			behind:   "the same",
+			powerCut: "can lose a file: it syncs the data but not the new name",
+			backlog:  "the same",
 			carry:    carryRsync("--fsync"),
 		},
 	}
 }
 
 func carryRsync(more ...string) carrier {
-	return func(ctx context.Context, t turn) (time.Duration, error) {
+	return func(ctx context.Context, t turn) (result, error) {
 		begin := time.Now()
 		err := run(ctx, "rsync", append(more, "--archive", "--remove-source-files", t.source+"/", t.target+"/")...)
-		return time.Since(begin), err
+		return result{took: time.Since(begin)}, err
 	}
 }
