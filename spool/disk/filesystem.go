@@ -1,0 +1,38 @@
+package disk
+
+// Kind groups file systems by who can change their files.
+type Kind int
+
+// The kinds of file systems.
+const (
+	// Local is a file system that only this host's kernel writes to. A type that is not
+	// recognized counts as Local.
+	Local Kind = iota
+	// NFS is a mount of any NFS version.
+	NFS
+	// SMB is a mount of an SMB or CIFS share.
+	SMB
+	// FUSE is a file system that a process serves, such as sshfs, s3fs, bindfs or virtiofs.
+	FUSE
+	// OtherRemote is any other network or cluster file system, such as CephFS, 9p or GFS2.
+	OtherRemote
+)
+
+// FileSystem describes the file system that holds a path.
+type FileSystem struct {
+	Kind Kind
+	// Name is a name for messages, such as "NFS" or "CephFS". It is "local" for the kind Local.
+	Name string
+}
+
+// IsLocal reports whether this host's kernel sees every access to the files. Leases, locks and
+// change events are complete only on such a file system.
+func (f FileSystem) IsLocal() bool { return f.Kind == Local }
+
+// FileSystemOf classifies the file system that holds path, which must exist. It follows symbolic
+// links. It blocks while a network file system does not respond. An error is an *fs.PathError.
+//
+// On systems other than Linux, macOS and Windows, every file system counts as Local.
+func FileSystemOf(path string) (FileSystem, error) { return fileSystemOf(path) }
+
+var localFileSystem = FileSystem{Local, "local"}
