@@ -18,6 +18,7 @@ import (
 var version string
 
 func main() {
+	configureCrashes()
 	os.Exit(run(context.Background(), os.Args[1:], streams{os.Stdin, os.Stdout, os.Stderr}))
 }
 
