@@ -719,7 +719,7 @@ components:
   parameters:
     Node: { name: node, in: query, schema: { type: string }, description: 'Name or id of the node that is meant, if not this one' }
     Name:
-      { name: name, in: path, required: true, schema: { type: string }, description: 'The name that the file gets, at most 200 bytes, escaped as in any URL. A `/` is one only at collectors with `subdirectories: true`, whose answers have `Relay-Subdirectories: ?1`' }
+      { name: name, in: path, required: true, schema: { type: string }, description: 'The name that the file gets, at most 255 bytes (1,024 with directories), escaped as in any URL. A `/` is one only at collectors with `subdirectories: true`, whose answers have `Relay-Subdirectories: ?1`' }
     Idempotency-Key:
       name: Idempotency-Key
       in: header

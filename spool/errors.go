@@ -9,6 +9,8 @@ import (
 var (
 	// ErrName is returned when a file name breaks CheckName's rule. It is final.
 	ErrName = errors.New("bad name")
+	// ErrNameEncoding is the ErrName of a name that is not valid UTF-8.
+	ErrNameEncoding = fmt.Errorf("%w: not valid UTF-8", ErrName)
 	// ErrID is returned when a text is not an id in canonical form.
 	ErrID = errors.New("bad id")
 )

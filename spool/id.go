@@ -90,9 +90,9 @@ func ParseID(s string) (ID, error) {
 }
 
 // FileName is the name that a file of an outbox has on disk once it has an id:
-// <epoch, 16 hex digits>.<seq, hex>.<name>. It is at most 34 bytes longer than
-// the name. Of a path it has one name, too, which begins with a dot, as no file's does:
-// sub/a.json is .sub%a.json there, and a % of a path is %. in it.
+// <epoch, 16 hex digits>.<seq, hex>.<name>. A path is flattened as by FlatName:
+// sub/a.json becomes .sub%a.json, and a % in a path becomes %. there.
+// The result can be longer than a directory entry may be; see disk.WithLongNames.
 func (id ID) FileName(name string) string { return claimName(id.Epoch, id.Seq, name) }
 
 // CutFileName takes a name apart that FileName made. Only the canonical spelling

@@ -9,24 +9,34 @@ import (
 	"unicode/utf8"
 )
 
-// MaxNameBytes is the longest legal file name. File systems take 255; the rest
-// is room for the claim's id in front and a conflict suffix behind.
-const MaxNameBytes = 200
+// Limits of the names of relayed files.
+const (
+	// MaxNameBytes is the length limit of one file or directory name. Common file systems have the same limit.
+	MaxNameBytes = 255
+	// MaxPathBytes is the length limit of a name with its directories.
+	MaxPathBytes = 1024
+	// MaxDepth is the maximum number of directories in a path.
+	MaxDepth = 16
 
-// CheckName is the one rule for the names of relayed files, used where a file
-// is picked up and where it is received: 1–200 bytes of valid UTF-8, one path
-// component, no NUL, no control characters (C0, C1, DEL, line and paragraph
-// separators), no bidirectional controls, no leading dot.
+	// maxBasicBytes is the length limit of a basic name; see IsBasicName.
+	maxBasicBytes = 200
+)
+
+// CheckName applies the rule for the names of relayed files. Outboxes, inboxes and
+// commands all use it. A name is one path component of 1 to 255 bytes of valid UTF-8 and
+// does not begin with a dot. It contains no control characters (C0, C1, DEL, line and
+// paragraph separators) and no bidirectional embeddings, overrides or isolates.
+// The direction marks U+200E, U+200F and U+061C are allowed.
 //
-// The error wraps ErrName and gives the reason in words, without the name.
+// The error wraps ErrName and states the reason. It does not contain the name.
 func CheckName(name string) error {
 	switch {
 	case name == "":
 		return fmt.Errorf("%w: empty", ErrName)
-	case len(name) > MaxNameBytes:
-		return fmt.Errorf("%w: %d bytes, more than %d", ErrName, len(name), MaxNameBytes)
 	case !utf8.ValidString(name):
-		return fmt.Errorf("%w: not valid UTF-8", ErrName)
+		return ErrNameEncoding
+	case len(name) > MaxNameBytes:
+		return fmt.Errorf("%w: longer than %d bytes", ErrName, MaxNameBytes)
 	case name[0] == '.':
 		return fmt.Errorf("%w: begins with a dot", ErrName)
 	}
@@ -38,30 +48,38 @@ func CheckName(name string) error {
 	return nil
 }
 
-// MaxDepth is how many directories may be on the way to a file of a tree.
-const MaxDepth = 16
-
-// CheckPath is CheckName for files of a tree of directories: names by its rule with slashes
-// between them, of which all but the last are directories. There are at most MaxDepth of these, and
-// 200 bytes in all, in which a % of a path counts twice. Errors are as there.
+// CheckPath is like CheckName but also accepts directories, separated by slashes. Each
+// component must pass CheckName. A path has at most MaxDepth directories and MaxPathBytes bytes.
 func CheckPath(path string) error {
-	names := strings.Split(path, "/")
-	if len(names) == 1 {
-		return CheckName(path)
-	}
-	if size := len(path) + strings.Count(path, "%"); size > MaxNameBytes {
-		return fmt.Errorf("%w: with its directories %d bytes, more than %d", ErrName, size, MaxNameBytes)
-	}
-	if len(names) > MaxDepth+1 {
-		return fmt.Errorf("%w: lies below %d directories, more than %d", ErrName, len(names)-1, MaxDepth)
-	}
-	for _, name := range names {
+	for name := range strings.SplitSeq(path, "/") {
 		if err := CheckName(name); err != nil {
 			return err
 		}
 	}
+	if len(path) > MaxPathBytes {
+		return fmt.Errorf("%w: the path is longer than %d bytes", ErrName, MaxPathBytes)
+	}
+	if strings.Count(path, "/") > MaxDepth {
+		return fmt.Errorf("%w: the path has more than %d directories", ErrName, MaxDepth)
+	}
 	return nil
 }
+
+// IsBasicName reports whether every release accepts a name or path that passes CheckPath.
+// Older releases reject direction marks and names of more than 200 bytes. For them, a
+// percent sign in a path counts as two bytes.
+func IsBasicName(path string) bool {
+	return basicSize(path) <= maxBasicBytes && !strings.ContainsFunc(path, isDirectionMark)
+}
+
+func basicSize(path string) int {
+	if !strings.Contains(path, "/") {
+		return len(path)
+	}
+	return len(path) + strings.Count(path, "%")
+}
+
+func isDirectionMark(r rune) bool { return r == '\u200e' || r == '\u200f' || r == '\u061c' }
 
 // unfinishedEndings are what programs put behind a name until the file is whole,
 // in lower case: editors, browsers, WinSCP, lftp, rclone, hdfs and their like.
@@ -84,23 +102,32 @@ func UnfinishedEnding(name string) string {
 // maxEndingBytes is the most that SuffixedName takes for the endings of a name.
 const maxEndingBytes = 32
 
-// SuffixedName makes another name of one that is taken: ~ and a suffix stand before all
-// its endings, so that a pattern for them still holds: a.tar.gz → a~2.tar.gz. The result
-// is a legal name if the first was and the suffix is short: a stem that is too long is cut. Of a
-// path the last name changes; it may become too long when its directories take nearly all.
+// SuffixedName returns an alternative for a name that is in use. It inserts a tilde and a
+// short suffix before all extensions, so that patterns still match: a.tar.gz becomes
+// a~2.tar.gz. In a path, only the last component changes.
+//
+// The stem is shortened as needed to keep the result within the limits of CheckPath, and
+// to keep a basic name basic. If the directories leave no space for the suffix, the result
+// fails CheckPath. Callers that pass a path must check it.
 func SuffixedName(name, suffix string) string {
-	dir, name := path.Split(name)
-	at := endingsAt(name)
-	stem, endings := name[:at], name[at:]
-	most := MaxNameBytes - len(dir) - len(endings) - len(suffix) - 1
-	for len(stem) > most {
+	dir, base := path.Split(name)
+	at := endingsAt(base)
+	stem, tail := base[:at], "~"+suffix+base[at:]
+	basic := IsBasicName(name)
+	fits := func() bool {
+		if basic {
+			return basicSize(dir+stem+tail) <= maxBasicBytes
+		}
+		return len(stem)+len(tail) <= min(MaxNameBytes, MaxPathBytes-len(dir))
+	}
+	for !fits() {
 		_, size := utf8.DecodeLastRuneInString(stem)
 		if size == len(stem) {
 			break
 		}
 		stem = stem[:len(stem)-size]
 	}
-	return dir + stem + "~" + suffix + endings
+	return dir + stem + tail
 }
 
 // endingsAt tells where the endings of a name begin. What follows the last dot is one;
@@ -138,7 +165,7 @@ func badRune(r rune) string {
 		return "a NUL"
 	case unicode.IsControl(r), r == '\u2028', r == '\u2029':
 		return "a control character"
-	case unicode.Is(unicode.Bidi_Control, r):
+	case unicode.Is(unicode.Bidi_Control, r) && !isDirectionMark(r):
 		return "a bidirectional control"
 	}
 	return ""

@@ -14,7 +14,7 @@ import (
 func TestCheckName(t *testing.T) {
 	good := []string{
 		"a", "a.json", "A b", "ünïcode", "文件", "a..b", "a.", "-", "~", "'\"$`;|&", "%2e%2e%2f", "a\u00a0b",
-		strings.Repeat("n", 200), strings.Repeat("ü", 100), "con", "a:b", "\U0001F600",
+		strings.Repeat("n", 255), strings.Repeat("注", 85), "a\u200eb", "a\u200fb", "a\u061cb", "con", "a:b", "\U0001F600",
 	}
 	for _, name := range good {
 		if err := CheckName(name); err != nil {
@@ -23,8 +23,8 @@ func TestCheckName(t *testing.T) {
 	}
 	bad := []string{
 		"", ".", "..", ".a", ".relay", "../x", "a/b", "/a", "a/", "a\x00b", "a\nb", "a\tb", "\r", "a\x1bb", "a\x7f",
-		"a\u0080b", "a\u009fb", "a\u2028b", "a\u2029b", "a\u202eb", "a\u2066b", "a\u200fb", "a\u061cb", "a\xff", "\xc3",
-		"\xed\xa0\x80", strings.Repeat("n", 201), strings.Repeat("ü", 101),
+		"a\u0080b", "a\u009fb", "a\u2028b", "a\u2029b", "a\u202eb", "a\u2066b", "a\xff", "\xc3",
+		"\xed\xa0\x80", strings.Repeat("n", 256), strings.Repeat("ü", 128),
 	}
 	for _, name := range bad {
 		if err := CheckName(name); !errors.Is(err, ErrName) {
@@ -36,16 +36,29 @@ func TestCheckName(t *testing.T) {
 	}
 }
 
+var longestPath = strings.Repeat(strings.Repeat("d", 254)+"/", 4) + "name"
+
+func TestIsBasicName(t *testing.T) {
+	for name, want := range map[string]bool{
+		strings.Repeat("n", 200): true, strings.Repeat("n", 201): false, strings.Repeat("%", 200): true,
+		"d/" + strings.Repeat("%", 99): true, "d/" + strings.Repeat("%", 100): false, "a\u200eb": false, "a\u200f/b": false,
+	} {
+		if got := IsBasicName(name); got != want {
+			t.Errorf("IsBasicName(%q) = %t, want %t", name, got, want)
+		}
+	}
+}
+
 func TestCheckPath(t *testing.T) {
 	deepest := strings.Repeat("d/", MaxDepth)
-	for _, path := range []string{"a", "2026/12/18/a.json", "a b/ü/%", deepest + "x", "d/" + strings.Repeat("n", 198), "d/" + strings.Repeat("%", 99)} {
+	for _, path := range []string{"a", "2026/12/18/a.json", "a b/ü/%", deepest + "x", longestPath, "d/" + strings.Repeat("%", 255)} {
 		if err := CheckPath(path); err != nil {
 			t.Errorf("%q: %v", path, err)
 		}
 	}
 	for _, path := range []string{
 		"", "/", "/a", "a/", "a//b", "../a", "a/../b", "a/.b", ".a/b", "a/\x00/b", "a\n/b", "a\u202e/b", deepest + "d/x",
-		"d/" + strings.Repeat("n", 199), "d/" + strings.Repeat("%", 100),
+		"d/" + strings.Repeat("n", 256), longestPath + "n",
 	} {
 		if err := CheckPath(path); !errors.Is(err, ErrName) {
 			t.Errorf("%q: %v, want ErrName", path, err)
@@ -78,10 +91,12 @@ func FuzzCheckName(f *testing.F) {
 		if !filepath.IsLocal(name) || filepath.Base(name) != name || len(name) > MaxNameBytes || !utf8.ValidString(name) || name[0] == '.' {
 			t.Errorf("%q was accepted", name)
 		}
-		if strings.ContainsFunc(name, func(r rune) bool { return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) }) {
+		if strings.ContainsFunc(name, func(r rune) bool {
+			return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) && !isDirectionMark(r)
+		}) {
 			t.Errorf("%q was accepted", name)
 		}
-		path := filepath.Join(dir, claimName(1, 1, name))
+		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, nil, 0o600); err != nil {
 			t.Errorf("%q can't be a file: %v", name, err)
 			return
@@ -113,6 +128,10 @@ func TestSuffixedNameStaysLegal(t *testing.T) {
 		{strings.Repeat("n", 200), strings.Repeat("n", 198) + "~5"},
 		{strings.Repeat("ü", 98) + ".txt", strings.Repeat("ü", 97) + "~5.txt"},
 		{"a." + strings.Repeat("n", 198), "a." + strings.Repeat("n", 196) + "~5"},
+		{strings.Repeat("注", 83) + ".txt", strings.Repeat("注", 83) + "~5.txt"},
+		{strings.Repeat("n", 251) + ".txt", strings.Repeat("n", 249) + "~5.txt"},
+		{longestPath, strings.TrimSuffix(longestPath, "me") + "~5"},
+		{"d/" + strings.Repeat("%", 99), "d/" + strings.Repeat("%", 98) + "~5"},
 		{"a.d/b.json", "a.d/b~5.json"},
 		{"a.d/b", "a.d/b~5"},
 		{"d/" + strings.Repeat("n", 198), "d/" + strings.Repeat("n", 196) + "~5"},

@@ -142,8 +142,8 @@ var badNames = []string{
 	"..%5c..%2fx", "/etc/passwd", "%2fetc%2fpasswd", "a/b", "a%2fb", "a/../../outside/x", "sub/", "",
 	".relay", "%2erelay", ".relay/ledger.db", ".relay%2fledger.db", ".relay%2fstage%2fx", ".hidden",
 	"a%00b", "%00", "a%0ab", "a%0d%0aX-Evil:%20y", "a%09b", "a%1bb", "a%7fb", "a%c2%85b", "a%e2%80%a8b",
-	"a%e2%80%aeb", "a%e2%81%a6b", "a%d8%9cb", "%ff%fe", "a%c0%afb", "a%ed%a0%80b",
-	strings.Repeat("x", 201), strings.Repeat("x", 255), strings.Repeat("%c3%a4", 101), strings.Repeat("x", 4096),
+	"a%e2%80%aeb", "a%e2%81%a6b", "%ff%fe", "a%c0%afb", "a%ed%a0%80b",
+	strings.Repeat("x", 256), strings.Repeat("%c3%a4", 128), strings.Repeat("x", 4096),
 }
 
 // TestHostileNamesOverHTTP sends names that must not become files, and some that

@@ -108,6 +108,9 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if c.cfg.Subdirectories {
 		w.Header().Set(headerSubdirectories, formatBool(true))
 	}
+	if r.Method == methodWho {
+		w.Header().Set(headerExtendedNames, formatBool(true))
+	}
 	answer, err := c.dispatch(r, body)
 	// What is left of the body, and the answer, have a time.
 	body.GiveUp()

@@ -26,6 +26,7 @@ const (
 	headerSettled           = "Relay-Settled"
 	headerTo                = "Relay-To" // of a whole request: <network id>/<collector id>
 	headerPossibleDuplicate = "Relay-Possible-Duplicate"
+	headerExtendedNames     = "Relay-Extended-Names" // in the response to methodWho: the collector accepts names that are not basic
 	headerSubdirectories    = "Relay-Subdirectories" // of every answer of a collector that takes names with slashes
 
 	headerOffset   = "Upload-Offset"

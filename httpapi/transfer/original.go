@@ -74,7 +74,12 @@ func (s *Sender) isOriginal(ctx context.Context, peer Peer) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	return resp.StatusCode == http.StatusBadRequest && resp.Header.Get("Content-Type") == "" && len(body) == 0, nil
+	return isLegacyResponse(resp, body), nil
+}
+
+// isLegacyResponse reports whether a response to methodWho came from Node.js.
+func isLegacyResponse(resp *http.Response, body []byte) bool {
+	return resp.StatusCode == http.StatusBadRequest && resp.Header.Get("Content-Type") == "" && len(body) == 0
 }
 
 const (

@@ -62,6 +62,10 @@ const (
 	// CodeNoSubdirectories: the name has a slash, and the collector has not said that it takes such. It was
 	// not offered the file.
 	CodeNoSubdirectories = "no-subdirectories"
+	// CodeNoExtendedNames: the collector runs a release that would reject the name. The file was not sent.
+	CodeNoExtendedNames = "no-extended-names"
+	// CodeLegacyName: the Node.js collector cannot store the name. The file was not sent.
+	CodeLegacyName = "legacy-name"
 )
 
 // SendError says why a file got no receipt.

@@ -119,8 +119,8 @@ type Sender struct {
 	keep *http.Transport // reuses connections
 	// once makes a connection for each request, and waits for the go-ahead for as long
 	// as the request's own clock allows.
-	once *http.Transport
-	trees
+	once  *http.Transport
+	names nameSupportCache
 }
 
 // NewSender returns a sender, which connects to nothing yet. nodeID is added to the
@@ -157,7 +157,7 @@ func (s *Sender) Put(ctx context.Context, peer Peer, o Offer) (Receipt, error) {
 	if err := o.check(); err != nil {
 		return Receipt{}, badOffer(err)
 	}
-	if err := s.mayOffer(ctx, peer, o); err != nil {
+	if err := s.checkName(ctx, peer, o.Name); err != nil {
 		return Receipt{}, err
 	}
 	if target, ok := plainTarget(o.Name); ok && peer.Collector == "" && target != escapeName(o.Name) {

@@ -28,8 +28,8 @@ func (s *Sender) PutBatch(ctx context.Context, peer Peer, offers []Offer) ([]Res
 	if err := checkBatch(offers); err != nil {
 		return allFailed(offers, &SendError{Outcome: Refused, Code: CodeNoBatch, Detail: err.Error(), Err: err})
 	}
-	if err := s.mayOffer(ctx, peer, offers...); err != nil {
-		return s.putFlat(ctx, peer, offers, err)
+	if refusals := s.checkNames(ctx, peer, offers); refusals != nil {
+		return s.putAccepted(ctx, peer, offers, refusals)
 	}
 	req, err := s.newRequest(http.MethodPost, peer, "")
 	if err != nil {

@@ -166,7 +166,8 @@ func sendError(err error) *transfer.SendError {
 func answered(err error) bool {
 	se := sendError(err)
 	return se.Outcome == transfer.Permanent || se.Outcome == transfer.Settled ||
-		se.Code == codeUnderWay || se.Code == codeDigestMismatch || se.Code == transfer.CodeNoSubdirectories
+		se.Code == codeUnderWay || se.Code == codeDigestMismatch || se.Code == transfer.CodeNoSubdirectories ||
+		se.Code == transfer.CodeNoExtendedNames || se.Code == transfer.CodeLegacyName
 }
 
 // ours reports whether an attempt failed on our own side.

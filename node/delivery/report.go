@@ -141,6 +141,15 @@ func (q *queue) viewFaultsLocked(v *view) {
 				v.remedy = intake.MoreOpenFiles
 			}
 			return
+		case transfer.CodeNoExtendedNames:
+			v.status, v.reason = httpapi.StatusStuck, fmt.Sprintf("cannot send %s to collector %s: %s", d.item.Name, q.id, d.why)
+			v.remedy = "upgrade the node of that collector; the files are then delivered within a minute"
+			return
+		case transfer.CodeLegacyName:
+			v.status, v.reason = httpapi.StatusStuck, fmt.Sprintf("cannot send %s to collector %s: %s", d.item.Name, q.id, d.why)
+			v.remedy = "replace that collector with a bucket-relay node, or stop this node, " +
+				"run `bucket-relay queue unpack` and give the files shorter names"
+			return
 		case transfer.CodeNoSubdirectories:
 			v.status, v.reason = httpapi.StatusStuck, fmt.Sprintf("collector %s takes no files into directories, e.g. %s", q.id, d.item.Name)
 			v.remedy = "write `subdirectories: true` at that collector and reload its node; an older version has to be upgraded first, " +

@@ -19,6 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/routing"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // Config says where a [Sender] delivers and how long it tries. Names of
@@ -157,6 +158,10 @@ func (s *Sender) sendFile(ctx context.Context, path string, n int, id string, pr
 	}
 	defer func() { _ = f.Close() }() // only ever read
 	r.Name, r.Size, r.SHA256 = f.stat.Name(), f.stat.Size(), f.digest.String()
+	if err := spool.CheckName(r.Name); err != nil {
+		fail("", err)
+		return r
+	}
 	copies, err := s.recipients(ctx, r.Name, n)
 	if err != nil {
 		fail("", err)

@@ -36,7 +36,7 @@ type Config struct {
 	// day is shorter when the day is no multiple of it.
 	Unit time.Duration
 	// Prefix and Suffix stand around the numbers in a file's name. A suffix of ""
-	// is ".bucket". Together at most 168 bytes, and what spool.CheckName takes.
+	// is ".bucket". Together at most 223 bytes, and what spool.CheckName takes.
 	Prefix, Suffix string
 	// Encode makes a file's content from the entries of a slice, of which there is
 	// at least one. It must neither change nor keep them. After an error it is

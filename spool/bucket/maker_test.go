@@ -267,7 +267,7 @@ func TestValidateTellsAllMistakes(t *testing.T) {
 		"a long unit":               {Dir: "x", Unit: 24*time.Hour + 1},
 		"a negative unit":           {Dir: "x", Unit: -1},
 		"a journal nowhere":         {Write: write, Journal: true},
-		"a long name":               {Dir: "x", Prefix: strings.Repeat("p", 162)},
+		"a long name":               {Dir: "x", Prefix: strings.Repeat("p", 217)},
 		"a very long name":          {Dir: "x", Suffix: strings.Repeat("s", 300)},
 		"a control letter":          {Dir: "x", Suffix: "\n"},
 		"a prefix with a separator": {Dir: "x", Prefix: "a/b"},
@@ -277,7 +277,7 @@ func TestValidateTellsAllMistakes(t *testing.T) {
 			t.Errorf("%s is taken", name)
 		}
 	}
-	for _, cfg := range []Config{{Dir: "x"}, {Write: write}, {Dir: "x", Prefix: strings.Repeat("p", 161)}, {Dir: "x", Unit: time.Millisecond}} {
+	for _, cfg := range []Config{{Dir: "x"}, {Write: write}, {Dir: "x", Prefix: strings.Repeat("p", 216)}, {Dir: "x", Unit: time.Millisecond}} {
 		if err := cfg.Validate(); err != nil {
 			t.Error(err)
 		}

@@ -203,12 +203,16 @@ func (t *Tree) Stat(path string) (st Stat, err error) {
 
 // Rename is that of Dir, for a path in this tree.
 func (t *Tree) Rename(path string, to Dir, newName string) error {
-	return t.in(path, false, func(d Dir, name string) error { return d.Rename(name, to, newName) })
+	return t.in(path, false, func(d Dir, name string) error {
+		return into(to, newName, func(to Dir, stored string) error { return d.Rename(name, to, stored) })
+	})
 }
 
 // RenameNew is that of Dir, for a path in this tree.
 func (t *Tree) RenameNew(path string, to Dir, newName string) error {
-	return t.in(path, false, func(d Dir, name string) error { return d.RenameNew(name, to, newName) })
+	return t.in(path, false, func(d Dir, name string) error {
+		return into(to, newName, func(to Dir, stored string) error { return d.RenameNew(name, to, stored) })
+	})
 }
 
 // Remove is that of Dir, for a path.

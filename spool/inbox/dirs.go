@@ -217,8 +217,8 @@ type asideReason struct {
 // nothing lies in dead/ without one.
 func (d *dirs) setAside(from disk.Dir, name, why string) error {
 	to := randomHex(4) + "." + name
-	if len(to) > spool.MaxNameBytes {
-		to = to[:spool.MaxNameBytes] // dead/ is for people; the reason has the whole name
+	if most := spool.MaxNameBytes - len(disk.NewPrefix) - len(reasonSuffix); len(to) > most {
+		to = to[:most] // dead/ is for people; the reason has the whole name
 	}
 	text, err := json.MarshalIndent(asideReason{Name: name, Reason: why, At: time.Now().UTC()}, "", "  ")
 	if err != nil {

@@ -201,7 +201,7 @@ func TestRefusals(t *testing.T) {
 		{"relay dir", arrival(testID(9), ".relay", "x"), "x", spool.ErrName},
 		{"newline", arrival(testID(9), "a\nb", "x"), "x", spool.ErrName},
 		{"bidi", arrival(testID(9), "a\u202eb", "x"), "x", spool.ErrName},
-		{"long", arrival(testID(9), strings.Repeat("n", 201), "x"), "x", spool.ErrName},
+		{"long", arrival(testID(9), strings.Repeat("n", 256), "x"), "x", spool.ErrName},
 		{"key with control character", arrival("a\x01", "x", "x"), "x", spool.ErrKey},
 		{"key too long", arrival(strings.Repeat("k", 129), "x", "x"), "x", spool.ErrKey},
 		{"announced too large", arrival(testID(9), "x", "12345678901"), "", spool.ErrTooLarge},

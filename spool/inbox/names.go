@@ -64,6 +64,9 @@ func (n *names) choose(r *row) error {
 	if err != nil {
 		return err
 	}
+	if name != r.name && spool.CheckPath(name) != nil {
+		return fmt.Errorf("%w: %q, and the path is too long to add a number", spool.ErrNameTaken, r.name)
+	}
 	r.publishedAs = name
 	n.chosen[name] = true
 	return nil

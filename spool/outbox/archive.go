@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"path"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -85,8 +87,8 @@ func (a *archive) replace(shared disk.Dir) error {
 	return was.Close()
 }
 
-// archiveNames are those that a file may have in the archive, best first. Of a path the last one needs no
-// directory, whose name a file may have taken.
+// archiveNames returns the names that a file may have in the archive, best first. For a path, the
+// last name has no directory, because a file may occupy the name of that directory.
 func archiveNames(it Item) []string {
 	names := []string{
 		it.Name,
@@ -94,9 +96,13 @@ func archiveNames(it Item) []string {
 		spool.SuffixedName(it.Name, fmt.Sprintf("%016x-%x", it.ID.Epoch, it.ID.Seq)),
 	}
 	if strings.Contains(it.Name, "/") {
-		names = append(names, it.fileName())
+		flat := it.fileName()
+		if len(flat) > spool.MaxNameBytes {
+			flat = spool.SuffixedName(path.Base(it.Name), fmt.Sprintf("%016x-%x", it.ID.Epoch, it.ID.Seq))
+		}
+		names = append(names, flat)
 	}
-	return names
+	return slices.DeleteFunc(names, func(name string) bool { return spool.CheckPath(name) != nil })
 }
 
 // isTaken reports whether a file can't have a name for what is there.
@@ -175,6 +181,9 @@ func (a *archive) copy(q *Queue, it Item) error {
 	}
 	defer func() { _ = src.Close() }()
 	part := "." + it.fileName() + ".part"
+	if len(part) > spool.MaxNameBytes {
+		part = "." + bodyName(it.ID) + ".part"
+	}
 	if err := disk.RemoveIfThere(a.dir, part); err != nil {
 		return err
 	}

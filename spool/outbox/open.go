@@ -94,6 +94,7 @@ func (o *Outbox) openRelay() error {
 	if o.relay, err = o.root.Sub(relayName, true); err != nil {
 		return err
 	}
+	o.relay = disk.WithLongNames(o.relay) // an id and a path do not always fit into one entry
 	o.reserve.relay = o.relay
 	if o.cfg.Archive == "" {
 		return nil

@@ -15,7 +15,6 @@ func TestRefusedFilesStayWithAReason(t *testing.T) {
 	d.write("good", "1")
 	d.write("bad\nname", "1")
 	d.write("bad\u202ebidi", "1")
-	d.write(strings.Repeat("x", 201), "1")
 	d.write("bad\xffutf8", "1")
 	d.write(".hidden", "1")
 	d.write("a.tmp", "1")
@@ -69,14 +68,13 @@ func TestRefusedFilesStayWithAReason(t *testing.T) {
 			"is a symbolic link": 1, "is a directory": 1, "is a FIFO": 1, intake.HasLinks: 1,
 			"bad name: contains a control character (U+000A)":     1,
 			"bad name: contains a bidirectional control (U+202E)": 1,
-			"bad name: 201 bytes, more than 200":                  1,
 			"bad name: not valid UTF-8":                           1,
 		} {
 			if s.Rejected[reason].N != want {
 				t.Errorf("rejected %q: %d, want %d", reason, s.Rejected[reason].N, want)
 			}
 		}
-		if len(s.Rejected) != 8 {
+		if len(s.Rejected) != 7 {
 			t.Errorf("rejected %+v", s.Rejected)
 		}
 		if s.Waiting["no cluster"].N != 3 || s.Waiting["no cluster"].Sample != "filtered" ||

@@ -166,23 +166,6 @@ func TestTheArchiveHasTheDirectories(t *testing.T) {
 	}
 }
 
-// The longest path fits into one name, with all that stands before it.
-func TestTheLongestPathFits(t *testing.T) {
-	t.Parallel()
-	d := newOutboxDir(t)
-	path := strings.Repeat("d/", spool.MaxDepth) + strings.Repeat("%", (spool.MaxNameBytes-2*spool.MaxDepth)/2)
-	if spool.CheckPath(path) != nil || spool.CheckPath(path+"%") == nil {
-		t.Fatal("it is not the longest")
-	}
-	d.mkdir(filepath.Dir(path))
-	d.write(path, "text")
-	o := d.mustOpen(deep)
-	q := mustQueue(t, o, theQueue)
-	if left, err := q.SetAside(t.Context(), mustPick(t, o, 1), []Reason{{}}); err != nil || len(left) > 0 {
-		t.Error(left, err)
-	}
-}
-
 // After a crash, the directory of a file whose .done file was taken may be a file.
 func TestADoneFileOfADirectoryThatIsNoneHoldsUpNothing(t *testing.T) {
 	t.Parallel()

@@ -100,11 +100,15 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 	own := it.Name
 	for n := 1; ; n++ {
 		name := numbered(own, n)
-		err := u.finished(name)
+		err := spool.CheckPath(name)
+		if err == nil {
+			err = u.finished(name)
+		}
 		if err == nil {
 			err = u.o.root.Put(d, at, name, false)
 		}
-		if errors.Is(err, spool.ErrUnsafe) { // its directory is a file by now: then to the top
+		// The directory has become a file, or the path is too long for a number: use the top directory.
+		if errors.Is(err, spool.ErrUnsafe) || errors.Is(err, spool.ErrName) && own != path.Base(own) {
 			own, n = path.Base(own), 0
 			continue
 		}

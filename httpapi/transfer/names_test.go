@@ -92,3 +92,46 @@ func TestACollectorWithoutSubdirectoriesSaysWhatToDo(t *testing.T) {
 		t.Errorf("%s, %v", answer, h)
 	}
 }
+
+var extendedNames = []string{strings.Repeat("注", 80) + ".csv", "invoice\u200f.pdf"}
+
+func TestExtendedNamesAreDelivered(t *testing.T) {
+	t.Parallel()
+	for _, name := range extendedNames {
+		in := newFakeInbox(t)
+		if _, err := newTestSender(t).Put(t.Context(), Peer{Base: serveCollector(t, in, nil).url}, offerOf(name, []byte("x"))); err != nil {
+			t.Fatal(err)
+		}
+		if got, _ := in.file(name); got != "x" {
+			t.Errorf("%s: got %q", name, got)
+		}
+	}
+}
+
+func TestUnsupportedNamesAreNotSent(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		collector string
+		status    int // of the response to methodWho
+		code      string
+		names     []string
+	}{
+		{"older release", http.StatusMethodNotAllowed, CodeNoExtendedNames, extendedNames},
+		// The last name has 90 bytes, and 270 with percent-escapes.
+		{"Node.js", http.StatusBadRequest, CodeLegacyName, []string{extendedNames[0], extendedNames[1], strings.Repeat("注", 30)}},
+	} {
+		peer := httpPeer(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.Method != methodWho {
+				t.Errorf("%s: received %s %s", c.collector, r.Method, r.URL.Path)
+			}
+			w.WriteHeader(c.status)
+		})
+		s := newTestSender(t)
+		for _, name := range c.names {
+			_, err := s.Put(t.Context(), peer, offerOf(name, []byte("x")))
+			wantSendError(t, err, Refused, c.code)
+			results, _ := s.PutBatch(t.Context(), peer, []Offer{offerOf(name, []byte("x"))})
+			wantSendError(t, results[0].Err, Refused, c.code)
+		}
+	}
+}
