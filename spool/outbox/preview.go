@@ -47,5 +47,5 @@ func (o *Outbox) preview(c *claims) {
 		_ = f.Close()
 		return
 	}
-	show(it, &File{io.NewSectionReader(f, 0, it.Size), it, f, nil})
+	show(it, &File{SectionReader: io.NewSectionReader(f, 0, it.Size), item: it, file: f})
 }
