@@ -193,7 +193,9 @@ func (in *Inbox) keepOrRemove(k itemKey) error {
 	if st.Used > st.Size+largeFile { // reserved for the rest; a resume reserves it again
 		err = f.Truncate(st.Size)
 	}
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+	// The previous process may have died after a failed sync. Linux then keeps the lost bytes in its
+	// cache, and this sync succeeds. After the eviction, a resume computes the digest from the disk.
+	if err := errors.Join(err, f.Sync(), f.Close(), evict(in.dirs.stage, name)); err != nil {
 		in.log.Warn("part of an upload is dropped", "item", k.String(), "err", err)
 		return in.removeStage(k)
 	}
