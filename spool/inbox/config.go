@@ -48,6 +48,8 @@ type Config struct {
 	// Published is told of files that are in the inbox for good, and owns what it is told. The next ones
 	// wait until it returns. After a crash it may be told of some again. Nil is for nobody.
 	Published func([]Publication)
+	// Monitor observes the disk operations of the inbox. It may be nil.
+	Monitor *disk.Monitor
 	// Logger is nil for no logging.
 	Logger *slog.Logger
 
@@ -84,6 +86,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.Monitor == nil {
+		c.Monitor = new(disk.Monitor)
 	}
 	if c.Published == nil {
 		c.Published = func([]Publication) {}

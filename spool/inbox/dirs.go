@@ -72,6 +72,21 @@ func openDirs(path string, open func(string) (disk.Dir, error), links bool) (d *
 	return d, err
 }
 
+// CheckFileSystem returns a *spool.RemedyError that wraps spool.ErrUnsafe if path is on a network or
+// FUSE file system. An inbox needs a rename that is atomic and never replaces a file, a durable
+// directory sync, a lock and a coherent memory map. These file systems lack some of them or only
+// pretend to have them. A path that cannot be examined is not an error here.
+func CheckFileSystem(path string) error {
+	fsys, err := disk.FileSystemOf(path)
+	if err != nil || fsys.IsLocal() {
+		return nil
+	}
+	return &spool.RemedyError{
+		Err:    fmt.Errorf("%w: %s is on %s, where files could be lost or duplicated after a crash", spool.ErrUnsafe, path, fsys.Name),
+		Remedy: "put the inbox on a local file system; `bucket-relay each` can copy its files to the share",
+	}
+}
+
 // openStage opens stage/ and reports whether it was there. It is made after the ledger, so
 // where it is without one there was one before. All is durable when openStage returns, but for
 // .relay itself: recover syncs the inbox.
@@ -97,7 +112,7 @@ func private(d disk.Dir) error {
 		return err
 	}
 	if runtime.GOOS != "windows" && st.Mode&0o002 != 0 {
-		return fmt.Errorf("%w: everybody may write to %s", spool.ErrUnsafe, d.Path())
+		return &spool.RemedyError{Err: fmt.Errorf("%w: everybody may write to %s", spool.ErrUnsafe, d.Path()), Remedy: "chmod o-w " + d.Path()}
 	}
 	return nil
 }
@@ -171,7 +186,10 @@ func (d *dirs) inPlace() error {
 	err := disk.AtPath(d.openDir, d.root, d.wasLink)
 	switch {
 	case errors.Is(err, disk.ErrReplaced) && d.unmounted():
-		return fmt.Errorf("the file system that the inbox %s is on is not mounted any more: mount it, or restart the node to use what is there now", d.path)
+		return &spool.RemedyError{
+			Err:    fmt.Errorf("the file system of the inbox %s is not mounted any more", d.path),
+			Remedy: "mount it again; the inbox then continues without a restart",
+		}
 	case errors.Is(err, disk.ErrReplaced):
 		return err
 	case err != nil:

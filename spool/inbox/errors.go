@@ -12,4 +12,6 @@ var (
 	ErrLedgerCorrupt = errors.New("ledger is corrupt")
 	// ErrLedgerVersion is returned when a newer version wrote the ledger.
 	ErrLedgerVersion = errors.New("ledger has an unknown version")
+
+	errLedgerIDGone = errors.New(ledgerIDFile + " is gone")
 )

@@ -36,11 +36,11 @@ func (in *Inbox) Follow(ctx context.Context) (*Inbox, error) {
 	}
 	next, err := in.openNext(ctx)
 	if err != nil {
-		why := "what is at the path of the inbox now can't be used: " + err.Error()
+		cause := fmt.Errorf("what is at the path of the inbox now can't be used: %w", err)
 		if errors.Is(err, spool.ErrLocked) { // it may be another inbox of this node that was moved
-			why += "; put back the directory that was there"
+			cause = &spool.RemedyError{Err: cause, Remedy: "put back the directory that was there"}
 		}
-		in.index.fail(why)
+		in.setCause(cause)
 		return in, err
 	}
 	if in.phase == stopped { // else it is the same directory

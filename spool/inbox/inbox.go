@@ -30,7 +30,10 @@ type Inbox struct {
 	index     *index
 	publisher *publisher
 	counts    *counts
+	health    health
 	round     round // of Open, Follow and Close alone
+
+	ledgerUnusable bool // see reopenLedger; guarded by the publisher's turn
 }
 
 // phase is how far an inbox is on its way out. It only goes up.
@@ -47,7 +50,7 @@ const (
 // and clears the rest of stage/. When it returns, every file with a receipt is in place.
 //
 // Errors: ErrLocked when another process has the inbox; ErrUnsafe when the
-// directories are not what they must be; ErrLedgerLost, ErrLedgerCorrupt and
+// directories are not what they must be, or not on a local file system; ErrLedgerLost, ErrLedgerCorrupt and
 // ErrLedgerVersion when what was delivered can't be known, which a person must
 // resolve as the message says; else what the disk said. On an error nothing
 // stays open. ctx ends a long recovery.
@@ -71,7 +74,10 @@ func open(ctx context.Context, cfg Config, former *Inbox) (*Inbox, error) {
 	if err != nil {
 		return nil, err
 	}
-	d, err := openDirs(cfg.Dir, cfg.seams.openDir, former == nil || former.dirs.wasLink)
+	if err := CheckFileSystem(cfg.Dir); err != nil {
+		return nil, err
+	}
+	d, err := openDirs(cfg.Dir, cfg.Monitor.Wrap(cfg.seams.openDir), former == nil || former.dirs.wasLink)
 	if err != nil {
 		return nil, err
 	}
@@ -79,6 +85,7 @@ func open(ctx context.Context, cfg Config, former *Inbox) (*Inbox, error) {
 	d.root.Group = gid
 	if former != nil {
 		in.counts = former.counts
+		in.health.fellBack.Store(former.health.fellBack.Load())
 	}
 	in.publisher = newPublisher(in)
 	if err := in.start(ctx, former); err != nil {
@@ -117,8 +124,7 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 			return fmt.Errorf("what was delivered before can't be taken over; a restart goes on without it: %w", err)
 		}
 	case made && hadStage: // which is made after the ledger
-		in.counts.forgot.Store(true)
-		in.log.Warn(forgot)
+		in.warnForgot()
 	}
 	if former != nil && !hadStage { // recovery would take back their rows
 		if err := in.write(ledgerWrite{delivered: former.publisher.published}); err != nil {
@@ -129,17 +135,32 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 	return err
 }
 
-// forgot is what an inbox says that finds its ledger gone, id and all.
-const forgot = "the ledger was gone at the start, and a new one was begun: files that were delivered before are published again if their senders send them again"
+// forgot is the warning for an inbox that had to replace its ledger with an empty one.
+const forgot = "the ledger was missing or replaced, and a new one was started: files that were delivered before are published again if their senders retry them"
 
-// openLedger opens the ledger and reports whether it was made; with again it must be there.
-func (in *Inbox) openLedger(again bool) (made bool, err error) {
-	l, made, err := openLedger(in.dirs.relay, again, in.setAside)
+func (in *Inbox) warnForgot() {
+	in.counts.forgot.Store(true)
+	in.log.Warn(forgot)
+}
+
+// openLedger opens the ledger and reports whether it created one. With mustExist it never does.
+func (in *Inbox) openLedger(mustExist bool) (made bool, err error) {
+	made, fellBack, err := prepareLedger(in.dirs.relay, mustExist, in.setAside)
 	if err != nil {
 		return false, err
 	}
-	l.commit = in.cfg.seams.commit
-	in.ledger.Store(l) // whatever follows: an inbox that takes this one's place learns from it
+	if fellBack { // warn first: the next commit overwrites the damaged page
+		in.health.fellBack.Store(true)
+		in.log.Warn(ledgerFellBack)
+	}
+	l, err := openBolt(in.dirs.relay, ledgerFile, 0, in.publisher.fail)
+	if err != nil {
+		return false, err
+	}
+	l.commit = func(write func() error) error {
+		return in.cfg.Monitor.Run(func() error { return in.cfg.seams.commit(write) })
+	}
+	in.ledger.Store(l) // also if confirm fails: a successor of this inbox copies its rows
 	return made, in.confirm()
 }
 
@@ -211,6 +232,17 @@ func (in *Inbox) closeLedger() error {
 // LedgerID names the inbox's ledger: another collector that has it would take what was delivered
 // here for its own.
 func (in *Inbox) LedgerID() (spool.SpoolID, error) { return readLedgerID(in.dirs.relay) }
+
+// LedgerIDAt returns the id of the ledger of the inbox at path, which it neither locks nor changes.
+// The error is fs.ErrNotExist if there is no ledger.
+func LedgerIDAt(path string) (id spool.SpoolID, err error) {
+	relay, err := disk.Open(filepath.Join(path, relayDir))
+	if err != nil {
+		return id, err
+	}
+	defer func() { err = errors.Join(err, relay.Close()) }()
+	return readLedgerID(relay)
+}
 
 // lookupGroup returns the number of a group given by name or number; -1 for "".
 func lookupGroup(group string) (int, error) {

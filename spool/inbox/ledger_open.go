@@ -34,51 +34,54 @@ var (
 	metaTimes   = []byte("times")
 )
 
-// ledgerRemedy is what a person can do when a ledger can't be used.
-const ledgerRemedy = "restore it from where it went, or remove %s/" + ledgerIDFile +
-	" to start a new ledger: files that were delivered before may then be published again"
+// ledgerRemedy tells the operator how to replace an unusable ledger.
+const ledgerRemedy = "remove %s/" + ledgerIDFile + " to start a new ledger: files that were delivered before may then be published again"
 
-// openLedger opens the ledger of the directory .relay, or makes one where there
-// was none, unless it was open before in this process. made reports that.
+// prepareLedger verifies the ledger in the directory .relay. If there is none and mustExist is
+// false, it creates one and reports made. For fellBack see currentMeta.
 //
-// The id is kept twice, in ledger.db and beside it in ledger-id, so that a
-// ledger that went missing, or came from another inbox, is told from a first
-// start. Errors: ErrLedgerLost, ErrLedgerCorrupt, ErrLedgerVersion, ErrLocked.
-func openLedger(relay disk.Dir, again bool, setAside func(from disk.Dir, name, why string) error) (l *ledger, made bool, err error) {
+// The id is stored twice, in ledger.db and in ledger-id. That distinguishes a first start from a
+// ledger that is missing or belongs to another inbox.
+// Errors: ErrLedgerLost, ErrLedgerCorrupt, ErrLedgerVersion, ErrLocked.
+func prepareLedger(relay disk.Dir, mustExist bool, setAside func(from disk.Dir, name, why string) error) (made, fellBack bool, err error) {
 	id, err := readLedgerID(relay)
 	switch {
-	case errors.Is(err, fs.ErrNotExist) && again:
-		err = ledgerTrouble(ErrLedgerLost, relay, ledgerIDFile+" is gone")
+	case errors.Is(err, fs.ErrNotExist) && mustExist:
+		err = &spool.RemedyError{
+			Err:    fmt.Errorf("%w: %s: %w", ErrLedgerLost, relay.Path(), errLedgerIDGone),
+			Remedy: "restore the file, or restart the node to start a new ledger: files that were delivered before may then be published again",
+		}
 	case errors.Is(err, fs.ErrNotExist):
 		made, err = makeLedger(relay, setAside)
 	case err == nil:
-		err = checkLedger(relay, id)
+		fellBack, err = checkLedger(relay, id)
 	}
-	if err != nil {
-		return nil, false, err
-	}
-	l, err = openBolt(relay, ledgerFile, 0)
-	return l, made, err
+	return made, fellBack, err
 }
 
-// checkLedger reads the whole ledger and compares its id.
-func checkLedger(relay disk.Dir, id spool.SpoolID) error {
+// checkLedger reads the whole ledger and compares its id. For fellBack see currentMeta.
+func checkLedger(relay disk.Dir, id spool.SpoolID) (fellBack bool, err error) {
 	st, err := relay.Stat(ledgerFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		return ledgerTrouble(ErrLedgerLost, relay, "there is no "+ledgerFile)
+		return false, ledgerTrouble(ErrLedgerLost, relay, "there is no "+ledgerFile)
 	}
 	if err != nil {
-		return err
+		return false, err
 	}
-	have, _, err := inspectLedger(relay, st)
-	if err == nil && have != id {
-		return ledgerTrouble(ErrLedgerLost, relay, ledgerFile+" is that of another inbox")
+	found, err := inspectLedger(relay, st)
+	if err == nil && found.id != id {
+		return false, ledgerTrouble(ErrLedgerLost, relay, ledgerFile+" is that of another inbox")
 	}
-	return err
+	return found.fellBack, err
 }
 
+// ledgerTrouble returns an error of the given kind with its remedy.
 func ledgerTrouble(kind error, relay disk.Dir, what string) error {
-	return fmt.Errorf("%w: %s: %s; "+ledgerRemedy, kind, relay.Path(), what, relay.Path())
+	first := "restore the ledger, or "
+	if errors.Is(kind, ErrLedgerCorrupt) {
+		first = "check the disk, then "
+	}
+	return &spool.RemedyError{Err: fmt.Errorf("%w: %s: %s", kind, relay.Path(), what), Remedy: first + fmt.Sprintf(ledgerRemedy, relay.Path())}
 }
 
 // makeLedger makes a ledger where there is no ledger-id, and reports whether it had to. A
@@ -92,12 +95,12 @@ func makeLedger(relay disk.Dir, setAside func(from disk.Dir, name, why string) e
 	if err != nil {
 		return false, err
 	}
-	id, rows, err := inspectLedger(relay, st)
+	found, err := inspectLedger(relay, st)
 	switch {
 	case errors.Is(err, spool.ErrLocked) || errors.Is(err, ErrLedgerVersion):
 		return false, err
-	case err == nil && rows == 0:
-		return false, writeLedgerID(relay, id)
+	case err == nil && found.rows == 0 && !found.fellBack:
+		return false, writeLedgerID(relay, found.id)
 	}
 	if err := setAside(relay, ledgerFile, ledgerIDFile+" was removed: a new ledger was started"); err != nil {
 		return false, err
@@ -113,7 +116,7 @@ func createLedger(relay disk.Dir) error {
 	if err := disk.RemoveIfThere(relay, tmp); err != nil {
 		return err
 	}
-	l, err := openBolt(relay, tmp, os.O_CREATE|os.O_EXCL)
+	l, err := openBolt(relay, tmp, os.O_CREATE|os.O_EXCL, func(error) {})
 	if err != nil {
 		return err
 	}
@@ -176,70 +179,78 @@ func readLedgerID(relay disk.Dir) (spool.SpoolID, error) {
 }
 
 // openBolt opens the database below relay. With flags 0 it must exist: bbolt's
-// own O_CREATE would turn a ledger that vanished into an empty one.
-func openBolt(relay disk.Dir, name string, flags int) (*ledger, error) {
+// own O_CREATE would turn a ledger that vanished into an empty one. damaged is
+// called when a transaction finds the file damaged.
+func openBolt(relay disk.Dir, name string, flags int, damaged func(error)) (*ledger, error) {
 	db, err := guardedOpen(relay, name, flags, &bbolt.Options{
 		NoFreelistSync:  true,
 		FreelistType:    bbolt.FreelistMapType,
 		InitialMmapSize: ledgerMap,
-	})
+	}, damaged)
 	if err != nil {
 		return nil, err
 	}
-	return &ledger{db: db}, nil
+	return &ledger{db: db.bolt}, nil
 }
 
-// guardedOpen is bbolt.Open that panics over nothing. bbolt does so over a
-// broken page, and reading a mapped file faults where the disk fails.
-func guardedOpen(relay disk.Dir, name string, flags int, o *bbolt.Options) (db *bbolt.DB, err error) {
-	var f *os.File
-	defer faultsAsPanics()()
-	defer func() {
-		if broken := recover(); broken != nil {
-			err = errors.Join(ledgerTrouble(ErrLedgerCorrupt, relay, fmt.Sprint(broken)), f.Close()) // and so its lock
-		}
-	}()
+// guardedOpen is bbolt.Open that returns an error instead of panicking. See openBolt for damaged.
+func guardedOpen(relay disk.Dir, name string, flags int, o *bbolt.Options, damaged func(error)) (*guardedDB, error) {
+	g := &guardedDB{damaged: func(what string) error {
+		err := ledgerTrouble(ErrLedgerCorrupt, relay, what)
+		damaged(err)
+		return err
+	}}
 	o.Timeout = ledgerLockWait
 	o.OpenFile = func(name string, asked int, mode os.FileMode) (_ *os.File, err error) {
-		f, err = disk.OpenRaw(relay, name, asked&^os.O_CREATE|flags, mode)
-		return f, err
+		g.file, err = disk.OpenRaw(relay, name, asked&^os.O_CREATE|flags, mode)
+		return g.file, err
 	}
-	db, err = bbolt.Open(name, 0o600, o)
-	if err != nil {
-		return nil, boltError(relay, err)
+	err := g.guard(func() (err error) {
+		if g.bolt, err = bbolt.Open(name, 0o600, o); err != nil {
+			return boltError(relay, err)
+		}
+		return nil
+	})
+	if g.damage.Load() != nil { // bbolt closes the file after an error, but not after a panic
+		err = errors.Join(err, g.file.Close())
 	}
-	return db, nil
+	return g, err
 }
 
-// inspectLedger reads every page and row of ledger.db without changing it, and
-// returns its id and how many rows and marks it has.
-func inspectLedger(relay disk.Dir, st disk.Stat) (id spool.SpoolID, rows int, err error) {
-	// bbolt would lay out an empty file anew.
+// inspection is what inspectLedger finds.
+type inspection struct {
+	id       spool.SpoolID
+	rows     int  // including marks
+	fellBack bool // see currentMeta
+}
+
+// inspectLedger reads every page and row of ledger.db without changing it.
+func inspectLedger(relay disk.Dir, st disk.Stat) (found inspection, err error) {
+	// bbolt would initialize an empty file.
 	if !st.Mode.IsRegular() || st.Size == 0 {
-		return id, 0, ledgerTrouble(ErrLedgerCorrupt, relay, ledgerFile+" is empty or not a file")
+		return found, ledgerTrouble(ErrLedgerCorrupt, relay, ledgerFile+" is empty or not a file")
 	}
-	db, err := guardedOpen(relay, ledgerFile, 0, &bbolt.Options{ReadOnly: true})
+	f, err := relay.Open(ledgerFile)
 	if err != nil {
-		return id, 0, err
+		return found, err
+	}
+	found.fellBack, err = verifyPages(f, st.Size)
+	if err := errors.Join(err, f.Close()); err != nil {
+		return found, ledgerTrouble(ErrLedgerCorrupt, relay, err.Error())
+	}
+	db, err := guardedOpen(relay, ledgerFile, 0, &bbolt.Options{ReadOnly: true}, func(error) {})
+	if err != nil {
+		return found, err
 	}
 	err = db.View(func(tx *bbolt.Tx) (err error) {
-		defer faultsAsPanics()()
-		defer func() {
-			if broken := recover(); broken != nil {
-				err = fmt.Errorf("%v", broken)
-			}
-		}()
-		if tx.Size() > st.Size {
-			return fmt.Errorf("it is cut short: %d of %d bytes", st.Size, tx.Size())
-		}
-		id, rows, err = readAll(tx)
+		found.id, found.rows, err = readAll(tx)
 		return err
 	})
 	err = errors.Join(err, db.Close())
-	if err != nil && !errors.Is(err, ErrLedgerVersion) {
+	if err != nil && !errors.Is(err, ErrLedgerVersion) && !errors.Is(err, ErrLedgerCorrupt) {
 		err = ledgerTrouble(ErrLedgerCorrupt, relay, err.Error())
 	}
-	return id, rows, err
+	return found, err
 }
 
 func readAll(tx *bbolt.Tx) (id spool.SpoolID, rows int, err error) {
@@ -249,7 +260,10 @@ func readAll(tx *bbolt.Tx) (id spool.SpoolID, rows int, err error) {
 	}
 	version := meta.Get(metaVersion)
 	if len(version) != 1 || version[0] != ledgerVersion {
-		return id, 0, fmt.Errorf("%w: %d, this program knows %d", ErrLedgerVersion, first(version), ledgerVersion)
+		return id, 0, &spool.RemedyError{
+			Err:    fmt.Errorf("%w: %d, this program knows %d", ErrLedgerVersion, first(version), ledgerVersion),
+			Remedy: "run the newer version of bucket-relay that wrote the ledger",
+		}
 	}
 	if copy(id[:], meta.Get(metaID)) != len(id) {
 		return id, 0, errors.New("it has no id")

@@ -192,8 +192,8 @@ func (p *publisher) publishSpare(s *staging) bool {
 	return true
 }
 
-// passPanicOn has a panic end the process, as one in a group does. bbolt panics over a broken page and
-// keeps its lock; net/http would catch that, and leave the inbox hanging without a word.
+// passPanicOn makes a panic end the process, as a panic in the publisher's goroutine does. Otherwise
+// net/http would recover it, and the inbox would continue with a file in an unknown state.
 func passPanicOn() {
 	if broken := recover(); broken != nil {
 		go func(text string) { panic(text) }(fmt.Sprintf("%v\n%s", broken, debug.Stack()))

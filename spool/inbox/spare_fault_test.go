@@ -181,7 +181,7 @@ func TestSpareOutlastsItsRowInAFullInboxThatIsReplaced(t *testing.T) {
 	})
 }
 
-// bbolt panics over a broken page. The test runs itself, since the right end is that of the process.
+// The test runs its own binary, because the expected outcome is the end of the process.
 func TestPanicInTheCommitOfTheSpareEndsTheProcess(t *testing.T) {
 	const dirVar = "INBOX_TEST_PANIC"
 	if dir := os.Getenv(dirVar); dir != "" {

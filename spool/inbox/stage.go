@@ -1,6 +1,7 @@
 package inbox
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -56,6 +57,7 @@ type staging struct {
 	resumed bool  // some of them came before this staging
 	durable bool  // all n bytes are synced, and the file is closed
 	err     error // the first failure; nothing is written or synced after it
+	failure error // what Publish returned
 	ended   bool
 	doubts  uint64 // how many syncs of all had failed before its first byte
 
@@ -79,9 +81,11 @@ func (in *Inbox) stageNew(k itemKey, a spool.Arrival) (*staging, error) {
 		return s, nil // its first bytes decide
 	}
 	if err := s.create(); err != nil {
+		in.recordUpload(k, err)
 		return nil, err
 	}
 	if err := s.reserve(); err != nil {
+		in.recordUpload(k, err)
 		return nil, errors.Join(err, s.drop())
 	}
 	return s, nil
@@ -370,6 +374,7 @@ func (s *staging) end() {
 		p.spare.holder.CompareAndSwap(s, nil)
 		p.signal()
 	}
+	s.in.recordUpload(s.key, cmp.Or(s.failure, s.err))
 	s.in.index.release(s.key)
 	s.in.index.leave()
 }
@@ -386,6 +391,7 @@ func (s *staging) close() {
 // refuse sees to the bytes of an item that was not published. Its sender is told why;
 // what can't be kept comes again, and what can't be removed is a leftover.
 func (s *staging) refuse(why error) {
+	s.failure = why
 	switch {
 	case errors.Is(why, spool.ErrInDoubt): // the file may be PREPARED: only recovery may decide
 	case errors.Is(why, spool.ErrShort), errors.Is(why, spool.ErrFull), errors.Is(why, spool.ErrUnavailable):

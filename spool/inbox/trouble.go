@@ -2,6 +2,7 @@ package inbox
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"time"
 
@@ -30,7 +31,7 @@ func (p *publisher) syncFailed(err error) {
 
 // fail stops the inbox until comeBack succeeds. It may be called by anyone.
 func (p *publisher) fail(why error) {
-	if p.in.index.fail(why.Error()) {
+	if p.in.setCause(why) {
 		p.in.log.Debug("inbox takes no files", "err", why)
 	}
 	p.signal()
@@ -91,7 +92,7 @@ func (p *publisher) reopen() (published map[itemKey]row, err error) {
 	if err := in.closeLedger(); err != nil {
 		return nil, err
 	}
-	if _, err := in.openLedger(true); err != nil {
+	if err := in.reopenLedger(); err != nil {
 		return nil, err
 	}
 	if published, err = in.recover(p.life, false); err != nil {
@@ -100,6 +101,23 @@ func (p *publisher) reopen() (published map[itemKey]row, err error) {
 	in.index.fail("")
 	in.log.Debug("inbox takes files again")
 	return published, nil
+}
+
+// reopenLedger opens the ledger after a failure. It starts a new one only if the operator has removed
+// ledger-id after an earlier attempt asked for that. The caller has the publisher's turn.
+func (in *Inbox) reopenLedger() error {
+	made, err := in.openLedger(!in.ledgerUnusable)
+	if made {
+		in.warnForgot()
+	}
+	switch {
+	case err == nil:
+		in.ledgerUnusable = false
+	case errors.Is(err, errLedgerIDGone): // a job that removes old files may have done it
+	case errors.Is(err, ErrLedgerCorrupt), errors.Is(err, ErrLedgerLost):
+		in.ledgerUnusable = true
+	}
+	return err
 }
 
 // inDoubt ends a group of which it is not known how far it got. Nothing of it

@@ -1,0 +1,103 @@
+package inbox
+
+import (
+	"errors"
+	"io/fs"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// failureAge is how long repeated upload failures are reported after the last one. Senders retry
+// more often, so the report is steady while the cause lasts.
+const failureAge = 5 * time.Minute
+
+// ledgerFellBack is the warning for a ledger with a damaged meta page.
+const ledgerFellBack = "a meta page of the ledger was damaged, so its last transaction may be lost: " +
+	"the files that were published last are published again if their senders retry them; check the disk"
+
+// health holds the causes of an inbox's failures. Safe for concurrent use.
+type health struct {
+	cause    atomic.Pointer[error] // why the inbox stopped accepting files most recently
+	failure  atomic.Pointer[uploadFailure]
+	fellBack atomic.Bool
+}
+
+// uploadFailure is the last upload that failed with a disk error.
+type uploadFailure struct {
+	err       error
+	key       itemKey
+	at        time.Time
+	published int64 // the number of published files at that time
+	repeated  bool  // the previous failure was still current
+}
+
+// Unavailable returns a placeholder for an inbox that could not be opened. It rejects every upload
+// with spool.ErrUnavailable, and reports cause in Stats and Err. It holds no resources.
+// Follow and LedgerID must not be called on it.
+func Unavailable(cause error) *Inbox {
+	in := &Inbox{cfg: Config{Subdirectories: true}.withDefaults(), phase: closed, index: newIndex(), counts: &counts{}}
+	in.setCause(cause)
+	return in
+}
+
+// Err returns the error behind Stats.Reason, or nil if the inbox accepts files.
+func (in *Inbox) Err() error {
+	if cause := in.health.cause.Load(); cause != nil && in.index.trouble() != nil {
+		return *cause
+	}
+	return nil
+}
+
+// UploadErr returns the disk error with which uploads fail repeatedly, or nil. It reveals causes
+// that the inbox's own tests miss, such as a quota or an unwritable subdirectory.
+func (in *Inbox) UploadErr() error {
+	if f := in.currentFailure(); f != nil && f.repeated {
+		return f.err
+	}
+	return nil
+}
+
+// Warnings returns the events since the start that may cause duplicates.
+func (in *Inbox) Warnings() (warnings []string) {
+	if in.counts.forgot.Load() {
+		warnings = append(warnings, forgot)
+	}
+	if in.health.fellBack.Load() {
+		warnings = append(warnings, ledgerFellBack)
+	}
+	return warnings
+}
+
+// setCause makes the inbox reject files. It reports whether the cause has changed.
+func (in *Inbox) setCause(cause error) bool {
+	in.health.cause.Store(&cause)
+	return in.index.fail(cause.Error())
+}
+
+// currentFailure returns the last upload failure unless it is outdated. A published file proves
+// that the disk works, but not that the permissions for another file are right.
+func (in *Inbox) currentFailure() *uploadFailure {
+	f := in.health.failure.Load()
+	if f == nil || in.cfg.seams.now().Sub(f.at) > failureAge {
+		return nil
+	}
+	if f.published != in.counts.published.Load() && !errors.Is(f.err, fs.ErrPermission) {
+		return nil
+	}
+	return f
+}
+
+// recordUpload records how an upload ended. Only errors of the operating system count as failures.
+func (in *Inbox) recordUpload(k itemKey, err error) {
+	if _, isSystem := errors.AsType[syscall.Errno](err); isSystem &&
+		(errors.Is(err, spool.ErrIO) || errors.Is(err, spool.ErrFull) || errors.Is(err, spool.ErrInDoubt)) {
+		in.health.failure.Store(&uploadFailure{
+			err: err, key: k, at: in.cfg.seams.now(), published: in.counts.published.Load(), repeated: in.currentFailure() != nil,
+		})
+	} else if f := in.health.failure.Load(); f != nil && f.key == k && err == nil {
+		in.health.failure.CompareAndSwap(f, nil)
+	}
+}
