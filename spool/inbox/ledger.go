@@ -38,7 +38,7 @@ const (
 // ledger is the memory of what was published. Reads may run at any time, also
 // during a write; a write waits for the one before.
 type ledger struct {
-	db     *bbolt.DB
+	db     *guardedDB
 	commit func(write func() error) error // a seam of tests
 }
 

@@ -190,7 +190,7 @@ func openBolt(relay disk.Dir, name string, flags int, damaged func(error)) (*led
 	if err != nil {
 		return nil, err
 	}
-	return &ledger{db: db.bolt}, nil
+	return &ledger{db: db}, nil
 }
 
 // guardedOpen is bbolt.Open that returns an error instead of panicking. See openBolt for damaged.
