@@ -19,10 +19,10 @@ func TestTheManualHasTheLimits(t *testing.T) {
 		"Headers of a request":           fmt.Sprintf("%d KiB", l.MaxHeaderBytes>>10),
 		"Time for the headers":           l.ReadHeaderTimeout.String(),
 		"Time without a request":         l.IdleTimeout.String(),
-		"Requests that wait for news":    fmt.Sprint(maxPolls),
+		"Long-polling requests":          fmt.Sprint(maxPolls),
 		"Body of an admin request":       fmt.Sprintf("%d MiB", maxAdminBody>>20),
 		"Snapshot":                       fmt.Sprintf("%d MiB", maxSnapshot>>20),
-		"Set-aside files in one answer":  fmt.Sprint(MaxDeadPage),
+		"Dead letters in one response":   fmt.Sprint(MaxDeadPage),
 		"Pattern of `cluster set --key`": fmt.Sprintf("%d bytes", maxKeyExpr),
 	} {
 		if row := "| " + limit + " | " + value + " |"; !strings.Contains(string(page), row) {

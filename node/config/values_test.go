@@ -111,7 +111,7 @@ func TestTheManualHasTheLimits(t *testing.T) {
 		fmt.Sprintf("| Expression in `nexthop` | %d KiB |", routing.MaxExpressionBytes>>10),
 		fmt.Sprintf("| Name | %d bytes |", spool.MaxNameBytes),
 		fmt.Sprintf("(services.md#directories) | %d bytes |", spool.MaxPathBytes),
-		fmt.Sprintf("| Directories that a file lies in | %d |", spool.MaxDepth),
+		fmt.Sprintf("| Directories in a path | %d |", spool.MaxDepth),
 	} {
 		if !strings.Contains(string(page), row) {
 			t.Errorf("the manual lacks %s", row)
