@@ -10,9 +10,12 @@ import (
 	"time"
 )
 
-// apply changes the state by one command. On an error the state is as it was.
+// apply changes the state by one command. An error leaves all but the level unchanged.
 // It has no clock, no randomness and no input but the state and the command.
 func (s *state) apply(index uint64, c Command) (Result, error) {
+	if level := c.Level(); level >= LevelHandover {
+		s.minLevel = max(s.minLevel, level) // even if the command fails, because it stays in the log
+	}
 	switch b := c.Body.(type) {
 	case NetworkInit:
 		return s.networkInit(b)
@@ -26,6 +29,8 @@ func (s *state) apply(index uint64, c Command) (Result, error) {
 		return s.collectorState(index, b)
 	case CollectorDelete:
 		return s.collectorDelete(index, b)
+	case CollectorReplace:
+		return s.collectorReplace(index, c.Time, b)
 	case Heartbeat:
 		return s.heartbeat(c.Time, b)
 	case NodePut:

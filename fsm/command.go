@@ -14,7 +14,7 @@ import (
 
 // Command is one change of the replicated state, as a node proposes it. The
 // proposer chooses everything that the state cannot know: ids, times and random
-// values. Body is one of the body types of this file and of token.go, by value.
+// values. Body is one of the body types of this package, by value.
 //
 // Every command with an error leaves the state as it was, and every command that
 // asks for what is so already succeeds with Result.Changed false. Beside the
@@ -41,17 +41,18 @@ type Kind byte
 
 // The kinds of command.
 const (
-	KindNetworkInit     Kind = 1
-	KindClusterPut      Kind = 2
-	KindClusterDelete   Kind = 3
-	KindCollectorPut    Kind = 4
-	KindCollectorState  Kind = 5
-	KindCollectorDelete Kind = 6
-	KindHeartbeat       Kind = 7
-	KindNodePut         Kind = 8
-	KindNodeDelete      Kind = 9
-	KindTokenPut        Kind = 10
-	KindTokenRevoke     Kind = 11
+	KindNetworkInit      Kind = 1
+	KindClusterPut       Kind = 2
+	KindClusterDelete    Kind = 3
+	KindCollectorPut     Kind = 4
+	KindCollectorState   Kind = 5
+	KindCollectorDelete  Kind = 6
+	KindHeartbeat        Kind = 7
+	KindNodePut          Kind = 8
+	KindNodeDelete       Kind = 9
+	KindTokenPut         Kind = 10
+	KindTokenRevoke      Kind = 11
+	KindCollectorReplace Kind = 12
 )
 
 // NetworkInit gives the network its id. The first one holds; others change nothing.
@@ -292,6 +293,8 @@ func decodeBody(kind Kind, raw []byte) (Body, error) {
 		return bodyOf[TokenPut](raw)
 	case KindTokenRevoke:
 		return bodyOf[TokenRevoke](raw)
+	case KindCollectorReplace:
+		return bodyOf[CollectorReplace](raw)
 	}
 	return nil, fmt.Errorf("kind %d", kind)
 }

@@ -28,7 +28,8 @@ var samples = map[string]Body{
 	"10-token-put": TokenPut{Token{
 		ID: "0011223344556677", Scopes: []string{"read", "send:*"}, MadeMS: noon.UnixMilli(), ExpiresMS: noon.Add(time.Hour).UnixMilli(), By: "n1", Revoked: true,
 	}},
-	"11-token-revoke": TokenRevoke{ID: "0011223344556677"},
+	"11-token-revoke":      TokenRevoke{ID: "0011223344556677"},
+	"12-collector-replace": CollectorReplace{ID: "i", Node: "old", Successor: CollectorPut{ID: "i", Cluster: "c", Node: "n", Address: "10.0.0.1"}},
 }
 
 func sampleCommand(b Body) Command {
@@ -94,7 +95,7 @@ func TestDecodeTakesNothingThatItDoesNotKnow(t *testing.T) {
 		"less than a header":        sign(KindNodeDelete, 1, "")[:5],
 		"no payload":                sign(KindNodeDelete, 1, ""),
 		"kind 0":                    sign(0, 1, good),
-		"a kind of the future":      sign(KindTokenRevoke+1, 1, good),
+		"a kind of the future":      sign(KindCollectorReplace+1, 1, good),
 		"version 0":                 sign(KindNodeDelete, 0, good),
 		"a version of the future":   sign(KindNodeDelete, 2, good),
 		"data after the end":        sign(KindNodeDelete, 1, good+"{}"),

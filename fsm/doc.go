@@ -39,7 +39,7 @@
 //
 // Records stand in this order, and none stands twice:
 //
-//	  1 header     applied, network_id, table_index       exactly one
+//	  1 header     applied, network_id, table_index, …    exactly one
 //	  2 cluster    name, mode, key, failover_after_ms     by name
 //	  3 collector  id, cluster, node, address, port, …    by cluster and id
 //	  4 node       id, name, http                         by id

@@ -99,6 +99,21 @@ func (f *FSM) Changed() <-chan struct{} {
 	return f.changed
 }
 
+// Collector looks up a collector by its id. Unlike View, it copies nothing after a change.
+func (f *FSM) Collector(id CollectorID) (Collector, bool) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	return f.s.collector("", id)
+}
+
+// CollectorAt looks up the collector at an address and port.
+func (f *FSM) CollectorAt(address string, port int) (Collector, bool) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	id, _ := f.s.index.at(plainHost(address), port)
+	return f.s.collector("", id)
+}
+
 // Beats returns what is known of the heartbeats of every external collector.
 func (f *FSM) Beats() map[CollectorID]Beat {
 	f.mu.RLock()

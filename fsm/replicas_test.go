@@ -54,6 +54,9 @@ var anyBody = rapid.Custom(func(t *rapid.T) Body {
 	}
 	if rapid.Bool().Draw(t, "known id") {
 		b.ID = anyID.Draw(t, "id")
+		if rapid.IntRange(0, 3).Draw(t, "replace") == 0 {
+			return CollectorReplace{ID: anyID.Draw(t, "old id"), Node: anyNode.Draw(t, "old node"), Successor: b}
+		}
 	} else {
 		b.NewID = anyID.Draw(t, "new id")
 	}

@@ -175,6 +175,10 @@ func (p *parser) header(raw []byte) error {
 	if h.TableIndex > h.Applied {
 		return fmt.Errorf("table of index %d in a state of index %d", h.TableIndex, h.Applied)
 	}
+	if h.MinLevel != 0 && h.MinLevel != LevelHandover {
+		return fmt.Errorf("unknown level %d", h.MinLevel)
+	}
+	p.s.minLevel = h.MinLevel
 	p.s.applied, p.s.networkID, p.s.tableIndex, p.s.byToken = h.Applied, h.NetworkID, h.TableIndex, h.ByToken
 	return nil
 }
@@ -325,8 +329,9 @@ type Target struct {
 	Beats map[CollectorID]Beat
 	// Tokens are known beside those of the snapshot, which may be older than a revocation.
 	Tokens []Token
-	// ByToken is that of the View.
-	ByToken bool
+	// ByToken and MinLevel are those of the View.
+	ByToken  bool
+	MinLevel int
 }
 
 // CopySnapshot writes the snapshot in r to w for a network that takes over another
@@ -344,6 +349,7 @@ func CopySnapshot(w io.Writer, r io.Reader, to Target) error {
 		}
 	}
 	s.networkID, s.applied, s.tableIndex, s.byToken = to.NetworkID, to.Index, to.Index, s.byToken || to.ByToken
+	s.minLevel = max(s.minLevel, to.MinLevel)
 	_, err = s.freeze().write(w)
 	return err
 }

@@ -68,7 +68,7 @@ func (z frozen) write(to io.Writer) (sum [sha256.Size]byte, err error) {
 	buf := bufio.NewWriterSize(io.MultiWriter(to, hash), 64<<10)
 	w := recordWriter{buf: buf}
 	w.raw([]byte(snapshotMagic + string(rune(snapshotVersion))))
-	w.put(recordHeader, headerRecord{z.Applied, z.NetworkID, z.Table.Index, z.ByToken})
+	w.put(recordHeader, headerRecord{z.Applied, z.NetworkID, z.Table.Index, z.ByToken, z.MinLevel})
 	for _, name := range z.Table.Names() {
 		w.put(recordCluster, clusterRecordOf(z.Table.Clusters[name]))
 	}
@@ -150,7 +150,8 @@ type headerRecord struct {
 	Applied    uint64 `json:"applied"`
 	NetworkID  string `json:"network_id"`
 	TableIndex uint64 `json:"table_index"`
-	ByToken    bool   `json:"by_token,omitempty"` // see View
+	ByToken    bool   `json:"by_token,omitempty"`  // see View
+	MinLevel   int    `json:"min_level,omitempty"` // see View
 }
 
 type clusterRecord struct {

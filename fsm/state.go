@@ -34,6 +34,7 @@ type View struct {
 	Nodes     []Node  // sorted by id
 	Tokens    []Token // likewise; a token that ended long ago is in none
 	ByToken   bool    // a collector was registered with a token once; see Level
+	MinLevel  int     // highest level of any command so far, from LevelHandover on; otherwise 0
 }
 
 // state is what the commands change, in place: nobody else sees it. Views get
@@ -48,6 +49,7 @@ type state struct {
 	nodes      []Node  // sorted by id; replaced, never changed: views share it
 	tokens     []Token // likewise
 	byToken    bool    // see View
+	minLevel   int     // see View
 	beats      map[CollectorID]Beat
 	requests   *requests
 	index      index
@@ -91,7 +93,7 @@ func (s *state) show() {
 
 // view gives what show brought up to date.
 func (s *state) view() View {
-	return View{Applied: s.applied, NetworkID: s.networkID, Table: s.shown, Nodes: s.nodes, Tokens: s.tokens, ByToken: s.byToken}
+	return View{Applied: s.applied, NetworkID: s.networkID, Table: s.shown, Nodes: s.nodes, Tokens: s.tokens, ByToken: s.byToken, MinLevel: s.minLevel}
 }
 
 // touch notes that a cluster was changed by the command at an index.

@@ -37,6 +37,7 @@ func (TokenRevoke) kind() Kind { return KindTokenRevoke }
 const (
 	LevelTokens          = 2 // knows tokens
 	LevelCollectorTokens = 3 // knows with which token a collector was registered
+	LevelHandover        = 4 // knows CollectorReplace and View.MinLevel
 )
 
 // Level is what a program has to understand to apply the command; 0: every program does.
@@ -44,6 +45,8 @@ func (c Command) Level() int {
 	switch b := c.Body.(type) {
 	case TokenPut, TokenRevoke:
 		return LevelTokens
+	case CollectorReplace:
+		return LevelHandover
 	case CollectorPut:
 		if b.Token != "" {
 			return LevelCollectorTokens
@@ -56,6 +59,8 @@ func (c Command) Level() int {
 // stays up once it has risen, as the log still has the commands: only a new token drops old ones.
 func (v View) Level() int {
 	switch {
+	case v.MinLevel > 0:
+		return v.MinLevel
 	case v.ByToken:
 		return LevelCollectorTokens
 	case len(v.Tokens) > 0:

@@ -5,6 +5,7 @@ import (
 	"os"
 	"slices"
 	"testing"
+	"time"
 )
 
 // idsOf lists the collectors of a cluster, as a node's table has them.
@@ -51,22 +52,21 @@ func (n *node) awaitCollectorsOf(other *node, count int) {
 }
 
 // A node that comes back without its data directory collects under the ids that
-// its collectors had, so what waited for them arrives.
+// its collectors had, and misses no file of a cluster of mode all.
 func TestWipedNodeTakesOverItsCollectors(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	out, in := w.outbox("out", "c"), w.netInbox("", "c")
-	fixed := w.netInbox("", "d")
+	near, fixed := w.netInbox("", "c"), w.netInbox("", "d")
 	fixed.port = freePort(t)
-	nodes := []*node{w.member("n1", out), w.member("n2", in, fixed, w.netInbox("", "twins"), w.netInbox("", "twins")), w.member("n3")}
+	nodes := []*node{w.member("n1", out, near), w.member("n2", in, fixed, w.netInbox("", "twins"), w.netInbox("", "twins")), w.member("n3")}
 	together(nodes...)
 	startAll(nodes...)
-	c, d, twins := nodes[0].awaitIDs("c", 1), nodes[0].awaitIDs("d", 1), nodes[0].awaitIDs("twins", 2)
-	relayed(t, out, []*inbox{in}, 10)
+	c, d, twins := nodes[0].awaitIDs("c", 2), nodes[0].awaitIDs("d", 1), nodes[0].awaitIDs("twins", 2)
+	relayed(t, out, []*inbox{in, near}, 10)
 
 	nodes[1].kill()
-	s := newSamples(5)
-	newProducer(t, out.dir, s).drop(20)
+	check := streamFiles(t, out, 50*time.Millisecond)
 	nodes[1].wipe()
 	nodes[1].start()
 	nodes[0].awaitCollectorsOf(nodes[1], 4)
@@ -75,10 +75,7 @@ func TestWipedNodeTakesOverItsCollectors(t *testing.T) {
 			t.Errorf("cluster %s has %v, and had %v", cluster, got, was)
 		}
 	}
-	r := readInbox(t, in.dir, takeAll)
-	r.await(patienceLimit, s.made())
-	r.check(s.made())
-	out.awaitEmpty(patienceLimit)
+	check(near, in)
 	nodes[1].awaitReady()
 }
 
@@ -86,19 +83,20 @@ func TestWipedNodeTakesOverItsCollectors(t *testing.T) {
 func TestWipedClientTakesOverItsCollector(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	out, in := w.outbox("out", "far"), w.netInbox("", "far")
-	home := w.member("home", out)
+	out, near, in := w.outbox("out", "far"), w.netInbox("", "far"), w.netInbox("", "far")
+	home := w.member("home", out, near)
 	home.startReady()
 	far := w.client("far", []*node{home}, in)
 	far.startReady()
-	was := home.awaitIDs("far", 1)
-	relayed(t, out, []*inbox{in}, 10)
+	was := home.awaitIDs("far", 2)
+	relayed(t, out, []*inbox{in, near}, 10)
 	far.kill()
 	far.wipe()
+	check := streamFiles(t, out, 20*time.Millisecond)
 	far.start()
 	home.awaitCollectorsOf(far, 1)
 	if got := home.idsOf("far"); !slices.Equal(got, was) {
 		t.Errorf("it is %v, was %v", got, was)
 	}
-	relayed(t, out, []*inbox{in}, 10)
+	check(near, in)
 }

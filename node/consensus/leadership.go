@@ -97,7 +97,12 @@ func (l leading) Look() (voters.State, error) {
 	view := l.FSM().View()
 	s := voters.State{
 		NetworkID: view.NetworkID, Servers: servers, Index: index, Nodes: view.Nodes, Level: view.Level(),
-		Contacts: make(map[string]voters.Contact),
+		Contacts: make(map[string]voters.Contact), Collecting: make(map[string]bool),
+	}
+	for _, cluster := range view.Table.Clusters {
+		for _, c := range cluster.Collectors {
+			s.Collecting[c.Node] = true
+		}
 	}
 	for _, h := range l.survey() {
 		s.Contacts[h.ID] = voters.Contact{Recent: l.recent(h), Lag: h.Lag}
@@ -122,6 +127,6 @@ func (l leading) Do(ctx context.Context, a voters.Action, index uint64) error {
 	default:
 		panic(fmt.Sprintf("consensus: no such step: %s", a.Step))
 	}
-	_, err := l.apply(ctx, fsm.Command{Body: body})
+	_, err := l.apply(ctx, nil, fsm.Command{Body: body})
 	return err
 }

@@ -116,6 +116,10 @@ func (p *Peer) Answer(q voters.Query) voters.Answer { return p.bootstrapper.Answ
 // id: refused, not yet ready, spare. It is empty on a node that does not lead.
 func (p *Peer) Reasons() map[string]string { return p.loop.Reasons() }
 
+// Successor returns the id of the member that replaces a dead node of the same name. It
+// returns "" while the dead node is still a raft server, and on a node that is not the leader.
+func (p *Peer) Successor(id string) string { return p.loop.Successor(id) }
+
 // Failed yields the error that the node must stop for, once: the state machine met
 // a command it does not know, the disk failed (ErrDisk), or raft is stuck
 // (ErrStuck). Until it stops, the peer takes part in nothing.

@@ -26,6 +26,13 @@ const proposeTimeout = 750 * time.Millisecond
 // is told what came of it. Errors of fsm: c was refused, on all replicas alike. ErrOutdated
 // for a command that some server would not understand.
 func (p *Peer) Propose(ctx context.Context, c fsm.Command) (fsm.Result, error) {
+	return p.ProposeAfter(ctx, nil, c)
+}
+
+// ProposeAfter is Propose, but first appends another command without waiting for its commit, so
+// that replicas apply both in quick succession. The outcome of first is discarded. It may be nil,
+// and every version must understand it.
+func (p *Peer) ProposeAfter(ctx context.Context, first fsm.Body, c fsm.Command) (fsm.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.times(proposeTimeout))
 	defer cancel()
 	if err := p.mayLead(); err != nil {
@@ -36,11 +43,11 @@ func (p *Peer) Propose(ctx context.Context, c fsm.Command) (fsm.Result, error) {
 		return fsm.Result{}, err
 	}
 	defer done()
-	return p.apply(ctx, c)
+	return p.apply(ctx, first, c)
 }
 
-// apply is Propose without a bound of its own.
-func (p *Peer) apply(ctx context.Context, c fsm.Command) (fsm.Result, error) {
+// apply is ProposeAfter without a timeout.
+func (p *Peer) apply(ctx context.Context, first fsm.Body, c fsm.Command) (fsm.Result, error) {
 	if err := p.mayLead(); err != nil {
 		return fsm.Result{}, err
 	}
@@ -52,6 +59,11 @@ func (p *Peer) apply(ctx context.Context, c fsm.Command) (fsm.Result, error) {
 	}
 	var applied raft.ApplyFuture
 	err := p.engine.asks.await(ctx, func() raft.Future {
+		if first != nil {
+			if f, ok := p.enqueue(ctx, fsm.Command{ReqID: p.cfg.NewID(), Actor: c.Actor, Body: first}).(failed); ok {
+				return f
+			}
+		}
 		f := p.enqueue(ctx, c)
 		if a, ok := f.(raft.ApplyFuture); ok {
 			applied = a

@@ -122,7 +122,7 @@ func (p *Peer) takeIn(b []byte, index uint64, force bool) ([]byte, fsm.View, err
 	}
 	var changed bytes.Buffer
 	now := p.machine.View()
-	to := fsm.Target{NetworkID: ours, Index: index, Beats: p.machine.Beats(), Tokens: now.Tokens, ByToken: now.ByToken}
+	to := fsm.Target{NetworkID: ours, Index: index, Beats: p.machine.Beats(), Tokens: now.Tokens, ByToken: now.ByToken, MinLevel: now.MinLevel}
 	for _, c := range now.Table.Clusters {
 		to.Collectors = append(to.Collectors, c.Collectors...)
 	}

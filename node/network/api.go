@@ -120,13 +120,16 @@ func (n *Network) checkCluster(b fsm.CollectorPut) error {
 		httpapi.ErrConflict, b.ID, old.HostPort(), old.Cluster)
 }
 
-// replaceUnproved makes room for a client node that got its first token: until then it had another
-// id, which nobody can prove to be his, so the table would not give it its collectors.
+// replaceUnproved deletes the collector that a client node had before its first token, if the
+// leader is too old to hand it over.
 func (n *Network) replaceUnproved(ctx context.Context, b fsm.CollectorPut) error {
+	m, _ := n.parts()
+	if m == nil || httpapi.Forwarded(ctx) || !keyring.IsClient(b.Node) || m.ledByOld(fsm.LevelHandover) == nil {
+		return nil
+	}
 	table, _ := n.tables.get()
 	old, known := table.Collector(b.ID)
-	if !known || httpapi.Forwarded(ctx) || !keyring.IsClient(b.Node) || old.Cluster != b.Cluster ||
-		!old.External || old.Node == "" || keyring.IsClient(old.Node) {
+	if !known || !isFirstToken(b, old) {
 		return nil
 	}
 	err := n.DeleteCollector(ctx, string(old.Cluster), string(old.ID))

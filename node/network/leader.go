@@ -37,7 +37,7 @@ func (n *Network) write(ctx context.Context, body fsm.Body, call func(context.Co
 	}
 	cmd := fsm.Command{ReqID: id, Actor: m.cfg.Name, Body: body}
 	err = m.atLeader(ctx, id, func(ctx context.Context) (err error) {
-		res, err = m.peer.Propose(ctx, cmd)
+		res, err = m.propose(ctx, cmd)
 		return err
 	}, call)
 	return res, err

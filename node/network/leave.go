@@ -56,7 +56,12 @@ func (n *Network) RemoveMember(ctx context.Context, node string) error {
 		return fmt.Errorf("%w: node %s is alive and would come back: tell it to leave instead", httpapi.ErrConflict, node)
 	}
 	err = m.longAtLeader(ctx,
-		func(ctx context.Context) error { return m.peer.Remove(ctx, id) },
+		func(ctx context.Context) error {
+			if err := m.handOverClaimed(ctx, id); err != nil {
+				return err
+			}
+			return m.peer.Remove(ctx, id)
+		},
 		func(ctx context.Context, c *httpapi.Client) error { return c.RemoveMember(ctx, id) })
 	if err == nil {
 		m.pool.Forget(id)

@@ -27,7 +27,7 @@ import (
 
 // commandLevel is the highest version of the replicated commands that this
 // program understands. It is gossiped, so that later versions know when all do.
-const commandLevel = fsm.LevelCollectorTokens
+const commandLevel = fsm.LevelHandover
 
 // probeVersion is that of the question that nodes put to each other before they form a network.
 // Those of another one refuse, so it stays as long as old and new nodes can form one together.
@@ -51,6 +51,8 @@ type member struct {
 	answered atomic.Value // map[fsm.CollectorID]time.Time: when collectors without heartbeats did last
 
 	follower *follower // asks for the table while raft does not bring it
+	claims   claims    // used while this node is the leader
+	gaps     gapFilter // owned by stateLoop
 
 	ctx  context.Context // ends when close begins
 	stop context.CancelFunc

@@ -3,15 +3,17 @@ package network
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 )
 
 // stateLoop tells gossip, the node and the log what raft says, at every change.
 func (m *member) stateLoop() {
-	known, leader := map[string]bool{}, ""
+	known, leader := map[string]string{}, ""
 	for {
 		// The channels are taken before the state is read: a change between is
 		// seen at the next turn.
@@ -24,7 +26,10 @@ func (m *member) stateLoop() {
 			leader = st.LeaderID
 			m.log.Info("the network has a leader", "leader", cmp.Or(m.leaderName(), leader), "term", st.Term)
 		}
-		known = m.takeView(known)
+		var release <-chan time.Time
+		if wait := m.takeView(known); wait > 0 {
+			release = time.After(wait)
+		}
 		select {
 		case <-m.ctx.Done():
 			return
@@ -33,6 +38,7 @@ func (m *member) stateLoop() {
 			return
 		case <-peer:
 		case <-table:
+		case <-release:
 		}
 	}
 }
@@ -44,26 +50,40 @@ func (n *Network) TellKeys() {
 	}
 }
 
-// takeView takes over the table as raft has it, and forgets in gossip the
-// nodes that were removed from the network since the last call.
-func (m *member) takeView(known map[string]bool) map[string]bool {
+// takeView publishes raft's table, and makes gossip forget the nodes that were removed since the
+// last call. known maps the ids of the catalogue to names, and takeView updates it. If the table
+// is withheld during a handover, takeView returns when to try again.
+func (m *member) takeView(known map[string]string) (wait time.Duration) {
 	view := m.peer.FSM().View()
 	if view.NetworkID != "" { // first: uploaders say for which network they take the table
 		if err := m.joined(view.NetworkID); err != nil {
 			m.log.Error("network can't be noted, another one would be taken for it after a restart", "err", err)
 		}
 	}
+	current, _ := m.tables.get()
+	wait = m.gaps.delay(current, view.Table, time.Now(), func(c fsm.Collector) time.Duration {
+		if !m.hasOlderMembers() {
+			return 0
+		}
+		return expectedGap(c, known[c.Node], m.pool.Members())
+	})
+	if wait > 0 {
+		m.tables.withhold(view.Table)
+		return wait
+	}
 	m.tables.offer(view.Table)
-	now := make(map[string]bool, len(view.Nodes))
+	now := make(map[string]string, len(view.Nodes))
 	for _, n := range view.Nodes {
-		now[n.ID] = true
+		now[n.ID] = n.Name
 	}
 	for id := range known {
-		if !now[id] {
+		if _, listed := now[id]; !listed {
 			m.pool.Forget(id)
+			delete(known, id)
 		}
 	}
-	return now
+	maps.Copy(known, now)
+	return 0
 }
 
 // joined notes on disk which network this is, the first time that it is known.

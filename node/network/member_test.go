@@ -84,6 +84,7 @@ func TestNetworkOfThree(t *testing.T) {
 	t.Run("hands leadership over", f.testTransfer)
 	t.Run("goes back to a snapshot", f.testSnapshot)
 	t.Run("knows whose token registered a collector", f.testTokens)
+	t.Run("hands collectors over", f.testHandover)
 	t.Run("lets nodes go", f.testRemoveAndLeave)
 }
 

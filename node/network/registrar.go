@@ -186,7 +186,7 @@ func (r *registrar) loop(ctx context.Context) {
 		}
 		if err != nil {
 			r.fail(err)
-			sleep(ctx, pause)
+			r.backOff(ctx, pause, err)
 			pause = min(2*pause, registerPauseMax)
 			continue
 		}
@@ -201,6 +201,22 @@ func (r *registrar) loop(ctx context.Context) {
 			pause = min(2*pause, registerPauseMax)
 		}
 	}
+}
+
+// backOff waits before the next attempt. After a conflict it returns as soon as the table no
+// longer has the id under another node, because files bypass the collector from then on.
+func (r *registrar) backOff(ctx context.Context, pause time.Duration, cause error) {
+	ctx, cancel := context.WithTimeout(ctx, pause)
+	defer cancel()
+	blocked := func() bool {
+		c, listed := r.tables.newest().Collector(r.has.ID)
+		return listed && c.Node != r.nodeID
+	}
+	if !errors.Is(cause, httpapi.ErrConflict) || !blocked() {
+		<-ctx.Done()
+		return
+	}
+	r.tables.await(ctx, func(fsm.Table) bool { return !blocked() })
 }
 
 // register makes the collector known once, and opens it where it is given a port.

@@ -26,6 +26,7 @@ type tableStore struct {
 
 	mu          sync.Mutex
 	table       fsm.Table
+	withheld    fsm.Table                     // a newer table that gapFilter delays
 	unreachable map[string]bool               // nodes, as gossip says; replaced as a whole
 	absent      map[fsm.CollectorID]time.Time // external collectors that missed their heartbeats, by the time of the last; replaced as a whole
 	absents     uint64                        // counts the changes of absent
@@ -94,6 +95,26 @@ func (s *tableStore) offer(t fsm.Table) bool {
 	}
 	s.setLocked(t)
 	return true
+}
+
+// withhold notes a table that uploaders must not see yet, and wakes the registrars that wait for it.
+func (s *tableStore) withhold(t fsm.Table) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if t.Index > s.withheld.Index {
+		s.withheld = t
+		s.tellLocked()
+	}
+}
+
+// newest returns the latest table, even if it is withheld.
+func (s *tableStore) newest() fsm.Table {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.withheld.Index > s.table.Index {
+		return s.withheld
+	}
+	return s.table
 }
 
 // replace takes over a table whatever its index is: that of another network, or

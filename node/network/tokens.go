@@ -13,8 +13,10 @@ import (
 )
 
 // IsRevoked reports whether the network refuses a token, as far as this node knows.
-func (n *Network) IsRevoked(id string) bool {
-	t, _ := n.tables.get()
+func (n *Network) IsRevoked(id string) bool { return n.tables.isRevoked(id) }
+
+func (s *tableStore) isRevoked(id string) bool {
+	t, _ := s.get()
 	_, found := slices.BinarySearch(t.Revoked, id)
 	return found
 }

@@ -200,7 +200,7 @@ func (s *situation) deleteNodes() []Action {
 		switch {
 		case s.member[n.ID].Leaving:
 			why = "it leaves"
-		case s.replaced(n.ID):
+		case s.replaced(n.ID) && s.handedOver(n.ID):
 			why = "a new node has its name"
 		case s.deadFor(n.ID) >= s.policy.DeadAfter:
 			why = fmt.Sprintf("dead for %s", s.policy.DeadAfter)

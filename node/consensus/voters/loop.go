@@ -45,7 +45,8 @@ type Loop struct {
 	Raft    Raft
 	Logger  *slog.Logger
 
-	reasons atomic.Pointer[map[string]string] // nil while it does not run
+	reasons    atomic.Pointer[map[string]string] // nil while it does not run
+	successors atomic.Pointer[map[string]string] // likewise
 
 	// Of the goroutine that is in Run.
 	memory memory
@@ -75,6 +76,7 @@ func (l *Loop) Reasons() map[string]string {
 func (l *Loop) Run(ctx context.Context) {
 	l.memory, l.failed = nil, nil
 	defer l.reasons.Store(nil)
+	defer l.successors.Store(nil)
 	for l.Raft.Barrier(ctx) != nil {
 		select {
 		case <-time.After(lookAgain):
@@ -120,8 +122,9 @@ func (l *Loop) step(ctx context.Context) (wait time.Duration, more bool) {
 	s := newSituation(time.Now(), l.Self, l.Policy, l.Members.Members(), state)
 	l.memory.remember(s)
 	s.judge()
-	reasons := s.reasons()
+	reasons, successors := s.reasons(), s.successors()
 	l.reasons.Store(&reasons)
+	l.successors.Store(&successors)
 	if next, ok := l.choose(s); ok {
 		l.act(ctx, next, state.Index)
 		return 0, true

@@ -40,12 +40,13 @@ type Server struct {
 
 // State is what raft and the replicated state say at one moment, on the leader.
 type State struct {
-	NetworkID string             // as committed; empty until the network has one
-	Servers   []Server           // the latest configuration
-	Index     uint64             // of the configuration that is in force; 0: not known
-	Contacts  map[string]Contact // of the servers, by id
-	Nodes     []fsm.Node         // the catalogue
-	Level     int                // that a program must have to be a server; 0: any
+	NetworkID  string             // as committed; empty until the network has one
+	Servers    []Server           // the latest configuration
+	Index      uint64             // of the configuration that is in force; 0: not known
+	Contacts   map[string]Contact // of the servers, by id
+	Nodes      []fsm.Node         // the catalogue
+	Collecting map[string]bool    // ids of the nodes that own collectors
+	Level      int                // that a program must have to be a server; 0: any
 }
 
 // Contact is how a server answers the leader.

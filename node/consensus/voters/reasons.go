@@ -83,7 +83,7 @@ func (s *situation) underWay() bool {
 			return true
 		case in && id != s.self && dead == 0 && (!s.keepsUp(id) || !server.Voter && !slices.Contains(s.standbys, id)):
 			return true
-		case server.Voter && m.Leaving:
+		case server.Voter && m.Leaving, s.memory[id].handover.successor != "":
 			return true
 		}
 	}

@@ -23,6 +23,12 @@ const (
 	// hopelessAfter is how long a nonvoter that never answers keeps another
 	// node from being tried in its place.
 	hopelessAfter = time.Minute
+	// startGrace is how long the collectors of a replaced node wait for a successor that has
+	// registered no collector yet. It may still be opening its spools.
+	startGrace = 10 * time.Minute
+	// claimGrace is how long they wait once the successor has registered a collector. It
+	// repeats its other registrations at least every 5 s.
+	claimGrace = 15 * time.Second
 	// maxLag is how many log entries a server may lack and still keep up, as in
 	// Consul's autopilot.
 	maxLag = 250
@@ -89,6 +95,7 @@ func (s *situation) judge() {
 		}
 	}
 	s.standbys = s.chooseStandbys()
+	s.trackHandovers()
 }
 
 // alive reports what gossip says; the leader itself is alive.
@@ -208,6 +215,7 @@ type absence struct {
 	deadSince   time.Time // neither does
 	heard       time.Time // last time that it was no living nonvoter without an answer
 	silentSince time.Time // it is one
+	handover    handover
 }
 
 // remember takes in what the leader sees now, and completes s with what it has missed

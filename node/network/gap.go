@@ -1,0 +1,85 @@
+package network
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/membership"
+)
+
+const (
+	// memberGap is how long a replaced member may take to register a collector again after an
+	// older leader has deleted it.
+	memberGap = registerPauseMax + time.Second
+	// clientGap is the same for a client node, whose registration follows the deletion at once.
+	clientGap = time.Second
+)
+
+// gapFilter hides the gap of a two-step handover, which networks with older members need. It
+// withholds a table that lacks a collector whose successor is expected, until the successor
+// has registered or its time is up. Not safe for concurrent use.
+type gapFilter struct {
+	deadlines map[fsm.CollectorID]time.Time // of the collectors that are missing
+}
+
+// delay returns how long next must wait before it replaces current, or 0. gap returns the time
+// that the successor of a missing collector may take, or 0 if no successor is expected.
+func (f *gapFilter) delay(current, next fsm.Table, now time.Time, gap func(fsm.Collector) time.Duration) (wait time.Duration) {
+	deadlines := map[fsm.CollectorID]time.Time{}
+	if next.Index > current.Index && slices.Equal(next.Revoked, current.Revoked) { // a revocation never waits
+		for _, c := range missingFrom(next, current) {
+			deadline, known := f.deadlines[c.ID]
+			if !known {
+				deadline = now.Add(gap(c))
+			}
+			deadlines[c.ID], wait = deadline, max(wait, deadline.Sub(now))
+		}
+	}
+	if f.deadlines = deadlines; wait == 0 {
+		f.deadlines = nil
+	}
+	return wait
+}
+
+// missingFrom returns the active collectors of current whose ids are not in next.
+func missingFrom(next, current fsm.Table) (missing []fsm.Collector) {
+	listed := map[fsm.CollectorID]bool{}
+	for _, cluster := range next.Clusters {
+		for _, c := range cluster.Collectors {
+			listed[c.ID] = true
+		}
+	}
+	for _, cluster := range current.Clusters {
+		for _, c := range cluster.Collectors {
+			if !listed[c.ID] && c.State != fsm.StateDraining {
+				missing = append(missing, c)
+			}
+		}
+	}
+	return missing
+}
+
+// hasOlderMembers reports whether some member may hand a collector over in two steps.
+func (m *member) hasOlderMembers() bool {
+	return len(m.peer.Outdated(fsm.LevelHandover)) > 0 || slices.ContainsFunc(m.pool.Members(), func(one membership.Member) bool {
+		return reachable(one) && one.Level < fsm.LevelHandover
+	})
+}
+
+// expectedGap returns how long the successor of a deleted collector may take to register, or 0 if
+// there is no successor. owner is the name of the member that ran the collector.
+func expectedGap(c fsm.Collector, owner string, members []membership.Member) time.Duration {
+	switch {
+	case c.Node == "":
+		return 0
+	case c.External:
+		return clientGap
+	case slices.ContainsFunc(members, func(one membership.Member) bool {
+		return reachable(one) && one.NodeID != c.Node && strings.EqualFold(one.Name, owner)
+	}):
+		return memberGap
+	}
+	return 0
+}

@@ -1,0 +1,166 @@
+package network
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/consensus"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+const (
+	// claimLifetime is how long the leader remembers a rejected registration. A registrar
+	// that is still waiting repeats it sooner.
+	claimLifetime = 2*registerPauseMax + time.Second
+	// maxClaims bounds the memory for claims. Further claims are not recorded.
+	maxClaims = 10_000
+)
+
+// claims are the registrations that the leader recently rejected because another node owns the
+// collector id. The zero value is empty. Safe for concurrent use.
+type claims struct {
+	mu   sync.Mutex
+	byID map[fsm.CollectorID]claim
+}
+
+type claim struct {
+	put fsm.CollectorPut
+	at  time.Time
+}
+
+func (c *claims) record(put fsm.CollectorPut, now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byID == nil {
+		c.byID = map[fsm.CollectorID]claim{}
+	}
+	if len(c.byID) >= maxClaims {
+		maps.DeleteFunc(c.byID, func(_ fsm.CollectorID, old claim) bool { return now.Sub(old.at) > claimLifetime })
+	}
+	if len(c.byID) < maxClaims {
+		c.byID[put.ID] = claim{put, now}
+	}
+}
+
+// pending returns the registration that is waiting for the id of a collector.
+func (c *claims) pending(old fsm.Collector, now time.Time) (fsm.CollectorPut, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	last, found := c.byID[old.ID]
+	return last.put, found && now.Sub(last.at) <= claimLifetime && last.put.Node != old.Node
+}
+
+func (c *claims) forget(id fsm.CollectorID) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.byID, id)
+}
+
+// propose commits a command on the leader. It turns two commands into a handover: the
+// registration of a collector's successor, and the deletion of a collector whose id another
+// node is waiting for. Deleting first would let files bypass the collector until it is back.
+func (m *member) propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
+	switch b := cmd.Body.(type) {
+	case fsm.CollectorPut:
+		return m.proposePut(ctx, cmd, b)
+	case fsm.CollectorDelete:
+		old, found := m.peer.FSM().Collector(b.ID)
+		if put, waiting := m.claimant(old); found && waiting && (b.Cluster == "" || b.Cluster == old.Cluster) {
+			return m.handOver(ctx, cmd, old, put)
+		}
+	}
+	return m.peer.Propose(ctx, cmd)
+}
+
+func (m *member) proposePut(ctx context.Context, cmd fsm.Command, put fsm.CollectorPut) (fsm.Result, error) {
+	if put.ID == "" || put.Node == "" {
+		return m.peer.Propose(ctx, cmd)
+	}
+	old, found := m.peer.FSM().Collector(put.ID)
+	if !found && put.Port != 0 { // the predecessor may have had a random id
+		old, found = m.peer.FSM().CollectorAt(put.Address, put.Port)
+	}
+	if found && old.Node != put.Node {
+		if m.succeeds(put, old) && !m.portTaken(put, old) {
+			return m.handOver(ctx, cmd, old, put)
+		}
+		if old.ID == put.ID {
+			m.claims.record(put, time.Now())
+		}
+	}
+	return m.peer.Propose(ctx, cmd)
+}
+
+// succeeds reports whether a registration takes over a collector of another node without an
+// operator's consent. That is so for a member that replaces a dead member of the same name, for
+// a client node's first token, and for a wiped client node without a token.
+func (m *member) succeeds(put fsm.CollectorPut, old fsm.Collector) bool {
+	if !old.External {
+		return !put.External && m.peer.Successor(old.Node) == put.Node
+	}
+	if isFirstToken(put, old) {
+		return true
+	}
+	absent, _ := m.tables.absentees()
+	_, isAbsent := absent[old.ID]
+	return isAbsent && put.External && isUnprovedClient(old) && put.ID == old.ID && put.Cluster == old.Cluster &&
+		put.Address == old.Address && (put.Port == 0 || put.Port == old.Port)
+}
+
+// isUnprovedClient reports whether a collector belongs to a client node without a key pair.
+func isUnprovedClient(c fsm.Collector) bool {
+	return c.External && c.Node != "" && !keyring.IsClient(c.Node)
+}
+
+// isFirstToken reports whether a client node registers a collector again after it got its first
+// token. The token gives it a new node id, and it cannot prove that it owned the old one.
+func isFirstToken(put fsm.CollectorPut, old fsm.Collector) bool {
+	return keyring.IsClient(put.Node) && isUnprovedClient(old) && put.ID == old.ID && put.Cluster == old.Cluster
+}
+
+// claimant returns the waiting registration that would succeed if a collector were deleted.
+func (m *member) claimant(old fsm.Collector) (fsm.CollectorPut, bool) {
+	put, waiting := m.claims.pending(old, time.Now())
+	return put, waiting && !m.portTaken(put, old) && !m.tables.isRevoked(put.Token)
+}
+
+// portTaken reports whether a third collector has the port that a successor requests.
+func (m *member) portTaken(put fsm.CollectorPut, old fsm.Collector) bool {
+	other, found := m.peer.FSM().CollectorAt(put.Address, put.Port)
+	return found && other.ID != old.ID
+}
+
+// handOver replaces a collector by its successor, under the request id of cmd. While a server
+// does not know that command, it appends a deletion and a registration to the log back to back.
+func (m *member) handOver(ctx context.Context, cmd fsm.Command, old fsm.Collector, put fsm.CollectorPut) (fsm.Result, error) {
+	cmd.Body = fsm.CollectorReplace{ID: old.ID, Node: old.Node, Successor: put}
+	res, err := m.peer.Propose(ctx, cmd)
+	if errors.Is(err, consensus.ErrOutdated) {
+		cmd.Body = put
+		res, err = m.peer.ProposeAfter(ctx, fsm.CollectorDelete{Cluster: old.Cluster, ID: old.ID}, cmd)
+	}
+	if err == nil {
+		m.claims.forget(old.ID)
+		m.log.Info("collector handed over to its successor", "collector", put.ID, "from", old.Node, "to", put.Node)
+	}
+	return res, err
+}
+
+// handOverClaimed hands over those collectors of a node that other nodes are waiting for. The
+// leader calls it before it removes the node.
+func (m *member) handOverClaimed(ctx context.Context, node string) error {
+	for _, cluster := range m.peer.FSM().View().Table.Clusters {
+		for _, old := range cluster.Collectors {
+			if put, waiting := m.claimant(old); waiting && old.Node == node {
+				if _, err := m.handOver(ctx, fsm.Command{}, old, put); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,85 @@
+package network
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/membership"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// testHandover goes through a follower, which forwards each request to the leader.
+func (f *three) testHandover(t *testing.T) {
+	ctx, via := t.Context(), f.clients[f.follower()]
+	leader, _ := f.nodes[f.leader()].parts()
+	put := func(node string) error {
+		_, err := via.PutCollector(ctx, "h", "h1", httpapi.Registration{Node: node, Address: "127.0.0.1", External: true, Heartbeat: "1h"})
+		return err
+	}
+	wantOwner := func(step string, err error, want string) {
+		t.Helper()
+		if c, _ := leader.peer.FSM().Collector("h1"); err != nil || c.Node != want {
+			t.Fatalf("%s: %v, owner %q, want %q", step, err, c.Node, want)
+		}
+	}
+	first, second := keyring.NewClientKey().ID(), keyring.NewClientKey().ID()
+	wantOwner("registration", put("plain"), "plain")
+	if err := put("another"); !errors.Is(err, httpapi.ErrConflict) {
+		t.Fatalf("the id of a living client: %v", err)
+	}
+	wantOwner("first token", put(first), first)
+	if level := leader.peer.FSM().View().Level(); level != fsm.LevelHandover {
+		t.Errorf("the state has level %d, so the handover took two steps", level)
+	}
+	if err := put(second); !errors.Is(err, httpapi.ErrConflict) {
+		t.Fatalf("the id of a client with a token: %v", err)
+	}
+	wantOwner("deletion with a claim", via.DeleteCollector(ctx, "h", "h1"), second)
+	wantOwner("deletion without a claim", via.DeleteCollector(ctx, "h", "h1"), "")
+}
+
+func TestClaimsExpire(t *testing.T) {
+	var c claims
+	now, old := time.Now(), fsm.Collector{ID: "a", Node: "old"}
+	c.record(fsm.CollectorPut{ID: "a", Node: "new"}, now)
+	if _, waiting := c.pending(old, now.Add(claimLifetime)); !waiting {
+		t.Error("a fresh claim is gone")
+	}
+	if _, waiting := c.pending(old, now.Add(claimLifetime+time.Second)); waiting {
+		t.Error("an abandoned claim is still there")
+	}
+}
+
+func TestGapFilter(t *testing.T) {
+	member := fsm.Collector{ID: "a", Cluster: "c", Node: "old", State: fsm.StateActive}
+	client, draining, successor := member, member, member
+	client.External, draining.State, successor.Node = true, fsm.StateDraining, "new"
+	revoking := tableAt(2)
+	revoking.Revoked = []string{"t"}
+	members := []membership.Member{{Meta: membership.Meta{NodeID: "new", Name: "N2"}, State: membership.StateAlive}}
+	for name, test := range map[string]struct {
+		had   fsm.Collector
+		owner string
+		next  fsm.Table
+		want  time.Duration
+	}{
+		"replaced member": {member, "n2", tableAt(2), memberGap},
+		"removed member":  {member, "n3", tableAt(2), 0},
+		"client":          {client, "", tableAt(2), clientGap},
+		"draining":        {draining, "n2", tableAt(2), 0},
+		"handed over":     {member, "n2", tableAt(2, successor), 0},
+		"revocation":      {member, "n2", revoking, 0},
+	} {
+		var f gapFilter
+		now, gap := time.Now(), func(c fsm.Collector) time.Duration { return expectedGap(c, test.owner, members) }
+		if got := f.delay(tableAt(1, test.had), test.next, now, gap); got != test.want {
+			t.Errorf("%s: withheld for %s, want %s", name, got, test.want)
+		}
+		if got := f.delay(tableAt(1, test.had), test.next, now.Add(test.want), gap); got != 0 {
+			t.Errorf("%s: withheld for %s after the deadline", name, got)
+		}
+	}
+}
