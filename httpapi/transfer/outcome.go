@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -113,19 +114,40 @@ var outcomeOfCode = map[string]Outcome{
 	"io": Passing,
 }
 
-// judge gives the outcome of an answer that is no success:
+// problemURN is the prefix of the type of every problem document that a collector writes.
+const problemURN = "urn:bucket-relay:problem:"
+
+// mayFollowForwarding reports whether a proxy may respond with a status after it has forwarded the
+// request. That covers upstream failures, timeouts (408, and nginx's 499), overload and redirects
+// to an error page. The other statuses reject the request itself.
+func mayFollowForwarding(status int) bool {
+	switch status {
+	case http.StatusRequestTimeout, http.StatusTooManyRequests, 499:
+		return true
+	case http.StatusNotImplemented, http.StatusHTTPVersionNotSupported:
+		return false
+	}
+	return status/100 == 3 || status >= 500
+}
+
+// judge returns the outcome of a response that is not a success. sent reports that the peer may
+// have received part of the file, or its end.
 //
-//	1xx 3xx               Passing    whoever answered is no collector of ours
+// Only a collector can promise that it did not publish a file. If the file was sent and the response
+// is not a collector's problem document, the outcome is Unknown for every status that
+// mayFollowForwarding accepts. Otherwise outcomeOfCode applies, and then this table:
+//
+//	1xx 3xx               Passing    the peer is not a collector
 //	400                   Permanent  with a problem document; otherwise Passing: some other server
 //	413 415 422 508       Permanent
-//	429 503 507           Refused    turned away before the file was accepted
-//	409                   Unknown    unless the code tells
-//	other 4xx, 501, 505   Passing    e.g. 401, 404: a configuration that may be mended
-//	other 5xx             Unknown    when something of the file was sent, otherwise Refused
-//
-// and outcomeOfCode goes first. sent says that the peer may have got something
-// of the file, or its end.
+//	429 503 507           Refused    rejected before the file was accepted
+//	409                   Unknown
+//	other 4xx, 501, 505   Passing    for example 401 or 404: the configuration may be corrected
+//	other 5xx             Unknown    if sent, otherwise Refused
 func judge(p *httpapi.Problem, sent bool) Outcome {
+	if sent && !strings.HasPrefix(p.Type, problemURN) && mayFollowForwarding(p.Status) {
+		return Unknown
+	}
 	if o, ok := outcomeOfCode[p.Code]; ok {
 		return o
 	}

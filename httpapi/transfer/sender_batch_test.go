@@ -206,7 +206,8 @@ func TestBatchRefusedAsAWhole(t *testing.T) {
 		"not made":     {501, "", nil, Passing, CodeNoBatch},
 		"the original": {200, "", []byte("success"), Unknown, CodeNoBatch},
 		"gateway":      {502, "", nil, Unknown, httpapi.CodeNoProblem},
-		"elsewhere":    {302, "", nil, Passing, CodeRedirect},
+		"elsewhere":    {302, "", nil, Unknown, CodeRedirect},
+		"proxy":        {503, "text/plain", nil, Unknown, httpapi.CodeNoProblem},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {

@@ -48,17 +48,19 @@ func TestOutcomeOfEveryAnswer(t *testing.T) {
 		"internal":        {problem(io.ErrClosedPipe), Refused, Unknown},
 		"in doubt":        {problem(errors.Join(spool.ErrIO, spool.ErrInDoubt)), Unknown, Unknown},
 
-		"page 101": {page(101), Passing, Passing}, "page 301": {page(301), Passing, Passing},
-		"page 304": {page(304), Passing, Passing}, "page 307": {page(307), Passing, Passing},
+		"page 101": {page(101), Passing, Passing}, "page 301": {page(301), Passing, Unknown},
+		"page 304": {page(304), Passing, Unknown}, "page 307": {page(307), Passing, Unknown},
 		"page 400": {page(400), Passing, Passing}, "page 401": {page(401), Passing, Passing},
 		"page 403": {page(403), Passing, Passing}, "page 404": {page(404), Passing, Passing},
 		"page 405": {page(405), Passing, Passing}, "page 409": {page(409), Unknown, Unknown},
 		"page 413": {page(413), Permanent, Permanent}, "page 422": {page(422), Permanent, Permanent},
-		"page 429": {page(429), Refused, Refused}, "page 500": {page(500), Refused, Unknown},
+		"page 429": {page(429), Refused, Unknown}, "page 500": {page(500), Refused, Unknown},
 		"page 501": {page(501), Passing, Passing}, "page 502": {page(502), Refused, Unknown},
-		"page 503": {page(503), Refused, Refused}, "page 504": {page(504), Refused, Unknown},
-		"page 507": {page(507), Refused, Refused}, "page 508": {page(508), Permanent, Permanent},
-		"page 599": {page(599), Refused, Unknown},
+		"page 503": {page(503), Refused, Unknown}, "page 504": {page(504), Refused, Unknown},
+		"page 507": {page(507), Refused, Unknown}, "page 508": {page(508), Permanent, Unknown},
+		"page 599": {page(599), Refused, Unknown}, "page 408": {page(408), Passing, Unknown},
+		"page 499":         {page(499), Passing, Unknown},
+		"a gateway's JSON": {httpapi.ReadProblem(503, http.Header{}, []byte(`{"code":"unavailable"}`)), Refused, Unknown},
 	}
 	for name, c := range cases {
 		if got := judge(c.p, false); got != c.unsent {
@@ -83,9 +85,9 @@ func TestAnswersOnTheWire(t *testing.T) {
 	}{
 		"full":             {507, map[string]string{"Retry-After": "7"}, full, Refused, "full", 7 * time.Second},
 		"page of a proxy":  {502, nil, []byte("<html>"), Unknown, "http", 0},
-		"redirect":         {307, map[string]string{"Location": "http://127.0.0.1:1/"}, nil, Passing, CodeRedirect, 0},
-		"date to come":     {503, map[string]string{"Retry-After": "Fri, 31 Dec 2199 23:59:59 GMT"}, nil, Refused, "http", 0},
-		"year to wait":     {503, map[string]string{"Retry-After": "31536000"}, nil, Refused, "http", time.Hour},
+		"redirect":         {307, map[string]string{"Location": "http://127.0.0.1:1/"}, nil, Unknown, CodeRedirect, 0},
+		"date to come":     {503, map[string]string{"Retry-After": "Fri, 31 Dec 2199 23:59:59 GMT"}, nil, Unknown, "http", 0},
+		"year to wait":     {503, map[string]string{"Retry-After": "31536000"}, nil, Unknown, "http", time.Hour},
 		"conflict":         {422, nil, mustJSON(t, httpapi.ProblemOf(spool.ErrDigestConflict)), Permanent, "digest-conflict", 0},
 		"endless document": {500, nil, bytes.Repeat([]byte("x"), 1<<20), Unknown, "http", 0},
 	}
@@ -175,7 +177,7 @@ func TestCuts(t *testing.T) {
 		"half a refusal": {small, func(c *wireConn) {
 			_ = c.readWhole()
 			_, _ = io.WriteString(c, "HTTP/1.1 507 Full\r\nContent-Length: 500\r\n\r\n{")
-		}, Refused, httpapi.CodeNoProblem},
+		}, Unknown, httpapi.CodeNoProblem},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -320,7 +322,7 @@ func TestPutWaitsForItsLastRead(t *testing.T) {
 	if n := file.reading.Load(); n != 0 {
 		t.Error("the file was being read when Put returned")
 	}
-	wantSendError(t, err, Refused, httpapi.CodeNoProblem)
+	wantSendError(t, err, Unknown, httpapi.CodeNoProblem)
 }
 
 func TestAnswerThatStopsWhileTheBodyRuns(t *testing.T) {
@@ -336,7 +338,7 @@ func TestAnswerThatStopsWhileTheBodyRuns(t *testing.T) {
 		body := &pausing{pause: 100 * time.Millisecond} // else no time would pass
 		within(t, time.Minute, func() {
 			_, err := s.Put(t.Context(), piped, Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 50, Digest: &spool.Digest{}}, Body: body})
-			wantSendError(t, err, Refused, httpapi.CodeNoProblem)
+			wantSendError(t, err, Unknown, httpapi.CodeNoProblem)
 		})
 	})
 }
@@ -494,7 +496,7 @@ func TestNoProxyIsAsked(t *testing.T) {
 	}
 }
 
-// The collector may have published the file before it died. A proxy says 503 to the second try, and
+// The collector may have published the file before it died. Its successor rejects the second try, and
 // another collector must not get the file as if nobody had it.
 func TestRefusalOfARepeatedRequestTellsNothingOfTheFirst(t *testing.T) {
 	t.Parallel()
@@ -507,14 +509,16 @@ func TestRefusalOfARepeatedRequestTellsNothingOfTheFirst(t *testing.T) {
 		results, _ := s.PutBatch(t.Context(), to, []Offer{o})
 		return results[0].Err
 	}
-	refuse := func(status int) func(*wireConn) { return func(c *wireConn) { c.say(status, nil) } }
+	busy := func(c *wireConn) {
+		c.say(http.StatusServiceUnavailable, mustJSON(t, httpapi.ProblemOf(httpapi.ErrBusy)))
+	}
 	for name, c := range map[string]struct {
 		send   func(*Sender, Peer) error
 		answer func(*wireConn)
 	}{
-		"503":           {put, refuse(http.StatusServiceUnavailable)},
-		"404":           {put, refuse(http.StatusNotFound)},
-		"503 for batch": {putBatch, refuse(http.StatusServiceUnavailable)},
+		"503":           {put, busy},
+		"404":           {put, func(c *wireConn) { c.say(http.StatusNotFound, nil) }},
+		"503 for batch": {putBatch, busy},
 		"503 in a line": {putBatch, func(c *wireConn) {
 			line := encodeResults([]Result{{Err: spool.ErrUnavailable}})
 			_, _ = fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n%s", answersType, len(line), line)

@@ -150,7 +150,7 @@ func TestResumeOutcomes(t *testing.T) {
 		"under way": {[]func(c *wireConn){
 			put("HTTP/1.1 409 X\r\nContent-Length: 20\r\n\r\n" + `{"code":"under-way"}`),
 		}, Unknown, "under-way"},
-		"busy": {[]func(c *wireConn){put("HTTP/1.1 503 X\r\nContent-Length: 0\r\n\r\n")}, Refused, httpapi.CodeNoProblem},
+		"503 before the body": {[]func(c *wireConn){put("HTTP/1.1 503 X\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")}, Refused, httpapi.CodeNoProblem},
 		"cut in the rest": {[]func(c *wireConn){
 			put(tenBytes),
 			func(c *wireConn) {

@@ -211,7 +211,7 @@ func TestPutAfterAnAnswerReadsTheFileNoMore(t *testing.T) {
 	within(t, time.Minute, func() {
 		_, err := newTestSender(t).Put(t.Context(), w.peer(), o)
 		file.closed.Store(true)
-		wantSendError(t, err, Refused, httpapi.CodeNoProblem)
+		wantSendError(t, err, Unknown, httpapi.CodeNoProblem)
 	})
 	w.close()
 	if file.late.Load() {

@@ -22,6 +22,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // fakeCollector answers deliveries as it is told: answer is called for each
@@ -72,8 +73,8 @@ func (f *fakeCollector) seen() ([]string, http.Header) {
 	return slices.Clone(f.keys), f.last
 }
 
-func full(_ int, w http.ResponseWriter, _ *http.Request) bool {
-	http.Error(w, "no space", http.StatusInsufficientStorage)
+func full(_ int, w http.ResponseWriter, r *http.Request) bool {
+	httpapi.WriteProblem(w, r, spool.ErrFull)
 	return true
 }
 

@@ -89,6 +89,20 @@ func TestMarksAPossibleDuplicateAfterFailover(t *testing.T) {
 	}
 }
 
+func TestProxyErrorAfterTheBodyKeepsTheCollector(t *testing.T) {
+	lostOnce := func(n int, w http.ResponseWriter, r *http.Request) bool {
+		if n == 1 {
+			_, _ = io.Copy(io.Discard, r.Body)
+			http.Error(w, "upstream connection ended", http.StatusServiceUnavailable)
+		}
+		return n == 1
+	}
+	a, b := newFakeCollector(t, "a", lostOnce), newFakeCollector(t, "b", nil)
+	if d := sendTo(t, fsm.ModeOne, "", time.Minute, []string{"x"}, a, b)[0]; !d.Arrived() || d.Receipts[0].Collector != "a" {
+		t.Errorf("got %+v, want a receipt from a", d)
+	}
+}
+
 func TestSaysWhoFailedLast(t *testing.T) {
 	busy := func(_ int, w http.ResponseWriter, _ *http.Request) bool {
 		http.Error(w, "busy", http.StatusServiceUnavailable)
