@@ -89,21 +89,34 @@ func (u *Uploader) Move(ctx context.Context, name, to string, before time.Time) 
 		}
 	}
 	c, err := u.eachWaiting(ctx, name, before, func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
+		passed := slices.Clone(items)
+		for i, it := range items {
+			h := newDelivery(it, time.Now()).passedOn()
+			h.duplicate = h.duplicate || it.Earlier
+			passed[i].Note = h
+		}
 		if target == nil {
-			return u.outbox.Reroute(ctx, from, items, u.admit)
+			n, left, err := u.outbox.Reroute(ctx, from, passed, u.admit)
+			return n, originals(items, left), err
 		}
-		for i := range items {
-			h := newDelivery(items[i], time.Now()).passedOn()
-			h.duplicate = h.duplicate || items[i].Earlier
-			items[i].Note, items[i].Fixed = h, copies
+		for i := range passed {
+			passed[i].Fixed = copies
 		}
-		moved, left, err := from.Move(ctx, items, target)
+		moved, left, err := from.Move(ctx, passed, target)
 		u.noteMoved(from.Name(), to, moved, "somebody moved the queue")
 		target.Return(moved...)
-		return len(moved), left, err
+		return len(moved), originals(items, left), err
 	})
 	u.pickEnded()
 	return c, err
+}
+
+// originals returns the items that have the ids of left. A file that could not be moved must
+// keep its note, which says whether it is in doubt.
+func originals(items, left []outbox.Item) []outbox.Item {
+	return slices.DeleteFunc(slices.Clone(items), func(it outbox.Item) bool {
+		return !slices.ContainsFunc(left, func(l outbox.Item) bool { return l.ID == it.ID })
+	})
 }
 
 // checkTarget makes sure that files that go to a queue will be sent from it, and tells

@@ -25,17 +25,20 @@ type delivery struct {
 	mismatch  int               // how often its digest did not match there
 	code, why string            // the last failure
 	until     time.Time         // when it is tried again, if it waits for a reason of its own
+	standIn   standInState
 }
 
-// newDelivery takes a file up, with the delivery that its last holder has left in its note. One
-// that an earlier run claimed may have been offered to its collector already.
+// inDoubt reports whether the queue's collector may have published the file.
+func (d *delivery) inDoubt() bool { return !d.unknown.IsZero() }
+
+// newDelivery returns the state of a file, starting from the note that its last holder left.
+// A file that an earlier run claimed is in doubt, because that run may have sent it.
 func newDelivery(it outbox.Item, now time.Time) *delivery {
-	d, known := it.Note.(*delivery)
-	if !known {
-		d = &delivery{resume: it.Earlier}
-		if it.Earlier && !it.Fixed {
-			d.unknown = now
-		}
+	d := &delivery{resume: it.Earlier}
+	if note, known := it.Note.(*delivery); known {
+		*d = *note // several queues may hold the same note
+	} else if it.Earlier && !it.Fixed {
+		d.unknown = now
 	}
 	d.item = it
 	return d
@@ -45,7 +48,7 @@ func newDelivery(it outbox.Item, now time.Time) *delivery {
 func (d *delivery) passedOn() *delivery {
 	return &delivery{
 		attempts: d.attempts, blamed: d.blamed, mismatch: d.mismatch, code: d.code, why: d.why,
-		duplicate: d.duplicate || !d.unknown.IsZero(),
+		duplicate: d.duplicate || d.inDoubt(),
 	}
 }
 

@@ -195,30 +195,39 @@ func (q *queue) fateLocked(d *delivery, r transfer.Result, now time.Time, alone 
 		return q.unreadLocked(d, se.Err, now)
 	}
 	d.code, d.why = se.Code, se.Error()
+	if f, final := d.finalFate(se); final {
+		return f
+	}
 	switch {
 	case se.Code == codeDigestMismatch:
-		d.digest = nil
-		if d.mismatch++; d.mismatch >= maxMismatches {
-			return dead
-		}
 		return q.laterLocked(d, now.Add(Backoff(d.attempts)))
-	case se.Outcome == transfer.Settled:
-		d.why = "the collector was told that this file is over: the outbox was restored from an older copy, or copied while it ran; retry it if it is to be sent all the same"
-		return dead
-	case se.Code == codeDigestConflict && se.Outcome == transfer.Permanent && d.item.Earlier:
-		return changed // after an earlier run had sent it, and nobody was left to notice
-	case se.Outcome == transfer.Permanent:
-		return dead
-	case se.Outcome == transfer.Refused && !d.item.Fixed && d.unknown.IsZero() && (!q.breaker.open() || alone && !turnedAway(se)):
+	case se.Outcome == transfer.Refused && !d.item.Fixed && !d.inDoubt() && (!q.breaker.open() || alone && !turnedAway(se)):
 		d.blamed++
 		return refused // the collector works, but not for this file
 	case se.Outcome != transfer.Refused:
 		d.resume = true
-		if d.unknown.IsZero() && se.Outcome == transfer.Unknown && se.Code != transfer.CodeCanceled {
+		if !d.inDoubt() && se.Outcome == transfer.Unknown && se.Code != transfer.CodeCanceled {
 			d.unknown = now
 		}
 	}
 	return q.againLocked(d, se, now)
+}
+
+// finalFate returns the fate of a file whose failure rules out another attempt under its id.
+// It also counts digest mismatches.
+func (d *delivery) finalFate(se *transfer.SendError) (f fate, final bool) {
+	switch {
+	case se.Code == codeDigestMismatch:
+		d.digest = nil
+		d.mismatch++
+		return dead, d.mismatch >= maxMismatches
+	case se.Outcome == transfer.Settled:
+		d.why = "the collector was told that this file is over: the outbox was restored from an older copy, or copied while it ran; retry it if it is to be sent all the same"
+		return dead, true
+	case se.Code == codeDigestConflict && se.Outcome == transfer.Permanent && d.item.Earlier:
+		return changed, true // the file changed after an earlier run had sent it
+	}
+	return dead, se.Outcome == transfer.Permanent
 }
 
 // unreadLocked handles a file that could not be read: vanished, changed while it was

@@ -32,6 +32,9 @@ type queue struct {
 	offSince   time.Time     // since when the collector is not in the table
 	faults     map[string]error
 	vanished   vanished // what the log has not told yet
+
+	failingOver bool     // a request to a stand-in is in flight
+	standIns    []*queue // the collectors that were offered files of this queue as stand-ins
 }
 
 // paceLeast is what a collector is given at a time of which nothing is known yet.
@@ -132,6 +135,7 @@ func (q *queue) work() time.Duration {
 		for q.reassign() && q.u.ctx.Err() == nil {
 			q.load()
 		}
+		q.failOver()
 	}
 	q.offer()
 	return q.next(begun)

@@ -9,22 +9,30 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// mayMoveAt returns when others may have a file: at once if the collector surely has not taken
-// it, else after failover_after. False: nobody else may, ever.
+// mayMoveAt returns when a file may go to another collector: at once if its collector certainly
+// has not published it, otherwise after failover_after. Ever is false if it never may.
 func (q *queue) mayMoveAt(d *delivery) (at time.Time, ever bool) {
-	if d.unknown.IsZero() {
+	if !d.inDoubt() {
 		return at, !d.item.Fixed
 	}
-	return d.unknown.Add(q.failover), !d.item.Fixed
+	if at = d.unknown.Add(q.failover); at.Before(d.standIn.retryAt) {
+		at = d.standIn.retryAt
+	}
+	return at, !d.item.Fixed
 }
 
-// reassign gives what others may take to them when the collector does not answer or
-// has left the table: by key to the next one of the cluster, else to the pool, which gives it to
-// whoever has room. It reports whether there may be more on disk.
+// mayReassignLocked reports whether the queue has files and should offer them to other collectors.
+func (q *queue) mayReassignLocked() bool {
+	return q.unhealthyLocked() && !q.paused.holds() && q.total > 0 && !q.u.closing.Load()
+}
+
+// reassign moves files that are not in doubt away from a collector that fails or has left the
+// table. In mode key a file goes to the next collector for its routing key, otherwise to the pool.
+// It reports whether more files may be on disk. Files in doubt are handled by failOver.
 func (q *queue) reassign() bool {
 	now := time.Now()
 	q.mu.Lock()
-	needed := q.unhealthyLocked() && !q.paused.holds() && q.total > 0 && !q.u.closing.Load()
+	needed := q.mayReassignLocked()
 	q.mu.Unlock()
 	if !needed {
 		return false
@@ -35,9 +43,8 @@ func (q *queue) reassign() bool {
 	}
 	q.mu.Lock()
 	ds := q.cull(func(d *delivery, paused bool) bool {
-		at, ever := q.mayMoveAt(d)
-		// One that several have refused waits for the end of its pause, or it would go round for ever.
-		return ever && !now.Before(at) && (!paused || d.blamed < 2 || !d.unknown.IsZero())
+		// A file that failed at several collectors waits for its backoff, or it would circle forever.
+		return !d.item.Fixed && !d.inDoubt() && (!paused || d.blamed < 2)
 	})
 	q.mu.Unlock()
 	to := map[string][]*delivery{}

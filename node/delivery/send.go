@@ -26,6 +26,8 @@ type request struct {
 	early *early // was begun for a file that was to come, maybe one of these; nil for none
 	full  bool   // carries as much as one may
 	era   int    // of the limit that let it start
+	// standIn is the queue of the collector that the request goes to, if that is not the files' own collector.
+	standIn *queue
 }
 
 // start begins as many requests as may run now.
@@ -67,6 +69,9 @@ func (q *queue) deliver(r *request) {
 	offers := make([]transfer.Offer, 0, len(r.batch))
 	sent := make([]*transfer.Result, 0, len(r.batch)) // those of the offers
 	marks, closes := q.marks()
+	if r.standIn != nil {
+		marks = q.standInMarks()
+	}
 	var releases []func()
 	for i, d := range r.batch {
 		o, release, err := q.open(d, r.kind != peerOriginal && d.streams())
@@ -78,6 +83,9 @@ func (q *queue) deliver(r *request) {
 			continue
 		}
 		o.Settled = marks
+		if r.standIn != nil {
+			o.Key, o.PossibleDuplicate = q.standInKey(d.item.ID), true
+		}
 		o.Resume = r.kind != peerOriginal && d.resume && o.Size >= resumable
 		if r.early.is(r.peer, o) {
 			if result, stands := q.release(r.early); stands {
@@ -91,6 +99,10 @@ func (q *queue) deliver(r *request) {
 	q.u.exchange(r.peer, offers, sent)
 	for _, release := range releases { // before the end of this request lets another start
 		release()
+	}
+	if r.standIn != nil {
+		q.judgeStandIn(r, results)
+		return
 	}
 	q.judge(r, results, time.Since(began), closes)
 }
