@@ -16,6 +16,9 @@ var (
 	// ErrChanged is returned when the file is no longer what the Item says: it was
 	// written to. What was sent of it must not count; a move gives the new bytes a new id.
 	ErrChanged = errors.New("file changed after it was claimed")
+	// ErrCorrupt is returned by File.Verify when the content of a file differs from its recorded
+	// digest although the file was not modified. The file must not be sent.
+	ErrCorrupt = errors.New("the file was corrupted while it waited")
 	// ErrBusy is returned by Finish when the file is what was sent but some
 	// process still has it open for writing. Call Finish again later.
 	ErrBusy = errors.New("file is still open for writing")

@@ -60,11 +60,17 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 	if err := q.dir.Sync(); err != nil {
 		return errs, err
 	}
+	var records []digestID
 	for i, it := range items {
-		if errs[i] == nil {
-			q.forget(it)
+		if errs[i] != nil {
+			continue
+		}
+		q.forget(it)
+		if id := digestIDOf(q.name, it.key(), it.body); last[i] && o.digests().mayHave(id) {
+			records = append(records, id)
 		}
 	}
+	o.digests().remove(records...)
 	return errs, nil
 }
 

@@ -110,6 +110,9 @@ type File struct {
 	item Item
 	file disk.File // nil: a small one that was read ahead, and is given from text
 	text []byte
+	// recorded is the digest that was recorded while the file waited, or nil.
+	recorded *spool.Digest
+	long     bool // the file is counted in the transfers of its queue
 }
 
 // Open opens an item's file for reading, never through a symbolic link of
@@ -122,6 +125,10 @@ func (q *Queue) Open(it Item) (*File, error) {
 		return nil, err
 	}
 	defer q.o.leave()
+	recorded, err := q.o.digests().lookup(digestIDOf(q.name, it.key(), it.body), it.MTime)
+	if err != nil {
+		return nil, fmt.Errorf("read digest record: %w", err)
+	}
 	if text, ok := it.preread.take(); ok {
 		// The bytes were read before this look, and after the one that the item has. Without it a
 		// file that somebody wrote to in between would arrive twice, the first time as half of it.
@@ -133,7 +140,7 @@ func (q *Queue) Open(it Item) (*File, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &File{io.NewSectionReader(bytes.NewReader(text), 0, it.Size), it, nil, text}, nil
+		return &File{SectionReader: io.NewSectionReader(bytes.NewReader(text), 0, it.Size), item: it, text: text, recorded: recorded}, nil
 	}
 	f, st, err := q.open(it)
 	if err != nil {
@@ -142,7 +149,11 @@ func (q *Queue) Open(it Item) (*File, error) {
 	if err := it.isStill(st); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return &File{io.NewSectionReader(f, 0, it.Size), it, f, nil}, nil
+	long := it.Size >= longTransfer
+	if long {
+		q.unsealed.transfers.Add(1)
+	}
+	return &File{SectionReader: io.NewSectionReader(f, 0, it.Size), item: it, file: f, recorded: recorded, long: long}, nil
 }
 
 // InMemory returns the bytes of a file that was read ahead. They outlast Close, and nobody may
@@ -153,6 +164,10 @@ func (f *File) InMemory() (text []byte, is bool) { return f.text, f.file == nil 
 func (f *File) Close() error {
 	if f.file == nil {
 		return nil
+	}
+	if f.long {
+		f.long = false
+		f.item.queue.unsealed.transfers.Add(-1)
 	}
 	return f.file.Close()
 }

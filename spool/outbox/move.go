@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -22,6 +23,7 @@ type move struct {
 	source  *Queue
 	to      *Queue
 	was, is []Item
+	carried bool // digest records were given new ids
 }
 
 // Move gives files that the caller holds to another queue, or, in the same queue,
@@ -63,9 +65,18 @@ func (q *Queue) Move(ctx context.Context, items []Item, to *Queue) (moved, left 
 func (o *Outbox) renameTo(m *move, it Item) (Item, error) {
 	is := it
 	is.ID, is.Earlier, is.queue = o.ids.next(it.Fixed), false, m.to
-	if err := m.source.dir.Rename(it.fileName(), m.to.dir.Dir, is.fileName()); err != nil {
+	carried, err := o.digests().carry(it.digestID(), is.digestID())
+	if err != nil {
 		return it, err
 	}
+	if err := m.source.dir.Rename(it.fileName(), m.to.dir.Dir, is.fileName()); err != nil {
+		if carried { // the file keeps its old id
+			_, _ = o.digests().carry(is.digestID(), it.digestID())
+			o.digests().remove(is.digestID())
+		}
+		return it, err
+	}
+	m.carried = m.carried || carried
 	if m.source != m.to {
 		return is, nil
 	}
@@ -85,9 +96,14 @@ func (o *Outbox) sync(m *move) error {
 	for _, it := range m.is {
 		if m.to.kind != deadLetters {
 			m.to.hold(it)
+		} else {
+			m.to.track(it.unsealed())
 		}
 	}
 	err := m.to.dir.Sync()
+	if err == nil && m.carried {
+		err = o.digests().sync()
+	}
 	if err == nil && m.source != m.to {
 		err = m.source.dir.Sync()
 	}
@@ -100,6 +116,7 @@ func (o *Outbox) sync(m *move) error {
 	}
 	m.source.forget(m.was...)
 	if m.ids != nil {
+		o.removeOldDigests(m.was)
 		o.ids.end(m.ids)
 	}
 	if m.to.kind == deadLetters {
@@ -110,6 +127,18 @@ func (o *Outbox) sync(m *move) error {
 		m.source.dropReasons(m.was)
 	}
 	return nil
+}
+
+// removeOldDigests removes the records that files had before they got new ids. The record of a
+// shared file stays, because its name does not depend on the marker.
+func (o *Outbox) removeOldDigests(items []Item) {
+	var ids []digestID
+	for _, it := range items {
+		if !it.Shared() {
+			ids = append(ids, it.digestID())
+		}
+	}
+	o.digests().remove(ids...)
 }
 
 // Reroute puts files of a queue that the caller holds into other queues, as if they were
@@ -128,16 +157,49 @@ func (o *Outbox) Reroute(ctx context.Context, q *Queue, items []Item, admit func
 	}
 	c := o.claimAgain(q)
 	var left []Item
+	var errs []error
 	for _, it := range items {
 		r := admit(intake.File{Name: it.Name, Stat: it.stat})
 		if it.Shared() || len(r.To) == 0 {
 			left = append(left, it)
 			continue
 		}
-		c.add(q.dir.Dir, it, o.ids.next(false), r.To)
+		id := o.ids.next(false)
+		if err := o.carryToRecipients(it, id, r.To); err != nil {
+			left, errs = append(left, it), append(errs, err)
+			continue
+		}
+		c.add(q.dir.Dir, it, id, r.To)
 	}
-	err := o.enqueue(c)
-	return len(c.files), left, errors.Join(err, ctx.Err())
+	taken := c.taken
+	c.taken = func(files []*claim) error {
+		if err := errors.Join(o.digests().sync(), taken(files)); err != nil {
+			return err
+		}
+		was := make([]Item, len(files))
+		for i, f := range files {
+			was[i] = f.was
+		}
+		o.removeOldDigests(was)
+		return nil
+	}
+	errs = append(errs, o.enqueue(c), ctx.Err())
+	return len(c.files), left, errors.Join(errs...)
+}
+
+// carryToRecipients carries the digest record of a file that is about to be claimed under a new id.
+func (o *Outbox) carryToRecipients(it Item, id spool.ID, to []intake.Recipient) error {
+	sum, err := o.digests().lookup(it.digestID(), it.MTime)
+	if sum == nil {
+		return err
+	}
+	if len(to) > 1 && !o.needsCopies {
+		to = []intake.Recipient{{}} // one record for the shared file
+	}
+	for _, r := range to {
+		err = errors.Join(err, o.digests().put(digestID{keyOf(id.Epoch, id.Seq), r.Queue}, digestRecord{*sum, it.MTime.UnixNano()}))
+	}
+	return err
 }
 
 // syncMoves goes on with moves that could not be made durable.

@@ -32,6 +32,7 @@ type Outbox struct {
 	claiming
 	queueTable
 	writers writers
+	sealing sealing
 	counts  struct {
 		queues  atomic.Int64
 		shared  atomic.Int64 // files in shared/
@@ -58,6 +59,7 @@ type queueTable struct {
 	unsynced  []*move                 // that are not durable yet
 	foreign   map[string]struct{}     // names below .relay that are not ours
 	oldClaims map[string]intake.Count // claims of version 1 that wait, by reason
+	orphans   intake.Count            // shared files without a marker; set by Open
 	oldLeft   bool                    // there may be more of them
 }
 

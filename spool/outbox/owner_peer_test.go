@@ -121,6 +121,8 @@ func (m *owner) left() []string {
 		switch name {
 		case ".relay/lock", ".relay/spool-id", ".relay/epochs", ".relay/claimed":
 			return nil
+		case ".relay/" + linksName:
+			return fs.SkipDir
 		}
 		if err == nil && !de.IsDir() {
 			left = append(left, name)

@@ -47,7 +47,8 @@ type Queue struct {
 	above []key
 	newer *left // counts what came since the reading under way began; nil between readings
 	// known says that the directory was read to its end once.
-	known bool
+	known    bool
+	unsealed unsealedFiles
 }
 
 // queueKind says what a directory has whose files are handed out like those of a queue.
@@ -157,7 +158,7 @@ func (o *Outbox) queue(name string) (*Queue, error) {
 		return nil, errors.Join(err, d.Close())
 	}
 	q := o.addQueueLocked(name, d)
-	q.known = true // nobody can have put anything there
+	q.known, q.unsealed.scan = true, nil // a new directory is empty
 	return q, nil
 }
 
@@ -169,7 +170,9 @@ func (o *Outbox) addQueueLocked(name string, d disk.Dir) *Queue {
 }
 
 func (o *Outbox) newQueue(name string, d disk.Dir, kind queueKind) *Queue {
-	return &Queue{o: o, name: name, dir: newSyncedDir(d), kind: kind, wake: make(chan struct{}, 1), out: map[key]bool{}}
+	q := &Queue{o: o, name: name, dir: newSyncedDir(d), kind: kind, wake: make(chan struct{}, 1), out: map[key]bool{}}
+	q.unsealed.scan = &scanRequest{since: time.Now()} // an earlier run may have left unsealed files
+	return q
 }
 
 func (q *Queue) close() error {
@@ -211,6 +214,7 @@ func (q *Queue) add(it Item, seen bool) {
 		w.item = nil
 	}
 	q.placeLocked(w)
+	q.trackLocked(unsealedFile{w.key, w.name, it.body, it.Since})
 	q.signal()
 }
 
@@ -300,6 +304,7 @@ func (q *Queue) hold(it Item) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.out[it.key()] = it.Shared()
+	q.trackLocked(it.unsealed())
 }
 
 // forget notes that files are in the directory no more, durably.
@@ -308,6 +313,10 @@ func (q *Queue) forget(items ...Item) {
 	defer q.mu.Unlock()
 	for _, it := range items {
 		delete(q.out, it.key())
+		delete(q.unsealed.files, it.key())
+	}
+	if len(items) > 0 {
+		q.unsealed.progress = time.Now()
 	}
 }
 

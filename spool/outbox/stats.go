@@ -3,6 +3,7 @@ package outbox
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -23,6 +24,9 @@ const maxForeign = 16384
 func (o *Outbox) Stats() Stats {
 	s := Stats{Stats: o.finder.Stats(), Full: o.reserve.used.Load()} // in the order in which files go, so that none is missed
 	s.Ahead += int(o.counts.claims.Load())
+	if why := o.sealing.failure.Load(); why != nil {
+		s.Fallbacks = append(s.Fallbacks, "some waiting files are not synced or have no recorded digest ("+*why+"); check the disk and its free space")
+	}
 	o.mu.Lock()
 	for _, n := range o.deadCount {
 		s.Dead += n
@@ -30,6 +34,9 @@ func (o *Outbox) Stats() Stats {
 	for reason, c := range o.oldClaims {
 		s.Waiting[reason+" (claimed)"] = c
 		s.Claimed += c.N
+	}
+	if o.orphans.N > 0 {
+		s.Rejected[reasonOrphan] = o.orphans
 	}
 	if len(o.foreign) > 0 {
 		s.Rejected["not ours, but lies below .relay"] = intake.Count{N: len(o.foreign), Sample: slices.Min(slices.Collect(maps.Keys(o.foreign)))}
@@ -54,6 +61,9 @@ func (o *Outbox) Stats() Stats {
 
 // noteForeign notes what lies below .relay and is not ours. It is left there.
 func (o *Outbox) noteForeign(dir, name string) {
+	if strings.HasPrefix(name, ".nfs") || strings.HasPrefix(name, ".fuse_hidden") {
+		return // NFS and FUSE keep a removed file under such a name until it is closed
+	}
 	o.mu.Lock()
 	_, known := o.foreign[name]
 	if !known && len(o.foreign) < maxForeign {

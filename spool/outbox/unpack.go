@@ -76,13 +76,24 @@ func (u *unpacker) files() error {
 				break
 			}
 			for _, it := range items {
-				if err := u.putBack(q, it); err != nil {
+				if err := u.putBackIntact(q, it); err != nil {
 					return fmt.Errorf("%s: %w", it.Name, err)
 				}
 			}
 		}
 	}
 	return u.o.root.Sync()
+}
+
+// putBackIntact puts a file back unless it is corrupt. A corrupt file becomes a dead letter, because
+// its digest record does not follow it into the outbox.
+func (u *unpacker) putBackIntact(q *Queue, it Item) error {
+	if !errors.Is(q.verify(it), ErrCorrupt) {
+		return u.putBack(q, it)
+	}
+	cluster, collector, _ := CutQueueName(q.name)
+	_, err := q.SetAside(u.ctx, []Item{it}, []Reason{{Code: CodeCorrupt, Reason: ErrCorrupt.Error(), Cluster: cluster, Collector: collector}})
+	return err
 }
 
 func (u *unpacker) putBack(q *Queue, it Item) error {

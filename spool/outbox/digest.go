@@ -1,0 +1,340 @@
+package outbox
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"hash/maphash"
+	"io"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// digestsName is the directory in .relay that holds one digest record per sealed file.
+const digestsName = "digests"
+
+// digestRecord is the SHA-256 of a file and the modification time that the file had when it was
+// hashed. A file with another modification time was written on purpose, so the record does not apply.
+//
+// The stored form is "1" followed by the unpadded base64url encoding of
+//
+//	SHA-256 (32 bytes) | mtime in nanoseconds (8 bytes, big endian) | CRC-32C of both (first 3 bytes)
+//
+// It is the target of a symbolic link. Its 59 bytes fit into an ext4 inode, so a record needs no
+// block. Where the file system has no symbolic links, it is the content of a regular file.
+type digestRecord struct {
+	sum   spool.Digest
+	mtime int64
+}
+
+const (
+	digestVersion   = "1"
+	digestRecordLen = 59
+)
+
+func (r digestRecord) String() string {
+	raw := binary.BigEndian.AppendUint64(r.sum[:], uint64(r.mtime))
+	raw = binary.BigEndian.AppendUint32(raw, crc32.Checksum(raw, castagnoli))
+	return digestVersion + base64.RawURLEncoding.EncodeToString(raw[:len(raw)-1])
+}
+
+func parseDigestRecord(text string) (r digestRecord, ok bool) {
+	raw, err := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(text, digestVersion))
+	if err != nil || len(raw) < len(r.sum)+8 {
+		return r, false
+	}
+	r = digestRecord{spool.Digest(raw), int64(binary.BigEndian.Uint64(raw[len(r.sum):]))}
+	return r, r.String() == text
+}
+
+// digestID identifies the record of a file. A shared file has one record for all its queues.
+// Other records also name the queue, because the copies of one file have the same id.
+type digestID struct {
+	key
+	queue string // "" for a shared file
+}
+
+// digestIDOf returns the record id of a queue entry. body is "" unless the entry is a marker.
+func digestIDOf(queue string, k key, body string) digestID {
+	if body == "" {
+		return digestID{k, queue}
+	}
+	epoch, seq, _, _ := spool.CutFileName(body + ".x")
+	return digestID{key: keyOf(epoch, seq)}
+}
+
+func (it Item) digestID() digestID { return digestIDOf(it.queue.name, it.key(), it.body) }
+
+// name is the name of the record in digests/.
+func (id digestID) name() string {
+	name := bodyName(spool.ID{Epoch: id.epoch, Seq: id.seq})
+	if id.queue == "" {
+		return name
+	}
+	return fmt.Sprintf("%s-%08x", name, crc32.Checksum([]byte(id.queue), castagnoli))
+}
+
+// digestStore reads and writes digest records. It keeps no records in memory and opens digests/
+// for each operation, so the directory may be removed at any time. It is safe for concurrent use.
+type digestStore struct {
+	o *Outbox
+}
+
+func (o *Outbox) digests() digestStore { return digestStore{o} }
+
+// mayHave reports whether a record may exist. It makes no system call.
+func (s digestStore) mayHave(id digestID) bool {
+	return id.epoch != s.o.ids.epoch || id.seq <= s.o.sealing.watermark.Load()
+}
+
+// announce raises the watermark. It must be called before the record is created.
+func (s digestStore) announce(id digestID) {
+	for w := &s.o.sealing.watermark; id.epoch == s.o.ids.epoch; {
+		if old := w.Load(); old >= id.seq || w.CompareAndSwap(old, id.seq) {
+			return
+		}
+	}
+}
+
+// with calls do with the open directory. Without create, it returns fs.ErrNotExist if there is none.
+func (s digestStore) with(create bool, do func(disk.Dir) error) error {
+	d, err := s.o.relay.Sub(digestsName, false)
+	if create && errors.Is(err, fs.ErrNotExist) {
+		if d, err = s.o.relay.Sub(digestsName, true); err != nil {
+			return err
+		}
+		if err = s.o.relay.Sync(); err != nil {
+			return errors.Join(err, d.Close())
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(do(d), d.Close())
+}
+
+// lookup returns the recorded digest of a file with the given modification time. It returns nil
+// if the record is missing, damaged or outdated.
+func (s digestStore) lookup(id digestID, mtime time.Time) (*spool.Digest, error) {
+	if !s.mayHave(id) {
+		return nil, nil
+	}
+	var text string
+	err := s.with(false, func(d disk.Dir) (err error) {
+		text, err = readDigestRecord(d, id.name())
+		return err
+	})
+	if err != nil {
+		return nil, ignoreNotExist(err)
+	}
+	r, ok := parseDigestRecord(text)
+	if !ok || r.mtime != mtime.UnixNano() {
+		return nil, nil
+	}
+	return &r.sum, nil
+}
+
+func readDigestRecord(d disk.Dir, name string) (string, error) {
+	text, err := d.Readlink(name)
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		return text, err
+	}
+	st, statErr := d.Stat(name)
+	if statErr != nil || !st.Mode.IsRegular() {
+		return "", errors.Join(err, statErr)
+	}
+	if st.Size != digestRecordLen {
+		return "", nil
+	}
+	raw, err := disk.ReadSmall(d, name, digestRecordLen)
+	return string(raw), err
+}
+
+// spareInodes is the number of free inodes below which no record is created. Writers and claims
+// need the remaining inodes more urgently.
+const spareInodes = 1024
+
+// put creates or replaces a record. The record is durable after the next sync.
+func (s digestStore) put(id digestID, r digestRecord) error {
+	s.announce(id)
+	return s.with(true, func(d disk.Dir) error {
+		if sp, err := d.Space(); err == nil && sp.FreeInodes < min(spareInodes, sp.TotalInodes/4) {
+			return fmt.Errorf("few inodes are left: %w", syscall.ENOSPC)
+		}
+		name, text := id.name(), r.String()
+		err := d.Symlink(text, name)
+		if errors.Is(err, fs.ErrExist) {
+			if err = disk.RemoveIfThere(d, name); err == nil {
+				err = d.Symlink(text, name)
+			}
+		}
+		if disk.IsUnsupported(err) {
+			err = writeWhole(d, name, []byte(text))
+		}
+		return err
+	})
+}
+
+// carry makes a record available under the new id of its file, and reports whether there was a
+// record. It is called before the file is renamed. Remove the old record when the rename is durable.
+func (s digestStore) carry(from, to digestID) (carried bool, err error) {
+	if from == to || !s.mayHave(from) {
+		return false, nil
+	}
+	err = s.with(false, func(d disk.Dir) error {
+		if _, err := d.Stat(from.name()); err != nil {
+			return err
+		}
+		s.announce(to)
+		if d.Link(from.name(), d, to.name()) == nil {
+			return nil
+		}
+		return d.Rename(from.name(), d, to.name()) // needs neither hard links nor a free inode
+	})
+	return err == nil, ignoreNotExist(err)
+}
+
+func (s digestStore) sync() error { return ignoreNotExist(s.with(false, disk.Dir.Sync)) }
+
+// remove removes the records of files that no longer exist under these ids. It ignores errors,
+// because removeOrphans cleans up after the next start.
+func (s digestStore) remove(ids ...digestID) {
+	if !slices.ContainsFunc(ids, s.mayHave) {
+		return
+	}
+	_ = s.with(false, func(d disk.Dir) error {
+		for _, id := range ids {
+			if s.mayHave(id) {
+				_ = d.Remove(id.name())
+			}
+		}
+		return nil
+	})
+}
+
+// removeOrphans removes records of earlier runs that have no file. A crash, an older release or
+// an operator can leave such records.
+func (s digestStore) removeOrphans(ctx context.Context) error {
+	if err := s.o.enter(); err != nil {
+		return err
+	}
+	defer s.o.leave()
+	return ignoreNotExist(s.with(false, func(d disk.Dir) error {
+		used, err := s.usedNames(ctx)
+		if err != nil {
+			return err
+		}
+		return disk.Each(d, func(e disk.Entry) error {
+			if used.mayContain(e.Name) || strings.HasPrefix(e.Name, fmt.Sprintf("%016x.", s.o.ids.epoch)) {
+				return ctx.Err()
+			}
+			if st, err := d.Stat(e.Name); err != nil || st.MTime.After(s.o.ids.opened) {
+				return ctx.Err()
+			}
+			return disk.RemoveIfThere(d, e.Name)
+		})
+	}))
+}
+
+// usedNames returns the record names of all files. It reads the queues before the dead letters,
+// because a file keeps its id when it is dead-lettered.
+func (s digestStore) usedNames(ctx context.Context) (*nameFilter, error) {
+	used := &nameFilter{seed: maphash.MakeSeed()}
+	err := disk.Each(s.o.shared, func(e disk.Entry) error {
+		used.add(e.Name)
+		return ctx.Err()
+	})
+	for _, list := range []func() []*Queue{s.o.Queues, s.o.openDeadQueues} {
+		for _, q := range list() {
+			err = errors.Join(err, disk.Each(q.dir, func(e disk.Entry) error {
+				if w, ok := waitingOf(e); ok && !w.shared {
+					used.add(digestIDOf(q.name, w.key, "").name())
+				}
+				return ctx.Err()
+			}))
+		}
+	}
+	return used, err
+}
+
+// openDeadQueues returns the directories of dead letters. All that are not empty are open.
+func (o *Outbox) openDeadQueues() []*Queue {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.Collect(maps.Values(o.deads))
+}
+
+// nameFilter is a Bloom filter of 1 MiB with one hash function.
+type nameFilter struct {
+	seed maphash.Seed
+	bits [1 << 20]byte
+}
+
+func (f *nameFilter) bit(name string) (*byte, byte) {
+	h := maphash.String(f.seed, name)
+	return &f.bits[h/8%uint64(len(f.bits))], 1 << (h % 8)
+}
+
+func (f *nameFilter) add(name string) {
+	b, mask := f.bit(name)
+	*b |= mask
+}
+
+func (f *nameFilter) mayContain(name string) bool {
+	b, mask := f.bit(name)
+	return *b&mask != 0
+}
+
+func ignoreNotExist(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// Sealed reports whether a digest was recorded for the file while it waited. The caller must then
+// hash the file and call Verify before it sends the file.
+func (f *File) Sealed() bool { return f.recorded != nil }
+
+// Verify compares the SHA-256 of the content that was read with the recorded digest. It returns
+// ErrCorrupt if they differ, and nil if they match or the file is not sealed.
+func (f *File) Verify(sum spool.Digest) error {
+	if f.recorded == nil || *f.recorded == sum {
+		return nil
+	}
+	path := filepath.Join(f.item.queue.o.dead.Path(), f.item.queue.name, f.item.fileName())
+	return fmt.Errorf("%w: its SHA-256 was %s and is now %s; check the disk, then restore the content of %s and retry it "+
+		"(to send it as it is, touch it first)", ErrCorrupt, f.recorded, sum, path)
+}
+
+// CodeCorrupt is the code of a dead letter that failed Verify.
+const CodeCorrupt = "corrupt"
+
+// verify hashes a sealed file and calls Verify.
+func (q *Queue) verify(it Item) error {
+	f, err := q.Open(it)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }()
+	if !f.Sealed() {
+		return nil
+	}
+	h := sha256.New()
+	if _, err := io.Copy(h, f); err != nil {
+		return err
+	}
+	return f.Verify(spool.Digest(h.Sum(nil)))
+}

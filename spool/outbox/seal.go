@@ -1,0 +1,373 @@
+package outbox
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"io"
+	"io/fs"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// To seal a file is to sync its content and to record its digest. Only files that have to wait
+// are sealed: see unsealed.go for the rule and digest.go for the records.
+
+const (
+	sealTick  = 100 * time.Millisecond // between checks while files are pending
+	sealRetry = time.Minute            // before a queue is scanned again after an error
+	sealBatch = 512                    // files that share one sync of digests/
+	// syncAllFrom is the batch size from which one sync of the file system replaces a sync per file.
+	syncAllFrom = 32
+	// largeFile is the size in bytes above which a second goroutine hashes a file, so that hashing
+	// does not delay the sync of other files.
+	largeFile = 8 << 20
+)
+
+// sealing is the state that the sealer shares with the rest of the outbox.
+type sealing struct {
+	// watermark is the highest seq of this run that may have a digest record. Files with a
+	// higher seq are sent and removed without a lookup.
+	watermark atomic.Uint64
+	wake      atomic.Pointer[chan struct{}] // nil until SealLoop runs
+	failure   atomic.Pointer[string]        // the last error; nil once a file was sealed again
+}
+
+func (s *sealing) signal() {
+	if wake := s.wake.Load(); wake != nil {
+		select {
+		case *wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// SealLoop syncs the files that have to wait and records their digests, until ctx ends. Dead
+// letters are included. [File.Verify] detects later corruption of these files.
+//
+// Errors are logged and shown in Stats, and the files are tried again later. They never delay a
+// delivery. At most one SealLoop may run for an outbox, and it must return before Close is called.
+func (o *Outbox) SealLoop(ctx context.Context) {
+	wake := make(chan struct{}, 1)
+	o.sealing.wake.Store(&wake)
+	s := newSealer(o)
+	defer s.endScan()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { s.largeLoop(ctx) })
+	for ctx.Err() == nil {
+		more, pending := s.step(ctx, time.Now())
+		if more {
+			continue
+		}
+		if !pending {
+			select {
+			case <-ctx.Done():
+			case <-wake:
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(sealTick):
+		}
+	}
+}
+
+// sealer is the state of SealLoop.
+type sealer struct {
+	o     *Outbox
+	scan  *queueScan   // the scan in progress, or nil
+	large chan sealJob // synced files for largeLoop; a later scan finds files that do not fit
+}
+
+func newSealer(o *Outbox) *sealer { return &sealer{o: o, large: make(chan sealJob, 1024)} }
+
+// sealJob is a file without a current digest record.
+type sealJob struct {
+	unsealedFile
+	queue *Queue
+}
+
+func (j sealJob) place() (disk.Dir, string) {
+	if j.body != "" {
+		return j.queue.o.shared.Dir, j.body
+	}
+	return j.queue.dir.Dir, j.name
+}
+
+func (j sealJob) digestID() digestID { return digestIDOf(j.queue.name, j.key, j.body) }
+
+// queueScan is a scan of a queue's directory. It advances by one batch per step, so that it does
+// not delay new files.
+type queueScan struct {
+	scanRequest
+	queue *Queue
+	list  disk.Lister
+}
+
+// step seals one batch of each queue. more reports that files are due now, and pending that files
+// will be due later.
+func (s *sealer) step(ctx context.Context, now time.Time) (more, pending bool) {
+	if s.o.enter() != nil {
+		return false, false
+	}
+	defer s.o.leave()
+	for _, q := range append(s.o.Queues(), s.o.openDeadQueues()...) {
+		if s.scan == nil {
+			s.beginScan(q, now)
+		}
+		due, left := q.takeUnsealed(now, sealBatch)
+		s.sealAll(ctx, q, due, now)
+		more, pending = more || len(due) == sealBatch, pending || left || len(due) > 0 // a file may have been put back
+	}
+	if s.scan == nil {
+		return more, pending
+	}
+	q := s.scan.queue
+	s.sealAll(ctx, q, s.continueScan(now), now)
+	return true, true
+}
+
+func (s *sealer) beginScan(q *Queue, now time.Time) {
+	r := q.takeScanRequest(now)
+	if r == nil {
+		return
+	}
+	list, err := q.dir.List()
+	if err != nil {
+		s.fail(q, err)
+		return
+	}
+	s.scan = &queueScan{*r, q, list}
+}
+
+// continueScan returns the next files of the scan, and ends the scan after the last of them.
+func (s *sealer) continueScan(now time.Time) (files []unsealedFile) {
+	q, from := s.scan.queue, s.scan.fromSeq
+	entries, err := s.scan.list.Next(sealBatch)
+	if err != nil {
+		s.endScan()
+	}
+	if err != nil && !errors.Is(err, io.EOF) {
+		s.fail(q, err)
+	}
+	for _, e := range entries {
+		w, ok := waitingOf(e)
+		if !ok || from > 0 && (w.epoch != s.o.ids.epoch || w.seq < from) {
+			continue
+		}
+		f := unsealedFile{key: w.key, name: w.name, since: now}
+		if w.shared {
+			if f.body, err = q.bodyOf(w.name); err != nil {
+				continue // the marker is gone, or its delivery reports the error
+			}
+		}
+		files = append(files, f)
+	}
+	return files
+}
+
+func (s *sealer) endScan() {
+	if s.scan != nil {
+		_ = s.scan.list.Close() // it was only read
+		s.scan = nil
+	}
+}
+
+// sealAll seals the files of a batch that are not sealed yet.
+func (s *sealer) sealAll(ctx context.Context, q *Queue, files []unsealedFile, now time.Time) {
+	var jobs []sealJob
+	for _, f := range files {
+		if j := (sealJob{f, q}); s.needsSeal(j) {
+			jobs = append(jobs, j)
+		}
+	}
+	if len(jobs) == 0 {
+		return
+	}
+	synced := len(jobs) >= syncAllFrom && q.dir.SyncAll() == nil
+	errs := make([]error, len(jobs))
+	var next atomic.Int64
+	var wg sync.WaitGroup
+	for range min(4, len(jobs)) { // a journal merges concurrent syncs
+		wg.Go(func() {
+			for i := next.Add(1) - 1; i < int64(len(jobs)) && ctx.Err() == nil; i = next.Add(1) - 1 {
+				errs[i] = s.seal(ctx, jobs[i], synced, now)
+			}
+		})
+	}
+	wg.Wait()
+	err := cmp.Or(append(errs, s.o.digests().sync())...)
+	if s.scan != nil && s.scan.queue == q && disk.IsFull(err) {
+		s.endScan() // the remaining files would be hashed in vain
+	}
+	s.report(ctx, q, err)
+}
+
+// needsSeal reports whether a file may still exist and has no current record.
+func (s *sealer) needsSeal(j sealJob) bool {
+	d, name := j.place()
+	st, err := d.Stat(name)
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+	sum, _ := s.o.digests().lookup(j.digestID(), st.MTime) // an unreadable record is replaced
+	return sum == nil
+}
+
+// open opens the file of a job. It returns nil for a file that is gone, and for a file that the
+// node may not read, which the delivery reports.
+func (j sealJob) open() (disk.File, error) {
+	d, name := j.place()
+	f, err := d.Open(name)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, spool.ErrNotRegular) {
+		return nil, nil
+	}
+	return f, err
+}
+
+// seal syncs a file unless synced is set, and then records its digest or leaves that to largeLoop.
+// The digest is also recorded when the sync fails: the page cache may then hold the only good copy.
+func (s *sealer) seal(ctx context.Context, j sealJob, synced bool, now time.Time) error {
+	f, err := j.open()
+	if f == nil {
+		return err
+	}
+	defer func() { _ = f.Close() }()
+	if !synced {
+		err = j.sync(f)
+	}
+	if f.Opened().Size <= largeFile {
+		return cmp.Or(err, s.record(ctx, j, f, now))
+	}
+	select {
+	case s.large <- j:
+	default:
+		j.queue.requestScan(scanRequest{since: now.Add(sealRetry)})
+	}
+	return err
+}
+
+func (j sealJob) sync(f disk.File) error {
+	err := f.Sync()
+	if !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	d, name := j.place() // Windows syncs only files that are open for writing
+	w, openErr := d.Append(name)
+	if openErr != nil {
+		return err
+	}
+	return errors.Join(w.Sync(), w.Close())
+}
+
+// record hashes a file and stores its digest record. A file that is being modified is tried again later.
+func (s *sealer) record(ctx context.Context, j sealJob, f disk.File, now time.Time) error {
+	before := f.Opened()
+	sum, err := hashWhile(f, func() error { return cmp.Or(ctx.Err(), j.unchanged(before)) })
+	if errors.Is(err, ErrChanged) || err == nil && mayChangeUnseen(before.MTime, now) {
+		j.since = now
+		j.queue.track(j.unsealedFile)
+		return nil
+	}
+	if err != nil {
+		return ignoreNotExist(err)
+	}
+	if err := s.o.digests().put(j.digestID(), digestRecord{sum, before.MTime.UnixNano()}); err != nil {
+		return err
+	}
+	if errors.Is(j.unchanged(before), fs.ErrNotExist) { // the file left before the record existed
+		s.o.digests().remove(j.digestID())
+	}
+	return nil
+}
+
+// unchanged returns ErrChanged if the file was modified, and fs.ErrNotExist if it left its queue.
+func (j sealJob) unchanged(before disk.Stat) error {
+	d, name := j.place()
+	st, err := d.Stat(name)
+	if err == nil && (st.Size != before.Size || !st.MTime.Equal(before.MTime)) {
+		return ErrChanged
+	}
+	return err
+}
+
+// mayChangeUnseen reports whether a write could still leave the modification time as it is, which
+// would later look like corruption. File systems use a coarse clock, and some store whole seconds.
+func mayChangeUnseen(mtime, now time.Time) bool {
+	resolution := 50 * time.Millisecond
+	if mtime.Nanosecond() == 0 {
+		resolution = 2 * time.Second
+	}
+	return now.Sub(mtime).Abs() < resolution
+}
+
+// hashWhile returns the SHA-256 of a file. It calls check after every largeFile bytes and at the
+// end, and stops at the first error.
+func hashWhile(f disk.File, check func() error) (spool.Digest, error) {
+	h, size := sha256.New(), f.Opened().Size
+	buf := make([]byte, min(size+1, 128<<10))
+	for offset := int64(0); ; offset += largeFile {
+		_, err := io.CopyBuffer(h, io.NewSectionReader(f, offset, min(largeFile, size-offset)), buf)
+		if err = cmp.Or(check(), err); err != nil || offset+largeFile >= size {
+			return spool.Digest(h.Sum(nil)), err
+		}
+	}
+}
+
+// largeLoop hashes large files. Soon after the start it also removes orphaned records.
+func (s *sealer) largeLoop(ctx context.Context) {
+	cleanup := time.NewTimer(sealAnyway)
+	defer cleanup.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case j := <-s.large:
+			s.recordLarge(ctx, j, time.Now())
+		case <-cleanup.C:
+			if err := s.o.digests().removeOrphans(ctx); err != nil && ctx.Err() == nil {
+				s.o.log.Warn("cannot remove unused digest records", "err", err)
+			}
+		}
+	}
+}
+
+func (s *sealer) recordLarge(ctx context.Context, j sealJob, now time.Time) {
+	if s.o.enter() != nil {
+		return
+	}
+	defer s.o.leave()
+	if !s.needsSeal(j) {
+		return
+	}
+	f, err := j.open()
+	if f != nil {
+		err = errors.Join(s.record(ctx, j, f, now), f.Close(), s.o.digests().sync())
+	}
+	s.report(ctx, j.queue, err)
+}
+
+// report publishes the result of sealing files of a queue.
+func (s *sealer) report(ctx context.Context, q *Queue, err error) {
+	switch {
+	case ctx.Err() != nil:
+	case err != nil:
+		s.fail(q, err)
+	default:
+		s.o.sealing.failure.Store(nil)
+	}
+}
+
+// fail shows an error in Stats, logs it unless the previous attempt failed too, and schedules a retry.
+func (s *sealer) fail(q *Queue, err error) {
+	if s.o.sealing.failure.Swap(new(disk.ErrWords(err))) == nil {
+		s.o.log.Warn("cannot sync waiting files or record their digests, will retry", "queue", q.name, "err", err)
+	}
+	q.requestScan(scanRequest{since: time.Now().Add(sealRetry)})
+}

@@ -1,0 +1,142 @@
+package outbox
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// These delays decide when a file counts as waiting, and is therefore sealed.
+const (
+	// sealStalled applies when no file has left the queue for the same time.
+	sealStalled = 300 * time.Millisecond
+	// sealAnyway applies when the queue is moving. A burst that drains sooner is never sealed.
+	sealAnyway = 5 * time.Second
+	// longTransfer is the size in bytes from which an open file counts as progress of its queue.
+	longTransfer = 1 << 20
+)
+
+// unsealedFiles tracks the files of one queue that may have to be sealed. Its memory is bounded:
+// files that do not fit are found by a scan of the directory. Queue.mu guards all fields but transfers.
+type unsealedFiles struct {
+	files     map[key]unsealedFile
+	oldest    time.Time    // no entry of files has waited longer
+	scan      *scanRequest // nil if files is complete
+	progress  time.Time    // when a file last left the queue
+	transfers atomic.Int32 // open files of at least longTransfer bytes
+}
+
+type unsealedFile struct {
+	key
+	name  string // of the queue entry
+	body  string // "" unless the entry is a marker
+	since time.Time
+}
+
+// scanRequest asks for a scan of a queue's directory for unsealed files.
+type scanRequest struct {
+	fromSeq uint64    // only files of this run with at least this seq; 0 selects the files of all runs
+	since   time.Time // the scan is due when a file that has waited since then would be
+}
+
+// trackLocked notes that a file has entered the queue.
+func (q *Queue) trackLocked(f unsealedFile) {
+	u := &q.unsealed
+	switch {
+	case q.kind == oldClaims:
+		return
+	case len(u.files) < q.o.share(q.o.cfg.Limits.Names):
+		if u.files == nil {
+			u.files = map[key]unsealedFile{}
+		}
+		if len(u.files) == 0 || f.since.Before(u.oldest) {
+			u.oldest = f.since
+		}
+		u.files[f.key] = f
+	case f.epoch == q.o.ids.epoch:
+		q.requestScanLocked(scanRequest{f.seq, f.since})
+	default:
+		q.requestScanLocked(scanRequest{0, f.since})
+	}
+	q.o.sealing.signal()
+}
+
+func (q *Queue) track(files ...unsealedFile) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, f := range files {
+		q.trackLocked(f)
+	}
+}
+
+func (it Item) unsealed() unsealedFile {
+	return unsealedFile{it.key(), it.fileName(), it.body, it.Since}
+}
+
+// requestScanLocked merges a request into the pending request.
+func (q *Queue) requestScanLocked(r scanRequest) {
+	if pending := q.unsealed.scan; pending != nil {
+		pending.fromSeq = min(pending.fromSeq, r.fromSeq)
+		if r.since.Before(pending.since) {
+			pending.since = r.since
+		}
+		return
+	}
+	q.unsealed.scan = new(r)
+}
+
+func (q *Queue) requestScan(r scanRequest) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.requestScanLocked(r)
+	q.o.sealing.signal()
+}
+
+// sealCutoffLocked returns the time up to which files that entered the queue are due for sealing.
+func (q *Queue) sealCutoffLocked(now time.Time) time.Time {
+	switch u := &q.unsealed; {
+	case q.kind == deadLetters:
+		return now
+	case u.transfers.Load() == 0 && now.Sub(u.progress) >= sealStalled:
+		return now.Add(-sealStalled)
+	}
+	return now.Add(-sealAnyway)
+}
+
+// takeUnsealed removes and returns up to n tracked files that are due. It also reports whether
+// other files or a scan are pending.
+func (q *Queue) takeUnsealed(now time.Time, n int) (due []unsealedFile, pending bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	u := &q.unsealed
+	if cutoff := q.sealCutoffLocked(now); !u.oldest.After(cutoff) {
+		oldest := now
+		for k, f := range u.files {
+			if len(due) == n {
+				return due, true
+			}
+			if !f.since.After(cutoff) {
+				due = append(due, f)
+				delete(u.files, k)
+			} else if f.since.Before(oldest) {
+				oldest = f.since
+			}
+		}
+		u.oldest = oldest
+	}
+	if len(u.files) == 0 {
+		u.files = nil // a map does not shrink
+	}
+	return due, len(u.files) > 0 || u.scan != nil
+}
+
+// takeScanRequest removes and returns the pending scan request if it is due.
+func (q *Queue) takeScanRequest(now time.Time) *scanRequest {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	r := q.unsealed.scan
+	if r == nil || r.since.After(q.sealCutoffLocked(now)) {
+		return nil
+	}
+	q.unsealed.scan = nil
+	return r
+}
