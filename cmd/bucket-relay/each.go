@@ -22,34 +22,43 @@ func newEach() *cobra.Command {
 	var cfg each.Config
 	cmd := &cobra.Command{
 		Use:   "each INBOX [--out OUTBOX] -- COMMAND [ARG…]",
-		Short: "Run a command for each file that comes into an inbox",
-		Long: `Run a command for each file that comes into an inbox: a service in one line. It needs
-no node, and runs until it is told to stop.
+		Short: "Run a command for each file that arrives in an inbox",
+		Long: `Run a command for each file that arrives in an inbox, until a signal stops it.
+No node is required.
 
-The command gets the path of the file for {}, or without one the file as standard
-input. There is no shell unless you name one. $RELAY_NAME is the name of the file,
-$RELAY_ATTEMPT the number of the try, from 1 on. What its exit code means:
+{} is replaced by the path of the file, which ends in the file's own name. Without {},
+the file is the command's standard input. No shell is used unless you name one. The
+command's environment has:
 
-  0         done: the file is removed
-  65        the file is bad: set aside at once
-  75        not now: tried again later, as often as it takes
-  126, 127  the command can't run: likewise, and all other files wait, too
-  others    tried again after 16 s, 31 s, 96 s …, and set aside after ten --tries, which
-            take four hours; a signal and --timeout are failures, too
+  RELAY_NAME                the file's name in the inbox
+  RELAY_ATTEMPT             the number of the attempt, starting at 1
+  RELAY_POSSIBLE_DUPLICATE  1 if another collector may also have the file, else empty
 
-'bucket-relay dead ls' on the inbox's node shows what was set aside, and what the
-command had printed; 'dead retry' puts it back into the inbox.
+The exit code decides what happens to the file:
 
-With --out, what the command writes becomes a file of that directory, mostly an
-outbox, under the same name (a~2.json if there is an a.json): whole, durable, and
-once, however often the command ran. No output makes no file.
+  0         success: the file is removed
+  65        invalid file: it becomes a dead letter at once
+  75        temporary failure: retried without limit
+  126, 127  the command cannot run: retried without limit, and all other files wait
+  other     retried after 16 s, 31 s, 96 s and so on; a dead letter after --tries
+            attempts (four hours by default). A signal or --timeout counts as a failure.
 
-A crash repeats a file and loses none. So whatever else a command changes should bear
-to be done twice. Files come the oldest first, but a retry comes later, and with
---parallel they pass each other.
+On the inbox's node, 'bucket-relay dead ls' lists the dead letters, and 'dead retry'
+returns them to the inbox.
 
-On SIGTERM and Ctrl-C it takes no more files and gives running commands --grace to
-end; a second signal ends them. A file whose command is ended so has lost no try.`,
+With --out, the command's standard output is published in that directory under the
+input's name (a~2.json if a.json exists). It is complete, durable and published once,
+even if the command ran several times. Empty output creates no file. Without --out,
+it goes to standard output. If the output cannot be written, the input is kept.
+
+Do not write results beside {}, as 'gzip {}' does. Such files are moved to
+.relay/each/leftovers in the inbox and are not delivered.
+
+After a crash, the command runs again for unfinished files, so it should be safe to
+repeat. Files are processed oldest first, except for retries and with --parallel.
+
+After SIGTERM or Ctrl-C, running commands have --grace to finish. A second signal
+terminates them. An attempt that is terminated in this way does not count.`,
 		Example: `  bucket-relay each /srv/orders/in -- import-order {}
   bucket-relay each /srv/in --out /srv/out -- jq -c .items
   bucket-relay each /srv/in --parallel 4 --timeout 10m -- sh -c 'gzip -c "$1" > /backup/"$RELAY_NAME".gz' sh {}`,
@@ -61,12 +70,12 @@ end; a second signal ends them. A file whose command is ended so has lost no try
 		},
 		ValidArgsFunction: firstOf(directories),
 	}
-	cmd.Flags().StringVar(&cfg.Out, "out", "", "the directory that gets what the command writes; it must exist")
-	cmd.Flags().IntVar(&cfg.Parallel, "parallel", each.DefaultParallel, "how many commands run at a time")
-	cmd.Flags().IntVar(&cfg.Tries, "tries", each.DefaultTries, "after how many failures a file is set aside")
-	cmd.Flags().DurationVar(&cfg.Timeout, "timeout", 0, "how long a command may take; 0 is no limit")
-	cmd.Flags().DurationVar(&cfg.Grace, "grace", each.DefaultGrace, "how long commands may go on after a signal")
-	cmd.Flags().BoolVar(&cfg.Subdirectories, "subdirectories", false, "also take files from directories in the inbox; $RELAY_NAME has them")
+	cmd.Flags().StringVar(&cfg.Out, "out", "", "publish the command's standard output in this existing directory")
+	cmd.Flags().IntVar(&cfg.Parallel, "parallel", each.DefaultParallel, "maximum number of commands that run at a time")
+	cmd.Flags().IntVar(&cfg.Tries, "tries", each.DefaultTries, "number of failed attempts before a file becomes a dead letter")
+	cmd.Flags().DurationVar(&cfg.Timeout, "timeout", 0, "time limit for one attempt; 0 means no limit")
+	cmd.Flags().DurationVar(&cfg.Grace, "grace", each.DefaultGrace, "time that running commands have to finish after a signal")
+	cmd.Flags().BoolVar(&cfg.Subdirectories, "subdirectories", false, "also process files in subdirectories; $RELAY_NAME is then a relative path")
 	completeFlag(cmd, "out", directories)
 	noCompletion(cmd, "parallel", "tries", "timeout", "grace")
 	return localCommand(cmd, func(ctx context.Context, c *call) error {
@@ -102,8 +111,9 @@ func runEach(ctx context.Context, c *call, cfg each.Config) error {
 	t.progress = terminal && cfg.Out != "" // else commands print there
 	cfg.Report, cfg.Complain = t.report, complaints(c.stderr, "each")
 	cfg.Stdout, cfg.Stderr = &plainWriter{w: c.stdout}, &plainWriter{w: c.stderr, line: t.line}
+	cfg.SyncStdout = syncIfFile(c.stdout)
 	if c.json {
-		cfg.Stdout = cfg.Stderr
+		cfg.Stdout, cfg.SyncStdout = cfg.Stderr, syncIfFile(c.stderr)
 	}
 	cfg.Begun = func() { fmt.Fprintf(c.stderr, "taking files from %s\n", console.Printable(cfg.Inbox)) }
 	if err := each.Run(ctx, kill, cfg); err != nil {
@@ -114,7 +124,17 @@ func runEach(ctx context.Context, c *call, cfg each.Config) error {
 	return nil
 }
 
-// teller says what becomes of the files: a line for each that failed; all with --json.
+// syncIfFile returns the Sync method of w if w is a regular file, and otherwise nil.
+func syncIfFile(w io.Writer) func() error {
+	if f, ok := w.(*os.File); ok {
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+			return f.Sync
+		}
+	}
+	return nil
+}
+
+// teller prints a line for each attempt that failed, and with --json a record for every attempt.
 type teller struct {
 	*call
 	line     *console.Line
@@ -130,6 +150,9 @@ func (t *teller) report(r each.Result) {
 	}
 	if text := resultText(r); text != "" {
 		t.line.Above(t.stderr, text)
+	}
+	if r.Leftovers != "" {
+		t.line.Above(t.stderr, console.Printable(r.Name+": the command left files beside its input; they were moved to "+r.Leftovers))
 	}
 	if t.progress {
 		t.line.Show(-1, t.summary)
@@ -156,7 +179,7 @@ func resultText(r each.Result) string {
 	case each.SetAside:
 		return text + console.Printable(r.Why) + "; set aside, see 'bucket-relay dead ls'"
 	case each.Gone:
-		return text + "somebody else has taken it away meanwhile"
+		return text + console.Printable(r.Why) + "; the file no longer exists and cannot be retried"
 	}
 	if r.PublishedAs != "" && r.PublishedAs != r.Name {
 		return text + "its output is " + console.Printable(r.PublishedAs) + ", since another file has its name"

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path"
 	"strconv"
 	"strings"
 	"time"
@@ -14,17 +15,19 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Why says why a file was set aside. It lies beside it as JSON.
+// Why records why a file became a dead letter. It is stored beside the file as JSON.
 type Why struct {
 	Code   string    `json:"code"`   // exit-65, exit-1, signal, timeout, output-open or crash
-	Reason string    `json:"reason"` // in words, with the last thing that the command said
+	Reason string    `json:"reason"` // ends with the last line that the command printed
 	Tries  int       `json:"tries"`
 	At     time.Time `json:"at"` // UTC
-	// Output is the end of what the command printed in its last try. More of it lies beside.
+	// Output is the end of what the command printed in its last attempt. A separate file holds more.
 	Output string `json:"output,omitempty"`
+	// Path is the inbox path of the file, if it is too long to be part of the dead letter's entry.
+	Path string `json:"path,omitempty"`
 }
 
-// Dead is a file that was set aside.
+// Dead is a dead letter: a file that the command could not process.
 type Dead struct {
 	ID   spool.ID
 	Name string
@@ -32,14 +35,25 @@ type Dead struct {
 	Why
 }
 
-// What lies beside a file has a mark between the id and its name. No file has it there.
+// label returns the name in a dead letter's directory entries: its path, or a hash of a long path.
+func label(path string) string {
+	if embeds(path) {
+		return path
+	}
+	return workName(path)
+}
+
+// entry returns the name of the dead letter in dead/.
+func (d Dead) entry() string { return d.ID.FileName(label(d.Name)) }
+
+// The files beside a dead letter have one of these marks between the ID and the label.
 const (
 	whyMark = "-why."
 	outMark = "-out."
 )
 
 func beside(id spool.ID, mark, name string) string {
-	return strings.TrimSuffix(id.FileName(""), ".") + mark + spool.FlatName(name)
+	return strings.TrimSuffix(id.FileName(""), ".") + mark + spool.FlatName(label(name))
 }
 
 const (
@@ -47,11 +61,14 @@ const (
 	maxWhyBytes    = 1 << 16 // more than a reason takes as JSON
 )
 
-// setAside makes a dead letter of a file, with what its command printed. The reason is there first,
-// durably: a crash leaves one without a file, which nobody sees.
+// setAside turns an input into a dead letter and stores what its command printed. The reason is
+// durable first. A crash can leave a reason without a file, which dropWhys removes.
 func (s *store) setAside(t *taken, why Why, printed string) error {
 	why.At = time.Now().UTC()
 	why.Output = strings.ToValidUTF8(printed[max(0, len(printed)-maxOutputBytes):], "?")
+	if !embeds(t.path) {
+		why.Path = t.path
+	}
 	text, err := json.MarshalIndent(why, "", "  ")
 	if err != nil {
 		return err
@@ -59,19 +76,19 @@ func (s *store) setAside(t *taken, why Why, printed string) error {
 	id := spool.ID{Spool: s.id, Seq: uint64(why.At.UnixMicro())}
 	for ; ; id.Seq++ {
 		if len(printed) > maxOutputBytes {
-			if err := disk.ReplaceFile(s.dead, beside(id, outMark, t.name), []byte(printed), 0o640); err != nil {
+			if err := disk.ReplaceFile(s.dead, beside(id, outMark, t.path), []byte(printed), 0o640); err != nil {
 				return err
 			}
 		}
-		if err := disk.ReplaceFile(s.dead, beside(id, whyMark, t.name), append(text, '\n'), 0o640); err != nil {
+		if err := disk.ReplaceFile(s.dead, beside(id, whyMark, t.path), append(text, '\n'), 0o640); err != nil {
 			return err
 		}
-		err := t.dir.RenameNew(t.name, s.dead, id.FileName(t.name))
+		err := t.dir.RenameNew(t.name, s.dead, id.FileName(label(t.path)))
 		if errors.Is(err, fs.ErrExist) {
 			continue
 		}
 		if err != nil {
-			return errors.Join(err, dropBeside(s.dead, id, t.name))
+			return errors.Join(err, dropBeside(s.dead, id, t.path))
 		}
 		return s.dead.Sync()
 	}
@@ -82,9 +99,8 @@ func dropBeside(dead disk.Dir, id spool.ID, name string) error {
 	return errors.Join(disk.RemoveIfThere(dead, beside(id, whyMark, name)), disk.RemoveIfThere(dead, beside(id, outMark, name)))
 }
 
-// Aside has the files that were set aside below an inbox. The zero value has none. It holds
-// nothing open, so it follows a directory that was made anew, and may be used beside Run and by
-// several at a time: who is slower finds a file gone.
+// Aside gives access to the dead letters of an inbox. The zero value has none. It keeps nothing open,
+// so it follows a recreated directory. It is safe for concurrent use, also while Run is active.
 type Aside struct {
 	Inbox string // its path
 }
@@ -109,7 +125,7 @@ func (a Aside) open() (d asideDirs, err error) {
 		err = errors.Join(err, relay.Close())
 	}
 	if err == nil {
-		d.id, err = readID(d.each, false)
+		d.id, _, err = readID(d.each)
 	}
 	if err == nil {
 		d.dead, err = d.each.Sub(deadDir, false)
@@ -164,27 +180,30 @@ func (a Aside) walk(ctx context.Context, visit func(asideDirs, Dead) error) erro
 		if err != nil {
 			one.Why = Why{Reason: "why it was set aside can't be read: " + disk.ErrWords(err)}
 		}
+		if workName(one.Path) == name {
+			one.Name = one.Path
+		}
 		return errors.Join(visit(d, one), ctx.Err())
 	})
 	return errors.Join(err, d.close())
 }
 
-// Retry puts those that match back into the inbox, durably. Each has its name, or with a number
-// if that is taken, and all its tries again.
+// Retry durably returns the matching dead letters to the inbox, where they get all attempts again.
+// A file whose name is taken gets a number.
 func (a Aside) Retry(ctx context.Context, match func(Dead) bool) error {
 	return a.change(ctx, match, func(d asideDirs, one Dead) error {
-		return renameFree(d.dead, one.ID.FileName(one.Name), d.root, one.Name, nil)
+		return renameFree(d.dead, one.entry(), d.root, one.Name, nil)
 	})
 }
 
-// Remove removes those that match for good.
+// Remove deletes the matching dead letters.
 func (a Aside) Remove(ctx context.Context, match func(Dead) bool) error {
 	return a.change(ctx, match, func(d asideDirs, one Dead) error {
-		return d.dead.Remove(one.ID.FileName(one.Name))
+		return removeTree(d.dead, one.entry()) // format version 1 also set directories aside
 	})
 }
 
-// change does something to the files that match. One that fails stops no other.
+// change calls do for each matching dead letter. It continues after a failure.
 func (a Aside) change(ctx context.Context, match func(Dead) bool, do func(asideDirs, Dead) error) error {
 	var failed []error
 	var gone []Dead // without their reasons
@@ -246,9 +265,9 @@ func besideWhat(entry string) string {
 	return ""
 }
 
-// renameFree moves a file to a name, or if that is taken to the first one with a number that is
-// free, and tells as which. Nothing is replaced. Where something else has the name of a directory on the way, the
-// topmost one gets the number.
+// renameFree moves a file to name without replacing anything, and stores the name that it used in
+// as. If the name is taken, it adds a number. If a non-directory is in the way, the top directory
+// gets the number. If the path is too long for a number, the file loses its directories.
 func renameFree(from disk.Dir, was string, to *disk.Tree, name string, as *string) error {
 	free := name
 	for n := 2; ; n++ {
@@ -264,6 +283,10 @@ func renameFree(from disk.Dir, was string, to *disk.Tree, name string, as *strin
 				*as = free
 			}
 			return err
+		}
+		if spool.CheckPath(free) != nil {
+			name = path.Base(name)
+			free = name
 		}
 	}
 }

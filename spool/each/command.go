@@ -1,6 +1,7 @@
 package each
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // The exit codes that mean something, as sysexits.h and shells have them.
@@ -22,66 +25,133 @@ const (
 	exitNoFind  = 127 // a shell did not find it
 )
 
-// errLeftOpen is returned when a command ended, but not what it had started: more may have followed.
-var errLeftOpen = errors.New("it ended, but what it had started kept its output open")
+// errLeftOpen is returned when a command exited but a process that it started kept its output open.
+// The output may be incomplete.
+var errLeftOpen = errors.New("the command exited, but a process that it started kept its output open")
 
-// ended is how a command ended.
+// ended describes how a command ended.
 type ended struct {
-	code    int   // its exit code; -1 when a signal ended it
-	started bool  // else err says why not
-	err     error // why it did not do its work, in words; nil for exit code 0
+	code    int   // the exit code, or -1 after a signal
+	ran     bool  // the command was started
+	lost    bool  // its output could not be written
+	err     error // the cause of a failure; nil for exit code 0
 	timeout bool
 }
 
-// run runs the command for a file until it ends by itself or ctx does. What it writes goes to
-// stdout and stderr.
-func (c Config) run(ctx context.Context, t *taken, stdout, stderr io.Writer) ended {
-	// On Linux a command is killed when the thread ends that started it, and Go ends threads as it
-	// likes (golang/go#27505): this one is kept until the command is over.
+// withWriteError records that the output could not be written, unless err is nil. That error replaces
+// the command's own, which it may have caused.
+func (e ended) withWriteError(err error) ended {
+	if err == nil {
+		return e
+	}
+	return ended{ran: e.ran, lost: true, err: fmt.Errorf("cannot write the command's output: %w", err)}
+}
+
+// run runs the command for a file until it exits, times out or r.kill ends.
+func (r *runner) run(t *taken, stdout, stderr io.Writer) ended {
+	// On Linux a command is killed when the thread that started it ends, and Go may end any idle
+	// thread (golang/go#27505).
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	limited := ctx
-	if c.Timeout > 0 {
+	limited := r.kill
+	if r.cfg.Timeout > 0 {
 		var cancel context.CancelFunc
-		limited, cancel = context.WithTimeout(ctx, c.Timeout)
+		limited, cancel = context.WithTimeout(r.kill, r.cfg.Timeout)
 		defer cancel()
 	}
-	path := filepath.Join(t.dir.Path(), t.name)
-	args := make([]string, len(c.Command))
-	for i, arg := range c.Command {
-		args[i] = strings.ReplaceAll(arg, "{}", path)
-	}
-	cmd := exec.CommandContext(limited, args[0], args[1:]...)
-	cmd.Env = append(os.Environ(), "RELAY_NAME="+t.path(), fmt.Sprint("RELAY_ATTEMPT=", t.try))
-	cmd.Stdout, cmd.Stderr = stdout, stderr
-	cmd.SysProcAttr = ownGroup()
-	cmd.Cancel = func() error { return endGroup(cmd.Process) }
-	cmd.WaitDelay = c.seams.patience // also for what the command started and left behind
-	if !strings.Contains(strings.Join(c.Command, "\x00"), "{}") {
-		in, err := os.Open(path)
-		if err != nil {
-			return ended{err: err}
+	cmd, opened, err := r.command(limited, t)
+	defer func() {
+		for _, f := range opened {
+			_ = f.Close() // opened for reading
 		}
-		defer func() { _ = in.Close() }() // nothing was written
-		cmd.Stdin = in
-	}
-	if err := cmd.Start(); err != nil {
+	}()
+	if err != nil {
 		return ended{err: err}
 	}
-	err := cmd.Wait()
-	if limited.Err() != nil || errors.Is(err, exec.ErrWaitDelay) {
-		killGroup(cmd.Process) // what is left of it
+	err = r.execute(cmd, stdout, stderr)
+	if cmd.Process == nil {
+		return ended{err: err}
 	}
-	e := ended{code: cmd.ProcessState.ExitCode(), started: true, err: err}
+	if err != nil {
+		killGroup(cmd.Process)
+	}
+	e := ended{code: cmd.ProcessState.ExitCode(), ran: true, err: err}
 	switch {
-	case errors.Is(err, exec.ErrWaitDelay):
-		e.err = errLeftOpen
-	case err != nil && limited.Err() != nil && ctx.Err() == nil:
-		e.err, e.timeout = fmt.Errorf("it took longer than %s", c.Timeout), true
+	case errors.Is(err, errLeftOpen):
+	case err != nil && limited.Err() != nil && r.kill.Err() == nil:
+		e.err, e.timeout = fmt.Errorf("it took longer than %s", r.cfg.Timeout), true
 	case e.code > 0:
 		e.err = fmt.Errorf("exit code %d", e.code)
 	}
 	return e
+}
+
+// command prepares the command for a file. The caller closes the opened files, also after an error.
+func (r *runner) command(ctx context.Context, t *taken) (cmd *exec.Cmd, opened []*os.File, err error) {
+	path := filepath.Join(t.dir.Path(), t.name)
+	args := make([]string, len(r.cfg.Command))
+	for i, arg := range r.cfg.Command {
+		args[i] = strings.ReplaceAll(arg, "{}", path)
+	}
+	cmd = exec.CommandContext(ctx, args[0], args[1:]...)
+	cmd.Env = append(os.Environ(), "RELAY_NAME="+t.path, fmt.Sprint("RELAY_ATTEMPT=", t.try), r.marker(t.try, workName(t.path)),
+		"RELAY_POSSIBLE_DUPLICATE="+possibleDuplicate(t))
+	cmd.SysProcAttr = ownGroup()
+	cmd.Cancel = func() error { return endGroup(cmd.Process) }
+	cmd.WaitDelay = r.cfg.seams.patience // between SIGTERM and SIGKILL
+	lock, err := lockWork(filepath.Join(t.dir.Path(), workName(t.path)))
+	if err != nil {
+		return nil, nil, err
+	}
+	if lock != nil {
+		cmd.ExtraFiles = []*os.File{lock}
+		opened = append(opened, lock)
+	}
+	if !strings.Contains(strings.Join(r.cfg.Command, "\x00"), "{}") {
+		in, err := os.Open(path)
+		if err != nil {
+			return nil, opened, err
+		}
+		cmd.Stdin, opened = in, append(opened, in)
+	}
+	return cmd, opened, nil
+}
+
+// possibleDuplicate returns "1" if the inbox has tagged the input as a possible duplicate, and otherwise "".
+func possibleDuplicate(t *taken) string {
+	f, err := t.dir.Open(t.name)
+	if err != nil {
+		return "" // the command cannot read the file either
+	}
+	defer func() { _ = f.Close() }() // opened for reading
+	if spool.PossibleDuplicate(f.Tag()) {
+		return "1"
+	}
+	return ""
+}
+
+// execute runs a command and copies its output. cmd.Process stays nil if the command did not start.
+func (r *runner) execute(cmd *exec.Cmd, stdout, stderr io.Writer) error {
+	patience := r.cfg.seams.patience
+	out, err := openPipe(stdout)
+	if err != nil {
+		return err
+	}
+	diagnostics, err := openPipe(stderr)
+	if err != nil {
+		out.finish(patience)
+		return err
+	}
+	cmd.Stdout, cmd.Stderr = out.w, diagnostics.w
+	if err = r.children.start(cmd); err == nil {
+		err = r.children.wait(cmd)
+	}
+	closed := make(chan bool)
+	go func() { closed <- diagnostics.finish(patience) }()
+	if outClosed := out.finish(patience); !<-closed || !outClosed {
+		return cmp.Or(err, errLeftOpen)
+	}
+	return err
 }
 
 // tail keeps the beginning and the end of what a command prints, and passes all of it on. Its
@@ -140,18 +210,26 @@ func (t *tail) lastWords() string {
 	return strings.ToValidUTF8(line[strings.LastIndexByte(line, '\n')+1:], "?")
 }
 
-// printed is a stream of a command: a tail, and who else wants it.
+// printed records one output stream of a command in a tail and forwards it.
 type printed struct {
-	tail      *tail
-	to        io.Writer // nil: nobody
-	complaint bool      // it is the standard error
+	tail     *tail
+	to       io.Writer // may be nil
+	isStderr bool
+	written  bool
+	failed   error // the error of forwarding the standard output
 }
 
-// Write never fails: a command is not to fail since nobody reads what it says.
-func (w printed) Write(p []byte) (int, error) {
-	w.tail.keep(p, w.complaint)
-	if w.to != nil {
-		_, _ = w.to.Write(p)
+// Write implements io.Writer. It ignores a failure to forward the standard error, which holds only
+// diagnostics. The standard output may be the result, so its failure is recorded and returned.
+func (w *printed) Write(p []byte) (int, error) {
+	w.tail.keep(p, w.isStderr)
+	if w.to == nil {
+		return len(p), nil
+	}
+	w.written = true
+	if n, err := w.to.Write(p); err != nil && !w.isStderr {
+		w.failed = err
+		return n, err
 	}
 	return len(p), nil
 }

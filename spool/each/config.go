@@ -40,8 +40,12 @@ type Config struct {
 	Timeout time.Duration
 	// Grace is how long commands may go on once no more files are taken.
 	Grace time.Duration
-	// Stdout and Stderr get what commands print, as it comes; but with Out no standard output.
+	// Stdout and Stderr receive the output of commands as it arrives. Stdout is unused if Out is set.
+	// If a write to Stdout fails, the input is kept and all files wait.
 	Stdout, Stderr io.Writer
+	// SyncStdout, if set, makes Stdout durable. It is called before an input is removed whose command
+	// wrote to Stdout, possibly by several goroutines at once.
+	SyncStdout func() error
 	// Begun is called once the inbox is taken, if it is set.
 	Begun func()
 	// Report is told of each try that is over. Like Complain it is called by one goroutine at a time.
@@ -73,11 +77,11 @@ func (c Config) Validate() error {
 		mistake("no inbox: name the directory whose files are to be taken")
 	}
 	if len(c.Command) == 0 || c.Command[0] == "" {
-		mistake("no command: it stands behind --, as in: each INBOX -- gzip -k {}")
+		mistake("no command: put it after --, as in: each INBOX -- import-order {}")
 	}
 	for _, arg := range c.Command {
 		if rest := strings.ReplaceAll(arg, "{}", ""); rest != arg && strings.Trim(rest, plain) != "" {
-			mistake(`{} in %q would run what the name of a file says: give it as an argument of its own, as in: sh -c 'gzip -k "$1"' sh {}`, arg)
+			mistake(`{} in %q would run a file name as code: pass it as a separate argument, as in: sh -c 'import-order "$1"' sh {}`, arg)
 		}
 	}
 	if c.Parallel < 1 || c.Parallel > 1000 {

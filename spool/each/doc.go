@@ -1,40 +1,52 @@
-// Package each runs a command for each file that comes into an inbox, and keeps account of
-// its tries. [Run] does so until it is told to stop; an [Aside] has the files that the command
-// could not handle, for whoever lists them, puts them back or removes them, also while nothing
-// runs.
+// Package each runs a command for each file that arrives in an inbox and keeps a journal of the
+// attempts. [Run] processes files until it is stopped. [Aside] lists, retries and removes dead
+// letters, whether or not Run is active. [Watch] and [Find] read the journal for a node.
 //
-// A file is taken out of the inbox by a rename, which is on stable storage before its command
-// starts, so no crash forgets a try. What a command writes can become a file of an outbox: then
-// that is there once, however often the command ran. run.go has the loop, try.go one run of a
-// command and what comes of it, store.go and later.go where files lie meanwhile, output.go how
-// an output is published.
+// A file leaves the inbox by a rename that is durable before its command starts, so a crash never
+// forgets an attempt. The command's standard output can be published in an outbox exactly once,
+// however often the command ran. run.go has the loop, try.go one attempt, process.go the lifetime of
+// its processes, work.go its directory, later.go the backoff, output.go the publishing, and recover.go
+// the recovery after a crash.
 //
-// The package knows no node and no network, and does not look into files.
+// The package does not use a node or the network, and does not interpret file contents.
 //
 // # On disk
 //
 //	<inbox>/.relay/each/
-//	  id                          "bucket-relay each 1 <uuid>\n": the version and the id
-//	  lock                        flock of the process that runs commands here
+//	  id                          "bucket-relay each 2 <uuid>\n": the format version and the ID
+//	  lock                        locked by the process that runs commands here
 //	  out                         the outbox of that process, if it has one
-//	  try/<n>/<name>              its n-th try has begun
-//	  later/<due>.<n>.<m>/<name>  n tries are used up, m pauses are over; due: seconds since 1970
-//	  dead/<id>.<name>            set aside
-//	  dead/<id>-why.<name>        why, as JSON
-//	  dead/<id>-out.<name>        what its command printed, if that was much
-//
-// A file from a directory in the inbox has one name here, that of [spool.FlatName].
+//	  try/<n>/<hash>/<path>       the n-th attempt has started; <hash>/ is its work directory
+//	  later/<due>.<n>.<m>/<name>  waits after n attempts and m backoffs; due is a Unix time
+//	  dead/<id>.<name>            a dead letter
+//	  dead/<id>-why.<name>        the reason, as JSON
+//	  dead/<id>-out.<name>        the command's output, if it was long
+//	  leftovers/<time>/           files that a command left beside its input
 //
 //	<outbox>/.each/<uuid>/
-//	  <n>.<name>.part             what the n-th try writes
-//	  <n>.<name>.whole            all of it, durable: the file is done
+//	  <n>.<name>.part             the output of the n-th attempt so far
+//	  <n>.<name>.whole            the complete, durable output; the input is done
 //
-// A try goes through these steps; those in brackets are for an output alone:
+// <path> is the file's path in the inbox, and <hash> is the first half of the path's SHA-256 in
+// hexadecimal. <name> is the [spool.FlatName] of a path of up to 200 bytes. A longer path is never
+// embedded in a directory entry:
 //
-//	1 rename <name> to try/<n>, sync that     [4 sync .part, rename it to .whole, sync]
-//	2 start the command                        5 remove try/<n>/<name> [sync]
-//	3 it ends with exit code 0                [6 rename .whole to <outbox>/<name>, sync]
+//   - In later/, a file without directories keeps its name. Any other is stored as <hash>/<path>.
+//   - In dead/, <name> is <hash>, and the reason holds the path.
+//   - In the outbox, <name> is .<hash>, and the file <n>.<name>.path holds the path.
 //
-// A start finds what a crash left: what is in try/ is tried again, and its try counts; a .part
-// is removed; a .whole goes through 5 and 6.
+// Format version 1 stored a running attempt as try/<n>/<name>. Run moves such files into work
+// directories and raises the version. The readers accept both versions and change neither.
+//
+// # An attempt
+//
+// The steps in brackets apply only to an output:
+//
+//	1 rename the file into try/<n>, sync   [4 sync .part, rename it to .whole, sync]
+//	2 start the command                     5 remove the input [sync]
+//	3 the command exits with 0             [6 rename .whole to <outbox>/<path>, sync]
+//	                                        7 remove the work directory, or move it to leftovers/
+//
+// At start, Run removes each .part and completes steps 5 to 7 for each .whole. It then kills the
+// surviving processes of the other attempts in try/ and schedules their files again. Those attempts count.
 package each

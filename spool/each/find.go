@@ -10,14 +10,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Tried is a file that was taken out of the inbox and is not done.
+// Tried describes a file that has left the inbox and is not done.
 type Tried struct {
-	Tries int       // that have begun
-	Next  time.Time // when the next one is due; zero while one is under way
+	Tries int       // attempts that have started
+	Next  time.Time // when the next attempt is due; zero during an attempt
 }
 
-// Find returns the files of a name that were taken out of an inbox and are not done, nor set aside. Several of one
-// name can have come one after the other. One that is moved meanwhile may be missed.
+// Find returns the files with the given name that are running or in backoff. Several files can have
+// the same name. Find may miss a file that is moved during the call.
 func Find(inbox, name string) (found []Tried, err error) {
 	if spool.CheckPath(name) != nil {
 		return nil, nil
@@ -30,8 +30,12 @@ func Find(inbox, name string) (found []Tried, err error) {
 		return nil, err
 	}
 	err = eachTaken(d.each, func(sub disk.Dir, s slot) error {
-		_, err := sub.Stat(spool.FlatName(name))
-		if errors.Is(err, fs.ErrNotExist) {
+		tree := disk.NewTree(sub)
+		_, err := tree.Stat(slotPath(name)) // format version 1 uses this in try/ too
+		if s.due == 0 && errors.Is(err, fs.ErrNotExist) {
+			_, err = tree.Stat(workPath(name))
+		}
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, spool.ErrUnsafe) {
 			return nil
 		}
 		one := Tried{Tries: s.tries}

@@ -1,18 +1,21 @@
 package each
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// slot is a directory of later/: files that are due at one time and had as many tries. There
-// are a few hundred at most, however many files wait, and only their names are in memory.
+// slot is a directory of later/. Its files have the same due time and number of attempts. There
+// are at most a few hundred slots however many files wait, and only slots are kept in memory.
 type slot struct {
 	due   int64 // seconds since 1970
 	tries int   // that are used up
@@ -26,7 +29,7 @@ func parseSlot(text string) (s slot, ok bool) {
 	return s, err == nil && s.String() == text
 }
 
-// slotAfter is where a file waits for a while from now on. Long pauses are rounded up, so that
+// slotAfter returns the slot for a backoff that starts now. Long backoffs are rounded up so that
 // files share slots.
 func slotAfter(pause time.Duration, tries, waits int) slot {
 	due, step := time.Now().Add(pause).Unix(), int64(1)
@@ -36,17 +39,29 @@ func slotAfter(pause time.Duration, tries, waits int) slot {
 	return slot{due: (due + step - 1) / step * step, tries: tries, waits: waits}
 }
 
-// later has the files that wait for their next try. Safe for concurrent use, but for take, which
-// one goroutine calls.
+// slotPath returns the location of a file in a slot: its flat name, or for a long path the same
+// directories as during an attempt.
+func slotPath(path string) string {
+	if embeds(path) {
+		return spool.FlatName(path)
+	}
+	if !strings.Contains(path, "/") {
+		return path
+	}
+	return workPath(path)
+}
+
+// later holds the files that wait for their next attempt. It is safe for concurrent use, except
+// that only one goroutine may call take.
 type later struct {
 	dir disk.Dir // later/
 
 	mu    sync.Mutex // held while a slot is filled or removed
 	slots map[slot]bool
 
-	open  disk.Dir // the slot that take empties; nil for none
-	slot  slot     // that it is
-	names []string // of it, the next ones
+	open    *disk.Tree   // the slot that take is emptying, or nil
+	slot    slot         // the name of open
+	entries []disk.Entry // the next entries of open
 }
 
 func (l *later) load() error {
@@ -79,49 +94,88 @@ func (l *later) firstDue() time.Time {
 	return time.Time{}
 }
 
-// put moves a file into a slot, or the next one if its name is taken there. That is durable.
-func (l *later) put(t *taken, s slot) error {
+// put durably moves an input into a slot, or into a later one if its name is taken there.
+func (l *later) put(t *taken, s slot) error { return l.move(t.dir, t.name, t.path, s) }
+
+func (l *later) move(from disk.Dir, name, path string, s slot) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for ; ; s.due++ {
-		d, err := l.dir.Sub(s.String(), true)
+		dir, err := l.dir.Sub(s.String(), true)
 		if err != nil {
 			return err
 		}
+		d := disk.NewTree(dir)
 		if !l.slots[s] {
-			l.slots[s] = true
-			err = l.dir.Sync()
+			if err = l.dir.Sync(); err == nil {
+				l.slots[s] = true
+			}
 		}
 		if err == nil {
-			err = t.dir.RenameNew(t.name, d, t.name)
+			err = d.Put(from, name, slotPath(path), false)
 		}
 		if err == nil {
 			err = d.Sync()
 		}
-		if err = errors.Join(err, d.Close()); !errors.Is(err, fs.ErrExist) {
+		if err = errors.Join(err, d.Close()); !errors.Is(err, fs.ErrExist) && !errors.Is(err, spool.ErrUnsafe) {
 			return err
 		}
 	}
 }
 
-// take begins the next try of a file that is due; nil when there is none.
-func (l *later) take(s *store, now time.Time) (*taken, error) {
+// take starts the next attempt of a file that is due. It returns nil if no file is due. Entries that
+// hold no input are passed to sweep.
+func (l *later) take(s *store, now time.Time, sweep func(parent disk.Dir, name string) error) (*taken, error) {
 	for {
-		if len(l.names) == 0 {
+		if len(l.entries) == 0 {
 			if ok, err := l.read(now); err != nil || !ok {
 				return nil, err
 			}
 		}
-		name := l.names[0]
-		l.names = l.names[1:]
-		t, err := s.take(l.open, name, l.slot.tries+1, l.slot.waits)
-		if errors.Is(err, fs.ErrExist) { // another of its name is being tried
-			err = l.put(&taken{name: name, dir: l.open}, slot{now.Unix() + 1, l.slot.tries, l.slot.waits})
+		e := l.entries[0]
+		l.entries = l.entries[1:]
+		name, path, err := l.resolve(e, sweep)
+		var t *taken
+		if err == nil {
+			t, err = s.take(l.open, name, path, l.slot.tries+1, l.slot.waits)
 		}
-		if t != nil || err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return t, err
+		if errors.Is(err, fs.ErrExist) { // another file with this path has an attempt
+			err = l.move(l.open, name, path, slot{now.Unix() + 1, l.slot.tries, l.slot.waits})
+		}
+		if t != nil {
+			// The move should be durable before the emptied slot is removed. If this sync fails,
+			// the attempt repeats it and reports the error.
+			_ = t.dir.Sync()
+			return t, nil
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
 		}
 	}
+}
+
+// resolve returns the location and the inbox path of the input in an entry of the open slot. It sweeps
+// an entry without an input and returns fs.ErrNotExist.
+func (l *later) resolve(e disk.Entry, sweep func(parent disk.Dir, name string) error) (name, path string, err error) {
+	if path, ok := cutSlotName(e.Name); ok && e.Type.IsRegular() {
+		return e.Name, path, nil
+	}
+	l.mu.Lock() // move creates the directories before it adds the file
+	defer l.mu.Unlock()
+	if e.Type.IsDir() {
+		if path, err = findInput(l.open, e.Name); path != "" || err != nil && !disk.IsNotPermitted(err) {
+			return workPath(path), path, err
+		}
+	}
+	return "", "", cmp.Or(sweep(l.open, e.Name), fs.ErrNotExist)
+}
+
+// cutSlotName returns the inbox path of a regular file in a slot.
+func cutSlotName(name string) (path string, ok bool) {
+	if spool.CheckName(name) == nil {
+		return name, true
+	}
+	return spool.CutFlatName(name)
 }
 
 // namesAtOnce is how many names of a slot are read at a time.
@@ -135,12 +189,12 @@ func (l *later) read(now time.Time) (found bool, err error) {
 			if !ok || first.due > now.Unix() && !tooFar(first, now) {
 				return false, nil
 			}
-			if l.open, err = l.dir.Sub(first.String(), false); err != nil {
-				l.open = nil
+			dir, err := l.dir.Sub(first.String(), false)
+			if err != nil {
 				l.drop(first)
 				return false, err
 			}
-			l.slot = first
+			l.open, l.slot = disk.NewTree(dir), first
 		}
 		list, err := l.open.List()
 		if err != nil {
@@ -150,10 +204,7 @@ func (l *later) read(now time.Time) (found bool, err error) {
 		if err = errors.Join(err, list.Close()); err != nil && !errors.Is(err, io.EOF) {
 			return false, err
 		}
-		for _, e := range entries {
-			l.names = append(l.names, e.Name)
-		}
-		if len(l.names) > 0 {
+		if l.entries = entries; len(entries) > 0 {
 			return true, nil
 		}
 		if err := l.closeOpen(); err != nil {

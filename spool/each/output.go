@@ -11,23 +11,25 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// The stage of outputs is <outbox>/.each/<id of the inbox>, and these end the names there.
+// Outputs are staged in <outbox>/.each/<ID of the journal>, under names with these suffixes.
 const (
 	stageDir    = ".each"
 	partSuffix  = ".part"
 	wholeSuffix = ".whole"
+	pathSuffix  = ".path" // holds a path that is too long to be part of the staged name
 )
 
-// output is what one try writes, on its way into the outbox. The directories are opened anew
-// for each, so an outbox that was made anew gets the next one.
+// output is the standard output of one attempt on its way into the outbox. Each attempt opens the
+// directories again, so it follows an outbox that was recreated.
 type output struct {
 	dir    *disk.Tree // the outbox
-	ours   disk.Dir   // its .each
-	stage  disk.Dir   // the one of our inbox there
-	name   string     // in the stage, without its ending
+	ours   disk.Dir   // .each in the outbox
+	stage  disk.Dir   // the directory of this journal in ours
+	name   string     // the staged name without its suffix
+	path   string     // the path to publish under
 	part   disk.File
 	bytes  int64
-	failed error // of a write
+	failed error // the error of a write
 }
 
 // openOut opens an outbox and the stage for an inbox in it.
@@ -61,9 +63,12 @@ func durableSub(d disk.Dir, name string) (disk.Dir, error) {
 	return sub, nil
 }
 
-// begin makes the file that a try writes to.
+// begin creates the file that an attempt writes to.
 func (o *output) begin(t *taken) (err error) {
-	o.name = fmt.Sprintf("%d.%s", t.try, t.name)
+	o.path, o.name = t.path, fmt.Sprintf("%d..%s", t.try, workName(t.path)) // no flat name has this form
+	if embeds(t.path) {
+		o.name = fmt.Sprintf("%d.%s", t.try, spool.FlatName(t.path))
+	}
 	if err := disk.RemoveIfThere(o.stage, o.name+partSuffix); err != nil {
 		return err
 	}
@@ -86,13 +91,16 @@ func (o *output) drop() error {
 	return errors.Join(err, o.stage.Remove(o.name+partSuffix))
 }
 
-// complete makes what was written durable under the name that says so. From here on the file is
-// done, whatever happens. It reports whether there is anything to publish.
+// complete makes the output durable and renames it to .whole. From then on the input is done.
+// It reports whether there is anything to publish.
 func (o *output) complete() (bool, error) {
 	if o.bytes == 0 {
 		return false, o.drop()
 	}
 	err := o.part.Sync()
+	if err == nil && !embeds(o.path) {
+		err = disk.ReplaceFile(o.stage, o.name+pathSuffix, []byte(o.path), 0o640)
+	}
 	if err = errors.Join(err, o.part.Close()); err == nil {
 		err = o.stage.Rename(o.name+partSuffix, o.stage, o.name+wholeSuffix)
 	}
@@ -106,14 +114,17 @@ func (o *output) complete() (bool, error) {
 	return true, nil
 }
 
-// publish moves a complete output into the outbox, and says under which name it is there. It may
-// be called again after an error. The file that it was made from is gone by now, durably.
-func (o *output) publish(name string) (as string, err error) {
-	err = renameFree(o.stage, o.name+wholeSuffix, o.dir, name, &as)
-	if errors.Is(err, fs.ErrNotExist) { // a call before has moved it
+// publish moves a complete output into the outbox and returns its name there. It may be called again
+// after an error. The input must already be removed durably.
+func (o *output) publish() (as string, err error) {
+	err = renameFree(o.stage, o.name+wholeSuffix, o.dir, o.path, &as)
+	if errors.Is(err, fs.ErrNotExist) { // an earlier call moved it
 		err = nil
 	}
-	return as, errors.Join(err, o.dir.Sync())
+	if err = errors.Join(err, o.dir.Sync()); err != nil || embeds(o.path) {
+		return as, err
+	}
+	return as, disk.RemoveIfThere(o.stage, o.name+pathSuffix)
 }
 
 func (o *output) close() error {
@@ -153,10 +164,13 @@ func (s *store) recoverOutputs(path string, open func(string) (disk.Dir, error))
 	if err != nil {
 		return err
 	}
-	var whole []string
+	var whole, paths []string
 	err = disk.Each(o.stage, func(e disk.Entry) error {
 		if strings.HasSuffix(e.Name, partSuffix) {
 			return o.stage.Remove(e.Name)
+		}
+		if strings.HasSuffix(e.Name, pathSuffix) {
+			paths = append(paths, e.Name)
 		}
 		if name, ok := strings.CutSuffix(e.Name, wholeSuffix); ok {
 			whole = append(whole, name)
@@ -171,26 +185,39 @@ func (s *store) recoverOutputs(path string, open func(string) (disk.Dir, error))
 			err = s.recoverWhole(o, name)
 		}
 	}
+	for _, name := range paths {
+		if err == nil {
+			err = disk.RemoveIfThere(o.stage, name)
+		}
+	}
 	return errors.Join(err, o.close())
 }
 
-// recoverWhole removes the file that a complete output was made from, if it is still there, and
-// publishes the output.
+// recoverWhole removes the input of a complete output, if it still exists, and publishes the output.
 func (s *store) recoverWhole(o *output, staged string) error {
 	number, name, _ := strings.Cut(staged, ".")
 	n, err := strconv.Atoi(number)
 	if err != nil || n < 1 || name == "" {
-		return nil // nothing of ours
+		return nil // not written by this package
+	}
+	path, _ := spool.CutFlatName(name)
+	if hash, ok := strings.CutPrefix(name, "."); ok && isWorkName(hash) {
+		text, err := disk.ReadSmall(o.stage, staged+pathSuffix, 1<<16)
+		if err != nil {
+			return err
+		}
+		if path = string(text); workName(path) != hash {
+			return fmt.Errorf("%s/%s is damaged: it must hold the path to publish %s under", o.stage.Path(), staged+pathSuffix, staged+wholeSuffix)
+		}
 	}
 	d, err := s.tryAt(n)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(disk.RemoveIfThere(d, name), d.Sync()); err != nil {
+	if err := newTaken(d, path, n, 0).removeInputDurably(); err != nil {
 		return err
 	}
-	o.name = staged
-	path, _ := spool.CutFlatName(name)
-	_, err = o.publish(path)
+	o.name, o.path = staged, path
+	_, err = o.publish()
 	return err
 }

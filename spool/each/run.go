@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"os"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -24,13 +26,14 @@ const (
 	foundAtOnce = 1024
 )
 
-// runner takes the files of an inbox as long as that is at its path. One goroutine has all of it
-// but what attempt uses: cfg, store and the two contexts.
+// runner processes the files of an inbox as long as the inbox stays at its path. One goroutine owns
+// all fields. Attempts use only cfg, store, children and the two contexts.
 type runner struct {
-	cfg   Config
-	ctx   context.Context // ends when nothing more is to be taken
-	kill  context.Context // ends when commands are to end
-	store *store
+	cfg      Config
+	ctx      context.Context // ends when nothing more is to be taken
+	kill     context.Context // ends when commands are to end
+	store    *store
+	children *children
 
 	finder  *intake.Finder
 	found   []*intake.File // their turn comes next
@@ -46,13 +49,12 @@ type runner struct {
 	mu sync.Mutex // held while Complain runs
 }
 
-// Run takes each file of the inbox and runs the command for it, until ctx ends. Then it takes no
-// more and waits for the commands that run. When kill ends, too, or after cfg.Grace, it ends them.
-// What fails after ctx has ended uses up no try.
+// Run runs the command for each file of the inbox until ctx ends. It then takes no more files and
+// waits for the running commands. It terminates them when kill ends or after cfg.Grace. An attempt
+// that fails after ctx has ended does not count. As process 1, Run also reaps orphaned processes.
 //
-// It goes on through whatever happens later, and tells Complain. Errors are those of the start:
-// mistakes in cfg; spool.ErrLocked when another process takes the files of the inbox; others when
-// directories or the command are not there or not to be used.
+// Run returns errors only from its start: mistakes in cfg, spool.ErrLocked if another process holds
+// the inbox, or a directory or command that is missing or unusable. Later errors go to cfg.Complain.
 func Run(ctx, kill context.Context, cfg Config) error {
 	cfg, err := cfg.ready()
 	if err != nil {
@@ -61,7 +63,15 @@ func Run(ctx, kill context.Context, cfg Config) error {
 	kill, killNow := context.WithCancel(kill)
 	defer killNow()
 	defer context.AfterFunc(ctx, func() { after(kill, cfg.Grace); killNow() })()
-	r, err := open(ctx, kill, cfg)
+	procs := &children{waited: make(chan struct{}, 1)}
+	if os.Getpid() == 1 {
+		reaping, stop := context.WithCancel(context.WithoutCancel(ctx))
+		var wg sync.WaitGroup
+		wg.Go(func() { procs.reapLoop(reaping) })
+		defer wg.Wait()
+		defer stop()
+	}
+	r, err := open(ctx, kill, cfg, procs)
 	if err == nil && cfg.Begun != nil {
 		cfg.Begun()
 	}
@@ -78,13 +88,13 @@ func Run(ctx, kill context.Context, cfg Config) error {
 	return err
 }
 
-// open takes the inbox and brings in order what a crash has left.
-func open(ctx, kill context.Context, cfg Config) (_ *runner, err error) {
+// open locks the inbox and recovers from a crash.
+func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, err error) {
 	s, err := openStore(cfg.Inbox, cfg.seams.open)
 	if err != nil {
 		return nil, err
 	}
-	r := &runner{cfg: cfg, ctx: ctx, kill: kill, store: s, moved: make(chan struct{}, 1), over: make(chan Result), told: map[string]bool{}}
+	r := &runner{cfg: cfg, ctx: ctx, kill: kill, store: s, children: procs, moved: make(chan struct{}, 1), over: make(chan Result), told: map[string]bool{}}
 	if err := r.recover(); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
@@ -104,11 +114,10 @@ func (r *runner) signalMoved() {
 	}
 }
 
-// reopen goes on with what is at the path of the inbox now, as soon as there is something. It
-// returns nil when it is to end.
+// reopen opens the directory at the inbox path as soon as it exists. It returns nil if ctx ends first.
 func (r *runner) reopen(why error) *runner {
 	for pause := r.cfg.seams.hold; r.ctx.Err() == nil; pause = min(2*pause, longestHold) {
-		next, err := open(r.ctx, r.kill, r.cfg)
+		next, err := open(r.ctx, r.kill, r.cfg, r.children)
 		if err == nil {
 			return next
 		}
@@ -119,29 +128,6 @@ func (r *runner) reopen(why error) *runner {
 		after(r.ctx, pause)
 	}
 	return nil
-}
-
-// recover publishes what was complete, and has the rest tried again: a crash has used up a try,
-// since the command may have been the cause of it.
-func (r *runner) recover() error {
-	if err := r.store.recoverOut(r.cfg.Out, r.cfg.seams.open); err != nil {
-		return err
-	}
-	left, err := r.store.unfinished()
-	if err != nil {
-		return err
-	}
-	for _, t := range left {
-		if t.try < r.cfg.Tries {
-			err = r.store.later.put(t, slot{due: time.Now().Unix(), tries: t.try, waits: t.waits})
-		} else {
-			err = r.store.setAside(t, Why{Code: "crash", Reason: "bucket-relay or the machine ended while its command ran", Tries: t.try}, "")
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return r.store.dropWhys()
 }
 
 // loop starts commands until ctx ends, or until another directory is at the path of the inbox,
@@ -155,7 +141,7 @@ func (r *runner) loop() error {
 		case <-r.ctx.Done():
 			return nil
 		case res := <-r.over:
-			r.note(res)
+			r.record(res)
 		case <-r.finder.Wake():
 		case <-r.moved:
 			if err := r.look(); err != nil {
@@ -172,14 +158,14 @@ func (r *runner) loop() error {
 // drain waits for the commands that run.
 func (r *runner) drain() {
 	for r.running > 0 {
-		r.note(<-r.over)
+		r.record(<-r.over)
 	}
 }
 
 func (r *runner) close() error { return errors.Join(r.finder.Close(), r.store.close()) }
 
-// note counts a try that is over. One that says that nothing goes makes all wait.
-func (r *runner) note(res Result) {
+// record reports a finished attempt, and pauses all files if its cause affects them all.
+func (r *runner) record(res Result) {
 	r.running--
 	r.cfg.Report(res)
 	if res.blame != nil {
@@ -189,8 +175,7 @@ func (r *runner) note(res Result) {
 	}
 }
 
-// pauseAll has no file taken for a while, twice as long each time. It complains of each cause once
-// until all goes well again.
+// pauseAll stops taking files for a pause that doubles each time. It reports each cause once.
 func (r *runner) pauseAll(why error) {
 	if r.hold == 0 {
 		r.blamed = ""
@@ -199,7 +184,7 @@ func (r *runner) pauseAll(why error) {
 	r.held = time.Now().Add(r.hold)
 	if r.blamed != why.Error() {
 		r.blamed = why.Error()
-		r.complain(fmt.Errorf("%w; all files wait, and none loses a try: it goes on within %s after that is mended", why, longestHold))
+		r.complain(fmt.Errorf("%w; all files wait without using up an attempt, and processing resumes within %s after this is fixed", why, longestHold))
 	}
 }
 
@@ -243,7 +228,7 @@ func (r *runner) next() (*taken, error) {
 	for range 2 {
 		take := r.takeNew
 		if r.again {
-			take = func() (*taken, error) { return r.store.later.take(r.store, time.Now()) }
+			take = r.takeDue
 		}
 		if t, err := take(); t != nil || err != nil {
 			return t, err
@@ -251,6 +236,13 @@ func (r *runner) next() (*taken, error) {
 		r.again = !r.again
 	}
 	return nil, nil
+}
+
+// takeDue takes the next file whose backoff has expired.
+func (r *runner) takeDue() (*taken, error) {
+	return r.store.later.take(r.store, time.Now(), func(parent disk.Dir, name string) error {
+		return r.reportKept(r.store.sweep(parent, name))
+	})
 }
 
 // takeNew takes the next file out of the inbox.
@@ -263,7 +255,7 @@ func (r *runner) takeNew() (*taken, error) {
 		}
 		f := r.found[0]
 		r.found = r.found[1:]
-		t, err := r.store.take(r.store.root, f.Name, 1, 0)
+		t, err := r.store.take(r.store.root, f.Name, f.Name, 1, 0)
 		if err == nil {
 			r.finder.Taken(f)
 			return t, nil

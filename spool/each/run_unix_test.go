@@ -61,7 +61,7 @@ func TestExitCodeDecides(t *testing.T) {
 
 // counting puts the number of times that a script runs into $n.
 func counting(script string) string {
-	return `cd "$(dirname "$(readlink /proc/self/fd/0)")/../../../../.."; echo >> runs; n=$(wc -l < runs); ` + script
+	return `cd "$(dirname "$(readlink /proc/self/fd/0)")/../../../../../.."; echo >> runs; n=$(wc -l < runs); ` + script
 }
 
 func many(text string, n int) (all []string) {

@@ -5,32 +5,39 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"runtime"
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// The names below an inbox. The first is that of the node.
+// Names below an inbox. The node owns relayDir.
 const (
-	relayDir = ".relay"
-	ourDir   = "each"
-	idFile   = "id"
-	lockFile = "lock"
-	outFile  = "out"
-	tryDir   = "try"
-	laterDir = "later"
-	deadDir  = "dead"
+	relayDir     = ".relay"
+	ourDir       = "each"
+	idFile       = "id"
+	lockFile     = "lock"
+	outFile      = "out"
+	tryDir       = "try"
+	laterDir     = "later"
+	deadDir      = "dead"
+	leftoversDir = "leftovers"
 )
 
-const idMagic = "bucket-relay each 1 "
+// The id file starts with the format version. Version 2 added work directories and long names.
+const (
+	idMagic   = "bucket-relay each 2 "
+	idMagicV1 = "bucket-relay each 1 "
+)
 
-// store is an inbox and what lies in its .relay/each, held by the one process that runs
-// commands there. Files are moved by several goroutines.
+// store is an inbox and its journal in .relay/each. One process holds it at a time. Several
+// goroutines may move files concurrently.
 type store struct {
 	wasLink bool       // the path of the inbox was a symbolic link
 	root    *disk.Tree // the inbox
@@ -41,34 +48,34 @@ type store struct {
 	id      spool.SpoolID
 	later   later
 
-	mu    sync.Mutex       // guards what follows
-	tries map[int]disk.Dir // try/<n> by n, opened once
+	mu    sync.Mutex         // guards what follows
+	tries map[int]*disk.Tree // try/<n> by n, opened once
 	busy  map[place]bool
 }
 
-// place is a file of try/. It stays busy until its try is over: its output is known by it.
+// place identifies an attempt. It stays busy until the attempt has finished, because the work directory
+// and the staged output are named after it.
 type place struct {
 	try  int
-	name string
+	path string
 }
 
-// taken is a file that a command runs for, or soon will.
+// taken is an input whose command is running or about to start.
 type taken struct {
-	name  string   // in dir; of a path its spool.FlatName
-	try   int      // its number, from 1 on
-	waits int      // pauses that the file has had
-	dir   disk.Dir // try/<try>
+	path  string     // the path that the file had in the inbox
+	try   int        // the number of the attempt, starting at 1
+	waits int        // the number of backoffs so far
+	dir   *disk.Tree // try/<try>
+	name  string     // the path of the file below dir
 }
 
-// path is the name that the file had in the inbox.
-func (t *taken) path() string {
-	path, _ := spool.CutFlatName(t.name)
-	return path
+func newTaken(dir *disk.Tree, path string, try, waits int) *taken {
+	return &taken{path: path, try: try, waits: waits, dir: dir, name: workPath(path)}
 }
 
-// openStore takes the inbox for this process. spool.ErrLocked when another one has it.
+// openStore locks the inbox for this process. It returns spool.ErrLocked if another process holds it.
 func openStore(path string, open func(string) (disk.Dir, error)) (s *store, err error) {
-	s = &store{tries: map[int]disk.Dir{}, busy: map[place]bool{}, wasLink: disk.IsLink(path)}
+	s = &store{tries: map[int]*disk.Tree{}, busy: map[place]bool{}, wasLink: disk.IsLink(path)}
 	defer func() {
 		if err != nil {
 			err = errors.Join(fmt.Errorf("inbox %s: %w", path, err), s.close())
@@ -91,12 +98,12 @@ func openStore(path string, open func(string) (disk.Dir, error)) (s *store, err 
 		return s, whoMay(err)
 	}
 	if s.lock, err = lock(s.each.Path()); errors.Is(err, spool.ErrLocked) {
-		return s, fmt.Errorf("%w: another 'each' takes its files; --parallel has one run several commands at a time", spool.ErrLocked)
+		return s, fmt.Errorf("%w: another 'each' is running for this inbox; use --parallel to run several commands at a time", spool.ErrLocked)
 	}
 	if err != nil {
 		return s, whoMay(err)
 	}
-	if s.id, err = readID(s.each, true); err != nil {
+	if s.id, err = claimID(s.each); err != nil {
 		return s, err
 	}
 	for name, to := range map[string]*disk.Dir{tryDir: &s.try, laterDir: &s.later.dir, deadDir: &s.dead} {
@@ -107,7 +114,7 @@ func openStore(path string, open func(string) (disk.Dir, error)) (s *store, err 
 	return s, errors.Join(s.each.Sync(), s.later.load())
 }
 
-// lockTime is how long a lock that is taken may be that of a node, which looks whether it is free.
+// lockTime is how long lock retries. A node holds the lock briefly to test whether it is free.
 const lockTime = 100 * time.Millisecond
 
 func lock(path string) (f *os.File, err error) {
@@ -119,8 +126,8 @@ func lock(path string) (f *os.File, err error) {
 	return f, err
 }
 
-// openRelay opens .relay, which is the node's. It is made only for who owns the inbox: the node
-// could not use that of another user.
+// openRelay opens the node's .relay directory. It creates the directory only for the owner of the
+// inbox, because the node could not use another user's directory.
 func openRelay(root disk.Dir) (disk.Dir, error) {
 	relay, err := root.Sub(relayDir, false)
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -143,24 +150,35 @@ func whoMay(err error) error {
 	return err
 }
 
-// readID returns the id of an each directory, which is made if there is none and make is set.
-func readID(each disk.Dir, make bool) (spool.SpoolID, error) {
+// readID returns the ID of a journal and reports whether the journal has the current format version.
+func readID(each disk.Dir) (id spool.SpoolID, current bool, err error) {
 	text, err := disk.ReadSmall(each, idFile, 1000)
-	if errors.Is(err, fs.ErrNotExist) && make {
-		id := spool.NewSpoolID()
-		return id, disk.ReplaceFile(each, idFile, []byte(idMagic+id.String()+"\n"), 0o640)
-	}
 	if err != nil {
-		return spool.SpoolID{}, err
+		return id, false, err
 	}
-	id, ours := strings.CutPrefix(strings.TrimSuffix(string(text), "\n"), idMagic)
-	if !ours {
-		return spool.SpoolID{}, fmt.Errorf("%s/%s is not of this version of bucket-relay: %.60q", each.Path(), idFile, text)
+	for _, magic := range []string{idMagic, idMagicV1} {
+		if uuid, ok := strings.CutPrefix(strings.TrimSuffix(string(text), "\n"), magic); ok {
+			id, err = spool.ParseSpoolID(uuid)
+			return id, magic == idMagic, err
+		}
 	}
-	return spool.ParseSpoolID(id)
+	return id, false, fmt.Errorf("%s/%s is not of this version of bucket-relay: %.60q", each.Path(), idFile, text)
 }
 
-// close closes what is open and gives the inbox back.
+// claimID returns the ID of a locked journal, creating it if necessary. It raises the format version
+// before any work directory exists, because an older program would mistake one for an input.
+func claimID(each disk.Dir) (spool.SpoolID, error) {
+	id, current, err := readID(each)
+	if errors.Is(err, fs.ErrNotExist) {
+		id, err = spool.NewSpoolID(), nil
+	}
+	if err != nil || current {
+		return id, err
+	}
+	return id, disk.ReplaceFile(each, idFile, []byte(idMagic+id.String()+"\n"), 0o640)
+}
+
+// close closes all directories and releases the lock.
 func (s *store) close() error {
 	dirs := []disk.Dir{s.dead, s.later.dir, s.try, s.each}
 	if s.root != nil {
@@ -182,7 +200,7 @@ func (s *store) close() error {
 }
 
 // tryAt returns try/<n>. Its name is durable.
-func (s *store) tryAt(n int) (disk.Dir, error) {
+func (s *store) tryAt(n int) (*disk.Tree, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if d := s.tries[n]; d != nil {
@@ -195,40 +213,44 @@ func (s *store) tryAt(n int) (disk.Dir, error) {
 	if err := s.try.Sync(); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
-	s.tries[n] = d
-	return d, nil
+	s.tries[n] = disk.NewTree(d)
+	return s.tries[n], nil
 }
 
-// take moves a file out of the inbox, or out of later/, for its next try. That is durable only
-// after a sync of its directory. fs.ErrNotExist when somebody else was faster, fs.ErrExist while
-// another file of that name has its try of this number.
-func (s *store) take(from disk.Dir, path string, try, waits int) (*taken, error) {
+// take moves the file name, whose inbox path is path, into a new work directory. The move is durable
+// after a Sync of the result's dir. It returns fs.ErrNotExist if the file is gone, and fs.ErrExist
+// while another file with the same path has an attempt with the same number.
+func (s *store) take(from disk.Dir, name, path string, try, waits int) (*taken, error) {
 	d, err := s.tryAt(try)
 	if err != nil {
 		return nil, err
 	}
-	name := spool.FlatName(path)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.busy[place{try, name}] {
+	if s.busy[place{try, path}] {
 		return nil, fs.ErrExist
 	}
-	if err := from.RenameNew(path, d, name); err != nil {
+	t := newTaken(d, path, try, waits)
+	if err := d.Put(from, name, t.name, false); err != nil {
+		for dir := t.name; strings.Contains(dir, "/"); { // remove the empty directories that Put made
+			dir = dir[:strings.LastIndexByte(dir, '/')]
+			_ = syscall.Rmdir(filepath.Join(d.Path(), dir)) // recovery removes any that remain
+		}
 		return nil, err
 	}
-	s.busy[place{try, name}] = true
-	return &taken{name: name, try: try, waits: waits, dir: d}, nil
+	s.busy[place{try, path}] = true
+	return t, nil
 }
 
-// release says that a try is over.
+// release marks an attempt as finished.
 func (s *store) release(t *taken) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.busy, place{t.try, t.name})
+	delete(s.busy, place{t.try, t.path})
 }
 
-// inPlace returns an error when the inbox, or a directory of ours, is not where it was: files that
-// are moved there would be seen by nobody.
+// inPlace returns an error if the inbox or a journal directory was moved or replaced. Files that
+// are moved into such a directory would never be found again.
 func (s *store) inPlace(open func(string) (disk.Dir, error)) error {
 	err := errors.Join(disk.AtPath(open, s.root, s.wasLink), disk.LeadsTo(open, s.each.Path(), s.each),
 		disk.Within(s.each, tryDir, s.try), disk.Within(s.each, laterDir, s.later.dir), disk.Within(s.each, deadDir, s.dead))
@@ -240,32 +262,13 @@ func (s *store) inPlace(open func(string) (disk.Dir, error)) error {
 	return err
 }
 
-// putBack has a file be where it was before its try, which does not count.
+// putBack returns a file to where it was before its attempt. The attempt does not count.
 func (s *store) putBack(t *taken) error {
 	if t.try == 1 && t.waits == 0 {
-		err := s.root.Put(t.dir, t.name, t.path(), false)
+		err := s.root.Put(t.dir, t.name, t.path, false)
 		if !errors.Is(err, fs.ErrExist) {
 			return errors.Join(err, s.root.Sync())
 		}
 	}
 	return s.later.put(t, slot{due: time.Now().Unix(), tries: t.try - 1, waits: t.waits})
-}
-
-// unfinished returns what a crash has left in try/.
-func (s *store) unfinished() (left []*taken, err error) {
-	err = disk.Each(s.try, func(e disk.Entry) error {
-		n, err := strconv.Atoi(e.Name)
-		if err != nil || n < 1 {
-			return nil // nothing of ours
-		}
-		d, err := s.tryAt(n)
-		if err != nil {
-			return err
-		}
-		return disk.Each(d, func(e disk.Entry) error {
-			left = append(left, &taken{name: e.Name, try: n, waits: n - 1, dir: d})
-			return nil
-		})
-	})
-	return left, err
 }

@@ -1,43 +1,44 @@
 package each
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"time"
-
-	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Outcome is what became of a file with one try.
+// Outcome is the state of a file after one attempt.
 type Outcome string
 
-// The outcomes of a try.
+// The outcomes of an attempt.
 const (
-	Done     Outcome = "done"      // the file is gone, its output published
-	Again    Outcome = "again"     // it is tried again after a pause
-	SetAside Outcome = "set-aside" // until somebody retries or removes it
-	PutBack  Outcome = "put-back"  // it was not its turn: the process ends
-	Gone     Outcome = "gone"      // somebody else took the file meanwhile
+	Done     Outcome = "done"      // the input is removed and its output is published
+	Again    Outcome = "again"     // the file is retried after a backoff
+	SetAside Outcome = "set-aside" // the file is a dead letter
+	PutBack  Outcome = "put-back"  // the runner is stopping; the attempt does not count
+	Gone     Outcome = "gone"      // the command failed and its input no longer exists
 )
 
-// Result is one try that is over.
+// Result describes a finished attempt.
 type Result struct {
 	Name    string  `json:"name"`
 	Outcome Outcome `json:"outcome"`
-	Attempt int     `json:"attempt"` // from 1 on
+	Attempt int     `json:"attempt"` // starts at 1
 	TookS   float64 `json:"took_s"`
-	// Why says why the command did not do its work, and what it said last.
+	// Why is the cause of a failure, followed by the last line that the command printed.
 	Why string `json:"why,omitempty"`
-	// NextS is how long the file waits for its next try.
+	// NextS is the backoff before the next attempt, in seconds.
 	NextS float64 `json:"next_s,omitempty"`
-	// PublishedAs is the name of its output; "" when there is none.
+	// PublishedAs is the name of the output, or "" if there is none.
 	PublishedAs string `json:"published_as,omitempty"`
+	// Leftovers is the directory with the files that the command left beside its input, or "".
+	Leftovers string `json:"leftovers,omitempty"`
 
-	blame error // what holds up all files, if that is why
+	blame error // a cause that blocks all files, or nil
 }
 
-// longTime is how long a command runs until somebody is told.
+// longTime is how long a command may run before the runner reports it.
 const longTime = 15 * time.Minute
 
 // decision is what the end of a command means for its file.
@@ -45,16 +46,16 @@ type decision int
 
 const (
 	isDone    decision = iota
-	isRefused          // exit code 65: set aside at once
-	hasFailed          // uses up a try
-	isLater            // exit code 75: uses up none
-	isBlocked          // uses up none, and others would fare no better: all wait
+	isRefused          // exit code 65: a dead letter at once
+	hasFailed          // uses up an attempt
+	isLater            // exit code 75: uses up no attempt
+	isBlocked          // uses up no attempt; other files would fail too, so all wait
 )
 
-// judge gives the meaning of an end.
-func judge(e ended) decision {
+// classify maps the end of a command to a decision.
+func classify(e ended) decision {
 	switch {
-	case !e.started, e.code == exitNoRight, e.code == exitNoFind:
+	case !e.ran, e.lost, e.code == exitNoRight, e.code == exitNoFind:
 		return isBlocked
 	case e.err == nil:
 		return isDone
@@ -66,14 +67,14 @@ func judge(e ended) decision {
 	return hasFailed
 }
 
-// attempt runs the command for a file and brings the file to where it belongs then. What fails after
-// ctx has ended may have failed by that, and does not count.
+// attempt runs the command for a file and then moves or removes the file. A failure after ctx has
+// ended does not count, because the shutdown may have caused it.
 func (r *runner) attempt(t *taken) Result {
 	defer r.store.release(t)
 	defer time.AfterFunc(longTime, func() {
-		r.complain(fmt.Errorf("%q: its command has run for %s; --timeout ends one that hangs", t.path(), longTime))
+		r.complain(fmt.Errorf("%q: the command has been running for %s; use --timeout to end commands that hang", t.path, longTime))
 	}).Stop()
-	res, began, said := Result{Name: t.path(), Attempt: t.try}, time.Now(), &tail{}
+	res, began, said := Result{Name: t.path, Attempt: t.try}, time.Now(), &tail{}
 	v, e := r.runFor(t, said, &res)
 	if res.TookS = time.Since(began).Seconds(); e.err != nil {
 		res.Why = e.err.Error()
@@ -81,11 +82,14 @@ func (r *runner) attempt(t *taken) Result {
 			res.Why += ": " + last
 		}
 	}
-	if e.code < 0 || e.code > 128 { // by a signal, which whoever stops us may have sent to all
+	if e.code < 0 || e.code > 128 { // a signal, which a supervisor may have sent to this process too
 		after(r.ctx, r.cfg.seams.patience/10)
 	}
 	if v != isDone && v != isRefused && r.ctx.Err() != nil {
-		res.Outcome = r.settled(PutBack, func() error { return r.store.putBack(t) })
+		res.Outcome = PutBack
+	}
+	if v != isDone && e.ran && !r.endProcesses(t.dir, t.try, workName(t.path)) {
+		res.Outcome = PutBack // the file stays in try/, and the next start waits for the process
 		return res
 	}
 	r.settle(t, v, e, said, &res)
@@ -99,13 +103,13 @@ func (r *runner) runFor(t *taken, said *tail, res *Result) (decision, ended) {
 		return isBlocked, ended{err: err}
 	}
 	e := r.runWith(t, out, said)
-	v := judge(e)
+	v := classify(e)
 	if out == nil {
 		return v, e
 	}
 	if v == isDone {
 		if res.PublishedAs, err = r.deliver(t, out); err != nil {
-			v, e.err = isBlocked, fmt.Errorf("its output can't be kept: %w", err)
+			v, e.err = isBlocked, fmt.Errorf("cannot store the command's output: %w", err)
 		}
 	}
 	if err := out.close(); err != nil { // the next try, or start, removes what is not complete
@@ -114,7 +118,7 @@ func (r *runner) runFor(t *taken, said *tail, res *Result) (decision, ended) {
 	return v, e
 }
 
-// begin makes sure that a try is on the disk before it starts, and has a file ready for its output.
+// begin makes an attempt durable before it starts, and creates the file for its output.
 func (r *runner) begin(t *taken) (*output, error) {
 	if err := t.dir.Sync(); err != nil || r.cfg.Out == "" {
 		return nil, err
@@ -129,35 +133,35 @@ func (r *runner) begin(t *taken) (*output, error) {
 	return out, nil
 }
 
-// runWith runs the command with its output where it belongs.
+// runWith runs the command and sends its standard output to out, or to cfg.Stdout if out is nil.
 func (r *runner) runWith(t *taken, out *output, said *tail) ended {
-	stderr := printed{said, r.cfg.Stderr, true}
-	if out == nil {
-		e := r.cfg.run(r.kill, t, printed{said, r.cfg.Stdout, false}, stderr)
-		if errors.Is(e.err, errLeftOpen) {
-			e.err = nil // its work is done
-		}
-		return e
+	stderr := &printed{tail: said, to: r.cfg.Stderr, isStderr: true}
+	if out != nil {
+		return r.run(t, out, stderr).withWriteError(out.failed)
 	}
-	e := r.cfg.run(r.kill, t, out, stderr)
-	if out.failed != nil { // and the command may have failed by that
-		return ended{err: fmt.Errorf("its output can't be kept: %w", out.failed)}
+	stdout := &printed{tail: said, to: r.cfg.Stdout}
+	e := r.run(t, stdout, stderr)
+	if errors.Is(e.err, errLeftOpen) {
+		e.err = nil // the command itself succeeded, and all of its own output was copied
 	}
-	return e
+	if e.err == nil && stdout.failed == nil && stdout.written && r.cfg.SyncStdout != nil {
+		stdout.failed = r.cfg.SyncStdout()
+	}
+	return e.withWriteError(stdout.failed)
 }
 
-// deliver publishes the output of a command that has done its work. Once that is complete it is
-// never made again, so what follows is repeated until it works, or left to the next start.
+// deliver publishes the output of a successful command. A complete output is never made again, so
+// the remaining steps are repeated until they succeed or are left to the next start.
 func (r *runner) deliver(t *taken, out *output) (as string, err error) {
 	some, err := out.complete()
 	if err != nil || !some {
 		return "", err
 	}
-	if !r.must(func() error { return errors.Join(disk.RemoveIfThere(t.dir, t.name), t.dir.Sync()) }) {
+	if !r.must(t.removeInputDurably) {
 		return "", nil
 	}
 	r.must(func() error {
-		name, err := out.publish(t.path())
+		name, err := out.publish()
 		if name != "" {
 			as = name
 		}
@@ -166,22 +170,63 @@ func (r *runner) deliver(t *taken, out *output) (as string, err error) {
 	return as, nil
 }
 
-// settle brings a file to where its try has led it.
+// settle moves or removes the input according to the decision, and clears the work directory.
 func (r *runner) settle(t *taken, v decision, e ended, said *tail, res *Result) {
+	var move func() error
 	switch {
+	case res.Outcome == PutBack:
+		move = func() error { return r.store.putBack(t) }
 	case v == isDone:
-		res.Outcome = r.settled(Done, func() error { return disk.RemoveIfThere(t.dir, t.name) })
+		res.Outcome = Done
 	case v == isRefused || v == hasFailed && t.try >= r.cfg.Tries:
 		why := Why{Code: codeOf(e), Reason: res.Why, Tries: t.try}
-		res.Outcome = r.settled(SetAside, func() error { return r.store.setAside(t, why, said.text()) })
+		res.Outcome, move = SetAside, func() error { return r.store.setAside(t, why, said.text()) }
 	default:
 		to, pause := r.nextTry(t, v)
 		res.NextS = pause.Seconds()
-		res.Outcome = r.settled(Again, func() error { return r.store.later.put(t, to) })
+		res.Outcome, move = Again, func() error { return r.store.later.put(t, to) }
 	}
-	if v == isBlocked && res.Outcome != Gone {
+	if move == nil && !r.must(t.removeInput) || move != nil && !r.moveInput(t, move, res) {
+		return // the next start recovers the work directory
+	}
+	if v == isBlocked && res.Outcome == Again {
 		res.blame = errors.New(res.Why)
 	}
+	r.must(func() (err error) {
+		var kept string
+		if res.Outcome == Done || res.Outcome == Gone {
+			kept, err = r.store.sweep(t.dir, workName(t.path))
+		} else {
+			kept, err = r.store.discard(t)
+		}
+		res.Leftovers = cmp.Or(kept, res.Leftovers)
+		return err
+	})
+}
+
+// moveInput repeats move until it succeeds. If the command has removed its input, the outcome becomes
+// Gone. It returns false if the input stays in its work directory, where the next open recovers it.
+func (r *runner) moveInput(t *taken, move func() error, res *Result) (moved bool) {
+	tried := false
+	r.must(func() error {
+		err := t.checkInput()
+		if errors.Is(err, fs.ErrNotExist) {
+			if moved = true; !tried { // otherwise an earlier move failed after its rename
+				res.Outcome = Gone
+			}
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		tried, err = true, move()
+		if moved = err == nil; errors.Is(err, fs.ErrNotExist) {
+			r.complain(err) // a journal directory was removed, so the runner is about to reopen
+			return nil
+		}
+		return err
+	})
+	return moved
 }
 
 // maxIdleWaits bounds the pauses of a file that uses up no tries: some 22 minutes.
@@ -215,20 +260,8 @@ func codeOf(e ended) string {
 	return fmt.Sprint("exit-", e.code)
 }
 
-// settled does what belongs to an outcome. A file that is not there any more was somebody else's.
-func (r *runner) settled(o Outcome, do func() error) Outcome {
-	r.must(func() error {
-		err := do()
-		if errors.Is(err, fs.ErrNotExist) {
-			o, err = Gone, nil
-		}
-		return err
-	})
-	return o
-}
-
-// must repeats what the disk refuses until it works. It reports false when that was not before the
-// end: then the next start goes on with it.
+// must repeats a disk operation until it succeeds. It returns false if the runner stops first, and
+// the next start then finishes the work.
 func (r *runner) must(do func() error) bool {
 	pause := r.cfg.seams.hold
 	for {

@@ -9,13 +9,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Counts are the files below an inbox that somebody has to act for.
+// Counts are the entries of a journal that need an operator.
 type Counts struct {
-	Dead int // were set aside
-	Left int // wait for their next try, and no process runs commands for the inbox
+	Dead      int // dead letters
+	Left      int // files that wait for their next attempt while no process runs commands
+	Leftovers int // directories with files that commands left beside their input
 }
 
-// Watch counts what lies below an inbox, for a node. One goroutine at a time.
+// Watch counts the entries of a journal for a node. It is not safe for concurrent use.
 type Watch struct {
 	Inbox string // its path
 
@@ -23,8 +24,7 @@ type Watch struct {
 	dead int
 }
 
-// Look returns the counts of now, and none where no command ever ran. It reads the directory of
-// what was set aside only when that has changed.
+// Look returns the current counts, which are zero if no command ever ran. It reads dead/ only after a change.
 func (w *Watch) Look() (c Counts, err error) {
 	d, err := Aside{w.Inbox}.open()
 	if errors.Is(err, fs.ErrNotExist) {
@@ -53,8 +53,35 @@ func (w *Watch) Look() (c Counts, err error) {
 		}
 	}
 	c.Dead = w.dead
+	if c.Leftovers, err = countLeftovers(d.each); err != nil {
+		return c, err
+	}
 	c.Left, err = left(d.each)
 	return c, err
+}
+
+// maxLeftovers bounds the cost of counting, because a command may leave files after every input.
+const maxLeftovers = 10_000
+
+// countLeftovers counts the entries of leftovers/, up to maxLeftovers.
+func countLeftovers(each disk.Dir) (n int, err error) {
+	dir, err := each.Sub(leftoversDir, false)
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	err = disk.Each(dir, func(disk.Entry) error {
+		if n++; n == maxLeftovers {
+			return fs.SkipAll
+		}
+		return nil
+	})
+	if errors.Is(err, fs.SkipAll) {
+		err = nil
+	}
+	return n, errors.Join(err, dir.Close())
 }
 
 // left counts the files in try/ and later/ if no process has them.

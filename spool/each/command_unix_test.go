@@ -1,0 +1,63 @@
+//go:build unix
+
+package each
+
+import (
+	"bytes"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
+)
+
+func TestInputIsKeptUntilItsOutputIsWritten(t *testing.T) {
+	for _, failing := range []string{"write", "sync"} {
+		t.Run(failing, func(t *testing.T) {
+			w := newWorld(t, "cat; exit 0")
+			var repaired atomic.Bool
+			fail := func(step string) error {
+				if step == failing && !repaired.Load() {
+					return syscall.ENOSPC
+				}
+				return nil
+			}
+			w.cfg.Stdout = writerFunc(func(p []byte) (int, error) { return len(p), fail("write") })
+			w.cfg.SyncStdout = func() error { return fail("sync") }
+			w.put("a")
+			w.start()
+			disktest.WaitFor(t, "more failures than --tries", func() (any, bool) { all := w.outcomes(); return all, len(all) > w.cfg.Tries })
+			if all := strings.Join(w.outcomes(), ","); strings.Contains(all, "done") || !strings.Contains(w.complaints(), "no space") {
+				t.Errorf("outcomes %s, complaints %q", all, w.complaints())
+			}
+			repaired.Store(true)
+			disktest.WaitFor(t, "success", func() (any, bool) { all := w.outcomes(); return all, all[len(all)-1] == "a done" })
+		})
+	}
+}
+
+func TestUnwritableStderrIsNoFailure(t *testing.T) {
+	w := newWorld(t, "cat >&2")
+	w.cfg.Stderr = writerFunc(func([]byte) (int, error) { return 0, syscall.ENOSPC })
+	w.put("a")
+	w.runUntil("a done")
+}
+
+// The command exits while its output is still in the pipe and the reader is stalled.
+func TestSlowReaderGetsAllOutput(t *testing.T) {
+	const size = 40_000 // more than one read, and less than a pipe holds
+	w := newWorld(t, "head -c 40000 /dev/zero")
+	var got bytes.Buffer
+	w.cfg.Stdout = writerFunc(func(p []byte) (int, error) {
+		if got.Len() == 0 {
+			after(t.Context(), 6*w.cfg.seams.patience)
+		}
+		return got.Write(p)
+	})
+	w.put("a")
+	w.runUntil("a done")
+	if got.Len() != size {
+		t.Errorf("got %d of %d bytes", got.Len(), size)
+	}
+}

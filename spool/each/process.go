@@ -1,0 +1,78 @@
+package each
+
+import (
+	"errors"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// errInUse is returned while a process of an attempt holds the lock on the work directory.
+var errInUse = errors.New("the work directory is in use")
+
+// children tracks the running commands, so that the reaper can distinguish them from orphans.
+type children struct {
+	starting sync.RWMutex  // read-locked from fork to registration; the reaper locks it for writing
+	commands sync.Map      // process IDs
+	waited   chan struct{} // capacity 1; signals that a command was reaped
+}
+
+// start starts a command. After a nil error the caller must call wait.
+func (c *children) start(cmd *exec.Cmd) error {
+	c.starting.RLock()
+	defer c.starting.RUnlock()
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	c.commands.Store(cmd.Process.Pid, nil)
+	return nil
+}
+
+// wait waits for a command to exit.
+func (c *children) wait(cmd *exec.Cmd) error {
+	err := cmd.Wait()
+	c.commands.Delete(cmd.Process.Pid)
+	select {
+	case c.waited <- struct{}{}:
+	default:
+	}
+	return err
+}
+
+// marker returns the environment variable that identifies the processes of an attempt. It can be
+// derived from the journal, so a restart needs no record of process IDs.
+func (r *runner) marker(try int, work string) string {
+	return fmt.Sprintf("RELAY_ATTEMPT_ID=%s.%d.%s", r.store.id, try, work)
+}
+
+// endProcesses kills the remaining processes of an attempt and waits until none is left, so that the
+// next attempt cannot overlap with it. It returns false if the runner stops first.
+func (r *runner) endProcesses(parent disk.Dir, try int, name string) bool {
+	work := filepath.Join(parent.Path(), name)
+	began, reported := time.Now(), false
+	for pause := time.Millisecond; ; pause = min(2*pause, r.cfg.seams.patience/5) {
+		found := killMarked(r.marker(try, name))
+		lock, err := lockWork(work) // any other error means that the command removed the directory
+		if lock != nil {
+			_ = lock.Close() // nothing was written
+		}
+		if !found && !errors.Is(err, errInUse) {
+			return true
+		}
+		if time.Since(began) > r.cfg.seams.patience {
+			if !reported {
+				reported = true
+				r.complain(fmt.Errorf("a process of an earlier attempt is still running and could not be killed; "+
+					"waiting for it to exit (find it with: fuser -v %s)", work))
+			}
+			if r.ctx.Err() != nil {
+				return false
+			}
+		}
+		time.Sleep(pause)
+	}
+}

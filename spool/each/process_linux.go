@@ -1,0 +1,80 @@
+package each
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"os/signal"
+	"strconv"
+	"syscall"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// ownGroup starts a command in its own process group, so that Ctrl-C does not reach it. The kernel
+// kills the command, but not its children, when this process dies.
+func ownGroup() *syscall.SysProcAttr {
+	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+}
+
+// killMarked kills the processes that have the given NAME=value in their environment, and reports
+// whether it found any. This finds descendants that left the process group or outlived their parent.
+func killMarked(variable string) (found bool) {
+	self := strconv.Itoa(os.Getpid())
+	if link, _ := os.Readlink("/proc/self"); link != self {
+		return false // /proc is missing or shows another PID namespace
+	}
+	entries, _ := os.ReadDir("/proc") // the lock on the work directory covers what is missed
+	for _, e := range entries {
+		pid, err := strconv.Atoi(e.Name())
+		if err != nil || e.Name() == self {
+			continue
+		}
+		env, _ := os.ReadFile("/proc/" + e.Name() + "/environ") // fails for processes of other users
+		if bytes.Contains(append([]byte{0}, env...), []byte("\x00"+variable+"\x00")) {
+			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited already
+			found = true
+		}
+	}
+	return found
+}
+
+// reapLoop reaps the orphans that the kernel assigns to process 1, until ctx ends.
+func (c *children) reapLoop(ctx context.Context) {
+	exited := make(chan os.Signal, 1)
+	signal.Notify(exited, syscall.SIGCHLD)
+	defer signal.Stop(exited)
+	for {
+		for c.reapOne() {
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-exited:
+		case <-c.waited:
+		}
+	}
+}
+
+// reapOne reaps one orphan and reports whether there was one. It leaves a command to exec.Cmd.Wait,
+// which needs its exit status. Orphans behind that command are reaped once c.waited signals.
+func (c *children) reapOne() bool {
+	c.starting.Lock()
+	defer c.starting.Unlock()
+	var info unix.Siginfo
+	if unix.Waitid(unix.P_ALL, 0, &info, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil) != nil {
+		return false
+	}
+	// unix.Siginfo does not export si_pid, the first field of the pointer-aligned union in siginfo_t.
+	pid := int((*struct {
+		_   [3]int32
+		_   [0]uintptr
+		pid int32
+	})(unsafe.Pointer(&info)).pid)
+	if _, isCommand := c.commands.Load(pid); pid == 0 || isCommand {
+		return false
+	}
+	_, _ = unix.Wait4(pid, nil, unix.WNOHANG, nil) // the exit status of an orphan is not needed
+	return true
+}

@@ -1,0 +1,100 @@
+package each
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// recover publishes complete outputs and schedules the interrupted attempts again. An interrupted
+// attempt counts, because its command may have caused the crash.
+func (r *runner) recover() error {
+	s := r.store
+	if err := s.eachTry(s.migrate); err != nil {
+		return err
+	}
+	if err := s.recoverOut(r.cfg.Out, r.cfg.seams.open); err != nil {
+		return err
+	}
+	if err := s.eachTry(r.recoverEntry); err != nil {
+		return err
+	}
+	return s.dropWhys()
+}
+
+// eachTry visits the entries of all try/<n> directories. visit may change the directory.
+func (s *store) eachTry(visit func(n int, d *disk.Tree, e disk.Entry) error) error {
+	return disk.Each(s.try, func(e disk.Entry) error {
+		n, err := strconv.Atoi(e.Name)
+		if err != nil || n < 1 {
+			return nil // not part of the journal
+		}
+		d, err := s.tryAt(n)
+		if err != nil {
+			return err
+		}
+		var entries []disk.Entry
+		err = disk.Each(d, func(e disk.Entry) error { entries = append(entries, e); return nil })
+		for _, e := range entries {
+			if err == nil {
+				err = visit(n, d, e)
+			}
+		}
+		return err
+	})
+}
+
+// migrate moves an input of format version 1, which is stored directly in try/<n>, into a work directory.
+func (s *store) migrate(_ int, d *disk.Tree, e disk.Entry) error {
+	path, ok := spool.CutFlatName(e.Name)
+	if !ok || !e.Type.IsRegular() {
+		return nil
+	}
+	if err := d.Put(d, e.Name, workPath(path), false); err != nil {
+		return err
+	}
+	return d.Sync()
+}
+
+// recoverEntry clears one entry of try/<n>.
+func (r *runner) recoverEntry(n int, d *disk.Tree, e disk.Entry) error {
+	if !e.Type.IsDir() {
+		return r.reportKept(r.store.sweep(d, e.Name))
+	}
+	// The search for the input comes second: a surviving process could still remove it.
+	if !r.endProcesses(d, n, e.Name) {
+		return fmt.Errorf("a process of an interrupted attempt is still using %s/%s", d.Path(), e.Name)
+	}
+	path, err := findInput(d, e.Name)
+	if err != nil && !disk.IsNotPermitted(err) {
+		return err
+	}
+	if path == "" {
+		return r.reportKept(r.store.sweep(d, e.Name))
+	}
+	t := newTaken(d, path, n, n-1)
+	if err := t.checkInput(); err != nil {
+		return err
+	}
+	if n < r.cfg.Tries {
+		err = r.store.later.put(t, slot{due: time.Now().Unix(), tries: n, waits: t.waits})
+	} else {
+		err = r.store.setAside(t, Why{Code: "crash", Reason: "bucket-relay or the machine stopped while the command was running", Tries: n}, "")
+	}
+	if err != nil {
+		return err
+	}
+	return r.reportKept(r.store.discard(t))
+}
+
+// reportKept reports leftovers that belong to no running attempt, and returns err.
+func (r *runner) reportKept(kept string, err error) error {
+	if kept != "" {
+		r.complain(errors.New("an earlier command left files beside its input; they were moved to " + kept))
+	}
+	return err
+}
