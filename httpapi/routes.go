@@ -46,7 +46,7 @@ func (a *admin) routes() []route {
 		{"POST", "/v1/pause?node", RightOperate, a.atNode(a.pause)},
 		{"POST", "/v1/resume?node", RightOperate, a.atNode(a.resume)},
 
-		{"GET", "/v1/dead?spool&collector&cluster&code&name&before&after&limit&node", RightRead, a.atNode(a.dead)},
+		{"GET", "/v1/dead?spool&collector&cluster&code&name&before&after&limit&node", RightRead, a.hideOutput(a.atNode(a.dead))},
 		{"POST", "/v1/dead/retry?node", RightOperate, a.atNode(a.retryDeadAll)},
 		{"POST", "/v1/dead/remove?node", RightOperate, a.atNode(a.removeDeadAll)},
 		{"DELETE", "/v1/dead/{id}", RightOperate, a.removeDead},
