@@ -241,6 +241,9 @@ func (q *queue) unreadLocked(d *delivery, err error, now time.Time) fate {
 		return gone
 	case errors.Is(err, outbox.ErrChanged):
 		return changed
+	case errors.Is(err, outbox.ErrCorrupt):
+		d.code, d.why = outbox.CodeCorrupt, err.Error()
+		return dead
 	}
 	d.code, d.why = codeUnreadable, err.Error()
 	return q.laterLocked(d, now.Add(Backoff(d.attempts)))

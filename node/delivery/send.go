@@ -157,23 +157,29 @@ func (q *queue) offerOf(d *delivery, f *outbox.File, stream bool) (offer transfe
 		Cluster: string(q.cluster), PossibleDuplicate: d.duplicate,
 	}
 	closeFile := func() { _ = f.Close() }
-	if f.Size() > smallFile && stream {
+	if f.Size() > smallFile && stream && !f.Sealed() { // a sealed file is verified before it is sent
 		o.Body, o.Unchanged = f, f.Unchanged
 		return o, closeFile, f.Unchanged()
 	}
 	if f.Size() > smallFile {
 		o.Digest, err = q.u.hashLarge(d, f)
+		if err == nil {
+			err = f.Verify(*o.Digest)
+		}
 		o.Body = f
 		return o, closeFile, err
 	}
 	if text, is := f.InMemory(); is {
 		sum := spool.Digest(sha256.Sum256(text))
 		o.Digest, o.Body = &sum, bytes.NewReader(text)
-		return o, nil, f.Close()
+		return o, nil, errors.Join(f.Verify(sum), f.Close())
 	}
 	lent, err := q.u.readSmall(f)
 	sum := spool.Digest(sha256.Sum256(*lent))
 	o.Digest = &sum
+	if err == nil {
+		err = f.Verify(sum)
+	}
 	if f.Size() > heldFile {
 		q.u.buffers.put(lent)
 		o.Body = f

@@ -69,6 +69,7 @@ func (o *Outbox) open(ctx context.Context) error {
 		func() error { return o.restoreRecords(ctx) },
 		o.countShared,
 		o.countDeadLetters,
+		o.checkMarkers, // needs all queues and dead letters
 	}
 	for _, step := range steps {
 		if err := ctx.Err(); err != nil {
