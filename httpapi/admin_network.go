@@ -58,7 +58,7 @@ func (a *admin) putCluster(n Network, w http.ResponseWriter, r *http.Request) er
 	if err := a.checkTold(r, c); err != nil {
 		return err
 	}
-	if err := n.PutCluster(r.Context(), r.PathValue("name"), ClusterSpec{Mode: c.Mode, Key: c.Key, FailoverAfter: c.FailoverAfter}); err != nil {
+	if err := n.PutCluster(r.Context(), r.PathValue("name"), ClusterSpec{Mode: c.Mode, Key: c.Key, FailoverAfter: c.FailoverAfter}.portable()); err != nil {
 		return err
 	}
 	return a.changed(w, r, "cluster set", r.PathValue("name"))

@@ -144,6 +144,7 @@ func TestChangesReachTheNetwork(t *testing.T) {
 	for _, tc := range []struct{ call, body, want string }{
 		{"DELETE /v1/members/n%202", "", "remove n 2"},
 		{"PUT /v1/clusters/c", `{"mode":"key","key":"^a","failover_after":"1m"}`, "cluster c {Mode:key Key:^a FailoverAfter:1m}"},
+		{"PUT /v1/clusters/c", `{"failover_after":"never"}`, "cluster c {Mode: Key: FailoverAfter:167h59m59.999s}"},
 		{"PUT /v1/clusters/c", `{}`, "cluster c {Mode: Key: FailoverAfter:}"},
 		{"DELETE /v1/clusters/c", "", "no cluster c"},
 		{"DELETE /v1/clusters/c/collectors/i", "", "no collector c/i"},

@@ -518,6 +518,7 @@ func TestMetricsAreWhatTheSpoolsHold(t *testing.T) {
 		`relay_queue_delivered_files_total{outbox="/out�",queue="images@c1"} 7`, `relay_queue_delivered_bytes_total{outbox="/out�",queue="images@c1"} 7e+06`,
 		`relay_queue_delivered_files_total{outbox="/out�",queue="@c2"} 0`, `relay_queue_delivered_bytes_total{outbox="/out�",queue="@c2"} 0`,
 		`relay_outbox_set_aside_files_total{outbox="/out�"} 6`, `relay_outbox_held_by_rate{outbox="/out�"} 0`, `relay_outbox_swept_files_total{outbox="/out�"} 0`, `relay_outbox_failed_attempts_total{code="unreachable",outbox="/out�"} 8`,
+		`relay_outbox_possible_duplicate_files_total{outbox="/out�"} 0`,
 		`relay_outbox_delivery_seconds_sum{outbox="/out�"} 172802.01`, `relay_outbox_delivery_seconds_count{outbox="/out�"} 4`,
 		`relay_outbox_rejected_files{outbox="/out�"} 1`, `relay_outbox_waiting_files{outbox="/out�"} 5`,
 		`relay_target_in_flight_files{collector="c1",outbox="/out�"} 1`, `relay_target_in_flight_files{collector="c2",outbox="/out�"} 0`,

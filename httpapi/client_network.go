@@ -21,7 +21,15 @@ import (
 type ClusterSpec struct {
 	Mode          fsm.Mode `json:"mode,omitempty"`
 	Key           string   `json:"key,omitempty"`            // mode key: a regexp over the name
-	FailoverAfter string   `json:"failover_after,omitempty"` // as time.ParseDuration reads it
+	FailoverAfter string   `json:"failover_after,omitempty"` // as time.ParseDuration reads it, or "never"
+}
+
+// portable returns the spec in a form that nodes of every release accept.
+func (s ClusterSpec) portable() ClusterSpec {
+	if s.FailoverAfter == fsm.NeverText {
+		s.FailoverAfter = fsm.FailoverNever.String()
+	}
+	return s
 }
 
 // Members tells who is in the network, as gossip sees it.
@@ -41,7 +49,7 @@ func (c *Client) Health(ctx context.Context) (Health, error) {
 
 // SetCluster makes or changes a cluster.
 func (c *Client) SetCluster(ctx context.Context, name string, spec ClusterSpec) error {
-	return c.change(ctx, http.MethodPut, "/v1/clusters/"+url.PathEscape(name), spec)
+	return c.change(ctx, http.MethodPut, "/v1/clusters/"+url.PathEscape(name), spec.portable())
 }
 
 // DeleteCluster removes a cluster that has no collectors.

@@ -80,6 +80,7 @@ var (
 	metricRejected = gauge("outbox_rejected_files", "Entries of an outbox that are never taken as they are, such as links.", "outbox")
 
 	metricSetAside = total("outbox_set_aside_files_total", "Files of an outbox that became dead letters.", "outbox")
+	metricFlagged  = total("outbox_possible_duplicate_files_total", "Deliveries flagged as possible duplicates: another collector may have published the file too.", "outbox")
 	metricFailures = total("outbox_failed_attempts_total", "Attempts at sending a file that failed, by the code of the failure.", "outbox", "code")
 	metricHeld     = gauge("outbox_held_by_rate", "1 while files of an outbox would go faster without its rate.", "outbox")
 	metricSwept    = total("outbox_swept_files_total", "Old files that were removed from the archive of an outbox.", "outbox")
@@ -197,6 +198,7 @@ func (s scrape) outbox(sp Spool) {
 	s.put(metricRejected, sum(sp.Rejected), sp.Name)
 	if c := sp.Outbox; c != nil {
 		s.put(metricSetAside, float64(c.SetAside), sp.Name)
+		s.put(metricFlagged, float64(c.PossibleDuplicates), sp.Name)
 		for code, n := range c.Failures {
 			s.put(metricFailures, float64(n), sp.Name, code)
 		}

@@ -731,7 +731,7 @@ components:
     Relay-Cluster: { name: Relay-Cluster, in: header, schema: { type: string }, description: The cluster that the file is for. A collector of another one refuses it }
     Relay-Hops: { name: Relay-Hops, in: header, schema: { type: string }, description: 'The ids of the nodes that the file has passed, separated by commas' }
     Relay-Settled: { name: Relay-Settled, in: header, schema: { type: string }, description: 'Up to where all files of an outbox are settled. For uploaders' }
-    Relay-Possible-Duplicate: { name: Relay-Possible-Duplicate, in: header, schema: { type: string, example: '?1' }, description: 'The file may have been published under another key' }
+    Relay-Possible-Duplicate: { name: Relay-Possible-Duplicate, in: header, schema: { type: string, example: '?1' }, description: 'Another collector may have published the file too. The collector records the flag with the file' }
     Relay-To: { name: Relay-To, in: header, schema: { type: string }, description: '`<network id>/<collector id>`. Any other collector refuses the request' }
     Relay-Digest-Follows: { name: Relay-Digest-Follows, in: header, schema: { type: string, example: '?1' }, description: '`Repr-Digest` comes as a trailer' }
     Upload-Offset: { name: Upload-Offset, in: header, schema: { type: integer, format: int64 }, description: Where in the file the body begins. With `PUT` 0 alone }
@@ -954,6 +954,7 @@ components:
       required: [set_aside]
       properties:
         set_aside: { type: integer, format: int64 }
+        possible_duplicates: { type: integer, format: int64, description: Deliveries that were flagged as possible duplicates }
         failures: { type: object, additionalProperties: { type: integer, format: int64 }, description: 'Attempts at a file that failed, by code' }
         held_by_rate: { type: boolean, description: Files would go faster without the rate of the configuration }
         swept: { type: integer, format: int64, description: Old files that were removed from the archive }
@@ -1111,7 +1112,7 @@ components:
       properties:
         mode: { $ref: '#/components/schemas/Mode' }
         key: { type: string, description: 'Of mode `key`: a regular expression for the name of a file, whose first group is the key' }
-        failover_after: { type: string, example: 30s }
+        failover_after: { type: string, example: 30s, description: 'Always a time span, so that older nodes can read it. `167h59m59.999s` means `never`' }
         collectors: { type: array, items: { $ref: '#/components/schemas/ClusterCollector' } }
     ClusterCollector:
       type: object
@@ -1132,7 +1133,7 @@ components:
       properties:
         mode: { $ref: '#/components/schemas/Mode' }
         key: { type: string }
-        failover_after: { type: string, example: 30s }
+        failover_after: { type: string, example: 30s, description: 'A time span of at most 7 days, or `never`' }
         collectors: { type: array, items: { $ref: '#/components/schemas/ClusterCollector' }, description: 'Is not changed here. If it is given, it must be what it is' }
     CollectorChange:
       description: What the table says of the collector is taken, too

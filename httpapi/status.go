@@ -214,6 +214,8 @@ type Waiting struct {
 type OutboxCounts struct {
 	SetAside uint64            `json:"set_aside"`          // files that became dead letters
 	Failures map[string]uint64 `json:"failures,omitempty"` // attempts at a file that failed, by code
+	// PossibleDuplicates counts deliveries that were flagged as possible duplicates.
+	PossibleDuplicates uint64 `json:"possible_duplicates,omitempty"`
 	// HeldByRate is set while files would go faster without the rate of the configuration.
 	HeldByRate bool `json:"held_by_rate,omitempty"`
 	// Swept are the files that were removed from the archive since they were there for long enough.

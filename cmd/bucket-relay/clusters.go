@@ -66,6 +66,10 @@ func newClusterSet() *cobra.Command {
   one   each file goes to one collector, the least busy first
   key   files with the same key go to the same collector; --key finds it in the name
 
+A file is in doubt when its collector may have published it but sent no receipt. After
+--failover-after another collector gets it, flagged as a possible duplicate. With
+'--failover-after never' it waits for its collector. Older nodes read never as 7 days.
+
 What you do not give stays as it is. Any node takes the change, and every node
 follows it. Files that are on their way already keep the collector they have.`,
 		Example: `  bucket-relay cluster set images --mode one --failover-after 1m
@@ -75,10 +79,11 @@ follows it. Files that are on their way already keep the collector they have.`,
 	}
 	mode := cmd.Flags().String("mode", "", "all, one or key")
 	key := cmd.Flags().String("key", "", "with --mode key: a regexp on the name; its first group is the key")
-	failover := cmd.Flags().Duration("failover-after", 0,
-		"modes one and key: when another collector gets a file whose outcome is unknown (default 30s)")
+	failover := cmd.Flags().String("failover-after", "",
+		"modes one and key: the `duration` after which another collector gets a file in doubt, or never (default 30s)")
 	completeFlag(cmd, "mode", words("all", "one", "key"))
-	noCompletion(cmd, "key", "failover-after")
+	completeFlag(cmd, "failover-after", words("never"))
+	noCompletion(cmd, "key")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		spec := httpapi.ClusterSpec{Key: *key}
 		if !slices.Contains([]string{"all", "one", "key", ""}, *mode) {
@@ -86,10 +91,10 @@ follows it. Files that are on their way already keep the collector they have.`,
 		}
 		setMode(&spec.Mode, *mode)
 		if cmd.Flags().Changed("failover-after") {
-			if *failover < time.Millisecond {
-				return usageError{fmt.Errorf("--failover-after %s is too short: at least 1ms", *failover)}
+			if err := checkFailover(*failover); err != nil {
+				return usageError{err}
 			}
-			spec.FailoverAfter = failover.String()
+			spec.FailoverAfter = *failover
 		}
 		if spec == (httpapi.ClusterSpec{}) {
 			return usageError{errors.New("nothing to set: give --mode, --key or --failover-after")}
@@ -99,6 +104,21 @@ follows it. Files that are on their way already keep the collector they have.`,
 		}
 		return c.done("cluster", c.args[0], "cluster %s is set")
 	})
+}
+
+// checkFailover validates the value of --failover-after.
+func checkFailover(text string) error {
+	if text == "never" {
+		return nil
+	}
+	d, err := time.ParseDuration(text)
+	if err != nil {
+		return fmt.Errorf("--failover-after %q: want a time span such as 30s, or never", text)
+	}
+	if d < time.Millisecond {
+		return fmt.Errorf("--failover-after %s is too short: at least 1ms", d)
+	}
+	return nil
 }
 
 // setMode is for a type that is the table's own, which this room does not import.

@@ -109,7 +109,7 @@ func (b *batchRun) stage(part *delivery, body io.Reader) (err error) {
 			<-b.slots
 		}
 	}()
-	if part.staging, err = b.cfg.Inbox().Begin(part.Arrival); err != nil {
+	if part.staging, err = b.cfg.Inbox().Begin(part.arrival()); err != nil {
 		return err
 	}
 	defer func() {

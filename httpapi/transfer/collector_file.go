@@ -48,7 +48,7 @@ func (c *Collector) put(r *http.Request, body io.Reader) (answerFunc, error) {
 		}
 	}
 	d.offset, d.Alone = 0, d.complete
-	st, err := c.cfg.Inbox().Begin(d.Arrival)
+	st, err := c.cfg.Inbox().Begin(d.arrival())
 	return c.finish(d, st, err, body)
 }
 
@@ -65,7 +65,7 @@ func (c *Collector) patch(r *http.Request, body io.Reader) (answerFunc, error) {
 	case d.offset < 0 || r.Header.Get(headerComplete) == "":
 		return nil, fmt.Errorf("%w: PATCH needs %s and %s", httpapi.ErrBadHeader, headerOffset, headerComplete)
 	}
-	st, err := c.cfg.Inbox().Resume(d.Arrival, d.offset)
+	st, err := c.cfg.Inbox().Resume(d.arrival(), d.offset)
 	return c.finish(d, st, err, body)
 }
 

@@ -62,7 +62,7 @@ type Peer struct {
 type Offer struct {
 	spool.Arrival
 	Cluster           string // that it is meant for
-	PossibleDuplicate bool   // another collector of the cluster may have it
+	PossibleDuplicate bool   // another collector may have it; overrides the field of Arrival
 	Settled           []spool.Mark
 	// Resume says that the collector may have a part of the file. Set it after an
 	// attempt that was cut.
@@ -83,6 +83,13 @@ type Offer struct {
 	// digestFollows says that the digest comes in the trailer. The Trailer header
 	// says so too, but is gone where a proxy drops trailers, and the check with it.
 	digestFollows bool
+}
+
+// arrival returns the offer as a collector passes it to its inbox.
+func (o Offer) arrival() spool.Arrival {
+	a := o.Arrival
+	a.PossibleDuplicate = o.PossibleDuplicate
+	return a
 }
 
 // check finds what no collector could make good.

@@ -90,6 +90,10 @@ func (r *reader) mode(to *fsm.Mode) take {
 
 func (r *reader) failover(to *time.Duration) take {
 	return func(n ast.Node, path string) {
+		if text, ok := n.(*ast.StringNode); ok && text.Value == fsm.NeverText {
+			*to = fsm.FailoverNever
+			return
+		}
 		r.duration(to)(n, path)
 		if *to <= 0 {
 			r.problems.add(r.at(n), "write a time span such as 30s", "failover_after is %s", *to)

@@ -20,6 +20,7 @@ type delivery struct {
 	tried     []fsm.CollectorID // refused it, one after the other
 	unknown   time.Time         // since when its collector may have it without our knowing; zero: it has not
 	duplicate bool              // another collector may have it already
+	flagged   bool              // its last offer was flagged as a possible duplicate, here or by an earlier hop
 	resume    bool              // its collector may have a part of it
 	reserved  bool              // OpenFiles counts it
 	mismatch  int               // how often its digest did not match there

@@ -41,6 +41,7 @@ func (q *queue) noteDelivered(r *request, results []transfer.Result) {
 		e := history.Event{
 			At: now, Kind: history.Delivered, Name: d.item.Name, ID: results[i].Receipt.ID, Size: d.item.Size, SHA: results[i].Receipt.SHA256,
 			Spool: q.u.cfg.Spool, Queue: name, Peer: r.node, Taken: d.item.Since, Attempts: d.attempts, Reason: d.why,
+			PossibleDuplicate: d.flagged,
 		}
 		if as := results[i].Receipt.PublishedAs; as != e.Name {
 			e.As = as

@@ -18,7 +18,7 @@ func (q *queue) mayMoveAt(d *delivery) (at time.Time, ever bool) {
 	if at = d.unknown.Add(q.failover); at.Before(d.standIn.retryAt) {
 		at = d.standIn.retryAt
 	}
-	return at, !d.item.Fixed
+	return at, !d.item.Fixed && q.failover != fsm.FailoverNever
 }
 
 // mayReassignLocked reports whether the queue has files and should offer them to other collectors.

@@ -104,8 +104,25 @@ func (q *queue) viewLocked() view {
 	if v.status == httpapi.StatusWaiting && v.remedy == "" {
 		v.remedy = fmt.Sprintf("if it lasts, see to collector %s and its node", q.id)
 	}
+	q.viewHeldLocked(&v)
 	q.viewFaultsLocked(&v)
 	return v
+}
+
+// viewHeldLocked explains why files wait for a failing collector although others could take them.
+func (q *queue) viewHeldLocked(v *view) {
+	if q.failover != fsm.FailoverNever || !q.unhealthyLocked() || q.paused.holds() {
+		return
+	}
+	held := false
+	q.each(func(d *delivery) { held = held || d.inDoubt() && !d.item.Fixed })
+	if !held {
+		return
+	}
+	v.reason += "; files that it may have published do not fail over (failover_after: never)"
+	if v.status == httpapi.StatusWaiting {
+		v.remedy = fmt.Sprintf("restore collector %s, or accept possible duplicates and run `bucket-relay queue move %s --to COLLECTOR`", q.id, q.name())
+	}
 }
 
 // closedRemedyLocked says who has to let a collector in that nothing is sent to before; "" when it is

@@ -86,6 +86,7 @@ func (q *queue) deliver(r *request) {
 		if r.standIn != nil {
 			o.Key, o.PossibleDuplicate = q.standInKey(d.item.ID), true
 		}
+		d.flagged = o.PossibleDuplicate
 		o.Resume = r.kind != peerOriginal && d.resume && o.Size >= resumable
 		if r.early.is(r.peer, o) {
 			if result, stands := q.release(r.early); stands {
@@ -152,9 +153,10 @@ func (q *queue) open(d *delivery, stream bool) (offer transfer.Offer, release fu
 
 // offerOf is open for a file that is open already.
 func (q *queue) offerOf(d *delivery, f *outbox.File, stream bool) (offer transfer.Offer, release func(), err error) {
+	tag := f.Tag()
 	o := transfer.Offer{
-		Arrival: spool.Arrival{Key: d.item.ID.String(), Name: d.item.Name, Size: f.Size(), MTime: d.item.MTime, Hops: f.Hops()},
-		Cluster: string(q.cluster), PossibleDuplicate: d.duplicate,
+		Arrival: spool.Arrival{Key: d.item.ID.String(), Name: d.item.Name, Size: f.Size(), MTime: d.item.MTime, Hops: spool.HopsOf(tag)},
+		Cluster: string(q.cluster), PossibleDuplicate: d.duplicate || spool.PossibleDuplicate(tag),
 	}
 	closeFile := func() { _ = f.Close() }
 	if f.Size() > smallFile && stream && !f.Sealed() { // a sealed file is verified before it is sent

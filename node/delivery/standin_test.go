@@ -177,6 +177,46 @@ func TestPermanentRejectionByAStandIn(t *testing.T) {
 	})
 }
 
+func TestFailoverNever(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t, to("c"))
+		cl := cluster("c", fsm.ModeOne, "a", "b")
+		cl.FailoverAfter = fsm.FailoverNever
+		b.startInDoubt(cl, "doubt")
+		b.failing(map[string]error{"a": failWith(transfer.Refused, "full")})
+		others := numbered("f", 20)
+		b.drop(others...)
+		b.pass(time.Minute)
+		if got := b.target("a"); !strings.Contains(got.Reason, "failover_after: never") || !strings.Contains(got.Remedy, "queue move c@a") {
+			t.Errorf("reason %q, remedy %q", got.Reason, got.Remedy)
+		}
+		b.routes(to("c"), fsm.Cluster{Name: "c", Mode: cl.Mode, FailoverAfter: cl.FailoverAfter, Collectors: cl.Collectors[1:]})
+		b.pass(8 * 24 * time.Hour)
+		b.wantHas("b", others...)
+		b.failing(nil)
+		b.routes(to("c"), cl)
+		b.pass(time.Minute)
+		b.wantHas("a", "doubt")
+		b.stop()
+	})
+}
+
+func TestPossibleDuplicatesAreCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t, to("c"))
+		b.startInDoubt(cluster("c", fsm.ModeOne, "a", "b"), "doubt")
+		b.pass(time.Minute)
+		b.failing(nil)
+		b.drop("certain")
+		b.pass(time.Minute)
+		b.wantEmpty()
+		if n := b.up.Counts().PossibleDuplicates; n != 1 {
+			t.Errorf("%d possible duplicates, want 1", n)
+		}
+		b.stop()
+	})
+}
+
 // Collectors store ids of this epoch, so a change would publish files twice after an upgrade.
 func TestStandInEpochIsStable(t *testing.T) {
 	q := &queue{cluster: "c", id: "a"}

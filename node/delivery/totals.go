@@ -12,6 +12,7 @@ import (
 // totals are what a queue has counted since the uploader was opened.
 type totals struct {
 	delivered, bytes uint64 // files with a receipt
+	duplicates       uint64 // of delivered: flagged as possible duplicates
 	times            httpapi.DeliveryTimes
 	failures         map[string]uint64 // attempts, by code
 }
@@ -24,6 +25,9 @@ type numbers struct {
 
 func (t *totals) countReceipt(d *delivery, now time.Time) {
 	t.delivered++
+	if d.flagged {
+		t.duplicates++
+	}
 	t.bytes += uint64(d.item.Size)
 	t.times.Add(now.Sub(d.item.Since))
 }
@@ -57,6 +61,7 @@ func (u *Uploader) Counts() httpapi.OutboxCounts {
 	for _, q := range u.queues {
 		q.mu.Lock()
 		out.Times.Join(q.times)
+		out.PossibleDuplicates += q.duplicates
 		for code, n := range q.failures {
 			if _, known := out.Failures[code]; !known && len(out.Failures) >= mostCodes {
 				code = codeOther

@@ -71,6 +71,9 @@ func (c *oneCopy) run(ctx context.Context) (transfer.Receipt, error) {
 			continue
 		}
 		if since >= c.cfg.Timeout {
+			if c.duplicate || !c.unknown.IsZero() {
+				err = fmt.Errorf("%w; the file may have been published, so sending it again can duplicate it", err)
+			}
 			return receipt, fmt.Errorf("given up after %s: %w", since.Round(time.Second), err)
 		}
 		pause := min(max(delivery.Backoff(min(n, pauseDoublings)), failed.RetryAfter), c.cfg.Timeout-since)
@@ -155,8 +158,9 @@ func (c *oneCopy) note(e *transfer.SendError) (since time.Duration, next int) {
 		c.unknown = now
 	}
 	c.resume = c.resume || e.Outcome != transfer.Refused
-	if len(c.choice) == 1 || !c.unknown.IsZero() && now.Sub(c.unknown) < c.cluster.FailoverAfter {
-		if c.standInComesLocked() {
+	never := c.cluster.FailoverAfter == fsm.FailoverNever
+	if len(c.choice) == 1 || !c.unknown.IsZero() && (never || now.Sub(c.unknown) < c.cluster.FailoverAfter) {
+		if !never && c.standInComesLocked() {
 			return now.Sub(c.unknown), c.at
 		}
 		return now.Sub(c.failing), c.at

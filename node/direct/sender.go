@@ -71,6 +71,8 @@ type Result struct {
 	Receipts []transfer.Receipt `json:"receipts"`         // of those that have it, sorted by collector; never nil
 	Errors   map[string]string  `json:"errors,omitempty"` // by collector, why the others do not; "" stands for the file itself
 	Took     time.Duration      `json:"-"`
+	// PossibleDuplicate reports that the file failed over while in doubt, so a second collector may have it.
+	PossibleDuplicate bool `json:"possible_duplicate,omitempty"`
 }
 
 // Arrived reports whether every collector that was to get the file has acknowledged it.
@@ -173,6 +175,7 @@ func (s *Sender) sendFile(ctx context.Context, path string, n int, id string, pr
 			receipt, err := c.run(ctx)
 			mu.Lock()
 			defer mu.Unlock()
+			r.PossibleDuplicate = r.PossibleDuplicate || c.duplicate
 			if err != nil {
 				fail(c.to().ID, err)
 				return

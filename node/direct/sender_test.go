@@ -81,8 +81,8 @@ func TestAsksTheSameCollectorAgainWhenTheOutcomeIsUnknown(t *testing.T) {
 func TestMarksAPossibleDuplicateAfterFailover(t *testing.T) {
 	a, b := newFakeCollector(t, "a", cut), newFakeCollector(t, "b", nil)
 	d := sendTo(t, fsm.ModeOne, "1ms", time.Minute, []string{"x"}, a, b)[0]
-	if !d.Arrived() || d.Receipts[0].Collector != "b" {
-		t.Fatalf("%+v; want a receipt of b", d)
+	if !d.Arrived() || d.Receipts[0].Collector != "b" || !d.PossibleDuplicate {
+		t.Fatalf("%+v; want a receipt of b for a possible duplicate", d)
 	}
 	if _, h := b.seen(); h.Get("Relay-Possible-Duplicate") != "?1" {
 		t.Errorf("Relay-Possible-Duplicate is %q", h.Get("Relay-Possible-Duplicate"))
@@ -100,6 +100,14 @@ func TestProxyErrorAfterTheBodyKeepsTheCollector(t *testing.T) {
 	a, b := newFakeCollector(t, "a", lostOnce), newFakeCollector(t, "b", nil)
 	if d := sendTo(t, fsm.ModeOne, "", time.Minute, []string{"x"}, a, b)[0]; !d.Arrived() || d.Receipts[0].Collector != "a" {
 		t.Errorf("got %+v, want a receipt from a", d)
+	}
+}
+
+func TestFailoverNeverGivesUpOnAFileInDoubt(t *testing.T) {
+	a, b := newFakeCollector(t, "a", cut), newFakeCollector(t, "b", nil)
+	d := sendTo(t, fsm.ModeOne, fsm.FailoverNever.String(), 0, []string{"x"}, a, b)[0]
+	if keys, _ := b.seen(); len(keys) > 0 || !strings.Contains(failure(d, "a"), "may have been published") {
+		t.Errorf("got %+v, and %d requests at b", d, len(keys))
 	}
 }
 

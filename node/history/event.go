@@ -43,6 +43,8 @@ type Event struct {
 	Taken    time.Time `json:"taken,omitzero"`
 	Attempts int       `json:"attempts,omitempty"`
 	Reason   string    `json:"reason,omitempty"` // in words; of a delivered file, why the try before failed
+	// PossibleDuplicate reports that a delivered or received file may be at another collector too.
+	PossibleDuplicate bool `json:"possible_duplicate,omitempty"`
 }
 
 // timeForm is RFC 3339 with microseconds.
@@ -71,6 +73,9 @@ func (e *Event) appendTo(b []byte) []byte {
 	}
 	if e.Attempts > 0 {
 		b = strconv.AppendInt(append(b, `,"attempts":`...), int64(e.Attempts), 10)
+	}
+	if e.PossibleDuplicate {
+		b = append(b, `,"possible_duplicate":true`...)
 	}
 	return append(b, '}', '\n')
 }
