@@ -48,7 +48,8 @@ func (o *outboxes) open(ctx context.Context, c config.Uploader) (*uploaderRole, 
 	ob, err := outbox.Open(ctx, outbox.Config{
 		Dir: c.Spool, Archive: c.Archive, MaxAge: c.MaxAge, Logger: log,
 		Config: intake.Config{
-			Ready: intake.Readiness(c.Ready), Settle: c.Settle, Subdirectories: c.Subdirectories, Watch: c.Watch, Moved: o.signal,
+			Ready: intake.Readiness(c.Ready), Settle: c.Settle, SettleUnseen: c.SettleUnseen(),
+			Subdirectories: c.Subdirectories, Watch: c.Watch, Moved: o.signal,
 		},
 	})
 	if err != nil {

@@ -20,7 +20,7 @@ import (
 func TestNoHalfWrittenFileIsTaken(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	out, in, away := w.outbox("out", "c"), w.inbox("in", "c"), w.mkdir("away")
+	out, in, away := w.outbox("out", "c", "settle: 50ms"), w.inbox("in", "c"), w.mkdir("away")
 	w.node("both", out, in).startReady()
 	r := readInbox(t, in.dir, takeSome)
 	s := newSamples(51)
@@ -55,7 +55,7 @@ func isHidden(name string) bool {
 }
 
 // TestAppendAfterAShortPause has writers that close a file half-way and go on
-// with it after a pause much shorter than the 50 ms for which a file must be
+// with it after a pause much shorter than the settle time for which a file must be
 // unchanged. On a busy machine a pause may become longer; such a file does not
 // count.
 func TestAppendAfterAShortPause(t *testing.T) {
@@ -112,7 +112,7 @@ func writeInTwo(path string, body []byte) (late bool, err error) {
 	}
 	<-time.After(10 * time.Millisecond)
 	f, err = os.OpenFile(path, os.O_APPEND|os.O_WRONLY, 0)
-	late = time.Since(begun) > 40*time.Millisecond
+	late = time.Since(begun) > 800*time.Millisecond
 	if errors.Is(err, fs.ErrNotExist) && late {
 		return true, nil
 	}
@@ -219,7 +219,7 @@ func TestWriterThatDiesHalfWay(t *testing.T) {
 		t.Run(test.mode+" "+test.name, func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)
-			out, in := w.outbox("out", "c", "ready: "+test.mode, `cron_time: "* * * * * *"`), w.inbox("in", "c")
+			out, in := w.outbox("out", "c", "ready: "+test.mode, "settle: 50ms", `cron_time: "* * * * * *"`), w.inbox("in", "c")
 			both := w.node("both", out, in)
 			both.startReady()
 			half := []byte(strings.Repeat("half", 1000))

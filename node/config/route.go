@@ -138,6 +138,9 @@ func notTaken(u Uploader, name string) string {
 	if u.Filter != nil && !u.Filter.MatchString(name) {
 		return fmt.Sprintf("the filter '%s' does not match the name", u.Filter)
 	}
+	if dir := routing.TempDir(name, u.Filter, u.FinalNames); dir != "" && u.Ready != string(intake.DoneFile) {
+		return fmt.Sprintf("the directory %s has a temporary name, so its files wait until it is renamed; final_names allows the name", quote(dir))
+	}
 	return ""
 }
 

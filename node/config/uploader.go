@@ -11,6 +11,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/routing"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // Uploader is one outbox and what becomes of the files in it.
@@ -50,9 +51,8 @@ type Uploader struct {
 	// Ready is how one knows that a file is complete: "auto" (default),
 	// "done-file", "quiet" or "rename".
 	Ready string
-	// Settle is how long a file must be unchanged under "quiet", and under "auto"
-	// where the system cannot tell who has it open. More than 0, at most 1h; the
-	// default is 1s.
+	// Settle is how long a closed file must be unchanged under "auto" and "quiet".
+	// More than 0, at most 1h; the default is 1s. See also SettleUnseen.
 	Settle time.Duration
 	// Window is how many files are claimed at a time, 1–1,000,000. More costs
 	// memory, less costs throughput. The default is 4096.
@@ -68,11 +68,27 @@ type Uploader struct {
 // minRate is the least that several collectors can share without taking their sender for one that hangs.
 const minRate = 100_000
 
+// SettleUnseen returns how long a file must be unchanged when the node cannot see its writers.
+// An operator who changes Settle chooses this time too.
+func (u Uploader) SettleUnseen() time.Duration {
+	if u.Settle == defaultSettle {
+		return intake.DefaultSettleUnseen
+	}
+	return max(u.Settle, minSettleUnseen)
+}
+
+const (
+	defaultSettle = time.Second
+	// minSettleUnseen keeps a short settle, chosen for closed files, from truncating the files of
+	// writers that the node cannot see.
+	minSettleUnseen = 10 * time.Second
+)
+
 // minKeep is the time between two looks at an archive.
 const minKeep = time.Hour
 
 func defaultUploader() Uploader {
-	return Uploader{CronTime: "*/10 * * * * *", Watch: true, MaxConn: 30, Ready: "auto", Settle: time.Second, Window: 4096}
+	return Uploader{CronTime: "*/10 * * * * *", Watch: true, MaxConn: 30, Ready: "auto", Settle: defaultSettle, Window: 4096}
 }
 
 func (f fileReader) uploaders(n ast.Node, path string) {

@@ -73,6 +73,7 @@ func (u *Uploader) admit(c intake.File) intake.File {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	r := intake.File{Final: !routing.AwaitsRename(c.Name, u.routes.Filter, u.routes.Final)}
+	r.InTempDir = routing.TempDir(c.Name, u.routes.Filter, u.routes.Final) != ""
 	if len(c.Only) == 0 {
 		r.To, r.Reason = u.recipientsLocked(c)
 		return r

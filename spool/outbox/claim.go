@@ -348,10 +348,10 @@ func (o *Outbox) checkClaim(f *claim) (why string, err error) {
 	defer func() { _ = opened.Close() }()
 	seen, busy := first.with(st), false
 	switch {
-	case o.cfg.Ready == intake.Rename || o.cfg.Ready == intake.DoneFile:
+	case !o.cfg.Ready.ChecksWriters():
 	case seen.with(f.Stat).isStill(st) != nil:
 		why = intake.Settling
-	case o.cfg.Ready == intake.Auto:
+	default:
 		if seen, busy, err = o.findWriter(opened, seen, len(f.copies)); busy {
 			why = intake.HasWriter
 		}

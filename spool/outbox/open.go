@@ -90,8 +90,15 @@ func (o *Outbox) openRelay() error {
 	if err != nil {
 		return err
 	}
-	o.root = disk.NewTree(root)
+	on, err := disk.FileSystemOf(o.cfg.Dir)
+	o.root = disk.NewTree(disk.GuardLeases(root, on))
+	if err != nil {
+		return err
+	}
 	o.finder = intake.New(o.cfg.Config, o.root, o.log)
+	if !on.IsLocal() && o.cfg.Ready.ChecksWriters() {
+		o.finder.NoteLeases(disk.ErrNoLease)
+	}
 	if o.relay, err = o.root.Sub(relayName, true); err != nil {
 		return err
 	}

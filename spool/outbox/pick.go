@@ -121,7 +121,8 @@ func (o *Outbox) releaseWritten() {
 	}
 }
 
-// isCalm reports whether a file that had a writer has none and did not change for Grace.
+// isCalm reports whether a file that had a writer is now closed and has been unchanged for Grace,
+// or for SettleUnseen where leases do not work.
 func (o *Outbox) isCalm(h *heldFile) bool {
 	f, st, err := h.queue.open(h.Item)
 	if err != nil {
@@ -136,7 +137,7 @@ func (o *Outbox) isCalm(h *heldFile) bool {
 	}
 	need := o.cfg.Grace
 	if errors.Is(err, disk.ErrNoLease) {
-		need = o.cfg.Settle
+		need = o.cfg.SettleUnseen
 	}
 	return now.Sub(h.quiet) >= need
 }

@@ -1,10 +1,6 @@
 package outbox
 
-import (
-	"io"
-
-	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
-)
+import "io"
 
 // Viewer is asked whether it wants to see a file of some size that is claimed alone, for one queue
 // in which nothing waits. It answers nil, or with a function that is shown the file before its
@@ -40,7 +36,7 @@ func (o *Outbox) preview(c *claims) {
 		return // K5 says why
 	}
 	busy := it.isStill(st) != nil
-	if !busy && o.cfg.Ready == intake.Auto {
+	if !busy && o.cfg.Ready.ChecksWriters() {
 		busy, _ = f.Writer() // without leases K5 goes on, too
 	}
 	if busy {

@@ -72,13 +72,13 @@ func TestWithoutLeasesAutoWaitsForQuietAndSaysSo(t *testing.T) {
 		d := newOutboxDir(t)
 		d.write("a", "1")
 		o := d.mustOpen(func(c *Config) {
-			c.Grace, c.Settle = time.Second, 5*time.Second
+			c.Grace, c.SettleUnseen = time.Second, 50*time.Second
 			c.OpenDir = disktest.WithoutLeases
 		})
 		begin := time.Now()
 		mustPick(t, o, 1)
-		if got := time.Since(begin); got != 5*time.Second {
-			t.Errorf("picked after %v, want the settle time", got)
+		if got := time.Since(begin); got != 50*time.Second {
+			t.Errorf("picked after %v, want SettleUnseen", got)
 		}
 		if fb := o.Stats().Fallbacks; len(fb) != 1 || !strings.Contains(fb[0], "leases do not work here") {
 			t.Errorf("fallbacks %q", fb)
@@ -116,18 +116,41 @@ func TestAutoTakesARenamedFileAtOnce(t *testing.T) {
 	mustPick(t, o, 1)
 }
 
-func TestAutoTakesAFileWithOneNameLeft(t *testing.T) {
-	needLinux(t)
-	d := newOutboxDir(t)
-	o := d.mustOpen(watched)
-	mustPickNothing(t, o)
-	d.write(".making", "1")
-	if err := os.Link(d.at(".making"), d.at("a")); err != nil {
-		t.Fatal(err)
+func TestHardLinkedFileIsDeliveredAndItsOtherNameStays(t *testing.T) {
+	for _, ready := range []intake.Readiness{intake.Auto, intake.Quiet, intake.Rename} {
+		d := newOutboxDir(t)
+		d.write(".kept", "text")
+		if err := os.Link(d.at(".kept"), d.at("a")); err != nil {
+			t.Fatal(err)
+		}
+		o := d.mustOpen(mode(ready))
+		for _, it := range mustPickWith(t, o, 2, func(intake.File) intake.File { return send(theQueue, "c@y") }) {
+			want(t, "content", mustReadIn(t, it.queue, it), "text")
+			mustFinishIn(t, it.queue, it)
+		}
+		want(t, "shared files", d.names(".relay", "shared"), []string(nil))
+		if got, err := os.ReadFile(d.at(".kept")); err != nil || string(got) != "text" {
+			t.Errorf("%s: the producer's file has %q, %v", ready, got, err)
+		}
 	}
-	mustStay(t, o, "a", intake.HasLinks) // as sftp-server renames: for a moment it has two names
-	d.remove(".making")
-	mustPick(t, o, 1)
+}
+
+func TestAutoLeavesAClosedFileForTheSettleTime(t *testing.T) {
+	needLinux(t)
+	synctest.Test(t, func(t *testing.T) {
+		d := newOutboxDir(t)
+		f := d.openFor("a", os.O_CREATE)
+		appendTo(t, f, "1")
+		o := d.mustOpen(func(c *Config) { c.Grace, c.Settle = 0, 5*time.Second })
+		mustStay(t, o, "a", intake.HasWriter) // unchanged for the settle time, but open
+		_ = f.Close()
+		closedAt := time.Now()
+		mustPick(t, o, 1)
+		if got := time.Since(closedAt); got < 5*time.Second {
+			t.Errorf("picked %v after the close", got)
+		}
+		_ = o.Close()
+	})
 }
 
 func TestAutoWaitsAWhileAfterTheLastWrite(t *testing.T) {

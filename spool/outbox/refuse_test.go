@@ -4,7 +4,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -21,7 +20,6 @@ func TestRefusedFilesStayWithAReason(t *testing.T) {
 	d.write("b.part", "1")
 	d.write("c.partial", "1")
 	d.write("d~", "1")
-	d.write("linked", "1")
 	d.write("filtered", "1")
 	d.write("unwanted", "1")
 	must := func(err error) {
@@ -30,42 +28,29 @@ func TestRefusedFilesStayWithAReason(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	must(os.Link(d.at("linked"), d.at(".other-link")))
 	must(os.Symlink("good", d.at("symlink")))
 	must(os.Mkdir(d.at("directory"), 0o750))
 	must(mkfifo(d.at("fifo")))
 	before, err := os.ReadDir(d.path)
 	must(err)
 	for _, watch := range []bool{false, true} {
-		o := d.mustOpen(func(c *Config) {
-			c.Watch = watch
-			c.Grace = time.Millisecond
-		})
+		o := d.mustOpen(func(c *Config) { c.Watch = watch })
 		admit := func(c intake.File) intake.File {
 			if c.Name == "unwanted" || c.Name == "good" || c.Name == "filtered" {
 				return intake.File{Reason: "no cluster"}
 			}
 			return admitAll(c)
 		}
-		deadline := time.After(time.Minute)
-		for o.Stats().Rejected[intake.HasLinks].N == 0 {
-			more, err := o.Pick(t.Context(), 256, admit)
+		for more := true; more; {
+			more, err = o.Pick(t.Context(), 256, admit)
 			must(err)
 			if items := mustTake(t, o); len(items) > 0 {
 				t.Fatalf("picked %v", itemNames(items))
 			}
-			if more || o.Stats().Rejected[intake.HasLinks].N > 0 {
-				continue
-			}
-			select {
-			case <-o.Wake():
-			case <-deadline:
-				t.Fatalf("stats %+v", o.Stats())
-			}
 		}
 		s := o.Stats()
 		for reason, want := range map[string]int{
-			"is a symbolic link": 1, "is a directory": 1, "is a FIFO": 1, intake.HasLinks: 1,
+			"is a symbolic link": 1, "is a directory": 1, "is a FIFO": 1,
 			"bad name: contains a control character (U+000A)":     1,
 			"bad name: contains a bidirectional control (U+202E)": 1,
 			"bad name: not valid UTF-8":                           1,

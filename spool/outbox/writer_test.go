@@ -18,7 +18,7 @@ func TestAutoWaitsForTheWriter(t *testing.T) {
 	for _, change := range []struct {
 		name string
 		do   func(*Config)
-	}{{"with events", watched}, {"by passes", func(*Config) {}}} {
+	}{{"with events", watched}, {"by passes", func(*Config) {}}, {"quiet", mode(intake.Quiet)}} {
 		t.Run(change.name, func(t *testing.T) {
 			d := newOutboxDir(t)
 			o := d.mustOpen(change.do)

@@ -7,30 +7,39 @@ type Readiness string
 
 // The ways to tell that a file is ready.
 const (
-	// Auto: at once when it was renamed in; else when nobody has it open for writing and
-	// nothing changed for Grace. Where leases do not work, nothing changed for Settle.
+	// Auto takes a file at once when it was renamed in and has no writer. Any other file must be
+	// closed and unchanged for Grace, or unchanged for SettleUnseen if its writers cannot be seen.
 	Auto Readiness = "auto"
-	// DoneFile: when <name>.done lies beside it.
+	// DoneFile takes a file when <name>.done is beside it.
 	DoneFile Readiness = "done-file"
-	// Quiet: when size, mtime and ctime did not change for Settle.
+	// Quiet is like Auto, but every file must be unchanged for Settle, even after a rename.
 	Quiet Readiness = "quiet"
-	// Rename: as soon as it is seen; the producer only renames files in.
+	// Rename takes a file as soon as it is found. The producer only renames files in.
 	Rename Readiness = "rename"
 )
 
+// ChecksWriters reports whether a file must wait for its writers. In the other modes the
+// producer declares that the file is complete.
+func (r Readiness) ChecksWriters() bool { return r == Auto || r == Quiet }
+
 // DoneSuffix ends the name of the file that says in DoneFile that another is finished.
 const DoneSuffix = ".done"
+
+// DefaultSettleUnseen is twice the time for which a Linux client of a network file system keeps
+// written data in its cache by default (vm.dirty_expire_centisecs).
+const DefaultSettleUnseen = time.Minute
 
 // Config says how the files of one directory become ready.
 type Config struct {
 	// Ready is how a finished file is told; "" is Auto.
 	Ready Readiness
-	// Settle is how long a file must not change where only time can tell;
-	// 0 is one second. It is measured on our own monotonic clock.
+	// Settle is how long a closed file must be unchanged; 0 is one second.
 	Settle time.Duration
-	// Grace is how long a file that nobody has open must not change in Auto;
-	// 0 is 50 ms.
+	// Grace replaces Settle in Auto; 0 is Settle.
 	Grace time.Duration
+	// SettleUnseen is how long a file must be unchanged when neither a lease nor an event shows
+	// whether it has a writer; 0 is DefaultSettleUnseen, or Settle if that is longer.
+	SettleUnseen time.Duration
 	// Subdirectories also finds files in directories below, but for those whose names begin with a
 	// dot. A file's name is its path then.
 	Subdirectories bool
@@ -68,7 +77,10 @@ func (c Config) Defaults() Config {
 		c.Settle = time.Second
 	}
 	if c.Grace <= 0 {
-		c.Grace = 50 * time.Millisecond
+		c.Grace = c.Settle
+	}
+	if c.SettleUnseen <= 0 {
+		c.SettleUnseen = max(DefaultSettleUnseen, c.Settle)
 	}
 	if c.Bounds == (Bounds{}) {
 		c.Bounds = DefaultBounds

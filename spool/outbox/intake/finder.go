@@ -31,11 +31,16 @@ type File struct {
 	// Final says that the name is the file's own, though it looks like that of an
 	// unfinished upload.
 	Final bool
+	// InTempDir says that a directory in the file's path has a temporary name.
+	InTempDir bool
 
 	movedIn bool      // it was renamed into the directory, and nothing happened to it since
 	since   time.Time // since when it has not changed, on our monotonic clock
 	due     time.Time // for another look
-	looks   int       // since the last event
+	// credit is how long the file had been unchanged before since, according to its ctime.
+	credit  time.Duration
+	wasOpen bool // the last check found a writer
+	looks   int  // since the last event
 }
 
 // Recipient is a queue that a file is for. Plans on disk have it as it is here.
@@ -55,6 +60,9 @@ type Finder struct {
 	events   eventQueue
 	notes    notes
 	watch    *watcher // nil without events
+	fs       disk.FileSystem
+	opens    *openFiles // nil where leases work for every file, and without events
+	clock    fileClock
 
 	pass     *pass // nil between passes
 	observed observedSet
@@ -63,11 +71,15 @@ type Finder struct {
 	returned map[string]uint64
 }
 
-// New returns a Finder for an open directory, which stays the caller's. The config has its
-// defaults.
+// New returns a Finder for an open directory, which the caller continues to own. The config must
+// have its defaults applied.
 func New(cfg Config, dir disk.Dir, log *slog.Logger) *Finder {
+	on, err := disk.FileSystemOf(dir.Path())
+	if err != nil { // the directory was moved a moment ago
+		on = disk.FileSystem{Kind: disk.OtherRemote, Name: "an unknown file system"}
+	}
 	return &Finder{
-		cfg: cfg, dir: disk.NewTree(dir), log: log, wake: make(chan struct{}, 1),
+		cfg: cfg, fs: on, dir: disk.NewTree(disk.GuardLeases(dir, on)), log: log, wake: make(chan struct{}, 1),
 		events: eventQueue{max: cfg.Bounds.Events, moved: map[string]bool{}}, notes: newNotes(cfg.Bounds.Notes),
 		observed: observedSet{max: cfg.Bounds.Observe, files: map[string]*File{}}, returned: map[string]uint64{},
 	}
@@ -212,7 +224,8 @@ func (f *Finder) lookAtEvents(r *round) {
 		}
 		name, _ := f.subject(told)
 		if ob := f.observed.files[name]; ob != nil {
-			ob.looks = 0
+			ob.looks, ob.wasOpen = 0, false
+			ob.restart(time.Now()) // the settle time counts from the close, not from the last write
 		}
 		r.looks--
 		f.look(r, name, movedIn)
@@ -249,6 +262,9 @@ func (f *Finder) look(r *round, name string, movedIn bool) {
 	to := r.admit(File{Name: name, Stat: st})
 	awaitsRename := !movedIn && !to.Final && f.cfg.Ready != DoneFile && spool.UnfinishedEnding(name) != ""
 	switch {
+	case to.InTempDir && f.cfg.Ready != DoneFile:
+		f.leave(r, name, st, reason{words: AwaitsDirRename})
+		return
 	case awaitsRename && r.inPass:
 		f.leave(r, name, st, reason{words: AwaitsRename})
 		return
@@ -259,6 +275,9 @@ func (f *Finder) look(r *round, name string, movedIn bool) {
 	file := f.observed.files[name]
 	if file == nil {
 		file = &File{Name: name, Stat: st, since: time.Now()}
+		if r.inPass {
+			file.credit = f.clock.age(st, f.fs, file.since)
+		}
 	}
 	file.To, file.movedIn = to.To, movedIn
 	if awaitsRename {
@@ -330,7 +349,7 @@ func (f *Finder) NotTaken(file *File, err error) {
 	if disk.IsNotPermitted(err) || disk.IsCrossDevice(err) {
 		why.rejected, after = true, 0
 	}
-	file.since, file.looks = time.Now(), 0
+	file.looks = 0
 	f.wait(&round{}, file, file.Stat, why, after)
 }
 
@@ -343,13 +362,14 @@ func (f *Finder) PutBack(file *File, seen disk.Stat, why string, err error) {
 		clear(f.returned)
 	}
 	f.returned[file.Name] = file.Stat.Ino // as it was found: it may not be readable
-	because, after, now := reason{words: why}, f.cfg.Grace, file.Stat
+	because, after, now := reason{words: why}, f.shortPause(), file.Stat
 	if err != nil {
 		because, after = unreadable(err), 0
 		if st, err := f.dir.Stat(file.Name); err == nil {
 			now = st // the way there and back has changed its time
 		}
 	}
-	file.Stat, file.movedIn, file.since, file.looks = seen, false, time.Now(), 0
+	file.Stat, file.movedIn, file.looks = seen, false, 0
+	file.restart(time.Now())
 	f.wait(&round{}, file, now, because, after)
 }

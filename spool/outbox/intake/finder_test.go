@@ -108,15 +108,13 @@ func TestWhatEventsToldIsNotBelievedAfterSomeWereLost(t *testing.T) {
 	f, dir := finderOf(t, Config{Watch: true, Grace: time.Hour})
 	find(t, f)
 	write(t, dir, ".making")
-	if err := errors.Join(os.Link(filepath.Join(dir, ".making"), filepath.Join(dir, ".other")),
-		os.Rename(filepath.Join(dir, ".making"), filepath.Join(dir, "a"))); err != nil {
-		t.Fatal(err)
+	rename(t, dir, ".making", "a")
+	ready, _, err := f.Find(t.Context(), 1, wanted)
+	if len(ready) != 1 || err != nil {
+		t.Fatalf("%d files, %v", len(ready), err)
 	}
-	find(t, f) // it waits for its second link to go
+	f.NotTaken(ready[0], errors.New("disk full")) // so it is observed
 	f.events.overflow()
-	if err := os.Remove(filepath.Join(dir, ".other")); err != nil {
-		t.Fatal(err)
-	}
 	for _, ob := range f.observed.files {
 		ob.due = time.Now()
 	}

@@ -37,6 +37,13 @@ func write(t *testing.T, dir, name string) {
 	}
 }
 
+func rename(t *testing.T, dir, from, to string) {
+	t.Helper()
+	if err := os.Rename(filepath.Join(dir, from), filepath.Join(dir, to)); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func wanted(File) File { return File{To: []Recipient{{Queue: "c@x"}}} }
 
 // find calls Find until nothing is left to look at, and returns the names that are ready.

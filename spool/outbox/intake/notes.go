@@ -53,6 +53,9 @@ func (n note) asOf(now time.Time) reason {
 	if n.words == AwaitsRename && !n.at.IsZero() && now.Sub(n.at) >= renamePatience {
 		return reason{NotRenamed, true}
 	}
+	if n.words == AwaitsDirRename && !n.at.IsZero() && now.Sub(n.at) >= dirRenamePatience {
+		return reason{DirNotRenamed, true}
+	}
 	return n.reason
 }
 

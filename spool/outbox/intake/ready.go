@@ -18,7 +18,7 @@ import (
 const (
 	Settling     = "not ready: changed a moment ago"
 	HasWriter    = "not ready: open for writing"
-	HasLinks     = "has more than one hard link"
+	Unconfirmed  = "not ready: its writer cannot be seen, so it must stay unchanged for longer"
 	NotDone      = "not ready: waits for its .done file"
 	NoFile       = "a .done file without its file"
 	Unwanted     = "no rule takes it"
@@ -27,7 +27,15 @@ const (
 	UnreadDir    = "a directory that can't be read, or lies too deep"
 	AwaitsRename = "has the name of an unfinished upload, and waits to be renamed"
 	NotRenamed   = "stuck: still has the name of an unfinished upload: rename it, or allow the name with final_names"
+
+	AwaitsDirRename = "is in a directory with a temporary name, and waits for the directory to be renamed"
+	DirNotRenamed   = "is still in a directory with a temporary name"
 )
+
+// HasLinks was the reason of a file with several hard links.
+//
+// Deprecated: Such files are taken like any other.
+const HasLinks = "has more than one hard link"
 
 // MoreOpenFiles is the remedy when the process has run out of them.
 const MoreOpenFiles = "raise the limit of open files (LimitNOFILE, ulimit -n) and restart"
@@ -38,6 +46,8 @@ func Remedy(reason string, rejected bool) string {
 	switch {
 	case reason == NotRenamed:
 		return "rename them, or allow the names with final_names"
+	case reason == DirNotRenamed:
+		return "rename the directory, or allow its name with final_names"
 	case reason == UnreadDir:
 		return fmt.Sprintf("give the node's user the right to read them; below %d others none is read", spool.MaxDepth)
 	case strings.HasSuffix(reason, syscall.EMFILE.Error()):
@@ -52,7 +62,7 @@ func Remedy(reason string, rejected bool) string {
 		return "move them away, or put them there as plain files with another name"
 	}
 	switch reason {
-	case Settling, HasWriter, HasLinks, NotDone, NoFile, AwaitsRename:
+	case Settling, HasWriter, Unconfirmed, NotDone, NoFile, AwaitsRename, AwaitsDirRename:
 		return ""
 	}
 	return "add a rule that takes them, or start a collector for their cluster; `bucket-relay route` explains the rules"
@@ -66,20 +76,17 @@ const (
 	longestLook = time.Second
 	// renamePatience is how long a file may wait unchanged to be renamed before it is stuck.
 	renamePatience = 10 * time.Minute
+	// dirRenamePatience is renamePatience for a directory. A batch job may fill one for hours.
+	dirRenamePatience = 24 * time.Hour
+	// shortestLook is the first pause between two checks of a file. A file is observed for at
+	// least this long, whatever its ctime says, so that a pending close event can arrive.
+	shortestLook = 50 * time.Millisecond
 )
 
 // silentName reports whether a name is passed over without a word: one that begins
 // with a dot, or lies in a directory whose name does.
 func silentName(name string) bool {
 	return name == "" || name[0] == '.' || strings.Contains(name, "/.")
-}
-
-// quietFor returns how long the file has looked as it does now.
-func (file *File) quietFor(st disk.Stat, now time.Time) time.Duration {
-	if !file.Stat.Same(st) {
-		file.Stat, file.since = st, now
-	}
-	return now.Sub(file.since)
 }
 
 // observedSet holds at most max files, by name. When it is full, the pass waits and names
@@ -134,14 +141,15 @@ func (s *observedSet) distrust() {
 
 func unreadable(err error) reason { return reason{Unreadable + disk.ErrWords(err), true} }
 
-// isReady decides by the config's mode. Without words the file is ready; otherwise it is to be
-// looked at again after a time, or, when that is 0, when something happens.
+// isReady applies the readiness rule. A reason without words means that the file is ready.
+// Otherwise the file is checked again after the returned time or, if that is 0, with the next
+// event or pass.
 func (f *Finder) isReady(file *File, st disk.Stat) (why reason, after time.Duration) {
-	if st.Links > 1 {
-		// sftp-server renames by link and unlink: it may be gone in a moment.
-		return f.later(file, reason{HasLinks, true})
+	now := time.Now()
+	if !file.Stat.Same(st) {
+		file.Stat = st
+		file.restart(now)
 	}
-	quiet := file.quietFor(st, time.Now())
 	switch f.cfg.Ready {
 	case Rename:
 		return f.readable(file.Name), 0
@@ -151,36 +159,12 @@ func (f *Finder) isReady(file *File, st disk.Stat) (why reason, after time.Durat
 		}
 		return f.readable(file.Name), 0
 	case Quiet:
-		if quiet < f.cfg.Settle {
-			return reason{words: Settling}, f.cfg.Settle - quiet
-		}
-		return f.readable(file.Name), 0
+		return f.isSettled(file, f.cfg.Settle, now)
 	}
-	return f.autoReady(file, quiet)
-}
-
-// autoReady is Auto. A file that was renamed in is claimed first and
-// checked for a writer then, like every claim.
-func (f *Finder) autoReady(file *File, quiet time.Duration) (why reason, after time.Duration) {
-	if file.movedIn {
-		return reason{}, 0
+	if file.movedIn && f.opens.state(file.Name) != writing {
+		return reason{}, 0 // the claim asks for a lease after its rename
 	}
-	if quiet < f.cfg.Grace {
-		return reason{words: Settling}, f.cfg.Grace - quiet
-	}
-	busy, err := IsWritten(f.dir, file.Name)
-	switch {
-	case errors.Is(err, disk.ErrNoLease):
-		f.NoteLeases(err)
-		if quiet < f.cfg.Settle {
-			return reason{words: Settling}, f.cfg.Settle - quiet
-		}
-	case err != nil:
-		return unreadable(err), 0
-	case busy:
-		return f.later(file, reason{words: HasWriter})
-	}
-	return reason{}, 0
+	return f.isSettled(file, f.cfg.Grace, now)
 }
 
 // readable makes sure before the claim that the file can be sent.
@@ -216,7 +200,7 @@ func (f *Finder) later(file *File, why reason) (reason, time.Duration) {
 	if file.looks >= maxLooks {
 		return why, 0
 	}
-	return reason{words: why.words}, min(f.cfg.Grace<<file.looks, longestLook)
+	return reason{words: why.words}, min(f.shortPause()<<file.looks, longestLook)
 }
 
 // IsWritten reports whether some process has a file open for writing.
@@ -227,15 +211,6 @@ func IsWritten(d disk.Dir, name string) (bool, error) {
 	}
 	busy, err := file.Writer()
 	return busy, errors.Join(err, file.Close())
-}
-
-// NoteLeases says once that nobody can tell who writes to a file here.
-func (f *Finder) NoteLeases(err error) {
-	words := fmt.Sprintf("%v: files are taken when they did not change for %v", err, f.cfg.Settle)
-	if pe := (*fs.PathError)(nil); errors.As(err, &pe) {
-		words = fmt.Sprintf("%v: %v: files are taken when they did not change for %v", disk.ErrNoLease, pe.Err, f.cfg.Settle)
-	}
-	f.NoteFallback("lease", words)
 }
 
 // NoteFallback has Stats tell what does not work here and what is done instead, and logs it

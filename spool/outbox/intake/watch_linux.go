@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -18,14 +19,15 @@ import (
 // beginning of a file. Single writes are not asked for: a large file would flood the queue.
 const watchMask = unix.IN_MOVED_TO | unix.IN_CREATE | unix.IN_CLOSE_WRITE | unix.IN_MOVE_SELF | unix.IN_ONLYDIR
 
-// watchMaskBelow is that for directories below. A link that takes the place of one is not followed.
-const watchMaskBelow = watchMask&^unix.IN_MOVE_SELF | unix.IN_DONT_FOLLOW
+// opensMask adds the events that openFiles needs. They never wake the Finder.
+const opensMask = unix.IN_OPEN | unix.IN_MODIFY | unix.IN_CLOSE_NOWRITE | unix.IN_MOVED_FROM | unix.IN_DELETE | unix.IN_EXCL_UNLINK
 
 // watcher turns inotify events of one directory, or of a tree, into those of a Finder.
 type watcher struct {
 	f      *Finder
 	events *os.File
 	conn   syscall.RawConn
+	mask   uint32
 	wg     sync.WaitGroup
 
 	mu  sync.Mutex // one reads the queue at a time, so that events keep their order
@@ -36,17 +38,35 @@ type watcher struct {
 
 // Watch begins to watch the directory if the config asks for it. Where that fails, files
 // are found on the schedule alone, and Stats say so.
-func (f *Finder) Watch() {
+func (f *Finder) Watch() { f.watchWith(!f.fs.IsLocal() || !canLeaseAnyFile()) }
+
+// watchWith is Watch. With trackOpens it also follows which files are open, which takes more events.
+func (f *Finder) watchWith(trackOpens bool) {
 	if !f.cfg.Watch {
 		return
 	}
+	if trackOpens {
+		f.opens = &openFiles{max: f.cfg.Bounds.Notes, files: map[string]openFile{}}
+	}
 	w, err := newWatcher(f)
 	if err != nil {
+		f.opens = nil
 		f.noteUnwatched(err)
 		return
 	}
 	f.watch = w
 	w.wg.Go(w.watchLoop)
+}
+
+// canLeaseAnyFile reports whether the process can lease the files of other users. That takes
+// CAP_LEASE in the initial user namespace, which maps all user IDs.
+func canLeaseAnyFile() bool {
+	var sets [2]unix.CapUserData
+	if unix.Capget(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &sets[0]) != nil {
+		return false
+	}
+	ids, err := os.ReadFile("/proc/self/uid_map")
+	return sets[0].Effective&(1<<unix.CAP_LEASE) != 0 && err == nil && bytes.Contains(ids, []byte("4294967295"))
 }
 
 func (f *Finder) noteUnwatched(err error) {
@@ -59,14 +79,18 @@ func newWatcher(f *Finder) (*watcher, error) {
 		return nil, os.NewSyscallError("inotify_init1", err)
 	}
 	events := os.NewFile(uintptr(fd), "inotify")
-	if _, err := unix.InotifyAddWatch(fd, f.dir.Path(), watchMask); err != nil {
+	mask := uint32(watchMask)
+	if f.opens != nil {
+		mask |= opensMask
+	}
+	if _, err := unix.InotifyAddWatch(fd, f.dir.Path(), mask); err != nil {
 		return nil, errors.Join(os.NewSyscallError("inotify_add_watch", err), events.Close())
 	}
 	conn, err := events.SyscallConn()
 	if err != nil {
 		return nil, errors.Join(err, events.Close())
 	}
-	return &watcher{f: f, events: events, conn: conn, buf: make([]byte, 64<<10), below: map[uint32]string{}}, nil
+	return &watcher{f: f, events: events, conn: conn, mask: mask, buf: make([]byte, 64<<10), below: map[uint32]string{}}, nil
 }
 
 // add watches a directory below. One that is watched already may have got another path.
@@ -76,7 +100,8 @@ func (w *watcher) add(dir string) error {
 	var err error
 	_ = w.conn.Control(func(fd uintptr) { // fails only when closed
 		var watch int
-		if watch, err = unix.InotifyAddWatch(int(fd), filepath.Join(w.f.dir.Path(), dir), watchMaskBelow); err != nil {
+		mask := w.mask&^unix.IN_MOVE_SELF | unix.IN_DONT_FOLLOW // a link that replaces the directory is not followed
+		if watch, err = unix.InotifyAddWatch(int(fd), filepath.Join(w.f.dir.Path(), dir), mask); err != nil {
 			return
 		}
 		if _, known := w.below[uint32(watch)]; !known && len(w.below) >= w.f.cfg.Bounds.Watched {
@@ -145,10 +170,14 @@ func (w *watcher) apply(buf []byte) (wake bool) {
 		watch, mask := binary.NativeEndian.Uint32(buf), binary.NativeEndian.Uint32(buf[4:])
 		end := unix.SizeofInotifyEvent + int(binary.NativeEndian.Uint32(buf[12:]))
 		name := string(bytes.TrimRight(buf[unix.SizeofInotifyEvent:end], "\x00"))
+		cookie := binary.NativeEndian.Uint32(buf[8:])
 		buf = buf[end:]
 		dir, isBelow := w.below[watch]
 		if name = dir + name; w.f.cfg.Subdirectories && mask&unix.IN_ISDIR != 0 {
 			name += "/"
+		}
+		if w.f.opens != nil {
+			track(w.f.opens, name, mask, cookie)
 		}
 		switch {
 		case mask&unix.IN_Q_OVERFLOW != 0:
@@ -168,6 +197,34 @@ func (w *watcher) apply(buf []byte) (wake bool) {
 		}
 	}
 	return wake
+}
+
+// track passes one inotify event to openFiles.
+func track(opens *openFiles, name string, mask, cookie uint32) {
+	switch {
+	case mask&unix.IN_Q_OVERFLOW != 0:
+		opens.forgetBelow("")
+	case mask&unix.IN_ISDIR != 0:
+		if strings.HasSuffix(name, "/") && mask&(unix.IN_CREATE|unix.IN_MOVE) != 0 {
+			opens.forgetBelow(name)
+		}
+	case mask&unix.IN_CREATE != 0:
+		opens.record(name, created)
+	case mask&unix.IN_OPEN != 0:
+		opens.record(name, opened)
+	case mask&unix.IN_MODIFY != 0:
+		opens.record(name, modified)
+	case mask&unix.IN_CLOSE_NOWRITE != 0:
+		opens.record(name, closedByReader)
+	case mask&unix.IN_CLOSE_WRITE != 0:
+		opens.record(name, closedByWriter)
+	case mask&unix.IN_DELETE != 0:
+		opens.record(name, removed)
+	case mask&unix.IN_MOVED_FROM != 0:
+		opens.movedFrom(name, cookie)
+	case mask&unix.IN_MOVED_TO != 0:
+		opens.movedTo(name, cookie)
+	}
 }
 
 func (w *watcher) close() error {

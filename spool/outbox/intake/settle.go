@@ -1,0 +1,119 @@
+package intake
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// isSettled is isReady for a file that must be closed and unchanged for settle. If there is no
+// evidence about its writers, the file must be unchanged for SettleUnseen instead.
+func (f *Finder) isSettled(file *File, settle time.Duration, now time.Time) (why reason, after time.Duration) {
+	if left := file.remaining(settle, now); left > 0 {
+		return reason{words: Settling}, left
+	}
+	state, err := f.writerOf(file)
+	switch {
+	case err != nil:
+		return unreadable(err), 0
+	case state == writing:
+		file.wasOpen = true
+		return f.later(file, reason{words: HasWriter})
+	case file.wasOpen: // closed since the last check, and no event said when
+		file.wasOpen = false
+		file.restart(now)
+		return reason{words: Settling}, settle
+	case state == closed:
+		return reason{}, 0
+	}
+	left := file.remaining(f.cfg.SettleUnseen, now)
+	if left <= 0 {
+		return reason{}, 0
+	}
+	if state == uncertain { // a reader may have the file open, and its close wakes nobody
+		left = min(left, longestLook)
+	}
+	return reason{words: Unconfirmed}, left
+}
+
+// writerOf asks for a lease, and falls back to events where a lease is unavailable or meaningless.
+func (f *Finder) writerOf(file *File) (writerState, error) {
+	byEvents := f.opens.state(file.Name) // before the open below adds events of its own
+	busy, err := IsWritten(f.dir, file.Name)
+	switch {
+	case busy:
+		return writing, nil
+	case !errors.Is(err, disk.ErrNoLease):
+		return closed, err
+	}
+	f.NoteLeases(err)
+	switch {
+	case byEvents == writing:
+		return writing, nil
+	case file.movedIn && byEvents != uncertain:
+		return closed, nil
+	case byEvents == closed && !f.fs.IsLocal(): // another host may have opened it since
+		return untracked, nil
+	}
+	return byEvents, nil
+}
+
+// NoteLeases reports in Stats, and once in the log, that a lease did not show the writers of a
+// file and which rule applies instead. err wraps disk.ErrNoLease.
+func (f *Finder) NoteLeases(err error) {
+	cause, files := "", "a file"
+	pathErr := (*fs.PathError)(nil)
+	switch {
+	case !f.fs.IsLocal():
+		cause = " (" + f.fs.Name + " hides the writers of other hosts)"
+	case errors.Is(err, fs.ErrPermission):
+		cause = " (files belong to another user, and the process lacks CAP_LEASE)"
+	case errors.As(err, &pathErr):
+		cause = fmt.Sprintf(" (%v)", pathErr.Err)
+	}
+	switch {
+	case f.opens != nil && f.fs.IsLocal():
+		files = "close events are used instead, and a file without one"
+	case f.cfg.Watch:
+		files = "a file that was not renamed in on this host"
+	}
+	f.NoteFallback("lease", fmt.Sprintf("%v%s: %s is taken after it has been unchanged for %v", disk.ErrNoLease, cause, files, f.cfg.SettleUnseen))
+}
+
+// shortPause is the first pause before a file that is not ready is checked again.
+func (f *Finder) shortPause() time.Duration { return min(f.cfg.Grace, shortestLook) }
+
+// restart begins the file's settle time again.
+func (file *File) restart(now time.Time) { file.since, file.credit = now, 0 }
+
+// remaining returns how much longer the file must stay unchanged to reach settle.
+func (file *File) remaining(settle time.Duration, now time.Time) time.Duration {
+	return max(settle-file.credit, min(settle, shortestLook)) - now.Sub(file.since)
+}
+
+// fileClock estimates how long a file was unchanged before a pass found it. Without that
+// estimate, a backlog would leave at only Bounds.Observe files per settle time.
+type fileClock struct {
+	// At seenAt, the clock of a remote file system had reached at least latest.
+	latest, seenAt time.Time
+}
+
+// age returns a lower bound for the time since the file last changed. It uses the ctime, which a
+// producer cannot set. A server's clock may be behind this host's, so on a remote file system the
+// ctime is also compared with the newest ctime seen there.
+func (c *fileClock) age(st disk.Stat, on disk.FileSystem, now time.Time) time.Duration {
+	if st.CTime.IsZero() {
+		return 0
+	}
+	age := now.Sub(st.CTime)
+	if !on.IsLocal() && age > 0 {
+		if c.seenAt.IsZero() || st.CTime.After(c.latest.Add(now.Sub(c.seenAt))) {
+			c.latest, c.seenAt = st.CTime, now
+		}
+		age = min(age, c.latest.Add(now.Sub(c.seenAt)).Sub(st.CTime))
+	}
+	return max(0, age)
+}

@@ -1,0 +1,218 @@
+package intake
+
+import (
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
+)
+
+// leaselessFinder watches a directory in which leases fail, as they do without CAP_LEASE.
+func leaselessFinder(t *testing.T, on disk.FileSystem, files ...string) (*Finder, string) {
+	t.Helper()
+	dir := disktest.MemDir(t)
+	for _, name := range files {
+		write(t, dir, name)
+	}
+	d, err := disktest.WithoutLeases(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := New(Config{Watch: true, Settle: time.Hour, SettleUnseen: 24 * time.Hour}.Defaults(), d, slog.New(slog.DiscardHandler))
+	f.fs = on
+	f.watchWith(true)
+	f.Rescan()
+	t.Cleanup(func() { _, _ = f.Close(), d.Close() })
+	find(t, f)
+	return f, dir
+}
+
+// findAfter returns the files that are ready once nothing has happened for a time.
+func findAfter(t *testing.T, f *Finder, pause time.Duration) []string {
+	t.Helper()
+	names := find(t, f)
+	for range 2 { // the first check records a change that caused no event
+		for _, ob := range f.observed.files {
+			ob.due, ob.since = time.Now(), time.Now().Add(-pause)
+		}
+		names = append(names, find(t, f)...)
+	}
+	return names
+}
+
+func mustOpen(t *testing.T, dir, name string, flag int) *os.File {
+	t.Helper()
+	file, err := os.OpenFile(filepath.Join(dir, name), flag, 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = file.Close() })
+	return file
+}
+
+func TestWithoutLeasesAFileWaitsForItsCloseEvent(t *testing.T) {
+	const create = os.O_CREATE | os.O_WRONLY
+	for name, begin := range map[string]func(t *testing.T, dir string) *os.File{
+		"created": func(t *testing.T, dir string) *os.File { return mustOpen(t, dir, "a", create) },
+		"reopened": func(t *testing.T, dir string) *os.File {
+			write(t, dir, "a")
+			file := mustOpen(t, dir, "a", os.O_WRONLY|os.O_APPEND)
+			if _, err := file.WriteString("more"); err != nil {
+				t.Fatal(err)
+			}
+			return file
+		},
+		"renamed while open": func(t *testing.T, dir string) *os.File {
+			defer rename(t, dir, ".log", "a")
+			return mustOpen(t, dir, ".log", create)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f, dir := leaselessFinder(t, disk.FileSystem{})
+			file := begin(t, dir)
+			if got := findAfter(t, f, 48*time.Hour); len(got) > 0 || f.Stats().Waiting[HasWriter].N != 1 {
+				t.Fatalf("found %v while the file is open; %+v", got, f.Stats())
+			}
+			if err := file.Close(); err != nil {
+				t.Fatal(err)
+			}
+			if got := find(t, f); len(got) > 0 {
+				t.Fatalf("found %v before the settle time", got)
+			}
+			if got := findAfter(t, f, time.Hour); !slices.Equal(got, []string{"a"}) {
+				t.Errorf("found %v after the close; %+v", got, f.Stats())
+			}
+		})
+	}
+}
+
+func TestWithoutEvidenceAFileWaitsMuchLonger(t *testing.T) {
+	for name, begin := range map[string]func(t *testing.T) *Finder{
+		"older than the watch": func(t *testing.T) *Finder {
+			f, _ := leaselessFinder(t, disk.FileSystem{}, "a")
+			return f
+		},
+		"reopened and not written yet": func(t *testing.T) *Finder {
+			f, dir := leaselessFinder(t, disk.FileSystem{})
+			write(t, dir, "a")
+			mustOpen(t, dir, "a", os.O_WRONLY)
+			return f
+		},
+		"events were lost": func(t *testing.T) *Finder {
+			f, dir := leaselessFinder(t, disk.FileSystem{})
+			write(t, dir, "a")
+			find(t, f)
+			f.watch.mu.Lock()
+			defer f.watch.mu.Unlock()
+			f.watch.apply(rawEvent(unix.IN_Q_OVERFLOW, ""))
+			return f
+		},
+		"on a share": func(t *testing.T) *Finder {
+			f, dir := leaselessFinder(t, disk.FileSystem{Kind: disk.NFS, Name: "NFS"})
+			write(t, dir, "a")
+			return f
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := begin(t)
+			got := findAfter(t, f, 23*time.Hour)
+			if s := f.Stats(); len(got) > 0 || s.Waiting[Unconfirmed].N != 1 || !strings.Contains(strings.Join(s.Fallbacks, ""), "24h") {
+				t.Fatalf("found %v; %+v", got, s)
+			}
+			if got := findAfter(t, f, 24*time.Hour); len(got) != 1 {
+				t.Errorf("found %v; %+v", got, f.Stats())
+			}
+		})
+	}
+}
+
+func TestWithoutLeasesRenamedAndLinkedFilesDoNotWaitLonger(t *testing.T) {
+	f, dir := leaselessFinder(t, disk.FileSystem{})
+	write(t, dir, ".making")
+	if err := os.Link(filepath.Join(dir, ".making"), filepath.Join(dir, "linked")); err != nil {
+		t.Fatal(err)
+	}
+	rename(t, dir, ".making", "renamed")
+	if got := find(t, f); !slices.Equal(got, []string{"renamed"}) {
+		t.Errorf("found %v at once", got)
+	}
+	if got := findAfter(t, f, time.Hour); !slices.Equal(got, []string{"linked"}) {
+		t.Errorf("found %v after the settle time", got)
+	}
+}
+
+func TestLeasesAreTrustedOnlyWhereTheyAreMeaningful(t *testing.T) {
+	dir := disktest.MemDir(t)
+	write(t, dir, "closed")
+	mustOpen(t, dir, "open", os.O_CREATE|os.O_WRONLY) // NFS 4 without a delegation refuses the lease like this
+	d, err := disk.Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = d.Close() }()
+	for _, c := range []struct {
+		kind          disk.Kind
+		name          string
+		busy, unknown bool
+	}{
+		{disk.Local, "open", true, false}, {disk.Local, "closed", false, false},
+		{disk.FUSE, "open", true, false}, {disk.FUSE, "closed", false, true},
+		{disk.NFS, "open", false, true}, {disk.NFS, "closed", false, true}, {disk.SMB, "open", false, true},
+	} {
+		sub, err := disk.GuardLeases(d, disk.FileSystem{Kind: c.kind}).Sub(".", false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if busy, err := IsWritten(sub, c.name); busy != c.busy || errors.Is(err, disk.ErrNoLease) != c.unknown {
+			t.Errorf("%+v: %v, %v", c, busy, err)
+		}
+		_ = sub.Close()
+	}
+}
+
+func TestBacklogAgeDistrustsAServerClockThatIsBehind(t *testing.T) {
+	now, nfs := time.Now(), disk.FileSystem{Kind: disk.NFS}
+	changed := func(ago time.Duration) disk.Stat { return disk.Stat{CTime: now.Add(-ago)} }
+	var c fileClock
+	for i, step := range []struct{ got, want time.Duration }{
+		{c.age(changed(time.Hour), disk.FileSystem{}, now), time.Hour},
+		{c.age(changed(-time.Hour), nfs, now), 0},
+		{c.age(changed(time.Hour), nfs, now), 0}, // the server's clock may be an hour behind
+		{c.age(changed(3*time.Hour), nfs, now), 2 * time.Hour},
+		{c.age(changed(time.Hour), nfs, now.Add(time.Minute)), time.Minute},
+	} {
+		if step.got != step.want {
+			t.Errorf("step %d: age %v, want %v", i, step.got, step.want)
+		}
+	}
+}
+
+func TestFileInATemporaryDirectoryWaitsEvenAfterItsOwnRename(t *testing.T) {
+	f, dir := finderOf(t, Config{Watch: true, Subdirectories: true})
+	if err := os.Mkdir(filepath.Join(dir, "batch.tmp"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	find(t, f)
+	write(t, dir, ".making")
+	rename(t, dir, ".making", "batch.tmp/a")
+	ready, _, err := f.Find(t.Context(), 8, func(file File) File {
+		file = wanted(file)
+		file.InTempDir = true
+		return file
+	})
+	if s := f.Stats(); len(ready) > 0 || err != nil || s.Waiting[AwaitsDirRename].N != 1 {
+		t.Errorf("found %d files, %v; %+v", len(ready), err, s)
+	}
+	if s := f.notes.stats(time.Now().Add(dirRenamePatience)); s.Rejected[DirNotRenamed].N != 1 {
+		t.Errorf("a day later: %+v", s)
+	}
+}
