@@ -27,7 +27,7 @@ uploaders:
       - { match: '', cluster: cluster2 }
     after: delete                # or "archive: DIR", once every collector has the file
     ready: auto                  # or done-file, quiet, rename
-    settle: 1s                   # how long "quiet" must be
+    settle: 1s                   # how long a file written in place must be closed and unchanged
     window: 4096                 # files taken in hand at a time
     max_age: 0s                  # set aside what could not be delivered for so long; 0: never
 

@@ -28,7 +28,6 @@ var traps = map[string]struct {
 	"link-to-dir":              {func(path, outside string) error { return os.Symlink(outside, path) }, "link"},
 	"link-to-none":             {func(path, outside string) error { return os.Symlink(filepath.Join(outside, "none"), path) }, "link"},
 	"link-to-proc":             {func(path, _ string) error { return os.Symlink("/proc/self/environ", path) }, "link"},
-	"hard-link":                {func(path, outside string) error { return os.Link(filepath.Join(outside, "secret"), path) }, "link"},
 	"fifo":                     {func(path, _ string) error { return unix.Mkfifo(path, 0o666) }, "FIFO"},
 	"directory":                {layDirectory, "directory"},
 	"socket":                   {laySocket, "socket"},

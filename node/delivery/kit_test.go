@@ -244,7 +244,7 @@ func (b *bench) start() {
 // number of requests that is fixed unless it is 0.
 func (b *bench) startOver(net Sender, fixed int) {
 	b.t.Helper()
-	ob, err := outbox.Open(context.Background(), outbox.Config{Dir: b.dir, Config: intake.Config{Ready: b.ready}, MaxAge: b.cfg.MaxAge, OpenDir: b.openDir})
+	ob, err := outbox.Open(context.Background(), outbox.Config{Dir: b.dir, Config: intake.Config{Ready: b.ready, Grace: 50 * time.Millisecond}, MaxAge: b.cfg.MaxAge, OpenDir: b.openDir})
 	if err != nil {
 		b.t.Fatal(err)
 	}

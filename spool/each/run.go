@@ -100,7 +100,8 @@ func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, er
 	}
 	r.finder = intake.New(intake.Config{
 		Subdirectories: cfg.Subdirectories, Watch: true, Moved: r.signalMoved, Settle: cfg.seams.hold, Grace: cfg.seams.hold / 20,
-		Bounds: cfg.seams.bounds,
+		SettleUnseen: cfg.seams.hold, // a collector publishes only complete files
+		Bounds:       cfg.seams.bounds,
 	}.Defaults(), s.root, slog.New(slog.DiscardHandler))
 	r.finder.Watch()
 	r.finder.Rescan()

@@ -169,7 +169,7 @@ func (o *Outbox) placeCopy(it *Item, put func(name string) error) error {
 // checkWriter returns ErrBusy while somebody writes to a file that could not be given
 // back for that: copies would be parts of it. Other claims wait with it.
 func (o *Outbox) checkWriter(f *claim) error {
-	if it := f.copies[0]; o.cfg.Ready != intake.Auto || !it.Shared() || it.alone {
+	if it := f.copies[0]; !o.cfg.Ready.ChecksWriters() || !it.Shared() || it.alone {
 		return nil
 	}
 	busy, err := intake.IsWritten(o.shared, f.copies[0].body)

@@ -12,7 +12,6 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // Item is one file of one queue, as it was at one moment. Its id stands for
@@ -233,10 +232,10 @@ func (q *Queue) look(w waiting) (it Item, there bool, err error) {
 	return it, true, nil
 }
 
-// inspect looks at a file that is read from the directory. In Auto it looks for a writer,
+// inspect looks at a file that is read from the directory. In Auto and Quiet it looks for a writer,
 // too: whoever opened the file by the name that it had in the outbox may still write to it.
 func (q *Queue) inspect(it Item) (_ Item, busy bool, err error) {
-	if q.o.cfg.Ready == intake.Auto && q.kind != deadLetters {
+	if q.o.cfg.Ready.ChecksWriters() && q.kind != deadLetters {
 		f, st, err := q.open(it)
 		if err == nil {
 			defer func() { _ = f.Close() }()
