@@ -109,6 +109,7 @@ var (
 	metricRenamed    = total("inbox_renamed_files_total", "Files that were published under another name, since theirs was taken.", "inbox", "collector")
 	metricSyncFails  = total("inbox_sync_failures_total", "Failed syncs of an inbox. Files that they cost are sent again.", "inbox", "collector")
 	metricInboxDead  = gauge("inbox_dead_files", "Dead letters of an inbox: files that 'bucket-relay each' has set aside.", "inbox", "collector")
+	metricLeftovers  = gauge("inbox_leftovers", "Directories with files that commands of 'bucket-relay each' left beside their input.", "inbox", "collector")
 	metricRefused    = total("inbox_refused_connections_total", "Connections to an inbox that its limits turned away.", "inbox", "collector")
 )
 
@@ -252,6 +253,7 @@ func (s scrape) inbox(sp Spool) {
 	s.put(metricRefused, float64(c.RefusedConns), sp.Name, c.Collector)
 	if sp.Each != nil && sp.Each.Unreadable == "" {
 		s.put(metricInboxDead, float64(sp.Each.Dead), sp.Name, c.Collector)
+		s.put(metricLeftovers, float64(sp.Each.Leftovers), sp.Name, c.Collector)
 	}
 }
 

@@ -965,6 +965,7 @@ components:
       properties:
         dead: { type: integer, description: Set aside }
         left: { type: integer, description: Wait for their next try while no `each` runs }
+        leftovers: { type: integer, description: 'Directories with files that commands left beside their input, up to 10,000' }
         unreadable: { type: string, description: 'Why they can not be counted, in words' }
 
     Trace:
@@ -1032,7 +1033,7 @@ components:
         owed: { type: array, items: { type: string }, description: Collectors that do not }
         attempts: { type: integer }
         at: { type: string, format: date-time }
-        output: { type: string, description: The end of what the command printed that could not handle it }
+        output: { type: string, description: 'The end of the output of the failed command. It needs the scope admin, as does its last line in reason' }
     DeadFilter:
       description: Files to which all that is given applies. An empty document means all files
       type: object

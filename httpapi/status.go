@@ -277,6 +277,8 @@ type Unread struct {
 type EachCounts struct {
 	Dead int `json:"dead"` // set aside, since the command can't handle them
 	Left int `json:"left"` // wait for their next try while no 'each' runs
+	// Leftovers counts the directories with files that commands left beside their input, up to 10,000.
+	Leftovers int `json:"leftovers,omitempty"`
 	// Unreadable says why the node can't count or list them; empty when it can.
 	Unreadable string `json:"unreadable,omitempty"`
 }

@@ -18,14 +18,14 @@ type eachLook struct {
 
 func (l *eachLook) look() {
 	c, err := l.watch.Look()
-	seen := &httpapi.EachCounts{Dead: c.Dead, Left: c.Left}
+	seen := &httpapi.EachCounts{Dead: c.Dead, Left: c.Left, Leftovers: c.Leftovers}
 	if err != nil {
 		seen.Unreadable = err.Error()
 	}
 	l.seen.Store(seen)
 }
 
-// eachTroubles judges what became of the files of an inbox. The inbox itself goes on.
+// eachTroubles returns the conditions of 'bucket-relay each' in an inbox. The inbox still receives files.
 func eachTroubles(s httpapi.Spool) (ts []trouble) {
 	if s.Each == nil {
 		return nil
@@ -40,6 +40,10 @@ func eachTroubles(s httpapi.Spool) (ts []trouble) {
 	if s.Each.Left > 0 {
 		add("each-left", s.Each.Left, "files wait for `bucket-relay each`, which does not run",
 			fmt.Sprintf("start it again for %s, or put them back: they lie in .relay/each/try and .relay/each/later there", s.Path))
+	}
+	if s.Each.Leftovers > 0 {
+		add("each-leftovers", s.Each.Leftovers, "commands of `bucket-relay each` left files beside their input",
+			fmt.Sprintf("move or delete the directories in %s/.relay/each/leftovers, and make the command write elsewhere, for example to standard output with --out", s.Path))
 	}
 	if s.Each.Dead > 0 {
 		add("each-dead", s.Each.Dead, "files were set aside by `bucket-relay each`",

@@ -51,6 +51,9 @@ func TestFilesThatACommandSetAsideAreTheNodes(t *testing.T) {
 	if d := list.Dead[0]; d.Reason != "exit code 65: no such customer" || d.Output != "no such customer\n" || d.Attempts != 1 || d.Size != 1 {
 		t.Errorf("%+v", d)
 	}
+	if s := mustTrace(t, n, "a.json", "set-aside").Steps[0]; s.Reason != "exit code 65" {
+		t.Errorf("a trace shows the command's output: %+v", s)
+	}
 	next, err := n.ListDead(t.Context(), httpapi.DeadFilter{}, list.Next, 10)
 	if err != nil || len(next.Dead) != 1 || next.Dead[0].Name == list.Dead[0].Name {
 		t.Fatalf("%+v, %v", next, err)
@@ -84,6 +87,22 @@ func TestFilesThatACommandSetAsideAreTheNodes(t *testing.T) {
 	if s := mustTrace(t, n, name, "retried", "tried").Steps[1]; s.Next == nil || s.Remedy != "" {
 		t.Errorf("%+v", s)
 	}
+}
+
+func TestLeftoversOfACommandAreReported(t *testing.T) {
+	dir := t.TempDir()
+	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
+	in := filepath.Join(dir, "in")
+	mustWrite(t, filepath.Join(in, "a.json"), "1")
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	if err := each.Run(ctx, t.Context(), each.Config{
+		Inbox: in, Command: []string{"mv", "{}", "{}.gz"}, Parallel: 1, Tries: 1, Report: func(each.Result) { stop() },
+	}); err != nil {
+		t.Fatal(err)
+	}
+	n.inboxes.follow(t.Context())
+	wantStands(t, n, httpapi.KindInbox, "stuck", "left files beside their input", in+"/.relay/each/leftovers")
 }
 
 // What one inbox does not let the node read hides nothing of the others.

@@ -247,7 +247,7 @@ func (t *tracing) addDead(d httpapi.DeadFile, queue string) {
 	}
 	t.add(httpapi.Step{
 		Step: httpapi.StepSetAside, Now: true, At: known(d.At), Name: d.Name, ID: d.ID, Size: &d.Size, Spool: d.Spool, Queue: queue,
-		Attempts: d.Attempts, Reason: d.Reason,
+		Attempts: d.Attempts, Reason: d.WithoutOutput().Reason, // a trace needs only the right to read
 		Remedy: fmt.Sprintf(remedy, d.ID),
 	})
 }
