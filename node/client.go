@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -37,12 +38,28 @@ type clientCredentials struct {
 	key  keyring.ClientKey
 	log  *slog.Logger
 
-	again chan struct{} // capacity 1: there may be another token
+	again   chan struct{} // capacity 1: there may be another token
+	inForce atomic.Pointer[ownToken]
 
 	mu    sync.Mutex // guards what follows
 	token string
 	got   keyring.Credentials
 	why   error // there is no newer certificate
+}
+
+// ownToken is a client node's current token, and when its token or certificate last changed.
+type ownToken struct {
+	token keyring.Token
+	since time.Time
+}
+
+// install puts a token and its credentials in force. After an error nothing has changed.
+func (cc *clientCredentials) install(text string, c keyring.Credentials) error {
+	token, err := cc.UseToken(text, cc.key, c)
+	if err == nil {
+		cc.inForce.Store(&ownToken{token, time.Now()})
+	}
+	return err
 }
 
 // clientFile is what the file has.
@@ -70,7 +87,7 @@ func openClientCredentials(c config.Config, id *datadir.Keeper, log *slog.Logger
 		}
 	}
 	if err == nil {
-		_, err = cc.UseToken(cc.token, cc.key, saved.Credentials)
+		err = cc.install(cc.token, saved.Credentials)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w; restore it, or remove it to be another node, whose collectors have to be removed from the network first", cc.file, err)
@@ -91,7 +108,7 @@ func (cc *clientCredentials) save() error {
 func (cc *clientCredentials) use(token string) {
 	cc.mu.Lock()
 	defer cc.mu.Unlock()
-	if _, err := cc.UseToken(token, cc.key, cc.got); err != nil {
+	if err := cc.install(token, cc.got); err != nil {
 		cc.log.Error("the new token is of no use, the old one stays", "err", err)
 		return
 	}
@@ -130,7 +147,7 @@ func (cc *clientCredentials) ask(ctx context.Context, server *httpapi.Client) er
 	cc.mu.Lock()
 	defer cc.mu.Unlock()
 	if err == nil {
-		_, err = cc.UseToken(cc.token, cc.key, got)
+		err = cc.install(cc.token, got)
 	}
 	if cc.why = err; err != nil {
 		return err
@@ -237,6 +254,11 @@ func (n *Node) dialNode(ctx context.Context, address string, dial httpapi.Dial) 
 		return n.dialPlain(ctx, open) // a static table does not say which collectors are the original's
 	case errors.Is(err, keyring.ErrRevoked), errors.Is(err, keyring.ErrEnded):
 		return nil, fmt.Errorf("%w: %w", httpapi.ErrTokenOver, err)
+	case err == nil && node != "":
+		if err := n.checkReceiver(conn, node, hostPort); err != nil {
+			_ = conn.Close() // no request was sent
+			return nil, err
+		}
 	}
 	return conn, err
 }

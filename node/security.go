@@ -142,8 +142,17 @@ func (n *Node) access() httpapi.Access {
 	return access
 }
 
-// authorize is the one place that decides who may do what. It implements [httpapi.Authorize].
+// authorize decides whether a request is allowed. It implements [httpapi.Authorize].
 func (n *Node) authorize(r *http.Request, right httpapi.Right, cluster string) error {
+	err := n.authorizeCaller(r, right, cluster)
+	if err == nil && n.client != nil && right == httpapi.RightDeliver {
+		return n.client.checkOwnRight(r.Context(), cluster)
+	}
+	return err
+}
+
+// authorizeCaller checks that the sender of a request has a right.
+func (n *Node) authorizeCaller(r *http.Request, right httpapi.Right, cluster string) error {
 	if n.guard == nil {
 		return nil
 	}

@@ -25,16 +25,17 @@ var errRevoked = errors.New("the token was revoked")
 // peer is an open HTTP connection.
 type peer struct {
 	net.Conn
-	token keyring.Token // that it goes by; likewise
-	by    string        // who sent the request under way, for people; of the goroutine that answers it
-	plain *http.Request // the last that was counted as one without encryption; likewise
+	opened time.Time
+	token  keyring.Token // that it goes by; likewise
+	by     string        // who sent the request under way, for people; of the goroutine that answers it
+	plain  *http.Request // the last that was counted as one without encryption; likewise
 }
 
 type peerKey struct{}
 
 // withPeer has the requests of a connection know it.
 func withPeer(ctx context.Context, conn net.Conn) context.Context {
-	return context.WithValue(ctx, peerKey{}, &peer{Conn: conn})
+	return context.WithValue(ctx, peerKey{}, &peer{Conn: conn, opened: time.Now()})
 }
 
 func peerOf(ctx context.Context) *peer {

@@ -110,8 +110,8 @@ const credentialsTime = 30 * 24 * time.Hour
 // Issue makes the credentials of the client node that has the private half of a key, for a token.
 // They end with it, and begin a day ago for a clock that is behind.
 //
-// The certificate also says where the token lets its holder send files, see Granted: he shows it to
-// other client nodes in the place of the token, by which they could pass for him.
+// The certificate lists the token's send scopes (see Granted) and collect scopes (see CheckCollector).
+// Its holder shows it to other nodes instead of the token, which they could use as their own.
 func (r *Ring) Issue(public []byte, t Token, now time.Time) (Credentials, error) {
 	key, err := ecdsa.ParseUncompressedPublicKey(elliptic.P256(), public)
 	if err != nil {
@@ -131,7 +131,7 @@ func (r *Ring) Issue(public []byte, t Token, now time.Time) (Credentials, error)
 		}
 	}
 	c := Credentials{Certificate: r.sign(leaf{
-		subject: pkix.Name{SerialNumber: t.ID, OrganizationalUnit: []string{strings.Join(send, " ")}},
+		subject: pkix.Name{SerialNumber: t.ID, OrganizationalUnit: []string{strings.Join(send, " ")}, Organization: []string{collectAttribute(t)}},
 		names:   []string{clientID(public) + clientName}, from: now.Add(-24 * time.Hour), until: until,
 	}, key)}
 	for _, m := range r.members {

@@ -218,12 +218,18 @@ func (l memberListener) Accept() (net.Conn, error) {
 // what it was proved by does not hold any more, or when it is in plain and that is over.
 type kept struct {
 	net.Conn
-	guard *Guard
+	guard  *Guard
+	client *x509.Certificate // of the peer, if it is a client node
 }
 
 // keep has Cut see a connection. After an error it is closed.
 func (g *Guard) keep(conn net.Conn) (net.Conn, error) {
-	k := &kept{conn, g}
+	k := &kept{Conn: conn, guard: g}
+	if secured, ok := conn.(*quick); ok {
+		if certs := secured.ConnectionState().PeerCertificates; len(certs) > 0 && who(certs[0]).Client != "" {
+			k.client = certs[0]
+		}
+	}
 	g.mu.Lock()
 	g.open[k] = struct{}{}
 	g.mu.Unlock()
@@ -261,12 +267,25 @@ func (g *Guard) doubt(conn net.Conn) error {
 	return nil
 }
 
-// MayGoOn reports whether a connection that was dialled may carry another request. One in plain to
-// somebody of Rules.From may not when the rules have his address no more. Cut leaves it alone: the
-// original's collector never clears away a file that was cut.
+// MayGoOn reports whether a dialled connection may carry another request. A connection to a client
+// node may not once that node's certificate has expired. A plain connection may not once Rules.From
+// no longer has its address. Cut leaves plain connections open, because the legacy collector never
+// removes a partial file.
 func (g *Guard) MayGoOn(conn net.Conn) bool {
+	if cert := clientCertificate(conn); cert != nil {
+		return !time.Now().After(cert.NotAfter)
+	}
 	_, cut := conn.(*kept)
 	return cut || g.Rules().Plain || g.IsPlainFrom(conn.RemoteAddr().String())
+}
+
+// clientCertificate returns the certificate of the client node that a dialled connection leads
+// to. It returns nil for members and plain connections.
+func clientCertificate(conn net.Conn) *x509.Certificate {
+	if k, ok := conn.(*kept); ok {
+		return k.client
+	}
+	return nil
 }
 
 // Cut closes the connections that would not be let in any more.

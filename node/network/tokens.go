@@ -21,6 +21,19 @@ func (s *tableStore) isRevoked(id string) bool {
 	return found
 }
 
+// TokenScopes returns the recorded scopes of a token. It returns nil if there is no record, and
+// on a node that raft does not reach.
+func (n *Network) TokenScopes(id string) []string {
+	if m, _ := n.parts(); m != nil {
+		for _, t := range m.peer.FSM().View().Tokens {
+			if t.ID == id {
+				return t.Scopes
+			}
+		}
+	}
+	return nil
+}
+
 // PutToken has the network keep the record of a token. ErrOutdated while some node would not
 // understand it.
 func (n *Network) PutToken(ctx context.Context, t httpapi.Token) error {

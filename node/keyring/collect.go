@@ -1,0 +1,52 @@
+package keyring
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+)
+
+// ErrScope is returned for a client node whose token does not allow it to collect for a cluster.
+var ErrScope = errors.New("its token does not include this cluster")
+
+// collectPrefix marks the subject attribute of a client node's certificate that lists its collect
+// scopes. Certificates from older members lack that attribute. It is separate from the send scopes,
+// which older members grant to the holder of the certificate.
+const collectPrefix = "scopes:"
+
+// MayCollect reports whether the token allows its holder to receive the files of a cluster.
+func (t Token) MayCollect(cluster string) bool {
+	return t.May(ScopeAdmin) || t.May(ScopeCollect+cluster)
+}
+
+// collectAttribute lists the scopes of a token that allow collecting.
+func collectAttribute(t Token) string {
+	return collectPrefix + strings.Join(slices.DeleteFunc(slices.Clone(t.Scopes), func(scope string) bool {
+		return scope != ScopeAdmin && !strings.HasPrefix(scope, ScopeCollect)
+	}), " ")
+}
+
+// CheckCollector returns ErrScope if a connection from [Guard.DialNamed] leads to a client node
+// that may not collect for a cluster. If the node's certificate lists no scopes, recorded is
+// asked for those of the token with the given id. If recorded is nil or returns nil, the node
+// is accepted.
+func CheckCollector(conn net.Conn, cluster string, recorded func(token string) []string) error {
+	cert := clientCertificate(conn)
+	if cert == nil {
+		return nil
+	}
+	token := Token{ID: tokenOf(cert)}
+	if scopes, listed := strings.CutPrefix(strings.Join(cert.Subject.Organization, " "), collectPrefix); listed {
+		token.Scopes = strings.Fields(scopes)
+	} else if recorded == nil {
+		return nil
+	} else if token.Scopes = recorded(token.ID); token.Scopes == nil {
+		return nil
+	}
+	if !token.MayCollect(cluster) {
+		return fmt.Errorf("%w: token %s lacks %s%s", ErrScope, token.ID, ScopeCollect, cluster)
+	}
+	return nil
+}
