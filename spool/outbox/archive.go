@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"io/fs"
 	"path"
@@ -25,7 +26,7 @@ type archive struct {
 	// using is held for reading by whoever puts files there; see hold.
 	using     sync.RWMutex
 	dir       *disk.Tree // guarded by using
-	elsewhere bool       // guarded by using: on another file system, so files are copied
+	elsewhere bool       // guarded by using: files are copied; see isElsewhere
 }
 
 func openArchive(path string, openDir func(string) (disk.Dir, error)) (*archive, error) {
@@ -38,16 +39,24 @@ func openArchive(path string, openDir func(string) (disk.Dir, error)) (*archive,
 	return a, nil
 }
 
-// isElsewhere reports whether an archive is on another file system.
+// isElsewhere reports whether files must be copied to an archive. That is the case on another file
+// system. It is also the case without RenameNew, because the node may not link files of other users.
 func isElsewhere(shared, archive disk.Dir) (bool, error) {
 	err := disk.ProbeMove(shared, archive)
-	if disk.IsCrossDevice(err) {
-		return true, nil
-	}
-	if err != nil && !disk.IsFull(err) {
+	crossDevice := disk.IsCrossDevice(err)
+	if err != nil && !crossDevice && !disk.IsFull(err) {
 		return false, fmt.Errorf("archive: %w", err)
 	}
-	return false, nil
+	// The next Open removes a probe that a kill left. Outboxes that share an archive use different names.
+	probe := fmt.Sprintf("%s-%08x", disk.ProbeName, crc32.Checksum([]byte(shared.Path()), castagnoli))
+	renames, err := probeRenameNew(archive, probe)
+	switch {
+	case errors.Is(err, spool.ErrUnsafe):
+		return false, err
+	case err != nil: // a full or unwritable archive is reported when a file is archived
+		return crossDevice, nil
+	}
+	return crossDevice || !renames, nil
 }
 
 // hold keeps the archive as it is until using is read-unlocked, unless it fails.
@@ -114,7 +123,7 @@ func isTaken(err error) bool { return errors.Is(err, fs.ErrExist) || errors.Is(e
 func (a *archive) move(from disk.Dir, at string, it Item) error {
 	var err error
 	for _, name := range archiveNames(it) {
-		err = a.dir.Put(from, at, name, false)
+		err = putNew(a.dir, from, at, name)
 		if !isTaken(err) {
 			return err
 		}
@@ -201,7 +210,7 @@ func (a *archive) copy(q *Queue, it Item) error {
 		return errors.Join(err, disk.RemoveIfThere(a.dir, part))
 	}
 	for _, name := range archiveNames(it) {
-		if err = a.dir.Put(a.dir.Dir, part, name, false); !isTaken(err) {
+		if err = putNew(a.dir, a.dir.Dir, part, name); !isTaken(err) {
 			break
 		}
 	}
@@ -211,8 +220,8 @@ func (a *archive) copy(q *Queue, it Item) error {
 	return nil
 }
 
-// copyFile makes a durable copy of a file's bytes, mode and time, and of the nodes that it
-// came through.
+// copyFile makes a durable copy of a file. It also copies the mode, the modification time and the
+// hops where the file system allows that: some shares give all files a fixed owner and mode.
 func copyFile(src disk.File, to disk.Dir, name string) error {
 	st, err := src.Stat()
 	if err != nil {
@@ -229,12 +238,27 @@ func copyFile(src disk.File, to disk.Dir, name string) error {
 		}
 	}
 	if err == nil {
-		err = errors.Join(dst.SetOwner(st.Mode, -1), dst.SetTimes(st.MTime))
+		err = errors.Join(ignoreUnsupported(dst.SetOwner(st.Mode, -1)), ignoreUnsupported(dst.SetTimes(st.MTime)))
 	}
 	if err == nil {
 		err = dst.Sync()
 	}
 	return errors.Join(err, dst.Close())
+}
+
+func ignoreUnsupported(err error) error {
+	if disk.IsUnsupported(err) {
+		return nil
+	}
+	return err
+}
+
+// isStoredTime reports whether stored is t at the resolution of some file system.
+func isStoredTime(stored, t time.Time) bool {
+	if stored.Nanosecond() == 0 { // SFTP has whole seconds, and FAT has even ones
+		return t.Sub(stored).Abs() < 2*time.Second
+	}
+	return stored.Truncate(time.Microsecond).Equal(t.Truncate(time.Microsecond))
 }
 
 // isCopy reports whether a file has the item's time and bytes.
@@ -245,7 +269,7 @@ func isCopy(d disk.Dir, name string, src disk.File, it Item) bool {
 	}
 	defer func() { _ = f.Close() }()
 	st, err := f.Stat()
-	if err != nil || st.Size != it.Size || !st.MTime.Truncate(time.Microsecond).Equal(it.MTime.Truncate(time.Microsecond)) {
+	if err != nil || st.Size != it.Size || !isStoredTime(st.MTime, it.MTime) {
 		return false
 	}
 	return sameBytes(io.NewSectionReader(src, 0, it.Size), f)

@@ -149,7 +149,10 @@ func (s *sweep) removeOld(e disk.Entry) (gone bool, err error) {
 // for that: the disk may be full.
 func (s *sweep) removeFirst(name string, was disk.Stat) (gone bool, err error) {
 	hidden := fmt.Sprintf("%s-%d", disk.ProbeName, was.Ino) // a kill in this moment leaves it there
-	if err := s.dir.RenameNew(name, s.dir.Dir, hidden); err != nil {
+	if err = s.dir.RenameNew(name, s.dir.Dir, hidden); lacksRenameNew(err) {
+		err = s.dir.Rename(name, s.dir.Dir, hidden) // no other file has this inode number
+	}
+	if err != nil {
 		return false, err
 	}
 	st, err := s.dir.Stat(hidden)
@@ -162,5 +165,5 @@ func (s *sweep) removeFirst(name string, was disk.Stat) (gone bool, err error) {
 	if isSame { // and not one that somebody has put there meanwhile
 		err = errNoTimes
 	}
-	return false, errors.Join(err, s.dir.Put(s.dir.Dir, hidden, name, false))
+	return false, errors.Join(err, putNew(s.dir, s.dir.Dir, hidden, name))
 }

@@ -116,7 +116,7 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 			err = u.finished(name)
 		}
 		if err == nil {
-			err = u.o.root.Put(d, at, name, false)
+			err = putNew(u.o.root, d, at, name)
 		}
 		// The directory has become a file, or the path is too long for a number: use the top directory.
 		if errors.Is(err, spool.ErrUnsafe) || errors.Is(err, spool.ErrName) && own != path.Base(own) {
@@ -124,6 +124,10 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 			continue
 		}
 		if errors.Is(err, fs.ErrExist) {
+			if it.Shared() && isSameInode(u.o.root, name, d, at) { // putNew was interrupted
+				u.done.Again++
+				return errors.Join(d.Remove(at), disk.RemoveIfThere(q.dir, it.fileName()))
+			}
 			if !it.Shared() && isSame(u.o.root, name, d, at, it) { // a copy, of which one is enough
 				u.done.Again++
 				return disk.RemoveIfThere(d, at)
