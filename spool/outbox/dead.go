@@ -183,18 +183,34 @@ func (o *Outbox) countDead(queue string, n int) {
 	}
 }
 
+// DeadEntry is the part of a dead letter that its directory entry tells.
+type DeadEntry struct {
+	ID    spool.ID
+	Name  string
+	Queue string // "" for a dead letter of version 1
+}
+
+// DeadSelector selects dead letters by their directory entries. Only the selected dead letters
+// and their reasons are read. A selector must not call methods of the outbox.
+type DeadSelector func(DeadEntry) bool
+
+func allDead(DeadEntry) bool { return true }
+
 // EachDead calls visit for every dead letter, in no order. An error of visit ends the walk.
 func (o *Outbox) EachDead(ctx context.Context, visit func(Dead) error) error {
+	return o.EachSelectedDead(ctx, allDead, visit)
+}
+
+// EachSelectedDead is EachDead for the selected dead letters.
+func (o *Outbox) EachSelectedDead(ctx context.Context, selects DeadSelector, visit func(Dead) error) error {
 	o.asides.Lock()
 	//lint:ignore SA2001 what was set aside before the call is there now
 	o.asides.Unlock()
-	return o.eachDeadOf(ctx, anyName, visit)
+	return o.eachDeadOf(ctx, selects, visit)
 }
 
-func anyName(string) bool { return true }
-
-// eachDeadOf is EachDead for files whose names on disk may be meant.
-func (o *Outbox) eachDeadOf(ctx context.Context, may func(name string) bool, visit func(Dead) error) error {
+// eachDeadOf is EachSelectedDead without the wait for calls of SetAside.
+func (o *Outbox) eachDeadOf(ctx context.Context, selects DeadSelector, visit func(Dead) error) error {
 	if err := o.enter(); err != nil {
 		return err
 	}
@@ -203,7 +219,7 @@ func (o *Outbox) eachDeadOf(ctx context.Context, may func(name string) bool, vis
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if err := o.eachDeadIn(ctx, queue, may, visit); err != nil {
+		if err := o.eachDeadIn(ctx, queue, selects, visit); err != nil {
 			return fmt.Errorf("list dead letters: %w", err)
 		}
 	}
@@ -221,9 +237,9 @@ func (o *Outbox) deadQueues() []string {
 	return names
 }
 
-func (o *Outbox) eachDeadIn(ctx context.Context, queue string, may func(name string) bool, visit func(Dead) error) error {
+func (o *Outbox) eachDeadIn(ctx context.Context, queue string, selects DeadSelector, visit func(Dead) error) error {
 	if queue == "" {
-		return o.eachOldDead(ctx, visit)
+		return o.eachOldDead(ctx, selects, visit)
 	}
 	dq, err := o.deadQueue(queue, false)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -234,11 +250,11 @@ func (o *Outbox) eachDeadIn(ctx context.Context, queue string, may func(name str
 	}
 	var unseen []error // they stop no other
 	err = disk.Each(dq.dir, func(e disk.Entry) error {
-		w, ok := waitingOf(e)
-		if !ok || !may(e.Name) {
+		epoch, seq, name, ok := spool.CutFileName(e.Name)
+		if !ok || !isMarker(e) && !e.Type.IsRegular() || !selects(DeadEntry{spool.ID{Spool: o.id, Epoch: epoch, Seq: seq}, name, queue}) {
 			return ctx.Err()
 		}
-		it, there, err := dq.look(w)
+		it, there, err := dq.look(waiting{key: keyOf(epoch, seq), name: e.Name, shared: isMarker(e)})
 		if !there {
 			if unseen = append(unseen, err); err == nil { // all was over with it but its marker
 				dq.dropReasons([]Item{it})
@@ -265,7 +281,12 @@ const deadBatch = 512
 // Retry puts the dead letters that match back into their queues, under new ids, and
 // returns how many. For those of version 1 admit says where they go.
 func (o *Outbox) Retry(ctx context.Context, match func(Dead) bool, admit func(intake.File) intake.File) (int, error) {
-	return o.eachDeadBatch(ctx, match, func(queue string, ds []Dead) (int, error) {
+	return o.RetrySelected(ctx, allDead, match, admit)
+}
+
+// RetrySelected is Retry for the selected dead letters.
+func (o *Outbox) RetrySelected(ctx context.Context, selects DeadSelector, match func(Dead) bool, admit func(intake.File) intake.File) (int, error) {
+	return o.eachDeadBatch(ctx, selects, match, func(queue string, ds []Dead) (int, error) {
 		if queue == "" {
 			return o.retryOld(ctx, ds, admit)
 		}
@@ -288,7 +309,12 @@ func (o *Outbox) Retry(ctx context.Context, match func(Dead) bool, admit func(in
 
 // RemoveDead deletes the dead letters that match for good, and returns how many.
 func (o *Outbox) RemoveDead(ctx context.Context, match func(Dead) bool) (int, error) {
-	return o.eachDeadBatch(ctx, match, func(queue string, ds []Dead) (int, error) {
+	return o.RemoveSelectedDead(ctx, allDead, match)
+}
+
+// RemoveSelectedDead is RemoveDead for the selected dead letters.
+func (o *Outbox) RemoveSelectedDead(ctx context.Context, selects DeadSelector, match func(Dead) bool) (int, error) {
+	return o.eachDeadBatch(ctx, selects, match, func(queue string, ds []Dead) (int, error) {
 		if queue == "" {
 			return o.removeOldDead(ds)
 		}
@@ -310,8 +336,8 @@ func (o *Outbox) RemoveDead(ctx context.Context, match func(Dead) bool) (int, er
 	})
 }
 
-// eachDeadBatch reads the dead letters once and hands over those that match, many at a time.
-func (o *Outbox) eachDeadBatch(ctx context.Context, match func(Dead) bool, do func(queue string, ds []Dead) (int, error)) (int, error) {
+// eachDeadBatch reads the selected dead letters once and passes the matching ones to do, in batches.
+func (o *Outbox) eachDeadBatch(ctx context.Context, selects DeadSelector, match func(Dead) bool, do func(queue string, ds []Dead) (int, error)) (int, error) {
 	if err := o.enter(); err != nil {
 		return 0, err
 	}
@@ -322,7 +348,7 @@ func (o *Outbox) eachDeadBatch(ctx context.Context, match func(Dead) bool, do fu
 	var errs []error
 	for _, queue := range o.deadQueues() {
 		var ds []Dead // all of them: a directory that is changed while it is read may show an entry twice
-		err := o.eachDeadIn(ctx, queue, anyName, func(d Dead) error {
+		err := o.eachDeadIn(ctx, queue, selects, func(d Dead) error {
 			if match(d) {
 				ds = append(ds, d)
 			}

@@ -75,12 +75,7 @@ func (o *Outbox) Find(ctx context.Context, want Wanted, visit func(Place) error)
 
 // FindDead is EachDead for the dead letters that are one file.
 func (o *Outbox) FindDead(ctx context.Context, want Wanted, visit func(Dead) error) error {
-	return o.eachDeadOf(ctx, want.may, func(d Dead) error {
-		if !want.Is(d.ID, d.Name) {
-			return nil
-		}
-		return visit(d)
-	})
+	return o.eachDeadOf(ctx, func(e DeadEntry) bool { return want.Is(e.ID, e.Name) }, visit)
 }
 
 // Why tells why a file lies in the outbox and was not taken, as intake.Finder.Why does.

@@ -138,10 +138,11 @@ func (o *Outbox) closeOld() error {
 	return errors.Join(append(errs, o.relay.Sync())...)
 }
 
-func (o *Outbox) eachOldDead(ctx context.Context, visit func(Dead) error) error {
+func (o *Outbox) eachOldDead(ctx context.Context, selects DeadSelector, visit func(Dead) error) error {
 	return disk.Each(o.dead, func(e disk.Entry) error {
 		epoch, seq, name, ok := spool.CutFileName(e.Name)
-		if !ok || !e.Type.IsRegular() || version1.IsReason(o.dead, e.Name) {
+		if !ok || !e.Type.IsRegular() || version1.IsReason(o.dead, e.Name) ||
+			!selects(DeadEntry{ID: spool.ID{Spool: o.id, Epoch: epoch, Seq: seq}, Name: name}) {
 			return ctx.Err()
 		}
 		st, err := o.dead.Stat(e.Name)
