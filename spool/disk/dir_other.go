@@ -104,24 +104,15 @@ func (d *osDir) Rename(name string, to Dir, newName string) error {
 	return os.Rename(filepath.Join(d.path, name), filepath.Join(t.path, newName))
 }
 
-// RenameNew links and unlinks: the link fails when the name is taken, and a
-// crash between the two leaves the file under both names, never under none.
-// Another call then takes the old one away. A directory has no links; it replaces an empty
-// one at most.
 func (d *osDir) RenameNew(name string, to Dir, newName string) error {
-	if st, err := d.Stat(name); err == nil && st.Mode.IsDir() {
-		return d.Rename(name, to, newName)
-	}
-	if err := d.Link(name, to, newName); err != nil && !(errors.Is(err, fs.ErrExist) && d.sameFile(name, to, newName)) {
+	t, err := onDisk(to)
+	if err != nil {
 		return err
 	}
-	return d.Remove(name)
-}
-
-func (d *osDir) sameFile(name string, to Dir, newName string) bool {
-	a, errA := os.Lstat(filepath.Join(d.path, name))
-	b, errB := os.Lstat(filepath.Join(to.Path(), newName))
-	return errA == nil && errB == nil && os.SameFile(a, b)
+	if err := renameNoReplace(d, name, t, newName); err != nil {
+		return &os.LinkError{Op: "renamenew", Old: filepath.Join(d.path, name), New: filepath.Join(t.path, newName), Err: err}
+	}
+	return nil
 }
 
 func (d *osDir) Link(name string, to Dir, newName string) error {
