@@ -2,7 +2,6 @@ package network
 
 import (
 	"context"
-	"net"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -26,7 +25,6 @@ const (
 	unansweredAbsent = 24 * time.Hour
 	answerEvery      = 10 * time.Minute
 	answerTime       = 3 * time.Second
-	neighbourTime    = 300 * time.Millisecond // of a registration, which waits for it
 )
 
 // interval is how often a collector of the original is to be heard of, after a
@@ -133,29 +131,6 @@ func (m *member) absentLoop() {
 	}
 }
 
-// silentNeighbour is the id for a collector of the original that starts without id and
-// port: that of one of its cluster and host that does not answer, which it was
-// before, else a new one. Those that answer are its neighbours, and keep their ports.
-func silentNeighbour(ctx context.Context, table fsm.Table, b fsm.CollectorPut) fsm.CollectorID {
-	for _, c := range table.Clusters[b.Cluster].Collectors {
-		if c.Node == "" && c.Address == b.Address && !answersAt(ctx, c, neighbourTime) {
-			return c.ID
-		}
-	}
-	return b.NewID
-}
-
-// answersAt connects to a collector and says nothing there: the original's take every
-// request for a file.
-func answersAt(ctx context.Context, c fsm.Collector, wait time.Duration) bool {
-	conn, err := (&net.Dialer{Timeout: wait}).DialContext(ctx, "tcp", c.HostPort())
-	if err != nil {
-		return false
-	}
-	_ = conn.Close()
-	return true
-}
-
 // whoAnswers connects to each collector without an interval, and returns when somebody answered
 // last at its address.
 func whoAnswers(ctx context.Context, before map[fsm.CollectorID]time.Time, table fsm.Table, beats map[fsm.CollectorID]fsm.Beat) map[fsm.CollectorID]time.Time {
@@ -168,7 +143,7 @@ func whoAnswers(ctx context.Context, before map[fsm.CollectorID]time.Time, table
 		if at, answered := before[id]; answered {
 			now[id] = at
 		}
-		if answersAt(ctx, c, answerTime) {
+		if connect(ctx, c, answerTime) == nil {
 			now[id] = time.Now()
 		}
 	}

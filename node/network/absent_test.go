@@ -121,12 +121,6 @@ func TestWhoAnswersIsAsked(t *testing.T) {
 	}
 	port := ln.Addr().(*net.TCPAddr).Port
 	beats := map[fsm.CollectorID]fsm.Beat{"there": {Every: noBeat}, "gone": {Every: noBeat}, "beats": {Every: time.Second}}
-	for want, cols := range map[fsm.CollectorID][]fsm.Collector{"new": {col("there", port)}, "gone": {col("there", port), col("gone", freePort(t))}} {
-		put := fsm.CollectorPut{Cluster: "c", Address: "127.0.0.1", NewID: "new"}
-		if got := silentNeighbour(t.Context(), tableAt(1, cols...), put); got != want {
-			t.Errorf("one that starts without a port is %s, want %s", got, want)
-		}
-	}
 	answered := whoAnswers(t.Context(), nil, tableAt(1, col("there", port), col("gone", freePort(t)), col("beats", port)), beats)
 	if got := slices.Sorted(maps.Keys(answered)); !slices.Equal(got, []fsm.CollectorID{"there"}) {
 		t.Errorf("answers from %v", got)

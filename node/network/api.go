@@ -191,42 +191,6 @@ func (n *Network) DrainCollector(ctx context.Context, cluster, id string, drain 
 	return err
 }
 
-// Register implements httpapi.Network: a collector of the original, which repeats
-// the call as its heartbeat. One that is known as it is needs no more than that.
-func (n *Network) Register(ctx context.Context, o httpapi.OriginalRegistration) (httpapi.Registered, error) {
-	m, err := n.asMember()
-	if err != nil {
-		return httpapi.Registered{}, err
-	}
-	body := fsm.CollectorPut{
-		ID: fsm.CollectorID(o.ID), Cluster: fsm.ClusterName(o.Cluster), Address: o.Address, Port: o.Port,
-		External: true, EveryMS: noBeat.Milliseconds(),
-	}
-	if body.ID == "" { // it starts
-		body.NewID = newCollectorID(fsm.ClusterName(o.Cluster))
-		if o.Port == 0 {
-			body.ID = silentNeighbour(ctx, m.peer.FSM().View().Table, body)
-		}
-	} else if beat, known := m.peer.FSM().Beats()[body.ID]; known {
-		body.EveryMS = interval(beat, time.Now(), m.cfg.Network.Heartbeat).Milliseconds()
-	}
-	return n.register(ctx, body, func(ctx context.Context, c *httpapi.Client) (httpapi.Registered, error) {
-		return c.Register(ctx, o)
-	})
-}
-
-// newCollectorID draws an id for a collector of the original that has none.
-func newCollectorID(c fsm.ClusterName) fsm.CollectorID {
-	return fsm.CollectorID(string(c[:min(len(c), 80)]) + "-" + datadir.NewID()[:8])
-}
-
-// Unregister implements httpapi.Network.
-func (n *Network) Unregister(ctx context.Context, id string) error {
-	_, err := n.write(ctx, fsm.CollectorDelete{ID: fsm.CollectorID(id)},
-		func(ctx context.Context, c *httpapi.Client) error { return c.Remove(ctx, id) })
-	return err
-}
-
 // TransferLeadership implements httpapi.Network.
 func (n *Network) TransferLeadership(ctx context.Context, to string) error {
 	m, err := n.asMember()

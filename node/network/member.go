@@ -43,16 +43,18 @@ const lastWords = 2 * time.Second
 // Goroutines: stateLoop (tells gossip and the node what raft says), reachLoop
 // (tells the uploaders who is not reachable), followLoop (asks for the table
 // while raft does not bring it), absentLoop (watches the heartbeats that raft brings),
-// answerLoop (looks who answers of those that send none).
+// answerLoop (looks who answers of those that send none), offers.loop (watches
+// ports offered to legacy collectors).
 type member struct {
 	self
 	peer     *consensus.Peer
 	pool     *membership.Pool
 	answered atomic.Value // map[fsm.CollectorID]time.Time: when collectors without heartbeats did last
 
-	follower *follower // asks for the table while raft does not bring it
-	claims   claims    // used while this node is the leader
-	gaps     gapFilter // owned by stateLoop
+	follower *follower   // asks for the table while raft does not bring it
+	offers   *portOffers // used while this node is the leader
+	claims   claims      // used while this node is the leader
+	gaps     gapFilter   // owned by stateLoop
 
 	ctx  context.Context // ends when close begins
 	stop context.CancelFunc
@@ -65,7 +67,7 @@ type member struct {
 func openMember(ctx context.Context, s self, http string) (_ *member, err error) {
 	log := s.log
 	s.log = log.With("component", "network")
-	m := &member{self: s}
+	m := &member{self: s, offers: newPortOffers()}
 	m.follower = newFollower(s, m.tableServers, m.belongs)
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	defer func() {
@@ -91,6 +93,7 @@ func openMember(ctx context.Context, s self, http string) (_ *member, err error)
 	for _, loop := range []func(){m.stateLoop, m.reachLoop, m.followLoop, m.absentLoop, m.answerLoop} {
 		m.wg.Go(loop)
 	}
+	m.wg.Go(func() { m.offers.loop(m.ctx) })
 	m.log.Info("talking to the network", "raft", m.peer.Addr(), "gossip", m.pool.Addr(), "network_id", id.NetworkID)
 	return m, nil
 }

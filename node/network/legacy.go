@@ -1,0 +1,208 @@
+package network
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"net"
+	"regexp"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
+)
+
+// The legacy (Node.js) collector forgets its id and port before each heartbeat, so a heartbeat is the
+// same request as a start. The leader tells them apart by connecting: the collector registers
+// before it listens. See DESIGN.md.
+
+// Register implements httpapi.Network. It handles a start or a heartbeat of a legacy collector.
+func (n *Network) Register(ctx context.Context, o httpapi.OriginalRegistration) (out httpapi.Registered, err error) {
+	m, err := n.asMember()
+	if err != nil {
+		return out, err
+	}
+	put := fsm.CollectorPut{
+		ID: fsm.CollectorID(o.ID), Cluster: fsm.ClusterName(o.Cluster), Address: o.Address, Port: o.Port,
+		PortStart: n.cfg.Network.PortStart, External: true, EveryMS: noBeat.Milliseconds(),
+	}
+	if err := n.checkCluster(put); err != nil {
+		return out, err
+	}
+	request := cmp.Or(httpapi.RequestID(ctx), datadir.NewID())
+	err = m.atLeader(ctx, request,
+		func(ctx context.Context) (err error) {
+			out, err = m.registerLegacy(ctx, request, put)
+			return err
+		},
+		func(ctx context.Context, c *httpapi.Client) (err error) {
+			out, err = c.Register(ctx, o)
+			return err
+		})
+	if o.ID == "" && !httpapi.Forwarded(ctx) && (errors.Is(err, httpapi.ErrNoLeader) || errors.Is(err, httpapi.ErrNoQuorum)) {
+		// A running collector exits when a heartbeat is rejected, so the last table answers.
+		table, _ := m.tables.get()
+		if running := probeHost(ctx, legacyAt(table, put)).listening; len(running) > 0 {
+			return httpapi.Registered{ID: replyID(put, running[0]), Port: running[0].Port}, nil
+		}
+	}
+	return out, err
+}
+
+// registerLegacy runs on the leader.
+func (m *member) registerLegacy(ctx context.Context, request string, put fsm.CollectorPut) (httpapi.Registered, error) {
+	if put.ID != "" {
+		return m.putLegacy(ctx, request, m.measured(put))
+	}
+	host := probeHost(ctx, legacyAt(m.peer.FSM().View().Table, put))
+	switch {
+	case len(host.listening) > 0 && put.Port == 0:
+		return m.offerPort(ctx, put, host)
+	case len(host.listening) > 0:
+		put.ID = host.listening[0].ID
+		put = m.measured(put)
+	case len(host.stopped) > 0: // a restart, possibly with another heartbeat interval
+		put.ID = host.stopped[0].ID
+	case len(host.unreachable) > 0: // a firewall hides it from the leader
+		put.ID = host.unreachable[0].ID
+		put = m.measured(put)
+	case put.Port == 0:
+		put.ID, put.SkipPorts = newCollectorID(put.Cluster), m.offers.reserved(put.Address)
+	default:
+		put.NewID = newCollectorID(put.Cluster)
+	}
+	return m.putLegacy(ctx, request, put)
+}
+
+// putLegacy commits a registration. An empty request id is generated.
+func (m *member) putLegacy(ctx context.Context, request string, put fsm.CollectorPut) (httpapi.Registered, error) {
+	res, err := m.peer.Propose(ctx, fsm.Command{ReqID: request, Body: put})
+	return httpapi.Registered{ID: string(res.Collector.ID), Port: res.Collector.Port, Index: res.Index}, err
+}
+
+// measured returns the registration as a heartbeat, with the interval measured so far.
+func (m *member) measured(put fsm.CollectorPut) fsm.CollectorPut {
+	if beat, known := m.peer.FSM().Beats()[put.ID]; known {
+		put.EveryMS = interval(beat, time.Now(), m.cfg.Network.Heartbeat).Milliseconds()
+	}
+	return put
+}
+
+// Unregister implements httpapi.Network. It removes a legacy collector by the id that Register returned.
+func (n *Network) Unregister(ctx context.Context, id string) error {
+	m, err := n.asMember()
+	if err != nil {
+		return err
+	}
+	request := cmp.Or(httpapi.RequestID(ctx), datadir.NewID())
+	return m.atLeader(ctx, request,
+		func(ctx context.Context) error { return m.removeLegacy(ctx, request, fsm.CollectorID(id)) },
+		func(ctx context.Context, c *httpapi.Client) error { return c.Remove(ctx, id) })
+}
+
+// removeLegacy runs on the leader. The caller of a host alias still listens, and exits after the response.
+func (m *member) removeLegacy(ctx context.Context, request string, id fsm.CollectorID) error {
+	switch running := probeHost(ctx, behindAlias(m.peer.FSM().View().Table, id)).listening; {
+	case len(running) == 1:
+		id = running[0].ID
+	case len(running) > 1:
+		return m.offers.start(ctx, func(ctx context.Context) { m.removeWhenStopped(ctx, running) })
+	}
+	_, err := m.propose(ctx, fsm.Command{ReqID: request, Body: fsm.CollectorDelete{ID: id}})
+	return err
+}
+
+// newCollectorID generates an id for a legacy collector.
+func newCollectorID(c fsm.ClusterName) fsm.CollectorID {
+	return fsm.CollectorID(string(c[:min(len(c), 80)]) + "-" + datadir.NewID()[:8])
+}
+
+// generatedID matches the results of newCollectorID.
+var generatedID = regexp.MustCompile(`-[0-9a-f]{8}$`)
+
+const aliasPrefix = "host:"
+
+// hostAlias returns an id that stands for any legacy collector of a cluster at an address. It is
+// the answer to a caller that cannot be identified yet. The caller uses it only for /remove.
+func hostAlias(cluster fsm.ClusterName, address string) string {
+	sum := sha256.Sum256([]byte(string(cluster) + " " + strings.ToLower(address)))
+	return fmt.Sprintf("%s%x", aliasPrefix, sum[:8])
+}
+
+// replyID returns the id to tell a caller that is probably the running collector c.
+func replyID(put fsm.CollectorPut, c fsm.Collector) string {
+	if put.Port == 0 {
+		return hostAlias(put.Cluster, put.Address)
+	}
+	return string(c.ID)
+}
+
+// behindAlias returns the collectors that a host alias stands for, and none for another id.
+func behindAlias(table fsm.Table, id fsm.CollectorID) (found []fsm.Collector) {
+	if !strings.HasPrefix(string(id), aliasPrefix) {
+		return nil
+	}
+	for _, cluster := range table.Clusters {
+		for _, c := range cluster.Collectors {
+			if c.Node == "" && hostAlias(c.Cluster, c.Address) == string(id) {
+				found = append(found, c)
+			}
+		}
+	}
+	return found
+}
+
+// legacyAt returns the legacy collectors that a registration without an id may come from.
+func legacyAt(table fsm.Table, put fsm.CollectorPut) (found []fsm.Collector) {
+	for _, c := range table.Clusters[put.Cluster].Collectors {
+		if c.Node == "" && strings.EqualFold(c.Address, put.Address) && (put.Port == 0 || put.Port == c.Port) {
+			found = append(found, c)
+		}
+	}
+	return found
+}
+
+// hostProbe sorts collectors by the result of connecting to them.
+type hostProbe struct {
+	listening   []fsm.Collector
+	stopped     []fsm.Collector // the connection was refused
+	unreachable []fsm.Collector // any other error, such as a timeout
+}
+
+// probeHost connects to all collectors at once.
+func probeHost(ctx context.Context, collectors []fsm.Collector) (host hostProbe) {
+	errs := make([]error, len(collectors))
+	var wg sync.WaitGroup
+	for i, c := range collectors {
+		wg.Go(func() { errs[i] = connect(ctx, c, probeTime) })
+	}
+	wg.Wait()
+	for i, c := range collectors {
+		switch {
+		case errs[i] == nil:
+			host.listening = append(host.listening, c)
+		case errors.Is(errs[i], syscall.ECONNREFUSED):
+			host.stopped = append(host.stopped, c)
+		default:
+			host.unreachable = append(host.unreachable, c)
+		}
+	}
+	return host
+}
+
+// connect opens and closes a connection to a collector. It sends nothing, because a legacy
+// collector stores every request as a file.
+func connect(ctx context.Context, c fsm.Collector, timeout time.Duration) error {
+	conn, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, "tcp", c.HostPort())
+	if err != nil {
+		return err
+	}
+	_ = conn.Close() // nothing was written
+	return nil
+}
