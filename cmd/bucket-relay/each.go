@@ -110,7 +110,7 @@ func runEach(ctx context.Context, c *call, cfg each.Config) error {
 	_, terminal := console.Width(c.stderr)
 	t.progress = terminal && cfg.Out != "" // else commands print there
 	cfg.Report, cfg.Complain = t.report, complaints(c.stderr, "each")
-	cfg.Stdout, cfg.Stderr = &plainWriter{w: c.stdout}, &plainWriter{w: c.stderr, line: t.line}
+	cfg.Stdout, cfg.Stderr = &plainWriter{w: console.Raw(c.stdout)}, &plainWriter{w: console.Raw(c.stderr), line: t.line}
 	cfg.SyncStdout = syncIfFile(c.stdout)
 	if c.json {
 		cfg.Stdout, cfg.SyncStdout = cfg.Stderr, syncIfFile(c.stderr)
@@ -126,7 +126,7 @@ func runEach(ctx context.Context, c *call, cfg each.Config) error {
 
 // syncIfFile returns the Sync method of w if w is a regular file, and otherwise nil.
 func syncIfFile(w io.Writer) func() error {
-	if f, ok := w.(*os.File); ok {
+	if f, ok := console.Raw(w).(*os.File); ok {
 		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
 			return f.Sync
 		}
@@ -187,8 +187,8 @@ func resultText(r each.Result) string {
 	return ""
 }
 
-// plainWriter passes on what commands print, one piece at a time, and never over a line that
-// shows how far all is.
+// plainWriter forwards the output of commands unchanged, one write at a time. It erases the progress
+// line first.
 type plainWriter struct {
 	mu   sync.Mutex
 	w    io.Writer

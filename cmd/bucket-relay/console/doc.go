@@ -1,7 +1,8 @@
-// Package console is how commands speak to people: a [Table], sizes and times in words,
-// and a [Line] that shows how far something is.
+// Package console formats the output of commands: a [Table], sizes and durations, and a progress [Line].
 //
-// On a terminal a Line is drawn over itself; elsewhere, as in a log, it is printed now and
-// then. Names come from other people's disks and networks, so whatever could move the
-// cursor is escaped: a Table does it by itself, everybody else calls [Printable].
+// On a terminal a Line is redrawn in place. Elsewhere, as in a log, it is printed periodically.
+//
+// Arguments, file names and responses can contain terminal escape sequences. The root command
+// therefore wraps both output streams with [Escaping], and [Raw] bypasses it for binary data.
+// [Printable] also escapes newlines, so that a name stays on one line. A Table calls it for each cell.
 package console

@@ -53,7 +53,8 @@ func (l *Line) Show(share float64, text func() string) {
 	}
 	runes := []rune(l.bar(share) + text())
 	runes = runes[:min(len(runes), max(l.width-1, 0))]
-	fmt.Fprint(l.w, "\r"+string(runes)+strings.Repeat(" ", max(l.drawn-len(runes), 0)))
+	fmt.Fprint(Raw(l.w), "\r")
+	fmt.Fprint(l.w, string(runes)+strings.Repeat(" ", max(l.drawn-len(runes), 0)))
 	l.drawn = max(l.drawn, len(runes))
 }
 
@@ -87,7 +88,7 @@ func (l *Line) Erase() {
 
 func (l *Line) eraseLocked() {
 	if l.drawn > 0 {
-		fmt.Fprint(l.w, "\r"+strings.Repeat(" ", l.drawn)+"\r")
+		fmt.Fprint(Raw(l.w), "\r"+strings.Repeat(" ", l.drawn)+"\r")
 		l.drawn = 0
 	}
 }

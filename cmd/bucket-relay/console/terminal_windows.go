@@ -10,7 +10,7 @@ import (
 // Width returns the columns of the console that w is, and whether it is
 // one that a person watches.
 func Width(w io.Writer) (int, bool) {
-	f, ok := w.(*os.File)
+	f, ok := Raw(w).(*os.File)
 	if !ok {
 		return 0, false
 	}

@@ -8,13 +8,13 @@ import (
 	"unicode/utf8"
 )
 
-// Printable escapes what is not meant to be seen: control characters, marks
-// that turn the direction of writing, and bytes that are no UTF-8.
+// Printable escapes invisible characters, including newlines and direction marks, and invalid UTF-8.
+// Use it for a name within a line.
 func Printable(s string) string {
 	if utf8.ValidString(s) && strings.IndexFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) < 0 {
 		return s
 	}
-	quoted := fmt.Sprintf("%+q", s)
+	quoted := fmt.Sprintf("%q", s)
 	return quoted[1 : len(quoted)-1]
 }
 
