@@ -15,6 +15,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
+// The reasons why a node is not ready regardless of its network.
+const (
+	reasonStarting = "starting"
+	reasonStopping = "stopping"
+)
+
 // condition is what a node says of itself, whatever its network and its spools say.
 type condition struct {
 	version string
@@ -29,6 +35,7 @@ type condition struct {
 	fixed  []string      // what of it waits for a restart
 	undone []string      // which outboxes and inboxes of it could not be opened or closed
 
+	warning   sync.Mutex    // held while newest is replaced, before mu
 	reading   sync.Mutex    // held while a configuration is read and taken over, before reloading; a disk that hangs keeps it
 	reloading sync.Mutex    // held while the node opens, and while a configuration is taken over, before mu
 	inForce   config.Config // guarded by reloading: by which the node runs
@@ -154,16 +161,22 @@ func (n *Node) warn(ctx context.Context) {
 	}
 }
 
-// noteConfig takes note of a configuration, or with nil of the time that has passed since the last one, as some warnings
-// come with it: a certificate ends. The log tells of those that are new.
+// noteConfig records a new configuration and logs its new warnings. With nil it refreshes the
+// warnings of the current one, because some depend on the time, such as an expiring certificate.
 func (n *Node) noteConfig(next *config.Config) {
+	n.warning.Lock()
+	defer n.warning.Unlock()
 	n.mu.Lock()
-	known := n.newest.Warnings
+	current := n.newest
+	n.mu.Unlock()
+	known := current.Warnings
 	if next != nil {
-		n.newest = *next
+		current = *next
 	}
-	n.newest.Warnings = n.newest.FindWarnings()
-	all := slices.Clone(n.newest.Warnings)
+	current.Warnings = current.FindWarnings() // without mu: it examines directories, whose disks may hang
+	all := slices.Clone(current.Warnings)
+	n.mu.Lock()
+	n.newest = current
 	n.mu.Unlock()
 	n.logWarnings(slices.DeleteFunc(all, func(w config.Problem) bool {
 		return slices.ContainsFunc(known, func(k config.Problem) bool { return k.Message == w.Message })

@@ -119,7 +119,7 @@ func (o *outboxes) formerRoles() []*uploaderRole {
 // formerRole is a role that only empties the directory that an outbox was. Of too many, the first
 // that is empty is closed, else the one that had the longest time.
 func (o *outboxes) formerRole(c config.Uploader, r *uploaderRole) *uploaderRole {
-	former := &uploaderRole{cfg: c, outbox: r.outbox, uploader: r.uploader, sender: r.sender, rated: r.rated, log: r.log, former: true, moved: time.Now()}
+	former := &uploaderRole{cfg: c, outbox: r.outbox, uploader: r.uploader, sender: r.sender, rated: r.rated, monitor: r.monitor, log: r.log, former: true, moved: time.Now()}
 	if others := o.formerRoles(); len(others) >= mostFormer {
 		if i := slices.IndexFunc(others, (*uploaderRole).emptied); i >= 0 {
 			o.dropFormer(others[i])

@@ -163,7 +163,7 @@ func TestADamagedListOfFormerOutboxesIsAnError(t *testing.T) {
 	for _, text := range []string{"{", `{"version":2}`} {
 		dir := t.TempDir()
 		mustWrite(t, filepath.Join(dir, datadir.FormersFile), text)
-		if _, err := newOutboxes(t.Context(), config.Config{DataDir: dir}, "n", nil, nil, httpapi.Access{}, nil); err == nil || !strings.Contains(err.Error(), "remove it") {
+		if _, err := newOutboxes(t.Context(), config.Config{DataDir: dir}, "n", nil, nil, httpapi.Access{}, nil, nil); err == nil || !strings.Contains(err.Error(), "remove it") {
 			t.Errorf("%s: %v", text, err)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -28,28 +29,35 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
-// inboxes are those of a node's collectors. Safe for concurrent use.
+// inboxes holds the inboxes of a node's collectors. Safe for concurrent use.
 type inboxes struct {
+	life    context.Context // ends when the node closes
 	log     *slog.Logger
 	nodeID  string
 	network *network.Network
-	fail    func(error) // told when the node can't go on
+	fail    func(error) // called when the node cannot continue
 	guard   *keyring.Guard
 	allow   httpapi.Authorize
 	history *history.Log
-	ledgers *datadir.Index[fsm.CollectorID] // whose inbox has which ledger, by its id
+	ledgers *datadir.Index[fsm.CollectorID] // the owner of each ledger, by ledger id
+	mounts  *mounts
 	senders senders
 
-	mu    sync.Mutex
-	roles []*collectorRole // guarded by mu; replaced, never changed
+	mu      sync.Mutex
+	roles   []*collectorRole // guarded by mu; replaced, never changed
+	added   chan struct{}    // closed and replaced when a role is added; guarded by mu
+	unbound map[string]error // why a collector cannot listen, by inbox; guarded by mu
 }
 
-func newInboxes(dataDir, nodeID string, n *network.Network, log *slog.Logger, fail func(error), guard *keyring.Guard, allow httpapi.Authorize, past *history.Log) (*inboxes, error) {
-	ledgers, err := datadir.OpenIndex[fsm.CollectorID](filepath.Join(dataDir, datadir.LedgersFile), "ledgers")
+func newInboxes(n *Node) (*inboxes, error) {
+	ledgers, err := datadir.OpenIndex[fsm.CollectorID](filepath.Join(n.cfg.DataDir, datadir.LedgersFile), "ledgers")
 	if err != nil {
 		return nil, fmt.Errorf("%w; remove it if no inbox was moved since the node ran last", err)
 	}
-	return &inboxes{log: log, nodeID: nodeID, network: n, fail: fail, guard: guard, allow: allow, history: past, ledgers: ledgers}, nil
+	return &inboxes{
+		life: n.life, log: n.log, nodeID: n.id.Get().NodeID, network: n.network, fail: n.fail, guard: n.guard, allow: n.authorize,
+		history: n.history, ledgers: ledgers, mounts: n.mounts, added: make(chan struct{}), unbound: map[string]error{},
+	}, nil
 }
 
 // all are those that are open.
@@ -59,47 +67,44 @@ func (in *inboxes) all() []*collectorRole {
 	return in.roles
 }
 
-// collectorRole receives files for one cluster: an inbox and the endpoint in
-// front of it.
+// collectorRole receives files for one cluster. It consists of an inbox and its HTTP endpoint.
+//
+// A collector whose inbox cannot be opened still listens and registers. Senders therefore queue
+// its files and learn the cause.
 type collectorRole struct {
 	cfg      config.Collector
-	inbox    atomic.Pointer[inbox.Inbox]
+	started  time.Time
+	inbox    atomic.Pointer[inbox.Inbox]   // inbox.Unavailable until the inbox is open
+	ledger   atomic.Pointer[spool.SpoolID] // the id of its ledger; nil until the inbox is open
 	server   *server
 	listener *httpapi.Listener
+	monitor  disk.Monitor
+	check    diskTask // runs follow
 
-	following sync.Mutex // held while the inbox may become another one
-	closed    bool       // guarded by following
+	following sync.Mutex                   // held while the inbox may be replaced or closed
+	open      func() (*inbox.Inbox, error) // nil after it has succeeded; guarded by following
+	closed    bool                         // guarded by following
 	each      eachLook
 }
 
-// open opens the inbox of a collector, which recovers what a crash left, and then
-// listens: nothing is accepted before recovery is through. former is another id that
-// it may be known by, or "".
-func (in *inboxes) open(ctx context.Context, c config.Collector, former fsm.CollectorID) (_ *collectorRole, err error) {
+// open opens the inbox of a collector and starts to listen. former is a previous id of the
+// collector, or "". The only inbox error that open returns is spool.ErrLocked, and only with
+// exclusive. After any other error the inbox is reported as stuck, and follow retries.
+func (in *inboxes) open(ctx context.Context, c config.Collector, former fsm.CollectorID, exclusive bool) (*collectorRole, error) {
 	log := in.log.With("component", "collector", "collector", c.ID, "cluster", c.Cluster)
-	box, err := inbox.Open(ctx, inbox.Config{
-		Dir: c.Spool, OnConflict: inbox.Conflict(c.OnConflict), Subdirectories: c.Subdirectories,
-		FileMode: c.FileMode, Group: c.FileGroup, MaxFileBytes: c.MaxFileBytes, ReserveBytes: c.ReserveBytes, Logger: log,
-		Published: noteReceived(in.history, string(c.ID), httpapi.QueueName(string(c.Cluster), string(c.ID))),
-	})
+	r := &collectorRole{cfg: c, started: time.Now(), each: eachLook{watch: each.Watch{Inbox: c.Spool}}}
+	r.open = func() (*inbox.Inbox, error) { return in.openInbox(r, log) }
+	r.inbox.Store(inbox.Unavailable(errOpening))
+	r.each.seen.Store(&httpapi.EachCounts{})
+	in.followOne(r, openWait)
+	if err := r.inbox.Load().Err(); exclusive && errors.Is(err, spool.ErrLocked) {
+		return nil, errors.Join(fmt.Errorf("collector %s: %w", c.ID, err), r.closeInbox())
+	}
+	ln, err := in.listen(context.WithoutCancel(ctx), c) // the inbox may have used up the caller's time
 	if err != nil {
-		return nil, fmt.Errorf("collector %s: %w", c.ID, err)
+		return nil, errors.Join(fmt.Errorf("collector %s: %w", c.ID, err), r.closeInbox())
 	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(fmt.Errorf("collector %s: %w", c.ID, err), box.Close())
-		}
-	}()
-	if err := in.checkLedger(c, box); err != nil {
-		return nil, err
-	}
-	ln, err := httpapi.Listen(ctx, net.JoinHostPort(c.Address, strconv.Itoa(c.Port)), httpapi.DefaultLimits())
-	if err != nil {
-		return nil, err
-	}
-	r := &collectorRole{cfg: c, listener: ln, each: eachLook{watch: each.Watch{Inbox: c.Spool}}}
-	r.each.look()
-	r.inbox.Store(box)
+	r.listener = ln
 	r.server = newServer(transfer.NewCollector(transfer.CollectorConfig{
 		ID: string(c.ID), Former: string(former), Cluster: string(c.Cluster), NodeID: in.nodeID, Network: in.network.ID, MaxOpenFiles: disk.MaxOpenFiles(),
 		Inbox: func() transfer.Inbox { return r.inbox.Load() }, Subdirectories: c.Subdirectories, Authorize: in.senders.noting(in.allow), Logger: log,
@@ -110,8 +115,46 @@ func (in *inboxes) open(ctx context.Context, c config.Collector, former fsm.Coll
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.roles = append(slices.Clone(in.roles), r)
+	close(in.added)
+	in.added = make(chan struct{})
 	log.Info("collecting", "address", ln.Addr().String(), "inbox", c.Spool)
 	return r, nil
+}
+
+// openInbox opens the inbox of a collector, which includes crash recovery.
+func (in *inboxes) openInbox(r *collectorRole, log *slog.Logger) (*inbox.Inbox, error) {
+	c := r.cfg
+	if err := in.mounts.checkSpool(c.Spool, inbox.LedgerIDAt); err != nil {
+		return nil, err
+	}
+	if err := in.checkLedger(c); err != nil {
+		return nil, err
+	}
+	return inbox.Open(in.life, inbox.Config{
+		Dir: c.Spool, OnConflict: inbox.Conflict(c.OnConflict), Subdirectories: c.Subdirectories,
+		FileMode: c.FileMode, Group: c.FileGroup, MaxFileBytes: c.MaxFileBytes, ReserveBytes: c.ReserveBytes, Logger: log,
+		Published: noteReceived(in.history, string(c.ID), httpapi.QueueName(string(c.Cluster), string(c.ID))),
+		Monitor:   &r.monitor,
+	})
+}
+
+// listen opens the port of a collector and records a failure for listenErr. A port that is in use
+// is not recorded, because the registrar then asks for another one.
+func (in *inboxes) listen(ctx context.Context, c config.Collector) (*httpapi.Listener, error) {
+	ln, err := httpapi.Listen(ctx, net.JoinHostPort(c.Address, strconv.Itoa(c.Port)), httpapi.DefaultLimits())
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if delete(in.unbound, c.Spool); err != nil && !errors.Is(err, syscall.EADDRINUSE) {
+		in.unbound[c.Spool] = err
+	}
+	return ln, err
+}
+
+// listenErr returns why the collector of the inbox at path cannot listen, or nil.
+func (in *inboxes) listenErr(path string) error {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.unbound[path]
 }
 
 // remove closes a collector that is to be opened at another port, or under another id.
@@ -122,28 +165,32 @@ func (in *inboxes) remove(ctx context.Context, r *collectorRole) error {
 	return r.Close(ctx)
 }
 
-// checkLedger refuses the inbox of another collector of this node. Two collectors of a cluster get the
-// same files under the same ids: one that has the ledger of the other takes for delivered what
-// it never got. A collector that had none before may be one that is called otherwise now.
-func (in *inboxes) checkLedger(c config.Collector, box *inbox.Inbox) error {
-	id, err := box.LedgerID()
+// checkLedger rejects an inbox that belongs to another collector of this node. The collectors of a
+// cluster receive the same files under the same ids, so a collector with another's ledger would
+// acknowledge files that it never received. A collector without a known ledger may have been
+// renamed, and is accepted.
+func (in *inboxes) checkLedger(c config.Collector) error {
+	id, err := inbox.LedgerIDAt(c.Spool)
 	if err != nil {
-		return err
+		return nil // inbox.Open creates the ledger or reports the error
 	}
 	owners := in.ledgers.All()
-	owner, had := owners[id.String()], slices.Contains(slices.Collect(maps.Values(owners)), c.ID)
-	if owner == "" || owner == c.ID || !had {
+	owner := owners[id.String()]
+	if owner == "" || owner == c.ID || !slices.Contains(slices.Collect(maps.Values(owners)), c.ID) {
 		return nil
 	}
-	return fmt.Errorf("%s was the inbox of collector %s: put back the directory, or the id, that was there, or remove %[1]s/.relay/ledger* "+
-		"to start a new ledger: files that were delivered before may then be published again", c.Spool, owner)
+	return &spool.RemedyError{
+		Err: fmt.Errorf("%s was the inbox of collector %s", c.Spool, owner),
+		Remedy: fmt.Sprintf("put back the directory, or the id, that was there, or remove %s/.relay/ledger* "+
+			"to start a new ledger: files that were delivered before may then be published again", c.Spool),
+	}
 }
 
-// noteLedgers has the next start know whose ledger is whose.
+// noteLedgers records the owner of each ledger for the next start.
 func (in *inboxes) noteLedgers() {
 	owners := map[string]fsm.CollectorID{}
 	for _, r := range in.all() {
-		if id, err := r.ledgerID(); err == nil {
+		if id := r.ledger.Load(); id != nil {
 			owners[id.String()] = r.cfg.ID
 		}
 	}
@@ -152,116 +199,72 @@ func (in *inboxes) noteLedgers() {
 	}
 }
 
-// ledgerID names the ledger of an inbox, while it is open: a reload may close it at any time.
-func (r *collectorRole) ledgerID() (spool.SpoolID, error) {
-	r.following.Lock()
-	defer r.following.Unlock()
-	if r.closed {
-		return spool.SpoolID{}, spool.ErrClosed
-	}
-	return r.inbox.Load().LedgerID()
-}
-
-// follow goes on with the directories that are at the paths of the inboxes now.
+// follow checks every inbox. It opens an inbox that is not open yet, and switches to the directory
+// that is now at an inbox's path. A hung inbox delays the others once, by checkWait.
 func (in *inboxes) follow(ctx context.Context) {
 	for _, r := range in.all() {
-		r.follow(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		in.followOne(r, checkWait)
 	}
 	in.noteLedgers()
 }
 
-// Close stops listening, lets the requests under way end until ctx ends, cuts
-// the others, and closes the inbox. What was not acknowledged will come again.
+// followOne checks one inbox and waits at most timeout for the result.
+func (in *inboxes) followOne(r *collectorRole, timeout time.Duration) {
+	r.check.run(timeout, func() {
+		r.following.Lock()
+		defer r.following.Unlock()
+		if !r.closed {
+			_ = r.monitor.Run(func() error { return in.followLocked(r) }) // the inbox reports the error
+		}
+	})
+}
+
+func (in *inboxes) followLocked(r *collectorRole) error {
+	defer r.each.look()
+	var box *inbox.Inbox
+	var err error
+	if r.open == nil {
+		box, err = r.inbox.Load().Follow(in.life)
+	} else if box, err = r.open(); err == nil {
+		r.open = nil
+	} else {
+		box = inbox.Unavailable(err)
+	}
+	if box != nil {
+		r.inbox.Store(box)
+	}
+	if err != nil || box.Err() != nil {
+		return err
+	}
+	id, err := box.LedgerID()
+	if was := r.ledger.Load(); err == nil && (was == nil || *was != id) {
+		r.ledger.Store(&id)
+		in.mounts.record(r.cfg.Spool, id.String())
+	}
+	return err
+}
+
+// Close stops listening, lets running requests finish until ctx ends, aborts the others, and closes
+// the inbox. Senders retry the files that were not acknowledged.
 func (r *collectorRole) Close(ctx context.Context) error {
-	err := r.server.close(ctx)
-	r.following.Lock()
-	defer r.following.Unlock()
-	r.closed = true
-	return errors.Join(err, r.inbox.Load().Close())
+	return errors.Join(r.server.close(ctx), r.closeInbox())
 }
 
-// follow goes on with the directory that is at the path of the inbox now.
-func (r *collectorRole) follow(ctx context.Context) {
-	r.following.Lock()
-	defer r.following.Unlock()
-	if r.closed {
-		return
+// closeInbox closes the inbox. If its disk is hung, closing continues in the background.
+func (r *collectorRole) closeInbox() error {
+	err := unlessStalled(&r.monitor, func() error {
+		r.following.Lock()
+		defer r.following.Unlock()
+		r.closed = true
+		return r.inbox.Load().Close()
+	})
+	if err != nil {
+		return fmt.Errorf("close inbox %s: %w", r.cfg.Spool, err)
 	}
-	// An error is in the Stats of the inbox, and the next call tries again.
-	if in, _ := r.inbox.Load().Follow(ctx); in != nil {
-		r.inbox.Store(in)
-	}
-	r.each.look()
-}
-
-// report is what GET /v1/spools says of an inbox.
-func (r *collectorRole) report() httpapi.Spool {
-	st := r.inbox.Load().Stats()
-	out := httpapi.Spool{
-		Name: string(r.cfg.ID), Kind: httpapi.KindInbox, Path: r.cfg.Spool,
-		Queued: st.Partials, InFlight: st.UnderWay, Dead: st.Dead, State: st.Reason, Targets: []httpapi.Target{},
-		Inbox: &httpapi.InboxCounts{
-			Collector: string(r.cfg.ID), Cluster: string(r.cfg.Cluster), Address: r.listener.Addr().String(),
-			Published: uint64(st.Published), Renamed: uint64(st.Renamed), Duplicates: uint64(st.Duplicates),
-			SyncFailures: uint64(st.SyncFailures), RefusedConns: r.listener.Refused(),
-		},
-		Each: r.each.seen.Load(),
-	}
-	out.Inbox.LastFile = known(st.Last)
-	if st.Unread.Files >= 0 {
-		out.Inbox.Unread = &httpapi.Unread{Files: st.Unread.Files, Oldest: known(st.Oldest)}
-	}
-	if st.SizeBytes > 0 {
-		out.Disk = &httpapi.Disk{FreeBytes: st.FreeBytes, SizeBytes: st.SizeBytes, ReserveBytes: st.ReserveBytes}
-	}
-	return out
-}
-
-// known is a time as the API has it: nil for none.
-func known(t time.Time) *time.Time {
-	if t.IsZero() {
-		return nil
-	}
-	t = t.UTC()
-	return &t
-}
-
-// troubles judges an inbox. What it has set aside is for whoever wants to know: it was never
-// acknowledged, and comes again.
-func (r *collectorRole) troubles(s httpapi.Spool) (ts []trouble) {
-	st := r.inbox.Load().Stats()
-	if now := time.Now(); st.Behind(now) {
-		ts = append(ts, readerTrouble(s, st.Unread, now))
-	}
-	add := func(cause, reason, remedy string) {
-		ts = append(ts, trouble{kind: string(httpapi.KindInbox), name: s.Name, cause: s.Name + ": " + cause,
-			status: httpapi.StatusStuck, reason: reason, remedy: remedy})
-	}
-	if s.State != "" {
-		add("state", s.State, fmt.Sprintf("see that %s is there, that its disk works, and that the node's user may write there", s.Path))
-	}
-	if st.Full != "" {
-		add("full", st.Full, fmt.Sprintf("make room on the disk of %s, or lower `reserve` of this inbox and reload", s.Path))
-	}
-	if st.Barred != "" {
-		add("barred", st.Barred, fmt.Sprintf("let the node's user write to %s; if its disk is read-only, see to that", s.Path))
-	}
-	return ts
-}
-
-// readerTrouble is that of an inbox that is not read any more. It can't be known whether its reader
-// comes back, so it waits.
-func readerTrouble(s httpapi.Spool, u inbox.Unread, now time.Time) trouble {
-	since := u.Oldest.UTC().Format("2006-01-02 15:04 UTC")
-	reason := fmt.Sprintf("%d files wait for their reader, the oldest since %s", u.Files, since)
-	if u.Files == 1 {
-		reason = "a file has waited for its reader since " + since
-	}
-	return trouble{
-		kind: string(httpapi.KindInbox), name: s.Name, cause: s.Name + ": reader", status: httpapi.StatusWaiting, reason: reason,
-		remedy: "if it lasts, see to the program that takes files from " + s.Path,
-		since:  u.Oldest, files: u.Files, oldest: now.Sub(u.Oldest),
-	}
+	return nil
 }
 
 // namedFirst puts the collectors first that the configuration gives an id: no other goes on under one of those, which

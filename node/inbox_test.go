@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
@@ -61,20 +60,22 @@ func TestInboxesThatChangedPlacesMissNothing(t *testing.T) {
 			if err := swap(); err != nil {
 				t.Fatal(err)
 			}
-			if n, err := start("a", "b"); err == nil || !strings.Contains(err.Error(), "was the inbox of collector b: put back the directory,") {
-				t.Errorf("the start: %v", err)
-				if err == nil {
-					_ = n.Close()
-				}
-			}
-			if err := do(); err != nil {
-				t.Fatal(err)
-			}
 			n, err := start("a", "b")
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer func() { _ = n.Close() }()
+			if st := n.Status(); st.Status != httpapi.StatusStuck || !strings.Contains(st.Why, "was the inbox of collector b") ||
+				!strings.HasPrefix(st.Remedy, "put back the directory,") {
+				t.Errorf("after the start: %+v", st)
+			}
+			if err := do(); err != nil {
+				t.Fatal(err)
+			}
+			eventually(t, "both inboxes are open", func() (bool, string) {
+				n.inboxes.follow(t.Context())
+				return n.Status().Ready, n.Status().Reason
+			})
 			st, _ := n.report()
 			if says := strings.Contains(strings.Join(st.Warnings, "\n"), "published again"); says != (remedy == "new ledgers") {
 				t.Errorf("warnings: %q", st.Warnings)
@@ -97,26 +98,5 @@ func TestAnInboxWithoutItsReaderWaits(t *testing.T) {
 	}
 	if !strings.Contains(got.remedy, "/srv/in") || got.oldest != 2*time.Hour {
 		t.Errorf("%+v", got)
-	}
-}
-
-// While a reload closes an inbox, its descriptors may become those of another one.
-func TestNoClosedInboxIsAskedForItsLedger(t *testing.T) {
-	t.Parallel()
-	box, err := inbox.Open(t.Context(), inbox.Config{Dir: t.TempDir()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := &collectorRole{}
-	r.inbox.Store(box)
-	if _, err := r.ledgerID(); err != nil {
-		t.Error(err)
-	}
-	r.closed = true
-	if _, err := r.ledgerID(); !errors.Is(err, spool.ErrClosed) {
-		t.Errorf("closed: %v", err)
-	}
-	if err := box.Close(); err != nil {
-		t.Error(err)
 	}
 }

@@ -43,6 +43,7 @@ type Node struct {
 	history  *history.Log // nil when none is kept
 	outboxes *outboxes
 	inboxes  *inboxes
+	mounts   *mounts
 	admin    *server
 	loops    sync.WaitGroup
 	troubles troubleLog
@@ -51,9 +52,9 @@ type Node struct {
 	condition
 }
 
-// Open starts a node and returns when it is ready: what a crash left is
-// recovered, every listener listens. cfg must come from Load. On an error
-// everything is as before, and the error names what stands in the way.
+// Open starts a node. It returns when crash recovery is complete and every listener is open.
+// An outbox or inbox that cannot be opened is reported as stuck and retried, and does not fail
+// Open unless another process has locked it. cfg must come from Load. After an error nothing is open.
 //
 // ctx bounds the start only. version is reported by the API.
 func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logger) (_ *Node, err error) {
@@ -62,7 +63,7 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 	}
 	n := &Node{condition: condition{version: version, started: time.Now()}, log: log, cfg: cfg, troubles: troubleLog{log: log}, failed: make(chan error, 1)}
 	n.inForce = cfg
-	n.setReason("starting")
+	n.setReason(reasonStarting)
 	n.noteLoad(nil)
 	n.life, n.stop = context.WithCancel(context.Background())
 	n.close = sync.OnceValue(n.closeAll)
@@ -108,10 +109,11 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 	}
 	n.network.StartRegistering()
 	n.inboxes.noteLedgers()
+	n.warn(ctx)
+	n.saveMounts()
 	n.loops.Go(n.placeLoop)
 	n.loops.Go(n.outboxes.sweepLoop)
 	n.setReason("")
-	n.warn(ctx)
 	n.log.Info("ready", "name", cfg.Name, "node", n.id.Get().NodeID, "http", n.Addr(), "version", version)
 	return n, nil
 }
@@ -147,11 +149,13 @@ func (n *Node) openDataDir() (err error) {
 	if n.history, err = history.Open(filepath.Join(dir, datadir.HistoryDir), n.cfg.Log.HistoryBytes, func() int64 { return spareAt(dir) }, n.log); err != nil {
 		n.log.Warn("no history of files is kept, so 'trace' knows only where they are", "err", err)
 	}
-	id := n.id.Get().NodeID
-	if n.inboxes, err = newInboxes(dir, id, n.network, n.log, n.fail, n.guard, n.authorize, n.history); err != nil {
+	if n.mounts, err = openMounts(dir); err != nil {
 		return err
 	}
-	n.outboxes, err = newOutboxes(n.life, n.cfg, id, n.network, n.log, n.access(), n.history)
+	if n.inboxes, err = newInboxes(n); err != nil {
+		return err
+	}
+	n.outboxes, err = newOutboxes(n.life, n.cfg, n.id.Get().NodeID, n.network, n.log, n.access(), n.history, n.mounts)
 	return err
 }
 
@@ -183,7 +187,7 @@ type host struct{ *Node }
 
 // OpenCollector implements network.Host.
 func (h host) OpenCollector(ctx context.Context, c config.Collector, former fsm.CollectorID) (func(context.Context) error, error) {
-	r, err := h.inboxes.open(ctx, c, former)
+	r, err := h.inboxes.open(ctx, c, former, h.notReady() == reasonStarting)
 	return func(ctx context.Context) error { return h.inboxes.remove(ctx, r) }, err
 }
 
@@ -230,6 +234,7 @@ func (n *Node) placeLoop() {
 		case <-timer.C:
 			n.inboxes.follow(n.life)
 			n.outboxes.follow()
+			n.saveMounts()
 			pause = min(2*pause, placePause)
 		}
 		timer.Reset(pause)
@@ -268,7 +273,7 @@ func (n *Node) Close() error { return n.close() }
 func (n *Node) closeAll() error {
 	ctx, cancel := context.WithTimeout(context.Background(), drainTime)
 	defer cancel()
-	n.setReason("stopping")
+	n.setReason(reasonStopping)
 	n.stop()
 	n.reloading.Lock()
 	//lint:ignore SA2001 the one that runs has ended now, and none begins after it
@@ -277,7 +282,10 @@ func (n *Node) closeAll() error {
 	var errs []error
 	if n.outboxes != nil { // then all that was read from the data directory is there
 		n.network.StopRegistering()
-		errs = append(errs, n.outboxes.close(ctx), sideBySide(ctx, n.inboxes.all()), n.network.Close())
+		errs = append(errs, n.outboxes.closePending(ctx), n.outboxes.close(ctx), sideBySide(ctx, n.inboxes.all()), n.network.Close())
+	}
+	if n.mounts != nil {
+		n.saveMounts()
 	}
 	errs = append(errs, n.history.Close())
 	if n.admin != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/node/routing"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -33,6 +34,8 @@ type uploaderRole struct {
 	sender   *transfer.Sender
 	rated    *delivery.Rated // nil without a rate
 	log      *slog.Logger
+	monitor  *disk.Monitor
+	check    diskTask
 	removed  time.Time              // when directories of it were first found gone; of placeLoop alone
 	moved    time.Time              // of a former one: when it became that
 	former   bool                   // another directory is at the path; this one is being emptied
@@ -45,8 +48,10 @@ type uploaderRole struct {
 // open opens an outbox and starts to empty it.
 func (o *outboxes) open(ctx context.Context, c config.Uploader) (*uploaderRole, error) {
 	log := o.log.With("component", "uploader", "outbox", c.Name)
+	monitor := new(disk.Monitor)
 	ob, err := outbox.Open(ctx, outbox.Config{
-		Dir: c.Spool, Archive: c.Archive, MaxAge: c.MaxAge, Logger: log,
+		OpenDir: monitor.Wrap(disk.Open),
+		Dir:     c.Spool, Archive: c.Archive, MaxAge: c.MaxAge, Logger: log,
 		Config: intake.Config{
 			Ready: intake.Readiness(c.Ready), Settle: c.Settle, SettleUnseen: c.SettleUnseen(),
 			Subdirectories: c.Subdirectories, Watch: c.Watch, Moved: o.signal,
@@ -66,7 +71,8 @@ func (o *outboxes) open(ctx context.Context, c config.Uploader) (*uploaderRole, 
 	own := o.common
 	own.MaxConn, own.Window, own.MaxAge, own.Spool, own.Logger = maxConn, c.Window, c.MaxAge, c.Name, log
 	u := delivery.Open(own, ob, send, o.routesOf(c, table))
-	r := &uploaderRole{cfg: c, name: c.Name, outbox: ob, uploader: u, sender: s, rated: rated, log: log}
+	r := &uploaderRole{cfg: c, name: c.Name, outbox: ob, uploader: u, sender: s, rated: rated, log: log, monitor: monitor}
+	o.recordMounts(r)
 	r.look()
 	return r, nil
 }
@@ -129,6 +135,10 @@ func (r *uploaderRole) trouble() string {
 // Close stops sending, then closes the outbox, whose claims wait for the next start. It tells
 // of those that will not be there.
 func (r *uploaderRole) Close(ctx context.Context) error {
+	return unlessStalled(r.monitor, func() error { return r.close(ctx) })
+}
+
+func (r *uploaderRole) close(ctx context.Context) error {
 	err := r.uploader.Close(ctx)
 	r.sender.Close()
 	if n := r.outbox.Removed(); n > 0 {

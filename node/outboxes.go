@@ -51,6 +51,7 @@ type outboxes struct {
 	noted   *datadir.Index[formerPlace] // what the next start has to know of former ones
 	moved   chan struct{}               // capacity 1: an outbox may be another directory
 	rescans *cron.Cron
+	mounts  *mounts
 
 	changing sync.Mutex              // held while roles are opened and closed, once all are there
 	scans    map[string]cron.EntryID // of rescans, by path; guarded by changing
@@ -62,10 +63,12 @@ type outboxes struct {
 	roles   []*uploaderRole        // replaced, never changed
 	waiting map[string]formerPlace // former ones without a role, by path
 	why     map[string]error       // what keeps one of them from being opened
+
+	pending map[string]*pendingOutbox // configured outboxes that are not open, by path; guarded by mu
 }
 
 // newOutboxes reads what an earlier run has left in the data directory. It opens none.
-func newOutboxes(life context.Context, cfg config.Config, nodeID string, n *network.Network, log *slog.Logger, access httpapi.Access, past *history.Log) (*outboxes, error) {
+func newOutboxes(life context.Context, cfg config.Config, nodeID string, n *network.Network, log *slog.Logger, access httpapi.Access, past *history.Log, known *mounts) (*outboxes, error) {
 	noted, err := datadir.OpenIndex[formerPlace](filepath.Join(cfg.DataDir, datadir.FormersFile), "outboxes")
 	if err != nil {
 		return nil, fmt.Errorf("%w; it names directories with files that wait: see to them, and remove it", err)
@@ -80,6 +83,7 @@ func newOutboxes(life context.Context, cfg config.Config, nodeID string, n *netw
 		rescans: cron.New(cron.WithLocation(time.UTC), cron.WithLogger(cron.DiscardLogger),
 			cron.WithChain(cron.SkipIfStillRunning(cron.DiscardLogger), cron.Recover(cron.DiscardLogger))),
 		scans: map[string]cron.EntryID{}, cfg: slices.Clone(cfg.Uploaders), waiting: map[string]formerPlace{}, why: map[string]error{},
+		mounts: known, pending: map[string]*pendingOutbox{},
 	}
 	maps.Copy(o.waiting, noted.All())
 	return o, nil
@@ -104,24 +108,6 @@ func (o *outboxes) signal() {
 	case o.moved <- struct{}{}:
 	default:
 	}
-}
-
-// start opens the outboxes of the configuration, and has each scanned by its schedule, in UTC. A
-// scan only leaves a signal, so one can't hold up another.
-func (o *outboxes) start(ctx context.Context) error {
-	for _, c := range o.cfg {
-		r, err := o.open(ctx, c)
-		if err != nil {
-			return err
-		}
-		r.log.Info("uploading", "path", c.Spool)
-		o.change(func() { o.roles = append(slices.Clone(o.roles), r) })
-		if err := o.schedule(c); err != nil {
-			return err
-		}
-	}
-	o.rescans.Start()
-	return nil
 }
 
 // schedule has an outbox scanned by its schedule alone.
@@ -192,8 +178,8 @@ func (o *outboxes) follow() {
 	o.changing.Lock()
 	defer o.changing.Unlock()
 	for _, r := range o.all() {
-		r.look()
 		switch {
+		case !r.responds():
 		case !slices.Contains(o.all(), r): // it was closed for the sake of one before it
 		case r.former:
 			o.followFormer(r)
@@ -201,6 +187,7 @@ func (o *outboxes) follow() {
 			o.followOne(r)
 		}
 	}
+	_ = o.openPending(checkWait) // reportPending has the errors
 	o.openFormers()
 	o.noteFormers()
 }

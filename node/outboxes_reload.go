@@ -23,7 +23,7 @@ func (o *outboxes) configuration() []config.Uploader {
 }
 
 // reload goes on with other outboxes. New rules and filters are put in place; with other settings an
-// outbox is closed and opened again. New ones that can't be opened are not in the configuration afterwards.
+// outbox is closed and opened again. A new outbox that cannot be opened stays pending.
 // Between is called when all that go or change are closed, and none is opened yet.
 func (o *outboxes) reload(next []config.Uploader, between func()) (done reloadedRoles) {
 	o.changing.Lock()
@@ -51,11 +51,8 @@ func (o *outboxes) reload(next []config.Uploader, between func()) (done reloaded
 		o.closeFor(c)
 	}
 	between()
-	for _, c := range next {
-		if !isOld(c) {
-			done.failed = append(done.failed, o.add(c)...)
-		}
-	}
+	o.change(func() { o.cfg = slices.Clone(next) })
+	_ = o.openPending(changeTime) // reportPending has the errors
 	for _, c := range changed {
 		done.tried = append(done.tried, o.reopen(c)...)
 	}
@@ -100,21 +97,6 @@ func (o *outboxes) drop(r *uploaderRole) []string {
 	}
 	r.log.Warn("outbox is not in the configuration any more, and files wait there", "path", path, "files", files)
 	return []string{fmt.Sprintf("files that wait in %s stay there, and nobody sends them until it is an outbox again: %d", path, files)}
-}
-
-// add opens a new outbox, or says why it can't be.
-func (o *outboxes) add(c config.Uploader) []string {
-	r, err := o.open(o.life, c)
-	if err == nil {
-		err = o.schedule(c)
-	}
-	if err != nil {
-		o.log.Error("a new outbox can't be opened", "path", c.Spool, "err", err)
-		return []string{fmt.Sprintf("outbox %s can't be opened: %v", c.Spool, err)}
-	}
-	r.log.Info("uploading", "path", c.Spool)
-	o.change(func() { o.cfg, o.roles = append(o.cfg, c), append(slices.Clone(o.roles), r) })
-	return nil
 }
 
 // at returns the role of the outbox that is at a path; nil when there is none.

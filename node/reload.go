@@ -116,6 +116,9 @@ func (n *Node) reloadRoles(was, next config.Config) (done reloadedRoles) {
 	})
 	n.inForce.Uploaders = n.outboxes.configuration()
 	done.failed = slices.Concat(unclosed, unopened, done.failed)
+	done.tried = slices.Concat(n.inboxes.unopened(n.inForce.Collectors), done.tried, n.outboxes.unopened())
+	n.inboxes.noteLedgers()
+	n.saveMounts()
 	if n.cfg.Kind() != config.KindStatic {
 		for _, id := range orphans {
 			done.left = append(done.left, fmt.Sprintf("collector %s stays in the network, and others keep files for it, until `bucket-relay collectors rm %[1]s`", id))
@@ -161,8 +164,55 @@ func (in *inboxes) addOthers(ctx context.Context, is, next []config.Collector) (
 		}
 		is = append(is, c)
 	}
-	in.noteLedgers()
 	return is, failed
+}
+
+// unopened retries the inboxes that are not open and describes those that still are not. A new
+// collector opens its inbox when the network has assigned its port, so unopened waits for that.
+func (in *inboxes) unopened(want []config.Collector) (lines []string) {
+	deadline := time.Now().Add(changeTime)
+	for _, c := range want {
+		r := in.awaitRole(c.Spool, deadline)
+		if r == nil {
+			lines = append(lines, fmt.Sprintf("inbox %s is not open yet: %s", c.Spool, in.whyNoPort(c.Spool)))
+			continue
+		}
+		if r.state() != "" {
+			in.followOne(r, checkWait)
+		}
+		if r.state() == "" {
+			continue
+		}
+		if ts := r.blockers(); len(ts) > 0 {
+			lines = append(lines, fmt.Sprintf("inbox %s can't be opened: %s; %s", c.Spool, ts[0].reason, ts[0].remedy))
+		}
+	}
+	return lines
+}
+
+// awaitRole returns the collector of the inbox at path, or nil if it is not listening by the deadline.
+func (in *inboxes) awaitRole(path string, deadline time.Time) *collectorRole {
+	for {
+		in.mu.Lock()
+		roles, added := in.roles, in.added
+		in.mu.Unlock()
+		if i := slices.IndexFunc(roles, func(r *collectorRole) bool { return r.cfg.Spool == path }); i >= 0 {
+			return roles[i]
+		}
+		if !closedBy(added, deadline) {
+			return nil
+		}
+	}
+}
+
+// whyNoPort returns why the collector of the inbox at path is not listening.
+func (in *inboxes) whyNoPort(path string) string {
+	for _, r := range in.network.Registrations() {
+		if r.Spool == path && r.Why != "" {
+			return r.Why
+		}
+	}
+	return errOpening.Error()
 }
 
 // drop closes an inbox that is not to be one any more, and returns the id of its collector, "" when it was not open. The

@@ -56,19 +56,26 @@ func (n *Node) report() (httpapi.Status, []trouble) {
 		all = append(all, n.networkTrouble("", st.Reason, remedy))
 	}
 	for _, c := range n.inboxes.all() {
-		in, what := c.inbox.Load().Stats(), fmt.Sprintf("collector %s: ", c.cfg.ID)
-		if in.Reason != "" {
-			st.Reason = cmp.Or(st.Reason, what+in.Reason)
+		what := fmt.Sprintf("collector %s: ", c.cfg.ID)
+		if why := c.state(); why != "" {
+			st.Reason = cmp.Or(st.Reason, what+why)
 		}
-		if in.Forgot != "" {
-			st.Warnings = append(st.Warnings, what+in.Forgot)
+		for _, warning := range c.inbox.Load().Warnings() {
+			st.Warnings = append(st.Warnings, what+warning)
 		}
+	}
+	for _, p := range n.outboxes.reportPending() {
+		st.Reason = cmp.Or(st.Reason, p.trouble.nodeWords())
 	}
 	for _, r := range n.network.Registrations() {
 		if r.Why != "" {
 			what := fmt.Sprintf("collector %s: ", r.ID)
 			st.Reason = cmp.Or(st.Reason, what+r.Why)
-			all = append(all, n.networkTrouble(what, r.Why, r.Remedy))
+			t := n.networkTrouble(what, r.Why, r.Remedy)
+			if n.inboxes.listenErr(r.Spool) != nil {
+				t.status, t.remedy = httpapi.StatusStuck, "set the collector's `address` to an address of this machine, and reload"
+			}
+			all = append(all, t)
 		}
 	}
 	st.Ready = st.Reason == ""
@@ -99,10 +106,16 @@ func (n *Node) reportSpools() (spools []httpapi.Spool, all []trouble) {
 	for _, r := range n.outboxes.all() {
 		s := r.report()
 		ts := r.troubles(s)
+		if isStalled(r.monitor) {
+			ts = slices.Insert(ts, 0, stallTrouble(s, outboxDirs(r.cfg)))
+		}
 		if !r.former {
 			ts = slices.Concat(n.outboxes.pauseTroubles(r.name), ts, n.outboxes.troubles(r.cfg))
 		}
 		add(s, ts)
+	}
+	for _, p := range n.outboxes.reportPending() {
+		add(p.spool, []trouble{p.trouble})
 	}
 	for _, r := range n.inboxes.all() {
 		s := r.report()
@@ -130,14 +143,19 @@ func (n *Node) Blocked() string {
 	}
 	open := map[string]bool{}
 	for _, r := range n.inboxes.all() {
-		s := r.report()
-		if t := worst(r.troubles(s)); t.status == httpapi.StatusStuck {
-			return t.nodeWords()
+		if ts := r.blockers(); len(ts) > 0 {
+			return ts[0].nodeWords()
 		}
-		open[s.Path] = true
+		open[r.cfg.Spool] = true
+	}
+	if pending := n.outboxes.reportPending(); len(pending) > 0 {
+		return pending[0].trouble.nodeWords()
 	}
 	ups := n.outboxes.all()
 	for _, r := range ups {
+		if isStalled(r.monitor) {
+			return fmt.Sprintf("outbox %s: %v", r.name, errStalled)
+		}
 		if why := r.trouble(); why != "" {
 			return fmt.Sprintf("outbox %s: %s", r.name, why)
 		}
@@ -160,7 +178,7 @@ func (n *Node) Blocked() string {
 // nothing of one that has neither outbox nor inbox.
 func (h host) Flowing() []string {
 	switch why := h.Blocked(); {
-	case len(h.outboxes.all())+len(h.inboxes.all()) == 0:
+	case len(h.outboxes.configuration())+len(h.inboxes.all()) == 0:
 		return nil
 	case why != "":
 		return []string{"this node moves no files: " + why}

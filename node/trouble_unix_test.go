@@ -62,7 +62,7 @@ func TestAFullInboxIsStuckOnItsOwnNode(t *testing.T) {
 	cols := n.inboxes.all()
 	was := cols[0].inbox.Swap(full)
 	t.Cleanup(func() { _ = was.Close() })
-	cols[0].follow(t.Context())
+	n.inboxes.follow(t.Context())
 	wantStands(t, n, httpapi.KindInbox, "stuck", "disk is full", "make room")
 }
 

@@ -175,7 +175,7 @@ func TestTakenNamesInTheInbox(t *testing.T) {
 
 // TestSwappedDirectoriesBeforeStart replaces parts of the relay's own
 // directories by links to the outside before a node starts. Links to
-// directories must keep it from starting, and no other link may be followed.
+// directories must keep their spool from opening, and no other link may be followed.
 func TestSwappedDirectoriesBeforeStart(t *testing.T) {
 	t.Parallel()
 	type swap struct {
@@ -209,17 +209,15 @@ func TestSwappedDirectoriesBeforeStart(t *testing.T) {
 			newProducer(t, out.dir, s2).drop(3)
 			n := w.node("both", out, in)
 			n.start()
-			if !s.refused && awaitReadyOrEnd(t, n) {
+			ready, reason := awaitReadyOrRejected(t, n, filepath.Base(path))
+			if ready && s.refused {
+				t.Fatalf("the node uses the link: %s", reason)
+			}
+			if ready {
 				r := readInbox(t, in.dir, nil)
 				r.await(patienceLimit, s2.made())
 				r.check(s2.made())
 				return
-			}
-			if code := n.awaitEnd(patienceLimit).ExitCode(); code != 1 {
-				t.Errorf("exit code %d, want 1\n%s", code, n.tail())
-			}
-			if text := n.output(); !strings.Contains(text, filepath.Base(path)) {
-				t.Errorf("the message does not name %s\n%s", path, n.tail())
 			}
 			for name := range snapshot(t, outside) {
 				if strings.HasSuffix(name, ".json") {
@@ -230,15 +228,16 @@ func TestSwappedDirectoriesBeforeStart(t *testing.T) {
 	}
 }
 
-// awaitReadyOrEnd waits for either and reports whether the node is ready.
-func awaitReadyOrEnd(t *testing.T, n *node) (ready bool) {
+// awaitReadyOrRejected waits until the node is ready, or is not ready for a reason that contains name.
+func awaitReadyOrRejected(t *testing.T, n *node, name string) (ready bool, reason string) {
 	t.Helper()
-	waitFor(t, patienceLimit, "node ready or ended", func() (bool, string) {
-		status, body := httpGet(t.Context(), n.admin+"/readyz")
+	waitFor(t, patienceLimit, "the node is ready or rejects "+name, func() (bool, string) {
+		var status int
+		status, reason = n.httpGet("/readyz")
 		ready = status == 200
-		return ready || !n.running(), fmt.Sprintf("%d %s", status, body)
+		return ready || status == 503 && strings.Contains(reason, name), reason
 	})
-	return ready
+	return ready, reason
 }
 
 // TestSwappedDirectoriesWhileRunning moves a directory away from under a running

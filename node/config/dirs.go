@@ -1,6 +1,7 @@
 package config
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,6 +13,9 @@ import (
 	"time"
 
 	"github.com/goccy/go-yaml/ast"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
 // relayDir is the directory within an outbox or an inbox that is the spool's
@@ -31,12 +35,15 @@ type use struct {
 // checkDirectories looks at every directory that is named: it must be there,
 // and no two roles may meet in one, under whatever names.
 func (c Config) checkDirectories(ps *Problems) {
-	uses := c.directories()
+	uses, known := c.directories(), c.knownDirectories()
 	for i, u := range uses {
 		if u.what != "data_dir" {
-			checkExists(ps, u)
+			checkExists(ps, u, known[u.path])
 		} else if info, err := os.Stat(u.path); err == nil && !info.IsDir() {
 			ps.add(u.at, "name a directory", "data_dir %s is not a directory", u.path)
+		}
+		if u.what == "the inbox" {
+			checkInboxFileSystem(ps, u)
 		}
 		if slices.Contains(strings.Split(filepath.ToSlash(u.real), "/"), relayDir) {
 			ps.add(u.at, "use another directory", "%s %s lies in a %s, which belongs to another spool", u.what, u.path, relayDir)
@@ -81,9 +88,36 @@ func (c Config) directories() []use {
 	return uses
 }
 
-func checkExists(ps *Problems, u use) {
+// knownDirectories returns the directories that the node has opened before, according to
+// datadir.DirectoriesFile. If that file cannot be read, no directory is known.
+func (c Config) knownDirectories() map[string]bool {
+	var file struct {
+		Directories map[string]json.RawMessage `json:"directories"`
+	}
+	raw, err := os.ReadFile(filepath.Join(c.DataDir, "directories.json"))
+	if err != nil || json.Unmarshal(raw, &file) != nil {
+		return nil
+	}
+	known := map[string]bool{}
+	for path := range file.Directories {
+		known[path] = true
+	}
+	return known
+}
+
+// checkInboxFileSystem rejects an inbox on a network or FUSE file system.
+func checkInboxFileSystem(ps *Problems, u use) {
+	if err, ok := errors.AsType[*spool.RemedyError](inbox.CheckFileSystem(u.path)); ok {
+		ps.add(u.at, err.Remedy, "%v", err.Err)
+	}
+}
+
+// checkExists rejects a path that is not a directory. A known directory may be unavailable: its
+// file system may not be mounted yet, and the node waits for it.
+func checkExists(ps *Problems, u use, known bool) {
 	info, err := os.Stat(u.path)
 	switch {
+	case err != nil && known:
 	case errors.Is(err, fs.ErrNotExist):
 		ps.add(u.at, "mkdir -p "+u.path, "%s %s does not exist", u.what, u.path)
 	case err != nil:

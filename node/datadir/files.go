@@ -29,6 +29,11 @@ const (
 	//
 	//	{"version":1,"ledgers":{"7c9e6679-…":"c-1f0a…"}}
 	LedgersFile = "ledgers.json"
+	// DirectoriesFile is the Index of the outboxes, inboxes and archives that the node has opened.
+	// Package config reads it too.
+	//
+	//	{"version":1,"directories":{"/srv/disk/in":{"mount":"/srv/disk","id":"7c9e6679-…"}}}
+	DirectoriesFile = "directories.json"
 	// FormersFile is the Index of directories that were outboxes and are not empty:
 	//
 	//	{"version":1,"outboxes":{"/srv/out.1":{"spool":"/srv/out","id":"2f1f3769-…"}}}

@@ -78,3 +78,13 @@ func GiveToOwner(dataDir string) (err error) {
 		return root.Lchown(name, int(owner.Uid), int(owner.Gid))
 	})
 }
+
+// sameDevice reports whether two paths are on one file system.
+func sameDevice(a, b string) (bool, error) {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	if err := errors.Join(errA, errB); err != nil {
+		return false, err
+	}
+	return infoA.Sys().(*syscall.Stat_t).Dev == infoB.Sys().(*syscall.Stat_t).Dev, nil
+}

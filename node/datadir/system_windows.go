@@ -29,3 +29,6 @@ func syncDir(string) error { return nil }
 
 // GiveToOwner has nothing to do: files inherit their rights from the directory.
 func GiveToOwner(string) error { return nil }
+
+// sameDevice treats each drive as one file system.
+func sameDevice(_, _ string) (bool, error) { return true, nil }

@@ -82,7 +82,7 @@ func CheckFileSystem(path string) error {
 		return nil
 	}
 	return &spool.RemedyError{
-		Err:    fmt.Errorf("%w: %s is on %s, where files could be lost or duplicated after a crash", spool.ErrUnsafe, path, fsys.Name),
+		Err:    fmt.Errorf("%w: the inbox %s is on %s, where files could be lost or duplicated after a crash", spool.ErrUnsafe, path, fsys.Name),
 		Remedy: "put the inbox on a local file system; `bucket-relay each` can copy its files to the share",
 	}
 }

@@ -24,8 +24,7 @@ func (in *Inbox) Follow(ctx context.Context) (*Inbox, error) {
 		switch {
 		case err == nil:
 			in.keepLedgerID()
-			in.lookAtDisk()
-			in.lookAtFiles()
+			in.checkDisk()
 			return in, nil
 		case !errors.Is(err, disk.ErrReplaced):
 			in.publisher.fail(err)

@@ -1,6 +1,7 @@
 package inbox
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"sync/atomic"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 // failureAge is how long repeated upload failures are reported after the last one. Senders retry
@@ -21,6 +23,7 @@ const ledgerFellBack = "a meta page of the ledger was damaged, so its last trans
 // health holds the causes of an inbox's failures. Safe for concurrent use.
 type health struct {
 	cause    atomic.Pointer[error] // why the inbox stopped accepting files most recently
+	access   atomic.Pointer[error] // see AccessErr
 	failure  atomic.Pointer[uploadFailure]
 	fellBack atomic.Bool
 }
@@ -58,6 +61,25 @@ func (in *Inbox) UploadErr() error {
 		return f.err
 	}
 	return nil
+}
+
+// AccessErr returns why the inbox may not be written to, as of the last Open or Follow, or nil.
+func (in *Inbox) AccessErr() error {
+	if err := in.health.access.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// checkDisk updates the free space, the permissions and the number of unread files.
+func (in *Inbox) checkDisk() {
+	in.lookAtDisk()
+	var denied error
+	if in.counts.looked.Load().barred != "" {
+		denied = cmp.Or(disk.MayWrite(in.dirs.root), disk.MayWrite(in.dirs.stage))
+	}
+	in.health.access.Store(&denied)
+	in.lookAtFiles()
 }
 
 // Warnings returns the events since the start that may cause duplicates.

@@ -92,8 +92,7 @@ func open(ctx context.Context, cfg Config, former *Inbox) (*Inbox, error) {
 		return nil, errors.Join(err, in.release())
 	}
 	in.publisher.start()
-	in.lookAtDisk()
-	in.lookAtFiles()
+	in.checkDisk()
 	return in, nil
 }
 
