@@ -28,23 +28,9 @@ func (n *Node) deadBoxes(spoolName string, selects outbox.DeadSelector) (boxes [
 		boxes = append(boxes, r.dead(selects))
 	}
 	for _, r := range n.inboxes.all() {
-		boxes = append(boxes, r.dead().only(selects))
+		boxes = append(boxes, r.dead(selects))
 	}
 	return slices.DeleteFunc(boxes, func(b deadBox) bool { return spoolName != "" && spoolName != b.name })
-}
-
-// only restricts a listing to the selected dead letters.
-func (b deadBox) only(selects outbox.DeadSelector) deadBox {
-	each := b.each
-	b.each = func(ctx context.Context, visit func(spool.ID, httpapi.DeadFile) error) error {
-		return each(ctx, func(id spool.ID, file httpapi.DeadFile) error {
-			if !selects(outbox.DeadEntry{ID: id, Name: file.Name}) {
-				return nil
-			}
-			return visit(id, file)
-		})
-	}
-	return b
 }
 
 // dead returns the selected dead letters of an outbox.

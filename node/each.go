@@ -8,6 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/each"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
 // eachLook is what the node sees of 'bucket-relay each' in one inbox. That is a process of its own.
@@ -52,9 +53,10 @@ func eachTroubles(s httpapi.Spool) (ts []trouble) {
 	return ts
 }
 
-// dead is what a command could not handle.
-func (r *collectorRole) dead() deadBox {
-	aside, name := each.Aside{Inbox: r.cfg.Spool}, string(r.cfg.ID)
+// dead returns the selected dead letters of an inbox: files that a command could not process.
+func (r *collectorRole) dead(selects outbox.DeadSelector) deadBox {
+	aside, name := each.Selection{Aside: each.Aside{Inbox: r.cfg.Spool}}, string(r.cfg.ID)
+	aside.Select = func(id spool.ID, name string) bool { return selects(outbox.DeadEntry{ID: id, Name: name}) }
 	file := func(d each.Dead) httpapi.DeadFile {
 		return httpapi.DeadFile{
 			ID: d.ID.String(), Spool: name, Name: d.Name, Size: d.Size, Code: d.Code, Reason: d.Reason,

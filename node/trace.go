@@ -273,7 +273,7 @@ func (t *tracing) lookInInbox(r *collectorRole) error {
 			return err
 		}
 	}
-	return r.dead().each(t.ctx, func(id spool.ID, d httpapi.DeadFile) error {
+	return r.dead(func(e outbox.DeadEntry) bool { return e.Name == "" || t.want.Is(e.ID, e.Name) }).each(t.ctx, func(id spool.ID, d httpapi.DeadFile) error {
 		if t.want.Is(id, d.Name) {
 			t.addDead(d, "")
 		}

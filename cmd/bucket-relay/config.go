@@ -41,8 +41,8 @@ func newCheck() *cobra.Command {
 		Short: "Find everything wrong with a configuration",
 		Long: `Find everything wrong with a configuration at once, each mistake with its place
 and what to write instead, and run the configuration's own tests of its rules.
-Nothing is created or changed. The exit code is 2 if there is a mistake or a
-failed test.
+Nothing is changed; an archive on NFS or FUSE is tested with a temporary file.
+The exit code is 2 if there is a mistake or a failed test.
 
 What would keep 'start' from working on this machine now is a warning: directories
 that this user may not write to, and ports that another program has. If the node runs,

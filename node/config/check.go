@@ -30,6 +30,7 @@ func (c Config) check() Problems {
 	c.checkSecurity(ps)
 	c.checkTests(ps)
 	c.checkDirectories(ps)
+	c.checkArchives(ps)
 	return *ps
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 )
@@ -160,7 +161,9 @@ func (t *Tree) make(parent Dir, name string) (Dir, error) {
 	st, err := parent.Self()
 	if err == nil {
 		t.share(d, st)
-		err = parent.RenameNew(fresh, parent, name)
+		if err = parent.RenameNew(fresh, parent, name); errors.Is(err, syscall.EINVAL) {
+			err = parent.Rename(fresh, parent, name) // NFS and FUSE; this replaces at most an empty directory
+		}
 	}
 	if err := errors.Join(err, d.Close()); err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, err

@@ -151,10 +151,10 @@ func (d asideDirs) close() error {
 
 // Each calls visit for every file that was set aside, in no order. An error of visit ends the walk.
 func (a Aside) Each(ctx context.Context, visit func(Dead) error) error {
-	return a.walk(ctx, func(_ asideDirs, one Dead) error { return visit(one) })
+	return Selection{Aside: a}.Each(ctx, visit)
 }
 
-func (a Aside) walk(ctx context.Context, visit func(asideDirs, Dead) error) error {
+func (a Aside) walk(ctx context.Context, only Selection, visit func(asideDirs, Dead) error) error {
 	d, err := a.open()
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -168,6 +168,9 @@ func (a Aside) walk(ctx context.Context, visit func(asideDirs, Dead) error) erro
 			return ctx.Err()
 		}
 		one := Dead{ID: spool.ID{Spool: d.id, Seq: seq}, Name: name}
+		if !only.includes(one.ID, name) {
+			return ctx.Err()
+		}
 		st, err := d.dead.Stat(e.Name)
 		if errors.Is(err, fs.ErrNotExist) { // somebody was faster
 			return ctx.Err()
@@ -191,23 +194,19 @@ func (a Aside) walk(ctx context.Context, visit func(asideDirs, Dead) error) erro
 // Retry durably returns the matching dead letters to the inbox, where they get all attempts again.
 // A file whose name is taken gets a number.
 func (a Aside) Retry(ctx context.Context, match func(Dead) bool) error {
-	return a.change(ctx, match, func(d asideDirs, one Dead) error {
-		return renameFree(d.dead, one.entry(), d.root, one.Name, nil)
-	})
+	return Selection{Aside: a}.Retry(ctx, match)
 }
 
 // Remove deletes the matching dead letters.
 func (a Aside) Remove(ctx context.Context, match func(Dead) bool) error {
-	return a.change(ctx, match, func(d asideDirs, one Dead) error {
-		return removeTree(d.dead, one.entry()) // format version 1 also set directories aside
-	})
+	return Selection{Aside: a}.Remove(ctx, match)
 }
 
 // change calls do for each matching dead letter. It continues after a failure.
-func (a Aside) change(ctx context.Context, match func(Dead) bool, do func(asideDirs, Dead) error) error {
+func (a Aside) change(ctx context.Context, only Selection, match func(Dead) bool, do func(asideDirs, Dead) error) error {
 	var failed []error
 	var gone []Dead // without their reasons
-	err := a.walk(ctx, func(d asideDirs, one Dead) error {
+	err := a.walk(ctx, only, func(d asideDirs, one Dead) error {
 		if !match(one) {
 			return nil
 		}

@@ -79,6 +79,9 @@ func (o *Outbox) returnDoneFile(f *claim) {
 // says the same, and where something else has the name of its directory its file is gone.
 func (o *Outbox) undoRecord(name, record string) error {
 	err := o.root.Put(o.done, record, name+intake.DoneSuffix, false)
+	if lacksRenameNew(err) {
+		err = o.root.Put(o.done, record, name+intake.DoneSuffix, true)
+	}
 	if isTaken(err) {
 		err = o.done.Remove(record)
 	}

@@ -1,0 +1,43 @@
+package each
+
+import (
+	"context"
+	"encoding/hex"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// Selection is a subset of the dead letters of an inbox. Its methods work like those of Aside, but
+// do not read the other dead letters.
+type Selection struct {
+	Aside Aside
+	// Select decides by the directory entry. name is "" if the entry may hold a hash instead of
+	// the name. A nil function selects all dead letters.
+	Select func(id spool.ID, name string) bool
+}
+
+// Each calls visit for every selected dead letter.
+func (s Selection) Each(ctx context.Context, visit func(Dead) error) error {
+	return s.Aside.walk(ctx, s, func(_ asideDirs, one Dead) error { return visit(one) })
+}
+
+// Retry returns the selected dead letters that match to the inbox.
+func (s Selection) Retry(ctx context.Context, match func(Dead) bool) error {
+	return s.Aside.change(ctx, s, match, func(d asideDirs, one Dead) error {
+		return renameFree(d.dead, one.entry(), d.root, one.Name, nil)
+	})
+}
+
+// Remove deletes the selected dead letters that match.
+func (s Selection) Remove(ctx context.Context, match func(Dead) bool) error {
+	return s.Aside.change(ctx, s, match, func(d asideDirs, one Dead) error {
+		return removeTree(d.dead, one.entry()) // format version 1 also set directories aside
+	})
+}
+
+func (s Selection) includes(id spool.ID, label string) bool {
+	if _, err := hex.DecodeString(label); err == nil && len(label) == len(workName("")) {
+		label = ""
+	}
+	return s.Select == nil || s.Select(id, label)
+}
