@@ -18,6 +18,8 @@
 //	      <cluster>@/<id>.<name>               for whichever member of the cluster takes it
 //	    shared/<id>                       the bytes of a file that has markers
 //	    shared/<id>.to                    the queues that a file is being copied to; see copies.go
+//	    digests/<id>, <id>-<queue hash>   the digest of a waiting file; see digest.go
+//	    links/                            reveals a copy that lost its hard links; see relink.go
 //	    dead/<queue>/<id>.<name>          set aside: a file or a marker
 //	    dead/<queue>/<id>-why.<name>      the reason, as JSON
 //	    done/<id>.<name>                  the .done file of a file that is being claimed
@@ -34,6 +36,9 @@
 // count says how many queues still have the file; the last one to let go removes the
 // bytes, and then its marker. So a marker without bytes means nothing, wherever a crash
 // left it: the claim never happened, or all is over. Whoever meets one removes it.
+//
+// A file that has to wait is sealed: [Outbox.SealLoop] syncs it and records its SHA-256.
+// [File.Verify] then detects corruption before the file is sent.
 //
 // The package knows no network and no cluster but by name. It remembers nothing that a
 // restart would have to know: the files in memory are the first of each queue, the rest
