@@ -32,9 +32,10 @@ const (
 // runsItself marks a command that does something by itself although it holds others.
 const runsItself = "runs_itself"
 
-// run executes one command line, prints what is wrong with it, and returns the
-// exit code.
+// run executes one command line, prints any error, and returns the exit code. It escapes terminal
+// control characters in everything that a command prints; see [console.Raw] for binary output.
 func run(ctx context.Context, args []string, std streams) int {
+	std.out, std.err = console.Escaping(std.out), console.Escaping(std.err)
 	root := newRoot()
 	root.SetArgs(args)
 	root.SetIn(std.in)

@@ -52,7 +52,7 @@ was or the whole snapshot on stable storage, never a part of one.`,
 			return fmt.Errorf("the answer of %s is no whole snapshot, nothing was written: %w", c.node.Addr(), err)
 		}
 		if c.args[0] == standardStream {
-			_, err := snap.WriteTo(c.stdout)
+			_, err := snap.WriteTo(console.Raw(c.stdout))
 			return err
 		}
 		size := int64(snap.Len())

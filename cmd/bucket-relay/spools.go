@@ -61,7 +61,7 @@ func repeat(ctx context.Context, c *call, every time.Duration, look func() error
 	_, terminal := console.Width(c.stdout)
 	for {
 		if terminal {
-			fmt.Fprint(c.stdout, "\x1b[H\x1b[2J\x1b[3J") // home, clear the screen and what scrolled away
+			fmt.Fprint(console.Raw(c.stdout), "\x1b[H\x1b[2J\x1b[3J") // home, clear the screen and what scrolled away
 		}
 		err := look()
 		if ctx.Err() != nil {
