@@ -724,7 +724,7 @@ components:
       name: Idempotency-Key
       in: header
       schema: { type: string, example: '"order-4711"' }
-      description: 1 to 128 printable characters of ASCII, in quotes, that name this file for good. However often it is sent, it is published once
+      description: 1 to 128 printable characters of ASCII, in quotes, that name this file for good. However often it is sent, it is published once. Each token has its own keys
     Repr-Digest:
       { name: Repr-Digest, in: header, schema: { type: string, example: 'sha-256=:LPJNul+wow4m6DsqxbninhsWHlwfp0JecwQzYpOLmCQ=:' }, description: The SHA-256 of the whole file. Other bytes are refused }
     Relay-Mtime: { name: Relay-Mtime, in: header, schema: { type: string, format: date-time }, description: When the file was last changed }

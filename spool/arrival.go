@@ -13,7 +13,7 @@ import (
 type Arrival struct {
 	// Key is an item's id, or any 1–128 printable ASCII characters, which are
 	// remembered for 24 hours after the item was published. With "" every
-	// arrival is a new item.
+	// arrival is a new item. The key may have a scope; see [ScopedKey].
 	Key string
 	// Name is the name to publish under, by the rule of CheckName.
 	Name string

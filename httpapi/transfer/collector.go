@@ -59,6 +59,9 @@ type CollectorConfig struct {
 	MaxOpenFiles int
 	// Authorize decides who may deliver; nil lets everybody.
 	Authorize httpapi.Authorize
+	// KeyScope returns the scope of the idempotency keys in an authorized request, such as the id of
+	// its token. Equal keys of different scopes name different files. Nil puts all keys in one scope.
+	KeyScope func(r *http.Request) string
 	// Logger gets a line per file at debug, and refusals that someone may have
 	// to act on as warnings, at most one a minute for each kind.
 	Logger *slog.Logger
@@ -161,6 +164,14 @@ func (c *Collector) dispatch(r *http.Request, body *httpapi.PacedBody) (answerFu
 		return c.hello, nil
 	}
 	return nil, httpapi.ErrMethod
+}
+
+// keyScope returns the scope of the idempotency keys in a request.
+func (c *Collector) keyScope(r *http.Request) string {
+	if c.cfg.KeyScope == nil {
+		return ""
+	}
+	return c.cfg.KeyScope(r)
 }
 
 // hello says in a line what this is, for a person who has found the port.

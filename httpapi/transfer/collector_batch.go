@@ -38,7 +38,7 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (answerFunc, error) {
 	if err := c.check(o); err != nil {
 		return nil, err
 	}
-	b := &batchRun{Collector: c, peer: r.RemoteAddr}
+	b := &batchRun{Collector: c, peer: r.RemoteAddr, scope: c.keyScope(r)}
 	defer b.drop()
 	b.readParts(newBatchReader(io.LimitReader(body, maxBatchBytes), boundary))
 	b.publish()
@@ -55,6 +55,7 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (answerFunc, error) {
 type batchRun struct {
 	*Collector
 	peer    string
+	scope   string      // of the idempotency keys
 	results []Result    // one for each part so far
 	waiting []*delivery // whole, and not yet published
 }
@@ -71,7 +72,7 @@ func (b *batchRun) readParts(parts *batchReader) {
 			err = fmt.Errorf("%w: more than %d parts", httpapi.ErrTooLarge, maxBatchParts)
 		}
 		b.results = append(b.results, Result{})
-		part := &delivery{number: len(b.results) - 1, started: time.Now()}
+		part := &delivery{number: len(b.results) - 1, started: time.Now(), scope: b.scope}
 		if err != nil {
 			b.conclude(part, Receipt{}, err)
 			if errors.Is(err, errPart) {

@@ -17,6 +17,7 @@ import (
 type delivery struct {
 	Offer
 	started time.Time
+	scope   string // of the idempotency key
 
 	// Of one that has a request of its own.
 	offset   int64       // where the body begins; -1 when not said
@@ -26,6 +27,16 @@ type delivery struct {
 	// Of a part of a batch, once it is whole and until it is published. It has one of the slots.
 	staging spool.Staging
 	number  int // in results
+}
+
+// scopedKey returns the idempotency key as the inbox knows it.
+func (d *delivery) scopedKey() string { return spool.ScopedKey(d.scope, d.Key) }
+
+// arrival describes the file to the inbox.
+func (d *delivery) arrival() spool.Arrival {
+	a := d.Arrival
+	a.Key, a.PossibleDuplicate = d.scopedKey(), d.PossibleDuplicate
+	return a
 }
 
 // put takes a whole file, or with "Upload-Complete: ?0" the beginning of one.
@@ -43,7 +54,7 @@ func (c *Collector) put(r *http.Request, body io.Reader) (answerFunc, error) {
 	if d.offset == 0 && d.Key != "" {
 		// Where a part of the file is kept, that is the wrong offset. Without the header a
 		// PUT begins anew.
-		if p, err := c.cfg.Inbox().Progress(d.Key); err == nil && p.Receipt == nil && !p.Settled && p.Offset > 0 {
+		if p, err := c.cfg.Inbox().Progress(d.scopedKey()); err == nil && p.Receipt == nil && !p.Settled && p.Offset > 0 {
 			return nil, &spool.OffsetError{Have: p.Offset}
 		}
 	}
@@ -83,7 +94,7 @@ func (c *Collector) readDelivery(r *http.Request) (*delivery, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &delivery{Offer: o, trailer: r.Trailer, started: time.Now()}
+	d := &delivery{Offer: o, trailer: r.Trailer, started: time.Now(), scope: c.keyScope(r)}
 	d.Name = name
 	if err := d.readUpload(r.Header, r.ContentLength); err != nil {
 		return nil, err
@@ -137,7 +148,7 @@ func (c *Collector) finish(d *delivery, st spool.Staging, err error, body io.Rea
 	if !d.complete && !receipt.Duplicate {
 		// How much is kept is the inbox's word and not a sum of ours: it may have found a
 		// small piece not worth keeping.
-		p, err := c.cfg.Inbox().Progress(d.Key)
+		p, err := c.cfg.Inbox().Progress(d.scopedKey())
 		if errors.Is(err, spool.ErrUnknown) {
 			p, err = spool.Progress{Size: -1}, nil
 		}
@@ -207,7 +218,7 @@ func (c *Collector) head(r *http.Request) (answerFunc, error) {
 	if err := c.check(m); err != nil {
 		return nil, err
 	}
-	p, err := c.cfg.Inbox().Progress(m.Key)
+	p, err := c.cfg.Inbox().Progress(spool.ScopedKey(c.keyScope(r), m.Key))
 	return tellProgress(p), err
 }
 

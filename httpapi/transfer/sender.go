@@ -85,13 +85,6 @@ type Offer struct {
 	digestFollows bool
 }
 
-// arrival returns the offer as a collector passes it to its inbox.
-func (o Offer) arrival() spool.Arrival {
-	a := o.Arrival
-	a.PossibleDuplicate = o.PossibleDuplicate
-	return a
-}
-
 // check finds what no collector could make good.
 func (o Offer) check() error {
 	switch {

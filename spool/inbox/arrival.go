@@ -52,6 +52,7 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 	if err != nil {
 		return nil, err
 	}
+	a.Key = spool.BareKey(a.Key)
 	if k.kind == keyPlain {
 		a.Key = k.stageName()
 	}
@@ -72,7 +73,10 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 
 // known returns an error when the item needs no bytes or can't have its name.
 func (in *Inbox) known(k itemKey, a spool.Arrival) error {
-	r, state, err := in.find(k)
+	r, state, err := in.findScoped(k, a.Key)
+	if r.key != k && state != rowSettled && !r.agrees(a) {
+		state = rowNone // another sender used the key before keys had scopes
+	}
 	switch {
 	case err != nil:
 		return err
@@ -98,6 +102,19 @@ func (in *Inbox) known(k itemKey, a spool.Arrival) error {
 		return fmt.Errorf("%w: %q", spool.ErrNameTaken, a.Name)
 	}
 	return nil
+}
+
+// findScoped is find for a key that may have a scope. It falls back to a row that a release without
+// scopes wrote for the bare key, so that a retry across an upgrade is still recognized.
+func (in *Inbox) findScoped(k itemKey, bare string) (row, rowState, error) {
+	r, state, err := in.find(k)
+	if state != rowNone || err != nil || k.kind != keyForeign || k == foreignKey(bare) {
+		return r, state, err
+	}
+	if r, state, err = in.find(foreignKey(bare)); !r.ownerUnknown {
+		return row{}, rowNone, err
+	}
+	return r, state, err
 }
 
 // find tells what the ledger knows of a key, and does not ask it in vain.
@@ -131,7 +148,7 @@ func (in *Inbox) Progress(key string) (spool.Progress, error) {
 		return spool.Progress{}, err
 	}
 	defer in.index.release(k)
-	r, state, err := in.find(k)
+	r, state, err := in.findScoped(k, spool.BareKey(key))
 	switch state {
 	case rowSettled:
 		return spool.Progress{Settled: true}, nil

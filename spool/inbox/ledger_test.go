@@ -32,14 +32,18 @@ func TestRowFormat(t *testing.T) {
 		key: foreign, name: "b", publishedAs: "b", size: 1 << 40, text: "their key",
 		expires: time.Date(2026, 7, 1, 0, 0, 0, 0, time.UTC),
 	}
+	released := other // as releases without scopes wrote it
+	released.ownerUnknown = true
 	for _, c := range []struct {
 		r     row
 		value string
 	}{
 		{item, "01" + "0000000000000005" + "0102" + strings.Repeat("00", 30) + "0000000000000000" +
 			"0006" + hex.EncodeToString([]byte("a.json")) + "0009" + hex.EncodeToString([]byte("a~2a.json")) + "0000" + "d90c5769"},
-		{other, "01" + "0000010000000000" + strings.Repeat("00", 32) + "000000006a445880" +
+		{released, "01" + "0000010000000000" + strings.Repeat("00", 32) + "000000006a445880" +
 			"0001" + "62" + "0000" + "0009" + hex.EncodeToString([]byte("their key")) + "471ffee4"},
+		{other, "01" + "0000010000000000" + strings.Repeat("00", 32) + "000000006a445880" +
+			"0001" + "62" + "0000" + "0009" + hex.EncodeToString([]byte("their key")) + "01" + "84fbf0a9"},
 	} {
 		b := c.r.encode()
 		want(t, "value", hex.EncodeToString(b), c.value)

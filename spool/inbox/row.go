@@ -33,15 +33,17 @@ const (
 //
 //	'i': spool (16) | epoch (8) | seq (8), big-endian, so that the ledger is
 //	     sorted by spool, epoch and seq
-//	'f': SHA-256 of the key
+//	'f': SHA-256 of the key, with its scope if it has one
 //	'p': 16 random bytes | 16 zeros
 type itemKey struct {
 	kind keyKind
 	b    [32]byte
 }
 
-// parseKey reads the key of an arrival; "" draws one. Errors wrap ErrKey.
-func parseKey(s string) (itemKey, error) {
+// parseKey reads the idempotency key of an arrival, which may have a scope. For "" it returns a
+// random key. Errors wrap ErrKey.
+func parseKey(scoped string) (itemKey, error) {
+	s := spool.BareKey(scoped)
 	if s == "" {
 		k := itemKey{kind: keyPlain}
 		_, _ = rand.Read(k.b[:16]) // never fails, see crypto/rand
@@ -58,8 +60,10 @@ func parseKey(s string) (itemKey, error) {
 			return itemKey{}, fmt.Errorf("%w: byte %#02x", spool.ErrKey, s[i])
 		}
 	}
-	return itemKey{kind: keyForeign, b: sha256.Sum256([]byte(s))}, nil
+	return foreignKey(scoped), nil
 }
+
+func foreignKey(s string) itemKey { return itemKey{kind: keyForeign, b: sha256.Sum256([]byte(s))} }
 
 func idKey(id spool.ID) itemKey {
 	k := itemKey{kind: keyItem}
@@ -162,7 +166,13 @@ type row struct {
 	digest      spool.Digest
 	expires     time.Time // whole seconds; zero: only a mark ends it
 	text        string    // the key as it came, for receipts
+	// ownerUnknown is set for the row of a foreign key that was written before keys had scopes.
+	// Any sender may have used that key.
+	ownerUnknown bool
 }
+
+// scopeAware is the byte before the checksum in every other row of a foreign key. Older releases ignore it.
+const scopeAware = 1
 
 const rowVersion = 1
 
@@ -185,7 +195,7 @@ func (r row) encode() []byte {
 	if r.key.kind == keyItem {
 		text = "" // the key says it
 	}
-	b := make([]byte, 0, rowFixed+len(r.name)+len(as)+len(text))
+	b := make([]byte, 0, rowFixed+len(r.name)+len(as)+len(text)+1)
 	b = append(b, rowVersion)
 	b = binary.BigEndian.AppendUint64(b, uint64(r.size))
 	b = append(b, r.digest[:]...)
@@ -197,6 +207,9 @@ func (r row) encode() []byte {
 	for _, s := range []string{r.name, as, text} {
 		b = binary.BigEndian.AppendUint16(b, uint16(len(s)))
 		b = append(b, s...)
+	}
+	if r.key.kind == keyForeign && !r.ownerUnknown {
+		b = append(b, scopeAware)
 	}
 	return binary.BigEndian.AppendUint32(b, rowSum(r.key, b))
 }
@@ -227,6 +240,7 @@ func decodeRow(k itemKey, b []byte) (row, error) {
 		n := int(binary.BigEndian.Uint16(rest))
 		*s, rest = string(rest[2:2+n]), rest[2+n:]
 	}
+	r.ownerUnknown = k.kind == keyForeign && first(rest) != scopeAware
 	if r.publishedAs == "" {
 		r.publishedAs = r.name
 	}
