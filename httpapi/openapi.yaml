@@ -698,6 +698,7 @@ paths:
         - { $ref: '#/components/parameters/Name' }
         - { $ref: '#/components/parameters/Idempotency-Key' }
         - { $ref: '#/components/parameters/Relay-Cluster' }
+        - { $ref: '#/components/parameters/Relay-Settled' }
         - { $ref: '#/components/parameters/Relay-To' }
       responses:
         '200':

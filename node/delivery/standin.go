@@ -162,6 +162,11 @@ func (q *queue) judgeStandIn(r *request, results []transfer.Result) {
 	q.forget(ctx, by[gone])
 	q.setAside(by[dead])
 	q.renew(ctx, by[changed])
+	if len(by[delivered]) > 0 && q.files.Empty() { // no later request will carry the watermarks
+		ctx, cancel := context.WithTimeout(q.u.ctx, settleTimeout)
+		r.standIn.settle(ctx, q.standInMarks())
+		cancel()
+	}
 	q.mu.Lock()
 	q.failingOver = false
 	q.mu.Unlock()

@@ -126,9 +126,9 @@ func Open(cfg Config, ob *outbox.Outbox, send Sender, r Routes) *Uploader {
 	return u
 }
 
-// Close stops claiming, waits for the requests under way until ctx ends, then cuts
-// them, and returns when every goroutine has ended. What was not finished stays in its
-// queue and is taken up by the next start.
+// Close stops claiming and waits for requests in flight until ctx ends, then cancels them.
+// When every goroutine has ended, it sends the final watermarks to the collectors.
+// Unfinished files stay in their queues for the next start.
 func (u *Uploader) Close(ctx context.Context) error {
 	u.closing.Store(true)
 	tick := time.NewTicker(5 * time.Millisecond)
@@ -143,6 +143,7 @@ func (u *Uploader) Close(ctx context.Context) error {
 	u.cancel()
 	u.mu.Unlock()
 	u.wg.Wait()
+	u.settleAll(ctx)
 	return nil
 }
 

@@ -135,6 +135,9 @@ func (in *Inbox) find(k itemKey) (row, rowState, error) {
 // Progress tells what is known of a key: how many bytes are kept, or the
 // receipt, or that it is settled. Errors: ErrUnknown, ErrUnderWay, ErrKey,
 // ErrUnavailable, ErrIO, ErrClosed.
+//
+// Progress also starts the commit of pending watermarks. A sender delivers its final
+// watermarks with a progress request, and no file may follow to carry them into the ledger.
 func (in *Inbox) Progress(key string) (spool.Progress, error) {
 	if err := in.index.enter(); err != nil {
 		return spool.Progress{}, err
@@ -148,6 +151,7 @@ func (in *Inbox) Progress(key string) (spool.Progress, error) {
 		return spool.Progress{}, err
 	}
 	defer in.index.release(k)
+	in.publisher.flushMarks()
 	r, state, err := in.findScoped(k, spool.BareKey(key))
 	switch state {
 	case rowSettled:

@@ -222,6 +222,13 @@ func (x *index) acknowledge(e epochKey, seq uint64) {
 	}
 }
 
+// hasMarks reports whether watermarks wait for the next transaction.
+func (x *index) hasMarks() bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return len(x.marks) > 0
+}
+
 // takeMarks hands out the noted marks. One may have come while a higher one was being
 // committed; that has been noted by now, or the lower one would take its place.
 func (x *index) takeMarks() map[epochKey]uint64 {

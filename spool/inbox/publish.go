@@ -106,6 +106,7 @@ type publisher struct {
 	end   context.CancelFunc
 	ended sync.WaitGroup
 	spare spare
+	flush atomic.Bool // commit the pending watermarks even if no file waits
 
 	mu       sync.Mutex
 	waiting  []*staging // as many as stagings are in PublishAll
@@ -165,6 +166,14 @@ func (p *publisher) signal() {
 	}
 }
 
+// flushMarks makes the publisher commit pending watermarks without waiting for a file. It does not block.
+func (p *publisher) flushMarks() {
+	if p.in.index.hasMarks() {
+		p.flush.Store(true)
+		p.signal()
+	}
+}
+
 // take hands out the next group.
 func (p *publisher) take() []*staging {
 	p.mu.Lock()
@@ -220,7 +229,7 @@ func (p *publisher) work() bool {
 		return true
 	}
 	group := p.take()
-	if len(group) == 0 && len(p.sweeps) == 0 {
+	if flush := p.flush.Swap(false); len(group) == 0 && len(p.sweeps) == 0 && !flush {
 		p.renewSpare()
 		return false
 	}
