@@ -303,6 +303,20 @@ func (n *node) mustSetCluster(name, mode string) {
 	})
 }
 
+// mustRequest repeats a request until it succeeds, since a busy machine may be between two
+// leaders. A status of 4xx fails the test. It returns the response body.
+func (n *node) mustRequest(method, path, body string) (response string) {
+	n.w.t.Helper()
+	waitFor(n.w.t, patienceLimit, method+" "+path+" at "+n.name, func() (bool, string) {
+		var status int
+		if status, response = n.httpDo(method, path, body); status/100 == 4 {
+			n.w.t.Fatalf("%s %s at %s: %d %s", method, path, n.name, status, response)
+		}
+		return status/100 == 2, fmt.Sprintf("%d %s", status, response)
+	})
+	return response
+}
+
 // awaitEqualTables waits until all nodes have the same table.
 func awaitEqualTables(t testing.TB, limit time.Duration, nodes ...*node) {
 	t.Helper()

@@ -312,7 +312,7 @@ func (w *world) writeFile(path, content string) {
 // as far as into points.
 func (n *node) spools(into any) {
 	n.w.t.Helper()
-	status, body := httpGet(n.w.t.Context(), n.admin+"/v1/spools")
+	status, body := n.httpGet("/v1/spools")
 	if status != http.StatusOK {
 		n.w.t.Fatalf("GET /v1/spools of %s: %d %s", n.name, status, body)
 	}
