@@ -26,7 +26,7 @@ const (
 	// batch size would depend on how a client library hands over its messages.
 	linger = 250 * time.Millisecond
 	// inFlight is the number of unacknowledged messages that a broker may deliver: a
-	// batch for each writer, and one that is being filled.
+	// batch for each writer, plus the batch that is being filled.
 	inFlight = (workers + 1) * batchFiles
 )
 
@@ -129,7 +129,7 @@ func collect(ctx context.Context, received <-chan message, batches chan<- []mess
 	return nil
 }
 
-// fill returns size messages, or those that arrive within linger of the first.
+// fill returns size messages, or fewer if linger passes after the first.
 func fill(ctx context.Context, received <-chan message, size int) (batch []message, err error) {
 	var timeout <-chan time.Time
 	for len(batch) < size {
