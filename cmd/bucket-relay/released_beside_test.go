@@ -20,8 +20,9 @@ import (
 // other in every mode.
 func TestReleasedNodesBesidePresentOnes(t *testing.T) {
 	t.Parallel()
-	for name, released := range map[string]int{"one of three": 1, "two of three": 2} {
-		t.Run(name, func(t *testing.T) {
+	// The remaining nodes run the present version.
+	for _, released := range [][]release{{firstRelease, firstRelease}, {firstRelease, secondRelease}, {secondRelease}} {
+		t.Run(fmt.Sprint(released), func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)
 			modes := map[string]string{"all": `{"mode":"all"}`, "one": `{"mode":"one"}`, "key": `{"mode":"key","key":"^key-(\\d)"}`}
@@ -37,17 +38,15 @@ func TestReleasedNodesBesidePresentOnes(t *testing.T) {
 					spools = append(spools, in)
 				}
 				n := w.member(fmt.Sprintf("n%d", i), spools...)
-				if i < released {
-					n.bin = releasedBinary(t)
+				if i < len(released) {
+					n.bin = released[i].binary(t)
 				}
 				nodes = append(nodes, n)
 			}
 			together(nodes...)
 			startAll(nodes...)
 			for mode, settings := range modes {
-				if status, body := nodes[2].httpDo(http.MethodPut, "/v1/clusters/"+mode, settings); status/100 != 2 {
-					t.Fatalf("cluster %s: %d %s", mode, status, body)
-				}
+				nodes[2].mustRequest(http.MethodPut, "/v1/clusters/"+mode, settings)
 			}
 			for _, n := range nodes {
 				for _, of := range ins {
@@ -120,114 +119,117 @@ func splitKeys(t *testing.T, ins []*inbox, round string) map[string][]string {
 // TestReleasedNetworkIsUpgradedUnderLoad replaces the released version by this one, node
 // by node, while files flow in modes all and one.
 func TestReleasedNetworkIsUpgradedUnderLoad(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t)
-	nodes, out, ins := trio(w)
-	single := w.outbox("single", "one")
-	ones := []*inbox{w.netInbox("o1", "one"), w.netInbox("o2", "one")}
-	nodes[2].outboxes = append(nodes[2].outboxes, single)
-	for i, in := range ones {
-		nodes[i].inboxes = append(nodes[i].inboxes, in)
-	}
-	for _, n := range nodes {
-		n.bin = releasedBinary(t)
-	}
-	startAll(nodes...)
-	nodes[0].mustSetCluster("one", "one")
-	for _, n := range nodes {
-		for _, id := range []string{"c1", "c2", "o1", "o2"} {
-			n.awaitCollector(id)
+	forEachRelease(t, func(t *testing.T, rel release) {
+		w := newWorld(t)
+		nodes, out, ins := trio(w)
+		single := w.outbox("single", "one")
+		ones := []*inbox{w.netInbox("o1", "one"), w.netInbox("o2", "one")}
+		nodes[2].outboxes = append(nodes[2].outboxes, single)
+		for i, in := range ones {
+			nodes[i].inboxes = append(nodes[i].inboxes, in)
 		}
-	}
-	awaitEqualTables(t, patienceLimit, nodes...)
-	toAll, toOne := startFlow(t, out, 19, 5*time.Millisecond), startFlow(t, single, 23, 5*time.Millisecond)
-	readers := []*reader{readInbox(t, ins[0].dir, takeSome), readInbox(t, ins[1].dir, takeSome)}
-	one := readInboxesOf(t, []string{ones[0].dir, ones[1].dir}, identifySample, takeSome)
-	for _, n := range nodes {
-		n.stop()
-		n.bin = ""
-		n.startReady()
-		seen := one.seen()
-		waitFor(t, patienceLimit, "files flow on", func() (bool, string) { return one.seen() > seen+50, "" })
-	}
-	toAll.stop()
-	toOne.stop()
-	nodes[0].awaitQueued(out.name, 0)
-	nodes[2].awaitQueued(single.name, 0)
-	for _, r := range readers {
-		r.check(toAll.samples.made())
-	}
-	one.check(toOne.samples.made())
-	awaitEqualTables(t, patienceLimit, nodes...)
+		for _, n := range nodes {
+			n.bin = rel.binary(t)
+		}
+		startAll(nodes...)
+		nodes[0].mustSetCluster("one", "one")
+		for _, n := range nodes {
+			for _, id := range []string{"c1", "c2", "o1", "o2"} {
+				n.awaitCollector(id)
+			}
+		}
+		awaitEqualTables(t, patienceLimit, nodes...)
+		toAll, toOne := startFlow(t, out, 19, 5*time.Millisecond), startFlow(t, single, 23, 5*time.Millisecond)
+		readers := []*reader{readInbox(t, ins[0].dir, takeSome), readInbox(t, ins[1].dir, takeSome)}
+		one := readInboxesOf(t, []string{ones[0].dir, ones[1].dir}, identifySample, takeSome)
+		for _, n := range nodes {
+			n.stop()
+			n.bin = ""
+			n.startReady()
+			seen := one.seen()
+			waitFor(t, patienceLimit, "files flow on", func() (bool, string) { return one.seen() > seen+50, "" })
+		}
+		toAll.stop()
+		toOne.stop()
+		nodes[0].awaitQueued(out.name, 0)
+		nodes[2].awaitQueued(single.name, 0)
+		for _, r := range readers {
+			r.check(toAll.samples.made())
+		}
+		one.check(toOne.samples.made())
+		awaitEqualTables(t, patienceLimit, nodes...)
+	})
 }
 
 // TestReleasedClientAndPresentMember has a client and a member of different versions
 // send to each other, and then upgrades the one that is behind.
 func TestReleasedClientAndPresentMember(t *testing.T) {
-	t.Parallel()
-	for _, behind := range []string{"client", "member"} {
-		t.Run("released "+behind, func(t *testing.T) {
-			t.Parallel()
-			w := newWorld(t)
-			member, client := w.releasedNetwork()
-			old := map[string]*node{"client": client, "member": member}[behind]
-			old.bin = releasedBinary(t)
-			member.startReady()
-			client.startReady()
-			var sent []string
-			for round := range 2 {
+	forEachRelease(t, func(t *testing.T, rel release) {
+		for _, behind := range []string{"client", "member"} {
+			t.Run("released "+behind, func(t *testing.T) {
+				t.Parallel()
+				w := newWorld(t)
+				member, client := w.releasedNetwork()
+				old := map[string]*node{"client": client, "member": member}[behind]
+				old.bin = rel.binary(t)
+				member.startReady()
+				client.startReady()
+				var sent []string
+				for round := range 2 {
+					for _, n := range []*node{member, client} {
+						waitFor(t, patienceLimit, n.name+" knows both collectors", func() (bool, string) {
+							table := n.table()
+							return len(table.Clusters["to-client"].Collectors)*len(table.Clusters["to-member"].Collectors) == 1, fmt.Sprintf("%+v", table)
+						})
+					}
+					var names []string
+					for i := range 50 {
+						names = append(names, fmt.Sprintf("round%d-%d", round, i))
+					}
+					for _, n := range []*node{member, client} {
+						w.store(n.outboxes[0], names...)
+					}
+					for _, n := range []*node{member, client} {
+						n.awaitQueued(n.name, 0)
+					}
+					sent = append(sent, names...)
+					if round == 0 {
+						old.stop()
+						old.bin = ""
+						old.startReady()
+					}
+				}
 				for _, n := range []*node{member, client} {
-					waitFor(t, patienceLimit, n.name+" knows both collectors", func() (bool, string) {
-						table := n.table()
-						return len(table.Clusters["to-client"].Collectors)*len(table.Clusters["to-member"].Collectors) == 1, fmt.Sprintf("%+v", table)
-					})
+					readInboxOf(t, n.inboxes[0].dir, identifyStored, nil).checkIDs(sent...)
 				}
-				var names []string
-				for i := range 50 {
-					names = append(names, fmt.Sprintf("round%d-%d", round, i))
-				}
-				for _, n := range []*node{member, client} {
-					w.store(n.outboxes[0], names...)
-				}
-				for _, n := range []*node{member, client} {
-					n.awaitQueued(n.name, 0)
-				}
-				sent = append(sent, names...)
-				if round == 0 {
-					old.stop()
-					old.bin = ""
-					old.startReady()
-				}
-			}
-			for _, n := range []*node{member, client} {
-				readInboxOf(t, n.inboxes[0].dir, identifyStored, nil).checkIDs(sent...)
-			}
-		})
-	}
+			})
+		}
+	})
 }
 
 // TestReleasedNodesAndLoneFiles: this uploader holds back the end of a lone file, and trusts that no collector publishes it without.
 func TestReleasedNodesAndLoneFiles(t *testing.T) {
-	t.Parallel()
-	released := releasedBinary(t)
-	for _, bins := range [][2]string{{"", released}, {released, ""}, {"", ""}} {
-		w, s := newWorld(t), newSamples(1)
-		in, out := w.inbox("c1", "json"), w.outbox("out", "json")
-		up, down := w.node("up", out), w.node("down", in)
-		up.bin, down.bin = bins[0], bins[1]
-		startAll(down, up)
-		reader, producer := readInbox(t, in.dir, takeSome), newProducer(t, out.dir, s)
-		for range 5 {
-			letInboxesRest()
-			sendWithoutAnEnd(t, in)
-			letInboxesRest()
-			producer.drop(1)
-			reader.await(patienceLimit, s.made())
-			out.awaitEmpty(patienceLimit)
+	forEachRelease(t, func(t *testing.T, rel release) {
+		released := rel.binary(t)
+		for _, bins := range [][2]string{{"", released}, {released, ""}, {"", ""}} {
+			w, s := newWorld(t), newSamples(1)
+			in, out := w.inbox("c1", "json"), w.outbox("out", "json")
+			up, down := w.node("up", out), w.node("down", in)
+			up.bin, down.bin = bins[0], bins[1]
+			startAll(down, up)
+			reader, producer := readInbox(t, in.dir, takeSome), newProducer(t, out.dir, s)
+			for range 5 {
+				letInboxesRest()
+				sendWithoutAnEnd(t, in)
+				letInboxesRest()
+				producer.drop(1)
+				reader.await(patienceLimit, s.made())
+				out.awaitEmpty(patienceLimit)
+			}
+			in.checkStage()
+			reader.check(s.made())
 		}
-		in.checkStage()
-		reader.check(s.made())
-	}
+	})
 }
 
 // sendWithoutAnEnd sends all bytes of a file but not the last chunk, and wants it refused.

@@ -10,69 +10,97 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 )
 
-var updateReleased = flag.Bool("update", false, "have the released version write its fixture anew; see testdata/released/make.sh")
+var updateReleased = flag.Bool("update", false, "rewrite the archives of the releases; see testdata/released/make.sh")
 
 // maxReleasedArchive bounds what the repository carries for the fixture, in bytes.
 const maxReleasedArchive = 300 << 10
 
-// TestReleasedFixtureIsWhole checks that the archive has everything that the
-// released version can leave behind: which of it there is depends on who was
-// quicker when it was written. With -update it is written first.
+// archivedByAll maps patterns to the minimum number of matching files in every archive.
+var archivedByAll = map[string]int{
+	"out-out/*.json":                         110, // not claimed
+	"out-marked/.relay/done/*":               1,   // a marker whose file is being claimed
+	"out-marked/*":                           3,
+	"taken-a1/*":                             80,
+	"taken-o1/one-*":                         1, // the answers were lost
+	"taken-p?/*":                             20,
+	"taken-h1/*":                             3,
+	"in-l1/.relay/stage/*":                   1, // a part of an upload
+	"in-*/.relay/ledger.db":                  4,
+	"data-member/raft/snapshots/*/state.bin": 1,
+	"data-*/node.json":                       2,
+	"data-*/table.json":                      2,
+	"data-*/collectors.json":                 2,
+}
+
+// archivedBy adds the patterns that depend on a release's outbox layout.
+var archivedBy = map[release]map[string]int{
+	firstRelease: {
+		"out-out/.relay/claimed/*.all-*":       60, // a1 has them
+		"out-out/.relay/claimed/*.both-*":      20,
+		"out-out/.relay/claimed/*.old-*":       5,
+		"out-out/.relay/claimed/@o1/*.one-*":   1,
+		"out-out/.relay/claimed/@k?/*.key-*":   40,
+		"out-out/.relay/claimed/@h[23]/*":      2, // a retried dead letter
+		"out-out/.relay/dead/*.none-dead.json": 1,
+		"out-out/.relay/dead/*.json.json":      1,
+		"out-out/.relay/dead/*.half-dead":      1,
+		"out-cut/.relay/dead/.retry.*":         1, // a retry under way
+		"out-cut/.relay/claimed/@h2/*":         1,
+		"out-marked/.relay/claimed/*":          2,
+		"out-member/.relay/claimed/*":          5,
+		"out-client/.relay/claimed/@*/*":       5,
+	},
+	secondRelease: {
+		"out-out/.relay/queues/all@a2/*.all-*":       60, // a1 has them
+		"out-out/.relay/queues/all@a2/*.both-*":      20,
+		"out-out/.relay/queues/old@*/*.old-*":        5,
+		"out-out/.relay/queues/one@o1/*.one-*":       1,
+		"out-out/.relay/queues/key@*/*.key-*":        40,
+		"out-out/.relay/queues/half@h[23]/*":         2,  // a retried dead letter
+		"out-out/.relay/shared/*":                    80, // files for several collectors
+		"out-out/.relay/dead/none@n1/*.none-dead*":   4,  // two files and their reasons
+		"out-out/.relay/dead/half@h[23]/*.half-dead": 4,
+		"out-cut/.relay/queues/half@h[23]/*":         2,
+		"out-marked/.relay/queues/*/*":               2,
+		"out-member/.relay/queues/*/*":               5,
+		"out-client/.relay/queues/*/*":               5,
+	},
+}
+
+// TestReleasedFixtureIsWhole checks that each archive contains every kind of data that its
+// release can leave behind, because the content depends on timing when the archive is
+// written. With -update, the test writes the archive first.
 func TestReleasedFixtureIsWhole(t *testing.T) {
-	t.Parallel()
-	if *updateReleased {
-		makeReleased(t)
-	}
-	info, err := os.Stat(releasedArchive)
-	if err != nil || info.Size() > maxReleasedArchive {
-		t.Fatalf("%+v, %v; want at most %d bytes", info, err, maxReleasedArchive)
-	}
-	dir := t.TempDir()
-	unpackReleased(t, dir)
-	for pattern, least := range map[string]int{
-		"out-out/*.json":                         110, // not claimed
-		"out-out/.relay/claimed/*.all-*":         60,  // a1 has them
-		"out-out/.relay/claimed/*.both-*":        20,
-		"out-out/.relay/claimed/*.old-*":         5,
-		"out-out/.relay/claimed/@o1/*.one-*":     1,
-		"out-out/.relay/claimed/@k?/*.key-*":     40,
-		"out-out/.relay/claimed/@h[23]/*":        2, // a retried dead letter
-		"out-out/.relay/dead/*.none-dead.json":   1,
-		"out-out/.relay/dead/*.json.json":        1,
-		"out-out/.relay/dead/*.half-dead":        1,
-		"out-cut/.relay/dead/.retry.*":           1, // a retry under way
-		"out-cut/.relay/claimed/@h2/*":           1,
-		"out-marked/.relay/claimed/*":            2,
-		"out-marked/.relay/done/*":               1, // a marker whose file is being claimed
-		"out-marked/*":                           3,
-		"taken-a1/*":                             80,
-		"taken-o1/one-*":                         1, // the answers were lost
-		"taken-p?/*":                             20,
-		"taken-h1/*":                             3,
-		"in-l1/.relay/stage/*":                   1, // a part of an upload
-		"in-*/.relay/ledger.db":                  4,
-		"data-member/raft/snapshots/*/state.bin": 1,
-		"data-*/node.json":                       2,
-		"data-*/table.json":                      2,
-		"data-*/collectors.json":                 2,
-		"out-member/.relay/claimed/*":            5,
-		"out-client/.relay/claimed/@*/*":         5,
-	} {
-		found, err := filepath.Glob(filepath.Join(dir, pattern))
-		if err != nil || len(found) < least {
-			t.Errorf("%s: %d, %v; want at least %d", pattern, len(found), err, least)
+	forEachRelease(t, func(t *testing.T, rel release) {
+		if *updateReleased {
+			makeReleased(t, rel)
 		}
-	}
+		info, err := os.Stat(rel.archive())
+		if err != nil || info.Size() > maxReleasedArchive {
+			t.Fatalf("%+v, %v; want at most %d bytes", info, err, maxReleasedArchive)
+		}
+		dir := t.TempDir()
+		unpackReleased(t, rel, dir)
+		for _, patterns := range []map[string]int{archivedByAll, archivedBy[rel]} {
+			for pattern, least := range patterns {
+				found, err := filepath.Glob(filepath.Join(dir, pattern))
+				if err != nil || len(found) < least {
+					t.Errorf("%s: %d, %v; want at least %d", pattern, len(found), err, least)
+				}
+			}
+		}
+	})
 }
 
 // makeReleased has the released version store all that it can, and packs it.
-func makeReleased(t *testing.T) {
-	r := newReleasedRelay(t, func(id string) []string {
+func makeReleased(t *testing.T, rel release) {
+	r := newReleasedRelay(t, rel, func(id string) []string {
 		if id == "h2" || id == "h3" || id == "n1" {
 			return []string{"max_file_size: 100"}
 		}
@@ -95,9 +123,8 @@ func makeReleased(t *testing.T) {
 	r.awaitStored(84, "a1")
 	r.awaitStored(20, "p1", "p2")
 	r.awaitStored(3, "o1")
-	awaitDead(t, up, 4)
-	r.makeCutRetry(t)
-	strict.stop()
+	awaitDead(t, up, 2+2*rel.deadLetters(2))
+	r.makeCutRetry(t, strict)
 	retry(t, up, "half-retried")
 	waitFor(t, patienceLimit, "everything is claimed", func() (bool, string) {
 		waiting := r.out.waiting()
@@ -124,10 +151,10 @@ func makeReleased(t *testing.T) {
 }
 
 // released adds a node of the released version.
-func (w *world) released(name string, spools ...any) *node {
-	w.t.Helper()
-	n := w.node(name, spools...)
-	n.bin = releasedBinary(w.t)
+func (r *releasedRelay) released(name string, spools ...any) *node {
+	r.t.Helper()
+	n := r.node(name, spools...)
+	n.bin = r.release.binary(r.t)
 	return n
 }
 
@@ -147,6 +174,14 @@ func (r *releasedRelay) awaitStored(n int, ids ...string) {
 	})
 }
 
+// deadLetters returns how many dead letters the release lists for a file that several collectors rejected.
+func (r release) deadLetters(collectors int) int {
+	if r == firstRelease {
+		return 1
+	}
+	return collectors
+}
+
 func awaitDead(t *testing.T, n *node, want int) {
 	t.Helper()
 	waitFor(t, patienceLimit, fmt.Sprintf("%d dead letters at %s", want, n.name), func() (bool, string) {
@@ -155,27 +190,34 @@ func awaitDead(t *testing.T, n *node, want int) {
 	})
 }
 
-// retry has a dead letter tried again. The node may die of it.
+// retry retries every dead letter with the given name. The node may reach a crash point.
 func retry(t *testing.T, n *node, name string) {
 	t.Helper()
-	for _, d := range listDead(t, n) {
-		if d.Name == name {
-			if status, body := n.httpDo(http.MethodPost, "/v1/dead/"+d.ID+"/retry", ""); status/100 != 2 && status != 0 {
-				t.Fatalf("retry %s: %d %s", name, status, body)
-			}
-			return
-		}
+	dead := slices.DeleteFunc(listDead(t, n), func(d deadFile) bool { return d.Name != name })
+	if len(dead) == 0 {
+		t.Fatalf("%s is not a dead letter", name)
 	}
-	t.Fatalf("%s is not dead", name)
+	// The dead letters of one file share its ID.
+	if status, body := n.httpDo(http.MethodPost, "/v1/dead/"+dead[0].ID+"/retry", ""); status/100 != 2 && status != 0 {
+		t.Fatalf("retry %s: %d %s", name, status, body)
+	}
 }
 
-// makeCutRetry ends a node when one of the two claims of a retry is made.
-func (r *releasedRelay) makeCutRetry(t *testing.T) {
+// makeCutRetry leaves a dead letter that is being retried for two collectors of the node
+// strict, which it stops. The first release dies after one of the two claims. The second
+// release has no crash point there and is killed after the retry.
+func (r *releasedRelay) makeCutRetry(t *testing.T, strict *node) {
 	n := r.node("cut", r.cut)
 	n.bin = os.Getenv("BUCKET_RELAY_RELEASED_CRASHING")
 	n.startReady()
 	r.store(r.cut, "half-cut")
-	awaitDead(t, n, 1)
+	awaitDead(t, n, r.release.deadLetters(2))
+	strict.stop()
+	if r.release != firstRelease {
+		retry(t, n, "half-cut")
+		n.kill()
+		return
+	}
 	n.stop()
 	n.startReady("BUCKET_RELAY_CRASH=U8.retry-linked")
 	retry(t, n, "half-cut")
@@ -204,7 +246,7 @@ func (r *releasedRelay) makeMarked() {
 // other, with files that either had for the other when it was gone.
 func (r *releasedRelay) makeNetwork(t *testing.T) {
 	member, client := r.releasedNetwork()
-	member.bin, client.bin = releasedBinary(t), releasedBinary(t)
+	member.bin, client.bin = r.release.binary(t), r.release.binary(t)
 	member.startReady()
 	for name, body := range releasedNetworkClusters {
 		if status, answer := member.httpDo(http.MethodPut, "/v1/clusters/"+name, body); status/100 != 2 {
@@ -233,7 +275,7 @@ func (r *releasedRelay) makeNetwork(t *testing.T) {
 }
 
 // pack writes the archive: outboxes, inboxes, what was taken from them, and the
-// data directories of the network. Hard links stay what they are.
+// data directories of the network. It preserves hard links and symbolic links.
 func (r *releasedRelay) pack() {
 	r.t.Helper()
 	var packed bytes.Buffer
@@ -265,7 +307,7 @@ func (r *releasedRelay) pack() {
 		err = z.Close()
 	}
 	if err == nil {
-		err = os.WriteFile(releasedArchive, packed.Bytes(), 0o644)
+		err = os.WriteFile(r.release.archive(), packed.Bytes(), 0o644)
 	}
 	if err != nil {
 		r.t.Fatal(err)
@@ -288,6 +330,13 @@ func packEntry(archive *tar.Writer, dir, name string, e fs.DirEntry, first map[u
 		return archive.WriteHeader(h)
 	}
 	first[inode] = name
+	if e.Type() == fs.ModeSymlink {
+		h.Typeflag = tar.TypeSymlink
+		if h.Linkname, err = os.Readlink(filepath.Join(dir, name)); err != nil {
+			return err
+		}
+		return archive.WriteHeader(h)
+	}
 	body, err := os.ReadFile(filepath.Join(dir, name))
 	if err != nil {
 		return err

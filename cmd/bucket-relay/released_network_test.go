@@ -68,51 +68,52 @@ func readStoredIdentity(t *testing.T, dir string) (id storedIdentity) {
 // network: both nodes are who they were, the table is what was agreed on, and what
 // either had for the other arrives.
 func TestReleasedNetworkIsWhole(t *testing.T) {
-	t.Parallel()
-	r := openReleasedRelay(t)
-	member, client := r.releasedNetwork()
-	nodes := []*node{member, client}
-	var want []storedIdentity
-	for _, n := range nodes {
-		want = append(want, readStoredIdentity(t, n.dataDir()))
-	}
-	for range 2 {
-		startAll(nodes...)
-		for i, n := range nodes {
-			if got := n.status(); got.NodeID != want[i].NodeID || got.NetworkID != want[i].NetworkID {
-				t.Errorf("%s is %+v, was %+v", n.name, got, want[i])
-			}
-			for j, seen := range nodes {
-				waitFor(t, patienceLimit, n.name+" knows the collector of "+seen.name, func() (bool, string) {
-					c, ok := n.collector(want[j].collector)
-					return ok && c.Port == want[j].port && c.Node == want[j].NodeID && c.Address == seen.net.ip, fmt.Sprintf("%+v", c)
-				})
-			}
-			table := n.table()
-			for name, settings := range releasedNetworkClusters {
-				var set, is map[string]any
-				if err := json.Unmarshal([]byte(settings), &set); err != nil {
-					t.Fatal(err)
+	forEachRelease(t, func(t *testing.T, rel release) {
+		r := openReleasedRelay(t, rel)
+		member, client := r.releasedNetwork()
+		nodes := []*node{member, client}
+		var want []storedIdentity
+		for _, n := range nodes {
+			want = append(want, readStoredIdentity(t, n.dataDir()))
+		}
+		for range 2 {
+			startAll(nodes...)
+			for i, n := range nodes {
+				if got := n.status(); got.NodeID != want[i].NodeID || got.NetworkID != want[i].NetworkID {
+					t.Errorf("%s is %+v, was %+v", n.name, got, want[i])
 				}
-				n.get("/v1/clusters/"+name, &is)
-				for key, value := range set {
-					if is[key] != value {
-						t.Errorf("%s: cluster %s has %s %v, was set to %v", n.name, name, key, is[key], value)
+				for j, seen := range nodes {
+					waitFor(t, patienceLimit, n.name+" knows the collector of "+seen.name, func() (bool, string) {
+						c, ok := n.collector(want[j].collector)
+						return ok && c.Port == want[j].port && c.Node == want[j].NodeID && c.Address == seen.net.ip, fmt.Sprintf("%+v", c)
+					})
+				}
+				table := n.table()
+				for name, settings := range releasedNetworkClusters {
+					var set, is map[string]any
+					if err := json.Unmarshal([]byte(settings), &set); err != nil {
+						t.Fatal(err)
+					}
+					n.get("/v1/clusters/"+name, &is)
+					for key, value := range set {
+						if is[key] != value {
+							t.Errorf("%s: cluster %s has %s %v, was set to %v", n.name, name, key, is[key], value)
+						}
 					}
 				}
+				if len(table.Clusters) != len(releasedNetworkClusters) {
+					t.Errorf("%s has clusters %+v", n.name, table.Clusters)
+				}
 			}
-			if len(table.Clusters) != len(releasedNetworkClusters) {
-				t.Errorf("%s has clusters %+v", n.name, table.Clusters)
+			for _, n := range nodes {
+				n.awaitQueued(n.name, 0)
+			}
+			for _, n := range nodes {
+				n.stop()
 			}
 		}
 		for _, n := range nodes {
-			n.awaitQueued(n.name, 0)
+			readInboxOf(t, n.inboxes[0].dir, identifyStored, nil).checkIDs(storedNames("old-")...)
 		}
-		for _, n := range nodes {
-			n.stop()
-		}
-	}
-	for _, n := range nodes {
-		readInboxOf(t, n.inboxes[0].dir, identifyStored, nil).checkIDs(storedNames("old-")...)
-	}
+	})
 }

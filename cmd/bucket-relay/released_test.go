@@ -20,17 +20,6 @@ import (
 	"time"
 )
 
-// releasedBinary returns the path of the released version. A test that needs it
-// is skipped without it.
-func releasedBinary(t testing.TB) string {
-	t.Helper()
-	bin := os.Getenv("BUCKET_RELAY_RELEASED")
-	if bin == "" {
-		t.Skip("needs the released version: BUCKET_RELAY_RELEASED=$(.ci/released)")
-	}
-	return bin
-}
-
 // command runs a command of the present version against the node and returns
 // what it printed.
 func (n *node) command(args ...string) []byte {
@@ -88,6 +77,15 @@ type recipient struct {
 	later []string // needs somebody to decide something
 }
 
+// unrouted is the number of stored files that wait for a rule. Their rule was removed after
+// they were claimed, and the first release did not store where such files were going.
+func (r *releasedRelay) unrouted() int {
+	if r.release == firstRelease {
+		return len(storedNames("old-"))
+	}
+	return 0
+}
+
 // readAll reads every inbox. more are files that the released version never had.
 func (r *releasedRelay) readAll(more ...string) []recipient {
 	with := func(names []string, groups ...string) []string {
@@ -100,6 +98,10 @@ func (r *releasedRelay) readAll(more ...string) []recipient {
 	}
 	all := with(storedOf("all-", "both-", "all-new-", "both-new-"), "all", "both")
 	retried := []string{"half-retried", "half-cut"}
+	old := recipient{r.read("x1"), storedNames("old-"), nil}
+	if r.unrouted() > 0 {
+		old.due, old.later = nil, old.due
+	}
 	return []recipient{
 		{r.read("a1"), all, nil},
 		{r.read("a2"), all, nil},
@@ -110,7 +112,7 @@ func (r *releasedRelay) readAll(more ...string) []recipient {
 		{r.read("h2"), retried, []string{"half-dead"}},
 		{r.read("h3"), retried, []string{"half-dead"}},
 		{r.read("n1"), nil, []string{"none-dead", "none-dead.json"}},
-		{r.read("x1"), nil, storedNames("old-")},
+		old,
 		{r.read("d1"), []string{"mark-claimed", "mark-cut", "mark-ready"}, []string{"mark-unfinished"}},
 	}
 }
@@ -130,109 +132,113 @@ func awaitPending(t *testing.T, readers []recipient) {
 // released one left, with everything that can wait in them. Each collector gets
 // what waits for it, once, and nothing that it had.
 func TestReleasedOutboxIsDelivered(t *testing.T) {
-	t.Parallel()
-	r := openReleasedRelay(t)
-	up, there, back := r.nodes()
-	startAll(there, back)
-	up.startReady()
-	r.checkDelivered(t, up)
+	forEachRelease(t, func(t *testing.T, rel release) {
+		r := openReleasedRelay(t, rel)
+		up, there, back := r.nodes()
+		startAll(there, back)
+		up.startReady()
+		r.checkDelivered(t, up)
+	})
 }
 
 // TestReleasedOutboxIsDeliveredInSpiteOfKills kills this version while it opens
 // those outboxes for the first time, over and over: first while some of the
 // collectors are there, then while all are.
 func TestReleasedOutboxIsDeliveredInSpiteOfKills(t *testing.T) {
-	t.Parallel()
-	r := openReleasedRelay(t)
-	up, there, back := r.nodes()
-	there.startReady()
-	k := &killer{t: t, rng: rand.New(rand.NewPCG(seedOf(t), 2))}
-	up.start()
-	for i := range 16 {
-		if i == 8 {
-			back.startReady()
+	forEachRelease(t, func(t *testing.T, rel release) {
+		r := openReleasedRelay(t, rel)
+		up, there, back := r.nodes()
+		there.startReady()
+		k := &killer{t: t, rng: rand.New(rand.NewPCG(seedOf(t), 2))}
+		up.start()
+		for i := range 16 {
+			if i == 8 {
+				back.startReady()
+			}
+			k.pause(time.Duration(k.rng.IntN(100_000)) * time.Microsecond)
+			up.kill()
+			up.restart()
 		}
-		k.pause(time.Duration(k.rng.IntN(100_000)) * time.Microsecond)
-		up.kill()
-		up.restart()
-	}
-	up.awaitReady()
-	r.checkDelivered(t, up)
+		up.awaitReady()
+		r.checkDelivered(t, up)
+	})
 }
 
 // TestReleasedVersionAfterThisOne starts the released version over outboxes that this one
 // has opened, as somebody does who goes back. It delivers everything, or it refuses to
 // start; it never goes on with a part.
 func TestReleasedVersionAfterThisOne(t *testing.T) {
-	t.Parallel()
-	released := releasedBinary(t)
-	r := openReleasedRelay(t)
-	up, there, back := r.nodes()
-	there.startReady()
-	up.startReady()
-	r.store(r.out, "all-late", "one-late", "key-1-late", "both-late")
-	waitFor(t, patienceLimit, "the new files are taken", func() (bool, string) {
-		waiting := r.out.waiting()
-		return len(waiting) == 0, fmt.Sprintf("%q", waiting)
-	})
-	up.stop()
-	back.startReady()
-	up.bin = released
-	up.start()
-	waitFor(t, patienceLimit, "the released version is ready or refuses", func() (bool, string) {
-		status, body := up.httpGet("/readyz")
-		return status == http.StatusOK || !up.running(), body
-	})
-	if !up.running() {
-		t.Logf("refused: %s", up.tail())
-		if up.state.ExitCode() == 0 {
-			t.Error("it refused without an error")
-		}
-		up.bin = ""
+	forEachRelease(t, func(t *testing.T, rel release) {
+		released := rel.binary(t)
+		r := openReleasedRelay(t, rel)
+		up, there, back := r.nodes()
+		there.startReady()
 		up.startReady()
-	}
-	r.checkDelivered(t, up, "all-late", "one-late", "key-1-late", "both-late")
+		r.store(r.out, "all-late", "one-late", "key-1-late", "both-late")
+		waitFor(t, patienceLimit, "the new files are taken", func() (bool, string) {
+			waiting := r.out.waiting()
+			return len(waiting) == 0, fmt.Sprintf("%q", waiting)
+		})
+		up.stop()
+		back.startReady()
+		up.bin = released
+		up.start()
+		waitFor(t, patienceLimit, "the released version is ready or refuses", func() (bool, string) {
+			status, body := up.httpGet("/readyz")
+			return status == http.StatusOK || !up.running(), body
+		})
+		if !up.running() {
+			t.Logf("refused: %s", up.tail())
+			if up.state.ExitCode() == 0 {
+				t.Error("it refused without an error")
+			}
+			up.bin = ""
+			up.startReady()
+		}
+		r.checkDelivered(t, up, "all-late", "one-late", "key-1-late", "both-late")
+	})
 }
 
 // TestReleasedClaimsComeFirst has one collector take one file at a time. The released
 // version kept the order of its files that far: what it had claimed comes before what
 // it had not.
 func TestReleasedClaimsComeFirst(t *testing.T) {
-	t.Parallel()
-	r := openReleasedRelay(t)
-	up, there, _ := r.nodes()
-	there.startReady()
-	claimed, later := storedOf("all-", "both-"), storedOf("all-new-", "both-new-")
-	var mu sync.Mutex
-	var order []string
-	r.ins["a2"].listed.port = serveHTTP(t, http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
-		if q.Method != http.MethodPut {
-			w.WriteHeader(http.StatusBadRequest) // as Node.js does for methods that it does not know
-			return
-		}
-		_, _ = io.Copy(io.Discard, q.Body)
+	forEachRelease(t, func(t *testing.T, rel release) {
+		r := openReleasedRelay(t, rel)
+		up, there, _ := r.nodes()
+		there.startReady()
+		claimed, later := storedOf("all-", "both-"), storedOf("all-new-", "both-new-")
+		var mu sync.Mutex
+		var order []string
+		r.ins["a2"].listed.port = serveHTTP(t, http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
+			if q.Method != http.MethodPut {
+				w.WriteHeader(http.StatusBadRequest) // as Node.js does for methods that it does not know
+				return
+			}
+			_, _ = io.Copy(io.Discard, q.Body)
+			mu.Lock()
+			defer mu.Unlock()
+			name := strings.TrimPrefix(q.RequestURI, "/")
+			if plain, err := url.PathUnescape(name); err == nil && slices.Contains(claimed, plain) {
+				name = plain // one that the original's programs could not hand over is escaped
+			}
+			order = append(order, name)
+			_, _ = io.WriteString(w, "success") // as the original's collector does
+		}))
+		r.out.options = append(r.out.options, "max_conn: 1")
+		up.startReady()
+		waitFor(t, patienceLimit, "all files", func() (bool, string) {
+			mu.Lock()
+			defer mu.Unlock()
+			return len(order) >= len(claimed)+len(later), fmt.Sprintf("%d of %d", len(order), len(claimed)+len(later))
+		})
 		mu.Lock()
 		defer mu.Unlock()
-		name := strings.TrimPrefix(q.RequestURI, "/")
-		if plain, err := url.PathUnescape(name); err == nil && slices.Contains(claimed, plain) {
-			name = plain // one that the original's programs could not hand over is escaped
+		first := slices.Sorted(slices.Values(order[:len(claimed)]))
+		if slices.Sort(claimed); !slices.Equal(first, claimed) {
+			t.Errorf("the first %d files were %q", len(claimed), order[:len(claimed)])
 		}
-		order = append(order, name)
-		_, _ = io.WriteString(w, "success") // as the original's collector does
-	}))
-	r.out.options = append(r.out.options, "max_conn: 1")
-	up.startReady()
-	waitFor(t, patienceLimit, "all files", func() (bool, string) {
-		mu.Lock()
-		defer mu.Unlock()
-		return len(order) >= len(claimed)+len(later), fmt.Sprintf("%d of %d", len(order), len(claimed)+len(later))
 	})
-	mu.Lock()
-	defer mu.Unlock()
-	first := slices.Sorted(slices.Values(order[:len(claimed)]))
-	if slices.Sort(claimed); !slices.Equal(first, claimed) {
-		t.Errorf("the first %d files were %q", len(claimed), order[:len(claimed)])
-	}
 }
 
 // checkDelivered checks all that becomes of the stored files: what waits arrives, and
@@ -242,7 +248,7 @@ func (r *releasedRelay) checkDelivered(t *testing.T, up *node, more ...string) {
 	t.Helper()
 	readers := r.readAll(more...)
 	awaitPending(t, readers)
-	unrouted := len(storedNames("old-"))
+	unrouted := r.unrouted()
 	left := up.awaitQueued("out", unrouted)
 	shown := 0
 	for _, w := range left.Waiting {
@@ -255,7 +261,7 @@ func (r *releasedRelay) checkDelivered(t *testing.T, up *node, more ...string) {
 	}
 	up.awaitQueued("marked", 1)
 	up.awaitQueued("cut", 0)
-	checkReleasedDead(t, up)
+	checkReleasedDead(t, r.release, up)
 	for _, reader := range readers {
 		if seen := reader.seen(); seen != len(reader.due) {
 			t.Errorf("%s has %d files, want %d", reader.what(), seen, len(reader.due))
@@ -283,7 +289,7 @@ func (r *releasedRelay) checkDelivered(t *testing.T, up *node, more ...string) {
 }
 
 // checkReleasedDead compares the dead letters with what the released version wrote down.
-func checkReleasedDead(t *testing.T, up *node) {
+func checkReleasedDead(t *testing.T, rel release, up *node) {
 	t.Helper()
 	var got struct {
 		Dead []struct {
@@ -299,12 +305,17 @@ func checkReleasedDead(t *testing.T, up *node) {
 	}
 	var listed []string
 	for _, d := range got.Dead {
-		listed = append(listed, d.Name)
 		cluster, _, _ := strings.Cut(d.Name, "-")
 		var delivered []string
 		owed := []string{"n1"}
-		if cluster == "half" {
+		switch {
+		case cluster == "half" && rel == firstRelease:
 			delivered, owed = []string{"h1"}, []string{"h2", "h3"}
+		case cluster == "half": // one dead letter per collector
+			owed = []string{d.Collector}
+		}
+		for _, id := range d.Owed {
+			listed = append(listed, d.Name+" for "+id)
 		}
 		slices.Sort(d.Owed)
 		if d.Spool != "out" || d.Code != "too-large" || d.Reason == "" || !slices.Contains(owed, d.Collector) || d.Cluster != cluster ||
@@ -314,7 +325,7 @@ func checkReleasedDead(t *testing.T, up *node) {
 		}
 	}
 	slices.Sort(listed)
-	if want := []string{"half-dead", "none-dead", "none-dead.json"}; !slices.Equal(listed, want) {
+	if want := []string{"half-dead for h2", "half-dead for h3", "none-dead for n1", "none-dead.json for n1"}; !slices.Equal(listed, want) {
 		t.Errorf("dead letters %q, want %q", listed, want)
 	}
 }
@@ -378,52 +389,53 @@ func (in *inbox) request(method, name string, header map[string]string, body []b
 // TestReleasedLedgerIsWhole sends a collector items that it had from the
 // released version, and the rest of one that was cut.
 func TestReleasedLedgerIsWhole(t *testing.T) {
-	t.Parallel()
-	r := openReleasedRelay(t)
-	in := r.ins["l1"]
-	down := r.node("down", in)
-	for range 2 {
-		down.startReady()
-		for _, item := range []struct {
-			key, name string
-			settled   bool
-		}{
-			{ledgerDelivered, "delivered", false},
-			{ledgerSettled, "settled", true},
-			{ledgerMarking, "marking", false},
-		} {
-			status, _, body := in.request(http.MethodPut, item.name, map[string]string{"Idempotency-Key": item.key}, storedBody(item.name))
-			var receipt struct {
-				ID      string
-				Settled bool
+	forEachRelease(t, func(t *testing.T, rel release) {
+		r := openReleasedRelay(t, rel)
+		in := r.ins["l1"]
+		down := r.node("down", in)
+		for range 2 {
+			down.startReady()
+			for _, item := range []struct {
+				key, name string
+				settled   bool
+			}{
+				{ledgerDelivered, "delivered", false},
+				{ledgerSettled, "settled", true},
+				{ledgerMarking, "marking", false},
+			} {
+				status, _, body := in.request(http.MethodPut, item.name, map[string]string{"Idempotency-Key": item.key}, storedBody(item.name))
+				var receipt struct {
+					ID      string
+					Settled bool
+				}
+				if err := json.Unmarshal([]byte(body), &receipt); err != nil || status != http.StatusOK ||
+					receipt.ID != item.key || receipt.Settled != item.settled {
+					t.Errorf("%s again: %d %s, want 200 and settled %v", item.name, status, body, item.settled)
+				}
 			}
-			if err := json.Unmarshal([]byte(body), &receipt); err != nil || status != http.StatusOK ||
-				receipt.ID != item.key || receipt.Settled != item.settled {
-				t.Errorf("%s again: %d %s, want 200 and settled %v", item.name, status, body, item.settled)
-			}
+			down.stop()
 		}
-		down.stop()
-	}
-	if names, err := listNames(in.dir); err != nil || len(names) != 1 {
-		t.Errorf("published again: %q, %v", names, err)
-	}
+		if names, err := listNames(in.dir); err != nil || len(names) != 1 {
+			t.Errorf("published again: %q, %v", names, err)
+		}
 
-	down.startReady()
-	key := map[string]string{"Idempotency-Key": ledgerPart}
-	if status, header, _ := in.request(http.MethodHead, "part", key, nil); status != http.StatusNoContent || header.Get("Upload-Offset") != fmt.Sprint(ledgerPartSize) {
-		t.Errorf("the part: %d %v", status, header)
-	}
-	key["Upload-Offset"], key["Upload-Complete"], key["Content-Type"] = fmt.Sprint(ledgerPartSize), "?1", "application/partial-upload"
-	whole := append(make([]byte, ledgerPartSize), "hello"...)
-	sum := sha256.Sum256(whole)
-	key["Repr-Digest"] = "sha-256=:" + base64.StdEncoding.EncodeToString(sum[:]) + ":" // or the part is not believed
-	if status, _, body := in.request(http.MethodPatch, "part", key, []byte("hello")); status != http.StatusCreated {
-		t.Errorf("the rest: %d %s", status, body)
-	}
-	if body, err := os.ReadFile(filepath.Join(in.dir, "part")); err != nil || !bytes.Equal(body, whole) {
-		t.Errorf("%d bytes published, %v", len(body), err)
-	}
-	in.checkStage()
+		down.startReady()
+		key := map[string]string{"Idempotency-Key": ledgerPart}
+		if status, header, _ := in.request(http.MethodHead, "part", key, nil); status != http.StatusNoContent || header.Get("Upload-Offset") != fmt.Sprint(ledgerPartSize) {
+			t.Errorf("the part: %d %v", status, header)
+		}
+		key["Upload-Offset"], key["Upload-Complete"], key["Content-Type"] = fmt.Sprint(ledgerPartSize), "?1", "application/partial-upload"
+		whole := append(make([]byte, ledgerPartSize), "hello"...)
+		sum := sha256.Sum256(whole)
+		key["Repr-Digest"] = "sha-256=:" + base64.StdEncoding.EncodeToString(sum[:]) + ":" // or the part is not believed
+		if status, _, body := in.request(http.MethodPatch, "part", key, []byte("hello")); status != http.StatusCreated {
+			t.Errorf("the rest: %d %s", status, body)
+		}
+		if body, err := os.ReadFile(filepath.Join(in.dir, "part")); err != nil || !bytes.Equal(body, whole) {
+			t.Errorf("%d bytes published, %v", len(body), err)
+		}
+		in.checkStage()
+	})
 }
 
 // TestReleasedVersionAfterARowWasWrittenAhead goes back to the released version after a kill, and

@@ -14,18 +14,15 @@ import (
 	"testing"
 )
 
-// What the released version left on disk, in four files:
+// The tests of data that a release left on disk are in these files:
 //
-//   - testdata/released/relay.tar.gz is what its nodes stored;
-//   - released_make_test.go has those nodes store it, with -update;
-//   - released_world_test.go says which files they were given, and unpacks it;
-//   - released_test.go starts the present version over it.
+//   - testdata/released/<release>.tar.gz holds what the nodes of a release stored;
+//   - released_make_linux_test.go writes those archives, with -update;
+//   - released_world_test.go lists the files that the nodes were given, and unpacks an archive;
+//   - released_test.go and released_network_test.go start the present version on that data.
 //
-// They look at what arrives and at what a node says of itself, never at how an
-// outbox is laid out: that may change, and what is stored must open all the same.
-
-// releasedArchive is unpacked into the directory of a world.
-const releasedArchive = "testdata/released/relay.tar.gz"
+// The tests check what arrives and what a node reports. They do not depend on the present
+// layout of an outbox, which may change.
 
 // worldMark stands in the archive for the directory of the world.
 const worldMark = "@world@"
@@ -35,10 +32,11 @@ const worldMark = "@world@"
 // lies in taken-<collector>.
 type releasedRelay struct {
 	*world
-	out    *outbox // of most files
-	marked *outbox // ready: done-file
-	cut    *outbox // its node died while it retried a dead letter
-	ins    map[string]*inbox
+	release release // stored the data
+	out     *outbox // of most files
+	marked  *outbox // ready: done-file
+	cut     *outbox // its node died during or just after the retry of a dead letter
+	ins     map[string]*inbox
 }
 
 // The collectors by cluster. Of "all", a1 was there and a2 was not; o1 lost its answers,
@@ -67,9 +65,9 @@ const releasedRules = `{ match: '^all-', cluster: all }, { match: '^one-', clust
 const oldRule = `{ match: '^old-', cluster: old }`
 
 // newReleasedRelay lays out the relay, without any node.
-func newReleasedRelay(t testing.TB, options func(id string) []string) *releasedRelay {
+func newReleasedRelay(t testing.TB, rel release, options func(id string) []string) *releasedRelay {
 	t.Helper()
-	r := &releasedRelay{world: newWorld(t), ins: map[string]*inbox{}}
+	r := &releasedRelay{world: newWorld(t), release: rel, ins: map[string]*inbox{}}
 	for _, c := range releasedClusters {
 		r.cluster(c.name, c.mode...)
 		for _, id := range c.members {
@@ -84,10 +82,10 @@ func newReleasedRelay(t testing.TB, options func(id string) []string) *releasedR
 }
 
 // openReleasedRelay unpacks the relay.
-func openReleasedRelay(t testing.TB) *releasedRelay {
+func openReleasedRelay(t testing.TB, rel release) *releasedRelay {
 	t.Helper()
-	r := newReleasedRelay(t, func(string) []string { return nil })
-	unpackReleased(t, r.dir)
+	r := newReleasedRelay(t, rel, func(string) []string { return nil })
+	unpackReleased(t, rel, r.dir)
 	return r
 }
 
@@ -167,12 +165,12 @@ func (w *world) store(out *outbox, names ...string) {
 }
 
 // unpackReleased unpacks the archive into the directory of a world.
-func unpackReleased(t testing.TB, dir string) {
+func unpackReleased(t testing.TB, rel release, dir string) {
 	t.Helper()
-	if runtime.GOOS == "windows" {
-		t.Skip("what was stored on Linux")
+	if runtime.GOOS == "windows" || runtime.GOOS != "linux" && rel != firstRelease {
+		t.Skip("the archive was written on Linux") // later releases need os.Link to link a symbolic link itself
 	}
-	f, err := os.Open(releasedArchive)
+	f, err := os.Open(rel.archive())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -190,12 +188,12 @@ func unpackReleased(t testing.TB, dir string) {
 			err = unpackEntry(dir, h, archive)
 		}
 		if err != nil {
-			t.Fatalf("%s: %v", releasedArchive, err)
+			t.Fatalf("%s: %v", rel.archive(), err)
 		}
 	}
 }
 
-// unpackEntry makes one file, directory or hard link.
+// unpackEntry makes one file, directory or link.
 func unpackEntry(dir string, h *tar.Header, content io.Reader) error {
 	if !filepath.IsLocal(h.Name) {
 		return fmt.Errorf("%q leads elsewhere", h.Name)
@@ -204,6 +202,8 @@ func unpackEntry(dir string, h *tar.Header, content io.Reader) error {
 	switch h.Typeflag {
 	case tar.TypeDir:
 		return os.MkdirAll(path, 0o750)
+	case tar.TypeSymlink:
+		return os.Symlink(h.Linkname, path)
 	case tar.TypeLink:
 		return os.Link(filepath.Join(dir, h.Linkname), path)
 	}
