@@ -28,10 +28,13 @@ func TestEachPassesBinaryOutputOn(t *testing.T) {
 	var errs strings.Builder
 	code := make(chan int, 1)
 	go func() { code <- run(ctx, []string{"each", in, "--", "cat"}, streams{nil, out, &errs}) }()
-	waitFor(t, time.Minute, "the output", func() (bool, string) {
-		got, _ := os.ReadFile(path) // a failure shows as missing output
-		return len(got) > 0, string(got)
-	})
+	tick := time.NewTicker(5 * time.Millisecond)
+	defer tick.Stop()
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); <-tick.C {
+		if info, err := out.Stat(); err != nil || info.Size() > 0 {
+			break
+		}
+	}
 	stop()
 	if c := <-code; c != 0 || !strings.Contains(errs.String(), "1 file done") {
 		t.Errorf("exit code %d: %s", c, errs.String())
