@@ -54,7 +54,7 @@ func (o *outboxes) open(ctx context.Context, c config.Uploader) (*uploaderRole, 
 		Dir:     c.Spool, Archive: c.Archive, MaxAge: c.MaxAge, Logger: log,
 		Config: intake.Config{
 			Ready: intake.Readiness(c.Ready), Settle: c.Settle, SettleUnseen: c.SettleUnseen(),
-			Subdirectories: c.Subdirectories, Watch: c.Watch, Moved: o.signal,
+			Subdirectories: c.Subdirectories, Ignore: c.Ignore, Watch: c.Watch, Scheduled: !c.Watch, Moved: o.signal,
 		},
 	})
 	if err != nil {
@@ -238,16 +238,27 @@ func outboxTroubles(s httpapi.Spool, full bool, queues []httpapi.Queue) (ts []tr
 	return ts
 }
 
-// judgedFiles says how files stand that stay in an outbox for one reason.
+// intendedReasons are the reasons of files that the configuration leaves in the outbox on purpose.
+var intendedReasons = []string{delivery.ReasonFilter, routing.ReasonNoCluster, intake.Ignored}
+
+// meantToStay counts the files that have one of the intendedReasons.
+func meantToStay(st outbox.Stats) (n int) {
+	for _, reason := range intendedReasons {
+		n += st.Waiting[reason].N
+	}
+	return n
+}
+
+// judgedFiles returns the status and the remedy for the files that stay in an outbox for one reason.
 func judgedFiles(reason string, c intake.Count, rejected bool) httpapi.Waiting {
 	w := httpapi.Waiting{Reason: reason, Files: c.N, Sample: c.Sample, Status: httpapi.StatusOK, Since: known(c.Oldest)}
 	remedy := intake.Remedy(reason, rejected)
 	switch {
-	case reason == delivery.ReasonFilter: // as it is meant to be
+	case slices.Contains(intendedReasons, reason), reason == intake.Scheduled:
 	case remedy != "":
 		w.Status, w.Remedy = httpapi.StatusStuck, remedy
 	case w.Since != nil && time.Since(*w.Since) >= writingTime:
-		w.Status, w.Remedy = httpapi.StatusWaiting, "if it lasts, see to the program that writes them"
+		w.Status, w.Remedy = httpapi.StatusWaiting, "if this lasts, check the program that writes them"
 	}
 	return w
 }

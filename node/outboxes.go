@@ -124,7 +124,7 @@ func (o *outboxes) schedule(c config.Uploader) error {
 func (o *outboxes) rescan(path string) {
 	for _, r := range o.all() {
 		if r.cfg.Spool == path {
-			r.uploader.Rescan()
+			r.outbox.ScanOnSchedule()
 		}
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/delivery"
 )
 
 // changeTime is how long the requests under way of an outbox may hold up a reload. What is cut then
@@ -91,7 +90,7 @@ func (o *outboxes) drop(r *uploaderRole) []string {
 	} else {
 		o.dropFormer(r)
 	}
-	files := st.Ahead + st.Claimed + st.Dead - st.Waiting[delivery.ReasonFilter].N
+	files := st.Ahead + st.Claimed + st.Dead - meantToStay(st)
 	if files <= 0 {
 		return nil
 	}

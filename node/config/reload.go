@@ -78,10 +78,13 @@ func (h HTTPS) chain() [][]byte {
 	return h.Certificate.Certificate
 }
 
-// SameButRules reports whether two outboxes differ in nothing but what says which files go where. That
-// is put in place at once; anything else takes an outbox that is opened anew.
+// SameButRules reports whether two outboxes differ only in nexthop, filter and final_names. A reload
+// applies those at once. Any other change closes the outbox and opens it again.
 func (u Uploader) SameButRules(v Uploader) bool {
-	u.Nexthop, u.Filter, u.FinalNames = v.Nexthop, v.Filter, v.FinalNames
+	if expression(u.Ignore) != expression(v.Ignore) {
+		return false
+	}
+	u.Nexthop, u.Filter, u.FinalNames, u.Ignore = v.Nexthop, v.Filter, v.FinalNames, v.Ignore
 	return reflect.DeepEqual(u, v)
 }
 
@@ -107,7 +110,7 @@ type role struct {
 func (c Config) outboxes() (all []role) {
 	for _, u := range c.Uploaders {
 		all = append(all, role{u.Spool, []value{
-			{"name", u.Name}, {"nexthop", u.Nexthop.String()}, {"filter", expression(u.Filter)}, {"final_names", expression(u.FinalNames)},
+			{"name", u.Name}, {"nexthop", u.Nexthop.String()}, {"filter", expression(u.Filter)}, {"ignore", expression(u.Ignore)}, {"final_names", expression(u.FinalNames)},
 			{"ready", u.Ready}, {"settle", u.Settle}, {"after", u.Archive}, {"keep", u.Keep}, {"max_age", u.MaxAge}, {"rate", u.Rate},
 			{"subdirectories", u.Subdirectories}, {"watch", u.Watch}, {"cron_time", u.CronTime}, {"max_conn", u.MaxConn}, {"window", u.Window},
 		}})

@@ -132,6 +132,9 @@ func explainWhole(t fsm.Table, u Uploader, f routing.FileFacts) Route {
 
 // notTaken says why an outbox leaves a name alone before any rule is asked.
 func notTaken(u Uploader, name string) string {
+	if intake.Ignores(u.Ignore, name, false) {
+		return intake.Ignored
+	}
 	if err := checkName(u, name); err != nil {
 		return err.Error()
 	}
@@ -155,7 +158,8 @@ func checkName(u Uploader, name string) error {
 // awaitsRename says why an outbox waits for another name when a file was written
 // there under this one, or "".
 func awaitsRename(u Uploader, name string) string {
-	if u.Ready == string(intake.DoneFile) || checkName(u, name) != nil || !routing.AwaitsRename(name, u.Filter, u.FinalNames) {
+	if u.Ready == string(intake.DoneFile) || checkName(u, name) != nil || intake.Ignores(u.Ignore, name, false) ||
+		!routing.AwaitsRename(name, u.Filter, u.FinalNames) {
 		return ""
 	}
 	return fmt.Sprintf("names that end in %s are those of unfinished uploads, and wait to be renamed unless the file was renamed in; "+

@@ -26,8 +26,8 @@ type Uploader struct {
 	// CronTime is when the outbox is scanned in any case, for ParseCron. The
 	// default is every ten seconds.
 	CronTime string
-	// Watch also takes files as they appear, without waiting for the schedule.
-	// The default is true.
+	// Watch takes files as they appear. Without it, files leave only at CronTime, not
+	// on a start or reload. The default is true.
 	Watch bool
 	// MaxConn is how many requests to one collector may be under way at a time,
 	// 1–1000. The default is 30. How many are worth it is found out.
@@ -35,6 +35,9 @@ type Uploader struct {
 	// Filter leaves alone what does not match; nil takes every name. A reload may
 	// replace it.
 	Filter *regexp.Regexp
+	// Ignore matches the paths of files and directories that the node neither sends nor
+	// reports; nil matches none. See intake.Ignores.
+	Ignore *regexp.Regexp
 	// FinalNames matches names that look like those of unfinished uploads (see
 	// spool.UnfinishedEnding) and are final. Other such files wait to be renamed when
 	// they were written in place; nil, the default, has them all wait. A reload may
@@ -102,6 +105,7 @@ func (f fileReader) uploaders(n ast.Node, path string) {
 			field{"watch", f.boolean(&u.Watch)},
 			field{"max_conn", f.whole(&u.MaxConn)},
 			field{"filter", f.regexp(&u.Filter)},
+			field{"ignore", f.regexp(&u.Ignore)},
 			field{"final_names", f.regexp(&u.FinalNames)},
 			field{"nexthop", f.nexthop(&u.Nexthop)},
 			field{"after", f.after(&u)},
@@ -139,6 +143,9 @@ func (c Config) checkUploader(ps *Problems, i int) {
 	}
 	if _, err := ParseCron(u.CronTime); err != nil {
 		k.problem("cron_time", `write six fields, second first, in UTC: "*/10 * * * * *"`, "cron_time %s: %v", quote(u.CronTime), err)
+	}
+	if u.Ignore != nil && u.Ignore.String() == "" {
+		k.problem("ignore", "write a pattern, or leave it out", "ignore is empty, which matches every file")
 	}
 	k.oneOf("ready", u.Ready, "auto", "done-file", "quiet", "rename")
 	k.within("max_conn", u.MaxConn, 1, 1000)

@@ -191,7 +191,7 @@ func (o *Outbox) enterQueues(c *claims, f *claim) bool {
 		return false
 	}
 	if !c.again {
-		o.finder.Taken(f.File)
+		o.finder.Claiming(f.File)
 	}
 	return true
 }
@@ -323,10 +323,8 @@ func (o *Outbox) moveBodies(c *claims) error {
 func (o *Outbox) lookAtClaims(c *claims) {
 	c.files = slices.DeleteFunc(c.files, func(f *claim) bool {
 		why, err := o.checkClaim(f)
-		if why == "" && err == nil {
-			return false
-		}
-		if !o.giveBack(f, why, err) {
+		if why == "" && err == nil || !o.giveBack(f, why, err) {
+			o.finder.Kept(f.File)
 			return false
 		}
 		c.back = append(c.back, f)

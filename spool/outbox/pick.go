@@ -59,6 +59,9 @@ func (o *Outbox) Pick(ctx context.Context, max int, admit func(intake.File) inta
 	return more, errors.Join(err, o.claim(files))
 }
 
+// ScanOnSchedule is Rescan at a scheduled time. See [intake.Finder.ScanOnSchedule].
+func (o *Outbox) ScanOnSchedule() { o.finder.ScanOnSchedule() }
+
 // Quiet reports whether every file in the outbox itself was looked at since it changed.
 func (o *Outbox) Quiet() bool {
 	o.picking.Lock()

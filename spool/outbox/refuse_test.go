@@ -59,7 +59,7 @@ func TestRefusedFilesStayWithAReason(t *testing.T) {
 				t.Errorf("rejected %q: %d, want %d", reason, s.Rejected[reason].N, want)
 			}
 		}
-		if len(s.Rejected) != 7 {
+		if len(s.Rejected) != 6 {
 			t.Errorf("rejected %+v", s.Rejected)
 		}
 		if s.Waiting["no cluster"].N != 3 || s.Waiting["no cluster"].Sample != "filtered" ||

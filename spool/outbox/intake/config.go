@@ -1,6 +1,9 @@
 package intake
 
-import "time"
+import (
+	"regexp"
+	"time"
+)
 
 // Readiness says how a finished file is told from one that is still being written.
 type Readiness string
@@ -46,6 +49,10 @@ type Config struct {
 	// Watch asks for events of the file system (Linux). Without them only
 	// Rescan finds files.
 	Watch bool
+	// Scheduled takes files only after ScanOnSchedule. Other passes count them.
+	Scheduled bool
+	// Ignore matches entries that are neither taken nor counted; see Ignores. It may be nil.
+	Ignore *regexp.Regexp
 	// Moved, if any, is called when the directory got another name, where Watch works.
 	// It must return at once.
 	Moved func()

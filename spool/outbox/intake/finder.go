@@ -6,6 +6,8 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -40,6 +42,7 @@ type File struct {
 	// credit is how long the file had been unchanged before since, according to its ctime.
 	credit  time.Duration
 	wasOpen bool // the last check found a writer
+	retried bool // its note is kept until the claim succeeds
 	looks   int  // since the last event
 }
 
@@ -57,6 +60,7 @@ type Finder struct {
 	log      *slog.Logger
 	wake     chan struct{}
 	wantPass atomic.Bool
+	wantTake atomic.Bool // the next pass is a scheduled one
 	events   eventQueue
 	notes    notes
 	watch    *watcher // nil without events
@@ -64,9 +68,10 @@ type Finder struct {
 	opens    *openFiles // nil where leases work for every file, and without events
 	clock    fileClock
 
-	pass     *pass // nil between passes
-	observed observedSet
-	timer    *time.Timer // wakes when the first observed file is due; nil until needed
+	pass      *pass     // nil between passes
+	recountAt time.Time // of a Scheduled directory; zero when no count is planned
+	observed  observedSet
+	timer     *time.Timer // wakes when the first observed file is due; nil until needed
 	// returned are the inodes of files that were put back: the event of that is no news.
 	returned map[string]uint64
 }
@@ -122,6 +127,11 @@ func (f *Finder) Stats() Stats { return f.notes.stats(time.Now()) }
 // Why tells why a file is not taken, in words as [Remedy] knows them, and since when it has been like
 // that; "" when it was taken, or when nobody has looked at it yet. Among very many files it may not be known.
 func (f *Finder) Why(name string) (words string, rejected bool, since time.Time) {
+	if filepath.IsLocal(name) && f.ignores(name, false) {
+		if _, err := os.Lstat(filepath.Join(f.dir.Path(), name)); err == nil {
+			return Ignored, false, time.Time{}
+		}
+	}
 	why, since := f.notes.of(name)
 	return why.words, why.rejected, since
 }
@@ -162,6 +172,7 @@ func (f *Finder) Find(ctx context.Context, max int, admit func(File) File) (read
 		f.wantPass.Store(true)
 		f.observed.distrust()
 	}
+	f.followSchedule()
 	// A quarter is kept for the pass, so that a busy producer does not starve
 	// what lies there from before.
 	if f.pass != nil || f.wantPass.Load() {
@@ -187,7 +198,7 @@ func (f *Finder) more() bool {
 // Arm has Wake signal when the first observed file is due, or at another time if that is sooner
 // and not zero. With nothing to wait for no timer runs.
 func (f *Finder) Arm(other time.Time) {
-	due := earlier(f.observed.next(), other)
+	due := earlier(earlier(f.observed.next(), f.recountAt), other)
 	switch {
 	case due.IsZero() && f.timer != nil:
 		f.timer.Stop()
@@ -243,11 +254,11 @@ func (f *Finder) subject(name string) (subject string, isDone bool) {
 
 // look decides about one name: it becomes ready, or is observed, or stays.
 func (f *Finder) look(r *round, name string, movedIn bool) {
-	if _, twice := r.names[name]; twice || silentName(name) {
+	if _, twice := r.names[name]; twice || silentName(name) || f.ignores(name, false) {
 		return
 	}
 	st, err := f.dir.Stat(name)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || st.Mode.IsDir() && f.ignores(name, true) {
 		f.forget(name)
 		return
 	}
@@ -255,9 +266,12 @@ func (f *Finder) look(r *round, name string, movedIn bool) {
 		f.leave(r, name, st, why)
 		return
 	}
-	if movedIn && f.returned[name] == st.Ino {
+	if ino, back := f.returned[name]; back && movedIn {
 		delete(f.returned, name)
-		return
+		if ino == st.Ino {
+			return
+		}
+		movedIn = false // on some file systems a rename changes the inode number
 	}
 	to := r.admit(File{Name: name, Stat: st})
 	awaitsRename := !movedIn && !to.Final && f.cfg.Ready != DoneFile && spool.UnfinishedEnding(name) != ""
@@ -270,6 +284,9 @@ func (f *Finder) look(r *round, name string, movedIn bool) {
 		return
 	case len(to.To) == 0 && !awaitsRename:
 		f.leave(r, name, st, reason{words: cmp.Or(to.Reason, Unwanted)})
+		return
+	case f.awaitsSchedule(r, name):
+		f.leave(r, name, st, reason{words: Scheduled})
 		return
 	}
 	file := f.observed.files[name]
@@ -338,6 +355,17 @@ func (f *Finder) forget(name string) {
 // Taken has a file that was renamed away no longer count.
 func (f *Finder) Taken(file *File) { f.notes.forget(file.Name) }
 
+// Claiming is Taken for a claim that may still be undone. It is followed by Kept, PutBack or
+// NotTaken. A file whose last claim failed keeps its reason meanwhile, so its status does not flap.
+func (f *Finder) Claiming(file *File) { file.retried = f.notes.forgetUnlessFailed(file.Name) }
+
+// Kept records that a claim succeeded.
+func (f *Finder) Kept(file *File) {
+	if file.retried {
+		f.notes.forget(file.Name)
+	}
+}
+
 // NotTaken notes why a ready file can't be claimed. What time may heal, such as a
 // full disk, is tried again by itself; the rest with the next event or pass.
 func (f *Finder) NotTaken(file *File, err error) {
@@ -372,4 +400,7 @@ func (f *Finder) PutBack(file *File, seen disk.Stat, why string, err error) {
 	file.Stat, file.movedIn, file.looks = seen, false, 0
 	file.restart(time.Now())
 	f.wait(&round{}, file, now, because, after)
+	if err == nil && f.notes.putBack(file.Name) >= maxPutBacks {
+		file.due = time.Now().Add(reclaimPause * f.cfg.Grace)
+	}
 }

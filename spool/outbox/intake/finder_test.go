@@ -118,7 +118,7 @@ func TestWhatEventsToldIsNotBelievedAfterSomeWereLost(t *testing.T) {
 	for _, ob := range f.observed.files {
 		ob.due = time.Now()
 	}
-	if got := find(t, f); len(got) > 0 || f.Stats().Waiting[Settling].N != 1 {
+	if got := find(t, f); len(got) > 0 || f.Stats().Ahead != 1 {
 		t.Errorf("found %v, %+v", got, f.Stats())
 	}
 }

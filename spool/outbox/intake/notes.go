@@ -3,6 +3,7 @@ package intake
 import (
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -45,6 +46,18 @@ type note struct {
 	reason
 	at   time.Time // since when the file has been like this
 	pass uint64    // that saw it last
+	// putBacks counts the consecutive claims that ended with the file back under its name.
+	putBacks int
+}
+
+// claimFailed reports whether an earlier attempt to claim the file failed.
+func (n note) claimFailed() bool {
+	return n.rejected || n.putBacks > 0 || strings.HasPrefix(n.words, Unclaimed)
+}
+
+// isPending reports whether a reason only delays the next attempt to claim a file.
+func (r reason) isPending() bool {
+	return r.words == Settling || r.words == Unconfirmed || r.words == Scheduled
 }
 
 // asOf gives the reason as it counts at a time: who waits too long to be renamed is stuck.
@@ -55,6 +68,9 @@ func (n note) asOf(now time.Time) reason {
 	}
 	if n.words == AwaitsDirRename && !n.at.IsZero() && now.Sub(n.at) >= dirRenamePatience {
 		return reason{DirNotRenamed, true}
+	}
+	if n.putBacks >= maxPutBacks && (n.isPending() || n.words == HasWriter) {
+		return reason{Reclaimed, true}
 	}
 	return n.reason
 }
@@ -81,15 +97,50 @@ func (ns *notes) put(name string, why reason, at time.Time, inPass bool) {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
 	was, known := ns.files[name]
-	if was.rejected && why.words == Settling && at.Equal(was.at) {
-		why = was.reason // a pass begins anew with a file that has not changed
+	if was.claimFailed() && !was.isPending() && was.words != HasWriter && why.isPending() && at.Equal(was.at) {
+		why = was.reason // the file has not changed, so the cause holds until the next attempt
 	}
-	n := note{why, at, ns.pass}
+	if was.putBacks >= maxPutBacks {
+		at = was.at // every claim changes the ctime
+	}
+	n := note{why, at, ns.pass, was.putBacks}
 	if known || len(ns.files) < ns.max {
 		ns.files[name] = n
 	} else if inPass {
 		ns.extraNext[n.asOf(time.Now())]++
 	}
+}
+
+// seen keeps the note of a name, if it has one, beyond the end of the current pass.
+func (ns *notes) seen(name string) {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	if n, known := ns.files[name]; known {
+		n.pass = ns.pass
+		ns.files[name] = n
+	}
+}
+
+// putBack counts a claim that was undone and returns the number of consecutive ones.
+func (ns *notes) putBack(name string) int {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	n, known := ns.files[name]
+	if known {
+		n.putBacks++
+		ns.files[name] = n
+	}
+	return n.putBacks
+}
+
+// forgetUnlessFailed is forget, but keeps the note of a file whose last claim failed.
+func (ns *notes) forgetUnlessFailed(name string) (kept bool) {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	if kept = ns.files[name].claimFailed(); !kept {
+		delete(ns.files, name)
+	}
+	return kept
 }
 
 // forget drops a name that was taken or is gone.

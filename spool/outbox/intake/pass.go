@@ -22,6 +22,7 @@ type pass struct {
 	walk  *disk.Walk
 	dirs  int
 	rests bool
+	takes bool // a scheduled scan; see Config.Scheduled
 }
 
 // lookAtPass goes on with the pass, or begins one that was asked for. It waits while the
@@ -48,17 +49,20 @@ func (f *Finder) lookAtPass(r *round) error {
 			f.watch.drain() // tells of all that was renamed in before it was read
 		}
 		if errors.Is(err, io.EOF) {
+			f.planRecount()
 			f.endPass()
 			f.notes.passEnds()
 			return nil
 		}
 		if err != nil {
+			f.wantTake.CompareAndSwap(false, f.pass.takes)
 			f.endPass()
 			f.wantPass.Store(true)
 			return err
 		}
 		f.lookAtEntry(r, e)
 		if f.pass.walk != nil && len(f.pass.chunk) == 0 && f.pass.walk.Dirs-f.pass.dirs >= f.cfg.Bounds.Dirs {
+			f.planRecount()
 			f.pass.rests = true
 			return nil
 		}
@@ -73,6 +77,7 @@ func (f *Finder) beginPass() error {
 		return err
 	}
 	f.wantPass.Store(false)
+	p.takes = f.wantTake.Swap(false)
 	f.pass = p
 	f.notes.passBegins()
 	return nil
@@ -120,9 +125,10 @@ func countedEntry(e disk.Entry) bool { return e.Type.IsRegular() && !silentName(
 // lookAtEntry looks at one entry of the directory.
 func (f *Finder) lookAtEntry(r *round, e disk.Entry) {
 	r.looks--
-	if silentName(e.Name) {
+	if silentName(e.Name) || f.ignores(e.Name, e.Type.IsDir()) {
 		return
 	}
+	f.notes.seen(e.Name)
 	if _, back := f.returned[e.Name]; !back && f.events.has(e.Name) { // an event tells how a file came, and has its own look
 		return
 	}

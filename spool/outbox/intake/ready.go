@@ -29,6 +29,9 @@ const (
 	NotRenamed   = "stuck: still has the name of an unfinished upload: rename it, or allow the name with final_names"
 
 	AwaitsDirRename = "is in a directory with a temporary name, and waits for the directory to be renamed"
+	Ignored         = "is ignored: it matches `ignore`, or is in lost+found"
+	Scheduled       = "waits for the next scan at cron_time"
+	Reclaimed       = "was claimed and put back repeatedly, because it had changed or was open each time"
 	DirNotRenamed   = "is still in a directory with a temporary name"
 )
 
@@ -48,6 +51,9 @@ func Remedy(reason string, rejected bool) string {
 		return "rename them, or allow the names with final_names"
 	case reason == DirNotRenamed:
 		return "rename the directory, or allow its name with final_names"
+	case reason == Reclaimed:
+		return "stop the program that keeps opening or changing them; if there is none, the file system changes " +
+			"a file's inode number or time on rename: move the outbox, or set `ready` to rename or done-file"
 	case reason == UnreadDir:
 		return fmt.Sprintf("give the node's user the right to read them; below %d others none is read", spool.MaxDepth)
 	case strings.HasSuffix(reason, syscall.EMFILE.Error()):
@@ -57,12 +63,12 @@ func Remedy(reason string, rejected bool) string {
 	case strings.HasPrefix(reason, Unclaimed):
 		return "see that the node's user may move them, and that the disk has room and works"
 	case rejected && reason == disk.TypeWords(fs.ModeDir):
-		return "allow `subdirectories` to have the files in them taken, or move them away"
+		return "allow `subdirectories` to have the files in them taken, match them with `ignore`, or move them away"
 	case rejected:
 		return "move them away, or put them there as plain files with another name"
 	}
 	switch reason {
-	case Settling, HasWriter, Unconfirmed, NotDone, NoFile, AwaitsRename, AwaitsDirRename:
+	case Settling, HasWriter, Unconfirmed, NotDone, NoFile, AwaitsRename, AwaitsDirRename, Ignored, Scheduled:
 		return ""
 	}
 	return "add a rule that takes them, or start a collector for their cluster; `bucket-relay route` explains the rules"
@@ -74,6 +80,10 @@ const (
 	maxLooks = 8
 	// longestLook is the longest pause between two such looks.
 	longestLook = time.Second
+	// maxPutBacks is how often in a row a file is put back before it is stuck.
+	maxPutBacks = 3
+	// reclaimPause is the pause before such a file is claimed again, as a multiple of Grace.
+	reclaimPause = 10
 	// renamePatience is how long a file may wait unchanged to be renamed before it is stuck.
 	renamePatience = 10 * time.Minute
 	// dirRenamePatience is renamePatience for a directory. A batch job may fill one for hours.

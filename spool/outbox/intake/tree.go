@@ -10,6 +10,9 @@ import (
 // lookInto finds what lies in a directory that is new: files that came before events were asked for. Directories in
 // it take their turn as if an event had told of them.
 func (f *Finder) lookInto(r *round, dir string) {
+	if f.ignores(dir, true) {
+		return
+	}
 	f.watchBelow(dir)
 	r.looks--
 	d, err := f.dir.OpenDir(dir)
@@ -33,7 +36,7 @@ func (f *Finder) lookInto(r *round, dir string) {
 
 // watchBelow asks for events of a directory below, while there are not too many.
 func (f *Finder) watchBelow(dir string) {
-	if f.watch == nil {
+	if f.watch == nil || f.ignores(dir, true) {
 		return
 	}
 	if err := f.watch.add(dir); err != nil {

@@ -126,7 +126,7 @@ func TestTheManualHasTheBoundsOfTrees(t *testing.T) {
 		t.Fatal(err)
 	}
 	thousands := func(n int) string { return strconv.Itoa(n/1000) + ",000" }
-	for _, words := range []string{thousands(DefaultBounds.Watched) + " are watched", "reads " + thousands(DefaultBounds.Dirs)} {
+	for _, words := range []string{"watches up to " + thousands(DefaultBounds.Watched), "reads " + thousands(DefaultBounds.Dirs)} {
 		if !strings.Contains(string(page), words) {
 			t.Errorf("the manual lacks %q", words)
 		}

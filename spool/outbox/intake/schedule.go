@@ -1,0 +1,43 @@
+package intake
+
+import "time"
+
+// The pause between two passes that count the files of a Scheduled directory.
+const (
+	recountPause        = 2 * time.Second
+	recountPausePerFile = 100 * time.Microsecond // keeps counting cheap in a large directory
+)
+
+// ScanOnSchedule is Rescan at a scheduled time. Only this pass takes files from a Scheduled
+// directory. A file that the pass finds still settling is taken when it is ready.
+func (f *Finder) ScanOnSchedule() {
+	f.wantTake.Store(f.cfg.Scheduled)
+	f.Rescan()
+}
+
+// followSchedule requests the pass that is due: one that takes files, or one that counts them.
+func (f *Finder) followSchedule() {
+	if !f.cfg.Scheduled {
+		return
+	}
+	if f.wantTake.Load() && f.pass != nil && !f.pass.takes {
+		f.endPass() // it has already skipped files
+	}
+	recount := !f.recountAt.IsZero() && !time.Now().Before(f.recountAt)
+	if recount || f.wantTake.Load() && f.pass == nil {
+		f.recountAt = time.Time{}
+		f.wantPass.Store(true)
+	}
+}
+
+// planRecount is called when the current pass ends or rests.
+func (f *Finder) planRecount() {
+	if f.cfg.Scheduled {
+		f.recountAt = time.Now().Add(recountPause + time.Duration(f.pass.seen)*recountPausePerFile)
+	}
+}
+
+// awaitsSchedule reports whether a file must stay until the next scheduled scan.
+func (f *Finder) awaitsSchedule(r *round, name string) bool {
+	return f.cfg.Scheduled && f.observed.files[name] == nil && !(r.inPass && f.pass.takes)
+}
