@@ -10,7 +10,6 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -147,13 +146,12 @@ func (o *outboxes) followFormer(r *uploaderRole) {
 	}
 }
 
-// emptied reports whether nothing in an outbox waits for anybody. What the filter leaves is
-// meant to stay.
+// emptied reports whether an outbox holds only files that are meant to stay.
 func (r *uploaderRole) emptied() bool {
 	quiet := r.outbox.Quiet() // before the look at the numbers
 	_, sending := r.uploader.Report()
 	st := r.outbox.Stats()
-	return quiet && sending+st.Claimed+st.Dead+len(st.Rejected) == 0 && st.Ahead == st.Waiting[delivery.ReasonFilter].N
+	return quiet && sending+st.Claimed+st.Dead+len(st.Rejected) == 0 && st.Ahead == meantToStay(st)
 }
 
 func (r *uploaderRole) place() formerPlace {

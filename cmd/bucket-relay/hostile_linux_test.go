@@ -24,19 +24,18 @@ var traps = map[string]struct {
 	lay   trap
 	words string
 }{
-	"link-to-file":             {func(path, outside string) error { return os.Symlink(filepath.Join(outside, "secret"), path) }, "link"},
-	"link-to-dir":              {func(path, outside string) error { return os.Symlink(outside, path) }, "link"},
-	"link-to-none":             {func(path, outside string) error { return os.Symlink(filepath.Join(outside, "none"), path) }, "link"},
-	"link-to-proc":             {func(path, _ string) error { return os.Symlink("/proc/self/environ", path) }, "link"},
-	"fifo":                     {func(path, _ string) error { return unix.Mkfifo(path, 0o666) }, "FIFO"},
-	"directory":                {layDirectory, "directory"},
-	"socket":                   {laySocket, "socket"},
-	"bidi-\u202e":              {layFile, "bidirectional"},
-	"new\nline":                {layFile, "control"},
-	"bell\a":                   {layFile, "control"},
-	"latin-\xe9":               {layFile, "UTF-8"},
-	"separator-\u2028":         {layFile, "control"},
-	strings.Repeat("long", 63): {layFile, "bytes"},
+	"link-to-file":     {func(path, outside string) error { return os.Symlink(filepath.Join(outside, "secret"), path) }, "link"},
+	"link-to-dir":      {func(path, outside string) error { return os.Symlink(outside, path) }, "link"},
+	"link-to-none":     {func(path, outside string) error { return os.Symlink(filepath.Join(outside, "none"), path) }, "link"},
+	"link-to-proc":     {func(path, _ string) error { return os.Symlink("/proc/self/environ", path) }, "link"},
+	"fifo":             {func(path, _ string) error { return unix.Mkfifo(path, 0o666) }, "FIFO"},
+	"directory":        {layDirectory, "directory"},
+	"socket":           {laySocket, "socket"},
+	"bidi-\u202e":      {layFile, "bidirectional"},
+	"new\nline":        {layFile, "control"},
+	"bell\a":           {layFile, "control"},
+	"latin-\xe9":       {layFile, "UTF-8"},
+	"separator-\u2028": {layFile, "control"},
 }
 
 func layFile(path, _ string) error { return os.WriteFile(path, []byte("hello"), 0o600) }

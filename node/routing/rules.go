@@ -152,7 +152,7 @@ func (e *expression) route(f FileFacts) Decision {
 	case err != nil:
 		d.Reason = "the expression fails: " + err.Error()
 	case len(clusters) == 0:
-		d.Reason = "the expression gives no cluster"
+		d.Reason = ReasonNoCluster
 	}
 	d.Clusters = clusters
 	return d

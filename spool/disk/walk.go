@@ -13,7 +13,9 @@ import (
 // with a dot, and what is in it. One that may not be read, or lies below spool.MaxDepth others,
 // is an entry itself. It holds two open directories for each level.
 type Walk struct {
-	Dirs   int               // how many it has begun to read
+	Dirs int // how many it has begun to read
+	// Skip, if not nil, reports whether a directory below is left out together with its contents.
+	Skip   func(path string) bool
 	enter  func(path string) // is called before a directory below is read
 	levels []level           // from the top down
 }
@@ -68,6 +70,9 @@ func (w *Walk) Next(n int) ([]Entry, error) {
 
 // descend begins to read a directory. One that is gone meanwhile is passed over.
 func (w *Walk) descend(in Dir, name, path string) ([]Entry, error) {
+	if w.Skip != nil && w.Skip(path) {
+		return nil, nil
+	}
 	if w.enter != nil {
 		w.enter(path)
 	}

@@ -90,7 +90,11 @@ func (f *Finder) list(enter func(dir string)) (disk.Lister, *disk.Walk, error) {
 		return l, nil, err
 	}
 	w, err := f.dir.Walk(enter)
-	return w, w, err
+	if err != nil {
+		return nil, nil, err
+	}
+	w.Skip = func(dir string) bool { return f.ignores(dir, true) }
+	return w, w, nil
 }
 
 func (f *Finder) endPass() {

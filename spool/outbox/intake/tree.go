@@ -36,7 +36,7 @@ func (f *Finder) lookInto(r *round, dir string) {
 
 // watchBelow asks for events of a directory below, while there are not too many.
 func (f *Finder) watchBelow(dir string) {
-	if f.watch == nil || f.ignores(dir, true) {
+	if f.watch == nil {
 		return
 	}
 	if err := f.watch.add(dir); err != nil {
