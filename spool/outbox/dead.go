@@ -183,7 +183,7 @@ func (o *Outbox) countDead(queue string, n int) {
 	}
 }
 
-// DeadEntry is the part of a dead letter that its directory entry tells.
+// DeadEntry is the part of a dead letter that is stored in its directory entry.
 type DeadEntry struct {
 	ID    spool.ID
 	Name  string

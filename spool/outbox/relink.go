@@ -9,7 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// The link count of a marker tells how many queues still need its file. A copy of the outbox that
+// The link count of a marker is the number of queues that need its file. A copy of the outbox that
 // does not preserve hard links, such as rsync -a, resets every count to 1, and the first delivery
 // would then remove a file that other queues need. Open detects and repairs this.
 
