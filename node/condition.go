@@ -117,7 +117,7 @@ func (c *condition) failures(name string) (ts []trouble) {
 	defer c.mu.Unlock()
 	for _, why := range c.undone {
 		ts = append(ts, trouble{kind: "node", name: name, cause: "reload: " + why, status: httpapi.StatusStuck, reason: why,
-			remedy: "mend what the reason says, then `bucket-relay reload`; no restart is needed"})
+			remedy: "correct the cause in the reason, then run `bucket-relay reload`; no restart is needed"})
 	}
 	return ts
 }

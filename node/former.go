@@ -55,8 +55,8 @@ func (o *outboxes) troubles(c config.Uploader) (ts []trouble) {
 		t := trouble{kind: string(httpapi.KindOutbox), name: c.Name, cause: c.Name + ": " + path, status: httpapi.StatusWaiting,
 			reason: fmt.Sprintf("files wait in %s, which was the outbox", path), remedy: "if it lasts, see to the collectors that the others wait for"}
 		if err := o.why[path]; err != nil {
-			t.status, t.reason = httpapi.StatusStuck, t.reason+": "+err.Error()
-			t.remedy = fmt.Sprintf("see that the node's user may read and write %s", path)
+			reason, remedy := explainSpoolError(path, err)
+			t.status, t.reason, t.remedy = httpapi.StatusStuck, t.reason+": "+reason, remedy
 		}
 		ts = append(ts, t)
 	}

@@ -44,15 +44,20 @@ and what to write instead, and run the configuration's own tests of its rules.
 Nothing is changed; an archive on NFS or FUSE is tested with a temporary file.
 The exit code is 2 if there is a mistake or a failed test.
 
-What would keep 'start' from working on this machine now is a warning: directories
-that this user may not write to, and ports that another program has. If the node runs,
-its own ports are no reason to warn.
+Obstacles on this machine are warnings: files and directories that the node's user
+may not use, and ports that another program has. The ports of a running node are not
+reported.
 
-The environment counts as it does for 'start': check with the same variables, and as
-the user that runs the node.`,
-		Example: `  bucket-relay check --config relay.yaml`,
+When root runs the check on Linux, it tests the permissions of the user that owns
+data_dir, with the groups of the systemd service. --user names another user.
+
+Environment variables apply as they do for 'start', so check with the same ones.`,
+		Example: `  bucket-relay check --config relay.yaml
+  sudo bucket-relay check --config relay.yaml --user bucket-relay`,
 	}
 	path := configFlag(cmd)
+	userName := cmd.Flags().String("user", "", "test the permissions of this user; needs root (default: the owner of data_dir)")
+	noCompletion(cmd, "user")
 	return localCommand(cmd, func(ctx context.Context, c *call) error {
 		cfg, err := loadNamed(*path)
 		if err == nil {
@@ -61,7 +66,11 @@ the user that runs the node.`,
 			}
 		}
 		if err == nil {
-			cfg.Warnings = append(cfg.Warnings, node.Obstacles(ctx, cfg)...)
+			account, err := cfg.ServiceAccount(ctx, *userName)
+			if err != nil {
+				return usageError{fmt.Errorf("--user: %w", err)}
+			}
+			cfg.Warnings = append(cfg.Warnings, node.ObstaclesFor(ctx, cfg, account)...)
 		}
 		if c.json {
 			return printCheck(c, cfg, err)

@@ -21,9 +21,9 @@ func newReload() *cobra.Command {
 take over what can change while it runs. It says what has changed, and what waits for
 a restart, which 'bucket-relay status' repeats until then.
 
-An outbox or inbox that can't be opened keeps no other from that: it is named, and the
-exit code is 1. Mend what the reason says and reload again. A configuration with a
-mistake changes nothing: every mistake is listed, and the exit code is 2.
+If an outbox or inbox cannot be opened, the command names it and exits with 1. The other
+changes still apply. Correct the cause; 'bucket-relay spools' shows when it runs. A
+configuration with a mistake changes nothing: every mistake is listed, and the exit code is 2.
 
 SIGHUP does the same, and only the log tells what came of it.`,
 		Example: `  bucket-relay reload
@@ -52,7 +52,7 @@ func printReloaded(w io.Writer, done httpapi.Reloaded) {
 		fmt.Fprintf(w, "does not run: %s\n", console.Printable(what))
 	}
 	if len(done.Failed) > 0 {
-		fmt.Fprintln(w, "mend that and reload again: it needs no restart")
+		fmt.Fprintln(w, "correct the cause and reload again; no restart is needed")
 	}
 	if len(done.Changed)+len(done.Restart)+len(done.Failed) == 0 {
 		fmt.Fprintln(w, "nothing has changed")

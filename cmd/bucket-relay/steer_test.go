@@ -12,7 +12,7 @@ func TestReloadTellsByItsExitCode(t *testing.T) {
 		"changed: outbox /out: rate",
 		"needs a restart: http",
 		"does not run: inbox /in can't be opened: no such file or directory",
-		"mend that and reload again: it needs no restart")
+		"correct the cause and reload again; no restart is needed")
 	f.runAt(t, "reload").check(t, 0, "needs a restart: http")
 	f.runAt(t, "reload").check(t, 0, "nothing has changed")
 }

@@ -33,3 +33,17 @@ func mayChange(path string) error {
 	}
 	return unix.Faccessat(unix.AT_FDCWD, path, mode, unix.AT_EACCESS)
 }
+
+// ownerOf returns the user and group of a file, or -1 if they are unknown.
+func ownerOf(path string) (uid, gid int) {
+	var st unix.Stat_t
+	if err := unix.Stat(path, &st); err != nil {
+		return -1, -1
+	}
+	return int(st.Uid), int(st.Gid)
+}
+
+// mayRead returns why this thread may not read a file, or nil.
+func mayRead(path string) error {
+	return unix.Faccessat(unix.AT_FDCWD, path, unix.R_OK, unix.AT_EACCESS)
+}

@@ -7,3 +7,9 @@ func ownedByRoot(fs.FileInfo) bool { return false }
 
 // mayChange says nothing: rights are found out by trying.
 func mayChange(string) error { return nil }
+
+// ownerOf returns -1: files have no numeric owner.
+func ownerOf(string) (uid, gid int) { return -1, -1 }
+
+// mayRead returns nil: Load has read the file as the only user that can be tested.
+func mayRead(string) error { return nil }

@@ -186,10 +186,7 @@ func sameDir(u, v use) bool {
 // checkOwnFiles refuses an outbox that has the node's own files in it: they
 // would be sent away. Likewise an archive that would remove them.
 func (c Config) checkOwnFiles(ps *Problems, uses []use) {
-	for _, file := range []string{c.File, c.Network.Static, c.Security.KeyFile, c.Security.TokenFile, c.Security.HTTPS.CertFile, c.Security.HTTPS.KeyFile} {
-		if file == "" {
-			continue
-		}
+	for _, file := range c.ownFiles() {
 		dir := use{real: filepath.Dir(resolve(absolute("", file)))}
 		for _, u := range uses {
 			if u.keep != 0 && u.has(dir) {

@@ -5,28 +5,64 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
-// Obstacles tells what would keep a node of this configuration from starting on this
-// machine now, for the user that asks: directories and files that it may not use, and
-// addresses that it cannot listen on. Those that the node itself listens on, as it
-// runs already, are none: running, which is asked when there are some, says whether it does.
-// Obstacles creates and changes nothing; a port is taken for a moment.
+// Obstacles is ObstaclesFor the caller's own account.
 func (c Config) Obstacles(ctx context.Context, running func() bool) Problems {
+	return c.ObstaclesFor(ctx, nil, running)
+}
+
+// ObstaclesFor returns what would keep a node with this configuration from working on this machine
+// now: missing directories, files that the account may not use, and unavailable addresses. A nil
+// account is the caller's own. If an address is in use, running is called to ask whether the node
+// itself has it. ObstaclesFor changes nothing, but binds each port for a moment.
+func (c Config) ObstaclesFor(ctx context.Context, as *Account, running func() bool) Problems {
 	ps := &Problems{}
-	for _, u := range c.directories() {
-		for _, path := range ownPaths(u) {
-			if err := mayChange(path); err != nil {
-				ps.add(u.at, "give it to the user that runs the node; if that is another one, check as that user",
-					"%s: this user may not read and write %s: %v", u.what, path, cause(err))
-				break // the rest has the same reason, most likely
-			}
-		}
+	if as == nil {
+		c.checkAccess(ps, "this user", "if the node runs as another user, check with --user")
+	} else if err := as.run(func() {
+		c.checkAccess(ps, "user "+as.Name, "under systemd, SupplementaryGroups adds it to a group")
+		c.checkFiles(ps, "user "+as.Name)
+	}); err != nil {
+		ps.add(position{file: c.File}, "run the check as that user", "the permissions of user %s were not tested: %v", as.Name, err)
 	}
 	if busy := c.busyListeners(ctx); len(busy) > 0 && !running() {
 		*ps = append(*ps, busy...)
 	}
 	return ps.sorted(c.File)
+}
+
+// checkAccess tests the calling thread's access to every configured directory. who names
+// the user, and hint completes the remedy.
+func (c Config) checkAccess(ps *Problems, who, hint string) {
+	for _, u := range c.directories() {
+		if _, err := os.Stat(u.path); errors.Is(err, os.ErrNotExist) && u.what != "data_dir" {
+			ps.add(u.at, "mount, restore or create it; the node waits for it", "%s %s does not exist", u.what, u.path)
+			continue
+		}
+		for _, path := range ownPaths(u) {
+			if err := mayChange(path); err != nil {
+				ps.add(u.at, "give the user access; "+hint, "%s: %s may not read and write %s: %v", u.what, who, path, cause(err))
+				break // the other paths most likely have the same cause
+			}
+		}
+	}
+}
+
+// checkFiles tests whether the calling thread may read the files that Load has read.
+func (c Config) checkFiles(ps *Problems, who string) {
+	for _, path := range c.ownFiles() {
+		if errors.Is(mayRead(path), os.ErrPermission) {
+			ps.add(position{file: c.File}, "let the user or its group read the file", "%s may not read %s", who, path)
+		}
+	}
+}
+
+// ownFiles returns the files that the node reads at the start.
+func (c Config) ownFiles() []string {
+	files := []string{c.File, c.Network.Static, c.Security.KeyFile, c.Security.TokenFile, c.Security.HTTPS.CertFile, c.Security.HTTPS.KeyFile}
+	return slices.DeleteFunc(files, func(path string) bool { return path == "" })
 }
 
 // ownPaths are a directory and what the node has made in it, as far as it is there: all of
