@@ -52,8 +52,10 @@ func (n *Node) report() (httpapi.Status, []trouble) {
 		}
 	}
 	why, remedy := n.network.Status(&st)
-	if st.Reason = cmp.Or(n.notReady(), why); st.Reason != "" {
-		all = append(all, n.networkTrouble("", st.Reason, remedy))
+	if st.Reason = n.notReady(); st.Reason != "" {
+		all = append(all, n.lifecycleTrouble(st.Reason))
+	} else if st.Reason = why; why != "" {
+		all = append(all, n.networkTrouble(why, remedy))
 	}
 	for _, c := range n.inboxes.all() {
 		what := fmt.Sprintf("collector %s: ", c.cfg.ID)
@@ -69,12 +71,8 @@ func (n *Node) report() (httpapi.Status, []trouble) {
 	}
 	for _, r := range n.network.Registrations() {
 		if r.Why != "" {
-			what := fmt.Sprintf("collector %s: ", r.ID)
-			st.Reason = cmp.Or(st.Reason, what+r.Why)
-			t := n.networkTrouble(what, r.Why, r.Remedy)
-			if n.inboxes.listenErr(r.Spool) != nil {
-				t.status, t.remedy = httpapi.StatusStuck, "set the collector's `address` to an address of this machine, and reload"
-			}
+			t := n.registrationTrouble(r, why == "")
+			st.Reason = cmp.Or(st.Reason, t.reason)
 			all = append(all, t)
 		}
 	}

@@ -33,19 +33,6 @@ func worst(ts []trouble) trouble {
 	return trouble{status: httpapi.StatusOK}
 }
 
-// networkTrouble is that of a node that is not ready by what it says of its network, or of a
-// collector there, which what names. A client node that has a remedy does not go on by itself.
-func (n *Node) networkTrouble(what, reason, remedy string) trouble {
-	t := trouble{kind: "node", name: n.cfg.Name, cause: "network: " + what, status: httpapi.StatusWaiting, reason: what + reason, remedy: remedy}
-	switch {
-	case remedy == "":
-		t.remedy = "if it lasts, see to the other nodes and to the way to them; `bucket-relay health` lists them where a member is asked"
-	case n.client != nil:
-		t.status = httpapi.StatusStuck
-	}
-	return t
-}
-
 // words gives the reason as a spool repeats it, with the queue that it is about.
 func (t trouble) words() string {
 	if t.kind == "queue" {
@@ -85,6 +72,7 @@ type toldTrouble struct {
 	trouble
 	first, seen time.Time // when it was seen first and last
 	told        time.Time // last; zero before the first time
+	toldStuck   bool      // it was logged as stuck
 }
 
 // loop looks at what found returns until stop is closed.
@@ -126,8 +114,8 @@ func (t *troubleLog) look(now time.Time, found []trouble) {
 			if !k.told.IsZero() {
 				t.log.Info("no longer held up", "kind", k.kind, "name", k.name, "reason", k.reason, "after", k.seen.Sub(k.first).Round(time.Second).String())
 			}
-		case k.seen.Equal(now) && now.Sub(k.first) >= patience && now.Sub(k.told) >= tellPause:
-			k.told = now
+		case k.seen.Equal(now) && now.Sub(k.first) >= patience && (now.Sub(k.told) >= tellPause || k.status == httpapi.StatusStuck && !k.toldStuck):
+			k.told, k.toldStuck = now, k.toldStuck || k.status == httpapi.StatusStuck
 			t.log.Warn("held up", "kind", k.kind, "name", k.name, "status", k.status, "reason", k.reason, "remedy", k.remedy,
 				"files", k.files, "oldest", k.oldest.Round(time.Second).String())
 		}
