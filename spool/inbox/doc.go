@@ -4,7 +4,8 @@
 //
 // A file's way in: arrival.go decides whether it is new, stage.go takes its bytes, publish.go
 // carries it into the inbox with others, or spare.go alone, under the name that names.go chooses. What a crash
-// left is the matter of recover.go. The package knows no network and no cluster.
+// left is the matter of recover.go, and health.go reports failures. The package knows no network
+// and no cluster.
 //
 // # On disk
 //
