@@ -993,6 +993,7 @@ components:
         to: { type: string, description: The queue that it was moved to }
         peer: { type: string, description: The node that it went to or came from }
         attempts: { type: integer }
+        possible_duplicate: { type: boolean, description: A delivered or received file may be at another collector too }
         reason: { type: string }
         remedy: { type: string }
         next: { type: string, format: date-time, description: When it is tried again }

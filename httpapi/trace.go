@@ -44,6 +44,8 @@ type Step struct {
 	To       string `json:"to,omitempty"`       // the queue that it was moved to
 	Peer     string `json:"peer,omitempty"`     // name or id of the node that it went to, or came from
 	Attempts int    `json:"attempts,omitempty"` // that were made
+	// PossibleDuplicate reports that a delivered or received file may be at another collector too.
+	PossibleDuplicate bool `json:"possible_duplicate,omitempty"`
 
 	Reason string     `json:"reason,omitempty"` // in words; of a delivered file, why the attempt before failed
 	Remedy string     `json:"remedy,omitempty"` // what to do, in words

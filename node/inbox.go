@@ -107,7 +107,7 @@ func (in *inboxes) open(ctx context.Context, c config.Collector, former fsm.Coll
 	r.listener = ln
 	r.server = newServer(transfer.NewCollector(transfer.CollectorConfig{
 		ID: string(c.ID), Former: string(former), Cluster: string(c.Cluster), NodeID: in.nodeID, Network: in.network.ID, MaxOpenFiles: disk.MaxOpenFiles(),
-		Inbox: func() transfer.Inbox { return r.inbox.Load() }, Subdirectories: c.Subdirectories, Authorize: in.senders.noting(in.allow), Logger: log,
+		Inbox: func() transfer.Inbox { return r.inbox.Load() }, Subdirectories: c.Subdirectories, Authorize: in.senders.noting(in.allow), KeyScope: keyScope, Logger: log,
 	}), log)
 	r.server.start(transfer.Listener{Listener: in.guard.ListenAll(ln)}, func(err error) {
 		in.fail(fmt.Errorf("collector %s stopped listening: %w", c.ID, err))

@@ -23,7 +23,7 @@ type SnapshotCluster struct {
 	Name          string              `json:"name"`
 	Mode          string              `json:"mode"`
 	Key           string              `json:"key,omitempty"`            // mode key: the regexp
-	FailoverAfter string              `json:"failover_after,omitempty"` // as time.Duration prints it
+	FailoverAfter string              `json:"failover_after,omitempty"` // as time.Duration prints it, or "never"
 	Collectors    []SnapshotCollector `json:"collectors"`               // sorted by id, never null
 }
 
@@ -78,7 +78,7 @@ func snapshotCluster(c fsm.Cluster, beats map[fsm.CollectorID]fsm.Beat) Snapshot
 		out.Key = c.Key.String()
 	}
 	if c.FailoverAfter > 0 {
-		out.FailoverAfter = c.FailoverAfter.String()
+		out.FailoverAfter = fsm.FormatFailover(c.FailoverAfter)
 	}
 	for _, m := range c.Collectors {
 		one := SnapshotCollector{

@@ -167,7 +167,7 @@ func (t *tracing) tellEvents() {
 func (t *tracing) step(e history.Event) httpapi.Step {
 	s := httpapi.Step{
 		At: known(e.At), Step: string(e.Kind), Name: e.Name, PublishedAs: e.As, ID: e.ID, Size: &e.Size, Spool: e.Spool, Queue: e.Queue,
-		To: e.To, Peer: cmp.Or(t.names[e.Peer], e.Peer), Attempts: e.Attempts, Reason: e.Reason,
+		To: e.To, Peer: cmp.Or(t.names[e.Peer], e.Peer), Attempts: e.Attempts, Reason: e.Reason, PossibleDuplicate: e.PossibleDuplicate,
 	}
 	if e.SHA != (spool.Digest{}) {
 		s.SHA256 = e.SHA.String()
@@ -291,7 +291,7 @@ func noteReceived(log *history.Log, collector, queue string) func([]inbox.Public
 		for i, p := range all {
 			events[i] = history.Event{
 				At: p.At, Kind: history.Received, Name: p.Name, ID: p.ID, Size: p.Size, SHA: p.SHA256, Spool: collector, Queue: queue,
-				Peer: strings.TrimSpace(p.Hops[strings.LastIndexByte(p.Hops, ',')+1:]),
+				Peer: strings.TrimSpace(p.Hops[strings.LastIndexByte(p.Hops, ',')+1:]), PossibleDuplicate: p.PossibleDuplicate,
 			}
 			if p.PublishedAs != p.Name {
 				events[i].As = p.PublishedAs

@@ -163,6 +163,9 @@ func deliveryText(d direct.Result) string {
 		case r.PublishedAs != "" && r.PublishedAs != d.Name:
 			who += " as " + r.PublishedAs
 		}
+		if d.PossibleDuplicate {
+			who += " (possible duplicate)"
+		}
 		to = append(to, who)
 	}
 	return fmt.Sprintf("%s -> %s  %s in %s", console.Printable(d.File), console.Printable(strings.Join(to, ", ")), console.Bytes(d.Size), console.Took(d.Took))

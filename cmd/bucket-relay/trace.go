@@ -117,9 +117,9 @@ func stepWords(s httpapi.Step) string {
 	case httpapi.StepTaken:
 		return "was taken from outbox " + s.Spool
 	case httpapi.StepDelivered:
-		return "was delivered to " + whom + on(s.Peer) + as(s) + tries(s, "; before that: ")
+		return "was delivered to " + whom + on(s.Peer) + as(s) + tries(s, "; before that: ") + duplicateNote(s)
 	case httpapi.StepReceived:
-		return "was published in the inbox of " + whom + as(s) + from(s.Peer)
+		return "was published in the inbox of " + whom + as(s) + from(s.Peer) + duplicateNote(s)
 	case httpapi.StepMoved:
 		return fmt.Sprintf("went from queue %s to %s%s", s.Queue, s.To, because(s.Reason))
 	case httpapi.StepSetAside:
@@ -143,6 +143,13 @@ func stepWords(s httpapi.Step) string {
 		return fmt.Sprintf("was taken from the inbox of %s by 'bucket-relay each'%s%s%s", whom, because(s.Reason), tries(s, ""), next(s))
 	}
 	return s.Step + because(s.Reason) // of a newer version
+}
+
+func duplicateNote(s httpapi.Step) string {
+	if !s.PossibleDuplicate {
+		return ""
+	}
+	return "; possible duplicate: another collector may have published it too"
 }
 
 func because(reason string) string {

@@ -9,7 +9,7 @@ func TestTraceSaysWhatHappenedInWords(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"GET /v1/trace": {`{"steps":[
 		{"at":"2026-07-01T12:00:00Z","node":"n1","step":"taken","name":"a\n\u001b[31m.json","spool":"out"},
 		{"at":"2026-07-01T12:00:01Z","node":"n1","step":"moved","name":"a","queue":"c@c1","to":"c@","reason":"it was away"},
-		{"at":"2026-07-01T12:00:02Z","node":"n1","step":"delivered","name":"a","published_as":"a~2","queue":"c@c2","peer":"n2","attempts":3,"reason":"busy"},
+		{"at":"2026-07-01T12:00:02Z","node":"n1","step":"delivered","name":"a","published_as":"a~2","queue":"c@c2","peer":"n2","attempts":3,"reason":"busy","possible_duplicate":true},
 		{"at":"2026-07-01T12:00:03Z","node":"n1","step":"vanished","name":"a","queue":"c@c3"},
 		{"at":"2026-07-01T12:00:04Z","node":"n9","step":"beamed","name":"a","reason":"of a later version"},
 		{"now":true,"node":"n1","step":"tried","name":"a","queue":"c@c1","attempts":2,"reason":"its command runs"},
@@ -20,7 +20,7 @@ func TestTraceSaysWhatHappenedInWords(t *testing.T) {
 		`TIME (UTC)               NODE  FILE              WHAT HAPPENED`,
 		`2026-07-01 12:00:00.000  n1    a\n\x1b[31m.json  was taken from outbox out`,
 		`2026-07-01 12:00:01.000  n1    a                 went from queue c@c1 to c@: it was away`,
-		`2026-07-01 12:00:02.000  n1    a                 was delivered to collector c2 on n2 as a~2 (3 tries; before that: busy)`,
+		`2026-07-01 12:00:02.000  n1    a                 was delivered to collector c2 on n2 as a~2 (3 tries; before that: busy); possible duplicate: another collector may have published it too`,
 		`2026-07-01 12:00:03.000  n1    a                 was gone from queue c@c3, and nobody knows why`,
 		`2026-07-01 12:00:04.000  n9    a                 beamed: of a later version`,
 		`now                      n1    a                 was taken from the inbox of collector c1 by 'bucket-relay each': its command runs (2 tries)`,

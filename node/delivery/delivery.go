@@ -36,10 +36,15 @@ func (d *delivery) inDoubt() bool { return !d.unknown.IsZero() }
 // A file that an earlier run claimed is in doubt, because that run may have sent it.
 func newDelivery(it outbox.Item, now time.Time) *delivery {
 	d := &delivery{resume: it.Earlier}
-	if note, known := it.Note.(*delivery); known {
+	switch note := it.Note.(type) {
+	case *delivery:
 		*d = *note // several queues may hold the same note
-	} else if it.Earlier && !it.Fixed {
-		d.unknown = now
+	case outbox.Reason: // a retried dead letter
+		d.duplicate = note.InDoubt
+	default:
+		if it.Earlier && !it.Fixed {
+			d.unknown = now
+		}
 	}
 	d.item = it
 	return d

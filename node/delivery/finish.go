@@ -107,6 +107,10 @@ func (q *queue) setAside(ds []*delivery) {
 		whys[i] = outbox.Reason{
 			Code: d.code, Reason: d.why, Cluster: string(q.cluster), Collector: string(q.id),
 			Pending: []string{string(q.id)}, Attempts: d.attempts,
+			InDoubt: d.duplicate || d.inDoubt() || d.item.Earlier && d.code == codeMaxAge,
+		}
+		if whys[i].InDoubt {
+			whys[i].Reason += "; a collector may have published it, so a retry can duplicate it"
 		}
 	}
 	left, err := q.u.setAside(q.files, itemsOf(ds), whys)

@@ -217,6 +217,37 @@ func TestPossibleDuplicatesAreCounted(t *testing.T) {
 	})
 }
 
+// An operator's command gives a file a new id, so even its own collector cannot recognize it.
+func TestOperatorCommandsFlagAFileInDoubt(t *testing.T) {
+	for name, command := range map[string]func(*bench){
+		"dead retry": func(b *bench) {
+			b.pass(2 * time.Minute)
+			b.retry()
+		},
+		"queue move by the rules": func(b *bench) {
+			if _, err := b.up.Move(b.t.Context(), "c@a", "", time.Now()); err != nil {
+				b.t.Fatal(err)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := newBench(t, to("c"))
+				b.cfg.MaxAge = time.Minute
+				b.startInDoubt(cluster("c", fsm.ModeOne, "a"), "f")
+				command(b)
+				b.failing(nil)
+				b.pass(40 * time.Second)
+				b.wantHas("a", "f")
+				if offers := b.net.offersTo("a"); !offers[len(offers)-1].dup {
+					t.Error("the file is not flagged as a possible duplicate")
+				}
+				b.stop()
+			})
+		})
+	}
+}
+
 // Collectors store ids of this epoch, so a change would publish files twice after an upgrade.
 func TestStandInEpochIsStable(t *testing.T) {
 	q := &queue{cluster: "c", id: "a"}

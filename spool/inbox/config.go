@@ -61,6 +61,8 @@ type Publication struct {
 	spool.Receipt
 	At   time.Time // when it became visible, or was about to
 	Hops string    // the ids of the nodes that it has come through; "" when that is not known
+	// PossibleDuplicate reports that another collector may have published the file too.
+	PossibleDuplicate bool
 }
 
 // seams are what tests put in the place of the outside world, and sizes that are too

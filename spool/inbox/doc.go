@@ -46,8 +46,9 @@
 // # Format of ledger.db
 //
 // Numbers are big-endian. A key k is 33 bytes: 'i' and spool (16), epoch (8),
-// seq (8); or 'f' and the SHA-256 of a foreign key; or 'p', 16 random bytes and
-// 16 zeros. Checksums are CRC-32C over k (or the mark's key) and the value
+// seq (8); or 'f' and the SHA-256 of a foreign key, preceded by its scope and a
+// zero byte if it has a scope; or 'p', 16 random bytes and 16 zeros.
+// Checksums are CRC-32C over k (or the mark's key) and the value
 // before the checksum.
 //
 //	meta       version → 01
@@ -60,7 +61,8 @@
 //
 //	row  01 | size (8) | sha-256 (32) | expires, seconds since 1970 or 0 (8)
 //	     | length (2) name | length (2) published as; empty: as the name
-//	     | length (2) key as it came; empty for 'i' | checksum (4)
+//	     | length (2) key as it came; empty for 'i'
+//	     | 01, only for 'f', and absent if written before keys had scopes | checksum (4)
 //
 // A mark stands for every row of its epoch up to seq: the sender has said that
 // they are over, the rows are dropped, and a late duplicate is answered from

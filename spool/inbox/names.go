@@ -257,16 +257,21 @@ type origin struct {
 	mtime time.Time
 }
 
-// tagOf returns the tag of a file: the hops, and in a second line its origin, if it has one.
+// tagOf returns the tag of a file. The first line lists the hops. The origin follows if the file
+// has one, and then spool.DuplicateTag if the file is a possible duplicate.
 func (in *Inbox) tagOf(k itemKey, a spool.Arrival) string {
-	if in.cfg.OnConflict != ConflictReplace || k.kind != keyItem || a.MTime.IsZero() {
-		return a.Hops
+	tag := a.Hops
+	if in.cfg.OnConflict == ConflictReplace && k.kind == keyItem && !a.MTime.IsZero() {
+		tag += "\n" + k.id().String() + " " + strconv.FormatInt(a.MTime.UnixNano(), 10)
 	}
-	return a.Hops + "\n" + k.id().String() + " " + strconv.FormatInt(a.MTime.UnixNano(), 10)
+	if a.PossibleDuplicate {
+		tag += spool.DuplicateTag
+	}
+	return tag
 }
 
 func originOf(tag string) (o origin, ok bool) {
-	_, line, _ := strings.Cut(tag, "\n")
+	_, line, _ := strings.Cut(strings.TrimSuffix(tag, spool.DuplicateTag), "\n")
 	id, nanos, _ := strings.Cut(line, " ")
 	n, err := strconv.ParseInt(nanos, 10, 64)
 	if err != nil {

@@ -366,7 +366,7 @@ func (p *publisher) answer(done []*staging, at time.Time, ahead bool) error {
 		p.published = append(p.published, s.row)
 		in.published(s.row)
 		receipt := s.row.receipt(false)
-		told = append(told, Publication{receipt, at, s.whole.Hops})
+		told = append(told, Publication{receipt, at, s.whole.Hops, s.whole.PossibleDuplicate})
 		s.tell(receipt, nil)
 	}
 	disk.Crash(disk.PointAnswered)

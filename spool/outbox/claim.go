@@ -258,7 +258,7 @@ func (o *Outbox) enterAll(c *claims, f *claim) error {
 
 // newItem is a file in the queue of one recipient, before anybody looked at it.
 func newItem(f *claim, in *Queue, fixed bool, body string) Item {
-	it := Item{ID: f.id, Name: f.Name, Since: time.Now(), Fixed: fixed, queue: in, body: body}
+	it := Item{ID: f.id, Name: f.Name, Since: time.Now(), Fixed: fixed, Note: f.was.Note, queue: in, body: body}
 	if fixed && !it.Old() {
 		it.ID.Seq |= fixedBit
 	}

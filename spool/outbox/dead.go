@@ -32,6 +32,8 @@ type Reason struct {
 	Pending   []string  `json:"owed,omitempty"`
 	Attempts  int       `json:"attempts"`
 	At        time.Time `json:"at"` // UTC
+	// InDoubt reports that a collector may have published the file, so a retry can duplicate it.
+	InDoubt bool `json:"in_doubt,omitempty"`
 }
 
 // Dead is a file that was set aside.
@@ -298,7 +300,11 @@ func (o *Outbox) RetrySelected(ctx context.Context, selects DeadSelector, match 
 		if err != nil {
 			return 0, err
 		}
-		moved, _, err := dq.Move(ctx, itemsOf(ds), to)
+		items := itemsOf(ds)
+		for i := range items {
+			items[i].Note = ds[i].Reason // tells the next holder whether the file is in doubt
+		}
+		moved, _, err := dq.Move(ctx, items, to)
 		for i := range moved {
 			moved[i].Since = time.Now() // it was given up for its age, maybe
 		}

@@ -56,7 +56,7 @@ func (it Item) key() key { return keyOf(it.ID.Epoch, it.ID.Seq) }
 func (it Item) fileName() string { return it.ID.FileName(it.Name) }
 
 func (it Item) waiting() waiting {
-	return waiting{key: it.key(), name: it.fileName(), shared: it.Shared(), item: &it}
+	return waiting{key: it.key(), name: it.fileName(), shared: it.Shared(), item: &it, note: it.Note}
 }
 
 // Old reports whether version 1 claimed the file. Then Fixed is not known, and the
@@ -202,7 +202,7 @@ func (q *Queue) look(w waiting) (it Item, there bool, err error) {
 	}
 	epoch, seq, name, _ := spool.CutFileName(w.name)
 	it = Item{ID: spool.ID{Spool: q.o.id, Epoch: epoch, Seq: seq}, Name: name, Since: q.o.ids.claimedAt(epoch, seq),
-		Fixed: seq >= firstSeq && seq&fixedBit != 0, Earlier: epoch != q.o.ids.epoch, queue: q}
+		Fixed: seq >= firstSeq && seq&fixedBit != 0, Earlier: epoch != q.o.ids.epoch, Note: w.note, queue: q}
 	if w.shared {
 		it.body, err = q.bodyOf(w.name)
 	}

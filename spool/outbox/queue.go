@@ -66,6 +66,7 @@ type waiting struct {
 	name   string // on disk
 	shared bool
 	item   *Item // what is known of it since its claim; nil: to be looked at
+	note   any   // the item's Note, which survives when item is dropped
 }
 
 // waitingOf makes one of an entry of a queue's directory; false when that is none of ours.

@@ -1,0 +1,20 @@
+package inbox
+
+import (
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+func TestTagOfAPossibleDuplicateKeepsHopsAndOrigin(t *testing.T) {
+	k, err := parseKey(testID(1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	in := &Inbox{cfg: Config{OnConflict: ConflictReplace}}
+	tag := in.tagOf(k, spool.Arrival{Hops: "n1, n2", MTime: time.Unix(7, 0), PossibleDuplicate: true})
+	if o, ok := originOf(tag); !ok || o.id != k.id() || spool.HopsOf(tag) != "n1, n2" || !spool.PossibleDuplicate(tag) {
+		t.Errorf("tag %q", tag)
+	}
+}
