@@ -7,7 +7,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// Selection is a subset of the dead letters of an inbox. Its methods work like those of Aside, but
+// Selection is a subset of the dead letters of an inbox. Its methods work as on Aside, but
 // do not read the other dead letters.
 type Selection struct {
 	Aside Aside
