@@ -70,7 +70,7 @@ func (in *inboxes) all() []*collectorRole {
 // collectorRole receives files for one cluster. It consists of an inbox and its HTTP endpoint.
 //
 // A collector whose inbox cannot be opened still listens and registers. Senders therefore queue
-// its files and learn the cause.
+// its files.
 type collectorRole struct {
 	cfg      config.Collector
 	started  time.Time
@@ -79,7 +79,8 @@ type collectorRole struct {
 	server   *server
 	listener *httpapi.Listener
 	monitor  disk.Monitor
-	check    diskTask // runs follow
+	stalled  atomic.Bool // the result of the last isStalled
+	check    diskTask    // runs follow
 
 	following sync.Mutex                   // held while the inbox may be replaced or closed
 	open      func() (*inbox.Inbox, error) // nil after it has succeeded; guarded by following
@@ -107,7 +108,7 @@ func (in *inboxes) open(ctx context.Context, c config.Collector, former fsm.Coll
 	r.listener = ln
 	r.server = newServer(transfer.NewCollector(transfer.CollectorConfig{
 		ID: string(c.ID), Former: string(former), Cluster: string(c.Cluster), NodeID: in.nodeID, Network: in.network.ID, MaxOpenFiles: disk.MaxOpenFiles(),
-		Inbox: func() transfer.Inbox { return r.inbox.Load() }, Subdirectories: c.Subdirectories, Authorize: in.senders.noting(in.allow), KeyScope: keyScope, Logger: log,
+		Inbox: r.endpoint, Subdirectories: c.Subdirectories, Authorize: in.senders.noting(in.allow), KeyScope: keyScope, Logger: log,
 	}), log)
 	r.server.start(transfer.Listener{Listener: in.guard.ListenAll(ln)}, func(err error) {
 		in.fail(fmt.Errorf("collector %s stopped listening: %w", c.ID, err))
@@ -155,6 +156,28 @@ func (in *inboxes) listenErr(path string) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.unbound[path]
+}
+
+// endpoint returns the inbox that handles a request.
+func (r *collectorRole) endpoint() transfer.Inbox {
+	if r.stalled.Load() {
+		return stalledInbox{r.inbox.Load()}
+	}
+	return r.inbox.Load()
+}
+
+// stalledInbox rejects new uploads while the disk hangs. Each would block a thread, and its sender
+// would wait for a timeout before it tries another collector.
+type stalledInbox struct{ *inbox.Inbox }
+
+var errInboxStalled = fmt.Errorf("%w: %w", spool.ErrUnavailable, errStalled)
+
+func (stalledInbox) Begin(spool.Arrival) (spool.Staging, error) { return nil, errInboxStalled }
+
+func (stalledInbox) Resume(spool.Arrival, int64) (spool.Staging, error) { return nil, errInboxStalled }
+
+func (stalledInbox) Progress(string) (spool.Progress, error) {
+	return spool.Progress{}, errInboxStalled
 }
 
 // remove closes a collector that is to be opened at another port, or under another id.

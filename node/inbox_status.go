@@ -32,9 +32,16 @@ func (r *collectorRole) report() httpapi.Spool {
 	return out
 }
 
+// isStalled reports whether the disk of the inbox hangs. The status loop calls it every few seconds.
+func (r *collectorRole) isStalled() bool {
+	stalled := isStalled(&r.monitor)
+	r.stalled.Store(stalled)
+	return stalled
+}
+
 // state returns why the inbox has stopped, or "". A full or unwritable inbox keeps running.
 func (r *collectorRole) state() string {
-	if isStalled(&r.monitor) {
+	if r.isStalled() {
 		return errStalled.Error()
 	}
 	if err := r.inbox.Load().Err(); err != nil {
@@ -71,7 +78,7 @@ func (r *collectorRole) troubles(s httpapi.Spool) []trouble {
 // blockers returns the conditions under which an inbox accepts no file at all, the most specific first.
 func (r *collectorRole) blockers() (ts []trouble) {
 	s := httpapi.Spool{Name: string(r.cfg.ID), Kind: httpapi.KindInbox, Path: r.cfg.Spool}
-	if isStalled(&r.monitor) {
+	if r.isStalled() {
 		return []trouble{stallTrouble(s, s.Path)}
 	}
 	box := r.inbox.Load()

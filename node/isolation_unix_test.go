@@ -179,6 +179,20 @@ func TestHungDiskStopsOnlyItsSpool(t *testing.T) {
 	}
 }
 
+func TestHungInboxRejectsNewUploads(t *testing.T) {
+	t.Parallel()
+	r := newTwoRelays(t)
+	release := stall(&r.inboxes.all()[0].monitor)
+	r.reports("a-in", httpapi.StatusStuck, "the disk does not respond", "")
+	mustWrite(t, r.path("a-out/file"), "text")
+	eventually(t, "the upload is rejected", func() (bool, string) {
+		reason := r.Spools().Spools[0].Reason
+		return strings.Contains(reason, "503"), reason
+	})
+	release()
+	arrives(t, r.Node, r.path("a-in/file"), "text")
+}
+
 func TestHungInboxDoesNotDelayTheChecksOfOthers(t *testing.T) {
 	t.Parallel()
 	r := newTwoRelays(t)
