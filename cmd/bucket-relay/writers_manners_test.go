@@ -13,8 +13,7 @@ import (
 )
 
 // pace is the time between two writes of a slow writer. It is longer than the
-// 50 ms after which an unchanged file without a writer counts as finished, so
-// what protects a file that is held open is not the clock.
+// test's settle time of 50 ms, so only the check for writers protects an open file.
 const pace = 70 * time.Millisecond
 
 // writer writes body as name into an outbox, in some manner. away is on the same

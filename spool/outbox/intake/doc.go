@@ -1,11 +1,10 @@
-// Package intake finds the files of an outbox that their producers have finished, and asks
-// whom each of them is for.
+// Package intake finds the complete files in an outbox and determines their recipients.
 //
-// A [Finder] watches one directory, or a tree of them. [Finder.Find] returns the files that are ready, with their
-// recipients; for the others it keeps a reason, which [Finder.Stats] counts. Events of the
-// file system only say where to look: what lies in the directory decides, and a pass over all
-// of it finds what no event told of.
+// A [Finder] watches one directory or a tree. [Finder.Find] returns the files that are ready,
+// according to the configured [Readiness]. For every other file it records a reason, and
+// [Finder.Stats] counts the reasons. File system events trigger checks and show how a file
+// arrived. A pass over the whole directory finds the files that had no event.
 //
-// The package changes nothing in the directory. Whoever takes a file renames it away, and
-// says with [Finder.PutBack] or [Finder.NotTaken] when it is there again or still.
+// The package changes nothing in the directory. The caller claims a file by renaming it away, and
+// calls [Finder.NotTaken] if that fails or [Finder.PutBack] if it undoes the claim.
 package intake

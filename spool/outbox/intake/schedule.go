@@ -15,7 +15,7 @@ func (f *Finder) ScanOnSchedule() {
 	f.Rescan()
 }
 
-// followSchedule requests the pass that is due: one that takes files, or one that counts them.
+// followSchedule requests a scheduled pass or a counting pass when either is due.
 func (f *Finder) followSchedule() {
 	if !f.cfg.Scheduled {
 		return

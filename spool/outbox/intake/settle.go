@@ -13,6 +13,9 @@ import (
 // evidence about its writers, the file must be unchanged for SettleUnseen instead.
 func (f *Finder) isSettled(file *File, settle time.Duration, now time.Time) (why reason, after time.Duration) {
 	if left := file.remaining(settle, now); left > 0 {
+		if f.opens.state(file.Name) == writing {
+			return reason{words: HasWriter}, left
+		}
 		return reason{words: Settling}, left
 	}
 	state, err := f.writerOf(file)
@@ -33,7 +36,7 @@ func (f *Finder) isSettled(file *File, settle time.Duration, now time.Time) (why
 	if left <= 0 {
 		return reason{}, 0
 	}
-	if state == uncertain { // a reader may have the file open, and its close wakes nobody
+	if state == uncertain { // a reader may have the file open, and its close does not wake the Finder
 		left = min(left, longestLook)
 	}
 	return reason{words: Unconfirmed}, left
