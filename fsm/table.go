@@ -94,12 +94,20 @@ func (t Table) Names() []ClusterName {
 
 // Collector finds a collector by its id.
 func (t Table) Collector(id CollectorID) (Collector, bool) {
-	for _, name := range t.Names() {
-		for _, c := range t.Clusters[name].Collectors {
+	for _, cluster := range t.Clusters {
+		for _, c := range cluster.Collectors {
 			if c.ID == id {
 				return c, true
 			}
 		}
+	}
+	return Collector{}, false
+}
+
+// Collector finds a collector of the cluster by its id, in logarithmic time.
+func (c Cluster) Collector(id CollectorID) (Collector, bool) {
+	if at, found := slices.BinarySearchFunc(c.Collectors, id, byID); found {
+		return c.Collectors[at], true
 	}
 	return Collector{}, false
 }

@@ -53,7 +53,7 @@ type self struct {
 // explains itself. Safe for concurrent use.
 type Network struct {
 	self
-	given *datadir.Index[assigned] // ids and ports of the collectors, by inbox; nil in a static network
+	given *assignments // ids and ports of the collectors, by inbox; nil in a static network
 
 	life          context.Context // ends when StopRegistering begins
 	end           context.CancelFunc
@@ -113,6 +113,9 @@ func (n *Network) API() httpapi.Network {
 
 // Open becomes a part of the network. The admin API of the node listens at http, host:port.
 func (n *Network) Open(ctx context.Context, http string) error {
+	if err := n.assignIDs(); err != nil {
+		return err
+	}
 	switch n.cfg.Kind() {
 	case config.KindMember:
 		m, err := openMember(ctx, n.self, http)
@@ -192,6 +195,15 @@ func (n *Network) AddCollector(ctx context.Context, c config.Collector) error {
 		_, err := n.host.OpenCollector(ctx, c, "")
 		return err
 	}
+	r := n.newRegistrar(c)
+	if err := r.begin(ctx); err != nil {
+		return err
+	}
+	n.change(func() { n.registrars = append(n.registrars, r) })
+	return nil
+}
+
+func (n *Network) newRegistrar(c config.Collector) *registrar {
 	r := &registrar{
 		cfg: c, reach: n.cfg.Reach(c), name: n.cfg.Name, nodeID: n.id.Get().NodeID, network: n.registry(), tables: n.tables, given: n.given,
 		log: n.log.With("component", "registrar", "cluster", c.Cluster), open: n.host.OpenCollector,
@@ -200,10 +212,21 @@ func (n *Network) AddCollector(ctx context.Context, c config.Collector) error {
 		r.heartbeat = n.cfg.Network.Heartbeat
 		r.name += "\x00" + r.reach // only members have names of their own
 	}
-	if err := r.begin(ctx); err != nil {
-		return err
+	return r
+}
+
+// assignIDs stores the ids of all configured collectors in one write, instead of one write each.
+func (n *Network) assignIDs() error {
+	if n.isStatic() {
+		return nil
 	}
-	n.change(func() { n.registrars = append(n.registrars, r) })
+	var all []*registrar
+	for _, c := range n.cfg.Collectors {
+		all = append(all, n.newRegistrar(c))
+	}
+	if err := n.given.assignIDs(all...); err != nil {
+		return fmt.Errorf("store the ids of the collectors: %w", err)
+	}
 	return nil
 }
 

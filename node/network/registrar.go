@@ -7,8 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -16,7 +14,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
 const (
@@ -42,31 +39,6 @@ type registry interface {
 	makeRoom(ctx context.Context, has config.Collector) (kept bool, err error)
 }
 
-// assigned is what the network gave to one collector: so it has the same id and
-// port after a restart, also while nobody can be asked.
-type assigned struct {
-	ID   fsm.CollectorID `json:"id"`
-	Port int             `json:"port"`
-	// Former is the id that the network knows the inbox by, while the configuration
-	// has given it another one: what is sent to that is taken. Empty when they agree.
-	Former fsm.CollectorID `json:"former,omitempty"`
-}
-
-// openAssigned reads what an earlier run was given, by inbox. A damaged file is an error:
-// other ids would make the inboxes others' than they were.
-func openAssigned(dir string) (*datadir.Index[assigned], error) {
-	given, err := datadir.OpenIndex[assigned](filepath.Join(dir, datadir.CollectorsFile), "collectors")
-	if err != nil {
-		return nil, fmt.Errorf("%w; restore it, or give each collector id and port in the configuration and remove it", err)
-	}
-	for inbox, a := range given.All() {
-		if fsm.CheckIdent(string(a.ID)) != nil || a.Port < 0 || a.Port > 65535 {
-			return nil, fmt.Errorf("%s: entry of %s makes no sense", datadir.CollectorsFile, inbox)
-		}
-	}
-	return given, nil
-}
-
 // registrar keeps one collector of this node known to the network, under the id
 // and port that it was given or gives, and opens it as soon as these are known.
 // Everything but status is for the goroutine of loop, or for the start before it.
@@ -78,7 +50,7 @@ type registrar struct {
 	heartbeat time.Duration // 0: a member runs it, which needs none
 	network   registry
 	tables    *tableStore
-	given     *datadir.Index[assigned]
+	given     *assignments
 	log       *slog.Logger
 	open      func(ctx context.Context, c config.Collector, former fsm.CollectorID) (closes func(context.Context) error, err error)
 
@@ -94,31 +66,20 @@ type registrar struct {
 // known is what was noted of the collector.
 func (r *registrar) known() assigned { return r.given.Get(r.cfg.Spool) }
 
-func (r *registrar) note(a assigned) error { return r.given.Put(map[string]assigned{r.cfg.Spool: a}) }
+func (r *registrar) note(a assigned) error { return r.given.set(r.cfg.Spool, a) }
 
 // begin gives the collector its id, and opens it if its port is known: from the
 // configuration, or from an earlier run. So a node that starts with nobody else
 // there receives.
 func (r *registrar) begin(ctx context.Context) error {
+	if stored := r.known(); r.assignment(stored) != stored {
+		if err := r.given.assignIDs(r); err != nil {
+			return fmt.Errorf("collector %s: %w", r.assignment(stored).ID, err)
+		}
+	}
 	known := r.known()
 	r.has = r.cfg
-	r.has.ID = cmp.Or(r.cfg.ID, known.ID)
-	if r.has.ID == "" {
-		r.has.ID = r.lastingID()
-	}
-	r.has.Port = cmp.Or(r.cfg.Port, known.Port)
-	next := assigned{ID: r.has.ID, Port: known.Port, Former: cmp.Or(known.Former, known.ID)}
-	if next.Former == next.ID {
-		next.Former = ""
-	}
-	err := r.given.Change(func(all map[string]assigned) {
-		// An inbox that had the id before, and comes back, has another one: the network knows one collector of an id.
-		maps.DeleteFunc(all, func(_ string, other assigned) bool { return other.ID == next.ID })
-		all[r.cfg.Spool] = next
-	})
-	if err != nil {
-		return fmt.Errorf("collector %s: %w", r.has.ID, err)
-	}
+	r.has.ID, r.has.Port = known.ID, cmp.Or(r.cfg.Port, known.Port)
 	r.why.set("not registered yet", nil)
 	if r.has.Port == 0 {
 		return nil
@@ -209,7 +170,7 @@ func (r *registrar) backOff(ctx context.Context, pause time.Duration, cause erro
 	ctx, cancel := context.WithTimeout(ctx, pause)
 	defer cancel()
 	blocked := func() bool {
-		c, listed := r.tables.newest().Collector(r.has.ID)
+		c, listed := r.tables.newest().Clusters[r.cfg.Cluster].Collector(r.has.ID)
 		return listed && c.Node != r.nodeID
 	}
 	if !errors.Is(cause, httpapi.ErrConflict) || !blocked() {
@@ -295,8 +256,8 @@ func (r *registrar) stay(ctx context.Context, index uint64) (lost bool) {
 // agrees reports whether a table has the collector as it is. The original's
 // network server knows no nodes.
 func (r *registrar) agrees(t fsm.Table) bool {
-	c, ok := t.Collector(r.has.ID)
-	return ok && c.Cluster == r.cfg.Cluster && (c.Node == r.nodeID || c.Node == "") && c.Address == r.reach && c.Port == r.has.Port
+	c, ok := t.Clusters[r.cfg.Cluster].Collector(r.has.ID)
+	return ok && (c.Node == r.nodeID || c.Node == "") && c.Address == r.reach && c.Port == r.has.Port
 }
 
 // sleep waits for d, or until ctx ends.

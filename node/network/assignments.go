@@ -1,0 +1,107 @@
+package network
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"sync"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
+)
+
+// assigned is the id and port of one collector. They are stored so that the collector keeps
+// them after a restart, even while no other node is reachable.
+type assigned struct {
+	ID   fsm.CollectorID `json:"id"`
+	Port int             `json:"port"`
+	// Former is the id under which the network still lists the inbox after the configuration
+	// has changed its id. Files sent to that id are accepted. Empty when the ids agree.
+	Former fsm.CollectorID `json:"former,omitempty"`
+}
+
+// assignments is collectors.json, by the path of the inbox. Every write replaces the whole file, so
+// concurrent changes share one write. Safe for concurrent use.
+type assignments struct {
+	*datadir.Index[assigned]
+	writing sync.Mutex // held during a write; taken before mu
+
+	mu   sync.Mutex
+	next *assignmentBatch // collects changes until its write begins
+}
+
+type assignmentBatch struct {
+	entries map[string]assigned
+	written bool  // guarded by writing
+	err     error // guarded by writing
+}
+
+// openAssigned reads the assignments of an earlier run. A damaged file is an error, because new
+// ids would cut the inboxes off from their queues.
+func openAssigned(dir string) (*assignments, error) {
+	given, err := datadir.OpenIndex[assigned](filepath.Join(dir, datadir.CollectorsFile), "collectors")
+	if err != nil {
+		return nil, fmt.Errorf("%w; restore it, or give each collector id and port in the configuration and remove it", err)
+	}
+	for inbox, a := range given.All() {
+		if fsm.CheckIdent(string(a.ID)) != nil || a.Port < 0 || a.Port > 65535 {
+			return nil, fmt.Errorf("%s: entry of %s makes no sense", datadir.CollectorsFile, inbox)
+		}
+	}
+	return &assignments{Index: given}, nil
+}
+
+// set stores the assignment of an inbox durably.
+func (s *assignments) set(inbox string, a assigned) error {
+	if s.Get(inbox) == a {
+		return nil
+	}
+	s.mu.Lock()
+	if s.next == nil {
+		s.next = &assignmentBatch{entries: map[string]assigned{}}
+	}
+	batch := s.next
+	batch.entries[inbox] = a
+	s.mu.Unlock()
+
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	if !batch.written {
+		s.mu.Lock()
+		s.next = nil
+		s.mu.Unlock()
+		batch.written, batch.err = true, s.Put(batch.entries)
+	}
+	return batch.err
+}
+
+// assignIDs stores the ids of collectors in one write. Configured ids come first, because they
+// may be taken from another inbox.
+func (s *assignments) assignIDs(registrars ...*registrar) error {
+	return s.Change(func(all map[string]assigned) {
+		for _, configured := range []bool{true, false} {
+			for _, r := range registrars {
+				next := r.assignment(all[r.cfg.Spool])
+				if (r.cfg.ID != "") != configured || next == all[r.cfg.Spool] {
+					continue
+				}
+				// An inbox that had this id gets another one if it comes back.
+				maps.DeleteFunc(all, func(_ string, other assigned) bool { return other.ID == next.ID })
+				all[r.cfg.Spool] = next
+			}
+		}
+	})
+}
+
+// assignment returns what the collector starts with, given what was stored for its inbox.
+func (r *registrar) assignment(stored assigned) assigned {
+	next := assigned{ID: cmp.Or(r.cfg.ID, stored.ID), Port: stored.Port, Former: cmp.Or(stored.Former, stored.ID)}
+	if next.ID == "" {
+		next.ID = r.lastingID()
+	}
+	if next.Former == next.ID {
+		next.Former = ""
+	}
+	return next
+}
