@@ -3,8 +3,11 @@ package membership
 import (
 	"errors"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -78,10 +81,12 @@ func (p *Pool) findNodes(tries int) (alone bool) {
 	if len(there) > 0 {
 		targets = pick(missing(append(found, parseAll(gone)...), there))
 	}
-	problem = errors.Join(problem, p.join(targets))
+	errs := p.join(targets)
+	problem = errors.Join(problem, errors.Join(errs...))
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.noteForeignLocked(found, targets, errs)
 	reason := ""
 	if alone = p.table.reachable() == 0; alone && problem != nil {
 		reason = "no other node found: " + plain(problem)
@@ -97,9 +102,9 @@ func (p *Pool) findNodes(tries int) (alone bool) {
 }
 
 // join does a full exchange with every target, several at a time, and returns
-// what went wrong. That a target answers does not mean that it takes this node
+// the error of each. That a target answers does not mean that it takes this node
 // in: who is there afterwards is told by the members.
-func (p *Pool) join(targets []netip.AddrPort) error {
+func (p *Pool) join(targets []netip.AddrPort) []error {
 	errs := make([]error, len(targets))
 	slots := make(chan struct{}, joinsAtOnce)
 	var wg sync.WaitGroup
@@ -116,7 +121,45 @@ func (p *Pool) join(targets []netip.AddrPort) error {
 		})
 	}
 	wg.Wait()
-	return errors.Join(errs...)
+	return errs
+}
+
+// noteForeignLocked records which seeds belong to another network. A seed stays recorded while it
+// is briefly unreachable, so that its restart does not change this node's status.
+func (p *Pool) noteForeignLocked(seeds, targets []netip.AddrPort, errs []error) {
+	if p.foreign == nil {
+		p.foreign = make(map[netip.AddrPort]time.Time)
+	}
+	for i, target := range targets {
+		switch {
+		// memberlist keeps only the text of a delegate's error.
+		case errs[i] != nil && strings.Contains(errs[i].Error(), errOtherNetwork.Error()) && slices.Contains(seeds, target):
+			p.foreign[target] = time.Now()
+		case errs[i] == nil || time.Since(p.foreign[target]) > keepRefusal:
+			delete(p.foreign, target)
+		}
+	}
+	there, _ := p.table.addresses()
+	maps.DeleteFunc(p.foreign, func(seed netip.AddrPort, at time.Time) bool {
+		return there[seed.String()] || !slices.Contains(seeds, seed) && time.Since(at) > keepRefusal
+	})
+}
+
+// ForeignSeeds returns the sorted addresses of the seeds that belong to another network.
+func (p *Pool) ForeignSeeds() (addresses []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.foreign) == 0 {
+		return nil
+	}
+	there, _ := p.table.addresses()
+	for seed := range p.foreign {
+		if !there[seed.String()] {
+			addresses = append(addresses, seed.String())
+		}
+	}
+	slices.Sort(addresses)
+	return addresses
 }
 
 // missing returns the targets that are not there, each once.

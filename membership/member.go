@@ -62,4 +62,6 @@ type Refusal struct {
 	// Fatal is set when the node at fault is this one: it is not to call itself
 	// ready. In a clash of names that is the newer of the two.
 	Fatal bool
+	// Clash is set for a clash of names. At is then the time at which it began.
+	Clash bool
 }

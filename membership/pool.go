@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"strconv"
 	"sync"
 	"time"
@@ -36,7 +37,8 @@ type Pool struct {
 	table   *table
 	meta    []byte // of table.self, encoded
 	refused refusals
-	alone   string // why nobody is found; empty when someone is, or nobody is looked for
+	foreign map[netip.AddrPort]time.Time // seeds of another network, and when each last showed that
+	alone   string                       // why nobody is found; empty when someone is, or nobody is looked for
 	changed chan struct{}
 }
 

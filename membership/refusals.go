@@ -79,7 +79,7 @@ func (t *table) clashes() []Refusal {
 			at = first.Since
 		}
 		out = append(out, Refusal{
-			NodeID: m.NodeID, Name: m.Name, Address: m.Address, At: at, Fatal: m.NodeID == t.self.NodeID,
+			NodeID: m.NodeID, Name: m.Name, Address: m.Address, At: at, Clash: true, Fatal: m.NodeID == t.self.NodeID,
 			Reason: fmt.Sprintf("the name %q is that of node %s at %s: give node %s another one, or stop it",
 				m.Name, first.NodeID, first.Address, m.NodeID),
 		})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
@@ -321,4 +322,23 @@ func noteDead(log *history.Log, kind history.Kind, picks func(httpapi.DeadFile) 
 		}
 		return true
 	}, put
+}
+
+// involvedNodes returns the nodes of a trace without those that cannot be queried and are known only
+// by a collector that no step mentions. A static network lists such a node for every collector.
+func involvedNodes(t httpapi.Trace) []httpapi.TracedNode {
+	if len(t.Steps) == 0 {
+		return t.Nodes // the file may be on any of them
+	}
+	mentioned := map[string]bool{}
+	for _, s := range t.Steps {
+		for _, queue := range []string{s.Queue, s.To} {
+			_, collector, _ := httpapi.CutQueueName(queue)
+			mentioned[collector] = true
+		}
+	}
+	return slices.DeleteFunc(t.Nodes, func(n httpapi.TracedNode) bool {
+		collector, unnamed := strings.CutPrefix(n.Name, network.NodeOfPrefix)
+		return unnamed && n.NodeID == "" && !mentioned[collector]
+	})
 }

@@ -9,6 +9,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
+// NodeOfPrefix and a collector id form the name of a node that is known only by that collector.
+const NodeOfPrefix = "node of "
+
 // Other is another node of the network.
 type Other struct {
 	Name, NodeID string
@@ -73,7 +76,7 @@ func (n *Network) strangers(known map[string]bool) (others []Other) {
 			}
 			known[node] = true
 			others = append(others, Other{
-				Name: "node of " + string(c.ID), NodeID: c.Node,
+				Name: NodeOfPrefix + string(c.ID), NodeID: c.Node,
 				Why: "it can't be asked from here; run the command on its machine, " + c.Address,
 			})
 		}

@@ -88,7 +88,7 @@ type Registration struct {
 	ID    fsm.CollectorID
 	Spool string
 	Why   string // it is not registered; "" when it is
-	// Remedy is for a client node whose token does not do; "" otherwise.
+	// Remedy is set when an operator must act: a token is rejected, or a conflict lasts.
 	Remedy string
 }
 
@@ -100,6 +100,9 @@ func (n *Network) Registrations() []Registration {
 		if n.cfg.Kind() != config.KindClient {
 			remedy = ""
 		}
+		if fault, stuck := n.conflictFault(r); stuck {
+			why, remedy = fault.Reason, fault.Remedy
+		}
 		out = append(out, Registration{r.known().ID, r.cfg.Spool, why, remedy})
 	}
 	return out
@@ -109,6 +112,7 @@ func (n *Network) Registrations() []Registration {
 type obstacle struct {
 	mu          sync.Mutex
 	why, remedy string
+	conflicting time.Time // since when every attempt has ended in a conflict; zero otherwise
 }
 
 // set notes a reason, "" for none, and the error that it comes from.
@@ -116,6 +120,11 @@ func (o *obstacle) set(why string, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.why, o.remedy = why, ""
+	if !errors.Is(err, httpapi.ErrConflict) {
+		o.conflicting = time.Time{}
+	} else if o.conflicting.IsZero() {
+		o.conflicting = time.Now()
+	}
 	if errors.Is(err, httpapi.ErrNoToken) || errors.Is(err, httpapi.ErrForbidden) || errors.Is(err, keyring.ErrOtherKey) {
 		o.remedy = "do as the reason says, or put another token into network.token_file and reload: 'bucket-relay token new' makes it on a member"
 	}
@@ -126,6 +135,13 @@ func (o *obstacle) get() (why, remedy string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.why, o.remedy
+}
+
+// conflict returns the reason, and since when it has been a conflict; the zero time if it is none.
+func (o *obstacle) conflict() (why string, since time.Time) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.why, o.conflicting
 }
 
 // Leaving reports whether a request to leave is under way.

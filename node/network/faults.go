@@ -1,0 +1,174 @@
+package network
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/membership"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+const (
+	// clashPatience is how long two members may share a name before that is a fault. Gossip
+	// needs a few seconds to notice that a replaced node is dead.
+	clashPatience = 30 * time.Second
+	// conflictPatience is how long a registration may conflict before that is a fault. A
+	// handover takes up to about 40 s.
+	conflictPatience = 2 * time.Minute
+)
+
+// Fault is a condition of the network that lasts until an operator acts.
+type Fault struct{ Reason, Remedy string }
+
+// Fault returns why this node cannot take its place in the network, if an operator must act.
+func (n *Network) Fault() (Fault, bool) {
+	m, _ := n.parts()
+	if m == nil {
+		return Fault{}, false
+	}
+	for _, r := range m.pool.Refusals() {
+		switch {
+		case r.Fatal && !r.Clash:
+			return Fault{r.Reason, "stop one of the two nodes; to run both, give one an empty data_dir and another name"}, true
+		case r.Fatal && time.Since(r.At) >= clashPatience:
+			return Fault{r.Reason, "set another `name` on this node and restart it, or stop the other node if this one replaces it"}, true
+		}
+	}
+	return m.splitFault()
+}
+
+// splitFault reports that network.join names members of another network. The larger side is
+// healthy, so only a side that is no larger than the other reports it.
+func (m *member) splitFault() (Fault, bool) {
+	foreign := m.pool.ForeignSeeds()
+	if len(foreign) == 0 {
+		return Fault{}, false
+	}
+	own := 0
+	for _, one := range m.pool.Members() {
+		if reachable(one) {
+			own++
+		}
+	}
+	if own > len(foreign) {
+		return Fault{}, false
+	}
+	reason := fmt.Sprintf("network.join names %s, which belongs to another network; this node's data_dir holds network %s, and networks never merge",
+		strings.Join(foreign, " and "), m.id.Get().NetworkID)
+	return Fault{reason, "if network.join is wrong, correct it and restart. Otherwise choose the network to keep, stop every node of the other networks, " +
+		"move their data_dir away and start them again. Their outboxes and inboxes stay; their cluster settings and token records are lost"}, true
+}
+
+// conflictFault reports a registration that an operator must make room for.
+func (n *Network) conflictFault(r *registrar) (Fault, bool) {
+	why, since := r.why.conflict()
+	if since.IsZero() {
+		return Fault{}, false
+	}
+	id := r.known().ID
+	holder, listed := n.tables.newest().Collector(id)
+	if !listed || holder.Node == r.nodeID {
+		return Fault{why, "give the collector another `port`, or remove the collector that has the address with `bucket-relay collectors rm ID`"},
+			time.Since(since) >= conflictPatience
+	}
+	// Nobody but an operator takes a collector from a client node with a token.
+	return Fault{why, fmt.Sprintf("if this node replaces node %s, run `bucket-relay collectors rm %s` on a member while this node runs; "+
+		"otherwise give the collector another `id`", holder.Node, id)}, keyring.IsClient(holder.Node) || time.Since(since) >= conflictPatience
+}
+
+// LoopbackCheck finds collectors that are registered at a loopback address in a network of several
+// hosts. It is a snapshot for one status report.
+type LoopbackCheck struct {
+	table fsm.Table
+	self  string // node id
+	peers func() []remotePeer
+}
+
+// Loopback returns a check against the current table.
+func (n *Network) Loopback() LoopbackCheck {
+	table, _ := n.tables.get()
+	return LoopbackCheck{table, n.id.Get().NodeID, sync.OnceValue(n.remotePeers)}
+}
+
+// Own reports whether other hosts cannot reach a collector of this node.
+func (l LoopbackCheck) Own(cluster fsm.ClusterName, id fsm.CollectorID) (Fault, bool) {
+	c, listed := l.table.Clusters[cluster].Collector(id)
+	if !listed || c.Node != l.self || !config.IsLoopback(c.Address) || len(l.peers()) == 0 {
+		return Fault{}, false
+	}
+	return loopbackFault(c, "this node"), true
+}
+
+// Remote reports whether this node cannot reach a collector of a member on another host.
+func (l LoopbackCheck) Remote(cluster fsm.ClusterName, id fsm.CollectorID) (Fault, bool) {
+	c, listed := l.table.Clusters[cluster].Collector(id)
+	if !listed || c.Node == "" || c.External || !config.IsLoopback(c.Address) {
+		return Fault{}, false
+	}
+	for _, p := range l.peers() {
+		if p.nodeID == c.Node || p.nodeID == "" {
+			return loopbackFault(c, p.name), true
+		}
+	}
+	return Fault{}, false
+}
+
+func loopbackFault(c fsm.Collector, owner string) Fault {
+	return Fault{
+		Reason: fmt.Sprintf("collector %s is registered at the loopback address %s, which nodes on other hosts cannot reach", c.ID, c.HostPort()),
+		Remedy: fmt.Sprintf("on %s, set the collector's `address` to one that the other hosts can reach, and restart the node", owner),
+	}
+}
+
+// remotePeer is a node on another host. The servers of a client node have no id.
+type remotePeer struct{ nodeID, name string }
+
+// remotePeers returns the members, or a client node's servers, that run on other hosts. Failed
+// members count, so that the result does not change with their liveness. Servers that are given
+// by name do not count, because the name may stand for this host.
+func (n *Network) remotePeers() (peers []remotePeer) {
+	var local []netip.Addr
+	isRemote := func(host string) bool {
+		ip, err := netip.ParseAddr(host)
+		if ip = ip.Unmap().WithZone(""); err != nil || ip.IsLoopback() {
+			return false
+		}
+		if local == nil {
+			local = interfaceAddrs()
+		}
+		return !slices.Contains(local, ip)
+	}
+	for _, server := range n.cfg.Network.Servers {
+		if u, err := url.Parse(server); err == nil && isRemote(u.Hostname()) {
+			peers = append(peers, remotePeer{name: "the collector's node"})
+		}
+	}
+	if m, _ := n.parts(); m != nil {
+		for _, one := range m.pool.Members() {
+			host, _, _ := net.SplitHostPort(one.Address)
+			if one.NodeID != n.id.Get().NodeID && one.Intent != membership.IntentLeave && isRemote(host) {
+				peers = append(peers, remotePeer{one.NodeID, "node " + one.Name})
+			}
+		}
+	}
+	return peers
+}
+
+// interfaceAddrs returns the IP addresses of this host.
+func interfaceAddrs() (ips []netip.Addr) {
+	addrs, _ := net.InterfaceAddrs() // without them, every address but loopback counts as remote
+	for _, a := range addrs {
+		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
+			ips = append(ips, prefix.Addr().Unmap())
+		}
+	}
+	return ips
+}
