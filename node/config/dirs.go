@@ -30,6 +30,32 @@ type use struct {
 	at   position
 	keep time.Duration // of an archive
 	deep bool          // what lies in directories below is its own, too
+	// chain describes the directory and each of its ancestors. It is read once, because every
+	// pair of directories is compared.
+	chain []place
+}
+
+// place is a resolved path and the file that is there; info is nil if there is none.
+type place struct {
+	path string
+	info fs.FileInfo
+}
+
+// is reports whether two places are one directory.
+func (p place) is(q place) bool {
+	return p.path == q.path || p.info != nil && q.info != nil && os.SameFile(p.info, q.info)
+}
+
+// locate returns the use of a resolved path, with only real and chain set.
+func locate(real string) use {
+	u := use{real: real}
+	for dir := real; ; dir = filepath.Dir(dir) {
+		info, _ := os.Stat(dir) // a missing directory is compared by its path
+		u.chain = append(u.chain, place{dir, info})
+		if dir == filepath.Dir(dir) {
+			return u
+		}
+	}
 }
 
 // checkDirectories looks at every directory that is named: it must be there,
@@ -67,7 +93,9 @@ func (c Config) directories() []use {
 	var uses []use
 	add := func(what, path string, deep bool, at position) {
 		if path != "" {
-			uses = append(uses, use{what: what, path: path, real: resolve(path), at: at, deep: deep})
+			u := locate(resolve(path))
+			u.what, u.path, u.at, u.deep = what, path, at, deep
+			uses = append(uses, u)
 		}
 	}
 	add("data_dir", c.DataDir, false, c.at("data_dir"))
@@ -162,32 +190,16 @@ func (u use) has(v use) bool { return sameDir(v, u) || u.deep && within(v, u) }
 
 // within reports whether u is v or lies below it, by path and by what is on
 // disk, which sees through bind mounts and file systems that ignore case.
-func within(u, v use) bool {
-	for dir := u.real; ; dir = filepath.Dir(dir) {
-		if sameDir(use{real: dir}, v) {
-			return true
-		}
-		if dir == filepath.Dir(dir) {
-			return false
-		}
-	}
-}
+func within(u, v use) bool { return slices.ContainsFunc(u.chain, v.chain[0].is) }
 
 // sameDir reports whether u and v are one directory.
-func sameDir(u, v use) bool {
-	if u.real == v.real {
-		return true
-	}
-	a, errA := os.Stat(u.real)
-	b, errB := os.Stat(v.real)
-	return errA == nil && errB == nil && os.SameFile(a, b)
-}
+func sameDir(u, v use) bool { return u.chain[0].is(v.chain[0]) }
 
 // checkOwnFiles refuses an outbox that has the node's own files in it: they
 // would be sent away. Likewise an archive that would remove them.
 func (c Config) checkOwnFiles(ps *Problems, uses []use) {
 	for _, file := range c.ownFiles() {
-		dir := use{real: filepath.Dir(resolve(absolute("", file)))}
+		dir := locate(filepath.Dir(resolve(absolute("", file))))
 		for _, u := range uses {
 			if u.keep != 0 && u.has(dir) {
 				ps.add(u.at, "archive to a directory of its own", "%s lies in the archive, and keep would remove it", file)
@@ -198,7 +210,7 @@ func (c Config) checkOwnFiles(ps *Problems, uses []use) {
 		if file == "" {
 			continue
 		}
-		dir := use{real: resolve(filepath.Dir(absolute("", file)))}
+		dir := locate(resolve(filepath.Dir(absolute("", file))))
 		for _, u := range uses {
 			if u.what == "the outbox" && u.has(dir) {
 				ps.add(u.at, "keep it elsewhere", "%s lies in the outbox and would be sent away", file)
