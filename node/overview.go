@@ -188,7 +188,9 @@ func onceEach(all []httpapi.TracedNode) (nodes []httpapi.TracedNode) {
 func namePeers(t httpapi.Trace) {
 	names := map[string]string{}
 	for _, n := range t.Nodes {
-		names[n.NodeID] = n.Name
+		if n.NodeID != "" { // a static table has no node ids
+			names[n.NodeID] = n.Name
+		}
 	}
 	for i, s := range t.Steps {
 		t.Steps[i].Peer = cmp.Or(names[s.Peer], s.Peer)
@@ -219,6 +221,7 @@ func (o overview) Trace(ctx context.Context, name string, local bool) httpapi.Tr
 		}
 	}
 	out.Nodes = byName(onceEach(out.Nodes), func(n httpapi.TracedNode) (name, id string) { return n.Name, n.NodeID })
+	out.Nodes = involvedNodes(out)
 	namePeers(out)
 	sortSteps(out.Steps)
 	if name == "" {

@@ -21,6 +21,7 @@ func (n *Node) Queues(context.Context) (httpapi.QueueList, error) {
 	for _, r := range ups {
 		list.Queues = append(list.Queues, r.uploader.Queues(r.name)...)
 	}
+	markLoopbackQueues(n.network.Loopback(), list.Queues)
 	return list, nil
 }
 

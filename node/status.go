@@ -77,6 +77,7 @@ func (n *Node) report() (httpapi.Status, []trouble) {
 		}
 	}
 	st.Ready = st.Reason == ""
+	all = n.withNetworkFault(all)
 	all = append(all, n.roomTroubles(st.Name, n.cfg.DataDir)...)
 	if st.NotReloaded != "" {
 		all = append(all, staleTrouble(st.Name, st.NotReloaded))
@@ -96,7 +97,9 @@ func (n *Node) Spools() httpapi.Spools {
 // reportSpools reports every spool with how it stands, and all that is wrong with them.
 func (n *Node) reportSpools() (spools []httpapi.Spool, all []trouble) {
 	spools = []httpapi.Spool{}
+	loopback := n.network.Loopback()
 	add := func(s httpapi.Spool, ts []trouble) {
+		ts = withLoopbackFaults(loopback, s, ts)
 		w := worst(ts)
 		s.Status, s.Reason, s.Remedy, s.Since = w.status, w.words(), w.remedy, n.troubles.since(w)
 		spools, all = append(spools, s), append(all, ts...)

@@ -37,7 +37,7 @@ func access() (httpapi.Access, error) {
 
 // accessToCollectors is access for who sends files. Client nodes are not shown the token, by which
 // they could pass for its holder, but a certificate that a member makes for it.
-func accessToCollectors(ctx context.Context, member *httpapi.Client) (httpapi.Access, error) {
+func accessToCollectors(ctx context.Context, member *httpapi.Client, cluster string) (httpapi.Access, error) {
 	text, identity, err := findIdentity()
 	if err != nil || text == "" {
 		return httpapi.Access{}, err
@@ -51,7 +51,24 @@ func accessToCollectors(ctx context.Context, member *httpapi.Client) (httpapi.Ac
 		table, _ := member.Clusters(ctx, 0, 0) // a member that is gone is no reason to send nothing
 		return slices.Contains(table.Revoked, token)
 	}
-	return accessBy(text, identity, unproved, revoked), nil
+	return onlyCollectorsOf(cluster, accessBy(text, identity, unproved, revoked)), nil
+}
+
+// onlyCollectorsOf rejects connections to client nodes whose token does not include the cluster.
+func onlyCollectorsOf(cluster string, a httpapi.Access) httpapi.Access {
+	secure := a.Secure
+	a.Secure = func(ctx context.Context, address string, dial httpapi.Dial) (net.Conn, error) {
+		conn, err := secure(ctx, address, dial)
+		if err != nil {
+			return nil, err
+		}
+		if err := keyring.CheckCollector(conn, cluster, nil); err != nil {
+			_ = conn.Close() // no request was sent
+			return nil, err
+		}
+		return conn, nil
+	}
+	return a
 }
 
 // accessBy shows a token to members. unproved is why nothing can be shown to client nodes, and

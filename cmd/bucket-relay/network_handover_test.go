@@ -41,7 +41,7 @@ func streamFiles(t *testing.T, out *outbox, pace time.Duration) (check func(ins 
 }
 
 // An older leader deletes the collectors of a replaced node. A current sender hides that gap.
-func TestReplacedNodeMissesNoFileUnderAReleasedLeader(t *testing.T) {
+func TestReleasedLeaderLeavesNoGapForAReplacedNode(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	out, near, in := w.outbox("out", "c"), w.netInbox("near", "c"), w.netInbox("", "c")
@@ -83,8 +83,8 @@ func TestWipedClientWithATokenMissesNoFile(t *testing.T) {
 	check := streamFiles(t, out, 10*time.Millisecond)
 	far.start()
 	waitFor(t, patienceLimit, "the registration to be rejected", func() (bool, string) {
-		reason := far.status().Reason
-		return strings.Contains(reason, "belongs to"), reason
+		st := far.status()
+		return st.Status == "stuck" && strings.Contains(st.Remedy, "collectors rm far"), st.Reason + st.Remedy
 	})
 	successor := far.status().NodeID
 	far.kill() // so that it cannot close a gap by registering again

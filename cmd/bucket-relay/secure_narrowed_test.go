@@ -38,6 +38,12 @@ func TestNarrowedTokenStopsTheFilesOfTheDroppedCluster(t *testing.T) {
 		return strings.Contains(text, "does not include this cluster") && strings.Contains(text, "token new --collect b"), text
 	})
 
+	file := filepath.Join(w.dir, "by-hand")
+	w.writeFile(file, "by hand")
+	if text, err := home.cli("send", "--to", "b", "--timeout", "1s", file); err == nil || !strings.Contains(text, "lacks collect:b") {
+		t.Errorf("send: %v\n%s", err, text)
+	}
+
 	w.writeFile(token, wide)
 	far.hup("configuration reloaded")
 	r := readInbox(t, b.dir, takeAll)

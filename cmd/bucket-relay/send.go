@@ -50,7 +50,7 @@ For files that must survive a crash of this machine on their way, use an outbox.
 		case *timeout < 0:
 			return usageError{fmt.Errorf("--timeout %s is negative", *timeout)}
 		}
-		shown, err := accessToCollectors(ctx, c.node)
+		shown, err := accessToCollectors(ctx, c.node, *to)
 		if err != nil {
 			return err
 		}
