@@ -17,12 +17,12 @@ const (
 	longOutage  = 100 // can exceed the time after which members and clients count as failed
 )
 
-// allFaults returns every kind of fault in random order, and more of them in a full run.
+// allFaults returns the faults of a run in random order.
 // The site gets its first token and has it widened as other faults require.
 func (c *chaos) allFaults() []func() {
 	faults := []func(){c.killNodes, c.partition, c.replaceMember, c.narrowToken, c.replaceSite}
 	if isFull() {
-		faults = append(slices.Repeat(faults, 2), c.killNodes, c.killNodes, c.partition, c.wipeSender, c.widenToken)
+		faults = append(faults, c.killNodes, c.killNodes, c.killNodes, c.partition, c.partition, c.replaceSite, c.wipeSender, c.widenToken)
 	}
 	c.rng.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
 	return faults

@@ -1,6 +1,7 @@
 package main_test
 
 import (
+	"crypto/tls"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -26,7 +27,7 @@ import (
 // mode all must publish every file once. In mode one, exactly one collector must publish it.
 // A collector without the right for its cluster must receive nothing.
 //
-// The short form injects each fault once. BUCKET_RELAY_FULL=1 runs for about a minute.
+// The short form injects each fault once. BUCKET_RELAY_FULL=1 adds more, and wipes a sender.
 // BUCKET_RELAY_SEED repeats the faults of a run, though not their exact timing.
 func TestChaos(t *testing.T) {
 	t.Parallel()
@@ -198,9 +199,10 @@ func nodeNames(nodes []*node) string {
 
 // withLocalToken returns the node's HTTP client, extended to send the token in its data directory.
 func withLocalToken(n *node) *http.Client {
-	next := harnessClient.Transport
+	// The test checks deliveries, not the certificates of its own nodes.
+	next := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 	if n.http != nil {
-		next = n.http.Transport
+		next.DialContext = n.http.Transport.(*http.Transport).DialContext
 	}
 	return &http.Client{Transport: localTokenTransport{filepath.Join(n.dataDir(), "token"), next}}
 }
@@ -217,6 +219,7 @@ func (l localTokenTransport) RoundTrip(req *http.Request) (*http.Response, error
 		return nil, err
 	}
 	req = req.Clone(req.Context())
+	req.URL.Scheme = "https" // a node accepts a token without TLS only on loopback
 	req.SetBasicAuth("", strings.TrimSpace(string(token)))
 	return l.next.RoundTrip(req)
 }
