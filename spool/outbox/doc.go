@@ -16,6 +16,7 @@
 //	      <cluster>@<collector>/<id>.<name>    the file, for that collector alone
 //	      <cluster>@<collector>/<id>.<name> -> ../../shared/<id>    a marker: others get it, too
 //	      <cluster>@/<id>.<name>               for whichever member of the cluster takes it
+//	      <cluster>@<collector>/long~<hash>~…  an entry above 255 bytes; see [disk.WithLongNames]
 //	    shared/<id>                       the bytes of a file that has markers
 //	    shared/<id>.to                    the queues that a file is being copied to; see copies.go
 //	    digests/<id>, <id>-<queue hash>   the digest of a waiting file; see digest.go

@@ -62,6 +62,8 @@ func Remedy(reason string, rejected bool) string {
 		return "give the node's user the right to read them"
 	case strings.HasPrefix(reason, Unclaimed):
 		return "see that the node's user may move them, and that the disk has room and works"
+	case reason == spool.ErrNameEncoding.Error():
+		return "convert the names to UTF-8, for example with `convmv -f latin1 -t utf8 --notest`, and set the writer's character set to UTF-8"
 	case rejected && reason == disk.TypeWords(fs.ModeDir):
 		return "allow `subdirectories` to have the files in them taken, match them with `ignore`, or move them away"
 	case rejected:
