@@ -6,7 +6,7 @@ import "time"
 // table lacks both. The successor usually has the same id and another node. It starts as
 // active. If it requests no port, it gets the old collector's port unless that port is taken.
 //
-// ErrNotFound means that Node does not own a collector ID. The other errors are those of
+// ErrNotFound means that Node does not own a collector ID. Other errors are as for
 // [CollectorPut]. The command needs [LevelHandover].
 type CollectorReplace struct {
 	ID        CollectorID  `json:"id"`

@@ -329,7 +329,7 @@ type Target struct {
 	Beats map[CollectorID]Beat
 	// Tokens are known beside those of the snapshot, which may be older than a revocation.
 	Tokens []Token
-	// ByToken and MinLevel are those of the View.
+	// ByToken and MinLevel come from the current View.
 	ByToken  bool
 	MinLevel int
 }

@@ -324,7 +324,7 @@ func noteDead(log *history.Log, kind history.Kind, picks func(httpapi.DeadFile) 
 	}, put
 }
 
-// involvedNodes returns the nodes of a trace without those that cannot be queried and are known only
+// involvedNodes returns the nodes of a trace. It omits a node that cannot be queried and is known only
 // by a collector that no step mentions. A static network lists such a node for every collector.
 func involvedNodes(t httpapi.Trace) []httpapi.TracedNode {
 	if len(t.Steps) == 0 {

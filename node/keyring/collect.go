@@ -30,7 +30,7 @@ func collectAttribute(t Token) string {
 
 // CheckCollector returns ErrScope if a connection from [Guard.DialNamed] leads to a client node
 // that may not collect for a cluster. If the node's certificate lists no scopes, recorded is
-// asked for those of the token with the given id. If recorded is nil or returns nil, the node
+// asked for the scopes of the certificate's token. If recorded is nil or returns nil, the node
 // is accepted.
 func CheckCollector(conn net.Conn, cluster string, recorded func(token string) []string) error {
 	cert := clientCertificate(conn)

@@ -12,5 +12,8 @@
 // A member's way: member.go opens it, member_loops.go carries what raft and gossip say,
 // leader.go brings changes to whoever leads, api.go and report.go answer the admin API.
 //
+// handover.go passes a collector to its successor, legacy.go serves the Node.js collector, and
+// faults.go finds conditions that need an operator.
+//
 // The package touches no spool and sends no files.
 package network

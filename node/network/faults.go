@@ -67,7 +67,7 @@ func (m *member) splitFault() (Fault, bool) {
 		"move their data_dir away and start them again. Their outboxes and inboxes stay; their cluster settings and token records are lost"}, true
 }
 
-// conflictFault reports a registration that an operator must make room for.
+// conflictFault reports a registration that conflicts until an operator acts.
 func (n *Network) conflictFault(r *registrar) (Fault, bool) {
 	why, since := r.why.conflict()
 	if since.IsZero() {
@@ -79,7 +79,7 @@ func (n *Network) conflictFault(r *registrar) (Fault, bool) {
 		return Fault{why, "give the collector another `port`, or remove the collector that has the address with `bucket-relay collectors rm ID`"},
 			time.Since(since) >= conflictPatience
 	}
-	// Nobody but an operator takes a collector from a client node with a token.
+	// Only an operator can take a collector from a client node with a token.
 	return Fault{why, fmt.Sprintf("if this node replaces node %s, run `bucket-relay collectors rm %s` on a member while this node runs; "+
 		"otherwise give the collector another `id`", holder.Node, id)}, keyring.IsClient(holder.Node) || time.Since(since) >= conflictPatience
 }
@@ -124,7 +124,7 @@ func (l LoopbackCheck) Remote(cluster fsm.ClusterName, id fsm.CollectorID) (Faul
 func loopbackFault(c fsm.Collector, owner string) Fault {
 	return Fault{
 		Reason: fmt.Sprintf("collector %s is registered at the loopback address %s, which nodes on other hosts cannot reach", c.ID, c.HostPort()),
-		Remedy: fmt.Sprintf("on %s, set the collector's `address` to one that the other hosts can reach, and restart the node", owner),
+		Remedy: fmt.Sprintf("on %s, set the collector's `address` to an address that the other hosts can reach, and restart the node", owner),
 	}
 }
 

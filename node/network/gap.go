@@ -61,6 +61,13 @@ func missingFrom(next, current fsm.Table) (missing []fsm.Collector) {
 	return missing
 }
 
+// isReplaying reports whether a member without a table is still applying log entries from before it
+// joined. Those tables lack collectors that exist now. The leader enters a member in the catalogue
+// when it joins, so that entry marks the end of the history.
+func isReplaying(current fsm.Table, view fsm.View, self string) bool {
+	return current.Index == 0 && !slices.ContainsFunc(view.Nodes, func(n fsm.Node) bool { return n.ID == self })
+}
+
 // hasOlderMembers reports whether some member may hand a collector over in two steps.
 func (m *member) hasOlderMembers() bool {
 	return len(m.peer.Outdated(fsm.LevelHandover)) > 0 || slices.ContainsFunc(m.pool.Members(), func(one membership.Member) bool {

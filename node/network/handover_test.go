@@ -83,3 +83,14 @@ func TestGapFilter(t *testing.T) {
 		}
 	}
 }
+
+func TestNewMemberUsesNoTableFromBeforeItJoined(t *testing.T) {
+	history := fsm.View{Table: tableAt(3), Nodes: []fsm.Node{{ID: "old"}}}
+	joined := fsm.View{Table: tableAt(9), Nodes: []fsm.Node{{ID: "new"}, {ID: "old"}}}
+	if !isReplaying(fsm.Table{}, history, "new") {
+		t.Error("a table from before the join is used")
+	}
+	if isReplaying(fsm.Table{}, joined, "new") || isReplaying(tableAt(2), history, "new") {
+		t.Error("a current table is not used")
+	}
+}

@@ -19,7 +19,7 @@ import (
 )
 
 // The legacy (Node.js) collector forgets its id and port before each heartbeat, so a heartbeat is the
-// same request as a start. The leader tells them apart by connecting: the collector registers
+// same request as a start. The leader distinguishes them by connecting: the collector registers
 // before it listens. See DESIGN.md.
 
 // Register implements httpapi.Network. It handles a start or a heartbeat of a legacy collector.
@@ -135,7 +135,7 @@ func hostAlias(cluster fsm.ClusterName, address string) string {
 	return fmt.Sprintf("%s%x", aliasPrefix, sum[:8])
 }
 
-// replyID returns the id to tell a caller that is probably the running collector c.
+// replyID returns the id for a caller that is probably the running collector c.
 func replyID(put fsm.CollectorPut, c fsm.Collector) string {
 	if put.Port == 0 {
 		return hostAlias(put.Cluster, put.Address)

@@ -61,6 +61,9 @@ func (m *member) takeView(known map[string]string) (wait time.Duration) {
 		}
 	}
 	current, _ := m.tables.get()
+	if isReplaying(current, view, m.id.Get().NodeID) {
+		return 0
+	}
 	wait = m.gaps.delay(current, view.Table, time.Now(), func(c fsm.Collector) time.Duration {
 		if !m.hasOlderMembers() {
 			return 0
