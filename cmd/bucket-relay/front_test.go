@@ -109,7 +109,7 @@ var faults = map[string]fault{
 	"answers-507": func(_ *front, w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/problem+json")
 		w.WriteHeader(http.StatusInsufficientStorage)
-		_, _ = io.WriteString(w, `{"type":"about:blank","title":"No space left","status":507,"code":"full"}`)
+		_, _ = io.WriteString(w, `{"type":"urn:bucket-relay:problem:full","title":"No space left","status":507,"code":"full"}`)
 	},
 	"wrong-digest": func(f *front, w http.ResponseWriter, r *http.Request) {
 		f.falsify(w, r, regexp.MustCompile(`"sha256":"[0-9a-f]{8}`), `"sha256":"00000000`)

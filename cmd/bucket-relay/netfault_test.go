@@ -78,9 +78,8 @@ func TestFailingCollectorLosesNothingAndDelaysNobody(t *testing.T) {
 	for _, s := range rooms {
 		awaitFiles(t, s.allF, s.allWell)
 	}
-	for _, name := range []string{"answers-503", "answers-507"} {
-		awaitFiles(t, rooms[name].oneF, rooms[name].oneWell) // refused, so the other one gets it
-	}
+	// A collector's own rejection sends the file to the other one. A proxy's 503 leaves it in doubt.
+	awaitFiles(t, rooms["answers-507"].oneF, rooms["answers-507"].oneWell)
 	for name, s := range rooms {
 		awaitReason(t, up, s.solo.id)
 		if held := claimedOf(out, s.soloName); held != len(s.soloFiles) {
