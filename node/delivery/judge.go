@@ -222,7 +222,7 @@ func (d *delivery) finalFate(se *transfer.SendError) (f fate, final bool) {
 		d.mismatch++
 		return dead, d.mismatch >= maxMismatches
 	case se.Outcome == transfer.Settled:
-		d.why = "the collector was told that this file is over: the outbox was restored from an older copy, or copied while it ran; retry it if it is to be sent all the same"
+		d.why = "the collector has already settled this file: the outbox was restored from an older copy, or copied while it ran; retry the file to send it again"
 		return dead, true
 	case se.Code == codeDigestConflict && se.Outcome == transfer.Permanent && d.item.Earlier:
 		return changed, true // the file changed after an earlier run had sent it
