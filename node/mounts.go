@@ -40,7 +40,7 @@ func openMounts(dataDir string) (*mounts, error) {
 	return &mounts{file: file, saved: saved, opened: map[string]datadir.Directory{}}, nil
 }
 
-// record notes that the directory at path is open. id is that of datadir.Directory.
+// record notes that the directory at path is open. For id see datadir.Directory.
 func (m *mounts) record(path, id string) {
 	mount, err := datadir.MountOf(path)
 	if err != nil {

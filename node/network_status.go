@@ -20,7 +20,7 @@ func (n *Node) lifecycleTrouble(reason string) trouble {
 		remedy: "wait; if it lasts, the log shows the last completed step"}
 }
 
-// networkTrouble describes a node whose network does not work. remedy is that of package network, or "".
+// networkTrouble describes a node whose network does not work. remedy comes from package network, or "".
 //
 // A client node is stuck only if its token is rejected. A lost link is normal for a remote site, and
 // the client reconnects by itself.

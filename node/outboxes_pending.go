@@ -46,10 +46,10 @@ func (o *outboxes) start(ctx context.Context) error {
 }
 
 // openPending tries to open every configured outbox that is not open, and waits at most timeout.
-// It returns the errors of those that stay pending. The caller holds o.changing.
+// It returns the errors of the outboxes that stay pending. The caller holds o.changing.
 func (o *outboxes) openPending(timeout time.Duration) error {
 	for path, p := range o.allPending() {
-		o.collect(path, p)
+		_ = o.collect(path, p) // the next attempt decides
 	}
 	var paths []string
 	for _, c := range o.configuration() {
@@ -92,7 +92,7 @@ func (o *outboxes) beginAttempt(c config.Uploader, timeout time.Duration) {
 			return err
 		})
 		if a.err == nil && time.Now().After(a.deadline) {
-			o.signal() // nobody is waiting to collect the result
+			o.signal() // openPending has stopped waiting for the result
 		}
 	})
 	p.attempt = a

@@ -167,7 +167,7 @@ func (in *inboxes) addOthers(ctx context.Context, is, next []config.Collector) (
 	return is, failed
 }
 
-// unopened retries the inboxes that are not open and describes those that still are not. A new
+// unopened retries the inboxes that are not open and describes the remaining failures. A new
 // collector opens its inbox when the network has assigned its port, so unopened waits for that.
 func (in *inboxes) unopened(want []config.Collector) (lines []string) {
 	deadline := time.Now().Add(changeTime)

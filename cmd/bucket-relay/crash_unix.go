@@ -28,7 +28,10 @@ func configureCrashes() {
 	}
 	if runtime.GOOS == "linux" {
 		// Exclude all memory from a dump that is written despite the limit. This fails only without /proc.
-		_ = os.WriteFile("/proc/self/coredump_filter", []byte("0"), 0)
+		if filter, err := os.OpenFile("/proc/self/coredump_filter", os.O_WRONLY, 0); err == nil {
+			_, _ = filter.WriteString("0")
+			_ = filter.Close()
+		}
 	}
 	debug.SetTraceback("crash")
 }

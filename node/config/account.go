@@ -23,8 +23,8 @@ type Account struct {
 // ServiceAccount returns the account that runs the node, or nil if that is the caller's own.
 //
 // name is a user name or id. If it is empty and the caller is root, the account is the owner of
-// data_dir. The groups are those of the user database and, if the systemd unit bucket-relay runs as
-// this user, those of the unit. Only root on Linux can name another account.
+// data_dir. The groups come from the user database and, if the systemd unit bucket-relay runs as
+// this user, from the unit. Only root on Linux can name another account.
 func (c Config) ServiceAccount(ctx context.Context, name string) (*Account, error) {
 	canSwitch := runtime.GOOS == "linux" && os.Geteuid() == 0
 	gid := -1

@@ -34,7 +34,7 @@ var (
 	metaTimes   = []byte("times")
 )
 
-// ledgerRemedy tells the operator how to replace an unusable ledger.
+// ledgerRemedy explains how to replace an unusable ledger.
 const ledgerRemedy = "remove %s/" + ledgerIDFile + " to start a new ledger: files that were delivered before may then be published again"
 
 // prepareLedger verifies the ledger in the directory .relay. If there is none and mustExist is
@@ -70,7 +70,7 @@ func checkLedger(relay disk.Dir, id spool.SpoolID) (fellBack bool, err error) {
 	}
 	found, err := inspectLedger(relay, st)
 	if err == nil && found.id != id {
-		return false, ledgerTrouble(ErrLedgerLost, relay, ledgerFile+" is that of another inbox")
+		return false, ledgerTrouble(ErrLedgerLost, relay, ledgerFile+" belongs to another inbox")
 	}
 	return found.fellBack, err
 }
