@@ -120,13 +120,14 @@ func TestTheirCollectorsShareAHostWithoutPorts(t *testing.T) {
 func TestTheirCollectorOutlivesTheQuorum(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	nodes := []*node{w.member("n1"), w.member("n2")}
+	nodes := []*node{w.member("n1"), w.member("n2"), w.member("n3")}
 	together(nodes...)
 	startAll(nodes...)
 	h := newLegacyHost(t, nodes[0], "c")
 	p, at := h.start(fmt.Sprint(freePort(t)))
 	h.awaitPorts([]int{at}, nil)
 	nodes[1].kill()
+	nodes[2].kill()
 	want := h.responses.Load() + 3
 	waitFor(t, patienceLimit, "heartbeats without a quorum", func() (bool, string) { return h.responses.Load() >= want || !p.running(), "" })
 	if !p.running() || strings.Contains(p.output(), "Error") {
