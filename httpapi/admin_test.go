@@ -492,6 +492,7 @@ func TestMetricsAreWhatTheSpoolsHold(t *testing.T) {
 		Name: "/in", Kind: KindInbox, Queued: 1, InFlight: 2,
 		Inbox: &InboxCounts{Collector: "c1", Published: 10, Duplicates: 4, Renamed: 3, SyncFailures: 6, RefusedConns: 5},
 	}
+	inbox.Notes = []string{"a meta page of the ledger was damaged"}
 	came := time.Unix(1_700_000_100, 0)
 	inbox.Inbox.LastFile, inbox.Inbox.Unread = &came, &Unread{Files: 9, Oldest: &came}
 	inbox.Disk = &Disk{FreeBytes: 500, SizeBytes: 1000, ReserveBytes: 10}
@@ -500,6 +501,7 @@ func TestMetricsAreWhatTheSpoolsHold(t *testing.T) {
 	reg.MustRegister(NewMetrics(f))
 	h := NewAdmin(AdminConfig{Node: f, Registry: reg})
 	want := []string{
+		`relay_spool_notes{kind="inbox",name="/in"} 1`,
 		`relay_build_info{node="n1",version="v1"} 1`, `relay_insecure 1`, `relay_history_missed_events_total 0`, `relay_ready 1`, `relay_uptime_seconds 1.5`,
 		`relay_config_last_reload_successful 0`, `relay_config_needs_restart 0`, `relay_config_last_reload_success_timestamp_seconds 1.7000000005e+09`,
 		`relay_disk_free_bytes{kind="inbox",name="/in"} 500`, `relay_disk_size_bytes{kind="inbox",name="/in"} 1000`, `relay_disk_reserve_bytes{kind="inbox",name="/in"} 10`,

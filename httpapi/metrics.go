@@ -70,6 +70,7 @@ var (
 	metricFree     = gauge("disk_free_bytes", "Free space on the disk of the data directory (kind node), an outbox or an inbox.", "kind", "name")
 	metricSize     = gauge("disk_size_bytes", "Size of the disk of the data directory, an outbox or an inbox.", "kind", "name")
 	metricReserve  = gauge("disk_reserve_bytes", "What is to stay free on that disk: with less, an inbox takes no files, and the history of a node does not grow.", "kind", "name")
+	metricNotes    = gauge("spool_notes", "Warnings that `spools` shows for an outbox or inbox, such as a damaged ledger page, a failed sync or missing leases.", "kind", "name")
 	metricStatus   = gauge("status", "Always 1: says how a node, an outbox, an inbox or a queue stands: ok, waiting (goes on by itself) or stuck (somebody must act).", "kind", "name", "status")
 
 	metricQueued   = gauge("outbox_queued_files", "Files that wait in an outbox, those in its queues included.", "outbox")
@@ -131,6 +132,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	for _, sp := range m.node.Spools().Spools {
 		s.stands(string(sp.Kind), sp.Name, sp.Status)
 		s.disk(string(sp.Kind), sp.Name, sp.Disk)
+		s.put(metricNotes, float64(len(sp.Notes)), string(sp.Kind), sp.Name)
 		switch sp.Kind {
 		case KindOutbox:
 			s.outbox(sp)
