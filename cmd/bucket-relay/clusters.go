@@ -91,10 +91,11 @@ follows it. Files that are on their way already keep the collector they have.`,
 		}
 		setMode(&spec.Mode, *mode)
 		if cmd.Flags().Changed("failover-after") {
-			if err := checkFailover(*failover); err != nil {
+			after, err := parseFailover(*failover)
+			if err != nil {
 				return usageError{err}
 			}
-			spec.FailoverAfter = *failover
+			spec.FailoverAfter = after
 		}
 		if spec == (httpapi.ClusterSpec{}) {
 			return usageError{errors.New("nothing to set: give --mode, --key or --failover-after")}
@@ -106,19 +107,19 @@ follows it. Files that are on their way already keep the collector they have.`,
 	})
 }
 
-// checkFailover validates the value of --failover-after.
-func checkFailover(text string) error {
+// parseFailover validates the value of --failover-after and returns its canonical form.
+func parseFailover(text string) (string, error) {
 	if text == "never" {
-		return nil
+		return text, nil
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil {
-		return fmt.Errorf("--failover-after %q: want a time span such as 30s, or never", text)
+		return "", fmt.Errorf("--failover-after %q: want a time span such as 30s, or never", text)
 	}
 	if d < time.Millisecond {
-		return fmt.Errorf("--failover-after %s is too short: at least 1ms", d)
+		return "", fmt.Errorf("--failover-after %s is too short: at least 1ms", d)
 	}
-	return nil
+	return d.String(), nil
 }
 
 // setMode is for a type that is the table's own, which this room does not import.
