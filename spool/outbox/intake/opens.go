@@ -13,7 +13,7 @@ const (
 	untracked writerState = iota // there is no evidence
 	uncertain                    // the file is open or was changed, but not provably by a current writer
 	writing                      // a process has the file open for writing
-	closed                       // the last writer has closed the file
+	closed                       // no known writer has the file open
 )
 
 // fileEvent is a file system event that affects a writerState.
@@ -41,7 +41,7 @@ type openFiles struct {
 }
 
 // openFile summarizes the events of one file. An open event does not say whether the process
-// writes, and the kernel merges consecutive equal events, so opens alone proves nothing.
+// writes. The kernel merges consecutive equal events, so opens may be too low or too high.
 type openFile struct {
 	opens    int  // open events without a close event
 	created  bool // no writer has closed the file since it was created or linked

@@ -43,6 +43,7 @@ func (f *Finder) isSettled(file *File, settle time.Duration, now time.Time) (why
 }
 
 // writerOf asks for a lease, and falls back to events where a lease is unavailable or meaningless.
+// Events can show that a file is open, but only a lease or a rename shows that it is closed.
 func (f *Finder) writerOf(file *File) (writerState, error) {
 	byEvents := f.opens.state(file.Name) // before the open below adds events of its own
 	busy, err := IsWritten(f.dir, file.Name)
@@ -58,7 +59,7 @@ func (f *Finder) writerOf(file *File) (writerState, error) {
 		return writing, nil
 	case file.movedIn && byEvents != uncertain:
 		return closed, nil
-	case byEvents == closed && !f.fs.IsLocal(): // another host may have opened it since
+	case byEvents == closed: // a writer may remain: after a merged open event, under another link, or on another host
 		return untracked, nil
 	}
 	return byEvents, nil
@@ -77,10 +78,7 @@ func (f *Finder) NoteLeases(err error) {
 	case errors.As(err, &pathErr):
 		cause = fmt.Sprintf(" (%v)", pathErr.Err)
 	}
-	switch {
-	case f.opens != nil && f.fs.IsLocal():
-		files = "close events are used instead, and a file without one"
-	case f.cfg.Watch:
+	if f.cfg.Watch {
 		files = "a file that was not renamed in on this host"
 	}
 	f.NoteFallback("lease", fmt.Sprintf("%v%s: %s is taken after it has been unchanged for %v", disk.ErrNoLease, cause, files, f.cfg.SettleUnseen))

@@ -88,7 +88,7 @@ func TestWithoutLeasesAFileWaitsForItsCloseEvent(t *testing.T) {
 			if got := find(t, f); len(got) > 0 {
 				t.Fatalf("found %v before the settle time", got)
 			}
-			if got := findAfter(t, f, time.Hour); !slices.Equal(got, []string{"a"}) {
+			if got := findAfter(t, f, 24*time.Hour); !slices.Equal(got, []string{"a"}) {
 				t.Errorf("found %v after the close; %+v", got, f.Stats())
 			}
 		})
@@ -105,6 +105,22 @@ func TestWithoutEvidenceAFileWaitsMuchLonger(t *testing.T) {
 			f, dir := leaselessFinder(t, disk.FileSystem{})
 			write(t, dir, "a")
 			mustOpen(t, dir, "a", os.O_WRONLY)
+			return f
+		},
+		"opened twice and closed once": func(t *testing.T) *Finder {
+			f, dir := leaselessFinder(t, disk.FileSystem{})
+			f.watch.mu.Lock() // the kernel merges the two open events while they are unread
+			defer f.watch.mu.Unlock()
+			mustOpen(t, dir, "a", os.O_CREATE|os.O_WRONLY)
+			write(t, dir, "a")
+			return f
+		},
+		"open under another link": func(t *testing.T) *Finder {
+			f, dir := leaselessFinder(t, disk.FileSystem{})
+			file := mustOpen(t, dir, ".making", os.O_CREATE|os.O_WRONLY)
+			if err := os.Link(file.Name(), filepath.Join(dir, "a")); err != nil {
+				t.Fatal(err)
+			}
 			return f
 		},
 		"events were lost": func(t *testing.T) *Finder {
@@ -135,18 +151,12 @@ func TestWithoutEvidenceAFileWaitsMuchLonger(t *testing.T) {
 	}
 }
 
-func TestWithoutLeasesRenamedAndLinkedFilesDoNotWaitLonger(t *testing.T) {
+func TestWithoutLeasesARenamedFileLeavesAtOnce(t *testing.T) {
 	f, dir := leaselessFinder(t, disk.FileSystem{})
 	write(t, dir, ".making")
-	if err := os.Link(filepath.Join(dir, ".making"), filepath.Join(dir, "linked")); err != nil {
-		t.Fatal(err)
-	}
 	rename(t, dir, ".making", "renamed")
 	if got := find(t, f); !slices.Equal(got, []string{"renamed"}) {
 		t.Errorf("found %v at once", got)
-	}
-	if got := findAfter(t, f, time.Hour); !slices.Equal(got, []string{"linked"}) {
-		t.Errorf("found %v after the settle time", got)
 	}
 }
 
