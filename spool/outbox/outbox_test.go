@@ -215,7 +215,7 @@ func TestForeignFilesAreCountedAndLeft(t *testing.T) {
 	}
 	o = d.mustOpen()
 	mustFinish(t, o, mustTake(t, o)...)
-	if s := o.Stats(); s.Claimed != 0 || s.Rejected["not ours, but lies below .relay"].N != 2 || s.Dead != 0 {
+	if s := o.Stats(); s.Claimed != 0 || s.Rejected[intake.Foreign].N != 2 || s.Dead != 0 {
 		t.Errorf("stats %+v", s)
 	}
 	for _, name := range foreign {

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // The link count of a marker is the number of queues that need its file. A copy of the outbox that
@@ -191,13 +192,10 @@ func (o *Outbox) reportOrphans(d disk.Dir) (orphans int, err error) {
 	})
 	if orphans > 0 {
 		o.log.Error("shared files are in no queue, probably because the outbox was copied without its symbolic links",
-			"dir", o.shared.Path(), "files", orphans)
+			"dir", o.shared.Path(), "files", orphans, "remedy", intake.Remedy(intake.Orphaned, true))
 	}
 	return orphans, err
 }
-
-// reasonOrphan is the reason in Stats for shared files without a marker.
-const reasonOrphan = "is in no queue, probably because the outbox was copied without its symbolic links (use rsync -aH)"
 
 // eachMarkedBody visits the files in shared/ that need a marker. A file with a copy plan needs none.
 func (o *Outbox) eachMarkedBody(visit func(body string) error) error {

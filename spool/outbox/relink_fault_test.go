@@ -152,7 +152,7 @@ func TestCopyWithoutSymbolicLinksIsReported(t *testing.T) {
 	d := copyOutbox(t, outboxWithMarkers(t), func(_, _ string) error { return nil })
 	for range 2 {
 		o := d.mustOpen()
-		want(t, "reported files", o.Stats().Rejected[reasonOrphan].N, 2)
+		want(t, "reported files", o.Stats().Rejected[intake.Orphaned].N, 2)
 		mustClose(t, o)
 	}
 }

@@ -17,7 +17,7 @@ type Stats struct {
 	Full bool
 }
 
-// maxForeign bounds how many names are remembered that are not ours.
+// maxForeign bounds the number of unknown names in .relay that are remembered.
 const maxForeign = 16384
 
 // Stats tells how the outbox stands. It never waits for the disk.
@@ -36,10 +36,10 @@ func (o *Outbox) Stats() Stats {
 		s.Claimed += c.N
 	}
 	if o.orphans.N > 0 {
-		s.Rejected[reasonOrphan] = o.orphans
+		s.Rejected[intake.Orphaned] = o.orphans
 	}
 	if len(o.foreign) > 0 {
-		s.Rejected["not ours, but lies below .relay"] = intake.Count{N: len(o.foreign), Sample: slices.Min(slices.Collect(maps.Keys(o.foreign)))}
+		s.Rejected[intake.Foreign] = intake.Count{N: len(o.foreign), Sample: slices.Min(slices.Collect(maps.Keys(o.foreign)))}
 	}
 	o.mu.Unlock()
 	markers, known := 0, true
@@ -59,7 +59,7 @@ func (o *Outbox) Stats() Stats {
 	return s
 }
 
-// noteForeign notes what lies below .relay and is not ours. It is left there.
+// noteForeign records an entry in .relay that the node did not create. The entry stays there.
 func (o *Outbox) noteForeign(dir, name string) {
 	if strings.HasPrefix(name, ".nfs") || strings.HasPrefix(name, ".fuse_hidden") {
 		return // NFS and FUSE keep a removed file under such a name until it is closed
@@ -71,7 +71,7 @@ func (o *Outbox) noteForeign(dir, name string) {
 	}
 	o.mu.Unlock()
 	if !known {
-		o.log.Debug("not a file of ours, left where it is", "dir", dir, "name", name)
+		o.log.Debug("ignoring an unknown file in .relay", "dir", dir, "name", name)
 	}
 }
 

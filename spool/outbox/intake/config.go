@@ -40,8 +40,8 @@ type Config struct {
 	Settle time.Duration
 	// Grace replaces Settle in Auto; 0 is Settle.
 	Grace time.Duration
-	// SettleUnseen is how long a file must be unchanged when neither a lease nor an event shows
-	// whether it has a writer; 0 is DefaultSettleUnseen, or Settle if that is longer.
+	// SettleUnseen is how long a file must be unchanged when neither a lease nor a rename shows
+	// that it is closed; 0 is DefaultSettleUnseen, or Settle if that is longer.
 	SettleUnseen time.Duration
 	// Subdirectories also finds files in directories below, but for those whose names begin with a
 	// dot. A file's name is its path then.

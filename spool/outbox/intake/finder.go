@@ -312,17 +312,18 @@ func (f *Finder) look(r *round, name string, movedIn bool) {
 	f.observed.drop(name)
 }
 
-// refuse says why a name is no candidate, if it is none.
+// refuse returns the reason why an entry cannot be sent, if there is one. It checks the name
+// before the error of Stat, because Stat fails below a directory whose name is not UTF-8.
 func (f *Finder) refuse(name string, st disk.Stat, err error) reason {
-	if err != nil {
-		return unreadable(err)
-	}
 	check := spool.CheckName
 	if f.cfg.Subdirectories {
 		check = spool.CheckPath
 	}
 	if err := check(name); err != nil {
 		return reason{err.Error(), true}
+	}
+	if err != nil {
+		return unreadable(err)
 	}
 	return reason{disk.TypeWords(st.Mode), true}
 }

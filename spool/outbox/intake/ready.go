@@ -35,6 +35,12 @@ const (
 	DirNotRenamed   = "is still in a directory with a temporary name"
 )
 
+// Reasons that an outbox adds to Stats for entries in its .relay directory.
+const (
+	Orphaned = "is in no queue, probably because the outbox was copied without its symbolic links"
+	Foreign  = "is in the .relay directory, but was not created by the node"
+)
+
 // HasLinks was the reason of a file with several hard links.
 //
 // Deprecated: Such files are taken like any other.
@@ -54,6 +60,10 @@ func Remedy(reason string, rejected bool) string {
 	case reason == Reclaimed:
 		return "stop the program that keeps opening or changing them; if there is none, the file system changes " +
 			"a file's inode number or time on rename: move the outbox, or set `ready` to rename or done-file"
+	case reason == Orphaned:
+		return "stop the node, copy the original outbox again with `rsync -aH`, and start the node"
+	case reason == Foreign:
+		return "move them out of .relay and restart the node; to send a file, put it in the outbox itself"
 	case reason == UnreadDir:
 		return fmt.Sprintf("give the node's user the right to read them; below %d others none is read", spool.MaxDepth)
 	case strings.HasSuffix(reason, syscall.EMFILE.Error()):
@@ -63,7 +73,7 @@ func Remedy(reason string, rejected bool) string {
 	case strings.HasPrefix(reason, Unclaimed):
 		return "see that the node's user may move them, and that the disk has room and works"
 	case reason == spool.ErrNameEncoding.Error():
-		return "convert the names to UTF-8, for example with `convmv -f latin1 -t utf8 --notest`, and set the writer's character set to UTF-8"
+		return "convert the names to UTF-8, for example with `convmv -r -f latin1 -t utf8 --notest`, and set the writer's character set to UTF-8"
 	case rejected && reason == disk.TypeWords(fs.ModeDir):
 		return "allow `subdirectories` to have the files in them taken, match them with `ignore`, or move them away"
 	case rejected:
@@ -225,10 +235,21 @@ func IsWritten(d disk.Dir, name string) (bool, error) {
 	return busy, errors.Join(err, file.Close())
 }
 
-// NoteFallback has Stats tell what does not work here and what is done instead, and logs it
-// when that is news.
+// NoteFallback reports in Stats that a feature is unavailable and what the outbox does instead.
+// It logs a warning when the report changes.
 func (f *Finder) NoteFallback(what, words string) {
 	if f.notes.fallback(what, words) {
-		f.log.Warn("something does not work in this outbox, doing without", "dir", f.dir.Path(), "reason", words)
+		f.log.Warn("outbox uses a fallback because a feature is unavailable", "dir", f.dir.Path(), "reason", words, "remedy", fallbackRemedy(what))
 	}
+}
+
+// fallbackRemedy returns the remedy for a feature that was passed to NoteFallback.
+func fallbackRemedy(what string) string {
+	switch what {
+	case "lease":
+		return "to avoid the wait, rename finished files in and set `ready: rename`; on a local Linux file system, CAP_LEASE also avoids it"
+	case "links":
+		return "to avoid the copies, move the outbox to a file system that supports links"
+	}
+	return "on Linux, check the limits in fs.inotify and remove unused directories; otherwise set `cron_time` to scan often enough"
 }

@@ -1,0 +1,46 @@
+package intake
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+func TestNameThatIsNotUTF8GetsItsRemedy(t *testing.T) {
+	for _, name := range []string{"M\xfcller.csv", "M\xfcller/a.csv", "M\xfcller/sub/a.csv"} {
+		f, dir := finderOf(t, Config{Subdirectories: true})
+		if err := os.MkdirAll(filepath.Join(dir, filepath.Dir(name)), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		write(t, dir, name)
+		find(t, f)
+		why, rejected, _ := f.Why(name)
+		if remedy := Remedy(why, rejected); why != spool.ErrNameEncoding.Error() || !rejected || !strings.Contains(remedy, "convmv -r") {
+			t.Errorf("%q: reason %q, rejected %v, remedy %q", name, why, rejected, remedy)
+		}
+	}
+}
+
+func TestEntriesInRelayHaveTheirOwnRemedies(t *testing.T) {
+	for why, want := range map[string]string{Orphaned: "rsync -aH", Foreign: "out of .relay"} {
+		if got := Remedy(why, true); !strings.Contains(got, want) {
+			t.Errorf("%s: remedy %q, want %q in it", why, got, want)
+		}
+	}
+}
+
+func TestFallbackIsLoggedWithItsRemedy(t *testing.T) {
+	for what, want := range map[string]string{"lease": "CAP_LEASE", "links": "supports links", "watch": "fs.inotify"} {
+		var log strings.Builder
+		f, _ := finderOf(t, Config{})
+		f.log = slog.New(slog.NewTextHandler(&log, nil))
+		f.NoteFallback(what, "unavailable")
+		if !strings.Contains(log.String(), want) {
+			t.Errorf("%s: logged %q, want %q in it", what, log.String(), want)
+		}
+	}
+}
