@@ -967,6 +967,8 @@ components:
         dead: { type: integer, description: Set aside }
         left: { type: integer, description: Wait for their next try while no `each` runs }
         leftovers: { type: integer, description: 'Directories with files that commands left beside their input, up to 10,000' }
+        blocked: { type: string, description: Why the running `each` makes no progress }
+        remedy: { type: string, description: What to do about `blocked` }
         unreadable: { type: string, description: 'Why they can not be counted, in words' }
 
     Trace:

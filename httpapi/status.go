@@ -279,6 +279,9 @@ type EachCounts struct {
 	Left int `json:"left"` // wait for their next try while no 'each' runs
 	// Leftovers counts the directories with files that commands left beside their input, up to 10,000.
 	Leftovers int `json:"leftovers,omitempty"`
+	// Blocked says why the running 'each' makes no progress, and Remedy what to do. Both are usually empty.
+	Blocked string `json:"blocked,omitempty"`
+	Remedy  string `json:"remedy,omitempty"`
 	// Unreadable says why the node can't count or list them; empty when it can.
 	Unreadable string `json:"unreadable,omitempty"`
 }

@@ -19,7 +19,7 @@ type eachLook struct {
 
 func (l *eachLook) look() {
 	c, err := l.watch.Look()
-	seen := &httpapi.EachCounts{Dead: c.Dead, Left: c.Left, Leftovers: c.Leftovers}
+	seen := &httpapi.EachCounts{Dead: c.Dead, Left: c.Left, Leftovers: c.Leftovers, Blocked: c.Blocker.Reason, Remedy: c.Blocker.Remedy}
 	if err != nil {
 		seen.Unreadable = err.Error()
 	}
@@ -37,6 +37,9 @@ func eachTroubles(s httpapi.Spool) (ts []trouble) {
 	}
 	if why := s.Each.Unreadable; why != "" {
 		add("each-unreadable", 0, "what `bucket-relay each` has set aside can't be read: "+why, "run it as the user of the node")
+	}
+	if why := s.Each.Blocked; why != "" {
+		add("each-blocked", 0, "`bucket-relay each` cannot process files: "+why, s.Each.Remedy)
 	}
 	if s.Each.Left > 0 {
 		add("each-left", s.Each.Left, "files wait for `bucket-relay each`, which does not run",

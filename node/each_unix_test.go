@@ -105,6 +105,25 @@ func TestLeftoversOfACommandAreReported(t *testing.T) {
 	wantStands(t, n, httpapi.KindInbox, "stuck", "left files beside their input", in+"/.relay/each/leftovers")
 }
 
+func TestBlockedEachIsStuck(t *testing.T) {
+	dir := t.TempDir()
+	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
+	in := filepath.Join(dir, "in")
+	mustWrite(t, filepath.Join(in, "a.json"), "1")
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	if err := each.Run(ctx, t.Context(), each.Config{
+		Inbox: in, Command: []string{"sh", "-c", "exit 127"}, Parallel: 1, Tries: 1,
+		Complain: func(error) { // runs on this goroutine, while Run holds the journal
+			defer stop()
+			n.inboxes.follow(t.Context())
+			wantStands(t, n, httpapi.KindInbox, "stuck", "cannot process files: the command exits with 127", "install the missing program")
+		},
+	}); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // What one inbox does not let the node read hides nothing of the others.
 func TestUnreadableEachIsSaid(t *testing.T) {
 	dir := t.TempDir()

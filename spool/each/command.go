@@ -36,6 +36,8 @@ type ended struct {
 	lost    bool  // its output could not be written
 	err     error // the cause of a failure; nil for exit code 0
 	timeout bool
+
+	unstarted bool // the program could not be executed
 }
 
 // withWriteError records that the output could not be written, unless err is nil. That error replaces
@@ -70,7 +72,7 @@ func (r *runner) run(t *taken, stdout, stderr io.Writer) ended {
 	}
 	err = r.execute(cmd, stdout, stderr)
 	if cmd.Process == nil {
-		return ended{err: err}
+		return ended{err: err, unstarted: true}
 	}
 	if err != nil {
 		killGroup(cmd.Process)

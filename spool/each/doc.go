@@ -16,6 +16,7 @@
 //	  id                          "bucket-relay each 2 <uuid>\n": the format version and the ID
 //	  lock                        locked by the process that runs commands here
 //	  out                         the outbox of that process, if it has one
+//	  status                      its [Blocker]: a reason line and a remedy line, padded with newlines
 //	  try/<n>/<hash>/<path>       the n-th attempt has started; <hash>/ is its work directory
 //	  later/<due>.<n>.<m>/<name>  waits after n attempts and m backoffs; due is a Unix time
 //	  dead/<id>.<name>            a dead letter

@@ -53,7 +53,9 @@ func (r *runner) marker(try int, work string) string {
 // next attempt cannot overlap with it. It returns false if the runner stops first.
 func (r *runner) endProcesses(parent disk.Dir, try int, name string) bool {
 	work := filepath.Join(parent.Path(), name)
-	began, reported := time.Now(), false
+	var blocker Blocker
+	defer r.status.set(&blocker, Blocker{})
+	began := time.Now()
 	for pause := time.Millisecond; ; pause = min(2*pause, r.cfg.seams.patience/5) {
 		found := killMarked(r.marker(try, name))
 		lock, err := lockWork(work) // any other error means that the command removed the directory
@@ -64,8 +66,9 @@ func (r *runner) endProcesses(parent disk.Dir, try int, name string) bool {
 			return true
 		}
 		if time.Since(began) > r.cfg.seams.patience {
-			if !reported {
-				reported = true
+			if blocker == (Blocker{}) {
+				r.status.set(&blocker, Blocker{"a process of an earlier attempt is still running and could not be killed",
+					"end that process; find it with: fuser -v " + work})
 				r.complain(fmt.Errorf("a process of an earlier attempt is still running and could not be killed; "+
 					"waiting for it to exit (find it with: fuser -v %s)", work))
 			}

@@ -62,6 +62,7 @@ func TestRestartWaitsForASurvivorThatItCannotFind(t *testing.T) {
 	w := killDuringAttempt(t, "env -i")
 	w.start()
 	disktest.WaitFor(t, "a complaint", func() (any, bool) { return w.outcomes(), strings.Contains(w.complaints(), "still running") })
+	w.awaitBlocker("could not be killed")
 	var pid int
 	text, err := os.ReadFile(filepath.Join(filepath.Dir(w.in), "pid"))
 	if _, scanErr := fmt.Sscan(string(text), &pid); err != nil || scanErr != nil {
@@ -72,6 +73,7 @@ func TestRestartWaitsForASurvivorThatItCannotFind(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.await("a done")
+	w.awaitBlocker("")
 }
 
 // Each command orphans a process and waits until it is reaped: kill -0 succeeds for a zombie.

@@ -21,18 +21,22 @@ const (
 	lookEvery = 5 * time.Second
 	// longestHold bounds the pauses while nothing goes.
 	longestHold = time.Minute
+	// staleHolds is how long an idle runner keeps its blocker after a pause, in units of the first pause:
+	// two minutes. A file that was still blocked would have failed again by then.
+	staleHolds = 120
 	// foundAtOnce is how many names of files are in memory before their turn comes. The oldest of
 	// them goes first.
 	foundAtOnce = 1024
 )
 
 // runner processes the files of an inbox as long as the inbox stays at its path. One goroutine owns
-// all fields. Attempts use only cfg, store, children and the two contexts.
+// all fields. Attempts use only cfg, store, status, children and the two contexts.
 type runner struct {
 	cfg      Config
 	ctx      context.Context // ends when nothing more is to be taken
 	kill     context.Context // ends when commands are to end
 	store    *store
+	status   *status
 	children *children
 
 	finder  *intake.Finder
@@ -44,6 +48,7 @@ type runner struct {
 	hold    time.Duration // the last pause of all; 0 while all goes well
 	held    time.Time     // until when it lasts
 	blamed  string        // the cause that was told of last
+	blocker Blocker       // the cause of the pause, as the node sees it
 	told    map[string]bool
 
 	mu sync.Mutex // held while Complain runs
@@ -95,6 +100,8 @@ func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, er
 		return nil, err
 	}
 	r := &runner{cfg: cfg, ctx: ctx, kill: kill, store: s, children: procs, moved: make(chan struct{}, 1), over: make(chan Result), told: map[string]bool{}}
+	r.status = &status{dir: s.each.Path(), complain: r.complain}
+	r.status.reset()
 	if err := r.recover(); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
@@ -170,14 +177,17 @@ func (r *runner) record(res Result) {
 	r.running--
 	r.cfg.Report(res)
 	if res.blame != nil {
-		r.pauseAll(res.blame)
+		r.pauseAll(res.blame, res.blocker)
 	} else if res.Outcome != PutBack {
 		r.hold = 0
+		r.status.set(&r.blocker, Blocker{})
 	}
 }
 
 // pauseAll stops taking files for a pause that doubles each time. It reports each cause once.
-func (r *runner) pauseAll(why error) {
+// why may quote the command's output, so the node gets only b.
+func (r *runner) pauseAll(why error, b Blocker) {
+	r.status.set(&r.blocker, b)
 	if r.hold == 0 {
 		r.blamed = ""
 	}
@@ -211,10 +221,13 @@ func (r *runner) startSome() {
 		}
 		t, err := r.next()
 		if err != nil {
-			r.pauseAll(err)
+			r.pauseAll(err, diskBlocker(err))
 			continue
 		}
 		if t == nil {
+			if r.running == 0 && time.Since(r.held) > staleHolds*r.cfg.seams.hold {
+				r.status.set(&r.blocker, Blocker{})
+			}
 			r.finder.Arm(r.store.later.firstDue())
 			return
 		}

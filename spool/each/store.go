@@ -24,6 +24,7 @@ const (
 	idFile       = "id"
 	lockFile     = "lock"
 	outFile      = "out"
+	statusFile   = "status"
 	tryDir       = "try"
 	laterDir     = "later"
 	deadDir      = "dead"

@@ -35,7 +35,8 @@ type Result struct {
 	// Leftovers is the directory with the files that the command left beside its input, or "".
 	Leftovers string `json:"leftovers,omitempty"`
 
-	blame error // a cause that blocks all files, or nil
+	blame   error   // a cause that blocks all files, or nil
+	blocker Blocker // describes blame without the command's output
 }
 
 // longTime is how long a command may run before the runner reports it.
@@ -190,7 +191,7 @@ func (r *runner) settle(t *taken, v decision, e ended, said *tail, res *Result) 
 		return // the next start recovers the work directory
 	}
 	if v == isBlocked && res.Outcome == Again {
-		res.blame = errors.New(res.Why)
+		res.blame, res.blocker = errors.New(res.Why), r.attemptBlocker(e)
 	}
 	r.must(func() (err error) {
 		var kept string
@@ -263,12 +264,15 @@ func codeOf(e ended) string {
 // must repeats a disk operation until it succeeds. It returns false if the runner stops first, and
 // the next start then finishes the work.
 func (r *runner) must(do func() error) bool {
+	var blocker Blocker
+	defer r.status.set(&blocker, Blocker{})
 	pause := r.cfg.seams.hold
 	for {
 		err := do()
 		if err == nil {
 			return true
 		}
+		r.status.set(&blocker, diskBlocker(err))
 		r.complain(err)
 		if r.ctx.Err() != nil {
 			return false

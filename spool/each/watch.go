@@ -14,6 +14,8 @@ type Counts struct {
 	Dead      int // dead letters
 	Left      int // files that wait for their next attempt while no process runs commands
 	Leftovers int // directories with files that commands left beside their input
+
+	Blocker Blocker // why the running process makes no progress
 }
 
 // Watch counts the entries of a journal for a node. It is not safe for concurrent use.
@@ -56,6 +58,9 @@ func (w *Watch) Look() (c Counts, err error) {
 	if c.Leftovers, err = countLeftovers(d.each); err != nil {
 		return c, err
 	}
+	if c.Blocker, err = readBlocker(d.each); err != nil {
+		return c, err
+	}
 	c.Left, err = left(d.each)
 	return c, err
 }
@@ -92,13 +97,20 @@ func left(each disk.Dir) (n int, err error) {
 	if err != nil || n == 0 {
 		return 0, err
 	}
-	// For a moment this has the lock itself; see lockTime.
-	lock, err := disk.LockFile(each.Path(), lockFile)
-	if errors.Is(err, spool.ErrLocked) {
-		return 0, nil
-	}
-	if err != nil {
+	if running, err := isRunning(each); running || err != nil {
 		return 0, err
 	}
-	return n, lock.Close()
+	return n, nil
+}
+
+// isRunning reports whether a process holds the journal. It takes the lock briefly; see lockTime.
+func isRunning(each disk.Dir) (bool, error) {
+	lock, err := disk.LockFile(each.Path(), lockFile)
+	if errors.Is(err, spool.ErrLocked) {
+		return true, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	return false, lock.Close()
 }

@@ -1,0 +1,121 @@
+package each
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+const (
+	// statusBytes is the size of the status file. It never changes, so an update needs no free space.
+	statusBytes = 4096
+	// maxLineBytes bounds the reason and the remedy, so that both fit.
+	maxLineBytes = statusBytes/2 - 1
+)
+
+// Blocker is a cause that keeps a running process from making progress. The zero value means none.
+// Every client of the node may read it, so it never contains a command's output.
+type Blocker struct {
+	Reason string
+	Remedy string
+}
+
+// diskBlocker describes a failed operation on the inbox, the journal or the outbox.
+func diskBlocker(err error) Blocker {
+	return Blocker{err.Error(), "free up space on that disk, or repair the directory or its permissions"}
+}
+
+// attemptBlocker describes an attempt whose decision is isBlocked.
+func (r *runner) attemptBlocker(e ended) Blocker {
+	switch {
+	case e.lost && r.cfg.Out == "":
+		return Blocker{e.err.Error(), "free up space where the standard output of `each` goes, or restart `each` with a writable one"}
+	case e.code == exitNoFind:
+		return Blocker{"the command exits with 127 (not found)", "install the missing program or correct PATH; the standard error of `each` names the program"}
+	case e.code == exitNoRight:
+		return Blocker{"the command exits with 126 (not executable)", "make the program executable for the user of `each`; the standard error of `each` names the program"}
+	case e.unstarted:
+		return Blocker{"cannot start the command: " + e.err.Error(), "install the program and make it executable for the user of `each`"}
+	}
+	return diskBlocker(e.err)
+}
+
+// status publishes the oldest active blocker in the status file. It is safe for concurrent use.
+type status struct {
+	dir      string // the journal
+	complain func(error)
+
+	mu     sync.Mutex // guards active, and is held while the file is written
+	active []*Blocker
+}
+
+// reset allocates the status file and erases the blocker of an earlier process.
+func (s *status) reset() {
+	_ = s.writeLocked() // no attempt runs yet; set tries again and reports the error
+}
+
+// set stores b in a variable of the caller, which must set it to the zero value when the cause is gone.
+// It writes the file only after a change.
+func (s *status) set(current *Blocker, b Blocker) {
+	if *current == b {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if *current == (Blocker{}) {
+		s.active = append(s.active, current)
+	}
+	if *current = b; b == (Blocker{}) {
+		s.active = slices.DeleteFunc(s.active, func(p *Blocker) bool { return p == current })
+	}
+	if err := s.writeLocked(); err != nil {
+		s.complain(fmt.Errorf("cannot report the status to the node: %w", err))
+	}
+}
+
+// writeLocked overwrites the status file in place. It needs no sync: the content ends with the process.
+func (s *status) writeLocked() error {
+	text := bytes.Repeat([]byte("\n"), statusBytes)
+	if len(s.active) > 0 {
+		copy(text, oneLine(s.active[0].Reason)+"\n"+oneLine(s.active[0].Remedy))
+	}
+	root, err := os.OpenRoot(s.dir)
+	if err != nil {
+		return err
+	}
+	f, err := root.OpenFile(statusFile, os.O_WRONLY|os.O_CREATE, 0o644)
+	if err == nil {
+		_, err = f.Write(text)
+		err = errors.Join(err, f.Close())
+	}
+	return errors.Join(err, root.Close())
+}
+
+func oneLine(text string) string {
+	text = strings.ReplaceAll(text, "\n", "; ")
+	return strings.ToValidUTF8(text[:min(len(text), maxLineBytes)], "?")
+}
+
+// readBlocker returns the blocker of the process that holds the journal. It ignores the status file
+// of a process that has ended.
+func readBlocker(each disk.Dir) (Blocker, error) {
+	text, err := disk.ReadSmall(each, statusFile, statusBytes)
+	if errors.Is(err, fs.ErrNotExist) {
+		return Blocker{}, nil
+	}
+	reason, remedy, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
+	if err != nil || reason == "" {
+		return Blocker{}, err
+	}
+	if running, err := isRunning(each); !running {
+		return Blocker{}, err
+	}
+	return Blocker{reason, remedy}, nil
+}
