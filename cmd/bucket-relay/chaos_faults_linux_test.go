@@ -89,11 +89,7 @@ func (c *chaos) replace(n *node) {
 
 // startWipedSite adds the step that a wiped client with a token needs: the operator removes
 // each collector that the client's status reports as belonging to another node.
-//
-// Only the leader that rejected the client's registration hands the collector over without
-// a gap. If a busy machine causes an election or a timeout meanwhile, the gap is excused.
 func (c *chaos) startWipedSite() {
-	from, elections, failed := c.oracle.made(), c.elections(), false
 	c.site.start()
 	removed := map[string]bool{}
 	waitFor(c.t, patienceLimit, "the site is ready", func() (bool, string) {
@@ -103,26 +99,31 @@ func (c *chaos) startWipedSite() {
 				if removed[id] || !strings.Contains(status.Reason, id) || !strings.Contains(status.Reason, "belongs to") {
 					continue
 				}
-				code, _ := c.members[0].httpDo(http.MethodDelete, "/v1/clusters/"+cluster+"/collectors/"+id, "")
+				// A request that timed out may have handed the collector over, and a second one would remove it.
+				code, table := c.members[0].httpDo(http.MethodGet, "/v1/clusters?consistent", "")
+				if code != http.StatusOK || ownerIn(table, cluster, id) == status.NodeID {
+					continue
+				}
+				code, _ = c.members[0].httpDo(http.MethodDelete, "/v1/clusters/"+cluster+"/collectors/"+id, "")
 				removed[id] = code/100 == 2
-				failed = failed || !removed[id]
 			}
 		}
 		return status.Ready && status.Reason == "", fmt.Sprintf("%+v", status)
 	})
-	c.awaitRegistered(c.site)
-	if failed || c.elections() != elections {
-		c.logf("an election or a timeout interrupted the handover; the site may miss files from %d on", from)
-		c.oracle.excuse(c.site, from)
-	}
 }
 
-// elections returns a number that grows whenever a member learns of a new leader.
-func (c *chaos) elections() (n int) {
-	for _, member := range c.members {
-		n += strings.Count(member.output(), "the network has a leader")
+// ownerIn returns the node of a collector in a response of GET /v1/clusters, or "".
+func ownerIn(response, cluster, id string) string {
+	var table httpapi.Clusters
+	if json.Unmarshal([]byte(response), &table) != nil {
+		return ""
 	}
-	return n
+	for _, one := range table.Clusters[cluster].Collectors {
+		if one.ID == id {
+			return one.Node
+		}
+	}
+	return ""
 }
 
 // awaitRegistered waits until both senders list the node's collectors under its current node ID.

@@ -32,7 +32,6 @@ type watchedInbox struct {
 	*inbox
 	node    *node
 	readers []*reader
-	excused []int // files that the inbox may miss
 }
 
 // startOracle starts reading the inboxes of the world and producing files.
@@ -95,15 +94,6 @@ func (o *oracle) replaceInboxes(n *node) {
 			o.w.t.Fatal(err)
 		}
 		in.readers = append(in.readers, readInbox(o.w.t, in.dir, takeAll))
-	}
-}
-
-// excuse allows the node's inboxes of mode all to miss the files from first until now.
-func (o *oracle) excuse(n *node, first int) {
-	for _, in := range o.inboxes {
-		for file := first; in.node == n && in.cluster != chaosOne && file < o.next(); file++ {
-			in.excused = append(in.excused, file)
-		}
 	}
 }
 
@@ -186,7 +176,7 @@ func (o *oracle) check() {
 		}
 		var lost, duplicated []int
 		for file, n := range collectors {
-			if n == 0 && !slices.Contains(group[0].excused, file) {
+			if n == 0 {
 				lost = append(lost, file)
 			} else if n > 1 {
 				duplicated = append(duplicated, file)

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/consensus/store"
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 	"github.com/bucket-relay/bucket-relay/node/consensus/wire"
@@ -40,6 +41,10 @@ type Config struct {
 	Ask func(ctx context.Context, http string, q voters.Query) (voters.Answer, error)
 	// NewID draws an id at random, for networks and requests.
 	NewID func() string
+	// Contested, if not nil, is called for each log entry that was rejected because it registers a
+	// collector id of another node. Every replica calls it, also while it replays its log. It runs
+	// on raft's goroutine and must return at once.
+	Contested func(put fsm.CollectorPut, holder string, at time.Time)
 	// Logger takes the messages of this package and of raft.
 	Logger *slog.Logger
 	// Network makes listeners and dials.

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"context"
+	"errors"
 	"io"
 	"sync"
 	"time"
@@ -16,7 +17,8 @@ import (
 // one goroutine; the other methods are safe for concurrent use.
 type machine struct {
 	*fsm.FSM
-	failed func(error)
+	failed    func(error)
+	contested func(put fsm.CollectorPut, holder string, at time.Time) // see Config.Contested
 
 	mu       sync.Mutex
 	applied  uint64        // index of the last command or configuration applied
@@ -42,8 +44,22 @@ func (m *machine) Apply(l *raft.Log) any {
 	if err != nil {
 		c.Time = time.Time{} // an entry that is no command
 	}
+	if outcome, ok := out.(*fsm.Outcome); ok && errors.Is(outcome.Err, fsm.ErrTaken) {
+		m.reportContest(c)
+	}
 	m.advance(l.Index, c.Time)
 	return out
+}
+
+// reportContest reports a rejected command if it registers a collector id of another node.
+func (m *machine) reportContest(c fsm.Command) {
+	put, ok := c.Body.(fsm.CollectorPut)
+	if !ok || put.Node == "" || m.contested == nil {
+		return
+	}
+	if holder, found := m.Collector(put.ID); found && holder.Node != put.Node {
+		m.contested(put, holder.Node, c.Time)
+	}
 }
 
 // Restore implements raft.FSM.

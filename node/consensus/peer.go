@@ -62,6 +62,7 @@ func Open(ctx context.Context, cfg Config) (*Peer, error) {
 	}
 	p.watchdog.ask = p.barrier
 	p.machine = newMachine(fsm.New(), p.fail)
+	p.machine.contested = cfg.Contested
 	p.bootstrapper = &voters.Bootstrapper{
 		Self: cfg.NodeID, Expect: cfg.Expect, Members: cfg.Members, Ask: cfg.Ask, Logger: cfg.Logger,
 		HasState: p.hasState, NetworkID: p.networkID, Bootstrap: p.bootstrap, SetReason: p.status.setUnformed,

@@ -13,45 +13,77 @@ import (
 )
 
 const (
-	// claimLifetime is how long the leader remembers a rejected registration. A registrar
-	// that is still waiting repeats it sooner.
+	// claimLifetime is how long a rejected registration counts as waiting. A registrar that is
+	// still waiting repeats it sooner.
 	claimLifetime = 2*registerPauseMax + time.Second
+	// inheritedClaimLifetime replaces claimLifetime for a leader that is younger than
+	// claimLifetime, because a registrar cannot repeat its claim while there is no leader.
+	inheritedClaimLifetime = 10 * time.Minute
 	// maxClaims bounds the memory for claims. Further claims are not recorded.
 	maxClaims = 10_000
 )
 
-// claims are the registrations that the leader recently rejected because another node owns the
-// collector id. The zero value is empty. Safe for concurrent use.
+// claims are the registrations that were recently rejected because another node owns the
+// collector id. Every raft member reads them from the log, so they survive a leader change.
+// The zero value is empty. Safe for concurrent use.
 type claims struct {
-	mu   sync.Mutex
-	byID map[fsm.CollectorID]claim
+	mu        sync.Mutex
+	byID      map[fsm.CollectorID]claim
+	term      uint64    // the last term in which this node was the leader
+	termStart time.Time // when that term was first seen
 }
 
 type claim struct {
-	put fsm.CollectorPut
-	at  time.Time
+	put    fsm.CollectorPut
+	holder string // the node that owned the id
+	at     time.Time
 }
 
-func (c *claims) record(put fsm.CollectorPut, now time.Time) {
+// recorder returns the callback for consensus.Config.Contested. It dates a claim by this node's
+// clock, unless the log entry is older than start and therefore replayed.
+func (c *claims) recorder(start time.Time) func(fsm.CollectorPut, string, time.Time) {
+	return func(put fsm.CollectorPut, holder string, at time.Time) {
+		if at.After(start) {
+			at = time.Now()
+		}
+		c.record(put, holder, at)
+	}
+}
+
+func (c *claims) record(put fsm.CollectorPut, holder string, at time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.byID == nil {
 		c.byID = map[fsm.CollectorID]claim{}
 	}
 	if len(c.byID) >= maxClaims {
-		maps.DeleteFunc(c.byID, func(_ fsm.CollectorID, old claim) bool { return now.Sub(old.at) > claimLifetime })
+		maps.DeleteFunc(c.byID, func(_ fsm.CollectorID, old claim) bool { return at.Sub(old.at) > claimLifetime })
 	}
 	if len(c.byID) < maxClaims {
-		c.byID[put.ID] = claim{put, now}
+		c.byID[put.ID] = claim{put, holder, at}
 	}
+}
+
+// lead records that this node is the leader of a term, and reports whether the term is young.
+func (c *claims) lead(term uint64, now time.Time) (young bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if term > c.term {
+		c.term, c.termStart = term, now
+	}
+	return now.Sub(c.termStart) <= claimLifetime
 }
 
 // pending returns the registration that is waiting for the id of a collector.
 func (c *claims) pending(old fsm.Collector, now time.Time) (fsm.CollectorPut, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	lifetime := claimLifetime
+	if now.Sub(c.termStart) <= claimLifetime {
+		lifetime = inheritedClaimLifetime
+	}
 	last, found := c.byID[old.ID]
-	return last.put, found && now.Sub(last.at) <= claimLifetime && last.put.Node != old.Node
+	return last.put, found && now.Sub(last.at) <= lifetime && last.holder == old.Node
 }
 
 func (c *claims) forget(id fsm.CollectorID) {
@@ -68,12 +100,23 @@ func (m *member) propose(ctx context.Context, cmd fsm.Command) (fsm.Result, erro
 	case fsm.CollectorPut:
 		return m.proposePut(ctx, cmd, b)
 	case fsm.CollectorDelete:
+		if err := m.inheritClaims(ctx); err != nil {
+			return fsm.Result{}, err
+		}
 		old, found := m.peer.FSM().Collector(b.ID)
 		if put, waiting := m.claimant(old); found && waiting && (b.Cluster == "" || b.Cluster == old.Cluster) {
 			return m.handOver(ctx, cmd, old, put)
 		}
 	}
 	return m.peer.Propose(ctx, cmd)
+}
+
+// inheritClaims makes sure that a young leader has applied the log of earlier terms.
+func (m *member) inheritClaims(ctx context.Context) error {
+	if !m.claims.lead(m.peer.Status().Term, time.Now()) {
+		return nil
+	}
+	return m.peer.Confirm(ctx)
 }
 
 func (m *member) proposePut(ctx context.Context, cmd fsm.Command, put fsm.CollectorPut) (fsm.Result, error) {
@@ -84,13 +127,8 @@ func (m *member) proposePut(ctx context.Context, cmd fsm.Command, put fsm.Collec
 	if !found && put.Port != 0 { // the predecessor may have had a random id
 		old, found = m.peer.FSM().CollectorAt(put.Address, put.Port)
 	}
-	if found && old.Node != put.Node {
-		if m.succeeds(put, old) && !m.portTaken(put, old) {
-			return m.handOver(ctx, cmd, old, put)
-		}
-		if old.ID == put.ID {
-			m.claims.record(put, time.Now())
-		}
+	if found && old.Node != put.Node && m.succeeds(put, old) && !m.portTaken(put, old) {
+		return m.handOver(ctx, cmd, old, put)
 	}
 	return m.peer.Propose(ctx, cmd)
 }
@@ -153,6 +191,9 @@ func (m *member) handOver(ctx context.Context, cmd fsm.Command, old fsm.Collecto
 // handOverClaimed hands over those collectors of a node that other nodes are waiting for. The
 // leader calls it before it removes the node.
 func (m *member) handOverClaimed(ctx context.Context, node string) error {
+	if err := m.inheritClaims(ctx); err != nil {
+		return err
+	}
 	for _, cluster := range m.peer.FSM().View().Table.Clusters {
 		for _, old := range cluster.Collectors {
 			if put, waiting := m.claimant(old); waiting && old.Node == node {

@@ -37,19 +37,43 @@ func (f *three) testHandover(t *testing.T) {
 	if err := put(second); !errors.Is(err, httpapi.ErrConflict) {
 		t.Fatalf("the id of a client with a token: %v", err)
 	}
-	wantOwner("deletion with a claim", via.DeleteCollector(ctx, "h", "h1"), second)
+	if err := via.TransferLeadership(ctx, ""); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "another leader that all nodes know", func() (bool, string) {
+		next, _ := f.nodes[f.leader()].parts()
+		for _, n := range f.nodes {
+			if st := n.Status(); next == leader || st.Leader != next.cfg.Name {
+				return false, st.Leader
+			}
+		}
+		leader = next
+		return true, ""
+	})
+	wantOwner("deletion with a claim from an earlier term", via.DeleteCollector(ctx, "h", "h1"), second)
 	wantOwner("deletion without a claim", via.DeleteCollector(ctx, "h", "h1"), "")
 }
 
 func TestClaimsExpire(t *testing.T) {
 	var c claims
 	now, old := time.Now(), fsm.Collector{ID: "a", Node: "old"}
-	c.record(fsm.CollectorPut{ID: "a", Node: "new"}, now)
+	c.record(fsm.CollectorPut{ID: "a", Node: "new"}, "old", now)
 	if _, waiting := c.pending(old, now.Add(claimLifetime)); !waiting {
 		t.Error("a fresh claim is gone")
 	}
 	if _, waiting := c.pending(old, now.Add(claimLifetime+time.Second)); waiting {
 		t.Error("an abandoned claim is still there")
+	}
+	elected := now.Add(time.Minute)
+	c.lead(2, elected)
+	if _, waiting := c.pending(old, elected.Add(time.Second)); !waiting {
+		t.Error("a claim expired while there was no leader")
+	}
+	if _, waiting := c.pending(fsm.Collector{ID: "a", Node: "third"}, elected); waiting {
+		t.Error("a claim applies to a later owner")
+	}
+	if _, waiting := c.pending(old, elected.Add(claimLifetime+time.Second)); waiting {
+		t.Error("an inherited claim outlives the time to repeat it")
 	}
 }
 

@@ -53,7 +53,7 @@ type member struct {
 
 	follower *follower   // asks for the table while raft does not bring it
 	offers   *portOffers // used while this node is the leader
-	claims   claims      // used while this node is the leader
+	claims   claims      // recorded by every raft member, used by the leader
 	gaps     gapFilter   // owned by stateLoop
 
 	ctx  context.Context // ends when close begins
@@ -81,7 +81,8 @@ func openMember(ctx context.Context, s self, http string) (_ *member, err error)
 		NodeID: id.NodeID, Name: id.Name, NetworkID: id.NetworkID,
 		Dir: filepath.Join(cfg.DataDir, datadir.RaftDir), Listen: cfg.Raft, Advertise: cfg.Advertised(cfg.Raft),
 		Expect: expected(cfg), Multiplier: cfg.Network.RaftMultiplier, MaxVoters: cfg.Network.MaxVoters, DeadAfter: cfg.Network.DeadAfter,
-		Members: view, Ask: m.ask, NewID: datadir.NewID, Network: raftNetwork{guard: s.guard}, Logger: log.With("component", "raft"),
+		Contested: m.claims.recorder(time.Now()),
+		Members:   view, Ask: m.ask, NewID: datadir.NewID, Network: raftNetwork{guard: s.guard}, Logger: log.With("component", "raft"),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("raft: %w", err)

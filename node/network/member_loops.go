@@ -26,6 +26,9 @@ func (m *member) stateLoop() {
 			leader = st.LeaderID
 			m.log.Info("the network has a leader", "leader", cmp.Or(m.leaderName(), leader), "term", st.Term)
 		}
+		if st.Role == consensus.RoleLeader {
+			m.claims.lead(st.Term, time.Now())
+		}
 		var release <-chan time.Time
 		if wait := m.takeView(known); wait > 0 {
 			release = time.After(wait)
