@@ -49,6 +49,18 @@ type ClusterCollector struct {
 	AbsentSince time.Time `json:"absent_since,omitzero"`
 }
 
+// Failover returns the cluster's failover_after for display. It is empty in mode all, where the
+// setting has no effect.
+func (c Cluster) Failover() string {
+	switch {
+	case c.Mode == fsm.ModeAll:
+		return ""
+	case c.FailoverAfter == fsm.FailoverNever.String():
+		return fsm.NeverText
+	}
+	return c.FailoverAfter
+}
+
 // NewClusters renders a table. alive says whether a collector's node is
 // reachable; with nil, which is where it can't be known, all count as alive.
 func NewClusters(table fsm.Table, alive func(fsm.Collector) bool) Clusters {

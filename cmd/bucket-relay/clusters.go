@@ -24,7 +24,8 @@ func newClusters() *cobra.Command {
 		Short: "List the clusters and how each shares its files",
 		Long: `List the clusters as the node knows them. The mode says how the collectors of a
 cluster share its files: all (each gets every file), one (each file goes to one
-of them), key (files with the same key go to the same one).`,
+of them), key (files with the same key go to the same one). In modes one and key,
+FAILOVER is the cluster's failover_after; 'bucket-relay cluster set' changes it.`,
 		Example: `  bucket-relay clusters
   bucket-relay clusters --json | jq '.clusters | keys'`,
 	}, func(ctx context.Context, c *call) error {
@@ -34,7 +35,7 @@ of them), key (files with the same key go to the same one).`,
 }
 
 func printClusters(w io.Writer, table httpapi.Clusters) {
-	out := console.NewTable("CLUSTER", "MODE", "KEY", "COLLECTORS")
+	out := console.NewTable("CLUSTER", "MODE", "KEY", "COLLECTORS", "FAILOVER")
 	for _, name := range slices.SortedFunc(maps.Keys(table.Clusters), httpapi.CompareNames) {
 		cluster := table.Clusters[name]
 		var ids []string
@@ -42,7 +43,7 @@ func printClusters(w io.Writer, table httpapi.Clusters) {
 			ids = append(ids, m.ID)
 		}
 		slices.SortFunc(ids, httpapi.CompareNames)
-		out.Add(name, string(cluster.Mode), cluster.Key, strings.Join(ids, ", "))
+		out.Add(name, string(cluster.Mode), cluster.Key, strings.Join(ids, ", "), cluster.Failover())
 	}
 	printOr(w, out, "there are no clusters")
 }
@@ -242,17 +243,62 @@ stay in its queue in each outbox, and 'bucket-relay queue ls' shows that queue a
 if the collector returns under its id it gets them. Until then 'bucket-relay queue move'
 hands them to another one, or 'queue drop' gives them up.
 
+If another node is waiting for the id, as a wiped client node does, the collector passes
+to that node with its queued files. The command says so, and --json adds handed_over_to.
+
 A collector that still runs registers again at once: stop it first, or use
 'bucket-relay drain', which gives it no new files and loses none.`,
 		Example:           `  bucket-relay collectors rm json_consumer_1`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: firstOf(knownBy(collectorIDs)),
 	}, func(ctx context.Context, c *call) error {
-		if err := c.node.DeleteCollector(ctx, "", c.args[0]); err != nil {
+		id := c.args[0]
+		successor, err := removeCollector(ctx, c, id)
+		switch {
+		case err != nil:
 			return err
+		case successor == "":
+			return c.done("removed", id, "collector %s is removed")
+		case c.json:
+			return c.printJSON(map[string]string{"removed": id, "handed_over_to": successor})
 		}
-		return c.done("removed", c.args[0], "collector %s is removed")
+		return c.done("removed", id, "collector %s passed to node "+nameOr(nodeNames(ctx, c.node), successor)+
+			", which was waiting for it; do not repeat this command")
 	})
+}
+
+// removeCollector removes a collector from its node. If another node has the collector
+// afterwards, it returns the id of that node.
+func removeCollector(ctx context.Context, c *call, id string) (successor string, err error) {
+	before, err := c.node.Clusters(ctx, 0, 0)
+	if err != nil {
+		return "", err
+	}
+	cluster, owner := findCollector(before, id)
+	if err := c.node.DeleteCollector(ctx, cluster, id); err != nil {
+		return "", err
+	}
+	after, err := c.node.ClustersConsistent(ctx)
+	if err != nil {
+		fmt.Fprintf(c.stderr, "cannot tell whether collector %s passed to another node (%v); check 'bucket-relay collectors' before you repeat this command\n", id, err)
+		return "", nil
+	}
+	if _, now := findCollector(after, id); now != owner {
+		return now, nil
+	}
+	return "", nil
+}
+
+// findCollector returns the cluster and the node of a collector, or empty strings.
+func findCollector(table httpapi.Clusters, id string) (cluster, node string) {
+	for name, one := range table.Clusters {
+		for _, m := range one.Collectors {
+			if m.ID == id {
+				return name, m.Node
+			}
+		}
+	}
+	return "", ""
 }
 
 func newDrain() *cobra.Command {

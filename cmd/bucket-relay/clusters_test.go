@@ -1,11 +1,12 @@
 package main
 
 import (
+	"strings"
 	"testing"
 )
 
 const twoClusters = `{"index":7,"clusters":{
-	"images":{"mode":"key","key":"^(.)","failover_after":"30s","collectors":[
+	"images":{"mode":"key","key":"^(.)","failover_after":"167h59m59.999s","collectors":[
 		{"id":"i1","node":"id-2","address":"::1","port":10100,"state":"active","alive":false}]},
 	"logs":{"mode":"all","collectors":[
 		{"id":"l1","node":"","address":"10.0.0.9","port":10101,"state":"draining","alive":true,"external":true}]}}}`
@@ -16,8 +17,8 @@ func TestClustersAndCollectorsTables(t *testing.T) {
 		"GET /v1/members":  {`{"members":[{"node_id":"id-2","name":"n2"}]}`, "501 static-network"},
 	})
 	f.runAt(t, "clusters").check(t, 0,
-		`CLUSTER  MODE  KEY   COLLECTORS`,
-		`images   key   ^(.)  i1`,
+		`CLUSTER  MODE  KEY   COLLECTORS  FAILOVER`,
+		`images   key   ^(.)  i1          never`,
 		`logs     all         l1`)
 	f.runAt(t, "collectors").check(t, 0,
 		`COLLECTOR  CLUSTER  ADDRESS         NODE  STATE`,
@@ -49,6 +50,19 @@ func TestClusterSetAndRemove(t *testing.T) {
 	got := f.runAt(t, "cluster", "rm", "images")
 	got.check(t, 1, "")
 	got.says(t, "the reason (conflict)")
+}
+
+func TestCollectorsRemoveReportsAHandover(t *testing.T) {
+	handedOver := strings.Replace(twoClusters, "id-2", "id-3", 1)
+	f := newFakeNode(t, map[string][]string{
+		"GET /v1/clusters":                         {twoClusters, handedOver, twoClusters, handedOver, twoClusters, "503 no-leader"},
+		"GET /v1/members":                          {`{"members":[]}`},
+		"DELETE /v1/clusters/images/collectors/i1": {""},
+	})
+	f.runAt(t, "collectors", "rm", "i1").
+		check(t, 0, "collector i1 passed to node id-3, which was waiting for it; do not repeat this command")
+	f.runAt(t, "collectors", "rm", "i1", "--json").check(t, 0, "{", `  "handed_over_to": "id-3",`, `  "removed": "i1"`, "}")
+	f.runAt(t, "collectors", "rm", "i1").says(t, "cannot tell whether collector i1 passed")
 }
 
 func TestCollectorsRemoveAndDrain(t *testing.T) {

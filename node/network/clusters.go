@@ -1,10 +1,12 @@
 package network
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -61,8 +63,9 @@ func (m *clusterMaker) loop(ctx context.Context) {
 		for pause := registerPauseMin; ctx.Err() == nil; pause = min(2*pause, registerPauseMax) {
 			is, err := m.try(ctx, c)
 			if err == nil && is != specOf(c) {
+				differences, remedy := compareCluster(c, is)
 				m.log.Warn("the network has the cluster with other settings, which stay", "cluster", c.Name,
-					"mode", is.Mode, "configured", c.Mode, "remedy", "bucket-relay cluster set "+string(c.Name)+" changes it")
+					"mode", is.Mode, "configured", c.Mode, "differences", differences, "remedy", remedy)
 			}
 			if errors.Is(err, httpapi.ErrInvalid) {
 				m.log.Error("the network refuses the cluster of the configuration", "cluster", c.Name, "err", err)
@@ -74,6 +77,37 @@ func (m *clusterMaker) loop(ctx context.Context) {
 			sleep(ctx, pause)
 		}
 	}
+}
+
+// compareCluster lists the settings in which the network's cluster differs from the configured
+// one, and the command that applies the configured values.
+func compareCluster(want fsm.Cluster, is httpapi.ClusterSpec) (differences, remedy string) {
+	spec, command := specOf(want), "bucket-relay cluster set "+string(want.Name)
+	var found []string
+	add := func(setting, has, configured string) {
+		found = append(found, fmt.Sprintf("%s is %s, configured %s", setting, cmp.Or(has, "unset"), cmp.Or(configured, "unset")))
+	}
+	if is.Mode != spec.Mode {
+		add("mode", string(is.Mode), string(spec.Mode))
+	}
+	if is.Key != spec.Key {
+		add("key", is.Key, spec.Key)
+	}
+	if len(found) > 0 {
+		command += " --mode " + string(spec.Mode)
+		if spec.Key != "" {
+			command += " --key '" + strings.ReplaceAll(spec.Key, "'", `'\''`) + "'"
+		}
+	}
+	if is.FailoverAfter != spec.FailoverAfter {
+		has, configured := is.FailoverAfter, fsm.FormatFailover(want.FailoverAfter)
+		if has == fsm.FailoverNever.String() {
+			has = fsm.NeverText
+		}
+		add("failover_after", has, configured)
+		command += " --failover-after " + configured
+	}
+	return strings.Join(found, "; "), "the configuration only creates clusters; to apply it, run `" + command + "`"
 }
 
 func (m *clusterMaker) try(ctx context.Context, c fsm.Cluster) (httpapi.ClusterSpec, error) {

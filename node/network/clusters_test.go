@@ -28,6 +28,18 @@ func modes(t *testing.T, n *testNode, want map[fsm.ClusterName]string) {
 	})
 }
 
+func TestCompareClusterNamesTheSettingsAndTheCommand(t *testing.T) {
+	want := fsm.Cluster{Name: "c", Mode: fsm.ModeKey, Key: regexp.MustCompile("^(a)"), FailoverAfter: fsm.FailoverNever}
+	differences, remedy := compareCluster(want, httpapi.ClusterSpec{Mode: fsm.ModeKey, Key: "^(a)", FailoverAfter: "3s"})
+	if differences != "failover_after is 3s, configured never" || !strings.Contains(remedy, "`bucket-relay cluster set c --failover-after never`") {
+		t.Errorf("%s; %s", differences, remedy)
+	}
+	differences, remedy = compareCluster(want, httpapi.ClusterSpec{Mode: fsm.ModeAll, FailoverAfter: fsm.FailoverNever.String()})
+	if differences != "mode is all, configured key; key is unset, configured ^(a)" || !strings.Contains(remedy, "set c --mode key --key '^(a)'`") {
+		t.Errorf("%s; %s", differences, remedy)
+	}
+}
+
 func TestClustersOfTheConfigurationAreMadeAndNeverChanged(t *testing.T) {
 	t.Parallel()
 	file := memberFile(t, "n1", "127.0.0.1:0", "", `
