@@ -37,9 +37,10 @@ func withLoopbackFaults(check network.LoopbackCheck, s httpapi.Spool, ts []troub
 	return ts
 }
 
-// markLoopbackQueues does the same for a list of queues.
+// markLoopbackQueues does the same for a list of queues, and applies tokenRemedy.
 func markLoopbackQueues(check network.LoopbackCheck, queues []httpapi.Queue) {
 	for i, q := range queues {
+		queues[i].Remedy = tokenRemedy(check.Table(), q.Queue, q.Reason, q.Remedy)
 		if fault, found := queueLoopbackFault(check, q.Queue); found && q.Status != httpapi.StatusOK {
 			queues[i].Status, queues[i].Reason, queues[i].Remedy = httpapi.StatusStuck, fault.Reason, fault.Remedy
 		}

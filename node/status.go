@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -98,9 +99,14 @@ func (n *Node) Spools() httpapi.Spools {
 func (n *Node) reportSpools() (spools []httpapi.Spool, all []trouble) {
 	spools = []httpapi.Spool{}
 	loopback := n.network.Loopback()
+	unregistered := n.unregisteredInboxes()
 	add := func(s httpapi.Spool, ts []trouble) {
 		ts = withLoopbackFaults(loopback, s, ts)
+		setTokenRemedies(loopback.Table(), s.Targets, ts)
 		w := worst(ts)
+		if t, found := unregistered[s.Path]; found && s.Kind == httpapi.KindInbox {
+			w = worst(append(slices.Clip(ts), t)) // not in all: report adds it as the node's trouble
+		}
 		s.Status, s.Reason, s.Remedy, s.Since = w.status, w.words(), w.remedy, n.troubles.since(w)
 		spools, all = append(spools, s), append(all, ts...)
 	}
@@ -123,6 +129,26 @@ func (n *Node) reportSpools() (spools []httpapi.Spool, all []trouble) {
 		add(s, append(r.troubles(s), eachTroubles(s)...))
 	}
 	return spools, all
+}
+
+// unregisteredInboxes returns, by inbox directory, the troubles of collectors whose registration
+// needs an operator.
+func (n *Node) unregisteredInboxes() map[string]trouble {
+	found := map[string]trouble{}
+	connected := sync.OnceValue(func() bool {
+		why, _ := n.network.Status(&httpapi.Status{})
+		return why == ""
+	})
+	for _, r := range n.network.Registrations() {
+		if r.Why == "" {
+			continue
+		}
+		if t := n.registrationTrouble(r, connected()); t.status == httpapi.StatusStuck {
+			t.reason = r.Why
+			found[r.Spool] = t
+		}
+	}
+	return found
 }
 
 // Clusters implements httpapi.Reporter.

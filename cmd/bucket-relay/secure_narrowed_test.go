@@ -1,6 +1,7 @@
 package main_test
 
 import (
+	"net/http"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -35,7 +36,15 @@ func TestNarrowedTokenStopsTheFilesOfTheDroppedCluster(t *testing.T) {
 			}
 		}
 		text, _ := home.cli("spools")
-		return strings.Contains(text, "does not include this cluster") && strings.Contains(text, "token new --collect b"), text
+		return strings.Contains(text, "does not include this cluster") && strings.Contains(text, "token new --collect a --collect b`") &&
+			strings.Contains(text, "other scopes"), text
+	})
+	if text, _ := home.cli("queue", "ls", "--json"); !strings.Contains(text, "token new --collect a --collect b`") {
+		t.Errorf("queue ls has another remedy:\n%s", text)
+	}
+	waitFor(t, patienceLimit, "the client to report its inbox as stuck", func() (bool, string) {
+		_, text := far.httpDo(http.MethodGet, "/v1/spools", "")
+		return strings.Count(text, `"stuck"`) == 1 && strings.Contains(text, "not registered"), text
 	})
 
 	file := filepath.Join(w.dir, "by-hand")

@@ -98,6 +98,9 @@ func (n *Network) Loopback() LoopbackCheck {
 	return LoopbackCheck{table, n.id.Get().NodeID, sync.OnceValue(n.remotePeers)}
 }
 
+// Table returns the table that the check uses.
+func (l LoopbackCheck) Table() fsm.Table { return l.table }
+
 // Own reports whether other hosts cannot reach a collector of this node.
 func (l LoopbackCheck) Own(cluster fsm.ClusterName, id fsm.CollectorID) (Fault, bool) {
 	c, listed := l.table.Clusters[cluster].Collector(id)
