@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -25,6 +27,18 @@ const (
 type formerPlace struct {
 	Spool string `json:"spool"` // the path that it was at
 	ID    string `json:"id"`    // what it is known by, should something else be at its path
+	// Path is where the directory was last seen, if that differs from the key of its entry.
+	Path string `json:"path,omitempty"`
+	// Empty reports that no files were left to send, so the directory may disappear.
+	Empty bool `json:"empty,omitempty"`
+}
+
+// addFormer adds an entry under its path, or under a longer key if another directory has that path.
+func addFormer(entries map[string]formerPlace, path string, p formerPlace) {
+	if other, taken := entries[path]; taken && other.ID != p.ID {
+		p.Path, path = path, path+"#"+p.ID
+	}
+	entries[path] = p
 }
 
 // failed notes why a former outbox is not opened; without an error it is no longer to be.
@@ -48,13 +62,14 @@ func (o *outboxes) formers() map[string]formerPlace {
 func (o *outboxes) troubles(c config.Uploader) (ts []trouble) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for _, path := range slices.Sorted(maps.Keys(o.waiting)) {
-		if o.waiting[path].Spool != c.Spool {
+	for _, key := range slices.Sorted(maps.Keys(o.waiting)) {
+		if o.waiting[key].Spool != c.Spool {
 			continue
 		}
-		t := trouble{kind: string(httpapi.KindOutbox), name: c.Name, cause: c.Name + ": " + path, status: httpapi.StatusWaiting,
+		path := cmp.Or(o.waiting[key].Path, key)
+		t := trouble{kind: string(httpapi.KindOutbox), name: c.Name, cause: c.Name + ": " + key, status: httpapi.StatusWaiting,
 			reason: fmt.Sprintf("files wait in %s, which was the outbox", path), remedy: "if it lasts, see to the collectors that the others wait for"}
-		if err := o.why[path]; err != nil {
+		if err := o.why[key]; err != nil {
 			reason, remedy := explainSpoolError(path, err)
 			t.status, t.reason, t.remedy = httpapi.StatusStuck, t.reason+": "+reason, remedy
 		}
@@ -66,24 +81,25 @@ func (o *outboxes) troubles(c config.Uploader) (ts []trouble) {
 // openFormers begins to empty directories that wait for it.
 func (o *outboxes) openFormers() {
 	waiting := o.formers()
-	for _, path := range slices.Sorted(maps.Keys(waiting)) {
-		if cfg, known := o.configured(waiting[path].Spool); known && len(o.formerRoles()) < mostFormer {
-			o.failed(path, o.openFormer(cfg, path, waiting[path].ID))
+	for _, key := range slices.Sorted(maps.Keys(waiting)) {
+		if cfg, known := o.configured(waiting[key].Spool); known && len(o.formerRoles()) < mostFormer {
+			o.failed(key, o.openFormer(cfg, key, waiting[key]))
 		}
 	}
 }
 
-func (o *outboxes) openFormer(c config.Uploader, path, id string) error {
-	if slices.ContainsFunc(o.all(), func(r *uploaderRole) bool { return r.outbox.IsAt(path) }) {
-		return nil // it is an outbox again
-	}
+// openFormer starts to empty a former outbox. A nil error means that its entry is no longer needed.
+func (o *outboxes) openFormer(c config.Uploader, key string, p formerPlace) error {
+	path := cmp.Or(p.Path, key)
 	is, err := outbox.IDAt(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if is.String() != id {
-		o.log.Warn("a directory that was an outbox is gone, with files that waited", "path", path, "outbox", c.Name)
-		return nil
+	if is.String() != p.ID {
+		return o.missingFormer(key, p)
+	}
+	if slices.ContainsFunc(o.all(), func(r *uploaderRole) bool { return r.outbox.IsAt(path) }) {
+		return nil // it is an outbox again
 	}
 	there := c
 	there.Spool = path
@@ -98,12 +114,25 @@ func (o *outboxes) openFormer(c config.Uploader, path, id string) error {
 	return nil
 }
 
-// noteFormers has the next start know what is to be emptied.
+// missingFormer returns the error for a former outbox that is not at its path. It returns nil if the
+// directory was empty or is open at another path.
+func (o *outboxes) missingFormer(key string, p formerPlace) error {
+	if p.Empty || slices.ContainsFunc(o.all(), func(r *uploaderRole) bool { return r.outbox.SpoolID().String() == p.ID }) {
+		return nil
+	}
+	return &spool.RemedyError{
+		Err: errors.New("that directory cannot be found: a mount hides it, or it was unmounted, moved or removed"),
+		Remedy: fmt.Sprintf("make it visible at %s again until its files are sent, for example by unmounting the file system that hides it; "+
+			"to give up the files, stop the node, delete the entry %q from %s and start the node", cmp.Or(p.Path, key), key, o.noted.File()),
+	}
+}
+
+// noteFormers records the former outboxes for the next start.
 func (o *outboxes) noteFormers() {
 	now := o.formers()
 	for _, r := range o.formerRoles() {
-		if path := r.outbox.Where(); path != "" {
-			now[path] = r.place()
+		if path := r.lastPath(); path != "" {
+			addFormer(now, path, r.place())
 		}
 	}
 	if err := o.noted.Replace(now); err != nil {
@@ -155,13 +184,24 @@ func (r *uploaderRole) emptied() bool {
 }
 
 func (r *uploaderRole) place() formerPlace {
-	return formerPlace{r.cfg.Spool, r.outbox.SpoolID().String()}
+	return formerPlace{Spool: r.cfg.Spool, ID: r.outbox.SpoolID().String(), Empty: r.emptied()}
+}
+
+// lastPath returns where to look for a former outbox later, or "" if that is unknown. A directory on
+// a detached file system has no valid path, so it is expected at the path of the outbox.
+func (r *uploaderRole) lastPath() string {
+	path := r.outbox.Where()
+	if path != "" && path != r.cfg.Spool && !r.outbox.IsAt(path) && r.outbox.Where() == path {
+		return r.cfg.Spool
+	}
+	return path
 }
 
 // putOff closes a former outbox, to be opened again.
 func (o *outboxes) putOff(r *uploaderRole) {
-	if path := r.outbox.Where(); path != "" {
-		o.change(func() { o.waiting[path] = r.place() })
+	if path := r.lastPath(); path != "" {
+		p := r.place()
+		o.change(func() { addFormer(o.waiting, path, p) })
 	}
 	o.dropFormer(r)
 }

@@ -20,8 +20,8 @@ const mountTime = 2 * time.Minute
 
 var errNotMounted = errors.New("is not mounted")
 
-// mounts remembers the file system of each directory that the node has opened. The next start then
-// waits for a file system that is not mounted yet, instead of using its empty mount point.
+// mounts remembers the file system of each directory that the node has opened. The node then
+// waits for a file system that is not mounted, instead of using its empty mount point.
 // Safe for concurrent use.
 type mounts struct {
 	file  string
@@ -67,10 +67,21 @@ func (m *mounts) save(paths []string) error {
 	return m.saved.Replace(next)
 }
 
+// last returns the newest record of a directory, which may not be saved yet.
+func (m *mounts) last(path string) datadir.Directory {
+	m.mu.Lock()
+	d, ok := m.opened[path]
+	m.mu.Unlock()
+	if ok {
+		return d
+	}
+	return m.saved.Get(path)
+}
+
 // checkSpool returns errNotMounted if the file system of a known outbox or inbox is not mounted.
 // A directory that was moved to another file system is recognized by its id, which idAt reads.
 func (m *mounts) checkSpool(path string, idAt func(string) (spool.SpoolID, error)) error {
-	if id, err := idAt(path); err == nil && id.String() == m.saved.Get(path).ID {
+	if id, err := idAt(path); err == nil && id.String() == m.last(path).ID {
 		return nil
 	}
 	return m.check(path)
@@ -88,7 +99,7 @@ func (m *mounts) checkArchive(path string) error {
 }
 
 func (m *mounts) check(path string) error {
-	was := m.saved.Get(path).Mount
+	was := m.last(path).Mount
 	if was == "" {
 		return nil
 	}

@@ -196,6 +196,13 @@ func (o *outboxes) follow() {
 // one. What is left in the one before is sent beside it.
 func (o *outboxes) followOne(r *uploaderRole) {
 	err := r.outbox.InPlace()
+	if err != nil {
+		cfg, _ := o.configured(r.cfg.Spool)
+		if unmounted := o.checkMounts(cfg); unmounted != nil {
+			r.setAway(unmounted)
+			return
+		}
+	}
 	if !errors.Is(err, outbox.ErrRemoved) {
 		r.removed = time.Time{}
 	} else if r.removed.IsZero() {

@@ -86,9 +86,7 @@ func (o *outboxes) beginAttempt(c config.Uploader, timeout time.Duration) {
 	a := &outboxAttempt{cfg: c, deadline: time.Now().Add(timeout)}
 	a.done = background(func() {
 		a.err = p.monitor.Run(func() (err error) {
-			if err = o.checkMounts(c); err == nil {
-				a.role, err = o.open(o.life, c)
-			}
+			a.role, err = o.openMounted(c)
 			return err
 		})
 		if a.err == nil && time.Now().After(a.deadline) {
@@ -96,6 +94,14 @@ func (o *outboxes) beginAttempt(c config.Uploader, timeout time.Duration) {
 		}
 	})
 	p.attempt = a
+}
+
+// openMounted opens an outbox unless its file system or its archive's is not mounted.
+func (o *outboxes) openMounted(c config.Uploader) (*uploaderRole, error) {
+	if err := o.checkMounts(c); err != nil {
+		return nil, err
+	}
+	return o.open(o.life, c)
 }
 
 func (o *outboxes) checkMounts(c config.Uploader) error {
@@ -200,8 +206,12 @@ func outboxDirs(c config.Uploader) string {
 	return strings.TrimSuffix(c.Spool+" or "+c.Archive, " or ")
 }
 
-// recordMounts notes the file systems of an outbox that has just been opened.
+// recordMounts notes the file systems of an outbox that has just been opened. A former outbox may be
+// opened in a bare mount point, and must not replace the record of the missing file system.
 func (o *outboxes) recordMounts(r *uploaderRole) {
+	if o.checkMounts(r.cfg) != nil {
+		return
+	}
 	o.mounts.record(r.cfg.Spool, r.outbox.SpoolID().String())
 	if r.cfg.Archive != "" {
 		o.mounts.record(r.cfg.Archive, "")

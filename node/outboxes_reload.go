@@ -127,7 +127,7 @@ func (o *outboxes) reopen(c config.Uploader) (failed []string) {
 	if r == nil {
 		return nil
 	}
-	next, err := o.open(o.life, c)
+	next, err := o.openMounted(c)
 	if err != nil {
 		r.setAway(fmt.Errorf("it can't be opened with its new settings: %w", err))
 		return []string{fmt.Sprintf("outbox %s can't be opened with its new settings, and is tried again by itself: %v", c.Spool, err)}

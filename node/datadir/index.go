@@ -45,6 +45,9 @@ func OpenIndex[E comparable](file, key string) (*Index[E], error) {
 	return x, nil
 }
 
+// File returns the path of the index file.
+func (x *Index[E]) File() string { return x.file }
+
 // Get returns an entry, the zero value when there is none.
 func (x *Index[E]) Get(name string) E { return x.All()[name] }
 
