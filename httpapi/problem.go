@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"math/rand/v2"
 	"net/http"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -92,7 +94,7 @@ var kinds = []kind{
 	{ErrWrongCluster, 409, "wrong-cluster", "Not a collector of this cluster", 2 * time.Second, true},
 	{ErrWrongCollector, 409, "wrong-collector", "Not the collector that this is for", 2 * time.Second, true},
 	{ErrTooManyHops, 508, "too-many-hops", "The file has passed too many nodes", 0, true},
-	{spool.ErrIO, 500, "io", "The disk failed", 0, false},
+	{spool.ErrIO, 500, "io", "The file could not be stored", 0, false},
 	{ErrTooSlow, 408, "too-slow", "The body arrives too slowly", 0, false},
 	{ErrShort, 400, "short-body", "Fewer bytes came than were announced", 0, false},
 	{spool.ErrUnknown, 404, "unknown-upload", "Nothing is known of this upload", 0, false},
@@ -145,8 +147,22 @@ func newProblem(k kind, err error) *Problem {
 	p := &Problem{Type: problemURN + k.code, Title: k.title, Status: k.status, Code: k.code, RetryAfter: k.retry}
 	if k.detail {
 		p.Detail = clip(wordsOf(err, k.err))
+	} else if errors.Is(k.err, spool.ErrIO) {
+		p.Detail = systemCause(err)
 	}
 	return p
+}
+
+// systemCause describes the operating system's error in err without any path, or returns "".
+func systemCause(err error) string {
+	errno, ok := errors.AsType[syscall.Errno](err)
+	switch {
+	case !ok:
+		return ""
+	case errors.Is(errno, fs.ErrPermission), errno == syscall.EROFS:
+		return fmt.Sprintf("the collector may not write to its inbox (%v)", errno)
+	}
+	return fmt.Sprintf("the collector cannot store the file (%v)", errno)
 }
 
 // wordsOf is the text of an error without that of its sentinel in front, which the code and the title
