@@ -126,7 +126,7 @@ func (o *obstacle) set(why string, err error) {
 		o.conflicting = time.Now()
 	}
 	if errors.Is(err, httpapi.ErrNoToken) || errors.Is(err, httpapi.ErrForbidden) || errors.Is(err, keyring.ErrOtherKey) {
-		o.remedy = "do as the reason says, or put another token into network.token_file and reload: 'bucket-relay token new' makes it on a member"
+		o.remedy = "do as the reason says, or put another token into network.token_file and reload: 'bucket-relay token new' makes it on a member; give it every scope that this node needs, because it replaces the current token"
 	}
 }
 
