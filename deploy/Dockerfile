@@ -5,7 +5,7 @@ FROM scratch
 # where it is mounted first, so these must belong to the user.
 COPY --chown=65532:65532 root/ /
 ENV BUCKET_RELAY_DATA_DIR=/data
-# This user has no CAP_LEASE, so the node follows close events for the files of other users.
+# This user has no CAP_LEASE, so a file that another user writes in place must be unchanged for a minute.
 # See "When a file is ready" in deploy/manual/services.md.
 USER 65532:65532
 ENTRYPOINT ["/bucket-relay"]

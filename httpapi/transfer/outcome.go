@@ -210,7 +210,7 @@ func checkReceipt(r Receipt, o Offer) error {
 	if r.Settled {
 		return &SendError{
 			Outcome: Settled, Status: statusOf(r), Code: CodeSettled,
-			Detail: "the collector had this item before and was told that it is over; has the outbox been restored from a copy?",
+			Detail: "the collector has already received this file ID; the outbox may have been restored from an older copy",
 		}
 	}
 	return nil

@@ -121,6 +121,10 @@ func (o *output) publish() (as string, err error) {
 	if errors.Is(err, fs.ErrNotExist) { // an earlier call moved it
 		err = nil
 	}
+	if errors.Is(err, fs.ErrPermission) {
+		err = fmt.Errorf("cannot move the output for %q into %s: %w; give this user write access to the file's directory there",
+			o.path, o.dir.Path(), fs.ErrPermission)
+	}
 	if err = errors.Join(err, o.dir.Sync()); err != nil || embeds(o.path) {
 		return as, err
 	}
