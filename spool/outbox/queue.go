@@ -318,6 +318,7 @@ func (q *Queue) forget(items ...Item) {
 	}
 	if len(items) > 0 {
 		q.unsealed.progress = time.Now()
+		q.unsealed.drain.add(len(items), q.unsealed.progress)
 	}
 }
 

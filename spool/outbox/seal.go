@@ -83,6 +83,9 @@ type sealer struct {
 	o     *Outbox
 	scan  *queueScan   // the scan in progress, or nil
 	large chan sealJob // synced files for largeLoop; a later scan finds files that do not fit
+
+	syncedAt  time.Time // of the last sync for a draining queue
+	noSyncAll bool      // the file system cannot be synced as a whole
 }
 
 func newSealer(o *Outbox) *sealer { return &sealer{o: o, large: make(chan sealJob, 1024)} }
@@ -118,6 +121,14 @@ func (s *sealer) step(ctx context.Context, now time.Time) (more, pending bool) {
 	}
 	defer s.o.leave()
 	for _, q := range append(s.o.Queues(), s.o.openDeadQueues()...) {
+		if s.syncDraining(q, now) {
+			if s.isScanning(q) { // restart the scan later, so that other queues can have theirs
+				q.requestScan(s.scan.scanRequest)
+				s.endScan()
+			}
+			pending = true
+			continue
+		}
 		if s.scan == nil {
 			s.beginScan(q, now)
 		}
@@ -203,7 +214,7 @@ func (s *sealer) sealAll(ctx context.Context, q *Queue, files []unsealedFile, no
 	}
 	wg.Wait()
 	err := cmp.Or(append(errs, s.o.digests().sync())...)
-	if s.scan != nil && s.scan.queue == q && disk.IsFull(err) {
+	if s.isScanning(q) && disk.IsFull(err) {
 		s.endScan() // the remaining files would be hashed in vain
 	}
 	s.report(ctx, q, err)

@@ -22,6 +22,7 @@ type unsealedFiles struct {
 	oldest    time.Time    // no entry of files has waited longer
 	scan      *scanRequest // nil if files is complete
 	progress  time.Time    // when a file last left the queue
+	drain     drainMeter
 	transfers atomic.Int32 // open files of at least longTransfer bytes
 }
 
