@@ -132,8 +132,8 @@ func (q *queue) closedRemedyLocked() string {
 	case transfer.CodePlainOnly:
 		return fmt.Sprintf("give the node of collector %s a token; if it is one of the original's, add its address to plain_from and reload", q.id)
 	case transfer.CodeTokenOver:
-		return fmt.Sprintf("if its node is to go on, give it another token, which `bucket-relay token new --collect %s` makes; "+
-			"if not, `bucket-relay collectors rm %s` takes the collector out of the table. What waits for it is kept", q.cluster, q.id)
+		return fmt.Sprintf("give its node a new token that has `--collect %s` and all its other scopes (`bucket-relay token new`), "+
+			"or remove the collector with `bucket-relay collectors rm %s`; its queued files are kept", q.cluster, q.id)
 	}
 	return ""
 }
