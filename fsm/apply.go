@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// apply changes the state by one command. An error leaves all but the level unchanged.
-// It has no clock, no randomness and no input but the state and the command.
+// apply applies one command. On error, only the level may have changed. apply must be
+// deterministic: its only inputs are the state and the command.
 func (s *state) apply(index uint64, c Command) (Result, error) {
 	if level := c.Level(); level >= LevelHandover {
 		s.minLevel = max(s.minLevel, level) // even if the command fails, because it stays in the log
@@ -56,10 +56,10 @@ func (s *state) networkInit(b NetworkInit) (Result, error) {
 	return Result{Changed: true}, nil
 }
 
-// maxFailover bounds failover_after: beyond it, it is a mistake.
+// maxFailover is the largest valid failover_after. A larger value is assumed to be a mistake.
 const maxFailover = 7 * 24 * time.Hour
 
-// maxKeyBytes bounds the key expression of a cluster.
+// maxKeyBytes limits the length of a cluster's routing key expression.
 const maxKeyBytes = 1000
 
 func (s *state) clusterPut(index uint64, b ClusterPut) (Result, error) {
@@ -82,7 +82,7 @@ func (s *state) clusterPut(index uint64, b ClusterPut) (Result, error) {
 	return Result{Changed: true}, nil
 }
 
-// change applies the fields that are given.
+// change applies the non-empty fields of b.
 func (c *Cluster) change(b ClusterPut) error {
 	switch b.Mode {
 	case "":
@@ -116,8 +116,8 @@ func (c *Cluster) change(b ClusterPut) error {
 	return nil
 }
 
-// complaint says what is wrong with a regexp in words that no release of Go
-// changes: the replicas need not be built by the same one.
+// complaint describes a regexp error in text that is stable across Go releases, because replicas
+// may be built with different releases.
 func complaint(err error) string {
 	if se := (*syntax.Error)(nil); errors.As(err, &se) {
 		return string(se.Code)
@@ -193,7 +193,7 @@ func (s *state) heartbeat(at time.Time, b Heartbeat) (Result, error) {
 	return Result{}, nil
 }
 
-// maxNodeHTTP bounds a node's address: a host name, a colon and a port fit.
+// maxNodeHTTP limits the length of a node's address. It allows for a host name, colon and port.
 const maxNodeHTTP = 300 // bytes
 
 func (s *state) nodePut(b NodePut) (Result, error) {

@@ -12,31 +12,28 @@ import (
 	"unicode/utf8"
 )
 
-// Command is one change of the replicated state, as a node proposes it. The
-// proposer chooses everything that the state cannot know: ids, times and random
-// values. Body is one of the body types of this package, by value.
+// Command is a proposed change to the replicated state. The proposer supplies all nondeterministic
+// values: ids, times and random numbers. Body is one of this package's body types, passed by value.
 //
-// Every command with an error leaves the state as it was, and every command that
-// asks for what is so already succeeds with Result.Changed false. Beside the
-// errors that are named with each body, all of them return ErrInvalid for names,
-// addresses and numbers that are none or are out of bounds.
+// A command that fails leaves the state unchanged. A command whose effect is already in place
+// succeeds with Result.Changed false. In addition to the errors listed for each body, any command
+// returns ErrInvalid for a malformed or out-of-range name, address or number.
 type Command struct {
-	// ReqID names the request, so that one sent again after a lost leadership
-	// is answered and not repeated. 1–64 bytes of UTF-8, drawn at random by the
-	// proposer.
+	// ReqID identifies the request, so that a retry after a leader change returns the first outcome
+	// instead of being applied again. The proposer chooses 1–64 random bytes of UTF-8.
 	ReqID string
-	// Time is when the proposer made the command, to the millisecond, UTC.
+	// Time is when the proposer created the command, in UTC with millisecond precision.
 	Time time.Time
-	// Actor is the name of the node that proposed it, for people.
+	// Actor is the name of the proposing node. It is informational.
 	Actor string
-	// Body says what is to change.
+	// Body describes the change.
 	Body Body
 }
 
-// Body is what a command changes.
+// Body describes the change that a command makes.
 type Body interface{ kind() Kind }
 
-// Kind tells the bodies apart in the log. Numbers are never changed or reused.
+// Kind identifies a body type in the log. Its values must never be changed or reused.
 type Kind byte
 
 // The kinds of command.
@@ -55,16 +52,18 @@ const (
 	KindCollectorReplace Kind = 12
 )
 
-// NetworkInit gives the network its id. The first one holds; others change nothing.
+// NetworkInit sets the network id. Only the first NetworkInit has an effect.
 type NetworkInit struct {
 	NetworkID string `json:"network_id"`
 }
 
-// ClusterPut makes a cluster or changes it. Empty fields keep what there is, or
-// the default for a new cluster: mode all, DefaultFailoverAfter. A mode other
-// than key drops the key that there was. ErrInvalid when the outcome makes no
-// sense: mode key without a key, a key with another mode, a key that is no
-// regexp or longer than 1000 bytes, failover_after below 0 or beyond 7 days.
+// ClusterPut creates or updates a cluster. Empty fields keep their current values. A new cluster
+// defaults to ModeAll and DefaultFailoverAfter. Setting a mode other than ModeKey clears the
+// routing key expression, Key.
+//
+// It returns ErrInvalid if the cluster would have ModeKey without a Key or a Key with another mode,
+// if Key is not a valid regexp or exceeds 1000 bytes, or if failover_after is negative or exceeds 7
+// days.
 type ClusterPut struct {
 	Name            ClusterName `json:"name"`
 	Mode            Mode        `json:"mode,omitempty"`
@@ -72,88 +71,83 @@ type ClusterPut struct {
 	FailoverAfterMS int64       `json:"failover_after_ms,omitempty"` // milliseconds
 }
 
-// ClusterDelete removes a cluster. ErrInUse while it has collectors,
-// ErrNotFound when there is none.
+// ClusterDelete removes a cluster. It returns ErrInUse if the cluster has collectors, and
+// ErrNotFound if the cluster does not exist.
 type ClusterDelete struct {
 	Name ClusterName `json:"name"`
 }
 
-// CollectorPut registers a collector, or repeats or changes a registration; the
-// result has its id and port. A cluster that does not exist is made, with mode
-// all. The state (active or draining) of a known collector stays as it is.
+// CollectorPut registers a collector, or repeats or updates a registration. The result contains the
+// collector's id and port. A missing cluster is created with ModeAll. An existing collector keeps
+// its state (active or draining).
 //
-// With an ID: that collector is made or changed, and moves when Cluster is
-// another. ErrTaken when it belongs to another node, or when another collector
-// has the same address and port. NewID is not looked at.
+// If ID is set, that collector is created or updated, and is moved if Cluster differs. NewID is
+// ignored. The error is ErrTaken if the collector belongs to another node, or if another collector
+// has the same address and port.
 //
-// Without an ID the registration is known by node, cluster, address and port –
-// or node, cluster and address, where no port is given; of several the one with
-// the lowest id – and gets the same answer as before; else a collector NewID is
-// made. ErrTaken when NewID is in use, or another collector has the address and
-// port.
+// If ID is empty, an existing collector is matched by node, cluster, address and, if given, port.
+// Among several matches, the lowest id wins. If none matches, a collector is created with NewID.
+// The error is ErrTaken if NewID is in use, or if another collector has the same address and port.
 //
-// With Port 0 a known collector keeps its port unless that is among SkipPorts
-// or is somebody else's at its new address; else it is given the lowest port
-// from PortStart on that no collector at the same address and none of the same
-// node has and that is not in SkipPorts; ErrNoPort when there is none up to
-// 65535. A port that is asked for may be one that the node has at another
+// If Port is 0, an existing collector keeps its port unless that port is in SkipPorts or is taken
+// at the new address. Otherwise the collector gets the lowest port from PortStart that is not in
+// SkipPorts and is not used at the same address or by the same node. The error is ErrNoPort if no
+// port up to 65535 is free. An explicit Port may be one that the node already uses at another
 // address.
 //
-// Addresses are the same when they are the same IP address in any form, also
-// IPv4 within IPv6, or the same host name in any case, with or without a dot at
-// the end. Names are not resolved.
+// IP addresses are compared by value, including IPv4-mapped IPv6 addresses. Host names are compared
+// ignoring case and a trailing dot, and are not resolved.
 type CollectorPut struct {
 	ID        CollectorID `json:"id,omitempty"`
 	NewID     CollectorID `json:"new_id,omitempty"`
 	Cluster   ClusterName `json:"cluster"`
-	Node      string      `json:"node,omitempty"` // node id; empty for the original's collectors
+	Node      string      `json:"node,omitempty"` // node id; empty for legacy collectors
 	Address   string      `json:"address"`
 	Port      int         `json:"port,omitempty"`
 	SkipPorts []int       `json:"skip_ports,omitempty"` // at most 1000
 	PortStart int         `json:"port_start,omitempty"` // 0: DefaultPortStart
-	// External is set for a collector that no member runs: it counts as absent when it
-	// misses three heartbeats, which are due every EveryMS milliseconds (1 s to
-	// 24 h; 0: DefaultHeartbeat). Its registration is a heartbeat. One without a
-	// Node has to be external.
+	// External marks a collector that is not run by a member. It counts as absent after three
+	// missed heartbeats. Heartbeats are due every EveryMS milliseconds (1 s to 24 h; 0 means
+	// DefaultHeartbeat), and a registration counts as one. A collector without a Node must be
+	// external.
 	External bool  `json:"external,omitempty"`
 	EveryMS  int64 `json:"every_ms,omitempty"`
-	// Token is the id of the one that whoever asks has shown. One without a record is passed over.
+	// Token is the id of the token that the requester presented. An unknown id is ignored.
 	Token string `json:"token,omitempty"`
 }
 
-// CollectorState sets whether a collector takes new files. ErrNotFound when
-// there is none.
+// CollectorState sets whether a collector accepts new files. It returns ErrNotFound if the
+// collector does not exist.
 type CollectorState struct {
-	Cluster ClusterName `json:"cluster,omitempty"` // empty: whichever has it
+	Cluster ClusterName `json:"cluster,omitempty"` // empty matches any cluster
 	ID      CollectorID `json:"id"`
 	State   State       `json:"state"`
 }
 
-// CollectorDelete removes a collector. With IfSilentSinceMS it removes an
-// external one only if its last heartbeat is not younger (Unix milliseconds),
-// and else changes nothing, nor does it remove one that is not external. Its
-// cluster stays, also when it is empty. ErrNotFound when there is none. The
-// result has the collector as it was. IfSilentSinceMS is sent by leaders of older
-// versions alone: now a collector that is silent stays until a person removes it.
+// CollectorDelete removes a collector. Its cluster remains, even if empty. The result contains the
+// removed collector. It returns ErrNotFound if the collector does not exist.
+//
+// If IfSilentSinceMS (Unix milliseconds) is set, the collector is removed only if it is external
+// and has sent no heartbeat after that time. Only leaders of older releases set this field. Current
+// releases keep a silent collector until an operator removes it.
 type CollectorDelete struct {
-	Cluster         ClusterName `json:"cluster,omitempty"` // empty: whichever has it
+	Cluster         ClusterName `json:"cluster,omitempty"` // empty matches any cluster
 	ID              CollectorID `json:"id"`
 	IfSilentSinceMS int64       `json:"if_silent_since_ms,omitempty"`
 }
 
-// Heartbeat notes that external collectors were heard of at the command's
-// time. Unknown ids, and times before the last one, are passed over. It is no
-// change of the table.
+// Heartbeat records a heartbeat from external collectors at the command's time. It ignores unknown
+// ids and times before the last heartbeat. It does not change the table.
 type Heartbeat struct {
 	IDs []CollectorID `json:"ids"`
 }
 
-// NodePut enters a node in the catalogue or changes its entry.
+// NodePut adds a node to the catalogue or updates its entry.
 type NodePut struct {
 	Node Node `json:"node"`
 }
 
-// NodeDelete removes a node and all its collectors. ErrNotFound when neither exists.
+// NodeDelete removes a node and all its collectors. It returns ErrNotFound if neither exists.
 type NodeDelete struct {
 	ID string `json:"id"`
 }
@@ -168,11 +162,11 @@ func (Heartbeat) kind() Kind       { return KindHeartbeat }
 func (NodePut) kind() Kind         { return KindNodePut }
 func (NodeDelete) kind() Kind      { return KindNodeDelete }
 
-// Result is what applying a command yields beside an error.
+// Result is the result of applying a command.
 type Result struct {
-	Changed   bool      // false: Table, Nodes, Tokens and NetworkID were so already
-	Index     uint64    // of the table after the command
-	Collector Collector // of the commands on a collector: as it stands in the table, or last stood
+	Changed   bool      // whether Table, Nodes, Tokens or NetworkID changed
+	Index     uint64    // table index after the command
+	Collector Collector // for collector commands: the current entry, or the last one if removed
 }
 
 const (
@@ -192,10 +186,9 @@ type payload struct {
 	Body   json.RawMessage `json:"body"`
 }
 
-// Encode renders a command for the log; see the package comment for the layout.
-// Time is cut to milliseconds. ErrInvalid when ReqID or Body is missing or too
-// large, or when Decode would not take the bytes: one such entry in the log
-// stops every node.
+// Encode encodes a command for the log; see the package comment for the layout. Time is truncated
+// to milliseconds. Encode returns ErrInvalid if ReqID or Body is missing or too large, or if Decode
+// would reject the result. One such entry in the log would stop every node.
 func (c Command) Encode() ([]byte, error) {
 	if c.ReqID == "" || len(c.ReqID) > maxReqID {
 		return nil, fmt.Errorf("%w: request id of %d bytes, want 1 to %d", ErrInvalid, len(c.ReqID), maxReqID)
@@ -227,14 +220,14 @@ func (c Command) Encode() ([]byte, error) {
 	return out, nil
 }
 
-// commandSum covers everything but itself.
+// commandSum computes the checksum of an encoded command, excluding the checksum field.
 func commandSum(b []byte) uint32 {
 	sum := crc32.Update(0, castagnoli, b[:2])
 	return crc32.Update(sum, castagnoli, b[commandHeader:])
 }
 
-// Decode reads a command of the log. ErrUnknownCommand for anything that this
-// version does not understand to the last byte.
+// Decode decodes a command from the log. It returns ErrUnknownCommand unless this release
+// understands every byte.
 func Decode(b []byte) (Command, error) {
 	c, err := decode(b)
 	if err != nil {
@@ -268,7 +261,6 @@ func decode(b []byte) (Command, error) {
 	return Command{ReqID: p.ReqID, Time: time.UnixMilli(p.TimeMS).UTC(), Actor: p.Actor, Body: body}, nil
 }
 
-// decodeBody reads the body of a kind.
 func decodeBody(kind Kind, raw []byte) (Body, error) {
 	switch kind {
 	case KindNetworkInit:
@@ -307,7 +299,7 @@ func bodyOf[B Body](raw []byte) (Body, error) {
 	return b, nil
 }
 
-// strictJSON decodes one JSON value and refuses what it does not know.
+// strictJSON decodes one JSON value. It rejects null, unknown fields and trailing data.
 func strictJSON(raw []byte, into any) error {
 	if bytes.Equal(bytes.TrimSpace(raw), []byte("null")) {
 		return errors.New("null")

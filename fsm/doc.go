@@ -1,20 +1,18 @@
-// Package fsm is the shared vocabulary of the relay and the replicated state as
-// pure data: who collects for which cluster.
+// Package fsm defines the relay's shared types and its replicated state, which records the
+// collectors of each cluster.
 //
-// Its main types are [Table], an immutable view of every [Cluster] with its
-// [Collector]s; [Command], one change of the state; and [FSM], to which raft
-// applies the commands and of which everybody else reads a [View]. The distinct
-// string types [ClusterName] and [CollectorID] keep the two from being swapped. A
-// [Mode] says how a cluster's collectors share its files.
+// A [Table] is an immutable view of every [Cluster] and its [Collector]s. A [Command] is one change
+// to the state. Raft applies commands to an [FSM], and all other code reads a [View] of it.
+// [ClusterName] and [CollectorID] are distinct string types so that they cannot be swapped. A
+// [Mode] determines how a cluster's collectors share its files.
 //
-// The package has no clock, no randomness, no files and no goroutines; what it
-// yields never depends on map order. The same commands give the same state, and
-// the same state the same bytes, on every replica. It does not know who is alive,
-// who leads, or how a command came to be agreed on.
+// The package uses no clock, randomness, files or goroutines, and its output never depends on map
+// order. On every replica, the same commands produce the same state, and the same state encodes to
+// the same bytes. Liveness, leadership and consensus are handled elsewhere.
 //
 // # Log entry
 //
-// A command in raft's log; numbers are big-endian:
+// A command in the raft log has this layout. Numbers are big-endian.
 //
 //	 0        1         2                 6
 //	┌────────┬─────────┬─────────────────┬──────────────────────────────────────┐
@@ -22,11 +20,10 @@
 //	│ 1 byte │ 1       │ the other bytes │  "body":{…}}       JSON, ≤ 1 MiB     │
 //	└────────┴─────────┴─────────────────┴──────────────────────────────────────┘
 //
-// The kind says which body it is. A reader takes it whole or not at all: a kind,
-// version or field that it does not know, data after the end or another checksum
-// is [ErrUnknownCommand], and the replica stops, since the others may have
-// understood. So a command gets a new field or meaning only together with a new
-// version, and that is proposed only once all nodes understand it: see [Command.Level].
+// The kind selects the body type. An unknown kind, version or field, trailing data or a wrong
+// checksum results in [ErrUnknownCommand]. The replica then stops, because other replicas may have
+// applied the command. A new field or meaning therefore requires a new version, which may be
+// proposed only when all nodes support it. See [Command.Level].
 //
 // # Snapshot
 //
@@ -35,9 +32,9 @@
 //	│ type │ length       │ JSON      │  a record, ≤ 1 MiB; any number of them
 //	│ 1    │ 4 big-endian │           │
 //	└──────┴──────────────┴───────────┘
-//	SHA-256 of all that stands before    32 bytes, the end of the file
+//	SHA-256 of all preceding bytes       32 bytes, the end of the file
 //
-// Records stand in this order, and none stands twice:
+// Records appear in this order, without duplicates:
 //
 //	  1 header     applied, network_id, table_index, …    exactly one
 //	  2 cluster    name, mode, key, failover_after_ms     by name
@@ -48,12 +45,12 @@
 //	  7 token      id, scopes, made_ms, expires_ms, …     by id; none before the first token
 //	255 end        number of the records before it        exactly one
 //
-// A snapshot is written from a frozen state, while commands go on being applied,
-// and restored as a whole or not at all. [FSM.Hash] is the SHA-256 at its end.
+// A snapshot is written from a frozen copy of the state while commands continue to be applied. It
+// is restored atomically. [FSM.Hash] returns its trailing SHA-256.
 //
 // # Table on disk
 //
-// [EncodeTable] gives what a node keeps of the table, to start from when nobody
-// else is up: one line of JSON, {"version":1,"sha256":"…","table":{…}}, with the
-// digest of the table's bytes as they stand there.
+// [EncodeTable] produces the copy of the table that a node stores so that it can start while all
+// other nodes are down. It is one line of JSON, {"version":1,"sha256":"…","table":{…}}. The digest
+// covers the exact bytes of the "table" value.
 package fsm

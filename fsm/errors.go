@@ -6,53 +6,53 @@ import (
 	"strings"
 )
 
-// Errors of a command. All replicas return the same one, and the state is as it
-// was. Apply returns them as the response, wrapped with what they are about.
+// Errors returned for commands and snapshots. A failed command leaves the state unchanged and
+// returns the same error on every replica. Apply wraps the error with details and returns it in the
+// Outcome.
 var (
-	// ErrInvalid is returned for a command that makes no sense, such as one with
-	// a name that is none. Final.
+	// ErrInvalid is returned for an invalid command, such as one with a malformed name. Retrying
+	// does not help.
 	ErrInvalid = errors.New("invalid")
-	// ErrNotFound is returned when the cluster, collector or node is not there.
+	// ErrNotFound is returned when the cluster, collector, node or token does not exist.
 	ErrNotFound = errors.New("not found")
-	// ErrTaken is returned when an id or an address belongs to somebody else.
+	// ErrTaken is returned when an id or address is already in use.
 	ErrTaken = errors.New("taken")
-	// ErrInUse is returned when a cluster that has collectors is to be removed.
+	// ErrInUse is returned for an attempt to remove a cluster that has collectors.
 	ErrInUse = errors.New("in use")
 	// ErrNoPort is returned when no port is left for a collector.
 	ErrNoPort = errors.New("no free port")
-	// ErrUnknownCommand is returned for a command of a newer version, or a damaged
-	// one. The replica cannot go on: passing over it would make it differ from
-	// the others for ever. The node stops.
+	// ErrUnknownCommand is returned for a command that is corrupt or from a newer release. The node
+	// must stop, because skipping the command would make this replica diverge permanently.
 	ErrUnknownCommand = errors.New("unknown command")
-	// ErrBadSnapshot is returned when a snapshot is damaged, incomplete or of a
-	// newer format. The state is as it was.
+	// ErrBadSnapshot is returned when a snapshot is corrupt, incomplete or in a newer format. The
+	// state is unchanged.
 	ErrBadSnapshot = errors.New("bad snapshot")
 )
 
-// failure is a sentinel with words, in a form that a snapshot can hold: the
-// answer to a request is the same after a restore.
+// failure is a sentinel error and a message in a form that a snapshot can store, so that a retried
+// request gets the same error after a restore.
 type failure struct {
-	Code string `json:"code"` // of failureCodes
+	Code string `json:"code"` // a key of failureCodes
 	Text string `json:"text"`
 }
 
-// Error gives the words.
+// Error returns the message.
 func (f *failure) Error() string { return f.Text }
 
-// Unwrap gives the sentinel.
+// Unwrap returns the sentinel error.
 func (f *failure) Unwrap() error { return failureCodes[f.Code] }
 
-// failureCodes are the sentinels that a command can end with. Codes are never
-// changed: they are in snapshots.
+// failureCodes lists the sentinel errors that a command can return. The codes are stored in
+// snapshots and must never change.
 var failureCodes = map[string]error{
 	"invalid": ErrInvalid, "not-found": ErrNotFound, "taken": ErrTaken, "in-use": ErrInUse, "no-port": ErrNoPort,
 }
 
-// maxFailure bounds the words of a failure, since they are remembered. What
-// they quote may come from anybody.
+// maxFailure limits the length of a failure message, which is stored in the state and may quote
+// untrusted input.
 const maxFailure = 500 // bytes
 
-// fail makes the failure of a command.
+// fail returns the error for a rejected command.
 func fail(sentinel error, format string, args ...any) error {
 	text := fmt.Sprintf("%s: %s", sentinel, fmt.Sprintf(format, args...))
 	if len(text) > maxFailure {

@@ -7,12 +7,12 @@ import (
 
 const maxPort = 65535
 
-// index finds collectors by what a registration says of them. It is derived
-// from the clusters: a snapshot does not hold it.
+// index looks up collectors by id, host or node. It is derived from the clusters and is not stored
+// in snapshots.
 type index struct {
 	home  map[CollectorID]ClusterName
-	hosts map[string][]slot // by plain host, sorted; a port stands once
-	nodes map[string][]slot // by node id, sorted; not of collectors without a node
+	hosts map[string][]slot // by normalized host, sorted; ports are unique
+	nodes map[string][]slot // by node id, sorted; omits collectors without a node
 }
 
 // slot is a port in use.
@@ -62,13 +62,13 @@ func removeSlot(m map[string][]slot, key string, s slot) {
 	}
 }
 
-// from gives the slots with a port of at least p.
+// from returns the slots with a port of at least p.
 func from(slots []slot, p int) []slot {
 	at, _ := slices.BinarySearchFunc(slots, p, func(s slot, p int) int { return cmp.Compare(s.port, p) })
 	return slots[at:]
 }
 
-// at finds the collector at a plain host and port.
+// at returns the collector at a normalized host and port.
 func (x *index) at(host string, port int) (CollectorID, bool) {
 	if s := from(x.hosts[host], port); len(s) > 0 && s[0].port == port {
 		return s[0].id, true
@@ -76,8 +76,8 @@ func (x *index) at(host string, port int) (CollectorID, bool) {
 	return "", false
 }
 
-// freePort gives the lowest port from start on that nobody has at the host or
-// on the node and that is not to be skipped; 0 when there is none.
+// freePort returns the lowest port from start that is not in skip and is not used at the host or by
+// the node. It returns 0 if no port is free.
 func (x *index) freePort(host, node string, start int, skip map[int]bool) int {
 	there, own := from(x.hosts[host], start), from(x.nodes[node], start)
 	for p := start; p <= maxPort; p++ {
@@ -95,8 +95,8 @@ func (x *index) freePort(host, node string, start int, skip map[int]bool) int {
 	return 0
 }
 
-// registered finds the collector of a cluster and a node at a plain host, and
-// at a port unless that is 0; of several, the one with the lowest id.
+// registered returns the collector that matches a cluster, node, normalized host and port. Port 0
+// matches any port. Among several matches, it returns the lowest id.
 func (x *index) registered(cluster ClusterName, node, host string, port int) (CollectorID, bool) {
 	var found CollectorID
 	for _, s := range from(x.hosts[host], port) {

@@ -10,16 +10,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Outcome is what applying a log entry yields, as the response of raft's future.
+// Outcome is the result of applying a log entry. It is the response of raft's apply future.
 type Outcome struct {
 	Result Result
-	Err    error // one of the errors of this package; the state is as it was
+	Err    error // one of this package's errors; if set, the state is unchanged
 }
 
-// FSM is the replicated state: raft applies committed commands to it, and
-// everybody else reads immutable views of it. Apply, Snapshot and Restore are
-// for raft, which calls them one after the other; every other method may be
-// called at any time from any goroutine. None does I/O while it holds the lock.
+// FSM is the replicated state machine. Raft applies committed commands to it, and all other code
+// reads immutable views. Only raft calls Apply, Snapshot and Restore, one at a time. All other
+// methods are safe for concurrent use. No method does I/O while holding the lock.
 type FSM struct {
 	mu      sync.RWMutex
 	s       *state
@@ -30,15 +29,14 @@ type FSM struct {
 // New returns an empty state.
 func New() *FSM { return &FSM{s: newState(), changed: make(chan struct{})} }
 
-// Apply implements raft.FSM. It returns an *Outcome, which belongs to the caller.
+// Apply implements raft.FSM. It returns an *Outcome, which the caller owns.
 //
-// A request whose ReqID is among the last 4096 is answered as it was then, with
-// the index of then, and changes nothing.
+// A request whose ReqID is among the last 4096 changes nothing and returns its first outcome,
+// including the index in that outcome.
 //
-// A command that this version does not understand, to the last byte, makes the
-// FSM fail for good: its outcome is ErrUnknownCommand, as is that of every
-// command after it, and none of them is applied: see Failed. Entries that are
-// no commands, which raft keeps to itself, are passed over.
+// A command that this release cannot decode puts the FSM into a permanent failed state; see Failed.
+// That command and all later ones return ErrUnknownCommand and are not applied. Log entries that
+// are not commands are ignored.
 func (f *FSM) Apply(entry *raft.Log) any {
 	if entry.Type != raft.LogCommand {
 		return &Outcome{}
@@ -76,8 +74,8 @@ func (f *FSM) announceLocked() {
 	f.changed = make(chan struct{})
 }
 
-// View returns the state as it is after the last command. The first view after
-// a change copies the clusters that have changed; others cost nothing.
+// View returns the state after the last command. The first call after a change copies the changed
+// clusters. Later calls copy nothing.
 func (f *FSM) View() View {
 	f.mu.RLock()
 	v, shown := f.s.view(), f.s.isShown()
@@ -91,8 +89,8 @@ func (f *FSM) View() View {
 	return f.s.view()
 }
 
-// Changed returns a channel that is closed when Table, Nodes, Tokens or NetworkID
-// of the view change next. Take it before the view, so that no change is missed.
+// Changed returns a channel that is closed at the next change to the view's Table, Nodes, Tokens or
+// NetworkID. Call Changed before View so that no change is missed.
 func (f *FSM) Changed() <-chan struct{} {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -114,26 +112,26 @@ func (f *FSM) CollectorAt(address string, port int) (Collector, bool) {
 	return f.s.collector("", id)
 }
 
-// Beats returns what is known of the heartbeats of every external collector.
+// Beats returns the heartbeat state of every external collector.
 func (f *FSM) Beats() map[CollectorID]Beat {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	return maps.Clone(f.s.beats)
 }
 
-// Hash returns a digest of the whole state – table, nodes, heartbeats and
-// answered requests – and the index of the last command in it. Two replicas at
-// the same index have the same digest. It costs as much as writing a snapshot.
+// Hash returns the index of the last command and a digest of the whole state, including heartbeats
+// and stored request outcomes. Replicas at the same index have the same digest. Hash costs as much
+// as writing a snapshot.
 func (f *FSM) Hash() (index uint64, sum [sha256.Size]byte) {
 	f.mu.Lock()
 	frozen := f.s.freeze()
 	f.mu.Unlock()
-	sum, _ = frozen.write(io.Discard) // which takes everything
+	sum, _ = frozen.write(io.Discard) // io.Discard never fails
 	return frozen.Applied, sum
 }
 
-// Failed returns why this replica can't go on: ErrUnknownCommand, wrapped, after
-// a log entry that it does not understand. The node must stop.
+// Failed returns a wrapped ErrUnknownCommand if the replica has met a log entry that it cannot
+// decode, and nil otherwise. After an error, the node must stop.
 func (f *FSM) Failed() error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

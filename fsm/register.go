@@ -4,8 +4,7 @@ import "time"
 
 const (
 	maxSkipPorts = 1000
-	// DefaultHeartbeat is how often an external collector is to be heard of that
-	// says nothing else.
+	// DefaultHeartbeat is the heartbeat interval of an external collector that specifies none.
 	DefaultHeartbeat = 10 * time.Second
 	minHeartbeat     = time.Second
 	maxHeartbeat     = 24 * time.Hour
@@ -47,7 +46,7 @@ func (s *state) collectorPut(index uint64, at time.Time, b CollectorPut) (Result
 	return Result{Changed: true, Collector: next}, nil
 }
 
-// check judges the command by itself.
+// check validates the command without reference to the state.
 func (b CollectorPut) check() error {
 	if err := CheckIdent(string(b.Cluster)); err != nil {
 		return fail(ErrInvalid, "cluster %v", err)
@@ -87,8 +86,8 @@ func (b CollectorPut) every() time.Duration {
 	return time.Duration(b.EveryMS) * time.Millisecond
 }
 
-// registered finds the collector that a registration is about. ErrTaken when
-// the id that it has, or would be given, is another node's.
+// registered returns the existing collector that a registration refers to. It returns ErrTaken if
+// ID belongs to another node, or if NewID is needed and already in use.
 func (s *state) registered(b CollectorPut) (Collector, bool, error) {
 	id := b.ID
 	if id == "" {
@@ -112,7 +111,7 @@ func ownerOf(c Collector) string {
 	return "node " + c.Node
 }
 
-// givePort checks the port that is asked for, or chooses one, from the table alone.
+// givePort checks the requested port or allocates one, using only the table.
 func (s *state) givePort(next *Collector, old Collector, known bool, b CollectorPut) error {
 	host := plainHost(next.Address)
 	if b.Port != 0 {

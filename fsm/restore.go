@@ -11,12 +11,12 @@ import (
 	"io"
 )
 
-// Restore implements raft.FSM. It takes over the whole snapshot, or nothing:
-// ErrBadSnapshot for one that is damaged, cut, or of a newer format. It closes r.
-// A failed FSM stays failed.
+// Restore implements raft.FSM. It replaces the state atomically and closes r. It returns
+// ErrBadSnapshot if the snapshot is corrupt, truncated or in a newer format. A failed FSM stays
+// failed.
 func (f *FSM) Restore(r io.ReadCloser) error {
 	s, err := readState(r)
-	_ = r.Close() // only ever read
+	_ = r.Close() // read-only
 	if err != nil {
 		return err
 	}
@@ -27,8 +27,8 @@ func (f *FSM) Restore(r io.ReadCloser) error {
 	return nil
 }
 
-// ReadSnapshot reads a snapshot to look at it, with the errors of Restore. Its
-// heartbeats are those of the external collectors.
+// ReadSnapshot decodes a snapshot for inspection. It returns the state and the heartbeats of the
+// external collectors. Its errors are those of Restore.
 func ReadSnapshot(r io.Reader) (View, map[CollectorID]Beat, error) {
 	s, err := readState(r)
 	if err != nil {
@@ -46,7 +46,7 @@ func readState(r io.Reader) (*state, error) {
 	return s, nil
 }
 
-// parseSnapshot reads a whole snapshot, and takes nothing on trust.
+// parseSnapshot reads and validates a whole snapshot. The input is untrusted.
 func parseSnapshot(r io.Reader) (*state, error) {
 	in := &summedReader{r: bufio.NewReaderSize(r, 64<<10), sum: sha256.New()}
 	head := make([]byte, len(snapshotMagic)+1)
@@ -95,7 +95,7 @@ func (r *summedReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// record reads one record. Its length is believed only within bounds.
+// record reads one record. It checks the length before allocating.
 func (r *summedReader) record() (kind byte, raw []byte, err error) {
 	var head [5]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -113,15 +113,15 @@ func (r *summedReader) record() (kind byte, raw []byte, err error) {
 // parser builds a state from the records of a snapshot.
 type parser struct {
 	s       *state
-	last    byte   // type of the record before
-	key     string // its key
+	last    byte   // type of the previous record
+	key     string // sort key of the previous record
 	records int
 	// external counts the collectors that have to send heartbeats.
 	external int
 	ended    bool
 }
 
-// record takes one record. Records are sorted, so that one state has one snapshot.
+// record parses one record. Records must be sorted, so that each state has exactly one encoding.
 func (p *parser) record(kind byte, raw []byte) error {
 	if p.records == 0 && kind != recordHeader || kind < p.last || kind == p.last && kind == recordHeader {
 		return fmt.Errorf("type %d after type %d", kind, p.last)
@@ -153,7 +153,7 @@ func (p *parser) record(kind byte, raw []byte) error {
 	return fmt.Errorf("type %d is unknown", kind)
 }
 
-// sorted checks that a key comes after the one before it.
+// sorted checks that a record's sort key is greater than the previous one.
 func (p *parser) sorted(key string) error {
 	if key <= p.key {
 		return fmt.Errorf("%.100q stands behind %.100q", key, p.key)
@@ -210,7 +210,7 @@ func (p *parser) collector(raw []byte) error {
 	if err := strictJSON(raw, &c); err != nil {
 		return err
 	}
-	// By cluster, then by id. No name holds the byte between.
+	// Sort by cluster, then by id. Names cannot contain the separator byte.
 	if err := p.sorted(string(c.Cluster) + "\x00" + string(c.ID)); err != nil {
 		return err
 	}
@@ -315,34 +315,34 @@ func (p *parser) end(raw []byte) error {
 	return nil
 }
 
-// Target is the state that a snapshot is made ready to take the place of.
+// Target describes the current state that a snapshot is about to replace.
 type Target struct {
-	NetworkID string // that the snapshot will be of
-	// Index is the log entry that it will be the state after, and the index of its
-	// table, so that whoever waits for a change sees one.
+	NetworkID string // network id to write into the snapshot
+	// Index becomes the snapshot's applied index and its table index, so that callers waiting for a
+	// table change see one.
 	Index uint64
-	// Collectors stay in the table although the snapshot knows nothing of them, or
-	// something else: they are there, and files wait for them. One of the
-	// snapshot that has the address of one of these makes room for it.
+	// Collectors stay in the table even if the snapshot omits them or describes them differently,
+	// because they exist and files are queued for them. A collector in the snapshot with the same
+	// address and port as one of them is removed.
 	Collectors []Collector
-	// Beats are the heartbeats of the external ones among them.
+	// Beats holds the heartbeats of the external collectors in Collectors.
 	Beats map[CollectorID]Beat
-	// Tokens are known beside those of the snapshot, which may be older than a revocation.
+	// Tokens are merged with the snapshot's tokens, because the snapshot may predate a revocation.
 	Tokens []Token
 	// ByToken and MinLevel come from the current View.
 	ByToken  bool
 	MinLevel int
 }
 
-// CopySnapshot writes the snapshot in r to w for a network that takes over another
-// state than its own: an earlier one, or that of another network. The errors
-// are those of Restore, and of w.
+// CopySnapshot copies the snapshot from r to w and adapts it to the target network. The snapshot
+// may be an earlier state of that network or come from another network. CopySnapshot returns the
+// errors of Restore and any error from w.
 func CopySnapshot(w io.Writer, r io.Reader, to Target) error {
 	s, err := readState(r)
 	if err != nil {
 		return err
 	}
-	s.keepTokens(to.Tokens) // before those who were registered with them
+	s.keepTokens(to.Tokens) // first, because collectors refer to tokens
 	for _, c := range to.Collectors {
 		if err := s.keep(to.Index, c, to.Beats[c.ID]); err != nil {
 			return fmt.Errorf("keep collector %s: %w", c.ID, err)
@@ -354,7 +354,7 @@ func CopySnapshot(w io.Writer, r io.Reader, to Target) error {
 	return err
 }
 
-// keep puts a collector in the table, whatever stands in its place.
+// keep adds a collector to the table, replacing any with the same id or the same address and port.
 func (s *state) keep(index uint64, c Collector, beat Beat) error {
 	if old, known := s.collector("", c.ID); known {
 		s.deleteCollector(index, old)

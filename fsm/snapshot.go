@@ -22,23 +22,23 @@ const (
 	maxRecord       = 1 << 20 // bytes
 )
 
-// frozen is the state at one moment, for writing. Nothing of it changes.
+// frozen is an immutable copy of the state from which a snapshot is written.
 type frozen struct {
 	View
 	beats    map[CollectorID]Beat
 	requests []answered // oldest first
 }
 
-// freeze takes the state as it is. Only small things are copied, and clusters
-// that have changed since the last view.
+// freeze captures the current state. It copies only the heartbeats, the request list and the
+// clusters that have changed since the last view.
 func (s *state) freeze() frozen {
 	s.show()
 	return frozen{View: s.view(), beats: maps.Clone(s.beats), requests: s.requests.list()}
 }
 
-// Snapshot implements raft.FSM. It takes the state as it is now, and returns at
-// once; writing it, in Persist, does not hold up Apply. It refuses once the FSM
-// has failed: a snapshot would take the place of log entries that were not applied.
+// Snapshot implements raft.FSM. It captures the current state and returns immediately. Persist does
+// not block Apply. A failed FSM returns an error, because its snapshot would replace log entries
+// that were never applied.
 func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -52,7 +52,7 @@ func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 // is cancelled.
 func (z frozen) Persist(sink raft.SnapshotSink) error {
 	if _, err := z.write(sink); err != nil {
-		_ = sink.Cancel() // the error that matters is the first
+		_ = sink.Cancel() // the write error takes precedence
 		return fmt.Errorf("write snapshot: %w", err)
 	}
 	return sink.Close()
@@ -61,8 +61,7 @@ func (z frozen) Persist(sink raft.SnapshotSink) error {
 // Release implements raft.FSMSnapshot.
 func (z frozen) Release() {}
 
-// write renders a snapshot and returns the digest at its end. The same state
-// gives the same bytes.
+// write encodes a snapshot and returns its trailing digest. The output is deterministic.
 func (z frozen) write(to io.Writer) (sum [sha256.Size]byte, err error) {
 	hash := sha256.New()
 	buf := bufio.NewWriterSize(io.MultiWriter(to, hash), 64<<10)
@@ -120,7 +119,7 @@ func (w *recordWriter) put(kind byte, record any) {
 	}
 	raw, err := json.Marshal(record)
 	if err == nil && len(raw) > maxRecord {
-		err = fmt.Errorf("record of %d bytes", len(raw)) // better no snapshot than one that no one can read
+		err = fmt.Errorf("record of %d bytes", len(raw)) // Restore could not read this snapshot
 	}
 	if err != nil {
 		w.err = err
@@ -134,7 +133,7 @@ func (w *recordWriter) put(kind byte, record any) {
 	w.raw(raw)
 }
 
-// The types of record, in the order in which they stand in a snapshot.
+// Record types, in the order in which they appear in a snapshot.
 const (
 	recordHeader    byte = 1
 	recordCluster   byte = 2
@@ -188,7 +187,7 @@ func requestOf(id string, o Outcome) requestRecord {
 	if o.Result.Collector != (Collector{}) {
 		r.Collector = &o.Result.Collector
 	}
-	_ = errors.As(o.Err, &r.Failure) // all that a command ends with is one
+	_ = errors.As(o.Err, &r.Failure) // every command error is a *failure
 	return r
 }
 
@@ -211,9 +210,8 @@ func (r beatRecord) beat() Beat {
 	return Beat{Last: time.UnixMilli(r.LastMS).UTC(), Every: time.Duration(r.EveryMS) * time.Millisecond}
 }
 
-// check judges a collector that comes from a file. It is less strict about the
-// address than a registration is: rules may grow stricter, files must not become
-// unreadable.
+// check validates a collector read from a file. It accepts more addresses than a registration does,
+// so that old files stay readable if the rules become stricter.
 func (c Collector) check() error {
 	if err := CheckIdent(string(c.ID)); err != nil {
 		return fmt.Errorf("collector id %w", err)

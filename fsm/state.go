@@ -7,46 +7,44 @@ import (
 	"time"
 )
 
-// DefaultPortStart is the first port that a collector without one is given, as
-// the original counts.
+// DefaultPortStart is the first port allocated to collectors that request none. It matches
+// bucket-relay for Node.js.
 const DefaultPortStart = 10100
 
-// Node is the catalogue entry of a node. It says nothing about whether the node
-// is alive: gossip does.
+// Node is a node's entry in the catalogue. Liveness is tracked by gossip, not here.
 type Node struct {
 	ID   string `json:"id"` // UUID
 	Name string `json:"name"`
 	HTTP string `json:"http"` // host:port of its admin API
 }
 
-// Beat is what is known of an external collector's heartbeats.
+// Beat is the heartbeat state of an external collector.
 type Beat struct {
-	Last  time.Time     // of the command that brought the last one
-	Every time.Duration // how often one is due
+	Last  time.Time     // time of the command that carried the last heartbeat
+	Every time.Duration // heartbeat interval
 }
 
-// View is the replicated state as it was after some command. It is immutable:
-// whoever gets one may keep it and may not change what it holds.
+// View is an immutable view of the replicated state after some command. Callers may retain it but
+// must not modify its contents.
 type View struct {
 	Applied   uint64  // raft index of the last command
 	NetworkID string  // empty until NetworkInit
 	Table     Table   // its Index is the raft index of the last change to it
 	Nodes     []Node  // sorted by id
-	Tokens    []Token // likewise; a token that ended long ago is in none
-	ByToken   bool    // a collector was registered with a token once; see Level
+	Tokens    []Token // sorted by id; omits tokens that expired long ago
+	ByToken   bool    // whether any collector was ever registered with a token; see Level
 	MinLevel  int     // highest level of any command so far, from LevelHandover on; otherwise 0
 }
 
-// state is what the commands change, in place: nobody else sees it. Views get
-// copies, made when one is asked for, of the clusters that have changed since
-// the last: a burst of commands copies nothing, and no command pays for the
-// size of a cluster or for the number of clusters.
+// state is the private data that commands modify in place. Changed clusters are copied only when a
+// view is requested. A burst of commands therefore copies nothing, and no command has to copy a
+// cluster or the cluster map.
 type state struct {
 	applied    uint64
 	networkID  string
 	tableIndex uint64 // raft index of the last change to a cluster, a collector or the revoked tokens
 	clusters   map[ClusterName]*Cluster
-	nodes      []Node  // sorted by id; replaced, never changed: views share it
+	nodes      []Node  // sorted by id; copy-on-write, because views share it
 	tokens     []Token // likewise
 	byToken    bool    // see View
 	minLevel   int     // see View
@@ -54,7 +52,7 @@ type state struct {
 	requests   *requests
 	index      index
 
-	shown Table                    // as views have it; never changed
+	shown Table                    // the immutable table that views share
 	dirty map[ClusterName]struct{} // clusters that differ from shown
 }
 
@@ -65,10 +63,10 @@ func newState() *state {
 	}
 }
 
-// isShown reports whether shown is the table as it is.
+// isShown reports whether s.shown is up to date.
 func (s *state) isShown() bool { return s.shown.Index == s.tableIndex && len(s.dirty) == 0 }
 
-// show brings shown up to date.
+// show brings s.shown up to date.
 func (s *state) show() {
 	if s.isShown() {
 		return
@@ -91,18 +89,18 @@ func (s *state) show() {
 	s.shown = Table{Index: s.tableIndex, Clusters: next, Revoked: revoked(s.tokens)}
 }
 
-// view gives what show brought up to date.
+// view returns a View whose table is as of the last call to show.
 func (s *state) view() View {
 	return View{Applied: s.applied, NetworkID: s.networkID, Table: s.shown, Nodes: s.nodes, Tokens: s.tokens, ByToken: s.byToken, MinLevel: s.minLevel}
 }
 
-// touch notes that a cluster was changed by the command at an index.
+// touch records that the command at the given index changed a cluster.
 func (s *state) touch(at uint64, name ClusterName) {
 	s.tableIndex = at
 	s.dirty[name] = struct{}{}
 }
 
-// collector finds a collector in a cluster, or in any for an empty name.
+// collector looks up a collector in a cluster. An empty cluster name matches any cluster.
 func (s *state) collector(cluster ClusterName, id CollectorID) (Collector, bool) {
 	home, ok := s.index.home[id]
 	if !ok || cluster != "" && cluster != home {
@@ -116,8 +114,8 @@ func (s *state) collector(cluster ClusterName, id CollectorID) (Collector, bool)
 	return cs[at], true
 }
 
-// setCollector puts a collector in its cluster, which is made if need be, and
-// takes the one of its id away, wherever that is. The heartbeats stay.
+// setCollector stores a collector, creating its cluster if necessary. It replaces a collector with
+// the same id in any cluster, and keeps the heartbeat state.
 func (s *state) setCollector(at uint64, c Collector) {
 	if old, ok := s.collector("", c.ID); ok && old.Cluster != c.Cluster {
 		s.takeOut(at, old)
@@ -158,7 +156,7 @@ func (s *state) takeOut(at uint64, c Collector) {
 
 func byID(c Collector, id CollectorID) int { return cmp.Compare(c.ID, id) }
 
-// beat notes that an external collector was heard of. Time never goes back.
+// beat records a heartbeat from an external collector. The recorded time never decreases.
 func (s *state) beat(id CollectorID, at time.Time, every time.Duration) {
 	beat := s.beats[id]
 	beat.Every = every
@@ -168,15 +166,15 @@ func (s *state) beat(id CollectorID, at time.Time, every time.Duration) {
 	s.beats[id] = beat
 }
 
-// maxRequests is how many answered requests are remembered: a request that is
-// repeated after more than that many others would be applied again.
+// maxRequests is the number of request outcomes kept. A request that is retried after more than
+// this many other requests is applied again.
 const maxRequests = 4096
 
-// requests are the outcomes of the last commands.
+// requests holds the outcomes of the most recent commands.
 type requests struct {
-	outcomes map[string]*Outcome // never changed once they are in
+	outcomes map[string]*Outcome // stored outcomes are immutable
 	ring     []answered          // at most maxRequests
-	oldest   int                 // where the oldest is, when the ring is full
+	oldest   int                 // position of the oldest entry once the ring is full
 }
 
 // answered is a request with its outcome.
@@ -195,7 +193,7 @@ func (r *requests) get(id string) (Outcome, bool) {
 	return *o, true
 }
 
-// put remembers an outcome, and forgets the oldest when there are too many.
+// put stores an outcome and evicts the oldest if the ring is full.
 func (r *requests) put(id string, o Outcome) {
 	r.outcomes[id] = &o
 	if len(r.ring) < maxRequests {

@@ -14,12 +14,10 @@ import (
 	"time"
 )
 
-// ClusterName names a group of collectors, the target of routing. It obeys
-// [CheckIdent].
+// ClusterName names a group of collectors, the target of routing. It must satisfy [CheckIdent].
 type ClusterName string
 
-// CollectorID names one collector within the whole network. It obeys
-// [CheckIdent].
+// CollectorID identifies a collector within the network. It must satisfy [CheckIdent].
 type CollectorID string
 
 // Mode says how the collectors of a cluster share its files.
@@ -31,25 +29,25 @@ const (
 	ModeAll Mode = "all"
 	// ModeOne gives each file to one collector, the least busy first.
 	ModeOne Mode = "one"
-	// ModeKey gives all files with one key to one collector, by rendezvous hash.
+	// ModeKey gives all files with the same routing key to one collector, by rendezvous hashing.
 	ModeKey Mode = "key"
 )
 
-// DefaultFailoverAfter is how long an item of a one or key cluster whose
-// outcome is unknown waits for the same collector before another gets it.
+// DefaultFailoverAfter is how long a file in doubt waits for its collector before it fails over to
+// another. It applies to ModeOne and ModeKey.
 const DefaultFailoverAfter = 30 * time.Second
 
-// State says whether a collector takes new files.
+// State says whether a collector accepts new files.
 type State string
 
-// The states of a collector. A draining collector gets nothing new.
+// The states of a collector. A draining collector gets no new files.
 const (
 	StateActive   State = "active"
 	StateDraining State = "draining"
 )
 
-// Collector is one receiver of files: an inbox behind an HTTP address. Snapshots and tables on
-// disk have it as it is here.
+// Collector is a receiver of files: an inbox behind an HTTP address. Its JSON encoding is part of
+// the snapshot and table file formats.
 type Collector struct {
 	ID      CollectorID `json:"id"`
 	Cluster ClusterName `json:"cluster"`
@@ -57,11 +55,11 @@ type Collector struct {
 	Address string      `json:"address"`        // IP address or host name, without port
 	Port    int         `json:"port"`           // 1–65535
 	State   State       `json:"state"`
-	// External is set when no member of the network runs it: the original's, and
-	// those of nodes that are in the network as clients only.
+	// External is set if no member of the network runs the collector. This applies to collectors of
+	// bucket-relay for Node.js and of client nodes.
 	External bool `json:"external,omitempty"`
-	// Token is the id of the one that it was registered with; empty for others, and where the network
-	// has no record of that.
+	// Token is the id of the token that registered the collector. It is empty if no token was used
+	// or the network has no record of the token.
 	Token string `json:"token,omitempty"`
 }
 
@@ -74,17 +72,17 @@ func (c Collector) HostPort() string {
 type Cluster struct {
 	Name          ClusterName
 	Mode          Mode
-	Key           *regexp.Regexp // ModeKey: the first group, else the whole match, is the key
+	Key           *regexp.Regexp // ModeKey: the routing key is the first group, or else the whole match
 	FailoverAfter time.Duration
 	Collectors    []Collector // sorted by ID
 }
 
-// Table is an immutable view of all clusters. The zero value is an empty table
-// at index 0. Nobody may change the map or the slices once it is shared.
+// Table is an immutable view of all clusters. The zero value is an empty table at index 0. Its map
+// and slices must not be modified once it is shared.
 type Table struct {
 	Index    uint64 // grows with every change
 	Clusters map[ClusterName]Cluster
-	Revoked  []string // ids of the tokens that every node refuses, sorted
+	Revoked  []string // sorted ids of the tokens that every node rejects
 }
 
 // Names returns the names of all clusters, sorted.
@@ -112,17 +110,17 @@ func (c Cluster) Collector(id CollectorID) (Collector, bool) {
 	return Collector{}, false
 }
 
-// SortCollectors brings a cluster's collectors into the order of their ids.
+// SortCollectors sorts collectors by id.
 func SortCollectors(cs []Collector) {
 	slices.SortFunc(cs, func(a, b Collector) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-// CheckIdent reports whether s can name a cluster, a collector or a node: 1–100
-// letters, digits, dots, underscores, colons and hyphens, beginning with a
-// letter or a digit. Such a name is safe in a path, a header and a URL.
+// CheckIdent returns an error unless s is a valid name for a cluster, collector or node: 1–100
+// letters, digits, dots, underscores, colons and hyphens, beginning with a letter or digit. Such a
+// name is safe in a path, a header and a URL.
 func CheckIdent(s string) error {
 	ok := len(s) >= 1 && len(s) <= 100
-	for i := 0; ok && i < len(s); i++ { // no regexp: each file that travels asks three times
+	for i := 0; ok && i < len(s); i++ { // avoids a regexp, because this runs three times per file
 		c := s[i]
 		ok = 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || i > 0 && strings.IndexByte("._:-", c) >= 0
 	}
@@ -137,17 +135,17 @@ const maxAddress = 253 // bytes, as a DNS name
 var (
 	errNoHost = errors.New("neither an IP address nor a host name")
 	hostForm  = regexp.MustCompile(`^([A-Za-z0-9_-]+\.)*[A-Za-z0-9_-]+\.?$`)
-	// addressForm takes whatever CheckAddress takes, and more.
+	// addressForm matches a superset of the addresses that CheckAddress accepts.
 	addressForm = regexp.MustCompile(`^[A-Za-z0-9_:.%-]{1,253}$`)
 	zoneForm    = regexp.MustCompile(`^[A-Za-z0-9_.-]*$`)
-	// Resolvers take 127.1, 0x7f000001 and 127.0.0.010 for addresses, each in its
-	// own way. A name that ends like them is refused (as the URL standard does),
-	// so that one address has one form.
+	// Resolvers interpret 127.1, 0x7f000001 and 127.0.0.010 as addresses, but inconsistently. As in
+	// the URL standard, a name that ends in a number is rejected, so that each address has one
+	// form.
 	numberForm = regexp.MustCompile(`(^|\.)([0-9]+|0[xX][0-9A-Fa-f]*)\.?$`)
 )
 
-// CheckAddress judges the address of a collector: an IP address, without
-// brackets, or a host name of ASCII letters. Every replica has to judge alike, so the rule stays.
+// CheckAddress validates a collector's address, which must be an IP address without brackets or an
+// ASCII host name. The rule must not change, because all replicas have to agree on it.
 func CheckAddress(a string) error {
 	if a == "" || len(a) > maxAddress {
 		return fmt.Errorf("address of %d bytes, want 1 to %d", len(a), maxAddress)
@@ -164,8 +162,8 @@ func CheckAddress(a string) error {
 	return nil
 }
 
-// plainHost writes a host in one way: names in lower case without a dot at the
-// end, addresses in their shortest form, IPv4 also where it came within IPv6.
+// plainHost normalizes a host. A name is converted to lower case and loses its trailing dot. An IP
+// address takes its shortest form, and an IPv4-mapped address becomes IPv4.
 func plainHost(host string) string {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return ip.Unmap().String()

@@ -10,14 +10,13 @@ import (
 	"slices"
 )
 
-// tableVersion is the version of the table's form on disk.
+// tableVersion is the version of the table file format.
 const tableVersion = 1
 
 // ErrBadTable is returned for a table that is damaged or of a newer version.
 var ErrBadTable = errors.New("bad table")
 
-// tableDocument is a table on disk. The digest is over the content as it
-// stands there.
+// tableDocument is the table file. The digest covers the exact bytes of Table.
 type tableDocument struct {
 	Version int             `json:"version"`
 	SHA256  string          `json:"sha256"` // hex
@@ -35,14 +34,13 @@ type clusterOnDisk struct {
 	Collectors []Collector `json:"collectors"`
 }
 
-// EncodeTable renders a table so that a node can keep it: JSON with a version
-// and a digest, ending with a line feed. The same table gives the same bytes.
-// ErrBadTable for one that DecodeTable would refuse: a cluster or collector
-// that breaks the rules of this package, or stands where it does not belong.
+// EncodeTable encodes a table for storage as JSON with a version, a digest and a trailing newline.
+// The output is deterministic. It returns ErrBadTable for a table that DecodeTable would reject
+// because a cluster or collector is invalid or misplaced.
 func EncodeTable(t Table) ([]byte, error) {
 	content := tableContent{Index: t.Index, Clusters: make(map[ClusterName]clusterOnDisk, len(t.Clusters)), Revoked: t.Revoked}
 	for name, c := range t.Clusters {
-		content.Clusters[name] = clusterOnDisk{clusterRecordOf(c), append([]Collector{}, c.Collectors...)} // a list, also when there are none
+		content.Clusters[name] = clusterOnDisk{clusterRecordOf(c), append([]Collector{}, c.Collectors...)} // encodes as [], never null
 	}
 	if _, err := content.table(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrBadTable, err)
@@ -59,7 +57,7 @@ func EncodeTable(t Table) ([]byte, error) {
 	return append(doc, '\n'), nil
 }
 
-// DecodeTable reads what EncodeTable wrote. ErrBadTable for anything else.
+// DecodeTable decodes the output of EncodeTable. It returns ErrBadTable for any other input.
 func DecodeTable(b []byte) (Table, error) {
 	t, err := decodeTable(b)
 	if err != nil {
@@ -86,8 +84,7 @@ func decodeTable(b []byte) (Table, error) {
 	return content.table()
 }
 
-// table judges the content by the rules of this package. The outcome does not
-// depend on the order in which the clusters are looked at.
+// table validates the content and converts it to a Table. The result does not depend on map order.
 func (content tableContent) table() (Table, error) {
 	t := Table{Index: content.Index, Clusters: make(map[ClusterName]Cluster, len(content.Clusters)), Revoked: content.Revoked}
 	if err := CheckRevoked(t.Revoked); err != nil {

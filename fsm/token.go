@@ -7,24 +7,24 @@ import (
 	"time"
 )
 
-// Token is what the network keeps of a token: all but its text, which only its holder has.
+// Token is the network's record of a token. It omits the secret, which only the holder has.
 type Token struct {
 	ID        string   `json:"id"`
 	Scopes    []string `json:"scopes"` // such as read or send:orders; 1 to 100
 	MadeMS    int64    `json:"made_ms"`
 	ExpiresMS int64    `json:"expires_ms"`
-	By        string   `json:"by,omitempty"` // who made it, for people; at most 200 bytes
+	By        string   `json:"by,omitempty"` // creator, for display; at most 200 bytes
 	Revoked   bool     `json:"revoked,omitempty"`
 }
 
-// TokenPut notes a token that a node has made, and drops the records of those that ended more
-// than 30 days ago. ErrInvalid for one that is over at the command's time, ErrTaken when another
-// one has its id.
+// TokenPut records a token that a node has created, and drops the records of tokens that expired
+// more than 30 days ago. It returns ErrInvalid if the token has expired at the command's time, and
+// ErrTaken if the id is in use.
 type TokenPut struct {
 	Token Token `json:"token"`
 }
 
-// TokenRevoke has all nodes refuse a token from now on. ErrNotFound when there is no record of it.
+// TokenRevoke makes all nodes reject a token. It returns ErrNotFound if the token has no record.
 type TokenRevoke struct {
 	ID string `json:"id"`
 }
@@ -32,15 +32,15 @@ type TokenRevoke struct {
 func (TokenPut) kind() Kind    { return KindTokenPut }
 func (TokenRevoke) kind() Kind { return KindTokenRevoke }
 
-// The levels of programs. Each node gossips its own. A program that gets a command or a snapshot
-// of a higher level stops, so nobody may send one before all have a program that knows it.
+// Feature levels. Each node gossips the level that it supports. A node stops if it receives a
+// command or snapshot of a higher level, so neither may be sent until all nodes support that level.
 const (
-	LevelTokens          = 2 // knows tokens
-	LevelCollectorTokens = 3 // knows with which token a collector was registered
-	LevelHandover        = 4 // knows CollectorReplace and View.MinLevel
+	LevelTokens          = 2 // supports tokens
+	LevelCollectorTokens = 3 // records which token registered a collector
+	LevelHandover        = 4 // supports CollectorReplace and View.MinLevel
 )
 
-// Level is what a program has to understand to apply the command; 0: every program does.
+// Level returns the feature level required to apply the command. Every release supports level 0.
 func (c Command) Level() int {
 	switch b := c.Body.(type) {
 	case TokenPut, TokenRevoke:
@@ -55,8 +55,9 @@ func (c Command) Level() int {
 	return 0
 }
 
-// Level is what a program has to understand to take over the state; 0: every program does. It
-// stays up once it has risen, as the log still has the commands: only a new token drops old ones.
+// Level returns the feature level required to restore the state. Every release supports level 0.
+// The level must never fall, because the log still holds the commands that raised it. Old token
+// records are dropped only when a new one is added, so Tokens never becomes empty again.
 func (v View) Level() int {
 	switch {
 	case v.MinLevel > 0:
@@ -70,14 +71,14 @@ func (v View) Level() int {
 }
 
 const (
-	keepToken = 30 * 24 * time.Hour // for which a record stays after the token's end
+	keepToken = 30 * 24 * time.Hour // how long a record is kept after the token expires
 	maxScopes = 100
 	maxBy     = 200 // bytes
 )
 
 var scopeForm = regexp.MustCompile(`^[a-z]{1,20}(:(\*|[A-Za-z0-9][A-Za-z0-9._:-]{0,99}))?$`)
 
-// Check judges a token that is put at a time, as TokenPut does.
+// Check validates a token as TokenPut would at the given time.
 func (t Token) Check(at time.Time) error {
 	if t.ExpiresMS <= at.UnixMilli() {
 		return fail(ErrInvalid, "the token would end at %s, and it is %s: if that is wrong, set the clocks of the nodes",
@@ -125,7 +126,7 @@ func (s *state) tokenPut(index uint64, at time.Time, b TokenPut) (Result, error)
 		if t.ExpiresMS >= over {
 			next = append(next, t)
 		} else if t.Revoked {
-			s.tableIndex = index // which lists it no more
+			s.tableIndex = index // the id leaves Table.Revoked
 		}
 	}
 	b.Token.Revoked = false
@@ -148,7 +149,7 @@ func (s *state) tokenRevoke(index uint64, b TokenRevoke) (Result, error) {
 	return Result{Changed: true}, nil
 }
 
-// keepTokens adds tokens to those of a snapshot. One that either knows as revoked stays so.
+// keepTokens merges tokens into a snapshot's tokens. A token revoked in either set stays revoked.
 func (s *state) keepTokens(tokens []Token) {
 	s.tokens = slices.Clone(s.tokens)
 	for _, t := range tokens {
@@ -160,7 +161,7 @@ func (s *state) keepTokens(tokens []Token) {
 	}
 }
 
-// revoked are the ids of the tokens that are refused, sorted; nil when there are none.
+// revoked returns the sorted ids of the revoked tokens, or nil if there are none.
 func revoked(tokens []Token) (ids []string) {
 	for _, t := range tokens {
 		if t.Revoked {
@@ -170,7 +171,7 @@ func revoked(tokens []Token) (ids []string) {
 	return ids
 }
 
-// CheckRevoked judges a list of revoked tokens that comes from a file or another node.
+// CheckRevoked validates a list of revoked token ids from a file or another node.
 func CheckRevoked(ids []string) error {
 	for i, id := range ids {
 		if err := CheckIdent(id); err != nil {
