@@ -12,24 +12,24 @@ const (
 	// missedBeats is how many heartbeats an external collector may miss before it is
 	// absent.
 	missedBeats = 3
-	// absentPause is how soon is looked again whether one that is absent is back.
+	// absentPause is the interval between checks for the return of an absent collector.
 	absentPause = time.Second
 
-	// The heartbeat of the original's collectors is optional, of any length, and told
-	// nobody. As long as fewer than two came, one of these stands for it in the
-	// replicated state: both are too long for a heartbeat that was measured.
+	// A legacy collector's heartbeat is optional, and its interval is arbitrary and not announced.
+	// Until two heartbeats have arrived, the replicated state holds one of these placeholders. Both
+	// are longer than any measured interval.
 	noBeat  = 24 * time.Hour
 	oneBeat = noBeat - time.Second
-	// unansweredAbsent is for how long nobody answers at the address of such a
-	// collector until it is absent, and answerEvery how often each member looks.
+	// unansweredAbsent is how long a collector without an interval may be unreachable before it is
+	// absent. Each member probes it every answerEvery, with the timeout answerTime.
 	unansweredAbsent = 24 * time.Hour
 	answerEvery      = 10 * time.Minute
 	answerTime       = 3 * time.Second
 )
 
-// interval is how often a collector of the original is to be heard of, after a
-// heartbeat at now. It is measured between two heartbeats, and again where one comes
-// much sooner or later than the last did, but is never shorter than least.
+// interval returns the heartbeat interval of a legacy collector after a heartbeat at now. The
+// interval is measured between two heartbeats, and measured again when a heartbeat is much earlier
+// or later than expected. It is never shorter than least.
 func interval(beat fsm.Beat, now time.Time, least time.Duration) time.Duration {
 	since := now.Sub(beat.Last)
 	switch {
@@ -41,27 +41,27 @@ func interval(beat fsm.Beat, now time.Time, least time.Duration) time.Duration {
 	return beat.Every
 }
 
-// heartbeatWatch tells which external collectors are absent, by the heartbeats that raft
-// brings. Nobody decides it and it is stored nowhere: every node sees it for itself.
-// It goes by this node's monotonic clock, so that no step of a clock makes a
-// collector absent, and only while there is a leader, since without one no
-// heartbeat gets through. A new leader gives everybody the full time.
+// heartbeatWatch derives the absent external collectors from the heartbeats that raft replicates.
+// Every node computes the result locally and does not store it. The watch uses the monotonic clock,
+// so that a clock step cannot make a collector absent. It runs only while there is a leader,
+// because heartbeats cannot be committed without one. A new term restarts the heartbeat timeouts of
+// collectors that are not already absent.
 type heartbeatWatch struct {
-	term   uint64    // of the leader under whom it looked last; 0: there was none
-	looked time.Time // when it did
+	term   uint64    // leader's term at the last check; 0 if there was no leader
+	looked time.Time // time of the last check
 	heard  map[fsm.CollectorID]heardBeat
-	absent map[fsm.CollectorID]time.Time // by the time of the last heartbeat
-	// answered is when somebody answered last at the address of a collector without an
-	// interval. Its heartbeats don't depend on a leader.
+	absent map[fsm.CollectorID]time.Time // time of each absent collector's last heartbeat
+	// answered is the time of the last successful probe of each collector without an interval.
+	// Probes do not depend on a leader.
 	answered map[fsm.CollectorID]time.Time
 }
 
-// heardBeat is the last heartbeat of a collector: its time in the replicated state,
-// and when this node would have seen it.
+// heardBeat is a collector's last heartbeat: its time in the replicated state, and the estimated
+// time of its arrival on this node's clock.
 type heardBeat struct{ last, at time.Time }
 
-// look takes in the heartbeats that are known now, under the leader of a term, 0
-// being none. It returns when to look again unless that changes; 0: no need.
+// look updates the watch from the current heartbeats. term is the leader's term, or 0 if there is
+// no leader. It returns the delay until the next check, or 0 if no check is due.
 func (w *heartbeatWatch) look(now time.Time, term uint64, beats map[fsm.CollectorID]fsm.Beat) time.Duration {
 	if term == 0 {
 		w.term = 0
@@ -79,7 +79,7 @@ func (w *heartbeatWatch) look(now time.Time, term uint64, beats map[fsm.Collecto
 		switch fresh := !known || !h.last.Equal(beat.Last); {
 		case term != w.term && (fresh || !gone) && (beats || !known):
 			h = heardBeat{beat.Last, now}
-		case fresh: // dated by its own time, as far as that lies between the two looks
+		case fresh: // use the heartbeat's own time, clamped to the span between the two checks
 			h = heardBeat{beat.Last, now.Add(-min(max(0, now.Sub(beat.Last)), now.Sub(w.looked)))}
 		}
 		if at := w.answered[id]; !beats && at.After(h.at) {
@@ -100,8 +100,8 @@ func (w *heartbeatWatch) look(now time.Time, term uint64, beats map[fsm.Collecto
 	return next
 }
 
-// absentLoop tells the table store who is absent, while raft brings the
-// heartbeats. Otherwise the answers of those that are followed tell.
+// absentLoop reports absent collectors to the table store while this node is a raft member. Other
+// nodes learn of them from the servers that they follow.
 func (m *member) absentLoop() {
 	var w heartbeatWatch
 	for {
@@ -114,7 +114,7 @@ func (m *member) absentLoop() {
 			}
 			w.answered, _ = m.answered.Load().(map[fsm.CollectorID]time.Time)
 			if wait := w.look(time.Now(), term, m.peer.FSM().Beats()); wait > 0 {
-				// A heartbeat may change the interval, and wakes nobody.
+				// A heartbeat may change the interval without signaling a change.
 				again = time.After(min(wait, m.cfg.Network.Heartbeat))
 			}
 			if term > 0 {
@@ -131,8 +131,8 @@ func (m *member) absentLoop() {
 	}
 }
 
-// whoAnswers connects to each collector without an interval, and returns when somebody answered
-// last at its address.
+// whoAnswers probes each collector without an interval, and returns the time of the last successful
+// connection to each.
 func whoAnswers(ctx context.Context, before map[fsm.CollectorID]time.Time, table fsm.Table, beats map[fsm.CollectorID]fsm.Beat) map[fsm.CollectorID]time.Time {
 	now := map[fsm.CollectorID]time.Time{}
 	for id, beat := range beats {
@@ -150,7 +150,7 @@ func whoAnswers(ctx context.Context, before map[fsm.CollectorID]time.Time, table
 	return now
 }
 
-// answerLoop looks from time to time who answers.
+// answerLoop periodically probes the collectors without an interval.
 func (m *member) answerLoop() {
 	var answered map[fsm.CollectorID]time.Time
 	for {

@@ -77,8 +77,9 @@ func (n *Network) PutCollector(ctx context.Context, cluster, id string, reg http
 	})
 }
 
-// checkNode refuses to register a collector for a node that this one has never heard of: nobody would
-// send to it. Each node knows itself, and whoever passes a request on has looked.
+// checkNode rejects a registration for an unknown node, because no uploader would send to that
+// collector. It skips external collectors, this node's own collectors, and forwarded requests,
+// which the forwarding node has checked.
 func (n *Network) checkNode(ctx context.Context, b fsm.CollectorPut) error {
 	m, err := n.asMember()
 	if err != nil || b.External || httpapi.Forwarded(ctx) || b.Node == m.id.Get().NodeID {
@@ -99,8 +100,9 @@ func (n *Network) checkNode(ctx context.Context, b fsm.CollectorPut) error {
 	return fmt.Errorf("%w: the network has no node with the id %s: %s", httpapi.ErrInvalid, b.Node, hint)
 }
 
-// checkCluster refuses to take the id of a collector that no node runs from another cluster. Who asks
-// can't prove that it is his, and at the same address alone it is evident. The leader looks.
+// checkCluster rejects a registration that would take the id of a collector without a node from
+// another cluster. The caller cannot prove that it owns the id, so the move is allowed only at the
+// same address. Only the leader performs this check.
 func (n *Network) checkCluster(b fsm.CollectorPut) error {
 	m, err := n.asMember()
 	if err != nil || b.Node != "" || b.ID == "" || m.peer.Status().Role != consensus.RoleLeader {
@@ -134,12 +136,12 @@ func (n *Network) replaceUnproved(ctx context.Context, b fsm.CollectorPut) error
 	}
 	err := n.DeleteCollector(ctx, string(old.Cluster), string(old.ID))
 	if errors.Is(err, httpapi.ErrNotFound) {
-		return nil // the table here is behind
+		return nil // the local table is stale
 	}
 	return err
 }
 
-// register proposes a registration and words its outcome, here or at the leader.
+// register proposes a registration, locally or through the leader, and returns the result.
 func (n *Network) register(ctx context.Context, body fsm.CollectorPut,
 	call func(context.Context, *httpapi.Client) (httpapi.Registered, error)) (out httpapi.Registered, err error) {
 	if err := n.checkCluster(body); err != nil {
@@ -166,8 +168,9 @@ func (n *Network) DeleteCollector(ctx context.Context, cluster, id string) error
 	return err
 }
 
-// makeRoom implements registry. The leader takes a dead member out when there is another of its name, and its
-// collectors with it. One that has another name had this one before, and keeps its ids.
+// makeRoom implements registry. A member removes nothing itself, because the leader removes a dead
+// member and its collectors when another member has its name. A holder with a different name has
+// been renamed, and keeps its ids.
 func (n *Network) makeRoom(_ context.Context, has config.Collector) (kept bool, err error) {
 	m, err := n.asMember()
 	if err != nil {
@@ -208,8 +211,8 @@ func (n *Network) TransferLeadership(ctx context.Context, to string) error {
 		func(ctx context.Context, c *httpapi.Client) error { return c.TransferLeadership(ctx, to) })
 }
 
-// SaveSnapshot implements httpapi.Network. What is saved has every write that
-// was acknowledged before. A node that raft does not reach passes on the leader's.
+// SaveSnapshot implements httpapi.Network. The snapshot contains every write that was acknowledged
+// before the call. A node outside raft relays the leader's snapshot.
 func (n *Network) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	if err := n.Confirm(ctx); err != nil {
 		return err
@@ -237,7 +240,7 @@ func (n *Network) LoadSnapshot(ctx context.Context, r io.Reader, force bool) err
 	if err != nil {
 		return err
 	}
-	tried := false // then r is read, and there is no second try
+	tried := false // an attempt consumes r, so it cannot be retried
 	once := func(load func() error) error {
 		if tried {
 			return httpapi.ErrUnavailable
@@ -252,9 +255,9 @@ func (n *Network) LoadSnapshot(ctx context.Context, r io.Reader, force bool) err
 		})
 }
 
-// Confirm implements httpapi.Network: it returns when the table that this node
-// has is at least as new as every write that was acknowledged before. It asks the leader how
-// far the table is, and waits until it is here.
+// Confirm implements httpapi.Network. It returns when the local table contains every write that was
+// acknowledged before the call. It gets the table index from the leader and waits for the local
+// table to reach it.
 func (n *Network) Confirm(ctx context.Context) error {
 	m, err := n.asMember()
 	if err != nil {
@@ -282,7 +285,7 @@ func (n *Network) Confirm(ctx context.Context) error {
 	return nil
 }
 
-// ask carries the question of a node that would form a network.
+// ask sends a bootstrap probe to the node whose admin API is at http.
 func (m *member) ask(ctx context.Context, http string, q voters.Query) (voters.Answer, error) {
 	c, err := m.clients.get(http)
 	if err != nil {
@@ -292,7 +295,7 @@ func (m *member) ask(ctx context.Context, http string, q voters.Query) (voters.A
 	return voters.Answer(a), err
 }
 
-// Probe implements httpapi.Network: the answer to a node that would form a network.
+// Probe implements httpapi.Network. It responds to the bootstrap probe of another node.
 func (n *Network) Probe(_ context.Context, q httpapi.Probe) (httpapi.ProbeAnswer, error) {
 	m, err := n.asMember()
 	if err != nil {

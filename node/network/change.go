@@ -9,13 +9,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-// registration is the loop of a registrar. Guarded by the network's mu.
+// registration controls the loop of a registrar. It is guarded by Network.mu.
 type registration struct {
-	end  context.CancelFunc // nil before it begins
+	end  context.CancelFunc // nil until the loop starts
 	over chan struct{}
 }
 
-// beginLocked has a collector make itself known until ctx ends, or DropCollector ends it.
+// beginLocked starts a registrar's loop, which runs until ctx ends or DropCollector stops it.
 func (n *Network) beginLocked(ctx context.Context, r *registrar) {
 	ctx, end := context.WithCancel(ctx)
 	over := make(chan struct{})
@@ -26,7 +26,8 @@ func (n *Network) beginLocked(ctx context.Context, r *registrar) {
 	})
 }
 
-// AddLater is AddCollector for a node that runs: the collector makes itself known at once.
+// AddLater is like AddCollector for a running node. It starts to register the collector
+// immediately.
 func (n *Network) AddLater(ctx context.Context, c config.Collector) error {
 	if err := n.AddCollector(ctx, c); err != nil || n.isStatic() {
 		return err
@@ -34,7 +35,7 @@ func (n *Network) AddLater(ctx context.Context, c config.Collector) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.phase != registering {
-		return nil // StartRegistering will do it, if the node stays
+		return nil // StartRegistering starts the loop unless the node leaves or stops
 	}
 	life, end := context.WithCancel(n.life)
 	stop := n.stop
@@ -43,8 +44,9 @@ func (n *Network) AddLater(ctx context.Context, c config.Collector) error {
 	return nil
 }
 
-// DropCollector ends that the collector of an inbox makes itself known, before it is closed. The table
-// keeps it, as what others have for it may be wanted yet. It does nothing for one that there is not.
+// DropCollector stops registering the collector of an inbox. Call it before closing the collector.
+// The collector stays in the table, because other nodes may still have files queued for it.
+// DropCollector does nothing for an unknown inbox.
 func (n *Network) DropCollector(ctx context.Context, inbox string) error {
 	n.mu.Lock()
 	i := slices.IndexFunc(n.registrars, func(r *registrar) bool { return r.cfg.Spool == inbox })
@@ -62,7 +64,7 @@ func (n *Network) DropCollector(ctx context.Context, inbox string) error {
 	select {
 	case <-r.over:
 	case <-ctx.Done():
-		return ctx.Err() // it is ended by the next try
+		return ctx.Err() // a later call completes the removal
 	}
 	n.change(func() {
 		n.registrars = slices.DeleteFunc(slices.Clone(n.registrars), func(one *registrar) bool { return one == r })

@@ -18,22 +18,21 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
-// client is the node's part in a network that it is no member of: it follows
-// the table over HTTP and registers its collectors there, at the servers of the
-// configuration. Each of them is a node of the network, a load balancer before
-// several, or the network server of the original.
+// client connects a node to a network of which it is not a member. It follows the table and
+// registers its collectors over HTTP, using the configured servers. A server is a member, a load
+// balancer in front of members, or a legacy network server.
 type client struct {
 	self
 	follower *follower
 	stop     context.CancelFunc
 	wg       sync.WaitGroup
 
-	missing map[fsm.CollectorID]time.Time // since when the original's server names them no more; of the follower alone
-	leftOut []string                      // what of its table can't be used; of the follower alone
+	missing map[fsm.CollectorID]time.Time // when the legacy server stopped listing each collector; owned by the follower
+	leftOut []string                      // unusable entries of the legacy server's table; owned by the follower
 
 	mu       sync.Mutex
-	original map[string]bool // servers that speak the original's protocol alone
-	answered string          // the server that answered last
+	original map[string]bool // servers that speak only the legacy protocol
+	answered string          // the server that responded last
 }
 
 // openClient starts to follow the table.
@@ -54,8 +53,8 @@ func (c *client) close() {
 
 func (c *client) servers() []string { return slices.Clone(c.cfg.Network.Servers) }
 
-// belongs takes the network that answers first for the client's own, for good:
-// a server of another one would lead the files somewhere else.
+// belongs permanently adopts the first network that responds, and rejects any other. A server of
+// another network would send files to the wrong collectors.
 func (c *client) belongs(networkID string) error {
 	if err := c.id.Belongs(networkID); err != nil {
 		return fmt.Errorf("%w; to follow it, remove %s and %s from data_dir", err, datadir.IdentityFile, datadir.TableFile)
@@ -67,7 +66,7 @@ func (c *client) belongs(networkID string) error {
 	if own == networkID {
 		return nil
 	}
-	// A table of the original may be here; its index was counted by this node.
+	// The current table may come from a legacy server, with an index that this node assigned.
 	c.tables.forgetIndex()
 	if err := c.tables.save(); err != nil {
 		return err
@@ -75,11 +74,11 @@ func (c *client) belongs(networkID string) error {
 	return c.id.Joined(networkID)
 }
 
-// foreign handles a server that does not speak our API: one of the original is
-// asked for its clusters, at the pace of the heartbeat.
+// foreign handles a server that does not speak this API. It polls the server as a legacy server,
+// then sleeps for the heartbeat interval or originalPoll, whichever is shorter.
 //
-// Once the network has an id there is no way back: what else may be called at an
-// address has no say in where files go.
+// Once the node knows a network id, it rejects such servers, so that another program at the same
+// address cannot redirect files.
 func (c *client) foreign(ctx context.Context, server *httpapi.Client) error {
 	if own := c.id.Get().NetworkID; own != "" {
 		return fmt.Errorf("%s: %w; this node follows network %s; to follow another one, remove %s and %s from data_dir",
@@ -111,15 +110,14 @@ func (c *client) foreign(ctx context.Context, server *httpapi.Client) error {
 	return nil
 }
 
-// missingBeats is for how many heartbeats a collector stays that the original's
-// server does not name any more.
+// missingBeats is the number of heartbeat intervals for which a collector is kept after the legacy
+// server stops listing it.
 const missingBeats = 3
 
-// keepMissing puts collectors of the table at hand into the next one that are
-// missing there, for some heartbeats. The original's server keeps its table in
-// memory alone: after a restart it knows nobody until they register again, and
-// their pending deliveries are not to be dropped meanwhile. One whose address is
-// another's now is gone.
+// keepMissing copies collectors that next lacks from the current table, for missingBeats heartbeat
+// intervals. The legacy server keeps its table only in memory, so after a restart it lists no
+// collectors until they register again. Their pending deliveries must survive that time. A
+// collector whose address now belongs to another collector is not kept.
 func (c *client) keepMissing(next, now fsm.Table) {
 	known, places := map[fsm.CollectorID]bool{}, map[string]bool{}
 	for _, cl := range next.Clusters {
@@ -153,8 +151,7 @@ func (c *client) keepMissing(next, now fsm.Table) {
 	}
 }
 
-// originalPoll is how often the original's network server is asked, at least:
-// it has no way to wait for a change.
+// originalPoll is the longest interval between polls of a legacy server, which has no long poll.
 const originalPoll = 5 * time.Second
 
 func (c *client) setOriginal(addr string) {
@@ -166,42 +163,42 @@ func (c *client) setOriginal(addr string) {
 	}
 }
 
-// setOurs notes that a server speaks our API, whatever spoke there before.
+// setOurs records that a server speaks this API, even if it was a legacy server before.
 func (c *client) setOurs(addr string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.original, addr)
 }
 
-// sameCollectors reports whether two tables have the same clusters with the same
-// collectors, whatever their index is.
+// sameCollectors reports whether two tables have the same clusters and collectors. It ignores the
+// indexes.
 func sameCollectors(a, b fsm.Table) bool {
 	return maps.EqualFunc(a.Clusters, b.Clusters, func(x, y fsm.Cluster) bool { return slices.Equal(x.Collectors, y.Collectors) })
 }
 
-// PutCollector implements registry, at whichever server answers.
+// PutCollector implements registry. It uses the first server that responds.
 func (c *client) PutCollector(ctx context.Context, cluster, id string, reg httpapi.Registration) (httpapi.Registered, error) {
 	var out httpapi.Registered
 	err := c.anyServer(ctx, func(ctx context.Context, server *httpapi.Client, original bool) (err error) {
 		if original {
 			out, err = server.Register(ctx, httpapi.OriginalRegistration{Cluster: cluster, ID: id, Address: reg.Address, Port: reg.Port})
-			out.Index = 0 // it has none: the next poll tells
+			out.Index = 0 // a legacy server has no index; the next poll shows the change
 			return err
 		}
 		if err := c.host.Unproved(); err != nil {
 			return err
 		}
 		if out, err = server.PutCollector(ctx, cluster, id, reg); errors.Is(err, httpapi.ErrForbidden) {
-			server.Close() // a connection may be older than the certificate
+			server.Close() // the connection may predate the certificate
 		}
 		return err
 	})
 	return out, err
 }
 
-// makeRoom implements registry. A collector that missed its heartbeats stays in the table, and
-// with it the id that it had before this node lost its data directory. One whose port is in use on this
-// machine is that of a neighbour, which has the same name.
+// makeRoom implements registry. An absent collector stays in the table, and may hold the id that
+// this node used before it lost its data directory, so makeRoom deletes it. A live holder whose
+// port is in use on this machine belongs to another local node of the same name, and is kept.
 func (c *client) makeRoom(ctx context.Context, has config.Collector) (kept bool, err error) {
 	err = c.anyServer(ctx, func(ctx context.Context, server *httpapi.Client, original bool) error {
 		if original {
@@ -225,16 +222,16 @@ func (c *client) makeRoom(ctx context.Context, has config.Collector) (kept bool,
 	return kept, err
 }
 
-// isTaken reports whether somebody listens at an address of this machine.
+// isTaken reports whether a local address is in use.
 func isTaken(ctx context.Context, address string) bool {
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", address)
 	if err == nil {
-		_ = l.Close() // nobody was to come
+		_ = l.Close() // the listener was only a test
 	}
 	return errors.Is(err, syscall.EADDRINUSE)
 }
 
-// unregister takes collectors of this node out of the table.
+// unregister removes collectors of this node from the table.
 func (c *client) unregister(ctx context.Context, all []*registrar) error {
 	var errs []error
 	for _, r := range all {
@@ -253,7 +250,8 @@ func (c *client) unregister(ctx context.Context, all []*registrar) error {
 	return errors.Join(errs...)
 }
 
-// AtServer calls do at a server of a client that answers.
+// AtServer calls do with each server of a client node in turn, until a call succeeds or a server
+// rejects the request.
 func (n *Network) AtServer(ctx context.Context, do func(context.Context, *httpapi.Client) error) error {
 	_, c := n.parts()
 	if c == nil {
@@ -264,8 +262,8 @@ func (n *Network) AtServer(ctx context.Context, do func(context.Context, *httpap
 	return c.anyServer(ctx, func(ctx context.Context, server *httpapi.Client, _ bool) error { return do(ctx, server) })
 }
 
-// anyServer calls do at the server that answered last, then at the others, until
-// one does. A refusal in words ends it: others would say the same.
+// anyServer calls do with the server that responded last, then with the others, until a call
+// succeeds. An explicit rejection ends the attempts, because the other servers would repeat it.
 func (c *client) anyServer(ctx context.Context, do func(ctx context.Context, server *httpapi.Client, original bool) error) error {
 	var errs []error
 	servers := c.ordered()
@@ -285,8 +283,8 @@ func (c *client) anyServer(ctx context.Context, do func(ctx context.Context, ser
 	return errors.Join(errs...)
 }
 
-// atServer calls do at one of the servers. Of the time that ctx leaves, the
-// others get their share: one that is silent is not to use it up.
+// atServer calls do with one server. It divides the time until ctx's deadline among the remaining
+// servers, so that an unresponsive server cannot use all of it.
 func (c *client) atServer(ctx context.Context, addr string, left int,
 	do func(ctx context.Context, server *httpapi.Client, original bool) error) error {
 	server, err := c.clients.get(addr)
@@ -304,7 +302,7 @@ func (c *client) atServer(ctx context.Context, addr string, left int,
 	return do(ctx, server, original)
 }
 
-// ordered are the servers, the one that answered last first.
+// ordered returns the servers, starting with the server that responded last.
 func (c *client) ordered() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

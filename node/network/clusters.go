@@ -12,9 +12,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// clusterMaker makes the clusters of the configuration that the network does not
-// have. It does so before a collector of the cluster is registered, with which the
-// network would make it with mode all.
+// clusterMaker creates the configured clusters that the network lacks. It creates a cluster before
+// registering a collector in it, because the registration would create it in mode all.
 type clusterMaker struct {
 	registry
 	want   []fsm.Cluster
@@ -43,7 +42,7 @@ func specOf(c fsm.Cluster) httpapi.ClusterSpec {
 	return spec
 }
 
-// make makes a cluster unless the network has it, and returns what it is then.
+// make creates a cluster unless it exists, and returns the cluster's settings in the network.
 func (m *clusterMaker) make(ctx context.Context, c fsm.Cluster) (httpapi.ClusterSpec, error) {
 	is, err := m.clusterNow(ctx, c.Name)
 	if !errors.Is(err, httpapi.ErrNotFound) {
@@ -56,8 +55,8 @@ func (m *clusterMaker) make(ctx context.Context, c fsm.Cluster) (httpapi.Cluster
 	return specOf(c), nil
 }
 
-// loop makes all of them, also those that no collector of this node is in, and says
-// which the network has otherwise. It ends when that is done, or ctx ends.
+// loop creates all configured clusters, including those without a local collector, and warns about
+// existing clusters with different settings. It returns when it is done or ctx ends.
 func (m *clusterMaker) loop(ctx context.Context) {
 	for _, c := range m.want {
 		for pause := registerPauseMin; ctx.Err() == nil; pause = min(2*pause, registerPauseMax) {
@@ -129,8 +128,8 @@ func (n *Network) clusterNow(ctx context.Context, name fsm.ClusterName) (httpapi
 	return specOf(c), nil
 }
 
-// clusterNow implements registry. The original's server has clusters of mode
-// all alone, and makes each with its first collector.
+// clusterNow implements registry. A legacy server supports only mode all, and creates a cluster
+// when its first collector registers.
 func (c *client) clusterNow(ctx context.Context, name fsm.ClusterName) (httpapi.ClusterSpec, error) {
 	var spec httpapi.ClusterSpec
 	known := false

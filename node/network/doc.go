@@ -1,19 +1,21 @@
-// Package network is a node's part in its network: who collects for which cluster, and how the
-// node's own collectors get to be known.
+// Package network connects a node to its network. It provides the table, which lists the collectors
+// of each cluster, and registers the node's own collectors.
 //
-// A [Network] is one of three, as the configuration says. A member agrees with others by raft,
-// in the package consensus, and hears of them by gossip, in the package membership; a client
-// follows members over HTTP; in a static network a file says it all. Either way the node asks
-// for the [Network.Table], and is asked, as the [Host], to open collectors.
+// The configuration selects one of three kinds of [Network]. A member replicates the table with
+// raft (package consensus) and discovers other members by gossip (package membership). A client
+// follows members over HTTP. A static network reads the table from a file. In each case the node
+// reads [Network.Table] and implements [Host] to open collectors.
 //
-// Each collector has a registrar, which has the network give it id and port and repeats that
-// whenever the table lacks it. What was given, and the last table, lie in the data directory.
+// Each collector has a registrar, which registers its id, obtains a port, and registers again
+// whenever the table lacks the collector. The ids, the ports and the last table are stored in the
+// data directory.
 //
-// A member's way: member.go opens it, member_loops.go carries what raft and gossip say,
-// leader.go brings changes to whoever leads, api.go and report.go answer the admin API.
+// For a member, member.go opens raft and gossip, member_loops.go propagates their state, leader.go
+// forwards writes to the leader, and api.go and report.go serve the admin API.
 //
-// handover.go passes a collector to its successor, legacy.go serves the Node.js collector, and
-// faults.go finds conditions that need an operator.
+// handover.go passes a collector to its successor, and faults.go finds conditions that need an
+// operator. legacy.go serves the collectors of bucket-relay for Node.js, which comments call legacy
+// collectors.
 //
-// The package touches no spool and sends no files.
+// The package does not access spools or send files.
 package network

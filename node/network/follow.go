@@ -16,35 +16,35 @@ import (
 )
 
 const (
-	// followWait is how long one question for a newer table may stay open.
+	// followWait is the maximum duration of one long poll.
 	followWait = 20 * time.Second
-	// followAnswer is how much longer than that an answer may take.
+	// followAnswer is the additional time allowed for the response.
 	followAnswer = 5 * time.Second
-	// Pauses after a server that did not answer.
+	// Bounds of the backoff after a failed request.
 	followPauseMin = 100 * time.Millisecond
 	followPauseMax = 5 * time.Second
 )
 
-// follower keeps the node's table as new as that of other nodes, by long poll.
-// Its methods but status are for one goroutine.
+// follower keeps the node's table current by long-polling other nodes. Only status is safe for
+// concurrent use.
 type follower struct {
 	self
 	wait    time.Duration
-	servers func() []string // to ask, as host:port or URL; may change
-	// belongs says whether a table of that network may be taken over.
+	servers func() []string // candidates, as host:port or URL; the result may change
+	// belongs returns an error if a table of that network must be rejected.
 	belongs func(networkID string) error
-	// foreign is tried at a server that does not speak our API; nil tries nothing.
-	// It bounds what it waits for by itself.
+	// foreign, if not nil, is called for a server that does not speak this API. It must set its own
+	// timeouts.
 	foreign func(ctx context.Context, server *httpapi.Client) error
-	ours    func(server string) // told of a server that does; nil is told nothing
+	ours    func(server string) // if not nil, called for a server that speaks this API
 
-	order  maphash.Seed // in which it asks the servers
-	server string       // the one asked last
-	known  string       // the last one that answered
-	failed int          // servers in a row that did not answer
+	order  maphash.Seed // determines the order of the servers
+	server string       // the server of the last request
+	known  string       // the server of the last accepted response
+	failed int          // consecutive failures
 
-	why       obstacle             // no table comes
-	hasLeader atomic.Pointer[bool] // by the last answer; false while none comes, nil before, and where servers don't say
+	why       obstacle             // why the table cannot be followed
+	hasLeader atomic.Pointer[bool] // from the last response; false after a failure; nil at first or if the server omits it
 }
 
 func newFollower(s self, servers func() []string, belongs func(networkID string) error) *follower {
@@ -53,7 +53,7 @@ func newFollower(s self, servers func() []string, belongs func(networkID string)
 	return f
 }
 
-// status says why no table comes; empty when it does. Safe for concurrent use.
+// status returns why the table cannot be followed, or "" if it can. Safe for concurrent use.
 func (f *follower) status() string {
 	why, _ := f.why.get()
 	return why
@@ -61,8 +61,8 @@ func (f *follower) status() string {
 
 func (f *follower) report(reason string) { f.why.set(reason, nil) }
 
-// follow asks for newer tables until ctx ends or wanted is false. It stays with
-// a server that answers and goes on to the next when one does not.
+// follow polls for newer tables until ctx ends or wanted returns false. It uses the same server
+// until a request fails, and then moves to the next.
 func (f *follower) follow(ctx context.Context, wanted func() bool) {
 	for ctx.Err() == nil && wanted() {
 		servers := f.servers()
@@ -93,23 +93,22 @@ func (f *follower) follow(ctx context.Context, wanted func() bool) {
 	}
 }
 
-// next is the server to ask: the last one while it answers and is there, else the one after it in
-// an order that is this follower's own. So the followers spread over the servers, and each has
-// asked all others before it comes back to one that failed.
+// next returns the server to poll. It keeps the last server while that server responds and is
+// listed. Otherwise it returns the next server in this follower's own random order. Followers thus
+// spread over the servers, and try all others before they return to a failed server.
 func (f *follower) next(servers []string) string {
 	if f.failed == 0 && slices.Contains(servers, f.server) {
 		return f.server
 	}
-	// The hashes form a ring, in which the last one has its place also when it is no longer named.
+	// The hashes form a ring, so the last server has a position even if it is no longer listed.
 	from := maphash.String(f.order, f.server) + 1
 	return slices.MinFunc(servers, func(a, b string) int {
 		return cmp.Compare(maphash.String(f.order, a)-from, maphash.String(f.order, b)-from)
 	})
 }
 
-// ask waits at the server for a table above the one at hand. The first question
-// to a server is answered at once: also one that has nothing new is there, and one
-// that is silent is found out soon.
+// ask long-polls the server for a table newer than the local one. The first request to a server
+// does not wait, so that the follower quickly learns whether the server is responsive.
 func (f *follower) ask(ctx context.Context) error {
 	c, err := f.clients.get(f.server)
 	if err != nil {
@@ -126,8 +125,8 @@ func (f *follower) ask(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Each table says whose it is: whoever answers at the address now need not be
-	// the one that was asked before.
+	// Check the network id of every response, because another server may have taken over the
+	// address.
 	if err := f.belongs(doc.NetworkID); err != nil {
 		return fmt.Errorf("%s: %w", c.Addr(), err)
 	}
@@ -156,15 +155,15 @@ func (f *follower) table(ctx context.Context, c *httpapi.Client, wait time.Durat
 // errBehind is returned when a server has an older table than this node.
 var errBehind = errors.New("its table is older than ours")
 
-// isForeign reports whether an answer came, but none of our API. The page of a
-// proxy that reaches no server behind it is none: those may well be ours.
+// isForeign reports whether err stands for a response that is not from this API. A proxy's error
+// page for an unreachable backend does not count, because the backend may speak this API.
 func isForeign(err error) bool {
 	p, refused := errors.AsType[*httpapi.Problem](err)
 	return errors.Is(err, httpapi.ErrForeign) ||
 		refused && p.Unwrap() == nil && p.Code == "http" && (p.Status < 500 || p.Status == http.StatusNotImplemented)
 }
 
-// pause waits longer the more servers failed in a row.
+// pause sleeps for a backoff that grows with the number of consecutive failures.
 func (f *follower) pause(ctx context.Context) {
 	sleep(ctx, min(followPauseMin<<min(f.failed, 10), followPauseMax))
 }
@@ -182,7 +181,7 @@ func newClientPool(access httpapi.Access) *clientPool {
 	return &clientPool{access: access, by: map[string]*httpapi.Client{}}
 }
 
-// get returns a client of the node at an address. The client stays the pool's.
+// get returns a client for the node at addr. The pool owns the client.
 func (p *clientPool) get(addr string) (*httpapi.Client, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -197,7 +196,7 @@ func (p *clientPool) get(addr string) (*httpapi.Client, error) {
 	return c, nil
 }
 
-// close closes idle connections; requests under way go on.
+// close closes idle connections. Requests in flight continue.
 func (p *clientPool) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -14,18 +14,17 @@ import (
 )
 
 const (
-	// writeBudget bounds how long a write looks for a leader before it is
-	// answered 503: an election takes less, as a rule, and who asks is told
-	// within a second.
+	// writeBudget bounds how long a write waits for a leader before it fails with 503. An election
+	// usually takes less time, and the caller gets a response within a second.
 	writeBudget = 700 * time.Millisecond
-	// writePause is between two looks for a leader.
+	// writePause is the delay between two attempts to reach the leader.
 	writePause = 25 * time.Millisecond
 )
 
-// write brings one command to the leader: this node, or another, to which call
-// carries it. A request of another node is not passed on again. While there is
-// no leader it waits for one, within writeBudget. A try whose outcome is
-// unknown is repeated under the same request id, so it happens once.
+// write submits one command to the leader. If another node is the leader, call forwards the command
+// to it. A forwarded request is not forwarded again. write waits up to writeBudget for a leader. It
+// retries an attempt with an unknown outcome under the same request ID, so the command is applied
+// at most once.
 func (n *Network) write(ctx context.Context, body fsm.Body, call func(context.Context, *httpapi.Client) error) (res fsm.Result, err error) {
 	m, err := n.asMember()
 	if err != nil {
@@ -43,7 +42,8 @@ func (n *Network) write(ctx context.Context, body fsm.Body, call func(context.Co
 	return res, err
 }
 
-// longAtLeader is atLeader for what may take long once a leader is found: ctx alone bounds it.
+// longAtLeader is like atLeader for slow operations. Once a leader is found, only ctx bounds the
+// operation.
 func (m *member) longAtLeader(ctx context.Context, here func(context.Context) error, call func(context.Context, *httpapi.Client) error) error {
 	return m.atLeader(context.WithoutCancel(ctx), datadir.NewID(),
 		func(context.Context) error { return here(ctx) },
@@ -52,7 +52,8 @@ func (m *member) longAtLeader(ctx context.Context, here func(context.Context) er
 		})
 }
 
-// atLeader runs here where this node leads, else call at the node that does.
+// atLeader runs here if this node is the leader, and otherwise runs call against the leader. It
+// retries for up to writeBudget.
 func (m *member) atLeader(ctx context.Context, requestID string, here func(context.Context) error,
 	call func(context.Context, *httpapi.Client) error) error {
 	limit, cancel := context.WithTimeout(ctx, writeBudget)
@@ -75,8 +76,8 @@ func (m *member) atLeader(ctx context.Context, requestID string, here func(conte
 // errNobodyLeads is returned while no leader is known.
 var errNobodyLeads = errors.New("no leader is known")
 
-// errUnnamed is returned until a new network has its id, which its first leader gives
-// it. Nothing may be in the table before: whoever follows it has to know whose it is.
+// errUnnamed is returned until the first leader has assigned the network id. The table must stay
+// empty until then, because followers need to know which network a table belongs to.
 var errUnnamed = errors.New("the network has no id yet")
 
 func (m *member) tryLeader(ctx context.Context, requestID string, here func(context.Context) error,
@@ -92,7 +93,7 @@ func (m *member) tryLeader(ctx context.Context, requestID string, here func(cont
 		return err
 	}
 	if httpapi.Forwarded(ctx) {
-		return errNobodyLeads // the sender thinks that it is this node: it may be, in a moment
+		return errNobodyLeads // the sender considers this node the leader, which it may soon be
 	}
 	c, err := m.leaderClient()
 	if err != nil {
@@ -101,7 +102,7 @@ func (m *member) tryLeader(ctx context.Context, requestID string, here func(cont
 	return call(httpapi.Forward(ctx, requestID), c)
 }
 
-// leaderClient is the API of another node that leads.
+// leaderClient returns a client for the leader's admin API, if another node is the leader.
 func (m *member) leaderClient() (*httpapi.Client, error) {
 	leader, ok := m.leader()
 	if !ok || leader.NodeID == m.id.Get().NodeID {
@@ -110,8 +111,7 @@ func (m *member) leaderClient() (*httpapi.Client, error) {
 	return m.clients.get(leader.HTTP())
 }
 
-// worthAnotherTry reports whether an error may be gone in a moment, with
-// another leader.
+// worthAnotherTry reports whether an error is transient and may end with a leader change.
 func worthAnotherTry(err error) bool {
 	_, notLeader := errors.AsType[*consensus.NotLeaderError](err)
 	return notLeader || errors.Is(err, errNobodyLeads) || errors.Is(err, errUnnamed) || errors.Is(err, consensus.ErrUnavailable) ||
@@ -119,7 +119,7 @@ func worthAnotherTry(err error) bool {
 		errors.Is(err, context.DeadlineExceeded)
 }
 
-// noLeader words why a write could not be done.
+// noLeader returns the error for a write that did not reach a leader.
 func (m *member) noLeader(ctx context.Context, last error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -133,7 +133,7 @@ func (m *member) noLeader(ctx context.Context, last error) error {
 	return fmt.Errorf("%w: %w", httpapi.ErrNoLeader, last)
 }
 
-// apiErrors is how what the inner rooms return is called on the wire.
+// apiErrors maps the errors of fsm and consensus to those of the admin API.
 var apiErrors = []struct{ inner, api error }{
 	{fsm.ErrInvalid, httpapi.ErrInvalid},
 	{fsm.ErrNotFound, httpapi.ErrNotFound},
@@ -151,13 +151,14 @@ var apiErrors = []struct{ inner, api error }{
 	{consensus.ErrClosed, httpapi.ErrUnavailable},
 }
 
-// renamed is an error of an inner room that is one of the wire, too. Its words stay: both say the same.
+// renamed is an internal error that also matches an API error. It keeps the internal message,
+// because both errors mean the same.
 type renamed struct {
 	error
 	api error
 }
 
-// Unwrap gives both.
+// Unwrap returns the API error and the internal error.
 func (r renamed) Unwrap() []error { return []error{r.api, r.error} }
 
 func apiError(err error) error {

@@ -14,12 +14,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
-// leaveTime bounds how long a node tries to be let go.
+// leaveTime bounds how long a leaving node tries to get itself removed.
 const leaveTime = 15 * time.Second
 
 // resolve finds a node by its id or its name.
 func (m *member) resolve(node string) (string, error) {
-	left := m.left() // their names are free
+	left := m.left() // the names of these nodes can be reused
 	var found []string
 	for _, one := range m.members().Members {
 		if one.NodeID == node {
@@ -39,8 +39,8 @@ func (m *member) resolve(node string) (string, error) {
 		httpapi.ErrConflict, node, strings.Join(found, ", "))
 }
 
-// RemoveMember implements httpapi.Network: it takes a node out of the network that will not come
-// back. A node that is alive takes itself out, by leave, and nobody else does.
+// RemoveMember implements httpapi.Network. It removes a node that will not return. It rejects the
+// removal of a live node unless that node is leaving.
 func (n *Network) RemoveMember(ctx context.Context, node string) error {
 	m, err := n.asMember()
 	if err != nil {
@@ -70,16 +70,16 @@ func (n *Network) RemoveMember(ctx context.Context, node string) error {
 	return err
 }
 
-// leave takes this node out of the network, for good. The others are told by
-// gossip first, so that nobody takes it in again, and let it go; only then it
-// forgets the network. On an error it is as much a member as before.
+// leave permanently removes this node from the network. It first announces the intent by gossip, so
+// that the leader does not add the node again, and then asks the leader to remove it. The local
+// state is deleted only afterwards. After an error the node is still a member.
 func (m *member) leave(ctx context.Context) error {
 	self := m.id.Get().NodeID
 	if !slices.ContainsFunc(m.pool.Members(), func(one membership.Member) bool { return one.NodeID != self && reachable(one) }) {
 		return fmt.Errorf("%w: no other node is in sight, there is nobody to leave the network to", httpapi.ErrQuorumRisk)
 	}
-	// On disk before anybody is asked: after a crash from here on the node comes
-	// back as another one, and not as one that was let go and knows nothing of it.
+	// Store the marker before contacting other nodes. After a crash, the node then restarts with a
+	// new identity instead of as a removed node that considers itself a member.
 	if err := m.id.SetLeaving(true); err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (m *member) leave(ctx context.Context) error {
 	return nil
 }
 
-// beLetGo has the leader remove this node; a leader hands over first.
+// beLetGo asks the leader to remove this node. A leader first transfers its leadership.
 func (m *member) beLetGo(ctx context.Context, self string) error {
 	var last error
 	for {
@@ -107,7 +107,7 @@ func (m *member) beLetGo(ctx context.Context, self string) error {
 		if !errors.Is(err, context.DeadlineExceeded) || last == nil {
 			last = err
 		}
-		// A leader may be the only voter; another node becomes one, now that it leaves.
+		// A leader retries: it may be the only voter, and its leaving gets another node promoted.
 		if errors.Is(err, httpapi.ErrQuorumRisk) && m.peer.Status().Role != consensus.RoleLeader {
 			return err
 		}
@@ -132,7 +132,7 @@ func (m *member) askToGo(ctx context.Context, self string) error {
 	}
 	err = c.RemoveMember(httpapi.Forward(ctx, datadir.NewID()), self)
 	if errors.Is(err, httpapi.ErrNotFound) {
-		return nil // the reconcile loop was faster
+		return nil // the reconcile loop has already removed this node
 	}
 	return err
 }

@@ -46,7 +46,7 @@ func (n *Network) Register(ctx context.Context, o httpapi.OriginalRegistration) 
 			return err
 		})
 	if o.ID == "" && !httpapi.Forwarded(ctx) && (errors.Is(err, httpapi.ErrNoLeader) || errors.Is(err, httpapi.ErrNoQuorum)) {
-		// A running collector exits when a heartbeat is rejected, so the last table answers.
+		// A running collector exits when a heartbeat is rejected, so respond from the last table.
 		table, _ := m.tables.get()
 		if running := probeHost(ctx, legacyAt(table, put)).listening; len(running) > 0 {
 			return httpapi.Registered{ID: replyID(put, running[0]), Port: running[0].Port}, nil

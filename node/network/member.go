@@ -25,33 +25,31 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-// commandLevel is the highest version of the replicated commands that this
-// program understands. It is gossiped, so that later versions know when all do.
+// commandLevel is the highest version of the replicated commands that this program understands. It
+// is gossiped, so that later versions can tell when all members support a command.
 const commandLevel = fsm.LevelHandover
 
-// probeVersion is that of the question that nodes put to each other before they form a network.
-// Those of another one refuse, so it stays as long as old and new nodes can form one together.
+// probeVersion is the version of the bootstrap probe. Nodes reject probes of other versions, so it
+// must not change while old and new nodes can bootstrap a network together.
 const probeVersion = 1
 
-// lastWords bounds how long gossip may take to say goodbye.
+// lastWords bounds how long gossip may take to announce that the node is stopping.
 const lastWords = 2 * time.Second
 
-// member is the node's part in a network of full nodes: gossip, raft, and what
-// goes between the two and the node. It is one-way glue: gossip and raft
-// know nothing of each other nor of the node.
+// member connects a full node to its network. It owns raft and gossip, and passes state between
+// them and the node. Neither raft nor gossip depends on the other or on the node.
 //
-// Goroutines: stateLoop (tells gossip and the node what raft says), reachLoop
-// (tells the uploaders who is not reachable), followLoop (asks for the table
-// while raft does not bring it), absentLoop (watches the heartbeats that raft brings),
-// answerLoop (looks who answers of those that send none), offers.loop (watches
-// ports offered to legacy collectors).
+// It runs these goroutines: stateLoop passes raft's state to gossip and the node. reachLoop reports
+// unreachable nodes to the uploaders. followLoop polls the table while the node is outside raft.
+// absentLoop watches replicated heartbeats. answerLoop probes collectors that send no heartbeats.
+// offers.loop watches the ports offered to legacy collectors.
 type member struct {
 	self
 	peer     *consensus.Peer
 	pool     *membership.Pool
-	answered atomic.Value // map[fsm.CollectorID]time.Time: when collectors without heartbeats did last
+	answered atomic.Value // map[fsm.CollectorID]time.Time: last successful probe of each collector without heartbeats
 
-	follower *follower   // asks for the table while raft does not bring it
+	follower *follower   // polls the table while this node is outside raft
 	offers   *portOffers // used while this node is the leader
 	claims   claims      // recorded by every raft member, used by the leader
 	gaps     gapFilter   // owned by stateLoop
@@ -61,9 +59,9 @@ type member struct {
 	wg   sync.WaitGroup
 }
 
-// openMember opens raft, then gossip, and starts the loops between. Raft comes
-// first, so that gossip tells from its first word whether this node has state. The admin API
-// listens at http, host:port.
+// openMember opens raft, then gossip, and starts the member's loops. Raft opens first, so that the
+// first gossip message says whether this node has raft state. http is the host:port of the admin
+// API.
 func openMember(ctx context.Context, s self, http string) (_ *member, err error) {
 	log := s.log
 	s.log = log.With("component", "network")
@@ -99,7 +97,7 @@ func openMember(ctx context.Context, s self, http string) (_ *member, err error)
 	return m, nil
 }
 
-// raftNetwork has raft speak to members alone.
+// raftNetwork restricts raft's connections to members.
 type raftNetwork struct {
 	wire.TCP
 	guard *keyring.Guard
@@ -142,8 +140,8 @@ func (m *member) openGossip(ctx context.Context, http string, log *slog.Logger) 
 	return err
 }
 
-// expected is how many nodes form the network: with neither join nor bootstrap_expect this one
-// alone, and 0 for a node that only joins.
+// expected returns the number of nodes that bootstrap the network. It is 1 if neither join nor
+// bootstrap_expect is set, and 0 for a node that only joins.
 func expected(c config.Config) int {
 	if len(c.Network.Join) == 0 {
 		return max(c.Network.BootstrapExpect, 1)
@@ -159,10 +157,10 @@ func portOf(address string) (int, error) {
 	return strconv.Atoi(text)
 }
 
-// close stops the loops, closes raft with its stores, which hands over the
-// leadership, and then says in gossip that the node stops. In this order: raft
-// finds its peers by gossip. The last words have a time of their own, since
-// without them everybody would look for the node for a second.
+// close stops the loops, closes raft and its stores, and then announces the stop by gossip. Closing
+// raft transfers the leadership, and comes first because raft finds its peers by gossip. The
+// announcement has its own timeout, because without the announcement the other members would keep
+// probing the node for a second.
 func (m *member) close(ctx context.Context) error {
 	m.stop()
 	m.wg.Wait()
@@ -178,8 +176,7 @@ func (m *member) close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// reason says why this node is not yet, or no longer, what it is to be; empty
-// when nothing is wrong.
+// reason returns why this member is not ready, or "" if it is ready.
 func (m *member) reason(peer consensus.Status) string {
 	refusals, alone := m.pool.Refusals(), m.pool.Reason()
 	for _, r := range refusals {
@@ -188,13 +185,13 @@ func (m *member) reason(peer consensus.Status) string {
 		}
 	}
 	if alone != "" && len(refusals) > 0 {
-		return alone // it is told to join a network that it does not belong to
+		return alone // the node is configured to join a network that it does not belong to
 	}
 	reason := peer.Reason
 	if peer.Role == consensus.RoleFollower {
 		following := m.follower.status()
 		if following == "" {
-			return "" // it has the table, which is all that it needs
+			return "" // a node outside raft needs only the table
 		}
 		reason = cmp.Or(reason, following)
 	}
@@ -204,8 +201,8 @@ func (m *member) reason(peer consensus.Status) string {
 	return reason
 }
 
-// remedy says what to do when a majority of the voters is not reachable, and what it
-// means until then; empty when none is.
+// remedy returns advice for the operator if no majority of the voters is reachable, and ""
+// otherwise.
 func (m *member) remedy() string {
 	var missing []string
 	voters := 0
@@ -225,8 +222,7 @@ func (m *member) remedy() string {
 		"if they are gone for good, see `bucket-relay recover --help`"
 }
 
-// leader is the member that leads, as raft says, or as gossip does where raft
-// does not reach.
+// leader returns the leader according to raft, or according to gossip if raft knows no leader.
 func (m *member) leader() (membership.Member, bool) {
 	id := m.peer.Status().LeaderID
 	for _, one := range m.pool.Members() {
@@ -237,7 +233,7 @@ func (m *member) leader() (membership.Member, bool) {
 	return membership.Member{}, false
 }
 
-// leaderName is what people call the node that leads; empty while none does.
+// leaderName returns the leader's name, or "" if there is no leader.
 func (m *member) leaderName() string {
 	if m.peer.Status().Role == consensus.RoleLeader {
 		return m.cfg.Name

@@ -11,12 +11,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 )
 
-// stateLoop tells gossip, the node and the log what raft says, at every change.
+// stateLoop passes every change of raft's state to gossip, the node and the log.
 func (m *member) stateLoop() {
 	known, leader := map[string]string{}, ""
 	for {
-		// The channels are taken before the state is read: a change between is
-		// seen at the next turn.
+		// Get the channels before reading the state, so that a change in between triggers another
+		// iteration.
 		peer, table := m.peer.Changed(), m.peer.FSM().Changed()
 		st := m.peer.Status()
 		m.pool.Update(func(meta *membership.Meta) {
@@ -46,7 +46,7 @@ func (m *member) stateLoop() {
 	}
 }
 
-// TellKeys has gossip tell which network keys the node has now.
+// TellKeys announces the node's current network keys by gossip.
 func (n *Network) TellKeys() {
 	if m, _ := n.parts(); m != nil {
 		m.pool.Update(func(meta *membership.Meta) { meta.Keys = n.guard.KeyNames() })
@@ -58,7 +58,7 @@ func (n *Network) TellKeys() {
 // is withheld during a handover, takeView returns when to try again.
 func (m *member) takeView(known map[string]string) (wait time.Duration) {
 	view := m.peer.FSM().View()
-	if view.NetworkID != "" { // first: uploaders say for which network they take the table
+	if view.NetworkID != "" { // before the table, because uploaders record which network a table belongs to
 		if err := m.joined(view.NetworkID); err != nil {
 			m.log.Error("network can't be noted, another one would be taken for it after a restart", "err", err)
 		}
@@ -92,8 +92,8 @@ func (m *member) takeView(known map[string]string) (wait time.Duration) {
 	return 0
 }
 
-// joined notes on disk which network this is, the first time that it is known.
-// From then on nodes of another network are refused.
+// joined stores the network id on disk when it first becomes known. From then on, nodes of other
+// networks are rejected.
 func (m *member) joined(networkID string) error {
 	if m.id.Get().NetworkID == networkID {
 		return nil
@@ -105,8 +105,8 @@ func (m *member) joined(networkID string) error {
 	return nil
 }
 
-// followLoop follows the table over HTTP while this node is not in raft's
-// configuration: most nodes of a large network cost the leader nothing.
+// followLoop follows the table over HTTP while this node is outside raft's configuration. Most
+// nodes of a large network therefore put no replication load on the leader.
 func (m *member) followLoop() {
 	following := func() bool { return m.peer.Status().Role == consensus.RoleFollower }
 	for {
@@ -121,8 +121,8 @@ func (m *member) followLoop() {
 	}
 }
 
-// belongs takes the network of the first node that answers for this node's own,
-// which raft would tell it, did it reach it.
+// belongs adopts the network id of the first server that responds, and rejects any other id. A node
+// outside raft cannot learn the id from the log.
 func (m *member) belongs(networkID string) error {
 	if err := m.id.Belongs(networkID); err != nil {
 		return err
@@ -137,7 +137,7 @@ func (m *member) belongs(networkID string) error {
 	return nil
 }
 
-// tableServers are the nodes that raft brings the table to, those that are reachable.
+// tableServers returns the admin API addresses of the other reachable raft members.
 func (m *member) tableServers() []string {
 	var out []string
 	for _, one := range m.pool.Members() {

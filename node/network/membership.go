@@ -8,8 +8,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 )
 
-// membershipView shows raft who is there, as gossip tells. Before gossip is open it
-// shows this node alone. Safe for concurrent use.
+// membershipView presents the gossip members to raft. Until gossip is open, it lists only this
+// node. Safe for concurrent use.
 type membershipView struct {
 	self     voters.Member
 	attached chan struct{} // closed by attach
@@ -22,7 +22,7 @@ func newMembershipView(self voters.Member) *membershipView {
 	return &membershipView{self: self, attached: make(chan struct{})}
 }
 
-// attach gives it the pool, once.
+// attach sets the pool. It must be called only once.
 func (v *membershipView) attach(pool *membership.Pool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -63,14 +63,13 @@ func consensusMember(m membership.Member) voters.Member {
 	}
 }
 
-// reachable reports whether a member is to be reckoned with. One that is only
-// suspected may well be there.
+// reachable reports whether a member is alive or suspect. A suspect member may still be running.
 func reachable(m membership.Member) bool {
 	return m.State == membership.StateAlive || m.State == membership.StateSuspect
 }
 
-// alive reports whether the node that runs a collector is reachable. Collectors
-// that no member runs count as alive: nobody but their senders can tell.
+// alive returns a function that reports whether a collector's node is reachable. Collectors that no
+// member runs count as alive, because only their senders can tell.
 func (m *member) alive() func(fsm.Collector) bool {
 	there := map[string]bool{}
 	for _, one := range m.pool.Members() {
@@ -79,22 +78,22 @@ func (m *member) alive() func(fsm.Collector) bool {
 	return func(c fsm.Collector) bool { return c.External || c.Node == "" || there[c.Node] }
 }
 
-// left are the nodes that have left the network for good. They are remembered for a
-// while, and no failure of anybody.
+// left returns the nodes that have permanently left the network. Gossip remembers them for a while,
+// but they do not count as failures.
 func (m *member) left() map[string]bool {
 	left := map[string]bool{}
 	for _, one := range m.pool.Members() {
 		left[one.NodeID] = one.State == membership.StateLeft && one.Intent == membership.IntentLeave
 	}
 	for _, s := range m.peer.Servers() {
-		delete(left, s.ID) // not let go yet
+		delete(left, s.ID) // not yet removed from raft
 	}
 	return left
 }
 
-// reachLoop tells the uploaders which nodes gossip does not reach, at every change. One that is
-// only suspected counts: it costs its collectors their rank and nothing else, and half a second
-// sooner than when it has failed.
+// reachLoop reports the nodes that gossip cannot reach to the uploaders, after every change.
+// Suspect nodes are included. That only lowers the rank of their collectors, and takes effect half
+// a second before gossip declares them failed.
 func (m *member) reachLoop() {
 	for {
 		changed := m.pool.Changed()

@@ -15,27 +15,28 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-// closeTime bounds how long handing over and saying goodbye may take.
+// closeTime bounds the leadership transfer and the gossip announcement during Close.
 const closeTime = 10 * time.Second
 
-// Host is the node that a network is of.
+// Host is the interface through which a Network calls its node.
 type Host interface {
-	// OpenCollector opens a collector under the id and port of c, until it is closed. What was
-	// sent to former, if that is not "", is taken, too.
+	// OpenCollector opens a collector with the id and port of c, and returns a function that closes
+	// it. If former is not empty, the collector also accepts files sent to that id.
 	OpenCollector(ctx context.Context, c config.Collector, former fsm.CollectorID) (closes func(context.Context) error, err error)
-	// Unproved says why members can't be shown yet who the node is; nil when they can, or need not.
+	// Unproved returns why the node cannot yet prove its identity to members. It returns nil if the
+	// node can, or does not need to.
 	Unproved() error
-	// ShownToken is the id of the token that came with the request of a context; "" for none.
+	// ShownToken returns the id of the token of the request that ctx belongs to, or "".
 	ShownToken(ctx context.Context) string
-	// DownChanged is told when Down may have changed.
+	// DownChanged is called when the result of Network.Down may have changed.
 	DownChanged()
-	// Flowing says in words what the node does without a leader.
+	// Flowing describes, for an operator, what the node still does without a leader.
 	Flowing() []string
-	// Fail is told that the node can't go on.
+	// Fail is called after an error that the node cannot recover from.
 	Fail(err error)
 }
 
-// self is the node, as every part of its network knows it.
+// self holds the dependencies that Network, member, client and follower share.
 type self struct {
 	cfg     config.Config
 	id      *datadir.Keeper
@@ -46,36 +47,36 @@ type self struct {
 	guard   *keyring.Guard // nil without a network key
 }
 
-// Network is a node's part in its network: as a member, as a client, or by a static table
-// that never changes by itself. It has the table, and keeps the node's collectors known.
+// Network connects a node to its network as a member, as a client, or through a static table. It
+// holds the table and keeps the node's collectors registered.
 //
-// It implements httpapi.Network, for the admin API, which is up before Open so that a start
-// explains itself. Safe for concurrent use.
+// It implements httpapi.Network for the admin API, which starts before Open so that it can report
+// the progress of the start. Safe for concurrent use.
 type Network struct {
 	self
 	given *assignments // ids and ports of the collectors, by inbox; nil in a static network
 
 	life          context.Context // ends when StopRegistering begins
 	end           context.CancelFunc
-	work          sync.WaitGroup // the loop that keeps the table, and a request to leave
+	work          sync.WaitGroup // the loop that saves the table, and a running Leave
 	gone          chan struct{}  // closed when the node has left
 	registrations sync.WaitGroup
 
-	mu         sync.Mutex // guards what follows
+	mu         sync.Mutex // guards the fields below
 	phase      phase
 	stop       context.CancelFunc // ends the loops of the registrars
 	registrars []*registrar
-	member     *member // nil when the node is none, and before Open
-	client     *client // likewise
+	member     *member // nil before Open, and unless the node is a member
+	client     *client // nil before Open, and unless the node is a client
 }
 
-// phase is what becomes of the node's collectors.
+// phase is the registration state of the node's collectors.
 //
 //	waiting ──StartRegistering──▶ registering ──Leave──▶ leaving ──▶ ended
 //	   ▲                                                    │ refused
 //	   └────────────────────────────────────────────────────┘
 //
-// StopRegistering ends it from wherever it is.
+// StopRegistering moves from any phase to ended.
 type phase int
 
 const (
@@ -85,8 +86,8 @@ const (
 	ended
 )
 
-// New returns the network of a node, with the table that an earlier run left in the data
-// directory, or that of a static file. It does nothing before Open.
+// New returns the network of a node. The initial table comes from the data directory or from the
+// static configuration. Nothing runs until Open is called.
 func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, guard *keyring.Guard, access httpapi.Access) (_ *Network, err error) {
 	n := &Network{self: self{cfg, id, host, log, newTableStore(cfg.Table), newClientPool(access), guard}, gone: make(chan struct{})}
 	n.life, n.end = context.WithCancel(context.Background())
@@ -103,7 +104,7 @@ func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, gua
 
 func (n *Network) isStatic() bool { return n.cfg.Kind() == config.KindStatic }
 
-// API is what the admin API does with the network; nil in a static one.
+// API returns the network operations of the admin API, or nil for a static network.
 func (n *Network) API() httpapi.Network {
 	if n.isStatic() {
 		return nil
@@ -111,7 +112,7 @@ func (n *Network) API() httpapi.Network {
 	return n
 }
 
-// Open becomes a part of the network. The admin API of the node listens at http, host:port.
+// Open connects the node to the network. http is the host:port of the node's admin API.
 func (n *Network) Open(ctx context.Context, http string) error {
 	if err := n.assignIDs(); err != nil {
 		return err
@@ -139,14 +140,14 @@ func (n *Network) change(do func()) {
 	do()
 }
 
-// parts are the member and the client that the node is; nil before Open, and when it is none.
+// parts returns the node's member and client. At most one is not nil, and both are nil before Open.
 func (n *Network) parts() (*member, *client) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.member, n.client
 }
 
-// Close ends the node's part, and tells the others.
+// Close disconnects the node from the network. A member announces that it is stopping.
 func (n *Network) Close() error {
 	defer n.clients.close()
 	m, c := n.parts()
@@ -161,8 +162,8 @@ func (n *Network) Close() error {
 	return m.close(ctx)
 }
 
-// Forget makes the data directory that of a new node if the node has left its network. It is
-// called when everything that used the directory is closed.
+// Forget resets the data directory to that of a new node, if the node has left its network. Call it
+// after closing everything that uses the directory.
 func (n *Network) Forget() error {
 	if !n.HasLeft() {
 		return nil
@@ -173,8 +174,8 @@ func (n *Network) Forget() error {
 	return nil
 }
 
-// ID is the id of the network that the table is of: "" while there is none, and in a static
-// network, where collectors have the ids that each table gives them.
+// ID returns the id of the network that the table belongs to. It returns "" while the id is
+// unknown, and in a static network, where each table defines its own collector ids.
 func (n *Network) ID() string {
 	if n.isStatic() {
 		return ""
@@ -183,13 +184,13 @@ func (n *Network) ID() string {
 		return id
 	}
 	if m, _ := n.parts(); m != nil {
-		return m.peer.Status().NetworkID // it could not be noted yet
+		return m.peer.Status().NetworkID // the id has not been stored yet
 	}
 	return ""
 }
 
-// AddCollector gives the node a collector, and opens it if its port is known. In a static
-// network that is all; in another one it is registered from StartRegistering on.
+// AddCollector adds a collector and opens it if its port is known. Unless the network is static,
+// the collector is registered once StartRegistering is called.
 func (n *Network) AddCollector(ctx context.Context, c config.Collector) error {
 	if n.isStatic() {
 		_, err := n.host.OpenCollector(ctx, c, "")
@@ -210,7 +211,7 @@ func (n *Network) newRegistrar(c config.Collector) *registrar {
 	}
 	if n.cfg.Kind() == config.KindClient {
 		r.heartbeat = n.cfg.Network.Heartbeat
-		r.name += "\x00" + r.reach // only members have names of their own
+		r.name += "\x00" + r.reach // only members have unique names
 	}
 	return r
 }
@@ -230,7 +231,7 @@ func (n *Network) assignIDs() error {
 	return nil
 }
 
-// all are the registrars of the node's collectors.
+// all returns the registrars of the node's collectors.
 func (n *Network) all() []*registrar {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -245,9 +246,9 @@ func (n *Network) registry() *clusterMaker {
 	return m
 }
 
-// StartRegistering lets every collector make itself known. The node is ready for it: what it
-// could recover is recovered. It does nothing when they do so already, when the node stops,
-// or when it has left its network.
+// StartRegistering starts to register all collectors. Call it when the node has finished recovery.
+// It does nothing if registration is already running, or if the node is stopping, is leaving or has
+// left.
 func (n *Network) StartRegistering() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -265,8 +266,8 @@ func (n *Network) StartRegistering() {
 	}
 }
 
-// StopRegistering ends that for good, cuts a request to leave that is under way, and keeps
-// the last table on disk. Close comes after it, when the node's collectors are closed.
+// StopRegistering permanently stops registration, cancels a member's running Leave, and saves the
+// last table. Call Close afterwards, once the node's collectors are closed.
 func (n *Network) StopRegistering() {
 	n.change(func() { n.phase = ended })
 	n.end()
@@ -284,10 +285,10 @@ func (n *Network) stopRegistrars() {
 	}
 }
 
-// Gone is closed when the node has left its network for good.
+// Gone returns a channel that is closed when the node has permanently left its network.
 func (n *Network) Gone() <-chan struct{} { return n.gone }
 
-// HasLeft reports whether it is.
+// HasLeft reports whether the node has permanently left its network.
 func (n *Network) HasLeft() bool {
 	select {
 	case <-n.gone:
@@ -297,8 +298,8 @@ func (n *Network) HasLeft() bool {
 	}
 }
 
-// Leave implements httpapi.Network. When it returns nil the node is out of the network and
-// stops by itself: a member was let go, the collectors of a client are out of the table.
+// Leave implements httpapi.Network. A nil error means that the member, or the client's collectors,
+// have been removed from the network. The node then stops by itself.
 func (n *Network) Leave(ctx context.Context) error {
 	if n.cfg.Kind() == config.KindClient {
 		_, c := n.parts()
@@ -311,11 +312,12 @@ func (n *Network) Leave(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return n.leave(func() error { return m.leave(n.life) }) // whoever asked may have gone
+	return n.leave(func() error { return m.leave(n.life) }) // not ctx, because the caller may disconnect
 }
 
-// leave has do take the node out of the network, while its collectors are not registered: they
-// would be back at once. One request at a time: one that fails undoes what the other did.
+// leave calls do to remove the node from the network. It stops the registrars first, because they
+// would register the collectors again immediately. Only one call may run at a time, because a
+// failing call would undo the work of the other.
 func (n *Network) leave(do func() error) error {
 	n.mu.Lock()
 	if n.phase == leaving || n.phase == ended {
@@ -323,7 +325,7 @@ func (n *Network) leave(do func() error) error {
 		return fmt.Errorf("%w: the node leaves or stops already", httpapi.ErrConflict)
 	}
 	n.phase = leaving
-	n.work.Add(1) // StopRegistering, which waits for it, has not begun
+	n.work.Add(1) // safe: StopRegistering, which waits for n.work, has not begun
 	n.mu.Unlock()
 	defer n.work.Done()
 	n.stopRegistrars()
@@ -342,5 +344,5 @@ func (n *Network) leave(do func() error) error {
 	return err
 }
 
-// errStarting is returned while the node is no part of its network yet, or no more.
+// errStarting is returned while the node is not connected to its network.
 var errStarting = fmt.Errorf("%w: the node is starting or stopping", httpapi.ErrNotInNetwork)

@@ -15,13 +15,13 @@ const NodeOfPrefix = "node of "
 // Other is another node of the network.
 type Other struct {
 	Name, NodeID string
-	Client       *httpapi.Client // nil when nobody can ask the node
-	Why          string          // then, in words
-	Lost         bool            // gossip does not reach it; it may answer all the same
+	Client       *httpapi.Client // nil if the node cannot be queried
+	Why          string          // why Client is nil
+	Lost         bool            // gossip cannot reach the node, but it may still respond
 }
 
-// Others returns the other nodes. A client node knows its servers alone, and then one is enough:
-// each of them can ask all.
+// Others returns the other nodes. A client node knows only its servers. In that case oneIsEnough is
+// true, because each server can query all nodes.
 func (n *Network) Others() (others []Other, oneIsEnough bool) {
 	if n.cfg.Kind() == config.KindClient {
 		for _, server := range n.cfg.Network.Servers {
@@ -62,10 +62,11 @@ func (n *Network) other(o Other, address string) Other {
 	return o
 }
 
-// strangers are the nodes of collectors that are no members. Where their own API listens is not known.
+// strangers returns the nodes that run collectors but are not members. The addresses of their admin
+// APIs are unknown.
 func (n *Network) strangers(known map[string]bool) (others []Other) {
 	for _, c := range n.cfg.Collectors {
-		known[string(c.ID)] = true // in a static network nobody says whose a collector is
+		known[string(c.ID)] = true // a static table does not name a collector's node
 	}
 	table, _ := n.tables.get()
 	for _, cl := range table.Clusters {

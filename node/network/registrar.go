@@ -19,58 +19,57 @@ import (
 const (
 	registerPauseMin = 100 * time.Millisecond
 	registerPauseMax = 5 * time.Second
-	// registerTime bounds one try to register.
+	// registerTime is the timeout of one registration attempt.
 	registerTime = 5 * time.Second
-	// maxSkipped bounds the ports that the network is told to skip. Older ones may
-	// be free again.
+	// maxSkipped bounds the list of ports that the network is asked to skip. The oldest entries are
+	// dropped, because those ports may be free again.
 	maxSkipped = 200
 )
 
-// registry is where collectors and clusters are made known. The member and the client of a
-// network each are one.
+// registry registers collectors and creates clusters. Network implements it for a member, and
+// client for a client node.
 type registry interface {
 	PutCollector(ctx context.Context, cluster, id string, reg httpapi.Registration) (httpapi.Registered, error)
 	PutCluster(ctx context.Context, name string, spec httpapi.ClusterSpec) error
-	// clusterNow returns a cluster as the network has it, with every change that was
-	// acknowledged before; ErrNotFound when it has none of that name.
+	// clusterNow returns a cluster's settings, including every acknowledged change. It returns
+	// ErrNotFound if the cluster does not exist.
 	clusterNow(ctx context.Context, name fsm.ClusterName) (httpapi.ClusterSpec, error)
-	// makeRoom takes a dead collector out that has the id of this one, if that is for this node to do.
-	// kept says that the id is another node's, and stays that.
+	// makeRoom removes a dead collector that holds this collector's id, if this node is responsible
+	// for that. kept reports that the id permanently belongs to another node.
 	makeRoom(ctx context.Context, has config.Collector) (kept bool, err error)
 }
 
-// registrar keeps one collector of this node known to the network, under the id
-// and port that it was given or gives, and opens it as soon as these are known.
-// Everything but status is for the goroutine of loop, or for the start before it.
+// registrar keeps one local collector registered under its configured or assigned id and port, and
+// opens the collector as soon as both are known. Except for status, its methods are called only
+// during setup and then by the goroutine that runs loop.
 type registrar struct {
 	cfg       config.Collector // as configured
-	reach     string           // the address that others are told
-	name      string           // of the node; it tells a client from others by its address, too
+	reach     string           // the advertised address
+	name      string           // the node's name; for a client node, also its address
 	nodeID    string
-	heartbeat time.Duration // 0: a member runs it, which needs none
+	heartbeat time.Duration // 0 on a member, which needs no heartbeat
 	network   registry
 	tables    *tableStore
 	given     *assignments
 	log       *slog.Logger
 	open      func(ctx context.Context, c config.Collector, former fsm.CollectorID) (closes func(context.Context) error, err error)
 
-	has    config.Collector            // with the id and port in force; port 0 while there is none
-	skip   []int                       // ports that are taken on this machine
+	has    config.Collector            // with the effective id and port; port 0 until one is assigned
+	skip   []int                       // ports that are in use on this machine
 	closes func(context.Context) error // nil while the collector is not open
 
 	registration
 
-	why obstacle // it is not registered
+	why obstacle // why the collector is not registered
 }
 
-// known is what was noted of the collector.
+// known returns the collector's stored assignment.
 func (r *registrar) known() assigned { return r.given.Get(r.cfg.Spool) }
 
 func (r *registrar) note(a assigned) error { return r.given.set(r.cfg.Spool, a) }
 
-// begin gives the collector its id, and opens it if its port is known: from the
-// configuration, or from an earlier run. So a node that starts with nobody else
-// there receives.
+// begin assigns the collector's id, and opens the collector if its port is configured or stored. A
+// node can therefore receive files even if it starts while no other member is reachable.
 func (r *registrar) begin(ctx context.Context) error {
 	if stored := r.known(); r.assignment(stored) != stored {
 		if err := r.given.assignIDs(r); err != nil {
@@ -87,15 +86,16 @@ func (r *registrar) begin(ctx context.Context) error {
 	return r.listen(ctx)
 }
 
-// lastingID is the id of a collector that has none, and can't have those that are taken. A node that has
-// lost its data directory comes to the same one again, and so to what waits for the collector at other nodes.
+// lastingID derives an id for a collector without a configured id. taken lists ids that other nodes
+// own. A node that has lost its data directory derives the same id again, and so receives the files
+// that other nodes have queued for the collector.
 func (r *registrar) lastingID(taken ...string) fsm.CollectorID {
 	sum := sha256.Sum256([]byte(strings.Join(append([]string{strings.ToLower(r.name), r.cfg.Spool}, taken...), "\x00")))
 	return fsm.CollectorID(fmt.Sprintf("%s-%x", r.cfg.Cluster[:min(len(r.cfg.Cluster), 80)], sum[:6]))
 }
 
-// takeOtherID gives the collector an id that nobody has, before it was ever registered. It is open again from the
-// next try to register on.
+// takeOtherID switches a collector that has never been registered to the next derived id. It closes
+// the collector, and the next registration attempt reopens it.
 func (r *registrar) takeOtherID(ctx context.Context) error {
 	next := r.lastingID(string(r.has.ID))
 	r.log.Info("id belongs to another node, taking another", "collector", r.has.ID, "next", next)
@@ -106,8 +106,8 @@ func (r *registrar) takeOtherID(ctx context.Context) error {
 	return r.close(ctx)
 }
 
-// listen opens the collector at the port it has. A port that is taken on this
-// machine is given back, if the configuration does not insist on it.
+// listen opens the collector on its current port. If that port is in use and was not configured,
+// listen gives it up and returns nil.
 func (r *registrar) listen(ctx context.Context) error {
 	closes, err := r.open(ctx, r.has, r.known().Former)
 	if err != nil && r.cfg.Port == 0 && errors.Is(err, syscall.EADDRINUSE) {
@@ -121,7 +121,7 @@ func (r *registrar) listen(ctx context.Context) error {
 	return err
 }
 
-// skipPort has the network give another port.
+// skipPort makes the next registration request a different port.
 func (r *registrar) skipPort() {
 	r.skip = append(r.skip[max(0, len(r.skip)-maxSkipped):], r.has.Port)
 	r.has.Port = 0
@@ -136,8 +136,8 @@ func (r *registrar) close(ctx context.Context) error {
 	return closes(ctx)
 }
 
-// loop registers the collector and repeats it whenever the table says something
-// else, or the heartbeat is due, until ctx ends.
+// loop registers the collector, and registers it again whenever the table disagrees or a heartbeat
+// is due. It returns when ctx ends.
 func (r *registrar) loop(ctx context.Context) {
 	pause := registerPauseMin
 	for ctx.Err() == nil {
@@ -157,7 +157,7 @@ func (r *registrar) loop(ctx context.Context) {
 		if !lost || time.Since(began) >= registerPauseMax {
 			pause = registerPauseMin
 		}
-		if lost { // a table may never say what was registered
+		if lost { // back off, because the table may never match the registration
 			sleep(ctx, pause)
 			pause = min(2*pause, registerPauseMax)
 		}
@@ -180,12 +180,12 @@ func (r *registrar) backOff(ctx context.Context, pause time.Duration, cause erro
 	r.tables.await(ctx, func(fsm.Table) bool { return !blocked() })
 }
 
-// register makes the collector known once, and opens it where it is given a port.
-// It returns the index from which on the table has it.
+// register makes one registration attempt, and opens the collector if it is assigned a port. It
+// returns the index of the first table that contains the registration.
 func (r *registrar) register(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, registerTime)
 	defer cancel()
-	if r.closes == nil && r.has.Port != 0 { // it was closed to have another id
+	if r.closes == nil && r.has.Port != 0 { // takeOtherID closed the collector
 		if err := r.listen(ctx); err != nil {
 			return 0, err
 		}
@@ -199,13 +199,13 @@ func (r *registrar) register(ctx context.Context) (uint64, error) {
 	switch {
 	case err == nil:
 	case errors.Is(err, httpapi.ErrConflict) && r.cfg.Port == 0 && r.has.Port != 0 && r.tables.takenElsewhere(r.reach, r.has.Port, r.has.ID, known.Former):
-		// Somebody else was given our port while we were not in the table.
+		// The port was assigned to another collector while this one was not in the table.
 		r.skipPort()
 		return 0, errors.Join(err, r.close(ctx))
 	case errors.Is(err, httpapi.ErrConflict) && known.Former != "":
 		return 0, fmt.Errorf("%w; it was %s before: when nothing is owed to that any more, `bucket-relay collectors rm %[2]s` makes room", err, known.Former)
 	case errors.Is(err, httpapi.ErrConflict) && r.cfg.ID == "":
-		// Where it can't make room, a person does it, who is told whose the id is.
+		// If makeRoom cannot free the id, an operator must. The error names the id's owner.
 		if kept, _ := r.network.makeRoom(ctx, r.has); kept && known.Port == 0 {
 			return 0, errors.Join(err, r.takeOtherID(ctx))
 		}
@@ -221,7 +221,7 @@ func (r *registrar) register(ctx context.Context) (uint64, error) {
 	return got.Index, r.note(assigned{ID: r.has.ID, Port: got.Port})
 }
 
-// moveTo opens the collector at the port that it was given. On an error it is at none.
+// moveTo opens the collector on a newly assigned port. After an error the collector is closed.
 func (r *registrar) moveTo(ctx context.Context, port int) error {
 	if r.closes != nil {
 		r.skipPort()
@@ -231,7 +231,7 @@ func (r *registrar) moveTo(ctx context.Context, port int) error {
 	}
 	r.has.Port = port
 	if err := r.listen(ctx); err != nil {
-		r.has.Port = 0 // to be asked for again, and opened then
+		r.has.Port = 0 // the next attempt requests a port again and opens it
 		return err
 	}
 	if r.closes == nil {
@@ -240,21 +240,21 @@ func (r *registrar) moveTo(ctx context.Context, port int) error {
 	return nil
 }
 
-// stay waits while the network knows the collector as it is, until the next
-// heartbeat is due. It reports whether the table says something else.
+// stay waits until the table disagrees with the registration or the next heartbeat is due. It
+// reports whether the table disagrees.
 func (r *registrar) stay(ctx context.Context, index uint64) (lost bool) {
 	if r.heartbeat > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, r.heartbeat)
 		defer cancel()
 	}
-	// Without an index, as from the original's server, nobody can tell since when
-	// the table has it: then only the heartbeat repeats it.
+	// A legacy server returns no index, so it is unknown which table should contain the
+	// registration. In that case only the heartbeat repeats the registration.
 	return r.tables.await(ctx, func(t fsm.Table) bool { return index > 0 && t.Index >= index && !r.agrees(t) })
 }
 
-// agrees reports whether a table has the collector as it is. The original's
-// network server knows no nodes.
+// agrees reports whether a table lists the collector with its current node, address and port. A
+// legacy server's table has no nodes.
 func (r *registrar) agrees(t fsm.Table) bool {
 	c, ok := t.Clusters[r.cfg.Cluster].Collector(r.has.ID)
 	return ok && (c.Node == r.nodeID || c.Node == "") && c.Address == r.reach && c.Port == r.has.Port
@@ -276,8 +276,7 @@ func (r *registrar) fail(err error) {
 	r.why.set(reason, err)
 }
 
-// status says why the collector is not known to the network; empty when it is.
-// Safe for concurrent use.
+// status returns why the collector is not registered, or "" if it is. Safe for concurrent use.
 func (r *registrar) status() string {
 	why, _ := r.why.get()
 	return why

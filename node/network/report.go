@@ -15,12 +15,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-// Members implements httpapi.Network: who is in the network, by gossip, by the
-// catalogue, and by raft's configuration, sorted by name.
+// Members implements httpapi.Network. It merges the members known from gossip, the catalogue and
+// raft's configuration, and sorts them by name.
 func (n *Network) Members() (httpapi.Members, error) {
 	m, err := n.asMember()
 	if errors.Is(err, httpapi.ErrNotInNetwork) {
-		return httpapi.Members{}, nil // nobody yet
+		return httpapi.Members{}, nil // no members are known yet
 	}
 	if err != nil {
 		return httpapi.Members{}, err
@@ -30,7 +30,7 @@ func (n *Network) Members() (httpapi.Members, error) {
 
 func (m *member) members() httpapi.Members {
 	by := map[string]*httpapi.Member{}
-	for _, n := range m.peer.FSM().View().Nodes { // in the catalogue, maybe never seen by this node
+	for _, n := range m.peer.FSM().View().Nodes { // the catalogue may list nodes that this node has never seen
 		by[n.ID] = &httpapi.Member{NodeID: n.ID, Name: n.Name, HTTP: n.HTTP, State: string(membership.StateFailed), Role: httpapi.RoleFollower}
 	}
 	for _, g := range m.pool.Members() {
@@ -58,7 +58,7 @@ func (m *member) members() httpapi.Members {
 	return out
 }
 
-// keyNames splits the names of keys as gossip has them.
+// keyNames splits the packed network key ids of a member's gossip metadata.
 func keyNames(packed string) (names []string) {
 	for id := range slices.Chunk([]byte(packed), membership.KeyBytes) {
 		names = append(names, keyring.KeyID(id).String())
@@ -66,8 +66,8 @@ func keyNames(packed string) (names []string) {
 	return names
 }
 
-// raftRoles sets what raft's configuration says, where this node has it. What
-// gossip says is younger nowhere and older often.
+// raftRoles overrides the gossiped roles with raft's configuration, if this node has it. Gossip is
+// never more recent than raft, and is often older.
 func (m *member) raftRoles(by map[string]*httpapi.Member) {
 	st := m.peer.Status()
 	known := inRaft(st.Role)
@@ -100,13 +100,13 @@ func (m *member) raftRoles(by map[string]*httpapi.Member) {
 		if one.Leader {
 			one.Role = httpapi.RoleLeader
 		} else if one.Role == httpapi.RoleLeader {
-			one.Role = httpapi.RoleVoter // it was, when it was heard of last
+			one.Role = httpapi.RoleVoter // a former leader whose gossip metadata is stale
 		}
 	}
 }
 
-// Health implements httpapi.Network: the leader's judgement, or what this node
-// can tell by itself while there is none.
+// Health implements httpapi.Network. It returns the leader's report, or this node's own view if no
+// leader is reachable.
 func (n *Network) Health(ctx context.Context) (httpapi.Health, error) {
 	m, err := n.asMember()
 	if err != nil {
@@ -131,7 +131,8 @@ func (n *Network) Health(ctx context.Context) (httpapi.Health, error) {
 	return out, err
 }
 
-// health is every node as this one sees it, with what raft says of the servers if it leads.
+// health builds a report from this node's view of the members. raft holds the health of the raft
+// servers, which only the leader knows.
 func (m *member) health(raft consensus.Health) httpapi.Health {
 	of := map[string]consensus.ServerHealth{}
 	for _, s := range raft.Servers {

@@ -12,22 +12,22 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-// Table returns who collects for which cluster, as the node knows it now, and a channel that
-// is closed when that changes, or who is absent.
+// Table returns the node's current table, and a channel that is closed when the table or the set of
+// absent collectors changes.
 func (n *Network) Table() (fsm.Table, <-chan struct{}) { return n.tables.get() }
 
-// Replace puts another static table in place.
+// Replace installs a new static table.
 func (n *Network) Replace(t fsm.Table) {
 	t.Index = n.tables.index() + 1
 	n.tables.replace(t)
 }
 
-// Down are the collectors of the nodes that gossip does not reach, and those that are
-// absent. They are asked last, and their pending deliveries wait.
+// Down returns the absent collectors and those whose nodes gossip cannot reach. Uploaders choose
+// them last, and their pending deliveries wait.
 func (n *Network) Down() map[fsm.CollectorID]bool { return n.tables.down() }
 
-// Clusters implements httpapi.Reporter: the table once it is newer than index, or as it is
-// after wait.
+// Clusters implements httpapi.Reporter. It returns the table as soon as the table is newer than
+// index, the set of absent collectors changes, or wait has elapsed.
 func (n *Network) Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error) {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
@@ -47,7 +47,8 @@ func (n *Network) Clusters(ctx context.Context, index uint64, wait time.Duration
 	return out, nil
 }
 
-// alive tells of a collector whether its node is reachable; nil where nobody can.
+// alive returns a function that reports whether a collector's node is reachable. It returns nil
+// unless this node is a member.
 func (n *Network) alive() func(fsm.Collector) bool {
 	if m, _ := n.parts(); m != nil {
 		return m.alive()
@@ -55,8 +56,8 @@ func (n *Network) alive() func(fsm.Collector) bool {
 	return nil
 }
 
-// Status completes what the node says of itself. It returns why the node is not ready as far as
-// its network goes, and what to do about it; "" when that is not known.
+// Status fills in the network fields of st. It returns why the network keeps the node from being
+// ready, and a remedy if one is known.
 func (n *Network) Status(st *httpapi.Status) (why, remedy string) {
 	st.Index, st.NetworkID = n.tables.index(), n.ID()
 	m, c := n.parts()
@@ -83,16 +84,16 @@ func (n *Network) Status(st *httpapi.Status) (why, remedy string) {
 	return why, remedy
 }
 
-// Registration is how a collector of this node stands in the network.
+// Registration is the registration status of a local collector.
 type Registration struct {
 	ID    fsm.CollectorID
 	Spool string
-	Why   string // it is not registered; "" when it is
+	Why   string // why the collector is not registered; "" if it is
 	// Remedy is set when an operator must act: a token is rejected, or a conflict lasts.
 	Remedy string
 }
 
-// Registrations are those of all collectors; none in a static network.
+// Registrations returns the status of all local collectors, or nil in a static network.
 func (n *Network) Registrations() []Registration {
 	var out []Registration
 	for _, r := range n.all() {
@@ -108,14 +109,15 @@ func (n *Network) Registrations() []Registration {
 	return out
 }
 
-// obstacle is why something does not go on; the zero value is none. Safe for concurrent use.
+// obstacle records why an operation cannot proceed. The zero value means no obstacle. Safe for
+// concurrent use.
 type obstacle struct {
 	mu          sync.Mutex
 	why, remedy string
 	conflicting time.Time // since when every attempt has ended in a conflict; zero otherwise
 }
 
-// set notes a reason, "" for none, and the error that it comes from.
+// set records a reason and the error that caused it. An empty reason clears the obstacle.
 func (o *obstacle) set(why string, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -130,21 +132,22 @@ func (o *obstacle) set(why string, err error) {
 	}
 }
 
-// get returns the reason, and what a client node needs that is refused.
+// get returns the reason, and a remedy if a client node's credentials were rejected.
 func (o *obstacle) get() (why, remedy string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.why, o.remedy
 }
 
-// conflict returns the reason, and since when it has been a conflict; the zero time if it is none.
+// conflict returns the reason and the start of the current conflict, or the zero time if there is
+// no conflict.
 func (o *obstacle) conflict() (why string, since time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.why, o.conflicting
 }
 
-// Leaving reports whether a request to leave is under way.
+// Leaving reports whether a call to Leave is in progress.
 func (n *Network) Leaving() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -17,30 +17,30 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
-// tableStore has who collects for which cluster, as far as this node knows, and who of them
-// is down. Safe for concurrent use.
+// tableStore holds the node's current table and tracks which collectors are down. Safe for
+// concurrent use.
 type tableStore struct {
-	path   string // of the file that keeps the table; empty keeps none
+	path   string // file that stores the table; empty for none
 	log    *slog.Logger
-	saving sync.Mutex // held while the file is written: two writers would spoil it; taken before mu
+	saving sync.Mutex // serializes writes of the file; taken before mu
 
 	mu          sync.Mutex
 	table       fsm.Table
 	withheld    fsm.Table                     // a newer table that gapFilter delays
-	unreachable map[string]bool               // nodes, as gossip says; replaced as a whole
-	absent      map[fsm.CollectorID]time.Time // external collectors that missed their heartbeats, by the time of the last; replaced as a whole
+	unreachable map[string]bool               // node ids, from gossip; replaced as a whole
+	absent      map[fsm.CollectorID]time.Time // last heartbeat of each absent external collector; replaced as a whole
 	absents     uint64                        // counts the changes of absent
 	changed     chan struct{}                 // closed and replaced when table or absent changes
-	dirty       chan struct{}                 // capacity 1: the file is behind
+	dirty       chan struct{}                 // capacity 1; signals that the file is out of date
 }
 
-// newTableStore starts from a table, and keeps none on disk.
+// newTableStore returns a store that starts with t and does not save to disk.
 func newTableStore(t fsm.Table) *tableStore {
 	return &tableStore{table: t, changed: make(chan struct{}), dirty: make(chan struct{}, 1)}
 }
 
-// openTableStore starts from the table that an earlier run left in dir. One
-// that can't be read is left out with a warning: the network has it too.
+// openTableStore returns a store that starts with the table saved in dir. An unreadable file is
+// ignored with a warning, because the network will supply the table again.
 func openTableStore(dir string, log *slog.Logger) *tableStore {
 	s := newTableStore(fsm.Table{})
 	s.path, s.log = filepath.Join(dir, datadir.TableFile), log
@@ -58,14 +58,16 @@ func openTableStore(dir string, log *slog.Logger) *tableStore {
 	return s
 }
 
-// get returns the table, and a channel that is closed when it changes, or who is absent.
+// get returns the table, and a channel that is closed when the table or the set of absent
+// collectors changes.
 func (s *tableStore) get() (fsm.Table, <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.table, s.changed
 }
 
-// await waits until the table, or who is absent, is as wanted. It reports whether it is before ctx ends.
+// await calls wanted after every change of the table or the absent collectors, until it returns
+// true. await returns false if ctx ends first.
 func (s *tableStore) await(ctx context.Context, wanted func(fsm.Table) bool) bool {
 	for {
 		table, changed := s.get()
@@ -85,8 +87,8 @@ func (s *tableStore) index() uint64 {
 	return t.Index
 }
 
-// offer takes over a table that is newer than the one at hand, and reports
-// whether it was. Sources may be behind one another, so an older one is nothing new.
+// offer installs t if it is newer than the current table, and reports whether it did. An older
+// table is normal, because one source may lag behind another.
 func (s *tableStore) offer(t fsm.Table) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -97,7 +99,8 @@ func (s *tableStore) offer(t fsm.Table) bool {
 	return true
 }
 
-// withhold notes a table that uploaders must not see yet, and wakes the registrars that wait for it.
+// withhold records a table that uploaders must not see yet, and wakes the registrars that wait for
+// it.
 func (s *tableStore) withhold(t fsm.Table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -117,16 +120,16 @@ func (s *tableStore) newest() fsm.Table {
 	return s.table
 }
 
-// replace takes over a table whatever its index is: that of another network, or
-// of a static file read again.
+// replace installs t regardless of its index. It is used for a legacy server's table and for a
+// reloaded static table.
 func (s *tableStore) replace(t fsm.Table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.setLocked(t)
 }
 
-// forgetIndex keeps the table and takes the next one for newer, whatever its
-// index is. A table that no network of ours counted is like that.
+// forgetIndex keeps the table but resets its index, so that any offered table replaces it. It is
+// used for a table whose index did not come from raft.
 func (s *tableStore) forgetIndex() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -147,23 +150,23 @@ func (s *tableStore) tellLocked() {
 	s.changed = make(chan struct{})
 }
 
-// setUnreachable notes which nodes gossip does not reach.
+// setUnreachable records the nodes that gossip cannot reach.
 func (s *tableStore) setUnreachable(nodes map[string]bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.unreachable = nodes
 }
 
-// absentees returns which external collectors are absent, by the time of their last
-// heartbeat, and a number that grows when that changes. Nobody may change the map.
+// absentees returns the time of the last heartbeat of each absent external collector, and a version
+// that increases with every change. The caller must not modify the map.
 func (s *tableStore) absentees() (absent map[fsm.CollectorID]time.Time, version uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.absent, s.absents
 }
 
-// setAbsent replaces what absentees returns. Each that becomes absent is logged: it
-// is for a person to remove it if it never comes back.
+// setAbsent replaces the set of absent collectors. It logs each newly absent collector, because an
+// operator must remove a collector that never returns.
 func (s *tableStore) setAbsent(absent map[fsm.CollectorID]time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -181,7 +184,7 @@ func (s *tableStore) setAbsent(absent map[fsm.CollectorID]time.Time) {
 	s.tellLocked()
 }
 
-// down are the collectors of nodes that gossip does not reach, and those that are absent.
+// down returns the absent collectors and those whose nodes gossip cannot reach.
 func (s *tableStore) down() map[fsm.CollectorID]bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -199,7 +202,7 @@ func (s *tableStore) down() map[fsm.CollectorID]bool {
 	return down
 }
 
-// takenElsewhere reports whether another collector than ours has an address.
+// takenElsewhere reports whether a collector that is not in ours has the address and port.
 func (s *tableStore) takenElsewhere(address string, port int, ours ...fsm.CollectorID) bool {
 	t, _ := s.get()
 	for _, cl := range t.Clusters {
@@ -212,8 +215,7 @@ func (s *tableStore) takenElsewhere(address string, port int, ours ...fsm.Collec
 	return false
 }
 
-// save writes the table to the file that keeps it. It is durable when save
-// returns nil.
+// save writes the table to its file. A nil error means that the table is durable.
 func (s *tableStore) save() error {
 	if s.path == "" {
 		return nil
@@ -228,12 +230,12 @@ func (s *tableStore) save() error {
 	return datadir.WriteFile(s.path, raw)
 }
 
-// keepPause is how long a table waits that could not be saved.
+// keepPause is the delay before a failed save is retried.
 const keepPause = 10 * time.Second
 
-// keepLoop saves every table that is there for more than a moment, until stop
-// is closed, and then the last one. A table that cannot be saved costs nothing
-// now: it is said once, and tried again.
+// keepLoop saves the table after changes, coalescing rapid ones. When stop is closed, it saves any
+// unsaved table and returns. A failure does not affect the running node, so keepLoop logs it once
+// and retries.
 func (s *tableStore) keepLoop(stop <-chan struct{}) {
 	failing := false
 	for stopped := false; !stopped; {
@@ -258,7 +260,7 @@ func (s *tableStore) keepLoop(stop <-chan struct{}) {
 	}
 }
 
-// signal leaves a signal unless one is waiting already.
+// signal sends on c without blocking.
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:

@@ -12,7 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
-// IsRevoked reports whether the network refuses a token, as far as this node knows.
+// IsRevoked reports whether the local table lists a token as revoked.
 func (n *Network) IsRevoked(id string) bool { return n.tables.isRevoked(id) }
 
 func (s *tableStore) isRevoked(id string) bool {
@@ -21,8 +21,8 @@ func (s *tableStore) isRevoked(id string) bool {
 	return found
 }
 
-// TokenScopes returns the recorded scopes of a token. It returns nil if there is no record, and
-// on a node that raft does not reach.
+// TokenScopes returns the recorded scopes of a token. It returns nil if there is no record or this
+// node is outside raft.
 func (n *Network) TokenScopes(id string) []string {
 	if m, _ := n.parts(); m != nil {
 		for _, t := range m.peer.FSM().View().Tokens {
@@ -34,17 +34,17 @@ func (n *Network) TokenScopes(id string) []string {
 	return nil
 }
 
-// PutToken has the network keep the record of a token. ErrOutdated while some node would not
-// understand it.
+// PutToken stores the record of a token in the replicated state. It returns ErrOutdated while a
+// member is too old to understand the command.
 func (n *Network) PutToken(ctx context.Context, t httpapi.Token) error {
 	record := fsm.Token{ID: t.ID, Scopes: t.Scopes, MadeMS: t.Made.UnixMilli(), ExpiresMS: t.Expires.UnixMilli(), By: t.By}
-	if err := record.Check(time.Now()); err != nil { // nothing that changes nothing goes into the log
+	if err := record.Check(time.Now()); err != nil { // keep commands that would have no effect out of the log
 		return apiError(err)
 	}
 	return n.writeToken(ctx, fsm.TokenPut{Token: record}, func(ctx context.Context, c *httpapi.Client) error { return c.PutToken(ctx, t) })
 }
 
-// RevokeToken has all nodes refuse a token.
+// RevokeToken makes all nodes reject a token.
 func (n *Network) RevokeToken(ctx context.Context, id string) error {
 	all, err := n.Tokens(ctx)
 	if err != nil {
@@ -67,8 +67,9 @@ func (n *Network) writeToken(ctx context.Context, body fsm.Body, call func(conte
 	return err
 }
 
-// shownToken is the id of the token that a collector is registered with; "" where its record is not
-// known to be everywhere, or a node may not understand it: the collector matters more.
+// shownToken returns the id of the token to record with a collector. It returns "" if the token's
+// record may be missing or a member may be too old for the field, because the registration matters
+// more than the token id.
 func (n *Network) shownToken(ctx context.Context, reg httpapi.Registration) string {
 	id := reg.Token
 	if !httpapi.Forwarded(ctx) {
@@ -82,7 +83,8 @@ func (n *Network) shownToken(ctx context.Context, reg httpapi.Registration) stri
 	return id
 }
 
-// ledByOld is ErrOutdated while the leader is below a level, and so could not say that itself.
+// ledByOld returns ErrOutdated if the leader's command level is below level. Such a leader cannot
+// report that error itself.
 func (m *member) ledByOld(level int) error {
 	leader, ok := m.leader()
 	if !ok || leader.Level >= level {
@@ -95,7 +97,7 @@ func (m *member) ledByOld(level int) error {
 	return fmt.Errorf("%w: first upgrade %s", httpapi.ErrOutdated, strings.Join(names, ", "))
 }
 
-// Tokens lists the records of the tokens, as the leader has them.
+// Tokens returns the leader's token records.
 func (n *Network) Tokens(ctx context.Context) (out httpapi.TokenList, err error) {
 	m, err := n.asMember()
 	if err == nil {
