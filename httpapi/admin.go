@@ -14,75 +14,71 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Node is what the admin API asks of a node, beside its part in a network.
+// Node is the interface that the admin API needs from a node, apart from [Network].
 type Node interface {
 	Reporter
 	Queues
 	DeadLetters
 	Pauses
-	// ReloadFile reads the configuration of the node again and takes it over. It answers within
-	// half a minute: ErrUnavailable when that goes on.
+	// ReloadFile rereads the node's configuration and applies it. It returns within half a minute,
+	// with ErrUnavailable if the reload is still in progress.
 	ReloadFile(ctx context.Context) (Reloaded, error)
 }
 
-// Reporter tells what is true about a node now. All methods may be called at
-// the same time and must not wait for a disk or a peer, save Clusters.
+// Reporter reports the current state of a node. Its methods must be safe for concurrent use and,
+// except for Clusters, must not wait for a disk or a peer.
 type Reporter interface {
 	Status() Status
 	Spools() Spools
-	// Blocked says in words why the node does not take files in or send them on, which
-	// needs no leader; empty when it does both.
+	// Blocked explains why the node cannot receive or send files, regardless of whether there is a
+	// leader. It returns "" if the node can do both.
 	Blocked() string
-	// Clusters returns the table. While its index is not above index it waits
-	// for a change, for at most wait and until ctx ends, and then returns the
-	// table as it is. An error becomes a problem document.
+	// Clusters returns the table once its index exceeds index. If wait expires or ctx ends first,
+	// it returns the current table. An error becomes a problem document.
 	Clusters(ctx context.Context, index uint64, wait time.Duration) (Clusters, error)
-	// NetworkNumbers is false when there is nothing to tell: in a static network,
-	// while the node starts or stops, and at a client node whose server does not say.
+	// NetworkNumbers reports false if no numbers are available: in a static network, while the node
+	// starts or stops, and at a client node whose server does not provide them.
 	NetworkNumbers() (NetworkNumbers, bool)
 }
 
-// AdminConfig is what the admin API serves.
+// AdminConfig configures the admin API.
 type AdminConfig struct {
 	Node Node
-	// Network is the node's part in a network that agrees; nil in a static one.
+	// Network is the node's part in a consensus network. It is nil in a static network.
 	Network Network
-	// Overview looks at all nodes; nil serves nothing of it.
+	// Overview queries all nodes. Nil disables the requests that need it.
 	Overview Overview
-	// Page serves / and what is below /page/, for people; nil serves nothing there.
+	// Page serves the web page at / and below /page/. Nil disables the page.
 	Page http.Handler
-	// Tokens are those of the node's network; nil serves nothing about them.
+	// Tokens manages the network's tokens. Nil disables the token routes.
 	Tokens Tokens
-	// Registry is what /metrics shows; nil shows nothing. With a Network the API
-	// adds relay_network_blocked_polls to it.
+	// Registry holds the metrics for /metrics; nil means an empty registry. If Network is set, the
+	// API adds relay_network_blocked_polls to it.
 	Registry *prometheus.Registry
-	// Hosts are the names, without port, by which clients may call this node
-	// beside IP addresses and localhost. See [NewAdmin].
+	// Hosts are the host names, without ports, that clients may use in addition to IP addresses and
+	// localhost. See [NewAdmin].
 	Hosts []string
-	// Authorize decides who may do what; nil lets everybody.
+	// Authorize checks the rights of each request. Nil allows everything.
 	Authorize Authorize
-	// Certify makes the credentials of the client node that has a public key, for JSON. The context
-	// is that of its request. Nil where there is no network key.
+	// Certify issues credentials for a client node's public key. The result is encoded as JSON, and
+	// ctx is the request's context. Certify is nil if there is no network key.
 	Certify func(ctx context.Context, key []byte) (any, error)
 	// Logger gets a line for every request that changes something; nil discards.
 	Logger *slog.Logger
 }
 
-// NewAdmin returns the handler of the admin API and of the original's endpoints.
-// Without a cfg.Network, what only a network that agrees can do is answered 501 with
-// the code static-network.
+// NewAdmin returns the handler for the admin API and the legacy endpoints of bucket-relay for
+// Node.js. If cfg.Network is nil, routes that need a consensus network respond 501 with the code
+// static-network.
 //
-// A request in plain is refused with 403 when its Host is neither an IP address, nor
-// localhost, nor one of cfg.Hosts: otherwise a web page could reach a node on
-// loopback by a name that it makes resolve to 127.0.0.1 (etcd CVE-2018-1099).
-// /healthz and /readyz answer whatever the Host is.
-// Requests of browsers from other sites that would change something are
-// refused too. GET changes nothing, save /register and /remove, which are
-// refused to every page. Answers are never cached.
+// An unencrypted request is rejected with 403 unless its Host is an IP address, localhost or one of
+// cfg.Hosts. Otherwise a web page could reach a node on loopback through DNS rebinding (etcd
+// CVE-2018-1099). /healthz and /readyz accept any Host. Cross-origin browser requests that change
+// state are rejected too. GET changes nothing, except for /register and /remove, which reject all
+// requests from web pages. Responses are never cached.
 //
-// The handler is safe for concurrent use. A waiting GET /v1/clusters ends with
-// its request's context, so a server that shuts down should cancel its base
-// context first.
+// The handler is safe for concurrent use. A waiting GET /v1/clusters ends with its request's
+// context, so a server that shuts down should cancel its base context first.
 func NewAdmin(cfg AdminConfig) http.Handler {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -109,14 +105,14 @@ type admin struct {
 	cfg     AdminConfig
 	ourHost func(host string) bool
 	origin  *http.CrossOriginProtection
-	polls   atomic.Int64 // requests that wait for a change of the table
-	shared  sharedTable  // what they are answered
+	polls   atomic.Int64 // number of waiting long polls
+	shared  sharedTable  // their shared response
 
-	tokenWarned atomic.Int64 // when the log was told of a refused token last, in Unix nanoseconds
+	tokenWarned atomic.Int64 // time of the last warning about a rejected token, in Unix nanoseconds
 }
 
-// answer serves a request by its route, or words what is in its way. What went wrong
-// on our side goes to the log with the request id that the client is told.
+// answer serves a request on its route, or writes an error response. Server errors are logged with
+// the request ID that the client receives.
 func (a *admin) answer(w http.ResponseWriter, r *http.Request, to route) {
 	r, err := a.admit(w, r, to.right)
 	if err == nil {
@@ -139,10 +135,10 @@ func (a *admin) answer(w http.ResponseWriter, r *http.Request, to route) {
 	}
 }
 
-// admit decides whether a request may go on, and bounds what it may send.
+// admit checks the host, origin and rights of a request, and limits its body.
 func (a *admin) admit(w http.ResponseWriter, r *http.Request, right Right) (*http.Request, error) {
-	// Load balancers and orchestrators call a node by names of their own. Over TLS it is the certificate
-	// that no page can have for a name of its own.
+	// Routes without a right skip the Host check, because load balancers and orchestrators use
+	// their own names for a node. Over TLS, the certificate already prevents DNS rebinding.
 	if right != RightNone && r.TLS == nil && !a.ourHost(r.Host) {
 		return r, refusal(ErrForbiddenHost,
 			"this node does not answer to the name %q; add it to http_names in the node's configuration, or use an IP address", bareHost(r.Host))
@@ -162,7 +158,7 @@ func (a *admin) admit(w http.ResponseWriter, r *http.Request, right Right) (*htt
 	return r, a.cfg.Authorize.Check(r, right, r.PathValue("name"))
 }
 
-// reload answers what became of a configuration.
+// reload reloads the configuration and responds with the result.
 func (a *admin) reload(w http.ResponseWriter, r *http.Request) error {
 	done, err := a.cfg.Node.ReloadFile(r.Context())
 	if err != nil {
@@ -172,16 +168,15 @@ func (a *admin) reload(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, done)
 }
 
-// expected reports whether the log needs no line for a request that failed: nobody
-// waits for the answer any more, as when the node stops, or there is no leader, which
-// the node tells by itself and each request would repeat.
+// expected reports whether a failed request need not be logged. That is the case if the request was
+// canceled, as during shutdown, or if there is no leader, which the node already logs.
 func expected(r *http.Request, err error) bool {
 	leaderless := errors.Is(err, ErrNoLeader) || errors.Is(err, ErrNoQuorum) || errors.Is(err, ErrNotInNetwork)
 	return r.Context().Err() != nil || leaderless && !errors.Is(err, ErrNoNode)
 }
 
-// allowHosts returns whether a Host header names this node: an IP address,
-// localhost or one of names, with or without a port, in any case of letters.
+// allowHosts returns a function that reports whether a Host header is an IP address, localhost or
+// one of names. The port and letter case are ignored.
 func allowHosts(names []string) func(host string) bool {
 	known := map[string]bool{"localhost": true}
 	for _, name := range names {
@@ -196,7 +191,7 @@ func allowHosts(names []string) func(host string) bool {
 	}
 }
 
-// bareHost strips port, brackets and a trailing dot, and lowers the letters.
+// bareHost strips the port, brackets and a trailing dot from host, and converts it to lower case.
 func bareHost(host string) string {
 	if name, port, err := net.SplitHostPort(host); err == nil && strings.Trim(port, "0123456789") == "" {
 		host = name

@@ -2,7 +2,7 @@ package httpapi
 
 import "net/http"
 
-// inNetwork makes an endpoint that only a network that agrees has.
+// inNetwork wraps an endpoint that exists only in a consensus network.
 func (a *admin) inNetwork(f func(n Network, w http.ResponseWriter, r *http.Request) error) apiFunc {
 	if a.cfg.Network == nil {
 		return staticNetwork
@@ -32,7 +32,8 @@ func health(n Network, w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, h)
 }
 
-// changed answers a change that was made, and notes it. A change of the table has its index.
+// changed logs a completed change and responds 204. For a change to the table, the response
+// includes the new index.
 func (a *admin) changed(w http.ResponseWriter, r *http.Request, what, name string) error {
 	a.cfg.Logger.Info("network changed by request", "change", what, "name", name, "peer", r.RemoteAddr)
 	setNotedIndex(w, r)
@@ -84,7 +85,7 @@ func (a *admin) putCollector(n Network, w http.ResponseWriter, r *http.Request) 
 	}
 	reg := body.Registration
 	if reg.External && reg.Heartbeat == "" {
-		reg.Heartbeat = maxHeartbeat.String() // for the network: none is promised
+		reg.Heartbeat = maxHeartbeat.String() // the caller promises no heartbeat
 	}
 	if err := reg.check(); err != nil {
 		return err
@@ -110,7 +111,7 @@ func (a *admin) deleteCollector(n Network, w http.ResponseWriter, r *http.Reques
 	return a.changed(w, r, "collector removed", r.PathValue("id"))
 }
 
-// drain has a collector get nothing new; with ?undo it gets files again.
+// drain stops new files from being assigned to a collector. With ?undo it ends the drain.
 func (a *admin) drain(n Network, w http.ResponseWriter, r *http.Request) error {
 	q, err := query(r)
 	if err != nil {
@@ -165,7 +166,7 @@ func probe(n Network, w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, answer)
 }
 
-// staticNetwork answers what only a network that agrees can do.
+// staticNetwork rejects a request that needs a consensus network.
 func staticNetwork(http.ResponseWriter, *http.Request) error {
 	return refusal(ErrStaticNetwork,
 		"this node is in a static network: its clusters are read from a file, there are no members to ask and "+

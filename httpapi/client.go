@@ -18,51 +18,49 @@ import (
 
 const (
 	clientDial   = 3 * time.Second
-	clientAnswer = 30 * time.Second // beyond what the request itself asks to wait
-	// clientExpect is how long a snapshot is held back for the go-ahead of a node,
-	// which may have to look for its leader first.
+	clientAnswer = 30 * time.Second // in addition to any wait that the request specifies
+	// clientExpect is how long a snapshot upload waits for 100 Continue. The node may have to find
+	// its leader first.
 	clientExpect = 10 * time.Second
-	// clientWork is how much longer a change of many files may take: about a million
-	// renames on a slow disk.
+	// clientWork is the additional timeout for a bulk change. It allows about a million renames on
+	// a slow disk.
 	clientWork = time.Hour
-	// maxClientAnswer bounds what a node may answer; a table of 100,000
-	// collectors takes a fifth of it.
+	// maxClientAnswer limits the size of a response in bytes. A table of 100,000 collectors takes a
+	// fifth of it.
 	maxClientAnswer = 64 << 20
 )
 
-// ErrNoNode is returned when nobody answers at the address of a [Client]: the
-// node is not running, or listens elsewhere.
+// ErrNoNode is returned when a [Client] gets no response from its address. The node is not running,
+// or listens on another address.
 var ErrNoNode = errors.New("no node answers")
 
-// errEmpty500 is how the original's network server refuses everything, also a
-// path that it does not know. A node of ours always says why.
+// errEmpty500 stands for an empty 500, which the Node.js network server sends for every error,
+// including an unknown path. A Go node always gives a reason.
 var errEmpty500 = fmt.Errorf("%w: 500 without a word", ErrForeign)
 
-// Client speaks the admin API to one node. Every method may be called at any
-// time from any goroutine, waits for the answer, and ends with its context.
+// Client calls the admin API of one node. Its methods are safe for concurrent use and block until
+// the response arrives or the context ends.
 //
-// Errors: a refusal is a *[Problem], whose sentinel errors.Is finds
-// (ErrNotFound, ErrStaticNetwork, …), and which tells what was not done; an
-// address where nobody answers is ErrNoNode; an answer that is not of this API is
-// ErrForeign, or a *Problem of the code "http". Whether a change was made is not
-// known after ErrNoNode, ErrNoLeader, ErrNoQuorum, or a context that ended in the
-// middle: what a request asks for may be asked for again.
+// Errors: a rejected request returns a *[Problem], which errors.Is matches with its sentinel
+// (ErrNotFound, ErrStaticNetwork, …). No response is ErrNoNode. A response that does not come from
+// this API is ErrForeign, or a *Problem with the code "http". After ErrNoNode, ErrNoLeader,
+// ErrNoQuorum or a context that ended during the call, the change may or may not have been made.
+// The request may be retried.
 type Client struct {
-	base   string // scheme and host, no slash at the end
+	base   string // scheme and host, without a trailing slash
 	http   *http.Client
 	access Access
 }
 
-// DefaultPort is that of a node's admin API unless it is configured otherwise.
+// DefaultPort is the default port of a node's admin API.
 const DefaultPort = "10088"
 
-// NewClient returns a client of the node at addr, which is host:port, a host alone,
-// for DefaultPort, or a URL, http://host:port, whose default port is 80 as
-// everywhere. It connects to nothing yet.
+// NewClient returns a client for the node at addr, without connecting. addr is host:port, a bare
+// host, which implies DefaultPort, or a URL such as http://host:port, whose default port is 80.
 func NewClient(addr string) (*Client, error) { return NewClientWith(Access{}, addr) }
 
-// NewClientWith is NewClient for a node that may be closed to strangers. With access.Secure an
-// address without a scheme is one of https.
+// NewClientWith is like NewClient, for a node that may require authentication. If access.Secure is
+// set, an address without a scheme uses https.
 func NewClientWith(access Access, addr string) (*Client, error) {
 	if !strings.Contains(addr, "://") {
 		scheme := "http://"
@@ -79,14 +77,14 @@ func NewClientWith(access Access, addr string) (*Client, error) {
 		return nil, fmt.Errorf("address of the node: %q: want http://host:port", addr)
 	}
 	transport := NewTransport(DialConfig{Timeout: clientDial, Stall: clientAnswer, MaxIdle: 8, Expect: clientExpect, Access: access})
-	transport.DisableCompression = false // a table packs well
+	transport.DisableCompression = false // tables compress well
 	return &Client{u.Scheme + "://" + u.Host, &http.Client{
 		Transport:     transport,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}, access}, nil
 }
 
-// withPort completes a host without a port; an IPv6 address needs no brackets then.
+// withPort adds DefaultPort to a host without a port. A bare IPv6 address needs no brackets.
 func withPort(addr string) string {
 	if _, err := netip.ParseAddr(strings.Trim(addr, "[]")); err == nil {
 		return net.JoinHostPort(strings.Trim(addr, "[]"), DefaultPort)
@@ -97,40 +95,40 @@ func withPort(addr string) string {
 	return net.JoinHostPort(addr, DefaultPort)
 }
 
-// Addr returns the address that the client speaks to, as http://host:port.
+// Addr returns the node's address in the form scheme://host:port.
 func (c *Client) Addr() string { return c.base }
 
 // Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// Status tells who the node is.
+// Status returns the node's identity and state.
 func (c *Client) Status(ctx context.Context) (Status, error) {
 	return get[Status](ctx, c, "/v1/status")
 }
 
-// Reload has the node read its configuration again. A configuration with mistakes is a *[Problem]
-// that has them, and changes nothing.
+// Reload makes the node reread its configuration. An invalid configuration changes nothing and
+// returns a *[Problem] that lists the mistakes.
 func (c *Client) Reload(ctx context.Context) (Reloaded, error) {
 	var out Reloaded
 	return out, c.call(ctx, http.MethodPost, "/v1/reload", nil, &out, 0)
 }
 
-// Spools tells what lies in the node's outboxes and inboxes.
+// Spools returns the state of the node's outboxes and inboxes.
 func (c *Client) Spools(ctx context.Context) (Spools, error) {
 	return get[Spools](ctx, c, "/v1/spools")
 }
 
-// Clusters returns the table as the node knows it, at once when wait is 0, otherwise
-// when its index is above index or wait (at most [MaxWait], and a sixteenth more)
-// has passed.
+// Clusters returns the node's copy of the table. If wait is 0, it returns immediately. Otherwise it
+// returns when the table's index exceeds index or wait has passed. The node caps wait at [MaxWait]
+// and adds up to a sixteenth as jitter.
 //
-// A table with an index below the one asked for comes after 2 s: the node is
-// behind whoever told that index, or the table was set back, by a recovery or
-// another network at this address. Whoever follows a table keeps the newer one
-// and asks elsewhere; once it is sure of the set-back it takes what it gets, and
-// asks with that index from then on.
+// If the node's index is below the requested one, the node responds after 2 s. Either the node is
+// behind, or the table was rolled back by a recovery or by another network at this address. The
+// caller should keep the newer table and ask another node. Once it has confirmed a rollback, it
+// should accept the older table and continue from that index.
 //
-// ErrBusy when too many wait there already: ask another node, or again later.
+// Clusters returns ErrBusy if too many requests are already waiting. Ask another node or retry
+// later.
 func (c *Client) Clusters(ctx context.Context, index uint64, wait time.Duration) (Clusters, error) {
 	path := "/v1/clusters"
 	if wait > 0 {
@@ -140,31 +138,31 @@ func (c *Client) Clusters(ctx context.Context, index uint64, wait time.Duration)
 	return out, c.call(ctx, http.MethodGet, path, nil, &out, wait)
 }
 
-// Cluster returns one cluster. ErrNotFound when there is none of that name.
+// Cluster returns the named cluster, or ErrNotFound.
 func (c *Client) Cluster(ctx context.Context, name string) (Cluster, error) {
 	return get[Cluster](ctx, c, "/v1/clusters/"+url.PathEscape(name))
 }
 
-// get asks for one document.
+// get fetches one JSON document.
 func get[T any](ctx context.Context, c *Client, path string) (T, error) {
 	var out T
 	err := c.call(ctx, http.MethodGet, path, nil, &out, 0)
 	return out, err
 }
 
-// post asks for a change of many files.
+// post requests a bulk change, with the longer timeout clientWork.
 func post[T any](ctx context.Context, c *Client, path string, in any) (T, error) {
 	var out T
 	err := c.call(ctx, http.MethodPost, path, in, &out, clientWork)
 	return out, err
 }
 
-// change sends in, if it is not nil, and expects no document back.
+// change sends a request with the optional body in, and ignores the body of a successful response.
 func (c *Client) change(ctx context.Context, method, path string, in any) error {
 	return c.call(ctx, method, path, in, nil, 0)
 }
 
-// call sends one request and decodes a 2xx answer into out, unless that is nil.
+// call sends one request and decodes a 2xx response into out, unless out is nil.
 func (c *Client) call(ctx context.Context, method, path string, in, out any, wait time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, wait+clientAnswer)
 	defer cancel()
@@ -204,8 +202,7 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any, wai
 	return nil
 }
 
-// do sends one request, with a body of the given type, if any. The caller closes
-// the answer's body.
+// do sends one request with an optional body of type typ. The caller closes the response body.
 func (c *Client) do(ctx context.Context, method, path string, body io.Reader, typ string) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, c.base+path, body)
 	if err != nil {
@@ -214,7 +211,7 @@ func (c *Client) do(ctx context.Context, method, path string, body io.Reader, ty
 	switch {
 	case body != nil && typ == typeSnapshot:
 		req.Header.Set("Content-Type", typ)
-		req.Header.Set("Expect", "100-continue") // a refusal then costs no body
+		req.Header.Set("Expect", "100-continue") // avoids sending the body of a rejected request
 	case body != nil:
 		req.Header.Set("Content-Type", typ)
 	}
@@ -234,10 +231,10 @@ func (c *Client) do(ctx context.Context, method, path string, body io.Reader, ty
 	return resp, nil
 }
 
-// errAnswerSize is returned for an answer beyond the bound.
+// errAnswerSize is returned when a response exceeds its size limit.
 var errAnswerSize = errors.New("the answer is too large")
 
-// copyBounded copies all of r, which is errAnswerSize beyond limit bytes.
+// copyBounded copies r to w. It returns errAnswerSize if r has more than limit bytes.
 func copyBounded(w io.Writer, r io.Reader, limit int64) error {
 	n, err := io.Copy(w, io.LimitReader(r, limit+1))
 	if err == nil && n > limit {

@@ -15,38 +15,37 @@ import (
 
 var _ DeadLetters = (*Client)(nil)
 
-// Dead lists the first of the files that were set aside. ListDead lists all.
+// Dead returns the first page of dead letters. Use ListDead to page through all of them.
 func (c *Client) Dead(ctx context.Context) (DeadList, error) {
 	return get[DeadList](ctx, c, "/v1/dead")
 }
 
-// RetryDead puts a file that was set aside back on its way. When it returns nil
-// that is durable. ErrNotFound when there is no such file.
+// RetryDead requeues a dead letter. A nil error means that the change is durable. It returns
+// ErrNotFound if there is no such dead letter.
 func (c *Client) RetryDead(ctx context.Context, id string) error {
 	return c.change(ctx, http.MethodPost, "/v1/dead/"+url.PathEscape(id)+"/retry", nil)
 }
 
-// RemoveDead removes a file that was set aside, for good.
+// RemoveDead permanently deletes a dead letter.
 func (c *Client) RemoveDead(ctx context.Context, id string) error {
 	return c.change(ctx, http.MethodDelete, "/v1/dead/"+url.PathEscape(id), nil)
 }
 
-// ListDead returns a page of the files that were set aside and match f: up to limit
-// (at most [MaxDeadPage]) after the one with the id after. With limit 0 it only
-// counts them. IDs are not for lists. An older node lists no more than its first
-// thousand, and More says that there are others.
+// ListDead returns up to limit dead letters (at most [MaxDeadPage]) that match f and follow the id
+// after. With limit 0 it only counts them. f.IDs must be nil. An older node lists only its first
+// thousand dead letters, and sets More if there are others.
 func (c *Client) ListDead(ctx context.Context, f DeadFilter, after string, limit int) (DeadList, error) {
 	if f.IDs != nil {
 		return DeadList{}, refusal(ErrInvalid, "a list has no filter by ids")
 	}
 	list, err := get[DeadList](ctx, c, "/v1/dead?"+deadValues(f, after, limit).Encode())
-	if err == nil && list.Time.IsZero() { // an older node knows no filter, and does not say so
+	if err == nil && list.Time.IsZero() { // an older node silently ignores the filter
 		return f.page(list, after, limit), nil
 	}
 	return list, err
 }
 
-// deadValues is the way back of deadQuery.
+// deadValues is the inverse of deadQuery.
 func deadValues(f DeadFilter, after string, limit int) url.Values {
 	q := url.Values{"limit": {strconv.Itoa(limit)}}
 	for key, value := range map[string]string{
@@ -62,8 +61,8 @@ func deadValues(f DeadFilter, after string, limit int) url.Values {
 	return q
 }
 
-// RetryDeadAll puts all files that match f back on their way, in one request. With
-// an older node it takes one for each file.
+// RetryDeadAll requeues all dead letters that match f. It sends one request, or one per file to an
+// older node.
 func (c *Client) RetryDeadAll(ctx context.Context, f DeadFilter) (DeadChanged, error) {
 	done, err := post[DeadChanged](ctx, c, "/v1/dead/retry", f)
 	if olderNode(err) {
@@ -72,8 +71,8 @@ func (c *Client) RetryDeadAll(ctx context.Context, f DeadFilter) (DeadChanged, e
 	return done, err
 }
 
-// RemoveDeadAll removes all files that match f for good, in one request. With an
-// older node it takes one for each file.
+// RemoveDeadAll permanently deletes all dead letters that match f. It sends one request, or one per
+// file to an older node.
 func (c *Client) RemoveDeadAll(ctx context.Context, f DeadFilter) (DeadChanged, error) {
 	done, err := post[DeadChanged](ctx, c, "/v1/dead/remove", f)
 	if olderNode(err) {
@@ -82,7 +81,7 @@ func (c *Client) RemoveDeadAll(ctx context.Context, f DeadFilter) (DeadChanged, 
 	return done, err
 }
 
-// changeOneByOne is how an older node changes many files.
+// changeOneByOne emulates a bulk change for an older node.
 func (c *Client) changeOneByOne(ctx context.Context, f DeadFilter, change func(context.Context, string) error) (DeadChanged, error) {
 	var out DeadChanged
 	ids := f.IDs
@@ -103,7 +102,7 @@ func (c *Client) changeOneByOne(ctx context.Context, f DeadFilter, change func(c
 			out.Done(id)
 		case ctx.Err() != nil, errors.Is(err, ErrNoNode):
 			return out, err
-		case f.IDs == nil && errors.Is(err, ErrNotFound): // somebody else was faster
+		case f.IDs == nil && errors.Is(err, ErrNotFound): // another caller handled it first
 		default:
 			out.Fail(id, err)
 		}
@@ -111,11 +110,11 @@ func (c *Client) changeOneByOne(ctx context.Context, f DeadFilter, change func(c
 	return out, nil
 }
 
-// olderNode reports whether a node does not know the route of a change. One that
-// has /v1/dead/{id} takes the last word of ours for an id, and answers 405.
+// olderNode reports whether err means that the node has no route for bulk changes. A node that has
+// /v1/dead/{id} takes the last path segment for an id and responds 405.
 func olderNode(err error) bool { return errors.Is(err, ErrNotFound) || errors.Is(err, ErrMethod) }
 
-// page is what a newer node would list, cut out of the list of an older one.
+// page filters and paginates the list of an older node, as a newer node would.
 func (f DeadFilter) page(all DeadList, after string, limit int) DeadList {
 	out := DeadList{Dead: []DeadFile{}, More: all.More}
 	matches := f.Matcher()

@@ -12,91 +12,89 @@ import (
 	"time"
 )
 
-// DeadList is the answer of GET /v1/dead: a page of the files set aside, by
-// outbox, the oldest claim first.
+// DeadList is the response to GET /v1/dead: a page of dead letters, ordered by outbox and then by
+// claim, oldest first.
 type DeadList struct {
 	Dead []DeadFile `json:"dead"`
-	// More says that there are others: on the next page, or without Next beyond what
-	// the node can list.
+	// More reports that there are more dead letters. They are on the next page or, if Next is
+	// empty, beyond what the node can list.
 	More bool `json:"more,omitempty"`
-	// Next asks for the next page, as the parameter after.
+	// Next is the value of the parameter after that requests the next page.
 	Next string `json:"next,omitempty"`
-	// Total counts all that match, whatever the page; on the first page only, since
-	// the others would have to read everything again.
+	// Total counts all matching dead letters. Only the first page has it, because later pages would
+	// have to read everything again.
 	Total int `json:"total,omitempty"`
-	// Time is when the node began to look, by its own clock: a change with it as
-	// Before touches nothing that came later. The handler sets it; older nodes don't.
+	// Time is when the listing began, by the node's clock. A change that uses it as Before does not
+	// affect later dead letters. The handler sets it; older nodes omit it.
 	Time time.Time `json:"time,omitzero"`
 }
 
-// DeadFile is one file set aside and why. Its id names it in the requests that
-// retry or remove it.
+// DeadFile describes one dead letter and its cause. Requests to retry or remove it use its ID.
 type DeadFile struct {
 	ID        string    `json:"id"`
 	Spool     string    `json:"spool"` // name of the outbox, or of the inbox whose command failed
 	Name      string    `json:"name"`
 	Size      int64     `json:"size"`
 	Code      string    `json:"code"`   // stable, kebab-case
-	Reason    string    `json:"reason"` // in words
+	Reason    string    `json:"reason"` // human-readable
 	Collector string    `json:"collector,omitempty"`
 	Cluster   string    `json:"cluster,omitempty"`
-	Delivered []string  `json:"delivered,omitempty"` // collectors that have it
-	Owed      []string  `json:"owed,omitempty"`      // collectors that do not
+	Delivered []string  `json:"delivered,omitempty"` // collectors that have the file
+	Owed      []string  `json:"owed,omitempty"`      // collectors that still lack it
 	Attempts  int       `json:"attempts,omitempty"`
 	At        time.Time `json:"at"` // UTC
-	// Output is the end of what a command printed that could not handle the file, up to 1000 bytes.
+	// Output is the last 1000 bytes, at most, that the failed command printed.
 	Output string `json:"output,omitempty"`
 }
 
-// DeadFilter picks among the files that were set aside: those to which all that
-// is set applies. The zero value picks every one.
+// DeadFilter selects the dead letters that match all fields that are set. The zero value selects
+// all dead letters.
 type DeadFilter struct {
 	Spool     string `json:"spool,omitempty"` // name of the outbox or inbox
 	Collector string `json:"collector,omitempty"`
 	Cluster   string `json:"cluster,omitempty"`
 	Code      string `json:"code,omitempty"`
-	Name      string `json:"name,omitempty"` // a pattern, as of path.Match
-	// IDs picks these alone, and none when it is empty but not nil. It stands by
-	// itself. Before adds nothing to it: a file that is set aside again has a new id.
+	Name      string `json:"name,omitempty"` // a path.Match pattern
+	// IDs selects exactly these dead letters, and none if it is empty but not nil. It cannot be
+	// combined with the fields above. Before is ignored, because a file gets a new id when it
+	// becomes a dead letter again.
 	IDs []string `json:"ids,omitzero"`
-	// Before picks what was set aside before that time. Zero is no bound.
+	// Before selects files that became dead letters before that time. Zero means no limit.
 	Before time.Time `json:"before,omitzero"`
 }
 
-// DeadLetters are the files that a node has set aside.
+// DeadLetters lists, retries and removes the dead letters of a node.
 //
-// The time of each method grows with the number of files set aside, not with its
-// square. Filters are valid. Those that change something take as long as they
-// need, go on after a file that fails, and are durable when they return; when
-// their context ends they stop between two files and return its error. They name
-// every file that they touched or that failed. An id that is not there has failed; a
-// file that somebody else was faster with has not.
+// Each method's running time must be subquadratic in the number of dead letters. The caller
+// validates the filters. RetryDeadAll and RemoveDeadAll have no timeout, continue after a file
+// fails, and make their changes durable before they return. When the context ends, they stop
+// between two files and return its error. They report every file that was changed or failed. An
+// unknown id counts as a failure; a file that another caller handled first does not.
 type DeadLetters interface {
-	// ListDead returns up to limit files after the one with the id after, in the
-	// order of their ids: by outbox, the oldest claim first. With limit 0 it only
-	// counts. That file need not be there any more.
+	// ListDead returns up to limit dead letters that follow the id after, which need not exist any
+	// more. They are in id order: by outbox and then by claim, oldest first. With limit 0 it only
+	// counts.
 	ListDead(ctx context.Context, f DeadFilter, after string, limit int) (DeadList, error)
 	RetryDeadAll(ctx context.Context, f DeadFilter) (DeadChanged, error)
 	RemoveDeadAll(ctx context.Context, f DeadFilter) (DeadChanged, error)
 }
 
-// MaxDeadIDs bounds how many ids a [DeadChanged] carries, whatever became of the
-// files. Were all of them failures, the answer would have 60 MB, which a [Client] reads.
+// MaxDeadIDs limits the ids in a [DeadChanged], successes and failures combined. If all were
+// failures, the response would be 60 MB, which a [Client] still accepts.
 const MaxDeadIDs = 200_000
 
-// DeadChanged says what became of many files that were to be retried or removed.
-// Count them with Done and Fail.
+// DeadChanged is the result of a bulk retry or removal. Use Done and Fail to fill it in.
 type DeadChanged struct {
 	Files int `json:"files"` // retried or removed
-	// IDs are those that these files had while they were set aside.
+	// IDs are the ids that these files had as dead letters.
 	IDs    []string `json:"ids,omitempty"`
-	Failed int      `json:"failed,omitempty"` // are still set aside, or never were
-	// Errors says for each id that failed why, in words.
+	Failed int      `json:"failed,omitempty"` // still dead letters, or unknown ids
+	// Errors maps each failed id to an error message.
 	Errors map[string]string `json:"errors,omitempty"`
-	// Cut says that IDs and Errors lack some: there are more than MaxDeadIDs. Files
-	// and Failed count all.
+	// Cut reports that IDs and Errors were truncated at MaxDeadIDs. Files and Failed still count
+	// all files.
 	Cut bool `json:"cut,omitempty"`
-	// More says that the node could not look at all files at once: ask again.
+	// More reports that the node could not process all files at once. Repeat the request.
 	More bool `json:"more,omitempty"`
 }
 
@@ -108,8 +106,8 @@ func (c *DeadChanged) Done(id string) {
 	}
 }
 
-// Fail counts a file that failed, and words why: like every refusal of the API it
-// tells nothing of a cause that this package does not word itself.
+// Fail counts a failed file and records the reason. Like every error response, the reason includes
+// only text that this package considers safe to show.
 func (c *DeadChanged) Fail(id string, err error) {
 	c.Failed++
 	if !c.hasRoom() {
@@ -128,7 +126,7 @@ func (c *DeadChanged) hasRoom() bool {
 	return !c.Cut
 }
 
-// check refuses a filter that makes no sense.
+// check validates the filter.
 func (f DeadFilter) check() error {
 	if f.IDs != nil && f.hasCriteria() {
 		return refusal(ErrInvalid, "ids stand by themselves: give them or a filter, not both")
@@ -143,8 +141,8 @@ func (f DeadFilter) hasCriteria() bool {
 	return f.Spool != "" || f.Collector != "" || f.Cluster != "" || f.Code != "" || f.Name != ""
 }
 
-// Matcher returns the function that tells whether a file is picked. It is the one
-// meaning of a filter, for lists, counts and changes.
+// Matcher returns a function that reports whether f selects a dead letter. Lists, counts and
+// changes all use it, so they select the same files.
 func (f DeadFilter) Matcher() func(DeadFile) bool {
 	if f.IDs != nil {
 		ids := make(map[string]bool, len(f.IDs))
@@ -155,14 +153,15 @@ func (f DeadFilter) Matcher() func(DeadFile) bool {
 	}
 	is := func(want, have string) bool { return want == "" || want == have }
 	return func(d DeadFile) bool {
-		like, _ := path.Match(f.Name, d.Name) // check has read the pattern
+		like, _ := path.Match(f.Name, d.Name) // check has validated the pattern
 		return is(f.Spool, d.Spool) && is(f.Collector, d.Collector) && is(f.Cluster, d.Cluster) && is(f.Code, d.Code) &&
 			(f.Name == "" || like) && (f.Before.IsZero() || d.At.Before(f.Before))
 	}
 }
 
-// MaxDeadPage bounds how many files one answer of GET /v1/dead lists. Programs that
-// know no pages see no others; and a node may read a whole directory for each page.
+// MaxDeadPage limits the dead letters in one response to GET /v1/dead. It is large because clients
+// without pagination see only the first page, and because a node may scan a whole directory for
+// each page.
 const MaxDeadPage = 10_000
 
 func (a *admin) dead(w http.ResponseWriter, r *http.Request) error {
@@ -182,8 +181,8 @@ func (a *admin) dead(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, list)
 }
 
-// deadQuery reads the parameters of GET /v1/dead. An unknown one is refused: a
-// filter with a slip of the pen would list everything.
+// deadQuery parses the parameters of GET /v1/dead. It rejects unknown parameters, because a
+// mistyped filter would list everything.
 func deadQuery(r *http.Request) (f DeadFilter, after string, limit int, err error) {
 	limit = MaxDeadPage
 	q, err := query(r)

@@ -11,37 +11,37 @@ import (
 	"time"
 )
 
-// DialConfig says how outgoing connections behave. All fields are needed.
+// DialConfig configures outgoing connections. All fields are required.
 type DialConfig struct {
 	Timeout time.Duration // name lookup and TCP handshake together
-	Stall   time.Duration // a write that moves nothing for so long is given up
+	Stall   time.Duration // timeout for a write that makes no progress
 	MaxIdle int           // idle connections kept per peer; 0 closes each after its request
-	// Expect is how long a request with Expect: 100-continue waits for the go-ahead
-	// before it sends its body all the same (RFC 9110 10.1.1).
+	// Expect is how long a request with Expect: 100-continue waits for 100 Continue before it sends
+	// its body anyway (RFC 9110 10.1.1).
 	Expect time.Duration
-	// Access is for URLs of the scheme https.
+	// Access secures connections to https URLs.
 	Access Access
 }
 
-// idleTimeout is shorter than the 60 s after which our servers close an idle
-// connection, so that it is rarely the server's close that ends one.
+// idleTimeout is shorter than the servers' idle timeout of 60 s, so that the client usually closes
+// an idle connection first.
 const idleTimeout = 45 * time.Second
 
-// proofTime is how long both sides may take to connect and prove who they are. A transport goes on
-// with that when the request is over, so a node that hangs would hold a connection for each try.
+// proofTime limits connecting and mutual authentication. The transport continues a dial after its
+// request has ended, so without a limit each attempt to a hung node would hold a connection.
 const proofTime = 10 * time.Second
 
-// maxAnswerHeader bounds the headers of an answer in bytes.
+// maxAnswerHeader limits the size of response headers in bytes.
 const maxAnswerHeader = 64 << 10
 
-// NewTransport is the one place that makes dialers and transports. There is no proxy from the
-// environment, no HTTP/2 and no transparent compression: a relay talks to the
-// address it was given and to nothing else. Users call RoundTrip or a client
-// that follows no redirects.
+// NewTransport returns a transport for connections to other nodes. It ignores proxy environment
+// variables, so it connects only to the given address. HTTP/2 and transparent compression are off.
+// Call RoundTrip directly, or use a client that does not follow redirects.
 func NewTransport(cfg DialConfig) *http.Transport {
 	dialer := &net.Dialer{
 		Timeout: cfg.Timeout,
-		// A peer that lost its power while an answer is waited for is noticed within half a minute.
+		// Keep-alives detect within half a minute that a peer lost power while a response is
+		// pending.
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3},
 	}
 	dial := func(ctx context.Context, addr string) (net.Conn, error) {
@@ -57,7 +57,7 @@ func NewTransport(cfg DialConfig) *http.Transport {
 		return cfg.Access.Secure(ctx, addr, dial)
 	}
 	if cfg.Access.Secure == nil {
-		secured = nil // the transport verifies by the machine's authorities
+		secured = nil // the transport then verifies with the system's root certificates
 	}
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
@@ -77,23 +77,22 @@ func NewTransport(cfg DialConfig) *http.Transport {
 	}
 }
 
-// writeChunk is how much a peer has to take within a stall: with a stall of 5 s a peer that
-// takes less than 13 KiB/s is cut, which is below what our servers ask for.
+// writeChunk is how many bytes a peer must accept per stall timeout. A timeout of 5 s disconnects
+// peers slower than 13 KiB/s, which is below the minimum rate that the servers require.
 const writeChunk = 64 << 10
 
-// stallConn is a connection whose writes fail with os.ErrDeadlineExceeded when
-// the peer takes no chunk of 64 KiB within stall. TCP itself would wait for as
-// long as the peer acknowledges probes.
+// stallConn is a connection whose writes fail with os.ErrDeadlineExceeded if the peer accepts less
+// than 64 KiB within stall. TCP alone would wait as long as the peer acknowledges probes.
 type stallConn struct {
 	net.Conn
 	stall time.Duration
 }
 
-// stallLooks is how often a write that waits looks at its progress within a stall.
+// stallLooks is how many times per stall timeout a blocked write checks its progress.
 const stallLooks = 10
 
-// Write gives all of p to the system at once: a call for each chunk would take a tenth more of
-// a sender's processor time for a large file.
+// Write passes all of p to the operating system at once. One call per chunk would cost the sender a
+// tenth more CPU time for a large file.
 func (c *stallConn) Write(p []byte) (sent int, err error) {
 	for taken, looks := 0, 0; looks < stallLooks; {
 		if err := c.SetWriteDeadline(time.Now().Add(c.stall / stallLooks)); err != nil {
@@ -115,10 +114,10 @@ func (c *stallConn) Write(p []byte) (sent int, err error) {
 // allocates none.
 var copyBufs = sync.Pool{New: func() any { return new([2 * writeChunk]byte) }}
 
-// ReadFrom sends what r yields, with larger reads than io.Copy would make: a large
-// file takes a seventh less of the processor.
+// ReadFrom sends the contents of r with larger reads than io.Copy uses, which saves a seventh of
+// the CPU time for a large file.
 func (c *stallConn) ReadFrom(r io.Reader) (int64, error) {
 	buf := copyBufs.Get().(*[2 * writeChunk]byte)
 	defer copyBufs.Put(buf)
-	return io.CopyBuffer(struct{ io.Writer }{c}, r, buf[:]) // without ReadFrom, which would call itself
+	return io.CopyBuffer(struct{ io.Writer }{c}, r, buf[:]) // hide ReadFrom to avoid recursion
 }

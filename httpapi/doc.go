@@ -1,10 +1,10 @@
-// Package httpapi is the admin API of a node, its client, and what every HTTP port
-// of a node has: the listener with its limits, and the problem document. How files
-// travel is the package transfer, and the page for people the package page.
+// Package httpapi implements a node's admin API, its client, and the parts that all HTTP ports
+// share: the listener with its limits, and problem documents. Package transfer delivers files, and
+// package page serves the web page.
 //
-// The types to begin with are Client, which asks a node and tells it what to do;
-// Node and Network, what a node has to be able to do for that; Clusters, the
-// table as it travels; and Problem, the one form of every refusal.
+// [Client] queries and controls a node. [Node] and [Network] are the interfaces that a node
+// implements to serve the API. [Clusters] is the wire format of the table, and [Problem] is the
+// format of error responses.
 //
 // # Following the table
 //
@@ -16,13 +16,12 @@
 //
 //	{"index":42,"clusters":{"cluster1":{"mode":"all","collectors":[…]}}}
 //
-// The answer comes when there is an index above the one asked for, or after the
-// wait. Clusters.Table is the way back into a table, and trusts nothing.
+// The node responds when the table's index exceeds the requested index, or when the wait expires.
+// [Clusters.Table] validates the response and converts it back to a table.
 //
 // # What it does not do
 //
-// The package knows no directory, no rule of routing and no raft: whatever it
-// needs from the rest of the node it declares as an interface, which the package
-// node implements. It does not look for the leader either: Forward marks a request that a node passes on, and
-// Forwarded tells the one that gets it.
+// The package does not deal with directories, routing rules or raft. It declares what it needs as
+// interfaces, which package node implements. It does not locate the leader either: [Forward] marks
+// a request that a node forwards, and [Forwarded] lets the recipient detect that.
 package httpapi

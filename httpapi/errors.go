@@ -6,87 +6,85 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// Errors that an inbox returns, too; its others are those of package spool.
+// Errors shared with inboxes. Package spool defines the other inbox errors.
 var (
-	// ErrTooLarge is returned for more bytes than are taken. Final.
+	// ErrTooLarge is returned when a body exceeds the size limit. It is final.
 	ErrTooLarge = spool.ErrTooLarge
-	// ErrShort is returned when fewer bytes came than were announced.
+	// ErrShort is returned when fewer bytes arrived than were announced.
 	ErrShort = spool.ErrShort
-	// ErrUnavailable is returned by what is being opened or closed. Worth retrying.
+	// ErrUnavailable is returned while a component is opening or closing. It is worth retrying.
 	ErrUnavailable = spool.ErrUnavailable
 )
 
-// Errors of a request, found before it reaches an inbox or a node.
+// Errors that are detected before a request reaches an inbox or a node.
 var (
-	// ErrBadHeader is returned when a header, or the framing of a batch, cannot
-	// be read. Final.
+	// ErrBadHeader is returned when a header or the framing of a batch is malformed. It is final.
 	ErrBadHeader = errors.New("bad header")
-	// ErrEncodedBody is returned for a Content-Encoding: nothing is unpacked here.
+	// ErrEncodedBody is returned for a body with a Content-Encoding, which is not supported.
 	ErrEncodedBody = errors.New("encoded body")
-	// ErrWrongCluster is returned when the collector does not serve the cluster
-	// that the sender meant. The sender looks at its table again.
+	// ErrWrongCluster is returned when the collector does not serve the intended cluster. The
+	// sender should check its table again.
 	ErrWrongCluster = errors.New("not a collector of this cluster")
-	// ErrWrongCollector is returned when a request is for another collector, which
-	// had this one's address when the sender last heard of it.
+	// ErrWrongCollector is returned when a request is meant for another collector that previously
+	// had this address.
 	ErrWrongCollector = errors.New("not this collector")
-	// ErrTooManyHops is returned when a file has passed too many nodes: it is
-	// going round in circles. Final.
+	// ErrTooManyHops is returned when a file has passed through too many nodes, which indicates a
+	// routing loop. It is final.
 	ErrTooManyHops = errors.New("too many hops")
 	// ErrTooSlow is returned when a body arrives below the minimum rate.
 	ErrTooSlow = errors.New("body arrives too slowly")
 	// ErrBusy is returned when a limit on concurrent work is reached.
 	ErrBusy = errors.New("too many connections")
-	// ErrNotFound is returned when there is nothing of that name.
+	// ErrNotFound is returned when the named resource does not exist.
 	ErrNotFound = errors.New("not found")
-	// ErrMethod is returned when the path does not know the method.
+	// ErrMethod is returned when the path does not support the method.
 	ErrMethod = errors.New("method not allowed")
-	// ErrStaticNetwork is returned for what only a network can do, by a node
-	// that takes its table from a file.
+	// ErrStaticNetwork is returned when a request needs a consensus network, but the node reads its
+	// table from a file.
 	ErrStaticNetwork = errors.New("static network")
-	// ErrForbiddenHost is returned when the Host of a request is none of ours:
-	// a web page may have pointed its own name at this address.
+	// ErrForbiddenHost is returned when the Host of a request is not a name of this node, which may
+	// indicate DNS rebinding.
 	ErrForbiddenHost = errors.New("forbidden host")
-	// ErrNoToken is returned when a request shows no token, or one that is not valid.
+	// ErrNoToken is returned when a request has no valid token.
 	ErrNoToken = errors.New("no valid token")
-	// ErrPlainOnly is returned for a collector that does not encrypt, at an address that may not do without.
+	// ErrPlainOnly is returned when a collector does not support encryption and its address is not
+	// in plain_from.
 	ErrPlainOnly = errors.New("it does not encrypt, and plain_from does not have its address")
-	// ErrTokenOver is returned for a collector of a client node whose token does not hold any more.
+	// ErrTokenOver is returned for a collector of a client node whose token is no longer valid.
 	ErrTokenOver = errors.New("its node may not collect any more")
-	// ErrForbidden is returned when whoever asks may not do that.
+	// ErrForbidden is returned when the caller lacks the required right.
 	ErrForbidden = errors.New("not allowed")
 	// ErrCrossOrigin is returned when a browser sends a change from a page of
 	// another origin.
 	ErrCrossOrigin = errors.New("cross-origin request")
 )
 
-// Errors of a network of several nodes.
+// Errors of a consensus network.
 var (
-	// ErrNoLeader is returned when no node leads, or none is known: the network
-	// is choosing one, or has lost its majority. Worth retrying. Whether a change
-	// that was under way is made is not known.
+	// ErrNoLeader is returned when no leader is known, during an election or after a loss of
+	// quorum. It is worth retrying. A change that was in flight may or may not have been made.
 	ErrNoLeader = errors.New("no leader")
-	// ErrNoQuorum is returned when the leader reached no majority in time;
-	// likewise.
+	// ErrNoQuorum is returned when the leader did not reach a quorum in time. Handle it like
+	// ErrNoLeader.
 	ErrNoQuorum = errors.New("no quorum")
-	// ErrNotInNetwork is returned by a node that is in no network yet, or no more.
+	// ErrNotInNetwork is returned by a node that has not joined a network yet, or has left it.
 	ErrNotInNetwork = errors.New("not in a network")
-	// ErrClientOnly is returned by a node that only follows a network, for what a
-	// member can do.
+	// ErrClientOnly is returned by a client node for a request that needs a member.
 	ErrClientOnly = errors.New("only a client of the network")
-	// ErrConflict is returned when something belongs to somebody else, or is in use.
+	// ErrConflict is returned when a resource has another owner or is in use.
 	ErrConflict = errors.New("conflict")
-	// ErrInvalid is returned for values that make no sense.
+	// ErrInvalid is returned when a value fails validation.
 	ErrInvalid = errors.New("invalid")
 	// ErrNoPort is returned when a collector can't be given a port.
 	ErrNoPort = errors.New("no free port")
-	// ErrQuorumRisk is returned for a change that would leave no majority.
+	// ErrQuorumRisk is returned for a change that would leave the network without a quorum.
 	ErrQuorumRisk = errors.New("would leave no majority")
-	// ErrOutdated is returned for what nodes of an older version would not understand.
+	// ErrOutdated is returned for a change that older nodes would not understand.
 	ErrOutdated = errors.New("some nodes run an older version")
-	// ErrWrongNetwork is returned for what belongs to another network.
+	// ErrWrongNetwork is returned for data that belongs to another network.
 	ErrWrongNetwork = errors.New("another network")
-	// ErrBadSnapshot is returned for a snapshot that is damaged, cut or too new.
+	// ErrBadSnapshot is returned for a snapshot that is damaged, truncated or too new.
 	ErrBadSnapshot = errors.New("bad snapshot")
-	// ErrForeign is returned by a client for an answer that is not of this API.
+	// ErrForeign is returned by a client when a response does not come from this API.
 	ErrForeign = errors.New("not an answer of bucket-relay")
 )

@@ -18,21 +18,18 @@ import (
 const MaxWait = 5 * time.Minute
 
 const (
-	// headerIndex carries the index of the table in an answer.
+	// headerIndex carries the table's index in a response.
 	headerIndex = "Relay-Index"
-	// maxPolls bounds the requests that wait for a change at the same time. It is
-	// below the connections of a server (DefaultLimits), so that a node that is
-	// waited at by everybody can still be administered.
+	// maxPolls limits concurrent long polls. It is below the server's connection limit
+	// (DefaultLimits), so that a node with many polls can still be administered.
 	maxPolls = 3072
-	// maxCatchUp bounds the wait of a caller whose table is newer than ours: as a
-	// rule this node is behind for a moment. Else the table was set back, and the
-	// caller has to know.
+	// maxCatchUp limits the wait of a caller whose table is newer than this node's. Usually the
+	// node is briefly behind. Otherwise the table was rolled back, and the caller must find out.
 	maxCatchUp = 2 * time.Second
 )
 
-// clusters answers with the table; with ?index=N&wait=D it first waits for an
-// index above N. ?consistent asks for the network's word rather than this
-// node's: in a static network they are the same.
+// clusters responds with the table. With ?index=N&wait=D it first waits for an index above N.
+// ?consistent requests a linearizable read, and has no effect in a static network.
 func (a *admin) clusters(w http.ResponseWriter, r *http.Request) error {
 	q, err := query(r)
 	if err != nil {
@@ -73,8 +70,8 @@ func (a *admin) clusters(w http.ResponseWriter, r *http.Request) error {
 	return err
 }
 
-// await returns the table, after a wait while it has nothing above index. With
-// too many that wait already it is ErrBusy, unless there is no need to wait.
+// await returns the table once its index exceeds index or wait expires. It returns ErrBusy if it
+// would have to wait and too many polls are already waiting.
 func (a *admin) await(r *http.Request, index uint64, wait time.Duration) (Clusters, error) {
 	if wait == 0 {
 		return a.cfg.Node.Clusters(r.Context(), index, 0)
@@ -93,7 +90,7 @@ func (a *admin) await(r *http.Request, index uint64, wait time.Duration) (Cluste
 	return a.cfg.Node.Clusters(r.Context(), index, wait)
 }
 
-// waitQuery reads ?index and ?wait. A wait beyond MaxWait is cut to it.
+// waitQuery parses ?index and ?wait. It caps the wait at MaxWait and adds jitter.
 func waitQuery(q url.Values) (uint64, time.Duration, error) {
 	var index uint64
 	var wait time.Duration
@@ -108,32 +105,33 @@ func waitQuery(q url.Values) (uint64, time.Duration, error) {
 			return 0, 0, badQuery("wait=%.40q: want a duration such as 60s", v)
 		}
 	}
-	// Those who began at the same time do not all come back at the same time.
+	// Jitter spreads out the polls that started at the same time.
 	wait = min(wait, MaxWait)
 	return index, wait + rand.N(wait/16+1), nil
 }
 
-// setIndex tells the index of the table that an answer shows.
+// setIndex sets the response header with the table's index.
 func setIndex(w http.ResponseWriter, index uint64) {
 	w.Header().Set(headerIndex, strconv.FormatUint(index, 10))
 }
 
 type indexKey struct{}
 
-// TellIndex notes for the answer to a change of the table that the table has it from an index on. The
-// context is that of the request. A [Client] calls it for what another node has changed.
+// TellIndex records the index of the first table that includes a change, for use in the response.
+// ctx is the context of the request for the change. A [Client] calls TellIndex when another node
+// has made the change.
 func TellIndex(ctx context.Context, index uint64) {
 	if noted, ok := ctx.Value(indexKey{}).(*atomic.Uint64); ok {
 		noted.Store(index)
 	}
 }
 
-// noteIndex has a request keep what TellIndex says.
+// noteIndex returns r with a context in which TellIndex can store an index.
 func noteIndex(r *http.Request) *http.Request {
 	return r.WithContext(context.WithValue(r.Context(), indexKey{}, new(atomic.Uint64)))
 }
 
-// setNotedIndex tells the client of a change what TellIndex said.
+// setNotedIndex adds the index recorded by TellIndex, if any, to the response.
 func setNotedIndex(w http.ResponseWriter, r *http.Request) {
 	if noted, ok := r.Context().Value(indexKey{}).(*atomic.Uint64); ok && noted.Load() > 0 {
 		setIndex(w, noted.Load())
@@ -154,8 +152,8 @@ func (a *admin) cluster(w http.ResponseWriter, r *http.Request) error {
 	return writeTable(w, r, c)
 }
 
-// tableAnswer is a table as it goes out: encoded once, and compressed at most
-// once, for however many requests. Safe for concurrent use.
+// tableAnswer is a response body that is encoded once and compressed at most once, for any number
+// of requests. It is safe for concurrent use.
 type tableAnswer struct {
 	plain  []byte
 	packed func() []byte // nil below minGzip
@@ -173,7 +171,7 @@ func newTableAnswer(v any) (*tableAnswer, error) {
 	return a, nil
 }
 
-// write answers a request, compressed where the client accepts it.
+// write sends the response, compressed if the client accepts gzip.
 func (a *tableAnswer) write(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Content-Type", "application/json")
@@ -184,10 +182,10 @@ func (a *tableAnswer) write(w http.ResponseWriter, r *http.Request) {
 		body = a.packed()
 	}
 	h.Set("Content-Length", strconv.Itoa(len(body)))
-	_, _ = w.Write(body) // the peer may be gone: nobody to tell
+	_, _ = w.Write(body) // the peer may have disconnected
 }
 
-// writeTable is writeJSON for an answer that may be large. HEAD costs no encoding.
+// writeTable is like writeJSON, for a response that may be large. It skips encoding for HEAD.
 func writeTable(w http.ResponseWriter, r *http.Request, v any) error {
 	if r.Method == http.MethodHead {
 		w.Header().Set("Content-Type", "application/json")
@@ -200,12 +198,12 @@ func writeTable(w http.ResponseWriter, r *http.Request, v any) error {
 	return err
 }
 
-// shareFor is how long an answer serves all who waited for it. Only the hint
-// whether a collector is alive can be older by that much: the rest has an index.
+// shareFor is how long waiting polls share one response. Only the liveness hints can be stale by
+// that much, because every other change produces a new index.
 const shareFor = 250 * time.Millisecond
 
-// sharedTable is the last answer to those who waited for a change. When one
-// comes, thousands may want the same: the first encodes it for all.
+// sharedTable caches the latest response to long polls. A change can wake thousands of polls, and
+// the first one encodes the table for all of them.
 type sharedTable struct {
 	mu      sync.Mutex
 	index   uint64
@@ -214,7 +212,7 @@ type sharedTable struct {
 	answer  *tableAnswer
 }
 
-// of returns the answer for a table.
+// of returns the cached response for table, or encodes a new one.
 func (s *sharedTable) of(table Clusters) (*tableAnswer, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -228,23 +226,22 @@ func (s *sharedTable) of(table Clusters) (*tableAnswer, error) {
 	return a, err
 }
 
-// minGzip is the size in bytes from which a table is compressed for those who
-// accept it. A smaller one fits into a few packets as it is.
+// minGzip is the minimum size in bytes for compression. A smaller table fits in a few packets.
 const minGzip = 4 << 10
 
-// gzipWriters are kept, since each holds hundreds of KiB.
+// gzipWriters pools the writers, because each holds hundreds of KiB.
 var gzipWriters = sync.Pool{New: func() any {
-	zw, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // the level is a valid one
+	zw, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // the level is valid
 	return zw
 }}
 
-// compress packs a whole answer.
+// compress returns body compressed with gzip.
 func compress(body []byte) []byte {
 	var out bytes.Buffer
 	zw := gzipWriters.Get().(*gzip.Writer)
 	defer gzipWriters.Put(zw)
 	zw.Reset(&out)
-	_, _ = zw.Write(body) // into memory: never fails
+	_, _ = zw.Write(body) // writes to memory cannot fail
 	_ = zw.Close()
 	return out.Bytes()
 }

@@ -14,18 +14,18 @@ import (
 	"time"
 )
 
-// Limits bound what strangers can hold of a server. A zero field takes the
-// value of DefaultLimits.
+// Limits restricts the server resources that unauthenticated clients can hold. A zero field takes
+// its value from DefaultLimits.
 type Limits struct {
 	ReadHeaderTimeout time.Duration // from the first byte of a request to the end of its headers
 	IdleTimeout       time.Duration // a connection without a request
-	MaxHeaderBytes    int           // of one request; net/http adds 4 KiB of slack
+	MaxHeaderBytes    int           // per request; net/http adds 4 KiB of slack
 	ConnsPerPeer      int           // open connections from one address
-	Conns             int           // open connections in all
+	Conns             int           // open connections in total
 }
 
-// DefaultLimits returns the limits of a node. One address may be that of many
-// machines, or of one uploader with the highest max_conn.
+// DefaultLimits returns the limits of a node. ConnsPerPeer is high because one address may stand
+// for many machines, or for an uploader with the highest max_conn.
 func DefaultLimits() Limits {
 	return Limits{
 		ReadHeaderTimeout: 5 * time.Second,
@@ -47,10 +47,9 @@ func (l Limits) withDefaults() Limits {
 	}
 }
 
-// NewServer returns a server for h, not yet started, with all limits set and
-// HTTP/1.1 only. There is no limit on the time a body takes, since a file may be
-// of any size: the handler asks for a minimum rate. What net/http complains of,
-// panics included, goes to logger as a warning; nil discards.
+// NewServer returns an unstarted HTTP/1.1 server for h with all limits set. Bodies have no timeout,
+// because a file may have any size; the handler enforces a minimum rate instead. Errors from
+// net/http, including panics, are logged as warnings. A nil logger discards them.
 func NewServer(h http.Handler, limits Limits, logger *slog.Logger) *http.Server {
 	limits = limits.withDefaults()
 	if logger == nil {
@@ -69,28 +68,27 @@ func NewServer(h http.Handler, limits Limits, logger *slog.Logger) *http.Server 
 }
 
 const (
-	refuseTime = 250 * time.Millisecond // for each step of a refusal
-	maxRefused = 512                    // being told at the same time; more are cut without a word
+	refuseTime = 250 * time.Millisecond // timeout for each step of a rejection
+	maxRefused = 512                    // concurrent rejections; further connections are just closed
 )
 
-// Listener is a TCP listener that holds the limits on connections. One above
-// them is answered with a 503 problem of code "busy" and closed.
+// Listener is a TCP listener that enforces the connection limits. A connection over the limits gets
+// a 503 problem document with the code "busy" and is closed.
 type Listener struct {
 	tcp    *net.TCPListener
 	limits Limits
-	wg     sync.WaitGroup // of the goroutines that refuse
+	wg     sync.WaitGroup // goroutines that reject connections
 
 	mu       sync.Mutex
 	peers    map[netip.Addr]int
 	open     int
 	refusing int
 	refused  uint64
-	closed   bool // nothing is added to wg any more
+	closed   bool // no more goroutines are added to wg
 }
 
-// Listen opens a TCP listener on addr, "host:port", where port may be 0. It is
-// the one place of the program that makes listeners for HTTP: whatever secures
-// connections will be put here. ctx bounds only the opening.
+// Listen opens a TCP listener on addr, which is host:port. The port may be 0. All HTTP listeners of
+// the program are created here. ctx applies only to opening the listener.
 func Listen(ctx context.Context, addr string, limits Limits) (*Listener, error) {
 	var lc net.ListenConfig
 	ln, err := lc.Listen(ctx, "tcp", addr)
@@ -124,18 +122,18 @@ func (l *Listener) Accept() (net.Conn, error) {
 	}
 }
 
-// Addr returns the address in use, with the port that was chosen for 0.
+// Addr returns the listener's address, with the actual port if 0 was requested.
 func (l *Listener) Addr() net.Addr { return l.tcp.Addr() }
 
-// Refused returns how many connections were above the limits so far.
+// Refused returns the number of connections that were rejected because of the limits.
 func (l *Listener) Refused() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.refused
 }
 
-// Close stops listening and waits for the connections that are being refused,
-// which takes less than a second. Those that were accepted live on.
+// Close stops listening and waits for pending rejections, which take less than a second. Accepted
+// connections stay open.
 func (l *Listener) Close() error {
 	err := l.tcp.Close()
 	l.mu.Lock()
@@ -145,7 +143,7 @@ func (l *Listener) Close() error {
 	return err
 }
 
-// admit takes a connection, or says which limit it is above.
+// admit counts a new connection and returns "", or describes the limit that it exceeds.
 func (l *Listener) admit(peer netip.Addr) (why string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -172,10 +170,9 @@ func (l *Listener) release(peer netip.Addr) {
 	}
 }
 
-// refuse says 503 and closes. It does not block: a goroutine waits for the
-// request, since clients take an answer that comes before it for a fault, and
-// then for the peer to read, since a close with the request unread would reset
-// the connection and take the answer away.
+// refuse responds 503 and closes the connection in a goroutine. The goroutine first waits for the
+// request, because clients treat an earlier response as an error. It then waits for the peer to
+// close, because closing with unread data would reset the connection and discard the response.
 func (l *Listener) refuse(conn *net.TCPConn, why string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -186,15 +183,15 @@ func (l *Listener) refuse(conn *net.TCPConn, why string) {
 	l.refusing++
 	l.wg.Go(func() {
 		tell(conn, cannedRefusal(why))
-		_ = conn.Close() // nobody to tell
+		_ = conn.Close()
 		l.mu.Lock()
 		l.refusing--
 		l.mu.Unlock()
 	})
 }
 
-// tell answers the first bytes of a request, or a peer that sends none, and
-// reads until the peer has closed. Each step is bounded.
+// tell waits for the first bytes of a request, writes the response even if none arrive, and reads
+// until the peer closes. Each step has a timeout.
 func tell(conn *net.TCPConn, answer []byte) {
 	patience := func() { _ = conn.SetDeadline(time.Now().Add(refuseTime)) } // a closed connection fails below
 	patience()
@@ -207,7 +204,7 @@ func tell(conn *net.TCPConn, answer []byte) {
 	_, _ = io.CopyN(io.Discard, conn, 64<<10)
 }
 
-// cannedRefusal is a whole answer, since there is no request to answer yet.
+// cannedRefusal returns a raw HTTP response, because no ResponseWriter exists at this point.
 func cannedRefusal(why string) []byte {
 	p := problemOf(ErrBusy)
 	p.Detail = why
@@ -216,7 +213,7 @@ func cannedRefusal(why string) []byte {
 		p.Status, http.StatusText(p.Status), problemType, wholeSeconds(p.RetryAfter), len(body), body)
 }
 
-// countedConn gives its place back when it is closed.
+// countedConn releases its slot in the connection limits when it is closed.
 type countedConn struct {
 	*net.TCPConn
 	release func()

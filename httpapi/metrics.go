@@ -9,31 +9,30 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// queuesTime bounds how long a scrape waits for the queues, which should come at once.
+// queuesTime limits how long a scrape waits for the queues, which are normally available at once.
 const queuesTime = 5 * time.Second
 
-// Metrics is the prometheus collector of a node. At each scrape it asks the
-// node and turns the answer into numbers, so a gauge is what the spools
-// hold now and cannot drift from it. It keeps no state.
+// Metrics is the Prometheus collector of a node. It keeps no state and queries the node at each
+// scrape, so the gauges always match the spools.
 //
-// A spool is named as in [Spool], a collector by its id, a queue as "<cluster>@<collector>", or
-// "<cluster>@" for what any member takes. Kind is node, outbox, inbox or queue, and the name of
-// a queue there "<outbox>/<queue>". The totals are counted by the inbox itself and begin at 0
-// with the process.
+// In labels, a spool is named as in [Spool] and a collector by its id. A queue is
+// "<cluster>@<collector>", or "<cluster>@" if any collector of the cluster may take its files. The
+// label kind is node, outbox, inbox or queue; with it, a queue's name is "<outbox>/<queue>". The
+// spools keep the counters, which start at 0 with the process.
 type Metrics struct{ node Node }
 
 // NewMetrics returns the collector that reads from a node. Register it once.
 func NewMetrics(node Node) *Metrics { return &Metrics{node} }
 
-// metric is one family of numbers.
+// metric is one metric family.
 type metric struct {
 	name, help string
 	labels     []string
-	kind       prometheus.ValueType // of a histogram: untyped
+	kind       prometheus.ValueType // untyped for a histogram
 	desc       *prometheus.Desc
 }
 
-// metrics are all families, in the order of their declaration, which fills it.
+// metrics lists all families in declaration order. newMetric appends to it.
 var metrics []metric
 
 func newMetric(kind prometheus.ValueType, name, help string, labels []string) metric {
@@ -123,7 +122,7 @@ func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect implements [prometheus.Collector]. It may run several times at once.
+// Collect implements [prometheus.Collector]. It is safe for concurrent use.
 func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	s := scrape{ch: ch, seen: map[series]bool{}}
 	s.status(m.node.Status())
@@ -142,14 +141,14 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// scrape is one run of Collect. A number that comes twice would spoil the whole
-// page, so seen lets only the first through.
+// scrape is one call of Collect. A duplicate series would fail the whole scrape, so seen filters
+// out duplicates.
 type scrape struct {
 	ch   chan<- prometheus.Metric
 	seen map[series]bool
 }
 
-// series is one line of the page.
+// series identifies one time series.
 type series struct {
 	desc   *prometheus.Desc
 	labels string
@@ -185,7 +184,7 @@ func (s scrape) disk(kind, name string, d *Disk) {
 	}
 }
 
-// stands tells how a thing stands, if that is known.
+// stands reports the status of a node, spool or queue, if it is known.
 func (s scrape) stands(kind, name, status string) {
 	if status != "" {
 		s.put(metricStatus, 1, kind, name, status)
@@ -220,7 +219,7 @@ func (s scrape) outbox(sp Spool) {
 	}
 }
 
-// queues leaves the numbers out when they can't be had: 0 would be a lie.
+// queues reports the queue metrics. After an error it omits them, because zeros would be wrong.
 func (s scrape) queues(q Queues) {
 	ctx, cancel := context.WithTimeout(context.Background(), queuesTime)
 	defer cancel()
@@ -259,7 +258,7 @@ func (s scrape) inbox(sp Spool) {
 	}
 }
 
-// put sends one number.
+// put sends one sample.
 func (s scrape) put(m metric, v float64, labels ...string) {
 	if s.isNew(m, labels) {
 		s.ch <- prometheus.MustNewConstMetric(m.desc, m.kind, v, labels...)
@@ -287,8 +286,8 @@ func (s scrape) times(t DeliveryTimes, outbox string) {
 	s.ch <- prometheus.MustNewConstHistogram(metricTimes.desc, count, t.sum, upTo, labels...)
 }
 
-// isNew takes note of a series. Labels are made valid UTF-8, since a spool's name is a path
-// unless configured otherwise, and paths are bytes.
+// isNew records a series and reports whether it is new. It also makes the labels valid UTF-8,
+// because a spool's default name is its path, which may contain any bytes.
 func (s scrape) isNew(m metric, labels []string) bool {
 	for i, l := range labels {
 		labels[i] = strings.ToValidUTF8(l, "\uFFFD")
@@ -299,7 +298,7 @@ func (s scrape) isNew(m metric, labels []string) bool {
 	return !was
 }
 
-// unix is a time as Prometheus has it.
+// unix converts t to Unix seconds, as Prometheus expects.
 func unix(t time.Time) float64 { return float64(t.UnixMilli()) / 1000 }
 
 func flag(b bool) float64 {
@@ -329,7 +328,7 @@ var (
 	metricCommitLag = gauge("network_raft_commit_lag", "Committed log entries that are not applied yet.")
 )
 
-// memberStates always have a line, so that an alert on failed nodes has one.
+// memberStates are always reported, even at 0, so that an alert on failed nodes has a series.
 var memberStates = []string{"alive", "suspect", "failed", "left"}
 
 func (s scrape) network(n NetworkNumbers, known bool) {
@@ -360,8 +359,8 @@ func (s scrape) network(n NetworkNumbers, known bool) {
 	s.put(metricCommitLag, float64(lag))
 }
 
-// registerPolls shows how many requests wait for a change of the table. An API
-// that is made twice on one registry shows those of the first.
+// registerPolls registers the gauge of waiting long polls. If two APIs share a registry, the gauge
+// reports the polls of the first.
 func registerPolls(registry *prometheus.Registry, polls *atomic.Int64) {
 	_ = registry.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: metricPolls.name, Help: metricPolls.help,

@@ -11,59 +11,60 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// Network is the part of a node that is in a network of several. Every method
-// may be called at the same time, ends with its context, and returns errors that
-// wrap the sentinels of this package. A change is brought to the leader, wherever
-// it is: an error but ErrNoLeader and ErrNoQuorum means that nothing was changed.
+// Network is a node's part in a consensus network. Its methods are safe for concurrent use, return
+// when their context ends, and return errors that wrap this package's sentinels. Changes are
+// forwarded to the leader. Any error other than ErrNoLeader and ErrNoQuorum means that nothing was
+// changed.
 type Network interface {
-	// Members tells who is in the network. It returns at once.
+	// Members returns the members of the network without blocking.
 	Members() (Members, error)
-	// Health returns the leader's judgement, or without one what this node knows.
+	// Health returns the leader's view of the network, or this node's view if there is no leader.
 	Health(ctx context.Context) (Health, error)
-	// RemoveMember removes a node that is dead, by its name or id. ErrConflict
-	// when it is alive, ErrQuorumRisk when the others would have no majority.
+	// RemoveMember removes a failed node by name or id. It returns ErrConflict if the node is
+	// alive, and ErrQuorumRisk if the remaining nodes would have no quorum.
 	RemoveMember(ctx context.Context, node string) error
 
-	// PutCluster makes or changes a cluster.
+	// PutCluster creates or updates a cluster.
 	PutCluster(ctx context.Context, name string, spec ClusterSpec) error
-	// DeleteCluster removes one without collectors; ErrConflict with them.
+	// DeleteCluster removes a cluster. It returns ErrConflict if the cluster has collectors.
 	DeleteCluster(ctx context.Context, name string) error
 	// PutCollector registers a collector, and gives it a port if it has none.
 	PutCollector(ctx context.Context, cluster, id string, reg Registration) (Registered, error)
-	// DeleteCollector takes a collector out of the table.
+	// DeleteCollector removes a collector from the table.
 	DeleteCollector(ctx context.Context, cluster, id string) error
-	// DrainCollector has a collector get nothing new, or again something.
+	// DrainCollector starts or ends the drain of a collector. A draining collector gets no new
+	// files.
 	DrainCollector(ctx context.Context, cluster, id string, drain bool) error
 
-	// Register takes a registration, or heartbeat, of the original's collector.
+	// Register handles a registration or heartbeat of a Node.js collector.
 	Register(ctx context.Context, o OriginalRegistration) (Registered, error)
-	// Unregister removes a collector by its id, as the original does.
+	// Unregister removes a collector by id, for the legacy endpoint.
 	Unregister(ctx context.Context, id string) error
 
-	// TransferLeadership hands the leadership to a node, by name or id, or to
-	// whichever is the best for an empty name.
+	// TransferLeadership transfers leadership to the node with the given name or id, or to the best
+	// candidate if to is empty.
 	TransferLeadership(ctx context.Context, to string) error
-	// Leave takes this node out of the network for good. It then stops.
+	// Leave permanently removes this node from the network. The node then stops.
 	Leave(ctx context.Context) error
 
-	// SaveSnapshot writes the network's state to w. Once something was written an
-	// error means that it is worth nothing.
+	// SaveSnapshot writes the network's state to w. After an error, the caller must discard what
+	// was written.
 	SaveSnapshot(ctx context.Context, w io.Writer) error
-	// LoadSnapshot replaces the network's state by what r holds. ErrWrongNetwork
-	// for one of another network, unless force is set; ErrBadSnapshot.
+	// LoadSnapshot replaces the network's state with the snapshot in r. It returns ErrWrongNetwork
+	// for a snapshot of another network unless force is set, and ErrBadSnapshot for a damaged one.
 	LoadSnapshot(ctx context.Context, r io.Reader, force bool) error
 
-	// Probe answers a node that would form a network with this one.
+	// Probe responds to a node that proposes to bootstrap a network with this node.
 	Probe(ctx context.Context, q Probe) (ProbeAnswer, error)
-	// Confirm returns nil when the table that Reporter tells from now on has every
-	// change that was acknowledged before.
+	// Confirm is a read barrier. After it returns nil, the table from Reporter includes every
+	// change that was acknowledged before the call.
 	Confirm(ctx context.Context) error
 }
 
-// Members is the answer of GET /v1/members.
+// Members is the response to GET /v1/members.
 type Members struct {
 	Members []Member  `json:"members"`           // sorted by name
-	Refused []Refusal `json:"refused,omitempty"` // nodes that were not taken in, and why
+	Refused []Refusal `json:"refused,omitempty"` // nodes that were not admitted, with reasons
 }
 
 // Member is one node of the network as gossip sees it.
@@ -78,67 +79,66 @@ type Member struct {
 	Leader  bool   `json:"leader"`
 	// Generation counts the starts of the node.
 	Generation uint64 `json:"generation,omitempty"`
-	// Reason says why it is not yet what it is to be.
+	// Reason explains why the node does not have its intended role yet.
 	Reason string `json:"reason,omitempty"`
-	// Keys are the public names of the network keys that it has, the one in use first. Without
-	// any it speaks in plain.
+	// Keys are the public names of the node's network keys, the active one first. A node without a
+	// network key does not encrypt.
 	Keys []string `json:"keys,omitempty"`
 }
 
-// Registration is what PUT /v1/clusters/{name}/collectors/{id} says of a
-// collector.
+// Registration is the body of PUT /v1/clusters/{name}/collectors/{id}.
 type Registration struct {
 	Node    string `json:"node"`    // id of the node that runs it
 	Address string `json:"address"` // IP address or DNS name that uploaders dial
 	Port    int    `json:"port,omitempty"`
-	// SkipPorts are ports that it cannot have; for one without a port.
+	// SkipPorts are ports that must not be assigned. It applies only if Port is 0.
 	SkipPorts []int `json:"skip_ports,omitempty"`
-	// PortStart is where to count from; 0 leaves it to the network.
+	// PortStart is the first port to consider. With 0, the network decides.
 	PortStart int `json:"port_start,omitempty"`
-	// External is set by a node that is no member: the collector counts as absent
-	// while it misses three heartbeats, which are repeated registrations. With one of
-	// 24h, as without any, that is when nobody answers at its address for a day.
+	// External is set by a node that is not a member. The collector counts as absent after it
+	// misses three heartbeats, which are repeated registrations. With a heartbeat of 24h or none,
+	// it counts as absent when its address has not responded for a day.
 	External  bool   `json:"external,omitempty"`
-	Heartbeat string `json:"heartbeat,omitempty"` // External: how often, as time.ParseDuration reads it
-	// Token is the id of the one that was shown. A node says so that passes the request on.
+	Heartbeat string `json:"heartbeat,omitempty"` // interval if External, in time.ParseDuration format
+	// Token is the id of the caller's token. A node sets it when it forwards the request.
 	Token string `json:"token,omitempty"`
 }
 
-// Registered is what a collector is told: what it is called and where it listens.
+// Registered is the response to a registration: the collector's id and port.
 type Registered struct {
 	ID    string `json:"id"`
 	Port  int    `json:"port"`
-	Index uint64 `json:"index,omitempty"` // of the first table that has it so
+	Index uint64 `json:"index,omitempty"` // of the first table that includes the registration
 }
 
-// Health is the answer of GET /v1/health: how the network judges itself.
+// Health is the response to GET /v1/health.
 type Health struct {
 	Healthy bool   `json:"healthy"` // there is a leader and every node is alive
-	Leader  string `json:"leader"`  // name; empty without one
+	Leader  string `json:"leader"`  // name; empty if there is no leader
 	Voters  int    `json:"voters"`
-	// FailureTolerance is how many more voters may fail before no change can be
-	// agreed on. Files flow on then, too.
+	// FailureTolerance is how many more voters may fail before the network loses its quorum. Files
+	// continue to flow without a quorum.
 	FailureTolerance int          `json:"failure_tolerance"`
 	Index            uint64       `json:"index"` // of the table
 	Nodes            []NodeHealth `json:"nodes"` // sorted by name
 	Warnings         []string     `json:"warnings,omitempty"`
 }
 
-// NodeHealth is how one node is.
+// NodeHealth is the health of one node.
 type NodeHealth struct {
 	NodeID        string   `json:"node_id"`
 	Name          string   `json:"name"`
-	State         string   `json:"state"` // as gossip has it
+	State         string   `json:"state"` // according to gossip
 	Alive         bool     `json:"alive"`
 	Voter         bool     `json:"voter"`
 	Leader        bool     `json:"leader"`
 	Role          Role     `json:"role"`
-	LastContactMS *float64 `json:"last_contact_ms"` // since it answered the leader; null where raft does not go
-	Lag           *uint64  `json:"lag"`             // log entries it has not confirmed; null likewise
+	LastContactMS *float64 `json:"last_contact_ms"` // since its last response to the leader; null if it is not a raft peer
+	Lag           *uint64  `json:"lag"`             // unacknowledged log entries; null if it is not a raft peer
 	Reason        string   `json:"reason,omitempty"`
 }
 
-// Refusal is a node that was not taken in.
+// Refusal describes a node that was not admitted to the network.
 type Refusal struct {
 	Name    string    `json:"name"`
 	NodeID  string    `json:"node_id"`
@@ -149,21 +149,21 @@ type Refusal struct {
 
 // Transfer is the body of POST /v1/leader/transfer.
 type Transfer struct {
-	To string `json:"to,omitempty"` // name or id of a node; empty for whichever is best
+	To string `json:"to,omitempty"` // name or id of a node; empty for the best candidate
 }
 
-// Probe is the question of a node that would form a network, POST
-// /v1/internal/bootstrap-check.
+// Probe is the body of POST /v1/internal/bootstrap-check, with which a node proposes to bootstrap a
+// network.
 type Probe struct {
 	From    string   `json:"from"` // node id
 	Name    string   `json:"name"`
 	Expect  int      `json:"expect"`
-	Members []string `json:"members"` // ids of the nodes that it would form it with
+	Members []string `json:"members"` // ids of the proposed members
 	Version int      `json:"version"`
 }
 
-// ProbeAnswer is the answer: OK is a promise not to take part in another one for
-// a while.
+// ProbeAnswer is the response to a [Probe]. With OK, the node promises not to take part in another
+// bootstrap for a while.
 type ProbeAnswer struct {
 	OK        bool     `json:"ok"`
 	HasState  bool     `json:"has_state"`
@@ -173,19 +173,20 @@ type ProbeAnswer struct {
 	Reason    string   `json:"reason,omitempty"`
 }
 
-// NetworkNumbers are what the metrics tell of a network.
+// NetworkNumbers holds the values of the network metrics.
 type NetworkNumbers struct {
-	// Client is set at a client node: it knows HasLeader, by what its server says, and none of the others.
+	// Client is set at a client node. Only HasLeader is valid then, as reported by the node's
+	// server.
 	Client  bool
 	Members map[string]int // nodes by state: alive, suspect, failed, left
 	Voters  int
-	// FailureTolerance is how many voters may still fail; below 0 where that is
-	// not known, which is everywhere but at the leader.
+	// FailureTolerance is how many more voters may fail. Only the leader knows it; on other nodes
+	// it is negative.
 	FailureTolerance int
-	Leader           bool   // this node leads
-	HasLeader        bool   // this node knows one that leads, or leads
-	TableIndex       uint64 // of the table as this node knows it
-	// Raft is set where raft goes; Applied and Committed mean nothing elsewhere.
+	Leader           bool   // this node is the leader
+	HasLeader        bool   // this node is the leader or knows the leader
+	TableIndex       uint64 // index of this node's copy of the table
+	// Raft is set if the node is a raft peer. Applied and Committed are valid only then.
 	Raft      bool
 	Applied   uint64 // index of the last log entry applied
 	Committed uint64 // index of the last one known to be committed
@@ -197,7 +198,7 @@ const (
 	maxHeartbeat = 24 * time.Hour
 )
 
-// check judges a registration by itself: ErrInvalid with words.
+// check validates a registration without consulting the table. Errors wrap ErrInvalid.
 func (r Registration) check() error {
 	if err := checkHost(r.Address); err != nil {
 		return err
@@ -228,8 +229,8 @@ func (r Registration) check() error {
 	return nil
 }
 
-// checkHost reports whether uploaders may be told to dial s: a DNS name, or an IP
-// address that stands for one host wherever it is called from.
+// checkHost returns an error unless uploaders can dial s. It must be a DNS name or an IP address
+// that is not unspecified, multicast or scoped to a zone.
 func checkHost(s string) error {
 	ip, err := netip.ParseAddr(s)
 	switch {
@@ -246,8 +247,8 @@ const maxHost = 253
 
 var labelForm = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?$`)
 
-// isDNSName reports whether s has the form of a name. One of digits and dots
-// alone is a mistyped IP address: names do not end in a number (RFC 3696 2).
+// isDNSName reports whether s is a well-formed DNS name. A name cannot end in a numeric label (RFC
+// 3696 2), so digits and dots alone are a mistyped IP address.
 func isDNSName(s string) bool {
 	if len(s) > maxHost {
 		return false

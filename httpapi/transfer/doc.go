@@ -1,6 +1,6 @@
-// Package transfer brings files from one node to another over HTTP. [Sender] offers them,
-// [Collector] takes them from the wire and hands them to an [Inbox]. Both ends of a format
-// stand side by side, so that each header and each body has one writer and one reader.
+// Package transfer delivers files from one node to another over HTTP. [Sender] sends them, and
+// [Collector] receives them and passes them to an [Inbox]. Both ends of the protocol are in this
+// package, so that each header and body has exactly one encoder and one parser.
 //
 // # A delivery
 //
@@ -15,11 +15,11 @@
 //	Relay-To: 8d1f…20/c1
 //
 //	201 Created    {"id":…,"name":…,"published_as":…,"size":…,"sha256":…,"collector":…,"durability":"group"}
-//	200 OK         the same receipt, of an id that was delivered before
+//	200 OK         the same receipt, if the id was delivered before
 //	4xx and 5xx    a problem document (RFC 9457) with a stable code
 //
-// All of these headers are optional: a plain PUT is a delivery too, durable but
-// at-least-once. A large file may come in chunks, with Upload-Length for its
-// size, "Relay-Digest-Follows: ?1", and Repr-Digest as a trailer. Relay-To, of any
-// request to a collector, is the network and the collector that it is for.
+// All of these headers are optional. A plain PUT is also a durable delivery, but at-least-once. A
+// large file may be sent with chunked encoding: Upload-Length then gives its size,
+// "Relay-Digest-Follows: ?1" is set, and Repr-Digest is a trailer. Relay-To may appear on any
+// request to a collector and names the intended network and collector.
 package transfer
