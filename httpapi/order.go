@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// CompareNames orders names as people do: n2 is before n10.
+// CompareNames compares names in natural order, so that n2 sorts before n10.
 func CompareNames(a, b string) int {
 	restA, restB := a, b
 	for restA != "" && restB != "" {
@@ -25,5 +25,5 @@ func CompareNames(a, b string) int {
 	return cmp.Or(cmp.Compare(len(restA), len(restB)), cmp.Compare(a, b))
 }
 
-// number returns the digits that a text begins with.
+// number returns the leading digits of text.
 func number(text string) string { return text[:len(text)-len(strings.TrimLeft(text, "0123456789"))] }

@@ -19,8 +19,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// OriginalRegistration is the query of the original's GET /register. An empty ID
-// and a Port of 0 are not given.
+// OriginalRegistration is the query of the legacy GET /register. An empty ID and a Port of 0 mean
+// that the parameter is absent.
 type OriginalRegistration struct {
 	Cluster string
 	ID      string
@@ -28,16 +28,16 @@ type OriginalRegistration struct {
 	Port    int
 }
 
-// originalRegistered is the whole answer of GET /register.
+// originalRegistered is the response to GET /register.
 type originalRegistered struct {
 	ID   string       `json:"id"`
 	Port originalPort `json:"port"`
 }
 
-// OriginalClusters is the answer of the original's GET /clusters.
+// OriginalClusters is the response to the legacy GET /clusters.
 type OriginalClusters map[string]map[string]OriginalAddress
 
-// OriginalAddress is where a collector listens, as the original says it.
+// OriginalAddress is a collector's address in the legacy format.
 type OriginalAddress struct {
 	Address string
 	Port    int
@@ -53,7 +53,7 @@ func (o OriginalAddress) MarshalJSON() ([]byte, error) {
 	return json.Marshal(originalAddressJSON{o.Address, originalPort(o.Port)})
 }
 
-// UnmarshalJSON reads the port as a number or a text.
+// UnmarshalJSON accepts the port as a number or a string.
 func (o *OriginalAddress) UnmarshalJSON(b []byte) error {
 	var j originalAddressJSON
 	if err := json.Unmarshal(b, &j); err != nil {
@@ -63,12 +63,12 @@ func (o *OriginalAddress) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// originalPort is a port, which the original repeats as it got it: a number, or
-// the text that stood in a query.
+// originalPort is a port in the legacy format. The Node.js server returns a port as it received it:
+// as a number, or as a string from a query.
 type originalPort int
 
-// UnmarshalJSON reads either form; null is 0, and so is the text undefined of a
-// collector that was configured without a port.
+// UnmarshalJSON accepts a number or a string. It decodes null as 0, and also "undefined", which
+// comes from a collector that was configured without a port.
 func (p *originalPort) UnmarshalJSON(b []byte) error {
 	text := strings.Trim(string(bytes.TrimSpace(b)), `"`)
 	if text == "null" || text == undefined {
@@ -83,9 +83,9 @@ func (p *originalPort) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// original renders a table in the original's form. Draining collectors are left
-// out: it knows no such state, and would give them files. So are absent ones, and
-// clusters of which nobody is left: its uploader hangs at one without members.
+// original converts the table to the legacy format. It omits draining collectors, because the
+// Node.js uploader has no such state and would send them files. It also omits absent collectors,
+// and clusters that end up empty, because the uploader hangs on an empty cluster.
 func (c Clusters) original() OriginalClusters {
 	out := make(OriginalClusters, len(c.Clusters))
 	for name, cluster := range c.Clusters {
@@ -102,14 +102,14 @@ func (c Clusters) original() OriginalClusters {
 	return out
 }
 
-// undefined is the id under which the original's server lists every collector that
-// registers without one: its own all do.
+// undefined is the id under which the Node.js server lists a collector that registers without an
+// id, as all Node.js collectors do.
 const undefined = "undefined"
 
-// Table turns the original's clusters into a table of index 0. All are of mode
-// all, as the original has no other. A collector without an id of its own is named
-// by its cluster and address, which stay. What can't stand in a table of ours, such
-// as a collector without a port, is left out, and named in leftOut.
+// Table converts legacy clusters to a table with index 0. All clusters have mode all, the only mode
+// of bucket-relay for Node.js. A collector without a usable id gets a stable id derived from its
+// cluster and address. Invalid entries, such as a collector without a port, are omitted and
+// described in leftOut.
 func (c OriginalClusters) Table() (table fsm.Table, leftOut []string, err error) {
 	in, ids := Clusters{Clusters: make(map[string]Cluster, len(c))}, map[string]bool{undefined: true}
 	for _, name := range slices.Sorted(maps.Keys(c)) {
@@ -136,8 +136,8 @@ func (c OriginalClusters) Table() (table fsm.Table, leftOut []string, err error)
 	return table, leftOut, err
 }
 
-// idByAddress names a collector that has no id of its own. It is a digest where
-// cluster and address are too long for one.
+// idByAddress derives an id from a collector's cluster and address. It uses their digest if they do
+// not form a valid id, for example because they are too long.
 func idByAddress(cluster string, m ClusterCollector) string {
 	id := fmt.Sprintf("%s-%s-%d", cluster, m.Address, m.Port)
 	if fsm.CheckIdent(id) != nil {
@@ -146,16 +146,16 @@ func idByAddress(cluster string, m ClusterCollector) string {
 	return id
 }
 
-// The endpoints of the original's network server. Its collector calls /register
-// when it starts and again as its heartbeat, and /remove when it ends; its
-// uploader polls /clusters. It reads JSON and looks at no header.
+// The endpoints of the Node.js network server. The Node.js collector calls /register at startup and
+// as its heartbeat, and /remove when it exits. The Node.js uploader polls /clusters. Both read the
+// JSON body and ignore all headers.
 const (
 	pathRegister = "/register"
 	pathRemove   = "/remove"
 	pathClusters = "/clusters"
 )
 
-// register answers GET /register?cluster=C&address=A[&id=I][&port=P].
+// register serves GET /register?cluster=C&address=A[&id=I][&port=P].
 func (a *admin) register(n Network, w http.ResponseWriter, r *http.Request) error {
 	if err := notFromPage(r); err != nil {
 		return err
@@ -176,8 +176,8 @@ func (a *admin) register(n Network, w http.ResponseWriter, r *http.Request) erro
 	return writeJSON(w, originalRegistered{got.ID, originalPort(got.Port)})
 }
 
-// unregister answers GET /remove?id=I. Whatever is in the way, the status is 500,
-// as with the original; the code in the document tells ours what it was.
+// unregister serves GET /remove?id=I. Every failure has status 500, as with the Node.js server. Go
+// clients find the cause in the code of the problem document.
 func (a *admin) unregister(n Network, w http.ResponseWriter, r *http.Request) error {
 	if err := notFromPage(r); err != nil {
 		return err
@@ -200,7 +200,7 @@ func (a *admin) unregister(n Network, w http.ResponseWriter, r *http.Request) er
 	return writeJSON(w, map[string]int{"success": 1})
 }
 
-// originalClusters answers GET /clusters.
+// originalClusters serves GET /clusters.
 func (a *admin) originalClusters(w http.ResponseWriter, r *http.Request) error {
 	table, err := a.cfg.Node.Clusters(r.Context(), 0, 0)
 	if err == nil {
@@ -213,9 +213,8 @@ func (a *admin) originalClusters(w http.ResponseWriter, r *http.Request) error {
 	return writeTable(w, r, table.original())
 }
 
-// originalRegistration reads the query. What is absent, empty, or the text
-// undefined is not given. Without an address, or with one that stands for all of
-// a host, it is the caller's.
+// originalRegistration parses the query. A parameter that is empty or "undefined" counts as absent.
+// A missing or wildcard address is replaced with the caller's address.
 func originalRegistration(q url.Values, remote string) (OriginalRegistration, error) {
 	reg := OriginalRegistration{Cluster: given(q, "cluster"), ID: given(q, "id"), Address: given(q, "address")}
 	if err := fsm.CheckIdent(reg.Cluster); err != nil {
@@ -242,7 +241,7 @@ func originalRegistration(q url.Values, remote string) (OriginalRegistration, er
 	return reg, nil
 }
 
-// callerIP is the address that a request came from, without port.
+// callerIP returns the remote address without its port.
 func callerIP(remote string) string {
 	host, _, err := net.SplitHostPort(remote)
 	if err != nil {
@@ -254,8 +253,8 @@ func callerIP(remote string) string {
 	return host
 }
 
-// given is a parameter of the original, whose collector writes undefined for
-// what it does not have.
+// given returns a parameter of a legacy query, or "" if it is absent. The Node.js collector sends
+// "undefined" for a missing value.
 func given(q url.Values, key string) string {
 	if v := q.Get(key); v != "undefined" {
 		return v
@@ -263,8 +262,8 @@ func given(q url.Values, key string) string {
 	return ""
 }
 
-// notFromPage refuses what a browser sends for a page: these requests change
-// something although they are GETs, and any page could make a browser send them.
+// notFromPage rejects requests from web pages. The legacy GET requests change state, and any page
+// could make a browser send them.
 func notFromPage(r *http.Request) error {
 	site := r.Header.Get("Sec-Fetch-Site")
 	if r.Header.Get("Origin") != "" || site != "" && site != "none" {
@@ -274,14 +273,14 @@ func notFromPage(r *http.Request) error {
 }
 
 const (
-	// leaderPatience is how long the original's collector waits for its first answer
-	// while the network has no leader. Without one it would end.
+	// leaderPatience is how long the first registration of a Node.js collector waits for a leader.
+	// The collector exits if that registration fails.
 	leaderPatience = 20 * time.Second
 	leaderPause    = 200 * time.Millisecond
 )
 
-// isOriginalCaller reports whether one of the original's programs asks. They are
-// the only callers that don't say who they are.
+// isOriginalCaller reports whether a request comes from bucket-relay for Node.js, the only client
+// that sends no User-Agent.
 func isOriginalCaller(r *http.Request) bool {
 	if r.Method != http.MethodGet || r.UserAgent() != "" {
 		return false
@@ -289,9 +288,9 @@ func isOriginalCaller(r *http.Request) bool {
 	return r.URL.Path == pathRegister || r.URL.Path == pathRemove || r.URL.Path == pathClusters
 }
 
-// refuseOriginal answers one of the original's programs in a form that it can read. They
-// look at the body alone, and take a problem document for an answer: a collector would
-// listen at a random port, an uploader end.
+// refuseOriginal writes an error response that the Node.js programs can handle. They read only the
+// body and would mistake a problem document for a result: a collector would listen on a random
+// port, and an uploader would exit.
 func (a *admin) refuseOriginal(w http.ResponseWriter, r *http.Request, err error) {
 	p := problemOf(err)
 	a.cfg.Logger.Warn("a program of the original is refused", "path", r.URL.Path, "host", r.Host, "peer", r.RemoteAddr, "err", err)
@@ -300,20 +299,19 @@ func (a *admin) refuseOriginal(w http.ResponseWriter, r *http.Request, err error
 		w.Header().Set("Content-Type", "application/json")
 	}
 	w.WriteHeader(status)
-	_, _ = w.Write(body) // a client that has gone is no error of ours
+	_, _ = w.Write(body) // the client may have disconnected
 }
 
-// originalRefusal is what the original reads instead of a problem document. A
-// collector that repeats its id and port runs, and is told to go on with them. An
-// uploader is told of no clusters, and leaves its files where they are. Everything
-// else gets the empty 500 of the original's own server, which ends a collector that
-// starts, so that whoever watches it starts it again.
+// originalRefusal returns the status and body that replace a problem document. A collector that
+// repeats its id and port is already running, and gets both back so that it continues. An uploader
+// gets no clusters and leaves its files in place. All other requests get the Node.js server's empty
+// 500, which makes a starting collector exit so that its supervisor restarts it.
 func originalRefusal(u *url.URL, status int) (int, []byte) {
 	switch u.Path {
 	case pathClusters:
 		return status, []byte("{}\n")
 	case pathRegister:
-		reg, err := originalRegistration(u.Query(), "127.0.0.1:0") // the address is not repeated
+		reg, err := originalRegistration(u.Query(), "127.0.0.1:0") // the response has no address
 		if err == nil && reg.ID != "" && reg.Port != 0 {
 			if body, err := encodeJSON(originalRegistered{reg.ID, originalPort(reg.Port)}); err == nil {
 				return status, body
@@ -323,8 +321,8 @@ func originalRefusal(u *url.URL, status int) (int, []byte) {
 	return http.StatusInternalServerError, nil
 }
 
-// registerOriginal registers a collector. One of the original that starts waits for
-// a leader.
+// registerOriginal registers a collector. For a Node.js collector that is starting, it retries
+// until there is a leader or leaderPatience expires.
 func registerOriginal(n Network, r *http.Request, reg OriginalRegistration) (Registered, error) {
 	ctx := r.Context()
 	end := time.Now().Add(leaderPatience)

@@ -21,32 +21,31 @@ const (
 	problemType    = "application/problem+json"
 	problemURN     = "urn:bucket-relay:problem:" // + code
 	maxDetailBytes = 512
-	maxRetryAfter  = time.Hour // a longer wish of a peer is not believed
+	maxRetryAfter  = time.Hour // caps the Retry-After of a peer
 	codeInternal   = "internal"
 	// maxProblemBytes bounds the problem documents that a client reads.
 	maxProblemBytes = 64 << 10
 )
 
-// CodeNoProblem is the code of an error answer that is no problem document.
+// CodeNoProblem is the code of an error response that is not a problem document.
 const CodeNoProblem = "http"
 
-// Problem is a refusal as it travels: a problem document (RFC 9457) with a
-// stable code. Programs decide by Code and Status, people read Title and Detail.
+// Problem is an error response: a problem document (RFC 9457) with a stable code. Programs should
+// use Code and Status. Title and Detail are for people.
 //
-// Unwrap gives the sentinel that the code stands for, so that errors.Is works
-// on both ends of the wire.
+// Unwrap returns the sentinel for the code, so errors.Is works in both the server and the client.
 type Problem struct {
 	Type       string
 	Title      string // the same for every problem of one code
 	Status     int
 	Code       string // stable, kebab-case
-	Detail     string // this case, in words; holds no paths and no secrets
-	RequestID  string // finds the cause in the log of the node that answered
+	Detail     string // describes this occurrence; contains no paths or secrets
+	RequestID  string // identifies the cause in the log of the responding node
 	RetryAfter time.Duration
-	Mistakes   []string // of a configuration that was not taken over, each with its place and a remedy
+	Mistakes   []string // errors in a rejected configuration, each with its location and a remedy
 }
 
-// Error joins status, code and words.
+// Error returns the status, code and message.
 func (p *Problem) Error() string {
 	text := p.Detail
 	if text == "" {
@@ -55,7 +54,7 @@ func (p *Problem) Error() string {
 	return fmt.Sprintf("%d %s: %s", p.Status, p.Code, text)
 }
 
-// Unwrap returns the sentinel of the code, or nil for a code unknown here.
+// Unwrap returns the sentinel for the code, or nil if the code is unknown.
 func (p *Problem) Unwrap() error {
 	for _, k := range kinds {
 		if k.code == p.Code {
@@ -65,23 +64,23 @@ func (p *Problem) Unwrap() error {
 	return nil
 }
 
-// kind is one line of the table from sentinel to what is told about it.
+// kind maps one sentinel to its response.
 type kind struct {
 	err    error
 	status int
 	code   string
 	title  string
 	retry  time.Duration // Retry-After; 0 for none
-	detail bool          // the text of the error is ours, and safe to show
+	detail bool          // the error's text is safe to show
 }
 
-// kinds is the one table of refusals. The first line that errors.Is finds wins.
+// kinds lists all error responses. The first entry that errors.Is matches is used.
 var kinds = []kind{
-	{spool.ErrInDoubt, 500, "in-doubt", "It is not known whether the file is published", time.Second, false}, // before its cause
+	{spool.ErrInDoubt, 500, "in-doubt", "It is not known whether the file is published", time.Second, false}, // must precede its causes
 	{spool.ErrName, 422, "bad-name", "The name is not one a file may have", 0, true},
 	{spool.ErrDigest, 422, "digest-mismatch", "The bytes do not have the digest announced", 0, false},
 	{spool.ErrDigestConflict, 422, "digest-conflict", "The id is known with other content or another name", 0, false},
-	{spool.ErrNewer, 422, "newer-there", "A newer file of this name from the same outbox is in the inbox", 0, false}, // wraps the next
+	{spool.ErrNewer, 422, "newer-there", "A newer file of this name from the same outbox is in the inbox", 0, false}, // wraps the next sentinel
 	{spool.ErrNameTaken, 422, "name-taken", "A file of this name is in the inbox", 0, false},
 	{ErrTooLarge, 413, "too-large", "More bytes than this collector takes", 0, true},
 	{ErrEncodedBody, 415, "encoded-body", "Content encodings are not taken", 0, true},
@@ -116,16 +115,17 @@ var kinds = []kind{
 	{ErrNoToken, http.StatusUnauthorized, "no-token", "This node wants a token", 0, true},
 	{ErrForbidden, 403, "forbidden", "This is not allowed", 0, true},
 	{ErrCrossOrigin, 403, "cross-origin", "Changes from other origins are refused", 0, false},
-	{io.ErrUnexpectedEOF, 400, "short-body", "Fewer bytes came than were announced", 0, false}, // also the cause of others
+	{io.ErrUnexpectedEOF, 400, "short-body", "Fewer bytes came than were announced", 0, false}, // last, because other errors wrap it
 	{context.Canceled, 503, "unavailable", "Not available now", time.Second, false},
 	{context.DeadlineExceeded, 503, "unavailable", "Not available now", time.Second, false},
 }
 
-// CodeOffset has no line above: its error carries a number.
+// CodeOffset is the code of a *[spool.OffsetError]. It is not in kinds, because the error carries
+// an offset.
 const CodeOffset = "offset-mismatch"
 
-// problemOf turns an error into what may be told about it. A *Problem in the
-// chain is taken as it is; an error of no known kind is 500 and says nothing.
+// problemOf converts err to a problem that is safe to send. If the chain has a *Problem, it returns
+// a copy. An unknown error becomes a 500 without detail.
 func problemOf(err error) *Problem {
 	if p, ok := errors.AsType[*Problem](err); ok {
 		q := *p
@@ -165,8 +165,8 @@ func systemCause(err error) string {
 	return fmt.Sprintf("the collector cannot store the file (%v)", errno)
 }
 
-// wordsOf is the text of an error without that of its sentinel in front, which the code and the title
-// tell. A sentinel alone keeps it.
+// wordsOf returns the text of err without the leading text of its sentinel, which the code and
+// title already convey. The text of a bare sentinel is kept.
 func wordsOf(err, sentinel error) string {
 	text := err.Error()
 	for sentinel != nil && strings.HasPrefix(text, sentinel.Error()+": ") {
@@ -175,7 +175,7 @@ func wordsOf(err, sentinel error) string {
 	return text
 }
 
-// Mistaken is the refusal of a configuration, with its mistakes in words.
+// Mistaken returns the error for a rejected configuration, with a list of its mistakes.
 func Mistaken(mistakes ...string) error {
 	const most = 100
 	p := refusal(ErrInvalid, "the configuration has mistakes; the old one goes on")
@@ -195,8 +195,7 @@ func clip(s string) string {
 	return strings.ToValidUTF8(s, "\ufffd")
 }
 
-// ProblemOf returns the problem that err stands for, with a request id that marks
-// this refusal, in the answer and in the log.
+// ProblemOf returns the problem for err, with a request ID that links the response to the log.
 func ProblemOf(err error) *Problem {
 	p := problemOf(err)
 	if p.RequestID == "" {
@@ -205,9 +204,8 @@ func ProblemOf(err error) *Problem {
 	return p
 }
 
-// WriteProblem answers a request with the problem that err stands for, and
-// returns it, with the request id that the caller puts in its log beside err.
-// Nothing may have been written to w before.
+// WriteProblem responds with the problem for err and returns it. The caller should log its request
+// ID with err. Nothing may have been written to w before.
 func WriteProblem(w http.ResponseWriter, r *http.Request, err error) Problem {
 	p := ProblemOf(err)
 	h := w.Header()
@@ -223,8 +221,8 @@ func WriteProblem(w http.ResponseWriter, r *http.Request, err error) Problem {
 	w.WriteHeader(p.Status)
 	if r.Method != http.MethodHead {
 		enc := json.NewEncoder(w) // ends the document with a newline
-		enc.SetEscapeHTML(false)  // people read it, too, and no browser takes it for a page
-		_ = enc.Encode(p.wire())  // the peer may be gone: nobody to tell
+		enc.SetEscapeHTML(false)  // more readable, and browsers do not render it as HTML
+		_ = enc.Encode(p.wire())  // the peer may have disconnected
 	}
 	return *p
 }
@@ -233,7 +231,7 @@ func wholeSeconds(d time.Duration) int64 {
 	return int64((d + time.Second - 1) / time.Second)
 }
 
-// problemJSON is the form of a Problem on the wire.
+// problemJSON is the wire format of a Problem.
 type problemJSON struct {
 	Type        string `json:"type"`
 	Title       string `json:"title"`
@@ -246,14 +244,14 @@ type problemJSON struct {
 	Mistakes []string `json:"mistakes,omitempty"`
 }
 
-// MarshalJSON writes the document, with the wait in whole seconds.
+// MarshalJSON encodes the problem, with RetryAfter rounded up to whole seconds.
 func (p *Problem) MarshalJSON() ([]byte, error) { return json.Marshal(p.wire()) }
 
 func (p *Problem) wire() problemJSON {
 	return problemJSON{p.Type, p.Title, p.Status, p.Code, p.Detail, p.RequestID, wholeSeconds(p.RetryAfter), p.Mistakes}
 }
 
-// UnmarshalJSON reads the document and bounds what it says.
+// UnmarshalJSON decodes a problem document. It truncates long fields and caps RetryAfter.
 func (p *Problem) UnmarshalJSON(b []byte) error {
 	var j problemJSON
 	if err := json.Unmarshal(b, &j); err != nil {
@@ -271,9 +269,9 @@ func retryAfter(seconds int64) time.Duration {
 	return time.Duration(seconds) * time.Second
 }
 
-// ReadProblem reads an answer that is no success. It never fails: what is not
-// a problem document, such as the page of a proxy, becomes one of code "http".
-// The status line and the Retry-After header count, not what the body repeats.
+// ReadProblem parses an unsuccessful response and never fails. A body that is not a problem
+// document, such as a proxy's error page, yields the code "http". The status line and the
+// Retry-After header override the values in the body.
 func ReadProblem(status int, h http.Header, body []byte) *Problem {
 	var p Problem
 	if json.Unmarshal(body, &p) != nil || p.Code == "" {

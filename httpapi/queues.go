@@ -11,19 +11,18 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// QueueName returns the name of a queue, which is that of its directory: the files
-// that a collector gets as one of a cluster, or without a collector those that any
-// member of the cluster may take.
+// QueueName returns the name of a queue, which is also the name of its directory. The queue holds
+// the files for one collector of a cluster or, if collector is empty, for any of its collectors.
 func QueueName(cluster, collector string) string { return cluster + "@" + collector }
 
-// CutQueueName takes the name of a queue apart, and reports whether it is one.
+// CutQueueName splits a queue name and reports whether it is valid.
 func CutQueueName(name string) (cluster, collector string, ok bool) {
 	cluster, collector, ok = strings.Cut(name, "@")
 	return cluster, collector, ok && fsm.CheckIdent(cluster) == nil && (collector == "" || fsm.CheckIdent(collector) == nil)
 }
 
-// Queue is what waits in one outbox for one collector, or for whichever member of a
-// cluster takes it.
+// Queue describes the files in one outbox that wait for one collector, or for any collector of a
+// cluster.
 type Queue struct {
 	Spool string `json:"spool"` // name of the outbox
 	Queue string `json:"queue"` // "<cluster>@<collector>" or "<cluster>@"; see QueueName
@@ -31,79 +30,79 @@ type Queue struct {
 	Cluster   string     `json:"cluster"`
 	Collector string     `json:"collector,omitempty"`
 	Files     int        `json:"files"`
-	AtLeast   bool       `json:"at_least,omitempty"` // there may be more: they are still being counted
+	AtLeast   bool       `json:"at_least,omitempty"` // Files is a lower bound while counting is in progress
 	OldestS   float64    `json:"oldest_s"`           // age of the oldest file in seconds, 0 when none
 	Status    string     `json:"status"`             // ok, waiting or stuck
-	Reason    string     `json:"reason,omitempty"`   // in words; empty when Status is ok
-	Remedy    string     `json:"remedy,omitempty"`   // what to do, in words; when waiting, if that lasts
-	Since     *time.Time `json:"since,omitempty"`    // UTC; since when it has been waiting or stuck
+	Reason    string     `json:"reason,omitempty"`   // human-readable; empty when Status is ok
+	Remedy    string     `json:"remedy,omitempty"`   // what the operator should do; if waiting, only if that persists
+	Since     *time.Time `json:"since,omitempty"`    // UTC; when it became waiting or stuck
 }
 
-// QueueList is the answer of GET /v1/queues.
+// QueueList is the response to GET /v1/queues.
 type QueueList struct {
 	Queues []Queue `json:"queues"`
-	// Time is when the node began to look, by its own clock: a change with it as
-	// Before touches nothing that came later. The handler sets it.
+	// Time is when the listing began, by the node's clock. A change that uses it as Before does not
+	// affect later files. The handler sets it.
 	Time time.Time `json:"time,omitzero"`
 }
 
-// QueueChange asks to move or drop what one queue holds.
+// QueueChange is a request to move or drop the files of one queue.
 type QueueChange struct {
-	Spool string `json:"spool,omitempty"` // the outbox; may be empty when the node has one
+	Spool string `json:"spool,omitempty"` // the outbox; optional if the node has only one
 	Queue string `json:"queue"`
-	// To, of a move, is the queue that gets the files. Empty gives them back to the
-	// rules, as new files.
+	// To is the destination queue of a move. If it is empty, the files are routed again as new
+	// files.
 	To string `json:"to,omitempty"`
-	// Before leaves files alone that the outbox took at that time or later. Zero is now.
+	// Before limits the change to files that the outbox claimed before that time. Zero means now.
 	Before time.Time `json:"before,omitzero"`
 	DryRun bool      `json:"dry_run,omitempty"` // only count
 }
 
-// QueueChanged says how many files were moved or dropped, or would be.
+// QueueChanged reports how many files were moved or dropped, or would be in a dry run.
 type QueueChanged struct {
 	Files int `json:"files"`
-	// Left counts those that stay: being sent at this moment, or hard to move or drop;
-	// ask again for them. Without To, files that others get as well stay, too, since
-	// the rules would send them to everybody anew.
+	// Left counts the files that remain because they are in flight or could not be moved or
+	// dropped. Repeat the request for them. In a move without To, files that are also queued for
+	// other collectors remain too, because routing them again would resend them to all collectors.
 	Left int `json:"left,omitempty"`
-	// Time is the Before of the request, or what the node took for it. After a dry
-	// run, the same request with it touches nothing that was not counted. The
-	// handler sets it.
+	// Time is the effective Before of the request. After a dry run, a request that uses it as
+	// Before affects only files that were counted. The handler sets it.
 	Time time.Time `json:"time,omitzero"`
 }
 
-// Queues are what waits in the outboxes of a node for each collector.
+// Queues lists and changes the queues of a node's outboxes.
 //
-// Queues returns at once. MoveQueue and DropQueue get a valid request, with
-// Before set, and take as long as they need; what they counted in Files is durable
-// when they return. When their context ends they stop between two files. Errors:
-// ErrNotFound for an outbox or a queue that is not there, ErrInvalid when Spool is
-// empty and the node has several, or when the table has no cluster or collector for To.
+// The method Queues does not block. MoveQueue and DropQueue receive a validated request with Before
+// set, and have no timeout. The changes counted in Files are durable when they return. When the
+// context ends, they stop between two files.
+//
+// Errors: ErrNotFound if the outbox or queue does not exist. ErrInvalid if Spool is empty and the
+// node has several outboxes, or if the table lacks the cluster or collector of To.
 type Queues interface {
 	Queues(ctx context.Context) (QueueList, error)
 	MoveQueue(ctx context.Context, c QueueChange) (QueueChanged, error)
 	DropQueue(ctx context.Context, c QueueChange) (QueueChanged, error)
 }
 
-// What can be paused: all queues of an outbox, a queue by its name in every outbox of the node, or all
-// that the node sends to a collector.
+// The kinds of pause. A pause covers all queues of an outbox, the queue of one name in every outbox
+// of the node, or everything that the node sends to a collector.
 const (
 	PauseOutbox    = "outbox"
 	PauseQueue     = "queue"
 	PauseCollector = "collector"
 )
 
-// Pause keeps files in their queues. New ones are still taken into these.
+// Pause holds files in their queues. New files are still added to paused queues.
 type Pause struct {
 	Kind  string    `json:"kind"` // outbox, queue or collector
 	Name  string    `json:"name"`
-	By    string    `json:"by,omitempty"`  // who wants it
-	Why   string    `json:"why,omitempty"` // in words
+	By    string    `json:"by,omitempty"`  // who requested the pause
+	Why   string    `json:"why,omitempty"` // free text
 	Since time.Time `json:"since"`
-	Until time.Time `json:"until,omitzero"` // it ends by itself then; zero: when somebody resumes
+	Until time.Time `json:"until,omitzero"` // when it expires; zero if it lasts until resumed
 }
 
-// String says all but what is paused.
+// String describes the pause without its kind and name.
 func (p Pause) String() string {
 	text := "paused"
 	if p.By != "" {
@@ -122,23 +121,23 @@ func (p Pause) String() string {
 	return text
 }
 
-// PauseChange asks for a pause, or for its end: then only Kind and Name count.
+// PauseChange is a request to pause or resume. Resuming uses only Kind and Name.
 type PauseChange struct {
 	Kind string `json:"kind"`
 	Name string `json:"name"`
-	For  string `json:"for,omitempty"` // a time span such as 2h; empty: until somebody resumes
+	For  string `json:"for,omitempty"` // a duration such as 2h; empty means until resumed
 	By   string `json:"by,omitempty"`
 	Why  string `json:"why,omitempty"`
 }
 
-// Pauses begin and end pauses, durably. Pause takes the place of an earlier one of the same thing.
-// ErrNotFound when there is nothing of that name, or Resume finds no pause.
+// Pauses starts and ends pauses durably. Pause replaces an earlier pause of the same kind and name.
+// The methods return ErrNotFound if nothing has that name, or if Resume finds no pause.
 type Pauses interface {
 	Pause(ctx context.Context, p Pause) error
 	Resume(ctx context.Context, kind, name string) error
 }
 
-// maxPauseText bounds who wants a pause, and why, in bytes.
+// maxPauseText limits By and Why, in bytes each.
 const maxPauseText = 500
 
 func (a *admin) pause(w http.ResponseWriter, r *http.Request) error {
@@ -187,7 +186,7 @@ func readPause(r *http.Request) (c PauseChange, err error) {
 	return c, nil
 }
 
-// check refuses a change that makes no sense at any node.
+// check validates a change without consulting the node's state.
 func (c QueueChange) check() error {
 	const want = "want <cluster>@<collector>, or <cluster>@ for what any member takes"
 	if c.Queue == "" {

@@ -21,20 +21,20 @@ import (
 const (
 	// maxAdminBody bounds the body of an admin request in bytes.
 	maxAdminBody = 1 << 20
-	// adminBodyTime is how long such a body may take.
+	// adminBodyTime is the timeout for reading such a body.
 	adminBodyTime = 10 * time.Second
-	// maxSnapshot bounds the body of PUT /v1/snapshot in bytes: a network of a
-	// million collectors has less.
+	// maxSnapshot limits the body of PUT /v1/snapshot in bytes. It is enough for a million
+	// collectors.
 	maxSnapshot = 256 << 20
-	// snapshotRate is what of it must come per second, in bytes.
+	// snapshotRate is the minimum rate of a snapshot upload in bytes per second.
 	snapshotRate = 16 << 10
 )
 
-// boundBody returns the request with bounds on what it may send, and for how long
-// it may take. The deadline on the connection also ends what net/http reads of a
-// body that nobody wanted; net/http takes it off when the body ends. The request
-// is a copy: net/http looks at the body of its own to know that a client still
-// waits for 100 Continue, and then does not ask for what nobody will read.
+// boundBody returns the request with size and time limits on its body. The connection's deadline
+// also applies when net/http drains an unread body, and net/http clears it when the body ends.
+//
+// The result is a copy, because net/http inspects the body of its own request to detect a client
+// that still waits for 100 Continue. It then does not ask for a body that will not be read.
 func boundBody(w http.ResponseWriter, r *http.Request) *http.Request {
 	if r.Body == nil || r.Body == http.NoBody {
 		return r
@@ -55,7 +55,7 @@ func boundBody(w http.ResponseWriter, r *http.Request) *http.Request {
 	return &bounded
 }
 
-// readBody reads one JSON document and refuses what it does not know.
+// readBody decodes one JSON document and rejects unknown fields and trailing data.
 func readBody(r *http.Request, into any) error {
 	raw, err := io.ReadAll(r.Body)
 	if err != nil {
@@ -75,7 +75,7 @@ func readBody(r *http.Request, into any) error {
 	return nil
 }
 
-// complaint words what is wrong with a document, without the names of our types.
+// complaint describes a JSON decoding error without Go type names.
 func complaint(err error) string {
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		text := fmt.Sprintf("want %s, not %s", kindOf(wrong.Type), jsonKind(wrong.Value))
@@ -98,7 +98,7 @@ func complaint(err error) string {
 	return text
 }
 
-// kindOf is how people call what a field takes.
+// kindOf describes the expected type of a field for an error message.
 func kindOf(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.String:
@@ -115,7 +115,7 @@ func kindOf(t reflect.Type) string {
 	return "a whole number"
 }
 
-// jsonKind is how people call what encoding/json has found.
+// jsonKind describes the value that encoding/json found, for an error message.
 func jsonKind(value string) string {
 	switch value {
 	case "string":
@@ -129,10 +129,10 @@ func jsonKind(value string) string {
 	case "number":
 		return "a number"
 	}
-	return strings.TrimPrefix(value, "number ") // which is too large, or a fraction
+	return strings.TrimPrefix(value, "number ") // too large, or a fraction
 }
 
-// bodyProblem words why a body could not be read.
+// bodyProblem converts an error from reading a body to a problem.
 func bodyProblem(err error) error {
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return refusal(ErrTooLarge, "a body of more than %d bytes is not taken here", large.Limit)
@@ -146,7 +146,7 @@ func bodyProblem(err error) error {
 	return badBody("it cannot be read: %v", err)
 }
 
-// badBody is the problem of a document that cannot be read.
+// badBody returns the problem for a malformed body.
 func badBody(format string, args ...any) *Problem {
 	return &Problem{
 		Type: problemURN + "bad-body", Title: "The body cannot be read", Status: http.StatusBadRequest,
@@ -154,8 +154,8 @@ func badBody(format string, args ...any) *Problem {
 	}
 }
 
-// query reads the query of a request. What cannot be read, or is there twice, is
-// a problem: passing over it would do something else than what was asked for.
+// query parses the query of a request. It rejects malformed and repeated parameters, because
+// ignoring them would change the meaning of the request.
 func query(r *http.Request) (url.Values, error) {
 	q, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
@@ -169,8 +169,8 @@ func query(r *http.Request) (url.Values, error) {
 	return q, nil
 }
 
-// flagQuery reads a parameter that is on when it is there, as ?force or
-// ?force=true, and off with ?force=false.
+// flagQuery parses a boolean parameter. ?force and ?force=true are true; ?force=false and an absent
+// parameter are false.
 func flagQuery(q url.Values, key string) (bool, error) {
 	if !q.Has(key) {
 		return false, nil
@@ -186,7 +186,7 @@ func flagQuery(q url.Values, key string) (bool, error) {
 	return on, nil
 }
 
-// badQuery is the problem of a parameter that cannot be read.
+// badQuery returns the problem for a malformed parameter.
 func badQuery(format string, args ...any) *Problem {
 	return &Problem{
 		Type: problemURN + "bad-query", Title: "A parameter cannot be read",
@@ -194,8 +194,8 @@ func badQuery(format string, args ...any) *Problem {
 	}
 }
 
-// checkIdents judges names that are to be made: one that is not there already
-// has to be one that a person can write down and a URL can hold.
+// checkIdents validates the path values that name a resource to be created. A new name must be easy
+// to type and safe in a URL.
 func checkIdents(r *http.Request, keys ...string) error {
 	for _, key := range keys {
 		if err := fsm.CheckIdent(r.PathValue(key)); err != nil {
@@ -205,7 +205,7 @@ func checkIdents(r *http.Request, keys ...string) error {
 	return nil
 }
 
-// refusal is the problem of a sentinel with words for this case.
+// refusal returns the problem for sentinel, with a formatted detail.
 func refusal(sentinel error, format string, args ...any) *Problem {
 	p := problemOf(sentinel)
 	p.Detail = clip(fmt.Sprintf(format, args...))
@@ -215,13 +215,13 @@ func refusal(sentinel error, format string, args ...any) *Problem {
 func writeText(w http.ResponseWriter, status int, text string) error {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(status)
-	// A client that has gone is no error of ours.
+	// The client may have disconnected, which is not a server error.
 	_, _ = io.WriteString(w, text+"\n")
 	return nil
 }
 
-// writeJSON answers 200 with v, which it encodes in full before the first byte
-// is sent, so that an answer is never half one thing and half another.
+// writeJSON responds 200 with v. It encodes all of v first, so that an encoding error cannot leave
+// a partial response.
 func writeJSON(w http.ResponseWriter, v any) error {
 	body, err := encodeJSON(v)
 	if err != nil {
@@ -240,11 +240,11 @@ func encodeJSON(v any) ([]byte, error) {
 	return append(body, '\n'), nil
 }
 
-// headerForwarded marks a request that one node passes on to another for a
-// client, with the id under which the change is made once however often it is sent.
+// headerForwarded marks a request that one node forwards to another for a client. Its value is the
+// ID that ensures that a retried change is applied only once.
 const headerForwarded = "Relay-Forwarded"
 
-// maxRequestID bounds such an id in bytes, as a command of the log does.
+// maxRequestID limits that ID in bytes. Raft log commands have the same limit.
 const maxRequestID = 64
 
 type (
@@ -252,33 +252,32 @@ type (
 	incomingKey struct{}
 )
 
-// Forward marks the requests that a [Client] sends with the context as passed
-// on: who gets one does not pass it on again. requestID, 1–64 bytes that obey
-// fsm.CheckIdent, names the change.
+// Forward returns a context that makes a [Client] mark its requests as forwarded, so that the
+// recipient does not forward them again. requestID identifies the change. It must have 1–64 bytes
+// and pass fsm.CheckIdent.
 func Forward(ctx context.Context, requestID string) context.Context {
 	return context.WithValue(ctx, outgoingKey{}, requestID)
 }
 
-// Forwarded reports whether a request that is being answered was passed on by
-// another node.
+// Forwarded reports whether another node forwarded the request with this context.
 func Forwarded(ctx context.Context) bool { return RequestID(ctx) != "" }
 
-// RequestID is the id of the change that a passed-on request is to make; empty
-// for any other request.
+// RequestID returns the ID of the change in a forwarded request, or "" for any other request.
 func RequestID(ctx context.Context) string {
 	id, _ := ctx.Value(incomingKey{}).(string)
 	return id
 }
 
-// markForwarded sets the header of an outgoing request.
+// markForwarded sets headerForwarded on an outgoing request if its context comes from Forward.
 func markForwarded(req *http.Request) {
 	if id, ok := req.Context().Value(outgoingKey{}).(string); ok {
 		req.Header.Set(headerForwarded, id)
 	}
 }
 
-// forwarded reads it from an incoming one. A malformed one is refused: taken for
-// none, the request would be passed on again. The request is always returned.
+// forwarded stores the headerForwarded of an incoming request in its context. It rejects a
+// malformed header, because ignoring it would let the request be forwarded again. It returns a
+// request even with an error.
 func forwarded(r *http.Request) (*http.Request, error) {
 	ids := r.Header.Values(headerForwarded)
 	if len(ids) == 0 {
@@ -290,25 +289,25 @@ func forwarded(r *http.Request) (*http.Request, error) {
 	return r.WithContext(context.WithValue(r.Context(), incomingKey{}, ids[0])), nil
 }
 
-// PacedBody is the body of a request that must arrive at a minimum rate: quota
-// bytes in every window. Only the time that is spent waiting for the peer
-// counts, not that of a slow disk of ours, and what came early is no credit: a
-// peer that stalls is cut after one window, however fast it was before.
+// PacedBody is a request body that must arrive at a minimum rate of quota bytes per window. Only
+// time spent waiting for the peer counts, so a slow local disk has no effect. Early data earns no
+// credit: a stalled peer is disconnected after one window, however fast it was before.
 //
-// It works by read deadlines on the connection. net/http takes them off when
-// the body ends, to watch for the client's going while the file is published.
+// PacedBody uses read deadlines on the connection. net/http clears them when the body ends, so that
+// it can detect a disconnect while the file is published.
 type PacedBody struct {
 	r      io.Reader
 	rc     *http.ResponseController
 	window time.Duration
 	quota  int64
 
-	left  time.Duration // of this window
+	left  time.Duration // time remaining in this window
 	got   int64         // bytes in this window
 	ended bool          // nothing is left to read
 }
 
-// PaceBody returns the body of a request that w answers.
+// PaceBody wraps the body of r, whose response is w, and requires perSecond bytes per second in
+// each window.
 func PaceBody(w http.ResponseWriter, r *http.Request, window time.Duration, perSecond int64) *PacedBody {
 	return &PacedBody{
 		r: r.Body, rc: http.NewResponseController(w),
@@ -318,7 +317,7 @@ func PaceBody(w http.ResponseWriter, r *http.Request, window time.Duration, perS
 	}
 }
 
-// Read reads from the body. A peer below the rate gets ErrTooSlow.
+// Read reads from the body. It returns ErrTooSlow if the peer falls below the minimum rate.
 func (b *PacedBody) Read(p []byte) (int, error) {
 	if b.ended {
 		return 0, io.EOF
@@ -339,9 +338,8 @@ func (b *PacedBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// GiveUp bounds the time in which net/http reads what is left of the body
-// before it answers: without it, a peer that sends nothing would hold the
-// answer, and the connection, for ever.
+// GiveUp limits how long net/http drains the rest of the body before it responds. Without it, a
+// peer that sends nothing would block the response and hold the connection forever.
 func (b *PacedBody) GiveUp() {
 	if !b.ended {
 		b.deadline(time.Now().Add(max(b.left, 0)))

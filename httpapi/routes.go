@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// openAPIDocument describes all routes, and the port of a collector. Tests compare it with both.
+// openAPIDocument describes all admin routes and the collector's port. Tests check it against both.
 //
 //go:embed openapi.yaml
 var openAPIDocument []byte
@@ -19,20 +19,20 @@ func openAPI(w http.ResponseWriter, _ *http.Request) error {
 	return nil
 }
 
-// apiFunc answers a request. It returns an error only when it has written
-// nothing; the error then becomes a problem document.
+// apiFunc serves a request. It may return an error only if it has written nothing. The error then
+// becomes a problem document.
 type apiFunc func(w http.ResponseWriter, r *http.Request) error
 
-// route is one line of the table of what a node serves.
+// route is one entry of the route table.
 type route struct {
 	method string // GET serves HEAD too
-	path   string // with the parameters that it takes, as "/path?a&b"
+	path   string // with its query parameters, as in "/path?a&b"
 	right  Right
 	serve  apiFunc
 }
 
-// routes is the table of the admin API. At the port of a collector every request needs
-// [RightDeliver]; what there is stands at transfer.Collector.
+// routes returns the routes of the admin API. transfer.Collector documents the routes of a
+// collector's port, which all need [RightDeliver].
 func (a *admin) routes() []route {
 	return []route{
 		{"GET", "/healthz", RightNone, healthz},
@@ -87,13 +87,13 @@ func (a *admin) routes() []route {
 	}
 }
 
-// pages are for people, and no part of the API. /{$} is / alone.
+// pages returns the routes of the web page, which are not part of the API. /{$} matches only /.
 func (a *admin) pages() []route {
 	return []route{{"GET", "/{$}", RightRead, a.page}, {"GET", "/page/{file}", RightRead, a.page}}
 }
 
-// checkQuery refuses a parameter that a change does not know: with a slip of the pen it would do
-// something else than what was asked for. What reads passes over those that it does not know.
+// checkQuery rejects unknown parameters of a modifying request, because a typo would change its
+// effect. Read requests are not checked.
 func (to route) checkQuery(r *http.Request) error {
 	if to.method == "" || to.method == http.MethodGet || r.URL.RawQuery == "" {
 		return nil
@@ -115,8 +115,8 @@ func (to route) checkQuery(r *http.Request) error {
 	return nil
 }
 
-// mux serves the table. A path that exists answers 405 to a method that it does not
-// have, with those that it has; any other path answers 404.
+// mux returns a mux for all routes. An unsupported method on a known path gets a 405 with an Allow
+// header. An unknown path gets a 404.
 func (a *admin) mux() *http.ServeMux {
 	mux := http.NewServeMux()
 	paths := map[string]map[string]route{} // by method

@@ -7,33 +7,34 @@ import (
 	"strings"
 )
 
-// Right is what a request must be allowed to do.
+// Right is a permission that a request requires.
 type Right string
 
 // The rights.
 const (
-	RightNone     Right = ""         // anybody has it, whatever he calls this node
+	RightNone     Right = ""         // needs no authentication and no Host check
 	RightDeliver  Right = "deliver"  // put files into the inbox of a cluster
-	RightFollow   Right = "follow"   // see who collects for a cluster
+	RightFollow   Right = "follow"   // see the collectors of a cluster
 	RightRead     Right = "read"     // see the state of a node
 	RightCollect  Right = "collect"  // register collectors of a cluster
-	RightOriginal Right = "original" // register as the original's programs do
-	RightOperate  Right = "operate"  // change all the rest
-	RightMember   Right = "member"   // speak for another node
-	RightNode     Right = "node"     // be the client node that is named in the place of a cluster
+	RightOriginal Right = "original" // register through the legacy endpoints
+	RightOperate  Right = "operate"  // make any other change
+	RightMember   Right = "member"   // act on behalf of another node
+	RightNode     Right = "node"     // act as the client node named in the cluster argument
 )
 
-// everyCluster stands for all clusters in the place of one.
+// everyCluster is the cluster argument that means all clusters.
 const everyCluster = "*"
 
-// Authorize decides whether a request has a right: nil, or the error to answer with, which
-// is [ErrNoToken] or [ErrForbidden]. cluster is the one that it is about, "*" for all of them, or
-// empty: then [RightFollow] is given to who has it for any. It is
-// called before anything of a body is read, by many requests at the same time. A nil
-// Authorize lets everybody do everything.
+// Authorize returns nil if a request has a right, and otherwise [ErrNoToken] or [ErrForbidden].
+// cluster is the cluster concerned, "*" for all clusters, or empty. If it is empty, [RightFollow]
+// for any cluster is sufficient.
+//
+// Authorize is called before the body is read and must be safe for concurrent use. A nil Authorize
+// allows everything.
 type Authorize func(r *http.Request, right Right, cluster string) error
 
-// Check is the function itself, or what nil stands for.
+// Check calls a. It returns nil if a is nil or right is RightNone.
 func (a Authorize) Check(r *http.Request, right Right, cluster string) error {
 	if a == nil || right == RightNone {
 		return nil
@@ -44,21 +45,21 @@ func (a Authorize) Check(r *http.Request, right Right, cluster string) error {
 // Dial opens a TCP connection to host:port.
 type Dial func(ctx context.Context, address string) (net.Conn, error)
 
-// Access is what a client needs at a node that is closed to strangers. The zero value is for one
-// that is not.
+// Access holds what a client needs to reach a node that requires authentication. The zero value
+// connects without encryption or credentials.
 type Access struct {
-	// Secure makes a connection to the node at an address and has both sides prove who they are.
-	// The address is host:port, of any member, or what [AddressOf] returns. dial opens one to any
-	// host:port. Nil speaks in plain. ErrPlainOnly for who does not encrypt, and may not do without.
+	// Secure opens a mutually authenticated connection to the node at address, which is the
+	// host:port of a member or a result of [AddressOf]. It uses dial to open TCP connections. It
+	// returns ErrPlainOnly if the peer does not encrypt and is not exempt. Nil disables encryption.
 	Secure func(ctx context.Context, address string, dial Dial) (net.Conn, error)
-	// Token returns what to show to the node at such an address with each request, or "".
+	// Token returns the token to send with each request to address, or "".
 	Token func(address string) string
-	// MayGoOn reports whether a connection that Secure made may carry another request. Nil lets all.
+	// MayGoOn reports whether a connection from Secure may be reused. Nil allows all reuse.
 	MayGoOn func(net.Conn) bool
 }
 
-// Check closes a connection that may carry no more requests. The transport, which is about to use
-// it, then makes another one.
+// Check closes conn if it must not be reused. The transport that was about to use it then opens a
+// new connection.
 func (a Access) Check(conn net.Conn) {
 	if a.MayGoOn != nil && !a.MayGoOn(conn) {
 		_ = conn.Close()
@@ -75,21 +76,21 @@ func (a Access) Authorize(req *http.Request) {
 	}
 }
 
-// Unnamed stands for the node of a collector that is of none: the original's.
+// Unnamed is the node id of a collector that belongs to no node, such as a Node.js collector.
 const Unnamed = "-"
 
-// AddressOf returns the address of somebody who is no member: a client node, by its id, or Unnamed.
-// Connections are kept by it, so that one to a node never carries a request for another that has
-// its host and port by then.
+// AddressOf returns the address of a peer that is not a member. node is the id of a client node, or
+// Unnamed. Connections are pooled by this address, so a connection to one node never carries a
+// request for another node that later has the same host and port.
 func AddressOf(node, address string) string {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
-		return address // nobody can dial it
+		return address // dialing it will fail
 	}
 	return net.JoinHostPort(node+"+"+host, port)
 }
 
-// CutAddress undoes AddressOf. The node is "" for a member.
+// CutAddress is the inverse of AddressOf. The node is "" for a member.
 func CutAddress(address string) (node, hostPort string) {
 	host, port, err := net.SplitHostPort(address)
 	node, host, found := strings.Cut(host, "+")

@@ -10,17 +10,16 @@ import (
 const (
 	pathSnapshot = "/v1/snapshot"
 	typeSnapshot = "application/octet-stream"
-	// snapshotHold is how much of a snapshot is held back at first, in bytes: what
-	// fails before has a problem for an answer.
+	// snapshotHold is how many bytes of a snapshot are buffered before the response starts. An
+	// error up to that point can still be sent as a problem document.
 	snapshotHold = 64 << 10
-	// snapshotDrain is how much of a refused snapshot is still read, in bytes: a
-	// client that is cut while it sends would not see the answer.
+	// snapshotDrain is how many bytes of a rejected snapshot are drained. A client that is
+	// disconnected while it sends would not see the response.
 	snapshotDrain = 8 << 20
 )
 
-// saveSnapshot streams the snapshot, in chunks of HTTP/1.1, whose end says that
-// the whole is there. An error behind the first chunk cuts the connection, so
-// that nobody takes a part for the whole.
+// saveSnapshot streams the snapshot with chunked encoding, whose final chunk marks it as complete.
+// An error after the first chunk aborts the connection, so that the client detects the truncation.
 func saveSnapshot(n Network, w http.ResponseWriter, r *http.Request) error {
 	if r.Method == http.MethodHead {
 		return refusal(ErrMethod, "a snapshot is made anew for each GET: nothing can be said before")
@@ -40,7 +39,7 @@ func saveSnapshot(n Network, w http.ResponseWriter, r *http.Request) error {
 	return err
 }
 
-// startedWriter sends the header with the first byte and remembers that it did.
+// startedWriter sets the Content-Type on the first write and records that the response has started.
 type startedWriter struct {
 	w  http.ResponseWriter
 	is bool
@@ -55,7 +54,7 @@ func (s *startedWriter) Write(b []byte) (int, error) {
 	return s.w.Write(b)
 }
 
-// loadSnapshot replaces the network's state by the body.
+// loadSnapshot replaces the network's state with the snapshot in the body.
 func (a *admin) loadSnapshot(n Network, w http.ResponseWriter, r *http.Request) error {
 	q, err := query(r)
 	if err != nil {
@@ -71,17 +70,17 @@ func (a *admin) loadSnapshot(n Network, w http.ResponseWriter, r *http.Request) 
 	body := &notedReader{r: r.Body}
 	if err := n.LoadSnapshot(r.Context(), body, force); err != nil {
 		if body.err != nil {
-			return bodyProblem(body.err) // whatever the network made of it
+			return bodyProblem(body.err) // the read error is the real cause
 		}
 		if body.begun {
-			_, _ = io.CopyN(io.Discard, r.Body, snapshotDrain) // only to be polite
+			_, _ = io.CopyN(io.Discard, r.Body, snapshotDrain) // lets the client read the response
 		}
 		return err
 	}
 	return a.changed(w, r, "snapshot restored", "")
 }
 
-// notedReader keeps the error that ended it, io.EOF aside.
+// notedReader records whether it was read, and any error other than io.EOF.
 type notedReader struct {
 	r     io.Reader
 	begun bool

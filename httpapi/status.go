@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// Role says what a node is to its network.
+// Role is a node's role in its network.
 type Role string
 
 // The roles of a node. A node of a static network is its own authority.
@@ -21,8 +21,8 @@ const (
 	RoleStatic   Role = "static"
 )
 
-// Status is the answer of GET /v1/status: who the node is and whether it
-// serves. Fields that mean nothing in its kind of network are empty.
+// Status is the response to GET /v1/status: the node's identity and state. Fields that do not apply
+// to its kind of network are empty.
 type Status struct {
 	Version   string   `json:"version"`
 	NodeID    string   `json:"node_id"`
@@ -32,24 +32,24 @@ type Status struct {
 	Leader    string   `json:"leader"`
 	Index     uint64   `json:"index"`
 	Ready     bool     `json:"ready"`
-	Reason    string   `json:"reason"` // why it is not ready, in words; empty when it is
+	Reason    string   `json:"reason"` // why it is not ready; empty if it is ready
 	UptimeS   float64  `json:"uptime_s"`
-	Insecure  bool     `json:"insecure"`           // listens off loopback without keys
-	Warnings  []string `json:"warnings,omitempty"` // whole sentences for a person
+	Insecure  bool     `json:"insecure"`           // listens beyond loopback without a network key
+	Warnings  []string `json:"warnings,omitempty"` // human-readable sentences
 
 	Doors
 
 	Loading
 	Pauses []Pause `json:"pauses,omitempty"`
-	// MissedEvents counts what happened to files since the node started and is not in its history.
+	// MissedEvents counts the file events since the node started that are missing from its history.
 	MissedEvents uint64 `json:"missed_events,omitempty"`
 	Disk         *Disk  `json:"disk,omitempty"` // of the data directory
 
 	Standing
 }
 
-// Standing is how the worst of a node's spools and of its place in the network stands. The fields
-// mean what they mean in a [Queue], with Why for the reason. A node of an older version says nothing here.
+// Standing is the worst status among a node's spools and its network membership. The fields have
+// the same meaning as in [Queue], where Why is called Reason. Older nodes omit them.
 type Standing struct {
 	Status string     `json:"status,omitempty"`
 	Why    string     `json:"why,omitempty"`
@@ -57,38 +57,38 @@ type Standing struct {
 	Since  *time.Time `json:"since,omitempty"`
 }
 
-// Loading says by which configuration a node runs.
+// Loading describes the state of a node's configuration.
 type Loading struct {
-	// Loaded is when the node took its configuration over last: at its start or by a reload.
-	// NotReloaded says why a later one was not taken over; empty when there is none.
+	// Loaded is when the node last applied a configuration, at startup or by a reload. NotReloaded
+	// explains why a later reload was rejected, and is empty if none was.
 	Loaded      time.Time `json:"loaded,omitzero"`
 	NotReloaded string    `json:"not_reloaded,omitempty"`
-	// NeedsRestart names what of it waits for a restart, as [Reloaded] does.
+	// NeedsRestart lists the settings that wait for a restart, as in [Reloaded].
 	NeedsRestart []string `json:"needs_restart,omitempty"`
 }
 
-// Reloaded is the answer of POST /v1/reload: what differs in the configuration that the node has
-// taken over, by the keys of its file. A configuration with a mistake changes nothing, and is a
-// [Problem] with the Mistakes.
+// Reloaded is the response to POST /v1/reload. It lists the changed settings by their names in the
+// configuration file. An invalid configuration changes nothing and returns a [Problem] with
+// Mistakes.
 type Reloaded struct {
-	Changed []string `json:"changed"` // holds now
-	Restart []string `json:"restart"` // holds after the next start
-	// Failed says in words which outboxes and inboxes do not run as they should. Once that is mended
-	// another reload is enough.
+	Changed []string `json:"changed"` // in effect now
+	Restart []string `json:"restart"` // in effect after a restart
+	// Failed describes the outboxes and inboxes that do not run as configured. After the cause is
+	// fixed, another reload is enough.
 	Failed []string `json:"failed,omitempty"`
 }
 
-// Disk is the room on a file system, as it was seen some seconds ago. It is nil where that is
-// not known.
+// Disk is the space on a file system, as of a few seconds ago. A *Disk is nil if it is unknown.
 type Disk struct {
 	FreeBytes    int64 `json:"free_bytes"`
 	SizeBytes    int64 `json:"size_bytes"`
-	ReserveBytes int64 `json:"reserve_bytes,omitempty"` // what is to stay free: with less, an inbox takes no files
+	ReserveBytes int64 `json:"reserve_bytes,omitempty"` // with less free space, an inbox rejects files
 }
 
-// Doors is how others come in to a node with a network key.
+// Doors describes how clients connect to a node that has a network key.
 type Doors struct {
-	// PlainClients are who came without encryption since the node started, the latest first.
+	// PlainClients are the clients that connected without encryption since the node started, most
+	// recent first.
 	PlainClients []PlainClient `json:"plain_clients,omitempty"`
 	// PlainRequests counts their requests; nil without a network key.
 	PlainRequests *uint64 `json:"plain_requests,omitempty"`
@@ -96,13 +96,13 @@ type Doors struct {
 	HTTPS *Certificate `json:"https,omitempty"`
 }
 
-// Certificate is what a certificate says.
+// Certificate summarizes a TLS certificate.
 type Certificate struct {
 	Names   []string  `json:"names"` // and IP addresses
 	Expires time.Time `json:"expires"`
 }
 
-// PlainClient is somebody who speaks without encryption.
+// PlainClient is a client that connects without encryption.
 type PlainClient struct {
 	Address  string    `json:"address"`
 	Requests uint64    `json:"requests"`
@@ -112,19 +112,19 @@ type PlainClient struct {
 // The statuses of a node, an outbox, an inbox, a queue and a [Target].
 const (
 	StatusOK      = "ok"
-	StatusWaiting = "waiting" // goes on by itself
-	StatusStuck   = "stuck"   // somebody must act
+	StatusWaiting = "waiting" // recovers without intervention
+	StatusStuck   = "stuck"   // an operator must act
 )
 
-// Spools is the answer of GET /v1/spools: every outbox and inbox of the node,
-// in the order of its configuration.
+// Spools is the response to GET /v1/spools: every outbox and inbox of the node, in configuration
+// order.
 type Spools struct {
 	Spools []Spool `json:"spools"`
-	// Nodes are all nodes of the network, and this one among them, for who asks for ?all.
+	// Nodes lists all nodes of the network, including this one. It is set only with ?all.
 	Nodes []NodeSpools `json:"nodes,omitempty"`
 }
 
-// Kind tells the two sorts of spool apart.
+// Kind distinguishes outboxes from inboxes.
 type Kind string
 
 // The kinds of spool.
@@ -133,8 +133,8 @@ const (
 	KindInbox  Kind = "inbox"
 )
 
-// Spool is one outbox or inbox. All numbers are what is true now, taken from
-// the spool itself, and count files unless the name says otherwise.
+// Spool is the state of one outbox or inbox. The numbers are current values from the spool itself,
+// and count files unless the name says otherwise.
 type Spool struct {
 	Name string `json:"name"`
 	Kind Kind   `json:"kind"`
@@ -145,15 +145,15 @@ type Spool struct {
 	Dead     int     `json:"dead"`
 	OldestS  float64 `json:"oldest_s"` // age of the oldest queued file in seconds, 0 when none
 
-	State    string    `json:"state,omitempty"`    // why it does not work, in words; empty when it does
+	State    string    `json:"state,omitempty"`    // why it does not work; empty if it works
 	Targets  []Target  `json:"targets"`            // outbox: one per collector, sorted by id
-	Waiting  []Waiting `json:"waiting,omitempty"`  // outbox: files that nobody is offered yet
-	Rejected []Waiting `json:"rejected,omitempty"` // outbox: entries that will never be taken as they are
-	Notes    []string  `json:"notes,omitempty"`    // fall-backs in force, e.g. that leases do not work here
+	Waiting  []Waiting `json:"waiting,omitempty"`  // outbox: files not yet offered to any collector
+	Rejected []Waiting `json:"rejected,omitempty"` // outbox: entries that cannot be claimed as they are
+	Notes    []string  `json:"notes,omitempty"`    // active fallbacks, such as working without leases
 	Disk     *Disk     `json:"disk,omitempty"`
 
-	// Status is that of the worst of what it holds, with the reason and the remedy of that.
-	// They mean what they mean in a [Queue]. A node of an older version says nothing here.
+	// Status, Reason, Remedy and Since describe the worst condition in the spool. They have the
+	// same meaning as in [Queue]. Older nodes omit them.
 	Status string     `json:"status,omitempty"`
 	Reason string     `json:"reason,omitempty"`
 	Remedy string     `json:"remedy,omitempty"`
@@ -167,13 +167,13 @@ type Spool struct {
 // The states of a target.
 const (
 	TargetOK       = "ok"       // the last attempt succeeded, or none was made
-	TargetBackoff  = "backoff"  // waits after a failure; Reason says which
-	TargetDraining = "draining" // takes nothing new
-	TargetPaused   = "paused"   // gets nothing: somebody wants it so
-	TargetGone     = "gone"     // no longer in the table, with files that wait for it
+	TargetBackoff  = "backoff"  // waiting after a failure, which Reason describes
+	TargetDraining = "draining" // gets no new files
+	TargetPaused   = "paused"   // paused by an operator
+	TargetGone     = "gone"     // no longer in the table, but files still wait for it
 )
 
-// Target is what one outbox has for one collector.
+// Target is the state of deliveries from one outbox to one collector.
 type Target struct {
 	Collector string  `json:"collector"`
 	Cluster   string  `json:"cluster,omitempty"`
@@ -181,8 +181,8 @@ type Target struct {
 	InFlight  int     `json:"in_flight"`
 	OldestS   float64 `json:"oldest_s"`
 	State     string  `json:"state"`
-	Reason    string  `json:"reason"` // in words; empty when State is ok
-	// Status, Remedy and Since mean what they mean in a [Queue].
+	Reason    string  `json:"reason"` // human-readable; empty when State is ok
+	// Status, Remedy and Since have the same meaning as in [Queue].
 	Status string     `json:"status,omitempty"`
 	Remedy string     `json:"remedy,omitempty"`
 	Since  *time.Time `json:"since,omitempty"`
@@ -190,35 +190,35 @@ type Target struct {
 	// node started, and DeliveredBytes their bytes.
 	Delivered      uint64 `json:"delivered,omitempty"`
 	DeliveredBytes uint64 `json:"delivered_bytes,omitempty"`
-	// Limit is how many requests may be under way to the collector at a time. It
-	// finds itself, between 1 and max_conn.
+	// Limit is the number of requests that may be in flight to the collector. It adapts
+	// automatically between 1 and max_conn.
 	Limit int `json:"limit,omitempty"`
-	// AtLeastOnce is set for a collector of the original: it knows no ids, so
-	// a file whose answer was lost may be published twice there.
+	// AtLeastOnce is set for a Node.js collector. That collector ignores ids, so it may publish a
+	// file twice if a response is lost.
 	AtLeastOnce bool `json:"at_least_once,omitempty"`
 }
 
-// Waiting counts files that stay for one reason.
+// Waiting counts the files that remain in an outbox for the same reason.
 type Waiting struct {
-	Reason string `json:"reason"` // in words
+	Reason string `json:"reason"` // human-readable
 	Files  int    `json:"files"`
 	Sample string `json:"sample,omitempty"` // the name of one of them
-	// Status and Remedy mean what they mean in a [Queue]. Files that the filter is to leave
-	// are ok, and so are those that are being written.
+	// Status and Remedy have the same meaning as in [Queue]. Files that the filter excludes and
+	// files that are being written are ok.
 	Status string     `json:"status,omitempty"`
 	Remedy string     `json:"remedy,omitempty"`
-	Since  *time.Time `json:"since,omitempty"` // UTC; when the first of them changed last
+	Since  *time.Time `json:"since,omitempty"` // UTC; the earliest time at which one of them last changed
 }
 
 // OutboxCounts are an outbox's totals since its node started.
 type OutboxCounts struct {
 	SetAside uint64            `json:"set_aside"`          // files that became dead letters
-	Failures map[string]uint64 `json:"failures,omitempty"` // attempts at a file that failed, by code
+	Failures map[string]uint64 `json:"failures,omitempty"` // failed attempts, by code
 	// PossibleDuplicates counts deliveries that were flagged as possible duplicates.
 	PossibleDuplicates uint64 `json:"possible_duplicates,omitempty"`
-	// HeldByRate is set while files would go faster without the rate of the configuration.
+	// HeldByRate is set while the configured rate limit slows deliveries.
 	HeldByRate bool `json:"held_by_rate,omitempty"`
-	// Swept are the files that were removed from the archive since they were there for long enough.
+	// Swept counts the files that were removed from the archive because of their age.
 	Swept uint64        `json:"swept,omitempty"`
 	Times DeliveryTimes `json:"-"`
 }
@@ -226,13 +226,13 @@ type OutboxCounts struct {
 // deliveryBounds are the upper bounds of DeliveryTimes, in seconds.
 var deliveryBounds = [...]float64{.01, .1, .5, 1, 5, 15, 60, 5 * 60, 15 * 60, 3600, 4 * 3600, 24 * 3600}
 
-// DeliveryTimes count files by the time from their claim to their receipt.
+// DeliveryTimes is a histogram of the time from a file's claim to its receipt.
 type DeliveryTimes struct {
-	files [len(deliveryBounds) + 1]uint64 // each under its bound; the last are beyond all
+	files [len(deliveryBounds) + 1]uint64 // one bucket per bound, and an overflow bucket
 	sum   float64                         // in seconds
 }
 
-// Add counts a file. The clock may have been set back meanwhile.
+// Add counts a file. A negative duration, caused by a clock adjustment, counts as 0.
 func (t *DeliveryTimes) Add(took time.Duration) {
 	s := max(0, took.Seconds())
 	i, _ := slices.BinarySearch(deliveryBounds[:], s)
@@ -240,7 +240,7 @@ func (t *DeliveryTimes) Add(took time.Duration) {
 	t.sum += s
 }
 
-// Join adds what another has counted.
+// Join adds the counts of other to t.
 func (t *DeliveryTimes) Join(other DeliveryTimes) {
 	for i, n := range other.files {
 		t.files[i] += n
@@ -254,29 +254,29 @@ type InboxCounts struct {
 	Cluster    string `json:"cluster"`
 	Address    string `json:"address"` // host:port it listens on
 	Published  uint64 `json:"published"`
-	Renamed    uint64 `json:"renamed"`    // published under another name, since theirs was taken
+	Renamed    uint64 `json:"renamed"`    // published under another name because of a name conflict
 	Duplicates uint64 `json:"duplicates"` // answered with an earlier receipt
-	// SyncFailures counts failed syncs. Files that they cost were not acknowledged.
+	// SyncFailures counts failed syncs. The affected files were not acknowledged.
 	SyncFailures uint64 `json:"sync_failures"`
-	// RefusedConns counts connections turned away by the limits of the listener.
+	// RefusedConns counts the connections that the listener's limits rejected.
 	RefusedConns uint64 `json:"refused_connections"`
-	// LastFile is when a file was published last; while there was none, when the inbox was new.
+	// LastFile is when a file was last published or, if none was, when the inbox was created.
 	LastFile *time.Time `json:"last_file,omitempty"`
-	Unread   *Unread    `json:"unread,omitempty"` // nil where that is not known
+	Unread   *Unread    `json:"unread,omitempty"` // nil if unknown
 }
 
-// Unread are the files in an inbox that nobody has taken yet, as they were some seconds ago, or of
-// a hundred thousand and more a minute ago.
+// Unread counts the files in an inbox that no consumer has taken. The count is a few seconds old,
+// or up to a minute for 100,000 files or more.
 type Unread struct {
 	Files  int        `json:"files"`
-	Oldest *time.Time `json:"oldest,omitempty"` // when the first of them came; nil when there is none
+	Oldest *time.Time `json:"oldest,omitempty"` // arrival of the oldest file; nil if there is none
 }
 
-// EachCounts are the files of an inbox that 'bucket-relay each' took and that somebody has to act
-// for, as of some seconds ago.
+// EachCounts counts the files that 'bucket-relay each' took from an inbox and that need an
+// operator's attention, as of a few seconds ago.
 type EachCounts struct {
-	Dead int `json:"dead"` // set aside, since the command can't handle them
-	Left int `json:"left"` // wait for their next try while no 'each' runs
+	Dead int `json:"dead"` // dead letters that the command could not process
+	Left int `json:"left"` // waiting for a retry while no 'each' runs
 	// Leftovers counts the directories with files that commands left beside their input, up to 10,000.
 	Leftovers int `json:"leftovers,omitempty"`
 	// Blocked says why the running 'each' makes no progress, and Remedy what to do. Both are usually empty.
@@ -286,14 +286,13 @@ type EachCounts struct {
 	Unreadable string `json:"unreadable,omitempty"`
 }
 
-// healthz says that the process serves requests, and nothing more.
+// healthz reports only that the process serves requests.
 func healthz(w http.ResponseWriter, _ *http.Request) error {
 	return writeText(w, http.StatusOK, "ok")
 }
 
-// readyz is 200 when the node does its work and its network has a leader, otherwise
-// 503 with the reason in words. With the parameter noleader, as rqlite calls it, the
-// work is enough.
+// readyz responds 200 if the node is working and its network has a leader, and otherwise 503 with
+// the reason. With ?noleader, named as in rqlite, no leader is required.
 func (a *admin) readyz(w http.ResponseWriter, r *http.Request) error {
 	st := a.cfg.Node.Status()
 	if r.URL.Query().Has("noleader") {
@@ -302,7 +301,7 @@ func (a *admin) readyz(w http.ResponseWriter, r *http.Request) error {
 	}
 	if !st.Ready {
 		if a.cfg.Authorize.Check(r, RightRead, "") != nil {
-			st.Reason = "not ready; whoever shows a token is told why" // it names collectors, directories and other nodes
+			st.Reason = "not ready; whoever shows a token is told why" // the reason names collectors, directories and other nodes
 		}
 		return writeText(w, http.StatusServiceUnavailable, st.Reason)
 	}
@@ -343,7 +342,8 @@ func (a *admin) spools(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, all)
 }
 
-// withLists returns spools that have no null for a list.
+// withLists returns a copy of spools with empty slices instead of nil, so that the JSON has no null
+// lists.
 func withLists(spools []Spool) []Spool {
 	out := append([]Spool{}, spools...)
 	for i := range out {

@@ -11,30 +11,29 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// Clusters is the answer of GET /v1/clusters: the table as this node knows it.
-// Index is repeated in the Relay-Index header, so that a caller can wait for
-// the next change. NetworkID says whose table it is: the node that answers may be
-// another than the one that was asked last. It is "" in a static network, and in
-// none.
+// Clusters is the response to GET /v1/clusters: this node's copy of the table. Index is repeated in
+// the Relay-Index header, so that a caller can wait for the next change. NetworkID identifies the
+// network, because a different node may now respond at the same address. It is empty in a static
+// network and for a node that is in no network.
 type Clusters struct {
 	Index     uint64             `json:"index"`
 	NetworkID string             `json:"network_id,omitempty"`
 	Clusters  map[string]Cluster `json:"clusters"`
-	Revoked   []string           `json:"revoked,omitempty"`    // ids of the tokens that all nodes refuse, sorted
-	HasLeader *bool              `json:"has_leader,omitempty"` // whether the node knows who leads; nil where nobody does
-	Absents   uint64             `json:"-"`                    // tells tables of one index apart, see MarkAbsent
+	Revoked   []string           `json:"revoked,omitempty"`    // ids of revoked tokens, sorted
+	HasLeader *bool              `json:"has_leader,omitempty"` // whether the node knows a leader; nil if the network has no leaders
+	Absents   uint64             `json:"-"`                    // distinguishes tables with the same index; see MarkAbsent
 }
 
 // Cluster is one cluster of the table.
 type Cluster struct {
 	Mode          fsm.Mode           `json:"mode"`
-	Key           string             `json:"key,omitempty"`            // mode key: the regexp
-	FailoverAfter string             `json:"failover_after,omitempty"` // as time.Duration prints it
+	Key           string             `json:"key,omitempty"`            // in mode key, the regexp that extracts the routing key
+	FailoverAfter string             `json:"failover_after,omitempty"` // in time.Duration format
 	Collectors    []ClusterCollector `json:"collectors"`               // sorted by id, never null
 }
 
-// ClusterCollector is one collector of a cluster. Alive is a hint by gossip; where
-// there is none it is true.
+// ClusterCollector is one collector of a cluster. Alive is a hint from gossip, and is true if no
+// hint is available.
 type ClusterCollector struct {
 	ID      string    `json:"id"`
 	Node    string    `json:"node"`
@@ -44,8 +43,8 @@ type ClusterCollector struct {
 	Alive   bool      `json:"alive"`
 	// External is set for a collector that no member of the network runs.
 	External bool `json:"external,omitempty"`
-	// AbsentSince is the time of the last heartbeat of an external collector that
-	// has missed three since, UTC; zero for all others. Files for it wait.
+	// AbsentSince is the time, in UTC, of the last heartbeat of an external collector that has
+	// missed three heartbeats. It is zero for other collectors. Files for an absent collector wait.
 	AbsentSince time.Time `json:"absent_since,omitzero"`
 }
 
@@ -61,8 +60,8 @@ func (c Cluster) Failover() string {
 	return c.FailoverAfter
 }
 
-// NewClusters renders a table. alive says whether a collector's node is
-// reachable; with nil, which is where it can't be known, all count as alive.
+// NewClusters converts a table to its wire format. alive reports whether a collector's node is
+// reachable. If alive is nil, all collectors count as alive.
 func NewClusters(table fsm.Table, alive func(fsm.Collector) bool) Clusters {
 	out := Clusters{Index: table.Index, Clusters: make(map[string]Cluster, len(table.Clusters)), Revoked: table.Revoked}
 	for name, c := range table.Clusters {
@@ -71,9 +70,8 @@ func NewClusters(table fsm.Table, alive func(fsm.Collector) bool) Clusters {
 	return out
 }
 
-// MarkAbsent notes which external collectors are absent, by the time of their last
-// heartbeat. They count as not alive. The version is another whenever that changes,
-// which the index does not tell.
+// MarkAbsent marks external collectors as absent and not alive. since holds the time of each one's
+// last heartbeat. version must change whenever since does, because the index does not.
 func (c *Clusters) MarkAbsent(since map[fsm.CollectorID]time.Time, version uint64) {
 	c.Absents = version
 	if len(since) == 0 {
@@ -88,7 +86,7 @@ func (c *Clusters) MarkAbsent(since map[fsm.CollectorID]time.Time, version uint6
 	}
 }
 
-// Absent is what MarkAbsent noted.
+// Absent returns the collectors that MarkAbsent marked, with the times of their last heartbeats.
 func (c Clusters) Absent() map[fsm.CollectorID]time.Time {
 	since := map[fsm.CollectorID]time.Time{}
 	for _, cluster := range c.Clusters {
@@ -125,18 +123,18 @@ func newCluster(c fsm.Cluster, alive func(fsm.Collector) bool) Cluster {
 	return out
 }
 
-// ErrBadTable is returned for a table from the wire that makes no sense.
+// ErrBadTable is returned when a received table is invalid.
 var ErrBadTable = errors.New("bad table")
 
 const (
-	// maxKeyExpr bounds the key expression of a cluster, and maxKeyExprs those of
-	// all that differ, in bytes: each takes a thousand times as much when compiled.
+	// maxKeyExpr limits a cluster's routing key expression, and maxKeyExprs the sum of all distinct
+	// expressions, in bytes. A compiled expression takes a thousand times as much memory.
 	maxKeyExpr  = 1000
 	maxKeyExprs = 128 << 10
 )
 
-// Table turns an answer back into the table that it was made of. What comes
-// from the wire is checked as if somebody had typed it: ErrBadTable.
+// Table converts a response back to a table. It validates the response as untrusted input and
+// returns ErrBadTable if it is invalid.
 func (c Clusters) Table() (fsm.Table, error) {
 	read := tableReader{seen: map[fsm.CollectorID]bool{}, keys: map[string]*regexp.Regexp{}}
 	t := fsm.Table{Index: c.Index, Clusters: make(map[fsm.ClusterName]fsm.Cluster, len(c.Clusters)), Revoked: c.Revoked}
@@ -153,7 +151,7 @@ func (c Clusters) Table() (fsm.Table, error) {
 	return t, nil
 }
 
-// tableReader is what the clusters of one table share.
+// tableReader holds the validation state that the clusters of one table share.
 type tableReader struct {
 	seen     map[fsm.CollectorID]bool
 	keys     map[string]*regexp.Regexp
@@ -252,16 +250,15 @@ func (m ClusterCollector) collector(cluster fsm.ClusterName) (fsm.Collector, err
 
 var hostForm = regexp.MustCompile(`^[A-Za-z0-9_:.%-]{1,253}$`)
 
-// isHost reports whether s may be an IP address or a name: whether it is one,
-// dialling it will tell. It is less strict than checkHost, since one address that
-// an older node let in would otherwise cost the whole table.
+// isHost reports whether s could be an IP address or a host name. It is less strict than checkHost,
+// because one address that an older node accepted would otherwise invalidate the whole table.
 func isHost(s string) bool { return hostForm.MatchString(s) }
 
-// What GET gives for a cluster or a collector may be changed and sent back with PUT. It has fields
-// that the request can't change. They are passed over where they say what is so, and refused where
-// they don't: whoever has edited one of them would believe that it had changed.
+// A client may edit the result of a GET for a cluster or collector and send it back with PUT. Such
+// a body has read-only fields. They are ignored if they match the current state and rejected
+// otherwise, so that a user who edited one does not believe that it has changed.
 
-// clusterBody is what PUT /v1/clusters/{name} takes: a ClusterSpec, or a Cluster.
+// clusterBody is the body of PUT /v1/clusters/{name}: a ClusterSpec or a Cluster.
 type clusterBody struct {
 	Mode          fsm.Mode           `json:"mode"`
 	Key           string             `json:"key"`
@@ -269,7 +266,7 @@ type clusterBody struct {
 	Collectors    []ClusterCollector `json:"collectors"`
 }
 
-// collectorBody is what PUT /v1/clusters/{name}/collectors/{id} takes: a Registration, or a
+// collectorBody is the body of PUT /v1/clusters/{name}/collectors/{id}: a Registration or a
 // ClusterCollector.
 type collectorBody struct {
 	Registration
@@ -280,7 +277,7 @@ type collectorBody struct {
 	AbsentSince time.Time `json:"absent_since"`
 }
 
-// checkTold refuses collectors that the cluster does not have.
+// checkTold rejects a body whose collectors differ from those in the table.
 func (a *admin) checkTold(r *http.Request, c clusterBody) error {
 	if c.Collectors == nil {
 		return nil
@@ -290,7 +287,7 @@ func (a *admin) checkTold(r *http.Request, c clusterBody) error {
 		return err
 	}
 	if !slices.EqualFunc(c.Collectors, table.Clusters[r.PathValue("name")].Collectors, func(x, y ClusterCollector) bool {
-		x.Alive, x.AbsentSince = y.Alive, y.AbsentSince // they may have changed since
+		x.Alive, x.AbsentSince = y.Alive, y.AbsentSince // these may have changed since the GET
 		return x == y
 	}) {
 		return refusal(ErrConflict, "collectors are not changed here, and those of the cluster are others by now: leave them out, or change each at its own path")
@@ -298,7 +295,8 @@ func (a *admin) checkTold(r *http.Request, c clusterBody) error {
 	return nil
 }
 
-// checkToldCollector refuses another id than that of the path, and a state that the collector does not have.
+// checkToldCollector rejects a body whose id differs from the path, or whose state differs from the
+// table.
 func (a *admin) checkToldCollector(r *http.Request, b collectorBody) error {
 	id := r.PathValue("id")
 	if b.ID != "" && b.ID != id {
@@ -311,7 +309,7 @@ func (a *admin) checkToldCollector(r *http.Request, b collectorBody) error {
 	if err != nil {
 		return err
 	}
-	is := fsm.StateActive // one that is new
+	is := fsm.StateActive // the state of a new collector
 	for _, c := range table.Clusters[r.PathValue("name")].Collectors {
 		if c.ID == id {
 			is = c.State

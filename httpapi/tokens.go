@@ -9,47 +9,50 @@ import (
 	"time"
 )
 
-// Tokens is what a node does about the tokens of its network. Every method may be called at the
-// same time, and ends with its context. In a static network nobody keeps records: there a token
-// can be made, and all other methods return ErrStaticNetwork with what to do instead.
+// Tokens manages the tokens of a node's network. Its methods are safe for concurrent use and return
+// when their context ends. A static network keeps no token records. It can create tokens, but the
+// methods that need records return ErrStaticNetwork with advice on what to do instead.
 type Tokens interface {
-	// CA returns the certificates that vouch for the network's nodes, as PEM. ErrNotFound
-	// without a network key.
+	// CA returns the network's CA certificates as PEM. It returns ErrNotFound if there is no
+	// network key.
 	CA() ([]byte, error)
-	// NewToken makes a token. ErrOutdated while nodes would not understand its record.
+	// NewToken creates a token. It returns ErrOutdated while some nodes would not understand the
+	// token's record.
 	NewToken(ctx context.Context, t TokenRequest) (Token, error)
-	// PutToken keeps the record of a token that another node has made.
+	// PutToken stores the record of a token that another node created.
 	PutToken(ctx context.Context, t Token) error
 	// Tokens lists the records, sorted by id.
 	Tokens(ctx context.Context) (TokenList, error)
-	// RevokeToken has all nodes refuse a token. ErrNotFound for one without a record.
+	// RevokeToken makes all nodes reject a token. It returns ErrNotFound if the token has no
+	// record.
 	RevokeToken(ctx context.Context, id string) error
 }
 
 // TokenRequest is the body of POST /v1/tokens.
 type TokenRequest struct {
 	Scopes []string `json:"scopes"` // read, admin, send:CLUSTER or collect:CLUSTER; * is every cluster
-	Valid  string   `json:"valid"`  // for how long, as time.ParseDuration reads it
+	Valid  string   `json:"valid"`  // lifetime, in time.ParseDuration format
 }
 
-// Token is what is known of a token.
+// Token is the record of a token.
 type Token struct {
 	ID      string    `json:"id"`
 	Scopes  []string  `json:"scopes"`
 	Made    time.Time `json:"made"`
 	Expires time.Time `json:"expires"`
-	By      string    `json:"by,omitempty"` // who made it: a node, or the id of another token
+	By      string    `json:"by,omitempty"` // the creator: a node, or the id of another token
 	Revoked bool      `json:"revoked,omitempty"`
-	// Collectors are the ids of those that are registered with it, sorted. They stay when it is over,
-	// so that nothing is lost that waits for them, and get nothing.
+	// Collectors are the sorted ids of the collectors registered with this token. After the token
+	// expires or is revoked, they get no files but stay in the table, so that their queued files
+	// are not lost.
 	Collectors []string `json:"collectors,omitempty"`
-	// Text is what its holder shows. Only the answer that makes the token has it.
+	// Text is the secret that the holder presents. Only the response that creates the token has it.
 	Text string `json:"token,omitempty"`
 }
 
-// TokenList is the answer of GET /v1/tokens.
+// TokenList is the response to GET /v1/tokens.
 type TokenList struct {
-	Tokens []Token `json:"tokens"` // sorted by id; those that ended long ago are left out
+	Tokens []Token `json:"tokens"` // sorted by id; omits tokens that expired long ago
 }
 
 const (
@@ -57,11 +60,11 @@ const (
 	pathPutToken  = "/v1/internal/tokens"
 	pathCA        = "/v1/ca"
 	typePEM       = "application/x-pem-file"
-	maxCA         = 1 << 20 // bytes; each key has some 600
+	maxCA         = 1 << 20 // bytes; about 600 per network key
 	tokenWarnings = time.Minute
 )
 
-// withTokens makes an endpoint of a node that has tokens.
+// withTokens wraps an endpoint that needs AdminConfig.Tokens.
 func (a *admin) withTokens(f func(t Tokens, w http.ResponseWriter, r *http.Request) error) apiFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		if a.cfg.Tokens == nil {
@@ -123,7 +126,8 @@ func (a *admin) revokeToken(t Tokens, w http.ResponseWriter, r *http.Request) er
 	return a.changed(w, r, "token revoked", r.PathValue("id"))
 }
 
-// logToken has the log tell why a token is refused, as its holder is told, but not for each request.
+// logToken logs why a token was rejected, with the same reason that the client gets. It logs at
+// most once per tokenWarnings.
 func (a *admin) logToken(r *http.Request, p Problem) {
 	if !errors.Is(&p, ErrNoToken) && !errors.Is(&p, ErrForbidden) || r.Header.Get("Authorization") == "" {
 		return
@@ -134,7 +138,7 @@ func (a *admin) logToken(r *http.Request, p Problem) {
 	}
 }
 
-// CA returns the certificates that vouch for the nodes of a closed network, as PEM.
+// CA returns, as PEM, the CA certificates of a network that has a network key.
 func (c *Client) CA(ctx context.Context) ([]byte, error) {
 	resp, err := c.do(ctx, http.MethodGet, pathCA, nil, "")
 	if err != nil {
@@ -149,28 +153,28 @@ func (c *Client) CA(ctx context.Context) ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// NewToken makes a token, whose Text nobody can be asked for again.
+// NewToken creates a token. Its Text cannot be retrieved later.
 func (c *Client) NewToken(ctx context.Context, t TokenRequest) (Token, error) {
 	var out Token
 	return out, c.call(ctx, http.MethodPost, pathTokens, t, &out, 0)
 }
 
-// PutToken has the network keep the record of a token. It is for members.
+// PutToken stores the record of a token in the network. Only members may call it.
 func (c *Client) PutToken(ctx context.Context, t Token) error {
 	return c.change(ctx, http.MethodPost, pathPutToken, t)
 }
 
-// Tokens lists what the network knows of its tokens.
+// Tokens lists the network's token records.
 func (c *Client) Tokens(ctx context.Context) (TokenList, error) {
 	return get[TokenList](ctx, c, pathTokens)
 }
 
-// RevokeToken has all nodes refuse a token from now on.
+// RevokeToken makes all nodes reject a token from now on.
 func (c *Client) RevokeToken(ctx context.Context, id string) error {
 	return c.change(ctx, http.MethodDelete, pathTokens+"/"+url.PathEscape(id), nil)
 }
 
-// What a node does for those who have a token and not the network key: client nodes above all.
+// The rest of this file serves callers that have a token but no network key, mainly client nodes.
 
 const pathCertificate = "/v1/certificate"
 
@@ -179,7 +183,8 @@ type certificateRequest struct {
 	Key []byte `json:"key"` // the public half of a client node's key pair
 }
 
-// certificate certifies the key of a client node. The answer is what AdminConfig.Certify returns.
+// certificate certifies the public key of a client node and responds with the result of
+// AdminConfig.Certify.
 func (a *admin) certificate(w http.ResponseWriter, r *http.Request) error {
 	if a.cfg.Certify == nil {
 		return refusal(ErrNotFound, "this node has no network key, and certifies nobody")
@@ -195,14 +200,16 @@ func (a *admin) certificate(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, credentials)
 }
 
-// Certificate has a member certify the public key of a client node. The answer goes into credentials.
+// Certificate asks a member to certify the public key of a client node, and decodes the response
+// into credentials.
 func (c *Client) Certificate(ctx context.Context, key []byte, credentials any) error {
 	return c.call(ctx, http.MethodPost, pathCertificate, certificateRequest{key}, credentials, 0)
 }
 
-// visible leaves of a table what a request may see. part reports whether that is not all of it. It
-// fails for whoever may see nothing any more, since he waited: an empty table would tell him that
-// nobody collects, and his files would go nowhere.
+// visible filters the table to the clusters that the caller may see. part reports whether the
+// caller is restricted. visible fails if the caller's token became invalid during a long poll. An
+// empty table would tell the caller that there are no collectors, and its files would have no
+// destination.
 func (a *admin) visible(r *http.Request, table Clusters) (seen Clusters, part bool, err error) {
 	if a.cfg.Authorize.Check(r, RightFollow, everyCluster) == nil {
 		return table, false, nil
@@ -220,8 +227,8 @@ func (a *admin) visible(r *http.Request, table Clusters) (seen Clusters, part bo
 	return table, true, nil
 }
 
-// checkOwner refuses to change a collector for somebody who is neither the client node that has it
-// nor may change everything.
+// checkOwner rejects a change to a collector unless the caller is the client node that owns the
+// collector or has RightOperate.
 func (a *admin) checkOwner(r *http.Request, id, node string, external bool) error {
 	if a.cfg.Authorize.Check(r, RightOperate, "") == nil ||
 		external && node != "" && a.cfg.Authorize.Check(r, RightNode, node) == nil {
@@ -230,7 +237,7 @@ func (a *admin) checkOwner(r *http.Request, id, node string, external bool) erro
 	return refusal(ErrForbidden, "collector %s is of node %q, which alone may change it; if that is gone, `bucket-relay collectors rm %[1]s` makes room", id, node)
 }
 
-// checkOwnerNow is checkOwner for a collector that is in the table.
+// checkOwnerNow is like checkOwner, but looks up the owner in the current table.
 func (a *admin) checkOwnerNow(n Network, r *http.Request, cluster, id string) error {
 	if a.cfg.Authorize.Check(r, RightOperate, "") == nil {
 		return nil

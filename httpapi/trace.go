@@ -9,87 +9,91 @@ import (
 	"time"
 )
 
-// What became of a file, and where it is.
+// The steps of a trace, which describe a file's history and current location.
 const (
-	StepTaken     = "taken"     // by an outbox, into the queues of those that it is for
-	StepDelivered = "delivered" // a collector has given a receipt for it
+	StepTaken     = "taken"     // an outbox claimed it and queued it for its collectors
+	StepDelivered = "delivered" // a collector returned a receipt
 	StepReceived  = "received"  // it was published in an inbox
 	StepMoved     = "moved"     // to the queue To
-	StepSetAside  = "set-aside" // nobody sends it until it is retried
+	StepSetAside  = "set-aside" // it became a dead letter
 	StepRetried   = "retried"
-	StepRemoved   = "removed"  // by somebody
-	StepVanished  = "vanished" // from its queue; nobody knows why
+	StepRemoved   = "removed"  // by an operator
+	StepVanished  = "vanished" // from its queue, for an unknown reason
 	StepWaiting   = "waiting"  // it is in a queue
 	StepNotTaken  = "not-taken"
-	StepUnread    = "unread" // it is in an inbox, and its reader has not taken it
+	StepUnread    = "unread" // it is in an inbox, and no consumer has taken it
 	StepTried     = "tried"  // by `bucket-relay each`, which took it from an inbox
 )
 
-// Step is one thing that happened to a file, or with Now where it is.
+// Step is one event in a file's history or, if Now is set, the file's current location.
 type Step struct {
-	// At is when it happened, by the clock of the node; with Now since when it is so, if that is known.
+	// At is the time of the event, by the node's clock. If Now is set, it is when the current state
+	// began, if known.
 	At   *time.Time `json:"at,omitempty"`
 	Now  bool       `json:"now,omitempty"`
-	Node string     `json:"node"` // name of the node that tells it
+	Node string     `json:"node"` // name of the reporting node
 	Step string     `json:"step"`
 
 	Name        string `json:"name"`
-	PublishedAs string `json:"published_as,omitempty"` // if that is another name
+	PublishedAs string `json:"published_as,omitempty"` // if different from Name
 	ID          string `json:"id,omitempty"`
 	Size        *int64 `json:"size,omitempty"` // in bytes
 	SHA256      string `json:"sha256,omitempty"`
 
 	Spool    string `json:"spool,omitempty"`    // the outbox, or the collector of the inbox
-	Queue    string `json:"queue,omitempty"`    // whom it is for; see QueueName
+	Queue    string `json:"queue,omitempty"`    // see QueueName
 	To       string `json:"to,omitempty"`       // the queue that it was moved to
-	Peer     string `json:"peer,omitempty"`     // name or id of the node that it went to, or came from
-	Attempts int    `json:"attempts,omitempty"` // that were made
+	Peer     string `json:"peer,omitempty"`     // name or id of the destination or source node
+	Attempts int    `json:"attempts,omitempty"` // attempts so far
 	// PossibleDuplicate reports that a delivered or received file may be at another collector too.
 	PossibleDuplicate bool `json:"possible_duplicate,omitempty"`
 
-	Reason string     `json:"reason,omitempty"` // in words; of a delivered file, why the attempt before failed
-	Remedy string     `json:"remedy,omitempty"` // what to do, in words
-	Next   *time.Time `json:"next,omitempty"`   // when it is tried again
+	Reason string     `json:"reason,omitempty"` // for a delivered file, why the previous attempt failed
+	Remedy string     `json:"remedy,omitempty"` // what the operator should do
+	Next   *time.Time `json:"next,omitempty"`   // time of the next attempt
 }
 
-// TracedNode is a node that was asked for a file, or could not be asked.
+// TracedNode describes a node that a trace queried or failed to query.
 type TracedNode struct {
 	Name   string `json:"name"` // or address
 	NodeID string `json:"node_id,omitempty"`
-	// Error says why its answer lacks something, or all; empty when it has answered.
+	// Error explains why the node's response is incomplete or missing. It is empty on success.
 	Error string `json:"error,omitempty"`
-	// Since is when the oldest event happened that it remembers, of any file; nil when it remembers none.
+	// Since is the time of the oldest event in the node's history, for any file. It is nil if the
+	// history is empty.
 	Since *time.Time `json:"since,omitempty"`
-	// Missed counts the events since then, of any file, that it could not write down.
+	// Missed counts the events since then, for any file, that the node could not record.
 	Missed int64 `json:"missed,omitempty"`
-	// More says that it knows older steps, too.
+	// More reports that the node has older steps too.
 	More bool `json:"more,omitempty"`
 }
 
-// Trace is the answer of GET /v1/trace.
+// Trace is the response to GET /v1/trace.
 type Trace struct {
-	Steps []Step       `json:"steps"` // first what happened, in order of time, then where the file is
+	Steps []Step       `json:"steps"` // past events in time order, then current locations
 	Nodes []TracedNode `json:"nodes"` // sorted by name
 }
 
-// NodeSpools are the spools of one node of a network.
+// NodeSpools holds the spools of one node of a network.
 type NodeSpools struct {
 	Name   string  `json:"name"` // or address
 	NodeID string  `json:"node_id,omitempty"`
-	Error  string  `json:"error,omitempty"` // why they are not known; empty when they are
+	Error  string  `json:"error,omitempty"` // why the spools are unknown; empty on success
 	Spools []Spool `json:"spools"`
 }
 
-// Overview looks at all nodes of a network. Its methods take a few seconds at most, whoever does not answer.
+// Overview queries all nodes of a network. Its methods return within a few seconds, even if some
+// nodes do not respond.
 type Overview interface {
-	// Trace tells what became of the files that have a name, or an id, and without one what happened last to
-	// any files. Local asks no other node.
+	// Trace returns the history of the files with the given name or id. If name is empty, it
+	// returns the latest events of all files. If local is set, it queries no other node.
 	Trace(ctx context.Context, name string, local bool) Trace
-	// SpoolsOfAll are sorted by the names of the nodes.
+	// SpoolsOfAll returns the spools of all nodes, sorted by node name.
 	SpoolsOfAll(ctx context.Context) []NodeSpools
-	// At returns the client for a node, by its id or name, and nil for this node itself. ErrNotFound when
-	// there is none, ErrUnavailable when nobody can ask it. ErrClientOnly and ErrNoToken for a change that this
-	// node's name must not be lent to. ctx is that of the request to pass on.
+	// At returns a client for the node with the given id or name, or nil for this node. It returns
+	// ErrNotFound for an unknown node, and ErrUnavailable for a node that cannot be queried. It
+	// returns ErrClientOnly or ErrNoToken for a change that must not be made under this node's
+	// identity. ctx is the context of the request to proxy.
 	At(ctx context.Context, node string, change bool) (*Client, error)
 }
 
@@ -101,8 +105,8 @@ func (a *admin) page(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// atNode has another node answer a request with the parameter node. It is asked in the name of this one, so
-// whoever sent the request must have the right for it here, and a page of another site is refused here.
+// atNode proxies a request with the parameter node to that node. The proxied request uses this
+// node's identity, so the caller's right and the origin must be checked on this node.
 func (a *admin) atNode(serve apiFunc) apiFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		q, err := query(r)
@@ -134,7 +138,7 @@ func (a *admin) atNode(serve apiFunc) apiFunc {
 	}
 }
 
-// passOn has the node answer somebody else's request.
+// passOn proxies r to the client's node and copies the response to w.
 func (c *Client) passOn(w http.ResponseWriter, r *http.Request) error {
 	var body io.Reader
 	if r.Method == http.MethodPost {
@@ -152,11 +156,11 @@ func (c *Client) passOn(w http.ResponseWriter, r *http.Request) error {
 		w.Header().Set("Content-Type", kind)
 	}
 	w.WriteHeader(resp.StatusCode)
-	_, _ = io.Copy(w, resp.Body) // either of them may be gone: the document is then cut, and no JSON
+	_, _ = io.Copy(w, resp.Body) // if either side disconnects, the result is truncated, invalid JSON
 	return nil
 }
 
-// maxTracedName is more than any name or id has, in bytes.
+// maxTracedName exceeds the length in bytes of any name or id.
 const maxTracedName = 4096
 
 func (a *admin) trace(w http.ResponseWriter, r *http.Request) error {
@@ -187,8 +191,8 @@ func (a *admin) trace(w http.ResponseWriter, r *http.Request) error {
 	}
 }
 
-// Trace asks the node what became of the files that have a name or an id, or what happened last; it asks all others unless
-// local is set. ErrNotFound from a node of an older version.
+// Trace returns the history of the files with the given name or id, or the latest events if name is
+// empty. The node queries all other nodes unless local is set. An older node returns ErrNotFound.
 func (c *Client) Trace(ctx context.Context, name string, local bool) (Trace, error) {
 	q := url.Values{"name": {name}}
 	if name == "" {
@@ -200,8 +204,8 @@ func (c *Client) Trace(ctx context.Context, name string, local bool) (Trace, err
 	return get[Trace](ctx, c, "/v1/trace?"+q.Encode())
 }
 
-// SpoolsOfAll is Spools with those of all nodes of the network in Nodes. A node of an older version
-// tells of its own alone, and has no Nodes.
+// SpoolsOfAll is like Spools, but also returns the spools of all nodes in Nodes. An older node
+// reports only its own spools and leaves Nodes empty.
 func (c *Client) SpoolsOfAll(ctx context.Context) (Spools, error) {
 	return get[Spools](ctx, c, "/v1/spools?all")
 }
