@@ -1,27 +1,29 @@
-// Package node builds a node out of its parts and runs it: the only place that
-// knows everything.
+// Package node assembles a node from its parts and runs it. It is the only package that knows all
+// of the parts.
 //
-// [Load] reads the configuration, which the package config knows all about; [Open]
-// starts a [Node] from it. A node has collectors, each an inbox behind an HTTP
-// endpoint, and uploaders, each an outbox whose files go to collectors: that is the
-// package delivery, which asks the package routing where.
+// [Load] reads the configuration (see package config), and [Open] starts a [Node] from it. A node
+// runs collectors and uploaders. A collector is an inbox behind an HTTP endpoint. An uploader sends
+// the files of an outbox to collectors (see packages delivery and routing).
 //
-// Who collects for which cluster is told by one of three: as a member the node
-// agrees on it with others, by raft in the package consensus and by gossip in
-// the package membership; as a client it follows members over HTTP; in a static
-// network a file says it. Collectors of the first two make themselves known, and
-// what the node was told last is kept on its disk:
+// The table lists the collectors of each cluster. A node obtains it in one of three ways:
 //
-//	<data_dir>/node.json        who the node is, and of which network
-//	<data_dir>/table.json       the last table
-//	<data_dir>/collectors.json  ids and ports that the network gave to collectors
-//	<data_dir>/ledgers.json     whose inbox has which ledger
-//	<data_dir>/former-outboxes.json  directories that were outboxes and are not empty
-//	<data_dir>/client.json      key and certificate of a client node in a closed network; secret
-//	<data_dir>/token            for the commands of this machine, while there is a network key; secret
-//	<data_dir>/raft/            raft's log and snapshots, of a member
-//	<data_dir>/lock             one process at a time
+//   - A member replicates it with raft (package consensus) and gossip (package membership).
+//   - A client follows the members over HTTP.
+//   - A node of a static network reads it from a file.
 //
-// The package holds no HTTP handlers, no file formats and no rules of the
-// replicated state.
+// Members and clients register their collectors in the table. The node keeps its state on disk:
+//
+//	<data_dir>/node.json             identity of the node and its network
+//	<data_dir>/table.json            the last table
+//	<data_dir>/collectors.json       ids and ports that the network assigned to collectors
+//	<data_dir>/ledgers.json          the ledger that belongs to each inbox
+//	<data_dir>/directories.json      mount points of the node's directories
+//	<data_dir>/pauses.json           paused queues
+//	<data_dir>/former-outboxes.json  former outboxes that still hold files
+//	<data_dir>/client.json           private key and certificate of a client node; secret
+//	<data_dir>/token                 token for local commands, if a network key is set; secret
+//	<data_dir>/raft/                 a member's raft log and snapshots
+//	<data_dir>/lock                  excludes other processes
+//
+// The package contains no HTTP handlers, file formats or rules of the replicated state.
 package node

@@ -1,27 +1,28 @@
-// Command bucket-relay moves files from one service to the next and loses
-// none. The one binary is the node (start), the tools that explain a
-// configuration before it is used (check, route), the measurement of this machine
-// (bench), the tools for a network that does not run (snapshot inspect, recover),
-// the writer that fills an outbox with lines (bucket), the reader that runs a command for
-// each file of an inbox (each), and the client of a running node (everything else).
+// Command bucket-relay moves files between services without losing any. One binary provides:
 //
-// Every command is a value and a function that reads or asks, and prints: command.go shows
-// how to add one, and package console has what speaks to people. What a node does is
-// decided in package node, what travels between nodes in package httpapi; nothing is
-// decided here.
+//   - the node (start)
+//   - tools that explain a configuration before it is used (check, route)
+//   - a benchmark of the local machine (bench)
+//   - offline tools for a stopped network (snapshot inspect, recover)
+//   - a writer that collects lines into files in an outbox (bucket)
+//   - a consumer that runs a command for each file of an inbox (each)
+//   - client commands for a running node (most others)
 //
-// The commands of a network: members and health say how it is, clusters and
-// collectors what it agrees on; cluster, drain, leave, remove, leader and
-// snapshot change it, through any node. A node of a static network answers them
-// with the reason why it cannot.
+// Each command is a value with a function that reads or requests data and prints it. See command.go
+// for how to add one, and package console for output formatting. The node's behavior belongs in
+// package node and the wire protocol in package httpapi.
+//
+// The commands members and health show the state of a network, and clusters and collectors show its
+// table. The commands cluster, drain, leave, remove, leader and snapshot administer it through any
+// node. A node of a static network rejects them and gives the reason.
 //
 // # Exit codes
 //
-//	0  done
-//	1  failed: the reason is on standard error; also what status and health
-//	   say when the node is not ready or the network not healthy
-//	2  usage: unknown flags, wrong arguments, or a configuration with mistakes
+//	0  success
+//	1  failure, with the reason on standard error; status and health also
+//	   return 1 when the node is not ready or the network is unhealthy
+//	2  usage error: unknown flags, wrong arguments or an invalid configuration
 //
-// Results go to standard output, everything else to standard error. Client
-// commands take --addr (BUCKET_RELAY_ADDR) and --json.
+// Results go to standard output and everything else to standard error. Client commands accept
+// --addr (BUCKET_RELAY_ADDR) and --json.
 package main

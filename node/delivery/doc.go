@@ -1,19 +1,22 @@
-// Package delivery empties an outbox: it decides whom each file is for, and sends it.
+// Package delivery empties an outbox: it chooses the recipients of each file and sends the file.
 //
-// A file's way in ten sentences. A producer renames a file into the outbox, and pickLoop
-// finds it. The rules name clusters for it, and a cluster's mode says who of it gets the
-// file. It is renamed into the queue of that collector, which is a directory; if there are
-// several, each queue gets a marker of it. The queue's loop takes files from the directory
-// in their order and keeps some in memory. It starts a request with as many as are worth
-// sending at once. The request reads the files, and hands them over with their digests and
-// with word of what is settled. The answer says for each file whether it was published. What
-// was is removed from the queue, and the last queue to let go of a file removes its bytes.
-// What was not is tried again, goes to another collector, or is set aside with the reason.
-// Whatever happens to the collector or to the table, the file stays in its queue until one of
-// these three has come true or a person moves or drops it.
+// A file passes through these steps:
 //
-// [Uploader] is the whole of it. A queue (queue.go) is one collector as a member of one
-// cluster, and collector.go is what is known of it; a pool (pool.go) holds what any member of a
-// cluster may take. The package does not know how the table came about, nor how files lie on
-// disk: that is package outbox.
+//  1. A producer renames the file into the outbox, and pickLoop finds it.
+//  2. The rules select clusters, and each cluster's mode selects collectors.
+//  3. The file is renamed into the collector's queue, which is a directory. If there are several
+//     recipients, each queue gets a marker instead.
+//  4. The queue's loop loads the first files of the directory into memory and starts requests.
+//  5. A request reads its files and sends them with their digests and the queue's watermarks.
+//  6. The response reports for each file whether it was published.
+//  7. A published file is removed from the queue. The last queue to release it deletes the data.
+//     Any other file is retried, moved to another collector, or made a dead letter.
+//
+// Neither a collector failure nor a change to the table discards a queued file. A file leaves its
+// queue only through step 7, or when an operator moves or drops it.
+//
+// [Uploader] is the entry point. A queue (queue.go) serves one collector in one cluster, and
+// collector.go tracks that collector's health. A pool (pool.go) holds the files that any collector
+// of a cluster may take. The package does not know where the table comes from. The layout on disk
+// belongs to package outbox.
 package delivery
