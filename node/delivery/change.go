@@ -18,21 +18,21 @@ import (
 var (
 	// ErrNoQueue is returned when there is no queue of that name.
 	ErrNoQueue = errors.New("no such queue")
-	// ErrTarget is returned when files can't be moved to where they are to go.
+	// ErrTarget is returned when the destination of a move is invalid.
 	ErrTarget = errors.New("files can't go there")
 )
 
-// Changed tells what became of the files of a queue. Left are those that could not be
-// moved or dropped.
+// Changed is the result of a move or a drop. Files counts the affected files, and Left those that
+// could not be moved or dropped.
 type Changed struct{ Files, Left int }
 
-// Count tells how many files Drop would delete now, without stopping the queue.
+// Count returns how many files Drop would delete now, without stopping the queue.
 func (u *Uploader) Count(ctx context.Context, name string) (Changed, error) {
 	d, err := u.depth(ctx, name)
 	return Changed{Files: d.Files}, err
 }
 
-// CountMove tells what Move would do now, without stopping the queue.
+// CountMove returns what Move would do now, without stopping the queue.
 func (u *Uploader) CountMove(ctx context.Context, name, to string) (Changed, error) {
 	if to != "" {
 		if _, err := u.checkTarget(name, to); err != nil {
@@ -52,7 +52,7 @@ func (u *Uploader) depth(ctx context.Context, name string) (outbox.Depth, error)
 	return h.files.Count(ctx)
 }
 
-// handle is what keeps the loop of a queue or a pool from working.
+// handle gives access to a queue or a pool. Holding turn suspends its loop.
 type handle struct {
 	files *outbox.Queue
 	turn  *sync.Mutex
@@ -73,9 +73,9 @@ func (u *Uploader) find(name string) (handle, error) {
 	return handle{}, fmt.Errorf("%w: %s", ErrNoQueue, name)
 }
 
-// Move hands the files of a queue that were claimed before a time to another queue, or,
-// with none, sends them by the rules as if they were new. Requests that are under way
-// end first. Files that others have, too, go by no rule: they are left.
+// Move moves the files of a queue that were claimed before the given time to the queue named to. If
+// to is empty, the files are routed by the rules as if they were new, except for files shared with
+// other queues, which stay. Move first waits for requests in flight.
 func (u *Uploader) Move(ctx context.Context, name, to string, before time.Time) (Changed, error) {
 	var target *outbox.Queue
 	copies := false
@@ -119,8 +119,8 @@ func originals(items, left []outbox.Item) []outbox.Item {
 	})
 }
 
-// checkTarget makes sure that files that go to a queue will be sent from it, and tells
-// whether they are copies there, which nobody else may take.
+// checkTarget verifies that the table has a destination for the queue named to. It reports whether
+// files in that queue are copies that no other collector may take.
 func (u *Uploader) checkTarget(from, to string) (copies bool, err error) {
 	if to == from {
 		return false, fmt.Errorf("%w: it is the same queue", ErrTarget)
@@ -157,8 +157,9 @@ func (u *Uploader) Drop(ctx context.Context, name string, before time.Time) (Cha
 	})
 }
 
-// eachWaiting stops a queue, hands over the files that were claimed before a time, many at
-// once, and lets it go on. Do returns how many it took, and those that it gives back.
+// eachWaiting suspends a queue, calls do with batches of the files that were claimed before the
+// given time, and resumes the queue. do returns the number of files it handled and the files that
+// stay.
 func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Time, do func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error)) (Changed, error) {
 	h, err := u.find(name)
 	if err != nil {
@@ -186,7 +187,7 @@ func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Tim
 			}
 		}
 		if len(old) == 0 {
-			break // those that follow are younger
+			break // the remaining files are newer
 		}
 		n, left, doErr := do(h.files, old)
 		c.Files += n
@@ -197,7 +198,8 @@ func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Tim
 	return c, err
 }
 
-// giveBack returns what is in memory, after the requests under way. The loop does not work.
+// giveBack returns the files in memory to the outbox queue, waiting for requests in flight. The
+// caller must have suspended the loop.
 func (q *queue) giveBack(ctx context.Context) error {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -223,8 +225,8 @@ func (q *queue) giveBack(ctx context.Context) error {
 	}
 }
 
-// Retry sends the dead letters that match again, and returns how many: each to the
-// collector whose queue it was in.
+// Retry requeues the matching dead letters and returns their number. Each goes to the collector
+// whose queue it came from.
 func (u *Uploader) Retry(ctx context.Context, match func(outbox.Dead) bool) (int, error) {
 	n, err := u.outbox.Retry(ctx, match, u.admit)
 	u.pickEnded()

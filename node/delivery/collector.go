@@ -10,54 +10,54 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/routing"
 )
 
-// tableEntry is what the table says of a collector.
+// tableEntry holds the table's data about a collector.
 type tableEntry struct {
 	mode     fsm.Mode      // of the cluster
-	failover time.Duration // how long a file stays with a collector that may have it
+	failover time.Duration // how long a file in doubt waits before it fails over
 	peer     transfer.Peer
-	node     string // id of the one that runs it
+	node     string // id of the node that runs the collector
 	listed   bool   // in the table
 	draining bool
 }
 
-// seen is what a collector's answers tell of it.
+// seen holds what the queue has learned from the collector's responses.
 type seen struct {
 	kind    peerKind
-	noBatch bool      // refuses batches as such
-	earlyAt time.Time // no request begins early before: one has failed
+	noBatch bool      // the collector rejects batch requests
+	earlyAt time.Time // no early request starts before this time, because one failed
 	breaker breaker
-	limit   limiter // of requests under way
-	pace    int     // files that it takes in about a second
+	limit   limiter // limits the requests in flight
+	pace    int     // files that the collector accepts in about a second
 	totals
 	code, why string // the last failure; empty after a success
-	asking    bool   // it is being asked whether it is there
-	// toldEarlier says that it knows that all is over of earlier runs.
+	asking    bool   // a probe is in flight
+	// toldEarlier is set once the collector has the final watermarks of earlier epochs.
 	toldEarlier bool
 }
 
-// peerKind says what answers at a collector's address.
+// peerKind identifies the software at a collector's address.
 type peerKind int
 
 const (
-	peerUnknown  peerKind = iota // not yet spoken to: one PUT at a time, and a small one beside a large one
-	peerRelay                    // answers with receipts: everything
-	peerOriginal                 // answers "success": bare PUTs only, at-least-once
+	peerUnknown  peerKind = iota // no response yet: single PUTs, at most one small and one large
+	peerRelay                    // returns receipts and supports all features
+	peerOriginal                 // Node.js collector, responds "success": plain PUTs, at-least-once
 )
 
-// The back-off of a collector and of a single file: doubling from backoffMin to
-// backoffMax, each wait drawn from its upper half so that senders spread.
+// The backoff of a collector or a file doubles from backoffMin to backoffMax. Each delay is drawn
+// from the upper half of its range, so that senders do not retry in step.
 const (
 	backoffMin = 250 * time.Millisecond
 	backoffMax = 30 * time.Second
 
-	// soonMin and soonMax bound the wait for a collector that nobody answers for, or that
-	// says it is not ready yet: asking it costs next to nothing, and what waits for it is
-	// to be there within a second of its return. The longer it is away, the longer the wait.
+	// soonMin and soonMax bound the delay for a collector that is unreachable or not ready yet.
+	// Probes are cheap, and queued files should arrive within a second of its return. The delay
+	// grows with the length of the outage.
 	soonMin = 150 * time.Millisecond
 	soonMax = 900 * time.Millisecond
 )
 
-// Backoff returns the wait after the n-th failure in a row, n from 1 on.
+// Backoff returns the delay after the n-th consecutive failure. n must be at least 1.
 func Backoff(n int) time.Duration {
 	d := backoffMax
 	if n < 8 {
@@ -66,34 +66,33 @@ func Backoff(n int) time.Duration {
 	return d/2 + rand.N(d/2+1)
 }
 
-// state says how a collector answers. Any answer that is no failure has it work again.
+// state is a collector's health. Any response that is not a collector failure resets it to works.
 type state uint8
 
 const (
 	works  state = iota
-	fails        // tried with one file when its pause is over
-	silent       // nobody answers, or gossip has lost its node: asked whether it is there, without a file
+	fails        // tried with one file after each backoff
+	silent       // unreachable, or gossip has lost its node: probed without a file
 )
 
-// breaker keeps a failing collector from being asked all the time. Its owner's
-// mutex guards it.
+// breaker is a circuit breaker that limits requests to a failing collector. Its owner's mutex guards
+// it.
 type breaker struct {
 	state    state
 	failures int
-	since    time.Time // of the first failure in a row
-	until    time.Time // no request before
+	since    time.Time // time of the first consecutive failure
+	until    time.Time // no request starts before this time
 }
 
-// open reports whether the collector is left alone or only tried.
+// open reports whether the collector gets only probes and trial requests.
 func (b *breaker) open() bool { return b.state != works }
 
 // due reports whether an open breaker lets the next try through.
 func (b *breaker) due(now time.Time) bool { return b.open() && !now.Before(b.until) }
 
-// fail counts a failure. The collector's own wish for a pause is heeded when it is
-// longer than ours, up to backoffMax. Requests that were under way when the breaker
-// opened and fail after it count as one failure with the first. Soon says that it may be back
-// at any time.
+// fail records a failure. wish is the collector's Retry-After, which applies, up to backoffMax, if
+// it exceeds the backoff. Failures during a backoff are ignored, so concurrent requests count as one
+// failure. soon selects the short delay for a collector that may return at any time.
 func (b *breaker) fail(now time.Time, to state, wish time.Duration, soon bool) {
 	if b.open() && now.Before(b.until) {
 		return
@@ -111,17 +110,17 @@ func (b *breaker) fail(now time.Time, to state, wish time.Duration, soon bool) {
 	b.until = now.Add(max(pause, min(wish, backoffMax)))
 }
 
-// tryNow forgoes the rest of a pause.
+// tryNow ends the current backoff.
 func (b *breaker) tryNow(now time.Time) { b.failures, b.until = min(b.failures, 1), now }
 
-// isInTable takes over what the table says.
+// isInTable applies the collector's table entry.
 func (q *queue) isInTable(s tableEntry, now time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.peer.Base != s.peer.Base || q.peer.Node != s.peer.Node { // nothing that was learned holds there
+	if q.peer.Base != s.peer.Base || q.peer.Node != s.peer.Node { // new peer: reset the learned state
 		q.kind, q.noBatch, q.breaker, q.toldEarlier = peerUnknown, false, breaker{}, false
 	}
-	if !q.listed { // it was away, and is back
+	if !q.listed { // the collector has returned to the table
 		q.breaker.tryNow(now)
 	}
 	q.tableEntry = s
@@ -129,8 +128,8 @@ func (q *queue) isInTable(s tableEntry, now time.Time) {
 	signal(q.wake)
 }
 
-// leftTable notes that the collector is not in the table, or in another cluster. What waits
-// for it stays; others of the cluster take what they may.
+// leftTable records that the collector has left the table or changed its cluster. Its queue remains,
+// and other collectors of the cluster take the files that may be reassigned.
 func (q *queue) leftTable(cl fsm.Cluster, now time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -143,8 +142,8 @@ func (q *queue) leftTable(cl fsm.Cluster, now time.Time) {
 	signal(q.wake)
 }
 
-// seenByGossip notes whether gossip sees the collector's node. One that it has lost is asked at
-// once whether it is there all the same; one that is back is not kept waiting.
+// seenByGossip records whether gossip sees the collector's node. If the node is lost, the collector
+// is probed at once. If the node has returned, the backoff ends.
 func (q *queue) seenByGossip(is bool, now time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -154,7 +153,7 @@ func (q *queue) seenByGossip(is bool, now time.Time) {
 		q.code, q.why = codeUnseen, "gossip does not reach its node"
 	case !is:
 		q.breaker.state = silent
-	case q.code == codeUnseen: // nothing else spoke against it
+	case q.code == codeUnseen: // gossip was the only evidence of a failure
 		q.worksLocked()
 	default:
 		q.breaker.tryNow(now)
@@ -163,10 +162,10 @@ func (q *queue) seenByGossip(is bool, now time.Time) {
 	signal(q.wake)
 }
 
-// codeUnseen is the failure of a collector whose node gossip has lost.
+// codeUnseen is the failure code for a collector whose node gossip has lost.
 const codeUnseen = "unseen"
 
-// worksLocked notes that the collector answers.
+// worksLocked marks the collector as healthy.
 func (q *queue) worksLocked() {
 	if q.breaker.open() {
 		q.u.cfg.Logger.Debug("collector works again", "collector", q.id)
@@ -174,20 +173,19 @@ func (q *queue) worksLocked() {
 	q.breaker, q.code, q.why = breaker{}, "", ""
 }
 
-// watchLocked sees to it that somebody asks whether a silent collector is back.
+// watchLocked starts the loop if a silent collector needs probing.
 func (q *queue) watchLocked() {
 	if q.breaker.state == silent && q.wantedLocked() {
 		q.runLocked()
 	}
 }
 
-// wantedLocked reports whether it matters that the collector is back: something waits for
-// it, or others take its files meanwhile.
+// wantedLocked reports whether the collector's return matters: files are queued for it, or other
+// collectors are taking its share.
 func (q *queue) wantedLocked() bool { return q.listed && (q.total > 0 || !routing.IsAll(q.mode)) }
 
-// ask finds out whether a silent collector is back, without a file: whoever waits for it is
-// to be served within a second, and no file has to be read, or given to a collector that
-// hangs, to find that out.
+// ask probes a silent collector if a probe is due. The probe carries no file, so it can be frequent
+// without reading a file or sending one to a hung collector.
 func (q *queue) ask() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -200,12 +198,12 @@ func (q *queue) ask() {
 	q.u.wg.Go(func() { q.heard(peer, q.u.send.Reach(q.u.ctx, peer, stranger)) })
 }
 
-// heard takes note of the answer to ask.
+// heard records the result of a probe.
 func (q *queue) heard(peer transfer.Peer, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.asking = false
-	signal(q.wake) // nothing was sent meanwhile, also not to a new address
+	signal(q.wake) // the probe blocked all requests, even to a new address
 	switch {
 	case peer != q.peer:
 	case err == nil:
@@ -217,16 +215,17 @@ func (q *queue) heard(peer transfer.Peer, err error) {
 	}
 }
 
-// works reports whether the collector may be chosen for a file that others could take,
-// too: it does not fail, or it is time to see whether it still does, with one file.
+// works reports whether the collector may be chosen for a file that others could also take. That is
+// the case if it is healthy or due for a trial with one file.
 func (q *queue) works(now time.Time) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.mayTakeLocked(now, false)
 }
 
-// mayTakeLocked is works. A failing collector is not tried before its requests have ended, and
-// meanwhile a file would go to and fro between it and those that work. Alone says that none does.
+// mayTakeLocked implements works. A failing collector is not tried until its requests have ended,
+// and until then a file would bounce between it and the healthy collectors. alone means that no
+// collector is healthy.
 func (q *queue) mayTakeLocked(now time.Time, alone bool) bool {
 	switch {
 	case !q.listed || q.draining || q.paused.holds():
@@ -237,14 +236,14 @@ func (q *queue) mayTakeLocked(now time.Time, alone bool) bool {
 	return q.breaker.state == works
 }
 
-// hasProbeLocked reports whether a file waits here that can show whether the collector works.
+// hasProbeLocked reports whether the queue holds a file that is suitable for a trial request.
 func (q *queue) hasProbeLocked() bool {
 	return q.depthLocked() > q.total || q.small.blameless() >= 0 || q.large.blameless() >= 0
 }
 
-// takes returns how many files the collector can take off others, and how full it is, from 0
-// to 1; of one that does not work, or in bulk has no room for a good number, 0 and 1. Alone says
-// that no other works.
+// takes returns how many more files the collector can accept and how full its queue is, from 0 to 1.
+// It returns 0 and 1 if the collector is unavailable, or if bulk is set and less than a quarter of
+// its capacity is free. alone means that no other collector is healthy.
 func (q *queue) takes(now time.Time, bulk, alone bool) (n int, full float64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -255,13 +254,13 @@ func (q *queue) takes(now time.Time, bulk, alone bool) (n int, full float64) {
 		return 1, 0
 	}
 	n = max(0, q.spareLocked())
-	if bulk && n*4 < q.pace { // each time costs two syncs
+	if bulk && n*4 < q.pace { // each move costs two syncs
 		return 0, 1
 	}
 	return n, 1 - float64(n)/float64(q.pace)
 }
 
-// depthLocked counts what waits for the collector.
+// depthLocked returns the number of files queued for or promised to the collector.
 func (q *queue) depthLocked() int {
 	if q.files == nil {
 		return q.promised
@@ -269,11 +268,11 @@ func (q *queue) depthLocked() int {
 	return q.promised + q.files.Len()
 }
 
-// spareLocked returns how many files more the collector may be given, at most its pace. Those
-// that wait for a reason of their own leave their room to others.
+// spareLocked returns how many more files the collector may be given, at most its pace. Files that
+// are in their own backoff or await removal do not use up capacity.
 func (q *queue) spareLocked() int {
 	return min(q.pace, q.pace-q.depthLocked()+len(q.pauses)+len(q.unfinished))
 }
 
-// unhealthyLocked reports whether others get what they may.
+// unhealthyLocked reports whether the collector is failing or has left the table.
 func (q *queue) unhealthyLocked() bool { return !q.listed || q.breaker.open() }

@@ -9,23 +9,22 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// delivery is one file on its way to one collector, in memory, and what happened to it so
-// far. It belongs to its queue, whose mutex guards it but while a request or a rename has it.
-// A restart forgets it.
+// delivery is the in-memory state of one file for one collector. The queue's mutex guards it, except
+// while a request or a rename owns it. It does not survive a restart.
 type delivery struct {
 	item      outbox.Item
-	digest    *spool.Digest // of a large file, once it was read
+	digest    *spool.Digest // cached digest of a large file
 	attempts  int
-	blamed    int               // attempts that failed maybe because of the file itself
-	tried     []fsm.CollectorID // refused it, one after the other
-	unknown   time.Time         // since when its collector may have it without our knowing; zero: it has not
+	blamed    int               // failed attempts that the file itself may have caused
+	tried     []fsm.CollectorID // collectors that rejected the file in this round
+	unknown   time.Time         // when the file came into doubt; zero if it is not in doubt
 	duplicate bool              // another collector may have it already
 	flagged   bool              // its last offer was flagged as a possible duplicate, here or by an earlier hop
-	resume    bool              // its collector may have a part of it
-	reserved  bool              // OpenFiles counts it
-	mismatch  int               // how often its digest did not match there
+	resume    bool              // the collector may have a partial upload
+	reserved  bool              // counted in OpenFiles
+	mismatch  int               // number of digest mismatches that collectors reported
 	code, why string            // the last failure
-	until     time.Time         // when it is tried again, if it waits for a reason of its own
+	until     time.Time         // end of the file's own backoff
 	standIn   standInState
 }
 
@@ -50,7 +49,7 @@ func newDelivery(it outbox.Item, now time.Time) *delivery {
 	return d
 }
 
-// passedOn is what the next collector of a file learns.
+// passedOn returns the state that follows a file to its next queue.
 func (d *delivery) passedOn() *delivery {
 	return &delivery{
 		attempts: d.attempts, blamed: d.blamed, mismatch: d.mismatch, code: d.code, why: d.why,
@@ -74,16 +73,16 @@ func itemsOf(ds []*delivery) []outbox.Item {
 	return items
 }
 
-// memory are the files of a queue that are in memory.
+// memory holds the files of a queue that are loaded into memory.
 type memory struct {
 	small, large line
-	pauses       []*delivery // tried again later, soonest first
-	total        int         // those in requests, and those that are being removed, too
+	pauses       []*delivery // files in their own backoff, soonest first
+	total        int         // includes files in flight and files being removed
 	unfinished   []*delivery
-	finishAt     time.Time // when to try again to remove them
+	finishAt     time.Time // when to retry removing the unfinished files
 }
 
-// push puts a file behind the others that wait.
+// push appends a file to its line.
 func (m *memory) push(d *delivery) { m.lineOf(d).push(d) }
 
 func (m *memory) lineOf(d *delivery) *line {
@@ -93,26 +92,26 @@ func (m *memory) lineOf(d *delivery) *line {
 	return &m.large
 }
 
-// putBack puts files of one request back in their places.
+// putBack returns the files of one request to their positions.
 func (m *memory) putBack(ds []*delivery) {
-	if len(ds) > 0 { // all are small, or there is one
+	if len(ds) > 0 { // a request has only small files or one large file
 		m.lineOf(ds[0]).putBack(ds)
 	}
 }
 
-// pause has a file wait until its own back-off is over.
+// pause holds a file back until the given time.
 func (m *memory) pause(d *delivery, until time.Time) {
 	d.until = until
 	i, _ := slices.BinarySearchFunc(m.pauses, d, func(p, d *delivery) int {
 		if p.until.After(d.until) {
 			return 1
 		}
-		return -1 // also the one that ends with it
+		return -1 // insert after files with the same deadline
 	})
 	m.pauses = slices.Insert(m.pauses, i, d)
 }
 
-// resume queues the files whose pause is over.
+// resume requeues the files whose backoff has ended.
 func (m *memory) resume(now time.Time) {
 	over := 0
 	for over < len(m.pauses) && !m.pauses[over].until.After(now) {
@@ -122,7 +121,7 @@ func (m *memory) resume(now time.Time) {
 	m.pauses = slices.Delete(m.pauses, 0, over)
 }
 
-// each visits the files that wait.
+// each calls visit for every waiting file.
 func (m *memory) each(visit func(d *delivery)) {
 	for _, l := range []*line{&m.small, &m.large} {
 		for _, d := range l.ds {
@@ -134,8 +133,8 @@ func (m *memory) each(visit func(d *delivery)) {
 	}
 }
 
-// cull removes and returns the files that wait and for which out is true. Paused ones are
-// tried again later.
+// cull removes and returns the waiting files for which out is true. paused is true for a file in its
+// own backoff.
 func (m *memory) cull(out func(d *delivery, paused bool) bool) []*delivery {
 	waits := func(d *delivery) bool { return out(d, false) }
 	culled := slices.Concat(m.small.cull(waits), m.large.cull(waits))
@@ -162,8 +161,8 @@ func (l *line) push(d *delivery) {
 	l.bytes += d.item.Size
 }
 
-// putBack puts files of one request in front, behind those that were claimed before them:
-// another request may have failed first.
+// putBack inserts the files of one request at the front, but behind files that were claimed earlier,
+// because another request may have failed first.
 func (l *line) putBack(ds []*delivery) {
 	i := 0
 	for i < len(l.ds) && l.ds[i].before(ds[0]) {
@@ -173,13 +172,12 @@ func (l *line) putBack(ds []*delivery) {
 	l.bytes += bytesOf(ds)
 }
 
-// blameless returns the place of the first file that has not failed twice for what may be a
-// reason of its own, or -1.
+// blameless returns the index of the first file with fewer than two blamed attempts, or -1.
 func (l *line) blameless() int {
 	return slices.IndexFunc(l.ds, func(d *delivery) bool { return d.blamed < 2 })
 }
 
-// takeProbe removes the file that shows best whether a failing collector works again.
+// takeProbe removes and returns the best file for a trial request to a failing collector.
 func (l *line) takeProbe() []*delivery {
 	if i := l.blameless(); i > 0 {
 		d := l.ds[i]
@@ -188,11 +186,11 @@ func (l *line) takeProbe() []*delivery {
 	return l.take(1)
 }
 
-// fills reports whether there is enough for a full batch of n files, or of most bytes.
+// fills reports whether the line holds at least n files or at least most bytes.
 func (l *line) fills(n int, most int64) bool { return len(l.ds) >= n || l.bytes >= most }
 
-// nextBatch returns the first n files, or fewer that have the bytes of one: most in all, and
-// batchBytes of files that are in memory while they are sent.
+// nextBatch returns up to n files from the front without removing them. It stops once the batch
+// reaches most bytes in total, or batchBytes of files that are sent from memory.
 func (l *line) nextBatch(n int, most int64) []*delivery {
 	k, bytes, held := 0, int64(0), int64(0)
 	for k < min(n, len(l.ds)) && bytes < most && held < batchBytes {
@@ -215,7 +213,7 @@ func (l *line) take(k int) []*delivery {
 	l.ds = l.ds[k:]
 	l.bytes -= bytesOf(batch)
 	if len(l.ds) == 0 {
-		l.ds = nil // gives the array back
+		l.ds = nil // release the backing array
 	}
 	return batch
 }

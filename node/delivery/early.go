@@ -8,28 +8,31 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// A small file that is claimed alone for an idle queue is sent while its claim is synced, but for
-// the end of its body, without which no collector publishes it. The file then takes its usual way.
-// The request that is to send it takes the early one over if it would make the same offer, and
-// releases that end. Any other early request is cut, and is no attempt.
+// An early request sends a small file while its claim is being synced, if the file was claimed alone
+// for an idle queue. It withholds the end of the body, so the collector cannot publish the file yet.
+// The file then passes through the queue as usual. If the regular request would make the same offer,
+// it adopts the early request and completes the body. Otherwise the early request is canceled and
+// does not count as an attempt.
 
 const (
-	// earlyAfter is how long after its last request a queue is idle. A busier inbox does not use the time.
+	// earlyAfter is how long after its last request a queue counts as idle. A busier inbox gains
+	// nothing from an early request.
 	earlyAfter = 5 * time.Millisecond
-	// earlyWait is how long an early request waits to be taken over. Collectors wait for ten times as long.
+	// earlyWait is how long an early request waits to be adopted. Collectors wait ten times as long.
 	earlyWait = time.Second
-	// earlyPause is how long none begins after one has failed: a proxy may refuse a body in chunks, or the disk be too slow.
+	// earlyPause is how long early requests are disabled after one fails. A proxy may reject chunked
+	// bodies, or the disk may be too slow.
 	earlyPause = time.Minute
 )
 
-// early is a request that was begun before its file was in the queue.
+// early is a request that started before its file was in the queue.
 type early struct {
 	peer    transfer.Peer
 	offer   transfer.Offer
 	release chan struct{}
 	cancel  context.CancelFunc
-	limit   *time.Timer   // cancels it
-	done    chan struct{} // closed when result is there
+	limit   *time.Timer   // cancels the request after earlyWait
+	done    chan struct{} // closed when result is set
 	result  transfer.Result
 }
 
@@ -50,8 +53,8 @@ func (u *Uploader) viewer(name string, size int64) func(outbox.Item, *outbox.Fil
 	return func(it outbox.Item, f *outbox.File) { q.sendEarly(peer, it, f) }
 }
 
-// mayBeginEarlyLocked reports whether a request could begin now, and would have nothing to tell but its file. The
-// original's collector keeps what came of a body without an end.
+// mayBeginEarlyLocked reports whether the queue is idle and the collector needs no watermarks of
+// earlier epochs. Node.js collectors are excluded because they keep truncated bodies.
 func (q *queue) mayBeginEarlyLocked() bool {
 	idle := q.listed && !q.breaker.open() && !q.paused.holds() && q.requests() == 0 && time.Since(q.lastEnd) >= earlyAfter
 	return idle && q.kind == peerRelay && q.toldEarlier && !time.Now().Before(q.earlyAt)
@@ -80,7 +83,7 @@ func (q *queue) sendEarly(peer transfer.Peer, it outbox.Item, f *outbox.File) {
 	})
 }
 
-// is reports whether there is a request, and it has made this offer to this collector.
+// is reports whether e made the offer o to peer. e may be nil.
 func (e *early) is(peer transfer.Peer, o transfer.Offer) bool {
 	if e == nil || e.peer != peer || o.Digest == nil || o.PossibleDuplicate {
 		return false
@@ -89,8 +92,8 @@ func (e *early) is(peer transfer.Peer, o transfer.Offer) bool {
 	return was.Key == o.Key && was.Name == o.Name && *was.Digest == *o.Digest && was.MTime.Equal(o.MTime) && was.Hops == o.Hops
 }
 
-// release lets an early request end, and reports whether its result stands. If not, the file was
-// not published, and is to be sent the usual way.
+// release completes an early request and reports whether its result counts. If not, the file was not
+// published and must be sent normally.
 func (q *queue) release(e *early) (_ transfer.Result, stands bool) {
 	inTime := e.limit.Stop()
 	if inTime {
@@ -99,7 +102,7 @@ func (q *queue) release(e *early) (_ transfer.Result, stands bool) {
 	<-e.done
 	err := e.result.Err
 	if inTime && (err == nil || turnedAway(sendError(err))) {
-		return e.result, true // any other request would have had the same answer
+		return e.result, true // a regular request would get the same response
 	}
 	q.u.cfg.Logger.Debug("early request failed, none for a minute", "collector", q.id, "err", err)
 	q.mu.Lock()
@@ -108,7 +111,7 @@ func (q *queue) release(e *early) (_ transfer.Result, stands bool) {
 	return e.result, inTime && sendError(err).Outcome == transfer.Unknown
 }
 
-// end cuts a request, if there is one and it is not over.
+// end cancels the request if it is still running. e may be nil.
 func (e *early) end() {
 	if e != nil {
 		e.limit.Stop()

@@ -10,12 +10,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// finishPause is how long a file waits that could not be removed: a process still has it
-// open for writing, or the disk failed.
+// finishPause is the delay before retrying a removal that failed because a process has the file open
+// for writing or the disk failed.
 const finishPause = time.Second
 
-// finish takes delivered files out of the queue. One that is not what was sent is sent
-// again under a new id; one that can't be removed yet never goes to anybody else.
+// finish removes delivered files from the queue. A file that changed since it was sent is sent again
+// under a new id. A file that cannot be removed yet is never sent to another collector.
 func (q *queue) finish(ctx context.Context, ds []*delivery) {
 	if len(ds) == 0 {
 		return
@@ -50,7 +50,7 @@ func (q *queue) finish(ctx context.Context, ds []*delivery) {
 	q.renew(ctx, changed)
 }
 
-// finishAgain tries once more to remove what was delivered.
+// finishAgain retries the removal of delivered files when it is due.
 func (q *queue) finishAgain() {
 	q.mu.Lock()
 	var ds []*delivery
@@ -61,7 +61,7 @@ func (q *queue) finishAgain() {
 	q.finish(q.u.ctx, ds)
 }
 
-// forget clears away what is left of files that vanished.
+// forget removes the remaining queue entries of vanished files.
 func (q *queue) forget(ctx context.Context, ds []*delivery) {
 	if len(ds) == 0 {
 		return
@@ -79,11 +79,11 @@ func (q *queue) forget(ctx context.Context, ds []*delivery) {
 	q.dropLocked(len(ds))
 }
 
-// vanishedPause is how long the log waits for more files to vanish: who removes some may remove
-// thousands.
+// vanishedPause is how long vanished files are counted before one log line reports them. Thousands
+// may vanish at once.
 const vanishedPause = time.Second
 
-// vanished are files that somebody has removed from their queue.
+// vanished summarizes the files that another program removed from a queue.
 type vanished struct {
 	files  int
 	sample string
@@ -125,11 +125,11 @@ func (q *queue) setAside(ds []*delivery) {
 	q.dropLocked(len(ds) - len(left))
 }
 
-// loggedLetters is how many dead letters of one moment have a line each in the log.
+// loggedLetters is how many dead letters of one batch are logged individually.
 const loggedLetters = 5
 
-// setAside makes dead letters of files of a queue, and tells of each, or when they are many of
-// their number. It returns those that are still in the queue.
+// setAside turns files of a queue into dead letters. It logs the first few and the number of the
+// rest. It returns the files that are still in the queue.
 func (u *Uploader) setAside(files *outbox.Queue, items []outbox.Item, whys []outbox.Reason) (map[spool.ID]outbox.Item, error) {
 	still, err := files.SetAside(u.ctx, items, whys)
 	left := map[spool.ID]outbox.Item{}
@@ -154,8 +154,8 @@ func (u *Uploader) setAside(files *outbox.Queue, items []outbox.Item, whys []out
 	return left, err
 }
 
-// renew gives files that changed after they were offered new ids, with what they are now:
-// an id stands for one content.
+// renew assigns new ids to files that changed after they were offered, because an id identifies
+// exactly one content.
 func (q *queue) renew(ctx context.Context, ds []*delivery) {
 	if len(ds) == 0 {
 		return

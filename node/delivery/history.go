@@ -9,7 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// note has the history tell of files of a queue. More completes the event of each.
+// note records one history event per file. If more is not nil, it completes each event.
 func (u *Uploader) note(kind history.Kind, queue string, items []outbox.Item, more func(i int, e *history.Event)) {
 	if !u.cfg.History.Keeps() || len(items) == 0 {
 		return
@@ -27,7 +27,7 @@ func (u *Uploader) note(kind history.Kind, queue string, items []outbox.Item, mo
 	u.cfg.History.Add(events)
 }
 
-// noteDelivered tells of the files of a request that have a receipt.
+// noteDelivered records the files of a request that were delivered.
 func (q *queue) noteDelivered(r *request, results []transfer.Result) {
 	if !q.u.cfg.History.Keeps() {
 		return
@@ -46,7 +46,7 @@ func (q *queue) noteDelivered(r *request, results []transfer.Result) {
 		if as := results[i].Receipt.PublishedAs; as != e.Name {
 			e.As = as
 		}
-		if e.ID == "" { // the original's collector gives no receipt
+		if e.ID == "" { // the Node.js collector returns no receipt
 			e.ID = d.item.ID.String()
 		}
 		events = append(events, e)
@@ -54,12 +54,12 @@ func (q *queue) noteDelivered(r *request, results []transfer.Result) {
 	q.u.cfg.History.Add(events)
 }
 
-// noteMoved tells of files that another queue has.
+// noteMoved records files that moved to another queue.
 func (u *Uploader) noteMoved(from, to string, moved []outbox.Item, why string) {
 	u.note(history.Moved, from, moved, func(_ int, e *history.Event) { e.To, e.Reason = to, why })
 }
 
-// noteAside tells of the files that became dead letters, which are those that are not left.
+// noteAside records the files that became dead letters: all items that are not in left.
 func (u *Uploader) noteAside(queue string, items []outbox.Item, whys []outbox.Reason, left map[spool.ID]outbox.Item) {
 	if !u.cfg.History.Keeps() {
 		return

@@ -18,29 +18,29 @@ const (
 	codeDigestConflict = "digest-conflict"
 )
 
-// codeUnreadable is the last failure of a file that can't be read.
+// codeUnreadable is the failure code for a file that cannot be read.
 const codeUnreadable = "unreadable"
 
-// maxMismatches is how often a collector may say that a digest does not match
-// before the file is set aside: bits do flip on the way, but not three times.
+// maxMismatches is the number of digest mismatches after which a file becomes a dead letter.
+// Corruption in transit is unlikely to happen three times.
 const maxMismatches = 3
 
-// fate is what becomes of a file after an attempt.
+// fate is the action to take for a file after an attempt.
 type fate int
 
 const (
-	later     fate = iota // tried again here after a pause
-	next                  // tried again here, in its place: the collector took nothing at all
-	delivered             // the collector has it
-	dead                  // it will never take it
-	changed               // it is not what was offered
-	refused               // others may have it
-	gone                  // it vanished from the disk
+	later     fate = iota // retry in this queue after the file's own backoff
+	next                  // retry in the same position: the whole request failed
+	delivered             // the collector has the file
+	dead                  // the collector will never accept the file
+	changed               // the file changed after it was offered
+	refused               // offer the file to other collectors
+	gone                  // the file vanished from the disk
 	fates
 )
 
-// judge takes note of the results of a request, and does for each file what they call for.
-// Closes says that the request told that all is over of earlier runs.
+// judge records the results of a request and acts on each file's result. closes means that the
+// request carried the final watermarks of earlier epochs.
 func (q *queue) judge(r *request, results []transfer.Result, took time.Duration, closes bool) {
 	now := time.Now()
 	var by [fates][]*delivery
@@ -49,7 +49,7 @@ func (q *queue) judge(r *request, results []transfer.Result, took time.Duration,
 	q.count(r.batch, -1)
 	q.lastEnd = now
 	q.u.cfg.OpenFiles.release(r.batch)
-	if r.peer == q.peer { // else it tells of an address that was left
+	if r.peer == q.peer { // ignore results from a previous address
 		q.judgeCollectorLocked(results, now, closes)
 	}
 	for i, d := range r.batch {
@@ -59,7 +59,7 @@ func (q *queue) judge(r *request, results []transfer.Result, took time.Duration,
 	q.putBack(by[next])
 	q.mu.Unlock()
 	q.u.sending.Add(-1)
-	signal(q.wake) // the next request may start while the disk is told
+	signal(q.wake) // the next request may start during the disk updates
 	q.noteDelivered(r, results)
 	ctx := context.WithoutCancel(q.u.ctx)
 	q.finish(ctx, by[delivered])
@@ -69,8 +69,8 @@ func (q *queue) judge(r *request, results []transfer.Result, took time.Duration,
 	q.passOn(by[refused])
 }
 
-// measureLocked tells the limit of the collector what a request achieved, before its end
-// lets others start. One that reached nobody, for reasons of ours, tells nothing.
+// measureLocked reports a request's throughput to the limiter, before other requests can start in
+// its place. Local failures are ignored.
 func (q *queue) measureLocked(r *request, results []transfer.Result, took time.Duration, now time.Time) {
 	s := sample{era: r.era, took: took, full: r.full, underWay: q.requests()}
 	failed, answers := false, false
@@ -96,8 +96,8 @@ func (q *queue) measureLocked(r *request, results []transfer.Result, took time.D
 	}
 }
 
-// paceLocked learns how many files are worth giving to the collector at a time: what it
-// takes in a second, so that a slow one does not keep what others could have.
+// paceLocked estimates how many files the collector accepts per second. The estimate limits its
+// queue, so that a slow collector does not hold files that others could take.
 func (q *queue) paceLocked(s sample) {
 	if s.took > time.Second {
 		q.pace = max(paceLeast, int(float64(s.files)*float64(s.underWay)/s.took.Seconds()))
@@ -106,8 +106,8 @@ func (q *queue) paceLocked(s sample) {
 	q.pace = min(2*q.pace, max(paceLeast, q.limitLocked()*q.batchSizeLocked()))
 }
 
-// judgeCollectorLocked learns about the collector: one answer that is no failure has it work,
-// a request without any has it fail. What failed on our own side says nothing about it.
+// judgeCollectorLocked updates the collector's health. One success or file-specific rejection marks
+// it as healthy. Otherwise a failure opens the breaker. Local failures are ignored.
 func (q *queue) judgeCollectorLocked(results []transfer.Result, now time.Time, closes bool) {
 	var failure error
 	for _, r := range results {
@@ -154,7 +154,7 @@ func (q *queue) kindIsLocked(original bool) {
 	q.kind = kind
 }
 
-// sendError returns what is known of a failure.
+// sendError returns err as a *transfer.SendError. Any other error gets the outcome Unknown.
 func sendError(err error) *transfer.SendError {
 	if se, ok := errors.AsType[*transfer.SendError](err); ok {
 		return se
@@ -162,7 +162,7 @@ func sendError(err error) *transfer.SendError {
 	return &transfer.SendError{Outcome: transfer.Unknown, Code: "failed", Detail: err.Error(), Err: err}
 }
 
-// answered reports whether the collector is well although it refused the file.
+// answered reports whether err is a file-specific rejection from a healthy collector.
 func answered(err error) bool {
 	se := sendError(err)
 	return se.Outcome == transfer.Permanent || se.Outcome == transfer.Settled ||
@@ -170,7 +170,7 @@ func answered(err error) bool {
 		se.Code == transfer.CodeNoExtendedNames || se.Code == transfer.CodeLegacyName
 }
 
-// ours reports whether an attempt failed on our own side.
+// ours reports whether an attempt failed locally, at the sender.
 func ours(err error) bool {
 	if err == nil {
 		return false
@@ -182,7 +182,7 @@ func ours(err error) bool {
 	return false
 }
 
-// fateLocked decides what becomes of one file, which may have been alone in its request.
+// fateLocked decides the fate of one file. alone means that it was the only file in its request.
 func (q *queue) fateLocked(d *delivery, r transfer.Result, now time.Time, alone bool) fate {
 	d.attempts++
 	if r.Err == nil {
@@ -203,7 +203,7 @@ func (q *queue) fateLocked(d *delivery, r transfer.Result, now time.Time, alone 
 		return q.laterLocked(d, now.Add(Backoff(d.attempts)))
 	case se.Outcome == transfer.Refused && !d.item.Fixed && !d.inDoubt() && (!q.breaker.open() || alone && !turnedAway(se)):
 		d.blamed++
-		return refused // the collector works, but not for this file
+		return refused // the rejection is specific to this file
 	case se.Outcome != transfer.Refused:
 		d.resume = true
 		if !d.inDoubt() && se.Outcome == transfer.Unknown && se.Code != transfer.CodeCanceled {
@@ -230,8 +230,8 @@ func (d *delivery) finalFate(se *transfer.SendError) (f fate, final bool) {
 	return dead, se.Outcome == transfer.Permanent
 }
 
-// unreadLocked handles a file that could not be read: vanished, changed while it was
-// read, or an error of the disk.
+// unreadLocked handles a file that could not be read because it vanished, changed or is corrupt, or
+// because the disk failed.
 func (q *queue) unreadLocked(d *delivery, err error, now time.Time) fate {
 	d.digest = nil
 	switch {
@@ -254,9 +254,9 @@ func (q *queue) laterLocked(d *delivery, at time.Time) fate {
 	return later
 }
 
-// againLocked has a file tried again here. When the collector fails as such the file keeps its
-// place, since the collector has a pause of its own. One for which that happens again, or that
-// failed alone, waits behind the rest, so that a file that nobody can digest holds up none.
+// againLocked schedules a retry in this queue. If the collector as a whole fails, the file keeps its
+// position, because the breaker already delays it. A file that is blamed repeatedly, or that failed
+// at a healthy collector, moves behind the rest, so that a poison file blocks no others.
 func (q *queue) againLocked(d *delivery, se *transfer.SendError, now time.Time) fate {
 	if !turnedAway(se) {
 		d.blamed++
@@ -267,7 +267,7 @@ func (q *queue) againLocked(d *delivery, se *transfer.SendError, now time.Time) 
 	return q.laterLocked(d, now.Add(max(Backoff(d.attempts), min(se.RetryAfter, backoffMax))))
 }
 
-// turnedAway reports whether a failure has nothing to do with the file.
+// turnedAway reports whether a failure is unrelated to the file.
 func turnedAway(se *transfer.SendError) bool {
 	return se.Code == transfer.CodeUnreachable || se.Status == http.StatusServiceUnavailable || se.Status == http.StatusTooManyRequests
 }

@@ -4,40 +4,40 @@ import (
 	"time"
 )
 
-// What a limiter goes by. Goodput is noisy, since the disk is: a collector on the
-// same machine gives 10 to 20 % more or less from one round to the next.
+// Parameters of the limiter. Goodput is noisy because disk speed is: with a collector on the same
+// machine, it varies by 10 to 20 % between rounds.
 const (
-	fewRequests = 4       // before anything is known, and where requests are quick
-	slowRequest = 8 << 20 // work per second of one request, below which many are tried
-	manyGain    = 1.1     // goodput that many have to bring over few
-	restMost    = 64      // rounds between two attempts at most
+	fewRequests = 4       // the initial limit, also used when requests are fast
+	slowRequest = 8 << 20 // work per second and request below which many are tried
+	manyGain    = 1.1     // factor by which many requests must beat few
+	restMost    = 64      // maximum number of rounds between two trials
 
-	// fileWork is what a file costs beside its bytes, in bytes: names, syncs and
-	// renames of a small one take as long as some 8 KiB more of content.
+	// fileWork is the fixed cost of a file, in bytes. The syncs and renames of a small file take as
+	// long as about 8 KiB of content.
 	fileWork = 8 << 10
 
 	roundShortest = 50 * time.Millisecond
 
-	noEra = -1 // of a request that tells nothing
+	noEra = -1 // marks a request that the limiter ignores
 )
 
-// limiter chooses how many requests to one collector may be under way: a few, or as many as
-// the configuration allows. Many small ones cost a disk more syncs; few leave a long or lossy
-// way empty. From here the two look alike, since requests are slow in either case. Then the
-// limiter tries the other number now and again, and stays with the one that gets more through.
+// limiter chooses how many requests to one collector may be in flight: a few, or the configured
+// maximum. Many small requests cost the disk more syncs, while few requests underuse a long or lossy
+// link. The sender sees slow requests in both cases, so the limiter periodically tries the other
+// limit and keeps the one with more goodput.
 //
-// Only rounds with a backlog tell anything. It is a pure function of what it is
-// told, with no clock; its owner's mutex guards it.
+// Only rounds with a backlog are compared. The limiter reads no clock and depends only on its
+// inputs. Its owner's mutex guards it.
 type limiter struct {
 	few, many int
-	limit     int // one of the two
+	limit     int // either few or many
 	era       int // counts the changes of limit
 
-	rate   float64 // goodput with the number that holds; 0: not known yet
-	trying bool    // the other one is being tried
-	fresh  bool    // the first round with this number, whose connections start slowly
-	rest   int     // rounds until the next attempt
-	pause  int     // what rest will be after an attempt that brought nothing
+	rate   float64 // goodput at the established limit; 0 if unknown
+	trying bool    // the other limit is on trial
+	fresh  bool    // first round at this limit, while connections are in slow start
+	rest   int     // rounds until the next trial
+	pause  int     // value of rest after the next unsuccessful trial
 	round  round
 }
 
@@ -45,20 +45,20 @@ type limiter struct {
 type round struct {
 	begun    time.Time
 	requests int
-	full     int           // of them: could not have carried more
-	underWay int           // requests seen under way, over all of them
-	work     float64       // acknowledged
-	took     time.Duration // over all of them
+	full     int           // requests that carried a full batch
+	underWay int           // sum of the samples' underWay
+	work     float64       // acknowledged bytes, plus fileWork per file
+	took     time.Duration // sum of the requests' durations
 }
 
-// sample is a request that was answered.
+// sample describes a completed request.
 type sample struct {
-	era      int // the limiter's when it began
+	era      int // the limiter's era when the request began
 	took     time.Duration
 	files    int // acknowledged
 	bytes    int64
-	full     bool // it carried as much as a request may
-	underWay int  // requests at its end, itself included
+	full     bool // the request carried a full batch
+	underWay int  // requests in flight when it ended, including itself
 }
 
 func newLimiter(most int) limiter {
@@ -66,7 +66,7 @@ func newLimiter(most int) limiter {
 	return limiter{few: few, many: most, limit: few, pause: 1}
 }
 
-// finished takes note of a request that was answered.
+// finished records a completed request.
 func (l *limiter) finished(now time.Time, s sample) {
 	if s.era != l.era || l.few == l.many {
 		return
@@ -89,7 +89,7 @@ func (l *limiter) finished(now time.Time, s sample) {
 	}
 }
 
-// lost takes note of a request that failed with its connection or its collector.
+// lost records a request whose connection or collector failed.
 func (l *limiter) lost(era int) {
 	if era == l.era && l.limit == l.many {
 		l.rate, l.trying = 0, false
@@ -97,13 +97,13 @@ func (l *limiter) lost(era int) {
 	}
 }
 
-// judge decides what a round tells.
+// judge evaluates a finished round.
 func (l *limiter) judge(r round) {
 	switch {
 	case r.full*4 < r.requests: // there is little to send
 		l.lost(l.era)
 	case r.full*4 < r.requests*3 || r.underWay*4 < r.requests*l.limit*3:
-		// No backlog: goodput is what there is to send.
+		// Without a backlog, goodput only reflects the supply of files.
 	case l.fresh:
 		l.fresh = false
 	case l.trying:
@@ -118,13 +118,13 @@ func (l *limiter) judge(r round) {
 	}
 }
 
-// goodput is work per second: what one request got through, times how many did.
+// goodput returns work per second: the rate of one request times the mean number in flight.
 func (r round) goodput() float64 {
 	each := r.work / max(r.took.Seconds(), 1e-9)
 	return each * float64(r.underWay) / float64(r.requests)
 }
 
-// compare ends an attempt. Few are enough unless many bring more.
+// compare ends a trial. It prefers few requests unless many are better by manyGain.
 func (l *limiter) compare(goodput float64) {
 	l.trying = false
 	gain := manyGain

@@ -5,18 +5,18 @@ import (
 	"sync"
 )
 
-// openLeast is how many open files a batch may have when others have used up all. So no queue
-// waits for another, and a collector that is silent holds up nobody else.
+// openLeast is how many files a batch may open even when the shared budget is used up. Thus no queue
+// waits for another, and an unresponsive collector blocks no other collector.
 const openLeast = 16
 
 // OpenFiles keeps the files that the batches of a process have open within a quarter of its limit.
 // Safe for concurrent use.
 type OpenFiles struct {
-	mu   sync.Mutex // taken after that of a queue
-	free int        // below 0 by openLeast for each queue at most
+	mu   sync.Mutex // acquired after queue.mu
+	free int        // may be negative by up to openLeast per queue
 }
 
-// NewOpenFiles takes the limit of the process; 0 for none.
+// NewOpenFiles returns a budget for the process's open-file limit. A limit of 0 means unlimited.
 func NewOpenFiles(limit int) *OpenFiles {
 	if limit == 0 {
 		limit = math.MaxInt
@@ -24,14 +24,14 @@ func NewOpenFiles(limit int) *OpenFiles {
 	return &OpenFiles{free: limit / 4}
 }
 
-// reserve returns how many of the small files, from the first on, may begin, and counts them until
-// release. With what it has under way, their queue holds no more than it leaves to the others: its
-// collector may be slow.
+// reserve returns how many of the leading files may be sent, and counts the open ones until release.
+// Including its files in flight, a queue holds no more than it leaves for the other queues, because
+// its collector may be slow.
 func (o *OpenFiles) reserve(files []*delivery, underWay *traffic) int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	most, open := (o.free-underWay.smallOpen)/2, 0
-	if underWay.smallSending == 0 { // no batch will end and wake it
+	if underWay.smallSending == 0 { // no batch in flight would wake the queue later
 		most = max(most, openLeast)
 	}
 	for i, d := range files {
@@ -48,7 +48,7 @@ func (o *OpenFiles) reserve(files []*delivery, underWay *traffic) int {
 	return len(files)
 }
 
-// release notes that a batch has ended.
+// release returns the reservations of a finished batch.
 func (o *OpenFiles) release(batch []*delivery) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -14,8 +14,8 @@ import (
 // pickPause is how long pickLoop waits after the outbox could not be read.
 const pickPause = time.Second
 
-// pickLoop puts files that are ready into the queues of those that they are for, those
-// of version 1 first. It sleeps while there is nothing to do.
+// pickLoop claims ready files into their recipients' queues, starting with the claims of spool
+// format version 1. It sleeps while there is nothing to do.
 func (u *Uploader) pickLoop() {
 	again := time.NewTimer(0)
 	defer again.Stop()
@@ -40,7 +40,7 @@ func (u *Uploader) pickLoop() {
 	}
 }
 
-// Trouble says why no files are taken from the outbox at the moment, "" if they are.
+// Trouble returns why files cannot be claimed from the outbox, or "" if they can.
 func (u *Uploader) Trouble() string {
 	why, _ := u.trouble.Load().(string) // nil before the first try
 	return why
@@ -58,7 +58,7 @@ func (u *Uploader) pick() (bool, error) {
 	return old && err == nil, err
 }
 
-// pickEnded begins to empty the queues that got their first files.
+// pickEnded clears the promised counts and starts the queues that received their first files.
 func (u *Uploader) pickEnded() {
 	u.mu.Lock()
 	for _, q := range u.queues {
@@ -68,7 +68,7 @@ func (u *Uploader) pickEnded() {
 	u.attachAll()
 }
 
-// admit says which queues a file is for. The outbox calls it.
+// admit chooses the queues for a file. The outbox calls it.
 func (u *Uploader) admit(c intake.File) intake.File {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -88,7 +88,7 @@ func (u *Uploader) admit(c intake.File) intake.File {
 	return r
 }
 
-// ReasonFilter is why a file that no rule was asked about stays, as it is meant to.
+// ReasonFilter is the reason given for a file that stays because the filter excludes it.
 const ReasonFilter = "name does not pass the filter"
 
 // recipientsLocked applies the rules and the modes of the clusters.
@@ -118,9 +118,9 @@ func (u *Uploader) recipientsLocked(f intake.File) ([]intake.Recipient, string) 
 	return to, ""
 }
 
-// recipientsInLocked says who of a cluster gets a file. An old one was claimed by version 1:
-// it is for those that drain, too, and one collector is chosen for it now, since it keeps its
-// id only as long as it is in one queue.
+// recipientsInLocked returns a file's recipients in one cluster. old marks a file claimed in format
+// version 1. Such a file may also go to draining collectors. It bypasses the pool, because it keeps
+// its id only while it stays in one queue.
 func (u *Uploader) recipientsInLocked(cl fsm.Cluster, name string, old bool) ([]intake.Recipient, string) {
 	if len(cl.Collectors) == 0 {
 		return nil, "cluster " + string(cl.Name) + " has no members"
@@ -148,28 +148,28 @@ func (u *Uploader) recipientsInLocked(cl fsm.Cluster, name string, old bool) ([]
 	return []intake.Recipient{{Queue: outbox.QueueName(string(cl.Name), "")}}, ""
 }
 
-// chooseLocked returns the collector of a one or key cluster that gets a file; nil when it
-// is to wait for whoever has room first.
+// chooseLocked returns the collector for a file in mode one or key, or nil if the file should wait
+// in the pool.
 func (u *Uploader) chooseLocked(cl fsm.Cluster, members []*queue, name string, old bool) *queue {
 	if cl.Mode == fsm.ModeKey || old {
 		return preferred(members, routing.KeyOf(cl, name), time.Now())
 	}
 	if p := u.pools[cl.Name]; p != nil && !p.files.Empty() {
-		return nil // others were there before
+		return nil // do not overtake the files in the pool
 	}
 	q, _ := u.leastFullLocked(members, false)
 	return q
 }
 
-// preferred chooses by rendezvous hashing among the collectors that work, or among all
-// when none does.
+// preferred chooses by rendezvous hashing among the healthy collectors, or among all collectors if
+// none is healthy.
 func preferred(members []*queue, key string, now time.Time) *queue {
 	working := slices.DeleteFunc(slices.Clone(members), func(q *queue) bool { return !q.works(now) })
 	if len(working) == 0 {
 		working = members
 	}
 	home, highest := working[0], uint64(0)
-	for _, q := range working { // one hash for each, unlike with Prefer
+	for _, q := range working { // unlike Prefer, this hashes each collector once
 		if s := routing.Score(q.id, key); s > highest {
 			home, highest = q, s
 		}
@@ -177,8 +177,8 @@ func preferred(members []*queue, key string, now time.Time) *queue {
 	return home
 }
 
-// leastFullLocked returns the collector that is least full, and how many files it takes, any of
-// those that are alike; nil when none has room.
+// leastFullLocked returns the least full collector and how many files it can accept, or nil if none
+// has capacity. Ties are broken randomly.
 func (u *Uploader) leastFullLocked(members []*queue, bulk bool) (best *queue, most int) {
 	now := time.Now()
 	alone := !slices.ContainsFunc(members, func(q *queue) bool { return q.works(now) })
@@ -192,9 +192,10 @@ func (u *Uploader) leastFullLocked(members []*queue, bulk bool) (best *queue, mo
 	return best, most
 }
 
-// boundLocked returns the queue of a file that is for one collector alone: version 1 had bound it
-// to that one, or had given it to others. It stays with it as long as the rules lead there: in an
-// all cluster the others have it, in another one nobody knows whether that collector does.
+// boundLocked returns the queue for a file that is bound to one collector: format version 1 assigned
+// it to that collector or already delivered it to the others. The binding holds while the rules lead
+// to that collector. In mode all, the others have the file. In other modes, the collector may
+// already have it.
 func (u *Uploader) boundLocked(f intake.File, id fsm.CollectorID) ([]intake.Recipient, string) {
 	clusters, why := u.routes.Rules.Clusters(f.Name, f.Stat.Size)
 	if len(clusters) == 0 {
@@ -210,7 +211,7 @@ func (u *Uploader) boundLocked(f intake.File, id fsm.CollectorID) ([]intake.Reci
 	if !ok {
 		return nil, "cluster " + string(clusters[0]) + " is unknown"
 	}
-	if routing.IsAll(cl.Mode) { // nobody else may have it: it waits for that collector, or for a person
+	if routing.IsAll(cl.Mode) { // only that collector may take it, unless an operator moves it
 		return []intake.Recipient{{Queue: outbox.QueueName(string(cl.Name), string(id)), Fixed: true}}, ""
 	}
 	return u.recipientsInLocked(cl, f.Name, true)

@@ -11,29 +11,29 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// pool hands out the files that any member of a cluster may take: those for which no
-// member had room, and those that a member gave up. Each goes to the member with most
-// room, so a fast one gets more.
+// pool distributes the files that any collector of a cluster may take: files for which no collector
+// had capacity, and files reassigned from a failed collector. They go to the least full collector,
+// so a faster collector gets more.
 type pool struct {
 	u       *Uploader
 	cluster fsm.ClusterName
 	files   *outbox.Queue
-	wake    chan struct{} // capacity 1: a member has room, or the table changed
-	turn    sync.Mutex    // held while files are handed out, and by whoever stops that and wakes loop afterwards
-	fault   error         // guarded by the uploader's mu: why files could not be handed on or set aside last
+	wake    chan struct{} // capacity 1: a collector has capacity, or the table changed
+	turn    sync.Mutex    // held while distributing; other holders must wake loop afterwards
+	fault   error         // last error moving files or making dead letters; guarded by Uploader.mu
 }
 
 // loop empties the pool until the uploader ends.
 func (p *pool) loop() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	// What an earlier run left is known by this look, also when no member takes files.
-	first, _ := p.files.Take(p.u.ctx, 1) // an error comes again when it matters
+	// Scan once, so that files from an earlier run are counted even if no collector takes files.
+	first, _ := p.files.Take(p.u.ctx, 1) // a lasting error recurs in handOut
 	p.files.Return(first...)
 	for {
 		wake, files := p.wake, p.files.Wake()
 		if p.fault != nil { // only this loop changes it
-			wake, files = nil, nil // the files that came back signal at once
+			wake, files = nil, nil // returned files would wake the loop at once
 		}
 		select {
 		case <-p.u.ctx.Done():
@@ -60,9 +60,9 @@ func (p *pool) loop() {
 	}
 }
 
-// handOut gives files to members as long as there are both. While no member takes any it
-// looks whether there are some: whoever has room again asks for that. An error is that of
-// the disk.
+// handOut moves files to collectors until it runs out of files or capacity. If no collector has
+// capacity, it still checks for files, because a queue wakes only a pool that is not empty. Any
+// error is a disk error.
 func (p *pool) handOut() error {
 	for p.u.ctx.Err() == nil && !p.u.closing.Load() {
 		p.u.mu.Lock()
@@ -107,7 +107,7 @@ func (p *pool) give(items []outbox.Item, to *queue) error {
 	return err
 }
 
-// expire sets aside what waits for longer than it may. An error is that of the disk.
+// expire turns files older than MaxAge into dead letters. Any error is a disk error.
 func (p *pool) expire() error {
 	most := p.u.cfg.MaxAge
 	for most > 0 && p.u.ctx.Err() == nil {

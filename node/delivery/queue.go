@@ -9,35 +9,34 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// queue sends what waits for one collector as a member of one cluster. Its files are a
-// directory; some of them are in memory, first come first. A collector that is dead, slow or
-// full holds up nobody else's.
+// queue sends the files for one collector in one cluster. The files are in a directory, and the
+// oldest are also loaded into memory. A dead, slow or full collector delays only its own queue.
 type queue struct {
 	u       *Uploader
 	cluster fsm.ClusterName
 	id      fsm.CollectorID
 	wake    chan struct{} // capacity 1: loop has something to do
-	turn    sync.Mutex    // held by loop while it works, and by whoever stops the queue and wakes loop afterwards
+	turn    sync.Mutex    // held by loop while it works; other holders must wake loop afterwards
 
-	mu         sync.Mutex    // guards all below; held across no I/O
+	mu         sync.Mutex    // guards the fields below; never held across I/O
 	files      *outbox.Queue // nil before the first file
-	running    bool          // loop is there
-	tableEntry               // what the table says of the collector
-	seen                     // what its answers tell
+	running    bool          // loop has been started
+	tableEntry               // the collector's entry in the table
+	seen                     // state learned from responses
 	memory                   // the files in memory
-	traffic                  // the requests under way
-	room       int           // files in memory at most
-	promised   int           // files that the Pick under way may put here
-	loadAt     time.Time     // no load before: the disk failed
-	offSince   time.Time     // since when the collector is not in the table
+	traffic                  // the requests in flight
+	room       int           // maximum number of files in memory
+	promised   int           // files that the running Pick may add
+	loadAt     time.Time     // earliest time of the next load after a disk error
+	offSince   time.Time     // when the collector left the table
 	faults     map[string]error
-	vanished   vanished // what the log has not told yet
+	vanished   vanished // vanished files that are not logged yet
 
 	failingOver bool     // a request to a stand-in is in flight
 	standIns    []*queue // the collectors that were offered files of this queue as stand-ins
 }
 
-// paceLeast is what a collector is given at a time of which nothing is known yet.
+// paceLeast is the initial and minimum pace, in files.
 const paceLeast = 16
 
 func newQueue(u *Uploader, cluster fsm.ClusterName, id fsm.CollectorID) *queue {
@@ -47,7 +46,7 @@ func newQueue(u *Uploader, cluster fsm.ClusterName, id fsm.CollectorID) *queue {
 	}
 }
 
-// name is that of the queue's directory.
+// name returns the name of the queue's directory.
 func (q *queue) name() string { return outbox.QueueName(string(q.cluster), string(q.id)) }
 
 // begin starts to empty the queue's directory.
@@ -61,8 +60,8 @@ func (q *queue) begin(files *outbox.Queue) {
 	}
 }
 
-// runLocked starts the loop. It is not needed before there is a file, or somebody to ask
-// whether he is back.
+// runLocked starts the loop. The loop is not needed until there is a file to send or a collector to
+// probe.
 func (q *queue) runLocked() {
 	if !q.running && q.u.ctx.Err() == nil {
 		q.running = true
@@ -83,7 +82,7 @@ func (q *queue) setLimits(room int, p Pause) {
 	signal(q.wake)
 }
 
-// promise counts a file that the Pick under way may put here.
+// promise counts a file that the running Pick may add to this queue.
 func (q *queue) promise() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -119,10 +118,11 @@ func (q *queue) loop() {
 	}
 }
 
-// work does all that is due, and returns how long nothing will be; 0 for ever.
+// work does everything that is due. It returns the time until more work is due, or 0 if none is
+// scheduled.
 func (q *queue) work() time.Duration {
 	if !q.turn.TryLock() {
-		return 0 // stopped, until resume
+		return 0 // suspended; the holder of turn wakes the loop
 	}
 	defer q.turn.Unlock()
 	begun := time.Now()
@@ -131,7 +131,7 @@ func (q *queue) work() time.Duration {
 		q.finishAgain()
 		q.expire()
 		q.load()
-		q.start() // first: one file may show that the collector works again
+		q.start() // before reassign: one file may show that the collector has recovered
 		for q.reassign() && q.u.ctx.Err() == nil {
 			q.load()
 		}
@@ -141,7 +141,7 @@ func (q *queue) work() time.Duration {
 	return q.next(begun)
 }
 
-// offer tells the pool of the collector's cluster that there may be room here.
+// offer wakes the cluster's pool if this queue may have capacity.
 func (q *queue) offer() {
 	q.mu.Lock()
 	may := q.listed && (q.breaker.open() || q.spareLocked() > 0)
@@ -156,18 +156,18 @@ func (q *queue) offer() {
 	}
 }
 
-// loadPause is how long the queue is not read again after the disk failed.
+// loadPause is the delay before the queue is read again after a disk error.
 const loadPause = time.Second
 
-// pausedRooms is how many times its room a queue may have in memory of files that are tried
-// again later.
+// pausedRooms limits the files in their own backoff that do not count against room, as a multiple of
+// room.
 const pausedRooms = 8
 
-// load brings files into memory when there is room for a good number of them.
+// load reads files into memory once enough capacity is free to make a read worthwhile.
 func (q *queue) load() {
 	now := time.Now()
 	q.mu.Lock()
-	// Files that wait for a reason of their own leave their room to others, up to a bound.
+	// Files in their own backoff do not count against room, up to a limit.
 	used := q.total - min(len(q.pauses), pausedRooms*q.room)
 	n, copies := q.room-used, routing.IsAll(q.mode)
 	if q.u.closing.Load() || now.Before(q.loadAt) || used > max(q.room/2, q.room-2*batchFiles) {
@@ -193,14 +193,14 @@ func (q *queue) load() {
 	}
 }
 
-// dropLocked notes that files are not the queue's any more.
+// dropLocked records that n files have left the queue.
 func (q *queue) dropLocked(n int) {
 	q.total -= n
 	signal(q.wake)
 }
 
-// next returns how long nothing will be due; 0 for ever. What became due since the work
-// began may have been looked at too early.
+// next returns the time until more work is due, or 0 if none is scheduled. Deadlines after begun
+// count even if they have passed, because work may have checked them too early.
 func (q *queue) next(begun time.Time) time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -238,10 +238,10 @@ func (q *queue) next(begun time.Time) time.Duration {
 	return max(at.Sub(now), time.Millisecond)
 }
 
-// codeMaxAge is the code of dead letters that waited for too long.
+// codeMaxAge is the code of dead letters that exceeded MaxAge.
 const codeMaxAge = "max-age"
 
-// expire sets aside what waits for longer than it may.
+// expire turns files older than MaxAge into dead letters.
 func (q *queue) expire() {
 	if q.u.cfg.MaxAge <= 0 {
 		return
@@ -249,7 +249,7 @@ func (q *queue) expire() {
 	now := time.Now()
 	q.mu.Lock()
 	old := q.cull(func(d *delivery, paused bool) bool {
-		// One that could not be set aside waits for the end of its pause.
+		// A file that could not be made a dead letter waits for its backoff to end.
 		return now.Sub(d.item.Since) >= q.u.cfg.MaxAge && (!paused || d.code != codeMaxAge)
 	})
 	q.mu.Unlock()

@@ -11,31 +11,31 @@ import (
 )
 
 const (
-	// rateBurst is what may be read at once after a rest, in seconds of the rate.
+	// rateBurst is the burst size, in seconds at the configured rate.
 	rateBurst = 0.1
-	// ratePerRequest is what each request to a collector should have of a rate, in bytes per second:
-	// collectors cut those that are too slow, and thirty of them may share it.
+	// ratePerRequest is the share of the rate that each request should get, in bytes per second.
+	// Collectors abort requests that are too slow, and thirty requests may share the rate.
 	ratePerRequest = 512 << 10
 )
 
-// Rated is a Sender that sends no more bytes in a second than it may, in all requests together. Headers
-// don't count, and what is sent again does.
+// Rated is a Sender that limits the total bytes per second of all its requests. Retransmitted bytes
+// count toward the limit, and headers do not.
 type Rated struct {
 	Sender
 	limit *rate.Limiter
 }
 
-// NewRated bounds what is sent through a Sender, in bytes per second.
+// NewRated wraps a Sender with a limit in bytes per second.
 func NewRated(to Sender, perSecond int64) *Rated {
 	return &Rated{to, rate.NewLimiter(rate.Limit(perSecond), max(1, int(float64(perSecond)*rateBurst)))}
 }
 
-// RatedConns is how many requests to one collector are worth having at a rate, at most most.
+// RatedConns returns how many concurrent requests to one collector a rate supports, from 1 to most.
 func RatedConns(perSecond int64, most int) int {
 	return int(min(int64(most), max(1, perSecond/ratePerRequest)))
 }
 
-// Holds reports whether files would go faster without the rate now.
+// Holds reports whether the rate limit is currently delaying files.
 func (r *Rated) Holds() bool { return r.limit.TokensAt(time.Now()) < 0 }
 
 // Put implements Sender.
@@ -59,8 +59,8 @@ func (r *Rated) slow(ctx context.Context, o transfer.Offer) transfer.Offer {
 	return o
 }
 
-// slowBody waits for its turn before it is read. The transport does not take that for a collector
-// that hangs.
+// slowBody waits for the rate limiter before each read. The transport does not mistake that wait for
+// a hung collector.
 type slowBody struct {
 	io.ReaderAt
 	ctx   context.Context // of the request

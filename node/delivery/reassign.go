@@ -9,8 +9,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// mayMoveAt returns when a file may go to another collector: at once if its collector certainly
-// has not published it, otherwise after failover_after. Ever is false if it never may.
+// mayMoveAt returns when a file may go to another collector: at once if its collector certainly has
+// not published it, otherwise after failover_after. ever is false if it never may.
 func (q *queue) mayMoveAt(d *delivery) (at time.Time, ever bool) {
 	if !d.inDoubt() {
 		return at, !d.item.Fixed
@@ -62,8 +62,8 @@ func (q *queue) reassign() bool {
 	return moved > 0
 }
 
-// firstMovableLocked returns when the first file may go to another collector; zero when none
-// does, or the collector works.
+// firstMovableLocked returns the earliest time at which a file may go to another collector. It
+// returns zero if no file may, or if the collector is healthy or paused.
 func (q *queue) firstMovableLocked() (first time.Time) {
 	if !q.unhealthyLocked() || q.paused.holds() {
 		return first
@@ -72,7 +72,7 @@ func (q *queue) firstMovableLocked() (first time.Time) {
 	q.each(func(d *delivery) {
 		at, ever := q.mayMoveAt(d)
 		if !at.After(now) {
-			at = now.Add(time.Second) // there was nobody to take it
+			at = now.Add(time.Second) // already due, but no collector could take it
 		}
 		if ever && (first.IsZero() || at.Before(first)) {
 			first = at
@@ -81,7 +81,7 @@ func (q *queue) firstMovableLocked() (first time.Time) {
 	return first
 }
 
-// substitutes returns who of a collector's cluster works beside it.
+// substitutes returns q's cluster and the other available collectors in it.
 func (u *Uploader) substitutes(q *queue, now time.Time) (cl fsm.Cluster, working []fsm.CollectorID) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -93,13 +93,13 @@ func (u *Uploader) substitutes(q *queue, now time.Time) (cl fsm.Cluster, working
 	return u.routes.Table.Clusters[q.cluster], working
 }
 
-// preferredQueue is that of the collector that a file goes to by its key.
+// preferredQueue returns the name of the queue that the file's routing key selects among ids.
 func preferredQueue(cl fsm.Cluster, ids []fsm.CollectorID, d *delivery) string {
 	return outbox.QueueName(string(cl.Name), string(slices.MinFunc(ids, routing.Prefer(routing.KeyOf(cl, d.item.Name)))))
 }
 
-// passOn gives files that the collector refused for the moment to others at once. When
-// all have refused one, it waits here and the round begins anew.
+// passOn moves temporarily rejected files to other collectors at once. A file that all collectors
+// have rejected waits here for a backoff and then starts a new round.
 func (q *queue) passOn(ds []*delivery) {
 	if len(ds) == 0 {
 		return
@@ -130,13 +130,13 @@ func (q *queue) passOn(ds []*delivery) {
 	}
 }
 
-// moveTo moves files, which are in no list of the queue, to another queue, and returns how
-// many. What could not be moved stays. Refused says that the collector has refused them one
-// by one, so that whoever refuses them next does not give them back.
+// moveTo moves files to another queue and returns how many it moved. The caller must have removed
+// them from the queue's lists. Files that cannot be moved stay. refused means that this collector
+// rejected them individually, so the next queue must not pass them back.
 func (q *queue) moveTo(name string, ds []*delivery, refused bool) int {
 	items := make([]outbox.Item, len(ds))
 	for i, d := range ds {
-		h := d.passedOn() // the next collector learns what happened to it
+		h := d.passedOn() // the file's attempt history moves with it
 		if refused {
 			h.tried = append(slices.Clone(d.tried), q.id)
 		}
@@ -150,7 +150,7 @@ func (q *queue) moveTo(name string, ds []*delivery, refused bool) int {
 		moved, left, err = q.files.Move(q.u.ctx, items, files)
 		q.u.noteMoved(q.name(), name, moved, q.lastFailure())
 		files.Return(moved...)
-		q.u.attach(files) // what is not durable yet comes later
+		q.u.attach(files) // moves that are not durable yet appear later
 	}
 	q.noteFault("files can't be given to another collector", err)
 	q.mu.Lock()

@@ -16,19 +16,19 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// view is how a queue stands: its files, and whether they go on by themselves.
+// view is a snapshot of a queue's depth and status.
 type view struct {
 	outbox.Depth
 	status, reason, remedy string
-	since                  time.Time // since when it waits or is stuck; zero when that is not known
+	since                  time.Time // when the queue became waiting or stuck; zero if unknown
 }
 
 func (v *view) pause(p Pause) {
 	v.status, v.reason, v.remedy, v.since = httpapi.StatusWaiting, p.Reason, p.Remedy, p.Since
 }
 
-// Report tells what waits for every collector that the rules can lead to, and for every other
-// that something waits for.
+// Report returns the state of every collector that the rules can select or that has queued files,
+// and the total number of files in flight.
 func (u *Uploader) Report() (targets []httpapi.Target, inFlight int) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -48,7 +48,7 @@ func (u *Uploader) Report() (targets []httpapi.Target, inFlight int) {
 	return targets, inFlight
 }
 
-// target says how a collector stands, as seen from this outbox.
+// target returns the collector's state as seen from this outbox.
 func (q *queue) target(now time.Time) httpapi.Target {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -125,8 +125,8 @@ func (q *queue) viewHeldLocked(v *view) {
 	}
 }
 
-// closedRemedyLocked says who has to let a collector in that nothing is sent to before; "" when it is
-// none of these.
+// closedRemedyLocked returns the remedy if the collector is not authorized to receive files, and ""
+// otherwise.
 func (q *queue) closedRemedyLocked() string {
 	switch q.code {
 	case transfer.CodePlainOnly:
@@ -138,8 +138,8 @@ func (q *queue) closedRemedyLocked() string {
 	return ""
 }
 
-// viewFaultsLocked tells of what needs a person although the collector may work: a disk that
-// fails, and files that can't be read.
+// viewFaultsLocked reports problems that need an operator even if the collector is healthy: disk
+// errors, unreadable files and names that the collector does not support.
 func (q *queue) viewFaultsLocked(v *view) {
 	if v.status == httpapi.StatusStuck {
 		return
@@ -176,19 +176,19 @@ func (q *queue) viewFaultsLocked(v *view) {
 	}
 }
 
-// lastFailure says in words why the collector is left alone; "" when it is not.
+// lastFailure describes the collector's last failure, or returns "" if it is healthy.
 func (q *queue) lastFailure() string {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.why
 }
 
-// diskRemedy says where to look when files can't be moved or removed.
+// diskRemedy returns the remedy for files that cannot be moved or removed.
 func (u *Uploader) diskRemedy() string {
 	return fmt.Sprintf("look at the disk of %s: is it there, with room, and may the node's user write to it", u.outbox)
 }
 
-// noteFault takes note of what the disk does not do, or with no error that it does it again.
+// noteFault records the failure of the disk operation what. A nil err clears it.
 func (q *queue) noteFault(what string, err error) {
 	if q.u.canceled(err) {
 		return
@@ -228,7 +228,7 @@ func (p *pool) viewLocked() view {
 	return v
 }
 
-// Queues tells what is in every queue, sorted by name, for the outbox of the given name.
+// Queues returns the state of every queue, sorted by name. spool is the name of the outbox.
 func (u *Uploader) Queues(spool string) []httpapi.Queue {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -17,15 +17,16 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// request is what one goroutine carries to a collector: small files, or one large.
+// request is one request to a collector. It carries small files or one large file, and runs in its
+// own goroutine.
 type request struct {
 	peer  transfer.Peer
-	node  string   // that runs the collector
-	kind  peerKind // as it was known to be
+	node  string   // the node that runs the collector
+	kind  peerKind // the collector's kind when the request started
 	batch []*delivery
-	early *early // was begun for a file that was to come, maybe one of these; nil for none
-	full  bool   // carries as much as one may
-	era   int    // of the limit that let it start
+	early *early // a pending early request, possibly for a file of batch; may be nil
+	full  bool   // the batch is full
+	era   int    // the limiter's era when the request started
 	// standIn is the queue of the collector that the request goes to, if that is not the files' own collector.
 	standIn *queue
 }
@@ -48,7 +49,7 @@ func (q *queue) start() {
 			full: batch[0].item.Size > smallFile || len(batch) >= q.batchSizeLocked() || bytesOf(batch) >= q.batchBytesLocked()}
 		r.early, q.early = q.early, nil
 		if q.kind == peerUnknown || q.breaker.open() {
-			r.era = noEra // it only finds out whether and what the collector is
+			r.era = noEra // a trial request says nothing about throughput
 		}
 		q.count(batch, 1)
 		q.u.sending.Add(1)
@@ -56,18 +57,18 @@ func (q *queue) start() {
 	}
 }
 
-// streams reports whether a file is hashed while it is sent, rather than before: a
-// resumed upload needs the digest in front.
+// streams reports whether a file is hashed while it is sent instead of beforehand. A resumed upload
+// needs the digest in advance.
 func (d *delivery) streams() bool {
 	return d.item.Size >= streamed && d.attempts == 0 && !d.resume && d.digest == nil
 }
 
-// deliver carries one request: it reads the files, sends them, and has the results judged.
+// deliver runs one request: it reads the files, sends them and processes the results.
 func (q *queue) deliver(r *request) {
 	began := time.Now()
 	results := make([]transfer.Result, len(r.batch))
 	offers := make([]transfer.Offer, 0, len(r.batch))
-	sent := make([]*transfer.Result, 0, len(r.batch)) // those of the offers
+	sent := make([]*transfer.Result, 0, len(r.batch)) // the result of each offer
 	marks, closes := q.marks()
 	if r.standIn != nil {
 		marks = q.standInMarks()
@@ -98,7 +99,7 @@ func (q *queue) deliver(r *request) {
 	}
 	r.early.end()
 	q.u.exchange(r.peer, offers, sent)
-	for _, release := range releases { // before the end of this request lets another start
+	for _, release := range releases { // free resources before the next request can start
 		release()
 	}
 	if r.standIn != nil {
@@ -108,8 +109,8 @@ func (q *queue) deliver(r *request) {
 	q.judge(r, results, time.Since(began), closes)
 }
 
-// marks says what is over for the collector. Closes reports that they close every earlier
-// run for good; once it knows that, it is told of this one alone.
+// marks returns the watermarks for the collector. closes reports that they are final for every
+// earlier epoch. Once the collector has those, it gets only the current epoch's watermark.
 func (q *queue) marks() (out []spool.Mark, closes bool) {
 	q.mu.Lock()
 	told := q.toldEarlier
@@ -117,7 +118,7 @@ func (q *queue) marks() (out []spool.Mark, closes bool) {
 	return q.files.Marks(!told)
 }
 
-// exchange sends the offers in one request and files the results.
+// exchange sends the offers in one request and stores the results in sent.
 func (u *Uploader) exchange(peer transfer.Peer, offers []transfer.Offer, sent []*transfer.Result) {
 	if len(offers) == 1 {
 		sent[0].Receipt, sent[0].Err = u.send.Put(u.ctx, peer, offers[0])
@@ -135,14 +136,16 @@ func (u *Uploader) exchange(peer transfer.Peer, offers []transfer.Offer, sent []
 	}
 }
 
-// errNoAnswer is what became of a file that a collector's answer says nothing of.
+// errNoAnswer is the result for a file that the collector's response omits.
 var errNoAnswer = errors.New("no answer for this file")
 
-// open opens a file and makes the offer. A small file is read into memory and hashed
-// there, and stays there if it is at most heldFile; else it is read again when it is sent,
-// from the page cache, and the collector's digest tells if it changed. The file of a large
-// one stays open, too, and it is hashed while it is sent or, once, before it is offered.
-// Call release, if it is not nil, when nobody reads the offer any more.
+// open opens a file and builds its offer.
+//
+// A small file is hashed in memory and stays there if its size is at most heldFile. Otherwise it is
+// read again from the page cache when it is sent, and the collector's digest check detects any
+// change. A large file stays open and is hashed either while it is sent or once beforehand.
+//
+// If release is not nil, the caller must call it when the offer is no longer in use.
 func (q *queue) open(d *delivery, stream bool) (offer transfer.Offer, release func(), err error) {
 	f, err := q.files.Open(d.item)
 	if err != nil {
@@ -192,8 +195,8 @@ func (q *queue) offerOf(d *delivery, f *outbox.File, stream bool) (offer transfe
 	return o, func() { q.u.buffers.put(lent) }, err
 }
 
-// readSmall reads a whole file into a buffer, which is the caller's to put back
-// also after an error.
+// readSmall reads a whole file into a pooled buffer. The caller must return the buffer, even after
+// an error.
 func (u *Uploader) readSmall(f *outbox.File) (lent *[]byte, err error) {
 	lent = u.buffers.get(f.Size())
 	if _, err = io.ReadFull(f, *lent); err == nil {
@@ -226,7 +229,7 @@ func (u *Uploader) hashLarge(d *delivery, f *outbox.File) (*spool.Digest, error)
 	return d.digest, nil
 }
 
-// Copy is io.Copy that ends with ctx.
+// Copy is like io.Copy but stops when ctx is done.
 func Copy(ctx context.Context, w io.Writer, r io.Reader) (n int64, err error) {
 	buf := make([]byte, 256<<10)
 	for {
@@ -249,9 +252,8 @@ func Copy(ctx context.Context, w io.Writer, r io.Reader) (n int64, err error) {
 	}
 }
 
-// buffers lends memory for small files while they are sent, so that a stream of
-// them is not a stream of garbage: a batch holds up to 4 MiB. A buffer is not
-// cleared in between. Safe for concurrent use; the zero value is ready.
+// buffers pools the memory for small files in flight, up to 4 MiB per batch, to reduce garbage.
+// Buffers are not cleared between uses. It is safe for concurrent use, and the zero value is ready.
 type buffers struct {
 	classes [classCount]sync.Pool // of *[]byte, each class twice as large as the one before
 }
@@ -264,7 +266,7 @@ const (
 // classOf returns the class that n bytes fit into.
 func classOf(n int64) int { return max(0, bits.Len64(uint64(max(0, n-1)))-smallestClass) }
 
-// get lends a buffer of n bytes, at most smallFile.
+// get returns a buffer of n bytes. n must not exceed smallFile.
 func (b *buffers) get(n int64) *[]byte {
 	class := classOf(n)
 	if p, ok := b.classes[class].Get().(*[]byte); ok {
@@ -275,5 +277,5 @@ func (b *buffers) get(n int64) *[]byte {
 	return &fresh
 }
 
-// put takes a buffer back. Nobody may use it any more.
+// put returns a buffer to the pool. The caller must not use it afterwards.
 func (b *buffers) put(p *[]byte) { b.classes[classOf(int64(cap(*p)))].Put(p) }

@@ -9,18 +9,18 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 )
 
-// totals are what a queue has counted since the uploader was opened.
+// totals holds a queue's counters since the uploader was opened.
 type totals struct {
 	delivered, bytes uint64 // files with a receipt
-	duplicates       uint64 // of delivered: flagged as possible duplicates
+	duplicates       uint64 // delivered files that were flagged as possible duplicates
 	times            httpapi.DeliveryTimes
-	failures         map[string]uint64 // attempts, by code
+	failures         map[string]uint64 // failed attempts by code
 }
 
-// numbers are what an uploader counts without a lock.
+// numbers holds an uploader's atomic counters.
 type numbers struct {
-	sending atomic.Int64  // requests under way
-	aside   atomic.Uint64 // files set aside
+	sending atomic.Int64  // requests in flight
+	aside   atomic.Uint64 // dead letters created
 }
 
 func (t *totals) countReceipt(d *delivery, now time.Time) {
@@ -33,7 +33,8 @@ func (t *totals) countReceipt(d *delivery, now time.Time) {
 }
 
 const (
-	// mostCodes bounds the codes of one queue, which a collector of somebody else can make up.
+	// mostCodes limits the distinct failure codes of a queue, because a third-party collector can
+	// return arbitrary codes.
 	mostCodes = 32
 	codeOther = "other"
 )
@@ -41,7 +42,7 @@ const (
 var codeForm = regexp.MustCompile(`^[a-z][a-z0-9-]{0,39}$`)
 
 func (t *totals) countFailure(code string) {
-	if code == transfer.CodeCanceled { // by our own end
+	if code == transfer.CodeCanceled { // canceled locally
 		return
 	}
 	if t.failures == nil {
@@ -53,7 +54,7 @@ func (t *totals) countFailure(code string) {
 	t.failures[code]++
 }
 
-// Counts tells what was counted since the uploader was opened.
+// Counts returns the counters since the uploader was opened.
 func (u *Uploader) Counts() httpapi.OutboxCounts {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -4,42 +4,42 @@ import (
 	"time"
 )
 
-// Sizes of requests. Small files travel in batches, because the processor goes
-// to requests and not to the disk; a large file has a request of its own.
+// Request sizes. Small files are batched, because per-request CPU cost dominates their disk cost. A
+// large file gets its own request.
 const (
 	smallFile    = 256 << 10      // largest file in a batch
 	heldFile     = 64 << 10       // largest file that is in memory while it is sent
-	batchFiles   = 512            // a full batch, by number
-	batchLeast   = 64             // a full batch, when many are under way
-	roomLeast    = 256            // files of a collector in memory, when the window is shared by many
-	batchBytes   = 4 << 20        // a full batch, by size
-	quickBytes   = 16 << 20       // the same, to a collector that is quick, of files that are not in memory
-	underWayMost = 4 * batchBytes // weight of the small files under way to one collector
-	resumable    = 1 << 20        // smallest file of which a collector keeps a part
-	streamed     = 16 << 20       // smallest file that is hashed while it is sent: before it costs 10 ms
+	batchFiles   = 512            // files in a full batch
+	batchLeast   = 64             // minimum files in a full batch when many requests are in flight
+	roomLeast    = 256            // minimum files in memory per collector when the window is shared
+	batchBytes   = 4 << 20        // bytes in a full batch
+	quickBytes   = 16 << 20       // bytes in a full batch of open files for a fast collector
+	underWayMost = 4 * batchBytes // maximum weight of the small files in flight to one collector
+	resumable    = 1 << 20        // smallest file whose upload can be resumed
+	streamed     = 16 << 20       // smallest file hashed while it is sent; hashing first costs 10 ms
 
-	// eagerConns is how many requests may be under way and another still starts with
-	// less than a full batch. On a long way four, evenly spread, keep a file
-	// waiting for an eighth of what it then takes; more would make batches small.
+	// eagerConns is the number of requests in flight below which a partial batch may start. On a
+	// long link, four evenly spaced requests delay a file by an eighth of its transfer time. More
+	// would make the batches small.
 	eagerConns = 4
 )
 
-// traffic counts the requests under way to a collector.
+// traffic counts the requests in flight to a collector.
 type traffic struct {
-	paused       Pause // while it holds, none begins
+	paused       Pause // no request starts while the queue is paused
 	smallSending int
-	smallWeight  int64 // of the small files in them
-	smallOpen    int   // how many of those are open, and not in memory
+	smallWeight  int64 // weight of the small files in flight
+	smallOpen    int   // small files in flight that are open instead of in memory
 	largeSending int
 	smallLast    bool // the last request carried small files
 	itemsSending int
-	lastEnd      time.Time // of a request
-	early        *early    // is not counted before a request takes it over; nil for none
+	lastEnd      time.Time // when the last request ended
+	early        *early    // not counted until a request adopts it; may be nil
 }
 
 func (t *traffic) requests() int { return t.smallSending + t.largeSending }
 
-// count notes that a request begins, n being 1, or has ended, -1.
+// count records the start (n = 1) or the end (n = -1) of a request.
 func (t *traffic) count(batch []*delivery, n int) {
 	t.itemsSending += n * len(batch)
 	if batch[0].item.Size > smallFile {
@@ -55,8 +55,8 @@ func (t *traffic) count(batch []*delivery, n int) {
 	}
 }
 
-// takeLocked removes the files of the next request from the queue: a batch of small ones or
-// one large; nil when nothing may start.
+// takeLocked removes and returns the files for the next request: a batch of small files or one large
+// file. It returns nil if no request may start.
 func (q *queue) takeLocked(now time.Time, maxConn int) []*delivery {
 	switch {
 	case q.requests() >= maxConn || q.asking || q.paused.holds():
@@ -68,7 +68,7 @@ func (q *queue) takeLocked(now time.Time, maxConn int) []*delivery {
 	case q.breaker.open():
 		return q.large.takeProbe()
 	}
-	// A small file does not wait until a large one is through.
+	// An unknown collector gets one small file at a time, even while a large file is in flight.
 	if q.kind == peerUnknown && q.smallSending > 0 {
 		return nil
 	}
@@ -98,9 +98,8 @@ func (q *queue) takeLargeLocked() []*delivery {
 	return batch
 }
 
-// largeIsDueLocked reports whether the next request is for a large file: otherwise small
-// ones that never end would take every request as it becomes free. Where there is only one
-// request the two take turns.
+// largeIsDueLocked reports whether the next request must carry a large file. Without this rule, a
+// steady stream of small files would take every free slot. With one slot, the two kinds alternate.
 func (q *queue) largeIsDueLocked(maxConn int) bool {
 	if q.large.len() == 0 || q.largeSending > 0 {
 		return false
@@ -111,9 +110,9 @@ func (q *queue) largeIsDueLocked(maxConn int) bool {
 	return q.requests() >= maxConn-1
 }
 
-// mayStartSmallLocked reports whether the next batch may go: at once while few are
-// under way, so that nobody waits for others; beyond that only a full one.
-// The first one goes whatever the large files hold.
+// mayStartSmallLocked reports whether the next batch may start. A partial batch may start while few
+// are in flight, which keeps latency low. The first batch may start even if large files have reached
+// the limiter's limit.
 func (q *queue) mayStartSmallLocked() bool {
 	switch {
 	case q.smallSending == 0:
@@ -124,15 +123,15 @@ func (q *queue) mayStartSmallLocked() bool {
 	return q.smallSending < eagerConns || q.small.fills(q.batchSizeLocked(), q.batchBytesLocked())
 }
 
-// mayStartLargeLocked leaves a quarter of the requests to the small files, which would
-// otherwise wait for as long as a large one takes.
+// mayStartLargeLocked reports whether a large file may start. It leaves a quarter of the slots to
+// small files, which would otherwise wait for a large transfer to end.
 func (q *queue) mayStartLargeLocked() bool {
 	return q.largeSending < max(1, q.limitLocked()*3/4) &&
 		(q.requests() < q.limitLocked() || q.largeSending == 0)
 }
 
-// limitLocked is how many requests may be under way. Single files are worth as many as there
-// may be.
+// limitLocked returns how many requests may be in flight. A collector that accepts only single files
+// gets the maximum.
 func (q *queue) limitLocked() int {
 	if q.kind == peerOriginal || q.noBatch {
 		return q.limit.many
@@ -140,9 +139,8 @@ func (q *queue) limitLocked() int {
 	return q.limit.limit
 }
 
-// batchSizeLocked is how many small files a request carries at most: one to a
-// collector that may not know batches. When many requests are worth having
-// under way, the room in memory is shared among them.
+// batchSizeLocked returns the maximum number of small files per request. It is 1 for a collector
+// that is failing or may not support batches. Concurrent requests share the queue's room.
 func (q *queue) batchSizeLocked() int {
 	if q.kind != peerRelay || q.breaker.open() || q.noBatch {
 		return 1
@@ -150,8 +148,8 @@ func (q *queue) batchSizeLocked() int {
 	return min(batchFiles, max(batchLeast, q.room/(2*q.limitLocked())))
 }
 
-// batchBytesLocked is how many bytes a full batch has. A quick collector is given more: each
-// request costs it syncs. A cut on a slow way would have all of them sent again.
+// batchBytesLocked returns the size of a full batch in bytes. A fast collector gets larger batches,
+// because each request costs it syncs. On a slow link, a broken connection would repeat too much.
 func (q *queue) batchBytesLocked() int64 {
 	if q.pace >= batchFiles {
 		return quickBytes
@@ -159,10 +157,10 @@ func (q *queue) batchBytesLocked() int64 {
 	return batchBytes
 }
 
-// weightOf is what a batch of small files counts for as long as it is under way: its
-// bytes, for those that are in memory. One that is open takes a descriptor and
-// counts a quarter, so there are some 1,024 of them, or four batches of quickBytes: with fewer
-// the processors rest while the collector syncs.
+// weightOf returns how much a batch of small files counts toward underWayMost. A file in memory
+// counts its size. An open file holds a descriptor instead and counts a quarter of its size. That
+// allows about 1,024 open files, or four batches of quickBytes. With fewer, the CPUs idle while the
+// collector syncs.
 func weightOf(batch []*delivery) (sum int64) {
 	for _, d := range batch {
 		if size := d.item.Size; size > heldFile {

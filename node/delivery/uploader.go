@@ -19,38 +19,39 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// Sender hands files to collectors. *transfer.Sender is the real one.
+// Sender sends files to collectors. *transfer.Sender is the production implementation.
 type Sender interface {
 	Put(ctx context.Context, to transfer.Peer, o transfer.Offer) (transfer.Receipt, error)
 	PutBatch(ctx context.Context, to transfer.Peer, os []transfer.Offer) ([]transfer.Result, error)
-	// Reach asks whether a collector is there, without a file. A stranger may be one
-	// of the original's, which is only connected to.
+	// Reach probes a collector without sending a file. If stranger is set, the peer may be a Node.js
+	// collector, and Reach only opens a connection.
 	Reach(ctx context.Context, to transfer.Peer, stranger bool) error
 }
 
-// Rules say to which clusters a file goes.
+// Rules selects the clusters for a file.
 type Rules interface {
-	// Clusters of a file; with none the reason why it stays.
+	// Clusters returns the clusters for a file. If there are none, reason says why.
 	Clusters(name string, size int64) (clusters []fsm.ClusterName, reason string)
-	// Named lists the clusters that the rules can lead to; none when that is not
-	// known beforehand.
+	// Named lists the clusters that the rules can select. It returns none if they are not known in
+	// advance.
 	Named() []fsm.ClusterName
 }
 
-// Routes are what decides where a file goes. They are replaced as a whole.
+// Routes holds everything that determines where a file goes. It is replaced as a whole.
 type Routes struct {
 	Rules  Rules
 	Filter *regexp.Regexp // nil lets every name pass
-	Final  *regexp.Regexp // names that are final though they look unfinished; nil is none
+	Final  *regexp.Regexp // names that are final although they look temporary; may be nil
 	Table  fsm.Table
-	// Paused says why the queue of a collector waits though it could go on, or with no collector the
-	// one for all of a cluster. The zero Pause is none; nil pauses nothing.
+	// Paused returns the pause of a collector's queue, or of the cluster's pool if collector is
+	// empty. The zero Pause means not paused. A nil function pauses nothing.
 	Paused func(cluster fsm.ClusterName, collector fsm.CollectorID) Pause
 }
 
-// Pause is why nothing is sent from a queue: somebody wants it so. Files are put into it all the same.
+// Pause describes why an operator has suspended sending from a queue. A paused queue still receives
+// files.
 type Pause struct {
-	Reason, Remedy string // in words
+	Reason, Remedy string // human-readable text
 	Since          time.Time
 }
 
@@ -63,39 +64,40 @@ func (r Routes) pausedAt(cluster fsm.ClusterName, collector fsm.CollectorID) Pau
 	return r.Paused(cluster, collector)
 }
 
-// Config is what an uploader needs beside its outbox.
+// Config configures an Uploader.
 type Config struct {
-	MaxConn int           // requests per collector at the same time
+	MaxConn int           // maximum concurrent requests per collector
 	Window  int           // files in memory, shared by the collectors
-	MaxAge  time.Duration // files that wait for longer are set aside; 0: no limit
-	Network func() string // the id of the network that the table is of, or ""
-	Spool   string        // what the outbox is called
-	History *history.Log  // is told what happens to files; may be nil
+	MaxAge  time.Duration // older files become dead letters; 0 means no limit
+	Network func() string // returns the id of the table's network, or ""
+	Spool   string        // name of the outbox
+	History *history.Log  // records file events; may be nil
 	Logger  *slog.Logger
 	// OpenFiles is shared by the uploaders of a process; nil for no limit.
 	OpenFiles *OpenFiles
 }
 
-// Uploader empties one outbox: it claims what is ready into the queues of those that it
-// is for, and each queue sends what it holds.
+// Uploader empties one outbox. It claims ready files into their recipients' queues, and each queue
+// sends its files.
 //
-// Goroutines: pickLoop claims; each queue and each pool has a loop of its own, and a
-// goroutine for each request. Lock order: Uploader.mu before queue.mu. With either held
-// only those methods of the outbox are called that never wait for the disk (Len, Empty and
-// Depth), since it asks admit while it holds its own lock.
+// Goroutines: pickLoop claims files, each queue and each pool runs a loop, and each request has its
+// own goroutine.
+//
+// Lock order: Uploader.mu before queue.mu. With either held, call only the outbox methods that never
+// wait for the disk (Len, Empty and Depth), because the outbox calls admit under its own lock.
 type Uploader struct {
 	cfg    Config
 	outbox *outbox.Outbox
 	send   Sender
 
 	cancel  context.CancelFunc
-	ctx     context.Context // ends every wait when Close begins
+	ctx     context.Context // canceled by Close
 	wg      sync.WaitGroup
-	buffers buffers // for what is being sent
+	buffers buffers // for small files in flight
 	closing atomic.Bool
 	numbers
-	afresh  atomic.Bool  // claims of version 1 are to be planned again
-	trouble atomic.Value // string: why the last try to take files from the outbox failed
+	afresh  atomic.Bool  // claims in format version 1 must be routed again
+	trouble atomic.Value // string: why the last claim from the outbox failed
 
 	mu     sync.Mutex
 	routes Routes
@@ -103,12 +105,11 @@ type Uploader struct {
 	// members are the queues of each cluster's collectors, in the order of the table.
 	members  map[fsm.ClusterName][]*queue
 	pools    map[fsm.ClusterName]*pool
-	attached int                      // queues of the outbox that are being emptied
-	down     map[fsm.CollectorID]bool // whose nodes gossip has lost
+	attached int                      // number of outbox queues that have been attached
+	down     map[fsm.CollectorID]bool // collectors whose nodes gossip has lost
 }
 
-// Open starts an uploader on an open outbox, which Close does not close. What waits
-// in its queues is taken up again.
+// Open starts an uploader on an open outbox and resumes its queues. Close does not close the outbox.
 func Open(cfg Config, ob *outbox.Outbox, send Sender, r Routes) *Uploader {
 	ctx, cancel := context.WithCancel(context.Background())
 	if cfg.OpenFiles == nil {
@@ -139,7 +140,7 @@ func (u *Uploader) Close(ctx context.Context) error {
 		case <-tick.C:
 		}
 	}
-	u.mu.Lock() // whoever holds it may be starting a loop
+	u.mu.Lock() // the current holder may be starting a loop
 	u.cancel()
 	u.mu.Unlock()
 	u.wg.Wait()
@@ -147,10 +148,10 @@ func (u *Uploader) Close(ctx context.Context) error {
 	return nil
 }
 
-// Rescan is what the schedule calls: look at the whole outbox again.
+// Rescan requests a full scan of the outbox. The schedule calls it.
 func (u *Uploader) Rescan() { u.outbox.Rescan() }
 
-// signal leaves a value unless one is waiting already.
+// signal sends on c without blocking.
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -158,13 +159,13 @@ func signal(c chan struct{}) {
 	}
 }
 
-// canceled reports whether an error only says that the uploader is closing.
+// canceled reports whether err was caused by closing the uploader.
 func (u *Uploader) canceled(err error) bool {
 	return u.ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, spool.ErrClosed))
 }
 
-// SetRoutes replaces rules and table. New rules hold for files that are claimed from
-// then on: what is in a queue stays there.
+// SetRoutes replaces the rules and the table. New rules apply to files that are claimed afterwards.
+// Queued files stay in their queues.
 func (u *Uploader) SetRoutes(r Routes) {
 	u.mu.Lock()
 	u.routes = r
@@ -196,10 +197,10 @@ func (u *Uploader) SetRoutes(r Routes) {
 	}
 	u.mu.Unlock()
 	u.afresh.Store(true)
-	u.outbox.Rescan() // there may be files that waited for a cluster
+	u.outbox.Rescan() // unclaimed files may be waiting for a cluster
 }
 
-// failoverOf returns how long a file stays with a collector that may have it.
+// failoverOf returns how long a file in doubt waits before it fails over.
 func failoverOf(cl fsm.Cluster) time.Duration {
 	if cl.FailoverAfter > 0 {
 		return cl.FailoverAfter
@@ -207,9 +208,8 @@ func failoverOf(cl fsm.Cluster) time.Duration {
 	return fsm.DefaultFailoverAfter
 }
 
-// PeerIn is the endpoint of a collector of a network's table; the id of a network is
-// "" when it is static or not known. A collector that no member runs may be of another
-// network, with other ids.
+// PeerIn returns the endpoint of a collector in a network's table. network is "" if the network is
+// static or unknown. An external collector may belong to another network and have other ids there.
 func PeerIn(network string, c fsm.Collector) transfer.Peer {
 	p := transfer.Peer{Base: "http://" + c.HostPort()}
 	if c.External {
@@ -220,13 +220,11 @@ func PeerIn(network string, c fsm.Collector) transfer.Peer {
 	return p
 }
 
-// SetDown says whose nodes gossip holds for dead: ids replaces what was said before, and
-// only entries that are true count. It never blocks, and the caller may change ids
-// afterwards.
+// SetDown replaces the set of collectors whose nodes gossip considers failed. Only true entries
+// count. SetDown never blocks, and the caller may modify ids afterwards.
 //
-// Gossip only ranks, the transfer decides: such a collector is asked at once whether it is
-// there all the same, and gets nothing until it has answered. From then on it counts as well,
-// until gossip has lost it once more.
+// Gossip is only a hint. Such a collector is probed at once and gets no files until it responds. It
+// then counts as healthy until gossip loses its node again.
 func (u *Uploader) SetDown(ids map[fsm.CollectorID]bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -245,8 +243,8 @@ func (u *Uploader) SetDown(ids map[fsm.CollectorID]bool) {
 	}
 }
 
-// queueLocked returns what is known of a collector as one of a cluster. It has no directory
-// and no loop before a file is put into its queue.
+// queueLocked returns the queue of a collector in a cluster, creating it if needed. A new queue has
+// no directory until it receives a file.
 func (u *Uploader) queueLocked(cluster fsm.ClusterName, id fsm.CollectorID) *queue {
 	name := outbox.QueueName(string(cluster), string(id))
 	q := u.queues[name]
@@ -261,7 +259,7 @@ func (u *Uploader) queueLocked(cluster fsm.ClusterName, id fsm.CollectorID) *que
 	return q
 }
 
-// attachAll begins to empty the queues that there are. None of them ever goes.
+// attachAll starts draining every queue of the outbox. Outbox queues are never removed.
 func (u *Uploader) attachAll() {
 	all := u.outbox.Queues()
 	u.mu.Lock()

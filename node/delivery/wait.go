@@ -12,12 +12,12 @@ import (
 // Wait says why a file is still in its queue. Status, Reason and Remedy are as in [httpapi.Queue].
 type Wait struct {
 	Status, Reason, Remedy string
-	Next                   time.Time // of the next try; zero when nothing sets one
+	Next                   time.Time // time of the next attempt; zero if none is scheduled
 	Attempts               int       // since the node started
-	Since                  time.Time // when the outbox took it; zero while it is on disk only
+	Since                  time.Time // time of the claim; zero if the file is not loaded into memory
 }
 
-// WaitOf tells what a file waits for that is in the queue of a name.
+// WaitOf returns why the file id is waiting in the named queue.
 func (u *Uploader) WaitOf(name string, id spool.ID) Wait {
 	cluster, _, _ := outbox.CutQueueName(name)
 	u.mu.Lock()
@@ -46,7 +46,7 @@ func (q *queue) waitOf(id spool.ID) Wait {
 		w.Next = q.breaker.until
 		return w
 	}
-	if q.listed && len(q.faults) == 0 { // others may be tried again later, and this one not
+	if q.listed && len(q.faults) == 0 { // the backoff of other files does not affect this one
 		w.Status, w.Reason, w.Remedy = httpapi.StatusOK, "", ""
 	}
 	for _, d := range q.pauses {
