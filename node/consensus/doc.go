@@ -1,23 +1,22 @@
-// Package consensus is a node's part in raft: it forms or joins a network, replicates
-// the state of package fsm, and keeps raft's configuration in order.
+// Package consensus runs raft on a node. It forms or joins a network, replicates the state of
+// package fsm, and maintains the raft configuration.
 //
-// Its main type is [Peer]: every node opens one. [Config] says what it stands on;
-// gossip, and the means to ask another node, come in through it. [Status] and [Health]
-// tell in values and in words how things stand. [Inspect] and [Recover] are for the
-// directory of a node that does not run.
+// Every node opens one [Peer]. [Config] supplies its dependencies, including gossip and a function
+// to query other nodes. [Status] and [Health] report its state. [Inspect] and [Recover] work on the
+// directory of a stopped node.
 //
-// Below it, package voters decides who is in the configuration, wire carries raft's
-// requests between nodes, and store keeps raft's log. None of them knows this package or
-// another of the three.
+// Package voters decides which nodes are in the configuration, package wire carries raft requests
+// between nodes, and package store holds the raft log. These three import neither this package nor
+// each other.
 //
-// The package does not know who is alive: gossip does. It serves no HTTP, passes
-// no command on to the leader, and keeps no file but raft's own:
+// The package relies on gossip for failure detection. It does not serve HTTP or forward commands to
+// the leader. It writes only these files:
 //
 //	Config.Dir/
-//	  raft.db      the log, the term and the vote (raft-boltdb on bbolt, locked by the process)
-//	  snapshots/   the last two (raft.FileSnapshotStore; the contents are fsm's format)
-//	  probe        one byte, written and synced to try the disk
+//	  raft.db      log, term and vote (raft-boltdb on bbolt, locked by the process)
+//	  snapshots/   the last two snapshots (raft.FileSnapshotStore; contents in fsm's format)
+//	  probe        one byte, written and synced to test the disk
 //
-// Leader-only work has a context that ends with the leadership, and the next
-// leadership does not begin on this node before that work has returned.
+// Leader-only work runs with a context that is canceled when the node loses leadership. The work of
+// the next leadership does not start until the previous work has returned.
 package consensus

@@ -1,21 +1,22 @@
-// Package keyring is what follows from a network key: with whom a node speaks, and who may
-// ask it for what. Nothing is issued, stored or renewed by hand.
+// Package keyring derives a network's encryption and authentication from its network key. Operators
+// do not have to issue, store or renew certificates.
 //
-// A [Key] is 32 random bytes, which all members of a network have in a file. HKDF-SHA256 makes
-// of it, with one info each:
+// A [Key] is a network key: 32 random bytes that every member has in a file. HKDF-SHA256 derives
+// one value from it for each of these info strings:
 //
-//	bucket-relay/1 id       its public name, 4 bytes, for logs and rotation
-//	bucket-relay/1 gossip   the cipher of gossip's packets, see packet.go
-//	bucket-relay/1 ca       the key of a certificate authority
-//	bucket-relay/1 token    the key that signs tokens
+//	bucket-relay/1 id       the public ID, 4 bytes, for logs and rotation
+//	bucket-relay/1 gossip   the encryption key for gossip packets, see packet.go
+//	bucket-relay/1 ca       the private key of the certificate authority (CA)
+//	bucket-relay/1 token    the token signing key
 //
-// A [Ring] has the keys of a file. While there are two, all that either of them proves is
-// believed, so a key is replaced without an agreement on when.
+// A [Ring] holds the network keys of one file. All of them are trusted, so nodes can rotate the
+// network key without agreeing on a time.
 //
-// [Identity] is what one process shows and whom it believes; it secures connections that come
-// in and go out. A member makes its own from the ring. Who has no network key has a [Token]
-// instead, which names the authority of its network and so proves the server, too.
+// An [Identity] holds the certificate that a process presents and the CAs that it trusts. It
+// secures incoming and outgoing connections. A member creates its identity from the ring. A client
+// without the network key has a [Token] instead. The token contains the public key of the network's
+// CA, so it also lets the client authenticate the server.
 //
-// The package knows no route and no role: it says who asks, not what he may do. It opens no
-// port and keeps no file.
+// The package authenticates callers but does not authorize requests: it knows no routes or roles.
+// It opens no ports and writes no files.
 package keyring

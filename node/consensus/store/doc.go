@@ -1,8 +1,7 @@
-// Package store keeps raft's log and its few other values on the disk, and watches
-// over that disk: raft would go on leading while its writes hang, and go on
-// writing after one that failed.
+// Package store persists the raft log, term and vote, and monitors the disk that holds them.
+// Without it, raft would remain leader while its writes hang, and would continue to write after a
+// failed write.
 //
-// A [Disk] does the writing: bbolt, by [Open]. A [Store] is what raft is given: a Disk
-// that withdraws the node from raft while a write hangs, and for good after one that
-// failed.
+// A [Disk] performs the writes; [Open] returns one that uses bbolt. A [Store] wraps a Disk for
+// raft. It withdraws the node from raft while a write hangs, and permanently after a write fails.
 package store

@@ -1,8 +1,8 @@
-// Package voters decides who is in raft's configuration. It knows no raft: what it
-// decides on are the [Members] of gossip and the [State] of raft, and what it decides
-// are lists of servers and [Action]s that its caller carries out.
+// Package voters decides which nodes are in the raft configuration. It does not import the raft
+// library. Its inputs are the gossip [Members] and the raft [State]. Its outputs are server lists
+// and [Action] values, which the caller executes.
 //
-// A [Bootstrapper] runs on each node that is in no network, and finds out whether one
-// can be bootstrapped. From then on a [Loop] runs on the leader, and keeps the
-// configuration and the catalogue of nodes in line with gossip.
+// A [Bootstrapper] runs on each node that is not in a network and determines whether a network can
+// be bootstrapped. After that, a [Loop] runs on the leader and reconciles the configuration and the
+// node catalogue with gossip.
 package voters

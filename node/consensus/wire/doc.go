@@ -1,9 +1,8 @@
-// Package wire carries raft's requests between nodes, and knows who answers them.
+// Package wire carries raft requests between nodes and tracks which nodes respond.
 //
-// A [Transport] is what raft talks to. Its connections begin in a [Network], the one
-// place where something is dialled or accepted, and each of them with a handshake
-// that keeps out nodes that are not meant (drawn at the type handshake). What is known
-// of another node's answers is a [Contact].
+// [Transport] implements raft.Transport. It dials and accepts all connections through a [Network].
+// Each connection begins with a handshake that rejects requests meant for another node or network;
+// the type handshake documents the format. A [Contact] summarizes the responses of another node.
 //
-// The package decides nothing: who leads is told by raft, and where a node is by gossip.
+// The package makes no decisions. It gets the leadership state from raft and addresses from gossip.
 package wire
