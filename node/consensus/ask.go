@@ -8,10 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// await asks raft for a future and waits for it, but not beyond ctx: asking may
-// block, and so may the future, for as long as raft's main loop does or longer
-// (hashicorp/raft#498). After ctx the outcome is unknown; the goroutine that
-// still waits ends with the future.
+// await calls ask and waits for the future that it returns, or until ctx ends. Both the call and
+// the future can block for as long as raft's main loop does, or longer (hashicorp/raft#498). If ctx
+// ends first, the outcome is unknown, and the waiting goroutine exits when the future completes.
 func await(ctx context.Context, ask func() raft.Future) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -31,15 +30,16 @@ type failed struct{ err error }
 
 func (f failed) Error() error { return f.err }
 
-// asks counts what raft is being asked. Raft forgets, when it shuts down, what is in
-// its lines still, and who waits for that would wait for ever. Safe for concurrent use.
+// asks tracks pending raft calls. Raft drops queued requests when it shuts down, so their callers
+// would wait forever. It is safe for concurrent use.
 type asks struct {
 	mu      sync.Mutex // held to add to pending
 	closed  bool
 	pending sync.WaitGroup
 }
 
-// await is the function await for a running raft: raft.ErrRaftShutdown after close.
+// await is like the function await, but tracks the call. It returns raft.ErrRaftShutdown after
+// close.
 func (a *asks) await(ctx context.Context, ask func() raft.Future) error {
 	return await(ctx, func() raft.Future {
 		a.mu.Lock()
@@ -54,8 +54,8 @@ func (a *asks) await(ctx context.Context, ask func() raft.Future) error {
 	})
 }
 
-// close admits no more, and returns once those under way are answered, or after limit: raft
-// may hang, with its disk.
+// close rejects new calls and waits for pending calls to finish. It waits at most limit, because
+// raft may be blocked on a hung disk.
 func (a *asks) close(limit time.Duration) {
 	a.mu.Lock()
 	a.closed = true
@@ -71,7 +71,7 @@ func (a *asks) close(limit time.Duration) {
 	}
 }
 
-// pause waits, and reports whether it could before ctx ended.
+// pause sleeps for d. It returns false if ctx ends first.
 func pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):

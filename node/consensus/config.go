@@ -11,49 +11,49 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/wire"
 )
 
-// Config says how a Peer is built. Everything is required unless it says what its zero value
-// means; package config has checked what people write.
+// Config configures a Peer. A field is required unless its zero value is documented. Package config
+// has already validated the operator's settings.
 type Config struct {
-	// NodeID is the id of this server in raft, and stays the same for as long as
-	// Dir does. Name is what people call the node.
+	// NodeID is the raft server id and must not change during the lifetime of Dir. Name is the
+	// node's human-readable name.
 	NodeID, Name string
 	// Dir holds the log, the stable store and the snapshots.
 	Dir string
-	// Listen is the host:port that raft listens at; port 0 takes a free one.
-	// Advertise is the host that the others dial, an address or a DNS name that
-	// is resolved at every dial; empty: the host of Listen.
+	// Listen is the host:port that raft listens on; port 0 picks a free port. Advertise is the host
+	// that peers dial: an address, or a DNS name that is resolved on every dial. It defaults to the
+	// host of Listen.
 	Listen, Advertise string
 	// NetworkID is the network that this node belongs to; empty while it has none.
 	NetworkID string
-	// Expect is the number of nodes that form the network together. With 1 this
-	// node forms it alone; with 0 it waits to be taken in.
+	// Expect is the number of nodes that bootstrap the network together. With 1, this node
+	// bootstraps alone. With 0, it waits for a leader to add it.
 	Expect int
-	// Multiplier stretches every timeout of raft: 1 for a local network, up to 10 for
-	// slow disks or long ways.
+	// Multiplier scales the raft timeouts: 1 for a local network, up to 10 for slow disks or high
+	// latency.
 	Multiplier int
-	// MaxVoters is the most voters there are to be; odd. DeadAfter is how long a
-	// server must be dead to be removed.
+	// MaxVoters is the maximum number of voters and must be odd. DeadAfter is how long a server
+	// must be dead before it is removed.
 	MaxVoters int
 	DeadAfter time.Duration
-	// Members is what gossip knows.
+	// Members provides the gossip member list.
 	Members voters.Members
-	// Ask puts a question to another node, at the host:port of its admin API.
+	// Ask sends a bootstrap query to another node, at the host:port of its admin API.
 	Ask func(ctx context.Context, http string, q voters.Query) (voters.Answer, error)
-	// NewID draws an id at random, for networks and requests.
+	// NewID returns a random id for a network or a request.
 	NewID func() string
 	// Contested, if not nil, is called for each log entry that was rejected because it registers a
 	// collector id of another node. Every replica calls it, also while it replays its log. It runs
 	// on raft's goroutine and must return at once.
 	Contested func(put fsm.CollectorPut, holder string, at time.Time)
-	// Logger takes the messages of this package and of raft.
+	// Logger receives the messages of this package and of raft.
 	Logger *slog.Logger
-	// Network makes listeners and dials.
+	// Network opens the listener and dials peers.
 	Network wire.Network
 
-	// For tests: what stands in for the disk, and for what a leader does. Nil otherwise.
+	// Test hooks that replace the disk and the leader's work. They are nil in production.
 	disk func(dir string) (store.Disk, error)
 	lead func(context.Context)
 }
 
-// times stretches a timeout.
+// times scales a timeout by Multiplier.
 func (c Config) times(d time.Duration) time.Duration { return d * time.Duration(c.Multiplier) }

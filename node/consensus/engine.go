@@ -13,37 +13,37 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/wire"
 )
 
-// engine is raft with what it stands on, from the disk up to the network.
+// engine holds raft together with its store and transport.
 type engine struct {
 	store *store.Store
-	logs  raft.LogStore // of store, with a cache
+	logs  raft.LogStore // store with a cache in front
 	trans *wire.Transport
 	raft  *raft.Raft
 	asks  asks
 }
 
-// Raft's own timeouts, before Config.Multiplier, save for the last.
+// Raft timeouts. Config.Multiplier scales electionTimeout but not commitTimeout.
 const (
-	// electionTimeout is for how long a follower hears nothing, and up to twice that,
-	// until it stands for election; how long a candidate waits; and for how long a
-	// leader reaches no quorum until it steps down.
+	// electionTimeout is the heartbeat, election and lease timeout. A follower starts an election
+	// after one to two timeouts without contact. A leader steps down after one timeout without a
+	// quorum.
 	electionTimeout = 300 * time.Millisecond
-	// commitTimeout is how often an idle leader tells the others what is committed, to
-	// twice that.
+	// commitTimeout is how often an idle leader sends the commit index. Raft randomizes the
+	// interval up to twice this value.
 	commitTimeout = 40 * time.Millisecond
 )
 
-// cachedLogs is how many log entries are kept in memory, and keptLogs how many on
-// disk after a snapshot: a peer that lacks no more is sent entries, not a
-// snapshot, which has traps of its own (hashicorp/raft#697).
+// cachedLogs is the number of log entries cached in memory, and keptLogs the number kept on disk
+// after a snapshot. A peer that lags by at most keptLogs receives entries instead of a snapshot,
+// which avoids hashicorp/raft#697.
 const (
 	cachedLogs    = 512
 	keptLogs      = 10240
 	keptSnapshots = 2
 )
 
-// openEngine opens the parts in the order in which they stand on each other, and
-// closes those that it has opened when one fails. Raft tells elected whether it leads.
+// openEngine opens the parts in dependency order. On error it closes the parts that are already
+// open. Raft reports leadership changes on elected.
 func (p *Peer) openEngine(ctx context.Context, elected chan<- bool) (e *engine, err error) {
 	e = &engine{}
 	defer func() {
@@ -87,7 +87,7 @@ func (p *Peer) openEngine(ctx context.Context, elected chan<- bool) (e *engine, 
 	c.ElectionTimeout = p.cfg.times(electionTimeout)
 	c.LeaderLeaseTimeout = p.cfg.times(electionTimeout)
 	c.CommitTimeout = commitTimeout
-	c.BatchApplyCh = true // commands are put in line one by one, and committed together
+	c.BatchApplyCh = true // commands are enqueued one at a time but committed in batches
 	c.TrailingLogs = keptLogs
 	c.ShutdownOnRemove = false
 	c.NoLegacyTelemetry = true
@@ -96,8 +96,9 @@ func (p *Peer) openEngine(ctx context.Context, elected chan<- bool) (e *engine, 
 	return e, e.startRaft(ctx, c, p.machine, snaps)
 }
 
-// startRaft runs raft.NewRaft in a goroutine of its own, since it writes the
-// term, and the store ends the goroutine that cannot. It waits for room on the disk until ctx ends.
+// startRaft runs raft.NewRaft in a separate goroutine, because NewRaft writes the term and the
+// store ends the calling goroutine if that write fails. On a full disk, startRaft waits for free
+// space until ctx ends.
 func (e *engine) startRaft(ctx context.Context, c *raft.Config, m *machine, snaps raft.SnapshotStore) error {
 	err := error(ErrDisk)
 	done := make(chan struct{})
@@ -117,25 +118,25 @@ func (e *engine) startRaft(ctx context.Context, c *raft.Config, m *machine, snap
 	return nil
 }
 
-// close shuts raft down, which takes no longer than patience, and closes its parts.
+// close shuts raft down, waiting at most patience, and closes the transport and the store.
 func (e *engine) close(patience time.Duration) error {
 	e.store.StopWaiting()
-	// Raft waits for its replication, and that for peers: for entries that wait, and
-	// for requests under way.
+	// Shutdown waits for the replication goroutines, so release their held entries and abort their
+	// requests in flight.
 	e.trans.StopWaiting()
 	e.trans.Withdraw(true)
-	e.asks.close(patience / 2) // without its connections a leader is none soon, and answers them all
+	e.asks.close(patience / 2) // a disconnected leader soon steps down and fails pending calls
 	ctx, cancel := context.WithTimeout(context.Background(), patience/2)
 	defer cancel()
-	down := e.raft.Shutdown() // also when there is no time to wait for it
+	down := e.raft.Shutdown() // start the shutdown even if no time is left to wait
 	if err := await(ctx, func() raft.Future { return down }); err != nil {
-		// Raft panics when the log is closed under it, and a write may hang.
+		// Leave the store open: raft panics if its log is closed, and a write may be hanging.
 		return errors.Join(fmt.Errorf("shut raft down: %w", err), e.trans.Close())
 	}
 	return e.closeParts()
 }
 
-// closeParts closes what was opened, in reverse.
+// closeParts closes the opened parts in reverse order.
 func (e *engine) closeParts() error {
 	var errs []error
 	if e.trans != nil {
@@ -147,7 +148,7 @@ func (e *engine) closeParts() error {
 	return errors.Join(errs...)
 }
 
-// address returns where gossip sees a node's raft, as host:port; empty when it does not.
+// address returns a node's raft host:port according to gossip, or "" if it is unknown.
 func (p *Peer) address(id string) string {
 	for _, m := range p.cfg.Members.Members() {
 		if m.ID == id {

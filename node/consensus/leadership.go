@@ -10,22 +10,22 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 )
 
-// leadership is whether this node leads: raft says so, and the disk answers.
-// Safe for concurrent use.
+// leadership tracks whether this node is a working leader: raft has elected it and its disk
+// responds. It is safe for concurrent use.
 type leadership struct {
 	mu        sync.Mutex
-	elected   bool          // by raft's account
+	elected   bool          // as reported by raft
 	withdrawn bool          // the disk hangs
-	changed   chan struct{} // closed when either is told again
+	changed   chan struct{} // closed on every update of either field
 }
 
 func newLeadership() *leadership { return &leadership{changed: make(chan struct{})} }
 
-// elect takes raft's word. What runs ends also when raft says the same twice: a
-// leadership lost and regained in between is another one.
+// elect records a leadership notification from raft. It cancels the leader's work even if the value
+// is unchanged, because leadership may have been lost and regained in between.
 func (l *leadership) elect(leads bool) { l.change(func() { l.elected = leads }) }
 
-// withdraw ends the leadership for as long as the disk does not answer.
+// withdraw suspends leadership while the disk does not respond.
 func (l *leadership) withdraw(gone bool) { l.change(func() { l.withdrawn = gone }) }
 
 func (l *leadership) change(how func()) {
@@ -49,8 +49,8 @@ func (l *leadership) now() (leads bool, changed <-chan struct{}) {
 	return l.elected && !l.withdrawn, l.changed
 }
 
-// run calls work whenever this node leads. Its context ends with the leadership,
-// and the next one does not begin before work has returned.
+// run calls work each time this node becomes leader. The context of work is canceled when
+// leadership ends, and calls of work never overlap.
 func (l *leadership) run(ctx context.Context, work func(context.Context)) {
 	for ctx.Err() == nil {
 		leads, changed := l.now()
@@ -77,7 +77,7 @@ func (l *leadership) term(ctx context.Context, ended <-chan struct{}, work func(
 	wg.Wait()
 }
 
-// leading is this peer as the loop of package voters works on it.
+// leading adapts a Peer to voters.Raft.
 type leading struct{ *Peer }
 
 var _ voters.Raft = leading{}
@@ -90,7 +90,7 @@ func (l leading) Turn(ctx context.Context) (done func(), err error) { return l.t
 
 // Look implements voters.Raft.
 func (l leading) Look() (voters.State, error) {
-	servers, index := l.configuration() // first: what follows is at least as new
+	servers, index := l.configuration() // read first, so the other values are at least as new
 	if err := l.mayLead(); err != nil {
 		return voters.State{}, err
 	}

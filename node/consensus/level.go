@@ -10,9 +10,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 )
 
-// raise lets pass what every server understands: what the state has already, or what all have told
-// by gossip that they know. One that was never heard of counts as old. Until done is called no
-// server is added; from then on the state itself keeps old ones out.
+// raise returns ErrOutdated unless every server supports level. That is the case if the state
+// already has the level, or if every server has announced it through gossip. A server that gossip
+// does not know counts as outdated.
+//
+// If the level is new, no server can be added until done is called. After that, the level of the
+// state keeps outdated servers out.
 func (p *Peer) raise(ctx context.Context, level int) (done func(), err error) {
 	if level == 0 || level <= p.FSM().View().Level() {
 		return func() {}, nil
@@ -27,8 +30,8 @@ func (p *Peer) raise(ctx context.Context, level int) (done func(), err error) {
 	return done, nil
 }
 
-// Outdated names the servers that may not understand a level of the replicated state. What the state
-// has, all do, also those that gossip has not heard of yet.
+// Outdated returns the names of the servers that may not support a level of the replicated state.
+// All servers support the state's current level, even those that gossip does not know yet.
 func (p *Peer) Outdated(level int) (names []string) {
 	if level <= p.FSM().View().Level() {
 		return nil

@@ -11,10 +11,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// raftLog hands raft's messages on to slog. Each becomes the attribute event of
-// a message "raft", with what raft adds to it in a group of that name, so that
-// no key of raft's can be taken for one of ours or of slog's own. Raft's keys
-// are put in snake case.
+// raftLog forwards raft's messages to slog. Each record has the message "raft" and raft's text in
+// the attribute "event". Raft's own attributes are converted to snake case and put in the group
+// "raft", so that their names cannot collide with ours or slog's.
 type raftLog struct{ log *slog.Logger }
 
 func newRaftLogger(l *slog.Logger) hclog.Logger {
@@ -41,25 +40,24 @@ func (r raftLog) Accept(_ string, level hclog.Level, event string, args ...any) 
 	}
 }
 
-// toldOtherwise begins the messages of raft, whatever their level, about what is told in
-// other words already, once and not for each try: they are for debugging. Those that are
-// not here keep their level.
+// toldOtherwise lists the prefixes of raft messages that are demoted to debug level. Raft logs them
+// on every attempt, and the node already reports the same conditions once.
 var toldOtherwise = []string{
-	// A request to a peer that does not answer, or from one that is gone: package wire.
+	// Failed requests to or from an unreachable peer. Package wire reports these.
 	"failed to appendEntries to", "failed to heartbeat to", "failed to make requestVote RPC",
 	"failed to make requestPreVote RPC", "failed to install snapshot", "failed to send snapshot to", "failed to contact",
 	"unable to get address for server, using fallback", "failed to decode incoming command", "failed to flush response",
-	// Rounds of an election, on all sides: the node says who leads, and when nobody does.
+	// Election rounds. The node logs the leader, or that there is none.
 	"heartbeat timeout reached", "no known peers, aborting election", "not part of stable configuration",
 	"entering candidate state", "entering follower state", "entering leader state", "pre-vote successful",
 	"pre-vote campaign failed", "election won", "Election timeout reached", "new leader elected, stepping down",
 	"rejecting vote request since", "rejecting pre-vote request since", "duplicate requestVote",
 	"peer has newer term, stopping replication", "removed ourself, transitioning to follower",
-	// A peer that was away or is new has to catch up: Health tells how far it is.
+	// A new or returning peer is catching up. Health reports its lag.
 	"failed to get previous log", "previous log term mis-match", "appendEntries rejected, sending older logs", "clearing log suffix",
 }
 
-// attrs pairs up keys and values; a value without a key is called extra.
+// attrs converts alternating names and values to attributes. An unpaired value is named "extra".
 func attrs(args []any) []slog.Attr {
 	out := make([]slog.Attr, 0, (len(args)+1)/2)
 	for len(args) > 0 {
@@ -73,7 +71,7 @@ func attrs(args []any) []slog.Attr {
 	return out
 }
 
-// plain is a value that does not change after the call and prints in every format.
+// plain converts v to an immutable value that every log handler can format.
 func plain(v any) any {
 	switch v := v.(type) {
 	case hclog.Format:

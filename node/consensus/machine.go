@@ -12,9 +12,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// machine is the FSM as raft sees it: it notes how far it got, and stops the
-// node when the FSM cannot go on. Raft calls Apply, Snapshot and Restore from
-// one goroutine; the other methods are safe for concurrent use.
+// machine wraps the FSM for raft. It tracks the applied index and stops the node if the FSM fails.
+// Raft calls Apply, Snapshot and Restore from one goroutine. The other methods are safe for
+// concurrent use.
 type machine struct {
 	*fsm.FSM
 	failed    func(error)
@@ -22,8 +22,8 @@ type machine struct {
 
 	mu       sync.Mutex
 	applied  uint64        // index of the last command or configuration applied
-	config   uint64        // index of the last configuration applied; 0: not known
-	last     time.Time     // the latest time that a command carried
+	config   uint64        // index of the last configuration applied; 0 if unknown
+	last     time.Time     // latest timestamp of any command
 	progress chan struct{} // closed when applied grows
 }
 
@@ -38,11 +38,11 @@ func (m *machine) Apply(l *raft.Log) any {
 	out := m.FSM.Apply(l)
 	if err := m.Failed(); err != nil {
 		m.failed(err)
-		return out // nothing was applied, and nobody may take it for that
+		return out // the entry was not applied, so the index must not advance
 	}
 	c, err := fsm.Decode(l.Data)
 	if err != nil {
-		c.Time = time.Time{} // an entry that is no command
+		c.Time = time.Time{} // the entry is not a valid command
 	}
 	if outcome, ok := out.(*fsm.Outcome); ok && errors.Is(outcome.Err, fsm.ErrTaken) {
 		m.reportContest(c)
@@ -76,15 +76,15 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	m.advance(m.View().Applied, last)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.config = 0 // the snapshot's may be newer than the one noted
+	m.config = 0 // the snapshot may contain a newer configuration
 	return nil
 }
 
-// StoreConfiguration implements raft.ConfigurationStore: raft itself does not
-// tell the index of its configuration.
+// StoreConfiguration implements raft.ConfigurationStore. It records the index of the configuration,
+// which raft does not otherwise expose.
 func (m *machine) StoreConfiguration(index uint64, _ raft.Configuration) {
 	m.mu.Lock()
-	m.config = index // before advance wakes those that wait for it
+	m.config = index // set before advance wakes the waiters
 	m.mu.Unlock()
 	m.advance(index, time.Time{})
 }
@@ -112,8 +112,8 @@ func (m *machine) advance(index uint64, at time.Time) {
 	m.progress = make(chan struct{})
 }
 
-// stamp is the time for the next command: now, or just after the latest one when
-// the clock stands behind it.
+// stamp returns the timestamp for the next command: now, or 1 ms after the latest timestamp if that
+// is later.
 func (m *machine) stamp(now time.Time) time.Time {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -125,8 +125,8 @@ func (m *machine) stamp(now time.Time) time.Time {
 	return now
 }
 
-// wait returns once what is at index is applied: a command or a configuration,
-// since the machine is not told of other entries.
+// wait blocks until the entry at index is applied. The entry must be a command or a configuration,
+// because raft does not pass other entries to the machine.
 func (m *machine) wait(ctx context.Context, index uint64) error {
 	for {
 		m.mu.Lock()

@@ -16,19 +16,18 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 )
 
-// Inspection is what a node's directory holds.
+// Inspection describes the raft state in a node's directory.
 type Inspection struct {
 	LastIndex, LastTerm uint64 // of the log, or of the snapshot when that is newer
-	Term                uint64 // the latest that the node has seen
-	SnapshotIndex       uint64 // 0: there is none
+	Term                uint64 // latest term that the node has seen
+	SnapshotIndex       uint64 // 0 if there is no snapshot
 	Servers             []voters.Server
-	// View is the state with everything in the log applied, also what may not
-	// have been committed.
+	// View is the state after applying the whole log, including entries that may be uncommitted.
 	View fsm.View
 }
 
-// Inspect reads the directory of a node that does not run. It changes nothing.
-// ErrRunning when the node runs, ErrNoState when there is nothing to read.
+// Inspect reads the directory of a stopped node without changing it. It returns ErrRunning if the
+// node is running, and ErrNoState if there is no raft state.
 func Inspect(dir string) (Inspection, error) {
 	o, err := openOffline(dir, true)
 	if err != nil {
@@ -38,13 +37,13 @@ func Inspect(dir string) (Inspection, error) {
 	return in, errors.Join(err, o.store.Close())
 }
 
-// offline is the state of a node that does not run.
+// offline is the on-disk state of a stopped node.
 type offline struct {
 	store store.Disk
 	snaps *raft.FileSnapshotStore
 }
 
-// openOffline opens what must be there already.
+// openOffline opens an existing store and its snapshots.
 func openOffline(dir string, readOnly bool) (*offline, error) {
 	if _, err := os.Stat(filepath.Join(dir, store.File)); errors.Is(err, fs.ErrNotExist) {
 		return nil, ErrNoState
@@ -81,7 +80,7 @@ func (o *offline) inspect() (Inspection, error) {
 		return in, err
 	}
 	if in.LastIndex == 0 {
-		return in, ErrNoState // it has voted, and nothing more
+		return in, ErrNoState // the node has voted but has no log entries
 	}
 	in.View = machine.View()
 	return in, nil
@@ -96,8 +95,8 @@ func (o *offline) restore(machine *fsm.FSM, in *Inspection) error {
 	for _, m := range metas {
 		_, r, err := o.snaps.Open(m.ID)
 		if err == nil {
-			err = machine.Restore(r) // which may close it
-			_ = r.Close()            // it was only read
+			err = machine.Restore(r) // may close r
+			_ = r.Close()            // read-only
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("snapshot %s: %w", m.ID, err))
@@ -129,19 +128,19 @@ func (o *offline) replay(machine *fsm.FSM, in *Inspection) error {
 			machine.Apply(&l)
 		case raft.LogConfiguration:
 			in.Servers = serversOf(raft.DecodeConfiguration(l.Data))
-		default: // raft's own
+		default: // raft-internal entry
 		}
 		in.LastIndex, in.LastTerm = l.Index, l.Term
 	}
 	return machine.Failed()
 }
 
-// Recover makes a node that does not run, whose raft will be dialled at address, the only
-// voter of its network, for when a majority of the voters is gone for good. Everything in
-// its log counts as committed, and what only the others had is lost. The other nodes must not
-// start again with the state that they have: they are to be wiped, and taken in anew.
+// Recover makes a stopped node the only voter of its network, with the given raft address. Use it
+// when a majority of the voters is permanently lost. The node's whole log counts as committed, and
+// entries that only other nodes had are lost. The other nodes must not restart with their old
+// state: wipe them and let them join again.
 //
-// Errors: ErrRunning, ErrNoState: nothing was changed. The logger may be nil.
+// After ErrRunning or ErrNoState, nothing was changed. The logger may be nil.
 func Recover(dir, nodeID, address string, logger *slog.Logger) error {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
@@ -165,7 +164,7 @@ func (o *offline) recover(nodeID, address string, logger *slog.Logger) error {
 	c.LocalID = raft.ServerID(nodeID)
 	c.Logger = newRaftLogger(logger)
 	only := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: c.LocalID, Address: raft.ServerAddress(address)}}}
-	_, nowhere := raft.NewInmemTransport(raft.ServerAddress(address)) // it only encodes addresses
+	_, nowhere := raft.NewInmemTransport(raft.ServerAddress(address)) // only used to encode addresses
 	defer nowhere.DisconnectAll()
 	if err := raft.RecoverCluster(c, fsm.New(), o.store, o.store, o.snaps, nowhere, only); err != nil {
 		return err
@@ -173,9 +172,9 @@ func (o *offline) recover(nodeID, address string, logger *slog.Logger) error {
 	return o.skipAhead(in, only, nowhere)
 }
 
-// skipAhead has the log go on beyond what the lost servers may have had, so that
-// the index of the table does not go back: nodes that followed them would take
-// what comes for older than what they have.
+// skipAhead advances the log index past any index that the lost servers may have reached. Otherwise
+// the table's index could go backwards, and nodes that followed those servers would ignore new
+// tables as stale.
 func (o *offline) skipAhead(in Inspection, only raft.Configuration, trans raft.Transport) error {
 	metas, err := o.snaps.List()
 	if err != nil || len(metas) == 0 {
@@ -185,7 +184,7 @@ func (o *offline) skipAhead(in Inspection, only raft.Configuration, trans raft.T
 	if err != nil {
 		return err
 	}
-	defer func() { _ = from.Close() }() // only ever read
+	defer func() { _ = from.Close() }() // read-only
 	index := metas[0].Index + loadGap
 	sink, err := o.snaps.Create(raft.SnapshotVersionMax, index, metas[0].Term, only, metas[0].ConfigurationIndex, trans)
 	if err != nil {

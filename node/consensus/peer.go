@@ -15,11 +15,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 )
 
-// Peer is this node's part in raft. All its methods are safe for concurrent use.
+// Peer is this node's raft instance. Its methods are safe for concurrent use.
 //
-// Every node has one, also those that are no servers of raft: theirs waits to be
-// taken in by a leader. Each method that waits does so no longer than its context
-// says, and returns ErrClosed after Close.
+// Every node has a Peer. On a node that is not a raft server, the Peer waits for a leader to add
+// it. Blocking methods return when their context ends, and return ErrClosed after Close.
 type Peer struct {
 	cfg          Config
 	log          *slog.Logger
@@ -31,12 +30,12 @@ type Peer struct {
 	bootstrapper *voters.Bootstrapper
 	loop         *voters.Loop
 
-	turn      chan struct{} // holds one token: who decides on the configuration
-	line      chan struct{} // holds one token: who puts a command in line
-	confirmed atomic.Uint64 // latest term in which this node had a barrier
-	failed    chan error    // room for one
+	turn      chan struct{} // lock for deciding on and changing the configuration
+	line      chan struct{} // lock for stamping and enqueuing a command
+	confirmed atomic.Uint64 // latest term in which this node completed a barrier
+	failed    chan error    // capacity 1
 
-	ctx    context.Context // ends with Close
+	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 	loops  sync.WaitGroup
 	close  func(context.Context) error
@@ -45,11 +44,11 @@ type Peer struct {
 // shutdownTimeout is how long raft may take to stop, before Config.Multiplier.
 const shutdownTimeout = 5 * time.Second
 
-// Open starts the peer with the state that cfg.Dir has. With none it forms a
-// network as cfg.Expect says, or waits to be taken in; Open does not wait for it.
+// Open starts a peer from the state in cfg.Dir. Without state, the peer bootstraps a network
+// according to cfg.Expect or waits to be added. Open waits for neither.
 //
-// Errors: ErrRunning when the store is locked; otherwise what keeps the disk or the port
-// from being used. ctx bounds Open only.
+// Open returns ErrRunning if the store is locked. Other errors come from the disk or the listener.
+// ctx applies only to the call itself.
 func Open(ctx context.Context, cfg Config) (*Peer, error) {
 	p := &Peer{
 		cfg:    cfg,
@@ -83,7 +82,7 @@ func Open(ctx context.Context, cfg Config) (*Peer, error) {
 
 func (p *Peer) start(ctx context.Context) error {
 	elected := make(chan bool, 8)
-	p.loops.Go(func() { p.drainLoop(elected) }) // before raft, which blocks when nobody takes its word
+	p.loops.Go(func() { p.drainLoop(elected) }) // start before raft, which blocks on an undrained channel
 	var err error
 	if p.engine, err = p.openEngine(ctx, elected); err != nil {
 		return err
@@ -103,38 +102,37 @@ func (p *Peer) start(ctx context.Context) error {
 	return nil
 }
 
-// Addr is the host:port that peers dial.
+// Addr returns the host:port that peers dial.
 func (p *Peer) Addr() string { return string(p.engine.trans.LocalAddr()) }
 
-// FSM is the replicated state. Only raft may change it.
+// FSM returns the replicated state. Only raft may change it.
 func (p *Peer) FSM() *fsm.FSM { return p.machine.FSM }
 
-// Answer answers another node that wants to bootstrap a network with this one. It
-// returns at once.
+// Answer responds to a node that wants to bootstrap a network with this node. It does not block.
 func (p *Peer) Answer(q voters.Query) voters.Answer { return p.bootstrapper.Answer(q) }
 
-// Reasons says of members that are not what they could be why that is, by node
-// id: refused, not yet ready, spare. It is empty on a node that does not lead.
+// Reasons explains, by node id, why members are not healthy voters, for example because they are
+// rejected, not yet ready or spare. The map is empty on a node that is not the leader.
 func (p *Peer) Reasons() map[string]string { return p.loop.Reasons() }
 
 // Successor returns the id of the member that replaces a dead node of the same name. It
 // returns "" while the dead node is still a raft server, and on a node that is not the leader.
 func (p *Peer) Successor(id string) string { return p.loop.Successor(id) }
 
-// Failed yields the error that the node must stop for, once: the state machine met
-// a command it does not know, the disk failed (ErrDisk), or raft is stuck
-// (ErrStuck). Until it stops, the peer takes part in nothing.
+// Failed returns a channel that delivers the fatal error for which the node must stop: the state
+// machine encountered an unknown command, the disk failed (ErrDisk), or raft is stuck (ErrStuck).
+// The peer no longer participates in raft after such an error.
 func (p *Peer) Failed() <-chan error { return p.failed }
 
 func (p *Peer) fail(err error) {
 	select {
 	case p.failed <- err:
 		p.log.Error("raft cannot go on", "err", err)
-	default: // the first one counts
+	default: // keep the first error
 	}
 }
 
-// withdraw takes this node out of raft, or back in, as its disk does.
+// withdraw records that this node has left or rejoined raft because of its disk.
 func (p *Peer) withdraw(gone bool) {
 	p.lead.withdraw(gone)
 	p.status.lookAgain()
@@ -145,8 +143,8 @@ func (p *Peer) withdraw(gone bool) {
 	p.log.Info("the disk of data_dir takes what is written, back in raft")
 }
 
-// drainLoop takes raft's word at once on whether this node leads: raft waits for
-// whoever takes it.
+// drainLoop receives raft's leadership notifications promptly, because raft blocks until they are
+// received.
 func (p *Peer) drainLoop(elected <-chan bool) {
 	for {
 		select {
@@ -159,18 +157,18 @@ func (p *Peer) drainLoop(elected <-chan bool) {
 	}
 }
 
-// Close hands the leadership over if this node has it and others can take it,
-// and stops raft. It is idempotent; every call returns what the first returned.
+// Close stops raft. If this node is the leader and another voter is healthy, Close first transfers
+// leadership. It is idempotent: every call returns the result of the first.
 func (p *Peer) Close(ctx context.Context) error { return p.close(ctx) }
 
 func (p *Peer) shutDown(ctx context.Context) error {
 	if p.engine.raft.State() == raft.Leader && !p.lead.gone() && p.successor() != "" {
-		// While everything still works: the others need not wait for a timeout.
+		// Transfer while all parts still work, so that the other voters need no election timeout.
 		if err := p.transfer(ctx, ""); err != nil {
 			p.log.Warn("leadership not handed over", "err", err)
 		}
 	}
-	p.cancel() // the loops, which use raft
+	p.cancel() // stop the loops first, because they use raft
 	p.loops.Wait()
 	patience := p.cfg.times(shutdownTimeout)
 	if deadline, ok := ctx.Deadline(); ok {
@@ -182,8 +180,8 @@ func (p *Peer) shutDown(ctx context.Context) error {
 	return nil
 }
 
-// lastMoment is how long raft is given to stop when there is no time left: mostly
-// it is enough to close the store.
+// lastMoment is how long raft may take to stop when the deadline has already passed. It is usually
+// long enough for the store to be closed.
 const lastMoment = 250 * time.Millisecond
 
 // onceClose makes f idempotent.

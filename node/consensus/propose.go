@@ -15,16 +15,16 @@ import (
 // before Config.Multiplier.
 const proposeTimeout = 750 * time.Millisecond
 
-// Propose has c committed by a quorum and applied here, and returns what came
-// of it. ReqID and Actor are filled in when empty; Time is always set, later
-// than that of every command before.
+// Propose commits c, waits until it is applied on this node, and returns its result. It fills in
+// ReqID and Actor if they are empty. It always sets Time, to a value later than that of every
+// earlier command.
 //
-// Errors: *NotLeaderError on any node but the leader: nothing was done.
-// ErrUnavailable when that took longer than 750 ms, or the leadership
-// was lost meanwhile: whether c is or will be committed is unknown. A caller
-// that wants to try again, here or at the next leader, sends the same ReqID and
-// is told what came of it. Errors of fsm: c was refused, on all replicas alike. ErrOutdated
-// for a command that some server would not understand.
+// Errors:
+//   - *NotLeaderError: this node is not the leader. Nothing was changed.
+//   - ErrUnavailable: the call took longer than 750 ms, or leadership was lost. c may or may not be
+//     committed. Retry with the same ReqID, on this or the next leader, to learn the outcome.
+//   - ErrOutdated: some server does not support the command.
+//   - An error of package fsm: every replica rejected c.
 func (p *Peer) Propose(ctx context.Context, c fsm.Command) (fsm.Result, error) {
 	return p.ProposeAfter(ctx, nil, c)
 }
@@ -80,8 +80,8 @@ func (p *Peer) apply(ctx context.Context, first fsm.Body, c fsm.Command) (fsm.Re
 	return out.Result, out.Err
 }
 
-// enqueue stamps c and puts it in raft's line, one command at a time, so that
-// their times grow with their indexes.
+// enqueue timestamps c and submits it to raft. It handles one command at a time, so that timestamps
+// increase with log indexes.
 func (p *Peer) enqueue(ctx context.Context, c fsm.Command) raft.Future {
 	select {
 	case p.line <- struct{}{}:
@@ -97,12 +97,12 @@ func (p *Peer) enqueue(ctx context.Context, c fsm.Command) raft.Future {
 	return p.engine.raft.Apply(b, p.cfg.times(proposeTimeout))
 }
 
-// Confirm returns nil when FSM().View() holds everything that was committed
-// before the call, anywhere: a view taken now is linearizable.
+// Confirm returns nil once FSM().View() includes everything that was committed before the call. A
+// view taken afterwards is linearizable.
 //
-// It asks a quorum whether this node leads still, and waits until everything
-// committed by then is applied. Errors: *NotLeaderError on any other node,
-// ErrUnavailable when that takes longer than 750 ms.
+// Confirm verifies with a quorum that this node is still the leader, and waits until the committed
+// entries are applied. It returns *NotLeaderError on any other node, and ErrUnavailable if it takes
+// longer than 750 ms.
 func (p *Peer) Confirm(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.times(proposeTimeout))
 	defer cancel()
@@ -123,7 +123,7 @@ func (p *Peer) Confirm(ctx context.Context) error {
 		return err
 	}
 	if p.engine.raft.CurrentTerm() != term {
-		// Deposed and elected again in between: the barrier was another term's.
+		// The node was deposed and re-elected, so the barrier belongs to an earlier term.
 		return p.notLeader()
 	}
 	if err := p.machine.wait(ctx, p.toApply(index)); err != nil {
@@ -132,9 +132,9 @@ func (p *Peer) Confirm(ctx context.Context) error {
 	return nil
 }
 
-// verify returns once a quorum has taken this node for its leader after the call.
-// Raft counts every answer that comes after it, also one to a request sent before,
-// which may have been under way for longer than an election takes.
+// verify returns once a quorum has acknowledged this node as leader in response to requests sent
+// after the call began. VerifyLeader alone also counts responses to earlier requests, which may
+// have been in flight for longer than an election takes.
 func (p *Peer) verify(ctx context.Context) error {
 	for start := time.Now(); ; {
 		if err := p.engine.asks.await(ctx, p.engine.raft.VerifyLeader); err != nil {
@@ -156,14 +156,14 @@ func (p *Peer) verify(ctx context.Context) error {
 	}
 }
 
-// toApply is the index of the last command up to index, or one that is applied.
-// Only commands change the view, and a restored machine does not know of other
-// entries that the snapshot stands for.
+// toApply returns the index of the last unapplied command at or before index. If there is none, it
+// returns an index that is already applied. Only commands change the view, and a restored machine
+// does not know the indexes of the other entries that its snapshot covers.
 func (p *Peer) toApply(index uint64) uint64 {
 	for applied := p.machine.appliedIndex(); index > applied; index-- {
 		var l raft.Log
 		if err := p.engine.logs.GetLog(index, &l); err != nil {
-			return 0 // in a snapshot, so it was applied
+			return 0 // compacted into a snapshot, so already applied
 		}
 		if l.Type == raft.LogCommand {
 			return index
@@ -172,7 +172,8 @@ func (p *Peer) toApply(index uint64) uint64 {
 	return index
 }
 
-// barrier returns once everything committed before is applied here. Leader only.
+// barrier returns once all previously committed entries are applied on this node. Only the leader
+// may call it.
 func (p *Peer) barrier(ctx context.Context) error {
 	err := p.engine.asks.await(ctx, func() raft.Future {
 		return p.engine.raft.Barrier(p.cfg.times(proposeTimeout))
@@ -183,7 +184,7 @@ func (p *Peer) barrier(ctx context.Context) error {
 	return nil
 }
 
-// mayLead refuses what only the leader can do.
+// mayLead returns an error unless the peer is open and is a working leader.
 func (p *Peer) mayLead() error {
 	if p.ctx.Err() != nil {
 		return ErrClosed
@@ -196,13 +197,13 @@ func (p *Peer) mayLead() error {
 
 func (p *Peer) notLeader() error {
 	addr, id := p.engine.raft.LeaderWithID()
-	if string(id) == p.cfg.NodeID { // it was, or its disk hangs
+	if string(id) == p.cfg.NodeID { // this node was just deposed, or its disk hangs
 		return &NotLeaderError{}
 	}
 	return &NotLeaderError{ID: string(id), Address: string(addr)}
 }
 
-// explain turns raft's error into one of ours.
+// explain translates a raft error into an error of this package.
 func (p *Peer) explain(ctx context.Context, err error) error {
 	switch {
 	case p.ctx.Err() != nil, errors.Is(err, raft.ErrRaftShutdown):

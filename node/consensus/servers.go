@@ -13,19 +13,19 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 )
 
-// Servers is the latest configuration, sorted by id; it may not be committed yet.
+// Servers returns the latest configuration, sorted by id. It may not be committed yet.
 func (p *Peer) Servers() []voters.Server {
 	servers, _ := p.configuration()
 	return servers
 }
 
-// configuration is raft's latest one, sorted by id, and the index of the last
-// one applied, 0 when it is not known since a restart. While a change is under way the
-// index is that of the one before, for which raft refuses another change.
+// configuration returns raft's latest configuration, sorted by id, and the index of the last
+// applied configuration. The index can be 0, for unknown, after a restart. During a change it is
+// the index of the previous configuration, so raft rejects another change that is based on it.
 func (p *Peer) configuration() (servers []voters.Server, index uint64) {
-	index = p.machine.configIndex() // first: an old index with a new list is refused, the other way round is not
+	index = p.machine.configIndex() // read first: raft rejects a stale index, but cannot detect a stale list
 	f := p.engine.raft.GetConfiguration()
-	if f.Error() != nil { // never: raft keeps a copy for this, and answers at once
+	if f.Error() != nil { // cannot happen: raft returns a cached copy
 		return nil, 0
 	}
 	return serversOf(f.Configuration()), index
@@ -49,8 +49,8 @@ func (p *Peer) server(id string) (voters.Server, bool) {
 	return voters.Server{}, false
 }
 
-// bootstrap has a network begin with these voters, this node among them. Nil also
-// when there is raft state already: another one was quicker.
+// bootstrap starts a network with the given voters, which include this node. It also returns nil if
+// raft state already exists because another node was faster.
 func (p *Peer) bootstrap(ctx context.Context, servers []voters.Server) error {
 	var c raft.Configuration
 	for _, s := range servers {
@@ -66,10 +66,10 @@ func (p *Peer) bootstrap(ctx context.Context, servers []voters.Server) error {
 	return nil
 }
 
-// change makes one change of the configuration, on the leader only: an entry in the
-// log, refused when the configuration is not the one of prevIndex any more (0:
-// whichever). The configuration method knows of it then. A known server is given its
-// new address in place, and a voter that is added as a nonvoter keeps its vote.
+// change makes one configuration change, on the leader only. Raft rejects it if the current
+// configuration does not have the index prevIndex; 0 disables that check. After a successful call,
+// the configuration method reflects the change. An existing server's address is updated in place,
+// and a voter that is added as a nonvoter keeps its vote.
 func (p *Peer) change(ctx context.Context, step voters.Step, s voters.Server, prevIndex uint64) error {
 	if err := p.mayLead(); err != nil {
 		return err
@@ -78,7 +78,7 @@ func (p *Peer) change(ctx context.Context, step voters.Step, s voters.Server, pr
 	var changed raft.IndexFuture
 	err := p.engine.asks.await(ctx, func() raft.Future {
 		moved := p.holdMoving(ctx, s)
-		defer moved() // also when nothing is asked: what is held would be held for ever
+		defer moved() // on every path, or the entries would be held forever
 		switch r := p.engine.raft; {
 		case ctx.Err() != nil:
 			return failed{ctx.Err()}
@@ -108,8 +108,8 @@ func (p *Peer) change(ctx context.Context, step voters.Step, s voters.Server, pr
 	return nil
 }
 
-// holdMoving keeps entries for a server back that is about to get another
-// address, until what it returns is called: by then raft has written it down.
+// holdMoving holds back entries for a server whose address is about to change. The returned
+// function waits until raft has recorded the change, and then releases the entries.
 func (p *Peer) holdMoving(ctx context.Context, s voters.Server) (moved func()) {
 	before, known := p.server(s.ID)
 	if !known || before.Address == s.Address || s.ID == p.cfg.NodeID {
@@ -118,15 +118,14 @@ func (p *Peer) holdMoving(ctx context.Context, s voters.Server) (moved func()) {
 	release := p.engine.trans.Hold(ctx, s.ID)
 	return func() {
 		defer release()
-		// The main loop takes this up after the change. Whether it leads, the change tells.
+		// The main loop handles this call after the change. The change reports any lost leadership.
 		_ = p.engine.asks.await(ctx, p.engine.raft.VerifyLeader)
 	}
 }
 
-// finalReplication sends a removed server the log up to its removal, if it answers at
-// all. Raft means to do so, but gives it up when a request to the server happens
-// to be under way. A server that does not know that it was removed looks for a
-// leader for ever.
+// finalReplication sends a removed server the log up to its removal, if the server is responsive.
+// Raft tries this too, but gives up if a request to the server is in flight. A server that does not
+// learn of its removal looks for a leader forever.
 func (p *Peer) finalReplication(s voters.Server, index uint64) error {
 	c := p.engine.trans.Contact(s.ID)
 	if c.Silent {
@@ -139,7 +138,7 @@ func (p *Peer) finalReplication(s voters.Server, index uint64) error {
 		RPCHeader:    raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(p.cfg.NodeID), Addr: []byte(p.Addr())},
 		Term:         p.engine.raft.CurrentTerm(),
 		PrevLogEntry: c.Index,
-		// The entry of the removal, which this leader has seen committed.
+		// This is the removal entry, which is already committed.
 		LeaderCommitIndex: index,
 	}
 	for i := max(c.Index, 1); i <= index; i++ {
@@ -156,18 +155,18 @@ func (p *Peer) finalReplication(s voters.Server, index uint64) error {
 	return p.engine.trans.AppendEntries(raft.ServerID(s.ID), raft.ServerAddress(s.Address), req, new(raft.AppendEntriesResponse))
 }
 
-// maxFinal is how many entries a server may lack to be sent them at last.
+// maxFinal is the maximum number of entries that finalReplication sends.
 const maxFinal = 64
 
-// Remove takes a node out for good: out of the configuration, and out of the
-// catalogue with its collectors. It returns once both are committed, and may be
-// repeated.
+// Remove permanently removes a node from the configuration, and deletes it and its collectors from
+// the catalogue. It returns once both changes are committed. It is safe to retry.
 //
-// Errors: ErrUnknownServer when neither knows the node. ErrQuorum when fewer healthy voters than
-// a majority would be left: nothing was changed. *NotLeaderError on any node but
-// the leader, and on the leader that removes itself: it hands over first, and
-// whoever leads then is to be asked again. ErrUnavailable when it may have been
-// done in part.
+// Errors:
+//   - ErrUnknownServer: the node is in neither the configuration nor the catalogue.
+//   - ErrQuorum: a majority of the remaining voters would not be healthy. Nothing was changed.
+//   - *NotLeaderError: retry on the leader. A leader that is asked to remove itself transfers
+//     leadership and then returns this error.
+//   - ErrUnavailable: the removal may be partly done.
 func (p *Peer) Remove(ctx context.Context, id string) error {
 	if err := p.mayLead(); err != nil {
 		return err
@@ -203,9 +202,9 @@ func (p *Peer) Remove(ctx context.Context, id string) error {
 	return err
 }
 
-// takeTurn waits until nobody else on this node looks at the configuration in order
-// to change it. Raft refuses what was decided on an old one, but not after a
-// restart from a snapshot, when it does not tell the index of the one in force.
+// takeTurn acquires the local lock for reading and then changing the configuration. Raft normally
+// rejects a change that is based on a stale configuration. That check is unavailable after a
+// restart from a snapshot, when the index of the configuration is unknown.
 func (p *Peer) takeTurn(ctx context.Context) (done func(), err error) {
 	select {
 	case p.turn <- struct{}{}:

@@ -11,13 +11,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// maxSnapshot bounds what Load takes in, in bytes: it is held in memory to be
-// checked before anything is changed, and a table of a million collectors is smaller.
+// maxSnapshot is the size limit of Load in bytes. Load holds the snapshot in memory to validate it
+// before changing anything. A table with a million collectors fits.
 const maxSnapshot = 1 << 30
 
-// Save writes a snapshot of the state as it is on this node, in the format that
-// Load and fsm.ReadSnapshot read. For one that is not stale, Confirm first.
-// ErrNoState when there is none.
+// Save writes a snapshot of this node's state, in the format that Load and fsm.ReadSnapshot read.
+// Call Confirm first to avoid a stale snapshot. Save returns ErrNoState if the node has no raft
+// state.
 func (p *Peer) Save(ctx context.Context, w io.Writer) error {
 	if p.ctx.Err() != nil {
 		return ErrClosed
@@ -36,7 +36,7 @@ func (p *Peer) Save(ctx context.Context, w io.Writer) error {
 	return nil
 }
 
-// savedSink has a snapshot written to somewhere else than raft's directory.
+// savedSink is a raft.SnapshotSink that writes to an io.Writer.
 type savedSink struct {
 	ctx context.Context
 	w   io.Writer
@@ -53,14 +53,14 @@ func (s *savedSink) Close() error  { return nil }
 func (s *savedSink) Cancel() error { return nil }
 func (s *savedSink) ID() string    { return "saved" }
 
-// Load replaces the state of the whole network by a snapshot that Save wrote. It
-// returns once a quorum has it. On the leader only. The servers stay as they are,
-// and so do the collectors that are registered now, whatever the snapshot says of
-// them: their pending deliveries must not be dropped on the side. A token that is revoked stays so.
+// Load replaces the state of the whole network with a snapshot from Save, and returns once a quorum
+// has it. Only the leader can load a snapshot. Load keeps the current servers. It also keeps the
+// currently registered collectors, so that their pending deliveries are not dropped. Revoked tokens
+// stay revoked.
 //
-// Errors: *NotLeaderError; fsm.ErrBadSnapshot, ErrTooLarge, ErrOutdated and ErrWrongNetwork (unless force):
-// nothing was changed; ErrUnavailable when it took longer than ctx allows: it may or may not
-// come about.
+// After *NotLeaderError, fsm.ErrBadSnapshot, ErrTooLarge, ErrOutdated or ErrWrongNetwork, nothing
+// was changed. force suppresses ErrWrongNetwork. ErrUnavailable means that ctx ended first, and the
+// snapshot may or may not take effect.
 func (p *Peer) Load(ctx context.Context, r io.Reader, force bool) error {
 	if err := p.mayLead(); err != nil {
 		return err
@@ -69,7 +69,7 @@ func (p *Peer) Load(ctx context.Context, r io.Reader, force bool) error {
 	if err != nil {
 		return fmt.Errorf("load: %w", err)
 	}
-	// Raft gives it the index after this one. What is under way may take some.
+	// Raft gives the snapshot the index before+1. The gap leaves room for commands in flight.
 	before := p.engine.raft.LastIndex() + loadGap
 	b, view, err := p.takeIn(raw, before+1, force)
 	if err != nil {
@@ -91,10 +91,10 @@ func (p *Peer) Load(ctx context.Context, r io.Reader, force bool) error {
 	return nil
 }
 
-// loadGap is how many entries may be added to the log while a snapshot is loaded,
-// from when all of it has arrived: whoever sends it may take as long as they like.
-// It has an index beyond them, for the index of the table must never go back:
-// those who wait for a change would not see it.
+// loadGap is how many entries may be appended to the log while a snapshot is loaded. The count
+// starts after the whole snapshot has arrived, so a slow upload does not matter. The snapshot gets
+// an index beyond the gap, because watchers would miss the change if the table's index went
+// backwards.
 const loadGap = 10_000
 
 func readSnapshot(r io.Reader) ([]byte, error) {
@@ -108,9 +108,8 @@ func readSnapshot(r io.Reader) ([]byte, error) {
 	return b, nil
 }
 
-// takeIn checks a snapshot, and makes it the state at index. One of
-// another network that is wanted all the same becomes one of ours: nodes know
-// each other by the id.
+// takeIn validates a snapshot and rewrites it as the state at index. With force, a snapshot of
+// another network gets this network's id, by which the nodes recognize each other.
 func (p *Peer) takeIn(b []byte, index uint64, force bool) ([]byte, fsm.View, error) {
 	view, _, err := fsm.ReadSnapshot(bytes.NewReader(b))
 	if err != nil {

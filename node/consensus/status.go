@@ -12,7 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 )
 
-// Role is what a node is to raft.
+// Role is a node's role in raft.
 type Role string
 
 // The roles.
@@ -20,33 +20,33 @@ const (
 	RoleLeader   Role = "leader"
 	RoleVoter    Role = "voter"
 	RoleNonvoter Role = "nonvoter"
-	// RoleFollower is a node outside raft's configuration, which follows the
-	// table by other means, or waits to be taken in.
+	// RoleFollower is a node outside the raft configuration. It follows the table by other means,
+	// or waits to be added.
 	RoleFollower Role = "follower"
 )
 
-// Status is how things stand with a Peer.
+// Status describes the current state of a Peer.
 type Status struct {
 	Role      Role
-	LeaderID  string // node id; empty: no leader is known
+	LeaderID  string // node id; empty if no leader is known
 	Term      uint64
-	Commit    uint64 // index up to which the log is known to be committed
-	HasState  bool   // there is raft state: this node is part of a network
+	Commit    uint64 // highest index known to be committed
+	HasState  bool   // the node has raft state, so it is part of a network
 	NetworkID string // empty until the network has one
-	Reason    string // in words, why there is no network or no leader; empty: there is one
-	NoDisk    bool   // the Reason is this node's own disk
+	Reason    string // why there is no network or no leader; empty otherwise
+	NoDisk    bool   // Reason describes a problem with this node's disk
 }
 
-// Status tells how things stand. It does not wait.
+// Status returns the current status. It does not block.
 func (p *Peer) Status() Status { return p.status.note(p.look()) }
 
-// Changed is closed when the next Status differs in more than term and index.
+// Changed returns a channel that is closed when a field of Status other than Term or Commit
+// changes.
 func (p *Peer) Changed() <-chan struct{} { return p.status.changes() }
 
-// tracker keeps the last Status, so that whoever waits for another one is woken.
-// Safe for concurrent use.
+// tracker stores the last Status and notifies waiters of changes. It is safe for concurrent use.
 type tracker struct {
-	again chan struct{} // room for one: watchLoop is to look
+	again chan struct{} // capacity 1; wakes watchLoop
 
 	mu       sync.Mutex
 	last     Status
@@ -54,11 +54,11 @@ type tracker struct {
 	changed  chan struct{}
 }
 
-// watchEvery is how often the status is looked at without an event.
+// watchEvery is how often the status is refreshed when there are no events.
 const watchEvery = time.Second
 
-// watchLoop keeps the status fresh: raft's observations and changes of the FSM
-// wake it. An observation that is dropped is made up for by the next look.
+// watchLoop refreshes the status on raft observations and FSM changes. The periodic refresh makes
+// up for dropped observations.
 func (p *Peer) watchLoop() {
 	observer := raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
@@ -89,7 +89,7 @@ func (p *Peer) watchLoop() {
 	}
 }
 
-// look is the Status as raft has it.
+// look builds a Status from raft's current state.
 func (p *Peer) look() Status {
 	r := p.engine.raft
 	s := Status{Term: r.CurrentTerm(), Commit: r.CommitIndex(), HasState: p.hasState(), NetworkID: p.networkID()}
@@ -97,7 +97,7 @@ func (p *Peer) look() Status {
 	s.Role = roleOf(servers, p.cfg.NodeID)
 	if s.Reason = p.engine.store.Problem(); s.Reason != "" {
 		s.NoDisk = true
-		return s // no leader that is known for sure
+		return s // the leader cannot be known reliably
 	}
 	_, leader := r.LeaderWithID()
 	s.LeaderID = string(leader)
@@ -121,7 +121,7 @@ func roleOf(servers []voters.Server, id string) Role {
 	return RoleNonvoter
 }
 
-// leaderless says why no leader is known.
+// leaderless explains why no leader is known.
 func (p *Peer) leaderless(role Role, servers []voters.Server) string {
 	if role == RoleFollower {
 		return "not among the servers of raft: waits for the leader to take it in"
@@ -142,7 +142,7 @@ func (p *Peer) leaderless(role Role, servers []voters.Server) string {
 	return "no leader: an election is under way"
 }
 
-// alive are the nodes that gossip sees; this one is always among them.
+// alive returns the ids of the nodes that gossip reports alive. It always includes this node.
 func (p *Peer) alive() map[string]bool {
 	alive := map[string]bool{p.cfg.NodeID: true}
 	for _, m := range p.cfg.Members.Members() {
@@ -156,13 +156,13 @@ func (p *Peer) alive() map[string]bool {
 // hasState reports whether there is raft state.
 func (p *Peer) hasState() bool { return p.engine.raft.LastIndex() > 0 }
 
-// networkID is the network's id: the configured one, else as the state has it.
+// networkID returns the configured network id, or else the id in the replicated state.
 func (p *Peer) networkID() string { return cmp.Or(p.cfg.NetworkID, p.machine.View().NetworkID) }
 
-// leadsFor reports whether this node leads in that term and has that server, and
-// returns what is closed when it may not lead any more.
+// leadsFor reports whether this node is the leader in term and has server id in its configuration.
+// The channel is closed when leadership may have changed.
 func (p *Peer) leadsFor(term uint64, id string) (leads bool, changed <-chan struct{}) {
-	_, changed = p.lead.now() // first: what changes after this look closes it
+	_, changed = p.lead.now() // get the channel first, so that no later change is missed
 	r := p.engine.raft
 	if r.State() != raft.Leader || r.CurrentTerm() != term {
 		return false, changed
@@ -174,7 +174,7 @@ func newTracker() *tracker {
 	return &tracker{again: make(chan struct{}, 1), changed: make(chan struct{})}
 }
 
-// note takes in how things stand, and wakes those that wait if somebody may want to know.
+// note records s and wakes the waiters if a field other than Term or Commit has changed.
 func (t *tracker) note(s Status) Status {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -197,7 +197,7 @@ func (t *tracker) changes() <-chan struct{} {
 	return t.changed
 }
 
-// setUnformed says why there is no raft state yet.
+// setUnformed records why there is no raft state yet.
 func (t *tracker) setUnformed(reason string) {
 	t.mu.Lock()
 	t.unformed = reason
@@ -205,7 +205,7 @@ func (t *tracker) setUnformed(reason string) {
 	t.lookAgain()
 }
 
-// lookAgain has watchLoop look.
+// lookAgain asks watchLoop to refresh the status.
 func (t *tracker) lookAgain() {
 	select {
 	case t.again <- struct{}{}:
@@ -213,26 +213,26 @@ func (t *tracker) lookAgain() {
 	}
 }
 
-// Health is how the servers of the configuration are, as the leader sees them.
+// Health is the leader's view of the servers in the configuration.
 type Health struct {
 	Servers []ServerHealth // sorted by id
 	// FailureTolerance is how many healthy voters may fail before the quorum is lost.
 	FailureTolerance int
 }
 
-// ServerHealth is how one server is.
+// ServerHealth describes the health of one server.
 type ServerHealth struct {
 	voters.Server
-	Alive bool // gossip sees it
-	// LastContact is how long ago it last answered the leader; negative: never
-	// in this process. Zero for the leader itself.
+	Alive bool // according to gossip
+	// LastContact is the time since the server last responded to the leader. It is negative if the
+	// server has never responded to this process, and zero for the leader itself.
 	LastContact time.Duration
-	// Lag is how many log entries it has not acknowledged.
+	// Lag is the number of log entries that the server has not acknowledged.
 	Lag uint64
 }
 
-// Health tells how the servers are, as only the leader can see them. It does
-// not wait. *NotLeaderError on any other node.
+// Health returns the health of the servers without blocking. It returns *NotLeaderError on any node
+// but the leader.
 func (p *Peer) Health() (Health, error) {
 	if err := p.mayLead(); err != nil {
 		return Health{}, err
@@ -242,8 +242,8 @@ func (p *Peer) Health() (Health, error) {
 	return Health{Servers: servers, FailureTolerance: max(0, healthy-quorum(all))}, nil
 }
 
-// survey looks at every server. One that was never in contact has all of the log to
-// catch up on.
+// survey returns the health of every server. A server that has never responded lags by the whole
+// log.
 func (p *Peer) survey() []ServerHealth {
 	var all []ServerHealth
 	alive, last := p.alive(), p.engine.raft.LastIndex()
@@ -262,14 +262,14 @@ func (p *Peer) survey() []ServerHealth {
 	return all
 }
 
-// recent reports whether a server has just answered: a leader has contact with
-// every server that does many times within an election timeout.
+// recent reports whether a server responded within two election timeouts. A leader contacts each
+// responsive server many times per election timeout.
 func (p *Peer) recent(s ServerHealth) bool {
 	return s.LastContact >= 0 && s.LastContact <= p.cfg.times(2*electionTimeout)
 }
 
-// countVoters tells how many voters there are once the server without is gone, and how
-// many of them are healthy: gossip sees them and they answer.
+// countVoters counts the voters other than without, and the healthy ones among them. A voter is
+// healthy if gossip reports it alive and it has responded recently.
 func (p *Peer) countVoters(servers []ServerHealth, without string) (all, healthy int) {
 	for _, s := range servers {
 		if s.Voter && s.ID != without {
@@ -282,5 +282,5 @@ func (p *Peer) countVoters(servers []ServerHealth, without string) (all, healthy
 	return all, healthy
 }
 
-// quorum is how many of so many voters are a majority.
+// quorum returns the size of a majority of voters.
 func quorum(voters int) int { return voters/2 + 1 }

@@ -12,16 +12,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 )
 
-// transferTimeout is how long handing over the leadership may take, before
-// Config.Multiplier.
+// transferTimeout is how long a leadership transfer may take, before Config.Multiplier.
 const transferTimeout = 5 * time.Second
 
-// Transfer hands the leadership to the voter to, or, when to is empty, to the
-// healthy voter that has most of the log. To itself it does nothing.
+// Transfer transfers leadership to the voter with the id to. If to is empty, it picks the healthy
+// voter with the least lag. A transfer to this node does nothing.
 //
-// Errors: *NotLeaderError on any other node, ErrUnknownServer when to is no
-// voter, ErrQuorum when there is no healthy voter to hand it to, ErrUnavailable
-// when it did not come about within 5 s: this node may lead still.
+// Transfer returns *NotLeaderError if this node is not the leader, ErrUnknownServer if to is not a
+// voter, and ErrQuorum if no other voter is healthy. It returns ErrUnavailable if the transfer does
+// not finish within 5 s; this node may then still be the leader.
 func (p *Peer) Transfer(ctx context.Context, to string) error {
 	if err := p.mayLead(); err != nil {
 		return err
@@ -51,8 +50,8 @@ func (p *Peer) transfer(ctx context.Context, to string) error {
 		if err == nil || p.engine.raft.State() != raft.Leader {
 			return nil
 		}
-		p.watchdog.refused() // it finds out whether raft is stuck now
-		// Raft tries for one election timeout only.
+		p.watchdog.refused() // have the watchdog check whether raft is now stuck
+		// Raft gives up after one election timeout, so retry until ctx ends.
 		if ctx.Err() != nil || errors.Is(err, raft.ErrRaftShutdown) {
 			return fmt.Errorf("hand over to %s: %w: %w", s.ID, ErrUnavailable, err)
 		}
@@ -60,14 +59,15 @@ func (p *Peer) transfer(ctx context.Context, to string) error {
 	}
 }
 
-// errNotFollowing is returned when the next leader does not take entries.
+// errNotFollowing is returned when the target of a transfer does not accept entries.
 var errNotFollowing = errors.New("it does not follow")
 
-// awaitFollowing returns nil once the voter has taken entries after since, or this node does
-// not lead any more. Raft must not be asked before: it leaves a message for the goroutine that
-// replicates to the voter, with room for one. With a second in line behind one that is not
-// taken, it refuses every command, for good if the leadership ends meanwhile
-// (hashicorp/raft#696).
+// awaitFollowing returns nil once the voter has acknowledged entries after since, or this node is
+// no longer the leader.
+//
+// A transfer must not start earlier. Raft signals the voter's replication goroutine through a
+// channel of capacity 1. If a second signal blocks behind an unread one, raft rejects every
+// command, permanently if leadership ends in the meantime (hashicorp/raft#696).
 func (p *Peer) awaitFollowing(ctx context.Context, id string, since time.Time) error {
 	for !p.engine.trans.Contact(id).AcknowledgedAt.After(since) && p.engine.raft.State() == raft.Leader {
 		if !pause(ctx, p.cfg.times(commitTimeout)) {
@@ -77,7 +77,7 @@ func (p *Peer) awaitFollowing(ctx context.Context, id string, since time.Time) e
 	return nil
 }
 
-// nextLeader finds the voter to hand over to: the best one when to is empty.
+// nextLeader returns the target of a transfer. If to is empty, it picks the successor.
 func (p *Peer) nextLeader(to string) (voters.Server, error) {
 	if to == "" {
 		if to = p.successor(); to == "" {
@@ -90,8 +90,7 @@ func (p *Peer) nextLeader(to string) (voters.Server, error) {
 	return voters.Server{}, fmt.Errorf("hand over to %s: %w among the voters", to, ErrUnknownServer)
 }
 
-// successor is the healthy voter that has most of the log, beside this node; empty when
-// there is none.
+// successor returns the id of the other healthy voter with the least lag, or "" if there is none.
 func (p *Peer) successor() string {
 	best, lag := "", uint64(0)
 	for _, s := range p.survey() {
@@ -102,24 +101,24 @@ func (p *Peer) successor() string {
 	return best
 }
 
-// watchdog finds a leader that refuses commands because of a transfer of the
-// leadership that never ends (hashicorp/raft#696). Safe for concurrent use.
+// watchdog detects a leader that rejects commands because a leadership transfer never ends
+// (hashicorp/raft#696). It is safe for concurrent use.
 type watchdog struct {
-	ask   func(context.Context) error // has raft take an entry
-	since atomic.Pointer[time.Time]   // of the first refusal; nil: raft refuses nothing
+	ask   func(context.Context) error // submits an entry to raft
+	since atomic.Pointer[time.Time]   // time of the first rejection; nil if there is none
 }
 
-// stuckAfter is how long a leader may refuse commands.
+// stuckAfter is how long a leader may reject commands before it counts as stuck.
 const stuckAfter = 30 * time.Second
 
-// refused notes a refusal, or that there may be one.
+// refused records that raft has rejected a command, or may do so.
 func (w *watchdog) refused() {
 	now := time.Now()
 	w.since.CompareAndSwap(nil, &now)
 }
 
-// check returns ErrStuck when raft has refused for too long. After a refusal it
-// asks raft itself, so that it does not depend on who else sends commands.
+// check returns ErrStuck if raft has rejected commands for longer than stuckAfter. After a
+// rejection it probes raft itself, so detection does not depend on other traffic.
 func (w *watchdog) check(ctx context.Context) error {
 	since := w.since.Load()
 	if since == nil {
@@ -128,7 +127,7 @@ func (w *watchdog) check(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, watchEvery)
 	defer cancel()
 	if err := w.ask(ctx); !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		w.since.Store(nil) // it takes commands, or leads no more
+		w.since.Store(nil) // raft accepts commands, or this node is no longer the leader
 		return nil
 	}
 	if time.Since(*since) > stuckAfter {

@@ -13,39 +13,39 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 )
 
-// ErrRunning is returned when the store is locked: a node runs in that directory.
+// ErrRunning is returned when a running node has locked the store.
 var ErrRunning = errors.New("a node is running in this directory")
 
-// Disk has raft's values. What is written is durable when a call returns.
+// Disk stores raft's log and stable values. A write is durable when the call returns.
 type Disk interface {
 	raft.LogStore
 	raft.StableStore
-	// Probe writes and syncs something that nobody reads.
+	// Probe tests the disk by writing and syncing dummy data.
 	Probe() error
 	Close() error
 }
 
-// File is the name of the store in its directory.
+// File is the name of the database file in the store's directory.
 const File = "raft.db"
 
-// lockTimeout is how long the store may be locked by a process that is just ending.
+// lockTimeout is how long Open waits for an exiting process to release the lock.
 const lockTimeout = time.Second
 
-// bolt is a bbolt database and the file that it is probed by.
+// bolt is a bbolt database and its probe file.
 type bolt struct {
 	*raftboltdb.BoltStore
-	probe *os.File // nil when it is only read
+	probe *os.File // nil if read-only
 }
 
-// Open opens the store in a directory, or makes one unless it is only to be read.
-// ErrRunning when another process has it.
+// Open opens the store in dir, creating it unless readOnly is set. It returns ErrRunning if another
+// process has locked the store.
 func Open(dir string, readOnly bool) (Disk, error) {
 	path := filepath.Join(dir, File)
 	s, err := raftboltdb.New(raftboltdb.Options{
 		Path: path,
 		BoltOptions: &bbolt.Options{
 			Timeout:        lockTimeout, // the default waits for ever
-			NoFreelistSync: true,        // the freelist is the greater part of every commit otherwise
+			NoFreelistSync: true,        // otherwise the freelist dominates every commit
 			FreelistType:   bbolt.FreelistMapType,
 			ReadOnly:       readOnly,
 		},
@@ -67,7 +67,7 @@ func Open(dir string, readOnly bool) (Disk, error) {
 	return &bolt{s, probe}, nil
 }
 
-// Probe implements Disk: in place, so that a full disk does not fail it.
+// Probe implements Disk. It overwrites in place, so that it succeeds on a full disk.
 func (b *bolt) Probe() error {
 	if _, err := b.probe.WriteAt([]byte{'.'}, 0); err != nil {
 		return err

@@ -10,56 +10,55 @@ import (
 	"time"
 )
 
-// ErrDisk says that the disk does not answer or lost what was written.
+// ErrDisk means that the disk does not respond or has lost written data.
 var ErrDisk = errors.New("the disk of the raft log failed")
 
-// guard watches over writes to the disk. Safe for concurrent use.
+// guard monitors writes to the disk. It is safe for concurrent use.
 //
-// A write that takes longer than hangAfter means that this node withdraws from raft:
-// a leader whose main loop waits for its disk goes on sending heartbeats from
-// other goroutines, and would never be replaced (hashicorp/raft#503). When the
-// write ends after all, the node is back.
+// If a write takes longer than hangAfter, the node withdraws from raft until the write completes.
+// Otherwise a leader whose main loop is blocked on the disk would keep sending heartbeats from
+// other goroutines and would never be replaced (hashicorp/raft#503).
 //
-// A write that fails, or takes longer than failAfter, poisons the store: what an
-// fsync that failed has left on the disk is unknown, and the next one may succeed
-// without having written it. No write is tried after that.
+// A write that fails or takes longer than failAfter poisons the store, and no further write is
+// attempted. After a failed fsync the contents of the disk are unknown, and the next fsync may
+// succeed without writing the data.
 //
-// A write that finds no room is one that hangs, for as long as there is none: the system has
-// taken nothing of it, and the next try writes all of it again. So files go on by the last table.
+// A write to a full disk is retried, and counts as hung until space is available. This is safe
+// because the kernel has accepted none of the data and the retry writes all of it again. Meanwhile,
+// files continue to flow by the last table.
 type guard struct {
-	withdraw func(gone bool) // called with the first hanging write and after the last
+	withdraw func(gone bool) // called when the first write hangs and when the last one ends
 	failed   func(error)     // called once, when poisoned
-	stopped  chan struct{}   // closed when nobody waits for room any more
+	stopped  chan struct{}   // closed to stop waiting for free space
 
-	mu       sync.Mutex // held while withdraw and failed are called, which return at once
-	hanging  int        // writes that take too long
+	mu       sync.Mutex // held during calls of withdraw and failed, which must not block
+	hanging  int        // number of hung writes
 	since    time.Time  // when the first of them began
-	full     error      // what the last write said that found no room; nil once none lacks any
+	full     error      // latest disk-full error; nil once all hung writes have succeeded
 	poison   error
-	gone     bool      // what withdraw was told last
+	gone     bool      // last value passed to withdraw
 	lastGood time.Time // end of the last write that succeeded
 }
 
-// How long a write may take, counted in ticks: a process that stood still finds one
-// tick waiting and not all that it missed, so it does not take its own pause for one
-// of the disk.
+// Write durations are counted in ticks. A suspended process receives only one tick when it resumes,
+// so it does not mistake its own pause for a hung disk.
 const (
 	tick      = 375 * time.Millisecond
 	hangAfter = 8 * tick   // 3 s
 	failAfter = 160 * tick // a minute
-	// roomPause is after how long a write is tried again that found no room.
+	// roomPause is the delay before a write to a full disk is retried.
 	roomPause = time.Second
 )
 
-// do runs the write and waits for its end, until it has taken too long, or until ctx
-// ends: what comes of it then says nothing about the disk.
+// do runs write and waits until it completes, failAfter elapses or ctx ends. Once ctx has ended,
+// the result of the write does not affect the state of the guard.
 func (g *guard) do(ctx context.Context, what string, write func() error) error {
 	if err := g.poisoned(); err != nil {
 		return err
 	}
 	start := time.Now()
 	done := make(chan error, 1)
-	go func() { done <- write() }() // ends with the disk's answer
+	go func() { done <- write() }() // exits when the disk responds
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
 	hung := false
@@ -92,7 +91,7 @@ func (g *guard) do(ctx context.Context, what string, write func() error) error {
 	}
 }
 
-// finish takes in how a write ended, and whether it hung before.
+// finish records the result of a write. hung is true if the write was counted as hung.
 func (g *guard) finish(what string, err error, hung bool) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -108,7 +107,7 @@ func (g *guard) finish(what string, err error, hung bool) error {
 		return nil
 	}
 	err = fmt.Errorf("%w: %s: %w", ErrDisk, what, err)
-	if isFull(err) { // nobody waits any more, and nothing is lost
+	if isFull(err) { // StopWaiting was called; no data is lost
 		return err
 	}
 	if g.poison == nil {
@@ -119,14 +118,14 @@ func (g *guard) finish(what string, err error, hung bool) error {
 	return err
 }
 
-// isFull reports whether an error is that of a write for which there was no room. One of a sync may
-// stand for what was taken before, and is lost.
+// isFull reports whether err comes from a write call that found no free space. The same error from
+// fsync does not count, because it can mean that accepted data was lost.
 func isFull(err error) bool {
 	failed, ok := errors.AsType[*fs.PathError](err)
 	return ok && failed.Op == "write" && (errors.Is(failed, syscall.ENOSPC) || errors.Is(failed, syscall.EDQUOT))
 }
 
-// lacksRoom takes in that a write has found no room, the first time as one that hangs.
+// lacksRoom records a disk-full error. If first is set, it also counts the write as hung.
 func (g *guard) lacksRoom(err error, start time.Time, first bool) {
 	g.mu.Lock()
 	g.full = err
@@ -136,7 +135,7 @@ func (g *guard) lacksRoom(err error, start time.Time, first bool) {
 	}
 }
 
-// rest lets some time pass, unless nobody waits any more.
+// rest waits for roomPause, or until ctx ends or the guard is stopped.
 func (g *guard) rest(ctx context.Context) {
 	select {
 	case <-time.After(roomPause):
@@ -163,7 +162,7 @@ func (g *guard) hangs(start time.Time) {
 	g.tellLocked()
 }
 
-// tellLocked has withdraw know when it changes whether the disk can be relied on.
+// tellLocked calls withdraw if the disk has become usable or unusable.
 func (g *guard) tellLocked() {
 	if gone := g.poison != nil || g.hanging > 0; gone != g.gone {
 		g.gone = gone
@@ -180,7 +179,7 @@ func (g *guard) poisoned() error {
 	return nil
 }
 
-// problem says in words what is wrong with the disk, empty when nothing is.
+// problem describes what is wrong with the disk. It returns "" if the disk is healthy.
 func (g *guard) problem() string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -196,7 +195,7 @@ func (g *guard) problem() string {
 	return ""
 }
 
-// idle tells how long ago a write last succeeded.
+// idle returns the time since the last successful write.
 func (g *guard) idle() time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -10,34 +10,33 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Store is a Disk whose writes are watched over. Safe for concurrent use.
+// Store is a Disk whose writes are monitored. It is safe for concurrent use.
 //
-// Raft deals with an error of the log, but panics on one of the stable store. A
-// stable write that cannot be made therefore ends the goroutine that asks for
-// it, which is raft's main one: the server has stopped, and the rest of the
-// process learns it from failed.
+// Raft handles errors of the log store, but panics on errors of the stable store. A failed stable
+// write therefore ends the calling goroutine, which is raft's main loop. This stops the raft
+// server, and the failed callback informs the rest of the process.
 type Store struct {
 	Disk
 	guard         guard
-	stop          sync.Once   // of StopWaiting
+	stop          sync.Once   // for StopWaiting
 	bootstrapping atomic.Bool // see Bootstrap
 }
 
-// New watches over a disk. withdraw is told that the node is to be out of raft, and
-// that it may be back; failed, once, that the store can never be written to again: an
-// ErrDisk. Both return at once and do not call the store.
+// New returns a Store that monitors d. It calls withdraw(true) when the node must leave raft, and
+// withdraw(false) when the node may rejoin. It calls failed once, with an ErrDisk, when the store
+// becomes permanently unwritable. The callbacks must not block or call the store.
 func New(d Disk, withdraw func(gone bool), failed func(error)) *Store {
 	return &Store{Disk: d, guard: guard{withdraw: withdraw, failed: failed, stopped: make(chan struct{}), lastGood: time.Now()}}
 }
 
-// Problem says in words what is wrong with the disk, empty when nothing is.
+// Problem describes what is wrong with the disk. It returns "" if the disk is healthy.
 func (s *Store) Problem() string { return s.guard.problem() }
 
-// probeEvery is how often an idle disk is tried.
+// probeEvery is how often an idle disk is probed.
 const probeEvery = time.Second
 
-// ProbeLoop tries the disk whenever nothing else has done so for a while, until ctx
-// ends or the disk has failed.
+// ProbeLoop probes the disk whenever it has been idle for probeEvery. It returns when ctx ends or
+// the disk fails.
 func (s *Store) ProbeLoop(ctx context.Context) {
 	for {
 		if idle := s.guard.idle(); idle >= probeEvery {
@@ -54,11 +53,11 @@ func (s *Store) ProbeLoop(ctx context.Context) {
 	}
 }
 
-// StopWaiting ends the writes that wait for room, with an error. Call it before Close.
+// StopWaiting fails the writes that are waiting for free space. Call it before Close.
 func (s *Store) StopWaiting() { s.stop.Do(func() { close(s.guard.stopped) }) }
 
-// Close implements Disk. A disk that hangs cannot be closed: it is left to the end of
-// the process.
+// Close implements Disk. A hung or failed disk is left open until the process exits, because
+// closing it could block.
 func (s *Store) Close() error {
 	if s.Problem() != "" {
 		return nil
@@ -66,15 +65,15 @@ func (s *Store) Close() error {
 	return s.Disk.Close()
 }
 
-// KeyTerm is raft's name for the current term.
+// KeyTerm is the name under which raft stores the current term.
 const KeyTerm = "CurrentTerm"
 
-// Bootstrap has raft take a term without a log for none, until do returns.
+// Bootstrap calls do. During the call, the store reports the term as zero if the log is empty.
 //
-// Raft bootstraps no server that has a term, and writes the term before the first
-// entry: a crash between the two would leave a server that can never be bootstrapped,
-// and so would a vote for a server that was lost before it had sent an entry. All nodes
-// of a network that is bootstrapped have agreed to it.
+// Raft does not bootstrap a server that has a term, and it writes the term before the first entry.
+// A crash between these writes would prevent bootstrap forever. So would a vote for a server that
+// was lost before it sent an entry. Ignoring the term is safe because all nodes of the new network
+// have agreed to the bootstrap.
 func (s *Store) Bootstrap(do func() error) error {
 	s.bootstrapping.Store(true)
 	defer s.bootstrapping.Store(false)

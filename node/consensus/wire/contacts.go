@@ -6,15 +6,16 @@ import (
 	"time"
 )
 
-// Contact is what is known of another node's answers to this one. Its zero value
-// is that of a node that never answered in this process.
+// Contact summarizes another node's responses to this node. The zero value describes a node that
+// has never responded to this process.
 type Contact struct {
-	Last           time.Time // of the last answer, whatever it was
-	Index          uint64    // of the last log entry that it acknowledged
-	AcknowledgedAt time.Time // when it did so, be it nothing new
-	// Confirmed is when the latest request was sent that it answered as one of its leader.
+	Last           time.Time // time of the last response of any kind
+	Index          uint64    // index of the last log entry that the node acknowledged
+	AcknowledgedAt time.Time // time of the last acknowledgement, even of no new entries
+	// Confirmed is the send time of the latest request for which the node accepted this node as its
+	// leader.
 	Confirmed time.Time
-	Silent    bool // the last request to it failed
+	Silent    bool // the last request to the node failed
 }
 
 // contacts has a Contact for each node that was ever in the configuration. Safe for
@@ -27,22 +28,23 @@ type contacts struct {
 
 type contact struct {
 	Contact
-	back    chan struct{} // closed when a silent one answers again
+	back    chan struct{} // closed when a silent node responds again
 	silence silence
 }
 
-// silence is how a node does not answer.
+// silence describes a run of failed requests to a node.
 type silence struct {
-	since, tried time.Time // of the first request that failed while the node was alive, and of the last
-	err          error     // of that
+	since, tried time.Time // first failure while the node was alive, and latest failure
+	err          error     // error of the latest failure
 	warned       bool
 }
 
 const (
-	// warnAfter is how long a node that is alive may be silent before that is
-	// logged. A restart takes less.
+	// warnAfter is how long a live node may be silent before a warning is logged. It is longer than
+	// a restart.
 	warnAfter = 10 * time.Second
-	// warnTried is how lately it has to have been asked: followers ask nobody.
+	// warnTried is how recent the last failure must be for a warning. Followers send no requests,
+	// so their records go stale.
 	warnTried = 5 * time.Second
 )
 
@@ -58,14 +60,15 @@ func (c *contacts) ofLocked(id string) *contact {
 	return k
 }
 
-// of tells of a node.
+// of returns the Contact of a node.
 func (c *contacts) of(id string) Contact {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.ofLocked(id).Contact
 }
 
-// silent returns nil while a node answers, else what is closed when it does again.
+// silent returns nil if a node is responsive. Otherwise it returns a channel that is closed when
+// the node responds again.
 func (c *contacts) silent(id string) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -75,7 +78,7 @@ func (c *contacts) silent(id string) <-chan struct{} {
 	return nil
 }
 
-// note records the outcome of a request: any answer is contact.
+// note records the outcome of a request. Any response counts as contact.
 func (c *contacts) note(id string, err error) {
 	c.mu.Lock()
 	k, now := c.ofLocked(id), time.Now()
@@ -97,8 +100,8 @@ func (c *contacts) note(id string, err error) {
 	}
 }
 
-// acknowledged records that a node, which this one leads, has the log up to index. It
-// may be lower than before, when the node's log was cut.
+// acknowledged records that a follower has the log up to index. The index can decrease if the
+// follower's log was truncated.
 func (c *contacts) acknowledged(id string, index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -106,7 +109,7 @@ func (c *contacts) acknowledged(id string, index uint64) {
 	k.Index, k.AcknowledgedAt = index, time.Now()
 }
 
-// confirmed records that a node has answered, as one of its leader, a request sent then.
+// confirmed records that a node accepted this node as its leader for a request sent at sent.
 func (c *contacts) confirmed(id string, sent time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -115,8 +118,8 @@ func (c *contacts) confirmed(id string, sent time.Time) {
 	}
 }
 
-// warn logs once of each node that is alive and has been silent for long. Gossip
-// tells of those that are not.
+// warn logs one warning for each live node that has been silent for warnAfter. Gossip reports dead
+// nodes.
 func (c *contacts) warn(alive func(id string) bool) {
 	warned, now := map[string]error{}, time.Now()
 	c.mu.Lock()
@@ -125,7 +128,7 @@ func (c *contacts) warn(alive func(id string) bool) {
 		switch {
 		case !k.Silent || s.warned:
 		case !alive(id):
-			s.since = now // it counts from its return
+			s.since = now // restart the timer until the node is alive again
 		case now.Sub(s.since) >= warnAfter && now.Sub(s.tried) < warnTried:
 			s.warned, warned[id] = true, s.err
 		}

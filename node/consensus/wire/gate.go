@@ -6,21 +6,21 @@ import (
 	"time"
 )
 
-// gate keeps entries for a node back for a moment. Raft reads a server's address
-// without a lock after each request with entries, and writes it when it changes, so
-// no such request may be about to end then. Safe for concurrent use.
+// gate briefly holds back entries for a node. After each request with entries, raft reads the
+// server's address without a lock. No such request may complete while raft updates that address. A
+// gate is safe for concurrent use.
 type gate struct {
 	mu   sync.Mutex
 	held map[string]hold // by node id
 }
 
 type hold struct {
-	arrived  chan struct{} // has room for one: a request waits
+	arrived  chan struct{} // capacity 1; signals that a request is waiting
 	released chan struct{}
 }
 
-// pass waits while the node is held, but not after closing is closed. Every
-// request with entries passes here just before it is sent.
+// pass blocks while the node is held, or until closing is closed. Every request with entries calls
+// it just before being sent.
 func (g *gate) pass(id string, closing <-chan struct{}) {
 	for {
 		g.mu.Lock()
@@ -41,8 +41,8 @@ func (g *gate) pass(id string, closing <-chan struct{}) {
 	}
 }
 
-// hold keeps back what is to be sent to the node until release is called. It returns
-// when a request waits, or after patience: there was none then.
+// hold blocks requests with entries for the node until release is called. It returns once a request
+// is waiting at the gate, or after patience if none arrives.
 func (g *gate) hold(ctx context.Context, id string, patience time.Duration) (release func()) {
 	h := hold{arrived: make(chan struct{}, 1), released: make(chan struct{})}
 	g.mu.Lock()
@@ -60,7 +60,7 @@ func (g *gate) hold(ctx context.Context, id string, patience time.Duration) (rel
 	return func() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		if g.held[id] == h { // another change of the same address may have come
+		if g.held[id] == h { // a later hold may have replaced this one
 			delete(g.held, id)
 		}
 		close(h.released)

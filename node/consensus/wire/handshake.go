@@ -6,16 +6,16 @@ import (
 	"io"
 )
 
-// A connection begins with a handshake, so that raft's requests reach the node they
-// are meant for and no other: addresses are given to other nodes, nodes to other
-// networks, and raft itself checks neither. It is no proof of who the other is.
+// handshake begins every connection and ensures that raft requests reach only the intended node.
+// Addresses can be reassigned to other nodes and nodes can move to other networks, and raft checks
+// neither. The handshake does not authenticate the peer.
 //
 //	dialler → listener   "BRraft" · version (1 byte) · 3 × ( length (1 byte) · bytes ):
-//	                     the network, empty if not known yet · the node dialled · the node that dials
+//	                     network id, empty if unknown · listener's id · dialler's id
 //	listener → dialler   reply (1 byte)
 //
-// The dialler sends its first request without waiting for the reply; a listener
-// that refuses closes after it, having read nothing beyond the handshake.
+// The dialler sends its first request without waiting for the reply. A listener that rejects the
+// handshake replies and closes the connection without reading further.
 type handshake struct {
 	network, to, from string
 }
@@ -25,7 +25,7 @@ const (
 	handshakeVersion = 1
 )
 
-// reply is the listener's answer to a handshake. Numbers are never changed or reused.
+// reply is the listener's response to a handshake. The values must never be changed or reused.
 type reply byte
 
 const (
@@ -35,7 +35,7 @@ const (
 	otherVersion reply = 3
 )
 
-// Why a connection was refused.
+// Reasons for rejecting a connection.
 var (
 	errOtherNode    = errors.New("another node has this address now")
 	errOtherNetwork = errors.New("a node of another network")
@@ -77,8 +77,8 @@ func (h handshake) encode() []byte {
 	return b
 }
 
-// readHandshake reads exactly one handshake from r. errNoHandshake and errOtherVersion
-// leave the rest unread.
+// readHandshake reads exactly one handshake from r. After errNoHandshake or errOtherVersion, the
+// rest of the handshake is unread.
 func readHandshake(r io.Reader) (handshake, error) {
 	var head [len(handshakeMagic) + 1]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -105,7 +105,7 @@ func readHandshake(r io.Reader) (handshake, error) {
 	return h, nil
 }
 
-// answer is what a node of a network replies to h.
+// answer returns the reply to h from a listener with the given node and network ids.
 func (h handshake) answer(node, network string) reply {
 	if h.to != node {
 		return otherNode

@@ -5,14 +5,14 @@ import (
 	"net"
 )
 
-// Network is where raft's connections begin. The addresses are host:port, and the
-// host may be a name.
+// Network listens for and dials raft connections. Addresses have the form host:port, where the host
+// may be a DNS name.
 type Network interface {
 	Listen(ctx context.Context, address string) (net.Listener, error)
 	Dial(ctx context.Context, address string) (net.Conn, error)
 }
 
-// TCP is the network of real nodes.
+// TCP is a Network that uses plain TCP.
 type TCP struct{}
 
 // Listen implements Network.
@@ -20,8 +20,7 @@ func (TCP) Listen(ctx context.Context, address string) (net.Listener, error) {
 	return new(net.ListenConfig).Listen(ctx, "tcp", address)
 }
 
-// Dial implements Network. It resolves the name anew each time, and tries all of its
-// addresses.
+// Dial implements Network. It resolves the host name on every call and tries all of its addresses.
 func (TCP) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }

@@ -13,24 +13,24 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// stream makes the connections for raft's own transport: each begins with a
-// handshake, and all are closed at once when the node withdraws. Safe for concurrent use.
+// stream implements raft.StreamLayer. It begins each connection with a handshake, and closes all
+// connections when the node withdraws. It is safe for concurrent use.
 type stream struct {
 	listener  net.Listener
 	network   Network
 	addr      address
 	self      string        // node id
-	networkID func() string // empty while unknown; returns at once
-	timeout   time.Duration // for a dial, and for a dialler to send its handshake
+	networkID func() string // returns "" if unknown; must not block
+	timeout   time.Duration // for dialling, and for receiving a handshake
 	log       *slog.Logger
 
 	mu      sync.Mutex
-	down    error // why there are to be no connections; nil: there may be
+	down    error // why connections are rejected; nil if they are allowed
 	conns   map[net.Conn]struct{}
-	replied map[string]reply // by node that dials: what it was told last
+	replied map[string]reply // last reply, by the dialler's node id
 }
 
-// address is host:port as it was given: raft.NewTCPTransport knows only resolved ones.
+// address is an unresolved host:port. raft.NewTCPTransport supports only resolved addresses.
 type address string
 
 func (address) Network() string  { return "tcp" }
@@ -41,11 +41,11 @@ var (
 	errClosed    = errors.New("closed")
 )
 
-// maxReplied bounds what is remembered of nodes that dialled: anybody may name any.
+// maxReplied limits the size of stream.replied, because a dialler can claim any id.
 const maxReplied = 1000
 
-// listen makes a stream. The address that peers dial has the host of Advertise, or
-// else the one it listens at, and the port it listens at.
+// listen opens a stream. The advertised address has the listener's port, and the host cfg.Advertise
+// or else the listener's host.
 func listen(ctx context.Context, cfg Config) (*stream, error) {
 	ln, err := cfg.Network.Listen(ctx, cfg.Listen)
 	if err != nil {
@@ -68,13 +68,13 @@ func listen(ctx context.Context, cfg Config) (*stream, error) {
 // Addr implements net.Listener.
 func (s *stream) Addr() net.Addr { return s.addr }
 
-// target is how a node at a host:port is named to Dial: raft's transport hands
-// on an address only, and pools connections by it.
+// target encodes a node id and a host:port as one address for Dial. Raft's transport passes only an
+// address to Dial, and pools connections by that address.
 func target(id, hostport string) raft.ServerAddress {
 	return raft.ServerAddress(id + "@" + hostport)
 }
 
-// Dial implements raft.StreamLayer; the address is a target.
+// Dial implements raft.StreamLayer. The address must come from target.
 func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	id, hostport, _ := strings.Cut(string(to), "@")
 	s.mu.Lock()
@@ -90,7 +90,7 @@ func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, e
 		return nil, err
 	}
 	if err := s.greet(ctx, c, id); err != nil {
-		_ = c.Close() // of no use
+		_ = c.Close() // already failed
 		return nil, err
 	}
 	return s.keep(c, func() error { return readReply(c) })
@@ -122,8 +122,8 @@ func (s *stream) Accept() (net.Conn, error) {
 	}
 }
 
-// receive reads the handshake of a connection that another node made, and replies.
-// After a refusal the connection reads as ended: the log has it already.
+// receive reads the handshake of an incoming connection and replies. After a rejection it returns
+// io.EOF, because the rejection is already logged.
 func (s *stream) receive(c net.Conn) error {
 	if err := c.SetDeadline(time.Now().Add(s.timeout)); err != nil {
 		return err
@@ -133,7 +133,7 @@ func (s *stream) receive(c net.Conn) error {
 	if err == nil {
 		r = s.reply(h, c.RemoteAddr())
 	} else if !errors.Is(err, errOtherVersion) {
-		return io.EOF // no node of ours: a port scan, or one that died
+		return io.EOF // a port scan, or a dialler that died
 	}
 	if _, err := c.Write([]byte{byte(r)}); err != nil {
 		return err
@@ -144,7 +144,7 @@ func (s *stream) receive(c net.Conn) error {
 	return c.SetDeadline(time.Time{})
 }
 
-// reply answers a handshake, and logs a refusal when it is not the one from before.
+// reply decides on a handshake. It logs a rejection unless the dialler got the same one last time.
 func (s *stream) reply(h handshake, remote net.Addr) reply {
 	r := h.answer(s.self, s.networkID())
 	s.mu.Lock()
@@ -160,7 +160,7 @@ func (s *stream) reply(h handshake, remote net.Addr) reply {
 	return r
 }
 
-// keep notes a connection, or closes it when there are to be none.
+// keep tracks a connection, or closes it if the stream is withdrawn or closed.
 func (s *stream) keep(c net.Conn, begin func() error) (net.Conn, error) {
 	kept := &conn{Conn: c, stream: s, begin: sync.OnceValue(begin)}
 	s.mu.Lock()
@@ -170,13 +170,13 @@ func (s *stream) keep(c net.Conn, begin func() error) (net.Conn, error) {
 	}
 	s.mu.Unlock()
 	if down != nil {
-		_ = c.Close() // nothing was said on it
+		_ = c.Close() // no request was sent on it
 		return nil, down
 	}
 	return kept, nil
 }
 
-// withdraw closes every connection and admits no new ones, until it is called with false.
+// withdraw implements Transport.Withdraw.
 func (s *stream) withdraw(gone bool) {
 	s.mu.Lock()
 	switch {
@@ -192,7 +192,7 @@ func (s *stream) withdraw(gone bool) {
 	}
 }
 
-// Close implements net.Listener; it closes the connections too. Idempotent.
+// Close implements net.Listener. It also closes all connections, and is idempotent.
 func (s *stream) Close() error {
 	s.mu.Lock()
 	closed := errors.Is(s.down, errClosed)
@@ -211,13 +211,12 @@ func (s *stream) closeConns() {
 	s.conns = make(map[net.Conn]struct{})
 	s.mu.Unlock()
 	for c := range conns {
-		_ = c.Close() // who reads from it learns of it
+		_ = c.Close() // the reader sees the error
 	}
 }
 
-// conn is a connection whose first Read takes in what is left of the handshake. So
-// the dialler's first request need not wait for the reply, and a dialler that says
-// nothing holds up nobody else.
+// conn is a connection whose first Read completes the handshake. The dialler's first request
+// therefore does not wait for the reply, and a silent dialler does not block Accept.
 type conn struct {
 	net.Conn
 	stream *stream

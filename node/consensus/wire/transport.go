@@ -13,47 +13,46 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Config says how a Transport is built.
+// Config configures a Transport.
 type Config struct {
 	NodeID string
-	// Listen is the host:port to listen at; port 0 takes a free one. Advertise is the
-	// host that the others dial, empty for that of Listen.
+	// Listen is the host:port to listen on; port 0 picks a free port. Advertise is the host that
+	// peers dial. It defaults to the host of Listen.
 	Listen, Advertise string
 	Network           Network
-	// NetworkID is the network that this node belongs to, empty while it is not
-	// known, and Address the host:port where gossip sees another node, empty when
-	// it does not. Both return at once.
+	// NetworkID returns the id of this node's network, and Address returns another node's host:port
+	// according to gossip. Both return "" if the value is unknown, and must not block.
 	NetworkID func() string
 	Address   func(nodeID string) string
-	// Multiplier stretches every timeout.
+	// Multiplier scales every timeout.
 	Multiplier int
 	Logger     *slog.Logger
-	RaftLogger hclog.Logger // of raft's own transport
+	RaftLogger hclog.Logger // for raft.NetworkTransport
 }
 
 // Timeouts, before Config.Multiplier.
 const (
 	dialTimeout    = 500 * time.Millisecond // to get a connection
 	requestTimeout = time.Second            // for a request, and for each 16 KiB of a snapshot
-	// askAgain is how often it is asked whether this node leads, while entries wait.
+	// askAgain is how often leadership is rechecked while entries are held.
 	askAgain = 300 * time.Millisecond
 )
 
 func (c Config) times(d time.Duration) time.Duration { return d * time.Duration(c.Multiplier) }
 
-// Transport is raft's transport with four changes:
+// Transport wraps raft.NetworkTransport with four changes:
 //
-//   - Heartbeats go the way of every other request. Raft would handle them beside
-//     its main loop, which can break log matching (hashicorp/raft#695).
-//   - A node is dialled where gossip sees it, not where the configuration says.
-//   - It notes what each node answered (see Contact).
-//   - Entries for a node that does not answer wait here until a heartbeat reaches
-//     it. Raft would pause after each failure, at length up to ten seconds, and
-//     let a node that is back wait for the rest of the pause.
+//   - Heartbeats are queued like all other requests. Raft would handle them outside its main loop,
+//     which can break log matching (hashicorp/raft#695).
+//   - Nodes are dialled at the address from gossip, not the one in the configuration.
+//   - The responses of each node are recorded (see Contact).
+//   - Entries for an unresponsive node are held until a heartbeat reaches it. Raft would back off
+//     for up to ten seconds, and a recovered node would have to wait out the backoff.
 //
-// Requests are not pipelined: a batch has up to 64 entries as it is, and the
-// measurements in hashicorp/raft#541 found more in flight to cost latency.
-// Safe for concurrent use.
+// Requests are not pipelined. A batch already holds up to 64 entries, and the measurements in
+// hashicorp/raft#541 show that more requests in flight increase latency.
+//
+// A Transport is safe for concurrent use.
 type Transport struct {
 	cfg      Config
 	inner    *raft.NetworkTransport
@@ -66,16 +65,16 @@ type Transport struct {
 	closing chan struct{}
 }
 
-// Leads reports whether this node leads in that term and has that server in its
-// configuration. What it returns is closed when it does not lead any more, or sooner.
+// Leads reports whether this node is the leader in term and has server id in its configuration. The
+// channel is closed when leadership ends, and possibly earlier.
 type Leads func(term uint64, id string) (leads bool, changed <-chan struct{})
 
-// errOutdated is what raft is told of a node that refused a request of a term in which
-// this one leads no more. Raft would count the refusal against whatever leads it to
-// ask now, and step down again if it has been elected meanwhile.
+// errOutdated replaces a rejection of a request from a term in which this node is no longer the
+// leader. Raft would apply the rejection to its current term, and step down again if it has been
+// re-elected.
 var errOutdated = errors.New("refused in a term that is over")
 
-// Open listens.
+// Open starts listening and returns a Transport.
 func Open(ctx context.Context, cfg Config) (*Transport, error) {
 	s, err := listen(ctx, cfg)
 	if err != nil {
@@ -89,30 +88,31 @@ func Open(ctx context.Context, cfg Config) (*Transport, error) {
 		Timeout:                 cfg.times(requestTimeout),
 		MsgpackUseNewTimeFormat: true,
 	})
-	inner.TimeoutScale = 16 << 10 // the other writes a snapshot to its disk before it answers
+	inner.TimeoutScale = 16 << 10 // the receiver writes a snapshot to disk before it responds
 	return &Transport{cfg: cfg, inner: inner, stream: s, contacts: contacts{log: cfg.Logger}, closing: make(chan struct{})}, nil
 }
 
-// AskWhoLeads has the transport ask whether what waits is still to be sent.
+// AskWhoLeads sets the function that decides whether held entries should keep waiting.
 func (t *Transport) AskWhoLeads(f Leads) { t.leads.Store(&f) }
 
-// Contact tells of another node's answers.
+// Contact returns a summary of another node's responses.
 func (t *Transport) Contact(id string) Contact { return t.contacts.of(id) }
 
-// WarnOfSilent logs once of each node that is alive and does not answer for long. It
-// is to be called every second or so.
+// WarnOfSilent logs one warning for each live node that has long been unresponsive. Call it about
+// once a second.
 func (t *Transport) WarnOfSilent(alive func(id string) bool) { t.contacts.warn(alive) }
 
-// Withdraw closes every connection and admits no new ones, until it is called with false.
+// Withdraw closes all connections and rejects new ones if gone is true. A call with false allows
+// connections again.
 func (t *Transport) Withdraw(gone bool) { t.stream.withdraw(gone) }
 
-// Hold keeps entries for a server back, until release is called, while raft writes down
-// that its address has changed. It waits for a request that raft is about to end.
+// Hold holds back entries for a server until release is called, so that raft can update the
+// server's address. It first waits briefly for a request in flight to complete.
 func (t *Transport) Hold(ctx context.Context, id string) (release func()) {
 	return t.gate.hold(ctx, id, t.cfg.times(askAgain))
 }
 
-// target is where to dial the server: where gossip sees it, else as configured.
+// target returns the dial target for a server. It prefers the address from gossip to addr.
 func (t *Transport) target(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 	if known := t.cfg.Address(string(id)); known != "" {
 		return target(string(id), known)
@@ -120,7 +120,7 @@ func (t *Transport) target(id raft.ServerID, addr raft.ServerAddress) raft.Serve
 	return target(string(id), string(addr))
 }
 
-// SetHeartbeatHandler implements raft.Transport by leaving the handler out.
+// SetHeartbeatHandler implements raft.Transport. It ignores the handler; see Transport.
 func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
 // AppendEntries implements raft.Transport.
@@ -146,7 +146,8 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, arg
 	return nil
 }
 
-// refused is what raft is told of a refusal: errOutdated, or nil.
+// refused returns the error for a rejected request: errOutdated if this node no longer leads that
+// server in term, and nil otherwise.
 func (t *Transport) refused(term uint64, by raft.ServerID) error {
 	if leads, _ := t.leadsFor(term, string(by)); !leads {
 		return errOutdated
@@ -154,7 +155,7 @@ func (t *Transport) refused(term uint64, by raft.ServerID) error {
 	return nil
 }
 
-// isHeartbeat tells raft's heartbeats as raft itself does.
+// isHeartbeat identifies a heartbeat by the same criteria as raft.
 func isHeartbeat(a *raft.AppendEntriesRequest) bool {
 	return a.PrevLogEntry == 0 && a.PrevLogTerm == 0 && len(a.Entries) == 0 && a.LeaderCommitIndex == 0
 }
@@ -193,7 +194,7 @@ func (t *Transport) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, args *
 	return t.inner.TimeoutNow(id, t.target(id, addr), args, resp)
 }
 
-// AppendEntriesPipeline implements raft.Transport: there are none.
+// AppendEntriesPipeline implements raft.Transport. Pipelining is not supported.
 func (t *Transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
@@ -201,7 +202,7 @@ func (t *Transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (ra
 // Consumer implements raft.Transport.
 func (t *Transport) Consumer() <-chan raft.RPC { return t.inner.Consumer() }
 
-// LocalAddr implements raft.Transport: the host:port that the others dial.
+// LocalAddr implements raft.Transport. It returns the host:port that peers dial.
 func (t *Transport) LocalAddr() raft.ServerAddress { return t.inner.LocalAddr() }
 
 // EncodePeer implements raft.Transport.
@@ -217,9 +218,8 @@ func (t *Transport) leadsFor(term uint64, id string) (leads bool, changed <-chan
 	return true, nil
 }
 
-// await returns once the node is thought to answer, or when waiting has become
-// pointless: the transport closes, this node leads in that term no more, or the
-// other is not in the configuration.
+// await blocks while node id is unresponsive. It returns early if the transport closes, this node
+// is no longer the leader in term, or id is no longer in the configuration.
 func (t *Transport) await(id string, term uint64) {
 	for {
 		back := t.contacts.silent(id)
@@ -243,11 +243,11 @@ func (t *Transport) await(id string, term uint64) {
 	}
 }
 
-// StopWaiting lets go of the entries that wait, so that raft can shut down.
+// StopWaiting releases all held entries, so that raft can shut down.
 func (t *Transport) StopWaiting() { t.release.Do(func() { close(t.closing) }) }
 
-// Close implements raft.WithClose. Idempotent.
+// Close implements raft.WithClose. It is idempotent.
 func (t *Transport) Close() error {
 	t.StopWaiting()
-	return t.inner.Close() // and the stream with it
+	return t.inner.Close() // also closes the stream
 }
