@@ -8,10 +8,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// Step is what an Action does.
+// Step is the kind of an Action.
 type Step string
 
-// The steps. The first six change raft's configuration.
+// The steps. The first five change the raft configuration.
 const (
 	SetAddress  Step = "set address"
 	AddNonvoter Step = "add nonvoter"
@@ -27,26 +27,26 @@ const (
 // Action is one step that the leader takes.
 type Action struct {
 	Step   Step
-	Server Server   // of a change of the configuration, as it is to be; of a transfer
-	Node   fsm.Node // of PutNode; the ID for DeleteNode
-	Reason string   // for people
+	Server Server   // desired entry for a configuration change, or target of a transfer
+	Node   fsm.Node // entry for PutNode; DeleteNode uses only the ID
+	Reason string   // human-readable explanation
 }
 
-// subject is what the action is about.
+// subject returns the id of the node that the action affects.
 func (a Action) subject() string { return cmp.Or(a.Node.ID, a.Server.ID) }
 
-// decide lists what the leader should do, the most urgent first. Each action is
-// right on its own in this situation, and none is after another: the leader
-// takes one, looks again and decides again. With nothing left to do the list is
-// empty. It is a pure function; why each rule is as it is stands in DESIGN.md.
+// decide lists the actions that the leader should take, most urgent first. Each action is valid on
+// its own and depends on no other: the leader executes one and then decides again. The list is
+// empty when nothing remains to be done. decide is a pure function. DESIGN.md gives the reason for
+// each rule.
 func (s *situation) decide() []Action {
 	if s.NetworkID == "" {
 		return []Action{{Step: NameNetwork, Reason: "the network has no id yet"}}
 	}
 	rules := []func() []Action{
-		s.addresses, // first, since nothing else works with a server that cannot be reached
+		s.addresses, // first, because all other actions need reachable servers
 		s.putNodes,
-		s.dropExcess, // before promotions: a swap does not pile voters up
+		s.dropExcess, // before promotions, so that swaps do not accumulate voters
 		s.promotions,
 		s.handOver,
 		s.leaving,
@@ -61,9 +61,8 @@ func (s *situation) decide() []Action {
 	return actions
 }
 
-// addresses gives servers the addresses that gossip knows. Raft allows no two
-// servers one address; a server that no longer has the one in its entry makes
-// way for the one that does, with an address that nobody can have.
+// addresses updates server addresses from gossip. Raft requires unique addresses, so a server whose
+// stale entry holds a needed address first gets an unresolvable placeholder.
 func (s *situation) addresses() []Action {
 	var direct, freed []Action
 	for _, id := range s.everybody() {
@@ -79,11 +78,11 @@ func (s *situation) addresses() []Action {
 		server.Address = m.Raft
 		direct = append(direct, Action{Step: SetAddress, Server: server, Reason: "gossip knows it at another address"})
 	}
-	return append(direct, freed...) // most chains come loose without
+	return append(direct, freed...) // direct updates resolve most conflicts without placeholders
 }
 
-// makeWay lists what frees an address for a node: nil when it is free, and
-// nothing to do when the server that has it is alive and well there.
+// makeWay returns the actions that free an address for node id. It returns nil if the address is
+// free. It returns an empty, non-nil slice if a server that is alive still uses the address.
 func (s *situation) makeWay(id, address string) []Action {
 	for _, other := range s.Servers {
 		if other.ID == id || other.Address != address {
@@ -98,10 +97,10 @@ func (s *situation) makeWay(id, address string) []Action {
 	return nil
 }
 
-// nowhere is an address that resolves to nothing (RFC 2606), one for each server.
+// nowhere returns an unresolvable address (RFC 2606) that is unique to the server.
 func nowhere(id string) string { return id + ".invalid:1" }
 
-// additions brings nodes into the configuration that are to be nonvoters.
+// additions adds the chosen standbys to the configuration as nonvoters.
 func (s *situation) additions() []Action {
 	var actions []Action
 	for _, id := range s.standbys {
@@ -121,11 +120,12 @@ func (s *situation) additions() []Action {
 	return actions
 }
 
-// removals takes out nonvoters that are not needed or gone for good, and voters
-// that have been dead for DeadAfter. A nonvoter that is not needed goes only
-// while it listens and has the whole log, so that it learns of it: raft does not
-// send the entry that removes a server to one that is still catching up, and one
-// that was away would stand for election with the configuration it remembers.
+// removals removes nonvoters that are unneeded, replaced or permanently dead, and voters that have
+// been dead for DeadAfter.
+//
+// An unneeded nonvoter is removed only while it responds and has the whole log, so that it learns
+// of its removal. Raft does not send the removal entry to a server that is still catching up, and a
+// server that was offline would start elections with its stale configuration.
 func (s *situation) removals() []Action {
 	var actions []Action
 	remove := func(v Server, why string) {
@@ -134,7 +134,7 @@ func (s *situation) removals() []Action {
 	for _, v := range s.Servers {
 		dead := s.deadFor(v.ID)
 		switch {
-		case s.member[v.ID].Leaving: // see leaving
+		case s.member[v.ID].Leaving: // handled by leaving
 		case v.Voter && dead >= s.policy.DeadAfter && s.safeWithout(v.ID):
 			remove(v, fmt.Sprintf("dead for %s", s.policy.DeadAfter))
 		case v.Voter:
@@ -149,8 +149,8 @@ func (s *situation) removals() []Action {
 	return actions
 }
 
-// handOver gives the leadership away when the leader itself leaves: only its
-// successor can take it out.
+// handOver transfers leadership if the leader is leaving, because only the next leader can remove
+// it.
 func (s *situation) handOver() []Action {
 	if !s.member[s.self].Leaving {
 		return nil
@@ -163,7 +163,7 @@ func (s *situation) handOver() []Action {
 	return nil
 }
 
-// leaving takes out the servers that said that they leave for good.
+// leaving removes the servers that have announced that they are leaving permanently.
 func (s *situation) leaving() []Action {
 	var actions []Action
 	for _, v := range s.Servers {
@@ -175,7 +175,7 @@ func (s *situation) leaving() []Action {
 	return actions
 }
 
-// putNodes enters living members in the catalogue, and what changed of them.
+// putNodes adds or updates the catalogue entries of members that are alive.
 func (s *situation) putNodes() []Action {
 	var actions []Action
 	for _, m := range s.members {
@@ -188,8 +188,8 @@ func (s *situation) putNodes() []Action {
 	return actions
 }
 
-// deleteNodes removes nodes from the catalogue that will not come back, with
-// their collectors, once raft's configuration is without them.
+// deleteNodes deletes permanently gone nodes and their collectors from the catalogue, once they are
+// no longer in the raft configuration.
 func (s *situation) deleteNodes() []Action {
 	var actions []Action
 	for _, n := range s.Nodes {

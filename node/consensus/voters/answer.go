@@ -6,27 +6,27 @@ import (
 	"time"
 )
 
-// Query is what a node asks another before it bootstraps a network with it.
+// Query is a node's request to another node to bootstrap a network together.
 type Query struct {
 	From    string   // node id
-	Name    string   // of the node that asks, for people
-	Expect  int      // its bootstrap_expect
-	Members []string // ids of the nodes that it wants to make voters
+	Name    string   // the initiator's human-readable name
+	Expect  int      // the initiator's bootstrap_expect
+	Members []string // ids of the proposed voters
 }
 
-// Answer is what a node says to a Query.
+// Answer is the response to a Query.
 type Answer struct {
-	OK        bool     // it agrees, and bootstraps no network of its own for a while
-	HasState  bool     // it is part of a network already
-	NetworkID string   // of that network, when it knows
-	Expect    int      // its own bootstrap_expect
-	Members   []string // ids of the nodes that it would choose
-	Reason    string   // why not, in words
+	OK        bool     // the node agrees, and promises not to bootstrap another network for a while
+	HasState  bool     // the node is already part of a network
+	NetworkID string   // id of that network, if known
+	Expect    int      // the node's bootstrap_expect
+	Members   []string // ids of the voters that the node would choose
+	Reason    string   // why the node does not agree
 }
 
-// Answer answers another node that wants to bootstrap a network with this one. A
-// yes is a promise to it alone: for 30 s this node agrees with nobody else and
-// bootstraps no network of its own. It returns at once and is safe for concurrent use.
+// Answer responds to a node that wants to bootstrap a network with this node. Agreement is an
+// exclusive promise: for 30 s, this node agrees with no other node and does not bootstrap a network
+// itself. Answer does not block and is safe for concurrent use.
 func (b *Bootstrapper) Answer(q Query) Answer {
 	v := b.look()
 	a := Answer{HasState: b.HasState(), NetworkID: v.network, Expect: b.Expect, Members: ids(v.agreeing[:min(len(v.agreeing), b.Expect)])}
@@ -50,7 +50,8 @@ func (b *Bootstrapper) Answer(q Query) Answer {
 	return a
 }
 
-// promise is to one node id, its own while it asks, and until a time.
+// promise binds this node to one initiator until a deadline. An initiator makes a promise to
+// itself.
 type promise struct {
 	to    string
 	until time.Time
@@ -58,8 +59,9 @@ type promise struct {
 
 func (p promise) holds() bool { return p.to != "" && time.Now().Before(p.until) }
 
-// promise binds this node to the one that asks, unless it is bound to another.
-// While it asks itself only a lower id comes first; its own asking is then void.
+// promise binds this node to the initiator to, or returns the reason why it cannot. A promise to
+// another node takes precedence. Only a lower id overrides this node's promise to itself, which
+// cancels its own attempt.
 func (b *Bootstrapper) promise(to string) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -76,7 +78,7 @@ func (b *Bootstrapper) promise(to string) string {
 	return ""
 }
 
-// begin binds this node to itself; it says why it cannot.
+// begin binds this node to itself, or returns the reason why it cannot.
 func (b *Bootstrapper) begin() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -87,8 +89,8 @@ func (b *Bootstrapper) begin() string {
 	return ""
 }
 
-// commit is the point of no return: from here on nobody else is promised
-// anything. It says why that is not possible any more.
+// commit is the point of no return, after which this node makes no more promises. If the attempt
+// can no longer proceed, commit returns the reason.
 func (b *Bootstrapper) commit() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -96,14 +98,14 @@ func (b *Bootstrapper) commit() string {
 		return fmt.Sprintf("forming: promised to node %s in the meantime", b.promised.to)
 	}
 	if !b.promised.holds() {
-		// This process stood still: the others, asked later, may be bound no more.
+		// This process was suspended, so the promises of the other nodes may have expired too.
 		return "forming: asking the others took too long"
 	}
 	b.committed = true
 	return ""
 }
 
-// release ends what begin and commit began.
+// release undoes begin and commit.
 func (b *Bootstrapper) release() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

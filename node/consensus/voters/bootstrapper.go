@@ -11,42 +11,40 @@ import (
 	"time"
 )
 
-// How long it takes to form a network.
+// Bootstrap timing.
 const (
 	formEvery = time.Second
-	// promiseFor is how long a node that agreed forms no network with others, and
-	// askFor how long asking may take; the second is shorter, so that nobody
-	// bootstraps on a promise that is over.
+	// promiseFor is how long a node's agreement binds it, and askFor is the timeout for querying
+	// the other nodes. askFor is shorter, so that no node bootstraps on an expired promise.
 	promiseFor = 30 * time.Second
 	askFor     = 5 * time.Second
 )
 
-// Bootstrapper brings a network into being: of the nodes that are told to expect the
-// same number, only the one with the lowest id acts, and only when all that it
-// wants have promised it not to join another. All exported fields are required; they
-// do not change.
+// Bootstrapper forms a new network. Among the nodes with the same Expect, only the node with the
+// lowest id initiates the bootstrap. It proceeds only after all chosen nodes have promised not to
+// form another network. All exported fields are required and must not change.
 type Bootstrapper struct {
 	Self    string // node id
 	Expect  int    // number of nodes that form the network together; 0: this node only joins one
 	Members Members
-	// Ask puts a question to another node, at the host:port of its admin API.
+	// Ask sends a query to another node, at the host:port of its admin API.
 	Ask func(ctx context.Context, http string, q Query) (Answer, error)
-	// HasState and NetworkID tell whether this node is in a network by now, and Bootstrap
-	// has raft begin with these voters.
+	// HasState and NetworkID report whether this node is already in a network. Bootstrap starts
+	// raft with the given voters.
 	HasState  func() bool
 	NetworkID func() string
 	Bootstrap func(ctx context.Context, servers []Server) error
-	// SetReason is told why there is no network yet, "" when there is one.
+	// SetReason receives the reason why there is no network yet, or "" once there is one.
 	SetReason func(string)
 	Logger    *slog.Logger
 
 	mu        sync.Mutex
 	promised  promise
-	committed bool // the network is being bootstrapped: no promise to anybody
+	committed bool // a bootstrap is in progress, so no promises are made
 }
 
-// Run tries every second, and when gossip changes, until there is raft state:
-// from this node's own bootstrap or from the leader that took it in.
+// Run tries to form a network every second and on every gossip change. It returns when ctx ends or
+// the node has raft state, from its own bootstrap or from a leader that added it.
 func (b *Bootstrapper) Run(ctx context.Context) {
 	ticker := time.NewTicker(formEvery)
 	defer ticker.Stop()
@@ -68,7 +66,7 @@ func (b *Bootstrapper) Run(ctx context.Context) {
 	b.SetReason("")
 }
 
-// try does what can be done now and says why there is no network yet.
+// try makes one attempt and returns the reason why there is no network yet.
 func (b *Bootstrapper) try(ctx context.Context) string {
 	v := b.look()
 	switch {
@@ -97,8 +95,8 @@ func (b *Bootstrapper) try(ctx context.Context) string {
 	return b.form(ctx, chosen)
 }
 
-// form asks the chosen, of whom this node is the first, and bootstraps when all
-// agree. It returns why it did not.
+// form queries the chosen nodes and bootstraps if all agree. This node must be the first of them.
+// If form does not bootstrap, it returns the reason.
 func (b *Bootstrapper) form(ctx context.Context, chosen []Member) string {
 	if why := b.begin(); why != "" {
 		return why
@@ -116,9 +114,9 @@ func (b *Bootstrapper) form(ctx context.Context, chosen []Member) string {
 	}
 	err := b.Bootstrap(ctx, servers)
 	if ctx.Err() != nil && !b.HasState() {
-		return "" // the node closes
+		return "" // the node is shutting down
 	}
-	if err != nil && !b.HasState() { // the answer may come after the state
+	if err != nil && !b.HasState() { // the state may exist even though the call failed
 		b.Logger.Error("a network could not be bootstrapped", "err", err)
 		return "the network could not be bootstrapped: " + err.Error()
 	}
@@ -126,7 +124,7 @@ func (b *Bootstrapper) form(ctx context.Context, chosen []Member) string {
 	return ""
 }
 
-// askAll asks everybody at the same time. It returns the first no, in their order.
+// askAll queries the other chosen nodes concurrently. It returns the first rejection in list order.
 func (b *Bootstrapper) askAll(ctx context.Context, chosen []Member) string {
 	for _, m := range chosen {
 		if m.Raft == "" {
@@ -166,19 +164,19 @@ func (b *Bootstrapper) askOne(ctx context.Context, m Member, q Query) string {
 	return ""
 }
 
-// view is what a node without a network sees of the others, sorted by id. Only
-// living members count.
+// view is the member list as seen by a node without a network. It contains only members that are
+// alive, sorted by id.
 type view struct {
 	self      Member
-	network   string   // the network that this node knows to be its own
+	network   string   // this node's network id, if known
 	others    []Member // all but this node
 	networked []Member // others that have raft state or a network
 	agreeing  []Member // this node and those that expect the same number
 	differing Member   // the first that expects another number
-	clash     string   // a name that two of agreeing have
+	clash     string   // a name that occurs twice in agreeing
 }
 
-// look sorts what gossip shows.
+// look classifies the gossip members.
 func (b *Bootstrapper) look() view {
 	v := view{self: Member{ID: b.Self}}
 	members := slices.Clone(b.Members.Members())
@@ -209,8 +207,7 @@ func (b *Bootstrapper) look() view {
 	return v
 }
 
-// nobodyForms tells a node that only joins what is missing when all that it sees
-// only join, too.
+// nobodyForms returns a hint for the operator if no other node has bootstrap_expect.
 func (v view) nobodyForms() string {
 	if slices.ContainsFunc(v.others, func(m Member) bool { return m.Expect != 0 }) {
 		return ""
@@ -218,7 +215,7 @@ func (v view) nobodyForms() string {
 	return "; write bootstrap_expect, and how many they are, on each of those that are to form one"
 }
 
-// joining names those that will not help to form a network.
+// joining returns a message suffix that names the nodes without bootstrap_expect.
 func (v view) joining() string {
 	join := slices.DeleteFunc(slices.Clone(v.others), func(m Member) bool { return m.Expect != 0 })
 	if len(join) == 0 {
@@ -227,8 +224,8 @@ func (v view) joining() string {
 	return "; without bootstrap_expect: " + names(join)
 }
 
-// waitForOwn says why a node that knows its network has no part in it yet;
-// empty when it sees it, and so follows it.
+// waitForOwn explains why a node cannot yet follow its known network. It returns "" if a member
+// with that network's raft state is alive.
 func (v view) waitForOwn() string {
 	for _, m := range v.networked {
 		if m.HasState && m.NetworkID == v.network {

@@ -9,35 +9,35 @@ import (
 )
 
 const (
-	// lookEvery is how often the leader looks when nothing happens, and lookAgain
-	// while something is under way, such as a nonvoter that catches up.
+	// lookEvery is the evaluation interval when idle. lookAgain is the interval while a change is
+	// in progress, such as a nonvoter catching up.
 	lookEvery = 10 * time.Second
 	lookAgain = time.Second
-	// actionTimeout bounds one action; a leader without quorum is none before that.
+	// actionTimeout limits one action. A leader without a quorum steps down sooner.
 	actionTimeout = 10 * time.Second
-	// retryMax bounds the wait before an action that failed is tried again. It
-	// doubles from lookAgain on.
+	// retryMax is the maximum backoff for a failed action. The backoff starts at lookAgain and
+	// doubles.
 	retryMax = 30 * time.Second
-	// quietTries is how often an action may fail before that is logged, which takes some
-	// seconds: the leadership may just be changing hands.
+	// quietTries is how often an action may fail before the failure is logged. The resulting delay
+	// of a few seconds hides failures during a leadership change.
 	quietTries = 3
 )
 
-// Raft is what a Loop works on: this node's raft, while it leads.
+// Raft is the interface through which a Loop uses the leader's raft.
 type Raft interface {
-	// Barrier returns once all that earlier leaders did is known here.
+	// Barrier returns once all changes of earlier leaders are applied on this node.
 	Barrier(ctx context.Context) error
-	// Turn waits until nobody else on this node changes the configuration; nobody
-	// does then until done is called.
+	// Turn acquires this node's lock for configuration changes. done releases it.
 	Turn(ctx context.Context) (done func(), err error)
-	// Look tells how things stand. It fails on a node that does not lead.
+	// Look returns the current state. It fails on a node that is not the leader.
 	Look() (State, error)
-	// Do carries an action out, unless the configuration is not that of State.Index any more.
+	// Do executes an action. index is the State.Index that the action is based on; a configuration
+	// change fails if that index is stale.
 	Do(ctx context.Context, a Action, index uint64) error
 }
 
-// Loop keeps raft's configuration and the catalogue in line with gossip, one change
-// at a time. All exported fields are required, and do not change.
+// Loop reconciles the raft configuration and the catalogue with gossip, one change at a time. All
+// exported fields are required and must not change.
 type Loop struct {
 	Self    string // node id
 	Policy  Policy
@@ -45,24 +45,24 @@ type Loop struct {
 	Raft    Raft
 	Logger  *slog.Logger
 
-	reasons    atomic.Pointer[map[string]string] // nil while it does not run
-	successors atomic.Pointer[map[string]string] // likewise
+	reasons    atomic.Pointer[map[string]string] // nil unless Run is active
+	successors atomic.Pointer[map[string]string] // nil unless Run is active
 
-	// Of the goroutine that is in Run.
+	// Owned by the goroutine that calls Run.
 	memory memory
-	failed map[string]failure // by key, of actions that are still to be done
+	failed map[string]failure // pending actions, by Action.key
 }
 
-// failure is what became of an action that is still to be done.
+// failure is the retry state of a pending action.
 type failure struct {
-	text  string // of the error
+	text  string // last logged error
 	tries int
-	until time.Time // not tried again before
+	until time.Time // earliest time of the next attempt
 }
 
-// Reasons says of members that are not what they could be why that is, by node
-// id: refused, not yet ready, spare. It is empty on a node that does not lead. Safe for
-// concurrent use.
+// Reasons explains, by node id, why members are not healthy voters, for example because they are
+// rejected, not yet ready or spare. The map is empty on a node that is not the leader. Reasons is
+// safe for concurrent use.
 func (l *Loop) Reasons() map[string]string {
 	if reasons := l.reasons.Load(); reasons != nil {
 		return maps.Clone(*reasons)
@@ -70,9 +70,8 @@ func (l *Loop) Reasons() map[string]string {
 	return map[string]string{}
 }
 
-// Run is called when this node leads, and returns when ctx ends. It waits until all that
-// earlier leaders did is known here, then looks at every event of gossip, and every so
-// often.
+// Run reconciles until ctx ends. Call it when this node becomes leader. It first waits for a
+// barrier, and then evaluates periodically and on every gossip event.
 func (l *Loop) Run(ctx context.Context) {
 	l.memory, l.failed = nil, nil
 	defer l.reasons.Store(nil)
@@ -85,7 +84,7 @@ func (l *Loop) Run(ctx context.Context) {
 		}
 	}
 	for ctx.Err() == nil {
-		changed := l.Members.Changed() // before the look, so that nothing is missed
+		changed := l.Members.Changed() // get the channel first, so that no change is missed
 		timer := time.NewTimer(l.pass(ctx))
 		select {
 		case <-ctx.Done():
@@ -96,8 +95,7 @@ func (l *Loop) Run(ctx context.Context) {
 	}
 }
 
-// pass acts until there is nothing left that can be done now, and returns when
-// to look again.
+// pass executes actions until none is due, and returns the delay until the next evaluation.
 func (l *Loop) pass(ctx context.Context) time.Duration {
 	for ctx.Err() == nil {
 		if wait, more := l.step(ctx); !more {
@@ -107,8 +105,8 @@ func (l *Loop) pass(ctx context.Context) time.Duration {
 	return 0
 }
 
-// step looks, and does the most urgent thing. Nobody else changes the
-// configuration in between: what is safe was judged by the one that was seen.
+// step evaluates the situation and executes the most urgent action. It holds the configuration lock
+// throughout, because an action is only safe for the configuration that was evaluated.
 func (l *Loop) step(ctx context.Context) (wait time.Duration, more bool) {
 	done, err := l.Raft.Turn(ctx)
 	if err != nil {
@@ -117,7 +115,7 @@ func (l *Loop) step(ctx context.Context) (wait time.Duration, more bool) {
 	defer done()
 	state, err := l.Raft.Look()
 	if err != nil {
-		return lookAgain, false // the leadership is going
+		return lookAgain, false // leadership is ending
 	}
 	s := newSituation(time.Now(), l.Self, l.Policy, l.Members.Members(), state)
 	l.memory.remember(s)
@@ -135,8 +133,8 @@ func (l *Loop) step(ctx context.Context) (wait time.Duration, more bool) {
 	return lookEvery, false
 }
 
-// choose takes the most urgent action that has not just failed, and forgets the
-// failures of what is no longer to be done.
+// choose returns the most urgent action that is not in backoff. It discards the retry state of
+// actions that are no longer needed.
 func (l *Loop) choose(s *situation) (chosen Action, found bool) {
 	still := make(map[string]failure)
 	for _, a := range s.decide() {
@@ -152,9 +150,8 @@ func (l *Loop) choose(s *situation) (chosen Action, found bool) {
 	return chosen, found
 }
 
-// act does one action. A failure that lasts is logged when it is a new one. An action that
-// is still to be done after it was done waits like one that failed, so that
-// nothing that has no effect keeps the loop busy.
+// act executes one action. A persistent failure is logged once per distinct error. A successful
+// action gets a backoff too, so that an action without effect cannot keep the loop busy.
 func (l *Loop) act(ctx context.Context, a Action, index uint64) {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
@@ -173,7 +170,7 @@ func (l *Loop) act(ctx context.Context, a Action, index uint64) {
 	l.failed[a.key()] = f
 }
 
-// key names the action: what is the same again.
+// key identifies an action across evaluations.
 func (a Action) key() string {
 	return string(a.Step) + " " + a.subject() + " " + a.Server.Address
 }

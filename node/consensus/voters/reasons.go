@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// reasons says of every member and server that is not what it could be why
-// that is. The words do not change while nothing else does.
+// reasons explains, by node id, why members and servers are not healthy voters. The texts stay the
+// same while the situation does.
 func (s *situation) reasons() map[string]string {
 	reasons := make(map[string]string)
 	for _, id := range s.everybody() {
@@ -28,7 +28,7 @@ func (s *situation) why(id string) string {
 	case m.Leaving && in:
 		return "it leaves, and stays a server until a majority of the others is healthy"
 	case m.Leaving:
-		return "" // as it should be
+		return "" // nothing to report
 	case s.replaced(id):
 		return "dead, and a new node has its name"
 	case s.deadFor(id) > 0 && server.Voter:
@@ -70,7 +70,7 @@ func (s *situation) whyNonvoter(m Member) string {
 	}
 }
 
-// underWay reports whether time alone will change what is to be done.
+// underWay reports whether the passage of time alone can change the next decision.
 func (s *situation) underWay() bool {
 	for _, id := range s.everybody() {
 		m := s.member[id]
@@ -90,25 +90,24 @@ func (s *situation) underWay() bool {
 	return false
 }
 
-// replaced reports whether a dead node's name has passed to a living one.
+// replaced reports whether a dead node's name has passed to another node.
 func (s *situation) replaced(id string) bool {
 	holder, ok := s.holder[s.name(id)]
 	return ok && holder != id && s.deadFor(id) > 0
 }
 
-// name is what gossip calls a node, or what the catalogue does when gossip has
-// forgotten it.
+// name returns a node's normalized name from gossip, or from the catalogue if gossip has forgotten
+// the node.
 func (s *situation) name(id string) string {
 	return plainName(cmp.Or(s.member[id].Name, s.node[id].Name))
 }
 
-// plainName makes names equal that differ in their letters' case only, as gossip
-// takes them.
+// plainName normalizes a name. Gossip compares names case-insensitively.
 func plainName(name string) string { return strings.ToLower(name) }
 
-// assignNames finds who holds each name. A living node that the network knows
-// comes before one that it does not, then the one that has been alive for longer. A name
-// passes from a dead node to a living one when both are so for 10 s.
+// assignNames determines which node holds each name. Among nodes that are alive, a node that the
+// network knows has priority, then the node that has been alive longest. A name passes from a dead
+// node to a new one once they have been dead and alive, respectively, for 10 s.
 func (s *situation) assignNames() {
 	ids := s.everybody()
 	slices.SortFunc(ids, func(a, b string) int {
@@ -134,7 +133,7 @@ func (s *situation) nameRank(id string) int {
 		return 9
 	case dead >= stableFor:
 		return 5
-	case dead > 0 && (server || entry): // not yet given up
+	case dead > 0 && (server || entry): // may be restarting
 		return 3
 	case entry && s.node[id].Name == m.Name:
 		return 1
@@ -149,7 +148,7 @@ func (s *situation) nameRank(id string) int {
 	}
 }
 
-// foreign says why a member belongs to something else.
+// foreign explains why a member belongs to another network. It returns "" if it does not.
 func (s *situation) foreign(m Member) string {
 	_, server := s.server[m.ID]
 	switch {
@@ -161,7 +160,7 @@ func (s *situation) foreign(m Member) string {
 	return ""
 }
 
-// refusal says why a member is not let in; empty when it may be.
+// refusal explains why a member is rejected. It returns "" if the member may join.
 func (s *situation) refusal(m Member) string {
 	if why := s.foreign(m); why != "" {
 		return why

@@ -8,20 +8,20 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// Policy says how many voters there are to be, and for how long.
+// Policy limits the number of voters and the time for which dead servers are kept.
 type Policy struct {
 	MaxVoters int           // odd
-	DeadAfter time.Duration // a server that is dead for so long is removed
+	DeadAfter time.Duration // how long a server must be dead before it is removed
 }
 
 const (
-	// stableFor is how long a nonvoter must have been alive to become a voter, and
-	// its namesake dead to lose its name to it.
+	// stableFor is how long a nonvoter must be alive before it is promoted. It is also how long a
+	// node must be dead before a new node can take its name.
 	stableFor = 10 * time.Second
 	// swapAfter is how long a voter must be dead to be swapped for a standby.
 	swapAfter = 30 * time.Second
-	// hopelessAfter is how long a nonvoter that never answers keeps another
-	// node from being tried in its place.
+	// hopelessAfter is how long a nonvoter may be unresponsive before another node is tried in its
+	// place.
 	hopelessAfter = time.Minute
 	// startGrace is how long the collectors of a replaced node wait for a successor that has
 	// registered no collector yet. It may still be opening its spools.
@@ -29,34 +29,33 @@ const (
 	// claimGrace is how long they wait once the successor has registered a collector. It
 	// repeats its other registrations at least every 5 s.
 	claimGrace = 15 * time.Second
-	// maxLag is how many log entries a server may lack and still keep up, as in
+	// maxLag is how many log entries a server may lag by and still count as caught up, as in
 	// Consul's autopilot.
 	maxLag = 250
 )
 
-// situation is all that the rules look at: what the leader sees at one moment, and
-// what follows from it.
+// situation is the input of the rules: the leader's view at one moment, and values derived from it.
 type situation struct {
 	State
 	policy  Policy
 	now     time.Time
 	self    string // the leader's node id
 	members []Member
-	memory  memory // what none of the above tells
+	memory  memory // history from earlier evaluations
 
 	member map[string]Member
 	server map[string]Server
-	node   map[string]fsm.Node // of the catalogue
+	node   map[string]fsm.Node // catalogue entries
 
 	holder   map[string]string // name → id of the node that holds it
-	refused  map[string]string // id → why it is not let in
+	refused  map[string]string // id → reason for rejection
 	voters   []string          // ids, sorted
-	live     []string          // of voters: those that are not to be replaced
+	live     []string          // ids of the voters that are not to be replaced
 	standbys []string          // ids that are to be nonvoters, best first
 }
 
-// newSituation is what gossip and raft show. What follows from it is found by judge,
-// which needs the memory.
+// newSituation indexes the state of gossip and raft. Call memory.remember and then judge to fill in
+// the derived fields.
 func newSituation(now time.Time, self string, policy Policy, members []Member, state State) *situation {
 	s := &situation{
 		State: state, policy: policy, now: now, self: self, members: members,
@@ -74,7 +73,7 @@ func newSituation(now time.Time, self string, policy Policy, members []Member, s
 	return s
 }
 
-// judge finds out who holds which name, who is refused, and who is or may become a voter.
+// judge determines the name holders, the rejected members, the voters and the standbys.
 func (s *situation) judge() {
 	s.holder, s.refused = make(map[string]string), make(map[string]string)
 	s.assignNames()
@@ -98,11 +97,10 @@ func (s *situation) judge() {
 	s.trackHandovers()
 }
 
-// alive reports what gossip says; the leader itself is alive.
+// alive reports whether gossip sees a node. The leader is always alive.
 func (s *situation) alive(id string) bool { return id == s.self || s.member[id].Alive }
 
-// deadFor is how long neither gossip nor raft has heard of a server; 0 while
-// one of them does.
+// deadFor returns how long a node has been absent from both gossip and raft, or 0 if it is not.
 func (s *situation) deadFor(id string) time.Duration {
 	since := s.memory[id].deadSince
 	if since.IsZero() || s.alive(id) {
@@ -111,8 +109,8 @@ func (s *situation) deadFor(id string) time.Duration {
 	return max(1, s.now.Sub(since))
 }
 
-// healthy reports whether a server takes part in a quorum now: gossip sees it
-// and it answered raft a moment ago. The leader is.
+// healthy reports whether a server can currently contribute to a quorum: gossip sees it and it has
+// recently responded to raft. The leader is always healthy.
 func (s *situation) healthy(id string) bool {
 	return id == s.self || s.alive(id) && s.Contacts[id].Recent
 }
@@ -120,27 +118,26 @@ func (s *situation) healthy(id string) bool {
 // keepsUp reports whether a server is healthy and has nearly the whole log.
 func (s *situation) keepsUp(id string) bool { return s.healthy(id) && s.Contacts[id].Lag <= maxLag }
 
-// ready reports whether a nonvoter that is wanted may become a voter.
+// ready reports whether a standby may be promoted.
 func (s *situation) ready(id string) bool { return s.keepsUp(id) && s.stable(s.member[id]) }
 
-// stable reports whether a member has been alive for long enough to be trusted.
+// stable reports whether a member has been alive for stableFor.
 func (s *situation) stable(m Member) bool { return m.Alive && s.now.Sub(m.Since) >= stableFor }
 
-// hopeless reports whether a nonvoter has not answered for so long that another
-// node should have its place.
+// hopeless reports whether a nonvoter has been unresponsive for so long that another node should
+// take its place.
 func (s *situation) hopeless(id string) bool {
 	since := s.memory[id].silentSince
 	return !since.IsZero() && s.now.Sub(since) >= hopelessAfter
 }
 
-// replaceable reports whether a voter is to be replaced: it leaves, it has been dead
-// for long enough, or a new node has its name.
+// replaceable reports whether a voter should be replaced: it is leaving, it has been dead for
+// swapAfter, or a new node has its name.
 func (s *situation) replaceable(id string) bool {
 	return s.member[id].Leaving || s.deadFor(id) >= swapAfter || s.replaced(id)
 }
 
-// safe reports whether a majority of the voters is healthy after a change that
-// leaves the given ones.
+// safe reports whether a majority of the given voters is healthy.
 func (s *situation) safe(voters []string) bool {
 	healthy := 0
 	for _, id := range voters {
@@ -157,7 +154,7 @@ func without(ids []string, id string) []string {
 	return slices.DeleteFunc(slices.Clone(ids), func(other string) bool { return other == id })
 }
 
-// everybody is the ids of all that gossip, raft or the catalogue knows, sorted.
+// everybody returns the sorted ids of all nodes in gossip, raft or the catalogue.
 func (s *situation) everybody() []string {
 	var ids []string
 	for id := range s.member {
@@ -173,8 +170,8 @@ func (s *situation) everybody() []string {
 	return slices.Compact(ids)
 }
 
-// chooseStandbys are the nodes that are to be nonvoters: as many as voters are
-// wanting. Those that are so already stay, unless they never answer.
+// chooseStandbys returns the nodes that should be nonvoters, up to MaxVoters minus the number of
+// live voters. Current nonvoters are preferred unless they are unresponsive.
 func (s *situation) chooseStandbys() []string {
 	var ids []string
 	for id, m := range s.member {
@@ -203,23 +200,23 @@ func (s *situation) standbyRank(id string) int {
 	}
 }
 
-// memory is what a leader remembers from one look to the next, by node id: since when
-// it has missed something. It begins empty with every leadership, so that a new
-// leader gives everybody the full time, and goes by this node's monotonic clock
-// alone, so that no step of a clock removes anything.
+// memory records, by node id, how long nodes have been absent. It starts empty with each
+// leadership, so all timers restart under a new leader. It uses only this node's monotonic clock,
+// so a clock step cannot cause a removal.
 type memory map[string]absence
 
-// absence is since when a node is missed. A time that does not apply is zero.
+// absence records since when a node has been dead or unresponsive. Times that do not apply are
+// zero.
 type absence struct {
-	seen        time.Time // last time that gossip or raft heard of it
-	deadSince   time.Time // neither does
-	heard       time.Time // last time that it was no living nonvoter without an answer
-	silentSince time.Time // it is one
+	seen        time.Time // last time that gossip or raft had contact
+	deadSince   time.Time // since when neither has had contact
+	heard       time.Time // last time that the node was not a silent nonvoter
+	silentSince time.Time // since when the node has been a nonvoter that is alive but unresponsive
 	handover    handover
 }
 
-// remember takes in what the leader sees now, and completes s with what it has missed
-// for how long. What is known nowhere any more is forgotten.
+// remember updates the memory from s and attaches it to s. It drops nodes that are no longer in
+// gossip, raft or the catalogue.
 func (m *memory) remember(s *situation) {
 	now := make(memory)
 	for _, id := range s.everybody() {
@@ -231,8 +228,8 @@ func (m *memory) remember(s *situation) {
 	*m, s.memory = now, now
 }
 
-// lookForLife notes since when a node is dead: neither gossip sees it nor raft
-// has heard of it. When gossip has seen it die, the time is gossip's.
+// lookForLife records since when neither gossip nor raft has had contact with a node. If gossip saw
+// the node fail, it uses that time, unless raft had contact later.
 func (a *absence) lookForLife(s *situation, id string) {
 	if s.alive(id) || s.Contacts[id].Recent {
 		a.seen, a.deadSince = s.now, time.Time{}
@@ -250,7 +247,7 @@ func (a *absence) lookForLife(s *situation, id string) {
 	}
 }
 
-// lookForAnswers notes since when a nonvoter that gossip sees gives raft no answer.
+// lookForAnswers records since when a nonvoter that gossip sees has not responded to raft.
 func (a *absence) lookForAnswers(s *situation, id string) {
 	server, in := s.server[id]
 	if !in || server.Voter || s.Contacts[id].Recent || !s.alive(id) {

@@ -5,12 +5,12 @@ import (
 	"slices"
 )
 
-// staying are the voters that do not leave, dead or alive.
+// staying returns the voters that are not leaving, whether dead or alive.
 func (s *situation) staying() []string {
 	return slices.DeleteFunc(slices.Clone(s.voters), func(id string) bool { return s.member[id].Leaving })
 }
 
-// readyStandbys are the nonvoters that can become voters now, best first.
+// readyStandbys returns the nonvoters that can be promoted now, best first.
 func (s *situation) readyStandbys() []string {
 	var ids []string
 	for _, id := range s.standbys {
@@ -21,10 +21,9 @@ func (s *situation) readyStandbys() []string {
 	return ids
 }
 
-// target is how many voters there are to be: the largest odd number that the
-// voters and the nonvoters that are ready make up, MaxVoters at most. From 1 it
-// goes to 3 when two are ready, since with two voters the failure of either
-// stops the network.
+// target returns the desired number of voters: the largest odd number that the voters and the ready
+// nonvoters can reach, up to MaxVoters. It goes from 1 to 3 only when two nonvoters are ready,
+// because with two voters the failure of either stops the network.
 func (s *situation) target() int {
 	n := min(s.policy.MaxVoters, len(s.staying())+len(s.readyStandbys()))
 	if n%2 == 0 {
@@ -33,12 +32,11 @@ func (s *situation) target() int {
 	return max(1, n)
 }
 
-// promotions makes voters of nonvoters that are ready, as long as fewer than
-// the target live. A dead voter is thus swapped by one more voter for a moment,
-// and not by one fewer.
+// promotions promotes ready nonvoters while there are fewer live voters than the target. Replacing
+// a dead voter therefore briefly adds a voter instead of briefly losing one.
 func (s *situation) promotions() []Action {
 	if len(s.live) >= s.target() || len(s.staying()) > s.target() {
-		return nil // the excess goes first
+		return nil // excess voters are demoted first
 	}
 	var actions []Action
 	for _, id := range s.readyStandbys() {
@@ -52,10 +50,10 @@ func (s *situation) promotions() []Action {
 	return actions
 }
 
-// dropExcess makes a nonvoter of one voter when there are more than the target:
-// after a swap the dead one, which learns of it when it is back; when a voter
-// has left for good one of the living, for an even number tolerates no more
-// failures and loses more. A living one has to wait while things are unsettled.
+// dropExcess demotes one voter if there are more than the target. After a swap it demotes the dead
+// voter, which learns of this when it returns. After a voter has left permanently it demotes a live
+// voter, because an even number tolerates no more failures and fails more often. A live voter is
+// demoted only when the situation is settled.
 func (s *situation) dropExcess() []Action {
 	staying := s.staying()
 	if len(staying) <= s.target() {
@@ -77,7 +75,7 @@ func (s *situation) dropExcess() []Action {
 	return []Action{{Step: Demote, Server: server, Reason: why}}
 }
 
-// worth says which voter to keep; the least is dropped first.
+// worth ranks voters for demotion. The lowest value is demoted first.
 func (s *situation) worth(id string) int {
 	switch {
 	case id == s.self:
@@ -91,9 +89,8 @@ func (s *situation) worth(id string) int {
 	}
 }
 
-// settled reports whether nothing is under way that would change how many
-// voters there should be: every voter is healthy or long dead, none is about to
-// leave, and no nonvoter is about to be ready for a place that is free.
+// settled reports whether the target number of voters is stable: every voter is healthy or
+// replaceable, none is leaving, and no nonvoter is about to become ready for a free place.
 func (s *situation) settled() bool {
 	for _, id := range s.voters {
 		if s.member[id].Leaving || (!s.replaceable(id) && !s.healthy(id)) {
