@@ -14,15 +14,16 @@ import (
 	"time"
 )
 
-// Who has the network key can make any certificate at any time, so an expiry protects nothing
-// between members, and could fail: a machine without a battery for its clock begins in 1970.
+// Member and CA certificates never expire. A holder of the network key can create any certificate,
+// so expiry would protect nothing. It could also cause failures: a machine without a battery-backed
+// clock starts in 1970.
 var (
 	always  = time.Date(1970, 1, 1, 0, 0, 1, 0, time.UTC)
 	forever = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 )
 
-// authority signs the certificates of a network. All members have the same key for it, and
-// each makes the certificate anew: what must be equal is the key, the subject and the key id.
+// authority is the CA of a network. All members derive the same private key, and each creates its
+// own CA certificate. Only the key pair, the subject and the subject key identifier must match.
 type authority struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
@@ -34,11 +35,12 @@ func newAuthority(k Key) authority {
 	return authority{mustSign(template, template, &key.PublicKey, key), key}
 }
 
-// caKey derives a P-256 key. ecdsa.GenerateKey would not do: it ignores the source that it is given.
+// caKey derives the CA's P-256 private key. It cannot use ecdsa.GenerateKey, which ignores the
+// random source that it is given.
 func caKey(k Key) *ecdsa.PrivateKey {
 	for try := 0; ; try++ {
 		purpose := "ca"
-		if try > 0 { // once in 2^32 keys: the number was not below the order of the curve
+		if try > 0 { // probability 2^-32: the scalar was not below the order of the curve
 			purpose = fmt.Sprintf("ca %d", try)
 		}
 		if key, err := ecdsa.ParseRawPrivateKey(elliptic.P256(), k.derive(purpose, 32)); err == nil {
@@ -72,7 +74,7 @@ func publicBytes(public *ecdsa.PublicKey) []byte {
 	return raw
 }
 
-// mustSign makes a certificate. It fails only for a template that no input can make.
+// mustSign creates a certificate. It panics only for an invalid template, which no input can cause.
 func mustSign(template, parent *x509.Certificate, public *ecdsa.PublicKey, by *ecdsa.PrivateKey) *x509.Certificate {
 	raw, err := x509.CreateCertificate(rand.Reader, template, parent, public, by)
 	if err != nil {
@@ -85,8 +87,8 @@ func mustSign(template, parent *x509.Certificate, public *ecdsa.PublicKey, by *e
 	return cert
 }
 
-// anchor returns a root certificate of which only the public key is known. Its signature is
-// worth nothing, and nobody looks at that of a root.
+// anchor returns a root certificate for a CA of which only the public key is known. It is signed
+// with a throwaway private key, because verifiers do not check the signature of a root.
 func anchor(id KeyID, public *ecdsa.PublicKey) *x509.Certificate {
 	nobody, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -96,9 +98,9 @@ func anchor(id KeyID, public *ecdsa.PublicKey) *x509.Certificate {
 	return mustSign(root, root, public, nobody)
 }
 
-// chain returns the certificates that stand behind a leaf of the newest key for those who
-// believe an older one only: the newest authority, signed by each of the others. Never the
-// reverse: whoever was locked out with an old key would have a certificate that lets him in.
+// chain returns the newest CA cross-signed by each older CA, so that peers with only an older
+// network key can verify a leaf. The reverse must never be signed: it would admit the holders of an
+// old network key after that key is removed.
 func (r *Ring) chain() [][]byte {
 	var behind [][]byte
 	first := r.members[0].ca
@@ -108,7 +110,7 @@ func (r *Ring) chain() [][]byte {
 	return behind
 }
 
-// leaf is what a certificate is for.
+// leaf describes a leaf certificate to issue.
 type leaf struct {
 	subject     pkix.Name
 	names       []string
@@ -116,7 +118,7 @@ type leaf struct {
 	from, until time.Time
 }
 
-// sign makes a certificate for a public key, with all that stands behind it.
+// sign creates a certificate for a public key and returns it with its chain.
 func (r *Ring) sign(l leaf, public *ecdsa.PublicKey) [][]byte {
 	first := r.members[0].ca
 	l.subject.CommonName = "bucket-relay"
@@ -128,7 +130,7 @@ func (r *Ring) sign(l leaf, public *ecdsa.PublicKey) [][]byte {
 	return append([][]byte{cert.Raw}, r.chain()...)
 }
 
-// issue makes a certificate with a key of its own.
+// issue creates a certificate with a new key pair.
 func (r *Ring) issue(l leaf) *tls.Certificate {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -137,7 +139,7 @@ func (r *Ring) issue(l leaf) *tls.Certificate {
 	return &tls.Certificate{Certificate: r.sign(l, &key.PublicKey), PrivateKey: key}
 }
 
-// roots returns the authorities of the ring.
+// roots returns the CA certificates of the ring.
 func (r *Ring) roots() *x509.CertPool {
 	pool := x509.NewCertPool()
 	for _, m := range r.members {
@@ -146,8 +148,8 @@ func (r *Ring) roots() *x509.CertPool {
 	return pool
 }
 
-// CA returns the authorities as PEM, for programs that check a node's certificate by
-// themselves, such as curl --cacert. They are public.
+// CA returns the CA certificates in PEM format, for clients such as curl --cacert. They are not
+// secret.
 func (r *Ring) CA() []byte {
 	var out []byte
 	for _, m := range r.members {

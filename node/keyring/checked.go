@@ -5,12 +5,12 @@ import (
 	"sync"
 )
 
-// maxChecked is how many tokens are remembered; a network uses fewer at a time.
+// maxChecked is the capacity of the token cache. A network uses fewer tokens at a time.
 const maxChecked = 10_000
 
-// checkedTokens are tokens whose signature was found right, by the hash of their text: to check
-// one costs as much as a small request. Nothing is remembered of those that are wrong, so nobody
-// fills it with them. The zero value is empty. Safe for concurrent use.
+// checkedTokens caches verified tokens by the hash of their text, because verifying a signature
+// costs as much as a small request. Invalid tokens are not cached, so an attacker cannot fill the
+// cache. The zero value is an empty cache. It is safe for concurrent use.
 type checkedTokens struct {
 	mu sync.RWMutex
 	by map[[sha256.Size]byte]Token

@@ -17,12 +17,11 @@ import (
 	"time"
 )
 
-// ClientKey is the key pair of a client node, which it keeps for as long as it lives. The node's id
-// follows from the public half, so nobody else can get a certificate for it, and no member has to
-// remember whose an id is.
+// ClientKey is the permanent key pair of a client node. The node id is derived from the public key,
+// so no other node can get a certificate for that id, and members need not record who owns it.
 type ClientKey struct{ private *ecdsa.PrivateKey }
 
-// NewClientKey draws a key pair.
+// NewClientKey generates a random key pair.
 func NewClientKey() ClientKey {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -31,7 +30,7 @@ func NewClientKey() ClientKey {
 	return ClientKey{key}
 }
 
-// ParseClientKey reads what Secret returns.
+// ParseClientKey parses the format that Secret returns.
 func ParseClientKey(secret []byte) (ClientKey, error) {
 	key, err := ecdsa.ParseRawPrivateKey(elliptic.P256(), secret)
 	if err != nil {
@@ -40,29 +39,29 @@ func ParseClientKey(secret []byte) (ClientKey, error) {
 	return ClientKey{key}, nil
 }
 
-// Secret returns the private half.
+// Secret returns the private key.
 func (k ClientKey) Secret() []byte {
 	raw, err := k.private.Bytes()
 	if err != nil {
-		panic("keyring: " + err.Error()) // only for a key that is none
+		panic("keyring: " + err.Error()) // only for an invalid private key
 	}
 	return raw
 }
 
-// String returns the node's id, so that no log and no error shows the key by accident.
+// String returns the node id, so that logs and errors cannot reveal the private key by accident.
 func (k ClientKey) String() string { return k.ID() }
 
 // GoString is String, for %#v.
 func (k ClientKey) GoString() string { return k.ID() }
 
-// Public returns the half that a member certifies.
+// Public returns the public key, which a member certifies.
 func (k ClientKey) Public() []byte { return publicBytes(&k.private.PublicKey) }
 
-// ID returns the id of the node that has the key.
+// ID returns the node id that is derived from the key pair.
 func (k ClientKey) ID() string { return clientID(k.Public()) }
 
-// clientID has the form of a version 8 UUID (RFC 9562), with 122 bits of a digest. Other nodes draw
-// ids of version 4.
+// clientID returns a version 8 UUID (RFC 9562) with 122 bits of the public key's digest. Other
+// nodes have random version 4 UUIDs.
 func clientID(public []byte) string {
 	sum := sha256.Sum256(append([]byte("bucket-relay/1 client"), public...))
 	b := sum[:16]
@@ -75,11 +74,13 @@ var clientForm = regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-8[0-9a-f]{3}-[89ab
 // IsClient reports whether an id is that of a client node with a key pair.
 func IsClient(node string) bool { return clientForm.MatchString(node) }
 
-// A client node's certificate has its id in front of clientName, and no other name.
+// clientName is the suffix of the only DNS name in a client node's certificate. The node id
+// precedes it.
 const clientName = ".client.relay.internal"
 
-// NameOf returns the name that a client node, or for "" any member, is dialled by. It is "" for
-// whoever can't prove who he is: the original's programs, and client nodes without a token.
+// NameOf returns the TLS server name of a client node, or of any member if node is "". It returns
+// "" for peers that cannot authenticate: bucket-relay for Node.js, and client nodes without a
+// token.
 func NameOf(node string) string {
 	switch {
 	case node == "":
@@ -90,28 +91,31 @@ func NameOf(node string) string {
 	return ""
 }
 
-// Credentials are what a client node gets from a member for its token, to receive files with.
+// Credentials are what a member issues to a client node in exchange for its token. The client node
+// needs them to receive files.
 type Credentials struct {
 	Certificate [][]byte    `json:"certificate"` // DER, the leaf first
 	Keys        []PublicKey `json:"keys"`
 }
 
-// PublicKey is what may be known of a network key: its name, its authority and the key that
-// checks its tokens.
+// PublicKey is the public part of a network key: its ID, the public key of its CA, and the public
+// key that verifies its tokens.
 type PublicKey struct {
 	ID     string `json:"id"`
 	CA     []byte `json:"ca"`
 	Tokens []byte `json:"tokens"`
 }
 
-// A client node's certificate is made for credentialsTime; it asks for another long before.
+// credentialsTime is the maximum lifetime of a client node's certificate. The node renews the
+// certificate long before it expires.
 const credentialsTime = 30 * 24 * time.Hour
 
-// Issue makes the credentials of the client node that has the private half of a key, for a token.
-// They end with it, and begin a day ago for a clock that is behind.
+// Issue creates credentials for the client node with the given public key and token. They expire no
+// later than the token, and are backdated by a day to tolerate slow clocks.
 //
-// The certificate lists the token's send scopes (see Granted) and collect scopes (see CheckCollector).
-// Its holder shows it to other nodes instead of the token, which they could use as their own.
+// The certificate lists the token's send scopes (see Granted) and collect scopes (see
+// CheckCollector). The client node presents it to other nodes instead of the token, which they
+// could reuse.
 func (r *Ring) Issue(public []byte, t Token, now time.Time) (Credentials, error) {
 	key, err := ecdsa.ParseUncompressedPublicKey(elliptic.P256(), public)
 	if err != nil {
@@ -140,8 +144,9 @@ func (r *Ring) Issue(public []byte, t Token, now time.Time) (Credentials, error)
 	return c, nil
 }
 
-// Granted returns what a client node may do by its certificate, which Who has believed: the part of
-// its token that is about sending. ErrTokenExpired after its end.
+// Granted returns the send scopes in a client node's certificate as a Token. The caller must first
+// have authenticated the connection with Who. Granted returns ErrTokenExpired if the certificate
+// has expired.
 func Granted(conn *tls.ConnectionState, now time.Time) (Token, error) {
 	cert := conn.PeerCertificates[0]
 	if now.After(cert.NotAfter) {
@@ -150,11 +155,11 @@ func Granted(conn *tls.ConnectionState, now time.Time) (Token, error) {
 	return Token{ID: tokenOf(cert), Scopes: strings.Fields(strings.Join(cert.Subject.OrganizationalUnit, " ")), Expires: cert.NotAfter}, nil
 }
 
-// tokenOf returns the id of the token that a client node got its certificate for.
+// tokenOf returns the id of the token for which a client node's certificate was issued.
 func tokenOf(cert *x509.Certificate) string { return cert.Subject.SerialNumber }
 
-// FromToken returns the identity of a token's holder: it believes the nodes of the token's
-// network, and shows no certificate. The token itself says what it says; only nodes check it.
+// FromToken returns the identity of a token holder, which trusts the nodes of the token's network
+// and presents no certificate. The returned Token is not verified; only nodes verify tokens.
 func FromToken(text string) (*Identity, Token, error) {
 	i := new(Identity)
 	t, err := i.UseToken(text, ClientKey{}, Credentials{})
@@ -164,9 +169,9 @@ func FromToken(text string) (*Identity, Token, error) {
 	return i, t, nil
 }
 
-// UseToken has a client node believe the nodes of its token's network, and those that its
-// credentials name, and show the certificate that these have for its key. The zero values stand for
-// none yet. After an error all is as before.
+// UseToken configures the identity of a client node. The node trusts the CAs in the token and in c,
+// and presents the certificate in c, which must match key. Pass zero values for key and c if there
+// are no credentials yet. On error, the identity is unchanged.
 func (i *Identity) UseToken(text string, key ClientKey, c Credentials) (Token, error) {
 	t, id, ca, err := readToken(text)
 	if err != nil {
@@ -198,7 +203,7 @@ func (i *Identity) UseToken(text string, key ClientKey, c Credentials) (Token, e
 	return t, nil
 }
 
-// believe adds an authority of which the public key is known.
+// believe adds a trusted CA, given its public key.
 func (s *state) believe(id KeyID, ca *ecdsa.PublicKey) {
 	if !slices.Contains(s.keys, id) {
 		s.roots.AddCert(anchor(id, ca))
@@ -206,7 +211,7 @@ func (s *state) believe(id KeyID, ca *ecdsa.PublicKey) {
 	}
 }
 
-// HasCertificate reports whether others can tell a client node by its certificate.
+// HasCertificate reports whether the identity has an unexpired certificate to present.
 func (i *Identity) HasCertificate(now time.Time) bool {
 	s := i.state.Load()
 	return s.own != nil && (s.ring != nil || now.Before(s.own.Leaf.NotAfter))

@@ -15,36 +15,38 @@ import (
 
 // Errors of Accept and Dial.
 var (
-	// ErrPlain is returned when the other side does not encrypt, and has to.
+	// ErrPlain is returned when encryption is required and the peer does not use it.
 	ErrPlain = errors.New("it speaks without encryption: give it the network key, or a token and https://")
-	// ErrOtherKey is returned when the other side does not believe this one, or the reverse.
+	// ErrOtherKey is returned when either side does not trust the other's certificate.
 	ErrOtherKey = errors.New("it has another network key")
-	// ErrNotBelieved is returned when a browser, curl or the like does not know who signed this node's certificate.
+	// ErrNotBelieved is returned when a client such as a browser or curl does not trust this node's
+	// CA.
 	ErrNotBelieved = errors.New("it does not believe this node's certificate: give it what 'bucket-relay key ca' prints, as curl --cacert does")
-	// ErrNoKeyThere is returned when a stranger asks for what only members may.
+	// ErrNoKeyThere is returned when a non-member connects to a listener for members.
 	ErrNoKeyThere = errors.New("it has no network key")
-	// ErrRevoked is returned for a client node that got its certificate for a token that was revoked.
+	// ErrRevoked is returned for a client node whose certificate was issued for a revoked token.
 	ErrRevoked = errors.New("its token was revoked")
-	// ErrEnded is returned for a client node whose certificate is over: its token is, or no member
-	// gave it another one for a month.
+	// ErrEnded is returned for a client node whose certificate has expired, because its token
+	// expired or because no member renewed the certificate for a month.
 	ErrEnded = errors.New("its certificate is over, which ends with its token")
 )
 
 const (
-	tlsHandshake   = 0x16                   // first byte of a TLS connection, of none of ours
-	plainRemember  = 30 * time.Second       // before an address that speaks plain is asked for TLS again
-	closeTime      = 250 * time.Millisecond // for the last words on a connection that takes nothing
+	tlsHandshake   = 0x16                   // first byte of TLS; none of our plaintext protocols starts with it
+	plainRemember  = 30 * time.Second       // delay before TLS is tried again on a plaintext address
+	closeTime      = 250 * time.Millisecond // limit for sending the TLS close alert to a stalled peer
 	handshakeBytes = 1
-	// maxProof is how much a stranger may send before he has proved himself, in bytes: maxUnproved of
-	// them do it at a time. Members need one or two thousand, and some hundred for each more key.
+	// maxProof is how many bytes a peer may send before it is authenticated. Up to maxUnproved
+	// peers can do so concurrently. Members need 1,000 to 2,000 bytes, plus a few hundred for each
+	// additional network key.
 	maxProof = 32 << 10
 )
 
-// errLongProof is returned for a handshake of more than maxProof.
+// errLongProof is returned for a handshake that is longer than maxProof.
 var errLongProof = errors.New("its proof is too long")
 
-// config returns what a listener goes by, for all connections to come. members: those without
-// the network key are refused.
+// config returns a server TLS configuration that always uses the current network keys. If members
+// is set, it rejects peers without the network key.
 func (i *Identity) config(members bool) *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		s := i.state.Load()
@@ -59,7 +61,8 @@ func (i *Identity) config(members bool) *tls.Config {
 	}}
 }
 
-// forMembers has no session tickets: a session that goes on would outlive the key it was proved by.
+// forMembers returns the server TLS configuration for connections from other nodes. It disables
+// session tickets, because a resumed session could outlive the network key that authenticated it.
 func (s *state) forMembers(auth tls.ClientAuthType) *tls.Config {
 	c := &tls.Config{
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, ClientCAs: s.roots, ClientAuth: auth,
@@ -78,12 +81,12 @@ func (s *state) forMembers(auth tls.ClientAuthType) *tls.Config {
 	return c
 }
 
-// Accept secures a connection that came in, and blocks until the other side has proved itself or
-// the connection's deadline is over. TLS is told from plain by its first byte.
+// Accept secures an incoming connection. It blocks until the handshake completes or the
+// connection's deadline passes. The first byte distinguishes TLS from plaintext.
 //
-// With members, only who has the network key is let in; ErrPlain for a plain connection unless
-// plain is set. Without, everybody is, and a plain connection is returned as it is: who asks what
-// is looked at for each request. After an error the connection is of no use, and the caller's to close.
+// If members is set, a TLS peer must have the network key, and a plaintext connection fails with
+// ErrPlain unless plain is set. Otherwise Accept admits every peer, including plaintext ones, and
+// the caller must authorize each request. After an error, the caller must close conn.
 func (i *Identity) Accept(conn net.Conn, members, plain bool) (net.Conn, error) {
 	first := make([]byte, handshakeBytes)
 	if _, err := io.ReadFull(conn, first); err != nil {
@@ -108,21 +111,21 @@ func (i *Identity) Accept(conn net.Conn, members, plain bool) (net.Conn, error) 
 	if members {
 		return &quick{secured}, nil
 	}
-	return secured, nil // as it is: net/http looks for this type
+	return secured, nil // not wrapped, because net/http checks for *tls.Conn
 }
 
-// isAlert reports whether the other side ended a handshake by a word of TLS. OpenSSL says it without the
-// encryption that is due by then, so that here it is damaged.
+// isAlert reports whether the peer aborted the handshake with a TLS alert. OpenSSL sends the alert
+// unencrypted when encryption is already required, so it appears here as a local error.
 func isAlert(err error) bool {
 	said, ok := errors.AsType[*net.OpError](err)
 	return ok && (said.Op == "remote error" || said.Op == "local error")
 }
 
-// unread is a connection of which the first bytes were looked at.
+// unread is a connection that replays the bytes that Accept has peeked at.
 type unread struct {
 	net.Conn
 	first []byte
-	left  int // bytes that it may read, or unlimited
+	left  int // remaining read limit in bytes, or unlimited
 }
 
 const unlimited = -1
@@ -144,7 +147,7 @@ func (u *unread) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// CloseWrite lets net/http send an answer to its end before the connection is closed.
+// CloseWrite lets net/http finish sending a response before it closes the connection.
 func (u *unread) CloseWrite() error {
 	if half, ok := u.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
@@ -155,12 +158,12 @@ func (u *unread) CloseWrite() error {
 // Dialer opens a connection to a fixed address.
 type Dialer = func(context.Context) (net.Conn, error)
 
-// Dial opens a connection to a member, or to the client node that name is of, and proves both
-// sides. address is only what to remember it by.
+// Dial opens an authenticated connection to the member or client node with the certificate name
+// name. address is used only to remember plaintext peers.
 //
-// With plain, an address that does not know TLS is spoken to without, and for a while not asked
-// again: so nodes with a key and without go on together while the key is being copied to them.
-// Whoever sits in between can then read all, too.
+// If plain is set, Dial falls back to plaintext for a peer that does not support TLS, and skips TLS
+// for that address for a while. Nodes with and without the network key can thus work together while
+// it is rolled out. A man in the middle can then read all traffic.
 func (i *Identity) Dial(ctx context.Context, address, name string, plain bool, dial Dialer) (net.Conn, error) {
 	if since, ok := i.plain.Load(address); plain && ok && time.Since(since.(time.Time)) < plainRemember {
 		return dial(ctx)
@@ -182,7 +185,7 @@ func (i *Identity) Dial(ctx context.Context, address, name string, plain bool, d
 		i.plain.Delete(address)
 		return &quick{secured}, nil
 	}
-	_ = conn.Close() // nothing was said on it
+	_ = conn.Close() // no data was sent on it
 	if !speaksPlain(err) {
 		return nil, explain(err)
 	}
@@ -193,8 +196,8 @@ func (i *Identity) Dial(ctx context.Context, address, name string, plain bool, d
 	return dial(ctx)
 }
 
-// show returns the certificate for who asks for one. A client node shows none that would be refused:
-// with its token alone it can get another.
+// show returns the certificate to present when a server requests one. A client node omits a
+// certificate that would be rejected, so that it can still use its token to get a new one.
 func (s *state) show(asked *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	if s.ring == nil && (time.Now().After(s.own.Leaf.NotAfter) || asked.SupportsCertificate(s.own) != nil) {
 		return new(tls.Certificate), nil
@@ -202,15 +205,16 @@ func (s *state) show(asked *tls.CertificateRequestInfo) (*tls.Certificate, error
 	return s.own, nil
 }
 
-// speaksPlain reports whether a handshake failed because the other side knows nothing of TLS: it
-// answered something else, or closed at the first byte.
+// speaksPlain reports whether a handshake failed because the peer does not support TLS: it
+// responded with another protocol or closed the connection.
 func speaksPlain(err error) bool {
 	var other tls.RecordHeaderError
 	return errors.As(err, &other) || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 }
 
-// quick closes a connection without the five seconds that crypto/tls waits for a peer that takes
-// nothing. Its reads tell when the other side refused this one: in TLS 1.3 that comes after the handshake.
+// quick is a TLS connection whose Close does not wait the five seconds that crypto/tls allows a
+// stalled peer. Its Read translates certificate rejections, which in TLS 1.3 arrive after the
+// handshake.
 type quick struct{ *tls.Conn }
 
 func (q *quick) Read(p []byte) (int, error) {
@@ -224,7 +228,7 @@ func (q *quick) Close() error {
 	return q.Conn.Close()
 }
 
-// explain turns the words of TLS into those of a network key.
+// explain translates TLS errors into errors about network keys and tokens.
 func explain(err error) error {
 	var (
 		unknown x509.UnknownAuthorityError
@@ -239,7 +243,7 @@ func explain(err error) error {
 				return fmt.Errorf("%w: %s; all members need the same key file", ErrOtherKey, id)
 			}
 		}
-		return fmt.Errorf("%w, or none: nobody here knows who signed its certificate", ErrOtherKey) // whose names may be anything
+		return fmt.Errorf("%w, or none: nobody here knows who signed its certificate", ErrOtherKey) // omit the certificate's untrusted names
 	case errors.As(err, &name):
 		return fmt.Errorf("another node has this address now: %w", err)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:

@@ -18,18 +18,18 @@ import (
 	"time"
 )
 
-// Rules are what an operator lets in beside those who prove themselves.
+// Rules are the operator's exceptions to encryption and authentication.
 type Rules struct {
-	// Plain has members speak without encryption to those who know none, while the key is
-	// being copied to them. Who sits in between can then read all.
+	// Plain lets members use plaintext with peers that do not support TLS, while the network key is
+	// rolled out. A man in the middle can then read all traffic.
 	Plain bool
-	// From are addresses whose requests need neither encryption nor a token.
+	// From lists the addresses whose requests need neither encryption nor a token.
 	From []netip.Prefix
 }
 
-// Guard stands at all doors of a member: it secures what comes in and goes out by the keys and
-// the rules, which may both be replaced at any time. A nil Guard lets everything pass as it is.
-// Safe for concurrent use.
+// Guard secures all incoming and outgoing traffic of a node according to its network keys and
+// rules. Both can be replaced at any time. A nil Guard passes connections through unchanged. A
+// Guard is safe for concurrent use.
 type Guard struct {
 	*Identity
 	plainClients
@@ -38,13 +38,13 @@ type Guard struct {
 	log     *slog.Logger
 
 	mu     sync.Mutex
-	sealed map[netip.AddrPort]KeyID // who sends sealed packets, and with which key
-	told   map[string]time.Time     // refusals that the log has, by address and reason
-	open   map[*kept]struct{}       // connections of members, and to client nodes
+	sealed map[netip.AddrPort]KeyID // network key that each peer last used
+	told   map[string]time.Time     // when each rejection was last logged, by address and reason
+	open   map[*kept]struct{}       // connections with members and to client nodes
 }
 
-// NewGuard returns the guard of a node. revoked reports whether a token is refused, by its id, or
-// is nil; Cut is to be called when it has learned of another one.
+// NewGuard returns a Guard for a node. revoked reports whether the token with the given id is
+// revoked, and may be nil. Call Cut after each new revocation.
 func NewGuard(i *Identity, r Rules, revoked func(token string) bool, log *slog.Logger) *Guard {
 	g := &Guard{Identity: i, revoked: revoked, log: log, sealed: make(map[netip.AddrPort]KeyID), told: make(map[string]time.Time), open: make(map[*kept]struct{})}
 	g.SetRules(r)
@@ -57,13 +57,13 @@ func (g *Guard) SetRules(r Rules) {
 	g.Cut()
 }
 
-// Use replaces the keys.
+// Use replaces the network keys and closes the connections that are no longer trusted.
 func (g *Guard) Use(ring *Ring) {
 	g.Identity.Use(ring)
 	g.Cut()
 }
 
-// KeyNames returns the public names of the keys as gossip tells them.
+// KeyNames returns the IDs of the network keys in their gossip format, as concatenated raw bytes.
 func (g *Guard) KeyNames() string {
 	if g == nil {
 		return ""
@@ -78,7 +78,8 @@ func (g *Guard) KeyNames() string {
 // Rules returns the rules.
 func (g *Guard) Rules() Rules { return *g.rules.Load() }
 
-// ListenMembers lets in who has the network key.
+// ListenMembers wraps ln so that it accepts only peers with the network key, and plaintext peers
+// while Rules.Plain is set.
 func (g *Guard) ListenMembers(ln net.Listener) net.Listener {
 	if g == nil {
 		return ln
@@ -86,7 +87,8 @@ func (g *Guard) ListenMembers(ln net.Listener) net.Listener {
 	return memberListener{g.Identity.Listen(ln, true, func() bool { return g.Rules().Plain }, g.refused), g}
 }
 
-// ListenAll lets everybody in. Who asks what is looked at for each request.
+// ListenAll wraps ln so that it accepts both TLS and plaintext from any peer. The caller must
+// authorize each request.
 func (g *Guard) ListenAll(ln net.Listener) net.Listener {
 	if g == nil {
 		return ln
@@ -94,13 +96,14 @@ func (g *Guard) ListenAll(ln net.Listener) net.Listener {
 	return publicListener{g.Identity.Listen(ln, false, func() bool { return true }, g.refused), g}
 }
 
-// publicListener has the log tell by which names the node is called in vain.
+// publicListener logs requested host names that the node's certificates lack.
 type publicListener struct {
 	net.Listener
 	guard *Guard
 }
 
-// Accept waits for the next connection. Who checks names, as curl does, closes it without a word.
+// Accept returns the next connection. It logs an unknown host name because a client that verifies
+// names, such as curl, closes the connection without an alert.
 func (l publicListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if secured, ok := conn.(*tls.Conn); ok {
@@ -114,20 +117,20 @@ func (l publicListener) Accept() (net.Conn, error) {
 }
 
 const (
-	repeatRefusal = 10 * time.Minute // before the log has the same again
-	maxTold       = 1000             // refusals in that time; the log has no more
-	maxReason     = 200              // bytes: what a stranger sent may stand in an error
+	repeatRefusal = 10 * time.Minute // interval before the same rejection is logged again
+	maxTold       = 1000             // maximum number of rejections logged per interval
+	maxReason     = 200              // in bytes; an error may contain untrusted input
 )
 
-// refused has the log tell who was not let in, and why, but not each time.
+// refused logs a rejected connection and the reason, with rate limiting.
 func (g *Guard) refused(conn net.Conn, why error) {
 	from := hostOf(conn.RemoteAddr().String())
-	if errors.Is(why, io.EOF) || errors.Is(why, syscall.ECONNRESET) { // as load balancers do to see that a port is open
+	if errors.Is(why, io.EOF) || errors.Is(why, syscall.ECONNRESET) { // typical of load balancer health checks
 		g.log.Debug("connection closed without a word", "remote", from)
 		return
 	}
 	if broken, ok := errors.AsType[*net.OpError](why); ok && !errors.Is(why, ErrOtherKey) {
-		why = broken.Err // without the ports, which differ each time
+		why = broken.Err // drop the port numbers, which would defeat deduplication
 	}
 	reason := why.Error()
 	reason = reason[:min(len(reason), maxReason)]
@@ -136,7 +139,7 @@ func (g *Guard) refused(conn net.Conn, why error) {
 	}
 }
 
-// isNews reports whether the log is to have a refusal.
+// isNews reports whether a rejection should be logged now.
 func (g *Guard) isNews(refusal string, now time.Time) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -179,10 +182,10 @@ func (g *Guard) DialMember(ctx context.Context, address string, dial Dialer) (ne
 	return g.DialNamed(ctx, address, memberName, dial)
 }
 
-// DialNamed secures a connection to the node that a name of [NameOf] stands for. ErrRevoked for a
+// DialNamed secures a connection to the node with a name from [NameOf]. It returns ErrRevoked for a
 // client node whose token was revoked.
 func (g *Guard) DialNamed(ctx context.Context, address, name string, dial Dialer) (net.Conn, error) {
-	plain := g.Rules().Plain && g.Ring() != nil // who has a token shows it on the connection
+	plain := g.Rules().Plain && g.Ring() != nil // a token holder must not send its token in plaintext
 	conn, err := g.Dial(ctx, address, name, plain, dial)
 	if err != nil {
 		return nil, err
@@ -201,7 +204,7 @@ type memberListener struct {
 	guard *Guard
 }
 
-// Accept waits for the next member.
+// Accept returns the next connection from a member.
 func (l memberListener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
@@ -214,15 +217,15 @@ func (l memberListener) Accept() (net.Conn, error) {
 	}
 }
 
-// kept is a connection of a member, or to a client node, which lives on for hours. It is closed when
-// what it was proved by does not hold any more, or when it is in plain and that is over.
+// kept is a long-lived connection with a member or to a client node. Cut closes it when its
+// certificate is no longer trusted, or when it uses plaintext and that is no longer allowed.
 type kept struct {
 	net.Conn
 	guard  *Guard
-	client *x509.Certificate // of the peer, if it is a client node
+	client *x509.Certificate // the peer's certificate, if the peer is a client node
 }
 
-// keep has Cut see a connection. After an error it is closed.
+// keep registers a connection for Cut. On error it closes the connection.
 func (g *Guard) keep(conn net.Conn) (net.Conn, error) {
 	k := &kept{Conn: conn, guard: g}
 	if secured, ok := conn.(*quick); ok {
@@ -233,7 +236,7 @@ func (g *Guard) keep(conn net.Conn) (net.Conn, error) {
 	g.mu.Lock()
 	g.open[k] = struct{}{}
 	g.mu.Unlock()
-	if err := g.doubt(conn); err != nil { // also when that changed meanwhile
+	if err := g.doubt(conn); err != nil { // covers a change between the handshake and the registration
 		_ = k.Close()
 		return nil, err
 	}
@@ -248,7 +251,7 @@ func (k *kept) Close() error {
 	return k.Conn.Close()
 }
 
-// doubt says why a connection would not be let in now; nil when it would.
+// doubt returns the reason why a connection would be rejected now, or nil.
 func (g *Guard) doubt(conn net.Conn) error {
 	secured, ok := conn.(*quick)
 	if !ok {
@@ -288,7 +291,7 @@ func clientCertificate(conn net.Conn) *x509.Certificate {
 	return nil
 }
 
-// Cut closes the connections that would not be let in any more.
+// Cut closes the connections that would now be rejected.
 func (g *Guard) Cut() {
 	g.mu.Lock()
 	var over []*kept
@@ -299,11 +302,11 @@ func (g *Guard) Cut() {
 	}
 	g.mu.Unlock()
 	for _, k := range over {
-		_ = k.Close() // who reads from it learns of it
+		_ = k.Close() // the reader sees the error
 	}
 }
 
-// provedBy are the keys by which the other side was believed.
+// provedBy returns the IDs of the network keys whose CAs verified the peer.
 func provedBy(chains [][]*x509.Certificate) (ids []KeyID) {
 	for _, chain := range chains {
 		if id, err := parseKeyID(strings.TrimPrefix(chain[len(chain)-1].Subject.CommonName, caPrefix)); err == nil {
@@ -313,7 +316,7 @@ func provedBy(chains [][]*x509.Certificate) (ids []KeyID) {
 	return ids
 }
 
-// maxSealed bounds what is remembered of addresses; a network has fewer members.
+// maxSealed limits the size of Guard.sealed. A network has fewer members.
 const maxSealed = 10_000
 
 func (g *Guard) noteSealed(at netip.AddrPort, id KeyID) {
@@ -325,8 +328,8 @@ func (g *Guard) noteSealed(at netip.AddrPort, id KeyID) {
 	g.sealed[at] = id
 }
 
-// SealFor encrypts a packet for an address, with a key that is known there. While members may
-// speak in plain, one that never sent anything sealed gets it as it is.
+// SealFor encrypts a packet with a network key that the destination is known to have. While
+// Rules.Plain is set, a destination that has never used encryption gets the packet unencrypted.
 func (g *Guard) SealFor(packet []byte, to netip.AddrPort) []byte {
 	g.mu.Lock()
 	id, known := g.sealed[to]
@@ -337,7 +340,7 @@ func (g *Guard) SealFor(packet []byte, to netip.AddrPort) []byte {
 	return g.Ring().Seal(packet, id)
 }
 
-// OpenFrom decrypts a packet in its own memory. ok is false for one that is to be dropped.
+// OpenFrom decrypts a packet in place. ok is false if the packet must be dropped.
 func (g *Guard) OpenFrom(packet []byte, from netip.AddrPort) (plain []byte, ok bool) {
 	if !IsSealed(packet) {
 		return packet, g.Rules().Plain

@@ -10,31 +10,32 @@ import (
 	"time"
 )
 
-// Hosts are the names and addresses by which browsers, curl and the like call a node.
+// Hosts lists the names and addresses at which clients such as browsers and curl reach a node.
 type Hosts struct {
-	Names     []string // n1 stands for n1.example.com, too
+	Names     []string // n1 also matches n1.example.com
 	Addresses []net.IP
 }
 
-// Browsers refuse certificates of many years. One that a person has accepted by hand is
-// remembered by its bytes, so a node keeps it as long as it can.
+// Browsers reject certificates that are valid for many years. They also remember a manually
+// accepted certificate by its bytes, so a node reuses a certificate for as long as possible.
 const (
 	publicTime  = 90 * 24 * time.Hour
-	publicRenew = publicTime / 3 // before the end
-	maxPublic   = 16             // names whose certificate is kept
+	publicRenew = publicTime / 3 // renewal time before expiry
+	maxPublic   = 16             // number of cached certificates
 )
 
-// UseCertificate has the node show a certificate of its operator, with its Leaf, to who calls it by a name in it.
-// All others see the network's own, so that whoever believes that goes on. nil is none.
+// UseCertificate sets the operator's certificate, whose Leaf must be set. A nil cert removes it.
+// The node presents it only for the names that it contains. Other names get the network's
+// certificate, so clients that trust the network's CA keep working.
 func (i *Identity) UseCertificate(cert *tls.Certificate) { i.named.Store(cert) }
 
 // Certificate returns the operator's certificate, or nil.
 func (i *Identity) Certificate() *tls.Certificate { return i.named.Load() }
 
-// certificateFor returns the one for a program that has none itself.
+// certificateFor selects the server certificate for a client that is not a node.
 func (i *Identity) certificateFor(hello *tls.ClientHelloInfo, s *state) *tls.Certificate {
 	called := hello.ServerName
-	if called == "" { // an address
+	if called == "" { // the client dialled an IP address
 		called = hostOf(hello.Conn.LocalAddr().String())
 	}
 	if cert := i.named.Load(); cert != nil && cert.Leaf.VerifyHostname(called) == nil {
@@ -43,26 +44,28 @@ func (i *Identity) certificateFor(hello *tls.ClientHelloInfo, s *state) *tls.Cer
 	return s.certificate(i.hosts, hello.ServerName, time.Now())
 }
 
-// isCalled reports whether some certificate of the node has a name, "" for an address.
+// isCalled reports whether one of the node's certificates covers name. An empty name stands for an
+// IP address and is always covered.
 func (i *Identity) isCalled(name string) bool {
 	cert := i.named.Load()
 	return name == "" || strings.HasSuffix(name, ".relay.internal") || i.hosts.has(name) || cert != nil && cert.Leaf.VerifyHostname(name) == nil
 }
 
-// publicLeaf keeps the certificates for programs that have none themselves, by the name asked for.
+// publicLeaf caches the server certificates for clients that are not nodes, by requested name.
 type publicLeaf struct {
 	mu    sync.Mutex
 	certs map[string]*tls.Certificate
 	until time.Time
 }
 
-// certificate returns the one for a name, "" when the program asked for an address.
+// certificate returns the server certificate for name, which is "" if the client dialled an IP
+// address.
 func (s *state) certificate(hosts Hosts, name string, now time.Time) *tls.Certificate {
 	if s.ring == nil {
 		return s.own
 	}
 	if !hosts.has(name) {
-		name = "" // it will say that the name is not in the certificate, and which are
+		name = "" // the client will report the mismatch and list the valid names
 	}
 	name = strings.ToLower(name)
 	p := &s.public
@@ -79,18 +82,18 @@ func (s *state) certificate(hosts Hosts, name string, now time.Time) *tls.Certif
 		}
 		cert = s.ring.issue(leaf{names: names, addresses: hosts.Addresses, from: now.Add(-24 * time.Hour), until: p.until})
 		given := name == "" || slices.ContainsFunc(hosts.Names, func(own string) bool { return strings.EqualFold(own, name) })
-		if given || len(p.certs) < maxPublic { // a stranger may ask for any name that begins like one of ours
+		if given || len(p.certs) < maxPublic { // bounded: a client can request any name with one of ours as a prefix
 			p.certs[name] = cert
 		}
 	}
 	return cert
 }
 
-// certName is the form of a name that a certificate can have. Strangers ask for any, and a machine may
-// be called anything.
+// certName matches the names that are valid in a certificate. Both requested names and the
+// machine's own host name can be arbitrary.
 var certName = regexp.MustCompile(`^[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*$`)
 
-// has reports whether a name is one of the node's, or one of them in some domain.
+// has reports whether name is one of the node's names, with or without a domain suffix.
 func (h Hosts) has(name string) bool {
 	name = strings.ToLower(name)
 	return certName.MatchString(name) && slices.ContainsFunc(h.Names, func(own string) bool {

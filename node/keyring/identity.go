@@ -11,26 +11,28 @@ import (
 	"time"
 )
 
-// Every member shows a certificate with this name, so that a node finds a member whatever the
-// address is called.
+// memberName is the name in every member's certificate, so that a member can be verified at any
+// address.
 const memberName = "member.relay.internal"
 
-// Identity is what one process shows to others, and whom it believes. Its keys may be replaced
-// while connections go on. Safe for concurrent use.
+// Identity holds the certificate that a process presents and the CAs that it trusts. Its network
+// keys can be replaced while connections are open. It is safe for concurrent use.
 type Identity struct {
 	state atomic.Pointer[state]
 	hosts Hosts
-	named atomic.Pointer[tls.Certificate] // the operator's own; nil without one
-	plain sync.Map                        // address → when it was found to speak no TLS, while that is allowed
+	named atomic.Pointer[tls.Certificate] // the operator's certificate, or nil
+	plain sync.Map                        // address → time of the fallback to plaintext
 }
 
-// state is what follows from the keys, all at once.
+// state holds everything that is derived from the network keys, so that it can be replaced
+// atomically.
 type state struct {
-	ring  *Ring // nil for who has a token instead
+	ring  *Ring // nil for a token holder
 	roots *x509.CertPool
-	keys  []KeyID // whose authorities are in roots
-	// members are the roots that members are believed by: for a client node that of its token, which
-	// is the first of keys. The others it has from a member, who might have a key that was stolen.
+	keys  []KeyID // network keys whose CAs are in roots
+	// members holds the CAs that are trusted to certify members. For a client node, this is only
+	// the CA in its token, the first element of keys. Its other CAs came from a member, which might
+	// have used a stolen network key.
 	members *x509.CertPool
 	own     *tls.Certificate
 	tokens  tokenKeys
@@ -39,16 +41,16 @@ type state struct {
 	checked checkedTokens
 }
 
-// NewMember returns the identity of a node that has the network key. hosts are how people and
-// programs without a certificate call it.
+// NewMember returns the identity of a node that has the network key. hosts lists the names and
+// addresses at which clients such as browsers reach the node.
 func NewMember(ring *Ring, hosts Hosts) *Identity {
 	i := &Identity{hosts: hosts}
 	i.Use(ring)
 	return i
 }
 
-// Use replaces the keys of a member. Who was believed for a key that is gone is refused from
-// the next request or connection on.
+// Use replaces a member's network keys. Peers that were authenticated by a removed network key are
+// rejected from their next request or connection.
 func (i *Identity) Use(ring *Ring) {
 	roots := ring.roots()
 	i.state.Store(&state{
@@ -57,11 +59,11 @@ func (i *Identity) Use(ring *Ring) {
 	})
 }
 
-// Ring returns the keys, nil for who has none.
+// Ring returns the network keys, or nil for a token holder.
 func (i *Identity) Ring() *Ring { return i.state.Load().ring }
 
-// CheckToken verifies a token that somebody showed. Whether it was revoked is not known here.
-// Errors: ErrToken, ErrTokenKey, ErrTokenExpired.
+// CheckToken verifies a token that a client presented. It does not check for revocation. It returns
+// ErrToken, ErrTokenKey or ErrTokenExpired.
 func (i *Identity) CheckToken(text string, now time.Time) (Token, error) {
 	s := i.state.Load()
 	sum := sha256.Sum256([]byte(text))
@@ -75,13 +77,14 @@ func (i *Identity) CheckToken(text string, now time.Time) (Token, error) {
 	return t, err
 }
 
-// Peer is who is at the other end of a connection, as far as its certificate tells.
+// Peer identifies the other end of a connection, according to its certificate.
 type Peer struct {
 	Member bool   // has the network key
 	Client string // id of a client node, or empty
 }
 
-// Who tells who is at the other end. A certificate of a key that was removed since counts as none.
+// Who identifies the peer of a connection. It returns the zero Peer if there is no verified
+// certificate, or if the certificate's network key has since been removed.
 func (i *Identity) Who(conn *tls.ConnectionState) Peer {
 	if conn == nil || len(conn.VerifiedChains) == 0 {
 		return Peer{}

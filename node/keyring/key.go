@@ -14,21 +14,21 @@ import (
 	"time"
 )
 
-// Errors of ParseKey and ParseRing. None of them shows what was read.
+// Errors of ParseKey and ParseRing. They never include the input.
 var (
-	// ErrNoKey is returned for a text that is no network key, or has none.
+	// ErrNoKey is returned for text that does not contain a network key.
 	ErrNoKey = errors.New("no network key; make one with 'bucket-relay key new'")
-	// ErrMistyped is returned for a key with a wrong or missing character.
+	// ErrMistyped is returned for a network key with a wrong or missing character.
 	ErrMistyped = errors.New("a character of the network key is wrong or missing; copy it again")
 )
 
-// Key is the secret of a network. Who has it is a member.
+// Key is a network key, the shared secret of a network. Any node that has it is a member.
 type Key struct {
 	secret [32]byte
-	made   int64 // Unix seconds; the newer of two keys vouches for nobody who has only the older one
+	made   int64 // creation time in Unix seconds; a newer CA never cross-signs an older one
 }
 
-// NewKey draws a key. made tells it from those before it.
+// NewKey generates a random network key. The creation time made orders it among other network keys.
 func NewKey(made time.Time) Key {
 	k := Key{made: made.Unix()}
 	_, _ = rand.Read(k.secret[:]) // never fails, see crypto/rand
@@ -38,12 +38,12 @@ func NewKey(made time.Time) Key {
 const (
 	keyPrefix = "brk1-"
 	timeBytes = 5
-	sumBytes  = 3 // with them a key fills its 64 characters
+	sumBytes  = 3 // pads the encoded form to exactly 64 characters
 )
 
 var keyText = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
-// ParseKey reads the form that Secret writes, in either case.
+// ParseKey parses the format that Secret returns, ignoring case.
 func ParseKey(text string) (Key, error) {
 	text, ok := strings.CutPrefix(strings.ToLower(text), keyPrefix)
 	if !ok {
@@ -64,8 +64,8 @@ func ParseKey(text string) (Key, error) {
 	return k, nil
 }
 
-// Secret returns the key as it stands in a file: brk1- and 64 characters, which are the secret, the
-// time when it was made, and a checksum.
+// Secret returns the network key in its file format: "brk1-" followed by 64 characters that encode
+// the secret, the creation time and a checksum.
 func (k Key) Secret() string {
 	body := binary.BigEndian.AppendUint64(k.secret[:], uint64(k.made)<<(64-8*timeBytes))[:len(k.secret)+timeBytes]
 	return keyPrefix + keyText.EncodeToString(append(body, sumOf(body)...))
@@ -76,17 +76,17 @@ func sumOf(body []byte) []byte {
 	return sum[:sumBytes]
 }
 
-// ID returns the key's public name.
+// ID returns the public ID of the network key.
 func (k Key) ID() KeyID { return KeyID(k.derive("id", 4)) }
 
-// String returns the public name, so that no log and no error shows the key by accident.
+// String returns the public ID, so that logs and errors cannot reveal the secret by accident.
 func (k Key) String() string { return k.ID().String() }
 
 // GoString is String, for %#v.
 func (k Key) GoString() string { return k.String() }
 
-// derive returns bytes that nobody can tell from random ones without the key, and that say
-// nothing of the key or of others derived from it.
+// derive returns pseudorandom bytes for a purpose, using HKDF-SHA256. They reveal nothing about the
+// network key or about other derived values.
 func (k Key) derive(purpose string, length int) []byte {
 	out, err := hkdf.Key(sha256.New, k.secret[:], nil, "bucket-relay/1 "+purpose, length)
 	if err != nil {
@@ -95,7 +95,7 @@ func (k Key) derive(purpose string, length int) []byte {
 	return out
 }
 
-// KeyID is the public name of a key: it may be shown, and gives nothing away.
+// KeyID is the public ID of a network key. It reveals nothing about the secret.
 type KeyID [4]byte
 
 // String returns a form such as k:7f3a91c2.

@@ -8,27 +8,27 @@ import (
 )
 
 const (
-	proofTime   = 5 * time.Second // in which somebody has to prove himself
-	maxUnproved = 4096            // connections that have not yet; more are closed at once
-	maxFromHost = 1024            // of them from one address, which may be that of a busy uploader
+	proofTime   = 5 * time.Second // handshake timeout
+	maxUnproved = 4096            // limit on pending handshakes; further connections are closed at once
+	maxFromHost = 1024            // limit per address, high enough for a busy uploader
 )
 
-// errUnproved is why a connection beyond maxUnproved is closed.
+// errUnproved is the reason for closing a connection beyond maxUnproved or maxFromHost.
 var errUnproved = errors.New("too many connections are open that did not prove themselves yet")
 
-// Listener secures what another listener accepts, many connections at a time, so that one that
-// says nothing holds up nobody else.
+// Listener secures the connections of another listener. Handshakes run concurrently, so a silent
+// peer does not block other peers.
 type Listener struct {
 	net.Listener
 	accept  func(net.Conn) (net.Conn, error)
 	refused func(net.Conn, error)
 	come    chan incoming
 	done    chan struct{}  // closed with the listener
-	loops   sync.WaitGroup // of the accept loop and the proofs
+	loops   sync.WaitGroup // the accept loop and the handshakes
 
 	mu       sync.Mutex
 	closed   bool
-	unproved map[net.Conn]string // with the address
+	unproved map[net.Conn]string // pending handshakes → remote host
 }
 
 type incoming struct {
@@ -36,8 +36,9 @@ type incoming struct {
 	err  error
 }
 
-// Listen secures ln by [Identity.Accept]. plain says at each connection whether members may come
-// without encryption. refused is told of each connection that is not let in, before it is closed.
+// Listen wraps ln and secures its connections with [Identity.Accept]. plain is called for each
+// connection and reports whether members may connect without encryption. refused is called for each
+// rejected connection before it is closed.
 func (i *Identity) Listen(ln net.Listener, members bool, plain func() bool, refused func(net.Conn, error)) *Listener {
 	l := &Listener{
 		Listener: ln, refused: refused, come: make(chan incoming), done: make(chan struct{}), unproved: make(map[net.Conn]string),
@@ -51,7 +52,7 @@ func (l *Listener) acceptLoop() {
 	for {
 		conn, err := l.Listener.Accept()
 		if err != nil {
-			l.pass(incoming{err: err}) // whoever accepts knows what to do
+			l.pass(incoming{err: err}) // the caller of Accept handles it
 			if errors.Is(err, net.ErrClosed) {
 				return
 			}
@@ -59,7 +60,7 @@ func (l *Listener) acceptLoop() {
 		}
 		if err := l.note(conn); err != nil {
 			l.refused(conn, err)
-			_ = conn.Close() // nothing was said on it
+			_ = conn.Close() // no data was sent on it
 			continue
 		}
 		l.loops.Go(func() { l.prove(conn) })
@@ -74,7 +75,7 @@ func (l *Listener) prove(conn net.Conn) {
 	l.mu.Unlock()
 	if err != nil {
 		l.refused(conn, err)
-		_ = conn.Close() // of no use
+		_ = conn.Close() // already rejected
 		return
 	}
 	_ = secured.SetDeadline(time.Time{})
@@ -83,7 +84,7 @@ func (l *Listener) prove(conn net.Conn) {
 	}
 }
 
-// pass hands on to who accepts next. It reports false when nobody will.
+// pass delivers a result to the next Accept call. It returns false if the listener is closed.
 func (l *Listener) pass(in incoming) bool {
 	select {
 	case l.come <- in:
@@ -93,7 +94,8 @@ func (l *Listener) pass(in incoming) bool {
 	}
 }
 
-// note has Close cut a connection that has not proved itself yet.
+// note registers a pending handshake, so that Close can abort it. It fails if the listener is
+// closed or a limit is reached.
 func (l *Listener) note(conn net.Conn) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -113,7 +115,7 @@ func (l *Listener) note(conn net.Conn) error {
 	return nil
 }
 
-// Accept waits for the next connection that has proved itself.
+// Accept returns the next connection that has completed its handshake.
 func (l *Listener) Accept() (net.Conn, error) {
 	select {
 	case in := <-l.come:
@@ -123,14 +125,15 @@ func (l *Listener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close stops listening, and waits for what it began. Connections that were accepted live on.
+// Close stops listening, aborts pending handshakes and waits for its goroutines. Accepted
+// connections stay open.
 func (l *Listener) Close() error {
 	err := l.Listener.Close()
 	l.mu.Lock()
 	first := !l.closed
 	l.closed = true
 	for conn := range l.unproved {
-		_ = conn.Close() // its proof fails
+		_ = conn.Close() // aborts the handshake
 	}
 	l.mu.Unlock()
 	if first {

@@ -7,25 +7,25 @@ import (
 	"golang.org/x/crypto/chacha20poly1305"
 )
 
-// A sealed packet is
+// A sealed (encrypted) packet has this format:
 //
-//	be | key id (4) | nonce (24) | ciphertext and tag
+//	0xbe | network key ID (4) | nonce (24) | ciphertext and tag
 //
-// with the first five bytes authenticated. No packet of memberlist begins with be. XChaCha's
-// random nonces may be drawn for ever, those of memberlist's own AES-GCM 2^32 times by all
-// nodes together, which a thousand of them reach in days.
+// The first five bytes are authenticated. No memberlist packet begins with 0xbe. XChaCha20's random
+// nonces have no practical usage limit. Memberlist's own AES-GCM allows 2^32 packets across all
+// nodes, which a thousand nodes reach in days.
 const (
 	sealedPacket = 0xbe
 	packetHead   = 1 + len(KeyID{})
-	// PacketOverhead is how much longer a packet gets when it is sealed.
+	// PacketOverhead is the number of bytes that Seal adds to a packet.
 	PacketOverhead = packetHead + chacha20poly1305.NonceSizeX + chacha20poly1305.Overhead
 )
 
-// ErrPacket is returned for a packet that was not sealed with a key of the ring.
+// ErrPacket is returned for a packet that was not sealed with a network key of the ring.
 var ErrPacket = errors.New("the packet is not from a member of this network")
 
-// Seal encrypts a packet with a key that the receiver is known to have, or else with the oldest,
-// which most have.
+// Seal encrypts a packet with the network key known, which the receiver is known to have. If the
+// ring lacks it, Seal uses the oldest network key, which most nodes have.
 func (r *Ring) Seal(packet []byte, known KeyID) []byte {
 	m := r.find(known)
 	if m == nil {
@@ -41,7 +41,8 @@ func (r *Ring) Seal(packet []byte, known KeyID) []byte {
 // IsSealed reports whether a packet claims to be sealed.
 func IsSealed(packet []byte) bool { return len(packet) > 0 && packet[0] == sealedPacket }
 
-// Open decrypts a sealed packet in its own memory. ErrPacket when no key of the ring fits.
+// Open decrypts a sealed packet in place. It returns ErrPacket if no network key of the ring
+// authenticates the packet.
 func (r *Ring) Open(packet []byte) ([]byte, error) {
 	if !IsSealed(packet) || len(packet) < PacketOverhead {
 		return nil, ErrPacket

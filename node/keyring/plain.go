@@ -7,14 +7,15 @@ import (
 	"time"
 )
 
-// PlainClient is who still comes without encryption.
+// PlainClient describes a client that still sends unencrypted requests.
 type PlainClient struct {
 	Address  string
 	Requests uint64
 	Last     time.Time
 }
 
-// maxPlainClients bounds what is remembered of them. Those that come later are only counted.
+// maxPlainClients limits the number of recorded clients. Requests from further clients count only
+// toward the total.
 const maxPlainClients = 1000
 
 // plainClients counts requests without encryption. Safe for concurrent use.
@@ -24,7 +25,7 @@ type plainClients struct {
 	total uint64
 }
 
-// NotePlain counts a request that came in plain, from host:port.
+// NotePlain counts an unencrypted request from address, a host:port.
 func (p *plainClients) NotePlain(address string, now time.Time) {
 	host := hostOf(address)
 	p.mu.Lock()
@@ -40,7 +41,7 @@ func (p *plainClients) NotePlain(address string, now time.Time) {
 	p.by[host] = PlainClient{host, c.Requests + 1, now}
 }
 
-// Plain returns how many requests came in plain, and from whom, the latest first.
+// Plain returns the number of unencrypted requests and their clients, most recent first.
 func (p *plainClients) Plain() (total uint64, clients []PlainClient) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

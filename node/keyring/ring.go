@@ -11,13 +11,13 @@ import (
 	"golang.org/x/crypto/chacha20poly1305"
 )
 
-// Ring holds the keys of a key file. It never changes, and is safe for concurrent use.
+// Ring holds the network keys of one file. It is immutable and safe for concurrent use.
 //
-// The newest key is the one that certificates are signed with; the others are believed. So a new
-// line is added on one node after the other, and the old one removed when all have both.
+// The newest network key signs certificates, and all of them are trusted. To rotate, add the new
+// network key to each node in turn, and remove the old one when all nodes have both.
 type Ring struct{ members []member } // the newest first
 
-// member is a key with all that is derived from it.
+// member holds the values derived from one network key.
 type member struct {
 	id      KeyID
 	packets cipher.AEAD
@@ -25,8 +25,8 @@ type member struct {
 	tokens  ed25519.PrivateKey
 }
 
-// ParseRing reads the text of a key file: one key a line, and lines that are empty or begin
-// with #. Its errors name the line, and show nothing of it.
+// ParseRing parses a file with one network key per line. It ignores empty lines and lines that
+// begin with #. Errors include the line number but never the line's contents.
 func ParseRing(text string) (*Ring, error) {
 	var keys []Key
 	number := 0
@@ -50,14 +50,14 @@ func ParseRing(text string) (*Ring, error) {
 	return NewRing(keys...), nil
 }
 
-// NewRing returns a ring of one key or more.
+// NewRing returns a ring of the given network keys. There must be at least one.
 func NewRing(keys ...Key) *Ring {
 	r := &Ring{}
 	newestFirst := func(a, b Key) int { return cmp.Compare(b.made, a.made) }
 	for _, k := range slices.SortedStableFunc(slices.Values(keys), newestFirst) {
 		packets, err := chacha20poly1305.NewX(k.derive("gossip", chacha20poly1305.KeySize))
 		if err != nil {
-			panic("keyring: " + err.Error()) // only for a key of another length
+			panic("keyring: " + err.Error()) // only for an encryption key of the wrong length
 		}
 		r.members = append(r.members, member{
 			id: k.ID(), packets: packets, ca: newAuthority(k),
@@ -67,7 +67,7 @@ func NewRing(keys ...Key) *Ring {
 	return r
 }
 
-// IDs returns the public names of the keys, the newest first.
+// IDs returns the IDs of the network keys, newest first.
 func (r *Ring) IDs() []KeyID {
 	ids := make([]KeyID, len(r.members))
 	for i, m := range r.members {
@@ -76,13 +76,13 @@ func (r *Ring) IDs() []KeyID {
 	return ids
 }
 
-// String returns the public names, so that no log and no error shows the keys by accident.
+// String returns the public IDs, so that logs and errors cannot reveal the secrets by accident.
 func (r *Ring) String() string { return fmt.Sprint(r.IDs()) }
 
 // GoString is String, for %#v.
 func (r *Ring) GoString() string { return r.String() }
 
-// find returns the member with this public name, or nil.
+// find returns the member with the given ID, or nil.
 func (r *Ring) find(id KeyID) *member {
 	for i := range r.members {
 		if r.members[i].id == id {

@@ -15,17 +15,18 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 )
 
-// Errors of ParseToken and Trust.Check. What they say may be shown to whoever sent the token.
+// Errors of token verification. Their messages are safe to show to the client that sent the token.
 var (
-	// ErrToken is returned for a text that is no token, or that somebody changed.
+	// ErrToken is returned for a malformed or tampered token.
 	ErrToken = errors.New("not a valid token: make one with 'bucket-relay token new'")
-	// ErrTokenKey is returned when the key that signed a token is not, or no longer, one of this network.
+	// ErrTokenKey is returned when the token was signed with an unknown or removed network key.
 	ErrTokenKey = errors.New("the token is of another network, or its key was removed")
-	// ErrTokenExpired is returned after the end of a token.
+	// ErrTokenExpired is returned for an expired token.
 	ErrTokenExpired = errors.New("the token has expired")
 )
 
-// The scopes of a token. With send: and collect: goes the name of a cluster, or * for all.
+// The scopes of a token. ScopeSend and ScopeCollect are followed by a cluster name, or by * for all
+// clusters.
 const (
 	ScopeRead    = "read"
 	ScopeAdmin   = "admin"
@@ -33,34 +34,34 @@ const (
 	ScopeCollect = "collect:"
 )
 
-// clockLeeway is how much the clocks of who made a token and who checks it may differ.
+// clockLeeway is the tolerated clock skew between the issuer and the verifier of a token.
 const clockLeeway = 5 * time.Minute
 
-// Token is what its holder may do, and until when.
+// Token describes what its holder may do, and until when.
 type Token struct {
-	ID      string // 16 hex digits; it names the token where its text would give it away
+	ID      string // 16 hex digits; identifies the token without revealing it
 	Scopes  []string
 	Made    time.Time
 	Expires time.Time
-	Holder  string // whom it is for, for people; empty for most
+	Holder  string // optional human-readable name of the holder
 }
 
-// May reports whether the token has a scope: the very one, or for a scope with a cluster that of all.
+// May reports whether the token has scope, either exactly or through the cluster wildcard *.
 func (t Token) May(scope string) bool {
 	kind, _, of := strings.Cut(scope, ":")
 	return slices.Contains(t.Scopes, scope) || of && slices.Contains(t.Scopes, kind+":*")
 }
 
-// claims are a token's on the wire. CA is the public key of the network's authority, so that
-// who has the token can tell a node of the network from a stranger.
+// claims is the JWT payload of a token. CA is the public key of the network's CA, with which the
+// holder authenticates the network's nodes.
 type claims struct {
 	Scope string `json:"scope"` // separated by spaces, as in RFC 8693
 	CA    string `json:"ca"`
 	jwt.RegisteredClaims
 }
 
-// Sign makes the text of a token, a JWT, with the key of the ring that has this name, or the
-// newest if none has. The token gets an ID.
+// Sign assigns t an ID and returns it as a signed JWT. It uses the network key with the given ID,
+// or the newest network key if the ring has no such ID.
 func (r *Ring) Sign(t *Token, with KeyID) string {
 	m := r.find(with)
 	if m == nil {
@@ -79,12 +80,12 @@ func (r *Ring) Sign(t *Token, with KeyID) string {
 	unsigned.Header["kid"] = m.id.String()
 	text, err := unsigned.SignedString(m.tokens)
 	if err != nil {
-		panic("keyring: " + err.Error()) // only for a key of another kind
+		panic("keyring: " + err.Error()) // only for a signing key of the wrong type
 	}
 	return text
 }
 
-// tokenKeys are the public halves of the keys that sign tokens, by their names on the wire.
+// tokenKeys holds the public keys that verify tokens, by the JWT "kid" header.
 type tokenKeys map[string]ed25519.PublicKey
 
 func (r *Ring) tokenKeys() tokenKeys {
@@ -95,7 +96,7 @@ func (r *Ring) tokenKeys() tokenKeys {
 	return keys
 }
 
-// check verifies a token's text at a time. Errors: ErrToken, ErrTokenKey, ErrTokenExpired.
+// check verifies a token at the time now. It returns ErrToken, ErrTokenKey or ErrTokenExpired.
 func (keys tokenKeys) check(text string, now time.Time) (Token, error) {
 	var c claims
 	_, err := jwt.NewParser(
@@ -128,8 +129,8 @@ func (c claims) token() Token {
 	return t
 }
 
-// readToken reads one's own token without checking it, for its holder: what it says, and whom
-// its network's nodes are vouched for by.
+// readToken parses the caller's own token without verifying it. It also returns the ID of the
+// network key and the public key of the network's CA.
 func readToken(text string) (Token, KeyID, *ecdsa.PublicKey, error) {
 	var c claims
 	parsed, _, err := jwt.NewParser().ParseUnverified(text, &c)
