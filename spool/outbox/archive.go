@@ -17,13 +17,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// archive is the directory that finished files are moved to.
+// archive is the directory that delivered files are moved to.
 type archive struct {
 	path    string
 	openDir func(path string) (disk.Dir, error)
 	wasLink bool // the path was a symbolic link when it was opened
 
-	// using is held for reading by whoever puts files there; see hold.
+	// using is read-locked while files are put into the archive; see hold.
 	using     sync.RWMutex
 	dir       *disk.Tree // guarded by using
 	elsewhere bool       // guarded by using: files are copied; see isElsewhere
@@ -47,7 +47,8 @@ func isElsewhere(shared, archive disk.Dir) (bool, error) {
 	if err != nil && !crossDevice && !disk.IsFull(err) {
 		return false, fmt.Errorf("archive: %w", err)
 	}
-	// The next Open removes a probe that a kill left. Outboxes that share an archive use different names.
+	// The next Open removes a probe file that a crash left. Outboxes that share an archive use
+	// different names.
 	probe := fmt.Sprintf("%s-%08x", disk.ProbeName, crc32.Checksum([]byte(shared.Path()), castagnoli))
 	renames, err := probeRenameNew(archive, probe)
 	switch {
@@ -59,9 +60,9 @@ func isElsewhere(shared, archive disk.Dir) (bool, error) {
 	return crossDevice || !renames, nil
 }
 
-// hold keeps the archive as it is until using is read-unlocked, unless it fails.
-// It is the directory that the path names now: one that was cleared away and made again, or
-// mounted late, is another.
+// hold read-locks using and makes sure that dir is the directory now at the path. The directory may
+// have been recreated or mounted since it was opened. After a nil error, the caller must release
+// the read lock.
 func (a *archive) hold(shared disk.Dir) error {
 	for {
 		a.using.RLock()
@@ -79,7 +80,7 @@ func (a *archive) hold(shared disk.Dir) error {
 	}
 }
 
-// replace takes the directory that is at the path now.
+// replace switches to the directory that is now at the path.
 func (a *archive) replace(shared disk.Dir) error {
 	d, err := a.openDir(a.path)
 	if err != nil {
@@ -96,8 +97,8 @@ func (a *archive) replace(shared disk.Dir) error {
 	return was.Close()
 }
 
-// archiveNames returns the names that a file may have in the archive, best first. For a path, the
-// last name has no directory, because a file may occupy the name of that directory.
+// archiveNames returns the candidate names for a file in the archive, in order of preference. For a
+// path, the last candidate has no directory, because a file may occupy the name of that directory.
 func archiveNames(it Item) []string {
 	names := []string{
 		it.Name,
@@ -114,12 +115,12 @@ func archiveNames(it Item) []string {
 	return slices.DeleteFunc(names, func(name string) bool { return spool.CheckPath(name) != nil })
 }
 
-// isTaken reports whether a file can't have a name for what is there.
+// isTaken reports whether err means that an existing entry blocks a name.
 func isTaken(err error) bool { return errors.Is(err, fs.ErrExist) || errors.Is(err, spool.ErrUnsafe) }
 
-// move renames a file into the archive, under a name that is free. A kill
-// between that and the syncs leaves it there for good, a power cut there or in its
-// queue; it is delivered in either case.
+// move renames a file into the archive under a free name. If the process is killed before the
+// following syncs, the file stays in the archive. A power cut leaves it in the archive or in its
+// queue. The file has been delivered in either case.
 func (a *archive) move(from disk.Dir, at string, it Item) error {
 	var err error
 	for _, name := range archiveNames(it) {
@@ -134,8 +135,8 @@ func (a *archive) move(from disk.Dir, at string, it Item) error {
 	return err
 }
 
-// isSame reports whether a file is the item's, which lies elsewhere, too: version 1 made
-// links to one file when it retried a dead letter, and without markers each queue has a copy.
+// isSame reports whether the file name in d is a link to the item or a copy of it. Version 1
+// created links when it retried a dead letter, and without markers each queue has a copy.
 func isSame(d disk.Dir, name string, from disk.Dir, at string, it Item) bool {
 	st, err := d.Stat(name)
 	if err != nil || !st.Mode.IsRegular() {
@@ -163,8 +164,8 @@ func (a *archive) sync() error {
 	return nil
 }
 
-// copyAll copies what may be removed to an archive on another file system, durably: only
-// then is the only other copy removed.
+// copyAll durably copies the files that are about to be removed, if the archive needs copies. The
+// originals may be removed only after it succeeds.
 func (a *archive) copyAll(q *Queue, items []Item, last []bool, errs []error) error {
 	copied := false
 	for i, it := range items {
@@ -178,8 +179,8 @@ func (a *archive) copyAll(q *Queue, items []Item, last []bool, errs []error) err
 	return a.sync()
 }
 
-// copy makes one copy. One that an interrupted call left is recognised by its bytes and not
-// made twice.
+// copy copies one file into the archive. It recognizes the copy of an interrupted call by its
+// content and does not create a second one.
 func (a *archive) copy(q *Queue, it Item) error {
 	src, _, err := q.open(it)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -201,7 +202,7 @@ func (a *archive) copy(q *Queue, it Item) error {
 			return nil
 		}
 	}
-	if sp, err := a.dir.Space(); err == nil { // what else is on that disk may need the rest
+	if sp, err := a.dir.Space(); err == nil { // leave the reserve for other users of the disk
 		if why := sp.Lack(sp.Reserve(), it.Size); why != "" {
 			return fmt.Errorf("%w: the disk of archive %s: %s", spool.ErrFull, a.path, why)
 		}
@@ -234,7 +235,7 @@ func copyFile(src disk.File, to disk.Dir, name string) error {
 	_, err = io.Copy(dst, io.NewSectionReader(src, 0, st.Size))
 	if hops := src.Tag(); err == nil && hops != "" {
 		if err = dst.SetTag(hops); !disk.IsFull(err) {
-			err = nil // not every file system keeps it
+			err = nil // not every file system supports tags
 		}
 	}
 	if err == nil {
@@ -261,7 +262,7 @@ func isStoredTime(stored, t time.Time) bool {
 	return stored.Truncate(time.Microsecond).Equal(t.Truncate(time.Microsecond))
 }
 
-// isCopy reports whether a file has the item's time and bytes.
+// isCopy reports whether a file has the item's modification time and content.
 func isCopy(d disk.Dir, name string, src disk.File, it Item) bool {
 	f, err := d.Open(name)
 	if err != nil {

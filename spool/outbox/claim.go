@@ -11,44 +11,43 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// A claim puts a file into its queues. What a crash leaves after each step:
+// A claim moves a file into its queues in these steps:
 //
-//	one queue                                  several queues
-//	K1 rename the file into the queue          K1 make a marker in each queue
-//	K2 sync the queue                          K2 sync the queues
-//	                                           K3 rename the file to shared/<id>
-//	                                           K4 sync shared/
-//	K5 look at the file: does somebody write to it? Then it goes back
-//	K6 the queues hand it out
+//	one queue                            several queues
+//	K1 rename the file into the queue    K1 create a marker in each queue
+//	K2 sync the queue                    K2 sync the queues
+//	                                     K3 rename the file to shared/<id>
+//	                                     K4 sync shared/
+//	K5 check the file, and put it back if it has a writer
+//	K6 make the file available in the queues
 //
-// Before K3 markers mean nothing, since they have no body. A file that has its new
-// name and no more is found in its queues by the next start, with an id
-// under which nobody has published it.
+// A crash before K3 leaves only stale markers, which have no body. After a crash that follows the
+// rename, the next run finds the file in its queues, under an id that no collector has published.
 
-// claim is one file on its way into its queues.
+// claim is one file that is being moved into its queues.
 type claim struct {
 	*intake.File
-	id      spool.ID // without the bit for fixed copies
-	from    disk.Dir // where it lies, under the name at
+	id      spool.ID // without fixedBit
+	from    disk.Dir // the source directory, in which the file is named at
 	at      string
-	was     Item   // of one that was claimed before: what it is in the queue that it leaves
-	copies  []Item // one for each queue
-	moved   bool   // its bytes are in shared/
-	writing bool   // it has a writer and could not be given back
+	was     Item   // the item in the source queue, if the file was claimed before
+	copies  []Item // one per queue
+	moved   bool   // the body is in shared/
+	writing bool   // the file has a writer and could not be put back
 }
 
-// claims are the files of one call. If it fails half-way, a later Pick completes it: every
-// step may be taken again.
+// claims is the batch of files that one call claims. Every step is idempotent, so a later Pick can
+// complete a batch that failed.
 type claims struct {
 	ids    *draw
 	files  []*claim
-	queues []*Queue // that files or markers were put into
+	queues []*Queue // the queues that received files or markers
 	looked bool     // K5 is done
-	back   []*claim // went back, which is not durable yet
+	back   []*claim // files that were put back but not yet synced
 
-	// again says that the files were claimed before. They come from a queue, or from elsewhere
-	// when that is nil. taken is called with them once they are in their new queues for good,
-	// and again if it fails.
+	// again reports that the files were claimed before. queue is their source, or nil if they do
+	// not come from a queue. taken is called once the files are durably in their new queues, and is
+	// called again if it fails.
 	again bool
 	queue *Queue
 	taken func([]*claim) error
@@ -70,8 +69,8 @@ func (o *Outbox) claim(ready []*intake.File) error {
 	return o.enqueue(c)
 }
 
-// claimAgain begins to put files of a queue into others. Nobody writes to them any more. The
-// queue holds them until they are there for good, so that no mark passes them.
+// claimAgain starts a batch that moves files from q into other queues. The files have no writers. q
+// keeps them until they are durable in the new queues, so that no watermark passes them.
 func (o *Outbox) claimAgain(q *Queue) *claims {
 	return &claims{ids: o.ids.begin(), again: true, looked: true, queue: q, taken: func(files []*claim) error {
 		if err := q.dir.Sync(); err != nil {
@@ -84,16 +83,16 @@ func (o *Outbox) claimAgain(q *Queue) *claims {
 	}}
 }
 
-// add adds a file that lies in a directory.
+// add adds a file from the directory from to the batch.
 func (c *claims) add(from disk.Dir, it Item, id spool.ID, to []intake.Recipient) {
 	c.files = append(c.files, &claim{File: &intake.File{Name: it.Name, Stat: it.stat, To: to}, id: id, from: from, at: it.fileName(), was: it})
 }
 
-// enqueue puts files into their queues. The caller holds picking, and nothing of an earlier
-// call is unfinished.
+// enqueue moves a batch into its queues. The caller must hold picking, and no earlier batch may be
+// unfinished.
 func (o *Outbox) enqueue(c *claims) error {
 	if !c.again {
-		o.counts.claims.Store(int64(len(c.files))) // before they are forgotten: each is somewhere at any time
+		o.counts.claims.Store(int64(len(c.files))) // before the finder drops them, so that Stats misses none
 	}
 	c.files = slices.DeleteFunc(c.files, func(f *claim) bool { return !o.enterQueues(c, f) })
 	if len(c.files) > 0 {
@@ -104,7 +103,7 @@ func (o *Outbox) enqueue(c *claims) error {
 	return o.finishClaims()
 }
 
-// finishClaims completes what this call or an earlier one began to claim.
+// finishClaims completes the unfinished batch, if there is one.
 func (o *Outbox) finishClaims() error {
 	c := o.unfinished
 	if c == nil {
@@ -130,7 +129,7 @@ func (o *Outbox) finishClaims() error {
 	return nil
 }
 
-// complete takes K2 to K5.
+// complete performs steps K2 to K5.
 func (o *Outbox) complete(c *claims) error {
 	if err := o.leaveOutbox(c); err != nil {
 		return err
@@ -160,8 +159,8 @@ func (o *Outbox) complete(c *claims) error {
 	return o.dropRecords(c.files)
 }
 
-// leaveOutbox ends what giveBack began: the files are there for good under their names
-// before anything of them is gone from the queues.
+// leaveOutbox completes giveBack. It syncs the files that were put back before it removes their
+// traces from the queues.
 func (o *Outbox) leaveOutbox(c *claims) error {
 	if len(c.back) == 0 {
 		return nil
@@ -179,7 +178,8 @@ func (o *Outbox) leaveOutbox(c *claims) error {
 	return nil
 }
 
-// enterQueues is K1. If it can't be done the file is where it was, with the reason noted.
+// enterQueues performs K1. On failure it leaves the file in place, records the reason and returns
+// false.
 func (o *Outbox) enterQueues(c *claims, f *claim) bool {
 	err := o.enterEach(c, f)
 	if err == nil && len(f.copies) == 1 {
@@ -196,8 +196,8 @@ func (o *Outbox) enterQueues(c *claims, f *claim) bool {
 	return true
 }
 
-// giveUp leaves a file where it is, with the reason noted. One of a queue is there again after
-// a while.
+// giveUp abandons the claim of a file and records the reason. A file from a queue is returned to
+// that queue after a delay.
 func (o *Outbox) giveUp(c *claims, f *claim, err error) {
 	o.leaveQueues(f)
 	if !c.again {
@@ -214,8 +214,8 @@ func (o *Outbox) giveUp(c *claims, f *claim, err error) {
 	}
 }
 
-// enterEach finds the file's queues and, if there are several, makes the markers, or
-// writes down that the file is to be copied.
+// enterEach opens the file's queues. If there are several, it creates the markers or writes a copy
+// plan.
 func (o *Outbox) enterEach(c *claims, f *claim) error {
 	err := o.enterAll(c, f)
 	if errors.Is(err, errNoMarkers) {
@@ -256,7 +256,7 @@ func (o *Outbox) enterAll(c *claims, f *claim) error {
 	return nil
 }
 
-// newItem is a file in the queue of one recipient, before anybody looked at it.
+// newItem returns the item for one recipient's queue, without file metadata.
 func newItem(f *claim, in *Queue, fixed bool, body string) Item {
 	it := Item{ID: f.id, Name: f.Name, Since: time.Now(), Fixed: fixed, Note: f.was.Note, queue: in, body: body}
 	if fixed && !it.Old() {
@@ -265,7 +265,7 @@ func newItem(f *claim, in *Queue, fixed bool, body string) Item {
 	return it
 }
 
-// enter notes that a file is in a queue.
+// enter records that a file is in a queue.
 func (c *claims) enter(f *claim, it Item) {
 	f.copies = append(f.copies, it)
 	if !slices.Contains(c.queues, it.queue) {
@@ -273,21 +273,21 @@ func (c *claims) enter(f *claim, it Item) {
 	}
 }
 
-// leaveQueues removes the markers of a file that is not claimed after all.
+// leaveQueues removes the markers or the copy plan of an abandoned claim.
 func (o *Outbox) leaveQueues(f *claim) {
 	for _, it := range f.copies {
 		if it.Shared() && !o.needsCopies {
-			_ = disk.RemoveIfThere(it.queue.dir, it.fileName()) // without a body it means nothing
+			_ = disk.RemoveIfThere(it.queue.dir, it.fileName()) // a marker without a body is harmless
 		}
 		it.queue.unexpect(it)
 	}
 	if o.needsCopies && len(f.copies) > 1 {
-		_ = disk.RemoveIfThere(o.shared, planName(f.id)) // nor does this
+		_ = disk.RemoveIfThere(o.shared, planName(f.id)) // a plan without a body is harmless
 	}
 	f.copies = nil
 }
 
-// moveBodies is K3 and K4.
+// moveBodies performs K3 and K4.
 func (o *Outbox) moveBodies(c *claims) error {
 	if o.needsCopies {
 		if err := o.syncPlans(c); err != nil {
@@ -316,10 +316,9 @@ func (o *Outbox) moveBodies(c *claims) error {
 	return o.shared.Sync()
 }
 
-// lookAtClaims is K5. The look comes after the sync because a process that was
-// opening the file by its old name when it was renamed has it open by then; see
-// Item.alone. Files that may not be handed out are back under their names, or wait
-// for their writers.
+// lookAtClaims performs K5. It runs after the sync, which gives a concurrent open of the old name
+// time to complete; see Item.alone. A file that fails the check is put back or waits for its
+// writer.
 func (o *Outbox) lookAtClaims(c *claims) {
 	c.files = slices.DeleteFunc(c.files, func(f *claim) bool {
 		why, err := o.checkClaim(f)
@@ -332,11 +331,10 @@ func (o *Outbox) lookAtClaims(c *claims) {
 	})
 }
 
-// checkClaim looks at a file once it is claimed, and completes its items. If it is
-// unchanged and has no writer now, it will have none, since nobody can open it by its old
-// name any more. Only in Auto and Quiet is that our business; in the other modes the
-// producer has given its word, and what it changes in spite of it is noticed by Unchanged
-// and Finish.
+// checkClaim checks a claimed file and fills in the metadata of its items. A file that is unchanged
+// and has no writer will not get one, because its old name can no longer be opened. That check
+// applies only in Auto and Quiet. In the other modes the producer declares the file complete, and
+// Unchanged and Finish detect later changes.
 func (o *Outbox) checkClaim(f *claim) (why string, err error) {
 	first := f.copies[0]
 	opened, st, err := first.queue.open(first)
@@ -362,10 +360,10 @@ func (o *Outbox) checkClaim(f *claim) (why string, err error) {
 	return why, err
 }
 
-// giveBack puts a file that was claimed too early back under its name, where it is
-// observed, and reports whether it did. If the name is taken by a newer file, the claim
-// stands: it is handed out when its writer is done, or, if it could not be read,
-// to those who send it, who say so.
+// giveBack returns a file that was claimed too early to its name, where it is observed again, and
+// reports whether it succeeded. If a newer file has the name, the claim remains. The file then
+// becomes available when its writer is done. An unreadable file becomes available at once, and the
+// sender reports the error.
 func (o *Outbox) giveBack(f *claim, why string, err error) bool {
 	first := f.copies[0]
 	d, at := first.queue.place(first)

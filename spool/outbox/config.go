@@ -10,31 +10,31 @@ import (
 
 // Config describes one outbox.
 type Config struct {
-	// Dir is the directory of the service that sends. It must exist.
+	// Dir is the directory in which the service puts files. It must exist.
 	Dir string
-	// Config says how a finished file is told.
+	// Config determines when a file is ready.
 	intake.Config
-	// Archive is the directory finished files are moved to; "" removes them.
-	// It must exist and may be on another file system (files are copied then).
+	// Archive is the directory that delivered files are moved to. If it is "", they are removed. It
+	// must exist. If it is on another file system, files are copied.
 	Archive string
-	// MaxAge is the age at which the caller sets files aside, 0 if it does not.
-	// It only helps to judge whether the time in an id can be true.
+	// MaxAge is the age at which the caller dead-letters files, or 0 for no limit. The outbox uses
+	// it only to decide whether the time in an id is plausible.
 	MaxAge time.Duration
-	// Logger; nil discards.
+	// Logger receives log records. If it is nil, they are discarded.
 	Logger *slog.Logger
 
-	// OpenDir opens a directory; nil is disk.Open. Tests put a disk that fails here.
+	// OpenDir opens a directory. The default is disk.Open. Tests use it to inject disk faults.
 	OpenDir func(path string) (disk.Dir, error)
-	// Limits bound the memory of the queues; the zero value is that for production.
+	// Limits bounds the memory of the queues. The zero value selects the production limits.
 	Limits Limits
 }
 
-// Limits bound what the queues have in memory.
+// Limits bounds the memory that the queues use.
 type Limits struct {
-	Names int // names of waiting files, for a queue that is alone; see Outbox.share
-	Items int // of them with what was seen of the file
+	Names int // names of waiting files if there is only one queue; see Outbox.share
+	Items int // how many of those names keep their file metadata
 	Chunk int // names read from a directory at a time
-	Read  int // names after which a reading gives out what it has found
+	Read  int // names after which a scan releases the files found so far
 }
 
 var defaultLimits = Limits{Names: 32768, Items: 4096, Chunk: 1024, Read: 256 << 10}

@@ -12,25 +12,25 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// Some file systems have no symbolic links, or do not count hard ones. There a file for
-// several queues has no markers: each queue gets a copy. K1 to K4 of its claim are
+// Some file systems have no symbolic links or do not count hard links. There, each queue gets a
+// copy of a shared file instead of a marker, and these steps replace K1 to K4:
 //
-//	C1 write the plan shared/<id>.to, durable: the queues that get it
-//	C2 rename the file to shared/<id>, sync: from here on it is claimed
-//	K5 look at the file
-//	C3 copy it into each queue but the last, durable
-//	C4 rename it into the last, sync
+//	C1 durably write the plan shared/<id>.to, which lists the queues
+//	C2 rename the file to shared/<id> and sync; the file is now claimed
+//	K5 check the file
+//	C3 durably copy it into each queue except the last
+//	C4 rename it into the last queue and sync
 //	C5 remove the plan
 //
-// A plan without its file means nothing: the claim never happened, or all is done. One with
-// its file is carried out by the next run, before any of the queues hands the file out.
+// A plan without its file is stale: the claim either never happened or is complete. If the file
+// exists, the next run executes the plan before any queue makes the file available.
 
-// errNoMarkers is returned where a file can't have markers.
+// errNoMarkers is returned when the file system does not support markers.
 var errNoMarkers = errors.New("this file system has no links that are counted")
 
 var errNoRoom = errors.New("no space left for a copy for each collector")
 
-// noMarkers tells a file system without links from one that fails.
+// noMarkers wraps err in errNoMarkers if it means that links are unsupported.
 func noMarkers(err error) error {
 	if disk.IsUnsupported(err) {
 		return fmt.Errorf("%w: %w", errNoMarkers, err)
@@ -38,7 +38,7 @@ func noMarkers(err error) error {
 	return err
 }
 
-// copyPlan is the text of shared/<id>.to.
+// copyPlan is the content of shared/<id>.to.
 type copyPlan struct {
 	Format int                `json:"format"`
 	ID     string             `json:"id"`
@@ -56,13 +56,13 @@ func bodyName(id spool.ID) string { return strings.TrimSuffix(id.FileName(""), "
 
 func planName(id spool.ID) string { return bodyName(id) + planSuffix }
 
-// isBody reports whether a name in shared/ is that of a file.
+// isBody reports whether a name in shared/ is the name of a body.
 func isBody(name string) bool {
 	_, _, rest, ok := spool.CutFileName(name + ".x")
 	return ok && rest == "x"
 }
 
-// writePlan is C1 but for the sync of shared/.
+// writePlan performs C1, except for the sync of shared/.
 func (o *Outbox) writePlan(f *claim) error {
 	if sp, err := o.shared.Space(); err == nil && sp.FreeBytes < f.Stat.Size*int64(len(f.copies)-1) {
 		return errNoRoom
@@ -78,7 +78,7 @@ func (o *Outbox) writePlan(f *claim) error {
 	return writeWhole(o.shared, planName(f.id), append(text, '\n'))
 }
 
-// syncPlans ends C1.
+// syncPlans completes C1.
 func (o *Outbox) syncPlans(c *claims) error {
 	for _, f := range c.files {
 		if len(f.copies) > 1 && !f.moved {
@@ -88,7 +88,7 @@ func (o *Outbox) syncPlans(c *claims) error {
 	return nil
 }
 
-// spreadCopies is C3 to C5. After a failure it is called again, and passes over what is there.
+// spreadCopies performs C3 to C5. When it is retried after a failure, it skips existing copies.
 func (o *Outbox) spreadCopies(c *claims) error {
 	var spread []*claim
 	for _, f := range c.files {
@@ -117,7 +117,7 @@ func (o *Outbox) spreadCopies(c *claims) error {
 	return nil
 }
 
-// copyToOthers is C3 for one file, but for the sync.
+// copyToOthers performs C3 for one file, except for the sync.
 func (o *Outbox) copyToOthers(f *claim) error {
 	if err := o.checkWriter(f); err != nil {
 		return err
@@ -132,7 +132,7 @@ func (o *Outbox) copyToOthers(f *claim) error {
 	return nil
 }
 
-// moveToLast is C4 for one file, but for the sync.
+// moveToLast performs C4 for one file, except for the sync.
 func (o *Outbox) moveToLast(f *claim) error {
 	it := &f.copies[len(f.copies)-1]
 	return o.placeCopy(it, func(name string) error {
@@ -144,10 +144,10 @@ func (o *Outbox) moveToLast(f *claim) error {
 	})
 }
 
-// placeCopy has the file put into a queue if it is not there, and makes it one of the queue alone.
+// placeCopy calls put unless the file is already in its queue, and marks the item as not shared.
 func (o *Outbox) placeCopy(it *Item, put func(name string) error) error {
 	if !it.Shared() {
-		return nil // by an earlier call
+		return nil // placed by an earlier call
 	}
 	name := it.fileName()
 	st, err := it.queue.dir.Stat(name)
@@ -160,14 +160,14 @@ func (o *Outbox) placeCopy(it *Item, put func(name string) error) error {
 	if err != nil {
 		return err
 	}
-	alone, ahead := it.alone, it.preread // that holds for the copy, too
+	alone, ahead := it.alone, it.preread // both also apply to the copy
 	*it = it.with(st)
 	it.body, it.alone, it.preread = "", alone, ahead
 	return nil
 }
 
-// checkWriter returns ErrBusy while somebody writes to a file that could not be given
-// back for that: copies would be parts of it. Other claims wait with it.
+// checkWriter returns ErrBusy while a file that could not be put back has a writer, because its
+// copies would be incomplete. Other claims wait until the writer is done.
 func (o *Outbox) checkWriter(f *claim) error {
 	if it := f.copies[0]; !o.cfg.Ready.ChecksWriters() || !it.Shared() || it.alone {
 		return nil
@@ -182,7 +182,7 @@ func (o *Outbox) checkWriter(f *claim) error {
 	return err
 }
 
-// copyInto makes a copy of a file in shared/ that is whole and durable before it has its name.
+// copyInto copies a body into a queue. The copy is complete and durable before it gets its name.
 func (o *Outbox) copyInto(q *Queue, body, name string) error {
 	src, err := o.shared.Open(body)
 	if err != nil {
@@ -199,8 +199,8 @@ func (o *Outbox) copyInto(q *Queue, body, name string) error {
 	return o.shared.Rename(part, q.dir.Dir, name)
 }
 
-// restoreCopies takes up the plans of an earlier run. The next Pick carries them out; until
-// then no queue hands out what is there of their files.
+// restoreCopies loads the copy plans of an earlier run. The next Pick executes them. Until then,
+// the queues withhold the copies that already exist.
 func (o *Outbox) restoreCopies() error {
 	var plans, parts []string
 	err := disk.Each(o.shared.Dir, func(e disk.Entry) error {

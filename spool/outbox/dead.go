@@ -15,19 +15,19 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// A dead letter lies in dead/<queue>/ under the name that it had in its queue, with
-// the reason beside it: <epoch>.<seq>-why.<name>, which can't be the name of a file.
-// Files that version 1 set aside lie in dead/ itself; see old.go.
+// A dead letter is stored in dead/<queue>/ under the name that it had in its queue. Its reason is
+// stored beside it as <epoch>.<seq>-why.<name>, which cannot be the name of a queued file. Dead
+// letters of version 1 are directly in dead/; see old.go.
 
-// Reason says why a file was set aside. It lies beside it as JSON.
+// Reason records why a file became a dead letter. It is stored beside the file as JSON.
 type Reason struct {
-	// Code is short and stable, Reason is for people.
+	// Code is a short, stable identifier. Reason is the human-readable explanation.
 	Code      string `json:"code"`
 	Reason    string `json:"reason"`
 	Cluster   string `json:"cluster,omitempty"`
-	Collector string `json:"collector,omitempty"` // who said so
-	// Delivered have it, Pending are those a retry is for. Version 1 kept both; a file
-	// in the queue of a collector is for that one.
+	Collector string `json:"collector,omitempty"` // the collector that reported the failure
+	// Delivered lists the collectors that have the file, and Pending those that a retry is for.
+	// Version 1 stored both. A file in a collector's queue is for that collector only.
 	Delivered []string  `json:"delivered,omitempty"`
 	Pending   []string  `json:"owed,omitempty"`
 	Attempts  int       `json:"attempts"`
@@ -36,28 +36,28 @@ type Reason struct {
 	InDoubt bool `json:"in_doubt,omitempty"`
 }
 
-// Dead is a file that was set aside.
+// Dead is a dead letter.
 type Dead struct {
 	ID    spool.ID
 	Name  string
-	Queue string // "" for one that version 1 set aside
+	Queue string // "" for a dead letter of version 1
 	Size  int64
 	MTime time.Time
-	// Reason has nothing but the words when its file can't be read.
+	// Reason contains only an error text if the reason file cannot be read.
 	Reason Reason
 
 	item Item
 }
 
-// SetAside makes dead letters of files that the caller holds, with a reason for each: they are
-// not sent any more until somebody retries them. Nothing is deleted.
+// SetAside turns items that the caller owns into dead letters, with one reason each. They are not
+// sent again until they are retried. No file is deleted. The steps are:
 //
-//	B1 write the reasons, durable     a crash: reasons without files, removed later
-//	B2 rename the files into dead/    a crash: in the queue or dead, never neither
+//	B1 durably write the reasons     a crash leaves orphaned reasons, removed later
+//	B2 rename the files into dead/   a crash leaves each file queued or dead
 //	B3 sync dead/<queue>, then the queue
 //
-// A reason without a time gets that of the call. The caller still holds the files that it returns. If B3 fails the files are dead all the
-// same, and the outbox goes on trying.
+// A reason without a time gets the current time. The caller still owns the returned items. If B3
+// fails, the files are dead letters nevertheless, and the outbox retries the sync.
 func (q *Queue) SetAside(ctx context.Context, items []Item, whys []Reason) ([]Item, error) {
 	if err := q.o.enter(); err != nil {
 		return items, err
@@ -107,7 +107,7 @@ func reasonName(id spool.ID, name string) string {
 
 const reasonMark = "-why."
 
-// writeReasons writes the reasons side by side, since each is to be on the disk.
+// writeReasons writes the reasons concurrently, because each needs a sync.
 func writeReasons(d disk.Dir, items []Item, whys []Reason) error {
 	errs := make([]error, len(items))
 	slots := make(chan struct{}, 32)
@@ -128,8 +128,8 @@ func writeReasons(d disk.Dir, items []Item, whys []Reason) error {
 	return errors.Join(errs...)
 }
 
-// writeWhole writes a small file and makes its bytes durable; its name is durable with
-// the next sync of the directory.
+// writeWhole writes a small file and syncs its content. The name is durable after the next sync of
+// the directory.
 func writeWhole(d disk.Dir, name string, text []byte) error {
 	if err := disk.RemoveIfThere(d, name); err != nil {
 		return err
@@ -145,8 +145,9 @@ func writeWhole(d disk.Dir, name string, text []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// deadQueue gives the directory of a queue's dead letters the methods of a queue: they are
-// files and markers in just the same way. fs.ErrNotExist when there is none.
+// deadQueue returns the dead letter directory of a queue as a Queue, because it holds files and
+// markers in the same format. Without create, it returns fs.ErrNotExist if the directory is
+// missing.
 func (o *Outbox) deadQueue(queue string, create bool) (*Queue, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -167,8 +168,8 @@ func (o *Outbox) deadQueue(queue string, create bool) (*Queue, error) {
 	return q, nil
 }
 
-// dropReasons removes the reasons of files that are dead letters no more, durably: without
-// its reason nobody could tell why a file is there. One that stays is removed by the next open.
+// dropReasons removes the reasons of former dead letters. Their move or removal must be durable
+// first, so that no dead letter loses its reason. The next Open removes any reason that remains.
 func (q *Queue) dropReasons(items []Item) {
 	for _, it := range items {
 		if err := disk.RemoveIfThere(q.dir, reasonName(it.ID, it.Name)); err != nil {
@@ -198,7 +199,8 @@ type DeadSelector func(DeadEntry) bool
 
 func allDead(DeadEntry) bool { return true }
 
-// EachDead calls visit for every dead letter, in no order. An error of visit ends the walk.
+// EachDead calls visit for every dead letter, in unspecified order. It stops if visit returns an
+// error.
 func (o *Outbox) EachDead(ctx context.Context, visit func(Dead) error) error {
 	return o.EachSelectedDead(ctx, allDead, visit)
 }
@@ -228,7 +230,7 @@ func (o *Outbox) eachDeadOf(ctx context.Context, selects DeadSelector, visit fun
 	return nil
 }
 
-// deadQueues names the queues that have dead letters; "" stands for those of version 1.
+// deadQueues returns the names of the queues that have dead letters. "" stands for version 1.
 func (o *Outbox) deadQueues() []string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -250,7 +252,7 @@ func (o *Outbox) eachDeadIn(ctx context.Context, queue string, selects DeadSelec
 	if err != nil {
 		return err
 	}
-	var unseen []error // they stop no other
+	var unseen []error // errors that do not stop the listing
 	err = disk.Each(dq.dir, func(e disk.Entry) error {
 		epoch, seq, name, ok := spool.CutFileName(e.Name)
 		if !ok || !isMarker(e) && !e.Type.IsRegular() || !selects(DeadEntry{spool.ID{Spool: o.id, Epoch: epoch, Seq: seq}, name, queue}) {
@@ -258,7 +260,7 @@ func (o *Outbox) eachDeadIn(ctx context.Context, queue string, selects DeadSelec
 		}
 		it, there, err := dq.look(waiting{key: keyOf(epoch, seq), name: e.Name, shared: isMarker(e)})
 		if !there {
-			if unseen = append(unseen, err); err == nil { // all was over with it but its marker
+			if unseen = append(unseen, err); err == nil { // only a stale marker was left
 				dq.dropReasons([]Item{it})
 				o.countDead(queue, -1)
 			}
@@ -280,8 +282,8 @@ func (o *Outbox) eachDeadIn(ctx context.Context, queue string, selects DeadSelec
 // deadBatch is how many dead letters are retried or removed together.
 const deadBatch = 512
 
-// Retry puts the dead letters that match back into their queues, under new ids, and
-// returns how many. For those of version 1 admit says where they go.
+// Retry returns the matching dead letters to their queues under new ids, and returns their number.
+// admit chooses the recipients for dead letters of version 1.
 func (o *Outbox) Retry(ctx context.Context, match func(Dead) bool, admit func(intake.File) intake.File) (int, error) {
 	return o.RetrySelected(ctx, allDead, match, admit)
 }
@@ -302,18 +304,18 @@ func (o *Outbox) RetrySelected(ctx context.Context, selects DeadSelector, match 
 		}
 		items := itemsOf(ds)
 		for i := range items {
-			items[i].Note = ds[i].Reason // tells the next holder whether the file is in doubt
+			items[i].Note = ds[i].Reason // tells the next owner whether the file is in doubt
 		}
 		moved, _, err := dq.Move(ctx, items, to)
 		for i := range moved {
-			moved[i].Since = time.Now() // it was given up for its age, maybe
+			moved[i].Since = time.Now() // the file may have been dead-lettered for its age
 		}
 		to.Return(moved...)
 		return len(moved), err
 	})
 }
 
-// RemoveDead deletes the dead letters that match for good, and returns how many.
+// RemoveDead permanently deletes the matching dead letters and returns their number.
 func (o *Outbox) RemoveDead(ctx context.Context, match func(Dead) bool) (int, error) {
 	return o.RemoveSelectedDead(ctx, allDead, match)
 }
@@ -348,12 +350,12 @@ func (o *Outbox) eachDeadBatch(ctx context.Context, selects DeadSelector, match 
 		return 0, err
 	}
 	defer o.leave()
-	o.retries.Lock() // one change of dead letters at a time
+	o.retries.Lock()
 	defer o.retries.Unlock()
 	total := 0
 	var errs []error
 	for _, queue := range o.deadQueues() {
-		var ds []Dead // all of them: a directory that is changed while it is read may show an entry twice
+		var ds []Dead // collected first: a directory that changes during a scan may return an entry twice
 		err := o.eachDeadIn(ctx, queue, selects, func(d Dead) error {
 			if match(d) {
 				ds = append(ds, d)

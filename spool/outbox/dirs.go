@@ -10,17 +10,17 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// dirs are the open directories of an outbox; see the package comment.
+// dirs holds the open directories of an outbox; see the package comment.
 type dirs struct {
 	lock                         *os.File
 	root                         *disk.Tree // the outbox itself
 	relay, queuesDir, dead, done disk.Dir
-	shared                       syncedDir // the bytes of files with several queues
+	shared                       syncedDir // the bodies of shared files
 	wasLink                      bool      // the path of root was a symbolic link when it was opened
 }
 
-// syncedDir is a directory whose syncs are shared: who asks while one runs waits for
-// the next one together with the others.
+// syncedDir is a directory that coalesces syncs. All callers that arrive during a sync share the
+// next one.
 type syncedDir struct {
 	disk.Dir
 	group *syncGroup
@@ -28,14 +28,14 @@ type syncedDir struct {
 
 func newSyncedDir(d disk.Dir) syncedDir { return syncedDir{d, &syncGroup{}} }
 
-// Unwrap gives the directory below.
+// Unwrap returns the underlying directory.
 func (d syncedDir) Unwrap() disk.Dir { return d.Dir }
 
 type syncGroup struct {
 	turn sync.Mutex // held while a sync runs
 
 	mu   sync.Mutex
-	next *sharedSync // guarded by mu: the one that has not begun
+	next *sharedSync // guarded by mu: the sync that has not started yet
 }
 
 type sharedSync struct {
@@ -43,7 +43,7 @@ type sharedSync struct {
 	err  error // valid once done is closed
 }
 
-// Sync makes durable what was changed in the directory before the call.
+// Sync makes durable all changes to the directory that preceded the call.
 func (d syncedDir) Sync() error {
 	g := d.group
 	g.mu.Lock()
@@ -59,15 +59,15 @@ func (d syncedDir) Sync() error {
 	g.turn.Lock()
 	defer g.turn.Unlock()
 	g.mu.Lock()
-	g.next = nil // who comes now may have changed something that this sync misses
+	g.next = nil // this sync may miss the changes of later callers
 	g.mu.Unlock()
 	s.err = d.Dir.Sync()
 	close(s.done)
 	return s.err
 }
 
-// syncQueues makes the directories of queues durable, side by side: the file
-// system's journal merges what comes together.
+// syncQueues syncs the queue directories concurrently, so that the file system's journal can merge
+// the syncs.
 func syncQueues(qs []*Queue) error {
 	if len(qs) == 1 {
 		return qs[0].dir.Sync()
@@ -81,9 +81,8 @@ func syncQueues(qs []*Queue) error {
 	return errors.Join(errs...)
 }
 
-// reserveName is a directory of empty directories. On a full disk each makes room for the
-// queue or the marker that a claim needs: without claims nothing leaves, and nobody else
-// makes room.
+// reserveName is a directory of empty directories. On a full disk, removing one frees space for the
+// queue or marker that a claim needs. Without claims, no file could leave and free more space.
 const (
 	reserveName = "reserve"
 	reserved    = 8
@@ -91,12 +90,12 @@ const (
 
 type reserve struct {
 	relay disk.Dir
-	had   bool        // there was room for it at the start
-	used  atomic.Bool // some of it went for files, or never had room
+	had   bool        // the reserve existed when the outbox was opened
+	used  atomic.Bool // part of the reserve was used or could not be created
 }
 
-// fill makes what is missing of the reserve, as far as there is room, and reports whether
-// there is any.
+// fill replenishes the reserve as far as free space allows, and reports whether the reserve
+// directory exists.
 func (r *reserve) fill() bool {
 	r.used.Store(false)
 	d, err := r.relay.Sub(reserveName, true)
@@ -116,7 +115,7 @@ func (r *reserve) fill() bool {
 	return is
 }
 
-// with does something that needs a little room, on a full disk with that of the reserve.
+// with calls do. If the disk is full, it frees parts of the reserve and retries.
 func (r *reserve) with(do func() error) error {
 	err := do()
 	if !disk.IsFull(err) {

@@ -1,47 +1,45 @@
-// Package outbox is the sender's side of the spool: an ordinary directory, where a
-// service puts files, and below it a queue for each collector that some wait for.
+// Package outbox implements the sender's side of the spool. An outbox is an ordinary directory in
+// which a service puts files. Below it is one queue for each collector that has pending files.
 //
-// A queue is a directory, so ls shows what waits for whom. [Outbox.Pick] finds finished
-// files and puts them into the queues of their recipients; [Queue.Take] hands a file out in
-// its turn, [Queue.Finish] removes it. Everything else that can happen to a file
-// – another collector takes over, it changed, it is given up, it is tried again – is a
-// rename. No database could disagree with the directories, and no table of collectors
-// can void what lies in them.
+// A queue is a directory, so ls shows which files wait for which collector. [Outbox.Pick] claims
+// complete files by moving them into the queues of their recipients. [Queue.Take] dequeues files in
+// order, and [Queue.Finish] removes them after delivery. Every other transition is a rename:
+// fail-over, a new id for a modified file, dead-lettering and retry. There is no database that
+// could disagree with the directories, and a change to the table cannot discard a queue.
 //
 //	<outbox>/
-//	  <name>                              ready or not yet; the producer's
+//	  <name>                              a file of the producer, not yet claimed
 //	  <directory>/<name>                  likewise, with Subdirectories; .<directory>%<name> in a queue
 //	  .relay/
 //	    queues/
-//	      <cluster>@<collector>/<id>.<name>    the file, for that collector alone
-//	      <cluster>@<collector>/<id>.<name> -> ../../shared/<id>    a marker: others get it, too
-//	      <cluster>@/<id>.<name>               for whichever member of the cluster takes it
+//	      <cluster>@<collector>/<id>.<name>    a file with one recipient
+//	      <cluster>@<collector>/<id>.<name> -> ../../shared/<id>    a marker for a shared file
+//	      <cluster>@/<id>.<name>               a file for any collector of the cluster
 //	      <cluster>@<collector>/long~<hash>~…  an entry above 255 bytes; see [disk.WithLongNames]
-//	    shared/<id>                       the bytes of a file that has markers
+//	    shared/<id>                       the body (content) of a shared file
 //	    shared/<id>.to                    the queues that a file is being copied to; see copies.go
 //	    digests/<id>, <id>-<queue hash>   the digest of a waiting file; see digest.go
 //	    links/                            reveals a copy that lost its hard links; see relink.go
-//	    dead/<queue>/<id>.<name>          set aside: a file or a marker
+//	    dead/<queue>/<id>.<name>          a dead letter: a file or a marker
 //	    dead/<queue>/<id>-why.<name>      the reason, as JSON
 //	    done/<id>.<name>                  the .done file of a file that is being claimed
-//	    claimed                           keeps earlier builds away; see package version1
-//	    reserve/                          room for the first claims on a full disk
-//	    old/                              claims of an earlier build, until they are in queues
-//	    lock, spool-id, epochs            who has the outbox open, its uuid, the epochs of its runs
+//	    claimed                           locks out older builds; see package version1
+//	    reserve/                          space for the first claims on a full disk
+//	    old/                              claims of version 1 that are not yet in queues
+//	    lock, spool-id, epochs            the process lock, the outbox's UUID, the epochs of its runs
 //
-// An id is <epoch, 16 hex digits>.<seq, hex>: the epoch is drawn by each open, the seq
-// is the time of the claim; see ids.go. With the uuid of the outbox in front it is the
-// [spool.ID] that collectors see.
+// An id is <epoch, 16 hex digits>.<seq, hex>. Each Open starts a run with a random epoch, and the
+// seq encodes the time of the claim; see ids.go. Prefixed with the UUID of the outbox, the id is
+// the [spool.ID] that collectors see.
 //
-// A marker is one symbolic link with a hard link in each of the file's queues. Its link
-// count says how many queues still have the file; the last one to let go removes the
-// bytes, and then its marker. So a marker without bytes means nothing, wherever a crash
-// left it: the claim never happened, or all is over. Whoever meets one removes it.
+// The markers of a shared file are hard links to one symbolic link, so their link count is the
+// number of queues that still have the file. The last queue removes the body and then its marker.
+// A marker without a body is therefore stale after any crash: either the claim never completed,
+// or the file is settled. Stale markers are removed when they are found.
 //
 // A file that has to wait is sealed: [Outbox.SealLoop] syncs it and records its SHA-256.
 // [File.Verify] then detects corruption before the file is sent.
 //
-// The package knows no network and no cluster but by name. It remembers nothing that a
-// restart would have to know: the files in memory are the first of each queue, the rest
-// is on disk only.
+// The package does not use the network and knows clusters only by name. All state that a restart
+// needs is on disk. Memory holds only the first files of each queue.
 package outbox

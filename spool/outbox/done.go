@@ -10,24 +10,24 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// In DoneFile a file <name>.done says that <name> is finished. One that outlives its
-// file would make the next file of that name look finished while it is being written;
-// one that is lost would leave its file waiting for ever. Neither the producer's clock
-// nor ours can tell which file it belongs to, so it is moved instead, and becomes a
-// record in .relay/done/, under the file's id and name:
+// In DoneFile mode, <name>.done declares that <name> is complete. A .done file that outlives its
+// file would make the next file of that name look complete while it is being written. A lost .done
+// file would leave its file waiting forever. Timestamps cannot show which file a .done file belongs
+// to, so the claim moves it to .relay/done/ as a record named after the file's id and name:
 //
-//	D1 rename <name>.done to the record    D2 sync done/ and the outbox
-//	   the file is claimed: see claim.go
-//	D3 remove the record                   D4 sync done/
+//	D1 rename <name>.done to the record
+//	D2 sync done/ and the outbox
+//	   claim the file; see claim.go
+//	D3 remove the record
+//	D4 sync done/
 //
-// At open, a record whose file is in a queue is removed (D3); one whose file is not
-// goes back to <name>.done. The file can't have come and gone: nobody is told of it
-// before D4.
+// Open removes a record whose file is in a queue (D3), and renames any other record back to
+// <name>.done. The file cannot have been delivered already, because it is not dequeued before D4.
 
 // recordName is the name of the record of a file that is being claimed.
 func (f *claim) recordName() string { return f.id.FileName(f.Name) }
 
-// takeDoneFiles is D1 and D2. Files whose .done file can't be had are left out.
+// takeDoneFiles performs D1 and D2. It drops files from the batch whose .done file cannot be moved.
 func (o *Outbox) takeDoneFiles(c *claims) error {
 	if o.cfg.Ready != intake.DoneFile {
 		return nil
@@ -46,12 +46,12 @@ func (o *Outbox) takeDoneFiles(c *claims) error {
 		for _, f := range taken {
 			o.returnDoneFile(f)
 		}
-		o.Rescan() // they are not observed any more
+		o.Rescan() // the files are no longer observed
 	}
 	return err
 }
 
-// dropRecords is D3 and D4.
+// dropRecords performs D3 and D4.
 func (o *Outbox) dropRecords(claimed []*claim) error {
 	if o.cfg.Ready != intake.DoneFile || len(claimed) == 0 {
 		return nil
@@ -75,8 +75,9 @@ func (o *Outbox) returnDoneFile(f *claim) {
 	}
 }
 
-// undoRecord makes a record a .done file again. One that the producer made meanwhile
-// says the same, and where something else has the name of its directory its file is gone.
+// undoRecord renames a record back to its .done file. If the name is blocked, it removes the
+// record: either the producer has created an equivalent .done file, or the file's directory is
+// gone.
 func (o *Outbox) undoRecord(name, record string) error {
 	err := o.root.Put(o.done, record, name+intake.DoneSuffix, false)
 	if lacksRenameNew(err) {
@@ -91,7 +92,7 @@ func (o *Outbox) undoRecord(name, record string) error {
 	return err
 }
 
-// restoreRecords ends what a crash or a failure cut short between D1 and D4.
+// restoreRecords recovers from a crash or failure between D1 and D4.
 func (o *Outbox) restoreRecords(ctx context.Context) error {
 	err := disk.Each(o.done, func(e disk.Entry) error {
 		epoch, seq, name, ok := spool.CutFileName(e.Name)
@@ -111,15 +112,15 @@ func (o *Outbox) restoreRecords(ctx context.Context) error {
 	return errors.Join(err, o.root.Sync(), o.done.Sync())
 }
 
-// isUnderWay reports whether the claim of a file was made: its bytes are in shared/
-// or in a queue.
+// isUnderWay reports whether a file was claimed, that is, whether its content is in shared/ or in a
+// queue.
 func (o *Outbox) isUnderWay(id spool.ID, name string) (bool, error) {
 	isFile := func(d disk.Dir, name string) (bool, error) {
 		st, err := d.Stat(name)
 		if errors.Is(err, fs.ErrNotExist) {
 			return false, nil
 		}
-		return err == nil && st.Mode.IsRegular(), err // a marker alone is no claim
+		return err == nil && st.Mode.IsRegular(), err // a marker alone is not a claim
 	}
 	if is, err := isFile(o.shared, bodyName(id)); is || err != nil {
 		return is, err
@@ -136,8 +137,8 @@ func (o *Outbox) isUnderWay(id spool.ID, name string) (bool, error) {
 	return false, nil
 }
 
-// finishRecords ends what an earlier Pick could not. With picking held no record belongs to
-// a claim that is still being made or undone.
+// finishRecords recovers the records that an earlier Pick left. The caller holds picking, so no
+// record belongs to a claim in progress.
 func (o *Outbox) finishRecords(ctx context.Context) error {
 	if !o.recordsLeft {
 		return nil
@@ -146,6 +147,6 @@ func (o *Outbox) finishRecords(ctx context.Context) error {
 		return err
 	}
 	o.recordsLeft = false
-	o.Rescan() // they make their files ready
+	o.Rescan() // the restored .done files make their files ready
 	return nil
 }

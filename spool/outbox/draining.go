@@ -18,8 +18,8 @@ const (
 
 // drainMeter measures the rate at which files leave a queue.
 type drainMeter struct {
-	start time.Time // of the current interval
-	files int       // that left in the current interval
+	start time.Time // when the current interval began
+	files int       // files that left in the current interval
 	rate  float64   // files per second in the previous interval
 }
 

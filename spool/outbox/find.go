@@ -10,15 +10,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Wanted is a file that somebody looks for: by its name, or by its id, whose text is then the name.
+// Wanted is a query for a file by name or by id. For an id, Name holds the text of the id.
 type Wanted struct {
 	Name string
-	end  string // of the names of its files in the queues; "" when it is known by its id
-	head string // their beginning; "" when it is known by its name
+	end  string // suffix of the matching queue entries; "" in a query by id
+	head string // prefix of the matching queue entries; "" in a query by name
 	id   spool.ID
 }
 
-// Want returns what a text stands for. A file may be called like an id; then the id is meant.
+// Want parses a query. Text that is a valid id is treated as an id, even if a file has that name.
 func Want(text string) Wanted {
 	if id, err := spool.ParseID(text); err == nil {
 		return Wanted{Name: text, head: id.FileName(""), id: id}
@@ -26,26 +26,26 @@ func Want(text string) Wanted {
 	return Wanted{Name: text, end: "." + spool.FlatName(text)}
 }
 
-// Is reports whether a file is the one that is looked for.
+// Is reports whether a file matches the query.
 func (w Wanted) Is(id spool.ID, name string) bool {
 	return w.head != "" && id == w.id || w.end != "" && name == w.Name
 }
 
-// may is Is for who knows but the name on disk, and costs next to nothing.
+// may is a cheap pre-filter on the name of a directory entry.
 func (w Wanted) may(name string) bool {
 	return strings.HasPrefix(name, w.head) && strings.HasSuffix(name, w.end)
 }
 
-// Place is where a file waits.
+// Place is the location of a queued file.
 type Place struct {
 	Queue string
 	ID    spool.ID
 	Name  string
-	Since time.Time // when the outbox took it
+	Since time.Time // when the file was claimed
 }
 
-// Find calls visit for each queue that a file is in. It reads the names of all that waits, and keeps
-// nobody from taking files meanwhile; one that is moved meanwhile may be missed. An error of visit ends it.
+// Find calls visit for each queue entry that matches want, and stops if visit returns an error. It
+// scans all queues without blocking Take, so it may miss a file that is moved during the call.
 func (o *Outbox) Find(ctx context.Context, want Wanted, visit func(Place) error) error {
 	if err := o.enter(); err != nil {
 		return err
@@ -73,12 +73,12 @@ func (o *Outbox) Find(ctx context.Context, want Wanted, visit func(Place) error)
 	return nil
 }
 
-// FindDead is EachDead for the dead letters that are one file.
+// FindDead calls visit for each dead letter that matches want.
 func (o *Outbox) FindDead(ctx context.Context, want Wanted, visit func(Dead) error) error {
 	return o.eachDeadOf(ctx, func(e DeadEntry) bool { return want.Is(e.ID, e.Name) }, visit)
 }
 
-// Why tells why a file lies in the outbox and was not taken, as intake.Finder.Why does.
+// Why returns the reason why a file in the outbox has not been claimed. See [intake.Finder.Why].
 func (o *Outbox) Why(name string) (reason string, rejected bool, since time.Time) {
 	return o.finder.Why(name)
 }

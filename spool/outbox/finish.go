@@ -11,27 +11,24 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Finish takes files that the queue's collector has out of the queue. The bytes
-// go, or are moved to the archive, with the last queue that has them. All of it is
-// made durable together; only after that do the Marks move on.
+// Finish removes delivered files from the queue. The last queue that has a file also removes or
+// archives its content. The batch is synced together, and Marks advances only after that sync.
 //
-// The first result has one error for each item: nil; ErrChanged when the
-// file is not what the item says, so that what was delivered is not what lies
-// there; ErrBusy when a process still has it open for writing; or the disk's.
-// Those items stay. The second is that of the syncs: nothing may be believed over
-// then, and the same call with the same items goes on where it stopped.
+// The first result has one entry per item. It is nil on success, ErrChanged if the file no longer
+// matches what was delivered, ErrBusy if a process has the file open for writing, or a disk error.
+// Items with an error stay in the queue. The second result is an error of the whole batch, such as
+// a failed sync. No item is settled then, and the same call with the same items resumes the work.
 //
-// What a crash leaves: before the removal the file, which is sent again and answered
-// with the same receipt; after it but before the sync, the file or nothing. A
-// receiver is never told that an id is over before the sync. Of a file with several
-// queues the body goes first, durably, and then the last marker: so no body is left
-// that nobody has a marker for.
+// After a crash before the removal, the file is sent again and gets the same receipt. A crash
+// between the removal and the sync may or may not leave the file. No collector is told that an id
+// is settled before the sync. The body of a shared file is durably removed before its last marker,
+// so a crash never leaves a body without a marker.
 func (q *Queue) Finish(ctx context.Context, items []Item) ([]error, error) {
 	return q.remove(ctx, items, true)
 }
 
-// Drop takes files out of the queue that nobody is to have any more, whatever they
-// are now, and archives nothing. Its results are those of Finish.
+// Drop removes files from the queue without checking for changes and without archiving them. Its
+// results are the same as those of Finish.
 func (q *Queue) Drop(ctx context.Context, items []Item) ([]error, error) {
 	return q.remove(ctx, items, false)
 }
@@ -44,7 +41,7 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 	}
 	defer o.leave()
 	disk.Crash(disk.PointBeforeRemove)
-	last := make([]bool, len(items)) // the bytes go with this queue
+	last := make([]bool, len(items)) // this queue removes the content
 	for i, it := range items {
 		if errs[i] = ctx.Err(); errs[i] == nil && delivered {
 			errs[i] = q.checkSent(it)
@@ -74,9 +71,8 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 	return errs, nil
 }
 
-// checkSent makes sure that the file is the one that was sent. One that is not
-// there was removed by an earlier call. Of a file that was alone once it had its
-// claim's name, a look at it is enough.
+// checkSent verifies that the file is still the one that was sent. A missing file was removed by an
+// earlier call. If Item.alone is set, a stat is sufficient.
 func (q *Queue) checkSent(it Item) error {
 	if it.alone {
 		d, name := q.place(it)
@@ -105,23 +101,23 @@ func (q *Queue) checkSent(it Item) error {
 		return fmt.Errorf("%s: %w", it.Name, ErrBusy)
 	}
 	if errors.Is(err, disk.ErrNoLease) {
-		return nil // the file's times are all there is to go by
+		return nil // without leases, the metadata is the only evidence
 	}
 	return err
 }
 
-// leave removes a marker that is not the last one of its file, and reports whether
-// the file's bytes are to go with this queue.
+// leave removes the item's marker unless it is the last one. It reports whether this queue must
+// remove the file's content.
 func (q *Queue) leave(it Item) (last bool, err error) {
 	if !it.Shared() {
 		return true, nil
 	}
-	// Two queues that both saw the other's marker would leave the body for ever.
+	// Without the lock, two queues could each see the other's marker and leak the body.
 	q.o.removing.Lock()
 	defer q.o.removing.Unlock()
 	st, err := q.dir.Stat(it.fileName())
 	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil // by an earlier call
+		return false, nil // removed by an earlier call
 	}
 	if err != nil || st.Links <= 1 {
 		return err == nil, err
@@ -129,7 +125,7 @@ func (q *Queue) leave(it Item) (last bool, err error) {
 	return false, q.dir.Remove(it.fileName())
 }
 
-// removeLast removes or archives the bytes of items that no other queue has.
+// removeLast removes or archives the content of the items that no other queue has.
 func (o *Outbox) removeLast(q *Queue, items []Item, last []bool, errs []error, delivered bool) error {
 	to := o.archive
 	if !delivered {
@@ -149,7 +145,7 @@ func (o *Outbox) removeLast(q *Queue, items []Item, last []bool, errs []error, d
 			errs[i] = o.removeBytes(q, items[i], to)
 		}
 	}
-	if to != nil && !to.elsewhere { // of two files with one name the first keeps it
+	if to != nil && !to.elsewhere { // sequential, so that the first file with a name keeps it
 		for i := range items {
 			remove(i)
 		}
@@ -186,8 +182,8 @@ func (o *Outbox) removeLast(q *Queue, items []Item, last []bool, errs []error, d
 	return nil
 }
 
-// removeBytes takes a file off the disk: away, or into an archive on the same file
-// system. Where the archive is elsewhere, the copy is there already.
+// removeBytes removes a file's content or renames it into the archive. If the archive needs copies,
+// the copy already exists.
 func (o *Outbox) removeBytes(q *Queue, it Item, to *archive) error {
 	d, name := q.place(it)
 	var err error
@@ -198,7 +194,7 @@ func (o *Outbox) removeBytes(q *Queue, it Item, to *archive) error {
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		if _, there := d.Stat(name); there == nil {
-			return fmt.Errorf("archive: %w", err) // it was removed a moment ago
+			return fmt.Errorf("archive: %w", err) // the archive was just removed
 		}
 		return nil
 	}
@@ -208,13 +204,14 @@ func (o *Outbox) removeBytes(q *Queue, it Item, to *archive) error {
 	return err
 }
 
-// removers is how many files a call removes at a time while no other does. A removal waits for the
-// disk where that is told at once which blocks are free (the mount option discard, without a
-// journal), and for the server of a network file system.
+// removers is the number of files that a single call removes concurrently. A removal blocks on a
+// network file system, and where freed blocks are discarded synchronously (the mount option discard
+// without a journal).
 const removers = 16
 
-// sideBySide calls do for each number below n, for several at a time. Each holds a thread while the disk
-// stands still, and there may be a call for every request to every collector: so all share the helpers.
+// sideBySide concurrently calls do for each i in [0, n). All calls share one limit on extra
+// goroutines, because each occupies a thread while the disk stalls, and every request to every
+// collector can cause a call.
 func (o *Outbox) sideBySide(n int, do func(i int)) {
 	var next atomic.Int64
 	work := func() {

@@ -18,19 +18,19 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// An id has the epoch of the run that drew it, and a seq that is the time of the
-// claim in microseconds, doubled. So ids of one run rise, ids of several runs are
-// in order of time, and each tells its age. The lowest bit says that the file is
-// for its collector alone (fixed); it is no part of the order.
+// An id consists of the epoch of the run that allocated it and a seq, which is the time of the
+// claim in microseconds, doubled. Ids therefore increase within a run, are ordered by time across
+// runs, and give the age of a file. The lowest bit is fixedBit and does not affect the order.
 //
-// Version 1 counted seqs from 1. Ours begin at firstSeq even where the clock says
-// 1970, so the two can be told apart.
+// Version 1 counted seqs from 1. Current seqs start at firstSeq even if the clock shows 1970, so
+// the two kinds can be distinguished.
 const firstSeq = 1 << 41
 
-// fixedBit of a seq: the copies of an all cluster, which nobody else may take.
+// fixedBit is set in the seq of a file that no other collector may take over, as in a cluster of
+// mode all.
 const fixedBit = 1
 
-// key finds a file of an outbox: its id without the lowest bit.
+// key identifies a file within an outbox. It is the id without fixedBit.
 type key struct{ epoch, seq uint64 }
 
 func keyOf(epoch, seq uint64) key {
@@ -40,27 +40,27 @@ func keyOf(epoch, seq uint64) key {
 	return key{epoch, seq}
 }
 
-// ids draws the ids of one run, and knows which are on their way: drawn, but not
-// yet in all queues that they are for. Safe for concurrent use.
+// ids allocates the ids of one run. It tracks the pending ids, which are allocated but not yet in
+// all their queues. It is safe for concurrent use.
 type ids struct {
 	spool   spool.SpoolID
 	epoch   uint64
 	earlier []uint64 // epochs of earlier runs, oldest first
 	opened  time.Time
 	maxAge  time.Duration
-	now     func() time.Time // the clock of the system, which may jump
-	relay   disk.Dir         // where epochs are noted
+	now     func() time.Time // the wall clock, which may jump
+	relay   disk.Dir         // holds the epochs file
 
 	noting sync.Mutex
-	noted  bool // guarded by noting: the epoch is
+	noted  bool // guarded by noting: the epoch has been recorded
 
 	mu    sync.Mutex
-	last  uint64 // drawn last; even
+	last  uint64 // the last allocated seq; always even
 	draws map[*draw]struct{}
 }
 
-// draw is an operation that draws ids and puts files into queues under them.
-type draw struct{ first uint64 } // no id of it is lower
+// draw is an operation that allocates ids and puts files into queues under them.
+type draw struct{ first uint64 } // lower bound of its seqs
 
 func (s *ids) init(id spool.SpoolID, relay disk.Dir, maxAge time.Duration) (err error) {
 	var raw [8]byte
@@ -72,7 +72,7 @@ func (s *ids) init(id spool.SpoolID, relay disk.Dir, maxAge time.Duration) (err 
 	return err
 }
 
-// begin says that ids are about to be drawn. Until end no mark passes them.
+// begin starts an allocation. No watermark passes its ids until end is called.
 func (s *ids) begin() *draw {
 	s.noteEpoch()
 	s.mu.Lock()
@@ -82,14 +82,14 @@ func (s *ids) begin() *draw {
 	return d
 }
 
-// end says that each id drawn since begin is in all of its queues, or will never be used.
+// end declares that each id of d is in all its queues or will never be used.
 func (s *ids) end(d *draw) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.draws, d)
 }
 
-// next draws the id of a file that this run claims. Call it between begin and end.
+// next allocates an id. It must be called between begin and end.
 func (s *ids) next(fixed bool) spool.ID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -102,7 +102,7 @@ func (s *ids) next(fixed bool) spool.ID {
 	return spool.ID{Spool: s.spool, Epoch: s.epoch, Seq: seq}
 }
 
-// settled returns the highest seq up to which no id is on its way.
+// settled returns the highest seq up to which no id is pending.
 func (s *ids) settled() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -113,8 +113,8 @@ func (s *ids) settled() uint64 {
 	return low - 1
 }
 
-// before reports whether a file waits longer than another. All of earlier runs
-// do, whatever the clock was then.
+// before reports whether a has waited longer than b. Files of earlier runs come first, regardless
+// of their timestamps.
 func (s *ids) before(a, b key) bool {
 	if aNow, bNow := a.epoch == s.epoch, b.epoch == s.epoch; aNow != bNow {
 		return bNow
@@ -125,14 +125,13 @@ func (s *ids) before(a, b key) bool {
 	return a.epoch < b.epoch
 }
 
-// believable is how much older than the age at which files are set aside a file
-// may seem; beyond it the clock was wrong when the file was claimed.
+// believable is the amount by which a file's age may plausibly exceed Config.MaxAge. A greater age
+// means that the clock was wrong when the file was claimed.
 const believable = 365 * 24 * time.Hour
 
-// claimedAt tells since when a file waits, as far as its id can be believed. A
-// file of this run can't be older than the run, by the monotonic clock; one of an
-// earlier run that seems to come from the future, or to be too old to be true,
-// counts from the start of this one.
+// claimedAt estimates from an id when its file was claimed. A file of this run cannot be older than
+// the run, measured on the monotonic clock. A file of an earlier run counts from the start of this
+// run if its time is in the future or implausibly old.
 func (s *ids) claimedAt(epoch, seq uint64) time.Time {
 	age, run := s.now().Sub(time.UnixMicro(int64(min(seq/2, math.MaxInt64)))), time.Since(s.opened)
 	most := s.maxAge + believable
@@ -148,13 +147,14 @@ func (s *ids) claimedAt(epoch, seq uint64) time.Time {
 	return time.Now().Add(-age)
 }
 
-// Marks tells, for each epoch that may still matter to the queue's collector, up to
-// which id everything is over for it: the receipts are in and the removals durable,
-// or others have the file now. Whatever enters the queue later has a higher id. The mark
-// of this run comes last; those of earlier ones are left out unless they are asked for.
-// Closed reports that the marks close every earlier run for good.
+// Marks returns a watermark for each epoch that may still matter to the queue's collector. All
+// files up to a watermark are settled for that collector: they were delivered and durably removed,
+// or moved elsewhere. Files that enter the queue later have higher ids.
+//
+// The watermark of this run comes last. Those of earlier runs are included only if earlier is set.
+// closed reports that the watermarks permanently close all earlier runs.
 func (q *Queue) Marks(earlier bool) (marks []spool.Mark, closed bool) {
-	settled := q.o.ids.settled() // before the look at the queue: what comes later is higher
+	settled := q.o.ids.settled() // read before the queue, so that later files have higher ids
 	oldest, newest := q.lowest()
 	if earlier {
 		marks, closed = q.o.earlierMarks(oldest)
@@ -168,8 +168,8 @@ func (q *Queue) Marks(earlier bool) (marks []spool.Mark, closed bool) {
 	return marks, closed
 }
 
-// earlierMarks tells what is over of earlier runs for a queue that has nothing of them
-// below oldest, or nothing at all when that is 0: then all of them are closed.
+// earlierMarks returns the watermarks of earlier runs for a queue whose lowest seq from those runs
+// is oldest. If oldest is 0, the queue has no such files, and all earlier runs are closed.
 func (o *Outbox) earlierMarks(oldest uint64) (marks []spool.Mark, closed bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -187,9 +187,8 @@ func (o *Outbox) earlierMarks(oldest uint64) (marks []spool.Mark, closed bool) {
 	return marks, oldest == 0
 }
 
-// lowest returns the lowest seqs of earlier runs and of this one that the queue
-// holds, 0 where it holds none. While the directory was not read to its end, no
-// more than 1 is known of earlier runs.
+// lowest returns the queue's lowest seq from earlier runs and from this run, or 0 where there is
+// none. Until the directory has been scanned completely, old is 1.
 func (q *Queue) lowest() (old, now uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -204,7 +203,7 @@ func (q *Queue) lowest() (old, now uint64) {
 	for k := range q.coming {
 		count(k)
 	}
-	if len(q.next) > 0 { // sorted: those of earlier runs first
+	if len(q.next) > 0 { // sorted, with earlier runs first
 		count(q.next[0].key)
 		i, _ := slices.BinarySearchFunc(q.next, q.o.ids.epoch, func(w waiting, epoch uint64) int {
 			if w.epoch == epoch {
@@ -219,14 +218,13 @@ func (q *Queue) lowest() (old, now uint64) {
 	return held.old, held.now
 }
 
-// epochsName is the file in .relay that remembers the epochs of earlier runs,
-// so that receivers can be told when they are over for good. One line each,
-// oldest first, at most keptEpochs:
+// epochsName is the file in .relay that lists the epochs of earlier runs, so that collectors can be
+// told when those runs are closed. It has up to keptEpochs lines, oldest first:
 //
 //	1 <epoch, 16 hex digits> <CRC-32C of the two fields before it, 8 hex digits>
 //
-// The file is replaced as a whole. Lines that do not
-// read are ignored: what is lost with one is only that receivers remember longer.
+// The file is replaced atomically. Invalid lines are ignored. A lost line only makes collectors
+// keep their ledger entries longer.
 const (
 	epochsName = "epochs"
 	keptEpochs = 64
@@ -234,9 +232,9 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// noteEpoch notes the epoch of this run before its first id is drawn: a run without
-// any leaves nothing to close. While that fails files flow all the same: collectors would
-// only remember them for longer than they need to.
+// noteEpoch records the epoch of this run before its first id is allocated. A run without ids needs
+// no record. A failure does not stop deliveries; collectors only keep their ledger entries longer
+// than necessary.
 func (s *ids) noteEpoch() {
 	s.noting.Lock()
 	defer s.noting.Unlock()

@@ -14,41 +14,39 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Item is one file of one queue, as it was at one moment. Its id stands for
-// exactly these bytes: when the file changes, Open and Finish answer
-// ErrChanged, and Move into the same queue gives what is there now a new id.
+// Item is a snapshot of one file in one queue. Its id identifies exactly one content. If the file
+// changes, Open and Finish return ErrChanged, and a Move into the same queue gives the new content
+// a new id.
 type Item struct {
 	ID    spool.ID
 	Name  string
 	Size  int64
 	MTime time.Time
-	// Since is when the file was claimed, as far as that can be known.
+	// Since is the estimated time at which the file was claimed.
 	Since time.Time
-	// Fixed says that the file is for its collector alone: others have their own
-	// copies, or none. Version 1 did not keep that with a file: see Old.
+	// Fixed reports that no other collector may take over the file. Version 1 did not store this
+	// flag; see Old.
 	Fixed bool
-	// Earlier says that an earlier run claimed the file, and may have sent it.
+	// Earlier reports that an earlier run claimed the file and may have sent it.
 	Earlier bool
-	// Note is the holder's. It goes with the file to another queue, but not to the next
-	// run, nor along when the file is left on disk for a while.
+	// Note is for use by the item's owner. It follows the file to another queue. It is lost at a
+	// restart and when the item is evicted from memory.
 	Note any
 
-	queue *Queue // that it is in
-	body  string // its name in shared/ when other queues may have it too; else ""
+	queue *Queue // the queue that contains the item
+	body  string // the name in shared/, or "" if the file is not shared
 	stat  disk.Stat
-	// alone says that after the sync of its claim the file had the one name, and
-	// nobody had it open for writing. Nobody can open it by its old name any more.
+	// alone reports that the file had one link and no writer after its claim was synced. Its old
+	// name can no longer be opened.
 	//
-	// It does not say that nobody ever will write. open(2) counts a process as a
-	// writer a moment after it found the name. One that found the old name before
-	// the rename is seen if that moment was shorter than the sync in between; one
-	// that lost the processor for longer is not. Nor is one that has the file open
-	// for reading, or as O_PATH, and opens it for writing through /proc/self/fd
-	// later: it can do that after the removal as well, so no look before would
-	// help. What such a writer wrote before Finish shows there; what it writes
-	// later goes with the file.
+	// Two kinds of writer can still appear. First, open(2) counts a process as a writer shortly
+	// after it resolves the name. A process that resolved the old name before the rename is missed
+	// if it was descheduled for longer than the sync took. Second, a process that has the file open
+	// for reading or with O_PATH can reopen it for writing through /proc/self/fd. It can also do
+	// that after the removal, so no earlier check would help. Finish detects what such writers have
+	// written so far. Later writes are lost with the file.
 	alone   bool
-	preread *preread // nil but for a small file that was alone
+	preread *preread // nil unless the file is small and alone is set
 }
 
 func (it Item) key() key { return keyOf(it.ID.Epoch, it.ID.Seq) }
@@ -59,23 +57,23 @@ func (it Item) waiting() waiting {
 	return waiting{key: it.key(), name: it.fileName(), shared: it.Shared(), item: &it, note: it.Note}
 }
 
-// Old reports whether version 1 claimed the file. Then Fixed is not known, and the
-// owner of the rules sets it by what he knows of the collector.
+// Old reports whether version 1 claimed the file. If so, Fixed is unknown, and the caller must set
+// it from its knowledge of the collector.
 func (it Item) Old() bool { return it.ID.Seq < firstSeq }
 
-// Shared reports whether others have the file as well, or had.
+// Shared reports whether other queues have or had the same file.
 func (it Item) Shared() bool { return it.body != "" }
 
-// with returns the item with what a look at its file saw.
+// with returns the item updated with the metadata in st.
 func (it Item) with(st disk.Stat) Item {
 	it.stat, it.Size, it.MTime = st, st.Size, st.MTime
-	it.alone, it.preread = false, nil // not known of this look
+	it.alone, it.preread = false, nil // not established for this metadata
 	return it
 }
 
-// isStill reports whether a look at the file saw the same bytes. The ctime is
-// left out: our own renames, a chmod and the removal of another link change it,
-// and a false alarm would send the file again under a new id.
+// isStill returns ErrChanged unless st describes the same content as the item. It ignores the
+// ctime, which also changes with the outbox's own renames, a chmod or the removal of another link.
+// A false positive would send the file again under a new id.
 func (it Item) isStill(st disk.Stat) error {
 	was := it.stat
 	if was.Ino == st.Ino && was.Dev == st.Dev && was.Size == st.Size && was.MTime.Equal(st.MTime) {
@@ -84,7 +82,7 @@ func (it Item) isStill(st disk.Stat) error {
 	return fmt.Errorf("%s: %w", it.Name, ErrChanged)
 }
 
-// place returns the directory and the name of the item's bytes.
+// place returns the directory and the name of the item's content.
 func (q *Queue) place(it Item) (disk.Dir, string) {
 	if it.body != "" {
 		return q.o.shared.Dir, it.body
@@ -92,7 +90,7 @@ func (q *Queue) place(it Item) (disk.Dir, string) {
 	return q.dir.Dir, it.fileName()
 }
 
-// open opens the item's bytes and looks at them.
+// open opens the item's content and returns its metadata.
 func (q *Queue) open(it Item) (disk.File, disk.Stat, error) {
 	d, name := q.place(it)
 	f, err := d.Open(name)
@@ -102,23 +100,23 @@ func (q *Queue) open(it Item) (disk.File, disk.Stat, error) {
 	return f, f.Opened(), nil
 }
 
-// File is the file of an item, open for reading. Read, Seek and Close take one
-// goroutine at a time, the rest any number.
+// File is the content of an item, open for reading. Read, Seek and Close must not be called
+// concurrently. The other methods are safe for concurrent use.
 type File struct {
 	*io.SectionReader
 	item Item
-	file disk.File // nil: a small one that was read ahead, and is given from text
+	file disk.File // nil if the file was read ahead into text
 	text []byte
 	// recorded is the digest that was recorded while the file waited, or nil.
 	recorded *spool.Digest
 	long     bool // the file is counted in the transfers of its queue
 }
 
-// Open opens an item's file for reading, never through a symbolic link of
-// somebody else's.
+// Open opens an item's file for reading. It follows no symbolic links other than markers. The
+// caller must close the File.
 //
-// Errors: ErrChanged when it is no longer what the item says; fs.ErrNotExist
-// when it is gone; spool.ErrNotRegular. Close the File.
+// Open returns ErrChanged if the file no longer matches the item, fs.ErrNotExist if it is gone, and
+// spool.ErrNotRegular if it is not a regular file.
 func (q *Queue) Open(it Item) (*File, error) {
 	if err := q.o.enter(); err != nil {
 		return nil, err
@@ -129,8 +127,8 @@ func (q *Queue) Open(it Item) (*File, error) {
 		return nil, fmt.Errorf("read digest record: %w", err)
 	}
 	if text, ok := it.preread.take(); ok {
-		// The bytes were read before this look, and after the one that the item has. Without it a
-		// file that somebody wrote to in between would arrive twice, the first time as half of it.
+		// The content was read between the item's stat and this one. Without this check, a file
+		// that was modified in between would arrive twice, first as a partial file.
 		d, name := q.place(it)
 		st, err := d.Stat(name)
 		if err == nil {
@@ -155,8 +153,8 @@ func (q *Queue) Open(it Item) (*File, error) {
 	return &File{SectionReader: io.NewSectionReader(f, 0, it.Size), item: it, file: f, recorded: recorded, long: long}, nil
 }
 
-// InMemory returns the bytes of a file that was read ahead. They outlast Close, and nobody may
-// change them: other queues have the same.
+// InMemory returns the content of a file that was read ahead. The slice stays valid after Close. It
+// must not be modified, because other queues share it.
 func (f *File) InMemory() (text []byte, is bool) { return f.text, f.file == nil }
 
 // Close closes the file.
@@ -171,8 +169,7 @@ func (f *File) Close() error {
 	return f.file.Close()
 }
 
-// Hops returns the nodes the file has come through, as the inbox kept them
-// beside its bytes, or "".
+// Hops returns the nodes that the file has passed through, as recorded by an inbox, or "".
 func (f *File) Hops() string {
 	if f.file == nil {
 		return spool.HopsOf(f.item.preread.tag)
@@ -180,8 +177,8 @@ func (f *File) Hops() string {
 	return spool.HopsOf(f.file.Tag())
 }
 
-// Unchanged returns ErrChanged if the file was written to since it was
-// opened or claimed. What was read of it before a nil is one version of the file.
+// Unchanged returns ErrChanged if the file was modified since it was opened or claimed. A nil
+// result means that all data read so far belongs to one version of the file.
 func (f *File) Unchanged() error {
 	if f.file == nil {
 		return nil
@@ -193,9 +190,9 @@ func (f *File) Unchanged() error {
 	return f.item.isStill(st)
 }
 
-// look makes the item of a file whose turn it is, and reports whether there is
-// one: a file that is not there any more was delivered since its name was read. A marker
-// that does not say where its file is is one all the same; who opens it learns why.
+// look builds the item for a queue entry and reports whether it is available. A missing file was
+// delivered after its name was read. An invalid marker still yields an item, so that opening it
+// reports the error.
 func (q *Queue) look(w waiting) (it Item, there bool, err error) {
 	if w.item != nil {
 		return *w.item, true, nil
@@ -224,16 +221,17 @@ func (q *Queue) look(w waiting) (it Item, there bool, err error) {
 	case err != nil:
 		return it, false, err
 	case busy:
-		// The run that claimed it may have been killed before it looked for a writer, or
-		// while it waited for him.
+		// The run that claimed the file may have been killed before it checked for a writer, or
+		// while it waited for the writer.
 		q.o.holdForWriter(it)
 		return it, false, nil
 	}
 	return it, true, nil
 }
 
-// inspect looks at a file that is read from the directory. In Auto and Quiet it looks for a writer,
-// too: whoever opened the file by the name that it had in the outbox may still write to it.
+// inspect reads the metadata of a file that a directory scan found. In Auto and Quiet it also
+// checks for a writer, because a process that opened the file before its claim may still write to
+// it.
 func (q *Queue) inspect(it Item) (_ Item, busy bool, err error) {
 	if q.o.cfg.Ready.ChecksWriters() && q.kind != deadLetters {
 		f, st, err := q.open(it)
@@ -242,13 +240,13 @@ func (q *Queue) inspect(it Item) (_ Item, busy bool, err error) {
 			return q.o.findWriter(f, it.with(st), 1)
 		}
 	}
-	d, at := q.place(it) // one that can't be opened is there, and whoever sends it says why
+	d, at := q.place(it) // a file that cannot be opened still counts; the sender reports the error
 	st, err := d.Stat(at)
 	return it.with(st), false, err
 }
 
-// findWriter reports whether a process has a claimed file open for writing. If none has,
-// none will, but for what Item.alone says; then a small file is read ahead for its queues.
+// findWriter reports whether a process has a claimed file open for writing. If none has, no writer
+// can appear except as described at Item.alone, and a small file is read ahead for its queues.
 func (o *Outbox) findWriter(f disk.File, it Item, queues int) (_ Item, busy bool, err error) {
 	busy, err = f.Writer()
 	if errors.Is(err, disk.ErrNoLease) {
@@ -262,29 +260,29 @@ func (o *Outbox) findWriter(f disk.File, it Item, queues int) (_ Item, busy bool
 }
 
 const (
-	// prereadMost is the size in bytes up to which a file is read when its claim is looked at.
+	// prereadMost is the size in bytes up to which a file is read ahead when its claim is checked.
 	prereadMost = 4 << 10
-	// prereadBytes is how much of them is kept at a time for one outbox. Twice that is taken
-	// from the system, as the garbage collector works.
+	// prereadBytes limits the read-ahead data of one outbox. With garbage collection overhead, the
+	// process uses twice that amount.
 	prereadBytes = 3 << 20
 )
 
-// preread is what a small file held when its claim was looked at. To send it, it need not
-// be opened again: a look at it tells whether it is still the same. It is given out once to
-// each queue that the file is in; who asks again reads the file.
+// preread is the content of a small file at the time its claim was checked. Sending the file then
+// needs only a stat instead of another open. Each of the file's queues gets the content once. Later
+// attempts read the file.
 type preread struct {
-	text atomic.Pointer[[]byte] // nil once all have asked
-	tag  string                 // of the file
-	left atomic.Int32           // queues that may still ask
-	// kept counts the bytes of all prereads of the outbox. What this one takes of them is
-	// given back when all have asked, or with the memory when no item has it any more.
+	text atomic.Pointer[[]byte] // nil once all queues have taken it
+	tag  string                 // the file's tag
+	left atomic.Int32           // queues that have not taken it yet
+	// kept counts the bytes of all prereads of the outbox. This preread's share is subtracted when
+	// all queues have taken it or when it is garbage collected.
 	kept      *atomic.Int64
 	forgotten runtime.Cleanup
 }
 
-// readAhead reads a small file, but never waits for the disk: Pick looks at one file after
-// the other, while those who send them read many at a time. It returns nil if the file is
-// not in memory, and when anything else is in the way.
+// readAhead reads a small file from the page cache. It never waits for the disk, because Pick
+// checks files sequentially, whereas senders read concurrently. It returns nil if the file is not
+// cached, exceeds a limit or cannot be read.
 func (o *Outbox) readAhead(f disk.File, size int64, queues int) *preread {
 	if size > prereadMost || o.counts.preread.Load()+size > prereadBytes {
 		return nil
@@ -302,7 +300,7 @@ func (o *Outbox) readAhead(f disk.File, size int64, queues int) *preread {
 	return p
 }
 
-// take gives the bytes out for one queue.
+// take returns the content for one queue.
 func (p *preread) take() ([]byte, bool) {
 	if p == nil {
 		return nil, false

@@ -11,12 +11,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// bodyPrefix begins the target of a marker; the name of the body follows.
+// bodyPrefix is the part of a marker's target that precedes the name of the body.
 const bodyPrefix = "../../" + sharedName + "/"
 
 func isMarker(e disk.Entry) bool { return e.Type&fs.ModeSymlink != 0 }
 
-// bodyOf reads a marker. One that can't be read is no reason to remove anything.
+// bodyOf returns the name of the body that a marker points to. An unreadable marker must not cause
+// any removal.
 func (q *Queue) bodyOf(marker string) (string, error) {
 	target, err := q.dir.Readlink(marker)
 	if err != nil {
@@ -29,13 +30,13 @@ func (q *Queue) bodyOf(marker string) (string, error) {
 	return body, nil
 }
 
-// errMarker is returned for a marker that does not say where its file is. Some
-// versions of btrfs leave one like that after a power cut.
+// errMarker is returned for a marker with an invalid target. Some versions of btrfs leave such
+// markers after a power cut.
 var errMarker = errors.New("marker does not name a file in shared/")
 
-// mark makes the marker of a file in a queue: one symbolic link, which each of the
-// file's queues has as a hard link. It is ours, so every system lets us link it,
-// and its link count tells how many queues still have the file.
+// mark creates a file's marker in a queue. The first marker is a symbolic link, and the others are
+// hard links to it. The node owns the symbolic link, so it is always permitted to link it. The link
+// count is the number of queues that still have the file.
 func (o *Outbox) mark(f *claim, it Item) error {
 	q := it.queue
 	if len(f.copies) == 0 {
@@ -50,7 +51,7 @@ func (o *Outbox) mark(f *claim, it Item) error {
 		return nil
 	}
 	st, err := first.queue.dir.Stat(first.fileName())
-	if err == nil && st.Links != 2 { // the first receipt would remove what others wait for
+	if err == nil && st.Links != 2 { // the first receipt would remove a body that other queues need
 		err = fmt.Errorf("%w: it does not count links", errNoMarkers)
 	}
 	if err != nil {
@@ -60,8 +61,8 @@ func (o *Outbox) mark(f *claim, it Item) error {
 	return nil
 }
 
-// dropStale removes the markers of an earlier try to claim a file of version 1, which keeps
-// its id: they would spoil the count, and the table may have named other collectors then.
+// dropStale removes the markers of an earlier attempt to claim a file of version 1, which keeps its
+// id. They would distort the link count, and the table may have named other collectors then.
 func (o *Outbox) dropStale(c *claims, f *claim) error {
 	if f.id.Seq >= firstSeq {
 		return nil
@@ -84,8 +85,8 @@ func (o *Outbox) dropStale(c *claims, f *claim) error {
 	return nil
 }
 
-// dropMarker removes a marker without a body. It means nothing: its claim never
-// happened, or all is over. One whose claim is being made at this moment stays.
+// dropMarker removes a marker without a body, unless its claim is in progress. Such a marker is
+// stale: its claim never completed, or the file is settled.
 func (q *Queue) dropMarker(it Item) error {
 	q.o.removing.Lock()
 	defer q.o.removing.Unlock()
@@ -93,7 +94,7 @@ func (q *Queue) dropMarker(it Item) error {
 		return nil
 	}
 	if _, err := q.o.shared.Stat(it.body); !errors.Is(err, fs.ErrNotExist) {
-		return err // its claim was made since the first look, and adds it
+		return err // the claim has completed in the meantime and adds the file
 	}
 	return disk.RemoveIfThere(q.dir, it.fileName())
 }

@@ -11,25 +11,26 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// A move is a rename to a new id, of a file or of a marker, whose target stays
-// right. A file that another collector takes over, that changed or that is retried
-// is moved. Since the new id is higher than any mark that was told, the queue's
-// collector can't take the file for one that is over.
+// A move renames a file or a marker to a new id. The target of a marker stays valid. Files are
+// moved on fail-over, after a modification and on retry. The new id is above every watermark sent
+// so far, so the collector cannot mistake the file for a settled one.
 
-// move is a number of files on their way from one queue to another. Either may be a
-// directory of dead letters.
+// move is a batch of files that is being moved between two queues. Either queue may be a dead
+// letter directory.
 type move struct {
-	ids     *draw // nil when none are drawn
+	ids     *draw // nil if the files keep their ids
 	source  *Queue
 	to      *Queue
 	was, is []Item
 	carried bool // digest records were given new ids
 }
 
-// Move gives files that the caller holds to another queue, or, in the same queue,
-// to new ids with what the files are now. He holds those that it returns. The others
-// he holds as they were, with an error, unless the disk failed when the move was to
-// be made durable: then the outbox goes on trying, and hands them out later.
+// Move moves items that the caller owns to another queue under new ids. A move within one queue
+// also refreshes their metadata.
+//
+// The caller owns the items in moved and in left. Those in left are unchanged, and err gives the
+// cause. If the sync fails, the renamed items are in neither result. The outbox then retries the
+// sync and makes them available later.
 func (q *Queue) Move(ctx context.Context, items []Item, to *Queue) (moved, left []Item, err error) {
 	if err := q.o.enter(); err != nil {
 		return nil, items, err
@@ -83,15 +84,15 @@ func (o *Outbox) renameTo(m *move, it Item) (Item, error) {
 	d, at := m.to.place(is)
 	st, err := d.Stat(at)
 	if err != nil {
-		return is, nil // whoever opens it learns why
+		return is, nil // opening the item reports the error
 	}
 	return is.with(st), nil
 }
 
-// sync makes a move durable: the target first, since a file that a power cut
-// leaves in both is sent under one id, and one that it leaves in none would be lost.
-// After an error it is tried again by later Picks; until then both hold the files, so that
-// no mark passes them.
+// sync makes a move durable. It syncs the target first: a file that a power cut leaves in both
+// directories is sent under one id, but a file in neither would be lost. After an error, later
+// calls of Pick retry the sync. Until then both queues hold the files, so that no watermark passes
+// them.
 func (o *Outbox) sync(m *move) error {
 	for _, it := range m.is {
 		if m.to.kind != deadLetters {
@@ -141,10 +142,10 @@ func (o *Outbox) removeOldDigests(items []Item) {
 	o.digests().remove(ids...)
 }
 
-// Reroute puts files of a queue that the caller holds into other queues, as if they were
-// new. It returns how many, and those that he still holds: there is a reason against
-// them, or others have them too, so that no rule can say who lacks them. The rest is in the
-// queue again after a while.
+// Reroute routes items of q that the caller owns as if they were new files. It returns the number
+// of rerouted files and the items that the caller still owns. Those include items without a
+// recipient, and shared items, for which no rule can tell which collectors lack them. A file whose
+// claim fails returns to q after a delay.
 func (o *Outbox) Reroute(ctx context.Context, q *Queue, items []Item, admit func(intake.File) intake.File) (int, []Item, error) {
 	if err := o.enter(); err != nil {
 		return 0, items, err
@@ -202,7 +203,7 @@ func (o *Outbox) carryToRecipients(it Item, id spool.ID, to []intake.Recipient) 
 	return err
 }
 
-// syncMoves goes on with moves that could not be made durable.
+// syncMoves retries the moves whose sync failed.
 func (o *Outbox) syncMoves() error {
 	o.mu.Lock()
 	ms := o.unsynced

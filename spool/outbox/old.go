@@ -12,12 +12,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/version1"
 )
 
-// What version 1 had claimed is put into queues by Adopt, under its old ids: collectors that
-// have a file already answer with the receipt that they gave. What it had set aside stays where
-// it is until somebody retries or removes it.
+// Adopt puts the claims of version 1 into queues under their old ids, so a collector that already
+// has a file responds with its earlier receipt. Dead letters of version 1 stay in place until they
+// are retried or removed.
 
-// openOld gives the directories of old claims the methods of a queue, which hands
-// them out in their order.
+// openOld opens the directories of version 1 claims as queues, which return the files in order.
 func (o *Outbox) openOld() error {
 	old, full, err := version1.Open(o.relay, o.dead)
 	if full {
@@ -34,16 +33,15 @@ func (o *Outbox) openOld() error {
 		}
 		d, err := old.Sub(e.Name, false)
 		if err == nil {
-			err = d.Sync() // what a killed process renamed may not be durable yet
+			err = d.Sync() // the renames of a killed process may not be durable yet
 			o.olds = append(o.olds, o.newQueue(e.Name, d, oldClaims))
 		}
 		return err
 	})
 }
 
-// Adopt puts claims of version 1 into queues. Those that admit has a reason against
-// wait; they are asked about again by the next call with afresh. It does at
-// most a batch, and reports whether there is more to do right now.
+// Adopt puts claims of version 1 into queues. Files for which admit returns no recipient wait until
+// a call with afresh set. Adopt processes at most one batch and reports whether more work is ready.
 func (o *Outbox) Adopt(ctx context.Context, afresh bool, admit func(intake.File) intake.File) (more bool, err error) {
 	if err := o.enter(); err != nil {
 		return false, err
@@ -96,7 +94,7 @@ func (o *Outbox) adopt(q *Queue, items []Item, admit func(intake.File) intake.Fi
 	return nil
 }
 
-// readAfresh forgets what was read, so that every file is handed out again.
+// readAfresh resets the queue's in-memory state, so that Take returns every file again.
 func (q *Queue) readAfresh() {
 	q.reads.Lock()
 	defer q.reads.Unlock()
@@ -108,7 +106,7 @@ func (q *Queue) readAfresh() {
 	q.next, q.out, q.left, q.known = nil, map[key]bool{}, left{}, false
 }
 
-// closeOld removes the directories of version 1 once nothing is left in them.
+// closeOld removes the directories of version 1 once they are empty.
 func (o *Outbox) closeOld() error {
 	for _, q := range o.olds {
 		if q.Len() > 0 {
@@ -116,7 +114,7 @@ func (o *Outbox) closeOld() error {
 		}
 	}
 	var errs []error
-	for i := len(o.olds) - 1; i >= 0; i-- { // old/ itself comes first
+	for i := len(o.olds) - 1; i >= 0; i-- { // index 0 is old/ itself
 		var err error
 		if q := o.olds[i]; i > 0 {
 			err = o.olds[0].dir.RemoveSub(q.name)
@@ -124,7 +122,7 @@ func (o *Outbox) closeOld() error {
 			err = o.relay.RemoveSub(version1.OldName)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			if !errors.Is(err, fs.ErrExist) { // else something lies there that is not ours
+			if !errors.Is(err, fs.ErrExist) { // ErrExist means that it contains an unknown entry
 				o.signalLater()
 			}
 			return errors.Join(errs...)
@@ -161,8 +159,8 @@ func (o *Outbox) eachOldDead(ctx context.Context, selects DeadSelector, visit fu
 	})
 }
 
-// retryOld puts dead letters of version 1 into queues: those that nobody has by the
-// rules, the others into the queues of those that still lack them.
+// retryOld puts dead letters of version 1 into queues. A file that no collector has is routed by
+// the rules. Any other file goes to the collectors that still lack it.
 func (o *Outbox) retryOld(ctx context.Context, ds []Dead, admit func(intake.File) intake.File) (int, error) {
 	o.picking.Lock()
 	defer o.picking.Unlock()
@@ -190,7 +188,7 @@ func oldRecipients(d Dead, admit func(intake.File) intake.File) ([]intake.Recipi
 	}
 	switch {
 	case d.Reason.Code == "":
-		return nil, version1.ErrReason // nobody knows who has it
+		return nil, version1.ErrReason // it is unknown which collectors have the file
 	case len(d.Reason.Delivered) > 0 && len(c.Only) == 0:
 		return nil, errors.New("everybody has it; remove it instead")
 	}
@@ -201,7 +199,7 @@ func oldRecipients(d Dead, admit func(intake.File) intake.File) ([]intake.Recipi
 	return r.To, nil
 }
 
-// endOldRetry removes the reasons of dead letters that are in queues for good.
+// endOldRetry removes the reasons of dead letters that are now durably in queues.
 func (o *Outbox) endOldRetry(files []*claim) error {
 	if err := o.dead.Sync(); err != nil {
 		return err
@@ -219,7 +217,7 @@ func (o *Outbox) removeOldDead(ds []Dead) (int, error) {
 	done := 0
 	var errs []error
 	for _, d := range ds {
-		// The file first: without its reason nobody could tell who has it.
+		// Remove the file first, because only its reason records which collectors have it.
 		name := d.item.fileName()
 		err := disk.RemoveIfThere(o.dead, name)
 		if err == nil {

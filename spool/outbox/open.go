@@ -26,17 +26,16 @@ const (
 	lockName    = "lock"
 )
 
-// Open opens an outbox for this process alone. It makes .relay if needed and, with
-// Watch, starts watching. It reads no names of waiting files, however many there
-// are: the queues do, when it is their turn.
+// Open opens and locks an outbox. It creates .relay if necessary, and starts watching if cfg.Watch
+// is set. Queues are scanned on demand, so Open normally does not list their files.
 //
-// Everything found is synced before it is believed: a rename that a killed process
-// made may not be durable yet, and a file that a power cut puts back into the outbox
-// after it was delivered would be delivered again under a new id.
+// Open syncs the directories before it relies on them, because the renames of a killed process may
+// not be durable. Otherwise a power cut could return a delivered file to the outbox, and the file
+// would be delivered again under a new id.
 //
-// Errors: spool.ErrLocked when another process has it open; spool.ErrUnsafe when
-// .relay or a directory in it is a symbolic link or on another file system;
-// ErrSpoolID when files are under way but there is no readable spool-id.
+// Open returns spool.ErrLocked if another process has the outbox open. It returns spool.ErrUnsafe
+// if .relay or a directory in it is a symbolic link or is on another file system. It returns
+// ErrSpoolID if there are claimed files but no readable spool-id.
 func Open(ctx context.Context, cfg Config) (*Outbox, error) {
 	switch cfg.Ready {
 	case "", intake.Auto, intake.DoneFile, intake.Quiet, intake.Rename:
@@ -50,22 +49,22 @@ func Open(ctx context.Context, cfg Config) (*Outbox, error) {
 	if err := o.open(ctx); err != nil {
 		return nil, fmt.Errorf("open outbox %s: %w", cfg.Dir, errors.Join(err, o.release()))
 	}
-	o.Rescan() // whatever lies there already
+	o.Rescan() // finds the files that are already there
 	return o, nil
 }
 
-// open takes the steps in the order in which they rely on each other.
+// open runs the startup steps in dependency order.
 func (o *Outbox) open(ctx context.Context) error {
 	steps := []func() error{
-		o.openRelay,     // everything else lies in it
+		o.openRelay,     // contains everything else
 		o.takeLock,      // before anything is changed
 		o.openDirs,      // queues/, shared/, dead/, done/
-		o.probe,         // can files be moved at all?
-		o.loadID,        // ids need it
-		o.initIDs,       // and an epoch of this run
+		o.probe,         // checks that files can be moved
+		o.loadID,        // ids contain the spool id
+		o.initIDs,       // chooses the epoch of this run
 		o.openOld,       // needs dead/
-		o.openQueues,    // what is there is durable from here on
-		o.restoreCopies, // before the records of their claims are judged
+		o.openQueues,    // the queues are durable from here on
+		o.restoreCopies, // restoreRecords needs these claims
 		func() error { return o.restoreRecords(ctx) },
 		o.countShared,
 		o.countDeadLetters,
@@ -80,7 +79,7 @@ func (o *Outbox) open(ctx context.Context) error {
 		}
 	}
 	o.reserve.had = o.reserve.fill()
-	o.finder.Watch() // last: events before the first pass are enough
+	o.finder.Watch() // last, because events are needed only from the first pass on
 	return nil
 }
 
@@ -153,15 +152,15 @@ func (o *Outbox) openDirs() error {
 	return nil
 }
 
-// probe moves an empty file the way a claim moves one. The device number does
-// not tell everything: a bind mount or a btrfs subvolume refuses the rename too.
+// probe moves an empty file in the same way as a claim. Comparing device numbers is not sufficient,
+// because a rename also fails across a bind mount or a btrfs subvolume.
 func (o *Outbox) probe() error {
 	err := disk.ProbeMove(o.root, o.shared.Dir)
 	if disk.IsCrossDevice(err) {
 		return fmt.Errorf("%w: files can't be moved to %s: %w", spool.ErrUnsafe, o.shared.Path(), err)
 	}
 	if disk.IsFull(err) {
-		err = nil // a full outbox must be able to send: nobody else makes room
+		err = nil // a full outbox must be able to send, because that frees space
 	}
 	if err != nil || o.archive == nil {
 		return err
@@ -179,8 +178,8 @@ func (o *Outbox) loadID() error {
 	if !errors.Is(err, spool.ErrID) && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	// Without its id a file that is under way can't be sent again as what it was;
-	// where there is none, a new id hurts nobody.
+	// Claimed files can be sent again under their ids only with the original spool id. Without such
+	// files, a new spool id is safe.
 	some, listErr := anyUnderWay(o.relay, 3)
 	if listErr != nil {
 		return listErr
@@ -206,7 +205,8 @@ func readID(relay disk.Dir) (id spool.SpoolID, err error) {
 
 func (o *Outbox) initIDs() error { return o.ids.init(o.id, o.relay, o.cfg.MaxAge) }
 
-// anyUnderWay reports whether some file with an id lies in a directory or below it.
+// anyUnderWay reports whether d, or a directory up to depth levels below it, has an entry that is
+// named after an id.
 func anyUnderWay(d disk.Dir, depth int) (bool, error) {
 	errFound := errors.New("found")
 	err := disk.Each(d, func(e disk.Entry) error {
@@ -233,8 +233,8 @@ func anyUnderWay(d disk.Dir, depth int) (bool, error) {
 	return false, err
 }
 
-// openQueues opens the queues that an earlier run left. An empty one is removed: its
-// collector may be gone for good.
+// openQueues opens the queues of earlier runs. It removes empty queues, because their collectors
+// may no longer exist.
 func (o *Outbox) openQueues() error {
 	var names []string
 	err := disk.Each(o.queuesDir, func(e disk.Entry) error {
@@ -256,7 +256,7 @@ func (o *Outbox) openQueues() error {
 		if err != nil {
 			return err
 		}
-		if err := o.addQueueLocked(name, d).dir.Sync(); err != nil { // nobody else is there yet
+		if err := o.addQueueLocked(name, d).dir.Sync(); err != nil { // there are no concurrent callers yet
 			return err
 		}
 	}
@@ -272,7 +272,7 @@ func (o *Outbox) countShared() error {
 	})
 }
 
-// countDeadLetters also removes what a crash left half-way.
+// countDeadLetters counts the dead letters and cleans up after a crash.
 func (o *Outbox) countDeadLetters() error {
 	return disk.Each(o.dead, func(e disk.Entry) error {
 		_, _, _, isFile := spool.CutFileName(e.Name)
@@ -289,8 +289,8 @@ func (o *Outbox) countDeadLetters() error {
 	})
 }
 
-// countDeadIn counts the dead letters of one queue, and removes what a crash left half-way:
-// markers and reasons without files. An empty directory goes.
+// countDeadIn counts the dead letters of one queue. It removes the stale markers and orphaned
+// reasons that a crash left, and removes the directory if it is empty.
 func (o *Outbox) countDeadIn(queue string) error {
 	if o.dead.RemoveSub(queue) == nil {
 		return nil
@@ -308,7 +308,7 @@ func (o *Outbox) countDeadIn(queue string) error {
 		switch {
 		case isFile:
 			_, there, err := dq.look(w)
-			if there || err != nil { // one that can't be read is still one
+			if there || err != nil { // an unreadable dead letter still counts
 				files[e.Name] = struct{}{}
 			}
 		case strings.Contains(e.Name, reasonMark):

@@ -14,20 +14,19 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// Outbox is the sender's side of the spool: it puts finished files into the queues of
-// their recipients under ids that are never used again, and removes them when they are
-// delivered. The directories are the journal.
+// Outbox is the sender's side of the spool. It puts complete files into the queues of their
+// recipients under unique ids, and removes them after delivery. The directories are its journal.
 //
-// All methods may be called at the same time; a second Pick waits for the first.
-// After Close they return spool.ErrClosed.
+// All methods are safe for concurrent use. Calls of Pick are serialized. After Close, methods
+// return spool.ErrClosed.
 type Outbox struct {
 	cfg Config
 	log *slog.Logger
 	id  spool.SpoolID
 	dirs
-	archive *archive // nil: finished files are removed
+	archive *archive // nil if delivered files are removed
 	reserve reserve
-	finder  *intake.Finder // used with picking held, but for what is safe for concurrent use
+	finder  *intake.Finder // guarded by picking, except for its concurrency-safe methods
 	ids     ids
 	claiming
 	queueTable
@@ -36,34 +35,34 @@ type Outbox struct {
 	counts  struct {
 		queues  atomic.Int64
 		shared  atomic.Int64 // files in shared/
-		claims  atomic.Int64 // files on their way from the outbox into queues
-		preread atomic.Int64 // bytes
+		claims  atomic.Int64 // files that are being claimed from the outbox
+		preread atomic.Int64 // bytes that were read ahead
 	}
-	retries  sync.Mutex          // one change of dead letters at a time
-	asides   sync.RWMutex        // held for reading from the time that a dead letter has until it is there
-	removers *semaphore.Weighted // of files that are removed beside others of their call
-	removing sync.Mutex          // held while a queue finds out whether its marker is needed, and removes it
+	retries  sync.Mutex          // serializes retries and removals of dead letters
+	asides   sync.RWMutex        // read-locked from a dead letter's timestamp until it is stored
+	removers *semaphore.Weighted // limits the extra goroutines of sideBySide
+	removing sync.Mutex          // held while a queue checks and removes a marker
 
-	// calls is held for reading by every method, so that Close, which takes it
-	// for writing, never closes a directory under one.
+	// calls is read-locked by every method and write-locked by Close, so that Close never closes a
+	// directory that is in use.
 	calls  sync.RWMutex
 	closed bool // guarded by calls
 }
 
-// queueTable are the queues that there are.
+// queueTable holds the queues of an outbox and related counts.
 type queueTable struct {
 	mu        sync.Mutex
-	queues    map[string]*Queue       // guarded by mu, like all below
-	deads     map[string]*Queue       // directories of dead letters, opened when they are needed
-	deadCount map[string]int          // dead letters by queue; "": those of version 1
-	unsynced  []*move                 // that are not durable yet
-	foreign   map[string]struct{}     // names below .relay that are not ours
-	oldClaims map[string]intake.Count // claims of version 1 that wait, by reason
+	queues    map[string]*Queue       // guarded by mu, like all fields below
+	deads     map[string]*Queue       // dead letter directories, opened on demand
+	deadCount map[string]int          // dead letters by queue; "" is version 1
+	unsynced  []*move                 // moves whose sync failed
+	foreign   map[string]struct{}     // unknown entries below .relay
+	oldClaims map[string]intake.Count // waiting claims of version 1, by reason
 	orphans   intake.Count            // shared files without a marker; set by Open
-	oldLeft   bool                    // there may be more of them
+	oldLeft   bool                    // claims of version 1 may remain
 }
 
-// String says which directories the outbox needs, for a person.
+// String describes the outbox and its archive for use in messages.
 func (o *Outbox) String() string {
 	if o.cfg.Archive == "" {
 		return "outbox " + o.cfg.Dir
@@ -74,19 +73,19 @@ func (o *Outbox) String() string {
 // SpoolID returns the id of this outbox, the first part of each item's id.
 func (o *Outbox) SpoolID() spool.SpoolID { return o.id }
 
-// Wake returns a channel of capacity one. A value says that something may have
-// become ready: call Pick. Nothing is sent while nothing happens; there are no
-// timers in an idle outbox.
+// Wake returns a channel of capacity one that receives a value when a file may have become ready.
+// The caller should then call Pick. An idle outbox sends nothing and runs no timers.
 func (o *Outbox) Wake() <-chan struct{} { return o.finder.Wake() }
 
-// Rescan makes the next Pick begin a pass over the whole directory, and wakes.
-// During a pass it asks for one more after it.
+// Rescan makes the next Pick start a pass over the whole directory, and signals Wake. During a
+// pass, it requests another pass after the current one.
 func (o *Outbox) Rescan() { o.finder.Rescan() }
 
-// signalLater has Pick called again after a failure: it goes on with what is not durable.
+// signalLater signals Wake after a delay, so that Pick retries a failed step.
 func (o *Outbox) signalLater() { time.AfterFunc(o.cfg.Settle, o.finder.Signal) }
 
-// enter begins a method; leave ends it.
+// enter registers a call, or returns spool.ErrClosed. After a nil error, the caller must call
+// leave.
 func (o *Outbox) enter() error {
 	o.calls.RLock()
 	if o.closed {
@@ -98,8 +97,8 @@ func (o *Outbox) enter() error {
 
 func (o *Outbox) leave() { o.calls.RUnlock() }
 
-// Close waits for the calls under way, stops watching and releases the directory.
-// What is in the queues stays there. Files opened with Open stay open.
+// Close waits for calls in progress, stops watching and unlocks the outbox. Queued files stay on
+// disk. Files returned by Queue.Open stay open.
 func (o *Outbox) Close() error {
 	o.calls.Lock()
 	defer o.calls.Unlock()
@@ -110,7 +109,7 @@ func (o *Outbox) Close() error {
 	return o.release()
 }
 
-// release gives back whatever open got hold of, the lock last.
+// release closes everything that open acquired, and releases the lock last.
 func (o *Outbox) release() error {
 	var errs []error
 	if o.finder != nil {

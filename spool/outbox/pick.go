@@ -10,27 +10,25 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// claiming is what the claims of one call leave to the next.
+// claiming is the state that persists between batches of claims.
 type claiming struct {
-	picking sync.Mutex // held by Pick, Adopt and Reroute from end to end; guards all below
-	// unfinished are claims that failed half-way; nothing else is claimed before them.
+	picking sync.Mutex // held throughout Pick, Adopt and Reroute; guards all fields below
+	// unfinished is a batch that failed partway. It must complete before another batch starts.
 	unfinished *claims
-	// recordsLeft says that done/ holds records to be tidied first.
+	// recordsLeft reports that done/ holds records that must be recovered first.
 	recordsLeft bool
 	olds        []*Queue // directories of version 1
-	countsLinks bool     // the file system was seen to do so
-	needsCopies bool     // it can't have markers; see copies.go
-	viewer      Viewer   // nil: nobody
+	countsLinks bool     // the file system is known to count hard links
+	needsCopies bool     // the file system does not support markers; see copies.go
+	viewer      Viewer   // may be nil
 }
 
-// Pick finds up to max files that are ready and puts them into their queues, which
-// hand them out from then on. It returns early rather than wait for a file, see
-// [intake.Finder.Find], which also calls admit.
+// Pick claims up to max ready files and makes them available in their queues. It does not wait for
+// files to become ready. See [intake.Finder.Find] for the use of admit.
 //
-// More says that a Pick right now would find work; when it is false, wait for Wake.
-// An error means that nothing was claimed, or that what was is not durable yet; a
-// later Pick goes on with it. A file that can't be taken is never an error: it is
-// counted, with the reason, in Stats.
+// more reports that another Pick would find work now. If it is false, wait for Wake. An error means
+// that nothing was claimed or that the claims are not durable yet; a later Pick resumes them. A
+// file that cannot be claimed causes no error. It is counted in Stats with its reason.
 func (o *Outbox) Pick(ctx context.Context, max int, admit func(intake.File) intake.File) (more bool, err error) {
 	if err := o.enter(); err != nil {
 		return false, err
@@ -62,14 +60,14 @@ func (o *Outbox) Pick(ctx context.Context, max int, admit func(intake.File) inta
 // ScanOnSchedule is Rescan at a scheduled time. See [intake.Finder.ScanOnSchedule].
 func (o *Outbox) ScanOnSchedule() { o.finder.ScanOnSchedule() }
 
-// Quiet reports whether every file in the outbox itself was looked at since it changed.
+// Quiet reports whether every unclaimed file has been checked since its last change.
 func (o *Outbox) Quiet() bool {
 	o.picking.Lock()
 	defer o.picking.Unlock()
 	return o.finder.Quiet()
 }
 
-// writers are the files in queues that are not handed out before their writers are done.
+// writers holds the queued files that are withheld until their writers are done.
 type writers struct {
 	mu    sync.Mutex
 	files []heldFile // guarded by mu
@@ -77,7 +75,7 @@ type writers struct {
 
 type heldFile struct {
 	Item
-	quiet time.Time // since when; zero: it is not
+	quiet time.Time // when the file was last seen open or changed; zero before the first check
 }
 
 func (w *writers) add(files ...heldFile) {
@@ -94,7 +92,7 @@ func (w *writers) takeAll() []heldFile {
 	return files
 }
 
-// due returns when to look at the files again; zero when there are none.
+// due returns the time of the next check, or zero if there are no files.
 func (w *writers) due(grace time.Duration) time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -104,13 +102,13 @@ func (w *writers) due(grace time.Duration) time.Time {
 	return time.Now().Add(grace)
 }
 
-// holdForWriter leaves a file to the next Pick, which looks whether its writer is done.
+// holdForWriter withholds a file until a later Pick finds that its writer is done.
 func (o *Outbox) holdForWriter(it Item) {
 	o.writers.add(heldFile{Item: it})
 	o.finder.Signal()
 }
 
-// releaseWritten hands out the files whose writers are done.
+// releaseWritten makes the files available whose writers are done.
 func (o *Outbox) releaseWritten() {
 	for _, h := range o.writers.takeAll() {
 		if !o.isCalm(&h) {
@@ -129,7 +127,7 @@ func (o *Outbox) releaseWritten() {
 func (o *Outbox) isCalm(h *heldFile) bool {
 	f, st, err := h.queue.open(h.Item)
 	if err != nil {
-		return true // whoever sends it says why it can't be read
+		return true // the sender reports why the file cannot be read
 	}
 	defer func() { _ = f.Close() }()
 	now := time.Now()

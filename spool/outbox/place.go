@@ -11,8 +11,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// InPlace returns nil while the path of the outbox leads to it, and it has all its
-// directories. It puts back its id when that is gone. Errors: ErrMoved, ErrRemoved, and others while nothing is at its path.
+// InPlace returns nil if the outbox is still at its path and has all its directories. It restores a
+// missing spool-id file. It returns ErrMoved, ErrRemoved, or another error if nothing is at the
+// path.
 func (o *Outbox) InPlace() error {
 	if err := o.enter(); err != nil {
 		return err
@@ -36,19 +37,19 @@ func (o *Outbox) InPlace() error {
 	return nil
 }
 
-// keepID writes the id of the outbox again if somebody has removed it: a job that removes old files
-// takes it for one, and without it the next start would refuse the files that wait.
+// keepID restores the spool-id file if it was removed, for example by a job that deletes old files.
+// Without it, the next Open would fail if files are queued.
 func (o *Outbox) keepID() {
 	if _, err := o.relay.Stat(spoolIDName); !errors.Is(err, fs.ErrNotExist) {
 		return
 	}
-	if err := o.writeID(); err != nil { // the next look tries again
+	if err := o.writeID(); err != nil { // the next check retries
 		o.log.Debug("spool-id is gone and can't be written", "err", err)
 	}
 }
 
-// Whole returns nil while the outbox has all its directories, wherever it is. Errors: ErrGone,
-// ErrRemoved.
+// Whole returns nil if the outbox has all its directories, even if it was moved. Otherwise it
+// returns ErrGone or ErrRemoved.
 func (o *Outbox) Whole() error {
 	if err := o.enter(); err != nil {
 		return err
@@ -64,8 +65,8 @@ func (o *Outbox) Whole() error {
 	return nil
 }
 
-// IDAt reads the id of the outbox at a path, which it neither opens nor changes. The error is
-// fs.ErrNotExist when there is none.
+// IDAt returns the id of the outbox at path without locking or changing the outbox. It returns
+// fs.ErrNotExist if there is no id.
 func IDAt(path string) (id spool.SpoolID, err error) {
 	root, err := disk.Open(path)
 	if err != nil {
@@ -80,7 +81,7 @@ func IDAt(path string) (id spool.SpoolID, err error) {
 	return readID(relay)
 }
 
-// hasDirs returns an error when a directory below .relay is not the one that is open.
+// hasDirs returns an error if .relay or a directory in it was removed or replaced.
 func (o *Outbox) hasDirs() error {
 	if err := disk.Within(o.root, relayName, o.relay); err != nil {
 		return err
@@ -120,7 +121,7 @@ func (o *Outbox) IsAt(path string) bool {
 	return disk.LeadsTo(o.cfg.OpenDir, path, o.root) == nil
 }
 
-// Removed counts what the queues held whose directories were removed, as far as it was known.
+// Removed returns the number of known entries in queues whose directories were removed.
 func (o *Outbox) Removed() (deliveries int) {
 	if o.enter() != nil {
 		return 0
@@ -134,7 +135,7 @@ func (o *Outbox) Removed() (deliveries int) {
 	return deliveries
 }
 
-// Where tells where the directory of the outbox is now, "" when that is not known.
+// Where returns the current path of the outbox directory, or "" if it is unknown.
 func (o *Outbox) Where() string {
 	if o.enter() != nil {
 		return ""

@@ -2,23 +2,24 @@ package outbox
 
 import "io"
 
-// Viewer is asked whether it wants to see a file of some size that is claimed alone, for one queue
-// in which nothing waits. It answers nil, or with a function that is shown the file before its
-// claim is synced, and closes it.
+// Viewer previews a file before its claim is synced. It is called when a batch consists of one file
+// for one empty queue. It returns nil to decline, or a function that receives the file and must
+// close it.
 //
-// Nothing is promised of that file: its id is not durable, and it may change or go back under its name.
-// Only what the queue hands out counts. Pick waits for both functions, which must call no method
-// of the outbox that can wait for the disk.
+// A preview carries no guarantees. The id is not durable, and the file may change or be put back.
+// Only items that the queue returns are valid. Pick waits for both functions, so they must not call
+// outbox methods that can block on the disk.
 type Viewer func(queue string, size int64) func(Item, *File)
 
-// SetViewer says who is shown files from now on; nil for nobody.
+// SetViewer sets the Viewer for later claims. A nil Viewer disables previews.
 func (o *Outbox) SetViewer(v Viewer) {
 	o.picking.Lock()
 	defer o.picking.Unlock()
 	o.viewer = v
 }
 
-// preview shows a file between K1 and K2, unless it is plain by now that it will go back.
+// preview passes a file to the Viewer between K1 and K2, unless the file has changed or has a
+// writer.
 func (o *Outbox) preview(c *claims) {
 	if o.viewer == nil || c.again || len(c.files) != 1 || len(c.files[0].copies) != 1 {
 		return
@@ -33,11 +34,11 @@ func (o *Outbox) preview(c *claims) {
 	}
 	f, st, err := it.queue.open(it)
 	if err != nil {
-		return // K5 says why
+		return // K5 reports the error
 	}
 	busy := it.isStill(st) != nil
 	if !busy && o.cfg.Ready.ChecksWriters() {
-		busy, _ = f.Writer() // without leases K5 goes on, too
+		busy, _ = f.Writer() // K5 also proceeds without a lease
 	}
 	if busy {
 		_ = f.Close()

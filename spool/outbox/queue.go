@@ -14,13 +14,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Queue is what waits for one collector, or for whoever of a cluster takes it: one
-// directory. It has a bounded number of files in memory, first come first; the
-// rest is on disk only, and is read when it is its turn.
+// Queue is a directory of files that wait for one collector, or for any collector of a cluster. It
+// keeps a bounded number of its oldest files in memory. The others are only on disk until a scan
+// loads them.
 //
-// A file is handed out by Take, or by Move into this queue, to one holder. It
-// stays the holder's until Finish, Return, Move or SetAside. All methods are safe for
-// concurrent use, with different items.
+// Take, or a Move into this queue, gives each item to one owner. The owner keeps it until it calls
+// Finish, Drop, Return, Move or SetAside. All methods are safe for concurrent use with different
+// items.
 type Queue struct {
 	o    *Outbox
 	name string
@@ -28,57 +28,57 @@ type Queue struct {
 	kind queueKind
 	wake chan struct{}
 
-	// reads is held by whoever reads the directory or takes files from memory, so
-	// that files leave in their order. It is taken before mu.
+	// reads is held while the directory is scanned or files are dequeued, so that files leave in
+	// order. Lock order: reads before mu.
 	reads   sync.Mutex
-	reading *reading // guarded by reads; nil between readings
+	reading *reading // guarded by reads; nil between scans
 
 	mu   sync.Mutex
-	next []waiting    // guarded by mu, like all below: in memory, first come first
-	out  map[key]bool // handed out, or held for its writer; true: shared
-	// coming are ids of earlier runs under which files are being put here. Whoever reads
-	// the directory passes over them. Those of this run are known by their height.
+	next []waiting    // guarded by mu, like all fields below; oldest first
+	out  map[key]bool // dequeued or waiting for a writer; the value is true if shared
+	// coming holds the ids of earlier runs under which files are being added. A scan skips them.
+	// Pending ids of this run are recognized by their seq instead.
 	coming map[key]struct{}
-	// left counts the files that are on disk only. It may be too high, never too
-	// low: the next reading puts it right.
+	// left counts the files that are only on disk. The count may be too high but is never too low.
+	// The next scan corrects it.
 	left left
-	// above are those of left whose ids may be above one that is on its way. A
-	// reading passes over such ids, so it must know which were there before it.
+	// above lists the files in left whose ids may be higher than a pending id. A scan skips such
+	// ids, so it needs this list to count them.
 	above []key
-	newer *left // counts what came since the reading under way began; nil between readings
-	// known says that the directory was read to its end once.
+	newer *left // counts files added since the current scan began; nil between scans
+	// known reports that the directory has been scanned completely at least once.
 	known    bool
 	unsealed unsealedFiles
 }
 
-// queueKind says what a directory has whose files are handed out like those of a queue.
+// queueKind identifies what the directory of a Queue contains.
 type queueKind uint8
 
 const (
 	live        queueKind = iota
-	deadLetters           // nobody is sent them
-	oldClaims             // of version 1, which wait to be put into queues
+	deadLetters           // never sent
+	oldClaims             // claims of version 1 that wait for Adopt
 )
 
-// waiting is a file in memory that nobody holds.
+// waiting is an in-memory queue entry without an owner.
 type waiting struct {
 	key
-	name   string // on disk
+	name   string // of the directory entry
 	shared bool
-	item   *Item // what is known of it since its claim; nil: to be looked at
+	item   *Item // cached since the claim; nil if the file must be examined again
 	note   any   // the item's Note, which survives when item is dropped
 }
 
-// waitingOf makes one of an entry of a queue's directory; false when that is none of ours.
+// waitingOf parses a directory entry of a queue. It returns false for an unknown entry.
 func waitingOf(e disk.Entry) (waiting, bool) {
 	epoch, seq, _, ok := spool.CutFileName(e.Name)
 	return waiting{key: keyOf(epoch, seq), name: e.Name, shared: isMarker(e)}, ok && (isMarker(e) || e.Type.IsRegular())
 }
 
-// left is what a queue knows of its files that are on disk only.
+// left summarizes the files of a queue that are only on disk.
 type left struct {
 	files, shared int
-	old, now      uint64 // no id of an earlier run or of this one is lower; 0: there is none
+	old, now      uint64 // lower bounds of the seqs of earlier runs and of this run; 0 if none
 }
 
 // add counts one more file.
@@ -96,7 +96,7 @@ func (l *left) add(k key, shared, now bool) {
 	}
 }
 
-// before reports whether some of the files may have waited longer than another.
+// before reports whether any of the files may have waited longer than k.
 func (l *left) before(k key, now bool) bool {
 	if now {
 		return l.old > 0 || l.now > 0 && l.now < k.seq
@@ -104,20 +104,20 @@ func (l *left) before(k key, now bool) bool {
 	return l.old > 0 && l.old < k.seq
 }
 
-// ident is the rule for ids of collectors and names of clusters, which name directories here.
+// ident matches valid collector ids and cluster names, which become part of directory names.
 var ident = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:-]{0,99}$`)
 
-// QueueName is the name of the queue of files that a collector gets as one of a cluster.
-// Without a collector it is that of files for whichever member of the cluster takes them.
+// QueueName returns the name of the queue for a collector of a cluster. With an empty collector, it
+// names the queue that any collector of the cluster may serve.
 func QueueName(cluster, collector string) string { return cluster + "@" + collector }
 
-// CutQueueName takes the name of a queue apart.
+// CutQueueName splits a queue name into its parts and reports whether it is valid.
 func CutQueueName(name string) (cluster, collector string, ok bool) {
 	cluster, collector, ok = strings.Cut(name, "@")
 	return cluster, collector, ok && ident.MatchString(cluster) && (collector == "" || ident.MatchString(collector))
 }
 
-// Queue returns a queue and makes it if it is not there. Its directory is durable.
+// Queue returns the named queue and creates it if necessary. Its directory is durable.
 func (o *Outbox) Queue(name string) (*Queue, error) {
 	if err := o.enter(); err != nil {
 		return nil, err
@@ -126,7 +126,7 @@ func (o *Outbox) Queue(name string) (*Queue, error) {
 	return o.queue(name)
 }
 
-// Queues returns the queues that there are, in no order.
+// Queues returns all queues in unspecified order.
 func (o *Outbox) Queues() []*Queue {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -154,7 +154,7 @@ func (o *Outbox) queue(name string) (*Queue, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A file in a directory that a power cut takes back would be lost with it.
+	// Otherwise a power cut could lose the directory together with its files.
 	if err := o.queuesDir.Sync(); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
@@ -183,17 +183,16 @@ func (q *Queue) close() error {
 	return q.dir.Close()
 }
 
-// share is how much of a limit a queue may use: the more queues there are, the less, but
-// an eighth in any case.
+// share returns one queue's share of a limit. The limit is divided among the queues, but each gets
+// at least an eighth.
 func (o *Outbox) share(limit int) int {
 	return max(1, limit/int(min(8, max(1, o.counts.queues.Load()))))
 }
 
-// Name is that of the queue's directory.
+// Name returns the name of the queue's directory.
 func (q *Queue) Name() string { return q.name }
 
-// Wake returns a channel of capacity one. A value says that there are files in the
-// queue that nobody holds and that were not there before.
+// Wake returns a channel of capacity one that receives a value when files become available to Take.
 func (q *Queue) Wake() <-chan struct{} { return q.wake }
 
 func (q *Queue) signal() {
@@ -203,13 +202,13 @@ func (q *Queue) signal() {
 	}
 }
 
-// add puts a file into the queue that was claimed or moved there. Its id is still
-// on its way. Seen says that the item has what a look at the file saw.
+// add adds a claimed or moved file while its id is still pending. seen reports that the item's
+// metadata is current.
 func (q *Queue) add(it Item, seen bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	delete(q.coming, it.key())
-	delete(q.out, it.key()) // what was left of an earlier try was looked at
+	delete(q.out, it.key()) // a remnant of an earlier attempt may have been dequeued
 	w := it.waiting()
 	if !seen {
 		w.item = nil
@@ -219,12 +218,12 @@ func (q *Queue) add(it Item, seen bool) {
 	q.signal()
 }
 
-// expect notes that a file of an earlier run is being put into the directory.
+// expect records that a file of an earlier run is being added to the directory.
 func (q *Queue) expect(it Item) {
 	if it.ID.Epoch == q.o.ids.epoch {
 		return
 	}
-	q.o.removing.Lock() // nobody is removing what looks like a marker without a body
+	q.o.removing.Lock() // keeps dropMarker from removing the new marker as stale
 	defer q.o.removing.Unlock()
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -248,9 +247,8 @@ func (q *Queue) expects(k key) bool {
 	return is
 }
 
-// placeLocked puts a file in its place in memory, which mostly is the last, and only once. It
-// is left on disk while others may wait before it there. When memory is full, the last file
-// there is.
+// placeLocked inserts a file into memory in order, unless it is already there. The file stays only
+// on disk if older files may be waiting there. If memory is full, the newest file is evicted.
 func (q *Queue) placeLocked(w waiting) {
 	now := w.epoch == q.o.ids.epoch
 	if !q.known && now || q.left.before(w.key, now) {
@@ -274,12 +272,12 @@ func (q *Queue) insertLocked(w waiting) {
 		return
 	}
 	if len(q.next) >= q.o.share(q.o.cfg.Limits.Items) {
-		w.item = nil // looked at again when it is its turn
+		w.item = nil // examined again when it is dequeued
 	}
 	q.next = slices.Insert(q.next, i, w)
 }
 
-// leaveLocked leaves a file to the next reading.
+// leaveLocked leaves a file on disk for the next scan.
 func (q *Queue) leaveLocked(k key, shared bool) {
 	now := k.epoch == q.o.ids.epoch
 	q.left.add(k, shared, now)
@@ -289,18 +287,18 @@ func (q *Queue) leaveLocked(k key, shared bool) {
 	if !now {
 		return
 	}
-	if len(q.above) == cap(q.above) { // before it grows
+	if len(q.above) == cap(q.above) { // prune before the slice grows
 		q.above = q.aboveLocked(q.o.ids.settled())
 	}
 	q.above = append(q.above, k)
 }
 
-// aboveLocked returns those of above that are higher than an id.
+// aboveLocked returns the entries of q.above whose seq is higher than upTo.
 func (q *Queue) aboveLocked(upTo uint64) []key {
 	return slices.DeleteFunc(q.above, func(k key) bool { return k.seq <= upTo })
 }
 
-// hold notes a file that is in the directory and that its claim still holds.
+// hold records a file that is in the directory but not yet available to Take.
 func (q *Queue) hold(it Item) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -308,7 +306,7 @@ func (q *Queue) hold(it Item) {
 	q.trackLocked(it.unsealed())
 }
 
-// forget notes that files are in the directory no more, durably.
+// forget records that files have durably left the directory.
 func (q *Queue) forget(items ...Item) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -322,7 +320,8 @@ func (q *Queue) forget(items ...Item) {
 	}
 }
 
-// Return gives files back that were not sent, or not taken. They keep their places.
+// Return gives back items that were not sent or not accepted. They keep their positions in the
+// queue.
 func (q *Queue) Return(items ...Item) {
 	ws := make([]waiting, len(items))
 	for i, it := range items {
@@ -343,9 +342,9 @@ func (q *Queue) putBack(ws []waiting) {
 	}
 }
 
-// Take hands out up to n files, first come first. It returns none when there are
-// none. Errors are those of the disk; files that come with one are handed out all
-// the same, and those that could not be looked at keep their places.
+// Take dequeues up to n items, oldest first, and does not wait if the queue is empty. It can return
+// items together with a disk error, and the caller then owns those items. Files that could not be
+// examined keep their positions.
 func (q *Queue) Take(ctx context.Context, n int) (items []Item, err error) {
 	if err := q.o.enter(); err != nil {
 		return nil, err
@@ -382,7 +381,7 @@ func (q *Queue) Take(ctx context.Context, n int) (items []Item, err error) {
 	return items, errors.Join(errs...)
 }
 
-// pop hands out what is in memory.
+// pop dequeues up to n entries from memory.
 func (q *Queue) pop(n int) []waiting {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -390,7 +389,7 @@ func (q *Queue) pop(n int) []waiting {
 	ws := slices.Clone(q.next[:n])
 	clear(q.next[:n])
 	if q.next = q.next[n:]; len(q.next) == 0 {
-		q.next = nil // gives the array back
+		q.next = nil // releases the backing array
 	}
 	for _, w := range ws {
 		q.out[w.key] = w.shared
@@ -398,16 +397,17 @@ func (q *Queue) pop(n int) []waiting {
 	return ws
 }
 
-// Depth tells how a queue stands.
+// Depth describes the backlog of a queue.
 type Depth struct {
 	Files int
-	// AtLeast says that there may be more: the directory was not read to its end yet.
+	// AtLeast reports that Files is a lower bound, because the directory has not been scanned
+	// completely.
 	AtLeast bool
-	Shared  int       // of Files: others have them as well, or once did
-	Oldest  time.Time // since when the first of them waits; zero when there is none
+	Shared  int       // how many of Files are or were also in other queues
+	Oldest  time.Time // when the oldest file was claimed; zero if there is none
 }
 
-// Depth never waits for the disk.
+// Depth returns the queue's backlog. It never waits for the disk.
 func (q *Queue) Depth() Depth {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -433,8 +433,8 @@ func (q *Queue) Depth() Depth {
 	return d
 }
 
-// Count is Depth after the directory was read to its end, if it never was. The caller must
-// not keep anybody from taking files for long with it.
+// Count is like Depth, but first completes the initial scan of the directory. It blocks Take during
+// the scan, so the caller should keep it from running long.
 func (q *Queue) Count(ctx context.Context) (Depth, error) {
 	if err := q.o.enter(); err != nil {
 		return Depth{}, err
@@ -450,14 +450,14 @@ func (q *Queue) Count(ctx context.Context) (Depth, error) {
 	return q.Depth(), nil
 }
 
-// Empty reports whether there is surely no file in the queue. It never waits for the disk.
+// Empty reports whether the queue is known to be empty. It never waits for the disk.
 func (q *Queue) Empty() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.known && q.lenLocked() == 0
 }
 
-// Len returns the number of files in the queue, as far as it is known.
+// Len returns the number of known files in the queue.
 func (q *Queue) Len() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -10,24 +10,24 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// reading is one walk over a queue's directory. It keeps the files that have
-// waited longest, so its memory does not grow with the directory.
+// reading is one scan of a queue's directory. It keeps only the oldest files, so its memory does
+// not grow with the directory.
 type reading struct {
 	list disk.Lister
-	// upTo is the highest id of this run that is surely in the directory, if it is
-	// in this queue. Whoever adds a higher one counts it.
+	// upTo is the highest seq of this run that was not pending when the scan began. Files with a
+	// higher seq are counted when they are added.
 	upTo  uint64
 	names int
 	found []waiting
-	cut   left // was found, and is left for a later reading
+	cut   left // files that were found but are left for a later scan
 }
 
-// noProgressPause is how long nobody reads again after a reading that found nothing
-// although files are left: their ids are above one that is still on its way.
+// noProgressPause is the delay after a scan that found nothing although files remain. Their ids are
+// higher than an id that is still pending.
 const noProgressPause = 50 * time.Millisecond
 
-// readOn goes on with the reading, or begins one, until there is something in
-// memory to hand out. It reports whether there is. The caller holds reads.
+// readOn starts or continues a scan until files are available in memory, and reports whether there
+// are any. The caller must hold reads.
 func (q *Queue) readOn(ctx context.Context) (more bool, err error) {
 	if q.reading == nil {
 		if begun, err := q.beginReading(); !begun {
@@ -49,7 +49,7 @@ func (q *Queue) readOn(ctx context.Context) (more bool, err error) {
 		}
 		q.sift(r, es)
 		if r.names += len(es); r.names >= q.o.cfg.Limits.Read && len(r.found) > 0 {
-			q.useFound(r) // nobody is to wait for a million names
+			q.useFound(r) // do not delay deliveries until a huge directory is fully scanned
 			return true, nil
 		}
 	}
@@ -76,8 +76,8 @@ func (q *Queue) beginReading() (bool, error) {
 	return true, nil
 }
 
-// sift takes names into the reading, without those that are in memory, and cuts
-// it to the files that have waited longest.
+// sift adds the entries that are only on disk to the scan, and trims the result to the oldest
+// files.
 func (q *Queue) sift(r *reading, es []disk.Entry) {
 	var foreign []string
 	q.mu.Lock()
@@ -100,8 +100,8 @@ func (q *Queue) sift(r *reading, es []disk.Entry) {
 	}
 }
 
-// isOnDiskLocked reports whether a file is on disk only: nobody holds it, it is not in
-// memory, and not on its way.
+// isOnDiskLocked reports whether a file is only on disk: it is not dequeued, not in memory and not
+// being added.
 func (q *Queue) isOnDiskLocked(k key) bool {
 	_, isOut := q.out[k]
 	_, isComing := q.coming[k]
@@ -119,7 +119,7 @@ func (q *Queue) compare(w waiting, k key) int {
 	return 1
 }
 
-// cut sorts what was found and leaves all but the first on disk.
+// cut sorts the files found and leaves all but the oldest most on disk.
 func (q *Queue) cut(r *reading, most int) {
 	slices.SortFunc(r.found, func(a, b waiting) int { return q.compare(a, b.key) })
 	if len(r.found) <= most {
@@ -132,12 +132,13 @@ func (q *Queue) cut(r *reading, most int) {
 	r.found = r.found[:most]
 }
 
-// useFound puts what was found into memory, to be handed out.
+// useFound makes the files found so far available in memory.
 func (q *Queue) useFound(r *reading) {
 	q.cut(r, q.o.share(q.o.cfg.Limits.Names))
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	// One that an earlier run left half-way may have been claimed again since it was found.
+	// A file whose claim an earlier run left unfinished may have been claimed again since it was
+	// found.
 	r.found = slices.DeleteFunc(r.found, func(w waiting) bool { return !q.isOnDiskLocked(w.key) })
 	if len(q.next) == 0 {
 		q.next = r.found
@@ -149,12 +150,12 @@ func (q *Queue) useFound(r *reading) {
 	r.found = nil
 }
 
-// endReading believes what was read, and reports whether it found anything.
+// endReading applies the result of a complete scan and reports whether it found any files.
 func (q *Queue) endReading() bool {
 	r := q.reading
 	found := len(r.found) > 0
 	q.useFound(r)
-	_ = r.list.Close() // only ever read
+	_ = r.list.Close() // it was only read
 	q.reading = nil
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -167,7 +168,7 @@ func (q *Queue) endReading() bool {
 	return found
 }
 
-// dropReading ends a reading that failed; the next one begins anew.
+// dropReading abandons a scan. The next scan starts from the beginning.
 func (q *Queue) dropReading() {
 	r := q.reading
 	_ = r.list.Close()
@@ -177,7 +178,7 @@ func (q *Queue) dropReading() {
 	q.newer = nil
 }
 
-// merge adds what another counted.
+// merge adds the counts of m to l.
 func (l *left) merge(m left) {
 	l.files += m.files
 	l.shared += m.shared

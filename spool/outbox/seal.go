@@ -84,7 +84,7 @@ type sealer struct {
 	scan  *queueScan   // the scan in progress, or nil
 	large chan sealJob // synced files for largeLoop; a later scan finds files that do not fit
 
-	syncedAt  time.Time // of the last sync for a draining queue
+	syncedAt  time.Time // the time of the last sync for a draining queue
 	noSyncAll bool      // the file system cannot be synced as a whole
 }
 

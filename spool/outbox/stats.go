@@ -8,21 +8,21 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// Stats tells how an outbox stands: what waits in its directory, and what was claimed.
+// Stats describes the unclaimed and the claimed files of an outbox.
 type Stats struct {
-	intake.Stats // Oldest is that of the queues included
-	// Claimed files are in the queues, each counted once. Dead ones were set aside.
+	intake.Stats // Oldest also covers the queues
+	// Claimed is the number of queued files, each counted once. Dead is the number of dead letters.
 	Claimed, Dead int
-	// Full says that the disk has no room for the reserve, with which files leave a full disk.
+	// Full reports that the disk has no space for the reserve, which claims need on a full disk.
 	Full bool
 }
 
 // maxForeign bounds the number of unknown names in .relay that are remembered.
 const maxForeign = 16384
 
-// Stats tells how the outbox stands. It never waits for the disk.
+// Stats returns the current state of the outbox. It never waits for the disk.
 func (o *Outbox) Stats() Stats {
-	s := Stats{Stats: o.finder.Stats(), Full: o.reserve.used.Load()} // in the order in which files go, so that none is missed
+	s := Stats{Stats: o.finder.Stats(), Full: o.reserve.used.Load()} // read in the order in which files move, to miss none
 	s.Ahead += int(o.counts.claims.Load())
 	if why := o.sealing.failure.Load(); why != nil {
 		s.Fallbacks = append(s.Fallbacks, "some waiting files are not synced or have no recorded digest ("+*why+"); check the disk and its free space")
@@ -53,7 +53,7 @@ func (o *Outbox) Stats() Stats {
 	}
 	shared := int(o.counts.shared.Load())
 	if known {
-		shared = min(shared, markers) // the others are those of dead letters
+		shared = min(shared, markers) // the other bodies belong to dead letters
 	}
 	s.Claimed += shared
 	return s
@@ -75,7 +75,7 @@ func (o *Outbox) noteForeign(dir, name string) {
 	}
 }
 
-// noteOldClaim counts a claim of version 1 that waits for a reason.
+// noteOldClaim counts a claim of version 1 that cannot be adopted yet.
 func (o *Outbox) noteOldClaim(reason, name string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

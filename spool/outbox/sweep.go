@@ -13,25 +13,30 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// A sweep rests after so many names, so that an archive with a million files holds up no delivery.
+// A sweep pauses for sweepRest after every sweepNames entries, so that a very large archive does
+// not delay deliveries.
 const (
 	sweepNames = 256
 	sweepRest  = 20 * time.Millisecond
 )
 
-// errNoTimes is why nothing is removed on FAT and some of FUSE: what came a moment ago may look old there.
+// errNoTimes is returned on file systems where a rename does not update the ctime, such as FAT and
+// some FUSE file systems. A newly archived file may look old there, so nothing is removed.
 var errNoTimes = errors.New("its file system does not note when a file was renamed, so it can't be known how long one has been there: " +
 	"leave out `keep` and reload, or have the archive on another one")
 
-// errInUse is why an archive is not swept that became an outbox or inbox, maybe of another node, by a rename or mount.
+// errInUse is returned when a rename or mount has turned the archive into an outbox or inbox,
+// possibly of another node. Such a directory is not swept.
 var errInUse = errors.New("it has a " + relayName + ", so it is an outbox or inbox: archive to a directory of its own")
 
-// SweepArchive removes the regular files that came into the archive before a time, and returns how many; with
-// Subdirectories also from directories in it, which stay. What
-// is hidden stays, and so does what can't be told the time of. One that can't be removed keeps no other; the first
-// error is returned. It takes minutes where there are very many, and ends early with ctx or, with spool.ErrClosed,
-// by Close. One call at a time for a directory, whoever shares it: a file may come under the name of one
-// that another call has removed.
+// SweepArchive removes the regular files that were archived before the given time, and returns
+// their number. With Subdirectories it also removes files in subdirectories, but not the
+// directories. It keeps hidden files and files whose archive time is unknown. It continues after a
+// failed removal and returns the first such error.
+//
+// A sweep of a very large archive takes minutes. It stops early when ctx ends, and with
+// spool.ErrClosed when the outbox is closed. Only one sweep may run per directory, even across
+// outboxes, because a new file may take the name of a file that another sweep has removed.
 func (o *Outbox) SweepArchive(ctx context.Context, before time.Time) (removed int, err error) {
 	top, err := o.holdArchive()
 	if err != nil {
@@ -62,8 +67,8 @@ func (o *Outbox) SweepArchive(ctx context.Context, before time.Time) (removed in
 	return removed, errors.Join(err, failed, d.Close())
 }
 
-// eachArchived visits what lies in the archive, and with Subdirectories what is below, but for directories that became
-// outboxes or inboxes.
+// eachArchived visits the entries of the archive. With Subdirectories it also visits
+// subdirectories, except those that have become outboxes or inboxes.
 func (o *Outbox) eachArchived(d *disk.Tree, visit func(disk.Entry) error) error {
 	if !o.cfg.Subdirectories {
 		return disk.Each(d, visit)
@@ -89,7 +94,7 @@ func (o *Outbox) eachArchived(d *disk.Tree, visit func(disk.Entry) error) error 
 	return err
 }
 
-// holdArchive opens the directory that files are moved to now once more.
+// holdArchive opens a separate handle for the current archive directory.
 func (o *Outbox) holdArchive() (disk.Dir, error) {
 	if err := o.enter(); err != nil {
 		return nil, err
@@ -118,12 +123,12 @@ func (o *Outbox) restSweep(ctx context.Context) error {
 	return nil
 }
 
-// sweep removes files by their ctime. A rename sets that, and nobody can set it back: a file that a backup has brought
-// back counts from then on, whatever its other times say.
+// sweep removes files by their ctime, which a rename updates and which cannot be set back. A file
+// that is restored from a backup therefore counts from the restore, regardless of its other times.
 type sweep struct {
 	dir    *disk.Tree
 	before time.Time
-	proved bool // that a rename sets the ctime on this file system
+	proved bool // a rename is known to update the ctime on this file system
 }
 
 func (s *sweep) removeOld(e disk.Entry) (gone bool, err error) {
@@ -139,16 +144,16 @@ func (s *sweep) removeOld(e disk.Entry) (gone bool, err error) {
 	default:
 		gone, err = s.removeFirst(e.Name, st)
 	}
-	if errors.Is(err, fs.ErrNotExist) { // somebody was faster
+	if errors.Is(err, fs.ErrNotExist) { // the file was removed concurrently
 		err = nil
 	}
 	return gone, err
 }
 
-// removeFirst renames a file before it removes it, and puts it back where that did not set its ctime. It makes no file
-// for that: the disk may be full.
+// removeFirst renames a file before removing it, to test whether a rename updates the ctime. If
+// not, it restores the name. It creates no test file, because the disk may be full.
 func (s *sweep) removeFirst(name string, was disk.Stat) (gone bool, err error) {
-	hidden := fmt.Sprintf("%s-%d", disk.ProbeName, was.Ino) // a kill in this moment leaves it there
+	hidden := fmt.Sprintf("%s-%d", disk.ProbeName, was.Ino) // a crash can leave the file under this name
 	if err = s.dir.RenameNew(name, s.dir.Dir, hidden); lacksRenameNew(err) {
 		err = s.dir.Rename(name, s.dir.Dir, hidden) // no other file has this inode number
 	}
@@ -162,7 +167,7 @@ func (s *sweep) removeFirst(name string, was disk.Stat) (gone bool, err error) {
 		err = s.dir.Remove(hidden)
 		return err == nil, err
 	}
-	if isSame { // and not one that somebody has put there meanwhile
+	if isSame { // otherwise another file has taken the name in the meantime
 		err = errNoTimes
 	}
 	return false, errors.Join(err, putNew(s.dir, s.dir.Dir, hidden, name))

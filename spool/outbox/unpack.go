@@ -16,25 +16,24 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/version1"
 )
 
-// Unpacked tells what Unpack did.
+// Unpacked is the result of Unpack.
 type Unpacked struct {
-	Files int `json:"files"` // back in the outbox
-	// Renamed of them have another name than before, since theirs was taken.
+	Files int `json:"files"` // files returned to the outbox
+	// Renamed counts the files that got a different name because theirs was taken.
 	Renamed int `json:"renamed,omitempty"`
-	// Again counts those that some collectors may have already: whoever sends them next
-	// sends them to all.
+	// Again counts the files that some collectors may already have. They will be sent to all
+	// recipients again.
 	Again int `json:"again,omitempty"`
 	Dead  int `json:"dead,omitempty"` // dead letters, which version 1 finds in dead/
 }
 
-// Unpack puts every file that waits in a queue back into the outbox, under its name, for
-// who wants to go on with version 1 or with other tools. The outbox must not be open. A
-// call that was cut short is completed by another one.
+// Unpack returns every queued file to the outbox under its name, for use with version 1 or other
+// tools. The outbox must not be open. Calling Unpack again completes an interrupted call.
 func Unpack(ctx context.Context, cfg Config) (Unpacked, error) {
 	cfg.Watch = false
 	done := cfg.Ready == intake.DoneFile
 	if !done {
-		cfg.Ready = intake.Rename // files that somebody writes to go back as well
+		cfg.Ready = intake.Rename // also returns files that have a writer
 	}
 	o, err := Open(ctx, cfg)
 	if err != nil {
@@ -53,18 +52,18 @@ type unpacker struct {
 	o    *Outbox
 	ctx  context.Context
 	done Unpacked
-	// doneFiles says that a file needs its .done file to be taken again.
+	// doneFiles reports that a file needs a .done file to be claimed again.
 	doneFiles bool
 }
 
-// claims ends what an earlier run began to claim.
+// claims completes the unfinished claims of an earlier run.
 func (u *unpacker) claims() error {
 	u.o.picking.Lock()
 	defer u.o.picking.Unlock()
 	return u.o.finishClaims()
 }
 
-// files puts back what is in the queues, first come first.
+// files returns the queued files to the outbox, oldest first.
 func (u *unpacker) files() error {
 	for _, q := range append(u.o.Queues(), u.o.olds...) {
 		for {
@@ -100,7 +99,7 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 	d, at := q.place(it)
 	st, err := d.Stat(at)
 	if errors.Is(err, fs.ErrNotExist) {
-		return disk.RemoveIfThere(q.dir, it.fileName()) // a marker of a file that is back already
+		return disk.RemoveIfThere(q.dir, it.fileName()) // the marker's file was already returned
 	}
 	if err != nil {
 		return err
@@ -128,7 +127,7 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 				u.done.Again++
 				return errors.Join(d.Remove(at), disk.RemoveIfThere(q.dir, it.fileName()))
 			}
-			if !it.Shared() && isSame(u.o.root, name, d, at, it) { // a copy, of which one is enough
+			if !it.Shared() && isSame(u.o.root, name, d, at, it) { // an identical copy was already returned
 				u.done.Again++
 				return disk.RemoveIfThere(d, at)
 			}
@@ -150,8 +149,8 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 	return nil
 }
 
-// finished makes the .done file of a file that is about to come back, if it needs one.
-// fs.ErrExist when the file's name is taken.
+// finished creates the .done file for a file that is about to be returned, if it needs one. In that
+// case it returns fs.ErrExist if the file's name is taken.
 func (u *unpacker) finished(name string) error {
 	if !u.doneFiles {
 		return nil
@@ -162,7 +161,7 @@ func (u *unpacker) finished(name string) error {
 	return writeWhole(u.o.root, name+intake.DoneSuffix, nil)
 }
 
-// numbered gives a name whose place is taken a number.
+// numbered returns the n-th candidate for a name. The first is the name itself.
 func numbered(name string, n int) string {
 	if n == 1 {
 		return name
@@ -170,14 +169,14 @@ func numbered(name string, n int) string {
 	return spool.SuffixedName(name, strconv.Itoa(n))
 }
 
-// dead gives dead letters the form that version 1 knows: one for each file, which says who
-// still lacks it.
+// dead converts dead letters to the format of version 1: one per file, with a reason that lists the
+// collectors that still lack the file.
 func (u *unpacker) dead() error {
 	var all []Dead
-	pending := map[string][]string{} // by the names of files in shared/
+	pending := map[string][]string{} // by body name
 	err := u.o.EachDead(u.ctx, func(d Dead) error {
 		if d.Queue == "" {
-			return nil // has it already
+			return nil // already in the format of version 1
 		}
 		all = append(all, d)
 		if _, collector, _ := CutQueueName(d.Queue); d.item.Shared() && collector != "" {
@@ -208,11 +207,11 @@ func (u *unpacker) putDead(d Dead, pending []string) error {
 		why.Pending = []string{collector}
 	}
 	if d.item.Shared() && len(why.Delivered) == 0 {
-		why.Delivered = []string{"the others"} // so that a retry is for these collectors alone
+		why.Delivered = []string{"the others"} // limits a retry to the pending collectors
 	}
 	name := d.item.fileName()
 	from, at := dq.place(d.item)
-	if _, err := from.Stat(at); err == nil { // else it is there already, for all of them
+	if _, err := from.Stat(at); err == nil { // otherwise it was already moved for another queue
 		text, err := json.MarshalIndent(why, "", "  ")
 		if err != nil {
 			return err
@@ -228,7 +227,8 @@ func (u *unpacker) putDead(d Dead, pending []string) error {
 	return errors.Join(u.o.dead.Sync(), disk.RemoveIfThere(dq.dir, name), disk.RemoveIfThere(dq.dir, reasonName(d.ID, d.Name)))
 }
 
-// leftovers removes what keeps version 1 away, last, and only if it would overlook nothing.
+// leftovers removes the file that locks out version 1, provided that the queues are empty. It must
+// be the last step.
 func (u *unpacker) leftovers() error {
 	for _, q := range u.o.Queues() {
 		if err := q.dir.Sync(); err != nil {

@@ -39,7 +39,7 @@ type scanRequest struct {
 	since   time.Time // the scan is due when a file that has waited since then would be
 }
 
-// trackLocked notes that a file has entered the queue.
+// trackLocked records that a file has entered the queue.
 func (q *Queue) trackLocked(f unsealedFile) {
 	u := &q.unsealed
 	switch {

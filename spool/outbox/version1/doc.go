@@ -1,12 +1,12 @@
-// Package version1 knows how version 1 of an outbox lay on disk, below .relay:
+// Package version1 handles version 1 of the outbox format, which has this layout below .relay:
 //
-//	claimed/<id>.<name>                a file that was claimed
-//	claimed/@<collector>/<id>.<name>   one that was bound to a collector
-//	dead/<id>.<name>                   set aside
+//	claimed/<id>.<name>                a claimed file
+//	claimed/@<collector>/<id>.<name>   a claimed file that is bound to a collector
+//	dead/<id>.<name>                   a dead letter
 //	dead/<id>.<name>.json              the reason
-//	dead/.retry.<id>.<name>            a retry of it that has begun
+//	dead/.retry.<id>.<name>            the record of a retry in progress
 //
-// [Open] renames claimed/ to old/ and puts a file in its place, so that version 1 refuses the
-// outbox rather than overlook what is in the queues. What lies in old/ and dead/ is put into
-// queues by package outbox.
+// [Open] renames claimed/ to old/ and puts a file in its place, so that older builds reject the
+// outbox instead of overlooking the queues. Package outbox moves the files in old/ into queues,
+// and those in dead/ when they are retried.
 package version1
