@@ -11,14 +11,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ownedByRoot reports whether a file is root's, who says by its group who else may read it.
+// ownedByRoot reports whether root owns a file. Root grants access to such a file through its
+// group.
 func ownedByRoot(info fs.FileInfo) bool {
 	owner, ok := info.Sys().(*syscall.Stat_t)
 	return ok && owner.Uid == 0
 }
 
-// mayChange says why this process may not read and write a file, or make files in a
-// directory; nil also for what is not there.
+// mayChange returns an error if the calling thread may not read and write a file, or create files
+// in a directory. It returns nil if the path does not exist.
 func mayChange(path string) error {
 	info, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -2,10 +2,10 @@ package config
 
 import "io/fs"
 
-// ownedByRoot is not asked here.
+// ownedByRoot returns false: Windows has no root user.
 func ownedByRoot(fs.FileInfo) bool { return false }
 
-// mayChange says nothing: rights are found out by trying.
+// mayChange returns nil: on Windows, permission errors appear only when the path is used.
 func mayChange(string) error { return nil }
 
 // ownerOf returns -1: files have no numeric owner.

@@ -14,8 +14,8 @@ import (
 // isHost reports whether s is an IP address (without brackets) or a DNS name.
 func isHost(s string) bool { return fsm.CheckAddress(s) == nil && s[0] != '-' }
 
-// IsLoopback reports whether only this machine reaches a listener at host.
-// Names other than localhost are not resolved: they count as reachable.
+// IsLoopback reports whether host is a loopback address or localhost. It does not resolve other
+// names, and returns false for them.
 func IsLoopback(host string) bool {
 	if strings.EqualFold(host, "localhost") {
 		return true
@@ -30,7 +30,7 @@ func isEveryInterface(host string) bool {
 	return host == "" || err == nil && ip.Unmap().IsUnspecified()
 }
 
-// splitAddress takes host:port apart. The host may be empty, the port 0–65535.
+// splitAddress splits host:port. The host may be empty, and the port is 0–65535.
 func splitAddress(s string) (host string, port int, err error) {
 	host, text, err := net.SplitHostPort(s)
 	if err != nil {
@@ -46,8 +46,9 @@ func splitAddress(s string) (host string, port int, err error) {
 	return host, int(n), nil
 }
 
-// Advertised is the host by which others reach a listener at an address: what the
-// configuration says, else the host that is listened on; "" when that is every interface.
+// Advertised returns the host that other nodes use to reach a listener at address. That is
+// Advertise if it is set, and otherwise the listener's host, or "" for a listener on every
+// interface.
 func (c Config) Advertised(address string) string {
 	if c.Advertise != "" {
 		return c.Advertise
@@ -59,7 +60,7 @@ func (c Config) Advertised(address string) string {
 	return host
 }
 
-// Reach is the address under which others find a collector.
+// Reach returns the address that other nodes use to reach a collector.
 func (c Config) Reach(col Collector) string {
 	switch {
 	case !isEveryInterface(col.Address):

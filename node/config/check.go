@@ -8,14 +8,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// Remedies that several checks give.
+// Remedies that several checks share.
 const (
 	remedyIdent = "write 1-100 letters, digits, '.', '_', ':' or '-', beginning with a letter or digit"
 	remedyLevel = "write debug, info, warn or error"
 )
 
-// check is everything that can be judged from the values, each on its own and
-// one against another. It looks at directories and changes nothing.
+// check validates the settings, individually and against each other. It inspects directories but
+// changes nothing.
 func (c Config) check() Problems {
 	ps := &Problems{}
 	c.checkNode(ps)
@@ -34,7 +34,8 @@ func (c Config) check() Problems {
 	return *ps
 }
 
-// FindWarnings looks for what is odd but may be meant. Some of it comes with time, as a certificate ends.
+// FindWarnings returns findings that are unusual but may be intended. The result can change over
+// time, for example when a certificate expires.
 func (c Config) FindWarnings() Problems {
 	ps := &Problems{}
 	if len(c.Uploaders) == 0 && len(c.Collectors) == 0 {
@@ -48,17 +49,16 @@ func (c Config) FindWarnings() Problems {
 	return ps.sorted(c.File)
 }
 
-// places are where values were given, by their paths ("uploaders[0].spool").
+// places maps the path of each setting, such as "uploaders[0].spool", to its position.
 type places map[string]position
 
-// given reports whether there is a value at a path, be it a wrong one.
+// given reports whether a setting is present, even with an invalid value.
 func (p places) given(path string) bool {
 	_, ok := p[path]
 	return ok
 }
 
-// at is where a value was given: its own place, else that of what it is part
-// of, else the file as a whole.
+// at returns the position of the first of the paths that is present, or else the file as a whole.
 func (c Config) at(path ...string) position {
 	for _, p := range path {
 		if at, ok := c.source.places[p]; ok {
@@ -68,38 +68,38 @@ func (c Config) at(path ...string) position {
 	return position{file: c.File}
 }
 
-// checker judges the values of one mapping of a configuration.
+// checker validates the settings of one YAML mapping.
 type checker struct {
 	c    Config
 	ps   *Problems
-	path string // of the mapping: "uploaders[0]"; empty for the whole file
+	path string // path of the mapping, such as "uploaders[0]"; empty for the top level
 }
 
 func (c Config) checker(ps *Problems, path string) checker { return checker{c, ps, path} }
 
 func (k checker) given(key string) bool { return k.c.source.places.given(join(k.path, key)) }
 
-// problem notes that something is wrong with the value of a key, or, for an empty one,
-// with the mapping.
+// problem records a problem with a setting, or with the mapping if key is empty.
 func (k checker) problem(key, remedy, format string, args ...any) {
 	k.ps.add(k.c.at(join(k.path, key), k.path), remedy, format, args...)
 }
 
-// missing notes that a value is needed and was not given. A wrong one has its problem already.
+// missing records that a required setting is absent. It does nothing if the setting is present,
+// because an invalid value has already been reported.
 func (k checker) missing(key, remedy string) {
 	if !k.given(key) {
 		k.problem("", remedy, "%s is missing", key)
 	}
 }
 
-// legal notes a name that is none.
+// legal records a problem if value is not a valid identifier.
 func (k checker) legal(key, value string) {
 	if fsm.CheckIdent(value) != nil {
 		k.problem(key, remedyIdent, "%s %s is no legal name", key, quote(value))
 	}
 }
 
-// oneOf notes a value that is not among those a key can have.
+// oneOf records a problem if value is not one of the options.
 func (k checker) oneOf(key, value string, options ...string) {
 	if !slices.Contains(options, value) {
 		n := len(options) - 1
@@ -107,7 +107,7 @@ func (k checker) oneOf(key, value string, options ...string) {
 	}
 }
 
-// within notes a number that is out of range.
+// within records a problem if value is out of range.
 func (k checker) within(key string, value, low, high int) {
 	if value < low || value > high {
 		k.problem(key, fmt.Sprintf("write a number from %d to %d", low, high), "%s is %d", key, value)

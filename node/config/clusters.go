@@ -8,7 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// clusters takes those that the network is to make.
+// clusters reads the clusters that the node creates in its network.
 func (f fileReader) clusters(n ast.Node, path string) {
 	f.eachCluster(n, path, func(c fsm.Cluster, n ast.Node, path string) {
 		if f.cluster(&c, n, path) {
@@ -17,7 +17,7 @@ func (f fileReader) clusters(n ast.Node, path string) {
 	})
 }
 
-// eachCluster reads a mapping that has names of clusters as its keys.
+// eachCluster reads a mapping from cluster names to values.
 func (r *reader) eachCluster(n ast.Node, path string, each func(c fsm.Cluster, n ast.Node, path string)) {
 	r.entries(n, path, func(name string, key, value ast.Node) {
 		if name, ok := r.clusterName(key, name); ok {
@@ -34,7 +34,7 @@ func (r *reader) clusterName(n ast.Node, name string) (fsm.ClusterName, bool) {
 	return fsm.ClusterName(name), true
 }
 
-// clusterNames takes the name of a cluster, or a list of them.
+// clusterNames reads a cluster name or a list of cluster names.
 func (r *reader) clusterNames(to *[]fsm.ClusterName) take {
 	one := func(n ast.Node, path string) {
 		if text, ok := r.str(n, path); ok {
@@ -52,8 +52,8 @@ func (r *reader) clusterNames(to *[]fsm.ClusterName) take {
 	}
 }
 
-// cluster reads how the collectors of a cluster share its files, and what else more takes. It
-// reports whether n is a mapping.
+// cluster reads a cluster's mode, routing key and fail-over time, and the additional fields in
+// more. It reports whether n is a mapping.
 func (r *reader) cluster(c *fsm.Cluster, n ast.Node, path string, more ...field) bool {
 	keyed := false
 	isMapping := r.mapping(n, path, append([]field{

@@ -12,42 +12,42 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// Collector is one inbox and the address it takes files at.
+// Collector configures one inbox and the address on which it receives files.
 type Collector struct {
-	// ID names the collector within the network. Where the file gives none it is
-	// the one that the static file has for this cluster and address; without a
-	// static file it is empty, and package network makes one.
+	// ID identifies the collector in the network. The default is the id that the static file lists
+	// for this cluster and address. Without a static file the default is empty, and package network
+	// derives an id.
 	ID fsm.CollectorID
 	// Cluster is the routing target this collector is part of.
 	Cluster fsm.ClusterName
-	// Address is the IP address or host name to listen on. The default is what
-	// the static file says of this id, else 127.0.0.1.
+	// Address is the IP address or host name to listen on. The default is the static file's address
+	// for this id, or else 127.0.0.1.
 	Address string
-	// Port is 1–65535. The default is what the static file says of this id; without
-	// a static file it is 0, and the network gives one.
+	// Port is 1–65535. The default is the static file's port for this id. Without a static file the
+	// default is 0, and the network assigns a port.
 	Port int
-	// Spool is the inbox: an existing directory, absolute.
+	// Spool is the absolute path of the inbox, an existing directory.
 	Spool string
 	// OnConflict is what happens to a file whose name is taken: "suffix"
 	// (default), "reject" or "replace".
 	OnConflict string
-	// Subdirectories takes files into directories of the inbox, too, which are made.
+	// Subdirectories accepts files for subdirectories of the inbox, and creates them as needed.
 	Subdirectories bool
-	// FileMode is the mode of published files, as the next service must be able
-	// to read them. The default is 0640.
+	// FileMode is the mode of published files. It must allow the consumer to read them. The default
+	// is 0640.
 	FileMode fs.FileMode
-	// FileGroup is the group of published files, by name or number. Empty, the
-	// default, leaves it to the system.
+	// FileGroup is the group of published files, by name or number. If it is empty, the default,
+	// the operating system chooses the group.
 	FileGroup string
-	// MaxFileBytes refuses larger files for good; 0, the default, takes whatever
-	// there is room for.
+	// MaxFileBytes is the size above which files are permanently rejected. The default, 0, accepts
+	// any file that fits on the disk.
 	MaxFileBytes int64
-	// ReserveBytes is the room that stays free on the disk of the inbox: no file is taken that
-	// would need it. 0, the default, is 1 % of the disk, at most 256 MiB.
+	// ReserveBytes is the free space to keep on the inbox's disk. A file that would use it is
+	// rejected. The default, 0, means 1 % of the disk, at most 256 MiB.
 	ReserveBytes int64
 }
 
-// defaultAddress is where a collector listens that gives no address.
+// defaultAddress is the listen address of a collector without a configured address.
 const defaultAddress = "127.0.0.1"
 
 func (f fileReader) collectors(n ast.Node, path string) {
@@ -72,8 +72,8 @@ func (f fileReader) collectors(n ast.Node, path string) {
 	})
 }
 
-// completeCollectors gives the collectors what their entries in the table of a static
-// file say and they do not, and an address to those that still have none.
+// completeCollectors fills in missing ids, ports and addresses from the static table. A collector
+// that still has no address gets defaultAddress.
 func (c *Config) completeCollectors() {
 	named := map[fsm.CollectorID]bool{}
 	for _, col := range c.Collectors {
@@ -97,8 +97,8 @@ func (c *Config) completeCollectors() {
 	}
 }
 
-// entryOf finds a collector in the table. That of one without an id is the only entry
-// of its cluster that agrees with it and that no other collector of this node names.
+// entryOf finds a collector in the table. For a collector without an id, exactly one entry of its
+// cluster must match its address and port, not counting the entries in named.
 func (c *Config) entryOf(col Collector, named map[fsm.CollectorID]bool) (found fsm.Collector, ok bool) {
 	if col.ID != "" {
 		return c.Table.Collector(col.ID)
@@ -108,14 +108,14 @@ func (c *Config) entryOf(col Collector, named map[fsm.CollectorID]bool) (found f
 			continue
 		}
 		if ok {
-			return fsm.Collector{}, false // a second one
+			return fsm.Collector{}, false // ambiguous
 		}
 		found, ok = e, true
 	}
 	return found, ok
 }
 
-// checkCollector judges one collector.
+// checkCollector validates one collector.
 func (c Config) checkCollector(ps *Problems, i int) {
 	col, k := c.Collectors[i], c.checker(ps, fmt.Sprintf("collectors[%d]", i))
 	if col.Cluster == "" {
@@ -151,14 +151,14 @@ func (c Config) checkCollector(ps *Problems, i int) {
 	}
 }
 
-// checkListing judges a collector against the static file, which must list it,
-// since nobody would send to it otherwise.
+// checkListing validates a collector against the static file. The file must list the collector, or
+// no uploader would send to it.
 func (c Config) checkListing(k checker, col Collector) {
 	if c.Kind() != KindStatic {
-		return // the network gives what is missing
+		return // the network assigns the missing values
 	}
 	if c.Table.Index == 0 || col.Cluster == "" {
-		return // the static file, or the cluster, has problems of its own
+		return // a problem with the static file or the cluster has already been reported
 	}
 	if col.ID == "" {
 		if !k.given("id") {
@@ -180,8 +180,8 @@ func (c Config) checkListing(k checker, col Collector) {
 	}
 }
 
-// groupExists reports whether a group can be given to a file. Numbers are taken
-// as they are; where groups have no numbers, as on Windows, so are names.
+// groupExists reports whether name is usable as a file's group. It does not look up numbers, and on
+// Windows it accepts every name.
 func groupExists(name string) bool {
 	if _, err := strconv.ParseUint(name, 10, 31); err == nil || name == "" || runtime.GOOS == "windows" {
 		return true

@@ -11,82 +11,80 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// Where a node listens that is told nothing.
+// Default listen addresses.
 const (
 	DefaultHTTP   = "127.0.0.1:10088" // the admin API
-	DefaultRaft   = "127.0.0.1:10089" // for its peers
+	DefaultRaft   = "127.0.0.1:10089" // raft peers
 	DefaultGossip = "127.0.0.1:10090"
 )
 
-// Config is all that a node is told: what it is called, where it listens, what
-// it sends and what it receives. [Load] makes one that is complete and valid;
-// after that nobody changes it. A Config is read by many goroutines at once.
+// Config is the complete configuration of a node. [Load] returns a valid Config with all defaults
+// applied. Many goroutines read it concurrently, so it must not be modified afterwards.
 type Config struct {
-	// File is the configuration file as it was named, empty when there is none.
+	// File is the path of the configuration file as it was given, or empty if there is none.
 	File string
-	// Name is what people call the node. It obeys fsm.CheckIdent. The default is
-	// the host name, or "node" where that is no legal name.
+	// Name is the node's name. It must pass fsm.CheckIdent. The default is the host name, or "node"
+	// if the host name is not a valid name.
 	Name string
-	// DataDir is where the node keeps what is its own. It is absolute and may
-	// not exist yet. The default is $STATE_DIRECTORY, which systemd sets; else
-	// /var/lib/bucket-relay for root and ~/.local/state/bucket-relay for others.
+	// DataDir is the absolute path of the directory that holds the node's identity and state. It
+	// need not exist yet. The default is $STATE_DIRECTORY, which systemd sets, or else
+	// /var/lib/bucket-relay for root and ~/.local/state/bucket-relay for other users.
 	DataDir string
-	// HTTP is host:port of the admin API; port 0 takes any free one. An empty
-	// host listens on every interface. The default is DefaultHTTP.
+	// HTTP is the host:port of the admin API. Port 0 selects a free port, and an empty host listens
+	// on every interface. The default is DefaultHTTP.
 	HTTP string
-	// Raft and Gossip are host:port likewise; only a KindMember opens them.
+	// Raft and Gossip have the same form as HTTP. Only a KindMember node listens on them.
 	Raft, Gossip string
-	// Advertise is the IP address or DNS name by which other nodes reach this
-	// one, without a port. Empty means the address that is listened on.
+	// Advertise is the IP address or DNS name, without a port, that other nodes use to reach this
+	// node. If it is empty, the listen address is used.
 	Advertise string
-	// HTTPNames are DNS names, without a port, by which the admin API is called
-	// beside IP addresses, localhost and Advertise: that of a load balancer, say.
+	// HTTPNames are additional DNS names, without a port, that the admin API accepts, such as the
+	// name of a load balancer. IP addresses, localhost and Advertise are always accepted.
 	HTTPNames []string
-	// Insecure permits listening off loopback without keys. The default is
-	// false: then every listener must be on loopback.
+	// Insecure allows unauthenticated listeners on addresses other than loopback. The default is
+	// false.
 	Insecure bool
-	// Security says whom the node lets in.
+	// Security configures authentication and TLS.
 	Security Security
-	// Log says how the node writes its log.
+	// Log configures the log and the file history.
 	Log Log
-	// Network says which network the node is part of.
+	// Network selects the node's network.
 	Network Network
 	// Uploaders are the outboxes, in the order of the file.
 	Uploaders []Uploader
 	// Collectors are the inboxes, in the order of the file.
 	Collectors []Collector
-	// Clusters are made if the network does not have them, without collectors, in the order
-	// of the file. Those that are there stay as they are.
+	// Clusters are created without collectors, in the order of the file, if the network lacks them.
+	// Existing clusters are not changed.
 	Clusters []fsm.Cluster
-	// Tests say where named files should go. RunTests checks them.
+	// Tests state where files with given names should be routed. RunTests checks them.
 	Tests []RouteTest
-	// Table is the content of the static file, and then its Index is 1. In a
-	// network it is empty: the node learns there who collects for which cluster.
+	// Table is the content of the static file, with Index 1. Without a static file it is empty, and
+	// the node gets the table from its network.
 	Table fsm.Table
-	// Warnings are findings that do not keep the node from starting, in the order
-	// of their lines.
+	// Warnings are findings that do not prevent the node from starting, sorted by line.
 	Warnings Problems
 
 	source source
 }
 
-// source is where the values of a configuration come from.
+// source records where the values of a configuration came from.
 type source struct {
 	home   string // the home directory; may be empty
 	places places
 	again  func() (Config, error) // see Again
 }
 
-// Log says what the node writes down: its log, which goes to standard error, and the history of files.
+// Log configures the log, which goes to standard error, and the file history.
 type Log struct {
 	Format string     // "text" (default) or "json"
 	Level  slog.Level // the lowest level that is written; the default is info
-	// HistoryBytes bounds what is kept of what happened to files, for 'trace'. 0 keeps nothing, and removes
-	// what is there; else it is at least minHistory. The default is 64 MB.
+	// HistoryBytes bounds the file history that 'trace' reads. 0 disables the history and deletes
+	// the existing one. Other values must be at least minHistory. The default is 64 MB.
 	HistoryBytes int64
 }
 
-// defaultConfig is a valid configuration of a node that neither sends nor receives.
+// defaultConfig returns a valid configuration without uploaders and collectors.
 func defaultConfig(env func(string) string) Config {
 	return Config{
 		Name:    defaultName(),
@@ -108,8 +106,8 @@ func defaultName() string {
 	return host
 }
 
-// DefaultDataDir is where a node keeps what is its own unless it is told: $STATE_DIRECTORY, which
-// systemd sets; else /var/lib/bucket-relay for root, and a folder of the home directory for others.
+// DefaultDataDir returns the default data directory: $STATE_DIRECTORY, which systemd sets, or else
+// /var/lib/bucket-relay for root and ~/.local/state/bucket-relay for other users.
 func DefaultDataDir(env func(string) string, uid int) string {
 	if list := filepath.SplitList(env("STATE_DIRECTORY")); len(list) > 0 && list[0] != "" {
 		return list[0]
@@ -120,15 +118,15 @@ func DefaultDataDir(env func(string) string, uid int) string {
 	return absolute("", filepath.Join(homeDir(env), ".local", "state", "bucket-relay"))
 }
 
-// fileReader reads a configuration file into a Config, section by section. Base is
-// the directory that relative paths start from.
+// fileReader reads a configuration file into a Config, section by section. Relative paths are
+// resolved against base.
 type fileReader struct {
 	*reader
 	base string
 	c    *Config
 }
 
-// read takes the whole document. Values that are not given stay as they are.
+// read reads the whole document. Absent settings keep their current values.
 func (f fileReader) read(doc ast.Node) {
 	c := f.c
 	f.mapping(doc, "",
@@ -153,10 +151,10 @@ func (f fileReader) read(doc ast.Node) {
 	)
 }
 
-// minHistory is the least that is worth keeping, in bytes: some thousand events.
+// minHistory is the smallest useful history size in bytes. It holds a few thousand events.
 const minHistory = 1e6
 
-// checkNode judges what the node is called and where it is.
+// checkNode validates the top-level settings.
 func (c Config) checkNode(ps *Problems) {
 	k := c.checker(ps, "")
 	k.legal("name", c.Name)

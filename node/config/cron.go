@@ -12,19 +12,18 @@ import (
 var cronParser = cron.NewParser(
 	cron.SecondOptional | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor)
 
-// cronEpoch is where ParseCron looks for the first firing. It is fixed so that
-// the same text is always judged alike, and a leap year so that 29 February is
-// found.
+// cronEpoch is the time from which ParseCron searches for the first activation. It is fixed so that
+// the result does not depend on the date, and in a leap year so that 29 February is found.
 var cronEpoch = time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // ParseCron reads a schedule of six fields (second, minute, hour, day of month,
 // month, day of week), of five (then the second is 0), or a descriptor such as
 // @hourly or "@every 30s". Times are UTC.
 //
-// It refuses what the library would misread: a time zone in front (which can
-// make it panic), an empty field and a date that never comes (which it would
-// search for years), and an interval of less than, or not of whole, seconds
-// (which it would round). It never panics.
+// It rejects input that the cron library mishandles: a leading time zone, which can make the
+// library panic; an empty field or an impossible date, for which it would search through years; and
+// an interval below one second or with a fraction of a second, which it would round. ParseCron
+// never panics.
 func ParseCron(spec string) (schedule cron.Schedule, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -43,7 +42,7 @@ func ParseCron(spec string) (schedule cron.Schedule, err error) {
 	if !ok {
 		return schedule, nil
 	}
-	// The library's default is the zone of whatever time it is asked about.
+	// By default the library uses the time zone of the time that is passed to Next.
 	fields.Location = time.UTC
 	for _, bits := range []uint64{fields.Second, fields.Minute, fields.Hour, fields.Dom, fields.Month, fields.Dow} {
 		if bits == 0 {
@@ -56,7 +55,7 @@ func ParseCron(spec string) (schedule cron.Schedule, err error) {
 	return schedule, nil
 }
 
-// checkCronText refuses what must not reach the library.
+// checkCronText rejects input that must not reach the cron library.
 func checkCronText(spec string) error {
 	const maxBytes = 256
 	switch {

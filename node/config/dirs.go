@@ -18,24 +18,24 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
-// relayDir is the directory within an outbox or an inbox that is the spool's
-// own. Nothing else may lie in it.
+// relayDir is the spool's private directory inside an outbox or inbox. No configured directory may
+// be inside it.
 const relayDir = ".relay"
 
-// use is a directory of a configuration and what it is used for.
+// use is a configured directory and its role.
 type use struct {
 	what string // "the outbox", "the inbox", "the archive", "data_dir"
 	path string // as configured, absolute
-	real string // with links resolved as far as it exists
+	real string // with symbolic links resolved, as far as the path exists
 	at   position
-	keep time.Duration // of an archive
-	deep bool          // what lies in directories below is its own, too
+	keep time.Duration // retention time of an archive
+	deep bool          // the role includes subdirectories
 	// chain describes the directory and each of its ancestors. It is read once, because every
 	// pair of directories is compared.
 	chain []place
 }
 
-// place is a resolved path and the file that is there; info is nil if there is none.
+// place is a resolved path and its file information. info is nil if the path does not exist.
 type place struct {
 	path string
 	info fs.FileInfo
@@ -58,8 +58,8 @@ func locate(real string) use {
 	}
 }
 
-// checkDirectories looks at every directory that is named: it must be there,
-// and no two roles may meet in one, under whatever names.
+// checkDirectories validates the configured directories. They must exist, and two roles must not
+// share a directory, even under different paths.
 func (c Config) checkDirectories(ps *Problems) {
 	uses, known := c.directories(), c.knownDirectories()
 	for i, u := range uses {
@@ -155,20 +155,20 @@ func checkExists(ps *Problems, u use, known bool) {
 	}
 }
 
-// collision says why two uses cannot both have their directory, or "".
+// collision returns why two uses conflict over a directory, or "" if they do not.
 func collision(u, v use) (message, remedy string) {
 	if u.what == "the archive" && v.what == "the archive" {
 		if u.keep != v.keep && (v.has(u) || u.has(v)) {
 			return fmt.Sprintf("the archive %s is also that of another outbox, which keeps files for another time", u.path), "give both the same keep, or use two directories"
 		}
-		return "", "" // files of two outboxes may be kept together
+		return "", "" // two outboxes may share an archive
 	}
 	if u.keep != 0 && v.what == "data_dir" && within(u, v) {
 		return fmt.Sprintf("the archive %s is data_dir or lies in it, and keep would remove the node's own files", u.path), "archive to a directory of its own"
 	}
 	if u.what == "the archive" && v.what != "data_dir" && within(u, v) {
-		// Equal, its files would be relayed again or taken for new ones; below, a
-		// consumer that looks into directories would find them.
+		// In the same directory, archived files would be relayed again or mistaken for new files.
+		// In a subdirectory, a consumer that scans recursively would find them.
 		return fmt.Sprintf("the archive %s is %s or lies in it", u.path, v.what), "archive to a directory outside of all spools"
 	}
 	if !sameDir(u, v) {
@@ -185,18 +185,18 @@ func collision(u, v use) (message, remedy string) {
 	return fmt.Sprintf("%s %s is also %s", u.what, u.path, v.what), "use two directories"
 }
 
-// has reports whether what lies in v is u's, too.
+// has reports whether the files in v also belong to u.
 func (u use) has(v use) bool { return sameDir(v, u) || u.deep && within(v, u) }
 
-// within reports whether u is v or lies below it, by path and by what is on
-// disk, which sees through bind mounts and file systems that ignore case.
+// within reports whether u is v or is below v. It compares file identities as well as paths, so it
+// handles bind mounts and case-insensitive file systems.
 func within(u, v use) bool { return slices.ContainsFunc(u.chain, v.chain[0].is) }
 
 // sameDir reports whether u and v are one directory.
 func sameDir(u, v use) bool { return u.chain[0].is(v.chain[0]) }
 
-// checkOwnFiles refuses an outbox that has the node's own files in it: they
-// would be sent away. Likewise an archive that would remove them.
+// checkOwnFiles rejects an outbox that contains the node's configuration files, because it would
+// send them away. It also rejects an archive whose retention would delete the node's files.
 func (c Config) checkOwnFiles(ps *Problems, uses []use) {
 	for _, file := range c.ownFiles() {
 		dir := locate(filepath.Dir(resolve(absolute("", file))))
@@ -219,7 +219,7 @@ func (c Config) checkOwnFiles(ps *Problems, uses []use) {
 	}
 }
 
-// resolve follows the links of a path as far as it exists.
+// resolve resolves the symbolic links in the part of a path that exists.
 func resolve(path string) string {
 	if real, err := filepath.EvalSymlinks(path); err == nil {
 		return real
@@ -234,14 +234,14 @@ func resolve(path string) string {
 // homeNames stand for the home directory at the start of a path.
 var homeNames = []string{"~", "$HOME", "${HOME}"}
 
-// shellOnly is what a shell would replace in a path.
+// shellOnly matches the parts of a path that a shell would expand.
 var shellOnly = regexp.MustCompile(`^~|\$[A-Za-z_{]`)
 
 const remedyPath = "write the path out; only ~ and $HOME are known, at its start"
 
-// absolute makes a path of a configuration absolute. What is relative is so to
-// base, the directory of the file that names it, hence a file means the same
-// wherever the node is started.
+// absolute makes a configured path absolute. A relative path is resolved against base, the
+// directory of the configuration file, so that its meaning does not depend on the working
+// directory.
 func absolute(base, path string) string {
 	if path == "" {
 		return ""
@@ -250,16 +250,15 @@ func absolute(base, path string) string {
 		path = filepath.Join(base, path)
 	}
 	abs, err := filepath.Abs(path)
-	if err != nil { // the working directory is gone; the check of directories will say so
+	if err != nil { // the working directory is gone; checkDirectories reports that
 		return filepath.Clean(path)
 	}
 	return abs
 }
 
-// path makes a path of a configuration absolute; see absolute. ~ and $HOME at its
-// start are the home directory, as in a shell. Whatever else a shell would replace is
-// an error, as it would name a directory that nobody means. A path that is there as it is
-// written is taken so: earlier versions replaced nothing.
+// path is like absolute, but expands a leading ~ or $HOME to the home directory. Any other shell
+// syntax is an error, because the literal path is unlikely to be intended. A path that exists as
+// written is used literally, because earlier versions expanded nothing.
 func (c *Config) path(base, path string) (string, error) {
 	literal := absolute(base, path)
 	if !shellOnly.MatchString(path) {
@@ -281,7 +280,7 @@ func (c *Config) path(base, path string) (string, error) {
 	return "", fmt.Errorf("%s has what only a shell replaces", quote(path))
 }
 
-// path takes a file or directory; a relative one is relative to the file's.
+// path reads the path of a file or directory, relative to the configuration file's directory.
 func (f fileReader) path(to *string) take {
 	return func(n ast.Node, path string) {
 		if text, ok := f.str(n, path); ok {
@@ -299,7 +298,8 @@ func (f fileReader) setPath(to *string, n ast.Node, path, text string) {
 	*to = full
 }
 
-// pathWarnings tell of directories that an earlier version made under such a name.
+// pathWarnings warns about directories that are literally named ~ or $HOME, which earlier versions
+// could create.
 func (c Config) pathWarnings(ps *Problems) {
 	for _, u := range c.directories() {
 		for part := range strings.SplitSeq(filepath.ToSlash(u.path), "/") {
@@ -319,8 +319,8 @@ func homeDir(env func(string) string) string {
 	return home
 }
 
-// ExpandPath is the path of a flag as the configuration would understand it: shells
-// leave the ~ of --data-dir=~/data as it is. One without such names stays as it is.
+// ExpandPath expands a path from a flag in the same way as a path in the configuration. Shells do
+// not expand the ~ in --data-dir=~/data. A path without shell syntax is returned unchanged.
 func ExpandPath(path string, env func(string) string) (string, error) {
 	if !shellOnly.MatchString(path) {
 		return path, nil

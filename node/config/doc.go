@@ -1,12 +1,12 @@
-// Package config makes one checked [Config] out of a file, the environment and flags.
+// Package config builds a validated [Config] from a file, the environment and flags.
 //
-// [Load] does it all and reports every mistake at once as [Problems], each with its place
-// and a remedy. [Explain] and [RunTests] tell where files would go, [InForce] what a
-// running node can take over.
+// [Load] reports all mistakes at once as [Problems], each with its position and a remedy. [Explain]
+// and [RunTests] evaluate the routing rules without sending files. [InForce] determines which
+// changes a running node can apply.
 //
-// Each section of the file has a Go file of its own, with the type, its keys, their defaults and
-// what is checked of them: network.go, uploader.go, collector.go, clusters.go, and route.go for the
-// tests; config.go has what stands at the top. The table of a static network is read by static.go.
+// Each section of the configuration has its own Go file, with its type, settings, defaults and
+// validation: network.go, uploader.go, collector.go, clusters.go, and route.go for the tests
+// section. config.go has the top-level settings, and static.go reads the table of a static network.
 //
-// The package runs nothing and writes nothing.
+// The package starts no part of a node and writes no files.
 package config

@@ -13,13 +13,13 @@ import (
 	"github.com/goccy/go-yaml/ast"
 )
 
-// HTTPS is the operator's own certificate, for those who know nothing of the network key: browsers,
-// curl. A reload reads the files again.
+// HTTPS is the operator's own certificate, for clients such as browsers and curl that do not know
+// the network key. A reload reads the files again.
 type HTTPS struct {
-	// CertFile has the certificate and those of its issuers, KeyFile its private key, both in PEM.
-	// Absolute, or both empty.
+	// CertFile holds the certificate chain and KeyFile its private key, both in PEM. They are
+	// absolute paths, or both empty.
 	CertFile, KeyFile string
-	// Certificate is that of the files, with its Leaf; nil without them.
+	// Certificate is loaded from the files, with Leaf set. It is nil if there are no files.
 	Certificate *tls.Certificate
 }
 
@@ -78,7 +78,8 @@ func (c *Config) loadCertificate() (ps Problems) {
 	return ps
 }
 
-// hasCertificates reports whether a text has certificates, and all of them can be read.
+// hasCertificates reports whether PEM text contains at least one certificate and all its
+// certificates can be parsed.
 func hasCertificates(text []byte) (has bool) {
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != "CERTIFICATE" {
@@ -92,7 +93,7 @@ func hasCertificates(text []byte) (has bool) {
 	return has
 }
 
-// NamesOf are the names and addresses that a certificate is for.
+// NamesOf returns the DNS names and IP addresses that a certificate is valid for.
 func NamesOf(cert *x509.Certificate) []string {
 	names := slices.Clone(cert.DNSNames)
 	for _, ip := range cert.IPAddresses {
@@ -101,11 +102,11 @@ func NamesOf(cert *x509.Certificate) []string {
 	return names
 }
 
-// certificateSoon is how long before its end a certificate is called to mind, or a sixth of its time where that
-// is less: certbot renews it earlier.
+// certificateSoon is how long before a certificate expires the warning begins. A sixth of the
+// certificate's lifetime is used if that is shorter. certbot renews earlier than either.
 const certificateSoon = 14 * 24 * time.Hour
 
-// certificateWarnings tell of what browsers and curl refuse, or will soon.
+// certificateWarnings warns about a certificate that browsers and curl reject or will soon reject.
 func (c Config) certificateWarnings(ps *Problems) {
 	cert := c.Security.HTTPS.Certificate
 	if cert == nil {

@@ -11,7 +11,7 @@ import (
 	"syscall"
 )
 
-// listener is an address that a node listens on, and what for.
+// listener is a listen address of the node and its purpose.
 type listener struct {
 	what string
 	host string
@@ -19,10 +19,10 @@ type listener struct {
 	at   position
 }
 
-// String gives host:port.
+// String returns host:port.
 func (l listener) String() string { return net.JoinHostPort(l.host, strconv.Itoa(l.port)) }
 
-// clashes reports whether two listeners cannot both have their port.
+// clashes reports whether two listeners conflict over a port.
 func (l listener) clashes(m listener) bool {
 	if l.port != m.port || l.port == 0 {
 		return false
@@ -34,8 +34,8 @@ func (l listener) clashes(m listener) bool {
 		(strings.EqualFold(l.host, "localhost") || strings.EqualFold(m.host, "localhost"))
 }
 
-// listeners are the addresses that the node listens on. Those that are no addresses
-// have a problem of their own.
+// listeners returns the node's listen addresses. It skips invalid addresses, which other checks
+// report.
 func (c Config) listeners() []listener {
 	var ls []listener
 	add := func(what, address string) {
@@ -57,8 +57,7 @@ func (c Config) listeners() []listener {
 	return ls
 }
 
-// checkListeners looks for ports that two want, and for listeners that others
-// reach although nothing is secured.
+// checkListeners reports port conflicts, and unsecured listeners that other machines can reach.
 func (c Config) checkListeners(ps *Problems) {
 	ls := c.listeners()
 	for i, l := range ls {
@@ -72,9 +71,9 @@ func (c Config) checkListeners(ps *Problems) {
 	}
 }
 
-// checkReachable refuses a listener on every interface whose address nobody can
-// be told: "every interface" is none that others can call. Those of a member
-// matter to its peers, its collectors to every uploader.
+// checkReachable rejects a listener on every interface if advertise is not set, because the node
+// then has no address to announce. Peers need the addresses of a member's listeners, and uploaders
+// need the addresses of collectors.
 func (c Config) checkReachable(ps *Problems) {
 	if c.Advertise != "" || !c.hasPeers() && c.Kind() != KindClient {
 		return
@@ -87,8 +86,7 @@ func (c Config) checkReachable(ps *Problems) {
 	}
 }
 
-// loopbackWarnings tell of what other machines cannot reach although they will
-// be told to.
+// loopbackWarnings warns about loopback addresses that would be announced to other machines.
 func (c Config) loopbackWarnings(ps *Problems) {
 	if IsLoopback(c.Advertise) {
 		ps.add(c.at("advertise"), "write the IP address or DNS name by which others reach this machine",
@@ -101,15 +99,15 @@ func (c Config) loopbackWarnings(ps *Problems) {
 	}
 }
 
-// HiddenListeners warns of listeners on a name that is a loopback address on this
-// machine, as Debian makes the host's own, while other machines are to reach them.
+// HiddenListeners warns about listeners that other machines must reach but whose host name resolves
+// only to loopback addresses. Debian resolves the machine's own name that way.
 func (c Config) HiddenListeners(lookup func(host string) ([]string, error)) (ps Problems) {
 	if !c.callsAway() {
 		return nil
 	}
 	for _, l := range c.listeners() {
 		if IsLoopback(l.host) || isEveryInterface(l.host) {
-			continue // loopbackWarnings has told, or there is nothing to tell
+			continue // loopbackWarnings covers loopback, and every interface is reachable
 		}
 		ips, err := lookup(l.host)
 		if err == nil && !slices.ContainsFunc(ips, func(ip string) bool { return !IsLoopback(ip) }) {
@@ -120,12 +118,12 @@ func (c Config) HiddenListeners(lookup func(host string) ([]string, error)) (ps 
 	return ps
 }
 
-// busyListeners tells which addresses cannot be listened on, and why.
+// busyListeners reports the addresses that the node cannot listen on, with the reasons.
 func (c Config) busyListeners(ctx context.Context) Problems {
 	var ps Problems
 	for _, l := range c.listeners() {
 		if l.port == 0 {
-			continue // any free one
+			continue // any free port will do
 		}
 		err := l.try(ctx)
 		switch {
@@ -142,7 +140,7 @@ func (c Config) busyListeners(ctx context.Context) Problems {
 	return ps
 }
 
-// try listens for a moment, for gossip with both of its protocols.
+// try binds the address briefly. For gossip it tests both TCP and UDP.
 func (l listener) try(ctx context.Context) error {
 	var lc net.ListenConfig
 	streams, err := lc.Listen(ctx, "tcp", l.String())

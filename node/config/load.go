@@ -16,8 +16,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// Overrides are the settings that flags give; nil is not given. Each wins over
-// its environment variable, which wins over the file.
+// Overrides holds the settings from flags. A nil field means that the flag was not given. A flag
+// overrides its environment variable, which overrides the file.
 type Overrides struct {
 	Name            *string // --name, BUCKET_RELAY_NAME
 	DataDir         *string // --data-dir, BUCKET_RELAY_DATA_DIR
@@ -25,7 +25,7 @@ type Overrides struct {
 	Raft            *string // --raft, BUCKET_RELAY_RAFT
 	Gossip          *string // --gossip, BUCKET_RELAY_GOSSIP
 	Advertise       *string // --advertise, BUCKET_RELAY_ADVERTISE
-	Join            *string // --join, BUCKET_RELAY_JOIN; with commas between
+	Join            *string // --join, BUCKET_RELAY_JOIN; comma-separated
 	BootstrapExpect *string // --bootstrap-expect, BUCKET_RELAY_BOOTSTRAP_EXPECT
 	KeyFile         *string // --key-file, BUCKET_RELAY_KEY_FILE
 	TokenFile       *string // --token-file, BUCKET_RELAY_TOKEN_FILE
@@ -38,8 +38,8 @@ type Overrides struct {
 // setting is a value that may come from a flag or from the environment.
 type setting struct {
 	flag  string
-	path  string // of the same value in a file
-	value any    // points to it in the Config
+	path  string // path of the setting in the file
+	value any    // pointer to the field of Config
 	given *string
 }
 
@@ -62,12 +62,12 @@ func (c *Config) settings(o Overrides) []setting {
 	}
 }
 
-// variable is the environment variable of a setting.
+// variable returns the name of the setting's environment variable.
 func (s setting) variable() string {
 	return "BUCKET_RELAY" + strings.ToUpper(strings.ReplaceAll(s.flag[1:], "-", "_"))
 }
 
-// isPath reports whether the value is that of a file or a directory.
+// isPath reports whether the setting names a file or directory.
 func (s setting) isPath(c *Config) bool {
 	https := &c.Security.HTTPS
 	return slices.Contains([]any{&c.DataDir, &c.Security.KeyFile, &c.Security.TokenFile, &https.CertFile, &https.KeyFile}, s.value)
@@ -116,15 +116,14 @@ func (c *Config) override(env func(string) string, flags Overrides) (ps Problems
 	return ps
 }
 
-// Load makes the configuration of a node: the defaults, then the file at path,
-// then the environment, then the flags. An empty path means the file that
-// BUCKET_RELAY_CONFIG names, or none. A relative path in a file starts from the
-// directory of that file. An empty environment variable counts as not set.
+// Load builds the configuration of a node from the defaults, the file at path, the environment and
+// the flags, in that order. If path is empty, Load uses the file that BUCKET_RELAY_CONFIG names, if
+// any. A relative path in a file is resolved against that file's directory. An empty environment
+// variable counts as unset.
 //
-// The error is of type Problems and lists every mistake at once; the Config is
-// of no use then. Files are read and directories looked at, but nothing is
-// created, opened for writing or changed. A reload calls Load [Config.Again]
-// and takes over what [InForce] lets it.
+// The error has type [Problems] and lists all mistakes. The Config is unusable after an error. Load
+// reads files and inspects directories, but does not create, open for writing or change anything. A
+// reload calls [Config.Again] and applies the result of [InForce].
 func Load(path string, env func(string) string, flags Overrides) (Config, error) {
 	if path == "" {
 		path = env("BUCKET_RELAY_CONFIG")
@@ -167,7 +166,7 @@ func (c *Config) readFile(r *reader) {
 	fileReader{reader: r, base: filepath.Dir(c.File), c: c}.read(r.document(data))
 }
 
-// cause is a file error without the path, which the problem has already.
+// cause strips the path from a file error, because the problem already names the path.
 func cause(err error) error {
 	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		return pe.Err
@@ -175,10 +174,11 @@ func cause(err error) error {
 	return err
 }
 
-// isProgram reports whether a file is JavaScript, as the original's configurations are.
+// isProgram reports whether a file is JavaScript, the configuration format of bucket-relay for
+// Node.js.
 func isProgram(path string) bool { return strings.EqualFold(filepath.Ext(path), ".js") }
 
-// remedyProgram is the command that makes a configuration of one of the original's.
+// remedyProgram returns a remedy with the command that imports a JavaScript configuration.
 func remedyProgram(path string) string {
 	if plainPath.MatchString(path) {
 		return "run: bucket-relay import " + path
@@ -186,11 +186,10 @@ func remedyProgram(path string) string {
 	return "run: bucket-relay import '" + strings.ReplaceAll(path, "'", `'\''`) + "'"
 }
 
-// plainPath is one that a shell takes as it is.
+// plainPath matches a path that needs no quoting in a shell.
 var plainPath = regexp.MustCompile(`^[\w./:-]+$`)
 
-// loadTable reads the static file, if there is one, and gives the collectors
-// what it knows of them. In a network the table comes from there.
+// loadTable reads the static file, if there is one, and completes the collectors from it.
 func (c *Config) loadTable() (ps Problems) {
 	if c.Network.Static != "" {
 		if c.Table, ps = loadStatic(c.Network.Static); len(ps) > 0 {
@@ -198,7 +197,7 @@ func (c *Config) loadTable() (ps Problems) {
 		}
 	}
 	c.completeCollectors()
-	// Where the problem is that the file can't be read, the line that names it is the place.
+	// Report a problem with the whole static file at the line that names the file.
 	for i, p := range ps {
 		if p.Line == 0 {
 			at := c.at("network.static")

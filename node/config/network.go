@@ -13,34 +13,34 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// Network says which network the node is part of; see [Config.Kind]. With
-// nothing set the node is a network of one, which others may join.
+// Network selects the node's network; see [Config.Kind]. By default the node forms a single-node
+// network that other nodes can join.
 type Network struct {
-	// Join are the gossip addresses of nodes, host:port; this node's own may be
-	// among them. Names are looked up again at every try. Without BootstrapExpect
-	// the node waits to be taken in and never forms a network itself.
+	// Join lists the gossip addresses of seeds as host:port, and may include this node. Names are
+	// resolved again for every attempt. If Join is set without BootstrapExpect, the node waits to
+	// be added and never bootstraps a network.
 	Join []string
-	// BootstrapExpect is how many nodes form a new network together, 1–99; all of
-	// them must say the same number. 0, the default, is unset. A node that was in
-	// a network before does not look at it.
+	// BootstrapExpect is the number of nodes that bootstrap a new network together, 1–99. All of
+	// them must use the same number. The default, 0, means unset. A node that already belongs to a
+	// network ignores it.
 	BootstrapExpect int
-	// Servers are the URLs of nodes to follow as a client, without being one of them:
-	// http://host:port, or with a token https://host:port.
+	// Servers lists the URLs of the members that a client node follows: http://host:port, or
+	// https://host:port if the node has a token.
 	Servers []string
-	// Heartbeat is how often a client repeats its registration, at least 1s; the
-	// network takes a collector that missed three for absent. The default is 10s.
+	// Heartbeat is the interval at which a client repeats its registrations, at least 1s. A
+	// collector that misses three heartbeats is absent. The default is 10s.
 	Heartbeat time.Duration
-	// Static is a file that lists all clusters and collectors, absolute; with it
-	// there is no network to talk to. Empty means there is none.
+	// Static is the absolute path of a file that lists all clusters and collectors, or empty. A
+	// node with a static file uses neither raft, gossip nor servers.
 	Static string
-	// PortStart is the first port that the network gives to a collector of this
-	// node without one, 1–65535. The default is fsm.DefaultPortStart.
+	// PortStart is the first port that the network assigns to collectors without a configured port,
+	// 1–65535. The default is fsm.DefaultPortStart.
 	PortStart int
-	// RaftMultiplier stretches the timeouts of raft, 1–10: more finds a dead leader
-	// later, and bears slower disks and lines. The default is 1.
+	// RaftMultiplier scales raft's timeouts, 1–10. A higher value tolerates slower disks and links,
+	// but detects a dead leader later. The default is 1.
 	RaftMultiplier int
-	// MaxVoters is how many nodes vote at most; the others stand by or follow. Odd,
-	// 1–9. The default is 5.
+	// MaxVoters is the maximum number of voters, an odd number from 1 to 9. The other members are
+	// nonvoters or follow the table over HTTP. The default is 5.
 	MaxVoters int
 	// DeadAfter is how long a node may be dead before the network removes it, at
 	// least 1m. The default is 72h.
@@ -71,21 +71,20 @@ func (f fileReader) network(n ast.Node, path string) {
 	)
 }
 
-// NetworkKind is the way in which a node is in a network.
+// NetworkKind is the way a node takes part in a network.
 type NetworkKind string
 
-// The kinds. Each node is of exactly one.
+// Each node has exactly one of these kinds.
 const (
-	// KindStatic follows a file that lists all clusters; it talks to no network.
+	// KindStatic reads the table from a file that lists all clusters.
 	KindStatic NetworkKind = "static"
 	// KindClient follows the members that network.servers names, over HTTP.
 	KindClient NetworkKind = "client"
-	// KindMember carries the table itself, with raft and gossip, be it alone.
+	// KindMember runs raft and gossip, even as the only node of its network.
 	KindMember NetworkKind = "member"
 )
 
-// Kind says how the node is in a network: by what of network: is set, and
-// without any of it as a member of a network of one.
+// Kind returns the node's kind, which follows from the network section. The default is KindMember.
 func (c Config) Kind() NetworkKind {
 	switch {
 	case c.Network.Static != "":
@@ -97,16 +96,14 @@ func (c Config) Kind() NetworkKind {
 }
 
 const (
-	// maxMemberName bounds the name of a member, in bytes: gossip carries it in
-	// every packet about the node.
+	// maxMemberName bounds the name of a member, in bytes, because every gossip packet about the
+	// node carries the name.
 	maxMemberName = 64
-	// maxExpect is the most nodes that can be told to form a network together. As
-	// many more as one likes may join it afterwards.
+	// maxExpect is the largest bootstrap_expect. It does not limit how many nodes join later.
 	maxExpect = 99
 )
 
-// checkNetwork judges the section network: and what others must know of a node
-// to reach it.
+// checkNetwork validates the network section and the addresses that the node announces.
 func (c Config) checkNetwork(ps *Problems) {
 	n, k := c.Network, c.checker(ps, "network")
 	if n.Heartbeat < time.Second {
@@ -134,7 +131,7 @@ func (c Config) checkNetwork(ps *Problems) {
 	c.checkReachable(ps)
 }
 
-// checkKind refuses keys that stand for different ways to be in a network.
+// checkKind rejects settings that belong to different network kinds.
 func (c Config) checkKind(k checker) {
 	n := c.Network
 	keys := []struct {
@@ -154,8 +151,7 @@ func (c Config) checkKind(k checker) {
 	}
 }
 
-// checkJoin judges the addresses to join, and whether this node may form a
-// network without them.
+// checkJoin validates the seed addresses and their consistency with bootstrap_expect.
 func (c Config) checkJoin(ps *Problems) {
 	for i, address := range c.Network.Join {
 		at := c.at(fmt.Sprintf("network.join[%d]", i), "network.join")
@@ -172,7 +168,7 @@ func (c Config) checkJoin(ps *Problems) {
 	}
 }
 
-// checkServers judges the URLs of the members that a client follows.
+// checkServers validates the URLs of the members that a client follows.
 func (c Config) checkServers(ps *Problems) {
 	for i, server := range c.Network.Servers {
 		at := c.at(fmt.Sprintf("network.servers[%d]", i), "network.servers")
@@ -197,14 +193,13 @@ func (c Config) checkServers(ps *Problems) {
 	}
 }
 
-// isPort reports whether a URL's port is none or 1–65535.
+// isPort reports whether a URL's port is empty or 1–65535.
 func isPort(text string) bool {
 	_, port, err := splitAddress(":" + text)
 	return text == "" || err == nil && port > 0
 }
 
-// isSelf reports whether a gossip address is this node's own, as far as that
-// can be told without asking anybody.
+// isSelf reports whether a gossip address is this node's own. It does not resolve names.
 func (c Config) isSelf(host string, port int) bool {
 	own, ownPort, err := splitAddress(c.Gossip)
 	if err != nil || port != ownPort {
@@ -216,11 +211,11 @@ func (c Config) isSelf(host string, port int) bool {
 			return true
 		}
 	}
-	// localhost and an address of it; every address of a machine that listens on all.
+	// localhost matches any loopback address, and a listener on every interface includes loopback.
 	return IsLoopback(host) && (isEveryInterface(own) || IsLoopback(own) && (strings.EqualFold(host, "localhost") || strings.EqualFold(own, "localhost")))
 }
 
-// joins are the hosts of the other nodes that the node is to join.
+// joins returns the hosts of the seeds other than this node.
 func (c Config) joins() (hosts []string) {
 	for _, address := range c.Network.Join {
 		if host, port, err := splitAddress(address); err == nil && !c.isSelf(host, port) {
@@ -230,13 +225,13 @@ func (c Config) joins() (hosts []string) {
 	return hosts
 }
 
-// hasPeers reports whether other nodes are to reach this one: a member that
-// joins others or forms a network with them.
+// hasPeers reports whether this node is a member that joins other nodes or bootstraps a network
+// with them.
 func (c Config) hasPeers() bool {
 	return c.Kind() == KindMember && (c.Network.BootstrapExpect > 1 || len(c.joins()) > 0)
 }
 
-// callsAway reports whether the node is in a network with other machines.
+// callsAway reports whether a seed or server is on another machine.
 func (c Config) callsAway() bool {
 	hosts := c.joins()
 	for _, server := range c.Network.Servers {
@@ -247,7 +242,7 @@ func (c Config) callsAway() bool {
 	return slices.ContainsFunc(hosts, func(host string) bool { return !IsLoopback(host) })
 }
 
-// networkWarnings are what of network: is odd but may be meant.
+// networkWarnings warns about network settings that are unusual but may be intended.
 func (c Config) networkWarnings(ps *Problems) {
 	n, k, alone := c.Network, c.checker(ps, "network"), len(c.joins()) == 0
 	if n.BootstrapExpect > 0 && n.BootstrapExpect%2 == 0 {

@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// Obstacles is ObstaclesFor the caller's own account.
+// Obstacles calls ObstaclesFor with the caller's own account.
 func (c Config) Obstacles(ctx context.Context, running func() bool) Problems {
 	return c.ObstaclesFor(ctx, nil, running)
 }
@@ -65,9 +65,9 @@ func (c Config) ownFiles() []string {
 	return slices.DeleteFunc(files, func(path string) bool { return path == "" })
 }
 
-// ownPaths are a directory and what the node has made in it, as far as it is there: all of
-// data_dir, and what is directly in the .relay of a spool. What waits there is not looked at.
-// A data_dir that is not there yet is made in its parent.
+// ownPaths returns a directory and the existing paths that the node created in it: two levels of
+// data_dir, or the direct entries of a spool's .relay. It does not list queued files. For a missing
+// data_dir it returns the nearest existing ancestor, in which the node would create it.
 func ownPaths(u use) []string {
 	if u.what != "data_dir" {
 		return append([]string{u.path}, withEntries(filepath.Join(u.path, relayDir))...)
@@ -86,8 +86,8 @@ func ownPaths(u use) []string {
 	return paths
 }
 
-// withEntries are a path and, of a directory, what is directly in it. That it cannot be read
-// is found with the directory itself.
+// withEntries returns path and, for a directory, its direct entries. It ignores read errors,
+// because the access check of the directory reports them.
 func withEntries(path string) []string {
 	paths := []string{path}
 	entries, _ := os.ReadDir(path)

@@ -10,9 +10,9 @@ import (
 
 // Problem is one mistake in a configuration and what to do about it.
 type Problem struct {
-	// File is the file that has it, the flag ("--http") or the environment variable.
+	// File is the file, flag ("--http") or environment variable that contains the mistake.
 	File string
-	// Line and Col count from 1; 0 means that there is no place to point at.
+	// Line and Col count from 1. They are 0 if there is no position.
 	Line, Col int
 	// Message says what is wrong, in lower case and without a full stop.
 	Message string
@@ -20,8 +20,7 @@ type Problem struct {
 	Remedy string
 }
 
-// String gives the problem as one line: "FILE:LINE:COL: MESSAGE; REMEDY", less
-// what is not known.
+// String formats the problem as "FILE:LINE:COL: MESSAGE; REMEDY", omitting unknown parts.
 func (p Problem) String() string {
 	at := p.Place()
 	if at != "" {
@@ -30,7 +29,7 @@ func (p Problem) String() string {
 	return at + p.Message + "; " + p.Remedy
 }
 
-// Place is the file, with line and column where they are known.
+// Place returns the file, with the line and column if they are known.
 func (p Problem) Place() string {
 	if p.Line == 0 {
 		return p.File
@@ -38,12 +37,11 @@ func (p Problem) Place() string {
 	return fmt.Sprintf("%s:%d:%d", p.File, p.Line, max(p.Col, 1))
 }
 
-// Problems is everything wrong with a configuration at once, the
-// configuration's own file first and each file in the order of its lines. An
-// error of this type is never empty.
+// Problems lists all mistakes in a configuration. The configuration file comes first, and the
+// problems of each file are sorted by line. An error of this type is never empty.
 type Problems []Problem
 
-// Error gives one problem a line.
+// Error returns one line per problem.
 func (ps Problems) Error() string {
 	lines := make([]string, len(ps))
 	for i, p := range ps {
@@ -52,13 +50,13 @@ func (ps Problems) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// position is where a value was given. The zero value is no place.
+// position is the location of a setting. The zero value means unknown.
 type position struct {
 	file      string
 	line, col int
 }
 
-// onLine says where the other one is, when that is known.
+// onLine returns " (line N)" for a message, or "" if the line is unknown.
 func onLine(at position) string {
 	if at.line == 0 {
 		return ""
@@ -66,7 +64,7 @@ func onLine(at position) string {
 	return fmt.Sprintf(" (line %d)", at.line)
 }
 
-// add appends a problem at a place.
+// add appends a problem at a position.
 func (ps *Problems) add(at position, remedy, format string, args ...any) {
 	*ps = append(*ps, Problem{
 		File: at.file, Line: max(at.line, 0), Col: max(at.col, 0),
@@ -74,8 +72,8 @@ func (ps *Problems) add(at position, remedy, format string, args ...any) {
 	})
 }
 
-// sorted brings the problems into order, those of the named file first and
-// those without a line, which flags and the environment have, last.
+// sorted sorts the problems in place. The file named first comes first, then other files, and then
+// flags and environment variables, which have no lines.
 func (ps Problems) sorted(first string) Problems {
 	rank := func(p Problem) int {
 		switch {
@@ -97,8 +95,7 @@ func (ps Problems) sorted(first string) Problems {
 	return ps
 }
 
-// quote shows a value from a file in a message: quoted, with what cannot be
-// printed escaped, and cut when it is long.
+// quote quotes a value for a message. It escapes unprintable characters and truncates long values.
 func quote(s string) string {
 	const limit = 80
 	if len(s) > limit {
@@ -111,8 +108,8 @@ func quote(s string) string {
 	return fmt.Sprintf("%q", s)
 }
 
-// nearest returns the candidate that someone who wrote s most likely meant, or
-// "". Capitals, hyphens and underscores make no difference.
+// nearest returns the candidate of which s is most likely a misspelling, or "". It ignores case,
+// hyphens and underscores.
 func nearest(s string, candidates []string) string {
 	fold := strings.NewReplacer("-", "", "_", "").Replace
 	s = fold(strings.ToLower(s))
@@ -125,7 +122,7 @@ func nearest(s string, candidates []string) string {
 	return best
 }
 
-// difference counts the bytes between the common beginning and the common end of two words.
+// difference returns the length of the longer word after removing the common prefix and suffix.
 func difference(a, b string) int {
 	for a != "" && b != "" && a[0] == b[0] {
 		a, b = a[1:], b[1:]

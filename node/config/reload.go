@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// InForce is what holds once a running node has been given another configuration: all that can
-// change while it runs is that of next, and the rest is as it was.
+// InForce returns the effective configuration after a reload. Reloadable settings come from next,
+// and all others keep their values from running.
 func InForce(running, next Config) Config {
 	c := next
 	c.Name, c.DataDir, c.Advertise, c.HTTPNames = running.Name, running.DataDir, running.Advertise, running.HTTPNames
@@ -32,8 +32,7 @@ func InForce(running, next Config) Config {
 	return c
 }
 
-// Again loads the configuration anew from where it came from: the same file, flags and environment.
-// See [Load].
+// Again reloads the configuration from the same file, flags and environment. See [Load].
 func (c Config) Again() (Config, error) {
 	if c.source.again == nil {
 		return Config{}, errors.New("the configuration did not come from a file")
@@ -41,18 +40,18 @@ func (c Config) Again() (Config, error) {
 	return c.source.again()
 }
 
-// Differences names what differs between two configurations, by the keys of the file and in their
-// order. Outboxes and inboxes are told by their paths, so they may change their places.
+// Differences lists the settings that differ between two configurations, by their names in the file
+// and in a fixed order. Outboxes and inboxes are matched by path, so their order does not matter.
 func Differences(was, is Config) []string {
 	if !reflect.DeepEqual(was.Network, is.Network) {
-		was.Table = is.Table // it comes with the network
+		was.Table = is.Table // a table change is part of the network change
 	}
 	all := differing(was.values(), is.values())
 	all = append(all, roleDifferences("outbox", was.outboxes(), is.outboxes())...)
 	return append(all, roleDifferences("inbox", was.inboxes(), is.inboxes())...)
 }
 
-// value is what a key has.
+// value is the name and value of a setting.
 type value struct {
 	key string
 	is  any
@@ -70,7 +69,7 @@ func (c Config) values() []value {
 	}
 }
 
-// chain is the certificate as browsers are shown it.
+// chain returns the certificate chain that the node presents, or nil.
 func (h HTTPS) chain() [][]byte {
 	if h.Certificate == nil {
 		return nil
@@ -88,8 +87,8 @@ func (u Uploader) SameButRules(v Uploader) bool {
 	return reflect.DeepEqual(u, v)
 }
 
-// isClosed reports whether the node has a network key or a token: then whom it lets in may change at
-// any time.
+// isClosed reports whether the node has a network key or a token. Only then can a reload change the
+// insecure setting.
 func (c Config) isClosed() bool { return c.Security.Keys != nil || c.Security.Token != "" }
 
 func differing(was, is []value) (keys []string) {
@@ -128,7 +127,7 @@ func (c Config) inboxes() (all []role) {
 	return all
 }
 
-// expression is the text of one that may be missing.
+// expression returns the source text of e, or nil if e is nil.
 func expression(e *regexp.Regexp) any {
 	if e == nil {
 		return nil
@@ -136,7 +135,7 @@ func expression(e *regexp.Regexp) any {
 	return e.String()
 }
 
-// roleDifferences compares by path.
+// roleDifferences lists removed, changed and new roles, matched by path.
 func roleDifferences(what string, was, is []role) (all []string) {
 	find := func(in []role, path string) int {
 		return slices.IndexFunc(in, func(r role) bool { return r.path == path })

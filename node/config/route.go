@@ -15,11 +15,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// RouteTest is one expectation of a configuration about its own rules.
+// RouteTest is an entry of the tests section: the expected clusters for one file.
 type RouteTest struct {
-	Name   string            // of the file
-	Size   int64             // of the file, in bytes; 0 unless given
-	Outbox string            // name or path of the uploader; may be empty when there is one
+	Name   string            // file name
+	Size   int64             // file size in bytes; the default is 0
+	Outbox string            // name or path of the uploader; optional if there is only one
 	Want   []fsm.ClusterName // in any order; empty means the file is left where it is
 }
 
@@ -31,7 +31,7 @@ func (f fileReader) tests(n ast.Node, path string) {
 			field{"size", f.size(&t.Size)},
 			field{"outbox", f.text(&t.Outbox)},
 			field{"cluster", func(n ast.Node, path string) {
-				if n != nil && n.Type() != ast.NullType { // null wants none
+				if n != nil && n.Type() != ast.NullType { // null means no cluster
 					f.clusterNames(&t.Want)(n, path)
 				}
 			}},
@@ -62,43 +62,43 @@ func (c Config) checkTests(ps *Problems) {
 	}
 }
 
-// outbox finds an uploader by name or path, or by "" the only one. It returns
-// -1 when there is none.
+// outbox returns the index of the uploader with a name or path, or -1. An empty name selects the
+// only uploader.
 func (c Config) outbox(name string) int {
 	if name == "" && len(c.Uploaders) == 1 {
 		return 0
 	}
-	path, _ := c.path(filepath.Dir(c.File), name) // what is no path names no outbox
+	path, _ := c.path(filepath.Dir(c.File), name) // an invalid path matches no outbox
 	return slices.IndexFunc(c.Uploaders, func(u Uploader) bool { return name != "" && (u.Name == name || u.Spool == path) })
 }
 
-// Route is what becomes of one file in one outbox, by the configuration alone:
-// no file is looked at and nobody is asked whether a collector is alive.
+// Route describes how one outbox would route one file. It depends only on the configuration, not on
+// the file system or on the liveness of collectors.
 type Route struct {
-	Name   string `json:"name"`   // of the file
+	Name   string `json:"name"`   // file name
 	Outbox string `json:"outbox"` // name of the uploader
-	// Rule says which rule decided; empty when none did.
+	// Rule is the rule that matched, or empty if none did.
 	Rule string `json:"rule,omitempty"`
-	// Reason says why the file stays where it is; empty when it goes.
+	// Reason explains why the file stays in the outbox. It is empty if the file is sent.
 	Reason  string        `json:"reason,omitempty"`
 	Targets []RouteChoice `json:"targets"` // one for each cluster, in the order of the rule
 }
 
-// RouteChoice is a cluster that a file goes to and who there is to get it.
+// RouteChoice is a target cluster of a file and its candidate collectors.
 type RouteChoice struct {
 	Cluster fsm.ClusterName `json:"cluster"`
 	Mode    fsm.Mode        `json:"mode,omitempty"` // empty when the cluster is unknown
-	Key     string          `json:"key,omitempty"`  // mode key: what the name is hashed by
-	// Collectors that take new files, sorted by id; in mode key the one that is
-	// preferred comes first.
+	Key     string          `json:"key,omitempty"`  // the routing key, in mode key
+	// Collectors lists the collectors that accept new files. They are sorted by id, or by
+	// preference in mode key.
 	Collectors []fsm.CollectorID `json:"collectors"`
-	// Note says in words what that means.
+	// Note explains the choice to an operator.
 	Note string `json:"note"`
 }
 
-// Explain says what becomes of a file, in the outbox that f names by name or
-// path, or, where it names none, in each outbox in the order of the
-// configuration. An unknown outbox gives nothing.
+// Explain returns the route of a file in the outbox that f.Outbox selects by name or path. If
+// f.Outbox is empty, it returns a route for each outbox, in configuration order. It returns nil for
+// an unknown outbox.
 func Explain(c Config, f routing.FileFacts) []Route {
 	var routes []Route
 	for _, u := range c.Uploaders {
@@ -116,7 +116,8 @@ func explain(t fsm.Table, u Uploader, f routing.FileFacts) Route {
 	return explainWhole(t, u, f)
 }
 
-// explainWhole says what becomes of a file that is surely whole, whatever its name.
+// explainWhole returns the route of a file that is known to be complete, even if its name suggests
+// an unfinished upload.
 func explainWhole(t fsm.Table, u Uploader, f routing.FileFacts) Route {
 	r := Route{Name: f.Name, Outbox: u.Name, Reason: notTaken(u, f.Name)}
 	if r.Reason != "" {
@@ -130,7 +131,7 @@ func explainWhole(t fsm.Table, u Uploader, f routing.FileFacts) Route {
 	return r
 }
 
-// notTaken says why an outbox leaves a name alone before any rule is asked.
+// notTaken returns why an outbox skips a name before evaluating its rules, or "".
 func notTaken(u Uploader, name string) string {
 	if intake.Ignores(u.Ignore, name, false) {
 		return intake.Ignored
@@ -147,7 +148,7 @@ func notTaken(u Uploader, name string) string {
 	return ""
 }
 
-// checkName refuses a name that an outbox does not take.
+// checkName rejects a name that is invalid in the outbox.
 func checkName(u Uploader, name string) error {
 	if u.Subdirectories {
 		return spool.CheckPath(name)
@@ -155,8 +156,8 @@ func checkName(u Uploader, name string) error {
 	return spool.CheckName(name)
 }
 
-// awaitsRename says why an outbox waits for another name when a file was written
-// there under this one, or "".
+// awaitsRename returns why an outbox waits for a file that was written in place under this name to
+// be renamed, or "" if it does not wait.
 func awaitsRename(u Uploader, name string) string {
 	if u.Ready == string(intake.DoneFile) || checkName(u, name) != nil || intake.Ignores(u.Ignore, name, false) ||
 		!routing.AwaitsRename(name, u.Filter, u.FinalNames) {
@@ -166,13 +167,13 @@ func awaitsRename(u Uploader, name string) string {
 		"final_names allows them", spool.UnfinishedEnding(name))
 }
 
-// choice says who of a cluster gets a file.
+// choice returns the collectors of a cluster that could receive a file.
 func choice(t fsm.Table, name fsm.ClusterName, f routing.FileFacts) RouteChoice {
 	c := RouteChoice{Cluster: name}
 	cl, ok := t.Clusters[name]
 	if !ok {
 		c.Note = "the cluster is unknown: the file waits"
-		if t.Index == 0 { // the table of a network, which is not asked
+		if t.Index == 0 { // no static table, and Explain does not query the network
 			c.Note = "the network knows who collects for it"
 		}
 		return c
@@ -200,8 +201,7 @@ func choice(t fsm.Table, name fsm.ClusterName, f routing.FileFacts) RouteChoice 
 	return c
 }
 
-// String gives the route in words, one line for the rule and one for each
-// cluster.
+// String formats the route with one line for the rule and one for each cluster.
 func (r Route) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s in %s", r.Name, r.Outbox)
@@ -219,7 +219,7 @@ func (r Route) String() string {
 	return b.String()
 }
 
-// String gives the cluster and its collectors in one line.
+// String formats the cluster and its collectors on one line.
 func (t RouteChoice) String() string {
 	if len(t.Collectors) == 0 {
 		return fmt.Sprintf("%s: %s", t.Cluster, t.Note)
@@ -231,21 +231,20 @@ func (t RouteChoice) String() string {
 	return fmt.Sprintf("%s (%s): %s: %s", t.Cluster, t.Mode, strings.Join(ids, ", "), t.Note)
 }
 
-// RunTests checks the expectations that a configuration has about its own
-// rules and returns a problem for each that does not hold, nil when all do. The
-// configuration must be valid.
+// RunTests runs the tests section against the routing rules. It returns a problem for each failing
+// test, or nil if all pass. The configuration must be valid.
 func RunTests(c Config) Problems {
 	var ps Problems
 	for i, test := range c.Tests {
 		u := c.outbox(test.Outbox)
 		if u < 0 {
-			continue // Validate has said so
+			continue // Load has reported the unknown outbox
 		}
 		r := Explain(c, routing.FileFacts{Name: test.Name, Size: test.Size, Outbox: c.Uploaders[u].Name})[0]
 		got, want := r.clusters(), sortedNames(test.Want)
 		renamedIn := explainWhole(c.Table, c.Uploaders[u], routing.FileFacts{Name: test.Name, Size: test.Size, Outbox: c.Uploaders[u].Name})
 		if slices.Equal(got, want) || slices.Equal(renamedIn.clusters(), want) {
-			continue // a file with the name of an unfinished upload does either
+			continue // both results are valid for a name that suggests an unfinished upload
 		}
 		why := cmp.Or(r.Rule, "no rule")
 		if r.Reason != "" {
@@ -257,7 +256,7 @@ func RunTests(c Config) Problems {
 	return ps
 }
 
-// clusters are those that the file goes to, sorted, each once.
+// clusters returns the target clusters, sorted and without duplicates.
 func (r Route) clusters() []fsm.ClusterName {
 	var names []fsm.ClusterName
 	for _, t := range r.Targets {
@@ -270,7 +269,7 @@ func sortedNames(names []fsm.ClusterName) []fsm.ClusterName {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// nameList gives the names in words.
+// nameList formats cluster names for a message.
 func nameList(names []fsm.ClusterName) string {
 	if len(names) == 0 {
 		return "no cluster"

@@ -14,18 +14,20 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-// Security says whom the node lets in. Without a key it is everybody who reaches it.
+// Security configures authentication and TLS. A node without a network key or token accepts every
+// client that can reach it.
 type Security struct {
-	// KeyFile holds the network key, one a line; absolute, or empty.
+	// KeyFile is the absolute path of the file with the network keys, one per line, or empty.
 	KeyFile string
-	// Keys are those of the file; nil without one.
+	// Keys holds the network keys from KeyFile. It is nil if there is no KeyFile.
 	Keys *keyring.Ring
-	// TokenFile holds the token of a client node, which has no network key; absolute, or empty.
+	// TokenFile is the absolute path of the file with a client node's token, or empty. A client
+	// node has no network key.
 	TokenFile string
-	// Token is that of the file; empty without one. A reload may change it.
+	// Token is the content of TokenFile, or empty. A reload may change it.
 	Token Secret
-	// PlainFrom are the addresses from which files and registrations are taken without encryption
-	// and token, as the original's programs send them. A reload may change it.
+	// PlainFrom lists the addresses that may send files and registrations without encryption or a
+	// token, as bucket-relay for Node.js does. A reload may change it.
 	PlainFrom []netip.Prefix
 	// HTTPS is the operator's own certificate. A reload may change it.
 	HTTPS HTTPS
@@ -33,7 +35,7 @@ type Security struct {
 
 const remedyKeyMode = "run: chmod 600 %s"
 
-// loadKeys reads the key file.
+// loadKeys reads the network keys from KeyFile.
 func (c *Config) loadKeys() (ps Problems) {
 	path := c.Security.KeyFile
 	if path == "" {
@@ -50,15 +52,15 @@ func (c *Config) loadKeys() (ps Problems) {
 	return ps
 }
 
-// withoutRemedy leaves out what an error advises, where the problem does.
+// withoutRemedy strips the advice from an error message, for a problem that has its own remedy.
 func withoutRemedy(err error) error {
 	what, _, _ := strings.Cut(err.Error(), "; ")
 	return errors.New(what)
 }
 
-// isSecret reports whether nobody but its owner, and the group of a file that root gives out, may
-// read a file. Secrets that systemd, Docker and Kubernetes hand to one service alone are for
-// everybody in it.
+// isSecret reports whether only its owner can access a file. Group access is allowed if root owns
+// the file. Any mode is allowed for secrets that systemd, Docker or Kubernetes provide, because
+// only one service can see them.
 func isSecret(path string, info fs.FileInfo) bool {
 	const group, others = 0o070, 0o007
 	mode := info.Mode().Perm()
@@ -70,7 +72,7 @@ func isSecret(path string, info fs.FileInfo) bool {
 	return dir == os.Getenv("CREDENTIALS_DIRECTORY") || dir == "/run/secrets" || notKubernetes == nil
 }
 
-// prefixes takes IP addresses and networks.
+// prefixes reads IP addresses and CIDR prefixes.
 func (r *reader) prefixes(to *[]netip.Prefix) take {
 	return func(n ast.Node, path string) {
 		var texts []string
@@ -89,7 +91,7 @@ func (r *reader) prefixes(to *[]netip.Prefix) take {
 	}
 }
 
-// checkSecurity looks for what makes no sense together.
+// checkSecurity rejects inconsistent security settings.
 func (c Config) checkSecurity(ps *Problems) {
 	if len(c.Security.PlainFrom) > 0 && c.Security.KeyFile == "" && c.Security.TokenFile == "" {
 		ps.add(c.at("plain_from"), "write network.key_file, or leave plain_from out", "plain_from lets some in without a key, and there is none: everybody is")

@@ -29,8 +29,8 @@ type staticReader struct {
 //	    failover_after: 30s   # or never
 //	    collectors: [ { id: log_consumer_1, address: 10.0.0.7, port: 10101, state: draining } ]
 //
-// The table has Index 1. Problems carry path as their file; with any, the
-// table is of no use. A cluster without collectors is legal.
+// The table has Index 1, and is unusable if there are problems. Each problem has path as its file.
+// A cluster may have no collectors.
 func loadStatic(path string) (fsm.Table, Problems) {
 	s := staticReader{
 		reader: newReader(path),
@@ -61,7 +61,7 @@ func loadStatic(path string) (fsm.Table, Problems) {
 // clusters reads each cluster in either form.
 func (s staticReader) clusters(n ast.Node, path string) {
 	s.eachCluster(n, path, func(c fsm.Cluster, n ast.Node, path string) {
-		path, listed := path+".cluster", false // as messages call it
+		path, listed := path+".cluster", false // the suffix makes messages say "cluster"
 		collectors := func(n ast.Node, path string) {
 			listed = true
 			s.list(n, path, func(n ast.Node, path string) {
@@ -86,7 +86,7 @@ func (s staticReader) clusters(n ast.Node, path string) {
 	})
 }
 
-// collector reads one collector, and refuses what another one has already.
+// collector reads one collector, and rejects a duplicate id or address.
 func (s staticReader) collector(cluster fsm.ClusterName, n ast.Node, path string) (fsm.Collector, bool) {
 	before, at := len(s.problems), s.at(n)
 	c := fsm.Collector{Cluster: cluster, State: fsm.StateActive}

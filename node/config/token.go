@@ -11,7 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-// Secret is a text that no log and no error shows.
+// Secret is a string that is hidden in logs and errors.
 type Secret string
 
 // String hides the text.
@@ -23,8 +23,8 @@ func (s Secret) GoString() string { return "secret" }
 // MarshalText hides the text from JSON and from logs.
 func (s Secret) MarshalText() ([]byte, error) { return []byte("secret"), nil }
 
-// readSecret reads the file that a key of the configuration names, if nobody else may. remedy is for
-// one that is not there.
+// readSecret reads the secret file that the setting key names. It rejects a file that other users
+// can read. remedy is the advice for a missing file.
 func (c *Config) readSecret(key, path, remedy string) (text []byte, ps Problems) {
 	info, err := os.Stat(path)
 	if err == nil && !isSecret(path, info) {
@@ -40,7 +40,7 @@ func (c *Config) readSecret(key, path, remedy string) (text []byte, ps Problems)
 	return plainText(text), ps
 }
 
-// remedyRead is the one for a file that can't be read: otherwise, unless it is there and not for this user.
+// remedyRead returns the remedy for a permission error, or otherwise for any other read error.
 func remedyRead(err error, otherwise string) string {
 	if errors.Is(err, fs.ErrPermission) {
 		return "let the user that runs the node read it, and the directories above it, or give him a copy"
@@ -50,8 +50,8 @@ func remedyRead(err error, otherwise string) string {
 
 const remedyToken = "write there what 'bucket-relay token new' prints on a member"
 
-// loadToken reads the token of a client node. The environment may name one for the commands of the
-// machine, which is nothing to other nodes.
+// loadToken reads the token of a client node. Other kinds of node ignore BUCKET_RELAY_TOKEN_FILE,
+// because it may be set for command-line use on the same machine.
 func (c *Config) loadToken() (ps Problems) {
 	const key = "network.token_file"
 	path := c.Security.TokenFile
@@ -78,8 +78,8 @@ func (c *Config) loadToken() (ps Problems) {
 	return nil
 }
 
-// tokenWarnings tell of a token that members will refuse. The node goes on receiving by what it has
-// got for it.
+// tokenWarnings warns about an expired token, which members reject. It is only a warning, because
+// the node keeps receiving files with the certificate that it obtained earlier.
 func (c Config) tokenWarnings(ps *Problems) {
 	if c.Security.Token == "" {
 		return
@@ -90,7 +90,7 @@ func (c Config) tokenWarnings(ps *Problems) {
 	}
 }
 
-// checkScheme has a client node encrypt where it has a token, and nowhere else.
+// checkScheme requires https for a client node with a token, and http for one without.
 func (c Config) checkScheme(scheme, server string) (problem, remedy string) {
 	switch closed := c.Security.TokenFile != ""; {
 	case closed && scheme == "http":
@@ -102,13 +102,13 @@ func (c Config) checkScheme(scheme, server string) (problem, remedy string) {
 	return "", ""
 }
 
-// isSecured reports whether who reaches a listener has to prove who he is. The admin API of a client
-// node is as without a key.
+// isSecured reports whether a listener authenticates its clients. The admin API of a client node
+// does not.
 func (c Config) isSecured(l listener) bool {
 	return c.Security.KeyFile != "" || c.Security.TokenFile != "" && l.what != "http"
 }
 
-// howToSecure is the first remedy for a listener that is not.
+// howToSecure returns the first part of the remedy for an unsecured listener.
 func (c Config) howToSecure() string {
 	switch {
 	case c.Kind() != KindClient:

@@ -14,61 +14,61 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// Uploader is one outbox and what becomes of the files in it.
+// Uploader configures one outbox and the delivery of its files.
 type Uploader struct {
-	// Name is how the outbox is called in status, rules and tests. The default is
-	// the path of the outbox. No two uploaders share one.
+	// Name identifies the outbox in status output, rules and tests. It must be unique. The default
+	// is the path of the outbox.
 	Name string
-	// Spool is the outbox: an existing directory, absolute.
+	// Spool is the absolute path of the outbox, an existing directory.
 	Spool string
-	// Subdirectories also takes files from directories in the outbox. Their names are paths.
+	// Subdirectories also sends the files in subdirectories. Their names are relative paths.
 	Subdirectories bool
-	// CronTime is when the outbox is scanned in any case, for ParseCron. The
-	// default is every ten seconds.
+	// CronTime is the schedule for scanning the outbox, in the format of ParseCron. It applies with
+	// or without Watch. The default is every ten seconds.
 	CronTime string
-	// Watch takes files as they appear. Without it, files leave only at CronTime, not
-	// on a start or reload. The default is true.
+	// Watch sends files as they appear. Without it, files are sent only at CronTime, and not on a
+	// start or reload. The default is true.
 	Watch bool
-	// MaxConn is how many requests to one collector may be under way at a time,
-	// 1–1000. The default is 30. How many are worth it is found out.
+	// MaxConn is the maximum number of requests in flight to one collector, 1–1000. The default is
+	// 30. The uploader adapts the actual number within this limit.
 	MaxConn int
-	// Filter leaves alone what does not match; nil takes every name. A reload may
-	// replace it.
+	// Filter selects the names to send, and nil selects all. Other files stay in the outbox. A
+	// reload may replace it.
 	Filter *regexp.Regexp
 	// Ignore matches the paths of files and directories that the node neither sends nor
 	// reports; nil matches none. See intake.Ignores.
 	Ignore *regexp.Regexp
-	// FinalNames matches names that look like those of unfinished uploads (see
-	// spool.UnfinishedEnding) and are final. Other such files wait to be renamed when
-	// they were written in place; nil, the default, has them all wait. A reload may
-	// replace it.
+	// FinalNames matches final names that look like unfinished uploads (see
+	// spool.UnfinishedEnding). Other files with such names wait to be renamed if they were written
+	// in place. The default, nil, matches none. A reload may replace it.
 	FinalNames *regexp.Regexp
-	// Nexthop says where a file goes. A reload may replace it.
+	// Nexthop holds the routing rules. A reload may replace it.
 	Nexthop routing.Rules
-	// Archive is where a file is kept once it is delivered: an existing
-	// directory, absolute. Empty, the default, deletes it.
+	// Archive is the absolute path of an existing directory that keeps delivered files. If it is
+	// empty, the default, delivered files are deleted.
 	Archive string
-	// Keep is how long a file stays in the archive; 0, the default, for ever. At least minKeep otherwise, and
-	// nothing else may be kept there.
+	// Keep is how long a file stays in the archive. The default, 0, means forever. Other values
+	// must be at least minKeep, and the archive must then hold no other files.
 	Keep time.Duration
-	// Ready is how one knows that a file is complete: "auto" (default),
-	// "done-file", "quiet" or "rename".
+	// Ready selects how the node detects that a file is complete: "auto" (default), "done-file",
+	// "quiet" or "rename".
 	Ready string
 	// Settle is how long a closed file must be unchanged under "auto" and "quiet".
 	// More than 0, at most 1h; the default is 1s. See also SettleUnseen.
 	Settle time.Duration
-	// Window is how many files are claimed at a time, 1–1,000,000. More costs
-	// memory, less costs throughput. The default is 4096.
+	// Window is the maximum number of claimed files, 1–1,000,000. A larger window uses more memory,
+	// and a smaller one reduces throughput. The default is 4096.
 	Window int
-	// MaxAge sets a file aside that could not be delivered for so long; 0, the
-	// default, tries for ever. At least 1s otherwise.
+	// MaxAge is the time after which an undelivered file becomes a dead letter. The default, 0,
+	// retries forever. Other values must be at least 1s.
 	MaxAge time.Duration
-	// Rate bounds what is sent, to all collectors together, in bytes per second; 0, the default,
-	// does not. At least minRate otherwise.
+	// Rate limits the total sent to all collectors, in bytes per second. The default, 0, means no
+	// limit. Other values must be at least minRate.
 	Rate int64
 }
 
-// minRate is the least that several collectors can share without taking their sender for one that hangs.
+// minRate is the lowest rate that several collectors can share without treating the sender as
+// stalled.
 const minRate = 100_000
 
 // SettleUnseen returns how long a file must be unchanged when the node cannot see its writers.
@@ -87,7 +87,7 @@ const (
 	minSettleUnseen = 10 * time.Second
 )
 
-// minKeep is the time between two looks at an archive.
+// minKeep is the interval between two scans of an archive.
 const minKeep = time.Hour
 
 func defaultUploader() Uploader {
@@ -124,7 +124,7 @@ func (f fileReader) uploaders(n ast.Node, path string) {
 	})
 }
 
-// checkUploader judges one uploader.
+// checkUploader validates one uploader.
 func (c Config) checkUploader(ps *Problems, i int) {
 	u, k := c.Uploaders[i], c.checker(ps, fmt.Sprintf("uploaders[%d]", i))
 	if u.Spool == "" {
@@ -133,7 +133,7 @@ func (c Config) checkUploader(ps *Problems, i int) {
 	if u.Nexthop.None() {
 		k.missing("nexthop", "write nexthop: and below it - { match: '', cluster: NAME }")
 	}
-	if u.Name != u.Spool { // one that is the path may have any form
+	if u.Name != u.Spool { // the default name is the path, which need not be an identifier
 		k.legal("name", u.Name)
 		for j, other := range c.Uploaders[:i] {
 			if u.Name == other.Name {
@@ -167,7 +167,7 @@ func (c Config) checkUploader(ps *Problems, i int) {
 	}
 }
 
-// nexthop takes a list of rules or one expression.
+// nexthop reads a list of rules or one expression.
 func (f fileReader) nexthop(to *routing.Rules) take {
 	return func(n ast.Node, path string) {
 		switch n.(type) {
@@ -216,7 +216,7 @@ func (f fileReader) rules(n ast.Node, path string) routing.Rules {
 		complete = complete && r.Match != nil && len(r.Clusters) > 0
 	})
 	if !complete {
-		return routing.Rules{} // each gap has its problem
+		return routing.Rules{} // each incomplete rule has been reported
 	}
 	if len(list) == 0 {
 		f.problems.add(f.at(n), `write at least one: - { match: '', cluster: NAME }`, "nexthop has no rules")
@@ -230,7 +230,7 @@ func (f fileReader) rules(n ast.Node, path string) routing.Rules {
 
 const remedyAfter = `write delete, or archive and a directory: "archive: DIR"`
 
-// after takes what becomes of a file once it is delivered.
+// after reads the setting that deletes or archives delivered files.
 func (f fileReader) after(u *Uploader) take {
 	return func(n ast.Node, path string) {
 		if _, ok := n.(*ast.MappingNode); ok {
@@ -253,7 +253,7 @@ func (f fileReader) after(u *Uploader) take {
 	}
 }
 
-// ruleWarnings tell of rules that do nothing.
+// ruleWarnings warns about unreachable rules and about clusters that the static file lacks.
 func (c Config) ruleWarnings(ps *Problems) {
 	for i, u := range c.Uploaders {
 		matchesAll := 0
@@ -265,7 +265,7 @@ func (c Config) ruleWarnings(ps *Problems) {
 				matchesAll = j + 1
 			}
 			for _, name := range r.Clusters {
-				// Which clusters a network has is not known before it is asked.
+				// Only a static network's clusters are known at this point.
 				if _, ok := c.Table.Clusters[name]; !ok && c.Kind() == KindStatic {
 					ps.add(c.at(path+".cluster"), "its files wait in the outbox until it exists", "cluster %s is unknown: the static file does not have it", name)
 				}

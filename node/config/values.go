@@ -15,11 +15,11 @@ import (
 	"github.com/goccy/go-yaml/ast"
 )
 
-// Untranslated begins a text that stands for what `bucket-relay import` could not translate.
-// The rest is the reason. It is a mistake wherever it stands.
+// Untranslated is the prefix of a placeholder for a value that `bucket-relay import` could not
+// translate. The reason follows the prefix. Load rejects a placeholder in any setting.
 const Untranslated = "not translated: "
 
-// str returns the text of a scalar that must be a text, and not an empty one.
+// str returns the value of a scalar that must be a non-empty string.
 func (r *reader) str(n ast.Node, path string) (string, bool) {
 	var s string
 	switch v := n.(type) {
@@ -46,7 +46,7 @@ func (r *reader) str(n ast.Node, path string) (string, bool) {
 	return s, true
 }
 
-// text takes a text that is not empty.
+// text reads a non-empty string.
 func (r *reader) text(to *string) take {
 	return func(n ast.Node, path string) {
 		if s, ok := r.str(n, path); ok {
@@ -55,7 +55,7 @@ func (r *reader) text(to *string) take {
 	}
 }
 
-// boolean takes true or false.
+// boolean reads true or false.
 func (r *reader) boolean(to *bool) take {
 	return func(n ast.Node, path string) {
 		if b, ok := n.(*ast.BoolNode); ok {
@@ -66,7 +66,7 @@ func (r *reader) boolean(to *bool) take {
 	}
 }
 
-// whole takes a whole decimal number.
+// whole reads a decimal integer.
 func (r *reader) whole(to *int) take {
 	return func(n ast.Node, path string) {
 		if _, ok := n.(*ast.IntegerNode); ok {
@@ -79,7 +79,7 @@ func (r *reader) whole(to *int) take {
 	}
 }
 
-// parsed takes a text or a number, as it is written, that parse understands.
+// parsed reads a string or an integer, and passes its literal text to parse.
 func parsed[T any](r *reader, to *T, want, remedy string, parse func(string) (T, error)) take {
 	return func(n ast.Node, path string) {
 		text, ok := "", false
@@ -103,11 +103,11 @@ func parsed[T any](r *reader, to *T, want, remedy string, parse func(string) (T,
 	}
 }
 
-// duration takes a time span such as 30s.
+// duration reads a duration such as 30s or 30d.
 func (r *reader) duration(to *time.Duration) take {
 	return parsed(r, to, "a time span such as 30s", "write a number with a unit: 500ms, 30s, 5m, 72h or 30d", func(s string) (time.Duration, error) {
 		if days, ok := strings.CutSuffix(s, "d"); ok {
-			if n, err := strconv.ParseUint(days, 10, 16); err == nil { // no more than a Duration holds
+			if n, err := strconv.ParseUint(days, 10, 16); err == nil { // 16 bits of days cannot overflow a Duration
 				return time.Duration(n) * 24 * time.Hour, nil
 			}
 		}
@@ -119,12 +119,12 @@ func (r *reader) duration(to *time.Duration) take {
 	})
 }
 
-// size takes a number of bytes.
+// size reads a number of bytes.
 func (r *reader) size(to *int64) take {
 	return parsed(r, to, "a size such as 2GiB", "write a whole number of bytes, or with a unit: 500KB, 64MiB or 2GiB", parseSize)
 }
 
-// rate takes a number of bytes in a second.
+// rate reads a number of bytes per second.
 func (r *reader) rate(to *int64) take {
 	return parsed(r, to, "a rate such as 10MB/s", "write bytes in a second: 10MB/s, which is 80 Mbit/s", func(s string) (int64, error) {
 		size, ok := strings.CutSuffix(s, "/s")
@@ -135,12 +135,12 @@ func (r *reader) rate(to *int64) take {
 	})
 }
 
-// fileMode takes permission bits in octal, quoted or not.
+// fileMode reads permission bits in octal, quoted or not.
 func (r *reader) fileMode(to *fs.FileMode) take {
 	return parsed(r, to, `an octal mode such as "0640"`, `write it as chmod takes it: "0640"`, parseFileMode)
 }
 
-// group takes a group's name or number.
+// group reads a group's name or number.
 func (r *reader) group(to *string) take {
 	return parsed(r, to, "a group's name or number", "", func(s string) (string, error) { return s, nil })
 }
@@ -149,7 +149,7 @@ func (r *reader) logLevel(to *slog.Level) take {
 	return parsed(r, to, "a text", remedyLevel, parseLevel)
 }
 
-// texts takes a list of texts, or one text with commas as the flag has it.
+// texts reads a list of strings, or one comma-separated string as in a flag.
 func (r *reader) texts(to *[]string) take {
 	return func(n ast.Node, path string) {
 		if _, ok := n.(*ast.StringNode); ok {
@@ -174,8 +174,8 @@ func (r *reader) texts(to *[]string) take {
 	}
 }
 
-// glued puts together again what the parser takes apart: in a list within
-// braces it reads n1:10090 as a mapping, although the colon has no blank behind.
+// glued reassembles a scalar that the parser has split. In a list inside braces, the parser reads
+// n1:10090 as a mapping, although no space follows the colon.
 func (r *reader) glued(n ast.Node) (string, bool) {
 	m, ok := n.(*ast.MappingNode)
 	if !ok {
@@ -190,7 +190,7 @@ func (r *reader) glued(n ast.Node) (string, bool) {
 	return v.Key.GetToken().Value + ":" + tail, ok && behind
 }
 
-// regexp takes a regular expression.
+// regexp reads a regular expression.
 func (r *reader) regexp(to **regexp.Regexp) take {
 	return func(n ast.Node, path string) {
 		text, ok := r.str(n, path)
@@ -207,7 +207,7 @@ func (r *reader) regexp(to **regexp.Regexp) take {
 	}
 }
 
-// match takes a regular expression that may be empty, which matches all.
+// match reads a regular expression that may be empty. An empty expression matches every name.
 func (r *reader) match(to **regexp.Regexp) take {
 	return func(n ast.Node, path string) {
 		if s, ok := n.(*ast.StringNode); ok && s.Value == "" {
@@ -218,7 +218,7 @@ func (r *reader) match(to **regexp.Regexp) take {
 	}
 }
 
-// wrongType notes that a value is of another type than its key wants.
+// wrongType records that a setting has a value of the wrong type.
 func (r *reader) wrongType(n ast.Node, path, want string) {
 	remedy := "write " + want
 	switch n.(type) {
@@ -228,7 +228,7 @@ func (r *reader) wrongType(n ast.Node, path, want string) {
 	r.problems.add(r.at(n), remedy, "%s is %s", cmp.Or(last(path), "the file"), kind(n))
 }
 
-// kind says in words what a node is.
+// kind describes a YAML node for a message.
 func kind(n ast.Node) string {
 	switch v := n.(type) {
 	case nil, *ast.NullNode:
@@ -264,9 +264,9 @@ var (
 	}
 )
 
-// parseSize reads a number of bytes: a whole number with B, KB, MB, GB or TB
-// (powers of 1000), KiB, MiB, GiB or TiB (powers of 1024), or no unit. Capitals
-// make no difference. Half units are refused: "1.5GiB" is 1536MiB.
+// parseSize parses a number of bytes: an integer with B, KB, MB, GB or TB (powers of 1000), KiB,
+// MiB, GiB or TiB (powers of 1024), or no unit. Units are case-insensitive. Fractions are rejected,
+// so 1.5GiB must be written as 1536MiB.
 func parseSize(s string) (int64, error) {
 	m := sizeForm.FindStringSubmatch(s)
 	if m == nil {
@@ -283,8 +283,8 @@ func parseSize(s string) (int64, error) {
 	return n * unit, nil
 }
 
-// parseFileMode reads permission bits as chmod does: octal, with or without a
-// leading 0 or 0o. Set-user-id, set-group-id and sticky are refused.
+// parseFileMode parses permission bits as chmod does: octal, with or without a leading 0 or 0o. It
+// rejects the setuid, setgid and sticky bits.
 func parseFileMode(s string) (fs.FileMode, error) {
 	n, err := strconv.ParseUint(strings.TrimPrefix(s, "0o"), 8, 32)
 	if err != nil {
@@ -305,7 +305,7 @@ func parseLevel(s string) (level slog.Level, err error) {
 	return level, fmt.Errorf("%s is no log level", quote(s))
 }
 
-// splitList takes a list with commas apart; blanks and empty items go.
+// splitList splits a comma-separated list. It trims spaces and drops empty items.
 func splitList(s string) []string {
 	var out []string
 	for item := range strings.SplitSeq(s, ",") {

@@ -17,15 +17,15 @@ import (
 	"github.com/goccy/go-yaml/token"
 )
 
-// Bounds of a file. The parser recurses, and what it needs grows with the square of
-// the depth and of the number of documents, so both are bounded before it begins.
+// Limits of a file. The parser is recursive, and its cost grows quadratically with the depth and
+// with the number of documents, so both are checked before parsing.
 const (
 	maxFileBytes = 4 << 20
-	maxNesting   = 200 // also of documents, of which only one may have content
+	maxNesting   = 200 // also limits the number of documents; only one may have content
 )
 
-// reader takes a YAML file apart into Go values. It does not stop at the first
-// mistake: it notes the problem, leaves the value as it was, and goes on.
+// reader decodes a YAML file into Go values. After a mistake it records the problem, leaves the
+// value unchanged and continues.
 type reader struct {
 	file     string
 	problems Problems
@@ -34,10 +34,10 @@ type reader struct {
 
 func newReader(file string) *reader { return &reader{file: file, places: places{}} }
 
-// take takes the value at a path.
+// take decodes the YAML node of the setting at path.
 type take func(n ast.Node, path string)
 
-// field is one key of a mapping and what takes its value.
+// field is the name of a setting in a mapping and the function that decodes its value.
 type field struct {
 	key  string
 	take take
@@ -47,12 +47,12 @@ type field struct {
 // or not YAML.
 func (r *reader) document(data []byte) (body ast.Node) {
 	defer func() {
-		if p := recover(); p != nil { // a panic of the parser over an odd file is a mistake in the file
+		if p := recover(); p != nil { // report a parser panic as a mistake in the file
 			r.problems.add(position{file: r.file}, "check the quotes and the indentation", "cannot be parsed as YAML")
 			body = nil
 		}
 	}()
-	data = bytes.ReplaceAll(plainText(data), []byte("\r\n"), []byte("\n")) // the parser miscounts the others
+	data = bytes.ReplaceAll(plainText(data), []byte("\r\n"), []byte("\n")) // the parser miscounts lines that end in CRLF
 	if !r.plausible(data) {
 		return nil
 	}
@@ -77,7 +77,7 @@ func (r *reader) document(data []byte) (body ast.Node) {
 	return body
 }
 
-// plausible refuses what is no text or would cost the parser too much.
+// plausible rejects a file that is too large or is not UTF-8 text.
 func (r *reader) plausible(data []byte) bool {
 	if len(data) > maxFileBytes {
 		r.problems.add(position{file: r.file}, "split it up", "more than %d bytes", maxFileBytes)
@@ -92,12 +92,12 @@ func (r *reader) plausible(data []byte) bool {
 	return true
 }
 
-// shallow refuses what is nested too deep, in whatever form, and too many documents.
+// shallow rejects excessive nesting, in block or flow style, and too many documents.
 func (r *reader) shallow(tokens token.Tokens) bool {
-	documents, brackets := 0, 0 // that are open
-	prefixes := 0               // one after the other within brackets
+	documents, brackets := 0, 0 // documents seen, and brackets still open
+	prefixes := 0               // consecutive entry, key, tag and anchor tokens inside brackets
 	for _, t := range tokens {
-		column := 0 // where a list, a mapping, a tag or an anchor begins: without brackets each level takes one
+		column := 0 // start of a list, mapping, tag or anchor; in block style each level needs a column
 		switch t.Type {
 		case token.SequenceStartType, token.MappingStartType:
 			brackets++
@@ -105,7 +105,7 @@ func (r *reader) shallow(tokens token.Tokens) bool {
 			brackets, prefixes = max(0, brackets-1), 0
 		case token.MappingValueType:
 			if column = t.Position.Column; t.Prev != nil && t.Prev.Position.Line == t.Position.Line {
-				column = t.Prev.Position.Column // the key's
+				column = t.Prev.Position.Column // the column of the mapping key
 			}
 		case token.SequenceEntryType, token.MappingKeyType, token.TagType, token.AnchorType:
 			column = t.Position.Column
@@ -133,7 +133,7 @@ func (r *reader) shallow(tokens token.Tokens) bool {
 	return true
 }
 
-// syntaxError notes what the parser stumbled over.
+// syntaxError records a parser error as a problem.
 func (r *reader) syntaxError(err error) {
 	at := position{file: r.file}
 	message := firstLine(err.Error())
@@ -147,7 +147,7 @@ func (r *reader) syntaxError(err error) {
 	r.problems.add(at, syntaxRemedy(message)+"; the rest of the file is not checked", "not YAML: %s", message)
 }
 
-// syntaxRemedy knows the usual causes.
+// syntaxRemedy returns advice for the common causes of a parser error.
 func syntaxRemedy(message string) string {
 	switch {
 	case strings.Contains(message, "unknown escape"):
@@ -162,7 +162,7 @@ func syntaxRemedy(message string) string {
 	return "check the quotes, the brackets and the indentation"
 }
 
-// at gives the place of a node.
+// at returns the position of a node.
 func (r *reader) at(n ast.Node) position {
 	at := position{file: r.file}
 	if m, ok := n.(*ast.MappingNode); ok && !m.IsFlowStyle && len(m.Values) > 0 {
@@ -177,8 +177,8 @@ func (r *reader) at(n ast.Node) position {
 	return at
 }
 
-// mapping reads a mapping whose keys are known. Null is an empty mapping. It
-// reports whether n is one of both.
+// mapping reads a mapping with a fixed set of settings. Null counts as an empty mapping. It reports
+// whether n is a mapping or null.
 func (r *reader) mapping(n ast.Node, path string, fields ...field) bool {
 	known := make([]string, len(fields))
 	for i, f := range fields {
@@ -199,8 +199,8 @@ func (r *reader) mapping(n ast.Node, path string, fields ...field) bool {
 	})
 }
 
-// entries reads a mapping with any keys, and notes keys that occur twice. It
-// reports whether n is a mapping or null.
+// entries reads a mapping with arbitrary names, and records duplicates as problems. It reports
+// whether n is a mapping or null.
 func (r *reader) entries(n ast.Node, path string, each func(key string, keyNode, value ast.Node)) bool {
 	if n == nil || n.Type() == ast.NullType {
 		return true
@@ -238,7 +238,7 @@ func (r *reader) key(n ast.Node) (string, bool) {
 	return "", false
 }
 
-// list reads a list. Null is an empty list. It reports whether n is one of both.
+// list reads a list. Null counts as an empty list. It reports whether n is a list or null.
 func (r *reader) list(n ast.Node, path string, each take) bool {
 	if n == nil || n.Type() == ast.NullType {
 		return true
@@ -256,7 +256,7 @@ func (r *reader) list(n ast.Node, path string, each take) bool {
 	return true
 }
 
-// join appends a key to a path.
+// join appends the name of a setting to a path.
 func join(path, key string) string {
 	if path == "" {
 		return key
@@ -264,7 +264,8 @@ func join(path, key string) string {
 	return path + "." + key
 }
 
-// last is what people call a value by: its key, or that it is an item of a list.
+// last returns the name of a setting for a message: the last element of its path, or "an item of"
+// and the name of its list.
 func last(path string) string {
 	path = path[strings.LastIndexByte(path, '.')+1:]
 	if list, _, ok := strings.Cut(path, "["); ok {
@@ -278,11 +279,11 @@ func firstLine(s string) string {
 	return line
 }
 
-// encodings are the marks that editors and PowerShell put before a text that is not
-// plain UTF-8, the longer ones first, as one of them begins like another.
+// encodings lists the byte order marks that editors and PowerShell write. The UTF-32 marks come
+// first, because a UTF-16 mark is a prefix of one of them.
 var encodings = []struct {
 	mark  string
-	width int // bytes of a unit
+	width int // bytes per code unit
 	order binary.ByteOrder
 }{
 	{"\xff\xfe\x00\x00", 4, binary.LittleEndian},
@@ -292,8 +293,8 @@ var encodings = []struct {
 	{"\xef\xbb\xbf", 1, nil},
 }
 
-// plainText returns a text with a mark as UTF-8 without one. What is damaged, or has
-// no mark, is returned as it is, for the reader to refuse.
+// plainText converts text with a byte order mark to UTF-8 without a mark. It returns text without a
+// mark unchanged, and also damaged text, which the caller then rejects.
 func plainText(data []byte) []byte {
 	for _, e := range encodings {
 		body, ok := bytes.CutPrefix(data, []byte(e.mark))
@@ -315,7 +316,7 @@ func plainText(data []byte) []byte {
 			}
 		}
 		text := string(append(runes, utf16.Decode(pairs)...))
-		if strings.ContainsRune(text, utf8.RuneError) { // in the place of what is no character
+		if strings.ContainsRune(text, utf8.RuneError) { // marks an invalid code point
 			return data
 		}
 		return []byte(text)
