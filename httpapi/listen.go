@@ -88,7 +88,7 @@ type Listener struct {
 }
 
 // Listen opens a TCP listener on addr, which is host:port. The port may be 0. All HTTP listeners of
-// the program are created here. ctx applies only to opening the listener.
+// a node are created here. ctx applies only to opening the listener.
 func Listen(ctx context.Context, addr string, limits Limits) (*Listener, error) {
 	var lc net.ListenConfig
 	ln, err := lc.Listen(ctx, "tcp", addr)

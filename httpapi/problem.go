@@ -115,7 +115,7 @@ var kinds = []kind{
 	{ErrNoToken, http.StatusUnauthorized, "no-token", "This node wants a token", 0, true},
 	{ErrForbidden, 403, "forbidden", "This is not allowed", 0, true},
 	{ErrCrossOrigin, 403, "cross-origin", "Changes from other origins are refused", 0, false},
-	{io.ErrUnexpectedEOF, 400, "short-body", "Fewer bytes came than were announced", 0, false}, // last, because other errors wrap it
+	{io.ErrUnexpectedEOF, 400, "short-body", "Fewer bytes came than were announced", 0, false}, // listed late, because other errors wrap it
 	{context.Canceled, 503, "unavailable", "Not available now", time.Second, false},
 	{context.DeadlineExceeded, 503, "unavailable", "Not available now", time.Second, false},
 }

@@ -98,7 +98,7 @@ type Doors struct {
 
 // Certificate summarizes a TLS certificate.
 type Certificate struct {
-	Names   []string  `json:"names"` // and IP addresses
+	Names   []string  `json:"names"` // DNS names and IP addresses
 	Expires time.Time `json:"expires"`
 }
 

@@ -8,7 +8,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// queueRows are all collectors of the table, and what waits for them or for others, by cluster.
+// queueRows returns, by cluster, a row for each collector in the table and for each other queue
+// that has files.
 func (s survey) queueRows() map[string][]QueueRow {
 	names := map[string]string{}
 	for _, n := range s.nodes {
@@ -28,7 +29,7 @@ func (s survey) queueRows() map[string][]QueueRow {
 		for _, q := range n.Queues {
 			row := rows[q.Queue]
 			if row == nil && q.Files == 0 {
-				continue // of somebody who is gone, with nothing left for him
+				continue // an empty queue without a collector in the table
 			}
 			if row == nil {
 				row = &QueueRow{ID: q.Queue, Cluster: q.Cluster, Collector: q.Collector, Status: httpapi.StatusOK, In: []Place{}, Nodes: []string{}}
@@ -50,7 +51,7 @@ func (s survey) queueRows() map[string][]QueueRow {
 	return byCluster
 }
 
-// add counts what waits in one outbox.
+// add adds the queue of one outbox to the row.
 func (r *QueueRow) add(n Seen, q httpapi.Queue) {
 	if id := cmp.Or(n.NodeID, n.Name); !slices.Contains(r.Nodes, id) {
 		r.Nodes = append(r.Nodes, id)

@@ -16,7 +16,7 @@ import (
 //go:embed static
 var static embed.FS
 
-// types are the files that are served, with what they are.
+// types maps each served file to its content type.
 var types = map[string]string{
 	"index.html":  "text/html; charset=utf-8",
 	"page.js":     "text/javascript; charset=utf-8",
@@ -28,34 +28,34 @@ var types = map[string]string{
 	"favicon.svg": "image/svg+xml",
 }
 
-// policy lets the page use what is beside it and nothing else: no other host, no script or style within the
-// page, no frame around it.
+// policy is the page's Content-Security-Policy. It allows only resources from the same origin, and
+// forbids inline scripts, inline styles and framing.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// freshFor is how long an answer of the network serves all who look.
+// freshFor is how long a survey is cached for all viewers.
 const freshFor = 2 * time.Second
 
-// Network is what the page asks of its node. Survey may take some seconds. All methods may be called at the
-// same time.
+// Network is the interface that the page needs from its node. Its methods must be safe for
+// concurrent use. Survey may take a few seconds.
 type Network interface {
-	// Survey tells of all nodes, this one first.
+	// Survey returns the state of all nodes, starting with this node.
 	Survey(ctx context.Context) []Seen
 	Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error)
 }
 
-// Seen is what one node says.
+// Seen is the state that one node reports.
 type Seen struct {
 	Name, NodeID string
-	Error        string // why it says nothing, in words; empty when it has answered
-	Unasked      bool   // nobody can ask it, which is no fault
+	Error        string // why the node did not respond; empty on success
+	Unasked      bool   // the node cannot be queried, which is not a fault
 	Status       httpapi.Status
 	Spools       []httpapi.Spool
 	Queues       []httpapi.Queue
 }
 
-// New returns the handler of / and of /page/. It trusts that whoever asks may read; authorize tells who may
-// change something.
+// New returns the handler for / and /page/. The caller must check the read right. authorize
+// determines whether the page offers actions to the viewer.
 func New(network Network, authorize httpapi.Authorize) http.Handler {
 	return &handler{network: network, authorize: authorize, turn: make(chan struct{}, 1)}
 }
@@ -64,7 +64,7 @@ type handler struct {
 	network   Network
 	authorize httpapi.Authorize
 
-	turn chan struct{} // whoever has put something in has the fields below
+	turn chan struct{} // a lock that guards last; send to acquire it
 	last survey
 }
 
@@ -110,7 +110,7 @@ func (h *handler) answer(w http.ResponseWriter, r *http.Request, what func(surve
 	_ = json.NewEncoder(w).Encode(what(s)) // the peer may be gone
 }
 
-// look returns the network as it is, or was a moment ago.
+// look returns the cached survey, or makes a new one if that is older than freshFor.
 func (h *handler) look(ctx context.Context) (survey, error) {
 	select {
 	case h.turn <- struct{}{}:
@@ -127,20 +127,21 @@ func (h *handler) look(ctx context.Context) (survey, error) {
 	}
 	s := survey{nodes: h.network.Survey(ctx), clusters: table, at: time.Now()}
 	if ctx.Err() != nil {
-		return survey{}, httpapi.ErrUnavailable // who asked is gone, and others were not heard out
+		return survey{}, httpapi.ErrUnavailable // the request was canceled, so the survey may be incomplete
 	}
 	s.queues = s.queueRows()
 	h.last = s
 	return s, nil
 }
 
-// offset reads which row a list is to begin with.
+// offset parses the parameter that gives the first row of a list.
 func offset(r *http.Request, key string) int {
 	n, _ := strconv.Atoi(r.FormValue(key))
 	return max(0, n)
 }
 
-// asset serves a file of the binary. It is asked for at each load, so that a page never mixes those of two.
+// asset serves an embedded file. Browsers fetch it at every load, so a page never mixes files of
+// two versions.
 func asset(w http.ResponseWriter, r *http.Request, name string) {
 	raw, err := static.ReadFile("static/" + name)
 	if err != nil || types[name] == "" {

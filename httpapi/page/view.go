@@ -12,13 +12,13 @@ import (
 // pageRows is how many rows of a list are sent at a time.
 const pageRows = 100
 
-// The states of a node beside those that it tells itself.
+// The statuses that the page assigns to a node that reports none itself.
 const (
 	statusDown    = "down"
-	statusUnknown = "unknown" // nobody can ask it
+	statusUnknown = "unknown" // the node cannot be queried
 )
 
-// List is a part of a longer one.
+// List is one page of a list.
 type List[T any] struct {
 	Rows  []T `json:"rows"`
 	From  int `json:"from"`
@@ -27,29 +27,29 @@ type List[T any] struct {
 
 // View is the network at one moment. Ages are in seconds.
 type View struct {
-	Node     string           `json:"node"` // who tells it
+	Node     string           `json:"node"` // the reporting node
 	Time     time.Time        `json:"time"`
-	Operate  bool             `json:"operate"` // who asks may change something
+	Operate  bool             `json:"operate"` // the viewer may make changes
 	Static   bool             `json:"static"`  // the clusters are read from a file
 	First    First            `json:"first"`
-	Nodes    List[NodeRow]    `json:"nodes"`    // the worst first, as all lists
+	Nodes    List[NodeRow]    `json:"nodes"`    // worst status first
 	Clusters List[ClusterRow] `json:"clusters"` // likewise
-	Dead     List[DeadRow]    `json:"dead"`     // by number
+	Dead     List[DeadRow]    `json:"dead"`     // most files first
 	Pauses   List[PauseRow]   `json:"pauses"`   // by node
 }
 
-// First is what an operator wants to know before anything else.
+// First is the summary at the top of the page.
 type First struct {
-	Stuck    int       `json:"stuck"` // nodes, and those that are down
+	Stuck    int       `json:"stuck"` // nodes that are stuck or down
 	Waiting  int       `json:"waiting"`
 	Up       int       `json:"up"`
 	Nodes    int       `json:"nodes"`
 	Leader   string    `json:"leader"`
 	NoLeader bool      `json:"no_leader"`
-	Files    int       `json:"files"` // that wait
+	Files    int       `json:"files"` // queued files
 	Oldest   *QueueRow `json:"oldest,omitempty"`
 	Dead     int       `json:"dead"`
-	Disk     *NodeRow  `json:"disk,omitempty"` // the fullest
+	Disk     *NodeRow  `json:"disk,omitempty"` // the node with the fullest disk
 }
 
 // NodeRow is one node.
@@ -67,10 +67,10 @@ type NodeRow struct {
 	Disk    *httpapi.Disk `json:"disk,omitempty"`
 }
 
-// ClusterRow is one cluster, with the worst of its queues.
+// ClusterRow is one cluster, with the status of its worst queue.
 type ClusterRow struct {
 	Name       string   `json:"name"`
-	Mode       fsm.Mode `json:"mode"` // empty for one that is not in the table any more
+	Mode       fsm.Mode `json:"mode"` // empty if the cluster is no longer in the table
 	Key        string   `json:"key"`
 	Collectors int      `json:"collectors"`
 	Alive      int      `json:"alive"`
@@ -80,12 +80,12 @@ type ClusterRow struct {
 	Reason     string   `json:"reason"`
 }
 
-// QueueRow is what waits for one collector in all outboxes of the network.
+// QueueRow sums the queues for one collector over all outboxes of the network.
 type QueueRow struct {
 	ID        string    `json:"id"` // the name of the queue
 	Cluster   string    `json:"cluster"`
-	Collector string    `json:"collector"` // empty for what any member takes
-	Node      string    `json:"node"`      // that runs it
+	Collector string    `json:"collector"` // empty if any collector of the cluster may take the files
+	Node      string    `json:"node"`      // the node that runs the collector
 	State     fsm.State `json:"state"`     // empty when it is not in the table
 	Alive     bool      `json:"alive"`
 	Files     int       `json:"files"`
@@ -93,8 +93,8 @@ type QueueRow struct {
 	Status    string    `json:"status"`
 	Reason    string    `json:"reason"`
 	Remedy    string    `json:"remedy"`
-	In        []Place   `json:"in"`    // the outboxes where they wait
-	Nodes     []string  `json:"nodes"` // ids of those that send there
+	In        []Place   `json:"in"`    // the outboxes that hold the files
+	Nodes     []string  `json:"nodes"` // ids of the nodes that have this queue
 }
 
 // Place is an outbox or inbox that has files.
@@ -105,14 +105,14 @@ type Place struct {
 	Files int    `json:"files"`
 }
 
-// PauseRow is what somebody has paused on a node.
+// PauseRow is one pause on a node.
 type PauseRow struct {
 	NodeID string `json:"node_id"`
 	Node   string `json:"node"`
 	httpapi.Pause
 }
 
-// DeadRow counts the files that an outbox or inbox has set aside.
+// DeadRow counts the dead letters of an outbox or inbox.
 type DeadRow Place
 
 // SpoolRow is an outbox or inbox of a node.
@@ -120,7 +120,7 @@ type SpoolRow struct {
 	ID       string       `json:"id"`
 	Name     string       `json:"name"`
 	Kind     httpapi.Kind `json:"kind"`
-	Files    int          `json:"files"` // that wait; of an inbox, that nobody has read
+	Files    int          `json:"files"` // queued files; for an inbox, unread files
 	OldestS  float64      `json:"oldest_s"`
 	Dead     int          `json:"dead"`
 	Status   string       `json:"status"`
@@ -149,18 +149,19 @@ func (s survey) pauseRows() []PauseRow {
 	return rows
 }
 
-// cut returns a page of rows. One that is beyond the end is the last.
+// cut returns the page of rows that starts at from. If from is past the end, it returns the last
+// page.
 func cut[T any](rows []T, from int) List[T] {
 	from = min(from, max(0, len(rows)-1)/pageRows*pageRows)
 	return List[T]{Rows: append([]T{}, rows[from:min(len(rows), from+pageRows)]...), From: from, Total: len(rows)}
 }
 
-// rank orders states, the worst first.
+// rank returns the sort order of a status, with the worst first.
 func rank(status string) int {
 	if i := slices.Index([]string{statusDown, httpapi.StatusStuck, httpapi.StatusWaiting, httpapi.StatusOK}, status); i >= 0 {
 		return i
 	}
-	return len(statusUnknown) // behind all
+	return len(statusUnknown) // after all others
 }
 
 func (s survey) first(nodes []NodeRow, dead []DeadRow) First {
@@ -194,10 +195,11 @@ func (s survey) first(nodes []NodeRow, dead []DeadRow) First {
 	return f
 }
 
-// share is how much of a disk is free.
+// share returns the fraction of a disk that is free.
 func share(d *httpapi.Disk) float64 { return float64(d.FreeBytes) / float64(d.SizeBytes) }
 
-// leader is the node that most name: one that was cut off may not know that another leads by now.
+// leader returns the leader that most nodes report. A partitioned node may not know the current
+// leader yet.
 func (s survey) leader() (name string) {
 	votes := map[string]int{}
 	for _, n := range s.nodes {

@@ -15,8 +15,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// The bounds of a batch. A sender stays below them; a collector refuses what
-// is above: a part too large by itself, a batch of too many parts from there on.
+// The limits of a batch. A sender stays within them. A collector rejects an oversized part
+// individually, and rejects all parts beyond the maximum count.
 const (
 	maxBatchParts     = 1024
 	maxBatchPartBytes = 8 << 20
@@ -42,13 +42,13 @@ const (
 type batch struct {
 	offers   []Offer
 	boundary string
-	frame    []byte // what goes around the files, one piece after the other
-	ends     []int  // where the pieces end in frame: one before each file, one behind all
+	frame    []byte // the framing around the files, concatenated
+	ends     []int  // end offsets in frame: one piece precedes each file, and one follows the last
 	size     int64  // of the whole body
 }
 
-// newBatch frames files. mime/multipart would frame the same, and
-// take four times as long for a small file: 6 µs more, of some 130 that it costs in all.
+// newBatch builds the framing for offers. mime/multipart would produce the same bytes but take four
+// times as long for a small file: 6 µs more, out of about 130 µs in total.
 func newBatch(offers []Offer) *batch {
 	b := &batch{offers: offers, boundary: rand.Text(), frame: make([]byte, 0, (len(offers)+1)*512)}
 	for i, o := range offers {
@@ -74,7 +74,7 @@ func newBatch(offers []Offer) *batch {
 
 func (b *batch) contentType() string { return batchType + "; boundary=" + b.boundary }
 
-// body reads the batch from its beginning.
+// body returns a reader for the whole batch.
 func (b *batch) body() io.Reader {
 	readers := make([]io.Reader, 0, 2*len(b.ends))
 	start := 0
@@ -88,7 +88,7 @@ func (b *batch) body() io.Reader {
 	return io.MultiReader(readers...)
 }
 
-// begun is how many files have begun when so many bytes of the body were read.
+// begun returns how many files have been at least partly read after read bytes of the body.
 func (b *batch) begun(read int64) int {
 	for i, o := range b.offers {
 		if read -= int64(b.ends[i]); read <= 0 {
@@ -113,23 +113,21 @@ func batchBoundary(contentType string) (string, error) {
 }
 
 var (
-	// errBatch is returned when the frame of a batch is broken: nothing that
-	// follows can be told apart.
+	// errBatch is returned when the framing of a batch is broken, so that no further parts can be
+	// found.
 	errBatch = fmt.Errorf("%w: broken batch", httpapi.ErrBadHeader)
-	// errPart is returned for headers of a part that can't be read. The parts behind
-	// it can.
+	// errPart is returned when the headers of a part are malformed. Later parts are still readable.
 	errPart = fmt.Errorf("%w: part header out of form, or more than %d bytes", httpapi.ErrBadHeader, maxPartHeader)
 )
 
-// batchReader takes a batch apart. Between parts, next; within a part, Read,
-// until io.EOF. Where a part ends is told by the boundary alone, so a part that
-// lies about its length cannot shift its neighbours.
+// batchReader splits a batch into parts. Call next to advance to a part, and Read until io.EOF for
+// its content. Only the boundary ends a part, so a wrong Content-Length cannot affect other parts.
 //
-// mime/multipart bounds headers at 10 MiB, and takes 65 µs to cut out 100 KiB where
-// this takes 9.
+// mime/multipart is not used because it allows headers of 10 MiB, and takes 65 µs instead of 9 µs
+// to extract 100 KiB.
 type batchReader struct {
 	br     *bufio.Reader
-	lines  *bufio.Reader // over a header block; one for all parts
+	lines  *bufio.Reader // reads a header block; reused for all parts
 	delim  []byte        // CRLF "--" boundary
 	inPart bool
 }
@@ -142,12 +140,12 @@ func newBatchReader(r io.Reader, boundary string) *batchReader {
 	}
 }
 
-// next goes on to the next part, over what is left of the current one, and
-// returns its headers. It returns io.EOF after the last part. After errPart it may
-// be called again. All other errors are final: io.ErrUnexpectedEOF for a batch that
-// was cut, errBatch for one out of form, and whatever the reader returns.
+// next skips the rest of the current part and returns the headers of the next. It returns io.EOF
+// after the last part. It may be called again after errPart. All other errors are final:
+// io.ErrUnexpectedEOF for a truncated batch, errBatch for a malformed one, and any error of the
+// underlying reader.
 func (b *batchReader) next() (http.Header, error) {
-	delim := b.delim[2:] // the first one stands at the beginning and lacks its CRLF
+	delim := b.delim[2:] // the first delimiter has no leading CRLF
 	if b.inPart {
 		delim = b.delim
 		if _, err := io.Copy(io.Discard, b); err != nil {
@@ -171,7 +169,7 @@ func (b *batchReader) next() (http.Header, error) {
 	return b.header()
 }
 
-// header reads the header block of a part: lines, and an empty one.
+// header reads the header block of a part, including the empty line that ends it.
 func (b *batchReader) header() (http.Header, error) {
 	block, err := b.br.Peek(maxPartHeader) // or all that is left
 	end := bytes.Index(block, []byte("\r\n\r\n")) + 4
@@ -195,19 +193,19 @@ func (b *batchReader) header() (http.Header, error) {
 	return http.Header(h), nil
 }
 
-// Read gives the bytes of the current part, and io.EOF at its end.
-// io.ErrUnexpectedEOF says that the batch was cut before the part was whole.
+// Read reads from the current part and returns io.EOF at its end. It returns io.ErrUnexpectedEOF if
+// the batch is truncated within the part.
 func (b *batchReader) Read(p []byte) (int, error) {
 	if _, err := b.peek(len(b.delim) + 2); err != nil {
 		return 0, err
 	}
-	buf, _ := b.br.Peek(b.br.Buffered()) // as much as is there anyway
+	buf, _ := b.br.Peek(b.br.Buffered()) // whatever is already buffered
 	i := bytes.Index(buf, b.delim)
 	switch {
 	case i == 0 && isDelimiter(buf[len(b.delim):]):
 		return 0, io.EOF
 	case i == 0:
-		i = 1 // looks like the delimiter, is content
+		i = 1 // content that resembles the delimiter
 	case i < 0:
 		i = len(buf) - len(b.delim) + 1 // the rest may begin a delimiter
 	}
@@ -216,7 +214,7 @@ func (b *batchReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// isDelimiter reports whether what follows a boundary makes it one.
+// isDelimiter reports whether tail, the bytes after a boundary string, makes it a real delimiter.
 func isDelimiter(tail []byte) bool {
 	return bytes.HasPrefix(tail, []byte("--")) || bytes.HasPrefix(tail, []byte("\r\n"))
 }

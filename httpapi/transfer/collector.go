@@ -15,80 +15,78 @@ import (
 )
 
 const (
-	// maxHops is how many nodes a file may have passed before it is refused.
+	// maxHops is how many nodes a file may pass through before it is rejected.
 	maxHops = 16
-	// minRate is how fast a body must arrive, in bytes per second, and rateWindow the
-	// time over which that is asked, so also the longest stall.
+	// minRate is the minimum rate of a body in bytes per second. It is measured over rateWindow,
+	// which is therefore also the longest allowed stall.
 	minRate    = 16 << 10
 	rateWindow = 10 * time.Second
-	// answerTime is how long a peer may take to read an answer.
+	// answerTime is the timeout for writing a response.
 	answerTime = 30 * time.Second
 )
 
-// Inbox is where a [Collector] puts files. An *inbox.Inbox is one, and its comments say
-// what the methods promise. All of them may be called at the same time.
+// Inbox stores the files that a [Collector] receives. *inbox.Inbox implements it and documents the
+// guarantees. All methods must be safe for concurrent use.
 type Inbox interface {
-	// Begin decides about a new file before its body is read.
+	// Begin accepts or rejects a new file before its body is read.
 	Begin(a spool.Arrival) (spool.Staging, error)
-	// Resume goes on with a file of which offset bytes are on stable storage.
+	// Resume continues an upload whose first offset bytes are on stable storage.
 	Resume(a spool.Arrival, offset int64) (spool.Staging, error)
-	// Progress tells how far an upload has come.
+	// Progress returns the progress of an upload.
 	Progress(key string) (spool.Progress, error)
-	// PublishAll is Publish for files that came together, which share the cost of
-	// becoming durable.
+	// PublishAll publishes several files together, so that they share the cost of syncing.
 	PublishAll(files []spool.Staging) []spool.Result
-	// Settle notes up to where everything of an outbox is over. It returns at once.
+	// Settle records the watermarks of an outbox. It does not block.
 	Settle(id spool.SpoolID, marks []spool.Mark)
 }
 
-// CollectorConfig says what a collector is and where it puts files.
+// CollectorConfig configures a [Collector].
 type CollectorConfig struct {
-	ID      string // stands in every receipt
-	Former  string // another id that senders may know it by; "" for none
-	Cluster string // that it collects for; a file meant for another is refused. "" takes any
-	NodeID  string // for the line at GET /
-	// Network returns the id of the node's network, "" for none yet or a static one.
-	// A request that says that it is for a collector of another network, or for
-	// another collector of this one, is refused.
+	ID      string // appears in every receipt
+	Former  string // a previous id that senders may still use; "" for none
+	Cluster string // files for other clusters are rejected; "" accepts all
+	NodeID  string // shown in the response to GET /
+	// Network returns the id of the node's network, or "" if the node has none yet or the network
+	// is static. A request that names another network or another collector is rejected.
 	Network func() string
-	// Inbox returns the inbox, which may become another one.
+	// Inbox returns the current inbox, which may change between calls.
 	Inbox func() Inbox
-	// Subdirectories says that the inbox takes names with slashes.
+	// Subdirectories reports whether the inbox accepts names with slashes.
 	Subdirectories bool
-	// MaxOpenFiles is the limit of the process, of which batches take a quarter at most; 0 for none.
+	// MaxOpenFiles is the process's limit on open files, or 0 for no limit. Batches use at most a
+	// quarter of it.
 	MaxOpenFiles int
-	// Authorize decides who may deliver; nil lets everybody.
+	// Authorize decides who may deliver files. Nil allows everyone.
 	Authorize httpapi.Authorize
 	// KeyScope returns the scope of the idempotency keys in an authorized request, such as the id of
 	// its token. Equal keys of different scopes name different files. Nil puts all keys in one scope.
 	KeyScope func(r *http.Request) string
-	// Logger gets a line per file at debug, and refusals that someone may have
-	// to act on as warnings, at most one a minute for each kind.
+	// Logger gets a debug line for each file. Rejections that may need an operator's attention are
+	// logged as warnings, at most once a minute per code.
 	Logger *slog.Logger
 }
 
-// Collector is the endpoint that files are delivered to:
+// Collector is the endpoint that receives files:
 //
-//	PUT   /<escaped name>  a file            201 or 200 with its receipt
-//	POST  /                a batch           200 with one line per part
-//	HEAD  /<escaped name>  how far is it?    204, or 200 when it is published
-//	PATCH /<escaped name>  the rest of it    201 or 200, or 204 when more is to come
-//	GET   /                what this is, in one line
+//	PUT   /<escaped name>   send a file       201 or 200 with the receipt
+//	POST  /                 send a batch      200 with one line per part
+//	HEAD  /<escaped name>   query progress    204, or 200 if the file is published
+//	PATCH /<escaped name>   resume an upload  201 or 200, or 204 if more is expected
+//	GET   /                 get a one-line description
 //
-// Nothing of a body is read before the inbox has decided to take it, so a peer
-// that says "Expect: 100-continue" sends none in vain. A file whose body is
-// whole is published even if its sender is gone by then. A Collector is an
-// http.Handler and safe for concurrent use; it starts nothing and needs no
-// Close.
+// A body is not read until the inbox has accepted the file, so a peer that sends "Expect:
+// 100-continue" does not transmit a rejected body. A complete file is published even if its sender
+// has disconnected. A Collector is an http.Handler and is safe for concurrent use. It has no
+// background goroutines and needs no Close.
 type Collector struct {
 	cfg    CollectorConfig
 	origin *http.CrossOriginProtection
-	window time.Duration // rateWindow, but for tests
-	slots  chan struct{} // one for each part of a batch that is staged and not yet published
-	large  chan struct{} // one for each body that has large buffers
+	window time.Duration // rateWindow, except in tests
+	slots  chan struct{} // semaphore for batch parts that are staged but not yet published
+	large  chan struct{} // semaphore for bodies that use large buffers
 
 	mu     sync.Mutex
-	warned map[string]time.Time // when each code of a refusal was last warned of; guarded by mu
+	warned map[string]time.Time // time of the last warning, by problem code; guarded by mu
 }
 
 // NewCollector returns the endpoint of one collector.
@@ -103,7 +101,7 @@ func NewCollector(cfg CollectorConfig) *Collector {
 	}
 }
 
-// ServeHTTP answers one request.
+// ServeHTTP implements [http.Handler].
 func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body := httpapi.PaceBody(w, r, c.window, minRate)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
@@ -115,9 +113,9 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(headerExtendedNames, formatBool(true))
 	}
 	answer, err := c.dispatch(r, body)
-	// What is left of the body, and the answer, have a time.
+	// Limit the time for draining the body and for writing the response.
 	body.GiveUp()
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(answerTime)) // net/http takes it off again
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(answerTime)) // net/http clears it afterwards
 	if err == nil {
 		answer(w)
 		return
@@ -136,10 +134,10 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.logRefusal(&p, err, "peer", r.RemoteAddr, "method", r.Method, "path", r.URL.Path)
 }
 
-// answerFunc writes an answer that is no refusal.
+// answerFunc writes a successful response.
 type answerFunc func(w http.ResponseWriter)
 
-// dispatch does what a request asks for.
+// dispatch checks a request and calls the handler for its method.
 func (c *Collector) dispatch(r *http.Request, body *httpapi.PacedBody) (answerFunc, error) {
 	if err := c.cfg.Authorize.Check(r, httpapi.RightDeliver, c.cfg.Cluster); err != nil {
 		return nil, err
@@ -174,16 +172,16 @@ func (c *Collector) keyScope(r *http.Request) string {
 	return c.cfg.KeyScope(r)
 }
 
-// hello says in a line what this is, for a person who has found the port.
+// hello writes a one-line description for a person who opens the port.
 func (c *Collector) hello(w http.ResponseWriter) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	_, _ = fmt.Fprintf(w, "bucket-relay collector %s of cluster %q on node %s: PUT /<name> delivers a file\n",
 		c.cfg.ID, c.cfg.Cluster, c.cfg.NodeID) // the peer may be gone
 }
 
-// checkTo refuses a request for another collector: addresses are used again, and
-// the sender may not have heard of it yet. One of a node that is in no network is
-// meant by no table that says so, or will be in a moment.
+// checkTo rejects a request that is meant for another collector. Addresses are reused, and the
+// sender's table may be stale. A node that is in no network reports that it is unavailable, because
+// it may be about to join the sender's network.
 func (c *Collector) checkTo(h http.Header) error {
 	var network, id string
 	p := headerParser{h: h}
@@ -204,7 +202,7 @@ func (c *Collector) checkTo(h http.Header) error {
 	return nil
 }
 
-// checkName refuses a name with a slash where there are no subdirectories.
+// checkName rejects a name with a slash unless subdirectories are enabled.
 func (c *Collector) checkName(name string) error {
 	if !c.cfg.Subdirectories && strings.Contains(name, "/") {
 		return fmt.Errorf("%w: it has a slash, and this collector takes files into directories only with `subdirectories: true`", spool.ErrName)
@@ -212,8 +210,8 @@ func (c *Collector) checkName(name string) error {
 	return nil
 }
 
-// check refuses what this collector must not take, whatever the inbox says, and
-// passes on what the sender says of earlier files.
+// check rejects an offer for another cluster or with too many hops, and passes the sender's
+// watermarks to the inbox.
 func (c *Collector) check(o Offer) error {
 	if o.Cluster != "" && c.cfg.Cluster != "" && o.Cluster != c.cfg.Cluster {
 		return fmt.Errorf("%w: this one serves %s", httpapi.ErrWrongCluster, c.cfg.Cluster)
@@ -222,15 +220,15 @@ func (c *Collector) check(o Offer) error {
 		return fmt.Errorf("%w: %d, more than %d", httpapi.ErrTooManyHops, hops, maxHops)
 	}
 	if len(o.Settled) > 0 {
-		if id, err := spool.ParseID(o.Key); err == nil { // a stranger's key has no marks
+		if id, err := spool.ParseID(o.Key); err == nil { // only item ids have watermarks
 			c.cfg.Inbox().Settle(id.Spool, o.Settled)
 		}
 	}
 	return nil
 }
 
-// receipt completes what the inbox says of an arrival. That it had the file before is no
-// failure.
+// receipt completes the inbox's result for a file. A file that was already delivered or settled
+// counts as a success.
 func (c *Collector) receipt(r Receipt, err error, name string) (Receipt, error) {
 	if had, ok := errors.AsType[*spool.DeliveredError](err); ok {
 		r, r.Duplicate, err = had.Receipt, true, nil
@@ -250,17 +248,17 @@ func (c *Collector) logDelivery(r Receipt, started time.Time) {
 		"bytes", r.Size, "duplicate", r.Duplicate, "duration", time.Since(started))
 }
 
-// warningPause is how long a kind of refusal is not warned of again.
+// warningPause is the minimum interval between warnings with the same code.
 const warningPause = time.Minute
 
-// quiet are the codes of refusals for which nobody has to do anything.
+// quiet holds the codes of rejections that need no operator action.
 var quiet = map[string]bool{
 	"bad-header": true, "under-way": true, "too-slow": true, "short-body": true, "unknown-upload": true, "method": true,
 	httpapi.CodeOffset: true,
 }
 
-// logRefusal writes a refusal to the log: as a warning when someone may have to
-// act, but not for every file of a million.
+// logRefusal logs a rejection. It logs a warning if an operator may have to act, at most once per
+// warningPause and code. Other rejections are logged at debug level.
 func (c *Collector) logRefusal(p *httpapi.Problem, err error, attrs ...any) {
 	level := slog.LevelDebug
 	c.mu.Lock()

@@ -11,18 +11,17 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// publishWindow is how many parts of a batch are published together, as many as
-// our uploaders send; maxStagedParts is how many files all batches of a collector have open.
+// publishWindow is the most parts of a batch that are published together. It equals the batch size
+// of the uploaders. maxStagedParts limits the open files of all batches of a collector.
 const (
 	publishWindow  = 512
 	maxStagedParts = 2048
 )
 
-// batch takes many files in one request and answers a line for each. Parts are
-// staged one after the other as they arrive, and then published together, so
-// that they share syncs and one group commit. Once the batch has begun, the answer is
-// 200, whatever becomes of its parts: a bad part costs only itself, and a cut
-// costs only the parts that were not whole.
+// batch receives many files in one request and responds with one line per file. Parts are staged as
+// they arrive and then published together, so that they share syncs and one group commit. Once the
+// first part is read, the status is 200 regardless of the results. A bad part does not affect the
+// others, and a broken connection loses only the incomplete parts.
 func (c *Collector) batch(r *http.Request, body io.Reader) (answerFunc, error) {
 	boundary, err := batchBoundary(r.Header.Get("Content-Type"))
 	if err != nil {
@@ -42,26 +41,26 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (answerFunc, error) {
 	defer b.drop()
 	b.readParts(newBatchReader(io.LimitReader(body, maxBatchBytes), boundary))
 	b.publish()
-	// A peer that still writes would be cut off from the answer, and send again what
-	// is published. It is still held to the rate.
-	_, _ = io.Copy(io.Discard, io.LimitReader(body, maxBatchBytes)) // of no use to anybody
+	// Drain the body, still at the minimum rate. Otherwise a peer that is still writing would miss
+	// the response and resend published files.
+	_, _ = io.Copy(io.Discard, io.LimitReader(body, maxBatchBytes))
 	return func(w http.ResponseWriter) {
 		w.Header().Set("Content-Type", answersType)
-		_, _ = w.Write(encodeResults(b.results)) // the peer may be gone: nobody to tell
+		_, _ = w.Write(encodeResults(b.results)) // the peer may have disconnected
 	}, nil
 }
 
-// batchRun is a batch being received, by one goroutine.
+// batchRun is the state of a batch that is being received. One goroutine owns it.
 type batchRun struct {
 	*Collector
 	peer    string
 	scope   string      // of the idempotency keys
 	results []Result    // one for each part so far
-	waiting []*delivery // whole, and not yet published
+	waiting []*delivery // complete, but not yet published
 }
 
-// readParts reads the batch to its end, or to where it breaks. The part in
-// which it breaks is answered, so that the sender knows why the rest is not.
+// readParts reads the batch to its end or to a fatal error. The part with that error gets a result,
+// so that the sender knows why the remaining parts have none.
 func (b *batchRun) readParts(parts *batchReader) {
 	for {
 		h, err := parts.next()
@@ -87,20 +86,21 @@ func (b *batchRun) readParts(parts *batchReader) {
 			b.conclude(part, Receipt{}, err)
 		}
 		if _, err := io.Copy(io.Discard, parts); err != nil {
-			return // what is behind a part that was cut has no answer
+			return // parts after a truncated part get no result
 		}
-		// A sender may stall, with several batches: none holds more slots than it leaves free.
+		// A sender may stall in several batches at once, so no batch holds more slots than remain
+		// free.
 		if len(b.waiting) >= min(publishWindow, cap(b.slots)/4, cap(b.slots)-len(b.slots)) {
 			b.publish()
 		}
 	}
 }
 
-// stage writes a part to the inbox and leaves it waiting there.
+// stage writes a part to the inbox and adds it to b.waiting.
 func (b *batchRun) stage(part *delivery, body io.Reader) (err error) {
 	select {
 	case b.slots <- struct{}{}:
-	default: // waits with none of its own held back, so that batches cannot wait for each other
+	default: // release this batch's slots before waiting, so that batches cannot deadlock
 		b.publish()
 		b.slots <- struct{}{}
 	}
@@ -115,7 +115,7 @@ func (b *batchRun) stage(part *delivery, body io.Reader) (err error) {
 	}
 	defer func() {
 		if !whole {
-			_ = part.staging.Drop() // the inbox tries again when it recovers
+			_ = part.staging.Drop() // the inbox retries when it recovers
 		}
 	}()
 	n, err := b.receive(part.staging, io.LimitReader(body, maxBatchPartBytes+1), 0, part.Size)
@@ -132,7 +132,7 @@ func (b *batchRun) stage(part *delivery, body io.Reader) (err error) {
 	return nil
 }
 
-// readPart reads what the headers of a part say of its file.
+// readPart parses and checks the headers of a part.
 func (b *batchRun) readPart(h http.Header) (Offer, error) {
 	if len(h["Content-Location"]) != 1 {
 		return Offer{}, fmt.Errorf("%w: a part needs one Content-Location", httpapi.ErrBadHeader)
@@ -164,7 +164,7 @@ func (b *batchRun) readPart(h http.Header) (Offer, error) {
 	return o, b.check(o)
 }
 
-// plainTransfer refuses the encodings of mail: base64 would become the file.
+// plainTransfer rejects MIME transfer encodings, because base64 text would be stored undecoded.
 func plainTransfer(h http.Header) error {
 	switch h.Get("Content-Transfer-Encoding") {
 	case "", "binary", "8bit", "7bit":
@@ -173,7 +173,7 @@ func plainTransfer(h http.Header) error {
 	return fmt.Errorf("%w: Content-Transfer-Encoding", httpapi.ErrEncodedBody)
 }
 
-// publish publishes the parts that wait.
+// publish publishes the waiting parts.
 func (b *batchRun) publish() {
 	files := make([]spool.Staging, len(b.waiting))
 	for i, part := range b.waiting {
@@ -187,8 +187,7 @@ func (b *batchRun) publish() {
 	b.drop()
 }
 
-// drop gives back the slots of the parts that wait, and what the inbox still has of them
-// after a panic.
+// drop releases the slots of the waiting parts. After a panic, it also discards their staged files.
 func (b *batchRun) drop() {
 	for _, part := range b.waiting {
 		_ = part.staging.Drop() // does nothing after PublishAll
@@ -197,7 +196,7 @@ func (b *batchRun) drop() {
 	b.waiting = nil
 }
 
-// conclude answers a part with a receipt, or with what was in its way.
+// conclude records the result of a part: a receipt or an error.
 func (b *batchRun) conclude(part *delivery, r Receipt, err error) {
 	receipt, err := b.receipt(r, err, part.Name)
 	if err != nil {

@@ -13,20 +13,20 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// delivery is one file on its way from a request into the inbox.
+// delivery is one file that is being received.
 type delivery struct {
 	Offer
 	started time.Time
 	scope   string // of the idempotency key
 
-	// Of one that has a request of its own.
-	offset   int64       // where the body begins; -1 when not said
-	complete bool        // the body ends the file, as it does when nothing is said
-	trailer  http.Header // what comes behind the body; its names are there before
+	// For a file in its own request.
+	offset   int64       // file offset of the body; -1 if unspecified
+	complete bool        // the body ends the file; true by default
+	trailer  http.Header // the request's trailer; its names are known before the body is read
 
-	// Of a part of a batch, once it is whole and until it is published. It has one of the slots.
+	// For a part of a batch, which holds a slot until it is published.
 	staging spool.Staging
-	number  int // in results
+	number  int // index in results
 }
 
 // scopedKey returns the idempotency key as the inbox knows it.
@@ -39,7 +39,7 @@ func (d *delivery) arrival() spool.Arrival {
 	return a
 }
 
-// put takes a whole file, or with "Upload-Complete: ?0" the beginning of one.
+// put receives a whole file or, with "Upload-Complete: ?0", its beginning.
 func (c *Collector) put(r *http.Request, body io.Reader) (answerFunc, error) {
 	d, err := c.readDelivery(r)
 	if err != nil {
@@ -52,8 +52,8 @@ func (c *Collector) put(r *http.Request, body io.Reader) (answerFunc, error) {
 		return nil, fmt.Errorf("%w: %s is not for PUT", httpapi.ErrBadHeader, headerOffset)
 	}
 	if d.offset == 0 && d.Key != "" {
-		// Where a part of the file is kept, that is the wrong offset. Without the header a
-		// PUT begins anew.
+		// Offset 0 is wrong if the inbox has a partial upload. A PUT without Upload-Offset starts
+		// over instead.
 		if p, err := c.cfg.Inbox().Progress(d.scopedKey()); err == nil && p.Receipt == nil && !p.Settled && p.Offset > 0 {
 			return nil, &spool.OffsetError{Have: p.Offset}
 		}
@@ -63,7 +63,7 @@ func (c *Collector) put(r *http.Request, body io.Reader) (answerFunc, error) {
 	return c.finish(d, st, err, body)
 }
 
-// patch takes the rest of a file, or a further piece of it.
+// patch receives the rest of a file, or its next piece.
 func (c *Collector) patch(r *http.Request, body io.Reader) (answerFunc, error) {
 	d, err := c.readDelivery(r)
 	switch {
@@ -80,8 +80,7 @@ func (c *Collector) patch(r *http.Request, body io.Reader) (answerFunc, error) {
 	return c.finish(d, st, err, body)
 }
 
-// readDelivery reads all that path and headers say, and refuses what can be
-// refused without asking the inbox.
+// readDelivery parses the path and headers, and makes the checks that do not need the inbox.
 func (c *Collector) readDelivery(r *http.Request) (*delivery, error) {
 	name, err := requestName(r)
 	if err != nil {
@@ -105,8 +104,8 @@ func (c *Collector) readDelivery(r *http.Request) (*delivery, error) {
 	return d, c.check(o)
 }
 
-// requestName reads the name from the path. A query is no part of a name, and
-// to drop it would store the file under another one: a "?" is to be escaped.
+// requestName returns the file name from the path. It rejects a query, because dropping it would
+// store the file under another name. A "?" in a name must be escaped.
 func requestName(r *http.Request) (string, error) {
 	if r.URL.RawQuery != "" || r.URL.ForceQuery {
 		return "", fmt.Errorf("%w: has a query", spool.ErrName)
@@ -114,8 +113,8 @@ func requestName(r *http.Request) (string, error) {
 	return unescapeName(r.URL.EscapedPath())
 }
 
-// readUpload reads what the Upload- headers say. With the length of the body, -1 for a
-// chunked one, it finds the size of the whole file, or -1. They must not contradict each other.
+// readUpload parses the Upload- headers and checks them against contentLength, which is -1 for a
+// chunked body. It sets d.Size to the size of the whole file, or to -1 if that is unknown.
 func (d *delivery) readUpload(h http.Header, contentLength int64) error {
 	d.offset, d.Size, d.complete = -1, -1, true
 	p := headerParser{h: h}
@@ -135,7 +134,7 @@ func (d *delivery) readUpload(h http.Header, contentLength int64) error {
 	return nil
 }
 
-// finish runs a delivery from the inbox's decision to the answer.
+// finish completes a delivery, given the result of Begin or Resume, and returns the response.
 func (c *Collector) finish(d *delivery, st spool.Staging, err error, body io.Reader) (answerFunc, error) {
 	var published Receipt
 	if err == nil {
@@ -146,8 +145,8 @@ func (c *Collector) finish(d *delivery, st spool.Staging, err error, body io.Rea
 		return nil, err
 	}
 	if !d.complete && !receipt.Duplicate {
-		// How much is kept is the inbox's word and not a sum of ours: it may have found a
-		// small piece not worth keeping.
+		// Ask the inbox for the offset instead of computing it, because the inbox may have
+		// discarded a small piece.
 		p, err := c.cfg.Inbox().Progress(d.scopedKey())
 		if errors.Is(err, spool.ErrUnknown) {
 			p, err = spool.Progress{Size: -1}, nil
@@ -159,11 +158,11 @@ func (c *Collector) finish(d *delivery, st spool.Staging, err error, body io.Rea
 		answer, _ := json.Marshal(receipt) // strings and numbers always marshal
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(statusOf(receipt))
-		_, _ = w.Write(append(answer, '\n')) // the peer may be gone: nobody to tell
+		_, _ = w.Write(append(answer, '\n')) // the peer may have disconnected
 	}, nil
 }
 
-// take reads the body and ends st in the one way that fits.
+// take reads the body and then publishes, keeps or drops st.
 func (c *Collector) take(d *delivery, st spool.Staging, body io.Reader) (Receipt, error) {
 	defer func() { _ = st.Drop() }() // does nothing after Publish and Keep
 	if _, err := c.receive(st, body, d.offset, d.Size); err != nil {
@@ -181,9 +180,8 @@ func (c *Collector) take(d *delivery, st spool.Staging, body io.Reader) (Receipt
 	return st.Publish()
 }
 
-// readTrailer passes on a digest that came behind the body. One that was
-// announced and is not there was lost on the way, like bytes that are missing.
-// A proxy may have dropped the trailer alone, or the header Trailer with it.
+// readTrailer passes a digest from the trailer to the inbox. An announced digest that is missing
+// counts as a short body. A proxy may have dropped the trailer, with or without the Trailer header.
 func (d *delivery) readTrailer(st spool.Staging) error {
 	lines, announced := d.trailer[headerDigest]
 	if !announced && !d.digestFollows {
@@ -203,7 +201,7 @@ func (d *delivery) readTrailer(st spool.Staging) error {
 	return nil
 }
 
-// head tells how far an upload has come.
+// head responds with the progress of an upload.
 func (c *Collector) head(r *http.Request) (answerFunc, error) {
 	if _, err := requestName(r); err != nil {
 		return nil, err
@@ -222,12 +220,12 @@ func (c *Collector) head(r *http.Request) (answerFunc, error) {
 	return tellProgress(p), err
 }
 
-// tellProgress answers 200 for what is published, and 204 otherwise.
+// tellProgress responds 200 if the file is published, and 204 otherwise.
 func tellProgress(p spool.Progress) answerFunc {
 	return func(w http.ResponseWriter) {
 		h, done := w.Header(), p.Settled || p.Receipt != nil
 		h.Set(headerComplete, formatBool(done))
-		if !p.Settled { // of a settled one the size is forgotten
+		if !p.Settled { // the size of a settled file is no longer known
 			h.Set(headerOffset, formatCount(p.Offset))
 			if p.Size >= 0 {
 				h.Set(headerLength, formatCount(p.Size))
@@ -243,14 +241,14 @@ func tellProgress(p spool.Progress) answerFunc {
 
 const (
 	smallBuffer = 128 << 10
-	// largeFrom is the size in bytes from which a body is read into two large buffers, one
-	// of which is written meanwhile. An inbox hashes such a piece while it writes it, so
-	// that network, disk and processor are busy at the same time. Each piece ends at a multiple of
-	// largeBuffer in the file: whole pages can be written past the system's memory.
+	// largeFrom is the size in bytes from which a body is double-buffered: one large buffer is
+	// filled while the other is written. The inbox hashes each piece as it writes, so network, disk
+	// and CPU work in parallel. Each piece ends at a multiple of largeBuffer in the file, so that
+	// whole pages can be written past the page cache.
 	largeFrom   = 4 << 20
 	largeBuffer = 1 << 20
-	// maxLarge is how many bodies a collector reads so at the same time. With
-	// more of them there is work for every core anyway.
+	// maxLarge is how many bodies a collector double-buffers at a time. With more bodies in flight,
+	// all cores are busy anyway.
 	maxLarge = 4
 )
 
@@ -259,7 +257,8 @@ var (
 	largeBuffers = sync.Pool{New: func() any { return new([2][largeBuffer]byte) }}
 )
 
-// receive writes a body to w until io.EOF: what a file of size bytes, or -1, has from offset on.
+// receive copies a body to w until io.EOF. The body starts at offset in a file of size bytes. size
+// is -1 if it is unknown.
 func (c *Collector) receive(w io.Writer, r io.Reader, offset, size int64) (int64, error) {
 	if size-offset >= largeFrom {
 		select {
@@ -268,25 +267,25 @@ func (c *Collector) receive(w io.Writer, r io.Reader, offset, size int64) (int64
 			buf := largeBuffers.Get().(*[2][largeBuffer]byte)
 			defer largeBuffers.Put(buf)
 			return fill(w, r, buf[0][:largeBuffer-offset%largeBuffer], buf[1][:])
-		default: // enough are
+		default: // all large buffers are in use
 		}
 	}
 	buf := smallBuffers.Get().(*[smallBuffer]byte)
 	defer smallBuffers.Put(buf)
 	if left := size - offset; left > 0 && left < smallBuffer {
-		return fill(w, r, buf[:left], nil) // they are written when they are there; the end of the body may come later
+		return fill(w, r, buf[:left], nil) // write the data as soon as it is complete; the body may end later
 	}
 	return fill(w, r, buf[:], nil)
 }
 
-// fill writes r to w until io.EOF and returns how many bytes that were. What
-// was read before an error is written first, so that it can be kept. With another
-// buffer it reads the next piece into that while one is written.
+// fill copies r to w until io.EOF and returns the number of bytes. It writes any data that was read
+// before an error, so that the upload can resume. If other is not nil, fill reads the next piece
+// into one buffer while it writes the other.
 //
-// Errors of r other than [httpapi.ErrTooSlow] become [spool.ErrShort]; those of w are
-// returned as they are.
+// Errors of r other than [httpapi.ErrTooSlow] become [spool.ErrShort]. Errors of w are returned
+// unchanged.
 func fill(w io.Writer, r io.Reader, buf, other []byte) (total int64, err error) {
-	written := func() error { return nil } // waits for the write under way
+	written := func() error { return nil } // waits for the pending write
 	for {
 		n, readErr := readFull(r, buf)
 		if err := written(); err != nil {
@@ -315,8 +314,8 @@ func fill(w io.Writer, r io.Reader, buf, other []byte) (total int64, err error) 
 	}
 }
 
-// writeBeside writes p in a goroutine and returns the function that waits for it. A panic
-// is one of the caller, as it would be without the goroutine: net/http catches it there.
+// writeBeside writes p in a goroutine and returns a function that waits for the write. That
+// function re-raises any panic in the caller's goroutine, where net/http recovers it.
 func writeBeside(w io.Writer, p []byte) (wait func() error) {
 	done := make(chan struct{})
 	var err error
@@ -335,8 +334,8 @@ func writeBeside(w io.Writer, p []byte) (wait func() error) {
 	}
 }
 
-// readFull fills buf as far as r goes. Unlike io.ReadFull it returns r's own
-// error beside the bytes that came before it.
+// readFull reads from r until buf is full. Unlike io.ReadFull, it returns r's error unchanged,
+// together with the number of bytes read before it.
 func readFull(r io.Reader, buf []byte) (int, error) {
 	n := 0
 	for n < len(buf) {
@@ -349,8 +348,8 @@ func readFull(r io.Reader, buf []byte) (int, error) {
 	return n, nil
 }
 
-// isCut reports whether an error is of the connection and not of the file: the
-// bytes that came are good.
+// isCut reports whether err comes from the connection rather than the file, so that the bytes
+// received so far are valid.
 func isCut(err error) bool {
 	return errors.Is(err, spool.ErrShort) || errors.Is(err, httpapi.ErrTooSlow)
 }

@@ -20,51 +20,51 @@ import (
 )
 
 const (
-	// maxAnswerBytes bounds the receipts and problems that a sender reads.
+	// maxAnswerBytes limits the size of a receipt or problem document that a sender reads.
 	maxAnswerBytes = 64 << 10
-	// originalAnswer is the body by which the original's collector is known.
+	// originalAnswer is the response body that identifies the Node.js collector.
 	originalAnswer = "success"
 )
 
 var (
-	// errSilent is the cause of a request that the sender gave up by its own clock.
+	// errSilent is the cancellation cause of a request whose response timed out.
 	errSilent = errors.New("no answer in time")
-	// errBegun is why a body is not sent again unasked: the collector may have a part to
-	// go on from.
+	// errBegun prevents the transport from resending a partly sent body. The collector may have
+	// kept a part from which to resume.
 	errBegun = errors.New("the connection broke in the midst of the body")
 )
 
-// exchange is one request with files: what is sent, how far it came, and its clock. The
-// transport's goroutines read the body.
+// exchange is one request that carries files, with its body, progress and timer. The transport's
+// goroutines read the body.
 type exchange struct {
 	body    io.Reader
 	size    int64           // of body
-	trailer http.Header     // is sent behind the body, with what it holds then; nil for none
-	release <-chan struct{} // a small body ends when it is closed; nil for at once
-	wait    time.Duration   // how long the answer may take once all is sent
+	trailer http.Header     // sent after the body, with its content at that time; nil for none
+	release <-chan struct{} // delays the end of a small body until it is closed; nil for no delay
+	wait    time.Duration   // response timeout, counted from the end of the request
 	access  httpapi.Access
 
 	caller context.Context
-	ctx    context.Context // of the request; ended by the caller's, by the clock and by end
+	ctx    context.Context // of the request; canceled by caller, clock or end
 	cancel context.CancelCauseFunc
 	clock  *time.Timer
 
-	conn     atomic.Pointer[net.Conn] // of the last try
-	exposed  atomic.Bool              // the peer may have something of the body, all of an empty one, or the end of a held one
-	left     atomic.Int64             // what the transport has not taken of the body
-	written  atomic.Bool              // the connection has taken all of the request, which may be long after left is 0
-	repeated atomic.Bool              // it was exposed on an earlier connection, which gave no answer
-	answered atomic.Bool              // resp is there
-	reading  sync.WaitGroup           // until the transport reads no more
-	readErr  error                    // why our own file could not be read; valid when reading is over
+	conn     atomic.Pointer[net.Conn] // of the transport's last try
+	exposed  atomic.Bool              // the peer may have part of the body, all of an empty one, or the end of a held one
+	left     atomic.Int64             // body bytes that the transport has not read yet
+	written  atomic.Bool              // the whole request is written to the connection; may be long after left is 0
+	repeated atomic.Bool              // the body was exposed on an earlier connection, which gave no response
+	answered atomic.Bool              // resp is set
+	reading  sync.WaitGroup           // done when the transport has stopped reading the body
+	readErr  error                    // error from reading the local file; valid after reading is done
 	resp     *http.Response
 }
 
-// send sends a request and returns when the headers of the answer are there. The caller
-// ends the exchange then. An error is a *SendError, and ended it.
+// send sends a request and returns when the response headers have arrived. The caller must then
+// call end. An error is a *SendError and means that the exchange has already ended.
 //
-// A collector may have closed an idle connection just when it was picked. The transport then
-// takes another one, if the body was not begun or is a small one.
+// A collector may close an idle connection just as the transport reuses it. The transport then
+// retries on another connection if the body is small or has not been started.
 func (x *exchange) send(ctx context.Context, via *http.Transport, req *http.Request) error {
 	x.caller = ctx
 	x.ctx, x.cancel = context.WithCancelCause(ctx)
@@ -82,19 +82,19 @@ func (x *exchange) send(ctx context.Context, via *http.Transport, req *http.Requ
 	return nil
 }
 
-// setBody gives the request its body. A small one is read into memory first, so that it
-// leaves with the headers, in one packet if it fits.
+// setBody sets the request's body. A small body is read into memory first, so that it is sent with
+// the headers, in one packet if it fits.
 func (x *exchange) setBody(req *http.Request) error {
 	req.ContentLength = x.size
 	if _, has := req.Header[headerKey]; !has {
-		req.Header[headerKey] = nil // is not sent: tells the transport that it may be repeated
+		req.Header[headerKey] = nil // not sent; tells the transport that it may retry the request
 	}
 	if x.size > expectAbove {
 		req.Header.Set("Expect", "100-continue")
 		x.left.Store(x.size)
 		req.GetBody = x.open
 		if x.trailer != nil {
-			req.Trailer, req.ContentLength = x.trailer, -1 // a trailer needs chunks
+			req.Trailer, req.ContentLength = x.trailer, -1 // a trailer needs chunked encoding
 		}
 	} else {
 		small := make([]byte, x.size)
@@ -102,7 +102,7 @@ func (x *exchange) setBody(req *http.Request) error {
 			return x.readErr
 		}
 		if x.release != nil {
-			req.ContentLength = -1 // in chunks it has an end apart from its bytes
+			req.ContentLength = -1 // with chunked encoding, the end of the body is separate from its data
 		}
 		req.GetBody = func() (io.ReadCloser, error) {
 			switch {
@@ -111,7 +111,7 @@ func (x *exchange) setBody(req *http.Request) error {
 			case x.release != nil:
 				return io.NopCloser(heldBody{x, bytes.NewReader(small)}), nil
 			}
-			return io.NopCloser(bytes.NewReader(small)), nil // the transport knows this type
+			return io.NopCloser(bytes.NewReader(small)), nil // the transport recognizes this type as in memory
 		}
 	}
 	var err error
@@ -119,7 +119,7 @@ func (x *exchange) setBody(req *http.Request) error {
 	return err
 }
 
-// open gives the transport the body, again if nothing was read of it.
+// open returns the body for the transport. It fails if any of the body has been read before.
 func (x *exchange) open() (io.ReadCloser, error) {
 	if x.exposed.Load() {
 		return nil, errBegun
@@ -133,7 +133,7 @@ type openBody struct {
 	done func()
 }
 
-// Close tells that the transport reads no more.
+// Close signals that the transport has stopped reading.
 func (b openBody) Close() error {
 	b.done()
 	return nil
@@ -145,7 +145,7 @@ func (x *exchange) Read(p []byte) (int, error) {
 	x.exposed.Store(true)
 	n, err := readFull(x.body, p)
 	if x.left.Add(-int64(n)) > 0 && errors.Is(err, io.EOF) {
-		err = io.ErrUnexpectedEOF // otherwise a cut file would look like a whole one
+		err = io.ErrUnexpectedEOF // otherwise a truncated file would look complete
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
 		x.readErr = err
@@ -153,16 +153,16 @@ func (x *exchange) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// WriteTo is used for a body that goes in chunks. io.Copy would make them of 32 KiB, and each
-// costs both ends three system calls. Only the largest files get the largest ones, since
-// many may be under way.
+// WriteTo sends a chunked body. io.Copy would use chunks of 32 KiB, and each chunk costs both ends
+// three system calls. Only very large files get the largest chunks, because many files may be in
+// flight.
 func (x *exchange) WriteTo(w io.Writer) (int64, error) {
 	chunk := smallBuffer * min(1+x.size/(64<<20), 4)
 	return io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{x}, make([]byte, chunk))
 }
 
-// trace sets the clock for what comes next. The dial has its own timeout, and so has
-// every write.
+// trace returns the hooks that track the request's progress and reset its timer. Dialing and
+// writing have their own timeouts.
 func (x *exchange) trace() *httptrace.ClientTrace {
 	return &httptrace.ClientTrace{
 		GotConn: func(c httptrace.GotConnInfo) {
@@ -171,8 +171,8 @@ func (x *exchange) trace() *httptrace.ClientTrace {
 			x.repeated.Store(x.exposed.Load())
 		},
 		WroteHeaders: func() {
-			x.written.Store(false)                      // a connection that was closed before the body counts as written, too
-			if x.left.Load() == 0 && x.release == nil { // a small body leaves with them
+			x.written.Store(false)                      // a connection that was closed before the body also counts as written
+			if x.left.Load() == 0 && x.release == nil { // a small body is sent with the headers
 				x.exposed.Store(true)
 			}
 		},
@@ -186,9 +186,9 @@ func (x *exchange) trace() *httptrace.ClientTrace {
 	}
 }
 
-// late is called by the clock. While the body is under way it does not count: a slow disk
-// of ours is not the collector's fault, and a collector that takes nothing is cut by the
-// connection.
+// late runs when the timer fires and cancels the request, unless the body is still being sent. A
+// slow local disk is not the collector's fault, and the connection's write deadline handles a
+// stalled collector.
 func (x *exchange) late() {
 	sending := x.left.Load() > 0 || !x.written.Load()
 	if x.exposed.Load() && sending && !x.answered.Load() && x.ctx.Err() == nil {
@@ -198,18 +198,17 @@ func (x *exchange) late() {
 	x.cancel(errSilent)
 }
 
-// end stops everything that belongs to the exchange. When it returns, nothing reads
-// the body any more. It may be called twice.
+// end cancels the exchange and waits until nothing reads the body any more. It is idempotent.
 func (x *exchange) end() {
 	x.cancel(context.Canceled)
 	x.clock.Stop()
 	if x.resp != nil {
 		_ = x.resp.Body.Close()
 	}
-	x.reading.Wait() // RoundTrip promises to close the body in the end
+	x.reading.Wait() // RoundTrip always closes the body eventually
 }
 
-// failed ends an exchange that got no answer and makes its error.
+// failed ends an exchange that got no response and returns its error.
 func (x *exchange) failed(err error) *SendError {
 	x.end()
 	e := &SendError{Outcome: Refused, Code: CodeCut, Err: err}
@@ -220,7 +219,7 @@ func (x *exchange) failed(err error) *SendError {
 	timeout, _ := errors.AsType[net.Error](err)
 	switch {
 	case x.readErr != nil:
-		// Fewer bytes left than were announced: no collector publishes that.
+		// Fewer bytes were sent than announced, so no collector publishes the file.
 		e.Outcome, e.Code, e.Err = Passing, CodeSource, x.readErr
 	case errors.Is(context.Cause(x.ctx), errSilent):
 		e.Code, e.Err = CodeNoAnswer, fmt.Errorf("%w: %v", errSilent, x.wait)
@@ -237,8 +236,8 @@ func (x *exchange) failed(err error) *SendError {
 	return e
 }
 
-// notLetIn is the code of an error that says why a collector gets nothing, though it is there; ""
-// for any other.
+// notLetIn returns the code for an error that forbids sending to a reachable collector, or "" for
+// any other error.
 func notLetIn(err error) string {
 	switch {
 	case errors.Is(err, httpapi.ErrPlainOnly):
@@ -249,7 +248,7 @@ func notLetIn(err error) string {
 	return ""
 }
 
-// answer reads the body of the answer, at most 64 KiB of it.
+// answer reads the response body, which may have at most 64 KiB.
 func (x *exchange) answer() ([]byte, error) {
 	body, err := io.ReadAll(io.LimitReader(x.resp.Body, maxAnswerBytes+1))
 	if err == nil && len(body) > maxAnswerBytes {
@@ -258,13 +257,14 @@ func (x *exchange) answer() ([]byte, error) {
 	return body, err
 }
 
-// refusal makes the error of an answer that is no success.
+// refusal returns the error for an unsuccessful response.
 func (x *exchange) refusal() *SendError {
-	body, _ := x.answer() // one that was cut still has its status
+	body, _ := x.answer() // a truncated response still has its status
 	return refusedBy(httpapi.ReadProblem(x.resp.StatusCode, x.resp.Header, body), x.exposed.Load())
 }
 
-// ofAllTries corrects the outcome of a refusal, which tells only of the transport's last try.
+// ofAllTries changes the outcome of a rejection to Unknown if the transport had already sent the
+// body on another connection. The response describes only the last try.
 func (x *exchange) ofAllTries(e *SendError) *SendError {
 	if x.repeated.Load() && (e.Outcome == Refused || e.Outcome == Passing) {
 		e.Outcome = Unknown
@@ -272,8 +272,8 @@ func (x *exchange) ofAllTries(e *SendError) *SendError {
 	return e
 }
 
-// receipt reads the answer, checks it against the offer, and ends the exchange. The digest of
-// a file that was hashed on its way comes from hashed.
+// receipt reads the response and checks it against the offer. If the file was hashed while it was
+// sent, receipt ends the exchange and takes the digest from hashed.
 func (x *exchange) receipt(o Offer, hashed *hashedFile) (Receipt, error) {
 	status := x.resp.StatusCode
 	if status/100 != 2 {
@@ -283,7 +283,7 @@ func (x *exchange) receipt(o Offer, hashed *hashedFile) (Receipt, error) {
 	if err != nil {
 		return Receipt{}, badReceipt(status, fmt.Errorf("half an answer: %w", err))
 	}
-	// Exactly the original's collector would answer so, after it has taken the whole body.
+	// Only the Node.js collector responds like this, after it has read the whole body.
 	if status == http.StatusOK && string(body) == originalAnswer && x.left.Load() == 0 {
 		return Receipt{ID: o.Key, Name: o.Name, Size: o.Size, Original: true}, nil
 	}
@@ -305,23 +305,22 @@ func (x *exchange) receipt(o Offer, hashed *hashedFile) (Receipt, error) {
 	return r, nil
 }
 
-// hashedFile reads a file and, when all of it was read, puts its digest into the
-// trailer. One goroutine at a time uses it.
+// hashedFile hashes a file while it is read and puts the digest into the trailer at the end. It is
+// not safe for concurrent use.
 type hashedFile struct {
 	file      io.Reader // from its beginning
 	left      int64
 	hash      hash.Hash
 	unchanged func() error
-	trailer   http.Header // nil when it is sent
+	trailer   http.Header // nil once it has been sent
 }
 
 func newHashedFile(file io.Reader, o Offer) *hashedFile {
 	return &hashedFile{file: file, left: o.Size, hash: sha256.New(), unchanged: o.Unchanged, trailer: http.Header{headerDigest: nil}}
 }
 
-// Read reads the file. Its last bytes come without an error, and then io.EOF
-// only if they were those of one state of the file: a body that does not end
-// is never published.
+// Read reads the file. It returns the last bytes without an error, and then io.EOF only if the file
+// has not changed. Otherwise the body never completes, so the collector does not publish it.
 func (f *hashedFile) Read(p []byte) (int, error) {
 	if f.left > 0 {
 		n, err := f.file.Read(p)
@@ -340,10 +339,10 @@ func (f *hashedFile) Read(p []byte) (int, error) {
 	return 0, io.EOF
 }
 
-// sum returns the digest of the file, reading what was not sent of it: a
-// collector that has it already wants none of the body.
+// sum returns the file's digest. It first reads any unsent part, because a collector that already
+// has the file does not ask for the body.
 func (f *hashedFile) sum() (spool.Digest, error) {
-	f.trailer = nil // is the transport's, and sent
+	f.trailer = nil // the transport owns it and has sent it
 	if _, err := io.Copy(io.Discard, f); err != nil {
 		return spool.Digest{}, err
 	}

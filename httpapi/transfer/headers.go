@@ -14,8 +14,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// The headers of a delivery. Those that begin with Upload- are of the IETF
-// draft "Resumable Uploads for HTTP" (draft-ietf-httpbis-resumable-upload).
+// The headers of a delivery. Those that begin with Upload- come from the IETF draft "Resumable
+// Uploads for HTTP" (draft-ietf-httpbis-resumable-upload).
 const (
 	headerKey               = "Idempotency-Key"
 	headerDigest            = "Repr-Digest" // RFC 9530
@@ -24,10 +24,10 @@ const (
 	headerDigestFollows     = "Relay-Digest-Follows"
 	headerHops              = "Relay-Hops"
 	headerSettled           = "Relay-Settled"
-	headerTo                = "Relay-To" // of a whole request: <network id>/<collector id>
+	headerTo                = "Relay-To" // applies to the whole request: <network id>/<collector id>
 	headerPossibleDuplicate = "Relay-Possible-Duplicate"
 	headerExtendedNames     = "Relay-Extended-Names" // in the response to methodWho: the collector accepts names that are not basic
-	headerSubdirectories    = "Relay-Subdirectories" // of every answer of a collector that takes names with slashes
+	headerSubdirectories    = "Relay-Subdirectories" // in every response of a collector that accepts names with slashes
 
 	headerOffset   = "Upload-Offset"
 	headerComplete = "Upload-Complete"
@@ -40,7 +40,8 @@ const (
 	mtimeForm   = "2006-01-02T15:04:05.000000000Z"
 )
 
-// each calls add for every header of an offer, sorted by name. Name and size are told elsewhere.
+// each calls add for every header of an offer, in order of header name. The file's name and size
+// are sent separately.
 func (o Offer) each(add func(name, value string)) {
 	if o.Key != "" {
 		add(headerKey, formatKey(o.Key))
@@ -68,10 +69,10 @@ func (o Offer) each(add func(name, value string)) {
 	}
 }
 
-// parseOffer reads what each writes, from the headers of a PUT, of a PATCH or of a part of a batch.
-// All of them are optional. A header that is there and cannot be read is
-// an error, never taken for absent: a misread digest would be a check that is
-// skipped. Errors wrap [httpapi.ErrBadHeader] and name the header, or [httpapi.ErrEncodedBody].
+// parseOffer is the inverse of Offer.each, for the headers of a request or of a part of a batch.
+// All headers are optional. A malformed header is an error and is never treated as absent, because
+// ignoring a malformed digest would skip the check. An error wraps [httpapi.ErrBadHeader] and names
+// the header, or wraps [httpapi.ErrEncodedBody].
 func parseOffer(h http.Header) (Offer, error) {
 	var o Offer
 	if err := plainBody(h); err != nil {
@@ -92,7 +93,7 @@ func parseOffer(h http.Header) (Offer, error) {
 	return o, p.err
 }
 
-// plainBody refuses encodings: a file is what arrives, byte for byte.
+// plainBody rejects content encodings, because the body is stored byte for byte.
 func plainBody(h http.Header) error {
 	for _, v := range h["Content-Encoding"] {
 		if v != "" && v != "identity" {
@@ -108,11 +109,10 @@ type headerParser struct {
 	err error
 }
 
-// errForm says that a header is not in the form expected. It never repeats the
-// header, which is a stranger's text.
+// errForm reports a malformed header. It does not quote the value, which is untrusted.
 var errForm = errors.New("not in the form expected")
 
-// forms are what is said instead of errForm, by header.
+// forms describes the expected format of each header. The description replaces errForm in messages.
 var forms = map[string]string{
 	headerKey:    `1 to 128 printable characters in quotes, as "order-4711"`,
 	headerDigest: "sha-256=:…:, with the base64 of the 32 bytes between the colons",
@@ -121,8 +121,8 @@ var forms = map[string]string{
 	headerOffset: "a number of bytes", headerLength: "a number of bytes", "Content-Length": "a number of bytes",
 }
 
-// read parses a header if it is there. Lists may come as several lines, which are
-// joined (RFC 9110, 5.3); two lines of any other header contradict each other.
+// read parses a header if it is present. The lines of a list header are joined (RFC 9110, 5.3). Any
+// other header must appear only once.
 func (p *headerParser) read(name string, parse func(string) error) {
 	lines := p.h[name]
 	if p.err != nil || len(lines) == 0 {
@@ -142,8 +142,8 @@ func (p *headerParser) read(name string, parse func(string) error) {
 	}
 }
 
-// formatKey writes an Idempotency-Key as an sf-string (RFC 8941, 3.3.3), which for
-// printable ASCII is a string of Go.
+// formatKey formats an Idempotency-Key as an sf-string (RFC 8941, 3.3.3). For printable ASCII, that
+// is the same as a Go string literal.
 func formatKey(key string) string {
 	if strings.ContainsAny(key, `"\`) {
 		return strconv.Quote(key)
@@ -179,8 +179,8 @@ func formatDigest(d spool.Digest) string {
 	return "sha-256=:" + base64.StdEncoding.EncodeToString(d[:]) + ":"
 }
 
-// parseDigest finds the SHA-256 in a Repr-Digest. Other algorithms are passed
-// over, as RFC 9530 asks; nil means that there is none we know.
+// parseDigest returns the SHA-256 in a Repr-Digest, or nil if there is none. It ignores other
+// algorithms, following RFC 9530.
 func parseDigest(s string) (*spool.Digest, error) {
 	var found *spool.Digest
 	for field := range strings.SplitSeq(s, ",") {
@@ -209,14 +209,15 @@ func parseMTime(s string) (time.Time, error) {
 	return t.UTC(), nil
 }
 
-// SenderOf returns the id of the node that a file comes from, "" when the header does not say, or says what is no id.
+// SenderOf returns the id of the node that sent a file, which is the last entry of Relay-Hops. It
+// returns "" if that entry is missing or invalid.
 func SenderOf(h http.Header) string {
 	hops := h.Get(headerHops)
 	last := strings.TrimSpace(hops[strings.LastIndexByte(hops, ',')+1:])
 	if fsm.CheckIdent(last) != nil {
 		return ""
 	}
-	return strings.Clone(last) // it is kept, and the header may be long
+	return strings.Clone(last) // do not retain the whole header, which may be long
 }
 
 // parseHops reads the ids of the nodes that a file has passed, first to last, and
@@ -247,7 +248,7 @@ func formatMarks(marks []spool.Mark) string {
 	return strings.Join(texts, ", ")
 }
 
-// parseMarks reads what formatMarks writes, in this spelling only.
+// parseMarks is the inverse of formatMarks and accepts only its exact spelling.
 func parseMarks(s string) ([]spool.Mark, error) {
 	var marks []spool.Mark
 	for field := range strings.SplitSeq(s, ",") {

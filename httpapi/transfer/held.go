@@ -21,7 +21,7 @@ func (b heldBody) Read(p []byte) (int, error) {
 	return 0, cmp.Or(b.await(), io.EOF)
 }
 
-// WriteTo saves the buffer of io.Copy.
+// WriteTo avoids the buffer that io.Copy would allocate.
 func (b heldBody) WriteTo(w io.Writer) (int64, error) {
 	n, err := b.text.WriteTo(w)
 	if err != nil {
@@ -38,8 +38,9 @@ func (b heldBody) await() error {
 	if err := context.Cause(b.x.ctx); err != nil {
 		return err
 	}
-	// The transport closes a connection that the peer has left, but tells nobody while it waits for a body.
-	// It sets no deadlines, so this only asks whether it has.
+	// The transport closes a connection when the peer disconnects, but does not report that while
+	// it waits for the body. It sets no deadlines, so this call only tests whether the connection
+	// is closed.
 	if err := (*b.x.conn.Load()).SetReadDeadline(time.Time{}); err != nil {
 		return err
 	}

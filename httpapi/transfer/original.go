@@ -14,20 +14,20 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// escapeName gives the path of a delivery: a slash and the name, escaped; the slashes of a path
-// stay. unescapeName undoes it. What may stand in a path as it is does so, since
-// the original's collector undoes nothing.
+// escapeName returns the URL path for a file name: a slash and the escaped name, with its own
+// slashes kept. unescapeName is the inverse. Characters that are legal in a path stay unescaped,
+// because the Node.js collector does not decode escapes.
 func escapeName(name string) string { return "/" + plainInPath.Replace(url.PathEscape(name)) }
 
-// plainInPath undoes what url.PathEscape escapes without need.
+// plainInPath reverts the unnecessary escapes of url.PathEscape.
 var plainInPath = strings.NewReplacer(
 	"%2F", "/", "%21", "!", "%27", "'", "%28", "(", "%29", ")", "%2A", "*", "%2C", ",", "%3B", ";", "%5B", "[", "%5D", "]")
 
-// unescapeName reads the name from an escaped path. It decodes exactly once: what looks escaped
-// after that is the name itself, so "/%252e" is the file "%2e". Whether the name is legal is for the
-// inbox to say, except for an escaped slash, which can be in none, and for names that are empty.
+// unescapeName returns the file name for an escaped path. It decodes exactly once, so "/%252e" is
+// the file "%2e". It rejects escaped slashes and empty segments, and leaves all other validation to
+// the inbox.
 //
-// Errors wrap [spool.ErrName] and do not repeat the path.
+// Errors wrap [spool.ErrName] and do not quote the path.
 func unescapeName(path string) (string, error) {
 	rest, ok := strings.CutPrefix(path, "/")
 	if !ok {
@@ -49,11 +49,12 @@ func unescapeName(path string) (string, error) {
 	return strings.Join(names, "/"), nil
 }
 
-// The original escapes no names: its uploader puts each into the request line as it
-// is, and its collector takes what stands there for the name.
+// bucket-relay for Node.js does not escape names. Its uploader writes the name verbatim into the
+// request line, and its collector uses the request target verbatim as the name.
 
-// plainTarget is the path of a delivery as the original writes it. ok is false for a
-// name that its programs could not hand over: with a space, or beyond ASCII.
+// plainTarget returns the request target that the Node.js uploader would write for name. ok is
+// false for a name that the Node.js programs cannot transfer: one with a space or with characters
+// outside printable ASCII.
 func plainTarget(name string) (target string, ok bool) {
 	for i := range len(name) {
 		if name[i] <= ' ' || name[i] > '~' {
@@ -63,12 +64,12 @@ func plainTarget(name string) (target string, ok bool) {
 	return "/" + name, true
 }
 
-// methodWho is no method of anybody. Our collectors answer with a problem document,
-// as they do to every method that they don't know; Node.js refuses it before the
-// original's collector, which takes all other requests for files, hears of it.
+// methodWho is a nonstandard method that identifies a collector. A Go collector responds with a
+// problem document, as for any unknown method. The Node.js runtime rejects the request before it
+// reaches the Node.js collector, which stores every other request as a file.
 const methodWho = "RELAY-WHO"
 
-// isOriginal asks whether a peer is the original's collector. The error is a *SendError.
+// isOriginal asks whether a peer is the Node.js collector. An error is a *SendError.
 func (s *Sender) isOriginal(ctx context.Context, peer Peer) (bool, error) {
 	resp, body, err := s.ask(ctx, methodWho, peer, s.firstByte)
 	if err != nil {
@@ -83,13 +84,13 @@ func isLegacyResponse(resp *http.Response, body []byte) bool {
 }
 
 const (
-	// maxOriginalHead bounds the head of a request of the original's uploader, in bytes.
+	// maxOriginalHead limits the request line and headers from the Node.js uploader, in bytes.
 	maxOriginalHead = 4 << 10
 	putStart        = "PUT /"
 )
 
-// Listener is a listener for a [Collector], before which it escapes the names that the
-// original's uploader sends.
+// Listener wraps the listener of a [Collector]. It escapes the names that the Node.js uploader
+// sends, before net/http parses them.
 type Listener struct{ net.Listener }
 
 // Accept waits for the next connection.
@@ -99,13 +100,13 @@ func (l Listener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	if _, ok := conn.(*tls.Conn); ok {
-		return conn, nil // the original knows no TLS, and net/http looks for this type
+		return conn, nil // the Node.js uploader has no TLS, and net/http checks for this type
 	}
 	return &namedConn{conn.(halfCloser), nameReader{Reader: conn}}, nil
 }
 
-// halfCloser is a TCP connection. net/http closes its writing half first, so that the
-// peer can read the answer to a request that it has not sent to the end.
+// halfCloser is a TCP connection. net/http closes the write side first, so that the peer can read
+// the response to a request that it has not finished sending.
 type halfCloser interface {
 	net.Conn
 	CloseWrite() error
@@ -118,17 +119,16 @@ type namedConn struct {
 
 func (c *namedConn) Read(p []byte) (int, error) { return c.names.Read(p) }
 
-// nameReader reads from a connection, and escapes the name in its first request if
-// that is one of the original's uploader: net/http would refuse a "%", and take a "?"
-// for the end of the name. The connection is to be closed after it, so that there is
-// no second one. One goroutine at a time uses it.
+// nameReader reads from a connection. If the first request comes from the Node.js uploader, it
+// escapes the name, because net/http would reject a "%" and end the name at a "?". The rewritten
+// request has "Connection: close", so no second request follows. It is not safe for concurrent use.
 type nameReader struct {
 	io.Reader
 	begun bool
-	rest  []byte // read, and not yet passed on
+	rest  []byte // read, but not yet returned
 }
 
-// Read passes on what was read before, and then what the connection gives.
+// Read returns any buffered bytes first, and then reads from the connection.
 func (n *nameReader) Read(p []byte) (int, error) {
 	if len(n.rest) == 0 {
 		c, err := n.Reader.Read(p)
@@ -145,15 +145,16 @@ func (n *nameReader) Read(p []byte) (int, error) {
 			c, err = n.Reader.Read(more)
 			head = append(head, more[:c]...)
 		}
-		n.rest = escapeOriginal(head) // an error of the connection comes again
+		n.rest = escapeOriginal(head) // a connection error recurs on the next read
 	}
 	c := copy(p, n.rest)
 	n.rest = n.rest[c:]
 	return c, nil
 }
 
-// escapeOriginal rewrites the head of a request if the original's uploader sent it:
-// it has these three headers and no other.
+// escapeOriginal rewrites the head of a request from the Node.js uploader. Such a request has
+// exactly the headers Host, Connection and Transfer-Encoding. Other requests are returned
+// unchanged.
 func escapeOriginal(request []byte) []byte {
 	head, body, whole := bytes.Cut(request, []byte("\r\n\r\n"))
 	lines := strings.Split(string(head), "\r\n")

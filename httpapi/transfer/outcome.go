@@ -15,26 +15,25 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// Outcome says what is known after an attempt that yielded no receipt. It is
-// about this attempt alone: after an Unknown one, a later Refused says nothing
-// about the earlier.
+// Outcome is what is known after an attempt that yielded no receipt. It applies only to that
+// attempt: a later Refused does not resolve an earlier Unknown.
 type Outcome int
 
 // The outcomes.
 const (
-	// Refused: nothing of the file was accepted, it surely is not there. Another
-	// collector may be offered it at once, and rules may be applied again.
+	// Refused means that the collector accepted none of the file. The file may be offered to
+	// another collector at once, and the routing rules may be applied again.
 	Refused Outcome = iota + 1
-	// Passing: some of it may have been transferred, but it surely was not
-	// published. Another collector may be offered it; worth trying again.
+	// Passing means a transient failure. Part of the file may have been transferred, but the file
+	// was not published. It may be retried or offered to another collector.
 	Passing
-	// Unknown: the collector may have it. Only the same collector can tell; any
-	// other that is offered it might publish it a second time.
+	// Unknown means that the collector may have published the file. Only that collector can resolve
+	// the doubt. Offering the file to another collector risks a duplicate.
 	Unknown
-	// Permanent: it surely was not published, and never will be as it is.
+	// Permanent means that the file was not published, and that retrying it unchanged will fail.
 	Permanent
-	// Settled: the collector knows the item as one that is over, so it had it
-	// once, and can no longer say more. The file must be kept.
+	// Settled means that the item's id is covered by the collector's watermark. The collector had
+	// the item once but no longer has its receipt. The sender must keep the file.
 	Settled
 )
 
@@ -44,24 +43,24 @@ func (o Outcome) String() string {
 	return words[o]
 }
 
-// Codes of a SendError that the sender itself gives, beside those that
-// collectors put into their problem documents.
+// Codes that the sender assigns to a SendError, in addition to the codes in collectors' problem
+// documents.
 const (
-	CodeUnreachable = "unreachable" // no connection: refused, or none within the dial timeout
-	CodeCut         = "cut"         // the connection broke before an answer
-	CodeNoAnswer    = "no-answer"   // connected, and silent for too long
-	CodeStalled     = "stalled"     // took nothing of the body for too long
+	CodeUnreachable = "unreachable" // the connection was refused, or the dial timed out
+	CodeCut         = "cut"         // the connection broke before a response
+	CodeNoAnswer    = "no-answer"   // the response timed out
+	CodeStalled     = "stalled"     // the collector stopped reading the body
 	CodeCanceled    = "canceled"    // the caller's context ended
-	CodeSource      = "source"      // our own file could not be read, or was shorter than said
-	CodeBadReceipt  = "bad-receipt" // a success that is not a receipt for this file
-	CodeRedirect    = "redirect"    // an answer that sends us elsewhere
-	CodeBadOffer    = "bad-offer"   // the offer cannot be sent to anyone
-	CodeNoBatch     = "no-batch"    // the peer took no batch: send the files singly
-	CodeSettled     = "settled"     // see the outcome of this name
+	CodeSource      = "source"      // the local file was unreadable or shorter than announced
+	CodeBadReceipt  = "bad-receipt" // a success response without a matching receipt
+	CodeRedirect    = "redirect"    // the response was a redirect
+	CodeBadOffer    = "bad-offer"   // the offer is invalid for any collector
+	CodeNoBatch     = "no-batch"    // the peer did not accept a batch; send the files individually
+	CodeSettled     = "settled"     // see the outcome Settled
 	CodePlainOnly   = "plain-only"  // see httpapi.ErrPlainOnly
 	CodeTokenOver   = "token-over"  // see httpapi.ErrTokenOver
-	// CodeNoSubdirectories: the name has a slash, and the collector has not said that it takes such. It was
-	// not offered the file.
+	// CodeNoSubdirectories: the name has a slash, and the collector has not announced support for
+	// subdirectories. The file was not sent.
 	CodeNoSubdirectories = "no-subdirectories"
 	// CodeNoExtendedNames: the collector runs a release that would reject the name. The file was not sent.
 	CodeNoExtendedNames = "no-extended-names"
@@ -72,14 +71,14 @@ const (
 // SendError says why a file got no receipt.
 type SendError struct {
 	Outcome    Outcome
-	Status     int           // of the answer; 0 when there was none
-	Code       string        // stable, kebab-case: of the problem document, or a Code constant
-	Detail     string        // in words
-	RetryAfter time.Duration // the collector's wish; 0 when it has none
+	Status     int           // of the response; 0 if there was none
+	Code       string        // stable, kebab-case; from the problem document, or a Code constant
+	Detail     string        // human-readable
+	RetryAfter time.Duration // the delay that the collector requested; 0 for none
 	Err        error         // the cause; may be nil
 }
 
-// Error joins status, code and words.
+// Error returns the status, code and detail.
 func (e *SendError) Error() string {
 	text := e.Code
 	if e.Status != 0 {
@@ -91,26 +90,25 @@ func (e *SendError) Error() string {
 	return text
 }
 
-// Unwrap returns the cause: a *[httpapi.Problem] when the collector answered with one.
+// Unwrap returns the cause, which is a *[httpapi.Problem] if the collector responded with one.
 func (e *SendError) Unwrap() error { return e.Err }
 
-// outcomeOfCode is the part of the table where the code of a problem document
-// says more than its status.
+// outcomeOfCode lists the problem codes that determine the outcome regardless of the status.
 var outcomeOfCode = map[string]Outcome{
-	// The same id is being published by a request that we gave up.
+	// An earlier request that the sender abandoned is still publishing the same id.
 	"under-way": Unknown,
-	// It failed after it began to publish, and may yet do so when it has recovered.
+	// The collector failed while publishing, and may complete that when it recovers.
 	"in-doubt": Unknown,
-	// The collector looked at the cluster before it looked at the file.
+	// The collector checks the cluster before it reads the file.
 	"wrong-cluster": Refused,
-	// It looked at the collector that the request is for before it looked at anything else.
+	// The collector checks Relay-To before it reads the file.
 	"wrong-collector": Refused,
-	// The bytes changed on their way or at their source: hash and send again.
+	// The bytes changed in transit or at the source. Hash and send the file again.
 	"digest-mismatch":  Passing,
 	"short-body":       Passing,
 	"too-slow":         Passing,
 	httpapi.CodeOffset: Passing,
-	// The disk failed before the file was recorded, and it was dropped.
+	// The disk failed before the file was recorded, and the file was dropped.
 	"io": Passing,
 }
 
@@ -176,7 +174,7 @@ func judge(p *httpapi.Problem, sent bool) Outcome {
 	return Refused
 }
 
-// refusedBy makes the error of an answer that is no success.
+// refusedBy returns the error for an unsuccessful response.
 func refusedBy(p *httpapi.Problem, sent bool) *SendError {
 	e := &SendError{
 		Outcome: judge(p, sent), Status: p.Status, Code: p.Code, Detail: p.Detail, RetryAfter: p.RetryAfter, Err: p,
@@ -190,19 +188,19 @@ func refusedBy(p *httpapi.Problem, sent bool) *SendError {
 	return e
 }
 
-// badReceipt makes the error of a success that proves nothing. The collector may
-// have published the file and its answer may have suffered on the way, so the
-// outcome is Unknown however little was sent.
+// badReceipt returns the error for a success response without a valid receipt. The collector may
+// have published the file and the response may have been corrupted, so the outcome is Unknown
+// however little was sent.
 func badReceipt(status int, err error) *SendError {
 	return &SendError{Outcome: Unknown, Status: status, Code: CodeBadReceipt, Detail: fmt.Sprintf("%.500s", err), Err: err}
 }
 
-// badOffer makes the error of an offer that no collector could make good.
+// badOffer returns the error for an offer that no collector could accept.
 func badOffer(err error) *SendError {
 	return &SendError{Outcome: Permanent, Code: CodeBadOffer, Detail: err.Error(), Err: err}
 }
 
-// checkReceipt finds out whether a receipt is that of an offer. The error is a *SendError.
+// checkReceipt verifies that a receipt matches an offer. An error is a *SendError.
 func checkReceipt(r Receipt, o Offer) error {
 	if err := matches(r, o); err != nil {
 		return badReceipt(statusOf(r), err)
@@ -216,18 +214,17 @@ func checkReceipt(r Receipt, o Offer) error {
 	return nil
 }
 
-// DurabilityGroup says that the bytes, the name and the record of the delivery
-// were on stable storage before the receipt was written, in one group with the
-// deliveries that waited at the same time.
+// DurabilityGroup means that the file's content, name and delivery record were on stable storage
+// before the receipt was sent. They were synced in one group with concurrent deliveries.
 const DurabilityGroup = "group"
 
-// Receipt and Result are those of the spool, for who does not know it.
+// Receipt and Result are aliases for callers that do not import package spool.
 type (
 	Receipt = spool.Receipt
 	Result  = spool.Result
 )
 
-// statusOf is the HTTP status that goes with a receipt.
+// statusOf returns the HTTP status for a receipt.
 func statusOf(r Receipt) int {
 	if r.Duplicate {
 		return http.StatusOK
@@ -235,7 +232,7 @@ func statusOf(r Receipt) int {
 	return http.StatusCreated
 }
 
-// parseReceipt reads a receipt from the body of an answer.
+// parseReceipt parses a receipt from a response body.
 func parseReceipt(status int, body []byte) (Receipt, error) {
 	var r Receipt
 	if err := json.Unmarshal(body, &r); err != nil {
@@ -244,7 +241,7 @@ func parseReceipt(status int, body []byte) (Receipt, error) {
 	return received(r, status)
 }
 
-// received completes a receipt that came with a status.
+// received validates a decoded receipt and sets Duplicate from the status.
 func received(r Receipt, status int) (Receipt, error) {
 	if status != http.StatusOK && status != http.StatusCreated {
 		return Receipt{}, fmt.Errorf("no status of a delivery: %d", status)
@@ -256,8 +253,8 @@ func received(r Receipt, status int) (Receipt, error) {
 	return r, nil
 }
 
-// matches reports why a receipt is not that of the file that was sent, or nil. A
-// settled receipt matches by its id alone.
+// matches returns an error if a receipt does not match the file that was sent. For a settled
+// receipt, it compares only the id.
 func matches(r Receipt, o Offer) error {
 	switch {
 	case r.ID != o.Key:
@@ -272,14 +269,14 @@ func matches(r Receipt, o Offer) error {
 	return nil
 }
 
-// resultLine is the form of a receipt in the answer to a batch.
+// resultLine is the format of a receipt in the response to a batch.
 type resultLine struct {
 	Status int `json:"status"`
 	Receipt
 }
 
-// encodeResults gives the answer to a batch: one JSON object a line, a receipt
-// with its status or a problem document, in the order of the parts.
+// encodeResults returns the response to a batch. It has one JSON object per line, in the order of
+// the parts: either a receipt with its status, or a problem document.
 func encodeResults(results []Result) []byte {
 	const usualLine = 320 // bytes
 	out := bytes.NewBuffer(make([]byte, 0, usualLine*len(results)))
@@ -294,11 +291,11 @@ func encodeResults(results []Result) []byte {
 	return out.Bytes()
 }
 
-// decodeResults reads the answer to a batch of n parts. A batch that broke off
-// has fewer lines than parts: of the parts without a line nothing was published.
+// decodeResults parses the response to a batch of n parts. An aborted batch has fewer lines than
+// parts, and the parts without a line were not published.
 //
-// An error says that the answer is not one of ours, or was cut; the results
-// before it are returned with it and hold.
+// An error means that the response is truncated or does not come from a collector. The results
+// before the error are returned too and are valid.
 func decodeResults(r io.Reader, n int) ([]Result, error) {
 	results := make([]Result, 0, n)
 	lines := bufio.NewReaderSize(r, maxAnswerBytes)
@@ -309,7 +306,7 @@ func decodeResults(r io.Reader, n int) ([]Result, error) {
 		}
 		var result Result
 		switch {
-		case err != nil: // a last line without an end was cut
+		case err != nil: // a last line without a newline is truncated
 		case len(results) == n:
 			err = errors.New("more lines than parts")
 		default:
@@ -322,7 +319,7 @@ func decodeResults(r io.Reader, n int) ([]Result, error) {
 	}
 }
 
-// decodeResult reads a line once if it is a receipt, as nearly all are.
+// decodeResult decodes one line. A receipt, which is the common case, is parsed only once.
 func decodeResult(line []byte) (Result, error) {
 	var l resultLine
 	err := json.Unmarshal(line, &l)

@@ -17,75 +17,73 @@ import (
 )
 
 const (
-	// expectAbove is the size in bytes above which a file is announced before it
-	// is sent (Expect: 100-continue), so that a duplicate costs no body. Up to
-	// this size a body is read into memory and goes out with its headers.
+	// expectAbove is the size in bytes above which a request uses Expect: 100-continue, so that the
+	// body of a duplicate is not sent. A smaller body is read into memory and sent with the
+	// headers.
 	expectAbove = 64 << 10
-	// maxGoAhead is how long a PUT waits for the go-ahead of a collector that
-	// may not know the expectation at all.
+	// maxGoAhead is how long a PUT waits for 100 Continue, which a collector may not support.
 	maxGoAhead = time.Second
-	// maxOffsets bounds how often one attempt lets itself be told another offset.
+	// maxOffsets limits how many offset corrections one attempt follows.
 	maxOffsets = 3
-	// partialType is the body of a PATCH that goes on with an upload.
+	// partialType is the content type of a PATCH that resumes an upload.
 	partialType = "application/partial-upload"
 )
 
-// patience is how long a [Sender] waits for a collector.
+// patience holds the timeouts of a [Sender].
 type patience struct {
 	dial      time.Duration // name lookup and TCP handshake together
-	firstByte time.Duration // the answer to an empty file
-	stall     time.Duration // while it takes nothing of a body
-	// goodput, in bytes per second, adds to firstByte the time that a collector may take
-	// to bring a file to its disk, which it does before it answers.
+	firstByte time.Duration // for the response to an empty file
+	stall     time.Duration // for a body that makes no progress
+	// goodput is the assumed disk rate of a collector in bytes per second. It extends firstByte by
+	// the time that the collector needs to sync a file before it responds.
 	goodput int64
 }
 
 // Peer is a collector's endpoint.
 type Peer struct {
 	Base string // http://host:port
-	// Network and Collector are the ids of the collector that requests are for, so that
-	// another one that has the address by now refuses them. Empty where the ids are
-	// not the peer's own: in a static network, or of one entered by hand.
+	// Network and Collector identify the intended collector, so that another collector at the same
+	// address rejects the requests. They are empty if the peer may not know these ids: in a static
+	// network, or for a collector that was registered manually.
 	Network, Collector string
-	// Node is who has the collector where no member runs it: the id of a client node, or
+	// Node is set if no member runs the collector. It is the id of a client node, or
 	// [httpapi.Unnamed].
 	Node string
 
-	plain bool // it is the original's collector, which undoes no escapes
+	plain bool // the peer is the Node.js collector, which does not decode escapes
 }
 
-// Offer is a file to hand over. What its headers say is read back into one by the collector.
+// Offer is a file to deliver. The collector parses the request headers back into an Offer.
 //
-// Key is needed: 1–128 printable ASCII characters. Body gives Size bytes, whose digest is
-// Digest, which the collector checks. It may be read by several goroutines one
-// after the other, but never after the call returned.
+// Key, the idempotency key, is required and has 1–128 printable ASCII characters. Body provides
+// Size bytes, and the collector verifies them against Digest. Several goroutines may read Body in
+// turn, but none reads it after the call has returned.
 type Offer struct {
 	spool.Arrival
-	Cluster           string // that it is meant for
+	Cluster           string // the intended cluster
 	PossibleDuplicate bool   // another collector may have it; overrides the field of Arrival
 	Settled           []spool.Mark
-	// Resume says that the collector may have a part of the file. Set it after an
-	// attempt that was cut.
+	// Resume reports that the collector may have part of the file. Set it after an interrupted
+	// attempt.
 	Resume bool
 	Body   io.ReaderAt
-	// Unchanged, if not nil, says that Digest is not known. The sender then
-	// computes it while it sends, so that the file is read once, and the digest
-	// goes behind the bytes, in a trailer (RFC 9530, section 2). Before it does,
-	// Unchanged is asked whether the bytes were those of one state of the file;
-	// an error makes the collector drop them, and is that of the call, with
-	// CodeSource. It needs a PUT of its own: no Resume, no batch.
+	// Unchanged, if not nil, means that Digest is unknown. The sender then computes the digest
+	// while it sends, so that the file is read once, and puts it in a trailer (RFC 9530, section
+	// 2). Before it sends the trailer, it calls Unchanged to confirm that the file did not change.
+	// An error prevents the collector from publishing the file, and Put returns it with CodeSource.
+	// Unchanged cannot be combined with Resume or a batch.
 	Unchanged func() error
-	// Release, if not nil, holds back the end of the body until it is closed. The collector has the bytes
-	// meanwhile, and publishes nothing: if the context ends first, it never does. It is for a
-	// small file with a digest and a PUT of its own.
+	// Release, if not nil, delays the end of the body until the channel is closed. Meanwhile the
+	// collector has the data but does not publish it. If the context ends first, the file is never
+	// published. Release requires a small file with a digest, sent in its own PUT.
 	Release <-chan struct{}
 
-	// digestFollows says that the digest comes in the trailer. The Trailer header
-	// says so too, but is gone where a proxy drops trailers, and the check with it.
+	// digestFollows announces that the digest is in the trailer. The Trailer header does so too,
+	// but a proxy that drops trailers removes that header, and the check would be skipped.
 	digestFollows bool
 }
 
-// check finds what no collector could make good.
+// check returns an error if no collector could accept the offer.
 func (o Offer) check() error {
 	switch {
 	case o.Name == "":
@@ -109,24 +107,23 @@ func (o Offer) check() error {
 	return nil
 }
 
-// Sender hands files over to collectors. It is safe for concurrent use. It
-// follows no redirect, uses no proxy and never decides to send anywhere else:
-// errors are [*SendError], whose Outcome tells the caller what it may do.
+// Sender delivers files to collectors. It is safe for concurrent use. It follows no redirects, uses
+// no proxy and never picks another destination. Errors are [*SendError], whose Outcome tells the
+// caller what it may do next.
 type Sender struct {
 	nodeID string
 	access httpapi.Access
 	patience
 	keep *http.Transport // reuses connections
-	// once makes a connection for each request, and waits for the go-ahead for as long
-	// as the request's own clock allows.
+	// once opens a new connection for each request, and waits for 100 Continue until the request
+	// itself times out.
 	once  *http.Transport
 	names nameSupportCache
 }
 
-// NewSender returns a sender, which connects to nothing yet. nodeID is added to the
-// hops of every file, so that one that goes round in circles is noticed; "" adds
-// nothing. maxConn is how many idle connections are kept for each collector, 30 for 0: how
-// much is sent at once is for the caller to say. access is what collectors want to see.
+// NewSender returns a sender without connecting. nodeID, unless empty, is appended to the hops of
+// every file to detect routing loops. maxConn is the number of idle connections kept per collector;
+// 0 means 30. The caller controls concurrency. access holds the credentials for collectors.
 func NewSender(nodeID string, maxConn int, access httpapi.Access) *Sender {
 	return newSender(nodeID, maxConn, access, patience{
 		dial: 500 * time.Millisecond, firstByte: 5 * time.Second, stall: 5 * time.Second, goodput: 8 << 20,
@@ -141,18 +138,15 @@ func newSender(nodeID string, maxConn int, access httpapi.Access, p patience) *S
 	return s
 }
 
-// Close closes idle connections. Calls under way go on, and end with their
-// contexts.
+// Close closes idle connections. Calls in flight continue until they finish or their contexts end.
 func (s *Sender) Close() { s.keep.CloseIdleConnections() }
 
-// Put hands one file over. A nil error means that the collector published it
-// durably: the receipt was checked against the offer's id, size and digest –
-// or, when Receipt.Original is set, that the peer is the original's collector,
-// which says just "success" and promises less.
+// Put delivers one file. A nil error means that the collector published the file durably, and that
+// its receipt matches the offer's id, size and digest. If Receipt.Original is set, the peer is the
+// Node.js collector, which responds only "success" and gives weaker guarantees.
 //
-// Any other end is a [*SendError]. Put does not try again, save for one case: a
-// connection kept from an earlier request was found closed. Sending the same id
-// twice is harmless at a collector of ours.
+// Every error is a [*SendError]. Put retries only if a reused connection turns out to be closed.
+// Sending the same id twice to a Go collector is harmless.
 func (s *Sender) Put(ctx context.Context, peer Peer, o Offer) (Receipt, error) {
 	if err := o.check(); err != nil {
 		return Receipt{}, badOffer(err)
@@ -169,8 +163,8 @@ func (s *Sender) Put(ctx context.Context, peer Peer, o Offer) (Receipt, error) {
 	if !o.Resume || o.Size == 0 {
 		return s.put(ctx, peer, o, fromStart)
 	}
-	// A PUT that says that it begins at byte 0 is an ordinary one for the original's
-	// collector. One of ours that has a part answers with the offset to go on from.
+	// The Node.js collector treats a PUT at offset 0 as an ordinary PUT. A Go collector that has a
+	// partial upload responds with the offset at which to resume.
 	offset := int64(0)
 	for range maxOffsets {
 		r, err := s.put(ctx, peer, o, offset)
@@ -185,15 +179,15 @@ func (s *Sender) Put(ctx context.Context, peer Peer, o Offer) (Receipt, error) {
 	return s.put(ctx, peer, o, fromStart)
 }
 
-// fromStart is the offset of a file that is sent whole, whatever the collector has of it.
+// fromStart is the offset that sends the whole file, regardless of any partial upload.
 const fromStart = -1
 
-// put sends a file from an offset on. Where that is not fromStart, it may return an
-// *[spool.OffsetError], after which nothing was accepted.
+// put sends a file from offset on. Unless offset is fromStart, it may return a
+// *[spool.OffsetError], which means that nothing was accepted.
 func (s *Sender) put(ctx context.Context, peer Peer, o Offer, offset int64) (Receipt, error) {
 	method, via, start := http.MethodPut, s.keep, max(0, offset)
 	if offset > 0 {
-		method, via = http.MethodPatch, s.once // it first reads again what it has
+		method, via = http.MethodPatch, s.once // the collector first rereads its partial upload
 	}
 	req, err := s.newRequest(method, peer, o.Name)
 	if err != nil {
@@ -208,7 +202,7 @@ func (s *Sender) put(ctx context.Context, peer Peer, o Offer, offset int64) (Rec
 		h.Set("Content-Type", partialType)
 		h.Set(headerComplete, formatBool(true))
 	}
-	if offset > 0 || o.Unchanged != nil || o.Release != nil { // a body in chunks has no Content-Length
+	if offset > 0 || o.Unchanged != nil || o.Release != nil { // a chunked body has no Content-Length
 		h.Set(headerLength, formatCount(o.Size))
 	}
 	x := &exchange{body: io.NewSectionReader(o.Body, start, o.Size-start), size: o.Size - start, release: o.Release, wait: s.answerTime(o.Size), access: s.access}
@@ -224,27 +218,27 @@ func (s *Sender) put(ctx context.Context, peer Peer, o Offer, offset int64) (Rec
 	r, err := x.receipt(o, hashed)
 	if e, ok := errors.AsType[*SendError](err); ok && offset != fromStart {
 		if e.Code == httpapi.CodeOffset || offset > 0 && e.Status == http.StatusNotFound {
-			have, _ := parseCount(x.resp.Header.Get(headerOffset)) // 0 if it can't be read
+			have, _ := parseCount(x.resp.Header.Get(headerOffset)) // 0 if it is missing or malformed
 			return r, &spool.OffsetError{Have: have}
 		}
 	}
 	return r, err
 }
 
-// answerTime is how long the collector may take to answer once it has size
-// bytes: it syncs them to its disk first.
+// answerTime returns the response timeout for a body of size bytes, which the collector syncs to
+// disk before it responds.
 func (s *Sender) answerTime(size int64) time.Duration {
 	return s.firstByte + time.Duration(float64(size)/float64(s.goodput)*float64(time.Second))
 }
 
-// passing is an offer as it leaves this node, which has its place in the hops.
+// passing returns the offer as it is sent, with this node appended to its hops.
 func (s *Sender) passing(o Offer) Offer {
 	o.digestFollows = o.Unchanged != nil
 	if o.Hops == "" {
 		o.Hops = s.nodeID
 		return o
 	}
-	// Whoever can write the outbox can write hops that can't be read; they must not stop the file.
+	// Anyone who can write to the outbox can store malformed hops. They must not block the file.
 	hops, err := parseHops(o.Hops)
 	switch {
 	case err != nil:
@@ -257,8 +251,8 @@ func (s *Sender) passing(o Offer) Offer {
 	return o
 }
 
-// newRequest makes a request for a file of a peer; an empty name is the peer
-// itself. Its error is a *SendError.
+// newRequest returns a request for the named file at a peer, or for the root path if name is empty.
+// An error is a *SendError.
 func (s *Sender) newRequest(method string, peer Peer, name string) (*http.Request, error) {
 	u, err := url.Parse(peer.Base)
 	if err == nil && (u.Scheme != "http" || u.Host == "") {
@@ -290,12 +284,12 @@ func (s *Sender) newRequest(method string, peer Peer, name string) (*http.Reques
 	return req, nil
 }
 
-// reachTime is how long a collector may take to say that it is there.
+// reachTime is the timeout of Reach.
 const reachTime = time.Second
 
-// Reach asks whether a collector is there, without a file: cheap enough to be asked every
-// second, and of no effect. A stranger may be one of the original's, which takes any request
-// for a file; it is only connected to. An error is a *SendError.
+// Reach checks whether a collector is reachable. It has no side effects and is cheap enough to call
+// every second. Set stranger if the peer may be a Node.js collector, which stores any request as a
+// file; Reach then only opens a connection. An error is a *SendError.
 func (s *Sender) Reach(ctx context.Context, to Peer, stranger bool) error {
 	if stranger {
 		u, err := url.Parse(to.Base)
@@ -306,7 +300,7 @@ func (s *Sender) Reach(ctx context.Context, to Peer, stranger bool) error {
 		if err != nil {
 			return unreachable(ctx, err)
 		}
-		_ = conn.Close() // it was there
+		_ = conn.Close()
 		return nil
 	}
 	resp, body, err := s.ask(ctx, http.MethodGet, to, reachTime)
@@ -316,7 +310,7 @@ func (s *Sender) Reach(ctx context.Context, to Peer, stranger bool) error {
 	return err
 }
 
-// ask sends a request that has nothing of a file. An error is a *SendError.
+// ask sends a request without a file. An error is a *SendError.
 func (s *Sender) ask(ctx context.Context, method string, peer Peer, within time.Duration) (*http.Response, []byte, error) {
 	req, err := s.newRequest(method, peer, "")
 	if err != nil {
@@ -336,7 +330,7 @@ func (s *Sender) ask(ctx context.Context, method string, peer Peer, within time.
 	return resp, body, nil
 }
 
-// unreachable makes the error of a collector that was offered nothing.
+// unreachable returns the error for a failure that occurred before any file was sent.
 func unreachable(ctx context.Context, err error) *SendError {
 	e := &SendError{Outcome: Refused, Code: cmp.Or(notLetIn(err), CodeUnreachable), Detail: err.Error(), Err: err}
 	if ctx.Err() != nil {

@@ -11,19 +11,18 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// perPart is the time that a batch adds to the wait for its answer with every
-// file, beside what its bytes add: a slow disk takes some 100 syncs a second.
+// perPart is added to a batch's response timeout for each file, in addition to the time for its
+// bytes. A slow disk manages about 100 syncs per second.
 const perPart = 10 * time.Millisecond
 
-// PutBatch hands many small files over in one request: at most 1,024,
-// each of at most 8 MiB. The results are in the order of the offers,
-// always one for each.
+// PutBatch delivers up to 1,024 files of at most 8 MiB each in one request. It always returns one
+// result per offer, in the same order.
 //
-// The error is nil when the collector answered file by file. Else it is the
-// *[SendError] of the request as a whole, which is also that of every file,
-// except that a file none of which was sent is Refused where others are Unknown.
-// A whole batch is never Permanent: a peer that does not want it (CodeNoBatch,
-// as the original's collector) may well take its files one by one.
+// The error is nil if the collector responded for each file. Otherwise it is the *[SendError] of
+// the whole request, and also the error of each file without its own result. As an exception, a
+// file of which nothing was sent is Refused rather than Unknown. A whole batch never fails as
+// Permanent: a peer that rejects batches (CodeNoBatch), such as the Node.js collector, may still
+// accept the files individually.
 func (s *Sender) PutBatch(ctx context.Context, peer Peer, offers []Offer) ([]Result, error) {
 	if err := checkBatch(offers); err != nil {
 		return allFailed(offers, &SendError{Outcome: Refused, Code: CodeNoBatch, Detail: err.Error(), Err: err})
@@ -66,7 +65,7 @@ func (s *Sender) PutBatch(ctx context.Context, peer Peer, offers []Offer) ([]Res
 	return results, err
 }
 
-// checkBatch finds what no batch can hold.
+// checkBatch returns an error if the offers cannot be sent as a batch.
 func checkBatch(offers []Offer) error {
 	if len(offers) > maxBatchParts {
 		return fmt.Errorf("%d files in a batch", len(offers))
@@ -82,8 +81,8 @@ func checkBatch(offers []Offer) error {
 	return nil
 }
 
-// passingAll is passing for a batch. The marks of an outbox are the same for all of its
-// files, so they go with the first of them only.
+// passingAll applies passing to each offer of a batch. The files of an outbox have the same
+// watermarks, so only the first file carries them.
 func (s *Sender) passingAll(offers []Offer) []Offer {
 	all := make([]Offer, len(offers))
 	for i, o := range offers {
@@ -100,13 +99,13 @@ func allFailed(offers []Offer, err error) ([]Result, error) {
 	return slices.Repeat([]Result{{Err: err}}, len(offers)), err
 }
 
-// failed gives every file of a batch without an answer its error. Of those that had not
-// begun none can have arrived.
+// failed returns the results of a batch that got no response. Files of which nothing was sent
+// cannot have arrived.
 func (b *batch) failed(x *exchange, err error) ([]Result, error) {
 	e, ok := errors.AsType[*SendError](err)
-	if ok && e.Code == CodeSource { // which file it was shows when it is read again
+	if ok && e.Code == CodeSource { // the next read will show which file failed
 		e.Outcome, e.Code = Refused, CodeCut
-		if x.exposed.Load() { // those before it may have arrived
+		if x.exposed.Load() { // earlier files may have arrived
 			e.Outcome = Unknown
 		}
 	}
@@ -121,7 +120,7 @@ func (b *batch) failed(x *exchange, err error) ([]Result, error) {
 	return results, err
 }
 
-// refusedBatch makes the error of an answer that is not one line a file, or nil.
+// refusedBatch returns an error unless the response is a list of per-file results.
 func (x *exchange) refusedBatch() error {
 	status := x.resp.StatusCode
 	if status == http.StatusOK && x.resp.Header.Get("Content-Type") == answersType {
