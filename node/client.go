@@ -22,29 +22,29 @@ import (
 )
 
 const (
-	// certifyEvery is how often a client node asks for a certificate, which is good for a month. So it
-	// knows a new network key long before the old one goes.
+	// certifyEvery is how often a client node renews its certificate, which is valid for a month.
+	// The node thus learns of a new network key long before the old one is removed.
 	certifyEvery = time.Hour
-	// The pauses after a try that failed.
+	// The bounds of the backoff after a failed renewal.
 	certifyPauseMin = 100 * time.Millisecond
 	certifyPauseMax = 30 * time.Second
 )
 
-// clientCredentials are what a client node of a closed network has in the place of the network key:
-// a token, and what members gave for it. Safe for concurrent use.
+// clientCredentials is what a client node of a closed network holds instead of the network key: a
+// token, and the certificate that a member issued for it. Safe for concurrent use.
 type clientCredentials struct {
 	*keyring.Identity
-	file string // <data_dir>/client.json, so that the node receives after a start with nobody else there
+	file string // <data_dir>/client.json; lets the node receive after a start without members
 	key  keyring.ClientKey
 	log  *slog.Logger
 
-	again   chan struct{} // capacity 1: there may be another token
+	again   chan struct{} // capacity 1: the token may have changed
 	inForce atomic.Pointer[ownToken]
 
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	token string
 	got   keyring.Credentials
-	why   error // there is no newer certificate
+	why   error // why the last renewal failed
 }
 
 // ownToken is a client node's current token, and when its token or certificate last changed.
@@ -53,7 +53,7 @@ type ownToken struct {
 	since time.Time
 }
 
-// install puts a token and its credentials in force. After an error nothing has changed.
+// install activates a token and its credentials. After an error nothing has changed.
 func (cc *clientCredentials) install(text string, c keyring.Credentials) error {
 	token, err := cc.UseToken(text, cc.key, c)
 	if err == nil {
@@ -62,14 +62,14 @@ func (cc *clientCredentials) install(text string, c keyring.Credentials) error {
 	return err
 }
 
-// clientFile is what the file has.
+// clientFile is the content of client.json.
 type clientFile struct {
 	Key         []byte              `json:"key"`
 	Credentials keyring.Credentials `json:"credentials"`
 }
 
-// openClientCredentials reads what an earlier run has got, or makes a key pair. The node has the id
-// that follows from it from then on.
+// openClientCredentials loads the saved credentials or generates a key pair. The node's id is
+// derived from that key pair.
 func openClientCredentials(c config.Config, id *datadir.Keeper, log *slog.Logger) (*clientCredentials, error) {
 	cc := &clientCredentials{
 		Identity: new(keyring.Identity), file: filepath.Join(c.DataDir, datadir.ClientFile), log: log.With("component", "security"),
@@ -104,7 +104,7 @@ func (cc *clientCredentials) save() error {
 	return datadir.WriteSecret(cc.file, string(raw))
 }
 
-// use replaces the token, and has members asked again what holds.
+// use replaces the token and triggers a certificate renewal.
 func (cc *clientCredentials) use(token string) {
 	cc.mu.Lock()
 	defer cc.mu.Unlock()
@@ -119,8 +119,8 @@ func (cc *clientCredentials) use(token string) {
 	}
 }
 
-// show returns the token for a member. Others see the certificate: by the token they could pass for
-// this node.
+// show returns the token to send to address, or "" unless the address is a member's. Other nodes see
+// only the certificate, because the token would let them impersonate this node.
 func (cc *clientCredentials) show(address string) string {
 	if node, _ := httpapi.CutAddress(address); node != "" {
 		return ""
@@ -130,7 +130,7 @@ func (cc *clientCredentials) show(address string) string {
 	return cc.token
 }
 
-// unproved says why the node can't prove who it is; nil when it can.
+// unproved returns why the node has no valid certificate, or nil if it has one.
 func (cc *clientCredentials) unproved() error {
 	if cc.HasCertificate(time.Now()) {
 		return nil
@@ -140,7 +140,7 @@ func (cc *clientCredentials) unproved() error {
 	return fmt.Errorf("this node has no certificate: %w", cc.why)
 }
 
-// ask gets a certificate from a member. After an error the node goes on with the one that it has.
+// ask requests a certificate from a member. After an error the node keeps its current certificate.
 func (cc *clientCredentials) ask(ctx context.Context, server *httpapi.Client) error {
 	var got keyring.Credentials
 	err := server.Certificate(ctx, cc.key.Public(), &got)
@@ -152,7 +152,7 @@ func (cc *clientCredentials) ask(ctx context.Context, server *httpapi.Client) er
 	if cc.why = err; err != nil {
 		return err
 	}
-	server.Close() // its connections were made without it
+	server.Close() // its connections do not use the new certificate
 	cc.got = got
 	if err := cc.save(); err != nil {
 		cc.log.Warn("the certificate can't be kept for the next start", "err", err)
@@ -160,7 +160,7 @@ func (cc *clientCredentials) ask(ctx context.Context, server *httpapi.Client) er
 	return nil
 }
 
-// certifyLoop keeps the certificate of a client node new.
+// certifyLoop renews the certificate of a client node.
 func (n *Node) certifyLoop() {
 	pause := certifyPauseMin
 	for {
@@ -169,7 +169,7 @@ func (n *Node) certifyLoop() {
 			wait, pause = pause, min(2*pause, certifyPauseMax)
 		} else {
 			pause = certifyPauseMin
-			n.guard.Cut() // what a key has proved that is gone
+			n.guard.Cut() // close connections authenticated by a removed network key
 		}
 		timer := time.NewTimer(wait)
 		select {
@@ -183,7 +183,7 @@ func (n *Node) certifyLoop() {
 	}
 }
 
-// openClient has a client node of a closed network go by its token.
+// openClient sets up token-based security for a client node of a closed network.
 func (n *Node) openClient() (err error) {
 	if n.client, err = openClientCredentials(n.cfg, n.id, n.log); err == nil {
 		n.guard = n.newGuard(n.client.Identity)
@@ -191,7 +191,7 @@ func (n *Node) openClient() (err error) {
 	return err
 }
 
-// reloadClient takes over the rules and the token of a new configuration.
+// reloadClient applies the security rules and the token of a new configuration.
 func (n *Node) reloadClient(next config.Config) {
 	if n.client == nil || next.Security.Token == "" {
 		return
@@ -200,8 +200,8 @@ func (n *Node) reloadClient(next config.Config) {
 	n.guard.SetRules(rulesOf(next))
 }
 
-// adminGuard is what stands before the admin API, and decides there. A client node has no key of its own to
-// secure it with: it is as without one.
+// adminGuard returns the guard and the authorization function for the admin API. A client node has
+// no network key to secure the API with, so it gets neither.
 func (n *Node) adminGuard() (*keyring.Guard, httpapi.Authorize) {
 	if n.client != nil {
 		return nil, nil
@@ -220,7 +220,8 @@ func (h host) Unproved() error {
 // ShownToken implements network.Host.
 func (h host) ShownToken(ctx context.Context) string { return peerOf(ctx).token.ID }
 
-// certifier makes the credentials of client nodes where there is a network key; else it is nil.
+// certifier returns the function that issues credentials to client nodes, or nil if this node has no
+// network key.
 func (n *Node) certifier() func(ctx context.Context, key []byte) (any, error) {
 	if n.guard == nil || n.client != nil {
 		return nil
@@ -234,8 +235,8 @@ func (n *Node) certifier() func(ctx context.Context, key []byte) (any, error) {
 	}
 }
 
-// dialNode opens a connection to a member, or to whom an address of httpapi.AddressOf names, and
-// has both prove who they are.
+// dialNode opens a mutually authenticated connection to a member, or to the node named in an address
+// from httpapi.AddressOf.
 func (n *Node) dialNode(ctx context.Context, address string, dial httpapi.Dial) (net.Conn, error) {
 	node, hostPort := httpapi.CutAddress(address)
 	open := func(ctx context.Context) (net.Conn, error) { return dial(ctx, hostPort) }
@@ -251,7 +252,7 @@ func (n *Node) dialNode(ctx context.Context, address string, dial httpapi.Dial) 
 	conn, err := n.guard.DialNamed(ctx, hostPort, name, open)
 	switch {
 	case errors.Is(err, keyring.ErrPlain) && n.cfg.Kind() == config.KindStatic:
-		return n.dialPlain(ctx, open) // a static table does not say which collectors are the original's
+		return n.dialPlain(ctx, open) // a static table does not mark Node.js collectors
 	case errors.Is(err, keyring.ErrRevoked), errors.Is(err, keyring.ErrEnded):
 		return nil, fmt.Errorf("%w: %w", httpapi.ErrTokenOver, err)
 	case err == nil && node != "":
@@ -263,17 +264,17 @@ func (n *Node) dialNode(ctx context.Context, address string, dial httpapi.Dial) 
 	return conn, err
 }
 
-// dialPlain opens a connection to one of the original's collectors.
+// dialPlain opens an unencrypted connection to a Node.js collector.
 func (n *Node) dialPlain(ctx context.Context, open keyring.Dialer) (net.Conn, error) {
 	conn, err := open(ctx)
 	if err == nil && !n.guard.MayGoOn(conn) {
-		_ = conn.Close() // nothing was said on it
+		_ = conn.Close() // no request was sent
 		return nil, fmt.Errorf("%s: %w", conn.RemoteAddr(), httpapi.ErrPlainOnly)
 	}
 	return conn, err
 }
 
-// shownBy returns what somebody may do by the token that he shows, or by a client node's certificate.
+// shownBy returns the caller's permissions, from its token or else from its client certificate.
 func (n *Node) shownBy(r *http.Request, text string) (token keyring.Token, err error) {
 	from := peerOf(r.Context())
 	if text != "" {
@@ -282,7 +283,7 @@ func (n *Node) shownBy(r *http.Request, text string) (token keyring.Token, err e
 		return token, err
 	}
 	if token, err = keyring.Granted(r.TLS, time.Now()); err != nil {
-		from.cut() // the node has a new certificate for the next connection
+		from.cut() // the next connection will present a renewed certificate
 	}
 	return token, err
 }

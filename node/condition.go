@@ -21,24 +21,24 @@ const (
 	reasonStopping = "stopping"
 )
 
-// condition is what a node says of itself, whatever its network and its spools say.
+// condition is the part of a node's status that is independent of its network and spools.
 type condition struct {
 	version string
 	started time.Time
 
-	mu     sync.Mutex    // guards what follows
+	mu     sync.Mutex    // guards the fields below
 	reason string        // why the node is not ready; empty when it is
-	loaded time.Time     // when the configuration was taken over last
-	stale  string        // why a later one was not; empty when there is none
-	room   room          // of the data directory
-	newest config.Config // that was taken over, with those of its warnings that the log has
-	fixed  []string      // what of it waits for a restart
-	undone []string      // which outboxes and inboxes of it could not be opened or closed
+	loaded time.Time     // when a configuration was last applied
+	stale  string        // why the last reload failed; empty if it succeeded
+	room   room          // free space of the data directory
+	newest config.Config // the last applied configuration, with its logged warnings
+	fixed  []string      // changes that need a restart
+	undone []string      // outboxes and inboxes that could not be opened or closed
 
-	warning   sync.Mutex    // held while newest is replaced, before mu
-	reading   sync.Mutex    // held while a configuration is read and taken over, before reloading; a disk that hangs keeps it
-	reloading sync.Mutex    // held while the node opens, and while a configuration is taken over, before mu
-	inForce   config.Config // guarded by reloading: by which the node runs
+	warning   sync.Mutex    // held while newest is replaced; acquired before mu
+	reading   sync.Mutex    // held for a whole reload, even on a hung disk; acquired before reloading
+	reloading sync.Mutex    // held during Open and while a configuration is applied; acquired before mu
+	inForce   config.Config // the configuration in effect; guarded by reloading
 }
 
 func (c *condition) setReason(reason string) {
@@ -47,14 +47,14 @@ func (c *condition) setReason(reason string) {
 	c.reason = reason
 }
 
-// notReady says why the node is not ready whatever its network says; "" when it is.
+// notReady returns why the node is not ready regardless of its network, or "".
 func (c *condition) notReady() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.reason
 }
 
-// noteLoad takes note of a configuration that was taken over, or with an error of one that was not.
+// noteLoad records the result of loading a configuration.
 func (c *condition) noteLoad(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -77,7 +77,7 @@ func (c *condition) noteRoom(r room) {
 	c.room = r
 }
 
-// roomTroubles is that of a full disk of the data directory.
+// roomTroubles returns a trouble if the disk of the data directory is full.
 func (c *condition) roomTroubles(name, dir string) []trouble {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -89,7 +89,7 @@ func (c *condition) roomTroubles(name, dir string) []trouble {
 		remedy: fmt.Sprintf("make room on the disk of %s; files go on meanwhile, but changes of the network and the history of files may have to wait or be left out", dir)}}
 }
 
-// addTo completes what the API says of the node.
+// addTo adds the condition to a status response.
 func (c *condition) addTo(st *httpapi.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -100,11 +100,11 @@ func (c *condition) addTo(st *httpapi.Status) {
 	}
 }
 
-// NotReloaded tells the node of a configuration that can't be loaded, and why. It goes on with the
-// one that it has, and says so in its status until Reload has put another in place.
+// NotReloaded records why a configuration could not be loaded. The node keeps its current
+// configuration and reports the error in its status until a reload succeeds.
 func (n *Node) NotReloaded(why error) { n.noteLoad(why) }
 
-// noteFixed takes note of what waits for a restart, and of what of it has failed.
+// noteFixed records the changes that need a restart and the changes that failed.
 func (c *condition) noteFixed(keys, undone []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -122,17 +122,17 @@ func (c *condition) failures(name string) (ts []trouble) {
 	return ts
 }
 
-// staleTrouble is that of a node that runs by an older configuration than it was to.
+// staleTrouble describes a node that still uses its old configuration after a failed reload.
 func staleTrouble(name, why string) trouble {
 	return trouble{kind: "node", name: name, cause: "configuration", status: httpapi.StatusStuck,
 		reason: "the configuration was not reloaded, the old one holds: " + why,
 		remedy: "correct the file until `bucket-relay check` finds nothing, and reload"}
 }
 
-// room is what there is on a disk.
+// room describes the free space of a disk.
 type room struct {
-	disk *httpapi.Disk // nil when that is not known
-	lack string        // of what there is less than should stay free, in words; "" for nothing
+	disk *httpapi.Disk // nil if unknown
+	lack string        // describes the resource that is below its reserve; "" if none is
 }
 
 func roomAt(path string) room {
@@ -143,7 +143,8 @@ func roomAt(path string) room {
 	return room{&httpapi.Disk{FreeBytes: sp.FreeBytes, SizeBytes: sp.TotalBytes, ReserveBytes: sp.Reserve()}, sp.Lack(sp.Reserve(), 0)}
 }
 
-// spareAt is how many bytes the disk at a path has beside what should stay free.
+// spareAt returns the free bytes beyond the reserve on the disk of path, or math.MaxInt64 if
+// unknown.
 func spareAt(path string) int64 {
 	sp, err := disk.SpaceAt(path)
 	if err != nil || sp.TotalBytes == 0 {
@@ -152,7 +153,7 @@ func spareAt(path string) int64 {
 	return sp.FreeBytes - sp.Reserve()
 }
 
-// warn says once, at the start, what an operator must know.
+// warn logs the configuration warnings at the start.
 func (n *Node) warn(ctx context.Context) {
 	n.noteConfig(&n.cfg)
 	n.logWarnings(n.cfg.HiddenListeners(func(host string) ([]string, error) { return net.DefaultResolver.LookupHost(ctx, host) }))

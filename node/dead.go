@@ -15,7 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// deadBox is a spool with files that were set aside, by an uploader or by a command.
+// deadBox gives access to the dead letters of one outbox or inbox.
 type deadBox struct {
 	name          string
 	each          func(context.Context, func(spool.ID, httpapi.DeadFile) error) error
@@ -185,7 +185,7 @@ type deadEntry struct {
 	file httpapi.DeadFile
 }
 
-// compareDead orders dead letters by outbox, those that were taken first before others.
+// compareDead orders dead letters by outbox and then by claim order.
 func compareDead(a, b spool.ID) int {
 	return cmp.Or(slices.Compare(a.Spool[:], b.Spool[:]), cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.Epoch, b.Epoch))
 }
@@ -223,13 +223,13 @@ func (n *Node) RemoveDeadAll(ctx context.Context, f httpapi.DeadFilter) (httpapi
 	return n.changeDead(ctx, f, history.Removed, func(b deadBox, match func(httpapi.DeadFile) bool) error { return b.remove(ctx, match) })
 }
 
-// changeDead has change work on the dead letters that a filter picks, those of each
-// spool at once, and tells what became of them.
+// changeDead applies change to the dead letters that match a filter, in one call per spool, and
+// returns the result for each.
 func (n *Node) changeDead(ctx context.Context, f httpapi.DeadFilter, kind history.Kind, change func(deadBox, func(httpapi.DeadFile) bool) error) (httpapi.DeadChanged, error) {
 	var done httpapi.DeadChanged
 	picks, noted := noteDead(n.history, kind, f.Matcher())
 	defer noted()
-	picked := map[string]bool{} // whether it is still there
+	picked := map[string]bool{} // true if the dead letter still exists
 	for _, b := range n.deadBoxes(f.Spool, deadSelector(f)) {
 		var mine []string
 		err := change(b, func(file httpapi.DeadFile) bool {
@@ -248,7 +248,7 @@ func (n *Node) changeDead(ctx context.Context, f httpapi.DeadFilter, kind histor
 		if ctx.Err() != nil {
 			return done, ctx.Err()
 		}
-		// Some failed: those that are still there.
+		// After a partial failure, the dead letters that remain are the failed ones.
 		if listErr := b.each(ctx, func(_ spool.ID, file httpapi.DeadFile) error {
 			if _, ours := picked[file.ID]; ours {
 				picked[file.ID] = true

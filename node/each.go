@@ -11,9 +11,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// eachLook is what the node sees of 'bucket-relay each' in one inbox. That is a process of its own.
+// eachLook holds the node's view of 'bucket-relay each', a separate process, in one inbox.
 type eachLook struct {
-	watch each.Watch // one goroutine at a time
+	watch each.Watch // not safe for concurrent use
 	seen  atomic.Pointer[httpapi.EachCounts]
 }
 
@@ -72,7 +72,7 @@ func (r *collectorRole) dead(selects outbox.DeadSelector) deadBox {
 	return deadBox{
 		name: name,
 		each: func(ctx context.Context, visit func(spool.ID, httpapi.DeadFile) error) error {
-			if c := r.each.seen.Load(); c.Unreadable != "" { // it says so; the others are listed all the same
+			if c := r.each.seen.Load(); c.Unreadable != "" { // the inbox's status reports this; still list the other spools
 				return nil
 			}
 			return aside.Each(ctx, func(d each.Dead) error { return visit(d.ID, file(d)) })
@@ -88,7 +88,7 @@ func (r *collectorRole) dead(selects outbox.DeadSelector) deadBox {
 	}
 }
 
-// lookAtEach has whoever asks next know of a change.
+// lookAtEach refreshes the counts, so that the next status request sees a change.
 func (r *collectorRole) lookAtEach() {
 	r.following.Lock()
 	defer r.following.Unlock()
@@ -97,10 +97,10 @@ func (r *collectorRole) lookAtEach() {
 	}
 }
 
-// lookAtTries tells where a file of an inbox is that `bucket-relay each` has taken and is not done with.
+// lookAtTries adds trace steps for a file that `bucket-relay each` has taken but not finished.
 func (t *tracing) lookAtTries(r *collectorRole, s httpapi.Step) error {
 	look := r.each.seen.Load()
-	if look.Unreadable != "" { // the inbox says so
+	if look.Unreadable != "" { // the inbox's status reports this
 		return nil
 	}
 	found, err := each.Find(r.cfg.Spool, s.Name)

@@ -16,24 +16,25 @@ import (
 )
 
 const (
-	// mostFormer is how many directories that were outboxes are emptied at a time.
+	// mostFormer is the maximum number of former outboxes that are drained at the same time.
 	mostFormer = 16
-	// formerTime is how long one is kept open though it is empty: whoever writes may not have
-	// noticed that it was moved.
+	// formerTime is the minimum time for which a former outbox stays open, even if it is empty. A
+	// producer may not have noticed the move yet.
 	formerTime = 5 * time.Second
 )
 
-// formerPlace is a directory that was an outbox and has files yet.
+// formerPlace records a former outbox: a directory that was replaced while it still held files.
 type formerPlace struct {
-	Spool string `json:"spool"` // the path that it was at
-	ID    string `json:"id"`    // what it is known by, should something else be at its path
-	// Path is where the directory was last seen, if that differs from the key of its entry.
+	Spool string `json:"spool"` // the configured path of the outbox
+	ID    string `json:"id"`    // the spool id, which distinguishes it from another directory at its path
+	// Path is where the directory was last seen, if that differs from the map key of its entry.
 	Path string `json:"path,omitempty"`
 	// Empty reports that no files were left to send, so the directory may disappear.
 	Empty bool `json:"empty,omitempty"`
 }
 
-// addFormer adds an entry under its path, or under a longer key if another directory has that path.
+// addFormer adds an entry under its path, or under its path and id if another directory has that
+// path.
 func addFormer(entries map[string]formerPlace, path string, p formerPlace) {
 	if other, taken := entries[path]; taken && other.ID != p.ID {
 		p.Path, path = path, path+"#"+p.ID
@@ -41,7 +42,8 @@ func addFormer(entries map[string]formerPlace, path string, p formerPlace) {
 	entries[path] = p
 }
 
-// failed notes why a former outbox is not opened; without an error it is no longer to be.
+// failed records why a former outbox could not be opened. A nil err removes it from the waiting
+// list.
 func (o *outboxes) failed(path string, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -51,14 +53,14 @@ func (o *outboxes) failed(path string, err error) {
 	}
 }
 
-// formers are the former outboxes without a role.
+// formers returns the former outboxes that are not open.
 func (o *outboxes) formers() map[string]formerPlace {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return maps.Clone(o.waiting)
 }
 
-// troubles are those of an outbox whose former directories are not emptied yet.
+// troubles reports the former directories of an outbox that are waiting to be opened.
 func (o *outboxes) troubles(c config.Uploader) (ts []trouble) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -78,7 +80,7 @@ func (o *outboxes) troubles(c config.Uploader) (ts []trouble) {
 	return ts
 }
 
-// openFormers begins to empty directories that wait for it.
+// openFormers starts draining the waiting former outboxes, up to mostFormer.
 func (o *outboxes) openFormers() {
 	waiting := o.formers()
 	for _, key := range slices.Sorted(maps.Keys(waiting)) {
@@ -108,7 +110,7 @@ func (o *outboxes) openFormer(c config.Uploader, key string, p formerPlace) erro
 		return err
 	}
 	former := o.formerRole(c, r)
-	former.moved = time.Time{} // that was long ago
+	former.moved = time.Time{} // the move is not recent, so formerTime does not apply
 	o.change(func() { o.roles = append(slices.Clone(o.roles), former) })
 	o.route()
 	return nil
@@ -144,8 +146,8 @@ func (o *outboxes) formerRoles() []*uploaderRole {
 	return slices.DeleteFunc(slices.Clone(o.all()), func(r *uploaderRole) bool { return !r.former })
 }
 
-// formerRole is a role that only empties the directory that an outbox was. Of too many, the first
-// that is empty is closed, else the one that had the longest time.
+// formerRole returns a role that drains the previous directory of an outbox. If mostFormer are open
+// already, it closes the first empty one, or else the one that has been open longest.
 func (o *outboxes) formerRole(c config.Uploader, r *uploaderRole) *uploaderRole {
 	former := &uploaderRole{cfg: c, outbox: r.outbox, uploader: r.uploader, sender: r.sender, rated: r.rated, monitor: r.monitor, log: r.log, former: true, moved: time.Now()}
 	if others := o.formerRoles(); len(others) >= mostFormer {
@@ -163,13 +165,13 @@ func (o *outboxes) formerRole(c config.Uploader, r *uploaderRole) *uploaderRole 
 	return former
 }
 
-// followFormer closes a former outbox when there is nothing more to do in it.
+// followFormer closes a former outbox that is empty or gone.
 func (o *outboxes) followFormer(r *uploaderRole) {
 	switch err := r.outbox.Whole(); {
 	case errors.Is(err, outbox.ErrGone):
 		o.dropFormer(r)
 	case errors.Is(err, outbox.ErrRemoved):
-		o.putOff(r) // to be opened, and its directories made again
+		o.putOff(r) // reopening recreates its directories
 	case time.Since(r.moved) >= formerTime && r.emptied():
 		o.dropFormer(r)
 	}
@@ -177,7 +179,7 @@ func (o *outboxes) followFormer(r *uploaderRole) {
 
 // emptied reports whether an outbox holds only files that are meant to stay.
 func (r *uploaderRole) emptied() bool {
-	quiet := r.outbox.Quiet() // before the look at the numbers
+	quiet := r.outbox.Quiet() // must precede reading the counts
 	_, sending := r.uploader.Report()
 	st := r.outbox.Stats()
 	return quiet && sending+st.Claimed+st.Dead+len(st.Rejected) == 0 && st.Ahead == meantToStay(st)
@@ -197,7 +199,7 @@ func (r *uploaderRole) lastPath() string {
 	return path
 }
 
-// putOff closes a former outbox, to be opened again.
+// putOff closes a former outbox and schedules it to be reopened.
 func (o *outboxes) putOff(r *uploaderRole) {
 	if path := r.lastPath(); path != "" {
 		p := r.place()

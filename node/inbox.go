@@ -60,7 +60,7 @@ func newInboxes(n *Node) (*inboxes, error) {
 	}, nil
 }
 
-// all are those that are open.
+// all returns the running collectors.
 func (in *inboxes) all() []*collectorRole {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -180,7 +180,7 @@ func (stalledInbox) Progress(string) (spool.Progress, error) {
 	return spool.Progress{}, errInboxStalled
 }
 
-// remove closes a collector that is to be opened at another port, or under another id.
+// remove closes a collector, for example to reopen it with another port or id.
 func (in *inboxes) remove(ctx context.Context, r *collectorRole) error {
 	in.mu.Lock()
 	in.roles = slices.DeleteFunc(slices.Clone(in.roles), func(one *collectorRole) bool { return one == r })
@@ -290,8 +290,8 @@ func (r *collectorRole) closeInbox() error {
 	return nil
 }
 
-// namedFirst puts the collectors first that the configuration gives an id: no other goes on under one of those, which
-// it may have had before.
+// namedFirst sorts collectors with a configured id first, so that no other collector resumes such an
+// id from an earlier run.
 func namedFirst(all []config.Collector) []config.Collector {
 	named := slices.DeleteFunc(slices.Clone(all), func(c config.Collector) bool { return c.ID == "" })
 	return append(named, slices.DeleteFunc(slices.Clone(all), func(c config.Collector) bool { return c.ID != "" })...)

@@ -8,7 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
-// report is what GET /v1/spools says of an inbox.
+// report returns the inbox's entry for GET /v1/spools.
 func (r *collectorRole) report() httpapi.Spool {
 	st := r.inbox.Load().Stats()
 	out := httpapi.Spool{
@@ -51,7 +51,7 @@ func (r *collectorRole) state() string {
 	return ""
 }
 
-// known is a time as the API has it: nil for none.
+// known converts a time for the API: UTC, or nil if it is zero.
 func known(t time.Time) *time.Time {
 	if t.IsZero() {
 		return nil

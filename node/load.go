@@ -11,7 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
-// What programs that open a node need of its configuration. See package config.
+// Aliases for the configuration types that callers of this package need. See package config.
 type (
 	Config    = config.Config
 	Overrides = config.Overrides
@@ -19,19 +19,19 @@ type (
 	Problem   = config.Problem
 )
 
-// Load makes the configuration of a node, as [config.Load] says.
+// Load builds a node's configuration. See [config.Load].
 func Load(path string, env func(string) string, flags Overrides) (Config, error) {
 	return config.Load(path, env, flags)
 }
 
-// Obstacles tells what would keep a node of a configuration from starting on this machine
-// now, for the user that asks.
+// Obstacles returns the problems that would prevent the current user from starting a node with this
+// configuration on this machine now.
 func Obstacles(ctx context.Context, c config.Config) config.Problems {
 	return c.Obstacles(ctx, func() bool { return inUse(filepath.Join(c.DataDir, datadir.LockFile)) })
 }
 
-// inUse reports whether a node has the lock of a data directory, or may have it: a
-// lock that this user may not look at is most likely that of a service.
+// inUse reports whether a node holds or may hold the lock of a data directory. A lock file that this
+// user cannot open most likely belongs to a service.
 func inUse(lock string) bool {
 	if _, err := os.Lstat(lock); errors.Is(err, fs.ErrNotExist) {
 		return false

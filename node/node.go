@@ -25,30 +25,30 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/network"
 )
 
-// drainTime bounds how long Close waits for requests that are under way.
+// drainTime limits how long Close waits for requests in flight.
 const drainTime = 10 * time.Second
 
 // Node is one running node: its admin API, its collectors and its uploaders.
 // All methods are safe for concurrent use.
 type Node struct {
-	cfg  config.Config // as the node was opened with
+	cfg  config.Config // the configuration at Open
 	log  *slog.Logger
 	lock *os.File
 	id   *datadir.Keeper
-	life context.Context // of requests and loops; ends when close begins
+	life context.Context // context of requests and loops; canceled when Close begins
 	stop context.CancelFunc
 	security
 
 	network  *network.Network
-	history  *history.Log // nil when none is kept
+	history  *history.Log // nil if no history is kept
 	outboxes *outboxes
 	inboxes  *inboxes
 	mounts   *mounts
 	admin    *server
 	loops    sync.WaitGroup
 	troubles troubleLog
-	failed   chan error   // capacity 1: the node can't go on
-	close    func() error // does what Close says, once
+	failed   chan error   // capacity 1: a fatal error
+	close    func() error // runs closeAll once
 	condition
 }
 
@@ -67,10 +67,10 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 	n.noteLoad(nil)
 	n.life, n.stop = context.WithCancel(context.Background())
 	n.close = sync.OnceValue(n.closeAll)
-	n.reloading.Lock() // a reload that comes meanwhile waits until all is open
+	n.reloading.Lock() // a concurrent reload waits until the node is open
 	defer func() {
 		if err != nil {
-			n.stop() // and does nothing then
+			n.stop() // makes a waiting reload return without effect
 		}
 		n.reloading.Unlock()
 		if err != nil {
@@ -80,14 +80,14 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 	if err := n.openDataDir(); err != nil {
 		return nil, err
 	}
-	// The admin API is first, so that a start that takes long explains itself.
+	// The admin API starts first, so that it can report the status during a slow start.
 	if err := n.openAdmin(ctx); err != nil {
 		return nil, err
 	}
 	if err := n.network.Open(ctx, n.Addr()); err != nil {
 		return nil, err
 	}
-	// Collectors come before uploaders: a node that relays to itself finds them.
+	// Collectors start before uploaders, so that a node that relays to itself finds them.
 	for _, c := range namedFirst(cfg.Collectors) {
 		if err := n.network.AddCollector(ctx, c); err != nil {
 			return nil, err
@@ -118,8 +118,8 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 	return n, nil
 }
 
-// openDataDir makes the data directory, locks it and counts the start. It reads what an
-// earlier run has left there for each part.
+// openDataDir creates and locks the data directory and increments the start count. It loads the
+// state that an earlier run saved for each part.
 func (n *Node) openDataDir() (err error) {
 	dir := n.cfg.DataDir
 	if err := os.MkdirAll(dir, 0o750); err != nil {
@@ -182,7 +182,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	return nil
 }
 
-// host is the node as its network sees it.
+// host adapts a Node to network.Host.
 type host struct{ *Node }
 
 // OpenCollector implements network.Host.
@@ -197,7 +197,7 @@ func (h host) DownChanged() { h.outboxes.setDown() }
 // Fail implements network.Host.
 func (h host) Fail(err error) { h.fail(err) }
 
-// tellLoop has the log tell how all stands, which no disk can hold up.
+// tellLoop logs the node's troubles. A hung disk cannot block it.
 func (n *Node) tellLoop() {
 	n.troubles.loop(n.life.Done(), func() []trouble {
 		_, all := n.report()
@@ -218,8 +218,8 @@ func (n *Node) routeLoop() {
 	}
 }
 
-// placeLoop looks whether outboxes and inboxes are still the directories at their paths, and goes on
-// with those that are there now. It also looks how much room their disks have.
+// placeLoop detects outboxes and inboxes whose directories were replaced, and switches to the new
+// directories. It also samples the free space of their disks.
 func (n *Node) placeLoop() {
 	pause := placePause
 	timer := time.NewTimer(pause)
@@ -244,7 +244,7 @@ func (n *Node) placeLoop() {
 // Addr is the address that the admin API listens on.
 func (n *Node) Addr() string { return n.admin.addr }
 
-// Failed yields an error when the node can't go on; then Close it.
+// Failed returns a channel that receives a fatal error. The caller must then call Close.
 func (n *Node) Failed() <-chan error { return n.failed }
 
 func (n *Node) fail(err error) {
@@ -254,20 +254,23 @@ func (n *Node) fail(err error) {
 	}
 }
 
-// Gone is closed when the node has left its network for good; then Close it.
+// Gone returns a channel that is closed when the node has permanently left its network. The caller
+// must then call Close.
 func (n *Node) Gone() <-chan struct{} { return n.network.Gone() }
 
-// Table returns who collects for which cluster, as the node knows it now.
+// Table returns the node's current table of clusters and collectors.
 func (n *Node) Table() fsm.Table {
 	t, _ := n.network.Table()
 	return t
 }
 
-// Close stops the node and returns when all of it has stopped. The order: be unready, so that
-// nobody new comes; end the loops, and long polls, which would hold up the admin API; stop
-// registering, which opens collectors; stop the uploaders, whose last requests may go to our own
-// collectors; then the collectors; then the part in the network, while others still answer; last
-// the admin API, which can tell about the stop till then, and the lock.
+// Close stops the node and waits until all of its parts have stopped.
+//
+// The node first reports not ready, so that no new clients arrive. It ends its loops and the long
+// polls, which would delay the admin API's shutdown. It stops registration, which could open
+// collectors. It stops the uploaders before the collectors, because their last requests may go to
+// this node. It then closes the network, while other nodes still respond. The admin API closes last,
+// so that it can report on the shutdown. Finally the lock is released.
 func (n *Node) Close() error { return n.close() }
 
 func (n *Node) closeAll() error {
@@ -280,7 +283,7 @@ func (n *Node) closeAll() error {
 	n.reloading.Unlock()
 	n.loops.Wait()
 	var errs []error
-	if n.outboxes != nil { // then all that was read from the data directory is there
+	if n.outboxes != nil { // implies that openDataDir succeeded
 		n.network.StopRegistering()
 		errs = append(errs, n.outboxes.closePending(ctx), n.outboxes.close(ctx), sideBySide(ctx, n.inboxes.all()), n.network.Close())
 	}
@@ -300,7 +303,7 @@ func (n *Node) closeAll() error {
 	return errors.Join(errs...)
 }
 
-// sideBySide closes roles, which share the time to drain.
+// sideBySide closes roles concurrently, so that they share the drain timeout.
 func sideBySide[R interface{ Close(context.Context) error }](ctx context.Context, roles []R) error {
 	errs := make([]error, len(roles))
 	var wg sync.WaitGroup

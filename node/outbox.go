@@ -28,21 +28,21 @@ import (
 // the connections to collectors.
 type uploaderRole struct {
 	cfg      config.Uploader
-	name     string // as shown; that of the configuration, but for a former one
+	name     string // display name; the configured name, with a suffix for a former outbox
 	outbox   *outbox.Outbox
 	uploader *delivery.Uploader
 	sender   *transfer.Sender
-	rated    *delivery.Rated // nil without a rate
+	rated    *delivery.Rated // nil without a rate limit
 	log      *slog.Logger
 	monitor  *disk.Monitor
 	check    diskTask
-	removed  time.Time              // when directories of it were first found gone; of placeLoop alone
-	moved    time.Time              // of a former one: when it became that
-	former   bool                   // another directory is at the path; this one is being emptied
+	removed  time.Time              // when its directories were first found missing; used only by placeLoop
+	moved    time.Time              // when it became a former outbox
+	former   bool                   // another directory is at the path, and this one is being drained
 	away     atomic.Pointer[string] // why the outbox is not at its path; nil while it is
-	seen     atomic.Pointer[room]   // on its disk; nil before the first look
+	seen     atomic.Pointer[room]   // free space of its disk; nil before the first sample
 	swept    atomic.Uint64          // files that were removed from the archive
-	unswept  atomic.Pointer[string] // why others could not be; nil when all is well
+	unswept  atomic.Pointer[string] // why the last sweep failed; nil if it succeeded
 }
 
 // open opens an outbox and starts to empty it.
@@ -77,13 +77,13 @@ func (o *outboxes) open(ctx context.Context, c config.Uploader) (*uploaderRole, 
 	return r, nil
 }
 
-// look takes note of the room on the disk.
+// look samples the free space of the disk.
 func (r *uploaderRole) look() {
 	there := roomAt(r.path())
 	r.seen.Store(&there)
 }
 
-// room is what there was on the disk lately.
+// room returns the last sample of the free space.
 func (r *uploaderRole) room() room {
 	if seen := r.seen.Load(); seen != nil {
 		return *seen
@@ -91,12 +91,12 @@ func (r *uploaderRole) room() room {
 	return room{}
 }
 
-// routesOf gathers what decides where an outbox's files go.
+// routesOf builds the routes of an outbox.
 func (o *outboxes) routesOf(c config.Uploader, table fsm.Table) delivery.Routes {
 	return delivery.Routes{Rules: outboxRules{c.Nexthop, c.Name}, Filter: c.Filter, Final: c.FinalNames, Table: table, Paused: o.pauses.of(c.Name)}
 }
 
-// outboxRules are the rules as one outbox asks them.
+// outboxRules binds the routing rules to one outbox.
 type outboxRules struct {
 	rules  routing.Rules
 	outbox string
@@ -111,7 +111,7 @@ func (r outboxRules) Clusters(name string, size int64) ([]fsm.ClusterName, strin
 // Named implements delivery.Rules.
 func (r outboxRules) Named() []fsm.ClusterName { return r.rules.Clusters() }
 
-// setAway notes why the outbox is not at its path, nil when it is, and logs what is new.
+// setAway records why the outbox is not at its path and logs any change. A nil err clears the state.
 func (r *uploaderRole) setAway(err error) {
 	switch was := r.away.Load(); {
 	case err == nil && was != nil:
@@ -124,7 +124,7 @@ func (r *uploaderRole) setAway(err error) {
 	}
 }
 
-// trouble says why no files are taken from the outbox, "" if they are.
+// trouble returns why files cannot be claimed from the outbox, or "" if they can.
 func (r *uploaderRole) trouble() string {
 	if why := r.away.Load(); why != nil {
 		return *why
@@ -132,8 +132,8 @@ func (r *uploaderRole) trouble() string {
 	return r.uploader.Trouble()
 }
 
-// Close stops sending, then closes the outbox, whose claims wait for the next start. It tells
-// of those that will not be there.
+// Close stops sending and closes the outbox. Claimed files stay queued for the next start. It logs
+// an error if queued files were removed together with their queues.
 func (r *uploaderRole) Close(ctx context.Context) error {
 	return unlessStalled(r.monitor, func() error { return r.close(ctx) })
 }
@@ -147,13 +147,13 @@ func (r *uploaderRole) close(ctx context.Context) error {
 	return errors.Join(err, r.outbox.Close())
 }
 
-// report is what GET /v1/spools says of an outbox.
+// report returns the outbox's entry for GET /v1/spools.
 func (r *uploaderRole) report() httpapi.Spool {
 	st := r.outbox.Stats()
 	targets, sending := r.uploader.Report()
 	counts := r.uploader.Counts()
 	counts.Swept = r.swept.Load()
-	inFlight := min(sending, st.Claimed) // one file may be on its way to several
+	inFlight := min(sending, st.Claimed) // one file may be in flight to several collectors
 	out := httpapi.Spool{
 		Name: r.name, Kind: httpapi.KindOutbox, Path: r.path(),
 		Queued: st.Ahead + max(0, st.Claimed-inFlight), InFlight: inFlight, Dead: st.Dead, Notes: st.Fallbacks,
@@ -179,7 +179,7 @@ func countsOf(m map[string]intake.Count, rejected bool) []httpapi.Waiting {
 	return out
 }
 
-// troubles judges an outbox by what it says of itself and by its queues.
+// troubles returns the problems of an outbox and its queues.
 func (r *uploaderRole) troubles(s httpapi.Spool) []trouble {
 	ts := outboxTroubles(s, r.outbox.Stats().Full, r.uploader.Queues(s.Name))
 	if lack := r.room().lack; lack != "" {
@@ -231,7 +231,7 @@ func outboxTroubles(s httpapi.Spool, full bool, queues []httpapi.Queue) (ts []tr
 		}
 		ts = append(ts, t)
 	}
-	if s.Dead > 0 { // somebody lacks them, and nobody sends them
+	if s.Dead > 0 { // dead letters are undelivered and are not retried automatically
 		add(trouble{status: httpapi.StatusStuck, reason: "files were set aside", files: s.Dead,
 			remedy: "`bucket-relay dead ls` says why; `dead retry` sends them again, `dead rm` gives them up"})
 	}
@@ -269,13 +269,14 @@ const writingTime = time.Minute
 func age(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }
 
 const (
-	// sweepPause is how long archives are left alone after they were looked through.
+	// sweepPause is the interval between sweeps of the archives.
 	sweepPause = time.Hour
-	// sweepSoon is that after a start, when the clock may be wrong yet, and after a failure.
+	// sweepSoon is the delay after a failed sweep, and after the start, when the clock may still be
+	// wrong.
 	sweepSoon = 10 * time.Minute
 )
 
-// sweepLoop removes from the archives what has been there for long enough.
+// sweepLoop removes expired files from the archives.
 func (o *outboxes) sweepLoop() {
 	timer := time.NewTimer(sweepSoon)
 	defer timer.Stop()
@@ -293,7 +294,8 @@ func (o *outboxes) sweepLoop() {
 	}
 }
 
-// sweep goes through one archive after the other, and through one that several outboxes share once.
+// sweep sweeps each archive once, even if outboxes share it, and reports whether all sweeps
+// succeeded.
 func (o *outboxes) sweep() (all bool) {
 	all = true
 	type place struct {
@@ -318,7 +320,7 @@ func (r *uploaderRole) sweep(ctx context.Context) bool {
 	}
 	if err == nil {
 		r.unswept.Store(nil)
-	} else if ctx.Err() == nil && !errors.Is(err, spool.ErrClosed) { // else it has other settings, or none
+	} else if ctx.Err() == nil && !errors.Is(err, spool.ErrClosed) { // otherwise the outbox was closed, reconfigured or removed
 		why := strings.ReplaceAll(err.Error(), "\n", "; ")
 		r.unswept.Store(&why)
 	}

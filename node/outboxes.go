@@ -26,48 +26,49 @@ import (
 )
 
 const (
-	// placePause is how long a directory may be another one before the node sees it. Where an
-	// outbox is watched it is told at once.
+	// placePause is the interval between checks for replaced directories. A watched outbox triggers
+	// a check immediately.
 	placePause = lookPause
-	// movedPause is that after an outbox was moved, as a log is rotated; it doubles with each look.
+	// movedPause is the interval after an outbox was moved. It doubles with each check, up to
+	// placePause.
 	movedPause = 10 * time.Millisecond
-	// removeTime is how long somebody may take to remove an outbox with all that is in it.
+	// removeTime is how long another program may take to remove an outbox recursively.
 	removeTime = time.Second
-	// replacedCloseTime bounds how long an outbox that was removed holds up the new one.
+	// replacedCloseTime limits how long closing a removed outbox delays its replacement.
 	replacedCloseTime = 2 * time.Second
 )
 
-// outboxes are those of the configuration, and the directories that were outboxes and are not empty
-// yet. Each has a role that empties it, but for former ones beyond mostFormer. Safe for
-// concurrent use.
+// outboxes holds the configured outboxes and the former outboxes that are not empty yet. Each open
+// one has a role that drains it. At most mostFormer former outboxes are open. Safe for concurrent
+// use.
 type outboxes struct {
 	life    context.Context // ends when the node closes
 	log     *slog.Logger
 	nodeID  string
 	network *network.Network
-	access  httpapi.Access  // to collectors
-	common  delivery.Config // what all uploaders share
+	access  httpapi.Access  // for requests to collectors
+	common  delivery.Config // settings that all uploaders share
 	pauses  *pauses
-	noted   *datadir.Index[formerPlace] // what the next start has to know of former ones
-	moved   chan struct{}               // capacity 1: an outbox may be another directory
+	noted   *datadir.Index[formerPlace] // former outboxes, saved for the next start
+	moved   chan struct{}               // capacity 1: an outbox may have been replaced
 	rescans *cron.Cron
 	mounts  *mounts
 
-	changing sync.Mutex              // held while roles are opened and closed, once all are there
-	scans    map[string]cron.EntryID // of rescans, by path; guarded by changing
+	changing sync.Mutex              // held while roles are opened or closed
+	scans    map[string]cron.EntryID // scheduled rescans, by path; guarded by changing
 
-	routing sync.Mutex // held while routes are given to the uploaders, so that the newest come last
+	routing sync.Mutex // held while routes are given to the uploaders, so that the newest win
 
-	mu      sync.Mutex             // guards what follows
+	mu      sync.Mutex             // guards the fields below
 	cfg     []config.Uploader      // with the rules as last loaded
 	roles   []*uploaderRole        // replaced, never changed
-	waiting map[string]formerPlace // former ones without a role, by path
-	why     map[string]error       // what keeps one of them from being opened
+	waiting map[string]formerPlace // former outboxes that are not open, by path
+	why     map[string]error       // why each of them could not be opened
 
 	pending map[string]*pendingOutbox // configured outboxes that are not open, by path; guarded by mu
 }
 
-// newOutboxes reads what an earlier run has left in the data directory. It opens none.
+// newOutboxes loads the saved state from the data directory. It opens no outbox.
 func newOutboxes(life context.Context, cfg config.Config, nodeID string, n *network.Network, log *slog.Logger, access httpapi.Access, past *history.Log, known *mounts) (*outboxes, error) {
 	noted, err := datadir.OpenIndex[formerPlace](filepath.Join(cfg.DataDir, datadir.FormersFile), "outboxes")
 	if err != nil {
@@ -95,14 +96,14 @@ func (o *outboxes) change(do func()) {
 	do()
 }
 
-// all are those that are being emptied.
+// all returns the open outboxes, including former ones.
 func (o *outboxes) all() []*uploaderRole {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.roles
 }
 
-// signal has the places looked at soon.
+// signal asks placeLoop to check the directories soon.
 func (o *outboxes) signal() {
 	select {
 	case o.moved <- struct{}{}:
@@ -110,7 +111,7 @@ func (o *outboxes) signal() {
 	}
 }
 
-// schedule has an outbox scanned by its schedule alone.
+// schedule registers the rescan schedule of an outbox, replacing any previous one.
 func (o *outboxes) schedule(c config.Uploader) error {
 	schedule, err := config.ParseCron(c.CronTime)
 	if err != nil {
@@ -129,13 +130,13 @@ func (o *outboxes) rescan(path string) {
 	}
 }
 
-// close stops all of them, after the loops that follow them have ended.
+// close closes all outboxes. The loops that check them must have ended.
 func (o *outboxes) close(ctx context.Context) error {
 	<-o.rescans.Stop().Done()
 	return sideBySide(ctx, o.all())
 }
 
-// configured is the configuration of an outbox, with the rules as last loaded.
+// configured returns the configuration of the outbox at a path, with the rules as last loaded.
 func (o *outboxes) configured(spool string) (config.Uploader, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -146,8 +147,7 @@ func (o *outboxes) configured(spool string) (config.Uploader, bool) {
 	return o.cfg[i], true
 }
 
-// route gives the uploaders the table, the rules and the collectors that are down as they
-// are now.
+// route gives the uploaders the current table, rules and set of failed collectors.
 func (o *outboxes) route() {
 	o.routing.Lock()
 	defer o.routing.Unlock()
@@ -156,7 +156,7 @@ func (o *outboxes) route() {
 	for _, r := range o.all() {
 		rules, known := o.configured(r.cfg.Spool)
 		if !known {
-			continue // a reload is about to close it, and without its name it would not be paused
+			continue // a reload is about to close it; new routes would drop its pause
 		}
 		r.uploader.SetRoutes(o.routesOf(rules, table))
 		r.uploader.SetDown(down)
@@ -172,15 +172,14 @@ func (o *outboxes) setDown() {
 	}
 }
 
-// follow looks whether the outboxes are still the directories at their paths, and goes on
-// with those that are there now.
+// follow detects outboxes whose directories were replaced, and switches to the new directories.
 func (o *outboxes) follow() {
 	o.changing.Lock()
 	defer o.changing.Unlock()
 	for _, r := range o.all() {
 		switch {
 		case !r.responds():
-		case !slices.Contains(o.all(), r): // it was closed for the sake of one before it
+		case !slices.Contains(o.all(), r): // closed while an earlier role was handled
 		case r.former:
 			o.followFormer(r)
 		default:
@@ -192,8 +191,8 @@ func (o *outboxes) follow() {
 	o.noteFormers()
 }
 
-// followOne opens the directory that is at the path of an outbox now, if it is another
-// one. What is left in the one before is sent beside it.
+// followOne opens the directory at an outbox's path if it was replaced. The previous directory is
+// drained alongside it.
 func (o *outboxes) followOne(r *uploaderRole) {
 	err := r.outbox.InPlace()
 	if err != nil {
@@ -210,7 +209,7 @@ func (o *outboxes) followOne(r *uploaderRole) {
 	}
 	switch {
 	case !r.removed.IsZero() && time.Since(r.removed) < removeTime && r.outbox.IsAt(r.cfg.Spool):
-		// Whoever removes it would fail if the node made directories there.
+		// Recreating directories now would make the removal fail.
 	case errors.Is(err, outbox.ErrMoved):
 		if next := o.openInPlace(r, err); next != nil {
 			o.replace(r, next, o.formerRole(r.cfg, r))
@@ -225,7 +224,7 @@ func (o *outboxes) followOne(r *uploaderRole) {
 	}
 }
 
-// openInPlace opens what is at the path of an outbox; nil when that can't be used yet.
+// openInPlace opens the directory now at an outbox's path. It returns nil if that is not usable yet.
 func (o *outboxes) openInPlace(r *uploaderRole, why error) *uploaderRole {
 	o.releasePlace(r)
 	cfg, _ := o.configured(r.cfg.Spool)
@@ -238,8 +237,8 @@ func (o *outboxes) openInPlace(r *uploaderRole, why error) *uploaderRole {
 	return next
 }
 
-// releasePlace closes the role of this node that has the directory which is now at the path
-// of an outbox: after a link was switched back, or two outboxes changed places.
+// releasePlace closes any other role whose directory is now at r's path. That happens when a link is
+// switched back or two outboxes swap directories.
 func (o *outboxes) releasePlace(r *uploaderRole) {
 	for _, other := range o.all() {
 		if other == r || !other.outbox.IsAt(r.cfg.Spool) || !other.former && !errors.Is(other.outbox.InPlace(), outbox.ErrMoved) {
@@ -248,21 +247,21 @@ func (o *outboxes) releasePlace(r *uploaderRole) {
 		if other.former {
 			o.replace(other, nil, nil)
 		} else {
-			other.setAway(fmt.Errorf("its directory was moved to %s", r.cfg.Spool)) // its own turn comes
+			other.setAway(fmt.Errorf("its directory was moved to %s", r.cfg.Spool)) // follow reopens it in its turn
 		}
 		o.closeFormer(other)
 	}
 }
 
-// closeSoon closes a role in replacedCloseTime.
+// closeSoon closes a role with a timeout of replacedCloseTime.
 func (o *outboxes) closeSoon(r *uploaderRole) error {
 	ctx, cancel := context.WithTimeout(o.life, replacedCloseTime)
 	defer cancel()
 	return r.Close(ctx)
 }
 
-// replace puts a role in the place of another, and beside them the one that empties
-// what was there before. Either may be nil.
+// replace replaces the role was with is, and adds former, which drains the previous directory. Both
+// is and former may be nil.
 func (o *outboxes) replace(was, is, former *uploaderRole) {
 	o.change(func() {
 		roles := slices.Clone(o.roles)
@@ -280,7 +279,7 @@ func (o *outboxes) replace(was, is, former *uploaderRole) {
 	o.route() // the table may have changed since the role was opened
 }
 
-// path is where the outbox is.
+// path returns the current location of the outbox.
 func (r *uploaderRole) path() string {
 	if r.former {
 		return cmp.Or(r.outbox.Where(), r.cfg.Spool)

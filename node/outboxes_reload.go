@@ -10,26 +10,26 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-// changeTime is how long the requests under way of an outbox may hold up a reload. What is cut then
-// goes on where it was.
+// changeTime limits how long requests in flight may delay a reload. Canceled transfers resume later.
 const changeTime = 5 * time.Second
 
-// configuration is that of all outboxes, as it holds now.
+// configuration returns the current configuration of all outboxes.
 func (o *outboxes) configuration() []config.Uploader {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return slices.Clone(o.cfg)
 }
 
-// reload goes on with other outboxes. New rules and filters are put in place; with other settings an
-// outbox is closed and opened again. A new outbox that cannot be opened stays pending.
-// Between is called when all that go or change are closed, and none is opened yet.
+// reload applies a new list of outboxes. New rules and filters apply in place. An outbox with other
+// changed settings is closed and reopened. A new outbox that cannot be opened stays pending.
+//
+// between is called after all removed or changed outboxes are closed and before any is opened.
 func (o *outboxes) reload(next []config.Uploader, between func()) (done reloadedRoles) {
 	o.changing.Lock()
 	defer o.changing.Unlock()
 	was := o.configuration()
 	isOld := func(c config.Uploader) bool { return indexOf(was, c.Spool) >= 0 }
-	o.routing.Lock() // nobody sees the new names without their pauses
+	o.routing.Lock() // route must not see the new names without their pauses
 	if err := o.pauses.rename(newNames(was, next)); err != nil {
 		done.failed = append(done.failed, fmt.Sprintf("outboxes with new names do not stay paused, pause them again: %v", err))
 	}
@@ -63,7 +63,7 @@ func indexOf(all []config.Uploader, spool string) int {
 	return slices.IndexFunc(all, func(c config.Uploader) bool { return c.Spool == spool })
 }
 
-// newNames are those of the outboxes that had others, by these.
+// newNames maps the old names of renamed outboxes to their new names.
 func newNames(was, next []config.Uploader) map[string]string {
 	names := map[string]string{}
 	for _, c := range next {
@@ -74,7 +74,7 @@ func newNames(was, next []config.Uploader) map[string]string {
 	return names
 }
 
-// drop closes an outbox that is not in the configuration any more, and says what waits there.
+// drop closes an outbox that was removed from the configuration, and describes any files left in it.
 func (o *outboxes) drop(r *uploaderRole) []string {
 	o.rescans.Remove(o.scans[r.cfg.Spool])
 	delete(o.scans, r.cfg.Spool)
@@ -98,7 +98,7 @@ func (o *outboxes) drop(r *uploaderRole) []string {
 	return []string{fmt.Sprintf("files that wait in %s stay there, and nobody sends them until it is an outbox again: %d", path, files)}
 }
 
-// at returns the role of the outbox that is at a path; nil when there is none.
+// at returns the role of the outbox at path, or nil.
 func (o *outboxes) at(path string) *uploaderRole {
 	for _, r := range o.all() {
 		if !r.former && r.cfg.Spool == path {
@@ -108,7 +108,7 @@ func (o *outboxes) at(path string) *uploaderRole {
 	return nil
 }
 
-// closeFor closes an outbox that is to have other settings.
+// closeFor closes an outbox whose settings have changed.
 func (o *outboxes) closeFor(c config.Uploader) {
 	r := o.at(c.Spool)
 	if r == nil {
@@ -121,7 +121,8 @@ func (o *outboxes) closeFor(c config.Uploader) {
 	}
 }
 
-// reopen opens an outbox that closeFor has closed. Where that fails it says so, and is tried again by follow.
+// reopen opens an outbox that closeFor has closed. It returns a description of any failure, and
+// follow retries.
 func (o *outboxes) reopen(c config.Uploader) (failed []string) {
 	r := o.at(c.Spool)
 	if r == nil {

@@ -16,23 +16,24 @@ import (
 )
 
 const (
-	// overviewTime is how long all nodes together may take to answer a person.
+	// overviewTime is the timeout for querying all nodes.
 	overviewTime = 4 * time.Second
-	// lostTime is that of a node that gossip does not reach.
+	// lostTime is the timeout for a node that gossip cannot reach.
 	lostTime = time.Second
 )
 
-// overview asks all nodes. It implements [httpapi.Overview].
+// overview queries all nodes. It implements [httpapi.Overview].
 type overview struct{ *Node }
 
-// answer is what another node says, or why it says nothing.
+// answer is another node's response or error.
 type answer[T any] struct {
 	network.Other
 	said T
 	err  error
 }
 
-// askOthers asks the other nodes side by side, or, where one is enough, until one answers.
+// askOthers queries the other nodes concurrently. If one response is enough, it queries them in turn
+// until one responds.
 func askOthers[T any](ctx context.Context, n *network.Network, ask func(context.Context, *httpapi.Client) (T, error)) (answers []answer[T], spokeForAll bool) {
 	ctx, cancel := context.WithTimeout(ctx, overviewTime)
 	defer cancel()
@@ -68,7 +69,7 @@ func askOne[T any](ctx context.Context, o network.Other, ask func(context.Contex
 	return a
 }
 
-// problem says why a node has not answered; "" when it has.
+// problem returns why a node did not respond, or "" if it did.
 func (a answer[T]) problem() string {
 	refused, _ := errors.AsType[*httpapi.Problem](a.err)
 	switch {
@@ -104,7 +105,7 @@ func (o overview) SpoolsOfAll(ctx context.Context) []httpapi.NodeSpools {
 	return byName(all, func(n httpapi.NodeSpools) (name, id string) { return n.Name, n.NodeID })
 }
 
-// Survey implements page.Network. A client node tells of itself and of one of its servers.
+// Survey implements page.Network. A client node reports itself and one of its servers.
 func (o overview) Survey(ctx context.Context) []page.Seen {
 	queues, _ := o.Queues(ctx) // it never fails
 	all := []page.Seen{{Name: o.cfg.Name, NodeID: o.id.Get().NodeID, Status: o.Status(), Spools: o.Spools().Spools, Queues: queues.Queues}}
@@ -128,9 +129,11 @@ func (o overview) Survey(ctx context.Context) []page.Seen {
 	return all
 }
 
-// At implements httpapi.Overview. Whoever reaches a client node of a closed network may change it without a
-// token, and others not by the one that it has. Likewise a member with a key that is still insecure: the others may
-// be closed already.
+// At implements httpapi.Overview.
+//
+// The admin API of a client node needs no token, so the node must not forward changes under its own
+// token. Likewise, an insecure member with a network key does not forward unauthenticated changes,
+// because the other members may already require authentication.
 func (o overview) At(ctx context.Context, node string, change bool) (*httpapi.Client, error) {
 	if node == o.cfg.Name || node == o.id.Get().NodeID {
 		return nil, nil
@@ -155,7 +158,8 @@ func (o overview) At(ctx context.Context, node string, change bool) (*httpapi.Cl
 	return nil, fmt.Errorf("%w: node %s", httpapi.ErrNotFound, node)
 }
 
-// byName sorts what is known of nodes, of which the first is this one. Others may tell of it, too.
+// byName sorts per-node results by name. all[0] is this node, and other nodes' entries for it are
+// removed.
 func byName[T any](all []T, of func(T) (name, id string)) []T {
 	_, own := of(all[0])
 	rest := slices.DeleteFunc(all[1:], func(one T) bool {
@@ -171,7 +175,8 @@ func byName[T any](all []T, of func(T) (name, id string)) []T {
 	return all
 }
 
-// onceEach names each node once: several may tell of one that can't be asked, and then it may have answered.
+// onceEach removes duplicate nodes and prefers an entry without an error. A node that others report
+// as unreachable may have responded itself.
 func onceEach(all []httpapi.TracedNode) (nodes []httpapi.TracedNode) {
 	for _, n := range all {
 		i := slices.IndexFunc(nodes, func(one httpapi.TracedNode) bool { return one.NodeID == n.NodeID && n.NodeID != "" })
@@ -184,7 +189,7 @@ func onceEach(all []httpapi.TracedNode) (nodes []httpapi.TracedNode) {
 	return nodes
 }
 
-// namePeers puts names in the place of ids that only other nodes know the names of.
+// namePeers replaces peer ids with the names that other nodes reported.
 func namePeers(t httpapi.Trace) {
 	names := map[string]string{}
 	for _, n := range t.Nodes {

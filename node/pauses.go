@@ -16,13 +16,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 )
 
-// pauses are what people have paused. They are in the data directory, and so outlast a restart. Safe
-// for concurrent use.
+// pauses holds the pauses that operators have set. They are stored in the data directory and survive
+// a restart. Safe for concurrent use.
 type pauses struct {
 	log     *slog.Logger
-	noted   *datadir.Index[httpapi.Pause] // by key
+	noted   *datadir.Index[httpapi.Pause] // by pauseKey
 	changed chan struct{}                 // capacity 1
-	mu      sync.Mutex                    // held by whoever writes down others than there are
+	mu      sync.Mutex                    // serializes updates of noted
 }
 
 func openPauses(dir string, log *slog.Logger) (*pauses, error) {
@@ -35,7 +35,7 @@ func openPauses(dir string, log *slog.Logger) (*pauses, error) {
 
 func pauseKey(kind, name string) string { return kind + " " + name }
 
-// all are those that have not ended, in the order of their keys.
+// all returns the active pauses, sorted by kind and name.
 func (p *pauses) all() (all []httpapi.Pause) {
 	noted, now := p.noted.All(), time.Now()
 	for _, key := range slices.Sorted(maps.Keys(noted)) {
@@ -46,7 +46,7 @@ func (p *pauses) all() (all []httpapi.Pause) {
 	return all
 }
 
-// of returns why a queue of an outbox is paused; see delivery.Routes.
+// of returns the delivery.Routes.Paused function for an outbox.
 func (p *pauses) of(outbox string) func(fsm.ClusterName, fsm.CollectorID) delivery.Pause {
 	all := p.all()
 	return func(cluster fsm.ClusterName, collector fsm.CollectorID) delivery.Pause {
@@ -67,7 +67,7 @@ func resumeRemedy(p httpapi.Pause) string {
 	return fmt.Sprintf("`bucket-relay resume %s %s` ends it; new files are taken into the queues meanwhile", p.Kind, p.Name)
 }
 
-// loop has apply called after each change, and when a pause ends by itself, until stop is closed.
+// loop calls apply after each change and when a pause expires, until stop is closed.
 func (p *pauses) loop(stop <-chan struct{}, apply func()) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -86,7 +86,7 @@ func (p *pauses) loop(stop <-chan struct{}, apply func()) {
 	}
 }
 
-// dropEnded forgets those that are over, and returns when the next one will be.
+// dropEnded removes expired pauses and returns when the next one expires.
 func (p *pauses) dropEnded() (next time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -102,7 +102,7 @@ func (p *pauses) dropEnded() (next time.Time) {
 			p.log.Info("pause is over", "kind", one.Kind, "name", one.Name)
 		}
 	}
-	if err := p.noted.Replace(left); err != nil { // one that is over does nothing, and is dropped by the next change
+	if err := p.noted.Replace(left); err != nil { // an expired pause has no effect, and the next change removes it
 		p.log.Debug("pauses that are over can't be dropped", "err", err)
 	}
 	return next
@@ -121,7 +121,7 @@ func (p *pauses) add(one httpapi.Pause) error {
 	return p.noted.Put(map[string]httpapi.Pause{pauseKey(one.Kind, one.Name): one})
 }
 
-// remove fails with ErrNotFound when there is no such pause.
+// remove ends a pause. It returns ErrNotFound if there is no such pause.
 func (p *pauses) remove(kind, name string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -136,7 +136,7 @@ func (p *pauses) remove(kind, name string) error {
 	return p.noted.Replace(left)
 }
 
-// rename keeps outboxes paused that get other names, by those that they had.
+// rename transfers the pauses of renamed outboxes. names maps old names to new names.
 func (p *pauses) rename(names map[string]string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -158,12 +158,13 @@ func (n *Node) Pause(_ context.Context, p httpapi.Pause) error {
 	if err := n.outboxes.pauses.add(p); err != nil {
 		return err
 	}
-	n.outboxes.route() // holds when this returns
+	n.outboxes.route() // the pause is in effect before Pause returns
 	n.outboxes.pauses.signal()
 	return nil
 }
 
-// canPause reports whether a name is one of an outbox of this node, or of the table or of a queue.
+// canPause reports whether a pause names an outbox of this node, or a collector or queue that the
+// table or an outbox knows.
 func (n *Node) canPause(p httpapi.Pause) bool {
 	roles := n.outboxes.all()
 	if p.Kind == httpapi.PauseOutbox {
@@ -195,7 +196,7 @@ func (n *Node) Resume(_ context.Context, kind, name string) error {
 	return nil
 }
 
-// pauseTroubles are those of an outbox that is paused as a whole, with or without files.
+// pauseTroubles reports an outbox that is paused as a whole, even if it has no files.
 func (o *outboxes) pauseTroubles(name string) (ts []trouble) {
 	for _, p := range o.pauses.all() {
 		if p.Kind == httpapi.PauseOutbox && p.Name == name {

@@ -14,7 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// Queues implements httpapi.Queues: what waits in every outbox for whom.
+// Queues implements httpapi.Queues. It lists the queues of every outbox.
 func (n *Node) Queues(context.Context) (httpapi.QueueList, error) {
 	list := httpapi.QueueList{Queues: []httpapi.Queue{}}
 	ups := n.outboxes.all()
@@ -60,7 +60,7 @@ func (n *Node) changeQueue(c httpapi.QueueChange, change func(*delivery.Uploader
 	return httpapi.QueueChanged{Files: done.Files, Left: done.Left}, err
 }
 
-// outboxOf finds the outbox that a change is about: by name, or the only one.
+// outboxOf returns the outbox that a change names, or the only outbox if it names none.
 func (n *Node) outboxOf(c httpapi.QueueChange) (*uploaderRole, error) {
 	ups := n.outboxes.all()
 	for _, r := range ups {
@@ -74,19 +74,19 @@ func (n *Node) outboxOf(c httpapi.QueueChange) (*uploaderRole, error) {
 	return nil, fmt.Errorf("%w: outbox %s", httpapi.ErrNotFound, c.Spool)
 }
 
-// Unpacked tells what UnpackOutbox did.
+// Unpacked is the result of UnpackOutbox.
 type Unpacked struct {
-	Files   int `json:"files"`             // back in the outbox
-	Renamed int `json:"renamed,omitempty"` // of them: got another name, since theirs was taken
-	Again   int `json:"again,omitempty"`   // of them: some collectors may have them already
-	Dead    int `json:"dead,omitempty"`    // are still set aside
+	Files   int `json:"files"`             // files returned to the outbox
+	Renamed int `json:"renamed,omitempty"` // of Files: renamed because the name was in use
+	Again   int `json:"again,omitempty"`   // of Files: some collectors may already have them
+	Dead    int `json:"dead,omitempty"`    // dead letters that remain
 }
 
-// UnpackOutbox puts every file that waits in a queue of an outbox back into its
-// directory, for versions and tools that know no queues. No node may have the outbox
-// open. When it returns an error, or ctx ends, it did a part; call it again.
+// UnpackOutbox moves every queued file back into the outbox directory, for versions and tools that
+// do not support queues. No node may have the outbox open. After an error or cancellation, the work
+// may be partly done, and the caller should call it again.
 func UnpackOutbox(ctx context.Context, dir string) (Unpacked, error) {
-	// An open would make an outbox of any directory, of an inbox, too.
+	// Unpack would turn any directory into an outbox, even an inbox.
 	_, err := os.Stat(filepath.Join(dir, ".relay", "spool-id"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return Unpacked{}, fmt.Errorf("%s is no outbox: it has no .relay/spool-id", dir)

@@ -17,51 +17,50 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
-// ErrOthersAnswer is returned by Recover when another server of the network
-// still runs. If they are a majority, nothing needs recovering; else they are to
-// be stopped first, for they must not go on with what they have.
+// ErrOthersAnswer is returned by Recover when another server of the network is still running. If the
+// running servers are a majority, no recovery is needed. Otherwise stop them first, because they
+// must not continue with their old state.
 var ErrOthersAnswer = errors.New("other nodes of the network still run")
 
-// recoverAsk bounds how long Recover waits for the answer of another node.
+// recoverAsk limits how long Recover waits for the other nodes to respond.
 const recoverAsk = 3 * time.Second
 
-// RecoverConfig says which node's network is to be recovered.
+// RecoverConfig configures Recover.
 type RecoverConfig struct {
-	DataDir string // of a node that does not run
-	DryRun  bool   // only tell what is there, and what stands in the way
-	Force   bool   // also when other nodes answer
+	DataDir string // data directory of a stopped node
+	DryRun  bool   // only report the state and any obstacles
+	Force   bool   // proceed even if other nodes respond
 	Logger  *slog.Logger
 }
 
-// Recovery is what Recover found, and what it did unless that was a dry run.
+// Recovery is the result of Recover.
 type Recovery struct {
 	NodeID    string           `json:"node_id"`
 	Name      string           `json:"name"`
 	NetworkID string           `json:"network_id"`
-	LastIndex uint64           `json:"last_index"` // of this node's log: compare it with the other nodes'
+	LastIndex uint64           `json:"last_index"` // of this node's log; compare it with the other nodes'
 	LastTerm  uint64           `json:"last_term"`
-	Servers   []RecoveryServer `json:"servers"` // the others of the network, sorted by id
+	Servers   []RecoveryServer `json:"servers"` // the other servers, sorted by id
 	Done      bool             `json:"done"`
 }
 
-// RecoveryServer is another server of the network as this node knew it last.
+// RecoveryServer is another server of the network, as last known to this node.
 type RecoveryServer struct {
 	NodeID  string `json:"node_id"`
 	Name    string `json:"name"`
-	HTTP    string `json:"http"` // host:port of its admin API; empty: not known
+	HTTP    string `json:"http"` // host:port of its admin API; empty if unknown
 	Voter   bool   `json:"voter"`
 	Answers bool   `json:"answers"`
 }
 
-// Recover makes a node the only voter of its network, for when a majority of the
-// voters is gone for good. Everything in its log holds from then on; changes
-// that only the others had are lost. The others may not start again with the
-// raft state that they have: they are to be wiped, and join anew. Run by root, it
-// leaves all files to the owner of the data directory.
+// Recover makes a node the only voter of its network after a majority of the voters is permanently
+// lost. Every entry in the node's log takes effect, and changes that only other nodes had are lost.
+// The other nodes must not restart with their raft state: wipe them and join them again. When run as
+// root, Recover gives all files to the owner of the data directory.
 //
-// Errors: ErrOthersAnswer unless Force, with the Recovery that tells who; an
-// error in words when the node runs, or the directory has no raft state. After
-// an error nothing is changed. ctx bounds the questions to the others.
+// Unless Force is set, it returns ErrOthersAnswer if other servers respond, with a Recovery that
+// lists them. It also fails if the node is running or the directory has no raft state. After these
+// errors nothing has changed. ctx limits the requests to the other servers.
 func Recover(ctx context.Context, cfg RecoverConfig) (r Recovery, err error) {
 	id, err := datadir.ReadIdentity(filepath.Join(cfg.DataDir, datadir.IdentityFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -99,8 +98,8 @@ func Recover(ctx context.Context, cfg RecoverConfig) (r Recovery, err error) {
 	return r, err
 }
 
-// recoveryOf tells what a node's directory holds, and the address of the node's
-// own raft, empty when it is no server.
+// recoveryOf summarizes a node's raft state. address is the node's own raft address, or empty if the
+// node is not a server.
 func recoveryOf(id datadir.Identity, in consensus.Inspection) (r Recovery, address string) {
 	r = Recovery{
 		NodeID: id.NodeID, Name: id.Name, NetworkID: cmp.Or(in.View.NetworkID, id.NetworkID),
@@ -122,8 +121,8 @@ func recoveryOf(id datadir.Identity, in consensus.Inspection) (r Recovery, addre
 	return r, address
 }
 
-// askServers asks each of the others at once whether it runs. One that answers
-// with another id is not the one that was meant: it was wiped.
+// askServers checks concurrently which of the other servers are running. A node that responds with
+// another id was wiped and does not count.
 func askServers(ctx context.Context, servers []RecoveryServer) {
 	ctx, cancel := context.WithTimeout(ctx, recoverAsk)
 	defer cancel()
@@ -143,7 +142,7 @@ func askServers(ctx context.Context, servers []RecoveryServer) {
 	wg.Wait()
 }
 
-// running names the others that answer.
+// running returns the names of the other servers that responded.
 func (r Recovery) running() []string {
 	var names []string
 	for _, s := range r.Servers {

@@ -14,19 +14,19 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-// reloadTime is how long whoever asks for a reload waits for its outcome at most.
+// reloadTime limits how long ReloadFile waits for the result.
 const reloadTime = 20 * time.Second
 
-// ReloadFile reads the configuration again from where it came from, and takes over what can change
-// while the node runs. A configuration with a mistake changes nothing. The log and the status have
-// the outcome also when the caller has not waited for it. It implements httpapi.Node.
+// ReloadFile reads the configuration again from its source and applies the settings that can change
+// at run time. An invalid configuration changes nothing. The log and the status report the result
+// even if the caller stops waiting. It implements httpapi.Node.
 func (n *Node) ReloadFile(ctx context.Context) (httpapi.Reloaded, error) {
 	type outcome struct {
 		done httpapi.Reloaded
 		err  error
 	}
 	ended := make(chan outcome, 1)
-	go func() { // a file may lie on a disk that hangs, and nothing can interrupt that
+	go func() { // a read from a hung disk cannot be interrupted
 		done, err := n.reloadFile()
 		ended <- outcome{done, err}
 	}()
@@ -41,7 +41,7 @@ func (n *Node) ReloadFile(ctx context.Context) (httpapi.Reloaded, error) {
 }
 
 func (n *Node) reloadFile() (httpapi.Reloaded, error) {
-	n.reading.Lock() // of two reloads, the one that has read last takes over last
+	n.reading.Lock() // concurrent reloads apply in the order in which they read
 	defer n.reading.Unlock()
 	next, err := n.cfg.Again()
 	if err == nil {
@@ -62,10 +62,10 @@ func (n *Node) reloadFile() (httpapi.Reloaded, error) {
 	return httpapi.Reloaded{}, httpapi.Mistaken(words...)
 }
 
-// Reload takes over what of another configuration can change while the node runs. The rest needs a
-// restart, which names it.
+// Reload applies the settings of next that can change at run time. It returns the changes that need
+// a restart.
 func (n *Node) Reload(next config.Config) (restart []string) {
-	done, _ := n.takeOver(next) // a node that stops takes nothing over
+	done, _ := n.takeOver(next) // fails only if the node is stopping
 	return done.Restart
 }
 
@@ -87,7 +87,7 @@ func (n *Node) takeOver(next config.Config) (httpapi.Reloaded, error) {
 	n.reloadClient(next)
 	roles := n.reloadRoles(was, next)
 	done := httpapi.Reloaded{Changed: append(config.Differences(was, n.inForce), roles.left...), Failed: slices.Concat(roles.failed, roles.tried)}
-	next.Uploaders, next.Collectors = n.inForce.Uploaders, n.inForce.Collectors // no restart is needed for those that have failed
+	next.Uploaders, next.Collectors = n.inForce.Uploaders, n.inForce.Collectors // failed outboxes and inboxes need no restart
 	done.Restart = config.Differences(n.inForce, next)
 	n.noteLoad(nil)
 	n.noteFixed(done.Restart, roles.failed)
@@ -98,15 +98,15 @@ func (n *Node) takeOver(next config.Config) (httpapi.Reloaded, error) {
 	return done, nil
 }
 
-// reloadedRoles is what became of outboxes and inboxes, in words.
+// reloadedRoles describes what a reload did to outboxes and inboxes.
 type reloadedRoles struct {
-	left   []string // waits where nobody sends it any more
-	failed []string // does not run until another reload
-	tried  []string // does not run, and is tried again by itself
+	left   []string // files or collectors that the reload left behind
+	failed []string // failures that need another reload
+	tried  []string // failures that the node retries automatically
 }
 
-// reloadRoles goes on with other outboxes and inboxes. All that are gone are closed before any is opened: a directory
-// may have become the other kind.
+// reloadRoles applies the new outboxes and inboxes. It closes all removed ones before it opens any,
+// because an outbox may have become an inbox or the reverse.
 func (n *Node) reloadRoles(was, next config.Config) (done reloadedRoles) {
 	n.noteConfig(&next)
 	stay, orphans, unclosed := n.inboxes.dropOthers(n.life, was.Collectors, next.Collectors)
@@ -132,8 +132,8 @@ func (in *inboxes) failed(c config.Collector, what string, err error) string {
 	return fmt.Sprintf("inbox %s can't be %s: %v", c.Spool, what, err)
 }
 
-// dropOthers closes the inboxes that are gone or have other settings. It returns those that there are still, the
-// collectors that have none any more, and in words which could not be closed.
+// dropOthers closes the inboxes that were removed or changed. It returns the remaining inboxes, the
+// collectors that no longer have an inbox, and descriptions of the failures.
 func (in *inboxes) dropOthers(ctx context.Context, was, next []config.Collector) (stay []config.Collector, orphans []fsm.CollectorID, failed []string) {
 	for _, c := range was {
 		if slices.Contains(next, c) {
@@ -151,8 +151,8 @@ func (in *inboxes) dropOthers(ctx context.Context, was, next []config.Collector)
 	return stay, orphans, failed
 }
 
-// addOthers opens the inboxes that are new or have other settings beside those that there are. It returns all, and in
-// words which could not be opened.
+// addOthers opens the new and changed inboxes. It returns them appended to is, and descriptions of
+// the failures.
 func (in *inboxes) addOthers(ctx context.Context, is, next []config.Collector) (_ []config.Collector, failed []string) {
 	for _, c := range next {
 		if slices.ContainsFunc(is, func(one config.Collector) bool { return one.Spool == c.Spool }) {
@@ -215,8 +215,8 @@ func (in *inboxes) whyNoPort(path string) string {
 	return errOpening.Error()
 }
 
-// drop closes an inbox that is not to be one any more, and returns the id of its collector, "" when it was not open. The
-// requests under way may end, for a while.
+// drop closes an inbox and returns the id of its collector, or "" if it was not open. Requests in
+// flight get changeTime to finish.
 func (in *inboxes) drop(ctx context.Context, c config.Collector) (id fsm.CollectorID, err error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTime)
 	defer cancel()
@@ -227,7 +227,7 @@ func (in *inboxes) drop(ctx context.Context, c config.Collector) (id fsm.Collect
 		if r.cfg.Spool != c.Spool {
 			continue
 		}
-		if err := in.remove(ctx, r); err != nil { // it is closed all the same, and what was cut comes again
+		if err := in.remove(ctx, r); err != nil { // the inbox is closed anyway, and senders retry aborted requests
 			in.log.Warn("inbox is not closed well", "path", c.Spool, "err", err)
 		}
 		id = r.cfg.ID

@@ -19,16 +19,16 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-// security is how a node proves itself, and what it was shown by others.
+// security holds a node's credentials and its authenticated requests.
 type security struct {
 	guard  *keyring.Guard     // nil in an open network
-	client *clientCredentials // nil unless the node has a token in the place of the network key
+	client *clientCredentials // nil unless the node has a token instead of the network key
 	shown  shownTokens
 }
 
-// newGuard returns what stands at the doors of a node that shows an identity.
+// newGuard returns the guard that authenticates the connections of a node with identity i.
 func (n *Node) newGuard(i *keyring.Identity) *keyring.Guard {
-	revoked := func(token string) bool { return n.network.IsRevoked(token) } // there is a network before any connection
+	revoked := func(token string) bool { return n.network.IsRevoked(token) } // n.network is set before the first connection
 	return keyring.NewGuard(i, rulesOf(n.cfg), revoked, n.log.With("component", "security"))
 }
 
@@ -36,7 +36,8 @@ func rulesOf(c config.Config) keyring.Rules {
 	return keyring.Rules{Plain: c.Insecure, From: c.Security.PlainFrom}
 }
 
-// reloadSecurity takes over keys and rules. A node gets its first key, or loses the last, by a restart.
+// reloadSecurity applies new network keys and security rules. Turning the network key on or off
+// needs a restart.
 func (n *Node) reloadSecurity(next config.Config) {
 	if n.guard == nil || next.Security.Keys == nil {
 		return
@@ -51,7 +52,7 @@ func (n *Node) reloadSecurity(next config.Config) {
 	}
 }
 
-// insecure reports whether the node speaks in plain to whoever does.
+// insecure reports whether the node accepts unencrypted connections from any client.
 func (n *Node) insecure() bool {
 	if n.guard == nil {
 		return n.cfg.Insecure
@@ -59,7 +60,7 @@ func (n *Node) insecure() bool {
 	return n.guard.Rules().Plain
 }
 
-// hostsOf gathers how people may call the node.
+// hostsOf returns the names and addresses by which clients may reach the node.
 func hostsOf(c config.Config) keyring.Hosts {
 	names := append([]string{"localhost", c.Name, c.Advertise}, c.HTTPNames...)
 	if host, err := os.Hostname(); err == nil {
@@ -76,7 +77,7 @@ func hostsOf(c config.Config) keyring.Hosts {
 			h.Names = append(h.Names, name)
 		}
 	}
-	addresses, _ := net.InterfaceAddrs() // without them it is called by its names
+	addresses, _ := net.InterfaceAddrs() // after an error, the names still work
 	for _, a := range addresses {
 		if ip, _, err := net.ParseCIDR(a.String()); err == nil {
 			h.Addresses = append(h.Addresses, ip)
@@ -90,8 +91,8 @@ const (
 	ownTokenRenew = 24 * time.Hour
 )
 
-// keepToken has a token in the data directory for the commands of this machine, as long as the
-// node has a network key.
+// keepToken writes a token for local commands to the data directory. It removes the token if the
+// node has no network key.
 func (n *Node) keepToken() error {
 	path := filepath.Join(n.cfg.DataDir, datadir.TokenFile)
 	if n.guard == nil || n.client != nil {
@@ -105,7 +106,7 @@ func (n *Node) keepToken() error {
 	return datadir.WriteSecret(path, n.guard.Ring().Sign(&token, keyring.KeyID{}))
 }
 
-// tokenLoop renews that token, and ends what goes on by one that is revoked.
+// tokenLoop renews the token for local commands and aborts requests that use a revoked token.
 func (n *Node) tokenLoop() {
 	tick := time.NewTicker(ownTokenRenew)
 	defer tick.Stop()
@@ -130,7 +131,7 @@ func (n *Node) tokenLoop() {
 	}
 }
 
-// access is what the node's own requests to others need.
+// access returns the credentials for the node's outgoing requests.
 func (n *Node) access() httpapi.Access {
 	if n.guard == nil {
 		return httpapi.Access{}
@@ -157,14 +158,14 @@ func (n *Node) authorizeCaller(r *http.Request, right httpapi.Right, cluster str
 		return nil
 	}
 	from, who := peerOf(r.Context()), n.guard.Who(r.TLS)
-	from.by, from.token = "", keyring.Token{} // of the request before, maybe of somebody else behind a proxy
+	from.by, from.token = "", keyring.Token{} // the previous request may have come from another client of a proxy
 	if who.Member {
 		from.by = "a member"
 		n.shown.add(r, "")
 		return nil
 	}
 	if who.Client == "" && r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
-		from.cut() // it was proved by a key that is gone: the next connection may be by another one
+		from.cut() // its network key was removed; a new connection may use another
 	}
 	text := tokenOf(r)
 	if text == "" && who.Client == "" {
@@ -190,7 +191,7 @@ func (n *Node) authorizeCaller(r *http.Request, right httpapi.Right, cluster str
 	return nil
 }
 
-// scopesFor are the scopes of a token of which each gives a right.
+// scopesFor returns the token scopes that each grant a right.
 func scopesFor(right httpapi.Right, cluster string) []string {
 	send, collect := keyring.ScopeSend+cmp.Or(cluster, "*"), keyring.ScopeCollect+cmp.Or(cluster, "*")
 	switch right {
@@ -205,10 +206,10 @@ func scopesFor(right httpapi.Right, cluster string) []string {
 	case httpapi.RightOperate, httpapi.RightOriginal:
 		return []string{keyring.ScopeAdmin}
 	}
-	return nil // no token speaks for a node
+	return nil // no token grants a node's own rights
 }
 
-// authorizePlain judges a request without a token by where it comes from.
+// authorizePlain authorizes a request without a token by its source address.
 func (n *Node) authorizePlain(r *http.Request, right httpapi.Right) error {
 	if r.TLS == nil && n.guard.Rules().Plain {
 		n.notePlain(r)
@@ -236,8 +237,7 @@ func (n *Node) notePlain(r *http.Request) {
 	}
 }
 
-// tokenOf returns the token of a request: that of Bearer, or the password of Basic, which is what
-// browsers and curl -u send.
+// tokenOf returns a request's Bearer token, or its Basic password, which browsers and curl -u send.
 func tokenOf(r *http.Request) string {
 	if _, password, ok := r.BasicAuth(); ok {
 		return password

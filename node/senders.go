@@ -9,17 +9,18 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 )
 
-// mostSenders bounds how many nodes are remembered.
+// mostSenders limits how many senders are remembered.
 const mostSenders = 4096
 
-// senders are the IP addresses that nodes have sent files from since this node started, by the ids of the nodes: of those
-// that are no members nobody else knows where they are. The zero value is ready, and safe for concurrent use.
+// senders maps node ids to the IP addresses from which they have sent files since this node started.
+// It is the only record of the address of a sender that is not a member. The zero value is ready to
+// use. Safe for concurrent use.
 type senders struct {
 	mu sync.RWMutex
 	at map[string]string
 }
 
-// noting takes note of those whom allow lets deliver.
+// noting wraps allow and records the address of each authorized sender.
 func (s *senders) noting(allow httpapi.Authorize) httpapi.Authorize {
 	return func(r *http.Request, right httpapi.Right, cluster string) error {
 		err := allow.Check(r, right, cluster)
@@ -32,7 +33,7 @@ func (s *senders) noting(allow httpapi.Authorize) httpapi.Authorize {
 
 func (s *senders) note(id, address string) {
 	host, _, err := net.SplitHostPort(address)
-	if err != nil || s.of(id) == host { // as almost always
+	if err != nil || s.of(id) == host { // the common case: the address is unchanged
 		return
 	}
 	s.mu.Lock()
@@ -45,7 +46,7 @@ func (s *senders) note(id, address string) {
 	}
 }
 
-// of is "" for a node that has sent nothing.
+// of returns the address of a node, or "" if none is recorded.
 func (s *senders) of(id string) string {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -14,7 +14,7 @@ import (
 // server is an HTTP server with the goroutine that it runs in.
 type server struct {
 	*http.Server
-	addr    string // that it listens on, host:port
+	addr    string // listening address, host:port
 	running sync.WaitGroup
 }
 
@@ -24,7 +24,7 @@ func newServer(h http.Handler, log *slog.Logger) *server {
 	return s
 }
 
-// start answers requests at ln until close. failed is told if it ends by itself.
+// start serves requests on ln until close. It calls failed if the server stops for another reason.
 func (s *server) start(ln net.Listener, failed func(error)) {
 	s.addr = ln.Addr().String()
 	s.running.Go(func() {
@@ -34,7 +34,7 @@ func (s *server) start(ln net.Listener, failed func(error)) {
 	})
 }
 
-// close stops listening, lets the requests under way end until ctx ends, and cuts the others.
+// close stops listening, waits for requests in flight until ctx ends, and aborts the rest.
 func (s *server) close(ctx context.Context) error {
 	err := s.Shutdown(ctx)
 	if err != nil {

@@ -8,21 +8,20 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// SnapshotInfo is what a snapshot of a network holds, for people and programs
-// that look at one without a network.
+// SnapshotInfo describes the content of a snapshot, for offline inspection.
 type SnapshotInfo struct {
 	NetworkID string            `json:"network_id"`
 	Index     uint64            `json:"index"`    // raft index of the last command in it
 	Clusters  []SnapshotCluster `json:"clusters"` // sorted by name, never null
 	Nodes     []SnapshotNode    `json:"nodes"`    // sorted by id, never null
-	Tokens    []SnapshotToken   `json:"tokens"`   // likewise
+	Tokens    []SnapshotToken   `json:"tokens"`   // sorted by id, never null
 }
 
 // SnapshotCluster is one cluster of a snapshot.
 type SnapshotCluster struct {
 	Name          string              `json:"name"`
 	Mode          string              `json:"mode"`
-	Key           string              `json:"key,omitempty"`            // mode key: the regexp
+	Key           string              `json:"key,omitempty"`            // regexp for the routing key, in mode key
 	FailoverAfter string              `json:"failover_after,omitempty"` // as time.Duration prints it, or "never"
 	Collectors    []SnapshotCollector `json:"collectors"`               // sorted by id, never null
 }
@@ -34,7 +33,7 @@ type SnapshotCollector struct {
 	Address  string     `json:"address"`        // host:port
 	State    string     `json:"state"`          // active or draining
 	External bool       `json:"external,omitempty"`
-	LastBeat *time.Time `json:"last_heartbeat,omitempty"` // external ones: when it was heard of last
+	LastBeat *time.Time `json:"last_heartbeat,omitempty"` // last heartbeat of an external collector
 }
 
 // SnapshotNode is the catalogue entry of a node in a snapshot.
@@ -44,7 +43,7 @@ type SnapshotNode struct {
 	HTTP   string `json:"http"` // host:port of its admin API
 }
 
-// SnapshotToken is the record of a token in a snapshot. By it nobody can pass for its holder.
+// SnapshotToken is the record of a token in a snapshot. It cannot be used to authenticate.
 type SnapshotToken struct {
 	ID      string    `json:"id"`
 	Scopes  []string  `json:"scopes"`
@@ -52,8 +51,8 @@ type SnapshotToken struct {
 	Revoked bool      `json:"revoked,omitempty"`
 }
 
-// InspectSnapshot reads a snapshot to its end, checks it whole, and tells what it
-// holds. fsm.ErrBadSnapshot when it is damaged, cut or of a newer format.
+// InspectSnapshot reads and verifies a whole snapshot and returns its content. The error wraps
+// fsm.ErrBadSnapshot if the snapshot is damaged, truncated or of a newer format.
 func InspectSnapshot(r io.Reader) (SnapshotInfo, error) {
 	view, beats, err := fsm.ReadSnapshot(r)
 	if err != nil {

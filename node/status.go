@@ -12,7 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-// insecureWarning says what it means that the node is insecure.
+// insecureWarning returns the warning for an insecure node.
 func (n *Node) insecureWarning() string {
 	if n.guard == nil {
 		return "insecure: whoever can reach the listeners can read, send and administer"
@@ -27,7 +27,7 @@ func (n *Node) Status() httpapi.Status {
 	return st
 }
 
-// report is the status, and all that is wrong with the node and its spools.
+// report returns the status and all troubles of the node and its spools.
 func (n *Node) report() (httpapi.Status, []trouble) {
 	_, all := n.reportSpools()
 	st := httpapi.Status{
@@ -95,7 +95,7 @@ func (n *Node) Spools() httpapi.Spools {
 	return httpapi.Spools{Spools: spools}
 }
 
-// reportSpools reports every spool with how it stands, and all that is wrong with them.
+// reportSpools returns the status of every spool and all of their troubles.
 func (n *Node) reportSpools() (spools []httpapi.Spool, all []trouble) {
 	spools = []httpapi.Spool{}
 	loopback := n.network.Loopback()
@@ -159,8 +159,8 @@ func (n *Node) Clusters(ctx context.Context, index uint64, wait time.Duration) (
 // NetworkNumbers implements httpapi.Reporter.
 func (n *Node) NetworkNumbers() (httpapi.NetworkNumbers, bool) { return n.network.NetworkNumbers() }
 
-// Blocked implements httpapi.Reporter. The table that the node has is enough,
-// however old it is, and one collector elsewhere that takes nothing blocks nobody.
+// Blocked implements httpapi.Reporter. Neither a stale table nor a failing remote collector makes
+// the node blocked.
 func (n *Node) Blocked() string {
 	switch why := n.notReady(); {
 	case why != "":
@@ -201,8 +201,8 @@ func (n *Node) Blocked() string {
 	return ""
 }
 
-// Flowing implements network.Host: it says in words what a node without a leader goes on doing;
-// nothing of one that has neither outbox nor inbox.
+// Flowing implements network.Host. It describes what the node still does without a leader. It
+// returns nil for a node without outboxes and inboxes.
 func (h host) Flowing() []string {
 	switch why := h.Blocked(); {
 	case len(h.outboxes.configuration())+len(h.inboxes.all()) == 0:

@@ -19,21 +19,22 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-// errRevoked is why a token is refused that was taken back.
+// errRevoked is returned for a revoked token.
 var errRevoked = errors.New("the token was revoked")
 
-// peer is an open HTTP connection.
+// peer is an open HTTP connection. Only the goroutine that handles the current request uses token,
+// by and plain.
 type peer struct {
 	net.Conn
 	opened time.Time
-	token  keyring.Token // that it goes by; likewise
-	by     string        // who sent the request under way, for people; of the goroutine that answers it
-	plain  *http.Request // the last that was counted as one without encryption; likewise
+	token  keyring.Token // the token of the current request
+	by     string        // human-readable name of the authenticated caller
+	plain  *http.Request // the last request that was counted as unencrypted
 }
 
 type peerKey struct{}
 
-// withPeer has the requests of a connection know it.
+// withPeer adds a connection's peer to the context of its requests.
 func withPeer(ctx context.Context, conn net.Conn) context.Context {
 	return context.WithValue(ctx, peerKey{}, &peer{Conn: conn, opened: time.Now()})
 }
@@ -45,25 +46,26 @@ func peerOf(ctx context.Context) *peer {
 	return &peer{}
 }
 
-// cut closes the connection without the time that TLS takes to say goodbye.
+// cut closes the connection immediately, without the TLS shutdown.
 func (p *peer) cut() {
 	conn := p.Conn
 	if secured, ok := conn.(*tls.Conn); ok {
 		conn = secured.NetConn()
 	}
 	if conn != nil {
-		_ = conn.Close() // whoever reads or writes is told
+		_ = conn.Close() // pending reads and writes get an error
 	}
 }
 
-// shownTokens are the requests under way that go by a token, or by the network key. An upload or a long
-// poll takes long, and is not to outlive either. The zero value is empty. Safe for concurrent use.
+// shownTokens tracks the requests in flight that are authenticated by a token or the network key. An
+// upload or a long poll must not outlive its credential. The zero value is ready to use. Safe for
+// concurrent use.
 type shownTokens struct {
 	mu   sync.Mutex
 	open map[*http.Request]string // the token's id; "" for a member
 }
 
-// add notes a request until it is answered.
+// add tracks a request until it ends.
 func (s *shownTokens) add(r *http.Request, id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -81,7 +83,7 @@ func (s *shownTokens) add(r *http.Request, id string) {
 	})
 }
 
-// cut ends the requests that go by what does not hold any more.
+// cut aborts the requests for which over returns true.
 func (s *shownTokens) cut(over func(r *http.Request, id string) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,7 +94,7 @@ func (s *shownTokens) cut(over func(r *http.Request, id string) bool) {
 	}
 }
 
-// isOfRemovedKey reports whether a request goes by a network key that the node has no longer.
+// isOfRemovedKey reports whether a request was authenticated by a network key that has been removed.
 func (n *Node) isOfRemovedKey(r *http.Request, _ string) bool {
 	if n.guard.Who(r.TLS) != (keyring.Peer{}) {
 		return false
@@ -101,8 +103,8 @@ func (n *Node) isOfRemovedKey(r *http.Request, _ string) bool {
 	return errors.Is(err, keyring.ErrTokenKey) || tokenOf(r) == ""
 }
 
-// admitToken refuses a token that is revoked. The request is noted first: either this sees the
-// revocation, or whoever learns of it sees the request.
+// admitToken rejects a revoked token. It tracks the request first, so that either this check sees a
+// concurrent revocation or tokenLoop sees the request.
 func (n *Node) admitToken(r *http.Request, id string) error {
 	n.shown.add(r, id)
 	if n.network.IsRevoked(id) {
@@ -111,20 +113,20 @@ func (n *Node) admitToken(r *http.Request, id string) error {
 	return nil
 }
 
-// wasInTheOpen reports whether a request came without encryption over a network that is not known
-// to be safe for that. A proxy on the same machine may have taken the encryption off.
+// wasInTheOpen reports whether a request arrived unencrypted from an untrusted address. Loopback is
+// trusted, because a local proxy may have terminated TLS.
 func (n *Node) wasInTheOpen(r *http.Request) bool {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	local := err == nil && from.Addr().Unmap().IsLoopback()
 	return r.TLS == nil && !local && !n.guard.Rules().Plain && !n.guard.IsPlainFrom(r.RemoteAddr)
 }
 
-// tokens is what the node does about tokens. It implements [httpapi.Tokens].
+// tokens implements [httpapi.Tokens] for a node.
 type tokens struct{ *Node }
 
 var errNoKey = fmt.Errorf("%w: this node has no network key, and so no tokens; 'bucket-relay key --help' tells how it gets one", httpapi.ErrNotFound)
 
-// ring returns the keys that sign tokens.
+// ring returns the network keys that sign tokens.
 func (t tokens) ring() (*keyring.Ring, error) {
 	switch {
 	case t.guard == nil:
@@ -147,11 +149,11 @@ func (t tokens) CA() ([]byte, error) {
 const (
 	leastValid = time.Minute
 	mostValid  = 10 * 365 * 24 * time.Hour
-	mostScopes = 100 // they have to fit into a header, and into a certificate
+	mostScopes = 100 // the scopes must fit into a header and a certificate
 )
 
-// NewToken implements httpapi.Tokens. Only who has proved himself gets a token, also while others
-// are let in: theirs would still hold when the network is closed to them.
+// NewToken implements httpapi.Tokens. The caller must be authenticated even on an insecure node,
+// because the token would stay valid after the network is closed.
 func (t tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out httpapi.Token, err error) {
 	ring, err := t.ring()
 	if err != nil {
@@ -174,7 +176,7 @@ func (t tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out htt
 	if len(req.Scopes) == 0 || len(req.Scopes) > mostScopes {
 		return out, fmt.Errorf("%w: a token has 1 to %d scopes: read, admin, send:CLUSTER or collect:CLUSTER; '*' is every cluster", httpapi.ErrInvalid, mostScopes)
 	}
-	now := time.Now().UTC().Truncate(time.Second) // as exact as tokens are
+	now := time.Now().UTC().Truncate(time.Second) // tokens have a precision of one second
 	token := keyring.Token{Scopes: req.Scopes, Made: now, Expires: now.Add(valid)}
 	text := ring.Sign(&token, t.commonKey(ring))
 	out = httpapi.Token{ID: token.ID, Scopes: token.Scopes, Made: token.Made, Expires: token.Expires, By: by}
@@ -187,8 +189,8 @@ func (t tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out htt
 	return out, nil
 }
 
-// commonKey is the newest key that all members have: while a key is being replaced, some lack the
-// new one and would refuse what it signed.
+// commonKey returns the newest network key that all members have. During a rotation, members that
+// lack the new network key would reject tokens signed with it.
 func (t tokens) commonKey(ring *keyring.Ring) keyring.KeyID {
 	all, _ := t.network.Members() // there are none in a static network
 	for _, id := range ring.IDs() {
@@ -196,10 +198,10 @@ func (t tokens) commonKey(ring *keyring.Ring) keyring.KeyID {
 			return id
 		}
 	}
-	return keyring.KeyID{} // the newest
+	return keyring.KeyID{} // selects the newest network key
 }
 
-// checkScope judges what a token is to allow: a word, or one with the name of a cluster or *.
+// checkScope validates a scope: read, admin, or send: or collect: followed by a cluster name or *.
 func checkScope(scope string) error {
 	if scope == keyring.ScopeRead || scope == keyring.ScopeAdmin {
 		return nil
@@ -212,7 +214,8 @@ func checkScope(scope string) error {
 	return fmt.Errorf("%w: scope %.100q: want read, admin, send:CLUSTER or collect:CLUSTER", httpapi.ErrInvalid, scope)
 }
 
-// recorded fails where nobody keeps records. A member does so also before it has the key itself.
+// recorded returns an error in a static network, which keeps no token records. A member keeps them
+// even before it has the network key.
 func (t tokens) recorded() error {
 	if t.cfg.Kind() == config.KindStatic {
 		if t.guard == nil {

@@ -20,27 +20,27 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// maxSteps bounds what a node tells of one name, the latest first.
+// maxSteps limits the steps that a node reports for one name. The latest are kept.
 const maxSteps = 500
 
-// latestSteps is how many it tells of any files.
+// latestSteps is the number of steps in a trace without a file name.
 const latestSteps = 50
 
-// traceTime is how long a node looks at its own disk: it may have a million files.
+// traceTime limits the search of the node's own disk, which may hold a million files.
 const traceTime = 3 * time.Second
 
-// tracing gathers what this node knows of a file.
+// tracing collects this node's information about a file.
 type tracing struct {
 	*Node
 	ctx    context.Context
 	want   outbox.Wanted
-	names  map[string]string // of other nodes, by id
+	names  map[string]string // node names by id
 	events []history.Event
 	steps  []httpapi.Step
 }
 
-// traceHere tells what this node knows of a file: what happened from its history, and where the
-// file is from the queues and directories themselves.
+// traceHere traces a file on this node. Past events come from the history, and the current location
+// from the queues and directories.
 func (n *Node) traceHere(ctx context.Context, name string) httpapi.Trace {
 	ctx, cancel := context.WithTimeout(ctx, traceTime)
 	defer cancel()
@@ -66,7 +66,8 @@ func (n *Node) traceHere(ctx context.Context, name string) httpapi.Trace {
 	return httpapi.Trace{Steps: t.steps, Nodes: append([]httpapi.TracedNode{self}, t.strangers()...)}
 }
 
-// strangers are the nodes that a file came from and that nobody can ask from here: clients, and those of a static network.
+// strangers returns the senders of the file that cannot be queried from here: clients and nodes of a
+// static network.
 func (t *tracing) strangers() (all []httpapi.TracedNode) {
 	known := map[string]bool{"": true}
 	for _, e := range t.events {
@@ -83,7 +84,8 @@ func (t *tracing) strangers() (all []httpapi.TracedNode) {
 	return all
 }
 
-// remember asks the history. A disk that hangs leaves time for the queues.
+// remember searches the history. It uses at most half of traceTime, so that a hung disk leaves time
+// for the queues.
 func (t *tracing) remember(name string) (history.Found, error) {
 	ctx, cancel := context.WithTimeout(t.ctx, traceTime/2)
 	defer cancel()
@@ -92,7 +94,7 @@ func (t *tracing) remember(name string) (history.Found, error) {
 	return found, err
 }
 
-// latestHere tells what happened last to any files.
+// latestHere returns this node's latest events for all files.
 func (n *Node) latestHere(ctx context.Context) httpapi.Trace {
 	ctx, cancel := context.WithTimeout(ctx, traceTime)
 	defer cancel()
@@ -108,7 +110,7 @@ func (n *Node) latestHere(ctx context.Context) httpapi.Trace {
 	return httpapi.Trace{Steps: t.steps, Nodes: []httpapi.TracedNode{self}}
 }
 
-// nodeNames are what people call the nodes that are known.
+// nodeNames returns the names of the known nodes by id.
 func (n *Node) nodeNames() map[string]string {
 	names := map[string]string{n.id.Get().NodeID: n.cfg.Name}
 	all, _ := n.network.Members() // there are none in a static network
@@ -118,7 +120,7 @@ func (n *Node) nodeNames() map[string]string {
 	return names
 }
 
-// sortSteps puts what happened in order of time, and where the file is behind it.
+// sortSteps sorts past events by time, followed by the file's current locations.
 func sortSteps(steps []httpapi.Step) {
 	at := func(s httpapi.Step) time.Time {
 		if s.At == nil {
@@ -139,12 +141,12 @@ func (t *tracing) add(s httpapi.Step) {
 	t.steps = append(t.steps, s)
 }
 
-// has reports whether a step is told already.
+// has reports whether a matching step has been added.
 func (t *tracing) has(is func(httpapi.Step) bool) bool { return slices.ContainsFunc(t.steps, is) }
 
-// taken tells once that an outbox took a file, whoever it was for.
+// taken adds one step for the claim of a file, however many recipients it has.
 func (t *tracing) taken(s httpapi.Step, at time.Time) {
-	at = at.UTC().Truncate(time.Microsecond) // as the history has it
+	at = at.UTC().Truncate(time.Microsecond) // the precision of the history
 	if at.IsZero() || t.has(func(o httpapi.Step) bool {
 		return o.Step == httpapi.StepTaken && o.Spool == s.Spool && o.Name == s.Name && (o.ID == s.ID || o.At.Equal(at))
 	}) {
@@ -153,7 +155,7 @@ func (t *tracing) taken(s httpapi.Step, at time.Time) {
 	t.add(httpapi.Step{Step: httpapi.StepTaken, At: &at, Name: s.Name, ID: s.ID, Size: s.Size, Spool: s.Spool})
 }
 
-// tellEvents tells what the history has.
+// tellEvents adds the steps from the history.
 func (t *tracing) tellEvents() {
 	for _, e := range t.events {
 		s := t.step(e)
@@ -164,7 +166,7 @@ func (t *tracing) tellEvents() {
 	}
 }
 
-// step is what an event says.
+// step converts a history event to a step.
 func (t *tracing) step(e history.Event) httpapi.Step {
 	s := httpapi.Step{
 		At: known(e.At), Step: string(e.Kind), Name: e.Name, PublishedAs: e.As, ID: e.ID, Size: &e.Size, Spool: e.Spool, Queue: e.Queue,
@@ -176,8 +178,9 @@ func (t *tracing) step(e history.Event) httpapi.Step {
 	return s
 }
 
-// overrides reports whether an event is told already, or is not true. What is set aside says so itself, and could
-// not be retried or removed; and after a crash an inbox may tell of a file again.
+// overrides reports whether step s makes an event of the given kind redundant or false. An existing
+// dead letter has its own step, and shows that a recorded retry or removal failed. After a crash, an
+// inbox may record the same file twice.
 func overrides(s httpapi.Step, kind history.Kind) bool {
 	if kind == history.Received {
 		return s.Step == httpapi.StepReceived
@@ -185,13 +188,13 @@ func overrides(s httpapi.Step, kind history.Kind) bool {
 	return s.Step == httpapi.StepSetAside && s.Now && (kind == history.SetAside || kind == history.Retried || kind == history.Removed)
 }
 
-// lookInOutbox looks in an outbox, in its queues, and among what was set aside.
+// lookInOutbox searches an outbox, its queues and its dead letters.
 func (t *tracing) lookInOutbox(r *uploaderRole) error {
 	t.lookAtOutbox(r)
 	err := r.outbox.Find(t.ctx, t.want, func(p outbox.Place) error {
 		w := r.uploader.WaitOf(p.Queue, p.ID)
 		if !w.Since.IsZero() {
-			p.Since = w.Since // also before it was moved to this queue
+			p.Since = w.Since // includes the time in earlier queues
 		}
 		s := httpapi.Step{
 			Step: httpapi.StepWaiting, Now: true, At: known(p.Since), Name: p.Name, ID: p.ID.String(), Spool: r.name, Queue: p.Queue,
@@ -208,7 +211,7 @@ func (t *tracing) lookInOutbox(r *uploaderRole) error {
 	return errors.Join(err, deadErr)
 }
 
-// errFull ends a search for a name that very many files have.
+// errFull ends a search that has too many results.
 var errFull = fmt.Errorf("there are more than %d files of that name", maxSteps)
 
 func (t *tracing) full() error {
@@ -218,7 +221,7 @@ func (t *tracing) full() error {
 	return nil
 }
 
-// lookAtOutbox tells why a file lies in the outbox that was not taken.
+// lookAtOutbox adds a step that explains why a file in the outbox is not claimed.
 func (t *tracing) lookAtOutbox(r *uploaderRole) {
 	reason, rejected, since := r.outbox.Why(t.want.Name)
 	if reason == "" && !isThere(r.path(), t.want.Name) {
@@ -231,7 +234,7 @@ func (t *tracing) lookAtOutbox(r *uploaderRole) {
 	t.add(s)
 }
 
-// isThere reports whether a directory has a file of a name that can be relayed.
+// isThere reports whether name is a valid name and a regular file in dir.
 func isThere(dir, name string) bool {
 	if spool.CheckPath(name) != nil {
 		return false
@@ -240,7 +243,7 @@ func isThere(dir, name string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// addDead tells of a file of an outbox that was set aside, or, without a queue, of one of an inbox.
+// addDead adds a step for a dead letter of an outbox, or of an inbox if queue is empty.
 func (t *tracing) addDead(d httpapi.DeadFile, queue string) {
 	remedy := "`bucket-relay dead retry %s` sends it again, `dead rm` gives it up"
 	if queue == "" {
@@ -248,13 +251,13 @@ func (t *tracing) addDead(d httpapi.DeadFile, queue string) {
 	}
 	t.add(httpapi.Step{
 		Step: httpapi.StepSetAside, Now: true, At: known(d.At), Name: d.Name, ID: d.ID, Size: &d.Size, Spool: d.Spool, Queue: queue,
-		Attempts: d.Attempts, Reason: d.WithoutOutput().Reason, // a trace needs only the right to read
+		Attempts: d.Attempts, Reason: d.WithoutOutput().Reason, // omit the output: a trace needs only the read scope
 		Remedy: fmt.Sprintf(remedy, d.ID),
 	})
 }
 
-// lookInInbox looks whether a file is still in an inbox, under the names that it got there, and
-// among what a command could not handle.
+// lookInInbox searches an inbox for a file under each name that it was published as, and among the
+// dead letters of `bucket-relay each`.
 func (t *tracing) lookInInbox(r *collectorRole) error {
 	last := map[string]history.Event{t.want.Name: {}}
 	for _, e := range t.events {
@@ -282,7 +285,7 @@ func (t *tracing) lookInInbox(r *collectorRole) error {
 	})
 }
 
-// noteReceived has the history tell of files that were published in the inbox of a collector.
+// noteReceived returns a callback that records an inbox's published files in the history.
 func noteReceived(log *history.Log, collector, queue string) func([]inbox.Publication) {
 	if !log.Keeps() {
 		return nil
@@ -302,8 +305,8 @@ func noteReceived(log *history.Log, collector, queue string) func([]inbox.Public
 	}
 }
 
-// noteDead has the history tell of the dead letters that are picked for a change, before it is made. End
-// it when there are no more.
+// noteDead wraps picks so that it records a history event for each selected dead letter, before the
+// change is made. The caller must call end to flush the last events.
 func noteDead(log *history.Log, kind history.Kind, picks func(httpapi.DeadFile) bool) (_ func(httpapi.DeadFile) bool, end func()) {
 	var events []history.Event
 	put := func() {

@@ -9,20 +9,21 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// trouble is one reason why something does not go on. How an outbox, an inbox and the node
-// stand follows from theirs: the worst counts.
+// trouble is one problem that delays or stops work. The status of an outbox, an inbox or the node is
+// that of its worst trouble.
 type trouble struct {
-	kind, name string // of what it is about, as in the metric relay_status
-	// cause is the same as long as the trouble lasts, also where reason has numbers, and for all
-	// queues that have it.
+	kind, name string // the subject, as in the metric relay_status
+	// cause identifies the trouble. It stays constant even if numbers in reason change, and is the
+	// same for all affected queues.
 	cause                  string
 	status, reason, remedy string
-	since                  time.Time // zero when that is not known
+	since                  time.Time // zero if unknown
 	files                  int
-	oldest                 time.Duration // age of the first of them; 0 when that is not known
+	oldest                 time.Duration // age of the oldest affected file; 0 if unknown
 }
 
-// worst returns the first of the stuck ones, else the first; ok when there is none.
+// worst returns the first stuck trouble, or else the first trouble. If ts is empty, the result has
+// status ok.
 func worst(ts []trouble) trouble {
 	if i := slices.IndexFunc(ts, func(t trouble) bool { return t.status == httpapi.StatusStuck }); i >= 0 {
 		return ts[i]
@@ -33,7 +34,7 @@ func worst(ts []trouble) trouble {
 	return trouble{status: httpapi.StatusOK}
 }
 
-// words gives the reason as a spool repeats it, with the queue that it is about.
+// words returns the reason for a spool's status, prefixed with the queue's name if there is one.
 func (t trouble) words() string {
 	if t.kind == "queue" {
 		return t.name + ": " + t.reason
@@ -41,7 +42,7 @@ func (t trouble) words() string {
 	return t.reason
 }
 
-// nodeWords gives the reason as the node repeats it, with the spool or queue that it is about.
+// nodeWords returns the reason for the node's status, prefixed with the spool or queue.
 func (t trouble) nodeWords() string {
 	if t.kind == "node" || t.status == httpapi.StatusOK {
 		return t.reason
@@ -50,17 +51,17 @@ func (t trouble) nodeWords() string {
 }
 
 const (
-	// lookPause is how often the node looks how all stands.
+	// lookPause is the interval between status checks.
 	lookPause = 5 * time.Second
-	// patience is how long a trouble lasts, or is over, before the log tells of it: a node that
-	// starts may not have the table yet, and a file that fails is tried again and again.
+	// patience is how long a trouble must be present, or absent, before the change is logged. A
+	// starting node may not have the table yet, and a failing file is retried repeatedly.
 	patience = 10 * time.Second
-	// tellPause is how often the log repeats what lasts.
+	// tellPause is the interval at which a lasting trouble is logged again.
 	tellPause = time.Hour
 )
 
-// troubleLog writes to the log what waits or is stuck: each cause once, however many files and
-// queues have it, then every hour, and its end. The zero value knows nothing and writes nothing.
+// troubleLog logs troubles. It logs each cause once, however many files and queues it affects, then
+// hourly, and once more when it ends. The zero value is empty and logs nothing.
 type troubleLog struct {
 	log *slog.Logger // set before look is called
 
@@ -71,11 +72,11 @@ type troubleLog struct {
 type toldTrouble struct {
 	trouble
 	first, seen time.Time // when it was seen first and last
-	told        time.Time // last; zero before the first time
+	told        time.Time // when it was last logged; zero if never
 	toldStuck   bool      // it was logged as stuck
 }
 
-// loop looks at what found returns until stop is closed.
+// loop polls found and logs the result until stop is closed.
 func (t *troubleLog) loop(stop <-chan struct{}, found func() []trouble) {
 	tick := time.NewTicker(lookPause)
 	defer tick.Stop()
@@ -97,7 +98,7 @@ func (t *troubleLog) look(now time.Time, found []trouble) {
 	}
 	for _, f := range found {
 		k := t.known[f.cause]
-		if k != nil && k.seen.Equal(now) { // another queue has it as well
+		if k != nil && k.seen.Equal(now) { // another queue has the same cause
 			k.files, k.oldest = k.files+f.files, max(k.oldest, f.oldest)
 			continue
 		}
@@ -122,7 +123,7 @@ func (t *troubleLog) look(now time.Time, found []trouble) {
 	}
 }
 
-// since returns since when a trouble lasts; nil for none, or when that is not known yet.
+// since returns when a trouble began, or nil if the status is ok or the time is not known yet.
 func (t *troubleLog) since(one trouble) *time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
