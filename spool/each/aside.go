@@ -57,8 +57,8 @@ func beside(id spool.ID, mark, name string) string {
 }
 
 const (
-	maxOutputBytes = 1000    // of an Output: a list has thousands of files
-	maxWhyBytes    = 1 << 16 // more than a reason takes as JSON
+	maxOutputBytes = 1000    // limits Why.Output, because a list can have thousands of entries
+	maxWhyBytes    = 1 << 16 // exceeds the size of any reason as JSON
 )
 
 // setAside turns an input into a dead letter and stores what its command printed. The reason is
@@ -94,7 +94,7 @@ func (s *store) setAside(t *taken, why Why, printed string) error {
 	}
 }
 
-// dropBeside removes what lies beside a file that is not there any more.
+// dropBeside removes the reason and the output of a dead letter that no longer exists.
 func dropBeside(dead disk.Dir, id spool.ID, name string) error {
 	return errors.Join(disk.RemoveIfThere(dead, beside(id, whyMark, name)), disk.RemoveIfThere(dead, beside(id, outMark, name)))
 }
@@ -102,7 +102,7 @@ func dropBeside(dead disk.Dir, id spool.ID, name string) error {
 // Aside gives access to the dead letters of an inbox. The zero value has none. It keeps nothing open,
 // so it follows a recreated directory. It is safe for concurrent use, also while Run is active.
 type Aside struct {
-	Inbox string // its path
+	Inbox string // the path of the inbox
 }
 
 // asideDirs are the directories that an Aside works in.
@@ -149,7 +149,7 @@ func (d asideDirs) close() error {
 	return errors.Join(errs...)
 }
 
-// Each calls visit for every file that was set aside, in no order. An error of visit ends the walk.
+// Each calls visit for every dead letter, in unspecified order. It stops if visit returns an error.
 func (a Aside) Each(ctx context.Context, visit func(Dead) error) error {
 	return Selection{Aside: a}.Each(ctx, visit)
 }
@@ -172,7 +172,7 @@ func (a Aside) walk(ctx context.Context, only Selection, visit func(asideDirs, D
 			return ctx.Err()
 		}
 		st, err := d.dead.Stat(e.Name)
-		if errors.Is(err, fs.ErrNotExist) { // somebody was faster
+		if errors.Is(err, fs.ErrNotExist) { // removed concurrently
 			return ctx.Err()
 		}
 		one.Size = st.Size
@@ -191,8 +191,8 @@ func (a Aside) walk(ctx context.Context, only Selection, visit func(asideDirs, D
 	return errors.Join(err, d.close())
 }
 
-// Retry durably returns the matching dead letters to the inbox, where they get all attempts again.
-// A file whose name is taken gets a number.
+// Retry durably returns the matching dead letters to the inbox and resets their attempts. If a name
+// is taken, a number is added to it.
 func (a Aside) Retry(ctx context.Context, match func(Dead) bool) error {
 	return Selection{Aside: a}.Retry(ctx, match)
 }
@@ -205,7 +205,7 @@ func (a Aside) Remove(ctx context.Context, match func(Dead) bool) error {
 // change calls do for each matching dead letter. It continues after a failure.
 func (a Aside) change(ctx context.Context, only Selection, match func(Dead) bool, do func(asideDirs, Dead) error) error {
 	var failed []error
-	var gone []Dead // without their reasons
+	var gone []Dead // only ID and Name are set
 	err := a.walk(ctx, only, func(d asideDirs, one Dead) error {
 		if !match(one) {
 			return nil
@@ -223,7 +223,7 @@ func (a Aside) change(ctx context.Context, only Selection, match func(Dead) bool
 	return errors.Join(append(failed, err)...)
 }
 
-// settle makes a change durable, and removes the reasons then.
+// settle makes a change durable and then removes the reasons.
 func (a Aside) settle(gone []Dead) error {
 	d, err := a.open()
 	if err != nil {
@@ -236,7 +236,7 @@ func (a Aside) settle(gone []Dead) error {
 	return errors.Join(append(errs, d.close())...)
 }
 
-// dropWhys removes what a crash has left beside files that are not there.
+// dropWhys removes the orphaned reasons, outputs and temporary files that a crash left.
 func (s *store) dropWhys() error {
 	return disk.Each(s.dead, func(e disk.Entry) error {
 		file := besideWhat(e.Name)
@@ -250,9 +250,10 @@ func (s *store) dropWhys() error {
 	})
 }
 
-// besideWhat returns the file that an entry of dead/ lies beside, and "" for any other entry.
+// besideWhat returns the dead letter that a reason or output file belongs to, or "" for any other
+// entry.
 func besideWhat(entry string) string {
-	if _, _, _, isFile := spool.CutFileName(entry); isFile { // whatever it is called
+	if _, _, _, isFile := spool.CutFileName(entry); isFile { // a dead letter, even if its name contains a mark
 		return ""
 	}
 	id, rest, _ := strings.Cut(entry, "-")

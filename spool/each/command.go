@@ -17,12 +17,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// The exit codes that mean something, as sysexits.h and shells have them.
+// Exit codes with a special meaning, as defined by sysexits.h and by shells.
 const (
-	exitBadData = 65  // EX_DATAERR: no other try will help
-	exitLater   = 75  // EX_TEMPFAIL: it is not the file's fault
-	exitNoRight = 126 // a shell found the command, but can't run it
-	exitNoFind  = 127 // a shell did not find it
+	exitBadData = 65  // EX_DATAERR: a retry will not help
+	exitLater   = 75  // EX_TEMPFAIL: a temporary failure that the file did not cause
+	exitNoRight = 126 // the shell found the command but cannot execute it
+	exitNoFind  = 127 // the shell did not find the command
 )
 
 // errLeftOpen is returned when a command exited but a process that it started kept its output open.
@@ -156,13 +156,13 @@ func (r *runner) execute(cmd *exec.Cmd, stdout, stderr io.Writer) error {
 	return err
 }
 
-// tail keeps the beginning and the end of what a command prints, and passes all of it on. Its
-// writers may be two.
+// tail keeps the beginning and the end of a command's output. It is safe for concurrent use by the
+// writers of both streams.
 type tail struct {
 	mu          sync.Mutex
-	first, last []byte // last has up to twice keptBytes
-	left        int64  // bytes that were between them
-	complaint   []byte // the end of what went to the standard error
+	first, last []byte // last holds up to twice keptBytes
+	left        int64  // bytes omitted between first and last
+	complaint   []byte // the end of the standard error
 }
 
 const keptBytes = 32 << 10
@@ -183,7 +183,7 @@ func (t *tail) keep(p []byte, complaint bool) {
 	}
 }
 
-// text is what was kept.
+// text returns the retained output.
 func (t *tail) text() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -197,10 +197,10 @@ func (t *tail) text() string {
 	return string(t.first) + string(last)
 }
 
-// maxLastWords is how much of what a command said last goes into a list.
+// maxLastWords is the maximum length in bytes of the output line that is quoted in a reason.
 const maxLastWords = 200
 
-// lastWords are the last line of the standard error, or if there is none of the output.
+// lastWords returns the last line of the standard error or, if that is empty, of the output.
 func (t *tail) lastWords() string {
 	text := t.text()
 	t.mu.Lock()
@@ -236,7 +236,7 @@ func (w *printed) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// after waits, unless ctx ends before.
+// after waits for pause or until ctx ends.
 func after(ctx context.Context, pause time.Duration) {
 	timer := time.NewTimer(pause)
 	defer timer.Stop()

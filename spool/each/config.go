@@ -14,31 +14,31 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// What the command line begins with.
+// Defaults of the command-line flags.
 const (
 	DefaultParallel = 1
-	DefaultTries    = 10 // with the pauses between them: four hours
+	DefaultTries    = 10 // about four hours, including the backoffs
 	DefaultGrace    = 10 * time.Second
 )
 
-// Config says what Run does. It does not change.
+// Config configures Run. It must not change while Run is active.
 type Config struct {
-	// Inbox is the directory whose files are taken.
+	// Inbox is the directory whose files are processed.
 	Inbox string
-	// Subdirectories also takes files from directories in the inbox.
+	// Subdirectories also processes files in subdirectories of the inbox.
 	Subdirectories bool
-	// Out is the directory that outputs are published in, mostly an outbox; "" for none.
+	// Out is the directory in which outputs are published, usually an outbox. It may be empty.
 	Out string
-	// Command is the program and its arguments. Each {} stands for the path of the file. Without
-	// one the file is the standard input.
+	// Command is the program and its arguments. Each {} is replaced with the path of the file. If
+	// there is no {}, the file is the standard input.
 	Command []string
-	// Parallel is how many commands run at a time, from 1 on.
+	// Parallel is the number of commands that run concurrently, from 1 to 1000.
 	Parallel int
-	// Tries is after how many failures a file is set aside, from 1 on.
+	// Tries is the number of failures after which a file becomes a dead letter, from 1 to 100.
 	Tries int
-	// Timeout ends a command that takes longer, which is a failure; 0 is no limit.
+	// Timeout limits the run time of a command. A timeout counts as a failure. 0 means no limit.
 	Timeout time.Duration
-	// Grace is how long commands may go on once no more files are taken.
+	// Grace is how long running commands may continue after shutdown begins.
 	Grace time.Duration
 	// Stdout and Stderr receive the output of commands as it arrives. Stdout is unused if Out is set.
 	// If a write to Stdout fails, the input is kept and all files wait.
@@ -46,30 +46,32 @@ type Config struct {
 	// SyncStdout, if set, makes Stdout durable. It is called before an input is removed whose command
 	// wrote to Stdout, possibly by several goroutines at once.
 	SyncStdout func() error
-	// Begun is called once the inbox is taken, if it is set.
+	// Begun, if set, is called once the inbox is locked and recovered.
 	Begun func()
-	// Report is told of each try that is over. Like Complain it is called by one goroutine at a time.
+	// Report receives the result of each attempt. It is called by one goroutine at a time.
 	Report func(Result)
-	// Complain is told what holds up all files, again for each time that it is tried.
+	// Complain receives errors and warnings, such as a cause that blocks all files. It may receive
+	// the same cause again after each retry. It is called by one goroutine at a time.
 	Complain func(error)
 
 	seams seams
 }
 
-// seams are what tests put in the place of the outside world.
+// seams holds the dependencies and timings that tests replace.
 type seams struct {
 	open     func(path string) (disk.Dir, error) // nil: disk.Open
 	pause    func(waits int) time.Duration       // nil: pauseAfter
-	hold     time.Duration                       // the first pause of all; 0: a second
+	hold     time.Duration                       // the first pause after all files are blocked; 0: one second
 	patience time.Duration                       // 0: patience
 	look     time.Duration                       // 0: lookEvery
 	bounds   intake.Bounds                       // zero: intake.DefaultBounds
 }
 
-// plain are the letters beside {} in an argument that no shell or interpreter takes for code.
+// plain lists the characters that may accompany {} in an argument, because no shell or interpreter
+// treats them as code.
 const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+=@%:,./"
 
-// Validate reports all mistakes at once, each on a line.
+// Validate reports all configuration errors at once, one per line.
 func (c Config) Validate() error {
 	var found []error
 	mistake := func(format string, args ...any) { found = append(found, fmt.Errorf(format, args...)) }
@@ -96,14 +98,13 @@ func (c Config) Validate() error {
 	return errors.Join(found...)
 }
 
-// ready returns the configuration with paths that stay what they are, and with all that was
-// left out.
+// ready validates the configuration and returns it with absolute paths and defaults.
 func (c Config) ready() (Config, error) {
 	err := c.Validate()
 	if err != nil {
 		return c, err
 	}
-	if _, err := exec.LookPath(c.Command[0]); err != nil { // it may come and go later
+	if _, err := exec.LookPath(c.Command[0]); err != nil { // checked only at startup; the program may disappear later
 		return c, err
 	}
 	if c.Inbox, err = filepath.Abs(c.Inbox); err != nil {
@@ -144,11 +145,12 @@ func (c Config) ready() (Config, error) {
 	return c, nil
 }
 
-// patience is how long a command has after SIGTERM, and what it leaves behind to close the output.
+// patience is how long a command has to exit after SIGTERM, and how long its remaining processes
+// have to close the output.
 const patience = 5 * time.Second
 
-// pauseAfter is how long a file waits after a try, by its number: from 16 s to hours, as
-// Sidekiq has it.
+// pauseAfter returns the backoff with the given number. It grows from 16 s to hours, following
+// Sidekiq's schedule.
 func pauseAfter(waits int) time.Duration {
 	return time.Duration(math.Pow(float64(waits), 4)+15) * time.Second
 }

@@ -48,8 +48,8 @@ func Find(inbox, name string) (found []Tried, err error) {
 	return found, errors.Join(err, d.close())
 }
 
-// eachTaken visits the directories of files that were taken and are not done. A slot that is never due stands for
-// one of try/.
+// eachTaken visits the directories in try/ and later/. A slot with due 0 represents a directory in
+// try/.
 func eachTaken(each disk.Dir, visit func(disk.Dir, slot) error) error {
 	for _, name := range []string{tryDir, laterDir} {
 		dir, err := each.Sub(name, false)
@@ -60,10 +60,10 @@ func eachTaken(each disk.Dir, visit func(disk.Dir, slot) error) error {
 			s, ok := parseSlot(e.Name)
 			if !ok {
 				s = slot{}
-				s.tries, _ = strconv.Atoi(e.Name) // of try/
+				s.tries, _ = strconv.Atoi(e.Name) // an entry of try/
 			}
 			sub, err := dir.Sub(e.Name, false)
-			if errors.Is(err, fs.ErrNotExist) { // it was empty
+			if errors.Is(err, fs.ErrNotExist) { // it was empty and has been removed
 				return nil
 			}
 			if err != nil {

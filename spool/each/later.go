@@ -17,9 +17,9 @@ import (
 // slot is a directory of later/. Its files have the same due time and number of attempts. There
 // are at most a few hundred slots however many files wait, and only slots are kept in memory.
 type slot struct {
-	due   int64 // seconds since 1970
-	tries int   // that are used up
-	waits int   // pauses, this one included
+	due   int64 // Unix time in seconds
+	tries int   // attempts used
+	waits int   // backoffs so far, including this one
 }
 
 func (s slot) String() string { return fmt.Sprintf("%d.%d.%d", s.due, s.tries, s.waits) }
@@ -86,7 +86,7 @@ func (l *later) next() (first slot, ok bool) {
 	return first, ok
 }
 
-// firstDue is when the first file is due; zero when there is none.
+// firstDue returns the time at which the first file is due, or zero if there is none.
 func (l *later) firstDue() time.Time {
 	if first, ok := l.next(); ok {
 		return time.Unix(first.due, 0)
@@ -181,7 +181,7 @@ func cutSlotName(name string) (path string, ok bool) {
 // namesAtOnce is how many names of a slot are read at a time.
 const namesAtOnce = 256
 
-// read reads more names of what is due, and removes slots that are empty.
+// read reads the next entries of a slot that is due, and removes empty slots.
 func (l *later) read(now time.Time) (found bool, err error) {
 	for {
 		if l.open == nil {
@@ -219,8 +219,8 @@ func tooFar(s slot, now time.Time) bool {
 	return s.due-now.Unix() > 2*int64(pauseAfter(s.waits)/time.Second)
 }
 
-// drop forgets a slot that is empty. One that is not, since a file came meanwhile, stays. A directory
-// that can't be removed is left to the next start.
+// drop removes an empty slot. The slot stays if a file has arrived in the meantime. A directory
+// that cannot be removed is left for the next start.
 func (l *later) drop(s slot) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

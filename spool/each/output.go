@@ -32,7 +32,7 @@ type output struct {
 	failed error // the error of a write
 }
 
-// openOut opens an outbox and the stage for an inbox in it.
+// openOut opens an outbox and the journal's staging directory in it.
 func openOut(path string, id spool.SpoolID, open func(string) (disk.Dir, error)) (*output, error) {
 	dir, err := open(path)
 	if err != nil {
@@ -48,7 +48,7 @@ func openOut(path string, id spool.SpoolID, open func(string) (disk.Dir, error))
 	return o, nil
 }
 
-// durableSub opens a directory below another one, and makes it if it is not there.
+// durableSub opens a subdirectory, and durably creates it if it is missing.
 func durableSub(d disk.Dir, name string) (disk.Dir, error) {
 	sub, err := d.Sub(name, false)
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -58,7 +58,7 @@ func durableSub(d disk.Dir, name string) (disk.Dir, error) {
 		return nil, err
 	}
 	if err := d.Sync(); err != nil {
-		return nil, errors.Join(err, sub.Close(), d.RemoveSub(name)) // the next call makes it durable
+		return nil, errors.Join(err, sub.Close(), d.RemoveSub(name)) // the next call creates and syncs it again
 	}
 	return sub, nil
 }
@@ -72,11 +72,11 @@ func (o *output) begin(t *taken) (err error) {
 	if err := disk.RemoveIfThere(o.stage, o.name+partSuffix); err != nil {
 		return err
 	}
-	o.part, err = o.stage.Create(o.name+partSuffix, 0o666) // the umask says who may read it
+	o.part, err = o.stage.Create(o.name+partSuffix, 0o666) // the umask determines the permissions
 	return err
 }
 
-// Write implements io.Writer. After an error the command has nobody to write to.
+// Write implements io.Writer. An error closes the command's output pipe.
 func (o *output) Write(p []byte) (int, error) {
 	n, err := o.part.Write(p)
 	o.bytes += int64(n)
@@ -84,7 +84,7 @@ func (o *output) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// drop forgets what was written.
+// drop discards the partial output.
 func (o *output) drop() error {
 	err := o.part.Close()
 	o.part = nil
@@ -108,7 +108,7 @@ func (o *output) complete() (bool, error) {
 	if err == nil {
 		err = o.stage.Sync()
 	}
-	if err != nil { // it is written anew: a second sync of the same bytes proves nothing
+	if err != nil { // the output is recreated, because a sync after a failed sync proves nothing
 		return false, errors.Join(err, disk.RemoveIfThere(o.stage, o.name+partSuffix), disk.RemoveIfThere(o.stage, o.name+wholeSuffix))
 	}
 	return true, nil
@@ -144,8 +144,8 @@ func (o *output) close() error {
 	return errors.Join(errs...)
 }
 
-// recoverOut goes on with what a crash has left on its way to an outbox: first that of the last
-// process, then the one that is used from now on.
+// recoverOut recovers the staged outputs in the previous process's outbox, and then records path as
+// the current outbox.
 func (s *store) recoverOut(path string, open func(string) (disk.Dir, error)) error {
 	last, err := disk.ReadSmall(s.each, outFile, 1<<16)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -162,7 +162,8 @@ func (s *store) recoverOut(path string, open func(string) (disk.Dir, error)) err
 	return disk.ReplaceFile(s.each, outFile, []byte(path), 0o640)
 }
 
-// recoverOutputs publishes what is complete in the stage of an outbox, and removes the rest.
+// recoverOutputs publishes the complete outputs that are staged in an outbox, and removes the
+// others.
 func (s *store) recoverOutputs(path string, open func(string) (disk.Dir, error)) error {
 	o, err := openOut(path, s.id, open)
 	if err != nil {
@@ -181,7 +182,7 @@ func (s *store) recoverOutputs(path string, open func(string) (disk.Dir, error))
 		}
 		return nil
 	})
-	if err == nil { // what a killed process made and renamed may not be durable
+	if err == nil { // the changes of a killed process may not be durable yet
 		err = errors.Join(o.dir.Sync(), o.ours.Sync(), o.stage.Sync())
 	}
 	for _, name := range whole {

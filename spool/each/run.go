@@ -16,16 +16,16 @@ import (
 )
 
 const (
-	// lookEvery is how often the inbox is looked for at its path, and read where nothing tells of
-	// new files.
+	// lookEvery is the interval at which the runner verifies the inbox path and scans for files
+	// that had no event.
 	lookEvery = 5 * time.Second
-	// longestHold bounds the pauses while nothing goes.
+	// longestHold is the longest pause while all files are blocked.
 	longestHold = time.Minute
 	// staleHolds is how long an idle runner keeps its blocker after a pause, in units of the first pause:
 	// two minutes. A file that was still blocked would have failed again by then.
 	staleHolds = 120
-	// foundAtOnce is how many names of files are in memory before their turn comes. The oldest of
-	// them goes first.
+	// foundAtOnce is the number of ready files that are buffered in memory. The oldest is processed
+	// first.
 	foundAtOnce = 1024
 )
 
@@ -33,21 +33,21 @@ const (
 // all fields. Attempts use only cfg, store, status, children and the two contexts.
 type runner struct {
 	cfg      Config
-	ctx      context.Context // ends when nothing more is to be taken
-	kill     context.Context // ends when commands are to end
+	ctx      context.Context // ends when no more files may be taken
+	kill     context.Context // ends when commands must be terminated
 	store    *store
 	status   *status
 	children *children
 
 	finder  *intake.Finder
-	found   []*intake.File // their turn comes next
-	moved   chan struct{}  // holds one: the inbox may be another one
+	found   []*intake.File // the files to process next
+	moved   chan struct{}  // capacity 1; signals that the inbox may have been replaced
 	over    chan Result
 	running int
-	again   bool          // the last file was one that is tried again
-	hold    time.Duration // the last pause of all; 0 while all goes well
-	held    time.Time     // until when it lasts
-	blamed  string        // the cause that was told of last
+	again   bool          // the last file was a retry
+	hold    time.Duration // the length of the last pause of all files; 0 if they are not blocked
+	held    time.Time     // when that pause ends
+	blamed  string        // the last cause that was reported
 	blocker Blocker       // the cause of the pause, as the node sees it
 	told    map[string]bool
 
@@ -138,8 +138,8 @@ func (r *runner) reopen(why error) *runner {
 	return nil
 }
 
-// loop starts commands until ctx ends, or until another directory is at the path of the inbox,
-// which is the error that it returns.
+// loop starts commands until ctx ends or the inbox is replaced. In the second case it returns the
+// error that describes the replacement.
 func (r *runner) loop() error {
 	tick := time.NewTicker(r.cfg.seams.look)
 	defer tick.Stop()
@@ -163,7 +163,7 @@ func (r *runner) loop() error {
 	}
 }
 
-// drain waits for the commands that run.
+// drain waits for the running commands.
 func (r *runner) drain() {
 	for r.running > 0 {
 		r.record(<-r.over)
@@ -205,12 +205,12 @@ func (r *runner) complain(err error) {
 	r.cfg.Complain(err)
 }
 
-// startSome starts as many commands as may run, and sees to it that loop wakes when more can.
+// startSome starts as many commands as allowed, and arranges for loop to wake when more can start.
 func (r *runner) startSome() {
 	for r.ctx.Err() == nil {
 		most := r.cfg.Parallel
 		if r.hold > 0 {
-			most = 1 // it finds out whether all is well again
+			most = 1 // a single attempt tests whether the cause is gone
 		}
 		if r.running >= most {
 			return
@@ -236,7 +236,8 @@ func (r *runner) startSome() {
 	}
 }
 
-// next takes the next file; nil when there is none. New ones and those that are tried again take turns.
+// next takes the next file, or returns nil if there is none. It alternates between new files and
+// retries.
 func (r *runner) next() (*taken, error) {
 	r.again = !r.again
 	for range 2 {
@@ -281,7 +282,7 @@ func (r *runner) takeNew() (*taken, error) {
 	}
 }
 
-// find looks for files in the inbox until it has some or has seen all.
+// find scans the inbox until it has found ready files or has checked all entries.
 func (r *runner) find() error {
 	take := func(f intake.File) intake.File {
 		f.To, f.Final = []intake.Recipient{{Queue: ourDir}}, true
@@ -298,7 +299,8 @@ func (r *runner) find() error {
 	return nil
 }
 
-// look makes sure that the inbox is still at its path, and that nothing in it is overlooked.
+// look verifies that the inbox is still at its path, requests a scan, and reports rejected files
+// and fallbacks.
 func (r *runner) look() error {
 	if err := r.store.inPlace(r.cfg.seams.open); err != nil {
 		return err
@@ -316,7 +318,7 @@ func (r *runner) look() error {
 	return nil
 }
 
-// tellOnce complains of a thing that lasts.
+// tellOnce reports a persistent condition once.
 func (r *runner) tellOnce(words, why string) {
 	if !r.told[why] {
 		r.told[why] = true

@@ -17,7 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Names below an inbox. The node owns relayDir.
+// Names of entries below an inbox. The node owns relayDir.
 const (
 	relayDir     = ".relay"
 	ourDir       = "each"

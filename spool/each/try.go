@@ -113,7 +113,7 @@ func (r *runner) runFor(t *taken, said *tail, res *Result) (decision, ended) {
 			v, e.err = isBlocked, fmt.Errorf("cannot store the command's output: %w", err)
 		}
 	}
-	if err := out.close(); err != nil { // the next try, or start, removes what is not complete
+	if err := out.close(); err != nil { // the next attempt or start removes an incomplete output
 		r.complain(err)
 	}
 	return v, e
@@ -230,10 +230,10 @@ func (r *runner) moveInput(t *taken, move func() error, res *Result) (moved bool
 	return moved
 }
 
-// maxIdleWaits bounds the pauses of a file that uses up no tries: some 22 minutes.
+// maxIdleWaits limits the backoff of a file that uses up no attempts to about 22 minutes.
 const maxIdleWaits = 6
 
-// nextTry says where a file waits, and for how long.
+// nextTry returns the slot and the backoff for a file's next attempt.
 func (r *runner) nextTry(t *taken, v decision) (slot, time.Duration) {
 	tries, waits := t.try, t.waits+1
 	pause := r.cfg.seams.pause(waits)
@@ -241,14 +241,14 @@ func (r *runner) nextTry(t *taken, v decision) (slot, time.Duration) {
 	case isLater:
 		tries, waits = t.try-1, min(waits, max(t.waits, maxIdleWaits))
 		pause = r.cfg.seams.pause(waits)
-	case isBlocked: // it is one of all, and goes on soon after them
+	case isBlocked: // all files are blocked, so this one resumes soon after the others
 		tries, waits = t.try-1, t.waits
 		pause = r.cfg.seams.pause(1)
 	}
 	return slotAfter(pause, tries, waits), pause
 }
 
-// codeOf is the code of a reason.
+// codeOf returns the Why.Code for a failed command.
 func codeOf(e ended) string {
 	switch {
 	case e.timeout:

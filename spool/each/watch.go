@@ -20,7 +20,7 @@ type Counts struct {
 
 // Watch counts the entries of a journal for a node. It is not safe for concurrent use.
 type Watch struct {
-	Inbox string // its path
+	Inbox string // the path of the inbox
 
 	seen disk.Stat // dead/ when its files were counted
 	dead int
@@ -89,7 +89,7 @@ func countLeftovers(each disk.Dir) (n int, err error) {
 	return n, errors.Join(err, dir.Close())
 }
 
-// left counts the files in try/ and later/ if no process has them.
+// left counts the files in try/ and later/. It returns 0 while a process holds the journal.
 func left(each disk.Dir) (n int, err error) {
 	err = eachTaken(each, func(sub disk.Dir, _ slot) error {
 		return disk.Each(sub, func(disk.Entry) error { n++; return nil })

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// Readiness says how a finished file is told from one that is still being written.
+// Readiness selects how a complete file is distinguished from one that is still being written.
 type Readiness string
 
-// The ways to tell that a file is ready.
+// The readiness modes.
 const (
 	// Auto takes a file at once when it was renamed in and has no writer. Any other file must be
 	// closed and unchanged for Grace, or unchanged for SettleUnseen if its writers cannot be seen.
@@ -25,57 +25,56 @@ const (
 // producer declares that the file is complete.
 func (r Readiness) ChecksWriters() bool { return r == Auto || r == Quiet }
 
-// DoneSuffix ends the name of the file that says in DoneFile that another is finished.
+// DoneSuffix is the suffix of the file that declares another file complete in DoneFile mode.
 const DoneSuffix = ".done"
 
 // DefaultSettleUnseen is twice the time for which a Linux client of a network file system keeps
 // written data in its cache by default (vm.dirty_expire_centisecs).
 const DefaultSettleUnseen = time.Minute
 
-// Config says how the files of one directory become ready.
+// Config determines when the files of one directory are ready.
 type Config struct {
-	// Ready is how a finished file is told; "" is Auto.
+	// Ready is the readiness mode. The default is Auto.
 	Ready Readiness
-	// Settle is how long a closed file must be unchanged; 0 is one second.
+	// Settle is how long a closed file must be unchanged. The default is one second.
 	Settle time.Duration
-	// Grace replaces Settle in Auto; 0 is Settle.
+	// Grace replaces Settle in Auto. The default is Settle.
 	Grace time.Duration
 	// SettleUnseen is how long a file must be unchanged when neither a lease nor a rename shows
-	// that it is closed; 0 is DefaultSettleUnseen, or Settle if that is longer.
+	// that it is closed. The default is DefaultSettleUnseen, or Settle if that is longer.
 	SettleUnseen time.Duration
-	// Subdirectories also finds files in directories below, but for those whose names begin with a
-	// dot. A file's name is its path then.
+	// Subdirectories also finds files in subdirectories, except in those whose names begin with a
+	// dot. The name of a file is then its relative path.
 	Subdirectories bool
-	// Watch asks for events of the file system (Linux). Without them only
-	// Rescan finds files.
+	// Watch enables file system events on Linux. Without events, only Rescan finds files.
 	Watch bool
 	// Scheduled takes files only after ScanOnSchedule. Other passes count them.
 	Scheduled bool
 	// Ignore matches entries that are neither taken nor counted; see Ignores. It may be nil.
 	Ignore *regexp.Regexp
-	// Moved, if any, is called when the directory got another name, where Watch works.
-	// It must return at once.
+	// Moved, if set, is called when an event shows that the directory was renamed. It must not
+	// block.
 	Moved func()
-	// Bounds are those of memory and of the time of one Find; the zero value is DefaultBounds.
+	// Bounds limits memory use and the work of one Find. The zero value selects DefaultBounds.
 	Bounds Bounds
 }
 
-// Bounds of the memory of a Finder and of the time of one Find.
+// Bounds limits the memory of a Finder and the work of one Find.
 type Bounds struct {
-	Looks   int // entries looked at in one Find
+	Looks   int // entries examined in one Find
 	Chunk   int // names read from the directory at a time
 	Observe int // files observed until they are ready
-	Events  int // names from events
-	Notes   int // names with a reason why they were not taken
+	Events  int // names with a pending event
+	Notes   int // names with a recorded reason for not being taken
 	Count   int // entries counted ahead of a pass in one Find
-	Dirs    int // directories read for one Rescan; the next one goes on
-	Watched int // directories below that events are asked for
+	Dirs    int // directories read per Rescan; the next Rescan resumes
+	Watched int // subdirectories that are watched
 }
 
-// DefaultBounds are those for production.
+// DefaultBounds are the production limits.
 var DefaultBounds = Bounds{Looks: 8192, Chunk: 1024, Observe: 4096, Events: 16384, Notes: 16384, Count: 16384, Dirs: 5000, Watched: 8000}
 
-// Defaults returns the configuration with a value for whatever is left out.
+// Defaults returns the configuration with defaults in all unset fields.
 func (c Config) Defaults() Config {
 	if c.Ready == "" {
 		c.Ready = Auto

@@ -2,18 +2,17 @@ package intake
 
 import "sync"
 
-// eventQueue has the names that events told of and nobody looked at yet, first come
-// first. There are at most max; when it is full, all are dropped for one pass
-// over the directory, which finds them too. Safe for concurrent use.
+// eventQueue is a FIFO queue of up to max names that have unprocessed events. On overflow it drops
+// all names, and a pass over the directory finds the files instead. It is safe for concurrent use.
 type eventQueue struct {
 	mu    sync.Mutex
 	max   int
-	moved map[string]bool // whether the name was renamed into the directory, as its last event says
-	order []string        // each name in moved once
+	moved map[string]bool // whether the name's last event was a rename into the directory
+	order []string        // the names in moved, each once
 	lost  bool            // names were dropped
 }
 
-// add notes an event and reports whether somebody should be woken for it.
+// add records an event and reports whether the Finder should be woken.
 func (q *eventQueue) add(name string, movedIn bool) bool {
 	if silentName(name) {
 		return false
@@ -31,21 +30,21 @@ func (q *eventQueue) add(name string, movedIn bool) bool {
 	return true
 }
 
-// overflow says that the system dropped events of its own.
+// overflow records that the kernel dropped events.
 func (q *eventQueue) overflow() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.dropLocked()
 }
 
-// dropLocked forgets all names. What is left of them could be wrong: a file may have been
-// written to since it was moved in.
+// dropLocked discards all names. After a lost event the others are unreliable, because a file may
+// have been modified since it was renamed in.
 func (q *eventQueue) dropLocked() {
 	clear(q.moved)
 	q.order, q.lost = nil, true
 }
 
-// takeLost reports, once, whether names were dropped.
+// takeLost reports whether names were dropped, and clears the flag.
 func (q *eventQueue) takeLost() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -54,7 +53,7 @@ func (q *eventQueue) takeLost() bool {
 	return lost
 }
 
-// next takes the first name out.
+// next dequeues the first name.
 func (q *eventQueue) next() (name string, movedIn, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -64,14 +63,14 @@ func (q *eventQueue) next() (name string, movedIn, ok bool) {
 	name = q.order[0]
 	q.order = q.order[1:]
 	if len(q.order) == 0 {
-		q.order = nil // gives the array back
+		q.order = nil // releases the backing array
 	}
 	movedIn = q.moved[name]
 	delete(q.moved, name)
 	return name, movedIn, true
 }
 
-// has reports whether a name waits.
+// has reports whether a name is queued.
 func (q *eventQueue) has(name string) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -79,7 +78,7 @@ func (q *eventQueue) has(name string) bool {
 	return is
 }
 
-// len counts the names that wait. All that were dropped count as one, until takeLost.
+// len returns the number of queued names. Dropped names count as one until takeLost is called.
 func (q *eventQueue) len() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -16,44 +16,43 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// File is a regular file of the directory: how it was found, where it is to go, and why it is
-// still there.
+// File is a regular file in the directory, with its recipients or the reason why it is not taken.
 type File struct {
 	Name string
-	Stat disk.Stat // at the last look that saw a change
-	// Old says that version 1 had claimed the file. It keeps its id, so its recipients must be
-	// final. Only are the collectors that still lack it, when some have it or it was bound to one.
+	Stat disk.Stat // as of the last check that found a change
+	// Old reports that version 1 claimed the file. The file keeps its id, so its recipients must be
+	// final. Only lists the collectors that still lack the file, if others have it or it was bound
+	// to one collector.
 	Old  bool
 	Only []string
 
-	// To are the queues that the file is for, each once; it is taken as soon as it
-	// is ready. If there are none it stays, for Reason in words.
+	// To lists the file's queues, without duplicates. The file is taken as soon as it is ready. If
+	// To is empty, the file stays, and Reason explains why.
 	To     []Recipient
 	Reason string
-	// Final says that the name is the file's own, though it looks like that of an
-	// unfinished upload.
+	// Final reports that the name is final although it looks like that of an unfinished upload.
 	Final bool
-	// InTempDir says that a directory in the file's path has a temporary name.
+	// InTempDir reports that a directory in the file's path has a temporary name.
 	InTempDir bool
 
-	movedIn bool      // it was renamed into the directory, and nothing happened to it since
-	since   time.Time // since when it has not changed, on our monotonic clock
-	due     time.Time // for another look
+	movedIn bool      // the file was renamed in and has had no event since
+	since   time.Time // when the settle time began, on the monotonic clock
+	due     time.Time // when the next check is due
 	// credit is how long the file had been unchanged before since, according to its ctime.
 	credit  time.Duration
 	wasOpen bool // the last check found a writer
 	retried bool // its note is kept until the claim succeeds
-	looks   int  // since the last event
+	looks   int  // checks since the last event
 }
 
-// Recipient is a queue that a file is for. Plans on disk have it as it is here.
+// Recipient is a destination queue of a file. Copy plans store this struct on disk.
 type Recipient struct {
-	Queue string `json:"queue"`           // its name, see outbox.QueueName
-	Fixed bool   `json:"fixed,omitempty"` // nobody else may take the file: it is this collector's copy
+	Queue string `json:"queue"`           // the queue's name; see outbox.QueueName
+	Fixed bool   `json:"fixed,omitempty"` // no other collector may take over the file
 }
 
-// Finder finds the finished files of one directory. One goroutine at a time calls Find, Arm,
-// Quiet, Rests, PutBack and NotTaken; the other methods are safe for concurrent use.
+// Finder finds the complete files in one directory. Find, Arm, Quiet, Rests, PutBack and NotTaken
+// must be called by one goroutine at a time. The other methods are safe for concurrent use.
 type Finder struct {
 	cfg      Config
 	dir      *disk.Tree
@@ -72,7 +71,8 @@ type Finder struct {
 	recountAt time.Time // of a Scheduled directory; zero when no count is planned
 	observed  observedSet
 	timer     *time.Timer // wakes when the first observed file is due; nil until needed
-	// returned are the inodes of files that were put back: the event of that is no news.
+	// returned holds the inodes of files that were put back, so that those rename events are
+	// ignored.
 	returned map[string]uint64
 }
 
@@ -90,7 +90,7 @@ func New(cfg Config, dir disk.Dir, log *slog.Logger) *Finder {
 	}
 }
 
-// Close stops watching. Nothing else is called afterwards.
+// Close stops watching. The Finder must not be used afterwards.
 func (f *Finder) Close() error {
 	if f.timer != nil {
 		f.timer.Stop()
@@ -101,31 +101,31 @@ func (f *Finder) Close() error {
 	return nil
 }
 
-// Wake returns a channel of capacity one. A value says that something may have
-// become ready: call Find. Nothing is sent while nothing happens; there are no
-// timers in an idle outbox.
+// Wake returns a channel of capacity one that receives a value when a file may have become ready.
+// The caller should then call Find. An idle Finder sends nothing and runs no timers.
 func (f *Finder) Wake() <-chan struct{} { return f.wake }
 
-// Signal leaves a value in Wake.
+// Signal sends a value on the Wake channel without blocking.
 func (f *Finder) Signal() {
 	select {
 	case f.wake <- struct{}{}:
-	default: // a signal is waiting already, and covers this one
+	default: // a signal is already pending
 	}
 }
 
-// Rescan makes the next Find begin a pass over the whole directory, and wakes.
-// During a pass it asks for one more after it.
+// Rescan makes the next Find start a pass over the whole directory, and signals Wake. During a
+// pass, it requests another pass after the current one.
 func (f *Finder) Rescan() {
 	f.wantPass.Store(true)
 	f.Signal()
 }
 
-// Stats tells what waits in the directory, and why. It never waits for the disk.
+// Stats returns the numbers of waiting files and their reasons. It never waits for the disk.
 func (f *Finder) Stats() Stats { return f.notes.stats(time.Now()) }
 
-// Why tells why a file is not taken, in words as [Remedy] knows them, and since when it has been like
-// that; "" when it was taken, or when nobody has looked at it yet. Among very many files it may not be known.
+// Why returns the reason why a file is not taken, in the form that [Remedy] accepts, and the time
+// since which it applies. The reason is "" if the file was taken, has not been checked yet, or
+// exceeds Bounds.Notes.
 func (f *Finder) Why(name string) (words string, rejected bool, since time.Time) {
 	if filepath.IsLocal(name) && f.ignores(name, false) {
 		if _, err := os.Lstat(filepath.Join(f.dir.Path(), name)); err == nil {
@@ -136,33 +136,35 @@ func (f *Finder) Why(name string) (words string, rejected bool, since time.Time)
 	return why.words, why.rejected, since
 }
 
-// Quiet reports whether every file in the directory was looked at since it changed.
+// Quiet reports whether every file in the directory has been checked since its last change.
 func (f *Finder) Quiet() bool { return f.pass == nil && !f.wantPass.Load() && f.events.len() == 0 }
 
-// Rests reports whether a pass over very many directories waits for the next Rescan.
+// Rests reports whether a pass has reached Bounds.Dirs and is paused until the next Rescan.
 func (f *Finder) Rests() bool { return f.pass != nil && f.pass.rests }
 
-// round is one Find.
+// round is the state of one Find call.
 type round struct {
 	ctx    context.Context
 	admit  func(File) File
-	room   int // files it may still find
-	looks  int // entries it may still look at
+	room   int // maximum number of ready files
+	looks  int // entries that may still be examined
 	ready  []*File
-	names  map[string]struct{} // of ready: an event and the pass may tell of one file
-	inPass bool                // the entry looked at came from the pass
+	names  map[string]struct{} // the names in ready; an event and the pass may find the same file
+	inPass bool                // the current entry comes from the pass
 }
 
 func (r *round) over() bool { return len(r.ready) >= r.room || r.looks <= 0 || r.ctx.Err() != nil }
 
-// Find returns up to max files that are ready. It looks first at names from events, then
-// goes on with the pass over the directory, at a bounded number of entries, and returns early
-// rather than wait for a file. admit is asked about every file that could be taken, more than
-// once if it is not ready at first, and sets To, or Reason, and Final; it must not block.
+// Find returns up to max files that are ready. It processes events first and then continues the
+// pass over the directory. It examines a bounded number of entries and does not wait for files to
+// become ready.
 //
-// More says that a Find right now would have work; when it is false, wait for Wake. An error is
-// that of reading the directory, and may come with files. A file that can't be taken is never an
-// error: it is counted, with the reason, in Stats.
+// admit is called for every candidate, repeatedly if the file is not ready at first. It sets To or
+// Reason, and Final. It must not block.
+//
+// more reports that another Find would have work now. If it is false, wait for Wake. An error comes
+// from reading the directory and may be returned together with files. A file that cannot be taken
+// causes no error. It is counted in Stats with its reason.
 func (f *Finder) Find(ctx context.Context, max int, admit func(File) File) (ready []*File, more bool, err error) {
 	r := &round{ctx: ctx, admit: admit, room: max, looks: f.cfg.Bounds.Looks, names: map[string]struct{}{}}
 	if f.watch != nil {
@@ -173,8 +175,7 @@ func (f *Finder) Find(ctx context.Context, max int, admit func(File) File) (read
 		f.observed.distrust()
 	}
 	f.followSchedule()
-	// A quarter is kept for the pass, so that a busy producer does not starve
-	// what lies there from before.
+	// Reserve a quarter for the pass, so that a busy producer does not starve older files.
 	if f.pass != nil || f.wantPass.Load() {
 		r.room -= r.room / 4
 	}
@@ -182,12 +183,12 @@ func (f *Finder) Find(ctx context.Context, max int, admit func(File) File) (read
 	f.lookAtEvents(r)
 	r.room = max
 	err = f.lookAtPass(r)
-	f.lookAtDue(r) // what the pass left of its quarter: each claim costs a sync
+	f.lookAtDue(r) // use any capacity that the pass left, because each batch costs a sync
 	f.lookAtEvents(r)
 	return r.ready, f.more(), err
 }
 
-// more reports whether a Find right now would have work.
+// more reports whether another Find would have work now.
 func (f *Finder) more() bool {
 	if at := f.observed.next(); !at.IsZero() && !at.After(time.Now()) {
 		return true
@@ -195,8 +196,8 @@ func (f *Finder) more() bool {
 	return f.events.len() > 0 || ((f.pass != nil && !f.pass.rests || f.wantPass.Load()) && !f.observed.full())
 }
 
-// Arm has Wake signal when the first observed file is due, or at another time if that is sooner
-// and not zero. With nothing to wait for no timer runs.
+// Arm schedules a signal on Wake for the next due check, or for other if that is earlier and not
+// zero. If nothing is due, it stops the timer.
 func (f *Finder) Arm(other time.Time) {
 	due := earlier(earlier(f.observed.next(), f.recountAt), other)
 	switch {
@@ -210,7 +211,7 @@ func (f *Finder) Arm(other time.Time) {
 	}
 }
 
-// lookAtDue looks at the observed files whose time has come.
+// lookAtDue checks the observed files that are due.
 func (f *Finder) lookAtDue(r *round) {
 	for _, ob := range f.observed.due(time.Now()) {
 		if r.over() {
@@ -222,7 +223,7 @@ func (f *Finder) lookAtDue(r *round) {
 	}
 }
 
-// lookAtEvents looks at the names that events told of.
+// lookAtEvents checks the names that have pending events.
 func (f *Finder) lookAtEvents(r *round) {
 	for !r.over() {
 		told, movedIn, ok := f.events.next()
@@ -243,8 +244,8 @@ func (f *Finder) lookAtEvents(r *round) {
 	}
 }
 
-// subject returns the file an entry is about, in DoneFile the one that a .done file
-// belongs to.
+// subject returns the name of the file that an entry refers to. In DoneFile mode, a .done file
+// refers to the file that it declares complete.
 func (f *Finder) subject(name string) (subject string, isDone bool) {
 	if f.cfg.Ready != DoneFile {
 		return name, false
@@ -252,7 +253,8 @@ func (f *Finder) subject(name string) (subject string, isDone bool) {
 	return strings.CutSuffix(name, DoneSuffix)
 }
 
-// look decides about one name: it becomes ready, or is observed, or stays.
+// look checks one name. The file becomes ready, is observed for another check, or is left with a
+// reason.
 func (f *Finder) look(r *round, name string, movedIn bool) {
 	if _, twice := r.names[name]; twice || silentName(name) || f.ignores(name, false) {
 		return
@@ -298,7 +300,8 @@ func (f *Finder) look(r *round, name string, movedIn bool) {
 	}
 	file.To, file.movedIn = to.To, movedIn
 	if awaitsRename {
-		// Looked at for some seconds, so that its name is not counted for long once it is gone.
+		// Observe the file for a few seconds, so that its old name soon leaves Stats after the
+		// rename.
 		why, after := f.later(file, reason{words: AwaitsRename})
 		f.wait(r, file, st, why, after)
 		return
@@ -328,21 +331,20 @@ func (f *Finder) refuse(name string, st disk.Stat, err error) reason {
 	return reason{disk.TypeWords(st.Mode), true}
 }
 
-// wait puts a file that is not ready among the observed ones if it is to be
-// looked at again.
+// wait records why a file is not ready, and observes the file if it needs another check.
 func (f *Finder) wait(r *round, file *File, now disk.Stat, why reason, after time.Duration) {
-	if after == 0 || file.looks >= maxLooks && f.observed.full() { // files that never come to rest must not hold up the pass
+	if after == 0 || file.looks >= maxLooks && f.observed.full() { // files that never settle must not block the pass
 		f.leave(r, file.Name, now, why)
 		return
 	}
 	file.due, file.Reason = time.Now().Add(after), why.words
 	if !f.observed.put(file) {
-		f.wantPass.Store(true) // no room: a later pass finds it again
+		f.wantPass.Store(true) // the set is full; a later pass finds the file again
 	}
 	f.notes.put(file.Name, reason{words: why.words}, now.Changed(), r.inPass)
 }
 
-// leave notes why a file stays where it is. The next event or pass looks again.
+// leave records why a file stays in place. The next event or pass checks it again.
 func (f *Finder) leave(r *round, name string, st disk.Stat, why reason) {
 	f.observed.drop(name)
 	f.notes.put(name, why, st.Changed(), r.inPass)
@@ -353,7 +355,7 @@ func (f *Finder) forget(name string) {
 	f.notes.forget(name)
 }
 
-// Taken has a file that was renamed away no longer count.
+// Taken removes a file from Stats after the caller has renamed it away.
 func (f *Finder) Taken(file *File) { f.notes.forget(file.Name) }
 
 // Claiming is Taken for a claim that may still be undone. It is followed by Kept, PutBack or
@@ -367,8 +369,8 @@ func (f *Finder) Kept(file *File) {
 	}
 }
 
-// NotTaken notes why a ready file can't be claimed. What time may heal, such as a
-// full disk, is tried again by itself; the rest with the next event or pass.
+// NotTaken records why a ready file could not be claimed. After a transient error, such as a full
+// disk, the file is retried automatically. Otherwise the next event or pass retries it.
 func (f *Finder) NotTaken(file *File, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		f.notes.forget(file.Name)
@@ -382,20 +384,20 @@ func (f *Finder) NotTaken(file *File, err error) {
 	f.wait(&round{}, file, file.Stat, why, after)
 }
 
-// PutBack observes a file again that was taken too early and is back under its name. Seen is
-// what it was then; why is HasWriter or Settling, or err says why it can't be read.
+// PutBack resumes observing a file that was claimed too early and has been returned to its name.
+// seen is its metadata during the claim. Either why is HasWriter or Settling, or err is the error
+// from reading the file.
 func (f *Finder) PutBack(file *File, seen disk.Stat, why string, err error) {
-	// At most as many are kept as are observed; an event that is not recognised costs one
-	// more claim.
+	// Bound the map like the observed set. An unrecognized event only costs one more claim.
 	if len(f.returned) >= f.observed.max {
 		clear(f.returned)
 	}
-	f.returned[file.Name] = file.Stat.Ino // as it was found: it may not be readable
+	f.returned[file.Name] = file.Stat.Ino // from before the claim, because the file may be unreadable
 	because, after, now := reason{words: why}, f.shortPause(), file.Stat
 	if err != nil {
 		because, after = unreadable(err), 0
 		if st, err := f.dir.Stat(file.Name); err == nil {
-			now = st // the way there and back has changed its time
+			now = st // the two renames have changed the ctime
 		}
 	}
 	file.Stat, file.movedIn, file.looks = seen, false, 0

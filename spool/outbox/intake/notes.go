@@ -12,40 +12,40 @@ import (
 type Count struct {
 	N      int
 	Sample string
-	Oldest time.Time // when the first of them changed last; zero when that is not known
+	Oldest time.Time // the earliest last-change time of these files; zero if unknown
 }
 
-// Stats are derived from what lies in the directory, not counted up: numbers that
-// drift are corrected by the next pass.
+// Stats describes the files in the directory. It is derived from the directory's contents, so the
+// next pass corrects any drift.
 type Stats struct {
-	// Ahead files wait in the directory, as of now; what nobody looked at since
-	// the last pass is as the pass saw it.
+	// Ahead is the number of files that wait in the directory. Files that have not been checked
+	// since the last pass count as that pass found them.
 	Ahead int
-	// Oldest is since when the first of them waits; zero when none does.
+	// Oldest is the time since which the oldest file has been waiting, or zero if there is none.
 	Oldest time.Time
-	// Waiting tells why files are not taken, Rejected what will never be
-	// taken and stays where it is. The keys are reasons in words.
+	// Waiting counts the files that are not taken yet. Rejected counts the entries that will never
+	// be taken and stay in place. Both are indexed by the text of the reason.
 	Waiting, Rejected map[string]Count
-	// Fallbacks tells in words what does not work here and what is done instead.
+	// Fallbacks describes the features that are unavailable and what is done instead.
 	Fallbacks []string
 }
 
-// reason is why a file is not taken, in words, and whether it never will be.
+// reason explains why a file is not taken. rejected reports that the cause is permanent.
 type reason struct {
 	words    string
 	rejected bool
 }
 
-// maxReasons bounds how many different reasons are told apart.
+// maxReasons limits the number of distinct reasons in Stats.
 const maxReasons = 64
 
 const otherReasons = "other reasons"
 
-// note is why one name was not taken.
+// note records why one name was not taken.
 type note struct {
 	reason
-	at   time.Time // since when the file has been like this
-	pass uint64    // that saw it last
+	at   time.Time // when the file entered this state
+	pass uint64    // the last pass that saw the file
 	// putBacks counts the consecutive claims that ended with the file back under its name.
 	putBacks int
 }
@@ -60,8 +60,8 @@ func (r reason) isPending() bool {
 	return r.words == Settling || r.words == Unconfirmed || r.words == Scheduled
 }
 
-// asOf gives the reason as it counts at a time: who waits too long to be renamed is stuck.
-// The times are those of the wall clock, which decides about these words alone.
+// asOf returns the reason that applies at the given time. A file that waits too long for its rename
+// becomes stuck. The wall clock affects only the reported reason.
 func (n note) asOf(now time.Time) reason {
 	if n.words == AwaitsRename && !n.at.IsZero() && now.Sub(n.at) >= renamePatience {
 		return reason{NotRenamed, true}
@@ -75,16 +75,16 @@ func (n note) asOf(now time.Time) reason {
 	return n.reason
 }
 
-// notes keeps why files are not taken: by name up to a bound, beyond it as bare
-// numbers of the last pass. Safe for concurrent use.
+// notes records why files are not taken. It keeps up to max names, and for further files only the
+// counts of the last pass. It is safe for concurrent use.
 type notes struct {
 	mu        sync.Mutex
 	max       int
-	pass      uint64 // the one under way or the last one
+	pass      uint64 // the current or last pass
 	files     map[string]note
-	extra     map[reason]int // of the last pass
-	extraNext map[reason]int // of the pass under way
-	ahead     int            // entries the pass has not come to
+	extra     map[reason]int // files beyond max in the last pass
+	extraNext map[reason]int // files beyond max in the current pass
+	ahead     int            // entries that the pass has not reached
 	fallbacks map[string]string
 }
 
@@ -92,7 +92,7 @@ func newNotes(max int) notes {
 	return notes{max: max, files: map[string]note{}, extraNext: map[reason]int{}, fallbacks: map[string]string{}}
 }
 
-// put notes why a name is not taken. inPass says that the pass came by it.
+// put records why a name is not taken. inPass reports that the pass found the name.
 func (ns *notes) put(name string, why reason, at time.Time, inPass bool) {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
@@ -150,7 +150,8 @@ func (ns *notes) forget(name string) {
 	delete(ns.files, name)
 }
 
-// passBegins and passEnds stand around a pass: what it did not see is dropped.
+// passBegins and passEnds bracket a pass. passEnds drops the notes of names that the pass did not
+// see.
 func (ns *notes) passBegins() {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
@@ -166,7 +167,7 @@ func (ns *notes) passEnds() {
 	maps.DeleteFunc(ns.files, func(_ string, n note) bool { return n.pass != ns.pass })
 }
 
-// of gives the reason of one name as it counts now, with no words when there is none.
+// of returns the current reason for a name. The reason is empty if there is no note.
 func (ns *notes) of(name string) (why reason, since time.Time) {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
@@ -180,7 +181,7 @@ func (ns *notes) setAhead(n int) {
 	ns.ahead = n
 }
 
-// fallback notes what does not work here and reports whether that is news.
+// fallback records an unavailable feature and reports whether its description changed.
 func (ns *notes) fallback(what, words string) bool {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
@@ -209,7 +210,7 @@ func (ns *notes) stats(now time.Time) Stats {
 	return s
 }
 
-// add counts files that stay for one reason.
+// add counts files that stay for the same reason.
 func (s *Stats) add(why reason, c Count) {
 	to := s.Waiting
 	if why.rejected {
@@ -225,7 +226,7 @@ func (s *Stats) add(why reason, c Count) {
 	to[why.words] = Count{was.N + c.N, c.Sample, earlier(was.Oldest, c.Oldest)}
 }
 
-// earlier returns the earlier of two times, of which one that is zero is not known.
+// earlier returns the earlier of two times, ignoring a zero time.
 func earlier(a, b time.Time) time.Time {
 	if a.IsZero() || !b.IsZero() && b.Before(a) {
 		return b

@@ -7,26 +7,26 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// pass is one walk over the directory, spread over as many Finds as it takes. It
-// holds one chunk of names and two open directories, whatever their size.
+// pass is one scan of the directory, spread over as many Find calls as necessary. It holds one
+// chunk of names and two open listings, regardless of the directory's size.
 type pass struct {
 	list  disk.Lister
 	chunk []disk.Entry
-	// seen entries were looked at; a second lister counts what is still ahead.
+	// seen is the number of files examined so far. A second lister, counter, counts the total.
 	seen    int
-	counter disk.Lister // nil before the first Find has gone by, and at the end
+	counter disk.Lister // nil until countAhead starts, and after it ends
 	counted int
-	ended   bool // the counter has come to the end
-	// Of a tree: the walk that list is, how many directories it had read when it last went on, and
-	// whether it waits for the next Rescan.
+	ended   bool // the counter has reached the end
+	// These fields apply to a tree. walk is list as a disk.Walk, dirs is the number of directories
+	// read when the pass last resumed, and rests reports that the pass waits for the next Rescan.
 	walk  *disk.Walk
 	dirs  int
 	rests bool
 	takes bool // a scheduled scan; see Config.Scheduled
 }
 
-// lookAtPass goes on with the pass, or begins one that was asked for. It waits while the
-// observed files leave no room for others.
+// lookAtPass continues the pass or starts a requested one. It makes no progress while the observed
+// set is full.
 func (f *Finder) lookAtPass(r *round) error {
 	r.inPass = true
 	defer func() { r.inPass = false }()
@@ -46,7 +46,7 @@ func (f *Finder) lookAtPass(r *round) error {
 		reads := len(f.pass.chunk) == 0
 		e, err := f.pass.next(f.cfg.Bounds.Chunk)
 		if reads && f.watch != nil {
-			f.watch.drain() // tells of all that was renamed in before it was read
+			f.watch.drain() // gets the events of all files that were renamed in before this read
 		}
 		if errors.Is(err, io.EOF) {
 			f.planRecount()
@@ -83,7 +83,7 @@ func (f *Finder) beginPass() error {
 	return nil
 }
 
-// list begins to read the directory, or the tree. Enter is as in disk.Tree.Walk.
+// list starts listing the directory or the tree. See disk.Tree.Walk for enter.
 func (f *Finder) list(enter func(dir string)) (disk.Lister, *disk.Walk, error) {
 	if !f.cfg.Subdirectories {
 		l, err := f.dir.List()
@@ -106,7 +106,8 @@ func (f *Finder) endPass() {
 	}
 }
 
-// next returns the next entry, or io.EOF. One without a name says that there was none in a step of the walk.
+// next returns the next entry or io.EOF. An entry without a name means that a step of the walk
+// found nothing.
 func (p *pass) next(chunk int) (disk.Entry, error) {
 	if len(p.chunk) == 0 {
 		es, err := p.list.Next(chunk)
@@ -123,17 +124,17 @@ func (p *pass) next(chunk int) (disk.Entry, error) {
 	return e, nil
 }
 
-// countedEntry reports whether an entry counts as a file that waits.
+// countedEntry reports whether an entry counts as a waiting file.
 func countedEntry(e disk.Entry) bool { return e.Type.IsRegular() && !silentName(e.Name) }
 
-// lookAtEntry looks at one entry of the directory.
+// lookAtEntry checks one directory entry.
 func (f *Finder) lookAtEntry(r *round, e disk.Entry) {
 	r.looks--
 	if silentName(e.Name) || f.ignores(e.Name, e.Type.IsDir()) {
 		return
 	}
 	f.notes.seen(e.Name)
-	if _, back := f.returned[e.Name]; !back && f.events.has(e.Name) { // an event tells how a file came, and has its own look
+	if _, back := f.returned[e.Name]; !back && f.events.has(e.Name) { // the event shows how the file arrived, and causes its own check
 		return
 	}
 	if f.cfg.Subdirectories && e.Type.IsDir() {
@@ -145,7 +146,7 @@ func (f *Finder) lookAtEntry(r *round, e disk.Entry) {
 		return
 	}
 	name, isDone := f.subject(e.Name)
-	if isDone { // the file's own entry is looked at, if there is one
+	if isDone { // the file is checked under its own entry, if it exists
 		if _, err := f.dir.Stat(name); err != nil {
 			f.leave(r, e.Name, disk.Stat{}, reason{words: NoFile})
 		}
@@ -158,8 +159,8 @@ func (f *Finder) lookAtEntry(r *round, e disk.Entry) {
 	f.look(r, name, false)
 }
 
-// countAhead counts some more of what the pass has not come to, so that Stats
-// can tell how much waits long before the pass has seen all of it.
+// countAhead counts more of the entries that the pass has not reached, so that Stats shows the
+// backlog long before the pass ends.
 func (f *Finder) countAhead() error {
 	p := f.pass
 	if p.counter == nil && !p.ended {

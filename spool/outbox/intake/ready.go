@@ -13,8 +13,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Reasons in words why a file is not taken, as they stand in Stats. Of Unclaimed and
-// Unreadable what the disk says follows.
+// Reasons why a file is not taken, as they appear in Stats. Unclaimed and Unreadable are prefixes,
+// followed by the text of the disk error.
 const (
 	Settling     = "not ready: changed a moment ago"
 	HasWriter    = "not ready: open for writing"
@@ -46,11 +46,11 @@ const (
 // Deprecated: Such files are taken like any other.
 const HasLinks = "has more than one hard link"
 
-// MoreOpenFiles is the remedy when the process has run out of them.
+// MoreOpenFiles is the remedy when the process has run out of file descriptors.
 const MoreOpenFiles = "raise the limit of open files (LimitNOFILE, ulimit -n) and restart"
 
-// Remedy says what somebody must do about files that stay for a reason of Stats, rejected or
-// waiting; "" when they go on by themselves.
+// Remedy returns the action that an operator must take for a reason from Stats. It returns "" if
+// the files will proceed without intervention.
 func Remedy(reason string, rejected bool) string {
 	switch {
 	case reason == NotRenamed:
@@ -87,12 +87,12 @@ func Remedy(reason string, rejected bool) string {
 }
 
 const (
-	// maxLooks bounds how often a file that stays unready is looked at without
-	// an event; after that the next event or pass brings it back.
+	// maxLooks limits the checks of an unready file without an event. After that, only the next
+	// event or pass checks the file again.
 	maxLooks = 8
-	// longestLook is the longest pause between two such looks.
+	// longestLook is the longest pause between two such checks.
 	longestLook = time.Second
-	// maxPutBacks is how often in a row a file is put back before it is stuck.
+	// maxPutBacks is the number of consecutive put-backs after which a file is stuck.
 	maxPutBacks = 3
 	// reclaimPause is the pause before such a file is claimed again, as a multiple of Grace.
 	reclaimPause = 10
@@ -105,8 +105,8 @@ const (
 	shortestLook = 50 * time.Millisecond
 )
 
-// silentName reports whether a name is passed over without a word: one that begins
-// with a dot, or lies in a directory whose name does.
+// silentName reports whether a name is skipped without being reported. That applies if any
+// component of its path begins with a dot.
 func silentName(name string) bool {
 	return name == "" || name[0] == '.' || strings.Contains(name, "/.")
 }
@@ -120,7 +120,7 @@ type observedSet struct {
 
 func (s *observedSet) full() bool { return len(s.files) >= s.max }
 
-// put adds a file if it is not there; false when there is no room.
+// put adds a file unless it is already present. It returns false if the set is full.
 func (s *observedSet) put(file *File) bool {
 	if s.files[file.Name] != file && s.full() {
 		return false
@@ -131,7 +131,7 @@ func (s *observedSet) put(file *File) bool {
 
 func (s *observedSet) drop(name string) { delete(s.files, name) }
 
-// due returns the files whose time has come, in its order.
+// due returns the files whose check is due, earliest first.
 func (s *observedSet) due(now time.Time) []*File {
 	var due []*File
 	for _, ob := range s.files {
@@ -143,7 +143,7 @@ func (s *observedSet) due(now time.Time) []*File {
 	return due
 }
 
-// next returns when the first file is due; zero when there is none.
+// next returns the time of the earliest check, or zero if the set is empty.
 func (s *observedSet) next() (at time.Time) {
 	for _, ob := range s.files {
 		if at.IsZero() || ob.due.Before(at) {
@@ -153,8 +153,8 @@ func (s *observedSet) next() (at time.Time) {
 	return at
 }
 
-// distrust forgets what events told, after some were lost: a file may have been written
-// to since it was moved in.
+// distrust clears movedIn after events were lost, because a file may have been modified since it
+// was renamed in.
 func (s *observedSet) distrust() {
 	for _, ob := range s.files {
 		ob.movedIn = false
@@ -163,9 +163,8 @@ func (s *observedSet) distrust() {
 
 func unreadable(err error) reason { return reason{Unreadable + disk.ErrWords(err), true} }
 
-// isReady applies the readiness rule. A reason without words means that the file is ready.
-// Otherwise the file is checked again after the returned time or, if that is 0, with the next
-// event or pass.
+// isReady applies the readiness rule. An empty reason means that the file is ready. Otherwise the
+// file is checked again after the returned time or, if that is 0, with the next event or pass.
 func (f *Finder) isReady(file *File, st disk.Stat) (why reason, after time.Duration) {
 	now := time.Now()
 	if !file.Stat.Same(st) {
@@ -189,7 +188,7 @@ func (f *Finder) isReady(file *File, st disk.Stat) (why reason, after time.Durat
 	return f.isSettled(file, f.cfg.Grace, now)
 }
 
-// readable makes sure before the claim that the file can be sent.
+// readable verifies before the claim that the file can be opened.
 func (f *Finder) readable(name string) reason {
 	file, err := f.dir.Open(name)
 	if err == nil {
@@ -201,7 +200,7 @@ func (f *Finder) readable(name string) reason {
 	return reason{}
 }
 
-// hasDoneFile is DoneFile.
+// hasDoneFile applies the readiness rule of DoneFile mode.
 func (f *Finder) hasDoneFile(name string) reason {
 	st, err := f.dir.Stat(name + DoneSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -216,8 +215,8 @@ func (f *Finder) hasDoneFile(name string) reason {
 	return reason{}
 }
 
-// later puts off a look, twice as long each time, and after maxLooks gives up
-// until something happens.
+// later returns the delay until the next check, which doubles each time. After maxLooks checks it
+// returns 0, which leaves the file to the next event or pass.
 func (f *Finder) later(file *File, why reason) (reason, time.Duration) {
 	if file.looks >= maxLooks {
 		return why, 0

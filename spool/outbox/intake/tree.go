@@ -7,8 +7,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// lookInto finds what lies in a directory that is new: files that came before events were asked for. Directories in
-// it take their turn as if an event had told of them.
+// lookInto watches a new directory and queues an event for each entry, because files may have
+// arrived before the watch existed. Subdirectories are queued in the same way.
 func (f *Finder) lookInto(r *round, dir string) {
 	if f.ignores(dir, true) {
 		return
@@ -17,12 +17,12 @@ func (f *Finder) lookInto(r *round, dir string) {
 	r.looks--
 	d, err := f.dir.OpenDir(dir)
 	if err != nil {
-		return // it is gone, or a pass will say why it can't be read
+		return // the directory is gone, or a pass will report the error
 	}
 	defer func() { _ = d.Close() }()
-	_ = disk.Each(d, func(e disk.Entry) error { // likewise
+	_ = disk.Each(d, func(e disk.Entry) error { // a pass will report any error
 		if r.looks--; r.looks < 0 {
-			f.wantPass.Store(true) // which finds the rest
+			f.wantPass.Store(true) // the pass finds the remaining entries
 			return io.EOF
 		}
 		name := dir + "/" + e.Name
@@ -34,7 +34,7 @@ func (f *Finder) lookInto(r *round, dir string) {
 	})
 }
 
-// watchBelow asks for events of a directory below, while there are not too many.
+// watchBelow watches a subdirectory, up to the limit of Bounds.Watched.
 func (f *Finder) watchBelow(dir string) {
 	if f.watch == nil {
 		return

@@ -15,14 +15,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// watchMask: a rename into the outbox is a finished file; a creation is a hard link or the
-// beginning of a file. Single writes are not asked for: a large file would flood the queue.
+// watchMask selects the basic events. A rename into the outbox indicates a complete file. A
+// creation is a hard link or the start of a file. Individual writes are not selected, because a
+// large file would flood the queue.
 const watchMask = unix.IN_MOVED_TO | unix.IN_CREATE | unix.IN_CLOSE_WRITE | unix.IN_MOVE_SELF | unix.IN_ONLYDIR
 
 // opensMask adds the events that openFiles needs. They never wake the Finder.
 const opensMask = unix.IN_OPEN | unix.IN_MODIFY | unix.IN_CLOSE_NOWRITE | unix.IN_MOVED_FROM | unix.IN_DELETE | unix.IN_EXCL_UNLINK
 
-// watcher turns inotify events of one directory, or of a tree, into those of a Finder.
+// watcher passes the inotify events of a directory or tree to a Finder.
 type watcher struct {
 	f      *Finder
 	events *os.File
@@ -30,14 +31,15 @@ type watcher struct {
 	mask   uint32
 	wg     sync.WaitGroup
 
-	mu  sync.Mutex // one reads the queue at a time, so that events keep their order
+	mu  sync.Mutex // serializes reads of the inotify queue, so that events stay in order
 	buf []byte     // guarded by mu
-	// below are the directories below by their watches, with a slash behind; "" is one that is being given up.
+	// below maps watch descriptors to subdirectory paths with a trailing slash. "" marks a watch
+	// that is being removed.
 	below map[uint32]string // guarded by mu
 }
 
-// Watch begins to watch the directory if the config asks for it. Where that fails, files
-// are found on the schedule alone, and Stats say so.
+// Watch starts watching the directory if Config.Watch is set. If that fails, only scheduled scans
+// find files, and Stats reports the fallback.
 func (f *Finder) Watch() { f.watchWith(!f.fs.IsLocal() || !canLeaseAnyFile()) }
 
 // watchWith is Watch. With trackOpens it also follows which files are open, which takes more events.
@@ -93,7 +95,7 @@ func newWatcher(f *Finder) (*watcher, error) {
 	return &watcher{f: f, events: events, conn: conn, mask: mask, buf: make([]byte, 64<<10), below: map[uint32]string{}}, nil
 }
 
-// add watches a directory below. One that is watched already may have got another path.
+// add watches a subdirectory. If it is already watched, add updates its path.
 func (w *watcher) add(dir string) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -114,18 +116,17 @@ func (w *watcher) add(dir string) error {
 	})
 	switch {
 	case errors.Is(err, unix.ENOENT), errors.Is(err, unix.ENOTDIR), errors.Is(err, unix.EACCES):
-		return nil // it is gone, or the pass says that it can't be read
+		return nil // the directory is gone, or the pass reports that it is unreadable
 	}
 	return err
 }
 
-// swarmPause is how long watchLoop leaves the queue alone after it woke
-// somebody. Otherwise a producer in full flow would have it called for every file,
-// which costs more than to look at the file; and whoever was woken drains the
-// queue before he looks.
+// swarmPause is how long watchLoop pauses after it signals Wake. Otherwise a busy producer would
+// wake the loop for every file, which costs more than checking the file. Find drains the inotify
+// queue itself before it checks files.
 const swarmPause = time.Millisecond
 
-// watchLoop runs until close. Between events it holds no thread.
+// watchLoop reads events until close is called. It holds no thread between events.
 func (w *watcher) watchLoop() {
 	var woke time.Time
 	_ = w.conn.Read(func(fd uintptr) bool { // ends only with close
@@ -144,7 +145,7 @@ func (w *watcher) drain() {
 	_ = w.conn.Control(func(fd uintptr) { w.readAll(int(fd)) }) // fails only when closed
 }
 
-// readAll reads until the queue is empty and reports whether that woke somebody.
+// readAll reads until the queue is empty and reports whether it signaled Wake.
 func (w *watcher) readAll(fd int) (woke bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -163,8 +164,8 @@ func (w *watcher) readAll(fd int) (woke bool) {
 	}
 }
 
-// apply reads a buffer of events as inotify(7) lays them out and reports
-// whether any of them is worth a look.
+// apply processes a buffer of events in the format of inotify(7) and reports whether any of them
+// requires a check.
 func (w *watcher) apply(buf []byte) (wake bool) {
 	for len(buf) >= unix.SizeofInotifyEvent {
 		watch, mask := binary.NativeEndian.Uint32(buf), binary.NativeEndian.Uint32(buf[4:])
@@ -186,7 +187,7 @@ func (w *watcher) apply(buf []byte) (wake bool) {
 		case mask&unix.IN_IGNORED != 0 && isBelow:
 			delete(w.below, watch)
 		case mask&unix.IN_IGNORED != 0:
-			w.f.noteUnwatched(unix.ENOENT) // the directory is gone; the next pass says more
+			w.f.noteUnwatched(unix.ENOENT) // the directory is gone; the next pass reports details
 			wake = true
 		case mask&unix.IN_MOVE_SELF != 0:
 			if w.f.cfg.Moved != nil {

@@ -2,10 +2,10 @@
 
 package intake
 
-// watcher is not there: files are found on the schedule.
+// watcher is a stub. On this platform, only scheduled scans find files.
 type watcher struct{}
 
-// Watch says that there are no events here, if the config asks for them.
+// Watch reports in Stats that events are unavailable, if Config.Watch is set.
 func (f *Finder) Watch() {
 	if f.cfg.Watch {
 		f.notes.fallback("watch", "watching is for Linux only: files are found on the schedule only")

@@ -8,9 +8,10 @@ import (
 )
 
 const (
-	// OldName is the directory in .relay with the claims, until all of them are in queues.
+	// OldName is the directory in .relay that holds the claims of version 1 until all are in
+	// queues.
 	OldName = "old"
-	// ClaimedName is what version 1 had as a directory and finds as a file.
+	// ClaimedName is the claims directory of version 1. A file with this name locks out version 1.
 	ClaimedName = "claimed"
 )
 
@@ -23,8 +24,8 @@ to one, stop the node and run
 which puts all waiting files back into the outbox under their names.
 `
 
-// Open keeps version 1 away from an outbox, and returns the directory with its claims; nil
-// when there is none. Full says that there was no room for the file that keeps it away.
+// Open locks version 1 out of an outbox and returns the directory of its claims, or nil if there is
+// none. full reports that the disk had no space for the file that locks it out.
 func Open(relay, dead disk.Dir) (old disk.Dir, full bool, err error) {
 	st, err := relay.Stat(ClaimedName)
 	if err == nil && st.Mode.IsDir() {
@@ -33,7 +34,7 @@ func Open(relay, dead disk.Dir) (old disk.Dir, full bool, err error) {
 	if errors.Is(err, fs.ErrNotExist) || err == nil && st.Mode.IsDir() {
 		err = disk.ReplaceFile(relay, ClaimedName, []byte(claimedText), 0o640)
 		if full = disk.IsFull(err); full {
-			err = nil // running is what makes room
+			err = nil // the outbox must run in order to free space
 		}
 	}
 	if err != nil {
@@ -61,7 +62,7 @@ func renameClaimed(relay disk.Dir) error {
 	if _, err := relay.Stat(OldName); errors.Is(err, fs.ErrNotExist) {
 		return errors.Join(relay.Rename(ClaimedName, relay, OldName), relay.Sync())
 	}
-	// Version 1 ran once more before all was adopted.
+	// Version 1 ran again before all its claims were adopted.
 	old, err := relay.Sub(OldName, false)
 	if err != nil {
 		return err
@@ -70,7 +71,7 @@ func renameClaimed(relay disk.Dir) error {
 	return errors.Join(merge(claimed, old), relay.RemoveSub(ClaimedName), relay.Sync())
 }
 
-// merge moves the files of one directory, and of those below it, to another.
+// merge recursively moves the files of one directory into another.
 func merge(from, to disk.Dir) error {
 	err := disk.Each(from, func(e disk.Entry) error {
 		if !e.Type.IsDir() {

@@ -11,8 +11,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// ErrReason is returned when the reason file beside a dead letter is missing or damaged, so
-// that nobody knows who has the file already.
+// ErrReason is returned when the reason file of a dead letter is missing or damaged. It is then
+// unknown which collectors already have the file.
 var ErrReason = errors.New("reason file missing or damaged")
 
 const (
@@ -20,18 +20,17 @@ const (
 	retryPrefix  = ".retry."
 )
 
-// Header begins a reason file. The reason itself follows in the same object.
+// Header holds the first fields of a reason file. The reason follows in the same JSON object.
 type Header struct {
 	Format int    `json:"format"`
 	ID     string `json:"id"`
 	Name   string `json:"name"`
 }
 
-// ReasonName is the name of the reason file of a dead letter.
+// ReasonName returns the name of a dead letter's reason file.
 func ReasonName(file string) string { return file + reasonSuffix }
 
-// ReadReason reads the reason of a dead letter into r, which is for encoding/json. Errors
-// wrap ErrReason.
+// ReadReason decodes the JSON reason of a dead letter into r. Errors wrap ErrReason.
 func ReadReason(dead disk.Dir, file string, r any) error {
 	var h Header
 	text, err := disk.ReadSmall(dead, ReasonName(file), 1<<20)
@@ -48,10 +47,9 @@ func ReadReason(dead disk.Dir, file string, r any) error {
 	return nil
 }
 
-// IsReason tells a reason file from a dead letter whose own name ends in .json. Of
-// one id there is one dead letter: if the name without the suffix is there, that is
-// it; if the name with one more suffix is there, this is the dead letter. A reason
-// that is alone is told by what it says.
+// IsReason distinguishes a reason file from a dead letter whose own name ends in .json. Each id has
+// one dead letter. If the name without the suffix exists, name is its reason. If the name with a
+// second suffix exists, name is the dead letter. Otherwise the content decides.
 func IsReason(dead disk.Dir, name string) bool {
 	file, isJSON := strings.CutSuffix(name, reasonSuffix)
 	if !isJSON {
@@ -66,8 +64,8 @@ func IsReason(dead disk.Dir, name string) bool {
 	return ReadReason(dead, file, new(struct{})) == nil
 }
 
-// DropOrphan removes a reason file whose dead letter is not there: a crash came before
-// it was set aside, or after it was removed.
+// DropOrphan removes a reason file that has no dead letter. A crash leaves such a file before a
+// dead letter is created or after it is removed.
 func DropOrphan(dead disk.Dir, reason string) error {
 	if _, err := dead.Stat(strings.TrimSuffix(reason, reasonSuffix)); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -75,8 +73,8 @@ func DropOrphan(dead disk.Dir, reason string) error {
 	return disk.RemoveIfThere(dead, reason)
 }
 
-// retry is what version 1 wrote down before it made the first claim of a retry: each claim
-// is a link to the dead letter, and the last one the dead letter itself, renamed.
+// retry is the record that version 1 wrote before the first claim of a retry. Each claim is a hard
+// link to the dead letter, except the last, which renames the dead letter itself.
 type retry struct {
 	Format int          `json:"format"`
 	Dead   string       `json:"dead"` // the dead letter
@@ -89,7 +87,7 @@ type retryClaim struct {
 	Collector string `json:"collector,omitempty"`
 }
 
-// finishRetries ends retries that a crash cut short.
+// finishRetries completes the retries that a crash interrupted.
 func finishRetries(dead, claimed disk.Dir) error {
 	var names []string
 	err := disk.Each(dead, func(e disk.Entry) error {
@@ -117,7 +115,7 @@ func finishRetry(dead, claimed disk.Dir, name string) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err == nil { // else the last claim was made, and may be over
+	if err == nil { // otherwise the last claim was made and may already be settled
 		for i, c := range r.Claims {
 			if err := r.claim(dead, claimed, c, i == len(r.Claims)-1); err != nil {
 				return fmt.Errorf("go on with a retry: %w", err)
@@ -138,7 +136,7 @@ func (r retry) claim(dead, claimed disk.Dir, c retryClaim, last bool) error {
 			return err
 		}
 		defer func() { _ = to.Close() }()
-		if err := claimed.Sync(); err != nil { // a power cut would take the file with its directory
+		if err := claimed.Sync(); err != nil { // otherwise a power cut could lose the directory and the file
 			return err
 		}
 	}
