@@ -15,13 +15,12 @@ import (
 	"github.com/hashicorp/go-sockaddr"
 )
 
-// lookupTimeout bounds each resolution of a name.
+// lookupTimeout limits each DNS lookup.
 const lookupTimeout = 3 * time.Second
 
-// advertise returns the IP address that gossip tells for this node, empty to
-// leave it to the transport. A name that cannot be resolved yet must not keep
-// the node down: then it is what is listened on, and the problem is returned too.
-// So it is with a name that is a loopback address here, see outside.
+// advertise returns the IP address to advertise in gossip, or "" to let the transport choose. A
+// name that does not resolve yet must not prevent startup, so advertise then returns "" and the
+// problem. For a name that resolves to a loopback address, see outside.
 func advertise(ctx context.Context, t transport, name string, seeds []string) (ip string, problem error) {
 	if name == "" {
 		return "", nil
@@ -42,12 +41,13 @@ func advertise(ctx context.Context, t transport, name string, seeds []string) (i
 	return t.outside(ctx, name, ips, seeds)
 }
 
-// outside finds the address for the others when the name to advertise is a
-// loopback address here: Debian writes the host's own name into /etc/hosts as
-// 127.0.1.1, where every other machine reaches itself. It is the first of these:
-// another address of the name, the one that the seeds are called from, the one that
-// the machine's default route has. Loopback is right only where all other seeds
-// are there too, or nobody can be called at all. The problem says why the name was not used.
+// outside chooses the address to advertise for a name that may resolve to loopback. Debian maps the
+// host name to 127.0.1.1 in /etc/hosts, which would make other machines dial themselves.
+//
+// In order of preference, it returns another address of the name, a specific listen address, the
+// source address of the route to a seed, or the address of the default route. It keeps loopback
+// only if this node listens on loopback, all other seeds are on loopback, or there is no network.
+// The error explains why the name was not used.
 func (s *sockets) outside(ctx context.Context, name string, ips []netip.Addr, seeds []string) (string, error) {
 	if !ips[0].IsLoopback() || s.at.Addr().IsLoopback() {
 		return ips[0].String(), nil
@@ -55,7 +55,7 @@ func (s *sockets) outside(ctx context.Context, name string, ips []netip.Addr, se
 	if i := slices.IndexFunc(ips, func(ip netip.Addr) bool { return !ip.IsLoopback() }); i >= 0 {
 		return ips[i].String(), nil
 	}
-	others, _ := resolveSeeds(ctx, s, "", seeds) // one that is not known yet is asked for again when it is called
+	others, _ := resolveSeeds(ctx, s, "", seeds) // failed lookups are retried when joining
 	away := slices.DeleteFunc(slices.Clone(others), func(a netip.AddrPort) bool { return a.Addr().IsLoopback() })
 	if len(others) > 0 && len(away) == 0 {
 		return ips[0].String(), nil
@@ -73,14 +73,14 @@ func (s *sockets) outside(ctx context.Context, name string, ips []netip.Addr, se
 		return ip.String(), problem
 	}
 	if len(seeds) == 0 {
-		return ips[0].String(), nil // a machine without a network, which nobody calls
+		return ips[0].String(), nil // the machine has no network and no seeds
 	}
 	return "", fmt.Errorf("%w, and it has no other address; write advertise: and the IP address by which others reach it", problem)
 }
 
-// resolveSeeds returns the addresses of all seeds that are neither self nor the
-// transport's own, and why there are none for others. The seeds are resolved at the
-// same time: a name server that hangs holds up each of them equally.
+// resolveSeeds returns the addresses of all seeds, excluding self and the transport's own
+// addresses, together with any lookup errors. Lookups run concurrently, so an unresponsive name
+// server costs only one timeout.
 func resolveSeeds(ctx context.Context, t transport, self string, seeds []string) ([]netip.AddrPort, error) {
 	found := make([][]netip.AddrPort, len(seeds))
 	errs := make([]error, len(seeds))
@@ -130,7 +130,7 @@ func lookup(ctx context.Context, host string) ([]netip.Addr, error) {
 	return found, nil
 }
 
-// routeTo returns the address that this machine calls another from. Nothing is sent.
+// routeTo returns the source address that this machine uses to reach other. It sends no packets.
 func routeTo(other netip.AddrPort) (netip.Addr, error) {
 	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(other))
 	if err != nil {
@@ -140,8 +140,8 @@ func routeTo(other netip.AddrPort) (netip.Addr, error) {
 	return ip, conn.Close()
 }
 
-// ownAddress returns the address of the interface with the default route: a
-// private one, else a public one.
+// ownAddress returns the address of the interface with the default route, preferring a private
+// address.
 func ownAddress() (netip.Addr, error) {
 	for _, find := range []func() (string, error){sockaddr.GetPrivateIP, sockaddr.GetPublicIP} {
 		text, err := find()
@@ -155,11 +155,11 @@ func ownAddress() (netip.Addr, error) {
 	return netip.Addr{}, errors.New("this machine has no address that others can call, and none is configured")
 }
 
-// dialable reports whether an address means one machine.
+// dialable reports whether ip identifies a single host.
 func dialable(ip netip.Addr) bool { return ip.IsValid() && !ip.IsUnspecified() && !ip.IsMulticast() }
 
-// splitPort takes host:port apart. Without a port it takes the given one, unless
-// that is negative.
+// splitPort splits host:port. If s has no port, it uses the given default. A negative default makes
+// the port mandatory.
 func splitPort(s string, port int) (host string, n int, err error) {
 	host, text, err := net.SplitHostPort(s)
 	if err == nil {

@@ -10,27 +10,26 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// callbacks is what the library calls. Most of it is called with the library's
-// lock held, so each method takes what it needs under the pool's lock and
-// returns: no I/O, no waiting, nothing of the library.
+// callbacks implements memberlist's delegates. memberlist holds its own lock during most calls, so
+// the methods may take the pool's lock but must not do I/O, wait or call memberlist.
 type callbacks struct{ *Pool }
 
 // NodeMeta implements memberlist.Delegate.
 func (c callbacks) NodeMeta(int) []byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.meta // replaced, never written to
+	return c.meta // copy-on-write
 }
 
-// The rest of memberlist.Delegate: gossip carries nothing of ours but metadata.
+// The remaining methods of memberlist.Delegate do nothing, because only metadata is gossiped.
 
 func (callbacks) NotifyMsg([]byte)                {}
 func (callbacks) GetBroadcasts(int, int) [][]byte { return nil }
 func (callbacks) LocalState(bool) []byte          { return nil }
 func (callbacks) MergeRemoteState([]byte, bool)   {}
 
-// NotifyAlive implements memberlist.AliveDelegate: an error keeps the node out.
-// It is asked at every message about a node, also about one that is known.
+// NotifyAlive implements memberlist.AliveDelegate. An error rejects the node. It is called for
+// every message about a node, even a known one.
 func (c callbacks) NotifyAlive(n *memberlist.Node) error {
 	if n.Name == c.name {
 		return nil
@@ -46,7 +45,7 @@ func (c callbacks) NotifyAlive(n *memberlist.Node) error {
 	case err == nil:
 		changed = c.table.setAnswered(n.Name, false)
 	case errors.Is(err, errOtherNetwork):
-		changed = c.table.drop(n.Name) // it was let in while it had no network
+		changed = c.table.drop(n.Name) // it was admitted before it had a network id
 		changed = c.refuseLocked(m, err) || changed
 	default:
 		changed = c.refuseLocked(m, err)
@@ -57,7 +56,7 @@ func (c callbacks) NotifyAlive(n *memberlist.Node) error {
 	return err
 }
 
-// judgeLocked says why a node with readable metadata is kept out.
+// judgeLocked returns the reason to reject a node with valid metadata, or nil to admit it.
 func (p *Pool) judgeLocked(m Member) error {
 	self := p.table.self
 	switch {
@@ -76,10 +75,9 @@ func (p *Pool) otherNetworkLocked(m Meta) error {
 	return fmt.Errorf("%w: %s, this node to %s", errOtherNetwork, m.NetworkID, p.table.self.NetworkID)
 }
 
-// NotifyMerge implements memberlist.MergeDelegate: an error ends a join, at each
-// side by its own judgement. All that one side has comes in one list. It is
-// refused as a whole when it is another network's; a node of another network
-// that strayed into our own is left to NotifyAlive.
+// NotifyMerge implements memberlist.MergeDelegate. An error aborts the join, and each side decides
+// independently. peers is the other side's complete member list. The list is rejected if it has
+// nodes of another network and none of this network. NotifyAlive handles individual foreign nodes.
 func (c callbacks) NotifyMerge(peers []*memberlist.Node) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -111,8 +109,8 @@ func (c callbacks) NotifyMerge(peers []*memberlist.Node) error {
 	return err
 }
 
-// NotifyConflict implements memberlist.ConflictDelegate: one name in gossip at
-// two addresses. That is one data directory, copied.
+// NotifyConflict implements memberlist.ConflictDelegate. One gossip name at two addresses means
+// that a data directory was copied.
 func (c callbacks) NotifyConflict(existing, other *memberlist.Node) {
 	m, _ := read(other)
 	c.mu.Lock()
@@ -132,7 +130,7 @@ func (c callbacks) NotifyUpdate(n *memberlist.Node) { c.memberAlive(n) }
 func (p *Pool) memberAlive(n *memberlist.Node) {
 	m, err := read(n)
 	if err != nil || n.Name == p.name {
-		return // NotifyAlive has refused it
+		return // this node, or one that NotifyAlive rejected
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -146,8 +144,8 @@ func (p *Pool) memberAlive(n *memberlist.Node) {
 	p.changedLocked()
 }
 
-// NotifyLeave implements memberlist.EventDelegate. The library does not say
-// whether a node failed or left; what it said before does.
+// NotifyLeave implements memberlist.EventDelegate. memberlist does not say whether the node failed
+// or left, so the node's last announced intent decides.
 func (c callbacks) NotifyLeave(n *memberlist.Node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -171,8 +169,8 @@ func (c callbacks) NotifyLeave(n *memberlist.Node) {
 // AckPayload implements memberlist.PingDelegate.
 func (callbacks) AckPayload() []byte { return nil }
 
-// NotifyPingComplete implements memberlist.PingDelegate: n answered this node's
-// probe, by UDP.
+// NotifyPingComplete implements memberlist.PingDelegate. It is called when n responds to this
+// node's probe over UDP.
 func (c callbacks) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -181,10 +179,9 @@ func (c callbacks) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []b
 	}
 }
 
-// learn takes from the library's log what its interface keeps to itself: that a
-// member is suspected (Node.State is never set), and that only TCP gets through.
-// Should the words change, a suspect is shown as alive for the second until it
-// fails; a test would tell.
+// learn parses two conditions from memberlist's log that its API does not expose: a member is
+// suspect (Node.State is never set), or is reachable only by TCP. If the wording changes, a test
+// fails, and a suspect is shown as alive for the second until it fails.
 func (p *Pool) learn(text string) {
 	note := func(gossip string, change func(string) bool) {
 		p.mu.Lock()
@@ -209,8 +206,8 @@ func between(text, before, after string) (string, bool) {
 	return strings.CutSuffix(text, after)
 }
 
-// refuseLocked notes that a node is kept out and why, and reports whether that
-// is new. That an older start of a node that is there is kept out concerns nobody.
+// refuseLocked records why a node was rejected and reports whether the refusal is new. Rejecting an
+// older generation of a live node is routine and is not recorded.
 func (p *Pool) refuseLocked(m Member, reason error) bool {
 	if errors.Is(reason, errNewerStart) {
 		return false
@@ -226,9 +223,8 @@ func (p *Pool) refuseLocked(m Member, reason error) bool {
 	return true
 }
 
-// read takes a member from what the library tells of a node. On an error the
-// member has what is known all the same: the address, and the id that its name
-// in gossip claims.
+// read converts a memberlist node to a Member. On error, the Member still has the address and the
+// node id from the gossip name.
 func read(n *memberlist.Node) (Member, error) {
 	m := Member{Address: n.Address()}
 	meta, err := decodeMeta(n.Meta)

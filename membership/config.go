@@ -12,49 +12,46 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// DefaultPort is that of a seed that names none.
+// DefaultPort is the port used for a seed that specifies none.
 const DefaultPort = 10090
 
-// Config is what a pool is opened with.
+// Config configures a Pool.
 type Config struct {
-	// Meta is what this node tells of itself at first.
+	// Meta is this node's initial metadata.
 	Meta Meta
-	// Listen is the host:port for packets (UDP) and streams (TCP). The host is an
-	// IP address or a name; empty, it stands for every IPv4 address of the machine.
-	// Port 0 takes a free one.
+	// Listen is the host:port for packets (UDP) and streams (TCP). The host is an IP address or a
+	// name. An empty host means all IPv4 addresses. Port 0 selects a free port.
 	Listen string
-	// Advertise is the IP address or DNS name by which the others reach this
-	// node's gossip. Gossip carries IP addresses only, so a name is resolved once,
-	// here; one that is a loopback address here is not used unless the seeds are on
-	// loopback too. Empty: the address that is listened on, or that of the default
-	// route, a private one first, if that is every address.
+	// Advertise is the IP address or DNS name at which other nodes reach this node's gossip port.
+	// Gossip carries only IP addresses, so Open resolves a name once. A name that resolves to
+	// loopback is not used unless the seeds are on loopback too. The default is the listen address.
+	// If that is unspecified, the default route's address is used, preferring a private address.
 	Advertise string
-	// Seeds are the nodes to join through, as host:port or host. Names are
-	// resolved anew at every try, all their addresses are tried, and this node's
-	// own address among them is skipped.
+	// Seeds are the nodes to join through, as host:port or host. Names are resolved on every
+	// attempt, and all their addresses except this node's own are tried.
 	Seeds []string
-	// Security seals the gossip; nil leaves it in plain.
+	// Security encrypts and authenticates gossip. If it is nil, gossip is sent in plain text.
 	Security Security
-	// Logger is told of members that come and go and, for debugging, of what the gossip library
-	// has to say. Nil discards.
+	// Logger receives membership changes and, at debug level, memberlist's log. Nil discards them.
 	Logger *slog.Logger
 
 	transport transport // for tests; nil: sockets
 }
 
-// Security keeps strangers out of the gossip, and from reading it. Safe for concurrent use.
+// Security authenticates and encrypts gossip. It must be safe for concurrent use.
 type Security interface {
-	// ListenMembers returns a listener that accepts members alone.
+	// ListenMembers returns a listener that accepts only members.
 	ListenMembers(net.Listener) net.Listener
-	// DialMember proves both ends of a stream, which dial opens.
+	// DialMember opens a stream with dial and authenticates both ends.
 	DialMember(ctx context.Context, address string, dial func(context.Context) (net.Conn, error)) (net.Conn, error)
-	// SealFor encrypts a packet, which gets at most sealBytes longer.
+	// SealFor encrypts a packet, adding at most sealBytes.
 	SealFor(packet []byte, to netip.AddrPort) []byte
-	// OpenFrom decrypts one in its own memory. Without ok it is a stranger's.
+	// OpenFrom decrypts a packet in place. ok is false if authentication fails.
 	OpenFrom(packet []byte, from netip.AddrPort) (plain []byte, ok bool)
 }
 
-// sealBytes is what a sealed packet may be longer. The library, too, exceeds its limit by a few.
+// sealBytes is the space reserved in a packet for encryption. memberlist also exceeds its own size
+// limit by a few bytes.
 const sealBytes = 50
 
 // validate reports everything that is wrong with c.
@@ -76,34 +73,33 @@ func (c Config) validate() error {
 	return errors.Join(errs...)
 }
 
-// How fast failures are found; DESIGN.md tells what it costs. A node is suspected when it
-// did not answer within probeInterval, and fails when nobody heard of it for another
-// suspicionMult to twice that many intervals (more from ten members on: times log10 of
-// their number).
+// Failure detection settings; see DESIGN.md for their cost. A node becomes suspect if it does not
+// respond within probeInterval. It fails after a further suspicionMult to 2×suspicionMult intervals
+// of silence. From ten members on, that time is multiplied by log10 of the member count.
 const (
-	probeInterval    = 200 * time.Millisecond // between the probes of a node, each of one other
-	probeTimeout     = 100 * time.Millisecond // until others are asked to probe as well; above the usual round trip
+	probeInterval    = 200 * time.Millisecond // between probes; each probes one member
+	probeTimeout     = 100 * time.Millisecond // before indirect probes start; above the usual round trip
 	gossipInterval   = 100 * time.Millisecond // between packets with changes
-	pushPullInterval = 12 * time.Second       // between full exchanges with one other; grows from 32 members on
+	pushPullInterval = 12 * time.Second       // between full state exchanges; grows from 32 members on
 	suspicionMult    = 3
 	streamTimeout    = 5 * time.Second // for dialling a stream, and for each exchange on it
-	// retransmitMult is how often each node passes a change on, times the
-	// digits of the number of nodes. The library's 4 left one of nine nodes without
-	// it in 6 of 100 trials, until the next full exchange; 8 in 1 of 1000.
+	// retransmitMult, times the number of digits in the member count, is how often each node
+	// retransmits a change. With memberlist's default of 4, one of nine nodes missed a change until
+	// the next full exchange in 6 of 100 trials. With 8, that happened in 1 of 1000.
 	retransmitMult = 8
 )
 
-// listConfig is the library's configuration. Compression is off: ids do not compress,
-// and each packet would cost a fresh dictionary.
+// listConfig returns memberlist's configuration. Compression is off because ids do not compress and
+// each packet would allocate a new dictionary.
 func listConfig() *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
 	c.ProbeInterval, c.ProbeTimeout = probeInterval, probeTimeout
 	c.GossipInterval, c.PushPullInterval = gossipInterval, pushPullInterval
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult = suspicionMult, 2
 	c.TCPTimeout = streamTimeout
-	// A node that did not hear of others in time takes itself for slow, and probes
-	// less often: here no more than half as often, where the library has an
-	// eighth. With timeouts this short a single death makes it think so.
+	// A node that misses responses assumes that it is slow and probes less often. Limit that
+	// slowdown to a factor of 2 instead of memberlist's 8, because with timeouts this short a
+	// single failed member triggers it.
 	c.AwarenessMaxMultiplier = 2
 	c.RetransmitMult = retransmitMult
 	c.EnableCompression = false

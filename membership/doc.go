@@ -1,22 +1,21 @@
-// Package membership says which nodes of the network are alive, by gossip. It is
-// the only importer of hashicorp/memberlist and knows neither raft nor
-// assignments nor HTTP. Liveness never decides a delivery; it ranks.
+// Package membership uses gossip to track which nodes of the network are alive. It is the only
+// importer of hashicorp/memberlist and does not depend on raft, assignments or HTTP. Liveness is
+// used only for ranking and never decides a delivery.
 //
-// A [Pool] is this node's part in the gossip: [Open] begins it, [Pool.Members]
-// tells who is there, [Pool.Update] changes what this node tells of itself (its
-// [Meta]), [Pool.Leave] and [Pool.Close] end it. A [Member] is one node as
-// this one sees it; a [Refusal] is a node that is not let in, or that must not be
-// what it says it is, with the reason.
+// A [Pool] is this node's connection to the gossip network. [Open] starts it, [Pool.Members] lists
+// the known nodes, [Pool.Update] changes this node's [Meta], and [Pool.Leave] and [Pool.Close] end
+// it. A [Member] is a node as seen from this node. A [Refusal] describes a node that was rejected
+// or whose identity conflicts with another node's.
 //
-// A node's name in gossip is "<node id>.<generation>": the generation grows at
-// each start, so a restart is a new name, and nobody waits until the old one is
-// found dead. Members shows one entry for each node id.
+// A node's gossip name is "<node id>.<generation>". The generation increases at each start, so a
+// restarted node can join without waiting for its old name to fail. Members returns one entry per
+// node id.
 //
-// # What a node tells of itself
+// # Metadata format
 //
 //	at  bytes  field
-//	 0      1  format: 1. Another one cannot be read
-//	 1      1  revision: 0, or 1 with keys. Later ones append fields behind
+//	 0      1  format: 1; other values are rejected
+//	 1      1  revision: 0, or 1 with network keys; later revisions append fields
 //	 2     16  node id
 //	18     16  network id, zeros for none
 //	34      8  generation            numbers are big endian
@@ -29,5 +28,5 @@
 //	52      1  intent: 0 none, 1 stop, 2 leave
 //	53      1  length of the name, 1 to 64, and the name
 //	 …      1  length of advertise, 0 to 253, and the host
-//	 …      1  revision 1: length of the keys' public names, 4 each, and these
+//	 …      1  revision 1: length of the network keys' public names (4 bytes each), and the names
 package membership

@@ -5,18 +5,17 @@ import "errors"
 var (
 	// ErrClosed is returned by calls on a closed pool.
 	ErrClosed = errors.New("membership is closed")
-	// ErrAdvertise is returned by Open when no address is found that the other
-	// nodes could reach this one by. Set an address to advertise.
+	// ErrAdvertise is returned by Open when it finds no address at which other nodes could reach
+	// this node. Set Config.Advertise.
 	ErrAdvertise = errors.New("no address to advertise")
-	// ErrMeta is returned for metadata that breaks a rule of [Meta], and for bytes
-	// from another node that are not metadata at all.
+	// ErrMeta is returned for metadata that is malformed or violates a rule of [Meta].
 	ErrMeta = errors.New("bad metadata")
-	// ErrFormat is returned for metadata of a format that this program does not
-	// know: the other node is newer. Upgrade this one.
+	// ErrFormat is returned for metadata in an unknown format, which means that the other node runs
+	// a newer release. Upgrade this node.
 	ErrFormat = errors.New("metadata of a newer program")
 )
 
-// Reasons to refuse a node that is heard of, wrapped with the facts.
+// Reasons to reject a node. Callers wrap them with details.
 var (
 	errOtherNetwork = errors.New("belongs to another network")
 	errNewerStart   = errors.New("a newer start of the same node is known")

@@ -12,23 +12,21 @@ import (
 	"time"
 )
 
-// How often nodes are looked for. All nodes of a network look, each for one node
-// at a time, so the pause grows with their number: a dead node is dialled about
-// once a second by all of them together.
+// Join timing. Each node retries one missing node at a time, and the interval grows with the member
+// count. The whole network therefore dials a dead node about once a second.
 const (
-	firstPause = 200 * time.Millisecond // while nobody is found; doubles
-	longPause  = 15 * time.Second       // up to this
-	minRejoin  = 3 * time.Second        // once someone is found, a second for each member
-	maxRejoin  = 30 * time.Second       // but no less often than this
+	firstPause = 200 * time.Millisecond // first retry delay while alone; doubles each time
+	longPause  = 15 * time.Second       // maximum retry delay while alone
+	minRejoin  = 3 * time.Second        // minimum interval once joined; one second per member
+	maxRejoin  = 30 * time.Second       // maximum interval once joined
 
-	goneTried   = 8  // nodes that are gone, tried beside the seeds while nobody is found
-	joinsAtOnce = 16 // streams dialled at a time
+	goneTried   = 8  // failed or stopped nodes to try along with the seeds while alone
+	joinsAtOnce = 16 // maximum concurrent joins
 )
 
-// joinLoop looks for nodes for as long as the pool is open: for anyone while
-// this node is alone, and then for seeds and failed nodes that are not there,
-// one at a time. The second is what heals a network that was cut in two for
-// long: the library forgets the dead within a minute.
+// joinLoop looks for nodes while the pool is open. While this node is alone, it tries all seeds and
+// some failed nodes. Afterwards it tries one missing seed or failed node at a time. That heals long
+// partitions, which memberlist cannot do because it forgets dead nodes within a minute.
 func (p *Pool) joinLoop() {
 	tries := 0
 	for {
@@ -43,8 +41,8 @@ func (p *Pool) joinLoop() {
 	}
 }
 
-// pause waits until the next try is due and reports false when the pool closes.
-// It looks once a second whether this node became alone meanwhile.
+// pause waits until the next attempt is due. It returns false if the pool closes. Once a second, it
+// checks whether this node has become alone, which changes the delay.
 func (p *Pool) pause(last time.Time, tries int) bool {
 	wait := jitter(min(firstPause<<min(max(tries-1, 0), 10), longPause))
 	for {
@@ -67,11 +65,10 @@ func (p *Pool) pause(last time.Time, tries int) bool {
 	}
 }
 
-// jitter varies a pause by a quarter either way, so that nodes that were started
-// together do not dial together.
+// jitter varies d by ±25% so that nodes that start together do not dial together.
 func jitter(d time.Duration) time.Duration { return d*3/4 + rand.N(d/2) }
 
-// findNodes makes one try and reports whether this node is alone after it.
+// findNodes makes one join attempt and reports whether this node is still alone.
 func (p *Pool) findNodes(tries int) (alone bool) {
 	p.mu.Lock()
 	there, gone := p.table.addresses()
@@ -101,9 +98,9 @@ func (p *Pool) findNodes(tries int) (alone bool) {
 	return alone
 }
 
-// join does a full exchange with every target, several at a time, and returns
-// the error of each. That a target answers does not mean that it takes this node
-// in: who is there afterwards is told by the members.
+// join does a full state exchange with every target, several at a time, and returns one error per
+// target. A nil error does not mean that the target admitted this node. Only the member table shows
+// that.
 func (p *Pool) join(targets []netip.AddrPort) []error {
 	errs := make([]error, len(targets))
 	slots := make(chan struct{}, joinsAtOnce)
@@ -162,7 +159,7 @@ func (p *Pool) ForeignSeeds() (addresses []string) {
 	return addresses
 }
 
-// missing returns the targets that are not there, each once.
+// missing returns the targets that are not live members, without duplicates.
 func missing(targets []netip.AddrPort, there map[string]bool) []netip.AddrPort {
 	seen := make(map[netip.AddrPort]bool, len(targets))
 	var out []netip.AddrPort

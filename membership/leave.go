@@ -6,16 +6,15 @@ import (
 	"time"
 )
 
-// lastTimeout bounds how long each of the two last messages may take to be sent.
+// lastTimeout limits the wait for each of the two final messages to be sent.
 const lastTimeout = time.Second
 
-// Leave tells the others that this node leaves the network for good, and then
-// that it is gone. The pool goes on listening, and knows of the others, until
-// Close; nothing is told of this node any more.
+// Leave announces that this node is leaving the network permanently, and then leaves. The pool
+// keeps listening and tracking other nodes until Close, but sends no more updates about this node.
 //
-// It waits until some others were told, at most two seconds or until ctx ends.
-// Idempotent. Errors: ErrClosed; the library's when nobody was told in time: then
-// this node will be taken for failed, with or without the intent to leave.
+// Leave waits until the messages are sent, for at most two seconds or until ctx ends. It is
+// idempotent. It returns ErrClosed after Close, or memberlist's error if no node was notified in
+// time. In that case, other nodes detect a failure and may not have received the intent.
 func (p *Pool) Leave(ctx context.Context) error {
 	p.exit <- struct{}{}
 	defer func() { <-p.exit }()
@@ -25,9 +24,9 @@ func (p *Pool) Leave(ctx context.Context) error {
 	return p.tellAndLeave(ctx, IntentLeave)
 }
 
-// Close tells the others that this node stops for now, unless it has left, and
-// ends the pool. It waits for the pool's goroutines. Idempotent. That nobody
-// could be told is logged and no error: they will see.
+// Close announces that this node is stopping temporarily, unless it has already left, and shuts the
+// pool down. It waits for the pool's goroutines and is idempotent. A failed announcement is only
+// logged, because other nodes will detect the stop.
 func (p *Pool) Close(ctx context.Context) error {
 	p.exit <- struct{}{}
 	defer func() { <-p.exit }()
@@ -38,36 +37,35 @@ func (p *Pool) Close(ctx context.Context) error {
 		p.log.add(slog.LevelWarn, "others not told of the stop", slog.Any("err", err))
 	}
 	p.closed = true
-	err := p.list.Shutdown() // never before Leave, which panics after it; cuts the streams that the loops wait for
+	err := p.list.Shutdown() // closes the streams that the loops wait on; Leave would panic after it
 	p.wg.Wait()
 	p.stopLog()
 	p.logWait.Wait()
 	return err
 }
 
-// tellAndLeave says what this node is about to do and waits for that to be sent,
-// since the message that it is gone takes its place where it is not; then says that
-// it is gone. p.exit must be taken.
+// tellAndLeave broadcasts the intent, waits until it is sent, and then leaves. Without the wait,
+// the leave message would replace the intent in memberlist's queue. The caller must hold p.exit.
 func (p *Pool) tellAndLeave(ctx context.Context, intent Intent) error {
 	if p.left {
 		return nil
 	}
 	p.left = true
-	p.stop() // or joinLoop would bring this node back
+	p.stop() // otherwise joinLoop would rejoin
 	p.Update(func(m *Meta) {
 		if m.Intent == IntentNone {
 			m.Intent = intent
 		}
 	})
-	<-p.updated // or an update could take the place of the last messages; it takes a millisecond
+	<-p.updated // takes a millisecond; a late update could replace the final messages
 	if err := p.list.UpdateNode(timeLeft(ctx, lastTimeout)); err != nil {
 		p.log.add(slog.LevelDebug, "intent not told in time", slog.Any("err", err))
 	}
 	return p.list.Leave(timeLeft(ctx, lastTimeout))
 }
 
-// timeLeft is the time until ctx ends, at most limit and at least 1 ms: to the
-// library, zero is for ever.
+// timeLeft returns the time until ctx ends, clamped between 1 ms and limit. memberlist treats zero
+// as no timeout.
 func timeLeft(ctx context.Context, limit time.Duration) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline))

@@ -9,18 +9,18 @@ import (
 	"time"
 )
 
-// logQueue takes what is to be logged while locks are held, the library's or ours,
-// and lets its loop write it: a terminal that hangs must not hold up gossip.
-// Lines beyond its bound are dropped.
+// logQueue buffers log records that are produced under memberlist's lock or the pool's lock, so
+// that a blocked terminal cannot stall gossip. writeLoop writes them. Records are dropped when the
+// queue is full.
 type logQueue struct {
 	out    *slog.Logger
-	listen func(text string) // told each line of the library first; may be nil
+	listen func(text string) // called first with each memberlist line; may be nil
 	lines  chan slog.Record
 }
 
 const (
 	maxLines = 256
-	maxLine  = 512 // bytes of a line of the library: it prints whole metadata
+	maxLine  = 512 // bytes kept of a memberlist line, which can include whole metadata
 )
 
 func newLogQueue(out *slog.Logger) *logQueue {
@@ -43,12 +43,12 @@ func (q *logQueue) add(level slog.Level, msg string, attrs ...slog.Attr) {
 	}
 }
 
-// writeLoop writes what is queued until ctx ends, and then the rest.
+// writeLoop writes queued records until ctx ends, and then drains the queue.
 func (q *logQueue) writeLoop(ctx context.Context) {
 	for {
 		select {
 		case r := <-q.lines:
-			_ = q.out.Handler().Handle(context.Background(), r) // nobody to tell
+			_ = q.out.Handler().Handle(context.Background(), r) // a logging error cannot be reported
 		case <-ctx.Done():
 			for len(q.lines) > 0 {
 				_ = q.out.Handler().Handle(context.Background(), <-q.lines)
@@ -58,11 +58,11 @@ func (q *logQueue) writeLoop(ctx context.Context) {
 	}
 }
 
-// library is what the library writes to.
+// library returns the logger for memberlist.
 func (q *logQueue) library() *log.Logger { return log.New(q, "", 0) }
 
-// Write implements io.Writer: one line of the library, "[LEVEL] memberlist: text". All of them are
-// for debugging, whatever the library calls them: what an operator should know the pool says itself.
+// Write implements io.Writer. It receives one memberlist line, "[LEVEL] memberlist: text". Every
+// line is logged at debug level, because the pool itself logs what an operator needs to know.
 func (q *logQueue) Write(p []byte) (int, error) {
 	text := string(bytes.TrimSpace(p))
 	if _, after, ok := strings.Cut(text, "memberlist: "); ok {
@@ -75,8 +75,7 @@ func (q *logQueue) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// plain makes the library's errors, which have several lines, one of bounded
-// length.
+// plain converts a multi-line memberlist error to one line of limited length.
 func plain(err error) string {
 	var parts []string
 	for part := range strings.SplitSeq(err.Error(), "\n") {

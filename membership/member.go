@@ -6,38 +6,38 @@ import (
 	"time"
 )
 
-// State is how a member is, as this node sees it.
+// State is a member's liveness as seen by this node.
 type State string
 
-// The states. There is no order between them.
+// The member states. They are unordered.
 const (
-	// StateAlive: it answers, or others say so.
+	// StateAlive means that the member responds to probes or is reported alive by other nodes.
 	StateAlive State = "alive"
-	// StateSuspect: it did not answer this node's last probe. It counts as alive
-	// until it fails, a second or so later, or answers again.
+	// StateSuspect means that the member missed this node's last probe. It counts as alive until it
+	// responds again or, about a second later, fails.
 	StateSuspect State = "suspect"
-	// StateFailed: it went without notice.
+	// StateFailed means that the member disappeared without notice.
 	StateFailed State = "failed"
-	// StateLeft: it said before that it would stop or leave; Intent tells which.
+	// StateLeft means that the member announced that it would stop or leave. Intent says which.
 	StateLeft State = "left"
 )
 
-// Member is one node, as this node sees it.
+// Member is a node as seen by this node.
 type Member struct {
 	Meta
-	Address string // host:port of its gossip; the host is an IP address
+	Address string // gossip host:port; the host is an IP address
 	State   State
-	Since   time.Time // local and monotonic: when this node saw it come (alive, suspect) or go (failed, left)
-	Reason  string    // what is wrong with a member that is alive, for people; mostly empty
+	Since   time.Time // local monotonic time at which it joined (alive, suspect) or went away (failed, left)
+	Reason  string    // describes a problem with a live member; usually empty
 }
 
-// HTTP is the host:port to dial for HTTP, empty when it has none.
+// HTTP returns the member's HTTP host:port, or "" if it has none.
 func (m Member) HTTP() string { return m.dial(m.HTTPPort) }
 
-// Raft is the host:port to dial for raft, empty when it has none.
+// Raft returns the member's raft host:port, or "" if it has none.
 func (m Member) Raft() string { return m.dial(m.RaftPort) }
 
-// reachable reports whether m is alive, as far as is known.
+// reachable reports whether m is alive or suspect.
 func (m Member) reachable() bool { return m.State == StateAlive || m.State == StateSuspect }
 
 func (m Member) dial(port int) string {
@@ -51,17 +51,17 @@ func (m Member) dial(port int) string {
 	return net.JoinHostPort(host, strconv.Itoa(port))
 }
 
-// Refusal is a node that is not let in, or that claims what is another's, with
-// the reason in words. Both sides note it.
+// Refusal describes a node that was rejected, or whose name or id conflicts with another node's.
+// Both sides record it.
 type Refusal struct {
-	NodeID  string // of the node at fault; empty when it is not known
+	NodeID  string // of the offending node; empty if unknown
 	Name    string // likewise
-	Address string // host:port of its gossip
-	Reason  string // complete in itself, for people
+	Address string // gossip host:port
+	Reason  string // self-contained message for operators
 	At      time.Time
-	// Fatal is set when the node at fault is this one: it is not to call itself
-	// ready. In a clash of names that is the newer of the two.
+	// Fatal is set if this node is the offender. It must then not report itself as ready. In a name
+	// clash, the offender is the newer node.
 	Fatal bool
-	// Clash is set for a clash of names. At is then the time at which it began.
+	// Clash is set for a name clash. At is then the time at which the clash began.
 	Clash bool
 }

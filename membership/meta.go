@@ -13,10 +13,10 @@ import (
 	"unicode/utf8"
 )
 
-// Role is what a node is to raft.
+// Role is a node's role in raft.
 type Role string
 
-// The roles. A role that this program does not know is told as none.
+// The roles. An unknown role is treated as RoleNone.
 const (
 	RoleNone     Role = "" // not part of a network yet
 	RoleLeader   Role = "leader"
@@ -25,18 +25,18 @@ const (
 	RoleFollower Role = "follower" // follows the table without raft
 )
 
-// Intent is what a node is about to do. It is told before it happens, for
-// gossip does not carry a reason when a node goes.
+// Intent is what a node is about to do. It is announced in advance, because gossip does not say why
+// a node went away.
 type Intent string
 
 // The intents.
 const (
 	IntentNone  Intent = ""
-	IntentStop  Intent = "stop"  // stops for now and stays a member
-	IntentLeave Intent = "leave" // leaves the network for good
+	IntentStop  Intent = "stop"  // stops temporarily and stays a member
+	IntentLeave Intent = "leave" // leaves the network permanently
 )
 
-// Bounds of what a Meta holds.
+// Limits on the fields of Meta.
 const (
 	MaxNameBytes      = 64
 	MaxAdvertiseBytes = 253 // of a DNS name, RFC 1035 §2.3.4
@@ -44,25 +44,25 @@ const (
 	MaxKeys           = 16
 )
 
-// Meta is what a node tells the others of itself. Encoded it takes at most
-// 437 bytes, of the 480 it may take; doc.go draws it.
+// Meta is the metadata that a node gossips about itself. Its encoding, shown in the package
+// comment, takes at most 437 of the permitted 480 bytes.
 type Meta struct {
-	NodeID     string // UUID in lower case, made once; the identity of the node
-	NetworkID  string // likewise; empty until it is known
-	Name       string // for people; UTF-8 without control characters, at most MaxNameBytes
-	Generation uint64 // grows at each start of the node
+	NodeID     string // lower-case UUID that identifies the node; generated once
+	NetworkID  string // lower-case UUID; empty until known
+	Name       string // display name; UTF-8 without control characters, at most MaxNameBytes
+	Generation uint64 // increases at each start of the node
 	HTTPPort   int    // 0 to 65535; 0 is "none"
 	RaftPort   int    // likewise
 	Advertise  string // IP or DNS name that others dial for HTTP and raft; empty: the gossip address
-	Expect     int    // how many nodes are to form the network, 0 to 65535; 0 is "not told"
+	Expect     int    // number of nodes expected to form the network, 0 to 65535; 0 is unset
 	HasState   bool   // has raft state on disk
 	Role       Role
 	Intent     Intent
 	Level      int    // highest level of replicated commands it understands, 0 to 65535
-	Keys       string // public names of the network keys that it has, KeyBytes each; at most MaxKeys
+	Keys       string // concatenated public names of its network keys, KeyBytes each; at most MaxKeys
 }
 
-// Validate reports everything that is wrong with m, each problem an ErrMeta.
+// Validate reports all problems with m. Each wraps ErrMeta.
 func (m Meta) Validate() error {
 	var errs []error
 	bad := func(wrong bool, format string, args ...any) {
@@ -84,23 +84,23 @@ func (m Meta) Validate() error {
 	return errors.Join(errs...)
 }
 
-// gossipName is the name of this start of the node in gossip.
+// gossipName returns the memberlist name of this generation of the node.
 func (m Meta) gossipName() string { return m.NodeID + "." + strconv.FormatUint(m.Generation, 10) }
 
-// isUUID reports whether s is a UUID in lower case, and not the one of zeros.
+// isUUID reports whether s is a non-zero lower-case UUID.
 func isUUID(s string) bool {
 	_, err := parseUUID(s)
 	return err == nil && s != zeroUUID
 }
 
-// isName reports whether s may be shown to a person as the name of a node.
+// isName reports whether s is a valid display name for a node.
 func isName(s string) bool {
 	return s != "" && len(s) <= MaxNameBytes && utf8.ValidString(s) &&
 		!strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) })
 }
 
-// isHostText reports whether s consists of what IP addresses and DNS names
-// consist of. Whether it leads anywhere is seen when it is dialled.
+// isHostText reports whether s has only characters that occur in IP addresses and DNS names. It
+// does not check that the host exists.
 func isHostText(s string) bool {
 	return len(s) <= MaxAdvertiseBytes && !strings.ContainsFunc(s, func(r rune) bool {
 		plain := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9'
@@ -113,20 +113,18 @@ const maxMetaBytes = 480
 
 const (
 	metaFormat   = 1
-	metaRevision = 1  // with keys; without any it is 0, as before there were keys
+	metaRevision = 1  // adds network keys; metadata without them still uses revision 0
 	metaFixed    = 53 // bytes before the name
 	flagHasState = 1
 )
 
-// The positions are the numbers on the wire: append only.
+// The slice indexes are the wire codes. Only append to these lists.
 var (
 	roleCodes   = []Role{RoleNone, RoleLeader, RoleVoter, RoleNonvoter, RoleFollower}
 	intentCodes = []Intent{IntentNone, IntentStop, IntentLeave}
 )
 
-// encode returns m in the form that doc.go draws.
-//
-// Errors: ErrMeta for what Validate refuses.
+// encode returns m in the format shown in the package comment. It returns ErrMeta if m is invalid.
 func (m Meta) encode() ([]byte, error) {
 	if err := m.Validate(); err != nil {
 		return nil, err
@@ -141,7 +139,7 @@ func (m Meta) encode() ([]byte, error) {
 	b = append(append(b, node[:]...), network[:]...)
 	b = binary.BigEndian.AppendUint64(b, m.Generation)
 	for _, n := range []int{m.HTTPPort, m.RaftPort, m.Expect, m.Level} {
-		b = binary.BigEndian.AppendUint16(b, uint16(n)) // Validate saw that it fits
+		b = binary.BigEndian.AppendUint16(b, uint16(n)) // range checked by Validate
 	}
 	var flags byte
 	if m.HasState {
@@ -157,11 +155,9 @@ func (m Meta) encode() ([]byte, error) {
 	return b, nil
 }
 
-// decodeMeta reads what another node tells of itself. It takes nothing on trust:
-// every length is checked, and the result satisfies Validate. Of a later
-// revision it reads the fields it knows.
-//
-// Errors: ErrFormat for another format, ErrMeta for anything else.
+// decodeMeta decodes another node's metadata. The input is untrusted: every length is checked, and
+// the result satisfies Validate. Unknown fields of a later revision are ignored. It returns
+// ErrFormat for an unknown format and ErrMeta for any other problem.
 func decodeMeta(b []byte) (Meta, error) {
 	if len(b) > 0 && b[0] != metaFormat {
 		return Meta{}, fmt.Errorf("%w: format %d, this one reads %d", ErrFormat, b[0], metaFormat)
@@ -205,7 +201,7 @@ func decodeMeta(b []byte) (Meta, error) {
 	return m, m.Validate()
 }
 
-// cutText takes a text with its length in one byte from the front of b.
+// cutText reads a string with a one-byte length prefix from the front of b.
 func cutText(b []byte) (text string, rest []byte, err error) {
 	if len(b) == 0 || len(b)-1 < int(b[0]) {
 		return "", nil, fmt.Errorf("%w: cut short", ErrMeta)
@@ -216,10 +212,10 @@ func cutText(b []byte) (text string, rest []byte, err error) {
 
 func uint16At(b []byte, at int) int { return int(binary.BigEndian.Uint16(b[at:])) }
 
-// codeOf is the number of a value on the wire, 0 for one that has none.
+// codeOf returns the wire code of a value, or 0 if it has none.
 func codeOf[T comparable](codes []T, value T) byte { return byte(max(slices.Index(codes, value), 0)) }
 
-// valueOf is the way back; a number from a later revision is taken as none.
+// valueOf is the inverse of codeOf. An unknown code from a later revision is treated as 0.
 func valueOf[T any](codes []T, code byte) T {
 	if int(code) < len(codes) {
 		return codes[code]
@@ -229,8 +225,8 @@ func valueOf[T any](codes []T, code byte) T {
 
 const zeroUUID = "00000000-0000-0000-0000-000000000000"
 
-// parseUUID reads a UUID as RFC 9562 §4 writes it, in lower case and no other way,
-// so that equal ids are equal texts.
+// parseUUID parses a UUID in the form of RFC 9562 §4. It accepts only lower case, so that equal ids
+// are equal strings.
 func parseUUID(s string) (id [16]byte, err error) {
 	raw, err := hex.DecodeString(strings.ReplaceAll(s, "-", ""))
 	if err != nil || len(raw) != len(id) || formatUUID(raw) != s {
@@ -239,7 +235,7 @@ func parseUUID(s string) (id [16]byte, err error) {
 	return [16]byte(raw), nil
 }
 
-// formatUUID writes 16 bytes. It is called for every message about a node.
+// formatUUID formats 16 bytes as a UUID. It runs for every message about a node.
 func formatUUID(b []byte) string {
 	var out [len(zeroUUID)]byte
 	for _, part := range []struct{ from, to, at int }{{0, 4, 0}, {4, 6, 9}, {6, 8, 14}, {8, 10, 19}, {10, 16, 24}} {
@@ -251,8 +247,7 @@ func formatUUID(b []byte) string {
 	return string(out[:])
 }
 
-// nodeIDOf is the node id in a name of gossip, empty if there is none. The name
-// is what another node says.
+// nodeIDOf returns the node id in an untrusted gossip name, or "" if there is no valid id.
 func nodeIDOf(gossipName string) string {
 	id, _, _ := strings.Cut(gossipName, ".")
 	if _, err := parseUUID(id); err != nil {

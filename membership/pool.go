@@ -15,53 +15,52 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Pool is this node's part in the gossip. Safe for concurrent use.
+// Pool is this node's connection to the gossip network. It is safe for concurrent use.
 //
-// Goroutines: writeLoop writes what was logged under locks, updateLoop tells the
-// others of changes and forgets what is old, joinLoop looks for nodes that
-// should be there and are not. Close waits for them. The library's own end
-// within a probe interval or two of Close; it offers no way to wait for them.
+// A Pool runs three goroutines, and Close waits for them. writeLoop writes queued log records,
+// updateLoop broadcasts metadata changes and expires old entries, and joinLoop looks for missing
+// nodes. memberlist's goroutines cannot be awaited. They end within one or two probe intervals of
+// Close.
 type Pool struct {
 	config    Config
-	name      string // of this node in gossip
+	name      string // this node's gossip name
 	log       *logQueue
 	transport transport
 	list      *memberlist.Memberlist // set before a loop starts
 
-	dirty chan struct{} // one waiting: the others are to be told of this node
+	dirty chan struct{} // capacity 1; signals that the metadata must be broadcast
 	lifecycle
 
-	// mu guards what follows. The library calls back with its own lock held, so
-	// nothing of the library is called while mu is held.
+	// mu guards the fields below. memberlist holds its own lock during callbacks, so memberlist
+	// must not be called while mu is held.
 	mu      sync.Mutex
 	table   *table
 	meta    []byte // of table.self, encoded
 	refused refusals
 	foreign map[netip.AddrPort]time.Time // seeds of another network, and when each last showed that
-	alone   string                       // why nobody is found; empty when someone is, or nobody is looked for
+	alone   string                       // why no other node was found; empty if one was, or there is none to try
 	changed chan struct{}
 }
 
-// lifecycle is what the end of a pool takes.
+// lifecycle holds the state needed to shut a pool down.
 type lifecycle struct {
-	loops   context.Context // ends when the node leaves or stops: nothing new is begun
+	loops   context.Context // cancelled when the node leaves or stops
 	stop    context.CancelFunc
 	wg      sync.WaitGroup
 	updated chan struct{} // closed when updateLoop has ended
 	stopLog context.CancelFunc
 	logWait sync.WaitGroup
 
-	exit   chan struct{} // taken by Leave and Close, one at a time, while they wait
+	exit   chan struct{} // semaphore that serializes Leave and Close
 	left   bool
 	closed bool
 }
 
-// Open takes part in the gossip. It returns as soon as this node listens; the
-// others are looked for in the background, for as long as the pool is open.
-// ctx bounds the opening only.
+// Open starts gossiping. It returns as soon as this node is listening. The pool looks for other
+// nodes in the background until it is closed. ctx applies only to the call itself.
 //
-// Errors: all that is wrong with the configuration at once, ErrAdvertise among
-// it; net errors when the address cannot be listened on.
+// Open reports all configuration errors together, including ErrAdvertise. It returns a net error if
+// it cannot listen on the address.
 func Open(ctx context.Context, config Config) (*Pool, error) {
 	if err := config.validate(); err != nil {
 		return nil, err
@@ -90,7 +89,7 @@ func Open(ctx context.Context, config Config) (*Pool, error) {
 	return p, nil
 }
 
-// listen opens the transport and the library on it.
+// listen opens the transport and starts memberlist on it.
 func (p *Pool) listen(ctx context.Context) error {
 	if p.transport == nil {
 		s, err := openSockets(ctx, p.config.Listen, p.config.Security, p.log.library())
@@ -125,49 +124,47 @@ func (p *Pool) listen(ctx context.Context) error {
 	return nil
 }
 
-// Addr is the host:port that the others reach this node's gossip by.
+// Addr returns the host:port at which other nodes reach this node's gossip.
 func (p *Pool) Addr() string { return p.table.self.Address } // does not change
 
-// Members returns all nodes that are known, this one included, sorted by node
-// id, one entry for each: the newest start that is there. Those that failed or
-// stopped are shown for 72 hours, those that left for one. After Close it is
-// what was known last.
+// Members returns all known nodes, including this one, sorted by node id. Each node appears once,
+// with its newest live generation. Failed and stopped nodes are listed for 72 hours, and nodes that
+// left permanently for one hour. After Close, Members returns the last known state.
 func (p *Pool) Members() []Member {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.table.members()
 }
 
-// Changed returns a channel that is closed at the next change of Members,
-// Refusals or Reason. Take it before reading them.
+// Changed returns a channel that is closed at the next change to Members, Refusals or Reason. Call
+// Changed before reading them so that no change is missed.
 func (p *Pool) Changed() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.changed
 }
 
-// Refusals returns the nodes that were not let in within the last two minutes,
-// and the clashes of names among those that are there, sorted by name.
+// Refusals returns the nodes rejected in the last two minutes and the name clashes among live
+// members, sorted by name.
 func (p *Pool) Refusals() []Refusal {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.refused.list(p.table.clashes())
 }
 
-// Reason says in words why no other node is found; empty when one is, or when
-// there are no seeds to find one by.
+// Reason explains why no other node has been found. It returns "" if a node has been found or there
+// are no seeds.
 func (p *Pool) Reason() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.alone
 }
 
-// Update changes what this node tells of itself. It never blocks; changes that
-// follow each other closely are told once. The node id and the generation stay
-// as they are. A change that breaks a rule of Meta is logged and not made. From
-// the first network id on, nodes of another network are gone from Members.
+// Update changes this node's metadata. It never blocks, and changes in quick succession are
+// broadcast together. The node id and generation cannot be changed. An invalid change is logged and
+// discarded. Setting the network id removes nodes of other networks from Members.
 //
-// change is called with a lock held and must not call the pool.
+// change is called with a lock held and must not call the pool's methods.
 func (p *Pool) Update(change func(*Meta)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -191,7 +188,7 @@ func (p *Pool) Update(change func(*Meta)) {
 	wake(p.dirty)
 }
 
-// Forget removes a node that is gone from Members. One that is there stays.
+// Forget removes a failed or departed node from Members. It has no effect on a live node.
 func (p *Pool) Forget(nodeID string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -201,12 +198,11 @@ func (p *Pool) Forget(nodeID string) {
 }
 
 const (
-	updatePause = time.Second / 10 // between two updates of an ever changing node
-	expireEvery = 10 * time.Second // how exactly times to keep things are kept
+	updatePause = time.Second / 10 // minimum time between metadata broadcasts
+	expireEvery = 10 * time.Second // how often old members and refusals are expired
 )
 
-// updateLoop tells the others what changed about this node, and forgets what is
-// old enough to be forgotten.
+// updateLoop broadcasts changes to this node's metadata, expires old entries and logs name clashes.
 func (p *Pool) updateLoop() {
 	defer close(p.updated)
 	ticker := time.NewTicker(expireEvery)
@@ -225,10 +221,10 @@ func (p *Pool) updateLoop() {
 	}
 }
 
-// tell has the library send this node's metadata to the others. Changes that
-// come within the pause after it are told together.
+// tell broadcasts this node's metadata and then waits for updatePause, so that further changes are
+// batched.
 func (p *Pool) tell() {
-	_ = p.list.UpdateNode(time.Millisecond) // its error is that it goes on sending
+	_ = p.list.UpdateNode(time.Millisecond) // on timeout, the broadcast continues in the background
 	timer := time.NewTimer(updatePause)
 	defer timer.Stop()
 	select {
@@ -246,7 +242,7 @@ func (p *Pool) expire(now time.Time) {
 	}
 }
 
-// logClashes logs the clashes of names that were not there before.
+// logClashes logs the name clashes that are not in known, and returns the current set.
 func (p *Pool) logClashes(known map[string]bool) map[string]bool {
 	p.mu.Lock()
 	clashes := p.table.clashes()
@@ -261,13 +257,13 @@ func (p *Pool) logClashes(known map[string]bool) map[string]bool {
 	return now
 }
 
-// changedLocked wakes all that wait for a change.
+// changedLocked wakes all callers that are waiting on Changed.
 func (p *Pool) changedLocked() {
 	close(p.changed)
 	p.changed = make(chan struct{})
 }
 
-// wake leaves a token in a channel for one.
+// wake signals a channel of capacity 1 without blocking.
 func wake(ch chan struct{}) {
 	select {
 	case ch <- struct{}{}:

@@ -9,19 +9,19 @@ import (
 )
 
 const (
-	keepRefusal = 2 * time.Minute // a node that keeps trying does so every 30 s
-	maxRefusals = 64              // others are dropped: whoever sends so many has no good intent
+	keepRefusal = 2 * time.Minute // a rejected node retries every 30 s
+	maxRefusals = 64              // further refusals are dropped, which bounds the effect of a flood
 )
 
-// refusals is who was not let in lately. Plain data: the pool guards it.
+// refusals holds the recently rejected nodes. The pool's mutex guards it.
 type refusals map[refusalKey]Refusal
 
-// refusalKey tells refusals apart. The address belongs to it, since two nodes
-// with one id are a reason to refuse.
+// refusalKey identifies a refusal. It includes the address, because two rejected nodes can have the
+// same id.
 type refusalKey struct{ nodeID, address, reason string }
 
-// note keeps a refusal, or the time of one that is known, and reports whether it
-// is new. Beyond maxRefusals nothing new is kept.
+// note stores a refusal or refreshes its time, and reports whether it is new. New refusals are
+// dropped once maxRefusals are stored.
 func (rs refusals) note(r Refusal) bool {
 	key := refusalKey{r.NodeID, r.Address, r.Reason}
 	_, known := rs[key]
@@ -32,7 +32,7 @@ func (rs refusals) note(r Refusal) bool {
 	return !known
 }
 
-// expire forgets the refusals that were not repeated for a while.
+// expire removes the refusals that have not recurred within keepRefusal.
 func (rs refusals) expire(now time.Time) (changed bool) {
 	for key, r := range rs {
 		if now.Sub(r.At) > keepRefusal {
@@ -43,8 +43,7 @@ func (rs refusals) expire(now time.Time) (changed bool) {
 	return changed
 }
 
-// list returns them sorted by name, node id and address, and with them the
-// clashes of names.
+// list returns the refusals and the given name clashes, sorted by name, node id and address.
 func (rs refusals) list(clashes []Refusal) []Refusal {
 	out := slices.Clone(clashes)
 	for _, r := range rs {
@@ -57,8 +56,8 @@ func (rs refusals) list(clashes []Refusal) []Refusal {
 	return out
 }
 
-// clashes returns a refusal for every member that is there and has the name of
-// an older one, in whatever case. All nodes that see the same members return the same ones.
+// clashes returns a refusal for each live member that has the same name as an older one, ignoring
+// case. Nodes that see the same members return the same clashes.
 func (t *table) clashes() []Refusal {
 	oldest := make(map[string]Member)
 	all := t.members()
@@ -87,9 +86,9 @@ func (t *table) clashes() []Refusal {
 	return out
 }
 
-// older reports whether a has the better right to a name that b claims too: who
-// has raft state over who has none, then who was started more often, then the
-// lower node id. Times do not decide: each of two nodes sees itself first.
+// older reports whether a has priority over b for a name. The node with raft state wins, then the
+// higher generation, then the lower node id. Times cannot decide, because each node sees itself
+// first.
 func older(a, b Member) bool {
 	if a.HasState != b.HasState {
 		return a.HasState

@@ -9,21 +9,21 @@ import (
 	"time"
 )
 
-// How long a member is shown after it went.
+// How long a member is listed after it goes away.
 const (
-	keepFailed = 72 * time.Hour // also those that stopped for now
-	keepLeft   = time.Hour      // those that left for good
+	keepFailed = 72 * time.Hour // failed or stopped temporarily
+	keepLeft   = time.Hour      // left permanently
 )
 
-// entry is a member and the name in gossip that it is known by.
+// entry is a member and its gossip name.
 type entry struct {
 	Member
 	gossip  string
-	tcpOnly bool // the last probe that was answered was answered by TCP alone
+	tcpOnly bool // the last successful probe worked only over TCP
 }
 
-// table is who is known: this node and one entry for each other node id, that
-// of the newest start. It is plain data: the pool guards it and tells the time.
+// table holds this node and the newest generation of every other known node. The pool's mutex
+// guards it, and callers pass in the current time.
 type table struct {
 	self   Member
 	others map[string]*entry // by node id
@@ -31,8 +31,8 @@ type table struct {
 
 func newTable(self Member) *table { return &table{self: self, others: make(map[string]*entry)} }
 
-// setAlive notes that a start of a node is alive, or what it now tells of itself.
-// It reports whether the node was not there before.
+// setAlive marks a generation of a node as alive and stores its metadata. It reports whether that
+// generation has just joined.
 func (t *table) setAlive(m Member, now time.Time) (came bool) {
 	old := t.others[m.NodeID]
 	m.State, m.Since = StateAlive, now
@@ -45,8 +45,8 @@ func (t *table) setAlive(m Member, now time.Time) (came bool) {
 	return true
 }
 
-// setGone notes that a start of a node is gone. An older start of a node that is
-// back does not matter. It returns the member, or false if nothing changed.
+// setGone marks a generation of a node as failed or left. It ignores a superseded generation. It
+// returns the member and whether the table changed.
 func (t *table) setGone(gossip string, now time.Time) (Member, bool) {
 	e := t.find(gossip)
 	if e == nil || !e.reachable() {
@@ -59,9 +59,8 @@ func (t *table) setGone(gossip string, now time.Time) (Member, bool) {
 	return e.Member, true
 }
 
-// newerStart reports whether a start of a node is known to be superseded: a
-// later one is there. One that is gone does not count, or a node whose data
-// directory was restored would not be let in for days.
+// newerStart reports whether a later generation of m's node is alive. Dead generations do not
+// count, because a node with a restored data directory would otherwise be rejected for days.
 func (t *table) newerStart(m Meta) bool {
 	if m.NodeID == t.self.NodeID {
 		return m.Generation < t.self.Generation
@@ -70,7 +69,7 @@ func (t *table) newerStart(m Meta) bool {
 	return e != nil && e.reachable() && e.Generation > m.Generation
 }
 
-// setSuspect notes that a member did not answer this node's probe.
+// setSuspect records that a member missed this node's probe.
 func (t *table) setSuspect(gossip string) bool {
 	e := t.find(gossip)
 	if e == nil || e.State != StateAlive {
@@ -80,8 +79,8 @@ func (t *table) setSuspect(gossip string) bool {
 	return true
 }
 
-// setAnswered notes that a member is not suspected any more: by its answer to a
-// probe of this node (direct), or by what it had others tell.
+// setAnswered clears the suspicion of a member. direct is true if the member responded to this
+// node's probe, and false if gossip reported it alive.
 func (t *table) setAnswered(gossip string, direct bool) bool {
 	e := t.find(gossip)
 	if e == nil {
@@ -95,7 +94,7 @@ func (t *table) setAnswered(gossip string, direct bool) bool {
 	return changed
 }
 
-// setTCPOnly notes that a member answered a probe by TCP and not by UDP.
+// setTCPOnly records that a member responded to a probe over TCP but not over UDP.
 func (t *table) setTCPOnly(gossip string) bool {
 	e := t.find(gossip)
 	if e == nil || e.tcpOnly || !e.reachable() {
@@ -105,7 +104,7 @@ func (t *table) setTCPOnly(gossip string) bool {
 	return true
 }
 
-// drop removes a start of a node that is refused from now on.
+// drop removes a generation of a node that is now rejected.
 func (t *table) drop(gossip string) bool {
 	e := t.find(gossip)
 	if e != nil {
@@ -114,8 +113,8 @@ func (t *table) drop(gossip string) bool {
 	return e != nil
 }
 
-// forget removes a node that is gone. One that is there stays: it would only
-// come back with its next message.
+// forget removes a failed or departed node. A live node stays, because its next message would add
+// it again.
 func (t *table) forget(nodeID string) bool {
 	e := t.others[nodeID]
 	if e == nil || e.reachable() {
@@ -125,7 +124,7 @@ func (t *table) forget(nodeID string) bool {
 	return true
 }
 
-// expire removes the nodes that are gone for long enough.
+// expire removes failed and departed nodes whose retention time has passed.
 func (t *table) expire(now time.Time) (changed bool) {
 	for id, e := range t.others {
 		keep := keepFailed
@@ -140,7 +139,7 @@ func (t *table) expire(now time.Time) (changed bool) {
 	return changed
 }
 
-// foreign returns the members of another network than this node's.
+// foreign returns the members that belong to another network.
 func (t *table) foreign() []Member {
 	var out []Member
 	for _, e := range t.others {
@@ -151,12 +150,10 @@ func (t *table) foreign() []Member {
 	return out
 }
 
-// otherNetwork reports whether two nodes belong to different networks. One that
-// belongs to none yet is accepted everywhere.
+// otherNetwork reports whether two network ids conflict. An empty id matches any network.
 func otherNetwork(a, b string) bool { return a != "" && b != "" && a != b }
 
-// find returns the entry of a name in gossip, nil if there
-// is none.
+// find returns the entry for a gossip name, or nil.
 func (t *table) find(gossip string) *entry {
 	id, _, _ := strings.Cut(gossip, ".")
 	e := t.others[id]
@@ -166,7 +163,7 @@ func (t *table) find(gossip string) *entry {
 	return e
 }
 
-// members returns a copy of all, this node included, sorted by node id.
+// members returns a copy of all members, including this node, sorted by node id.
 func (t *table) members() []Member {
 	out := make([]Member, 0, len(t.others)+1)
 	out = append(out, t.self)
@@ -191,8 +188,8 @@ func (t *table) reachable() (n int) {
 	return n
 }
 
-// addresses returns the gossip addresses of the others: of those that are there,
-// and, in random order, of those that are gone and may be back there.
+// addresses returns the gossip addresses of the other live members and, in random order, those of
+// failed or stopped members that may return.
 func (t *table) addresses() (there map[string]bool, gone []string) {
 	there = make(map[string]bool)
 	for _, e := range t.others {

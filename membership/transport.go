@@ -14,29 +14,29 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// transport carries gossip and knows where it goes: sockets, or what tests have in
-// memory.
+// transport carries gossip and resolves addresses. It is implemented by sockets, and by an
+// in-memory transport in tests.
 type transport interface {
 	memberlist.NodeAwareTransport
 	// lookup returns all addresses of a name.
 	lookup(ctx context.Context, host string) ([]netip.Addr, error)
-	// own reports whether what is sent to an address comes back to this transport.
+	// own reports whether addr is an address of this transport.
 	own(addr netip.AddrPort) bool
-	// outside is the address that others reach this node by when a name of it has
-	// these addresses here, and the problem if the name cannot be used.
+	// outside returns the address to advertise for a name that resolves to ips on this machine.
+	// problem explains why the name could not be used.
 	outside(ctx context.Context, name string, ips []netip.Addr, seeds []string) (ip string, problem error)
-	// notGossip says what to do when the last stream to an address was taken, but not
-	// answered as gossip is; "" when it was.
+	// notGossip returns advice for the operator if the last stream to addr connected but got no
+	// gossip response. Otherwise it returns "".
 	notGossip(addr string) string
 }
 
-// sockets is the transport of real nodes: one port that takes packets (UDP) and streams (TCP).
-// Streams that it dialled are cut when it shuts down, so that nothing waits for a peer that hangs.
+// sockets is the network transport. It uses one port for packets (UDP) and streams (TCP). Shutdown
+// closes the streams that it dialled, so that an unresponsive peer cannot block shutdown.
 type sockets struct {
 	udp      *net.UDPConn
 	tcp      net.Listener
 	security Security       // or nil
-	at       netip.AddrPort // where it listens
+	at       netip.AddrPort // listen address
 
 	packets chan *memberlist.Packet
 	streams chan net.Conn
@@ -46,9 +46,9 @@ type sockets struct {
 	cancel context.CancelFunc
 	loops  sync.WaitGroup
 
-	others sync.Map // host:port where the last stream met no gossip → what to do
+	others sync.Map // host:port → advice, for targets whose last stream got no gossip response
 
-	// What the machine says of names and of itself; tests say something else.
+	// DNS and routing lookups. Tests replace them.
 	resolve func(ctx context.Context, host string) ([]netip.Addr, error)
 	route   func(other netip.AddrPort) (netip.Addr, error)
 	address func() (netip.Addr, error)
@@ -87,12 +87,12 @@ func openSockets(ctx context.Context, address string, security Security, logger 
 }
 
 const (
-	maxPacket     = 64 << 10 // bytes that UDP can carry
-	receiveBuffer = 2 << 20  // that the kernel is asked for, as the library does
-	portTries     = 10       // how often a free port is drawn: one that is free for TCP may be taken for UDP
+	maxPacket     = 64 << 10 // largest UDP payload, in bytes
+	receiveBuffer = 2 << 20  // socket buffer size to request; the same as memberlist's
+	portTries     = 10       // attempts to find a port that is free for both TCP and UDP
 )
 
-// listen takes both at one address; port 0 draws a free one.
+// listen opens TCP and UDP sockets on the same address. Port 0 selects a free port.
 func (s *sockets) listen(at netip.AddrPort) error {
 	tcp, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(at))
 	if err != nil {
@@ -110,8 +110,8 @@ func (s *sockets) listen(at netip.AddrPort) error {
 	return nil
 }
 
-// packetLoop passes on the packets that arrive from members. The library's own takes 64 KiB of fresh
-// memory for each, of which there are ten a second with nothing to do.
+// packetLoop forwards packets from members to memberlist. It reuses one buffer. memberlist's own
+// transport allocates 64 KiB per packet, and even an idle node receives ten packets a second.
 func (s *sockets) packetLoop() {
 	buf := make([]byte, maxPacket)
 	for {
@@ -130,7 +130,7 @@ func (s *sockets) packetLoop() {
 			data, ok = s.security.OpenFrom(data, from)
 		}
 		if !ok || len(data) == 0 {
-			continue // the library would log that it is too short
+			continue // memberlist would log an empty packet as too short
 		}
 		packet := &memberlist.Packet{Buf: slices.Clone(data), From: net.UDPAddrFromAddrPort(from), Timestamp: at}
 		select {
@@ -141,7 +141,7 @@ func (s *sockets) packetLoop() {
 	}
 }
 
-// streamLoop passes on the streams that others dial.
+// streamLoop forwards incoming streams to memberlist.
 func (s *sockets) streamLoop() {
 	for {
 		conn, err := s.tcp.Accept()
@@ -150,7 +150,7 @@ func (s *sockets) streamLoop() {
 		}
 		if err != nil {
 			s.logger.Printf("[ERR] memberlist: Error accepting TCP connection: %v", err)
-			select { // of files, there may be some again
+			select { // wait, since file descriptors may become available
 			case <-time.After(acceptPause):
 			case <-s.ctx.Done():
 			}
@@ -159,16 +159,15 @@ func (s *sockets) streamLoop() {
 		select {
 		case s.streams <- conn:
 		case <-s.ctx.Done():
-			_ = conn.Close() // nothing was said on it
+			_ = conn.Close() // never used
 		}
 	}
 }
 
-// acceptPause is between two tries to accept when one failed.
+// acceptPause is the delay after a failed Accept.
 const acceptPause = 100 * time.Millisecond
 
-// FinalAdvertiseAddr implements memberlist.Transport. The port is the one that is
-// listened on.
+// FinalAdvertiseAddr implements memberlist.Transport. It always returns the listening port.
 func (s *sockets) FinalAdvertiseAddr(ip string, _ int) (net.IP, int, error) {
 	own := s.at.Addr()
 	var err error
@@ -193,7 +192,7 @@ func (s *sockets) StreamCh() <-chan net.Conn { return s.streams }
 // WriteTo implements memberlist.Transport.
 func (s *sockets) WriteTo(b []byte, address string) (time.Time, error) {
 	to, err := netip.ParseAddrPort(address)
-	if err != nil { // a name: gossip itself has addresses only
+	if err != nil { // a host name; gossip itself carries only IP addresses
 		resolved, err := net.ResolveUDPAddr("udp", address)
 		if err != nil {
 			return time.Time{}, err
@@ -208,7 +207,7 @@ func (s *sockets) WriteTo(b []byte, address string) (time.Time, error) {
 	return time.Now(), err
 }
 
-// plainPort writes an IPv4 address in one way, also where it came within IPv6.
+// plainPort converts an IPv4-mapped IPv6 address to IPv4.
 func plainPort(a netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(a.Addr().Unmap(), a.Port())
 }
@@ -245,7 +244,7 @@ func (s *sockets) DialTimeout(addr string, timeout time.Duration) (net.Conn, err
 	}}, nil
 }
 
-// What to do when something else than gossip listens at a target.
+// Advice for the operator when a target does not respond with gossip.
 const (
 	wrongPort = " (no gossip is spoken there: join takes the port of gossip, 10090 by default, not that of http or raft)"
 	noKey     = " (it hangs up, as nodes with a network key do on one that has none: see network.key_file; or " +
@@ -263,7 +262,7 @@ func (s *sockets) Shutdown() error {
 	err := errors.Join(s.tcp.Close(), s.udp.Close())
 	s.loops.Wait()
 	if errors.Is(err, net.ErrClosed) {
-		return nil // it was shut down before
+		return nil // already shut down
 	}
 	return err
 }
@@ -291,12 +290,12 @@ func (s *sockets) own(addr netip.AddrPort) bool {
 
 func (s *sockets) notGossip(addr string) string {
 	what, _ := s.others.Load(addr)
-	text, _ := what.(string) // none for gossip
+	text, _ := what.(string) // empty if the target speaks gossip
 	return text
 }
 
-// dialled is a stream that tells in the end whether the other side spoke gossip. One
-// goroutine reads and closes it.
+// dialled is an outgoing stream that reports on Close whether the peer spoke the gossip protocol. A
+// single goroutine must read and close it.
 type dialled struct {
 	net.Conn
 	ended            func(gossip, answered bool)
@@ -306,7 +305,7 @@ type dialled struct {
 // Read implements net.Conn.
 func (d *dialled) Read(b []byte) (int, error) {
 	n, err := d.Conn.Read(b)
-	// Gossip begins with the number of a message, a server of HTTP with a letter.
+	// Gossip begins with a binary message type, whereas an HTTP response begins with a letter.
 	d.answered = d.answered || n > 0
 	d.gossip = d.gossip || n > 0 && (b[0] < ' ' || b[0] > '~')
 	return n, err
