@@ -1,7 +1,8 @@
-// Package datadir is the node's data directory: its lock, who the node is, and how its files
-// are replaced so that a crash leaves the old content or the new.
+// Package datadir manages a node's data directory: its lock, the node's identity, and atomic file
+// replacement, after which a crash leaves either the old or the new content.
 //
-// [Lock] comes first, then [OpenIdentity], whose [Keeper] a running node has. A node that has left
-// its network is made a new one by [Forget]. An [Index] is a file that says something of its
-// collectors, or of other directories. The constants name all that lies there.
+// Call [Lock] first. Then call [OpenIdentity], and use the returned [Keeper] while the node runs.
+// [Forget] gives a new identity to a node that has left its network. An [Index] is a small file of
+// records, such as those about collectors or directories. The constants name the files in the data
+// directory.
 package datadir

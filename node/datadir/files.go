@@ -12,20 +12,20 @@ import (
 	"syscall"
 )
 
-// What lies in a data directory.
+// The files and subdirectories of a data directory.
 const (
-	IdentityFile = "node.json"   // who the node is: an Identity
-	LockFile     = "lock"        // keeps a second node out
-	TokenFile    = "token"       // for the commands of this machine; there while the node has a network key
-	ClientFile   = "client.json" // key and certificate of a client node; secret
-	RaftDir      = "raft"        // log and snapshots, of a member
-	HistoryDir   = "history"     // what happened to files lately; see package history
-	TableFile    = "table.json"  // the last table: a node that starts alone sends by it
-	// CollectorsFile is the Index of what the network gave to collectors that ask for it:
+	IdentityFile = "node.json"   // the node's Identity
+	LockFile     = "lock"        // prevents a second node from using the directory
+	TokenFile    = "token"       // token for local commands; exists while the node has a network key
+	ClientFile   = "client.json" // private key and certificate of a client node; secret
+	RaftDir      = "raft"        // a member's raft log and snapshots
+	HistoryDir   = "history"     // recent file events; see package history
+	TableFile    = "table.json"  // the last known table, used when the node starts alone
+	// CollectorsFile is the Index of the ids and ports that the network assigned to collectors:
 	//
 	//	{"version":1,"collectors":{"/srv/in":{"id":"c-1f0a…","port":10100}}}
 	CollectorsFile = "collectors.json"
-	// LedgersFile is the Index of the collectors that inboxes belong to, by the ids of their ledgers:
+	// LedgersFile is the Index that maps each inbox's ledger id to its collector:
 	//
 	//	{"version":1,"ledgers":{"7c9e6679-…":"c-1f0a…"}}
 	LedgersFile = "ledgers.json"
@@ -34,26 +34,27 @@ const (
 	//
 	//	{"version":1,"directories":{"/srv/disk/in":{"mount":"/srv/disk","id":"7c9e6679-…"}}}
 	DirectoriesFile = "directories.json"
-	// FormersFile is the Index of directories that were outboxes and are not empty:
+	// FormersFile is the Index of former outbox directories that are not empty:
 	//
 	//	{"version":1,"outboxes":{"/srv/out.1":{"spool":"/srv/out","id":"2f1f3769-…"}}}
 	FormersFile = "former-outboxes.json"
-	// PausesFile is the Index of what people have paused, by kind and name:
+	// PausesFile is the Index of pauses set by operators, by kind and name:
 	//
 	//	{"version":1,"pauses":{"outbox gateway":{"kind":"outbox","name":"gateway","by":"ops","since":"…"}}}
 	PausesFile = "pauses.json"
 )
 
-// SaveFile puts a file at path that holds what write writes, all of it or
-// not at all: partial file beside it, sync, rename, sync of the directory. A
-// reader, and whoever looks after a crash, sees the old content or the new. When
-// write fails, the old content stays, nothing else is left, and its error is
-// returned as it is. Only a regular file is replaced: never a device or a pipe.
+// SaveFile atomically creates or replaces the file at path with the output of write. It writes a
+// partial file in the same directory, syncs it, renames it and syncs the directory. Readers see
+// either the old or the new content, even after a crash.
+//
+// If write fails, SaveFile keeps the old content, removes the partial file and returns the error.
+// It replaces only regular files, never a device or pipe.
 func SaveFile(path string, write func(io.Writer) error) error {
 	if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
 		return fmt.Errorf("%s is there and no regular file", path)
 	}
-	return replace(path, path+"."+NewID()+".partial", 0o640, write) // never somebody else's
+	return replace(path, path+"."+NewID()+".partial", 0o640, write) // a unique name cannot clobber another file
 }
 
 func replace(path, partial string, mode os.FileMode, write func(io.Writer) error) (err error) {
@@ -63,7 +64,7 @@ func replace(path, partial string, mode os.FileMode, write func(io.Writer) error
 	}
 	defer func() {
 		if err != nil {
-			_ = os.Remove(partial) // what went wrong first is told
+			_ = os.Remove(partial) // the first error takes precedence
 		}
 	}()
 	if err := errors.Join(write(f), f.Sync(), f.Close()); err != nil {
@@ -75,12 +76,14 @@ func replace(path, partial string, mode os.FileMode, write func(io.Writer) error
 	return syncDir(filepath.Dir(path))
 }
 
-// sector is what a disk writes whole or not at all, in bytes.
+// sector is the number of bytes that a disk writes atomically.
 const sector = 512
 
-// WriteFile replaces a file of the data directory by data, as SaveFile does. On a full disk JSON
-// that is no longer than what is there is written over it, which takes no room: to run is what
-// makes some.
+// WriteFile atomically replaces a file in the data directory with data, as SaveFile does.
+//
+// If the disk is full, WriteFile overwrites the file in place, provided that data is JSON, is no
+// longer than the old file, and the old file fits in one sector. This needs no free space, so the
+// node can start and free space by delivering files.
 func WriteFile(path string, data []byte) error {
 	err := replace(path, path+".tmp", 0o640, func(w io.Writer) error {
 		_, err := w.Write(data)
@@ -112,7 +115,7 @@ func WriteSecret(path, text string) error {
 	})
 }
 
-// WriteJSON replaces path by v as JSON likewise.
+// WriteJSON encodes v as JSON and writes it with WriteFile.
 func WriteJSON(path string, v any) error {
 	raw, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {

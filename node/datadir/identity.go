@@ -11,15 +11,15 @@ import (
 	"sync"
 )
 
-// Identity is what <data_dir>/node.json holds: who this node is, for as long
-// as its data directory lives. A wiped directory is a new node.
+// Identity is the content of <data_dir>/node.json. It identifies the node for the lifetime of its
+// data directory. Wiping the directory creates a new node.
 type Identity struct {
-	NodeID     string `json:"node_id"` // UUID, made once
+	NodeID     string `json:"node_id"` // UUID, generated once
 	Name       string `json:"name"`
 	NetworkID  string `json:"network_id"` // empty in a static network
-	Generation uint64 `json:"generation"` // grows at each start
-	// Leaving is set from before the network is asked to let the node go. A start
-	// that finds it set is that of a new node.
+	Generation uint64 `json:"generation"` // increases at each start
+	// Leaving is set before the node asks the network to remove it. A node that starts with Leaving
+	// set gets a new identity.
 	Leaving bool `json:"leaving,omitempty"`
 }
 
@@ -31,13 +31,15 @@ type Keeper struct {
 	id Identity
 }
 
-// ErrDamaged is returned for a node.json that names no node.
+// ErrDamaged is returned when node.json cannot be parsed or has no node id.
 var ErrDamaged = errors.New("no node id")
 
-// OpenIdentity reads the node's identity, or makes it, and counts the start.
-// The new generation is on stable storage when it returns, unless a disk without any room
-// takes nothing, not even in place, as with btrfs: to run is what makes some. A file that can't
-// be understood is ErrDamaged: a new id in its place would be another node.
+// OpenIdentity reads or creates the node's identity and increments its generation.
+//
+// The new generation is durable on return, unless the disk is so full that it rejects even an
+// in-place write, as btrfs can. An existing node then starts anyway, because running it frees
+// space. An unparsable file results in ErrDamaged, because generating a new id would create a
+// different node.
 func OpenIdentity(dir, name string) (*Keeper, error) {
 	path := filepath.Join(dir, IdentityFile)
 	id, err := ReadIdentity(path)
@@ -62,7 +64,7 @@ func OpenIdentity(dir, name string) (*Keeper, error) {
 	return k, err
 }
 
-// ReadIdentity reads the identity that a file holds. fs.ErrNotExist when there is none.
+// ReadIdentity reads an identity file. It returns fs.ErrNotExist if the file does not exist.
 func ReadIdentity(path string) (id Identity, err error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -74,14 +76,15 @@ func ReadIdentity(path string) (id Identity, err error) {
 	return id, nil
 }
 
-// Get returns the identity as it is now.
+// Get returns the current identity.
 func (k *Keeper) Get() Identity {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.id
 }
 
-// Become gives the node the id that follows from its key, and notes it.
+// Become sets and stores the node id. A client node uses it to adopt the id derived from its key
+// pair.
 func (k *Keeper) Become(nodeID string) error {
 	if k.Get().NodeID == nodeID {
 		return nil
@@ -89,13 +92,13 @@ func (k *Keeper) Become(nodeID string) error {
 	return k.change(func(id *Identity) { id.NodeID = nodeID })
 }
 
-// Joined notes the network that the node is part of from now on. Durable when it returns nil.
+// Joined records the network that the node has joined. The change is durable if it returns nil.
 func (k *Keeper) Joined(networkID string) error {
 	return k.change(func(id *Identity) { id.NetworkID = networkID })
 }
 
-// SetLeaving notes that the node is about to be let go, or that it was not.
-// Durable when it returns nil.
+// SetLeaving records that the node is about to leave the network, or that leaving failed. The
+// change is durable if it returns nil.
 func (k *Keeper) SetLeaving(leaving bool) error {
 	return k.change(func(id *Identity) { id.Leaving = leaving })
 }
@@ -112,8 +115,8 @@ func (k *Keeper) change(do func(*Identity)) error {
 	return nil
 }
 
-// Belongs returns an error when a network is another than the node's own. One
-// that has no id yet may become its.
+// Belongs returns an error if networkID differs from the node's network id. An empty id on either
+// side matches.
 func (k *Keeper) Belongs(networkID string) error {
 	own := k.Get().NetworkID
 	if own == "" || networkID == "" || own == networkID {
@@ -122,10 +125,9 @@ func (k *Keeper) Belongs(networkID string) error {
 	return fmt.Errorf("it is of another network (%s) than this node (%s)", networkID, own)
 }
 
-// Forget makes the directory that of a new node, which has been in no network:
-// what a node that has left does, since its id never comes back. The table and
-// raft's state go first, so that a crash between leaves a node that has left
-// and knows nothing, never a new one with an old state.
+// Forget resets the directory to that of a new node without a network. A node does this after
+// leaving, because its id cannot be reused. The table and raft state are removed first, so that a
+// crash can leave the old identity without state, but never a new identity with old state.
 func Forget(dir, name string) error {
 	err := errors.Join(os.RemoveAll(filepath.Join(dir, RaftDir)), os.RemoveAll(filepath.Join(dir, TableFile)),
 		os.RemoveAll(filepath.Join(dir, ClientFile)), syncDir(dir))
@@ -135,7 +137,7 @@ func Forget(dir, name string) error {
 	return WriteJSON(filepath.Join(dir, IdentityFile), Identity{NodeID: NewID(), Name: name})
 }
 
-// NewID draws a version 4 UUID (RFC 9562).
+// NewID returns a random version 4 UUID (RFC 9562).
 func NewID() string {
 	var b [16]byte
 	_, _ = rand.Read(b[:]) // never fails, see crypto/rand

@@ -10,19 +10,20 @@ import (
 	"sync"
 )
 
-// Index is a small file that has entries by the paths of directories, or by ids:
+// Index is a small JSON file that maps directory paths or ids to entries:
 //
 //	{"version":1,"collectors":{"/srv/in":{…}}}
 //
-// Safe for concurrent use.
+// An Index is safe for concurrent use.
 type Index[E comparable] struct {
 	file, key string
 
 	mu      sync.Mutex
-	entries map[string]E // replaced, never changed
+	entries map[string]E // copy-on-write
 }
 
-// OpenIndex reads the index in a file, whose entries stand under key, or begins one.
+// OpenIndex reads an index whose entries are in the JSON field named by key. A missing file results
+// in an empty index.
 func OpenIndex[E comparable](file, key string) (*Index[E], error) {
 	x := &Index[E]{file: file, key: key, entries: map[string]E{}}
 	raw, err := os.ReadFile(file)
@@ -48,23 +49,23 @@ func OpenIndex[E comparable](file, key string) (*Index[E], error) {
 // File returns the path of the index file.
 func (x *Index[E]) File() string { return x.file }
 
-// Get returns an entry, the zero value when there is none.
+// Get returns the named entry, or the zero value if there is none.
 func (x *Index[E]) Get(name string) E { return x.All()[name] }
 
-// All returns all entries. Nobody may change the map.
+// All returns all entries. The caller must not modify the map.
 func (x *Index[E]) All() map[string]E {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.entries
 }
 
-// Put adds entries, or replaces those of the same names: all of them or none. They are
-// durable when it returns nil.
+// Put atomically adds or replaces entries. They are durable if it returns nil.
 func (x *Index[E]) Put(entries map[string]E) error {
 	return x.Change(func(next map[string]E) { maps.Copy(next, entries) })
 }
 
-// Change puts what do makes of the entries in their place, with the same promise.
+// Change calls do with a copy of the entries and stores the result, as atomically and durably as
+// Put.
 func (x *Index[E]) Change(do func(entries map[string]E)) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -74,8 +75,8 @@ func (x *Index[E]) Change(do func(entries map[string]E)) error {
 	return x.replaceLocked(next)
 }
 
-// Replace puts other entries in the place of all that there are, with the same promise. Nobody
-// may change the map afterwards.
+// Replace replaces all entries, as atomically and durably as Put. The caller must not modify the
+// map afterwards.
 func (x *Index[E]) Replace(entries map[string]E) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()

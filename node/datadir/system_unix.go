@@ -12,10 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// ErrLocked is returned by Lock when another process holds the lock.
 var ErrLocked = errors.New("in use by another node")
 
-// Lock takes the lock that keeps a second node from a data directory.
-// It ends with the process, however that ends.
+// Lock takes an exclusive lock that keeps other nodes out of a data directory. The lock is released
+// when the file is closed or the process ends for any reason.
 func Lock(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o640)
 	if err != nil {
@@ -41,11 +42,10 @@ func syncDir(path string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// GiveToOwner gives what root has made in a data directory to the owner of that
-// directory, whose service could not read or replace it otherwise. It looks at the
-// files of the directory itself and at all of raft's, and does nothing unless root
-// runs it. Links are not followed, and a file with a second name, which may be
-// anybody's, is left alone.
+// GiveToOwner changes the owner of root-owned files in a data directory to the directory's owner,
+// so that the service can read and replace them. It does nothing unless the process runs as root.
+// It covers the top-level files and the whole raft directory. It does not follow symbolic links,
+// and it skips files with several hard links, which could be unrelated files.
 func GiveToOwner(dataDir string) (err error) {
 	if os.Geteuid() != 0 {
 		return nil

@@ -7,10 +7,11 @@ import (
 	"golang.org/x/sys/windows"
 )
 
+// ErrLocked is returned by Lock when another process holds the lock.
 var ErrLocked = errors.New("in use by another node")
 
-// Lock takes the lock that keeps a second node from a data directory.
-// It ends with the process, however that ends.
+// Lock takes an exclusive lock that keeps other nodes out of a data directory. The lock is released
+// when the file is closed or the process ends for any reason.
 func Lock(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o640)
 	if err != nil {
@@ -24,10 +25,10 @@ func Lock(path string) (*os.File, error) {
 	return f, nil
 }
 
-// syncDir has nothing to do: NTFS journals directory entries itself.
+// syncDir does nothing, because NTFS journals directory entries.
 func syncDir(string) error { return nil }
 
-// GiveToOwner has nothing to do: files inherit their rights from the directory.
+// GiveToOwner does nothing, because files inherit their permissions from the directory.
 func GiveToOwner(string) error { return nil }
 
 // sameDevice treats each drive as one file system.

@@ -17,50 +17,51 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// pauseDoublings bounds the back-off of a sender, for whom somebody waits:
-// after the fifth failure in a row the pause, 2 to 4 s, grows no more.
+// pauseDoublings caps the backoff, because a user is waiting. The delay stops growing at 2 to 4 s,
+// after the fifth consecutive failure.
 const pauseDoublings = 5
 
-// fillTime is more than it takes to fill the buffers on the way to a collector that takes nothing.
+// fillTime is an upper bound on the time to fill the network buffers to a collector that is not
+// reading.
 const fillTime = time.Second
 
 var (
-	// errInterrupted is what a file fails with when the context ends.
+	// errInterrupted is a file's error when the context ends.
 	errInterrupted = errors.New("interrupted before it was acknowledged")
 	errChanged     = errors.New("it changed while it was being sent; send it when it is complete")
 )
 
-// oneCopy brings one copy of a file to one of its collectors. One goroutine
-// uses it.
+// oneCopy delivers one copy of a file to one of its candidate collectors. It is used by a single
+// goroutine. A turn is a series of consecutive attempts at the same collector.
 type oneCopy struct {
 	*Sender
 	file     *file
 	id       string
 	progress Progress
-	choice   []fsm.Collector // who may get it, the preferred one first; at least one
-	at       int             // whose turn it is
+	choice   []fsm.Collector // candidates in order of preference; at least one
+	at       int             // index of the current collector in choice
 
-	unknown   time.Time // when the collector may have got it in this turn without saying so; zero: it has not
-	resume    bool      // the collector may hold part of it
-	duplicate bool      // another collector may have it
-	failing   time.Time // since when it fails without getting further; zero before the first failure
-	sent      int64     // how far the attempt under way has read
-	furthest  []int64   // how far any attempt has read, for those of choice that have failed
-	firstRead time.Time // in this turn; zero: there was none
-	flowed    bool      // the reads of this turn went on for longer than fillTime
+	unknown   time.Time // time of this turn's first attempt with an unknown outcome; zero if none
+	resume    bool      // the collector may hold part of the file
+	duplicate bool      // another collector may have the file
+	failing   time.Time // start of the failures without progress; zero before the first failure
+	sent      int64     // offset that the current attempt has read to
+	furthest  []int64   // highest offset read for each candidate that has failed
+	firstRead time.Time // time of this turn's first read; zero if none
+	flowed    bool      // this turn's reads continued for longer than fillTime
 }
 
-// to is the collector whose turn it is.
+// to returns the current collector.
 func (c *oneCopy) to() fsm.Collector { return c.choice[c.at] }
 
-// run tries until a collector has acknowledged the file, refuses it for good,
-// or has failed for longer than the sender's timeout.
+// run retries until a collector acknowledges the file, rejects it permanently, or has failed for
+// longer than the sender's timeout.
 func (c *oneCopy) run(ctx context.Context) (transfer.Receipt, error) {
 	for n := 1; ; n++ {
 		receipt, err := c.attempt(ctx)
 		failed, ok := errors.AsType[*transfer.SendError](err)
 		if !ok || ctx.Err() != nil || failed.Outcome == transfer.Permanent || failed.Outcome == transfer.Settled || failed.Code == transfer.CodeSource {
-			return receipt, err // it arrived, or trying again is of no use
+			return receipt, err // delivered, or not retryable
 		}
 		if changed := c.file.unchanged(); changed != nil {
 			return receipt, changed
@@ -87,7 +88,7 @@ func (c *oneCopy) run(ctx context.Context) (transfer.Receipt, error) {
 	}
 }
 
-// turnTo gives a collector its turn. What was read for another says nothing of it.
+// turnTo switches to another candidate and resets the progress, which is per collector.
 func (c *oneCopy) turnTo(next int) {
 	if next != c.at {
 		c.at, c.firstRead, c.flowed = next, time.Time{}, false
@@ -95,7 +96,7 @@ func (c *oneCopy) turnTo(next int) {
 	}
 }
 
-// read notes that an attempt has read the file so far.
+// read records that an attempt has read the file up to an offset.
 func (c *oneCopy) read(upTo int64) {
 	if c.firstRead.IsZero() {
 		c.firstRead = time.Now()
@@ -104,13 +105,13 @@ func (c *oneCopy) read(upTo int64) {
 	c.moved(upTo)
 }
 
-// moved notes how far the file is read.
+// moved reports the new offset to the Progress.
 func (c *oneCopy) moved(upTo int64) {
 	c.progress.Moved(upTo - c.sent)
 	c.sent = upTo
 }
 
-// attempt offers the file once.
+// attempt makes one attempt to send the file.
 func (c *oneCopy) attempt(ctx context.Context) (transfer.Receipt, error) {
 	c.mu.Lock()
 	peer := delivery.PeerIn(c.network, c.to())
@@ -122,22 +123,23 @@ func (c *oneCopy) attempt(ctx context.Context) (transfer.Receipt, error) {
 	if err != nil {
 		return receipt, err
 	}
-	c.moved(c.file.stat.Size()) // a duplicate or a resumed file costs no body
+	c.moved(c.file.stat.Size()) // a duplicate or resumed file skips some or all of the body
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.Sender.failing, c.to().ID)
 	if receipt.Collector == "" {
-		receipt.Collector = string(c.to().ID) // the original's say nothing of themselves
+		receipt.Collector = string(c.to().ID) // legacy collectors do not identify themselves
 	}
 	return receipt, nil
 }
 
-// note remembers a failure, and says for how long it has been so, and whose turn is next.
+// note records a failure. It returns how long delivery has been failing and the index of the next
+// collector to try.
 //
-// The time begins with that of the collector that began to fail last: when all are down, each file
-// after the first makes only one attempt more at each. While a collector may have the file, only
-// that one can tell; after the cluster's failover_after another one gets it, marked as a possible
-// duplicate.
+// The duration is measured from the collector that started failing most recently. If all are down,
+// each file after the first therefore makes only one attempt per collector. A file in doubt stays
+// with its collector, because only that collector knows the outcome. After the cluster's
+// failover_after, the file goes to another collector, flagged as a possible duplicate.
 func (c *oneCopy) note(e *transfer.SendError) (since time.Duration, next int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -170,22 +172,23 @@ func (c *oneCopy) note(e *transfer.SendError) (since time.Duration, next int) {
 	return now.Sub(c.failing), (c.at + 1) % len(c.choice)
 }
 
-// standInComesLocked reports whether a collector that has not failed gets the file within the timeout.
+// standInComesLocked reports whether the file will fail over within the timeout to a collector that
+// has not failed.
 func (c *oneCopy) standInComesLocked() bool {
 	works := func(to fsm.Collector) bool { return c.Sender.failing[to.ID].IsZero() }
 	return c.cluster.FailoverAfter < c.cfg.Timeout && slices.ContainsFunc(c.choice[c.at+1:], works)
 }
 
-// file is one open file on its way to a cluster. After openFile it does not
-// change, so every copy may use it at once.
+// file is an open file that is being sent. It is immutable after openFile, so all copies may use it
+// concurrently.
 type file struct {
 	*os.File
-	stat   fs.FileInfo // before it was opened
+	stat   fs.FileInfo // taken before the file was opened
 	digest spool.Digest
 }
 
-// openFile opens a file and computes its digest, of which it tells progress.
-// The caller closes the file. The error is errChanged for one that is still being written.
+// openFile opens a file and computes its digest, reporting to progress as it reads. It returns
+// errChanged if the file is still being written. The caller must close the file.
 func openFile(ctx context.Context, path string, progress Progress) (*file, error) {
 	stat, err := statRegular(path)
 	if err != nil {
@@ -199,14 +202,15 @@ func openFile(ctx context.Context, path string, progress Progress) (*file, error
 	body := reads{f, func(upTo int64) { progress.Reading(path, upTo, stat.Size()) }}
 	_, err = delivery.Copy(ctx, h, io.NewSectionReader(body, 0, stat.Size()))
 	if err = errors.Join(err, f.unchanged()); err != nil {
-		_ = f.Close() // only ever read
+		_ = f.Close() // read-only
 		return nil, err
 	}
 	h.Sum(f.digest[:0])
 	return f, nil
 }
 
-// unchanged returns errChanged when the file is not as it was before it was read.
+// unchanged returns errChanged if the size or modification time has changed since the file was
+// opened.
 func (f *file) unchanged() error {
 	now, err := f.Stat()
 	if err == nil && (now.Size() != f.stat.Size() || !now.ModTime().Equal(f.stat.ModTime())) {
@@ -215,9 +219,8 @@ func (f *file) unchanged() error {
 	return err
 }
 
-// statRegular refuses what is no regular file. A symbolic link stands for the
-// file it leads to. It comes before the file is opened: opening a FIFO would
-// wait for its other end.
+// statRegular follows symbolic links and rejects anything but a regular file. Call it before
+// opening the file, because opening a FIFO would block.
 func statRegular(path string) (fs.FileInfo, error) {
 	stat, err := os.Stat(path)
 	switch {
@@ -231,7 +234,7 @@ func statRegular(path string) (fs.FileInfo, error) {
 	return stat, nil
 }
 
-// reads is the content of a file, which tells how far it is read.
+// reads is an io.ReaderAt for a file that reports the offset reached by each read.
 type reads struct {
 	file *file
 	upTo func(int64)

@@ -1,7 +1,7 @@
-// Package direct hands single files to a cluster for somebody who waits, without a node or
-// an outbox.
+// Package direct sends individual files to a cluster synchronously, without a local node or outbox.
 //
-// A [Sender] asks a running node, its [Source], for the collectors of the cluster and then
-// decides as an uploader does. What became of each file is a [Result]; [Progress] is told
-// on the way. Nothing is remembered: what is not delivered when the process ends is not.
+// A [Sender] gets the cluster's collectors from a running node, its [Source], and selects among
+// them as an uploader does. It reports the outcome for each file as a [Result], and intermediate
+// steps to a [Progress]. It keeps no state on disk: files that are undelivered when the process
+// exits are not retried.
 package direct

@@ -22,78 +22,79 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// Config says where a [Sender] delivers and how long it tries. Names of
-// clusters and collectors are plain strings here and in what it reports, as on
-// the wire: those who call it do not know package fsm.
+// Config configures a [Sender]. Cluster and collector names are plain strings throughout this
+// package's API, as on the wire, because its callers do not import fsm.
 type Config struct {
-	Source  Source // who knows the collectors; needed
-	Cluster string // the name of the target; needed
-	// Timeout is how long a collector may fail without getting further before
-	// it is given up. 0 gives up at the first failure that no other collector
-	// can make good.
+	Source  Source // provides the collectors; required
+	Cluster string // name of the target cluster; required
+	// Timeout is how long a collector may fail without progress before the sender gives up. With 0,
+	// the sender gives up at the first failure for which no other collector can take over.
 	Timeout time.Duration
-	// Parallel is how many files are under way at once. Less than 1 means 1.
+	// Parallel is the number of files in flight at once. Values below 1 mean 1.
 	Parallel int
-	// Access is what collectors want to see.
+	// Access holds the credentials to present to collectors.
 	Access httpapi.Access
 }
 
-// Source knows the clusters of the network: a running node, behind an
-// [httpapi.Client]. It must be safe for concurrent use.
+// Source provides the network's clusters. It is normally an [httpapi.Client] for a running node. It
+// must be safe for concurrent use.
 type Source interface {
-	// Clusters returns the table as it is now, when index and wait are 0.
+	// Clusters returns the current table when index and wait are 0.
 	Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error)
-	// Addr says who answers, for errors.
+	// Addr returns the source's address for error messages.
 	Addr() string
 }
 
-// Progress is told how a delivery goes on, by several goroutines at once.
-// Each call holds up the file that it is about, so it should return quickly.
+// Progress receives progress reports from several goroutines concurrently. Each call blocks the
+// file that it reports on, so it should return quickly.
 type Progress interface {
-	// Expect says how many bytes there are to send: first of all, and once.
+	// Expect reports the total number of bytes to send. It is called once, before the other
+	// methods.
 	Expect(bytes int64)
-	// Reading says how far a file has been read for its digest, in bytes.
+	// Reading reports how many bytes of a file have been read to compute its digest.
 	Reading(file string, upTo, size int64)
-	// Moved says that so many more bytes were sent. It is negative when an
-	// attempt begins again further back than the last one came.
+	// Moved reports the number of additional bytes sent. The number is negative when a retry starts
+	// at an earlier offset.
 	Moved(bytes int64)
-	// Waits says that an attempt failed and that the next follows after pause.
+	// Waits reports that an attempt failed and will be retried after pause.
 	Waits(file string, collector string, err error, pause time.Duration)
 }
 
-// Result is what became of one file. Its JSON is for programs: names keep their meaning.
+// Result is the outcome for one file. Programs read its JSON encoding, so the field names must keep
+// their meaning.
 type Result struct {
-	File     string             `json:"file"`           // as it was given
-	Name     string             `json:"name,omitempty"` // as it was sent; empty if the file could not be read
-	Cluster  string             `json:"cluster"`        // where it was to go
+	File     string             `json:"file"`           // path as given
+	Name     string             `json:"name,omitempty"` // name as sent; empty if the file could not be read
+	Cluster  string             `json:"cluster"`        // target cluster
 	Size     int64              `json:"size"`
 	SHA256   string             `json:"sha256,omitempty"` // in hexadecimal
-	Receipts []transfer.Receipt `json:"receipts"`         // of those that have it, sorted by collector; never nil
-	Errors   map[string]string  `json:"errors,omitempty"` // by collector, why the others do not; "" stands for the file itself
+	Receipts []transfer.Receipt `json:"receipts"`         // sorted by collector; never nil
+	Errors   map[string]string  `json:"errors,omitempty"` // by collector; "" holds an error with the file itself
 	Took     time.Duration      `json:"-"`
 	// PossibleDuplicate reports that the file failed over while in doubt, so a second collector may have it.
 	PossibleDuplicate bool `json:"possible_duplicate,omitempty"`
 }
 
-// Arrived reports whether every collector that was to get the file has acknowledged it.
+// Arrived reports whether every intended collector has acknowledged the file.
 func (r Result) Arrived() bool { return len(r.Errors) == 0 }
 
-// Sender hands files to the collectors of one cluster. It is safe for concurrent use.
+// Sender sends files to the collectors of one cluster. It is safe for concurrent use.
 type Sender struct {
 	cfg    Config
 	sender *transfer.Sender
 
-	mu      sync.Mutex // guards what follows; held while the source is asked
+	mu      sync.Mutex // guards the fields below; held during requests to the source
 	cluster fsm.Cluster
-	network string                        // that it is of; "" in a static one
-	asked   time.Time                     // when the source said so
-	failing map[fsm.CollectorID]time.Time // since when every attempt has failed without getting further
+	network string                        // network id; empty in a static network
+	asked   time.Time                     // when the cluster was last fetched
+	failing map[fsm.CollectorID]time.Time // start of each collector's failures without progress
 }
 
-// Open looks the cluster up, so that a wrong name is told before any file
-// is touched, and returns a sender for it. The caller closes it.
+// Open returns a Sender for the configured cluster. It looks the cluster up first, so that a wrong
+// name is reported before any file is read. The caller must close the Sender.
 //
-// The error is that of the source, or says which clusters there are.
+// Open returns the source's error or, if the cluster does not exist, an error that lists the known
+// clusters.
 func Open(ctx context.Context, cfg Config) (*Sender, error) {
 	s := &Sender{cfg: cfg, failing: make(map[fsm.CollectorID]time.Time)}
 	if err := s.lookLocked(ctx); err != nil {
@@ -103,16 +104,13 @@ func Open(ctx context.Context, cfg Config) (*Sender, error) {
 	return s, nil
 }
 
-// Close drops the connections to the collectors. It may be called once no Send
-// is running.
+// Close closes the connections to the collectors. It must not be called while Send is running.
 func (s *Sender) Close() { s.sender.Close() }
 
-// Send hands over files, some of them at once, and reports whether every one
-// arrived.
+// Send sends the files, up to Config.Parallel at a time, and reports whether all of them arrived.
 //
-// done is called for each file when it is over, by several goroutines at once
-// and in no order. Send returns when all of that has returned. When ctx ends,
-// what is not acknowledged yet fails.
+// It calls done as each file finishes, concurrently and in no particular order, and returns after
+// the last call has returned. When ctx ends, all unacknowledged files fail.
 func (s *Sender) Send(ctx context.Context, files []string, progress Progress, done func(Result)) bool {
 	var group errgroup.Group
 	group.SetLimit(max(1, s.cfg.Parallel))
@@ -124,7 +122,7 @@ func (s *Sender) Send(ctx context.Context, files []string, progress Progress, do
 		}
 	}
 	progress.Expect(expected)
-	run := strings.ToLower(rand.Text()) // 128 random bits name this call in the ids
+	run := strings.ToLower(rand.Text()) // 128 random bits make this call's ids unique
 	for n, path := range files {
 		group.Go(func() error {
 			r := s.sendFile(ctx, path, n, fmt.Sprintf("send-%s-%d", run, n+1), progress)
@@ -138,8 +136,8 @@ func (s *Sender) Send(ctx context.Context, files []string, progress Progress, do
 	return group.Wait() == nil
 }
 
-// sendFile hands one file, the n-th, to all that are to get it, side by side. id is its
-// Idempotency-Key, the same for every collector.
+// sendFile sends the n-th file to all its recipients concurrently. id is the idempotency key, which
+// is the same for every collector.
 func (s *Sender) sendFile(ctx context.Context, path string, n int, id string, progress Progress) Result {
 	start := time.Now()
 	r := Result{File: path, Cluster: s.cfg.Cluster, Receipts: []transfer.Receipt{}, Errors: make(map[string]string)}
@@ -153,12 +151,12 @@ func (s *Sender) sendFile(ctx context.Context, path string, n int, id string, pr
 	f, err := openFile(ctx, path, progress)
 	if err != nil {
 		if pe, ok := errors.AsType[*fs.PathError](err); ok {
-			err = pe.Err // the path is known
+			err = pe.Err // the Result already has the path
 		}
 		fail("", err)
 		return r
 	}
-	defer func() { _ = f.Close() }() // only ever read
+	defer func() { _ = f.Close() }() // read-only
 	r.Name, r.Size, r.SHA256 = f.stat.Name(), f.stat.Size(), f.digest.String()
 	if err := spool.CheckName(r.Name); err != nil {
 		fail("", err)
@@ -189,10 +187,10 @@ func (s *Sender) sendFile(ctx context.Context, path string, n int, id string, pr
 	return r
 }
 
-// tableFresh is for how long a sender takes the table that it got for true.
+// tableFresh is how long a sender caches the table.
 const tableFresh = time.Second
 
-// lookLocked asks the source for the cluster, unless it did just now.
+// lookLocked fetches the cluster from the source, unless the cached copy is still fresh.
 func (s *Sender) lookLocked(ctx context.Context) error {
 	if time.Since(s.asked) < tableFresh {
 		return nil
@@ -206,7 +204,8 @@ func (s *Sender) lookLocked(ctx context.Context) error {
 		known := cmp.Or(strings.Join(slices.Sorted(maps.Keys(answer.Clusters)), ", "), "none")
 		return fmt.Errorf("no such cluster: %s; the node at %s knows %s", s.cfg.Cluster, s.cfg.Source.Addr(), known)
 	}
-	// What a newer node says of the others is no concern of this program.
+	// Convert only this cluster. A newer node may describe others in ways that this release
+	// rejects.
 	table, err := httpapi.Clusters{Clusters: map[string]httpapi.Cluster{s.cfg.Cluster: cluster}}.Table()
 	if err != nil {
 		return err
@@ -215,20 +214,19 @@ func (s *Sender) lookLocked(ctx context.Context) error {
 	return nil
 }
 
-// recipients lists who is to get a file, the n-th of a call: for each copy the
-// collectors that may get it, the preferred one first; there is at least one. It decides
-// as an uploader does.
+// recipients selects the collectors for the n-th file of a call, as an uploader does. For each
+// copy, it returns at least one candidate, in order of preference.
 func (s *Sender) recipients(ctx context.Context, name string, n int) ([][]fsm.Collector, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_ = s.lookLocked(ctx) // if it can't tell, what it said last is good enough
+	_ = s.lookLocked(ctx) // on error, use the cached cluster
 	draining := func(c fsm.Collector) bool { return c.State == fsm.StateDraining }
 	active := slices.DeleteFunc(slices.Clone(s.cluster.Collectors), draining)
 	if len(active) == 0 {
 		return nil, fmt.Errorf("cluster %s has no collector that takes new files", s.cfg.Cluster)
 	}
 	switch s.cluster.Mode {
-	case fsm.ModeOne: // in turns, and who fails last
+	case fsm.ModeOne: // round robin, with failing collectors last
 		first := n % len(active)
 		active = slices.Concat(active[first:], active[:first])
 		slices.SortStableFunc(active, func(a, b fsm.Collector) int { return s.failing[a.ID].Compare(s.failing[b.ID]) })

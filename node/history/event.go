@@ -15,34 +15,34 @@ type Kind string
 
 // The kinds of events.
 const (
-	Delivered Kind = "delivered" // a collector has given a receipt for it
-	Received  Kind = "received"  // it was published in an inbox
-	SetAside  Kind = "set-aside" // nobody sends it any more, for a reason
-	Retried   Kind = "retried"   // somebody has put it back on its way after that
-	Moved     Kind = "moved"     // it went to another queue
-	Removed   Kind = "removed"   // somebody has removed it, or its queue
-	Vanished  Kind = "vanished"  // it was gone from its queue, and nobody knows why
+	Delivered Kind = "delivered" // a collector returned a receipt
+	Received  Kind = "received"  // published in an inbox
+	SetAside  Kind = "set-aside" // became a dead letter
+	Retried   Kind = "retried"   // an operator retried the dead letter
+	Moved     Kind = "moved"     // moved to another queue
+	Removed   Kind = "removed"   // an operator removed the file or its queue
+	Vanished  Kind = "vanished"  // disappeared from its queue for an unknown reason
 
-	missed Kind = "missed" // as many events as Size says have no line
+	missed Kind = "missed" // Size is the number of events that were dropped
 )
 
-// Event is what happened to one file at one time. Empty fields are left out on disk.
+// Event records something that happened to a file. Empty fields are omitted on disk.
 type Event struct {
 	At    time.Time    `json:"at"` // UTC
 	Kind  Kind         `json:"event"`
 	Name  string       `json:"name,omitempty"`
-	As    string       `json:"as,omitempty"` // the name that it was published under, if that is another
+	As    string       `json:"as,omitempty"` // published name, if it differs from Name
 	ID    string       `json:"id,omitempty"`
 	Size  int64        `json:"size"` // in bytes
 	SHA   spool.Digest `json:"sha256,omitzero"`
 	Spool string       `json:"spool,omitempty"` // the outbox, or the collector of the inbox
-	Queue string       `json:"queue,omitempty"` // <cluster>@<collector> that it was for
-	To    string       `json:"to,omitempty"`    // Moved: the queue that it went to
-	Peer  string       `json:"peer,omitempty"`  // id of the node that it went to, or came from
-	// Taken is when the outbox took the file; zero in an inbox.
+	Queue string       `json:"queue,omitempty"` // destination, as <cluster>@<collector>
+	To    string       `json:"to,omitempty"`    // for Moved, the new queue
+	Peer  string       `json:"peer,omitempty"`  // id of the receiving or sending node
+	// Taken is when the outbox claimed the file. It is zero for inbox events.
 	Taken    time.Time `json:"taken,omitzero"`
 	Attempts int       `json:"attempts,omitempty"`
-	Reason   string    `json:"reason,omitempty"` // in words; of a delivered file, why the try before failed
+	Reason   string    `json:"reason,omitempty"` // free text; for Delivered, why the previous attempt failed
 	// PossibleDuplicate reports that a delivered or received file may be at another collector too.
 	PossibleDuplicate bool `json:"possible_duplicate,omitempty"`
 }
@@ -50,8 +50,8 @@ type Event struct {
 // timeForm is RFC 3339 with microseconds.
 const timeForm = "2006-01-02T15:04:05.000000Z07:00"
 
-// appendTo writes the event as a line. It is json.Marshal by hand, since a busy node writes
-// thousands a second.
+// appendTo appends the event as a line of JSON. It avoids json.Marshal because a busy node writes
+// thousands of events per second.
 func (e *Event) appendTo(b []byte) []byte {
 	b = append(b, `{"at":"`...)
 	b = e.At.UTC().AppendFormat(b, timeForm)
@@ -82,7 +82,8 @@ func (e *Event) appendTo(b []byte) []byte {
 
 func appendText(b []byte, key, value string) []byte { return appendQuoted(append(b, key...), value) }
 
-// appendQuoted writes a JSON string. One text has one form, so that lines can be found by it.
+// appendQuoted appends s as a JSON string. Each string has exactly one encoding, so Find can search
+// for the encoded bytes.
 func appendQuoted(b []byte, s string) []byte {
 	plain := utf8.ValidString(s)
 	for i := 0; plain && i < len(s); i++ {

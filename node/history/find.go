@@ -13,16 +13,16 @@ import (
 	"time"
 )
 
-// Found is what a history knows of one file.
+// Found is the result of [Log.Find].
 type Found struct {
 	Events []Event   // oldest first
-	More   bool      // there are older ones
-	Since  time.Time // of the oldest event of any file; zero when there is none
-	Missed int64     // events of any file, since then, that there was no room for
+	More   bool      // older matching events exist
+	Since  time.Time // time of the oldest event of any file; zero if there is none
+	Missed int64     // events of any file that were dropped since then
 }
 
-// Find returns the latest events, at most so many, of the files that have a name, were published under
-// it, or have it as their id. It knows all that was added before. What it found comes with an error, too.
+// Find returns up to most of the latest events whose Name, As or ID equals name. It sees all events
+// added before the call. It may return partial results together with an error.
 func (l *Log) Find(ctx context.Context, name string, most int) (out Found, err error) {
 	if l == nil {
 		return out, nil
@@ -43,7 +43,7 @@ func (l *Log) Find(ctx context.Context, name string, most int) (out Found, err e
 			break
 		}
 		text, err = readSegment(l.files.path(number), text)
-		if errors.Is(err, fs.ErrNotExist) { // it was the oldest, and has gone meanwhile
+		if errors.Is(err, fs.ErrNotExist) { // the oldest segment was removed concurrently
 			break
 		}
 		errs = append(errs, err)
@@ -56,7 +56,8 @@ func (l *Log) Find(ctx context.Context, name string, most int) (out Found, err e
 	return out, errors.Join(errs...)
 }
 
-// Latest returns the last events of any files, at most so many, oldest first. It reads little.
+// Latest returns up to most of the latest events of all files, oldest first. It reads only as many
+// segments as it needs.
 func (l *Log) Latest(ctx context.Context, most int) (events []Event, err error) {
 	if l == nil {
 		return nil, nil
@@ -74,7 +75,7 @@ func (l *Log) Latest(ctx context.Context, most int) (events []Event, err error) 
 			break
 		}
 		text, err = readSegment(l.files.path(number), text)
-		if !errors.Is(err, fs.ErrNotExist) { // else it was the oldest, and has gone meanwhile
+		if !errors.Is(err, fs.ErrNotExist) { // the oldest segment may be removed concurrently
 			errs = append(errs, err)
 		}
 		events = append(lastOf(text, most-len(events)), events...)
@@ -82,7 +83,7 @@ func (l *Log) Latest(ctx context.Context, most int) (events []Event, err error) 
 	return events, errors.Join(errs...)
 }
 
-// lastOf returns the last events of a text, oldest first.
+// lastOf returns up to most of the last events in text, oldest first.
 func lastOf(text []byte, most int) (events []Event) {
 	for len(text) > 0 && len(events) < most {
 		start := bytes.LastIndexByte(text[:len(text)-1], '\n') + 1
@@ -96,7 +97,7 @@ func lastOf(text []byte, most int) (events []Event) {
 	return events
 }
 
-// add puts older events before those that there are, up to a number.
+// add prepends older events and keeps only the newest most events.
 func (f *Found) add(older []Event, most int) {
 	f.Events = append(older, f.Events...)
 	if n := len(f.Events) - most; n > 0 {
@@ -104,8 +105,7 @@ func (f *Found) add(older []Event, most int) {
 	}
 }
 
-// readSegment reads the events of a segment into a buffer, which it returns: whole lines, without
-// the header.
+// readSegment reads a segment into buf and returns its complete lines, without the header.
 func readSegment(path string, buf []byte) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -118,22 +118,22 @@ func readSegment(path string, buf []byte) ([]byte, error) {
 	}
 	buf = slices.Grow(buf[:0], int(info.Size()))[:info.Size()]
 	n, err := io.ReadFull(f, buf)
-	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) { // a full disk has taken back its end meanwhile
+	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) { // a write to a full disk may have truncated the file
 		return buf[:0], err
 	}
 	buf = buf[:bytes.LastIndexByte(buf[:n], '\n')+1]
 	if rest, ours := bytes.CutPrefix(buf, []byte(header)); ours {
 		return rest, nil
 	}
-	if len(buf) == 0 { // cut before the first line was whole
+	if len(buf) == 0 { // truncated within the header
 		return buf, nil
 	}
 	return buf[:0], fmt.Errorf("%s is no history of a version that is known here", path)
 }
 
-// eventsOf returns the last events of a file in a text, oldest first.
+// eventsOf returns up to most of the last events in text that match name, oldest first.
 func eventsOf(text []byte, name string, most int) (events []Event) {
-	lines := linesWith(text, appendQuoted([]byte{':'}, name)) // as a value, and not as a key
+	lines := linesWith(text, appendQuoted([]byte{':'}, name)) // the colon excludes JSON field names
 	for _, line := range slices.Backward(lines) {
 		var e Event
 		if len(events) >= most {
@@ -147,7 +147,7 @@ func eventsOf(text []byte, name string, most int) (events []Event) {
 	return events
 }
 
-// missedIn adds up what a text says of events without a line.
+// missedIn returns the total number of dropped events recorded in text.
 func missedIn(text []byte) (n int64) {
 	for _, line := range linesWith(text, appendQuoted([]byte(`"event":`), string(missed))) {
 		var e Event
@@ -158,7 +158,7 @@ func missedIn(text []byte) (n int64) {
 	return n
 }
 
-// linesWith returns the lines of a text that have a part.
+// linesWith returns the lines of text that contain part.
 func linesWith(text, part []byte) (lines [][]byte) {
 	for {
 		i := bytes.Index(text, part)
@@ -171,10 +171,10 @@ func linesWith(text, part []byte) (lines [][]byte) {
 	}
 }
 
-// lineEnd returns where the line ends that a place is in.
+// lineEnd returns the offset just past the line that contains the offset at.
 func lineEnd(text []byte, at int) int { return at + bytes.IndexByte(text[at:], '\n') + 1 }
 
-// first returns when the first event of a text happened, or else what is given.
+// first returns the time of the first event in text, or the given default if there is none.
 func first(text []byte, or time.Time) time.Time {
 	for len(text) > 0 {
 		end := lineEnd(text, 0)

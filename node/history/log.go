@@ -10,29 +10,30 @@ import (
 )
 
 const (
-	// maxWaiting and maxBatches bound the events that wait to be written.
+	// maxWaiting and maxBatches limit the events and batches that are queued for writing.
 	maxWaiting = 1 << 16
 	maxBatches = 1 << 12
-	// gather is how long the writer lets events gather after the first one.
+	// gather is how long the writer waits for more events after the first.
 	gather = 100 * time.Millisecond
-	// tryPause is after how long the writer tries again to note what it has missed.
+	// tryPause is how long the writer waits after a failure before it retries recording the missed
+	// count.
 	tryPause = 10 * time.Second
-	// chunk is about how much is written at a time, in bytes.
+	// chunk is the approximate size of each write, in bytes.
 	chunk = 64 << 10
 )
 
-// Log is the history of one node. Its methods are safe for concurrent use, and those of a nil Log
-// do nothing: it keeps no history.
+// Log is the history of one node. It is safe for concurrent use. A nil Log keeps no history, and
+// its methods do nothing.
 type Log struct {
-	files   segments // of the writer alone, but for what find reads
-	lines   []byte   // of the writer, which uses it again and again
+	files   segments // modified only by the writer
+	lines   []byte   // the writer's reusable buffer
 	log     *slog.Logger
 	batches chan []Event
 	waiting atomic.Int64 // events in batches
-	missed  atomic.Int64 // events that found no room, and are not noted yet
-	lost    atomic.Int64 // all events that found no room
+	missed  atomic.Int64 // dropped events not yet recorded on disk
+	lost    atomic.Int64 // all dropped events
 	flushes chan chan struct{}
-	finding chan struct{} // holds the one buffer for reading
+	finding chan struct{} // semaphore that allows one read buffer at a time
 	fault   atomic.Pointer[string]
 
 	stop context.CancelFunc
@@ -40,9 +41,9 @@ type Log struct {
 	work sync.WaitGroup
 }
 
-// Open goes on with the history in a directory, which is made if it is not there, and keeps at most
-// limit bytes of it. With a limit of 0 it removes what is there and returns nil: no history is kept.
-// Room tells how many bytes the disk can spare: with too few the history does not grow.
+// Open opens the history in dir, creating the directory if necessary, and keeps at most limit
+// bytes. If limit is 0, Open removes any existing history and returns a nil Log. room returns the
+// free space available, in bytes. The history stops growing when that is too low.
 func Open(dir string, limit int64, room func() int64, log *slog.Logger) (*Log, error) {
 	if limit <= 0 {
 		return nil, removeAll(dir)
@@ -59,8 +60,8 @@ func Open(dir string, limit int64, room func() int64, log *slog.Logger) (*Log, e
 	return l, nil
 }
 
-// Add notes events, which are the Log's from then on. It never waits: what there is no room for is
-// counted, and Find says that something is missing.
+// Add queues events for writing and takes ownership of the slice. It never blocks. If the queue is
+// full, the events are dropped and counted, and Find reports the count.
 func (l *Log) Add(events []Event) {
 	if l == nil || len(events) == 0 {
 		return
@@ -78,10 +79,10 @@ func (l *Log) Add(events []Event) {
 	l.lost.Add(n)
 }
 
-// Keeps reports whether events are of any use.
+// Keeps reports whether the Log records events.
 func (l *Log) Keeps() bool { return l != nil }
 
-// Fault says why events can't be written; "" while they can.
+// Fault returns the reason why events cannot be written, or "" if they can.
 func (l *Log) Fault() string {
 	if l == nil {
 		return ""
@@ -92,7 +93,7 @@ func (l *Log) Fault() string {
 	return ""
 }
 
-// Missed counts the events that found no room since Open.
+// Missed returns the number of events dropped since Open.
 func (l *Log) Missed() uint64 {
 	if l == nil {
 		return 0
@@ -100,7 +101,7 @@ func (l *Log) Missed() uint64 {
 	return uint64(l.lost.Load())
 }
 
-// Close writes what was added before, and ends the writer.
+// Close writes the queued events and stops the writer.
 func (l *Log) Close() error {
 	if l == nil {
 		return nil
@@ -110,8 +111,8 @@ func (l *Log) Close() error {
 	return l.files.close()
 }
 
-// writeLoop writes what comes. It sleeps while nothing does, and after the first event for a
-// while, so that those who add others need not wake it.
+// writeLoop writes queued events. After the first event it waits for gather, so that later calls to
+// Add do not have to wake it.
 func (l *Log) writeLoop() {
 	timer := time.NewTimer(gather)
 	defer timer.Stop()
@@ -143,14 +144,14 @@ func (l *Log) writeLoop() {
 	}
 }
 
-// write writes a batch and all that wait behind it.
+// write writes a batch and all other queued batches.
 func (l *Log) write(batch []Event) {
 	lines := l.lines[:0]
-	old := l.missed.Swap(0) // that were lost before
+	old := l.missed.Swap(0) // events dropped earlier
 	if old > 0 {
 		lines = (&Event{At: time.Now(), Kind: missed, Size: old}).appendTo(lines)
 	}
-	events := int64(0) // those that the other lines stand for
+	events := int64(0) // new events in lines
 	for more := true; more; {
 		for i := range batch {
 			lines = batch[i].appendTo(lines)
@@ -173,8 +174,8 @@ func (l *Log) write(batch []Event) {
 	l.lines = lines
 }
 
-// put writes the lines of some events, and of those that were lost before. What can't be written is missed, and the
-// log says so once.
+// put writes lines, which hold the given number of new events and a record of old dropped ones. If
+// the write fails, both are counted as missed. Only the first of consecutive failures is logged.
 func (l *Log) put(lines []byte, old, events int64) {
 	err := l.files.write(lines)
 	switch had := l.fault.Load() != nil; {
@@ -192,7 +193,7 @@ func (l *Log) put(lines []byte, old, events int64) {
 	}
 }
 
-// flush waits until all that was added before is written.
+// flush waits until all events added before the call are written.
 func (l *Log) flush(ctx context.Context) error {
 	done := make(chan struct{})
 	select {

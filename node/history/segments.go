@@ -17,10 +17,10 @@ import (
 const (
 	// header is the first line of a segment.
 	header = `{"history":1}` + "\n"
-	// ending is that of the names of segments.
+	// ending is the suffix of segment file names.
 	ending = ".log"
-	// parts is how many segments have the whole bound, at least. One is read as a whole, so it has no
-	// more than mostSegment bytes.
+	// parts is the minimum number of segments into which the size limit is divided. A segment is
+	// read into memory whole, so its size is also limited to mostSegment bytes.
 	parts       = 16
 	mostSegment = 8 << 20
 )
@@ -28,11 +28,11 @@ const (
 // segments are the files of a history. One goroutine writes; any may read.
 type segments struct {
 	dir         string
-	limit, most int64        // bytes of all, and of one
-	room        func() int64 // how many bytes the disk can spare
-	bound       int64        // of all: limit, or what there was when the disk began to lack room
+	limit, most int64        // size limits in bytes: total, and per segment
+	room        func() int64 // returns the free space available, in bytes
+	bound       int64        // effective total limit; lowered when free space runs short
 	last        *os.File     // nil until something is written
-	torn        bool         // it may end within a line
+	torn        bool         // the last segment may end in a partial line
 
 	mu   *sync.Mutex
 	each []segment // guarded by mu: oldest first
@@ -47,7 +47,7 @@ func (s *segments) path(number uint64) string {
 	return filepath.Join(s.dir, fmt.Sprintf("%08d%s", number, ending))
 }
 
-// openSegments finds the segments in a directory, and makes that if it is not there.
+// openSegments finds the segments in dir, creating the directory if necessary.
 func openSegments(dir string, limit int64, room func() int64) (segments, error) {
 	s := segments{dir: dir, limit: limit, most: min(limit/parts, mostSegment), room: room, bound: limit, torn: true, mu: new(sync.Mutex)}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -60,7 +60,7 @@ func openSegments(dir string, limit int64, room func() int64) (segments, error) 
 	return s, s.trim(0, limit)
 }
 
-// list returns the segments in a directory, oldest first. It leaves alone what is not ours.
+// list returns the segments in dir, oldest first. It ignores other files.
 func list(dir string) (all []segment, err error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -96,15 +96,15 @@ func removeAll(dir string) error {
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("history: it is turned off, but what is there can't be removed: %w", err)
 	}
-	_ = os.Remove(dir) // there may be something in it that is not ours
+	_ = os.Remove(dir) // fails if the directory holds other files
 	return nil
 }
 
-// write appends whole lines. On a full disk the oldest segments go for them.
+// write appends whole lines. If the disk is full, it removes the oldest segments to make space.
 func (s *segments) write(lines []byte) error {
 	err := s.append(lines)
 	for errors.Is(err, syscall.ENOSPC) && s.count() > 1 {
-		if err = s.trim(1, s.total()); err == nil { // which is the first one
+		if err = s.trim(1, s.total()); err == nil { // removes the oldest segment
 			err = s.append(lines)
 		}
 	}
@@ -128,7 +128,7 @@ func (s *segments) append(lines []byte) error {
 		}
 		s.last = f
 	}
-	if s.torn { // what is cut ends here, and no line after it is lost
+	if s.torn { // end the partial line so that it does not corrupt the next one
 		if err := s.put([]byte("\n")); err != nil {
 			return err
 		}
@@ -141,7 +141,7 @@ func (s *segments) append(lines []byte) error {
 	return nil
 }
 
-// put appends a text, or nothing of it if that can be helped.
+// put appends text. After a partial write, it tries to truncate the segment to its previous size.
 func (s *segments) put(text []byte) error {
 	n, err := s.last.Write(text)
 	s.mu.Lock()
@@ -154,8 +154,9 @@ func (s *segments) put(text []byte) error {
 	return err
 }
 
-// begin makes a new segment, after it has made room for it and for what is to come first. Where the disk
-// can't spare that, the new one takes the place of older ones.
+// begin starts a new segment whose first write has the given size. It first removes old segments to
+// stay within the limit. If free space is short, it lowers the limit so that new segments replace
+// old ones.
 func (s *segments) begin(first int64) error {
 	need := max(s.most, first+int64(len(header)))
 	if s.room() >= need {
@@ -169,7 +170,7 @@ func (s *segments) begin(first int64) error {
 	if err := s.close(); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(s.dir, 0o700); err != nil { // somebody may have removed it all
+	if err := os.MkdirAll(s.dir, 0o700); err != nil { // the directory may have been removed
 		return err
 	}
 	number := uint64(1)
@@ -196,7 +197,7 @@ func (s *segments) count() int {
 	return len(s.each)
 }
 
-// total is how many bytes there are.
+// total returns the size of all segments in bytes.
 func (s *segments) total() (n int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -206,7 +207,7 @@ func (s *segments) total() (n int64) {
 	return n
 }
 
-// trim removes the oldest segments until there is room for some bytes within a limit.
+// trim removes the oldest segments until room more bytes fit within limit.
 func (s *segments) trim(room, limit int64) error {
 	total := room + s.total()
 	s.mu.Lock()

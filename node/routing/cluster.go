@@ -8,15 +8,16 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// ModeOf is the mode that a cluster has: the empty one means all.
+// ModeOf returns m, or fsm.ModeAll if m is empty.
 func ModeOf(m fsm.Mode) fsm.Mode { return cmp.Or(m, fsm.ModeAll) }
 
-// IsAll reports whether every collector of a cluster gets a copy. What this
-// program does not know yet counts as that, since it loses nothing.
+// IsAll reports whether every collector of a cluster gets a copy of each file. An unknown mode is
+// treated as all, because that cannot lose files.
 func IsAll(m fsm.Mode) bool { return m != fsm.ModeOne && m != fsm.ModeKey }
 
-// KeyOf is the part of a name that keeps files together: the first group of the
-// cluster's key expression, the whole match without a group, the name without a match.
+// KeyOf returns the routing key of a file name: the first group of the cluster's routing key
+// expression, or the whole match if the expression has no group. If there is no expression or no
+// match, it returns the name.
 func KeyOf(cl fsm.Cluster, name string) string {
 	if cl.Key == nil {
 		return name
@@ -31,13 +32,15 @@ func KeyOf(cl fsm.Cluster, name string) string {
 	return m[0]
 }
 
-// Prefer compares two collectors for a key by rendezvous hashing (Thaler and Ravishankar,
-// 1998): the one with the higher hash of key and id comes first. So a key moves only when
-// its collector goes, and everybody who sends agrees where it belongs.
+// Prefer returns a function that orders collectors for a routing key by rendezvous hashing (Thaler
+// and Ravishankar, 1998). The collector with the highest hash of routing key and id comes first.
+// All senders therefore agree on the order, and removing a collector moves only that collector's
+// routing keys.
 func Prefer(key string) func(a, b fsm.CollectorID) int {
 	return func(a, b fsm.CollectorID) int { return cmp.Compare(Score(b, key), Score(a, key)) }
 }
 
+// Score returns a collector's rendezvous hash for a routing key. The highest score wins.
 func Score(id fsm.CollectorID, key string) uint64 {
 	sum := sha256.Sum256([]byte(string(id) + "\x00" + key))
 	return binary.BigEndian.Uint64(sum[:8])

@@ -1,6 +1,6 @@
-// Package routing says to which clusters a file goes, and to which of a cluster's collectors.
+// Package routing decides which clusters a file goes to, and which collectors within a cluster.
 //
-// [Rules] turn [FileFacts] into a [Decision]: by a list of [Rule], of which the first that
-// matches wins, or by one expression. [IsAll], [KeyOf] and [Prefer] are what the mode of a
-// cluster makes of that. All of it is pure: no disk, no clock, no network.
+// [Rules] turn [FileFacts] into a [Decision], using either a list of [Rule] values, where the first
+// match wins, or a single expression. [IsAll], [KeyOf] and [Prefer] implement the cluster modes.
+// The package is pure: it uses no disk, clock or network.
 package routing

@@ -16,16 +16,16 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// MaxExpressionBytes bounds an expression, and with it the depth of its tree. The
-// library bounds its terms.
+// MaxExpressionBytes limits the length of an expression, and therefore the depth of its syntax
+// tree. The expr library limits the number of terms.
 const MaxExpressionBytes = 64 << 10
 
-// expression is a compiled routing expression. It never changes.
+// expression is a compiled routing expression. It is immutable.
 type expression struct {
 	program *vm.Program
 }
 
-// exprFacts are the names that an expression sees.
+// exprFacts are the variables available to an expression.
 type exprFacts struct {
 	Name   string `expr:"name"`
 	Size   int64  `expr:"size"`
@@ -33,20 +33,19 @@ type exprFacts struct {
 	Outbox string `expr:"outbox"`
 }
 
-// exprFunctions are the functions an expression may call. None has a loop over
-// an expression of its own, and none gives more text than it is given: replace,
-// repeat, join and the like do, and nested a few dozen deep they fill the memory.
+// exprFunctions are the functions that an expression may call. None evaluates a subexpression in a
+// loop or returns more text than it receives. Functions such as replace, repeat and join are
+// excluded because a few dozen nested calls can exhaust memory.
 var exprFunctions = map[string]bool{
 	"abs": true, "concat": true, "first": true, "hasPrefix": true, "hasSuffix": true, "indexOf": true,
 	"int": true, "last": true, "lastIndexOf": true, "len": true, "lower": true, "max": true, "min": true,
 	"split": true, "trim": true, "trimPrefix": true, "trimSuffix": true, "upper": true,
 }
 
-// compileExpression parses an expression, refuses what is not bounded, and
-// checks its types.
+// compileExpression parses and type-checks an expression. It rejects unbounded constructs.
 func compileExpression(text string) (_ *expression, err error) {
 	defer func() {
-		if r := recover(); r != nil { // a library's panic over an odd text is no reason to stop the node
+		if r := recover(); r != nil { // a panic in the expr library must not stop the node
 			err = errors.New("not an expression")
 		}
 	}()
@@ -72,7 +71,7 @@ func compileExpression(text string) (_ *expression, err error) {
 	return &expression{program: program}, nil
 }
 
-// eval gives the clusters of one file. It never panics.
+// eval returns the clusters for a file. It never panics.
 func (e *expression) eval(f FileFacts) (clusters []fsm.ClusterName, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -88,8 +87,7 @@ func (e *expression) eval(f FileFacts) (clusters []fsm.ClusterName, err error) {
 	return clustersOf(value)
 }
 
-// boundary walks the tree of an expression and keeps the first thing in it that
-// would let evaluation grow without bound.
+// boundary is an AST visitor that records the first construct whose evaluation could be unbounded.
 type boundary struct{ err error }
 
 // Visit implements ast.Visitor.
@@ -118,10 +116,10 @@ func unbounded(node ast.Node) error {
 	return nil
 }
 
-// checkResult refuses an expression that can never give a cluster.
+// checkResult rejects a result type that can never be a cluster name or a list of names.
 func checkResult(t reflect.Type) error {
 	if t == nil {
-		return nil // nil, or not known before it is evaluated
+		return nil // nil, or unknown until evaluation
 	}
 	switch t.Kind() {
 	case reflect.String, reflect.Interface:
@@ -134,7 +132,7 @@ func checkResult(t reflect.Type) error {
 	return fmt.Errorf("gives %s, want a text, a list of texts, or nil", t)
 }
 
-// exprError takes the library's error down to one line.
+// exprError reduces an error from the expr library to one line.
 func exprError(err error) error {
 	var at *file.Error
 	if !errors.As(err, &at) {

@@ -6,8 +6,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// AwaitsRename reports whether a name is that of an unfinished upload and will change:
-// final does not allow it, and filter passes it, or what it will be called. Both may be nil.
+// AwaitsRename reports whether name is an unfinished upload that is expected to be renamed. That is
+// the case if it has a temporary suffix, final does not match it, and filter matches it with or
+// without the suffix. Both patterns may be nil.
 func AwaitsRename(name string, filter, final *regexp.Regexp) bool {
 	ending := spool.UnfinishedEnding(name)
 	if ending == "" || final != nil && final.MatchString(name) {

@@ -10,51 +10,47 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// FileFacts is what a rule may know of a file.
+// FileFacts holds the properties of a file that rules can use.
 type FileFacts struct {
 	Name   string
 	Size   int64  // bytes
 	Outbox string // name of the uploader
 }
 
-// Decision is where a file goes, and why.
+// Decision says where a file goes, and why.
 type Decision struct {
-	// Clusters are the targets, without repetition, in the order of the rule; all
-	// of them are legal names. Empty means that the file stays where it is. Nobody
-	// may change the slice: it is the rule's own.
+	// Clusters holds the valid, distinct target names in the rule's order. If it is empty, the file
+	// stays where it is. The slice is shared with the rule and must not be modified.
 	Clusters []fsm.ClusterName
-	// Rule says in words which rule decided; empty when none did.
+	// Rule describes the rule that decided. It is empty if no rule matched.
 	Rule string
-	// Reason says in words why the file stays; empty when it goes.
+	// Reason explains why the file stays. It is empty if the file has a target.
 	Reason string
 }
 
-// Rule sends the files whose name matches to clusters.
+// Rule routes files with matching names to clusters.
 type Rule struct {
-	Match    *regexp.Regexp    // over the name, found anywhere in it
+	Match    *regexp.Regexp    // matched against the name, unanchored
 	Clusters []fsm.ClusterName // at least one
 }
 
-// Rules decide where the files of an outbox go: a list of rules, of which the
-// first that matches wins, or one expression. The zero value has no rules and
-// leaves every file where it is. Rules never change and may be used by many
-// goroutines at once; a reload puts new ones in their place.
+// Rules decide where the files of an outbox go. They are either a list of rules, where the first
+// match wins, or a single expression. The zero value leaves every file where it is. Rules are
+// immutable and safe for concurrent use. A reload replaces them.
 type Rules struct {
 	list []rule
 	expr *expression
 }
 
-// rule is a Rule as it is applied: for every file, so nothing is left to do.
+// rule is a Rule with its results precomputed, because it is applied to every file.
 type rule struct {
 	match    *regexp.Regexp
 	clusters []fsm.ClusterName
 	words    string
 }
 
-// NewRules returns rules of which the first that matches wins.
-//
-// Errors: a rule without an expression or without clusters, and a cluster name
-// that breaks fsm.CheckIdent.
+// NewRules returns a list of rules in which the first match wins. It returns an error if a rule has
+// no Match or no Clusters, or if a cluster name fails fsm.CheckIdent.
 func NewRules(list ...Rule) (Rules, error) {
 	var rules Rules
 	for i, r := range list {
@@ -75,18 +71,17 @@ func NewRules(list ...Rule) (Rules, error) {
 	return rules, nil
 }
 
-// ParseRules returns rules that are one expression in the language of
-// expr-lang.org, for instance
+// ParseRules compiles and type-checks a routing expression in the language of expr-lang.org, for
+// example:
 //
 //	name endsWith ".json" ? "cluster1" : "cluster2"
 //
-// It sees name, size (bytes), ext (from the last dot of the name on, ".json")
-// and outbox, and gives a cluster, a list of clusters, or nil, which leaves the
-// file where it is. It is compiled and its types are checked here.
+// The expression can use name, size (in bytes), ext (the suffix from the last dot, such as ".json")
+// and outbox. It returns a cluster name, a list of names, or nil to leave the file where it is.
 //
-// Evaluation is bounded: there are no loops, no variables and no functions but
-// those listed in exprFunctions, so the time and the memory it takes grow with the length
-// of the text (at most 4096 bytes) and of the name, and with nothing else.
+// Loops, variable declarations and functions not listed in exprFunctions are rejected. Evaluation
+// time and memory therefore depend only on the length of the expression (at most
+// [MaxExpressionBytes]) and of the file name.
 func ParseRules(text string) (Rules, error) {
 	e, err := compileExpression(text)
 	if err != nil {
@@ -95,7 +90,7 @@ func ParseRules(text string) (Rules, error) {
 	return Rules{expr: e}, nil
 }
 
-// String is the text of the rules: those that do the same have the same.
+// String returns the rules as text. Identical rules have identical text.
 func (r Rules) String() string {
 	if r.expr != nil {
 		source := r.expr.program.Source()
@@ -111,7 +106,7 @@ func (r Rules) String() string {
 // None reports whether there are no rules at all.
 func (r Rules) None() bool { return r.list == nil && r.expr == nil }
 
-// List returns the rules, none of an expression.
+// List returns the list of rules, or nil for an expression.
 func (r Rules) List() []Rule {
 	var list []Rule
 	for _, one := range r.list {
@@ -120,8 +115,8 @@ func (r Rules) List() []Rule {
 	return list
 }
 
-// Clusters returns every cluster that the rules name, without repetition. What
-// an expression may give is not known beforehand and is not among them.
+// Clusters returns the distinct clusters that the list of rules names. It returns nil for an
+// expression, whose results are not known in advance.
 func (r Rules) Clusters() []fsm.ClusterName {
 	var names []fsm.ClusterName
 	for _, rule := range r.list {
@@ -130,8 +125,8 @@ func (r Rules) Clusters() []fsm.ClusterName {
 	return unique(names)
 }
 
-// Route decides where a file goes. It does not block, touches no disk, and
-// never fails: an expression that fails is the Reason why the file stays.
+// Route decides where a file goes. It never blocks, does I/O or fails. If the expression fails, the
+// file stays and the Decision's Reason contains the error.
 func (r Rules) Route(f FileFacts) Decision {
 	if r.expr != nil {
 		return r.expr.route(f)
@@ -189,7 +184,7 @@ func clustersOf(value any) ([]fsm.ClusterName, error) {
 	return unique(names), nil
 }
 
-// unique returns the names without repetition, in their order, as a new slice.
+// unique returns a new slice of the names in their order, without duplicates.
 func unique(names []fsm.ClusterName) []fsm.ClusterName {
 	var out []fsm.ClusterName
 	for _, n := range names {
