@@ -1,15 +1,16 @@
-// Package spool is the vocabulary of files at rest: what both sides of a hand-over and
-// the wire between them say of a file. It has names ([CheckName]), ids ([ID]) and marks
-// ([Mark]), the [Arrival] of a file, its [Staging] and its [Receipt], and the errors that
-// decide what a sender does next. It does nothing by itself and touches no disk.
+// Package spool defines the values that the outbox, the inbox and the wire protocol share:
+// file names ([CheckName]), ids ([ID]), watermarks ([Mark]), the [Arrival], [Staging] and
+// [Receipt] of a file, and the errors that determine what a sender does next. It does no I/O.
 //
-// The two boxes are ordinary directories; what is ours lies in .relay below them:
+// Outboxes and inboxes are ordinary directories. The relay keeps its own data in their
+// subdirectory .relay. The main subpackages are:
 //
-//	spool/outbox  where a service puts files that others are to have
-//	spool/inbox   where a service finds the files that came
-//	spool/disk    the disk below both
-//	spool/bucket  writes files of entries, one for each span of time, into an outbox
+//	spool/outbox  the directory in which a service puts files to send
+//	spool/inbox   the directory in which a service finds received files
+//	spool/disk    file system access for both
+//	spool/bucket  writes entries into an outbox, one file per time slice
 //
-// An id is the uuid of the outbox, the random 64-bit epoch of a run, and a seq that rises
-// within it; in text <uuid>.<epoch, 16 hex digits>.<seq, hex>.
+// An id consists of the UUID of the outbox, the random 64-bit epoch of one run, and a sequence
+// number (seq) that increases within the epoch. Its text form is
+// <uuid>.<epoch, 16 hex digits>.<seq, hex>.
 package spool

@@ -1,13 +1,11 @@
-// Package disk is the seam between the spool and the disk. A [Dir] is one open
-// directory and a [File] an open file of it; whoever keeps files at rest reaches
-// them through these two, so that tests can put a layer in between (see the
-// package disktest). Small durable files ([ReplaceFile]), locks ([LockFile]) and
-// the places where tests kill the process ([Crash]) are here, too.
+// Package disk is the spool's interface to the file system. A [Dir] is an open directory, and a
+// [File] is an open file in it. The spool accesses files through these interfaces so that tests
+// can inject faults (see package disktest). The package also provides small durable files
+// ([ReplaceFile]), locks ([LockFile]) and crash points for tests ([Crash]).
 //
-// What a disk does when the power fails: a new file, a rename, a link or a
-// removal is there for good only after a sync of its directory, bytes only after
-// a sync of their file. After a sync that failed the bytes are gone, whatever a
-// second sync says.
+// Callers must assume this model of a power cut. A new file, a rename, a link or a removal is
+// durable only after a sync of its directory. Content is durable only after a sync of its file.
+// After a failed sync the content is lost, even if a second sync succeeds.
 //
-// The package knows no names, ids or layout of a spool.
+// The package does not depend on the names, ids or layout of a spool.
 package disk

@@ -1,19 +1,19 @@
-// Package disktest is for tests alone: a disk that fails, is killed or loses its
-// power when the test says so. It stands behind the same seam as the real one, so
-// whatever takes an opener func(path string) (disk.Dir, error) can run on it:
+// Package disktest provides a disk for tests that simulates errors, a killed process and power
+// cuts. It implements the same interfaces as the real disk, so any code that accepts an opener
+// func(path string) (disk.Dir, error) can use it:
 //
 //	dir, d := disktest.MemDir(t), disktest.New(t)
 //	run(dir, d.Open)                           // everything works
-//	steps := d.Ops()                           // the steps it took, such as "3: rename stage/a"
-//	d.FailAt(3, syscall.EIO)                   // the third step from now on fails, and no other
+//	steps := d.Ops()                           // the recorded steps, such as "3: rename stage/a"
+//	d.FailAt(3, syscall.EIO)                   // only the third step from now fails
 //	run(dir, d.Open)
-//	d.FailAt(3, disktest.ErrPowerCut)          // nothing works from the third step on
-//	run(dir, d.Open)                           // it must have closed all when it returns
-//	d.Revive()                                 // either the process was killed: all is as it left it
-//	d.Restore(nil, dir)                        // or the power was cut: what was not synced is gone
+//	d.FailAt(3, disktest.ErrPowerCut)          // the third step and all later steps fail
+//	run(dir, d.Open)                           // must close everything before it returns
+//	d.Revive()                                 // either simulate a kill: all changes remain
+//	d.Restore(nil, dir)                        // or a power cut: unsynced changes are lost
 //	run(dir, d.Open)                           // must recover
 //
-// [Disk.FailWhen] fails the steps that a function chooses by kind, directory and name.
-// [WithoutLeases] and [WithMounts] are openers of real disks with a peculiarity.
-// The [Disk] itself is there on Unix only.
+// [Disk.FailWhen] fails the steps that a function selects by kind, directory and name.
+// [WithoutLeases] and [WithMounts] open real directories with one behavior changed.
+// [Disk] is available only on Unix.
 package disktest
