@@ -9,110 +9,108 @@ import (
 	"time"
 )
 
-// Arrival describes an item before its bytes come.
+// Arrival describes an item before its content is received.
 type Arrival struct {
-	// Key is an item's id, or any 1–128 printable ASCII characters, which are
-	// remembered for 24 hours after the item was published. With "" every
-	// arrival is a new item. The key may have a scope; see [ScopedKey].
+	// Key is the idempotency key: an item's id, or any 1–128 printable ASCII characters. The latter
+	// are remembered for 24 hours after the item is published. If Key is empty, every arrival is a
+	// new item. Key may have a scope; see [ScopedKey].
 	Key string
-	// Name is the name to publish under, by the rule of CheckName.
+	// Name is the name to publish under. It must pass CheckName, or CheckPath if the inbox accepts
+	// subdirectories.
 	Name string
 	// Size is in bytes; -1 when it is not known.
 	Size int64
-	// Digest is what the bytes must have; nil when it is not known.
+	// Digest is the expected digest of the content, or nil if it is unknown.
 	Digest *Digest
-	// MTime is the modification time of the published file; zero for now.
+	// MTime is the modification time of the published file. Zero means the current time.
 	MTime time.Time
-	// Hops goes with the file as an extended attribute, where there are any.
+	// Hops is stored in an extended attribute of the file, if the file system supports that.
 	Hops string
 	// PossibleDuplicate reports that another collector may have published the file too.
 	// It is stored in the file's tag; see [PossibleDuplicate].
 	PossibleDuplicate bool
-	// Alone says that no others come with it. If it is small and one Write has all of it, an idle
-	// inbox makes it durable there, and Publish has less to wait for.
+	// Alone reports that the item is not part of a batch. If it is small and arrives in one Write,
+	// an idle inbox makes it durable during that Write, so Publish returns sooner.
 	Alone bool
 }
 
-// Staging is a file on its way into an inbox. One goroutine at a time may use it.
-// Exactly one of Publish, PublishAll of its inbox, Keep and Drop ends it; after that
-// all of them do nothing, so Drop can be deferred.
+// Staging is a file that an inbox is receiving. It is not safe for concurrent use. Exactly one of
+// Publish, Keep, Drop and the inbox's PublishAll ends it. Later calls have no effect, so Drop can
+// be deferred.
 //
-// It is an interface, so that an HTTP handler that receives files need not know the
-// package inbox.
+// Staging is an interface so that an HTTP handler can receive files without importing package
+// inbox.
 type Staging interface {
 	// Write adds bytes to the file. After an error the file can only be dropped.
 	//
-	// Errors: ErrTooLarge for more than is taken, or than was announced; ErrFull;
-	// ErrIO; ErrClosed.
+	// Errors: ErrTooLarge if the content exceeds the limit or the announced size; ErrFull; ErrIO;
+	// ErrClosed.
 	io.Writer
-	// Announce says which digest the bytes must have, for a sender that knew it only
-	// after them. What Begin was told before is replaced.
+	// Announce sets the expected digest, for a sender that knows it only after sending the content.
+	// It replaces the digest passed to Begin.
 	Announce(d Digest)
-	// Publish makes the file visible under its name and returns the receipt, once
-	// bytes, name and ledger row are on stable storage.
+	// Publish makes the file visible under its name. It returns the receipt once the content, the
+	// name and the ledger row are on stable storage.
 	//
-	// It waits for the group that it joins, whether its sender is still there or not: a
-	// client that closes at once has delivered its file all the same. Errors:
+	// Publish waits for its group even if the sender has disconnected, so a client that closes the
+	// connection early has still delivered its file.
 	//
-	//   - ErrShort, ErrFull, ErrUnavailable: what came is kept as by Keep.
-	//   - ErrDigest, ErrTooLarge, ErrNameTaken, ErrIO: what came is dropped.
-	//   - *OffsetError: as ErrDigest, but some of the bytes were kept from before
-	//     and may be to blame; the sender starts again at 0.
-	//   - ErrInDoubt: see there.
+	// After ErrShort, ErrFull and ErrUnavailable, the received bytes are kept as by Keep. After
+	// ErrDigest, ErrTooLarge, ErrNameTaken and ErrIO, they are dropped. *OffsetError replaces
+	// ErrDigest for a resumed upload, where the kept bytes may be the cause; the sender restarts at
+	// 0. See also [ErrInDoubt].
 	Publish() (Receipt, error)
-	// Keep keeps the bytes for a Resume if they are enough to be worth it and the item
-	// is not over; else it drops them. A nil error means that kept bytes are on stable
+	// Keep keeps the received bytes for a Resume if there are enough of them and the item is not
+	// settled. Otherwise it drops them. A nil error means that any kept bytes are on stable
 	// storage.
 	Keep() error
 	// Drop removes the bytes.
 	Drop() error
 }
 
-// Result is what became of one of several files.
+// Result is the outcome for one file of a batch.
 type Result struct {
 	Receipt Receipt
-	Err     error // nil with a receipt
+	Err     error // nil if Receipt is valid
 }
 
-// Receipt says that an item is in the inbox for good: its bytes, its name and
-// what the ledger knows of it were on stable storage before it was made out. It goes from
-// there to the sender, in this form of JSON.
+// Receipt confirms that an item is durably published. The content, the name and the ledger row were
+// on stable storage before the receipt was issued. The sender receives it as JSON.
 type Receipt struct {
-	// ID is the key of the arrival; of a plain arrival the key made for it.
+	// ID is the idempotency key of the arrival. The inbox generates one if the arrival had none.
 	ID string `json:"id"`
-	// Name is the name that was asked for, PublishedAs the one it got.
+	// Name is the requested name. PublishedAs is the name that the file received.
 	Name        string `json:"name"`
 	PublishedAs string `json:"published_as,omitempty"`
 	// Size is in bytes.
 	Size   int64  `json:"size"`
 	SHA256 Digest `json:"sha256,omitzero"`
-	// Collector is who has the inbox, and Durability what it promises. The inbox itself does
-	// not say.
+	// Collector identifies the collector, and Durability states its guarantee. The inbox leaves
+	// both empty.
 	Collector  string `json:"collector"`
 	Durability string `json:"durability"`
-	// Settled says that the collector was told that the item is over. Nothing but its
-	// id is known any more.
+	// Settled reports that the sender has already settled the item. Only its id is still known.
 	Settled bool `json:"settled,omitempty"`
-	// Duplicate reports that this arrival added nothing: the item had been
-	// published before, and this is its first receipt again.
+	// Duplicate reports that the item had been published before. The receipt repeats the first one.
 	Duplicate bool `json:"-"`
-	// Original says that the peer is the original's collector, which gives no receipts.
+	// Original reports that the peer is the collector of bucket-relay for Node.js, which issues no
+	// receipts.
 	Original bool `json:"-"`
 }
 
-// Progress is what an inbox has of an item so far.
+// Progress reports how much of an item an inbox has received.
 type Progress struct {
-	// Offset counts the bytes on stable storage, Size those of the whole item,
-	// or -1 when nobody said.
+	// Offset is the number of bytes on stable storage. Size is the size of the whole item, or -1 if
+	// it is unknown.
 	Offset, Size int64
 	// Receipt is set when the item was published.
 	Receipt *Receipt
-	// Settled is set when the item is over and only its mark is remembered.
+	// Settled is set when the item is settled and only a watermark remains.
 	Settled bool
 }
 
-// DeliveredError is returned instead of a Staging when the key was published
-// before. It is good news: the caller answers with the receipt.
+// DeliveredError is returned instead of a Staging when the item was published before. It is not a
+// failure: the caller responds with the receipt.
 type DeliveredError struct{ Receipt Receipt }
 
 // Error names the item.
@@ -120,18 +118,18 @@ func (e *DeliveredError) Error() string {
 	return fmt.Sprintf("item %s was delivered before as %q", e.Receipt.ID, e.Receipt.PublishedAs)
 }
 
-// SettledError is returned instead of a Staging when the sender itself has said
-// that the item is over. Size and digest are no longer known.
+// SettledError is returned instead of a Staging when the sender has already reported the item as
+// settled. Its size and digest are no longer known.
 type SettledError struct{ ID string }
 
 // Error names the item.
 func (e *SettledError) Error() string { return fmt.Sprintf("item %s is settled", e.ID) }
 
-// OffsetError is returned when a part does not continue where the kept bytes
-// end. The sender goes on from Have, a count of bytes on stable storage.
+// OffsetError is returned when an upload does not resume where the kept bytes end. The sender
+// continues from Have, the number of bytes on stable storage.
 type OffsetError struct{ Have int64 }
 
-// Error gives the offset to go on from.
+// Error states the offset at which to resume.
 func (e *OffsetError) Error() string { return fmt.Sprintf("the upload continues at byte %d", e.Have) }
 
 // Digest is the SHA-256 of a file's bytes.
@@ -140,7 +138,7 @@ type Digest [sha256.Size]byte
 // String returns the digest in lower-case hex.
 func (d Digest) String() string { return hex.EncodeToString(d[:]) }
 
-// MarshalText has JSON show the digest as String does.
+// MarshalText encodes the digest as String does.
 func (d Digest) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, d[:]), nil }
 
 // UnmarshalText reads what MarshalText writes.

@@ -7,7 +7,7 @@ import (
 
 // Errors of names and ids.
 var (
-	// ErrName is returned when a file name breaks CheckName's rule. It is final.
+	// ErrName is returned when a file name fails CheckName. It is final.
 	ErrName = errors.New("bad name")
 	// ErrNameEncoding is the ErrName of a name that is not valid UTF-8.
 	ErrNameEncoding = fmt.Errorf("%w: not valid UTF-8", ErrName)
@@ -19,8 +19,8 @@ var (
 var (
 	// ErrLocked is returned when another process has the directory open.
 	ErrLocked = errors.New("directory is in use by another process")
-	// ErrUnsafe is returned when a directory of ours is not what it must be: a
-	// symbolic link, not a directory, or on another file system.
+	// ErrUnsafe is returned when a directory that the spool uses is a symbolic link, is not a
+	// directory, or is on the wrong file system.
 	ErrUnsafe = errors.New("unsafe directory")
 	// ErrNotRegular is returned when a name is a symbolic link, a FIFO, a
 	// directory or a device where a regular file is wanted.
@@ -29,41 +29,41 @@ var (
 	ErrClosed = errors.New("spool is closed")
 )
 
-// Errors of an inbox: of an arrival. Unless it says otherwise, nothing was and
-// nothing will be published under the key until it is sent again.
+// Errors of receiving a file. Unless stated otherwise, the upload is not published and will not be
+// published until it is sent again.
 var (
-	// ErrKey is returned when a key is not 1–128 printable ASCII characters. It is final.
+	// ErrKey is returned when an idempotency key is not 1–128 printable ASCII characters. It is
+	// final.
 	ErrKey = errors.New("bad key")
 	// ErrTooLarge is returned when an item is larger than MaxFileBytes. It is final.
 	ErrTooLarge = errors.New("too large")
-	// ErrFull is returned when the file system has no room. Try again later.
+	// ErrFull is returned when the file system lacks free space. Retry later.
 	ErrFull = errors.New("no space left for the file")
-	// ErrUnderWay is returned when the same key is being received right now. Try again soon.
+	// ErrUnderWay is returned when an upload with the same idempotency key is in flight. Retry
+	// soon.
 	ErrUnderWay = errors.New("the same item is under way")
-	// ErrDigestConflict is returned when the key is known with another name,
+	// ErrDigestConflict is returned when the idempotency key is already known with another name,
 	// size or digest. It is final.
 	ErrDigestConflict = errors.New("the same id came with another name, size or digest")
-	// ErrNameTaken is returned when the name is in use and may not be: under
-	// ConflictReject, or by a directory under ConflictReplace. It is final.
+	// ErrNameTaken is returned when the name is in use under ConflictReject, or belongs to a
+	// directory under ConflictReplace. It is final.
 	ErrNameTaken = errors.New("name is taken")
-	// ErrNewer is returned under ConflictReplace when the file of that name is a later
-	// state of this one, from the same outbox. It is final, and wraps ErrNameTaken.
+	// ErrNewer is returned under ConflictReplace when the existing file is a newer version from the
+	// same outbox. It is final, and wraps ErrNameTaken.
 	ErrNewer = fmt.Errorf("%w by a newer file from the same outbox", ErrNameTaken)
-	// ErrShort is returned when fewer bytes came than were announced. What came
-	// is kept as by Keep.
+	// ErrShort is returned when fewer bytes arrived than were announced. They are kept as by Keep.
 	ErrShort = errors.New("body is shorter than announced")
 	// ErrDigest is returned when the bytes do not have the announced digest. It is final.
 	ErrDigest = errors.New("digest does not match")
-	// ErrIO is returned when the disk failed under the item; its bytes are dropped. Send it again.
+	// ErrIO is returned after a disk error. The received bytes are dropped. Send the item again.
 	ErrIO = errors.New("disk failed")
-	// ErrUnavailable is returned while the inbox can't publish at all; its
-	// Stats say why. It tries by itself to come back.
+	// ErrUnavailable is returned while the inbox cannot publish any file. Its Stats give the
+	// reason. The inbox tries to recover automatically.
 	ErrUnavailable = errors.New("not available now")
-	// ErrInDoubt is returned when a disk failed in the one place where it can't
-	// be said whether the item is published: it may yet be, also after a
-	// restart. The sender must not be told that it was refused; it asks the
-	// same inbox again.
+	// ErrInDoubt is returned when a disk error leaves it unknown whether the item is published. It
+	// may still be published, even after a restart. The caller must not report a rejection. The
+	// sender retries with the same inbox.
 	ErrInDoubt = errors.New("it is not known whether the file is published")
-	// ErrUnknown is returned when nothing is known of a key.
+	// ErrUnknown is returned when the inbox has no record of an idempotency key.
 	ErrUnknown = errors.New("unknown item")
 )

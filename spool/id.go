@@ -9,11 +9,11 @@ import (
 	"strings"
 )
 
-// SpoolID names one outbox for good: 128 random bits made when the outbox is
-// first opened and kept in its file spool-id. Its text form is that of a UUID.
+// SpoolID permanently identifies an outbox. It is generated randomly when the outbox is first
+// opened, and stored in the file spool-id. Its text form is that of a UUID.
 type SpoolID [16]byte
 
-// NewSpoolID draws a random id in the form of a version 4 UUID (RFC 9562).
+// NewSpoolID returns a random id in the form of a version 4 UUID (RFC 9562).
 func NewSpoolID() SpoolID {
 	var id SpoolID
 	_, _ = rand.Read(id[:]) // never fails, see crypto/rand
@@ -32,11 +32,11 @@ func (id SpoolID) appendTo(b []byte) []byte {
 	return hex.AppendEncode(b, id[10:])
 }
 
-// MarshalText has logs and JSON show the id as String does, and not as bytes.
+// MarshalText encodes the id as String does, for logs and JSON.
 func (id SpoolID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 
-// ParseSpoolID reads the form that String writes, in lower case only, so that
-// one id has one text. Errors wrap ErrID.
+// ParseSpoolID parses the form that String returns. It accepts only lower case, so that each id has
+// one text form. Errors wrap ErrID.
 func ParseSpoolID(s string) (SpoolID, error) {
 	var id SpoolID
 	if len(s) != 36 || s[8] != '-' || s[13] != '-' || s[18] != '-' || s[23] != '-' {
@@ -53,8 +53,9 @@ func ParseSpoolID(s string) (SpoolID, error) {
 	return id, nil
 }
 
-// ID names one claim, and so one item, for ever: the outbox, the epoch drawn
-// when that outbox was opened, and a count within the epoch, from 1 on.
+// ID permanently identifies one claim, and therefore one item. It consists of the outbox, the
+// random epoch chosen when that outbox was opened, and a sequence number that starts at 1 in each
+// epoch.
 //
 // The text form is <spool uuid>.<epoch, 16 hex digits>.<seq, hex>.
 type ID struct {
@@ -69,7 +70,7 @@ func (id ID) String() string {
 	return string(appendClaimID(b, id.Epoch, id.Seq))
 }
 
-// MarshalText is that of SpoolID.
+// MarshalText encodes the id as String does, for logs and JSON.
 func (id ID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 
 // ParseID reads the canonical text form. Errors wrap ErrID.
@@ -89,14 +90,13 @@ func ParseID(s string) (ID, error) {
 	return ID{Spool: sp, Epoch: epoch, Seq: seq}, nil
 }
 
-// FileName is the name that a file of an outbox has on disk once it has an id:
-// <epoch, 16 hex digits>.<seq, hex>.<name>. A path is flattened as by FlatName:
-// sub/a.json becomes .sub%a.json, and a % in a path becomes %. there.
-// The result can be longer than a directory entry may be; see disk.WithLongNames.
+// FileName returns the name of a claimed file on disk: <epoch, 16 hex digits>.<seq, hex>.<name>. A
+// path is flattened by FlatName. The result can exceed the length limit of a directory entry; see
+// disk.WithLongNames.
 func (id ID) FileName(name string) string { return claimName(id.Epoch, id.Seq, name) }
 
-// CutFileName takes a name apart that FileName made. Only the canonical spelling
-// is taken, so that one id has one text.
+// CutFileName parses a name that FileName returned. It accepts only the canonical form, so that
+// each id has one text form.
 func CutFileName(s string) (epoch, seq uint64, name string, ok bool) {
 	epoch, seq, name, ok = cutClaimID(s)
 	if !ok {
@@ -107,12 +107,13 @@ func CutFileName(s string) (epoch, seq uint64, name string, ok bool) {
 }
 
 var (
-	// A name in a path does not begin with a dot, so "%." is never a slash and what follows it.
+	// No path component begins with a dot, so "%." cannot be mistaken for an encoded slash.
 	slashToPercent = strings.NewReplacer("%", "%.", "/", "%")
 	percentToSlash = strings.NewReplacer("%.", "%", "%", "/")
 )
 
-// FlatName makes the one name of a path that it has in FileName; other names stay as they are.
+// FlatName encodes a path as a single file name: sub/a.json becomes .sub%a.json, and "%" in a path
+// becomes "%.". A name without a slash is returned unchanged.
 func FlatName(path string) string {
 	if !strings.Contains(path, "/") {
 		return path
@@ -120,7 +121,8 @@ func FlatName(path string) string {
 	return "." + slashToPercent.Replace(path)
 }
 
-// CutFlatName undoes FlatName. It is not ok for what FlatName does not make.
+// CutFlatName is the inverse of FlatName. It reports false for a name that FlatName does not
+// produce from a valid path.
 func CutFlatName(name string) (path string, ok bool) {
 	flat, isPath := strings.CutPrefix(name, ".")
 	if !isPath {
@@ -134,9 +136,9 @@ func CutFlatName(name string) (path string, ok bool) {
 // nothing will ever be claimed again.
 const Closed = math.MaxUint64
 
-// Mark says that in one epoch everything up to and including Seq is over: its
-// receipts are in and the removal of its claim is durable. A receiver may drop
-// what it remembers of those items.
+// Mark is a watermark. It states that all items of an epoch up to and including Seq are settled:
+// their receipts have arrived and their claims are durably removed. A receiver may drop its records
+// of those items.
 type Mark struct {
 	Epoch uint64
 	Seq   uint64
@@ -164,8 +166,8 @@ func claimName(epoch, seq uint64, name string) string {
 	return string(append(b, FlatName(name)...))
 }
 
-// cutClaimID splits <epoch>.<seq>.<rest>. Only the canonical spelling is
-// taken: two texts of one id would be two ids to a reader that compares text.
+// cutClaimID splits <epoch>.<seq>.<rest>. It accepts only the canonical form, because ids are
+// compared as text.
 func cutClaimID(s string) (epoch, seq uint64, rest string, ok bool) {
 	e, s, ok1 := strings.Cut(s, ".")
 	q, rest, ok2 := strings.Cut(s, ".")

@@ -81,15 +81,15 @@ func basicSize(path string) int {
 
 func isDirectionMark(r rune) bool { return r == '\u200e' || r == '\u200f' || r == '\u061c' }
 
-// unfinishedEndings are what programs put behind a name until the file is whole,
-// in lower case: editors, browsers, WinSCP, lftp, rclone, hdfs and their like.
+// unfinishedEndings are the suffixes, in lower case, that programs append to the name of an
+// incomplete file. They come from editors, browsers, WinSCP, lftp, rclone, hdfs and others.
 var unfinishedEndings = []string{
 	"~", ".tmp", ".temp", ".part", ".partial", ".filepart", ".crdownload", ".opdownload", "._copying_",
 	".lftp", ".uploading", ".inprogress", ".incomplete",
 }
 
-// UnfinishedEnding returns what marks a name as that of an unfinished upload, in
-// lower case, or "". The case of the name does not matter.
+// UnfinishedEnding returns the suffix that marks name as an incomplete file, in lower case, or ""
+// if there is none. The comparison ignores case.
 func UnfinishedEnding(name string) string {
 	for _, ending := range unfinishedEndings {
 		if at := len(name) - len(ending); at >= 0 && strings.EqualFold(name[at:], ending) {
@@ -99,7 +99,7 @@ func UnfinishedEnding(name string) string {
 	return ""
 }
 
-// maxEndingBytes is the most that SuffixedName takes for the endings of a name.
+// maxEndingBytes is the maximum total length that SuffixedName treats as extensions.
 const maxEndingBytes = 32
 
 // SuffixedName returns an alternative for a name that is in use. It inserts a tilde and a
@@ -130,8 +130,9 @@ func SuffixedName(name, suffix string) string {
 	return dir + stem + tail
 }
 
-// endingsAt tells where the endings of a name begin. What follows the last dot is one;
-// before it only letters and digits are, with a letter among them: 2024.05.json has one.
+// endingsAt returns the index at which the extensions of name begin. The text after the last dot is
+// an extension. An earlier part counts only if it is alphanumeric and contains a letter, so
+// 2024.05.json has one extension.
 func endingsAt(name string) int {
 	at := len(name)
 	for {
@@ -154,7 +155,7 @@ func isEnding(s string) bool {
 	return letter
 }
 
-// badRune says what is wrong with r in a name, or "".
+// badRune describes r if it is not allowed in a name. Otherwise it returns "".
 func badRune(r rune) string {
 	switch {
 	case r == '/':

@@ -15,21 +15,21 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// The row of the file in the spare is written ahead of its commit, to a file of its own, with one
-// sync. That file names the ledger's last transaction, so the next one voids it, whatever that does.
+// The row of the file in the spare is written ahead of its commit, to a separate file, with one
+// sync. That file names the ledger's last transaction, so any later transaction invalidates it.
 
 const (
-	// aheadName is the file in stage/. Releases that don't know it take it for a test file, and
-	// remove it before anything else. It must not outlast them: they remove the spare,
-	// and the row would then say that the file was published. If it was, they publish it again.
+	// aheadName is the write-ahead file in stage/. Older releases treat it as a test file and
+	// remove it first. That is required, because they also remove the spare, and the row would then
+	// claim that the file was published. If it really was, they publish it again.
 	aheadName = "probe.new"
-	// aheadBytes is its size. Every row fits, so writing one changes a block and nothing else.
+	// aheadBytes is the size of the file. Every row fits, so a write changes exactly one block.
 	aheadBytes = 4 << 10
-	// aheadVersion 1 had no spare, and is read the same way.
+	// aheadVersion is the format version. Version 1 had no spare and is read the same way.
 	aheadVersion = 2
 )
 
-// createAhead makes the file without a row, unless it is there.
+// createAhead creates the write-ahead file, without a row, if it does not exist.
 func (d *dirs) createAhead() error {
 	if _, err := d.stage.Stat(aheadName); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -45,29 +45,31 @@ func (in *Inbox) writeAhead(r row) error {
 	return in.dirs.stage.Overwrite(aheadName, encodeAhead(head, r))
 }
 
-// confirm comes before files are removed on the ledger's word. It commits the row that was written
-// ahead if that counts, and commits without one, too: the last commit may be in memory alone, after a kill or a sync that
-// failed, and to sync a second time does not help with the latter. Where there is no room, a sync has to do.
+// confirm makes the ledger durable before files are removed based on its content. It commits the
+// write-ahead row if that is valid. It also commits if there is no such row: after a kill or a
+// failed sync the last commit may exist only in memory, and repeating a failed sync does not help.
+// If there is no space for an empty commit, it falls back to a sync.
 func (in *Inbox) confirm() error {
 	l := in.ledger.Load()
 	rows, err := l.rowsAhead(in.dirs.relay)
 	if err != nil {
 		return err
 	}
-	for _, r := range rows { // the rename, too, may be in memory alone, and the ledger knows no spare
+	for _, r := range rows { // the rename may not be durable yet, and the ledger does not track the spare
 		in.dirs.root.Doubt(r.publishedAs)
 		if err := in.dirs.root.Sync(); err != nil {
 			return err
 		}
 	}
-	// Without a time nothing expires, which would take room.
+	// The write has no time, so no rows expire. Expiring rows would need space.
 	if _, err = l.write(ledgerWrite{prepare: rows}); disk.IsFull(err) && len(rows) == 0 {
 		return l.db.Sync()
 	}
 	return err
 }
 
-// rowsAhead returns the row that was written ahead, if the spare is gone and no transaction has come since.
+// rowsAhead returns the write-ahead row if the spare is gone and there has been no later
+// transaction.
 func (l *ledger) rowsAhead(relay disk.Dir) ([]row, error) {
 	text, err := readAhead(relay)
 	switch {
@@ -103,7 +105,7 @@ func readAhead(relay disk.Dir) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, aheadBytes))
 }
 
-// dropAhead removes the file, whatever is in it, and syncs stage/.
+// dropAhead removes the write-ahead file and syncs stage/.
 func (d *dirs) dropAhead() error {
 	if err := disk.RemoveIfThere(d.stage, aheadName); err != nil {
 		return err
@@ -111,7 +113,8 @@ func (d *dirs) dropAhead() error {
 	return d.stage.Sync()
 }
 
-// aheadHead is what the file begins with while it counts. The package comment has the layout.
+// aheadHead returns the header of a currently valid write-ahead file. See the package comment for
+// the layout.
 func (l *ledger) aheadHead() (head []byte, err error) {
 	err = l.db.View(func(tx *bbolt.Tx) error {
 		head = append([]byte{aheadVersion}, tx.Bucket(bucketMeta).Get(metaID)...)
@@ -129,8 +132,8 @@ func encodeAhead(head []byte, r row) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, rowTable))
 }
 
-// decodeAhead reads the row back. A void file has none, nor has one whose writing was
-// cut: that may have a new head before an old row.
+// decodeAhead decodes the write-ahead row. It reports false for an outdated file and for a torn
+// write, which may have left a new header before an old row.
 func decodeAhead(head, text []byte) (r row, ok bool) {
 	const keyBytes = 1 + len(itemKey{}.b)
 	if len(text) != aheadBytes {

@@ -11,28 +11,28 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// Begin starts to receive an item. On success the caller owns the Staging and
-// ends it with exactly one of Publish, PublishAll, Keep and Drop; until then the same key
-// is answered ErrUnderWay. A part that was kept of the item is discarded.
+// Begin starts to receive an item and discards any part that was kept of it. The caller owns the
+// Staging and ends it with exactly one of Publish, PublishAll, Keep and Drop. Until then, other
+// calls with the same idempotency key return ErrUnderWay.
 //
-// Errors: *DeliveredError and *SettledError when there is nothing to do;
-// ErrName, ErrKey, ErrTooLarge, ErrDigestConflict and ErrNameTaken are final;
-// ErrFull, ErrUnderWay, ErrUnavailable and ErrIO are worth another try; ErrClosed.
+// Errors: *DeliveredError and *SettledError mean that there is nothing to do. ErrName, ErrKey,
+// ErrTooLarge, ErrDigestConflict and ErrNameTaken are final. ErrFull, ErrUnderWay, ErrUnavailable
+// and ErrIO can be retried. After Close, the error is ErrClosed.
 func (in *Inbox) Begin(a spool.Arrival) (spool.Staging, error) {
 	return in.receive(a, in.stageNew)
 }
 
-// Resume goes on with an item of which offset bytes were kept. It reads them
-// again, for the digest. Everything else is as with Begin.
+// Resume is like Begin but continues an item of which offset bytes were kept. It reads those bytes
+// again to compute the digest.
 //
-// *OffsetError says where to go on instead; after it nothing is under way. The
-// kept bytes are given up, and Have is 0, when the arrival announces another
-// name, size or digest than the first time, or no digest after a restart.
+// An *OffsetError gives the correct offset and leaves no upload in flight. The kept bytes are
+// discarded, and Have is 0, if the arrival announces a different name, size or digest than before,
+// or has no digest after a restart.
 func (in *Inbox) Resume(a spool.Arrival, offset int64) (spool.Staging, error) {
 	return in.receive(a, func(k itemKey, a spool.Arrival) (*staging, error) { return in.stageKept(k, a, offset) })
 }
 
-// receive checks an arrival, makes the caller the owner of its key and calls stage.
+// receive validates an arrival, acquires its item key for the caller and calls stage.
 func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*staging, error)) (spool.Staging, error) {
 	if err := in.index.enter(); err != nil {
 		return nil, err
@@ -56,7 +56,7 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 	if k.kind == keyPlain {
 		a.Key = k.stageName()
 	}
-	// First own the key, then look: whoever published it meanwhile is done.
+	// Acquire the item key before the lookup, so that any earlier upload of the item has finished.
 	if err := in.index.acquire(k); err != nil {
 		return nil, err
 	}
@@ -71,11 +71,11 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 	return s, nil
 }
 
-// known returns an error when the item needs no bytes or can't have its name.
+// known returns an error if the item was already published or cannot have its name.
 func (in *Inbox) known(k itemKey, a spool.Arrival) error {
 	r, state, err := in.findScoped(k, a.Key)
 	if r.key != k && state != rowSettled && !r.agrees(a) {
-		state = rowNone // another sender used the key before keys had scopes
+		state = rowNone // another sender used this idempotency key before scopes existed
 	}
 	switch {
 	case err != nil:
@@ -84,7 +84,7 @@ func (in *Inbox) known(k itemKey, a spool.Arrival) error {
 		return &spool.SettledError{ID: a.Key}
 	case state != rowNone && !r.agrees(a):
 		return fmt.Errorf("%w: %s", spool.ErrDigestConflict, k)
-	case state != rowNone: // PREPARED is published, too: its owner is done
+	case state != rowNone: // PREPARED also means published, because the previous owner has finished
 		in.counts.duplicates.Add(1)
 		return &spool.DeliveredError{Receipt: r.receipt(true)}
 	case in.cfg.OnConflict == ConflictSuffix:
@@ -104,8 +104,8 @@ func (in *Inbox) known(k itemKey, a spool.Arrival) error {
 	return nil
 }
 
-// findScoped is find for a key that may have a scope. It falls back to a row that a release without
-// scopes wrote for the bare key, so that a retry across an upgrade is still recognized.
+// findScoped is find for an idempotency key that may have a scope. It falls back to a row that a
+// release without scopes wrote, so that a retry across an upgrade is still recognized.
 func (in *Inbox) findScoped(k itemKey, bare string) (row, rowState, error) {
 	r, state, err := in.find(k)
 	if state != rowNone || err != nil || k.kind != keyForeign || k == foreignKey(bare) {
@@ -117,7 +117,7 @@ func (in *Inbox) findScoped(k itemKey, bare string) (row, rowState, error) {
 	return r, state, err
 }
 
-// find tells what the ledger knows of a key, and does not ask it in vain.
+// find returns the row and state of an item. It skips the ledger if the index knows the state.
 func (in *Inbox) find(k itemKey) (row, rowState, error) {
 	if state, known := in.index.state(k); known {
 		return row{}, state, nil
@@ -132,12 +132,12 @@ func (in *Inbox) find(k itemKey) (row, rowState, error) {
 	return r, state, nil
 }
 
-// Progress tells what is known of a key: how many bytes are kept, or the
-// receipt, or that it is settled. Errors: ErrUnknown, ErrUnderWay, ErrKey,
-// ErrUnavailable, ErrIO, ErrClosed.
+// Progress reports the state of the item with the given idempotency key: the number of kept bytes,
+// its receipt, or that it is settled. Errors: ErrUnknown, ErrUnderWay, ErrKey, ErrUnavailable,
+// ErrIO, ErrClosed.
 //
-// Progress also starts the commit of pending watermarks. A sender delivers its final
-// watermarks with a progress request, and no file may follow to carry them into the ledger.
+// Progress also starts the commit of pending watermarks. A sender delivers its final watermarks
+// with a progress request, and no file may follow to carry them into the ledger.
 func (in *Inbox) Progress(key string) (spool.Progress, error) {
 	if err := in.index.enter(); err != nil {
 		return spool.Progress{}, err
@@ -174,11 +174,9 @@ func (in *Inbox) Progress(key string) (spool.Progress, error) {
 	return spool.Progress{Offset: p.size, Size: size}, nil
 }
 
-// Settle notes what the sender says is over. The ledger drops the rows of
-// items up to each mark with the next group and answers for them with
-// *SettledError from then on, and the kept parts of such items go. Marks of
-// epochs of which nothing is known here are ignored, as are marks lower than a
-// known one. Settle does not wait.
+// Settle records a sender's watermarks without blocking. With the next group, the inbox drops the
+// rows and parts of the items up to each watermark. From then on it returns *SettledError for them.
+// Settle ignores watermarks of unknown epochs and watermarks below the current one.
 func (in *Inbox) Settle(id spool.SpoolID, marks []spool.Mark) {
 	for _, m := range marks {
 		in.index.acknowledge(epochKey{spool: id, epoch: m.Epoch}, m.Seq)

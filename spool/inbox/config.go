@@ -11,42 +11,41 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Conflict is what happens when the name of an item is taken in the inbox.
+// Conflict is the policy for an item whose name is already in use in the inbox.
 type Conflict string
 
 // The conflict policies.
 const (
 	// ConflictSuffix publishes a.json as a~2.json. The default.
 	ConflictSuffix Conflict = "suffix"
-	// ConflictReject refuses the item with ErrNameTaken.
+	// ConflictReject rejects the item with ErrNameTaken.
 	ConflictReject Conflict = "reject"
-	// ConflictReplace replaces the file that has the name, but no directory, and no newer
-	// file from the same outbox: then the item is refused with ErrNewer.
+	// ConflictReplace replaces the existing file. It never replaces a directory. If the existing
+	// file is a newer version from the same outbox, the item is rejected with ErrNewer.
 	ConflictReplace Conflict = "replace"
 )
 
-// Config says where an inbox is and how files are published in it.
+// Config specifies the location of an inbox and how it publishes files.
 type Config struct {
-	// Dir is the inbox. It must exist; <Dir>/.relay is made below it and must
-	// be on the same file system.
+	// Dir is the inbox directory. It must exist. Open creates <Dir>/.relay, which must be on the
+	// same file system.
 	Dir string
 	// OnConflict is ConflictSuffix when empty.
 	OnConflict Conflict
-	// Subdirectories also takes files whose names are paths, by the rule of spool.CheckPath, and
-	// makes their directories.
+	// Subdirectories accepts names that are paths (see spool.CheckPath) and creates their
+	// directories.
 	Subdirectories bool
-	// FileMode is the mode of published files, whatever the umask; 0 means 0o640.
+	// FileMode is the mode of published files, regardless of the umask. 0 means 0o640.
 	FileMode fs.FileMode
-	// Group is the name or number of the group of published files; "" leaves
-	// the one the system gives.
+	// Group is the name or number of the group of published files. "" keeps the system's default.
 	Group string
 	// MaxFileBytes is the largest accepted file; 0 means no limit.
 	MaxFileBytes int64
-	// ReserveBytes is the room left free on the file system. 0 means 1 % of
-	// it, at most 256 MiB; negative means none, and that no row is written ahead.
+	// ReserveBytes is the space to keep free on the file system. 0 means 1 % of its size, at most
+	// 256 MiB. A negative value disables the reserve and the spare file.
 	ReserveBytes int64
-	// Published is told of files that are in the inbox for good, and owns what it is told. The next ones
-	// wait until it returns. After a crash it may be told of some again. Nil is for nobody.
+	// Published, if not nil, is called with durably published files and owns the slice. It blocks
+	// the next group until it returns. After a crash, a file may be reported again.
 	Published func([]Publication)
 	// Monitor observes the disk operations of the inbox. It may be nil.
 	Monitor *disk.Monitor
@@ -59,26 +58,25 @@ type Config struct {
 // Publication is a file that was published.
 type Publication struct {
 	spool.Receipt
-	At   time.Time // when it became visible, or was about to
-	Hops string    // the ids of the nodes that it has come through; "" when that is not known
+	At   time.Time // when the file became visible, or just before
+	Hops string    // the ids of the nodes that it passed through; "" if unknown
 	// PossibleDuplicate reports that another collector may have published the file too.
 	PossibleDuplicate bool
 }
 
-// seams are what tests put in the place of the outside world, and sizes that are too
-// large for them.
+// seams are the dependencies and thresholds that tests override.
 type seams struct {
 	openDir    func(path string) (disk.Dir, error) // nil: disk.Open
 	commit     func(write func() error) error      // around every ledger transaction; nil: write()
 	now        func() time.Time                    // nil: time.Now
-	retryAfter time.Duration                       // between attempts to come back; 0: 1 s
-	idleAfter  time.Duration                       // after its last group the inbox is idle; 0: idleAfter
-	together   int                                 // files that share a sync of all at least; 0: togetherFrom
-	resumeFrom int64                               // bytes from which a part of a cut upload is kept; 0: 1 MiB
-	directFrom int64                               // bytes from which a file is written directly; 0: directFrom
+	retryAfter time.Duration                       // interval between recovery attempts; 0: 1 s
+	idleAfter  time.Duration                       // time from the last group until the inbox is idle; 0: idleAfter
+	together   int                                 // minimum number of files for a syncfs; 0: togetherFrom
+	resumeFrom int64                               // minimum size of a part that is kept; 0: 1 MiB
+	directFrom int64                               // minimum size for direct I/O; 0: directFrom
 }
 
-// withDefaults fills in what was left out.
+// withDefaults fills in the unset fields.
 func (c Config) withDefaults() Config {
 	if c.OnConflict == "" {
 		c.OnConflict = ConflictSuffix
@@ -122,7 +120,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// validate reports the first thing that is wrong.
+// validate returns the first error in the configuration.
 func (c Config) validate() error {
 	if c.Dir == "" {
 		return errors.New("inbox: no directory")

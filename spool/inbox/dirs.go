@@ -22,15 +22,14 @@ const (
 	stageDir  = "stage"
 	deadDir   = "dead"
 	probeName = "probe" // a file of the self-test; no stage file has this name
-	// probeMoved is what it is renamed to. Every release removes that as a file without a key.
+	// probeMoved is the target of the test rename. Every release removes it as a plain upload.
 	probeMoved = plainPrefix + "00000000000000000000000000000000"
 
 	reasonSuffix = ".reason.json"
 )
 
-// dirs holds the directories of an inbox open. Everything is done through
-// them, so a directory that is moved away or swapped for a symbolic link is
-// noticed and never followed.
+// dirs holds the directories of an inbox open. All operations go through them, so a directory that
+// is moved away or replaced by a symbolic link is detected and never followed.
 type dirs struct {
 	path    string
 	openDir func(string) (disk.Dir, error)
@@ -42,8 +41,8 @@ type dirs struct {
 	lock    *os.File
 }
 
-// openDirs makes what is missing, but for stage/, and takes the lock. A symbolic link at
-// path is followed with links alone.
+// openDirs opens the directories except stage/, creates missing ones, and takes the lock. It
+// follows a symbolic link at path only if links is set.
 func openDirs(path string, open func(string) (disk.Dir, error), links bool) (d *dirs, err error) {
 	d = &dirs{path: path, openDir: open}
 	defer func() {
@@ -87,9 +86,9 @@ func CheckFileSystem(path string) error {
 	}
 }
 
-// openStage opens stage/ and reports whether it was there. It is made after the ledger, so
-// where it is without one there was one before. All is durable when openStage returns, but for
-// .relay itself: recover syncs the inbox.
+// openStage opens or creates stage/ and reports whether it existed. stage/ is created after the
+// ledger, so stage/ without a ledger means that a ledger was lost. On return, everything is durable
+// except the entry of .relay itself, which recover syncs.
 func (d *dirs) openStage() (was bool, err error) {
 	d.stage, err = d.relay.Sub(stageDir, false)
 	if was = err == nil; errors.Is(err, fs.ErrNotExist) {
@@ -104,8 +103,8 @@ func (d *dirs) openStage() (was bool, err error) {
 	return was, d.sameFileSystem()
 }
 
-// private refuses a directory that others may write to: what lies in it would
-// be published as if it had been received.
+// private rejects a world-writable directory. Files placed there would be published as if they had
+// been received.
 func private(d disk.Dir) error {
 	st, err := d.Self()
 	if err != nil {
@@ -117,9 +116,9 @@ func private(d disk.Dir) error {
 	return nil
 }
 
-// sameFileSystem proves that a file can be renamed from stage/ to the inbox.
-// The kernel looks at the mounts before the names, so a name that does not
-// exist shows a bind mount too, and no reader of the inbox sees a test file.
+// sameFileSystem verifies that a file can be renamed from stage/ to the inbox. The kernel compares
+// mounts before it looks up names. Renaming a nonexistent name therefore detects even a bind mount,
+// and the reader never sees a test file.
 func (d *dirs) sameFileSystem() error {
 	none := ".relay-" + randomHex(8)
 	err := d.stage.RenameNew(none, d.root, none)
@@ -129,11 +128,9 @@ func (d *dirs) sameFileSystem() error {
 	return fmt.Errorf("%w: files can't be renamed from %s to the inbox: %w", spool.ErrUnsafe, d.stage.Path(), err)
 }
 
-// probe does with a file of its own what is done with every item: it shows
-// early that the disk takes writes and syncs, that mode and group can be set and that
-// renaming without replacing works. It reports whether the umask or a default
-// ACL gives new files another mode than wanted. A full disk is not an error:
-// it passes, and items are told so one by one.
+// probe tests that the disk accepts writes and syncs, that mode and group can be set, and that a
+// no-replace rename works. It reports whether the umask or a default ACL gives new files the wrong
+// mode. A full disk is not an error here, because it is temporary and each upload reports it.
 func (d *dirs) probe(mode fs.FileMode, gid int) (chmod bool, err error) {
 	chmod, err = d.tryProbe(mode, gid)
 	if disk.IsFull(err) {
@@ -175,13 +172,13 @@ func (d *dirs) tryProbe(mode fs.FileMode, gid int) (chmod bool, err error) {
 	return chmod, d.stage.Sync()
 }
 
-// stageMode is the mode of a file that is to have another when it is whole. Until then we must be able to
-// open it again, and to give it its tag.
+// stageMode returns the mode of an incomplete file. The inbox must be able to reopen the file and
+// set its tag, whatever the final mode is.
 func stageMode(published fs.FileMode) fs.FileMode { return published | 0o600 }
 
-// inPlace reports an error when the paths no longer lead to the directories
-// that are open: files published in them would be seen by nobody. It is a
-// disk.ErrReplaced when there are others that can be used in their place.
+// inPlace returns an error if the paths no longer lead to the open directories, where the reader
+// would not find published files. The error is disk.ErrReplaced if usable directories have taken
+// their place.
 func (d *dirs) inPlace() error {
 	err := disk.AtPath(d.openDir, d.root, d.wasLink)
 	switch {
@@ -204,8 +201,8 @@ func (d *dirs) inPlace() error {
 	return disk.Within(d.relay, deadDir, d.dead)
 }
 
-// unmounted reports whether what is at the path is only what a mount had covered: the
-// inbox was on another file system than its parent, and the directory there now is not.
+// unmounted reports whether the path now leads to a bare mount point: the inbox was on a different
+// file system than its parent, and the directory now at the path is not.
 func (d *dirs) unmounted() bool {
 	var devs [2]uint64
 	for i, path := range []string{filepath.Dir(d.path), d.path} {
@@ -223,20 +220,19 @@ func (d *dirs) unmounted() bool {
 	return err == nil && devs[0] == devs[1] && was.Dev != devs[1]
 }
 
-// asideReason is what lies beside a file that was set aside.
+// asideReason is the content of the reason file of an entry in dead/.
 type asideReason struct {
 	Name   string    `json:"name"`
 	Reason string    `json:"reason"`
 	At     time.Time `json:"at"`
 }
 
-// setAside moves an entry of from, which we do not understand or must not use,
-// to dead/, with the reason beside it. The reason is written first, so that
-// nothing lies in dead/ without one.
+// setAside moves an unexpected or unusable entry of from to dead/. It writes the reason file first,
+// so that every entry in dead/ has one.
 func (d *dirs) setAside(from disk.Dir, name, why string) error {
 	to := randomHex(4) + "." + name
 	if most := spool.MaxNameBytes - len(disk.NewPrefix) - len(reasonSuffix); len(to) > most {
-		to = to[:most] // dead/ is for people; the reason has the whole name
+		to = to[:most] // the reason file has the full name
 	}
 	text, err := json.MarshalIndent(asideReason{Name: name, Reason: why, At: time.Now().UTC()}, "", "  ")
 	if err != nil {
@@ -251,7 +247,7 @@ func (d *dirs) setAside(from disk.Dir, name, why string) error {
 	return errors.Join(d.dead.Sync(), from.Sync())
 }
 
-// deadFiles counts what lies in dead/, by the reasons.
+// deadFiles counts the entries of dead/ by their reason files.
 func (d *dirs) deadFiles() (n int, err error) {
 	err = disk.Each(d.dead, func(e disk.Entry) error {
 		if strings.HasSuffix(e.Name, reasonSuffix) {
@@ -262,7 +258,7 @@ func (d *dirs) deadFiles() (n int, err error) {
 	return n, err
 }
 
-// close closes what is open and gives the lock back.
+// close closes the open directories and releases the lock.
 func (d *dirs) close() error {
 	var errs []error
 	for _, one := range []disk.Dir{d.dead, d.stage, d.relay} {
@@ -285,8 +281,8 @@ func randomHex(bytes int) string {
 	return hex.EncodeToString(b)
 }
 
-// shortOf says what the file system lacks for a file of n bytes beside the reserve, "" when
-// it has room. What can't be known shows when the file is written.
+// shortOf describes why a file of n bytes does not fit in addition to the reserve. It returns "" if
+// the file fits, or if the free space is unknown and the write has to find out.
 func shortOf(d disk.Dir, reserve, n int64) string {
 	sp, err := d.Space()
 	if err != nil {
@@ -295,7 +291,7 @@ func shortOf(d disk.Dir, reserve, n int64) string {
 	return sp.Lack(reserveOf(sp, reserve), n)
 }
 
-// reserveOf is the room that is left free, in bytes; see Config.ReserveBytes.
+// reserveOf returns the number of bytes to keep free; see Config.ReserveBytes.
 func reserveOf(sp disk.Space, reserve int64) int64 {
 	if reserve == 0 {
 		reserve = sp.Reserve()
@@ -303,7 +299,7 @@ func reserveOf(sp disk.Space, reserve int64) int64 {
 	return max(reserve, 0)
 }
 
-// diskError puts an error of the disk under the sentinel that callers decide on.
+// diskError wraps a disk error in spool.ErrFull or spool.ErrIO.
 func diskError(err error) error {
 	if disk.IsFull(err) {
 		return fmt.Errorf("%w: %w", spool.ErrFull, err)

@@ -4,9 +4,9 @@ import "errors"
 
 // Errors of opening an inbox.
 var (
-	// ErrLedgerLost is returned when the inbox had a ledger that is gone or is
-	// another inbox's. What was delivered before is then unknown, so a person
-	// must decide: the message says how.
+	// ErrLedgerLost is returned when the ledger is missing or belongs to another inbox. Earlier
+	// deliveries are then unknown, so the operator must decide how to continue. The message
+	// explains the options.
 	ErrLedgerLost = errors.New("ledger is lost")
 	// ErrLedgerCorrupt is returned when ledger.db can't be read.
 	ErrLedgerCorrupt = errors.New("ledger is corrupt")

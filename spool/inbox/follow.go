@@ -10,14 +10,16 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Follow returns the inbox to use from now on, and has looked at its disk. That is this
-// one as long as its directories are where they were, and while there is nothing at its
-// path: then it takes no files, its Stats say why, and it goes on when the directory is
-// back. When another one is at the path, or directories in .relay were removed, it closes
-// itself and opens what is there now, which knows what this one knew of deliveries, so
-// that nothing is published twice. On an error nothing is open; call it again.
+// Follow checks the inbox's path and disk, and returns the inbox to use from now on.
 //
-// Close the inbox that it returned last.
+// If the directories are unchanged, it returns the receiver. It also does so if nothing is at the
+// path. The inbox then rejects files until the directory is back, and Stats gives the reason.
+//
+// If another directory is at the path, or directories in .relay were removed, Follow closes the
+// receiver and opens a new inbox. The new inbox imports the record of deliveries, so nothing is
+// published twice. After an error, no inbox accepts files; call Follow again.
+//
+// The caller must close the inbox that Follow returned last.
 func (in *Inbox) Follow(ctx context.Context) (*Inbox, error) {
 	if in.phase == running {
 		err := in.dirs.inPlace()
@@ -42,7 +44,7 @@ func (in *Inbox) Follow(ctx context.Context) (*Inbox, error) {
 		in.setCause(cause)
 		return in, err
 	}
-	if in.phase == stopped { // else it is the same directory
+	if in.phase == stopped { // otherwise the directory is unchanged
 		in.tellLeft()
 		if err := in.dropParts(); err != nil {
 			in.log.Debug("parts of uploads stay in the directory that was the inbox", "err", err)
@@ -54,7 +56,7 @@ func (in *Inbox) Follow(ctx context.Context) (*Inbox, error) {
 // openNext opens what is at the path now.
 func (in *Inbox) openNext(ctx context.Context) (*Inbox, error) {
 	if in.phase == stopped && disk.LeadsTo(in.dirs.openDir, in.dirs.relay.Path(), in.dirs.relay) == nil {
-		// Only a directory in .relay is another one: the lock and the ledger are those in use.
+		// Only a subdirectory of .relay was replaced. The new inbox needs the same lock and ledger.
 		if err := in.release(); err != nil {
 			return nil, err
 		}
@@ -62,8 +64,8 @@ func (in *Inbox) openNext(ctx context.Context) (*Inbox, error) {
 	return open(ctx, in.cfg, in)
 }
 
-// keepLedgerID puts ledger-id back. An error is for the next call: the ledger may be
-// being opened again.
+// keepLedgerID restores a missing ledger-id. After an error the next call retries, because the
+// ledger may be in the middle of being reopened.
 func (in *Inbox) keepLedgerID() {
 	if in.index.trouble() != nil {
 		return
@@ -73,7 +75,7 @@ func (in *Inbox) keepLedgerID() {
 	}
 }
 
-// tellLeft names the files that nobody has taken from the directory that was the inbox.
+// tellLeft logs how many unread files remain in the former inbox directory.
 func (in *Inbox) tellLeft() {
 	left := 0
 	err := disk.Each(in.dirs.root, func(e disk.Entry) error {
@@ -88,8 +90,8 @@ func (in *Inbox) tellLeft() {
 	}
 }
 
-// dropParts removes the parts of uploads from the directory that was the inbox. Their senders begin
-// anew at the next one, and nobody else would give the room back.
+// dropParts removes the partial uploads from the former inbox directory. Their senders start again
+// in the new directory, and nothing else would free the space.
 func (in *Inbox) dropParts() error {
 	l, now := in.ledger.Load(), in.cfg.seams.now()
 	if err := in.confirm(); err != nil {
@@ -103,9 +105,9 @@ func (in *Inbox) dropParts() error {
 		if !ours {
 			return nil
 		}
-		_, state, err := l.find(k, now) // the index does not know of a commit in doubt
+		_, state, err := l.find(k, now) // the index does not reflect a commit in doubt
 		if err != nil || state != rowNone {
-			return err // it may be more than a part
+			return err // the file may be complete and prepared
 		}
 		return disk.RemoveIfThere(in.dirs.stage, e.Name)
 	})

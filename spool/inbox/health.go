@@ -63,7 +63,7 @@ func (in *Inbox) UploadErr() error {
 	return nil
 }
 
-// AccessErr returns why the inbox may not be written to, as of the last Open or Follow, or nil.
+// AccessErr returns why the inbox was not writable at the last Open or Follow, or nil.
 func (in *Inbox) AccessErr() error {
 	if err := in.health.access.Load(); err != nil {
 		return *err

@@ -14,15 +14,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Inbox publishes files in a directory: each key once, never in part, and so
-// that a receipt is good through kill -9 and power cuts. Open it with Open, which
-// locks the directory against other processes. Safe for concurrent use, but for
-// Follow and Close, of which one runs at a time.
+// Inbox publishes files in a directory. Each item is published once and never partially, and its
+// receipt stays valid through kill -9 and power cuts. Open locks the directory against other
+// processes. An Inbox is safe for concurrent use, except that calls to Follow and Close must not
+// overlap.
 type Inbox struct {
 	cfg   Config
 	log   *slog.Logger
-	gid   int  // group of published files; -1: leave it
-	chmod bool // new files don't get cfg.FileMode by themselves
+	gid   int  // group of published files; -1 keeps the default
+	chmod bool // new files need a chmod to get cfg.FileMode
 	phase phase
 
 	dirs      *dirs
@@ -31,29 +31,28 @@ type Inbox struct {
 	publisher *publisher
 	counts    *counts
 	health    health
-	round     round // of Open, Follow and Close alone
+	round     round // used only by Open, Follow and Close
 
-	ledgerUnusable bool // see reopenLedger; guarded by the publisher's turn
+	ledgerUnusable bool // see reopenLedger; guarded by publisher.turn
 }
 
-// phase is how far an inbox is on its way out. It only goes up.
+// phase is the lifecycle state of an inbox. It only increases.
 type phase int
 
 const (
 	running phase = iota
-	stopped       // takes nothing more; its ledger and directories are open for the next inbox
-	closed        // has given all back
+	stopped       // accepts no files; the ledger and directories stay open for a successor
+	closed        // all resources are released
 )
 
-// Open opens the inbox at cfg.Dir: it makes <Dir>/.relay where there is none, takes
-// its lock, opens the ledger, publishes what was PREPARED when the last process ended
-// and clears the rest of stage/. When it returns, every file with a receipt is in place.
+// Open opens the inbox at cfg.Dir. It creates <Dir>/.relay if needed, takes the lock, opens the
+// ledger, publishes the items that the last process left PREPARED, and cleans up stage/. When it
+// returns, every file with a receipt has been published. ctx cancels a long recovery.
 //
-// Errors: ErrLocked when another process has the inbox; ErrUnsafe when the
-// directories are not what they must be, or not on a local file system; ErrLedgerLost, ErrLedgerCorrupt and
-// ErrLedgerVersion when what was delivered can't be known, which a person must
-// resolve as the message says; else what the disk said. On an error nothing
-// stays open. ctx ends a long recovery.
+// Errors: ErrLocked if another process has the inbox open. ErrUnsafe if the directories are
+// unsuitable or not on a local file system. ErrLedgerLost, ErrLedgerCorrupt and ErrLedgerVersion if
+// earlier deliveries cannot be determined; the message tells the operator what to do. Other errors
+// come from the disk. After an error nothing stays open.
 func Open(ctx context.Context, cfg Config) (*Inbox, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -67,8 +66,8 @@ func Open(ctx context.Context, cfg Config) (*Inbox, error) {
 	return open(ctx, cfg, nil)
 }
 
-// open is Open, also for the inbox that takes the place of a former one: it goes on
-// with its counts and knows its deliveries.
+// open implements Open. If former is not nil, the new inbox takes over its counters and its record
+// of deliveries.
 func open(ctx context.Context, cfg Config, former *Inbox) (*Inbox, error) {
 	gid, err := lookupGroup(cfg.Group)
 	if err != nil {
@@ -122,10 +121,10 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 		if err := in.ledger.Load().learn(former.ledger.Load(), former.publisher.published); err != nil {
 			return fmt.Errorf("what was delivered before can't be taken over; a restart goes on without it: %w", err)
 		}
-	case made && hadStage: // which is made after the ledger
+	case made && hadStage: // stage/ is created after the ledger, so a ledger was lost
 		in.warnForgot()
 	}
-	if former != nil && !hadStage { // recovery would take back their rows
+	if former != nil && !hadStage { // without stage/, recovery would delete the rows of these files
 		if err := in.write(ledgerWrite{delivered: former.publisher.published}); err != nil {
 			return err
 		}
@@ -163,8 +162,8 @@ func (in *Inbox) openLedger(mustExist bool) (made bool, err error) {
 	return made, in.confirm()
 }
 
-// write commits a transaction, and with it the next rows of those that are to be dropped.
-// The caller has the publisher's turn, or opens the inbox.
+// write commits a transaction, which also deletes the next batch of obsolete rows. The caller holds
+// publisher.turn or is opening the inbox.
 func (in *Inbox) write(w ledgerWrite) error {
 	w.sweep, w.now = in.publisher.sweeps, in.cfg.seams.now()
 	if w.empty() {
@@ -174,7 +173,7 @@ func (in *Inbox) write(w ledgerWrite) error {
 		in.counts.last.Store(w.now.Unix())
 	}
 	w.times = in.counts.times()
-	in.publisher.spare.holder.Store(nil) // its row is void after this
+	in.publisher.spare.holder.Store(nil) // the transaction invalidates the write-ahead row
 	left, err := in.ledger.Load().write(w)
 	if err != nil {
 		return err
@@ -184,7 +183,7 @@ func (in *Inbox) write(w ledgerWrite) error {
 	return nil
 }
 
-// setAside moves an entry of a directory of ours to dead/.
+// setAside moves an entry of from to dead/, and counts and logs it.
 func (in *Inbox) setAside(from disk.Dir, name, why string) error {
 	if err := in.dirs.setAside(from, name, why); err != nil {
 		return err
@@ -194,10 +193,9 @@ func (in *Inbox) setAside(from disk.Dir, name, why string) error {
 	return nil
 }
 
-// Close waits for the calls under way, publishes what waits, and gives the
-// lock back. Stagings that were not ended are cut off: their bytes are found
-// at the next start. Calls after Close answer ErrClosed. Close may be called
-// again.
+// Close waits for calls in flight, publishes the waiting items and releases the lock. Unfinished
+// Stagings are abandoned, and the next start finds their stage files. Later calls of other methods
+// return ErrClosed. Close is idempotent.
 func (in *Inbox) Close() error {
 	in.stop()
 	return in.release()
@@ -212,7 +210,7 @@ func (in *Inbox) stop() {
 	}
 }
 
-// release is the second half.
+// release is the second half of Close: it closes the ledger and the directories.
 func (in *Inbox) release() error {
 	if in.phase == closed {
 		return nil
@@ -228,8 +226,8 @@ func (in *Inbox) closeLedger() error {
 	return nil
 }
 
-// LedgerID names the inbox's ledger: another collector that has it would take what was delivered
-// here for its own.
+// LedgerID returns the id of the inbox's ledger. Another collector with the same ledger would treat
+// this inbox's deliveries as its own.
 func (in *Inbox) LedgerID() (spool.SpoolID, error) { return readLedgerID(in.dirs.relay) }
 
 // LedgerIDAt returns the id of the ledger of the inbox at path, which it neither locks nor changes.

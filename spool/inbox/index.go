@@ -8,37 +8,37 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// index is what an inbox knows of its keys in memory. All of it can be rebuilt
-// from the ledger and stage/. Safe for concurrent use; no method waits, but close.
+// index is the in-memory state of an inbox's items. It can be rebuilt from the ledger and stage/.
+// It is safe for concurrent use. Only close blocks.
 type index struct {
 	calls sync.WaitGroup // calls between enter and leave
 
 	mu     sync.Mutex
 	closed bool
-	reason string // why nothing can be published; "" while all is well
-	// A key is under way from Begin until its Staging ended. Only the owner
-	// touches the key's stage file, and recovery leaves it alone.
+	reason string // why the inbox rejects files; "" if it accepts them
+	// underWay holds the item keys in flight, from Begin until the Staging ends. Only the owner of
+	// an item key touches its stage file, and recovery skips the file.
 	underWay map[itemKey]struct{}
 	parts    map[itemKey]part
-	// leftovers are stage files that could not be removed. Their bytes may be
-	// those of a failed sync, so they are not kept by a recovery.
+	// leftovers are stage files that could not be removed. Their sync may have failed, so recovery
+	// does not keep them.
 	leftovers map[itemKey]struct{}
-	// epochs are those of which something came: the ones with rows or a mark in the
-	// ledger, and those of stage files that were begun.
+	// epochs holds the known epochs: those with rows or a watermark in the ledger, and those with a
+	// stage file.
 	epochs map[epochKey]epoch
-	marks  map[epochKey]uint64 // that came since, for the next group
+	marks  map[epochKey]uint64 // watermarks to commit with the next group
 }
 
-// epoch is what the ledger has of one epoch of an outbox.
+// epoch summarizes the ledger's content for one epoch of an outbox.
 type epoch struct {
-	mark uint64 // up to here the sender has said that its items are over; 0: it has not
-	top  uint64 // the highest seq that has a row, or had one; what is above needs no look
+	mark uint64 // the committed watermark; 0 if there is none
+	top  uint64 // the highest seq that has or had a row; higher ones need no lookup
 }
 
-// part is a stage file that an upload can go on with.
+// part is a stage file from which an upload can resume.
 type part struct {
 	size      int64          // bytes on stable storage
-	announced *spool.Arrival // what the sender said of the whole; nil after a restart
+	announced *spool.Arrival // the sender's description of the whole file; nil after a restart
 }
 
 func newIndex() *index {
@@ -48,7 +48,7 @@ func newIndex() *index {
 	}
 }
 
-// enter begins a call that uses the directories, which Close waits for.
+// enter registers a call that uses the directories. Close waits for the matching leave.
 func (x *index) enter() error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -59,12 +59,12 @@ func (x *index) enter() error {
 	return nil
 }
 
-// also lets a goroutine outlive the call that starts it; the goroutine calls leave.
+// also registers a goroutine that may outlive the current call. The goroutine must call leave.
 func (x *index) also() { x.calls.Add(1) }
 
 func (x *index) leave() { x.calls.Done() }
 
-// close makes later calls fail and waits for those under way.
+// close makes later calls fail and waits for the calls in flight.
 func (x *index) close() {
 	x.mu.Lock()
 	x.closed = true
@@ -72,7 +72,7 @@ func (x *index) close() {
 	x.calls.Wait()
 }
 
-// acquire makes the caller the owner of a key.
+// acquire makes the caller the owner of an item key.
 func (x *index) acquire(k itemKey) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -99,7 +99,8 @@ func (x *index) isUnderWay(k itemKey) bool {
 	return ok
 }
 
-// fail notes why nothing can be published; "" when it can. It reports whether that is news.
+// fail sets the reason for rejecting files, or clears it with "". It reports whether the reason
+// changed.
 func (x *index) fail(reason string) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -108,7 +109,7 @@ func (x *index) fail(reason string) bool {
 	return news
 }
 
-// trouble returns an error while nothing can be published.
+// trouble returns ErrUnavailable, with the reason, while the inbox rejects files.
 func (x *index) trouble() error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -118,9 +119,8 @@ func (x *index) trouble() error {
 	return fmt.Errorf("%w: %s", spool.ErrUnavailable, x.reason)
 }
 
-// begun notes that the stage file of a key is new and empty. From here on its
-// epoch is known: a mark may have to drop the file before any other one of the
-// epoch is published.
+// begun records that an item has a new, empty stage file. Its epoch becomes known, because a
+// watermark may have to drop the file before any file of the epoch is published.
 func (x *index) begun(k itemKey) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -148,7 +148,7 @@ func (x *index) part(k itemKey) (part, bool) {
 	return p, ok
 }
 
-// removed notes whether the stage file of a key could be removed.
+// removed records whether an item's stage file could be removed.
 func (x *index) removed(k itemKey, ok bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -167,8 +167,8 @@ func (x *index) isLeftover(k itemKey) bool {
 	return ok
 }
 
-// idle makes the caller the owner of every part that nobody owns and, unless all is
-// set, whose item is over; each must be released.
+// idle acquires and returns the item keys of the parts that have no owner. Unless all is set, it
+// returns only settled items. The caller must release each item key.
 func (x *index) idle(all bool) []itemKey {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -182,9 +182,8 @@ func (x *index) idle(all bool) []itemKey {
 	return keys
 }
 
-// over reports whether the sender has said that an item is over, even if the
-// ledger does not have that yet. To drop a part that is enough: it was promised
-// to nobody.
+// over reports whether the sender has settled an item, even if the watermark is not committed yet.
+// That is sufficient to drop a part, which carries no guarantee.
 func (x *index) over(k itemKey) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -195,10 +194,9 @@ func (x *index) overLocked(k itemKey) bool {
 	return k.kind == keyItem && k.id().Seq <= max(x.epochs[k.epoch()].mark, x.marks[k.epoch()])
 }
 
-// state tells how far an item got where that is known without the ledger: it is
-// settled, or no item of its epoch that was claimed as late has come. Most are
-// such, since they come in order. The caller owns the key, so its row can't be
-// on its way into the ledger.
+// state returns the state of an item if it is known without a ledger lookup: the item is settled,
+// or its seq is above every row of its epoch. The latter is the common case, because items arrive
+// in order. The caller owns the item key, so no commit of its row is in flight.
 func (x *index) state(k itemKey) (state rowState, known bool) {
 	if k.kind != keyItem {
 		return rowNone, k.kind == keyPlain
@@ -212,8 +210,7 @@ func (x *index) state(k itemKey) (state rowState, known bool) {
 	return rowNone, seq > e.top
 }
 
-// acknowledge notes a mark for the next group. Marks of epochs of which nothing is
-// known here say nothing, and are not remembered.
+// acknowledge records a watermark for the next group. It ignores watermarks of unknown epochs.
 func (x *index) acknowledge(e epochKey, seq uint64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -229,8 +226,9 @@ func (x *index) hasMarks() bool {
 	return len(x.marks) > 0
 }
 
-// takeMarks hands out the noted marks. One may have come while a higher one was being
-// committed; that has been noted by now, or the lower one would take its place.
+// takeMarks removes and returns the pending watermarks. It discards a watermark that arrived while
+// a higher one was being committed. That commit must already be recorded in the index, or the lower
+// watermark would replace the higher one.
 func (x *index) takeMarks() map[epochKey]uint64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -240,8 +238,8 @@ func (x *index) takeMarks() map[epochKey]uint64 {
 	return marks
 }
 
-// preparing notes that files are parts no more, and not to be cleared away: from here on they may
-// have rows, also if writing those fails.
+// preparing removes the group's files from parts so that they are not cleaned up. From now on they
+// may have rows, even if the commit fails.
 func (x *index) preparing(group []*staging) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -250,7 +248,7 @@ func (x *index) preparing(group []*staging) {
 	}
 }
 
-// committed notes what a transaction put into the ledger.
+// committed updates the index after a transaction.
 func (x *index) committed(w ledgerWrite) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -269,7 +267,8 @@ func (x *index) committed(w ledgerWrite) {
 	}
 }
 
-// load replaces what was known of the ledger. Keys under way stay, and parts.
+// load replaces the epochs with those from the ledger. The epochs of parts and of uploads in flight
+// stay known.
 func (x *index) load(epochs map[epochKey]epoch) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -282,7 +281,7 @@ func (x *index) load(epochs map[epochKey]epoch) {
 	}
 }
 
-// count returns what Stats tells.
+// count returns the index's values for Stats.
 func (x *index) count() (reason string, underWay, parts int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

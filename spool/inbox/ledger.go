@@ -12,7 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// The buckets of ledger.db. The package comment draws what is in them.
+// The buckets of ledger.db. The package comment describes their content.
 var (
 	bucketMeta      = []byte("meta")
 	bucketPrepared  = []byte("prepared")
@@ -21,45 +21,45 @@ var (
 	bucketMarks     = []byte("marks")
 )
 
-// sweepRows is how many rows one transaction deletes at most, so that settling
-// a long epoch never holds up those who wait for a group.
+// sweepRows limits the rows that one transaction deletes, so that settling a long epoch does not
+// delay waiting groups.
 const sweepRows = 10_000
 
-// rowState is how far an item got, as the ledger has it.
+// rowState is the state of an item in the ledger.
 type rowState int
 
 const (
 	rowNone      rowState = iota
 	rowPrepared           // in stage/, or in the inbox
-	rowDelivered          // was in the inbox for good
-	rowSettled            // its sender said that it is over, and its row is gone
+	rowDelivered          // durably published
+	rowSettled            // covered by a watermark; the row is gone
 )
 
-// ledger is the memory of what was published. Reads may run at any time, also
-// during a write; a write waits for the one before.
+// ledger is the durable record of published items. Reads may run concurrently with a write. Writes
+// are serialized.
 type ledger struct {
 	db     *guardedDB
-	commit func(write func() error) error // a seam of tests
+	commit func(write func() error) error // wraps each write, for monitoring and tests
 }
 
 // ledgerWrite is one transaction. Its parts are applied in the order of the fields.
 type ledgerWrite struct {
-	prepare   []row               // put as PREPARED, or rewritten
-	undo      []itemKey           // PREPARED no more, and not delivered either
-	marks     map[epochKey]uint64 // new marks, only higher ones
-	delivered []row               // S9: from PREPARED to DELIVERED, unless a mark stands for it by now
-	sweep     []epochKey          // epochs that may have rows below their mark
-	now       time.Time           // rows that expired before are dropped
-	times     []byte              // see unread; put beside the rest
+	prepare   []row               // rows to insert or rewrite as PREPARED
+	undo      []itemKey           // PREPARED rows to delete without delivering them
+	marks     map[epochKey]uint64 // new watermarks; each must be higher than the stored one
+	delivered []row               // S9: from PREPARED to DELIVERED, unless a watermark covers the row
+	sweep     []epochKey          // epochs that may have rows below their watermark
+	now       time.Time           // rows that have expired by this time are dropped
+	times     []byte              // stored in the meta bucket; see unread
 }
 
 func (w *ledgerWrite) empty() bool {
 	return len(w.prepare)+len(w.undo)+len(w.delivered)+len(w.marks)+len(w.sweep) == 0
 }
 
-// write commits w and returns the epochs of w.sweep and w.marks that have rows
-// left to drop. After an error it is not known what was committed: the caller
-// closes the ledger, opens it again and looks. Another write may come before that.
+// write commits w and returns the epochs of w.sweep and w.marks that still have rows to drop. After
+// an error it is unknown whether w was committed, so the caller must reopen the ledger to find out.
+// Another write may happen before that.
 func (l *ledger) write(w ledgerWrite) (left []epochKey, err error) {
 	err = l.commit(func() error {
 		return l.db.Update(func(tx *bbolt.Tx) error {
@@ -107,8 +107,8 @@ func applyWrite(tx *bbolt.Tx, w ledgerWrite) ([]epochKey, error) {
 	return sweep(tx, w.sweep)
 }
 
-// deliver is S9. A plain arrival is forgotten: nobody can ask for it again. So
-// is an item that was settled meanwhile.
+// deliver performs S9. It keeps no row for a plain upload, which cannot be looked up again, or for
+// an item that has been settled meanwhile.
 func deliver(tx *bbolt.Tx, r row) error {
 	key := r.key.ledgerKey()
 	if err := tx.Bucket(bucketPrepared).Delete(key); err != nil {
@@ -129,13 +129,13 @@ func deliver(tx *bbolt.Tx, r row) error {
 	return tx.Bucket(bucketDelivered).Put(key, r.encode())
 }
 
-// expiryKey sorts the rows that expire by time: seconds (8) | ledger key.
+// expiryKey returns a row's key in the expiry bucket, which sorts by time: seconds (8) | ledger
+// key.
 func expiryKey(r row) []byte {
 	return append(binary.BigEndian.AppendUint64(nil, uint64(r.expires.Unix())), r.key.ledgerKey()...)
 }
 
-// expire drops rows whose time is over. Rows that were put anew since have
-// another entry and stay.
+// expire drops expired rows. A row that was rewritten since has another expiry entry and stays.
 func expire(tx *bbolt.Tx, now time.Time) error {
 	index := tx.Bucket(bucketExpiry)
 	var over [][]byte
@@ -168,9 +168,8 @@ func expire(tx *bbolt.Tx, now time.Time) error {
 	return nil
 }
 
-// sweep drops delivered rows that a mark covers and returns the epochs in
-// which it did not come to the end. PREPARED rows are in another bucket and
-// never dropped here.
+// sweep drops the DELIVERED rows that a watermark covers, and returns the epochs that it did not
+// finish. PREPARED rows are in another bucket and are never dropped here.
 func sweep(tx *bbolt.Tx, epochs []epochKey) (left []epochKey, err error) {
 	room := sweepRows
 	for _, e := range epochs {
@@ -229,7 +228,7 @@ func getRow(tx *bbolt.Tx, bucket []byte, k itemKey) (row, bool, error) {
 	return r, err == nil, err
 }
 
-// find looks a key up. A row that expired before now is not there.
+// find looks up an item. It ignores a row that has expired by now.
 func (l *ledger) find(k itemKey, now time.Time) (r row, state rowState, err error) {
 	err = l.db.View(func(tx *bbolt.Tx) error {
 		var ok bool
@@ -241,8 +240,8 @@ func (l *ledger) find(k itemKey, now time.Time) (r row, state rowState, err erro
 			state = rowDelivered
 		}
 		if state == rowNone && err == nil && k.kind == keyItem {
-			// The mark and the rows it swept away change in one transaction, so
-			// they are read in one: the index learns of it only after the commit.
+			// One transaction stores a watermark and drops its rows, so both must be read in one
+			// transaction too. The index is updated only after the commit.
 			var seq uint64
 			if seq, ok, err = getMark(tx, k.epoch()); ok && k.id().Seq <= seq {
 				state = rowSettled
@@ -256,7 +255,7 @@ func (l *ledger) find(k itemKey, now time.Time) (r row, state rowState, err erro
 	return r, state, nil
 }
 
-// prepared returns the PREPARED rows. There are as many as in the last groups, so a few
+// prepared returns the PREPARED rows. They belong to the last groups, so there are at most a few
 // thousand.
 func (l *ledger) prepared() (rows map[itemKey]row, err error) {
 	rows = map[itemKey]row{}
@@ -273,8 +272,9 @@ func (l *ledger) prepared() (rows map[itemKey]row, err error) {
 	return rows, err
 }
 
-// epochs returns every epoch with a mark or a row, and those that have delivered rows up
-// to their mark. It jumps from one epoch to the next, so its time does not grow with the rows.
+// epochs returns all epochs that have a watermark or a row. sweep lists those that still have
+// DELIVERED rows at or below their watermark. It seeks from epoch to epoch instead of reading every
+// row.
 func (l *ledger) epochs() (all map[epochKey]epoch, sweep []epochKey, err error) {
 	all = map[epochKey]epoch{}
 	err = l.db.View(func(tx *bbolt.Tx) error {
@@ -335,12 +335,11 @@ func eachEpoch(rows *bbolt.Bucket, visit func(first, last spool.ID)) error {
 	return nil
 }
 
-// close gives the file back. Reads that are under way are waited for.
+// close waits for reads in flight and closes the file.
 func (l *ledger) close() error { return l.db.Close() }
 
-// learn takes over what another ledger knows of deliveries, all of it or nothing, and
-// published, which it may not have as DELIVERED yet. What else is PREPARED there was promised
-// to nobody, and comes again.
+// learn atomically imports the deliveries of another ledger. It also imports published, which may
+// not be DELIVERED there yet. Other PREPARED rows have no receipt, so their senders will retry.
 func (l *ledger) learn(from *ledger, published []row) (err error) {
 	defer faultsAsPanics()()
 	defer func() {

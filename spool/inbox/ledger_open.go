@@ -19,13 +19,13 @@ import (
 const (
 	ledgerFile   = "ledger.db"
 	ledgerIDFile = "ledger-id"
-	newSuffix    = ".new" // a file that is not complete yet; renamed when it is
+	newSuffix    = ".new" // suffix of an incomplete file
 
 	ledgerIDPrefix = "bucket-relay ledger 1 "
 	ledgerVersion  = 1
 
 	ledgerLockWait = time.Second
-	ledgerMap      = 1 << 20 // bytes of address space to begin with; it doubles
+	ledgerMap      = 1 << 20 // initial size of the memory map in bytes; it doubles as needed
 )
 
 var (
@@ -84,9 +84,9 @@ func ledgerTrouble(kind error, relay disk.Dir, what string) error {
 	return &spool.RemedyError{Err: fmt.Errorf("%w: %s: %s", kind, relay.Path(), what), Remedy: first + fmt.Sprintf(ledgerRemedy, relay.Path())}
 }
 
-// makeLedger makes a ledger where there is no ledger-id, and reports whether it had to. A
-// ledger.db is one whose making was cut short, which is empty and is made use of; or a person
-// removed ledger-id, which means: start anew. Then the old one is set aside.
+// makeLedger handles a missing ledger-id and reports whether it created a ledger. An empty
+// ledger.db remains from an interrupted creation and is reused. Any other ledger.db means that the
+// operator removed ledger-id to start a new ledger, so it is set aside.
 func makeLedger(relay disk.Dir, setAside func(from disk.Dir, name, why string) error) (made bool, err error) {
 	st, err := relay.Stat(ledgerFile)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -108,8 +108,8 @@ func makeLedger(relay disk.Dir, setAside func(from disk.Dir, name, why string) e
 	return true, createLedger(relay)
 }
 
-// createLedger makes ledger.db and then ledger-id, each complete under another
-// name first. The order matters: an id without a ledger would be a lost ledger.
+// createLedger creates ledger.db and then ledger-id, each under a temporary name first. The order
+// matters: an id without a ledger would look like a lost ledger.
 func createLedger(relay disk.Dir) error {
 	id := spool.NewSpoolID()
 	tmp := ledgerFile + newSuffix
@@ -149,8 +149,9 @@ func writeLedgerID(relay disk.Dir, id spool.SpoolID) error {
 	return disk.ReplaceFile(relay, ledgerIDFile, []byte(ledgerIDPrefix+id.String()+"\n"), 0o640)
 }
 
-// keepID writes ledger-id again if somebody has removed it beside a ledger that is in use: a job that
-// removes old files takes it for one, and the next start would take that for a person's word.
+// keepID rewrites ledger-id if it was removed while the ledger is in use. A clean-up job may delete
+// it as an old file, and the next start would treat that as the operator's request for a new
+// ledger.
 func (l *ledger) keepID(relay disk.Dir) error {
 	if _, err := relay.Stat(ledgerIDFile); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -178,9 +179,9 @@ func readLedgerID(relay disk.Dir) (spool.SpoolID, error) {
 	return id, nil
 }
 
-// openBolt opens the database below relay. With flags 0 it must exist: bbolt's
-// own O_CREATE would turn a ledger that vanished into an empty one. damaged is
-// called when a transaction finds the file damaged.
+// openBolt opens the database in relay. With flags 0 the file must exist, because bbolt's own
+// O_CREATE would replace a vanished ledger with an empty one. damaged is called when a transaction
+// finds the file damaged.
 func openBolt(relay disk.Dir, name string, flags int, damaged func(error)) (*ledger, error) {
 	db, err := guardedOpen(relay, name, flags, &bbolt.Options{
 		NoFreelistSync:  true,
@@ -220,7 +221,7 @@ func guardedOpen(relay disk.Dir, name string, flags int, o *bbolt.Options, damag
 // inspection is what inspectLedger finds.
 type inspection struct {
 	id       spool.SpoolID
-	rows     int  // including marks
+	rows     int  // including watermarks
 	fellBack bool // see currentMeta
 }
 
@@ -312,9 +313,8 @@ func boltError(relay disk.Dir, err error) error {
 	return ledgerTrouble(ErrLedgerCorrupt, relay, err.Error())
 }
 
-// faultsAsPanics makes a failed read of a mapped file a panic that can be
-// recovered from, for the calling goroutine, until the returned function is
-// called.
+// faultsAsPanics turns memory faults in the calling goroutine into recoverable panics until the
+// returned function is called. A failed read of a mapped file causes such a fault.
 func faultsAsPanics() func() {
 	old := debug.SetPanicOnFault(true)
 	return func() { debug.SetPanicOnFault(old) }

@@ -13,22 +13,23 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// nameTries bounds how often an item gets another name because the one it
-// had was taken between the look and the rename.
+// nameTries limits how often an item gets a new name because its name was taken between the check
+// and the rename.
 const nameTries = 8
 
 // names chooses the names of one group.
 type names struct {
 	in     *Inbox
-	chosen map[string]bool // by the group: in the inbox, or not yet
-	look   bool            // at the inbox before a name is chosen: some are taken
-	taken  bool            // one was
+	chosen map[string]bool // names assigned in this group, whether or not they are published yet
+	look   bool            // check the inbox before choosing a name
+	taken  bool            // a check found a name in use
 }
 
 func newNames(in *Inbox) *names { return &names{in: in, chosen: map[string]bool{}} }
 
-// shareName reports whether two files have one name. They are looked at first: one that the rename
-// finds to be taken gets its number after the others, and an old state would come behind a newer one.
+// shareName reports whether two files of a group have the same name. Such a group must check its
+// names first. A file whose conflict is detected only by the rename is numbered after the others,
+// so an older version would get a higher number than a newer one.
 func shareName(group []*staging) bool {
 	seen := make(map[string]struct{}, len(group))
 	for _, s := range group {
@@ -37,8 +38,8 @@ func shareName(group []*staging) bool {
 	return len(seen) < len(group)
 }
 
-// choose sets the name that a row is published under. Most names are free, and the rename
-// finds those that are not, so the first look is left to it. Errors: ErrNameTaken, ErrIO.
+// choose sets the name under which a row is published. Most names are free, so unless n.look is set
+// it leaves the check of a name without directories to the rename. Errors: ErrNameTaken, ErrIO.
 func (n *names) choose(r *row) error {
 	if n.in.cfg.OnConflict == ConflictReplace {
 		r.publishedAs = r.name // a directory of that name makes the rename fail
@@ -72,8 +73,8 @@ func (n *names) choose(r *row) error {
 	return nil
 }
 
-// detour gives a file another directory when something else has the name of one on the way: where sub is a
-// file, sub/a.json becomes sub~2/a.json, and so does b.json after it.
+// detour chooses another directory if a component of path exists but is not a directory. If sub is
+// a file, sub/a.json becomes sub~2/a.json, and a later sub/b.json goes to sub~2 too.
 func (n *names) detour(path string) (string, error) {
 	slash := strings.LastIndexByte(path, '/')
 	if slash < 0 {
@@ -105,10 +106,10 @@ func (n *names) directory(dir string) (string, error) {
 	return "", notADirectory(dir)
 }
 
-// detours bounds the numbers that are tried.
+// detours is the highest number that is tried for a directory.
 const detours = 100
 
-// mayBeDir reports whether a directory is there, or nothing yet.
+// mayBeDir reports whether path is a directory or does not exist.
 func (n *names) mayBeDir(path string) (bool, error) {
 	st, err := n.in.dirs.root.Stat(path)
 	switch {
@@ -126,8 +127,8 @@ func notADirectory(dir string) error {
 	return fmt.Errorf("%w: there is something else where %q should be a directory", spool.ErrNameTaken, dir)
 }
 
-// number finds a free name for one that is taken: the first number behind those in
-// use, from 2 on. Thousands may lie there, so it is searched for by doubling and halving.
+// number returns a free alternative for a name in use, with the first number after those in use,
+// starting at 2. Thousands may be in use, so it uses an exponential search.
 func (n *names) number(name string) (string, error) {
 	var err error
 	taken := func(i int) bool {
@@ -164,13 +165,13 @@ func (n *names) isTaken(name string) (bool, error) {
 	return true, nil
 }
 
-// rename is S6: each prepared item moves from stage/ to its name in the inbox.
-// When somebody else has the name, another one is committed before the next try, for all
-// such items together, so that the ledger always has the name of the receipt.
+// rename performs S6: it moves each prepared item from stage/ to its name in the inbox. If names
+// are taken, it commits new names for all affected items before it retries, so that the ledger
+// always has the name in the receipt.
 //
-// done are in the inbox. failed are in stage/ for sure and have a refusal. An
-// error means that neither is known of some item. between is called between
-// two renames.
+// The items in done are in the inbox. The items in failed are definitely unpublished and have
+// refusal set. An error means that the state of some item is unknown. between is called between two
+// renames.
 func (in *Inbox) rename(names *names, group []*staging, between func()) (done, failed []*staging, err error) {
 	for try := 0; len(group) > 0; try++ {
 		var taken []*staging
@@ -218,9 +219,8 @@ func (in *Inbox) renumber(names *names, taken []*staging) (again, refused []*sta
 	return again, refused, err
 }
 
-// renameOne moves one item. When that fails, stays reports that the stage file
-// was seen to be still there, or that somebody else removed it; in both cases
-// the item is not in the inbox.
+// renameOne moves one item into the inbox. After an error, stays reports that the item is
+// definitely not in the inbox: the stage file still exists, or another process removed it.
 func (in *Inbox) renameOne(from string, r row) (stays bool, err error) {
 	stage, root := in.dirs.stage, in.dirs.root
 	replace := in.cfg.OnConflict == ConflictReplace
@@ -250,8 +250,8 @@ func (in *Inbox) renameOne(from string, r row) (stays bool, err error) {
 	return true, diskError(err)
 }
 
-// origin is what the tag of a file says under ConflictReplace: which item it is, and its
-// own time, which a consumer that writes to the file does not change.
+// origin is the part of a file's tag that is set under ConflictReplace. It holds the item's id and
+// its original modification time, which a consumer's writes do not change.
 type origin struct {
 	id    spool.ID
 	mtime time.Time
@@ -282,8 +282,8 @@ func originOf(tag string) (o origin, ok bool) {
 	return o, err == nil
 }
 
-// newerThan reports whether a file is a later state of another from the same outbox. Of
-// two with the same time the one that was claimed later is.
+// newerThan reports whether o is a newer version than p from the same outbox. If the times are
+// equal, the later claim of the same epoch is newer.
 func (o origin) newerThan(p origin) bool {
 	if o.id.Spool != p.id.Spool {
 		return false
@@ -294,9 +294,9 @@ func (o origin) newerThan(p origin) bool {
 	return o.id.Epoch == p.id.Epoch && o.id.Seq > p.id.Seq
 }
 
-// newerThere reports whether the file that a staged one would replace is a later state of
-// it. It is asked right before the rename, since that file may itself be on its way when
-// the group is prepared. A file that can't be read is replaced.
+// newerThere reports whether the file that a staged file would replace is a newer version. It runs
+// right before the rename, because that file may not be published yet when the group is prepared.
+// An unreadable file is replaced.
 func (in *Inbox) newerThere(from string, r row) bool {
 	there, ok := originAt(in.dirs.root, r.publishedAs)
 	if !ok {
@@ -306,7 +306,7 @@ func (in *Inbox) newerThere(from string, r row) bool {
 	return ok && there.newerThan(staged)
 }
 
-// originAt reads the origin of a file, if there is one and it has one.
+// originAt reads the origin of a file. It reports false if the file is unreadable or has none.
 func originAt(d disk.Dir, name string) (origin, bool) {
 	f, err := d.Open(name)
 	if err != nil {

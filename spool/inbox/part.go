@@ -13,11 +13,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// partAge is how long the part of a cut upload is kept.
+// partAge is how long an interrupted upload is kept.
 const partAge = 7 * 24 * time.Hour
 
-// keep makes what came durable, name and all, if it is worth it and the item is not
-// over, and else drops it.
+// keep makes the received bytes and their directory entry durable for a resume. It drops them
+// instead if they are too few or unusable, or if the item is settled.
 func (s *staging) keep() error {
 	if s.err != nil || s.text != nil || s.key.kind == keyPlain || s.n < s.in.cfg.seams.resumeFrom {
 		return s.drop()
@@ -32,20 +32,20 @@ func (s *staging) keep() error {
 	announced := s.whole
 	s.in.index.keep(s.key, part{size: s.n, announced: &announced})
 	disk.Crash(disk.PointPartialKept)
-	if s.in.index.over(s.key) { // the news may be faster than the end of the connection
+	if s.in.index.over(s.key) { // the watermark may arrive before the connection ends
 		return s.drop()
 	}
 	return nil
 }
 
-// drop removes what came.
+// drop removes the received bytes.
 func (s *staging) drop() error {
 	s.close()
 	return s.in.removeStage(s.key)
 }
 
-// removeStage removes the stage file of a key that the caller owns. Only for
-// keys without a PREPARED row: a prepared file leaves stage/ by S6 alone.
+// removeStage removes the stage file of an item that the caller owns. The item must not have a
+// PREPARED row, because only S6 may remove a prepared file.
 func (in *Inbox) removeStage(k itemKey) error {
 	err := disk.RemoveIfThere(in.dirs.stage, k.stageName())
 	in.index.removed(k, err == nil)
@@ -53,7 +53,7 @@ func (in *Inbox) removeStage(k itemKey) error {
 	return err
 }
 
-// stageKept opens the kept bytes of a key that the caller owns.
+// stageKept opens the kept bytes of an item that the caller owns.
 func (in *Inbox) stageKept(k itemKey, a spool.Arrival, offset int64) (*staging, error) {
 	p, ok := in.index.part(k)
 	if ok && !p.continues(a) {
@@ -82,9 +82,8 @@ func (in *Inbox) stageKept(k itemKey, a spool.Arrival, offset int64) (*staging, 
 	return s, nil
 }
 
-// continues reports whether an arrival is about the same bytes. After a
-// restart nothing is known of the first one; then only a digest can tell
-// whether the whole came together right.
+// continues reports whether an arrival describes the same content as the part. After a restart the
+// first arrival is unknown, so a digest is required to verify the assembled file.
 func (p part) continues(a spool.Arrival) bool {
 	w := p.announced
 	if w == nil {
@@ -95,8 +94,8 @@ func (p part) continues(a spool.Arrival) bool {
 	return w.Name == a.Name && sameSize && sameDigest
 }
 
-// openKept opens the stage file for appending and puts its bytes into the digest. A
-// file with fewer of them is given up, as is a whole one whose mode does not let us write.
+// openKept opens the stage file for appending and hashes its content. It discards a file that is
+// too short, or that is complete and already has a read-only mode.
 func (s *staging) openKept() error {
 	f, err := s.in.dirs.stage.Append(s.key.stageName())
 	if err == nil {
@@ -112,7 +111,7 @@ func (s *staging) openKept() error {
 	return diskError(err)
 }
 
-// readKept hashes size bytes and cuts off what lies beyond.
+// readKept hashes the first size bytes and truncates the file to that size.
 func readKept(f disk.File, size int64, h hash.Hash) error {
 	n, err := io.Copy(h, io.NewSectionReader(f, 0, size))
 	if err != nil {
@@ -128,8 +127,7 @@ func readKept(f disk.File, size int64, h hash.Hash) error {
 	return f.Truncate(size)
 }
 
-// room refuses a file of n bytes that does not fit. Before it gives up it clears away
-// what nobody comes back for.
+// room returns ErrFull if a file of n bytes does not fit, even after abandoned parts are removed.
 func (in *Inbox) room(n int64) error {
 	why := shortOf(in.dirs.stage, in.cfg.ReserveBytes, n)
 	if why != "" && in.dropIdle(true) > 0 {
@@ -141,14 +139,13 @@ func (in *Inbox) room(n int64) error {
 	return nil
 }
 
-// dropIdle removes the parts of items that are over, and with old also those that are
-// older than partAge: nobody will go on with them. It returns how many. One that is
-// being kept at this moment is left to keep.
+// dropIdle removes the parts of settled items and, if old is set, parts older than partAge. It
+// returns the number removed. It skips a part that keep is still working on.
 func (in *Inbox) dropIdle(old bool) (n int) {
 	for _, k := range in.index.idle(old) {
 		st, err := in.dirs.stage.Stat(k.stageName())
 		if in.index.over(k) || err == nil && in.isOld(st) {
-			if in.removeStage(k) == nil { // else a leftover; a later recovery tries again
+			if in.removeStage(k) == nil { // otherwise it is a leftover, and a later recovery retries
 				n++
 			}
 		}
@@ -157,6 +154,6 @@ func (in *Inbox) dropIdle(old bool) (n int) {
 	return n
 }
 
-// isOld goes by the last change of the inode where it is known, since the
-// mtime of a complete file is already that of its source.
+// isOld reports whether a part is older than partAge. It uses the inode's change time if available,
+// because a complete file already has the modification time of its source.
 func (in *Inbox) isOld(st disk.Stat) bool { return in.cfg.seams.now().Sub(st.Changed()) > partAge }

@@ -12,25 +12,23 @@ import (
 )
 
 const (
-	// groupFiles is how many files share one transaction at most.
+	// groupFiles is the maximum number of files in one transaction.
 	groupFiles = 1024
-	// syncsAtOnce bounds the files being synced at once, each of which holds a
-	// thread. Syncs side by side share the commits of the file system's journal.
+	// syncsAtOnce limits concurrent file syncs, each of which occupies a thread. Concurrent syncs
+	// share the commits of the file system's journal.
 	syncsAtOnce = 64
-	// Two failed syncs within this time and the inbox takes nothing more until
-	// a test file shows that the disk is well again.
+	// syncFailureWindow is the period in which two failed syncs stop the inbox. It then rejects
+	// files until a disk test succeeds.
 	syncFailureWindow = time.Minute
 )
 
-// PublishAll is Publish for many Stagings of this inbox at once, no two of which are
-// the same. They share the syncs and the transaction, and none fails for another's sake,
-// but for a sync of all of them, after which all are sent again. The results
-// are in the order of the Stagings. It ends all of them.
+// PublishAll is like Publish for several distinct Stagings of this inbox, and ends all of them.
+// They share the syncs and the transaction. They fail independently, except that a failed shared
+// sync rejects all of them. The results are in the order of the Stagings.
 func (in *Inbox) PublishAll(all []spool.Staging) []spool.Result {
 	out := make([]spool.Result, len(all))
-	// All are begun before anything else, so that a panic leaves none behind whose
-	// key would be under way for ever.
-	begun := make([]*staging, len(all)) // nil: it had ended before
+	// Begin all stagings first, so that a panic cannot leave an item key in flight forever.
+	begun := make([]*staging, len(all)) // nil if the staging had already ended
 	defer func() {
 		for _, s := range begun {
 			if s != nil {
@@ -68,7 +66,7 @@ func (in *Inbox) PublishAll(all []spool.Staging) []spool.Result {
 	return out
 }
 
-// tell answers whoever waits; only the first answer counts.
+// tell sends the result to the waiting caller. Only the first result counts.
 func (s *staging) tell(receipt spool.Receipt, err error) {
 	select {
 	case s.answer <- spool.Result{Receipt: receipt, Err: err}:
@@ -76,7 +74,7 @@ func (s *staging) tell(receipt spool.Receipt, err error) {
 	}
 }
 
-// tellRefused answers the items that are definitely not published, and returns the others.
+// tellRefused sends each rejected item its error and returns the remaining items.
 func tellRefused(group []*staging) (rest []*staging) {
 	for _, s := range group {
 		if s.refusal != nil {
@@ -94,37 +92,36 @@ func tellAll(group []*staging, err error) {
 	}
 }
 
-// publisher publishes in groups. One goroutine takes all that waits and
-// carries it through the steps together; what comes meanwhile is the next group.
-// There is no timer: under little load a group is one item and nothing is
-// delayed, under much load the groups grow by themselves.
+// publisher implements group commit. One goroutine takes all waiting items through the steps
+// together, and items that arrive meanwhile form the next group. There is no timer. Under low load
+// a group has one item and no delay, and under high load the groups grow.
 type publisher struct {
 	in    *Inbox
-	syncs chan struct{}   // as many tokens as syncs run; capacity syncsAtOnce
-	wake  chan struct{}   // capacity 1: something waits, or the inbox failed
-	life  context.Context // ended by stop
+	syncs chan struct{}   // semaphore for running syncs; capacity syncsAtOnce
+	wake  chan struct{}   // capacity 1: there is work, or the inbox failed
+	life  context.Context // canceled by stop
 	end   context.CancelFunc
 	ended sync.WaitGroup
 	spare spare
 	flush atomic.Bool // commit the pending watermarks even if no file waits
 
 	mu       sync.Mutex
-	waiting  []*staging // as many as stagings are in PublishAll
-	lastFail time.Time  // of a sync
-	oneByOne time.Time  // until then each file is synced by itself
+	waiting  []*staging // bounded by the number of stagings in PublishAll
+	lastFail time.Time  // time of the last failed sync
+	oneByOne time.Time  // until this time, files are synced individually
 
-	// Of syncTogether.
-	doubts, begun atomic.Uint64 // syncs of all that failed, and that began
-	syncing       sync.Mutex    // held while one runs
+	// State of syncTogether.
+	doubts, begun atomic.Uint64 // numbers of failed and of started syncfs calls
+	syncing       sync.Mutex    // held during a syncfs
 	last          syncResult    // guarded by syncing
 
-	// turn is held by the goroutine while it works, and by who uses the spare. It guards all
-	// below, and is not needed by those who open the inbox and who stopped it.
+	// turn is held by the goroutine while it works, and by any user of the spare. It guards the
+	// fields below. It is not needed while the inbox is being opened or after it has stopped.
 	turn      sync.Mutex
-	lastGroup time.Time  // when it ended
-	published []row      // in the inbox, and S9 is due; an inbox that takes this one's place learns of them
+	lastGroup time.Time  // when the last group ended
+	published []row      // published rows that await S9; a successor inbox imports them
 	sweeps    []epochKey // epochs with acknowledged rows to drop
-	taken     bool       // a name of the last group was: those of the next are looked at first
+	taken     bool       // the last group had a name conflict, so the next checks its names first
 }
 
 func newPublisher(in *Inbox) *publisher {
@@ -140,13 +137,14 @@ func (p *publisher) start() {
 	})
 }
 
-// stop ends the goroutine. Nothing may wait any more.
+// stop ends the goroutine. No item may be waiting.
 func (p *publisher) stop() {
 	p.end()
 	p.ended.Wait()
 }
 
-// add is S3 for some items, and puts them into one group, but for those beyond groupFiles.
+// add performs S3 for the items and queues them together. Items beyond groupFiles go into a later
+// group.
 func (p *publisher) add(group []*staging) {
 	if len(group) == 0 {
 		return
@@ -174,7 +172,7 @@ func (p *publisher) flushMarks() {
 	}
 }
 
-// take hands out the next group.
+// take dequeues the next group.
 func (p *publisher) take() []*staging {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -184,8 +182,8 @@ func (p *publisher) take() []*staging {
 	return group
 }
 
-// publishLoop runs until stop. While the inbox is in trouble it refuses what
-// comes and tries to come back.
+// publishLoop runs until stop is called. While the inbox is unavailable, it rejects waiting items
+// and tries to recover.
 func (p *publisher) publishLoop() {
 	for {
 		if p.in.index.trouble() != nil {
@@ -205,13 +203,13 @@ func (p *publisher) publishLoop() {
 	}
 }
 
-// tidy brings the ledger up to date at the end. If that fails, recovery finds out the same.
+// tidy brings the ledger up to date at shutdown. If it fails, recovery reaches the same state.
 func (p *publisher) tidy() {
 	if p.spare.state != spareMoving {
-		_ = p.dropSpare() // the next start may be another user's
+		_ = p.dropSpare() // the next start may run as another user
 	}
 	if p.in.index.trouble() != nil {
-		return // a transaction would void the row of a file in doubt
+		return // a transaction would invalidate the write-ahead row of a file in doubt
 	}
 	if err := p.in.write(p.due()); err != nil {
 		p.in.log.Warn("ledger is behind at the end", "err", err)
@@ -220,12 +218,12 @@ func (p *publisher) tidy() {
 	p.published = nil
 }
 
-// work publishes the next group, or sees to the spare when there is none. It reports whether
-// there may be more to do.
+// work publishes the next group, or renews the spare if there is none. It reports whether there may
+// be more work.
 func (p *publisher) work() bool {
 	p.turn.Lock()
 	defer p.turn.Unlock()
-	if p.in.index.trouble() != nil { // of the file in the spare, whose turn it was
+	if p.in.index.trouble() != nil { // publishSpare may have failed while it held turn
 		return true
 	}
 	group := p.take()
@@ -238,14 +236,14 @@ func (p *publisher) work() bool {
 	return true
 }
 
-// due is what the ledger is to have with the next transaction whoever comes: S9 for the
-// groups before, and the marks.
+// due returns the changes that the next transaction must include: S9 for earlier groups, and the
+// pending watermarks.
 func (p *publisher) due() ledgerWrite {
 	return ledgerWrite{delivered: p.published, marks: p.in.index.takeMarks()}
 }
 
-// publishGroup is S4 to S8 for the items of a group, and S9 for those of the
-// group before. Each step is over for all of a group before the next begins for any of it.
+// publishGroup performs S4 to S8 for a group, and S9 for the previous group. Each step finishes for
+// all items before the next step begins.
 func (p *publisher) publishGroup(group []*staging) {
 	in := p.in
 	if err := in.dirs.inPlace(); err != nil {
@@ -280,7 +278,7 @@ func (p *publisher) publishGroup(group []*staging) {
 	p.taken = names.taken
 }
 
-// commit gives the items of a group their PREPARED rows in the ledger, together with what is due.
+// commit writes the PREPARED rows of a group, together with the changes that are due.
 func (p *publisher) commit(group []*staging) error {
 	w := p.due()
 	w.prepare = make([]row, 0, len(group))
@@ -300,8 +298,8 @@ func (p *publisher) commit(group []*staging) error {
 	return nil
 }
 
-// syncNames is S4: the entry of each file in stage/ must be durable before its row is, or
-// recovery would take a file that the disk forgot for one that was published.
+// syncNames performs S4. Each file's entry in stage/ must be durable before its row. Otherwise
+// recovery would treat a lost stage file as published.
 func (p *publisher) syncNames(group []*staging) error {
 	if slices.ContainsFunc(group, func(s *staging) bool { return !s.named }) {
 		if err := p.in.dirs.stage.Sync(); err != nil {
@@ -314,8 +312,8 @@ func (p *publisher) syncNames(group []*staging) error {
 	return nil
 }
 
-// moveGroup is S6 to S8 for items with a PREPARED row. After an
-// error it is not known which of those without an answer are in the inbox.
+// moveGroup performs S6 to S8 for items with a PREPARED row. After an error it is unknown whether
+// the items without a result are in the inbox.
 func (p *publisher) moveGroup(names *names, group []*staging) error {
 	in, now := p.in, p.in.cfg.seams.now()
 	done, failed, err := in.rename(names, group, func() { disk.Crash(disk.PointPublishedSome) }) // S6
@@ -330,8 +328,8 @@ func (p *publisher) moveGroup(names *names, group []*staging) error {
 	if len(failed) == 0 {
 		return nil
 	}
-	// First their rows go: a sender that is told "not published" may hand the item to
-	// somebody else, and then no restart here may publish it.
+	// Delete the rows before reporting the rejection. The sender may then send the item to another
+	// collector, so a restart here must not publish it.
 	var w ledgerWrite
 	for _, s := range failed {
 		w.undo = append(w.undo, s.row.key)
@@ -343,17 +341,18 @@ func (p *publisher) moveGroup(names *names, group []*staging) error {
 	return nil
 }
 
-// answer is S7 and S8 for items that were renamed at a time. Ahead says that the ledger lacks the row of the one.
+// answer performs S7 and S8 for items that were renamed at the given time. If ahead is set, done is
+// the file from the spare, whose row is not committed yet.
 func (p *publisher) answer(done []*staging, at time.Time, ahead bool) error {
 	in := p.in
 	disk.Crash(disk.PointPublished)
-	// S7: until the inbox is synced, a power cut may take the names back.
+	// S7: until the inbox is synced, a power cut may undo the renames.
 	if err := in.dirs.root.Sync(); err != nil {
 		in.counts.syncFailures.Add(1)
 		return err
 	}
 	disk.Crash(disk.PointInboxSynced)
-	if ahead { // a receipt rests on the ledger alone
+	if ahead { // a receipt must depend only on the ledger
 		disk.Crash(disk.PointOnlyAhead)
 		if err := p.commit(done); err != nil {
 			p.published = append(p.published, done[0].row)

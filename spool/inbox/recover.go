@@ -13,24 +13,23 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// recover brings inbox, stage/ and ledger to a state without doubt, at the
-// start and after a failure. Keys that are under way are left to their owners,
-// but for those that have a PREPARED row.
+// recover makes the inbox, stage/ and the ledger consistent, at startup and after a failure. It
+// skips uploads in flight unless they have a PREPARED row.
 //
-//  1. Remove the spare and its row, which the ledger has by now if it counts. Sync stage/,
-//     the inbox, and the directories in it that files were on their way to: what is seen next is
-//     what a power cut leaves.
-//  2. A PREPARED row whose stage file is there: S6 did not happen. Rename.
-//  3. A PREPARED row without: it was published, since only S6 removes a
-//     prepared stage file. The inbox is not looked at; its reader may have
-//     taken the file. Without all of stage/ nobody can say, and the item comes again.
-//  4. Sync the inbox, then note both as DELIVERED.
-//  5. Stage files without a row: keep, remove or set aside.
+//  1. Remove the spare and its write-ahead row, which is already committed if it was valid. Sync
+//     stage/, the inbox and the target directories of prepared files, so that the next steps see
+//     only durable state.
+//  2. If a PREPARED row has a stage file, S6 did not happen. Rename the file.
+//  3. If a PREPARED row has no stage file, the file was published, because only S6 removes a
+//     prepared file. The inbox is not checked, because the reader may have removed the file. If
+//     stage/ itself was missing, the outcome is unknown and the item is accepted again.
+//  4. Sync the inbox, then mark the rows of steps 2 and 3 as DELIVERED.
+//  5. Keep, remove or set aside the stage files that have no row.
 //
-// A rename that fails, for want of space say, is no reason not to start: the
-// row goes, and the sender, who has had no answer, sends the item again.
+// A failed rename, for example on a full disk, does not prevent the start. The row is deleted, and
+// the sender, which has received no response, sends the item again.
 //
-// published are the rows of steps 2 and 3.
+// published contains the rows of steps 2 and 3.
 func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemKey]row, err error) {
 	published, err = in.ledger.Load().prepared()
 	if err != nil {
@@ -99,9 +98,8 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 	return published, nil
 }
 
-// sortStage looks at all that lies in stage/. It returns the items that are to be renamed,
-// and takes them out of prepared; parts that can be gone on with stay, other parts go, and
-// what is not ours is set aside.
+// sortStage classifies the entries of stage/. It returns the items to rename and removes them from
+// prepared. It keeps resumable parts, removes other parts, and sets unexpected files aside.
 func (in *Inbox) sortStage(ctx context.Context, prepared map[itemKey]row, w *ledgerWrite) (staged []*staging, err error) {
 	err = disk.Each(in.dirs.stage, func(e disk.Entry) error {
 		if err := ctx.Err(); err != nil {
@@ -154,7 +152,7 @@ func (in *Inbox) sortStage(ctx context.Context, prepared map[itemKey]row, w *led
 	return staged, err
 }
 
-// isWhole reports whether the stage file of a row has its digest.
+// isWhole reports whether the stage file of a row matches the row's digest.
 func (in *Inbox) isWhole(r row) bool {
 	f, err := in.dirs.stage.Open(r.key.stageName())
 	if err != nil {
@@ -165,7 +163,7 @@ func (in *Inbox) isWhole(r row) bool {
 	return errors.Join(err, f.Close()) == nil && spool.Digest(h.Sum(nil)) == r.digest
 }
 
-// keepOrRemove decides on a part of an upload that was cut.
+// keepOrRemove keeps an interrupted upload if it can be resumed, and removes it otherwise.
 func (in *Inbox) keepOrRemove(k itemKey) error {
 	if _, known := in.index.part(k); known {
 		return nil
@@ -181,16 +179,15 @@ func (in *Inbox) keepOrRemove(k itemKey) error {
 	if k.kind == keyPlain || in.index.isLeftover(k) || st.Size < in.cfg.seams.resumeFrom || in.isOld(st) {
 		return in.removeStage(k)
 	}
-	// An offset counts bytes on stable storage. A file that can't be synced is
-	// not one to go on with.
+	// An offset counts bytes on stable storage, so a file that cannot be synced cannot be resumed.
 	f, err := in.dirs.stage.Append(name)
-	if errors.Is(err, fs.ErrPermission) { // it was whole, and has its mode
+	if errors.Is(err, fs.ErrPermission) { // the file was complete and has its final, read-only mode
 		return in.removeStage(k)
 	}
 	if err != nil {
 		return err
 	}
-	if st.Used > st.Size+largeFile { // reserved for the rest; a resume reserves it again
+	if st.Used > st.Size+largeFile { // free the preallocated space; a resume allocates it again
 		err = f.Truncate(st.Size)
 	}
 	// The previous process may have died after a failed sync. Linux then keeps the lost bytes in its

@@ -14,13 +14,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// keyKind says where a key comes from.
+// keyKind is the origin of an item key.
 type keyKind byte
 
 const (
-	keyItem    keyKind = 'i' // an id of one of our outboxes
-	keyForeign keyKind = 'f' // anybody else's idempotency key
-	keyPlain   keyKind = 'p' // no key came: made here, forgotten once delivered
+	keyItem    keyKind = 'i' // the id of an item from an outbox
+	keyForeign keyKind = 'f' // any other idempotency key
+	keyPlain   keyKind = 'p' // generated for an upload without an idempotency key; forgotten after delivery
 )
 
 const (
@@ -29,11 +29,11 @@ const (
 	maxKeyBytes   = 128
 )
 
-// itemKey is a key in the form that the ledger uses. It is comparable.
+// itemKey identifies an item in the ledger. It is comparable.
 //
 //	'i': spool (16) | epoch (8) | seq (8), big-endian, so that the ledger is
 //	     sorted by spool, epoch and seq
-//	'f': SHA-256 of the key, with its scope if it has one
+//	'f': SHA-256 of the idempotency key, with its scope if it has one
 //	'p': 16 random bytes | 16 zeros
 type itemKey struct {
 	kind keyKind
@@ -83,8 +83,8 @@ func (k itemKey) epoch() epochKey {
 	return epochKey{spool: spool.SpoolID(k.b[:16]), epoch: binary.BigEndian.Uint64(k.b[16:])}
 }
 
-// stageName is the name of the key's file in stage/: the id itself,
-// foreign.<hex of 32 bytes> or plain.<hex of 16 bytes>.
+// stageName returns the name of the item's file in stage/: the id itself, foreign.<hex of 32 bytes>
+// or plain.<hex of 16 bytes>.
 func (k itemKey) stageName() string {
 	switch k.kind {
 	case keyItem:
@@ -96,11 +96,11 @@ func (k itemKey) stageName() string {
 	}
 }
 
-// String names the key in messages.
+// String identifies the item in messages.
 func (k itemKey) String() string { return k.stageName() }
 
-// parseStageName is the inverse of stageName. It takes only what stageName
-// writes, so that recovery never mistakes another's file for ours.
+// parseStageName is the inverse of stageName. It accepts only the exact output of stageName, so
+// that recovery never mistakes an unrelated file for a stage file.
 func parseStageName(name string) (itemKey, bool) {
 	if id, err := spool.ParseID(name); err == nil {
 		return idKey(id), true
@@ -157,21 +157,22 @@ func parseEpochKey(b []byte) (epochKey, bool) {
 	return epochKey{spool: spool.SpoolID(b[:16]), epoch: binary.BigEndian.Uint64(b[16:])}, true
 }
 
-// row is what the ledger remembers of an item. Its layout is in the package comment.
+// row is the ledger's record of an item. Its layout is in the package comment.
 type row struct {
 	key         itemKey
 	name        string
 	publishedAs string
 	size        int64
 	digest      spool.Digest
-	expires     time.Time // whole seconds; zero: only a mark ends it
-	text        string    // the key as it came, for receipts
+	expires     time.Time // whole seconds; if zero, only a watermark removes the row
+	text        string    // the idempotency key as received, for receipts
 	// ownerUnknown is set for the row of a foreign key that was written before keys had scopes.
 	// Any sender may have used that key.
 	ownerUnknown bool
 }
 
-// scopeAware is the byte before the checksum in every other row of a foreign key. Older releases ignore it.
+// scopeAware is the byte before the checksum in the row of a foreign key, unless ownerUnknown is
+// set. Older releases ignore it.
 const scopeAware = 1
 
 const rowVersion = 1
@@ -185,15 +186,15 @@ var rowTable = crc32.MakeTable(crc32.Castagnoli)
 
 var errRow = errors.New("broken row")
 
-// encode returns the value of the row; the key is not part of it, but is
-// covered by the checksum, so that a row under a wrong key is found out.
+// encode returns the value of the row. The item key is not stored in the value, but the checksum
+// covers it, so a misplaced row is detected.
 func (r row) encode() []byte {
 	as, text := r.publishedAs, r.text
 	if as == r.name {
 		as = "" // the usual case, and a name is never empty
 	}
 	if r.key.kind == keyItem {
-		text = "" // the key says it
+		text = "" // derived from the item key
 	}
 	b := make([]byte, 0, rowFixed+len(r.name)+len(as)+len(text)+1)
 	b = append(b, rowVersion)
@@ -218,7 +219,7 @@ func rowSum(k itemKey, value []byte) uint32 {
 	return crc32.Update(crc32.Checksum(k.ledgerKey(), rowTable), rowTable, value)
 }
 
-// decodeRow reads a row back. Nothing of it refers to b.
+// decodeRow decodes a row. The result does not refer to b.
 func decodeRow(k itemKey, b []byte) (row, error) {
 	if len(b) < rowFixed || b[0] != rowVersion {
 		return row{}, fmt.Errorf("%w: %s: %d bytes of version %d", errRow, k, len(b), first(b))
@@ -262,14 +263,13 @@ func (r row) receipt(duplicate bool) spool.Receipt {
 	return spool.Receipt{ID: r.text, Name: r.name, PublishedAs: r.publishedAs, Size: r.size, SHA256: r.digest, Duplicate: duplicate}
 }
 
-// agrees reports whether an arrival can be the row's item. What the sender did
-// not say does not matter.
+// agrees reports whether an arrival matches the row. It ignores fields that the sender left unset.
 func (r row) agrees(a spool.Arrival) bool {
 	return r.name == a.Name && (a.Size < 0 || a.Size == r.size) && (a.Digest == nil || *a.Digest == r.digest)
 }
 
-// encodeMark returns the value of a mark: version, seq, checksum over
-// key and value.
+// encodeMark returns the ledger value of a watermark: version, seq, and a checksum over the epoch
+// and the value.
 func encodeMark(e epochKey, seq uint64) []byte {
 	b := binary.BigEndian.AppendUint64([]byte{rowVersion}, seq)
 	return binary.BigEndian.AppendUint32(b, crc32.Update(crc32.Checksum(e.bytes(), rowTable), rowTable, b))

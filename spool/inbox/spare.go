@@ -15,61 +15,64 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// S3, S4 and S5 are four syncs, one after the other. A small file that comes alone to an idle
-// inbox waits for the time of one: it goes into the spare, an empty file in stage/ whose name is
-// durable already, and its row is written ahead meanwhile. The row is committed between S7 and S8.
+// S3, S4 and S5 take four sequential syncs. A single small file in an idle inbox waits for only
+// one. It is written into the spare, an empty file in stage/ whose name is already durable, while
+// its row is written ahead. The row is committed between S7 and S8.
 //
-// Such a row says "published, if the spare is gone". So nothing but the rename into the inbox may
-// remove the spare while a row can count, and no new one is made before the row is committed.
-// While the spare is there the row promises nothing: the file stays in memory, and can take the
-// usual way at any time.
+// The write-ahead row means "published, if the spare is gone". While the row can be valid, only the
+// rename into the inbox may remove the spare. No new spare is created before the row is committed.
+// While the spare exists, the row guarantees nothing. The content stays in memory, so the file can
+// switch to the normal path at any time.
 //
 //	Gone ── renewSpare ─▶ Ready ── fillSpare ─▶ Used ── publishSpare ─▶ Moving ── commit ─▶ Gone
 //	                                              └── dropSpare ─▶ Gone    ├── recovery ─▶ Gone
 //	                                                                       └── the rename is refused ─▶ Used
 
 const (
-	// spareName is that of a file without a key, which every release removes at a start.
+	// spareName has the form of a plain upload's name, so every release removes the file at
+	// startup.
 	spareName = plainPrefix + "00000000000000000000000000000001"
 	// spareBytes is the largest file that goes into the spare.
 	spareBytes = 64 << 10
-	// idleAfter is how long after its last group an inbox is idle. A busier one
-	// has no use for two syncs more with each file.
+	// idleAfter is the time from the last group until an inbox counts as idle. A busier inbox does
+	// not benefit from two extra syncs per file.
 	idleAfter = 5 * time.Millisecond
-	// lookLasts is how long the spare may wait for its sender before the inbox is looked for again. In
-	// a group, syncs that take as long lie between that look and the rename.
+	// lookLasts is how long the result of inPlace stays valid while the spare waits for its sender.
+	// In a group, the syncs between that check and the rename take as long.
 	lookLasts = time.Millisecond
 )
 
 type spareState uint8
 
 const (
-	spareGone   spareState = iota // no row counts; a file of that name is a leftover
+	spareGone   spareState = iota // no write-ahead row is valid; a file of that name is a leftover
 	spareReady                    // empty, and durable
-	spareUsed                     // it may have bytes, and a row; it was not published
-	spareMoving                   // it may be published, and only its row can tell
+	spareUsed                     // may have content and a row; not published
+	spareMoving                   // may be published; only the write-ahead row can tell
 )
 
-// spare is what the publisher knows of the spare file.
+// spare is the state of the spare file.
 type spare struct {
 	state  spareState // guarded by turn, like the next three
-	wanted bool       // a file came that has used it, or could have
-	warned bool       // the log has told of a failure
-	filled time.Time  // when the holder got it
-	// holder is whose bytes and row are durable, until it ends or a transaction voids the row.
+	wanted bool       // a file has used the spare, or could have
+	warned bool       // a failure has been logged
+	filled time.Time  // when the holder filled it
+	// holder is the upload whose content and row are durable in the spare. It is cleared when the
+	// upload ends or a transaction invalidates the row.
 	holder atomic.Pointer[staging]
-	// stale says that a stage file was removed since the spare was made. A power cut could
-	// bring it back, and recovery would take it for the file of a row with its key.
+	// stale reports that a stage file was removed after the spare was created. A power cut could
+	// restore that file, and recovery would match it to a new row with the same item key.
 	stale atomic.Bool
 }
 
-// mayUseSpare reports whether a file is one for the spare. Without a reserve the commit may find no
-// room, and it is better to refuse the file than to leave it in doubt.
+// mayUseSpare reports whether a file qualifies for the spare. Without a reserve the commit may fail
+// for lack of space, and rejecting the file is better than leaving it in doubt.
 func (s *staging) mayUseSpare() bool {
 	return s.whole.Alone && s.whole.Size > 0 && s.whole.Size <= spareBytes && s.in.cfg.ReserveBytes >= 0
 }
 
-// fillSpare is S2 to S5 for the whole text of a file, and reports whether they were taken.
+// fillSpare performs S2 to S5 with the complete content of a file. It reports whether it used the
+// spare.
 func (p *publisher) fillSpare(s *staging, text []byte) bool {
 	if !p.turn.TryLock() {
 		return false
@@ -84,7 +87,7 @@ func (p *publisher) fillSpare(s *staging, text []byte) bool {
 		return false
 	}
 	if _, err := in.dirs.stage.Stat(s.key.stageName()); !errors.Is(err, fs.ErrNotExist) {
-		return false // a part, which the usual way replaces
+		return false // a part exists, which the normal path replaces
 	}
 	r, names := s.rowOf(int64(len(text)), sha256.Sum256(text)), newNames(in)
 	names.look = true
@@ -92,7 +95,7 @@ func (p *publisher) fillSpare(s *staging, text []byte) bool {
 		return false
 	}
 	if !p.syncSpare(s, text, r) {
-		_ = p.dropSpare() // else with the next one
+		_ = p.dropSpare() // on failure, the next renewal drops it
 		return false
 	}
 	disk.Crash(disk.PointSpareFilled)
@@ -101,13 +104,13 @@ func (p *publisher) fillSpare(s *staging, text []byte) bool {
 	return true
 }
 
-// syncSpare writes bytes and row side by side, looks meanwhile whether the inbox is in its place, and
-// reports whether all is well.
+// syncSpare writes the content and the row concurrently, and checks that the inbox is still at its
+// path. It reports whether everything succeeded.
 func (p *publisher) syncSpare(s *staging, text []byte, r row) bool {
 	p.spare.state = spareUsed
 	f, err := p.in.dirs.openSpare()
 	if err != nil {
-		return false // a job that removes old files has taken it
+		return false // a clean-up job may have removed the spare
 	}
 	var rowErr, moved error
 	var ahead sync.WaitGroup
@@ -121,13 +124,14 @@ func (p *publisher) syncSpare(s *staging, text []byte, r row) bool {
 	return errors.Join(err, rowErr, moved) == nil
 }
 
-// openSpare goes by the name: what was removed while the inbox was idle must not get a row.
+// openSpare opens the spare by name, so that a spare that was removed while the inbox was idle does
+// not get a row.
 func (d *dirs) openSpare() (disk.File, error) {
 	f, err := d.stage.Append(spareName)
 	if err != nil {
 		return nil, err
 	}
-	if st := f.Opened(); st.Size != 0 || st.Links > 1 { // a backup by hard links would get the bytes, too
+	if st := f.Opened(); st.Size != 0 || st.Links > 1 { // a hard-link backup would receive the content too
 		return nil, errors.Join(fs.ErrExist, f.Close())
 	}
 	return f, nil
@@ -140,7 +144,7 @@ func (s *staging) writeSpare(f disk.File, text []byte) error {
 	if err := s.setAttributes(f); err != nil {
 		return err
 	}
-	if s.whole.MTime.IsZero() { // the time of the last access is that of the spare
+	if s.whole.MTime.IsZero() { // otherwise the file would keep the spare's access time
 		if err := f.SetTimes(time.Now()); err != nil {
 			return err
 		}
@@ -148,8 +152,8 @@ func (s *staging) writeSpare(f disk.File, text []byte) error {
 	return f.Sync()
 }
 
-// spareFailed tells of what refuses nobody: once, until the spare has served again. A second
-// error of the disk itself stops the inbox.
+// spareFailed handles a failure of the spare, which rejects no upload. It logs once until the spare
+// works again. EIO counts as a failed sync, so a second one stops the inbox.
 func (p *publisher) spareFailed(err error) {
 	if !disk.IsFull(err) && !p.spare.warned {
 		p.spare.warned = true
@@ -160,8 +164,8 @@ func (p *publisher) spareFailed(err error) {
 	}
 }
 
-// publishSpare is S6 to S8 for the file in the spare. It reports whether the file has its
-// answer; if not, it is not in the inbox.
+// publishSpare performs S6 to S8 for the file in the spare. It reports whether the file has a
+// result. If not, the file is not in the inbox.
 func (p *publisher) publishSpare(s *staging) bool {
 	p.turn.Lock()
 	defer p.turn.Unlock()
@@ -197,11 +201,11 @@ func (p *publisher) publishSpare(s *staging) bool {
 func passPanicOn() {
 	if broken := recover(); broken != nil {
 		go func(text string) { panic(text) }(fmt.Sprintf("%v\n%s", broken, debug.Stack()))
-		select {} // with the turn
+		select {} // keep holding turn
 	}
 }
 
-// leaveSpare gives a file that is in memory a stage file of its own.
+// leaveSpare writes the in-memory content to a normal stage file.
 func (s *staging) leaveSpare() error {
 	if s.err = s.create(); s.err != nil {
 		return s.err
@@ -212,8 +216,8 @@ func (s *staging) leaveSpare() error {
 	return s.err
 }
 
-// renewSpare makes a spare if one is wanted and none is ready or in use. After a failure the next
-// file that wants one has it tried again.
+// renewSpare creates a spare if one is wanted and none is ready or in use. After a failure, the
+// next qualifying file triggers a retry.
 func (p *publisher) renewSpare() {
 	sp := &p.spare
 	if sp.holder.Load() != nil || !sp.wanted || sp.state == spareReady && !sp.stale.Load() {
@@ -232,12 +236,12 @@ func (p *publisher) makeSpare() error {
 			return err
 		}
 	}
-	p.spare.state = spareUsed // what is half made is dropped
+	p.spare.state = spareUsed // so that a partly created spare is dropped
 	p.spare.stale.Store(false)
 	if err := d.createAhead(); err != nil {
 		return err
 	}
-	// Without a journal its name is not durable before it is itself.
+	// Without a journal, the name is not durable until the file itself is synced.
 	if err := disk.CreateFile(d.stage, spareName, nil, stageMode(p.in.cfg.FileMode)); err != nil {
 		return err
 	}
@@ -249,8 +253,9 @@ func (p *publisher) makeSpare() error {
 	return nil
 }
 
-// dropSpare removes the row for good, and then the spare. A row is not left lying that is of no more
-// use: a job that removes old files could take the spare, which has the time of its source.
+// dropSpare durably removes the write-ahead row and then removes the spare. An obsolete row must
+// not remain. The spare has the modification time of its source, so a clean-up job could remove it,
+// and the row would become valid.
 func (p *publisher) dropSpare() error {
 	p.spare.holder.Store(nil)
 	p.spare.state = spareUsed

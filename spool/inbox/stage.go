@@ -15,70 +15,68 @@ import (
 )
 
 const (
-	// foreignKeyAge is how long a key that is not ours is remembered.
+	// foreignKeyAge is how long an idempotency key that is not an item id is remembered.
 	foreignKeyAge = 24 * time.Hour
-	// largeFile is the size in bytes from which the file system is asked for the room
-	// before the bytes come, and while they come where their number is not known.
+	// largeFile is the size in bytes above which space is preallocated. For a file of unknown size,
+	// it is the interval between checks of the free space.
 	largeFile = 1 << 20
-	// flushBytes is how much of a large file is written before a sync in the
-	// background begins, unless one is running still. Less at a time is better for
-	// the small files beside it, whose own syncs wait for what the disk has to do.
+	// flushBytes is the amount of new data that starts a background sync, unless one is still
+	// running. It is small because the syncs of concurrent small files wait behind it.
 	flushBytes = 1 << 20
-	// maxFlushBytes is how much is written while one is running. What it covers is
-	// at most as much, so at most twice this is not on stable storage. With the two pieces of
-	// 1 MiB that are being read and written, a cut or a kill costs at most 8 MiB.
+	// maxFlushBytes limits the data written while a background sync runs. That sync covers at most
+	// the same amount, so at most twice this amount is not durable. Including the two 1 MiB chunks
+	// that are being read and written, a broken connection or a kill costs at most 8 MiB.
 	//
-	// The sync is also what begins the write-out. To begin it earlier, with
-	// sync_file_range(2), would not help: the sync under way waits for all of the
-	// file that is being written out, so for the next stretch too.
+	// The sync also starts the writeback. Starting it earlier with sync_file_range(2) would not
+	// help, because the running sync waits for all writeback of the file, including the new range.
 	maxFlushBytes = 3 << 20
-	// directFrom is the size in bytes from which a file is written past the system's memory, and its
-	// next reader has to wait for the disk: see DESIGN.md. There is nothing to write out then, so a
-	// sync begins every maxFlushBytes.
+	// directFrom is the size in bytes from which a file bypasses the page cache, so that its next
+	// reader must read from disk; see DESIGN.md. There is no writeback then, so a sync starts only
+	// every maxFlushBytes.
 	directFrom = 1 << 30
-	// hashApart is the size in bytes from which a piece is hashed by a goroutine
-	// of its own while it is written. It takes about as long as the write; for a
-	// smaller piece the handing over would cost more than it saves.
+	// hashApart is the size in bytes from which a chunk is hashed in a separate goroutine while it
+	// is written. Hashing takes about as long as the write. For a smaller chunk, the handoff costs
+	// more than it saves.
 	hashApart = 256 << 10
 )
 
-// staging is one item on its way into the inbox, from its first byte to its receipt. See
-// spool.Staging. Whoever receives the bytes has it first, then the publisher's goroutine. One
-// that a recovery has found is whole: it has a row, and nothing else.
+// staging is one item from its first byte to its receipt. It implements spool.Staging. The
+// receiving goroutine owns it first, then the publisher's goroutine. A staging created by recovery
+// represents a complete file and has only its row set.
 type staging struct {
 	in    *Inbox
 	whole spool.Arrival
-	row   // but for the key empty until all is there
+	row   // only the item key is set until the content is complete
 
-	f       disk.File // nil once it is closed, and while the file may go into the spare or is there
-	text    []byte    // of a file that went into the spare, should it need a stage file after all
+	f       disk.File // nil after closing, and while the file may use or does use the spare
+	text    []byte    // content of a file in the spare, in case it needs a stage file later
 	hash    hash.Hash
 	n       int64 // bytes in the file
-	resumed bool  // some of them came before this staging
+	resumed bool  // some bytes were kept from an earlier upload
 	durable bool  // all n bytes are synced, and the file is closed
 	err     error // the first failure; nothing is written or synced after it
 	failure error // what Publish returned
 	ended   bool
-	doubts  uint64 // how many syncs of all had failed before its first byte
+	doubts  uint64 // number of failed syncfs calls before the first byte
 
-	direct  bool       // written past the system's memory
-	checked int64      // of unknown size: n at the last look at the free space
+	direct  bool       // writes bypass the page cache
+	checked int64      // n at the last check of the free space, if the size is unknown
 	flushed int64      // n when the last background sync began
-	flush   chan error // capacity 1; the result of the background sync under way, else nil
-	named   bool       // its entry in stage/ is durable: S4 is over
+	flush   chan error // capacity 1; result of the running background sync, or nil
+	named   bool       // the entry in stage/ is durable: S4 is done
 
-	refusal error             // why it was not published, definitely
+	refusal error             // why the item is definitely not published
 	answer  chan spool.Result // capacity 1; read once
 }
 
-// stageNew begins a file for a key that the caller owns.
+// stageNew starts a new upload of an item that the caller owns.
 func (in *Inbox) stageNew(k itemKey, a spool.Arrival) (*staging, error) {
 	if err := in.room(a.Size); err != nil {
 		return nil, err
 	}
 	s := &staging{in: in, row: row{key: k}, whole: a, hash: sha256.New(), doubts: in.publisher.doubts.Load()}
 	if s.mayUseSpare() {
-		return s, nil // its first bytes decide
+		return s, nil // the first Write chooses between the spare and a stage file
 	}
 	if err := s.create(); err != nil {
 		in.recordUpload(k, err)
@@ -91,7 +89,7 @@ func (in *Inbox) stageNew(k itemKey, a spool.Arrival) (*staging, error) {
 	return s, nil
 }
 
-// create is S1: an empty file in stage/.
+// create performs S1: it creates an empty file in stage/.
 func (s *staging) create() error {
 	in := s.in
 	create := func() (err error) {
@@ -100,8 +98,8 @@ func (s *staging) create() error {
 	}
 	err := create()
 	if errors.Is(err, fs.ErrExist) {
-		// Parts of an earlier try. Nobody else uses them, as the key is ours,
-		// and they have no row, or the caller would not be here.
+		// The file remains from an earlier attempt. It is safe to remove: the caller owns the item
+		// key and has checked that there is no row.
 		if err = in.removeStage(s.key); err == nil {
 			err = create()
 		}
@@ -114,14 +112,14 @@ func (s *staging) create() error {
 	return nil
 }
 
-// reserve asks the file system for the room of a large file at once, so that
-// it shows now, and not after a gigabyte, that there is none.
+// reserve preallocates the space for a large file, so that a full disk is detected before the
+// transfer.
 func (s *staging) reserve() error {
 	if s.whole.Size <= largeFile {
 		return nil
 	}
 	s.direct = s.whole.Size >= s.in.cfg.seams.directFrom && s.f.Direct()
-	if err := s.f.Reserve(s.whole.Size); disk.IsFull(err) { // another failure is for the writes to find
+	if err := s.f.Reserve(s.whole.Size); disk.IsFull(err) { // the writes will report other errors
 		return diskError(err)
 	}
 	return nil
@@ -179,8 +177,8 @@ func (s *staging) mayGrow(n int64) error {
 	return s.in.room(n)
 }
 
-// store adds p to the file and to its digest, at the same time if p is large.
-// After an error the digest is of no use, and the item can only be dropped.
+// store writes p to the file and hashes it, concurrently if p is large. After an error the digest
+// is invalid, and the item can only be dropped.
 func (s *staging) store(p []byte) (int, error) {
 	if len(p) < hashApart {
 		n, err := s.f.Write(p)
@@ -190,12 +188,12 @@ func (s *staging) store(p []byte) (int, error) {
 	var hashing sync.WaitGroup
 	hashing.Go(func() { s.hash.Write(p) })
 	n, err := s.f.Write(p)
-	hashing.Wait() // p is the caller's again after this
+	hashing.Wait() // p must not be used after store returns
 	return n, err
 }
 
-// flushSome keeps a background sync running in a large file. It waits for one
-// that is too slow.
+// flushSome starts background syncs of a large file. It blocks if the running sync falls too far
+// behind.
 func (s *staging) flushSome() error {
 	fresh := s.n - s.flushed
 	running := s.flush != nil && len(s.flush) == 0
@@ -211,7 +209,7 @@ func (s *staging) flushSome() error {
 	go func(f disk.File, named bool, done chan<- error) { // waited for by awaitFlush and by Close
 		defer s.in.index.leave()
 		err := f.Sync()
-		if err == nil && !named { // its name counts as much as its bytes
+		if err == nil && !named { // the directory entry must be durable too
 			err = s.in.dirs.stage.Sync()
 		}
 		if err == nil {
@@ -222,8 +220,8 @@ func (s *staging) flushSome() error {
 	return nil
 }
 
-// awaitFlush waits for the background sync. If it failed, the bytes are gone:
-// the file must not be synced again, as a second sync would report success.
+// awaitFlush waits for the background sync. If the sync failed, the data is lost. The file must not
+// be synced again, because a second sync would report success.
 func (s *staging) awaitFlush() error {
 	if s.flush == nil {
 		return s.err
@@ -234,7 +232,7 @@ func (s *staging) awaitFlush() error {
 	return s.synced(err)
 }
 
-// synced judges the result of a sync of the stage file.
+// synced records the result of a sync of the stage file.
 func (s *staging) synced(err error) error {
 	if err != nil && s.err == nil {
 		s.in.publisher.syncFailed(err)
@@ -246,8 +244,8 @@ func (s *staging) synced(err error) error {
 // Announce implements spool.Staging.
 func (s *staging) Announce(d spool.Digest) { s.whole.Digest = &d }
 
-// finalize is S2: it checks what came and gives the file what readers of the inbox
-// shall see, before it is synced.
+// finalize completes S2. It verifies the size and digest, and sets the file's final attributes
+// before the sync.
 func (s *staging) finalize() error {
 	if s.err != nil {
 		return s.err
@@ -288,7 +286,7 @@ func (s *staging) hasDigest() bool { return s.whole.Digest == nil || *s.whole.Di
 func (s *staging) setAttributes(f disk.File) error {
 	if tag := s.in.tagOf(s.key, s.whole); tag != "" {
 		if err := f.SetTag(tag); err != nil && disk.IsFull(err) {
-			return err // another failure only costs the loop check of a later node, and newerThere
+			return err // other errors only disable a later node's loop check, and newerThere
 		}
 	}
 	if s.in.chmod || s.in.gid >= 0 {
@@ -302,13 +300,13 @@ func (s *staging) setAttributes(f disk.File) error {
 	return f.SetTimes(s.whole.MTime)
 }
 
-// sync is S3.
+// sync performs S3.
 func (s *staging) sync() error {
 	if err := s.awaitFlush(); err != nil || s.durable {
 		return err
 	}
 	if s.n < s.whole.Size && s.whole.Size > largeFile {
-		if err := s.f.Truncate(s.n); err != nil { // gives reserved room back
+		if err := s.f.Truncate(s.n); err != nil { // frees the preallocated space
 			return diskError(err)
 		}
 	}
@@ -321,7 +319,8 @@ func (s *staging) sync() error {
 	return s.closeDurable()
 }
 
-// closeDurable ends S3 for a file that is synced. A close can fail for want of space, so it counts.
+// closeDurable ends S3 for a synced file. It checks the error because a close can fail for lack of
+// space.
 func (s *staging) closeDurable() error {
 	err := s.f.Close()
 	s.f = nil
@@ -348,7 +347,7 @@ func (s *staging) Drop() error { return s.finish(s.drop) }
 
 func (s *staging) finish(how func() error) error {
 	if s.begin() != nil {
-		return nil // ended before, or the inbox is closed and its next start sees to the file
+		return nil // already ended, or the inbox is closed and its next start handles the file
 	}
 	defer s.end()
 	return how()
@@ -367,7 +366,7 @@ func (s *staging) begin() error {
 	return nil
 }
 
-// end gives back all that the staging holds; the key last.
+// end releases the staging's resources. It releases the item key last.
 func (s *staging) end() {
 	s.close()
 	if p := s.in.publisher; s.text != nil { // the next spare is due
@@ -381,15 +380,16 @@ func (s *staging) end() {
 
 // close closes the file, if it is open, without making anything durable.
 func (s *staging) close() {
-	_ = s.awaitFlush() // whoever wanted the bytes has asked before
+	_ = s.awaitFlush() // callers that need the data have already checked the result
 	if s.f != nil {
 		_ = s.f.Close()
 		s.f = nil
 	}
 }
 
-// refuse sees to the bytes of an item that was not published. Its sender is told why;
-// what can't be kept comes again, and what can't be removed is a leftover.
+// refuse keeps or drops the content of an unpublished item, depending on the error. It ignores
+// failures: content that cannot be kept is sent again, and a file that cannot be removed becomes a
+// leftover.
 func (s *staging) refuse(why error) {
 	s.failure = why
 	switch {

@@ -6,41 +6,39 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Stats is a look at an inbox. Counts are since the start, but for Dead.
+// Stats is a snapshot of an inbox's state. Counters start at zero with the process, except Dead.
 type Stats struct {
-	// Reason says why nothing can be published right now; "" while all is well.
+	// Reason explains why the inbox rejects all files. It is "" if the inbox accepts files.
 	Reason string
-	// Full says that the disk has less room than the reserve, so that files are refused; ""
-	// while there is enough. It is what Open or Follow saw last, as are the next two.
+	// Full is a message if the free space is below the reserve, so that files are rejected, and ""
+	// otherwise. Full, the sizes and Barred are as of the last Open or Follow.
 	Full string
-	// FreeBytes and SizeBytes are those of the disk, and ReserveBytes is what stays free of it; all
-	// 0 where that is not known.
+	// FreeBytes and SizeBytes describe the file system, and ReserveBytes is the space kept free.
+	// All are 0 if unknown.
 	FreeBytes, SizeBytes, ReserveBytes int64
-	// Barred says that the inbox may not be written to, so that nothing can be published; "" while
-	// it may.
+	// Barred explains why the inbox is not writable. It is "" if the inbox is writable.
 	Barred string
-	// Forgot says that the inbox found its ledger gone when it was opened, and what that
-	// means; else "".
+	// Forgot is a warning if the inbox had to replace a missing ledger, and "" otherwise.
 	Forgot string
 	// UnderWay counts the items being received.
 	UnderWay int
-	// Partials counts the cut uploads that are kept for a resume.
+	// Partials counts the interrupted uploads that are kept for a resume.
 	Partials int
 	// Dead counts the entries of .relay/dead.
 	Dead int
 
 	Unread
-	// Published counts the files made visible, Renamed those among them that got another
-	// name because theirs was taken.
+	// Published counts the published files. Renamed counts those that got another name because of a
+	// conflict.
 	Published int64
 	Renamed   int64
 	// Duplicates counts arrivals of items that had been published before.
 	Duplicates int64
-	// SyncFailures counts failed fsyncs; most have cost one item or group its bytes.
+	// SyncFailures counts failed syncs. Most of them drop the content of one item or group.
 	SyncFailures int64
 }
 
-// counts are what is behind Stats and outlives a change of the directory.
+// counts holds the values behind Stats. It survives a replacement of the directory.
 type counts struct {
 	forgot atomic.Bool
 	looked atomic.Pointer[look]
@@ -49,14 +47,14 @@ type counts struct {
 	dead, published, renamed, duplicates, syncFailures atomic.Int64
 }
 
-// look is what lookAtDisk saw; see Stats.
+// look is the result of lookAtDisk; see Stats.
 type look struct {
 	full, barred        string
 	free, size, reserve int64
 }
 
-// Stats returns what the inbox is doing. It does not wait and may be called at
-// any time, also after Close.
+// Stats returns the inbox's current state. It does not block and may be called at any time, even
+// after Close.
 func (in *Inbox) Stats() Stats {
 	c := in.counts
 	s := Stats{
@@ -74,8 +72,8 @@ func (in *Inbox) Stats() Stats {
 	return s
 }
 
-// lookAtDisk finds out whether the disk is full or may not be written to, which nobody
-// would notice while no files come.
+// lookAtDisk checks whether the disk is full or not writable. Otherwise neither would be noticed
+// until a file arrives.
 func (in *Inbox) lookAtDisk() {
 	var l look
 	if sp, err := in.dirs.stage.Space(); err == nil {

@@ -7,23 +7,22 @@ import (
 )
 
 const (
-	// togetherFrom is how many files share a sync of the whole file system at
-	// least. Fewer are synced one by one, which writes out nothing of others'.
+	// togetherFrom is the minimum number of files for a sync of the whole file system. Fewer files
+	// are synced individually, which does not flush other programs' data.
 	togetherFrom = 8
-	// syncEach is what one of many fsyncs is taken to cost.
+	// syncEach is the assumed cost per file of individual fsyncs.
 	syncEach = 4 * time.Millisecond
-	// slowSync is from when on a sync of all may be too slow; below it a busy disk
-	// is reason enough.
+	// slowSync is the duration above which a syncfs may count as too slow. A busy disk is enough to
+	// explain shorter durations.
 	slowSync = 500 * time.Millisecond
-	// pauseFactor times as long as a sync that was too slow the next one waits,
-	// so that others' writes on the file system hold us up, and we them, for a
-	// tenth of the time at most.
+	// pauseFactor times the duration of a slow syncfs is the pause before the next one. The inbox
+	// and other writers thus delay each other for at most a tenth of the time.
 	pauseFactor = 10
 )
 
-// syncResult is what a sync of all has told.
+// syncResult is the result of a syncfs.
 type syncResult struct {
-	doubts uint64 // how many had failed before it
+	doubts uint64 // number of earlier failed calls
 	err    error
 }
 
@@ -40,7 +39,7 @@ func (p *publisher) notTogetherUntil(t time.Time) {
 	p.oneByOne = t
 }
 
-// sync is S3. Those that can't be synced have a refusal after it.
+// sync performs S3 for a group. It sets refusal for each item that cannot be synced.
 func (p *publisher) sync(group []*staging) {
 	if p.together(len(group)) && p.syncTogether(group) {
 		return
@@ -52,17 +51,17 @@ func (p *publisher) sync(group []*staging) {
 	wg.Wait()
 }
 
-// syncTogether is S3, and S4 with it, for many files with one syncfs(2), which they may share
-// with others. It returns false if nothing was done.
+// syncTogether performs S3 and S4 for a group with one syncfs(2), which other groups may share. It
+// returns false if it did nothing.
 //
-// The system tells an error once, and not whose bytes are lost. So one sync runs at a time, and
-// a failed one refuses all who share it, and casts doubt on every file that had bytes by
-// then: doubts counts them, and a file that has seen another number in its
-// beginning is asked by its own fsync.
+// The kernel reports an error only once and does not identify the file. Therefore only one syncfs
+// runs at a time, and a failure rejects all files that share it. A failure may also affect any file
+// that was being written. p.doubts counts the failures, and a file that started at a different
+// count gets its own fsync.
 func (p *publisher) syncTogether(group []*staging) bool {
 	before := p.begun.Load()
 	p.syncing.Lock()
-	if p.begun.Load() == before { // else one has begun since, and is over
+	if p.begun.Load() == before { // otherwise a syncfs has started and finished since, and covers the group
 		p.syncAll(len(group))
 	}
 	last := p.last
@@ -87,9 +86,9 @@ func (p *publisher) syncTogether(group []*staging) bool {
 	return true
 }
 
-// syncAll makes all of the file system durable for some files and who comes after them.
+// syncAll syncs the whole file system for the given number of files and for other waiting groups.
 func (p *publisher) syncAll(files int) {
-	if !p.together(files) { // since the one that ran while they waited
+	if !p.together(files) { // the previous syncfs may have started a pause
 		p.last = syncResult{err: errors.ErrUnsupported}
 		return
 	}
@@ -104,8 +103,8 @@ func (p *publisher) syncAll(files int) {
 	case errors.Is(p.last.err, errors.ErrUnsupported):
 		p.notTogetherUntil(ended.AddDate(100, 0, 0))
 	case p.last.err != nil:
-		// It may be a neighbour's, who may go on failing: the fsync of a file tells only
-		// of that file.
+		// The error may belong to another program and may recur. An fsync reports only the errors
+		// of its own file.
 		p.doubts.Add(1)
 		p.notTogetherUntil(ended.Add(syncFailureWindow))
 		p.syncFailed(p.last.err)

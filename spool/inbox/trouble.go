@@ -10,10 +10,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// syncFailed counts a failed sync of a file or of stage/. The bytes concerned
-// are gone and were dropped, so one failure costs one item or group at most. Two in
-// short order are taken for a disk that is dying; a full one is none, and shows
-// here, too, with delayed allocation.
+// syncFailed records a failed sync of a file or of stage/. The affected content is dropped, so one
+// failure costs at most one item or group. Two failures within syncFailureWindow indicate a failing
+// disk and stop the inbox. A full disk, which delayed allocation also reports here, does not count.
 func (p *publisher) syncFailed(err error) {
 	if disk.IsFull(err) {
 		return
@@ -29,7 +28,7 @@ func (p *publisher) syncFailed(err error) {
 	}
 }
 
-// fail stops the inbox until comeBack succeeds. It may be called by anyone.
+// fail stops the inbox until comeBack succeeds. Any goroutine may call it.
 func (p *publisher) fail(why error) {
 	if p.in.setCause(why) {
 		p.in.log.Debug("inbox takes no files", "err", why)
@@ -37,15 +36,15 @@ func (p *publisher) fail(why error) {
 	p.signal()
 }
 
-// comeBack waits a while, refusing all that comes, and tries once to reopen.
-// It returns false when the publisher is to end.
+// comeBack rejects waiting items for the retry interval and then tries once to reopen the inbox. It
+// returns false if the publisher must stop.
 func (p *publisher) comeBack() bool {
 	timer := time.NewTimer(p.in.cfg.seams.retryAfter)
 	defer timer.Stop()
 	for {
 		trouble := p.in.index.trouble()
 		if trouble == nil {
-			return true // and what waits is published
+			return true // the waiting items can be published
 		}
 		if waiting := p.take(); len(waiting) > 0 {
 			tellAll(waiting, trouble)
@@ -65,7 +64,7 @@ func (p *publisher) comeBack() bool {
 func (p *publisher) tryAgain() {
 	p.turn.Lock()
 	defer p.turn.Unlock()
-	if p.in.index.trouble() == nil { // the file in the spare was in doubt, and has seen to it
+	if p.in.index.trouble() == nil { // publishSpare has already recovered the inbox
 		return
 	}
 	if _, err := p.reopen(); err != nil {
@@ -73,12 +72,12 @@ func (p *publisher) tryAgain() {
 	}
 }
 
-// reopen does what a restart would: it tests the disk with a new file, opens
-// the ledger again to see what was committed, and recovers. Without an error
-// the inbox takes files again. published is what recover returns.
+// reopen does what a restart would do. It tests the disk with a new file, reopens the ledger to see
+// what was committed, and runs recovery. On success the inbox accepts files again. published is the
+// result of recover.
 func (p *publisher) reopen() (published map[itemKey]row, err error) {
 	in := p.in
-	if p.spare.state == spareUsed { // here it is known that its file was not published
+	if p.spare.state == spareUsed { // in this state the file in the spare is known to be unpublished
 		if err := p.dropSpare(); err != nil {
 			return nil, err
 		}
@@ -103,8 +102,8 @@ func (p *publisher) reopen() (published map[itemKey]row, err error) {
 	return published, nil
 }
 
-// reopenLedger opens the ledger after a failure. It starts a new one only if the operator has removed
-// ledger-id after an earlier attempt asked for that. The caller has the publisher's turn.
+// reopenLedger opens the ledger after a failure. It starts a new one only if the operator has
+// removed ledger-id after an earlier attempt asked for that. The caller holds publisher.turn.
 func (in *Inbox) reopenLedger() error {
 	made, err := in.openLedger(!in.ledgerUnusable)
 	if made {
@@ -113,16 +112,15 @@ func (in *Inbox) reopenLedger() error {
 	switch {
 	case err == nil:
 		in.ledgerUnusable = false
-	case errors.Is(err, errLedgerIDGone): // a job that removes old files may have done it
+	case errors.Is(err, errLedgerIDGone): // a clean-up job may have removed it
 	case errors.Is(err, ErrLedgerCorrupt), errors.Is(err, ErrLedgerLost):
 		in.ledgerUnusable = true
 	}
 	return err
 }
 
-// inDoubt ends a group of which it is not known how far it got. Nothing of it
-// may be removed. The ledger and stage/ know: if they can be read at once,
-// every item gets a definite answer, else ErrInDoubt.
+// inDoubt resolves a group whose progress is unknown. None of its files may be removed. If recovery
+// succeeds at once, every item gets a definite result. Otherwise every item gets ErrInDoubt.
 func (p *publisher) inDoubt(group []*staging, cause error) {
 	p.fail(cause)
 	published, err := p.reopen()

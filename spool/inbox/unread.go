@@ -14,42 +14,44 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Unread is how an inbox stands with the program that reads it.
+// Unread describes how well the reader of an inbox keeps up.
 type Unread struct {
-	// Files are those in the inbox that nobody has taken; -1 while that is not known. They are
-	// counted within minutes: see lookAtFiles. Names that begin with a dot do not count. Oldest is
-	// when the first of them came, zero when there is none; of more than 1000 files that of a sample.
+	// Files is the number of unread files, or -1 if it is unknown. It can be minutes old; see
+	// lookAtFiles. Names that begin with a dot do not count. Oldest is the arrival time of the
+	// oldest file, or zero if there is none. Above 1000 files it comes from a sample.
 	Files  int
 	Oldest time.Time
-	// KeptUp is when somebody was seen last to take a file within ReaderTime, zero if nobody ever
-	// was: an archive, or one that is read once a day.
+	// KeptUp is when a reader was last seen to remove a file within ReaderTime. It is zero if that
+	// never happened, as in an archive or an inbox that is read once a day.
 	KeptUp time.Time
-	// Last is when a file was published last. While there was none it is when the ledger was begun.
+	// Last is when the last file was published. Before the first file, it is when the ledger was
+	// created.
 	Last time.Time
 }
 
 // ReaderTime is how long files may wait for a reader that keeps up.
 const ReaderTime = time.Hour
 
-// Behind reports whether a reader that kept up does not do so any more.
+// Behind reports whether a reader that used to keep up has fallen behind.
 func (u Unread) Behind(now time.Time) bool {
 	return u.Files > 0 && !u.KeptUp.IsZero() && now.Sub(u.KeptUp) >= ReaderTime && now.Sub(u.Oldest) >= ReaderTime
 }
 
 const (
-	// turnTime is about how long one turn of a round may take, of every five seconds.
+	// turnTime is the approximate time limit of one scan step. A step runs every five seconds.
 	turnTime = 25 * time.Millisecond
-	// turnNames are read at a time.
+	// turnNames is the number of directory entries read at a time.
 	turnNames = 500
-	// sampleFiles are all looked at, and of the next as many every second, and so on: a look at a
-	// file costs more than its name, and fills the kernel's memory.
+	// sampleFiles controls sampling. The scan stats each of the first sampleFiles files, every
+	// second file of the next sampleFiles, and so on. A stat costs more than reading a name, and
+	// fills the kernel's caches.
 	sampleFiles = 1000
-	// quietTime is how long a directory must have been unchanged for its time to prove it: a
-	// change within the tick of the file system's clock does not show.
+	// quietTime is how long a directory must be unchanged before its modification time is trusted.
+	// A change within one tick of the file system's clock is invisible.
 	quietTime = 2 * time.Second
 )
 
-// unread is what the looks at an inbox found out. It outlives a change of the directory.
+// unread holds the results of the scans. It survives a replacement of the directory.
 type unread struct {
 	seen         atomic.Pointer[seenFiles]
 	keptUp, last atomic.Int64 // Unix seconds; 0: never
@@ -71,19 +73,20 @@ func (o *oldest) meet(name string, st disk.Stat) {
 	}
 }
 
-// round is a look at all names in an inbox.
+// round is one complete scan of an inbox.
 type round struct {
 	seenFiles
 	names     disk.Lister // nil between two rounds
-	first     bool        // nothing is known yet
-	changed   time.Time   // when the directory had changed last as the round began
-	quiet     bool        // that was quietTime ago
-	published int64       // in all, as the round began
-	since     int64       // of them, since the round before began
+	first     bool        // there is no earlier result
+	changed   time.Time   // the directory's modification time at the start of the round
+	quiet     bool        // changed was more than quietTime old at that point
+	published int64       // total of published files at the start of the round
+	since     int64       // files published since the start of the previous round
 }
 
-// lookAtFiles counts the files in the inbox, in turns, since their number has no bound: it goes on with
-// the round, or begins one if the directory has changed. 200,000 files take ten turns, a million fifty.
+// lookAtFiles counts the files in the inbox incrementally, because their number is unbounded. It
+// continues the current round, or starts one if the directory has changed. 200,000 files take about
+// ten calls, and a million about fifty.
 func (in *Inbox) lookAtFiles() {
 	r := &in.round
 	var err error
@@ -103,15 +106,15 @@ func (in *Inbox) lookAtFiles() {
 	}
 }
 
-// beginRound finds out first whether the file that was the oldest is still there. It begins none when
-// the directory is as it was.
+// beginRound starts a round unless the directory is unchanged. It first checks whether the oldest
+// file of the previous round still exists.
 func (in *Inbox) beginRound() error {
 	st, err := in.dirs.root.Self()
 	if err != nil {
 		return err
 	}
 	was := &in.round
-	if was.quiet && was.changed.Equal(st.MTime) && !in.cfg.Subdirectories { // whose changes don't show there
+	if was.quiet && was.changed.Equal(st.MTime) && !in.cfg.Subdirectories { // changes in subdirectories do not affect this time
 		return nil
 	}
 	next := round{changed: st.MTime, quiet: time.Since(st.MTime) > quietTime, published: in.counts.published.Load()}
@@ -131,7 +134,7 @@ func (in *Inbox) beginRound() error {
 	return err
 }
 
-// listFiles lists the inbox, and what is below it if files are published there.
+// listFiles lists the inbox, recursively if Subdirectories is set.
 func (in *Inbox) listFiles() (disk.Lister, error) {
 	if !in.cfg.Subdirectories {
 		return in.dirs.root.List()
@@ -143,7 +146,7 @@ func (in *Inbox) listFiles() (disk.Lister, error) {
 	return w, nil
 }
 
-// readNames goes on with the round, and ends it after the last name.
+// readNames reads the next entries of the round, and ends the round after the last entry.
 func (in *Inbox) readNames() error {
 	r := &in.round
 	entries, err := r.names.Next(turnNames)
@@ -152,7 +155,7 @@ func (in *Inbox) readNames() error {
 			continue
 		}
 		if r.files%(1+r.files/sampleFiles) == 0 {
-			if st, err := in.dirs.root.Stat(e.Name); err == nil { // else it was taken meanwhile
+			if st, err := in.dirs.root.Stat(e.Name); err == nil { // otherwise the reader has removed it
 				r.oldest.meet(e.Name, st)
 			}
 		}
@@ -163,7 +166,7 @@ func (in *Inbox) readNames() error {
 	}
 	if r.files == 0 {
 		r.oldest = oldest{}
-		if r.since > 0 { // all that came
+		if r.since > 0 { // the reader has removed all new files
 			in.counts.keptUp.Store(time.Now().Unix())
 		}
 	}
@@ -192,13 +195,14 @@ func (u *unread) report() Unread {
 	return out
 }
 
-// times are what the ledger keeps, so that a reader is missed that does not come back after a
-// restart: last (8) | keptUp (8).
+// times encodes the times for the ledger: last (8) | keptUp (8). They are stored so that a reader
+// that does not return after a restart is detected.
 func (u *unread) times() []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(u.last.Load())), uint64(u.keptUp.Load()))
 }
 
-// learn reads the times where they are not known. A ledger of an older version has none.
+// learn loads the times from the ledger unless they are already set. Ledgers of older versions have
+// none.
 func (u *unread) learn(l *ledger, now time.Time) error {
 	if u.last.Load() != 0 {
 		return nil
