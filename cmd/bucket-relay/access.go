@@ -24,9 +24,9 @@ const (
 	whereTokens = "A node keeps a token for commands in its data directory, for root and its own user; " + tokenVar + " names another file with one."
 )
 
-// access is what a command shows to a node that is closed to strangers: the token of
-// $BUCKET_RELAY_TOKEN_FILE, or the one that a node of this machine keeps for its commands.
-// Without a token it speaks in plain, as nodes without a network key do.
+// access returns a command's credentials for a closed network: the token in the file
+// $BUCKET_RELAY_TOKEN_FILE, or else the token that a local node keeps for commands. Without a token
+// the command uses plain HTTP, like a node without a network key.
 func access() (httpapi.Access, error) {
 	text, identity, err := findIdentity()
 	if err != nil || text == "" {
@@ -35,8 +35,8 @@ func access() (httpapi.Access, error) {
 	return accessBy(text, identity, nil, nil), nil
 }
 
-// accessToCollectors is access for who sends files. Client nodes are not shown the token, by which
-// they could pass for its holder, but a certificate that a member makes for it.
+// accessToCollectors is like access, for sending files. Client nodes get a certificate that a member
+// issues for the token, because the token itself would let them impersonate its holder.
 func accessToCollectors(ctx context.Context, member *httpapi.Client, cluster string) (httpapi.Access, error) {
 	text, identity, err := findIdentity()
 	if err != nil || text == "" {
@@ -48,7 +48,7 @@ func accessToCollectors(ctx context.Context, member *httpapi.Client, cluster str
 		_, unproved = identity.UseToken(text, key, got)
 	}
 	revoked := func(token string) bool {
-		table, _ := member.Clusters(ctx, 0, 0) // a member that is gone is no reason to send nothing
+		table, _ := member.Clusters(ctx, 0, 0) // an unreachable member must not prevent sending
 		return slices.Contains(table.Revoked, token)
 	}
 	return onlyCollectorsOf(cluster, accessBy(text, identity, unproved, revoked)), nil
@@ -71,8 +71,9 @@ func onlyCollectorsOf(cluster string, a httpapi.Access) httpapi.Access {
 	return a
 }
 
-// accessBy shows a token to members. unproved is why nothing can be shown to client nodes, and
-// revoked tells which of them get nothing.
+// accessBy returns credentials that present a token to members. unproved is why there is no
+// certificate for client nodes, if there is none. revoked identifies client nodes that must get no
+// files.
 func accessBy(text string, identity *keyring.Identity, unproved error, revoked func(token string) bool) httpapi.Access {
 	guard := keyring.NewGuard(identity, keyring.Rules{}, revoked, slog.New(slog.DiscardHandler))
 	return httpapi.Access{
@@ -100,7 +101,8 @@ func accessBy(text string, identity *keyring.Identity, unproved error, revoked f
 	}
 }
 
-// findIdentity returns the text of the token, "" for none, and whom its holder believes.
+// findIdentity returns the token, or "" if there is none, and the identity that verifies nodes for
+// it.
 func findIdentity() (text string, identity *keyring.Identity, err error) {
 	text, path, err := findToken()
 	if err != nil || text == "" {
@@ -133,7 +135,7 @@ func findToken() (text, path string, err error) {
 	return "", "", nil
 }
 
-// connect returns a client of the node at an address.
+// connect returns a client for the node at addr.
 func connect(addr string) (*httpapi.Client, error) {
 	a, err := access()
 	if err != nil {

@@ -61,7 +61,7 @@ Linux).`,
   bucket-relay bench --workload backlog --runs 1
   sudo bucket-relay bench --dir /var/tmp --ext4 8GiB --markdown`,
 	}
-	self, _ := os.Executable() // without it, the relay says that there is no such program
+	self, _ := os.Executable() // on failure, the benchmark reports the missing binary
 	cfg := bench.Config{Binary: self, Version: thisBuild().Version}
 	cmd.Flags().StringVar(&cfg.Dir, "dir", "", "a directory on the disk to measure; default: $TMPDIR")
 	names := cmd.Flags().StringSlice("workload", []string{"small", "medium", "large", "latency", "queue"}, "what to measure, with commas between")
@@ -75,7 +75,7 @@ Linux).`,
 	cmd.Flags().BoolVar(&cfg.Key, "key", false, "give the nodes a network key, so that files travel over TLS")
 	cmd.Flags().Uint64Var(&cfg.Seed, "seed", 1, "of the files' content")
 	markdown := cmd.Flags().Bool("markdown", false, "print the table as Markdown")
-	_ = cmd.Flags().MarkHidden("drain") // of use to older versions
+	_ = cmd.Flags().MarkHidden("drain") // kept for older versions
 	completeFlag(cmd, "dir", directories)
 	completeFlag(cmd, "profile", directories)
 	completeFlag(cmd, "workload", words("small", "medium", "large", "latency", "queue", "backlog"))
@@ -108,8 +108,8 @@ Linux).`,
 	})
 }
 
-// measure measures and prints. An interrupt ends it in good order; a second one
-// changes nothing, since what it made has to be removed.
+// measure runs the benchmark and prints the report. An interrupt stops it cleanly. Further
+// interrupts are ignored, because the benchmark's files must be removed.
 func measure(ctx context.Context, c *call, cfg bench.Config, markdown bool) error {
 	if cfg.ProfileDir != "" {
 		if err := os.MkdirAll(cfg.ProfileDir, 0o750); err != nil {
@@ -129,7 +129,7 @@ func measure(ctx context.Context, c *call, cfg bench.Config, markdown bool) erro
 	return errors.Join(err, show(c, report, nil, func(w io.Writer, r bench.Report) { printBench(w, r, markdown) }))
 }
 
-// printBench prints a report for people, with its table as Markdown if asked to.
+// printBench prints a human-readable report, optionally as Markdown.
 func printBench(w io.Writer, r bench.Report, markdown bool) {
 	table := console.NewTable("WORKLOAD", ">FILES", ">LIMIT", ">RELAY", ">RATIO", ">RATE", ">FIRST", ">CPU", ">PEAK RSS")
 	m := r.Machine
@@ -165,7 +165,7 @@ func printBench(w io.Writer, r bench.Report, markdown bool) {
 	fmt.Fprintln(w, "\n"+bullet+strings.Join(notes, "\n"+bullet))
 }
 
-// benchCells words one workload.
+// benchCells formats the table row of one workload.
 func benchCells(r bench.Row) []string {
 	files := fmt.Sprintf("%d x %s", r.Files, console.Bytes(r.FileBytes))
 	if r.Error != "" {
@@ -188,7 +188,7 @@ func benchCells(r bench.Row) []string {
 	}
 }
 
-// timeText words a median of seconds, or "-" if there is none.
+// timeText formats the median of times in seconds, or returns "-" if there are none.
 func timeText(s bench.Spread) string {
 	median := s.At(0.5)
 	switch {

@@ -68,8 +68,8 @@ written at the end.`,
 	return cmd
 }
 
-// checkBucket adds to the mistakes that the package knows those of the flags,
-// where 0 and nothing do not stand for a default.
+// checkBucket validates the configuration. Unlike package bucket, it rejects zero and empty values
+// instead of using defaults.
 func checkBucket(cfg bucket.Config) error {
 	switch {
 	case cfg.Dir == "":
@@ -84,13 +84,13 @@ func checkBucket(cfg bucket.Config) error {
 
 const (
 	maxLineBytes = 16 << 20
-	readBytes    = 64 << 10 // at once
+	readBytes    = 64 << 10 // size of one read
 	lastWords    = time.Second
-	putAgain     = time.Second      // after a line that could not be put
-	sameAgain    = 10 * time.Second // for which a complaint is not repeated
+	putAgain     = time.Second      // delay before a failed line is retried
+	sameAgain    = 10 * time.Second // how long a repeated error is suppressed
 )
 
-// fillBuckets takes lines from in until it ends or, after a signal, for lastWords at most.
+// fillBuckets reads lines from in until EOF, or for at most lastWords after a signal.
 func fillBuckets(ctx context.Context, cfg bucket.Config, in io.Reader, stderr io.Writer) error {
 	cfg.Encode, cfg.OnError = bucket.Lines, complaints(stderr, "bucket")
 	m, err := bucket.Open(cfg)
@@ -102,12 +102,12 @@ func fillBuckets(ctx context.Context, cfg bucket.Config, in io.Reader, stderr io
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
 	defer context.AfterFunc(asked, func() {
-		restore() // a second signal now has its usual effect: it ends the process
+		restore() // a second signal now terminates the process
 		time.AfterFunc(lastWords, func() { cancel(errors.New("there was no room for them")) })
 	})()
 	f := &filler{maker: m, complain: cfg.OnError}
 	ended := make(chan error, 1)
-	go func() { ended <- f.readLoop(ctx, in) }() // nothing can interrupt the read of a pipe: it ends with the process
+	go func() { ended <- f.readLoop(ctx, in) }() // a pipe read cannot be interrupted; it ends with the process
 	select {
 	case err = <-ended:
 	case <-asked.Done():
@@ -116,8 +116,8 @@ func fillBuckets(ctx context.Context, cfg bucket.Config, in io.Reader, stderr io
 	return errors.Join(err, f.finish(ctx), m.Close())
 }
 
-// complaints returns a function that prints what goes wrong while a command goes on, but
-// for an error with the cause of the one before, which may come many times a second.
+// complaints returns a function that prints a running command's errors. It suppresses an error with
+// the same cause as the previous one for sameAgain, because errors may repeat many times a second.
 func complaints(w io.Writer, command string) func(error) {
 	var mu sync.Mutex
 	var last string
@@ -137,22 +137,22 @@ func complaints(w io.Writer, command string) func(error) {
 	}
 }
 
-// filler cuts what it reads into lines and puts them.
+// filler splits its input into lines and writes them to a bucket.Maker.
 type filler struct {
 	maker    *bucket.Maker
 	complain func(error)
 
-	mu      sync.Mutex // guards what follows; held while lines are put
-	line    []byte     // so far
-	tooLong int64      // bytes of the line if it is too long, else 0
-	lines   int        // that have ended, with those that were left out
-	leftOut int        // lines that were too long
-	taken   time.Time  // when the last of it was
-	over    bool       // no more is taken
-	err     error      // why, if not for the end of the input
+	mu      sync.Mutex // guards the fields below; held while lines are written
+	line    []byte     // the incomplete current line
+	tooLong int64      // length of the current line if it is too long, else 0
+	lines   int        // completed lines, including skipped ones
+	leftOut int        // lines skipped because they were too long
+	taken   time.Time  // when input was last processed
+	over    bool       // no more input is accepted
+	err     error      // why input was stopped before EOF
 }
 
-// readLoop puts every line of in until its end, or until no more is taken.
+// readLoop writes every line of in until EOF or until no more input is accepted.
 func (f *filler) readLoop(ctx context.Context, in io.Reader) error {
 	buf := make([]byte, readBytes)
 	for {
@@ -166,8 +166,8 @@ func (f *filler) readLoop(ctx context.Context, in io.Reader) error {
 	}
 }
 
-// awaitLast waits for the end of the input after a signal. Time is counted in ticks:
-// however long this process is held up, and its reader with it, that is one of them.
+// awaitLast waits for EOF after a signal. It counts ticks instead of elapsed time, so that a stall
+// of this process, which also stalls the reader, counts as only one tick.
 func (f *filler) awaitLast(ended <-chan error) error {
 	tick := time.NewTicker(lastWords / 40)
 	defer tick.Stop()
@@ -187,8 +187,8 @@ func (f *filler) awaitLast(ended <-chan error) error {
 	return fmt.Errorf("standard input went on after the signal: what came after line %d is not written", f.lines)
 }
 
-// take puts the lines that end in a chunk and keeps the beginning of the next. It
-// reports whether more can follow.
+// take writes the complete lines of a chunk and buffers the remainder. It reports whether more input
+// is accepted.
 func (f *filler) take(ctx context.Context, chunk []byte) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -199,7 +199,7 @@ func (f *filler) take(ctx context.Context, chunk []byte) bool {
 			f.line = append(f.line, head...)
 		} else {
 			f.tooLong += int64(len(f.line) + len(head))
-			f.line = nil // gives the memory back
+			f.line = nil // release the memory
 		}
 		if !ended {
 			return true
@@ -210,7 +210,7 @@ func (f *filler) take(ctx context.Context, chunk []byte) bool {
 	return false
 }
 
-// finish puts the last line if it did not end with a newline, and takes no more.
+// finish writes a final line that lacks a newline, and stops accepting input.
 func (f *filler) finish(ctx context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -224,8 +224,8 @@ func (f *filler) finish(ctx context.Context) error {
 	return f.err
 }
 
-// endLineLocked puts the line, again and again until it is taken or ctx ends. One that was
-// too long is left out.
+// endLineLocked writes the current line, retrying until it succeeds or ctx ends. It skips a line
+// that is too long.
 func (f *filler) endLineLocked(ctx context.Context) {
 	f.lines++
 	if f.tooLong > 0 {

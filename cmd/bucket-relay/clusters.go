@@ -123,7 +123,7 @@ func parseFailover(text string) (string, error) {
 	return d.String(), nil
 }
 
-// setMode is for a type that is the table's own, which this room does not import.
+// setMode assigns text to an fsm.Mode without importing package fsm.
 func setMode[M ~string](to *M, text string) { *to = M(text) }
 
 func newClusterRemove() *cobra.Command {
@@ -145,7 +145,7 @@ Files that rules still send to it wait in their outboxes, with that as the reaso
 	})
 }
 
-// clusterNames and collectorIDs are what the node's table holds, for completion.
+// clusterNames returns the cluster names in the node's table, for shell completion.
 func clusterNames(ctx context.Context, c *httpapi.Client) ([]string, error) {
 	table, err := c.Clusters(ctx, 0, 0)
 	var found []string
@@ -192,8 +192,8 @@ the address that uploaders call, the node that runs it, and its state:
 	return cmd
 }
 
-// nodeNames maps the ids of nodes to what people call them. It is empty where
-// the node cannot tell, as in a static network: then the ids stand for themselves.
+// nodeNames maps node ids to names. The map is empty if the node cannot list members, as in a static
+// network. Callers then show the ids.
 func nodeNames(ctx context.Context, c *httpapi.Client) map[string]string {
 	names := map[string]string{}
 	members, _ := c.Members(ctx)

@@ -17,7 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// A command that asks a node is one value and one function:
+// A command that queries a node consists of one value and one function:
 //
 //	func newClusters() *cobra.Command {
 //		return nodeCommand(&cobra.Command{
@@ -28,8 +28,8 @@ import (
 //		})
 //	}
 //
-// Flags of its own are added before: force := cmd.Flags().Bool("force", false, …). Without
-// Args it takes no arguments. Then it goes into newRoot, or into the group that holds it.
+// Add the command's own flags first: force := cmd.Flags().Bool("force", false, …). A command without
+// Args takes no arguments. Register the command in newRoot or in its parent command.
 
 const (
 	addrVar     = "BUCKET_RELAY_ADDR"
@@ -41,20 +41,20 @@ type call struct {
 	cmd    *cobra.Command
 	args   []string
 	json   bool            // --json was given
-	node   *httpapi.Client // nil in a command that asks nobody
+	node   *httpapi.Client // nil for a local command
 	stdin  io.Reader
-	stdout io.Writer // results alone
+	stdout io.Writer // results only
 	stderr io.Writer
 }
 
-// localCommand completes a command that asks nobody: it gives it --json. The context of a
-// run ends with the first interrupt; a second one ends the process.
+// localCommand sets up a command that needs no node, and adds --json. The first interrupt cancels
+// the command's context, and a second one terminates the process.
 func localCommand(cmd *cobra.Command, run func(context.Context, *call) error) *cobra.Command {
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt)
 		defer stop()
-		context.AfterFunc(ctx, stop) // from now on an interrupt has its usual effect
+		context.AfterFunc(ctx, stop) // restore the default handling of interrupts
 		return run(ctx, &call{
 			cmd: cmd, args: args, json: *asJSON, stdin: cmd.InOrStdin(), stdout: cmd.OutOrStdout(), stderr: cmd.ErrOrStderr(),
 		})
@@ -62,7 +62,7 @@ func localCommand(cmd *cobra.Command, run func(context.Context, *call) error) *c
 	return cmd
 }
 
-// nodeCommand completes a command that asks a running node: it gives it --addr and --json.
+// nodeCommand sets up a command that queries a running node, and adds --addr and --json.
 func nodeCommand(cmd *cobra.Command, run func(context.Context, *call) error) *cobra.Command {
 	addr := cmd.Flags().String("addr", cmp.Or(os.Getenv(addrVar), addrDefault), "the node to ask, as host, host:port or URL ($"+addrVar+")")
 	noCompletion(cmd, "addr")
@@ -75,15 +75,15 @@ func nodeCommand(cmd *cobra.Command, run func(context.Context, *call) error) *co
 	})
 }
 
-// parentCommand completes a command that only holds others.
+// parentCommand sets up a command that only groups subcommands.
 func parentCommand(cmd *cobra.Command, others ...*cobra.Command) *cobra.Command {
 	cmd.RunE = helpOrUnknown
 	cmd.AddCommand(others...)
 	return cmd
 }
 
-// show prints a document that came with an error: the error, if there is one; with --json
-// the document as the node gave it; else what print makes of it for people.
+// show returns err if it is not nil. Otherwise it prints document, as JSON with --json or else with
+// print.
 func show[T any](c *call, document T, err error, print func(io.Writer, T)) error {
 	switch {
 	case err != nil:
@@ -95,7 +95,7 @@ func show[T any](c *call, document T, err error, print func(io.Writer, T)) error
 	return nil
 }
 
-// printOr prints a table, or what it means that it is empty.
+// printOr prints a table, or the text empty if the table has no rows.
 func printOr(w io.Writer, t *console.Table, empty string) {
 	if t.Empty() {
 		fmt.Fprintln(w, empty)
@@ -104,17 +104,17 @@ func printOr(w io.Writer, t *console.Table, empty string) {
 	t.Print(w)
 }
 
-// done says what was done to a thing: in a sentence with a %s for its name, or with --json
-// in an object that has the name under key.
+// done reports a completed action. It prints sentence with name in place of %s or, with --json, an
+// object whose field key holds name.
 func (c *call) done(key, name, sentence string) error {
 	if c.json {
 		return c.printJSON(map[string]string{key: name})
 	}
-	fmt.Fprintln(c.stdout, strings.Replace(sentence, "%s", name, 1)) // not a format: other names may follow
+	fmt.Fprintln(c.stdout, strings.Replace(sentence, "%s", name, 1)) // not Printf: sentence may contain other names
 	return nil
 }
 
-// printJSON prints a document, indented.
+// printJSON prints a document as indented JSON.
 func (c *call) printJSON(document any) error {
 	enc := json.NewEncoder(c.stdout)
 	enc.SetIndent("", "  ")
@@ -122,8 +122,8 @@ func (c *call) printJSON(document any) error {
 	return enc.Encode(document)
 }
 
-// failUnless is the error of a command whose exit code tells how something is. What is
-// wrong was printed already.
+// failUnless returns errShown if err is nil and ok is false, and otherwise err. It is for commands
+// whose exit code reports a state that they have already printed.
 func failUnless(ok bool, err error) error {
 	if err == nil && !ok {
 		return errShown
@@ -131,8 +131,8 @@ func failUnless(ok bool, err error) error {
 	return err
 }
 
-// knownBy completes arguments or the value of a flag by what a running node knows. It
-// never takes long: a shell waits for it.
+// knownBy completes arguments or flag values by querying a running node. The timeout is short
+// because a shell is waiting.
 func knownBy(ask func(context.Context, *httpapi.Client) ([]string, error)) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		client, err := connect(cmd.Flag("addr").Value.String())
@@ -165,20 +165,20 @@ var (
 	anyFiles    = cobra.FixedCompletions(nil, cobra.ShellCompDirectiveDefault)
 )
 
-// words completes to one of a few words.
+// words completes from a fixed list.
 func words(choices ...string) cobra.CompletionFunc {
 	return cobra.FixedCompletions(choices, cobra.ShellCompDirectiveNoFileComp)
 }
 
-// completeFlag registers how a flag is completed. Only a flag that is not there
-// can fail, which the tests would see.
+// completeFlag registers a flag's completion. It panics if the flag does not exist, which the tests
+// would catch.
 func completeFlag(cmd *cobra.Command, flag string, complete cobra.CompletionFunc) {
 	if err := cmd.RegisterFlagCompletionFunc(flag, complete); err != nil {
 		panic(err)
 	}
 }
 
-// noCompletion is for flags whose value nothing can guess, files least of all.
+// noCompletion disables completion, including file names, for the given flags.
 func noCompletion(cmd *cobra.Command, flags ...string) {
 	for _, flag := range flags {
 		completeFlag(cmd, flag, cobra.NoFileCompletions)

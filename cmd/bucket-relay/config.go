@@ -16,17 +16,17 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/routing"
 )
 
-// configFlag gives cmd --config. The variable stands in the help alone: package
-// node reads it, as it does those of the other flags.
+// configFlag adds --config to cmd. The environment variable is only mentioned in the help.
+// config.Load reads it, like the variables of the other flags.
 func configFlag(cmd *cobra.Command) *string {
 	path := cmd.Flags().String("config", "", "the configuration file ($BUCKET_RELAY_CONFIG)")
 	if err := cmd.MarkFlagFilename("config", "yaml", "yml"); err != nil {
-		panic(err) // there is no such flag
+		panic(err) // only if the flag does not exist
 	}
 	return path
 }
 
-// loadNamed is config.Load for a command that is of no use without a file.
+// loadNamed is config.Load for a command that requires a configuration file.
 func loadNamed(path string) (config.Config, error) {
 	c, err := config.Load(path, os.Getenv, config.Overrides{})
 	if err == nil && c.File == "" {
@@ -86,7 +86,7 @@ Environment variables apply as they do for 'start', so check with the same ones.
 	})
 }
 
-// summary words what a configuration would run.
+// summary describes what a configuration would run.
 func summary(c config.Config) string {
 	text := console.Count(len(c.Uploaders), "outbox", "outboxes") + ", " + console.Count(len(c.Collectors), "inbox", "inboxes")
 	switch n := len(c.Tests); n {
@@ -99,7 +99,7 @@ func summary(c config.Config) string {
 	}
 }
 
-// finding is one mistake or warning as JSON.
+// finding is the JSON form of one error or warning.
 type finding struct {
 	File    string `json:"file"`
 	Line    int    `json:"line,omitempty"`
@@ -116,8 +116,8 @@ func findings(ps config.Problems) []finding {
 	return out
 }
 
-// printCheck prints the result as JSON. Mistakes are part of it, so they are
-// not printed again; the exit code is the same.
+// printCheck prints the result as JSON. The result includes the errors, so they are not printed
+// separately. The exit code is the same as without --json.
 func printCheck(c *call, cfg config.Config, err error) error {
 	problems, ok := errors.AsType[config.Problems](err)
 	if err != nil && !ok {
@@ -151,7 +151,7 @@ and no node is asked. The exit code is 1 if a file would stay where it is.
 	cmd.Flags().Int64Var(&facts.Size, "size", 0, "the size of the files in bytes")
 	noCompletion(cmd, "size")
 	completeFlag(cmd, "outbox", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-		c, _ := loadNamed(*path) // of one with a mistake nothing is known
+		c, _ := loadNamed(*path) // an invalid configuration yields no completions
 		return outboxes(c), cobra.ShellCompDirectiveNoFileComp
 	})
 	return localCommand(cmd, func(_ context.Context, c *call) error {

@@ -53,11 +53,11 @@ func newDeadList() *cobra.Command {
 	})
 }
 
-// deadList is what GET /v1/dead would answer if its pages had no bound.
+// deadList combines all pages of GET /v1/dead.
 type deadList struct {
 	Dead  []httpapi.DeadFile `json:"dead"`
 	Total int                `json:"total"`
-	More  bool               `json:"more"` // beyond what the node can list
+	More  bool               `json:"more"` // there are more than the node can list
 }
 
 func listDead(ctx context.Context, c *httpapi.Client, only httpapi.DeadFilter) (deadList, error) {
@@ -68,7 +68,7 @@ func listDead(ctx context.Context, c *httpapi.Client, only httpapi.DeadFilter) (
 			return all, err
 		}
 		all.Dead = append(all.Dead, page.Dead...)
-		all.Total += page.Total // the first page has it
+		all.Total += page.Total // only the first page has a total
 		if after = page.Next; after == "" {
 			all.More = page.More
 			return all, nil
@@ -78,7 +78,7 @@ func listDead(ctx context.Context, c *httpapi.Client, only httpapi.DeadFilter) (
 
 func printDead(w io.Writer, list deadList) {
 	if len(list.Dead) == 0 && list.More {
-		return // who knows
+		return // there may be dead letters that the node could not list
 	}
 	t := console.NewTable("ID", "NAME", console.Right+"SIZE", console.Right+"AGE", "OUTBOX", "WHY")
 	for _, d := range list.Dead {
@@ -121,7 +121,7 @@ only says what it would remove.`,
 	return d.command(cmd)
 }
 
-// deadIDs completes the ids of files that were set aside.
+// deadIDs completes the ids of dead letters.
 func deadIDs(ctx context.Context, c *httpapi.Client) ([]string, error) {
 	list, err := c.ListDead(ctx, httpapi.DeadFilter{}, "", 100)
 	var found []string
@@ -144,7 +144,7 @@ func deadFlags(cmd *cobra.Command) *httpapi.DeadFilter {
 	return f
 }
 
-// checkPattern makes a name pattern that cannot be read a usage error.
+// checkPattern returns a usage error for a malformed name pattern.
 func checkPattern(f httpapi.DeadFilter) error {
 	if _, err := path.Match(f.Name, ""); err != nil {
 		return usageError{fmt.Errorf("--name %q: %w", f.Name, err)}
@@ -153,16 +153,16 @@ func checkPattern(f httpapi.DeadFilter) error {
 }
 
 const (
-	maxIDs         = 10_000 // in one request, whose body is bounded
-	maxErrorsShown = 20     // of files that failed, to a person
+	maxIDs         = 10_000 // per request, because the body size is limited
+	maxErrorsShown = 20     // failed files that are printed individually
 )
 
-// deadChange is a command that does one thing to some files that were set aside.
+// deadChange is a command that applies one action to selected dead letters.
 type deadChange struct {
-	past string // of what it does
-	key  string // of the ids in the JSON output
+	past string // the action's past participle, for messages
+	key  string // field name of the ids in the JSON output
 	act  func(*httpapi.Client, context.Context, httpapi.DeadFilter) (httpapi.DeadChanged, error)
-	sure bool // without that it only says what it would do
+	sure bool // if false, only report what would be done
 }
 
 func (d *deadChange) command(cmd *cobra.Command) *cobra.Command {
@@ -201,7 +201,7 @@ func (d *deadChange) command(cmd *cobra.Command) *cobra.Command {
 	})
 }
 
-// onlySay counts what would be removed, and says how to do it.
+// onlySay returns an error that says how many files would be removed and asks for --yes.
 func onlySay(ctx context.Context, c *call, all bool, only httpapi.DeadFilter) error {
 	files, atLeast := len(c.args), ""
 	if all {
@@ -216,7 +216,7 @@ func onlySay(ctx context.Context, c *call, all bool, only httpapi.DeadFilter) er
 	return usageError{fmt.Errorf("this would remove %s%s for good; add --yes to do it", atLeast, console.Count(files, "file", "files"))}
 }
 
-// run makes one request for each filter, and adds up the answers.
+// run sends one request per filter and sums the responses.
 func (d *deadChange) run(ctx context.Context, c *httpapi.Client, some []httpapi.DeadFilter) (httpapi.DeadChanged, error) {
 	done := httpapi.DeadChanged{IDs: []string{}, Errors: map[string]string{}}
 	for _, f := range some {
@@ -228,15 +228,15 @@ func (d *deadChange) run(ctx context.Context, c *httpapi.Client, some []httpapi.
 		done.IDs = append(done.IDs, got.IDs...)
 		done.Failed += got.Failed
 		maps.Copy(done.Errors, got.Errors)
-		if f.IDs == nil { // who gives ids knows which there are
+		if f.IDs == nil { // a caller that gave the ids already knows them
 			done.Cut, done.More = got.Cut, got.More
 		}
 	}
 	return done, nil
 }
 
-// report prints what was done. Programs read the ids, what failed and more, which are
-// always there; the counts are right also when ids were left out.
+// report prints the result. The JSON output always has the ids, "failed" and "more", because
+// programs read them. The counts are correct even if the list of ids is truncated.
 func (d *deadChange) report(c *call, done httpapi.DeadChanged) error {
 	document := map[string]any{
 		d.key: done.IDs, "failed": done.Errors, "more": done.More,

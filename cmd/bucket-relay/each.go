@@ -87,7 +87,7 @@ terminates them. An attempt that is terminated in this way does not count.`,
 	})
 }
 
-// runEach runs until a signal comes, and until a second one at most.
+// runEach processes files until a signal arrives. A second signal terminates the running commands.
 func runEach(ctx context.Context, c *call, cfg each.Config) error {
 	kill, killNow := context.WithCancel(context.WithoutCancel(ctx))
 	defer killNow()
@@ -108,7 +108,7 @@ func runEach(ctx context.Context, c *call, cfg each.Config) error {
 	}()
 	t := &teller{call: c, line: console.NewLine(c.stderr), begun: time.Now(), counts: map[each.Outcome]int{}}
 	_, terminal := console.Width(c.stderr)
-	t.progress = terminal && cfg.Out != "" // else commands print there
+	t.progress = terminal && cfg.Out != "" // without --out, commands write to the terminal
 	cfg.Report, cfg.Complain = t.report, complaints(c.stderr, "each")
 	cfg.Stdout, cfg.Stderr = &plainWriter{w: console.Raw(c.stdout)}, &plainWriter{w: console.Raw(c.stderr), line: t.line}
 	cfg.SyncStdout = syncIfFile(c.stdout)
@@ -134,7 +134,7 @@ func syncIfFile(w io.Writer) func() error {
 	return nil
 }
 
-// teller prints a line for each attempt that failed, and with --json a record for every attempt.
+// teller prints a line for each failed attempt and, with --json, a record for every attempt.
 type teller struct {
 	*call
 	line     *console.Line
@@ -146,7 +146,7 @@ type teller struct {
 func (t *teller) report(r each.Result) {
 	t.counts[r.Outcome]++
 	if t.json {
-		_ = json.NewEncoder(t.stdout).Encode(r) // who reads it may be gone, the files still come
+		_ = json.NewEncoder(t.stdout).Encode(r) // keep processing files even if the reader has gone
 	}
 	if text := resultText(r); text != "" {
 		t.line.Above(t.stderr, text)
@@ -170,7 +170,7 @@ func (t *teller) summary() string {
 	return text
 }
 
-// resultText tells of a file for which something is out of the ordinary; "" of others.
+// resultText describes an unusual result. It returns "" for an ordinary one.
 func resultText(r each.Result) string {
 	text := console.Printable(r.Name) + ": "
 	switch r.Outcome {
@@ -192,7 +192,7 @@ func resultText(r each.Result) string {
 type plainWriter struct {
 	mu   sync.Mutex
 	w    io.Writer
-	line *console.Line // nil for none
+	line *console.Line // may be nil
 }
 
 func (p *plainWriter) Write(b []byte) (int, error) {

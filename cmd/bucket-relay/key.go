@@ -47,12 +47,12 @@ nodes have one and the same.`,
 	})
 }
 
-// keyStatus says how far the keys of a network are spread.
+// keyStatus describes which nodes have which network keys.
 type keyStatus struct {
 	Keys    []keyHolders `json:"keys"`            // the newest first
-	Plain   []string     `json:"plain,omitempty"` // nodes without any
-	Settled bool         `json:"settled"`         // all nodes have one and the same key
-	Next    string       `json:"next"`            // what to do, in words
+	Plain   []string     `json:"plain,omitempty"` // nodes without a network key
+	Settled bool         `json:"settled"`         // all nodes have the same single network key
+	Next    string       `json:"next"`            // the operator's next step
 }
 
 type keyHolders struct {
@@ -64,7 +64,7 @@ type keyHolders struct {
 func keyStatusOf(all httpapi.Members) (s keyStatus) {
 	var there []httpapi.Member
 	for _, m := range all.Members {
-		// A server of raft that is stopped comes back, and has to be let in then.
+		// A stopped raft server will return and must then be accepted.
 		if m.State != "left" || m.Role == httpapi.RoleVoter || m.Role == httpapi.RoleNonvoter {
 			there = append(there, m)
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 )
 
-// version is stamped by the linker: -ldflags "-X main.version=v1.2.3". Empty in
-// a build without the stamp, which is then told apart by its commit.
+// version is set by the linker: -ldflags "-X main.version=v1.2.3". If it is empty, the build is
+// identified by its commit.
 var version string
 
 func main() {
@@ -22,17 +22,17 @@ func main() {
 	os.Exit(run(context.Background(), os.Args[1:], streams{os.Stdin, os.Stdout, os.Stderr}))
 }
 
-// build says which program this is.
+// build identifies this binary.
 type build struct {
 	Version  string `json:"version"`
 	Commit   string `json:"commit,omitempty"`
 	Modified bool   `json:"modified,omitempty"` // built from a changed work tree
 	Go       string `json:"go"`
-	Platform string `json:"platform"` // as linux/amd64
+	Platform string `json:"platform"` // for example linux/amd64
 }
 
-// thisBuild returns the version that the linker stamped, else the module's
-// version, else "dev", with what the Go toolchain recorded beside it.
+// thisBuild returns the build information. The version is the one set by the linker, or else the
+// module's version, or else "dev".
 func thisBuild() build {
 	b := build{Version: version, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
 	info, ok := debug.ReadBuildInfo()
@@ -55,7 +55,7 @@ func thisBuild() build {
 	return b
 }
 
-// String is what 'bucket-relay version' prints.
+// String returns the output of 'bucket-relay version'.
 func (b build) String() string {
 	return fmt.Sprintf("bucket-relay %s (%s, %s)", b.Version, b.Go, b.Platform)
 }
@@ -66,7 +66,7 @@ func newVersion() *cobra.Command {
 	})
 }
 
-// newMan is for the packages.
+// newMan returns the hidden command that generates the man page for packaging.
 func newMan() *cobra.Command {
 	cmd := &cobra.Command{Use: "man", Short: "Print a page for man that has all commands", Hidden: true}
 	cmd.Run = func(cmd *cobra.Command, _ []string) {

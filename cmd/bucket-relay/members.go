@@ -35,15 +35,15 @@ or not ready; then which nodes were refused, and why.`,
 	})
 }
 
-// membersSeen is what GET /v1/members answers, and what the node waits for.
+// membersSeen is the response of GET /v1/members plus the node's readiness.
 type membersSeen struct {
 	httpapi.Members
 	NetworkID string `json:"network_id"`       // empty: the node is not in a network yet
-	Reason    string `json:"reason,omitempty"` // why that is so, or why it is not ready
+	Reason    string `json:"reason,omitempty"` // why the node is not in a network or not ready
 }
 
-// askMembers asks who is in the network. A node that is not in one yet has an
-// answer too: what it waits for.
+// askMembers lists the members of the network. For a node that has not joined one yet, it returns
+// the reason instead of an error.
 func askMembers(ctx context.Context, c *httpapi.Client) (membersSeen, error) {
 	members, err := c.Members(ctx)
 	if err != nil && !errors.Is(err, httpapi.ErrNotInNetwork) {
@@ -125,7 +125,7 @@ refuses when too few voters would be left to agree on anything.`,
 	})
 }
 
-// stopWait bounds how long leave waits for the end of a node that has left.
+// stopWait limits how long leave waits for the node to stop.
 const stopWait = time.Minute
 
 func newLeave() *cobra.Command {
@@ -156,7 +156,7 @@ When you start it again, it is a new node with a new id.`,
 		if err != nil {
 			return err
 		}
-		// A node of a static network refuses to leave, and says why better than any outbox.
+		// A node of a static network rejects the request anyway, with a more useful error.
 		if !*force && status.Role != httpapi.RoleStatic {
 			if err := refuseFull(ctx, c.node); err != nil {
 				return err
@@ -192,8 +192,8 @@ func refuseFull(ctx context.Context, c *httpapi.Client) error {
 		"the files stay where they are until a node is started with these outboxes again"))...)
 }
 
-// awaitEnd waits until the node has stopped: nobody answers, or another one,
-// which a supervisor started in its place.
+// awaitEnd waits until the node has stopped: either nothing responds, or a supervisor has started a
+// new node in its place.
 func awaitEnd(ctx context.Context, c *httpapi.Client, nodeID string) error {
 	ctx, cancel := context.WithTimeout(ctx, stopWait)
 	defer cancel()
@@ -203,7 +203,7 @@ func awaitEnd(ctx context.Context, c *httpapi.Client, nodeID string) error {
 	})
 }
 
-// transferWait bounds how long a command waits to see the new leader.
+// transferWait limits how long a command waits to see the new leader.
 const transferWait = 10 * time.Second
 
 func newLeader() *cobra.Command {
@@ -251,8 +251,7 @@ the leadership away from a machine that has other work.`,
 	})
 }
 
-// leaderOf returns the member that leads, as the node knows; the zero Member
-// when it knows of none.
+// leaderOf returns the leader as known to the node, or the zero Member if it knows none.
 func leaderOf(ctx context.Context, c *httpapi.Client) (httpapi.Member, error) {
 	members, err := c.Members(ctx)
 	for _, m := range members.Members {
@@ -263,8 +262,8 @@ func leaderOf(ctx context.Context, c *httpapi.Client) (httpapi.Member, error) {
 	return httpapi.Member{}, err
 }
 
-// awaitLeader asks the node until it sees a leader that is wanted. The node may
-// hear of it a little later than the one that was asked for the transfer.
+// awaitLeader polls the node until it reports a leader that satisfies wanted. The node may learn of
+// the new leader shortly after the transfer has completed.
 func awaitLeader(ctx context.Context, c *httpapi.Client, wanted func(httpapi.Member) bool) (seen httpapi.Member, err error) {
 	ctx, cancel := context.WithTimeout(ctx, transferWait)
 	defer cancel()
@@ -282,8 +281,8 @@ func awaitLeader(ctx context.Context, c *httpapi.Client, wanted func(httpapi.Mem
 	return seen, err
 }
 
-// until calls look at once and then ten times a second until it is done, it fails, or
-// the context ends, whose error it then returns.
+// until calls look immediately and then ten times a second until it reports done or fails. If the
+// context ends first, until returns the context's error.
 func until(ctx context.Context, look func() (done bool, err error)) error {
 	ticker := time.NewTicker(100 * time.Millisecond)
 	defer ticker.Stop()

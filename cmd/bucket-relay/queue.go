@@ -95,8 +95,7 @@ func printQueues(w io.Writer, list httpapi.QueueList) {
 	printOr(w, t, "there are no queues: no files wait for a collector")
 }
 
-// pickQueue finds the queue that a person means by its name, its collector or its
-// cluster.
+// pickQueue finds a queue by its full name, its collector or its cluster.
 func pickQueue(queues []httpapi.Queue, name string) (httpapi.Queue, error) {
 	var found []httpapi.Queue
 	var names []string
@@ -132,7 +131,7 @@ func queueNames(ctx context.Context, c *httpapi.Client) ([]string, error) {
 	return found, err
 }
 
-// queueTargets completes where the files of a queue can go.
+// queueTargets completes the destinations of 'queue move'.
 func queueTargets(ctx context.Context, c *httpapi.Client) ([]string, error) {
 	table, err := c.Clusters(ctx, 0, 0)
 	var found []string

@@ -66,12 +66,12 @@ you type the number at a terminal. 'queue move' hands them to another collector.
 	return q.command(cmd)
 }
 
-// queueChange is a command that does one thing to all files of a queue.
+// queueChange is a command that applies one action to all files of a queue.
 type queueChange struct {
 	verb, past string
 	act        func(*httpapi.Client, context.Context, httpapi.QueueChange) (httpapi.QueueChanged, error)
-	to         string // as a person wrote it
-	sure       bool   // nobody has to confirm it
+	to         string // the value of --to
+	sure       bool   // no confirmation is needed
 }
 
 func (q *queueChange) command(cmd *cobra.Command) *cobra.Command {
@@ -92,7 +92,7 @@ func (q *queueChange) command(cmd *cobra.Command) *cobra.Command {
 	})
 }
 
-// run counts the files first, and then changes no others than those that it counted.
+// run counts the files and then changes them. Files that arrive after the count are not affected.
 func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dryRun bool) (err error) {
 	change := httpapi.QueueChange{Spool: queue.Spool, Queue: queue.Queue, DryRun: true}
 	if c.cmd.Flags().Changed("to") {
@@ -125,7 +125,7 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 	} else if err := confirm(ctx, c, found.Files, what); err != nil {
 		return err
 	}
-	if q.sure || found.Files > 0 { // else nobody has confirmed what may have come since
+	if q.sure || found.Files > 0 { // an empty queue was not confirmed, so leave it unchanged
 		change.DryRun, change.Before = false, found.Time
 		if found, err = q.act(c.node, ctx, change); err != nil {
 			return err
@@ -140,7 +140,7 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 	return failUnless(found.Left == 0, err)
 }
 
-// targetOf returns the queue that a person means by --to.
+// targetOf resolves the value of --to to a queue name.
 func targetOf(from httpapi.Queue, to string) (string, error) {
 	name := to
 	if !strings.Contains(to, "@") {
@@ -152,7 +152,7 @@ func targetOf(from httpapi.Queue, to string) (string, error) {
 	return name, nil
 }
 
-// whyLeft says why files stay in their queue, and what to do.
+// whyLeft explains why files stayed in their queue and what to do.
 func (q *queueChange) whyLeft() string {
 	if q.verb == "move" && q.to == "" {
 		return "run it again for those that are being sent; those that other collectors get as well, or that the rules lead nowhere, need --to"
@@ -160,8 +160,8 @@ func (q *queueChange) whyLeft() string {
 	return "they are being sent, or the disk refused: run it again"
 }
 
-// confirm has a person type the number of files that are about to be lost. Where nobody
-// sits at a terminal it returns an error that asks for --yes.
+// confirm asks the user to type the number of files that will be lost. Without a terminal it returns
+// an error that asks for --yes.
 func confirm(ctx context.Context, c *call, files int, what string) error {
 	missing := usageError{fmt.Errorf("this would %s, for good; add --yes to do it", what)}
 	in, ok := c.stdin.(*os.File)
@@ -174,8 +174,8 @@ func confirm(ctx context.Context, c *call, files int, what string) error {
 	}
 	fmt.Fprintf(c.stderr, "This would %s, for good.\nType the number of files to do it: ", what)
 	typed := make(chan string, 1)
-	go func() { // nothing can interrupt the read: it ends with the process
-		text, _ := bufio.NewReader(in).ReadString('\n') // an end without a word is no word
+	go func() { // the read cannot be interrupted; it ends with the process
+		text, _ := bufio.NewReader(in).ReadString('\n') // EOF without input yields ""
 		typed <- strings.TrimSpace(text)
 	}()
 	select {

@@ -53,7 +53,7 @@ and while other voters answer, unless --force. No files are touched.`,
 		}
 		cfg.DryRun = !*yes
 		found, err := node.Recover(ctx, cfg)
-		if found.NodeID == "" { // there was nothing to look at
+		if found.NodeID == "" { // no raft state was read
 			return err
 		}
 		err = errors.Join(err, show(c, found, nil, printRecovery))

@@ -29,7 +29,7 @@ const (
 	groupNetwork = "network"
 )
 
-// runsItself marks a command that does something by itself although it holds others.
+// runsItself annotates a command that has both subcommands and an action of its own.
 const runsItself = "runs_itself"
 
 // run executes one command line, prints any error, and returns the exit code. It escapes terminal
@@ -84,7 +84,7 @@ collector publishes it in an inbox, where the next service takes it.`,
 	}
 	root.AddCommand(newVersion(), newMan())
 	checkArgs(root)
-	root.Version = thisBuild().String() // gives it --version
+	root.Version = thisBuild().String() // adds --version
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.CompletionOptions.HiddenDefaultCmd = false
 	root.SetUsageTemplate(strings.NewReplacer(
@@ -96,8 +96,8 @@ collector publishes it in an inbox, where the next service takes it.`,
 	return root
 }
 
-// checkArgs makes wrong arguments a usage error in all commands. One without Args that
-// holds no others takes none.
+// checkArgs makes wrong arguments a usage error in cmd and its subcommands. A command with neither
+// Args nor subcommands takes no arguments.
 func checkArgs(cmd *cobra.Command) {
 	for _, c := range cmd.Commands() {
 		checkArgs(c)
@@ -105,7 +105,7 @@ func checkArgs(cmd *cobra.Command) {
 	check := cmd.Args
 	if check == nil {
 		if cmd.HasSubCommands() {
-			return // helpOrUnknown says what is wrong
+			return // helpOrUnknown reports the error
 		}
 		check = cobra.NoArgs
 	}
@@ -114,7 +114,7 @@ func checkArgs(cmd *cobra.Command) {
 		if _, worded := errors.AsType[usageError](err); err == nil || worded {
 			return err
 		}
-		if cmd.HasSubCommands() { // it takes the argument for one
+		if cmd.HasSubCommands() { // the argument was taken for a subcommand
 			return usageError{err}
 		}
 		_, takes, _ := strings.Cut(cmd.Use, " ")
@@ -122,13 +122,13 @@ func checkArgs(cmd *cobra.Command) {
 	}
 }
 
-// helpOrUnknown is what a command does that only holds others: without
-// arguments it shows its help, any other argument is a command it does not have.
+// helpOrUnknown runs a command that only groups subcommands. Without arguments it shows the help.
+// Otherwise it reports an unknown subcommand.
 func helpOrUnknown(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return cmd.Help()
 	}
-	cmd.SuggestionsMinimumDistance = 2 // letters to change; cobra's own default is none
+	cmd.SuggestionsMinimumDistance = 2 // edit distance; cobra's field defaults to 0
 	err := fmt.Errorf("unknown command %q", args[0])
 	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
 		err = fmt.Errorf("%w; did you mean %s?", err, strings.Join(near, " or "))
@@ -136,20 +136,19 @@ func helpOrUnknown(cmd *cobra.Command, args []string) error {
 	return usageError{err}
 }
 
-// usageError is a command line that makes no sense, or a configuration with mistakes.
-// It exits with 2.
+// usageError is an invalid command line or configuration. It causes exit code 2.
 type usageError struct{ err error }
 
-// Error says what is wrong with the command line.
+// Error returns the message of the cause.
 func (e usageError) Error() string { return e.err.Error() }
 
 // Unwrap returns the cause.
 func (e usageError) Unwrap() error { return e.err }
 
-// errShown is returned by a command that has already said what went wrong.
+// errShown is returned by a command that has already printed its error.
 var errShown = errors.New("already shown")
 
-// report prints an error for a person and returns the exit code it stands for.
+// report prints an error and returns the corresponding exit code.
 func report(w io.Writer, cmd *cobra.Command, err error) int {
 	code := 1
 	problems, mistaken := errors.AsType[config.Problems](err)
@@ -174,10 +173,10 @@ func report(w io.Writer, cmd *cobra.Command, err error) int {
 	return code
 }
 
-// explain words an error. A refusal of a node is given in the node's words,
-// with the stable code in brackets for those who look it up.
+// explain formats an error for the user. For a rejection by a node, it shows the node's message
+// followed by the stable error code in parentheses.
 func explain(err error) string {
-	_, sending := errors.AsType[*transfer.SendError](err) // says it all by itself
+	_, sending := errors.AsType[*transfer.SendError](err) // its message is already complete
 	if p, ok := errors.AsType[*httpapi.Problem](err); ok && !sending {
 		text := p.Detail
 		if text == "" {
@@ -192,7 +191,7 @@ func explain(err error) string {
 	switch {
 	case errors.Is(err, keyring.ErrOtherKey):
 		return err.Error() + "\nThe token here is of another network key: make one with 'bucket-relay token new' on the machine of a node. " + whereTokens
-	case errors.Is(err, keyring.ErrPlain): // says what to do
+	case errors.Is(err, keyring.ErrPlain): // its message already includes the remedy
 	case errors.Is(err, httpapi.ErrNoNode):
 		return err.Error() + "\nIs it running? --addr or BUCKET_RELAY_ADDR names another node."
 	}

@@ -70,23 +70,23 @@ For files that must survive a crash of this machine on their way, use an outbox.
 	})
 }
 
-// sending shows how a send goes on: a bar, and a line for each file that is over. It
+// sending shows the progress of a send: a progress bar, and a line for each finished file. It
 // implements direct.Progress and is safe for concurrent use.
 type sending struct {
 	*call
 	line  *console.Line
 	begun time.Time
 
-	mu              sync.Mutex // guards what follows
+	mu              sync.Mutex // guards the fields below
 	expected, moved int64      // bytes
 	ended, arrived  int        // files
-	err             error      // of printing
+	err             error      // errors from writing the output
 }
 
-// Expect changes how much there is to send.
+// Expect adjusts the total number of bytes to send.
 func (s *sending) Expect(bytes int64) { s.add(bytes, 0) }
 
-// Moved counts what was sent.
+// Moved adds to the number of bytes sent.
 func (s *sending) Moved(bytes int64) { s.add(0, bytes) }
 
 func (s *sending) add(expected, moved int64) {
@@ -101,20 +101,20 @@ func (s *sending) add(expected, moved int64) {
 			text = fmt.Sprintf("%d/%d files  ", s.ended, len(s.args)) + text
 		}
 		left := float64(s.expected-s.moved) / max(s.rate(), 1)
-		if left > 0 && left < (100*time.Hour).Seconds() { // more is no forecast
+		if left > 0 && left < (100*time.Hour).Seconds() { // a longer estimate is meaningless
 			text += "  " + console.Age(console.Seconds(left)) + " left"
 		}
 		return text
 	})
 }
 
-// rate is how many bytes were sent in a second.
+// rate returns the average bytes sent per second.
 func (s *sending) rate() float64 {
 	return max(float64(s.moved)/max(time.Since(s.begun).Seconds(), 0.001), 0)
 }
 
-// Reading shows how far a file is read for its digest, which goes in front of it, as
-// long as nothing is sent.
+// Reading shows the progress of hashing a file, which precedes its upload. It shows nothing once any
+// bytes have been sent.
 func (s *sending) Reading(file string, upTo, size int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -130,7 +130,7 @@ func (s *sending) Waits(file, collector string, err error, pause time.Duration) 
 	s.line.Above(s.stderr, fmt.Sprintf("%s: %s: %s; next try in %s", console.Printable(file), collector, explain(err), pause.Round(10*time.Millisecond)))
 }
 
-// over prints what became of one file.
+// over prints the result for one file.
 func (s *sending) over(d direct.Result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -152,7 +152,7 @@ func (s *sending) over(d direct.Result) {
 	}
 }
 
-// deliveryText says who has the file: "a.json → json_consumer_1, 1.2 KiB in 4ms".
+// deliveryText lists the recipients of a file, with its size and the time taken.
 func deliveryText(d direct.Result) string {
 	var to []string
 	for _, r := range d.Receipts {

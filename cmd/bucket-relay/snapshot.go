@@ -113,7 +113,7 @@ checked; no node is asked.`,
 	})
 }
 
-// readSnapshot reads the snapshot that the command was given whole, and checks it.
+// readSnapshot reads and verifies the snapshot named by the command's argument.
 func readSnapshot(c *call) (snap []byte, info node.SnapshotInfo, err error) {
 	name := c.args[0]
 	if name == standardStream {
@@ -131,7 +131,7 @@ func readSnapshot(c *call) (snap []byte, info node.SnapshotInfo, err error) {
 	return snap, info, nil
 }
 
-// contents words what a snapshot holds in one line.
+// contents summarizes a snapshot in one line.
 func contents(s node.SnapshotInfo) string {
 	collectors := 0
 	for _, c := range s.Clusters {

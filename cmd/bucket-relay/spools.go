@@ -52,16 +52,15 @@ do beside it. Below an outbox there is a line for each collector that files wait
 	})
 }
 
-// repeat calls look at once and then at every interval until the context ends,
-// which is the usual end and no error. On a terminal each picture takes the
-// place of the one before it.
+// repeat calls look immediately and then at every interval. It returns nil when the context ends. On
+// a terminal, each output replaces the previous one.
 func repeat(ctx context.Context, c *call, every time.Duration, look func() error) error {
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
 	_, terminal := console.Width(c.stdout)
 	for {
 		if terminal {
-			fmt.Fprint(console.Raw(c.stdout), "\x1b[H\x1b[2J\x1b[3J") // home, clear the screen and what scrolled away
+			fmt.Fprint(console.Raw(c.stdout), "\x1b[H\x1b[2J\x1b[3J") // cursor home, clear the screen and the scrollback
 		}
 		err := look()
 		if ctx.Err() != nil {
@@ -166,8 +165,8 @@ func withReason(status, reason string) string {
 	return status + ": " + reason
 }
 
-// worstStatus is how a spool stands that works itself, where the node is of an older version
-// that does not say: like the worst of what it holds.
+// worstStatus derives a spool's status from its targets and rejected files, for older nodes that
+// report no status.
 func worstStatus(s httpapi.Spool) string {
 	worst := httpapi.StatusOK
 	for _, t := range s.Targets {

@@ -70,9 +70,8 @@ For developers: $BUCKET_RELAY_CPUPROFILE names a file for a CPU profile, which
 	return cmd
 }
 
-// overrideFlags gives cmd the flags that override the configuration. The
-// function returns those that were given; what they may be is for package node
-// to say, so that all mistakes come out together.
+// overrideFlags adds the flags that override the configuration. The returned function yields the
+// flags that were set. config.Load validates them, so that all errors are reported together.
 func overrideFlags(cmd *cobra.Command) func() config.Overrides {
 	var over config.Overrides
 	var take []func()
@@ -109,7 +108,7 @@ func overrideFlags(cmd *cobra.Command) func() config.Overrides {
 	}
 }
 
-// start runs a node until it is told to stop or fails.
+// start runs a node until it is stopped or fails.
 func start(ctx context.Context, cfg config.Config, stderr io.Writer) (err error) {
 	stopProfile, err := startProfile()
 	if err != nil {
@@ -117,7 +116,7 @@ func start(ctx context.Context, cfg config.Config, stderr io.Writer) (err error)
 	}
 	defer func() { err = errors.Join(err, stopProfile()) }()
 	log := newLogger(stderr, cfg.Log)
-	// Before the node opens: a SIGHUP that nobody waits for ends the process.
+	// Register before the node opens, because an unhandled SIGHUP terminates the process.
 	reload := make(chan os.Signal, 1)
 	signal.Notify(reload, syscall.SIGHUP) // which Windows never sends
 	defer signal.Stop(reload)
@@ -129,7 +128,7 @@ func start(ctx context.Context, cfg config.Config, stderr io.Writer) (err error)
 		return err
 	}
 	err = serve(ctx, n, reload, log)
-	restore() // a second signal now has its usual effect: it ends the process
+	restore() // a second signal now terminates the process
 	return errors.Join(err, n.Close())
 }
 
@@ -146,12 +145,12 @@ func serve(ctx context.Context, n *node.Node, reload <-chan os.Signal, log *slog
 			log.Info("stopping: the node has left its network")
 			return nil
 		case <-reload:
-			_, _ = n.ReloadFile(ctx) // the log tells what came of it
+			_, _ = n.ReloadFile(ctx) // the node logs the result
 		}
 	}
 }
 
-// levelled is a handler whose lowest level a reload sets.
+// levelled is a log handler whose minimum level a reload can change.
 type levelled struct {
 	slog.Handler
 	*slog.LevelVar
@@ -176,12 +175,11 @@ func newLogger(w io.Writer, cfg config.Log) *slog.Logger {
 	return slog.New(levelled{slog.NewTextHandler(w, options), level})
 }
 
-// profileVar names a file that gets a CPU profile of the node, from its start to
-// its end. It is for developers and for `bench --profile`.
+// profileVar is the environment variable that names a file for a CPU profile of the node's whole
+// run. It is for developers and for `bench --profile`.
 const profileVar = "BUCKET_RELAY_CPUPROFILE"
 
-// startProfile begins to profile into the file that the environment names, if it
-// does. The function it returns ends it and is called once.
+// startProfile starts a CPU profile if profileVar is set. The caller must call stop once.
 func startProfile() (stop func() error, err error) {
 	path := os.Getenv(profileVar)
 	if path == "" {

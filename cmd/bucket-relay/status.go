@@ -122,7 +122,7 @@ func printHealth(w io.Writer, h httpapi.Health) {
 	}
 }
 
-// toleranceText words how many nodes may fail before nothing can be changed.
+// toleranceText describes how many nodes can fail before the network loses its quorum.
 func toleranceText(h httpapi.Health) string {
 	switch {
 	case h.Leader == "":
@@ -133,8 +133,8 @@ func toleranceText(h httpapi.Health) string {
 	return "can lose " + console.Count(h.FailureTolerance, "more node", "more nodes")
 }
 
-// contactText words how long ago a node answered the leader, "-" when it never
-// did or need not.
+// contactText formats the time since a node last responded to the leader. It returns "-" if that is
+// unknown or the node is the leader.
 func contactText(n httpapi.NodeHealth) string {
 	switch {
 	case n.LastContactMS == nil || n.Leader:

@@ -114,7 +114,7 @@ func newResume() *cobra.Command {
 	})
 }
 
-// whoAmI names the person at this terminal, as far as the machine knows; "" when it does not.
+// whoAmI returns the current user's name, or "" if it is unknown.
 func whoAmI() string {
 	u, err := user.Current()
 	if err != nil {

@@ -30,7 +30,7 @@ the node keeps in its data directory; elsewhere $` + tokenVar + ` names a file.`
 	}, newTokenNew(), newTokenList(), newTokenRevoke())
 }
 
-// Scopes of tokens, as the API has them.
+// Token scopes, as the API spells them.
 const (
 	scopeRead    = "read"
 	scopeAdmin   = "admin"
@@ -95,7 +95,7 @@ needs all nodes of the network to know tokens: no node can go back to an older v
 	})
 }
 
-// parseSpan reads a time span in days, such as 90d, or as time.ParseDuration does.
+// parseSpan parses a duration in days, such as 90d, or in the format of time.ParseDuration.
 func parseSpan(text string) (time.Duration, error) {
 	if days, ok := strings.CutSuffix(text, "d"); ok {
 		if n, err := strconv.ParseUint(days, 10, 16); err == nil {
@@ -109,7 +109,7 @@ func parseSpan(text string) (time.Duration, error) {
 	return d, nil
 }
 
-// explainToken tells how a new token is used. Its text is not repeated, so that it stands in no log.
+// explainToken prints how to use a new token. It omits the token's text, to keep it out of logs.
 func explainToken(ctx context.Context, c *call, t httpapi.Token) {
 	fmt.Fprintf(c.stderr, "token %s, %s, until %s; 'bucket-relay token revoke %s' ends it\n",
 		t.ID, strings.Join(t.Scopes, " "), t.Expires.Local().Format("2006-01-02 15:04 MST"), t.ID)
@@ -127,7 +127,8 @@ func explainToken(ctx context.Context, c *call, t httpapi.Token) {
 	}
 }
 
-// curlTarget is what to give curl for the first thing that a token may do; empty for one that only collects.
+// curlTarget returns example curl arguments for a token's scopes, or "" if the token can only
+// collect.
 func curlTarget(ctx context.Context, c *call, scopes []string) string {
 	for _, scope := range scopes {
 		if cluster, ok := strings.CutPrefix(scope, scopeSend); ok {
@@ -140,10 +141,10 @@ func curlTarget(ctx context.Context, c *call, scopes []string) string {
 	return ""
 }
 
-// showsOwnCertificate reports whether who calls an address sees the certificate of the operator, which curl believes
-// by itself.
+// showsOwnCertificate reports whether the target presents the operator's own certificate, which curl
+// trusts without --cacert.
 func showsOwnCertificate(ctx context.Context, node *httpapi.Client, target string) bool {
-	status, _ := node.Status(ctx) // without it the network's own is shown
+	status, _ := node.Status(ctx) // on failure, assume the network's certificate
 	_, address, _ := strings.Cut(target, "https://")
 	address, _, _ = strings.Cut(address, "/")
 	host, _, err := net.SplitHostPort(address)
@@ -154,11 +155,11 @@ func showsOwnCertificate(ctx context.Context, node *httpapi.Client, target strin
 	return slices.Contains(status.HTTPS.Names, host) || own.VerifyHostname(host) == nil
 }
 
-// collectorURL is where files for a cluster can be put.
+// collectorURL returns an upload URL for a cluster.
 func collectorURL(ctx context.Context, node *httpapi.Client, cluster string) string {
-	table, _ := node.Clusters(ctx, 0, 0) // without it the reader fills the address in
+	table, _ := node.Clusters(ctx, 0, 0) // on failure, return a placeholder
 	for name, is := range table.Clusters {
-		first := slices.IndexFunc(is.Collectors, func(c httpapi.ClusterCollector) bool { return !c.External }) // curl can't check a client node
+		first := slices.IndexFunc(is.Collectors, func(c httpapi.ClusterCollector) bool { return !c.External }) // curl cannot verify a client node
 		if first >= 0 && (name == cluster || cluster == "*") {
 			to := is.Collectors[first]
 			return "https://" + net.JoinHostPort(to.Address, strconv.Itoa(to.Port)) + "/"
@@ -167,12 +168,13 @@ func collectorURL(ctx context.Context, node *httpapi.Client, cluster string) str
 	return "https://COLLECTOR:PORT/"
 }
 
-// mostServers is how many nodes a client is told to follow: one that is there is enough.
+// mostServers is how many servers the example configuration lists. A client needs only one to be
+// reachable.
 const mostServers = 3
 
-// serversOf are members of the network that a client can follow.
+// serversOf returns the URLs of members that a client can follow.
 func serversOf(ctx context.Context, node *httpapi.Client) (urls []string) {
-	members, _ := node.Members(ctx) // without them it is the node that was asked
+	members, _ := node.Members(ctx) // on failure, use the queried node
 	for _, m := range members.Members {
 		if m.HTTP != "" && m.State == "alive" && len(urls) < mostServers {
 			urls = append(urls, "https://"+m.HTTP)
@@ -244,7 +246,7 @@ who had the network key, replace the key.`,
 	})
 }
 
-// tellLeft tells which collectors a revoked token leaves behind, and how they are removed.
+// tellLeft prints the collectors registered with a revoked token and the commands that remove them.
 func tellLeft(ctx context.Context, c *call) {
 	all, err := c.node.Tokens(ctx)
 	if err != nil {
@@ -261,7 +263,7 @@ func tellLeft(ctx context.Context, c *call) {
 	}
 }
 
-// tokenIDs are those that can be revoked, for completion.
+// tokenIDs completes the ids of tokens that are not revoked.
 func tokenIDs(ctx context.Context, c *httpapi.Client) (found []string, err error) {
 	all, err := c.Tokens(ctx)
 	for _, t := range all.Tokens {

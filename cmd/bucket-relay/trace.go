@@ -36,7 +36,7 @@ could not be found out. To see where a file would go, without one, use 'route'.`
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}, func(ctx context.Context, c *call) error {
-		if c.args[0] == "" { // an empty variable of a script
+		if c.args[0] == "" { // probably an unset variable in a script
 			return usageError{errors.New("name the file")}
 		}
 		found, err := c.node.Trace(ctx, c.args[0], false)
@@ -51,13 +51,13 @@ could not be found out. To see where a file would go, without one, use 'route'.`
 	})
 }
 
-// troubleError is what keeps a search from its answer. It exits with 2, as that of grep.
+// troubleError is an error that prevents a search. It causes exit code 2, as in grep.
 type troubleError struct{ error }
 
 // Unwrap returns the cause.
 func (e troubleError) Unwrap() error { return e.error }
 
-// stepTime is how the time of a step is shown.
+// stepTime is the time layout for steps.
 const stepTime = "2006-01-02 15:04:05.000"
 
 func printTrace(w io.Writer, found httpapi.Trace) {
@@ -78,7 +78,7 @@ func printTrace(w io.Writer, found httpapi.Trace) {
 	t.Print(w)
 }
 
-// printTraced says on standard error what the answer lacks.
+// printTraced prints to standard error why the trace may be incomplete.
 func (c *call) printTraced(found httpapi.Trace) {
 	if len(found.Steps) == 0 {
 		fmt.Fprintln(c.stderr, "no node that answered knows a file called "+console.Printable(c.args[0]))
@@ -106,7 +106,7 @@ func (c *call) printTraced(found httpapi.Trace) {
 	}
 }
 
-// stepWords says what happened, or how it is, after the name of the file.
+// stepWords describes a step, as a phrase that follows the file's name.
 func stepWords(s httpapi.Step) string {
 	_, collector, _ := httpapi.CutQueueName(s.Queue)
 	whom := "collector " + collector
@@ -142,7 +142,7 @@ func stepWords(s httpapi.Step) string {
 	case httpapi.StepTried:
 		return fmt.Sprintf("was taken from the inbox of %s by 'bucket-relay each'%s%s%s", whom, because(s.Reason), tries(s, ""), next(s))
 	}
-	return s.Step + because(s.Reason) // of a newer version
+	return s.Step + because(s.Reason) // a step from a newer version
 }
 
 func duplicateNote(s httpapi.Step) string {
@@ -180,7 +180,7 @@ func as(s httpapi.Step) string {
 	return " as " + s.PublishedAs
 }
 
-// at says since when it is so.
+// at returns " since <time>" for a current state, and otherwise "".
 func at(s httpapi.Step) string {
 	if !s.Now || s.At == nil {
 		return ""

@@ -10,13 +10,13 @@ import (
 
 const (
 	drawEvery  = 100 * time.Millisecond // on a terminal
-	printEvery = 5 * time.Second        // elsewhere: a line in a log
+	printEvery = 5 * time.Second        // in other output, such as a log
 )
 
-// Line shows how far something is. It is safe for concurrent use, and needs no
-// goroutine: nothing is drawn but when something happens.
+// Line is a progress line. It is safe for concurrent use. It runs no goroutine and draws only when
+// its methods are called.
 type Line struct {
-	mu       sync.Mutex // guards what follows, and the writing
+	mu       sync.Mutex // guards the fields below and the output
 	w        io.Writer
 	terminal bool
 	width    int       // of the terminal, in columns
@@ -24,8 +24,8 @@ type Line struct {
 	last     time.Time // when it was drawn or printed
 }
 
-// NewLine returns a line on w. At first it is time for one on a terminal, and
-// elsewhere only after some seconds.
+// NewLine returns a Line that writes to w. The first Show draws immediately on a terminal. Other
+// output gets its first line after a few seconds.
 func NewLine(w io.Writer) *Line {
 	l := &Line{w: w}
 	if l.width, l.terminal = Width(w); !l.terminal {
@@ -34,8 +34,8 @@ func NewLine(w io.Writer) *Line {
 	return l
 }
 
-// Show puts a text in the place of the one before it, if it is time for one. On a
-// terminal the text begins with a bar that is so full, from 0 to 1; none if share is negative.
+// Show replaces the line's text, unless it was updated too recently. On a terminal the text follows
+// a progress bar that is filled to share, from 0 to 1. A negative share omits the bar.
 func (l *Line) Show(share float64, text func() string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -58,7 +58,7 @@ func (l *Line) Show(share float64, text func() string) {
 	l.drawn = max(l.drawn, len(runes))
 }
 
-// bar is "[======>      ] ", a quarter of the line wide.
+// bar returns a progress bar that is a quarter of the line wide.
 func (l *Line) bar(share float64) string {
 	if share < 0 {
 		return ""
@@ -67,8 +67,8 @@ func (l *Line) bar(share float64) string {
 	return fmt.Sprintf("[%-*.*s] ", cells, cells, strings.Repeat("=", int(float64(cells)*min(share, 1)))+">")
 }
 
-// Above prints a text that stays, to w, which may be another stream of the same
-// terminal. The line comes back below it with the next Show.
+// Above prints a permanent line of text to w, which may be another stream of the same terminal. The
+// next Show redraws the progress line below it.
 func (l *Line) Above(w io.Writer, text string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -79,7 +79,7 @@ func (l *Line) Above(w io.Writer, text string) {
 	}
 }
 
-// Erase takes the line away.
+// Erase removes the line from the terminal.
 func (l *Line) Erase() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// ManPage writes what --help says of all commands as one page for man. It has no date, so the same version
-// always gives the same page.
+// ManPage writes the help of all commands as one man page. The page has no date, so its content is
+// reproducible.
 func ManPage(w io.Writer, root *cobra.Command, version string) {
 	name := root.Name()
 	fmt.Fprintf(w, ".TH %s 1 \"\" %q\n.SH NAME\n%s \\- %s\n.SH DESCRIPTION\n%s",
@@ -18,7 +18,7 @@ func ManPage(w io.Writer, root *cobra.Command, version string) {
 	manCommands(w, root)
 }
 
-// manCommands writes a section for each command below another one, in the order of the help.
+// manCommands writes a section for each subcommand, in the order of the help.
 func manCommands(w io.Writer, parent *cobra.Command) {
 	for _, cmd := range parent.Commands() {
 		if cmd.IsAvailableCommand() {
@@ -28,16 +28,16 @@ func manCommands(w io.Writer, parent *cobra.Command) {
 	}
 }
 
-// manText is the help of a command line by line, as it is laid out for a terminal.
+// manText returns a command's help as roff, preserving its line breaks.
 func manText(cmd *cobra.Command) string {
 	var help bytes.Buffer
 	cmd.SetOut(&help)
 	defer cmd.SetOut(nil)
-	_ = cmd.Help() // which fails only where it can't write
+	_ = cmd.Help() // fails only on a write error
 	return ".nf\n" + roff(help.String()) + ".fi\n"
 }
 
-// roff escapes what means something to man.
+// roff escapes characters that are special in roff.
 func roff(text string) string {
 	return strings.NewReplacer(`\`, `\e`, "-", `\-`, "\n.", "\n\\&.", "\n'", "\n\\&'").Replace(text)
 }

@@ -7,16 +7,16 @@ import (
 	"unicode/utf8"
 )
 
-// Right in front of a column's head aligns the column to the right.
+// Right is a prefix for a column heading that right-aligns the column.
 const Right = ">"
 
 // Table prints rows in columns. The last column is free text and never padded.
 type Table struct {
-	right []bool     // by column: aligned to the right
-	rows  [][]string // the heads first; all of the same length
+	right []bool     // whether each column is right-aligned
+	rows  [][]string // the headings first; all rows have the same length
 }
 
-// NewTable returns a table with these heads and no rows.
+// NewTable returns a table with the given headings and no rows.
 func NewTable(heads ...string) *Table {
 	t := &Table{right: make([]bool, len(heads))}
 	for i, head := range heads {
@@ -58,7 +58,7 @@ func (t *Table) Print(w io.Writer) {
 	}
 }
 
-// Markdown writes the whole table as one of Markdown.
+// Markdown writes the table in Markdown syntax.
 func (t *Table) Markdown(w io.Writer) {
 	line := func(cells []string) { fmt.Fprintln(w, "| "+strings.Join(cells, " | ")+" |") }
 	line(t.rows[0])

@@ -9,8 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Width returns the columns of the terminal that w is, and whether it
-// is one that a person watches.
+// Width returns the width of w in columns and reports whether w is an interactive terminal.
 func Width(w io.Writer) (int, bool) {
 	f, ok := Raw(w).(*os.File)
 	if !ok || os.Getenv("TERM") == "dumb" {
@@ -21,7 +20,7 @@ func Width(w io.Writer) (int, bool) {
 		return 0, false
 	}
 	if size.Col == 0 {
-		return 80, true // some terminals do not say
+		return 80, true // some terminals report no size
 	}
 	return int(size.Col), true
 }

@@ -7,8 +7,7 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// Width returns the columns of the console that w is, and whether it is
-// one that a person watches.
+// Width returns the width of w in columns and reports whether w is an interactive console.
 func Width(w io.Writer) (int, bool) {
 	f, ok := Raw(w).(*os.File)
 	if !ok {

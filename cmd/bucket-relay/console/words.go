@@ -18,7 +18,7 @@ func Printable(s string) string {
 	return quoted[1 : len(quoted)-1]
 }
 
-// Count words a number of things: "1 file", "12 files".
+// Count formats a count with its noun: "1 file", "12 files".
 func Count(n int, one, many string) string {
 	if n == 1 {
 		return "1 " + one
@@ -26,7 +26,7 @@ func Count(n int, one, many string) string {
 	return fmt.Sprintf("%d %s", n, many)
 }
 
-// Bytes words a size: "812 B", "1.2 GiB".
+// Bytes formats a size: "812 B", "1.2 GiB".
 func Bytes(n int64) string {
 	const units = "KMGTPE"
 	if n < 1024 {
@@ -40,7 +40,7 @@ func Bytes(n int64) string {
 	return fmt.Sprintf("%.1f %ciB", value, units[unit])
 }
 
-// Age words a duration in at most two units: "4s", "3m12s", "2h5m", "3d4h".
+// Age formats a duration in at most two units: "4s", "3m12s", "2h5m", "3d4h".
 func Age(d time.Duration) string {
 	d = d.Round(time.Second)
 	day := 24 * time.Hour
@@ -57,7 +57,7 @@ func Age(d time.Duration) string {
 	return fmt.Sprintf("%dd%dh", d/day, d%day/time.Hour)
 }
 
-// Took words how long something took: "4ms", "1.2s", "3m12s".
+// Took formats an elapsed time: "4ms", "1.2s", "3m12s".
 func Took(d time.Duration) string {
 	switch {
 	case d < time.Second:
@@ -68,5 +68,5 @@ func Took(d time.Duration) string {
 	return Age(d)
 }
 
-// Seconds turns the seconds of a JSON document into a duration.
+// Seconds converts a number of seconds from a JSON document to a duration.
 func Seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
