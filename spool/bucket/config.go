@@ -12,7 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// What the zero values of a Config stand for.
+// Defaults for the zero values of Config.
 const (
 	DefaultUnit       = 5 * time.Second
 	DefaultSuffix     = ".bucket"
@@ -22,54 +22,51 @@ const (
 const (
 	minUnit = time.Millisecond
 	maxUnit = 24 * time.Hour
-	// numberBytes is the room that a name keeps for day, slot and ~n.
+	// numberBytes is the length that a name reserves for day, slot and ~n.
 	numberBytes = 32
 )
 
-// Config says what a Maker gathers and where it goes. The zero value of a field
-// is its default. It does not change after Open.
+// Config configures a Maker. The zero value of a field selects its default. The configuration does
+// not change after Open.
 type Config struct {
-	// Dir is the directory that the files appear in, mostly an outbox. It must
-	// exist; .bucket is made in it. Needed unless Write is set, and with Journal.
+	// Dir is the directory in which the files appear, usually an outbox. It must exist, and Open
+	// creates .bucket in it. Dir is optional only if Write is set and Journal is not.
 	Dir string
-	// Unit is the length of a slice, 1ms to 24h. Default: 5s. The last slice of a
-	// day is shorter when the day is no multiple of it.
+	// Unit is the length of a slice, from 1ms to 24h. Default: 5s. The last slice of a day is
+	// shorter if a day is not a multiple of Unit.
 	Unit time.Duration
-	// Prefix and Suffix stand around the numbers in a file's name. A suffix of ""
-	// is ".bucket". Together at most 223 bytes, and what spool.CheckName takes.
+	// Prefix and Suffix surround the numbers in a file name. An empty Suffix means ".bucket".
+	// Together they may have at most 223 bytes, and the name must pass spool.CheckName.
 	Prefix, Suffix string
-	// Encode makes a file's content from the entries of a slice, of which there is
-	// at least one. It must neither change nor keep them. After an error it is
-	// called again later. Default: the entries with a newline between them and
-	// none at the end; entries that have newlines are the caller's business. With
-	// Lines each ends with a newline, so that files can be put together.
+	// Encode builds a file's content from the entries of a slice. There is at least one entry.
+	// Encode must not modify or retain the entries. After an error it is called again later. The
+	// default joins the entries with newlines, adds no final newline, and does not escape newlines
+	// in entries. See also Lines.
 	Encode func(entries [][]byte) ([]byte, error)
-	// Write takes a slice's content instead of a file in Dir. It is called by one
-	// goroutine at a time and holds up all other slices and Close while it runs.
-	// After an error it is called again later with the same name and content. The
-	// same name can come again with other content, see Maker.
+	// Write, if set, receives the content of each slice instead of a file in Dir. Calls are
+	// sequential, and each blocks the other slices and Close. After an error it is called again
+	// later with the same name and content. A name can also recur with different content; see
+	// Maker.
 	Write func(name string, content []byte) error
-	// Journal makes entries survive a SIGKILL of the process: Put hands each to
-	// the kernel before it returns, and the next Open with the same Dir and Prefix
-	// takes up what was not written. Entries are not synced one by one, so a power
-	// cut or a crash of the kernel loses those of slices that were not written.
-	// With Write it means at least once: a kill right after Write returned makes
-	// the next Open write the slice again.
+	// Journal makes entries survive a SIGKILL. Put writes each entry to the kernel before it
+	// returns, and the next Open with the same Dir and Prefix recovers unwritten entries. The
+	// journal is not synced, so a power cut or kernel crash loses the entries of unwritten slices.
+	// With Write, delivery is at-least-once: after a kill right after Write returns, the next Open
+	// writes the slice again.
 	Journal bool
-	// MaxPending is how many bytes may wait in memory until they are written,
-	// each entry with 32 bytes more. Put returns ErrFull beyond. Default: 64 MiB.
-	// Writing a slice takes the memory of its content again.
+	// MaxPending limits the bytes of unwritten entries in memory, counting 32 extra bytes per
+	// entry. Beyond the limit, Put returns ErrFull. Default: 64 MiB. Writing a slice needs
+	// additional memory for its content.
 	MaxPending int64
-	// OnError is told what went wrong and will be tried again, and about damage
-	// that Open finds. It is called by one goroutine at a time, without locks; it
-	// may call Put but must not call Close. nil: nobody is told.
+	// OnError, if not nil, is called with errors that will be retried and with damage that Open
+	// finds. Calls are sequential and hold no locks. OnError may call Put but must not call Close.
 	OnError func(error)
 
 	open func(path string) (disk.Dir, error) // nil: disk.Open
 }
 
-// Validate reports all mistakes at once, each on a line. Fields that are zero
-// and have a default are none.
+// Validate reports all errors in the configuration, one per line. Zero is valid for a field that
+// has a default.
 func (c Config) Validate() error {
 	var found []error
 	mistake := func(format string, args ...any) { found = append(found, fmt.Errorf(format, args...)) }
@@ -117,8 +114,8 @@ func (c Config) withDefaults() Config {
 
 func joined(entries [][]byte) ([]byte, error) { return bytes.Join(entries, []byte("\n")), nil }
 
-// Lines is an Encode that ends every entry with a newline, also the last: the
-// files are texts then, and can be put together in one.
+// Lines is an Encode function that ends every entry with a newline, including the last. The
+// resulting text files can be concatenated.
 func Lines(entries [][]byte) ([]byte, error) {
 	return joined(append(slices.Clip(entries), nil))
 }

@@ -4,15 +4,15 @@ import "errors"
 
 // Errors of opening a Maker.
 var (
-	// ErrLocked is returned by Open when another Maker has the same directory
-	// and prefix. Take another prefix, or end the other one.
+	// ErrLocked is returned by Open when another Maker uses the same directory and prefix. Choose
+	// another prefix, or stop the other Maker.
 	ErrLocked = errors.New("another writer has this directory and prefix")
 )
 
-// Errors of Put. Nothing of the entry was taken.
+// Errors of Put. In each case the entry was not accepted.
 var (
-	// ErrFull is returned when MaxPending bytes wait to be written already. Try
-	// again when some were; PutWait does.
+	// ErrFull is returned when the entry would exceed MaxPending. Retry after a slice has been
+	// written, or use PutWait.
 	ErrFull = errors.New("too much waits to be written")
 	// ErrTooLarge is returned when an entry can never fit below MaxPending. It is final.
 	ErrTooLarge = errors.New("entry is too large")
@@ -20,17 +20,17 @@ var (
 	ErrClosed = errors.New("writer is closed")
 )
 
-// Errors that OnError and Close tell.
+// Errors that are passed to OnError or returned by Close.
 var (
-	// ErrUnsynced is told when a file is published, but the sync of the directory
-	// failed. The sync alone is tried again. Until then a power cut may take the
-	// name back; the next Open then publishes the file from the stage.
+	// ErrUnsynced is reported when a file is published but the sync of the directory failed. Only
+	// the sync is retried. Until it succeeds, a power cut may undo the rename. The next Open then
+	// publishes the file from the stage.
 	ErrUnsynced = errors.New("published, but a power cut may take it back")
-	// ErrJournal is told by Open, through OnError, when a journal holds bytes that
-	// are no records. The entries before them are taken up; the file is kept
-	// beside the journals, with the suffix .damaged, for a person to look at.
+	// ErrJournal is passed to OnError by Open when a journal contains invalid records. The entries
+	// before the damage are recovered. The file is kept in the stage for inspection, with the
+	// suffix .damaged.
 	ErrJournal = errors.New("journal is damaged")
 )
 
-// ErrName is returned by Parse when a name is not one of a slice.
+// ErrName is returned by Parse when a name is not the name of a slice.
 var ErrName = errors.New("not the name of a slice")

@@ -7,16 +7,16 @@ import (
 	"hash/crc32"
 )
 
-// A journal is this line and then one record for each entry: its length (4
-// bytes, big-endian), a CRC-32C over the length and the entry, the entry. Zeros,
-// which a disk may leave at the end of a file, are no record. It is not synced.
+// A journal consists of journalMagic and one record per entry. A record is the entry's length (4
+// bytes, big-endian), a CRC-32C over the length and the entry, and the entry. Zeros, which a disk
+// may leave at the end of a file, are not a valid record. The journal is not synced.
 const journalMagic = "bucket journal 1\n"
 
 const recordHeader = 8
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// beginJournal makes a journal without entries for a new slice, or leaves none.
+// beginJournal creates an empty journal for a new slice. After an error no journal remains.
 func (m *Maker) beginJournal(s *slice) error {
 	dir, stage, err := m.openDirs(false)
 	if err != nil {
@@ -40,9 +40,9 @@ func record(entry []byte) []byte {
 	return append(r, entry...)
 }
 
-// readJournal returns the entries of a journal, which point into data, up to
-// the first bytes that are no record. damaged says that these can't be what a
-// Put left that a kill cut short: such a record goes beyond the end of the file.
+// readJournal returns the entries of a journal up to the first invalid record. They point into
+// data. A record that extends beyond the end of the file is the normal result of a kill during Put.
+// damaged reports any other invalid content.
 func readJournal(data []byte) (entries [][]byte, damaged bool) {
 	rest, ok := bytes.CutPrefix(data, []byte(journalMagic))
 	if !ok {

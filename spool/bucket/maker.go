@@ -13,50 +13,47 @@ import (
 	"time"
 )
 
-// Maker gathers entries and writes one file for each time slice in which there
-// were any. It is made by Open and safe for concurrent use.
+// Maker collects entries and writes one file for each time slice that has entries. Create it with
+// Open. It is safe for concurrent use.
 //
-// An entry belongs to the slice of the wall clock at its Put. A slice ends when
-// its slot is over, when an entry of another slot comes (also of an earlier
-// one, when the clock was set back), when a Put finds no room, and at Close. So
-// one slot can get several files; the second one's name has ~2 before the
-// suffix while the first is there, and so on. Nothing is ever replaced.
+// The wall clock at the time of Put determines an entry's slot. A slice ends when its slot is over,
+// when an entry of another slot arrives (even an earlier one, if the clock was set back), when Put
+// exceeds MaxPending, and at Close. One slot can therefore produce several files. While the first
+// file exists, the second gets ~2 before the suffix, and so on. No file is ever replaced.
 //
-// A slice whose write fails is kept and tried again, after 100 ms at first and
-// never less often than every 30 s. It does not hold up the others. A Maker
-// without entries has no timer running.
+// A failed write is retried with a backoff from 100 ms to 30 s, and does not block other slices. A
+// Maker without entries runs no timer.
 type Maker struct {
 	cfg  Config
 	lock *os.File // of the stage; nil when there is none
 
 	loop  sync.WaitGroup
-	close func() error // once
+	close func() error // runs closeOnce at most once
 
-	// mu guards what follows. It is held while a record is written to the
-	// journal: the records must be in the order of the entries, and a slice must
-	// not end between the two.
+	// mu guards the fields below. It is held while a record is written to the journal, because
+	// records must be in the order of the entries, and a slice must not end between the record and
+	// its entry.
 	mu      sync.Mutex
-	timer   *time.Timer   // makes writeLoop look for what is due
-	current *slice        // being gathered; nil when there is none
-	waiting []*slice      // not written yet, also the current one, in the order in which they began
-	pending int64         // what all of them take in memory
-	seq     uint64        // of the slice that began last
-	room    chan struct{} // closed when there is more room
+	timer   *time.Timer   // wakes writeLoop to check for due slices
+	current *slice        // the slice that receives entries; nil if there is none
+	waiting []*slice      // unwritten slices, including current, oldest first
+	pending int64         // memory used by the waiting slices, in bytes
+	seq     uint64        // seq of the newest slice
+	room    chan struct{} // closed when pending decreases
 	closed  bool
 }
 
-// entryOverhead is what an entry takes in memory beside its bytes, so that many
-// empty ones are bounded, too.
+// entryOverhead is the memory charged per entry in addition to its bytes, so that the number of
+// empty entries is bounded too.
 const entryOverhead = 32
 
-// Open makes a Maker. What an earlier one with the same Dir and Prefix left
-// behind, because it was killed or could not write it at its Close, is written
-// first: journals become files as if their slices had just ended.
+// Open returns a new Maker. It first recovers what an earlier Maker with the same Dir and Prefix
+// left unwritten after a kill or a failed Close. Journals become files as if their slices had just
+// ended.
 //
-// Errors: all mistakes of the Config at once; ErrLocked; spool.ErrUnsafe when
-// .bucket or what is below is not a directory; others when Dir is not there or
-// can't be written to. A full disk is not one, save for the very first Open in Dir:
-// it may have room later.
+// Errors: those of Config.Validate; ErrLocked; spool.ErrUnsafe if .bucket or the stage is not a
+// directory; others if Dir is missing or not writable. A full disk is an error only for the first
+// Open in Dir, because space may become free later.
 func Open(cfg Config) (*Maker, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -72,18 +69,18 @@ func Open(cfg Config) (*Maker, error) {
 	return m, nil
 }
 
-// Put takes a copy of an entry, which may be empty. With Journal, nil means that
-// the entry survives a SIGKILL. It does not wait, except for the journal's write.
+// Put adds a copy of entry, which may be empty. With Journal, a nil error means that the entry
+// survives a SIGKILL. Put blocks only for the write to the journal.
 //
-// Errors: ErrFull, ErrTooLarge, ErrClosed, or why the journal can't be written.
-// After any of them nothing of the entry was taken.
+// Errors: ErrFull, ErrTooLarge, ErrClosed, or an error from writing the journal. After an error the
+// entry was not accepted.
 func (m *Maker) Put(entry []byte) error {
 	_, err := m.put(entry)
 	return err
 }
 
-// PutWait is Put that waits for room while there is none. It ends early with
-// the cause of ctx, or ErrClosed; then nothing was taken.
+// PutWait is like Put but waits instead of returning ErrFull. If ctx ends or the Maker is closed,
+// it returns the context's cause or ErrClosed, and the entry was not accepted.
 func (m *Maker) PutWait(ctx context.Context, entry []byte) error {
 	for {
 		room, err := m.put(entry)
@@ -98,7 +95,7 @@ func (m *Maker) PutWait(ctx context.Context, entry []byte) error {
 	}
 }
 
-// put is Put. With ErrFull comes a channel that is closed when there is more room.
+// put implements Put. With ErrFull it returns a channel that is closed when memory has been freed.
 func (m *Maker) put(entry []byte) (room <-chan struct{}, err error) {
 	need := int64(len(entry)) + entryOverhead
 	m.mu.Lock()
@@ -106,16 +103,16 @@ func (m *Maker) put(entry []byte) (room <-chan struct{}, err error) {
 	switch {
 	case m.closed:
 		return nil, ErrClosed
-	case need > m.cfg.MaxPending || len(entry) > math.MaxUint32: // which a record can say
+	case need > m.cfg.MaxPending || len(entry) > math.MaxUint32: // the limit of a record's length field
 		return nil, fmt.Errorf("%w: %d bytes, of which %d are for all that waits", ErrTooLarge, need, m.cfg.MaxPending)
 	case m.pending+need > m.cfg.MaxPending:
-		m.endLocked() // otherwise there would be no room before the end of the slot
+		m.endLocked() // otherwise no memory would be freed before the slot ends
 		return m.room, ErrFull
 	}
 	s, err := m.currentLocked(time.Now())
 	if err == nil && s.journal != nil {
 		if _, err = s.journal.Write(record(entry)); err != nil {
-			m.endLocked() // nothing can follow a part of a record
+			m.endLocked() // no record may follow a partial record
 		}
 	}
 	if err != nil {
@@ -127,7 +124,7 @@ func (m *Maker) put(entry []byte) (room <-chan struct{}, err error) {
 	return nil, nil
 }
 
-// currentLocked returns the slice of a moment and begins it if needed.
+// currentLocked returns the slice for the given time, and starts it if needed.
 func (m *Maker) currentLocked(now time.Time) (*slice, error) {
 	at := slotAt(m.cfg.Unit, now)
 	if m.current != nil && m.current.slot == at {
@@ -141,8 +138,8 @@ func (m *Maker) currentLocked(now time.Time) (*slice, error) {
 			return s, err
 		}
 	}
-	// The wall clock says how long it is until the slot is over, the monotonic one when
-	// that is: a wall clock that is set back must not hold up the slice.
+	// Compute the remaining time from the wall clock, but keep the monotonic reading in the
+	// deadline. Setting the wall clock back must not delay the slice.
 	s.due = now.Add(at.end(m.cfg.Unit).Sub(now))
 	m.current, m.waiting = s, append(m.waiting, s)
 	m.timer.Reset(0)
@@ -156,13 +153,13 @@ func (m *Maker) endLocked() {
 		return
 	}
 	if s.journal != nil {
-		_ = s.journal.Close() // what the kernel has it keeps
+		_ = s.journal.Close() // the kernel already has the data
 	}
 	m.current, s.due = nil, time.Now()
 	m.timer.Reset(0)
 }
 
-// The pauses after a write that failed, doubled each time.
+// Bounds of the backoff after a failed write. It doubles with each failure.
 const (
 	firstPause = 100 * time.Millisecond
 	lastPause  = 30 * time.Second
@@ -181,8 +178,8 @@ func (m *Maker) writeLoop() {
 	}
 }
 
-// next waits for a slice that is due, and ends it if it is the current one. After Close
-// there is none: the rest is Close's, which returns what goes wrong.
+// next waits for a slice that is due, and ends it if it is the current one. It returns nil after
+// Close, which writes the remaining slices itself and returns their errors.
 func (m *Maker) next() *slice {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -205,7 +202,7 @@ func (m *Maker) next() *slice {
 	return nil
 }
 
-// forget takes a slice that is written off the list, which makes room.
+// forget removes a written slice from the list and wakes callers of PutWait.
 func (m *Maker) forget(s *slice) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -217,17 +214,17 @@ func (m *Maker) forget(s *slice) {
 	}
 }
 
-// Close ends the current slice, tries once more to write all that waits, and
-// waits for it. It returns what could not be written and why: with Journal that
-// is kept and the next Open takes it up, without it is lost. A later call
-// returns the same. With ErrUnsynced alone everything is published.
+// Close ends the current slice and makes one last attempt to write all waiting slices. The error
+// describes what could not be written and why. With Journal, the next Open recovers those entries.
+// Without it, they are lost. If the only error is ErrUnsynced, everything is published. Later calls
+// return the same error.
 func (m *Maker) Close() error { return m.close() }
 
 func (m *Maker) closeOnce() error {
 	m.mu.Lock()
 	m.closed = true
 	m.endLocked()
-	close(m.room) // those who wait for room get ErrClosed
+	close(m.room) // waiting PutWait calls return ErrClosed
 	m.timer.Reset(0)
 	m.mu.Unlock()
 	m.loop.Wait()

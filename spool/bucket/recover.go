@@ -13,8 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// The names in the directory that are ours. Outboxes leave alone what begins
-// with a dot.
+// Names that the Maker reserves. Outboxes ignore names that begin with a dot.
 const (
 	ourName  = ".bucket"
 	lockName = "lock"
@@ -32,7 +31,7 @@ func (m *Maker) openDirs(create bool) (dir, stage disk.Dir, err error) {
 	if err == nil {
 		stage, err = ours.Sub(m.stageName(), create)
 		if err == nil && create {
-			err = ours.Sync() // the stage's own name
+			err = ours.Sync() // makes the stage's directory entry durable
 		}
 		err = errors.Join(err, ours.Close())
 	}
@@ -42,9 +41,9 @@ func (m *Maker) openDirs(create bool) (dir, stage disk.Dir, err error) {
 	return dir, stage, nil
 }
 
-// openStage takes the stage for this Maker and takes up what lies in it.
+// openStage locks the stage and recovers its content.
 func (m *Maker) openStage() (err error) {
-	if m.cfg.Dir, err = filepath.Abs(m.cfg.Dir); err != nil { // stays what it is when the process goes elsewhere
+	if m.cfg.Dir, err = filepath.Abs(m.cfg.Dir); err != nil { // independent of later changes of the working directory
 		return err
 	}
 	dir, stage, err := m.openDirs(true)
@@ -58,7 +57,7 @@ func (m *Maker) openStage() (err error) {
 	if err != nil {
 		return err
 	}
-	// What a killed process renamed must be durable before it is believed.
+	// Make the renames of a killed process durable before relying on them.
 	if err := errors.Join(dir.Sync(), stage.Sync()); err != nil {
 		return err
 	}
@@ -70,7 +69,7 @@ func (m *Maker) openStage() (err error) {
 		case strings.HasPrefix(e.Name, disk.NewPrefix):
 			return stage.Remove(e.Name)
 		case e.Name != s.file(suffix):
-			return nil // the lock, or nothing of ours
+			return nil // the lock, or an unrelated file
 		case suffix == suffixPart:
 			return stage.Remove(e.Name)
 		case found[s.seq] != nil:
@@ -92,8 +91,8 @@ func (m *Maker) openStage() (err error) {
 	return nil
 }
 
-// takeUp puts a slice that was found on the list, with the entries of its journal
-// unless they are in its .whole.
+// takeUp queues a recovered slice. It loads the entries from the journal unless a .whole file
+// exists.
 func (m *Maker) takeUp(stage disk.Dir, s *slice) error {
 	if s.journaled && !s.whole {
 		data, err := disk.ReadSmall(stage, s.file(suffixJournal), math.MaxInt64-1)

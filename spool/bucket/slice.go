@@ -9,36 +9,36 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// slice is the entries of one slot. It belongs to the Maker and its mutex while
-// entries are added; when it has ended, to the goroutine that writes it.
+// slice holds the entries of one slot. While entries are added, Maker.mu guards it. After it has
+// ended, the goroutine that writes it owns it.
 type slice struct {
 	slot    slot
-	seq     uint64        // tells slices with one slot apart, in the order in which they began
+	seq     uint64        // orders slices, and distinguishes those with the same slot
 	bytes   int64         // its part of Maker.pending
-	journal disk.File     // of the slice that is gathered; nil without one
-	due     time.Time     // when it is written: at the end of the slot, or after the pause
-	pause   time.Duration // after the last try
+	journal disk.File     // open while the slice receives entries; nil without Config.Journal
+	due     time.Time     // next write: at the end of the slot, or after the backoff
+	pause   time.Duration // backoff after the last attempt
 
-	// How far it is. What is left to do stands here, and write does it in this order.
-	entries   [][]byte // in no file yet but, if there is one, the journal
-	journaled bool     // its journal is there, and must go before anybody can take the file
-	damaged   bool     // and is to be kept aside
-	whole     bool     // all of it is in the stage, complete and durable
+	// The remaining work, in the order in which write performs it.
+	entries   [][]byte // not in any file yet, except the journal
+	journaled bool     // the journal exists, and must be removed before publishing
+	damaged   bool     // the journal must be set aside instead
+	whole     bool     // the content is in the stage, complete and durable
 	unsynced  bool     // published, but the name may not be durable
 }
 
-// The files of a slice in the stage are <day>.<slot>.<seq> and one of these.
+// A slice's files in the stage are named <day>.<slot>.<seq> plus one of these suffixes.
 const (
 	suffixJournal = ".journal" // the entries
 	suffixWhole   = ".whole"   // the content, complete and durable
-	suffixDamaged = ".damaged" // a journal with bytes that are no records
+	suffixDamaged = ".damaged" // a journal that contains invalid records
 	suffixPart    = ".part"    // content that an older version was writing
 )
 
 func (s *slice) file(suffix string) string { return fmt.Sprintf("%s.%d%s", s.slot, s.seq, suffix) }
 
-// write does what is left to do for a slice that has ended. After an error the rest of
-// it is still left.
+// write performs the remaining steps for a slice that has ended. After an error, the next call
+// continues where this one stopped.
 func (m *Maker) write(s *slice) (err error) {
 	name := nameOf(m.cfg.Prefix, m.cfg.Suffix, s.slot, 1)
 	defer func() {
@@ -64,9 +64,8 @@ func (m *Maker) write(s *slice) (err error) {
 	return m.commit(s, content)
 }
 
-// commit does the steps on disk, in the order that the package comment gives. The
-// directories are opened anew for each slice: what was put in their place is no place
-// for it.
+// commit performs the steps on disk in the order given in the package comment. It reopens the
+// directories for each slice, so it never writes into a directory that was moved away.
 func (m *Maker) commit(s *slice, content []byte) error {
 	dir, stage, err := m.openDirs(false)
 	if err != nil {
@@ -74,14 +73,15 @@ func (m *Maker) commit(s *slice, content []byte) error {
 	}
 	defer func() { _, _ = dir.Close(), stage.Close() }()
 	if len(s.entries) > 0 {
-		if err := disk.ReplaceFile(stage, s.file(suffixWhole), content, 0o666); err != nil { // the umask says who may read it
-			// Begin anew, so that Close does not call lost what the next Open publishes.
+		if err := disk.ReplaceFile(stage, s.file(suffixWhole), content, 0o666); err != nil { // the umask restricts the mode
+			// Remove the file, so that Close does not report entries as lost that the next Open
+			// publishes.
 			return errors.Join(err, disk.RemoveIfThere(stage, s.file(suffixWhole)))
 		}
 		s.whole, s.entries = true, nil
 	}
-	// The journal goes before anybody can take the file: one that is found without a
-	// .whole is written again.
+	// Remove the journal before the file becomes visible, because recovery rewrites a journal that
+	// has no .whole file.
 	if s.journaled && s.damaged {
 		err = stage.Rename(s.file(suffixJournal), stage, s.file(suffixDamaged))
 	} else if s.journaled {
@@ -91,7 +91,7 @@ func (m *Maker) commit(s *slice, content []byte) error {
 		return err
 	}
 	s.journaled = false
-	for nth := 1; s.whole; nth++ { // the first name that is free
+	for nth := 1; s.whole; nth++ { // use the first free name
 		err := stage.RenameNew(s.file(suffixWhole), dir, nameOf(m.cfg.Prefix, m.cfg.Suffix, s.slot, nth))
 		if err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
@@ -99,7 +99,7 @@ func (m *Maker) commit(s *slice, content []byte) error {
 		s.whole, s.unsynced = err != nil, err == nil
 	}
 	if s.unsynced {
-		// Unlike bytes, names are not dropped by a sync that failed, so it can be repeated.
+		// A failed sync drops file data but not directory entries, so it can be retried.
 		if err := dir.Sync(); err != nil {
 			return fmt.Errorf("%w: %w", ErrUnsynced, err)
 		}

@@ -1,12 +1,11 @@
 package disk
 
-// CrashPoint names a place in the code between two durable steps. The tests
-// kill the process at every one of them and look at what is left.
+// CrashPoint names a place in the code between two durable steps. Tests kill the process at each
+// crash point and check the resulting state.
 type CrashPoint string
 
-// The crash points of an outbox (U) and an inbox (C, S), in the order of the
-// steps. S1–S9 are the steps that package inbox lists, and crash right after
-// the step.
+// The crash points of an outbox (U) and an inbox (C, S), in the order of the steps. Package inbox
+// defines the steps S1–S9. Each crash point comes right after its step.
 const (
 	PointClaimRenamed  CrashPoint = "U0.claim-renamed"  // renamed into its queue, or marked there, not yet synced
 	PointClaimed       CrashPoint = "U1.claimed"        // claim durable, nothing offered
@@ -29,9 +28,9 @@ const (
 	PointSpareFilled   CrashPoint = "S5.spare-filled"   // row written ahead, file in the spare
 	PointPublishedSome CrashPoint = "S6.published-some" // some of the group renamed
 	PointPublished     CrashPoint = "S6.published"      // all of the group renamed, not synced
-	PointInboxSynced   CrashPoint = "S7.inbox-synced"   // inbox synced, nobody told
-	PointOnlyAhead     CrashPoint = "S7.only-ahead"     // the same, of a file whose row is written ahead and not committed
-	PointAnswered      CrashPoint = "S8.answered"       // waiting requests told, DELIVERED not written
+	PointInboxSynced   CrashPoint = "S7.inbox-synced"   // inbox synced, no receipt returned yet
+	PointOnlyAhead     CrashPoint = "S7.only-ahead"     // the same, for a file whose row is written ahead but not committed
+	PointAnswered      CrashPoint = "S8.answered"       // receipts returned, DELIVERED not written
 	PointDelivered     CrashPoint = "S9.delivered"      // DELIVERED written with a later group
 	PointPartialKept   CrashPoint = "C1.partial-kept"   // part of a large file synced for a resume
 	PointRecovered     CrashPoint = "C3.recovered-some" // in the middle of the recovery at start

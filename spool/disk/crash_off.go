@@ -2,5 +2,5 @@
 
 package disk
 
-// Crash marks a crash point. Without the build tag crashpoints it is nothing.
+// Crash marks a crash point. Without the build tag crashpoints it does nothing.
 func Crash(CrashPoint) {}

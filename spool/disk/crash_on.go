@@ -10,8 +10,8 @@ import (
 	"sync"
 )
 
-// armed is read once from BUCKET_RELAY_CRASH: <point> or <point>:<n>, where n
-// is the crossing at which the process ends, from 1 on.
+// armed is read once from BUCKET_RELAY_CRASH, which has the form <point> or <point>:<n>. The
+// process is killed when it reaches the point for the n-th time. The default is 1.
 var armed = sync.OnceValue(func() *trap {
 	point, nth, _ := strings.Cut(os.Getenv("BUCKET_RELAY_CRASH"), ":")
 	if point == "" {
@@ -30,8 +30,8 @@ type trap struct {
 	left  int // guarded by mu
 }
 
-// Crash ends the process at once, as SIGKILL does, when p is the armed point
-// and has been crossed often enough. Nothing is flushed and no defer runs.
+// Crash kills the process if p is the armed point and has been reached often enough. As with
+// SIGKILL, nothing is flushed and no deferred call runs.
 func Crash(p CrashPoint) {
 	t := armed()
 	if t == nil || t.point != p {
@@ -46,5 +46,5 @@ func Crash(p CrashPoint) {
 	if self, err := os.FindProcess(os.Getpid()); err == nil {
 		_ = self.Kill()
 	}
-	select {} // the signal is on its way
+	select {} // wait for the signal
 }

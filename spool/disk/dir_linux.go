@@ -12,17 +12,17 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// osDir is a directory held open by its descriptor. Paths are never looked up
-// again: a directory that is moved or swapped after it was opened changes nothing.
+// osDir is a directory held open by its descriptor. Its path is never resolved again, so moving or
+// replacing the directory does not redirect operations.
 type osDir struct {
 	f    *os.File
 	path string
 }
 
-// Open opens a directory by path. Links on the way are the operator's.
+// Open opens a directory by path. It follows symbolic links, because the operator chose the path.
 func Open(path string) (Dir, error) {
 	var fd int
-	err := retry(func() (e error) { // os.OpenFile would offer it to the poller, with four calls more
+	err := retry(func() (e error) { // os.OpenFile would try to register it with the poller, at four more system calls
 		fd, e = unix.Open(path, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 		return e
 	})
@@ -114,7 +114,7 @@ func (d *osDir) Symlink(target, name string) error {
 }
 
 func (d *osDir) Readlink(name string) (string, error) {
-	buf := make([]byte, unix.PathMax) // no link says more
+	buf := make([]byte, unix.PathMax) // the maximum length of a link target
 	n := 0
 	err := retry(func() (e error) {
 		n, e = unix.Readlinkat(d.fd(), name, buf)
@@ -187,7 +187,8 @@ func (d *osDir) Space() (Space, error) {
 	return spaceOf(&st), nil
 }
 
-// SpaceAt is the space of the file system at a path, in one system call: nodes ask often.
+// SpaceAt returns the space of the file system at path. It needs only one system call, because
+// nodes call it often.
 func SpaceAt(path string) (Space, error) {
 	var st unix.Statfs_t
 	if err := retry(func() error { return unix.Statfs(path, &st) }); err != nil {
@@ -203,19 +204,19 @@ func spaceOf(st *unix.Statfs_t) Space {
 	}
 }
 
-// SyncAll is syncfs(2), where that reports all: since Linux 5.8 bytes that
-// could not be written back (errseq_t of the superblock), since 5.17 also a
-// journal that could not be committed; and on file systems that record both.
+// SyncAll calls syncfs(2) if that reports all errors. Linux reports writeback errors since 5.8
+// (errseq_t of the superblock) and failed journal commits since 5.17. The file system must record
+// both.
 //
-// On a file system that has become read-only by an error it may do nothing and report
-// nothing. The ledger, which is written after it and before any answer, fails then: it
-// has to lie on the same file system.
+// If an error has made the file system read-only, syncfs may do nothing and report success. The
+// ledger commit that precedes every receipt then fails, so the ledger must be on the same file
+// system.
 func (d *osDir) SyncAll() error {
 	var st unix.Statfs_t
 	if err := retry(func() error { return unix.Fstatfs(d.fd(), &st) }); err != nil {
 		return d.fail("statfs", "", err)
 	}
-	switch uint32(st.Type) { // signed, and of another size, on some machines
+	switch uint32(st.Type) { // the field's size and signedness depend on the architecture
 	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC:
 	default:
 		return d.fail("syncfs", "", errors.ErrUnsupported)
@@ -247,8 +248,8 @@ func releaseAtLeast(release string, major, minor int) bool {
 	return a > major || a == major && b >= minor
 }
 
-// OpenRaw opens a file below d for bbolt, which wants a file of the system.
-// Symbolic links are not followed.
+// OpenRaw opens a file in d as an *os.File, which bbolt requires. It does not follow symbolic
+// links.
 func OpenRaw(d Dir, name string, flags int, mode fs.FileMode) (*os.File, error) {
 	o, err := onDisk(d)
 	if err != nil {
@@ -257,7 +258,8 @@ func OpenRaw(d Dir, name string, flags int, mode fs.FileMode) (*os.File, error) 
 	return o.openat("open", name, flags, uint32(mode.Perm()))
 }
 
-// Where tells where an open directory is now, "" when that is not known or it was removed.
+// Where returns the current path of an open directory, or "" if it is unknown or the directory was
+// removed.
 func Where(d Dir) string {
 	o, err := onDisk(d)
 	if err != nil {
@@ -273,8 +275,8 @@ func Where(d Dir) string {
 	return path
 }
 
-// MayWrite returns an error when this process may make no entries in an open directory, for
-// want of permissions or on a file system that is read-only. It writes nothing; nil is no promise.
+// MayWrite returns an error if the process cannot create entries in d because of permissions or a
+// read-only file system. It writes nothing, so nil does not guarantee that a write succeeds.
 func MayWrite(d Dir) error {
 	o, err := onDisk(d)
 	if err != nil {

@@ -14,15 +14,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// osDir is a directory held open by os.Root, which keeps every operation
-// below it on every system. There are no leases, tags or space figures here;
-// the spool falls back as their comments say.
+// osDir is a directory held open by os.Root, which confines its operations to the directory.
+// Leases, tags and free space are not available on these systems. Dir and File document the
+// fallbacks.
 type osDir struct {
 	root *os.Root
 	path string
 }
 
-// Open opens a directory by path. Links on the way are the operator's.
+// Open opens a directory by path. It follows symbolic links, because the operator chose the path.
 func Open(path string) (Dir, error) {
 	root, err := os.OpenRoot(path)
 	if err != nil {
@@ -179,13 +179,13 @@ func (d *osDir) Sync() error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// SyncAll has no call here that would report errors.
+// SyncAll is unsupported, because these systems have no such call that reports errors.
 func (d *osDir) SyncAll() error { return errors.ErrUnsupported }
 
-// Space is not asked for here: a full disk shows when it is written to.
+// Space is unsupported on these systems. A full disk is detected when a write fails.
 func (d *osDir) Space() (Space, error) { return Space{}, errors.ErrUnsupported }
 
-// SpaceAt is not asked for, either.
+// SpaceAt returns errors.ErrUnsupported on these systems.
 func SpaceAt(string) (Space, error) { return Space{}, errors.ErrUnsupported }
 
 // osFile is an open regular file.
@@ -211,7 +211,7 @@ func (f osFile) SetOwner(mode fs.FileMode, gid int) error {
 }
 
 func (f osFile) Opened() Stat {
-	st, _ := f.Stat() // of an open file there is no reason to fail
+	st, _ := f.Stat() // not expected to fail for an open file
 	return st
 }
 
@@ -227,8 +227,7 @@ func fromFileInfo(fi fs.FileInfo) Stat {
 	return Stat{Size: fi.Size(), MTime: fi.ModTime().UTC(), Mode: fi.Mode(), Links: linksOf(fi), UID: uid, GID: gid}
 }
 
-// OpenRaw opens a file below d for bbolt, which wants a file of the system.
-// A symbolic link that leads out of d is refused.
+// OpenRaw opens a file in d as an *os.File, which bbolt requires. It rejects symbolic links.
 func OpenRaw(d Dir, name string, flags int, mode fs.FileMode) (*os.File, error) {
 	o, err := onDisk(d)
 	if err != nil {
@@ -241,9 +240,8 @@ func OpenRaw(d Dir, name string, flags int, mode fs.FileMode) (*os.File, error) 
 	return o.root.OpenFile(name, flags, mode.Perm())
 }
 
-// Where tells where an open directory is now, "" when that is not known or it was removed.
+// Where returns "", because the current path of an open directory is unknown on these systems.
 func Where(Dir) string { return "" }
 
-// MayWrite returns an error when it is known that this process may make no entries in an open
-// directory.
+// MayWrite returns nil, because write access is not checked on these systems.
 func MayWrite(Dir) error { return nil }

@@ -8,11 +8,11 @@ import (
 )
 
 const (
-	// directBlock is what address, length and place of a direct write have to be multiples of: a
-	// page, and the largest sector of a disk.
+	// directBlock is the required alignment of the address, length and offset of a direct write. It
+	// is the size of a page and of the largest disk sector.
 	directBlock = 4096
-	// directLeast is the least that is written directly. Each such write waits for the disk, so
-	// smaller ones would take longer than the way through the system's memory.
+	// directLeast is the minimum size of a direct write. Each direct write waits for the disk, so
+	// smaller writes are faster through the page cache.
 	directLeast = 512 << 10
 )
 
@@ -21,8 +21,8 @@ func (f *osFile) Direct() bool {
 	return f.mayDirect
 }
 
-// pwrite writes some of p at f.off, directly if it can. Some file systems let O_DIRECT be set and
-// refuse the write.
+// pwrite writes part or all of p at f.off, with direct I/O if possible. Some file systems accept
+// O_DIRECT and then reject the write.
 func (f *osFile) pwrite(fd int, p []byte) (int, error) {
 	if whole := len(p) / directBlock * directBlock; f.mayDirect && f.canDirect(p[:whole]) {
 		err := f.setDirect(fd, true)

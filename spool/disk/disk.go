@@ -11,32 +11,31 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// ErrNoLease is returned where it can't be known whether a file has a writer.
+// ErrNoLease is returned when it cannot be determined whether a file has a writer.
 var ErrNoLease = errors.New("leases do not work here")
 
-// Dir is one open directory, the seam between the spool and the disk. Every
-// operation names a single path component below it, so neither a swapped
-// symbolic link nor a name with a slash can lead outside. The tests put a Dir
-// in between that fails the n-th operation or forgets what was not synced.
+// Dir is an open directory. Every operation names a single entry in it, so a directory that is
+// replaced by a symbolic link cannot redirect the operation. Tests wrap a Dir to fail the n-th
+// operation or to discard unsynced changes.
 //
-// A Dir that wraps another has a method Unwrap() Dir: operations between two
-// directories need the real ones.
+// A Dir that wraps another must have a method Unwrap() Dir, because operations between two
+// directories need the underlying ones.
 //
-// Errors are *fs.PathError or *os.LinkError around the system's error. All
-// methods but List are safe for concurrent use.
+// Errors are *fs.PathError or *os.LinkError and wrap the system's error. All methods except List
+// are safe for concurrent use.
 type Dir interface {
-	// Path is where the directory was when it was opened, for messages.
+	// Path returns the path at which the directory was opened, for messages.
 	Path() string
-	// Open opens a regular file for reading, never through a symbolic link and
-	// without waiting for the other end of a FIFO. Anything else: spool.ErrNotRegular.
+	// Open opens a regular file for reading. It does not follow a symbolic link or block on a FIFO.
+	// For any other file type it returns spool.ErrNotRegular.
 	Open(name string) (File, error)
-	// Create makes a new file for writing; it fails if the name is taken.
+	// Create creates a file for writing. It fails if the name exists.
 	Create(name string, mode fs.FileMode) (File, error)
 	// Append opens an existing regular file for reading and writing; writes go to its end.
 	Append(name string) (File, error)
-	// Overwrite puts text at the beginning of an existing regular file, durably. It is quicker than a
-	// write and a Sync where the file does not grow: its times may be lost. After an error or a crash any
-	// part of the text may be there.
+	// Overwrite durably writes text at the start of an existing regular file. If the file does not
+	// grow, this is faster than Write and Sync, because the timestamps need not be durable. After
+	// an error or a crash, any part of the text may have been written.
 	Overwrite(name string, text []byte) error
 	// Stat describes the name itself, not what a link points to.
 	Stat(name string) (Stat, error)
@@ -44,46 +43,46 @@ type Dir interface {
 	Rename(name string, to Dir, newName string) error
 	// RenameNew is Rename that fails with fs.ErrExist when newName is taken.
 	RenameNew(name string, to Dir, newName string) error
-	// Link gives the file a second name; it fails when newName is taken. A
-	// symbolic link gets the second name itself, not the file it points to.
+	// Link creates a hard link. It fails if newName exists. If name is a symbolic link, the link
+	// itself gets the second name, not its target.
 	Link(name string, to Dir, newName string) error
-	// Symlink makes a symbolic link that says target, which nobody looks at. It
-	// fails with fs.ErrExist when the name is taken.
+	// Symlink creates a symbolic link to target, which is not checked. It fails with fs.ErrExist if
+	// the name exists.
 	Symlink(target, name string) error
-	// Readlink returns what a symbolic link says.
+	// Readlink returns the target of a symbolic link.
 	Readlink(name string) (string, error)
 	Remove(name string) error
-	// Sub opens a directory below, never through a symbolic link; with create
-	// it is made first (mode 0o750) if it is not there.
+	// Sub opens a subdirectory and does not follow a symbolic link. If create is set, it first
+	// creates a missing directory with mode 0o750.
 	Sub(name string, create bool) (Dir, error)
-	// RemoveSub removes an empty directory below.
+	// RemoveSub removes an empty subdirectory.
 	RemoveSub(name string) error
 	// List starts reading the directory from the beginning.
 	List() (Lister, error)
 	// Sync makes the directory's entries durable.
 	Sync() error
-	// SyncAll makes everything on the file system durable, entries and bytes,
-	// whoever wrote them. An error says that some of it is lost, or was since
-	// the call before, and is reported once: one call at a time, and after an
-	// error every file written before it must be judged by its own Sync.
-	// errors.ErrUnsupported where errors can't be told that way.
+	// SyncAll makes all entries and data on the file system durable, including those of other
+	// programs. An error means that some data has been lost since the previous call. It is reported
+	// only once, so calls must not overlap, and after an error every file written earlier needs its
+	// own Sync. SyncAll returns errors.ErrUnsupported if the system cannot report errors this way.
 	SyncAll() error
-	// Space tells how much room the file system has.
+	// Space returns the free and total space of the file system.
 	Space() (Space, error)
-	// Stat of the directory itself.
+	// Self describes the directory itself.
 	Self() (Stat, error)
-	// SetOwner sets its mode and, unless it is negative, its group.
+	// SetOwner sets the directory's mode and, unless gid is negative, its group.
 	SetOwner(mode fs.FileMode, gid int) error
 	Close() error
 }
 
-// Lister reads a directory in chunks. One goroutine at a time.
+// Lister reads a directory in chunks. It is not safe for concurrent use.
 type Lister interface {
 	// Next returns up to n names with their types, and io.EOF at the end.
 	Next(n int) ([]Entry, error)
 	Close() error
 }
 
+// Entry is one entry of a directory.
 type Entry struct {
 	Name string
 	Type fs.FileMode // type bits only; zero for a regular file
@@ -95,36 +94,36 @@ type File interface {
 	io.ReaderAt
 	io.Writer
 	io.Closer
-	// ReadCached fills p from the beginning of the file if all of that is in memory.
-	// Else it returns false and does not wait for the disk, but may have it read ahead.
+	// ReadCached fills p from the start of the file if all of that data is cached. Otherwise it
+	// returns false without waiting for the disk, and may start a readahead.
 	ReadCached(p []byte) bool
 	Stat() (Stat, error)
-	// Opened is what Open or Append saw of the file; zero for a new one.
+	// Opened returns the file's state at Open or Append. It is zero for a new file.
 	Opened() Stat
-	// Sync makes the file's bytes and size durable. After an error the bytes
-	// are gone and the file must not be synced again (see the package comment).
+	// Sync makes the file's content and size durable. After an error the content is lost and the
+	// file must not be synced again (see the package comment).
 	Sync() error
 	Truncate(size int64) error
-	// SetTimes sets the modification time, and that of the last access to now.
+	// SetTimes sets the modification time to mtime and the access time to now.
 	SetTimes(mtime time.Time) error
-	// SetOwner sets mode and, unless it is negative, the group.
+	// SetOwner sets the file's mode and, unless gid is negative, its group.
 	SetOwner(mode fs.FileMode, gid int) error
-	// SetTag and Tag keep a short text beside the file's bytes that survives a
-	// rename (an extended attribute); best effort: "" where it can't be kept.
+	// SetTag stores a short text in an extended attribute, which survives a rename, and Tag returns
+	// it. Without support for extended attributes, SetTag does nothing and Tag returns "".
 	SetTag(text string) error
 	Tag() string
-	// Reserve asks for room for n bytes in all; nil where it can't be asked for.
+	// Reserve preallocates space for a total of n bytes. It returns nil if that is unsupported.
 	Reserve(n int64) error
-	// Direct lets later writes pass by the system's memory, those that are large enough and of
-	// whole pages in address and place. It is faster for a file that is too large to be kept there, and
-	// promises nothing of the bytes: only Sync does. False where that can't be done.
+	// Direct lets later writes bypass the page cache if they are large enough and their address and
+	// offset are page-aligned. That is faster for a file too large to cache. Durability still
+	// requires Sync. Direct returns false if direct I/O is unsupported.
 	Direct() bool
-	// Writer reports whether some process has the file open for writing.
-	// ErrNoLease when that can't be known here.
+	// Writer reports whether any process has the file open for writing. It returns ErrNoLease if
+	// that cannot be determined.
 	Writer() (bool, error)
 }
 
-// Stat is what the spool wants to know of a file.
+// Stat is the file metadata that the spool uses.
 type Stat struct {
 	Size  int64
 	MTime time.Time
@@ -135,17 +134,17 @@ type Stat struct {
 	Links uint64
 	UID   uint32 // zero on Windows, as is GID
 	GID   uint32
-	Used  int64 // bytes of disk it takes, reserved ones included; zero where unknown
+	Used  int64 // allocated bytes, including preallocated ones; zero if unknown
 }
 
-// Same reports whether two looks at a file saw the same bytes, as far as a
-// file system can tell: the same inode with the same size, mtime and ctime.
+// Same reports whether a and b describe the same content, as far as metadata can show: the same
+// inode with the same size, mtime and ctime.
 func (a Stat) Same(b Stat) bool {
 	return a.Ino == b.Ino && a.Dev == b.Dev && a.Size == b.Size && a.MTime.Equal(b.MTime) && a.CTime.Equal(b.CTime)
 }
 
-// Changed returns about when the file came to be as it is: its ctime, which a
-// producer can't set, else its mtime. For ages shown to people, not for decisions.
+// Changed returns the approximate time of the file's last change: its ctime, which a producer
+// cannot set, or else its mtime. Use it for ages, not to detect changes.
 func (a Stat) Changed() time.Time {
 	if a.CTime.IsZero() {
 		return a.MTime
@@ -153,13 +152,14 @@ func (a Stat) Changed() time.Time {
 	return a.CTime
 }
 
-// Space is the room on a file system. Inodes are zero where they are unlimited.
+// Space is the free and total space of a file system. The inode counts are zero if inodes are
+// unlimited.
 type Space struct {
 	FreeBytes, TotalBytes   int64
 	FreeInodes, TotalInodes int64
 }
 
-// onDisk gives back the real directory behind a Dir, for operations between two.
+// onDisk unwraps d to the real directory, for operations between two directories.
 func onDisk(d Dir) (*osDir, error) {
 	if w, ok := d.(interface{ Unwrap() Dir }); ok {
 		return onDisk(w.Unwrap())

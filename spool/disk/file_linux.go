@@ -16,23 +16,22 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// tagName is the extended attribute that a tag is kept in.
+// tagName is the extended attribute that stores a tag.
 const tagName = "user.bucket-relay.hops"
 
-// osFile is an open regular file without the poller that an os.File brings: a
-// file of a few hundred bytes is opened several times on its way, and os.NewFile
-// costs one or two more calls each time, and a finalizer.
+// osFile is an open regular file. It avoids os.File and its poller, because a small file is opened
+// several times during a delivery, and each os.NewFile costs one or two more system calls and a
+// finalizer.
 type osFile struct {
 	dir, name string
 	opened    Stat
 
-	// mu keeps the descriptor from being closed, and given to another file,
-	// while a call uses it.
+	// mu prevents the descriptor from being closed and reused during a call.
 	mu  sync.RWMutex
 	fd  int   // -1 once closed; guarded by mu
-	off int64 // of Read and Write, which take one goroutine at a time
+	off int64 // offset of Read and Write, which must not be called concurrently
 
-	// Of Write, too: whether it may pass by the system's memory, and whether O_DIRECT is set.
+	// State of Write: whether direct I/O is allowed, and whether O_DIRECT is currently set.
 	mayDirect, isDirect bool
 }
 
@@ -57,7 +56,7 @@ func (d *osDir) Overwrite(name string, text []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// openFile does not wait for the other end of a FIFO, which is refused then.
+// openFile opens a regular file. It rejects a FIFO without blocking on it.
 func (d *osDir) openFile(op, name string, flags int, mode fs.FileMode) (File, error) {
 	var fd int
 	err := retry(func() (e error) {
@@ -110,7 +109,7 @@ func (f *osFile) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// ReadAt reads until p is full or the file ends, as io.ReaderAt asks.
+// ReadAt reads until p is full or the file ends, as io.ReaderAt requires.
 func (f *osFile) ReadAt(p []byte, off int64) (int, error) {
 	if off < 0 {
 		return 0, f.fail("read", unix.EINVAL)
@@ -141,8 +140,8 @@ func (f *osFile) readAt(p []byte, off int64) (n int, err error) {
 	return n, err
 }
 
-// ReadCached is false, too, where the file system can't read without waiting. A tmpfs
-// can't be asked to, but has nothing to wait for.
+// ReadCached also returns false if the file system does not support non-blocking reads. The
+// exception is tmpfs, which lacks RWF_NOWAIT but has no disk to wait for.
 func (f *osFile) ReadCached(p []byte) bool {
 	n := 0
 	err := f.use("read", func(fd int) (err error) {
@@ -178,9 +177,9 @@ func (f *osFile) Tag() string {
 	return string(buf[:n])
 }
 
-// Writer asks for a read lease, which the kernel grants only while nobody has
-// the file open for writing (fcntl(2), Leases). It is given back with the
-// descriptor, so Close soon: until then who opens the file for writing waits.
+// Writer requests a read lease, which the kernel grants only if no process has the file open for
+// writing (fcntl(2), Leases). The lease lasts until Close and blocks any process that opens the
+// file for writing, so close the file soon.
 func (f *osFile) Writer() (bool, error) {
 	err := f.use("lease", func(fd int) error {
 		_, err := unix.FcntlInt(uintptr(fd), unix.F_SETLEASE, unix.F_RDLCK)
@@ -201,7 +200,7 @@ func (f *osFile) Close() error {
 	if f.fd < 0 {
 		return f.fail("close", os.ErrClosed)
 	}
-	err := unix.Close(f.fd) // never again: the number may be another file's by now
+	err := unix.Close(f.fd) // never retried: the descriptor may already have been reused
 	f.fd = -1
 	if err != nil {
 		return f.fail("close", err)
@@ -209,8 +208,7 @@ func (f *osFile) Close() error {
 	return nil
 }
 
-// Write writes all of p behind what was written before, or at the end of a file that
-// Append opened.
+// Write writes all of p after the previous write, or at the end of a file opened by Append.
 func (f *osFile) Write(p []byte) (n int, err error) {
 	for n < len(p) && err == nil {
 		var k int
@@ -237,8 +235,8 @@ func (f *osFile) SetTimes(mtime time.Time) error {
 	return f.use("utimens", func(fd int) error { return futimens(fd, mtime) })
 }
 
-// futimens is futimens(3), which is utimensat(2) without a path; x/sys has no
-// call for that, and a path through /proc would need /proc.
+// futimens implements futimens(3), which is utimensat(2) without a path. x/sys has no wrapper for
+// it, and the alternative would require /proc to be mounted.
 func futimens(fd int, mtime time.Time) error {
 	at, err := unix.TimeToTimespec(mtime) // any year, unlike UnixNano
 	if err != nil {
@@ -305,7 +303,7 @@ func modeOf(m uint32) fs.FileMode {
 	case unix.S_IFREG:
 	case unix.S_IFDIR:
 		mode |= fs.ModeDir
-		if m&unix.S_ISGID != 0 { // what is made in it has its group
+		if m&unix.S_ISGID != 0 { // new entries inherit the directory's group
 			mode |= fs.ModeSetgid
 		}
 		if m&unix.S_ISVTX != 0 {

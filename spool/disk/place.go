@@ -8,11 +8,11 @@ import (
 	"path/filepath"
 )
 
-// ErrReplaced is returned when something else is where an open directory was.
+// ErrReplaced is returned when the path of an open directory no longer leads to that directory.
 var ErrReplaced = errors.New("it was replaced")
 
-// ErrLink is returned when a symbolic link was put where an open directory was. Whoever may
-// write beside it would choose where files come from and go to, so only a start follows it.
+// ErrLink is returned when an open directory was replaced by a symbolic link. Only a restart
+// follows the link. Otherwise any user who can write to the parent directory could redirect files.
 var ErrLink = errors.New("a symbolic link was put in its place: put back the directory, or restart the node to follow the link")
 
 // IsLink reports whether a path is a symbolic link itself.
@@ -21,9 +21,9 @@ func IsLink(path string) bool {
 	return err == nil && info.Mode()&fs.ModeSymlink != 0
 }
 
-// AtPath returns nil while the path of an open directory leads to it, ErrReplaced when it
-// leads to another one, and else what opening it says. A link is followed to another one
-// only if the path was one when the directory was opened, and else ErrLink.
+// AtPath returns nil if the path of d still leads to d, ErrReplaced if it leads to another
+// directory, and otherwise the error from open. If the path has become a symbolic link to another
+// directory and wasLink is false, it returns ErrLink.
 func AtPath(open func(path string) (Dir, error), d Dir, wasLink bool) error {
 	err := LeadsTo(open, d.Path(), d)
 	if errors.Is(err, ErrReplaced) && !wasLink && IsLink(d.Path()) {
@@ -32,7 +32,7 @@ func AtPath(open func(path string) (Dir, error), d Dir, wasLink bool) error {
 	return err
 }
 
-// LeadsTo is AtPath for any path, and follows links.
+// LeadsTo is like AtPath but accepts any path and always follows symbolic links.
 func LeadsTo(open func(path string) (Dir, error), path string, d Dir) error {
 	now, err := open(path)
 	if err != nil {
@@ -45,8 +45,8 @@ func LeadsTo(open func(path string) (Dir, error), path string, d Dir) error {
 	return sameDir(d, st)
 }
 
-// Within returns nil while an open directory is the entry name of another, and ErrReplaced
-// when that is gone or something else.
+// Within returns nil if the entry name in parent is the open directory d. It returns ErrReplaced if
+// the entry is missing or is something else.
 func Within(parent Dir, name string, d Dir) error {
 	st, err := parent.Stat(name)
 	if errors.Is(err, fs.ErrNotExist) {

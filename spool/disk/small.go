@@ -7,12 +7,12 @@ import (
 	"io/fs"
 )
 
-// NewPrefix begins the names of files that ReplaceFile is writing. No claim and
-// no relayed file begins with a dot.
+// NewPrefix is the prefix of the temporary files of ReplaceFile. It cannot collide with a claim or
+// a relayed file, whose names never begin with a dot.
 const NewPrefix = ".new."
 
-// ReplaceFile writes a small file so that after any crash either the old or the
-// new text is there, never a part: new file, sync, rename, sync of the directory.
+// ReplaceFile atomically and durably writes a small file. After a crash the file has either the old
+// or the new content. It writes and syncs a temporary file, renames it, and syncs the directory.
 func ReplaceFile(d Dir, name string, text []byte, mode fs.FileMode) error {
 	fresh := NewPrefix + name
 	if err := RemoveIfThere(d, fresh); err != nil {
@@ -27,8 +27,9 @@ func ReplaceFile(d Dir, name string, text []byte, mode fs.FileMode) error {
 	return d.Sync()
 }
 
-// CreateFile makes a small file whose text is durable; its name is with the next sync of the directory.
-// It fails if the name is taken, and removes what it could not finish.
+// CreateFile creates a small file and syncs its content. The name becomes durable with the next
+// sync of the directory. CreateFile fails if the name exists, and removes the file after a failed
+// write.
 func CreateFile(d Dir, name string, text []byte, mode fs.FileMode) error {
 	f, err := d.Create(name, mode)
 	if err != nil {
@@ -63,7 +64,8 @@ func ReadSmall(d Dir, name string, limit int64) ([]byte, error) {
 	return text, err
 }
 
-// TypeWords says in words what a file is that is not a regular one, or "".
+// TypeWords describes the type of a file for a message, such as "is a directory". It returns "" for
+// a regular file.
 func TypeWords(mode fs.FileMode) string {
 	switch {
 	case mode.IsRegular():
@@ -80,8 +82,8 @@ func TypeWords(mode fs.FileMode) string {
 	return "is a device"
 }
 
-// ErrWords is the innermost cause of a file error, without paths: a reason that
-// many files can share.
+// ErrWords returns the text of the innermost cause of err. It contains no paths, so many files can
+// share it as a reason.
 func ErrWords(err error) string {
 	for {
 		next := errors.Unwrap(err)
@@ -92,7 +94,7 @@ func ErrWords(err error) string {
 	}
 }
 
-// RemoveIfThere removes a file that may be gone.
+// RemoveIfThere removes a file. A missing file is not an error.
 func RemoveIfThere(d Dir, name string) error {
 	if err := d.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -105,7 +107,7 @@ const ProbeName = ".relay-probe"
 
 // ProbeMove moves an empty file from one directory to another.
 func ProbeMove(from, to Dir) error {
-	for _, d := range []Dir{from, to} { // what a killed process left
+	for _, d := range []Dir{from, to} { // remove the leftovers of a killed process
 		if err := RemoveIfThere(d, ProbeName); err != nil {
 			return err
 		}
@@ -126,8 +128,8 @@ func ProbeMove(from, to Dir) error {
 // listChunk is how many names are read from a directory at a time.
 const listChunk = 1024
 
-// Each calls visit for every entry of a directory, in no order, reading it
-// in chunks. An error of visit ends the walk.
+// Each calls visit for every entry of a directory, in unspecified order, and reads the directory in
+// chunks. It stops at the first error from visit.
 func Each(d Dir, visit func(Entry) error) error {
 	l, err := d.List()
 	if err != nil {
@@ -136,7 +138,7 @@ func Each(d Dir, visit func(Entry) error) error {
 	return EachOf(l, visit)
 }
 
-// EachOf is Each for a reading that has begun, which it ends.
+// EachOf is like Each but reads from l, which it closes.
 func EachOf(l Lister, visit func(Entry) error) error {
 	for {
 		es, err := l.Next(listChunk)

@@ -2,18 +2,19 @@ package disk
 
 import "fmt"
 
-// What stays free on a disk unless somebody wants it otherwise.
+// Limits for the default reserve of a file system.
 const (
 	reservePercent  = 1
 	maxReserveBytes = 256 << 20
 	minFreeInodes   = 16
 )
 
-// Reserve is how many bytes are left free by whoever can do without: 1 % of the file system, at most 256 MiB.
+// Reserve returns the default number of bytes to keep free: 1 % of the file system, at most 256
+// MiB.
 func (s Space) Reserve() int64 { return min(s.TotalBytes/100*reservePercent, maxReserveBytes) }
 
-// Lack says in words what is missing for n more bytes beside a reserve, "" when there is room or
-// when that is not known.
+// Lack describes why n more bytes do not fit in addition to reserve, or that inodes are running
+// out. It returns "" if they fit or if the space is unknown.
 func (s Space) Lack(reserve, n int64) string {
 	if s.TotalBytes > 0 && max(n, 0)+reserve > s.FreeBytes {
 		return fmt.Sprintf("%s are free, and %s are held in reserve", size(s.FreeBytes), size(reserve))
@@ -24,7 +25,7 @@ func (s Space) Lack(reserve, n int64) string {
 	return ""
 }
 
-// size words a number of bytes.
+// size formats a number of bytes for a message.
 func size(n int64) string {
 	switch {
 	case n < 1e6:

@@ -14,8 +14,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// LockFile takes an exclusive flock on <dir>/<name>, which is made if needed.
-// The lock ends with the process, however that ends. spool.ErrLocked when taken.
+// LockFile takes an exclusive flock on <dir>/<name>, and creates the file if needed. The lock is
+// released when the process ends for any reason. If the lock is held, the error is spool.ErrLocked.
 func LockFile(dir, name string) (*os.File, error) {
 	path := filepath.Join(dir, name)
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o640)
@@ -37,22 +37,21 @@ func LockFile(dir, name string) (*os.File, error) {
 // directories are on different file systems.
 func IsCrossDevice(err error) bool { return errors.Is(err, unix.EXDEV) }
 
-// IsNotPermitted reports whether the error is about the rights on one file.
+// IsNotPermitted reports whether err is a permission error.
 func IsNotPermitted(err error) bool { return errors.Is(err, unix.EPERM) || errors.Is(err, unix.EACCES) }
 
-// IsUnsupported reports whether the file system has no such operation, rather than that it
-// failed: link(2) and symlink(2) say EPERM then.
+// IsUnsupported reports whether err means that the file system does not support the operation.
+// link(2) and symlink(2) return EPERM in that case.
 func IsUnsupported(err error) bool {
 	return errors.Is(err, unix.EPERM) || errors.Is(err, errors.ErrUnsupported)
 }
 
-// IsFull reports whether err says that there is no room, be it on the file
-// system or in a quota.
+// IsFull reports whether err means that the file system is full or a quota is exceeded.
 func IsFull(err error) bool {
 	return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT)
 }
 
-// MaxOpenFiles is how many files this process may have open; 0 when that is not known.
+// MaxOpenFiles returns the process's limit on open files, or 0 if it is unknown.
 func MaxOpenFiles() int {
 	var limit unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) != nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// LockFile takes an exclusive lock on <dir>/<name>, which is made if needed.
-// The lock ends with the process, however that ends. spool.ErrLocked when taken.
+// LockFile takes an exclusive lock on <dir>/<name>, and creates the file if needed. The lock is
+// released when the process ends for any reason. If the lock is held, the error is spool.ErrLocked.
 func LockFile(dir, name string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, name), os.O_RDWR|os.O_CREATE, 0o640)
 	if err != nil {
@@ -35,26 +35,26 @@ func LockFile(dir, name string) (*os.File, error) {
 // directories are on different volumes.
 func IsCrossDevice(err error) bool { return errors.Is(err, windows.ERROR_NOT_SAME_DEVICE) }
 
-// IsNotPermitted reports whether the error is about the rights on one file.
+// IsNotPermitted reports whether err is a permission error.
 func IsNotPermitted(err error) bool { return errors.Is(err, windows.ERROR_ACCESS_DENIED) }
 
-// IsUnsupported reports whether the file system has no such operation, or we may not use it
-// at all, as with symbolic links.
+// IsUnsupported reports whether err means that the file system does not support the operation, or
+// that the process lacks the privilege for it, as with symbolic links.
 func IsUnsupported(err error) bool {
 	return errors.Is(err, windows.ERROR_PRIVILEGE_NOT_HELD) || errors.Is(err, windows.ERROR_INVALID_FUNCTION) ||
 		errors.Is(err, windows.ERROR_NOT_SUPPORTED) || errors.Is(err, errors.ErrUnsupported)
 }
 
-// IsFull reports whether err says that there is no room on the disk.
+// IsFull reports whether err means that the disk is full.
 func IsFull(err error) bool {
 	return errors.Is(err, windows.ERROR_DISK_FULL) || errors.Is(err, windows.ERROR_HANDLE_DISK_FULL)
 }
 
-// ownerOf knows of no numbers here.
+// ownerOf returns zeros, because Windows has no numeric owners.
 func ownerOf(fs.FileInfo) (uid, gid uint32) { return 0, 0 }
 
-// linksOf is 1: nobody tells here how many names a file has.
+// linksOf returns 1, because fs.FileInfo has no link count on Windows.
 func linksOf(fs.FileInfo) uint64 { return 1 }
 
-// MaxOpenFiles is 0: there is no limit to speak of.
+// MaxOpenFiles returns 0, because Windows has no practical limit.
 func MaxOpenFiles() int { return 0 }

@@ -12,35 +12,37 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// Tree is a directory together with those below it: where it takes a name, that may be a path,
-// with slashes. Each directory on the way is opened from the one before and never through a
-// symbolic link, so no path leads out, whatever becomes of the directories meanwhile. What has the
-// name of one and is none is spool.ErrUnsafe.
+// Tree is a directory with its subdirectories. Its methods accept a slash-separated path where Dir
+// accepts a name. Each directory is opened from its parent without following symbolic links, so a
+// path cannot escape the tree, even if directories change concurrently. If a parent in the path is
+// not a directory, the error is spool.ErrUnsafe.
 //
-// As the target of another directory's Rename, RenameNew or Link it takes names alone: see Put.
+// As the target of another directory's Rename, RenameNew or Link, a Tree accepts only single names.
+// Use Put for paths.
 type Tree struct {
-	Dir // at the top
-	// Group is the group of directories that Put makes; negative is that of the directory they are in.
+	Dir // the root
+	// Group is the group of directories that the Tree creates. If negative, the parent's group is
+	// used.
 	Group int
 
-	making sync.Mutex // held while a directory is made
+	making sync.Mutex // held while a directory is created
 
 	mu      sync.Mutex
-	changes int            // guarded by mu, as is what follows
-	changed map[string]int // directories below that have entries which are not durable, with their last change
+	changes int            // counts changes; guarded by mu, like changed
+	changed map[string]int // subdirectories with unsynced entries → their latest change
 }
 
-// NewTree returns the tree below an open directory, which it closes with Close.
+// NewTree returns the tree rooted at an open directory. Closing the tree closes the directory.
 func NewTree(top Dir) *Tree { return &Tree{Dir: top, Group: -1, changed: map[string]int{}} }
 
-// Unwrap gives the directory at the top.
+// Unwrap returns the root directory.
 func (t *Tree) Unwrap() Dir { return t.Dir }
 
-// putTries is how often Put makes directories again that somebody removes since they are empty.
+// putTries limits the attempts of Put when another process keeps removing the empty directories.
 const putTries = 8
 
-// Put moves an entry of another directory to a path, and makes what is missing of the directories
-// on the way. With replace it replaces what is there, else that is fs.ErrExist.
+// Put moves an entry of from to path, and creates missing parent directories. If the path exists,
+// Put replaces it when replace is set and returns fs.ErrExist otherwise.
 func (t *Tree) Put(from Dir, name, path string, replace bool) error {
 	move := from.RenameNew
 	if replace {
@@ -57,7 +59,8 @@ func (t *Tree) Put(from Dir, name, path string, replace bool) error {
 	}
 }
 
-// Doubt has the next Sync make durable what an earlier process may have changed on the way to a path.
+// Doubt marks the parent directories of path for the next Sync, because an earlier process may have
+// left unsynced changes in them.
 func (t *Tree) Doubt(path string) {
 	for i, c := range path {
 		if c == '/' {
@@ -66,8 +69,8 @@ func (t *Tree) Doubt(path string) {
 	}
 }
 
-// Sync makes the entries of the top durable, and all that were changed below before the call: a directory before
-// what is in it, since that would be lost with it.
+// Sync syncs the root and all subdirectories that changed before the call. It syncs parents first,
+// because losing a directory also loses its content.
 func (t *Tree) Sync() error {
 	t.mu.Lock()
 	changed := maps.Clone(t.changed)
@@ -87,12 +90,13 @@ func (t *Tree) Sync() error {
 	return nil
 }
 
-// isTheirs reports whether a directory can't be opened since somebody has removed it, or has taken it for himself.
+// isTheirs reports whether err means that another process has removed or replaced a directory, or
+// revoked access to it.
 func isTheirs(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, spool.ErrUnsafe) || errors.Is(err, fs.ErrPermission)
 }
 
-// in calls do with the directory that a path leads to and the name that it has there.
+// in calls do with the parent directory of path and the last component of path.
 func (t *Tree) in(path string, create bool, do func(d Dir, name string) error) error {
 	slash := strings.LastIndexByte(path, '/')
 	if slash < 0 {
@@ -109,7 +113,7 @@ func (t *Tree) in(path string, create bool, do func(d Dir, name string) error) e
 	if err = do(d, name); err == nil && create {
 		t.change(dir)
 	}
-	_ = d.Close() // what it has to keep is for Sync
+	_ = d.Close() // durability is handled by Sync
 	return err
 }
 
@@ -120,13 +124,13 @@ func (t *Tree) change(dir string) {
 	t.changed[dir] = t.changes
 }
 
-// OpenDir opens a directory below by its path.
+// OpenDir opens a subdirectory by its path.
 func (t *Tree) OpenDir(path string) (d Dir, err error) {
 	err = t.in(path, false, func(in Dir, name string) (err error) { d, err = in.Sub(name, false); return err })
 	return d, err
 }
 
-// open opens a directory below.
+// open opens a subdirectory, and creates missing directories if create is set.
 func (t *Tree) open(path string, create bool) (Dir, error) {
 	at := t.Dir
 	for done, rest := 0, path; rest != ""; {
@@ -148,8 +152,8 @@ func (t *Tree) open(path string, create bool) (Dir, error) {
 	return at, nil
 }
 
-// make makes a directory that others may use as they may the one that it is in: who takes files from there
-// must be able to remove them from here. It has its name only when that is so.
+// make creates a directory with the permissions of its parent, so that a reader of the parent can
+// also remove files from it. The directory gets its final name only after the permissions are set.
 func (t *Tree) make(parent Dir, name string) (Dir, error) {
 	const fresh = NewPrefix + "dir"
 	t.making.Lock()
@@ -169,13 +173,14 @@ func (t *Tree) make(parent Dir, name string) (Dir, error) {
 		return nil, err
 	}
 	if err != nil {
-		_ = parent.RemoveSub(fresh) // somebody else has made it
+		_ = parent.RemoveSub(fresh) // another process has created it
 	}
 	return parent.Sub(name, false)
 }
 
-// share gives a new directory mode and group of the one that it is in, as far as the system lets it: a service of
-// systemd may not be allowed to set the setgid bit, only members of a group may give it, and some file systems have no modes.
+// share gives a new directory the mode and group of its parent, as far as the system allows. A
+// systemd service may be forbidden to set the setgid bit, only a member of a group may assign that
+// group, and some file systems have no modes.
 func (t *Tree) share(d Dir, parent Stat) {
 	group, plain := t.Group, parent.Mode&^fs.ModeSetgid
 	if group < 0 {
@@ -186,39 +191,39 @@ func (t *Tree) share(d Dir, parent Stat) {
 	}
 }
 
-// Open is that of Dir, for a path.
+// Open is like Dir.Open but accepts a path.
 func (t *Tree) Open(path string) (f File, err error) {
 	err = t.in(path, false, func(d Dir, name string) (err error) { f, err = d.Open(name); return err })
 	return f, err
 }
 
-// Create is that of Dir, for a path. It makes what is missing of the directories on the way.
+// Create is like Dir.Create but accepts a path, and creates missing parent directories.
 func (t *Tree) Create(path string, mode fs.FileMode) (f File, err error) {
 	err = t.in(path, true, func(d Dir, name string) (err error) { f, err = d.Create(name, mode); return err })
 	return f, err
 }
 
-// Stat is that of Dir, for a path.
+// Stat is like Dir.Stat but accepts a path.
 func (t *Tree) Stat(path string) (st Stat, err error) {
 	err = t.in(path, false, func(d Dir, name string) (err error) { st, err = d.Stat(name); return err })
 	return st, err
 }
 
-// Rename is that of Dir, for a path in this tree.
+// Rename is like Dir.Rename but accepts a path as the source.
 func (t *Tree) Rename(path string, to Dir, newName string) error {
 	return t.in(path, false, func(d Dir, name string) error {
 		return into(to, newName, func(to Dir, stored string) error { return d.Rename(name, to, stored) })
 	})
 }
 
-// RenameNew is that of Dir, for a path in this tree.
+// RenameNew is like Dir.RenameNew but accepts a path as the source.
 func (t *Tree) RenameNew(path string, to Dir, newName string) error {
 	return t.in(path, false, func(d Dir, name string) error {
 		return into(to, newName, func(to Dir, stored string) error { return d.RenameNew(name, to, stored) })
 	})
 }
 
-// Remove is that of Dir, for a path.
+// Remove is like Dir.Remove but accepts a path.
 func (t *Tree) Remove(path string) error {
 	return t.in(path, false, func(d Dir, name string) error { return d.Remove(name) })
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// Walk reads a directory and those below it, as a Lister whose names are paths. It passes over all that begins
-// with a dot, and what is in it. One that may not be read, or lies below spool.MaxDepth others,
-// is an entry itself. It holds two open directories for each level.
+// Walk is a Lister that reads a directory recursively and returns paths as names. It skips files
+// and directories whose names begin with a dot. A directory that is unreadable or deeper than
+// spool.MaxDepth is returned as an entry. Walk holds two open descriptors per level.
 type Walk struct {
-	Dirs int // how many it has begun to read
+	Dirs int // number of directories entered so far
 	// Skip, if not nil, reports whether a directory below is left out together with its contents.
 	Skip   func(path string) bool
-	enter  func(path string) // is called before a directory below is read
+	enter  func(path string) // called before a subdirectory is read
 	levels []level           // from the top down
 }
 
@@ -24,12 +24,12 @@ type Walk struct {
 type level struct {
 	dir  Dir
 	list Lister
-	path string   // before the names in it: "" or "sub/"
-	subs []string // directories in it that are read next
+	path string   // prefix of its entries: "" or "sub/"
+	subs []string // subdirectories that are still to be read
 }
 
-// Walk starts reading the tree. Enter, if not nil, is called with the path of each directory below before
-// its names are read.
+// Walk starts reading the tree. If enter is not nil, it is called with the path of each
+// subdirectory before that directory is read.
 func (t *Tree) Walk(enter func(path string)) (*Walk, error) {
 	list, err := t.List()
 	if err != nil {
@@ -38,7 +38,7 @@ func (t *Tree) Walk(enter func(path string)) (*Walk, error) {
 	return &Walk{Dirs: 1, enter: enter, levels: []level{{dir: t.Dir, list: list}}}, nil
 }
 
-// Next returns up to n entries, or none when it came by none in one step, and io.EOF at the end.
+// Next returns up to n entries, and io.EOF at the end. It may return no entries and a nil error.
 func (w *Walk) Next(n int) ([]Entry, error) {
 	if len(w.levels) == 0 {
 		return nil, io.EOF
@@ -68,7 +68,7 @@ func (w *Walk) Next(n int) ([]Entry, error) {
 	return out, err
 }
 
-// descend begins to read a directory. One that is gone meanwhile is passed over.
+// descend starts reading a subdirectory. It skips a directory that has been removed meanwhile.
 func (w *Walk) descend(in Dir, name, path string) ([]Entry, error) {
 	if w.Skip != nil && w.Skip(path) {
 		return nil, nil
@@ -92,12 +92,12 @@ func (w *Walk) descend(in Dir, name, path string) ([]Entry, error) {
 	return nil, nil
 }
 
-// ascend ends a directory that was read.
+// ascend closes the current directory and returns to its parent.
 func (w *Walk) ascend() error {
 	last := len(w.levels) - 1
 	l := w.levels[last]
 	w.levels = w.levels[:last]
-	if last == 0 { // the top is the caller's
+	if last == 0 { // the caller owns the root
 		return errors.Join(l.list.Close(), io.EOF)
 	}
 	return errors.Join(l.list.Close(), l.dir.Close())

@@ -15,7 +15,7 @@ import (
 // stageDir is where an inbox keeps files until they are published.
 const stageDir = "stage"
 
-// faultDir is a directory seen through the layer.
+// faultDir is a directory of a Disk.
 type faultDir struct {
 	disk.Dir
 	d *Disk
@@ -62,7 +62,8 @@ func (f *faultDir) Create(name string, mode fs.FileMode) (disk.File, error) {
 	return out, nil
 }
 
-// Overwrite is two steps. When the first fails, a half of the text is written; when the second does, all of it.
+// Overwrite counts as two steps. If the first fails, half of the text is written. If the second
+// fails, all of it is written.
 func (f *faultDir) Overwrite(name string, text []byte) error {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()
@@ -171,7 +172,7 @@ func (f *faultDir) Symlink(target, name string) error {
 	if err := f.Dir.Symlink(target, name); err != nil {
 		return err
 	}
-	delete(f.d.inodes, inodeAt(f.at(name))) // the number may have been a file's
+	delete(f.d.inodes, inodeAt(f.at(name))) // the inode number may be reused from a file
 	f.d.linkedLocked(op, f.Path(), name)
 	return nil
 }
@@ -201,7 +202,7 @@ func (f *faultDir) remove(kind, name string, do func(string) error) error {
 		return err
 	}
 	path := f.at(name)
-	// A removal that fails by itself must fail; else the file only goes away.
+	// Let the real call handle errors and directories. A file is only moved to limbo.
 	fi, err := os.Lstat(path)
 	if err != nil || fi.IsDir() {
 		return do(name)
@@ -260,12 +261,12 @@ func (f *faultDir) Sync() error {
 	if _, err := f.d.stepLocked("dirsync", f.Path(), ""); err != nil {
 		return err
 	}
-	// What is durable only matters after a cut, which this layer simulates: no real sync.
+	// Power cuts are simulated, so no real sync is needed.
 	f.d.durableLocked(f.Path())
 	return nil
 }
 
-// SyncAll makes all durable, or loses all that is not.
+// SyncAll makes everything durable. If it fails, all unsynced data is lost.
 func (f *faultDir) SyncAll() error {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()

@@ -16,13 +16,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// ErrPowerCut is what every operation answers after CutPower.
+// ErrPowerCut is returned by every operation after CutPower.
 var ErrPowerCut = errors.New("power is cut")
 
-// Op is one change that the code under test wants to make on a Disk.
-// Looking (stat, open for reading, list) is not counted, but for readlink.
+// Op is one change that the code under test attempts on a Disk. Reads (stat, open for reading,
+// list) are not counted, except readlink.
 type Op struct {
-	N    int    // from 1 on, since the last reset
+	N    int    // starts at 1 after each reset
 	Kind string // create write overwrite overwritten truncate sync dirsync syncall rename link symlink readlink remove mkdir rmdir times owner tag reserve
 	Dir  string // path of the directory
 	Name string // "" for dirsync and syncall
@@ -32,60 +32,59 @@ func (op Op) String() string {
 	return fmt.Sprintf("%d: %s %s/%s", op.N, op.Kind, filepath.Base(op.Dir), op.Name)
 }
 
-// Disk puts a thin layer over real directories. It counts every change,
-// fails the ones it is told to, and remembers what was not synced, so that a
-// test can cut the power and look at what a disk would have kept:
+// Disk wraps real directories. It counts every change, fails selected changes, and tracks what has
+// not been synced. A test can then simulate a power cut, which has these effects:
 //
-//   - creates, renames, links of both kinds and removes whose directory was not synced since
-//     are undone, newest first (a rename is kept when its target was synced);
-//   - files that were made here lose the bytes written since their last sync.
+//   - Creations, renames, hard and symbolic links, and removals in unsynced directories are
+//     reverted, newest first. A rename is kept if its target directory was synced.
+//   - Files created through the Disk lose the bytes written since their last sync.
 //
-// A sync of everything that fails takes with it all bytes that were not safe, of
-// all files, whoever is writing them; each file's own sync reports that once.
+// A failed SyncAll loses the unsynced bytes of all files. Each file's own Sync reports that once.
 //
-// What happens beside it (bbolt, the test's own os calls) counts as durable.
+// Changes that bypass the Disk, such as those of bbolt or the test's own os calls, count as durable.
 //
-// Use: make directories with MemDir, give Open to the config, run, CutPower (or FailAt with ErrPowerCut),
-// close what uses the disk, Restore, open again with the same Disk. All methods are safe for concurrent use.
+// To use a Disk, create directories with MemDir and pass Open to the code under test. Call CutPower,
+// or FailAt with ErrPowerCut. Then close the code under test, call Restore, and reopen it with the
+// same Disk. All methods are safe for concurrent use.
 type Disk struct {
 	t     testing.TB
-	limbo string // removed files wait here until their removal is durable
+	limbo string // holds removed files until their removal is durable
 
-	mu      sync.Mutex // held over every operation: one at a time, in one order
+	mu      sync.Mutex // held during every operation, which serializes them
 	fail    func(Op) error
-	space   func(disk.Space) disk.Space // nil: as it is
+	space   func(disk.Space) disk.Space // nil reports the real values
 	frozen  bool
 	trace   []Op
 	undo    []*undoStep           // not durable yet, oldest first
-	inodes  map[uint64]*faultNode // files made here
+	inodes  map[uint64]*faultNode // files created through the Disk
 	limboed int
 	hidden  map[uint64]uint64 // names in limbo by inode, which Stat does not count
 }
 
-// faultNode is what the disk would know of a file.
+// faultNode is the simulated durability state of a file.
 type faultNode struct {
 	size   int64 // bytes written
-	synced int64 // bytes that are safe
-	gone   bool  // a sync failed: the dirty bytes are gone, later syncs save nothing
-	unseen bool  // it was a sync of everything, and the file's own sync has not said so yet
+	synced int64 // bytes that are durable
+	gone   bool  // a sync failed: the dirty bytes are lost, even after later syncs
+	unseen bool  // SyncAll failed, and the file's own Sync has not reported it yet
 }
 
-// undoStep takes back one change of a directory.
+// undoStep reverts one change of a directory.
 type undoStep struct {
 	op     Op
 	target string // syncing this directory makes the change durable
-	back   func() // takes it back; a no-op when the file is not where the step left it
+	back   func() // reverts the change; a no-op if the file has moved since
 	done   func() // called when durable; may be nil
 }
 
-// New returns a layer that fails nothing yet. The directories that are
-// opened through it must be on the file system of MemDir.
+// New returns a Disk that injects no failures yet. Directories opened through it must be on the
+// same file system as MemDir.
 func New(t testing.TB) *Disk {
 	t.Helper()
 	return &Disk{t: t, limbo: MemDir(t), inodes: map[uint64]*faultNode{}, hidden: map[uint64]uint64{}}
 }
 
-// Open is disk.Open with the layer in between.
+// Open is like disk.Open, but the directory's operations go through d.
 func (d *Disk) Open(path string) (disk.Dir, error) {
 	in, err := disk.Open(path)
 	if err != nil {
@@ -94,16 +93,17 @@ func (d *Disk) Open(path string) (disk.Dir, error) {
 	return &faultDir{d: d, Dir: in}, nil
 }
 
-// FailWhen makes every change fail for which f returns an error. The change is
-// then not made, but for a write without space, which writes half.
-// ErrPowerCut cuts the power before the change.
+// FailWhen fails every change for which f returns an error. A failed change has no effect, except
+// that a write that fails with ENOSPC, or an overwrite, writes half of its data. ErrPowerCut cuts
+// the power before the change.
 func (d *Disk) FailWhen(f func(Op) error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.fail = f
 }
 
-// FailAt fails the n-th change from now on with err, and more after it.
+// FailAt fails the n-th change from now with err. The optional more is the number of following
+// changes that fail too.
 func (d *Disk) FailAt(n int, err error, more ...int) {
 	last := n
 	for _, m := range more {
@@ -118,8 +118,8 @@ func (d *Disk) FailAt(n int, err error, more ...int) {
 	})
 }
 
-// Step counts a change that is made beside the layer, such as a database
-// commit, and says whether it may happen.
+// Step counts a change that bypasses the Disk, such as a database commit. It returns the injected
+// error, if any.
 func (d *Disk) Step(kind, what string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -134,7 +134,7 @@ func (d *Disk) SetSpace(f func(disk.Space) disk.Space) {
 	d.space = f
 }
 
-// Reset forgets the trace, so that counting starts at 1 again.
+// Reset clears the recorded operations, so that counting starts at 1 again.
 func (d *Disk) Reset() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -155,18 +155,17 @@ func (d *Disk) CutPower() {
 	d.frozen = true
 }
 
-// Revive lets operations through again after CutPower, with everything as it
-// was: what a kill -9 leaves. What was not synced still isn't.
+// Revive allows operations again after CutPower and reverts nothing, which simulates kill -9.
+// Unsynced changes remain unsynced.
 func (d *Disk) Revive() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.fail, d.frozen, d.trace = nil, false, nil
 }
 
-// Restore brings the directories to the state that a disk would have after the
-// cut, and lets operations through again. With rng nil nothing unsynced
-// survives; else a random part does: the oldest changes and some of the bytes.
-// Whatever used the disk must be closed.
+// Restore puts the directories into the state that a disk would have after the power cut, and
+// allows operations again. If rng is nil, all unsynced changes are lost. Otherwise a random number
+// of the oldest changes and bytes survive. Everything that used the Disk must be closed first.
 func (d *Disk) Restore(rng *rand.Rand, roots ...string) {
 	d.t.Helper()
 	d.mu.Lock()
@@ -186,7 +185,7 @@ func (d *Disk) Restore(rng *rand.Rand, roots ...string) {
 	d.inodes = map[uint64]*faultNode{}
 }
 
-// dropUnsynced cuts the files below root down to what was synced.
+// dropUnsynced truncates the files below root to their synced size.
 func (d *Disk) dropUnsynced(rng *rand.Rand, root string) {
 	err := filepath.WalkDir(root, func(path string, de fs.DirEntry, err error) error {
 		if err != nil || !de.Type().IsRegular() {
@@ -211,7 +210,7 @@ func (d *Disk) dropUnsynced(rng *rand.Rand, root string) {
 	}
 }
 
-// stepLocked counts a change and says whether it may happen.
+// stepLocked counts a change and returns the injected error, if any.
 func (d *Disk) stepLocked(kind, dir, name string) (Op, error) {
 	op := Op{N: len(d.trace) + 1, Kind: kind, Dir: dir, Name: name}
 	if d.frozen {
@@ -231,7 +230,7 @@ func (d *Disk) stepLocked(kind, dir, name string) (Op, error) {
 	return op, err
 }
 
-// lookLocked guards operations that change nothing.
+// lookLocked fails a read-only operation after a power cut.
 func (d *Disk) lookLocked() error {
 	if d.frozen {
 		return ErrPowerCut
@@ -239,7 +238,7 @@ func (d *Disk) lookLocked() error {
 	return nil
 }
 
-// hideLocked moves what is at path into limbo; "" when nothing is there.
+// hideLocked moves path into limbo and returns the new path, or "" if it cannot be moved.
 func (d *Disk) hideLocked(path string) string {
 	d.limboed++
 	to := filepath.Join(d.limbo, fmt.Sprint(d.limboed))
@@ -253,7 +252,7 @@ func (d *Disk) hideLocked(path string) string {
 	return to
 }
 
-// durableLocked forgets the undo steps that a sync of the directory saves.
+// durableLocked discards the undo steps that a sync of dir makes durable.
 func (d *Disk) durableLocked(dir string) {
 	left := d.undo[:0]
 	for _, s := range d.undo {
@@ -272,8 +271,8 @@ func (d *Disk) rememberLocked(op Op, target string, back, done func()) {
 	d.undo = append(d.undo, &undoStep{op: op, target: target, back: back, done: done})
 }
 
-// linkedLocked remembers a name that is new in a directory: a cut takes it away
-// again, and leaves other names of the same file alone.
+// linkedLocked records a new directory entry. A power cut removes that entry and keeps the file's
+// other links.
 func (d *Disk) linkedLocked(op Op, dir, name string) {
 	path := filepath.Join(dir, name)
 	ino := inodeAt(path)
@@ -291,7 +290,7 @@ func (d *Disk) dropLocked(path string, ino uint64) {
 	}
 }
 
-// seenLocked leaves out of a look at a file its names in limbo.
+// seenLocked subtracts a file's links in limbo from its link count.
 func (d *Disk) seenLocked(st disk.Stat) disk.Stat {
 	st.Links -= min(st.Links, d.hidden[st.Ino])
 	return st
@@ -318,7 +317,7 @@ func moveBack(to, from string, ino uint64) bool {
 	return os.Rename(to, from) == nil
 }
 
-// inodeOf numbers a file; 0 where the system has no numbers.
+// inodeOf returns the inode number of a file, or 0 if the system has none.
 func inodeOf(fi fs.FileInfo) uint64 {
 	if st, ok := fi.Sys().(*syscall.Stat_t); ok {
 		return st.Ino

@@ -11,7 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// faultFile is an open file seen through the layer.
+// faultFile is an open file of a Disk.
 type faultFile struct {
 	disk.File
 	d         *Disk
@@ -55,7 +55,7 @@ func (f *faultFile) Write(p []byte) (n int, err error) {
 	return n, err
 }
 
-// grewLocked notes the size of a file that was made here.
+// grewLocked records the size of a file that was created through the Disk.
 func (f *faultFile) grewLocked() {
 	st, err := f.File.Stat()
 	if node := f.d.inodes[st.Ino]; err == nil && node != nil {
@@ -78,7 +78,7 @@ func (f *faultFile) Sync() error {
 			node.gone = true
 		}
 		return err
-	case node == nil: // not made here, so durable anyway
+	case node == nil: // not created through the Disk, so it counts as durable
 		return nil
 	case node.unseen:
 		node.unseen = false

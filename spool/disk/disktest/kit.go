@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// MemDir is a directory of the test's in memory, where the system has that, so
-// that thousands of runs don't wait for a disk.
+// MemDir returns a temporary directory for the test. It is in memory if the system supports that,
+// so that thousands of runs do not wait for a disk.
 func MemDir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/dev/shm", "spool")
@@ -18,7 +18,8 @@ func MemDir(t testing.TB) string {
 	return dir
 }
 
-// WaitFor polls until ok, and fails the test with the last state otherwise.
+// WaitFor polls ok until it reports done. After a minute it fails the test and prints the last
+// state.
 func WaitFor(t testing.TB, what string, ok func() (state any, done bool)) {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)

@@ -6,7 +6,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// WithoutLeases is a disk on which nobody can tell whether a file has a writer.
+// WithoutLeases is like disk.Open, but File.Writer always returns disk.ErrNoLease.
 func WithoutLeases(path string) (disk.Dir, error) {
 	d, err := disk.Open(path)
 	return &leaselessDir{d}, err
@@ -30,7 +30,8 @@ type leaselessFile struct{ disk.File }
 
 func (leaselessFile) Writer() (bool, error) { return false, disk.ErrNoLease }
 
-// WithMounts opens directories below which those called name are mount points.
+// WithMounts returns an opener under which subdirectories with the given name appear to be mount
+// points.
 func WithMounts(name string) func(path string) (disk.Dir, error) {
 	return func(path string) (disk.Dir, error) {
 		d, err := disk.Open(path)
