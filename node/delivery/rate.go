@@ -8,6 +8,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 const (
@@ -50,6 +51,14 @@ func (r *Rated) PutBatch(ctx context.Context, to transfer.Peer, os []transfer.Of
 		slowed[i] = r.slow(ctx, o)
 	}
 	return r.Sender.PutBatch(ctx, to, slowed)
+}
+
+// Settle forwards watermarks, which do not count toward the limit.
+func (r *Rated) Settle(ctx context.Context, to transfer.Peer, outbox spool.SpoolID, marks []spool.Mark) error {
+	if s, ok := r.Sender.(settler); ok {
+		return s.Settle(ctx, to, outbox, marks)
+	}
+	return nil
 }
 
 func (r *Rated) slow(ctx context.Context, o transfer.Offer) transfer.Offer {

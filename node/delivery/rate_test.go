@@ -29,6 +29,25 @@ func (s readingSender) PutBatch(ctx context.Context, to transfer.Peer, os []tran
 	return results, nil
 }
 
+// settlingSender records the watermarks that it is asked to send.
+type settlingSender struct {
+	Sender
+	marks []spool.Mark
+}
+
+func (s *settlingSender) Settle(_ context.Context, _ transfer.Peer, _ spool.SpoolID, marks []spool.Mark) error {
+	s.marks = marks
+	return nil
+}
+
+func TestRatedSenderForwardsFinalWatermarks(t *testing.T) {
+	inner := &settlingSender{}
+	var rated settler = NewRated(inner, 1000)
+	if err := rated.Settle(t.Context(), transfer.Peer{}, spool.SpoolID{}, []spool.Mark{{Epoch: 1, Seq: 2}}); err != nil || len(inner.marks) != 1 {
+		t.Errorf("forwarded %v, error %v", inner.marks, err)
+	}
+}
+
 func TestARateIsForAllRequestsTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const perSecond, size = 1e6, 1e6
