@@ -24,8 +24,9 @@ func newClusters() *cobra.Command {
 		Short: "List the clusters and how each shares its files",
 		Long: `List the clusters as the node knows them. The mode says how the collectors of a
 cluster share its files: all (each gets every file), one (each file goes to one
-of them), key (files with the same key go to the same one). In modes one and key,
-FAILOVER is the cluster's failover_after; 'bucket-relay cluster set' changes it.`,
+of them), key (files with the same key go to the same one). If a cluster has
+failover_after: never, the column FAILOVER shows that setting for every cluster
+of mode one or key. With --json it is always shown.`,
 		Example: `  bucket-relay clusters
   bucket-relay clusters --json | jq '.clusters | keys'`,
 	}, func(ctx context.Context, c *call) error {
@@ -35,7 +36,14 @@ FAILOVER is the cluster's failover_after; 'bucket-relay cluster set' changes it.
 }
 
 func printClusters(w io.Writer, table httpapi.Clusters) {
-	out := console.NewTable("CLUSTER", "MODE", "KEY", "COLLECTORS", "FAILOVER")
+	columns := []string{"CLUSTER", "MODE", "KEY", "COLLECTORS"}
+	for _, cluster := range table.Clusters {
+		if cluster.Failover() == "never" { // only then, because scripts may expect COLLECTORS to come last
+			columns = append(columns, "FAILOVER")
+			break
+		}
+	}
+	out := console.NewTable(columns...)
 	for _, name := range slices.SortedFunc(maps.Keys(table.Clusters), httpapi.CompareNames) {
 		cluster := table.Clusters[name]
 		var ids []string
@@ -43,7 +51,8 @@ func printClusters(w io.Writer, table httpapi.Clusters) {
 			ids = append(ids, m.ID)
 		}
 		slices.SortFunc(ids, httpapi.CompareNames)
-		out.Add(name, string(cluster.Mode), cluster.Key, strings.Join(ids, ", "), cluster.Failover())
+		row := []string{name, string(cluster.Mode), cluster.Key, strings.Join(ids, ", "), cluster.Failover()}
+		out.Add(row[:len(columns)]...)
 	}
 	printOr(w, out, "there are no clusters")
 }
