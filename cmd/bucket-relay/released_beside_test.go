@@ -74,7 +74,7 @@ func TestReleasedNodesBesidePresentOnes(t *testing.T) {
 					}
 				}
 				for _, n := range nodes {
-					n.awaitQueued(n.outboxes[0].name, 0)
+					n.outboxes[0].awaitEmpty(patienceLimit)
 				}
 				split := splitKeys(t, ins["key"], fmt.Sprintf("-%d-", round))
 				return len(split) == 0, fmt.Sprintf("%q", split)
@@ -151,8 +151,8 @@ func TestReleasedNetworkIsUpgradedUnderLoad(t *testing.T) {
 		}
 		toAll.stop()
 		toOne.stop()
-		nodes[0].awaitQueued(out.name, 0)
-		nodes[2].awaitQueued(single.name, 0)
+		out.awaitEmpty(patienceLimit)
+		single.awaitEmpty(patienceLimit)
 		for _, r := range readers {
 			r.check(toAll.samples.made())
 		}
@@ -190,7 +190,7 @@ func TestReleasedClientAndPresentMember(t *testing.T) {
 						w.store(n.outboxes[0], names...)
 					}
 					for _, n := range []*node{member, client} {
-						n.awaitQueued(n.name, 0)
+						n.outboxes[0].awaitEmpty(patienceLimit)
 					}
 					sent = append(sent, names...)
 					if round == 0 {

@@ -106,7 +106,7 @@ func TestReleasedNetworkIsWhole(t *testing.T) {
 				}
 			}
 			for _, n := range nodes {
-				n.awaitQueued(n.name, 0)
+				n.outboxes[0].awaitEmpty(patienceLimit)
 			}
 			for _, n := range nodes {
 				n.stop()
