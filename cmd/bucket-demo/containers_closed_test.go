@@ -87,9 +87,9 @@ func (c *containers) testClosed(t *testing.T, nodes []string) {
 	}
 	heard := record(t, "br-"+c.docker("network", "inspect", "--format", "{{.Id}}", network)[:12])
 	c.lockOut(nodes)
-	c.docker("run", "--detach", "--name", "stranger", "--network", network, "bucket-relay:demo",
+	c.docker("run", "--detach", "--name", "stranger", "--network", network, "--volume", "/srv", "bucket-relay:demo",
 		"start", "--config", "/etc/bucket-relay/node.yaml", "--name", "stranger", "--advertise", "stranger")
-	t.Cleanup(func() { c.docker("rm", "--force", "stranger") })
+	t.Cleanup(func() { c.docker("rm", "--force", "--volumes", "stranger") })
 	c.awaitLog("stranger", "see network.key_file")
 	at := c.addresses(append([]string{"stranger"}, nodes...))
 	for _, args := range [][]string{{"members"}, {"send", "--to", "visualize", "/etc/bucket-relay/node.yaml"}} {
