@@ -94,6 +94,14 @@ var bans = []ban{
 
 func isTest(file string) bool { return strings.HasSuffix(file, "_test.go") }
 
+// testHelpers is the package that all test code may import.
+const testHelpers = module + "/node/nodetest"
+
+// supportsTests reports whether file is a test or belongs to a helper package, such as disktest.
+func supportsTests(file string) bool {
+	return isTest(file) || strings.HasSuffix(path.Dir(file), "test")
+}
+
 func besidesDiskSeam(file string) bool {
 	seam := matches("spool/disk/*.go", file)
 	dataDir := file == "node/datadir/files.go"          // node.json and its like, which no spool holds
@@ -101,8 +109,7 @@ func besidesDiskSeam(file string) bool {
 	// The durable copy that a relay is measured against, and the producer, are by
 	// what they are for not of the spool.
 	limit := matches("node/bench/limit*.go", file)
-	forTests := isTest(file) || strings.HasPrefix(file, "node/nodetest/") || strings.HasPrefix(file, "httpapi/pagetest/") || strings.HasPrefix(file, "spool/disk/disktest/")
-	return !forTests && !seam && !dataDir && !demo && !limit
+	return !supportsTests(file) && !seam && !dataDir && !demo && !limit
 }
 
 func matches(pattern, file string) bool {
@@ -140,6 +147,9 @@ func checkFile(file string, src []byte) ([]string, error) {
 			return nil, err
 		}
 		locals[localName(spec, imported)] = imported
+		if imported == testHelpers && supportsTests(file) {
+			continue
+		}
 		if why := badImport(room, imported); why != "" {
 			report(spec.Pos(), "%s", why)
 		}

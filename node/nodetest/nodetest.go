@@ -1,4 +1,5 @@
-// Package nodetest has what the tests of a node and of its network share.
+// Package nodetest provides helpers for tests. It imports no other package of this module, so the
+// tests of every package may use it.
 package nodetest
 
 import (
@@ -10,35 +11,15 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 )
-
-// Eventually waits until the condition holds, and tells the last state if not.
-func Eventually(t *testing.T, what string, holds func() (bool, string)) {
-	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	deadline := time.After(time.Minute)
-	for {
-		ok, state := holds()
-		if ok {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("%s: not after a minute; %s", what, state)
-		}
-	}
-}
 
 var (
 	firstPort = rand.IntN(6000)
 	portsUsed atomic.Int64
 )
 
-// FreePort returns a port that nobody listens on and that is given out once. It is below
-// those that the system takes, so it stays free until it is used.
+// FreePort returns an unused port that it has not returned before. The port is below the ephemeral
+// range, so the kernel does not assign it to another socket in the meantime.
 func FreePort(t *testing.T) int {
 	t.Helper()
 	for range 1000 {
@@ -53,7 +34,7 @@ func FreePort(t *testing.T) int {
 	return 0
 }
 
-// MustWrite writes a file.
+// MustWrite writes a file or fails the test.
 func MustWrite(t *testing.T, file, content string) {
 	t.Helper()
 	if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
@@ -61,7 +42,7 @@ func MustWrite(t *testing.T, file, content string) {
 	}
 }
 
-// Log is a log that is read while it is written. The zero value is empty.
+// Log collects log output. It is safe for concurrent use, and the zero value is empty.
 type Log struct {
 	mu   sync.Mutex
 	text strings.Builder
@@ -74,12 +55,12 @@ func (l *Log) Write(p []byte) (int, error) {
 	return l.text.Write(p)
 }
 
-// Count tells how often something stands in it.
+// Count returns how often part occurs in the log.
 func (l *Log) Count(part string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return strings.Count(l.text.String(), part)
 }
 
-// Has tells whether it does.
+// Has reports whether part occurs in the log.
 func (l *Log) Has(part string) bool { return l.Count(part) > 0 }

@@ -1,0 +1,61 @@
+package spool
+
+import "time"
+
+// Status says whether a part of a node needs an operator. Its values appear in JSON and in metric
+// labels. The empty Status means [StatusOK].
+type Status string
+
+// The statuses, from best to worst.
+const (
+	StatusOK      Status = "ok"
+	StatusWaiting Status = "waiting" // recovers without an operator
+	StatusStuck   Status = "stuck"   // an operator must act
+)
+
+// WorseThan reports whether s is more severe than other.
+func (s Status) WorseThan(other Status) bool { return s.severity() > other.severity() }
+
+func (s Status) severity() int {
+	switch s {
+	case StatusWaiting:
+		return 1
+	case StatusStuck:
+		return 2
+	}
+	return 0
+}
+
+// Condition is the health of a queue, an outbox, an inbox or a node. The code that detects a problem
+// creates the Condition, and the same value reaches the API, the page, the metrics and the log.
+// The zero value is healthy.
+type Condition struct {
+	Status Status
+	Reason string    // what is wrong and why
+	Remedy string    // what an operator can do; required if Status is StatusStuck
+	Since  time.Time // when the problem began; zero if the source does not know
+}
+
+// Waiting returns a Condition that ends without an operator.
+func Waiting(reason, remedy string) Condition {
+	return Condition{Status: StatusWaiting, Reason: reason, Remedy: remedy}
+}
+
+// Stuck returns a Condition that lasts until an operator acts.
+func Stuck(reason, remedy string) Condition {
+	return Condition{Status: StatusStuck, Reason: reason, Remedy: remedy}
+}
+
+// OK reports whether c is healthy.
+func (c Condition) OK() bool { return !c.Status.WorseThan(StatusOK) }
+
+// Worst returns the first of the most severe conditions, or a healthy Condition if there are none.
+func Worst(conditions ...Condition) Condition {
+	worst := Condition{Status: StatusOK}
+	for _, c := range conditions {
+		if c.Status.WorseThan(worst.Status) {
+			worst = c
+		}
+	}
+	return worst
+}
