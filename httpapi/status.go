@@ -109,13 +109,6 @@ type PlainClient struct {
 	Last     time.Time `json:"last"`
 }
 
-// The statuses of a node, an outbox, an inbox, a queue and a [Target].
-const (
-	StatusOK      = "ok"
-	StatusWaiting = "waiting" // recovers without intervention
-	StatusStuck   = "stuck"   // an operator must act
-)
-
 // Spools is the response to GET /v1/spools: every outbox and inbox of the node, in configuration
 // order.
 type Spools struct {

@@ -1,0 +1,92 @@
+package httpapi
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// This file converts between spool.Condition and the released JSON shapes, which each declare their
+// own status, reason, remedy and since fields. Other code calls SetCondition and Condition instead
+// of copying those fields.
+//
+// SetCondition writes the status "ok" for a healthy Condition, and Since in UTC or not at all.
+// Condition returns the fields as they are, so its Status is empty for the response of an older
+// node that reports none.
+
+// The statuses of a node, an outbox, an inbox, a queue and a [Target].
+const (
+	StatusOK      = "ok"
+	StatusWaiting = "waiting" // recovers without intervention
+	StatusStuck   = "stuck"   // an operator must act
+)
+
+// SetCondition sets Status, Why, Remedy and Since.
+func (s *Standing) SetCondition(c spool.Condition) {
+	s.Status, s.Why, s.Remedy, s.Since = conditionFields(c)
+}
+
+// Condition returns the node's condition.
+func (s Standing) Condition() spool.Condition {
+	return newCondition(s.Status, s.Why, s.Remedy, s.Since)
+}
+
+// SetCondition sets Status, Reason, Remedy and Since. It does not change State.
+func (s *Spool) SetCondition(c spool.Condition) {
+	s.Status, s.Reason, s.Remedy, s.Since = conditionFields(c)
+}
+
+// Condition returns the worst condition in the spool.
+func (s Spool) Condition() spool.Condition {
+	return newCondition(s.Status, s.Reason, s.Remedy, s.Since)
+}
+
+// SetCondition sets Status, Reason, Remedy and Since. It does not change State.
+func (t *Target) SetCondition(c spool.Condition) {
+	t.Status, t.Reason, t.Remedy, t.Since = conditionFields(c)
+}
+
+// Condition returns the condition of the deliveries to the collector.
+func (t Target) Condition() spool.Condition {
+	return newCondition(t.Status, t.Reason, t.Remedy, t.Since)
+}
+
+// SetCondition sets Status, Reason, Remedy and Since.
+func (q *Queue) SetCondition(c spool.Condition) {
+	q.Status, q.Reason, q.Remedy, q.Since = conditionFields(c)
+}
+
+// Condition returns the queue's condition.
+func (q Queue) Condition() spool.Condition {
+	return newCondition(q.Status, q.Reason, q.Remedy, q.Since)
+}
+
+// SetCondition sets Status, Reason, Remedy and Since.
+func (w *Waiting) SetCondition(c spool.Condition) {
+	w.Status, w.Reason, w.Remedy, w.Since = conditionFields(c)
+}
+
+// Condition returns the condition of the waiting files. It has a Reason even if it is healthy.
+func (w Waiting) Condition() spool.Condition {
+	return newCondition(w.Status, w.Reason, w.Remedy, w.Since)
+}
+
+// SetCondition sets Reason and Remedy. A Step has no status, and its At is not changed.
+func (s *Step) SetCondition(c spool.Condition) { s.Reason, s.Remedy = c.Reason, c.Remedy }
+
+func conditionFields(c spool.Condition) (status, reason, remedy string, since *time.Time) {
+	if !c.Since.IsZero() {
+		utc := c.Since.UTC()
+		since = &utc
+	}
+	return string(cmp.Or(c.Status, spool.StatusOK)), c.Reason, c.Remedy, since
+}
+
+func newCondition(status, reason, remedy string, since *time.Time) spool.Condition {
+	c := spool.Condition{Status: spool.Status(status), Reason: reason, Remedy: remedy}
+	if since != nil {
+		c.Since = *since
+	}
+	return c
+}
