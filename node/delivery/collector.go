@@ -23,8 +23,7 @@ type tableEntry struct {
 // seen holds what the queue has learned from the collector's responses.
 type seen struct {
 	kind    peerKind
-	noBatch bool      // the collector rejects batch requests
-	earlyAt time.Time // no early request starts before this time, because one failed
+	noBatch bool // the collector rejects batch requests
 	breaker breaker
 	limit   limiter // limits the requests in flight
 	pace    int     // files that the collector accepts in about a second

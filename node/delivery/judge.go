@@ -47,7 +47,6 @@ func (q *queue) judge(r *request, results []transfer.Result, took time.Duration,
 	q.mu.Lock()
 	q.measureLocked(r, results, took, now)
 	q.count(r.batch, -1)
-	q.lastEnd = now
 	q.u.cfg.OpenFiles.release(r.batch)
 	if r.peer == q.peer { // ignore results from a previous address
 		q.judgeCollectorLocked(results, now, closes)

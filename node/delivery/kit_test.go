@@ -36,7 +36,6 @@ type fakeNet struct {
 	bare   map[string]bool                                     // the original's collectors
 	hang   map[string]bool                                     // never answers, until the request is given up
 	delay  time.Duration                                       // of every request; not changed while the net is in use
-	begun  []string                                            // names of the files whose requests began early
 	asked  int                                                 // how often somebody asked whether a collector is there
 }
 
@@ -47,17 +46,6 @@ type offered struct {
 }
 
 func (f *fakeNet) Put(ctx context.Context, to transfer.Peer, o transfer.Offer) (transfer.Receipt, error) {
-	if o.Release != nil {
-		f.mu.Lock()
-		f.begun = append(f.begun, o.Name)
-		f.mu.Unlock()
-		select {
-		case <-o.Release:
-		case <-ctx.Done():
-			time.Sleep(f.delay)
-			return transfer.Receipt{}, failWith(transfer.Refused, transfer.CodeCanceled)
-		}
-	}
 	time.Sleep(f.delay)
 	return f.take(ctx, to, o, false)
 }

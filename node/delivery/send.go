@@ -24,9 +24,8 @@ type request struct {
 	node  string   // the node that runs the collector
 	kind  peerKind // the collector's kind when the request started
 	batch []*delivery
-	early *early // a pending early request, possibly for a file of batch; may be nil
-	full  bool   // the batch is full
-	era   int    // the limiter's era when the request started
+	full  bool // the batch is full
+	era   int  // the limiter's era when the request started
 	// standIn is the queue of the collector that the request goes to, if that is not the files' own collector.
 	standIn *queue
 }
@@ -47,7 +46,6 @@ func (q *queue) start() {
 		}
 		r := &request{peer: q.peer, node: q.node, kind: q.kind, batch: batch, era: q.limit.era,
 			full: batch[0].item.Size > smallFile || len(batch) >= q.batchSizeLocked() || bytesOf(batch) >= q.batchBytesLocked()}
-		r.early, q.early = q.early, nil
 		if q.kind == peerUnknown || q.breaker.open() {
 			r.era = noEra // a trial request says nothing about throughput
 		}
@@ -89,15 +87,8 @@ func (q *queue) deliver(r *request) {
 		}
 		d.flagged = o.PossibleDuplicate
 		o.Resume = r.kind != peerOriginal && d.resume && o.Size >= resumable
-		if r.early.is(r.peer, o) {
-			if result, stands := q.release(r.early); stands {
-				results[i] = result
-				continue
-			}
-		}
 		offers, sent = append(offers, o), append(sent, &results[i])
 	}
-	r.early.end()
 	q.u.exchange(r.peer, offers, sent)
 	for _, release := range releases { // free resources before the next request can start
 		release()
@@ -151,11 +142,6 @@ func (q *queue) open(d *delivery, stream bool) (offer transfer.Offer, release fu
 	if err != nil {
 		return transfer.Offer{}, nil, err
 	}
-	return q.offerOf(d, f, stream)
-}
-
-// offerOf is open for a file that is open already.
-func (q *queue) offerOf(d *delivery, f *outbox.File, stream bool) (offer transfer.Offer, release func(), err error) {
 	tag := f.Tag()
 	o := transfer.Offer{
 		Arrival: spool.Arrival{Key: d.item.ID.String(), Name: d.item.Name, Size: f.Size(), MTime: d.item.MTime, Hops: spool.HopsOf(tag)},

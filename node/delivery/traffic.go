@@ -33,8 +33,6 @@ type traffic struct {
 	largeSending int
 	smallLast    bool // the last request carried small files
 	itemsSending int
-	lastEnd      time.Time // when the last request ended
-	early        *early    // not counted until a request adopts it; may be nil
 }
 
 func (t *traffic) requests() int { return t.smallSending + t.largeSending }

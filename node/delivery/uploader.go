@@ -121,7 +121,6 @@ func Open(cfg Config, ob *outbox.Outbox, send Sender, r Routes) *Uploader {
 	}
 	u.SetRoutes(r)
 	u.attachAll()
-	ob.SetViewer(u.viewer)
 	u.wg.Go(u.pickLoop)
 	u.wg.Go(func() { ob.SealLoop(ctx) })
 	return u

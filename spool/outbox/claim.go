@@ -98,7 +98,6 @@ func (o *Outbox) enqueue(c *claims) error {
 	if len(c.files) > 0 {
 		disk.Crash(disk.PointClaimRenamed)
 	}
-	o.preview(c)
 	o.unfinished = c
 	return o.finishClaims()
 }

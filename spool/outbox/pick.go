@@ -20,7 +20,6 @@ type claiming struct {
 	olds        []*Queue // directories of version 1
 	countsLinks bool     // the file system is known to count hard links
 	needsCopies bool     // the file system does not support markers; see copies.go
-	viewer      Viewer   // may be nil
 }
 
 // Pick claims up to max ready files and makes them available in their queues. It does not wait for
