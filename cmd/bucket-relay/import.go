@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/importer"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
-	"github.com/bucket-relay/bucket-relay/node/original"
 )
 
 func newImport() *cobra.Command {
@@ -30,7 +30,7 @@ say of the names that wait in the spool, and of some others, becomes tests of th
 rules. It does not guess what it can't translate so: that becomes a value that 'check'
 and 'start' refuse, with the reason, and the exit code is 1.
 
-A static network is a file of its own, ` + original.StaticFile + `. With --out it is written beside FILE.`,
+A static network is a file of its own, ` + importer.StaticFile + `. With --out it is written beside FILE.`,
 		Example: `  bucket-relay import uploader.js collector.js --out relay.yaml
   bucket-relay check --config relay.yaml`,
 		Args:              cobra.MinimumNArgs(1),
@@ -39,7 +39,7 @@ A static network is a file of its own, ` + original.StaticFile + `. With --out i
 	out := cmd.Flags().String("out", "", "write to this file, which must not be there yet")
 	force := cmd.Flags().Bool("force", false, "replace what is there")
 	cmd.RunE = func(cmd *cobra.Command, files []string) error {
-		result, err := original.Import(cmd.Context(), files)
+		result, err := importer.Import(cmd.Context(), files)
 		if err != nil {
 			return err
 		}
@@ -58,20 +58,20 @@ A static network is a file of its own, ` + original.StaticFile + `. With --out i
 }
 
 // writeImport writes the configuration and the static network, each if there is one.
-func writeImport(cmd *cobra.Command, r original.Result, out string, force bool) error {
+func writeImport(cmd *cobra.Command, r importer.Result, out string, force bool) error {
 	if len(r.Config) == 0 {
 		r.Config, r.Static = r.Static, nil
 	}
 	if out == "" {
 		if len(r.Static) > 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "%s is not written without --out: import the static network by itself with --out %[1]s\n", original.StaticFile)
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s is not written without --out: import the static network by itself with --out %[1]s\n", importer.StaticFile)
 		}
 		_, err := cmd.OutOrStdout().Write(r.Config)
 		return err
 	}
 	files := map[string][]byte{out: r.Config}
 	if len(r.Static) > 0 {
-		files[filepath.Join(filepath.Dir(out), original.StaticFile)] = r.Static
+		files[filepath.Join(filepath.Dir(out), importer.StaticFile)] = r.Static
 	}
 	for path := range files {
 		if _, err := os.Lstat(path); !force && !errors.Is(err, fs.ErrNotExist) {

@@ -1,4 +1,4 @@
-// Package original turns configurations of the original, which are programs in
+// Package importer turns configurations of the original, which are programs in
 // JavaScript, into one of ours.
 //
 // [Import] runs each of them in the user's own Node.js with the programs of probe/, which
@@ -7,4 +7,4 @@
 // Go's regular expressions of the questions, newRuleSet makes rules of the decisions, and
 // verify lets the functions and the rules answer the same names. Whatever can't be translated
 // so becomes a value that config.Load refuses with the reason; nothing is guessed.
-package original
+package importer
