@@ -70,9 +70,12 @@ type Config struct {
 	Window  int           // files in memory, shared by the collectors
 	MaxAge  time.Duration // older files become dead letters; 0 means no limit
 	Network func() string // returns the id of the table's network, or ""
-	Spool   string        // name of the outbox
-	History *history.Log  // records file events; may be nil
-	Logger  *slog.Logger
+	// NodeName returns the name of the node that the table calls node, or "" if it is unknown. It must
+	// not block or call the Uploader. If it is nil, messages name only the collector.
+	NodeName func(node string) string
+	Spool    string       // name of the outbox
+	History  *history.Log // records file events; may be nil
+	Logger   *slog.Logger
 	// OpenFiles is shared by the uploaders of a process; nil for no limit.
 	OpenFiles *OpenFiles
 }
