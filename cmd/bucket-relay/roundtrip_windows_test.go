@@ -1,6 +1,0 @@
-package main_test
-
-import "os"
-
-// groupOf returns -1: files have no group here.
-func groupOf(os.FileInfo) int { return -1 }

@@ -1,0 +1,253 @@
+//go:build unix
+
+package systemtest
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// startBucket runs the command bucket with an input that stays open.
+func startBucket(t *testing.T, args ...string) (*process, io.WriteCloser) {
+	t.Helper()
+	log := filepath.Join(t.TempDir(), "log")
+	out, err := os.Create(log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command(relayBinary(t), append([]string{"bucket"}, args...)...)
+	cmd.Stdout, cmd.Stderr = out, out
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = cmd.Start()
+	_ = out.Close() // the child has its own
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &process{t: t, cmd: cmd, log: log, ended: make(chan struct{})}
+	go func() {
+		_ = cmd.Wait() // an exit code is no error here
+		p.state = cmd.ProcessState
+		close(p.ended)
+	}()
+	t.Cleanup(p.reap)
+	return p, in
+}
+
+func mustWrite(t *testing.T, to io.Writer, text string) {
+	t.Helper()
+	if _, err := io.WriteString(to, text); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// buckets returns all that is in the files of dir, in the order of their names,
+// which for files of one slot is not the order of their lines.
+func buckets(t *testing.T, dir string) string {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(dir, "[0-9]*.bucket"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var all strings.Builder
+	for _, file := range files {
+		content, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all.Write(content)
+	}
+	return all.String()
+}
+
+// awaitJournal waits until the journal in dir has some text.
+func awaitJournal(t *testing.T, dir, text string) {
+	t.Helper()
+	waitFor(t, patienceLimit, "a journal with "+text, func() (bool, string) {
+		files, _ := filepath.Glob(filepath.Join(dir, ".bucket", "=", "*.journal"))
+		for _, file := range files {
+			if data, err := os.ReadFile(file); err == nil && bytes.Contains(data, []byte(text)) {
+				return true, ""
+			}
+		}
+		return false, fmt.Sprint(files)
+	})
+}
+
+// The signal comes when the program runs, and lines are in the pipe or come
+// right after it.
+func TestBucketWritesTheLastSliceOnASignal(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	p, in := startBucket(t, "--spool", dir, "--unit", "24h", "--journal")
+	mustWrite(t, in, "first\n")
+	awaitJournal(t, dir, "first")
+	mustWrite(t, in, strings.Repeat("in the pipe\n", 5000)+"half")
+	p.stop()
+	if got, want := buckets(t, dir), "first\n"+strings.Repeat("in the pipe\n", 5000)+"half\n"; got != want {
+		t.Errorf("%d bytes, want %d", len(got), len(want))
+	}
+}
+
+// Who was held up for longer than it waits, together with its writer, has not waited: the
+// last lines may just have come.
+func TestBucketHeldUpAfterASignalWaitsAnew(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	p, in := startBucket(t, "--spool", dir, "--unit", "24h", "--journal")
+	mustWrite(t, in, "first\n")
+	awaitJournal(t, dir, "first")
+	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGSTOP} {
+		if err := p.cmd.Process.Signal(sig); err != nil {
+			t.Fatal(err)
+		}
+	}
+	mustWrite(t, in, "last\n")
+	<-time.After(1200 * time.Millisecond)
+	if err := p.cmd.Process.Signal(syscall.SIGCONT); err != nil {
+		t.Fatal(err)
+	}
+	code := p.awaitEnd(patienceLimit).ExitCode()
+	if got := buckets(t, dir); got != "first\nlast\n" || code != 0 {
+		t.Errorf("exit code %d, written: %q", code, got)
+	}
+}
+
+func TestBucketKilledGoesOnFromItsJournal(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	p, in := startBucket(t, "--spool", dir, "--unit", "24h", "--journal")
+	mustWrite(t, in, "one\ntwo\n")
+	awaitJournal(t, dir, "two")
+	p.kill()
+	if got := buckets(t, dir); got != "" {
+		t.Fatalf("before its time there is %q", got)
+	}
+	p, in = startBucket(t, "--spool", dir, "--unit", "24h", "--journal")
+	waitFor(t, patienceLimit, "what was in the journal", func() (bool, string) {
+		got := buckets(t, dir)
+		return got == "one\ntwo\n", got
+	})
+	mustWrite(t, in, "three\n")
+	if err := in.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if code := p.awaitEnd(patienceLimit).ExitCode(); code != 0 || len(buckets(t, dir)) != len("one\ntwo\nthree\n") {
+		t.Errorf("exit code %d, in the files %q", code, buckets(t, dir))
+	}
+}
+
+// While nothing can be written the input is not read beyond what may wait, and
+// no line is dropped. Later all is there.
+func TestBucketStopsReadingWhileNothingCanBeWritten(t *testing.T) {
+	t.Parallel()
+	notUnderRace(t)
+	const line, lines = 1_000_000, 120 // fmt pads to no more
+	dir := t.TempDir()
+	p, in := startBucket(t, "--spool", dir, "--unit", "1s")
+	stage, aside := filepath.Join(dir, ".bucket", "="), filepath.Join(dir, ".bucket", "aside")
+	waitFor(t, patienceLimit, "its start", func() (bool, string) {
+		_, err := os.Stat(filepath.Join(stage, "lock"))
+		return err == nil, fmt.Sprint(err)
+	})
+	waitFor(t, patienceLimit, "the end of its start", func() (bool, string) {
+		_, err := os.Lstat(filepath.Join(dir, ".bucket-probe="))
+		return os.IsNotExist(err), fmt.Sprint(err)
+	})
+	mustWrite(t, in, "begin\n")
+	waitFor(t, patienceLimit, "the first file", func() (bool, string) { return buckets(t, dir) != "", "" })
+	if err := os.Rename(stage, aside); err != nil {
+		t.Fatal(err)
+	}
+	var taken atomic.Int64
+	written := make(chan error, 1)
+	go func() {
+		defer close(written)
+		for i := range lines {
+			if _, err := fmt.Fprintf(in, "%0*d\n", line-1, i); err != nil {
+				written <- err
+				return
+			}
+			taken.Add(1)
+		}
+		written <- in.Close()
+	}()
+	waitFor(t, patienceLimit, "a full memory and a complaint", func() (bool, string) {
+		return taken.Load() >= 66 && strings.Contains(p.output(), "no such file"), fmt.Sprint(taken.Load(), p.output())
+	})
+	if n := taken.Load(); n > 69 {
+		t.Errorf("%d MB were taken while nothing could be written", n)
+	}
+	if err := os.Rename(aside, stage); err != nil {
+		t.Fatal(err)
+	}
+	if err := <-written; err != nil {
+		t.Fatal(err)
+	}
+	if code := p.awaitEnd(patienceLimit).ExitCode(); code != 0 {
+		t.Errorf("exit code %d\n%s", code, p.tail())
+	}
+	times := make(map[string]int)
+	for text := range strings.Lines(buckets(t, dir)) {
+		times[fmt.Sprintf("%d bytes, %s", len(text), text[len(text)-4:])]++
+	}
+	for i := range lines {
+		if n := times[fmt.Sprintf("%d bytes, %03d\n", line, i)]; n != 1 {
+			t.Errorf("line %d is there %d times", i, n)
+		}
+	}
+	if n := strings.Count(p.output(), "\n"); n > 20 {
+		t.Errorf("%d lines of complaints:\n%s", n, p.tail())
+	}
+}
+
+// A writer that goes on does not hold up the end, but what it lost is said, and the line
+// that was cut is not taken for one.
+func TestBucketEndsSoonAfterASignal(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	p, in := startBucket(t, "--spool", dir, "--unit", "24h", "--journal")
+	mustWrite(t, in, "a\n")
+	awaitJournal(t, dir, "a")
+	stop := make(chan struct{})
+	defer close(stop)
+	go func() { // a writer that does not stop
+		for {
+			select {
+			case <-stop:
+				return
+			default:
+				if _, err := io.WriteString(in, "more\nand "); err != nil {
+					return
+				}
+			}
+		}
+	}()
+	begun := time.Now()
+	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	code := p.awaitEnd(patienceLimit).ExitCode()
+	if took := time.Since(begun); took > 20*time.Second {
+		t.Errorf("it took %s", took)
+	}
+	written := buckets(t, dir)
+	lines := strings.Count(written, "\n")
+	if want := fmt.Sprintf("after line %d is not written", lines); code != 1 || !strings.Contains(p.output(), want) {
+		t.Errorf("exit code %d, want 1 and %q\n%s", code, want, p.tail())
+	}
+	if !strings.HasSuffix(written, "more\n") {
+		t.Errorf("the last line is %q", written[max(0, len(written)-20):])
+	}
+}

@@ -1,0 +1,225 @@
+package systemtest
+
+import (
+	"crypto/tls"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// The chaos tests are in four files:
+//
+//   - chaos_linux_test.go builds the network and runs a seeded sequence of faults;
+//   - chaos_faults_linux_test.go defines the faults;
+//   - chaos_oracle_linux_test.go produces the files and checks where they arrive;
+//   - chaos_root_test.go adds real partitions between network namespaces.
+
+// TestChaos kills, pauses and replaces nodes and changes tokens while files flow. The
+// expected result follows from the configuration, not from the table, so the test also finds
+// a collector that was missing from the table for a moment. Every collector of a cluster of
+// mode all must publish every file once. In mode one, exactly one collector must publish it.
+// A collector without the right for its cluster must receive nothing.
+//
+// The short form injects each fault once. BUCKET_RELAY_FULL=1 adds more, and wipes a sender.
+// BUCKET_RELAY_SEED repeats the faults of a run, though not their exact timing.
+func TestChaos(t *testing.T) {
+	t.Parallel()
+	c := newChaos(t)
+	c.partition = c.pause
+	c.run(c.allFaults())
+}
+
+// The clusters of the chaos tests.
+const (
+	chaosAll        = "all"        // mode all
+	chaosRestricted = "restricted" // mode all; the narrow token does not cover it
+	chaosOne        = "one"        // mode one, without fail-over of files in doubt
+)
+
+var chaosClusters = []string{chaosAll, chaosRestricted, chaosOne}
+
+// chaos is a network of three members and two clients. Only the test's goroutine uses it.
+type chaos struct {
+	*world
+	seed    uint64
+	rng     *rand.Rand // no draw may depend on timing, so that a seed repeats the faults
+	members []*node    // n1 sends; n2 and n3 collect
+	source  *node      // a client that sends
+	site    *node      // a client that collects; it starts without a token
+	senders []*node
+	oracle  *oracle
+
+	partition func() // cuts nodes off and reconnects them
+	siteToken string // ID of the site's token; empty while the network is still open
+}
+
+// newChaos configures the nodes without starting them.
+func newChaos(t *testing.T) *chaos {
+	t.Helper()
+	w, seed := newWorld(t), seedOf(t)
+	t.Logf("seed %d", seed)
+	c := &chaos{world: w, seed: seed, rng: rand.New(rand.NewPCG(seed, 3))}
+	c.members = []*node{w.member("n1"), w.member("n2"), w.member("n3")}
+	c.source, c.site = w.client("source", c.members), w.client("site", c.members)
+	c.senders = []*node{c.members[0], c.source}
+	for _, cluster := range chaosClusters {
+		for _, n := range c.senders {
+			n.outboxes = append(n.outboxes, w.outbox(n.name+"-"+cluster, cluster))
+		}
+		for _, n := range []*node{c.members[1], c.members[2], c.site} {
+			in := w.netInbox(n.name+"-"+cluster, cluster)
+			if n != c.members[1] {
+				in.id = "" // the node derives the ID from its name and the path
+			}
+			n.inboxes = append(n.inboxes, in)
+		}
+	}
+	return c
+}
+
+// run starts the network, injects the faults in order, and checks the result.
+func (c *chaos) run(faults []func()) {
+	c.start()
+	c.oracle = startOracle(c.world, c.seed, c.senders)
+	c.awaitRecovery()
+	for _, inject := range faults {
+		inject()
+		c.awaitRecovery()
+	}
+	c.widenToken()
+	c.logf("end")
+	c.oracle.check()
+}
+
+// start forms a network that has a network key but still accepts clients without a token.
+// It returns when the senders know every collector.
+func (c *chaos) start() {
+	together(c.members...)
+	withKey(c.networkKey("key"), c.members...)
+	c.source.net.servers, c.site.net.servers = nil, nil
+	for _, n := range c.members {
+		n.net.insecure = true
+		n.http = withLocalToken(n)
+		c.source.net.servers = append(c.source.net.servers, n.https(""))
+		c.site.net.servers = append(c.site.net.servers, n.admin)
+	}
+	c.source.net.insecure, c.site.net.insecure = true, true
+	startAll(c.members...)
+	c.members[0].mustRequest(http.MethodPut, "/v1/clusters/"+chaosOne, `{"mode":"one","failover_after":"never"}`)
+	c.issueToken(c.source, "send", chaosClusters...)
+	c.source.net.options = []string{"token_file: " + c.tokenFile(c.source)}
+	startAll(c.source, c.site)
+	for _, sender := range c.senders {
+		for _, cluster := range chaosClusters {
+			sender.awaitIDs(cluster, 3)
+		}
+		waitFor(c.t, patienceLimit, sender.name+" knows the mode", func() (bool, string) {
+			mode := sender.table().Clusters[chaosOne].Mode
+			return mode == "one", mode
+		})
+	}
+}
+
+// awaitRecovery waits until the network is healthy and new files reach every collector
+// that should get them. Older files may still be queued.
+func (c *chaos) awaitRecovery() {
+	c.t.Helper()
+	c.awaitVoters()
+	c.oracle.awaitNewFiles()
+}
+
+// awaitVoters waits until the network can lose a voter.
+func (c *chaos) awaitVoters() {
+	c.t.Helper()
+	for _, n := range c.members {
+		n.awaitReady()
+	}
+	waitFor(c.t, patienceLimit, "three healthy voters", func() (bool, string) {
+		var health struct {
+			Healthy   bool
+			Voters    int
+			Tolerance int `json:"failure_tolerance"`
+		}
+		c.members[0].get("/v1/health", &health)
+		return health.Healthy && health.Voters == 3 && health.Tolerance == 1, fmt.Sprintf("%+v", health)
+	})
+}
+
+// logf logs a step with the number of the next file, which relates lost files to a fault.
+func (c *chaos) logf(format string, args ...any) {
+	c.t.Helper()
+	c.t.Logf("%s file %4d: %s", time.Now().Format("15:04:05.000"), c.oracle.made(), fmt.Sprintf(format, args...))
+}
+
+// hold lets between 5 and most files per cluster enter the outboxes.
+func (c *chaos) hold(most int) {
+	c.t.Helper()
+	until := c.oracle.made() + 5 + c.rng.IntN(most-4)
+	waitFor(c.t, patienceLimit, "more files", func() (bool, string) { return c.oracle.made() >= until, "" })
+}
+
+// pick returns between one and most random nodes, none of them among except.
+func (c *chaos) pick(most int, except ...*node) []*node {
+	nodes := slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return slices.Contains(except, n) })
+	c.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+	return nodes[:1+c.rng.IntN(most)]
+}
+
+// pause is the partition that needs no privileges. A stopped process keeps its connections
+// open but answers nothing.
+func (c *chaos) pause() {
+	nodes := c.pick(2)
+	c.logf("pause %s", nodeNames(nodes))
+	signal := func(sig syscall.Signal) {
+		for _, n := range nodes {
+			if err := n.cmd.Process.Signal(sig); err != nil {
+				c.t.Fatalf("signal %s: %v", n.name, err)
+			}
+		}
+	}
+	signal(syscall.SIGSTOP)
+	c.hold(longOutage)
+	signal(syscall.SIGCONT)
+}
+
+func nodeNames(nodes []*node) string {
+	var names []string
+	for _, n := range nodes {
+		names = append(names, n.name)
+	}
+	return strings.Join(names, ", ")
+}
+
+// withLocalToken returns the node's HTTP client, extended to send the token in its data directory.
+func withLocalToken(n *node) *http.Client {
+	// The test checks deliveries, not the certificates of its own nodes.
+	next := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
+	if n.http != nil {
+		next.DialContext = n.http.Transport.(*http.Transport).DialContext
+	}
+	return &http.Client{Transport: localTokenTransport{filepath.Join(n.dataDir(), "token"), next}}
+}
+
+// localTokenTransport reads the token for each request, because a replaced node writes a new token.
+type localTokenTransport struct {
+	file string
+	next http.RoundTripper
+}
+
+func (l localTokenTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	token, err := os.ReadFile(l.file)
+	if err != nil {
+		return nil, err
+	}
+	req = req.Clone(req.Context())
+	req.URL.Scheme = "https" // a node accepts a token without TLS only on loopback
+	req.SetBasicAuth("", strings.TrimSpace(string(token)))
+	return l.next.RoundTrip(req)
+}

@@ -1,0 +1,157 @@
+package systemtest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// cost is what a process has used up so far.
+type cost struct {
+	cpu   time.Duration
+	wakes int // times that a thread of it slept and was woken
+}
+
+// costOf reads the cost of a process from /proc (proc_pid_stat(5)).
+func costOf(t testing.TB, pid int) (c cost) {
+	t.Helper()
+	stat := mustRead(t, fmt.Sprintf("/proc/%d/stat", pid))
+	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])
+	for _, f := range fields[11:13] { // utime and stime, in hundredths of a second
+		ticks, err := strconv.Atoi(f)
+		if err != nil {
+			t.Fatalf("stat of %d: %v", pid, err)
+		}
+		c.cpu += time.Duration(ticks) * 10 * time.Millisecond
+	}
+	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range threads {
+		var n int
+		_, rest, _ := strings.Cut(mustRead(t, path), "\nvoluntary_ctxt_switches:")
+		if _, err := fmt.Sscan(rest, &n); err != nil {
+			t.Fatalf("%s: %v", path, err)
+		}
+		c.wakes += n
+	}
+	return c
+}
+
+func mustRead(t testing.TB, path string) string {
+	t.Helper()
+	data, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(data)
+}
+
+// idle returns the share of a core and the wake-ups a second of each node over a span.
+func idle(t testing.TB, span time.Duration, nodes ...*node) (shares, wakes []float64) {
+	t.Helper()
+	pause(t, span/2) // what the start left to do
+	var before []cost
+	begun := time.Now()
+	for _, n := range nodes {
+		before = append(before, costOf(t, n.cmd.Process.Pid))
+	}
+	pause(t, span)
+	seconds := time.Since(begun).Seconds()
+	for i, n := range nodes {
+		now := costOf(t, n.cmd.Process.Pid)
+		shares = append(shares, (now.cpu-before[i].cpu).Seconds()/seconds)
+		wakes = append(wakes, float64(now.wakes-before[i].wakes)/seconds)
+	}
+	t.Logf("shares of a core %.4f, wake-ups a second %.1f", shares, wakes)
+	return shares, wakes
+}
+
+// pause lets time pass: here nothing is to happen, so there is nothing to wait for.
+func pause(t testing.TB, d time.Duration) {
+	t.Helper()
+	select {
+	case <-time.After(d):
+	case <-t.Context().Done():
+	}
+}
+
+// idleSpan is long enough for the schedule of ten seconds to come twice. The clock of
+// the processes has ticks of 10 ms.
+const idleSpan = 25 * time.Second
+
+// onlyFull skips a test that nothing but a machine of its own can pass. Those that
+// are left run at the same time, after all others: idle nodes don't disturb each other.
+func onlyFull(t *testing.T) {
+	if !isFull() {
+		t.Skip("measures, and needs a machine of its own: BUCKET_RELAY_FULL=1")
+	}
+	t.Parallel()
+}
+
+func outboxesOf(w *world, cluster string, n int) (out []any) {
+	for i := range n {
+		out = append(out, w.outbox(fmt.Sprintf("%s%d", cluster, i), cluster))
+	}
+	return out
+}
+
+// Three nodes with ten outboxes and no network cost nothing while nothing is to
+// do: no wake-up but the schedule's, and the runtime's own.
+func TestIdleOutboxesCostNothing(t *testing.T) {
+	onlyFull(t)
+	w := newWorld(t)
+	in := w.inbox("c1", "c")
+	spools := outboxesOf(w, "c", 10)
+	nodes := []*node{w.node("a", spools[:5]...), w.node("b", spools[5:]...), w.node("d", in)}
+	for _, n := range nodes {
+		n.startReady()
+	}
+	shares, wakes := idle(t, idleSpan, nodes...)
+	for i := range nodes {
+		// Looks at directories every five seconds make two. Where one lasts a millisecond, Go's
+		// own watcher naps fifty times beside it: that makes twenty at most, and six were seen.
+		if shares[i] >= 0.005 || wakes[i] > 20 {
+			t.Errorf("node %s takes %.2f %% of a core, want less than 0.5, and is woken %.0f times a second",
+				nodes[i].name, 100*shares[i], wakes[i])
+		}
+	}
+}
+
+// In a network that agrees there are raft's heartbeats and gossip's probes on top,
+// ten and five of them in a second, whatever there is to do. It is held to
+// some 1.4 times the wake-ups that were measured (node/DESIGN.md, Idle). What one costs
+// depends on the machine, up to twofold where it is a virtual one, so the time is only
+// held to what nothing but a mistake would take.
+func TestIdleNetworkCostsLittle(t *testing.T) {
+	onlyFull(t)
+	w := newWorld(t)
+	spools := outboxesOf(w, "c", 10)
+	spools = append(spools, w.netInbox("c1", "c"))
+	nodes := []*node{w.member("n1", spools[:5]...), w.member("n2", spools[5:10]...), w.member("n3", spools[10:]...)}
+	together(nodes...)
+	startAll(nodes...)
+	for _, n := range nodes {
+		n.awaitReady()
+	}
+	awaitVoters(t, 3, nodes...) // the last becomes one after ten seconds
+	leader := awaitLeader(t, nodes...)
+	shares, wakes := idle(t, idleSpan, nodes...)
+	for i, n := range nodes {
+		share, most := 0.036, 560.0
+		if n == leader {
+			share, most = 0.072, 1470
+		}
+		if shares[i] > share {
+			t.Errorf("node %s takes %.2f %% of a core, want at most %.2f", n.name, 100*shares[i], 100*share)
+		}
+		if wakes[i] > most {
+			t.Errorf("node %s is woken %.0f times a second, want at most %.0f", n.name, wakes[i], most)
+		}
+	}
+}

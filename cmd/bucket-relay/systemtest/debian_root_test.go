@@ -1,0 +1,51 @@
+//go:build root && linux
+
+package systemtest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// Debian and Ubuntu write the host's own name into /etc/hosts as 127.0.1.1. With
+// that name to advertise, nodes meet and vote all the same.
+func TestNodesMeetAlthoughTheirNamesAreLoopbackAtHome(t *testing.T) {
+	w := newWorld(t)
+	nodes, _, _ := trio(w)
+	h := newHosts(t, len(nodes))
+	var join []string
+	for i, n := range nodes {
+		h.place(n, i)
+		n.net.advertise = n.name
+		join = append(join, n.name+":10090")
+		var hosts strings.Builder
+		hosts.WriteString("127.0.0.1 localhost\n")
+		for j, other := range nodes {
+			ip := h.ip(j)
+			if i == j {
+				ip = "127.0.1.1"
+			}
+			fmt.Fprintf(&hosts, "%s %s\n", ip, other.name)
+		}
+		file := filepath.Join(t.TempDir(), "hosts")
+		if err := os.WriteFile(file, []byte(hosts.String()), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		// 'ip netns exec' gives the process mounts of its own.
+		n.wrap = append(n.wrap, "sh", "-c", `mount --bind "$0" /etc/hosts && exec "$@"`, file)
+	}
+	for _, n := range nodes {
+		n.net.join, n.net.expect = join, len(nodes)
+	}
+	startAll(nodes...)
+	waitFor(t, patienceLimit, "three vote", func() (bool, string) {
+		var saw []string
+		for _, n := range nodes {
+			saw = append(saw, n.status().Role)
+		}
+		return strings.Count(strings.Join(saw, " "), "voter") == 2, fmt.Sprint(saw)
+	})
+}

@@ -1,0 +1,64 @@
+// Package systemtest tests bucket-relay as an operator runs it: as real processes, with real
+// directories and sockets. It contains only tests. They use the built binary and public packages,
+// never the internals of a node.
+//
+// # Harness
+//
+// TestMain builds the command with the Go toolchain, so the tests need nothing but Go. To test a
+// prebuilt binary instead, set BUCKET_RELAY_BINARY to the path of a file named bucket-relay.
+//
+//   - A process (harness_test.go) is a running program that a test can stop or kill.
+//   - A world (harness_world_test.go) is a temporary directory with outboxes, inboxes and nodes.
+//     It writes the configuration files of its nodes.
+//   - harness_network_test.go adds members and client nodes, each on its own loopback address.
+//   - A producer (harness_files_test.go) writes sample files whose names determine their content.
+//   - A reader (harness_reader_test.go) consumes an inbox and checks that no file was lost,
+//     duplicated or truncated.
+//
+// A typical test:
+//
+//	w := newWorld(t)
+//	in, out := w.inbox("c1", "json"), w.outbox("out", "json")
+//	up, down := w.node("up", out), w.node("down", in)
+//	down.startReady()
+//	up.startReady()
+//	r := readInbox(t, in.dir, nil)
+//	s := newSamples(1)
+//	newProducer(t, out.dir, s).drop(100)
+//	up.kill()
+//	up.start()
+//	r.await(time.Minute, s.made())
+//	r.check(s.made())
+//
+// Wait for a condition with nodetest.Within, never with a sleep. Take ports from freePort. It uses
+// 12000–21999, because other packages are tested at the same time: nodetest.FreePort uses 4000–9999,
+// the command's scripts use 11000–11999, and the demo's tests use higher ports.
+//
+// # Tiers
+//
+// .ci/run runs every tier. It selects some tests by name, so check its patterns when you rename one.
+//
+//   - Plain go test works for an ordinary user. It skips tests whose prerequisites are missing.
+//   - -short reduces the number of random kills.
+//   - BUCKET_RELAY_FULL=1 runs the fault tests at full length. Tests that measure time or cost then run
+//     alone and enforce their limits. BUCKET_RELAY_SEED repeats the random choices of a logged seed.
+//   - The build tag root adds the files *_root_test.go, which mount file systems and create network
+//     namespaces. Run them as root with .ci/root.
+//   - BUCKET_RELAY_RELEASED=$(.ci/released) enables the tests that run released binaries. Their names
+//     start with TestReleased. testdata/released holds data that each release stored.
+//   - BUCKET_RELAY_ORIGINAL names a checkout of bucket-relay for Node.js, with lib and node_modules.
+//     It enables the tests that run those programs, which also need node in PATH.
+//   - With -race, the nodes are built with the race detector too. Only the tests listed in
+//     harness_world_test.go then create a world; the others that need one are skipped.
+//
+// # Adding a crash point
+//
+//  1. Declare a CrashPoint constant in spool/disk/crash.go. Call disk.Crash with it directly after
+//     the step. The call does nothing unless the binary is built with the tag crashpoints.
+//  2. Add the point to crashCases in crashpoint_test.go. Name the node that reaches it, the files that
+//     must be on disk at that moment, and a scenario that leads there.
+//  3. Add it to cutScenes in powercut_steps_root_test.go, which cuts the power at each point.
+//  4. Run go test -run 'TestEveryCrashPoint/NAME' in this directory.
+//
+// The tests fail if a declared point is missing from either table or is never reached.
+package systemtest

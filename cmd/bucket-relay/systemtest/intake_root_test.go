@@ -1,0 +1,40 @@
+//go:build root && linux
+
+package systemtest
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// TestOutboxOnFUSEDoesNotTrustLeases writes behind the mount, as another host of a share does.
+func TestOutboxOnFUSEDoesNotTrustLeases(t *testing.T) {
+	t.Parallel()
+	needRoot(t)
+	if _, err := exec.LookPath("bindfs"); err != nil {
+		t.Skip("needs bindfs")
+	}
+	w := newWorld(t)
+	out, in, server := w.outbox("out", "c", "settle: 50ms"), w.inbox("in", "c"), w.mkdir("server")
+	if text, err := exec.Command("bindfs", server, out.dir).CombinedOutput(); err != nil {
+		t.Fatalf("bindfs: %v: %s", err, text)
+	}
+	t.Cleanup(func() { unmount(t, out.dir) })
+	writer, err := os.Create(filepath.Join(server, "open"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = writer.Close() }()
+	n := w.node("both", out, in)
+	n.startReady()
+	awaitWaitingFor(t, n, "cannot be seen")
+	if notes := strings.Join(outboxOf(n).Notes, "\n"); !strings.Contains(notes, "FUSE") {
+		t.Errorf("notes: %q", notes)
+	}
+	out.put(".making")
+	mustRename(t, filepath.Join(out.dir, ".making"), filepath.Join(out.dir, "renamed"))
+	awaitFiles(t, []string{"renamed"}, in)
+}

@@ -1,0 +1,55 @@
+package systemtest
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// TestLargeFileGoesOnAfterACut cuts a file that is hashed while it is sent: soon, late,
+// and in what is sent after a cut, whose digest is known in front. Each cut has at most
+// 8 MiB sent again.
+func TestLargeFileGoesOnAfterACut(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	out, in := w.outbox("out", "c"), w.inbox("in", "c")
+	c := newCutter(t, in.port)
+	in.listed.port = c.port
+	up, down := w.node("up", out), w.node("down", in)
+	down.startReady()
+	up.startReady()
+	const size, twice, headers = 48 << 20, 8 << 20, 64 << 10
+	name, body := newSamples(1).nextOf(size)
+	cuts := []int64{3 << 20, 20 << 20, 13<<20 + 7}
+	left := int64(size)
+	c.cutAfter(cuts[0])
+	newProducer(t, out.dir, newSamples(1)).rename(name, body)
+	for i, n := range cuts {
+		waitFor(t, patienceLimit, "the cut", func() (bool, string) {
+			due := c.due()
+			return due < 0, fmt.Sprintf("%d bytes to go", due)
+		})
+		left += twice + headers - n
+		if i+1 < len(cuts) {
+			c.cutAfter(cuts[i+1])
+		}
+	}
+	c.cutAfter(left)
+	out.awaitEmpty(patienceLimit)
+	if c.due() < 0 {
+		t.Error("more than 8 MiB were sent again for a cut")
+	}
+	got, err := os.ReadFile(filepath.Join(in.dir, name))
+	if err != nil || !bytes.Equal(got, body) {
+		t.Errorf("%d bytes arrived, of %d, %v; equal: %v", len(got), len(body), err, bytes.Equal(got, body))
+	}
+}
+
+// due is how many bytes are left until the cut; negative after it.
+func (c *cutter) due() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.left
+}

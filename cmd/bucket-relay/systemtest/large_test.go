@@ -1,0 +1,147 @@
+package systemtest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+)
+
+// beside is how long small files took that were put into an outbox, one every
+// 50 ms, while a large one of it was on its way.
+type beside struct {
+	dropped  map[string]time.Time // not seen in the inbox yet
+	took     spread
+	overtook int // how many were there before the large one was
+}
+
+// TestSmallFilesFlowBesideALargeOne puts a file of 2 GiB (256 MiB unless
+// BUCKET_RELAY_FULL=1) and small ones into the same outbox. They don't wait for
+// it: 99 of 100 take at most 100 ms, on a machine that has nothing else to do. A disk
+// that others write to, too, makes them take longer, never shorter: so one of three
+// large files is enough to show it.
+func TestSmallFilesFlowBesideALargeOne(t *testing.T) {
+	besideOthers(t)
+	w := newWorld(t)
+	out, in := w.outbox("out", "c"), w.inbox("in", "c")
+	up, down := w.node("up", out), w.node("down", in)
+	down.startReady()
+	up.startReady()
+	if !isFull() {
+		besideLarge(w, out, in, 256<<20)
+		return
+	}
+	var p99 spread
+	for range 3 {
+		p99 = append(p99, besideLarge(w, out, in, 2<<30))
+		if p99.at(0) <= 100*time.Millisecond {
+			return
+		}
+	}
+	t.Errorf("p99 is %v, want at most 100 ms", p99)
+}
+
+// besideLarge sends a large file and small ones beside it, and returns how long 99 of 100
+// of the small ones took at most. The inbox is empty then.
+func besideLarge(w *world, out *outbox, in *inbox, size int64) (p99 time.Duration) {
+	t := w.t
+	t.Helper()
+	source := filepath.Join(w.dir, "large")
+	writeLarge(t, source, size)
+	b := beside{dropped: map[string]time.Time{}}
+	start := time.Now()
+	if err := os.Rename(source, filepath.Join(out.dir, "large")); err != nil {
+		t.Fatal(err)
+	}
+	b.run(w, out.dir, in.dir)
+	passing := time.Since(start)
+	out.awaitEmpty(patienceLimit)
+	if info, err := os.Stat(filepath.Join(in.dir, "large")); err != nil || info.Size() != size {
+		t.Fatalf("the large file: %v, %v", info, err)
+	}
+	n := len(b.took)
+	t.Logf("%d small files beside %d MiB in %v, %d of them faster: p50 %v, p99 %v, worst %v",
+		n, size>>20, passing.Round(time.Millisecond), b.overtook, b.took.at(0.5), b.took.at(0.99), b.took.at(1))
+	if b.overtook < n/2 {
+		t.Errorf("only %d of %d small files arrived before the large one", b.overtook, n)
+	}
+	for i := range n {
+		if err := os.Remove(filepath.Join(in.dir, fmt.Sprintf("small-%d", i))); err != nil {
+			t.Error(err)
+		}
+	}
+	if err := os.Remove(filepath.Join(in.dir, "large")); err != nil {
+		t.Error(err)
+	}
+	return b.took.at(0.99)
+}
+
+// run drops small files until the large one is there, and then waits for them.
+func (b *beside) run(w *world, out, in string) {
+	const every = 50 * time.Millisecond
+	look := time.NewTicker(time.Millisecond)
+	defer look.Stop()
+	var last time.Time
+	deadline := time.Now().Add(10 * patienceLimit)
+	for i, through := 0, false; !through || len(b.dropped) > 0; {
+		now := <-look.C
+		if now.After(deadline) {
+			w.t.Fatalf("still on their way: %d small files; the large one arrived: %v", len(b.dropped), through)
+		}
+		if !through && now.Sub(last) >= every {
+			name := fmt.Sprintf("small-%d", i)
+			w.writeFile(filepath.Join(w.dir, name), name)
+			b.dropped[name], last = time.Now(), now
+			if err := os.Rename(filepath.Join(w.dir, name), filepath.Join(out, name)); err != nil {
+				w.t.Fatal(err)
+			}
+			i++
+		}
+		if b.look(in, through); !through {
+			through = exists(filepath.Join(in, "large"))
+		}
+	}
+}
+
+// look notes which small files are there by now.
+func (b *beside) look(in string, through bool) {
+	for name, at := range b.dropped {
+		if !exists(filepath.Join(in, name)) {
+			continue
+		}
+		delete(b.dropped, name)
+		b.took = append(b.took, time.Since(at))
+		if !through {
+			b.overtook++
+		}
+	}
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
+// writeLarge makes a file that is on the disk when it returns, so that its own
+// write-out does not disturb what is measured.
+func writeLarge(t testing.TB, path string, size int64) {
+	t.Helper()
+	f, err := os.Create(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = f.Close() }()
+	piece := make([]byte, 1<<20)
+	for at := int64(0); at < size; at += int64(len(piece)) {
+		for i := 0; i < len(piece); i += 512 {
+			piece[i] = byte(at>>20 + int64(i))
+		}
+		if _, err := f.Write(piece); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := f.Sync(); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,60 @@
+//go:build root && linux
+
+package systemtest
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// File systems that are mounted over an outbox and an inbox while the nodes run are used.
+// One that is unmounted under an inbox is waited for: nobody would read what it covered.
+func TestSpoolsAreMountedLate(t *testing.T) {
+	needRoot(t)
+	w := newWorld(t)
+	out, in := w.outbox("out", "c"), w.inbox("in", "c")
+	up, down := w.node("up", out), w.node("down", in)
+	down.startReady()
+	up.startReady()
+	drop := func(name string) {
+		t.Helper()
+		tmp := filepath.Join(out.dir, "."+name)
+		w.writeFile(tmp, name)
+		if err := os.Rename(tmp, filepath.Join(out.dir, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	arrives := func(name string) {
+		t.Helper()
+		waitFor(t, patienceLimit, name+" arrives", func() (bool, string) {
+			got, err := os.ReadFile(filepath.Join(in.dir, name))
+			return err == nil && string(got) == name, up.tail() + down.tail()
+		})
+	}
+	drop("before")
+	arrives("before")
+	mountTmpfs(t, out.dir, "size=16m")
+	mountTmpfs(t, in.dir, "size=16m")
+	drop("mounted")
+	arrives("mounted")
+
+	if err := unix.Unmount(in.dir, unix.MNT_DETACH); err != nil {
+		t.Fatal(err)
+	}
+	waitFor(t, patienceLimit, "the inbox says that it is not mounted", func() (bool, string) {
+		var s httpapi.Spools
+		down.spools(&s)
+		return strings.Contains(s.Spools[0].State, "not mounted"), s.Spools[0].State
+	})
+	drop("late")
+	if err := unix.Mount("tmpfs", in.dir, "tmpfs", 0, "size=16m"); err != nil {
+		t.Fatal(err)
+	}
+	arrives("late")
+}

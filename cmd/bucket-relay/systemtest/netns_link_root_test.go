@@ -1,0 +1,212 @@
+//go:build root && linux
+
+package systemtest
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"runtime"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// longWay joins two hosts by a link of its own, 10.78.0.1 and 10.78.0.2: packets
+// pass through this process, which delays and loses them. So the TCP at either end
+// is the kernel's. (tc netem does the same; not every kernel has it.)
+type longWay struct {
+	*hosts
+	delay time.Duration // one way
+	loss  float64       // share of the packets
+}
+
+// packet is on its way until due.
+type packet struct {
+	due  time.Time
+	data []byte
+}
+
+func newLongWay(t testing.TB, delay time.Duration, loss float64) *longWay {
+	t.Helper()
+	l := &longWay{hosts: newHosts(t, 2), delay: delay, loss: loss}
+	a, b := l.end(0), l.end(1)
+	done := make(chan struct{}, 4)
+	for _, way := range [][2]*os.File{{a, b}, {b, a}} {
+		line := make(chan packet, 8192) // beyond it packets are lost, as in any router
+		go func() { defer func() { done <- struct{}{} }(); l.takeLoop(way[0], line) }()
+		go func() { defer func() { done <- struct{}{} }(); l.giveLoop(way[1], line) }()
+	}
+	t.Cleanup(func() {
+		_, _ = a.Close(), b.Close() // ends the loops
+		for range cap(done) {
+			<-done
+		}
+	})
+	return l
+}
+
+// address of host i on the link.
+func (l *longWay) address(i int) string { return fmt.Sprintf("10.78.0.%d", i+1) }
+
+// end makes the link's end on host i.
+func (l *longWay) end(i int) *os.File {
+	l.t.Helper()
+	var fd int
+	var err error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		runtime.LockOSThread() // never unlocked: the thread ends in the other network
+		var ns *os.File
+		if ns, err = os.Open(filepath.Join("/var/run/netns", l.names[i])); err != nil {
+			return
+		}
+		defer func() { _ = ns.Close() }()
+		if err = unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET); err != nil {
+			return
+		}
+		fd, err = openTun("way0")
+	}()
+	<-done
+	if err != nil {
+		l.t.Fatalf("a link of our own: %v", err)
+	}
+	l.in(l.names[i], "ip", "addr", "add", l.address(i)+"/24", "dev", "way0")
+	l.in(l.names[i], "ip", "link", "set", "way0", "up")
+	return os.NewFile(uintptr(fd), "way0")
+}
+
+// openTun makes a network device whose packets are read from and written to fd.
+func openTun(name string) (fd int, err error) {
+	if fd, err = unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0); err != nil {
+		return 0, err
+	}
+	request, err := unix.NewIfreq(name)
+	if err == nil {
+		request.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI)
+		err = unix.IoctlIfreq(fd, unix.TUNSETIFF, request)
+	}
+	if err != nil {
+		_ = unix.Close(fd)
+	}
+	return fd, err
+}
+
+// takeLoop puts packets on the way until the device is closed.
+func (l *longWay) takeLoop(from *os.File, line chan<- packet) {
+	defer close(line)
+	dice := rand.New(rand.NewPCG(7, 7))
+	buf := make([]byte, 65536)
+	for {
+		n, err := from.Read(buf)
+		if err != nil {
+			return
+		}
+		if dice.Float64() < l.loss {
+			continue
+		}
+		select {
+		case line <- packet{time.Now().Add(l.delay), append([]byte(nil), buf[:n]...)}:
+		default:
+		}
+	}
+}
+
+// giveLoop delivers packets when they are due.
+func (l *longWay) giveLoop(to *os.File, line <-chan packet) {
+	for p := range line {
+		if wait := time.Until(p.due); wait > 0 {
+			<-time.After(wait)
+		}
+		_, _ = to.Write(p.data) // a device that is down loses it, as networks do
+	}
+}
+
+// On a way of 200 ms that loses one packet in a hundred a connection carries some
+// 100 KB/s, whatever there is room for. The number of requests grows until the
+// outbox has as much of it as max_conn allows, without a setting; the other outbox
+// shows what one request at a time achieves.
+func TestRequestsGrowOnALossyWay(t *testing.T) {
+	many, one := newLongWay(t, 100*time.Millisecond, 0.01).race(24_000, 4_000)
+	if many < 4*one {
+		t.Errorf("%.0f files/s, and %.0f with one request at a time", many, one)
+	}
+}
+
+// On a way of 20 ms that loses nothing one request at a time waits most of the time.
+// Without a setting it is the disk and the processor that decide, as at home.
+func TestRequestsGrowOnALongWay(t *testing.T) {
+	var home, many, one float64
+	t.Run("0 ms", func(t *testing.T) { home, _ = newLongWay(t, 0, 0).race(40_000, 8_000) })
+	t.Run("20 ms", func(t *testing.T) { many, one = newLongWay(t, 10*time.Millisecond, 0).race(40_000, 8_000) })
+	if many < 1.5*one || many < 0.5*home {
+		t.Errorf("%.0f files/s; %.0f with one request at a time, %.0f without the way", many, one, home)
+	}
+}
+
+// race sends files of 1 KiB through two outboxes and returns how many a second
+// arrive: of the one, which finds its number of requests, in the second half of
+// them; of the other, which may send one request at a time, over all that time.
+func (l *longWay) race(files, others int) (many, one float64) {
+	t := l.t
+	t.Helper()
+	const fileBytes = 1 << 10
+	w := newWorld(t)
+	auto, single := w.mkdir("auto"), w.mkdir("single")
+	for _, dir := range []string{"in-auto", "in-single"} {
+		w.mkdir(dir)
+	}
+	table := "clusters: { auto: [ { id: auto, address: 10.78.0.2, port: 10100 } ], single: [ { id: single, address: 10.78.0.2, port: 10101 } ] }\n"
+	w.writeFile(filepath.Join(w.dir, "static.yaml"), table)
+	l.startOn(w, 1, "down", "collectors:\n"+
+		fmt.Sprintf("  - { spool: %q, cluster: auto, id: auto, address: 10.78.0.2, port: 10100 }\n", filepath.Join(w.dir, "in-auto"))+
+		fmt.Sprintf("  - { spool: %q, cluster: single, id: single, address: 10.78.0.2, port: 10101 }\n", filepath.Join(w.dir, "in-single")))
+	newProducer(t, auto, newSamples(1)).dropOf(files, fileBytes)
+	newProducer(t, single, newSamples(2)).dropOf(others, fileBytes)
+	l.startOn(w, 0, "up", "uploaders:\n"+
+		fmt.Sprintf("  - { name: auto, spool: %q, nexthop: [ { match: '', cluster: auto } ] }\n", auto)+
+		fmt.Sprintf("  - { name: single, spool: %q, max_conn: 1, nexthop: [ { match: '', cluster: single } ] }\n", single))
+
+	begun := time.Now()
+	var half, end arrivals
+	waitFor(t, 4*time.Minute, "most files arrive", func() (bool, string) {
+		now := arrivals{time.Now(), len(listInbox(t, w, "in-auto")), len(listInbox(t, w, "in-single"))}
+		if half.at.IsZero() && now.auto >= files/2 {
+			half = now
+		}
+		end = now
+		return now.auto >= files*95/100, fmt.Sprintf("%d and %d files", now.auto, now.single)
+	})
+	seconds := end.at.Sub(half.at).Seconds()
+	many, one = float64(end.auto-half.auto)/seconds, float64(end.single)/end.at.Sub(begun).Seconds()
+	t.Logf("%.0f files/s in the second half, %.0f over all; one request at a time %.0f", many, float64(end.auto)/end.at.Sub(begun).Seconds(), one)
+	return many, one
+}
+
+// arrivals is how many files have arrived by both ways.
+type arrivals struct {
+	at           time.Time
+	auto, single int
+}
+
+func listInbox(t testing.TB, w *world, name string) []os.DirEntry {
+	t.Helper()
+	entries, err := os.ReadDir(filepath.Join(w.dir, name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return entries
+}
+
+// startOn starts a node on host i that has a static table.
+func (l *longWay) startOn(w *world, i int, name, spools string) {
+	l.t.Helper()
+	path := filepath.Join(w.dir, name+".yaml")
+	w.writeFile(path, fmt.Sprintf("name: %s\ndata_dir: %q\nhttp: 127.0.0.1:10088\ninsecure: true\nnetwork: { static: %q }\n%s",
+		name, filepath.Join(w.dir, "data-"+name), filepath.Join(w.dir, "static.yaml"), spools))
+	startProcess(l.t, filepath.Join(w.dir, name+".log"), "ip", nil,
+		"netns", "exec", l.names[i], relayBinary(l.t), "start", "--config", path)
+}

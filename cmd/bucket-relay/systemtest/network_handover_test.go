@@ -1,0 +1,97 @@
+package systemtest
+
+import (
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// streamFiles drops a file into an outbox at a steady pace. The returned function ends the stream
+// and checks that each inbox gets every file once.
+func streamFiles(t *testing.T, out *outbox, pace time.Duration) (check func(ins ...*inbox)) {
+	s, done := newSamples(24), make(chan struct{})
+	p := newProducer(t, out.dir, s)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		tick := time.NewTicker(pace)
+		defer tick.Stop()
+		for {
+			select {
+			case <-done:
+				return
+			case <-tick.C:
+				p.dropOf(1, 100)
+			}
+		}
+	})
+	stop := sync.OnceFunc(func() { close(done); wg.Wait() })
+	t.Cleanup(stop)
+	return func(ins ...*inbox) {
+		t.Helper()
+		stop()
+		for _, in := range ins {
+			r := readInbox(t, in.dir, takeAll)
+			r.await(patienceLimit, s.made())
+			r.check(s.made())
+		}
+		out.awaitEmpty(patienceLimit)
+	}
+}
+
+// An older leader deletes the collectors of a replaced node. A current sender hides that gap.
+func TestReleasedLeaderLeavesNoGapForAReplacedNode(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	out, near, in := w.outbox("out", "c"), w.netInbox("near", "c"), w.netInbox("", "c")
+	nodes := []*node{w.member("n1", out, near), w.member("n2", in), w.member("n3")}
+	together(nodes...)
+	nodes[2].bin = releasedBinary(t)
+	startAll(nodes...)
+	nodes[0].awaitIDs("c", 2)
+	waitFor(t, patienceLimit, "n3 to lead", func() (bool, string) {
+		_, answer := nodes[0].httpDo("POST", "/v1/leader/transfer", `{"to":"n3"}`)
+		return leaderAmong(nodes...) == nodes[2], answer
+	})
+	nodes[1].kill()
+	nodes[1].wipe()
+	check := streamFiles(t, out, 50*time.Millisecond)
+	nodes[1].start()
+	nodes[0].awaitCollectorsOf(nodes[1], 1)
+	check(near, in)
+}
+
+// A client node with a token cannot prove its old identity after a wipe. The operator's
+// `collectors rm` hands the collector to it.
+func TestWipedClientWithATokenMissesNoFile(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	key := w.networkKey("key")
+	out, near, in := w.outbox("out", "c"), w.netInbox("near", "c"), w.netInbox("far", "c")
+	home := w.member("home", out, near)
+	withKey(key, home)
+	home.startReady()
+	token := filepath.Join(w.dir, "token")
+	_, text := home.newToken("--collect", "c")
+	w.writeFile(token, text)
+	far := w.closedClient("far", token, []*node{home}, in)
+	far.startReady()
+	home.awaitListed("near", "far")
+	far.kill()
+	far.wipe()
+	check := streamFiles(t, out, 10*time.Millisecond)
+	far.start()
+	waitFor(t, patienceLimit, "the registration to be rejected", func() (bool, string) {
+		st := far.status()
+		return st.Status == "stuck" && strings.Contains(st.Remedy, "collectors rm far"), st.Reason + st.Remedy
+	})
+	successor := far.status().NodeID
+	far.kill() // so that it cannot close a gap by registering again
+	home.change("collectors", "rm", "far")
+	if text, err := home.cli("clusters", "--json"); err != nil || !strings.Contains(text, successor) {
+		t.Fatalf("the collector was not handed to %s: %v\n%s", successor, err, text)
+	}
+	far.startReady()
+	check(near, in)
+}

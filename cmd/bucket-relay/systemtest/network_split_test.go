@@ -1,0 +1,43 @@
+package systemtest
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// The test follows the remedy that the nodes give.
+func TestNodesThatFormedTheirOwnNetworksAreStuck(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	nodes := []*node{w.member("n1"), w.member("n2"), w.member("n3")}
+	startAll(nodes...)
+	for _, n := range nodes {
+		n.stop()
+	}
+	together(nodes...)
+	for _, n := range nodes {
+		n.start()
+	}
+	isStuck := func(n *node) (bool, string) {
+		st := n.status()
+		return st.Status == "stuck" && strings.Contains(st.Remedy, "move their data_dir away"), fmt.Sprintf("%+v", st)
+	}
+	for _, n := range nodes {
+		waitFor(t, patienceLimit, n.name+" to be stuck", func() (bool, string) { return isStuck(n) })
+	}
+	for _, n := range nodes[1:] {
+		n.stop()
+		n.wipe()
+	}
+	if stuck, saw := isStuck(nodes[0]); !stuck {
+		t.Errorf("the status changed while the other nodes were down: %s", saw)
+	}
+	startAll(nodes[1:]...)
+	for _, n := range nodes {
+		waitFor(t, patienceLimit, n.name+" to be in the network of n1", func() (bool, string) {
+			st := n.status()
+			return st.Status == "ok" && st.NetworkID == nodes[0].status().NetworkID, fmt.Sprintf("%+v", st)
+		})
+	}
+}

@@ -1,0 +1,102 @@
+package systemtest
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"testing"
+	"time"
+)
+
+// idsOf lists the collectors of a cluster, as a node's table has them.
+func (n *node) idsOf(cluster string) (ids []string) {
+	for _, c := range n.table().Clusters[cluster].Collectors {
+		ids = append(ids, c.ID)
+	}
+	return ids
+}
+
+// awaitIDs waits until a cluster has as many collectors as that, and returns their ids.
+func (n *node) awaitIDs(cluster string, count int) (ids []string) {
+	n.w.t.Helper()
+	waitFor(n.w.t, patienceLimit, fmt.Sprintf("%d collectors of cluster %s", count, cluster), func() (bool, string) {
+		ids = n.idsOf(cluster)
+		return len(ids) == count, fmt.Sprintf("%+v", n.table())
+	})
+	return ids
+}
+
+// wipe removes the data directory of a node that is down.
+func (n *node) wipe() {
+	n.w.t.Helper()
+	if err := os.RemoveAll(n.dataDir()); err != nil {
+		n.w.t.Fatal(err)
+	}
+}
+
+// awaitCollectorsOf waits until the node in its present identity has as many collectors
+// as that in the table of another.
+func (n *node) awaitCollectorsOf(other *node, count int) {
+	n.w.t.Helper()
+	waitFor(n.w.t, patienceLimit, "the collectors are those of "+other.name, func() (bool, string) {
+		self, has := other.status().NodeID, 0
+		for _, cl := range n.table().Clusters {
+			for _, c := range cl.Collectors {
+				if c.Node == self {
+					has++
+				}
+			}
+		}
+		return self != "" && has == count, fmt.Sprintf("%s is %s: %+v", other.name, self, n.table())
+	})
+}
+
+// A node that comes back without its data directory collects under the ids that
+// its collectors had, and misses no file of a cluster of mode all.
+func TestWipedNodeTakesOverItsCollectors(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	out, in := w.outbox("out", "c"), w.netInbox("", "c")
+	near, fixed := w.netInbox("", "c"), w.netInbox("", "d")
+	fixed.port = freePort(t)
+	nodes := []*node{w.member("n1", out, near), w.member("n2", in, fixed, w.netInbox("", "twins"), w.netInbox("", "twins")), w.member("n3")}
+	together(nodes...)
+	startAll(nodes...)
+	c, d, twins := nodes[0].awaitIDs("c", 2), nodes[0].awaitIDs("d", 1), nodes[0].awaitIDs("twins", 2)
+	relayed(t, out, []*inbox{in, near}, 10)
+
+	nodes[1].kill()
+	check := streamFiles(t, out, 50*time.Millisecond)
+	nodes[1].wipe()
+	nodes[1].start()
+	nodes[0].awaitCollectorsOf(nodes[1], 4)
+	for cluster, was := range map[string][]string{"c": c, "d": d, "twins": twins} {
+		if got := nodes[0].idsOf(cluster); !slices.Equal(got, was) {
+			t.Errorf("cluster %s has %v, and had %v", cluster, got, was)
+		}
+	}
+	check(near, in)
+	nodes[1].awaitReady()
+}
+
+// A client has no name in the network: its address goes into the ids, too.
+func TestWipedClientTakesOverItsCollector(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	out, near, in := w.outbox("out", "far"), w.netInbox("", "far"), w.netInbox("", "far")
+	home := w.member("home", out, near)
+	home.startReady()
+	far := w.client("far", []*node{home}, in)
+	far.startReady()
+	was := home.awaitIDs("far", 2)
+	relayed(t, out, []*inbox{in, near}, 10)
+	far.kill()
+	far.wipe()
+	check := streamFiles(t, out, 20*time.Millisecond)
+	far.start()
+	home.awaitCollectorsOf(far, 1)
+	if got := home.idsOf("far"); !slices.Equal(got, was) {
+		t.Errorf("it is %v, was %v", got, was)
+	}
+	check(near, in)
+}

@@ -1,0 +1,41 @@
+package systemtest
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// The configurations of the original's demo become ours, as they are, in each of its networks.
+func TestTheirConfigurations(t *testing.T) {
+	t.Parallel()
+	o := newTheirs(t)
+	demo := filepath.Join(o.dir, "demo") // a copy: they make directories beside them
+	if err := os.CopyFS(demo, os.DirFS(filepath.Join(filepath.Dir(o.lib), "demo"))); err != nil {
+		t.Fatal(err)
+	}
+	for _, test := range []struct{ name, files, want string }{
+		{"gateway", "gateway/conf/uploader.js", "1 outbox, 0 inboxes"},
+		{"visualize in the original's network", "visualize/conf/uploader.js visualize/conf/collector.js", "1 outbox, 1 inbox"},
+		{"archive in the static network", "archive/conf/collector.js network/static.js", "0 outboxes, 1 inbox"},
+		{"all in a network of its own", "gateway/conf/uploader.js visualize/conf/uploader.js visualize/conf/collector.js archive/conf/collector.js network/dynamic.js", "2 outboxes, 2 inboxes"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			yaml := filepath.Join(t.TempDir(), "relay.yaml")
+			args := []string{"import", "--out", yaml}
+			for file := range strings.FieldsSeq(test.files) {
+				args = append(args, filepath.Join(demo, file))
+			}
+			for _, args := range [][]string{args, {"check", "--config", yaml}} {
+				p := startProcess(t, filepath.Join(t.TempDir(), "log"), relayBinary(t), []string{"BUCKET_RELAY_DATA_DIR=" + t.TempDir()}, args...)
+				if code := p.awaitEnd(patienceLimit).ExitCode(); code != 0 {
+					t.Fatalf("%s: exit code %d\n%s", args[0], code, p.output())
+				}
+				if args[0] == "check" && !strings.Contains(p.output(), test.want) {
+					t.Errorf("check says %s, want %s", p.output(), test.want)
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,297 @@
+package systemtest
+
+import (
+	"fmt"
+	"maps"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// The original's real programs and ours. Where they are missing these tests say so
+// and are skipped.
+
+// theirs is where the original's programs lie, and the files of one test.
+type theirs struct {
+	t   testing.TB
+	lib string
+	dir string
+	n   int
+}
+
+// newTheirs finds the original: its folder has lib/ and node_modules/.
+func newTheirs(t testing.TB) *theirs {
+	t.Helper()
+	notUnderRace(t)
+	dir := os.Getenv("BUCKET_RELAY_ORIGINAL")
+	if dir == "" {
+		dir = filepath.Join(repoRoot, "..", "shared", "original")
+	}
+	lib, err := filepath.Abs(filepath.Join(dir, "lib"))
+	if err == nil {
+		_, err = os.Stat(filepath.Join(lib, "bucket-network.js"))
+	}
+	if err != nil {
+		t.Skipf("needs the original's programs, in the folder that BUCKET_RELAY_ORIGINAL names: %v", err)
+	}
+	if _, err := exec.LookPath("node"); err != nil {
+		t.Skipf("needs Node.js for the original's programs: %v", err)
+	}
+	return &theirs{t: t, lib: lib, dir: t.TempDir()}
+}
+
+// run starts one of the programs with a configuration in JavaScript.
+func (o *theirs) run(program, config string, args ...string) *process {
+	o.t.Helper()
+	o.n++
+	base := filepath.Join(o.dir, fmt.Sprintf("%s-%d", program, o.n))
+	if err := os.WriteFile(base+".js", []byte("module.exports = {"+config+"};"), 0o600); err != nil {
+		o.t.Fatal(err)
+	}
+	args = append([]string{filepath.Join(o.lib, program+".js"), base + ".js"}, args...)
+	return startProcess(o.t, base+".log", "node", nil, args...)
+}
+
+// network starts its network server and returns the URL.
+func (o *theirs) network() string {
+	o.t.Helper()
+	port := freePort(o.t)
+	p := o.run("bucket-network", fmt.Sprintf("server:{port:%d}, clusters:{port:{start:%d}}", port, freePort(o.t)))
+	server := "http://127.0.0.1:" + strconv.Itoa(port)
+	waitFor(o.t, patienceLimit, "the original's network server", func() (bool, string) {
+		status, _ := httpGet(o.t.Context(), server+"/clusters")
+		return status == 200, p.output()
+	})
+	return server
+}
+
+// collector starts its collector, and returns its inbox and the process. An empty
+// heartbeat is none.
+func (o *theirs) collector(server, cluster, heartbeat string, port int) (dir string, p *process) {
+	o.t.Helper()
+	dir = o.t.TempDir()
+	return dir, o.run("bucket-collector", fmt.Sprintf(
+		"address:'127.0.0.1', port:%d, spool:%q, log:console.log, network:{server:%q, cluster:%q, heatbeat:%q}",
+		port, dir, server, cluster, heartbeat))
+}
+
+// awaitListening waits until a collector of the original listens, and returns where.
+func awaitListening(t testing.TB, p *process) (port int) {
+	t.Helper()
+	waitFor(t, patienceLimit, "the original's collector listens", func() (bool, string) {
+		_, text, found := strings.Cut(p.output(), "listening on port:")
+		port, _ = strconv.Atoi(strings.TrimSpace(strings.SplitN(text, "\n", 2)[0]))
+		return found && strings.Contains(text, "\n"), p.output()
+	})
+	return port
+}
+
+// uploader starts its uploader, which sends all files to one cluster.
+func (o *theirs) uploader(server, cluster string) (dir string, p *process) {
+	o.t.Helper()
+	dir = o.t.TempDir()
+	return dir, o.uploaderOf(dir, server, cluster)
+}
+
+// uploaderOf is uploader for a directory that is there.
+func (o *theirs) uploaderOf(dir, server, cluster string) *process {
+	o.t.Helper()
+	return o.run("bucket-uploader", fmt.Sprintf(
+		"spool:%q, cron_time:'* * * * * *', filter:(f)=>f, nexthop:()=>%q, log:console.log, network:{server:%q, heatbeat:'* * * * * *'}",
+		dir, cluster, server+"/"))
+}
+
+// dropNamed puts files of these names into an outbox, each with its name as content.
+func dropNamed(t testing.TB, dir string, names []string) {
+	t.Helper()
+	outside := t.TempDir()
+	for _, name := range names {
+		if err := os.WriteFile(filepath.Join(outside, "file"), []byte(name), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Rename(filepath.Join(outside, "file"), filepath.Join(dir, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// awaitNamed waits until an inbox has the files of dropNamed and no others.
+func awaitNamed(t testing.TB, dir string, names []string) {
+	t.Helper()
+	want := map[string]string{}
+	for _, name := range names {
+		want[name] = name
+	}
+	waitFor(t, patienceLimit, "files in "+dir, func() (bool, string) {
+		got := map[string]string{}
+		entries, err := os.ReadDir(dir)
+		for _, e := range entries {
+			if !strings.HasPrefix(e.Name(), ".") {
+				body, _ := os.ReadFile(filepath.Join(dir, e.Name())) // it may be renamed now
+				got[e.Name()] = string(body)
+			}
+		}
+		return maps.Equal(got, want), fmt.Sprintf("%q, %v", got, err)
+	})
+}
+
+// Our uploader and our collector at the original's network server, which calls its
+// own collectors undefined, whatever their cluster is.
+func TestTheirNetworkServer(t *testing.T) {
+	t.Parallel()
+	o, w := newTheirs(t), newWorld(t)
+	server := o.network()
+	toC, toD, in := w.outbox("c", "c"), w.outbox("d", "d"), w.netInbox("ours", "c")
+	in.port = freePort(t)
+	up, down := w.client("up", nil, toC, toD), w.client("down", nil, in)
+	for _, n := range []*node{up, down} {
+		n.net.servers = []string{server}
+	}
+	inC, pc := o.collector(server, "c", "* * * * * *", freePort(t))
+	inD, pd := o.collector(server, "d", "", freePort(t))
+	portC, portD := awaitListening(t, pc), awaitListening(t, pd)
+	startAll(up, down)
+	up.awaitCollector("ours")
+	up.awaitCollector(fmt.Sprintf("c-127.0.0.1-%d", portC))
+	up.awaitCollector(fmt.Sprintf("d-127.0.0.1-%d", portD))
+	names := []string{"a", "b", "c", "d"}
+	for _, out := range []*outbox{toC, toD} {
+		dropNamed(t, out.dir, names)
+		out.awaitEmpty(patienceLimit)
+	}
+	for _, dir := range []string{inC, inD, in.dir} {
+		awaitNamed(t, dir, names)
+	}
+	if status, body := down.httpDo("POST", "/v1/leave", ""); status/100 != 2 {
+		t.Fatalf("leave: %d %s", status, body)
+	}
+	if code := down.awaitEnd(patienceLimit).ExitCode(); code != 0 {
+		t.Errorf("exit code %d\n%s", code, down.tail())
+	}
+	awaitGone(t, patienceLimit, "ours", up)
+}
+
+// The original's programs in a network of ours that has no leader at first, whose
+// table has a cluster without collectors, and whose nodes they call by a foreign name.
+func TestTheirProgramsInOurNetwork(t *testing.T) {
+	t.Parallel()
+	o, w := newTheirs(t), newWorld(t)
+	nodes, out, _ := beatingTrio(w)
+	out.nexthop = "[ { match: '', cluster: theirs } ]"
+	nodes[0].start()
+	waitFor(t, patienceLimit, "a node without a leader", func() (bool, string) {
+		status, body := httpGet(t.Context(), nodes[0].admin+"/healthz")
+		return status == 200, body
+	})
+	port := freePort(t)
+	beating, p := o.collector(nodes[0].admin, "theirs", "* * * * * *", port)
+	startAll(nodes[1:]...)
+	nodes[0].awaitReady()
+	if got := awaitListening(t, p); got != port {
+		t.Errorf("it listens at %d, is configured with %d", got, port)
+	}
+	mute, p := o.collector(nodes[1].admin, "theirs", "", freePort(t))
+	awaitListening(t, p)
+	nodes[0].mustSetCluster("empty", "all")
+	box, up := o.uploader(nodes[2].admin, "empty")
+	dropNamed(t, box, []string{"a"})
+	waitFor(t, patienceLimit, "its uploader tries again and again", func() (bool, string) {
+		return strings.Count(up.output(), "nexthop not defined") > 2, up.output()
+	})
+	latecomer, p := o.collector(nodes[2].admin, "empty", "", freePort(t))
+	awaitListening(t, p)
+	awaitNamed(t, latecomer, []string{"a"})
+	waitFor(t, patienceLimit, "two collectors", func() (bool, string) {
+		table := originalClusters(t, nodes[0].admin)
+		return len(table["theirs"]) == 2, fmt.Sprint(table)
+	})
+	dropNamed(t, out.dir, []string{"b", "c"})
+	awaitNamed(t, beating, []string{"b", "c"})
+	awaitNamed(t, mute, []string{"b", "c"})
+
+	behind, err := url.Parse(nodes[0].admin)
+	if err != nil {
+		t.Fatal(err)
+	}
+	foreign := serveHTTP(t, &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		r.SetURL(behind)
+		r.Out.Host = "foreign.example"
+	}})
+	_, refused := o.collector(fmt.Sprintf("http://127.0.0.1:%d", foreign), "theirs", "", freePort(t))
+	if code := refused.awaitEnd(patienceLimit).ExitCode(); code == 0 {
+		t.Errorf("a collector that is refused ends as if all was well:\n%s", refused.output())
+	}
+}
+
+// What arrives between two programs of the original arrives with one of ours, too.
+func TestTheirNames(t *testing.T) {
+	t.Parallel()
+	names := []string{
+		"plain.json", "a(b)", "c,d;e", "it's!", "[x]", "100%", "a%20b", "%zz", "%2F", "what?", "?x=y&z", "a#b", `q"<>^{|}` + "`",
+		"a+b@c:d$*~=&", `back\slash`, "?", "a??b",
+	}
+	o, w := newTheirs(t), newWorld(t)
+	toTheirs, toOurs := w.outbox("a", "theirs"), w.outbox("b", "ours")
+	in := w.inbox("ours", "ours")
+	server := o.network()
+	port := freePort(t)
+	w.cluster("theirs").add("theirs", port)
+	inTheirs, p := o.collector(server, "theirs", "", port)
+	awaitListening(t, p)
+	for _, n := range []*node{w.node("down", in), w.node("up", toTheirs, toOurs)} {
+		n.startReady()
+	}
+	if status, body := httpGet(t.Context(), fmt.Sprintf("%s/register?cluster=ours&id=ours&address=127.0.0.1&port=%d", server, in.port)); status != 200 {
+		t.Fatalf("%d %s", status, body)
+	}
+	theirsToTheirs, _ := o.uploader(server, "theirs")
+	theirsToOurs, _ := o.uploader(server, "ours")
+	for _, pair := range []struct{ what, from, to string }{
+		{"theirs to theirs", theirsToTheirs, inTheirs},
+		{"theirs to ours", theirsToOurs, in.dir},
+		{"ours to theirs", toTheirs.dir, inTheirs},
+		{"ours to ours", toOurs.dir, in.dir},
+	} {
+		t.Run(pair.what, func(t *testing.T) {
+			dropNamed(t, pair.from, names)
+			awaitNamed(t, pair.to, names)
+			for _, name := range names {
+				if err := os.Remove(filepath.Join(pair.to, name)); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+}
+
+// The way back: what waits in our queues goes on with the original's programs.
+func TestTheirUploaderTakesOver(t *testing.T) {
+	t.Parallel()
+	o, w := newTheirs(t), newWorld(t)
+	out := w.outbox("out", "c")
+	port := freePort(t)
+	w.cluster("c").add("c1", port) // where nobody listens yet
+	n := w.node("n", out)
+	n.startReady()
+	names := []string{"a", "b(1)", "c%"}
+	dropNamed(t, out.dir, names)
+	out.awaitClaimed(len(names))
+	n.stop()
+	p := startProcess(t, filepath.Join(t.TempDir(), "unpack.log"), relayBinary(t), nil, "queue", "unpack", out.dir)
+	if code := p.awaitEnd(patienceLimit).ExitCode(); code != 0 {
+		t.Fatalf("unpack: %d\n%s", code, p.output())
+	}
+	if err := os.Rename(filepath.Join(out.dir, ".relay"), filepath.Join(t.TempDir(), "relay")); err != nil {
+		t.Fatal(err)
+	}
+	server := o.network()
+	in, p := o.collector(server, "c", "", port)
+	awaitListening(t, p)
+	o.uploaderOf(out.dir, server, "c")
+	awaitNamed(t, in, names)
+}

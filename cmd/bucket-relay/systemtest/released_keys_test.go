@@ -1,0 +1,51 @@
+package systemtest
+
+import (
+	"net/http"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// TestReleasedIdempotencyKeySurvivesTheUpgrade retries a file that a release without key scopes
+// published. Keys that are used after the upgrade belong to their tokens.
+func TestReleasedIdempotencyKeySurvivesTheUpgrade(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	n := w.member("n1", w.netInbox("c1", "c"))
+	withKey(w.networkKey("key"), n)
+	n.bin = secondRelease.binary(t)
+	n.startReady()
+	n.awaitListed("c1")
+	_, first := n.newToken("--send", "c")
+	_, second := n.newToken("--send", "c")
+	listed, _ := n.cli("collectors")
+	client, address := n.stranger(), regexp.MustCompile(`127[.0-9]+:\d+`).FindString(listed)
+	put := func(token, key string, want int) {
+		t.Helper()
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "https://"+address+"/"+key, strings.NewReader("hello"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Close = true
+		req.SetBasicAuth("", token)
+		req.Header.Set("Idempotency-Key", key)
+		resp, err := client.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = resp.Body.Close()
+		if resp.StatusCode != want {
+			t.Errorf("key %s: status %d, want %d", key, resp.StatusCode, want)
+		}
+	}
+	put(first, "before", http.StatusCreated)
+	n.stop()
+	n.bin = ""
+	n.startReady()
+	put(first, "before", http.StatusOK)
+	put(first, "after", http.StatusCreated)
+	put(second, "after", http.StatusCreated)
+	put(second, "after", http.StatusOK)
+	n.stop()
+}

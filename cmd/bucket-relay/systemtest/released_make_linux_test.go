@@ -1,0 +1,356 @@
+package systemtest
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"flag"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+var updateReleased = flag.Bool("update", false, "rewrite the archives of the releases; see testdata/released/make.sh")
+
+// maxReleasedArchive bounds what the repository carries for the fixture, in bytes.
+const maxReleasedArchive = 300 << 10
+
+// archivedByAll maps patterns to the minimum number of matching files in every archive.
+var archivedByAll = map[string]int{
+	"out-out/*.json":                         110, // not claimed
+	"out-marked/.relay/done/*":               1,   // a marker whose file is being claimed
+	"out-marked/*":                           3,
+	"taken-a1/*":                             80,
+	"taken-o1/one-*":                         1, // the answers were lost
+	"taken-p?/*":                             20,
+	"taken-h1/*":                             3,
+	"in-l1/.relay/stage/*":                   1, // a part of an upload
+	"in-*/.relay/ledger.db":                  4,
+	"data-member/raft/snapshots/*/state.bin": 1,
+	"data-*/node.json":                       2,
+	"data-*/table.json":                      2,
+	"data-*/collectors.json":                 2,
+}
+
+// archivedBy adds the patterns that depend on a release's outbox layout.
+var archivedBy = map[release]map[string]int{
+	firstRelease: {
+		"out-out/.relay/claimed/*.all-*":       60, // a1 has them
+		"out-out/.relay/claimed/*.both-*":      20,
+		"out-out/.relay/claimed/*.old-*":       5,
+		"out-out/.relay/claimed/@o1/*.one-*":   1,
+		"out-out/.relay/claimed/@k?/*.key-*":   40,
+		"out-out/.relay/claimed/@h[23]/*":      2, // a retried dead letter
+		"out-out/.relay/dead/*.none-dead.json": 1,
+		"out-out/.relay/dead/*.json.json":      1,
+		"out-out/.relay/dead/*.half-dead":      1,
+		"out-cut/.relay/dead/.retry.*":         1, // a retry under way
+		"out-cut/.relay/claimed/@h2/*":         1,
+		"out-marked/.relay/claimed/*":          2,
+		"out-member/.relay/claimed/*":          5,
+		"out-client/.relay/claimed/@*/*":       5,
+	},
+	secondRelease: {
+		"out-out/.relay/queues/all@a2/*.all-*":       60, // a1 has them
+		"out-out/.relay/queues/all@a2/*.both-*":      20,
+		"out-out/.relay/queues/old@*/*.old-*":        5,
+		"out-out/.relay/queues/one@o1/*.one-*":       1,
+		"out-out/.relay/queues/key@*/*.key-*":        40,
+		"out-out/.relay/queues/half@h[23]/*":         2,  // a retried dead letter
+		"out-out/.relay/shared/*":                    80, // files for several collectors
+		"out-out/.relay/dead/none@n1/*.none-dead*":   4,  // two files and their reasons
+		"out-out/.relay/dead/half@h[23]/*.half-dead": 4,
+		"out-cut/.relay/queues/half@h[23]/*":         2,
+		"out-marked/.relay/queues/*/*":               2,
+		"out-member/.relay/queues/*/*":               5,
+		"out-client/.relay/queues/*/*":               5,
+	},
+}
+
+// TestReleasedFixtureIsWhole checks that each archive contains every kind of data that its
+// release can leave behind, because the content depends on timing when the archive is
+// written. With -update, the test writes the archive first.
+func TestReleasedFixtureIsWhole(t *testing.T) {
+	forEachRelease(t, func(t *testing.T, rel release) {
+		if *updateReleased {
+			makeReleased(t, rel)
+		}
+		info, err := os.Stat(rel.archive())
+		if err != nil || info.Size() > maxReleasedArchive {
+			t.Fatalf("%+v, %v; want at most %d bytes", info, err, maxReleasedArchive)
+		}
+		dir := t.TempDir()
+		unpackReleased(t, rel, dir)
+		for _, patterns := range []map[string]int{archivedByAll, archivedBy[rel]} {
+			for pattern, least := range patterns {
+				found, err := filepath.Glob(filepath.Join(dir, pattern))
+				if err != nil || len(found) < least {
+					t.Errorf("%s: %d, %v; want at least %d", pattern, len(found), err, least)
+				}
+			}
+		}
+	})
+}
+
+// makeReleased has the released version store all that it can, and packs it.
+func makeReleased(t *testing.T, rel release) {
+	r := newReleasedRelay(t, rel, func(id string) []string {
+		if id == "h2" || id == "h3" || id == "n1" {
+			return []string{"max_file_size: 100"}
+		}
+		return nil
+	})
+	r.out.nexthop = "[ " + releasedRules + ", " + oldRule + " ]"
+	newFront(t, r.ins["o1"], func(f *front, w http.ResponseWriter, r *http.Request) {
+		if f.hits.Load() == 1 {
+			f.proxy.ServeHTTP(w, r) // so that batches follow
+			return
+		}
+		faults["lost-answer"](f, w, r)
+	})
+	here := r.released("here", r.inboxes("a1", "o1", "p1", "p2", "h1", "l1")...)
+	strict := r.released("strict", r.inboxes("h2", "h3", "n1")...)
+	up := r.released("up", r.out)
+	startAll(here, strict, up)
+	r.store(r.out, storedOf("all-", "one-", "key-", "both-", "old-")...)
+	r.store(r.out, "half-dead", "half-retried", "none-dead.json", "none-dead")
+	r.awaitStored(84, "a1")
+	r.awaitStored(20, "p1", "p2")
+	r.awaitStored(3, "o1")
+	awaitDead(t, up, 2+2*rel.deadLetters(2))
+	r.makeCutRetry(t, strict)
+	retry(t, up, "half-retried")
+	waitFor(t, patienceLimit, "everything is claimed", func() (bool, string) {
+		waiting := r.out.waiting()
+		return len(waiting) == 0, fmt.Sprintf("%q", waiting)
+	})
+	up.kill()
+	r.store(r.out, storedOf("all-new-", "one-new-", "key-new-", "both-new-")...)
+	r.makeMarked()
+	storeLedger(t, r.ins["l1"])
+	here.stop()
+	for id, in := range r.ins {
+		names, err := listNames(in.dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range names {
+			if name != ".relay" {
+				mustRename(t, filepath.Join(in.dir, name), filepath.Join(r.dir, "taken-"+id, name))
+			}
+		}
+	}
+	r.makeNetwork(t)
+	r.pack()
+}
+
+// released adds a node of the released version.
+func (r *releasedRelay) released(name string, spools ...any) *node {
+	r.t.Helper()
+	n := r.node(name, spools...)
+	n.bin = r.release.binary(r.t)
+	return n
+}
+
+// awaitStored waits until collectors have so many files between them.
+func (r *releasedRelay) awaitStored(n int, ids ...string) {
+	r.t.Helper()
+	waitFor(r.t, patienceLimit, fmt.Sprintf("%d files at %q", n, ids), func() (bool, string) {
+		all := 0
+		for _, id := range ids {
+			names, err := listNames(r.ins[id].dir)
+			if err != nil {
+				return false, err.Error()
+			}
+			all += len(names) - 1 // .relay
+		}
+		return all >= n, fmt.Sprintf("%d files", all)
+	})
+}
+
+// deadLetters returns how many dead letters the release lists for a file that several collectors rejected.
+func (r release) deadLetters(collectors int) int {
+	if r == firstRelease {
+		return 1
+	}
+	return collectors
+}
+
+func awaitDead(t *testing.T, n *node, want int) {
+	t.Helper()
+	waitFor(t, patienceLimit, fmt.Sprintf("%d dead letters at %s", want, n.name), func() (bool, string) {
+		dead := listDead(t, n)
+		return len(dead) == want, fmt.Sprintf("%+v", dead)
+	})
+}
+
+// retry retries every dead letter with the given name. The node may reach a crash point.
+func retry(t *testing.T, n *node, name string) {
+	t.Helper()
+	dead := slices.DeleteFunc(listDead(t, n), func(d deadFile) bool { return d.Name != name })
+	if len(dead) == 0 {
+		t.Fatalf("%s is not a dead letter", name)
+	}
+	// The dead letters of one file share its ID.
+	if status, body := n.httpDo(http.MethodPost, "/v1/dead/"+dead[0].ID+"/retry", ""); status/100 != 2 && status != 0 {
+		t.Fatalf("retry %s: %d %s", name, status, body)
+	}
+}
+
+// makeCutRetry leaves a dead letter that is being retried for two collectors of the node
+// strict, which it stops. The first release dies after one of the two claims. The second
+// release has no crash point there and is killed after the retry.
+func (r *releasedRelay) makeCutRetry(t *testing.T, strict *node) {
+	n := r.node("cut", r.cut)
+	n.bin = os.Getenv("BUCKET_RELAY_RELEASED_CRASHING")
+	n.startReady()
+	r.store(r.cut, "half-cut")
+	awaitDead(t, n, r.release.deadLetters(2))
+	strict.stop()
+	if r.release != firstRelease {
+		retry(t, n, "half-cut")
+		n.kill()
+		return
+	}
+	n.stop()
+	n.startReady("BUCKET_RELAY_CRASH=U8.retry-linked")
+	retry(t, n, "half-cut")
+	n.awaitEnd(patienceLimit)
+}
+
+// makeMarked leaves files whose writers say with a marker that they are complete:
+// two that are claimed, one whose marker is still there, one complete, one not.
+func (r *releasedRelay) makeMarked() {
+	n := r.node("marked", r.marked)
+	n.bin = os.Getenv("BUCKET_RELAY_RELEASED_CRASHING")
+	n.startReady()
+	r.store(r.marked, "mark-claimed")
+	r.writeFile(filepath.Join(r.marked.dir, "mark-claimed.done"), "")
+	r.marked.awaitClaimed(1)
+	n.stop()
+	n.startReady("BUCKET_RELAY_CRASH=U1.done-marker")
+	r.store(r.marked, "mark-cut")
+	r.writeFile(filepath.Join(r.marked.dir, "mark-cut.done"), "")
+	n.awaitEnd(patienceLimit)
+	r.store(r.marked, "mark-ready", "mark-unfinished")
+	r.writeFile(filepath.Join(r.marked.dir, "mark-ready.done"), "")
+}
+
+// makeNetwork leaves a network of one member and one client that sent to each
+// other, with files that either had for the other when it was gone.
+func (r *releasedRelay) makeNetwork(t *testing.T) {
+	member, client := r.releasedNetwork()
+	member.bin, client.bin = r.release.binary(t), r.release.binary(t)
+	member.startReady()
+	for name, body := range releasedNetworkClusters {
+		if status, answer := member.httpDo(http.MethodPut, "/v1/clusters/"+name, body); status/100 != 2 {
+			t.Fatalf("cluster %s: %d %s", name, status, answer)
+		}
+	}
+	// Raft has a snapshot, and log entries after it.
+	_, snapshot := member.httpGet("/v1/snapshot")
+	if status, answer := member.httpDo(http.MethodPut, "/v1/snapshot", snapshot); status/100 != 2 {
+		t.Fatalf("restore: %d %s", status, answer)
+	}
+	client.startReady()
+	waitFor(t, patienceLimit, "both collectors", func() (bool, string) {
+		table := client.table()
+		return len(table.Clusters["to-client"].Collectors)+len(table.Clusters["to-member"].Collectors) == 2, fmt.Sprintf("%+v", table)
+	})
+	awaitEqualTables(t, patienceLimit, member, client)
+	client.kill()
+	r.store(member.outboxes[0], storedNames("old-")...)
+	member.outboxes[0].awaitClaimed(5)
+	member.kill()
+	client.start()
+	r.store(client.outboxes[0], storedNames("old-")...)
+	client.outboxes[0].awaitClaimed(5)
+	client.kill()
+}
+
+// pack writes the archive: outboxes, inboxes, what was taken from them, and the
+// data directories of the network. It preserves hard links and symbolic links.
+func (r *releasedRelay) pack() {
+	r.t.Helper()
+	var packed bytes.Buffer
+	z, err := gzip.NewWriterLevel(&packed, gzip.BestCompression)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	archive := tar.NewWriter(z)
+	first := map[uint64]string{} // path of each file by its inode
+	err = filepath.WalkDir(r.dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || path == r.dir {
+			return err
+		}
+		name, err := filepath.Rel(r.dir, path)
+		if err != nil {
+			return err
+		}
+		top, _, _ := strings.Cut(name, string(filepath.Separator))
+		kind, _, _ := strings.Cut(top, "-")
+		if kind != "out" && kind != "in" && kind != "taken" && top != "data-member" && top != "data-client" {
+			return nil
+		}
+		return packEntry(archive, r.dir, name, e, first)
+	})
+	if err == nil {
+		err = archive.Close()
+	}
+	if err == nil {
+		err = z.Close()
+	}
+	if err == nil {
+		err = os.WriteFile(r.release.archive(), packed.Bytes(), 0o644)
+	}
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func packEntry(archive *tar.Writer, dir, name string, e fs.DirEntry, first map[uint64]string) error {
+	info, err := e.Info()
+	if err != nil {
+		return err
+	}
+	h := &tar.Header{Name: name, Mode: int64(info.Mode().Perm())}
+	if e.IsDir() {
+		h.Name, h.Typeflag = name+"/", tar.TypeDir
+		return archive.WriteHeader(h)
+	}
+	inode := info.Sys().(*syscall.Stat_t).Ino
+	if h.Linkname = first[inode]; h.Linkname != "" {
+		h.Typeflag = tar.TypeLink
+		return archive.WriteHeader(h)
+	}
+	first[inode] = name
+	if e.Type() == fs.ModeSymlink {
+		h.Typeflag = tar.TypeSymlink
+		if h.Linkname, err = os.Readlink(filepath.Join(dir, name)); err != nil {
+			return err
+		}
+		return archive.WriteHeader(h)
+	}
+	body, err := os.ReadFile(filepath.Join(dir, name))
+	if err != nil {
+		return err
+	}
+	if filepath.Ext(name) == ".json" {
+		body = bytes.ReplaceAll(body, []byte(dir), []byte(worldMark))
+	}
+	if bytes.Contains(body, []byte(dir)) {
+		return fmt.Errorf("%s holds a path of this machine", name)
+	}
+	h.Typeflag, h.Size = tar.TypeReg, int64(len(body))
+	if err := archive.WriteHeader(h); err != nil {
+		return err
+	}
+	_, err = archive.Write(body)
+	return err
+}

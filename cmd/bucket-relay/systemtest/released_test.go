@@ -1,0 +1,484 @@
+package systemtest
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// command runs a command of the present version against the node and returns
+// what it printed.
+func (n *node) command(args ...string) []byte {
+	n.w.t.Helper()
+	cmd := exec.CommandContext(n.w.t.Context(), relayBinary(n.w.t), append(args, "--addr", n.admin)...)
+	var errs bytes.Buffer
+	cmd.Stderr = &errs
+	out, err := cmd.Output()
+	if err != nil {
+		n.w.t.Fatalf("%q at %s: %v\n%s%s", args, n.name, err, out, errs.String())
+	}
+	return out
+}
+
+// spoolCounts is what a node says of one outbox, as far as it is read here.
+type spoolCounts struct {
+	Name     string
+	Queued   int
+	InFlight int `json:"in_flight"`
+	Dead     int
+	Waiting  []struct {
+		Reason string
+		Files  int
+	}
+}
+
+// awaitQueued waits until an outbox of the node has so many files left.
+func (n *node) awaitQueued(outbox string, want int) (last spoolCounts) {
+	n.w.t.Helper()
+	waitFor(n.w.t, patienceLimit, fmt.Sprintf("%d files left in %s", want, outbox), func() (bool, string) {
+		var answer struct{ Spools []spoolCounts }
+		n.spools(&answer)
+		for _, last = range answer.Spools {
+			if last.Name == outbox {
+				break
+			}
+		}
+		return last.Name == outbox && last.Queued == want && last.InFlight == 0, fmt.Sprintf("%+v", answer)
+	})
+	return last
+}
+
+// nodes adds a node with all outboxes, one with the collectors that were there when the
+// released version ran, and one with those that were not.
+func (r *releasedRelay) nodes() (up, there, back *node) {
+	there = r.node("there", r.inboxes("a1", "o1", "p1", "p2", "h1", "l1")...)
+	back = r.node("back", r.inboxes("a2", "o2", "k1", "k2", "h2", "h3", "n1", "x1", "d1")...)
+	return r.node("up", r.out, r.marked, r.cut), there, back
+}
+
+// recipient reads the inboxes of a cluster's collectors and knows what they are to get.
+type recipient struct {
+	*reader
+	due   []string // comes by itself, if it was not there already
+	later []string // needs somebody to decide something
+}
+
+// unrouted is the number of stored files that wait for a rule. Their rule was removed after
+// they were claimed, and the first release did not store where such files were going.
+func (r *releasedRelay) unrouted() int {
+	if r.release == firstRelease {
+		return len(storedNames("old-"))
+	}
+	return 0
+}
+
+// readAll reads every inbox. more are files that the released version never had.
+func (r *releasedRelay) readAll(more ...string) []recipient {
+	with := func(names []string, groups ...string) []string {
+		for _, name := range more {
+			if group, _, _ := strings.Cut(name, "-"); slices.Contains(groups, group) {
+				names = append(names, name)
+			}
+		}
+		return names
+	}
+	all := with(storedOf("all-", "both-", "all-new-", "both-new-"), "all", "both")
+	retried := []string{"half-retried", "half-cut"}
+	old := recipient{r.read("x1"), storedNames("old-"), nil}
+	if r.unrouted() > 0 {
+		old.due, old.later = nil, old.due
+	}
+	return []recipient{
+		{r.read("a1"), all, nil},
+		{r.read("a2"), all, nil},
+		{r.read("o1", "o2"), with(storedOf("one-", "one-new-"), "one"), nil},
+		{r.read("p1", "p2"), with(storedOf("both-", "both-new-"), "both"), nil},
+		{r.read("k1", "k2"), with(storedOf("key-", "key-new-"), "key"), nil},
+		{r.read("h1"), append(retried, "half-dead"), nil}, // it had all of them
+		{r.read("h2"), retried, []string{"half-dead"}},
+		{r.read("h3"), retried, []string{"half-dead"}},
+		{r.read("n1"), nil, []string{"none-dead", "none-dead.json"}},
+		old,
+		{r.read("d1"), []string{"mark-claimed", "mark-cut", "mark-ready"}, []string{"mark-unfinished"}},
+	}
+}
+
+// awaitPending waits until everything came that comes by itself.
+func awaitPending(t *testing.T, readers []recipient) {
+	t.Helper()
+	for _, r := range readers {
+		waitFor(t, patienceLimit, fmt.Sprintf("%d files in %s", len(r.due), r.what()), func() (bool, string) {
+			missing := slices.DeleteFunc(slices.Clone(r.due), func(name string) bool { return len(r.namesOf(name)) > 0 })
+			return len(missing) == 0, fmt.Sprintf("missing %d: %.300q", len(missing), missing)
+		})
+	}
+}
+
+// TestReleasedOutboxIsDelivered starts this version over outboxes that the
+// released one left, with everything that can wait in them. Each collector gets
+// what waits for it, once, and nothing that it had.
+func TestReleasedOutboxIsDelivered(t *testing.T) {
+	forEachRelease(t, func(t *testing.T, rel release) {
+		r := openReleasedRelay(t, rel)
+		up, there, back := r.nodes()
+		startAll(there, back)
+		up.startReady()
+		r.checkDelivered(t, up)
+	})
+}
+
+// TestReleasedOutboxIsDeliveredInSpiteOfKills kills this version while it opens
+// those outboxes for the first time, over and over: first while some of the
+// collectors are there, then while all are.
+func TestReleasedOutboxIsDeliveredInSpiteOfKills(t *testing.T) {
+	forEachRelease(t, func(t *testing.T, rel release) {
+		r := openReleasedRelay(t, rel)
+		up, there, back := r.nodes()
+		there.startReady()
+		k := &killer{t: t, rng: rand.New(rand.NewPCG(seedOf(t), 2))}
+		up.start()
+		for i := range 16 {
+			if i == 8 {
+				back.startReady()
+			}
+			k.pause(time.Duration(k.rng.IntN(100_000)) * time.Microsecond)
+			up.kill()
+			up.restart()
+		}
+		up.awaitReady()
+		r.checkDelivered(t, up)
+	})
+}
+
+// TestReleasedVersionAfterThisOne starts the released version over outboxes that this one
+// has opened, as somebody does who goes back. It delivers everything, or it refuses to
+// start; it never goes on with a part.
+func TestReleasedVersionAfterThisOne(t *testing.T) {
+	forEachRelease(t, func(t *testing.T, rel release) {
+		released := rel.binary(t)
+		r := openReleasedRelay(t, rel)
+		up, there, back := r.nodes()
+		there.startReady()
+		up.startReady()
+		r.store(r.out, "all-late", "one-late", "key-1-late", "both-late")
+		waitFor(t, patienceLimit, "the new files are taken", func() (bool, string) {
+			waiting := r.out.waiting()
+			return len(waiting) == 0, fmt.Sprintf("%q", waiting)
+		})
+		up.stop()
+		back.startReady()
+		up.bin = released
+		up.start()
+		waitFor(t, patienceLimit, "the released version is ready or refuses", func() (bool, string) {
+			status, body := up.httpGet("/readyz")
+			return status == http.StatusOK || !up.running(), body
+		})
+		if !up.running() {
+			t.Logf("refused: %s", up.tail())
+			if up.state.ExitCode() == 0 {
+				t.Error("it refused without an error")
+			}
+			up.bin = ""
+			up.startReady()
+		}
+		r.checkDelivered(t, up, "all-late", "one-late", "key-1-late", "both-late")
+	})
+}
+
+// TestReleasedClaimsComeFirst has one collector take one file at a time. The released
+// version kept the order of its files that far: what it had claimed comes before what
+// it had not.
+func TestReleasedClaimsComeFirst(t *testing.T) {
+	forEachRelease(t, func(t *testing.T, rel release) {
+		r := openReleasedRelay(t, rel)
+		up, there, _ := r.nodes()
+		there.startReady()
+		claimed, later := storedOf("all-", "both-"), storedOf("all-new-", "both-new-")
+		var mu sync.Mutex
+		var order []string
+		r.ins["a2"].listed.port = serveHTTP(t, http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
+			if q.Method != http.MethodPut {
+				w.WriteHeader(http.StatusBadRequest) // as Node.js does for methods that it does not know
+				return
+			}
+			_, _ = io.Copy(io.Discard, q.Body)
+			mu.Lock()
+			defer mu.Unlock()
+			name := strings.TrimPrefix(q.RequestURI, "/")
+			if plain, err := url.PathUnescape(name); err == nil && slices.Contains(claimed, plain) {
+				name = plain // one that the original's programs could not hand over is escaped
+			}
+			order = append(order, name)
+			_, _ = io.WriteString(w, "success") // as the original's collector does
+		}))
+		r.out.options = append(r.out.options, "max_conn: 1")
+		up.startReady()
+		waitFor(t, patienceLimit, "all files", func() (bool, string) {
+			mu.Lock()
+			defer mu.Unlock()
+			return len(order) >= len(claimed)+len(later), fmt.Sprintf("%d of %d", len(order), len(claimed)+len(later))
+		})
+		mu.Lock()
+		defer mu.Unlock()
+		first := slices.Sorted(slices.Values(order[:len(claimed)]))
+		if slices.Sort(claimed); !slices.Equal(first, claimed) {
+			t.Errorf("the first %d files were %q", len(claimed), order[:len(claimed)])
+		}
+	})
+}
+
+// checkDelivered checks all that becomes of the stored files: what waits arrives, and
+// what somebody has to decide on stays, is shown, and arrives after that.
+// more are files that were dropped beside them.
+func (r *releasedRelay) checkDelivered(t *testing.T, up *node, more ...string) {
+	t.Helper()
+	readers := r.readAll(more...)
+	awaitPending(t, readers)
+	unrouted := r.unrouted()
+	left := up.awaitQueued("out", unrouted)
+	shown := 0
+	for _, w := range left.Waiting {
+		if w.Reason != "" {
+			shown += w.Files
+		}
+	}
+	if shown != unrouted {
+		t.Errorf("%d files that no rule sends anywhere: %+v", unrouted, left)
+	}
+	up.awaitQueued("marked", 1)
+	up.awaitQueued("cut", 0)
+	checkReleasedDead(t, r.release, up)
+	for _, reader := range readers {
+		if seen := reader.seen(); seen != len(reader.due) {
+			t.Errorf("%s has %d files, want %d", reader.what(), seen, len(reader.due))
+		}
+	}
+
+	up.command("dead", "retry", "--all")
+	r.writeFile(filepath.Join(r.marked.dir, "mark-unfinished.done"), "")
+	up.awaitQueued("marked", 0)
+	up.awaitQueued("out", unrouted)
+	up.stop()
+	r.out.nexthop = "[ " + releasedRules + ", " + oldRule + " ]"
+	for range 2 { // the second time nothing may come out of what was remembered
+		up.startReady()
+		for _, out := range up.outboxes {
+			if left := up.awaitQueued(out.name, 0); left.Dead != 0 || len(out.waiting()) > 0 {
+				t.Errorf("%+v, %q", left, out.waiting())
+			}
+		}
+		up.stop()
+	}
+	for _, reader := range readers {
+		reader.checkIDs(append(reader.due, reader.later...)...)
+	}
+}
+
+// checkReleasedDead compares the dead letters with what the released version wrote down.
+func checkReleasedDead(t *testing.T, rel release, up *node) {
+	t.Helper()
+	var got struct {
+		Dead []struct {
+			Name, Spool, Code, Reason, Collector, Cluster string
+			Delivered, Owed                               []string
+			Size                                          int64
+			At                                            time.Time
+		}
+	}
+	out := up.command("dead", "ls", "--json")
+	if err := json.Unmarshal(out, &got); err != nil {
+		t.Fatalf("%v in %s", err, out)
+	}
+	var listed []string
+	for _, d := range got.Dead {
+		cluster, _, _ := strings.Cut(d.Name, "-")
+		var delivered []string
+		owed := []string{"n1"}
+		switch {
+		case cluster == "half" && rel == firstRelease:
+			delivered, owed = []string{"h1"}, []string{"h2", "h3"}
+		case cluster == "half": // one dead letter per collector
+			owed = []string{d.Collector}
+		}
+		for _, id := range d.Owed {
+			listed = append(listed, d.Name+" for "+id)
+		}
+		slices.Sort(d.Owed)
+		if d.Spool != "out" || d.Code != "too-large" || d.Reason == "" || !slices.Contains(owed, d.Collector) || d.Cluster != cluster ||
+			!slices.Equal(d.Delivered, delivered) || !slices.Equal(d.Owed, owed) ||
+			d.Size != int64(len(storedBody(d.Name))) || d.At.IsZero() || time.Since(d.At) < 0 {
+			t.Errorf("dead letter %+v", d)
+		}
+	}
+	slices.Sort(listed)
+	if want := []string{"half-dead for h2", "half-dead for h3", "none-dead for n1", "none-dead.json for n1"}; !slices.Equal(listed, want) {
+		t.Errorf("dead letters %q, want %q", listed, want)
+	}
+}
+
+// The items that the ledger of l1 holds, by their keys.
+const (
+	ledgerDelivered = "5ca1ab1e-0000-4000-8000-000000000001.00000000000000d1.7"
+	ledgerSettled   = "5ca1ab1e-0000-4000-8000-000000000001.00000000000000e2.3"
+	ledgerMarking   = "5ca1ab1e-0000-4000-8000-000000000001.00000000000000e2.4" // says that 3 is over
+	ledgerPart      = "5ca1ab1e-0000-4000-8000-000000000001.00000000000000f3.1"
+	ledgerPartSize  = 1 << 20 // the least that is kept
+)
+
+// storeLedger hands a collector the items, as an uploader does.
+func storeLedger(t *testing.T, in *inbox) {
+	t.Helper()
+	for _, item := range []struct{ key, name, settled string }{
+		{ledgerDelivered, "delivered", ""},
+		{ledgerSettled, "settled", ""},
+		{ledgerMarking, "marking", "00000000000000e2=3"},
+	} {
+		header := map[string]string{"Idempotency-Key": item.key}
+		if item.settled != "" {
+			header["Relay-Settled"] = item.settled
+		}
+		if status, _, body := in.request(http.MethodPut, item.name, header, storedBody(item.name)); status != http.StatusCreated {
+			t.Fatalf("%s: %d %s", item.name, status, body)
+		}
+	}
+	status, _, body := in.request(http.MethodPut, "part", map[string]string{
+		"Idempotency-Key": ledgerPart, "Upload-Complete": "?0", "Upload-Length": fmt.Sprint(ledgerPartSize + 5),
+	}, make([]byte, ledgerPartSize))
+	if status != http.StatusNoContent {
+		t.Fatalf("part: %d %s", status, body)
+	}
+}
+
+// request sends one request about a file to the collector.
+func (in *inbox) request(method, name string, header map[string]string, body []byte) (status int, answered http.Header, answer string) {
+	in.t.Helper()
+	url := fmt.Sprintf("http://127.0.0.1:%d/%s", in.port, name)
+	req, err := http.NewRequestWithContext(in.t.Context(), method, url, bytes.NewReader(body))
+	if err != nil {
+		in.t.Fatal(err)
+	}
+	for k, v := range header {
+		req.Header.Set(k, v)
+	}
+	resp, err := harnessClient.Do(req)
+	if err != nil {
+		in.t.Fatal(err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		in.t.Fatal(err)
+	}
+	return resp.StatusCode, resp.Header, string(text)
+}
+
+// TestReleasedLedgerIsWhole sends a collector items that it had from the
+// released version, and the rest of one that was cut.
+func TestReleasedLedgerIsWhole(t *testing.T) {
+	forEachRelease(t, func(t *testing.T, rel release) {
+		r := openReleasedRelay(t, rel)
+		in := r.ins["l1"]
+		down := r.node("down", in)
+		for range 2 {
+			down.startReady()
+			for _, item := range []struct {
+				key, name string
+				settled   bool
+			}{
+				{ledgerDelivered, "delivered", false},
+				{ledgerSettled, "settled", true},
+				{ledgerMarking, "marking", false},
+			} {
+				status, _, body := in.request(http.MethodPut, item.name, map[string]string{"Idempotency-Key": item.key}, storedBody(item.name))
+				var receipt struct {
+					ID      string
+					Settled bool
+				}
+				if err := json.Unmarshal([]byte(body), &receipt); err != nil || status != http.StatusOK ||
+					receipt.ID != item.key || receipt.Settled != item.settled {
+					t.Errorf("%s again: %d %s, want 200 and settled %v", item.name, status, body, item.settled)
+				}
+			}
+			down.stop()
+		}
+		if names, err := listNames(in.dir); err != nil || len(names) != 1 {
+			t.Errorf("published again: %q, %v", names, err)
+		}
+
+		down.startReady()
+		key := map[string]string{"Idempotency-Key": ledgerPart}
+		if status, header, _ := in.request(http.MethodHead, "part", key, nil); status != http.StatusNoContent || header.Get("Upload-Offset") != fmt.Sprint(ledgerPartSize) {
+			t.Errorf("the part: %d %v", status, header)
+		}
+		key["Upload-Offset"], key["Upload-Complete"], key["Content-Type"] = fmt.Sprint(ledgerPartSize), "?1", "application/partial-upload"
+		whole := append(make([]byte, ledgerPartSize), "hello"...)
+		sum := sha256.Sum256(whole)
+		key["Repr-Digest"] = "sha-256=:" + base64.StdEncoding.EncodeToString(sum[:]) + ":" // or the part is not believed
+		if status, _, body := in.request(http.MethodPatch, "part", key, []byte("hello")); status != http.StatusCreated {
+			t.Errorf("the rest: %d %s", status, body)
+		}
+		if body, err := os.ReadFile(filepath.Join(in.dir, "part")); err != nil || !bytes.Equal(body, whole) {
+			t.Errorf("%d bytes published, %v", len(body), err)
+		}
+		in.checkStage()
+	})
+}
+
+// TestReleasedVersionAfterARowWasWrittenAhead goes back to the released version after a kill, and
+// forward again. That one removes the spare, of whose row it knows nothing; so the row must be gone, too.
+func TestReleasedVersionAfterARowWasWrittenAhead(t *testing.T) {
+	t.Parallel()
+	released, w := releasedBinary(t), newWorld(t)
+	in := w.inbox("c1", "c")
+	down := w.node("down", in)
+	down.bin = crashBinary(t)
+	down.startReady("BUCKET_RELAY_CRASH=S5.spare-filled:1")
+	var names []string
+	waitFor(t, patienceLimit, "a file goes into the spare", func() (bool, string) {
+		letInboxesRest()
+		name := fmt.Sprint("a", len(names))
+		names = append(names, name)
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, fmt.Sprintf("http://127.0.0.1:%d/%s", in.port, name), bytes.NewReader(storedBody(name)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Header.Set("Idempotency-Key", name)
+		resp, err := harnessClient.Do(req)
+		if err != nil {
+			return true, ""
+		}
+		_ = resp.Body.Close()
+		return false, resp.Status
+	})
+	down.awaitEnd(patienceLimit)
+	if all := listFiles(t, filepath.Join(in.dir, ".relay", "stage")); len(all) != 2 {
+		t.Fatalf("in stage/ are %q, want the spare and its row", all)
+	}
+	down.bin = released
+	down.startReady()
+	down.stop()
+	down.bin = ""
+	down.startReady()
+	last := names[len(names)-1]
+	if status, _, body := in.request(http.MethodPut, last, map[string]string{"Idempotency-Key": last}, storedBody(last)); status != http.StatusCreated {
+		t.Errorf("sent again: %d %s", status, body)
+	}
+	readInboxOf(t, in.dir, identifyStored, nil).checkIDs(names...)
+	if dead := listFiles(t, filepath.Join(in.dir, ".relay", "dead")); len(dead) > 0 {
+		t.Errorf("set aside: %q", dead)
+	}
+}

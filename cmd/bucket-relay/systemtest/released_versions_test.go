@@ -1,0 +1,52 @@
+package systemtest
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// release is the short commit ID of a released version.
+type release string
+
+// The supported releases. .ci/released builds the same list.
+const (
+	firstRelease  release = "385ab2a" // no network key or tokens; claims are in .relay/claimed
+	secondRelease release = "26495c1"
+)
+
+var releases = []release{firstRelease, secondRelease}
+
+// binary returns the path of the release's binary, and skips the test if there is none.
+// BUCKET_RELAY_RELEASED names the first release. The others are in the same directory.
+func (r release) binary(t testing.TB) string {
+	t.Helper()
+	first := os.Getenv("BUCKET_RELAY_RELEASED")
+	if first == "" {
+		t.Skip("needs the released versions: BUCKET_RELAY_RELEASED=$(.ci/released)")
+	}
+	if r == firstRelease {
+		return first
+	}
+	return filepath.Join(filepath.Dir(first), "released-"+string(r))
+}
+
+// archive returns the path of the data that the release stored.
+func (r release) archive() string { return filepath.Join("testdata", "released", string(r)+".tar.gz") }
+
+// releasedBinary returns the binary of the first release, for tests of a peer that lacks a feature.
+func releasedBinary(t testing.TB) string {
+	t.Helper()
+	return firstRelease.binary(t)
+}
+
+// forEachRelease runs the test in parallel with others, with one parallel subtest per release.
+func forEachRelease(t *testing.T, test func(*testing.T, release)) {
+	t.Parallel()
+	for _, r := range releases {
+		t.Run(string(r), func(t *testing.T) {
+			t.Parallel()
+			test(t, r)
+		})
+	}
+}

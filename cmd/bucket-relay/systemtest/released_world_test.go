@@ -1,0 +1,215 @@
+package systemtest
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+)
+
+// The tests of data that a release left on disk are in these files:
+//
+//   - testdata/released/<release>.tar.gz holds what the nodes of a release stored;
+//   - released_make_linux_test.go writes those archives, with -update;
+//   - released_world_test.go lists the files that the nodes were given, and unpacks an archive;
+//   - released_test.go and released_network_test.go start the present version on that data.
+//
+// The tests check what arrives and what a node reports. They do not depend on the present
+// layout of an outbox, which may change.
+
+// worldMark stands in the archive for the directory of the world.
+const worldMark = "@world@"
+
+// releasedRelay is the static relay that the archive holds: three outboxes, and
+// a collector for each thing that can wait. What the next services had taken
+// lies in taken-<collector>.
+type releasedRelay struct {
+	*world
+	release release // stored the data
+	out     *outbox // of most files
+	marked  *outbox // ready: done-file
+	cut     *outbox // its node died during or just after the retry of a dead letter
+	ins     map[string]*inbox
+}
+
+// The collectors by cluster. Of "all", a1 was there and a2 was not; o1 lost its answers,
+// o2 was not there, nor were those of "key"; h2, h3 and n1 refused large files. A file
+// for "all" and "pair" still waits for a2 when one of the pair has it.
+var releasedClusters = []struct {
+	name    string
+	mode    []string
+	members []string
+}{
+	{"all", nil, []string{"a1", "a2"}},
+	{"one", []string{"mode: one"}, []string{"o1", "o2"}},
+	{"pair", []string{"mode: one"}, []string{"p1", "p2"}},
+	{"key", []string{"mode: key", `key: '^key-(\d)'`}, []string{"k1", "k2"}},
+	{"half", nil, []string{"h1", "h2", "h3"}},
+	{"none", nil, []string{"n1"}},
+	{"old", nil, []string{"x1"}},
+	{"marked", nil, []string{"d1"}},
+	{"ledger", nil, []string{"l1"}},
+}
+
+const releasedRules = `{ match: '^all-', cluster: all }, { match: '^one-', cluster: one }, { match: '^key-', cluster: key },` +
+	` { match: '^both-', cluster: [ all, pair ] }, { match: '^half-', cluster: half }, { match: '^none-', cluster: none }`
+
+// oldRule leads to a cluster to which the rules led once.
+const oldRule = `{ match: '^old-', cluster: old }`
+
+// newReleasedRelay lays out the relay, without any node.
+func newReleasedRelay(t testing.TB, rel release, options func(id string) []string) *releasedRelay {
+	t.Helper()
+	r := &releasedRelay{world: newWorld(t), release: rel, ins: map[string]*inbox{}}
+	for _, c := range releasedClusters {
+		r.cluster(c.name, c.mode...)
+		for _, id := range c.members {
+			r.ins[id] = r.inbox(id, c.name, options(id)...)
+			r.mkdir("taken-" + id)
+		}
+	}
+	r.out, r.cut = r.outbox("out", "all"), r.outbox("cut", "half")
+	r.marked = r.outbox("marked", "marked", "ready: done-file")
+	r.out.nexthop = "[ " + releasedRules + " ]"
+	return r
+}
+
+// openReleasedRelay unpacks the relay.
+func openReleasedRelay(t testing.TB, rel release) *releasedRelay {
+	t.Helper()
+	r := newReleasedRelay(t, rel, func(string) []string { return nil })
+	unpackReleased(t, rel, r.dir)
+	return r
+}
+
+// inboxes returns some of the relay's inboxes, for a node.
+func (r *releasedRelay) inboxes(ids ...string) (ins []any) {
+	for _, id := range ids {
+		ins = append(ins, r.ins[id])
+	}
+	return ins
+}
+
+// read reads what some collectors share, together with what was taken from them before.
+func (r *releasedRelay) read(ids ...string) *reader {
+	r.t.Helper()
+	var dirs []string
+	for _, id := range ids {
+		dirs = append(dirs, r.ins[id].dir, filepath.Join(r.dir, "taken-"+id))
+	}
+	return readInboxesOf(r.t, dirs, identifyStored, nil)
+}
+
+// storedNames are the files of the released version, by what became of them.
+// "new" files were put into the outbox after its node had ended.
+func storedNames(group string) (names []string) {
+	counts := map[string]int{
+		"all-": 60, "one-": 40, "key-": 40, "both-": 20, "old-": 5,
+		"all-new-": 50, "one-new-": 30, "key-new-": 30, "both-new-": 10,
+	}
+	for i := range counts[group] {
+		name := fmt.Sprintf("%s%03d.json", group, i)
+		if strings.HasPrefix(group, "key-") {
+			name = strings.Replace(name, "key-", fmt.Sprintf("key-%d-", i%7), 1)
+		}
+		names = append(names, name)
+	}
+	if strings.HasPrefix(group, "all-") {
+		names = append(names, group+" with blanks & 'quotes'.txt", group+"Grüße-漢字-\U0001F4E6.json", group+"#50%25?.json",
+			group+strings.Repeat("x", 200-len(group)))
+	}
+	return names
+}
+
+// storedOf lists the files of several groups.
+func storedOf(groups ...string) (names []string) {
+	for _, g := range groups {
+		names = append(names, storedNames(g)...)
+	}
+	return names
+}
+
+// storedBody is the content of a stored file: its name, and for some so much more
+// that a strict collector refuses it.
+func storedBody(name string) []byte {
+	body := name + "\n"
+	if strings.HasPrefix(name, "half-") || strings.HasPrefix(name, "none-") {
+		body += strings.Repeat(".", 300)
+	}
+	return []byte(body)
+}
+
+// identifyStored tells which file one is by its content, whatever its name.
+func identifyStored(_ string, body []byte) (string, error) {
+	name, _, ok := strings.Cut(string(body), "\n")
+	if !ok || !bytes.Equal(body, storedBody(name)) {
+		return "", fmt.Errorf("%d bytes that were never stored: %.80q", len(body), body)
+	}
+	return name, nil
+}
+
+// store puts files into an outbox as a service does.
+func (w *world) store(out *outbox, names ...string) {
+	w.t.Helper()
+	p := newProducer(w.t, out.dir, nil)
+	for _, name := range names {
+		p.rename(name, storedBody(name))
+	}
+}
+
+// unpackReleased unpacks the archive into the directory of a world.
+func unpackReleased(t testing.TB, rel release, dir string) {
+	t.Helper()
+	if runtime.GOOS == "windows" || runtime.GOOS != "linux" && rel != firstRelease {
+		t.Skip("the archive was written on Linux") // later releases need os.Link to link a symbolic link itself
+	}
+	f, err := os.Open(rel.archive())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = f.Close() }()
+	plain, err := gzip.NewReader(f)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for archive := tar.NewReader(plain); ; {
+		h, err := archive.Next()
+		if errors.Is(err, io.EOF) {
+			return
+		}
+		if err == nil {
+			err = unpackEntry(dir, h, archive)
+		}
+		if err != nil {
+			t.Fatalf("%s: %v", rel.archive(), err)
+		}
+	}
+}
+
+// unpackEntry makes one file, directory or link.
+func unpackEntry(dir string, h *tar.Header, content io.Reader) error {
+	if !filepath.IsLocal(h.Name) {
+		return fmt.Errorf("%q leads elsewhere", h.Name)
+	}
+	path := filepath.Join(dir, h.Name)
+	switch h.Typeflag {
+	case tar.TypeDir:
+		return os.MkdirAll(path, 0o750)
+	case tar.TypeSymlink:
+		return os.Symlink(h.Linkname, path)
+	case tar.TypeLink:
+		return os.Link(filepath.Join(dir, h.Linkname), path)
+	}
+	body, err := io.ReadAll(content)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, bytes.ReplaceAll(body, []byte(worldMark), []byte(dir)), h.FileInfo().Mode())
+}

@@ -1,0 +1,378 @@
+package systemtest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// token makes a token by a key file, and returns the file that it is in.
+func (w *world) token(key string, scopes ...string) (path string) {
+	w.t.Helper()
+	path = filepath.Join(w.dir, fmt.Sprintf("token-%d", freePort(w.t)))
+	w.writeToken(path, key, time.Now().Add(time.Hour), scopes...)
+	return path
+}
+
+// writeToken puts a token that ends at a time into a file.
+func (w *world) writeToken(path, key string, ends time.Time, scopes ...string) {
+	w.t.Helper()
+	text, err := os.ReadFile(key)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	ring, err := keyring.ParseRing(string(text))
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	token := keyring.Token{Scopes: scopes, Made: time.Now(), Expires: ends}
+	w.writeFile(path, ring.Sign(&token, keyring.KeyID{}))
+}
+
+// closedClient adds a client node that has a token.
+func (w *world) closedClient(name, token string, servers []*node, spools ...any) *node {
+	w.t.Helper()
+	n := w.client(name, servers, spools...)
+	for i := range n.net.servers {
+		n.net.servers[i] = strings.Replace(n.net.servers[i], "http://", "https://", 1)
+	}
+	n.net.options = append(n.net.options, "token_file: "+token)
+	return n
+}
+
+// closedTrio is a trio with a key, which is started.
+func closedTrio(w *world) (key string, nodes []*node, out *outbox, ins []*inbox) {
+	nodes, out, ins = trio(w)
+	key = w.networkKey("key")
+	withKey(key, nodes...)
+	startAll(nodes...)
+	nodes[0].awaitListed("c1", "c2")
+	return key, nodes, out, ins
+}
+
+// A client node sends and receives in a closed network, while members come and go, and without any.
+func TestAClientNodeInAClosedNetwork(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	key, nodes, out, ins := closedTrio(w)
+	toC, in, other := w.outbox("far", "c"), w.netInbox("far", "c"), w.netInbox("hidden", "d")
+	nodes[2].kill()
+	nodes[2].inboxes = append(nodes[2].inboxes, other)
+	nodes[2].startReady()
+	far := w.closedClient("far", w.token(key, "send:c", "collect:c"), nodes, toC, in)
+	far.startReady()
+	far.awaitCollectors("c1", "c2", "far")
+	nodes[0].awaitListed("c1", "c2", "far", "hidden")
+	ins = append(ins, in)
+	relayed(t, out, ins, 20)
+	relayed(t, toC, ins, 20)
+	if table := far.table(); len(table.Clusters) != 1 {
+		t.Errorf("with a token for cluster c it sees %+v", table)
+	}
+
+	nodes[0].kill()
+	relayed(t, toC, ins, 10)
+	nodes[1].kill()
+	nodes[2].kill()
+	far.kill()
+	sender := w.closedClient("near", w.token(key, "send:c"), nodes, w.outbox("near", "c"))
+	for _, n := range nodes {
+		n.start()
+	}
+	for _, n := range nodes {
+		n.awaitReady()
+	}
+	sender.startReady()
+	sender.awaitCollectors("c1", "c2", "far")
+	for _, n := range nodes {
+		n.kill()
+	}
+	far.start() // with what it has on its disk: no member is there
+	s := newSamples(77)
+	newProducer(t, sender.outboxes[0].dir, s).drop(10)
+	r := readInbox(t, in.dir, takeAll)
+	r.await(patienceLimit, s.made())
+	r.check(s.made())
+	if info, err := os.Stat(filepath.Join(far.dataDir(), "client.json")); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("the key of the client node: %v, %v", info, err)
+	}
+}
+
+func TestThreatATokenIsForItsClusterAlone(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	key, nodes, _, _ := closedTrio(w)
+	far := w.closedClient("far", w.token(key, "collect:d"), nodes, w.netInbox("far", "c"))
+	far.start()
+	waitFor(t, patienceLimit, "words on both sides", func() (bool, string) {
+		member := false
+		for _, n := range nodes {
+			member = member || strings.Contains(n.output(), "token refused") && strings.Contains(n.output(), "collect:d")
+		}
+		st := far.status()
+		return member && strings.Contains(st.Reason, "collect:d") && st.Status == "stuck" && strings.Contains(st.Remedy, "token_file"),
+			fmt.Sprintf("%+v\n%s", st, nodes[0].tail())
+	})
+
+	// Nor does it give what another node has.
+	mine := w.closedClient("mine", w.token(key, "collect:c"), nodes, w.netInbox("mine", "c"))
+	mine.startReady()
+	nodes[0].awaitListed("mine")
+	thief := w.closedClient("thief", w.token(key, "collect:c"), nodes, &inbox{t: t, id: "mine", cluster: "c", dir: w.mkdir("stolen")})
+	thief.start()
+	waitFor(t, patienceLimit, "it is told why", func() (bool, string) {
+		return strings.Contains(thief.status().Reason, "belongs to node"), thief.status().Reason
+	})
+	other := w.token(key, "collect:c")
+	waitFor(t, patienceLimit, "a leader to keep its collector from him", func() (bool, string) {
+		text, err := nodes[0].cliWith(other, "collectors", "rm", "mine")
+		if err == nil {
+			t.Fatalf("a token removes the collector of another node:\n%s", text)
+		}
+		return strings.Contains(text, "which alone may change it"), text
+	})
+}
+
+// A token that is of no use is told as what it is, and one in its place is taken by a reload.
+func TestAClientNodeGetsAnotherToken(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	key, foreign := w.networkKey("key"), w.networkKey("foreign")
+	home := w.member("home", w.netInbox("near", "c"))
+	together(home)
+	withKey(key, home)
+	home.startReady()
+	token := filepath.Join(w.dir, "token")
+	w.writeToken(token, foreign, time.Now().Add(time.Hour), "collect:c")
+	far := w.closedClient("far", token, []*node{home}, w.netInbox("far", "c"))
+	far.start()
+	says := func(words string) {
+		t.Helper()
+		waitFor(t, patienceLimit, "it says "+words, func() (bool, string) {
+			st := far.status()
+			return strings.Contains(st.Reason, words) && st.Status == "stuck", fmt.Sprintf("%+v", st)
+		})
+	}
+	says("another network key")
+	w.writeToken(token, key, time.Now().Add(-time.Hour), "collect:c")
+	far.hup("configuration reloaded")
+	says("has expired")
+	w.writeToken(token, key, time.Now().Add(time.Hour), "collect:c")
+	far.hup("configuration reloaded")
+	home.awaitListed("far")
+	if status, body := far.httpDo("POST", "/v1/leave", ""); status/100 != 2 {
+		t.Fatalf("leave: %d %s", status, body)
+	}
+	if text, err := home.cli("collectors"); err != nil || strings.Contains(text, "far") {
+		t.Errorf("after it left: %v\n%s", err, text)
+	}
+}
+
+// cliWith is cli with another token.
+func (n *node) cliWith(token string, args ...string) (out string, err error) {
+	cmd := n.cliCommand(args...)
+	cmd.Env = append(cmd.Env, "BUCKET_RELAY_TOKEN_FILE="+token)
+	text, err := cmd.CombinedOutput()
+	return string(text), err
+}
+
+// Whoever has the address of a client node by now gets nothing that is for it, though he has a token.
+func TestThreatAStrangerAtTheAddressOfAClientNode(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	key, nodes, out, _ := closedTrio(w)
+	in := w.netInbox("far", "c")
+	in.port = freePort(t)
+	far := w.closedClient("far", w.token(key, "collect:c"), nodes, in)
+	far.startReady()
+	nodes[0].awaitListed("far")
+	far.kill()
+
+	stolen := &inbox{t: t, id: "stranger", cluster: "c", dir: w.mkdir("in-stranger"), port: in.port}
+	stranger := w.closedClient("stranger", w.token(key, "collect:c"), nodes, stolen)
+	stranger.net.ip = far.net.ip
+	stranger.start()
+	waitFor(t, patienceLimit, "the stranger has a certificate", func() (bool, string) {
+		return strings.Contains(stranger.status().Reason, "is the address of collector far"), stranger.status().Reason
+	})
+	s := newSamples(78)
+	newProducer(t, out.dir, s).drop(5)
+	waitFor(t, patienceLimit, "the sender sees another node there", func() (bool, string) {
+		text, _ := nodes[0].cli("spools")
+		return strings.Contains(text, "another node has this address now"), text
+	})
+	stranger.kill()
+	if got := slices.DeleteFunc(listFiles(t, stolen.dir), func(f string) bool { return strings.HasPrefix(f, ".") }); len(got) > 0 {
+		t.Errorf("the stranger got %v", got)
+	}
+	far.startReady()
+	readInbox(t, in.dir, takeAll).await(patienceLimit, s.made())
+}
+
+// What waits for its collector is kept, and goes there when its node has another token.
+func TestThreatAStolenCollectTokenEndsWithItsRevocation(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	_, nodes, out, ins := closedTrio(w)
+	id, text := nodes[0].newToken("--collect", "c")
+	token := filepath.Join(w.dir, "token")
+	w.writeFile(token, text)
+	in := w.netInbox("far", "c")
+	far := w.closedClient("far", token, nodes, in)
+	far.startReady()
+	nodes[0].awaitListed("far")
+	relayed(t, out, append(ins, in), 10)
+	waitFor(t, patienceLimit, "its collector to be known as one of the token", func() (bool, string) {
+		list, _ := nodes[1].cli("token", "ls")
+		return strings.Contains(list, "far"), list
+	})
+
+	if _, told := nodes[1].change("token", "revoke", id); !strings.Contains(told, "bucket-relay collectors rm far\n") {
+		t.Errorf("token revoke says %q", told)
+	}
+	waitFor(t, patienceLimit, "the sender to know", func() (bool, string) { // by its own table
+		text, _ := nodes[0].cli("clusters", "--json")
+		return strings.Contains(text, id), text
+	})
+	s := newSamples(80)
+	newProducer(t, out.dir, s).drop(10)
+	readInbox(t, ins[0].dir, takeAll).await(patienceLimit, s.made())
+	waitFor(t, patienceLimit, "the remedy", func() (bool, string) {
+		text, _ := nodes[0].cli("spools")
+		return strings.Contains(text, "its token was revoked") && strings.Contains(text, "bucket-relay token new --collect c"), text
+	})
+	file := filepath.Join(w.dir, "by-hand")
+	w.writeFile(file, "by hand")
+	if text, err := nodes[0].cli("send", "--to", "c", "--timeout", "1s", file); err == nil || !strings.Contains(text, "revoked") {
+		t.Errorf("send: %v\n%s", err, text)
+	}
+	if got := listFiles(t, in.dir); slices.ContainsFunc(got, func(f string) bool { return !strings.HasPrefix(f, ".") }) {
+		t.Errorf("after the revocation it got %v", got)
+	}
+
+	_, text = nodes[0].newToken("--collect", "c")
+	w.writeFile(token, text)
+	far.hup("configuration reloaded")
+	readInbox(t, in.dir, takeAll).await(patienceLimit, s.made())
+}
+
+func TestSendWithAToken(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	key, nodes, _, ins := closedTrio(w)
+	in := w.netInbox("far", "c")
+	w.closedClient("far", w.token(key, "collect:c"), nodes, in).startReady()
+	nodes[0].awaitListed("far")
+	file := filepath.Join(w.dir, "hello")
+	w.writeFile(file, "hello")
+	if text, err := nodes[0].cliWith(w.token(key, "send:c"), "send", "--to", "c", file); err != nil {
+		t.Errorf("send: %v\n%s", err, text)
+	}
+	for _, in := range append(ins, in) {
+		if body, err := os.ReadFile(filepath.Join(in.dir, "hello")); err != nil || string(body) != "hello" {
+			t.Errorf("%q, %v", body, err)
+		}
+	}
+	if text, err := nodes[0].cliWith(w.token(key, "send:d"), "send", "--to", "c", file); err == nil {
+		t.Errorf("sent with a token for another cluster:\n%s", text)
+	}
+}
+
+// The original's programs go on in a closed network that lets their addresses in.
+func TestTheirProgramsInAClosedNetwork(t *testing.T) {
+	t.Parallel()
+	o, w := newTheirs(t), newWorld(t)
+	nodes, out, ins := beatingTrio(w)
+	withKey(w.networkKey("key"), nodes...)
+	for _, n := range nodes {
+		n.net.plainFrom = "127.0.0.1"
+	}
+	out.nexthop = "[ { match: '', cluster: theirs } ]"
+	startAll(nodes...)
+	nodes[0].awaitListed("c1", "c2")
+	dir, p := o.collector(nodes[2].admin, "theirs", "* * * * * *", freePort(t))
+	awaitListening(t, p)
+	waitFor(t, patienceLimit, "its registration", func() (bool, string) {
+		text, _ := nodes[0].cli("collectors")
+		return strings.Contains(text, "theirs"), text
+	})
+	dropNamed(t, out.dir, []string{"a", "b"})
+	awaitNamed(t, dir, []string{"a", "b"})
+	box, _ := o.uploader(nodes[1].admin, "c")
+	dropNamed(t, box, []string{"x", "y"})
+	for _, in := range ins {
+		awaitNamed(t, in.dir, []string{"x", "y"})
+	}
+
+	nodes[0].stop()
+	nodes[0].net.plainFrom = ""
+	nodes[0].startReady()
+	dropNamed(t, out.dir, []string{"c"})
+	waitFor(t, patienceLimit, "the remedy", func() (bool, string) {
+		text, _ := nodes[0].cli("spools")
+		return strings.Contains(text, "plain_from"), text
+	})
+	awaitNamed(t, dir, []string{"a", "b"})
+}
+
+// A client node of an open network gets a token: its collectors keep their ids, and what waits for them.
+func TestAClientNodeGoesOnWhenItsNetworkIsClosed(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	nodes, out, ins := trio(w)
+	in := w.netInbox("", "c")
+	far := w.client("far", nodes, in)
+	for _, n := range append(nodes, far) {
+		n.net.insecure = true
+	}
+	startAll(append(nodes, far)...)
+	nodes[0].awaitCollectors("c1", "c2")
+	var id string
+	waitFor(t, patienceLimit, "the collector of the client node", func() (bool, string) {
+		for _, c := range nodes[0].table().Clusters["c"].Collectors {
+			if c.Node == far.status().NodeID {
+				id = c.ID
+			}
+		}
+		return id != "", ""
+	})
+	ins = append(ins, in)
+	relayed(t, out, ins, 10)
+
+	key := w.networkKey("key")
+	withKey(key, nodes...)
+	for _, n := range nodes {
+		n.stop()
+		n.startReady()
+	}
+	relayed(t, out, ins, 10)
+	far.stop()
+	for _, n := range nodes { // the last step, which the client node missed
+		n.net.insecure = false
+		n.writeConfig()
+		n.hup("configuration reloaded")
+	}
+	s := newSamples(79)
+	newProducer(t, out.dir, s).drop(10)
+	far.net.insecure = false
+	far.net.options = []string{"token_file: " + w.token(key, "collect:c")}
+	for i := range far.net.servers {
+		far.net.servers[i] = strings.Replace(far.net.servers[i], "http://", "https://", 1)
+	}
+	far.startReady()
+	r := readInbox(t, in.dir, takeAll)
+	r.await(patienceLimit, s.made())
+	r.check(s.made())
+	out.awaitEmpty(patienceLimit)
+	// Files come by the members' table. The client's own copy follows it.
+	waitFor(t, patienceLimit, "the client node has its collector "+id, func() (bool, string) {
+		c, known := far.collector(id)
+		return known && c.Node == far.status().NodeID, fmt.Sprintf("%+v", far.table())
+	})
+}

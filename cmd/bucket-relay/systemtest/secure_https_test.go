@@ -1,0 +1,125 @@
+package systemtest
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"math/big"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// ownCertificate writes a certificate that vouches for itself, and its key.
+func (w *world) ownCertificate(cert, key string, days int, names ...string) {
+	w.t.Helper()
+	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	of := &x509.Certificate{SerialNumber: big.NewInt(1), DNSNames: names, NotAfter: time.Now().Add(time.Duration(days) * 24 * time.Hour)}
+	raw, err := x509.CreateCertificate(rand.Reader, of, of, &private.PublicKey, private)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	secret, err := x509.MarshalPKCS8PrivateKey(private)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.writeFile(cert, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: raw})))
+	w.writeFile(key, string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret})))
+}
+
+// browse asks a node as a browser does that calls it by a name and believes the certificates of a file.
+func (n *node) browse(name, path, ca string) (status int, err error) {
+	n.w.t.Helper()
+	roots := x509.NewCertPool()
+	text, err := os.ReadFile(ca)
+	if err != nil || !roots.AppendCertsFromPEM(text) {
+		n.w.t.Fatalf("no certificate in %s: %v", ca, err)
+	}
+	token, err := os.ReadFile(filepath.Join(n.dataDir(), "token"))
+	if err != nil {
+		n.w.t.Fatal(err)
+	}
+	client := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{
+		DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots},
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", strings.TrimPrefix(n.admin, "http://"))
+		},
+	}}
+	req, err := http.NewRequestWithContext(n.w.t.Context(), http.MethodGet, "https://"+name+path, nil)
+	if err != nil {
+		n.w.t.Fatal(err)
+	}
+	req.SetBasicAuth("", strings.TrimSpace(string(token)))
+	resp, err := client.Do(req)
+	if err != nil {
+		return 0, err
+	}
+	return resp.StatusCode, resp.Body.Close()
+}
+
+// Certbot renews a certificate and reloads the node. A file that is of no use changes nothing.
+func TestTheOperatorsCertificateIsRenewedByAReload(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	n := w.member("n1", w.netInbox("c1", "c"))
+	together(n)
+	withKey(w.networkKey("key"), n)
+	cert, key, ca := filepath.Join(w.dir, "cert.pem"), filepath.Join(w.dir, "cert.key"), filepath.Join(w.dir, "ca.pem")
+	w.ownCertificate(cert, key, 3, "relay.example.com")
+	n.start("BUCKET_RELAY_HTTPS_CERT="+cert, "BUCKET_RELAY_HTTPS_KEY="+key)
+	n.awaitReady()
+	text, err := n.cli("key", "ca")
+	if err != nil {
+		t.Fatalf("%v %s", err, text)
+	}
+	w.writeFile(ca, text)
+	shows := func(what, words string) {
+		t.Helper()
+		if text, err := n.cli("status"); err != nil || !strings.Contains(text, words) {
+			t.Errorf("%s: no %q in the status: %v\n%s", what, words, err, text)
+		}
+	}
+	shows("at the start", "https    relay.example.com, until ")
+	shows("at the start", "the certificate for relay.example.com ends on ")
+	for name, roots := range map[string]string{"relay.example.com": cert, "localhost": ca} {
+		if status, err := n.browse(name, "/v1/status", roots); status != http.StatusOK {
+			t.Errorf("called %s it answers %d, %v", name, status, err)
+		}
+	}
+
+	old, err := os.ReadFile(cert)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.ownCertificate(cert, filepath.Join(w.dir, "another.key"), 90, "relay.example.com")
+	n.hup("configuration not reloaded, the old one stays")
+	shows("after a reload of a file that is of no use", "cert.key is not the key of the first certificate")
+	w.writeFile(filepath.Join(w.dir, "old.pem"), string(old))
+	if status, err := n.browse("relay.example.com", "/v1/status", filepath.Join(w.dir, "old.pem")); status != http.StatusOK {
+		t.Errorf("after a reload of a file that is of no use: %d, %v", status, err)
+	}
+
+	w.ownCertificate(cert, key, 90, "relay.example.com", "www.example.com")
+	n.hup("configuration reloaded")
+	if status, err := n.browse("www.example.com", "/v1/status", cert); status != http.StatusOK {
+		t.Errorf("after its renewal: %d, %v", status, err)
+	}
+	shows("after its renewal", "https    relay.example.com, www.example.com, until ")
+	if text, _ := n.cli("status"); strings.Contains(text, "warning") || strings.Count(n.output(), "ends on") != 1 {
+		t.Errorf("the warning is repeated:\n%s\n%s", text, n.output())
+	}
+	if !strings.Contains(n.output(), "level=WARN msg=configuration") {
+		t.Errorf("the log has no warning:\n%s", n.output())
+	}
+}

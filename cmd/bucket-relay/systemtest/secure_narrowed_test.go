@@ -1,0 +1,61 @@
+package systemtest
+
+import (
+	"net/http"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// The wide token stays valid, so the sender still has connections that the old certificate proved.
+func TestNarrowedTokenStopsTheFilesOfTheDroppedCluster(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	toA, toB, a, b := w.outbox("to-a", "a"), w.outbox("to-b", "b"), w.netInbox("in-a", "a"), w.netInbox("in-b", "b")
+	home := w.member("home", toA, toB)
+	withKey(w.networkKey("key"), home)
+	home.startReady()
+	token := filepath.Join(w.dir, "token")
+	_, wide := home.newToken("--collect", "a", "--collect", "b")
+	_, narrow := home.newToken("--collect", "a")
+	w.writeFile(token, wide)
+	far := w.closedClient("far", token, []*node{home}, a, b)
+	far.startReady()
+	home.awaitListed("in-a", "in-b")
+	relayed(t, toB, []*inbox{b}, 5)
+
+	w.writeFile(token, narrow)
+	far.hup("configuration reloaded")
+	s := newSamples(81)
+	newProducer(t, toB.dir, s).drop(5)
+	relayed(t, toA, []*inbox{a}, 5)
+	waitFor(t, patienceLimit, "the sender to name the missing scope", func() (bool, string) {
+		for _, name := range listFiles(t, b.dir) {
+			if !strings.HasPrefix(name, ".") {
+				t.Fatalf("a node with a token for cluster a received %s of cluster b", name)
+			}
+		}
+		text, _ := home.cli("spools")
+		return strings.Contains(text, "does not include this cluster") && strings.Contains(text, "token new --collect a --collect b`") &&
+			strings.Contains(text, "other scopes"), text
+	})
+	if text, _ := home.cli("queue", "ls", "--json"); !strings.Contains(text, "token new --collect a --collect b`") {
+		t.Errorf("queue ls has another remedy:\n%s", text)
+	}
+	waitFor(t, patienceLimit, "the client to report its inbox as stuck", func() (bool, string) {
+		_, text := far.httpDo(http.MethodGet, "/v1/spools", "")
+		return strings.Count(text, `"stuck"`) == 1 && strings.Contains(text, "not registered"), text
+	})
+
+	file := filepath.Join(w.dir, "by-hand")
+	w.writeFile(file, "by hand")
+	if text, err := home.cli("send", "--to", "b", "--timeout", "1s", file); err == nil || !strings.Contains(text, "lacks collect:b") {
+		t.Errorf("send: %v\n%s", err, text)
+	}
+
+	w.writeFile(token, wide)
+	far.hup("configuration reloaded")
+	r := readInbox(t, b.dir, takeAll)
+	r.await(patienceLimit, s.made())
+	r.check(s.made())
+}

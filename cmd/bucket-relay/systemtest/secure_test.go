@@ -1,0 +1,190 @@
+package systemtest
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// networkKey makes a key file.
+func (w *world) networkKey(name string) (path string) {
+	w.t.Helper()
+	out, err := exec.Command(relayBinary(w.t), "key", "new").Output()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	path = filepath.Join(w.dir, name)
+	w.writeFile(path, string(out))
+	return path
+}
+
+// withKey gives nodes of a network a key.
+func withKey(path string, nodes ...*node) {
+	for _, n := range nodes {
+		n.net.options = append(n.net.options, "key_file: "+path)
+	}
+}
+
+// cli runs a command with the token that a node keeps for the commands of its machine.
+func (n *node) cli(args ...string) (out string, err error) {
+	text, err := n.cliCommand(args...).CombinedOutput()
+	return string(text), err
+}
+
+// cliCommand is that command before it runs.
+func (n *node) cliCommand(args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(n.w.t.Context(), relayBinary(n.w.t), append(args, "--addr", strings.TrimPrefix(n.admin, "http://"))...)
+	cmd.Env = append(os.Environ(), "BUCKET_RELAY_TOKEN_FILE="+filepath.Join(n.dataDir(), "token"))
+	return cmd
+}
+
+// awaitListed waits until a node with a key knows collectors: what is dropped earlier is not owed to them.
+func (n *node) awaitListed(ids ...string) {
+	n.w.t.Helper()
+	waitFor(n.w.t, patienceLimit, n.name+" to know "+strings.Join(ids, ", "), func() (bool, string) {
+		text, _ := n.cli("collectors")
+		for _, id := range ids {
+			if !strings.Contains(text, id) {
+				return false, text
+			}
+		}
+		return true, ""
+	})
+}
+
+func TestThreatANetworkWithAKeyIsClosedToStrangers(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	nodes, out, ins := trio(w)
+	withKey(w.networkKey("key"), nodes...)
+	startAll(nodes...)
+	nodes[0].awaitListed("c1", "c2")
+	relayed(t, out, ins, 20)
+
+	if text, err := nodes[1].cli("members"); err != nil || strings.Count(text, "alive") != 3 {
+		t.Errorf("members with the node's own token: %v\n%s", err, text)
+	}
+	if text, _ := nodes[1].cli("trace", "nobody's"); strings.Count(text, " remembers ") != 3 {
+		t.Errorf("not all members tell each other of files:\n%s", text)
+	}
+	if status, body := nodes[0].httpGet("/v1/status"); status != http.StatusUnauthorized || !strings.Contains(body, "https://") {
+		t.Errorf("a plain request without a token: %d %s", status, body)
+	}
+	for _, address := range []string{nodes[0].net.gossipAddr(), fmt.Sprintf("%s:%d", nodes[0].net.ip, nodes[0].net.raft)} {
+		if answer := greet(t, address); len(answer) != 0 {
+			t.Errorf("a stranger at %s is answered %q", address, answer)
+		}
+	}
+
+	stranger := w.member("stranger", w.netInbox("c9", "c"))
+	joining(nodes[0], stranger)
+	withKey(w.networkKey("other-key"), stranger)
+	stranger.start()
+	waitFor(t, patienceLimit, "both sides to say that the keys differ", func() (bool, string) {
+		return strings.Contains(stranger.output(), "another network key") && strings.Contains(nodes[0].output(), "another network key"), stranger.tail()
+	})
+	if text, _ := nodes[0].cli("members"); strings.Contains(text, "stranger") {
+		t.Errorf("a node with another key is a member:\n%s", text)
+	}
+}
+
+// greet says something in plain, and returns what comes back until the other side closes.
+func greet(t *testing.T, address string) []byte {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = conn.Close() }()
+	_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
+	if _, err := conn.Write(bytes.Repeat([]byte{6}, 100)); err != nil {
+		t.Fatal(err)
+	}
+	answer, _ := io.ReadAll(conn) // a reset is an end, too
+	return answer
+}
+
+// A network gets a key, another one, and is closed, while files flow. The first version of the
+// nodes is the released one where that is at hand.
+func TestReleasedNodesGetAKeyAndAnotherWithoutALoss(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	nodes, out, ins := trio(w)
+	if os.Getenv("BUCKET_RELAY_RELEASED") != "" {
+		for _, n := range nodes {
+			n.bin = releasedBinary(t)
+		}
+	}
+	for _, n := range nodes {
+		n.net.insecure = true
+	}
+	startAll(nodes...)
+	nodes[0].awaitCollectors("c1", "c2")
+	readers := []*reader{readInbox(t, ins[0].dir, takeAll), readInbox(t, ins[1].dir, takeAll)}
+	f := startFlow(t, out, 1, 5*time.Millisecond)
+	flows := func() { // what was dropped until now arrives
+		t.Helper()
+		for _, r := range readers {
+			r.await(patienceLimit, f.samples.made())
+		}
+	}
+
+	first, second := w.networkKey("first"), w.networkKey("second")
+	file := func(n *node, keys ...string) {
+		var lines []byte
+		for _, key := range keys {
+			line, err := os.ReadFile(key)
+			if err != nil {
+				t.Fatal(err)
+			}
+			lines = append(lines, line...)
+		}
+		w.writeFile(filepath.Join(w.dir, n.name+".key"), string(lines))
+	}
+	for _, n := range nodes { // one after the other: the others go on in plain
+		file(n, first)
+		withKey(filepath.Join(w.dir, n.name+".key"), n)
+		n.stop()
+		n.bin = ""
+		n.startReady()
+		flows()
+	}
+	if status, body := nodes[0].httpGet("/v1/status"); status != http.StatusOK || !strings.Contains(body, "insecure: true") {
+		t.Errorf("before it is closed: %d %s", status, body)
+	}
+	for _, n := range nodes {
+		n.net.insecure = false
+		n.writeConfig()
+		n.hup("configuration reloaded")
+		flows()
+	}
+	if status, _ := nodes[0].httpGet("/v1/status"); status != http.StatusUnauthorized {
+		t.Errorf("a plain request to a closed node is answered %d", status)
+	}
+	for _, keys := range [][]string{{first, second}, {second}} {
+		for _, n := range nodes {
+			file(n, keys...)
+			n.hup("configuration reloaded")
+			flows()
+		}
+	}
+	waitFor(t, patienceLimit, "all nodes to have the second key alone", func() (bool, string) {
+		text, err := nodes[1].cli("key", "status")
+		return err == nil && strings.Contains(text, "3 of 3 nodes") && strings.Count(text, "k:") == 1, text
+	})
+	if text, err := nodes[2].cli("members"); err != nil || strings.Count(text, "alive") != 3 {
+		t.Errorf("members after all: %v\n%s", err, text)
+	}
+	f.checkAll(t, out, readers...)
+}

@@ -1,0 +1,313 @@
+package systemtest
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// change runs a command that changes the network until a leader has taken it: on a busy machine it
+// may not answer within the time that a change has.
+func (n *node) change(args ...string) (out, told string) {
+	n.w.t.Helper()
+	waitFor(n.w.t, patienceLimit, fmt.Sprintf("%q at %s", args, n.name), func() (bool, string) {
+		var stdout, stderr strings.Builder
+		cmd := n.cliCommand(args...)
+		cmd.Stdout, cmd.Stderr = &stdout, &stderr
+		err := cmd.Run()
+		if out, told = stdout.String(), stderr.String(); err != nil && !strings.Contains(told, "(no-leader)") && !strings.Contains(told, "(no-quorum)") {
+			n.w.t.Fatalf("%q at %s: %v\n%s%s", args, n.name, err, out, told)
+		}
+		return err == nil, told
+	})
+	return out, told
+}
+
+// newToken makes a token at a node.
+func (n *node) newToken(args ...string) (id, text string) {
+	n.w.t.Helper()
+	out, told := n.change(append([]string{"token", "new", "--json"}, args...)...)
+	var made struct{ ID, Token string }
+	if err := json.Unmarshal([]byte(out), &made); err != nil || made.Token == "" || strings.Contains(told, made.Token) {
+		n.w.t.Fatalf("token new %q: %v\n%s%s", args, err, out, told)
+	}
+	return made.ID, made.Token
+}
+
+// stranger is a program that knows the network's certificate and nothing more.
+func (n *node) stranger() *http.Client {
+	n.w.t.Helper()
+	ca, err := n.cliCommand("key", "ca").Output()
+	roots := x509.NewCertPool()
+	if err != nil || !roots.AppendCertsFromPEM(ca) {
+		n.w.t.Fatalf("key ca: %v\n%s", err, ca)
+	}
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}}
+	n.w.t.Cleanup(transport.CloseIdleConnections)
+	return &http.Client{Transport: transport}
+}
+
+// showing sends a request with a token, as curl -u and browsers do.
+func (n *node) showing(by *http.Client, token, method, url, body string) (status int, answer string) {
+	n.w.t.Helper()
+	req, err := http.NewRequestWithContext(n.w.t.Context(), method, url, strings.NewReader(body))
+	if err != nil {
+		n.w.t.Fatal(err)
+	}
+	if token != "" {
+		req.SetBasicAuth("", token)
+	}
+	resp, err := by.Do(req)
+	if err != nil {
+		return 0, err.Error()
+	}
+	defer func() { _ = resp.Body.Close() }()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		return 0, err.Error()
+	}
+	return resp.StatusCode, string(text)
+}
+
+func (n *node) https(path string) string {
+	return strings.Replace(n.admin, "http://", "https://", 1) + path
+}
+
+// A token goes to four nodes, of which the last is outside of raft and follows the table over HTTP.
+func TestThreatARevokedTokenIsRefusedEverywhere(t *testing.T) {
+	besideOthers(t)
+	w := newWorld(t)
+	in := w.netInbox("c1", "orders")
+	nodes := []*node{w.member("n1", in), w.member("n2"), w.member("n3")}
+	together(nodes...)
+	late := w.member("n4")
+	joining(nodes[0], late)
+	for _, n := range append(nodes, late) {
+		n.net.options = append(n.net.options, "max_voters: 3")
+	}
+	nodes = append(nodes, late)
+	withKey(w.networkKey("key"), nodes...)
+	startAll(nodes[:3]...)
+	startAll(late)
+	nodes[3].awaitListed("c1")
+	waitFor(t, patienceLimit, "n4 to follow", func() (bool, string) {
+		text, _ := late.cli("members")
+		return strings.Count(text, " follower ") == 1 && strings.Count(text, " voter ") == 2, text
+	})
+
+	id, text := late.newToken("--read", "--send", "orders")
+	other, otherText := nodes[0].newToken("--admin", "--expires", "2h")
+	by := nodes[1].stranger()
+	sees := func(n *node, token string, want int) string {
+		t.Helper()
+		status, body := n.showing(by, token, http.MethodGet, n.https("/v1/status"), "")
+		if status != want {
+			t.Errorf("%s: %d %s, want %d", n.name, status, body, want)
+		}
+		return body
+	}
+	for _, n := range nodes {
+		sees(n, text, http.StatusOK)
+		sees(n, "", http.StatusUnauthorized)
+	}
+
+	// What is under way ends, too: a poll that waits for longer than the test.
+	polled := make(chan string, 1)
+	go func() {
+		_, answer := late.showing(by, text, http.MethodGet, late.https("/v1/clusters?index=1000000000&wait=5m"), "")
+		polled <- answer
+	}()
+	upload := startUpload(t, by, text, nodes[0].collectorURL("c1"))
+
+	revoke := func(id, text string) time.Duration {
+		t.Helper()
+		nodes[2].change("token", "revoke", id)
+		revokedAt := time.Now()
+		for _, n := range nodes {
+			waitFor(t, patienceLimit, n.name+" to refuse the token", func() (bool, string) {
+				status, body := n.showing(by, text, http.MethodGet, n.https("/v1/status"), "")
+				return status == http.StatusUnauthorized && strings.Contains(body, "revoked"), body
+			})
+		}
+		return time.Since(revokedAt)
+	}
+	took := spread{revoke(id, text)}
+	waitFor(t, patienceLimit, "what is under way to end", func() (bool, string) { return len(polled) == 1 && len(upload) == 1, "" })
+	if err := <-upload; err == nil {
+		t.Error("a file was taken by a revoked token")
+	}
+	for _, n := range nodes {
+		sees(n, otherText, http.StatusOK)
+	}
+	for range 4 {
+		took = append(took, revoke(late.newToken("--read")))
+	}
+	if !took.keeps(time.Second) {
+		t.Errorf("revoked tokens were refused everywhere after %v", took)
+	}
+
+	list, _ := late.change("token", "ls")
+	if !strings.Contains(list, id) || !strings.Contains(list, other) || strings.Count(list, "revoked") != len(took) || strings.Contains(list, text) {
+		t.Errorf("token ls:\n%s", list)
+	}
+	waitFor(t, patienceLimit, "an unknown token to be none", func() (bool, string) {
+		out, err := late.cli("token", "revoke", "0000000000000000")
+		return err != nil && strings.Contains(out, "no record"), out
+	})
+
+	// The last table on disk knows it, also when nobody else is there.
+	for _, n := range nodes {
+		n.stop()
+	}
+	late.start()
+	waitFor(t, patienceLimit, "n4 alone to refuse the token", func() (bool, string) {
+		status, body := late.showing(by, text, http.MethodGet, late.https("/v1/status"), "")
+		return status == http.StatusUnauthorized && strings.Contains(body, "revoked"), body
+	})
+}
+
+// collectorURL is where a collector takes files.
+func (n *node) collectorURL(id string) string {
+	n.w.t.Helper()
+	out, err := n.cliCommand("clusters", "--json").Output()
+	var table netTable
+	if err == nil {
+		err = json.Unmarshal(out, &table)
+	}
+	for _, cl := range table.Clusters {
+		for _, c := range cl.Collectors {
+			if c.ID == id {
+				return fmt.Sprintf("https://%s/", net.JoinHostPort(c.Address, strconv.Itoa(c.Port)))
+			}
+		}
+	}
+	n.w.t.Fatalf("no collector %s: %v\n%s", id, err, out)
+	return ""
+}
+
+// startUpload begins to put a file that never ends, and returns what becomes of it.
+func startUpload(t *testing.T, by *http.Client, token, url string) <-chan error {
+	t.Helper()
+	ended := make(chan error, 1)
+	begun := make(chan struct{})
+	body, feed := io.Pipe()
+	t.Cleanup(func() { _ = feed.Close() })
+	go func() {
+		tick := time.NewTicker(10 * time.Millisecond)
+		defer tick.Stop()
+		for i := 0; ; i++ {
+			if _, err := feed.Write(make([]byte, 64<<10)); err != nil {
+				return
+			}
+			if i == 10 {
+				close(begun)
+			}
+			<-tick.C
+		}
+	}()
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, url+"endless", body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.SetBasicAuth("", token)
+	go func() {
+		resp, err := by.Do(req)
+		if err == nil {
+			text, _ := io.ReadAll(resp.Body)
+			_ = resp.Body.Close()
+			err = errors.New(string(text))
+			if resp.StatusCode/100 == 2 {
+				err = nil
+			}
+		}
+		ended <- err
+	}()
+	select {
+	case <-begun:
+	case err := <-ended:
+		t.Fatalf("the upload ended before the token was revoked: %v", err)
+	}
+	return ended
+}
+
+// What 'token new' says to do is done here as it stands there.
+func TestTheReadyLineForCurl(t *testing.T) {
+	t.Parallel()
+	for _, program := range []string{"curl", "sh"} {
+		if _, err := exec.LookPath(program); err != nil {
+			t.Skip(err)
+		}
+	}
+	w := newWorld(t)
+	in := w.netInbox("c1", "orders")
+	n := w.member("n1", in)
+	withKey(w.networkKey("key"), n)
+	n.startReady()
+	n.awaitListed("c1")
+	token, told := n.change("token", "new", "--send", "orders")
+	script := "set -e\n"
+	for line := range strings.Lines(told) {
+		if strings.HasPrefix(line, "  ") {
+			script += strings.Replace(line, "FILE", "hello", 1)
+		}
+	}
+	w.writeFile(filepath.Join(w.dir, "hello"), "hello")
+	sh := exec.CommandContext(t.Context(), "sh", "-c", script)
+	sh.Dir = w.dir
+	sh.Env = append(n.cliCommand().Env, "TOKEN="+strings.TrimSpace(token), "BUCKET_RELAY_ADDR="+strings.TrimPrefix(n.admin, "http://"))
+	if out, err := sh.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s\n%s", err, out, script)
+	}
+	if got, err := os.ReadFile(filepath.Join(in.dir, "hello")); err != nil || string(got) != "hello" {
+		t.Errorf("%q arrived, %v; the script was\n%s", got, err, script)
+	}
+}
+
+// While a key is being replaced one node has the new key beside the old one, and the other not yet.
+func TestATokenMadeWhileAKeyIsReplaced(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	ahead, behind := w.member("ahead", w.netInbox("c1", "orders")), w.member("behind")
+	ahead.net.expect = 1
+	joining(ahead, behind)
+	before := w.networkKey("key")
+	waitFor(t, patienceLimit, "a second in which a newer key is made", func() (bool, string) {
+		made, err := os.Stat(before)
+		return err == nil && time.Now().Unix() > made.ModTime().Unix(), ""
+	})
+	text := ""
+	for _, path := range []string{before, w.networkKey("new-key")} {
+		key, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text += string(key)
+	}
+	both := filepath.Join(w.dir, "both-keys")
+	w.writeFile(both, text)
+	withKey(both, ahead)
+	withKey(before, behind)
+	startAll(ahead, behind)
+	waitFor(t, patienceLimit, "both to know each other's keys", func() (bool, string) {
+		text, _ := ahead.cli("key", "status")
+		return strings.Contains(text, "1 of 2 nodes; missing: behind") && strings.Contains(text, "2 of 2 nodes"), text
+	})
+	_, token := ahead.newToken("--read")
+	for _, n := range []*node{ahead, behind} {
+		if status, body := n.showing(ahead.stranger(), token, http.MethodGet, n.https("/v1/status"), ""); status != http.StatusOK {
+			t.Errorf("%s: %d %s", n.name, status, body)
+		}
+	}
+}

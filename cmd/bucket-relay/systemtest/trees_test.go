@@ -1,0 +1,169 @@
+package systemtest
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// put makes a file, and the directories on the way, as a service does.
+func (o *outbox) put(path string) {
+	o.t.Helper()
+	at := filepath.Join(o.dir, path)
+	if err := os.MkdirAll(filepath.Dir(at), 0o750); err != nil {
+		o.t.Fatal(err)
+	}
+	if err := os.WriteFile(at, []byte(path), 0o600); err != nil {
+		o.t.Fatal(err)
+	}
+}
+
+// awaitFile waits until a file of put is in the inbox, at the same place.
+func (in *inbox) awaitFile(path string) {
+	in.t.Helper()
+	waitFor(in.t, patienceLimit, path+" in inbox "+in.id, func() (bool, string) {
+		body, err := os.ReadFile(filepath.Join(in.dir, path))
+		return string(body) == path, fmt.Sprintf("%q, %v", body, err)
+	})
+}
+
+// stuckFor waits until the node says of a collector that files for it are stuck, and returns the remedy.
+func (n *node) stuckFor(collector string) (remedy string) {
+	n.w.t.Helper()
+	waitFor(n.w.t, patienceLimit, "stuck files for "+collector, func() (bool, string) {
+		var answer struct {
+			Spools []struct {
+				Targets []struct{ Collector, Status, Reason, Remedy string }
+			}
+		}
+		n.spools(&answer)
+		for _, s := range answer.Spools {
+			for _, t := range s.Targets {
+				if t.Collector == collector && t.Status == "stuck" {
+					remedy = t.Reason + ": " + t.Remedy
+				}
+			}
+		}
+		return remedy != "", fmt.Sprintf("%+v", answer)
+	})
+	return remedy
+}
+
+// TestDirectoriesTravel has files arrive at the place where they were. Who takes none into directories is not sent
+// any, and gets the others.
+func TestDirectoriesTravel(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	deep, flat := w.inbox("deep", "deep", "subdirectories: true"), w.inbox("flat", "flat")
+	original := newOriginalCollector(t)
+	w.cluster("original").add("original", original.port)
+	out := w.outbox("out", "deep", "subdirectories: true")
+	out.nexthop = "[ { match: '^flat', cluster: flat }, { match: '^original', cluster: original }, { match: '^2026/12/', cluster: deep } ]"
+	up, down := w.node("up", out), w.node("down", deep, flat)
+	down.startReady()
+	up.startReady()
+
+	files := []string{"2026/12/18/a.json", "2026/12/18/100% ü?.json", "2026/12/b.json"}
+	for _, path := range append(slices.Clone(files), "flat/x", "flat-y", "original/x", "original-y", "2026/11/nobody") {
+		out.put(path)
+	}
+	for _, path := range files {
+		deep.awaitFile(path)
+	}
+	flat.awaitFile("flat-y")
+	if remedy := up.stuckFor("flat"); !strings.Contains(remedy, "flat/x") || !strings.Contains(remedy, "subdirectories: true") {
+		t.Errorf("remedy %q", remedy)
+	}
+	if remedy := up.stuckFor("original"); !strings.Contains(remedy, "original/x") {
+		t.Errorf("remedy %q", remedy)
+	}
+	waitFor(t, patienceLimit, "a file at the original's collector", func() (bool, string) {
+		_, err := os.Stat(filepath.Join(original.dir, "original-y"))
+		return err == nil, fmt.Sprint(err)
+	})
+	original.check()
+	if original.puts["original/x"] > 0 {
+		t.Error("the original's collector was sent a file that it would lose")
+	}
+	waitFor(t, patienceLimit, "the receipt in the trace of "+files[0], func() (bool, string) {
+		got := string(up.command("trace", files[0]))
+		return strings.Contains(got, "was delivered to collector deep"), got
+	})
+
+	flat.options = []string{"subdirectories: true"}
+	down.writeConfig()
+	if status, body := down.httpDo(http.MethodPost, "/v1/reload", ""); status != http.StatusOK {
+		t.Fatalf("reload: %d %s", status, body)
+	}
+	flat.awaitFile("flat/x")
+	if dead := out.dead(); len(dead) > 0 {
+		t.Errorf("set aside: %s", dead)
+	}
+}
+
+// TestTheOriginalsUploaderSendsPaths: its filter may name files in directories.
+func TestTheOriginalsUploaderSendsPaths(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	in := w.inbox("c1", "json", "subdirectories: true")
+	w.node("down", in).startReady()
+	for _, path := range []string{"sub/a.json", "sub/100%.json"} {
+		if err := originalUpload(t.Context(), in.port, path, []byte(path), true); err != nil {
+			t.Fatal(err)
+		}
+		in.awaitFile(path)
+	}
+	for _, path := range []string{"../out", "sub/../../out", "/etc/out", "sub//out", ".relay/out", "sub/.relay/out", "sub/%2e%2e/%2e%2e/out", "a.json/"} {
+		status, _, body := in.request(http.MethodPut, path, nil, []byte("x"))
+		if status != http.StatusUnprocessableEntity {
+			t.Errorf("%s: %d %s", path, status, body)
+		}
+	}
+}
+
+// TestAReleasedCollectorIsSentNoPaths: it would refuse them for good.
+func TestAReleasedCollectorIsSentNoPaths(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	in := w.inbox("old", "json")
+	out := w.outbox("out", "json", "subdirectories: true")
+	up, down := w.node("up", out), w.node("down", in)
+	down.bin = releasedBinary(t)
+	down.startReady()
+	up.startReady()
+	out.put("sub/a.json")
+	out.put("b.json")
+	in.awaitFile("b.json")
+	up.stuckFor("old")
+	if dead := out.dead(); len(dead) > 0 {
+		t.Fatalf("set aside: %s", dead)
+	}
+	down.stop()
+	down.bin, in.options = "", []string{"subdirectories: true"}
+	down.startReady()
+	in.awaitFile("sub/a.json")
+}
+
+// TestWhoCanTakesTheDirectories: where one of a cluster gets a file, it is one that takes it.
+func TestWhoCanTakesTheDirectories(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	deep, flat := w.netInbox("deep", "json", "subdirectories: true"), w.netInbox("flat", "json")
+	out := w.outbox("out", "json", "subdirectories: true")
+	a, b := w.member("a", out, flat), w.member("b", deep)
+	together(a, b)
+	startAll(a, b)
+	a.awaitCollectors("deep", "flat")
+	a.mustSetCluster("json", "one")
+	awaitEqualTables(t, patienceLimit, a, b)
+	for i := range 20 {
+		out.put(fmt.Sprintf("2026/%d/x", i))
+	}
+	for i := range 20 {
+		deep.awaitFile(fmt.Sprintf("2026/%d/x", i))
+	}
+}
