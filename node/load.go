@@ -30,6 +30,11 @@ func Obstacles(ctx context.Context, c config.Config) config.Problems {
 	return c.Obstacles(ctx, func() bool { return inUse(filepath.Join(c.DataDir, datadir.LockFile)) })
 }
 
+// ObstaclesFor is [Obstacles] with the permissions of another account. A nil account is the caller's own.
+func ObstaclesFor(ctx context.Context, c config.Config, as *config.Account) config.Problems {
+	return c.ObstaclesFor(ctx, as, func() bool { return inUse(filepath.Join(c.DataDir, datadir.LockFile)) })
+}
+
 // inUse reports whether a node holds or may hold the lock of a data directory. A lock file that this
 // user cannot open most likely belongs to a service.
 func inUse(lock string) bool {

@@ -1,4 +1,4 @@
-package node
+package offline
 
 import (
 	"context"
@@ -18,6 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 	"github.com/bucket-relay/bucket-relay/node/consensus/wire"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // gossip shows raft who is there. It is empty until see is called.
@@ -57,7 +58,7 @@ func mustLeaveBehind(t *testing.T, http string) (dataDir string) {
 		t.Fatal(err)
 	}
 	peer := mustPeer(t, dataDir, voters.Member{ID: "id-2", Name: "n2", Alive: true, HTTP: http, Raft: "127.0.0.1:1"})
-	eventually(t, "the other server in the configuration and the catalogue", func() (bool, string) {
+	nodetest.Eventually(t, "the other server in the configuration and the catalogue", func() (bool, string) {
 		view := peer.FSM().View()
 		return len(peer.Servers()) == 2 && len(view.Nodes) == 2, view.NetworkID + " " + peer.Status().Reason
 	})
@@ -121,7 +122,7 @@ func TestRecoverLooksFirstAndThenMakesTheOnlyVoter(t *testing.T) {
 	}
 	peer := mustPeer(t, dir)
 	defer mustCloseP(t, peer)
-	eventually(t, "a leader", func() (bool, string) {
+	nodetest.Eventually(t, "a leader", func() (bool, string) {
 		_, err := peer.Propose(t.Context(), fsm.Command{Body: fsm.ClusterPut{Name: "c1"}})
 		return err == nil, peer.Status().Reason
 	})

@@ -1,6 +1,6 @@
 //go:build root && unix
 
-package node
+package offline
 
 import (
 	"io/fs"
@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // The service that owns the directory must be able to read and replace what
@@ -16,10 +18,12 @@ func TestRecoverByRootLeavesTheFilesToTheOwner(t *testing.T) {
 	const user, group = 12345, 12346
 	dir := mustLeaveBehind(t, "127.0.0.1:1")
 	foreign := filepath.Join(dir, "elsewhere", "file")
-	mustMkdir(t, filepath.Dir(foreign))
-	mustWrite(t, foreign, "")
+	if err := os.Mkdir(filepath.Dir(foreign), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	nodetest.MustWrite(t, foreign, "")
 	linked := filepath.Join(t.TempDir(), "linked")
-	mustWrite(t, linked, "")
+	nodetest.MustWrite(t, linked, "")
 	if err := os.Link(linked, filepath.Join(dir, "link")); err != nil {
 		t.Fatal(err)
 	}

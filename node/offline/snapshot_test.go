@@ -1,4 +1,4 @@
-package node
+package offline
 
 import (
 	"bytes"
@@ -64,7 +64,7 @@ func (*bufferSink) ID() string    { return "test" }
 
 func TestInspectSnapshotTellsWhatItHolds(t *testing.T) {
 	snap := savedSnapshot(t)
-	golden := filepath.Join("testdata", "network.snap")
+	golden := filepath.Join("..", "testdata", "network.snap")
 	if *updateGolden {
 		if err := os.WriteFile(golden, snap, 0o600); err != nil {
 			t.Fatal(err)

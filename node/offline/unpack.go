@@ -1,0 +1,40 @@
+package offline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// Unpacked is the result of UnpackOutbox.
+type Unpacked struct {
+	Files   int `json:"files"`             // files returned to the outbox
+	Renamed int `json:"renamed,omitempty"` // of Files: renamed because the name was in use
+	Again   int `json:"again,omitempty"`   // of Files: some collectors may already have them
+	Dead    int `json:"dead,omitempty"`    // dead letters that remain
+}
+
+// UnpackOutbox moves every queued file back into the outbox directory, for versions and tools that
+// do not support queues. No node may have the outbox open. After an error or cancellation, the work
+// may be partly done, and the caller should call it again.
+func UnpackOutbox(ctx context.Context, dir string) (Unpacked, error) {
+	// Unpack would turn any directory into an outbox, even an inbox.
+	_, err := os.Stat(filepath.Join(dir, ".relay", "spool-id"))
+	if errors.Is(err, fs.ErrNotExist) {
+		return Unpacked{}, fmt.Errorf("%s is no outbox: it has no .relay/spool-id", dir)
+	}
+	if err != nil {
+		return Unpacked{}, err
+	}
+	done, err := outbox.Unpack(ctx, outbox.Config{Dir: dir})
+	if errors.Is(err, spool.ErrLocked) {
+		return Unpacked{}, fmt.Errorf("a node has the outbox %s open: stop it first", dir)
+	}
+	return Unpacked(done), err
+}
