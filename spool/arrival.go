@@ -115,7 +115,7 @@ type DeliveredError struct{ Receipt Receipt }
 
 // Error names the item.
 func (e *DeliveredError) Error() string {
-	return fmt.Sprintf("item %s was delivered before as %q", e.Receipt.ID, e.Receipt.PublishedAs)
+	return fmt.Sprintf("item %s was already delivered as %q", e.Receipt.ID, e.Receipt.PublishedAs)
 }
 
 // SettledError is returned instead of a Staging when the sender has already reported the item as
@@ -130,7 +130,7 @@ func (e *SettledError) Error() string { return fmt.Sprintf("item %s is settled",
 type OffsetError struct{ Have int64 }
 
 // Error states the offset at which to resume.
-func (e *OffsetError) Error() string { return fmt.Sprintf("the upload continues at byte %d", e.Have) }
+func (e *OffsetError) Error() string { return fmt.Sprintf("the upload must resume at byte %d", e.Have) }
 
 // Digest is the SHA-256 of a file's bytes.
 type Digest [sha256.Size]byte
@@ -145,7 +145,7 @@ func (d Digest) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, d[:
 func (d *Digest) UnmarshalText(text []byte) error {
 	raw, err := hex.DecodeString(string(text))
 	if err != nil || len(raw) != len(d) {
-		return fmt.Errorf("%.80q is no SHA-256", text)
+		return fmt.Errorf("%.80q is not a SHA-256 digest", text)
 	}
 	copy(d[:], raw)
 	return nil

@@ -12,7 +12,7 @@ var (
 	// ErrNameEncoding is the ErrName of a name that is not valid UTF-8.
 	ErrNameEncoding = fmt.Errorf("%w: not valid UTF-8", ErrName)
 	// ErrID is returned when a text is not an id in canonical form.
-	ErrID = errors.New("bad id")
+	ErrID = errors.New("invalid id")
 )
 
 // Errors of opening a directory.
@@ -34,17 +34,17 @@ var (
 var (
 	// ErrKey is returned when an idempotency key is not 1–128 printable ASCII characters. It is
 	// final.
-	ErrKey = errors.New("bad key")
+	ErrKey = errors.New("invalid idempotency key")
 	// ErrTooLarge is returned when an item is larger than MaxFileBytes. It is final.
-	ErrTooLarge = errors.New("too large")
+	ErrTooLarge = errors.New("file is too large")
 	// ErrFull is returned when the file system lacks free space. Retry later.
 	ErrFull = errors.New("no space left for the file")
 	// ErrUnderWay is returned when an upload with the same idempotency key is in flight. Retry
 	// soon.
-	ErrUnderWay = errors.New("the same item is under way")
+	ErrUnderWay = errors.New("another upload of the same file is in progress")
 	// ErrDigestConflict is returned when the idempotency key is already known with another name,
 	// size or digest. It is final.
-	ErrDigestConflict = errors.New("the same id came with another name, size or digest")
+	ErrDigestConflict = errors.New("the idempotency key was already used with a different name, size or digest")
 	// ErrNameTaken is returned when the name is in use under ConflictReject, or belongs to a
 	// directory under ConflictReplace. It is final.
 	ErrNameTaken = errors.New("name is taken")
@@ -56,14 +56,14 @@ var (
 	// ErrDigest is returned when the bytes do not have the announced digest. It is final.
 	ErrDigest = errors.New("digest does not match")
 	// ErrIO is returned after a disk error. The received bytes are dropped. Send the item again.
-	ErrIO = errors.New("disk failed")
+	ErrIO = errors.New("disk error")
 	// ErrUnavailable is returned while the inbox cannot publish any file. Its Stats give the
 	// reason. The inbox tries to recover automatically.
-	ErrUnavailable = errors.New("not available now")
+	ErrUnavailable = errors.New("inbox is unavailable")
 	// ErrInDoubt is returned when a disk error leaves it unknown whether the item is published. It
 	// may still be published, even after a restart. The caller must not report a rejection. The
 	// sender retries with the same inbox.
-	ErrInDoubt = errors.New("it is not known whether the file is published")
+	ErrInDoubt = errors.New("cannot determine whether the file was published")
 	// ErrUnknown is returned when the inbox has no record of an idempotency key.
 	ErrUnknown = errors.New("unknown item")
 )

@@ -71,14 +71,14 @@ func (c Config) Validate() error {
 	var found []error
 	mistake := func(format string, args ...any) { found = append(found, fmt.Errorf(format, args...)) }
 	if c.Unit != 0 && (c.Unit < minUnit || c.Unit > maxUnit) {
-		mistake("unit %s: want 1ms to 24h", c.Unit)
+		mistake("unit %s is out of range: must be from 1ms to 24h", c.Unit)
 	}
 	switch {
 	case c.Dir != "":
 	case c.Write == nil:
-		mistake("no directory: say where the files go")
+		mistake("no directory: specify the directory for the files")
 	case c.Journal:
-		mistake("no directory: say where the journal is kept")
+		mistake("no directory: specify the directory for the journal")
 	}
 	suffix := cmp.Or(c.Suffix, DefaultSuffix)
 	if err := spool.CheckName(c.Prefix + "0"); err != nil {
@@ -88,7 +88,7 @@ func (c Config) Validate() error {
 		mistake("suffix %q: %w", c.Suffix, err)
 	}
 	if n, room := len(c.Prefix)+len(suffix), spool.MaxNameBytes-numberBytes; n > room {
-		mistake("prefix and suffix have %d bytes together, more than %d", n, room)
+		mistake("prefix and suffix have %d bytes together; the limit is %d", n, room)
 	}
 	if c.MaxPending < 0 {
 		mistake("max pending %d is negative", c.MaxPending)

@@ -104,7 +104,7 @@ func (m *Maker) put(entry []byte) (room <-chan struct{}, err error) {
 	case m.closed:
 		return nil, ErrClosed
 	case need > m.cfg.MaxPending || len(entry) > math.MaxUint32: // the limit of a record's length field
-		return nil, fmt.Errorf("%w: %d bytes, of which %d are for all that waits", ErrTooLarge, need, m.cfg.MaxPending)
+		return nil, fmt.Errorf("%w: it needs %d bytes, but the buffer for unwritten entries holds only %d", ErrTooLarge, need, m.cfg.MaxPending)
 	case m.pending+need > m.cfg.MaxPending:
 		m.endLocked() // otherwise no memory would be freed before the slot ends
 		return m.room, ErrFull
@@ -171,7 +171,7 @@ func (m *Maker) writeLoop() {
 		if err := m.write(s); err != nil {
 			s.pause = min(max(2*s.pause, firstPause), lastPause)
 			s.due = time.Now().Add(s.pause)
-			m.cfg.OnError(fmt.Errorf("%w; next try in %s", err, s.pause))
+			m.cfg.OnError(fmt.Errorf("%w; retrying in %s", err, s.pause))
 			continue
 		}
 		m.forget(s)

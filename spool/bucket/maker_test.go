@@ -129,8 +129,8 @@ func TestFailedWriteIsTriedAgainAndHoldsUpNoOther(t *testing.T) {
 		if !slices.Equal(got, []string{"10957.1.bucket b"}) {
 			t.Errorf("while the first fails the second is %q", got)
 		}
-		if len(told) < 8 || len(told) > 12 || told[0] != "write 10957.0.bucket: disk fails; next try in 100ms" ||
-			!strings.HasSuffix(told[9], "next try in 30s") {
+		if len(told) < 8 || len(told) > 12 || told[0] != "write 10957.0.bucket: disk fails; retrying in 100ms" ||
+			!strings.HasSuffix(told[9], "retrying in 30s") {
 			t.Errorf("told %q", told)
 		}
 		broken.Clear()

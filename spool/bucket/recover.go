@@ -100,7 +100,7 @@ func (m *Maker) takeUp(stage disk.Dir, s *slice) error {
 			return err
 		}
 		if s.entries, s.damaged = readJournal(data); s.damaged {
-			m.cfg.OnError(fmt.Errorf("%w: kept as %s; %d entries before the damage are taken up",
+			m.cfg.OnError(fmt.Errorf("%w: kept as %s; recovered the %d entries before the damage",
 				ErrJournal, filepath.Join(stage.Path(), s.file(suffixDamaged)), len(s.entries)))
 		}
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrNoLease is returned when it cannot be determined whether a file has a writer.
-var ErrNoLease = errors.New("leases do not work here")
+var ErrNoLease = errors.New("file leases are not available")
 
 // Dir is an open directory. Every operation names a single entry in it, so a directory that is
 // replaced by a symbolic link cannot redirect the operation. Tests wrap a Dir to fail the n-th
@@ -166,7 +166,7 @@ func onDisk(d Dir) (*osDir, error) {
 	}
 	o, ok := d.(*osDir)
 	if !ok {
-		return nil, fmt.Errorf("%w: %T is not on a disk", spool.ErrUnsafe, d)
+		return nil, fmt.Errorf("%w: %T does not wrap a directory on disk", spool.ErrUnsafe, d)
 	}
 	return o, nil
 }

@@ -9,11 +9,11 @@ import (
 )
 
 // ErrReplaced is returned when the path of an open directory no longer leads to that directory.
-var ErrReplaced = errors.New("it was replaced")
+var ErrReplaced = errors.New("directory was replaced")
 
 // ErrLink is returned when an open directory was replaced by a symbolic link. Only a restart
 // follows the link. Otherwise any user who can write to the parent directory could redirect files.
-var ErrLink = errors.New("a symbolic link was put in its place: put back the directory, or restart the node to follow the link")
+var ErrLink = errors.New("the directory was replaced by a symbolic link: restore the directory, or restart the node to follow the link")
 
 // IsLink reports whether a path is a symbolic link itself.
 func IsLink(path string) bool {
@@ -50,7 +50,7 @@ func LeadsTo(open func(path string) (Dir, error), path string, d Dir) error {
 func Within(parent Dir, name string, d Dir) error {
 	st, err := parent.Stat(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s: %w: it is gone", d.Path(), ErrReplaced)
+		return fmt.Errorf("%s: %w or removed", d.Path(), ErrReplaced)
 	}
 	if err != nil {
 		return err
@@ -64,7 +64,7 @@ func sameDir(d Dir, now Stat) error {
 		return err
 	}
 	if now.Ino != self.Ino || now.Dev != self.Dev {
-		return fmt.Errorf("%s: %w: another directory is there", d.Path(), ErrReplaced)
+		return fmt.Errorf("%s: %w by another directory", d.Path(), ErrReplaced)
 	}
 	return nil
 }

@@ -160,7 +160,7 @@ func (a Aside) walk(ctx context.Context, only Selection, visit func(asideDirs, D
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("files set aside in %s: %w", a.Inbox, err)
+		return fmt.Errorf("read the dead letters of %s: %w", a.Inbox, err)
 	}
 	err = disk.Each(d.dead, func(e disk.Entry) error {
 		_, seq, name, ok := spool.CutFileName(e.Name)
@@ -181,7 +181,7 @@ func (a Aside) walk(ctx context.Context, only Selection, visit func(asideDirs, D
 			err = json.Unmarshal(text, &one.Why)
 		}
 		if err != nil {
-			one.Why = Why{Reason: "why it was set aside can't be read: " + disk.ErrWords(err)}
+			one.Why = Why{Reason: "cannot read the reason file: " + disk.ErrWords(err)}
 		}
 		if workName(one.Path) == name {
 			one.Name = one.Path

@@ -76,7 +76,7 @@ func (c Config) Validate() error {
 	var found []error
 	mistake := func(format string, args ...any) { found = append(found, fmt.Errorf(format, args...)) }
 	if c.Inbox == "" {
-		mistake("no inbox: name the directory whose files are to be taken")
+		mistake("no inbox: specify the directory whose files to process")
 	}
 	if len(c.Command) == 0 || c.Command[0] == "" {
 		mistake("no command: put it after --, as in: each INBOX -- import-order {}")
@@ -87,13 +87,13 @@ func (c Config) Validate() error {
 		}
 	}
 	if c.Parallel < 1 || c.Parallel > 1000 {
-		mistake("%d commands at a time: want 1 to 1000", c.Parallel)
+		mistake("--parallel %d is out of range: must be from 1 to 1000", c.Parallel)
 	}
 	if c.Tries < 1 || c.Tries > 100 {
-		mistake("%d tries: want 1 to 100", c.Tries)
+		mistake("--tries %d is out of range: must be from 1 to 100", c.Tries)
 	}
 	if c.Timeout < 0 || c.Grace < 0 {
-		mistake("times can't be negative")
+		mistake("--timeout and --grace cannot be negative")
 	}
 	return errors.Join(found...)
 }
@@ -115,10 +115,10 @@ func (c Config) ready() (Config, error) {
 			return c, err
 		}
 		if c.Out == c.Inbox {
-			return c, fmt.Errorf("%s can't be both: what a command writes would be its next file", c.Out)
+			return c, fmt.Errorf("%s cannot be both the inbox and the outbox: the command would process its own output", c.Out)
 		}
 		if below, err := filepath.Rel(c.Inbox, c.Out); c.Subdirectories && err == nil && filepath.IsLocal(below) {
-			return c, fmt.Errorf("%s lies in the inbox: what a command writes would be its next file", c.Out)
+			return c, fmt.Errorf("outbox %s is inside the inbox: the command would process its own output", c.Out)
 		}
 	}
 	if c.Report == nil {

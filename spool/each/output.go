@@ -212,7 +212,7 @@ func (s *store) recoverWhole(o *output, staged string) error {
 			return err
 		}
 		if path = string(text); workName(path) != hash {
-			return fmt.Errorf("%s/%s is damaged: it must hold the path to publish %s under", o.stage.Path(), staged+pathSuffix, staged+wholeSuffix)
+			return fmt.Errorf("%s/%s is damaged: it must contain the path under which to publish %s", o.stage.Path(), staged+pathSuffix, staged+wholeSuffix)
 		}
 	}
 	d, err := s.tryAt(n)

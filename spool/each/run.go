@@ -310,7 +310,7 @@ func (r *runner) look() error {
 	}
 	st := r.finder.Stats()
 	for why, n := range st.Rejected {
-		r.tellOnce(fmt.Sprintf("not taken: %s, e.g. %q: %s", why, n.Sample, intake.Remedy(why, true)), why)
+		r.tellOnce(fmt.Sprintf("skipping files: %s, e.g. %q: %s", why, n.Sample, intake.Remedy(why, true)), why)
 	}
 	for _, why := range st.Fallbacks {
 		r.tellOnce(fmt.Sprintf("%s, every %s", why, lookEvery), why)

@@ -139,14 +139,14 @@ func openRelay(root disk.Dir) (disk.Dir, error) {
 		return nil, err
 	}
 	if runtime.GOOS != "windows" && int(st.UID) != os.Geteuid() {
-		return nil, errors.New("its node has not used it yet, and it belongs to another user: start the node first")
+		return nil, errors.New("the directory belongs to another user and no node has used it yet: start the node first")
 	}
 	return root.Sub(relayDir, true)
 }
 
 func whoMay(err error) error {
 	if disk.IsNotPermitted(err) {
-		return fmt.Errorf("%w: run this as the user of the node that the inbox belongs to", err)
+		return fmt.Errorf("%w: run this command as the same user as the node that owns the inbox", err)
 	}
 	return err
 }
@@ -163,7 +163,7 @@ func readID(each disk.Dir) (id spool.SpoolID, current bool, err error) {
 			return id, magic == idMagic, err
 		}
 	}
-	return id, false, fmt.Errorf("%s/%s is not of this version of bucket-relay: %.60q", each.Path(), idFile, text)
+	return id, false, fmt.Errorf("%s/%s has a format that this version of bucket-relay does not support: %.60q", each.Path(), idFile, text)
 }
 
 // claimID returns the ID of a locked journal, creating it if necessary. It raises the format version

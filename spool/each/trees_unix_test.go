@@ -73,7 +73,7 @@ func TestDirectoriesAreLeftAlone(t *testing.T) {
 		t.Error(err)
 	}
 	w.cfg.Subdirectories, w.cfg.Out = true, filepath.Join(w.in, "done")
-	if err := Run(t.Context(), t.Context(), w.cfg); err == nil || !strings.Contains(err.Error(), "lies in the inbox") {
+	if err := Run(t.Context(), t.Context(), w.cfg); err == nil || !strings.Contains(err.Error(), "is inside the inbox") {
 		t.Errorf("an output below the inbox: %v", err)
 	}
 	if slices.Contains(w.outcomes(), "done/a done") {

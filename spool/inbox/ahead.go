@@ -78,7 +78,7 @@ func (l *ledger) rowsAhead(relay disk.Dir) ([]row, error) {
 	case errors.Is(err, spool.ErrUnsafe):
 		return nil, err
 	case err != nil:
-		return nil, fmt.Errorf("%w; if that lasts, remove the file: one that was on its way may then be published again", err)
+		return nil, fmt.Errorf("%w; if the error persists, remove that file: the last upload may then be published twice", err)
 	}
 	if _, err := disk.NewTree(relay).Stat(stageDir + "/" + spareName); !errors.Is(err, fs.ErrNotExist) {
 		return nil, err

@@ -46,7 +46,7 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 		return nil, err
 	}
 	if in.cfg.MaxFileBytes > 0 && a.Size > in.cfg.MaxFileBytes {
-		return nil, fmt.Errorf("%w: %d bytes, at most %d are taken", spool.ErrTooLarge, a.Size, in.cfg.MaxFileBytes)
+		return nil, fmt.Errorf("%w: %d bytes, the limit is %d", spool.ErrTooLarge, a.Size, in.cfg.MaxFileBytes)
 	}
 	k, err := parseKey(a.Key)
 	if err != nil {
@@ -124,7 +124,7 @@ func (in *Inbox) find(k itemKey) (row, rowState, error) {
 	}
 	r, state, err := in.ledger.Load().find(k, in.cfg.seams.now())
 	if errors.Is(err, bolterrors.ErrDatabaseNotOpen) {
-		return r, state, fmt.Errorf("%w: its ledger is being opened again", spool.ErrUnavailable)
+		return r, state, fmt.Errorf("%w: the ledger is being reopened", spool.ErrUnavailable)
 	}
 	if err != nil {
 		return r, state, fmt.Errorf("%w: %w", spool.ErrIO, err)

@@ -123,7 +123,7 @@ func (c Config) withDefaults() Config {
 // validate returns the first error in the configuration.
 func (c Config) validate() error {
 	if c.Dir == "" {
-		return errors.New("inbox: no directory")
+		return errors.New("inbox: no directory specified")
 	}
 	switch c.OnConflict {
 	case ConflictSuffix, ConflictReject, ConflictReplace:

@@ -111,7 +111,7 @@ func private(d disk.Dir) error {
 		return err
 	}
 	if runtime.GOOS != "windows" && st.Mode&0o002 != 0 {
-		return &spool.RemedyError{Err: fmt.Errorf("%w: everybody may write to %s", spool.ErrUnsafe, d.Path()), Remedy: "chmod o-w " + d.Path()}
+		return &spool.RemedyError{Err: fmt.Errorf("%w: %s is world-writable", spool.ErrUnsafe, d.Path()), Remedy: "chmod o-w " + d.Path()}
 	}
 	return nil
 }
@@ -125,7 +125,7 @@ func (d *dirs) sameFileSystem() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return fmt.Errorf("%w: files can't be renamed from %s to the inbox: %w", spool.ErrUnsafe, d.stage.Path(), err)
+	return fmt.Errorf("%w: cannot rename files from %s into the inbox: %w", spool.ErrUnsafe, d.stage.Path(), err)
 }
 
 // probe tests that the disk accepts writes and syncs, that mode and group can be set, and that a
@@ -151,7 +151,7 @@ func (d *dirs) tryProbe(mode fs.FileMode, gid int) (chmod bool, err error) {
 	chmod = st.Mode.Perm() != mode.Perm()
 	if err == nil && (chmod || gid >= 0) {
 		if err = f.SetOwner(mode, gid); err != nil {
-			err = fmt.Errorf("file mode %#o and group %d: %w", mode, gid, err)
+			err = fmt.Errorf("set file mode %#o and group %d: %w", mode, gid, err)
 		}
 	}
 	if err == nil {
@@ -164,7 +164,7 @@ func (d *dirs) tryProbe(mode fs.FileMode, gid int) (chmod bool, err error) {
 		return false, err
 	}
 	if err := d.stage.RenameNew(probeName, d.stage, probeMoved); err != nil {
-		return false, fmt.Errorf("%w: renaming without replacing does not work here: %w", spool.ErrUnsafe, err)
+		return false, fmt.Errorf("%w: the file system cannot rename a file without replacing the target: %w", spool.ErrUnsafe, err)
 	}
 	if err := d.stage.Remove(probeMoved); err != nil {
 		return false, err
@@ -190,7 +190,7 @@ func (d *dirs) inPlace() error {
 	case errors.Is(err, disk.ErrReplaced):
 		return err
 	case err != nil:
-		return fmt.Errorf("the inbox is not at its path any more: %w", err)
+		return fmt.Errorf("the inbox directory is no longer at its path: %w", err)
 	}
 	if err := disk.Within(d.root, relayDir, d.relay); err != nil {
 		return err

@@ -13,5 +13,5 @@ var (
 	// ErrLedgerVersion is returned when a newer version wrote the ledger.
 	ErrLedgerVersion = errors.New("ledger has an unknown version")
 
-	errLedgerIDGone = errors.New(ledgerIDFile + " is gone")
+	errLedgerIDGone = errors.New(ledgerIDFile + " is missing")
 )

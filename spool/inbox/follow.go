@@ -32,14 +32,14 @@ func (in *Inbox) Follow(ctx context.Context) (*Inbox, error) {
 			in.publisher.fail(err)
 			return in, nil
 		}
-		in.log.Info("inbox was replaced, going on with what is at its path now", "err", err)
+		in.log.Info("inbox directory was replaced; switching to the new directory", "err", err)
 		in.stop()
 	}
 	next, err := in.openNext(ctx)
 	if err != nil {
-		cause := fmt.Errorf("what is at the path of the inbox now can't be used: %w", err)
+		cause := fmt.Errorf("cannot use the directory that replaced the inbox: %w", err)
 		if errors.Is(err, spool.ErrLocked) { // it may be another inbox of this node that was moved
-			cause = &spool.RemedyError{Err: cause, Remedy: "put back the directory that was there"}
+			cause = &spool.RemedyError{Err: cause, Remedy: "restore the previous directory"}
 		}
 		in.setCause(cause)
 		return in, err
@@ -47,7 +47,7 @@ func (in *Inbox) Follow(ctx context.Context) (*Inbox, error) {
 	if in.phase == stopped { // otherwise the directory is unchanged
 		in.tellLeft()
 		if err := in.dropParts(); err != nil {
-			in.log.Debug("parts of uploads stay in the directory that was the inbox", "err", err)
+			in.log.Debug("cannot remove partial uploads from the former inbox directory", "err", err)
 		}
 	}
 	return next, in.release()
@@ -71,7 +71,7 @@ func (in *Inbox) keepLedgerID() {
 		return
 	}
 	if err := in.ledger.Load().keepID(in.dirs.relay); err != nil {
-		in.log.Debug("the id of the ledger can't be looked after", "err", err)
+		in.log.Debug("cannot check or restore the ledger-id file", "err", err)
 	}
 }
 
@@ -85,8 +85,8 @@ func (in *Inbox) tellLeft() {
 		return nil
 	})
 	if err == nil && left > 0 {
-		in.log.Warn("files were left in the directory that was the inbox", "files", left, "path", disk.Where(in.dirs.root),
-			"remedy", fmt.Sprintf("let their reader take them there, or move them to %s", in.cfg.Dir))
+		in.log.Warn("unread files remain in the former inbox directory", "files", left, "path", disk.Where(in.dirs.root),
+			"remedy", fmt.Sprintf("process the files where they are, or move them to %s", in.cfg.Dir))
 	}
 }
 

@@ -157,7 +157,7 @@ func TestAnInboxWaitsForItsPath(t *testing.T) {
 	if err := errors.Join(os.Remove(dir), os.Mkdir(dir, 0o750), os.WriteFile(bad, nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := in.Follow(t.Context()); err == nil || !strings.Contains(in.Stats().Reason, "can't be used") {
+	if _, err := in.Follow(t.Context()); err == nil || !strings.Contains(in.Stats().Reason, "cannot use the directory") {
 		t.Errorf("with a file called .relay: %v, reason %q", err, in.Stats().Reason)
 	}
 	if err := os.Remove(bad); err != nil {
@@ -249,7 +249,7 @@ func TestInboxesThatChangePlacesSaySo(t *testing.T) {
 	}
 	swap()
 	for _, in := range []*Inbox{one, two} {
-		if same, err := in.Follow(t.Context()); same != in || !errors.Is(err, spool.ErrLocked) || !strings.Contains(in.Stats().Reason, "put back the directory") {
+		if same, err := in.Follow(t.Context()); same != in || !errors.Is(err, spool.ErrLocked) || !strings.Contains(in.Stats().Reason, "restore the previous directory") {
 			t.Errorf("%v, it says %q", err, in.Stats().Reason)
 		}
 	}

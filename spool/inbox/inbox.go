@@ -119,7 +119,7 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 	switch {
 	case former != nil && former.phase == stopped:
 		if err := in.ledger.Load().learn(former.ledger.Load(), former.publisher.published); err != nil {
-			return fmt.Errorf("what was delivered before can't be taken over; a restart goes on without it: %w", err)
+			return fmt.Errorf("cannot import the record of delivered files from the former inbox directory; restart the node to continue without that record: %w", err)
 		}
 	case made && hadStage: // stage/ is created after the ledger, so a ledger was lost
 		in.warnForgot()
@@ -189,7 +189,7 @@ func (in *Inbox) setAside(from disk.Dir, name, why string) error {
 		return err
 	}
 	in.counts.dead.Add(1)
-	in.log.Warn("set aside", "file", name, "reason", why)
+	in.log.Warn("moved a file to .relay/dead", "file", name, "reason", why)
 	return nil
 }
 

@@ -281,7 +281,7 @@ func (l *ledger) epochs() (all map[epochKey]epoch, sweep []epochKey, err error) 
 		err := tx.Bucket(bucketMarks).ForEach(func(k, v []byte) error {
 			e, ok := parseEpochKey(k)
 			if !ok {
-				return fmt.Errorf("%w: mark key %x", errRow, k)
+				return fmt.Errorf("%w: invalid watermark key %x", errRow, k)
 			}
 			seq, err := decodeMark(e, v)
 			all[e] = epoch{mark: seq}
@@ -363,7 +363,7 @@ func learnMarks(tx, old *bbolt.Tx) error {
 	return old.Bucket(bucketMarks).ForEach(func(k, v []byte) error {
 		e, ok := parseEpochKey(k)
 		if !ok {
-			return fmt.Errorf("%w: mark key %x", errRow, k)
+			return fmt.Errorf("%w: invalid watermark key %x", errRow, k)
 		}
 		seq, err := decodeMark(e, v)
 		if err != nil {

@@ -63,7 +63,7 @@ func prepareLedger(relay disk.Dir, mustExist bool, setAside func(from disk.Dir, 
 func checkLedger(relay disk.Dir, id spool.SpoolID) (fellBack bool, err error) {
 	st, err := relay.Stat(ledgerFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		return false, ledgerTrouble(ErrLedgerLost, relay, "there is no "+ledgerFile)
+		return false, ledgerTrouble(ErrLedgerLost, relay, ledgerFile+" is missing")
 	}
 	if err != nil {
 		return false, err
@@ -174,7 +174,7 @@ func readLedgerID(relay disk.Dir) (spool.SpoolID, error) {
 	uuid, ok := strings.CutPrefix(strings.TrimSuffix(string(text), "\n"), ledgerIDPrefix)
 	id, err := spool.ParseSpoolID(uuid)
 	if !ok || err != nil {
-		return spool.SpoolID{}, ledgerTrouble(ErrLedgerLost, relay, ledgerIDFile+" can't be read")
+		return spool.SpoolID{}, ledgerTrouble(ErrLedgerLost, relay, ledgerIDFile+" has invalid content")
 	}
 	return id, nil
 }
@@ -257,17 +257,17 @@ func inspectLedger(relay disk.Dir, st disk.Stat) (found inspection, err error) {
 func readAll(tx *bbolt.Tx) (id spool.SpoolID, rows int, err error) {
 	meta := tx.Bucket(bucketMeta)
 	if meta == nil {
-		return id, 0, errors.New("it is not a ledger")
+		return id, 0, errors.New("the database is not a ledger")
 	}
 	version := meta.Get(metaVersion)
 	if len(version) != 1 || version[0] != ledgerVersion {
 		return id, 0, &spool.RemedyError{
-			Err:    fmt.Errorf("%w: %d, this program knows %d", ErrLedgerVersion, first(version), ledgerVersion),
+			Err:    fmt.Errorf("%w: found version %d, but this program supports version %d", ErrLedgerVersion, first(version), ledgerVersion),
 			Remedy: "run the newer version of bucket-relay that wrote the ledger",
 		}
 	}
 	if copy(id[:], meta.Get(metaID)) != len(id) {
-		return id, 0, errors.New("it has no id")
+		return id, 0, errors.New("the database has no ledger id")
 	}
 	check := map[string]func(k, v []byte) error{
 		string(bucketPrepared): checkRow, string(bucketDelivered): checkRow,
@@ -297,7 +297,7 @@ func checkRow(k, v []byte) error {
 func checkMark(k, v []byte) error {
 	e, ok := parseEpochKey(k)
 	if !ok {
-		return fmt.Errorf("%w: mark key %x", errRow, k)
+		return fmt.Errorf("%w: invalid watermark key %x", errRow, k)
 	}
 	_, err := decodeMark(e, v)
 	return err
@@ -305,7 +305,7 @@ func checkMark(k, v []byte) error {
 
 func boltError(relay disk.Dir, err error) error {
 	if errors.Is(err, bolterrors.ErrTimeout) {
-		return fmt.Errorf("%w: %s is open elsewhere", spool.ErrLocked, ledgerFile)
+		return fmt.Errorf("%w: %s is already open", spool.ErrLocked, ledgerFile)
 	}
 	if _, ok := errors.AsType[*fs.PathError](err); ok {
 		return err

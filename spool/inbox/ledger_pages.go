@@ -78,7 +78,7 @@ func verifyPages(f io.ReaderAt, size int64) (fellBack bool, err error) {
 		return false, err
 	}
 	if m.pages > uint64(size)/m.pageBytes {
-		return false, fmt.Errorf("it is truncated: %d of %d bytes", size, m.pages*m.pageBytes)
+		return false, fmt.Errorf("the file is truncated: %d of %d bytes", size, m.pages*m.pageBytes)
 	}
 	v := pageVerifier{file: f, meta: m, seen: make([]bool, m.pages)}
 	return fellBack, v.verifyTree(m.root, nil, nil)

@@ -124,7 +124,7 @@ func (n *names) mayBeDir(path string) (bool, error) {
 }
 
 func notADirectory(dir string) error {
-	return fmt.Errorf("%w: there is something else where %q should be a directory", spool.ErrNameTaken, dir)
+	return fmt.Errorf("%w: %q exists and is not a directory", spool.ErrNameTaken, dir)
 }
 
 // number returns a free alternative for a name in use, with the first number after those in use,

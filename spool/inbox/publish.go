@@ -212,7 +212,7 @@ func (p *publisher) tidy() {
 		return // a transaction would invalidate the write-ahead row of a file in doubt
 	}
 	if err := p.in.write(p.due()); err != nil {
-		p.in.log.Warn("ledger is behind at the end", "err", err)
+		p.in.log.Warn("cannot update the ledger at shutdown; the next start will update it", "err", err)
 		return
 	}
 	p.published = nil

@@ -49,7 +49,7 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 	in.publisher.sweeps = sweeps
 	var w ledgerWrite
 	if noStage && len(published) > 0 {
-		in.log.Warn("stage/ was gone, and files on their way with it: they are published when they are sent again", "files", len(published))
+		in.log.Warn(".relay/stage was removed during uploads; the affected files are published when their senders retry", "files", len(published))
 		w.undo = slices.Collect(maps.Keys(published))
 		clear(published)
 	}
@@ -78,7 +78,7 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 	}
 	in.cfg.Published(told)
 	for _, s := range failed {
-		in.log.Warn("file can't be published now, and has to be sent again", "item", s.row.key.String(), "err", s.refusal)
+		in.log.Warn("cannot publish a file during recovery; its sender must send it again", "item", s.row.key.String(), "err", s.refusal)
 		w.undo = append(w.undo, s.row.key)
 	}
 	if err := in.write(w); err != nil {
@@ -121,9 +121,9 @@ func (in *Inbox) sortStage(ctx context.Context, prepared map[itemKey]row, w *led
 		why := ""
 		switch {
 		case !ours || !st.Mode.IsRegular():
-			why = "it is not a file that an inbox puts here"
+			why = "the inbox did not create this file"
 		case isPrepared && st.Size != r.size:
-			why = fmt.Sprintf("it was synced with %d bytes, but has %d", r.size, st.Size)
+			why = fmt.Sprintf("the file had %d bytes when it was synced, but now has %d", r.size, st.Size)
 		case isPrepared:
 			staged = append(staged, &staging{row: r})
 			return nil
@@ -143,7 +143,7 @@ func (in *Inbox) sortStage(ctx context.Context, prepared map[itemKey]row, w *led
 		case state == rowSettled:
 			return in.removeStage(k)
 		case state == rowDelivered && st.Size == r.size && in.isWhole(r):
-			in.log.Error("disk lost the name of a published file; it is published again", "item", k.String())
+			in.log.Error("the disk lost the directory entry of a published file; publishing the file again", "item", k.String())
 			staged = append(staged, &staging{row: r})
 			return nil
 		}
@@ -193,7 +193,7 @@ func (in *Inbox) keepOrRemove(k itemKey) error {
 	// The previous process may have died after a failed sync. Linux then keeps the lost bytes in its
 	// cache, and this sync succeeds. After the eviction, a resume computes the digest from the disk.
 	if err := errors.Join(err, f.Sync(), f.Close(), evict(in.dirs.stage, name)); err != nil {
-		in.log.Warn("part of an upload is dropped", "item", k.String(), "err", err)
+		in.log.Warn("cannot keep a partial upload; discarding it", "item", k.String(), "err", err)
 		return in.removeStage(k)
 	}
 	in.index.keep(k, part{size: st.Size})

@@ -120,7 +120,7 @@ func TestForeignThingsInStageAreSetAside(t *testing.T) {
 	for _, name := range dead {
 		if strings.HasSuffix(name, ".README") {
 			text, err := os.ReadFile(filepath.Join(dir, relayDir, deadDir, name+reasonSuffix))
-			if err != nil || !strings.Contains(string(text), "not a file that an inbox puts here") {
+			if err != nil || !strings.Contains(string(text), "did not create this file") {
 				t.Errorf("reason: %s, %v", text, err)
 			}
 		}

@@ -53,11 +53,11 @@ func parseKey(scoped string) (itemKey, error) {
 		return idKey(id), nil
 	}
 	if len(s) > maxKeyBytes {
-		return itemKey{}, fmt.Errorf("%w: %d bytes, more than %d", spool.ErrKey, len(s), maxKeyBytes)
+		return itemKey{}, fmt.Errorf("%w: %d bytes, the limit is %d", spool.ErrKey, len(s), maxKeyBytes)
 	}
 	for i := range len(s) {
 		if s[i] < 0x20 || s[i] > 0x7e {
-			return itemKey{}, fmt.Errorf("%w: byte %#02x", spool.ErrKey, s[i])
+			return itemKey{}, fmt.Errorf("%w: byte %#02x is not printable ASCII", spool.ErrKey, s[i])
 		}
 	}
 	return foreignKey(scoped), nil
@@ -132,7 +132,7 @@ func (k itemKey) ledgerKey() []byte {
 func parseLedgerKey(b []byte) (itemKey, error) {
 	k := itemKey{}
 	if len(b) != 1+len(k.b) || (b[0] != byte(keyItem) && b[0] != byte(keyForeign) && b[0] != byte(keyPlain)) {
-		return k, fmt.Errorf("%w: key %x", errRow, b)
+		return k, fmt.Errorf("%w: invalid item key %x", errRow, b)
 	}
 	k.kind = keyKind(b[0])
 	copy(k.b[:], b[1:])
@@ -184,7 +184,7 @@ const crcBytes = 4
 
 var rowTable = crc32.MakeTable(crc32.Castagnoli)
 
-var errRow = errors.New("broken row")
+var errRow = errors.New("corrupt ledger row")
 
 // encode returns the value of the row. The item key is not stored in the value, but the checksum
 // covers it, so a misplaced row is detected.
@@ -222,11 +222,11 @@ func rowSum(k itemKey, value []byte) uint32 {
 // decodeRow decodes a row. The result does not refer to b.
 func decodeRow(k itemKey, b []byte) (row, error) {
 	if len(b) < rowFixed || b[0] != rowVersion {
-		return row{}, fmt.Errorf("%w: %s: %d bytes of version %d", errRow, k, len(b), first(b))
+		return row{}, fmt.Errorf("%w: %s: invalid length or version (%d bytes, version %d)", errRow, k, len(b), first(b))
 	}
 	body := b[:len(b)-crcBytes]
 	if binary.BigEndian.Uint32(b[len(body):]) != rowSum(k, body) {
-		return row{}, fmt.Errorf("%w: %s: checksum", errRow, k)
+		return row{}, fmt.Errorf("%w: %s: checksum mismatch", errRow, k)
 	}
 	r := row{key: k, size: int64(binary.BigEndian.Uint64(b[1:]))}
 	copy(r.digest[:], b[9:])
@@ -236,7 +236,7 @@ func decodeRow(k itemKey, b []byte) (row, error) {
 	rest := body[49:]
 	for _, s := range []*string{&r.name, &r.publishedAs, &r.text} {
 		if len(rest) < 2 || len(rest) < 2+int(binary.BigEndian.Uint16(rest)) {
-			return row{}, fmt.Errorf("%w: %s: lengths", errRow, k)
+			return row{}, fmt.Errorf("%w: %s: invalid field lengths", errRow, k)
 		}
 		n := int(binary.BigEndian.Uint16(rest))
 		*s, rest = string(rest[2:2+n]), rest[2+n:]
@@ -277,11 +277,11 @@ func encodeMark(e epochKey, seq uint64) []byte {
 
 func decodeMark(e epochKey, b []byte) (uint64, error) {
 	if len(b) != 1+8+crcBytes || b[0] != rowVersion {
-		return 0, fmt.Errorf("%w: mark of %s epoch %016x", errRow, e.spool, e.epoch)
+		return 0, fmt.Errorf("%w: watermark of %s epoch %016x: invalid length or version", errRow, e.spool, e.epoch)
 	}
 	seq := binary.BigEndian.Uint64(b[1:])
 	if string(encodeMark(e, seq)) != string(b) {
-		return 0, fmt.Errorf("%w: mark of %s epoch %016x: checksum", errRow, e.spool, e.epoch)
+		return 0, fmt.Errorf("%w: watermark of %s epoch %016x: checksum mismatch", errRow, e.spool, e.epoch)
 	}
 	return seq, nil
 }

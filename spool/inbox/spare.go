@@ -157,7 +157,7 @@ func (s *staging) writeSpare(f disk.File, text []byte) error {
 func (p *publisher) spareFailed(err error) {
 	if !disk.IsFull(err) && !p.spare.warned {
 		p.spare.warned = true
-		p.in.log.Warn("spare file can't be used, files go on without it", "err", err, "remedy", "check the disk of the inbox")
+		p.in.log.Warn("cannot use the spare file; uploads continue without it", "err", err, "remedy", "check the disk of the inbox")
 	}
 	if errors.Is(err, syscall.EIO) {
 		p.syncFailed(err)

@@ -455,7 +455,7 @@ func TestFileGoesOnWithoutASpareThatFails(t *testing.T) {
 				in.cutPower()
 				want(t, kind, files(t, in.dir), "a=one b=two")
 			}, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
-			want(t, kind+": warnings", strings.Count(log.String(), `level=WARN msg="spare file`), failures)
+			want(t, kind+": warnings", strings.Count(log.String(), `level=WARN msg="cannot use the spare file`), failures)
 		}
 	}
 }

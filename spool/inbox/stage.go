@@ -169,7 +169,7 @@ func (s *staging) mayGrow(n int64) error {
 	case s.whole.Size >= 0:
 		return nil
 	case limit > 0 && size > limit:
-		return fmt.Errorf("%w: at most %d bytes are taken", spool.ErrTooLarge, limit)
+		return fmt.Errorf("%w: the limit is %d bytes", spool.ErrTooLarge, limit)
 	case size-s.checked < largeFile:
 		return nil
 	}
@@ -263,7 +263,7 @@ func (s *staging) finalize() error {
 		if s.resumed {
 			return &spool.OffsetError{Have: 0}
 		}
-		return fmt.Errorf("%w: it is %s, not %s", spool.ErrDigest, s.digest, s.whole.Digest)
+		return fmt.Errorf("%w: got %s, expected %s", spool.ErrDigest, s.digest, s.whole.Digest)
 	}
 	if err := s.setAttributes(s.f); err != nil {
 		return diskError(err)

@@ -31,7 +31,7 @@ func (p *publisher) syncFailed(err error) {
 // fail stops the inbox until comeBack succeeds. Any goroutine may call it.
 func (p *publisher) fail(why error) {
 	if p.in.setCause(why) {
-		p.in.log.Debug("inbox takes no files", "err", why)
+		p.in.log.Debug("inbox is rejecting files", "err", why)
 	}
 	p.signal()
 }
@@ -98,7 +98,7 @@ func (p *publisher) reopen() (published map[itemKey]row, err error) {
 		return nil, err
 	}
 	in.index.fail("")
-	in.log.Debug("inbox takes files again")
+	in.log.Debug("inbox is accepting files again")
 	return published, nil
 }
 

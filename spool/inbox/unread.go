@@ -100,7 +100,7 @@ func (in *Inbox) lookAtFiles() {
 		in.tellFiles()
 	}
 	if err != nil {
-		in.log.Debug("the files in the inbox can't be counted", "err", errors.Join(err, in.dropRound()))
+		in.log.Debug("cannot count the files in the inbox", "err", errors.Join(err, in.dropRound()))
 		in.counts.seen.Store(nil)
 		in.round = round{}
 	}

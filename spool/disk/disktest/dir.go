@@ -118,7 +118,7 @@ func (f *faultDir) rename(name string, to disk.Dir, newName string, do func(stri
 	from, target := f.at(name), filepath.Join(to.Path(), newName)
 	ino := inodeAt(from)
 	if node := f.d.inodes[ino]; node != nil && node.gone && filepath.Base(f.Path()) == stageDir {
-		f.d.t.Errorf("%s is published, and its bytes are gone", name)
+		f.d.t.Errorf("%s was published although a failed sync lost its content", name)
 	}
 	shadow, old := "", inodeAt(target)
 	if old != 0 && old != ino {

@@ -244,7 +244,7 @@ func (d *Disk) hideLocked(path string) string {
 	to := filepath.Join(d.limbo, fmt.Sprint(d.limboed))
 	err := os.Rename(path, to)
 	if errors.Is(err, syscall.EXDEV) {
-		d.t.Errorf("%s is on another file system than MemDir: the cut would undo nothing", path)
+		d.t.Errorf("%s is not on the file system of MemDir, so a simulated power cut cannot undo changes to it", path)
 	}
 	if err != nil {
 		return ""

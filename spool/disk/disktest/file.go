@@ -84,7 +84,7 @@ func (f *faultFile) Sync() error {
 		node.unseen = false
 		return &fs.PathError{Op: "sync", Path: f.name, Err: syscall.EIO}
 	case node.gone:
-		f.d.t.Errorf("%s is synced again after a failed sync", f.name)
+		f.d.t.Errorf("%s was synced again after a failed sync", f.name)
 		return nil
 	}
 	node.synced = st.Size
