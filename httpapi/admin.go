@@ -158,16 +158,6 @@ func (a *admin) admit(w http.ResponseWriter, r *http.Request, right Right) (*htt
 	return r, a.cfg.Authorize.Check(r, right, r.PathValue("name"))
 }
 
-// reload reloads the configuration and responds with the result.
-func (a *admin) reload(w http.ResponseWriter, r *http.Request) error {
-	done, err := a.cfg.Node.ReloadFile(r.Context())
-	if err != nil {
-		return err
-	}
-	done.Changed, done.Restart = append([]string{}, done.Changed...), append([]string{}, done.Restart...)
-	return writeJSON(w, done)
-}
-
 // expected reports whether a failed request need not be logged. That is the case if the request was
 // canceled, as during shutdown, or if there is no leader, which the node already logs.
 func expected(r *http.Request, err error) bool {

@@ -1,6 +1,12 @@
 package httpapi
 
-import "net/http"
+import (
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+)
 
 // inNetwork wraps an endpoint that exists only in a consensus network.
 func (a *admin) inNetwork(f func(n Network, w http.ResponseWriter, r *http.Request) error) apiFunc {
@@ -171,4 +177,71 @@ func staticNetwork(http.ResponseWriter, *http.Request) error {
 	return refusal(ErrStaticNetwork,
 		"this node is in a static network: its clusters are read from a file, there are no members to ask and "+
 			"nothing to change from here; edit the file that network.static names and send the node a SIGHUP")
+}
+
+// A client may edit the result of a GET for a cluster or collector and send it back with PUT. Such
+// a body has read-only fields. They are ignored if they match the current state and rejected
+// otherwise, so that a user who edited one does not believe that it has changed.
+
+// clusterBody is the body of PUT /v1/clusters/{name}: a ClusterSpec or a Cluster.
+type clusterBody struct {
+	Mode          fsm.Mode           `json:"mode"`
+	Key           string             `json:"key"`
+	FailoverAfter string             `json:"failover_after"`
+	Collectors    []ClusterCollector `json:"collectors"`
+}
+
+// collectorBody is the body of PUT /v1/clusters/{name}/collectors/{id}: a Registration or a
+// ClusterCollector.
+type collectorBody struct {
+	Registration
+
+	ID          string    `json:"id"`
+	State       fsm.State `json:"state"`
+	Alive       bool      `json:"alive"`
+	AbsentSince time.Time `json:"absent_since"`
+}
+
+// checkTold rejects a body whose collectors differ from those in the table.
+func (a *admin) checkTold(r *http.Request, c clusterBody) error {
+	if c.Collectors == nil {
+		return nil
+	}
+	table, err := a.cfg.Node.Clusters(r.Context(), 0, 0)
+	if err != nil {
+		return err
+	}
+	if !slices.EqualFunc(c.Collectors, table.Clusters[r.PathValue("name")].Collectors, func(x, y ClusterCollector) bool {
+		x.Alive, x.AbsentSince = y.Alive, y.AbsentSince // these may have changed since the GET
+		return x == y
+	}) {
+		return refusal(ErrConflict, "collectors are not changed here, and those of the cluster are others by now: leave them out, or change each at its own path")
+	}
+	return nil
+}
+
+// checkToldCollector rejects a body whose id differs from the path, or whose state differs from the
+// table.
+func (a *admin) checkToldCollector(r *http.Request, b collectorBody) error {
+	id := r.PathValue("id")
+	if b.ID != "" && b.ID != id {
+		return refusal(ErrConflict, "id %.100q is not that of the path, %s", b.ID, id)
+	}
+	if b.State == "" {
+		return nil
+	}
+	table, err := a.cfg.Node.Clusters(r.Context(), 0, 0)
+	if err != nil {
+		return err
+	}
+	is := fsm.StateActive // the state of a new collector
+	for _, c := range table.Clusters[r.PathValue("name")].Collectors {
+		if c.ID == id {
+			is = c.State
+		}
+	}
+	if b.State != is {
+		return refusal(ErrConflict, "state is %s, and is changed with POST …/%s/drain", is, id)
+	}
+	return nil
 }

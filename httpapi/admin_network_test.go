@@ -2,12 +2,10 @@ package httpapi
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"net/http/httptest"
 	"os"
 	"strings"
@@ -17,34 +15,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 )
-
-// send makes one request with a body to a handler.
-func send(h http.Handler, method, target, body string, header map[string]string) *http.Response {
-	r := httptest.NewRequest(method, target, strings.NewReader(body))
-	r.Host = "localhost"
-	for k, v := range header {
-		r.Header.Set(k, v)
-	}
-	w := httptest.NewRecorder()
-	h.ServeHTTP(w, r)
-	mustConform(r, w)
-	return w.Result()
-}
-
-// mustRefuse checks the status and the code of a refusal, and returns it.
-func mustRefuse(t *testing.T, what string, resp *http.Response, status int, code string) Problem {
-	t.Helper()
-	var p Problem
-	body := mustRead(t, resp)
-	if err := json.Unmarshal([]byte(body), &p); err != nil {
-		t.Errorf("%s: %d %q: %v", what, resp.StatusCode, body, err)
-		return p
-	}
-	if resp.StatusCode != status || p.Code != code {
-		t.Errorf("%s: got %d %s (%s), want %d %s", what, resp.StatusCode, p.Code, p.Detail, status, code)
-	}
-	return p
-}
 
 // TestNetworkWireForm pins the JSON of a network of several nodes.
 func TestNetworkWireForm(t *testing.T) {

@@ -242,3 +242,9 @@ func copyBounded(w io.Writer, r io.Reader, limit int64) error {
 	}
 	return err
 }
+
+// answerProblem reads an error response. If the body is unreadable, the error still has the status.
+func answerProblem(resp *http.Response) error {
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxProblemBytes))
+	return ReadProblem(resp.StatusCode, resp.Header, body)
+}

@@ -2,10 +2,7 @@ package httpapi
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -167,117 +164,7 @@ func (c *Client) Probe(ctx context.Context, q Probe) (ProbeAnswer, error) {
 	return out, c.call(ctx, http.MethodPost, "/v1/internal/bootstrap-check", q, &out, 0)
 }
 
-// Register registers a collector through the legacy endpoint of a Go or Node.js server. The result
-// has no index, because the legacy protocol has none.
-func (c *Client) Register(ctx context.Context, o OriginalRegistration) (Registered, error) {
-	got, err := get[originalRegistered](ctx, c, pathRegister+"?"+registerQuery(o).Encode())
-	if err == nil && (fsm.CheckIdent(got.ID) != nil || got.Port == 0) {
-		err = fmt.Errorf("register at %s: %w: id %.100q, port %d", c.base, ErrForeign, got.ID, got.Port)
-	}
-	return Registered{ID: got.ID, Port: int(got.Port)}, err
-}
-
-// registerQuery is the inverse of originalRegistration.
-func registerQuery(o OriginalRegistration) url.Values {
-	q := url.Values{"cluster": {o.Cluster}, "address": {o.Address}}
-	if o.ID != "" {
-		q.Set("id", o.ID)
-	}
-	if o.Port != 0 {
-		q.Set("port", strconv.Itoa(o.Port))
-	}
-	return q
-}
-
-// Remove removes a collector through the legacy endpoint. It returns ErrNotFound if there is no
-// such collector.
-func (c *Client) Remove(ctx context.Context, id string) error {
-	_, err := get[json.RawMessage](ctx, c, pathRemove+"?"+url.Values{"id": {id}}.Encode())
-	if errors.Is(err, errEmpty500) { // the Node.js server fails for no other reason
-		return fmt.Errorf("collector %q: %w", id, ErrNotFound)
-	}
-	return err
-}
-
-// OriginalClusters returns the table in the legacy format, from a Go or Node.js server.
-func (c *Client) OriginalClusters(ctx context.Context) (OriginalClusters, error) {
-	return get[OriginalClusters](ctx, c, pathClusters)
-}
-
 // Leave makes the node leave its network immediately and permanently.
 func (c *Client) Leave(ctx context.Context) error {
 	return c.change(ctx, http.MethodPost, "/v1/leave", nil)
-}
-
-var _ Queues = (*Client)(nil)
-
-// Queues returns the queues of all outboxes of the node. An older node returns ErrNotFound.
-func (c *Client) Queues(ctx context.Context) (QueueList, error) {
-	return get[QueueList](ctx, c, "/v1/queues")
-}
-
-// MoveQueue moves the files of a queue to another queue, or has the routing rules applied to them
-// again. It returns ErrNotFound if there is no such queue.
-func (c *Client) MoveQueue(ctx context.Context, change QueueChange) (QueueChanged, error) {
-	return post[QueueChanged](ctx, c, "/v1/queues/move", change)
-}
-
-// DropQueue permanently deletes the files of a queue. It returns ErrNotFound if there is no such
-// queue.
-func (c *Client) DropQueue(ctx context.Context, change QueueChange) (QueueChanged, error) {
-	return post[QueueChanged](ctx, c, "/v1/queues/drop", change)
-}
-
-// Pause holds files in their queues and returns the pause, including its end time. It returns
-// ErrNotFound if nothing has that name.
-func (c *Client) Pause(ctx context.Context, change PauseChange) (Pause, error) {
-	var out Pause
-	return out, c.call(ctx, http.MethodPost, "/v1/pause", change, &out, 0)
-}
-
-// Resume ends a pause. It returns ErrNotFound if there is no such pause.
-func (c *Client) Resume(ctx context.Context, kind, name string) error {
-	return c.change(ctx, http.MethodPost, "/v1/resume", PauseChange{Kind: kind, Name: name})
-}
-
-// SaveSnapshot copies the network's state to w and detects truncation. After an error, the caller
-// must discard what was written. Only ctx limits the total duration.
-func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
-	resp, err := c.do(ctx, http.MethodGet, pathSnapshot, nil, typeSnapshot)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	if resp.StatusCode != http.StatusOK {
-		return answerProblem(resp)
-	}
-	if err := copyBounded(w, resp.Body, maxSnapshot); err != nil {
-		return fmt.Errorf("save snapshot from %s: %w", c.base, err)
-	}
-	return nil
-}
-
-// RestoreSnapshot replaces the network's state with the snapshot in r, of at most 256 MiB. It
-// returns ErrWrongNetwork for a snapshot of another network unless force is set, and ErrBadSnapshot
-// for a damaged one. Only ctx limits the total duration.
-func (c *Client) RestoreSnapshot(ctx context.Context, r io.Reader, force bool) error {
-	path := pathSnapshot
-	if force {
-		path += "?force"
-	}
-	resp, err := c.do(ctx, http.MethodPut, path, r, typeSnapshot)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	if resp.StatusCode/100 != 2 {
-		return answerProblem(resp)
-	}
-	return nil
-}
-
-// answerProblem reads an error response. If the body is unreadable, the error still has the status.
-func answerProblem(resp *http.Response) error {
-	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxProblemBytes))
-	return ReadProblem(resp.StatusCode, resp.Header, body)
 }

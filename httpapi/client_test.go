@@ -9,22 +9,7 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/google/go-cmp/cmp"
 )
-
-// newTestClient connects a client to a node's admin API.
-func newTestClient(t *testing.T, h http.Handler) *Client {
-	t.Helper()
-	srv := httptest.NewServer(conforming(t, h))
-	t.Cleanup(srv.Close)
-	c, err := NewClient(srv.URL)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.Close)
-	return c
-}
 
 func TestClientReadsWhatTheNodeSays(t *testing.T) {
 	t.Parallel()
@@ -54,13 +39,6 @@ func TestClientReadsWhatTheNodeSays(t *testing.T) {
 	}
 	one, err := c.Cluster(ctx, "keyed")
 	check(t, want.Clusters["keyed"], one, err)
-}
-
-func check[T any](t *testing.T, want, got T, err error) {
-	t.Helper()
-	if diff := cmp.Diff(want, got); diff != "" || err != nil {
-		t.Errorf("(-want +got):\n%s%v", diff, err)
-	}
 }
 
 func TestClientChangesDeadFiles(t *testing.T) {
@@ -129,8 +107,6 @@ func TestClientErrors(t *testing.T) {
 		t.Errorf("canceled: got %v", err)
 	}
 }
-
-func second[T any](_ T, err error) error { return err }
 
 func TestClientAddresses(t *testing.T) {
 	t.Parallel()

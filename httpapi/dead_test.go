@@ -259,14 +259,3 @@ func TestDeadFiltersThatMakeNoSense(t *testing.T) {
 		}
 	}
 }
-
-// say makes the request "METHOD /path body" and returns the code of the problem
-// that it is answered, or "", and the answer.
-func say(t *testing.T, h http.Handler, call string) (code, answer string) {
-	t.Helper()
-	parts := append(strings.SplitN(call, " ", 3), "")
-	answer = mustRead(t, send(h, parts[0], parts[1], parts[2], nil))
-	var p Problem
-	_ = json.Unmarshal([]byte(answer), &p) // a success has no code
-	return p.Code, answer
-}

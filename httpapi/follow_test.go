@@ -240,3 +240,35 @@ func TestTheClientBoundsAnswers(t *testing.T) {
 		t.Errorf("%d bytes: %v", len(bomb), err)
 	}
 }
+
+func TestClustersWait(t *testing.T) {
+	t.Parallel()
+	f := newFakeNode()
+	f.status.Index = 41
+	var index uint64
+	var wait time.Duration
+	f.clusters = func(_ context.Context, i uint64, w time.Duration) (Clusters, error) {
+		index, wait = i, w
+		return Clusters{Index: i + 1}, nil
+	}
+	h := newTestAdmin(f)
+	for query, want := range map[string]struct {
+		index uint64
+		wait  time.Duration
+	}{
+		"": {}, "?index=41": {index: 41}, "?index=41&wait=60s": {41, time.Minute},
+		"?index=1&wait=1000h": {1, MaxWait}, "?consistent": {},
+	} {
+		index, wait = 99, 99
+		resp := ask(h, "GET", "/v1/clusters"+query, "localhost", nil)
+		if resp.StatusCode != 200 || index != want.index || wait < want.wait || wait > want.wait+want.wait/16 {
+			t.Errorf("%q: got %d, index %d, wait %v, want %+v", query, resp.StatusCode, index, wait, want)
+		}
+	}
+	for _, query := range []string{"?index=x", "?index=-1", "?wait=60", "?wait=-1s", "?index=99999999999999999999"} {
+		resp := ask(h, "GET", "/v1/clusters"+query, "localhost", nil)
+		if body := mustRead(t, resp); resp.StatusCode != 400 || !strings.Contains(body, `"code":"bad-query"`) {
+			t.Errorf("%q: got %d %s", query, resp.StatusCode, body)
+		}
+	}
+}

@@ -2,11 +2,13 @@ package httpapi
 
 import (
 	"context"
+	"net/http"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
 // queuesTime limits how long a scrape waits for the queues, which are normally available at once.
@@ -111,6 +113,16 @@ var (
 	metricInboxDead  = gauge("inbox_dead_files", "Dead letters of an inbox: files that 'bucket-relay each' has set aside.", "inbox", "collector")
 	metricLeftovers  = gauge("inbox_leftovers", "Directories with files that commands of 'bucket-relay each' left beside their input.", "inbox", "collector")
 	metricRefused    = total("inbox_refused_connections_total", "Connections to an inbox that its limits turned away.", "inbox", "collector")
+
+	metricPolls     = gauge("network_blocked_polls", "Requests that wait for a change of the table.") // see registerPolls
+	metricMembers   = gauge("network_members", "Nodes as gossip sees them: alive, suspect, failed or left.", "state")
+	metricVoters    = gauge("network_voters", "Nodes that agree on changes.")
+	metricTolerance = gauge("network_failure_tolerance", "Voters that may still fail; the leader alone knows.")
+	metricLeader    = gauge("network_is_leader", "1 on the node that leads.")
+	metricHasLeader = gauge("network_has_leader", "1 while the node leads or knows who does, or its server does.")
+	metricTable     = gauge("network_table_index", "Grows with every change of the table of collectors.")
+	metricApplied   = gauge("network_raft_applied_index", "The last log entry applied.")
+	metricCommitLag = gauge("network_raft_commit_lag", "Committed log entries that are not applied yet.")
 )
 
 // Describe implements [prometheus.Collector].
@@ -316,18 +328,6 @@ func sum(ws []Waiting) float64 {
 	return float64(n)
 }
 
-var (
-	metricPolls     = gauge("network_blocked_polls", "Requests that wait for a change of the table.") // see registerPolls
-	metricMembers   = gauge("network_members", "Nodes as gossip sees them: alive, suspect, failed or left.", "state")
-	metricVoters    = gauge("network_voters", "Nodes that agree on changes.")
-	metricTolerance = gauge("network_failure_tolerance", "Voters that may still fail; the leader alone knows.")
-	metricLeader    = gauge("network_is_leader", "1 on the node that leads.")
-	metricHasLeader = gauge("network_has_leader", "1 while the node leads or knows who does, or its server does.")
-	metricTable     = gauge("network_table_index", "Grows with every change of the table of collectors.")
-	metricApplied   = gauge("network_raft_applied_index", "The last log entry applied.")
-	metricCommitLag = gauge("network_raft_commit_lag", "Committed log entries that are not applied yet.")
-)
-
 // memberStates are always reported, even at 0, so that an alert on failed nodes has a series.
 var memberStates = []string{"alive", "suspect", "failed", "left"}
 
@@ -365,4 +365,14 @@ func registerPolls(registry *prometheus.Registry, polls *atomic.Int64) {
 	_ = registry.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: metricPolls.name, Help: metricPolls.help,
 	}, func() float64 { return float64(polls.Load()) }))
+}
+
+func (a *admin) metrics() apiFunc {
+	h := promhttp.HandlerFor(a.cfg.Registry, promhttp.HandlerOpts{
+		MaxRequestsInFlight: 4, // a scrape walks every queue
+	})
+	return func(w http.ResponseWriter, r *http.Request) error {
+		h.ServeHTTP(w, r)
+		return nil
+	}
 }

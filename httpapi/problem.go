@@ -283,3 +283,26 @@ func ReadProblem(status int, h http.Header, body []byte) *Problem {
 	}
 	return &p
 }
+
+// refusal returns the problem for sentinel, with a formatted detail.
+func refusal(sentinel error, format string, args ...any) *Problem {
+	p := problemOf(sentinel)
+	p.Detail = clip(fmt.Sprintf(format, args...))
+	return p
+}
+
+// badBody returns the problem for a malformed body.
+func badBody(format string, args ...any) *Problem {
+	return &Problem{
+		Type: problemURN + "bad-body", Title: "The body cannot be read", Status: http.StatusBadRequest,
+		Code: "bad-body", Detail: clip(fmt.Sprintf(format, args...)),
+	}
+}
+
+// badQuery returns the problem for a malformed parameter.
+func badQuery(format string, args ...any) *Problem {
+	return &Problem{
+		Type: problemURN + "bad-query", Title: "A parameter cannot be read",
+		Status: http.StatusBadRequest, Code: "bad-query", Detail: clip(fmt.Sprintf(format, args...)),
+	}
+}

@@ -4,9 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -86,5 +88,17 @@ func TestAnswersThatAreNoProblems(t *testing.T) {
 	}
 	if p := ReadProblem(503, http.Header{"Retry-After": {"-5"}}, nil); p.RetryAfter != 0 {
 		t.Errorf("%v", p.RetryAfter)
+	}
+}
+
+func TestStorageProblemNamesItsCause(t *testing.T) {
+	for errno, want := range map[syscall.Errno]string{
+		syscall.EACCES: "may not write", syscall.EROFS: "may not write", syscall.EMFILE: "cannot store", syscall.EIO: "cannot store",
+	} {
+		p := ProblemOf(fmt.Errorf("%w: %w", spool.ErrIO, &fs.PathError{Op: "rename", Path: "/srv/secret", Err: errno}))
+		text := p.Error()
+		if p.Code != "io" || !strings.Contains(text, want) || !strings.Contains(text, errno.Error()) || strings.Contains(text, "secret") {
+			t.Errorf("%v: %s", errno, text)
+		}
 	}
 }

@@ -7,9 +7,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/google/go-cmp/cmp"
-	"github.com/prometheus/client_golang/prometheus"
 )
 
 // queueNode is a node whose queues can be changed.
@@ -126,37 +123,5 @@ func TestQueueChangesThatMakeNoSense(t *testing.T) {
 	resp := ask(h, "POST", "/v1/queues/drop", "localhost", map[string]string{"Sec-Fetch-Site": "cross-site"})
 	if resp.StatusCode != http.StatusForbidden {
 		t.Errorf("a page of another site: got %d, want 403", resp.StatusCode)
-	}
-}
-
-func TestMetricsOfQueues(t *testing.T) {
-	t.Parallel()
-	lines := func(n Node) (out []string) {
-		reg := prometheus.NewPedanticRegistry()
-		reg.MustRegister(NewMetrics(n))
-		page := mustRead(t, ask(NewAdmin(AdminConfig{Node: n, Registry: reg}), "GET", "/metrics", "localhost", nil))
-		for line := range strings.Lines(page) {
-			if strings.HasPrefix(line, "relay_queue_") || strings.HasPrefix(line, `relay_status{kind="queue"`) {
-				out = append(out, strings.TrimSpace(line))
-			}
-		}
-		return out
-	}
-	n := newQueueNode()
-	want := []string{
-		`relay_queue_files{outbox="o1",queue="images@c1"} 3`, `relay_queue_files{outbox="o1",queue="images@"} 2`,
-		`relay_queue_oldest_seconds{outbox="o1",queue="images@c1"} 4.5`, `relay_queue_oldest_seconds{outbox="o1",queue="images@"} 60`,
-		`relay_queue_stuck{outbox="o1",queue="images@c1"} 0`, `relay_queue_stuck{outbox="o1",queue="images@"} 1`,
-		`relay_status{kind="queue",name="o1/images@c1",status="ok"} 1`, `relay_status{kind="queue",name="o1/images@",status="stuck"} 1`,
-	}
-	if diff := cmp.Diff(want, lines(n), asSets); diff != "" {
-		t.Errorf("(-want +got):\n%s", diff)
-	}
-	if got := lines(newFakeNode()); got != nil {
-		t.Errorf("a node without queues has %v", got)
-	}
-	n.err = errors.New("closed")
-	if got := lines(n); got != nil {
-		t.Errorf("a node that can't tell has %v", got)
 	}
 }

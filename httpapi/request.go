@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -146,14 +145,6 @@ func bodyProblem(err error) error {
 	return badBody("it cannot be read: %v", err)
 }
 
-// badBody returns the problem for a malformed body.
-func badBody(format string, args ...any) *Problem {
-	return &Problem{
-		Type: problemURN + "bad-body", Title: "The body cannot be read", Status: http.StatusBadRequest,
-		Code: "bad-body", Detail: clip(fmt.Sprintf(format, args...)),
-	}
-}
-
 // query parses the query of a request. It rejects malformed and repeated parameters, because
 // ignoring them would change the meaning of the request.
 func query(r *http.Request) (url.Values, error) {
@@ -186,14 +177,6 @@ func flagQuery(q url.Values, key string) (bool, error) {
 	return on, nil
 }
 
-// badQuery returns the problem for a malformed parameter.
-func badQuery(format string, args ...any) *Problem {
-	return &Problem{
-		Type: problemURN + "bad-query", Title: "A parameter cannot be read",
-		Status: http.StatusBadRequest, Code: "bad-query", Detail: clip(fmt.Sprintf(format, args...)),
-	}
-}
-
 // checkIdents validates the path values that name a resource to be created. A new name must be easy
 // to type and safe in a URL.
 func checkIdents(r *http.Request, keys ...string) error {
@@ -203,149 +186,4 @@ func checkIdents(r *http.Request, keys ...string) error {
 		}
 	}
 	return nil
-}
-
-// refusal returns the problem for sentinel, with a formatted detail.
-func refusal(sentinel error, format string, args ...any) *Problem {
-	p := problemOf(sentinel)
-	p.Detail = clip(fmt.Sprintf(format, args...))
-	return p
-}
-
-func writeText(w http.ResponseWriter, status int, text string) error {
-	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	w.WriteHeader(status)
-	// The client may have disconnected, which is not a server error.
-	_, _ = io.WriteString(w, text+"\n")
-	return nil
-}
-
-// writeJSON responds 200 with v. It encodes all of v first, so that an encoding error cannot leave
-// a partial response.
-func writeJSON(w http.ResponseWriter, v any) error {
-	body, err := encodeJSON(v)
-	if err != nil {
-		return err
-	}
-	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(body)
-	return nil
-}
-
-func encodeJSON(v any) ([]byte, error) {
-	body, err := json.Marshal(v)
-	if err != nil {
-		return nil, fmt.Errorf("encode answer: %w", err)
-	}
-	return append(body, '\n'), nil
-}
-
-// headerForwarded marks a request that one node forwards to another for a client. Its value is the
-// ID that ensures that a retried change is applied only once.
-const headerForwarded = "Relay-Forwarded"
-
-// maxRequestID limits that ID in bytes. Raft log commands have the same limit.
-const maxRequestID = 64
-
-type (
-	outgoingKey struct{}
-	incomingKey struct{}
-)
-
-// Forward returns a context that makes a [Client] mark its requests as forwarded, so that the
-// recipient does not forward them again. requestID identifies the change. It must have 1–64 bytes
-// and pass fsm.CheckIdent.
-func Forward(ctx context.Context, requestID string) context.Context {
-	return context.WithValue(ctx, outgoingKey{}, requestID)
-}
-
-// Forwarded reports whether another node forwarded the request with this context.
-func Forwarded(ctx context.Context) bool { return RequestID(ctx) != "" }
-
-// RequestID returns the ID of the change in a forwarded request, or "" for any other request.
-func RequestID(ctx context.Context) string {
-	id, _ := ctx.Value(incomingKey{}).(string)
-	return id
-}
-
-// markForwarded sets headerForwarded on an outgoing request if its context comes from Forward.
-func markForwarded(req *http.Request) {
-	if id, ok := req.Context().Value(outgoingKey{}).(string); ok {
-		req.Header.Set(headerForwarded, id)
-	}
-}
-
-// forwarded stores the headerForwarded of an incoming request in its context. It rejects a
-// malformed header, because ignoring it would let the request be forwarded again. It returns a
-// request even with an error.
-func forwarded(r *http.Request) (*http.Request, error) {
-	ids := r.Header.Values(headerForwarded)
-	if len(ids) == 0 {
-		return r, nil
-	}
-	if len(ids) > 1 || len(ids[0]) > maxRequestID || fsm.CheckIdent(ids[0]) != nil {
-		return r, refusal(ErrBadHeader, "%s: want one id of at most %d bytes", headerForwarded, maxRequestID)
-	}
-	return r.WithContext(context.WithValue(r.Context(), incomingKey{}, ids[0])), nil
-}
-
-// PacedBody is a request body that must arrive at a minimum rate of quota bytes per window. Only
-// time spent waiting for the peer counts, so a slow local disk has no effect. Early data earns no
-// credit: a stalled peer is disconnected after one window, however fast it was before.
-//
-// PacedBody uses read deadlines on the connection. net/http clears them when the body ends, so that
-// it can detect a disconnect while the file is published.
-type PacedBody struct {
-	r      io.Reader
-	rc     *http.ResponseController
-	window time.Duration
-	quota  int64
-
-	left  time.Duration // time remaining in this window
-	got   int64         // bytes in this window
-	ended bool          // nothing is left to read
-}
-
-// PaceBody wraps the body of r, whose response is w, and requires perSecond bytes per second in
-// each window.
-func PaceBody(w http.ResponseWriter, r *http.Request, window time.Duration, perSecond int64) *PacedBody {
-	return &PacedBody{
-		r: r.Body, rc: http.NewResponseController(w),
-		window: window, quota: max(1, int64(window.Seconds()*float64(perSecond))),
-		left:  window,
-		ended: r.Body == nil || r.Body == http.NoBody,
-	}
-}
-
-// Read reads from the body. It returns ErrTooSlow if the peer falls below the minimum rate.
-func (b *PacedBody) Read(p []byte) (int, error) {
-	if b.ended {
-		return 0, io.EOF
-	}
-	start := time.Now()
-	b.deadline(start.Add(b.left))
-	n, err := b.r.Read(p)
-	b.left -= time.Since(start)
-	if b.got += int64(n); b.got >= b.quota {
-		b.got, b.left = 0, b.window
-	}
-	switch {
-	case errors.Is(err, io.EOF):
-		b.ended = true
-	case errors.Is(err, os.ErrDeadlineExceeded):
-		err = ErrTooSlow
-	}
-	return n, err
-}
-
-// GiveUp limits how long net/http drains the rest of the body before it responds. Without it, a
-// peer that sends nothing would block the response and hold the connection forever.
-func (b *PacedBody) GiveUp() {
-	if !b.ended {
-		b.deadline(time.Now().Add(max(b.left, 0)))
-	}
-}
-
-func (b *PacedBody) deadline(t time.Time) {
-	_ = b.rc.SetReadDeadline(t) // a closed connection fails at the next read
 }

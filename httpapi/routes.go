@@ -151,3 +151,11 @@ func (a *admin) mux() *http.ServeMux {
 	})
 	return mux
 }
+
+func (a *admin) page(w http.ResponseWriter, r *http.Request) error {
+	if a.cfg.Page == nil {
+		return refusal(ErrNotFound, "there is nothing at %q", r.URL.Path)
+	}
+	a.cfg.Page.ServeHTTP(w, r)
+	return nil
+}

@@ -2,7 +2,9 @@ package httpapi
 
 import (
 	"bufio"
+	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 )
@@ -95,4 +97,40 @@ func (n *notedReader) Read(p []byte) (int, error) {
 		n.err = err
 	}
 	return got, err
+}
+
+// SaveSnapshot copies the network's state to w and detects truncation. After an error, the caller
+// must discard what was written. Only ctx limits the total duration.
+func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
+	resp, err := c.do(ctx, http.MethodGet, pathSnapshot, nil, typeSnapshot)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode != http.StatusOK {
+		return answerProblem(resp)
+	}
+	if err := copyBounded(w, resp.Body, maxSnapshot); err != nil {
+		return fmt.Errorf("save snapshot from %s: %w", c.base, err)
+	}
+	return nil
+}
+
+// RestoreSnapshot replaces the network's state with the snapshot in r, of at most 256 MiB. It
+// returns ErrWrongNetwork for a snapshot of another network unless force is set, and ErrBadSnapshot
+// for a damaged one. Only ctx limits the total duration.
+func (c *Client) RestoreSnapshot(ctx context.Context, r io.Reader, force bool) error {
+	path := pathSnapshot
+	if force {
+		path += "?force"
+	}
+	resp, err := c.do(ctx, http.MethodPut, path, r, typeSnapshot)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode/100 != 2 {
+		return answerProblem(resp)
+	}
+	return nil
 }

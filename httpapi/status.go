@@ -2,10 +2,7 @@ package httpapi
 
 import (
 	"net/http"
-	"slices"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
 // Role is a node's role in its network.
@@ -109,176 +106,6 @@ type PlainClient struct {
 	Last     time.Time `json:"last"`
 }
 
-// Spools is the response to GET /v1/spools: every outbox and inbox of the node, in configuration
-// order.
-type Spools struct {
-	Spools []Spool `json:"spools"`
-	// Nodes lists all nodes of the network, including this one. It is set only with ?all.
-	Nodes []NodeSpools `json:"nodes,omitempty"`
-}
-
-// Kind distinguishes outboxes from inboxes.
-type Kind string
-
-// The kinds of spool.
-const (
-	KindOutbox Kind = "outbox"
-	KindInbox  Kind = "inbox"
-)
-
-// Spool is the state of one outbox or inbox. The numbers are current values from the spool itself,
-// and count files unless the name says otherwise.
-type Spool struct {
-	Name string `json:"name"`
-	Kind Kind   `json:"kind"`
-	Path string `json:"path"`
-
-	Queued   int     `json:"queued"`    // outbox: waiting, claimed or not; inbox: partial uploads kept
-	InFlight int     `json:"in_flight"` // being sent, or being received
-	Dead     int     `json:"dead"`
-	OldestS  float64 `json:"oldest_s"` // age of the oldest queued file in seconds, 0 when none
-
-	State    string    `json:"state,omitempty"`    // why it does not work; empty if it works
-	Targets  []Target  `json:"targets"`            // outbox: one per collector, sorted by id
-	Waiting  []Waiting `json:"waiting,omitempty"`  // outbox: files not yet offered to any collector
-	Rejected []Waiting `json:"rejected,omitempty"` // outbox: entries that cannot be claimed as they are
-	Notes    []string  `json:"notes,omitempty"`    // active fallbacks, such as working without leases
-	Disk     *Disk     `json:"disk,omitempty"`
-
-	// Status, Reason, Remedy and Since describe the worst condition in the spool. They have the
-	// same meaning as in [Queue]. Older nodes omit them.
-	Status string     `json:"status,omitempty"`
-	Reason string     `json:"reason,omitempty"`
-	Remedy string     `json:"remedy,omitempty"`
-	Since  *time.Time `json:"since,omitempty"`
-
-	Inbox  *InboxCounts  `json:"inbox,omitempty"`  // inbox only
-	Outbox *OutboxCounts `json:"outbox,omitempty"` // outbox only
-	Each   *EachCounts   `json:"each,omitempty"`   // inbox only
-}
-
-// The states of a target.
-const (
-	TargetOK       = "ok"       // the last attempt succeeded, or none was made
-	TargetBackoff  = "backoff"  // waiting after a failure, which Reason describes
-	TargetDraining = "draining" // gets no new files
-	TargetPaused   = "paused"   // paused by an operator
-	TargetGone     = "gone"     // no longer in the table, but files still wait for it
-)
-
-// Target is the state of deliveries from one outbox to one collector.
-type Target struct {
-	Collector string  `json:"collector"`
-	Cluster   string  `json:"cluster,omitempty"`
-	Queued    int     `json:"queued"`
-	InFlight  int     `json:"in_flight"`
-	OldestS   float64 `json:"oldest_s"`
-	State     string  `json:"state"`
-	Reason    string  `json:"reason"` // human-readable; empty when State is ok
-	// Status, Remedy and Since have the same meaning as in [Queue].
-	Status string     `json:"status,omitempty"`
-	Remedy string     `json:"remedy,omitempty"`
-	Since  *time.Time `json:"since,omitempty"`
-	// Delivered counts the files that the collector has acknowledged to this outbox since the
-	// node started, and DeliveredBytes their bytes.
-	Delivered      uint64 `json:"delivered,omitempty"`
-	DeliveredBytes uint64 `json:"delivered_bytes,omitempty"`
-	// Limit is the number of requests that may be in flight to the collector. It adapts
-	// automatically between 1 and max_conn.
-	Limit int `json:"limit,omitempty"`
-	// AtLeastOnce is set for a Node.js collector. That collector ignores ids, so it may publish a
-	// file twice if a response is lost.
-	AtLeastOnce bool `json:"at_least_once,omitempty"`
-}
-
-// Waiting counts the files that remain in an outbox for the same reason.
-type Waiting struct {
-	Reason string `json:"reason"` // human-readable
-	Files  int    `json:"files"`
-	Sample string `json:"sample,omitempty"` // the name of one of them
-	// Status and Remedy have the same meaning as in [Queue]. Files that the filter excludes and
-	// files that are being written are ok.
-	Status string     `json:"status,omitempty"`
-	Remedy string     `json:"remedy,omitempty"`
-	Since  *time.Time `json:"since,omitempty"` // UTC; the earliest time at which one of them last changed
-}
-
-// OutboxCounts are an outbox's totals since its node started.
-type OutboxCounts struct {
-	SetAside uint64            `json:"set_aside"`          // files that became dead letters
-	Failures map[string]uint64 `json:"failures,omitempty"` // failed attempts, by code
-	// PossibleDuplicates counts deliveries that were flagged as possible duplicates.
-	PossibleDuplicates uint64 `json:"possible_duplicates,omitempty"`
-	// HeldByRate is set while the configured rate limit slows deliveries.
-	HeldByRate bool `json:"held_by_rate,omitempty"`
-	// Swept counts the files that were removed from the archive because of their age.
-	Swept uint64        `json:"swept,omitempty"`
-	Times DeliveryTimes `json:"-"`
-}
-
-// deliveryBounds are the upper bounds of DeliveryTimes, in seconds.
-var deliveryBounds = [...]float64{.01, .1, .5, 1, 5, 15, 60, 5 * 60, 15 * 60, 3600, 4 * 3600, 24 * 3600}
-
-// DeliveryTimes is a histogram of the time from a file's claim to its receipt.
-type DeliveryTimes struct {
-	files [len(deliveryBounds) + 1]uint64 // one bucket per bound, and an overflow bucket
-	sum   float64                         // in seconds
-}
-
-// Add counts a file. A negative duration, caused by a clock adjustment, counts as 0.
-func (t *DeliveryTimes) Add(took time.Duration) {
-	s := max(0, took.Seconds())
-	i, _ := slices.BinarySearch(deliveryBounds[:], s)
-	t.files[i]++
-	t.sum += s
-}
-
-// Join adds the counts of other to t.
-func (t *DeliveryTimes) Join(other DeliveryTimes) {
-	for i, n := range other.files {
-		t.files[i] += n
-	}
-	t.sum += other.sum
-}
-
-// InboxCounts are an inbox's totals since its node started.
-type InboxCounts struct {
-	Collector  string `json:"collector"`
-	Cluster    string `json:"cluster"`
-	Address    string `json:"address"` // host:port it listens on
-	Published  uint64 `json:"published"`
-	Renamed    uint64 `json:"renamed"`    // published under another name because of a name conflict
-	Duplicates uint64 `json:"duplicates"` // answered with an earlier receipt
-	// SyncFailures counts failed syncs. The affected files were not acknowledged.
-	SyncFailures uint64 `json:"sync_failures"`
-	// RefusedConns counts the connections that the listener's limits rejected.
-	RefusedConns uint64 `json:"refused_connections"`
-	// LastFile is when a file was last published or, if none was, when the inbox was created.
-	LastFile *time.Time `json:"last_file,omitempty"`
-	Unread   *Unread    `json:"unread,omitempty"` // nil if unknown
-}
-
-// Unread counts the files in an inbox that no consumer has taken. The count is a few seconds old,
-// or up to a minute for 100,000 files or more.
-type Unread struct {
-	Files  int        `json:"files"`
-	Oldest *time.Time `json:"oldest,omitempty"` // arrival of the oldest file; nil if there is none
-}
-
-// EachCounts counts the files that 'bucket-relay each' took from an inbox and that need an
-// operator's attention, as of a few seconds ago.
-type EachCounts struct {
-	Dead int `json:"dead"` // dead letters that the command could not process
-	Left int `json:"left"` // waiting for a retry while no 'each' runs
-	// Leftovers counts the directories with files that commands left beside their input, up to 10,000.
-	Leftovers int `json:"leftovers,omitempty"`
-	// Blocked says why the running 'each' makes no progress, and Remedy what to do. Both are usually empty.
-	Blocked string `json:"blocked,omitempty"`
-	Remedy  string `json:"remedy,omitempty"`
-	// Unreadable says why the node can't count or list them; empty when it can.
-	Unreadable string `json:"unreadable,omitempty"`
-}
-
 // healthz reports only that the process serves requests.
 func healthz(w http.ResponseWriter, _ *http.Request) error {
 	return writeText(w, http.StatusOK, "ok")
@@ -301,48 +128,16 @@ func (a *admin) readyz(w http.ResponseWriter, r *http.Request) error {
 	return writeText(w, http.StatusOK, "ready")
 }
 
-func (a *admin) metrics() apiFunc {
-	h := promhttp.HandlerFor(a.cfg.Registry, promhttp.HandlerOpts{
-		MaxRequestsInFlight: 4, // a scrape walks every queue
-	})
-	return func(w http.ResponseWriter, r *http.Request) error {
-		h.ServeHTTP(w, r)
-		return nil
-	}
-}
-
 func (a *admin) status(w http.ResponseWriter, _ *http.Request) error {
 	return writeJSON(w, a.cfg.Node.Status())
 }
 
-func (a *admin) spools(w http.ResponseWriter, r *http.Request) error {
-	q, err := query(r)
+// reload reloads the configuration and responds with the result.
+func (a *admin) reload(w http.ResponseWriter, r *http.Request) error {
+	done, err := a.cfg.Node.ReloadFile(r.Context())
 	if err != nil {
 		return err
 	}
-	ofAll, err := flagQuery(q, "all")
-	if err != nil {
-		return err
-	}
-	all := a.cfg.Node.Spools()
-	all.Spools = withLists(all.Spools)
-	if ofAll && a.cfg.Overview != nil {
-		all.Nodes = a.cfg.Overview.SpoolsOfAll(r.Context())
-		for i := range all.Nodes {
-			all.Nodes[i].Spools = withLists(all.Nodes[i].Spools)
-		}
-	}
-	return writeJSON(w, all)
-}
-
-// withLists returns a copy of spools with empty slices instead of nil, so that the JSON has no null
-// lists.
-func withLists(spools []Spool) []Spool {
-	out := append([]Spool{}, spools...)
-	for i := range out {
-		if out[i].Targets == nil {
-			out[i].Targets = []Target{}
-		}
-	}
-	return out
+	done.Changed, done.Restart = append([]string{}, done.Changed...), append([]string{}, done.Restart...)
+	return writeJSON(w, done)
 }

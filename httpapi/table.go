@@ -3,9 +3,7 @@ package httpapi
 import (
 	"errors"
 	"fmt"
-	"net/http"
 	"regexp"
-	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -253,70 +251,3 @@ var hostForm = regexp.MustCompile(`^[A-Za-z0-9_:.%-]{1,253}$`)
 // isHost reports whether s could be an IP address or a host name. It is less strict than checkHost,
 // because one address that an older node accepted would otherwise invalidate the whole table.
 func isHost(s string) bool { return hostForm.MatchString(s) }
-
-// A client may edit the result of a GET for a cluster or collector and send it back with PUT. Such
-// a body has read-only fields. They are ignored if they match the current state and rejected
-// otherwise, so that a user who edited one does not believe that it has changed.
-
-// clusterBody is the body of PUT /v1/clusters/{name}: a ClusterSpec or a Cluster.
-type clusterBody struct {
-	Mode          fsm.Mode           `json:"mode"`
-	Key           string             `json:"key"`
-	FailoverAfter string             `json:"failover_after"`
-	Collectors    []ClusterCollector `json:"collectors"`
-}
-
-// collectorBody is the body of PUT /v1/clusters/{name}/collectors/{id}: a Registration or a
-// ClusterCollector.
-type collectorBody struct {
-	Registration
-
-	ID          string    `json:"id"`
-	State       fsm.State `json:"state"`
-	Alive       bool      `json:"alive"`
-	AbsentSince time.Time `json:"absent_since"`
-}
-
-// checkTold rejects a body whose collectors differ from those in the table.
-func (a *admin) checkTold(r *http.Request, c clusterBody) error {
-	if c.Collectors == nil {
-		return nil
-	}
-	table, err := a.cfg.Node.Clusters(r.Context(), 0, 0)
-	if err != nil {
-		return err
-	}
-	if !slices.EqualFunc(c.Collectors, table.Clusters[r.PathValue("name")].Collectors, func(x, y ClusterCollector) bool {
-		x.Alive, x.AbsentSince = y.Alive, y.AbsentSince // these may have changed since the GET
-		return x == y
-	}) {
-		return refusal(ErrConflict, "collectors are not changed here, and those of the cluster are others by now: leave them out, or change each at its own path")
-	}
-	return nil
-}
-
-// checkToldCollector rejects a body whose id differs from the path, or whose state differs from the
-// table.
-func (a *admin) checkToldCollector(r *http.Request, b collectorBody) error {
-	id := r.PathValue("id")
-	if b.ID != "" && b.ID != id {
-		return refusal(ErrConflict, "id %.100q is not that of the path, %s", b.ID, id)
-	}
-	if b.State == "" {
-		return nil
-	}
-	table, err := a.cfg.Node.Clusters(r.Context(), 0, 0)
-	if err != nil {
-		return err
-	}
-	is := fsm.StateActive // the state of a new collector
-	for _, c := range table.Clusters[r.PathValue("name")].Collectors {
-		if c.ID == id {
-			is = c.State
-		}
-	}
-	if b.State != is {
-		return refusal(ErrConflict, "state is %s, and is changed with POST …/%s/drain", is, id)
-	}
-	return nil
-}

@@ -1,150 +1,17 @@
 package httpapi
 
 import (
-	"bytes"
-	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
-	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
-
-// OriginalRegistration is the query of the legacy GET /register. An empty ID and a Port of 0 mean
-// that the parameter is absent.
-type OriginalRegistration struct {
-	Cluster string
-	ID      string
-	Address string
-	Port    int
-}
-
-// originalRegistered is the response to GET /register.
-type originalRegistered struct {
-	ID   string       `json:"id"`
-	Port originalPort `json:"port"`
-}
-
-// OriginalClusters is the response to the legacy GET /clusters.
-type OriginalClusters map[string]map[string]OriginalAddress
-
-// OriginalAddress is a collector's address in the legacy format.
-type OriginalAddress struct {
-	Address string
-	Port    int
-}
-
-type originalAddressJSON struct {
-	Address string       `json:"address"`
-	Port    originalPort `json:"port"`
-}
-
-// MarshalJSON writes the port as a number.
-func (o OriginalAddress) MarshalJSON() ([]byte, error) {
-	return json.Marshal(originalAddressJSON{o.Address, originalPort(o.Port)})
-}
-
-// UnmarshalJSON accepts the port as a number or a string.
-func (o *OriginalAddress) UnmarshalJSON(b []byte) error {
-	var j originalAddressJSON
-	if err := json.Unmarshal(b, &j); err != nil {
-		return err
-	}
-	*o = OriginalAddress{j.Address, int(j.Port)}
-	return nil
-}
-
-// originalPort is a port in the legacy format. The Node.js server returns a port as it received it:
-// as a number, or as a string from a query.
-type originalPort int
-
-// UnmarshalJSON accepts a number or a string. It decodes null as 0, and also "undefined", which
-// comes from a collector that was configured without a port.
-func (p *originalPort) UnmarshalJSON(b []byte) error {
-	text := strings.Trim(string(bytes.TrimSpace(b)), `"`)
-	if text == "null" || text == undefined {
-		*p = 0
-		return nil
-	}
-	n, err := strconv.ParseUint(text, 10, 16)
-	if err != nil {
-		return fmt.Errorf("port %.40q", b)
-	}
-	*p = originalPort(n)
-	return nil
-}
-
-// original converts the table to the legacy format. It omits draining collectors, because the
-// Node.js uploader has no such state and would send them files. It also omits absent collectors,
-// and clusters that end up empty, because the uploader hangs on an empty cluster.
-func (c Clusters) original() OriginalClusters {
-	out := make(OriginalClusters, len(c.Clusters))
-	for name, cluster := range c.Clusters {
-		members := map[string]OriginalAddress{}
-		for _, m := range cluster.Collectors {
-			if m.AbsentSince.IsZero() && m.State != fsm.StateDraining {
-				members[m.ID] = OriginalAddress{m.Address, m.Port}
-			}
-		}
-		if len(members) > 0 {
-			out[name] = members
-		}
-	}
-	return out
-}
-
-// undefined is the id under which the Node.js server lists a collector that registers without an
-// id, as all Node.js collectors do.
-const undefined = "undefined"
-
-// Table converts legacy clusters to a table with index 0. All clusters have mode all, the only mode
-// of bucket-relay for Node.js. A collector without a usable id gets a stable id derived from its
-// cluster and address. Invalid entries, such as a collector without a port, are omitted and
-// described in leftOut.
-func (c OriginalClusters) Table() (table fsm.Table, leftOut []string, err error) {
-	in, ids := Clusters{Clusters: make(map[string]Cluster, len(c))}, map[string]bool{undefined: true}
-	for _, name := range slices.Sorted(maps.Keys(c)) {
-		if err := fsm.CheckIdent(name); err != nil {
-			leftOut = append(leftOut, fmt.Sprintf("cluster %v", err))
-			continue
-		}
-		var out Cluster
-		for _, id := range slices.Sorted(maps.Keys(c[name])) {
-			m := ClusterCollector{ID: id, Address: c[name][id].Address, Port: c[name][id].Port, External: true}
-			if ids[id] || fsm.CheckIdent(id) != nil {
-				m.ID = idByAddress(name, m)
-			}
-			if checkHost(m.Address) != nil || m.Port == 0 || ids[m.ID] {
-				leftOut = append(leftOut, fmt.Sprintf("collector %.100q of cluster %s at %.100q, port %d", id, name, m.Address, m.Port))
-				continue
-			}
-			ids[m.ID] = true
-			out.Collectors = append(out.Collectors, m)
-		}
-		in.Clusters[name] = out
-	}
-	table, err = in.Table()
-	return table, leftOut, err
-}
-
-// idByAddress derives an id from a collector's cluster and address. It uses their digest if they do
-// not form a valid id, for example because they are too long.
-func idByAddress(cluster string, m ClusterCollector) string {
-	id := fmt.Sprintf("%s-%s-%d", cluster, m.Address, m.Port)
-	if fsm.CheckIdent(id) != nil {
-		id = fmt.Sprintf("collector-%x", sha256.Sum256([]byte(id)))
-	}
-	return id
-}
 
 // The endpoints of the Node.js network server. The Node.js collector calls /register at startup and
 // as its heartbeat, and /remove when it exits. The Node.js uploader polls /clusters. Both read the

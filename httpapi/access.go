@@ -7,41 +7,6 @@ import (
 	"strings"
 )
 
-// Right is a permission that a request requires.
-type Right string
-
-// The rights.
-const (
-	RightNone     Right = ""         // needs no authentication and no Host check
-	RightDeliver  Right = "deliver"  // put files into the inbox of a cluster
-	RightFollow   Right = "follow"   // see the collectors of a cluster
-	RightRead     Right = "read"     // see the state of a node
-	RightCollect  Right = "collect"  // register collectors of a cluster
-	RightOriginal Right = "original" // register through the legacy endpoints
-	RightOperate  Right = "operate"  // make any other change
-	RightMember   Right = "member"   // act on behalf of another node
-	RightNode     Right = "node"     // act as the client node named in the cluster argument
-)
-
-// everyCluster is the cluster argument that means all clusters.
-const everyCluster = "*"
-
-// Authorize returns nil if a request has a right, and otherwise [ErrNoToken] or [ErrForbidden].
-// cluster is the cluster concerned, "*" for all clusters, or empty. If it is empty, [RightFollow]
-// for any cluster is sufficient.
-//
-// Authorize is called before the body is read and must be safe for concurrent use. A nil Authorize
-// allows everything.
-type Authorize func(r *http.Request, right Right, cluster string) error
-
-// Check calls a. It returns nil if a is nil or right is RightNone.
-func (a Authorize) Check(r *http.Request, right Right, cluster string) error {
-	if a == nil || right == RightNone {
-		return nil
-	}
-	return a(r, right, cluster)
-}
-
 // Dial opens a TCP connection to host:port.
 type Dial func(ctx context.Context, address string) (net.Conn, error)
 

@@ -15,8 +15,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
@@ -141,44 +139,6 @@ func TestPagesRegisterNothing(t *testing.T) {
 	for _, path := range paths {
 		if resp := ask(h, "GET", path, "localhost", map[string]string{"Sec-Fetch-Site": "none"}); resp.StatusCode != 200 {
 			t.Errorf("%s typed by a person: %d", path, resp.StatusCode)
-		}
-	}
-}
-
-// Each route asks for the right that the table gives it, and does nothing without.
-func TestThreatRightsOfTheRoutes(t *testing.T) {
-	t.Parallel()
-	special := map[string]Right{
-		"GET /healthz": RightNone, "GET /readyz": RightNone, "GET /v1/ca": RightNone,
-		"GET /v1/tokens": RightOperate, "POST /v1/internal/tokens": RightMember,
-		"GET /v1/clusters": RightFollow, "GET /v1/clusters/{name}": RightFollow, "GET /clusters": RightFollow,
-		"POST /v1/certificate":                    RightFollow,
-		"PUT /v1/clusters/{name}/collectors/{id}": RightCollect, "DELETE /v1/clusters/{name}/collectors/{id}": RightCollect,
-		"GET /register": RightOriginal, "GET /remove": RightOriginal, "POST /v1/internal/bootstrap-check": RightMember,
-	}
-	var asked Right
-	cluster := ""
-	a := &admin{cfg: AdminConfig{Node: newFakeNode(), Registry: prometheus.NewRegistry()}}
-	h := NewAdmin(AdminConfig{Node: newFakeNode(), Network: &fakeNetwork{}, Authorize: func(_ *http.Request, right Right, of string) error {
-		asked, cluster = right, of
-		return ErrForbidden
-	}})
-	for _, r := range a.routes() {
-		r.path, _, _ = strings.Cut(r.path, "?")
-		want, ok := special[r.method+" "+r.path]
-		if !ok && r.method == http.MethodGet {
-			want = RightRead
-		} else if !ok {
-			want = RightOperate
-		}
-		path := strings.NewReplacer("{name}", "orders", "{id}", "c1", "{node}", "n1").Replace(r.path)
-		asked, cluster = "", ""
-		resp := ask(h, r.method, path, "localhost", nil)
-		if asked != want || (resp.StatusCode == http.StatusForbidden) != (want != RightNone) {
-			t.Errorf("%s %s needs %q, want %q; refused it is answered %d", r.method, r.path, asked, want, resp.StatusCode)
-		}
-		if strings.Contains(r.path, "{name}") && cluster != "orders" {
-			t.Errorf("%s %s is asked for cluster %q", r.method, r.path, cluster)
 		}
 	}
 }

@@ -1,0 +1,36 @@
+package httpapi
+
+import (
+	"context"
+	"net/http"
+)
+
+const pathCertificate = "/v1/certificate"
+
+// certificateRequest is the body of POST /v1/certificate.
+type certificateRequest struct {
+	Key []byte `json:"key"` // the public half of a client node's key pair
+}
+
+// certificate certifies the public key of a client node and responds with the result of
+// AdminConfig.Certify.
+func (a *admin) certificate(w http.ResponseWriter, r *http.Request) error {
+	if a.cfg.Certify == nil {
+		return refusal(ErrNotFound, "this node has no network key, and certifies nobody")
+	}
+	var asked certificateRequest
+	if err := readBody(r, &asked); err != nil {
+		return err
+	}
+	credentials, err := a.cfg.Certify(r.Context(), asked.Key)
+	if err != nil {
+		return refusal(ErrInvalid, "%v", err)
+	}
+	return writeJSON(w, credentials)
+}
+
+// Certificate asks a member to certify the public key of a client node, and decodes the response
+// into credentials.
+func (c *Client) Certificate(ctx context.Context, key []byte, credentials any) error {
+	return c.call(ctx, http.MethodPost, pathCertificate, certificateRequest{key}, credentials, 0)
+}

@@ -1,0 +1,57 @@
+package httpapi
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+)
+
+// headerForwarded marks a request that one node forwards to another for a client. Its value is the
+// ID that ensures that a retried change is applied only once.
+const headerForwarded = "Relay-Forwarded"
+
+// maxRequestID limits that ID in bytes. Raft log commands have the same limit.
+const maxRequestID = 64
+
+type (
+	outgoingKey struct{}
+	incomingKey struct{}
+)
+
+// Forward returns a context that makes a [Client] mark its requests as forwarded, so that the
+// recipient does not forward them again. requestID identifies the change. It must have 1–64 bytes
+// and pass fsm.CheckIdent.
+func Forward(ctx context.Context, requestID string) context.Context {
+	return context.WithValue(ctx, outgoingKey{}, requestID)
+}
+
+// Forwarded reports whether another node forwarded the request with this context.
+func Forwarded(ctx context.Context) bool { return RequestID(ctx) != "" }
+
+// RequestID returns the ID of the change in a forwarded request, or "" for any other request.
+func RequestID(ctx context.Context) string {
+	id, _ := ctx.Value(incomingKey{}).(string)
+	return id
+}
+
+// markForwarded sets headerForwarded on an outgoing request if its context comes from Forward.
+func markForwarded(req *http.Request) {
+	if id, ok := req.Context().Value(outgoingKey{}).(string); ok {
+		req.Header.Set(headerForwarded, id)
+	}
+}
+
+// forwarded stores the headerForwarded of an incoming request in its context. It rejects a
+// malformed header, because ignoring it would let the request be forwarded again. It returns a
+// request even with an error.
+func forwarded(r *http.Request) (*http.Request, error) {
+	ids := r.Header.Values(headerForwarded)
+	if len(ids) == 0 {
+		return r, nil
+	}
+	if len(ids) > 1 || len(ids[0]) > maxRequestID || fsm.CheckIdent(ids[0]) != nil {
+		return r, refusal(ErrBadHeader, "%s: want one id of at most %d bytes", headerForwarded, maxRequestID)
+	}
+	return r.WithContext(context.WithValue(r.Context(), incomingKey{}, ids[0])), nil
+}

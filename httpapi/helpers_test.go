@@ -1,0 +1,165 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+const testID = "3f0c8a52-0a1b-4c3d-8e4f-5a6b7c8d9e0f.00c0ffee00c0ffee.2a"
+
+func newTextLogger(w io.Writer) *slog.Logger { return slog.New(slog.NewTextHandler(w, nil)) }
+
+// serve runs srv on ln until the test ends.
+func serve(t *testing.T, srv *http.Server, ln net.Listener) {
+	t.Helper()
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if err := srv.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
+			t.Error(err)
+		}
+	}()
+	t.Cleanup(func() {
+		if err := srv.Close(); err != nil {
+			t.Error(err)
+		}
+		<-done
+	})
+}
+
+// wantProblem checks status and code of an answer.
+func wantProblem(t testing.TB, status int, body []byte, wantStatus int, wantCode string) Problem {
+	t.Helper()
+	var p Problem
+	if err := json.Unmarshal(body, &p); err != nil {
+		t.Fatalf("no problem document: %v: %s", err, body)
+	}
+	if status != wantStatus || p.Status != wantStatus || p.Code != wantCode {
+		t.Errorf("answer %d with %d %s, want %d %s: %s", status, p.Status, p.Code, wantStatus, wantCode, body)
+	}
+	return p
+}
+
+// eventually waits for a condition.
+func eventually(t *testing.T, what string, holds func() bool) {
+	t.Helper()
+	ctx := t.Context()
+	tick := time.NewTicker(5 * time.Millisecond)
+	defer tick.Stop()
+	late := time.After(time.Minute)
+	for !holds() {
+		select {
+		case <-tick.C:
+		case <-late:
+			t.Fatalf("not so within a minute: %s", what)
+		case <-ctx.Done():
+			t.Fatal(ctx.Err())
+		}
+	}
+}
+
+// zeros are a file and a body without an end.
+type zeros struct{}
+
+func (zeros) Read(p []byte) (int, error)            { clear(p); return len(p), nil }
+func (zeros) ReadAt(p []byte, _ int64) (int, error) { clear(p); return len(p), nil }
+
+// ask sends one request to a handler, as a client that called it by host.
+func ask(h http.Handler, method, target, host string, header map[string]string) *http.Response {
+	r := httptest.NewRequest(method, target, nil)
+	r.Host = host
+	r.Header.Set("User-Agent", "test") // who does not say is the original
+	for k, v := range header {
+		r.Header.Set(k, v)
+	}
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, r)
+	mustConform(r, w)
+	return w.Result()
+}
+
+func mustRead(t *testing.T, resp *http.Response) string {
+	t.Helper()
+	b, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(b)
+}
+
+var timeField = regexp.MustCompile(`"time":"[0-9TZ:.-]{20,30}"`)
+
+// withoutTime puts a word in the place of the node's time.
+func withoutTime(document string) string { return timeField.ReplaceAllString(document, `"time":"now"`) }
+
+// send makes one request with a body to a handler.
+func send(h http.Handler, method, target, body string, header map[string]string) *http.Response {
+	r := httptest.NewRequest(method, target, strings.NewReader(body))
+	r.Host = "localhost"
+	for k, v := range header {
+		r.Header.Set(k, v)
+	}
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, r)
+	mustConform(r, w)
+	return w.Result()
+}
+
+// mustRefuse checks the status and the code of a refusal, and returns it.
+func mustRefuse(t *testing.T, what string, resp *http.Response, status int, code string) Problem {
+	t.Helper()
+	var p Problem
+	body := mustRead(t, resp)
+	if err := json.Unmarshal([]byte(body), &p); err != nil {
+		t.Errorf("%s: %d %q: %v", what, resp.StatusCode, body, err)
+		return p
+	}
+	if resp.StatusCode != status || p.Code != code {
+		t.Errorf("%s: got %d %s (%s), want %d %s", what, resp.StatusCode, p.Code, p.Detail, status, code)
+	}
+	return p
+}
+
+// say makes the request "METHOD /path body" and returns the code of the problem
+// that it is answered, or "", and the answer.
+func say(t *testing.T, h http.Handler, call string) (code, answer string) {
+	t.Helper()
+	parts := append(strings.SplitN(call, " ", 3), "")
+	answer = mustRead(t, send(h, parts[0], parts[1], parts[2], nil))
+	var p Problem
+	_ = json.Unmarshal([]byte(answer), &p) // a success has no code
+	return p.Code, answer
+}
+
+// newTestClient connects a client to a node's admin API.
+func newTestClient(t *testing.T, h http.Handler) *Client {
+	t.Helper()
+	srv := httptest.NewServer(conforming(t, h))
+	t.Cleanup(srv.Close)
+	c, err := NewClient(srv.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	return c
+}
+
+func check[T any](t *testing.T, want, got T, err error) {
+	t.Helper()
+	if diff := cmp.Diff(want, got); diff != "" || err != nil {
+		t.Errorf("(-want +got):\n%s%v", diff, err)
+	}
+}
+
+func second[T any](_ T, err error) error { return err }

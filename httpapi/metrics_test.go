@@ -1,0 +1,184 @@
+package httpapi
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// networkLines is what a scrape says of the network.
+func networkLines(t *testing.T, n Node) []string {
+	t.Helper()
+	reg := prometheus.NewPedanticRegistry()
+	reg.MustRegister(NewMetrics(n))
+	h := NewAdmin(AdminConfig{Node: n, Registry: reg})
+	var out []string
+	for line := range strings.Lines(mustRead(t, ask(h, "GET", "/metrics", "localhost", nil))) {
+		if strings.HasPrefix(line, "relay_network_") {
+			out = append(out, strings.TrimSpace(line))
+		}
+	}
+	return out
+}
+
+func withNumbers(n NetworkNumbers) Node {
+	f := newFakeNode()
+	f.numbers = &n
+	return f
+}
+
+func TestMetricsOfANetwork(t *testing.T) {
+	t.Parallel()
+	leader := withNumbers(NetworkNumbers{
+		Members: map[string]int{"alive": 3, "failed": 1, "odd": 9}, Voters: 3, FailureTolerance: 0, Leader: true, HasLeader: true,
+		TableIndex: 40, Raft: true, Applied: 41, Committed: 43,
+	})
+	follower := withNumbers(NetworkNumbers{
+		Members: map[string]int{"alive": 4}, Voters: 3, FailureTolerance: -1, TableIndex: 40, Applied: 1, Committed: 2,
+	})
+	ahead := withNumbers(NetworkNumbers{Raft: true, Applied: 43, Committed: 41}) // the two were read at two moments
+	for name, tc := range map[string]struct {
+		node Node
+		want []string
+	}{
+		"leader": {leader, []string{
+			`relay_network_members{state="alive"} 3`, `relay_network_members{state="suspect"} 0`,
+			`relay_network_members{state="failed"} 1`, `relay_network_members{state="left"} 0`,
+			`relay_network_voters 3`, `relay_network_failure_tolerance 0`, `relay_network_is_leader 1`, `relay_network_has_leader 1`,
+			`relay_network_table_index 40`, `relay_network_raft_applied_index 41`, `relay_network_raft_commit_lag 2`,
+		}},
+		"follower": {follower, []string{
+			`relay_network_members{state="alive"} 4`, `relay_network_members{state="suspect"} 0`,
+			`relay_network_members{state="failed"} 0`, `relay_network_members{state="left"} 0`,
+			`relay_network_voters 3`, `relay_network_is_leader 0`, `relay_network_has_leader 0`, `relay_network_table_index 40`,
+		}},
+		"client": {withNumbers(NetworkNumbers{Client: true, HasLeader: true}), []string{`relay_network_has_leader 1`}},
+		"static": {newFakeNode(), nil},
+	} {
+		if diff := cmp.Diff(tc.want, networkLines(t, tc.node), asSets); diff != "" {
+			t.Errorf("%s (-want +got):\n%s", name, diff)
+		}
+	}
+	if lines := strings.Join(networkLines(t, ahead), "\n"); !strings.Contains(lines, "relay_network_raft_commit_lag 0") {
+		t.Errorf("applied above committed:\n%s", lines)
+	}
+}
+
+func TestMetricsAreWhatTheSpoolsHold(t *testing.T) {
+	t.Parallel()
+	f := newFakeNode()
+	f.status.Insecure, f.status.Status = true, StatusWaiting
+	f.status.Loaded, f.status.NotReloaded = time.UnixMilli(1_700_000_000_500), "a mistake"
+	outbox := Spool{
+		Name: "/out\xff", Kind: KindOutbox, Status: StatusStuck, Queued: 3, InFlight: 1, Dead: 2, OldestS: 4.5,
+		Waiting: []Waiting{{Reason: "no rule matches", Files: 2}, {Reason: "no cluster", Files: 3}}, Rejected: []Waiting{{Reason: "symlink", Files: 1}},
+		Targets: []Target{{Collector: "c1", Cluster: "images", Delivered: 7, DeliveredBytes: 7e6, Queued: 3, InFlight: 1, Limit: 7, State: TargetBackoff}, {Collector: "c2", State: TargetOK}},
+	}
+	outbox.Outbox = &OutboxCounts{SetAside: 6, Failures: map[string]uint64{"unreachable": 8}}
+	for _, took := range []time.Duration{-time.Second, 10 * time.Millisecond, 2 * time.Second, 48 * time.Hour} {
+		outbox.Outbox.Times.Add(took)
+	}
+	inbox := Spool{
+		Name: "/in", Kind: KindInbox, Queued: 1, InFlight: 2,
+		Inbox: &InboxCounts{Collector: "c1", Published: 10, Duplicates: 4, Renamed: 3, SyncFailures: 6, RefusedConns: 5},
+	}
+	inbox.Notes = []string{"a meta page of the ledger was damaged"}
+	came := time.Unix(1_700_000_100, 0)
+	inbox.Inbox.LastFile, inbox.Inbox.Unread = &came, &Unread{Files: 9, Oldest: &came}
+	inbox.Disk = &Disk{FreeBytes: 500, SizeBytes: 1000, ReserveBytes: 10}
+	f.spools = Spools{Spools: []Spool{outbox, outbox, inbox}} // the same twice must not spoil the page
+	reg := prometheus.NewPedanticRegistry()
+	reg.MustRegister(NewMetrics(f))
+	h := NewAdmin(AdminConfig{Node: f, Registry: reg})
+	want := []string{
+		`relay_spool_notes{kind="inbox",name="/in"} 1`,
+		`relay_spool_notes{kind="outbox",name="/out�"} 0`,
+		`relay_build_info{node="n1",version="v1"} 1`, `relay_insecure 1`, `relay_history_missed_events_total 0`, `relay_ready 1`, `relay_uptime_seconds 1.5`,
+		`relay_config_last_reload_successful 0`, `relay_config_needs_restart 0`, `relay_config_last_reload_success_timestamp_seconds 1.7000000005e+09`,
+		`relay_disk_free_bytes{kind="inbox",name="/in"} 500`, `relay_disk_size_bytes{kind="inbox",name="/in"} 1000`, `relay_disk_reserve_bytes{kind="inbox",name="/in"} 10`,
+		`relay_status{kind="node",name="n1",status="waiting"} 1`, `relay_status{kind="outbox",name="/out�",status="stuck"} 1`,
+		`relay_inbox_duplicate_files_total{collector="c1",inbox="/in"} 4`,
+		`relay_inbox_sync_failures_total{collector="c1",inbox="/in"} 6`,
+		`relay_inbox_partial_files{collector="c1",inbox="/in"} 1`,
+		`relay_inbox_published_files_total{collector="c1",inbox="/in"} 10`,
+		`relay_inbox_files{collector="c1",inbox="/in"} 9`, `relay_inbox_oldest_timestamp_seconds{collector="c1",inbox="/in"} 1.7000001e+09`,
+		`relay_inbox_last_file_timestamp_seconds{collector="c1",inbox="/in"} 1.7000001e+09`,
+		`relay_inbox_receiving_files{collector="c1",inbox="/in"} 2`,
+		`relay_inbox_refused_connections_total{collector="c1",inbox="/in"} 5`,
+		`relay_inbox_renamed_files_total{collector="c1",inbox="/in"} 3`,
+		`relay_outbox_dead_files{outbox="/out�"} 2`, `relay_outbox_in_flight_files{outbox="/out�"} 1`,
+		`relay_outbox_oldest_seconds{outbox="/out�"} 4.5`, `relay_outbox_queued_files{outbox="/out�"} 3`,
+		`relay_queue_delivered_files_total{outbox="/out�",queue="images@c1"} 7`, `relay_queue_delivered_bytes_total{outbox="/out�",queue="images@c1"} 7e+06`,
+		`relay_queue_delivered_files_total{outbox="/out�",queue="@c2"} 0`, `relay_queue_delivered_bytes_total{outbox="/out�",queue="@c2"} 0`,
+		`relay_outbox_set_aside_files_total{outbox="/out�"} 6`, `relay_outbox_held_by_rate{outbox="/out�"} 0`, `relay_outbox_swept_files_total{outbox="/out�"} 0`, `relay_outbox_failed_attempts_total{code="unreachable",outbox="/out�"} 8`,
+		`relay_outbox_possible_duplicate_files_total{outbox="/out�"} 0`,
+		`relay_outbox_delivery_seconds_sum{outbox="/out�"} 172802.01`, `relay_outbox_delivery_seconds_count{outbox="/out�"} 4`,
+		`relay_outbox_rejected_files{outbox="/out�"} 1`, `relay_outbox_waiting_files{outbox="/out�"} 5`,
+		`relay_target_in_flight_files{collector="c1",outbox="/out�"} 1`, `relay_target_in_flight_files{collector="c2",outbox="/out�"} 0`,
+		`relay_target_limit_requests{collector="c1",outbox="/out�"} 7`, `relay_target_limit_requests{collector="c2",outbox="/out�"} 0`,
+		`relay_target_ok{collector="c1",outbox="/out�"} 0`, `relay_target_ok{collector="c2",outbox="/out�"} 1`,
+		`relay_target_oldest_seconds{collector="c1",outbox="/out�"} 0`, `relay_target_oldest_seconds{collector="c2",outbox="/out�"} 0`,
+		`relay_target_queued_files{collector="c1",outbox="/out�"} 3`, `relay_target_queued_files{collector="c2",outbox="/out�"} 0`,
+	}
+	for bound, files := range map[string]int{
+		"0.01": 2, "0.1": 2, "0.5": 2, "1": 2, "5": 3, "15": 3, "60": 3, "300": 3, "900": 3, "3600": 3, "14400": 3, "86400": 3, "+Inf": 4,
+	} {
+		want = append(want, fmt.Sprintf(`relay_outbox_delivery_seconds_bucket{outbox="/out�",le="%s"} %d`, bound, files))
+	}
+	resp := ask(h, "GET", "/metrics", "localhost", nil)
+	var got []string
+	for line := range strings.Lines(mustRead(t, resp)) {
+		if strings.HasPrefix(line, "relay_") {
+			got = append(got, strings.TrimSpace(line))
+		}
+	}
+	if diff := cmp.Diff(want, got, asSets); diff != "" || resp.StatusCode != 200 {
+		t.Errorf("status %d (-want +got):\n%s", resp.StatusCode, diff)
+	}
+}
+
+// asSets compares lists without their order.
+var asSets = cmp.Transformer("set", func(in []string) map[string]bool {
+	out := map[string]bool{}
+	for _, s := range in {
+		out[s] = true
+	}
+	return out
+})
+
+func TestMetricsOfQueues(t *testing.T) {
+	t.Parallel()
+	lines := func(n Node) (out []string) {
+		reg := prometheus.NewPedanticRegistry()
+		reg.MustRegister(NewMetrics(n))
+		page := mustRead(t, ask(NewAdmin(AdminConfig{Node: n, Registry: reg}), "GET", "/metrics", "localhost", nil))
+		for line := range strings.Lines(page) {
+			if strings.HasPrefix(line, "relay_queue_") || strings.HasPrefix(line, `relay_status{kind="queue"`) {
+				out = append(out, strings.TrimSpace(line))
+			}
+		}
+		return out
+	}
+	n := newQueueNode()
+	want := []string{
+		`relay_queue_files{outbox="o1",queue="images@c1"} 3`, `relay_queue_files{outbox="o1",queue="images@"} 2`,
+		`relay_queue_oldest_seconds{outbox="o1",queue="images@c1"} 4.5`, `relay_queue_oldest_seconds{outbox="o1",queue="images@"} 60`,
+		`relay_queue_stuck{outbox="o1",queue="images@c1"} 0`, `relay_queue_stuck{outbox="o1",queue="images@"} 1`,
+		`relay_status{kind="queue",name="o1/images@c1",status="ok"} 1`, `relay_status{kind="queue",name="o1/images@",status="stuck"} 1`,
+	}
+	if diff := cmp.Diff(want, lines(n), asSets); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
+	}
+	if got := lines(newFakeNode()); got != nil {
+		t.Errorf("a node without queues has %v", got)
+	}
+	n.err = errors.New("closed")
+	if got := lines(n); got != nil {
+		t.Errorf("a node that can't tell has %v", got)
+	}
+}

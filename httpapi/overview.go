@@ -1,0 +1,91 @@
+package httpapi
+
+import (
+	"context"
+	"io"
+	"net/http"
+)
+
+// NodeSpools holds the spools of one node of a network.
+type NodeSpools struct {
+	Name   string  `json:"name"` // or address
+	NodeID string  `json:"node_id,omitempty"`
+	Error  string  `json:"error,omitempty"` // why the spools are unknown; empty on success
+	Spools []Spool `json:"spools"`
+}
+
+// Overview queries all nodes of a network. Its methods return within a few seconds, even if some
+// nodes do not respond.
+type Overview interface {
+	// Trace returns the history of the files with the given name or id. If name is empty, it
+	// returns the latest events of all files. If local is set, it queries no other node.
+	Trace(ctx context.Context, name string, local bool) Trace
+	// SpoolsOfAll returns the spools of all nodes, sorted by node name.
+	SpoolsOfAll(ctx context.Context) []NodeSpools
+	// At returns a client for the node with the given id or name, or nil for this node. It returns
+	// ErrNotFound for an unknown node, and ErrUnavailable for a node that cannot be queried. It
+	// returns ErrClientOnly or ErrNoToken for a change that must not be made under this node's
+	// identity. ctx is the context of the request to proxy.
+	At(ctx context.Context, node string, change bool) (*Client, error)
+}
+
+// atNode proxies a request with the parameter node to that node. The proxied request uses this
+// node's identity, so the caller's right and the origin must be checked on this node.
+func (a *admin) atNode(serve apiFunc) apiFunc {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		q, err := query(r)
+		if err != nil {
+			return err
+		}
+		if !q.Has("node") {
+			return serve(w, r)
+		}
+		node := q.Get("node")
+		if a.cfg.Overview == nil {
+			return refusal(ErrNotFound, "this node knows no other")
+		}
+		c, err := a.cfg.Overview.At(r.Context(), node, r.Method == http.MethodPost)
+		if err != nil {
+			return err
+		}
+		q.Del("node")
+		here := *r
+		u := *r.URL
+		u.RawQuery, here.URL = q.Encode(), &u
+		if c == nil {
+			return serve(w, &here)
+		}
+		if r.Method == http.MethodPost {
+			a.cfg.Logger.Info("request passed on", "path", u.Path, "node", node, "peer", r.RemoteAddr)
+		}
+		return c.passOn(w, &here)
+	}
+}
+
+// passOn proxies r to the client's node and copies the response to w.
+func (c *Client) passOn(w http.ResponseWriter, r *http.Request) error {
+	var body io.Reader
+	if r.Method == http.MethodPost {
+		body = r.Body
+	}
+	resp, err := c.do(r.Context(), r.Method, r.URL.RequestURI(), body, "application/json")
+	if err != nil {
+		return refusal(ErrUnavailable, "the node that this is for does not answer")
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode >= http.StatusBadRequest {
+		return answerProblem(resp)
+	}
+	if kind := resp.Header.Get("Content-Type"); kind != "" {
+		w.Header().Set("Content-Type", kind)
+	}
+	w.WriteHeader(resp.StatusCode)
+	_, _ = io.Copy(w, resp.Body) // if either side disconnects, the result is truncated, invalid JSON
+	return nil
+}
+
+// SpoolsOfAll is like Spools, but also returns the spools of all nodes in Nodes. An older node
+// reports only its own spools and leaves Nodes empty.
+func (c *Client) SpoolsOfAll(ctx context.Context) (Spools, error) {
+	return get[Spools](ctx, c, "/v1/spools?all")
+}

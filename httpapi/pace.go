@@ -1,0 +1,70 @@
+package httpapi
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"os"
+	"time"
+)
+
+// PacedBody is a request body that must arrive at a minimum rate of quota bytes per window. Only
+// time spent waiting for the peer counts, so a slow local disk has no effect. Early data earns no
+// credit: a stalled peer is disconnected after one window, however fast it was before.
+//
+// PacedBody uses read deadlines on the connection. net/http clears them when the body ends, so that
+// it can detect a disconnect while the file is published.
+type PacedBody struct {
+	r      io.Reader
+	rc     *http.ResponseController
+	window time.Duration
+	quota  int64
+
+	left  time.Duration // time remaining in this window
+	got   int64         // bytes in this window
+	ended bool          // nothing is left to read
+}
+
+// PaceBody wraps the body of r, whose response is w, and requires perSecond bytes per second in
+// each window.
+func PaceBody(w http.ResponseWriter, r *http.Request, window time.Duration, perSecond int64) *PacedBody {
+	return &PacedBody{
+		r: r.Body, rc: http.NewResponseController(w),
+		window: window, quota: max(1, int64(window.Seconds()*float64(perSecond))),
+		left:  window,
+		ended: r.Body == nil || r.Body == http.NoBody,
+	}
+}
+
+// Read reads from the body. It returns ErrTooSlow if the peer falls below the minimum rate.
+func (b *PacedBody) Read(p []byte) (int, error) {
+	if b.ended {
+		return 0, io.EOF
+	}
+	start := time.Now()
+	b.deadline(start.Add(b.left))
+	n, err := b.r.Read(p)
+	b.left -= time.Since(start)
+	if b.got += int64(n); b.got >= b.quota {
+		b.got, b.left = 0, b.window
+	}
+	switch {
+	case errors.Is(err, io.EOF):
+		b.ended = true
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		err = ErrTooSlow
+	}
+	return n, err
+}
+
+// GiveUp limits how long net/http drains the rest of the body before it responds. Without it, a
+// peer that sends nothing would block the response and hold the connection forever.
+func (b *PacedBody) GiveUp() {
+	if !b.ended {
+		b.deadline(time.Now().Add(max(b.left, 0)))
+	}
+}
+
+func (b *PacedBody) deadline(t time.Time) {
+	_ = b.rc.SetReadDeadline(t) // a closed connection fails at the next read
+}

@@ -1,0 +1,106 @@
+package httpapi
+
+import (
+	"net/netip"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+)
+
+// Registration is the body of PUT /v1/clusters/{name}/collectors/{id}.
+type Registration struct {
+	Node    string `json:"node"`    // id of the node that runs it
+	Address string `json:"address"` // IP address or DNS name that uploaders dial
+	Port    int    `json:"port,omitempty"`
+	// SkipPorts are ports that must not be assigned. It applies only if Port is 0.
+	SkipPorts []int `json:"skip_ports,omitempty"`
+	// PortStart is the first port to consider. With 0, the network decides.
+	PortStart int `json:"port_start,omitempty"`
+	// External is set by a node that is not a member. The collector counts as absent after it
+	// misses three heartbeats, which are repeated registrations. With a heartbeat of 24h or none,
+	// it counts as absent when its address has not responded for a day.
+	External  bool   `json:"external,omitempty"`
+	Heartbeat string `json:"heartbeat,omitempty"` // interval if External, in time.ParseDuration format
+	// Token is the id of the caller's token. A node sets it when it forwards the request.
+	Token string `json:"token,omitempty"`
+}
+
+// Registered is the response to a registration: the collector's id and port.
+type Registered struct {
+	ID    string `json:"id"`
+	Port  int    `json:"port"`
+	Index uint64 `json:"index,omitempty"` // of the first table that includes the registration
+}
+
+const (
+	maxSkipPorts = 1000
+	minHeartbeat = time.Second
+	maxHeartbeat = 24 * time.Hour
+)
+
+// check validates a registration without consulting the table. Errors wrap ErrInvalid.
+func (r Registration) check() error {
+	if err := checkHost(r.Address); err != nil {
+		return err
+	}
+	if r.Node != "" {
+		if err := fsm.CheckIdent(r.Node); err != nil {
+			return refusal(ErrInvalid, "node %v", err)
+		}
+	}
+	switch {
+	case r.Node == "" && !r.External:
+		return refusal(ErrInvalid, "a collector without a node has to be external")
+	case r.Port < 0 || r.Port > 65535:
+		return refusal(ErrInvalid, "port %d: want 1 to 65535, or none to be given one", r.Port)
+	case r.PortStart < 0 || r.PortStart > 65535:
+		return refusal(ErrInvalid, "port_start %d: want 1 to 65535, or none", r.PortStart)
+	case len(r.SkipPorts) > maxSkipPorts:
+		return refusal(ErrInvalid, "%d ports to skip: want at most %d", len(r.SkipPorts), maxSkipPorts)
+	case r.External != (r.Heartbeat != ""):
+		return refusal(ErrInvalid, "external and heartbeat go together")
+	}
+	if r.External {
+		every, err := time.ParseDuration(r.Heartbeat)
+		if err != nil || every < minHeartbeat || every > maxHeartbeat {
+			return refusal(ErrInvalid, "heartbeat %.40q: want a duration from %v to %v", r.Heartbeat, minHeartbeat, maxHeartbeat)
+		}
+	}
+	return nil
+}
+
+// checkHost returns an error unless uploaders can dial s. It must be a DNS name or an IP address
+// that is not unspecified, multicast or scoped to a zone.
+func checkHost(s string) error {
+	ip, err := netip.ParseAddr(s)
+	switch {
+	case err == nil && (ip.IsUnspecified() || ip.IsMulticast() || ip.Zone() != ""):
+		return refusal(ErrInvalid, "address %.100q means nothing elsewhere: want the one that uploaders reach it by", s)
+	case err == nil, isDNSName(s):
+		return nil
+	}
+	return refusal(ErrInvalid, "address %.100q: want an IP address or a DNS name, without a port", s)
+}
+
+// maxHost bounds an address in bytes, as DNS does.
+const maxHost = 253
+
+var labelForm = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?$`)
+
+// isDNSName reports whether s is a well-formed DNS name. A name cannot end in a numeric label (RFC
+// 3696 2), so digits and dots alone are a mistyped IP address.
+func isDNSName(s string) bool {
+	if len(s) > maxHost {
+		return false
+	}
+	last := ""
+	for label := range strings.SplitSeq(strings.TrimSuffix(s, "."), ".") {
+		if !labelForm.MatchString(label) {
+			return false
+		}
+		last = label
+	}
+	return strings.Trim(last, "0123456789") != ""
+}
