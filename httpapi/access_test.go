@@ -2,7 +2,7 @@ package httpapi
 
 import "testing"
 
-func TestAddressesWithANode(t *testing.T) {
+func TestAddressOfRoundTrip(t *testing.T) {
 	t.Parallel()
 	for _, address := range []string{"10.0.0.1:80", "[fd00::1]:80", "n1.example:10100"} {
 		if node, got := CutAddress(address); node != "" || got != address {

@@ -86,7 +86,7 @@ func NewAdmin(cfg AdminConfig) http.Handler {
 	if cfg.Registry == nil {
 		cfg.Registry = prometheus.NewRegistry()
 	}
-	a := &admin{cfg: cfg, ourHost: allowHosts(cfg.Hosts), origin: http.NewCrossOriginProtection()}
+	a := &admin{cfg: cfg, isOwnHost: allowHosts(cfg.Hosts), origin: http.NewCrossOriginProtection()}
 	if cfg.Network != nil {
 		registerPolls(cfg.Registry, &a.polls)
 	}
@@ -102,35 +102,35 @@ func NewAdmin(cfg AdminConfig) http.Handler {
 }
 
 type admin struct {
-	cfg     AdminConfig
-	ourHost func(host string) bool
-	origin  *http.CrossOriginProtection
-	polls   atomic.Int64 // number of waiting long polls
-	shared  sharedTable  // their shared response
+	cfg       AdminConfig
+	isOwnHost func(host string) bool
+	origin    *http.CrossOriginProtection
+	polls     atomic.Int64 // number of waiting long polls
+	shared    sharedTable  // their shared response
 
 	tokenWarned atomic.Int64 // time of the last warning about a rejected token, in Unix nanoseconds
 }
 
-// answer serves a request on its route, or writes an error response. Server errors are logged with
+// serve serves a request on its route, or writes an error response. Server errors are logged with
 // the request ID that the client receives.
-func (a *admin) answer(w http.ResponseWriter, r *http.Request, to route) {
-	r, err := a.admit(w, r, to.right)
+func (a *admin) serve(w http.ResponseWriter, r *http.Request, rt route) {
+	r, err := a.admit(w, r, rt.right)
 	if err == nil {
-		err = to.checkQuery(r)
+		err = rt.checkQuery(r)
 	}
 	if err == nil {
-		err = to.serve(w, noteIndex(r))
+		err = rt.serve(w, withIndexSlot(r))
 	}
 	if err == nil {
 		return
 	}
-	if isOriginalCaller(r) {
-		a.refuseOriginal(w, r, err)
+	if isLegacyCaller(r) {
+		a.rejectLegacy(w, r, err)
 		return
 	}
 	p := WriteProblem(w, r, err)
-	a.logToken(r, p)
-	if p.Status >= http.StatusInternalServerError && p.Status != http.StatusNotImplemented && !expected(r, err) {
+	a.logRejectedToken(r, p)
+	if p.Status >= http.StatusInternalServerError && p.Status != http.StatusNotImplemented && !isExpectedFailure(r, err) {
 		a.cfg.Logger.Warn("admin request failed", "request_id", p.RequestID, "path", r.URL.Path, "err", err)
 	}
 }
@@ -139,16 +139,16 @@ func (a *admin) answer(w http.ResponseWriter, r *http.Request, to route) {
 func (a *admin) admit(w http.ResponseWriter, r *http.Request, right Right) (*http.Request, error) {
 	// Routes without a right skip the Host check, because load balancers and orchestrators use
 	// their own names for a node. Over TLS, the certificate already prevents DNS rebinding.
-	if right != RightNone && r.TLS == nil && !a.ourHost(r.Host) {
-		return r, refusal(ErrForbiddenHost,
+	if right != RightNone && r.TLS == nil && !a.isOwnHost(r.Host) {
+		return r, problemf(ErrForbiddenHost,
 			"this node does not answer to the name %q; add it to http_names in the node's configuration, or use an IP address", bareHost(r.Host))
 	}
-	r, err := forwarded(boundBody(w, r))
+	r, err := forwarded(limitBody(w, r))
 	if err != nil {
 		return r, err
 	}
 	if a.origin.Check(r) != nil {
-		return r, refusal(ErrCrossOrigin, "a page of another site (%q) may not change anything here", r.Header.Get("Origin"))
+		return r, problemf(ErrCrossOrigin, "a page of another site (%q) may not change anything here", r.Header.Get("Origin"))
 	}
 	if Forwarded(r.Context()) {
 		if err := a.cfg.Authorize.Check(r, RightMember, ""); err != nil {
@@ -158,9 +158,9 @@ func (a *admin) admit(w http.ResponseWriter, r *http.Request, right Right) (*htt
 	return r, a.cfg.Authorize.Check(r, right, r.PathValue("name"))
 }
 
-// expected reports whether a failed request need not be logged. That is the case if the request was
+// isExpectedFailure reports whether a failed request need not be logged. That is the case if the request was
 // canceled, as during shutdown, or if there is no leader, which the node already logs.
-func expected(r *http.Request, err error) bool {
+func isExpectedFailure(r *http.Request, err error) bool {
 	leaderless := errors.Is(err, ErrNoLeader) || errors.Is(err, ErrNoQuorum) || errors.Is(err, ErrNotInNetwork)
 	return r.Context().Err() != nil || leaderless && !errors.Is(err, ErrNoNode)
 }

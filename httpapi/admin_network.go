@@ -8,8 +8,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// inNetwork wraps an endpoint that exists only in a consensus network.
-func (a *admin) inNetwork(f func(n Network, w http.ResponseWriter, r *http.Request) error) apiFunc {
+// withNetwork wraps an endpoint that exists only in a consensus network.
+func (a *admin) withNetwork(f func(n Network, w http.ResponseWriter, r *http.Request) error) apiFunc {
 	if a.cfg.Network == nil {
 		return staticNetwork
 	}
@@ -40,9 +40,9 @@ func health(n Network, w http.ResponseWriter, r *http.Request) error {
 
 // changed logs a completed change and responds 204. For a change to the table, the response
 // includes the new index.
-func (a *admin) changed(w http.ResponseWriter, r *http.Request, what, name string) error {
-	a.cfg.Logger.Info("network changed by request", "change", what, "name", name, "peer", r.RemoteAddr)
-	setNotedIndex(w, r)
+func (a *admin) changed(w http.ResponseWriter, r *http.Request, action, name string) error {
+	a.cfg.Logger.Info("network changed by request", "change", action, "name", name, "peer", r.RemoteAddr)
+	setRecordedIndex(w, r)
 	w.WriteHeader(http.StatusNoContent)
 	return nil
 }
@@ -62,7 +62,7 @@ func (a *admin) putCluster(n Network, w http.ResponseWriter, r *http.Request) er
 	if err := readBody(r, &c); err != nil {
 		return err
 	}
-	if err := a.checkTold(r, c); err != nil {
+	if err := a.checkClusterReadOnly(r, c); err != nil {
 		return err
 	}
 	if err := n.PutCluster(r.Context(), r.PathValue("name"), ClusterSpec{Mode: c.Mode, Key: c.Key, FailoverAfter: c.FailoverAfter}.portable()); err != nil {
@@ -86,7 +86,7 @@ func (a *admin) putCollector(n Network, w http.ResponseWriter, r *http.Request) 
 	if err := readBody(r, &body); err != nil {
 		return err
 	}
-	if err := a.checkToldCollector(r, body); err != nil {
+	if err := a.checkCollectorReadOnly(r, body); err != nil {
 		return err
 	}
 	reg := body.Registration
@@ -103,12 +103,12 @@ func (a *admin) putCollector(n Network, w http.ResponseWriter, r *http.Request) 
 	if err != nil {
 		return err
 	}
-	setNotedIndex(w, r)
+	setRecordedIndex(w, r)
 	return writeJSON(w, got)
 }
 
 func (a *admin) deleteCollector(n Network, w http.ResponseWriter, r *http.Request) error {
-	if err := a.checkOwnerNow(n, r, r.PathValue("name"), r.PathValue("id")); err != nil {
+	if err := a.checkCurrentOwner(n, r, r.PathValue("name"), r.PathValue("id")); err != nil {
 		return err
 	}
 	if err := n.DeleteCollector(r.Context(), r.PathValue("name"), r.PathValue("id")); err != nil {
@@ -130,11 +130,11 @@ func (a *admin) drain(n Network, w http.ResponseWriter, r *http.Request) error {
 	if err := n.DrainCollector(r.Context(), r.PathValue("name"), r.PathValue("id"), !undo); err != nil {
 		return err
 	}
-	what := "collector drains"
+	action := "collector drains"
 	if undo {
-		what = "collector takes files again"
+		action = "collector takes files again"
 	}
-	return a.changed(w, r, what, r.PathValue("id"))
+	return a.changed(w, r, action, r.PathValue("id"))
 }
 
 func (a *admin) transfer(n Network, w http.ResponseWriter, r *http.Request) error {
@@ -162,19 +162,19 @@ func probe(n Network, w http.ResponseWriter, r *http.Request) error {
 	if err := readBody(r, &q); err != nil {
 		return err
 	}
-	answer, err := n.Probe(r.Context(), q)
+	response, err := n.Probe(r.Context(), q)
 	if err != nil {
 		return err
 	}
-	if answer.Members == nil {
-		answer.Members = []string{}
+	if response.Members == nil {
+		response.Members = []string{}
 	}
-	return writeJSON(w, answer)
+	return writeJSON(w, response)
 }
 
 // staticNetwork rejects a request that needs a consensus network.
 func staticNetwork(http.ResponseWriter, *http.Request) error {
-	return refusal(ErrStaticNetwork,
+	return problemf(ErrStaticNetwork,
 		"this node is in a static network: its clusters are read from a file, there are no members to ask and "+
 			"nothing to change from here; edit the file that network.static names and send the node a SIGHUP")
 }
@@ -202,8 +202,8 @@ type collectorBody struct {
 	AbsentSince time.Time `json:"absent_since"`
 }
 
-// checkTold rejects a body whose collectors differ from those in the table.
-func (a *admin) checkTold(r *http.Request, c clusterBody) error {
+// checkClusterReadOnly rejects a body whose collectors differ from those in the table.
+func (a *admin) checkClusterReadOnly(r *http.Request, c clusterBody) error {
 	if c.Collectors == nil {
 		return nil
 	}
@@ -215,17 +215,17 @@ func (a *admin) checkTold(r *http.Request, c clusterBody) error {
 		x.Alive, x.AbsentSince = y.Alive, y.AbsentSince // these may have changed since the GET
 		return x == y
 	}) {
-		return refusal(ErrConflict, "collectors are not changed here, and those of the cluster are others by now: leave them out, or change each at its own path")
+		return problemf(ErrConflict, "collectors are not changed here, and those of the cluster are others by now: leave them out, or change each at its own path")
 	}
 	return nil
 }
 
-// checkToldCollector rejects a body whose id differs from the path, or whose state differs from the
+// checkCollectorReadOnly rejects a body whose id differs from the path, or whose state differs from the
 // table.
-func (a *admin) checkToldCollector(r *http.Request, b collectorBody) error {
+func (a *admin) checkCollectorReadOnly(r *http.Request, b collectorBody) error {
 	id := r.PathValue("id")
 	if b.ID != "" && b.ID != id {
-		return refusal(ErrConflict, "id %.100q is not that of the path, %s", b.ID, id)
+		return problemf(ErrConflict, "id %.100q is not that of the path, %s", b.ID, id)
 	}
 	if b.State == "" {
 		return nil
@@ -234,14 +234,14 @@ func (a *admin) checkToldCollector(r *http.Request, b collectorBody) error {
 	if err != nil {
 		return err
 	}
-	is := fsm.StateActive // the state of a new collector
+	current := fsm.StateActive // the state of a new collector
 	for _, c := range table.Clusters[r.PathValue("name")].Collectors {
 		if c.ID == id {
-			is = c.State
+			current = c.State
 		}
 	}
-	if b.State != is {
-		return refusal(ErrConflict, "state is %s, and is changed with POST …/%s/drain", is, id)
+	if b.State != current {
+		return problemf(ErrConflict, "state is %s, and is changed with POST …/%s/drain", current, id)
 	}
 	return nil
 }

@@ -61,14 +61,14 @@ func TestNetworkWireForm(t *testing.T) {
 		{"GET /clusters", "", `{"cluster1":{"c1":{"address":"127.0.0.1","port":10100}}}`},
 	} {
 		method, path, _ := strings.Cut(tc.call, " ")
-		resp := send(h, method, path, tc.body, nil)
+		resp := requestWithBody(h, method, path, tc.body, nil)
 		if got := mustRead(t, resp); resp.StatusCode != 200 || got != tc.want+"\n" || resp.Header.Get("Content-Type") != "application/json" {
 			t.Errorf("%s: got %d\n%swant\n%s", tc.call, resp.StatusCode, got, tc.want)
 		}
 	}
 }
 
-func TestListsOfANetworkAreNotNull(t *testing.T) {
+func TestNetworkListsAreNotNull(t *testing.T) {
 	t.Parallel()
 	n := &fakeNetwork{
 		health: func(context.Context) (Health, error) { return Health{}, nil },
@@ -79,7 +79,7 @@ func TestListsOfANetworkAreNotNull(t *testing.T) {
 		"GET /v1/members": `{"members":[]}`, "GET /v1/health": `"nodes":[]`, "POST /v1/internal/bootstrap-check": `"members":[]`,
 	} {
 		method, path, _ := strings.Cut(call, " ")
-		if got := mustRead(t, send(h, method, path, "{}", nil)); !strings.Contains(got, want) {
+		if got := mustRead(t, requestWithBody(h, method, path, "{}", nil)); !strings.Contains(got, want) {
 			t.Errorf("%s: %s lacks %s", call, got, want)
 		}
 	}
@@ -89,25 +89,25 @@ func TestListsOfANetworkAreNotNull(t *testing.T) {
 func TestChangesReachTheNetwork(t *testing.T) {
 	t.Parallel()
 	var got string
-	note := func(format string, args ...any) error {
+	record := func(format string, args ...any) error {
 		got = fmt.Sprintf(format, args...)
 		return nil
 	}
 	n := &fakeNetwork{
-		remove: func(_ context.Context, node string) error { return note("remove %s", node) },
+		remove: func(_ context.Context, node string) error { return record("remove %s", node) },
 		putCluster: func(_ context.Context, name string, spec ClusterSpec) error {
-			return note("cluster %s %+v", name, spec)
+			return record("cluster %s %+v", name, spec)
 		},
-		delCluster: func(_ context.Context, name string) error { return note("no cluster %s", name) },
-		del:        func(_ context.Context, cluster, id string) error { return note("no collector %s/%s", cluster, id) },
+		delCluster: func(_ context.Context, name string) error { return record("no cluster %s", name) },
+		del:        func(_ context.Context, cluster, id string) error { return record("no collector %s/%s", cluster, id) },
 		drain: func(_ context.Context, cluster, id string, drain bool) error {
-			return note("drain %s/%s %t", cluster, id, drain)
+			return record("drain %s/%s %t", cluster, id, drain)
 		},
-		transfer: func(_ context.Context, to string) error { return note("transfer to %q", to) },
-		leave:    func(context.Context) error { return note("leave") },
+		transfer: func(_ context.Context, to string) error { return record("transfer to %q", to) },
+		leave:    func(context.Context) error { return record("leave") },
 		load: func(_ context.Context, r io.Reader, force bool) error {
 			b, err := io.ReadAll(r)
-			return errors.Join(err, note("load %s %t", b, force))
+			return errors.Join(err, record("load %s %t", b, force))
 		},
 	}
 	h := newNetworkAdmin(t, newFakeNode(), n)
@@ -130,7 +130,7 @@ func TestChangesReachTheNetwork(t *testing.T) {
 	} {
 		got = ""
 		method, path, _ := strings.Cut(tc.call, " ")
-		resp := send(h, method, path, tc.body, nil)
+		resp := requestWithBody(h, method, path, tc.body, nil)
 		if body := mustRead(t, resp); resp.StatusCode != 204 || got != tc.want {
 			t.Errorf("%s: %d %s, the network got %q, want %q", tc.call, resp.StatusCode, body, got, tc.want)
 		}
@@ -149,14 +149,14 @@ func TestRegistrationReachesTheNetwork(t *testing.T) {
 		Node: "id1", Address: "n1.example", Port: 7, SkipPorts: []int{10100}, PortStart: 10100, External: true, Heartbeat: "10s",
 	}
 	body := `{"node":"id1","address":"n1.example","port":7,"skip_ports":[10100],"port_start":10100,"external":true,"heartbeat":"10s"}`
-	resp := send(h, "PUT", "/v1/clusters/c/collectors/i", body, nil)
-	if answer := mustRead(t, resp); resp.StatusCode != 200 || !strings.Contains(answer, `"c/i"`) || cmp.Diff(want, got) != "" {
-		t.Errorf("%d %s (-want +got):\n%s", resp.StatusCode, answer, cmp.Diff(want, got))
+	resp := requestWithBody(h, "PUT", "/v1/clusters/c/collectors/i", body, nil)
+	if response := mustRead(t, resp); resp.StatusCode != 200 || !strings.Contains(response, `"c/i"`) || cmp.Diff(want, got) != "" {
+		t.Errorf("%d %s (-want +got):\n%s", resp.StatusCode, response, cmp.Diff(want, got))
 	}
 }
 
-// TestSenselessChangesDoNotReachTheNetwork: the fake fails the test when called.
-func TestSenselessChangesDoNotReachTheNetwork(t *testing.T) {
+// TestInvalidChangesDoNotReachTheNetwork: the fake fails the test when called.
+func TestInvalidChangesDoNotReachTheNetwork(t *testing.T) {
 	t.Parallel()
 	h := newNetworkAdmin(t, newFakeNode(), &fakeNetwork{})
 	const col = "PUT /v1/clusters/c/collectors/i"
@@ -201,15 +201,15 @@ func TestSenselessChangesDoNotReachTheNetwork(t *testing.T) {
 		{"GET /v1/clusters?index=%zz", "", 400, "bad-query"},
 	} {
 		method, path, _ := strings.Cut(tc.call, " ")
-		p := mustRefuse(t, tc.call+" "+tc.body[:min(len(tc.body), 80)], send(h, method, path, tc.body, nil), tc.status, tc.code)
+		p := wantRejection(t, tc.call+" "+tc.body[:min(len(tc.body), 80)], requestWithBody(h, method, path, tc.body, nil), tc.status, tc.code)
 		if p.Detail == "" {
 			t.Errorf("%s %.80s: no words", tc.call, tc.body)
 		}
 	}
 }
 
-// TestRefusalsOfANetwork pins status and code of every sentinel, on both ends.
-func TestRefusalsOfANetwork(t *testing.T) {
+// TestNetworkErrorCodes pins status and code of every sentinel, on both ends.
+func TestNetworkErrorCodes(t *testing.T) {
 	t.Parallel()
 	var refuse error
 	n := &fakeNetwork{leave: func(context.Context) error { return refuse }}
@@ -243,7 +243,7 @@ func TestRefusalsOfANetwork(t *testing.T) {
 	}
 }
 
-func TestForwardedRequestsAreKnown(t *testing.T) {
+func TestForwardedRequestsAreDetected(t *testing.T) {
 	t.Parallel()
 	var forwarded bool
 	var id string
@@ -261,17 +261,17 @@ func TestForwardedRequestsAreKnown(t *testing.T) {
 	}
 	n.leave = nil
 	for _, bad := range []string{"", "a b", strings.Repeat("x", 65), "-", "a,b"} {
-		mustRefuse(t, "id "+bad, send(h, "POST", "/v1/leave", "", map[string]string{"Relay-Forwarded": bad}), 400, "bad-header")
+		wantRejection(t, "id "+bad, requestWithBody(h, "POST", "/v1/leave", "", map[string]string{"Relay-Forwarded": bad}), 400, "bad-header")
 	}
 }
 
-func TestChangesAreNoted(t *testing.T) {
+func TestChangesAreLogged(t *testing.T) {
 	t.Parallel()
 	n := &fakeNetwork{t: t, remove: func(context.Context, string) error { return nil }}
 	var log strings.Builder
 	f := newFakeNode()
 	h := NewAdmin(AdminConfig{Node: f, Network: n, Logger: newTextLogger(&log)})
-	send(h, "DELETE", "/v1/members/n2", "", nil)
+	requestWithBody(h, "DELETE", "/v1/members/n2", "", nil)
 	if !strings.Contains(log.String(), `msg="network changed by request"`) || !strings.Contains(log.String(), "name=n2") {
 		t.Errorf("log: %s", log.String())
 	}
@@ -289,7 +289,7 @@ func (d *deadlineWriter) SetReadDeadline(t time.Time) error {
 }
 
 // A body that comes too slowly, or that nobody reads, holds a connection for no
-// longer than adminBodyTime.
+// longer than adminBodyTimeout.
 func TestBodiesHaveADeadline(t *testing.T) {
 	t.Parallel()
 	late := iotest.ErrReader(&net.OpError{Op: "read", Err: os.ErrDeadlineExceeded})
@@ -305,7 +305,7 @@ func TestBodiesHaveADeadline(t *testing.T) {
 		r.Host = "localhost"
 		w := &deadlineWriter{ResponseRecorder: httptest.NewRecorder()}
 		h.ServeHTTP(w, r)
-		if left := time.Until(w.deadline); w.Code != status || left <= 0 || left > adminBodyTime {
+		if left := time.Until(w.deadline); w.Code != status || left <= 0 || left > adminBodyTimeout {
 			t.Errorf("%s: %d %s, deadline in %v", call, w.Code, w.Body, left)
 		}
 	}

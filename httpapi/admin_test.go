@@ -43,7 +43,7 @@ func TestAdminWireForm(t *testing.T) {
 			`"reason":"more than 4 bytes","at":"2026-07-01T00:00:00Z"}],"total":1,"time":"now"}`,
 	}
 	for path, want := range cases {
-		resp := ask(h, "GET", path, "127.0.0.1:10088", nil)
+		resp := request(h, "GET", path, "127.0.0.1:10088", nil)
 		if got := withoutTime(mustRead(t, resp)); resp.StatusCode != 200 || got != want+"\n" {
 			t.Errorf("%s: got %d\n%swant\n%s", path, resp.StatusCode, got, want)
 		}
@@ -53,7 +53,7 @@ func TestAdminWireForm(t *testing.T) {
 	}
 }
 
-func TestReloadTellsChangesOrMistakes(t *testing.T) {
+func TestReloadReportsChangesOrErrors(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
 	server := httptest.NewServer(newTestAdmin(f))
@@ -62,7 +62,7 @@ func TestReloadTellsChangesOrMistakes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := mustRead(t, ask(newTestAdmin(f), "POST", "/v1/reload", "localhost", nil)); got != `{"changed":[],"restart":[]}`+"\n" {
+	if got := mustRead(t, request(newTestAdmin(f), "POST", "/v1/reload", "localhost", nil)); got != `{"changed":[],"restart":[]}`+"\n" {
 		t.Errorf("nothing has changed: %s", got)
 	}
 	f.reloaded = Reloaded{Changed: []string{"log_level"}, Restart: []string{"http"}}
@@ -85,12 +85,12 @@ func TestEmptyListsAreNotNull(t *testing.T) {
 	for path, want := range map[string]string{
 		"/v1/spools": `{"spools":[]}`, "/v1/dead": `{"dead":[],"time":"now"}`, "/v1/clusters": `{"index":0,"clusters":{}}`,
 	} {
-		if got := withoutTime(mustRead(t, ask(h, "GET", path, "localhost", nil))); got != want+"\n" {
+		if got := withoutTime(mustRead(t, request(h, "GET", path, "localhost", nil))); got != want+"\n" {
 			t.Errorf("%s: got %q, want %q", path, got, want)
 		}
 	}
 	f.spools = Spools{Spools: []Spool{{Kind: KindInbox}}}
-	if got := mustRead(t, ask(h, "GET", "/v1/spools", "localhost", nil)); !strings.Contains(got, `"targets":[]`) {
+	if got := mustRead(t, request(h, "GET", "/v1/spools", "localhost", nil)); !strings.Contains(got, `"targets":[]`) {
 		t.Errorf("got %s", got)
 	}
 }
@@ -99,22 +99,22 @@ func TestReadyzGivesTheReason(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
 	f.status.Ready, f.status.Reason = false, "inbox of json_consumer_1 is being reopened"
-	resp := ask(newTestAdmin(f), "GET", "/readyz", "localhost", nil)
+	resp := request(newTestAdmin(f), "GET", "/readyz", "localhost", nil)
 	if got := mustRead(t, resp); resp.StatusCode != 503 || got != f.status.Reason+"\n" {
 		t.Errorf("got %d %q, want 503 and the reason", resp.StatusCode, got)
 	}
-	if resp := ask(newTestAdmin(f), "GET", "/healthz", "localhost", nil); resp.StatusCode != 200 {
+	if resp := request(newTestAdmin(f), "GET", "/healthz", "localhost", nil); resp.StatusCode != 200 {
 		t.Errorf("/healthz: got %d, want 200: the process lives", resp.StatusCode)
 	}
 }
 
-func TestThreatReadyzTellsAStrangerNoNames(t *testing.T) {
+func TestThreatReadyzHidesNamesWithoutToken(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
 	f.status = Status{Reason: "inbox /srv/in of n2 is full"}
 	for err, want := range map[error]string{nil: "of n2", ErrNoToken: "not ready"} {
 		h := NewAdmin(AdminConfig{Node: f, Authorize: func(*http.Request, Right, string) error { return err }})
-		resp := ask(h, "GET", "/readyz", "localhost", nil)
+		resp := request(h, "GET", "/readyz", "localhost", nil)
 		body := mustRead(t, resp)
 		if resp.StatusCode != http.StatusServiceUnavailable || !strings.Contains(body, want) || err != nil && strings.Contains(body, "n2") {
 			t.Errorf("who is answered %v reads %d %s", err, resp.StatusCode, body)
@@ -122,7 +122,7 @@ func TestThreatReadyzTellsAStrangerNoNames(t *testing.T) {
 	}
 }
 
-func TestReadyzWithoutALeaderAsksWhetherFilesFlow(t *testing.T) {
+func TestReadyzNoleaderIgnoresMissingLeader(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ blocked, path, want string }{
 		{"", "/readyz", "503 no leader"},
@@ -132,7 +132,7 @@ func TestReadyzWithoutALeaderAsksWhetherFilesFlow(t *testing.T) {
 	} {
 		f := newFakeNode()
 		f.status.Ready, f.status.Reason, f.blocked = false, "no leader", c.blocked
-		resp := ask(newTestAdmin(f), "GET", c.path, "relay.svc.cluster.local", nil)
+		resp := request(newTestAdmin(f), "GET", c.path, "relay.svc.cluster.local", nil)
 		if got := fmt.Sprintf("%d %s", resp.StatusCode, mustRead(t, resp)); got != c.want+"\n" {
 			t.Errorf("%s, blocked by %q: got %q, want %q", c.path, c.blocked, got, c.want)
 		}
@@ -148,7 +148,7 @@ func TestOnlyKnownHostsAreServed(t *testing.T) {
 		"evil.example": 403, "127.0.0.1.evil.example": 403, "localhost.evil.example:10088": 403, "": 403,
 		"relay.example.evil": 403, "127.0.0.1:10088.evil.example": 403,
 	} {
-		resp := ask(h, "GET", "/v1/status", host, nil)
+		resp := request(h, "GET", "/v1/status", host, nil)
 		if resp.StatusCode != want {
 			t.Errorf("Host %q: got %d, want %d", host, resp.StatusCode, want)
 		}
@@ -159,20 +159,20 @@ func TestOnlyKnownHostsAreServed(t *testing.T) {
 }
 
 // Load balancers and orchestrators call a node by names that it does not know.
-func TestProbesAreAnsweredWhateverTheHost(t *testing.T) {
+func TestProbesSkipHostCheck(t *testing.T) {
 	t.Parallel()
 	h := newTestAdmin(newFakeNode())
-	for request, want := range map[string]int{
+	for call, want := range map[string]int{
 		"GET /healthz": 200, "HEAD /healthz": 200, "GET /readyz": 200, "POST /readyz": 403, "GET /healthz/": 403, "GET /metrics": 403,
 	} {
-		method, path, _ := strings.Cut(request, " ")
-		if resp := ask(h, method, path, "relay.svc.cluster.local", nil); resp.StatusCode != want {
-			t.Errorf("%s: got %d, want %d", request, resp.StatusCode, want)
+		method, path, _ := strings.Cut(call, " ")
+		if resp := request(h, method, path, "relay.svc.cluster.local", nil); resp.StatusCode != want {
+			t.Errorf("%s: got %d, want %d", call, resp.StatusCode, want)
 		}
 	}
 }
 
-func TestOtherSitesChangeNothing(t *testing.T) {
+func TestCrossOriginChangesAreRejected(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
 	calls := 0
@@ -182,7 +182,7 @@ func TestOtherSitesChangeNothing(t *testing.T) {
 	for _, header := range []map[string]string{
 		{"Sec-Fetch-Site": "cross-site"}, {"Sec-Fetch-Site": "same-site"}, {"Origin": "http://evil.example"}, {"Origin": "null"},
 	} {
-		resp := ask(h, "POST", path, "localhost:10088", header)
+		resp := request(h, "POST", path, "localhost:10088", header)
 		if body := mustRead(t, resp); resp.StatusCode != 403 || !strings.Contains(body, `"code":"cross-origin"`) {
 			t.Errorf("%v: got %d %s", header, resp.StatusCode, body)
 		}
@@ -191,7 +191,7 @@ func TestOtherSitesChangeNothing(t *testing.T) {
 		t.Fatalf("%d changes were made", calls)
 	}
 	for _, header := range []map[string]string{nil, {"Sec-Fetch-Site": "same-origin"}, {"Origin": "http://localhost:10088"}} {
-		if resp := ask(h, "POST", path, "localhost:10088", header); resp.StatusCode != 204 {
+		if resp := request(h, "POST", path, "localhost:10088", header); resp.StatusCode != 204 {
 			t.Errorf("%v: got %d, want 204", header, resp.StatusCode)
 		}
 	}
@@ -201,18 +201,18 @@ func TestGetChangesNothing(t *testing.T) {
 	t.Parallel()
 	h := newTestAdmin(newFakeNode()) // whose changes all fail the test by a 500
 	for _, path := range []string{"/v1/dead/x/retry", "/v1/dead/x", "/v1/leave", "/v1/leader/transfer", "/v1/members/x"} {
-		resp := ask(h, "GET", path, "localhost", nil)
+		resp := request(h, "GET", path, "localhost", nil)
 		if body := mustRead(t, resp); resp.StatusCode != 405 || resp.Header.Get("Allow") == "" || !strings.Contains(body, `"code":"method"`) {
 			t.Errorf("GET %s: got %d, Allow %q, %s", path, resp.StatusCode, resp.Header.Get("Allow"), body)
 		}
 	}
 }
 
-func TestAnswersAreSafeInABrowser(t *testing.T) {
+func TestResponsesHaveSecurityHeaders(t *testing.T) {
 	t.Parallel()
 	h := newTestAdmin(newFakeNode())
 	for path, host := range map[string]string{"/v1/status": "localhost", "/nothing": "localhost", "/metrics": "localhost", "/": "evil.example"} {
-		resp := ask(h, "GET", path, host, nil)
+		resp := request(h, "GET", path, host, nil)
 		for key, want := range map[string]string{
 			"X-Content-Type-Options": "nosniff", "Cache-Control": "no-store",
 			"Content-Security-Policy": "default-src 'none'; frame-ancestors 'none'",
@@ -224,7 +224,7 @@ func TestAnswersAreSafeInABrowser(t *testing.T) {
 	}
 }
 
-func TestStaticNetworkSaysSo(t *testing.T) {
+func TestStaticNetworkRejectsNetworkRoutes(t *testing.T) {
 	t.Parallel()
 	h := newTestAdmin(newFakeNode())
 	for _, call := range []string{
@@ -235,7 +235,7 @@ func TestStaticNetworkSaysSo(t *testing.T) {
 		"POST /v1/internal/bootstrap-check", "GET /register?cluster=c&address=h", "GET /remove?id=i",
 	} {
 		method, path, _ := strings.Cut(call, " ")
-		resp := ask(h, method, path, "localhost", nil)
+		resp := request(h, method, path, "localhost", nil)
 		var p Problem
 		if err := json.Unmarshal([]byte(mustRead(t, resp)), &p); err != nil {
 			t.Fatal(err)
@@ -246,7 +246,7 @@ func TestStaticNetworkSaysSo(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotThere(t *testing.T) {
+func TestNotFound(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
 	gone := func(string) error { return fmt.Errorf("nobody of that id: %w", ErrNotFound) }
@@ -256,20 +256,20 @@ func TestWhatIsNotThere(t *testing.T) {
 		"GET /", "GET /v1", "GET /v1/nothing", "GET /v1/clusters/nobody", "DELETE /v1/dead/x", "POST /v1/dead/x/retry", "GET /registers",
 	} {
 		method, path, _ := strings.Cut(call, " ")
-		resp := ask(h, method, path, "localhost", nil)
+		resp := request(h, method, path, "localhost", nil)
 		if body := mustRead(t, resp); resp.StatusCode != 404 || !strings.Contains(body, `"code":"not-found"`) {
 			t.Errorf("%s: got %d %s", call, resp.StatusCode, body)
 		}
 	}
 }
 
-func TestFailureGoesToTheLogAndNotToTheClient(t *testing.T) {
+func TestInternalErrorIsLoggedButNotSent(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
 	f.retry = func(string) error { return errors.New("secret /srv/path") }
 	var log strings.Builder
 	h := NewAdmin(AdminConfig{Node: f, Logger: slog.New(slog.NewTextHandler(&log, nil))})
-	resp := ask(h, "POST", "/v1/dead/x/retry", "localhost", nil)
+	resp := request(h, "POST", "/v1/dead/x/retry", "localhost", nil)
 	var p Problem
 	body := mustRead(t, resp)
 	if err := json.Unmarshal([]byte(body), &p); err != nil {

@@ -16,15 +16,15 @@ type certificateRequest struct {
 // AdminConfig.Certify.
 func (a *admin) certificate(w http.ResponseWriter, r *http.Request) error {
 	if a.cfg.Certify == nil {
-		return refusal(ErrNotFound, "this node has no network key, and certifies nobody")
+		return problemf(ErrNotFound, "this node has no network key, and certifies nobody")
 	}
-	var asked certificateRequest
-	if err := readBody(r, &asked); err != nil {
+	var req certificateRequest
+	if err := readBody(r, &req); err != nil {
 		return err
 	}
-	credentials, err := a.cfg.Certify(r.Context(), asked.Key)
+	credentials, err := a.cfg.Certify(r.Context(), req.Key)
 	if err != nil {
-		return refusal(ErrInvalid, "%v", err)
+		return problemf(ErrInvalid, "%v", err)
 	}
 	return writeJSON(w, credentials)
 }

@@ -17,17 +17,17 @@ import (
 )
 
 const (
-	clientDial   = 3 * time.Second
-	clientAnswer = 30 * time.Second // in addition to any wait that the request specifies
-	// clientExpect is how long a snapshot upload waits for 100 Continue. The node may have to find
+	clientDialTimeout = 3 * time.Second
+	responseTimeout   = 30 * time.Second // in addition to any wait that the request specifies
+	// continueTimeout is how long a snapshot upload waits for 100 Continue. The node may have to find
 	// its leader first.
-	clientExpect = 10 * time.Second
-	// clientWork is the additional timeout for a bulk change. It allows about a million renames on
+	continueTimeout = 10 * time.Second
+	// bulkTimeout is the additional timeout for a bulk change. It allows about a million renames on
 	// a slow disk.
-	clientWork = time.Hour
-	// maxClientAnswer limits the size of a response in bytes. A table of 100,000 collectors takes a
+	bulkTimeout = time.Hour
+	// maxResponseBytes limits the size of a response in bytes. A table of 100,000 collectors takes a
 	// fifth of it.
-	maxClientAnswer = 64 << 20
+	maxResponseBytes = 64 << 20
 )
 
 // ErrNoNode is returned when a [Client] gets no response from its address. The node is not running,
@@ -76,7 +76,7 @@ func NewClientWith(access Access, addr string) (*Client, error) {
 	if u.Scheme != "http" && (u.Scheme != "https" || access.Secure == nil) || u.Hostname() == "" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.User != nil {
 		return nil, fmt.Errorf("address of the node: %q: want http://host:port", addr)
 	}
-	transport := NewTransport(DialConfig{Timeout: clientDial, Stall: clientAnswer, MaxIdle: 8, Expect: clientExpect, Access: access})
+	transport := NewTransport(DialConfig{Timeout: clientDialTimeout, Stall: responseTimeout, MaxIdle: 8, Expect: continueTimeout, Access: access})
 	transport.DisableCompression = false // tables compress well
 	return &Client{u.Scheme + "://" + u.Host, &http.Client{
 		Transport:     transport,
@@ -150,10 +150,10 @@ func get[T any](ctx context.Context, c *Client, path string) (T, error) {
 	return out, err
 }
 
-// post requests a bulk change, with the longer timeout clientWork.
+// post requests a bulk change, with the longer timeout bulkTimeout.
 func post[T any](ctx context.Context, c *Client, path string, in any) (T, error) {
 	var out T
-	err := c.call(ctx, http.MethodPost, path, in, &out, clientWork)
+	err := c.call(ctx, http.MethodPost, path, in, &out, bulkTimeout)
 	return out, err
 }
 
@@ -164,7 +164,7 @@ func (c *Client) change(ctx context.Context, method, path string, in any) error 
 
 // call sends one request and decodes a 2xx response into out, unless out is nil.
 func (c *Client) call(ctx context.Context, method, path string, in, out any, wait time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, wait+clientAnswer)
+	ctx, cancel := context.WithTimeout(ctx, wait+responseTimeout)
 	defer cancel()
 	var body io.Reader
 	if in != nil {
@@ -180,15 +180,15 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any, wai
 	}
 	defer func() { _ = resp.Body.Close() }()
 	var read bytes.Buffer
-	if err := copyBounded(&read, resp.Body, maxClientAnswer); err != nil {
+	if err := copyBounded(&read, resp.Body, maxResponseBytes); err != nil {
 		return fmt.Errorf("%s %s at %s: read answer: %w", method, path, c.base, err)
 	}
-	answer := read.Bytes()
-	if resp.StatusCode == http.StatusInternalServerError && len(answer) == 0 {
+	data := read.Bytes()
+	if resp.StatusCode == http.StatusInternalServerError && len(data) == 0 {
 		return fmt.Errorf("%s %s at %s: %w", method, path, c.base, errEmpty500)
 	}
 	if resp.StatusCode/100 != 2 {
-		return ReadProblem(resp.StatusCode, resp.Header, answer)
+		return ReadProblem(resp.StatusCode, resp.Header, data)
 	}
 	if index, err := strconv.ParseUint(resp.Header.Get(headerIndex), 10, 64); err == nil && method != http.MethodGet {
 		TellIndex(ctx, index)
@@ -196,7 +196,7 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any, wai
 	if out == nil {
 		return nil
 	}
-	if err := json.Unmarshal(answer, out); err != nil {
+	if err := json.Unmarshal(data, out); err != nil {
 		return fmt.Errorf("%s %s at %s: %w: %w", method, path, c.base, ErrForeign, err)
 	}
 	return nil
@@ -231,20 +231,20 @@ func (c *Client) do(ctx context.Context, method, path string, body io.Reader, ty
 	return resp, nil
 }
 
-// errAnswerSize is returned when a response exceeds its size limit.
-var errAnswerSize = errors.New("the answer is too large")
+// errResponseTooLarge is returned when a response exceeds its size limit.
+var errResponseTooLarge = errors.New("the answer is too large")
 
-// copyBounded copies r to w. It returns errAnswerSize if r has more than limit bytes.
+// copyBounded copies r to w. It returns errResponseTooLarge if r has more than limit bytes.
 func copyBounded(w io.Writer, r io.Reader, limit int64) error {
 	n, err := io.Copy(w, io.LimitReader(r, limit+1))
 	if err == nil && n > limit {
-		err = errAnswerSize
+		err = errResponseTooLarge
 	}
 	return err
 }
 
-// answerProblem reads an error response. If the body is unreadable, the error still has the status.
-func answerProblem(resp *http.Response) error {
+// responseProblem reads an error response. If the body is unreadable, the error still has the status.
+func responseProblem(resp *http.Response) error {
 	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxProblemBytes))
 	return ReadProblem(resp.StatusCode, resp.Header, body)
 }

@@ -36,7 +36,7 @@ func (c *Client) RemoveDead(ctx context.Context, id string) error {
 // thousand dead letters, and sets More if there are others.
 func (c *Client) ListDead(ctx context.Context, f DeadFilter, after string, limit int) (DeadList, error) {
 	if f.IDs != nil {
-		return DeadList{}, refusal(ErrInvalid, "a list has no filter by ids")
+		return DeadList{}, problemf(ErrInvalid, "a list has no filter by ids")
 	}
 	list, err := get[DeadList](ctx, c, "/v1/dead?"+deadValues(f, after, limit).Encode())
 	if err == nil && list.Time.IsZero() { // an older node silently ignores the filter
@@ -65,7 +65,7 @@ func deadValues(f DeadFilter, after string, limit int) url.Values {
 // older node.
 func (c *Client) RetryDeadAll(ctx context.Context, f DeadFilter) (DeadChanged, error) {
 	done, err := post[DeadChanged](ctx, c, "/v1/dead/retry", f)
-	if olderNode(err) {
+	if lacksBulkRoutes(err) {
 		return c.changeOneByOne(ctx, f, c.RetryDead)
 	}
 	return done, err
@@ -75,7 +75,7 @@ func (c *Client) RetryDeadAll(ctx context.Context, f DeadFilter) (DeadChanged, e
 // file to an older node.
 func (c *Client) RemoveDeadAll(ctx context.Context, f DeadFilter) (DeadChanged, error) {
 	done, err := post[DeadChanged](ctx, c, "/v1/dead/remove", f)
-	if olderNode(err) {
+	if lacksBulkRoutes(err) {
 		return c.changeOneByOne(ctx, f, c.RemoveDead)
 	}
 	return done, err
@@ -110,9 +110,9 @@ func (c *Client) changeOneByOne(ctx context.Context, f DeadFilter, change func(c
 	return out, nil
 }
 
-// olderNode reports whether err means that the node has no route for bulk changes. A node that has
+// lacksBulkRoutes reports whether err means that the node has no route for bulk changes. A node that has
 // /v1/dead/{id} takes the last path segment for an id and responds 405.
-func olderNode(err error) bool { return errors.Is(err, ErrNotFound) || errors.Is(err, ErrMethod) }
+func lacksBulkRoutes(err error) bool { return errors.Is(err, ErrNotFound) || errors.Is(err, ErrMethod) }
 
 // page filters and paginates the list of an older node, as a newer node would.
 func (f DeadFilter) page(all DeadList, after string, limit int) DeadList {

@@ -64,7 +64,7 @@ func (c *Client) PutCollector(ctx context.Context, cluster, id string, reg Regis
 // DeleteCollector removes a collector from the table. If cluster is empty, it looks the cluster up
 // first.
 func (c *Client) DeleteCollector(ctx context.Context, cluster, id string) error {
-	path, err := c.pathOf(ctx, cluster, id)
+	path, err := c.lookUpCollectorPath(ctx, cluster, id)
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (c *Client) Undrain(ctx context.Context, collector string) error {
 // DrainIn starts or ends the drain of a collector. If cluster is empty, it looks the cluster up
 // first.
 func (c *Client) DrainIn(ctx context.Context, cluster, collector string, drain bool) error {
-	path, err := c.pathOf(ctx, cluster, collector)
+	path, err := c.lookUpCollectorPath(ctx, cluster, collector)
 	if err != nil {
 		return err
 	}
@@ -99,8 +99,8 @@ func collectorPath(cluster, id string) string {
 	return "/v1/clusters/" + url.PathEscape(cluster) + "/collectors/" + url.PathEscape(id)
 }
 
-// pathOf returns the URL path of a collector. If cluster is empty, it looks the cluster up.
-func (c *Client) pathOf(ctx context.Context, cluster, id string) (string, error) {
+// lookUpCollectorPath returns the URL path of a collector. If cluster is empty, it looks the cluster up.
+func (c *Client) lookUpCollectorPath(ctx context.Context, cluster, id string) (string, error) {
 	if cluster != "" {
 		return collectorPath(cluster, id), nil
 	}
@@ -127,7 +127,7 @@ func (c *Client) ClustersConsistent(ctx context.Context) (Clusters, error) {
 // ConsistentIndex returns the index of the table that has every change
 // acknowledged so far.
 func (c *Client) ConsistentIndex(ctx context.Context) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, clientAnswer)
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	resp, err := c.do(ctx, http.MethodHead, "/v1/clusters?consistent", nil, "")
 	if err != nil {

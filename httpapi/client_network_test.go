@@ -7,11 +7,11 @@ import (
 	"testing"
 )
 
-// TestClientSpeaksToTheNetwork calls every method once against the handlers.
-func TestClientSpeaksToTheNetwork(t *testing.T) {
+// TestClientNetworkMethods calls every method once against the handlers.
+func TestClientNetworkMethods(t *testing.T) {
 	t.Parallel()
 	var got string
-	note := func(format string, args ...any) error {
+	record := func(format string, args ...any) error {
 		got = fmt.Sprintf(format, args...)
 		return nil
 	}
@@ -21,21 +21,21 @@ func TestClientSpeaksToTheNetwork(t *testing.T) {
 		health: func(context.Context) (Health, error) {
 			return Health{Leader: "n1", Nodes: []NodeHealth{{Name: "n1", Role: RoleLeader, LastContactMS: &contact}}}, nil
 		},
-		remove: func(_ context.Context, node string) error { return note("remove %s", node) },
+		remove: func(_ context.Context, node string) error { return record("remove %s", node) },
 		putCluster: func(_ context.Context, name string, spec ClusterSpec) error {
-			return note("cluster %s %+v", name, spec)
+			return record("cluster %s %+v", name, spec)
 		},
-		delCluster: func(_ context.Context, name string) error { return note("no cluster %s", name) },
+		delCluster: func(_ context.Context, name string) error { return record("no cluster %s", name) },
 		put: func(_ context.Context, cluster, id string, reg Registration) (Registered, error) {
-			return Registered{ID: id, Port: 10100, Index: 8}, note("put %s/%s %+v", cluster, id, reg)
+			return Registered{ID: id, Port: 10100, Index: 8}, record("put %s/%s %+v", cluster, id, reg)
 		},
-		del: func(_ context.Context, cluster, id string) error { return note("no collector %s/%s", cluster, id) },
+		del: func(_ context.Context, cluster, id string) error { return record("no collector %s/%s", cluster, id) },
 		drain: func(_ context.Context, cluster, id string, drain bool) error {
-			return note("drain %s/%s %t", cluster, id, drain)
+			return record("drain %s/%s %t", cluster, id, drain)
 		},
-		transfer: func(_ context.Context, to string) error { return note("transfer %q", to) },
+		transfer: func(_ context.Context, to string) error { return record("transfer %q", to) },
 		probe: func(_ context.Context, q Probe) (ProbeAnswer, error) {
-			return ProbeAnswer{OK: true, Expect: 3, Members: q.Members}, note("probe %+v", q)
+			return ProbeAnswer{OK: true, Expect: 3, Members: q.Members}, record("probe %+v", q)
 		},
 	}
 	c := newTestClient(t, newNetworkAdmin(t, newFakeNode(), n))
@@ -51,8 +51,8 @@ func TestClientSpeaksToTheNetwork(t *testing.T) {
 	check(t, Registered{ID: "c:1", Port: 10100, Index: 8}, registered, err)
 	check(t, fmt.Sprintf("put cluster1/c:1 %+v", reg), got, nil)
 	q := Probe{From: "id2", Name: "n2", Expect: 3, Members: []string{"id", "id2"}, Version: 1}
-	answer, err := c.Probe(ctx, q)
-	check(t, ProbeAnswer{OK: true, Expect: 3, Members: q.Members}, answer, err)
+	response, err := c.Probe(ctx, q)
+	check(t, ProbeAnswer{OK: true, Expect: 3, Members: q.Members}, response, err)
 	check(t, fmt.Sprintf("probe %+v", q), got, nil)
 
 	for _, tc := range []struct {

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-func TestClientReadsWhatTheNodeSays(t *testing.T) {
+func TestClientDecodesResponses(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
 	f.spools = Spools{Spools: []Spool{{Name: "in", Kind: KindInbox, Targets: []Target{}, Inbox: &InboxCounts{Collector: "c1", Published: 3}}}}
@@ -41,7 +41,7 @@ func TestClientReadsWhatTheNodeSays(t *testing.T) {
 	check(t, want.Clusters["keyed"], one, err)
 }
 
-func TestClientChangesDeadFiles(t *testing.T) {
+func TestClientChangesDeadLetters(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
 	var retried, removed string
@@ -56,7 +56,7 @@ func TestClientChangesDeadFiles(t *testing.T) {
 	}
 }
 
-func TestClientToldOfAStaticNetwork(t *testing.T) {
+func TestClientReportsStaticNetwork(t *testing.T) {
 	t.Parallel()
 	c := newTestClient(t, newTestAdmin(newFakeNode()))
 	ctx := t.Context()

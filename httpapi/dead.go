@@ -101,7 +101,7 @@ type DeadChanged struct {
 // Done counts a file that was retried or removed.
 func (c *DeadChanged) Done(id string) {
 	c.Files++
-	if c.hasRoom() {
+	if c.belowLimit() {
 		c.IDs = append(c.IDs, id)
 	}
 }
@@ -110,18 +110,18 @@ func (c *DeadChanged) Done(id string) {
 // only text that this package considers safe to show.
 func (c *DeadChanged) Fail(id string, err error) {
 	c.Failed++
-	if !c.hasRoom() {
+	if !c.belowLimit() {
 		return
 	}
 	if c.Errors == nil {
 		c.Errors = map[string]string{}
 	}
 	p := problemOf(err)
-	why := strings.ReplaceAll(cmp.Or(p.Detail, p.Title), "\n", ": ") // joined errors have a line each
-	c.Errors[id] = fmt.Sprintf("%.200s (%s)", why, p.Code)
+	reason := strings.ReplaceAll(cmp.Or(p.Detail, p.Title), "\n", ": ") // joined errors have a line each
+	c.Errors[id] = fmt.Sprintf("%.200s (%s)", reason, p.Code)
 }
 
-func (c *DeadChanged) hasRoom() bool {
+func (c *DeadChanged) belowLimit() bool {
 	c.Cut = c.Cut || len(c.IDs)+len(c.Errors) >= MaxDeadIDs
 	return !c.Cut
 }
@@ -129,10 +129,10 @@ func (c *DeadChanged) hasRoom() bool {
 // check validates the filter.
 func (f DeadFilter) check() error {
 	if f.IDs != nil && f.hasCriteria() {
-		return refusal(ErrInvalid, "ids stand by themselves: give them or a filter, not both")
+		return problemf(ErrInvalid, "ids stand by themselves: give them or a filter, not both")
 	}
 	if _, err := path.Match(f.Name, ""); err != nil {
-		return refusal(ErrInvalid, "name %.100q: %v", f.Name, err)
+		return problemf(ErrInvalid, "name %.100q: %v", f.Name, err)
 	}
 	return nil
 }
@@ -153,9 +153,9 @@ func (f DeadFilter) Matcher() func(DeadFile) bool {
 	}
 	is := func(want, have string) bool { return want == "" || want == have }
 	return func(d DeadFile) bool {
-		like, _ := path.Match(f.Name, d.Name) // check has validated the pattern
+		matched, _ := path.Match(f.Name, d.Name) // check has validated the pattern
 		return is(f.Spool, d.Spool) && is(f.Collector, d.Collector) && is(f.Cluster, d.Cluster) && is(f.Code, d.Code) &&
-			(f.Name == "" || like) && (f.Before.IsZero() || d.At.Before(f.Before))
+			(f.Name == "" || matched) && (f.Before.IsZero() || d.At.Before(f.Before))
 	}
 }
 
@@ -222,7 +222,7 @@ func (a *admin) removeDeadAll(w http.ResponseWriter, r *http.Request) error {
 	return a.changeDead(w, r, "dead files removed", a.cfg.Node.RemoveDeadAll)
 }
 
-func (a *admin) changeDead(w http.ResponseWriter, r *http.Request, what string, change func(context.Context, DeadFilter) (DeadChanged, error)) error {
+func (a *admin) changeDead(w http.ResponseWriter, r *http.Request, action string, change func(context.Context, DeadFilter) (DeadChanged, error)) error {
 	var f DeadFilter
 	if err := readBody(r, &f); err != nil {
 		return err
@@ -232,8 +232,8 @@ func (a *admin) changeDead(w http.ResponseWriter, r *http.Request, what string, 
 	}
 	done, err := change(r.Context(), f)
 	if done.Files > 0 || done.Failed > 0 {
-		asked, _ := json.Marshal(f) // strings and a time always marshal
-		a.cfg.Logger.Info("dead files changed by request", "change", what, "filter", clip(string(asked)),
+		filter, _ := json.Marshal(f) // strings and a time always marshal
+		a.cfg.Logger.Info("dead files changed by request", "change", action, "filter", truncate(string(filter)),
 			"files", done.Files, "failed", done.Failed, "peer", r.RemoteAddr)
 	}
 	if err != nil {
@@ -250,7 +250,7 @@ func (a *admin) removeDead(w http.ResponseWriter, r *http.Request) error {
 	return a.changeOneDead(w, r, "dead file removed", a.cfg.Node.RemoveDeadAll)
 }
 
-func (a *admin) changeOneDead(w http.ResponseWriter, r *http.Request, what string, change func(context.Context, DeadFilter) (DeadChanged, error)) error {
+func (a *admin) changeOneDead(w http.ResponseWriter, r *http.Request, action string, change func(context.Context, DeadFilter) (DeadChanged, error)) error {
 	id := r.PathValue("id")
 	done, err := change(r.Context(), DeadFilter{IDs: []string{id}})
 	if err == nil && done.Files == 0 {
@@ -259,7 +259,7 @@ func (a *admin) changeOneDead(w http.ResponseWriter, r *http.Request, what strin
 	if err != nil {
 		return fmt.Errorf("dead file %q: %w", id, err)
 	}
-	a.cfg.Logger.Info("dead file changed by request", "change", what, "item", id, "peer", r.RemoteAddr)
+	a.cfg.Logger.Info("dead file changed by request", "change", action, "item", id, "peer", r.RemoteAddr)
 	w.WriteHeader(http.StatusNoContent)
 	return nil
 }

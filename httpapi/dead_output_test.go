@@ -15,7 +15,7 @@ func (printingNode) ListDead(context.Context, DeadFilter, string, int) (DeadList
 	return DeadList{Total: 1, Dead: []DeadFile{{Name: "a.json", Code: "exit-65", Reason: "exit code 65: secret", Output: "secret\n"}}}, nil
 }
 
-func TestOnlyAdminReadsTheOutputOfCommands(t *testing.T) {
+func TestOnlyAdminReadsCommandOutput(t *testing.T) {
 	t.Parallel()
 	node := printingNode{newFakeNode()}
 	other := httptest.NewServer(NewAdmin(AdminConfig{Node: node}))
@@ -26,14 +26,14 @@ func TestOnlyAdminReadsTheOutputOfCommands(t *testing.T) {
 	}
 	t.Cleanup(c.Close)
 	for _, isAdmin := range []bool{true, false} {
-		h := NewAdmin(AdminConfig{Node: node, Overview: others{n2: c}, Authorize: func(_ *http.Request, right Right, _ string) error {
+		h := NewAdmin(AdminConfig{Node: node, Overview: fakeOverview{n2: c}, Authorize: func(_ *http.Request, right Right, _ string) error {
 			if right == RightOperate && !isAdmin {
 				return ErrForbidden
 			}
 			return nil
 		}})
 		for _, target := range []string{"/v1/dead", "/v1/dead?node=n2"} {
-			got := mustRead(t, ask(h, http.MethodGet, target, "localhost", nil))
+			got := mustRead(t, request(h, http.MethodGet, target, "localhost", nil))
 			if strings.Count(got, "secret") != map[bool]int{true: 2}[isAdmin] || !strings.Contains(got, "exit code 65") || !strings.Contains(got, `"total":1`) {
 				t.Errorf("%s, admin %t: %s", target, isAdmin, got)
 			}

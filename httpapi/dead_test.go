@@ -47,7 +47,7 @@ func mixedDead(n int) []DeadFile {
 	return files
 }
 
-func idsOf(files []DeadFile) []string {
+func deadIDs(files []DeadFile) []string {
 	ids := []string{}
 	for _, d := range files {
 		ids = append(ids, d.ID)
@@ -90,12 +90,12 @@ func TestListCountAndChangeAgree(t *testing.T) {
 				done, err := c.RetryDeadAll(t.Context(), tc.f)
 				want := DeadChanged{Files: tc.want}
 				if tc.want > 0 {
-					want.IDs = slices.Sorted(slices.Values(idsOf(listed)))
+					want.IDs = slices.Sorted(slices.Values(deadIDs(listed)))
 				}
 				slices.Sort(done.IDs)
 				check(t, want, done, err)
-				left := slices.DeleteFunc(idsOf(all), func(id string) bool { return slices.Contains(idsOf(listed), id) })
-				if got := idsOf(listAllDead(t, c, DeadFilter{}, 7)); !slices.Equal(got, left) {
+				left := slices.DeleteFunc(deadIDs(all), func(id string) bool { return slices.Contains(deadIDs(listed), id) })
+				if got := deadIDs(listAllDead(t, c, DeadFilter{}, 7)); !slices.Equal(got, left) {
 					t.Errorf("left %v, want %v", got, left)
 				}
 			})
@@ -118,7 +118,7 @@ func listAllDead(t *testing.T, c *Client, f DeadFilter, limit int) []DeadFile {
 		}
 	}
 	if !slices.IsSortedFunc(all, func(a, b DeadFile) int { return a.At.Compare(b.At) }) {
-		t.Errorf("not the oldest first: %v", idsOf(all))
+		t.Errorf("not the oldest first: %v", deadIDs(all))
 	}
 	return all
 }
@@ -128,7 +128,7 @@ func listAllDead(t *testing.T, c *Client, f DeadFilter, limit int) []DeadFile {
 func olderAdmin(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/v1/dead/retry" || r.URL.Path == "/v1/dead/remove" {
-			_ = WriteProblem(w, r, refusal(ErrMethod, "only DELETE is possible here"))
+			_ = WriteProblem(w, r, problemf(ErrMethod, "only DELETE is possible here"))
 			return
 		}
 		if r.URL.Path != "/v1/dead" {
@@ -147,7 +147,7 @@ func olderAdmin(h http.Handler) http.Handler {
 	})
 }
 
-func TestThousandsAreRetriedInOneRequest(t *testing.T) {
+func TestBulkRetryIsOneRequest(t *testing.T) {
 	t.Parallel()
 	node := newDeadNode(5000)
 	h := newTestAdmin(node)
@@ -186,7 +186,7 @@ func TestDeadByIDs(t *testing.T) {
 }
 
 // One that fails does not stop the others, and is told without its cause.
-func TestDeadFilesThatFail(t *testing.T) {
+func TestBulkRetryContinuesAfterFailure(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
 	f.dead = DeadList{Dead: mixedDead(4), More: true}
@@ -215,11 +215,11 @@ func TestDeadFilesThatFail(t *testing.T) {
 
 // An answer has a bound, says when it reached it, and counts on. A client reads the
 // largest one.
-func TestDeadAnswerOfManyIsCut(t *testing.T) {
+func TestDeadChangedIsTruncated(t *testing.T) {
 	t.Parallel()
 	var done DeadChanged
 	last := "00000000-0000-4000-8000-000000000000." + deadID(MaxDeadIDs)
-	done.Fail(last, refusal(ErrInvalid, "%s", strings.Repeat("x", 1000)))
+	done.Fail(last, problemf(ErrInvalid, "%s", strings.Repeat("x", 1000)))
 	for i := range MaxDeadIDs - 2 {
 		done.Errors[last[:len(last)-5]+fmt.Sprintf("%05x", i)] = done.Errors[last]
 		done.Failed++
@@ -232,12 +232,12 @@ func TestDeadAnswerOfManyIsCut(t *testing.T) {
 	if done.Files != 1 || done.Failed != MaxDeadIDs+1 || len(done.IDs) != 0 || len(done.Errors) != MaxDeadIDs || !done.Cut {
 		t.Errorf("%d files, %d failed, %d ids, %d errors, cut: %t", done.Files, done.Failed, len(done.IDs), len(done.Errors), done.Cut)
 	}
-	if body, err := encodeJSON(done); err != nil || len(body) > maxClientAnswer {
-		t.Errorf("%d bytes, %v; a client reads %d", len(body), err, maxClientAnswer)
+	if body, err := encodeJSON(done); err != nil || len(body) > maxResponseBytes {
+		t.Errorf("%d bytes, %v; a client reads %d", len(body), err, maxResponseBytes)
 	}
 }
 
-func TestDeadFiltersThatMakeNoSense(t *testing.T) {
+func TestInvalidDeadFilters(t *testing.T) {
 	t.Parallel()
 	h := newTestAdmin(newDeadNode(4))
 	for call, want := range map[string]string{
@@ -254,7 +254,7 @@ func TestDeadFiltersThatMakeNoSense(t *testing.T) {
 		"GET /v1/dead/retry":                                     "method",
 		`POST /v1/dead/retry {"ids":["x"],"spool":"o1"} {"a":1}`: "bad-body",
 	} {
-		if code, _ := say(t, h, call); code != want {
+		if code, _ := sendLine(t, h, call); code != want {
 			t.Errorf("%s: got %q, want %q", call, code, want)
 		}
 	}

@@ -18,7 +18,7 @@ type fakeNetwork struct {
 	put        func(ctx context.Context, cluster, id string, reg Registration) (Registered, error)
 	del        func(ctx context.Context, cluster, id string) error
 	drain      func(ctx context.Context, cluster, id string, drain bool) error
-	register   func(ctx context.Context, o OriginalRegistration) (Registered, error)
+	register   func(ctx context.Context, o LegacyRegistration) (Registered, error)
 	unregister func(ctx context.Context, id string) error
 	transfer   func(ctx context.Context, to string) error
 	leave      func(ctx context.Context) error
@@ -29,9 +29,9 @@ type fakeNetwork struct {
 }
 
 // call runs f, which must be there.
-func call[T any](t *testing.T, name string, there bool, f func() T) T {
+func call[T any](t *testing.T, name string, isSet bool, f func() T) T {
 	t.Helper()
-	if !there {
+	if !isSet {
 		t.Errorf("unexpected call of %s", name)
 		var none T
 		return none
@@ -74,7 +74,7 @@ func (f *fakeNetwork) DeleteCollector(ctx context.Context, cluster, id string) e
 func (f *fakeNetwork) DrainCollector(ctx context.Context, cluster, id string, drain bool) error {
 	return call(f.t, "DrainCollector", f.drain != nil, func() error { return f.drain(ctx, cluster, id, drain) })
 }
-func (f *fakeNetwork) Register(ctx context.Context, o OriginalRegistration) (Registered, error) {
+func (f *fakeNetwork) Register(ctx context.Context, o LegacyRegistration) (Registered, error) {
 	out := call(f.t, "Register", f.register != nil, func() registered {
 		got, err := f.register(ctx, o)
 		return registered{got, err}

@@ -75,7 +75,7 @@ func (f *fakeNode) RemoveDeadAll(_ context.Context, filter DeadFilter) (DeadChan
 func (f *fakeNode) changeDead(filter DeadFilter, change func(id string) error) (done DeadChanged, err error) {
 	ids := filter.IDs
 	if ids == nil {
-		ids = idsOf(filter.page(f.dead, "", len(f.dead.Dead)).Dead)
+		ids = deadIDs(filter.page(f.dead, "", len(f.dead.Dead)).Dead)
 	}
 	for _, id := range ids {
 		switch err := change(id); {

@@ -55,17 +55,17 @@ func (a *admin) clusters(w http.ResponseWriter, r *http.Request) error {
 	if table.Clusters == nil {
 		table.Clusters = map[string]Cluster{}
 	}
-	table, part, err := a.visible(r, table)
+	table, restricted, err := a.visible(r, table)
 	if err != nil {
 		return err
 	}
 	setIndex(w, table.Index)
-	if wait == 0 || part {
+	if wait == 0 || restricted {
 		return writeTable(w, r, table)
 	}
-	answer, err := a.shared.of(table)
+	encoded, err := a.shared.get(table)
 	if err == nil {
-		answer.write(w, r)
+		encoded.write(w, r)
 	}
 	return err
 }
@@ -80,7 +80,7 @@ func (a *admin) await(r *http.Request, index uint64, wait time.Duration) (Cluste
 	if a.polls.Add(1) > maxPolls {
 		table, err := a.cfg.Node.Clusters(r.Context(), index, 0)
 		if err == nil && table.Index <= index {
-			err = refusal(ErrBusy, "%d requests wait for a change of the table here already; ask another node", maxPolls)
+			err = problemf(ErrBusy, "%d requests wait for a change of the table here already; ask another node", maxPolls)
 		}
 		return table, err
 	}
@@ -121,20 +121,20 @@ type indexKey struct{}
 // ctx is the context of the request for the change. A [Client] calls TellIndex when another node
 // has made the change.
 func TellIndex(ctx context.Context, index uint64) {
-	if noted, ok := ctx.Value(indexKey{}).(*atomic.Uint64); ok {
-		noted.Store(index)
+	if recorded, ok := ctx.Value(indexKey{}).(*atomic.Uint64); ok {
+		recorded.Store(index)
 	}
 }
 
-// noteIndex returns r with a context in which TellIndex can store an index.
-func noteIndex(r *http.Request) *http.Request {
+// withIndexSlot returns r with a context in which TellIndex can store an index.
+func withIndexSlot(r *http.Request) *http.Request {
 	return r.WithContext(context.WithValue(r.Context(), indexKey{}, new(atomic.Uint64)))
 }
 
-// setNotedIndex adds the index recorded by TellIndex, if any, to the response.
-func setNotedIndex(w http.ResponseWriter, r *http.Request) {
-	if noted, ok := r.Context().Value(indexKey{}).(*atomic.Uint64); ok && noted.Load() > 0 {
-		setIndex(w, noted.Load())
+// setRecordedIndex adds the index recorded by TellIndex, if any, to the response.
+func setRecordedIndex(w http.ResponseWriter, r *http.Request) {
+	if recorded, ok := r.Context().Value(indexKey{}).(*atomic.Uint64); ok && recorded.Load() > 0 {
+		setIndex(w, recorded.Load())
 	}
 }
 
@@ -146,40 +146,40 @@ func (a *admin) cluster(w http.ResponseWriter, r *http.Request) error {
 	name := r.PathValue("name")
 	c, ok := table.Clusters[name]
 	if !ok {
-		return refusal(ErrNotFound, "there is no cluster %q", name)
+		return problemf(ErrNotFound, "there is no cluster %q", name)
 	}
 	setIndex(w, table.Index)
 	return writeTable(w, r, c)
 }
 
-// tableAnswer is a response body that is encoded once and compressed at most once, for any number
+// encodedTable is a response body that is encoded once and compressed at most once, for any number
 // of requests. It is safe for concurrent use.
-type tableAnswer struct {
-	plain  []byte
-	packed func() []byte // nil below minGzip
+type encodedTable struct {
+	plain   []byte
+	gzipped func() []byte // nil below minGzip
 }
 
-func newTableAnswer(v any) (*tableAnswer, error) {
+func encodeTable(v any) (*encodedTable, error) {
 	plain, err := encodeJSON(v)
 	if err != nil {
 		return nil, err
 	}
-	a := &tableAnswer{plain: plain}
+	a := &encodedTable{plain: plain}
 	if len(plain) >= minGzip {
-		a.packed = sync.OnceValue(func() []byte { return compress(plain) })
+		a.gzipped = sync.OnceValue(func() []byte { return compress(plain) })
 	}
 	return a, nil
 }
 
 // write sends the response, compressed if the client accepts gzip.
-func (a *tableAnswer) write(w http.ResponseWriter, r *http.Request) {
+func (a *encodedTable) write(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Content-Type", "application/json")
 	h.Set("Vary", "Accept-Encoding")
 	body := a.plain
-	if a.packed != nil && strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
+	if a.gzipped != nil && strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
 		h.Set("Content-Encoding", "gzip")
-		body = a.packed()
+		body = a.gzipped()
 	}
 	h.Set("Content-Length", strconv.Itoa(len(body)))
 	_, _ = w.Write(body) // the peer may have disconnected
@@ -191,37 +191,37 @@ func writeTable(w http.ResponseWriter, r *http.Request, v any) error {
 		w.Header().Set("Content-Type", "application/json")
 		return nil
 	}
-	a, err := newTableAnswer(v)
+	a, err := encodeTable(v)
 	if err == nil {
 		a.write(w, r)
 	}
 	return err
 }
 
-// shareFor is how long waiting polls share one response. Only the liveness hints can be stale by
+// shareTime is how long waiting polls share one response. Only the liveness hints can be stale by
 // that much, because every other change produces a new index.
-const shareFor = 250 * time.Millisecond
+const shareTime = 250 * time.Millisecond
 
 // sharedTable caches the latest response to long polls. A change can wake thousands of polls, and
 // the first one encodes the table for all of them.
 type sharedTable struct {
-	mu      sync.Mutex
-	index   uint64
-	absents uint64
-	made    time.Time
-	answer  *tableAnswer
+	mu        sync.Mutex
+	index     uint64
+	absents   uint64
+	encodedAt time.Time
+	encoded   *encodedTable
 }
 
-// of returns the cached response for table, or encodes a new one.
-func (s *sharedTable) of(table Clusters) (*tableAnswer, error) {
+// get returns the cached response for table, or encodes a new one.
+func (s *sharedTable) get(table Clusters) (*encodedTable, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.answer != nil && s.index == table.Index && s.absents == table.Absents && time.Since(s.made) < shareFor {
-		return s.answer, nil
+	if s.encoded != nil && s.index == table.Index && s.absents == table.Absents && time.Since(s.encodedAt) < shareTime {
+		return s.encoded, nil
 	}
-	a, err := newTableAnswer(table)
+	a, err := encodeTable(table)
 	if err == nil {
-		s.index, s.absents, s.made, s.answer = table.Index, table.Absents, time.Now(), a
+		s.index, s.absents, s.encodedAt, s.encoded = table.Index, table.Absents, time.Now(), a
 	}
 	return a, err
 }

@@ -19,7 +19,7 @@ import (
 
 // A caller whose table is newer than ours waits for a moment, since we are
 // behind as a rule, and is then told what we have.
-func TestWaitOfACallerAheadIsShort(t *testing.T) {
+func TestPollWithNewerIndexWaitsBriefly(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
 	f.status.Index = 7
@@ -38,7 +38,7 @@ func TestWaitOfACallerAheadIsShort(t *testing.T) {
 	}
 }
 
-func TestWaitsAreSpread(t *testing.T) {
+func TestPollWaitsHaveJitter(t *testing.T) {
 	t.Parallel()
 	seen := map[time.Duration]bool{}
 	for range 20 {
@@ -89,10 +89,10 @@ func TestWaitingRequestsAreBounded(t *testing.T) {
 		if got := waiting.Load(); got != maxPolls {
 			t.Errorf("%d wait, want %d", got, maxPolls)
 		}
-		if page := mustRead(t, ask(h, "GET", "/metrics", "localhost", nil)); !strings.Contains(page, "relay_network_blocked_polls 3072\n") {
+		if page := mustRead(t, request(h, "GET", "/metrics", "localhost", nil)); !strings.Contains(page, "relay_network_blocked_polls 3072\n") {
 			t.Errorf("metrics: %s", page)
 		}
-		if p := mustRefuse(t, "one more", poll(ctx, "?index=7&wait=60s"), 503, "busy"); p.RetryAfter == 0 {
+		if p := wantRejection(t, "one more", poll(ctx, "?index=7&wait=60s"), 503, "busy"); p.RetryAfter == 0 {
 			t.Errorf("one more: %+v, want to be told when to come back", p)
 		}
 		for _, query := range []string{"", "?index=6&wait=60s"} { // have their answer already
@@ -153,19 +153,19 @@ func TestLargeTablesAreCompressed(t *testing.T) {
 	large := NewClusters(manyCollectors(200), nil)
 	f.clusters = func(context.Context, uint64, time.Duration) (Clusters, error) { return large, nil }
 	h := newTestAdmin(f)
-	plain := mustRead(t, ask(h, "GET", "/v1/clusters", "localhost", nil))
-	for accept, packed := range map[string]bool{
+	plain := mustRead(t, request(h, "GET", "/v1/clusters", "localhost", nil))
+	for accept, gzipped := range map[string]bool{
 		"gzip": true, "br, gzip;q=0.5": true, "deflate,gzip": true,
 		"": false, "*": false, "identity": false,
 	} {
 		for _, path := range []string{"/v1/clusters", "/v1/clusters?index=0&wait=1s"} {
-			resp := ask(h, "GET", path, "localhost", map[string]string{"Accept-Encoding": accept})
-			if got := resp.Header.Get("Content-Encoding") == "gzip"; got != packed || resp.Header.Get("Vary") != "Accept-Encoding" {
+			resp := request(h, "GET", path, "localhost", map[string]string{"Accept-Encoding": accept})
+			if got := resp.Header.Get("Content-Encoding") == "gzip"; got != gzipped || resp.Header.Get("Vary") != "Accept-Encoding" {
 				t.Errorf("%q %s: compressed %t, Vary %q", accept, path, got, resp.Header.Get("Vary"))
 				continue
 			}
 			body := io.Reader(resp.Body)
-			if packed {
+			if gzipped {
 				zr, err := gzip.NewReader(resp.Body)
 				if err != nil {
 					t.Fatal(err)
@@ -180,19 +180,19 @@ func TestLargeTablesAreCompressed(t *testing.T) {
 	c := newTestClient(t, h)
 	got, err := c.Clusters(t.Context(), 0, time.Second)
 	check(t, large, got, err)
-	small := ask(newTestAdmin(newFakeNode()), "GET", "/v1/clusters", "localhost", map[string]string{"Accept-Encoding": "gzip"})
+	small := request(newTestAdmin(newFakeNode()), "GET", "/v1/clusters", "localhost", map[string]string{"Accept-Encoding": "gzip"})
 	if small.Header.Get("Content-Encoding") != "" {
 		t.Error("a small table is compressed")
 	}
 }
 
 // An answer is encoded once for all who waited, until the table or the hints change.
-func TestAnswersToPollsAreShared(t *testing.T) {
+func TestPollsShareOneEncoding(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var shared sharedTable
-		of := func(table Clusters) *tableAnswer {
+		of := func(table Clusters) *encodedTable {
 			t.Helper()
-			a, err := shared.of(table)
+			a, err := shared.get(table)
 			var back Clusters
 			if err != nil || json.Unmarshal(a.plain, &back) != nil || back.Index != table.Index {
 				t.Fatalf("%s, %v, want index %d", a.plain, err, table.Index)
@@ -210,18 +210,18 @@ func TestAnswersToPollsAreShared(t *testing.T) {
 			t.Error("who is absent was told as it was before")
 		}
 		second := of(Clusters{Index: 2})
-		time.Sleep(shareFor)
+		time.Sleep(shareTime)
 		if of(Clusters{Index: 2}) == second {
 			t.Error("the hints of a while ago were passed out")
 		}
 	})
 }
 
-func TestHeadOfATableTellsItsIndex(t *testing.T) {
+func TestHeadReturnsTableIndex(t *testing.T) {
 	t.Parallel()
 	h := newTestAdmin(newFakeNode())
 	for _, path := range []string{"/v1/clusters", "/v1/clusters/keyed", "/clusters"} {
-		resp := ask(h, "HEAD", path, "localhost", nil)
+		resp := request(h, "HEAD", path, "localhost", nil)
 		if body := mustRead(t, resp); resp.StatusCode != 200 || body != "" || resp.Header.Get("Relay-Index") != "7" {
 			t.Errorf("%s: %d %q, index %q", path, resp.StatusCode, body, resp.Header.Get("Relay-Index"))
 		}
@@ -229,14 +229,14 @@ func TestHeadOfATableTellsItsIndex(t *testing.T) {
 }
 
 // An answer counts as it is when it was unpacked.
-func TestTheClientBoundsAnswers(t *testing.T) {
+func TestClientLimitsResponseSize(t *testing.T) {
 	t.Parallel()
-	bomb := compress(make([]byte, maxClientAnswer+1))
+	bomb := compress(make([]byte, maxResponseBytes+1))
 	c := newTestClient(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Encoding", "gzip")
 		_, _ = w.Write(bomb)
 	}))
-	if _, err := c.Status(t.Context()); !errors.Is(err, errAnswerSize) {
+	if _, err := c.Status(t.Context()); !errors.Is(err, errResponseTooLarge) {
 		t.Errorf("%d bytes: %v", len(bomb), err)
 	}
 }
@@ -260,13 +260,13 @@ func TestClustersWait(t *testing.T) {
 		"?index=1&wait=1000h": {1, MaxWait}, "?consistent": {},
 	} {
 		index, wait = 99, 99
-		resp := ask(h, "GET", "/v1/clusters"+query, "localhost", nil)
+		resp := request(h, "GET", "/v1/clusters"+query, "localhost", nil)
 		if resp.StatusCode != 200 || index != want.index || wait < want.wait || wait > want.wait+want.wait/16 {
 			t.Errorf("%q: got %d, index %d, wait %v, want %+v", query, resp.StatusCode, index, wait, want)
 		}
 	}
 	for _, query := range []string{"?index=x", "?index=-1", "?wait=60", "?wait=-1s", "?index=99999999999999999999"} {
-		resp := ask(h, "GET", "/v1/clusters"+query, "localhost", nil)
+		resp := request(h, "GET", "/v1/clusters"+query, "localhost", nil)
 		if body := mustRead(t, resp); resp.StatusCode != 400 || !strings.Contains(body, `"code":"bad-query"`) {
 			t.Errorf("%q: got %d %s", query, resp.StatusCode, body)
 		}

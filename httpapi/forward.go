@@ -51,7 +51,7 @@ func forwarded(r *http.Request) (*http.Request, error) {
 		return r, nil
 	}
 	if len(ids) > 1 || len(ids[0]) > maxRequestID || fsm.CheckIdent(ids[0]) != nil {
-		return r, refusal(ErrBadHeader, "%s: want one id of at most %d bytes", headerForwarded, maxRequestID)
+		return r, problemf(ErrBadHeader, "%s: want one id of at most %d bytes", headerForwarded, maxRequestID)
 	}
 	return r.WithContext(context.WithValue(r.Context(), incomingKey{}, ids[0])), nil
 }

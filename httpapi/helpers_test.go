@@ -75,8 +75,8 @@ type zeros struct{}
 func (zeros) Read(p []byte) (int, error)            { clear(p); return len(p), nil }
 func (zeros) ReadAt(p []byte, _ int64) (int, error) { clear(p); return len(p), nil }
 
-// ask sends one request to a handler, as a client that called it by host.
-func ask(h http.Handler, method, target, host string, header map[string]string) *http.Response {
+// request sends one request to a handler, as a client that called it by host.
+func request(h http.Handler, method, target, host string, header map[string]string) *http.Response {
 	r := httptest.NewRequest(method, target, nil)
 	r.Host = host
 	r.Header.Set("User-Agent", "test") // who does not say is the original
@@ -85,7 +85,7 @@ func ask(h http.Handler, method, target, host string, header map[string]string) 
 	}
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, r)
-	mustConform(r, w)
+	mustMatchOpenAPI(r, w)
 	return w.Result()
 }
 
@@ -103,8 +103,8 @@ var timeField = regexp.MustCompile(`"time":"[0-9TZ:.-]{20,30}"`)
 // withoutTime puts a word in the place of the node's time.
 func withoutTime(document string) string { return timeField.ReplaceAllString(document, `"time":"now"`) }
 
-// send makes one request with a body to a handler.
-func send(h http.Handler, method, target, body string, header map[string]string) *http.Response {
+// requestWithBody makes one request with a body to a handler.
+func requestWithBody(h http.Handler, method, target, body string, header map[string]string) *http.Response {
 	r := httptest.NewRequest(method, target, strings.NewReader(body))
 	r.Host = "localhost"
 	for k, v := range header {
@@ -112,12 +112,12 @@ func send(h http.Handler, method, target, body string, header map[string]string)
 	}
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, r)
-	mustConform(r, w)
+	mustMatchOpenAPI(r, w)
 	return w.Result()
 }
 
-// mustRefuse checks the status and the code of a refusal, and returns it.
-func mustRefuse(t *testing.T, what string, resp *http.Response, status int, code string) Problem {
+// wantRejection checks the status and the code of a refusal, and returns it.
+func wantRejection(t *testing.T, what string, resp *http.Response, status int, code string) Problem {
 	t.Helper()
 	var p Problem
 	body := mustRead(t, resp)
@@ -131,21 +131,21 @@ func mustRefuse(t *testing.T, what string, resp *http.Response, status int, code
 	return p
 }
 
-// say makes the request "METHOD /path body" and returns the code of the problem
+// sendLine makes the request "METHOD /path body" and returns the code of the problem
 // that it is answered, or "", and the answer.
-func say(t *testing.T, h http.Handler, call string) (code, answer string) {
+func sendLine(t *testing.T, h http.Handler, call string) (code, response string) {
 	t.Helper()
 	parts := append(strings.SplitN(call, " ", 3), "")
-	answer = mustRead(t, send(h, parts[0], parts[1], parts[2], nil))
+	response = mustRead(t, requestWithBody(h, parts[0], parts[1], parts[2], nil))
 	var p Problem
-	_ = json.Unmarshal([]byte(answer), &p) // a success has no code
-	return p.Code, answer
+	_ = json.Unmarshal([]byte(response), &p) // a success has no code
+	return p.Code, response
 }
 
 // newTestClient connects a client to a node's admin API.
 func newTestClient(t *testing.T, h http.Handler) *Client {
 	t.Helper()
-	srv := httptest.NewServer(conforming(t, h))
+	srv := httptest.NewServer(validateResponses(t, h))
 	t.Cleanup(srv.Close)
 	c, err := NewClient(srv.URL)
 	if err != nil {

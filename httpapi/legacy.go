@@ -16,57 +16,57 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// OriginalRegistration is the query of the legacy GET /register. An empty ID and a Port of 0 mean
+// LegacyRegistration is the query of the legacy GET /register. An empty ID and a Port of 0 mean
 // that the parameter is absent.
-type OriginalRegistration struct {
+type LegacyRegistration struct {
 	Cluster string
 	ID      string
 	Address string
 	Port    int
 }
 
-// originalRegistered is the response to GET /register.
-type originalRegistered struct {
-	ID   string       `json:"id"`
-	Port originalPort `json:"port"`
+// legacyRegistered is the response to GET /register.
+type legacyRegistered struct {
+	ID   string     `json:"id"`
+	Port legacyPort `json:"port"`
 }
 
-// OriginalClusters is the response to the legacy GET /clusters.
-type OriginalClusters map[string]map[string]OriginalAddress
+// LegacyClusters is the response to the legacy GET /clusters.
+type LegacyClusters map[string]map[string]LegacyAddress
 
-// OriginalAddress is a collector's address in the legacy format.
-type OriginalAddress struct {
+// LegacyAddress is a collector's address in the legacy format.
+type LegacyAddress struct {
 	Address string
 	Port    int
 }
 
-type originalAddressJSON struct {
-	Address string       `json:"address"`
-	Port    originalPort `json:"port"`
+type legacyAddressJSON struct {
+	Address string     `json:"address"`
+	Port    legacyPort `json:"port"`
 }
 
 // MarshalJSON writes the port as a number.
-func (o OriginalAddress) MarshalJSON() ([]byte, error) {
-	return json.Marshal(originalAddressJSON{o.Address, originalPort(o.Port)})
+func (o LegacyAddress) MarshalJSON() ([]byte, error) {
+	return json.Marshal(legacyAddressJSON{o.Address, legacyPort(o.Port)})
 }
 
 // UnmarshalJSON accepts the port as a number or a string.
-func (o *OriginalAddress) UnmarshalJSON(b []byte) error {
-	var j originalAddressJSON
+func (o *LegacyAddress) UnmarshalJSON(b []byte) error {
+	var j legacyAddressJSON
 	if err := json.Unmarshal(b, &j); err != nil {
 		return err
 	}
-	*o = OriginalAddress{j.Address, int(j.Port)}
+	*o = LegacyAddress{j.Address, int(j.Port)}
 	return nil
 }
 
-// originalPort is a port in the legacy format. The Node.js server returns a port as it received it:
+// legacyPort is a port in the legacy format. The Node.js server returns a port as it received it:
 // as a number, or as a string from a query.
-type originalPort int
+type legacyPort int
 
 // UnmarshalJSON accepts a number or a string. It decodes null as 0, and also "undefined", which
 // comes from a collector that was configured without a port.
-func (p *originalPort) UnmarshalJSON(b []byte) error {
+func (p *legacyPort) UnmarshalJSON(b []byte) error {
 	text := strings.Trim(string(bytes.TrimSpace(b)), `"`)
 	if text == "null" || text == undefined {
 		*p = 0
@@ -76,20 +76,20 @@ func (p *originalPort) UnmarshalJSON(b []byte) error {
 	if err != nil {
 		return fmt.Errorf("port %.40q", b)
 	}
-	*p = originalPort(n)
+	*p = legacyPort(n)
 	return nil
 }
 
-// original converts the table to the legacy format. It omits draining collectors, because the
+// legacy converts the table to the legacy format. It omits draining collectors, because the
 // Node.js uploader has no such state and would send them files. It also omits absent collectors,
 // and clusters that end up empty, because the uploader hangs on an empty cluster.
-func (c Clusters) original() OriginalClusters {
-	out := make(OriginalClusters, len(c.Clusters))
+func (c Clusters) legacy() LegacyClusters {
+	out := make(LegacyClusters, len(c.Clusters))
 	for name, cluster := range c.Clusters {
-		members := map[string]OriginalAddress{}
+		members := map[string]LegacyAddress{}
 		for _, m := range cluster.Collectors {
 			if m.AbsentSince.IsZero() && m.State != fsm.StateDraining {
-				members[m.ID] = OriginalAddress{m.Address, m.Port}
+				members[m.ID] = LegacyAddress{m.Address, m.Port}
 			}
 		}
 		if len(members) > 0 {
@@ -107,7 +107,7 @@ const undefined = "undefined"
 // of bucket-relay for Node.js. A collector without a usable id gets a stable id derived from its
 // cluster and address. Invalid entries, such as a collector without a port, are omitted and
 // described in leftOut.
-func (c OriginalClusters) Table() (table fsm.Table, leftOut []string, err error) {
+func (c LegacyClusters) Table() (table fsm.Table, leftOut []string, err error) {
 	in, ids := Clusters{Clusters: make(map[string]Cluster, len(c))}, map[string]bool{undefined: true}
 	for _, name := range slices.Sorted(maps.Keys(c)) {
 		if err := fsm.CheckIdent(name); err != nil {
@@ -145,16 +145,16 @@ func idByAddress(cluster string, m ClusterCollector) string {
 
 // Register registers a collector through the legacy endpoint of a Go or Node.js server. The result
 // has no index, because the legacy protocol has none.
-func (c *Client) Register(ctx context.Context, o OriginalRegistration) (Registered, error) {
-	got, err := get[originalRegistered](ctx, c, pathRegister+"?"+registerQuery(o).Encode())
+func (c *Client) Register(ctx context.Context, o LegacyRegistration) (Registered, error) {
+	got, err := get[legacyRegistered](ctx, c, pathRegister+"?"+registerQuery(o).Encode())
 	if err == nil && (fsm.CheckIdent(got.ID) != nil || got.Port == 0) {
 		err = fmt.Errorf("register at %s: %w: id %.100q, port %d", c.base, ErrForeign, got.ID, got.Port)
 	}
 	return Registered{ID: got.ID, Port: int(got.Port)}, err
 }
 
-// registerQuery is the inverse of originalRegistration.
-func registerQuery(o OriginalRegistration) url.Values {
+// registerQuery is the inverse of parseLegacyRegistration.
+func registerQuery(o LegacyRegistration) url.Values {
 	q := url.Values{"cluster": {o.Cluster}, "address": {o.Address}}
 	if o.ID != "" {
 		q.Set("id", o.ID)
@@ -175,7 +175,25 @@ func (c *Client) Remove(ctx context.Context, id string) error {
 	return err
 }
 
-// OriginalClusters returns the table in the legacy format, from a Go or Node.js server.
-func (c *Client) OriginalClusters(ctx context.Context) (OriginalClusters, error) {
-	return get[OriginalClusters](ctx, c, pathClusters)
+// LegacyClusters returns the table in the legacy format, from a Go or Node.js server.
+func (c *Client) LegacyClusters(ctx context.Context) (LegacyClusters, error) {
+	return get[LegacyClusters](ctx, c, pathClusters)
+}
+
+// The names under which the legacy types were released.
+type (
+	// OriginalRegistration is the released name of [LegacyRegistration].
+	OriginalRegistration = LegacyRegistration
+	// OriginalClusters is the released name of [LegacyClusters].
+	OriginalClusters = LegacyClusters
+	// OriginalAddress is the released name of [LegacyAddress].
+	OriginalAddress = LegacyAddress
+)
+
+// RightOriginal is the released name of [RightLegacy].
+const RightOriginal = RightLegacy
+
+// OriginalClusters is the released name of [Client.LegacyClusters].
+func (c *Client) OriginalClusters(ctx context.Context) (LegacyClusters, error) {
+	return c.LegacyClusters(ctx)
 }

@@ -24,35 +24,35 @@ const (
 
 // register serves GET /register?cluster=C&address=A[&id=I][&port=P].
 func (a *admin) register(n Network, w http.ResponseWriter, r *http.Request) error {
-	if err := notFromPage(r); err != nil {
+	if err := rejectWebPages(r); err != nil {
 		return err
 	}
 	q, err := query(r)
 	if err != nil {
 		return err
 	}
-	reg, err := originalRegistration(q, r.RemoteAddr)
+	reg, err := parseLegacyRegistration(q, r.RemoteAddr)
 	if err != nil {
 		return err
 	}
-	got, err := registerOriginal(n, r, reg)
+	got, err := registerLegacy(n, r, reg)
 	if err != nil {
 		return err
 	}
-	setNotedIndex(w, r)
-	return writeJSON(w, originalRegistered{got.ID, originalPort(got.Port)})
+	setRecordedIndex(w, r)
+	return writeJSON(w, legacyRegistered{got.ID, legacyPort(got.Port)})
 }
 
 // unregister serves GET /remove?id=I. Every failure has status 500, as with the Node.js server. Go
 // clients find the cause in the code of the problem document.
 func (a *admin) unregister(n Network, w http.ResponseWriter, r *http.Request) error {
-	if err := notFromPage(r); err != nil {
+	if err := rejectWebPages(r); err != nil {
 		return err
 	}
 	q, err := query(r)
-	id := given(q, "id")
+	id := legacyParam(q, "id")
 	if err == nil && fsm.CheckIdent(id) != nil {
-		err = refusal(ErrNotFound, "there is no collector %.100q", id)
+		err = problemf(ErrNotFound, "there is no collector %.100q", id)
 	}
 	if err == nil {
 		err = n.Unregister(r.Context(), id)
@@ -63,12 +63,12 @@ func (a *admin) unregister(n Network, w http.ResponseWriter, r *http.Request) er
 		return fmt.Errorf("%w: %w", p, err)
 	}
 	a.cfg.Logger.Info("collector removed by itself", "collector", id, "peer", r.RemoteAddr)
-	setNotedIndex(w, r)
+	setRecordedIndex(w, r)
 	return writeJSON(w, map[string]int{"success": 1})
 }
 
-// originalClusters serves GET /clusters.
-func (a *admin) originalClusters(w http.ResponseWriter, r *http.Request) error {
+// legacyClusters serves GET /clusters.
+func (a *admin) legacyClusters(w http.ResponseWriter, r *http.Request) error {
 	table, err := a.cfg.Node.Clusters(r.Context(), 0, 0)
 	if err == nil {
 		table, _, err = a.visible(r, table)
@@ -77,13 +77,13 @@ func (a *admin) originalClusters(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	setIndex(w, table.Index)
-	return writeTable(w, r, table.original())
+	return writeTable(w, r, table.legacy())
 }
 
-// originalRegistration parses the query. A parameter that is empty or "undefined" counts as absent.
+// parseLegacyRegistration parses the query. A parameter that is empty or "undefined" counts as absent.
 // A missing or wildcard address is replaced with the caller's address.
-func originalRegistration(q url.Values, remote string) (OriginalRegistration, error) {
-	reg := OriginalRegistration{Cluster: given(q, "cluster"), ID: given(q, "id"), Address: given(q, "address")}
+func parseLegacyRegistration(q url.Values, remote string) (LegacyRegistration, error) {
+	reg := LegacyRegistration{Cluster: legacyParam(q, "cluster"), ID: legacyParam(q, "id"), Address: legacyParam(q, "address")}
 	if err := fsm.CheckIdent(reg.Cluster); err != nil {
 		return reg, badQuery("cluster=%v", err)
 	}
@@ -98,7 +98,7 @@ func originalRegistration(q url.Values, remote string) (OriginalRegistration, er
 	if err := checkHost(reg.Address); err != nil {
 		return reg, err
 	}
-	if text := given(q, "port"); text != "" {
+	if text := legacyParam(q, "port"); text != "" {
 		port, err := strconv.Atoi(text)
 		if err != nil || port < 1 || port > 65535 {
 			return reg, badQuery("port=%.40q: want a number from 1 to 65535", text)
@@ -120,48 +120,48 @@ func callerIP(remote string) string {
 	return host
 }
 
-// given returns a parameter of a legacy query, or "" if it is absent. The Node.js collector sends
+// legacyParam returns a parameter of a legacy query, or "" if it is absent. The Node.js collector sends
 // "undefined" for a missing value.
-func given(q url.Values, key string) string {
+func legacyParam(q url.Values, key string) string {
 	if v := q.Get(key); v != "undefined" {
 		return v
 	}
 	return ""
 }
 
-// notFromPage rejects requests from web pages. The legacy GET requests change state, and any page
+// rejectWebPages rejects requests from web pages. The legacy GET requests change state, and any page
 // could make a browser send them.
-func notFromPage(r *http.Request) error {
+func rejectWebPages(r *http.Request) error {
 	site := r.Header.Get("Sec-Fetch-Site")
 	if r.Header.Get("Origin") != "" || site != "" && site != "none" {
-		return refusal(ErrCrossOrigin, "a web page may not register or remove collectors")
+		return problemf(ErrCrossOrigin, "a web page may not register or remove collectors")
 	}
 	return nil
 }
 
 const (
-	// leaderPatience is how long the first registration of a Node.js collector waits for a leader.
+	// leaderWait is how long the first registration of a Node.js collector waits for a leader.
 	// The collector exits if that registration fails.
-	leaderPatience = 20 * time.Second
-	leaderPause    = 200 * time.Millisecond
+	leaderWait          = 20 * time.Second
+	leaderRetryInterval = 200 * time.Millisecond
 )
 
-// isOriginalCaller reports whether a request comes from bucket-relay for Node.js, the only client
+// isLegacyCaller reports whether a request comes from bucket-relay for Node.js, the only client
 // that sends no User-Agent.
-func isOriginalCaller(r *http.Request) bool {
+func isLegacyCaller(r *http.Request) bool {
 	if r.Method != http.MethodGet || r.UserAgent() != "" {
 		return false
 	}
 	return r.URL.Path == pathRegister || r.URL.Path == pathRemove || r.URL.Path == pathClusters
 }
 
-// refuseOriginal writes an error response that the Node.js programs can handle. They read only the
+// rejectLegacy writes an error response that the Node.js programs can handle. They read only the
 // body and would mistake a problem document for a result: a collector would listen on a random
 // port, and an uploader would exit.
-func (a *admin) refuseOriginal(w http.ResponseWriter, r *http.Request, err error) {
+func (a *admin) rejectLegacy(w http.ResponseWriter, r *http.Request, err error) {
 	p := problemOf(err)
 	a.cfg.Logger.Warn("a program of the original is refused", "path", r.URL.Path, "host", r.Host, "peer", r.RemoteAddr, "err", err)
-	status, body := originalRefusal(r.URL, p.Status)
+	status, body := legacyErrorResponse(r.URL, p.Status)
 	if body != nil {
 		w.Header().Set("Content-Type", "application/json")
 	}
@@ -169,18 +169,18 @@ func (a *admin) refuseOriginal(w http.ResponseWriter, r *http.Request, err error
 	_, _ = w.Write(body) // the client may have disconnected
 }
 
-// originalRefusal returns the status and body that replace a problem document. A collector that
+// legacyErrorResponse returns the status and body that replace a problem document. A collector that
 // repeats its id and port is already running, and gets both back so that it continues. An uploader
 // gets no clusters and leaves its files in place. All other requests get the Node.js server's empty
 // 500, which makes a starting collector exit so that its supervisor restarts it.
-func originalRefusal(u *url.URL, status int) (int, []byte) {
+func legacyErrorResponse(u *url.URL, status int) (int, []byte) {
 	switch u.Path {
 	case pathClusters:
 		return status, []byte("{}\n")
 	case pathRegister:
-		reg, err := originalRegistration(u.Query(), "127.0.0.1:0") // the response has no address
+		reg, err := parseLegacyRegistration(u.Query(), "127.0.0.1:0") // the response has no address
 		if err == nil && reg.ID != "" && reg.Port != 0 {
-			if body, err := encodeJSON(originalRegistered{reg.ID, originalPort(reg.Port)}); err == nil {
+			if body, err := encodeJSON(legacyRegistered{reg.ID, legacyPort(reg.Port)}); err == nil {
 				return status, body
 			}
 		}
@@ -188,21 +188,21 @@ func originalRefusal(u *url.URL, status int) (int, []byte) {
 	return http.StatusInternalServerError, nil
 }
 
-// registerOriginal registers a collector. For a Node.js collector that is starting, it retries
-// until there is a leader or leaderPatience expires.
-func registerOriginal(n Network, r *http.Request, reg OriginalRegistration) (Registered, error) {
+// registerLegacy registers a collector. For a Node.js collector that is starting, it retries
+// until there is a leader or leaderWait expires.
+func registerLegacy(n Network, r *http.Request, reg LegacyRegistration) (Registered, error) {
 	ctx := r.Context()
-	end := time.Now().Add(leaderPatience)
+	end := time.Now().Add(leaderWait)
 	for {
 		got, err := n.Register(ctx, reg)
 		waits := errors.Is(err, ErrNoLeader) || errors.Is(err, ErrNoQuorum) || errors.Is(err, ErrNotInNetwork)
-		if !waits || !isOriginalCaller(r) || reg.ID != "" || time.Now().After(end) {
+		if !waits || !isLegacyCaller(r) || reg.ID != "" || time.Now().After(end) {
 			return got, err
 		}
 		select {
 		case <-ctx.Done():
 			return got, err
-		case <-time.After(leaderPause):
+		case <-time.After(leaderRetryInterval):
 		}
 	}
 }

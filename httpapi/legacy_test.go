@@ -18,8 +18,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// TestOriginalWireForm pins what the original's programs read.
-func TestOriginalWireForm(t *testing.T) {
+// TestLegacyWireForm pins what the original's programs read.
+func TestLegacyWireForm(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
 	f.clusters = func(context.Context, uint64, time.Duration) (Clusters, error) {
@@ -29,7 +29,7 @@ func TestOriginalWireForm(t *testing.T) {
 		}}}}, nil), nil
 	}
 	n := &fakeNetwork{
-		register:   func(context.Context, OriginalRegistration) (Registered, error) { return Registered{"i", 10100, 9}, nil },
+		register:   func(context.Context, LegacyRegistration) (Registered, error) { return Registered{"i", 10100, 9}, nil },
 		unregister: func(context.Context, string) error { return nil },
 	}
 	h := newNetworkAdmin(t, f, n)
@@ -39,7 +39,7 @@ func TestOriginalWireForm(t *testing.T) {
 		"/remove?id=i":                       `{"success":1}`,
 		"/clusters":                          `{"C":{"a":{"address":"10.0.0.1","port":10100}}}`,
 	} {
-		resp := ask(h, "GET", path, "localhost", nil)
+		resp := request(h, "GET", path, "localhost", nil)
 		if got := mustRead(t, resp); resp.StatusCode != 200 || got != want+"\n" || resp.Header.Get("Content-Type") != "application/json" {
 			t.Errorf("%s: got %d %q, want %q", path, resp.StatusCode, got, want)
 		}
@@ -48,7 +48,7 @@ func TestOriginalWireForm(t *testing.T) {
 
 // An external collector that is absent is named by our API and not by the original's,
 // whose uploader hangs at a cluster without members.
-func TestAbsentCollectorsAreKeptFromTheOriginal(t *testing.T) {
+func TestLegacyTableOmitsAbsentCollectors(t *testing.T) {
 	t.Parallel()
 	col := func(id, cluster string) fsm.Collector {
 		return fsm.Collector{ID: fsm.CollectorID(id), Cluster: fsm.ClusterName(cluster), Address: "10.0.0.1", Port: 1, External: true}
@@ -66,10 +66,10 @@ func TestAbsentCollectorsAreKeptFromTheOriginal(t *testing.T) {
 		return out, nil
 	}
 	h := newNetworkAdmin(t, f, &fakeNetwork{})
-	if got := mustRead(t, ask(h, "GET", "/clusters", "localhost", nil)); got != `{"C":{"a":{"address":"10.0.0.1","port":1}}}`+"\n" {
+	if got := mustRead(t, request(h, "GET", "/clusters", "localhost", nil)); got != `{"C":{"a":{"address":"10.0.0.1","port":1}}}`+"\n" {
 		t.Errorf("the original's uploader is told %s", got)
 	}
-	text := mustRead(t, ask(h, "GET", "/v1/clusters", "localhost", nil))
+	text := mustRead(t, request(h, "GET", "/v1/clusters", "localhost", nil))
 	var got Clusters
 	if err := json.Unmarshal([]byte(text), &got); err != nil {
 		t.Fatal(err)
@@ -79,14 +79,14 @@ func TestAbsentCollectorsAreKeptFromTheOriginal(t *testing.T) {
 	}
 }
 
-func TestOriginalRegistrations(t *testing.T) {
+func TestLegacyRegistrations(t *testing.T) {
 	t.Parallel()
-	var got *OriginalRegistration
-	h := newNetworkAdmin(t, newFakeNode(), &fakeNetwork{register: func(_ context.Context, o OriginalRegistration) (Registered, error) {
+	var got *LegacyRegistration
+	h := newNetworkAdmin(t, newFakeNode(), &fakeNetwork{register: func(_ context.Context, o LegacyRegistration) (Registered, error) {
 		got = &o
 		return Registered{}, nil
 	}})
-	for query, want := range map[string]OriginalRegistration{
+	for query, want := range map[string]LegacyRegistration{
 		"cluster=C&address=A":                                     {"C", "", "A", 0},
 		"cluster=C&address=10.0.0.1&id=i&port=7":                  {"C", "i", "10.0.0.1", 7},
 		"cluster=C&address=A&id=&port=":                           {"C", "", "A", 0},
@@ -96,7 +96,7 @@ func TestOriginalRegistrations(t *testing.T) {
 		"cluster=C&address=%3A%3A":  {"C", "", "192.0.2.1", 0},
 	} {
 		got = nil
-		resp := ask(h, "GET", "/register?"+query, "localhost", nil) // httptest's requests come from 192.0.2.1
+		resp := request(h, "GET", "/register?"+query, "localhost", nil) // httptest's requests come from 192.0.2.1
 		if resp.StatusCode != 200 || got == nil || *got != want {
 			t.Errorf("%s: %d, got %+v, want %+v", query, resp.StatusCode, got, want)
 		}
@@ -112,7 +112,7 @@ func TestOriginalRegistrations(t *testing.T) {
 		if code == "invalid" {
 			status = 422
 		}
-		mustRefuse(t, query, ask(h, "GET", "/register?"+query, "localhost", nil), status, code)
+		wantRejection(t, query, request(h, "GET", "/register?"+query, "localhost", nil), status, code)
 		if got != nil {
 			t.Errorf("%s: was registered as %+v", query, got)
 		}
@@ -120,7 +120,7 @@ func TestOriginalRegistrations(t *testing.T) {
 }
 
 // A page can make a browser send any GET: these two change something.
-func TestPagesRegisterNothing(t *testing.T) {
+func TestLegacyChangesRejectWebPages(t *testing.T) {
 	t.Parallel()
 	n := &fakeNetwork{} // fails the test when called
 	h := newNetworkAdmin(t, newFakeNode(), n)
@@ -130,14 +130,14 @@ func TestPagesRegisterNothing(t *testing.T) {
 			{"Sec-Fetch-Site": "cross-site"}, {"Sec-Fetch-Site": "same-site"}, {"Sec-Fetch-Site": "same-origin"},
 			{"Origin": "http://evil.example"}, {"Origin": "null"}, {"Origin": "http://localhost"},
 		} {
-			mustRefuse(t, fmt.Sprint(path, header), ask(h, "GET", path, "localhost", header), 403, "cross-origin")
+			wantRejection(t, fmt.Sprint(path, header), request(h, "GET", path, "localhost", header), 403, "cross-origin")
 		}
-		mustRefuse(t, path, ask(h, "GET", path, "evil.example", nil), 403, "forbidden-host")
+		wantRejection(t, path, request(h, "GET", path, "evil.example", nil), 403, "forbidden-host")
 	}
-	n.register = func(context.Context, OriginalRegistration) (Registered, error) { return Registered{}, nil }
+	n.register = func(context.Context, LegacyRegistration) (Registered, error) { return Registered{}, nil }
 	n.unregister = func(context.Context, string) error { return nil }
 	for _, path := range paths {
-		if resp := ask(h, "GET", path, "localhost", map[string]string{"Sec-Fetch-Site": "none"}); resp.StatusCode != 200 {
+		if resp := request(h, "GET", path, "localhost", map[string]string{"Sec-Fetch-Site": "none"}); resp.StatusCode != 200 {
 			t.Errorf("%s typed by a person: %d", path, resp.StatusCode)
 		}
 	}
@@ -145,7 +145,7 @@ func TestPagesRegisterNothing(t *testing.T) {
 
 // The original looks only at the status; a node that passes the request on wants
 // to know whether there was a leader.
-func TestRemovalsThatFailAre500(t *testing.T) {
+func TestFailedLegacyRemovalIs500(t *testing.T) {
 	t.Parallel()
 	n := &fakeNetwork{unregister: func(_ context.Context, id string) error {
 		if id == "gone" {
@@ -157,7 +157,7 @@ func TestRemovalsThatFailAre500(t *testing.T) {
 	for query, code := range map[string]string{
 		"id=gone": "not-found", "id=i": "no-leader", "": "not-found", "id=undefined": "not-found", "id=a/b": "not-found", "id=a&id=b": "bad-query",
 	} {
-		mustRefuse(t, query, ask(h, "GET", "/remove?"+query, "localhost", nil), 500, code)
+		wantRejection(t, query, request(h, "GET", "/remove?"+query, "localhost", nil), 500, code)
 	}
 	c := newTestClient(t, h)
 	if err := c.Remove(t.Context(), "i"); !errors.Is(err, ErrNoLeader) {
@@ -166,28 +166,28 @@ func TestRemovalsThatFailAre500(t *testing.T) {
 }
 
 // Ours against theirs, and theirs against ours.
-func TestClientSpeaksTheOriginals(t *testing.T) {
+func TestClientLegacyMethods(t *testing.T) {
 	t.Parallel()
-	var got OriginalRegistration
+	var got LegacyRegistration
 	var removed string
 	h := newNetworkAdmin(t, newFakeNode(), &fakeNetwork{
-		register: func(_ context.Context, o OriginalRegistration) (Registered, error) {
+		register: func(_ context.Context, o LegacyRegistration) (Registered, error) {
 			got = o
 			return Registered{ID: "i", Port: 10100, Index: 9}, nil
 		},
 		unregister: func(_ context.Context, id string) error { removed = id; return nil },
 	})
 	c := newTestClient(t, h)
-	for _, want := range []OriginalRegistration{{"C", "i", "10.0.0.1", 7}, {"C", "", "n1.example", 0}} {
-		answer, err := c.Register(t.Context(), want)
-		check(t, Registered{ID: "i", Port: 10100}, answer, err)
+	for _, want := range []LegacyRegistration{{"C", "i", "10.0.0.1", 7}, {"C", "", "n1.example", 0}} {
+		response, err := c.Register(t.Context(), want)
+		check(t, Registered{ID: "i", Port: 10100}, response, err)
 		check(t, want, got, nil)
 	}
 	if err := c.Remove(t.Context(), "i:1"); err != nil || removed != "i:1" {
 		t.Errorf("removed %q, %v", removed, err)
 	}
-	clusters, err := c.OriginalClusters(t.Context())
-	check(t, OriginalClusters{"cluster1": {"c1": {"127.0.0.1", 10100}}}, clusters, err)
+	clusters, err := c.LegacyClusters(t.Context())
+	check(t, LegacyClusters{"cluster1": {"c1": {"127.0.0.1", 10100}}}, clusters, err)
 }
 
 // FuzzRegister: whatever the query is, what reaches the network obeys the rules
@@ -206,7 +206,7 @@ func FuzzRegister(f *testing.F) {
 		if err != nil {
 			return
 		}
-		reg, err := originalRegistration(q, "[fd00::1%x]:1")
+		reg, err := parseLegacyRegistration(q, "[fd00::1%x]:1")
 		if err != nil {
 			return
 		}
@@ -219,7 +219,7 @@ func FuzzRegister(f *testing.F) {
 		if ip, err := netip.ParseAddr(reg.Address); err == nil && (ip.IsUnspecified() || ip.IsMulticast()) {
 			t.Errorf("%q: %s cannot be dialled", raw, ip)
 		}
-		again, err := originalRegistration(registerQuery(reg), "")
+		again, err := parseLegacyRegistration(registerQuery(reg), "")
 		if err != nil || again != reg {
 			t.Errorf("%q: %+v came back as %+v, %v", raw, reg, again, err)
 		}
@@ -227,30 +227,30 @@ func FuzzRegister(f *testing.F) {
 }
 
 // The answers of the original's own server: it repeats the port of a query as text.
-func TestAnswersOfTheOriginalAreRead(t *testing.T) {
+func TestClientDecodesLegacyResponses(t *testing.T) {
 	t.Parallel()
-	answer := ""
-	c := newTestClient(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, answer) }))
+	response := ""
+	c := newTestClient(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, response) }))
 	for body, want := range map[string]Registered{
 		`{"id":"json_consumer_1","port":10100}`: {ID: "json_consumer_1", Port: 10100}, `{"id":"i","port":"10100"}`: {ID: "i", Port: 10100},
 		`{"id":"i"}`: {}, `{"port":1}`: {}, `{"id":"i","port":"x"}`: {}, `{"id":"i","port":65536}`: {}, `{"id":"i","port":null}`: {},
 		`{"id":"a/b","port":1}`: {}, `[]`: {}, `<html>`: {},
 	} {
-		answer = body
-		got, err := c.Register(t.Context(), OriginalRegistration{Cluster: "C", Address: "A"})
+		response = body
+		got, err := c.Register(t.Context(), LegacyRegistration{Cluster: "C", Address: "A"})
 		if want.ID == "" && !errors.Is(err, ErrForeign) || want.ID != "" && (err != nil || got != want) {
 			t.Errorf("register, %s: %+v, %v", body, got, err)
 		}
 	}
-	answer = `{"C":{"i":{"address":"127.0.0.1","port":"10100"},"j":{"address":"127.0.0.1","port":10101}}}`
-	clusters, err := c.OriginalClusters(t.Context())
-	check(t, OriginalClusters{"C": {"i": {"127.0.0.1", 10100}, "j": {"127.0.0.1", 10101}}}, clusters, err)
-	answer = `{"C":{"i":{"address":"127.0.0.1"}}}`
-	clusters, err = c.OriginalClusters(t.Context())
+	response = `{"C":{"i":{"address":"127.0.0.1","port":"10100"},"j":{"address":"127.0.0.1","port":10101}}}`
+	clusters, err := c.LegacyClusters(t.Context())
+	check(t, LegacyClusters{"C": {"i": {"127.0.0.1", 10100}, "j": {"127.0.0.1", 10101}}}, clusters, err)
+	response = `{"C":{"i":{"address":"127.0.0.1"}}}`
+	clusters, err = c.LegacyClusters(t.Context())
 	if table, out, bad := clusters.Table(); err != nil || bad != nil || len(out) != 1 || len(table.Clusters["C"].Collectors) > 0 {
 		t.Errorf("a collector without a port: %v, %+v, %q, %v", err, table, out, bad)
 	}
-	answer = `<html>`
+	response = `<html>`
 	if err := c.Remove(t.Context(), "i"); !errors.Is(err, ErrForeign) {
 		t.Errorf("remove, a page: %v", err)
 	}
@@ -258,10 +258,10 @@ func TestAnswersOfTheOriginalAreRead(t *testing.T) {
 
 // The original's server calls every collector undefined that registers without an
 // id, and keeps one that moved to another cluster in both.
-func TestTableOfTheOriginalNamesItsCollectors(t *testing.T) {
+func TestLegacyTableDerivesCollectorIDs(t *testing.T) {
 	t.Parallel()
-	at := func(port int) OriginalAddress { return OriginalAddress{"10.0.0.1", port} }
-	table, out, err := OriginalClusters{
+	at := func(port int) LegacyAddress { return LegacyAddress{"10.0.0.1", port} }
+	table, out, err := LegacyClusters{
 		"a": {"undefined": at(1), "x": at(2)}, "b": {"undefined": at(3), "x": at(4), "no ident": at(5), "y": {"10.0.0.1", 0}},
 		"bad name": {"z": at(6)}, "v6": {"undefined": {"fd00::1", 7}}, "empty": {},
 	}.Table()
@@ -281,10 +281,10 @@ func TestTableOfTheOriginalNamesItsCollectors(t *testing.T) {
 }
 
 // The original's programs don't say who they are, and read nothing but the body.
-func TestRefusalsThatTheOriginalReads(t *testing.T) {
+func TestLegacyErrorResponses(t *testing.T) {
 	t.Parallel()
 	n := &fakeNetwork{
-		register:   func(context.Context, OriginalRegistration) (Registered, error) { return Registered{}, ErrConflict },
+		register:   func(context.Context, LegacyRegistration) (Registered, error) { return Registered{}, ErrConflict },
 		unregister: func(context.Context, string) error { return ErrNoLeader },
 	}
 	h := newNetworkAdmin(t, newFakeNode(), n)
@@ -300,7 +300,7 @@ func TestRefusalsThatTheOriginalReads(t *testing.T) {
 		{"/remove?id=i", "localhost", 500, ""},
 		{"/clusters", "other.example", 403, "{}\n"},
 	} {
-		resp := ask(h, "GET", c.path, c.host, map[string]string{"User-Agent": ""})
+		resp := request(h, "GET", c.path, c.host, map[string]string{"User-Agent": ""})
 		if body := mustRead(t, resp); resp.StatusCode != c.status || body != c.body {
 			t.Errorf("%s at %s: %d %q, want %d %q", c.path, c.host, resp.StatusCode, body, c.status, c.body)
 		}
@@ -308,17 +308,17 @@ func TestRefusalsThatTheOriginalReads(t *testing.T) {
 }
 
 // A collector of the original that starts before there is a leader waits for one.
-func TestTheOriginalWaitsForALeader(t *testing.T) {
+func TestLegacyRegistrationWaitsForLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		tries := 0
-		h := newNetworkAdmin(t, newFakeNode(), &fakeNetwork{register: func(context.Context, OriginalRegistration) (Registered, error) {
+		h := newNetworkAdmin(t, newFakeNode(), &fakeNetwork{register: func(context.Context, LegacyRegistration) (Registered, error) {
 			if tries++; tries < 20 {
 				return Registered{}, ErrNoLeader
 			}
 			return Registered{ID: "i", Port: 7}, nil
 		}})
-		resp := ask(h, "GET", "/register?cluster=C&address=A&id=undefined", "localhost", map[string]string{"User-Agent": ""})
+		resp := request(h, "GET", "/register?cluster=C&address=A&id=undefined", "localhost", map[string]string{"User-Agent": ""})
 		if body := mustRead(t, resp); body != `{"id":"i","port":7}`+"\n" {
 			t.Errorf("%d %q", resp.StatusCode, body)
 		}

@@ -32,7 +32,7 @@ func TestTheManualHasTheLimits(t *testing.T) {
 }
 
 // An uploader may have this many requests under way, and a proxy's users share its address.
-func TestOneAddressMayHaveWhatMaxConnAllows(t *testing.T) {
+func TestPeerLimitExceedsMaxConn(t *testing.T) {
 	const maxConn = 1000
 	if l := DefaultLimits(); l.ConnsPerPeer < 2*maxConn || l.Conns <= l.ConnsPerPeer || l.MaxHeaderBytes < 64<<10 {
 		t.Errorf("limits %+v", l)

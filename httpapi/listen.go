@@ -68,8 +68,8 @@ func NewServer(h http.Handler, limits Limits, logger *slog.Logger) *http.Server 
 }
 
 const (
-	refuseTime = 250 * time.Millisecond // timeout for each step of a rejection
-	maxRefused = 512                    // concurrent rejections; further connections are just closed
+	rejectTimeout = 250 * time.Millisecond // timeout for each step of a rejection
+	maxRejecting  = 512                    // concurrent rejections; further connections are just closed
 )
 
 // Listener is a TCP listener that enforces the connection limits. A connection over the limits gets
@@ -79,12 +79,12 @@ type Listener struct {
 	limits Limits
 	wg     sync.WaitGroup // goroutines that reject connections
 
-	mu       sync.Mutex
-	peers    map[netip.Addr]int
-	open     int
-	refusing int
-	refused  uint64
-	closed   bool // no more goroutines are added to wg
+	mu        sync.Mutex
+	peers     map[netip.Addr]int
+	open      int
+	rejecting int
+	refused   uint64
+	closed    bool // no more goroutines are added to wg
 }
 
 // Listen opens a TCP listener on addr, which is host:port. The port may be 0. All HTTP listeners of
@@ -114,11 +114,11 @@ func (l *Listener) Accept() (net.Conn, error) {
 			return nil, err
 		}
 		peer := conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap().WithZone("")
-		why := l.admit(peer)
-		if why == "" {
+		reason := l.admit(peer)
+		if reason == "" {
 			return &countedConn{TCPConn: conn, release: sync.OnceFunc(func() { l.release(peer) })}, nil
 		}
-		l.refuse(conn, why)
+		l.reject(conn, reason)
 	}
 }
 
@@ -144,21 +144,21 @@ func (l *Listener) Close() error {
 }
 
 // admit counts a new connection and returns "", or describes the limit that it exceeds.
-func (l *Listener) admit(peer netip.Addr) (why string) {
+func (l *Listener) admit(peer netip.Addr) (reason string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
 	case l.peers[peer] >= l.limits.ConnsPerPeer:
-		why = fmt.Sprintf("%d connections from %s are open, which is the limit for one address", l.peers[peer], peer)
+		reason = fmt.Sprintf("%d connections from %s are open, which is the limit for one address", l.peers[peer], peer)
 	case l.open >= l.limits.Conns:
-		why = fmt.Sprintf("%d connections are open, which is the limit", l.open)
+		reason = fmt.Sprintf("%d connections are open, which is the limit", l.open)
 	default:
 		l.open++
 		l.peers[peer]++
 		return ""
 	}
 	l.refused++
-	return why
+	return reason
 }
 
 func (l *Listener) release(peer netip.Addr) {
@@ -170,44 +170,44 @@ func (l *Listener) release(peer netip.Addr) {
 	}
 }
 
-// refuse responds 503 and closes the connection in a goroutine. The goroutine first waits for the
+// reject responds 503 and closes the connection in a goroutine. The goroutine first waits for the
 // request, because clients treat an earlier response as an error. It then waits for the peer to
 // close, because closing with unread data would reset the connection and discard the response.
-func (l *Listener) refuse(conn *net.TCPConn, why string) {
+func (l *Listener) reject(conn *net.TCPConn, reason string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.closed || l.refusing >= maxRefused {
+	if l.closed || l.rejecting >= maxRejecting {
 		_ = conn.Close() // nothing was written
 		return
 	}
-	l.refusing++
+	l.rejecting++
 	l.wg.Go(func() {
-		tell(conn, cannedRefusal(why))
+		respondAndDrain(conn, busyResponse(reason))
 		_ = conn.Close()
 		l.mu.Lock()
-		l.refusing--
+		l.rejecting--
 		l.mu.Unlock()
 	})
 }
 
-// tell waits for the first bytes of a request, writes the response even if none arrive, and reads
+// respondAndDrain waits for the first bytes of a request, writes the response even if none arrive, and reads
 // until the peer closes. Each step has a timeout.
-func tell(conn *net.TCPConn, answer []byte) {
-	patience := func() { _ = conn.SetDeadline(time.Now().Add(refuseTime)) } // a closed connection fails below
-	patience()
+func respondAndDrain(conn *net.TCPConn, response []byte) {
+	extendDeadline := func() { _ = conn.SetDeadline(time.Now().Add(rejectTimeout)) } // a closed connection fails below
+	extendDeadline()
 	_, _ = conn.Read(make([]byte, 4<<10))
-	patience()
-	if _, err := conn.Write(answer); err != nil || conn.CloseWrite() != nil {
+	extendDeadline()
+	if _, err := conn.Write(response); err != nil || conn.CloseWrite() != nil {
 		return
 	}
-	patience()
+	extendDeadline()
 	_, _ = io.CopyN(io.Discard, conn, 64<<10)
 }
 
-// cannedRefusal returns a raw HTTP response, because no ResponseWriter exists at this point.
-func cannedRefusal(why string) []byte {
+// busyResponse returns a raw HTTP response, because no ResponseWriter exists at this point.
+func busyResponse(reason string) []byte {
 	p := problemOf(ErrBusy)
-	p.Detail = why
+	p.Detail = reason
 	body, _ := json.Marshal(p) // strings and numbers always marshal
 	return fmt.Appendf(nil, "HTTP/1.1 %d %s\r\nContent-Type: %s\r\nRetry-After: %d\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s",
 		p.Status, http.StatusText(p.Status), problemType, wholeSeconds(p.RetryAfter), len(body), body)

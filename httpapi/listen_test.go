@@ -26,7 +26,7 @@ func TestConnectionsAboveTheLimit(t *testing.T) {
 			}
 			hello := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(204) })
 			serve(t, NewServer(hello, limits, nil), ln)
-			ask := func(c *wiretest.Conn) int {
+			status := func(c *wiretest.Conn) int {
 				c.Send("", "GET / HTTP/1.1", "Host: x")
 				resp, body := c.Answer()
 				if resp.StatusCode == 503 {
@@ -41,10 +41,10 @@ func TestConnectionsAboveTheLimit(t *testing.T) {
 				return resp.StatusCode
 			}
 			first, second := wiretest.Dial(t, ln.Addr().String()), wiretest.Dial(t, ln.Addr().String())
-			if a, b := ask(first), ask(second); a != 204 || b != 204 {
+			if a, b := status(first), status(second); a != 204 || b != 204 {
 				t.Fatalf("within the limit: %d, %d", a, b)
 			}
-			if got := ask(wiretest.Dial(t, ln.Addr().String())); got != 503 {
+			if got := status(wiretest.Dial(t, ln.Addr().String())); got != 503 {
 				t.Errorf("above the limit: %d", got)
 			}
 			if ln.Refused() != 1 {
@@ -54,7 +54,7 @@ func TestConnectionsAboveTheLimit(t *testing.T) {
 				t.Fatal(err)
 			}
 			eventually(t, "a place that was given back is taken", func() bool {
-				return ask(wiretest.Dial(t, ln.Addr().String())) == 204
+				return status(wiretest.Dial(t, ln.Addr().String())) == 204
 			})
 		})
 	}
@@ -62,7 +62,7 @@ func TestConnectionsAboveTheLimit(t *testing.T) {
 
 // An answer that comes before its request is an error to Go's client, and no
 // refusal that a sender could act on.
-func TestRefusalIsAnAnswerToTheRequest(t *testing.T) {
+func TestRejectionWaitsForTheRequest(t *testing.T) {
 	t.Parallel()
 	ln, err := Listen(t.Context(), "127.0.0.1:0", Limits{Conns: 1})
 	if err != nil {
@@ -93,7 +93,7 @@ func TestRefusalIsAnAnswerToTheRequest(t *testing.T) {
 	}
 }
 
-func TestListenerCloseWaitsForWhatIsRefused(t *testing.T) {
+func TestListenerCloseWaitsForRejections(t *testing.T) {
 	t.Parallel()
 	ln, err := Listen(t.Context(), "127.0.0.1:0", Limits{Conns: 1})
 	if err != nil {
@@ -125,19 +125,19 @@ func TestListenerCloseWaitsForWhatIsRefused(t *testing.T) {
 	for range 2 { // net/http may close twice; the place is given back once
 		_ = conn.Close()
 	}
-	if ln.open != 0 || len(ln.peers) != 0 || ln.refusing != 0 {
-		t.Errorf("open %d, peers %v, refusing %d", ln.open, ln.peers, ln.refusing)
+	if ln.open != 0 || len(ln.peers) != 0 || ln.rejecting != 0 {
+		t.Errorf("open %d, peers %v, refusing %d", ln.open, ln.peers, ln.rejecting)
 	}
 }
 
-func TestListenSaysWhatIsWrong(t *testing.T) {
+func TestListenRejectsInvalidAddress(t *testing.T) {
 	t.Parallel()
 	if ln, err := Listen(t.Context(), "127.0.0.1:no", Limits{}); err == nil {
 		t.Error("listening", ln.Close())
 	}
 }
 
-func TestSlowHeadersAreCut(t *testing.T) {
+func TestSlowHeadersTimeOut(t *testing.T) {
 	t.Parallel()
 	ln, err := Listen(t.Context(), "127.0.0.1:0", Limits{})
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// queuesTime limits how long a scrape waits for the queues, which are normally available at once.
-const queuesTime = 5 * time.Second
+// queuesTimeout limits how long a scrape waits for the queues, which are normally available at once.
+const queuesTimeout = 5 * time.Second
 
 // Metrics is the Prometheus collector of a node. It keeps no state and queries the node at each
 // scrape, so the gauges always match the spools.
@@ -48,7 +48,7 @@ func gauge(name, help string, labels ...string) metric {
 	return newMetric(prometheus.GaugeValue, name, help, labels)
 }
 
-func total(name, help string, labels ...string) metric {
+func counter(name, help string, labels ...string) metric {
 	return newMetric(prometheus.CounterValue, name, help, labels)
 }
 
@@ -60,13 +60,13 @@ var (
 	metricBuild    = gauge("build_info", "Always 1: says which version runs, and the name of the node.", "version", "node")
 	metricReady    = gauge("ready", "1 while the node is ready, as /readyz says it.")
 	metricInsecure = gauge("insecure", "1 while the node lets in whoever reaches it, also from other machines.")
-	metricPlain    = total("plain_requests_total", "Requests without encryption to a node with a network key.")
+	metricPlain    = counter("plain_requests_total", "Requests without encryption to a node with a network key.")
 	metricCert     = gauge("https_certificate_expiry_timestamp_seconds", "When the operator's own certificate for browsers ends.")
 	metricUptime   = gauge("uptime_seconds", "Seconds since the node started.")
 	metricReload   = gauge("config_last_reload_successful", "1 while the node runs by the configuration that it was given last.")
 	metricLoaded   = gauge("config_last_reload_success_timestamp_seconds", "When the node took a configuration over last, at its start or by a reload.")
 	metricRestart  = gauge("config_needs_restart", "1 while a part of the configuration waits for a restart of the node; `bucket-relay status` names it.")
-	metricMissed   = total("history_missed_events_total", "What happened to files and is not in the history of the node, so that `trace` lacks it.")
+	metricMissed   = counter("history_missed_events_total", "What happened to files and is not in the history of the node, so that `trace` lacks it.")
 	metricPaused   = gauge("paused", "Always 1: somebody has paused an outbox, a queue or a collector; no series while nothing is.", "kind", "name")
 	metricFree     = gauge("disk_free_bytes", "Free space on the disk of the data directory (kind node), an outbox or an inbox.", "kind", "name")
 	metricSize     = gauge("disk_size_bytes", "Size of the disk of the data directory, an outbox or an inbox.", "kind", "name")
@@ -81,11 +81,11 @@ var (
 	metricWaiting  = gauge("outbox_waiting_files", "Files of an outbox that nobody is offered yet.", "outbox")
 	metricRejected = gauge("outbox_rejected_files", "Entries of an outbox that are never taken as they are, such as links.", "outbox")
 
-	metricSetAside = total("outbox_set_aside_files_total", "Files of an outbox that became dead letters.", "outbox")
-	metricFlagged  = total("outbox_possible_duplicate_files_total", "Deliveries flagged as possible duplicates: another collector may have published the file too.", "outbox")
-	metricFailures = total("outbox_failed_attempts_total", "Attempts at sending a file that failed, by the code of the failure.", "outbox", "code")
+	metricSetAside = counter("outbox_set_aside_files_total", "Files of an outbox that became dead letters.", "outbox")
+	metricFlagged  = counter("outbox_possible_duplicate_files_total", "Deliveries flagged as possible duplicates: another collector may have published the file too.", "outbox")
+	metricFailures = counter("outbox_failed_attempts_total", "Attempts at sending a file that failed, by the code of the failure.", "outbox", "code")
 	metricHeld     = gauge("outbox_held_by_rate", "1 while files of an outbox would go faster without its rate.", "outbox")
-	metricSwept    = total("outbox_swept_files_total", "Old files that were removed from the archive of an outbox.", "outbox")
+	metricSwept    = counter("outbox_swept_files_total", "Old files that were removed from the archive of an outbox.", "outbox")
 	metricTimes    = histogram("outbox_delivery_seconds", "Time from the moment that a file is taken from the outbox to the receipt of its collector.", "outbox")
 
 	metricTargetQueued = gauge("target_queued_files", "Files that wait for a collector.", "outbox", "collector")
@@ -98,21 +98,21 @@ var (
 	metricQueueOldest = gauge("queue_oldest_seconds", "Age of the oldest file in a queue.", "outbox", "queue")
 	metricQueueStuck  = gauge("queue_stuck", "1 while the queue does not go on until somebody acts.", "outbox", "queue")
 
-	metricDelivered      = total("queue_delivered_files_total", "Files of a queue that its collector has acknowledged.", "outbox", "queue")
-	metricDeliveredBytes = total("queue_delivered_bytes_total", "Bytes of the files that the collector of a queue has acknowledged.", "outbox", "queue")
+	metricDelivered      = counter("queue_delivered_files_total", "Files of a queue that its collector has acknowledged.", "outbox", "queue")
+	metricDeliveredBytes = counter("queue_delivered_bytes_total", "Bytes of the files that the collector of a queue has acknowledged.", "outbox", "queue")
 
 	metricReceiving  = gauge("inbox_receiving_files", "Files that an inbox is receiving.", "inbox", "collector")
 	metricPartial    = gauge("inbox_partial_files", "Uploads to an inbox that were cut and can go on.", "inbox", "collector")
-	metricPublished  = total("inbox_published_files_total", "Files that were published in an inbox.", "inbox", "collector")
+	metricPublished  = counter("inbox_published_files_total", "Files that were published in an inbox.", "inbox", "collector")
 	metricUnread     = gauge("inbox_files", "Files in an inbox that nobody has taken yet, as they were some seconds ago; of 100,000 and more, a minute ago.", "inbox", "collector")
 	metricUnreadTime = gauge("inbox_oldest_timestamp_seconds", "When the oldest file came that is still in an inbox; no series while there is none.", "inbox", "collector")
 	metricLast       = gauge("inbox_last_file_timestamp_seconds", "When a file came to an inbox last; while there was none, when the inbox was new.", "inbox", "collector")
-	metricDuplicates = total("inbox_duplicate_files_total", "Files that came again to an inbox and were answered with their first receipt.", "inbox", "collector")
-	metricRenamed    = total("inbox_renamed_files_total", "Files that were published under another name, since theirs was taken.", "inbox", "collector")
-	metricSyncFails  = total("inbox_sync_failures_total", "Failed syncs of an inbox. Files that they cost are sent again.", "inbox", "collector")
+	metricDuplicates = counter("inbox_duplicate_files_total", "Files that came again to an inbox and were answered with their first receipt.", "inbox", "collector")
+	metricRenamed    = counter("inbox_renamed_files_total", "Files that were published under another name, since theirs was taken.", "inbox", "collector")
+	metricSyncFails  = counter("inbox_sync_failures_total", "Failed syncs of an inbox. Files that they cost are sent again.", "inbox", "collector")
 	metricInboxDead  = gauge("inbox_dead_files", "Dead letters of an inbox: files that 'bucket-relay each' has set aside.", "inbox", "collector")
 	metricLeftovers  = gauge("inbox_leftovers", "Directories with files that commands of 'bucket-relay each' left beside their input.", "inbox", "collector")
-	metricRefused    = total("inbox_refused_connections_total", "Connections to an inbox that its limits turned away.", "inbox", "collector")
+	metricRefused    = counter("inbox_refused_connections_total", "Connections to an inbox that its limits turned away.", "inbox", "collector")
 
 	metricPolls     = gauge("network_blocked_polls", "Requests that wait for a change of the table.") // see registerPolls
 	metricMembers   = gauge("network_members", "Nodes as gossip sees them: alive, suspect, failed or left.", "state")
@@ -141,9 +141,9 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	s.network(m.node.NetworkNumbers())
 	s.queues(m.node)
 	for _, sp := range m.node.Spools().Spools {
-		s.stands(string(sp.Kind), sp.Name, sp.Status)
+		s.condition(string(sp.Kind), sp.Name, sp.Status)
 		s.disk(string(sp.Kind), sp.Name, sp.Disk)
-		s.put(metricNotes, float64(len(sp.Notes)), string(sp.Kind), sp.Name)
+		s.emit(metricNotes, float64(len(sp.Notes)), string(sp.Kind), sp.Name)
 		switch sp.Kind {
 		case KindOutbox:
 			s.outbox(sp)
@@ -167,83 +167,83 @@ type series struct {
 }
 
 func (s scrape) status(st Status) {
-	s.put(metricBuild, 1, st.Version, st.Name)
-	s.put(metricReady, flag(st.Ready))
-	s.put(metricInsecure, flag(st.Insecure))
-	s.put(metricUptime, st.UptimeS)
+	s.emit(metricBuild, 1, st.Version, st.Name)
+	s.emit(metricReady, boolValue(st.Ready))
+	s.emit(metricInsecure, boolValue(st.Insecure))
+	s.emit(metricUptime, st.UptimeS)
 	if st.PlainRequests != nil {
-		s.put(metricPlain, float64(*st.PlainRequests))
+		s.emit(metricPlain, float64(*st.PlainRequests))
 	}
 	if st.HTTPS != nil {
-		s.put(metricCert, float64(st.HTTPS.Expires.Unix()))
+		s.emit(metricCert, float64(st.HTTPS.Expires.Unix()))
 	}
-	s.put(metricReload, flag(st.NotReloaded == ""))
-	s.put(metricLoaded, unix(st.Loaded))
-	s.put(metricRestart, flag(len(st.NeedsRestart) > 0))
-	s.put(metricMissed, float64(st.MissedEvents))
+	s.emit(metricReload, boolValue(st.NotReloaded == ""))
+	s.emit(metricLoaded, unix(st.Loaded))
+	s.emit(metricRestart, boolValue(len(st.NeedsRestart) > 0))
+	s.emit(metricMissed, float64(st.MissedEvents))
 	for _, p := range st.Pauses {
-		s.put(metricPaused, 1, p.Kind, p.Name)
+		s.emit(metricPaused, 1, p.Kind, p.Name)
 	}
 	s.disk("node", st.Name, st.Disk)
-	s.stands("node", st.Name, st.Status)
+	s.condition("node", st.Name, st.Status)
 }
 
 func (s scrape) disk(kind, name string, d *Disk) {
 	if d != nil {
-		s.put(metricFree, float64(d.FreeBytes), kind, name)
-		s.put(metricSize, float64(d.SizeBytes), kind, name)
-		s.put(metricReserve, float64(d.ReserveBytes), kind, name)
+		s.emit(metricFree, float64(d.FreeBytes), kind, name)
+		s.emit(metricSize, float64(d.SizeBytes), kind, name)
+		s.emit(metricReserve, float64(d.ReserveBytes), kind, name)
 	}
 }
 
-// stands reports the status of a node, spool or queue, if it is known.
-func (s scrape) stands(kind, name, status string) {
+// condition reports the status of a node, spool or queue, if it is known.
+func (s scrape) condition(kind, name, status string) {
 	if status != "" {
-		s.put(metricStatus, 1, kind, name, status)
+		s.emit(metricStatus, 1, kind, name, status)
 	}
 }
 
 func (s scrape) outbox(sp Spool) {
-	s.put(metricQueued, float64(sp.Queued), sp.Name)
-	s.put(metricFlight, float64(sp.InFlight), sp.Name)
-	s.put(metricDead, float64(sp.Dead), sp.Name)
-	s.put(metricOldest, sp.OldestS, sp.Name)
-	s.put(metricWaiting, sum(sp.Waiting), sp.Name)
-	s.put(metricRejected, sum(sp.Rejected), sp.Name)
+	s.emit(metricQueued, float64(sp.Queued), sp.Name)
+	s.emit(metricFlight, float64(sp.InFlight), sp.Name)
+	s.emit(metricDead, float64(sp.Dead), sp.Name)
+	s.emit(metricOldest, sp.OldestS, sp.Name)
+	s.emit(metricWaiting, countFiles(sp.Waiting), sp.Name)
+	s.emit(metricRejected, countFiles(sp.Rejected), sp.Name)
 	if c := sp.Outbox; c != nil {
-		s.put(metricSetAside, float64(c.SetAside), sp.Name)
-		s.put(metricFlagged, float64(c.PossibleDuplicates), sp.Name)
+		s.emit(metricSetAside, float64(c.SetAside), sp.Name)
+		s.emit(metricFlagged, float64(c.PossibleDuplicates), sp.Name)
 		for code, n := range c.Failures {
-			s.put(metricFailures, float64(n), sp.Name, code)
+			s.emit(metricFailures, float64(n), sp.Name, code)
 		}
-		s.put(metricHeld, flag(c.HeldByRate), sp.Name)
-		s.put(metricSwept, float64(c.Swept), sp.Name)
-		s.times(c.Times, sp.Name)
+		s.emit(metricHeld, boolValue(c.HeldByRate), sp.Name)
+		s.emit(metricSwept, float64(c.Swept), sp.Name)
+		s.deliveryTimes(c.Times, sp.Name)
 	}
 	for _, t := range sp.Targets {
-		s.put(metricTargetQueued, float64(t.Queued), sp.Name, t.Collector)
-		s.put(metricTargetFlight, float64(t.InFlight), sp.Name, t.Collector)
-		s.put(metricTargetOldest, t.OldestS, sp.Name, t.Collector)
-		s.put(metricTargetLimit, float64(t.Limit), sp.Name, t.Collector)
-		s.put(metricTargetOK, flag(t.State == TargetOK), sp.Name, t.Collector)
-		s.put(metricDelivered, float64(t.Delivered), sp.Name, QueueName(t.Cluster, t.Collector))
-		s.put(metricDeliveredBytes, float64(t.DeliveredBytes), sp.Name, QueueName(t.Cluster, t.Collector))
+		s.emit(metricTargetQueued, float64(t.Queued), sp.Name, t.Collector)
+		s.emit(metricTargetFlight, float64(t.InFlight), sp.Name, t.Collector)
+		s.emit(metricTargetOldest, t.OldestS, sp.Name, t.Collector)
+		s.emit(metricTargetLimit, float64(t.Limit), sp.Name, t.Collector)
+		s.emit(metricTargetOK, boolValue(t.State == TargetOK), sp.Name, t.Collector)
+		s.emit(metricDelivered, float64(t.Delivered), sp.Name, QueueName(t.Cluster, t.Collector))
+		s.emit(metricDeliveredBytes, float64(t.DeliveredBytes), sp.Name, QueueName(t.Cluster, t.Collector))
 	}
 }
 
 // queues reports the queue metrics. After an error it omits them, because zeros would be wrong.
 func (s scrape) queues(q Queues) {
-	ctx, cancel := context.WithTimeout(context.Background(), queuesTime)
+	ctx, cancel := context.WithTimeout(context.Background(), queuesTimeout)
 	defer cancel()
 	list, err := q.Queues(ctx)
 	if err != nil {
 		return
 	}
 	for _, q := range list.Queues {
-		s.stands("queue", q.Spool+"/"+q.Queue, q.Status)
-		s.put(metricQueueFiles, float64(q.Files), q.Spool, q.Queue)
-		s.put(metricQueueOldest, q.OldestS, q.Spool, q.Queue)
-		s.put(metricQueueStuck, flag(q.Status == StatusStuck), q.Spool, q.Queue)
+		s.condition("queue", q.Spool+"/"+q.Queue, q.Status)
+		s.emit(metricQueueFiles, float64(q.Files), q.Spool, q.Queue)
+		s.emit(metricQueueOldest, q.OldestS, q.Spool, q.Queue)
+		s.emit(metricQueueStuck, boolValue(q.Status == StatusStuck), q.Spool, q.Queue)
 	}
 }
 
@@ -252,39 +252,39 @@ func (s scrape) inbox(sp Spool) {
 	if sp.Inbox != nil {
 		c = *sp.Inbox
 	}
-	s.put(metricReceiving, float64(sp.InFlight), sp.Name, c.Collector)
-	s.put(metricPartial, float64(sp.Queued), sp.Name, c.Collector)
-	s.put(metricPublished, float64(c.Published), sp.Name, c.Collector)
+	s.emit(metricReceiving, float64(sp.InFlight), sp.Name, c.Collector)
+	s.emit(metricPartial, float64(sp.Queued), sp.Name, c.Collector)
+	s.emit(metricPublished, float64(c.Published), sp.Name, c.Collector)
 	if u := c.Unread; u != nil {
-		s.put(metricUnread, float64(u.Files), sp.Name, c.Collector)
-		s.time(metricUnreadTime, u.Oldest, sp.Name, c.Collector)
+		s.emit(metricUnread, float64(u.Files), sp.Name, c.Collector)
+		s.timestamp(metricUnreadTime, u.Oldest, sp.Name, c.Collector)
 	}
-	s.time(metricLast, c.LastFile, sp.Name, c.Collector)
-	s.put(metricDuplicates, float64(c.Duplicates), sp.Name, c.Collector)
-	s.put(metricRenamed, float64(c.Renamed), sp.Name, c.Collector)
-	s.put(metricSyncFails, float64(c.SyncFailures), sp.Name, c.Collector)
-	s.put(metricRefused, float64(c.RefusedConns), sp.Name, c.Collector)
+	s.timestamp(metricLast, c.LastFile, sp.Name, c.Collector)
+	s.emit(metricDuplicates, float64(c.Duplicates), sp.Name, c.Collector)
+	s.emit(metricRenamed, float64(c.Renamed), sp.Name, c.Collector)
+	s.emit(metricSyncFails, float64(c.SyncFailures), sp.Name, c.Collector)
+	s.emit(metricRefused, float64(c.RefusedConns), sp.Name, c.Collector)
 	if sp.Each != nil && sp.Each.Unreadable == "" {
-		s.put(metricInboxDead, float64(sp.Each.Dead), sp.Name, c.Collector)
-		s.put(metricLeftovers, float64(sp.Each.Leftovers), sp.Name, c.Collector)
+		s.emit(metricInboxDead, float64(sp.Each.Dead), sp.Name, c.Collector)
+		s.emit(metricLeftovers, float64(sp.Each.Leftovers), sp.Name, c.Collector)
 	}
 }
 
-// put sends one sample.
-func (s scrape) put(m metric, v float64, labels ...string) {
+// emit sends one sample.
+func (s scrape) emit(m metric, v float64, labels ...string) {
 	if s.isNew(m, labels) {
 		s.ch <- prometheus.MustNewConstMetric(m.desc, m.kind, v, labels...)
 	}
 }
 
-func (s scrape) time(m metric, t *time.Time, labels ...string) {
+func (s scrape) timestamp(m metric, t *time.Time, labels ...string) {
 	if t != nil {
-		s.put(m, unix(*t), labels...)
+		s.emit(m, unix(*t), labels...)
 	}
 }
 
 // times sends the histogram of an outbox.
-func (s scrape) times(t DeliveryTimes, outbox string) {
+func (s scrape) deliveryTimes(t DeliveryTimes, outbox string) {
 	labels := []string{outbox}
 	if !s.isNew(metricTimes, labels) {
 		return
@@ -313,14 +313,14 @@ func (s scrape) isNew(m metric, labels []string) bool {
 // unix converts t to Unix seconds, as Prometheus expects.
 func unix(t time.Time) float64 { return float64(t.UnixMilli()) / 1000 }
 
-func flag(b bool) float64 {
+func boolValue(b bool) float64 {
 	if b {
 		return 1
 	}
 	return 0
 }
 
-func sum(ws []Waiting) float64 {
+func countFiles(ws []Waiting) float64 {
 	n := 0
 	for _, w := range ws {
 		n += w.Files
@@ -335,19 +335,19 @@ func (s scrape) network(n NetworkNumbers, known bool) {
 	if !known {
 		return
 	}
-	s.put(metricHasLeader, flag(n.HasLeader))
+	s.emit(metricHasLeader, boolValue(n.HasLeader))
 	if n.Client {
 		return
 	}
 	for _, state := range memberStates {
-		s.put(metricMembers, float64(n.Members[state]), state)
+		s.emit(metricMembers, float64(n.Members[state]), state)
 	}
-	s.put(metricVoters, float64(n.Voters))
+	s.emit(metricVoters, float64(n.Voters))
 	if n.FailureTolerance >= 0 {
-		s.put(metricTolerance, float64(n.FailureTolerance))
+		s.emit(metricTolerance, float64(n.FailureTolerance))
 	}
-	s.put(metricLeader, flag(n.Leader))
-	s.put(metricTable, float64(n.TableIndex))
+	s.emit(metricLeader, boolValue(n.Leader))
+	s.emit(metricTable, float64(n.TableIndex))
 	if !n.Raft {
 		return
 	}
@@ -355,8 +355,8 @@ func (s scrape) network(n NetworkNumbers, known bool) {
 	if n.Committed > n.Applied {
 		lag = n.Committed - n.Applied
 	}
-	s.put(metricApplied, float64(n.Applied))
-	s.put(metricCommitLag, float64(lag))
+	s.emit(metricApplied, float64(n.Applied))
+	s.emit(metricCommitLag, float64(lag))
 }
 
 // registerPolls registers the gauge of waiting long polls. If two APIs share a registry, the gauge

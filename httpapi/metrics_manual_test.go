@@ -68,9 +68,9 @@ var (
 	templateLabel   = regexp.MustCompile(`{{ *(?:\$labels\.)?(\w+)`)
 )
 
-// wrongQuery says what a query asks for that there is not, "" if there is all of it. The words, a
+// queryError says what a query asks for that there is not, "" if there is all of it. The words, a
 // summary or a legend, may name the labels of its series.
-func wrongQuery(query, words string) string {
+func queryError(query, text string) string {
 	parsed, err := metricsql.Parse(grafanaInterval.ReplaceAllString(query, "5m"))
 	if err != nil {
 		return err.Error()
@@ -97,7 +97,7 @@ func wrongQuery(query, words string) string {
 			named = append(append(named, e.GroupModifier.Args...), e.JoinModifier.Args...)
 		}
 	})
-	for _, m := range templateLabel.FindAllStringSubmatch(words, -1) {
+	for _, m := range templateLabel.FindAllStringSubmatch(text, -1) {
 		if m[0] != "{{ $value" {
 			named = append(named, m[1])
 		}
@@ -110,7 +110,7 @@ func wrongQuery(query, words string) string {
 	return wrong
 }
 
-func TestWrongQueriesAreFound(t *testing.T) {
+func TestQueryErrorFindsInvalidQueries(t *testing.T) {
 	t.Parallel()
 	for query, want := range map[string]string{
 		`sum by (outbox) (rate(relay_queue_delivered_files_total{queue="a"}[$__rate_interval]))`: "",
@@ -121,19 +121,19 @@ func TestWrongQueriesAreFound(t *testing.T) {
 		`sum by (inbox) (relay_queue_files)`:                                                     "none of its series has a label inbox",
 		`relay_ready == 0 and on (cluster) up`:                                                   "none of its series has a label cluster",
 	} {
-		if got := wrongQuery(query, "{{ $value }} {{instance}}"); got != want {
+		if got := queryError(query, "{{ $value }} {{instance}}"); got != want {
 			t.Errorf("%s: %q, want %q", query, got, want)
 		}
 	}
-	if wrongQuery("relay_ready", "{{ $labels.outbox }}") == "" || wrongQuery("relay_ready", "{{outbox}}") == "" || wrongQuery("relay_ready ==", "") == "" {
+	if queryError("relay_ready", "{{ $labels.outbox }}") == "" || queryError("relay_ready", "{{outbox}}") == "" || queryError("relay_ready ==", "") == "" {
 		t.Error("words with a wrong label, or half a query, pass")
 	}
 }
 
 // Each alarm asks for what there is, and has a paragraph in the manual; and so the other way round.
-func TestAlarms(t *testing.T) {
+func TestAlerts(t *testing.T) {
 	t.Parallel()
-	alarm := regexp.MustCompile(`^(\w+)
+	alert := regexp.MustCompile(`^(\w+)
         expr: (.+)
 (?:        for: \d+m
 )?        labels: { severity: (?:critical|warning) }
@@ -148,12 +148,12 @@ func TestAlarms(t *testing.T) {
 		}
 	}
 	for _, text := range strings.Split(mustReadFile(t, alertsFile), "- alert: ")[1:] {
-		m := alarm.FindStringSubmatch(text)
+		m := alert.FindStringSubmatch(text)
 		if m == nil {
 			t.Errorf("not in the form of the others: %s", text)
 			continue
 		}
-		if wrong := wrongQuery(m[2], m[3]); wrong != "" {
+		if wrong := queryError(m[2], m[3]); wrong != "" {
 			t.Errorf("%s: %s", m[1], wrong)
 		}
 		if !strings.HasSuffix(m[4], "#"+strings.ToLower(m[1])) {
@@ -196,7 +196,7 @@ func TestDashboard(t *testing.T) {
 			t.Errorf("%s: data source %s, %d queries", p.Title, p.Datasource.UID, len(p.Targets))
 		}
 		for _, q := range p.Targets {
-			if wrong := wrongQuery(q.Expr, q.LegendFormat); wrong != "" {
+			if wrong := queryError(q.Expr, q.LegendFormat); wrong != "" {
 				t.Errorf("%s: %s", p.Title, wrong)
 			}
 		}

@@ -18,7 +18,7 @@ func networkLines(t *testing.T, n Node) []string {
 	reg.MustRegister(NewMetrics(n))
 	h := NewAdmin(AdminConfig{Node: n, Registry: reg})
 	var out []string
-	for line := range strings.Lines(mustRead(t, ask(h, "GET", "/metrics", "localhost", nil))) {
+	for line := range strings.Lines(mustRead(t, request(h, "GET", "/metrics", "localhost", nil))) {
 		if strings.HasPrefix(line, "relay_network_") {
 			out = append(out, strings.TrimSpace(line))
 		}
@@ -32,7 +32,7 @@ func withNumbers(n NetworkNumbers) Node {
 	return f
 }
 
-func TestMetricsOfANetwork(t *testing.T) {
+func TestNetworkMetrics(t *testing.T) {
 	t.Parallel()
 	leader := withNumbers(NetworkNumbers{
 		Members: map[string]int{"alive": 3, "failed": 1, "odd": 9}, Voters: 3, FailureTolerance: 0, Leader: true, HasLeader: true,
@@ -60,7 +60,7 @@ func TestMetricsOfANetwork(t *testing.T) {
 		"client": {withNumbers(NetworkNumbers{Client: true, HasLeader: true}), []string{`relay_network_has_leader 1`}},
 		"static": {newFakeNode(), nil},
 	} {
-		if diff := cmp.Diff(tc.want, networkLines(t, tc.node), asSets); diff != "" {
+		if diff := cmp.Diff(tc.want, networkLines(t, tc.node), ignoreOrder); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
 	}
@@ -69,7 +69,7 @@ func TestMetricsOfANetwork(t *testing.T) {
 	}
 }
 
-func TestMetricsAreWhatTheSpoolsHold(t *testing.T) {
+func TestSpoolMetrics(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
 	f.status.Insecure, f.status.Status = true, StatusWaiting
@@ -88,8 +88,8 @@ func TestMetricsAreWhatTheSpoolsHold(t *testing.T) {
 		Inbox: &InboxCounts{Collector: "c1", Published: 10, Duplicates: 4, Renamed: 3, SyncFailures: 6, RefusedConns: 5},
 	}
 	inbox.Notes = []string{"a meta page of the ledger was damaged"}
-	came := time.Unix(1_700_000_100, 0)
-	inbox.Inbox.LastFile, inbox.Inbox.Unread = &came, &Unread{Files: 9, Oldest: &came}
+	arrived := time.Unix(1_700_000_100, 0)
+	inbox.Inbox.LastFile, inbox.Inbox.Unread = &arrived, &Unread{Files: 9, Oldest: &arrived}
 	inbox.Disk = &Disk{FreeBytes: 500, SizeBytes: 1000, ReserveBytes: 10}
 	f.spools = Spools{Spools: []Spool{outbox, outbox, inbox}} // the same twice must not spoil the page
 	reg := prometheus.NewPedanticRegistry()
@@ -130,20 +130,20 @@ func TestMetricsAreWhatTheSpoolsHold(t *testing.T) {
 	} {
 		want = append(want, fmt.Sprintf(`relay_outbox_delivery_seconds_bucket{outbox="/out�",le="%s"} %d`, bound, files))
 	}
-	resp := ask(h, "GET", "/metrics", "localhost", nil)
+	resp := request(h, "GET", "/metrics", "localhost", nil)
 	var got []string
 	for line := range strings.Lines(mustRead(t, resp)) {
 		if strings.HasPrefix(line, "relay_") {
 			got = append(got, strings.TrimSpace(line))
 		}
 	}
-	if diff := cmp.Diff(want, got, asSets); diff != "" || resp.StatusCode != 200 {
+	if diff := cmp.Diff(want, got, ignoreOrder); diff != "" || resp.StatusCode != 200 {
 		t.Errorf("status %d (-want +got):\n%s", resp.StatusCode, diff)
 	}
 }
 
-// asSets compares lists without their order.
-var asSets = cmp.Transformer("set", func(in []string) map[string]bool {
+// ignoreOrder compares lists without their order.
+var ignoreOrder = cmp.Transformer("set", func(in []string) map[string]bool {
 	out := map[string]bool{}
 	for _, s := range in {
 		out[s] = true
@@ -151,12 +151,12 @@ var asSets = cmp.Transformer("set", func(in []string) map[string]bool {
 	return out
 })
 
-func TestMetricsOfQueues(t *testing.T) {
+func TestQueueMetrics(t *testing.T) {
 	t.Parallel()
 	lines := func(n Node) (out []string) {
 		reg := prometheus.NewPedanticRegistry()
 		reg.MustRegister(NewMetrics(n))
-		page := mustRead(t, ask(NewAdmin(AdminConfig{Node: n, Registry: reg}), "GET", "/metrics", "localhost", nil))
+		page := mustRead(t, request(NewAdmin(AdminConfig{Node: n, Registry: reg}), "GET", "/metrics", "localhost", nil))
 		for line := range strings.Lines(page) {
 			if strings.HasPrefix(line, "relay_queue_") || strings.HasPrefix(line, `relay_status{kind="queue"`) {
 				out = append(out, strings.TrimSpace(line))
@@ -171,7 +171,7 @@ func TestMetricsOfQueues(t *testing.T) {
 		`relay_queue_stuck{outbox="o1",queue="images@c1"} 0`, `relay_queue_stuck{outbox="o1",queue="images@"} 1`,
 		`relay_status{kind="queue",name="o1/images@c1",status="ok"} 1`, `relay_status{kind="queue",name="o1/images@",status="stuck"} 1`,
 	}
-	if diff := cmp.Diff(want, lines(n), asSets); diff != "" {
+	if diff := cmp.Diff(want, lines(n), ignoreOrder); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 	if got := lines(newFakeNode()); got != nil {

@@ -9,7 +9,7 @@ import (
 func CompareNames(a, b string) int {
 	restA, restB := a, b
 	for restA != "" && restB != "" {
-		numberA, numberB := number(restA), number(restB)
+		numberA, numberB := leadingDigits(restA), leadingDigits(restB)
 		c := cmp.Compare(restA[0], restB[0])
 		if numberA != "" && numberB != "" {
 			restA, restB = restA[len(numberA):], restB[len(numberB):]
@@ -25,5 +25,7 @@ func CompareNames(a, b string) int {
 	return cmp.Or(cmp.Compare(len(restA), len(restB)), cmp.Compare(a, b))
 }
 
-// number returns the leading digits of text.
-func number(text string) string { return text[:len(text)-len(strings.TrimLeft(text, "0123456789"))] }
+// leadingDigits returns the leading digits of text.
+func leadingDigits(text string) string {
+	return text[:len(text)-len(strings.TrimLeft(text, "0123456789"))]
+}

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestNamesAreInTheOrderOfPeople(t *testing.T) {
+func TestCompareNamesUsesNaturalOrder(t *testing.T) {
 	t.Parallel()
 	want := []string{"", "007", "7", "10", "99999999999999999999998", "99999999999999999999999", "a", "n", "n1", "n01b", "n1b", "n2", "n2-9", "n2-10", "n10", "n10a", "na", "ü2", "ü10"}
 	got := slices.Clone(want)

@@ -32,7 +32,7 @@ type Network interface {
 	DrainCollector(ctx context.Context, cluster, id string, drain bool) error
 
 	// Register handles a registration or heartbeat of a Node.js collector.
-	Register(ctx context.Context, o OriginalRegistration) (Registered, error)
+	Register(ctx context.Context, o LegacyRegistration) (Registered, error)
 	// Unregister removes a collector by id, for the legacy endpoint.
 	Unregister(ctx context.Context, id string) error
 

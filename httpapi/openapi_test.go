@@ -61,7 +61,7 @@ func TestOpenAPIHasEveryRoute(t *testing.T) {
 func TestOpenAPIHasTheTypes(t *testing.T) {
 	t.Parallel()
 	answers := map[string]any{
-		"Problem": problemJSON{}, "OriginalRegistered": originalRegistered{}, "OriginalAddress": originalAddressJSON{},
+		"Problem": problemJSON{}, "OriginalRegistered": legacyRegistered{}, "OriginalAddress": legacyAddressJSON{},
 	}
 	for _, v := range []any{
 		Status{}, Reloaded{}, Pause{}, PlainClient{}, Certificate{}, Disk{}, Spools{}, Spool{}, Target{}, Waiting{}, InboxCounts{}, Unread{}, OutboxCounts{},
@@ -101,7 +101,7 @@ func TestOpenAPIHasTheTypes(t *testing.T) {
 
 // What breaks generated clients, by what went wrong elsewhere. That no list is null is seen in the answers
 // of all other tests.
-func TestOpenAPIIsFitForGenerators(t *testing.T) {
+func TestOpenAPISuitsClientGenerators(t *testing.T) {
 	t.Parallel()
 	ids := map[string]string{}
 	for _, own := range []bool{false, true} {
@@ -153,45 +153,51 @@ func TestOpenAPIIsFitForGenerators(t *testing.T) {
 
 func TestOpenAPIIsServed(t *testing.T) {
 	t.Parallel()
-	resp := ask(newTestAdmin(newFakeNode()), http.MethodGet, "/v1/openapi.yaml", "localhost", nil)
+	resp := request(newTestAdmin(newFakeNode()), http.MethodGet, "/v1/openapi.yaml", "localhost", nil)
 	if body := mustRead(t, resp); resp.StatusCode != 200 || !strings.HasPrefix(body, "openapi: 3.0.3\n") {
 		t.Errorf("%d %.40s", resp.StatusCode, body)
 	}
 }
 
-// conform compares an answer with the document, unless a test has made it up itself.
-func conform(r *http.Request, status int, h http.Header, body []byte) error {
-	if h.Get("Content-Security-Policy") == "" || h.Get("Content-Encoding") != "" || isOriginalCaller(r) {
+// matchOpenAPI compares an answer with the document, unless a test has made it up itself.
+func matchOpenAPI(r *http.Request, status int, h http.Header, body []byte) error {
+	if h.Get("Content-Security-Policy") == "" || h.Get("Content-Encoding") != "" || isLegacyCaller(r) {
 		return nil
 	}
 	return document().CheckAnswer(r.Method, r.URL.EscapedPath(), status, h, body)
 }
 
-// mustConform has every test that uses ask or send be one of the document, too.
-func mustConform(r *http.Request, w *httptest.ResponseRecorder) {
-	if err := conform(r, w.Code, w.Header(), w.Body.Bytes()); err != nil {
+// mustMatchOpenAPI has every test that uses ask or send be one of the document, too.
+func mustMatchOpenAPI(r *http.Request, w *httptest.ResponseRecorder) {
+	if err := matchOpenAPI(r, w.Code, w.Header(), w.Body.Bytes()); err != nil {
 		panic(err)
 	}
 }
 
-// conforming does the same for the handlers that a test asks through a Client.
-func conforming(t *testing.T, h http.Handler) http.Handler {
+// validateResponses does the same for the handlers that a test asks through a Client.
+func validateResponses(t *testing.T, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		seen := &seenWriter{ResponseWriter: w, status: http.StatusOK}
+		seen := &recordingWriter{ResponseWriter: w, status: http.StatusOK}
 		h.ServeHTTP(seen, r)
-		if err := conform(r, seen.status, w.Header(), seen.body.Bytes()); err != nil {
+		if err := matchOpenAPI(r, seen.status, w.Header(), seen.body.Bytes()); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-// seenWriter keeps what it writes.
-type seenWriter struct {
+// recordingWriter keeps what it writes.
+type recordingWriter struct {
 	http.ResponseWriter
 	status int
 	body   bytes.Buffer
 }
 
-func (s *seenWriter) Unwrap() http.ResponseWriter { return s.ResponseWriter }
-func (s *seenWriter) WriteHeader(status int)      { s.status = status; s.ResponseWriter.WriteHeader(status) }
-func (s *seenWriter) Write(b []byte) (int, error) { s.body.Write(b); return s.ResponseWriter.Write(b) }
+func (s *recordingWriter) Unwrap() http.ResponseWriter { return s.ResponseWriter }
+func (s *recordingWriter) WriteHeader(status int) {
+	s.status = status
+	s.ResponseWriter.WriteHeader(status)
+}
+func (s *recordingWriter) Write(b []byte) (int, error) {
+	s.body.Write(b)
+	return s.ResponseWriter.Write(b)
+}

@@ -29,9 +29,9 @@ type Overview interface {
 	At(ctx context.Context, node string, change bool) (*Client, error)
 }
 
-// atNode proxies a request with the parameter node to that node. The proxied request uses this
+// proxyByNode proxies a request with the parameter node to that node. The proxied request uses this
 // node's identity, so the caller's right and the origin must be checked on this node.
-func (a *admin) atNode(serve apiFunc) apiFunc {
+func (a *admin) proxyByNode(serve apiFunc) apiFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		q, err := query(r)
 		if err != nil {
@@ -42,39 +42,39 @@ func (a *admin) atNode(serve apiFunc) apiFunc {
 		}
 		node := q.Get("node")
 		if a.cfg.Overview == nil {
-			return refusal(ErrNotFound, "this node knows no other")
+			return problemf(ErrNotFound, "this node knows no other")
 		}
 		c, err := a.cfg.Overview.At(r.Context(), node, r.Method == http.MethodPost)
 		if err != nil {
 			return err
 		}
 		q.Del("node")
-		here := *r
+		stripped := *r
 		u := *r.URL
-		u.RawQuery, here.URL = q.Encode(), &u
+		u.RawQuery, stripped.URL = q.Encode(), &u
 		if c == nil {
-			return serve(w, &here)
+			return serve(w, &stripped)
 		}
 		if r.Method == http.MethodPost {
 			a.cfg.Logger.Info("request passed on", "path", u.Path, "node", node, "peer", r.RemoteAddr)
 		}
-		return c.passOn(w, &here)
+		return c.proxy(w, &stripped)
 	}
 }
 
-// passOn proxies r to the client's node and copies the response to w.
-func (c *Client) passOn(w http.ResponseWriter, r *http.Request) error {
+// proxy proxies r to the client's node and copies the response to w.
+func (c *Client) proxy(w http.ResponseWriter, r *http.Request) error {
 	var body io.Reader
 	if r.Method == http.MethodPost {
 		body = r.Body
 	}
 	resp, err := c.do(r.Context(), r.Method, r.URL.RequestURI(), body, "application/json")
 	if err != nil {
-		return refusal(ErrUnavailable, "the node that this is for does not answer")
+		return problemf(ErrUnavailable, "the node that this is for does not answer")
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if resp.StatusCode >= http.StatusBadRequest {
-		return answerProblem(resp)
+		return responseProblem(resp)
 	}
 	if kind := resp.Header.Get("Content-Type"); kind != "" {
 		w.Header().Set("Content-Type", kind)

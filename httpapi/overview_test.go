@@ -8,13 +8,13 @@ import (
 	"testing"
 )
 
-// others is an Overview that knows one other node, n2.
-type others struct {
+// fakeOverview is an Overview that knows one other node, n2.
+type fakeOverview struct {
 	Overview
 	n2 *Client
 }
 
-func (o others) At(_ context.Context, node string, _ bool) (*Client, error) {
+func (o fakeOverview) At(_ context.Context, node string, _ bool) (*Client, error) {
 	switch node {
 	case "n1":
 		return nil, nil
@@ -24,34 +24,34 @@ func (o others) At(_ context.Context, node string, _ bool) (*Client, error) {
 	return nil, ErrNotFound
 }
 
-// newPair is the admin API of a node that can ask another one. Its own queues are those of changes, which gets what
+// newProxyingAdmin is the admin API of a node that can ask another one. Its own queues are those of changes, which gets what
 // is changed at n2.
-func newPair(t *testing.T, authorize Authorize, changes *[]QueueChange) http.Handler {
+func newProxyingAdmin(t *testing.T, authorize Authorize, changes *[]QueueChange) http.Handler {
 	t.Helper()
 	n2 := newQueueNode()
 	n2.change = func(_ string, c QueueChange) (QueueChanged, error) {
 		*changes = append(*changes, c)
 		return QueueChanged{Files: 3}, nil
 	}
-	srv := httptest.NewServer(conforming(t, n2.admin(new(strings.Builder))))
+	srv := httptest.NewServer(validateResponses(t, n2.admin(new(strings.Builder))))
 	t.Cleanup(srv.Close)
 	c, err := NewClient(srv.URL)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.Close)
-	return NewAdmin(AdminConfig{Node: newFakeNode(), Overview: others{n2: c}, Authorize: authorize})
+	return NewAdmin(AdminConfig{Node: newFakeNode(), Overview: fakeOverview{n2: c}, Authorize: authorize})
 }
 
-func TestAnotherNodeAnswers(t *testing.T) {
+func TestNodeParameterProxiesRequest(t *testing.T) {
 	t.Parallel()
 	var changes []QueueChange
-	h := newPair(t, nil, &changes)
+	h := newProxyingAdmin(t, nil, &changes)
 	for target, want := range map[string]string{
 		"/v1/queues?node=n2": `"images@c1"`, "/v1/queues?node=n1": `"queues":[]`, "/v1/queues": `"queues":[]`,
 		"/v1/queues?node=n3": "not-found", "/v1/dead?node=n2&limit=abc": "limit=", "/v1/dead?node=n1&limit=1": `"dead":[]`,
 	} {
-		if got := mustRead(t, ask(h, http.MethodGet, target, "localhost", nil)); !strings.Contains(got, want) {
+		if got := mustRead(t, request(h, http.MethodGet, target, "localhost", nil)); !strings.Contains(got, want) {
 			t.Errorf("%s: %s, want %s", target, got, want)
 		}
 	}
@@ -64,7 +64,7 @@ func TestAnotherNodeAnswers(t *testing.T) {
 }
 
 // The other node believes this one. So whoever may not do a thing here may not have it done there.
-func TestNothingIsPassedOnForWhoMayNot(t *testing.T) {
+func TestUnauthorizedRequestIsNotProxied(t *testing.T) {
 	t.Parallel()
 	var changes []QueueChange
 	reader := func(_ *http.Request, right Right, _ string) error {
@@ -87,7 +87,7 @@ func TestNothingIsPassedOnForWhoMayNot(t *testing.T) {
 			r.Header.Set(key, value)
 		}
 		w := httptest.NewRecorder()
-		newPair(t, c.authorize, &changes).ServeHTTP(w, r)
+		newProxyingAdmin(t, c.authorize, &changes).ServeHTTP(w, r)
 		if wantProblem(t, w.Code, w.Body.Bytes(), http.StatusForbidden, c.code); len(changes) > 0 {
 			t.Errorf("%s changed %+v", what, changes)
 		}
@@ -99,7 +99,7 @@ func TestThePageNeedsAToken(t *testing.T) {
 	t.Parallel()
 	h := NewAdmin(AdminConfig{Node: newFakeNode(), Page: http.NotFoundHandler(), Authorize: func(*http.Request, Right, string) error { return ErrNoToken }})
 	for _, path := range []string{"/", "/page/page.js", "/page/network.json"} {
-		r := ask(h, http.MethodGet, path, "localhost", nil)
+		r := request(h, http.MethodGet, path, "localhost", nil)
 		if r.StatusCode != http.StatusUnauthorized || !strings.HasPrefix(r.Header.Get("WWW-Authenticate"), "Basic ") {
 			t.Errorf("%s: %d %v", path, r.StatusCode, r.Header)
 		}

@@ -41,7 +41,7 @@ func paced(p *slowPeer) *PacedBody {
 	return PaceBody(p, &http.Request{Body: p}, 10*time.Second, 1)
 }
 
-func TestPaceLetsTheMinimumPass(t *testing.T) {
+func TestPaceAcceptsMinimumRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &slowPeer{wait: time.Second, n: 1}
 		b := paced(p)
@@ -53,7 +53,7 @@ func TestPaceLetsTheMinimumPass(t *testing.T) {
 	})
 }
 
-func TestPaceCutsBelowTheMinimum(t *testing.T) {
+func TestPaceFailsBelowMinimumRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		b := paced(&slowPeer{wait: 1100 * time.Millisecond, n: 1})
@@ -68,7 +68,7 @@ func TestPaceCutsBelowTheMinimum(t *testing.T) {
 }
 
 // A fast start is no credit for a stall.
-func TestPaceCutsAStallAfterOneWindow(t *testing.T) {
+func TestPaceFailsStallAfterOneWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &slowPeer{n: 1 << 20}
 		b := paced(p)
@@ -86,7 +86,7 @@ func TestPaceCutsAStallAfterOneWindow(t *testing.T) {
 }
 
 // A disk that takes its time is not the sender's fault.
-func TestPaceCountsOnlyTheWaitingForThePeer(t *testing.T) {
+func TestPaceIgnoresLocalDelays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := paced(&slowPeer{wait: time.Second, n: 1})
 		for i := range 30 {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestAPauseHasAnEndAndAReason(t *testing.T) {
+func TestPauseAndResume(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
 	server := httptest.NewServer(newTestAdmin(f))

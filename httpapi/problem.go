@@ -56,7 +56,7 @@ func (p *Problem) Error() string {
 
 // Unwrap returns the sentinel for the code, or nil if the code is unknown.
 func (p *Problem) Unwrap() error {
-	for _, k := range kinds {
+	for _, k := range problemKinds {
 		if k.code == p.Code {
 			return k.err
 		}
@@ -64,8 +64,8 @@ func (p *Problem) Unwrap() error {
 	return nil
 }
 
-// kind maps one sentinel to its response.
-type kind struct {
+// problemKind maps one sentinel to its response.
+type problemKind struct {
 	err    error
 	status int
 	code   string
@@ -74,8 +74,8 @@ type kind struct {
 	detail bool          // the error's text is safe to show
 }
 
-// kinds lists all error responses. The first entry that errors.Is matches is used.
-var kinds = []kind{
+// problemKinds lists all error responses. The first entry that errors.Is matches is used.
+var problemKinds = []problemKind{
 	{spool.ErrInDoubt, 500, "in-doubt", "It is not known whether the file is published", time.Second, false}, // must precede its causes
 	{spool.ErrName, 422, "bad-name", "The name is not one a file may have", 0, true},
 	{spool.ErrDigest, 422, "digest-mismatch", "The bytes do not have the digest announced", 0, false},
@@ -132,21 +132,21 @@ func problemOf(err error) *Problem {
 		return &q
 	}
 	if off, ok := errors.AsType[*spool.OffsetError](err); ok {
-		return newProblem(kind{nil, 409, CodeOffset, "The upload stands at another offset", 0, true},
+		return newProblem(problemKind{nil, 409, CodeOffset, "The upload stands at another offset", 0, true},
 			fmt.Errorf("offset mismatch: continue at %d", off.Have))
 	}
-	for _, k := range kinds {
+	for _, k := range problemKinds {
 		if errors.Is(err, k.err) {
 			return newProblem(k, err)
 		}
 	}
-	return newProblem(kind{nil, 500, codeInternal, "Something went wrong here", 0, false}, err)
+	return newProblem(problemKind{nil, 500, codeInternal, "Something went wrong here", 0, false}, err)
 }
 
-func newProblem(k kind, err error) *Problem {
+func newProblem(k problemKind, err error) *Problem {
 	p := &Problem{Type: problemURN + k.code, Title: k.title, Status: k.status, Code: k.code, RetryAfter: k.retry}
 	if k.detail {
-		p.Detail = clip(wordsOf(err, k.err))
+		p.Detail = truncate(trimSentinel(err, k.err))
 	} else if errors.Is(k.err, spool.ErrIO) {
 		p.Detail = systemCause(err)
 	}
@@ -165,9 +165,9 @@ func systemCause(err error) string {
 	return fmt.Sprintf("the collector cannot store the file (%v)", errno)
 }
 
-// wordsOf returns the text of err without the leading text of its sentinel, which the code and
+// trimSentinel returns the text of err without the leading text of its sentinel, which the code and
 // title already convey. The text of a bare sentinel is kept.
-func wordsOf(err, sentinel error) string {
+func trimSentinel(err, sentinel error) string {
 	text := err.Error()
 	for sentinel != nil && strings.HasPrefix(text, sentinel.Error()+": ") {
 		text = text[len(sentinel.Error())+2:]
@@ -177,18 +177,18 @@ func wordsOf(err, sentinel error) string {
 
 // Mistaken returns the error for a rejected configuration, with a list of its mistakes.
 func Mistaken(mistakes ...string) error {
-	const most = 100
-	p := refusal(ErrInvalid, "the configuration has mistakes; the old one goes on")
-	for _, m := range mistakes[:min(len(mistakes), most)] {
-		p.Mistakes = append(p.Mistakes, clip(m))
+	const maxListed = 100
+	p := problemf(ErrInvalid, "the configuration has mistakes; the old one goes on")
+	for _, m := range mistakes[:min(len(mistakes), maxListed)] {
+		p.Mistakes = append(p.Mistakes, truncate(m))
 	}
-	if more := len(mistakes) - most; more > 0 {
+	if more := len(mistakes) - maxListed; more > 0 {
 		p.Mistakes = append(p.Mistakes, fmt.Sprintf("and %d more; `bucket-relay check` lists them all", more))
 	}
 	return p
 }
 
-func clip(s string) string {
+func truncate(s string) string {
 	if len(s) > maxDetailBytes {
 		s = s[:maxDetailBytes] + "…"
 	}
@@ -258,8 +258,8 @@ func (p *Problem) UnmarshalJSON(b []byte) error {
 		return err
 	}
 	*p = Problem{
-		Type: clip(j.Type), Title: clip(j.Title), Status: j.Status, Code: clip(j.Code),
-		Detail: clip(j.Detail), RequestID: clip(j.RequestID), RetryAfter: retryAfter(j.RetryAfterS), Mistakes: j.Mistakes,
+		Type: truncate(j.Type), Title: truncate(j.Title), Status: j.Status, Code: truncate(j.Code),
+		Detail: truncate(j.Detail), RequestID: truncate(j.RequestID), RetryAfter: retryAfter(j.RetryAfterS), Mistakes: j.Mistakes,
 	}
 	return nil
 }
@@ -275,7 +275,7 @@ func retryAfter(seconds int64) time.Duration {
 func ReadProblem(status int, h http.Header, body []byte) *Problem {
 	var p Problem
 	if json.Unmarshal(body, &p) != nil || p.Code == "" {
-		p = Problem{Type: "about:blank", Title: clip(http.StatusText(status)), Code: CodeNoProblem}
+		p = Problem{Type: "about:blank", Title: truncate(http.StatusText(status)), Code: CodeNoProblem}
 	}
 	p.Status = status
 	if s, err := strconv.ParseInt(h.Get("Retry-After"), 10, 64); err == nil {
@@ -284,10 +284,10 @@ func ReadProblem(status int, h http.Header, body []byte) *Problem {
 	return &p
 }
 
-// refusal returns the problem for sentinel, with a formatted detail.
-func refusal(sentinel error, format string, args ...any) *Problem {
+// problemf returns the problem for sentinel, with a formatted detail.
+func problemf(sentinel error, format string, args ...any) *Problem {
 	p := problemOf(sentinel)
-	p.Detail = clip(fmt.Sprintf(format, args...))
+	p.Detail = truncate(fmt.Sprintf(format, args...))
 	return p
 }
 
@@ -295,7 +295,7 @@ func refusal(sentinel error, format string, args ...any) *Problem {
 func badBody(format string, args ...any) *Problem {
 	return &Problem{
 		Type: problemURN + "bad-body", Title: "The body cannot be read", Status: http.StatusBadRequest,
-		Code: "bad-body", Detail: clip(fmt.Sprintf(format, args...)),
+		Code: "bad-body", Detail: truncate(fmt.Sprintf(format, args...)),
 	}
 }
 
@@ -303,6 +303,6 @@ func badBody(format string, args ...any) *Problem {
 func badQuery(format string, args ...any) *Problem {
 	return &Problem{
 		Type: problemURN + "bad-query", Title: "A parameter cannot be read",
-		Status: http.StatusBadRequest, Code: "bad-query", Detail: clip(fmt.Sprintf(format, args...)),
+		Status: http.StatusBadRequest, Code: "bad-query", Detail: truncate(fmt.Sprintf(format, args...)),
 	}
 }

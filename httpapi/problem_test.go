@@ -44,9 +44,9 @@ func TestProblemDocument(t *testing.T) {
 }
 
 // A code is stable and means one thing; the sentinels survive the wire.
-func TestTableOfProblems(t *testing.T) {
+func TestProblemKinds(t *testing.T) {
 	t.Parallel()
-	for _, k := range kinds {
+	for _, k := range problemKinds {
 		p := problemOf(fmt.Errorf("here: %w", k.err))
 		if p.Status != k.status || p.Code != k.code || p.Title == "" || p.RetryAfter != k.retry {
 			t.Errorf("%v: %+v", k.err, p)
@@ -74,7 +74,7 @@ func TestTableOfProblems(t *testing.T) {
 	}
 }
 
-func TestAnswersThatAreNoProblems(t *testing.T) {
+func TestReadProblemAcceptsAnyBody(t *testing.T) {
 	t.Parallel()
 	for name, body := range map[string]string{"empty": "", "page": "<html>", "json": `{"error":"x"}`, "array": "[]", "null": "null"} {
 		p := ReadProblem(502, http.Header{"Retry-After": {"7"}}, []byte(body))

@@ -86,16 +86,16 @@ type Queues interface {
 func (c QueueChange) check() error {
 	const want = "want <cluster>@<collector>, or <cluster>@ for what any member takes"
 	if c.Queue == "" {
-		return refusal(ErrInvalid, "queue is missing: %s", want)
+		return problemf(ErrInvalid, "queue is missing: %s", want)
 	}
 	if _, _, ok := CutQueueName(c.Queue); !ok {
-		return refusal(ErrInvalid, "queue %.100q: %s", c.Queue, want)
+		return problemf(ErrInvalid, "queue %.100q: %s", c.Queue, want)
 	}
 	if _, _, ok := CutQueueName(c.To); !ok && c.To != "" {
-		return refusal(ErrInvalid, "to %.100q: %s; or nothing for the rules to decide", c.To, want)
+		return problemf(ErrInvalid, "to %.100q: %s; or nothing for the rules to decide", c.To, want)
 	}
 	if c.To == c.Queue {
-		return refusal(ErrInvalid, "%s is the queue that the files are in", c.To)
+		return problemf(ErrInvalid, "%s is the queue that the files are in", c.To)
 	}
 	return nil
 }
@@ -120,13 +120,13 @@ func (a *admin) moveQueue(w http.ResponseWriter, r *http.Request) error {
 func (a *admin) dropQueue(w http.ResponseWriter, r *http.Request) error {
 	return a.changeQueue(w, r, "files of a queue dropped", func(ctx context.Context, c QueueChange) (QueueChanged, error) {
 		if c.To != "" {
-			return QueueChanged{}, refusal(ErrInvalid, "to is for moving; files that are dropped go nowhere")
+			return QueueChanged{}, problemf(ErrInvalid, "to is for moving; files that are dropped go nowhere")
 		}
 		return a.cfg.Node.DropQueue(ctx, c)
 	})
 }
 
-func (a *admin) changeQueue(w http.ResponseWriter, r *http.Request, what string, change func(context.Context, QueueChange) (QueueChanged, error)) error {
+func (a *admin) changeQueue(w http.ResponseWriter, r *http.Request, action string, change func(context.Context, QueueChange) (QueueChanged, error)) error {
 	var c QueueChange
 	if err := readBody(r, &c); err != nil {
 		return err
@@ -142,7 +142,7 @@ func (a *admin) changeQueue(w http.ResponseWriter, r *http.Request, what string,
 		return err
 	}
 	if !c.DryRun {
-		a.cfg.Logger.Info("queue changed by request", "change", what, "outbox", c.Spool, "queue", c.Queue, "to", c.To,
+		a.cfg.Logger.Info("queue changed by request", "change", action, "outbox", c.Spool, "queue", c.Queue, "to", c.To,
 			"files", done.Files, "left", done.Left, "peer", r.RemoteAddr)
 	}
 	done.Time = c.Before

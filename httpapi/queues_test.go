@@ -45,11 +45,11 @@ func TestQueuesWireForm(t *testing.T) {
 	want := `{"queues":[{"spool":"o1","queue":"images@c1","cluster":"images","collector":"c1","files":3,"at_least":true,"oldest_s":4.5,"status":"ok"},` +
 		`{"spool":"o1","queue":"images@","cluster":"images","files":2,"oldest_s":60,"status":"stuck","reason":"no collector",` +
 		`"remedy":"start one","since":"2026-07-01T12:00:00Z"}],"time":"now"}` + "\n"
-	if _, got := say(t, h, "GET /v1/queues"); withoutTime(got) != want {
+	if _, got := sendLine(t, h, "GET /v1/queues"); withoutTime(got) != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
 	n.list = QueueList{}
-	if _, got := say(t, h, "GET /v1/queues"); withoutTime(got) != `{"queues":[],"time":"now"}`+"\n" {
+	if _, got := sendLine(t, h, "GET /v1/queues"); withoutTime(got) != `{"queues":[],"time":"now"}`+"\n" {
 		t.Errorf("no queues: %s", got)
 	}
 }
@@ -81,16 +81,16 @@ func TestClientChangesQueues(t *testing.T) {
 	if log.Len() > 0 {
 		t.Errorf("a dry run is no change: %s", log.String())
 	}
-	ask := QueueChange{Spool: "o1", Queue: "images@", To: "c@c2", Before: dry.Time}
-	done, err := c.MoveQueue(t.Context(), ask)
+	change := QueueChange{Spool: "o1", Queue: "images@", To: "c@c2", Before: dry.Time}
+	done, err := c.MoveQueue(t.Context(), change)
 	check(t, QueueChanged{Files: 3, Left: 1, Time: dry.Time}, done, err)
-	check(t, ask, got, nil)
+	check(t, change, got, nil)
 	if what != "move" || !strings.Contains(log.String(), `queue=images@ to=c@c2 files=3 left=1`) {
 		t.Errorf("%s; log: %s", what, log.String())
 	}
 	// A clock that is ahead reaches no files that are yet to come.
-	ask = QueueChange{Queue: "c@c1", Before: time.Now().Add(time.Hour)}
-	if _, err := c.DropQueue(t.Context(), ask); err != nil || what != "drop" || got.Before.After(time.Now()) {
+	change = QueueChange{Queue: "c@c1", Before: time.Now().Add(time.Hour)}
+	if _, err := c.DropQueue(t.Context(), change); err != nil || what != "drop" || got.Before.After(time.Now()) {
 		t.Errorf("%s of files before %v: %v", what, got.Before, err)
 	}
 	n.change = func(string, QueueChange) (QueueChanged, error) { return QueueChanged{}, ErrNotFound }
@@ -99,7 +99,7 @@ func TestClientChangesQueues(t *testing.T) {
 	}
 }
 
-func TestQueueChangesThatMakeNoSense(t *testing.T) {
+func TestInvalidQueueChanges(t *testing.T) {
 	t.Parallel()
 	h := newQueueNode().admin(new(strings.Builder)) // a change would panic
 	for call, want := range map[string]string{
@@ -116,11 +116,11 @@ func TestQueueChangesThatMakeNoSense(t *testing.T) {
 		`GET /v1/queues/drop`:                               "method",
 		`DELETE /v1/queues`:                                 "method",
 	} {
-		if code, _ := say(t, h, call); code != want {
+		if code, _ := sendLine(t, h, call); code != want {
 			t.Errorf("%s: got %q, want %q", call, code, want)
 		}
 	}
-	resp := ask(h, "POST", "/v1/queues/drop", "localhost", map[string]string{"Sec-Fetch-Site": "cross-site"})
+	resp := request(h, "POST", "/v1/queues/drop", "localhost", map[string]string{"Sec-Fetch-Site": "cross-site"})
 	if resp.StatusCode != http.StatusForbidden {
 		t.Errorf("a page of another site: got %d, want 403", resp.StatusCode)
 	}

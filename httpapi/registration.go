@@ -47,25 +47,25 @@ func (r Registration) check() error {
 	}
 	if r.Node != "" {
 		if err := fsm.CheckIdent(r.Node); err != nil {
-			return refusal(ErrInvalid, "node %v", err)
+			return problemf(ErrInvalid, "node %v", err)
 		}
 	}
 	switch {
 	case r.Node == "" && !r.External:
-		return refusal(ErrInvalid, "a collector without a node has to be external")
+		return problemf(ErrInvalid, "a collector without a node has to be external")
 	case r.Port < 0 || r.Port > 65535:
-		return refusal(ErrInvalid, "port %d: want 1 to 65535, or none to be given one", r.Port)
+		return problemf(ErrInvalid, "port %d: want 1 to 65535, or none to be given one", r.Port)
 	case r.PortStart < 0 || r.PortStart > 65535:
-		return refusal(ErrInvalid, "port_start %d: want 1 to 65535, or none", r.PortStart)
+		return problemf(ErrInvalid, "port_start %d: want 1 to 65535, or none", r.PortStart)
 	case len(r.SkipPorts) > maxSkipPorts:
-		return refusal(ErrInvalid, "%d ports to skip: want at most %d", len(r.SkipPorts), maxSkipPorts)
+		return problemf(ErrInvalid, "%d ports to skip: want at most %d", len(r.SkipPorts), maxSkipPorts)
 	case r.External != (r.Heartbeat != ""):
-		return refusal(ErrInvalid, "external and heartbeat go together")
+		return problemf(ErrInvalid, "external and heartbeat go together")
 	}
 	if r.External {
 		every, err := time.ParseDuration(r.Heartbeat)
 		if err != nil || every < minHeartbeat || every > maxHeartbeat {
-			return refusal(ErrInvalid, "heartbeat %.40q: want a duration from %v to %v", r.Heartbeat, minHeartbeat, maxHeartbeat)
+			return problemf(ErrInvalid, "heartbeat %.40q: want a duration from %v to %v", r.Heartbeat, minHeartbeat, maxHeartbeat)
 		}
 	}
 	return nil
@@ -77,11 +77,11 @@ func checkHost(s string) error {
 	ip, err := netip.ParseAddr(s)
 	switch {
 	case err == nil && (ip.IsUnspecified() || ip.IsMulticast() || ip.Zone() != ""):
-		return refusal(ErrInvalid, "address %.100q means nothing elsewhere: want the one that uploaders reach it by", s)
+		return problemf(ErrInvalid, "address %.100q means nothing elsewhere: want the one that uploaders reach it by", s)
 	case err == nil, isDNSName(s):
 		return nil
 	}
-	return refusal(ErrInvalid, "address %.100q: want an IP address or a DNS name, without a port", s)
+	return problemf(ErrInvalid, "address %.100q: want an IP address or a DNS name, without a port", s)
 }
 
 // maxHost bounds an address in bytes, as DNS does.

@@ -20,8 +20,8 @@ import (
 const (
 	// maxAdminBody bounds the body of an admin request in bytes.
 	maxAdminBody = 1 << 20
-	// adminBodyTime is the timeout for reading such a body.
-	adminBodyTime = 10 * time.Second
+	// adminBodyTimeout is the timeout for reading such a body.
+	adminBodyTimeout = 10 * time.Second
 	// maxSnapshot limits the body of PUT /v1/snapshot in bytes. It is enough for a million
 	// collectors.
 	maxSnapshot = 256 << 20
@@ -29,23 +29,23 @@ const (
 	snapshotRate = 16 << 10
 )
 
-// boundBody returns the request with size and time limits on its body. The connection's deadline
+// limitBody returns the request with size and time limits on its body. The connection's deadline
 // also applies when net/http drains an unread body, and net/http clears it when the body ends.
 //
 // The result is a copy, because net/http inspects the body of its own request to detect a client
 // that still waits for 100 Continue. It then does not ask for a body that will not be read.
-func boundBody(w http.ResponseWriter, r *http.Request) *http.Request {
+func limitBody(w http.ResponseWriter, r *http.Request) *http.Request {
 	if r.Body == nil || r.Body == http.NoBody {
 		return r
 	}
 	bounded := *r
 	if r.URL.Path != pathSnapshot {
-		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(adminBodyTime)) // a closed connection fails at the read
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(adminBodyTimeout)) // a closed connection fails at the read
 		bounded.Body = http.MaxBytesReader(w, r.Body, maxAdminBody)
 		return &bounded
 	}
 	bounded.Body = http.MaxBytesReader(w, r.Body, maxSnapshot)
-	paced := PaceBody(w, &bounded, adminBodyTime, snapshotRate)
+	paced := PaceBody(w, &bounded, adminBodyTimeout, snapshotRate)
 	paced.GiveUp()
 	bounded.Body = struct {
 		io.Reader
@@ -66,7 +66,7 @@ func readBody(r *http.Request, into any) error {
 	dec := json.NewDecoder(bytes.NewReader(raw))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(into); err != nil {
-		return badBody("%s", complaint(err))
+		return badBody("%s", describeJSONError(err))
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
 		return badBody("there is something after the document")
@@ -74,10 +74,10 @@ func readBody(r *http.Request, into any) error {
 	return nil
 }
 
-// complaint describes a JSON decoding error without Go type names.
-func complaint(err error) string {
+// describeJSONError describes a JSON decoding error without Go type names.
+func describeJSONError(err error) string {
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		text := fmt.Sprintf("want %s, not %s", kindOf(wrong.Type), jsonKind(wrong.Value))
+		text := fmt.Sprintf("want %s, not %s", describeGoType(wrong.Type), describeJSONValue(wrong.Value))
 		field := wrong.Field
 		for outer, rest, nested := strings.Cut(field, "."); nested && outer[0] <= 'Z'; outer, rest, nested = strings.Cut(field, ".") {
 			field = rest // outer is an embedded type
@@ -97,8 +97,8 @@ func complaint(err error) string {
 	return text
 }
 
-// kindOf describes the expected type of a field for an error message.
-func kindOf(t reflect.Type) string {
+// describeGoType describes the expected type of a field for an error message.
+func describeGoType(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.String:
 		return "a text"
@@ -114,8 +114,8 @@ func kindOf(t reflect.Type) string {
 	return "a whole number"
 }
 
-// jsonKind describes the value that encoding/json found, for an error message.
-func jsonKind(value string) string {
+// describeJSONValue describes the value that encoding/json found, for an error message.
+func describeJSONValue(value string) string {
 	switch value {
 	case "string":
 		return "a text"
@@ -134,13 +134,13 @@ func jsonKind(value string) string {
 // bodyProblem converts an error from reading a body to a problem.
 func bodyProblem(err error) error {
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return refusal(ErrTooLarge, "a body of more than %d bytes is not taken here", large.Limit)
+		return problemf(ErrTooLarge, "a body of more than %d bytes is not taken here", large.Limit)
 	}
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, ErrTooSlow):
-		return refusal(ErrTooSlow, "the body has to come within %v", adminBodyTime)
+		return problemf(ErrTooSlow, "the body has to come within %v", adminBodyTimeout)
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		return refusal(ErrShort, "the body was cut")
+		return problemf(ErrShort, "the body was cut")
 	}
 	return badBody("it cannot be read: %v", err)
 }
@@ -182,7 +182,7 @@ func flagQuery(q url.Values, key string) (bool, error) {
 func checkIdents(r *http.Request, keys ...string) error {
 	for _, key := range keys {
 		if err := fsm.CheckIdent(r.PathValue(key)); err != nil {
-			return refusal(ErrInvalid, "%s %v", key, err)
+			return problemf(ErrInvalid, "%s %v", key, err)
 		}
 	}
 	return nil

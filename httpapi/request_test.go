@@ -12,7 +12,7 @@ import (
 )
 
 // A slip of the pen in a parameter must not change anything: the fakes fail the test when called.
-func TestChangesRefuseUnknownParameters(t *testing.T) {
+func TestChangesRejectUnknownParameters(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
 	h := newNetworkAdmin(t, f, &fakeNetwork{})
@@ -26,11 +26,11 @@ func TestChangesRefuseUnknownParameters(t *testing.T) {
 		changes++
 		path, _, _ := strings.Cut(fill.Replace(r.path), "?")
 		for _, query := range []string{"?unod=true", "?dry_run", "?undo=false&force=false&x=", "?%zz"} {
-			resp := send(h, r.method, path+query, "{}", nil)
+			resp := requestWithBody(h, r.method, path+query, "{}", nil)
 			if strings.HasPrefix(path, "/v1/tokens") || strings.HasSuffix(path, "/tokens") {
 				continue // there are none here
 			}
-			if p := mustRefuse(t, r.method+" "+path+query, resp, 400, "bad-query"); p.Detail == "" {
+			if p := wantRejection(t, r.method+" "+path+query, resp, 400, "bad-query"); p.Detail == "" {
 				t.Error("no words")
 			}
 		}
@@ -40,14 +40,14 @@ func TestChangesRefuseUnknownParameters(t *testing.T) {
 	}
 	// What only reads goes on without them: a browser or a proxy may add some.
 	for _, path := range []string{"/v1/status?_=17", "/v1/clusters?pretty", "/readyz?x=1", "/clusters?t=5"} {
-		if resp := ask(newTestAdmin(newFakeNode()), "GET", path, "localhost", nil); resp.StatusCode != 200 {
+		if resp := request(newTestAdmin(newFakeNode()), "GET", path, "localhost", nil); resp.StatusCode != 200 {
 			t.Errorf("%s: %d", path, resp.StatusCode)
 		}
 	}
 }
 
 // What GET gives for a cluster or a collector may be sent back as it is.
-func TestWhatIsReadMayBePut(t *testing.T) {
+func TestPutAcceptsTheResultOfGet(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
 	table := NewClusters(fsm.Table{Index: 7, Clusters: map[fsm.ClusterName]fsm.Cluster{
@@ -69,7 +69,7 @@ func TestWhatIsReadMayBePut(t *testing.T) {
 			return Registered{ID: id, Port: reg.Port}, nil
 		},
 	})
-	document := mustRead(t, ask(h, "GET", "/v1/clusters/c", "localhost", nil))
+	document := mustRead(t, request(h, "GET", "/v1/clusters/c", "localhost", nil))
 	var c Cluster
 	if err := json.Unmarshal([]byte(document), &c); err != nil {
 		t.Fatal(err)
@@ -77,9 +77,9 @@ func TestWhatIsReadMayBePut(t *testing.T) {
 	put := func(path, body, want string) {
 		t.Helper()
 		got = ""
-		resp := send(h, "PUT", path, body, nil)
-		if answer := mustRead(t, resp); resp.StatusCode/100 != 2 || got != want {
-			t.Errorf("%s %s: %d %s, the network got %q, want %q", path, body, resp.StatusCode, answer, got, want)
+		resp := requestWithBody(h, "PUT", path, body, nil)
+		if response := mustRead(t, resp); resp.StatusCode/100 != 2 || got != want {
+			t.Errorf("%s %s: %d %s, the network got %q, want %q", path, body, resp.StatusCode, response, got, want)
 		}
 	}
 	put("/v1/clusters/c", document, "c {Mode:one Key: FailoverAfter:30s}")
@@ -98,24 +98,24 @@ func TestWhatIsReadMayBePut(t *testing.T) {
 		"/v1/clusters/c/collectors/c9":     `{"id":"drains","node":"id1","address":"127.0.0.1"}`,
 	} {
 		got = ""
-		if mustRefuse(t, path+" "+body, send(h, "PUT", path, body, nil), 409, "conflict"); got != "" {
+		if wantRejection(t, path+" "+body, requestWithBody(h, "PUT", path, body, nil), 409, "conflict"); got != "" {
 			t.Errorf("the network got %s", got)
 		}
 	}
 }
 
 // A change of the table says from which index on the table has it, also where another node made it.
-func TestChangesTellTheIndex(t *testing.T) {
+func TestChangesReturnTheIndex(t *testing.T) {
 	t.Parallel()
-	tell := func(ctx context.Context) error { TellIndex(ctx, 42); return nil }
+	setIndex42 := func(ctx context.Context) error { TellIndex(ctx, 42); return nil }
 	leader := newTestClient(t, newNetworkAdmin(t, newFakeNode(), &fakeNetwork{
-		putCluster: func(ctx context.Context, _ string, _ ClusterSpec) error { return tell(ctx) },
-		delCluster: func(ctx context.Context, _ string) error { return tell(ctx) },
-		del:        func(ctx context.Context, _, _ string) error { return tell(ctx) },
-		drain:      func(ctx context.Context, _, _ string, _ bool) error { return tell(ctx) },
-		remove:     func(ctx context.Context, _ string) error { return tell(ctx) },
+		putCluster: func(ctx context.Context, _ string, _ ClusterSpec) error { return setIndex42(ctx) },
+		delCluster: func(ctx context.Context, _ string) error { return setIndex42(ctx) },
+		del:        func(ctx context.Context, _, _ string) error { return setIndex42(ctx) },
+		drain:      func(ctx context.Context, _, _ string, _ bool) error { return setIndex42(ctx) },
+		remove:     func(ctx context.Context, _ string) error { return setIndex42(ctx) },
 		put: func(ctx context.Context, _, id string, _ Registration) (Registered, error) {
-			return Registered{ID: id, Port: 1}, tell(ctx)
+			return Registered{ID: id, Port: 1}, setIndex42(ctx)
 		},
 	}))
 	h := newNetworkAdmin(t, newFakeNode(), &fakeNetwork{
@@ -131,24 +131,24 @@ func TestChangesTellTheIndex(t *testing.T) {
 		if strings.HasSuffix(call, "PUT /v1/clusters/c/collectors/i") {
 			body = `{"node":"id1","address":"h"}`
 		}
-		resp := send(h, method, path, body, nil)
+		resp := requestWithBody(h, method, path, body, nil)
 		if got := resp.Header.Get("Relay-Index"); resp.StatusCode/100 != 2 || got != "42" {
 			t.Errorf("%s: %d, Relay-Index %q: %s", call, resp.StatusCode, got, mustRead(t, resp))
 		}
 	}
 }
 
-func TestRefusalsSayThingsOnceAndNameNoTypes(t *testing.T) {
+func TestProblemDetailsOmitRepetitionAndGoTypes(t *testing.T) {
 	t.Parallel()
 	h := newNetworkAdmin(t, newFakeNode(), &fakeNetwork{
 		delCluster: func(context.Context, string) error {
 			return fmt.Errorf("%w: %w: there is none", ErrNotFound, ErrNotFound)
 		},
 	})
-	if p := mustRefuse(t, "stammer", send(h, "DELETE", "/v1/clusters/c", "", nil), 404, "not-found"); p.Detail != "there is none" {
+	if p := wantRejection(t, "stammer", requestWithBody(h, "DELETE", "/v1/clusters/c", "", nil), 404, "not-found"); p.Detail != "there is none" {
 		t.Errorf("detail %q", p.Detail)
 	}
-	if body := mustRead(t, send(h, "POST", "/v1/queues/drop", `{"queue":"x"}`, nil)); !strings.Contains(body, "want <cluster>@<collector>") {
+	if body := mustRead(t, requestWithBody(h, "POST", "/v1/queues/drop", `{"queue":"x"}`, nil)); !strings.Contains(body, "want <cluster>@<collector>") {
 		t.Errorf("hard to read: %s", body)
 	}
 	const col = "PUT /v1/clusters/c/collectors/i "
@@ -168,7 +168,7 @@ func TestRefusalsSayThingsOnceAndNameNoTypes(t *testing.T) {
 		"POST /v1/queues/drop " + `{"queue":"c@","before":1}`: "want a time like 2026-07-01T12:00:00Z, in quotes",
 	} {
 		parts := strings.SplitN(call, " ", 3)
-		if p := mustRefuse(t, call, send(h, parts[0], parts[1], parts[2], nil), 400, "bad-body"); p.Detail != want {
+		if p := wantRejection(t, call, requestWithBody(h, parts[0], parts[1], parts[2], nil), 400, "bad-body"); p.Detail != want {
 			t.Errorf("%s: %q, want %q", call, p.Detail, want)
 		}
 	}

@@ -10,15 +10,15 @@ type Right string
 
 // The rights.
 const (
-	RightNone     Right = ""         // needs no authentication and no Host check
-	RightDeliver  Right = "deliver"  // put files into the inbox of a cluster
-	RightFollow   Right = "follow"   // see the collectors of a cluster
-	RightRead     Right = "read"     // see the state of a node
-	RightCollect  Right = "collect"  // register collectors of a cluster
-	RightOriginal Right = "original" // register through the legacy endpoints
-	RightOperate  Right = "operate"  // make any other change
-	RightMember   Right = "member"   // act on behalf of another node
-	RightNode     Right = "node"     // act as the client node named in the cluster argument
+	RightNone    Right = ""         // needs no authentication and no Host check
+	RightDeliver Right = "deliver"  // put files into the inbox of a cluster
+	RightFollow  Right = "follow"   // see the collectors of a cluster
+	RightRead    Right = "read"     // see the state of a node
+	RightCollect Right = "collect"  // register collectors of a cluster
+	RightLegacy  Right = "original" // register through the legacy endpoints
+	RightOperate Right = "operate"  // make any other change
+	RightMember  Right = "member"   // act on behalf of another node
+	RightNode    Right = "node"     // act as the client node named in the cluster argument
 )
 
 // everyCluster is the cluster argument that means all clusters.
@@ -40,11 +40,11 @@ func (a Authorize) Check(r *http.Request, right Right, cluster string) error {
 	return a(r, right, cluster)
 }
 
-// visible filters the table to the clusters that the caller may see. part reports whether the
+// visible filters the table to the clusters that the caller may see. restricted reports whether the
 // caller is restricted. visible fails if the caller's token became invalid during a long poll. An
 // empty table would tell the caller that there are no collectors, and its files would have no
 // destination.
-func (a *admin) visible(r *http.Request, table Clusters) (seen Clusters, part bool, err error) {
+func (a *admin) visible(r *http.Request, table Clusters) (filtered Clusters, restricted bool, err error) {
 	if a.cfg.Authorize.Check(r, RightFollow, everyCluster) == nil {
 		return table, false, nil
 	}
@@ -68,11 +68,11 @@ func (a *admin) checkOwner(r *http.Request, id, node string, external bool) erro
 		external && node != "" && a.cfg.Authorize.Check(r, RightNode, node) == nil {
 		return nil
 	}
-	return refusal(ErrForbidden, "collector %s is of node %q, which alone may change it; if that is gone, `bucket-relay collectors rm %[1]s` makes room", id, node)
+	return problemf(ErrForbidden, "collector %s is of node %q, which alone may change it; if that is gone, `bucket-relay collectors rm %[1]s` makes room", id, node)
 }
 
-// checkOwnerNow is like checkOwner, but looks up the owner in the current table.
-func (a *admin) checkOwnerNow(n Network, r *http.Request, cluster, id string) error {
+// checkCurrentOwner is like checkOwner, but looks up the owner in the current table.
+func (a *admin) checkCurrentOwner(n Network, r *http.Request, cluster, id string) error {
 	if a.cfg.Authorize.Check(r, RightOperate, "") == nil {
 		return nil
 	}
@@ -88,5 +88,5 @@ func (a *admin) checkOwnerNow(n Network, r *http.Request, cluster, id string) er
 			return a.checkOwner(r, id, c.Node, c.External)
 		}
 	}
-	return refusal(ErrNotFound, "there is no collector %q in cluster %q", id, cluster)
+	return problemf(ErrNotFound, "there is no collector %q in cluster %q", id, cluster)
 }

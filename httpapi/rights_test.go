@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// closedAdmin is asked by client node "me", whose token is for collecting in cluster a.
-func closedAdmin(t *testing.T, n *fakeNetwork) http.Handler {
+// newRestrictedAdmin is asked by client node "me", whose token is for collecting in cluster a.
+func newRestrictedAdmin(t *testing.T, n *fakeNetwork) http.Handler {
 	n.t = t
 	n.confirm = func(context.Context) error { return nil }
 	table := Clusters{Index: 7, Clusters: map[string]Cluster{
@@ -34,39 +34,39 @@ func closedAdmin(t *testing.T, n *fakeNetwork) http.Handler {
 	}})
 }
 
-func TestThreatATokenSeesItsClustersAlone(t *testing.T) {
+func TestThreatTokenSeesOnlyItsClusters(t *testing.T) {
 	t.Parallel()
-	h := closedAdmin(t, &fakeNetwork{})
+	h := newRestrictedAdmin(t, &fakeNetwork{})
 	for _, path := range []string{"/v1/clusters", "/v1/clusters?index=1&wait=1s", "/v1/clusters?consistent", "/clusters"} {
-		if body := mustRead(t, ask(h, "GET", path, "localhost", nil)); !strings.Contains(body, "mine") || strings.Contains(body, "hidden") {
+		if body := mustRead(t, request(h, "GET", path, "localhost", nil)); !strings.Contains(body, "mine") || strings.Contains(body, "hidden") {
 			t.Errorf("%s: %s", path, body)
 		}
 	}
-	mustRefuse(t, "another cluster", ask(h, "GET", "/v1/clusters/b", "localhost", nil), 403, "forbidden")
+	wantRejection(t, "another cluster", request(h, "GET", "/v1/clusters/b", "localhost", nil), 403, "forbidden")
 }
 
 // A token ends while its holder waits for a change. An empty table would take his files off their way.
-func TestThreatWhoMaySeeNothingAnyMoreGetsNoTable(t *testing.T) {
+func TestThreatTokenExpiredDuringPollGetsNoTable(t *testing.T) {
 	t.Parallel()
-	node, over := newFakeNode(), false
+	node, expired := newFakeNode(), false
 	node.clusters = func(context.Context, uint64, time.Duration) (Clusters, error) {
-		over = true
+		expired = true
 		return Clusters{Index: 7, Clusters: map[string]Cluster{"a": {}}}, nil
 	}
 	h := NewAdmin(AdminConfig{Node: node, Authorize: func(*http.Request, Right, string) error {
-		if over {
+		if expired {
 			return ErrNoToken
 		}
 		return nil
 	}})
 	for _, path := range []string{"/v1/clusters?index=1&wait=1s", "/clusters"} {
-		over = false
-		mustRefuse(t, path, ask(h, "GET", path, "localhost", nil), 401, "no-token")
+		expired = false
+		wantRejection(t, path, request(h, "GET", path, "localhost", nil), 401, "no-token")
 	}
 }
 
 // What a node passes on for others is done as it says.
-func TestThreatOnlyAMemberPassesRequestsOn(t *testing.T) {
+func TestThreatOnlyMembersForwardRequests(t *testing.T) {
 	t.Parallel()
 	h := NewAdmin(AdminConfig{Node: newFakeNode(), Network: &fakeNetwork{t: t}, Authorize: func(_ *http.Request, right Right, _ string) error {
 		if right == RightMember {
@@ -74,13 +74,13 @@ func TestThreatOnlyAMemberPassesRequestsOn(t *testing.T) {
 		}
 		return nil
 	}})
-	mustRefuse(t, "with the right to operate", send(h, "POST", "/v1/leave", "", map[string]string{"Relay-Forwarded": "id"}), 403, "forbidden")
+	wantRejection(t, "with the right to operate", requestWithBody(h, "POST", "/v1/leave", "", map[string]string{"Relay-Forwarded": "id"}), 403, "forbidden")
 }
 
-func TestThreatAClientNodeChangesItsOwnCollectorsAlone(t *testing.T) {
+func TestThreatClientNodeChangesOnlyItsOwnCollectors(t *testing.T) {
 	t.Parallel()
 	var done []string
-	h := closedAdmin(t, &fakeNetwork{
+	h := newRestrictedAdmin(t, &fakeNetwork{
 		put: func(_ context.Context, _, id string, _ Registration) (Registered, error) {
 			done = append(done, "put "+id)
 			return Registered{ID: id}, nil
@@ -90,7 +90,7 @@ func TestThreatAClientNodeChangesItsOwnCollectorsAlone(t *testing.T) {
 			return nil
 		},
 	})
-	send := func(method, path, body string) int {
+	statusOf := func(method, path, body string) int {
 		r := httptest.NewRequest(method, path, strings.NewReader(body))
 		r.Host = "localhost"
 		r.Header.Set("User-Agent", "test")
@@ -115,7 +115,7 @@ func TestThreatAClientNodeChangesItsOwnCollectorsAlone(t *testing.T) {
 		if c.method == "PUT" {
 			body = `{"node":"` + c.node + `","address":"10.0.0.1","port":1` + c.more + "}"
 		}
-		if got := send(c.method, "/v1/clusters/a/collectors/"+c.id, body); got != c.want {
+		if got := statusOf(c.method, "/v1/clusters/a/collectors/"+c.id, body); got != c.want {
 			t.Errorf("%s %s of node %q%s: %d, want %d", c.method, c.id, c.node, c.more, got, c.want)
 		}
 	}
@@ -125,7 +125,7 @@ func TestThreatAClientNodeChangesItsOwnCollectorsAlone(t *testing.T) {
 }
 
 // Each route asks for the right that the table gives it, and does nothing without.
-func TestThreatRightsOfTheRoutes(t *testing.T) {
+func TestThreatEachRouteChecksItsRight(t *testing.T) {
 	t.Parallel()
 	special := map[string]Right{
 		"GET /healthz": RightNone, "GET /readyz": RightNone, "GET /v1/ca": RightNone,
@@ -133,13 +133,13 @@ func TestThreatRightsOfTheRoutes(t *testing.T) {
 		"GET /v1/clusters": RightFollow, "GET /v1/clusters/{name}": RightFollow, "GET /clusters": RightFollow,
 		"POST /v1/certificate":                    RightFollow,
 		"PUT /v1/clusters/{name}/collectors/{id}": RightCollect, "DELETE /v1/clusters/{name}/collectors/{id}": RightCollect,
-		"GET /register": RightOriginal, "GET /remove": RightOriginal, "POST /v1/internal/bootstrap-check": RightMember,
+		"GET /register": RightLegacy, "GET /remove": RightLegacy, "POST /v1/internal/bootstrap-check": RightMember,
 	}
-	var asked Right
+	var checked Right
 	cluster := ""
 	a := &admin{cfg: AdminConfig{Node: newFakeNode(), Registry: prometheus.NewRegistry()}}
 	h := NewAdmin(AdminConfig{Node: newFakeNode(), Network: &fakeNetwork{}, Authorize: func(_ *http.Request, right Right, of string) error {
-		asked, cluster = right, of
+		checked, cluster = right, of
 		return ErrForbidden
 	}})
 	for _, r := range a.routes() {
@@ -151,10 +151,10 @@ func TestThreatRightsOfTheRoutes(t *testing.T) {
 			want = RightOperate
 		}
 		path := strings.NewReplacer("{name}", "orders", "{id}", "c1", "{node}", "n1").Replace(r.path)
-		asked, cluster = "", ""
-		resp := ask(h, r.method, path, "localhost", nil)
-		if asked != want || (resp.StatusCode == http.StatusForbidden) != (want != RightNone) {
-			t.Errorf("%s %s needs %q, want %q; refused it is answered %d", r.method, r.path, asked, want, resp.StatusCode)
+		checked, cluster = "", ""
+		resp := request(h, r.method, path, "localhost", nil)
+		if checked != want || (resp.StatusCode == http.StatusForbidden) != (want != RightNone) {
+			t.Errorf("%s %s needs %q, want %q; refused it is answered %d", r.method, r.path, checked, want, resp.StatusCode)
 		}
 		if strings.Contains(r.path, "{name}") && cluster != "orders" {
 			t.Errorf("%s %s is asked for cluster %q", r.method, r.path, cluster)

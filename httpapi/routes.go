@@ -43,47 +43,47 @@ func (a *admin) routes() []route {
 		{"GET", "/v1/spools?all", RightRead, a.spools},
 		{"GET", "/v1/trace?name&latest&local", RightRead, a.trace},
 		{"POST", "/v1/reload", RightOperate, a.reload},
-		{"POST", "/v1/pause?node", RightOperate, a.atNode(a.pause)},
-		{"POST", "/v1/resume?node", RightOperate, a.atNode(a.resume)},
+		{"POST", "/v1/pause?node", RightOperate, a.proxyByNode(a.pause)},
+		{"POST", "/v1/resume?node", RightOperate, a.proxyByNode(a.resume)},
 
-		{"GET", "/v1/dead?spool&collector&cluster&code&name&before&after&limit&node", RightRead, a.hideOutput(a.atNode(a.dead))},
-		{"POST", "/v1/dead/retry?node", RightOperate, a.atNode(a.retryDeadAll)},
-		{"POST", "/v1/dead/remove?node", RightOperate, a.atNode(a.removeDeadAll)},
+		{"GET", "/v1/dead?spool&collector&cluster&code&name&before&after&limit&node", RightRead, a.hideOutput(a.proxyByNode(a.dead))},
+		{"POST", "/v1/dead/retry?node", RightOperate, a.proxyByNode(a.retryDeadAll)},
+		{"POST", "/v1/dead/remove?node", RightOperate, a.proxyByNode(a.removeDeadAll)},
 		{"DELETE", "/v1/dead/{id}", RightOperate, a.removeDead},
 		{"POST", "/v1/dead/{id}/retry", RightOperate, a.retryDead},
 
-		{"GET", "/v1/queues?node", RightRead, a.atNode(a.queues)},
-		{"POST", "/v1/queues/move?node", RightOperate, a.atNode(a.moveQueue)},
-		{"POST", "/v1/queues/drop?node", RightOperate, a.atNode(a.dropQueue)},
+		{"GET", "/v1/queues?node", RightRead, a.proxyByNode(a.queues)},
+		{"POST", "/v1/queues/move?node", RightOperate, a.proxyByNode(a.moveQueue)},
+		{"POST", "/v1/queues/drop?node", RightOperate, a.proxyByNode(a.dropQueue)},
 
 		{"GET", "/v1/clusters?index&wait&consistent", RightFollow, a.clusters},
 		{"GET", "/v1/clusters/{name}", RightFollow, a.cluster},
-		{"PUT", "/v1/clusters/{name}", RightOperate, a.inNetwork(a.putCluster)},
-		{"DELETE", "/v1/clusters/{name}", RightOperate, a.inNetwork(a.deleteCluster)},
-		{"PUT", "/v1/clusters/{name}/collectors/{id}", RightCollect, a.inNetwork(a.putCollector)},
-		{"DELETE", "/v1/clusters/{name}/collectors/{id}", RightCollect, a.inNetwork(a.deleteCollector)},
-		{"POST", "/v1/clusters/{name}/collectors/{id}/drain?undo", RightOperate, a.inNetwork(a.drain)},
+		{"PUT", "/v1/clusters/{name}", RightOperate, a.withNetwork(a.putCluster)},
+		{"DELETE", "/v1/clusters/{name}", RightOperate, a.withNetwork(a.deleteCluster)},
+		{"PUT", "/v1/clusters/{name}/collectors/{id}", RightCollect, a.withNetwork(a.putCollector)},
+		{"DELETE", "/v1/clusters/{name}/collectors/{id}", RightCollect, a.withNetwork(a.deleteCollector)},
+		{"POST", "/v1/clusters/{name}/collectors/{id}/drain?undo", RightOperate, a.withNetwork(a.drain)},
 
 		{"POST", pathCertificate, RightFollow, a.certificate},
 
-		{"GET", "/v1/members", RightRead, a.inNetwork(members)},
-		{"DELETE", "/v1/members/{node}", RightOperate, a.inNetwork(a.removeMember)},
-		{"GET", "/v1/health", RightRead, a.inNetwork(health)},
-		{"GET", pathSnapshot, RightRead, a.inNetwork(saveSnapshot)},
-		{"PUT", pathSnapshot + "?force", RightOperate, a.inNetwork(a.loadSnapshot)},
-		{"POST", "/v1/leader/transfer", RightOperate, a.inNetwork(a.transfer)},
-		{"POST", "/v1/leave", RightOperate, a.inNetwork(a.leave)},
-		{"POST", "/v1/internal/bootstrap-check", RightMember, a.inNetwork(probe)},
+		{"GET", "/v1/members", RightRead, a.withNetwork(members)},
+		{"DELETE", "/v1/members/{node}", RightOperate, a.withNetwork(a.removeMember)},
+		{"GET", "/v1/health", RightRead, a.withNetwork(health)},
+		{"GET", pathSnapshot, RightRead, a.withNetwork(saveSnapshot)},
+		{"PUT", pathSnapshot + "?force", RightOperate, a.withNetwork(a.loadSnapshot)},
+		{"POST", "/v1/leader/transfer", RightOperate, a.withNetwork(a.transfer)},
+		{"POST", "/v1/leave", RightOperate, a.withNetwork(a.leave)},
+		{"POST", "/v1/internal/bootstrap-check", RightMember, a.withNetwork(probe)},
 
-		{"GET", pathCA, RightNone, a.withTokens(authorities)},
+		{"GET", pathCA, RightNone, a.withTokens(caCertificates)},
 		{"GET", pathTokens, RightOperate, a.withTokens(listTokens)},
 		{"POST", pathTokens, RightOperate, a.withTokens(a.newToken)},
 		{"DELETE", pathTokens + "/{id}", RightOperate, a.withTokens(a.revokeToken)},
 		{"POST", pathPutToken, RightMember, a.withTokens(a.putToken)},
 
-		{"GET", pathRegister + "?cluster&id&address&port", RightOriginal, a.inNetwork(a.register)},
-		{"GET", pathRemove + "?id", RightOriginal, a.inNetwork(a.unregister)},
-		{"GET", pathClusters, RightFollow, a.originalClusters},
+		{"GET", pathRegister + "?cluster&id&address&port", RightLegacy, a.withNetwork(a.register)},
+		{"GET", pathRemove + "?id", RightLegacy, a.withNetwork(a.unregister)},
+		{"GET", pathClusters, RightFollow, a.legacyClusters},
 	}
 }
 
@@ -94,15 +94,15 @@ func (a *admin) pages() []route {
 
 // checkQuery rejects unknown parameters of a modifying request, because a typo would change its
 // effect. Read requests are not checked.
-func (to route) checkQuery(r *http.Request) error {
-	if to.method == "" || to.method == http.MethodGet || r.URL.RawQuery == "" {
+func (rt route) checkQuery(r *http.Request) error {
+	if rt.method == "" || rt.method == http.MethodGet || r.URL.RawQuery == "" {
 		return nil
 	}
 	q, err := query(r)
 	if err != nil {
 		return err
 	}
-	_, list, _ := strings.Cut(to.path, "?")
+	_, list, _ := strings.Cut(rt.path, "?")
 	known := strings.Split(list, "&")
 	for _, key := range slices.Sorted(maps.Keys(q)) {
 		if list == "" {
@@ -135,18 +135,18 @@ func (a *admin) mux() *http.ServeMux {
 				method = http.MethodGet
 			}
 			if found, ok := methods[method]; ok {
-				a.answer(w, r, found)
+				a.serve(w, r, found)
 				return
 			}
-			a.answer(w, r, route{right: RightRead, serve: func(w http.ResponseWriter, _ *http.Request) error {
+			a.serve(w, r, route{right: RightRead, serve: func(w http.ResponseWriter, _ *http.Request) error {
 				w.Header().Set("Allow", allowed)
-				return refusal(ErrMethod, "only %s is possible here", allowed)
+				return problemf(ErrMethod, "only %s is possible here", allowed)
 			}})
 		})
 	}
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		a.answer(w, r, route{right: RightRead, serve: func(http.ResponseWriter, *http.Request) error {
-			return refusal(ErrNotFound, "there is nothing at %q", r.URL.Path)
+		a.serve(w, r, route{right: RightRead, serve: func(http.ResponseWriter, *http.Request) error {
+			return problemf(ErrNotFound, "there is nothing at %q", r.URL.Path)
 		}})
 	})
 	return mux
@@ -154,7 +154,7 @@ func (a *admin) mux() *http.ServeMux {
 
 func (a *admin) page(w http.ResponseWriter, r *http.Request) error {
 	if a.cfg.Page == nil {
-		return refusal(ErrNotFound, "there is nothing at %q", r.URL.Path)
+		return problemf(ErrNotFound, "there is nothing at %q", r.URL.Path)
 	}
 	a.cfg.Page.ServeHTTP(w, r)
 	return nil

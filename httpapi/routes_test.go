@@ -15,23 +15,23 @@ func TestTheManualHasEveryRequest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	told := map[string]string{}
+	documented := map[string]string{}
 	for _, row := range regexp.MustCompile("(?m)^\\| `([A-Z]+ /[^`]*)` \\| (\\S+) \\|").FindAllStringSubmatch(string(page), -1) {
-		told[row[1]] = row[2]
+		documented[row[1]] = row[2]
 	}
-	words := map[Right]string{
+	scopes := map[Right]string{
 		RightNone: "–", RightFollow: "any", RightRead: "read", RightCollect: "collect",
-		RightOperate: "admin", RightOriginal: "admin", RightMember: "members",
+		RightOperate: "admin", RightLegacy: "admin", RightMember: "members",
 	}
 	a := &admin{cfg: AdminConfig{Node: newFakeNode(), Registry: prometheus.NewRegistry()}}
 	for _, r := range a.routes() {
 		request := r.method + " " + r.path
-		if told[request] != words[r.right] {
-			t.Errorf("%s needs %s; the manual says %q", request, words[r.right], told[request])
+		if documented[request] != scopes[r.right] {
+			t.Errorf("%s needs %s; the manual says %q", request, scopes[r.right], documented[request])
 		}
-		delete(told, request)
+		delete(documented, request)
 	}
-	for request := range told {
+	for request := range documented {
 		t.Errorf("the manual has %s, and the node has not", request)
 	}
 }

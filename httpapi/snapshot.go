@@ -12,9 +12,9 @@ import (
 const (
 	pathSnapshot = "/v1/snapshot"
 	typeSnapshot = "application/octet-stream"
-	// snapshotHold is how many bytes of a snapshot are buffered before the response starts. An
+	// snapshotBuffer is how many bytes of a snapshot are buffered before the response starts. An
 	// error up to that point can still be sent as a problem document.
-	snapshotHold = 64 << 10
+	snapshotBuffer = 64 << 10
 	// snapshotDrain is how many bytes of a rejected snapshot are drained. A client that is
 	// disconnected while it sends would not see the response.
 	snapshotDrain = 8 << 20
@@ -24,18 +24,18 @@ const (
 // An error after the first chunk aborts the connection, so that the client detects the truncation.
 func saveSnapshot(n Network, w http.ResponseWriter, r *http.Request) error {
 	if r.Method == http.MethodHead {
-		return refusal(ErrMethod, "a snapshot is made anew for each GET: nothing can be said before")
+		return problemf(ErrMethod, "a snapshot is made anew for each GET: nothing can be said before")
 	}
 	if !r.ProtoAtLeast(1, 1) {
-		return refusal(ErrInvalid, "a snapshot needs HTTP/1.1: an older client would not notice one that is cut")
+		return problemf(ErrInvalid, "a snapshot needs HTTP/1.1: an older client would not notice one that is cut")
 	}
 	started := &startedWriter{w: w}
-	out := bufio.NewWriterSize(started, snapshotHold)
+	out := bufio.NewWriterSize(started, snapshotBuffer)
 	err := n.SaveSnapshot(r.Context(), out)
 	if err == nil {
 		err = out.Flush()
 	}
-	if err != nil && started.is {
+	if err != nil && started.started {
 		panic(http.ErrAbortHandler)
 	}
 	return err
@@ -43,15 +43,15 @@ func saveSnapshot(n Network, w http.ResponseWriter, r *http.Request) error {
 
 // startedWriter sets the Content-Type on the first write and records that the response has started.
 type startedWriter struct {
-	w  http.ResponseWriter
-	is bool
+	w       http.ResponseWriter
+	started bool
 }
 
 // Write implements [io.Writer].
 func (s *startedWriter) Write(b []byte) (int, error) {
-	if !s.is {
+	if !s.started {
 		s.w.Header().Set("Content-Type", typeSnapshot)
-		s.is = true
+		s.started = true
 	}
 	return s.w.Write(b)
 }
@@ -69,7 +69,7 @@ func (a *admin) loadSnapshot(n Network, w http.ResponseWriter, r *http.Request) 
 	if r.ContentLength > maxSnapshot {
 		return bodyProblem(&http.MaxBytesError{Limit: maxSnapshot})
 	}
-	body := &notedReader{r: r.Body}
+	body := &trackedReader{r: r.Body}
 	if err := n.LoadSnapshot(r.Context(), body, force); err != nil {
 		if body.err != nil {
 			return bodyProblem(body.err) // the read error is the real cause
@@ -82,15 +82,15 @@ func (a *admin) loadSnapshot(n Network, w http.ResponseWriter, r *http.Request) 
 	return a.changed(w, r, "snapshot restored", "")
 }
 
-// notedReader records whether it was read, and any error other than io.EOF.
-type notedReader struct {
+// trackedReader records whether it was read, and any error other than io.EOF.
+type trackedReader struct {
 	r     io.Reader
 	begun bool
 	err   error
 }
 
 // Read implements [io.Reader].
-func (n *notedReader) Read(p []byte) (int, error) {
+func (n *trackedReader) Read(p []byte) (int, error) {
 	n.begun = true
 	got, err := n.r.Read(p)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -108,7 +108,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if resp.StatusCode != http.StatusOK {
-		return answerProblem(resp)
+		return responseProblem(resp)
 	}
 	if err := copyBounded(w, resp.Body, maxSnapshot); err != nil {
 		return fmt.Errorf("save snapshot from %s: %w", c.base, err)
@@ -130,7 +130,7 @@ func (c *Client) RestoreSnapshot(ctx context.Context, r io.Reader, force bool) e
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if resp.StatusCode/100 != 2 {
-		return answerProblem(resp)
+		return responseProblem(resp)
 	}
 	return nil
 }

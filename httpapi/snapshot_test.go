@@ -21,7 +21,7 @@ func mustRandom(t *testing.T, n int) []byte {
 	return b
 }
 
-func TestSnapshotThereAndBack(t *testing.T) {
+func TestSnapshotRoundTrip(t *testing.T) {
 	t.Parallel()
 	state := mustRandom(t, 5<<20+1) // beyond the bound of other bodies
 	var restored []byte
@@ -84,9 +84,9 @@ type writerFunc func(p []byte) (int, error)
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
 // A part is never taken for the whole; what fails early is told in words.
-func TestSnapshotThatFails(t *testing.T) {
+func TestFailedSnapshotIsDetected(t *testing.T) {
 	t.Parallel()
-	for _, written := range []int{0, 1, snapshotHold, snapshotHold + 1, 1 << 20} {
+	for _, written := range []int{0, 1, snapshotBuffer, snapshotBuffer + 1, 1 << 20} {
 		c := newTestClient(t, newNetworkAdmin(t, newFakeNode(), &fakeNetwork{save: func(_ context.Context, w io.Writer) error {
 			if _, err := w.Write(make([]byte, written)); err != nil {
 				return err
@@ -97,7 +97,7 @@ func TestSnapshotThatFails(t *testing.T) {
 		if err == nil {
 			t.Errorf("after %d bytes: taken for the whole", written)
 		}
-		if written <= snapshotHold && !errors.Is(err, ErrNoLeader) {
+		if written <= snapshotBuffer && !errors.Is(err, ErrNoLeader) {
 			t.Errorf("after %d bytes: got %v, want the reason", written, err)
 		}
 	}
@@ -118,13 +118,13 @@ func TestSnapshotNeedsChunks(t *testing.T) {
 	r.Host, r.Proto, r.ProtoMinor = "localhost", "HTTP/1.0", 0
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, r)
-	mustRefuse(t, "HTTP/1.0", w.Result(), 422, "invalid")
-	if resp := ask(h, "HEAD", pathSnapshot, "localhost", nil); resp.StatusCode != 405 {
+	wantRejection(t, "HTTP/1.0", w.Result(), 422, "invalid")
+	if resp := request(h, "HEAD", pathSnapshot, "localhost", nil); resp.StatusCode != 405 {
 		t.Errorf("HEAD: %d, want 405: the network was not asked", resp.StatusCode)
 	}
 }
 
-func TestRestoreThatIsRefused(t *testing.T) {
+func TestRejectedRestore(t *testing.T) {
 	t.Parallel()
 	n := &fakeNetwork{}
 	c := newTestClient(t, newNetworkAdmin(t, newFakeNode(), n))
@@ -180,13 +180,13 @@ func TestSnapshotsAreBounded(t *testing.T) {
 		h.ServeHTTP(w, r)
 		return w.Result()
 	}
-	mustRefuse(t, "one byte more", put(-1), 413, "too-large")
+	wantRejection(t, "one byte more", put(-1), 413, "too-large")
 	if took != maxSnapshot {
 		t.Errorf("took %d bytes", took)
 	}
 	n.load = nil // fails the test when called
-	mustRefuse(t, "one byte more, announced", put(maxSnapshot+1), 413, "too-large")
-	for size, want := range map[int]error{8: nil, 9: errAnswerSize} {
+	wantRejection(t, "one byte more, announced", put(maxSnapshot+1), 413, "too-large")
+	for size, want := range map[int]error{8: nil, 9: errResponseTooLarge} {
 		if err := copyBounded(io.Discard, strings.NewReader("123456789"[:size]), 8); !errors.Is(err, want) {
 			t.Errorf("%d bytes of 8: %v, want %v", size, err, want)
 		}

@@ -186,19 +186,19 @@ func (a *admin) spools(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	all := a.cfg.Node.Spools()
-	all.Spools = withLists(all.Spools)
+	all.Spools = withoutNilSlices(all.Spools)
 	if ofAll && a.cfg.Overview != nil {
 		all.Nodes = a.cfg.Overview.SpoolsOfAll(r.Context())
 		for i := range all.Nodes {
-			all.Nodes[i].Spools = withLists(all.Nodes[i].Spools)
+			all.Nodes[i].Spools = withoutNilSlices(all.Nodes[i].Spools)
 		}
 	}
 	return writeJSON(w, all)
 }
 
-// withLists returns a copy of spools with empty slices instead of nil, so that the JSON has no null
+// withoutNilSlices returns a copy of spools with empty slices instead of nil, so that the JSON has no null
 // lists.
-func withLists(spools []Spool) []Spool {
+func withoutNilSlices(spools []Spool) []Spool {
 	out := append([]Spool{}, spools...)
 	for i := range out {
 		if out[i].Targets == nil {

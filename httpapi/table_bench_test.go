@@ -27,8 +27,8 @@ func manyCollectors(n int) fsm.Table {
 	return t
 }
 
-// BenchmarkTableAnswer tells what one answer of GET /v1/clusters costs.
-func BenchmarkTableAnswer(b *testing.B) {
+// BenchmarkTableResponse tells what one answer of GET /v1/clusters costs.
+func BenchmarkTableResponse(b *testing.B) {
 	for _, n := range []int{100, 1000, 10_000} {
 		table := manyCollectors(n)
 		for _, coding := range []string{"", "gzip"} {
@@ -51,11 +51,11 @@ func BenchmarkTableAnswer(b *testing.B) {
 			r.Header.Set("Accept-Encoding", "gzip")
 			var shared sharedTable
 			for b.Loop() {
-				answer, err := shared.of(NewClusters(table, nil))
+				response, err := shared.get(NewClusters(table, nil))
 				if err != nil {
 					b.Fatal(err)
 				}
-				answer.write(httptest.NewRecorder(), r)
+				response.write(httptest.NewRecorder(), r)
 			}
 		})
 	}

@@ -21,7 +21,7 @@ var sameTable = cmp.Comparer(func(a, b *regexp.Regexp) bool {
 	return a == b || a != nil && b != nil && a.String() == b.String()
 })
 
-func TestTableThereAndBack(t *testing.T) {
+func TestTableRoundTrip(t *testing.T) {
 	t.Parallel()
 	want := fsm.Table{Index: 1<<64 - 1, Clusters: map[fsm.ClusterName]fsm.Cluster{
 		"a": {Name: "a", Mode: fsm.ModeAll, FailoverAfter: fsm.DefaultFailoverAfter},
@@ -50,9 +50,9 @@ func TestTableThereAndBack(t *testing.T) {
 	}
 }
 
-func TestTableOfTheOriginal(t *testing.T) {
+func TestLegacyTable(t *testing.T) {
 	t.Parallel()
-	var wire OriginalClusters
+	var wire LegacyClusters
 	if err := json.Unmarshal([]byte(`{"C":{"i":{"address":"127.0.0.1","port":10100}},"empty":{}}`), &wire); err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func TestTableOfTheOriginal(t *testing.T) {
 	}
 }
 
-func TestTablesThatMakeNoSense(t *testing.T) {
+func TestInvalidTables(t *testing.T) {
 	t.Parallel()
 	const good = `{"id":"i","address":"h","port":1}`
 	keys := map[string]Cluster{}

@@ -56,25 +56,25 @@ type TokenList struct {
 }
 
 const (
-	pathTokens    = "/v1/tokens"
-	pathPutToken  = "/v1/internal/tokens"
-	pathCA        = "/v1/ca"
-	typePEM       = "application/x-pem-file"
-	maxCA         = 1 << 20 // bytes; about 600 per network key
-	tokenWarnings = time.Minute
+	pathTokens           = "/v1/tokens"
+	pathPutToken         = "/v1/internal/tokens"
+	pathCA               = "/v1/ca"
+	typePEM              = "application/x-pem-file"
+	maxCA                = 1 << 20 // bytes; about 600 per network key
+	tokenWarningInterval = time.Minute
 )
 
 // withTokens wraps an endpoint that needs AdminConfig.Tokens.
 func (a *admin) withTokens(f func(t Tokens, w http.ResponseWriter, r *http.Request) error) apiFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		if a.cfg.Tokens == nil {
-			return refusal(ErrNotFound, "there is nothing at %q", r.URL.Path)
+			return problemf(ErrNotFound, "there is nothing at %q", r.URL.Path)
 		}
 		return f(a.cfg.Tokens, w, r)
 	}
 }
 
-func authorities(t Tokens, w http.ResponseWriter, _ *http.Request) error {
+func caCertificates(t Tokens, w http.ResponseWriter, _ *http.Request) error {
 	ca, err := t.CA()
 	if err != nil {
 		return err
@@ -126,14 +126,14 @@ func (a *admin) revokeToken(t Tokens, w http.ResponseWriter, r *http.Request) er
 	return a.changed(w, r, "token revoked", r.PathValue("id"))
 }
 
-// logToken logs why a token was rejected, with the same reason that the client gets. It logs at
-// most once per tokenWarnings.
-func (a *admin) logToken(r *http.Request, p Problem) {
+// logRejectedToken logs why a token was rejected, with the same reason that the client gets. It logs at
+// most once per tokenWarningInterval.
+func (a *admin) logRejectedToken(r *http.Request, p Problem) {
 	if !errors.Is(&p, ErrNoToken) && !errors.Is(&p, ErrForbidden) || r.Header.Get("Authorization") == "" {
 		return
 	}
 	last, now := a.tokenWarned.Load(), time.Now().UnixNano()
-	if now-last >= int64(tokenWarnings) && a.tokenWarned.CompareAndSwap(last, now) {
+	if now-last >= int64(tokenWarningInterval) && a.tokenWarned.CompareAndSwap(last, now) {
 		a.cfg.Logger.Warn("token refused", "peer", r.RemoteAddr, "path", r.URL.Path, "request_id", p.RequestID, "reason", p.Detail)
 	}
 }
@@ -146,7 +146,7 @@ func (c *Client) CA(ctx context.Context) ([]byte, error) {
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if resp.StatusCode != http.StatusOK {
-		return nil, answerProblem(resp)
+		return nil, responseProblem(resp)
 	}
 	var out bytes.Buffer
 	err = copyBounded(&out, resp.Body, maxCA)

@@ -89,7 +89,7 @@ func (a *admin) trace(w http.ResponseWriter, r *http.Request) error {
 	case latest && name != "":
 		return badQuery("name: latest is about any files")
 	case a.cfg.Overview == nil:
-		return refusal(ErrNotFound, "there is nothing at %q", r.URL.Path)
+		return problemf(ErrNotFound, "there is nothing at %q", r.URL.Path)
 	case name == "" && !latest || len(name) > maxTracedName:
 		return badQuery("name: want the name of a file, or its id")
 	default:

@@ -33,14 +33,14 @@ func wantDone(t *testing.T, s *scene, change string) {
 }
 
 // A bookmark may have the token in it.
-func TestPageOpenedWithATokenInItsAddress(t *testing.T) {
+func TestPageWithTokenInURL(t *testing.T) {
 	b, s := pagetest.Open(t), newScene()
 	b.Visit(strings.Replace(s.serve(t, nil), "://", "://x:token@", 1), 1280, 800)
 	b.Want("the nodes", drawn)
 }
 
 // Ten nodes with a hundred collectors, as an operator sees them who has to act.
-func TestPageOfANetwork(t *testing.T) {
+func TestPageShowsAndChangesNetwork(t *testing.T) {
 	b, s := pagetest.Open(t), newScene()
 	addr := s.serve(t, nil)
 	b.Scheme("light", "reduce")
@@ -143,7 +143,7 @@ func TestPageOnAPhoneByKeyboard(t *testing.T) {
 }
 
 // Whoever may only read is told so, and offered nothing else.
-func TestPageForWhoMayOnlyRead(t *testing.T) {
+func TestPageWithReadOnlyToken(t *testing.T) {
 	b, s := pagetest.Open(t), newScene()
 	addr := s.serve(t, func(_ *http.Request, right httpapi.Right, _ string) error {
 		if right == httpapi.RightOperate {

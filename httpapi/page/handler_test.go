@@ -45,7 +45,7 @@ func TestEachFileIsServedWithThePolicy(t *testing.T) {
 
 // The policy allows no inline script or style, and nothing makes text into elements. A browser would refuse, or
 // worse, not.
-func TestThePageIsWithoutInlineCode(t *testing.T) {
+func TestAssetsHaveNoInlineCode(t *testing.T) {
 	t.Parallel()
 	if strings.Contains(policy, "unsafe") || strings.Contains(policy, "*") {
 		t.Errorf("policy: %s", policy)
@@ -67,12 +67,12 @@ func TestThePageIsWithoutInlineCode(t *testing.T) {
 }
 
 // However many look at however large a network, the nodes are asked once in two seconds, and 100 rows are sent.
-func TestWhatALookCostsIsBounded(t *testing.T) {
+func TestSurveysAndRowsAreLimited(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, testLookIsBounded)
+	synctest.Test(t, testSurveysAndRowsAreLimited)
 }
 
-func testLookIsBounded(t *testing.T) {
+func testSurveysAndRowsAreLimited(t *testing.T) {
 	s := newScene()
 	s.collect("archive", 2000)
 	for i := range 300 {
@@ -101,7 +101,7 @@ func testLookIsBounded(t *testing.T) {
 }
 
 // A node that nobody can ask is no fault; one that does not answer is the first that is seen.
-func TestNodesThatSayNothing(t *testing.T) {
+func TestUnreachableNodes(t *testing.T) {
 	t.Parallel()
 	s := newScene()
 	s.nodes[5] = Seen{Name: "n6", NodeID: "id5", Error: "it does not answer in time"}

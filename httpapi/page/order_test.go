@@ -7,7 +7,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-func TestAllListsAreInTheOrderOfPeople(t *testing.T) {
+func TestListsUseNaturalOrder(t *testing.T) {
 	t.Parallel()
 	var s survey
 	s.clusters.Clusters = map[string]httpapi.Cluster{}
