@@ -1,4 +1,4 @@
-# The front door: `make` alone lists what can be done.
+# `make` without a target lists the targets.
 # Only Go is needed, except for `race` (a C compiler), `root` (root),
 # `benchmarks` (rsync), and `demo-compose` and `containers` (docker and docker-compose).
 
@@ -34,7 +34,7 @@ race: ## test everything under the race detector, in random order (needs a C com
 	CGO_ENABLED=1 go test -race -cpu 1 -shuffle on -timeout 15m $(TESTFLAGS) ./...
 
 .PHONY: lint
-lint: ## vet, staticcheck, errcheck, errorlint, sloglint, gofmt, house rules
+lint: ## run vet, staticcheck, errcheck, errorlint, sloglint, gofmt, house rules
 	.ci/lint
 
 .PHONY: fuzz
@@ -42,11 +42,11 @@ fuzz: ## run every fuzz target for FUZZRUNS inputs (100000x)
 	.ci/fuzz $(FUZZRUNS)
 
 .PHONY: bench
-bench: build ## measure a relay against what the disk can do (BENCHFLAGS: see bin/bucket-relay bench --help)
+bench: build ## measure a relay against the disk's own speed (BENCHFLAGS: see bin/bucket-relay bench --help)
 	bin/bucket-relay bench $(BENCHFLAGS)
 
 .PHONY: benchmarks
-benchmarks: build ## bucket-relay beside NSQ, NATS and rsync, into deploy/manual/benchmarks.md (Linux, rsync; BENCHFLAGS="--runs 1")
+benchmarks: build ## compare with NSQ, NATS and rsync, and update deploy/manual/benchmarks.md (Linux, rsync; BENCHFLAGS="--runs 1")
 	.ci/benchmarks
 
 .PHONY: microbench
@@ -54,7 +54,7 @@ microbench: ## time publishing and claiming on this disk, beside a plain durable
 	go test -run '^$$' -bench . -benchtime 2000x ./spool/inbox ./spool/outbox
 
 .PHONY: root
-root: ## the suites that need root: power cuts, full disks, hostile names
+root: ## run the suites that need root: power cuts, full disks, hostile names
 	.ci/root
 
 .PHONY: cross
@@ -71,7 +71,7 @@ cross: ## build for every platform into dist/
 .PHONY: packages
 packages: export ARCHS ?= amd64 arm64
 packages: export DIST ?= dist
-packages: ## deb, rpm and tarballs for Linux into dist/, with checksums
+packages: ## build deb, rpm and tarballs for Linux into dist/, with checksums
 	@for arch in $$(printf '%s\n' $$(go env GOHOSTARCH) $$ARCHS | sort -u); do \
 	  echo "building for linux/$$arch"; \
 	  GOOS=linux GOARCH=$$arch $(GOBUILD) -o dist/packages/$$arch/ ./cmd/bucket-relay; \
@@ -79,17 +79,17 @@ packages: ## deb, rpm and tarballs for Linux into dist/, with checksums
 	deploy/packages/build
 
 .PHONY: image
-image: ## the image bucket-relay:latest, which has the daemon alone (docker)
+image: ## build the image bucket-relay:latest, which contains only the daemon (needs docker)
 	rm -rf dist/daemon && mkdir -p dist/daemon/root/data dist/daemon/root/etc/bucket-relay
 	GOOS=linux GOARCH=$$(docker version --format '{{.Server.Arch}}') $(GOBUILD) -o dist/daemon/root/ ./cmd/bucket-relay
 	docker build --quiet --tag bucket-relay --file deploy/Dockerfile dist/daemon
 
 .PHONY: demo
-demo: build ## three nodes and four services on this machine, and a page to watch them; DEMO=--static for a static network
+demo: build ## run three nodes, four services and a web page on this machine; DEMO=--static for a static network
 	@exec bin/bucket-demo up $(DEMO)
 
 .PHONY: demo-compose
-demo-compose: ## the demo in containers; DETACH=1 returns when all is up
+demo-compose: ## run the demo in containers; DETACH=1 returns when it is ready
 	@exec deploy/demo-compose.sh
 
 .PHONY: demo-down
@@ -97,7 +97,7 @@ demo-down: ## remove the demo's containers and volumes
 	@exec deploy/demo-compose.sh down
 
 .PHONY: containers
-containers: ## test the demo in containers: nodes killed, cut off, with new addresses, closed to strangers
+containers: ## test the demo in containers: kills, partitions, address changes and authentication
 	BUCKET_DEMO_CONTAINERS=1 go test -count=1 -timeout 15m -v -run '^TestContainers' ./cmd/bucket-demo
 
 .PHONY: tidy
@@ -106,5 +106,5 @@ tidy: ## format the code and tidy go.mod
 	go mod tidy
 
 .PHONY: clean
-clean: ## remove what was built
+clean: ## remove the build output
 	rm -rf bin dist

@@ -1,8 +1,8 @@
-# The image of the daemon, and with more in its context that of the demo's containers: static
-# binaries, nothing to pull. `make image` and deploy/demo-compose.sh make the context.
+# Builds the image of the daemon or of the demo from static binaries, without pulling anything.
+# `make image` and deploy/demo-compose.sh prepare the build context.
 FROM scratch
-# Directories too: a new named volume takes over owner and content of the place
-# where it is mounted first, so these must belong to the user.
+# The directories must belong to the user too, because a new named volume inherits the owner
+# of the directory where it is first mounted.
 COPY --chown=65532:65532 root/ /
 ENV BUCKET_RELAY_DATA_DIR=/data
 # This user has no CAP_LEASE, so a file that another user writes in place must be unchanged for a minute.

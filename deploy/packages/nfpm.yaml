@@ -1,4 +1,4 @@
-# What the packages hold. Paths without a slash in front are from the directory that `build` has prepared.
+# The contents of the packages. Relative paths refer to the directory that `build` prepares.
 name: bucket-relay
 arch: ${ARCH}
 platform: linux
@@ -8,9 +8,9 @@ section: net
 priority: optional
 maintainer: Bucket-Relay <https://github.com/bucket-relay/bucket-relay>
 description: |
-  Moves files from one service to the next, and loses none.
-  A service drops a file into an outbox. It is handed over by HTTP, and published
-  whole and once in an inbox, where the next service takes it.
+  Moves files between services and sites without losing any.
+  A service puts a file into an outbox directory. Bucket-Relay sends it over HTTP
+  and publishes it in an inbox directory, where the next service takes it.
 homepage: https://github.com/bucket-relay/bucket-relay
 license: MIT
 

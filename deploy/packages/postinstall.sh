@@ -1,5 +1,5 @@
 #!/bin/sh
-# After an installation and after an upgrade.
+# Runs after an installation or an upgrade.
 set -e
 if command -v systemd-sysusers >/dev/null; then
   systemd-sysusers bucket-relay.conf
@@ -9,6 +9,6 @@ fi
 [ -e /var/lib/bucket-relay ] || install -d -o bucket-relay -g bucket-relay -m 0750 /var/lib/bucket-relay
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload || true
-  # A new one has no configuration yet, so only one that runs is started.
+  # A new installation is not configured yet, so only a running service is restarted.
   systemctl try-restart bucket-relay || echo "bucket-relay was not restarted: see 'systemctl status bucket-relay'" >&2
 fi

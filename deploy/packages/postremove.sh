@@ -1,6 +1,6 @@
 #!/bin/sh
-# After a removal; upgrades and purges call it, too. Nothing removes the data directory, the outboxes and
-# inboxes, or the user that they belong to: files may wait there.
+# Runs after a removal, an upgrade or a purge. The data directory, the outboxes, the inboxes and their
+# owner are never removed, because they may hold undelivered files.
 set -e
 case $1 in
   remove | 0) [ ! -d /run/systemd/system ] || systemctl daemon-reload || true ;;

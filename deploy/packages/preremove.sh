@@ -1,6 +1,6 @@
 #!/bin/sh
-# Before a removal. An upgrade calls it, too, with `upgrade` (deb) or 1 (rpm): then the service goes on.
+# Runs before a removal. An upgrade passes `upgrade` (deb) or 1 (rpm), and the service keeps running.
 set -e
 case $1 in
-  remove | 0) [ ! -d /run/systemd/system ] || systemctl disable --now bucket-relay || true ;; # else it could never be removed
+  remove | 0) [ ! -d /run/systemd/system ] || systemctl disable --now bucket-relay || true ;; # a failure must not block the removal
 esac

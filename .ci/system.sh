@@ -1,0 +1,40 @@
+# Functions that start a temporary copy of this system. Call them as root, in new mount, network and
+# PID namespaces. The copy is in memory and disappears with the namespaces.
+
+# copy_system DIR mounts an overlay of the root file system at DIR/root.
+copy_system() {
+  local top=$1
+  mkdir "$top"
+  mount -t tmpfs tmpfs "$top"
+  mkdir "$top"/{upper,work,root}
+  mount -t overlay -o "lowerdir=/,upperdir=$top/upper,workdir=$top/work" overlay "$top"/root
+  mount -t proc proc "$top"/root/proc
+  mount --rbind /dev "$top"/root/dev
+  mount -t tmpfs tmpfs "$top"/root/run
+  mount -t tmpfs tmpfs "$top"/root/srv
+  ip link set lo up
+}
+
+# mount_cgroups DIR mounts the cgroup hierarchy that systemd uses, and prints its path.
+mount_cgroups() {
+  if [[ -e /sys/fs/cgroup/cgroup.controllers ]]; then
+    mount -t cgroup2 cgroup2 "$1"
+    echo "$1"
+  else
+    mount -t tmpfs tmpfs "$1"
+    mkdir "$1"/systemd
+    mount -t cgroup -o none,name=systemd cgroup "$1"/systemd
+    echo "$1/systemd"
+  fi
+}
+
+# boot ROOT UNIT replaces this process with systemd, which starts UNIT and none of this machine's
+# services. It also needs new IPC, UTS and cgroup namespaces.
+boot() {
+  local root=$1
+  mount -t sysfs -o ro sysfs "$root"/sys
+  mount_cgroups "$root"/sys/fs/cgroup >/dev/null
+  rm -rf "$root"/etc/systemd/system/*.wants
+  ln -s /dev/null "$root"/etc/systemd/system/systemd-tmpfiles-setup.service # it would empty /tmp, where the checkout may be
+  exec env -i container=other PATH=/usr/sbin:/usr/bin:/sbin:/bin chroot "$root" /lib/systemd/systemd --system --unit="$2"
+}
