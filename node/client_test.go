@@ -1,7 +1,6 @@
 package node
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,41 +12,8 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/datadir"
-	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
-
-// Another client node could pass for this one by its token.
-func TestThreatAClientNodeLearnsNoToken(t *testing.T) {
-	cc := &clientCredentials{token: "secret"}
-	for address, want := range map[string]string{
-		"10.0.0.1:10088": "secret",
-		httpapi.AddressOf(keyring.NewClientKey().ID(), "10.0.0.1:10100"): "",
-		httpapi.AddressOf(httpapi.Unnamed, "10.0.0.1:10100"):             "",
-	} {
-		if got := cc.show(address); got != want {
-			t.Errorf("%s is shown %q, want %q", address, got, want)
-		}
-	}
-}
-
-// Everybody on its machine may ask a client node, and its token may be an administrator's.
-func TestThreatAClientNodeLendsItsTokenToNobody(t *testing.T) {
-	id, err := datadir.OpenIdentity(t.TempDir(), "far")
-	if err != nil {
-		t.Fatal(err)
-	}
-	far := &Node{cfg: config.Config{Name: "far"}, id: id}
-	far.client = &clientCredentials{token: "an administrator's"}
-	if _, err := (overview{far}).At(t.Context(), "n1", true); !errors.Is(err, httpapi.ErrClientOnly) {
-		t.Errorf("a change of another node: %v", err)
-	}
-	if c, err := (overview{far}).At(t.Context(), "far", true); c != nil || err != nil {
-		t.Errorf("a change of its own: %v", err)
-	}
-}
 
 // originalCollector takes files in plain, as the original's does. Each waits for a value of goOn.
 func originalCollector(t *testing.T) (address netip.AddrPort, began chan string, goOn chan struct{}) {

@@ -157,8 +157,8 @@ func spareAt(path string) int64 {
 func (n *Node) warn(ctx context.Context) {
 	n.noteConfig(&n.cfg)
 	n.logWarnings(n.cfg.HiddenListeners(func(host string) ([]string, error) { return net.DefaultResolver.LookupHost(ctx, host) }))
-	if n.insecure() {
-		n.log.Warn("insecure", "warning", n.insecureWarning())
+	if n.access.InsecureWarning() != "" {
+		n.log.Warn("insecure", "warning", n.access.InsecureWarning())
 	}
 }
 

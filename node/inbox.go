@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"net/http"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -18,6 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/history"
@@ -55,7 +57,7 @@ func newInboxes(n *Node) (*inboxes, error) {
 		return nil, fmt.Errorf("%w; remove it if no inbox was moved since the node ran last", err)
 	}
 	return &inboxes{
-		life: n.life, log: n.log, nodeID: n.id.Get().NodeID, network: n.network, fail: n.fail, guard: n.guard, allow: n.authorize,
+		life: n.life, log: n.log, nodeID: n.id.Get().NodeID, network: n.network, fail: n.fail, guard: n.access.Guard(), allow: n.access.Authorize,
 		history: n.history, ledgers: ledgers, mounts: n.mounts, added: make(chan struct{}), unbound: map[string]error{},
 	}, nil
 }
@@ -76,7 +78,7 @@ type collectorRole struct {
 	started  time.Time
 	inbox    atomic.Pointer[inbox.Inbox]   // inbox.Unavailable until the inbox is open
 	ledger   atomic.Pointer[spool.SpoolID] // the id of its ledger; nil until the inbox is open
-	server   *server
+	server   *access.Server
 	listener *httpapi.Listener
 	monitor  disk.Monitor
 	stalled  atomic.Bool // the result of the last isStalled
@@ -106,11 +108,11 @@ func (in *inboxes) open(ctx context.Context, c config.Collector, former fsm.Coll
 		return nil, errors.Join(fmt.Errorf("collector %s: %w", c.ID, err), r.closeInbox())
 	}
 	r.listener = ln
-	r.server = newServer(transfer.NewCollector(transfer.CollectorConfig{
+	r.server = access.NewServer(context.Background(), transfer.NewCollector(transfer.CollectorConfig{
 		ID: string(c.ID), Former: string(former), Cluster: string(c.Cluster), NodeID: in.nodeID, Network: in.network.ID, MaxOpenFiles: disk.MaxOpenFiles(),
 		Inbox: r.endpoint, Subdirectories: c.Subdirectories, Authorize: in.senders.noting(in.allow), KeyScope: keyScope, Logger: log,
 	}), log)
-	r.server.start(transfer.Listener{Listener: in.guard.ListenAll(ln)}, func(err error) {
+	r.server.Start(transfer.Listener{Listener: in.guard.ListenAll(ln)}, func(err error) {
 		in.fail(fmt.Errorf("collector %s stopped listening: %w", c.ID, err))
 	})
 	in.mu.Lock()
@@ -273,7 +275,7 @@ func (in *inboxes) followLocked(r *collectorRole) error {
 // Close stops listening, lets running requests finish until ctx ends, aborts the others, and closes
 // the inbox. Senders retry the files that were not acknowledged.
 func (r *collectorRole) Close(ctx context.Context) error {
-	return errors.Join(r.server.close(ctx), r.closeInbox())
+	return errors.Join(r.server.Close(ctx), r.closeInbox())
 }
 
 // closeInbox closes the inbox. If its disk is hung, closing continues in the background.
@@ -296,3 +298,7 @@ func namedFirst(all []config.Collector) []config.Collector {
 	named := slices.DeleteFunc(slices.Clone(all), func(c config.Collector) bool { return c.ID == "" })
 	return append(named, slices.DeleteFunc(slices.Clone(all), func(c config.Collector) bool { return c.ID != "" })...)
 }
+
+// keyScope returns the scope of the idempotency keys in an authorized request: the id of its
+// token, or "" if it has none.
+func keyScope(r *http.Request) string { return access.TokenID(r.Context()) }

@@ -27,7 +27,7 @@ func (n *Node) lifecycleTrouble(reason string) trouble {
 func (n *Node) networkTrouble(reason, remedy string) trouble {
 	t := trouble{kind: "node", name: n.cfg.Name, cause: "network", status: httpapi.StatusWaiting, reason: reason, remedy: cmp.Or(remedy, remedyPeers)}
 	switch {
-	case n.client != nil && remedy != "":
+	case remedy != "" && n.access.UsesToken():
 		t.status = httpapi.StatusStuck
 	case len(n.cfg.Network.Servers) == 0 && n.hasLasted(t):
 		t.status = httpapi.StatusStuck

@@ -18,10 +18,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/page"
+	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/history"
-	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/network"
 )
 
@@ -37,14 +37,14 @@ type Node struct {
 	id   *datadir.Keeper
 	life context.Context // context of requests and loops; canceled when Close begins
 	stop context.CancelFunc
-	security
 
+	access   *access.Control
 	network  *network.Network
 	history  *history.Log // nil if no history is kept
 	outboxes *outboxes
 	inboxes  *inboxes
 	mounts   *mounts
-	admin    *server
+	admin    *access.Server
 	loops    sync.WaitGroup
 	troubles troubleLog
 	failed   chan error   // capacity 1: a fatal error
@@ -98,11 +98,10 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 	}
 	n.loops.Go(n.tellLoop)
 	n.loops.Go(func() { n.outboxes.pauses.loop(n.life.Done(), n.outboxes.route) })
-	if n.guard != nil {
-		n.loops.Go(n.tokenLoop)
-	}
-	if n.client != nil {
-		n.loops.Go(n.certifyLoop)
+	n.loops.Go(func() { n.access.TokenLoop(n.life) })
+	n.loops.Go(func() { n.access.CertificateLoop(n.life, n.network) })
+	if n.access.Guard() != nil { // only such a node has certificates that expire
+		n.loops.Go(n.warningLoop)
 	}
 	if cfg.Kind() != config.KindStatic {
 		n.loops.Go(n.routeLoop)
@@ -131,21 +130,13 @@ func (n *Node) openDataDir() (err error) {
 	if n.id, err = datadir.OpenIdentity(dir, n.cfg.Name); err != nil {
 		return err
 	}
-	switch {
-	case n.cfg.Security.Keys != nil:
-		n.guard = n.newGuard(keyring.NewMember(n.cfg.Security.Keys, hostsOf(n.cfg)))
-		n.guard.UseCertificate(n.cfg.Security.HTTPS.Certificate)
-	case n.cfg.Security.Token != "":
-		if err := n.openClient(); err != nil {
-			return err
-		}
-	}
-	if err := n.keepToken(); err != nil {
-		return fmt.Errorf("data_dir: %w", err)
-	}
-	if n.network, err = network.New(n.cfg, n.id, host{n}, n.log, n.guard, n.access()); err != nil {
+	if n.access, err = access.Open(n.accessConfig()); err != nil {
 		return err
 	}
+	if n.network, err = network.New(n.cfg, n.id, host{n}, n.log, n.access.Guard(), n.access.Outgoing()); err != nil {
+		return err
+	}
+	n.access.Attach(n.network)
 	if n.history, err = history.Open(filepath.Join(dir, datadir.HistoryDir), n.cfg.Log.HistoryBytes, func() int64 { return spareAt(dir) }, n.log); err != nil {
 		n.log.Warn("no history of files is kept, so 'trace' knows only where they are", "err", err)
 	}
@@ -155,7 +146,7 @@ func (n *Node) openDataDir() (err error) {
 	if n.inboxes, err = newInboxes(n); err != nil {
 		return err
 	}
-	n.outboxes, err = newOutboxes(n.life, n.cfg, n.id.Get().NodeID, n.network, n.log, n.access(), n.history, n.mounts)
+	n.outboxes, err = newOutboxes(n.life, n.cfg, n.id.Get().NodeID, n.network, n.log, n.access.Outgoing(), n.history, n.mounts)
 	return err
 }
 
@@ -172,13 +163,12 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	if n.cfg.Advertise != "" {
 		hosts = append(hosts, n.cfg.Advertise)
 	}
-	guard, authorize := n.adminGuard()
-	n.admin = newServer(httpapi.NewAdmin(httpapi.AdminConfig{
-		Node: n, Network: n.network.API(), Overview: overview{n}, Page: page.New(overview{n}, authorize), Tokens: tokens{n}, Registry: registry, Hosts: hosts, Authorize: authorize, Certify: n.certifier(),
+	guard, authorize := n.access.Admin()
+	n.admin = access.NewServer(n.life, httpapi.NewAdmin(httpapi.AdminConfig{
+		Node: n, Network: n.network.API(), Overview: overview{n}, Page: page.New(overview{n}, authorize), Tokens: n.access.Tokens(n.network), Registry: registry, Hosts: hosts, Authorize: authorize, Certify: n.access.Certifier(),
 		Logger: n.log.With("component", "admin"),
 	}), n.log)
-	n.admin.BaseContext = func(net.Listener) context.Context { return n.life }
-	n.admin.start(guard.ListenAll(ln), func(err error) { n.fail(fmt.Errorf("admin API stopped: %w", err)) })
+	n.admin.Start(guard.ListenAll(ln), func(err error) { n.fail(fmt.Errorf("admin API stopped: %w", err)) })
 	return nil
 }
 
@@ -242,7 +232,7 @@ func (n *Node) placeLoop() {
 }
 
 // Addr is the address that the admin API listens on.
-func (n *Node) Addr() string { return n.admin.addr }
+func (n *Node) Addr() string { return n.admin.Addr() }
 
 // Failed returns a channel that receives a fatal error. The caller must then call Close.
 func (n *Node) Failed() <-chan error { return n.failed }
@@ -292,7 +282,7 @@ func (n *Node) closeAll() error {
 	}
 	errs = append(errs, n.history.Close())
 	if n.admin != nil {
-		errs = append(errs, n.admin.close(ctx))
+		errs = append(errs, n.admin.Close(ctx))
 	}
 	if n.outboxes != nil {
 		errs = append(errs, n.network.Forget())
@@ -312,4 +302,40 @@ func sideBySide[R interface{ Close(context.Context) error }](ctx context.Context
 	}
 	wg.Wait()
 	return errors.Join(errs...)
+}
+
+func (n *Node) accessConfig() access.Config {
+	c := n.cfg
+	names := append([]string{c.Name, c.Advertise}, c.HTTPNames...)
+	if host, _, err := net.SplitHostPort(c.HTTP); err == nil {
+		names = append(names, host) // no interface lists all of 127.0.0.0/8
+	}
+	return access.Config{
+		Name: c.Name, DataDir: c.DataDir, HostNames: names, Static: c.Kind() == config.KindStatic, Servers: c.Network.Servers,
+		Identity: n.id, Settings: accessSettings(c), Logger: n.log,
+	}
+}
+
+func accessSettings(c config.Config) access.Settings {
+	return access.Settings{Security: c.Security, Insecure: c.Insecure}
+}
+
+// Unproved implements network.Host.
+func (h host) Unproved() error { return h.access.CertificateErr() }
+
+// ShownToken implements network.Host.
+func (h host) ShownToken(ctx context.Context) string { return access.TokenID(ctx) }
+
+// warningLoop refreshes the configuration warnings daily.
+func (n *Node) warningLoop() {
+	tick := time.NewTicker(24 * time.Hour)
+	defer tick.Stop()
+	for {
+		select {
+		case <-n.life.Done():
+			return
+		case <-tick.C:
+			n.noteConfig(nil)
+		}
+	}
 }

@@ -130,20 +130,14 @@ func (o overview) Survey(ctx context.Context) []page.Seen {
 }
 
 // At implements httpapi.Overview.
-//
-// The admin API of a client node needs no token, so the node must not forward changes under its own
-// token. Likewise, an insecure member with a network key does not forward unauthenticated changes,
-// because the other members may already require authentication.
 func (o overview) At(ctx context.Context, node string, change bool) (*httpapi.Client, error) {
 	if node == o.cfg.Name || node == o.id.Get().NodeID {
 		return nil, nil
 	}
-	if change && o.client != nil {
-		return nil, fmt.Errorf("%w: it changes no other by its token; ask node %s itself", httpapi.ErrClientOnly, node)
-	}
-	if change && o.guard != nil && peerOf(ctx).by == "" {
-		return nil, fmt.Errorf("%w: without one this node lets you change only itself: show one that 'bucket-relay token new' made, or ask node %s itself",
-			httpapi.ErrNoToken, node)
+	if change {
+		if err := o.access.AuthorizeForward(ctx, node); err != nil {
+			return nil, err
+		}
 	}
 	others, _ := o.network.Others()
 	for _, other := range others {

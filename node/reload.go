@@ -83,8 +83,7 @@ func (n *Node) takeOver(next config.Config) (httpapi.Reloaded, error) {
 	if l, ok := n.log.Handler().(interface{ Set(level slog.Level) }); ok {
 		l.Set(next.Log.Level)
 	}
-	n.reloadSecurity(next)
-	n.reloadClient(next)
+	n.access.Reload(accessSettings(next))
 	roles := n.reloadRoles(was, next)
 	done := httpapi.Reloaded{Changed: append(config.Differences(was, n.inForce), roles.left...), Failed: slices.Concat(roles.failed, roles.tried)}
 	next.Uploaders, next.Collectors = n.inForce.Uploaders, n.inForce.Collectors // failed outboxes and inboxes need no restart

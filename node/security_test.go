@@ -3,26 +3,20 @@ package node
 import (
 	"bytes"
 	"context"
-	"crypto/tls"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"net/netip"
-	"os"
 	"path/filepath"
-	"runtime"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
@@ -44,7 +38,7 @@ func memberOf(t *testing.T, ring *keyring.Ring) (*http.Client, *keyring.Identity
 func (n *Node) withKeys(keys ...keyring.Key) {
 	next := n.cfg
 	next.Security.Keys = keyring.NewRing(keys...)
-	n.reloadSecurity(next)
+	n.access.Reload(accessSettings(next))
 }
 
 // A connection that the old key proved is of no use after its removal, though its member has the new one.
@@ -87,9 +81,7 @@ func TestThreatWhatIsUnderWayEndsWithItsKey(t *testing.T) {
 		}()
 	}
 	nodetest.Eventually(t, "both wait", func() (bool, string) {
-		n.shown.mu.Lock()
-		defer n.shown.mu.Unlock()
-		return len(n.shown.open) == 2, ""
+		return n.access.OpenRequests() == 2, fmt.Sprint(n.access.OpenRequests())
 	})
 	n.withKeys(first, second)
 	select {
@@ -119,29 +111,6 @@ func TestThreatATokenIsForItsRequestAlone(t *testing.T) {
 	}
 	if resp, body := fetch(t, proxy, http.MethodPost, url+"/v1/certificate", "", string(body)); resp.StatusCode == http.StatusOK || !strings.Contains(body, "shows a token") {
 		t.Errorf("a certificate for the token of the request before: %d %s", resp.StatusCode, body)
-	}
-}
-
-// Behind a proxy on the same machine the whole world comes from loopback, and so do all its users.
-func TestThreatWithoutATokenNothingIsAllowed(t *testing.T) {
-	t.Parallel()
-	n, _ := closedNode(t, func(c *config.Config) { c.Security.PlainFrom = []netip.Prefix{netip.MustParsePrefix("10.0.5.0/24")} })
-	forOriginal := []httpapi.Right{httpapi.RightDeliver, httpapi.RightFollow, httpapi.RightRead, httpapi.RightOriginal}
-	for _, right := range append(forOriginal, httpapi.RightCollect, httpapi.RightOperate, httpapi.RightMember, httpapi.RightNode) {
-		for from, secured := range map[string]bool{"127.0.0.1:1": false, "[::1]:1": true, "192.0.2.1:1": false, "10.0.5.1:1": true, "10.0.5.2:1": false} {
-			r := httptest.NewRequest(http.MethodGet, "/", nil)
-			if r.RemoteAddr = from; secured {
-				r.TLS = &tls.ConnectionState{}
-			}
-			want := from == "10.0.5.2:1" && slices.Contains(forOriginal, right)
-			if err := n.authorize(r, right, "orders"); (err == nil) != want {
-				t.Errorf("%s from %s, encrypted %v: %v", right, from, secured, err)
-			}
-		}
-	}
-	info, err := os.Stat(filepath.Join(n.cfg.DataDir, datadir.TokenFile))
-	if err != nil || runtime.GOOS != "windows" && info.Mode().Perm() != 0o600 {
-		t.Errorf("the token for the commands is for %v, %v", info.Mode(), err)
 	}
 }
 

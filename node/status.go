@@ -12,15 +12,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-// insecureWarning returns the warning for an insecure node.
-func (n *Node) insecureWarning() string {
-	if n.guard == nil {
-		return "insecure: whoever can reach the listeners can read, send and administer"
-	}
-	return "insecure: there is a network key, and who has none is let in all the same; remove 'insecure: true' and reload " +
-		"when all members have the key and nobody comes in plain any more"
-}
-
 // Status implements httpapi.Reporter.
 func (n *Node) Status() httpapi.Status {
 	st, _ := n.report()
@@ -31,24 +22,24 @@ func (n *Node) Status() httpapi.Status {
 func (n *Node) report() (httpapi.Status, []trouble) {
 	_, all := n.reportSpools()
 	st := httpapi.Status{
-		Version: n.version, NodeID: n.id.Get().NodeID, Name: n.cfg.Name, UptimeS: time.Since(n.started).Seconds(), Insecure: n.insecure(),
+		Version: n.version, NodeID: n.id.Get().NodeID, Name: n.cfg.Name, UptimeS: time.Since(n.started).Seconds(), Insecure: n.access.InsecureWarning() != "",
 		MissedEvents: n.history.Missed(),
 	}
 	n.condition.addTo(&st)
 	st.Pauses = n.outboxes.pauses.all()
 	if st.Insecure {
-		st.Warnings = append(st.Warnings, n.insecureWarning())
+		st.Warnings = append(st.Warnings, n.access.InsecureWarning())
 	}
 	if why := n.history.Fault(); why != "" {
 		st.Warnings = append(st.Warnings, "the history of files can't be written, so 'trace' misses events: "+why)
 	}
-	if n.guard != nil {
-		total, clients := n.guard.Plain()
+	if n.access.Guard() != nil {
+		total, clients := n.access.Guard().Plain()
 		st.PlainRequests = &total
 		for _, c := range clients {
 			st.PlainClients = append(st.PlainClients, httpapi.PlainClient{Address: c.Address, Requests: c.Requests, Last: c.Last.UTC()})
 		}
-		if own := n.guard.Certificate(); own != nil {
+		if own := n.access.Guard().Certificate(); own != nil {
 			st.HTTPS = &httpapi.Certificate{Names: config.NamesOf(own.Leaf), Expires: own.Leaf.NotAfter.UTC()}
 		}
 	}

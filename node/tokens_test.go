@@ -8,16 +8,13 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"net/http/httptest"
-	"net/netip"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
+	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
@@ -44,61 +41,14 @@ func closedNode(t *testing.T, change func(*config.Config)) (*Node, *nodetest.Log
 
 // sign makes a token with the node's key, for an hour from a time on.
 func (n *Node) sign(from time.Time, scopes ...string) string {
-	return n.guard.Ring().Sign(&keyring.Token{Scopes: scopes, Made: from, Expires: from.Add(time.Hour)}, keyring.KeyID{})
-}
-
-func TestThreatWhatEachScopeAllows(t *testing.T) {
-	t.Parallel()
-	n, _ := closedNode(t, func(*config.Config) {})
-	all := []string{
-		"deliver orders", "deliver invoices", "follow orders", "follow invoices", "follow *", "collect orders", "collect invoices", "collect *",
-		"read", "original", "operate", "node 7c1e", "member",
-	}
-	for scopes, want := range map[string][]string{
-		"":                           nil,
-		"send:orders":                {"deliver orders", "follow orders"},
-		"send:*":                     {"deliver orders", "deliver invoices", "follow orders", "follow invoices", "follow *"},
-		"collect:orders":             {"follow orders", "collect orders"},
-		"collect:*":                  {"follow orders", "follow invoices", "follow *", "collect orders", "collect invoices", "collect *"},
-		"read":                       {"follow orders", "follow invoices", "follow *", "read"},
-		"send:orders collect:orders": {"deliver orders", "follow orders", "collect orders"},
-		"admin":                      all[:len(all)-2],
-		"send:":                      nil, // an empty name is no cluster, and not all of them
-		"send":                       nil,
-		"member":                     nil,
-	} {
-		token := n.sign(time.Now(), strings.Fields(scopes)...)
-		for _, what := range all {
-			right, cluster, _ := strings.Cut(what, " ")
-			r := httptest.NewRequest(http.MethodGet, "/", nil)
-			r.TLS = &tls.ConnectionState{}
-			r.Header.Set("Authorization", "Bearer "+token)
-			err := n.authorize(r, httpapi.Right(right), cluster)
-			if allowed := slices.Contains(want, what); (err == nil) != allowed || err != nil && !errors.Is(err, httpapi.ErrForbidden) {
-				t.Errorf("scope %q, %s: %v, want it allowed: %v", scopes, what, err, allowed)
-			}
-		}
-	}
-}
-
-func TestThreatATokenThatOthersMayHaveReadIsRefused(t *testing.T) {
-	t.Parallel()
-	n, _ := closedNode(t, func(c *config.Config) { c.Security.PlainFrom = []netip.Prefix{netip.MustParsePrefix("10.0.5.0/24")} })
-	for from, ok := range map[string]bool{"192.0.2.1:1234": false, "127.0.0.1:1234": true, "[::1]:1234": true, "10.0.5.7:1234": true} {
-		r := httptest.NewRequest(http.MethodGet, "/", nil)
-		r.RemoteAddr = from
-		r.SetBasicAuth("", n.sign(time.Now(), keyring.ScopeAdmin))
-		if err := n.authorize(r, httpapi.RightOperate, ""); (err == nil) != ok || err != nil && !strings.Contains(err.Error(), "revoke it") {
-			t.Errorf("without encryption from %s: %v", from, err)
-		}
-	}
+	return n.access.Guard().Ring().Sign(&keyring.Token{Scopes: scopes, Made: from, Expires: from.Add(time.Hour)}, keyring.KeyID{})
 }
 
 // browser knows the network's certificate and has no token of its own.
 func browser(t *testing.T, n *Node) *http.Client {
 	t.Helper()
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(n.guard.Ring().CA())
+	roots.AppendCertsFromPEM(n.access.Guard().Ring().CA())
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}}
 	t.Cleanup(transport.CloseIdleConnections)
 	return &http.Client{Transport: transport}
@@ -177,7 +127,7 @@ func TestTokensOfAStaticNetwork(t *testing.T) {
 	for _, wrong := range []string{
 		`{"scopes":["read"],"valid":"1s"}`, `{"scopes":["read"],"valid":"1000000h"}`, `{"scopes":["read"]}`, `{"scopes":[],"valid":"1h"}`,
 		`{"scopes":["send:"],"valid":"1h"}`, `{"scopes":["send:a b"],"valid":"1h"}`, `{"scopes":["member"],"valid":"1h"}`, `{"scopes":["read admin"],"valid":"1h"}`,
-		`{"scopes":["read"` + strings.Repeat(`,"read"`, mostScopes) + `],"valid":"1h"}`,
+		`{"scopes":["read"` + strings.Repeat(`,"read"`, access.MaxScopes) + `],"valid":"1h"}`,
 	} {
 		if resp, body := fetch(t, by, http.MethodPost, url+"/v1/tokens", admin, wrong); resp.StatusCode != http.StatusUnprocessableEntity {
 			t.Errorf("%s: %d %s", wrong, resp.StatusCode, body)

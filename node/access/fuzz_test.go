@@ -1,4 +1,4 @@
-package node
+package access
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 
 func FuzzAuthorization(f *testing.F) {
 	ring := keyring.NewRing(keyring.NewKey(time.Now()))
-	n := &Node{security: security{guard: keyring.NewGuard(keyring.NewMember(ring, keyring.Hosts{}), keyring.Rules{}, nil, slog.New(slog.DiscardHandler))}}
+	c := &Control{guard: keyring.NewGuard(keyring.NewMember(ring, keyring.Hosts{}), keyring.Rules{}, nil, slog.New(slog.DiscardHandler))}
 	for _, header := range []string{"", "Basic", "Basic Og==", "Basic OmE=", "basic bWU6YS5iLmM=", "Basic \x00", "Bearer", "Bearer  a.b.c ", "bearer e30.e30.", "Digest a", " Bearer a"} {
 		f.Add(header)
 	}
@@ -26,7 +26,7 @@ func FuzzAuthorization(f *testing.F) {
 		for _, encrypted := range []*tls.ConnectionState{nil, {}} {
 			r := httptest.NewRequest(http.MethodGet, "/", nil)
 			r.TLS, r.Header = encrypted, http.Header{"Authorization": {header}}
-			if err := n.authorize(r, httpapi.RightFollow, ""); !errors.Is(err, httpapi.ErrNoToken) {
+			if err := c.Authorize(r, httpapi.RightFollow, ""); !errors.Is(err, httpapi.ErrNoToken) {
 				t.Errorf("let in, encrypted %v: %v", encrypted != nil, err)
 			}
 		}

@@ -1,0 +1,183 @@
+package access
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// Authorize decides whether a request is allowed. It implements [httpapi.Authorize].
+func (c *Control) Authorize(r *http.Request, right httpapi.Right, cluster string) error {
+	err := c.authorizeCaller(r, right, cluster)
+	if err == nil && c.client != nil && right == httpapi.RightDeliver {
+		return c.client.checkOwnRight(r.Context(), cluster)
+	}
+	return err
+}
+
+// authorizeCaller checks that the sender of a request has a right.
+func (c *Control) authorizeCaller(r *http.Request, right httpapi.Right, cluster string) error {
+	if c.guard == nil {
+		return nil
+	}
+	from, who := peerOf(r.Context()), c.guard.Who(r.TLS)
+	from.caller, from.token = "", keyring.Token{} // the previous request may have come from another client of a proxy
+	if who.Member {
+		from.caller = "a member"
+		c.requests.add(r, "")
+		return nil
+	}
+	if who.Client == "" && r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
+		from.abort() // its network key was removed; a new connection may use another
+	}
+	text := tokenOf(r)
+	if text == "" && who.Client == "" {
+		return c.authorizePlain(r, right)
+	}
+	if c.isTokenExposed(r) {
+		return fmt.Errorf("%w: the token came without encryption, and others may have read it: revoke it, and use https://", httpapi.ErrNoToken)
+	}
+	token, err := c.callerToken(r, text)
+	if err == nil {
+		from.caller = cmp.Or(token.Holder, "token "+token.ID)
+		err = c.admitToken(r, token.ID)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", httpapi.ErrNoToken, err)
+	}
+	if right == httpapi.RightNode && who.Client != "" && who.Client == cluster {
+		return nil
+	}
+	if !slices.ContainsFunc(scopesFor(right, cluster), token.May) && (cluster != "" || right != httpapi.RightFollow) {
+		return fmt.Errorf("%w: token %s has %s, which does not include it", httpapi.ErrForbidden, token.ID, strings.Join(token.Scopes, ", "))
+	}
+	return nil
+}
+
+// scopesFor returns the token scopes that each grant a right.
+func scopesFor(right httpapi.Right, cluster string) []string {
+	send, collect := keyring.ScopeSend+cmp.Or(cluster, "*"), keyring.ScopeCollect+cmp.Or(cluster, "*")
+	switch right {
+	case httpapi.RightDeliver:
+		return []string{keyring.ScopeAdmin, send}
+	case httpapi.RightCollect:
+		return []string{keyring.ScopeAdmin, collect}
+	case httpapi.RightFollow:
+		return []string{keyring.ScopeAdmin, keyring.ScopeRead, send, collect}
+	case httpapi.RightRead:
+		return []string{keyring.ScopeAdmin, keyring.ScopeRead}
+	case httpapi.RightOperate, httpapi.RightOriginal:
+		return []string{keyring.ScopeAdmin}
+	}
+	return nil // no token grants a node's own rights
+}
+
+// authorizePlain authorizes a request without a token by its source address.
+func (c *Control) authorizePlain(r *http.Request, right httpapi.Right) error {
+	if r.TLS == nil && c.guard.Rules().Plain {
+		c.countPlain(r)
+		return nil
+	}
+	if r.TLS == nil && c.guard.IsPlainFrom(r.RemoteAddr) {
+		switch right {
+		case httpapi.RightDeliver, httpapi.RightFollow, httpapi.RightRead, httpapi.RightOriginal:
+			c.countPlain(r)
+			return nil
+		}
+		return fmt.Errorf("%w: plain_from lets your address in, but not for this", httpapi.ErrForbidden)
+	}
+	if r.TLS == nil {
+		return fmt.Errorf("%w: this node is closed: use https:// and a token, which 'bucket-relay token new' makes", httpapi.ErrNoToken)
+	}
+	return fmt.Errorf("%w: 'bucket-relay token new' makes one", httpapi.ErrNoToken)
+}
+
+// countPlain counts a request once, however many rights it needs.
+func (c *Control) countPlain(r *http.Request) {
+	if from := peerOf(r.Context()); from.plain != r {
+		from.plain = r
+		c.guard.NotePlain(r.RemoteAddr, time.Now())
+	}
+}
+
+// tokenOf returns a request's Bearer token, or its Basic password, which browsers and curl -u send.
+func tokenOf(r *http.Request) string {
+	if _, password, ok := r.BasicAuth(); ok {
+		return password
+	}
+	kind, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if strings.EqualFold(kind, "Bearer") {
+		return strings.TrimSpace(token)
+	}
+	return ""
+}
+
+// callerToken returns the caller's permissions, from its token or else from its client certificate.
+func (c *Control) callerToken(r *http.Request, text string) (token keyring.Token, err error) {
+	from := peerOf(r.Context())
+	if text != "" {
+		token, err = c.guard.CheckToken(text, time.Now())
+		from.token = token
+		return token, err
+	}
+	if token, err = keyring.Granted(r.TLS, time.Now()); err != nil {
+		from.abort() // the next connection will present a renewed certificate
+	}
+	return token, err
+}
+
+// errRevoked is returned for a revoked token.
+var errRevoked = errors.New("the token was revoked")
+
+// admitToken rejects a revoked token. It tracks the request first, so that either this check sees a
+// concurrent revocation or TokenLoop sees the request.
+func (c *Control) admitToken(r *http.Request, id string) error {
+	c.requests.add(r, id)
+	if c.network.IsRevoked(id) {
+		return fmt.Errorf("%w: %s", errRevoked, id)
+	}
+	return nil
+}
+
+// isTokenExposed reports whether a request arrived unencrypted from an untrusted address. Loopback is
+// trusted, because a local proxy may have terminated TLS.
+func (c *Control) isTokenExposed(r *http.Request) bool {
+	from, err := netip.ParseAddrPort(r.RemoteAddr)
+	local := err == nil && from.Addr().Unmap().IsLoopback()
+	return r.TLS == nil && !local && !c.guard.Rules().Plain && !c.guard.IsPlainFrom(r.RemoteAddr)
+}
+
+// usesRemovedKey reports whether a request was authenticated by a network key that has been removed.
+func (c *Control) usesRemovedKey(r *http.Request, _ string) bool {
+	if c.guard.Who(r.TLS) != (keyring.Peer{}) {
+		return false
+	}
+	_, err := c.guard.CheckToken(tokenOf(r), time.Now())
+	return errors.Is(err, keyring.ErrTokenKey) || tokenOf(r) == ""
+}
+
+// AuthorizeForward decides whether the node may forward the change that the request of ctx asks for
+// to another node, which would see this node as the caller.
+//
+// The admin API of a client node needs no token, so the node must not forward changes under its own
+// token. Likewise, an insecure member with a network key does not forward unauthenticated changes,
+// because the other members may already require authentication.
+func (c *Control) AuthorizeForward(ctx context.Context, node string) error {
+	if c.client != nil {
+		return fmt.Errorf("%w: it changes no other by its token; ask node %s itself", httpapi.ErrClientOnly, node)
+	}
+	if c.guard != nil && peerOf(ctx).caller == "" {
+		return fmt.Errorf("%w: without one this node lets you change only itself: show one that 'bucket-relay token new' made, or ask node %s itself",
+			httpapi.ErrNoToken, node)
+	}
+	return nil
+}

@@ -1,0 +1,224 @@
+package access
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// Config configures a Control.
+type Config struct {
+	Name    string // the node's name, recorded as the holder of its local token
+	DataDir string // holds the local token or the client credentials
+	// HostNames are the names and addresses for the node's certificate, in addition to those of the machine.
+	HostNames []string
+	Static    bool            // the network is static, so it keeps no token records
+	Servers   []string        // a client node's servers, for messages
+	Identity  *datadir.Keeper // a client node derives its id from its key pair
+	Settings  Settings
+	Logger    *slog.Logger // required
+}
+
+// Settings are the parts of a Config that a reload can change.
+type Settings struct {
+	Security config.Security
+	Insecure bool // accept unencrypted requests from any client
+}
+
+func (s Settings) rules() keyring.Rules {
+	return keyring.Rules{Plain: s.Insecure, From: s.Security.PlainFrom}
+}
+
+// Network is the part of the node's network that a Control uses.
+type Network interface {
+	// Table returns the table, and a channel that is closed when it changes.
+	Table() (fsm.Table, <-chan struct{})
+	IsRevoked(tokenID string) bool
+	// TokenScopes returns the recorded scopes of a token.
+	TokenScopes(tokenID string) []string
+	// TellKeys announces the ids of the node's network keys to the other members.
+	TellKeys()
+}
+
+// Control holds a node's credentials, and authorizes and tracks its requests. Safe for concurrent use.
+type Control struct {
+	cfg      Config
+	log      *slog.Logger
+	network  Network
+	guard    *keyring.Guard     // nil in an open network
+	client   *clientCredentials // nil unless the node has a token instead of the network key
+	requests openRequests
+}
+
+// Open loads or creates the node's credentials. The caller must call [Control.Attach] before the
+// first connection. Open starts no goroutine, and a Control needs no closing.
+func Open(cfg Config) (_ *Control, err error) {
+	c := &Control{cfg: cfg, log: cfg.Logger}
+	switch security := cfg.Settings.Security; {
+	case security.Keys != nil:
+		c.guard = c.newGuard(keyring.NewMember(security.Keys, hostsOf(cfg.HostNames)))
+		c.guard.UseCertificate(security.HTTPS.Certificate)
+	case security.Token != "":
+		if c.client, err = openClientCredentials(cfg); err != nil {
+			return nil, err
+		}
+		c.guard = c.newGuard(c.client.Identity)
+	}
+	if err := c.writeLocalToken(); err != nil {
+		return nil, fmt.Errorf("data_dir: %w", err)
+	}
+	return c, nil
+}
+
+// Attach completes the construction. It is separate from Open because the network is built with
+// the Control's guard and outgoing credentials.
+func (c *Control) Attach(n Network) { c.network = n }
+
+// Guard returns the guard of the node's connections, or nil in an open network.
+func (c *Control) Guard() *keyring.Guard { return c.guard }
+
+// Admin returns the guard and the authorization function for the admin API. A client node has no
+// network key to secure the API with, so it gets neither.
+func (c *Control) Admin() (*keyring.Guard, httpapi.Authorize) {
+	if c.client != nil {
+		return nil, nil
+	}
+	return c.guard, c.Authorize
+}
+
+// UsesToken reports whether the node is a client node that has a token instead of the network key.
+func (c *Control) UsesToken() bool { return c.client != nil }
+
+// CertificateErr returns why a client node has no valid certificate. It returns nil if the node has
+// one or needs none.
+func (c *Control) CertificateErr() error {
+	if c.client == nil {
+		return nil
+	}
+	return c.client.certificateErr()
+}
+
+// InsecureWarning returns a warning if the node accepts unencrypted requests from any client, and
+// "" otherwise.
+func (c *Control) InsecureWarning() string {
+	switch {
+	case c.guard == nil && c.cfg.Settings.Insecure:
+		return "insecure: whoever can reach the listeners can read, send and administer"
+	case c.guard != nil && c.guard.Rules().Plain:
+		return "insecure: there is a network key, and who has none is let in all the same; remove 'insecure: true' and reload " +
+			"when all members have the key and nobody comes in plain any more"
+	}
+	return ""
+}
+
+// Reload applies new network keys, a new token and new rules. Turning the network key or the token
+// on or off needs a restart.
+func (c *Control) Reload(next Settings) {
+	if c.guard != nil && next.Security.Keys != nil {
+		c.guard.SetRules(next.rules())
+		c.guard.Use(next.Security.Keys)
+		c.guard.UseCertificate(next.Security.HTTPS.Certificate)
+		c.requests.abort(c.usesRemovedKey)
+		c.network.TellKeys()
+		c.renewLocalToken()
+	}
+	if c.client != nil && next.Security.Token != "" {
+		c.client.setToken(string(next.Security.Token))
+		c.guard.SetRules(next.rules())
+	}
+}
+
+// TokenLoop renews the token for local commands and aborts requests that use a revoked token, until
+// ctx ends. In an open network it returns immediately.
+func (c *Control) TokenLoop(ctx context.Context) {
+	if c.guard == nil {
+		return
+	}
+	tick := time.NewTicker(localTokenRenewal)
+	defer tick.Stop()
+	var revoked []string
+	for {
+		table, changed := c.network.Table()
+		if !slices.Equal(table.Revoked, revoked) {
+			revoked = table.Revoked
+			c.guard.Cut()
+			c.requests.abort(func(_ *http.Request, id string) bool { return c.network.IsRevoked(id) })
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		case <-tick.C:
+			c.renewLocalToken()
+		}
+	}
+}
+
+// newGuard returns the guard that authenticates the connections of a node with identity i.
+func (c *Control) newGuard(i *keyring.Identity) *keyring.Guard {
+	revoked := func(token string) bool { return c.network.IsRevoked(token) } // Attach precedes the first connection
+	return keyring.NewGuard(i, c.cfg.Settings.rules(), revoked, c.log.With("component", "security"))
+}
+
+const (
+	localTokenLifetime = 30 * 24 * time.Hour
+	localTokenRenewal  = 24 * time.Hour
+)
+
+// writeLocalToken writes a token for local commands to the data directory. It removes the token if the
+// node has no network key.
+func (c *Control) writeLocalToken() error {
+	path := filepath.Join(c.cfg.DataDir, datadir.TokenFile)
+	if c.guard == nil || c.client != nil {
+		if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		return nil
+	}
+	now := time.Now()
+	token := keyring.Token{Scopes: []string{keyring.ScopeAdmin}, Made: now, Expires: now.Add(localTokenLifetime), Holder: c.cfg.Name}
+	return datadir.WriteSecret(path, c.guard.Ring().Sign(&token, keyring.KeyID{}))
+}
+
+func (c *Control) renewLocalToken() {
+	if err := c.writeLocalToken(); err != nil {
+		c.log.Warn("the token for the commands of this machine can't be written", "err", err)
+	}
+}
+
+// hostsOf returns the names and addresses by which clients may reach the node.
+func hostsOf(configured []string) keyring.Hosts {
+	names := append([]string{"localhost"}, configured...)
+	if host, err := os.Hostname(); err == nil {
+		names = append(names, host)
+	}
+	h := keyring.Hosts{Addresses: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}}
+	for _, name := range names {
+		if ip := net.ParseIP(name); ip != nil {
+			h.Addresses = append(h.Addresses, ip)
+		} else if name != "" && !slices.Contains(h.Names, name) {
+			h.Names = append(h.Names, name)
+		}
+	}
+	addresses, _ := net.InterfaceAddrs() // after an error, the names still work
+	for _, a := range addresses {
+		if ip, _, err := net.ParseCIDR(a.String()); err == nil {
+			h.Addresses = append(h.Addresses, ip)
+		}
+	}
+	return h
+}

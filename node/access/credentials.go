@@ -1,0 +1,205 @@
+package access
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+const (
+	// renewalInterval is how often a client node renews its certificate, which is valid for a month.
+	// The node thus learns of a new network key long before the old one is removed.
+	renewalInterval = time.Hour
+	// The bounds of the backoff after a failed renewal.
+	minBackoff = 100 * time.Millisecond
+	maxBackoff = 30 * time.Second
+)
+
+// clientCredentials is what a client node of a closed network holds instead of the network key: a
+// token, and the certificate that a member issued for it. Safe for concurrent use.
+type clientCredentials struct {
+	*keyring.Identity
+	file string // <data_dir>/client.json; lets the node receive after a start without members
+	key  keyring.ClientKey
+	log  *slog.Logger
+
+	tokenChanged chan struct{} // capacity 1: the token may have changed
+	current      atomic.Pointer[ownToken]
+
+	mu       sync.Mutex // guards the fields below
+	token    string
+	issued   keyring.Credentials
+	renewErr error // why the last renewal failed
+}
+
+// ownToken is a client node's current token, and when its token or certificate last changed.
+type ownToken struct {
+	token keyring.Token
+	since time.Time
+}
+
+// install activates a token and its credentials. After an error nothing has changed.
+func (cc *clientCredentials) install(text string, c keyring.Credentials) error {
+	token, err := cc.UseToken(text, cc.key, c)
+	if err == nil {
+		cc.current.Store(&ownToken{token, time.Now()})
+	}
+	return err
+}
+
+// clientFile is the content of client.json.
+type clientFile struct {
+	Key         []byte              `json:"key"`
+	Credentials keyring.Credentials `json:"credentials"`
+}
+
+// openClientCredentials loads the saved credentials or generates a key pair. The node's id is
+// derived from that key pair.
+func openClientCredentials(c Config) (*clientCredentials, error) {
+	cc := &clientCredentials{
+		Identity: new(keyring.Identity), file: filepath.Join(c.DataDir, datadir.ClientFile), log: c.Logger.With("component", "security"),
+		token: string(c.Settings.Security.Token), tokenChanged: make(chan struct{}, 1), renewErr: errors.New("no member has answered yet"),
+	}
+	raw, err := os.ReadFile(cc.file)
+	var saved clientFile
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		cc.key = keyring.NewClientKey()
+		err = cc.save()
+	case err == nil:
+		if err = json.Unmarshal(raw, &saved); err == nil {
+			cc.key, err = keyring.ParseClientKey(saved.Key)
+		}
+	}
+	if err == nil {
+		err = cc.install(cc.token, saved.Credentials)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w; restore it, or remove it to be another node, whose collectors have to be removed from the network first", cc.file, err)
+	}
+	cc.issued = saved.Credentials
+	return cc, c.Identity.Become(cc.key.ID())
+}
+
+func (cc *clientCredentials) save() error {
+	raw, err := json.Marshal(clientFile{cc.key.Secret(), cc.issued})
+	if err != nil {
+		return err
+	}
+	return datadir.WriteSecret(cc.file, string(raw))
+}
+
+// setToken replaces the token and triggers a certificate renewal.
+func (cc *clientCredentials) setToken(token string) {
+	cc.mu.Lock()
+	defer cc.mu.Unlock()
+	if err := cc.install(token, cc.issued); err != nil {
+		cc.log.Error("the new token is of no use, the old one stays", "err", err)
+		return
+	}
+	cc.token = token
+	select {
+	case cc.tokenChanged <- struct{}{}:
+	default:
+	}
+}
+
+// tokenFor returns the token to send to address, or "" unless the address is a member's. Other nodes see
+// only the certificate, because the token would let them impersonate this node.
+func (cc *clientCredentials) tokenFor(address string) string {
+	if node, _ := httpapi.CutAddress(address); node != "" {
+		return ""
+	}
+	cc.mu.Lock()
+	defer cc.mu.Unlock()
+	return cc.token
+}
+
+// certificateErr returns why the node has no valid certificate, or nil if it has one.
+func (cc *clientCredentials) certificateErr() error {
+	if cc.HasCertificate(time.Now()) {
+		return nil
+	}
+	cc.mu.Lock()
+	defer cc.mu.Unlock()
+	return fmt.Errorf("this node has no certificate: %w", cc.renewErr)
+}
+
+// renew requests a certificate from a member. After an error the node keeps its current certificate.
+func (cc *clientCredentials) renew(ctx context.Context, server *httpapi.Client) error {
+	var issued keyring.Credentials
+	err := server.Certificate(ctx, cc.key.Public(), &issued)
+	cc.mu.Lock()
+	defer cc.mu.Unlock()
+	if err == nil {
+		err = cc.install(cc.token, issued)
+	}
+	if cc.renewErr = err; err != nil {
+		return err
+	}
+	server.Close() // its connections do not use the new certificate
+	cc.issued = issued
+	if err := cc.save(); err != nil {
+		cc.log.Warn("the certificate can't be kept for the next start", "err", err)
+	}
+	return nil
+}
+
+// Servers sends requests to the servers of a client node.
+type Servers interface {
+	// AtServer calls do with a client for one of the servers.
+	AtServer(ctx context.Context, do func(context.Context, *httpapi.Client) error) error
+}
+
+// CertificateLoop renews the certificate of a client node until ctx ends. On other nodes it returns
+// immediately.
+func (c *Control) CertificateLoop(ctx context.Context, servers Servers) {
+	if c.client == nil {
+		return
+	}
+	backoff := minBackoff
+	for {
+		wait := renewalInterval
+		if err := servers.AtServer(ctx, c.client.renew); err != nil {
+			wait, backoff = backoff, min(2*backoff, maxBackoff)
+		} else {
+			backoff = minBackoff
+			c.guard.Cut() // close connections authenticated by a removed network key
+		}
+		timer := time.NewTimer(wait)
+		select {
+		case <-ctx.Done():
+			timer.Stop()
+			return
+		case <-c.client.tokenChanged:
+			timer.Stop()
+		case <-timer.C:
+		}
+	}
+}
+
+// checkOwnRight rejects a delivery for a cluster that this client node's current token does not
+// include. It covers senders of older versions and connections that are older than the token. Such
+// a connection is closed, so that the sender sees the current certificate and reports the cause.
+func (cc *clientCredentials) checkOwnRight(ctx context.Context, cluster string) error {
+	own := cc.current.Load()
+	if own.token.MayCollect(cluster) {
+		return nil
+	}
+	if from := peerOf(ctx); from.opened.Before(own.since) {
+		from.abort()
+	}
+	return fmt.Errorf("%w: the collector's own token %s lacks %s%s", httpapi.ErrUnavailable, own.token.ID, keyring.ScopeCollect, cluster)
+}

@@ -1,0 +1,81 @@
+package access
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// Outgoing returns the credentials for the node's requests to other nodes.
+func (c *Control) Outgoing() httpapi.Access {
+	if c.guard == nil {
+		return httpapi.Access{}
+	}
+	out := httpapi.Access{Secure: c.dialNode, MayGoOn: c.guard.MayGoOn}
+	if c.client != nil {
+		out.Token = c.client.tokenFor
+	}
+	return out
+}
+
+// dialNode opens a mutually authenticated connection to a member, or to the node named in an address
+// from httpapi.AddressOf.
+func (c *Control) dialNode(ctx context.Context, address string, dial httpapi.Dial) (net.Conn, error) {
+	node, hostPort := httpapi.CutAddress(address)
+	open := func(ctx context.Context) (net.Conn, error) { return dial(ctx, hostPort) }
+	name := keyring.NameOf(node)
+	if name == "" {
+		return c.dialPlain(ctx, open)
+	}
+	if node != "" && c.client != nil {
+		if err := c.client.certificateErr(); err != nil {
+			return nil, err
+		}
+	}
+	conn, err := c.guard.DialNamed(ctx, hostPort, name, open)
+	switch {
+	case errors.Is(err, keyring.ErrPlain) && c.cfg.Static:
+		return c.dialPlain(ctx, open) // a static table does not mark Node.js collectors
+	case errors.Is(err, keyring.ErrRevoked), errors.Is(err, keyring.ErrEnded):
+		return nil, fmt.Errorf("%w: %w", httpapi.ErrTokenOver, err)
+	case err == nil && node != "":
+		if err := c.checkReceiver(conn, node, hostPort); err != nil {
+			_ = conn.Close() // no request was sent
+			return nil, err
+		}
+	}
+	return conn, err
+}
+
+// dialPlain opens an unencrypted connection to a Node.js collector.
+func (c *Control) dialPlain(ctx context.Context, open keyring.Dialer) (net.Conn, error) {
+	conn, err := open(ctx)
+	if err == nil && !c.guard.MayGoOn(conn) {
+		_ = conn.Close() // no request was sent
+		return nil, fmt.Errorf("%s: %w", conn.RemoteAddr(), httpapi.ErrPlainOnly)
+	}
+	return conn, err
+}
+
+// checkReceiver checks that the client node on a new connection may collect for the cluster that
+// the table lists at its address. The table alone is not enough, because a collector stays listed
+// when its node gets a narrower token.
+func (c *Control) checkReceiver(conn net.Conn, node, hostPort string) error {
+	table, _ := c.network.Table()
+	for _, cluster := range table.Clusters {
+		for _, collector := range cluster.Collectors {
+			if collector.Node != node || collector.HostPort() != hostPort {
+				continue
+			}
+			if err := keyring.CheckCollector(conn, string(cluster.Name), c.network.TokenScopes); err != nil {
+				return fmt.Errorf("%w: %w", httpapi.ErrTokenOver, err)
+			}
+			return nil
+		}
+	}
+	return fmt.Errorf("the table no longer lists a collector of node %s at %s", node, hostPort)
+}

@@ -1,0 +1,16 @@
+// Package access decides who may do what on a node, and proves the node's identity to other nodes.
+//
+// A [Control] holds the node's credentials. A node has one of three kinds:
+//
+//   - In an open network it has none, and every request is allowed.
+//   - A member, or a node of a static network, has the network key. It writes a token for local
+//     commands to <data_dir>/token.
+//   - A client node has a token, and a certificate that a member issued for it. It keeps the
+//     certificate and its private key in <data_dir>/client.json.
+//
+// [Control.Authorize] maps a request's token or certificate to rights. The Control tracks every
+// authorized request of a [Server], and aborts it when its token is revoked or its network key is
+// removed. [Control.Outgoing] secures requests to other nodes, and [Tokens] implements the token API.
+//
+// The cryptography is in package keyring, and the token records are in package network.
+package access

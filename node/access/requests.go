@@ -1,0 +1,94 @@
+package access
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// peer is an open HTTP connection. Only the goroutine that handles the current request uses token,
+// by and plain.
+type peer struct {
+	net.Conn
+	opened time.Time
+	token  keyring.Token // the token of the current request
+	caller string        // human-readable name of the authenticated caller
+	plain  *http.Request // the last request that was counted as unencrypted
+}
+
+type peerKey struct{}
+
+// withPeer adds a connection's peer to the context of its requests.
+func withPeer(ctx context.Context, conn net.Conn) context.Context {
+	return context.WithValue(ctx, peerKey{}, &peer{Conn: conn, opened: time.Now()})
+}
+
+func peerOf(ctx context.Context) *peer {
+	if p, ok := ctx.Value(peerKey{}).(*peer); ok {
+		return p
+	}
+	return &peer{}
+}
+
+// abort closes the connection immediately, without the TLS shutdown.
+func (p *peer) abort() {
+	conn := p.Conn
+	if secured, ok := conn.(*tls.Conn); ok {
+		conn = secured.NetConn()
+	}
+	if conn != nil {
+		_ = conn.Close() // pending reads and writes get an error
+	}
+}
+
+// openRequests tracks the requests in flight that are authenticated by a token or the network key. An
+// upload or a long poll must not outlive its credential. The zero value is ready to use. Safe for
+// concurrent use.
+type openRequests struct {
+	mu   sync.Mutex
+	open map[*http.Request]string // the token's id; "" for a member
+}
+
+// add tracks a request until it ends.
+func (s *openRequests) add(r *http.Request, id string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, known := s.open[r]; known { // a request may need several rights
+		return
+	}
+	if s.open == nil {
+		s.open = make(map[*http.Request]string)
+	}
+	s.open[r] = id
+	context.AfterFunc(r.Context(), func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.open, r)
+	})
+}
+
+// abort aborts the requests for which over returns true.
+func (s *openRequests) abort(match func(r *http.Request, id string) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for r, id := range s.open {
+		if match(r, id) {
+			peerOf(r.Context()).abort()
+		}
+	}
+}
+
+// TokenID returns the id of the token that authorized the request of ctx, or "" if it had none.
+func TokenID(ctx context.Context) string { return peerOf(ctx).token.ID }
+
+// OpenRequests returns the number of authenticated requests in flight.
+func (c *Control) OpenRequests() int {
+	c.requests.mu.Lock()
+	defer c.requests.mu.Unlock()
+	return len(c.requests.open)
+}

@@ -1,0 +1,180 @@
+package access
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// Records stores the records of tokens in the network.
+type Records interface {
+	PutToken(ctx context.Context, t httpapi.Token) error
+	Tokens(ctx context.Context) (httpapi.TokenList, error)
+	RevokeToken(ctx context.Context, id string) error
+	// Members lists the members with the ids of their network keys.
+	Members() (httpapi.Members, error)
+}
+
+// Tokens creates, lists and revokes tokens. It implements [httpapi.Tokens].
+type Tokens struct {
+	guard   *keyring.Guard // nil in an open network
+	records Records
+	static  bool
+	servers []string
+}
+
+// Tokens returns the token API of the node.
+func (c *Control) Tokens(records Records) Tokens {
+	return Tokens{guard: c.guard, records: records, static: c.cfg.Static, servers: c.cfg.Servers}
+}
+
+var errNoKey = fmt.Errorf("%w: this node has no network key, and so no tokens; 'bucket-relay key --help' tells how it gets one", httpapi.ErrNotFound)
+
+// ring returns the network keys that sign tokens.
+func (t Tokens) ring() (*keyring.Ring, error) {
+	switch {
+	case t.guard == nil:
+		return nil, errNoKey
+	case t.guard.Ring() == nil:
+		return nil, fmt.Errorf("%w: ask one of its servers: %s", httpapi.ErrClientOnly, strings.Join(t.servers, ", "))
+	}
+	return t.guard.Ring(), nil
+}
+
+// CA implements httpapi.Tokens.
+func (t Tokens) CA() ([]byte, error) {
+	ring, err := t.ring()
+	if err != nil {
+		return nil, err
+	}
+	return ring.CA(), nil
+}
+
+const (
+	minValidity = time.Minute
+	maxValidity = 10 * 365 * 24 * time.Hour
+)
+
+// MaxScopes limits the scopes of a token, which must fit into a header and a certificate.
+const MaxScopes = 100
+
+// NewToken implements httpapi.Tokens. The caller must be authenticated even on an insecure node,
+// because the token would stay valid after the network is closed.
+func (t Tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out httpapi.Token, err error) {
+	ring, err := t.ring()
+	if err != nil {
+		return out, err
+	}
+	caller := peerOf(ctx).caller
+	if caller == "" {
+		return out, fmt.Errorf("%w: only who has a token can make another: run the command on a node's machine, as a user who may read its data directory",
+			httpapi.ErrNoToken)
+	}
+	valid, err := time.ParseDuration(req.Valid)
+	if err != nil || valid < minValidity || valid > maxValidity {
+		return out, fmt.Errorf("%w: valid %.40q: want a time span from %v to %v", httpapi.ErrInvalid, req.Valid, minValidity, maxValidity)
+	}
+	for _, scope := range req.Scopes {
+		if err := checkScope(scope); err != nil {
+			return out, err
+		}
+	}
+	if len(req.Scopes) == 0 || len(req.Scopes) > MaxScopes {
+		return out, fmt.Errorf("%w: a token has 1 to %d scopes: read, admin, send:CLUSTER or collect:CLUSTER; '*' is every cluster", httpapi.ErrInvalid, MaxScopes)
+	}
+	now := time.Now().UTC().Truncate(time.Second) // tokens have a precision of one second
+	token := keyring.Token{Scopes: req.Scopes, Made: now, Expires: now.Add(valid)}
+	text := ring.Sign(&token, t.commonKey(ring))
+	out = httpapi.Token{ID: token.ID, Scopes: token.Scopes, Made: token.Made, Expires: token.Expires, By: caller}
+	if !t.static {
+		if err := t.records.PutToken(ctx, out); err != nil {
+			return httpapi.Token{}, err
+		}
+	}
+	out.Text = text
+	return out, nil
+}
+
+// commonKey returns the newest network key that all members have. During a rotation, members that
+// lack the new network key would reject tokens signed with it.
+func (t Tokens) commonKey(ring *keyring.Ring) keyring.KeyID {
+	all, _ := t.records.Members() // there are none in a static network
+	for _, id := range ring.IDs() {
+		if !slices.ContainsFunc(all.Members, func(m httpapi.Member) bool { return len(m.Keys) > 0 && !slices.Contains(m.Keys, id.String()) }) {
+			return id
+		}
+	}
+	return keyring.KeyID{} // selects the newest network key
+}
+
+// checkScope validates a scope: read, admin, or send: or collect: followed by a cluster name or *.
+func checkScope(scope string) error {
+	if scope == keyring.ScopeRead || scope == keyring.ScopeAdmin {
+		return nil
+	}
+	for _, kind := range []string{keyring.ScopeSend, keyring.ScopeCollect} {
+		if cluster, ok := strings.CutPrefix(scope, kind); ok && (cluster == "*" || fsm.CheckIdent(cluster) == nil) {
+			return nil
+		}
+	}
+	return fmt.Errorf("%w: scope %.100q: want read, admin, send:CLUSTER or collect:CLUSTER", httpapi.ErrInvalid, scope)
+}
+
+// requireRecords returns an error in a static network, which keeps no token records. A member keeps them
+// even before it has the network key.
+func (t Tokens) requireRecords() error {
+	if t.static {
+		if t.guard == nil {
+			return errNoKey
+		}
+		return fmt.Errorf("%w: nobody keeps records of tokens here. To lock one out, replace the network key on all nodes, "+
+			"which ends all tokens that it signed, and make new ones", httpapi.ErrStaticNetwork)
+	}
+	return nil
+}
+
+// PutToken implements httpapi.Tokens.
+func (t Tokens) PutToken(ctx context.Context, record httpapi.Token) error {
+	if err := t.requireRecords(); err != nil {
+		return err
+	}
+	return t.records.PutToken(ctx, record)
+}
+
+// Tokens implements httpapi.Tokens.
+func (t Tokens) Tokens(ctx context.Context) (httpapi.TokenList, error) {
+	if err := t.requireRecords(); err != nil {
+		return httpapi.TokenList{}, err
+	}
+	return t.records.Tokens(ctx)
+}
+
+// RevokeToken implements httpapi.Tokens.
+func (t Tokens) RevokeToken(ctx context.Context, id string) error {
+	if err := t.requireRecords(); err != nil {
+		return err
+	}
+	return t.records.RevokeToken(ctx, id)
+}
+
+// Certifier returns the function that issues credentials to client nodes, or nil if this node has no
+// network key.
+func (c *Control) Certifier() func(ctx context.Context, key []byte) (any, error) {
+	if c.guard == nil || c.client != nil {
+		return nil
+	}
+	return func(ctx context.Context, key []byte) (any, error) {
+		token := peerOf(ctx).token
+		if token.ID == "" {
+			return nil, errors.New("only who shows a token gets a certificate")
+		}
+		return c.guard.Ring().Issue(key, token, time.Now())
+	}
+}
