@@ -141,14 +141,14 @@ func (a *admin) admit(w http.ResponseWriter, r *http.Request, right Right) (*htt
 	// their own names for a node. Over TLS, the certificate already prevents DNS rebinding.
 	if right != RightNone && r.TLS == nil && !a.isOwnHost(r.Host) {
 		return r, problemf(ErrForbiddenHost,
-			"this node does not answer to the name %q; add it to http_names in the node's configuration, or use an IP address", bareHost(r.Host))
+			"this node does not accept the host name %q; add it to http_names in the node's configuration, or use an IP address", bareHost(r.Host))
 	}
 	r, err := forwarded(limitBody(w, r))
 	if err != nil {
 		return r, err
 	}
 	if a.origin.Check(r) != nil {
-		return r, problemf(ErrCrossOrigin, "a page of another site (%q) may not change anything here", r.Header.Get("Origin"))
+		return r, problemf(ErrCrossOrigin, "a web page from another origin (%q) may not make changes", r.Header.Get("Origin"))
 	}
 	if Forwarded(r.Context()) {
 		if err := a.cfg.Authorize.Check(r, RightMember, ""); err != nil {

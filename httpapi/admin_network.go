@@ -130,9 +130,9 @@ func (a *admin) drain(n Network, w http.ResponseWriter, r *http.Request) error {
 	if err := n.DrainCollector(r.Context(), r.PathValue("name"), r.PathValue("id"), !undo); err != nil {
 		return err
 	}
-	action := "collector drains"
+	action := "collector draining"
 	if undo {
-		action = "collector takes files again"
+		action = "collector no longer draining"
 	}
 	return a.changed(w, r, action, r.PathValue("id"))
 }
@@ -175,8 +175,8 @@ func probe(n Network, w http.ResponseWriter, r *http.Request) error {
 // staticNetwork rejects a request that needs a consensus network.
 func staticNetwork(http.ResponseWriter, *http.Request) error {
 	return problemf(ErrStaticNetwork,
-		"this node is in a static network: its clusters are read from a file, there are no members to ask and "+
-			"nothing to change from here; edit the file that network.static names and send the node a SIGHUP")
+		"this node is in a static network, which has no members and reads its clusters from a file; "+
+			"to change the clusters, edit the file named by network.static and send the node a SIGHUP")
 }
 
 // A client may edit the result of a GET for a cluster or collector and send it back with PUT. Such
@@ -215,7 +215,7 @@ func (a *admin) checkClusterReadOnly(r *http.Request, c clusterBody) error {
 		x.Alive, x.AbsentSince = y.Alive, y.AbsentSince // these may have changed since the GET
 		return x == y
 	}) {
-		return problemf(ErrConflict, "collectors are not changed here, and those of the cluster are others by now: leave them out, or change each at its own path")
+		return problemf(ErrConflict, "the field collectors is read-only and differs from the cluster's current collectors: omit it, or change each collector at its own path")
 	}
 	return nil
 }
@@ -225,7 +225,7 @@ func (a *admin) checkClusterReadOnly(r *http.Request, c clusterBody) error {
 func (a *admin) checkCollectorReadOnly(r *http.Request, b collectorBody) error {
 	id := r.PathValue("id")
 	if b.ID != "" && b.ID != id {
-		return problemf(ErrConflict, "id %.100q is not that of the path, %s", b.ID, id)
+		return problemf(ErrConflict, "id %.100q differs from the id %s in the path", b.ID, id)
 	}
 	if b.State == "" {
 		return nil
@@ -241,7 +241,7 @@ func (a *admin) checkCollectorReadOnly(r *http.Request, b collectorBody) error {
 		}
 	}
 	if b.State != current {
-		return problemf(ErrConflict, "state is %s, and is changed with POST …/%s/drain", current, id)
+		return problemf(ErrConflict, "the field state is read-only and is currently %s: change it with POST …/%s/drain", current, id)
 	}
 	return nil
 }

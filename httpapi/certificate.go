@@ -16,7 +16,7 @@ type certificateRequest struct {
 // AdminConfig.Certify.
 func (a *admin) certificate(w http.ResponseWriter, r *http.Request) error {
 	if a.cfg.Certify == nil {
-		return problemf(ErrNotFound, "this node has no network key, and certifies nobody")
+		return problemf(ErrNotFound, "this node cannot issue certificates because it has no network key")
 	}
 	var req certificateRequest
 	if err := readBody(r, &req); err != nil {

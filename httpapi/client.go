@@ -30,14 +30,6 @@ const (
 	maxResponseBytes = 64 << 20
 )
 
-// ErrNoNode is returned when a [Client] gets no response from its address. The node is not running,
-// or listens on another address.
-var ErrNoNode = errors.New("no node answers")
-
-// errEmpty500 stands for an empty 500, which the Node.js network server sends for every error,
-// including an unknown path. A Go node always gives a reason.
-var errEmpty500 = fmt.Errorf("%w: 500 without a word", ErrForeign)
-
 // Client calls the admin API of one node. Its methods are safe for concurrent use and block until
 // the response arrives or the context ends.
 //
@@ -71,10 +63,10 @@ func NewClientWith(access Access, addr string) (*Client, error) {
 	}
 	u, err := url.Parse(addr)
 	if err != nil {
-		return nil, fmt.Errorf("address of the node: %w", err)
+		return nil, fmt.Errorf("invalid node address: %w", err)
 	}
 	if u.Scheme != "http" && (u.Scheme != "https" || access.Secure == nil) || u.Hostname() == "" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.User != nil {
-		return nil, fmt.Errorf("address of the node: %q: want http://host:port", addr)
+		return nil, fmt.Errorf("invalid node address %q: want http://host:port", addr)
 	}
 	transport := NewTransport(DialConfig{Timeout: clientDialTimeout, Stall: responseTimeout, MaxIdle: 8, Expect: continueTimeout, Access: access})
 	transport.DisableCompression = false // tables compress well
@@ -181,7 +173,7 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any, wai
 	defer func() { _ = resp.Body.Close() }()
 	var read bytes.Buffer
 	if err := copyBounded(&read, resp.Body, maxResponseBytes); err != nil {
-		return fmt.Errorf("%s %s at %s: read answer: %w", method, path, c.base, err)
+		return fmt.Errorf("%s %s at %s: read response: %w", method, path, c.base, err)
 	}
 	data := read.Bytes()
 	if resp.StatusCode == http.StatusInternalServerError && len(data) == 0 {
@@ -224,15 +216,15 @@ func (c *Client) do(ctx context.Context, method, path string, body io.Reader, ty
 			err = u.Err
 		}
 		if ctx.Err() != nil {
-			return nil, fmt.Errorf("ask the node at %s: %w", c.base, err)
+			return nil, &requestError{addr: c.base, cause: err}
 		}
-		return nil, fmt.Errorf("%w at %s: %w", ErrNoNode, c.base, err)
+		return nil, &requestError{addr: c.base, cause: err, unreachable: true}
 	}
 	return resp, nil
 }
 
 // errResponseTooLarge is returned when a response exceeds its size limit.
-var errResponseTooLarge = errors.New("the answer is too large")
+var errResponseTooLarge = errors.New("the response is too large")
 
 // copyBounded copies r to w. It returns errResponseTooLarge if r has more than limit bytes.
 func copyBounded(w io.Writer, r io.Reader, limit int64) error {
@@ -241,10 +233,4 @@ func copyBounded(w io.Writer, r io.Reader, limit int64) error {
 		err = errResponseTooLarge
 	}
 	return err
-}
-
-// responseProblem reads an error response. If the body is unreadable, the error still has the status.
-func responseProblem(resp *http.Response) error {
-	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxProblemBytes))
-	return ReadProblem(resp.StatusCode, resp.Header, body)
 }

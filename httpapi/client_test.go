@@ -85,7 +85,7 @@ func TestClientReportsStaticNetwork(t *testing.T) {
 func TestClientErrors(t *testing.T) {
 	t.Parallel()
 	page := newTestClient(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "<html>") }))
-	if _, err := page.Status(t.Context()); err == nil || !strings.Contains(err.Error(), "not an answer of bucket-relay") {
+	if _, err := page.Status(t.Context()); err == nil || !strings.Contains(err.Error(), "the response is not from bucket-relay") {
 		t.Errorf("a page: got %v", err)
 	}
 	away := newTestClient(t, http.RedirectHandler("http://127.0.0.1:1/", http.StatusFound))

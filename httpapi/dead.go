@@ -129,7 +129,7 @@ func (c *DeadChanged) belowLimit() bool {
 // check validates the filter.
 func (f DeadFilter) check() error {
 	if f.IDs != nil && f.hasCriteria() {
-		return problemf(ErrInvalid, "ids stand by themselves: give them or a filter, not both")
+		return problemf(ErrInvalid, "ids cannot be combined with spool, collector, cluster, code or name")
 	}
 	if _, err := path.Match(f.Name, ""); err != nil {
 		return problemf(ErrInvalid, "name %.100q: %v", f.Name, err)
@@ -208,18 +208,18 @@ func deadQuery(r *http.Request) (f DeadFilter, after string, limit int, err erro
 			}
 			limit = min(int(n), MaxDeadPage)
 		default:
-			return f, after, limit, badQuery("%.40q is no parameter of this list", key)
+			return f, after, limit, badQuery("unknown parameter %.40q", key)
 		}
 	}
 	return f, after, limit, f.check()
 }
 
 func (a *admin) retryDeadAll(w http.ResponseWriter, r *http.Request) error {
-	return a.changeDead(w, r, "dead files will be tried again", a.cfg.Node.RetryDeadAll)
+	return a.changeDead(w, r, "dead letters requeued", a.cfg.Node.RetryDeadAll)
 }
 
 func (a *admin) removeDeadAll(w http.ResponseWriter, r *http.Request) error {
-	return a.changeDead(w, r, "dead files removed", a.cfg.Node.RemoveDeadAll)
+	return a.changeDead(w, r, "dead letters removed", a.cfg.Node.RemoveDeadAll)
 }
 
 func (a *admin) changeDead(w http.ResponseWriter, r *http.Request, action string, change func(context.Context, DeadFilter) (DeadChanged, error)) error {
@@ -233,7 +233,7 @@ func (a *admin) changeDead(w http.ResponseWriter, r *http.Request, action string
 	done, err := change(r.Context(), f)
 	if done.Files > 0 || done.Failed > 0 {
 		filter, _ := json.Marshal(f) // strings and a time always marshal
-		a.cfg.Logger.Info("dead files changed by request", "change", action, "filter", truncate(string(filter)),
+		a.cfg.Logger.Info("dead letters changed by request", "change", action, "filter", truncate(string(filter)),
 			"files", done.Files, "failed", done.Failed, "peer", r.RemoteAddr)
 	}
 	if err != nil {
@@ -243,11 +243,11 @@ func (a *admin) changeDead(w http.ResponseWriter, r *http.Request, action string
 }
 
 func (a *admin) retryDead(w http.ResponseWriter, r *http.Request) error {
-	return a.changeOneDead(w, r, "dead file will be tried again", a.cfg.Node.RetryDeadAll)
+	return a.changeOneDead(w, r, "dead letter requeued", a.cfg.Node.RetryDeadAll)
 }
 
 func (a *admin) removeDead(w http.ResponseWriter, r *http.Request) error {
-	return a.changeOneDead(w, r, "dead file removed", a.cfg.Node.RemoveDeadAll)
+	return a.changeOneDead(w, r, "dead letter removed", a.cfg.Node.RemoveDeadAll)
 }
 
 func (a *admin) changeOneDead(w http.ResponseWriter, r *http.Request, action string, change func(context.Context, DeadFilter) (DeadChanged, error)) error {
@@ -257,9 +257,9 @@ func (a *admin) changeOneDead(w http.ResponseWriter, r *http.Request, action str
 		err = ErrNotFound
 	}
 	if err != nil {
-		return fmt.Errorf("dead file %q: %w", id, err)
+		return fmt.Errorf("dead letter %q: %w", id, err)
 	}
-	a.cfg.Logger.Info("dead file changed by request", "change", action, "item", id, "peer", r.RemoteAddr)
+	a.cfg.Logger.Info("dead letter changed by request", "change", action, "item", id, "peer", r.RemoteAddr)
 	w.WriteHeader(http.StatusNoContent)
 	return nil
 }

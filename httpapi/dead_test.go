@@ -128,7 +128,7 @@ func listAllDead(t *testing.T, c *Client, f DeadFilter, limit int) []DeadFile {
 func olderAdmin(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/v1/dead/retry" || r.URL.Path == "/v1/dead/remove" {
-			_ = WriteProblem(w, r, problemf(ErrMethod, "only DELETE is possible here"))
+			_ = WriteProblem(w, r, problemf(ErrMethod, "this path supports only DELETE"))
 			return
 		}
 		if r.URL.Path != "/v1/dead" {
@@ -204,13 +204,13 @@ func TestBulkRetryContinuesAfterFailure(t *testing.T) {
 	done, err := c.RetryDeadAll(t.Context(), DeadFilter{})
 	check(t, DeadChanged{
 		Files: 2, IDs: []string{deadID(3), deadID(4)},
-		Failed: 1, Errors: map[string]string{deadID(1): "Something went wrong here (internal)"}, More: true,
+		Failed: 1, Errors: map[string]string{deadID(1): "Internal error (internal)"}, More: true,
 	}, done, err)
 	if !strings.Contains(log.String(), "secret /srv/path") {
 		t.Errorf("the log lacks the cause:\n%s", log.String())
 	}
 	done, err = c.RetryDeadAll(t.Context(), DeadFilter{IDs: []string{deadID(2)}})
-	check(t, DeadChanged{Failed: 1, Errors: map[string]string{deadID(2): fmt.Sprintf("dead file %q: not found (not-found)", deadID(2))}}, done, err)
+	check(t, DeadChanged{Failed: 1, Errors: map[string]string{deadID(2): fmt.Sprintf("dead letter %q: not found (not-found)", deadID(2))}}, done, err)
 }
 
 // An answer has a bound, says when it reached it, and counts on. A client reads the

@@ -21,13 +21,13 @@ var (
 	// ErrBadHeader is returned when a header or the framing of a batch is malformed. It is final.
 	ErrBadHeader = errors.New("bad header")
 	// ErrEncodedBody is returned for a body with a Content-Encoding, which is not supported.
-	ErrEncodedBody = errors.New("encoded body")
+	ErrEncodedBody = errors.New("unsupported content encoding")
 	// ErrWrongCluster is returned when the collector does not serve the intended cluster. The
 	// sender should check its table again.
 	ErrWrongCluster = errors.New("not a collector of this cluster")
 	// ErrWrongCollector is returned when a request is meant for another collector that previously
 	// had this address.
-	ErrWrongCollector = errors.New("not this collector")
+	ErrWrongCollector = errors.New("request is for another collector")
 	// ErrTooManyHops is returned when a file has passed through too many nodes, which indicates a
 	// routing loop. It is final.
 	ErrTooManyHops = errors.New("too many hops")
@@ -49,9 +49,9 @@ var (
 	ErrNoToken = errors.New("no valid token")
 	// ErrPlainOnly is returned when a collector does not support encryption and its address is not
 	// in plain_from.
-	ErrPlainOnly = errors.New("it does not encrypt, and plain_from does not have its address")
+	ErrPlainOnly = errors.New("the peer does not support encryption, and its address is not in plain_from")
 	// ErrTokenOver is returned for a collector of a client node whose token is no longer valid.
-	ErrTokenOver = errors.New("its node may not collect any more")
+	ErrTokenOver = errors.New("the token of the collector's node is no longer valid")
 	// ErrForbidden is returned when the caller lacks the required right.
 	ErrForbidden = errors.New("not allowed")
 	// ErrCrossOrigin is returned when a browser sends a change from a page of
@@ -70,15 +70,15 @@ var (
 	// ErrNotInNetwork is returned by a node that has not joined a network yet, or has left it.
 	ErrNotInNetwork = errors.New("not in a network")
 	// ErrClientOnly is returned by a client node for a request that needs a member.
-	ErrClientOnly = errors.New("only a client of the network")
+	ErrClientOnly = errors.New("not a member of the network")
 	// ErrConflict is returned when a resource has another owner or is in use.
 	ErrConflict = errors.New("conflict")
 	// ErrInvalid is returned when a value fails validation.
 	ErrInvalid = errors.New("invalid")
-	// ErrNoPort is returned when a collector can't be given a port.
+	// ErrNoPort is returned when a collector cannot be assigned a port.
 	ErrNoPort = errors.New("no free port")
 	// ErrQuorumRisk is returned for a change that would leave the network without a quorum.
-	ErrQuorumRisk = errors.New("would leave no majority")
+	ErrQuorumRisk = errors.New("the network would lose its quorum")
 	// ErrOutdated is returned for a change that older nodes would not understand.
 	ErrOutdated = errors.New("some nodes run an older version")
 	// ErrWrongNetwork is returned for data that belongs to another network.
@@ -86,5 +86,5 @@ var (
 	// ErrBadSnapshot is returned for a snapshot that is damaged, truncated or too new.
 	ErrBadSnapshot = errors.New("bad snapshot")
 	// ErrForeign is returned by a client when a response does not come from this API.
-	ErrForeign = errors.New("not an answer of bucket-relay")
+	ErrForeign = errors.New("the response is not from bucket-relay")
 )

@@ -80,7 +80,7 @@ func (a *admin) await(r *http.Request, index uint64, wait time.Duration) (Cluste
 	if a.polls.Add(1) > maxPolls {
 		table, err := a.cfg.Node.Clusters(r.Context(), index, 0)
 		if err == nil && table.Index <= index {
-			err = problemf(ErrBusy, "%d requests wait for a change of the table here already; ask another node", maxPolls)
+			err = problemf(ErrBusy, "%d requests are already waiting for a change of the table; use another node", maxPolls)
 		}
 		return table, err
 	}

@@ -74,7 +74,7 @@ func (p *legacyPort) UnmarshalJSON(b []byte) error {
 	}
 	n, err := strconv.ParseUint(text, 10, 16)
 	if err != nil {
-		return fmt.Errorf("port %.40q", b)
+		return fmt.Errorf("invalid port %.40q", b)
 	}
 	*p = legacyPort(n)
 	return nil

@@ -62,7 +62,7 @@ func (a *admin) unregister(n Network, w http.ResponseWriter, r *http.Request) er
 		p.Status = http.StatusInternalServerError
 		return fmt.Errorf("%w: %w", p, err)
 	}
-	a.cfg.Logger.Info("collector removed by itself", "collector", id, "peer", r.RemoteAddr)
+	a.cfg.Logger.Info("collector unregistered itself", "collector", id, "peer", r.RemoteAddr)
 	setRecordedIndex(w, r)
 	return writeJSON(w, map[string]int{"success": 1})
 }
@@ -160,7 +160,7 @@ func isLegacyCaller(r *http.Request) bool {
 // port, and an uploader would exit.
 func (a *admin) rejectLegacy(w http.ResponseWriter, r *http.Request, err error) {
 	p := problemOf(err)
-	a.cfg.Logger.Warn("a program of the original is refused", "path", r.URL.Path, "host", r.Host, "peer", r.RemoteAddr, "err", err)
+	a.cfg.Logger.Warn("rejected a request from bucket-relay for Node.js", "path", r.URL.Path, "host", r.Host, "peer", r.RemoteAddr, "err", err)
 	status, body := legacyErrorResponse(r.URL, p.Status)
 	if body != nil {
 		w.Header().Set("Content-Type", "application/json")

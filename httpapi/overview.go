@@ -42,7 +42,7 @@ func (a *admin) proxyByNode(serve apiFunc) apiFunc {
 		}
 		node := q.Get("node")
 		if a.cfg.Overview == nil {
-			return problemf(ErrNotFound, "this node knows no other")
+			return problemf(ErrNotFound, "this node cannot forward requests to other nodes")
 		}
 		c, err := a.cfg.Overview.At(r.Context(), node, r.Method == http.MethodPost)
 		if err != nil {
@@ -56,21 +56,21 @@ func (a *admin) proxyByNode(serve apiFunc) apiFunc {
 			return serve(w, &stripped)
 		}
 		if r.Method == http.MethodPost {
-			a.cfg.Logger.Info("request passed on", "path", u.Path, "node", node, "peer", r.RemoteAddr)
+			a.cfg.Logger.Info("request forwarded", "path", u.Path, "node", node, "peer", r.RemoteAddr)
 		}
-		return c.proxy(w, &stripped)
+		return c.proxy(w, &stripped, node)
 	}
 }
 
 // proxy proxies r to the client's node and copies the response to w.
-func (c *Client) proxy(w http.ResponseWriter, r *http.Request) error {
+func (c *Client) proxy(w http.ResponseWriter, r *http.Request, node string) error {
 	var body io.Reader
 	if r.Method == http.MethodPost {
 		body = r.Body
 	}
 	resp, err := c.do(r.Context(), r.Method, r.URL.RequestURI(), body, "application/json")
 	if err != nil {
-		return problemf(ErrUnavailable, "the node that this is for does not answer")
+		return problemf(ErrUnavailable, "node %s is unreachable (%s)", node, shortCause(err))
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if resp.StatusCode >= http.StatusBadRequest {

@@ -73,7 +73,7 @@ func (a *admin) pause(w http.ResponseWriter, r *http.Request) error {
 	if c.For != "" {
 		d, err := time.ParseDuration(c.For)
 		if err != nil || d <= 0 {
-			return problemf(ErrInvalid, "for %.40q: want a time span such as 2h", c.For)
+			return problemf(ErrInvalid, "for %.40q: want a positive duration such as 2h", c.For)
 		}
 		p.Until = time.Now().UTC().Add(d).Truncate(time.Millisecond)
 	}
@@ -102,10 +102,10 @@ func readPause(r *http.Request) (c PauseChange, err error) {
 		return c, err
 	}
 	if !slices.Contains([]string{PauseOutbox, PauseQueue, PauseCollector}, c.Kind) || c.Name == "" {
-		return c, problemf(ErrInvalid, "kind %.40q, name %.100q: want an outbox, a queue or a collector, and its name", c.Kind, c.Name)
+		return c, problemf(ErrInvalid, "kind %.40q, name %.100q: want the kind outbox, queue or collector, and a name", c.Kind, c.Name)
 	}
 	if max(len(c.By), len(c.Why)) > maxPauseText {
-		return c, problemf(ErrInvalid, "by and why take %d bytes each", maxPauseText)
+		return c, problemf(ErrInvalid, "the fields by and why are limited to %d bytes each", maxPauseText)
 	}
 	return c, nil
 }

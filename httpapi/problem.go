@@ -76,48 +76,48 @@ type problemKind struct {
 
 // problemKinds lists all error responses. The first entry that errors.Is matches is used.
 var problemKinds = []problemKind{
-	{spool.ErrInDoubt, 500, "in-doubt", "It is not known whether the file is published", time.Second, false}, // must precede its causes
-	{spool.ErrName, 422, "bad-name", "The name is not one a file may have", 0, true},
-	{spool.ErrDigest, 422, "digest-mismatch", "The bytes do not have the digest announced", 0, false},
-	{spool.ErrDigestConflict, 422, "digest-conflict", "The id is known with other content or another name", 0, false},
-	{spool.ErrNewer, 422, "newer-there", "A newer file of this name from the same outbox is in the inbox", 0, false}, // wraps the next sentinel
-	{spool.ErrNameTaken, 422, "name-taken", "A file of this name is in the inbox", 0, false},
-	{ErrTooLarge, 413, "too-large", "More bytes than this collector takes", 0, true},
-	{ErrEncodedBody, 415, "encoded-body", "Content encodings are not taken", 0, true},
-	{ErrBadHeader, 400, "bad-header", "A header or the framing cannot be read", 0, true},
+	{spool.ErrInDoubt, 500, "in-doubt", "The file may or may not have been published", time.Second, false}, // must precede its causes
+	{spool.ErrName, 422, "bad-name", "Invalid file name", 0, true},
+	{spool.ErrDigest, 422, "digest-mismatch", "The content does not match its digest", 0, false},
+	{spool.ErrDigestConflict, 422, "digest-conflict", "The idempotency key was already used for a different file", 0, false},
+	{spool.ErrNewer, 422, "newer-there", "The inbox has a newer file of this name from the same outbox", 0, false}, // wraps the next sentinel
+	{spool.ErrNameTaken, 422, "name-taken", "The inbox already has a file of this name", 0, false},
+	{ErrTooLarge, 413, "too-large", "The content exceeds the size limit", 0, true},
+	{ErrEncodedBody, 415, "encoded-body", "Content-Encoding is not supported", 0, true},
+	{ErrBadHeader, 400, "bad-header", "Malformed header or framing", 0, true},
 	{spool.ErrFull, 507, "full", "No space left", 2 * time.Second, false},
 	{ErrBusy, 503, "busy", "Too many connections", time.Second, false},
-	{ErrUnavailable, 503, "unavailable", "Not available now", time.Second, false},
-	{spool.ErrClosed, 503, "unavailable", "Not available now", time.Second, false},
-	{spool.ErrUnderWay, 409, "under-way", "The same id is being delivered now", time.Second, false},
-	{ErrWrongCluster, 409, "wrong-cluster", "Not a collector of this cluster", 2 * time.Second, true},
-	{ErrWrongCollector, 409, "wrong-collector", "Not the collector that this is for", 2 * time.Second, true},
-	{ErrTooManyHops, 508, "too-many-hops", "The file has passed too many nodes", 0, true},
+	{ErrUnavailable, 503, "unavailable", "Temporarily unavailable", time.Second, false},
+	{spool.ErrClosed, 503, "unavailable", "Temporarily unavailable", time.Second, false},
+	{spool.ErrUnderWay, 409, "under-way", "An upload with the same idempotency key is in progress", time.Second, false},
+	{ErrWrongCluster, 409, "wrong-cluster", "The collector belongs to another cluster", 2 * time.Second, true},
+	{ErrWrongCollector, 409, "wrong-collector", "The request is for another collector", 2 * time.Second, true},
+	{ErrTooManyHops, 508, "too-many-hops", "The file has passed through too many nodes", 0, true},
 	{spool.ErrIO, 500, "io", "The file could not be stored", 0, false},
 	{ErrTooSlow, 408, "too-slow", "The body arrives too slowly", 0, false},
-	{ErrShort, 400, "short-body", "Fewer bytes came than were announced", 0, false},
-	{spool.ErrUnknown, 404, "unknown-upload", "Nothing is known of this upload", 0, false},
+	{ErrShort, 400, "short-body", "The body is shorter than its declared length", 0, false},
+	{spool.ErrUnknown, 404, "unknown-upload", "Unknown upload", 0, false},
 	{ErrNotFound, 404, "not-found", "Not found", 0, true},
-	{ErrMethod, 405, "method", "The method is not allowed here", 0, false},
+	{ErrMethod, 405, "method", "Method not allowed", 0, false},
 	{ErrStaticNetwork, 501, "static-network", "This node's network is static", 0, true},
-	{ErrNoLeader, 503, "no-leader", "The network has no leader now", time.Second, true},
-	{ErrNoQuorum, 503, "no-quorum", "No majority of the network answered in time", time.Second, true},
-	{ErrNotInNetwork, 503, "not-in-network", "This node is in no network now", time.Second, true},
-	{ErrClientOnly, 501, "client-only", "This node only follows its network", 0, true},
-	{ErrQuorumRisk, 409, "quorum-risk", "The network would have no majority left", 0, true},
+	{ErrNoLeader, 503, "no-leader", "The network has no leader", time.Second, true},
+	{ErrNoQuorum, 503, "no-quorum", "The leader could not reach a quorum in time", time.Second, true},
+	{ErrNotInNetwork, 503, "not-in-network", "This node is not in a network", time.Second, true},
+	{ErrClientOnly, 501, "client-only", "This node is a client node, not a member", 0, true},
+	{ErrQuorumRisk, 409, "quorum-risk", "The network would lose its quorum", 0, true},
 	{ErrNoPort, 409, "no-port", "No port is free for the collector", 0, true},
 	{ErrOutdated, 409, "outdated-nodes", "Some nodes run an older version", 0, true},
-	{ErrWrongNetwork, 409, "wrong-network", "It belongs to another network", 0, true},
-	{ErrBadSnapshot, 422, "bad-snapshot", "The snapshot is damaged, or too new", 0, true},
-	{ErrConflict, 409, "conflict", "It belongs to somebody else, or is in use", 0, true},
-	{ErrInvalid, 422, "invalid", "The values make no sense", 0, true},
-	{ErrForbiddenHost, 403, "forbidden-host", "The host is none of this node's", 0, false},
-	{ErrNoToken, http.StatusUnauthorized, "no-token", "This node wants a token", 0, true},
-	{ErrForbidden, 403, "forbidden", "This is not allowed", 0, true},
-	{ErrCrossOrigin, 403, "cross-origin", "Changes from other origins are refused", 0, false},
-	{io.ErrUnexpectedEOF, 400, "short-body", "Fewer bytes came than were announced", 0, false}, // listed late, because other errors wrap it
-	{context.Canceled, 503, "unavailable", "Not available now", time.Second, false},
-	{context.DeadlineExceeded, 503, "unavailable", "Not available now", time.Second, false},
+	{ErrWrongNetwork, 409, "wrong-network", "The data belongs to another network", 0, true},
+	{ErrBadSnapshot, 422, "bad-snapshot", "The snapshot is damaged or from a newer version", 0, true},
+	{ErrConflict, 409, "conflict", "The resource is in use or has another owner", 0, true},
+	{ErrInvalid, 422, "invalid", "Invalid value", 0, true},
+	{ErrForbiddenHost, 403, "forbidden-host", "The Host header does not name this node", 0, false},
+	{ErrNoToken, http.StatusUnauthorized, "no-token", "A valid token is required", 0, true},
+	{ErrForbidden, 403, "forbidden", "Permission denied", 0, true},
+	{ErrCrossOrigin, 403, "cross-origin", "Cross-origin changes are not allowed", 0, false},
+	{io.ErrUnexpectedEOF, 400, "short-body", "The body is shorter than its declared length", 0, false}, // listed late, because other errors wrap it
+	{context.Canceled, 503, "unavailable", "Temporarily unavailable", time.Second, false},
+	{context.DeadlineExceeded, 503, "unavailable", "Temporarily unavailable", time.Second, false},
 }
 
 // CodeOffset is the code of a *[spool.OffsetError]. It is not in kinds, because the error carries
@@ -132,15 +132,15 @@ func problemOf(err error) *Problem {
 		return &q
 	}
 	if off, ok := errors.AsType[*spool.OffsetError](err); ok {
-		return newProblem(problemKind{nil, 409, CodeOffset, "The upload stands at another offset", 0, true},
-			fmt.Errorf("offset mismatch: continue at %d", off.Have))
+		return newProblem(problemKind{nil, 409, CodeOffset, "The offset does not match the partial upload", 0, true},
+			fmt.Errorf("offset mismatch: resume at %d", off.Have))
 	}
 	for _, k := range problemKinds {
 		if errors.Is(err, k.err) {
 			return newProblem(k, err)
 		}
 	}
-	return newProblem(problemKind{nil, 500, codeInternal, "Something went wrong here", 0, false}, err)
+	return newProblem(problemKind{nil, 500, codeInternal, "Internal error", 0, false}, err)
 }
 
 func newProblem(k problemKind, err error) *Problem {
@@ -178,7 +178,7 @@ func trimSentinel(err, sentinel error) string {
 // Mistaken returns the error for a rejected configuration, with a list of its mistakes.
 func Mistaken(mistakes ...string) error {
 	const maxListed = 100
-	p := problemf(ErrInvalid, "the configuration has mistakes; the old one goes on")
+	p := problemf(ErrInvalid, "the configuration has errors; the previous configuration stays in effect")
 	for _, m := range mistakes[:min(len(mistakes), maxListed)] {
 		p.Mistakes = append(p.Mistakes, truncate(m))
 	}
@@ -294,7 +294,7 @@ func problemf(sentinel error, format string, args ...any) *Problem {
 // badBody returns the problem for a malformed body.
 func badBody(format string, args ...any) *Problem {
 	return &Problem{
-		Type: problemURN + "bad-body", Title: "The body cannot be read", Status: http.StatusBadRequest,
+		Type: problemURN + "bad-body", Title: "Malformed request body", Status: http.StatusBadRequest,
 		Code: "bad-body", Detail: truncate(fmt.Sprintf(format, args...)),
 	}
 }
@@ -302,7 +302,7 @@ func badBody(format string, args ...any) *Problem {
 // badQuery returns the problem for a malformed parameter.
 func badQuery(format string, args ...any) *Problem {
 	return &Problem{
-		Type: problemURN + "bad-query", Title: "A parameter cannot be read",
+		Type: problemURN + "bad-query", Title: "Invalid query parameter",
 		Status: http.StatusBadRequest, Code: "bad-query", Detail: truncate(fmt.Sprintf(format, args...)),
 	}
 }

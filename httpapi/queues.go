@@ -84,7 +84,7 @@ type Queues interface {
 
 // check validates a change without consulting the node's state.
 func (c QueueChange) check() error {
-	const want = "want <cluster>@<collector>, or <cluster>@ for what any member takes"
+	const want = "want <cluster>@<collector>, or <cluster>@ for files that any collector of the cluster may receive"
 	if c.Queue == "" {
 		return problemf(ErrInvalid, "queue is missing: %s", want)
 	}
@@ -92,10 +92,10 @@ func (c QueueChange) check() error {
 		return problemf(ErrInvalid, "queue %.100q: %s", c.Queue, want)
 	}
 	if _, _, ok := CutQueueName(c.To); !ok && c.To != "" {
-		return problemf(ErrInvalid, "to %.100q: %s; or nothing for the rules to decide", c.To, want)
+		return problemf(ErrInvalid, "to %.100q: %s; omit it to route the files by the rules again", c.To, want)
 	}
 	if c.To == c.Queue {
-		return problemf(ErrInvalid, "%s is the queue that the files are in", c.To)
+		return problemf(ErrInvalid, "cannot move queue %s to itself", c.To)
 	}
 	return nil
 }
@@ -114,13 +114,13 @@ func (a *admin) queues(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (a *admin) moveQueue(w http.ResponseWriter, r *http.Request) error {
-	return a.changeQueue(w, r, "files of a queue moved", a.cfg.Node.MoveQueue)
+	return a.changeQueue(w, r, "queued files moved", a.cfg.Node.MoveQueue)
 }
 
 func (a *admin) dropQueue(w http.ResponseWriter, r *http.Request) error {
-	return a.changeQueue(w, r, "files of a queue dropped", func(ctx context.Context, c QueueChange) (QueueChanged, error) {
+	return a.changeQueue(w, r, "queued files dropped", func(ctx context.Context, c QueueChange) (QueueChanged, error) {
 		if c.To != "" {
-			return QueueChanged{}, problemf(ErrInvalid, "to is for moving; files that are dropped go nowhere")
+			return QueueChanged{}, problemf(ErrInvalid, "the field to applies only to a move, not to a drop")
 		}
 		return a.cfg.Node.DropQueue(ctx, c)
 	})

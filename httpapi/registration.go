@@ -52,15 +52,15 @@ func (r Registration) check() error {
 	}
 	switch {
 	case r.Node == "" && !r.External:
-		return problemf(ErrInvalid, "a collector without a node has to be external")
+		return problemf(ErrInvalid, "node is required unless external is set")
 	case r.Port < 0 || r.Port > 65535:
-		return problemf(ErrInvalid, "port %d: want 1 to 65535, or none to be given one", r.Port)
+		return problemf(ErrInvalid, "port %d: want 1 to 65535, or omit it to have a port assigned", r.Port)
 	case r.PortStart < 0 || r.PortStart > 65535:
-		return problemf(ErrInvalid, "port_start %d: want 1 to 65535, or none", r.PortStart)
+		return problemf(ErrInvalid, "port_start %d: want 1 to 65535, or omit it", r.PortStart)
 	case len(r.SkipPorts) > maxSkipPorts:
-		return problemf(ErrInvalid, "%d ports to skip: want at most %d", len(r.SkipPorts), maxSkipPorts)
+		return problemf(ErrInvalid, "skip_ports has %d ports: want at most %d", len(r.SkipPorts), maxSkipPorts)
 	case r.External != (r.Heartbeat != ""):
-		return problemf(ErrInvalid, "external and heartbeat go together")
+		return problemf(ErrInvalid, "external and heartbeat must be set together")
 	}
 	if r.External {
 		every, err := time.ParseDuration(r.Heartbeat)
@@ -77,7 +77,7 @@ func checkHost(s string) error {
 	ip, err := netip.ParseAddr(s)
 	switch {
 	case err == nil && (ip.IsUnspecified() || ip.IsMulticast() || ip.Zone() != ""):
-		return problemf(ErrInvalid, "address %.100q means nothing elsewhere: want the one that uploaders reach it by", s)
+		return problemf(ErrInvalid, "address %.100q cannot be used by other hosts: want the address at which uploaders reach the collector", s)
 	case err == nil, isDNSName(s):
 		return nil
 	}

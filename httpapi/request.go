@@ -61,7 +61,7 @@ func readBody(r *http.Request, into any) error {
 		return bodyProblem(err)
 	}
 	if len(bytes.TrimSpace(raw)) == 0 {
-		return badBody("it is empty: want a JSON document")
+		return badBody("the body is empty: want a JSON document")
 	}
 	dec := json.NewDecoder(bytes.NewReader(raw))
 	dec.DisallowUnknownFields()
@@ -69,7 +69,7 @@ func readBody(r *http.Request, into any) error {
 		return badBody("%s", describeJSONError(err))
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return badBody("there is something after the document")
+		return badBody("unexpected data after the JSON document")
 	}
 	return nil
 }
@@ -88,7 +88,7 @@ func describeJSONError(err error) string {
 		return text
 	}
 	if wrong, ok := errors.AsType[*time.ParseError](err); ok {
-		return fmt.Sprintf("%.40q is no time: want one like 2026-07-01T12:00:00Z", wrong.Value)
+		return fmt.Sprintf("invalid time %.40q: want a time like 2026-07-01T12:00:00Z", wrong.Value)
 	}
 	text := strings.TrimPrefix(err.Error(), "json: ")
 	if strings.HasPrefix(text, "Time.UnmarshalJSON: ") {
@@ -101,7 +101,7 @@ func describeJSONError(err error) string {
 func describeGoType(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.String:
-		return "a text"
+		return "a string"
 	case reflect.Bool:
 		return "true or false"
 	case reflect.Slice, reflect.Array:
@@ -118,7 +118,7 @@ func describeGoType(t reflect.Type) string {
 func describeJSONValue(value string) string {
 	switch value {
 	case "string":
-		return "a text"
+		return "a string"
 	case "bool":
 		return "true or false"
 	case "array":
@@ -134,15 +134,15 @@ func describeJSONValue(value string) string {
 // bodyProblem converts an error from reading a body to a problem.
 func bodyProblem(err error) error {
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return problemf(ErrTooLarge, "a body of more than %d bytes is not taken here", large.Limit)
+		return problemf(ErrTooLarge, "the body exceeds the limit of %d bytes", large.Limit)
 	}
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, ErrTooSlow):
-		return problemf(ErrTooSlow, "the body has to come within %v", adminBodyTimeout)
+		return problemf(ErrTooSlow, "the body must arrive within %v", adminBodyTimeout)
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		return problemf(ErrShort, "the body was cut")
+		return problemf(ErrShort, "the body is truncated")
 	}
-	return badBody("it cannot be read: %v", err)
+	return badBody("cannot read the body: %v", err)
 }
 
 // query parses the query of a request. It rejects malformed and repeated parameters, because
@@ -150,11 +150,11 @@ func bodyProblem(err error) error {
 func query(r *http.Request) (url.Values, error) {
 	q, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return nil, badQuery("the query cannot be read: %v", err)
+		return nil, badQuery("cannot parse the query: %v", err)
 	}
 	for key, values := range q {
 		if len(values) > 1 {
-			return nil, badQuery("%.40q is given %d times", key, len(values))
+			return nil, badQuery("parameter %.40q is given %d times", key, len(values))
 		}
 	}
 	return q, nil

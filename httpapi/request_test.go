@@ -153,17 +153,17 @@ func TestProblemDetailsOmitRepetitionAndGoTypes(t *testing.T) {
 	}
 	const col = "PUT /v1/clusters/c/collectors/i "
 	for call, want := range map[string]string{
-		col + `{"port":"1"}`:                                  "port: want a whole number, not a text",
+		col + `{"port":"1"}`:                                  "port: want a whole number, not a string",
 		col + `{"port":1.5}`:                                  "port: want a whole number, not 1.5",
 		col + `{"port":99999999999999999999}`:                 "port: want a whole number, not 99999999999999999999",
 		col + `{"external":1}`:                                "external: want true or false, not a number",
-		col + `{"node":{}}`:                                   "node: want a text, not an object",
-		col + `{"skip_ports":["x"]}`:                          "skip_ports: want a whole number, not a text",
+		col + `{"node":{}}`:                                   "node: want a string, not an object",
+		col + `{"skip_ports":["x"]}`:                          "skip_ports: want a whole number, not a string",
 		col + `{"skip_ports":true}`:                           "skip_ports: want a list, not true or false",
 		col + `[]`:                                            "want an object, not a list",
-		"PUT /v1/clusters/c " + `{"mode":7}`:                  "mode: want a text, not a number",
+		"PUT /v1/clusters/c " + `{"mode":7}`:                  "mode: want a string, not a number",
 		"PUT /v1/clusters/c " + `{"collectors":{}}`:           "collectors: want a list, not an object",
-		"POST /v1/dead/retry " + `{"before":"noon"}`:          `"noon" is no time: want one like 2026-07-01T12:00:00Z`,
+		"POST /v1/dead/retry " + `{"before":"noon"}`:          `invalid time "noon": want a time like 2026-07-01T12:00:00Z`,
 		"POST /v1/dead/retry " + `{"before":12}`:              "want a time like 2026-07-01T12:00:00Z, in quotes",
 		"POST /v1/queues/drop " + `{"queue":"c@","before":1}`: "want a time like 2026-07-01T12:00:00Z, in quotes",
 	} {

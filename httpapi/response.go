@@ -30,7 +30,7 @@ func writeJSON(w http.ResponseWriter, v any) error {
 func encodeJSON(v any) ([]byte, error) {
 	body, err := json.Marshal(v)
 	if err != nil {
-		return nil, fmt.Errorf("encode answer: %w", err)
+		return nil, fmt.Errorf("encode response: %w", err)
 	}
 	return append(body, '\n'), nil
 }

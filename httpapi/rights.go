@@ -68,7 +68,7 @@ func (a *admin) checkOwner(r *http.Request, id, node string, external bool) erro
 		external && node != "" && a.cfg.Authorize.Check(r, RightNode, node) == nil {
 		return nil
 	}
-	return problemf(ErrForbidden, "collector %s is of node %q, which alone may change it; if that is gone, `bucket-relay collectors rm %[1]s` makes room", id, node)
+	return problemf(ErrForbidden, "collector %s belongs to node %q, and only that node may change it; if the node is gone, run `bucket-relay collectors rm %[1]s`", id, node)
 }
 
 // checkCurrentOwner is like checkOwner, but looks up the owner in the current table.

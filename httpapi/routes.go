@@ -106,10 +106,10 @@ func (rt route) checkQuery(r *http.Request) error {
 	known := strings.Split(list, "&")
 	for _, key := range slices.Sorted(maps.Keys(q)) {
 		if list == "" {
-			return badQuery("%.40q: nothing was changed, since this takes no parameters", key)
+			return badQuery("unknown parameter %.40q: this request takes no parameters; nothing was changed", key)
 		}
 		if !slices.Contains(known, key) {
-			return badQuery("%.40q: nothing was changed, since this takes no parameter but %s", key, strings.Join(known, ", "))
+			return badQuery("unknown parameter %.40q: this request takes only %s; nothing was changed", key, strings.Join(known, ", "))
 		}
 	}
 	return nil
@@ -140,13 +140,13 @@ func (a *admin) mux() *http.ServeMux {
 			}
 			a.serve(w, r, route{right: RightRead, serve: func(w http.ResponseWriter, _ *http.Request) error {
 				w.Header().Set("Allow", allowed)
-				return problemf(ErrMethod, "only %s is possible here", allowed)
+				return problemf(ErrMethod, "this path supports only %s", allowed)
 			}})
 		})
 	}
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		a.serve(w, r, route{right: RightRead, serve: func(http.ResponseWriter, *http.Request) error {
-			return problemf(ErrNotFound, "there is nothing at %q", r.URL.Path)
+			return problemf(ErrNotFound, "unknown path %q", r.URL.Path)
 		}})
 	})
 	return mux
@@ -154,7 +154,7 @@ func (a *admin) mux() *http.ServeMux {
 
 func (a *admin) page(w http.ResponseWriter, r *http.Request) error {
 	if a.cfg.Page == nil {
-		return problemf(ErrNotFound, "there is nothing at %q", r.URL.Path)
+		return problemf(ErrNotFound, "unknown path %q", r.URL.Path)
 	}
 	a.cfg.Page.ServeHTTP(w, r)
 	return nil

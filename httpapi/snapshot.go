@@ -24,10 +24,10 @@ const (
 // An error after the first chunk aborts the connection, so that the client detects the truncation.
 func saveSnapshot(n Network, w http.ResponseWriter, r *http.Request) error {
 	if r.Method == http.MethodHead {
-		return problemf(ErrMethod, "a snapshot is made anew for each GET: nothing can be said before")
+		return problemf(ErrMethod, "HEAD is not supported, because each GET creates a new snapshot")
 	}
 	if !r.ProtoAtLeast(1, 1) {
-		return problemf(ErrInvalid, "a snapshot needs HTTP/1.1: an older client would not notice one that is cut")
+		return problemf(ErrInvalid, "a snapshot requires HTTP/1.1, because an HTTP/1.0 client cannot detect a truncated response")
 	}
 	started := &startedWriter{w: w}
 	out := bufio.NewWriterSize(started, snapshotBuffer)

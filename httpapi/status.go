@@ -121,7 +121,7 @@ func (a *admin) readyz(w http.ResponseWriter, r *http.Request) error {
 	}
 	if !st.Ready {
 		if a.cfg.Authorize.Check(r, RightRead, "") != nil {
-			st.Reason = "not ready; whoever shows a token is told why" // the reason names collectors, directories and other nodes
+			st.Reason = "not ready; send a token with the scope read to see the reason" // the reason names collectors, directories and other nodes
 		}
 		return writeText(w, http.StatusServiceUnavailable, st.Reason)
 	}

@@ -122,7 +122,7 @@ func newCluster(c fsm.Cluster, alive func(fsm.Collector) bool) Cluster {
 }
 
 // ErrBadTable is returned when a received table is invalid.
-var ErrBadTable = errors.New("bad table")
+var ErrBadTable = errors.New("invalid table")
 
 const (
 	// maxKeyExpr limits a cluster's routing key expression, and maxKeyExprs the sum of all distinct
@@ -167,7 +167,7 @@ func (r *tableReader) cluster(name fsm.ClusterName, c Cluster) (fsm.Cluster, err
 	if c.FailoverAfter != "" {
 		d, err := time.ParseDuration(c.FailoverAfter)
 		if err != nil || d <= 0 {
-			return out, fmt.Errorf("failover_after %.40q", c.FailoverAfter)
+			return out, fmt.Errorf("invalid failover_after %.40q", c.FailoverAfter)
 		}
 		out.FailoverAfter = d
 	}
@@ -193,10 +193,10 @@ func (r *tableReader) mode(out *fsm.Cluster, c Cluster) (err error) {
 	case fsm.ModeAll, fsm.ModeOne:
 	case fsm.ModeKey:
 		if c.Key == "" {
-			return errors.New("mode key without a key")
+			return errors.New("mode key has no routing key pattern")
 		}
 	default:
-		return fmt.Errorf("mode %.40q", c.Mode)
+		return fmt.Errorf("unknown mode %.40q", c.Mode)
 	}
 	if c.Key != "" {
 		out.Key, err = r.key(c.Key)
@@ -209,11 +209,11 @@ func (r *tableReader) key(expr string) (*regexp.Regexp, error) {
 		return re, nil
 	}
 	if r.keyBytes += len(expr); len(expr) > maxKeyExpr || r.keyBytes > maxKeyExprs {
-		return nil, fmt.Errorf("key of %d bytes, all so far %d", len(expr), r.keyBytes)
+		return nil, fmt.Errorf("routing key pattern of %d bytes exceeds a limit (%d bytes per pattern, %d per table)", len(expr), maxKeyExpr, maxKeyExprs)
 	}
 	re, err := regexp.Compile(expr)
 	if err != nil {
-		return nil, fmt.Errorf("key: %w", err)
+		return nil, fmt.Errorf("routing key pattern: %w", err)
 	}
 	r.keys[expr] = re
 	return re, nil
@@ -237,11 +237,11 @@ func (m ClusterCollector) collector(cluster fsm.ClusterName) (fsm.Collector, err
 	}
 	switch {
 	case !isHost(m.Address):
-		return out, fmt.Errorf("address %.100q", m.Address)
+		return out, fmt.Errorf("invalid address %.100q", m.Address)
 	case m.Port < 1 || m.Port > 65535:
-		return out, fmt.Errorf("port %d", m.Port)
+		return out, fmt.Errorf("invalid port %d", m.Port)
 	case out.State != fsm.StateActive && out.State != fsm.StateDraining:
-		return out, fmt.Errorf("state %.40q", m.State)
+		return out, fmt.Errorf("unknown state %.40q", m.State)
 	}
 	return out, nil
 }

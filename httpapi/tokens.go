@@ -68,7 +68,7 @@ const (
 func (a *admin) withTokens(f func(t Tokens, w http.ResponseWriter, r *http.Request) error) apiFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		if a.cfg.Tokens == nil {
-			return problemf(ErrNotFound, "there is nothing at %q", r.URL.Path)
+			return problemf(ErrNotFound, "unknown path %q", r.URL.Path)
 		}
 		return f(a.cfg.Tokens, w, r)
 	}
@@ -93,7 +93,7 @@ func (a *admin) newToken(t Tokens, w http.ResponseWriter, r *http.Request) error
 	if err != nil {
 		return err
 	}
-	a.cfg.Logger.Info("token made by request", "token", made.ID, "scopes", made.Scopes, "expires", made.Expires, "by", made.By, "peer", r.RemoteAddr)
+	a.cfg.Logger.Info("token created by request", "token", made.ID, "scopes", made.Scopes, "expires", made.Expires, "by", made.By, "peer", r.RemoteAddr)
 	return writeJSON(w, made)
 }
 
@@ -105,7 +105,7 @@ func (a *admin) putToken(t Tokens, w http.ResponseWriter, r *http.Request) error
 	if err := t.PutToken(r.Context(), record); err != nil {
 		return err
 	}
-	return a.changed(w, r, "token noted", record.ID)
+	return a.changed(w, r, "token recorded", record.ID)
 }
 
 func listTokens(t Tokens, w http.ResponseWriter, r *http.Request) error {
@@ -134,7 +134,7 @@ func (a *admin) logRejectedToken(r *http.Request, p Problem) {
 	}
 	last, now := a.tokenWarned.Load(), time.Now().UnixNano()
 	if now-last >= int64(tokenWarningInterval) && a.tokenWarned.CompareAndSwap(last, now) {
-		a.cfg.Logger.Warn("token refused", "peer", r.RemoteAddr, "path", r.URL.Path, "request_id", p.RequestID, "reason", p.Detail)
+		a.cfg.Logger.Warn("token rejected", "peer", r.RemoteAddr, "path", r.URL.Path, "request_id", p.RequestID, "reason", p.Detail)
 	}
 }
 

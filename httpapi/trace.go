@@ -87,11 +87,11 @@ func (a *admin) trace(w http.ResponseWriter, r *http.Request) error {
 	case err != nil || latestErr != nil:
 		return cmp.Or(err, latestErr)
 	case latest && name != "":
-		return badQuery("name: latest is about any files")
+		return badQuery("name and latest cannot be combined")
 	case a.cfg.Overview == nil:
-		return problemf(ErrNotFound, "there is nothing at %q", r.URL.Path)
+		return problemf(ErrNotFound, "unknown path %q", r.URL.Path)
 	case name == "" && !latest || len(name) > maxTracedName:
-		return badQuery("name: want the name of a file, or its id")
+		return badQuery("name: want a file name or id")
 	default:
 		found := a.cfg.Overview.Trace(r.Context(), name, local)
 		if found.Steps == nil {
