@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"net/http"
-	"slices"
 	"time"
 )
 
@@ -111,31 +110,6 @@ type OutboxCounts struct {
 	// Swept counts the files that were removed from the archive because of their age.
 	Swept uint64        `json:"swept,omitempty"`
 	Times DeliveryTimes `json:"-"`
-}
-
-// deliveryBounds are the upper bounds of DeliveryTimes, in seconds.
-var deliveryBounds = [...]float64{.01, .1, .5, 1, 5, 15, 60, 5 * 60, 15 * 60, 3600, 4 * 3600, 24 * 3600}
-
-// DeliveryTimes is a histogram of the time from a file's claim to its receipt.
-type DeliveryTimes struct {
-	files [len(deliveryBounds) + 1]uint64 // one bucket per bound, and an overflow bucket
-	sum   float64                         // in seconds
-}
-
-// Add counts a file. A negative duration, caused by a clock adjustment, counts as 0.
-func (t *DeliveryTimes) Add(took time.Duration) {
-	s := max(0, took.Seconds())
-	i, _ := slices.BinarySearch(deliveryBounds[:], s)
-	t.files[i]++
-	t.sum += s
-}
-
-// Join adds the counts of other to t.
-func (t *DeliveryTimes) Join(other DeliveryTimes) {
-	for i, n := range other.files {
-		t.files[i] += n
-	}
-	t.sum += other.sum
 }
 
 // InboxCounts are an inbox's totals since its node started.
