@@ -21,7 +21,7 @@ import (
 
 const (
 	tokenVar    = "BUCKET_RELAY_TOKEN_FILE"
-	whereTokens = "A node keeps a token for commands in its data directory, for root and its own user; " + tokenVar + " names another file with one."
+	whereTokens = "Run the command on a node's machine as root or as the node's user, or set " + tokenVar + " to a file that contains a token."
 )
 
 // access returns a command's credentials for a closed network: the token in the file
@@ -88,13 +88,13 @@ func accessBy(text string, identity *keyring.Identity, unproved error, revoked f
 			name := keyring.NameOf(node)
 			switch {
 			case name == "":
-				return nil, fmt.Errorf("%s: %w; an outbox of a node can send there", hostPort, httpapi.ErrPlainOnly)
+				return nil, fmt.Errorf("%s: %w; send the file through a node's outbox instead", hostPort, httpapi.ErrPlainOnly)
 			case node != "" && unproved != nil:
-				return nil, fmt.Errorf("no certificate to show to client node %s: %w", node, unproved)
+				return nil, fmt.Errorf("cannot get a certificate to authenticate to client node %s: %w", node, unproved)
 			}
 			conn, err := guard.DialNamed(ctx, hostPort, name, func(ctx context.Context) (net.Conn, error) { return dial(ctx, hostPort) })
 			if errors.Is(err, keyring.ErrPlain) {
-				err = fmt.Errorf("%w; an open network and the admin API of a client node are asked with --addr http://%s", err, hostPort)
+				err = fmt.Errorf("%w; for a client node or a network without a network key, use --addr http://%s", err, hostPort)
 			}
 			return conn, err
 		},
@@ -142,7 +142,7 @@ func connect(addr string) (*httpapi.Client, error) {
 		return nil, err
 	}
 	if a.Secure == nil && strings.HasPrefix(addr, "https://") {
-		return nil, fmt.Errorf("%s wants a token, and there is none to show\n%s", addr, whereTokens)
+		return nil, fmt.Errorf("%s requires a token, but none was found\n%s", addr, whereTokens)
 	}
 	return httpapi.NewClientWith(a, addr)
 }

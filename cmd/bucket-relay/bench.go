@@ -20,41 +20,42 @@ import (
 func newBench() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench [--dir DIR]",
-		Short: "Measure a relay against what the disk itself can do",
-		Long: `Measure how fast files move through a relay on this machine and disk, beside the
-best that one process reaches that copies the same files as durably: create,
-write, sync, rename, sync the directory, remove the source.
+		Short: "Benchmark a relay against a local copy on the same disk",
+		Long: `Measure how fast files move through a relay on this machine, and compare the
+result with the limit: the fastest equally durable copy within one process
+(create, write, sync, rename, sync the directory, remove the source).
 
-The relay is two nodes, an uploader and a collector, as 'start' runs them, over
-HTTP on loopback with nothing tuned and nothing left out. Every file is compared
-byte for byte at the end. Runs of the two take turns; the ratio is that of one
-run, and the median of the runs' ratios is printed with the lowest and highest.
-Small and medium also have a floor: the copy with the relay's claims and digests,
-but with no wire and no ledger.
+The relay consists of two nodes with default settings, an uploader and a
+collector, that are connected over HTTP on loopback. Each run measures both the
+limit and the relay, in alternating order, and then verifies every file byte for
+byte. RATIO is the relay's speed as a fraction of the limit. The table shows the
+median ratio of all runs, followed by the lowest and the highest.
+
+The small and medium workloads also report a floor: the local copy plus the
+relay's claims and checksums, without the network and the collector's ledger.
 
 Workloads:
   small     10,000 files of 1 KiB
   medium    10,000 files of 100 KiB
   large     one file of 2 GiB
-  latency   400 files of 1 KiB, one every 50 ms: from rename into the outbox to
-            visible in the inbox
-  queue     200,000 files of 1 KiB that wait when the uploader starts, compared
-            with the rate of small, which is measured too
-  backlog   the same with 1,000,000 files, measured once, in the last run. Not
-            measured unless named
+  latency   400 files of 1 KiB, one every 50 ms; measures the time from the
+            rename into the outbox until the file is visible in the inbox
+  queue     200,000 files of 1 KiB that are in the outbox before the uploader
+            starts; compared with the rate of small, which is also measured
+  backlog   like queue, with 1,000,000 files; measured only on request, and only
+            in the last run
 
-All but backlog takes some ten minutes, more on a slow disk, and backlog about as
-long again. --quick takes a minute, with figures that are a hint. When a workload
-fails, the table says so, the others go on, and the exit code is 1.
+The default workloads take about ten minutes, or longer on a slow disk. The
+backlog takes about ten more. --quick takes a minute and gives rough figures.
+If a workload fails, the others continue, and the exit code is 1.
 
-Files are made and synced before the clock starts. Everything lies in a directory
-bucket-relay-bench.* in --dir, and is removed at the end. SIGINT and SIGTERM stop
-it; it then cleans up and exits with 1.
+Source files are created and synced before the clock starts. All files are kept
+in a directory bucket-relay-bench.* under --dir, which is removed at the end.
+After SIGINT or SIGTERM, the command cleans up and exits with code 1.
 
-A file system without a journal, as some virtual machines have for their root,
-makes creating files slow for a minute after many were deleted. --ext4 SIZE and
---xfs SIZE measure on an image with a journal, in --dir, on a loop device (root,
-Linux).`,
+Some virtual machines have a root file system without a journal, which creates
+files slowly for a minute after many were deleted. To avoid this, use --ext4 or
+--xfs, which mount a journaled image under --dir on a loop device.`,
 		Example: `  bucket-relay bench --quick
   bucket-relay bench --dir /srv/gateway --workload small,latency
   bucket-relay bench --workload small,large --key
@@ -63,17 +64,17 @@ Linux).`,
 	}
 	self, _ := os.Executable() // on failure, the benchmark reports the missing binary
 	cfg := bench.Config{Binary: self, Version: thisBuild().Version}
-	cmd.Flags().StringVar(&cfg.Dir, "dir", "", "a directory on the disk to measure; default: $TMPDIR")
-	names := cmd.Flags().StringSlice("workload", []string{"small", "medium", "large", "latency", "queue"}, "what to measure, with commas between")
-	cmd.Flags().IntVar(&cfg.Runs, "runs", 3, "how often; with --quick, once unless given")
-	scale := cmd.Flags().Float64("scale", 1, "how many files, or bytes of the large one: 0.1 is a tenth")
-	cmd.Flags().Bool("drain", true, "wait until all of backlog is through, which it always does")
-	quick := cmd.Flags().Bool("quick", false, "fewer and smaller files, one run")
-	ext4 := cmd.Flags().String("ext4", "", "measure on an ext4 image of this size, such as 8GiB (root, Linux)")
-	xfs := cmd.Flags().String("xfs", "", "the same with XFS")
-	cmd.Flags().StringVar(&cfg.ProfileDir, "profile", "", "a directory for CPU profiles of both nodes of each run")
-	cmd.Flags().BoolVar(&cfg.Key, "key", false, "give the nodes a network key, so that files travel over TLS")
-	cmd.Flags().Uint64Var(&cfg.Seed, "seed", 1, "of the files' content")
+	cmd.Flags().StringVar(&cfg.Dir, "dir", "", "directory on the disk to measure (default: $TMPDIR)")
+	names := cmd.Flags().StringSlice("workload", []string{"small", "medium", "large", "latency", "queue"}, "comma-separated workloads to measure")
+	cmd.Flags().IntVar(&cfg.Runs, "runs", 3, "number of runs; --quick changes the default to 1")
+	scale := cmd.Flags().Float64("scale", 1, "multiply the number of files, or the size of the large file, by this factor")
+	cmd.Flags().Bool("drain", true, "no effect: the backlog is always drained")
+	quick := cmd.Flags().Bool("quick", false, "use fewer and smaller files, and one run")
+	ext4 := cmd.Flags().String("ext4", "", "measure on an ext4 image of this size, such as 8GiB; needs root and Linux")
+	xfs := cmd.Flags().String("xfs", "", "like --ext4, with an XFS image")
+	cmd.Flags().StringVar(&cfg.ProfileDir, "profile", "", "write a CPU profile of each node and run to this directory")
+	cmd.Flags().BoolVar(&cfg.Key, "key", false, "give the nodes a network key, so that they use TLS")
+	cmd.Flags().Uint64Var(&cfg.Seed, "seed", 1, "seed for the random file content")
 	markdown := cmd.Flags().Bool("markdown", false, "print the table as Markdown")
 	_ = cmd.Flags().MarkHidden("drain") // kept for older versions
 	completeFlag(cmd, "dir", directories)
@@ -89,10 +90,13 @@ Linux).`,
 			cfg.Runs = 1
 		}
 		if cfg.Runs < 1 || cfg.Runs > 100 {
-			return usageError{fmt.Errorf("%d runs: want 1 to 100", cfg.Runs)}
+			return usageError{fmt.Errorf("--runs %d: want 1 to 100", cfg.Runs)}
 		}
-		if c.json && *markdown || *ext4 != "" && *xfs != "" {
-			return usageError{errors.New("--json and --markdown, --ext4 and --xfs: not both")}
+		if c.json && *markdown {
+			return usageError{errors.New("give --json or --markdown, not both")}
+		}
+		if *ext4 != "" && *xfs != "" {
+			return usageError{errors.New("give --ext4 or --xfs, not both")}
 		}
 		if cfg.Workloads, err = bench.Pick(all, *names, *scale); err != nil {
 			return usageError{err}
@@ -122,7 +126,7 @@ func measure(ctx context.Context, c *call, cfg bench.Config, markdown bool) erro
 	report, err := bench.Run(ctx, cfg)
 	switch {
 	case errors.Is(err, context.Canceled):
-		return fmt.Errorf("interrupted, and cleaned up: %w", err)
+		return fmt.Errorf("interrupted; temporary files were removed: %w", err)
 	case len(report.Rows) == 0:
 		return err
 	}
@@ -134,23 +138,23 @@ func printBench(w io.Writer, r bench.Report, markdown bool) {
 	table := console.NewTable("WORKLOAD", ">FILES", ">LIMIT", ">RELAY", ">RATIO", ">RATE", ">FIRST", ">CPU", ">PEAK RSS")
 	m := r.Machine
 	notes := []string{
-		"limit: the best durable copy in one process; ratio: how much of it the relay reaches (queue and backlog: of the rate of small)",
-		"medians of " + console.Count(r.Runs, "run", "runs") + "; first: until the first file is visible; CPU and peak RSS: uploader + collector",
+		"limit: the fastest durable copy in one process; ratio: the relay's speed relative to the limit (queue and backlog: relative to small)",
+		"medians of " + console.Count(r.Runs, "run", "runs") + "; first: time until the first file is visible; CPU and peak RSS: uploader + collector",
 		fmt.Sprintf("machine: %s, %s, %s, %s, %s", console.Count(m.Cores, "core", "cores"), m.CPU, m.Kernel, m.Platform, m.Go),
 		"disk: " + m.FileSystem,
 		fmt.Sprintf("bucket-relay %s, %s, took %s", r.Version, r.Started.Format(time.RFC3339), console.Age(console.Seconds(r.TookSeconds))),
 	}
 	if r.Key {
-		notes = append(notes, "the nodes had a network key: files travelled over TLS")
+		notes = append(notes, "the nodes had a network key: files were sent over TLS")
 	}
 	for _, row := range r.Rows {
 		table.Add(benchCells(row)...)
 		if len(row.Floor) > 0 {
-			notes = append(notes, fmt.Sprintf("%s: the floor, a copy with the relay's claims and digests, takes %s", row.Name, timeText(row.Floor)))
+			notes = append(notes, fmt.Sprintf("%s: the floor, a copy with the relay's claims and checksums, takes %s", row.Name, timeText(row.Floor)))
 		}
 		if row.Name == bench.Latency {
 			relay, limit := row.Relay.Latency, row.Limit.Latency
-			notes = append(notes, fmt.Sprintf("latency: p99 %s, at most %s; of the limit, %s and %s",
+			notes = append(notes, fmt.Sprintf("latency: p99 %s, at most %s; for the limit, %s and %s",
 				timeText(relay.P99), timeText(relay.Max), timeText(limit.P99), timeText(limit.Max)))
 		}
 	}

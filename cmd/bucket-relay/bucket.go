@@ -22,41 +22,42 @@ func newBucket() *cobra.Command {
 	var cfg bucket.Config
 	cmd := &cobra.Command{
 		Use:   "bucket --spool DIR",
-		Short: "Turn lines into files of an outbox, one for each slice of time",
-		Long: `Read lines from standard input and write those of each slice of time to one file
-in a directory, mostly an outbox. It needs no node.
+		Short: "Collect lines into files, one file per time interval",
+		Long: `Read lines from standard input and write the lines of each time interval to one
+file in a directory, usually an outbox. No running node is required.
 
-A file is <prefix><day>.<slot><suffix>: the day counts from 1970-01-01 (UTC), the
-slot is the time since its midnight divided by --unit, rounded up. With 5s, a line
-of 00:01:00 on 2026-11-26 goes to 20783.12.bucket. A slice without lines makes no
-file. When the name is taken, as after a restart within a slot, it gets ~2 before
-the suffix: nothing is replaced.
+Files are named <prefix><day>.<slot><suffix>. The day counts from 1970-01-01
+UTC. The slot is the time since midnight divided by --unit, rounded up. With a
+unit of 5s, a line read at 00:01:00 on 2026-11-26 goes to 20783.12.bucket. An
+interval without lines creates no file. Existing files are never overwritten: if
+the name is in use, as after a restart, ~2 is inserted before the suffix.
 
-Each file appears whole and on stable storage, when its slice is over, and each
-line in it ends with a newline. Until then its lines are in memory: a kill -9 loses
-them, unless you give --journal, which keeps them in .bucket/ of the directory until
-the next start with the same --prefix. A power cut loses them in either case.
+Each file appears complete and durable at the end of its interval, and each line
+ends with a newline. Until then, the lines are in memory, and kill -9 loses
+them. With --journal, they are also kept in the subdirectory .bucket/ and are
+recovered by the next run with the same --prefix. A power failure loses them
+even with --journal.
 
-At the end of the input, and on SIGTERM and SIGINT, it writes the last slice at
-once. After a signal it first reads on until the input ends, for a second at most: if
-the writer goes on for longer, what it writes then is not taken, and the exit code is
-1. Another signal ends it at once.
+At the end of the input, the last file is written immediately. After SIGTERM or
+SIGINT, the command first reads for up to one more second. If input is still
+arriving then, the rest is not written, and the exit code is 1. A second signal
+terminates the command immediately.
 
-When it can't write a file, it says why on standard error and tries again, and reads
-on until 64 MiB wait. Then it stops reading, so that the writer of the pipe has to
-wait; no line is dropped. It only leaves out a line of more than 16 MiB, and says its
-number; the exit code is 1 in the end. It is also 1 when something could not be
-written at the end.`,
+If a file cannot be written, the command prints the error and retries. It
+buffers up to 64 MiB and then stops reading, which blocks the writing program
+instead of dropping lines. Only lines longer than 16 MiB are skipped, and their
+numbers are printed. The exit code is 1 if a line was skipped or could not be
+written.`,
 		Example: `  tail -F app.log | bucket-relay bucket --spool /srv/outbox --prefix app- --journal
   sensor | bucket-relay bucket --unit 1m --spool /srv/outbox --suffix .jsonl
   journalctl -f -o json | bucket-relay bucket --spool /srv/outbox --journal`,
 		Args: cobra.NoArgs,
 	}
-	cmd.Flags().StringVar(&cfg.Dir, "spool", "", "the directory that the files appear in; it must exist")
-	cmd.Flags().DurationVar(&cfg.Unit, "unit", bucket.DefaultUnit, "the length of a slice, 1ms to 24h")
-	cmd.Flags().StringVar(&cfg.Prefix, "prefix", "", "in front of the numbers in a name; another for each that writes to the directory")
-	cmd.Flags().StringVar(&cfg.Suffix, "suffix", bucket.DefaultSuffix, "behind the numbers in a name")
-	cmd.Flags().BoolVar(&cfg.Journal, "journal", false, "keep lines that wait on disk, so that they survive a kill -9")
+	cmd.Flags().StringVar(&cfg.Dir, "spool", "", "existing directory to write the files to (required)")
+	cmd.Flags().DurationVar(&cfg.Unit, "unit", bucket.DefaultUnit, "length of an interval, from 1ms to 24h")
+	cmd.Flags().StringVar(&cfg.Prefix, "prefix", "", "file name prefix; must differ for each process that writes to the directory")
+	cmd.Flags().StringVar(&cfg.Suffix, "suffix", bucket.DefaultSuffix, "file name suffix")
+	cmd.Flags().BoolVar(&cfg.Journal, "journal", false, "keep buffered lines on disk, so that they survive kill -9")
 	completeFlag(cmd, "spool", directories)
 	noCompletion(cmd, "unit", "prefix", "suffix")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -73,11 +74,11 @@ written at the end.`,
 func checkBucket(cfg bucket.Config) error {
 	switch {
 	case cfg.Dir == "":
-		return errors.New("name the directory with --spool")
+		return errors.New("--spool DIR is required")
 	case cfg.Unit == 0:
 		return errors.New("--unit 0s: want 1ms to 24h")
 	case cfg.Suffix == "":
-		return errors.New("--suffix is empty: name one, such as " + bucket.DefaultSuffix)
+		return errors.New("--suffix is empty: want a suffix such as " + bucket.DefaultSuffix)
 	}
 	return cfg.Validate()
 }
@@ -103,7 +104,7 @@ func fillBuckets(ctx context.Context, cfg bucket.Config, in io.Reader, stderr io
 	defer cancel(nil)
 	defer context.AfterFunc(asked, func() {
 		restore() // a second signal now terminates the process
-		time.AfterFunc(lastWords, func() { cancel(errors.New("there was no room for them")) })
+		time.AfterFunc(lastWords, func() { cancel(errors.New("the buffer was still full at shutdown")) })
 	})()
 	f := &filler{maker: m, complain: cfg.OnError}
 	ended := make(chan error, 1)
@@ -184,7 +185,7 @@ func (f *filler) awaitLast(ended <-chan error) error {
 		return nil
 	}
 	f.over = true
-	return fmt.Errorf("standard input went on after the signal: what came after line %d is not written", f.lines)
+	return fmt.Errorf("input continued after the signal: the lines after line %d were not written", f.lines)
 }
 
 // take writes the complete lines of a chunk and buffers the remainder. It reports whether more input
@@ -219,7 +220,7 @@ func (f *filler) finish(ctx context.Context) error {
 	}
 	f.over = true
 	if f.leftOut > 0 {
-		return errors.Join(f.err, fmt.Errorf("left out: %s of more than %s", console.Count(f.leftOut, "line", "lines"), console.Bytes(maxLineBytes)))
+		return errors.Join(f.err, fmt.Errorf("skipped %s longer than %s", console.Count(f.leftOut, "line", "lines"), console.Bytes(maxLineBytes)))
 	}
 	return f.err
 }
@@ -229,7 +230,7 @@ func (f *filler) finish(ctx context.Context) error {
 func (f *filler) endLineLocked(ctx context.Context) {
 	f.lines++
 	if f.tooLong > 0 {
-		f.complain(fmt.Errorf("line %d is left out: %s, more than %s", f.lines, console.Bytes(f.tooLong), console.Bytes(maxLineBytes)))
+		f.complain(fmt.Errorf("line %d skipped: its length of %s exceeds %s", f.lines, console.Bytes(f.tooLong), console.Bytes(maxLineBytes)))
 		f.leftOut++
 		f.tooLong = 0
 		return
@@ -241,14 +242,14 @@ func (f *filler) endLineLocked(ctx context.Context) {
 			return
 		}
 		if ctx.Err() == nil {
-			f.complain(fmt.Errorf("line %d: %w; next try in %s", f.lines, err, putAgain))
+			f.complain(fmt.Errorf("line %d: %w; retrying in %s", f.lines, err, putAgain))
 			select {
 			case <-time.After(putAgain):
 			case <-ctx.Done():
 			}
 		}
 		if ctx.Err() != nil {
-			f.over, f.err = true, fmt.Errorf("line %d and those after it are not written: %w", f.lines, err)
+			f.over, f.err = true, fmt.Errorf("line %d and later lines were not written: %w", f.lines, err)
 			return
 		}
 	}

@@ -21,12 +21,16 @@ import (
 func newClusters() *cobra.Command {
 	return nodeCommand(&cobra.Command{
 		Use:   "clusters",
-		Short: "List the clusters and how each shares its files",
-		Long: `List the clusters as the node knows them. The mode says how the collectors of a
-cluster share its files: all (each gets every file), one (each file goes to one
-of them), key (files with the same key go to the same one). If a cluster has
-failover_after: never, the column FAILOVER shows that setting for every cluster
-of mode one or key. With --json it is always shown.`,
+		Short: "List clusters",
+		Long: `List the clusters in the node's table. The mode defines how files are
+distributed among a cluster's collectors:
+
+  all   every collector receives every file
+  one   each file goes to one collector
+  key   files with the same routing key go to the same collector
+
+If any cluster has failover_after: never, a FAILOVER column shows that setting
+for every cluster of mode one or key. The JSON output always includes it.`,
 		Example: `  bucket-relay clusters
   bucket-relay clusters --json | jq '.clusters | keys'`,
 	}, func(ctx context.Context, c *call) error {
@@ -60,37 +64,42 @@ func printClusters(w io.Writer, table httpapi.Clusters) {
 func newCluster() *cobra.Command {
 	return parentCommand(&cobra.Command{
 		Use:   "cluster",
-		Short: "Make, change or remove a cluster",
-		Long: `Make, change or remove a cluster, the target of routing. The network also makes a
-cluster by itself, with mode all, when the first collector registers for it.`,
+		Short: "Create, change or remove a cluster",
+		Long: `Create, change or remove a cluster. A cluster is a named group of collectors to
+which rules route files. When a collector registers for a cluster that does not
+exist, the cluster is created automatically with mode all.`,
 	}, newClusterSet(), newClusterRemove())
 }
 
 func newClusterSet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set NAME --mode all|one|key",
-		Short: "Make a cluster, or say how its collectors share the files",
-		Long: `Make a cluster, or change how its collectors share the files:
+		Short: "Create a cluster or change its settings",
+		Long: `Create a cluster or change its settings. The mode defines how files are
+distributed among the cluster's collectors:
 
-  all   each collector gets every file
-  one   each file goes to one collector, the least busy first
-  key   files with the same key go to the same collector; --key finds it in the name
+  all   every collector receives every file
+  one   each file goes to one collector, preferably the least busy
+  key   files with the same routing key go to the same collector; --key
+        extracts the routing key from the file name
 
-A file is in doubt when its collector may have published it but sent no receipt. After
---failover-after another collector gets it, flagged as a possible duplicate. With
-'--failover-after never' it waits for its collector. Older nodes read never as 7 days.
+A file is in doubt if its collector may have published it but sent no receipt.
+After --failover-after, the file goes to another collector, flagged as a
+possible duplicate. With '--failover-after never', it waits for its collector.
+Nodes of older versions treat never as 7 days.
 
-What you do not give stays as it is. Any node takes the change, and every node
-follows it. Files that are on their way already keep the collector they have.`,
+Settings that you omit keep their values. You can run the command against any
+node, and the change applies to the whole network. Files that are already queued
+for a collector stay with that collector.`,
 		Example: `  bucket-relay cluster set images --mode one --failover-after 1m
   bucket-relay cluster set orders --mode key --key '^customer-(\d+)'`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: firstOf(knownBy(clusterNames)),
 	}
-	mode := cmd.Flags().String("mode", "", "all, one or key")
-	key := cmd.Flags().String("key", "", "with --mode key: a regexp on the name; its first group is the key")
+	mode := cmd.Flags().String("mode", "", "how files are distributed: all, one or key")
+	key := cmd.Flags().String("key", "", "for mode key: a regular expression whose first group extracts the routing key from the file name")
 	failover := cmd.Flags().String("failover-after", "",
-		"modes one and key: the `duration` after which another collector gets a file in doubt, or never (default 30s)")
+		"for modes one and key: `duration` after which a file in doubt goes to another collector, or never (default 30s)")
 	completeFlag(cmd, "mode", words("all", "one", "key"))
 	completeFlag(cmd, "failover-after", words("never"))
 	noCompletion(cmd, "key")
@@ -124,10 +133,10 @@ func parseFailover(text string) (string, error) {
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil {
-		return "", fmt.Errorf("--failover-after %q: want a time span such as 30s, or never", text)
+		return "", fmt.Errorf("--failover-after %q: want a duration such as 30s, or never", text)
 	}
 	if d < time.Millisecond {
-		return "", fmt.Errorf("--failover-after %s is too short: at least 1ms", d)
+		return "", fmt.Errorf("--failover-after %s is too short: want at least 1ms", d)
 	}
 	return d.String(), nil
 }
@@ -139,10 +148,11 @@ func newClusterRemove() *cobra.Command {
 	return nodeCommand(&cobra.Command{
 		Use:     "rm NAME",
 		Aliases: []string{"remove"},
-		Short:   "Remove a cluster without collectors",
-		Long: `Remove a cluster. It must have no collectors any more: 'bucket-relay collectors'
-lists them, 'bucket-relay collectors rm' removes one that does not come back.
-Files that rules still send to it wait in their outboxes, with that as the reason.`,
+		Short:   "Remove a cluster that has no collectors",
+		Long: `Remove a cluster. The cluster must have no collectors. List them with
+'bucket-relay collectors' and remove them with 'bucket-relay collectors rm'.
+
+Files that rules still route to the cluster wait in their outboxes.`,
 		Example:           `  bucket-relay cluster rm images`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: firstOf(knownBy(clusterNames)),
@@ -179,16 +189,17 @@ func collectorIDs(ctx context.Context, c *httpapi.Client) ([]string, error) {
 func newCollectors() *cobra.Command {
 	cmd := nodeCommand(&cobra.Command{
 		Use:   "collectors",
-		Short: "List the collectors with their addresses and states",
-		Long: `List the collectors as the node knows them: the cluster each takes files for,
-the address that uploaders call, the node that runs it, and its state:
+		Short: "List collectors, or remove one",
+		Long: `List the collectors in the node's table, each with its cluster, the address at
+which uploaders reach it, the node that runs it, and its state:
 
-  active         takes files
-  draining       gets no new files ('bucket-relay drain')
-  not in sight   its node does not answer; its files wait, or go to other collectors
-  external       runs outside of the network and sends heartbeats to it
-  absent         three heartbeats did not come, the last one came so long ago; its files
-                 wait until it is back or removed ('bucket-relay collectors rm')`,
+  active         The collector accepts files.
+  draining       It receives no new files; see 'bucket-relay drain'.
+  not in sight   Its node is unreachable. Its files wait or go to other
+                 collectors.
+  external       It runs outside the network's members and sends heartbeats.
+  absent         It has missed three heartbeats; the time since the last one is
+                 shown. Its files wait until it returns or is removed.`,
 		Example: `  bucket-relay collectors
   bucket-relay collectors rm json_consumer_1`,
 		Args:        cobra.NoArgs,
@@ -245,18 +256,20 @@ func newCollectorsRemove() *cobra.Command {
 	return nodeCommand(&cobra.Command{
 		Use:     "rm ID",
 		Aliases: []string{"remove"},
-		Short:   "Remove a collector that does not come back",
-		Long: `Remove a collector that does not come back. The files that wait for it are not lost.
-In a cluster of mode one or key, other collectors take them. In one of mode all they
-stay in its queue in each outbox, and 'bucket-relay queue ls' shows that queue as stuck:
-if the collector returns under its id it gets them. Until then 'bucket-relay queue move'
-hands them to another one, or 'queue drop' gives them up.
+		Short:   "Remove a collector permanently",
+		Long: `Remove a collector that will not return. Stop the collector first, because a
+running collector registers again immediately. To take a running collector out
+of service, use 'bucket-relay drain'.
 
-If another node is waiting for the id, as a wiped client node does, the collector passes
-to that node with its queued files. The command says so, and --json adds handed_over_to.
+The files that are queued for the collector are not lost. In a cluster of mode
+one or key, they go to other collectors. In a cluster of mode all, they stay in
+the collector's queue in each outbox, which 'bucket-relay queue ls' shows as
+stuck. They are delivered if a collector with the same id returns. Otherwise,
+redirect them with 'queue move' or discard them with 'queue drop'.
 
-A collector that still runs registers again at once: stop it first, or use
-'bucket-relay drain', which gives it no new files and loses none.`,
+If another node is waiting to register the same id, such as a client node whose
+data directory was wiped, that node gets the collector and its queued files. The
+output reports this, and the JSON output has the field handed_over_to.`,
 		Example:           `  bucket-relay collectors rm json_consumer_1`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: firstOf(knownBy(collectorIDs)),
@@ -289,7 +302,7 @@ func removeCollector(ctx context.Context, c *call, id string) (successor string,
 	}
 	after, err := c.node.ClustersConsistent(ctx)
 	if err != nil {
-		fmt.Fprintf(c.stderr, "cannot tell whether collector %s passed to another node (%v); check 'bucket-relay collectors' before you repeat this command\n", id, err)
+		fmt.Fprintf(c.stderr, "cannot determine whether collector %s passed to another node (%v); check 'bucket-relay collectors' before you repeat this command\n", id, err)
 		return "", nil
 	}
 	if _, now := findCollector(after, id); now != owner {
@@ -313,21 +326,23 @@ func findCollector(table httpapi.Clusters, id string) (cluster, node string) {
 func newDrain() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drain COLLECTOR [--undo]",
-		Short: "Give a collector no new files",
-		Long: `Give a collector no new files. Those that wait for it already are still delivered;
-when 'bucket-relay spools' shows nothing queued for it at any node, you can stop it.
+		Short: "Stop routing new files to a collector",
+		Long: `Stop routing new files to a collector. Files that are already queued for it are
+still delivered. You can stop the collector when 'bucket-relay spools --all'
+shows no files queued for it.
 
-It stays so, also over restarts of its node, until --undo.`,
+The collector stays in the state draining, even if its node restarts, until you
+run the command with --undo.`,
 		Example: `  bucket-relay drain json_consumer_1
   bucket-relay drain json_consumer_1 --undo`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: firstOf(knownBy(collectorIDs)),
 	}
-	undo := cmd.Flags().Bool("undo", false, "let it take files again")
+	undo := cmd.Flags().Bool("undo", false, "route new files to the collector again")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
-		change, key, sentence := c.node.Drain, "drained", "collector %s gets nothing new"
+		change, key, sentence := c.node.Drain, "drained", "collector %s is draining and receives no new files"
 		if *undo {
-			change, key, sentence = c.node.Undrain, "active", "collector %s takes files again"
+			change, key, sentence = c.node.Undrain, "active", "collector %s is active again"
 		}
 		if err := change(ctx, c.args[0]); err != nil {
 			return err

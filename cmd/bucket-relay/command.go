@@ -50,7 +50,7 @@ type call struct {
 // localCommand sets up a command that needs no node, and adds --json. The first interrupt cancels
 // the command's context, and a second one terminates the process.
 func localCommand(cmd *cobra.Command, run func(context.Context, *call) error) *cobra.Command {
-	asJSON := cmd.Flags().Bool("json", false, "print JSON")
+	asJSON := cmd.Flags().Bool("json", false, "print the output as JSON")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt)
 		defer stop()
@@ -64,7 +64,7 @@ func localCommand(cmd *cobra.Command, run func(context.Context, *call) error) *c
 
 // nodeCommand sets up a command that queries a running node, and adds --addr and --json.
 func nodeCommand(cmd *cobra.Command, run func(context.Context, *call) error) *cobra.Command {
-	addr := cmd.Flags().String("addr", cmp.Or(os.Getenv(addrVar), addrDefault), "the node to ask, as host, host:port or URL ($"+addrVar+")")
+	addr := cmd.Flags().String("addr", cmp.Or(os.Getenv(addrVar), addrDefault), "address of the node: host, host:port or URL ($"+addrVar+")")
 	noCompletion(cmd, "addr")
 	return localCommand(cmd, func(ctx context.Context, c *call) (err error) {
 		if c.node, err = connect(*addr); err != nil {

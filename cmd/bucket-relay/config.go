@@ -19,7 +19,7 @@ import (
 // configFlag adds --config to cmd. The environment variable is only mentioned in the help.
 // config.Load reads it, like the variables of the other flags.
 func configFlag(cmd *cobra.Command) *string {
-	path := cmd.Flags().String("config", "", "the configuration file ($BUCKET_RELAY_CONFIG)")
+	path := cmd.Flags().String("config", "", "configuration file ($BUCKET_RELAY_CONFIG)")
 	if err := cmd.MarkFlagFilename("config", "yaml", "yml"); err != nil {
 		panic(err) // only if the flag does not exist
 	}
@@ -30,7 +30,7 @@ func configFlag(cmd *cobra.Command) *string {
 func loadNamed(path string) (config.Config, error) {
 	c, err := config.Load(path, os.Getenv, config.Overrides{})
 	if err == nil && c.File == "" {
-		return c, usageError{errors.New("name the configuration with --config FILE")}
+		return c, usageError{errors.New("--config FILE is required")}
 	}
 	return c, err
 }
@@ -38,20 +38,22 @@ func loadNamed(path string) (config.Config, error) {
 func newCheck() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check --config FILE",
-		Short: "Find everything wrong with a configuration",
-		Long: `Find everything wrong with a configuration at once, each mistake with its place
-and what to write instead, and run the configuration's own tests of its rules.
-Nothing is changed; an archive on NFS or FUSE is tested with a temporary file.
-The exit code is 2 if there is a mistake or a failed test.
+		Short: "Validate a configuration",
+		Long: `Validate a configuration and run the routing tests that it contains. Every error
+is reported with its position and a suggested fix. The exit code is 2 if there
+is an error or a test fails.
 
-Obstacles on this machine are warnings: files and directories that the node's user
-may not use, and ports that another program has. The ports of a running node are not
-reported.
+Problems that are specific to this machine are reported as warnings: files and
+directories that the node's user cannot access, and ports that another program
+uses. The ports of a running node are not reported.
 
-When root runs the check on Linux, it tests the permissions of the user that owns
-data_dir, with the groups of the systemd service. --user names another user.
+When root runs the check on Linux, it tests the permissions of the user that
+owns data_dir, with the groups of the systemd service. Use --user to test
+another user.
 
-Environment variables apply as they do for 'start', so check with the same ones.`,
+Environment variables override the file, as they do for 'start', so run both
+commands in the same environment. The check changes nothing, except that it
+tests an archive directory on NFS or FUSE with a temporary file.`,
 		Example: `  bucket-relay check --config relay.yaml
   sudo bucket-relay check --config relay.yaml --user bucket-relay`,
 	}
@@ -81,7 +83,7 @@ Environment variables apply as they do for 'start', so check with the same ones.
 		for _, p := range cfg.Warnings {
 			fmt.Fprintf(c.stderr, "warning: %s\n", p)
 		}
-		fmt.Fprintf(c.stdout, "%s is good: %s\n", cfg.File, summary(cfg))
+		fmt.Fprintf(c.stdout, "%s is valid: %s\n", cfg.File, summary(cfg))
 		return nil
 	})
 }
@@ -93,9 +95,9 @@ func summary(c config.Config) string {
 	case 0:
 		return text
 	case 1:
-		return text + ", its test passed"
+		return text + ", 1 test passed"
 	default:
-		return fmt.Sprintf("%s, its %d tests passed", text, n)
+		return fmt.Sprintf("%s, %d tests passed", text, n)
 	}
 }
 
@@ -135,11 +137,13 @@ func printCheck(c *call, cfg config.Config, err error) error {
 func newRoute() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "route --config FILE NAME…",
-		Short: "Say which rule sends a file where, and why",
-		Long: `Say what would become of files with these names: which rule decides, which
-cluster they go to, and which of its collectors get them. The files need not exist,
-and no node is asked. The exit code is 1 if a file would stay where it is.
-'bucket-relay trace' tells what became of a file that there was.`,
+		Short: "Show how file names would be routed",
+		Long: `Show how files with the given names would be routed: the rule that matches, the
+cluster that it selects, and the collectors that would receive the file. The
+files do not have to exist, and no running node is required.
+
+The exit code is 1 if any file would stay in its outbox. To find out what
+happened to a real file, use 'bucket-relay trace'.`,
 		Example: `  bucket-relay route --config relay.yaml order-17.json access.log
   bucket-relay route --config relay.yaml --size 5000000 --outbox gateway video.mp4`,
 		Args:              cobra.MinimumNArgs(1),
@@ -147,8 +151,8 @@ and no node is asked. The exit code is 1 if a file would stay where it is.
 	}
 	var facts routing.FileFacts
 	path := configFlag(cmd)
-	cmd.Flags().StringVar(&facts.Outbox, "outbox", "", "the outbox, by name or path (default: each of them)")
-	cmd.Flags().Int64Var(&facts.Size, "size", 0, "the size of the files in bytes")
+	cmd.Flags().StringVar(&facts.Outbox, "outbox", "", "name or path of the outbox (default: all outboxes)")
+	cmd.Flags().Int64Var(&facts.Size, "size", 0, "file size in bytes, for rules that depend on it")
 	noCompletion(cmd, "size")
 	completeFlag(cmd, "outbox", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 		c, _ := loadNamed(*path) // an invalid configuration yields no completions
@@ -181,7 +185,7 @@ func showRoutes(c *call, cfg config.Config, facts routing.FileFacts) error {
 		facts.Name = name
 		found := config.Explain(cfg, facts)
 		if len(found) == 0 {
-			return usageError{fmt.Errorf("--outbox %q: the configuration has %q", facts.Outbox, outboxes(cfg))}
+			return usageError{fmt.Errorf("--outbox %q: no such outbox; the configuration has %q", facts.Outbox, outboxes(cfg))}
 		}
 		for _, r := range found {
 			leaves = leaves && r.Reason == ""

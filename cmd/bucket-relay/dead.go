@@ -20,13 +20,16 @@ import (
 func newDead() *cobra.Command {
 	return parentCommand(&cobra.Command{
 		Use:   "dead",
-		Short: "List, retry or remove files that were set aside",
-		Long: `When a collector refuses a file for good, nobody can deliver it as it is. So the node
-sets it aside: it lies in .relay/dead/<queue>/ of its outbox with the reason beside it.
-Queues are called as 'bucket-relay queue ls' shows them; 'bucket-relay trace' tells
-what happened to one file before. Files that a command of
-'bucket-relay each' can't handle lie in .relay/each/dead/ of its inbox. Nothing removes
-a file but you.`,
+		Short: "List, retry or remove dead letters",
+		Long: `A dead letter is a file that has been set aside because it cannot be delivered
+or processed, for example because a collector rejected it permanently. Dead
+letters are kept until you retry or remove them.
+
+An outbox stores its dead letters and their reasons in .relay/dead/<queue>/,
+where <queue> is a name from 'bucket-relay queue ls'. Files that 'bucket-relay
+each' could not process are in .relay/each/dead/ in their inbox.
+
+To see the history of a dead letter, use 'bucket-relay trace'.`,
 	}, newDeadList(), newDeadRetry(), newDeadRemove())
 }
 
@@ -34,7 +37,9 @@ func newDeadList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "ls",
 		Aliases: []string{"list"},
-		Short:   "List the files that were set aside, and why",
+		Short:   "List dead letters",
+		Long: `List a node's dead letters, each with its id and the reason why it was set
+aside. Pass the ids to 'bucket-relay dead retry' or 'bucket-relay dead rm'.`,
 		Example: `  bucket-relay dead ls
   bucket-relay dead ls --cluster images --name '*.png'`,
 	}
@@ -47,7 +52,7 @@ func newDeadList() *cobra.Command {
 		return show(c, list, err, func(w io.Writer, list deadList) {
 			printDead(w, list)
 			if list.More {
-				fmt.Fprintln(c.stderr, "there are more than this node can list")
+				fmt.Fprintln(c.stderr, "the list is incomplete: there are more dead letters than the node can list")
 			}
 		})
 	})
@@ -88,18 +93,19 @@ func printDead(w io.Writer, list deadList) {
 		}
 		t.Add(d.ID, d.Name, console.Bytes(d.Size), console.Age(time.Since(d.At)), d.Spool, why)
 	}
-	printOr(w, t, "no files were set aside")
+	printOr(w, t, "there are no dead letters")
 }
 
 func newDeadRetry() *cobra.Command {
 	d := deadChange{past: "retried", key: "retried", act: (*httpapi.Client).RetryDeadAll, sure: true}
 	return d.command(&cobra.Command{
 		Use:   "retry ID… | --all",
-		Short: "Put files back on their way",
-		Long: `Put files that were set aside back on their way. Each goes back to the queue that
-it was in, so collectors that have it already do not get it again, or to the inbox that
-a command had it from. Give ids as
-'dead ls' shows them, or --all, which the filters narrow down.`,
+		Short: "Retry dead letters",
+		Long: `Return dead letters to the queues that they came from. Collectors that already
+have a file do not receive it again. Dead letters of 'bucket-relay each' return
+to their inbox.
+
+Give ids from 'bucket-relay dead ls', or --all with optional filter flags.`,
 		Example: `  bucket-relay dead retry 6f1c….1
   bucket-relay dead retry --all --collector json_consumer_1`,
 	})
@@ -109,15 +115,16 @@ func newDeadRemove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "rm ID… --yes | --all --yes",
 		Aliases: []string{"remove"},
-		Short:   "Remove files for good",
-		Long: `Remove files that were set aside, for good: there is no other copy. Give ids as
-'dead ls' shows them, or --all, which the filters narrow down. Without --yes it
-only says what it would remove.`,
+		Short:   "Delete dead letters permanently",
+		Long: `Delete dead letters permanently. The node keeps no other copy of them.
+
+Give ids from 'bucket-relay dead ls', or --all with optional filter flags.
+Without --yes, the command only reports how many files it would delete.`,
 		Example: `  bucket-relay dead rm 6f1c….1 --yes
   bucket-relay dead rm --all --code too-large --yes`,
 	}
-	d := deadChange{past: "removed for good", key: "removed", act: (*httpapi.Client).RemoveDeadAll}
-	cmd.Flags().BoolVar(&d.sure, "yes", false, "really do it")
+	d := deadChange{past: "removed permanently", key: "removed", act: (*httpapi.Client).RemoveDeadAll}
+	cmd.Flags().BoolVar(&d.sure, "yes", false, "confirm the deletion")
 	return d.command(cmd)
 }
 
@@ -133,11 +140,11 @@ func deadIDs(ctx context.Context, c *httpapi.Client) ([]string, error) {
 
 func deadFlags(cmd *cobra.Command) *httpapi.DeadFilter {
 	f := &httpapi.DeadFilter{}
-	cmd.Flags().StringVar(&f.Spool, "outbox", "", "only of this outbox, or this inbox")
-	cmd.Flags().StringVar(&f.Cluster, "cluster", "", "only for this cluster")
-	cmd.Flags().StringVar(&f.Collector, "collector", "", "only refused by this collector")
-	cmd.Flags().StringVar(&f.Code, "code", "", "only with this code, e.g. too-large")
-	cmd.Flags().StringVar(&f.Name, "name", "", "only names like this, e.g. '*.json'")
+	cmd.Flags().StringVar(&f.Spool, "outbox", "", "select files of this outbox or inbox")
+	cmd.Flags().StringVar(&f.Cluster, "cluster", "", "select files for this cluster")
+	cmd.Flags().StringVar(&f.Collector, "collector", "", "select files that this collector rejected")
+	cmd.Flags().StringVar(&f.Code, "code", "", "select files with this error code, such as too-large")
+	cmd.Flags().StringVar(&f.Name, "name", "", "select files whose names match this pattern, such as '*.json'")
 	completeFlag(cmd, "cluster", knownBy(clusterNames))
 	completeFlag(cmd, "collector", knownBy(collectorIDs))
 	noCompletion(cmd, "outbox", "code", "name")
@@ -169,16 +176,16 @@ func (d *deadChange) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Args = cobra.ArbitraryArgs
 	cmd.ValidArgsFunction = knownBy(deadIDs)
 	only := deadFlags(cmd)
-	all := cmd.Flags().Bool("all", false, "all that the filters pick")
+	all := cmd.Flags().Bool("all", false, "select all dead letters that match the filter flags")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		filtered := cmp.Or(only.Spool, only.Cluster, only.Collector, only.Code, only.Name) != ""
 		switch {
 		case *all && len(c.args) > 0:
 			return usageError{errors.New("give ids or --all, not both")}
 		case !*all && filtered:
-			return usageError{errors.New("filters go with --all")}
+			return usageError{errors.New("filter flags require --all")}
 		case !*all && len(c.args) == 0:
-			return usageError{errors.New("give the ids of files, as 'bucket-relay dead ls' shows them, or --all")}
+			return usageError{errors.New("give the ids from 'bucket-relay dead ls', or --all")}
 		}
 		if err := checkPattern(*only); err != nil {
 			return err
@@ -213,7 +220,7 @@ func onlySay(ctx context.Context, c *call, all bool, only httpapi.DeadFilter) er
 			atLeast = "at least "
 		}
 	}
-	return usageError{fmt.Errorf("this would remove %s%s for good; add --yes to do it", atLeast, console.Count(files, "file", "files"))}
+	return usageError{fmt.Errorf("this would remove %s%s permanently; add --yes to confirm", atLeast, console.Count(files, "file", "files"))}
 }
 
 // run sends one request per filter and sums the responses.
@@ -248,10 +255,10 @@ func (d *deadChange) report(c *call, done httpapi.DeadChanged) error {
 		}
 	})
 	if done.Cut && c.json {
-		fmt.Fprintln(c.stderr, "there are too many ids for one answer: some are left out")
+		fmt.Fprintln(c.stderr, "the list of ids is truncated because it is too long for one response")
 	}
 	if done.More {
-		fmt.Fprintln(c.stderr, "there are more than this node can list at once: run it again")
+		fmt.Fprintln(c.stderr, "there are more dead letters than the node can list at once; run the command again")
 	}
 	ids := slices.Sorted(maps.Keys(done.Errors))
 	ids = ids[:min(len(ids), maxErrorsShown)]
@@ -259,7 +266,7 @@ func (d *deadChange) report(c *call, done httpapi.DeadChanged) error {
 		fmt.Fprintf(c.stderr, "%s: %s\n", console.Printable(id), console.Printable(done.Errors[id]))
 	}
 	if others := done.Failed - len(ids); others > 0 {
-		fmt.Fprintf(c.stderr, "%s failed, too\n", console.Count(others, "other file", "other files"))
+		fmt.Fprintf(c.stderr, "%s also failed\n", console.Count(others, "other file", "other files"))
 	}
 	return failUnless(done.Failed == 0, err)
 }

@@ -24,47 +24,52 @@ func newEach() *cobra.Command {
 		Use:   "each INBOX [--out OUTBOX] -- COMMAND [ARG…]",
 		Short: "Run a command for each file that arrives in an inbox",
 		Long: `Run a command for each file that arrives in an inbox, until a signal stops it.
-No node is required.
+No running node is required.
 
-{} is replaced by the path of the file, which ends in the file's own name. Without {},
-the file is the command's standard input. No shell is used unless you name one. The
-command's environment has:
+{} is replaced by the path of the file, which ends in the file's own name.
+Without {}, the file is the command's standard input. The command is run
+directly, not by a shell. Its environment has these variables:
 
   RELAY_NAME                the file's name in the inbox
   RELAY_ATTEMPT             the number of the attempt, starting at 1
-  RELAY_POSSIBLE_DUPLICATE  1 if another collector may also have the file, else empty
+  RELAY_POSSIBLE_DUPLICATE  1 if another collector may also have the file,
+                            otherwise empty
 
-The exit code decides what happens to the file:
+The command's exit code decides what happens to the file:
 
-  0         success: the file is removed
-  65        invalid file: it becomes a dead letter at once
-  75        temporary failure: retried without limit
-  126, 127  the command cannot run: retried without limit, and all other files wait
-  other     retried after 16 s, 31 s, 96 s and so on; a dead letter after --tries
-            attempts (four hours by default). A signal or --timeout counts as a failure.
+  0         Success. The file is removed.
+  65        Invalid file. It becomes a dead letter immediately.
+  75        Temporary failure. The file is retried without limit.
+  126, 127  The command cannot run. The file is retried without limit, and all
+            other files wait.
+  other     Failure. The file is retried after 16 s, 31 s, 96 s and so on. It
+            becomes a dead letter after --tries attempts, four hours by default.
+            Termination by a signal or by --timeout also counts as a failure.
 
-On the inbox's node, 'bucket-relay dead ls' lists the dead letters, and 'dead retry'
-returns them to the inbox.
+On the inbox's node, 'bucket-relay dead ls' lists the dead letters, and
+'bucket-relay dead retry' returns them to the inbox.
 
-With --out, the command's standard output is published in that directory under the
-input's name (a~2.json if a.json exists). It is complete, durable and published once,
-even if the command ran several times. Empty output creates no file. Without --out,
-it goes to standard output. If the output cannot be written, the input is kept.
+With --out, the command's standard output is published in that directory under
+the input's name (a~2.json if a.json exists). It is complete, durable and
+published once, even if the command ran several times. Empty output creates no
+file. Without --out, it goes to standard output. If the output cannot be
+written, the input is kept.
 
-Do not write results beside {}, as 'gzip {}' does. Such files are moved to
+Do not write results next to {}, as 'gzip {}' does. Such files are moved to
 .relay/each/leftovers in the inbox and are not delivered.
 
-After a crash, the command runs again for unfinished files, so it should be safe to
-repeat. Files are processed oldest first, except for retries and with --parallel.
+After a crash, the command runs again for unfinished files, so it should be safe
+to repeat. Files are processed oldest first, except for retries and with
+--parallel.
 
-After SIGTERM or Ctrl-C, running commands have --grace to finish. A second signal
-terminates them. An attempt that is terminated in this way does not count.`,
+After SIGTERM or Ctrl-C, running commands have --grace to finish. A second
+signal terminates them. An attempt that is terminated this way does not count.`,
 		Example: `  bucket-relay each /srv/orders/in -- import-order {}
   bucket-relay each /srv/in --out /srv/out -- jq -c .items
   bucket-relay each /srv/in --parallel 4 --timeout 10m -- sh -c 'gzip -c "$1" > /backup/"$RELAY_NAME".gz' sh {}`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if at := cmd.ArgsLenAtDash(); at != 1 || len(args) < 2 {
-				return usageError{errors.New("name the inbox, then -- and the command, as in: bucket-relay each /srv/in -- import-order {}")}
+				return usageError{errors.New("give the inbox, then -- and the command, for example: bucket-relay each /srv/in -- import-order {}")}
 			}
 			return nil
 		},
@@ -115,7 +120,7 @@ func runEach(ctx context.Context, c *call, cfg each.Config) error {
 	if c.json {
 		cfg.Stdout, cfg.SyncStdout = cfg.Stderr, syncIfFile(c.stderr)
 	}
-	cfg.Begun = func() { fmt.Fprintf(c.stderr, "taking files from %s\n", console.Printable(cfg.Inbox)) }
+	cfg.Begun = func() { fmt.Fprintf(c.stderr, "processing files in %s\n", console.Printable(cfg.Inbox)) }
 	if err := each.Run(ctx, kill, cfg); err != nil {
 		return err
 	}
@@ -165,7 +170,7 @@ func (t *teller) summary() string {
 		text += fmt.Sprintf(", %d set aside", n)
 	}
 	if n := t.counts[each.Again]; n > 0 {
-		text += fmt.Sprintf(", %s failed", console.Count(n, "try", "tries"))
+		text += fmt.Sprintf(", %s failed", console.Count(n, "attempt", "attempts"))
 	}
 	return text
 }
@@ -175,14 +180,14 @@ func resultText(r each.Result) string {
 	text := console.Printable(r.Name) + ": "
 	switch r.Outcome {
 	case each.Again:
-		return text + fmt.Sprintf("%s; next try in %s", console.Printable(r.Why), console.Age(console.Seconds(r.NextS)))
+		return text + fmt.Sprintf("%s; retrying in %s", console.Printable(r.Why), console.Age(console.Seconds(r.NextS)))
 	case each.SetAside:
-		return text + console.Printable(r.Why) + "; set aside, see 'bucket-relay dead ls'"
+		return text + console.Printable(r.Why) + "; set aside as a dead letter, see 'bucket-relay dead ls'"
 	case each.Gone:
 		return text + console.Printable(r.Why) + "; the file no longer exists and cannot be retried"
 	}
 	if r.PublishedAs != "" && r.PublishedAs != r.Name {
-		return text + "its output is " + console.Printable(r.PublishedAs) + ", since another file has its name"
+		return text + "the output was published as " + console.Printable(r.PublishedAs) + " because the name was in use"
 	}
 	return ""
 }

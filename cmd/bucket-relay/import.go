@@ -18,26 +18,32 @@ import (
 func newImport() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import X.js…",
-		Short: "Turn configurations of the original into one of ours",
-		Long: `Turn configurations of the original, which are JavaScript, into one of ours: those of
-its uploaders, collectors and network server that run on one machine, and a static
-network. It goes to standard output. Standard error says what was left out, and what
-you have to write yourself.
+		Short: "Convert configurations of bucket-relay for Node.js",
+		Long: `Convert the JavaScript configuration files of bucket-relay for Node.js to one
+YAML configuration. Give the files of all programs that run on one machine:
+uploaders, collectors, and the network server or static network.
 
-This needs Node.js, which runs the files with all that they do when they are loaded.
-It asks filter and nexthop in a way that shows what they decide for every name. What they
-say of the names that wait in the spool, and of some others, becomes tests of the new
-rules. It does not guess what it can't translate so: that becomes a value that 'check'
-and 'start' refuse, with the reason, and the exit code is 1.
+The configuration goes to standard output, or to the file given with --out.
+Standard error lists the settings that were omitted or need your attention. A
+static network becomes a separate file, ` + importer.StaticFile + `, next to the --out file.
 
-A static network is a file of its own, ` + importer.StaticFile + `. With --out it is written beside FILE.`,
+The command requires Node.js. It executes the files, including any side effects
+that they have when they are loaded.
+
+The filter and nexthop functions are converted to rules that route every file
+name in the same way. The functions' results for the files in the outbox and for
+some generated names become tests in the new configuration.
+
+A value that cannot be converted exactly becomes a placeholder that states the
+reason, and the exit code is 1. 'bucket-relay check' and 'bucket-relay start'
+reject the configuration until you replace the placeholder.`,
 		Example: `  bucket-relay import uploader.js collector.js --out relay.yaml
   bucket-relay check --config relay.yaml`,
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: cobra.FixedCompletions([]string{"js"}, cobra.ShellCompDirectiveFilterFileExt),
 	}
-	out := cmd.Flags().String("out", "", "write to this file, which must not be there yet")
-	force := cmd.Flags().Bool("force", false, "replace what is there")
+	out := cmd.Flags().String("out", "", "write the configuration to this file, which must not exist")
+	force := cmd.Flags().Bool("force", false, "overwrite existing files")
 	cmd.RunE = func(cmd *cobra.Command, files []string) error {
 		result, err := importer.Import(cmd.Context(), files)
 		if err != nil {
@@ -50,7 +56,7 @@ A static network is a file of its own, ` + importer.StaticFile + `. With --out i
 			fmt.Fprintln(cmd.ErrOrStderr(), note)
 		}
 		if result.Open > 0 {
-			return fmt.Errorf("%s to write by hand; 'bucket-relay check' says where", console.Count(result.Open, "value is left", "values are left"))
+			return fmt.Errorf("%s to be written by hand; 'bucket-relay check' shows where", console.Count(result.Open, "value has", "values have"))
 		}
 		return nil
 	}
@@ -64,7 +70,7 @@ func writeImport(cmd *cobra.Command, r importer.Result, out string, force bool) 
 	}
 	if out == "" {
 		if len(r.Static) > 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "%s is not written without --out: import the static network by itself with --out %[1]s\n", importer.StaticFile)
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s was not written because --out is missing; import the static network separately with --out %[1]s\n", importer.StaticFile)
 		}
 		_, err := cmd.OutOrStdout().Write(r.Config)
 		return err
@@ -75,7 +81,7 @@ func writeImport(cmd *cobra.Command, r importer.Result, out string, force bool) 
 	}
 	for path := range files {
 		if _, err := os.Lstat(path); !force && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("%s is there already; --force replaces it", path)
+			return fmt.Errorf("%s already exists; use --force to overwrite it", path)
 		}
 	}
 	for path, content := range files {

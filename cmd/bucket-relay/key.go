@@ -18,28 +18,38 @@ import (
 func newKey() *cobra.Command {
 	return parentCommand(&cobra.Command{
 		Use:   "key",
-		Short: "Close a network to strangers with one key",
-		Long: `One key file closes a network: whoever has it is a member, and what members say to
-each other is encrypted. Everybody else needs a token, which 'bucket-relay token new' makes.
+		Short: "Secure a network with a network key",
+		Long: `A network key secures a network. Only nodes that have the network key can be
+members, and the traffic between members is encrypted. Services, operators and
+client nodes need a token instead; see 'bucket-relay token --help'.
 
-  1. Make the key, once:                    bucket-relay key new > network.key
-  2. Copy it to all nodes, mode 0600, and write into their configurations:
+To secure a network:
+
+  1. Generate the network key once:
+       (umask 077; bucket-relay key new > network.key)
+  2. Copy the file to every member with mode 0600, and configure it:
        network: { key_file: /etc/bucket-relay/network.key }
-  3. Restart one node after the other. Where the network was open, 'insecure: true' stays
-     until all nodes have the key; then remove it and reload.
+  3. Restart the nodes one at a time. If the network was running without a
+     network key, keep 'insecure: true' until every node has been restarted.
+     Then remove that setting and reload.
 
-To replace a key, add a line with a new one to each file and reload (SIGHUP), in any order;
-when 'bucket-relay key status' says so, remove the old line likewise.`,
+To rotate the network key:
+
+  1. Add a line with a new key to the file on every member, in any order, and
+     run 'bucket-relay reload' on each.
+  2. When 'bucket-relay key status' shows that all nodes have the new key,
+     remove the old line from every file, and reload again.`,
 	}, newKeyNew(), newKeyStatus(), newKeyCA())
 }
 
 func newKeyStatus() *cobra.Command {
 	return nodeCommand(&cobra.Command{
 		Use:   "status",
-		Short: "Say which nodes have which network key",
-		Long: `Say which nodes have which network key, by the keys' public names, the newest first, and
-what to do next while a key is being introduced or replaced. The exit code is 1 until all
-nodes have one and the same.`,
+		Short: "Show which nodes have which network key",
+		Long: `List the network keys by their public ids, newest first, with the nodes that
+lack them. While you introduce or rotate a network key, the last line shows the
+next step. The exit code is 1 until all nodes have the same single key.`,
+		Example: `  bucket-relay key status`,
 	}, func(ctx context.Context, c *call) error {
 		members, err := c.node.Members(ctx)
 		status := keyStatusOf(members)
@@ -98,15 +108,15 @@ func keyStatusOf(all httpapi.Members) (s keyStatus) {
 	s.Settled = len(s.Keys) == 1 && complete == 1
 	switch {
 	case len(s.Keys) == 0:
-		s.Next = "the network has no key; see 'bucket-relay key --help'"
+		s.Next = "the network has no network key; see 'bucket-relay key --help'"
 	case s.Settled:
-		s.Next = "nothing: all nodes have this key alone"
+		s.Next = "nothing to do; all nodes have only this network key"
 	case complete == 0:
-		s.Next = "give a key to those that lack it, and reload or restart them"
+		s.Next = "copy the network key to the nodes that lack it, and reload or restart them"
 	case complete == len(s.Keys):
 		s.Next = "remove the old line from each key file, and reload"
 	default:
-		s.Next = "add the new key where it is missing, or remove the old one where it still is, and reload"
+		s.Next = "add the new key to the nodes that lack it, or remove the old key from the nodes that still have it, and reload"
 	}
 	return s
 }
@@ -128,16 +138,16 @@ func printKeyStatus(w io.Writer, s keyStatus) {
 func newKeyNew() *cobra.Command {
 	return localCommand(&cobra.Command{
 		Use:   "new",
-		Short: "Make a network key",
-		Long: `Print a new network key. Whoever has it can read and change everything, so it belongs
-into a file that only the node's user may read.`,
+		Short: "Generate a network key",
+		Long: `Generate a network key and print it. The network key gives full access to the
+network, so store it in a file that only the node's user can read.`,
 		Example: `  (umask 077; bucket-relay key new > network.key)`,
 	}, func(_ context.Context, c *call) error {
 		key := keyring.NewKey(time.Now())
 		if c.json {
 			return c.printJSON(map[string]string{"key": key.Secret(), "id": key.ID().String()})
 		}
-		fmt.Fprintf(c.stderr, "%s: copy it to all nodes, mode 0600, and name it in network.key_file\n", key.ID())
+		fmt.Fprintf(c.stderr, "%s: copy this network key to a file of mode 0600 on every member, and set network.key_file to that file\n", key.ID())
 		fmt.Fprintln(c.stdout, key.Secret())
 		return nil
 	})
@@ -146,12 +156,13 @@ into a file that only the node's user may read.`,
 func newKeyCA() *cobra.Command {
 	return nodeCommand(&cobra.Command{
 		Use:   "ca",
-		Short: "Print the certificate that curl and others know the nodes by",
-		Long: `Print the certificate of the network, in PEM, for programs that are to know its nodes from
-strangers: curl --cacert, or the trusted authorities of a browser. It is no secret. It stays the
-same as long as the network key does; while there are two keys there are two certificates.
+		Short: "Print the network's CA certificate",
+		Long: `Print the network's CA certificate in PEM format. Programs such as curl and
+browsers use it to verify the nodes. The certificate is not secret. It changes
+only with the network key, so there are two certificates during a key rotation.
 
-Run it on a node's machine, or with a token: then it is sure whose certificate it is.`,
+Run the command on a node's machine or with a token. Otherwise it cannot verify
+that the certificate belongs to your network.`,
 		Example: `  bucket-relay key ca > ca.pem
   curl --cacert ca.pem -u ":$TOKEN" https://n1:10088/v1/status`,
 	}, func(ctx context.Context, c *call) error {

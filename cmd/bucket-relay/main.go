@@ -61,14 +61,14 @@ func (b build) String() string {
 }
 
 func newVersion() *cobra.Command {
-	return localCommand(&cobra.Command{Use: "version", Short: "Say which version this is"}, func(_ context.Context, c *call) error {
+	return localCommand(&cobra.Command{Use: "version", Short: "Print the version"}, func(_ context.Context, c *call) error {
 		return show(c, thisBuild(), nil, func(w io.Writer, b build) { fmt.Fprintln(w, b) })
 	})
 }
 
 // newMan returns the hidden command that generates the man page for packaging.
 func newMan() *cobra.Command {
-	cmd := &cobra.Command{Use: "man", Short: "Print a page for man that has all commands", Hidden: true}
+	cmd := &cobra.Command{Use: "man", Short: "Print the man page", Hidden: true}
 	cmd.Run = func(cmd *cobra.Command, _ []string) {
 		console.ManPage(cmd.OutOrStdout(), cmd.Root(), thisBuild().Version)
 	}

@@ -18,15 +18,19 @@ import (
 func newMembers() *cobra.Command {
 	return nodeCommand(&cobra.Command{
 		Use:   "members",
-		Short: "List the nodes of the network",
-		Long: `List the nodes of the network, as the node that you ask sees them by gossip.
+		Short: "List the members of the network",
+		Long: `List the members of the network, as the queried node sees them through gossip.
 
-  STATE   alive; suspect (does not answer at the moment); failed; left
-  ROLE    leader, voter (these agree on changes), nonvoter (will be a voter soon),
-          follower (follows without a vote)
+STATE is alive, suspect (not responding at the moment), failed or left.
 
-Below the table it says what a node waits for that is not part of a network yet,
-or not ready; then which nodes were refused, and why.`,
+ROLE is one of:
+  leader     the voter that coordinates changes to the table of collectors
+  voter      votes on changes to the table
+  nonvoter   is about to become a voter
+  follower   keeps a copy of the table without voting
+
+If the queried node has not joined a network or is not ready, the reason appears
+below the list. So do the nodes that were refused membership, with the reasons.`,
 		Example: `  bucket-relay members
   bucket-relay members --json | jq -r '.members[] | select(.state != "alive") | .name'`,
 	}, func(ctx context.Context, c *call) error {
@@ -103,17 +107,17 @@ func memberNames(ctx context.Context, c *httpapi.Client) ([]string, error) {
 func newRemove() *cobra.Command {
 	return nodeCommand(&cobra.Command{
 		Use:   "remove NODE",
-		Short: "Remove a node that will not come back",
-		Long: `Remove a node that will not come back from the network, with its collectors, by
-its name or id. Do not remove a node that is alive: tell it to leave, with
-'bucket-relay leave --addr ITS-ADDRESS'.
+		Short: "Remove a failed node from the network",
+		Long: `Remove a node that will not return, and its collectors, from the network. NODE
+is a name or a node id. To remove a running node, use
+'bucket-relay leave --addr ADDRESS' instead.
 
-Files that wait for its collectors are not lost: others of the cluster take them, or
-they stay in their queues, which 'bucket-relay queue ls' shows as stuck. See
-'bucket-relay collectors rm --help'.
+The files that are queued for the node's collectors are not lost. They go to
+other collectors of the cluster, or stay in queues that 'bucket-relay queue ls'
+shows as stuck. See 'bucket-relay collectors rm --help'.
 
-The network removes a node by itself when nobody has seen it for 72 hours, and
-refuses when too few voters would be left to agree on anything.`,
+The removal is rejected if the remaining voters would have no quorum. A node
+that has been unreachable for 72 hours is removed automatically.`,
 		Example:           `  bucket-relay remove n3`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: firstOf(knownBy(memberNames)),
@@ -131,26 +135,25 @@ const stopWait = time.Minute
 func newLeave() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "leave",
-		Short: "Make the node leave its network for good",
-		Long: `Make the node that you ask leave its network now and for good, and wait until it
-has left and stopped. To stop it for a while, stop its process instead: it then
-stays a member.
+		Short: "Make a node leave its network permanently",
+		Long: `Make the queried node leave its network permanently, and wait until it has
+stopped. If it is started again, it is a new node with a new id. To stop a node
+temporarily, stop its process instead; it then remains a member.
 
-Its collectors are removed with it. Files that wait for them at other nodes go to
-others of the cluster (modes one and key), or stay in their queues (mode all) until
-the collector returns under its id or somebody moves or drops them: 'bucket-relay
-queue ls' shows those as stuck. To leave none behind, 'bucket-relay drain' each
-collector first and wait until no outbox has anything queued for it.
+The node's collectors are removed from the table. In clusters of mode one or
+key, the files that other nodes have queued for them go to other collectors. In
+mode all, these files stay in stuck queues until the collector's id returns or
+you move or drop them; see 'bucket-relay queue --help'. To avoid this, run
+'bucket-relay drain' for each collector first, and wait until its queues are
+empty.
 
-Nothing is removed from its outboxes and inboxes. Files that still lie in an outbox
-stay there until you start a node with that outbox again. So the command refuses as
-long as outboxes hold files, unless --force.
-
-When you start it again, it is a new node with a new id.`,
+No file is deleted from the node's outboxes and inboxes. Undelivered files stay
+in an outbox until a node is started with that outbox again. The command
+therefore fails while an outbox holds files, unless you give --force.`,
 		Example: `  bucket-relay leave --addr http://10.0.0.7:10088
   bucket-relay leave --force`,
 	}
-	force := cmd.Flags().Bool("force", false, "leave although outboxes hold files, which stay there")
+	force := cmd.Flags().Bool("force", false, "leave even if outboxes hold undelivered files")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		status, err := c.node.Status(ctx)
 		if err != nil {
@@ -166,7 +169,7 @@ When you start it again, it is a new node with a new id.`,
 			return err
 		}
 		if err := awaitEnd(ctx, c.node, status.NodeID); err != nil {
-			fmt.Fprintln(c.stderr, "it has left, but its process has not ended yet")
+			fmt.Fprintln(c.stderr, "the node has left its network, but its process is still running")
 		}
 		return c.done("left", status.Name, "node %s has left its network")
 	})
@@ -188,8 +191,8 @@ func refuseFull(ctx context.Context, c *httpapi.Client) error {
 	if len(full) == 0 {
 		return nil
 	}
-	return errors.Join(append(full, errors.New("nothing was done. Wait until they are empty ('bucket-relay spools --watch'), or leave with --force:\n"+
-		"the files stay where they are until a node is started with these outboxes again"))...)
+	return errors.Join(append(full, errors.New("the node has not left. Wait until its outboxes are empty ('bucket-relay spools --watch'), or use --force:\n"+
+		"the files then stay in place until a node is started with these outboxes again"))...)
 }
 
 // awaitEnd waits until the node has stopped: either nothing responds, or a supervisor has started a
@@ -209,26 +212,26 @@ const transferWait = 10 * time.Second
 func newLeader() *cobra.Command {
 	return parentCommand(&cobra.Command{
 		Use:   "leader",
-		Short: "Move the leadership to another node",
-		Long: `Move the leadership of the network to another node. The leader puts the changes
-of the table in order; nothing else depends on which node it is.`,
+		Short: "Manage the network's leader",
+		Long: `Manage the network's leader. The leader is the voter that coordinates changes to
+the table of collectors. File delivery does not depend on which node leads.`,
 	}, newLeaderTransfer())
 }
 
 func newLeaderTransfer() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "transfer [--to NODE]",
-		Short: "Move the leadership, and say who has it then",
-		Long: `Move the leadership to another voter: the one that --to names, by name or id, or
-without --to the one that has the newest changes. New changes wait for a moment
-meanwhile; files do not.
+		Short: "Transfer the leadership to another voter",
+		Long: `Transfer the leadership to another voter, and print the new leader. Without
+--to, the most up-to-date voter is chosen. Changes to the table of collectors
+are delayed briefly during the transfer. File delivery is not affected.
 
-You need not do this before you stop a leader: it hands over by itself. Do it to keep
-the leadership away from a machine that has other work.`,
+Use this command to move the leadership away from a busy machine. You do not
+need it before you stop the leader, which transfers the leadership by itself.`,
 		Example: `  bucket-relay leader transfer
   bucket-relay leader transfer --to n2`,
 	}
-	to := cmd.Flags().String("to", "", "the node that shall lead, by name or id (default: any other voter)")
+	to := cmd.Flags().String("to", "", "name or id of the new leader (default: any other voter)")
 	completeFlag(cmd, "to", knownBy(memberNames))
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		before, err := leaderOf(ctx, c.node)
@@ -247,7 +250,7 @@ the leadership away from a machine that has other work.`,
 		if err != nil {
 			return err
 		}
-		return c.done("leader", cmp.Or(now.Name, now.NodeID), "node %s leads")
+		return c.done("leader", cmp.Or(now.Name, now.NodeID), "node %s is now the leader")
 	})
 }
 
@@ -275,8 +278,8 @@ func awaitLeader(ctx context.Context, c *httpapi.Client, wanted func(httpapi.Mem
 		return err == nil && now.NodeID != "" && wanted(now), err
 	})
 	if errors.Is(err, context.DeadlineExceeded) {
-		who := cmp.Or(seen.Name, seen.NodeID, "nobody")
-		return seen, fmt.Errorf("the leadership was handed over, but %s sees %s leading", c.Addr(), who)
+		who := cmp.Or(seen.Name, seen.NodeID, "no node")
+		return seen, fmt.Errorf("the leadership was transferred, but %s still reports %s as the leader", c.Addr(), who)
 	}
 	return seen, err
 }

@@ -20,16 +20,16 @@ import (
 func newQueue() *cobra.Command {
 	return parentCommand(&cobra.Command{
 		Use:   "queue",
-		Short: "List, move or drop the files that wait for a collector",
-		Long: `An outbox keeps a queue for each collector that files wait for, a directory in
-its .relay/queues/:
+		Short: "List, move or drop queued files",
+		Long: `An outbox has one queue for each collector with undelivered files. Each queue is
+a directory under .relay/queues/ in the outbox, named after its destination:
 
-  cluster1@json_consumer_1   what that collector gets as one of the cluster
-  cluster1@                  what any collector of the cluster may take
+  cluster1@json_consumer_1   files for collector json_consumer_1 of cluster1
+  cluster1@                  files for any collector of cluster1
 
-A queue outlives its collector, which gets the files when it returns under its id.
-When it is gone for good, somebody has to decide: 'queue move' hands them to
-another one, 'queue drop' gives them up.`,
+A queue is kept when its collector is removed, and is delivered if a collector
+with the same id returns. If the collector will not return, redirect the files
+with 'bucket-relay queue move' or discard them with 'bucket-relay queue drop'.`,
 	}, newQueueList(), newQueueMove(), newQueueDrop(), newQueueUnpack())
 }
 
@@ -37,14 +37,14 @@ func newQueueList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "ls",
 		Aliases: []string{"list"},
-		Short:   "List the queues, and what is wrong with them",
-		Long: `List the queues of a node's outboxes. Those that are stuck come first, with the
-reason and what to do: they do not go on until somebody acts. One that is waiting
-goes on by itself.`,
+		Short:   "List queues and their status",
+		Long: `List the queues of a node's outboxes. Stuck queues come first, each with a
+reason and a remedy. A stuck queue needs an operator. A waiting queue resumes by
+itself.`,
 		Example: `  bucket-relay queue ls
   bucket-relay queue ls --json | jq '.queues[] | select(.status == "stuck") | .queue'`,
 	}
-	outbox := outboxFlag(cmd, "only of this outbox")
+	outbox := outboxFlag(cmd, "list only the queues of this outbox")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		list, err := queuesOf(ctx, c.node, *outbox)
 		return show(c, list, err, printQueues)
@@ -61,7 +61,7 @@ func outboxFlag(cmd *cobra.Command, usage string) *string {
 func queuesOf(ctx context.Context, c *httpapi.Client, outbox string) (httpapi.QueueList, error) {
 	list, err := c.Queues(ctx)
 	if errors.Is(err, httpapi.ErrNotFound) {
-		return list, errors.New("this node is of an older version, which keeps no queues; 'bucket-relay spools' shows what waits for whom")
+		return list, errors.New("the node runs an older version that has no queues; use 'bucket-relay spools' to see its undelivered files")
 	}
 	list.Queues = slices.DeleteFunc(list.Queues, func(q httpapi.Queue) bool { return outbox != "" && q.Spool != outbox })
 	return list, err
@@ -92,7 +92,7 @@ func printQueues(w io.Writer, list httpapi.QueueList) {
 			t.Add("", "", "", "", "remedy: "+q.Remedy)
 		}
 	}
-	printOr(w, t, "there are no queues: no files wait for a collector")
+	printOr(w, t, "there are no queues: no files are waiting for a collector")
 }
 
 // pickQueue finds a queue by its full name, its collector or its cluster.
@@ -112,10 +112,10 @@ func pickQueue(queues []httpapi.Queue, name string) (httpapi.Queue, error) {
 	case len(found) == 0:
 		return httpapi.Queue{}, fmt.Errorf("there is no queue %q; 'bucket-relay queue ls' lists them", name)
 	case len(names) > 1:
-		return httpapi.Queue{}, usageError{fmt.Errorf("%q may be any of %d queues, such as %s and %s: write the whole name",
+		return httpapi.Queue{}, usageError{fmt.Errorf("%q matches %d queues, such as %s and %s; give the full name",
 			name, len(names), console.Printable(names[0]), console.Printable(names[1]))}
 	case len(found) > 1:
-		return httpapi.Queue{}, usageError{fmt.Errorf("%d outboxes have a queue %s: name one with --outbox, e.g. --outbox %s",
+		return httpapi.Queue{}, usageError{fmt.Errorf("%d outboxes have a queue %s; select one, for example with --outbox %s",
 			len(found), console.Printable(names[0]), console.Printable(found[0].Spool))}
 	}
 	return found[0], nil
@@ -147,20 +147,21 @@ func queueTargets(ctx context.Context, c *httpapi.Client) ([]string, error) {
 func newQueueUnpack() *cobra.Command {
 	return localCommand(&cobra.Command{
 		Use:   "unpack DIRECTORY",
-		Short: "Put waiting files back into an outbox, to go on without this version",
-		Long: `Put all files that wait in the queues of an outbox back into its directory, under
-their names. You need it before an older version of bucket-relay, or another
-tool, takes over the outbox: those do not know the queues. A restart does not
-need it.
+		Short: "Move queued files back into an outbox before a downgrade",
+		Long: `Move all queued files of an outbox back into the outbox directory, under their
+own names. Do this before an older version of bucket-relay or another tool takes
+over the outbox, because those programs cannot read the queues. It is not needed
+for a restart.
 
-Stop the node first; the command asks no node, and refuses while one has the outbox
-open. When it was cut short, run it again.
+Stop the node first. The command works directly on the directory, and fails if a
+node has the outbox open. If the command is interrupted, run it again.
 
-Whoever sends the files then sends them to every collector. Those that have a file
-already get it twice, and the command says how many such files there are. When a newer
-file has the name, the older one gets a number: a.json becomes a~2.json. Files that
-were set aside stay so, in the form that the older version knows. An outbox with
-'ready: done-file' needs a new .done file for each.`,
+The next program sends the files to every collector, so a collector that already
+has a file receives it twice. The command reports how many files this affects.
+
+If a newer file has the same name, the older file is renamed: a.json becomes
+a~2.json. Dead letters remain dead letters, in the format of the older version.
+In an outbox with 'ready: done-file', each file needs a new .done file.`,
 		Example:           `  bucket-relay queue unpack /srv/camera/out`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: firstOf(directories),
@@ -170,7 +171,7 @@ were set aside stay so, in the form that the older version knows. An outbox with
 			return err
 		}
 		if err = errors.Join(err, show(c, done, nil, printUnpacked)); err != nil {
-			return fmt.Errorf("%w\nThe rest still waits in the queues: run it again", err)
+			return fmt.Errorf("%w\nThe remaining files are still queued. Run the command again", err)
 		}
 		return nil
 	})
@@ -179,12 +180,12 @@ were set aside stay so, in the form that the older version knows. An outbox with
 func printUnpacked(w io.Writer, u node.Unpacked) {
 	fmt.Fprintf(w, "%s back in the outbox\n", console.Count(u.Files, "file is", "files are"))
 	if u.Renamed > 0 {
-		fmt.Fprintf(w, "%s another name, since a newer file has theirs\n", console.Count(u.Renamed, "of them got", "of them got"))
+		fmt.Fprintf(w, "%s renamed because a newer file has the same name\n", console.Count(u.Renamed, "file was", "files were"))
 	}
 	if u.Again > 0 {
-		fmt.Fprintf(w, "%s at some collectors already, which will get them again\n", console.Count(u.Again, "of them may be", "of them may be"))
+		fmt.Fprintf(w, "%s may be delivered to some collectors a second time\n", console.Count(u.Again, "file", "files"))
 	}
 	if u.Dead > 0 {
-		fmt.Fprintf(w, "%s set aside in .relay/dead/, as before\n", console.Count(u.Dead, "file is", "files are"))
+		fmt.Fprintf(w, "%s in .relay/dead/\n", console.Count(u.Dead, "dead letter remains", "dead letters remain"))
 	}
 }

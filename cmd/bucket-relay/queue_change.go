@@ -19,31 +19,31 @@ import (
 func newQueueMove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "move QUEUE [--to COLLECTOR]",
-		Short: "Hand the files of a queue to another collector",
-		Long: `Hand the files of a queue to another collector, or without --to back to the rules,
-which decide anew as if the files had just come. Files that other collectors get as
-well go by no rule: they stay without --to.
+		Short: "Move a queue's files to another collector",
+		Long: `Move the files of a queue to another collector. Without --to, the files are
+routed again by the current rules, as if they were new. Files that are also
+addressed to other collectors cannot be routed again, and need --to.
 
-QUEUE is the name that 'queue ls' shows, or only the collector or the cluster in it
-where that is clear. --to takes
+QUEUE is a name from 'bucket-relay queue ls'. The collector or cluster alone is
+enough if it matches only one queue. --to accepts:
 
   COLLECTOR           a collector of the same cluster
-  CLUSTER@COLLECTOR   one of another cluster
-  CLUSTER@            whichever collector of that cluster takes them
+  CLUSTER@COLLECTOR   a collector of another cluster
+  CLUSTER@            any collector of that cluster
 
-The other collector gets all of them. In a cluster of mode all it may have some
-already: it publishes those once more, under new names. If nobody lacks the files, use
-'queue drop'.
+The new collector receives all the files. In a cluster of mode all, it may
+already have some of them, and publishes those again under new names. If no
+collector needs the files, use 'bucket-relay queue drop' instead.
 
-Files that come while it runs stay, and so do those that are being sent at that
-moment: run it again for them. A file whose answer was lost may already be at the
-old collector, and is then published by both.`,
+Files that are in flight, or that arrive while the command runs, stay in the
+queue. Run the command again to move them. If a receipt was lost, the old
+collector may already have a file, and both collectors then publish it.`,
 		Example: `  bucket-relay queue move json_consumer_1 --dry-run
   bucket-relay queue move json_consumer_1 --to json_consumer_2
   bucket-relay queue move cluster1@json_consumer_1 --to archive@`,
 	}
 	q := queueChange{verb: "move", past: "moved", act: (*httpapi.Client).MoveQueue, sure: true}
-	cmd.Flags().StringVar(&q.to, "to", "", "the collector or cluster that gets them; without it the rules decide")
+	cmd.Flags().StringVar(&q.to, "to", "", "destination collector or cluster (default: route the files again)")
 	completeFlag(cmd, "to", knownBy(queueTargets))
 	return q.command(cmd)
 }
@@ -51,18 +51,22 @@ old collector, and is then published by both.`,
 func newQueueDrop() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drop QUEUE [--yes]",
-		Short: "Give up the files of a queue for good",
-		Long: `Give up the files of a queue: the collector that they wait for never gets them. Other
-collectors that wait for the same files still do. A file that is in no other queue
-is removed, and there is no other copy. QUEUE is as in 'queue move'.
+		Short: "Discard a queue's files permanently",
+		Long: `Discard the files of a queue, so that its collector never receives them. Other
+collectors that are waiting for the same files still receive them. A file that
+is in no other queue is deleted, and the node keeps no other copy. To redirect
+the files instead, use 'bucket-relay queue move'.
 
-It says how many files that are and how old, and does it only with --yes, or when
-you type the number at a terminal. 'queue move' hands them to another collector.`,
+QUEUE is a name from 'bucket-relay queue ls'. The collector or cluster alone is
+enough if it matches only one queue.
+
+The command shows the number and age of the files and asks you to confirm by
+typing that number. Without a terminal, it requires --yes.`,
 		Example: `  bucket-relay queue drop json_consumer_1 --dry-run
   bucket-relay queue drop cluster1@json_consumer_1 --yes`,
 	}
-	q := queueChange{verb: "drop", past: "dropped for good", act: (*httpapi.Client).DropQueue}
-	cmd.Flags().BoolVar(&q.sure, "yes", false, "really do it")
+	q := queueChange{verb: "drop", past: "dropped permanently", act: (*httpapi.Client).DropQueue}
+	cmd.Flags().BoolVar(&q.sure, "yes", false, "do not ask for confirmation")
 	return q.command(cmd)
 }
 
@@ -77,8 +81,8 @@ type queueChange struct {
 func (q *queueChange) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Args = cobra.ExactArgs(1)
 	cmd.ValidArgsFunction = firstOf(knownBy(queueNames))
-	outbox := outboxFlag(cmd, "the queue of this outbox; needed when several have it")
-	dryRun := cmd.Flags().Bool("dry-run", false, "only say how many files it would touch")
+	outbox := outboxFlag(cmd, "outbox of the queue; required if several outboxes have this queue")
+	dryRun := cmd.Flags().Bool("dry-run", false, "show how many files would be affected, and change nothing")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		list, err := queuesOf(ctx, c.node, *outbox)
 		if err != nil {
@@ -155,15 +159,15 @@ func targetOf(from httpapi.Queue, to string) (string, error) {
 // whyLeft explains why files stayed in their queue and what to do.
 func (q *queueChange) whyLeft() string {
 	if q.verb == "move" && q.to == "" {
-		return "run it again for those that are being sent; those that other collectors get as well, or that the rules lead nowhere, need --to"
+		return "run the command again for files in flight; use --to for files that other collectors also receive or that match no rule"
 	}
-	return "they are being sent, or the disk refused: run it again"
+	return "they are in flight, or a disk operation failed; run the command again"
 }
 
 // confirm asks the user to type the number of files that will be lost. Without a terminal it returns
 // an error that asks for --yes.
 func confirm(ctx context.Context, c *call, files int, what string) error {
-	missing := usageError{fmt.Errorf("this would %s, for good; add --yes to do it", what)}
+	missing := usageError{fmt.Errorf("this would permanently %s; add --yes to confirm", what)}
 	in, ok := c.stdin.(*os.File)
 	if !ok {
 		return missing
@@ -172,7 +176,7 @@ func confirm(ctx context.Context, c *call, files int, what string) error {
 	if _, seen := console.Width(c.stderr); err != nil || info.Mode()&os.ModeCharDevice == 0 || !seen {
 		return missing
 	}
-	fmt.Fprintf(c.stderr, "This would %s, for good.\nType the number of files to do it: ", what)
+	fmt.Fprintf(c.stderr, "This will permanently %s.\nType the number of files to confirm: ", what)
 	typed := make(chan string, 1)
 	go func() { // the read cannot be interrupted; it ends with the process
 		text, _ := bufio.NewReader(in).ReadString('\n') // EOF without input yields ""
@@ -180,7 +184,7 @@ func confirm(ctx context.Context, c *call, files int, what string) error {
 	}()
 	select {
 	case <-ctx.Done():
-		return errors.New("interrupted; nothing was done")
+		return errors.New("interrupted; nothing was changed")
 	case text := <-typed:
 		switch text {
 		case strconv.Itoa(files):
@@ -189,6 +193,6 @@ func confirm(ctx context.Context, c *call, files int, what string) error {
 			fmt.Fprintln(c.stderr)
 			return missing
 		}
-		return fmt.Errorf("%.20q is not %d; nothing was done", text, files)
+		return fmt.Errorf("%.20q is not %d; nothing was changed", text, files)
 	}
 }

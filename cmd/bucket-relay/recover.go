@@ -21,31 +21,37 @@ const dataDirVar = "BUCKET_RELAY_DATA_DIR"
 func newRecover() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover --data-dir DIR [--yes]",
-		Short: "Go on with one node after a majority is gone for good",
-		Long: `Make a node that does not run the only voter of its network, for when a majority
-of the voters is gone for good. As long as they may come back, wait for them:
-files keep flowing meanwhile, only the table cannot be changed.
+		Short: "Recover a network that has permanently lost its quorum",
+		Long: `Make a stopped node the only voter of its network. Use this command only if a
+majority of the voters is permanently lost. If they may return, wait for them:
+files are still delivered without a quorum, and only changes to the table of
+collectors are blocked.
 
-  1. Stop what is left of the voters.
-  2. Run this on each of them, without --yes: it changes nothing, and says how
-     far the node's log reaches. The one with the highest term, then index, knows most.
-  3. Run it there with --yes, and start that node. It leads a network of one.
-  4. Wipe the data directories of the others before they start again. They join
-     anew; 'bucket-relay remove' takes out those that do not come back.
+  1. Stop all remaining voters.
+  2. Run this command on each of them without --yes. It changes nothing and
+     prints the last term and index of the node's raft log.
+  3. Choose the node with the highest term, and among those the highest index.
+     Run the command there with --yes, and start that node. It becomes the
+     leader of a one-node network.
+  4. Wipe the data directories of the other nodes, and start them. They join as
+     new nodes. Use 'bucket-relay remove' for nodes that will not return.
 
-Changes that this node has not heard of are lost. It refuses while the node runs,
-and while other voters answer, unless --force. No files are touched.`,
+Changes to the table that the chosen node has not received are lost. Outboxes
+and inboxes are not affected.
+
+The command fails if the node is running. It also fails if other voters respond,
+unless you give --force.`,
 		Example: `  bucket-relay recover --data-dir /var/lib/bucket-relay
   bucket-relay recover --data-dir /var/lib/bucket-relay --yes`,
 	}
 	var cfg node.RecoverConfig
 	cmd.Flags().StringVar(&cfg.DataDir, "data-dir", os.Getenv(dataDirVar), "the node's data directory ($"+dataDirVar+")")
-	cmd.Flags().BoolVar(&cfg.Force, "force", false, "although other voters answer")
-	yes := cmd.Flags().Bool("yes", false, "really do it")
+	cmd.Flags().BoolVar(&cfg.Force, "force", false, "recover even if other voters respond")
+	yes := cmd.Flags().Bool("yes", false, "perform the recovery instead of a dry run")
 	completeFlag(cmd, "data-dir", directories)
 	return localCommand(cmd, func(ctx context.Context, c *call) error {
 		if cfg.DataDir == "" {
-			return usageError{errors.New("name the node's data directory with --data-dir")}
+			return usageError{errors.New("--data-dir DIR is required")}
 		}
 		var err error
 		if cfg.DataDir, err = config.ExpandPath(cfg.DataDir, os.Getenv); err != nil {
@@ -59,11 +65,11 @@ and while other voters answer, unless --force. No files are touched.`,
 		err = errors.Join(err, show(c, found, nil, printRecovery))
 		switch {
 		case errors.Is(err, node.ErrOthersAnswer):
-			return fmt.Errorf("%w\nIf they are a majority, start this node: nothing is lost. Otherwise stop them first, or add --force", err)
+			return fmt.Errorf("%w\nIf these voters are a majority, no recovery is needed: start this node. Otherwise stop them first, or add --force", err)
 		case err != nil:
 			return err
 		case !found.Done:
-			return usageError{fmt.Errorf("this would make %s the only voter of its network; add --yes to do it", found.Name)}
+			return usageError{fmt.Errorf("this would make %s the only voter of its network; add --yes to confirm", found.Name)}
 		}
 		return nil
 	})
@@ -84,8 +90,8 @@ func printRecovery(w io.Writer, r node.Recovery) {
 	if !r.Done {
 		return
 	}
-	fmt.Fprintln(w, "it is now the only voter: start it")
+	fmt.Fprintln(w, "this node is now the only voter; start it")
 	if len(names) > 0 {
-		fmt.Fprintf(w, "wipe the data directories of these before they start again: %s\n", strings.Join(names, ", "))
+		fmt.Fprintf(w, "wipe the data directories of these nodes before they start again: %s\n", strings.Join(names, ", "))
 	}
 }

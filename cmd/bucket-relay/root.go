@@ -52,15 +52,21 @@ func run(ctx context.Context, args []string, std streams) int {
 func newRoot() *cobra.Command {
 	root := parentCommand(&cobra.Command{
 		Use:   "bucket-relay",
-		Short: "Move files from one service to the next, losing none",
-		Long: `bucket-relay moves files from one service to the next, and loses none.
+		Short: "Move files reliably between services",
+		Long: `bucket-relay moves files from one service to the next without losing any.
 
-A service drops a file into an outbox. An uploader takes it, asks the rules for
-its next hop, a cluster, and hands it to the collectors of that cluster. A
-collector publishes it in an inbox, where the next service takes it.`,
-		Example: `  bucket-relay check --config relay.yaml     what is wrong with a configuration
-  bucket-relay start --config relay.yaml     run it
-  bucket-relay spools                        what waits where, and why`,
+A service writes a file to an outbox directory. An uploader matches the file's
+name against routing rules, which select a cluster: a named group of collectors.
+It sends the file to that cluster over HTTP. Each collector publishes the files
+that it receives in an inbox directory, where the next service reads them.
+
+A node is one 'bucket-relay start' process, with any number of uploaders and
+collectors. The nodes of a network share a table of all clusters and collectors.
+Most other commands query a running node, by default the one on this machine.`,
+		Example: `  bucket-relay check --config relay.yaml   # validate a configuration
+  bucket-relay start --config relay.yaml   # run a node
+  bucket-relay spools                      # show its outboxes and inboxes
+  bucket-relay trace order-17.json         # find a file`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          cobra.ArbitraryArgs, // so that helpOrUnknown sees them
@@ -69,9 +75,9 @@ collector publishes it in an inbox, where the next service takes it.`,
 		id, title string
 		commands  []*cobra.Command
 	}{
-		{groupNode, "Run a node:", []*cobra.Command{newStart(), newReload(), newCheck(), newRoute(), newImport(), newBench()}},
-		{groupFiles, "Follow the files:", []*cobra.Command{newSpools(), newTrace(), newQueue(), newPause(), newResume(), newDead(), newSend(), newBucket(), newEach()}},
-		{groupNetwork, "Follow the network:", []*cobra.Command{
+		{groupNode, "Configure and run a node:", []*cobra.Command{newStart(), newReload(), newCheck(), newRoute(), newImport(), newBench()}},
+		{groupFiles, "Work with files:", []*cobra.Command{newSpools(), newTrace(), newQueue(), newPause(), newResume(), newDead(), newSend(), newBucket(), newEach()}},
+		{groupNetwork, "Manage the network:", []*cobra.Command{
 			newStatus(), newMembers(), newHealth(), newClusters(), newCollectors(),
 			newCluster(), newDrain(), newLeader(), newLeave(), newRemove(), newSnapshot(), newRecover(), newKey(), newToken(),
 		}},
@@ -118,7 +124,7 @@ func checkArgs(cmd *cobra.Command) {
 			return usageError{err}
 		}
 		_, takes, _ := strings.Cut(cmd.Use, " ")
-		return usageError{fmt.Errorf("%s given, want: %s", console.Count(len(args), "argument", "arguments"), strings.TrimSpace(cmd.CommandPath()+" "+takes))}
+		return usageError{fmt.Errorf("got %s; usage: %s", console.Count(len(args), "argument", "arguments"), strings.TrimSpace(cmd.CommandPath()+" "+takes))}
 	}
 }
 
@@ -160,11 +166,11 @@ func report(w io.Writer, cmd *cobra.Command, err error) int {
 	case errors.Is(err, errShown):
 	case mistaken:
 		fmt.Fprintln(w, problems)
-		fmt.Fprintf(w, "%s: %s; nothing was done\n", cmd.CommandPath(), console.Count(len(problems), "mistake", "mistakes"))
+		fmt.Fprintf(w, "%s: %s in the configuration; nothing was done\n", cmd.CommandPath(), console.Count(len(problems), "error", "errors"))
 	default:
 		fmt.Fprintf(w, "%s: %s\n", cmd.CommandPath(), explain(err))
 		if code == 2 {
-			fmt.Fprintf(w, "Run '%s --help' for what it takes.\n", cmd.CommandPath())
+			fmt.Fprintf(w, "Run '%s --help' for usage.\n", cmd.CommandPath())
 		}
 	}
 	if trouble {
@@ -190,10 +196,10 @@ func explain(err error) string {
 	}
 	switch {
 	case errors.Is(err, keyring.ErrOtherKey):
-		return err.Error() + "\nThe token here is of another network key: make one with 'bucket-relay token new' on the machine of a node. " + whereTokens
+		return err.Error() + "\nThe token was issued with a different network key. Run 'bucket-relay token new' on a node's machine to create a new token.\n" + whereTokens
 	case errors.Is(err, keyring.ErrPlain): // its message already includes the remedy
 	case errors.Is(err, httpapi.ErrNoNode):
-		return err.Error() + "\nIs it running? --addr or BUCKET_RELAY_ADDR names another node."
+		return err.Error() + "\nCheck that the node is running, or select another node with --addr or BUCKET_RELAY_ADDR."
 	}
 	return err.Error()
 }

@@ -20,31 +20,33 @@ import (
 func newSend() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "send --to CLUSTER FILE…",
-		Short: "Hand files to a cluster, without an outbox",
-		Long: `Hand files straight to the collectors of a cluster, as the node's table has
-them: to each of them, to one, or by key, as the mode of the cluster says. The
-files stay where they are. What a collector does not take is tried again until
-it has failed for --timeout without getting further.
+		Short: "Send files directly to a cluster",
+		Long: `Send files directly to the collectors of a cluster, without an outbox. The
+command reads the table of collectors from a node and distributes the files
+according to the cluster's mode. The source files are not changed or removed.
 
-Only regular files are sent, never the content of directories. The exit code is
-0 when every collector that was to get a file has acknowledged it: then it is on
-their disks. With --json each file is one line of JSON.
+Only regular files are sent; directories are not searched. A failed upload is
+retried until the collector has made no progress for --timeout.
 
-Within one run no collector publishes a file twice; another run sends it anew.
-For files that must survive a crash of this machine on their way, use an outbox.`,
+The exit code is 0 if every file was acknowledged by all of its collectors,
+which means that it is stored durably. With --json, the command prints one line
+of JSON for each file.
+
+Retries do not create duplicates at a collector, but a second run sends the
+files again. If delivery must survive a crash of this machine, use an outbox.`,
 		Example: `  bucket-relay send --to images photo.jpg
   bucket-relay send --to logs --timeout 10m /var/log/app/*.gz`,
 		Args: cobra.MinimumNArgs(1),
 	}
-	to := cmd.Flags().String("to", "", "the cluster")
-	timeout := cmd.Flags().Duration("timeout", time.Minute, "how long a collector may fail before it is given up")
-	parallel := cmd.Flags().Int("parallel", 4, "how many files are under way at once")
+	to := cmd.Flags().String("to", "", "destination cluster (required)")
+	timeout := cmd.Flags().Duration("timeout", time.Minute, "how long to retry a collector that makes no progress")
+	parallel := cmd.Flags().Int("parallel", 4, "maximum number of files in flight")
 	completeFlag(cmd, "to", knownBy(clusterNames))
 	noCompletion(cmd, "timeout", "parallel")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		switch {
 		case *to == "":
-			return usageError{errors.New("name the cluster with --to")}
+			return usageError{errors.New("--to CLUSTER is required")}
 		case *parallel < 1 || *parallel > 100:
 			return usageError{fmt.Errorf("--parallel %d: want 1 to 100", *parallel)}
 		case *timeout < 0:
@@ -127,7 +129,7 @@ func (s *sending) Reading(file string, upTo, size int64) {
 
 // Waits prints why an attempt failed and when the next one follows.
 func (s *sending) Waits(file, collector string, err error, pause time.Duration) {
-	s.line.Above(s.stderr, fmt.Sprintf("%s: %s: %s; next try in %s", console.Printable(file), collector, explain(err), pause.Round(10*time.Millisecond)))
+	s.line.Above(s.stderr, fmt.Sprintf("%s: %s: %s; retrying in %s", console.Printable(file), collector, explain(err), pause.Round(10*time.Millisecond)))
 }
 
 // over prints the result for one file.
@@ -159,7 +161,7 @@ func deliveryText(d direct.Result) string {
 		who := r.Collector
 		switch {
 		case r.Original:
-			who += " (gives no receipts)"
+			who += " (sends no receipts)"
 		case r.PublishedAs != "" && r.PublishedAs != d.Name:
 			who += " as " + r.PublishedAs
 		}

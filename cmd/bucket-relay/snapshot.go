@@ -21,23 +21,24 @@ const standardStream = "-"
 func newSnapshot() *cobra.Command {
 	return parentCommand(&cobra.Command{
 		Use:   "snapshot",
-		Short: "Save, restore or look at the state of the network",
-		Long: `Save, restore or look at the state that the network agrees on: its id, the
-clusters, the collectors, the nodes and the records of the tokens, none of which gives
-access. Files under way are not part of it; they
-lie in the outboxes and inboxes.`,
+		Short: "Save, restore or inspect the network's state",
+		Long: `Save, restore or inspect a snapshot of the network's replicated state: the
+network id, clusters, collectors, nodes and token records. The token records
+cannot be used to gain access. A snapshot does not contain the files in outboxes
+and inboxes.`,
 	}, newSnapshotSave(), newSnapshotRestore(), newSnapshotInspect())
 }
 
 func newSnapshotSave() *cobra.Command {
 	return nodeCommand(&cobra.Command{
 		Use:   "save FILE|-",
-		Short: "Save the state of the network to a file",
-		Long: `Save the state of the network, as it is now, to a file, or to standard output with
-a dash. Any node can be asked. Every change that was acknowledged before is in it.
+		Short: "Save the network's state to a file",
+		Long: `Save a snapshot of the network's current state to FILE, or to standard output if
+FILE is -. You can query any node. The snapshot includes every change that was
+acknowledged before the command started.
 
-The snapshot is checked before anything is written. FILE is then either what it
-was or the whole snapshot on stable storage, never a part of one.`,
+The snapshot is verified before it is written. FILE is replaced atomically and
+synced to disk, so it never holds a partial snapshot.`,
 		Example: `  bucket-relay snapshot save /backup/network.snap
   bucket-relay snapshot save - | gzip > network.snap.gz`,
 		Args:              cobra.ExactArgs(1),
@@ -49,7 +50,7 @@ was or the whole snapshot on stable storage, never a part of one.`,
 		}
 		info, err := node.InspectSnapshot(bytes.NewReader(snap.Bytes()))
 		if err != nil {
-			return fmt.Errorf("the answer of %s is no whole snapshot, nothing was written: %w", c.node.Addr(), err)
+			return fmt.Errorf("%s returned an incomplete or invalid snapshot, so nothing was written: %w", c.node.Addr(), err)
 		}
 		if c.args[0] == standardStream {
 			_, err := snap.WriteTo(console.Raw(c.stdout))
@@ -70,20 +71,22 @@ was or the whole snapshot on stable storage, never a part of one.`,
 func newSnapshotRestore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore FILE|-",
-		Short: "Replace the state of the network by that of a file",
-		Long: `Replace the state of the network by that of a snapshot: clusters, collectors and
-nodes are then what they were when it was saved. Collectors that are registered now
-stay as they are, since files may wait for them; 'collectors rm' takes out those that
-will not come back.
+		Short: "Restore the network's state from a snapshot",
+		Long: `Replace the network's clusters, collectors and nodes with the contents of a
+snapshot. If FILE is -, the snapshot is read from standard input.
 
-The file is checked before anything is asked. A snapshot of another network is
-refused, unless --force: then this network goes on with the other one's state.`,
+Collectors that are currently registered are kept, because files may be queued
+for them. Use 'bucket-relay collectors rm' for collectors that will not return.
+
+The snapshot is verified before it is sent to the node. A snapshot of another
+network is rejected unless you give --force, in which case this network
+continues with the other network's state.`,
 		Example: `  bucket-relay snapshot inspect /backup/network.snap
   bucket-relay snapshot restore /backup/network.snap`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: anyFiles,
 	}
-	force := cmd.Flags().Bool("force", false, "also a snapshot of another network")
+	force := cmd.Flags().Bool("force", false, "accept a snapshot of another network")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		snap, info, err := readSnapshot(c)
 		if err != nil {
@@ -99,10 +102,10 @@ refused, unless --force: then this network goes on with the other one's state.`,
 func newSnapshotInspect() *cobra.Command {
 	return localCommand(&cobra.Command{
 		Use:   "inspect FILE|-",
-		Short: "Say what a snapshot holds, without a network",
-		Long: `Say what a snapshot holds: of which network it is, up to which change, and its
-clusters, collectors, nodes and tokens. It is read to its end and its checksum is
-checked; no node is asked.`,
+		Short: "Show the contents of a snapshot",
+		Long: `Verify a snapshot's checksum and show its contents: the network id, the index of
+the last change, and the clusters, collectors, nodes and tokens. If FILE is -,
+the snapshot is read from standard input. No running node is required.`,
 		Example: `  bucket-relay snapshot inspect network.snap
   gunzip -c network.snap.gz | bucket-relay snapshot inspect - --json`,
 		Args:              cobra.ExactArgs(1),

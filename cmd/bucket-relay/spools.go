@@ -18,20 +18,22 @@ import (
 func newSpools() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "spools",
-		Short: "Show what waits in each outbox and inbox, and why",
-		Long: `Show every outbox and inbox of a node: how many files are queued, in flight and
-set aside (dead), and how old the oldest one is. One that is waiting goes on by
-itself; one that is stuck does not until somebody acts, and has the reason and what to
-do beside it. Below an outbox there is a line for each collector that files wait for.
-'bucket-relay trace' follows one file.`,
+		Short: "Show the status of outboxes and inboxes",
+		Long: `Show a node's spools, that is, its outboxes and inboxes. For each spool, the
+table has the number of queued files, files in flight and dead letters, and the
+age of the oldest file. An outbox has an extra line for each collector with
+undelivered files.
+
+A waiting spool resumes by itself. A stuck spool needs an operator, and is shown
+with a reason and a remedy. To find a single file, use 'bucket-relay trace'.`,
 		Example: `  bucket-relay spools
   bucket-relay spools --all
   bucket-relay spools --watch
   bucket-relay spools --json | jq '.spools[] | select(.status == "stuck") | .name'`,
 	}
-	watch := cmd.Flags().BoolP("watch", "w", false, "show it again and again, until interrupted")
-	all := cmd.Flags().BoolP("all", "a", false, "of all nodes of the network")
-	every := cmd.Flags().Duration("interval", time.Second, "with --watch: how often")
+	watch := cmd.Flags().BoolP("watch", "w", false, "refresh the output until interrupted")
+	all := cmd.Flags().BoolP("all", "a", false, "show the spools of all nodes in the network")
+	every := cmd.Flags().Duration("interval", time.Second, "time between refreshes with --watch")
 	noCompletion(cmd, "interval")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		look := func() error {
@@ -46,7 +48,7 @@ do beside it. Below an outbox there is a line for each collector that files wait
 			return look()
 		}
 		if *every < 100*time.Millisecond {
-			return usageError{fmt.Errorf("--interval %s is too short: at least 100ms", *every)}
+			return usageError{fmt.Errorf("--interval %s is too short: want at least 100ms", *every)}
 		}
 		return repeat(ctx, c, *every, look)
 	})
@@ -99,7 +101,7 @@ func printSpools(w io.Writer, spools httpapi.Spools) {
 func (c *call) printSpoolsOfAll(w io.Writer, spools httpapi.Spools) {
 	if len(spools.Nodes) == 0 {
 		printSpools(w, spools)
-		fmt.Fprintln(c.stderr, "these are the spools of one node: it is of an older version, which does not ask the others")
+		fmt.Fprintln(c.stderr, "only one node is shown: it runs an older version that cannot query the other nodes")
 		return
 	}
 	t := console.NewTable("SPOOL", console.Right+"QUEUED", console.Right+"IN FLIGHT", console.Right+"DEAD", console.Right+"OLDEST", "STATE")
@@ -107,7 +109,7 @@ func (c *call) printSpoolsOfAll(w io.Writer, spools httpapi.Spools) {
 		state := ""
 		switch {
 		case n.Error != "":
-			state = "not known: " + n.Error
+			state = "unknown: " + n.Error
 		case len(n.Spools) == 0:
 			state = "no outbox and no inbox"
 		}
@@ -127,7 +129,7 @@ func addSpool(t *console.Table, s httpapi.Spool) {
 	if s.Inbox != nil {
 		state += fmt.Sprintf("; %s of %s at %s, %d published", s.Inbox.Collector, s.Inbox.Cluster, s.Inbox.Address, s.Inbox.Published)
 		if u := s.Inbox.Unread; u != nil && u.Files > 0 {
-			state += fmt.Sprintf(", %d not taken yet", u.Files)
+			state += fmt.Sprintf(", %d unread", u.Files)
 		}
 	}
 	dead := strconv.Itoa(s.Dead)
@@ -190,7 +192,7 @@ func addTarget(t *console.Table, target httpapi.Target) {
 		state += "; " + target.Remedy
 	}
 	if target.AtLeastOnce {
-		state += " (gives no receipts: at least once)"
+		state += " (sends no receipts, so delivery is at least once)"
 	}
 	name := "  to " + target.Collector
 	if target.Cluster != "" {

@@ -22,37 +22,44 @@ func newStart() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "start [--config FILE]",
 		Short: "Run a node",
-		Long: `Run a node: take files from its outboxes, hand them over, and publish what arrives in
-its inboxes, until you stop it.
+		Long: `Run a node in the foreground. The node sends the files in its outboxes and
+publishes the files that it receives in its inboxes. It logs to standard error.
 
-With no flags it is a network of its own. To form a network of three, start each
-of them with the same flags, at every start:
+By default, the node forms a network by itself. To form a network of three
+nodes, start all three with the same flags:
 
   --bootstrap-expect 3 --join n1:10090,n2:10090,n3:10090
 
-'bucket-relay members' says what they wait for. When all three have met, they
-agree on who collects for which cluster, and any one of them may fail. From then
-on the flags make no difference.
+The network forms when all three are running, and then tolerates the failure of
+any one node. Until then, 'bucket-relay members' shows what the nodes are
+waiting for. Keep the flags for later starts, where they have no effect.
 
-To join a network that is there, name one or more of its nodes: --join n1:10090.
-Such a node never begins a network of its own. Nodes on several machines need
---http, --raft, --gossip and --advertise, and 'insecure: true' in the file; otherwise
-they listen on loopback alone.
+To join an existing network, give the gossip address of at least one member:
 
-To follow a network over HTTP alone, without being a part of it, name its nodes
-in the file: network: { servers: [http://n1:10088, http://n2:10088] }. Where they have a
-network key these are https://, and the node needs a token: --token-file.
+  --join n1:10090
 
-Each flag has an environment variable, which it overrides; both override the
-configuration file.
+A node that has only --join never forms a new network.
 
-Signals: SIGTERM and SIGINT let running transfers end and stop the node; a
-second one ends it at once, which loses nothing either. SIGHUP reads the
-configuration again, as 'bucket-relay reload' does, which also tells what came of
-it. The log goes to standard error.
+To run a client node, which reads the table of collectors over HTTP without
+becoming a member, list some members in the configuration file:
 
-For developers: $BUCKET_RELAY_CPUPROFILE names a file for a CPU profile, which
-'go tool pprof' reads.`,
+  network: { servers: [http://n1:10088, http://n2:10088] }
+
+If the network has a network key, use https:// URLs and give --token-file.
+
+A node listens only on loopback by default. For a network of several machines,
+set --http, --raft, --gossip and --advertise, and either give --key-file or set
+'insecure: true' in the configuration file.
+
+Flags override environment variables, which override the configuration file.
+
+Signals:
+  SIGTERM, SIGINT   Finish the transfers in flight, then stop. A second signal
+                    stops the node immediately. No file is lost in either case.
+  SIGHUP            Reload the configuration, like 'bucket-relay reload'.
+
+To write a CPU profile for 'go tool pprof', set $BUCKET_RELAY_CPUPROFILE to a
+file name.`,
 		Example: `  bucket-relay start --config relay.yaml
   bucket-relay start --config relay.yaml --join n1:10090,n2:10090
   BUCKET_RELAY_HTTP=127.0.0.1:0 bucket-relay start --config relay.yaml --log-format json`,
@@ -86,20 +93,20 @@ func overrideFlags(cmd *cobra.Command) func() config.Overrides {
 		})
 	}
 	nothing := cobra.NoFileCompletions
-	flag(&over.Name, "name", "what people call this node; default: the host name", nothing)
-	flag(&over.DataDir, "data-dir", "where the node keeps what is its own", directories)
+	flag(&over.Name, "name", "name of this node; default: the host name", nothing)
+	flag(&over.DataDir, "data-dir", "directory for the node's identity and state", directories)
 	flag(&over.HTTP, "http", "host:port of the admin API; default: "+config.DefaultHTTP, nothing)
-	flag(&over.Raft, "raft", "host:port for its peers; default: "+config.DefaultRaft, nothing)
+	flag(&over.Raft, "raft", "host:port for raft; default: "+config.DefaultRaft, nothing)
 	flag(&over.Gossip, "gossip", "host:port for gossip; default: "+config.DefaultGossip, nothing)
-	flag(&over.Advertise, "advertise", "IP address or DNS name by which others reach this node", nothing)
-	flag(&over.Join, "join", "gossip addresses of nodes of the network, with commas between; its own is skipped", nothing)
-	flag(&over.BootstrapExpect, "bootstrap-expect", "how many nodes form a new network together; the same on all of them", nothing)
+	flag(&over.Advertise, "advertise", "IP address or DNS name at which other nodes reach this node", nothing)
+	flag(&over.Join, "join", "comma-separated gossip addresses of members; may include this node", nothing)
+	flag(&over.BootstrapExpect, "bootstrap-expect", "number of nodes that form a new network; must be the same on all of them", nothing)
 	flag(&over.KeyFile, "key-file", "file with the network key; see 'bucket-relay key --help'", anyFiles)
-	flag(&over.TokenFile, "token-file", "file with the token of a node that has network.servers", anyFiles)
-	flag(&over.HTTPSCert, "https-cert", "file with a certificate of your own for browsers and curl", anyFiles)
-	flag(&over.HTTPSKey, "https-key", "file with its private key", anyFiles)
-	flag(&over.LogFormat, "log-format", "text or json; default: text", words("text", "json"))
-	flag(&over.LogLevel, "log-level", "debug, info, warn or error; default: info", words("debug", "info", "warn", "error"))
+	flag(&over.TokenFile, "token-file", "file with the token of a client node", anyFiles)
+	flag(&over.HTTPSCert, "https-cert", "file with your own TLS certificate for browsers and curl", anyFiles)
+	flag(&over.HTTPSKey, "https-key", "file with the private key for --https-cert", anyFiles)
+	flag(&over.LogFormat, "log-format", "log format: text or json; default: text", words("text", "json"))
+	flag(&over.LogLevel, "log-level", "log level: debug, info, warn or error; default: info", words("debug", "info", "warn", "error"))
 	return func() config.Overrides {
 		for _, f := range take {
 			f()
@@ -137,7 +144,7 @@ func serve(ctx context.Context, n *node.Node, reload <-chan os.Signal, log *slog
 	for {
 		select {
 		case <-ctx.Done():
-			log.Info("stopping: running transfers may end, a second signal stops at once")
+			log.Info("stopping after the transfers in flight; send a second signal to stop immediately")
 			return nil
 		case err := <-n.Failed():
 			return err

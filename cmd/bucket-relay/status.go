@@ -18,11 +18,16 @@ import (
 func newStatus() *cobra.Command {
 	return nodeCommand(&cobra.Command{
 		Use:   "status",
-		Short: "Say who a node is and whether it is ready",
-		Long: `Say who a node is, which role it has in its network, and whether it is ready. A node
-that is not ready says why, and the exit code is 1. Its status is that of the worst
-of its outboxes, its inboxes and its place in the network: ok, waiting (goes on by
-itself) or stuck (somebody must act).`,
+		Short: "Show a node's identity, readiness and status",
+		Long: `Show a node's identity, its role in the network, and whether it is ready. If the
+node is not ready, the output gives the reason, and the exit code is 1.
+
+The status is the worst status of the node's outboxes, its inboxes and its
+connection to the network:
+
+  ok        There is no problem.
+  waiting   There is a problem that should clear up without an operator.
+  stuck     An operator must act. The line "remedy" says how.`,
 		Example: `  bucket-relay status
   bucket-relay status --addr http://10.0.0.5:10088 --json`,
 	}, func(ctx context.Context, c *call) error {
@@ -75,14 +80,16 @@ func printStatus(w io.Writer, s httpapi.Status) {
 func newHealth() *cobra.Command {
 	return nodeCommand(&cobra.Command{
 		Use:   "health",
-		Short: "Say how the network is, and what it can still lose",
-		Long: `Say how the network is, as its leader judges it: whether each node is alive and
-has a vote, how long ago it last answered the leader, and how many changes it is
-behind. Then how many more nodes can fail before the network can no longer agree
-on changes, and what somebody should look at.
+		Short: "Show the network's health and failure tolerance",
+		Long: `Show the health of the network as the leader sees it. For each node, the table
+shows whether it is alive, whether it is a voter, when it last responded to the
+leader, and how many log entries it is behind (LAG). Below the table are the
+number of nodes that can fail before the quorum is lost, and any warnings.
 
-Files keep flowing when it cannot agree: deliveries go on with the last table.
-The exit code is 1 when the network is not healthy.`,
+Without a quorum, the table of collectors cannot change, but nodes continue to
+deliver files with their last copy of it.
+
+The exit code is 1 if the network is not healthy.`,
 		Example: `  bucket-relay health
   bucket-relay health --json | jq .failure_tolerance`,
 	}, func(ctx context.Context, c *call) error {
@@ -126,7 +133,7 @@ func printHealth(w io.Writer, h httpapi.Health) {
 func toleranceText(h httpapi.Health) string {
 	switch {
 	case h.Leader == "":
-		return "nothing can be changed now"
+		return "the table of collectors cannot be changed"
 	case h.FailureTolerance <= 0:
 		return "can lose no more nodes"
 	}

@@ -16,16 +16,18 @@ import (
 func newReload() *cobra.Command {
 	return nodeCommand(&cobra.Command{
 		Use:   "reload",
-		Short: "Have a node take over its changed configuration",
-		Long: `Have a node read its configuration again, from the file that it was started with, and
-take over what can change while it runs. It says what has changed, and what waits for
-a restart, which 'bucket-relay status' repeats until then.
+		Short: "Reload a node's configuration",
+		Long: `Make a running node read its configuration file again and apply the changes. The
+command lists the settings that changed and the settings that need a restart.
+'bucket-relay status' also lists the latter until the node is restarted.
 
-If an outbox or inbox cannot be opened, the command names it and exits with 1. The other
-changes still apply. Correct the cause; 'bucket-relay spools' shows when it runs. A
-configuration with a mistake changes nothing: every mistake is listed, and the exit code is 2.
+If the configuration is invalid, nothing changes. All errors are listed, and the
+exit code is 2.
 
-SIGHUP does the same, and only the log tells what came of it.`,
+If an outbox or inbox cannot be opened, the other changes still apply, and the
+exit code is 1. Correct the cause, then check with 'bucket-relay spools'.
+
+SIGHUP also reloads the configuration, but reports the result only in the log.`,
 		Example: `  bucket-relay reload
   bucket-relay reload --json | jq .restart`,
 	}, func(ctx context.Context, c *call) error {
@@ -34,7 +36,7 @@ SIGHUP does the same, and only the log tells what came of it.`,
 			for _, m := range p.Mistakes {
 				fmt.Fprintln(c.stderr, console.Printable(m))
 			}
-			fmt.Fprintf(c.stderr, "%s: %s; nothing was changed\n", c.cmd.CommandPath(), console.Count(len(p.Mistakes), "mistake", "mistakes"))
+			fmt.Fprintf(c.stderr, "%s: %s; nothing was changed\n", c.cmd.CommandPath(), console.Count(len(p.Mistakes), "error", "errors"))
 			return usageError{errShown}
 		}
 		return failUnless(len(done.Failed) == 0, show(c, done, err, printReloaded))
@@ -62,37 +64,42 @@ func printReloaded(w io.Writer, done httpapi.Reloaded) {
 func newPause() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pause outbox|queue|collector NAME",
-		Short: "Keep files in their queues for a while",
-		Long: `Have a node send nothing from an outbox, from a queue, or to a collector. New files are
-still taken from the outboxes into the queues, and go when the pause ends: after --for,
-or with 'bucket-relay resume'. It outlasts a restart of the node. What is being sent ends.
+		Short: "Pause delivery from an outbox or queue, or to a collector",
+		Long: `Stop a node from sending files from an outbox, from a queue, or to a collector.
+Transfers in flight finish. New files are still queued, and are sent when the
+pause ends: after the time given with --for, or on 'bucket-relay resume'. A
+pause survives a restart of the node.
 
-Only this node pauses; to keep all nodes from sending to a collector, drain it. Files
-grow older meanwhile: max_age may set them aside when they are to go on.
+A pause affects only one node. To stop all nodes from routing new files to a
+collector, use 'bucket-relay drain'.
 
-'bucket-relay spools' shows the names of outboxes and collectors, 'queue ls' those of
-queues; a queue is paused in all outboxes that have it.`,
+Files continue to age during a pause. Files that exceed max_age may become dead
+letters when the pause ends.
+
+'bucket-relay spools' shows the names of outboxes and collectors, and
+'bucket-relay queue ls' shows the names of queues. A queue is paused in every
+outbox that has a queue of that name.`,
 		Example: `  bucket-relay pause collector json_consumer_1 --for 2h --why "new disk"
   bucket-relay pause outbox gateway
   bucket-relay pause queue cluster1@json_consumer_1 --for 30m`,
 		Args:              cobra.ExactArgs(2),
 		ValidArgsFunction: firstOf(words(httpapi.PauseOutbox, httpapi.PauseQueue, httpapi.PauseCollector)),
 	}
-	span := cmd.Flags().Duration("for", 0, "how long, such as 2h; without it until somebody resumes")
-	why := cmd.Flags().String("why", "", "what for, as others are told")
+	span := cmd.Flags().Duration("for", 0, "length of the pause, such as 2h (default: until resumed)")
+	why := cmd.Flags().String("why", "", "reason for the pause, shown in the node's status")
 	noCompletion(cmd, "for", "why")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		change := httpapi.PauseChange{Kind: c.args[0], Name: c.args[1], Why: *why, By: whoAmI()}
 		if cmd.Flags().Changed("for") {
 			if *span <= 0 {
-				return usageError{fmt.Errorf("--for %s is no time to wait", *span)}
+				return usageError{fmt.Errorf("--for %s: want a positive duration", *span)}
 			}
 			change.For = span.String()
 		}
 		p, err := c.node.Pause(ctx, change)
 		return show(c, p, err, func(w io.Writer, p httpapi.Pause) {
 			fmt.Fprintln(w, console.Printable(fmt.Sprintf("%s %s is %s", p.Kind, p.Name, p)))
-			fmt.Fprintln(w, "new files are still taken into the queues")
+			fmt.Fprintln(w, "new files are still queued")
 		})
 	})
 }
@@ -100,9 +107,9 @@ queues; a queue is paused in all outboxes that have it.`,
 func newResume() *cobra.Command {
 	return nodeCommand(&cobra.Command{
 		Use:   "resume outbox|queue|collector NAME",
-		Short: "End a pause",
-		Long: `End a pause that 'bucket-relay pause' began: what waits in the queues goes on at once.
-'bucket-relay status' lists what is paused.`,
+		Short: "Resume paused delivery",
+		Long: `End a pause that was started with 'bucket-relay pause'. The node immediately
+resumes sending the queued files. 'bucket-relay status' lists the active pauses.`,
 		Example:           `  bucket-relay resume collector json_consumer_1`,
 		Args:              cobra.ExactArgs(2),
 		ValidArgsFunction: firstOf(words(httpapi.PauseOutbox, httpapi.PauseQueue, httpapi.PauseCollector)),
@@ -110,7 +117,7 @@ func newResume() *cobra.Command {
 		if err := c.node.Resume(ctx, c.args[0], c.args[1]); err != nil {
 			return err
 		}
-		return c.done("resumed", c.args[1], c.args[0]+" %s goes on")
+		return c.done("resumed", c.args[1], c.args[0]+" %s resumed")
 	})
 }
 

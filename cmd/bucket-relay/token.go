@@ -21,12 +21,14 @@ import (
 func newToken() *cobra.Command {
 	return parentCommand(&cobra.Command{
 		Use:   "token",
-		Short: "Let services, people and client nodes into a closed network",
-		Long: `A network with a key is closed: whoever is no member needs a token. It says what its holder
-may do and until when, every node checks it by itself, and it can be revoked.
+		Short: "Manage access tokens",
+		Long: `In a network with a network key, services, operators and client nodes need a
+token. A token has scopes, which define what it permits, and an expiry time.
+Every node verifies tokens locally. A token can be revoked at any time.
 
-The commands need a token of scope admin themselves. On a node's machine they find the one that
-the node keeps in its data directory; elsewhere $` + tokenVar + ` names a file.`,
+These commands require a token with the admin scope. On a node's machine, they
+use the token in the node's data directory. On other machines, set
+$` + tokenVar + ` to a file that contains a token.`,
 	}, newTokenNew(), newTokenList(), newTokenRevoke())
 }
 
@@ -41,27 +43,32 @@ const (
 func newTokenNew() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "new --send CLUSTER | --collect CLUSTER | --read | --admin",
-		Short: "Make a token",
-		Long: `Make a token and print it, alone, on standard output. How to use it is on standard error.
-Nobody can be asked for its text again: keep it, or make another one.
+		Short: "Create a token",
+		Long: `Create a token and print it on standard output. Usage instructions go to
+standard error. The token cannot be displayed again, so store it now.
 
-  --send CLUSTER      may put files into the inboxes of a cluster
-  --collect CLUSTER   may run collectors of a cluster, and so gets what is sent there
-  --read              may see all that the nodes tell of themselves, and the page
-  --admin             may do everything but be a member
+Give at least one scope:
 
-They can be combined, and --send and --collect repeated; '*' is every cluster. The first token
-needs all nodes of the network to know tokens: no node can go back to an older version after it.`,
+  --send CLUSTER      send files to the collectors of a cluster
+  --collect CLUSTER   run collectors of a cluster, and so receive its files
+  --read              read the status of all nodes, and view the web page
+  --admin             do everything except join the network as a member
+
+Scopes can be combined, and --send and --collect can be repeated. The cluster
+name '*' matches all clusters.
+
+All members must run a version that supports tokens. After the first token is
+created, no member can be downgraded to a version without that support.`,
 		Example: `  TOKEN=$(bucket-relay token new --send orders --expires 365d)
   bucket-relay token new --send '*' --collect invoices > client.token
   bucket-relay token new --read --expires 12h`,
 	}
 	flags := cmd.Flags()
-	send := flags.StringArray("send", nil, "put files into this cluster; '*' is every one")
-	collect := flags.StringArray("collect", nil, "run collectors of this cluster; '*' is every one")
-	read := flags.Bool("read", false, "see everything")
-	admin := flags.Bool("admin", false, "do everything")
-	expires := flags.String("expires", "90d", "when it ends: 365d, 12h")
+	send := flags.StringArray("send", nil, "allow sending files to this `cluster`; '*' matches all clusters")
+	collect := flags.StringArray("collect", nil, "allow running collectors of this `cluster`; '*' matches all clusters")
+	read := flags.Bool("read", false, "allow reading the status of all nodes")
+	admin := flags.Bool("admin", false, "allow all operations")
+	expires := flags.String("expires", "90d", "lifetime of the token, such as 365d or 12h")
 	completeFlag(cmd, "send", knownBy(clusterNames))
 	completeFlag(cmd, "collect", knownBy(clusterNames))
 	noCompletion(cmd, "expires")
@@ -84,7 +91,7 @@ needs all nodes of the network to know tokens: no node can go back to an older v
 			req.Scopes = append(req.Scopes, scopeAdmin)
 		}
 		if len(req.Scopes) == 0 {
-			return usageError{errors.New("say what the token is for: --send CLUSTER, --collect CLUSTER, --read or --admin")}
+			return usageError{errors.New("give at least one scope: --send CLUSTER, --collect CLUSTER, --read or --admin")}
 		}
 		made, err := c.node.NewToken(ctx, req)
 		if err != nil {
@@ -104,14 +111,14 @@ func parseSpan(text string) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil {
-		return 0, fmt.Errorf("%q: want a time span such as 365d or 12h", text)
+		return 0, fmt.Errorf("%q: want a duration such as 365d or 12h", text)
 	}
 	return d, nil
 }
 
 // explainToken prints how to use a new token. It omits the token's text, to keep it out of logs.
 func explainToken(ctx context.Context, c *call, t httpapi.Token) {
-	fmt.Fprintf(c.stderr, "token %s, %s, until %s; 'bucket-relay token revoke %s' ends it\n",
+	fmt.Fprintf(c.stderr, "token %s, %s, until %s; to revoke it, run 'bucket-relay token revoke %s'\n",
 		t.ID, strings.Join(t.Scopes, " "), t.Expires.Local().Format("2006-01-02 15:04 MST"), t.ID)
 	collects := slices.ContainsFunc(t.Scopes, func(s string) bool { return strings.HasPrefix(s, scopeCollect) })
 	if target := curlTarget(ctx, c, t.Scopes); target != "" {
@@ -119,10 +126,10 @@ func explainToken(ctx context.Context, c *call, t httpapi.Token) {
 		if showsOwnCertificate(ctx, c.node, target) {
 			ca, believe = "", ""
 		}
-		fmt.Fprintf(c.stderr, "with curl, when TOKEN holds it:\n%s  curl %s-u \":$TOKEN\" %s\n", ca, believe, target)
+		fmt.Fprintf(c.stderr, "to use it with curl, store it in the variable TOKEN and run:\n%s  curl %s-u \":$TOKEN\" %s\n", ca, believe, target)
 	}
 	if collects {
-		fmt.Fprintf(c.stderr, "in the configuration of a client node, when a file of mode 0600 holds it:\n  network: { servers: [ %s ], token_file: /etc/bucket-relay/token }\n",
+		fmt.Fprintf(c.stderr, "to use it on a client node, store it in a file of mode 0600 and configure:\n  network: { servers: [ %s ], token_file: /etc/bucket-relay/token }\n",
 			strings.Join(serversOf(ctx, c.node), ", "))
 	}
 }
@@ -189,11 +196,14 @@ func serversOf(ctx context.Context, node *httpapi.Client) (urls []string) {
 func newTokenList() *cobra.Command {
 	return nodeCommand(&cobra.Command{
 		Use:   "ls",
-		Short: "List the tokens of the network",
-		Long: `List the tokens that the network knows: what each allows, who made it, when it ends, and
-which collectors are registered with it. These stay when it is over, and get nothing.
-Those that ended more than 30 days ago are left out, and so are those that the nodes
-keep for the commands of their machines.`,
+		Short: "List tokens",
+		Long: `List the network's tokens with their scopes, creator, expiry time and state, and
+the collectors that are registered with each. The state is valid, revoked, or
+over (expired). Collectors stay registered after their token has expired, but
+receive no files.
+
+The list omits tokens that expired more than 30 days ago, and the tokens that
+nodes keep in their data directories for local commands.`,
 		Example: `  bucket-relay token ls
   bucket-relay token ls --json | jq -r '.tokens[] | select(.by == "token 5f3c9a1d20b7e466") | .id'`,
 	}, func(ctx context.Context, c *call) error {
@@ -226,14 +236,18 @@ func tokenState(expires time.Time, revoked bool) string {
 func newTokenRevoke() *cobra.Command {
 	return nodeCommand(&cobra.Command{
 		Use: "revoke ID", SuggestFor: []string{"rm", "remove", "delete"},
-		Short: "Have all nodes refuse a token from now on",
-		Long: `Have all nodes refuse a token, by its id. What is under way with it is cut. A node that is
-cut off from the network learns of it when it is back. Collectors that are registered with it
-get nothing any more. They stay in the table, so that nothing is lost that waits for them, until
-the commands that are printed remove them.
+		Short: "Revoke a token",
+		Long: `Revoke the token with the given id. All nodes reject the token from then on and
+abort the requests that are using it. A node that is disconnected from the
+network does so when it reconnects.
 
-Tokens that were made with it stay valid: 'token ls' says who made which. To lock out somebody
-who had the network key, replace the key.`,
+Collectors that are registered with the token receive no more files. They stay
+in the table, so the files that are queued for them are kept. The output shows
+the commands that remove these collectors.
+
+Tokens that were created with the revoked token stay valid. 'bucket-relay token
+ls' shows the creator of each token. To lock out a holder of the network key,
+rotate the network key.`,
 		Example:           `  bucket-relay token revoke 5f3c9a1d20b7e466`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: firstOf(knownBy(tokenIDs)),
@@ -250,14 +264,14 @@ who had the network key, replace the key.`,
 func tellLeft(ctx context.Context, c *call) {
 	all, err := c.node.Tokens(ctx)
 	if err != nil {
-		fmt.Fprintf(c.stderr, "the collectors that it leaves behind are not known (%v): 'bucket-relay token ls' tells\n", explain(err))
+		fmt.Fprintf(c.stderr, "cannot list the collectors that are registered with this token (%v); see 'bucket-relay token ls'\n", explain(err))
 		return
 	}
 	i := slices.IndexFunc(all.Tokens, func(t httpapi.Token) bool { return t.ID == c.args[0] })
 	if i < 0 || len(all.Tokens[i].Collectors) == 0 {
 		return
 	}
-	fmt.Fprintln(c.stderr, "collectors that are registered with it get nothing any more, and what waits for them is kept; to remove them:")
+	fmt.Fprintln(c.stderr, "the collectors that are registered with this token receive no more files, and their queued files are kept; to remove the collectors, run:")
 	for _, id := range all.Tokens[i].Collectors {
 		fmt.Fprintln(c.stderr, "  bucket-relay collectors rm "+id)
 	}

@@ -18,30 +18,34 @@ import (
 func newTrace() *cobra.Command {
 	return nodeCommand(&cobra.Command{
 		Use:   "trace NAME",
-		Short: "Tell where a file is, and how it got there",
-		Long: `Ask all nodes of the network what became of a file: who took it and when, who got it
-and under which name, what it waits for, or why it was set aside. NAME is the whole
-name of the file, or the id that a log or 'dead ls' gives it. Where a name was taken in an
-inbox the file got another one, and goes on under that: then trace that, too.
+		Short: "Show where a file is and how it got there",
+		Long: `Query all nodes for the history of a file: when it was queued, which collectors
+received it and under which names, what it is waiting for, or why it became a
+dead letter.
 
-What waits is looked up where it waits. What is over comes from the history that each
-node keeps on its disk, of as many bytes as history_size in its configuration allows.
-So an old file may be forgotten; then the answer says how far back each node remembers,
-and which nodes did not answer.
+NAME is the full file name, or a file id from a log or 'bucket-relay dead ls'.
+If a collector renamed the file because its name was in use, trace the new name
+to follow the file further.
 
-The exit code is that of grep: 0 if a node knows the file, 1 if none does, 2 if that
-could not be found out. To see where a file would go, without one, use 'route'.`,
+Current states are read from the outboxes and inboxes. Past events come from
+each node's history, whose size is limited by the setting history_size, so old
+files may be missing. If the file is not found, the command shows how far back
+each node's history reaches. It also lists the nodes that did not respond.
+
+As with grep, the exit code is 0 if the file was found, 1 if it was not found,
+and 2 if the search failed. To see where a file would be sent, use
+'bucket-relay route'.`,
 		Example: `  bucket-relay trace order-17.json
   bucket-relay trace order-17.json --json | jq -r '.steps[-1].node'`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}, func(ctx context.Context, c *call) error {
 		if c.args[0] == "" { // probably an unset variable in a script
-			return usageError{errors.New("name the file")}
+			return usageError{errors.New("the file name is empty")}
 		}
 		found, err := c.node.Trace(ctx, c.args[0], false)
 		if errors.Is(err, httpapi.ErrNotFound) {
-			err = errors.New("this node is of an older version, which keeps no history; name a newer one with --addr")
+			err = errors.New("the node runs an older version that keeps no history; use --addr to query a newer node")
 		}
 		if err = show(c, found, err, printTrace); err != nil {
 			return troubleError{err}
@@ -81,8 +85,8 @@ func printTrace(w io.Writer, found httpapi.Trace) {
 // printTraced prints to standard error why the trace may be incomplete.
 func (c *call) printTraced(found httpapi.Trace) {
 	if len(found.Steps) == 0 {
-		fmt.Fprintln(c.stderr, "no node that answered knows a file called "+console.Printable(c.args[0]))
-		defer fmt.Fprintln(c.stderr, "if it is from a node with network.servers or network.static, run this on the machine of that: nobody can ask it from elsewhere")
+		fmt.Fprintln(c.stderr, "no responding node has a record of "+console.Printable(c.args[0]))
+		defer fmt.Fprintln(c.stderr, "a node with network.servers or network.static cannot be queried from other machines; if the file came from such a node, run this command there")
 	}
 	for _, n := range found.Nodes {
 		say := func(format string, args ...any) {
@@ -90,18 +94,18 @@ func (c *call) printTraced(found httpapi.Trace) {
 		}
 		switch {
 		case n.Error != "":
-			say("does not tell all: %s", n.Error)
+			say("returned incomplete results: %s", n.Error)
 		case len(found.Steps) > 0:
 		case n.Since == nil:
-			say("remembers nothing")
+			say("has no history")
 		default:
-			say("remembers what happened since %s UTC", n.Since.UTC().Format("2006-01-02 15:04"))
+			say("has history since %s UTC", n.Since.UTC().Format("2006-01-02 15:04"))
 		}
 		if n.Missed > 0 {
-			say("could not write down %s", console.Count(int(n.Missed), "event", "events"))
+			say("failed to record %s", console.Count(int(n.Missed), "event", "events"))
 		}
 		if n.More {
-			say("knows older steps, too")
+			say("has older events that are not shown")
 		}
 	}
 }
@@ -117,28 +121,28 @@ func stepWords(s httpapi.Step) string {
 	case httpapi.StepTaken:
 		return "was taken from outbox " + s.Spool
 	case httpapi.StepDelivered:
-		return "was delivered to " + whom + on(s.Peer) + as(s) + tries(s, "; before that: ") + duplicateNote(s)
+		return "was delivered to " + whom + on(s.Peer) + as(s) + tries(s, "; last error: ") + duplicateNote(s)
 	case httpapi.StepReceived:
 		return "was published in the inbox of " + whom + as(s) + from(s.Peer) + duplicateNote(s)
 	case httpapi.StepMoved:
-		return fmt.Sprintf("went from queue %s to %s%s", s.Queue, s.To, because(s.Reason))
+		return fmt.Sprintf("was moved from queue %s to %s%s", s.Queue, s.To, because(s.Reason))
 	case httpapi.StepSetAside:
 		if s.Now && s.At != nil {
 			return "has been set aside" + at(s) + because(s.Reason) + tries(s, "")
 		}
 		return "was set aside" + because(s.Reason) + tries(s, "")
 	case httpapi.StepRetried:
-		return "was put back on its way"
+		return "was requeued for a retry"
 	case httpapi.StepRemoved:
 		return "was removed" + because(s.Reason)
 	case httpapi.StepVanished:
-		return fmt.Sprintf("was gone from queue %s, and nobody knows why", s.Queue)
+		return fmt.Sprintf("disappeared from queue %s for an unknown reason", s.Queue)
 	case httpapi.StepWaiting:
-		return fmt.Sprintf("waits in outbox %s for %s%s%s%s%s", s.Spool, whom, at(s), because(cmp.Or(s.Reason, "its turn comes")), tries(s, ""), next(s))
+		return fmt.Sprintf("is waiting in outbox %s for %s%s%s%s%s", s.Spool, whom, at(s), because(cmp.Or(s.Reason, "queued for sending")), tries(s, ""), next(s))
 	case httpapi.StepNotTaken:
-		return fmt.Sprintf("lies in outbox %s%s and is not taken%s", s.Spool, at(s), because(s.Reason))
+		return fmt.Sprintf("is in outbox %s%s but is not queued%s", s.Spool, at(s), because(s.Reason))
 	case httpapi.StepUnread:
-		return "is in the inbox of " + whom + at(s) + ": nobody has taken it yet"
+		return "is in the inbox of " + whom + at(s) + ": no consumer has taken it yet"
 	case httpapi.StepTried:
 		return fmt.Sprintf("was taken from the inbox of %s by 'bucket-relay each'%s%s%s", whom, because(s.Reason), tries(s, ""), next(s))
 	}
@@ -192,7 +196,7 @@ func tries(s httpapi.Step, before string) string {
 	if s.Attempts < 2 {
 		return ""
 	}
-	text := fmt.Sprintf(" (%d tries", s.Attempts)
+	text := fmt.Sprintf(" (%d attempts", s.Attempts)
 	if before != "" && s.Reason != "" {
 		text += before + s.Reason
 	}
@@ -204,7 +208,7 @@ func next(s httpapi.Step) string {
 		return ""
 	}
 	if wait := time.Until(*s.Next); wait > 0 {
-		return "; next try in " + console.Took(wait)
+		return "; retrying in " + console.Took(wait)
 	}
-	return "; it is tried again now"
+	return "; retrying now"
 }
