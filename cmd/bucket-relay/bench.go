@@ -13,8 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/bench"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
-	"github.com/bucket-relay/bucket-relay/node/bench"
 )
 
 func newBench() *cobra.Command {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/node/bench"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/bench"
 )
 
 func TestPrintBench(t *testing.T) {

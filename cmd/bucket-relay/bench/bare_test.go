@@ -41,7 +41,7 @@ const (
 
 // BenchmarkSingleFile tells how much later than the copy a file is visible, with bare relays and with ours:
 //
-//	TMPDIR=/srv/gateway go test -run '^$' -bench SingleFile -benchtime 5x ./node/bench
+//	TMPDIR=/srv/gateway go test -run '^$' -bench SingleFile -benchtime 5x ./cmd/bucket-relay/bench
 func BenchmarkSingleFile(b *testing.B) {
 	orders, later := []string{fileAlone, atOnce, inOrder, "ours"}, map[string][]float64{}
 	for b.Loop() {
