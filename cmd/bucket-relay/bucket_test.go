@@ -69,12 +69,12 @@ func TestLineThatIsTooLongIsLeftOutAndSaid(t *testing.T) {
 		if got != "before\nafter\n" {
 			t.Errorf("got %.100q (%d bytes)", got, len(got))
 		}
-		for _, want := range []string{"line 2 is left out: 16.0 MiB, more than 16.0 MiB", "line 4 is left out"} {
+		for _, want := range []string{"line 2 skipped: its length of 16.0 MiB exceeds 16.0 MiB", "line 4 skipped"} {
 			if !strings.Contains(stderr, want) {
 				t.Errorf("said %q, want %q", stderr, want)
 			}
 		}
-		if err == nil || !strings.Contains(err.Error(), "left out: 2 lines") {
+		if err == nil || !strings.Contains(err.Error(), "skipped 2 lines") {
 			t.Errorf("in the end: %v", err)
 		}
 	}

@@ -62,7 +62,7 @@ func TestCollectorsRemoveReportsAHandover(t *testing.T) {
 	f.runAt(t, "collectors", "rm", "i1").
 		check(t, 0, "collector i1 passed to node id-3, which was waiting for it; do not repeat this command")
 	f.runAt(t, "collectors", "rm", "i1", "--json").check(t, 0, "{", `  "handed_over_to": "id-3",`, `  "removed": "i1"`, "}")
-	f.runAt(t, "collectors", "rm", "i1").says(t, "cannot tell whether collector i1 passed")
+	f.runAt(t, "collectors", "rm", "i1").says(t, "cannot determine whether collector i1 passed")
 }
 
 func TestCollectorsRemoveAndDrain(t *testing.T) {
@@ -72,8 +72,8 @@ func TestCollectorsRemoveAndDrain(t *testing.T) {
 		"POST /v1/clusters/images/collectors/i1/drain": {""},
 	})
 	f.runAt(t, "collectors", "rm", "i1").check(t, 0, "collector i1 is removed")
-	f.runAt(t, "drain", "i1").check(t, 0, "collector i1 gets nothing new")
-	f.runAt(t, "drain", "i1", "--undo").check(t, 0, "collector i1 takes files again")
+	f.runAt(t, "drain", "i1").check(t, 0, "collector i1 is draining and receives no new files")
+	f.runAt(t, "drain", "i1", "--undo").check(t, 0, "collector i1 is active again")
 	got := f.runAt(t, "collectors", "rm", "nobody")
 	got.check(t, 1, "")
 	got.says(t, `"nobody"`, "not found")

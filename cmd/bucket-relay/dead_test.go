@@ -70,14 +70,14 @@ func TestDeadAllIsOneRequest(t *testing.T) {
 	}
 	got := f.runAt(t, "dead", "retry", "x\x1b", "y")
 	got.check(t, 1, "1 file retried")
-	got.says(t, `x\x1b: gone (not-found)`, "2 other files failed, too")
+	got.says(t, `x\x1b: gone (not-found)`, "2 other files also failed")
 	got = f.runAt(t, "dead", "rm", "--all", "--name", "*.png")
 	got.check(t, 2, "")
-	got.says(t, "this would remove 5000 files for good; add --yes")
+	got.says(t, "this would remove 5000 files permanently; add --yes")
 	if !f.wasAsked("GET /v1/dead?limit=0&name=%2A.png") || f.wasAsked("POST /v1/dead/remove") {
 		t.Errorf("asked %q", f.asked)
 	}
-	f.runAt(t, "dead", "rm", "--all", "--name", "*.png", "--yes").check(t, 0, "5000 files removed for good")
+	f.runAt(t, "dead", "rm", "--all", "--name", "*.png", "--yes").check(t, 0, "5000 files removed permanently")
 	got = f.runAt(t, "dead", "rm", "--all", "--name", "[", "--yes")
 	got.check(t, 2, "")
 	got.says(t, "--name")
@@ -98,7 +98,7 @@ func TestDeadJSONNamesEveryFile(t *testing.T) {
 	got = f.runAt(t, "dead", "rm", "--all", "--yes", "--json")
 	got.check(t, 0, "{", `  "cut": true,`, `  "failed": {},`, `  "failures": 0,`, `  "files": 300000,`, `  "more": false,`,
 		`  "removed": [`, `    "a"`, `  ]`, `}`)
-	got.says(t, "some are left out")
+	got.says(t, "the list of ids is truncated")
 }
 
 // An older node knows no filters and takes one file at a time.
@@ -118,12 +118,12 @@ func TestDeadAtAnOlderNode(t *testing.T) {
 	}
 	got = f.runAt(t, "dead", "ls", "--code", "full")
 	got.check(t, 0, "")
-	got.says(t, "there are more than this node can list")
+	got.says(t, "more dead letters than the node can list")
 	got = f.runAt(t, "dead", "retry", "--all", "--name", "b*")
 	got.check(t, 0, "1 file retried")
-	got.says(t, "run it again")
+	got.says(t, "run the command again")
 	got = f.runAt(t, "dead", "rm", "a", "b", "--yes")
-	got.check(t, 1, "1 file removed for good")
+	got.check(t, 1, "1 file removed permanently")
 	got.says(t, "b: the reason (not-found)")
 	got = f.runAt(t, "dead", "retry", "--all", "--name", "b*", "--json")
 	if got.code != 0 || !strings.Contains(got.out, "\"retried\": [\n    \"b\"\n  ]") || !strings.Contains(got.out, `"more": true`) {

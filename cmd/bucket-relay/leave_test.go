@@ -9,7 +9,7 @@ func TestLeaveRefusesWhileOutboxesHoldFiles(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"GET /v1/status": {readyStatus}, "GET /v1/spools": {fullSpools}})
 	got := f.runAt(t, "leave")
 	got.check(t, 1, "")
-	got.says(t, "outbox o1 (/srv/out) holds 3 undelivered files", "nothing was done", "--force", "stay where they are")
+	got.says(t, "outbox o1 (/srv/out) holds 3 undelivered files", "the node has not left", "--force", "stay in place")
 	if f.wasAsked("POST /v1/leave") {
 		t.Error("it left")
 	}
@@ -60,7 +60,7 @@ func TestLeaderTransferSaysWhoLeadsThen(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFakeNode(t, map[string][]string{"GET /v1/members": c.seen, "POST /v1/leader/transfer": {""}})
-			f.runAt(t, append([]string{"leader", "transfer"}, c.args...)...).check(t, 0, "node n2 leads")
+			f.runAt(t, append([]string{"leader", "transfer"}, c.args...)...).check(t, 0, "node n2 is now the leader")
 		})
 	}
 	f := newFakeNode(t, map[string][]string{"GET /v1/members": {one}, "POST /v1/leader/transfer": {"503 no-quorum"}})

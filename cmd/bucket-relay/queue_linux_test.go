@@ -41,7 +41,7 @@ func TestQueueDropAsksAPerson(t *testing.T) {
 		code int
 		out  string
 	}{
-		"12\n": {0, "12 files dropped for good\n"},
+		"12\n": {0, "12 files dropped permanently\n"},
 		"y\n":  {1, ""},
 		"\n":   {2, ""},
 	} {

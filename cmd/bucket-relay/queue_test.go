@@ -26,7 +26,7 @@ func TestQueueListShowsStuckOnesFirst(t *testing.T) {
 	f.runAt(t, "queue", "ls", "--outbox", "o2").check(t, 0,
 		`QUEUE   OUTBOX  FILES  OLDEST  STATE`,
 		`y@both  o2          1      1s  ok`)
-	f.runAt(t, "queue", "ls", "--outbox", "o3").check(t, 0, "there are no queues: no files wait for a collector")
+	f.runAt(t, "queue", "ls", "--outbox", "o3").check(t, 0, "there are no queues: no files are waiting for a collector")
 	if got := f.runAt(t, "queue", "ls", "--json"); got.code != 0 || !strings.Contains(got.out, `"remedy": "bucket-relay queue move x@gone"`) {
 		t.Errorf("as JSON: %+v", got)
 	}
@@ -49,7 +49,7 @@ func TestQueueMove(t *testing.T) {
 	}
 	got = f.runAt(t, "queue", "move", "x@gone")
 	got.check(t, 1, "9 files moved")
-	got.says(t, "3 files stayed", "run it again", "need --to")
+	got.says(t, "3 files stayed", "run the command again", "use --to")
 	if !f.wasAsked(`POST /v1/queues/move {"spool":"o1","queue":"x@gone","before":"2026-07-01T12:00:00Z"}`) {
 		t.Errorf("asked %q", f.asked)
 	}
@@ -59,7 +59,7 @@ func TestQueueDropNeedsAWord(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"GET /v1/queues": {someQueues}, "POST /v1/queues/drop": {counted, counted, `{"files":12}`}})
 	got := f.runAt(t, "queue", "drop", "x@gone")
 	got.check(t, 2, "")
-	got.says(t, "this would drop 12 files of queue x@gone in outbox o1, the oldest 1d1h old, for good; add --yes")
+	got.says(t, "this would permanently drop 12 files of queue x@gone in outbox o1, the oldest 1d1h old; add --yes")
 	if len(f.answers["POST /v1/queues/drop"]) != 2 {
 		t.Errorf("asked %q", f.asked)
 	}
@@ -67,7 +67,7 @@ func TestQueueDropNeedsAWord(t *testing.T) {
 
 	// Without files there is nothing to confirm, and so nothing may go.
 	f = newFakeNode(t, map[string][]string{"GET /v1/queues": {someQueues}, "POST /v1/queues/drop": {`{"files":0}`, `{"files":12}`}})
-	f.runAt(t, "queue", "drop", "x@gone").check(t, 0, "0 files dropped for good")
+	f.runAt(t, "queue", "drop", "x@gone").check(t, 0, "0 files dropped permanently")
 }
 
 func TestQueueNamesThatAreNotClear(t *testing.T) {
@@ -77,15 +77,15 @@ func TestQueueNamesThatAreNotClear(t *testing.T) {
 		code int
 		says string
 	}{
-		{[]string{"x"}, 2, `"x" may be any of 3 queues, such as x@c1 and x@: write the whole name`},
-		{[]string{"both"}, 2, "2 outboxes have a queue y@both: name one with --outbox"},
+		{[]string{"x"}, 2, `"x" matches 3 queues, such as x@c1 and x@; give the full name`},
+		{[]string{"both"}, 2, "2 outboxes have a queue y@both; select one, for example with --outbox"},
 		{[]string{"nobody"}, 1, `there is no queue "nobody"`},
 		{[]string{"y@c1"}, 1, `there is no queue "y@c1"`},
 		{[]string{""}, 1, `there is no queue ""`},
 		{[]string{"x@c1", "--outbox", "o2"}, 1, `there is no queue "x@c1"`},
 		{[]string{"c1", "--to", "@c2"}, 2, "want a collector of cluster x, CLUSTER@COLLECTOR or CLUSTER@"},
 		{[]string{"c1", "--to", ""}, 2, "want a collector"}, // an empty variable of a script
-		{nil, 2, "0 arguments given, want: bucket-relay queue move "},
+		{nil, 2, "got 0 arguments; usage: bucket-relay queue move "},
 	} {
 		got := f.runAt(t, append([]string{"queue", "move"}, tc.args...)...)
 		got.check(t, tc.code, "")

@@ -42,7 +42,7 @@ func TestSendEscapesNames(t *testing.T) {
 	s := newSending(&out, &err, "a")
 	s.over(direct.Result{File: "a\x1b[2Jb\u202e", Errors: map[string]string{"": "no"}})
 	s.Waits("c\r", "k", errors.New("busy"), time.Second)
-	if want := "a\\x1b[2Jb\\u202e: not sent: no\nc\\r: k: busy; next try in 1s\n"; err.String() != want {
+	if want := "a\\x1b[2Jb\\u202e: not sent: no\nc\\r: k: busy; retrying in 1s\n"; err.String() != want {
 		t.Errorf("printed %q, want %q", err.String(), want)
 	}
 }

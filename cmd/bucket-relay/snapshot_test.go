@@ -79,7 +79,7 @@ func TestSnapshotSaveKeepsTheOldFileWhenTheNewOneIsNotWhole(t *testing.T) {
 	for _, to := range []string{file, "-"} {
 		got := f.runAt(t, "snapshot", "save", to)
 		got.check(t, 1, "")
-		got.says(t, "no whole snapshot", "nothing was written", "bad snapshot")
+		got.says(t, "incomplete or invalid snapshot", "nothing was written", "bad snapshot")
 	}
 	if kept, err := os.ReadFile(file); err != nil || string(kept) != "old" {
 		t.Errorf("%q, %v", kept, err)

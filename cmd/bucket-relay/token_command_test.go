@@ -53,13 +53,13 @@ func TestWithoutATokenTheCommandSaysWhereOneIs(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"POST /v1/tokens": {"401 no-token"}})
 	got := f.runAt(t, "token", "new", "--read")
 	got.check(t, 1)
-	got.says(t, "the reason (no-token)", "data directory, for root and its own user", tokenVar)
+	got.says(t, "the reason (no-token)", "as root or as the node's user", tokenVar)
 }
 
 // Who has copied https:// from the manual is told what is missing, and not that the address is wrong.
 func TestWhatIsWrongWithTheTokenIsSaid(t *testing.T) {
 	t.Setenv("BUCKET_RELAY_DATA_DIR", t.TempDir())
-	runHere(t, "status", "--addr", "https://127.0.0.1:1").says(t, "wants a token", "data directory", tokenVar)
+	runHere(t, "status", "--addr", "https://127.0.0.1:1").says(t, "requires a token", "on a node's machine", tokenVar)
 	t.Setenv(tokenVar, filepath.Join(t.TempDir(), "none"))
 	runHere(t, "status").says(t, tokenVar+": open ")
 }
@@ -70,7 +70,7 @@ func TestAStoppedNodeCountsWhileAKeyIsReplaced(t *testing.T) {
 		{"name":"n2","state":"left","role":"voter","keys":["k:00000001"]},{"name":"gone","state":"left","role":"follower","keys":["k:00000001"]}]}`
 	f := newFakeNode(t, map[string][]string{"GET /v1/members": {members}})
 	f.runAt(t, "key", "status").check(t, 1, "k:00000002  1 of 2 nodes; missing: n2", "k:00000001  2 of 2 nodes",
-		"next: add the new key where it is missing, or remove the old one where it still is, and reload")
+		"next: add the new key to the nodes that lack it, or remove the old key from the nodes that still have it, and reload")
 }
 
 func TestATokenForNothing(t *testing.T) {
@@ -79,7 +79,7 @@ func TestATokenForNothing(t *testing.T) {
 	for _, span := range []string{"365", "soon", "d", "-3d", "1.5d"} {
 		got := f.runAt(t, "token", "new", "--read", "--expires", span)
 		got.check(t, 2)
-		got.says(t, "want a time span such as 365d or 12h")
+		got.says(t, "want a duration such as 365d or 12h")
 	}
 	if len(f.asked) > 0 {
 		t.Errorf("asked %q", f.asked)
@@ -110,9 +110,9 @@ func TestTokensAreListedAndRevoked(t *testing.T) {
 	f.runAt(t, "token", "revoke", "a1").check(t, 0, "token a1 is revoked")
 	got = f.runAt(t, "token", "revoke", "a1")
 	got.check(t, 0, "token a1 is revoked")
-	got.says(t, "get nothing any more", "  bucket-relay collectors rm far\n  bucket-relay collectors rm near\n")
+	got.says(t, "receive no more files", "  bucket-relay collectors rm far\n  bucket-relay collectors rm near\n")
 	got = f.runAt(t, "token", "revoke", "a1")
 	got.check(t, 0, "token a1 is revoked")
-	got.says(t, "not known", "token ls")
+	got.says(t, "cannot list the collectors", "token ls")
 	f.runAt(t, "token", "revoke", "a1").check(t, 1)
 }

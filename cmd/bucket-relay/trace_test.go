@@ -19,14 +19,14 @@ func TestTraceSaysWhatHappenedInWords(t *testing.T) {
 	got.check(t, 0,
 		`TIME (UTC)               NODE  FILE              WHAT HAPPENED`,
 		`2026-07-01 12:00:00.000  n1    a\n\x1b[31m.json  was taken from outbox out`,
-		`2026-07-01 12:00:01.000  n1    a                 went from queue c@c1 to c@: it was away`,
-		`2026-07-01 12:00:02.000  n1    a                 was delivered to collector c2 on n2 as a~2 (3 tries; before that: busy); possible duplicate: another collector may have published it too`,
-		`2026-07-01 12:00:03.000  n1    a                 was gone from queue c@c3, and nobody knows why`,
+		`2026-07-01 12:00:01.000  n1    a                 was moved from queue c@c1 to c@: it was away`,
+		`2026-07-01 12:00:02.000  n1    a                 was delivered to collector c2 on n2 as a~2 (3 attempts; last error: busy); possible duplicate: another collector may have published it too`,
+		`2026-07-01 12:00:03.000  n1    a                 disappeared from queue c@c3 for an unknown reason`,
 		`2026-07-01 12:00:04.000  n9    a                 beamed: of a later version`,
-		`now                      n1    a                 was taken from the inbox of collector c1 by 'bucket-relay each': its command runs (2 tries)`,
-		`now                      n1    a                 waits in outbox out for any collector of cluster c since 2026-07-01 12:00:00: its turn comes`,
+		`now                      n1    a                 was taken from the inbox of collector c1 by 'bucket-relay each': its command runs (2 attempts)`,
+		`now                      n1    a                 is waiting in outbox out for any collector of cluster c since 2026-07-01 12:00:00: queued for sending`,
 		`                                                 remedy: start one`)
-	got.says(t, "n1 could not write down 7 events\n", "n1 knows older steps, too\n", "n3 does not tell all: it does not answer in time\n")
+	got.says(t, "n1 failed to record 7 events\n", "n1 has older events that are not shown\n", "n3 returned incomplete results: it does not answer in time\n")
 	if !f.wasAsked("GET /v1/trace?name=" + url.QueryEscape("a&b=c #1.json")) {
 		t.Errorf("asked %q", f.asked)
 	}
@@ -36,7 +36,7 @@ func TestTraceEndsAsGrepDoes(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"GET /v1/trace": {`{"steps":[],"nodes":[{"name":"n1","since":"2026-06-01T00:00:00Z"},{"name":"n2"}]}`, "404 not-found"}})
 	got := f.runAt(t, "trace", "a\xff\n.json")
 	got.check(t, 1, "")
-	got.says(t, `no node that answered knows a file called a\xff\n.json`+"\n", "n1 remembers what happened since 2026-06-01 00:00 UTC\n", "n2 remembers nothing\n")
+	got.says(t, `no responding node has a record of a\xff\n.json`+"\n", "n1 has history since 2026-06-01 00:00 UTC\n", "n2 has no history\n")
 	f.runAt(t, "trace", "").check(t, 2, "")
 	got = f.runAt(t, "trace", "a")
 	got.check(t, 2, "")
@@ -52,7 +52,7 @@ func TestSpoolsOfAllNodes(t *testing.T) {
 		"SPOOL      QUEUED  IN FLIGHT  DEAD  OLDEST  STATE",
 		"node n1",
 		"outbox o1       3          0     0   1m15s  ok",
-		"node n2                                     not known: gone",
+		"node n2                                     unknown: gone",
 		"node n3                                     no outbox and no inbox")
 	got := f.runAt(t, "spools", "--all")
 	got.check(t, 0, "SPOOL      QUEUED  IN FLIGHT  DEAD  OLDEST  STATE", "outbox o1       0          0     0       -  ok")

@@ -6,13 +6,13 @@ import "errors"
 var (
 	// ErrSpace is returned before anything is measured, when the disk has too little
 	// room. The message says how much is needed.
-	ErrSpace = errors.New("not enough room")
+	ErrSpace = errors.New("not enough free space")
 	// ErrContent is returned when a copy differs from what was sent, is missing or
 	// is one too many. It must never happen.
 	ErrContent = errors.New("content differs")
 	// ErrStalled is returned when the files take far too long, or a node ended before
 	// its time. The message has the last lines of the nodes' logs.
-	ErrStalled = errors.New("the relay does not go on")
+	ErrStalled = errors.New("the relay stalled")
 )
 
 // Config says what to measure, where and with what.

@@ -24,7 +24,7 @@ import (
 const earlyBytes = 8 << 20
 
 // sourcesText says in a report what create does.
-const sourcesText = "incompressible, made and synced before the clock starts; the page cache holds them for both sides"
+const sourcesText = "incompressible, created and synced before the clock starts, and in the page cache for both measurements"
 
 // content makes the bytes of a workload's files from their number, so that a copy can
 // be compared without its source. The bytes do not compress.
@@ -62,7 +62,7 @@ func (c content) create(ctx context.Context, dir string) error {
 	buf := c.buffer()
 	for i := range c.files {
 		if err := writeFile(ctx, d, nameOf(i), c.reader(i), buf, false); err != nil {
-			return fmt.Errorf("make the files: %w", err)
+			return fmt.Errorf("create source files: %w", err)
 		}
 	}
 	_ = exec.CommandContext(ctx, "sync").Run() // where there is none, it weighs on both sides alike

@@ -42,7 +42,7 @@ func ParseImageSize(text string) (int64, error) {
 // mountImage makes a file system of a kind in a file of a size, and mounts it.
 func mountImage(ctx context.Context, kind, file, dir string, size int64) error {
 	if os.Geteuid() != 0 {
-		return errors.New("only root may mount it: run this with sudo, or measure the disk as it is")
+		return errors.New("mounting requires root: use sudo, or omit --ext4 and --xfs")
 	}
 	if err := os.Mkdir(dir, 0o750); err != nil {
 		return err

@@ -47,9 +47,9 @@ func thisMachine(dir string) Machine {
 func (m Machine) warnings() []string {
 	switch {
 	case strings.HasPrefix(m.FileSystem, "tmpfs"), strings.HasPrefix(m.FileSystem, "ramfs"):
-		return []string{m.Dir + " is in memory, so the figures say nothing about a disk; choose one with --dir"}
+		return []string{m.Dir + " is in memory, so the results do not apply to a disk; select a disk with --dir"}
 	case strings.HasPrefix(m.FileSystem, noJournal):
-		return []string{noJournal + " creates files slowly for a minute after many were removed; --ext4 measures on an image that has one"}
+		return []string{noJournal + " creates files slowly for a minute after many were removed; use --ext4 to measure on an image with a journal"}
 	}
 	return nil
 }
@@ -96,7 +96,7 @@ func checkSpace(dir string, workloads []Workload) error {
 		}
 		// A file takes whole blocks, and a kilobyte in directories, the ledger and the logs.
 		if need := copies*int64(w.Files)*(w.FileBytes+5<<10) + 64<<20; need > space.FreeBytes {
-			return fmt.Errorf("%w: workload %s takes %d MiB on %s, which has %d MiB free: choose another disk with --dir, a larger image, or measure less with --scale, --workload or --quick",
+			return fmt.Errorf("%w: workload %s needs %d MiB on %s, which has %d MiB free; select another disk with --dir, use a larger image, or reduce the workload with --scale, --workload or --quick",
 				ErrSpace, w.Name, need>>20, dir, space.FreeBytes>>20)
 		}
 	}

@@ -44,7 +44,7 @@ func (m measurement) start(ctx context.Context, nodes *errgroup.Group, r *relay,
 	nodes.Go(func() error {
 		_ = cmd.Wait() // how it ended is in its state
 		if state := cmd.ProcessState; ctx.Err() == nil || !state.Success() {
-			return fmt.Errorf("%w: the %s ended: %s", ErrStalled, name, state)
+			return fmt.Errorf("%w: the %s exited: %s", ErrStalled, name, state)
 		}
 		used.CPUSeconds = append(used.CPUSeconds, (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds())
 		return nil

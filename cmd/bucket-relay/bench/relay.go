@@ -81,7 +81,7 @@ func (m measurement) relay(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	m.step("making the files")
+	m.step("creating files")
 	files := r.source
 	if m.w.waits() {
 		files = r.outbox

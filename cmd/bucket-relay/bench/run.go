@@ -23,11 +23,11 @@ import (
 // joined.
 func Run(ctx context.Context, cfg Config) (report Report, err error) {
 	if runtime.GOOS == "windows" {
-		return Report{}, fmt.Errorf("the benchmark measures on Linux and macOS: %w", errors.ErrUnsupported)
+		return Report{}, fmt.Errorf("the benchmark runs only on Linux and macOS: %w", errors.ErrUnsupported)
 	}
 	base, err := os.MkdirTemp(cfg.Dir, "bucket-relay-bench.")
 	if err != nil {
-		return Report{}, fmt.Errorf("make a directory to measure in: %w", err)
+		return Report{}, fmt.Errorf("create the working directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(base)) }()
 	dir, err := filepath.Abs(base) // the nodes' configuration has paths of its own

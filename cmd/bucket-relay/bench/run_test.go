@@ -62,7 +62,7 @@ func TestNodesHaveAKeyWhenAskedTo(t *testing.T) {
 
 // TestStopCleansUp ends a measurement at each of its kinds of steps.
 func TestStopCleansUp(t *testing.T) {
-	for _, at := range []string{"limit", "making the files", "relay", "floor"} {
+	for _, at := range []string{"limit", "creating files", "relay", "floor"} {
 		t.Run(at, func(t *testing.T) {
 			cfg := testConfig(t, Workload{Name: Latency, Files: 2, FileBytes: 10, Every: time.Hour})
 			ctx, cancel := context.WithCancel(t.Context())
@@ -70,7 +70,7 @@ func TestStopCleansUp(t *testing.T) {
 			switch at {
 			case "floor":
 				cfg.Workloads = []Workload{{Name: Small, Files: 20, FileBytes: 1}}
-			case "making the files", "relay":
+			case "creating files", "relay":
 				cfg.Workloads = []Workload{{Name: Queue, Files: 3000, FileBytes: 1}}
 			}
 			cfg.Progress = func(text string) {
@@ -94,7 +94,7 @@ func TestANodeThatEndsIsAnError(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := Run(t.Context(), cfg)
-	if !errors.Is(err, ErrStalled) || !strings.Contains(err.Error(), "queue, run 1") || !strings.Contains(err.Error(), "collector ended: exit status 3") {
+	if !errors.Is(err, ErrStalled) || !strings.Contains(err.Error(), "queue, run 1") || !strings.Contains(err.Error(), "collector exited: exit status 3") {
 		t.Errorf("got %v", err)
 	}
 	mustBeGone(t, cfg.Dir)
@@ -126,7 +126,7 @@ func TestRunAsksForRoomFirst(t *testing.T) {
 	cfg := testConfig(t, Workload{Name: Large, Files: 1, FileBytes: 1 << 50})
 	cfg.Progress = func(string) { t.Error("it began") }
 	_, err := Run(t.Context(), cfg)
-	if !errors.Is(err, ErrSpace) || !strings.Contains(err.Error(), "workload large takes") || !strings.Contains(err.Error(), "--dir") {
+	if !errors.Is(err, ErrSpace) || !strings.Contains(err.Error(), "workload large needs") || !strings.Contains(err.Error(), "--dir") {
 		t.Errorf("got %v", err)
 	}
 	mustBeGone(t, cfg.Dir)

@@ -23,7 +23,7 @@ func (w Workload) patience() time.Duration {
 // the inbox.
 func (m measurement) send(ctx context.Context, r *relay, begin time.Time) error {
 	limit := m.w.patience()
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%w: not all has arrived within %v", ErrStalled, limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%w: not all files arrived within %v", ErrStalled, limit))
 	defer cancel()
 	p, err := m.openCopier(r.source, r.outbox)
 	if err != nil {

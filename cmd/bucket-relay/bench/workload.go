@@ -64,13 +64,13 @@ func Pick(all []Workload, names []string, scale float64) ([]Workload, error) {
 		return nil, errors.New("no workload given")
 	}
 	if !(scale > 0 && scale <= 100) {
-		return nil, fmt.Errorf("scale %v: want more than 0, at most 100", scale)
+		return nil, fmt.Errorf("scale %v: want more than 0 and at most 100", scale)
 	}
 	wanted := make(map[Name]bool)
 	for _, name := range names {
 		at := slices.IndexFunc(all, func(w Workload) bool { return string(w.Name) == name })
 		if at < 0 {
-			return nil, fmt.Errorf("no workload %q: want some of small, medium, large, latency, queue, backlog", name)
+			return nil, fmt.Errorf("unknown workload %q: want one or more of small, medium, large, latency, queue, backlog", name)
 		}
 		wanted[all[at].Name] = true
 		wanted[Small] = wanted[Small] || all[at].waits()

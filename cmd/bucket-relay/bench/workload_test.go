@@ -19,7 +19,7 @@ func TestPick(t *testing.T) {
 		scale float64
 		want  string
 	}{
-		{"big", 1, `no workload "big": want some of small, medium, large, latency, queue, backlog`},
+		{"big", 1, `unknown workload "big": want one or more of small, medium, large, latency, queue, backlog`},
 		{"small", 0, "scale 0"},
 		{"small", 101, "scale 101"},
 	} {

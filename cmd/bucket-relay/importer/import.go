@@ -42,7 +42,7 @@ func Import(ctx context.Context, files []string) (Result, error) {
 		p := program{File: file}
 		err := ask(ctx, request{File: file}, &p)
 		if err == nil && p.Kind == "" {
-			err = fmt.Errorf("%s is no configuration of the original: it has neither nexthop, cluster, server nor clusters", file)
+			err = fmt.Errorf("%s is not a configuration of bucket-relay for Node.js: it does not export nexthop, spool, server or clusters", file)
 		}
 		errs = append(errs, err)
 		w.programs = append(w.programs, p)
@@ -79,14 +79,14 @@ func (w *writer) line(format string, args ...any) { fmt.Fprintf(&w.text, format+
 func (w *writer) open(p program, indent, key, why string) {
 	w.result.Open++
 	w.line("%s%s: %s", indent, key, quote(config.Untranslated+filepath.Base(p.File)+": "+why))
-	w.note(p, "%s is not translated: %s; write it where the configuration says so", key, why)
+	w.note(p, "%s is not translated: %s; replace its placeholder in the new configuration", key, why)
 }
 
 func (w *writer) write(ctx context.Context) error {
 	servers, statics := w.of("network"), w.of("static")
 	if len(servers)+len(statics) > 1 {
 		both := append(servers, statics...)
-		return fmt.Errorf("%s and %s are two networks, and a node is in one: import them one by one", both[0].File, both[1].File)
+		return fmt.Errorf("%s and %s define two networks, but a node can be in only one; import them separately", both[0].File, both[1].File)
 	}
 	w.leftOut()
 	for _, p := range statics {
@@ -113,7 +113,7 @@ func (w *writer) write(ctx context.Context) error {
 		}
 	}
 	if w.tests.Len() > 0 {
-		w.line("tests: # what the functions said")
+		w.line("tests: # results of the JavaScript filter and nexthop functions")
 		w.text.WriteString(w.tests.String())
 	}
 	w.result.Config = []byte(w.text.String())
@@ -134,21 +134,21 @@ func (w *writer) leftOut() {
 	for _, p := range w.programs {
 		for _, key := range p.Keys {
 			if !slices.Contains(known[p.Kind], key) {
-				w.note(p, "%s is left out: the original does not read it there", key)
+				w.note(p, "%s is omitted: bucket-relay for Node.js ignores it in this kind of configuration", key)
 			}
 		}
 		if slices.Contains(p.Keys, "log") {
 			log = append(log, p.File)
 		}
 		if len(p.Here) > 0 {
-			w.note(p, "it depends on this machine, as it is now: %s", strings.Join(p.Here, ", "))
+			w.note(p, "the result depends on these values, which were read on this machine: %s", strings.Join(p.Here, ", "))
 		}
 		if p.Relative {
-			w.note(p, "spool is relative, and was taken from here: %s", p.Spool)
+			w.note(p, "spool is a relative path and was resolved against the current directory: %s", p.Spool)
 		}
 	}
 	if len(log) > 0 {
-		w.note(program{File: strings.Join(log, ", ")}, "log is left out: the log goes to standard error; log_format and log_level change it")
+		w.note(program{File: strings.Join(log, ", ")}, "log is omitted: a node logs to standard error; see the settings log_format and log_level")
 	}
 }
 
@@ -166,20 +166,20 @@ func (w *writer) network(servers []program, static bool) error {
 	case static:
 		w.line("network: { static: %s }", StaticFile)
 		if len(names) > 0 {
-			w.note(program{File: urls[names[0]]}, "network.server is left out: the static network takes its place")
+			w.note(program{File: urls[names[0]]}, "network.server is omitted: the static network replaces it")
 		}
 	case len(names) > 1:
-		return fmt.Errorf("%s is in the network of %s, and %s in that of %s: import them one by one", urls[names[0]], names[0], urls[names[1]], names[1])
+		return fmt.Errorf("%s uses the network server %s, but %s uses %s; import them separately", urls[names[0]], names[0], urls[names[1]], names[1])
 	case len(servers) == 1:
 		return w.server(servers[0], names, insecure)
 	case len(names) == 1:
 		w.line("network: { servers: [%s]%s }", quote(names[0]), w.heartbeat())
 		if u, err := url.Parse(names[0]); err == nil && config.IsLoopback(u.Hostname()) && strings.HasSuffix(config.DefaultHTTP, ":"+u.Port()) {
-			w.line("http: 127.0.0.1:10188 # the network server has %s; commands find this node with --addr", u.Port())
+			w.line("http: 127.0.0.1:10188 # the network server uses port %s; pass this address to commands with --addr", u.Port())
 		}
 	}
 	if insecure {
-		w.line("insecure: true # listens off loopback, and there are no keys")
+		w.line("insecure: true # accepts connections from other machines without a network key")
 	}
 	return nil
 }
@@ -189,15 +189,15 @@ func (w *writer) server(p program, names []string, insecure bool) error {
 	host, port := text(p.Server["address"]), text(p.Server["port"])
 	for _, name := range names {
 		if u, err := url.Parse(name); err != nil || u.Port() != port {
-			return fmt.Errorf("%s is a network server at port %s, and the others are in the network of %s: import them one by one", p.File, port, name)
+			return fmt.Errorf("%s is a network server on port %s, but the other files use the server %s; import them separately", p.File, port, name)
 		}
 	}
 	w.line("http: %s", quote(net.JoinHostPort(host, port)))
 	if host != "" {
-		w.note(p, "the original listens on every address, whatever server.address says; this node only on %s", host)
+		w.note(p, "bucket-relay for Node.js ignores server.address and listens on all addresses; this node listens only on %s", host)
 	}
 	if insecure || !config.IsLoopback(host) {
-		w.line("insecure: true # listens off loopback, and there are no keys")
+		w.line("insecure: true # accepts connections from other machines without a network key")
 	}
 	if ports, ok := p.Clusters["port"].(map[string]any); ok && ports["start"] != nil {
 		w.line("network: { collector_port_start: %s }", number(ports["start"]))
@@ -215,7 +215,7 @@ func (w *writer) heartbeat() string {
 		}
 		g, err := gaps(spec)
 		if err != nil {
-			w.note(p, "network.heatbeat is left out, %q: %v; the heartbeat is every 10s", spec, err)
+			w.note(p, "network.heatbeat %q is omitted: %v; the default heartbeat interval is 10s", spec, err)
 		} else if shortest.least == 0 || g.least < shortest.least {
 			shortest = g
 		}
@@ -242,7 +242,7 @@ func (w *writer) collector(p program, statics []program) {
 	put("spool", quote(p.Spool))
 	put("id", quote(id))
 	if cluster == "" {
-		w.open(p, lead, "cluster", "it names no cluster")
+		w.open(p, lead, "cluster", "the collector has no network.cluster")
 	}
 	put("cluster", quote(cluster))
 	put("address", quote(address))

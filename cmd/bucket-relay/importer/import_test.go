@@ -67,7 +67,7 @@ func TestFunctionsBecomeRulesOrAreRefused(t *testing.T) {
 			got, _, _ := strings.Cut(string(result.Config), "tests:")
 			_, got, _ = strings.Cut(got, "cron_time: '* * * * * *'\n")
 			for _, note := range result.Notes {
-				if result.Open == 0 && !strings.Contains(note, "log is left out") {
+				if result.Open == 0 && !strings.Contains(note, "log is omitted") {
 					got += "# " + strings.TrimPrefix(note, js+": ") + "\n"
 				}
 			}
@@ -150,7 +150,7 @@ func TestAConfigurationThatNeverEndsIsNamed(t *testing.T) {
 	mustWrite(t, js, "for (;;);")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	if _, err := Import(ctx, []string{js}); err == nil || !strings.Contains(err.Error(), "x.js: not done after 1s") {
+	if _, err := Import(ctx, []string{js}); err == nil || !strings.Contains(err.Error(), "x.js: timed out after 1s") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -59,7 +59,7 @@ type answers struct {
 func ask(ctx context.Context, req request, to any) error {
 	node, err := exec.LookPath("node")
 	if err != nil {
-		return errors.New("node is not in PATH: install Node.js (the package nodejs, or nodejs.org), or import where the original runs")
+		return errors.New("node is not in PATH: install Node.js (the package nodejs, or nodejs.org), or run the import on a machine that has it")
 	}
 	shown := req.File
 	if req.File, err = filepath.Abs(req.File); err != nil {
@@ -86,19 +86,19 @@ func ask(ctx context.Context, req request, to any) error {
 	cmd.WaitDelay = time.Second // for what it may have started
 	err = cmd.Run()
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return fmt.Errorf("%s: not done after %s; does it wait for something?", shown, time.Since(start).Round(time.Second))
+		return fmt.Errorf("%s: timed out after %s; check whether the file blocks or loops", shown, time.Since(start).Round(time.Second))
 	}
 	lines := strings.Split(strings.TrimSpace(stdout.String()), "\n")
 	var failed struct{ Error string }
 	last := []byte(lines[len(lines)-1])
 	if json.Unmarshal(last, &failed) != nil {
-		return fmt.Errorf("%s: Node.js gave no answer (%v): %s", shown, err, firstLine(stderr.String()))
+		return fmt.Errorf("%s: Node.js returned no result (%v): %s", shown, err, firstLine(stderr.String()))
 	}
 	if failed.Error != "" {
-		return fmt.Errorf("%s: Node.js can't load it: %s", shown, failed.Error)
+		return fmt.Errorf("%s: Node.js cannot load the file: %s", shown, failed.Error)
 	}
 	if err := json.Unmarshal(last, to); err != nil {
-		return fmt.Errorf("%s: has a value of an unknown form: %w", shown, err)
+		return fmt.Errorf("%s: a setting has an unexpected type: %w", shown, err)
 	}
 	return nil
 }
@@ -114,7 +114,7 @@ type printed struct{ bytes.Buffer }
 // Write implements io.Writer.
 func (p *printed) Write(b []byte) (int, error) {
 	if p.Len()+len(b) > maxPrinted {
-		return 0, errors.New("too much")
+		return 0, errors.New("output limit exceeded")
 	}
 	return p.Buffer.Write(b)
 }

@@ -140,7 +140,7 @@ func TestRandomFunctionsAndTheirRulesAgree(t *testing.T) {
 				t.Fatalf("%v\n%s", err, code)
 			}
 			if result.Open > 0 {
-				if config := string(result.Config); strings.Contains(config, "its translation to") || !odd && !strings.Contains(config, "no file goes anywhere") {
+				if config := string(result.Config); strings.Contains(config, "the translated rules route it") || !odd && !strings.Contains(config, "no file name is routed to a cluster") {
 					t.Errorf("not translated:\n%s\n%s", code, result.Config)
 				}
 				return

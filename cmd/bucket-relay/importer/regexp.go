@@ -28,7 +28,7 @@ func translate(source, flags string) (string, error) {
 		out = "(?i)" + out
 	}
 	if strings.Contains(flags, "v") {
-		err = errors.New("the flag v is not translated")
+		err = errors.New("the flag v is not supported")
 	}
 	if err == nil {
 		_, err = regexp.Compile(out)
@@ -57,7 +57,7 @@ func translateTerms(rest, flags string) (string, error) {
 		case strings.HasPrefix(t, "(?<") && len(t) > 3:
 			t = "(" // its name makes no difference
 		case strings.HasPrefix(t, "(?") && t != "(?:":
-			err = errors.New("it looks ahead or behind, which Go can't")
+			err = errors.New("lookahead and lookbehind are not supported")
 		case t == `\b`, t == `\B`, t == "(?:", t[0] == '{' && len(t) > 1, strings.Contains(".^$|()*+?", t):
 		default:
 			t, err = translateChar(t, flags, false)
@@ -95,7 +95,7 @@ func translateClass(rest, flags string) (class, after string, err error) {
 		}
 		class += text
 	}
-	return "", "", errors.New("a class does not end")
+	return "", "", errors.New("unterminated character class")
 }
 
 // isSet reports whether a term stands for several characters.
@@ -118,16 +118,16 @@ func translateChar(t, flags string, inClass bool) (string, error) {
 			code, _ := strconv.ParseUint(t[2:], 16, 32) // they are digits
 			r = rune(code)
 		case strings.ContainsRune("0123456789k", r):
-			return "", fmt.Errorf("%s repeats what a group has found, which Go can't", t)
+			return "", fmt.Errorf("the backreference %s is not supported", t)
 		case strings.ContainsRune("cpP", r), strings.ContainsRune("xu", r) && strings.Contains(flags, "u"):
-			return "", fmt.Errorf("%s is not translated", t)
+			return "", fmt.Errorf("the escape %s is not supported", t)
 		case strings.ContainsRune("bnrtvf", r):
 			r = rune("\b\n\r\t\v\f"[strings.IndexRune("bnrtvf", r)])
 		}
 	}
 	switch {
 	case r > 0xFFFF, r == utf8.RuneError, 0xD800 <= r && r < 0xE000, r > maxSent && strings.Contains(flags, "i"):
-		return "", fmt.Errorf("%q is beyond what the original can send", r)
+		return "", fmt.Errorf("%q is outside the characters that bucket-relay for Node.js can send in a name", r)
 	case !strconv.IsPrint(r):
 		return fmt.Sprintf(`\x{%X}`, r), nil
 	case inClass && !strings.ContainsRune(`\]^-[`, r):

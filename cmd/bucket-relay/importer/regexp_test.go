@@ -12,16 +12,16 @@ import (
 
 func TestTranslateRefusesWhatGoLacks(t *testing.T) {
 	for _, test := range []struct{ source, flags, why string }{
-		{`^(?=a)`, "", "looks ahead"},
-		{`(?<!a)b`, "", "looks ahead or behind"},
+		{`^(?=a)`, "", "lookahead"},
+		{`(?<!a)b`, "", "lookbehind"},
 		{`(a)\1`, "", `\1`},
 		{`(?<x>a)\k<x>`, "", `\k`},
 		{`\p{L}`, "u", `\p`},
-		{`\u{1F600}`, "u", "not translated"},
+		{`\u{1F600}`, "u", "not supported"},
 		{`a{1001}`, "", "repeat"},
-		{"\u212A", "i", "beyond"},
+		{"\u212A", "i", "outside the characters"},
 		{`a`, "v", "flag v"},
-		{`[a`, "", "does not end"},
+		{`[a`, "", "unterminated"},
 	} {
 		if out, err := translate(test.source, test.flags); err == nil || !strings.Contains(err.Error(), test.why) {
 			t.Errorf("/%s/%s: %q, %v; want an error with %q", test.source, test.flags, out, err, test.why)

@@ -40,7 +40,7 @@ func (d *decision) each(f func(*decision)) {
 func (d *decision) finish() error {
 	if !d.asks() {
 		if d.To != "" && fsm.CheckIdent(d.To) != nil {
-			return fmt.Errorf("nexthop gives %.100q, which can't be the name of a cluster here", d.To)
+			return fmt.Errorf("nexthop returns %.100q, which is not a valid cluster name", d.To)
 		}
 		return nil
 	}
@@ -93,7 +93,7 @@ func newRuleSet(d *decision) (ruleSet, error) {
 		r.fails = cmp.Or(r.fails, d.Why)
 	})
 	if !goes {
-		return r, errors.New(strings.TrimSuffix("no file goes anywhere: "+r.fails, ": "))
+		return r, errors.New(strings.TrimSuffix("no file name is routed to a cluster: "+r.fails, ": "))
 	}
 	if d.asks() && d.No.Stays == "filter" || !d.chain(&r.rules) && d.asks() && d.No.Stays != "" {
 		r.filter, d = d.Source, d.Yes

@@ -17,7 +17,7 @@ func (w *writer) uploader(ctx context.Context, p program, several bool) error {
 	const most = 1000
 	if n, err := strconv.Atoi(text(p.MaxConn)); err == nil && n > most {
 		w.line("    max_conn: %d", most)
-		w.note(p, "max_conn is %d, and here at most %d, to each collector", n, most)
+		w.note(p, "max_conn was reduced from %d to the maximum of %d per collector", n, most)
 	} else if err != nil && p.MaxConn != nil || n != 0 {
 		w.line("    max_conn: %s", number(p.MaxConn))
 	}
@@ -33,7 +33,7 @@ func (w *writer) uploader(ctx context.Context, p program, several bool) error {
 	}
 	w.rules(r)
 	if r.fails != "" {
-		w.note(p, "the original ends with an error at some names, and here their files stay in the outbox: %s", r.fails)
+		w.note(p, "some file names crash bucket-relay for Node.js, and such files now stay in the outbox: %s", r.fails)
 	}
 	for _, t := range tests {
 		outbox, cluster := "", "null"
@@ -95,7 +95,7 @@ func (w *writer) schedule(p program) {
 	spec := text(p.CronTime)
 	fields := strings.Fields(spec)
 	if len(fields) < 5 {
-		w.open(p, "    ", "cron_time", fmt.Sprintf("%q is no schedule", spec))
+		w.open(p, "    ", "cron_time", fmt.Sprintf("%q is not a cron schedule", spec))
 		return
 	}
 	day, month, weekday := fields[len(fields)-3], fields[len(fields)-2], fields[len(fields)-1]
@@ -105,19 +105,19 @@ func (w *writer) schedule(p program) {
 		w.open(p, "    ", "cron_time", fmt.Sprintf("%q: %v", spec, err))
 		return
 	case strings.ContainsAny(month, "0123456789"):
-		w.open(p, "    ", "cron_time", fmt.Sprintf("%q names months by number, and old versions of cron count them from 0; here January is 1", spec))
+		w.open(p, "    ", "cron_time", fmt.Sprintf("%q has numeric months, which old versions of the Node.js cron package count from 0; January is now 1", spec))
 		return
 	case day != "*" && weekday != "*":
-		w.open(p, "    ", "cron_time", fmt.Sprintf("%q names days and weekdays, of which one is enough here", spec))
+		w.open(p, "    ", "cron_time", fmt.Sprintf("%q restricts both the day of the month and the weekday, and would now run when either matches", spec))
 		return
 	}
 	w.line("    cron_time: %s", quoteAlways(spec))
 	hours := strings.Join(fields[len(fields)-4:], "")           // and days
 	if g.most > time.Minute || strings.Trim(hours, "*") != "" { // the time is meant
-		w.line("    watch: false # only at cron_time, as before")
+		w.line("    watch: false # scan the outbox only at cron_time, as before")
 	}
 	if strings.ContainsAny(hours, "0123456789") {
-		w.note(p, "cron_time %q is in UTC here, not in the time zone of the machine: change the hours if yours is another", spec)
+		w.note(p, "cron_time %q is now interpreted in UTC, not in local time; adjust the hours if your time zone differs", spec)
 	}
 }
 

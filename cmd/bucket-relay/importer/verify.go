@@ -46,7 +46,7 @@ func verify(ctx context.Context, p program, r ruleSet) ([]test, error) {
 	for i, name := range names {
 		want := got.Answers[i].To
 		if to := route(name); to != want {
-			return nil, fmt.Errorf("the functions send %q to %q, its translation to %q", name, want, to)
+			return nil, fmt.Errorf("the functions route %q to %q, but the translated rules route it to %q", name, want, to)
 		}
 		if alike[want]++; alike[want] <= maxAlike && len(tests) < maxTests {
 			tests = append(tests, test{name, want})

@@ -15,12 +15,12 @@ const words = (e) => String(e && e.message || e).split('\n')[0];
 const decide = (config, file) => {
   try {
     const kept = config.filter([file]);
-    if (!Array.isArray(kept)) refuse('filter does not give a list');
+    if (!Array.isArray(kept)) refuse('filter does not return an array');
     if (kept.length === 0) return { stays: 'filter' };
-    if (kept.length > 1 || kept[0] !== file) refuse('filter gives other names than those of the files');
+    if (kept.length > 1 || kept[0] !== file) refuse('filter returns names that it was not given');
     const to = config.nexthop(file);
-    if (inside(to)) refuse('the name of the cluster depends on that of the file, for which there are expressions: split(name, "_")[0]');
-    if (to instanceof Promise) refuse('nexthop gives a promise, for which the original does not wait');
+    if (inside(to)) refuse('the cluster name is computed from the file name; use an expression such as split(name, "_")[0]');
+    if (to instanceof Promise) refuse('nexthop returns a promise, which bucket-relay for Node.js does not await');
     return to || to === 0 ? { to: String(to) } : { stays: 'nexthop' };
   } catch (e) {
     if (!refused && e && e.code === 'ERR_INVALID_ARG_TYPE') refused = words(e);
@@ -46,8 +46,8 @@ const explore = (config, given) => {
     return { leaf: decide(config, nameOf(whole)), asked };
   };
   const first = once();
-  if (!refused && !same(first, once())) refused = 'it answers differently from call to call';
-  if (++runs > 2000) refused = refused || 'it has too many cases';
+  if (!refused && !same(first, once())) refused = 'the result for the same file name varies between calls';
+  if (++runs > 2000) refused = refused || 'the code has too many branches';
   let tree = first.leaf;
   for (let i = first.asked.length - 1; i >= given.length && !refused; i--) {
     const q = first.asked[i];
@@ -62,11 +62,11 @@ const answersFor = (config, names) => {
   const each = () => names.map((n) => decide(config, n));
   const answers = each();
   for (let calls = 0; calls < 5000 && !refused; calls += names.length) {
-    if (!same(answers, each())) refused = 'it answers differently from call to call';
+    if (!same(answers, each())) refused = 'the result for the same file name varies between calls';
   }
   const together = refused ? [] : config.filter(names.slice());
   const kept = names.filter((_, i) => answers[i].stays !== 'filter');
-  if (!refused && !same([...together].sort(), kept.sort())) refused = 'filter decides by the other names, too';
+  if (!refused && !same([...together].sort(), kept.sort())) refused = 'the result of filter for one file depends on the other files';
   return answers;
 };
 
@@ -91,7 +91,7 @@ const main = () => {
   if (!request.names) {
     try {
       ({ parse } = require('internal/deps/acorn/acorn/dist/acorn'));
-    } catch { refused = `Node.js ${process.version} has no parser for it; Node.js 20 has`; }
+    } catch { refused = `Node.js ${process.version} does not expose its JavaScript parser; use Node.js 20`; }
     guard();
     const compile = Module.prototype._compile;
     Module.prototype._compile = function (content, ...more) {
@@ -100,7 +100,7 @@ const main = () => {
       return compile.call(this, text, ...more);
     };
   }
-  process.exit = () => answer({ error: 'it ends Node.js by itself (process.exit)' });
+  process.exit = () => answer({ error: 'it calls process.exit' });
   process.argv = [process.argv[0], 'bucket-relay', request.file];
   let config;
   try {
@@ -116,7 +116,7 @@ const main = () => {
   }
   const said = describe(config);
   if (said.kind === 'uploader') {
-    Object.defineProperty(config, 'clusters', { get: () => refuse('it looks at the table of clusters') });
+    Object.defineProperty(config, 'clusters', { get: () => refuse('the code reads the table of clusters') });
     exploring = true;
     said.tree = refused ? undefined : explore(config, []);
     exploring = false;

@@ -10,8 +10,8 @@ const ask = (source, flags = '', needs = []) => {
   const key = source + '/' + flags;
   if (known.has(key)) return known.get(key);
   if (next === asked.length) asked.push({ key, source, flags, needs, yes: true });
-  if (asked[next].key !== key) refuse('it does not decide by the name alone');
-  if (next > 500) refuse('it has too many cases');
+  if (asked[next].key !== key) refuse('the result depends on more than the file name');
+  if (next > 500) refuse('the code has too many branches');
   known.set(key, asked[next].yes);
   return asked[next++].yes;
 };
@@ -21,12 +21,12 @@ const inside = (x) => (x !== null && typeof x === 'object' ? insides.get(x) : un
 
 // standIn makes an object whose properties are what get returns, as { is: value }.
 const standIn = (behind, get) => {
-  const wrong = () => refuse('it treats the name as an object');
+  const wrong = () => refuse('the code treats the file name as an object');
   const proxy = new Proxy(Object.create(null), {
     get(_, key) {
-      if (key === Symbol.toPrimitive) refuse('it calculates with the name, or makes another text of it');
+      if (key === Symbol.toPrimitive) refuse('the code converts the file name to a number or another string');
       const found = get(key);
-      return found ? found.is : refuse(`it uses ${String(key)} of the name, or of something that depends on it`);
+      return found ? found.is : refuse(`the code uses .${String(key)} on the file name or a value derived from it`);
     },
     set: wrong, has: wrong, ownKeys: wrong, defineProperty: wrong,
   });
@@ -55,10 +55,10 @@ const piece = (sep, i) => ({ without: sep, is: (c) => `${before(sep, i)}${c}(?:$
 
 // holds asks one of the four questions of a text.
 const holds = (text, how, c) => {
-  if (typeof c !== 'string') refuse('it compares the name with something that is not a text');
+  if (typeof c !== 'string') refuse('the code compares the file name with a value that is not a string');
   if (c === '') return how !== 'is';
   if (text.lower && c !== c.toLowerCase() || text.without && c.includes(text.without)) return false;
-  if (!text[how]) refuse('it looks for a text in a part of the name');
+  if (!text[how]) refuse('the code searches in a part of the file name');
   const source = text[how](quote(c), c.length);
   return source !== false && ask(source, text.lower ? 'i' : '', text.needs);
 };
@@ -66,12 +66,12 @@ const holds = (text, how, c) => {
 // matches asks a regular expression of the configuration. fresh: it begins anew each time.
 const spent = new WeakSet();
 const matches = (text, re, fresh) => {
-  if (!text.whole) refuse(`${re} looks at a part of the name`);
-  if (re.sticky || !fresh && re.global && spent.has(re)) refuse(`${re} goes on where it matched last: its flag must go`);
+  if (!text.whole) refuse(`${re} is applied to a part of the file name`);
+  if (re.sticky || !fresh && re.global && spent.has(re)) refuse(`${re} resumes after its previous match; remove its g or y flag`);
   if (!fresh) spent.add(re);
-  if (text.lower && !re.ignoreCase && /[A-Z[]|\\[^.dws/_-]/.test(re.source)) refuse(`${re} looks at the name in lower case`);
+  if (text.lower && !re.ignoreCase && /[A-Z[]|\\[^.dws/_-]/.test(re.source)) refuse(`${re} is applied to the lower-cased file name`);
   const flags = (text.lower || re.ignoreCase ? 'i' : '') + (re.unicode ? 'u' : '') + (re.unicodeSets ? 'v' : '');
-  return ask(re.source, flags) ? standIn({}, () => refuse(`it uses what ${re} has found`)) : null; // names are one line, so m and s say nothing
+  return ask(re.source, flags) ? standIn({}, () => refuse(`the code uses the text that ${re} matched`)) : null; // names are one line, so m and s say nothing
 };
 
 // part is a part of the name if each condition holds, otherwise what stands beside the first that does not.
@@ -86,14 +86,14 @@ const part = (text, lower, ...conditions) => {
 
 const slice = (text, a = 0, b = Infinity) => {
   if (text.extension && a === 1 && b === Infinity) return part(ending, text.lower, ['\\.', ''], ['\\.[^\\.]+$', '']);
-  if (!text.whole || !Number.isInteger(a) || b <= a || a < 0 && b !== Infinity) refuse('it cuts a part out of the name');
+  if (!text.whole || !Number.isInteger(a) || b <= a || a < 0 && b !== Infinity) refuse('the code takes an unsupported substring of the file name');
   if (a < 0) return part(tail(-a), text.lower);
   return part(middle(a, b - a), text.lower, ...(a ? [[after(a + 1), '']] : []));
 };
 
 const nameOf = (text) => standIn(text, (key) => {
   const method = (most, f) => ({
-    is: (...args) => (args.length > most || args.some(inside) ? refuse(`it calls ${key} in a way that depends on more`) : f(...args)),
+    is: (...args) => (args.length > most || args.some(inside) ? refuse(`the code calls ${key} with unsupported arguments`) : f(...args)),
   });
   const expression = (re) => (re instanceof RegExp ? re : new RegExp(re));
   switch (key) {
@@ -114,11 +114,11 @@ const nameOf = (text) => standIn(text, (key) => {
     case 'toLowerCase': return method(0, () => nameOf({ ...text, lower: true }));
     case 'toString': return method(0, () => nameOf(text));
     case 'slice': return method(2, (a, b) => slice(text, a, b));
-    case 'substring': return method(2, (a, b) => (a < 0 ? refuse('it cuts a part out of the name') : slice(text, a, b)));
+    case 'substring': return method(2, (a, b) => (a < 0 ? refuse('the code takes an unsupported substring of the file name') : slice(text, a, b)));
     case 'substr': return method(2, (a, n) => slice(text, a, n === undefined || a < 0 && n >= -a ? undefined : a < 0 ? a : a + n));
     case 'charAt': return method(1, (i = 0) => (i < 0 ? '' : slice(text, i, i + 1)));
     case 'split': return method(1, (sep) => {
-      if (!text.whole || !/^[^a-z\u0080-\uffff]$/i.test(sep)) refuse('it takes the name apart');
+      if (!text.whole || !/^[^a-z\u0080-\uffff]$/i.test(sep)) refuse('the code splits the file name in an unsupported way');
       return pieces(sep, text.lower);
     });
     case 'length': return text.whole && { is: number((n) => n <= 1 || ask(after(n))) };
@@ -133,7 +133,7 @@ const pieces = (sep, lower) => {
   const get = (i) => part(piece(sep, i), lower, ...(i ? [[before(sep, i), undefined]] : []), [`${before(sep, i)}[^${quote(sep)}]`, '']);
   const take = (f) => ({ is: () => { changed = true; return f(); } });
   return standIn({}, (key) => {
-    if (changed) refuse('it goes on with what is left of the name');
+    if (changed) refuse('the code uses the result of split after pop or shift');
     switch (key) {
       case 'pop': return take(() => part(lastPiece(sep), lower, [`[^${quote(sep)}]$`, '']));
       case 'shift': return take(() => get(0));

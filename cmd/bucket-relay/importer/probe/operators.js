@@ -15,15 +15,15 @@ const compare = (op, a, b) => {
   if (x.atLeast && Number.isInteger(b)) {
     const reaches = (n) => {
       const yes = x.atLeast(n);
-      return yes === undefined ? refuse('it calculates with a position in the name') : yes;
+      return yes === undefined ? refuse('the code calculates with a position in the file name') : yes;
     };
     if (op[0] === '=') return reaches(b) && !reaches(b + 1);
     return op[0] === '>' ? reaches(op === '>' ? b + 1 : b) : !reaches(op === '<' ? b : b + 1);
   }
-  if (op[0] !== '=') refuse('it compares by the order of the alphabet');
-  if (inside(b)) refuse('it compares two parts of the name');
+  if (op[0] !== '=') refuse('the code compares the file name by alphabetical order');
+  if (inside(b)) refuse('the code compares two parts of the file name');
   if (b === undefined || b === null || op === '===' && typeof b !== (x.atLeast ? 'number' : 'string')) return false;
-  return x.is ? holds(x, 'is', b) : refuse('it compares what an expression has found');
+  return x.is ? holds(x, 'is', b) : refuse('the code compares the result of a regular expression match');
 };
 const find = (list, x) => list.findIndex((y) => compare('===', x, y));
 
@@ -41,12 +41,12 @@ globalThis.$relay = {
   },
   key(x, object) { // no own key is no key: what objects inherit is not meant
     if (!inside(x)) return x;
-    if (inside(object())) refuse('it looks up a part of the name');
+    if (inside(object())) refuse('the code indexes the file name with a value derived from it');
     const keys = Object.keys(object());
     const at = find(keys, x);
     return at < 0 ? '\0' : keys[at];
   },
-  unknown: () => refuse('it waits while it decides'),
+  unknown: () => refuse('the code uses await or yield'),
   sign(x) { return inside(x) && inside(x).atLeast ? 1 : x; }, // for ~indexOf(…), where it is neither -1 nor 0
 };
 
@@ -94,15 +94,15 @@ const guard = () => {
     const old = object[key];
     object[key] = function (x, ...more) {
       if (![x, ...more].some(inside)) return old.call(this, x, ...more);
-      return more.length > most ? refuse(`it calls ${key} with more than the name`) : f(this, x, ...more);
+      return more.length > most ? refuse(`the code calls ${key} with arguments besides the file name`) : f(this, x, ...more);
     };
   };
-  const text = (x) => (inside(x).is ? inside(x) : refuse('it uses something that depends on the name'));
+  const text = (x) => (inside(x).is ? inside(x) : refuse('the code passes a value derived from the file name where a string is expected'));
   replace(RegExp.prototype, 'test', (re, x) => matches(text(x), re, false) !== null);
   replace(RegExp.prototype, 'exec', (re, x) => matches(text(x), re, false));
   replace(Array.prototype, 'includes', (list, x) => find(list, x) >= 0);
   replace(Array.prototype, 'indexOf', (list, x) => find(list, x));
-  replace(Array.prototype, 'lastIndexOf', () => refuse('it looks for the last of a list'));
+  replace(Array.prototype, 'lastIndexOf', () => refuse('the code calls lastIndexOf with the file name'));
   replace(Set.prototype, 'has', (set, x) => find([...set], x) >= 0);
   replace(Map.prototype, 'has', (map, x) => find([...map.keys()], x) >= 0);
   replace(Map.prototype, 'get', (map, x) => ([...map][find([...map.keys()], x)] || [])[1]);
@@ -111,10 +111,10 @@ const guard = () => {
   replace(path, 'basename', (_, x) => x);
   replace(path, 'extname', (_, x) => {
     const { whole, lower } = text(x);
-    return whole ? part(extension, lower, ['\\.', '']) : refuse('it takes the ending of a part of the name');
+    return whole ? part(extension, lower, ['\\.', '']) : refuse('the code calls path.extname on a part of the file name');
   });
 
-  const more = (what) => (exploring ? refuse(`it asks for more than the name: ${what}`) : /^(os|variable)\b/.test(what) && here.add(what));
+  const more = (what) => (exploring ? refuse(`the result depends on more than the file name: ${what}`) : /^(os|variable)\b/.test(what) && here.add(what));
   const impure = (f, what, needless = () => false) => {
     const check = (args) => needless(args) || more(what);
     return new Proxy(f, {
