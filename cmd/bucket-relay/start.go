@@ -144,7 +144,7 @@ func serve(ctx context.Context, n *node.Node, reload <-chan os.Signal, log *slog
 	for {
 		select {
 		case <-ctx.Done():
-			log.Info("stopping after the transfers in flight; send a second signal to stop immediately")
+			log.Info("stopping: waiting for the transfers in flight; a second signal stops the node immediately")
 			return nil
 		case err := <-n.Failed():
 			return err
