@@ -215,7 +215,7 @@ func (c Command) Encode() ([]byte, error) {
 	out = append(out, raw...)
 	binary.BigEndian.PutUint32(out[2:], commandSum(out))
 	if _, err := decode(out); err != nil {
-		return nil, fmt.Errorf("%w: command that cannot be read back: %w", ErrInvalid, err)
+		return nil, fmt.Errorf("%w: the encoded command cannot be decoded: %w", ErrInvalid, err)
 	}
 	return out, nil
 }
@@ -238,21 +238,21 @@ func Decode(b []byte) (Command, error) {
 
 func decode(b []byte) (Command, error) {
 	if len(b) < commandHeader || len(b) > commandHeader+maxPayload {
-		return Command{}, fmt.Errorf("%d bytes", len(b))
+		return Command{}, fmt.Errorf("invalid length of %d bytes", len(b))
 	}
 	kind, version := Kind(b[0]), b[1]
 	if got, want := commandSum(b), binary.BigEndian.Uint32(b[2:]); got != want {
 		return Command{}, fmt.Errorf("checksum %08x, want %08x", got, want)
 	}
 	if version != commandVersion {
-		return Command{}, fmt.Errorf("version %d of kind %d", version, kind)
+		return Command{}, fmt.Errorf("unsupported version %d of kind %d", version, kind)
 	}
 	var p payload
 	if err := strictJSON(b[commandHeader:], &p); err != nil {
 		return Command{}, err
 	}
 	if p.ReqID == "" || len(p.ReqID) > maxReqID {
-		return Command{}, fmt.Errorf("request id of %d bytes", len(p.ReqID))
+		return Command{}, fmt.Errorf("invalid request id of %d bytes", len(p.ReqID))
 	}
 	body, err := decodeBody(kind, p.Body)
 	if err != nil {
@@ -288,7 +288,7 @@ func decodeBody(kind Kind, raw []byte) (Body, error) {
 	case KindCollectorReplace:
 		return bodyOf[CollectorReplace](raw)
 	}
-	return nil, fmt.Errorf("kind %d", kind)
+	return nil, fmt.Errorf("unknown kind %d", kind)
 }
 
 func bodyOf[B Body](raw []byte) (Body, error) {
@@ -302,7 +302,7 @@ func bodyOf[B Body](raw []byte) (Body, error) {
 // strictJSON decodes one JSON value. It rejects null, unknown fields and trailing data.
 func strictJSON(raw []byte, into any) error {
 	if bytes.Equal(bytes.TrimSpace(raw), []byte("null")) {
-		return errors.New("null")
+		return errors.New("unexpected JSON null")
 	}
 	dec := json.NewDecoder(bytes.NewReader(raw))
 	dec.DisallowUnknownFields()
@@ -310,7 +310,7 @@ func strictJSON(raw []byte, into any) error {
 		return err
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return errors.New("data after the end")
+		return errors.New("unexpected data after the JSON value")
 	}
 	return nil
 }

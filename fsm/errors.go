@@ -52,7 +52,9 @@ var failureCodes = map[string]error{
 // untrusted input.
 const maxFailure = 500 // bytes
 
-// fail returns the error for a rejected command.
+// fail returns the error for a rejected command. Its text is stored in the replicated state, so the
+// messages that Apply produces must never be reworded. That includes those of CheckIdent and
+// CheckAddress. Package network rewords the unclear ones for display.
 func fail(sentinel error, format string, args ...any) error {
 	text := fmt.Sprintf("%s: %s", sentinel, fmt.Sprintf(format, args...))
 	if len(text) > maxFailure {

@@ -51,13 +51,13 @@ func parseSnapshot(r io.Reader) (*state, error) {
 	in := &summedReader{r: bufio.NewReaderSize(r, 64<<10), sum: sha256.New()}
 	head := make([]byte, len(snapshotMagic)+1)
 	if _, err := io.ReadFull(in, head); err != nil {
-		return nil, fmt.Errorf("beginning: %w", err)
+		return nil, fmt.Errorf("read header: %w", err)
 	}
 	if !bytes.HasPrefix(head, []byte(snapshotMagic)) {
-		return nil, fmt.Errorf("it begins with %q", head)
+		return nil, fmt.Errorf("not a snapshot: the file begins with %q", head)
 	}
 	if v := head[len(snapshotMagic)]; v != snapshotVersion {
-		return nil, fmt.Errorf("format %d, and this program reads format %d: use a newer program", v, snapshotVersion)
+		return nil, fmt.Errorf("unsupported format %d (this release reads format %d); use a newer release", v, snapshotVersion)
 	}
 	p := parser{s: newState()}
 	for !p.ended {
@@ -72,13 +72,13 @@ func parseSnapshot(r io.Reader) (*state, error) {
 	want := in.sum.Sum(nil)
 	got := make([]byte, sha256.Size)
 	if _, err := io.ReadFull(in.r, got); err != nil {
-		return nil, fmt.Errorf("digest: %w", err)
+		return nil, fmt.Errorf("read digest: %w", err)
 	}
 	if !bytes.Equal(got, want) {
 		return nil, fmt.Errorf("digest %x, want %x", got[:8], want[:8])
 	}
 	if _, err := in.r.ReadByte(); !errors.Is(err, io.EOF) {
-		return nil, errors.New("data after the end")
+		return nil, errors.New("unexpected data after the digest")
 	}
 	return p.s, nil
 }
@@ -103,7 +103,7 @@ func (r *summedReader) record() (kind byte, raw []byte, err error) {
 	}
 	size := binary.BigEndian.Uint32(head[1:])
 	if size > maxRecord {
-		return 0, nil, fmt.Errorf("%d bytes", size)
+		return 0, nil, fmt.Errorf("length of %d bytes exceeds the limit", size)
 	}
 	raw = make([]byte, size)
 	_, err = io.ReadFull(r, raw)
@@ -124,7 +124,7 @@ type parser struct {
 // record parses one record. Records must be sorted, so that each state has exactly one encoding.
 func (p *parser) record(kind byte, raw []byte) error {
 	if p.records == 0 && kind != recordHeader || kind < p.last || kind == p.last && kind == recordHeader {
-		return fmt.Errorf("type %d after type %d", kind, p.last)
+		return fmt.Errorf("record of type %d is out of order after type %d", kind, p.last)
 	}
 	if kind != p.last {
 		p.key = ""
@@ -150,13 +150,13 @@ func (p *parser) record(kind byte, raw []byte) error {
 	case recordToken:
 		return p.token(raw)
 	}
-	return fmt.Errorf("type %d is unknown", kind)
+	return fmt.Errorf("unknown record type %d", kind)
 }
 
 // sorted checks that a record's sort key is greater than the previous one.
 func (p *parser) sorted(key string) error {
 	if key <= p.key {
-		return fmt.Errorf("%.100q stands behind %.100q", key, p.key)
+		return fmt.Errorf("%.100q is out of order after %.100q", key, p.key)
 	}
 	p.key = key
 	return nil
@@ -173,7 +173,7 @@ func (p *parser) header(raw []byte) error {
 		}
 	}
 	if h.TableIndex > h.Applied {
-		return fmt.Errorf("table of index %d in a state of index %d", h.TableIndex, h.Applied)
+		return fmt.Errorf("table index %d exceeds applied index %d", h.TableIndex, h.Applied)
 	}
 	if h.MinLevel != 0 && h.MinLevel != LevelHandover {
 		return fmt.Errorf("unknown level %d", h.MinLevel)
@@ -222,10 +222,10 @@ func (p *parser) collector(raw []byte) error {
 	}
 	cl, ok := p.s.clusters[c.Cluster]
 	if !ok {
-		return fmt.Errorf("collector %s of cluster %s, which is not there", c.ID, c.Cluster)
+		return fmt.Errorf("collector %s belongs to unknown cluster %s", c.ID, c.Cluster)
 	}
 	if _, twice := p.s.index.home[c.ID]; twice {
-		return fmt.Errorf("collector %s stands twice", c.ID)
+		return fmt.Errorf("duplicate collector %s", c.ID)
 	}
 	if other, taken := p.s.index.at(plainHost(c.Address), c.Port); taken {
 		return fmt.Errorf("collectors %s and %s are both at %s", other, c.ID, c.HostPort())
@@ -261,7 +261,7 @@ func (p *parser) beat(raw []byte) error {
 	}
 	c, ok := p.s.collector("", r.ID)
 	if !ok || !c.External || r.EveryMS < minHeartbeat.Milliseconds() || r.EveryMS > maxHeartbeat.Milliseconds() {
-		return fmt.Errorf("heartbeat of %.100q every %d ms", r.ID, r.EveryMS)
+		return fmt.Errorf("invalid heartbeat record for %.100q with an interval of %d ms", r.ID, r.EveryMS)
 	}
 	p.s.beats[r.ID] = r.beat()
 	return nil
@@ -273,13 +273,13 @@ func (p *parser) request(raw []byte) error {
 		return err
 	}
 	if r.ReqID == "" || len(r.ReqID) > maxReqID || len(p.s.requests.ring) == maxRequests {
-		return fmt.Errorf("request %.100q", r.ReqID)
+		return fmt.Errorf("request %.100q has an invalid id or exceeds the number of stored requests", r.ReqID)
 	}
 	if f := r.Failure; f != nil && (failureCodes[f.Code] == nil || len(f.Text) > maxFailure) {
-		return fmt.Errorf("failure %.100q of %d bytes", f.Code, len(f.Text))
+		return fmt.Errorf("invalid stored error with code %.100q and %d bytes of text", f.Code, len(f.Text))
 	}
 	if _, twice := p.s.requests.get(r.ReqID); twice {
-		return fmt.Errorf("request %.100q stands twice", r.ReqID)
+		return fmt.Errorf("duplicate request %.100q", r.ReqID)
 	}
 	p.s.requests.put(r.ReqID, r.outcome())
 	return nil
@@ -309,7 +309,7 @@ func (p *parser) end(raw []byte) error {
 		return fmt.Errorf("heartbeats of %d external collectors, want %d", len(p.s.beats), p.external)
 	}
 	if p.s.byToken && len(p.s.tokens) == 0 { // see View.Level
-		return errors.New("collectors of tokens, and no tokens")
+		return errors.New("the snapshot refers to tokens but has no token records")
 	}
 	p.ended = true
 	return nil

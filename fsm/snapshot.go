@@ -119,7 +119,7 @@ func (w *recordWriter) put(kind byte, record any) {
 	}
 	raw, err := json.Marshal(record)
 	if err == nil && len(raw) > maxRecord {
-		err = fmt.Errorf("record of %d bytes", len(raw)) // Restore could not read this snapshot
+		err = fmt.Errorf("record of %d bytes exceeds the limit", len(raw)) // Restore could not read this snapshot
 	}
 	if err != nil {
 		w.err = err
@@ -230,10 +230,10 @@ func (c Collector) check() error {
 		}
 	}
 	if !addressForm.MatchString(c.Address) {
-		return fmt.Errorf("collector %s has address %.100q", c.ID, c.Address)
+		return fmt.Errorf("collector %s has the invalid address %.100q", c.ID, c.Address)
 	}
 	if c.Port < 1 || c.Port > maxPort || c.State != StateActive && c.State != StateDraining {
-		return fmt.Errorf("collector %s has port %d and state %.40q", c.ID, c.Port, c.State)
+		return fmt.Errorf("collector %s has an invalid port (%d) or state (%.40q)", c.ID, c.Port, c.State)
 	}
 	return nil
 }

@@ -72,10 +72,10 @@ func decodeTable(b []byte) (Table, error) {
 		return Table{}, err
 	}
 	if doc.Version != tableVersion {
-		return Table{}, fmt.Errorf("version %d, and this program reads version %d", doc.Version, tableVersion)
+		return Table{}, fmt.Errorf("unsupported version %d (this release reads version %d)", doc.Version, tableVersion)
 	}
 	if sum := sha256.Sum256(doc.Table); hex.EncodeToString(sum[:]) != doc.SHA256 {
-		return Table{}, errors.New("the digest is another")
+		return Table{}, errors.New("digest mismatch")
 	}
 	var content tableContent
 	if err := strictJSON(doc.Table, &content); err != nil {
@@ -103,7 +103,7 @@ func (content tableContent) table() (Table, error) {
 
 func (on clusterOnDisk) cluster(name ClusterName, seen map[CollectorID]bool) (Cluster, error) {
 	if on.Name != name {
-		return Cluster{}, fmt.Errorf("cluster %.100q is called %.100q", name, on.Name)
+		return Cluster{}, fmt.Errorf("the entry for cluster %.100q has the name %.100q", name, on.Name)
 	}
 	if err := CheckIdent(string(name)); err != nil {
 		return Cluster{}, err
@@ -117,7 +117,7 @@ func (on clusterOnDisk) cluster(name ClusterName, seen map[CollectorID]bool) (Cl
 	}
 	for _, m := range on.Collectors {
 		if m.Cluster != name || seen[m.ID] {
-			return Cluster{}, fmt.Errorf("collector %.100q is out of place", m.ID)
+			return Cluster{}, fmt.Errorf("collector %.100q is a duplicate or is listed under the wrong cluster", m.ID)
 		}
 		if err := m.check(); err != nil {
 			return Cluster{}, err

@@ -178,7 +178,7 @@ func CheckRevoked(ids []string) error {
 			return fail(ErrInvalid, "revoked token %v", err)
 		}
 		if i > 0 && ids[i-1] >= id {
-			return fail(ErrInvalid, "revoked token %s stands behind %s", id, ids[i-1])
+			return fail(ErrInvalid, "revoked token %s is out of order after %s", id, ids[i-1])
 		}
 	}
 	return nil

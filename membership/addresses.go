@@ -33,7 +33,7 @@ func advertise(ctx context.Context, t transport, name string, seeds []string) (i
 	}
 	ips = slices.DeleteFunc(ips, func(ip netip.Addr) bool { return !dialable(ip) })
 	if len(ips) == 0 {
-		return "", fmt.Errorf("%w: nobody can dial an address of %s", ErrAdvertise, name)
+		return "", fmt.Errorf("%w: %s resolves only to unspecified or multicast addresses", ErrAdvertise, name)
 	}
 	if _, err := netip.ParseAddr(name); err == nil {
 		return ips[0].String(), nil
@@ -60,7 +60,7 @@ func (s *sockets) outside(ctx context.Context, name string, ips []netip.Addr, se
 	if len(others) > 0 && len(away) == 0 {
 		return ips[0].String(), nil
 	}
-	problem := fmt.Errorf("%s is %s on this machine, where others reach themselves", name, ips[0])
+	problem := fmt.Errorf("%s resolves to the loopback address %s on this machine, which other hosts cannot reach", name, ips[0])
 	if !s.at.Addr().IsUnspecified() {
 		return s.at.Addr().String(), problem
 	}
@@ -75,7 +75,7 @@ func (s *sockets) outside(ctx context.Context, name string, ips []netip.Addr, se
 	if len(seeds) == 0 {
 		return ips[0].String(), nil // the machine has no network and no seeds
 	}
-	return "", fmt.Errorf("%w, and it has no other address; write advertise: and the IP address by which others reach it", problem)
+	return "", fmt.Errorf("%w, and the machine has no other address; set advertise to the IP address at which other nodes reach this node", problem)
 }
 
 // resolveSeeds returns the addresses of all seeds, excluding self and the transport's own
@@ -152,7 +152,7 @@ func ownAddress() (netip.Addr, error) {
 			return ip, nil
 		}
 	}
-	return netip.Addr{}, errors.New("this machine has no address that others can call, and none is configured")
+	return netip.Addr{}, errors.New("this machine has no address that other hosts can reach, and advertise is not set")
 }
 
 // dialable reports whether ip identifies a single host.

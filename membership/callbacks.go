@@ -63,7 +63,7 @@ func (p *Pool) judgeLocked(m Member) error {
 	case otherNetwork(self.NetworkID, m.NetworkID):
 		return p.otherNetworkLocked(m.Meta)
 	case m.NodeID == self.NodeID && m.Generation > self.Generation:
-		return fmt.Errorf("%w: start %d of it is at %s, this is start %d: this one is a copy or a leftover, stop it",
+		return fmt.Errorf("%w: generation %d runs at %s, and this process is the older generation %d; stop this process, which is a copy or a leftover",
 			errTwice, m.Generation, m.Address, self.Generation)
 	case p.table.newerStart(m.Meta):
 		return errNewerStart
@@ -72,7 +72,7 @@ func (p *Pool) judgeLocked(m Member) error {
 }
 
 func (p *Pool) otherNetworkLocked(m Meta) error {
-	return fmt.Errorf("%w: %s, this node to %s", errOtherNetwork, m.NetworkID, p.table.self.NetworkID)
+	return fmt.Errorf("%w (%s); this node belongs to network %s", errOtherNetwork, m.NetworkID, p.table.self.NetworkID)
 }
 
 // NotifyMerge implements memberlist.MergeDelegate. An error aborts the join, and each side decides
@@ -115,7 +115,7 @@ func (c callbacks) NotifyConflict(existing, other *memberlist.Node) {
 	m, _ := read(other)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.refuseLocked(m, fmt.Errorf("%w, at %s and at %s: a copy of a data directory is not a new node, stop one and remove its directory",
+	if c.refuseLocked(m, fmt.Errorf("%w, at %s and at %s; a copied data_dir does not make a new node, so stop one of them and remove its data_dir",
 		errTwice, existing.Address(), other.Address())) {
 		c.changedLocked()
 	}
@@ -219,7 +219,7 @@ func (p *Pool) refuseLocked(m Member, reason error) bool {
 	if !p.refused.note(r) {
 		return false
 	}
-	p.log.add(slog.LevelWarn, "node refused", append(memberAttrs(m), slog.String("reason", r.Reason))...)
+	p.log.add(slog.LevelWarn, "node rejected", append(memberAttrs(m), slog.String("reason", r.Reason))...)
 	return true
 }
 

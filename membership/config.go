@@ -63,7 +63,7 @@ func (c Config) validate() error {
 		}
 	}
 	if ip, err := netip.ParseAddr(c.Advertise); err == nil && !dialable(ip) {
-		errs = append(errs, fmt.Errorf("%w: nobody can dial %s", ErrAdvertise, ip))
+		errs = append(errs, fmt.Errorf("%w: %s is an unspecified or multicast address", ErrAdvertise, ip))
 	}
 	for _, seed := range c.Seeds {
 		if _, _, err := splitPort(seed, DefaultPort); err != nil {

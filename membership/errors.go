@@ -9,16 +9,16 @@ var (
 	// this node. Set Config.Advertise.
 	ErrAdvertise = errors.New("no address to advertise")
 	// ErrMeta is returned for metadata that is malformed or violates a rule of [Meta].
-	ErrMeta = errors.New("bad metadata")
+	ErrMeta = errors.New("invalid metadata")
 	// ErrFormat is returned for metadata in an unknown format, which means that the other node runs
 	// a newer release. Upgrade this node.
-	ErrFormat = errors.New("metadata of a newer program")
+	ErrFormat = errors.New("metadata from a newer release")
 )
 
 // Reasons to reject a node. Callers wrap them with details.
 var (
 	errOtherNetwork = errors.New("belongs to another network")
-	errNewerStart   = errors.New("a newer start of the same node is known")
-	errTwice        = errors.New("the node runs twice")
-	errGossipName   = errors.New("its name in gossip and its metadata disagree")
+	errNewerStart   = errors.New("a newer generation of the same node is alive")
+	errTwice        = errors.New("the same node is running twice")
+	errGossipName   = errors.New("its gossip name does not match its metadata")
 )

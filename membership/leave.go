@@ -34,7 +34,7 @@ func (p *Pool) Close(ctx context.Context) error {
 		return nil
 	}
 	if err := p.tellAndLeave(ctx, IntentStop); err != nil {
-		p.log.add(slog.LevelWarn, "others not told of the stop", slog.Any("err", err))
+		p.log.add(slog.LevelWarn, "cannot announce the shutdown to other members", slog.Any("err", err))
 	}
 	p.closed = true
 	err := p.list.Shutdown() // closes the streams that the loops wait on; Leave would panic after it
@@ -59,7 +59,7 @@ func (p *Pool) tellAndLeave(ctx context.Context, intent Intent) error {
 	})
 	<-p.updated // takes a millisecond; a late update could replace the final messages
 	if err := p.list.UpdateNode(timeLeft(ctx, lastTimeout)); err != nil {
-		p.log.add(slog.LevelDebug, "intent not told in time", slog.Any("err", err))
+		p.log.add(slog.LevelDebug, "timed out announcing the intent to stop or leave", slog.Any("err", err))
 	}
 	return p.list.Leave(timeLeft(ctx, lastTimeout))
 }

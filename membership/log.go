@@ -5,6 +5,7 @@ import (
 	"context"
 	"log"
 	"log/slog"
+	"regexp"
 	"strings"
 	"time"
 )
@@ -75,7 +76,11 @@ func (q *logQueue) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// plain converts a multi-line memberlist error to one line of limited length.
+// socketDetails matches the operation and addresses that package net puts before an error's cause.
+var socketDetails = regexp.MustCompile(`\b(dial|read|write) tcp[46]?( \S+)?: ((connect|connectex|read|write): )?`)
+
+// plain converts a multi-line memberlist error to one line of limited length, without socket
+// details.
 func plain(err error) string {
 	var parts []string
 	for part := range strings.SplitSeq(err.Error(), "\n") {
@@ -85,7 +90,7 @@ func plain(err error) string {
 		}
 	}
 	const most = 400
-	text := strings.Join(parts, "; ")
+	text := socketDetails.ReplaceAllString(strings.Join(parts, "; "), "")
 	if len(text) > most {
 		text = strings.ToValidUTF8(text[:most], "") + " …"
 	}

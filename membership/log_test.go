@@ -84,6 +84,10 @@ func TestErrorsOfTheLibraryBecomeOneLine(t *testing.T) {
 	if got := plain(err); got != "failed to join a: refused; b; c" {
 		t.Errorf("got %q", got)
 	}
+	err = fmt.Errorf("failed to join [::1]:1: dial tcp [::1]:1: connect: connection refused")
+	if got, want := plain(err), "failed to join [::1]:1: connection refused"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
 	if got := plain(fmt.Errorf("%s", strings.Repeat("ü", 1000))); len(got) > 410 {
 		t.Errorf("%d bytes", len(got))
 	}

@@ -74,7 +74,7 @@ func (m Meta) Validate() error {
 	bad(m.NetworkID != "" && !isUUID(m.NetworkID), "network id %q is not a UUID in lower case", m.NetworkID)
 	bad(!isName(m.Name), "name %q is not 1 to %d bytes of plain text", m.Name, MaxNameBytes)
 	bad(!isHostText(m.Advertise), "advertised host %q is neither an IP address nor a DNS name", m.Advertise)
-	bad(len(m.Keys)%KeyBytes != 0 || len(m.Keys) > MaxKeys*KeyBytes, "%d bytes are no names of keys", len(m.Keys))
+	bad(len(m.Keys)%KeyBytes != 0 || len(m.Keys) > MaxKeys*KeyBytes, "invalid length of %d bytes for the network key IDs", len(m.Keys))
 	for _, n := range []struct {
 		what  string
 		value int
@@ -160,10 +160,10 @@ func (m Meta) encode() ([]byte, error) {
 // ErrFormat for an unknown format and ErrMeta for any other problem.
 func decodeMeta(b []byte) (Meta, error) {
 	if len(b) > 0 && b[0] != metaFormat {
-		return Meta{}, fmt.Errorf("%w: format %d, this one reads %d", ErrFormat, b[0], metaFormat)
+		return Meta{}, fmt.Errorf("%w: format %d (this release reads format %d)", ErrFormat, b[0], metaFormat)
 	}
 	if len(b) < metaFixed+2 || len(b) > maxMetaBytes {
-		return Meta{}, fmt.Errorf("%w: %d bytes", ErrMeta, len(b))
+		return Meta{}, fmt.Errorf("%w: invalid length of %d bytes", ErrMeta, len(b))
 	}
 	later := b[1] > metaRevision
 	m := Meta{
@@ -192,11 +192,11 @@ func decodeMeta(b []byte) (Meta, error) {
 			return Meta{}, err
 		}
 		if m.Keys == "" && !later {
-			return Meta{}, fmt.Errorf("%w: revision %d without keys", ErrMeta, metaRevision)
+			return Meta{}, fmt.Errorf("%w: revision %d without network key IDs", ErrMeta, metaRevision)
 		}
 	}
 	if len(rest) > 0 && !later {
-		return Meta{}, fmt.Errorf("%w: %d bytes too many", ErrMeta, len(rest))
+		return Meta{}, fmt.Errorf("%w: %d trailing bytes", ErrMeta, len(rest))
 	}
 	return m, m.Validate()
 }
@@ -204,7 +204,7 @@ func decodeMeta(b []byte) (Meta, error) {
 // cutText reads a string with a one-byte length prefix from the front of b.
 func cutText(b []byte) (text string, rest []byte, err error) {
 	if len(b) == 0 || len(b)-1 < int(b[0]) {
-		return "", nil, fmt.Errorf("%w: cut short", ErrMeta)
+		return "", nil, fmt.Errorf("%w: truncated", ErrMeta)
 	}
 	end := 1 + int(b[0])
 	return string(b[1:end]), b[end:], nil

@@ -108,14 +108,14 @@ func (p *Pool) listen(ctx context.Context) error {
 	c.Delegate, c.Events, c.Alive, c.Merge, c.Conflict, c.Ping = back, back, back, back, back, back
 	self, port, err := p.transport.FinalAdvertiseAddr(ip, 0)
 	if err == nil && self.IsUnspecified() {
-		err = errors.New("every address of the machine is listened on")
+		err = errors.New("gossip listens on all addresses; set advertise")
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("%w: %w", ErrAdvertise, cmp.Or(problem, err)), p.transport.Shutdown())
 	}
 	p.table.self.Address = net.JoinHostPort(self.String(), strconv.Itoa(port))
 	if problem != nil {
-		p.log.add(slog.LevelWarn, "advertised name not used in gossip, taking another address",
+		p.log.add(slog.LevelWarn, "cannot use the advertised name for gossip; using another address",
 			slog.String("advertise", p.config.Advertise), slog.String("address", self.String()), slog.Any("err", problem))
 	}
 	if p.list, err = memberlist.Create(c); err != nil {
@@ -176,7 +176,7 @@ func (p *Pool) Update(change func(*Meta)) {
 	}
 	encoded, err := meta.encode()
 	if err != nil {
-		p.log.add(slog.LevelError, "metadata not changed", slog.Any("err", err))
+		p.log.add(slog.LevelError, "cannot update the gossip metadata", slog.Any("err", err))
 		return
 	}
 	p.table.self.Meta, p.meta = meta, encoded
@@ -251,7 +251,7 @@ func (p *Pool) logClashes(known map[string]bool) map[string]bool {
 	for _, r := range clashes {
 		now[r.Reason] = true
 		if !known[r.Reason] {
-			p.log.add(slog.LevelWarn, "name is taken", slog.String("node_id", r.NodeID), slog.String("reason", r.Reason))
+			p.log.add(slog.LevelWarn, "node name is already in use", slog.String("node_id", r.NodeID), slog.String("reason", r.Reason))
 		}
 	}
 	return now

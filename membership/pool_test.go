@@ -274,7 +274,7 @@ func TestAnUnknownAdvertisedNameKeepsNobodyDown(t *testing.T) {
 		l := newLab(t)
 		p := l.open(1, address(1), func(c *Config) { c.Advertise = "n1" })
 		synctest.Wait()
-		if p.Addr() != address(1) || !strings.Contains(l.log.String(), "advertised name not used") {
+		if p.Addr() != address(1) || !strings.Contains(l.log.String(), "cannot use the advertised name") {
 			t.Errorf("at %s\n%s", p.Addr(), l.log.tail(10))
 		}
 	})

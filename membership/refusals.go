@@ -79,8 +79,8 @@ func (t *table) clashes() []Refusal {
 		}
 		out = append(out, Refusal{
 			NodeID: m.NodeID, Name: m.Name, Address: m.Address, At: at, Clash: true, Fatal: m.NodeID == t.self.NodeID,
-			Reason: fmt.Sprintf("the name %q is that of node %s at %s: give node %s another one, or stop it",
-				m.Name, first.NodeID, first.Address, m.NodeID),
+			Reason: fmt.Sprintf("the name %q is already used by the node at %s; rename or stop the node at %s",
+				m.Name, first.Address, m.Address),
 		})
 	}
 	return out

@@ -45,7 +45,7 @@ func TestAnotherNetworkIsRefusedByBothSides(t *testing.T) {
 		if r := x[0].Refusals()[0]; r.Name != "n4" || r.Address != address(4) || r.Fatal || time.Since(r.At) > time.Minute {
 			t.Errorf("%+v", r)
 		}
-		if n := strings.Count(l.log.String(), "node refused"); n > 20 {
+		if n := strings.Count(l.log.String(), "node rejected"); n > 20 {
 			t.Errorf("logged %d times", n)
 		}
 		l.net.SetName("other")
@@ -111,7 +111,7 @@ func TestTwoNodesOfOneNameClashOnAllSides(t *testing.T) {
 		pools = append(pools, newer)
 		l.within(time.Second, "all say so", func() bool {
 			for _, p := range pools {
-				if !strings.Contains(reasonOf(p, 0), nodeID(1)) || reasonOf(p, 1) != "" {
+				if !strings.Contains(reasonOf(p, 0), "used by the node at "+address(1)) || reasonOf(p, 1) != "" {
 					return false
 				}
 			}
@@ -124,7 +124,7 @@ func TestTwoNodesOfOneNameClashOnAllSides(t *testing.T) {
 			t.Errorf("the older is told that it must not be ready: %+v", r)
 		}
 		time.Sleep(time.Minute)
-		if !strings.Contains(l.log.String(), "name is taken") {
+		if !strings.Contains(l.log.String(), "node name is already in use") {
 			t.Error("the clash was not logged")
 		}
 		l.net.Kill(address(3))

@@ -252,7 +252,7 @@ func TestASeedThatIsNoGossipPortIsToldFromOneThatIsDown(t *testing.T) {
 			}()
 			p := openReal(t, 1, "127.0.0.1:0", func(c *Config) { c.Seeds = []string{ln.Addr().String()} })
 			eventually(t, p, "a reason", func() bool { return p.Reason() != "" })
-			if got := strings.Contains(p.Reason(), "join takes the port of gossip"); got != c.want {
+			if got := strings.Contains(p.Reason(), "gossip port, 10090 by default"); got != c.want {
 				t.Errorf("says %q", p.Reason())
 			}
 			if got := strings.Contains(p.Reason(), "see network.key_file"); got != strings.Contains(what, "closed") {

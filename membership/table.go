@@ -170,7 +170,7 @@ func (t *table) members() []Member {
 	for _, e := range t.others {
 		m := e.Member
 		if e.tcpOnly {
-			m.Reason = fmt.Sprintf("it answers by TCP but not by UDP: something between us drops UDP to %s or its answers", m.Address)
+			m.Reason = fmt.Sprintf("the node responds over TCP but not over UDP; allow UDP traffic to and from %s", m.Address)
 		}
 		out = append(out, m)
 	}

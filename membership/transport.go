@@ -246,9 +246,9 @@ func (s *sockets) DialTimeout(addr string, timeout time.Duration) (net.Conn, err
 
 // Advice for the operator when a target does not respond with gossip.
 const (
-	wrongPort = " (no gossip is spoken there: join takes the port of gossip, 10090 by default, not that of http or raft)"
-	noKey     = " (it hangs up, as nodes with a network key do on one that has none: see network.key_file; or " +
-		"join takes the port of gossip, 10090 by default, and this is another)"
+	wrongPort = " (not a gossip port; network.join needs the gossip port, 10090 by default, not the http or raft port)"
+	noKey     = " (the peer closed the connection; either it requires a network key, see network.key_file, or " +
+		"this is not its gossip port, 10090 by default)"
 )
 
 // DialAddressTimeout implements memberlist.NodeAwareTransport.

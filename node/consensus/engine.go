@@ -72,11 +72,12 @@ func (p *Peer) openEngine(ctx context.Context, elected chan<- bool) (e *engine, 
 	logger := newRaftLogger(p.log)
 	snaps, err := raft.NewFileSnapshotStoreWithLogger(p.cfg.Dir, keptSnapshots, logger)
 	if err != nil {
-		return e, fmt.Errorf("open the snapshots: %w", err)
+		return e, fmt.Errorf("open snapshot store: %w", err)
 	}
 	e.trans, err = wire.Open(ctx, wire.Config{
 		NodeID: p.cfg.NodeID, Listen: p.cfg.Listen, Advertise: p.cfg.Advertise, Network: p.cfg.Network,
-		NetworkID: p.networkID, Address: p.address, Multiplier: p.cfg.Multiplier, Logger: p.log, RaftLogger: logger,
+		NetworkID: p.networkID, Address: p.address, DisplayName: p.DisplayName,
+		Multiplier: p.cfg.Multiplier, Logger: p.log, RaftLogger: logger,
 	})
 	if err != nil {
 		return e, fmt.Errorf("listen for raft: %w", err)
@@ -131,7 +132,7 @@ func (e *engine) close(patience time.Duration) error {
 	down := e.raft.Shutdown() // start the shutdown even if no time is left to wait
 	if err := await(ctx, func() raft.Future { return down }); err != nil {
 		// Leave the store open: raft panics if its log is closed, and a write may be hanging.
-		return errors.Join(fmt.Errorf("shut raft down: %w", err), e.trans.Close())
+		return errors.Join(fmt.Errorf("shut down raft: %w", err), e.trans.Close())
 	}
 	return e.closeParts()
 }

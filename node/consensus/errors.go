@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/bucket-relay/bucket-relay/node/consensus/store"
@@ -11,17 +12,17 @@ var (
 	// ErrUnavailable is returned when the leader did not get a quorum's confirmation in time. The
 	// command may or may not be committed. A retry with the same ReqID is safe and does not apply
 	// the command twice.
-	ErrUnavailable = errors.New("no quorum answered in time")
+	ErrUnavailable = errors.New("a majority of the voters did not respond in time")
 	// ErrQuorum is returned when a change would leave fewer healthy voters than a
 	// majority. Nothing was changed.
-	ErrQuorum = errors.New("would lose the quorum")
+	ErrQuorum = errors.New("the network would lose its quorum")
 	// ErrOutdated is returned for a command or snapshot that would stop a server with an older
 	// version. The wrapping error names the nodes to upgrade. Nothing was changed.
 	ErrOutdated = errors.New("some nodes run an older version")
 	// ErrUnknownServer is returned for the id of a server that is not in the configuration.
-	ErrUnknownServer = errors.New("no such server")
+	ErrUnknownServer = errors.New("no such raft server")
 	// ErrClosed is returned by every method after Close.
-	ErrClosed = errors.New("closed")
+	ErrClosed = errors.New("raft is shut down")
 )
 
 // Errors of the store and of snapshots.
@@ -31,7 +32,7 @@ var (
 	// ErrNoState is returned when there is no raft state to save, inspect or recover.
 	ErrNoState = errors.New("no raft state")
 	// ErrWrongNetwork is returned when a snapshot belongs to another network.
-	ErrWrongNetwork = errors.New("of another network")
+	ErrWrongNetwork = errors.New("the snapshot belongs to another network")
 	// ErrTooLarge is returned by Load for a snapshot that exceeds the size limit.
 	ErrTooLarge = errors.New("snapshot too large")
 )
@@ -42,7 +43,7 @@ var (
 	ErrDisk = store.ErrDisk
 	// ErrStuck means that raft rejects commands because a leadership transfer never ended
 	// (hashicorp/raft#696).
-	ErrStuck = errors.New("stuck in a transfer of the leadership")
+	ErrStuck = errors.New("raft is stuck in a leadership transfer")
 )
 
 // NotLeaderError is returned when a leader-only method is called on another node. ID and Address
@@ -50,11 +51,12 @@ var (
 type NotLeaderError struct {
 	ID      string
 	Address string
+	Name    string // the leader's name for messages, if known
 }
 
 func (e *NotLeaderError) Error() string {
 	if e.ID == "" {
-		return "not the leader, and there is none"
+		return "this node is not the leader, and no leader is known"
 	}
-	return "not the leader, which is " + e.ID
+	return "this node is not the leader; the leader is " + cmp.Or(e.Name, e.ID)
 }

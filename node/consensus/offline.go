@@ -178,7 +178,7 @@ func (o *offline) recover(nodeID, address string, logger *slog.Logger) error {
 func (o *offline) skipAhead(in Inspection, only raft.Configuration, trans raft.Transport) error {
 	metas, err := o.snaps.List()
 	if err != nil || len(metas) == 0 {
-		return errors.Join(errors.New("no snapshot was made"), err)
+		return errors.Join(errors.New("recovery did not create a snapshot"), err)
 	}
 	_, from, err := o.snaps.Open(metas[0].ID)
 	if err != nil {

@@ -108,6 +108,11 @@ func (p *Peer) Addr() string { return string(p.engine.trans.LocalAddr()) }
 // FSM returns the replicated state. Only raft may change it.
 func (p *Peer) FSM() *fsm.FSM { return p.machine.FSM }
 
+// DisplayName returns the name by which messages refer to a node; see [voters.DisplayName].
+func (p *Peer) DisplayName(id string) string {
+	return voters.DisplayName(id, p.cfg.Members.Members(), p.FSM().View().Nodes)
+}
+
 // Answer responds to a node that wants to bootstrap a network with this node. It does not block.
 func (p *Peer) Answer(q voters.Query) voters.Answer { return p.bootstrapper.Answer(q) }
 
@@ -127,7 +132,7 @@ func (p *Peer) Failed() <-chan error { return p.failed }
 func (p *Peer) fail(err error) {
 	select {
 	case p.failed <- err:
-		p.log.Error("raft cannot go on", "err", err)
+		p.log.Error("raft stopped after a fatal error", "err", err)
 	default: // keep the first error
 	}
 }
@@ -137,10 +142,10 @@ func (p *Peer) withdraw(gone bool) {
 	p.lead.withdraw(gone)
 	p.status.lookAgain()
 	if gone {
-		p.log.Error("the disk of data_dir does not answer or is full, withdrawn from raft until that is over")
+		p.log.Error("the disk of data_dir is unresponsive or full; this node suspends raft until the disk recovers")
 		return
 	}
-	p.log.Info("the disk of data_dir takes what is written, back in raft")
+	p.log.Info("the disk of data_dir accepts writes again; this node resumes raft")
 }
 
 // drainLoop receives raft's leadership notifications promptly, because raft blocks until they are
@@ -165,7 +170,7 @@ func (p *Peer) shutDown(ctx context.Context) error {
 	if p.engine.raft.State() == raft.Leader && !p.lead.gone() && p.successor() != "" {
 		// Transfer while all parts still work, so that the other voters need no election timeout.
 		if err := p.transfer(ctx, ""); err != nil {
-			p.log.Warn("leadership not handed over", "err", err)
+			p.log.Warn("cannot transfer leadership before shutdown", "err", err)
 		}
 	}
 	p.cancel() // stop the loops first, because they use raft

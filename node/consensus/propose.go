@@ -75,7 +75,7 @@ func (p *Peer) apply(ctx context.Context, first fsm.Body, c fsm.Command) (fsm.Re
 	}
 	out, ok := applied.Response().(*fsm.Outcome)
 	if !ok {
-		return fsm.Result{}, fmt.Errorf("apply: %w: the state machine answered %T", fsm.ErrUnknownCommand, applied.Response())
+		return fsm.Result{}, fmt.Errorf("apply: %w: the state machine returned %T", fsm.ErrUnknownCommand, applied.Response())
 	}
 	return out.Result, out.Err
 }
@@ -200,7 +200,7 @@ func (p *Peer) notLeader() error {
 	if string(id) == p.cfg.NodeID { // this node was just deposed, or its disk hangs
 		return &NotLeaderError{}
 	}
-	return &NotLeaderError{ID: string(id), Address: string(addr)}
+	return &NotLeaderError{ID: string(id), Address: string(addr), Name: p.DisplayName(string(id))}
 }
 
 // explain translates a raft error into an error of this package.

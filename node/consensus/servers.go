@@ -97,11 +97,11 @@ func (p *Peer) change(ctx context.Context, step voters.Step, s voters.Server, pr
 		err = p.machine.wait(ctx, changed.Index())
 	}
 	if err != nil {
-		return fmt.Errorf("%s %s: %w", step, s.ID, p.explain(ctx, err))
+		return fmt.Errorf("%s %s: %w", step, p.DisplayName(s.ID), p.explain(ctx, err))
 	}
 	if step == voters.Remove {
 		if err := p.finalReplication(s, changed.Index()); err != nil {
-			p.log.Warn("removed server was not told", "peer", s.ID, "err", err)
+			p.log.Warn("cannot notify the raft server of its removal", "peer", p.DisplayName(s.ID), "err", err)
 		}
 	}
 	p.status.lookAgain()
@@ -132,7 +132,7 @@ func (p *Peer) finalReplication(s voters.Server, index uint64) error {
 		return nil
 	}
 	if index > c.Index+maxFinal {
-		return fmt.Errorf("it lacks %d entries", index-c.Index)
+		return fmt.Errorf("the server is %d log entries behind", index-c.Index)
 	}
 	req := &raft.AppendEntriesRequest{
 		RPCHeader:    raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(p.cfg.NodeID), Addr: []byte(p.Addr())},
@@ -173,17 +173,17 @@ func (p *Peer) Remove(ctx context.Context, id string) error {
 	}
 	done, err := p.takeTurn(ctx)
 	if err != nil {
-		return fmt.Errorf("remove %s: %w", id, p.explain(ctx, err))
+		return fmt.Errorf("remove %s: %w", p.DisplayName(id), p.explain(ctx, err))
 	}
 	defer done()
 	s, known := p.server(id)
 	if known {
 		if left, healthy := p.countVoters(p.survey(), id); s.Voter && healthy < quorum(left) {
-			return fmt.Errorf("remove %s: %w: of the other %d voters %d are healthy", id, ErrQuorum, left, healthy)
+			return fmt.Errorf("remove %s: %w: %d other voters would remain, of which %d are healthy", p.DisplayName(id), ErrQuorum, left, healthy)
 		}
 		if id == p.cfg.NodeID {
 			if err := p.transfer(ctx, ""); err != nil {
-				return fmt.Errorf("remove %s: %w", id, err)
+				return fmt.Errorf("remove %s: %w", p.DisplayName(id), err)
 			}
 			return p.notLeader()
 		}
@@ -197,7 +197,7 @@ func (p *Peer) Remove(ctx context.Context, id string) error {
 		if known {
 			return nil
 		}
-		return fmt.Errorf("remove %s: %w", id, ErrUnknownServer)
+		return fmt.Errorf("remove %s: %w", p.DisplayName(id), ErrUnknownServer)
 	}
 	return err
 }

@@ -87,7 +87,7 @@ func (p *Peer) Load(ctx context.Context, r io.Reader, force bool) error {
 	if err != nil {
 		return fmt.Errorf("load: %w", p.explain(ctx, err))
 	}
-	p.log.Warn("state replaced by a snapshot", "index", view.Applied, "network_id", view.NetworkID)
+	p.log.Warn("replicated state restored from a snapshot", "index", view.Applied, "network_id", view.NetworkID)
 	return nil
 }
 
@@ -117,7 +117,7 @@ func (p *Peer) takeIn(b []byte, index uint64, force bool) ([]byte, fsm.View, err
 	}
 	ours := p.networkID()
 	if view.NetworkID != ours && !force {
-		return nil, fsm.View{}, fmt.Errorf("%w: %q, and this is %q", ErrWrongNetwork, view.NetworkID, ours)
+		return nil, fsm.View{}, fmt.Errorf("%w (%q); this network is %q", ErrWrongNetwork, view.NetworkID, ours)
 	}
 	var changed bytes.Buffer
 	now := p.machine.View()

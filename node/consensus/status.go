@@ -124,7 +124,7 @@ func roleOf(servers []voters.Server, id string) Role {
 // leaderless explains why no leader is known.
 func (p *Peer) leaderless(role Role, servers []voters.Server) string {
 	if role == RoleFollower {
-		return "not among the servers of raft: waits for the leader to take it in"
+		return "this node is not a raft server yet; waiting for the leader to add it"
 	}
 	alive := p.alive()
 	all, living := 0, 0
@@ -137,9 +137,9 @@ func (p *Peer) leaderless(role Role, servers []voters.Server) string {
 		}
 	}
 	if living < quorum(all) {
-		return fmt.Sprintf("no leader: only %d of %d voters in sight", living, all)
+		return fmt.Sprintf("no leader: only %d of %d voters are reachable", living, all)
 	}
-	return "no leader: an election is under way"
+	return "no leader: an election is in progress"
 }
 
 // alive returns the ids of the nodes that gossip reports alive. It always includes this node.

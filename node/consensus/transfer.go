@@ -38,11 +38,11 @@ func (p *Peer) transfer(ctx context.Context, to string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.times(transferTimeout))
 	defer cancel()
-	p.log.Info("handing over the leadership", "peer", s.ID)
+	p.log.Info("transferring leadership", "peer", p.DisplayName(s.ID))
 	since := time.Now().Add(-p.cfg.times(2 * electionTimeout))
 	for {
 		if err := p.awaitFollowing(ctx, s.ID, since); err != nil {
-			return fmt.Errorf("hand over to %s: %w: %w", s.ID, ErrUnavailable, err)
+			return fmt.Errorf("transfer leadership to %s: %w: %w", p.DisplayName(s.ID), ErrUnavailable, err)
 		}
 		err = p.engine.asks.await(ctx, func() raft.Future {
 			return p.engine.raft.LeadershipTransferToServer(raft.ServerID(s.ID), raft.ServerAddress(s.Address))
@@ -53,14 +53,14 @@ func (p *Peer) transfer(ctx context.Context, to string) error {
 		p.watchdog.refused() // have the watchdog check whether raft is now stuck
 		// Raft gives up after one election timeout, so retry until ctx ends.
 		if ctx.Err() != nil || errors.Is(err, raft.ErrRaftShutdown) {
-			return fmt.Errorf("hand over to %s: %w: %w", s.ID, ErrUnavailable, err)
+			return fmt.Errorf("transfer leadership to %s: %w: %w", p.DisplayName(s.ID), ErrUnavailable, err)
 		}
 		since = time.Now()
 	}
 }
 
 // errNotFollowing is returned when the target of a transfer does not accept entries.
-var errNotFollowing = errors.New("it does not follow")
+var errNotFollowing = errors.New("the node does not acknowledge log entries")
 
 // awaitFollowing returns nil once the voter has acknowledged entries after since, or this node is
 // no longer the leader.
@@ -81,13 +81,13 @@ func (p *Peer) awaitFollowing(ctx context.Context, id string, since time.Time) e
 func (p *Peer) nextLeader(to string) (voters.Server, error) {
 	if to == "" {
 		if to = p.successor(); to == "" {
-			return voters.Server{}, fmt.Errorf("hand over the leadership: %w: no other voter is healthy", ErrQuorum)
+			return voters.Server{}, fmt.Errorf("transfer leadership: %w: no other voter is healthy", ErrQuorum)
 		}
 	}
 	if s, known := p.server(to); known && s.Voter {
 		return s, nil
 	}
-	return voters.Server{}, fmt.Errorf("hand over to %s: %w among the voters", to, ErrUnknownServer)
+	return voters.Server{}, fmt.Errorf("transfer leadership to %s: %w among the voters", p.DisplayName(to), ErrUnknownServer)
 }
 
 // successor returns the id of the other healthy voter with the least lag, or "" if there is none.

@@ -34,7 +34,7 @@ func NewClientKey() ClientKey {
 func ParseClientKey(secret []byte) (ClientKey, error) {
 	key, err := ecdsa.ParseRawPrivateKey(elliptic.P256(), secret)
 	if err != nil {
-		return ClientKey{}, errors.New("not the key of a client node")
+		return ClientKey{}, errors.New("invalid private key for a client node")
 	}
 	return ClientKey{key}, nil
 }
@@ -119,7 +119,7 @@ const credentialsTime = 30 * 24 * time.Hour
 func (r *Ring) Issue(public []byte, t Token, now time.Time) (Credentials, error) {
 	key, err := ecdsa.ParseUncompressedPublicKey(elliptic.P256(), public)
 	if err != nil {
-		return Credentials{}, errors.New("not the public key of a client node")
+		return Credentials{}, errors.New("invalid public key for a client node")
 	}
 	until := now.Add(credentialsTime)
 	if t.Expires.Before(until) {
@@ -183,11 +183,11 @@ func (i *Identity) UseToken(text string, key ClientKey, c Credentials) (Token, e
 	for _, k := range c.Keys {
 		id, err := parseKeyID(k.ID)
 		if err != nil || len(k.Tokens) != ed25519.PublicKeySize {
-			return t, fmt.Errorf("key %q of the credentials is damaged", k.ID)
+			return t, fmt.Errorf("the credentials have an invalid entry for network key %q", k.ID)
 		}
 		ca, err := ecdsa.ParseUncompressedPublicKey(elliptic.P256(), k.CA)
 		if err != nil {
-			return t, fmt.Errorf("key %q of the credentials: %w", k.ID, err)
+			return t, fmt.Errorf("the credentials have an invalid CA for network key %q: %w", k.ID, err)
 		}
 		s.believe(id, ca)
 		s.tokens[k.ID] = k.Tokens
@@ -195,7 +195,7 @@ func (i *Identity) UseToken(text string, key ClientKey, c Credentials) (Token, e
 	if len(c.Certificate) > 0 {
 		leaf, err := x509.ParseCertificate(c.Certificate[0])
 		if err != nil || !key.private.PublicKey.Equal(leaf.PublicKey) {
-			return t, errors.New("the certificate of the credentials is damaged, or another node's")
+			return t, errors.New("the certificate in the credentials is corrupt or belongs to another node")
 		}
 		s.own = &tls.Certificate{Certificate: c.Certificate, PrivateKey: key.private, Leaf: leaf}
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // ErrScope is returned for a client node whose token does not allow it to collect for a cluster.
-var ErrScope = errors.New("its token does not include this cluster")
+var ErrScope = errors.New("the node's token does not allow collecting for this cluster")
 
 // collectPrefix marks the subject attribute of a client node's certificate that lists its collect
 // scopes. Certificates from older members lack that attribute. It is separate from the send scopes,
@@ -46,7 +46,7 @@ func CheckCollector(conn net.Conn, cluster string, recorded func(token string) [
 		return nil
 	}
 	if !token.MayCollect(cluster) {
-		return fmt.Errorf("%w: token %s lacks %s%s", ErrScope, token.ID, ScopeCollect, cluster)
+		return fmt.Errorf("%w: token %s lacks the scope %s%s", ErrScope, token.ID, ScopeCollect, cluster)
 	}
 	return nil
 }

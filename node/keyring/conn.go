@@ -16,19 +16,19 @@ import (
 // Errors of Accept and Dial.
 var (
 	// ErrPlain is returned when encryption is required and the peer does not use it.
-	ErrPlain = errors.New("it speaks without encryption: give it the network key, or a token and https://")
+	ErrPlain = errors.New("the peer does not use encryption; give it the network key, or a token and an https:// address")
 	// ErrOtherKey is returned when either side does not trust the other's certificate.
-	ErrOtherKey = errors.New("it has another network key")
+	ErrOtherKey = errors.New("the peer has a different network key")
 	// ErrNotBelieved is returned when a client such as a browser or curl does not trust this node's
 	// CA.
-	ErrNotBelieved = errors.New("it does not believe this node's certificate: give it what 'bucket-relay key ca' prints, as curl --cacert does")
+	ErrNotBelieved = errors.New("the client does not trust this node's certificate; give it the output of 'bucket-relay key ca', for example with curl --cacert")
 	// ErrNoKeyThere is returned when a non-member connects to a listener for members.
-	ErrNoKeyThere = errors.New("it has no network key")
+	ErrNoKeyThere = errors.New("the peer has no network key")
 	// ErrRevoked is returned for a client node whose certificate was issued for a revoked token.
-	ErrRevoked = errors.New("its token was revoked")
+	ErrRevoked = errors.New("the peer's token was revoked")
 	// ErrEnded is returned for a client node whose certificate has expired, because its token
 	// expired or because no member renewed the certificate for a month.
-	ErrEnded = errors.New("its certificate is over, which ends with its token")
+	ErrEnded = errors.New("the peer's certificate has expired, because its token expired or no member renewed the certificate")
 )
 
 const (
@@ -43,7 +43,13 @@ const (
 )
 
 // errLongProof is returned for a handshake that is longer than maxProof.
-var errLongProof = errors.New("its proof is too long")
+var errLongProof = errors.New("the peer's TLS handshake is too large")
+
+// Errors for a certificate that fails verification. They omit the certificate's contents.
+var (
+	errOtherNode      = errors.New("the address now belongs to another node: the peer's certificate is not for the expected node")
+	errBadCertificate = errors.New("the peer's certificate is malformed or invalid")
+)
 
 // config returns a server TLS configuration that always uses the current network keys. If members
 // is set, it rejects peers without the network key.
@@ -228,7 +234,8 @@ func (q *quick) Close() error {
 	return q.Conn.Close()
 }
 
-// explain translates TLS errors into errors about network keys and tokens.
+// explain translates TLS errors into errors about network keys and tokens. The errors of
+// crypto/x509 can quote the certificate of an unverified peer, so explain drops their text.
 func explain(err error) error {
 	var (
 		unknown x509.UnknownAuthorityError
@@ -243,13 +250,15 @@ func explain(err error) error {
 				return fmt.Errorf("%w: %s; all members need the same key file", ErrOtherKey, id)
 			}
 		}
-		return fmt.Errorf("%w, or none: nobody here knows who signed its certificate", ErrOtherKey) // omit the certificate's untrusted names
+		return fmt.Errorf("%w, or none: its certificate is signed by an unknown authority", ErrOtherKey)
 	case errors.As(err, &name):
-		return fmt.Errorf("another node has this address now: %w", err)
+		return errOtherNode
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return fmt.Errorf("%w: %w", ErrEnded, err)
+		return fmt.Errorf("%w: %w", ErrEnded, invalid) // shows only the current time and a validity date
 	case errors.As(err, &remote) && remote.Op == "remote error":
-		return fmt.Errorf("%w, or does not believe this one's; all members need the same key file: %w", ErrOtherKey, err)
+		return fmt.Errorf("%w, or does not trust this node's network key; all members need the same key file: %w", ErrOtherKey, err)
+	case err != nil && strings.Contains(err.Error(), "x509: "): // crypto/tls keeps only the text of a parse error
+		return errBadCertificate
 	}
 	return err
 }

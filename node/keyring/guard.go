@@ -110,7 +110,7 @@ func (l publicListener) Accept() (net.Conn, error) {
 		name, from := secured.ConnectionState().ServerName, hostOf(conn.RemoteAddr().String())
 		name = name[:min(len(name), maxReason)]
 		if !l.guard.isCalled(name) && l.guard.isNews(from+" "+name, time.Now()) {
-			l.guard.log.Info("called by a name that the certificate lacks", "remote", from, "name", name, "remedy", "add it to http_names")
+			l.guard.log.Info("a client requested a host name that is not in this node's certificate", "remote", from, "name", name, "remedy", "add the name to http_names")
 		}
 	}
 	return conn, err
@@ -126,7 +126,7 @@ const (
 func (g *Guard) refused(conn net.Conn, why error) {
 	from := hostOf(conn.RemoteAddr().String())
 	if errors.Is(why, io.EOF) || errors.Is(why, syscall.ECONNRESET) { // typical of load balancer health checks
-		g.log.Debug("connection closed without a word", "remote", from)
+		g.log.Debug("peer closed the connection before the handshake", "remote", from)
 		return
 	}
 	if broken, ok := errors.AsType[*net.OpError](why); ok && !errors.Is(why, ErrOtherKey) {
@@ -135,7 +135,7 @@ func (g *Guard) refused(conn net.Conn, why error) {
 	reason := why.Error()
 	reason = reason[:min(len(reason), maxReason)]
 	if g.isNews(from+" "+reason, time.Now()) {
-		g.log.Warn("connection refused", "remote", from, "local", conn.LocalAddr().String(), "err", reason)
+		g.log.Warn("connection rejected", "remote", from, "local", conn.LocalAddr().String(), "err", reason)
 	}
 }
 

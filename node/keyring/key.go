@@ -17,7 +17,7 @@ import (
 // Errors of ParseKey and ParseRing. They never include the input.
 var (
 	// ErrNoKey is returned for text that does not contain a network key.
-	ErrNoKey = errors.New("no network key; make one with 'bucket-relay key new'")
+	ErrNoKey = errors.New("no network key found; create one with 'bucket-relay key new'")
 	// ErrMistyped is returned for a network key with a wrong or missing character.
 	ErrMistyped = errors.New("a character of the network key is wrong or missing; copy it again")
 )

@@ -14,7 +14,7 @@ const (
 )
 
 // errUnproved is the reason for closing a connection beyond maxUnproved or maxFromHost.
-var errUnproved = errors.New("too many connections are open that did not prove themselves yet")
+var errUnproved = errors.New("too many connections are waiting for their handshake")
 
 // Listener secures the connections of another listener. Handshakes run concurrently, so a silent
 // peer does not block other peers.

@@ -18,9 +18,9 @@ import (
 // Errors of token verification. Their messages are safe to show to the client that sent the token.
 var (
 	// ErrToken is returned for a malformed or tampered token.
-	ErrToken = errors.New("not a valid token: make one with 'bucket-relay token new'")
+	ErrToken = errors.New("not a valid token; create one with 'bucket-relay token new'")
 	// ErrTokenKey is returned when the token was signed with an unknown or removed network key.
-	ErrTokenKey = errors.New("the token is of another network, or its key was removed")
+	ErrTokenKey = errors.New("the token belongs to another network, or the network key that signed it was removed")
 	// ErrTokenExpired is returned for an expired token.
 	ErrTokenExpired = errors.New("the token has expired")
 )
@@ -113,7 +113,7 @@ func (keys tokenKeys) check(text string, now time.Time) (Token, error) {
 	case errors.Is(err, ErrTokenKey):
 		return Token{}, ErrTokenKey
 	case errors.Is(err, jwt.ErrTokenExpired):
-		return Token{}, fmt.Errorf("%w: it ended at %s, and the clock of the node that was asked says %s; make another token, or set the clock that is wrong", ErrTokenExpired,
+		return Token{}, fmt.Errorf("%w: it was valid until %s, and the clock of the node that checked it shows %s; create a new token, or correct the clock", ErrTokenExpired,
 			c.ExpiresAt.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 	case err != nil || c.ID == "":
 		return Token{}, ErrToken

@@ -22,7 +22,7 @@ import (
 // asMember returns the node's member once it is open.
 func (n *Network) asMember() (*member, error) {
 	if n.cfg.Kind() == config.KindClient {
-		return nil, fmt.Errorf("%w: ask one of its servers: %s", httpapi.ErrClientOnly, strings.Join(n.cfg.Network.Servers, ", "))
+		return nil, fmt.Errorf("%w: send the request to one of its servers: %s", httpapi.ErrClientOnly, strings.Join(n.cfg.Network.Servers, ", "))
 	}
 	m, _ := n.parts()
 	if m == nil {
@@ -37,7 +37,7 @@ func (n *Network) PutCluster(ctx context.Context, name string, spec httpapi.Clus
 	if spec.FailoverAfter != "" {
 		d, err := time.ParseDuration(spec.FailoverAfter)
 		if err != nil || d < time.Millisecond {
-			return fmt.Errorf("%w: failover_after %q: want a time span such as 30s", httpapi.ErrInvalid, spec.FailoverAfter)
+			return fmt.Errorf("%w: failover_after %q: want a duration such as 30s", httpapi.ErrInvalid, spec.FailoverAfter)
 		}
 		body.FailoverAfterMS = d.Milliseconds()
 	}
@@ -88,7 +88,7 @@ func (n *Network) checkNode(ctx context.Context, b fsm.CollectorPut) error {
 	if old, known := m.peer.FSM().View().Table.Collector(b.ID); known && old.Node == b.Node {
 		return nil
 	}
-	hint := "GET /v1/members has the ids of all"
+	hint := "GET /v1/members lists all node ids"
 	for _, one := range m.members().Members {
 		if one.NodeID == b.Node {
 			return nil
@@ -118,7 +118,7 @@ func (n *Network) checkCluster(b fsm.CollectorPut) error {
 		strings.EqualFold(old.Address, b.Address) && (b.Port == 0 || b.Port == old.Port) {
 		return nil
 	}
-	return fmt.Errorf("%w: collector id %s belongs to %s in cluster %s: take another id, or first `bucket-relay collectors rm %[2]s`",
+	return fmt.Errorf("%w: collector id %s belongs to %s in cluster %s; choose another id, or first run `bucket-relay collectors rm %[2]s`",
 		httpapi.ErrConflict, b.ID, old.HostPort(), old.Cluster)
 }
 
@@ -280,7 +280,7 @@ func (n *Network) Confirm(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	if !m.tables.await(ctx, func(t fsm.Table) bool { return t.Index >= index }) {
-		return fmt.Errorf("%w: this node is behind the leader", httpapi.ErrUnavailable)
+		return fmt.Errorf("%w: this node has not caught up with the leader", httpapi.ErrUnavailable)
 	}
 	return nil
 }
@@ -292,7 +292,7 @@ func (m *member) ask(ctx context.Context, http string, q voters.Query) (voters.A
 		return voters.Answer{}, err
 	}
 	a, err := c.Probe(ctx, httpapi.Probe{From: q.From, Name: q.Name, Expect: q.Expect, Members: q.Members, Version: probeVersion})
-	return voters.Answer(a), err
+	return voters.Answer(a), shorten(err)
 }
 
 // Probe implements httpapi.Network. It responds to the bootstrap probe of another node.
@@ -302,7 +302,7 @@ func (n *Network) Probe(_ context.Context, q httpapi.Probe) (httpapi.ProbeAnswer
 		return httpapi.ProbeAnswer{}, err
 	}
 	if q.Version != probeVersion {
-		return httpapi.ProbeAnswer{Reason: fmt.Sprintf("it speaks version %d, this node %d", q.Version, probeVersion)}, nil
+		return httpapi.ProbeAnswer{Reason: fmt.Sprintf("it uses bootstrap protocol version %d, not %d", probeVersion, q.Version)}, nil
 	}
 	a := m.peer.Answer(voters.Query{From: q.From, Name: q.Name, Expect: q.Expect, Members: q.Members})
 	return httpapi.ProbeAnswer(a), nil

@@ -42,11 +42,11 @@ type assignmentBatch struct {
 func openAssigned(dir string) (*assignments, error) {
 	given, err := datadir.OpenIndex[assigned](filepath.Join(dir, datadir.CollectorsFile), "collectors")
 	if err != nil {
-		return nil, fmt.Errorf("%w; restore it, or give each collector id and port in the configuration and remove it", err)
+		return nil, fmt.Errorf("%w; restore the file, or set id and port for every collector in the configuration and remove the file", err)
 	}
 	for inbox, a := range given.All() {
 		if fsm.CheckIdent(string(a.ID)) != nil || a.Port < 0 || a.Port > 65535 {
-			return nil, fmt.Errorf("%s: entry of %s makes no sense", datadir.CollectorsFile, inbox)
+			return nil, fmt.Errorf("%s: the entry for inbox %s has an invalid id or port", datadir.CollectorsFile, inbox)
 		}
 	}
 	return &assignments{Index: given}, nil

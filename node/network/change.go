@@ -57,7 +57,7 @@ func (n *Network) DropCollector(ctx context.Context, inbox string) error {
 	r := n.registrars[i]
 	if r.end == nil {
 		n.mu.Unlock()
-		return fmt.Errorf("%w: collector %s has not begun to register", httpapi.ErrUnavailable, r.has.ID)
+		return fmt.Errorf("%w: collector %s has not started to register yet", httpapi.ErrUnavailable, r.has.ID)
 	}
 	r.end()
 	n.mu.Unlock()

@@ -57,11 +57,11 @@ func (c *client) servers() []string { return slices.Clone(c.cfg.Network.Servers)
 // another network would send files to the wrong collectors.
 func (c *client) belongs(networkID string) error {
 	if err := c.id.Belongs(networkID); err != nil {
-		return fmt.Errorf("%w; to follow it, remove %s and %s from data_dir", err, datadir.IdentityFile, datadir.TableFile)
+		return fmt.Errorf("%w; to switch to that network, remove %s and %s from data_dir", err, datadir.IdentityFile, datadir.TableFile)
 	}
 	own := c.id.Get().NetworkID
 	if networkID == "" && own != "" {
-		return fmt.Errorf("it is in no network, this node follows %s", own)
+		return fmt.Errorf("the server belongs to no network, but this node belongs to network %s", own)
 	}
 	if own == networkID {
 		return nil
@@ -81,7 +81,7 @@ func (c *client) belongs(networkID string) error {
 // address cannot redirect files.
 func (c *client) foreign(ctx context.Context, server *httpapi.Client) error {
 	if own := c.id.Get().NetworkID; own != "" {
-		return fmt.Errorf("%s: %w; this node follows network %s; to follow another one, remove %s and %s from data_dir",
+		return fmt.Errorf("%s: %w; this node belongs to network %s; to switch to another network, remove %s and %s from data_dir",
 			server.Addr(), httpapi.ErrForeign, own, datadir.IdentityFile, datadir.TableFile)
 	}
 	asking, cancel := context.WithTimeout(ctx, followAnswer)
@@ -96,7 +96,7 @@ func (c *client) foreign(ctx context.Context, server *httpapi.Client) error {
 	}
 	if !slices.Equal(leftOut, c.leftOut) {
 		c.leftOut = leftOut
-		c.log.Warn("no files go to what the original's server lists so", "left_out", leftOut)
+		c.log.Warn("ignoring invalid entries in the table of the Node.js network server; they receive no files", "left_out", leftOut)
 	}
 	c.setOriginal(server.Addr())
 	now, _ := c.tables.get()
@@ -159,7 +159,7 @@ func (c *client) setOriginal(addr string) {
 	defer c.mu.Unlock()
 	if !c.original[addr] {
 		c.original[addr] = true
-		c.log.Info("server speaks the original's protocol", "server", addr)
+		c.log.Info("server uses the protocol of bucket-relay for Node.js", "server", addr)
 	}
 }
 
@@ -280,7 +280,7 @@ func (c *client) anyServer(ctx context.Context, do func(ctx context.Context, ser
 			break
 		}
 	}
-	return errors.Join(errs...)
+	return shorten(errors.Join(errs...))
 }
 
 // atServer calls do with one server. It divides the time until ctx's deadline among the remaining

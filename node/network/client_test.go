@@ -247,7 +247,7 @@ func TestClientTakesNothingFromWhatIsNoNetwork(t *testing.T) {
 			again := openClient(c.self)
 			defer again.close()
 			eventually(t, "it says so", func() (bool, string) {
-				return strings.Contains(again.follower.status(), "follows"), again.follower.status()
+				return strings.Contains(again.follower.status(), "this node belongs to network ours"), again.follower.status()
 			})
 			if again.tables.index() != 7 {
 				t.Error("it took the table")

@@ -27,7 +27,7 @@ func (m *clusterMaker) PutCollector(ctx context.Context, cluster, id string, reg
 	for _, c := range m.want {
 		if _, known := table.Clusters[c.Name]; !known && string(c.Name) == cluster {
 			if _, err := m.make(ctx, c); err != nil {
-				return httpapi.Registered{}, fmt.Errorf("make cluster %s: %w", c.Name, err)
+				return httpapi.Registered{}, fmt.Errorf("create cluster %s: %w", c.Name, err)
 			}
 		}
 	}
@@ -51,7 +51,7 @@ func (m *clusterMaker) make(ctx context.Context, c fsm.Cluster) (httpapi.Cluster
 	if err := m.PutCluster(ctx, string(c.Name), specOf(c)); err != nil {
 		return is, err
 	}
-	m.log.Info("cluster made", "cluster", c.Name, "mode", c.Mode)
+	m.log.Info("cluster created", "cluster", c.Name, "mode", c.Mode)
 	return specOf(c), nil
 }
 
@@ -63,16 +63,16 @@ func (m *clusterMaker) loop(ctx context.Context) {
 			is, err := m.try(ctx, c)
 			if err == nil && is != specOf(c) {
 				differences, remedy := compareCluster(c, is)
-				m.log.Warn("the network has the cluster with other settings, which stay", "cluster", c.Name,
+				m.log.Warn("cluster already exists with different settings; keeping the network's settings", "cluster", c.Name,
 					"mode", is.Mode, "configured", c.Mode, "differences", differences, "remedy", remedy)
 			}
 			if errors.Is(err, httpapi.ErrInvalid) {
-				m.log.Error("the network refuses the cluster of the configuration", "cluster", c.Name, "err", err)
+				m.log.Error("the network rejected a configured cluster", "cluster", c.Name, "err", err)
 			}
 			if err == nil || errors.Is(err, httpapi.ErrInvalid) {
 				break
 			}
-			m.log.Debug("cluster is not made yet", "cluster", c.Name, "err", err)
+			m.log.Debug("cannot create the cluster yet", "cluster", c.Name, "err", err)
 			sleep(ctx, pause)
 		}
 	}

@@ -57,13 +57,13 @@ collectors: [ { cluster: orders, spool: DIR/in } ]
 
 	var log nodetest.Log
 	n = mustOpen(t, mustLoadFile(t, file), slog.New(slog.NewTextHandler(&log, nil)))
-	eventually(t, "a word on the other mode", func() (bool, string) { return log.Has("with other settings, which stay"), "" })
+	eventually(t, "a word on the other mode", func() (bool, string) { return log.Has("already exists with different settings"), "" })
 	modes(t, n, map[fsm.ClusterName]string{"orders": "all  1", "events": "key ^(a) 0"})
 
 	long := &clusterMaker{registry: n, log: n.log, want: []fsm.Cluster{
 		{Name: "long", Mode: fsm.ModeKey, Key: regexp.MustCompile(strings.Repeat("x", 2000))},
 	}}
-	if long.loop(t.Context()); !log.Has("the network refuses the cluster") {
+	if long.loop(t.Context()); !log.Has("rejected a configured cluster") {
 		t.Error("nothing is said of a cluster that cannot be made")
 	}
 

@@ -61,7 +61,7 @@ func (m *member) splitFault() (Fault, bool) {
 	if own > len(foreign) {
 		return Fault{}, false
 	}
-	reason := fmt.Sprintf("network.join names %s, which belongs to another network; this node's data_dir holds network %s, and networks never merge",
+	reason := fmt.Sprintf("network.join lists %s, which belongs to another network; this node's data_dir holds network %s, and networks never merge",
 		strings.Join(foreign, " and "), m.id.Get().NetworkID)
 	return Fault{reason, "if network.join is wrong, correct it and restart. Otherwise choose the network to keep, stop every node of the other networks, " +
 		"move their data_dir away and start them again. Their outboxes and inboxes stay; their cluster settings and token records are lost"}, true
@@ -79,9 +79,13 @@ func (n *Network) conflictFault(r *registrar) (Fault, bool) {
 		return Fault{why, "give the collector another `port`, or remove the collector that has the address with `bucket-relay collectors rm ID`"},
 			time.Since(since) >= conflictPatience
 	}
+	owner := holder.Node
+	if m, _ := n.parts(); m != nil {
+		owner = m.peer.DisplayName(owner)
+	}
 	// Only an operator can take a collector from a client node with a token.
 	return Fault{why, fmt.Sprintf("if this node replaces node %s, run `bucket-relay collectors rm %s` on a member while this node runs; "+
-		"otherwise give the collector another `id`", holder.Node, id)}, keyring.IsClient(holder.Node) || time.Since(since) >= conflictPatience
+		"otherwise give the collector another `id`", owner, id)}, keyring.IsClient(holder.Node) || time.Since(since) >= conflictPatience
 }
 
 // LoopbackCheck finds collectors that are registered at a loopback address in a network of several

@@ -49,7 +49,7 @@ type follower struct {
 
 func newFollower(s self, servers func() []string, belongs func(networkID string) error) *follower {
 	f := &follower{self: s, wait: followWait, servers: servers, belongs: belongs, order: maphash.MakeSeed()}
-	f.report("no server of the network has answered yet")
+	f.report("no server of the network has responded yet")
 	return f
 }
 
@@ -67,12 +67,12 @@ func (f *follower) follow(ctx context.Context, wanted func() bool) {
 	for ctx.Err() == nil && wanted() {
 		servers := f.servers()
 		if len(servers) == 0 {
-			f.report("no node in sight has the table")
+			f.report("no reachable member has the table")
 			f.pause(ctx)
 			continue
 		}
 		f.server = f.next(servers)
-		err := f.ask(ctx)
+		err := shorten(f.ask(ctx))
 		if ctx.Err() != nil {
 			return
 		}
@@ -82,13 +82,13 @@ func (f *follower) follow(ctx context.Context, wanted func() bool) {
 			continue
 		}
 		if f.failed == 0 {
-			f.log.Debug("table can't be followed, sending by the last one", "server", f.server, "err", err)
+			f.log.Debug("cannot update the table; using the last known table", "server", f.server, "err", err)
 		}
 		f.failed++
 		if f.hasLeader.Load() != nil {
 			f.hasLeader.Store(new(bool))
 		}
-		f.why.set(fmt.Sprintf("the table cannot be followed: %v", err), err)
+		f.why.set(fmt.Sprintf("cannot update the table: %v", err), err)
 		f.pause(ctx)
 	}
 }
@@ -139,7 +139,7 @@ func (f *follower) ask(ctx context.Context) error {
 		return err
 	}
 	if index := f.tables.index(); table.Index < index {
-		return fmt.Errorf("%s: %w: %d, not %d", c.Addr(), errBehind, table.Index, index)
+		return fmt.Errorf("%s: %w (index %d, this node has %d)", c.Addr(), errBehind, table.Index, index)
 	}
 	f.tables.offer(table)
 	f.tables.setAbsent(doc.Absent())
@@ -153,7 +153,7 @@ func (f *follower) table(ctx context.Context, c *httpapi.Client, wait time.Durat
 }
 
 // errBehind is returned when a server has an older table than this node.
-var errBehind = errors.New("its table is older than ours")
+var errBehind = errors.New("the server's table is out of date")
 
 // isForeign reports whether err stands for a response that is not from this API. A proxy's error
 // page for an unreachable backend does not count, because the backend may speak this API.

@@ -74,21 +74,21 @@ func TestFollowerGoesOnToAServerThatHasTheTable(t *testing.T) {
 	good.close()
 	eventually(t, "the others are asked again", func() (bool, string) { return behind.count("") > asked, said() })
 	eventually(t, "it says why no table comes", func() (bool, string) {
-		return strings.HasPrefix(said(), "the table cannot be followed: "), said()
+		return strings.HasPrefix(said(), "cannot update the table: "), said()
 	})
 }
 
 func TestFollowerSaysWhatIsWrongWithTheOnlyServer(t *testing.T) {
 	t.Parallel()
 	for want, server := range map[string]*fakeServer{
-		"older than ours: 4, not 5":        newFakeServer(t, "ours", 4),
-		"of another network (theirs) than": newFakeServer(t, "theirs", 9),
+		"out of date (index 4, this node has 5)": newFakeServer(t, "ours", 4),
+		"of another network (theirs) than":       newFakeServer(t, "theirs", 9),
 	} {
 		_, said := followed(t, nil, server)
 		eventually(t, want, func() (bool, string) { return strings.Contains(said(), want), said() })
 	}
 	_, said := followed(t, nil)
-	eventually(t, "no server", func() (bool, string) { return said() == "no node in sight has the table", said() })
+	eventually(t, "no server", func() (bool, string) { return said() == "no reachable member has the table", said() })
 }
 
 // A server whose table is empty, or as old as ours, is asked once and then

@@ -183,7 +183,8 @@ func (m *member) handOver(ctx context.Context, cmd fsm.Command, old fsm.Collecto
 	}
 	if err == nil {
 		m.claims.forget(old.ID)
-		m.log.Info("collector handed over to its successor", "collector", put.ID, "from", old.Node, "to", put.Node)
+		m.log.Info("collector handed over to its successor", "collector", put.ID,
+			"from", m.peer.DisplayName(old.Node), "to", m.peer.DisplayName(put.Node))
 	}
 	return res, err
 }

@@ -37,7 +37,7 @@ func (n *Network) write(ctx context.Context, body fsm.Body, call func(context.Co
 	cmd := fsm.Command{ReqID: id, Actor: m.cfg.Name, Body: body}
 	err = m.atLeader(ctx, id, func(ctx context.Context) (err error) {
 		res, err = m.propose(ctx, cmd)
-		return err
+		return nameOwner(err, m.peer.DisplayName)
 	}, call)
 	return res, err
 }
@@ -99,7 +99,7 @@ func (m *member) tryLeader(ctx context.Context, requestID string, here func(cont
 	if err != nil {
 		return err
 	}
-	return call(httpapi.Forward(ctx, requestID), c)
+	return shorten(call(httpapi.Forward(ctx, requestID), c))
 }
 
 // leaderClient returns a client for the leader's admin API, if another node is the leader.
@@ -164,7 +164,7 @@ func (r renamed) Unwrap() []error { return []error{r.api, r.error} }
 func apiError(err error) error {
 	for _, e := range apiErrors {
 		if errors.Is(err, e.inner) {
-			return renamed{err, e.api}
+			return renamed{rewordStored(err), e.api}
 		}
 	}
 	if _, ok := errors.AsType[*consensus.NotLeaderError](err); ok {

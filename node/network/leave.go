@@ -35,7 +35,7 @@ func (m *member) resolve(node string) (string, error) {
 	case 1:
 		return found[0], nil
 	}
-	return "", fmt.Errorf("%w: several nodes are called %q, name one by its id: %s",
+	return "", fmt.Errorf("%w: several nodes are named %q; specify one by its id: %s",
 		httpapi.ErrConflict, node, strings.Join(found, ", "))
 }
 
@@ -53,8 +53,9 @@ func (n *Network) RemoveMember(ctx context.Context, node string) error {
 	if slices.ContainsFunc(m.pool.Members(), func(one membership.Member) bool {
 		return one.NodeID == id && reachable(one) && one.Intent != membership.IntentLeave
 	}) {
-		return fmt.Errorf("%w: node %s is alive and would come back: tell it to leave instead", httpapi.ErrConflict, node)
+		return fmt.Errorf("%w: node %s is alive and would rejoin; run `bucket-relay leave` on that node instead", httpapi.ErrConflict, node)
 	}
+	name := m.peer.DisplayName(id) // unknown after the removal
 	err = m.longAtLeader(ctx,
 		func(ctx context.Context) error {
 			if err := m.handOverClaimed(ctx, id); err != nil {
@@ -65,7 +66,7 @@ func (n *Network) RemoveMember(ctx context.Context, node string) error {
 		func(ctx context.Context, c *httpapi.Client) error { return c.RemoveMember(ctx, id) })
 	if err == nil {
 		m.pool.Forget(id)
-		m.log.Info("node removed from the network", "node", id)
+		m.log.Info("node removed from the network", "node", name)
 	}
 	return err
 }
@@ -76,7 +77,7 @@ func (n *Network) RemoveMember(ctx context.Context, node string) error {
 func (m *member) leave(ctx context.Context) error {
 	self := m.id.Get().NodeID
 	if !slices.ContainsFunc(m.pool.Members(), func(one membership.Member) bool { return one.NodeID != self && reachable(one) }) {
-		return fmt.Errorf("%w: no other node is in sight, there is nobody to leave the network to", httpapi.ErrQuorumRisk)
+		return fmt.Errorf("%w: no other member is reachable to take over the network", httpapi.ErrQuorumRisk)
 	}
 	// Store the marker before contacting other nodes. After a crash, the node then restarts with a
 	// new identity instead of as a removed node that considers itself a member.
@@ -91,7 +92,7 @@ func (m *member) leave(ctx context.Context) error {
 		return errors.Join(err, m.id.SetLeaving(false))
 	}
 	if err := m.pool.Leave(ctx); err != nil {
-		m.log.Warn("left without the last words in gossip", "err", err)
+		m.log.Warn("left the network, but cannot announce it by gossip", "err", err)
 	}
 	return nil
 }

@@ -114,7 +114,7 @@ func (m *member) offerPort(ctx context.Context, put fsm.CollectorPut, host hostP
 	err = m.offers.start(ctx, func(ctx context.Context) {
 		defer release()
 		if err := m.watchOffer(ctx, put); err != nil && ctx.Err() == nil {
-			m.log.Warn("registration of a Node.js collector was not recorded", "cluster", put.Cluster, "address", put.Address, "err", err)
+			m.log.Warn("cannot record the registration of a Node.js collector", "cluster", put.Cluster, "address", put.Address, "err", err)
 		}
 	})
 	if err != nil {

@@ -93,7 +93,7 @@ func openMember(ctx context.Context, s self, http string) (_ *member, err error)
 		m.wg.Go(loop)
 	}
 	m.wg.Go(func() { m.offers.loop(m.ctx) })
-	m.log.Info("talking to the network", "raft", m.peer.Addr(), "gossip", m.pool.Addr(), "network_id", id.NetworkID)
+	m.log.Info("raft and gossip started", "raft", m.peer.Addr(), "gossip", m.pool.Addr(), "network_id", id.NetworkID)
 	return m, nil
 }
 
@@ -218,8 +218,8 @@ func (m *member) remedy() string {
 	if 2*len(missing) < voters || voters == 0 {
 		return ""
 	}
-	return "start " + strings.Join(missing, ", ") + ": files go on by the last table, but nothing in the network can be changed; " +
-		"if they are gone for good, see `bucket-relay recover --help`"
+	return "start " + strings.Join(missing, ", ") + "; files are still delivered using the last known table, but the network accepts no changes; " +
+		"if the nodes are permanently lost, see `bucket-relay recover --help`"
 }
 
 // leader returns the leader according to raft, or according to gossip if raft knows no leader.

@@ -24,7 +24,7 @@ func (m *member) stateLoop() {
 		})
 		if st.LeaderID != "" && st.LeaderID != leader {
 			leader = st.LeaderID
-			m.log.Info("the network has a leader", "leader", cmp.Or(m.leaderName(), leader), "term", st.Term)
+			m.log.Info("the network has a leader", "leader", cmp.Or(m.leaderName(), m.peer.DisplayName(leader)), "term", st.Term)
 		}
 		if st.Role == consensus.RoleLeader {
 			m.claims.lead(st.Term, time.Now())
@@ -60,7 +60,7 @@ func (m *member) takeView(known map[string]string) (wait time.Duration) {
 	view := m.peer.FSM().View()
 	if view.NetworkID != "" { // before the table, because uploaders record which network a table belongs to
 		if err := m.joined(view.NetworkID); err != nil {
-			m.log.Error("network can't be noted, another one would be taken for it after a restart", "err", err)
+			m.log.Error("cannot store the network id; after a restart, this node could join another network", "err", err)
 		}
 	}
 	current, _ := m.tables.get()
@@ -101,7 +101,7 @@ func (m *member) joined(networkID string) error {
 	if err := m.id.Joined(networkID); err != nil {
 		return err
 	}
-	m.log.Info("part of a network", "network_id", networkID)
+	m.log.Info("joined a network", "network_id", networkID)
 	return nil
 }
 
@@ -128,7 +128,7 @@ func (m *member) belongs(networkID string) error {
 		return err
 	}
 	if own := m.id.Get().NetworkID; networkID == "" && own != "" {
-		return fmt.Errorf("it is in no network, this node is in %s", own)
+		return fmt.Errorf("the server belongs to no network, but this node belongs to network %s", own)
 	}
 	if err := m.joined(networkID); err != nil {
 		return err

@@ -322,7 +322,7 @@ func (n *Network) leave(do func() error) error {
 	n.mu.Lock()
 	if n.phase == leaving || n.phase == ended {
 		n.mu.Unlock()
-		return fmt.Errorf("%w: the node leaves or stops already", httpapi.ErrConflict)
+		return fmt.Errorf("%w: the node is already leaving or stopping", httpapi.ErrConflict)
 	}
 	n.phase = leaving
 	n.work.Add(1) // safe: StopRegistering, which waits for n.work, has not begun

@@ -45,9 +45,9 @@ func (n *Network) otherMember(one httpapi.Member) Other {
 	o := Other{Name: cmp.Or(one.Name, one.NodeID), NodeID: one.NodeID, Lost: one.State == string(membership.StateFailed)}
 	switch {
 	case one.State == string(membership.StateLeft):
-		o.Why = "it is stopped"
+		o.Why = "the node is stopped"
 	case one.HTTP == "":
-		o.Why = "its address is not known"
+		o.Why = "the node's address is unknown"
 	default:
 		return n.other(o, one.HTTP)
 	}
@@ -78,7 +78,7 @@ func (n *Network) strangers(known map[string]bool) (others []Other) {
 			known[node] = true
 			others = append(others, Other{
 				Name: NodeOfPrefix + string(c.ID), NodeID: c.Node,
-				Why: "it can't be asked from here; run the command on its machine, " + c.Address,
+				Why: "the node cannot be queried from here; run the command on its host, " + c.Address,
 			})
 		}
 	}

@@ -98,7 +98,7 @@ func (r *registrar) lastingID(taken ...string) fsm.CollectorID {
 // the collector, and the next registration attempt reopens it.
 func (r *registrar) takeOtherID(ctx context.Context) error {
 	next := r.lastingID(string(r.has.ID))
-	r.log.Info("id belongs to another node, taking another", "collector", r.has.ID, "next", next)
+	r.log.Info("collector id belongs to another node; choosing a new id", "collector", r.has.ID, "next", next)
 	if err := r.note(assigned{ID: next}); err != nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func (r *registrar) takeOtherID(ctx context.Context) error {
 func (r *registrar) listen(ctx context.Context) error {
 	closes, err := r.open(ctx, r.has, r.known().Former)
 	if err != nil && r.cfg.Port == 0 && errors.Is(err, syscall.EADDRINUSE) {
-		r.log.Warn("port is taken on this machine, asking for another", "collector", r.has.ID, "port", r.has.Port)
+		r.log.Warn("port is in use on this machine; requesting another port", "collector", r.has.ID, "port", r.has.Port)
 		r.skipPort()
 		return nil
 	}
@@ -203,7 +203,7 @@ func (r *registrar) register(ctx context.Context) (uint64, error) {
 		r.skipPort()
 		return 0, errors.Join(err, r.close(ctx))
 	case errors.Is(err, httpapi.ErrConflict) && known.Former != "":
-		return 0, fmt.Errorf("%w; it was %s before: when nothing is owed to that any more, `bucket-relay collectors rm %[2]s` makes room", err, known.Former)
+		return 0, fmt.Errorf("%w; this collector's id was %s before; once no files are queued for that id, run `bucket-relay collectors rm %[2]s`", err, known.Former)
 	case errors.Is(err, httpapi.ErrConflict) && r.cfg.ID == "":
 		// If makeRoom cannot free the id, an operator must. The error names the id's owner.
 		if kept, _ := r.network.makeRoom(ctx, r.has); kept && known.Port == 0 {
@@ -235,7 +235,7 @@ func (r *registrar) moveTo(ctx context.Context, port int) error {
 		return err
 	}
 	if r.closes == nil {
-		return fmt.Errorf("port %d is taken on this machine", port)
+		return fmt.Errorf("port %d is in use on this machine", port)
 	}
 	return nil
 }

@@ -162,10 +162,10 @@ func (m *member) health(raft consensus.Health) httpapi.Health {
 		out.Nodes = append(out.Nodes, h)
 	}
 	if out.Voters > 1 && out.Voters%2 == 0 {
-		out.Warnings = append(out.Warnings, fmt.Sprintf("%d voters can lose no more than %d could: add a node", out.Voters, out.Voters-1))
+		out.Warnings = append(out.Warnings, fmt.Sprintf("%d voters tolerate no more failures than %d; add a node", out.Voters, out.Voters-1))
 	}
 	if out.FailureTolerance == 0 && out.Voters > 1 {
-		out.Warnings = append(out.Warnings, "no further node may fail, or the network cannot agree on changes; files keep flowing")
+		out.Warnings = append(out.Warnings, "if one more voter fails, the network cannot accept changes; files would still be delivered")
 	}
 	return out
 }
@@ -177,7 +177,7 @@ func nodeHealth(one httpapi.Member) httpapi.NodeHealth {
 		Voter: one.Role == httpapi.RoleVoter || one.Role == httpapi.RoleLeader,
 	}
 	if h.Reason == "" && !alive {
-		h.Reason = "not in sight"
+		h.Reason = "unreachable"
 	}
 	return h
 }

@@ -77,7 +77,7 @@ func (n *Network) Status(st *httpapi.Status) (why, remedy string) {
 	case n.Leaving():
 		why = "leaving the network"
 	case m != nil && why != "" && m.peer.Status().NoDisk:
-		remedy = "see to the disk of data_dir: does it work, and has it room? Files go on meanwhile"
+		remedy = "check that the disk of data_dir works and has free space; files are still delivered in the meantime"
 	case m != nil && why != "":
 		remedy = m.remedy()
 	}
@@ -128,7 +128,7 @@ func (o *obstacle) set(why string, err error) {
 		o.conflicting = time.Now()
 	}
 	if errors.Is(err, httpapi.ErrNoToken) || errors.Is(err, httpapi.ErrForbidden) || errors.Is(err, keyring.ErrOtherKey) {
-		o.remedy = "do as the reason says, or put another token into network.token_file and reload: 'bucket-relay token new' makes it on a member; give it every scope that this node needs, because it replaces the current token"
+		o.remedy = "follow the advice in the reason, or create a token on a member with 'bucket-relay token new', put it in network.token_file and reload; the new token replaces the current one, so give it every scope that this node needs"
 	}
 }
 

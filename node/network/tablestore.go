@@ -52,7 +52,7 @@ func openTableStore(dir string, log *slog.Logger) *tableStore {
 		s.table, err = fsm.DecodeTable(raw)
 	}
 	if err != nil {
-		log.Warn("last table is left out, the network will tell it", "path", s.path, "err", err)
+		log.Warn("cannot read the saved table; waiting for the table from the network", "path", s.path, "err", err)
 		s.table = fsm.Table{}
 	}
 	return s
@@ -175,7 +175,7 @@ func (s *tableStore) setAbsent(absent map[fsm.CollectorID]time.Time) {
 	}
 	for id, since := range absent {
 		if _, known := s.absent[id]; !known && s.log != nil {
-			s.log.Warn("collector is absent, its files wait until it is back or somebody removes it",
+			s.log.Warn("collector is absent; its files stay queued until it returns or is removed",
 				"collector", id, "last_heartbeat", since)
 		}
 	}
@@ -225,7 +225,7 @@ func (s *tableStore) save() error {
 	t, _ := s.get()
 	raw, err := fsm.EncodeTable(t)
 	if err != nil {
-		return fmt.Errorf("keep the table: %w", err)
+		return fmt.Errorf("save the table: %w", err)
 	}
 	return datadir.WriteFile(s.path, raw)
 }
@@ -254,7 +254,7 @@ func (s *tableStore) keepLoop(stop <-chan struct{}) {
 		err := s.save()
 		if (err != nil) != failing {
 			if failing = err != nil; failing {
-				s.log.Warn("table can't be kept on disk; a start alone would use an older one", "path", s.path, "err", err)
+				s.log.Warn("cannot save the table; after a restart without the network, this node would use an older table", "path", s.path, "err", err)
 			}
 		}
 	}

@@ -70,7 +70,7 @@ func TestDamagedTableIsLeftOutAndSaid(t *testing.T) {
 		mustWrite(t, filepath.Join(dir, datadir.TableFile), content)
 		var said strings.Builder
 		a := openTableStore(dir, slog.New(slog.NewTextHandler(&said, nil)))
-		if table, _ := a.get(); table.Index != 0 || len(table.Clusters) != 0 || !strings.Contains(said.String(), "last table is left out") {
+		if table, _ := a.get(); table.Index != 0 || len(table.Clusters) != 0 || !strings.Contains(said.String(), "cannot read the saved table") {
 			t.Errorf("%q: %+v, said %q", content, table, said.String())
 		}
 	}
@@ -87,10 +87,10 @@ func TestTableThatCannotBeKeptIsSaidOnce(t *testing.T) {
 		a.offer(tableAt(i + 1))
 		eventually(t, "the loop takes it", func() (bool, string) { return len(a.dirty) == 0, "" })
 	}
-	eventually(t, "it is said", func() (bool, string) { return said.Count("can't be kept") > 0, "" })
+	eventually(t, "it is said", func() (bool, string) { return said.Count("cannot save the table") > 0, "" })
 	close(stop)
 	wg.Wait()
-	if n := said.Count("can't be kept"); n != 1 {
+	if n := said.Count("cannot save the table"); n != 1 {
 		t.Errorf("said %d times", n)
 	}
 }

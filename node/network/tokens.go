@@ -51,7 +51,7 @@ func (n *Network) RevokeToken(ctx context.Context, id string) error {
 		return err
 	}
 	if !slices.ContainsFunc(all.Tokens, func(t httpapi.Token) bool { return t.ID == id }) {
-		return fmt.Errorf("%w: there is no record of a token %.100q; 'bucket-relay token ls' lists those that there are", httpapi.ErrNotFound, id)
+		return fmt.Errorf("%w: there is no record of a token %.100q; 'bucket-relay token ls' lists the recorded tokens", httpapi.ErrNotFound, id)
 	}
 	return n.writeToken(ctx, fsm.TokenRevoke{ID: id}, func(ctx context.Context, c *httpapi.Client) error { return c.RevokeToken(ctx, id) })
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // ErrRunning is returned when a running node has locked the store.
-var ErrRunning = errors.New("a node is running in this directory")
+var ErrRunning = errors.New("a running node is using this directory")
 
 // Disk stores raft's log and stable values. A write is durable when the call returns.
 type Disk interface {

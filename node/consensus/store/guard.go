@@ -11,7 +11,7 @@ import (
 )
 
 // ErrDisk means that the disk does not respond or has lost written data.
-var ErrDisk = errors.New("the disk of the raft log failed")
+var ErrDisk = errors.New("the disk that holds the raft log failed")
 
 // guard monitors writes to the disk. It is safe for concurrent use.
 //
@@ -83,7 +83,7 @@ func (g *guard) do(ctx context.Context, what string, write func() error) error {
 		}
 		switch waited += tick; {
 		case waited == failAfter:
-			return g.finish(what, fmt.Errorf("no answer for %s", failAfter), hung)
+			return g.finish(what, fmt.Errorf("no response for %s", failAfter), hung)
 		case waited >= hangAfter && !hung:
 			hung = true
 			g.hangs(start)
@@ -174,7 +174,7 @@ func (g *guard) poisoned() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.poison != nil {
-		return fmt.Errorf("a write failed before: %w", g.poison)
+		return fmt.Errorf("an earlier write failed: %w", g.poison)
 	}
 	return nil
 }
@@ -187,10 +187,10 @@ func (g *guard) problem() string {
 		return g.poison.Error()
 	}
 	if g.hanging > 0 && g.full != nil {
-		return "no room for raft's log: " + g.full.Error()
+		return "no free space for the raft log: " + g.full.Error()
 	}
 	if g.hanging > 0 {
-		return "the disk has not answered since " + g.since.UTC().Format(time.RFC3339)
+		return "the disk has not responded since " + g.since.UTC().Format(time.RFC3339)
 	}
 	return ""
 }

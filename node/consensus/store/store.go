@@ -100,7 +100,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 
 // DeleteRange implements raft.LogStore.
 func (s *Store) DeleteRange(from, to uint64) error {
-	return s.guard.do(context.Background(), "shorten the log", func() error { return s.Disk.DeleteRange(from, to) })
+	return s.guard.do(context.Background(), "truncate the log", func() error { return s.Disk.DeleteRange(from, to) })
 }
 
 // Set implements raft.StableStore.

@@ -19,7 +19,7 @@ const (
 	Demote      Step = "demote"
 	Remove      Step = "remove"
 	Transfer    Step = "transfer leadership"
-	NameNetwork Step = "name the network"
+	NameNetwork Step = "set network id"
 	PutNode     Step = "put node"
 	DeleteNode  Step = "delete node"
 )
@@ -76,7 +76,7 @@ func (s *situation) addresses() []Action {
 			continue
 		}
 		server.Address = m.Raft
-		direct = append(direct, Action{Step: SetAddress, Server: server, Reason: "gossip knows it at another address"})
+		direct = append(direct, Action{Step: SetAddress, Server: server, Reason: "gossip reports a new address"})
 	}
 	return append(direct, freed...) // direct updates resolve most conflicts without placeholders
 }
@@ -92,7 +92,7 @@ func (s *situation) makeWay(id, address string) []Action {
 			return []Action{}
 		}
 		other.Address = nowhere(other.ID)
-		return []Action{{Step: SetAddress, Server: other, Reason: "its address has passed to node " + id}}
+		return []Action{{Step: SetAddress, Server: other, Reason: "its address now belongs to node " + s.displayName(id)}}
 	}
 	return nil
 }
@@ -114,7 +114,7 @@ func (s *situation) additions() []Action {
 		}
 		actions = append(actions, Action{
 			Step: AddNonvoter, Server: Server{ID: id, Address: m.Raft},
-			Reason: "a node that may become a voter",
+			Reason: "the node is a candidate for voter",
 		})
 	}
 	return actions
@@ -139,11 +139,11 @@ func (s *situation) removals() []Action {
 			remove(v, fmt.Sprintf("dead for %s", s.policy.DeadAfter))
 		case v.Voter:
 		case s.replaced(v.ID):
-			remove(v, "a new node has its name")
+			remove(v, "replaced by a new node with the same name")
 		case dead >= s.policy.DeadAfter:
 			remove(v, fmt.Sprintf("dead for %s", s.policy.DeadAfter))
 		case !slices.Contains(s.standbys, v.ID) && s.healthy(v.ID) && s.Contacts[v.ID].Lag == 0:
-			remove(v, "there are voters and spare voters enough")
+			remove(v, "there are enough voters and spare voters")
 		}
 	}
 	return actions
@@ -157,7 +157,7 @@ func (s *situation) handOver() []Action {
 	}
 	for _, id := range s.live {
 		if s.keepsUp(id) {
-			return []Action{{Step: Transfer, Server: s.server[id], Reason: "the leader leaves"}}
+			return []Action{{Step: Transfer, Server: s.server[id], Reason: "the leader is leaving the network"}}
 		}
 	}
 	return nil
@@ -170,7 +170,7 @@ func (s *situation) leaving() []Action {
 		if v.ID == s.self || !s.member[v.ID].Leaving || v.Voter && !s.safeWithout(v.ID) {
 			continue
 		}
-		actions = append(actions, Action{Step: Remove, Server: v, Reason: "it leaves"})
+		actions = append(actions, Action{Step: Remove, Server: v, Reason: "the node is leaving the network"})
 	}
 	return actions
 }
@@ -183,7 +183,7 @@ func (s *situation) putNodes() []Action {
 		if !s.alive(m.ID) || m.Leaving || m.HTTP == "" || s.refused[m.ID] != "" || s.node[m.ID] == want {
 			continue
 		}
-		actions = append(actions, Action{Step: PutNode, Node: want, Reason: "a member is new or has changed"})
+		actions = append(actions, Action{Step: PutNode, Node: want, Reason: "the member is new or has changed"})
 	}
 	return actions
 }
@@ -199,9 +199,9 @@ func (s *situation) deleteNodes() []Action {
 		why := ""
 		switch {
 		case s.member[n.ID].Leaving:
-			why = "it leaves"
+			why = "the node is leaving the network"
 		case s.replaced(n.ID) && s.handedOver(n.ID):
-			why = "a new node has its name"
+			why = "replaced by a new node with the same name"
 		case s.deadFor(n.ID) >= s.policy.DeadAfter:
 			why = fmt.Sprintf("dead for %s", s.policy.DeadAfter)
 		default:

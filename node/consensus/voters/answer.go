@@ -32,17 +32,17 @@ func (b *Bootstrapper) Answer(q Query) Answer {
 	a := Answer{HasState: b.HasState(), NetworkID: v.network, Expect: b.Expect, Members: ids(v.agreeing[:min(len(v.agreeing), b.Expect)])}
 	switch asked := slices.Sorted(slices.Values(q.Members)); {
 	case a.HasState || a.NetworkID != "":
-		a.Reason = "it is part of a network already"
+		a.Reason = "it already belongs to a network"
 	case b.Expect == 0:
-		a.Reason = "it was told to join a network, not to form one"
+		a.Reason = "it has no bootstrap_expect, so it only joins an existing network"
 	case q.Expect != b.Expect:
-		a.Reason = fmt.Sprintf("it expects %d, not %d", b.Expect, q.Expect)
+		a.Reason = fmt.Sprintf("its bootstrap_expect is %d, not %d", b.Expect, q.Expect)
 	case len(v.networked) > 0:
-		a.Reason = "it sees the network of " + names(v.networked)
+		a.Reason = "it has found an existing network on " + names(v.networked)
 	case len(asked) == 0 || !slices.Equal(asked, a.Members):
-		a.Reason = fmt.Sprintf("it sees %d of %d: %s", len(v.agreeing), b.Expect, names(v.agreeing))
+		a.Reason = fmt.Sprintf("it has found %d of %d nodes: %s", len(v.agreeing), b.Expect, names(v.agreeing))
 	case q.From != a.Members[0]:
-		a.Reason = "another node has a lower id"
+		a.Reason = "the node with the lowest id must start the bootstrap"
 	default:
 		a.Reason = b.promise(q.From)
 	}
@@ -68,11 +68,11 @@ func (b *Bootstrapper) promise(to string) string {
 	bound := b.promised.holds()
 	switch {
 	case b.committed:
-		return "it is founding a network"
+		return "it is already bootstrapping a network"
 	case bound && b.promised.to == b.Self && to > b.Self:
-		return "it is asking for itself"
+		return "it is starting a bootstrap itself"
 	case bound && b.promised.to != b.Self && b.promised.to != to:
-		return "it is promised to node " + b.promised.to
+		return "it has already agreed to a bootstrap by node " + b.displayName(b.promised.to)
 	}
 	b.promised = promise{to: to, until: time.Now().Add(promiseFor)}
 	return ""
@@ -83,7 +83,7 @@ func (b *Bootstrapper) begin() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.promised.holds() && b.promised.to != b.Self {
-		return fmt.Sprintf("forming: promised to node %s", b.promised.to)
+		return fmt.Sprintf("forming the network: agreed to a bootstrap by node %s", b.displayName(b.promised.to))
 	}
 	b.promised = promise{to: b.Self, until: time.Now().Add(promiseFor)}
 	return ""
@@ -95,14 +95,19 @@ func (b *Bootstrapper) commit() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.promised.to != b.Self {
-		return fmt.Sprintf("forming: promised to node %s in the meantime", b.promised.to)
+		return fmt.Sprintf("forming the network: gave way to a bootstrap by node %s", b.displayName(b.promised.to))
 	}
 	if !b.promised.holds() {
 		// This process was suspended, so the promises of the other nodes may have expired too.
-		return "forming: asking the others took too long"
+		return "forming the network: the other nodes did not respond in time"
 	}
 	b.committed = true
 	return ""
+}
+
+// displayName returns a node's name for messages.
+func (b *Bootstrapper) displayName(id string) string {
+	return DisplayName(id, b.Members.Members(), nil)
 }
 
 // release undoes begin and commit.

@@ -75,22 +75,22 @@ func (b *Bootstrapper) try(ctx context.Context) string {
 	case v.network != "":
 		return v.waitForOwn()
 	case len(v.networked) > 0:
-		return "waiting to be taken in by the network of " + names(v.networked)
+		return "waiting to be added to the network of " + names(v.networked)
 	case b.Expect == 0 && len(v.others) == 0:
-		return "waiting for a node to join: none answers"
+		return "waiting to join a network: no node in network.join responds"
 	case b.Expect == 0:
-		return "waiting for a network to join: " + names(v.others) + " has none either" + v.nobodyForms()
+		return "waiting to join a network: no network has formed yet on " + names(v.others) + v.nobodyForms()
 	case v.differing.ID != "":
-		return fmt.Sprintf("expect mismatch with %s: it expects %d, this node %d; write the same bootstrap_expect on all",
+		return fmt.Sprintf("bootstrap_expect differs: %s has %d and this node has %d; set the same value on all nodes",
 			v.differing.Name, v.differing.Expect, b.Expect)
 	case v.clash != "":
-		return fmt.Sprintf("two nodes in sight are named %s", v.clash)
+		return fmt.Sprintf("two nodes are named %s; rename one of them", v.clash)
 	case len(v.agreeing) < b.Expect:
-		return fmt.Sprintf("forming: %d of %d (%s)", len(v.agreeing), b.Expect, names(v.agreeing)) + v.joining()
+		return fmt.Sprintf("forming the network: found %d of %d nodes (%s)", len(v.agreeing), b.Expect, names(v.agreeing)) + v.joining()
 	}
 	chosen := v.agreeing[:b.Expect]
 	if chosen[0].ID != b.Self {
-		return fmt.Sprintf("forming: %d of %d (%s), begun by %s", len(chosen), b.Expect, names(chosen), chosen[0].Name)
+		return fmt.Sprintf("forming the network: found %d of %d nodes (%s); waiting for %s to bootstrap it", len(chosen), b.Expect, names(chosen), chosen[0].Name)
 	}
 	return b.form(ctx, chosen)
 }
@@ -103,7 +103,7 @@ func (b *Bootstrapper) form(ctx context.Context, chosen []Member) string {
 	}
 	defer b.release()
 	if why := b.askAll(ctx, chosen); why != "" {
-		return fmt.Sprintf("forming: %d of %d, but %s", len(chosen), b.Expect, why)
+		return fmt.Sprintf("forming the network: found %d of %d nodes, but %s", len(chosen), b.Expect, why)
 	}
 	if why := b.commit(); why != "" {
 		return why
@@ -117,8 +117,8 @@ func (b *Bootstrapper) form(ctx context.Context, chosen []Member) string {
 		return "" // the node is shutting down
 	}
 	if err != nil && !b.HasState() { // the state may exist even though the call failed
-		b.Logger.Error("a network could not be bootstrapped", "err", err)
-		return "the network could not be bootstrapped: " + err.Error()
+		b.Logger.Error("cannot bootstrap the network", "err", err)
+		return "cannot bootstrap the network: " + err.Error()
 	}
 	b.Logger.Info("network bootstrapped", "voters", names(chosen))
 	return ""
@@ -128,7 +128,7 @@ func (b *Bootstrapper) form(ctx context.Context, chosen []Member) string {
 func (b *Bootstrapper) askAll(ctx context.Context, chosen []Member) string {
 	for _, m := range chosen {
 		if m.Raft == "" {
-			return m.Name + " has not said where its raft listens"
+			return m.Name + " has not announced its raft address"
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, askFor)
@@ -148,7 +148,7 @@ func (b *Bootstrapper) askAll(ctx context.Context, chosen []Member) string {
 		}
 	}
 	if ctx.Err() != nil {
-		return "asking the others took too long"
+		return "the other nodes did not respond in time"
 	}
 	return ""
 }
@@ -157,9 +157,9 @@ func (b *Bootstrapper) askOne(ctx context.Context, m Member, q Query) string {
 	answer, err := b.Ask(ctx, m.HTTP, q)
 	switch {
 	case err != nil:
-		return fmt.Sprintf("%s cannot be asked: %v", m.Name, err)
+		return fmt.Sprintf("%s cannot be queried: %v", m.Name, err)
 	case !answer.OK:
-		return fmt.Sprintf("%s does not agree: %s", m.Name, answer.Reason)
+		return fmt.Sprintf("%s rejected the bootstrap: %s", m.Name, answer.Reason)
 	}
 	return ""
 }
@@ -212,7 +212,7 @@ func (v view) nobodyForms() string {
 	if slices.ContainsFunc(v.others, func(m Member) bool { return m.Expect != 0 }) {
 		return ""
 	}
-	return "; write bootstrap_expect, and how many they are, on each of those that are to form one"
+	return "; to form one, set bootstrap_expect to the number of initial nodes on each of them"
 }
 
 // joining returns a message suffix that names the nodes without bootstrap_expect.
@@ -232,7 +232,7 @@ func (v view) waitForOwn() string {
 			return ""
 		}
 	}
-	return "waiting for a node of network " + v.network + ": none is in sight"
+	return "waiting for a node of network " + v.network + ": none is reachable"
 }
 
 func names(members []Member) string {

@@ -39,10 +39,10 @@ func TestThreeFormANetwork(t *testing.T) {
 		v := newFakeNodes(t)
 		three := v.start("3", 3)
 		forms(t, v, time.Minute)
-		says(t, three, "forming: 1 of 3 (n3)")
+		says(t, three, "found 1 of 3 nodes (n3)")
 		two := v.start("2", 3)
 		forms(t, v, time.Minute)
-		says(t, two, "forming: 2 of 3 (n2, n3)")
+		says(t, two, "found 2 of 3 nodes (n2, n3)")
 		one := v.start("1", 3)
 		forms(t, v, aTick, []string{"1", "2", "3"})
 		says(t, one, "")
@@ -51,7 +51,7 @@ func TestThreeFormANetwork(t *testing.T) {
 		}
 		one.settles("net")
 		forms(t, v, time.Minute, []string{"1", "2", "3"})
-		says(t, two, "waiting to be taken in by the network of n1")
+		says(t, two, "waiting to be added to the network of n1")
 		two.settles("net")
 		forms(t, v, time.Minute, []string{"1", "2", "3"})
 		if why := two.why(); why != "" {
@@ -68,8 +68,8 @@ func TestLowestOfManyForm(t *testing.T) {
 			v.start(id, 3)
 		}
 		forms(t, v, time.Minute)
-		says(t, v.byID["1"], "n2 cannot be asked: connection refused")
-		says(t, v.byID["4"], "forming: 3 of 3 (n1, n2, n3), begun by n1")
+		says(t, v.byID["1"], "n2 cannot be queried: connection refused")
+		says(t, v.byID["4"], "found 3 of 3 nodes (n1, n2, n3); waiting for n1 to bootstrap it")
 		v.mu.Lock()
 		v.lost = nil
 		v.mu.Unlock()
@@ -89,12 +89,12 @@ func TestJoinOnlyNeverForms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
 		one := v.start("1", 0)
-		says(t, one, "waiting for a node to join: none answers")
+		says(t, one, "no node in network.join responds")
 		v.start("2", 0)
 		forms(t, v, time.Hour)
-		says(t, one, "waiting for a network to join: n2 has none either; write bootstrap_expect")
+		says(t, one, "no network has formed yet on n2; to form one, set bootstrap_expect")
 		v.start("3", 1).settles("net")
-		says(t, one, "waiting to be taken in by the network of n3")
+		says(t, one, "waiting to be added to the network of n3")
 	})
 }
 
@@ -104,7 +104,7 @@ func TestAForgottenExpectIsNamed(t *testing.T) {
 		one, two := v.start("1", 3), v.start("2", 0)
 		v.start("3", 3)
 		forms(t, v, time.Minute)
-		says(t, one, "forming: 2 of 3 (n1, n3); without bootstrap_expect: n2")
+		says(t, one, "found 2 of 3 nodes (n1, n3); without bootstrap_expect: n2")
 		if why := two.why(); strings.Contains(why, "bootstrap_expect") {
 			t.Errorf("one that joins those who form says %q", why)
 		}
@@ -117,8 +117,8 @@ func TestExpectMismatch(t *testing.T) {
 		one, two := v.start("1", 2), v.start("2", 5)
 		v.start("3", 2)
 		forms(t, v, time.Hour)
-		says(t, one, "expect mismatch with n2: it expects 5, this node 2; write the same bootstrap_expect on all")
-		says(t, two, "expect mismatch with n1: it expects 2, this node 5")
+		says(t, one, "bootstrap_expect differs: n2 has 5 and this node has 2; set the same value on all nodes")
+		says(t, two, "bootstrap_expect differs: n1 has 2 and this node has 5")
 	})
 }
 
@@ -128,7 +128,7 @@ func TestTwoOfOneNameDoNotForm(t *testing.T) {
 		one := v.start("1", 2)
 		one.gossip.put(Member{ID: "2", Name: "n1", Raft: "h2:1", HTTP: "h2:2", Alive: true, Expect: 2})
 		forms(t, v, time.Hour)
-		says(t, one, "two nodes in sight are named n1")
+		says(t, one, "two nodes are named n1")
 	})
 }
 
@@ -138,7 +138,7 @@ func TestUnknownRaftAddressWaits(t *testing.T) {
 		one := v.start("1", 2)
 		one.gossip.put(Member{ID: "2", Name: "n2", HTTP: "h2:2", Alive: true, Expect: 2})
 		forms(t, v, time.Hour)
-		says(t, one, "n2 has not said where its raft listens")
+		says(t, one, "n2 has not announced its raft address")
 	})
 }
 
@@ -149,7 +149,7 @@ func TestSlowAnswersAreNone(t *testing.T) {
 		one := v.start("1", 2)
 		v.start("2", 2)
 		forms(t, v, time.Hour)
-		says(t, one, "n2 cannot be asked: context deadline exceeded")
+		says(t, one, "n2 cannot be queried: context deadline exceeded")
 	})
 }
 
@@ -162,7 +162,7 @@ func TestLateAnswersAreNone(t *testing.T) {
 		one := v.start("1", 2)
 		v.start("2", 2)
 		forms(t, v, 10*time.Minute)
-		says(t, one, "asking the others took too long")
+		says(t, one, "the other nodes did not respond in time")
 		time.Sleep(time.Minute) // for what is still being asked
 	})
 }
@@ -176,7 +176,7 @@ func TestHalfCutOffDoesNotForm(t *testing.T) {
 			v.start(id, 3)
 		}
 		forms(t, v, time.Hour)
-		says(t, v.byID["1"], "n3 cannot be asked")
+		says(t, v.byID["1"], "n3 cannot be queried")
 	})
 }
 
@@ -193,8 +193,8 @@ func TestTwoListsDoNotForm(t *testing.T) {
 		v.lost = nil
 		v.mu.Unlock()
 		forms(t, v, time.Hour)
-		says(t, v.byID["1"], "n2 does not agree: it sees 3 of 3: n2, n3, n4")
-		says(t, v.byID["2"], "n3 does not agree: it sees 4 of 3: n1, n2, n3, n4")
+		says(t, v.byID["1"], "n2 rejected the bootstrap: it has found 3 of 3 nodes: n2, n3, n4")
+		says(t, v.byID["2"], "n3 rejected the bootstrap: it has found 4 of 3 nodes: n1, n2, n3, n4")
 	})
 }
 
@@ -209,7 +209,7 @@ func TestBootstrapperWipedAtOnce(t *testing.T) {
 		v.byID["1"].dies()
 		v.start("4", 3)
 		forms(t, v, 20*time.Second, []string{"1", "2", "3"})
-		says(t, v.byID["2"], "forming: promised to node 1")
+		says(t, v.byID["2"], "agreed to a bootstrap by node n1")
 		forms(t, v, 15*time.Second, []string{"1", "2", "3"}, []string{"2", "3", "4"})
 	})
 }
@@ -227,7 +227,7 @@ func TestBootstrapperWipedLater(t *testing.T) {
 		v.byID["1"].dies()
 		again := v.start("0", 3)
 		forms(t, v, time.Hour, []string{"1", "2", "3"})
-		says(t, again, "waiting to be taken in by the network of n2, n3")
+		says(t, again, "waiting to be added to the network of n2, n3")
 	})
 }
 
@@ -247,7 +247,7 @@ func TestKnownNetworkIsNotFoundedAgain(t *testing.T) {
 		v.start("3", 3)
 		v.start("4", 3)
 		forms(t, v, time.Hour)
-		says(t, one, "waiting for a node of network net: none is in sight")
+		says(t, one, "waiting for a node of network net: none is reachable")
 	})
 }
 
@@ -255,7 +255,7 @@ func TestKnownNetworkOfOneIsNotFoundedAgain(t *testing.T) {
 	v := newFakeNodes(t)
 	n := &fakeNode{v: v, gossip: newGossip(member("1")), own: "net"}
 	n.Bootstrapper = &Bootstrapper{Self: "1", Expect: 1, Members: n.gossip, Logger: slog.New(slog.DiscardHandler), NetworkID: n.network, Bootstrap: n.begins}
-	if why := n.try(t.Context()); why != "waiting for a node of network net: none is in sight" {
+	if why := n.try(t.Context()); why != "waiting for a node of network net: none is reachable" {
 		t.Errorf("says %q", why)
 	}
 	if len(v.networks()) > 0 {
@@ -286,21 +286,21 @@ func TestAnswer(t *testing.T) {
 	}{
 		{"agrees", Query{From: "1", Expect: 3, Members: list}, nil, ""},
 		{"agrees in whatever order", Query{From: "1", Expect: 3, Members: []string{"3", "1", "2"}}, nil, ""},
-		{"state", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.state = true }, "part of a network already"},
-		{"network", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.own = "net" }, "part of a network already"},
-		{"network in sight", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.gossip.put(Member{ID: "9", Name: "n9", Alive: true, HasState: true}) }, "it sees the network of n9"},
-		{"join only", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.Expect = 0 }, "was told to join"},
-		{"expect", Query{From: "1", Expect: 4, Members: list}, nil, "it expects 3, not 4"},
-		{"other list", Query{From: "1", Expect: 3, Members: []string{"1", "2", "4"}}, nil, "it sees 3 of 3: n1, n2, n3"},
-		{"too few in sight", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.gossip.forget("3") }, "it sees 2 of 3: n1, n2"},
-		{"dead in sight", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.gossip.change("3", func(m *Member) { m.Alive = false }) }, "it sees 2 of 3: n1, n2"},
-		{"nobody asked for, nobody in sight", Query{From: "1", Expect: 3}, func(n *fakeNode) { n.gossip.forget("1"); n.gossip.forget("2"); n.gossip.forget("3") }, "it sees 0 of 3"},
-		{"leaving in sight", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.gossip.change("3", func(m *Member) { m.Leaving = true }) }, "it sees 2 of 3: n1, n2"},
-		{"not the lowest", Query{From: "3", Expect: 3, Members: list}, nil, "another node has a lower id"},
-		{"promised", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.promise("0") }, "promised to node 0"},
+		{"state", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.state = true }, "already belongs to a network"},
+		{"network", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.own = "net" }, "already belongs to a network"},
+		{"network in sight", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.gossip.put(Member{ID: "9", Name: "n9", Alive: true, HasState: true}) }, "existing network on n9"},
+		{"join only", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.Expect = 0 }, "only joins"},
+		{"expect", Query{From: "1", Expect: 4, Members: list}, nil, "bootstrap_expect is 3, not 4"},
+		{"other list", Query{From: "1", Expect: 3, Members: []string{"1", "2", "4"}}, nil, "found 3 of 3 nodes: n1, n2, n3"},
+		{"too few in sight", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.gossip.forget("3") }, "found 2 of 3 nodes: n1, n2"},
+		{"dead in sight", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.gossip.change("3", func(m *Member) { m.Alive = false }) }, "found 2 of 3 nodes: n1, n2"},
+		{"nobody asked for, nobody in sight", Query{From: "1", Expect: 3}, func(n *fakeNode) { n.gossip.forget("1"); n.gossip.forget("2"); n.gossip.forget("3") }, "found 0 of 3"},
+		{"leaving in sight", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.gossip.change("3", func(m *Member) { m.Leaving = true }) }, "found 2 of 3 nodes: n1, n2"},
+		{"not the lowest", Query{From: "3", Expect: 3, Members: list}, nil, "lowest id must start"},
+		{"promised", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.promise("0") }, "agreed to a bootstrap by node 0"},
 		{"promised to the same", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.promise("1") }, ""},
 		{"asks itself, but for less", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.begin() }, ""},
-		{"founding", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.begin(); n.commit() }, "founding a network"},
+		{"founding", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.begin(); n.commit() }, "already bootstrapping"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -330,21 +330,21 @@ func TestAnswer(t *testing.T) {
 // one with a lower id from its promise on.
 func TestPromiseWhileAsking(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &Bootstrapper{Self: "2"}
+		b := &Bootstrapper{Self: "2", Members: newGossip()}
 		if why := b.begin(); why != "" {
 			t.Fatal(why)
 		}
-		if why := b.promise("3"); why != "it is asking for itself" {
+		if why := b.promise("3"); why != "it is starting a bootstrap itself" {
 			t.Errorf("to a higher id: %q", why)
 		}
 		if why := b.promise("1"); why != "" {
 			t.Errorf("to a lower id: %q", why)
 		}
-		if why := b.commit(); why != "forming: promised to node 1 in the meantime" {
+		if why := b.commit(); why != "forming the network: gave way to a bootstrap by node 1" {
 			t.Errorf("its own asking: %q", why)
 		}
 		b.release()
-		if why := b.begin(); why != "forming: promised to node 1" {
+		if why := b.begin(); why != "forming the network: agreed to a bootstrap by node 1" {
 			t.Errorf("again: %q", why)
 		}
 		time.Sleep(promiseFor)
@@ -405,7 +405,7 @@ func chaos(t *testing.T, seed uint64) int {
 
 func TestPromisesOfLongAgoFoundNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &Bootstrapper{Self: "2"}
+		b := &Bootstrapper{Self: "2", Members: newGossip()}
 		if why := b.begin(); why != "" {
 			t.Fatal(why)
 		}

@@ -124,7 +124,7 @@ func (l *Loop) step(ctx context.Context) (wait time.Duration, more bool) {
 	l.reasons.Store(&reasons)
 	l.successors.Store(&successors)
 	if next, ok := l.choose(s); ok {
-		l.act(ctx, next, state.Index)
+		l.act(ctx, next, s.displayName(next.subject()), state.Index)
 		return 0, true
 	}
 	if len(l.failed) > 0 || s.underWay() {
@@ -152,17 +152,17 @@ func (l *Loop) choose(s *situation) (chosen Action, found bool) {
 
 // act executes one action. A persistent failure is logged once per distinct error. A successful
 // action gets a backoff too, so that an action without effect cannot keep the loop busy.
-func (l *Loop) act(ctx context.Context, a Action, index uint64) {
+func (l *Loop) act(ctx context.Context, a Action, subject string, index uint64) {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
-	log := l.Logger.With("step", string(a.Step), "subject", a.subject(), "reason", a.Reason)
+	log := l.Logger.With("step", string(a.Step), "subject", subject, "reason", a.Reason)
 	f := l.failed[a.key()]
 	switch err := l.Raft.Do(ctx, a, index); {
 	case err == nil:
 		log.Info("membership changed")
 		f.text = ""
 	case f.tries >= quietTries && f.text != err.Error():
-		log.Warn("membership change not possible", "err", err)
+		log.Warn("cannot change the membership", "err", err)
 		f.text = err.Error()
 	}
 	f.tries++

@@ -170,7 +170,7 @@ func TestLoopTriesAnotherNonvoter(t *testing.T) {
 		f.with(func() { f.silent["5"] = true })
 		r, _ := lead(t, f, c, nil)
 		after(t, f, time.Second, "put n5", "put n6", "nonvoter 5 at h5:1")
-		if why := r.Reasons()["5"]; why != "gives the leader no answer over raft" {
+		if why := r.Reasons()["5"]; why != "does not respond to the leader's raft requests" {
 			t.Errorf("the reason of 5 is %q", why)
 		}
 		if why := r.Reasons()["6"]; !strings.HasPrefix(why, "follows the table") {

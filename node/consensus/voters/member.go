@@ -1,6 +1,8 @@
 package voters
 
 import (
+	"cmp"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -53,4 +55,27 @@ type State struct {
 type Contact struct {
 	Recent bool   // the server responded recently
 	Lag    uint64 // log entries that it has not acknowledged
+}
+
+// DisplayName returns the name by which messages refer to a node. The name comes from gossip, or
+// else from the catalogue. DisplayName appends the id if another node has the same name, and returns
+// only the id if the name is unknown.
+func DisplayName(id string, members []Member, catalogue []fsm.Node) string {
+	names := make(map[string]string, len(members))
+	for _, n := range catalogue {
+		names[n.ID] = n.Name
+	}
+	for _, m := range members {
+		names[m.ID] = cmp.Or(m.Name, names[m.ID])
+	}
+	name := names[id]
+	if name == "" {
+		return id
+	}
+	for other, otherName := range names {
+		if other != id && strings.EqualFold(otherName, name) {
+			return name + " (" + id + ")"
+		}
+	}
+	return name
 }

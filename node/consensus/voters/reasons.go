@@ -26,15 +26,15 @@ func (s *situation) why(id string) string {
 	case s.refused[id] != "":
 		return s.refused[id]
 	case m.Leaving && in:
-		return "it leaves, and stays a server until a majority of the others is healthy"
+		return "leaving; remains a raft server until a majority of the other voters is healthy"
 	case m.Leaving:
 		return "" // nothing to report
 	case s.replaced(id):
-		return "dead, and a new node has its name"
+		return "dead; replaced by a new node with the same name"
 	case s.deadFor(id) > 0 && server.Voter:
-		return fmt.Sprintf("dead; its vote goes to a spare voter after %s", swapAfter)
+		return fmt.Sprintf("dead; will be replaced by a spare voter after %s", swapAfter)
 	case s.deadFor(id) > 0:
-		return fmt.Sprintf("dead; removed after %s", s.policy.DeadAfter)
+		return fmt.Sprintf("dead; will be removed after %s", s.policy.DeadAfter)
 	case !s.alive(id) || server.Voter:
 		return ""
 	case !in:
@@ -46,27 +46,27 @@ func (s *situation) why(id string) string {
 
 func (s *situation) whyOutside(m Member) string {
 	if m.Raft == "" {
-		return "has not said where its raft listens"
+		return "has not announced its raft address"
 	}
 	if m.Level < s.Level {
-		return "follows the table: its version is too old for more, upgrade it"
+		return "follows the table without raft: its version is too old to join raft; upgrade it"
 	}
 	if slices.Contains(s.standbys, m.ID) {
 		return "about to be added as a spare voter"
 	}
-	return fmt.Sprintf("follows the table: there are %d voters and spare voters already", s.policy.MaxVoters)
+	return fmt.Sprintf("follows the table without raft: there are already %d voters and spare voters", s.policy.MaxVoters)
 }
 
 func (s *situation) whyNonvoter(m Member) string {
 	switch {
 	case !s.healthy(m.ID):
-		return "gives the leader no answer over raft"
+		return "does not respond to the leader's raft requests"
 	case !s.keepsUp(m.ID):
-		return "catching up with the log"
+		return "catching up with the raft log"
 	case !s.stable(m):
-		return fmt.Sprintf("not yet alive for %s", stableFor)
+		return fmt.Sprintf("cannot vote until it has been alive for %s", stableFor)
 	default:
-		return fmt.Sprintf("spare: %d voters are enough for now", len(s.voters))
+		return fmt.Sprintf("spare voter: %d voters are enough for now", len(s.voters))
 	}
 }
 
@@ -101,6 +101,9 @@ func (s *situation) replaced(id string) bool {
 func (s *situation) name(id string) string {
 	return plainName(cmp.Or(s.member[id].Name, s.node[id].Name))
 }
+
+// displayName returns a node's name for messages.
+func (s *situation) displayName(id string) string { return DisplayName(id, s.members, s.Nodes) }
 
 // plainName normalizes a name. Gossip compares names case-insensitively.
 func plainName(name string) string { return strings.ToLower(name) }
@@ -153,9 +156,9 @@ func (s *situation) foreign(m Member) string {
 	_, server := s.server[m.ID]
 	switch {
 	case m.NetworkID != "" && m.NetworkID != s.NetworkID && s.NetworkID != "":
-		return fmt.Sprintf("belongs to another network, %s", m.NetworkID)
+		return fmt.Sprintf("belongs to another network (%s)", m.NetworkID)
 	case m.HasState && m.NetworkID == "" && !server:
-		return "has raft state of a network of its own"
+		return "has raft state from another network"
 	}
 	return ""
 }
@@ -166,7 +169,7 @@ func (s *situation) refusal(m Member) string {
 		return why
 	}
 	if holder := s.holder[plainName(m.Name)]; holder != "" && holder != m.ID && m.Alive && !m.Leaving {
-		return fmt.Sprintf("the name %s is held by node %s", m.Name, holder)
+		return fmt.Sprintf("the name %s is already used by node %s", m.Name, holder)
 	}
 	return ""
 }

@@ -45,7 +45,7 @@ func (s *situation) promotions() []Action {
 		}
 		server := s.server[id]
 		server.Voter = true
-		actions = append(actions, Action{Step: Promote, Server: server, Reason: "it is ready, and a voter is wanted"})
+		actions = append(actions, Action{Step: Promote, Server: server, Reason: "the node is ready, and another voter is needed"})
 	}
 	return actions
 }
@@ -68,9 +68,9 @@ func (s *situation) dropExcess() []Action {
 	}
 	server := s.server[id]
 	server.Voter = false
-	why := "an even number of voters tolerates no more failures"
+	why := "an even number of voters adds no failure tolerance"
 	if s.replaceable(id) {
-		why = "it is dead, and another has its place"
+		why = "the node is dead, and another voter has replaced it"
 	}
 	return []Action{{Step: Demote, Server: server, Reason: why}}
 }

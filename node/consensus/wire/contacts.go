@@ -21,9 +21,10 @@ type Contact struct {
 // contacts has a Contact for each node that was ever in the configuration. Safe for
 // concurrent use.
 type contacts struct {
-	log *slog.Logger
-	mu  sync.Mutex
-	by  map[string]*contact // by node id
+	log  *slog.Logger
+	name func(id string) string // for the log
+	mu   sync.Mutex
+	by   map[string]*contact // by node id
 }
 
 type contact struct {
@@ -95,7 +96,7 @@ func (c *contacts) note(id string, err error) {
 	if err == nil && was.Silent {
 		close(was.back)
 		if was.silence.warned {
-			c.log.Info("node answers over raft again", "peer", id)
+			c.log.Info("node responds to raft requests again", "peer", c.name(id))
 		}
 	}
 }
@@ -135,7 +136,7 @@ func (c *contacts) warn(alive func(id string) bool) {
 	}
 	c.mu.Unlock()
 	for id, err := range warned {
-		c.log.Warn("node is in sight but does not answer over raft", "peer", id, "err", err,
-			"remedy", "let this node reach the other's raft port by TCP")
+		c.log.Warn("node is alive in gossip but does not respond to raft requests", "peer", c.name(id), "err", err,
+			"remedy", "allow TCP connections from this node to the peer's raft port")
 	}
 }

@@ -37,10 +37,10 @@ const (
 
 // Reasons for rejecting a connection.
 var (
-	errOtherNode    = errors.New("another node has this address now")
-	errOtherNetwork = errors.New("a node of another network")
-	errOtherVersion = errors.New("a version of the connection that it does not know")
-	errNoHandshake  = errors.New("not a connection of raft")
+	errOtherNode    = errors.New("the address now belongs to another node")
+	errOtherNetwork = errors.New("the nodes belong to different networks")
+	errOtherVersion = errors.New("unsupported raft handshake version")
+	errNoHandshake  = errors.New("not a raft connection")
 )
 
 func (r reply) err() error {
@@ -54,7 +54,7 @@ func (r reply) err() error {
 	case otherVersion:
 		return errOtherVersion
 	}
-	return fmt.Errorf("refused with %d", byte(r))
+	return fmt.Errorf("unknown handshake reply %d", byte(r))
 }
 
 func readReply(r io.Reader) error {
@@ -63,7 +63,7 @@ func readReply(r io.Reader) error {
 		return err
 	}
 	if err := reply(b[0]).err(); err != nil {
-		return fmt.Errorf("refused: %w", err)
+		return fmt.Errorf("connection rejected: %w", err)
 	}
 	return nil
 }

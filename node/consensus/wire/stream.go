@@ -23,6 +23,7 @@ type stream struct {
 	networkID func() string // returns "" if unknown; must not block
 	timeout   time.Duration // for dialling, and for receiving a handshake
 	log       *slog.Logger
+	name      func(id string) string // for the log
 
 	mu      sync.Mutex
 	down    error // why connections are rejected; nil if they are allowed
@@ -37,8 +38,8 @@ func (address) Network() string  { return "tcp" }
 func (a address) String() string { return string(a) }
 
 var (
-	errWithdrawn = errors.New("this node has withdrawn from raft")
-	errClosed    = errors.New("closed")
+	errWithdrawn = errors.New("this node has suspended raft")
+	errClosed    = errors.New("the raft transport is closed")
 )
 
 // maxReplied limits the size of stream.replied, because a dialler can claim any id.
@@ -60,7 +61,7 @@ func listen(ctx context.Context, cfg Config) (*stream, error) {
 	}
 	return &stream{
 		listener: ln, network: cfg.Network, addr: address(net.JoinHostPort(host, port)),
-		self: cfg.NodeID, networkID: cfg.NetworkID, timeout: cfg.times(dialTimeout), log: cfg.Logger,
+		self: cfg.NodeID, networkID: cfg.NetworkID, timeout: cfg.times(dialTimeout), log: cfg.Logger, name: cfg.displayName,
 		conns: make(map[net.Conn]struct{}), replied: make(map[string]reply),
 	}, nil
 }
@@ -155,7 +156,7 @@ func (s *stream) reply(h handshake, remote net.Addr) reply {
 	s.replied[h.from] = r
 	s.mu.Unlock()
 	if r != accepted && r != before {
-		s.log.Warn("raft connection refused", "peer", h.from, "remote", remote.String(), "err", r.err())
+		s.log.Warn("raft connection rejected", "peer", s.name(h.from), "remote", remote.String(), "err", r.err())
 	}
 	return r
 }

@@ -24,6 +24,8 @@ type Config struct {
 	// according to gossip. Both return "" if the value is unknown, and must not block.
 	NetworkID func() string
 	Address   func(nodeID string) string
+	// DisplayName returns a node's name for the log. If it is nil, the log shows node ids.
+	DisplayName func(nodeID string) string
 	// Multiplier scales every timeout.
 	Multiplier int
 	Logger     *slog.Logger
@@ -39,6 +41,13 @@ const (
 )
 
 func (c Config) times(d time.Duration) time.Duration { return d * time.Duration(c.Multiplier) }
+
+func (c Config) displayName(id string) string {
+	if c.DisplayName == nil {
+		return id
+	}
+	return c.DisplayName(id)
+}
 
 // Transport wraps raft.NetworkTransport with four changes:
 //
@@ -72,7 +81,7 @@ type Leads func(term uint64, id string) (leads bool, changed <-chan struct{})
 // errOutdated replaces a rejection of a request from a term in which this node is no longer the
 // leader. Raft would apply the rejection to its current term, and step down again if it has been
 // re-elected.
-var errOutdated = errors.New("refused in a term that is over")
+var errOutdated = errors.New("request from an earlier term was rejected")
 
 // Open starts listening and returns a Transport.
 func Open(ctx context.Context, cfg Config) (*Transport, error) {
@@ -89,7 +98,7 @@ func Open(ctx context.Context, cfg Config) (*Transport, error) {
 		MsgpackUseNewTimeFormat: true,
 	})
 	inner.TimeoutScale = 16 << 10 // the receiver writes a snapshot to disk before it responds
-	return &Transport{cfg: cfg, inner: inner, stream: s, contacts: contacts{log: cfg.Logger}, closing: make(chan struct{})}, nil
+	return &Transport{cfg: cfg, inner: inner, stream: s, contacts: contacts{log: cfg.Logger, name: cfg.displayName}, closing: make(chan struct{})}, nil
 }
 
 // AskWhoLeads sets the function that decides whether held entries should keep waiting.

@@ -204,7 +204,7 @@ func TestLateRefusalDeposesNobody(t *testing.T) {
 func TestPeerThatComesBackIsNoFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		c := contacts{log: slog.New(slog.NewTextHandler(&out, nil))}
+		c := contacts{log: slog.New(slog.NewTextHandler(&out, nil)), name: Config{}.displayName}
 		for i := range 60 {
 			c.note("n2", errors.New("refused"))
 			c.warn(func(string) bool { return i > 55 })
@@ -219,7 +219,7 @@ func TestPeerThatComesBackIsNoFailure(t *testing.T) {
 func TestReachablePeerThatDoesNotAnswerIsLoggedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		c := contacts{log: slog.New(slog.NewTextHandler(&out, nil))}
+		c := contacts{log: slog.New(slog.NewTextHandler(&out, nil)), name: Config{}.displayName}
 		for range 60 { // n3 is gone, n4 was asked once and n5 answers again, as after a restart
 			c.note("n2", errors.New("refused"))
 			c.note("n3", errors.New("refused"))
