@@ -2,6 +2,8 @@ package transfer
 
 import (
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/link"
 )
 
 // Whoever has the address of a collector by now must not take its files: another
@@ -25,23 +27,23 @@ func TestOnlyTheOneMeantTakesAFile(t *testing.T) {
 			t.Parallel()
 			in := newFakeInbox(t)
 			srv := serveCollector(t, in, func(col *Collector) { col.cfg.Network, col.cfg.Former = func() string { return c.own }, "c0" })
-			peer, s := Peer{Base: srv.url, Network: c.network, Collector: c.collector}, newTestSender(t)
+			peer, s := link.Endpoint{Address: srv.addr, Network: c.network, Collector: c.collector}, newTestClient(t)
 			check := func(err error) {
 				t.Helper()
 				if c.code != "" {
-					wantSendError(t, err, Refused, c.code)
+					wantSendError(t, err, link.Refused, c.code)
 				} else if err != nil {
 					t.Error(err)
 				}
 			}
 			small, large, again := offerOf("a", bytesOf(10)), offerOf("b", bytesOf(1<<20)), offerOf("c", bytesOf(1<<20))
 			small.Key, large.Key, again.Key, again.Resume = "1", "2", "3", true
-			for _, o := range []Offer{small, large, again} {
+			for _, o := range []link.Offer{small, large, again} {
 				_, err := s.Put(t.Context(), peer, o)
 				check(err)
 			}
 			small.Key, large.Key = "4", "5"
-			results, err := s.PutBatch(t.Context(), peer, []Offer{small, large})
+			results, err := s.PutBatch(t.Context(), peer, []link.Offer{small, large})
 			if c.code != "" {
 				check(err)
 			}

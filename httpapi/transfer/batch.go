@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/link"
 )
 
 // The limits of a batch. A sender stays within them. A collector rejects an oversized part
@@ -40,7 +41,7 @@ const (
 //	<bytes>
 //	--<boundary>--
 type batch struct {
-	offers   []Offer
+	offers   []link.Offer
 	boundary string
 	frame    []byte // the framing around the files, concatenated
 	ends     []int  // end offsets in frame: one piece precedes each file, and one follows the last
@@ -49,7 +50,7 @@ type batch struct {
 
 // newBatch builds the framing for offers. mime/multipart would produce the same bytes but take four
 // times as long for a small file: 6 µs more, out of about 130 µs in total.
-func newBatch(offers []Offer) *batch {
+func newBatch(offers []link.Offer) *batch {
 	b := &batch{offers: offers, boundary: rand.Text(), frame: make([]byte, 0, (len(offers)+1)*512)}
 	for i, o := range offers {
 		if i > 0 {
@@ -61,7 +62,7 @@ func newBatch(offers []Offer) *batch {
 		}
 		field("Content-Length", formatCount(o.Size))
 		field("Content-Location", escapeName(o.Name))
-		o.each(field)
+		offerHeaders{Offer: o}.each(field)
 		b.frame = append(b.frame, "\r\n"...)
 		b.ends = append(b.ends, len(b.frame))
 		b.size += o.Size

@@ -16,6 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -49,7 +50,7 @@ func TestBatchFrame(t *testing.T) {
 	_ = w.SetBoundary(b.boundary)
 	for _, p := range ps {
 		h := http.Header{"Content-Location": {escapeName(p.Name)}, "Content-Length": {formatCount(p.Size)}}
-		p.each(h.Set)
+		offerHeaders{Offer: p}.each(h.Set)
 		part, _ := w.CreatePart(textproto.MIMEHeader(h))
 		_, _ = io.Copy(part, io.NewSectionReader(p.Body, 0, p.Size))
 	}
@@ -168,9 +169,9 @@ func TestBatchBoundary(t *testing.T) {
 
 func TestAnswers(t *testing.T) {
 	t.Parallel()
-	answers := []Result{
-		{Receipt: Receipt{ID: "k", Name: "<a>", PublishedAs: "a~1", SHA256: spool.Digest{1}, Collector: "c", Durability: "group"}},
-		{Receipt: Receipt{ID: "k2", Name: "b", Duplicate: true, Settled: true}},
+	answers := []spool.Result{
+		{Receipt: spool.Receipt{ID: "k", Name: "<a>", PublishedAs: "a~1", SHA256: spool.Digest{1}, Collector: "c", Durability: "group"}},
+		{Receipt: spool.Receipt{ID: "k2", Name: "b", Duplicate: true, Settled: true}},
 		{Err: httpapi.ProblemOf(spool.ErrFull)},
 	}
 	wire := encodeResults(answers)
@@ -231,7 +232,7 @@ func FuzzBatchRoundTrip(f *testing.F) {
 	f.Add("a", "x", "b", "\r\n--")
 	f.Add("ü ?%/", "", "\r\n", strings.Repeat("\r\n--", 20_000))
 	f.Fuzz(func(t *testing.T, name1, body1, name2, body2 string) {
-		ps := []Offer{part("k1", name1, body1), part("k2", name2, body2)}
+		ps := []link.Offer{part("k1", name1, body1), part("k2", name2, body2)}
 		b := batchOf(ps...)
 		wire, err := io.ReadAll(b.body())
 		if err != nil {
@@ -262,7 +263,7 @@ func FuzzBatchRoundTrip(f *testing.F) {
 }
 
 func FuzzAnswers(f *testing.F) {
-	f.Add(string(encodeResults([]Result{{Receipt: Receipt{ID: "k"}}, {Err: spool.ErrFull}})))
+	f.Add(string(encodeResults([]spool.Result{{Receipt: spool.Receipt{ID: "k"}}, {Err: spool.ErrFull}})))
 	f.Add("{}\n")
 	f.Fuzz(func(t *testing.T, body string) {
 		answers, err := decodeResults(strings.NewReader(body), 3)

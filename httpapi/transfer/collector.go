@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -212,7 +213,7 @@ func (c *Collector) checkName(name string) error {
 
 // check rejects an offer for another cluster or with too many hops, and passes the sender's
 // watermarks to the inbox.
-func (c *Collector) check(o Offer) error {
+func (c *Collector) check(o link.Offer) error {
 	if o.Cluster != "" && c.cfg.Cluster != "" && o.Cluster != c.cfg.Cluster {
 		return fmt.Errorf("%w: this one serves %s", httpapi.ErrWrongCluster, c.cfg.Cluster)
 	}
@@ -229,18 +230,18 @@ func (c *Collector) check(o Offer) error {
 
 // receipt completes the inbox's result for a file. A file that was already delivered or settled
 // counts as a success.
-func (c *Collector) receipt(r Receipt, err error, name string) (Receipt, error) {
+func (c *Collector) receipt(r spool.Receipt, err error, name string) (spool.Receipt, error) {
 	if had, ok := errors.AsType[*spool.DeliveredError](err); ok {
 		r, r.Duplicate, err = had.Receipt, true, nil
 	}
 	if over, ok := errors.AsType[*spool.SettledError](err); ok {
-		r, err = Receipt{ID: over.ID, Name: name, Duplicate: true, Settled: true}, nil
+		r, err = spool.Receipt{ID: over.ID, Name: name, Duplicate: true, Settled: true}, nil
 	}
 	r.Collector, r.Durability = c.cfg.ID, DurabilityGroup
 	return r, err
 }
 
-func (c *Collector) logDelivery(r Receipt, started time.Time) {
+func (c *Collector) logDelivery(r spool.Receipt, started time.Time) {
 	if !c.cfg.Logger.Enabled(context.Background(), slog.LevelDebug) {
 		return
 	}

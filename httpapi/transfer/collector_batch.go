@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -34,7 +35,7 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (answerFunc, error) {
 	if r.ContentLength > maxBatchBytes {
 		return nil, fmt.Errorf("%w: batch of more than %d bytes", httpapi.ErrTooLarge, maxBatchBytes)
 	}
-	if err := c.check(o); err != nil {
+	if err := c.check(o.Offer); err != nil {
 		return nil, err
 	}
 	b := &batchRun{Collector: c, peer: r.RemoteAddr, scope: c.keyScope(r)}
@@ -54,9 +55,9 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (answerFunc, error) {
 type batchRun struct {
 	*Collector
 	peer    string
-	scope   string      // of the idempotency keys
-	results []Result    // one for each part so far
-	waiting []*delivery // complete, but not yet published
+	scope   string         // of the idempotency keys
+	results []spool.Result // one for each part so far
+	waiting []*delivery    // complete, but not yet published
 }
 
 // readParts reads the batch to its end or to a fatal error. The part with that error gets a result,
@@ -70,10 +71,10 @@ func (b *batchRun) readParts(parts *batchReader) {
 		if err == nil && len(b.results) == maxBatchParts {
 			err = fmt.Errorf("%w: more than %d parts", httpapi.ErrTooLarge, maxBatchParts)
 		}
-		b.results = append(b.results, Result{})
+		b.results = append(b.results, spool.Result{})
 		part := &delivery{number: len(b.results) - 1, started: time.Now(), scope: b.scope}
 		if err != nil {
-			b.conclude(part, Receipt{}, err)
+			b.conclude(part, spool.Receipt{}, err)
 			if errors.Is(err, errPart) {
 				continue
 			}
@@ -83,7 +84,7 @@ func (b *batchRun) readParts(parts *batchReader) {
 			err = b.stage(part, parts)
 		}
 		if err != nil {
-			b.conclude(part, Receipt{}, err)
+			b.conclude(part, spool.Receipt{}, err)
 		}
 		if _, err := io.Copy(io.Discard, parts); err != nil {
 			return // parts after a truncated part get no result
@@ -133,35 +134,35 @@ func (b *batchRun) stage(part *delivery, body io.Reader) (err error) {
 }
 
 // readPart parses and checks the headers of a part.
-func (b *batchRun) readPart(h http.Header) (Offer, error) {
+func (b *batchRun) readPart(h http.Header) (link.Offer, error) {
 	if len(h["Content-Location"]) != 1 {
-		return Offer{}, fmt.Errorf("%w: a part needs one Content-Location", httpapi.ErrBadHeader)
+		return link.Offer{}, fmt.Errorf("%w: a part needs one Content-Location", httpapi.ErrBadHeader)
 	}
 	name, err := unescapeName(h.Get("Content-Location"))
 	if err == nil {
 		err = b.checkName(name)
 	}
 	if err != nil {
-		return Offer{}, err
+		return link.Offer{}, err
 	}
 	size := int64(-1)
 	p := headerParser{h: h}
 	p.read("Content-Length", func(s string) (err error) { size, err = parseCount(s); return })
 	if err := errors.Join(p.err, plainTransfer(h)); err != nil {
-		return Offer{}, err
+		return link.Offer{}, err
 	}
 	if size > maxBatchPartBytes {
-		return Offer{}, fmt.Errorf("%w: part of %d bytes, more than %d", httpapi.ErrTooLarge, size, maxBatchPartBytes)
+		return link.Offer{}, fmt.Errorf("%w: part of %d bytes, more than %d", httpapi.ErrTooLarge, size, maxBatchPartBytes)
 	}
 	o, err := parseOffer(h)
 	if err != nil {
-		return Offer{}, err
+		return link.Offer{}, err
 	}
 	if o.digestFollows {
-		return Offer{}, fmt.Errorf("%w: %s in a part, which has no trailer", httpapi.ErrBadHeader, headerDigestFollows)
+		return link.Offer{}, fmt.Errorf("%w: %s in a part, which has no trailer", httpapi.ErrBadHeader, headerDigestFollows)
 	}
 	o.Name, o.Size = name, size
-	return o, b.check(o)
+	return o.Offer, b.check(o.Offer)
 }
 
 // plainTransfer rejects MIME transfer encodings, because base64 text would be stored undecoded.
@@ -197,7 +198,7 @@ func (b *batchRun) drop() {
 }
 
 // conclude records the result of a part: a receipt or an error.
-func (b *batchRun) conclude(part *delivery, r Receipt, err error) {
+func (b *batchRun) conclude(part *delivery, r spool.Receipt, err error) {
 	receipt, err := b.receipt(r, err, part.Name)
 	if err != nil {
 		p := httpapi.ProblemOf(err)

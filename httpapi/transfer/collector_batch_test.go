@@ -14,37 +14,38 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // part makes a part of a batch with its digest.
-func part(key, name, content string) Offer {
+func part(key, name, content string) link.Offer {
 	digest := spool.Digest(sha256.Sum256([]byte(content)))
-	return Offer{
+	return link.Offer{
 		Arrival: spool.Arrival{Key: key, Name: name, Size: int64(len(content)), Digest: &digest}, Body: strings.NewReader(content),
 	}
 }
 
 // parts makes n parts named f0, f1, ….
-func parts(n int) []Offer {
-	ps := make([]Offer, n)
+func parts(n int) []link.Offer {
+	ps := make([]link.Offer, n)
 	for i := range ps {
 		ps[i] = part(fmt.Sprintf("k%d", i), fmt.Sprintf("f%d", i), fmt.Sprintf("content %d", i))
 	}
 	return ps
 }
 
-func batchOf(ps ...Offer) *batch { return newBatch(ps) }
+func batchOf(ps ...link.Offer) *batch { return newBatch(ps) }
 
 // postParts sends a batch and returns the answers.
-func (s *collectorServer) postParts(ps ...Offer) []Result {
+func (s *collectorServer) postParts(ps ...link.Offer) []spool.Result {
 	s.t.Helper()
 	b := batchOf(ps...)
 	return s.post(b.contentType(), b.body(), len(ps))
 }
 
 // post sends the batch and returns the answers.
-func (s *collectorServer) post(contentType string, body io.Reader, n int) []Result {
+func (s *collectorServer) post(contentType string, body io.Reader, n int) []spool.Result {
 	s.t.Helper()
 	status, h, answer := s.do("POST", "/", body, "Content-Type", contentType)
 	if status != 200 || h.Get("Content-Type") != answersType {
@@ -58,14 +59,14 @@ func (s *collectorServer) post(contentType string, body io.Reader, n int) []Resu
 }
 
 // outcome is an answer in a word: the status of a receipt, or a code.
-func outcome(a Result) string {
+func outcome(a spool.Result) string {
 	if p, ok := errors.AsType[*httpapi.Problem](a.Err); ok {
 		return p.Code
 	}
 	return fmt.Sprint(statusOf(a.Receipt))
 }
 
-func outcomes(answers []Result) []string {
+func outcomes(answers []spool.Result) []string {
 	var words []string
 	for _, a := range answers {
 		words = append(words, outcome(a))
@@ -77,7 +78,7 @@ func TestBatch(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
 	s := serveCollector(t, in, nil)
-	ps := []Offer{part(testID, "a", "one"), part("k1", "ü b", ""), part("", "plain", "x\r\n--y\r\n")}
+	ps := []link.Offer{part(testID, "a", "one"), part("k1", "ü b", ""), part("", "plain", "x\r\n--y\r\n")}
 	mtime := time.Date(1999, 12, 31, 23, 59, 59, 1, time.UTC)
 	ps[0].MTime, ps[0].Hops, ps[0].Cluster = mtime, "n7", "cluster1"
 	ps[0].Settled = []spool.Mark{{Epoch: 1, Seq: 2}}

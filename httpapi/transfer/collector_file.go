@@ -15,7 +15,7 @@ import (
 
 // delivery is one file that is being received.
 type delivery struct {
-	Offer
+	offerHeaders
 	started time.Time
 	scope   string // of the idempotency key
 
@@ -35,7 +35,7 @@ func (d *delivery) scopedKey() string { return spool.ScopedKey(d.scope, d.Key) }
 // arrival describes the file to the inbox.
 func (d *delivery) arrival() spool.Arrival {
 	a := d.Arrival
-	a.Key, a.PossibleDuplicate = d.scopedKey(), d.PossibleDuplicate
+	a.Key = d.scopedKey()
 	return a
 }
 
@@ -93,7 +93,7 @@ func (c *Collector) readDelivery(r *http.Request) (*delivery, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &delivery{Offer: o, trailer: r.Trailer, started: time.Now(), scope: c.keyScope(r)}
+	d := &delivery{offerHeaders: o, trailer: r.Trailer, started: time.Now(), scope: c.keyScope(r)}
 	d.Name = name
 	if err := d.readUpload(r.Header, r.ContentLength); err != nil {
 		return nil, err
@@ -101,7 +101,7 @@ func (c *Collector) readDelivery(r *http.Request) (*delivery, error) {
 	if !d.complete && d.Key == "" {
 		return nil, fmt.Errorf("%w: %s: ?0 needs %s", httpapi.ErrBadHeader, headerComplete, headerKey)
 	}
-	return d, c.check(o)
+	return d, c.check(o.Offer)
 }
 
 // requestName returns the file name from the path. It rejects a query, because dropping it would
@@ -136,7 +136,7 @@ func (d *delivery) readUpload(h http.Header, contentLength int64) error {
 
 // finish completes a delivery, given the result of Begin or Resume, and returns the response.
 func (c *Collector) finish(d *delivery, st spool.Staging, err error, body io.Reader) (answerFunc, error) {
-	var published Receipt
+	var published spool.Receipt
 	if err == nil {
 		published, err = c.take(d, st, body)
 	}
@@ -163,19 +163,19 @@ func (c *Collector) finish(d *delivery, st spool.Staging, err error, body io.Rea
 }
 
 // take reads the body and then publishes, keeps or drops st.
-func (c *Collector) take(d *delivery, st spool.Staging, body io.Reader) (Receipt, error) {
+func (c *Collector) take(d *delivery, st spool.Staging, body io.Reader) (spool.Receipt, error) {
 	defer func() { _ = st.Drop() }() // does nothing after Publish and Keep
 	if _, err := c.receive(st, body, d.offset, d.Size); err != nil {
 		if d.Key != "" && isCut(err) {
 			err = errors.Join(err, st.Keep())
 		}
-		return Receipt{}, err
+		return spool.Receipt{}, err
 	}
 	if !d.complete {
-		return Receipt{}, st.Keep()
+		return spool.Receipt{}, st.Keep()
 	}
 	if err := d.readTrailer(st); err != nil {
-		return Receipt{}, errors.Join(err, st.Keep())
+		return spool.Receipt{}, errors.Join(err, st.Keep())
 	}
 	return st.Publish()
 }
@@ -213,7 +213,7 @@ func (c *Collector) head(r *http.Request) (answerFunc, error) {
 	if m.Key == "" {
 		return nil, fmt.Errorf("%w: HEAD needs %s", httpapi.ErrBadHeader, headerKey)
 	}
-	if err := c.check(m); err != nil {
+	if err := c.check(m.Offer); err != nil {
 		return nil, err
 	}
 	p, err := c.cfg.Inbox().Progress(spool.ScopedKey(c.keyScope(r), m.Key))

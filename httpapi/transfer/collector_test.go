@@ -17,6 +17,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -26,12 +27,12 @@ func TestPutDelivers(t *testing.T) {
 	s := serveCollector(t, in, nil)
 	digest := spool.Digest(sha256.Sum256([]byte("hello")))
 	mtime := time.Date(2026, 7, 1, 12, 0, 0, 123456789, time.UTC)
-	m := Offer{
-		Arrival: spool.Arrival{Key: testID, Digest: &digest, MTime: mtime, Hops: "n8, n9"}, Cluster: "cluster1",
-		Settled: []spool.Mark{{Epoch: 0xc0ffee, Seq: 7}}, PossibleDuplicate: true,
+	m := link.Offer{
+		Arrival: spool.Arrival{Key: testID, Digest: &digest, MTime: mtime, Hops: "n8, n9", PossibleDuplicate: true}, Cluster: "cluster1",
+		Settled: []spool.Mark{{Epoch: 0xc0ffee, Seq: 7}},
 	}
 	h := http.Header{}
-	m.each(h.Set)
+	offerHeaders{Offer: m}.each(h.Set)
 	var pairs []string
 	for k := range h {
 		pairs = append(pairs, k, h.Get(k))
@@ -256,7 +257,7 @@ func TestSettledDuplicate(t *testing.T) {
 	if err != nil || status != 200 || !r.Settled || r.ID != testID || r.Name != "a" || r.Collector != "c1" {
 		t.Errorf("%d %+v %v", status, r, err)
 	}
-	if err := matches(r, Offer{Arrival: spool.Arrival{Key: testID, Size: 1}}); err != nil {
+	if err := matches(r, link.Offer{Arrival: spool.Arrival{Key: testID, Size: 1}}); err != nil {
 		t.Error(err)
 	}
 }

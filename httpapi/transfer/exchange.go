@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -38,10 +40,9 @@ var (
 // goroutines read the body.
 type exchange struct {
 	body    io.Reader
-	size    int64           // of body
-	trailer http.Header     // sent after the body, with its content at that time; nil for none
-	release <-chan struct{} // delays the end of a small body until it is closed; nil for no delay
-	wait    time.Duration   // response timeout, counted from the end of the request
+	size    int64         // of body
+	trailer http.Header   // sent after the body, with its content at that time; nil for none
+	wait    time.Duration // response timeout, counted from the end of the request
 	access  httpapi.Access
 
 	caller context.Context
@@ -49,14 +50,13 @@ type exchange struct {
 	cancel context.CancelCauseFunc
 	clock  *time.Timer
 
-	conn     atomic.Pointer[net.Conn] // of the transport's last try
-	exposed  atomic.Bool              // the peer may have part of the body, all of an empty one, or the end of a held one
-	left     atomic.Int64             // body bytes that the transport has not read yet
-	written  atomic.Bool              // the whole request is written to the connection; may be long after left is 0
-	repeated atomic.Bool              // the body was exposed on an earlier connection, which gave no response
-	answered atomic.Bool              // resp is set
-	reading  sync.WaitGroup           // done when the transport has stopped reading the body
-	readErr  error                    // error from reading the local file; valid after reading is done
+	exposed  atomic.Bool    // the peer may have part of the body, or all of an empty one
+	left     atomic.Int64   // body bytes that the transport has not read yet
+	written  atomic.Bool    // the whole request is written to the connection; may be long after left is 0
+	repeated atomic.Bool    // the body was exposed on an earlier connection, which gave no response
+	answered atomic.Bool    // resp is set
+	reading  sync.WaitGroup // done when the transport has stopped reading the body
+	readErr  error          // error from reading the local file; valid after reading is done
 	resp     *http.Response
 }
 
@@ -75,7 +75,7 @@ func (x *exchange) send(ctx context.Context, via *http.Transport, req *http.Requ
 		x.resp, err = via.RoundTrip(req.WithContext(httptrace.WithClientTrace(x.ctx, x.trace())))
 	}
 	if err != nil {
-		return x.failed(err)
+		return x.failed(req.Host, err)
 	}
 	x.answered.Store(true)
 	x.clock.Reset(x.wait)
@@ -101,15 +101,9 @@ func (x *exchange) setBody(req *http.Request) error {
 		if _, x.readErr = io.ReadFull(x.body, small); x.readErr != nil {
 			return x.readErr
 		}
-		if x.release != nil {
-			req.ContentLength = -1 // with chunked encoding, the end of the body is separate from its data
-		}
 		req.GetBody = func() (io.ReadCloser, error) {
-			switch {
-			case len(small) == 0:
+			if len(small) == 0 {
 				return http.NoBody, nil
-			case x.release != nil:
-				return io.NopCloser(heldBody{x, bytes.NewReader(small)}), nil
 			}
 			return io.NopCloser(bytes.NewReader(small)), nil // the transport recognizes this type as in memory
 		}
@@ -167,12 +161,11 @@ func (x *exchange) trace() *httptrace.ClientTrace {
 	return &httptrace.ClientTrace{
 		GotConn: func(c httptrace.GotConnInfo) {
 			x.access.Check(c.Conn)
-			x.conn.Store(&c.Conn)
 			x.repeated.Store(x.exposed.Load())
 		},
 		WroteHeaders: func() {
-			x.written.Store(false)                      // a connection that was closed before the body also counts as written
-			if x.left.Load() == 0 && x.release == nil { // a small body is sent with the headers
+			x.written.Store(false)  // a connection that was closed before the body also counts as written
+			if x.left.Load() == 0 { // a small body is sent with the headers
 				x.exposed.Store(true)
 			}
 		},
@@ -209,30 +202,33 @@ func (x *exchange) end() {
 }
 
 // failed ends an exchange that got no response and returns its error.
-func (x *exchange) failed(err error) *SendError {
+func (x *exchange) failed(address string, err error) *link.Error {
 	x.end()
-	e := &SendError{Outcome: Refused, Code: CodeCut, Err: err}
+	e := &link.Error{Outcome: link.Refused, Code: link.CodeCut, Detail: dial.Cause(err), Address: address, Err: err}
 	if x.exposed.Load() {
-		e.Outcome = Unknown
+		e.Outcome = link.Unknown
 	}
 	op, _ := errors.AsType[*net.OpError](err)
 	timeout, _ := errors.AsType[net.Error](err)
 	switch {
 	case x.readErr != nil:
 		// Fewer bytes were sent than announced, so no collector publishes the file.
-		e.Outcome, e.Code, e.Err = Passing, CodeSource, x.readErr
+		return &link.Error{Outcome: link.Transient, Code: link.CodeSource, Detail: x.readErr.Error(), Err: x.readErr}
 	case errors.Is(context.Cause(x.ctx), errSilent):
-		e.Code, e.Err = CodeNoAnswer, fmt.Errorf("%w: %v", errSilent, x.wait)
+		e.Code, e.Err = link.CodeNoAnswer, errSilent
+		e.Detail = fmt.Sprintf("no response for %v", x.wait.Round(100*time.Millisecond))
 	case x.caller.Err() != nil:
-		e.Code = CodeCanceled
+		e.Code = link.CodeCanceled
 	case notLetIn(err) != "":
 		e.Code = notLetIn(err)
 	case op != nil && op.Op == "dial":
-		e.Code = CodeUnreachable
+		e.Code = link.CodeUnreachable
 	case timeout != nil && timeout.Timeout():
-		e.Code, e.Err = CodeStalled, fmt.Errorf("it took nothing of the body for too long: %w", err)
+		e.Code = link.CodeStalled
+		if x.exposed.Load() {
+			e.Detail = "the collector stopped reading the request"
+		}
 	}
-	e.Detail = e.Err.Error()
 	return e
 }
 
@@ -241,9 +237,9 @@ func (x *exchange) failed(err error) *SendError {
 func notLetIn(err error) string {
 	switch {
 	case errors.Is(err, httpapi.ErrPlainOnly):
-		return CodePlainOnly
+		return link.CodePlainOnly
 	case errors.Is(err, httpapi.ErrTokenOver):
-		return CodeTokenOver
+		return link.CodeTokenOver
 	}
 	return ""
 }
@@ -258,49 +254,49 @@ func (x *exchange) answer() ([]byte, error) {
 }
 
 // refusal returns the error for an unsuccessful response.
-func (x *exchange) refusal() *SendError {
+func (x *exchange) refusal() *link.Error {
 	body, _ := x.answer() // a truncated response still has its status
 	return refusedBy(httpapi.ReadProblem(x.resp.StatusCode, x.resp.Header, body), x.exposed.Load())
 }
 
 // ofAllTries changes the outcome of a rejection to Unknown if the transport had already sent the
 // body on another connection. The response describes only the last try.
-func (x *exchange) ofAllTries(e *SendError) *SendError {
-	if x.repeated.Load() && (e.Outcome == Refused || e.Outcome == Passing) {
-		e.Outcome = Unknown
+func (x *exchange) ofAllTries(e *link.Error) *link.Error {
+	if x.repeated.Load() && (e.Outcome == link.Refused || e.Outcome == link.Transient) {
+		e.Outcome = link.Unknown
 	}
 	return e
 }
 
 // receipt reads the response and checks it against the offer. If the file was hashed while it was
 // sent, receipt ends the exchange and takes the digest from hashed.
-func (x *exchange) receipt(o Offer, hashed *hashedFile) (Receipt, error) {
+func (x *exchange) receipt(o link.Offer, hashed *hashedFile) (spool.Receipt, error) {
 	status := x.resp.StatusCode
 	if status/100 != 2 {
-		return Receipt{}, x.ofAllTries(x.refusal())
+		return spool.Receipt{}, x.ofAllTries(x.refusal())
 	}
 	body, err := x.answer()
 	if err != nil {
-		return Receipt{}, badReceipt(status, fmt.Errorf("half an answer: %w", err))
+		return spool.Receipt{}, badReceipt(status, fmt.Errorf("half an answer: %w", err))
 	}
 	// Only the Node.js collector responds like this, after it has read the whole body.
 	if status == http.StatusOK && string(body) == originalAnswer && x.left.Load() == 0 {
-		return Receipt{ID: o.Key, Name: o.Name, Size: o.Size, Original: true}, nil
+		return spool.Receipt{ID: o.Key, Name: o.Name, Size: o.Size, Original: true}, nil
 	}
 	r, err := parseReceipt(status, body)
 	if err != nil {
-		return Receipt{}, badReceipt(status, err)
+		return spool.Receipt{}, badReceipt(status, err)
 	}
 	if hashed != nil {
 		x.end() // nothing reads the file any more
 		sum, err := hashed.sum()
 		if err != nil {
-			return Receipt{}, &SendError{Outcome: Unknown, Status: status, Code: CodeSource, Detail: err.Error(), Err: err}
+			return spool.Receipt{}, &link.Error{Outcome: link.Unknown, Status: status, Code: link.CodeSource, Detail: err.Error(), Err: err}
 		}
 		o.Digest = &sum
 	}
 	if err := checkReceipt(r, o); err != nil {
-		return Receipt{}, err
+		return spool.Receipt{}, err
 	}
 	return r, nil
 }
@@ -315,7 +311,7 @@ type hashedFile struct {
 	trailer   http.Header // nil once it has been sent
 }
 
-func newHashedFile(file io.Reader, o Offer) *hashedFile {
+func newHashedFile(file io.Reader, o link.Offer) *hashedFile {
 	return &hashedFile{file: file, left: o.Size, hash: sha256.New(), unchanged: o.Unchanged, trailer: http.Header{headerDigest: nil}}
 }
 

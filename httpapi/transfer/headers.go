@@ -11,6 +11,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -40,9 +41,17 @@ const (
 	mtimeForm   = "2006-01-02T15:04:05.000000000Z"
 )
 
+// offerHeaders is an offer as its headers represent it.
+type offerHeaders struct {
+	link.Offer
+	// digestFollows announces that the digest is in the trailer. The Trailer header does so too,
+	// but a proxy that drops trailers removes that header, and the check would be skipped.
+	digestFollows bool
+}
+
 // each calls add for every header of an offer, in order of header name. The file's name and size
 // are sent separately.
-func (o Offer) each(add func(name, value string)) {
+func (o offerHeaders) each(add func(name, value string)) {
 	if o.Key != "" {
 		add(headerKey, formatKey(o.Key))
 	}
@@ -69,12 +78,12 @@ func (o Offer) each(add func(name, value string)) {
 	}
 }
 
-// parseOffer is the inverse of Offer.each, for the headers of a request or of a part of a batch.
+// parseOffer is the inverse of offerHeaders.each, for the headers of a request or of a part of a batch.
 // All headers are optional. A malformed header is an error and is never treated as absent, because
 // ignoring a malformed digest would skip the check. An error wraps [httpapi.ErrBadHeader] and names
 // the header, or wraps [httpapi.ErrEncodedBody].
-func parseOffer(h http.Header) (Offer, error) {
-	var o Offer
+func parseOffer(h http.Header) (offerHeaders, error) {
+	var o offerHeaders
 	if err := plainBody(h); err != nil {
 		return o, err
 	}

@@ -14,22 +14,24 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // sameMeta compares what headers say.
-var sameMeta = []cmp.Option{cmp.AllowUnexported(Offer{}), cmp.Comparer(time.Time.Equal)}
+var sameMeta = []cmp.Option{cmp.AllowUnexported(offerHeaders{}), cmp.Comparer(time.Time.Equal)}
 
 func TestMetaOnTheWire(t *testing.T) {
 	t.Parallel()
 	digest := spool.Digest(sha256.Sum256(nil))
-	m := Offer{
+	m := offerHeaders{digestFollows: true, Offer: link.Offer{
 		Arrival: spool.Arrival{
 			Key: testID, Digest: &digest, MTime: time.Date(2026, 7, 1, 14, 0, 0, 5, time.FixedZone("CEST", 7200)), Hops: "n1, n2",
+			PossibleDuplicate: true,
 		},
-		Cluster: "cluster1", PossibleDuplicate: true, digestFollows: true,
+		Cluster: "cluster1",
 		Settled: []spool.Mark{{Epoch: 0x00c0ffee00c0ffee, Seq: 0x28}, {Epoch: 1, Seq: math.MaxUint64}},
-	}
+	}}
 	h := http.Header{}
 	m.each(h.Set)
 	want := http.Header{
@@ -52,11 +54,11 @@ func TestMetaOnTheWire(t *testing.T) {
 	if diff := cmp.Diff(m, got, sameMeta...); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
-	if got, err := parseOffer(http.Header{}); err != nil || !cmp.Equal(got, Offer{}, sameMeta...) {
+	if got, err := parseOffer(http.Header{}); err != nil || !cmp.Equal(got, offerHeaders{}, sameMeta...) {
 		t.Errorf("no headers: %+v, %v", got, err)
 	}
 	h = http.Header{}
-	Offer{Arrival: spool.Arrival{MTime: time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)}}.each(h.Set)
+	offerHeaders{Offer: link.Offer{Arrival: spool.Arrival{MTime: time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)}}}.each(h.Set)
 	if len(h) > 0 {
 		t.Errorf("a time that RFC 3339 cannot say: %v", h)
 	}
@@ -67,20 +69,20 @@ func TestMetaTaken(t *testing.T) {
 	digest := formatDigest(sha256.Sum256([]byte("x")))
 	for name, tc := range map[string]struct {
 		h    http.Header
-		want func(Offer) bool
+		want func(link.Offer) bool
 	}{
-		"bare key":          {http.Header{headerKey: {"8e03978e-40d5"}}, func(m Offer) bool { return m.Key == "8e03978e-40d5" }},
-		"escaped key":       {http.Header{headerKey: {`"a\"\\ b"`}}, func(m Offer) bool { return m.Key == `a"\ b` }},
-		"longest key":       {http.Header{headerKey: {formatKey(strings.Repeat(`\`, 128))}}, func(m Offer) bool { return len(m.Key) == 128 }},
-		"spaces around":     {http.Header{headerCluster: {" c1\t"}}, func(m Offer) bool { return m.Cluster == "c1" }},
-		"other digest":      {http.Header{headerDigest: {"sha-512=:AA==:"}}, func(m Offer) bool { return m.Digest == nil }},
-		"among others":      {http.Header{headerDigest: {"md5=:AA==:," + digest}}, func(m Offer) bool { return m.Digest != nil }},
-		"digest, two lines": {http.Header{headerDigest: {"md5=:AA==:", digest}}, func(m Offer) bool { return m.Digest != nil }},
-		"hops, two lines":   {http.Header{headerHops: {"a", "b,c"}}, func(m Offer) bool { return m.Hops == "a, b, c" }},
-		"time with zone":    {http.Header{headerMTime: {"2026-07-01T14:00:00+02:00"}}, func(m Offer) bool { return m.MTime.Hour() == 12 }},
-		"no duplicate":      {http.Header{headerPossibleDuplicate: {"?0"}}, func(m Offer) bool { return !m.PossibleDuplicate }},
+		"bare key":          {http.Header{headerKey: {"8e03978e-40d5"}}, func(m link.Offer) bool { return m.Key == "8e03978e-40d5" }},
+		"escaped key":       {http.Header{headerKey: {`"a\"\\ b"`}}, func(m link.Offer) bool { return m.Key == `a"\ b` }},
+		"longest key":       {http.Header{headerKey: {formatKey(strings.Repeat(`\`, 128))}}, func(m link.Offer) bool { return len(m.Key) == 128 }},
+		"spaces around":     {http.Header{headerCluster: {" c1\t"}}, func(m link.Offer) bool { return m.Cluster == "c1" }},
+		"other digest":      {http.Header{headerDigest: {"sha-512=:AA==:"}}, func(m link.Offer) bool { return m.Digest == nil }},
+		"among others":      {http.Header{headerDigest: {"md5=:AA==:," + digest}}, func(m link.Offer) bool { return m.Digest != nil }},
+		"digest, two lines": {http.Header{headerDigest: {"md5=:AA==:", digest}}, func(m link.Offer) bool { return m.Digest != nil }},
+		"hops, two lines":   {http.Header{headerHops: {"a", "b,c"}}, func(m link.Offer) bool { return m.Hops == "a, b, c" }},
+		"time with zone":    {http.Header{headerMTime: {"2026-07-01T14:00:00+02:00"}}, func(m link.Offer) bool { return m.MTime.Hour() == 12 }},
+		"no duplicate":      {http.Header{headerPossibleDuplicate: {"?0"}}, func(m link.Offer) bool { return !m.PossibleDuplicate }},
 	} {
-		if m, err := parseOffer(tc.h); err != nil || !tc.want(m) {
+		if m, err := parseOffer(tc.h); err != nil || !tc.want(m.Offer) {
 			t.Errorf("%s: %+v, %v", name, m, err)
 		}
 	}
@@ -195,13 +197,13 @@ func FuzzUpload(f *testing.F) {
 
 func TestReceiptOnTheWire(t *testing.T) {
 	t.Parallel()
-	r := Receipt{ID: "k", Name: "a.json", PublishedAs: "a~1.json", SHA256: spool.Digest{0xe3}, Collector: "c1", Durability: DurabilityGroup}
+	r := spool.Receipt{ID: "k", Name: "a.json", PublishedAs: "a~1.json", SHA256: spool.Digest{0xe3}, Collector: "c1", Durability: DurabilityGroup}
 	got, err := json.Marshal(r)
 	want := `{"id":"k","name":"a.json","published_as":"a~1.json","size":0,"sha256":"e3` + strings.Repeat("0", 62) + `","collector":"c1","durability":"group"}`
 	if err != nil || string(got) != want {
 		t.Errorf("%s, %v", got, err)
 	}
-	settled, err := json.Marshal(Receipt{ID: "k", Name: "a", Collector: "c1", Durability: DurabilityGroup, Settled: true})
+	settled, err := json.Marshal(spool.Receipt{ID: "k", Name: "a", Collector: "c1", Durability: DurabilityGroup, Settled: true})
 	want = `{"id":"k","name":"a","size":0,"collector":"c1","durability":"group","settled":true}`
 	if err != nil || string(settled) != want {
 		t.Errorf("%s, %v", settled, err)
@@ -215,7 +217,7 @@ func TestReceiptOnTheWire(t *testing.T) {
 		}
 	}
 	for _, other := range []spool.Receipt{{ID: "x", SHA256: r.SHA256}, {ID: "k", Size: 1, SHA256: r.SHA256}, {ID: "k"}, {}} {
-		if matches(other, Offer{Arrival: spool.Arrival{Key: "k", Digest: &r.SHA256}}) == nil {
+		if matches(other, link.Offer{Arrival: spool.Arrival{Key: "k", Digest: &r.SHA256}}) == nil {
 			t.Errorf("matches: %+v", other)
 		}
 	}

@@ -1,340 +1,252 @@
 package transfer
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"net"
-	"net/http"
-	"net/url"
+	"slices"
+	"strings"
+	"sync"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-const (
-	// expectAbove is the size in bytes above which a request uses Expect: 100-continue, so that the
-	// body of a duplicate is not sent. A smaller body is read into memory and sent with the
-	// headers.
-	expectAbove = 64 << 10
-	// maxGoAhead is how long a PUT waits for 100 Continue, which a collector may not support.
-	maxGoAhead = time.Second
-	// maxOffsets limits how many offset corrections one attempt follows.
-	maxOffsets = 3
-	// partialType is the content type of a PATCH that resumes an upload.
-	partialType = "application/partial-upload"
+// This file keeps the API that package link replaces, until its last caller has moved.
+
+// Aliases of the types that callers now take from the packages link and spool.
+type (
+	Outcome   = link.Outcome
+	SendError = link.Error
+	Receipt   = spool.Receipt
+	Result    = spool.Result
 )
 
-// patience holds the timeouts of a [Sender].
-type patience struct {
-	dial      time.Duration // name lookup and TCP handshake together
-	firstByte time.Duration // for the response to an empty file
-	stall     time.Duration // for a body that makes no progress
-	// goodput is the assumed disk rate of a collector in bytes per second. It extends firstByte by
-	// the time that the collector needs to sync a file before it responds.
-	goodput int64
+// Aliases of the constants of package link.
+const (
+	Refused              = link.Refused
+	Passing              = link.Transient
+	Unknown              = link.Unknown
+	Permanent            = link.Permanent
+	Settled              = link.Settled
+	CodeUnreachable      = link.CodeUnreachable
+	CodeCut              = link.CodeCut
+	CodeNoAnswer         = link.CodeNoAnswer
+	CodeStalled          = link.CodeStalled
+	CodeCanceled         = link.CodeCanceled
+	CodeSource           = link.CodeSource
+	CodeBadReceipt       = link.CodeBadReceipt
+	CodeRedirect         = link.CodeRedirect
+	CodeBadOffer         = link.CodeBadOffer
+	CodeNoBatch          = link.CodeNoBatch
+	CodeSettled          = link.CodeSettled
+	CodePlainOnly        = link.CodePlainOnly
+	CodeTokenOver        = link.CodeTokenOver
+	CodeNoSubdirectories = link.CodeNoSubdirectories
+	CodeNoExtendedNames  = link.CodeNoExtendedNames
+	CodeLegacyName       = link.CodeLegacyName
+)
+
+// Peer is the former [link.Endpoint].
+type Peer struct{ Base, Network, Collector, Node string }
+
+func (p Peer) endpoint() link.Endpoint {
+	return link.Endpoint{Address: strings.TrimPrefix(p.Base, "http://"), Network: p.Network, Collector: p.Collector, Node: p.Node}
 }
 
-// Peer is a collector's endpoint.
-type Peer struct {
-	Base string // http://host:port
-	// Network and Collector identify the intended collector, so that another collector at the same
-	// address rejects the requests. They are empty if the peer may not know these ids: in a static
-	// network, or for a collector that was registered manually.
-	Network, Collector string
-	// Node is set if no member runs the collector. It is the id of a client node, or
-	// [httpapi.Unnamed].
-	Node string
-
-	plain bool // the peer is the Node.js collector, which does not decode escapes
-}
-
-// Offer is a file to deliver. The collector parses the request headers back into an Offer.
-//
-// Key, the idempotency key, is required and has 1–128 printable ASCII characters. Body provides
-// Size bytes, and the collector verifies them against Digest. Several goroutines may read Body in
-// turn, but none reads it after the call has returned.
+// Offer is the former [link.Offer].
 type Offer struct {
 	spool.Arrival
-	Cluster           string // the intended cluster
-	PossibleDuplicate bool   // another collector may have it; overrides the field of Arrival
+	Cluster           string
+	PossibleDuplicate bool
 	Settled           []spool.Mark
-	// Resume reports that the collector may have part of the file. Set it after an interrupted
-	// attempt.
-	Resume bool
-	Body   io.ReaderAt
-	// Unchanged, if not nil, means that Digest is unknown. The sender then computes the digest
-	// while it sends, so that the file is read once, and puts it in a trailer (RFC 9530, section
-	// 2). Before it sends the trailer, it calls Unchanged to confirm that the file did not change.
-	// An error prevents the collector from publishing the file, and Put returns it with CodeSource.
-	// Unchanged cannot be combined with Resume or a batch.
-	Unchanged func() error
-	// Release, if not nil, delays the end of the body until the channel is closed. Meanwhile the
-	// collector has the data but does not publish it. If the context ends first, the file is never
-	// published. Release requires a small file with a digest, sent in its own PUT.
-	Release <-chan struct{}
-
-	// digestFollows announces that the digest is in the trailer. The Trailer header does so too,
-	// but a proxy that drops trailers removes that header, and the check would be skipped.
-	digestFollows bool
+	Resume            bool
+	Body              io.ReaderAt
+	Unchanged         func() error
 }
 
-// check returns an error if no collector could accept the offer.
-func (o Offer) check() error {
-	switch {
-	case o.Name == "":
-		return errors.New("no name")
-	case o.Size < 0:
-		return fmt.Errorf("size %d", o.Size)
-	case o.Size > 0 && o.Body == nil:
-		return errors.New("no body")
-	case o.Unchanged == nil && o.Digest == nil:
-		return errors.New("no digest")
-	case o.Unchanged != nil && (o.Resume || o.Size <= expectAbove):
-		return errors.New("a file without a digest is sent whole, and is not a small one")
-	case o.Release != nil && (o.Resume || o.Size == 0 || o.Size > expectAbove):
-		return errors.New("a file whose end is held back is a small one, and is sent whole")
-	case o.Cluster != "" && fsm.CheckIdent(o.Cluster) != nil:
-		return fmt.Errorf("cluster %w", fsm.CheckIdent(o.Cluster))
+func (o Offer) convert() link.Offer {
+	o.Arrival.PossibleDuplicate = o.PossibleDuplicate
+	return link.Offer{Arrival: o.Arrival, Cluster: o.Cluster, Settled: o.Settled, Resume: o.Resume, Body: o.Body, Unchanged: o.Unchanged}
+}
+
+// Sender is the former [link.Link].
+type Sender struct {
+	client *Client
+	names  nameSupportCache
+}
+
+// NewSender returns a sender without connecting.
+func NewSender(nodeID string, maxConn int, access httpapi.Access) *Sender {
+	return &Sender{client: NewClient(ClientConfig{NodeID: nodeID, MaxIdle: maxConn, Access: access})}
+}
+
+// Close closes idle connections.
+func (s *Sender) Close() { s.client.Close() }
+
+// Put delivers one file.
+func (s *Sender) Put(ctx context.Context, peer Peer, o Offer) (Receipt, error) {
+	if err := s.checkName(ctx, peer, o.Name); err != nil {
+		return Receipt{}, err
 	}
-	if key, err := parseKey(o.Key); err != nil || key != o.Key {
-		return fmt.Errorf("id %.200q cannot travel in a header", o.Key)
+	if peer.Collector == "" && EscapingDiffers(o.Name) {
+		id, err := s.client.Identify(ctx, peer.endpoint())
+		if err != nil {
+			return Receipt{}, err
+		}
+		if id.Legacy {
+			return s.client.PutLegacy(ctx, peer.endpoint(), o.convert())
+		}
+	}
+	return s.client.Put(ctx, peer.endpoint(), o.convert())
+}
+
+// PutBatch delivers several files.
+func (s *Sender) PutBatch(ctx context.Context, peer Peer, offers []Offer) ([]Result, error) {
+	if refusals := s.checkNames(ctx, peer, offers); refusals != nil {
+		return s.putAccepted(ctx, peer, offers, refusals)
+	}
+	all := make([]link.Offer, len(offers))
+	for i, o := range offers {
+		all[i] = o.convert()
+	}
+	return s.client.PutBatch(ctx, peer.endpoint(), all)
+}
+
+// Reach probes a collector.
+func (s *Sender) Reach(ctx context.Context, to Peer, stranger bool) error {
+	if stranger {
+		return s.client.Connect(ctx, to.endpoint())
+	}
+	return s.client.Ping(ctx, to.endpoint())
+}
+
+// Settle sends watermarks.
+func (s *Sender) Settle(ctx context.Context, to Peer, outbox spool.SpoolID, marks []spool.Mark) error {
+	return s.client.Settle(ctx, to.endpoint(), outbox, marks)
+}
+
+// nameSupport describes the names that one collector accepts.
+type nameSupport struct {
+	subdirectories bool
+	extended       bool // names that are not basic; see spool.IsBasicName
+	legacy         bool // the collector is the Node.js program
+	expires        time.Time
+}
+
+const (
+	// nameSupportTTL is how long a response is cached. A reload or an upgrade can change it.
+	nameSupportTTL = 10 * time.Second
+	// maxLegacyNameBytes is the longest name that the Node.js collector can store. It does
+	// not decode percent-escapes, and it appends ".tmp" while it writes.
+	maxLegacyNameBytes = spool.MaxNameBytes - len(".tmp")
+)
+
+// refusal returns a *SendError if the collector does not accept the name, and nil otherwise.
+func (n nameSupport) refusal(name string) error {
+	switch {
+	case strings.Contains(name, "/") && !n.subdirectories:
+		return &SendError{Outcome: Refused, Code: CodeNoSubdirectories, Detail: "the collector does not accept files in subdirectories"}
+	case n.legacy && (isExtended(name) || len(LegacyName(name)) > maxLegacyNameBytes):
+		return &SendError{Outcome: Refused, Code: CodeLegacyName, Detail: "the Node.js collector cannot store a file under this name"}
+	case isExtended(name) && !n.extended:
+		return &SendError{Outcome: Refused, Code: CodeNoExtendedNames,
+			Detail: "the collector runs an older version, which rejects direction marks and names of more than 200 bytes"}
 	}
 	return nil
 }
 
-// Sender delivers files to collectors. It is safe for concurrent use. It follows no redirects, uses
-// no proxy and never picks another destination. Errors are [*SendError], whose Outcome tells the
-// caller what it may do next.
-type Sender struct {
-	nodeID string
-	access httpapi.Access
-	patience
-	keep *http.Transport // reuses connections
-	// once opens a new connection for each request, and waits for 100 Continue until the request
-	// itself times out.
-	once  *http.Transport
-	names nameSupportCache
+// isExtended reports whether a name is legal but not accepted by every release.
+func isExtended(name string) bool { return !spool.IsBasicName(name) && spool.CheckPath(name) == nil }
+
+// atRisk reports whether the peer might not accept the name.
+func atRisk(peer Peer, name string) bool {
+	return nameSupport{legacy: peer.Collector == ""}.refusal(name) != nil
 }
 
-// NewSender returns a sender without connecting. nodeID, unless empty, is appended to the hops of
-// every file to detect routing loops. maxConn is the number of idle connections kept per collector;
-// 0 means 30. The caller controls concurrency. access holds the credentials for collectors.
-func NewSender(nodeID string, maxConn int, access httpapi.Access) *Sender {
-	return newSender(nodeID, maxConn, access, patience{
-		dial: 500 * time.Millisecond, firstByte: 5 * time.Second, stall: 5 * time.Second, goodput: 8 << 20,
-	})
+// nameSupportCache holds the latest response of each collector.
+type nameSupportCache struct {
+	mu    sync.Mutex
+	peers map[Peer]nameSupport // guarded by mu
 }
 
-func newSender(nodeID string, maxConn int, access httpapi.Access, p patience) *Sender {
-	dial := httpapi.DialConfig{Access: access, Timeout: p.dial, Stall: p.stall, MaxIdle: cmp.Or(maxConn, 30), Expect: min(maxGoAhead, p.firstByte)}
-	s := &Sender{nodeID: nodeID, access: access, patience: p, keep: httpapi.NewTransport(dial)}
-	dial.MaxIdle, dial.Expect = 0, 24*time.Hour
-	s.once = httpapi.NewTransport(dial)
-	return s
-}
-
-// Close closes idle connections. Calls in flight continue until they finish or their contexts end.
-func (s *Sender) Close() { s.keep.CloseIdleConnections() }
-
-// Put delivers one file. A nil error means that the collector published the file durably, and that
-// its receipt matches the offer's id, size and digest. If Receipt.Original is set, the peer is the
-// Node.js collector, which responds only "success" and gives weaker guarantees.
-//
-// Every error is a [*SendError]. Put retries only if a reused connection turns out to be closed.
-// Sending the same id twice to a Go collector is harmless.
-func (s *Sender) Put(ctx context.Context, peer Peer, o Offer) (Receipt, error) {
-	if err := o.check(); err != nil {
-		return Receipt{}, badOffer(err)
+// nameSupport returns the names that a peer accepts. An error is a *SendError.
+func (s *Sender) nameSupport(ctx context.Context, peer Peer) (nameSupport, error) {
+	s.names.mu.Lock()
+	support, now := s.names.peers[peer], time.Now()
+	s.names.mu.Unlock()
+	if now.Before(support.expires) {
+		return support, nil
 	}
-	if err := s.checkName(ctx, peer, o.Name); err != nil {
-		return Receipt{}, err
-	}
-	if target, ok := plainTarget(o.Name); ok && peer.Collector == "" && target != escapeName(o.Name) {
-		var err error
-		if peer.plain, err = s.isOriginal(ctx, peer); err != nil {
-			return Receipt{}, err
-		}
-	}
-	if !o.Resume || o.Size == 0 {
-		return s.put(ctx, peer, o, fromStart)
-	}
-	// The Node.js collector treats a PUT at offset 0 as an ordinary PUT. A Go collector that has a
-	// partial upload responds with the offset at which to resume.
-	offset := int64(0)
-	for range maxOffsets {
-		r, err := s.put(ctx, peer, o, offset)
-		moved, ok := errors.AsType[*spool.OffsetError](err)
-		if !ok {
-			return r, err
-		}
-		if offset = moved.Have; offset > o.Size {
-			break
-		}
-	}
-	return s.put(ctx, peer, o, fromStart)
-}
-
-// fromStart is the offset that sends the whole file, regardless of any partial upload.
-const fromStart = -1
-
-// put sends a file from offset on. Unless offset is fromStart, it may return a
-// *[spool.OffsetError], which means that nothing was accepted.
-func (s *Sender) put(ctx context.Context, peer Peer, o Offer, offset int64) (Receipt, error) {
-	method, via, start := http.MethodPut, s.keep, max(0, offset)
-	if offset > 0 {
-		method, via = http.MethodPatch, s.once // the collector first rereads its partial upload
-	}
-	req, err := s.newRequest(method, peer, o.Name)
+	id, err := s.client.Identify(ctx, peer.endpoint())
 	if err != nil {
-		return Receipt{}, err
+		return nameSupport{}, err
 	}
-	h := req.Header
-	s.passing(o).each(h.Set)
-	if offset != fromStart {
-		h.Set(headerOffset, formatCount(offset))
+	support = nameSupport{id.Subdirectories, id.ExtendedNames, id.Legacy, now.Add(nameSupportTTL)}
+	s.names.mu.Lock()
+	defer s.names.mu.Unlock()
+	if s.names.peers == nil {
+		s.names.peers = map[Peer]nameSupport{}
 	}
-	if offset > 0 {
-		h.Set("Content-Type", partialType)
-		h.Set(headerComplete, formatBool(true))
-	}
-	if offset > 0 || o.Unchanged != nil || o.Release != nil { // a chunked body has no Content-Length
-		h.Set(headerLength, formatCount(o.Size))
-	}
-	x := &exchange{body: io.NewSectionReader(o.Body, start, o.Size-start), size: o.Size - start, release: o.Release, wait: s.answerTime(o.Size), access: s.access}
-	var hashed *hashedFile
-	if o.Unchanged != nil {
-		hashed = newHashedFile(x.body, o)
-		x.body, x.trailer = hashed, hashed.trailer
-	}
-	if err := x.send(ctx, via, req); err != nil {
-		return Receipt{}, err
-	}
-	defer x.end()
-	r, err := x.receipt(o, hashed)
-	if e, ok := errors.AsType[*SendError](err); ok && offset != fromStart {
-		if e.Code == httpapi.CodeOffset || offset > 0 && e.Status == http.StatusNotFound {
-			have, _ := parseCount(x.resp.Header.Get(headerOffset)) // 0 if it is missing or malformed
-			return r, &spool.OffsetError{Have: have}
-		}
-	}
-	return r, err
+	s.names.peers[peer] = support
+	return support, nil
 }
 
-// answerTime returns the response timeout for a body of size bytes, which the collector syncs to
-// disk before it responds.
-func (s *Sender) answerTime(size int64) time.Duration {
-	return s.firstByte + time.Duration(float64(size)/float64(s.goodput)*float64(time.Second))
-}
-
-// passing returns the offer as it is sent, with this node appended to its hops.
-func (s *Sender) passing(o Offer) Offer {
-	o.digestFollows = o.Unchanged != nil
-	if o.Hops == "" {
-		o.Hops = s.nodeID
-		return o
-	}
-	// Anyone who can write to the outbox can store malformed hops. They must not block the file.
-	hops, err := parseHops(o.Hops)
-	switch {
-	case err != nil:
-		o.Hops = s.nodeID
-	case s.nodeID != "":
-		o.Hops = hops + ", " + s.nodeID
-	default:
-		o.Hops = hops
-	}
-	return o
-}
-
-// newRequest returns a request for the named file at a peer, or for the root path if name is empty.
-// An error is a *SendError.
-func (s *Sender) newRequest(method string, peer Peer, name string) (*http.Request, error) {
-	u, err := url.Parse(peer.Base)
-	if err == nil && (u.Scheme != "http" || u.Host == "") {
-		err = fmt.Errorf("%q: want http://host:port", peer.Base)
-	}
-	if err != nil {
-		return nil, &SendError{Outcome: Refused, Code: CodeUnreachable, Detail: err.Error(), Err: err}
-	}
-	host := u.Host
-	if s.access.Secure != nil {
-		u.Scheme = "https"
-		if peer.Node != "" {
-			u.Host = httpapi.AddressOf(peer.Node, host)
-		}
-	}
-	u.Path, u.RawPath = "/"+name, escapeName(name)
-	if peer.plain {
-		u.Opaque, _ = plainTarget(name)
-	}
-	req := &http.Request{
-		Method: method, URL: u, Host: host, Header: make(http.Header, 12),
-		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, // otherwise the transport ignores Expect
-	}
-	req.Header.Set("User-Agent", "bucket-relay")
-	s.access.Authorize(req)
-	if peer.Network != "" && peer.Collector != "" {
-		req.Header.Set(headerTo, peer.Network+"/"+peer.Collector)
-	}
-	return req, nil
-}
-
-// reachTime is the timeout of Reach.
-const reachTime = time.Second
-
-// Reach checks whether a collector is reachable. It has no side effects and is cheap enough to call
-// every second. Set stranger if the peer may be a Node.js collector, which stores any request as a
-// file; Reach then only opens a connection. An error is a *SendError.
-func (s *Sender) Reach(ctx context.Context, to Peer, stranger bool) error {
-	if stranger {
-		u, err := url.Parse(to.Base)
-		if err != nil {
-			return unreachable(ctx, err)
-		}
-		conn, err := (&net.Dialer{Timeout: s.dial}).DialContext(ctx, "tcp", u.Host)
-		if err != nil {
-			return unreachable(ctx, err)
-		}
-		_ = conn.Close()
+// checkName returns a *SendError if the name must not be offered to the peer.
+func (s *Sender) checkName(ctx context.Context, peer Peer, name string) error {
+	if !atRisk(peer, name) {
 		return nil
 	}
-	resp, body, err := s.ask(ctx, http.MethodGet, to, reachTime)
-	if err == nil && resp.StatusCode >= 400 {
-		return refusedBy(httpapi.ReadProblem(resp.StatusCode, resp.Header, body), false)
+	support, err := s.nameSupport(ctx, peer)
+	if err != nil {
+		return err
 	}
-	return err
+	return support.refusal(name)
 }
 
-// ask sends a request without a file. An error is a *SendError.
-func (s *Sender) ask(ctx context.Context, method string, peer Peer, within time.Duration) (*http.Response, []byte, error) {
-	req, err := s.newRequest(method, peer, "")
-	if err != nil {
-		return nil, nil, err
+// checkNames returns the result of checkName for each offer, or nil if all names may be
+// offered. It sends at most one request.
+func (s *Sender) checkNames(ctx context.Context, peer Peer, offers []Offer) []error {
+	if !slices.ContainsFunc(offers, func(o Offer) bool { return atRisk(peer, o.Name) }) {
+		return nil
 	}
-	patient, cancel := context.WithTimeout(ctx, within)
-	defer cancel()
-	resp, err := s.once.RoundTrip(req.WithContext(patient))
-	if err != nil {
-		return nil, nil, unreachable(ctx, err)
+	support, err := s.nameSupport(ctx, peer)
+	refusals := make([]error, len(offers))
+	for i, o := range offers {
+		switch {
+		case !atRisk(peer, o.Name):
+		case err != nil:
+			refusals[i] = err
+		default:
+			refusals[i] = support.refusal(o.Name)
+		}
 	}
-	defer func() { _ = resp.Body.Close() }()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
-	if err != nil {
-		return nil, nil, unreachable(ctx, err)
+	if errors.Join(refusals...) == nil {
+		return nil
 	}
-	return resp, body, nil
+	return refusals
 }
 
-// unreachable returns the error for a failure that occurred before any file was sent.
-func unreachable(ctx context.Context, err error) *SendError {
-	e := &SendError{Outcome: Refused, Code: cmp.Or(notLetIn(err), CodeUnreachable), Detail: err.Error(), Err: err}
-	if ctx.Err() != nil {
-		e.Code = CodeCanceled
+// putAccepted is PutBatch for the offers that have no refusal.
+func (s *Sender) putAccepted(ctx context.Context, peer Peer, offers []Offer, refusals []error) ([]Result, error) {
+	var accepted []Offer
+	for i, o := range offers {
+		if refusals[i] == nil {
+			accepted = append(accepted, o)
+		}
 	}
-	return e
+	var sent []Result
+	var err error
+	if len(accepted) > 0 {
+		sent, err = s.PutBatch(ctx, peer, accepted)
+	}
+	results := make([]Result, len(offers))
+	for i := range offers {
+		if results[i].Err = refusals[i]; refusals[i] == nil {
+			results[i], sent = sent[0], sent[1:]
+		}
+	}
+	return results, err
 }

@@ -11,11 +11,12 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // streamedOffer is an offer without its digest. Unchanged says err.
-func streamedOffer(content []byte, err error) Offer {
+func streamedOffer(content []byte, err error) link.Offer {
 	o := offerOf("big", content)
 	o.Digest, o.Unchanged = nil, func() error { return err }
 	return o
@@ -24,8 +25,8 @@ func streamedOffer(content []byte, err error) Offer {
 func TestStreamedFileIsReadOnceAndItsDigestChecked(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
-	s := newTestSender(t)
-	peer := Peer{Base: serveCollector(t, in, nil).url}
+	s := newTestClient(t)
+	peer := link.Endpoint{Address: serveCollector(t, in, nil).addr}
 	content := bytesOf(5<<20 + 3)
 	o := streamedOffer(content, nil)
 	reads := &countingReader{r: bytes.NewReader(content)}
@@ -53,7 +54,7 @@ func TestStreamedFileIsReadOnceAndItsDigestChecked(t *testing.T) {
 	}
 	o.Body = bytes.NewReader(append([]byte("x"), content[1:]...))
 	_, err = s.Put(t.Context(), peer, o)
-	wantSendError(t, err, Unknown, CodeBadReceipt)
+	wantSendError(t, err, link.Unknown, link.CodeBadReceipt)
 }
 
 // Bytes that were not those of one state of the file get no digest and no end,
@@ -61,11 +62,11 @@ func TestStreamedFileIsReadOnceAndItsDigestChecked(t *testing.T) {
 func TestStreamedFileThatChangedIsNotPublished(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
-	peer := Peer{Base: serveCollector(t, in, nil).url}
+	peer := link.Endpoint{Address: serveCollector(t, in, nil).addr}
 	changed := errors.New("changed")
 	o := streamedOffer(bytesOf(1<<20), changed)
-	_, err := newTestSender(t).Put(t.Context(), peer, o)
-	wantSendError(t, err, Passing, CodeSource)
+	_, err := newTestClient(t).Put(t.Context(), peer, o)
+	wantSendError(t, err, link.Transient, link.CodeSource)
 	if !errors.Is(err, changed) {
 		t.Errorf("%v does not wrap the cause", err)
 	}
@@ -102,7 +103,7 @@ func TestStreamedFileOnADeadConnection(t *testing.T) {
 		}
 		c.say(http.StatusCreated, mustJSON(t, receiptOf(whole)))
 	})
-	s := newTestSender(t)
+	s := newTestClient(t)
 	if _, err := s.Put(t.Context(), w.peer(), offerOf("small", []byte("x"))); err != nil {
 		t.Fatal(err)
 	}
@@ -178,11 +179,11 @@ func TestStreamedFileThroughAProxyWithoutTrailers(t *testing.T) {
 		r.Out.Trailer = nil
 	}}
 	peer := httpPeer(t, proxy.ServeHTTP)
-	s := newTestSender(t)
+	s := newTestClient(t)
 	content := bytesOf(1 << 20)
 	o := streamedOffer(content, nil)
 	_, err = s.Put(t.Context(), peer, o)
-	wantSendError(t, err, Passing, "short-body")
+	wantSendError(t, err, link.Transient, "short-body")
 	if got, ok := in.file("big"); ok {
 		t.Fatalf("published without its digest, %d bytes", len(got))
 	}

@@ -13,12 +13,13 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // offers makes n files of the given size with ids of one outbox.
-func offers(n, size int) []Offer {
-	all := make([]Offer, n)
+func offers(n, size int) []link.Offer {
+	all := make([]link.Offer, n)
 	file := offerOf("", bytesOf(size))
 	for i := range all {
 		all[i] = file
@@ -29,7 +30,7 @@ func offers(n, size int) []Offer {
 }
 
 // batchPeer answers a batch with a line for each part, which line makes.
-func batchPeer(t *testing.T, line func(i int, m Offer, name string, body []byte) Result) Peer {
+func batchPeer(t *testing.T, line func(i int, m link.Offer, name string, body []byte) spool.Result) link.Endpoint {
 	t.Helper()
 	return httpPeer(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodPost || r.URL.Path != "/" {
@@ -40,7 +41,7 @@ func batchPeer(t *testing.T, line func(i int, m Offer, name string, body []byte)
 			t.Error(err)
 		}
 		parts := newBatchReader(r.Body, boundary)
-		var answers []Result
+		var answers []spool.Result
 		for i := 0; ; i++ {
 			h, err := parts.next()
 			if errors.Is(err, io.EOF) {
@@ -61,7 +62,7 @@ func batchPeer(t *testing.T, line func(i int, m Offer, name string, body []byte)
 			if err != nil {
 				return // likewise
 			}
-			answers = append(answers, line(i, m, name, body))
+			answers = append(answers, line(i, m.Offer, name, body))
 		}
 		w.Header().Set("Content-Type", answersType)
 		_, _ = w.Write(encodeResults(answers))
@@ -69,16 +70,16 @@ func batchPeer(t *testing.T, line func(i int, m Offer, name string, body []byte)
 }
 
 // honest gives the receipt of what has arrived.
-func honest(_ int, m Offer, name string, body []byte) Result {
+func honest(_ int, m link.Offer, name string, body []byte) spool.Result {
 	o := offerOf(name, body)
 	o.Key = m.Key
-	return Result{Receipt: receiptOf(o)}
+	return spool.Result{Receipt: receiptOf(o)}
 }
 
 func TestBatchDeliversEveryFile(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ n, size int }{{1, 0}, {3, 10}, {40, 1 << 10}, {300, 1 << 10}, {5, 1 << 20}} {
-		results, err := newTestSender(t).PutBatch(t.Context(), batchPeer(t, honest), offers(c.n, c.size))
+		results, err := newTestClient(t).PutBatch(t.Context(), batchPeer(t, honest), offers(c.n, c.size))
 		if err != nil || len(results) != c.n {
 			t.Fatalf("%d × %d: %d results, %v", c.n, c.size, len(results), err)
 		}
@@ -98,11 +99,11 @@ func TestBatchTellsTheMarksOfAnOutboxOnce(t *testing.T) {
 	}
 	all[2].Settled = []spool.Mark{{Epoch: 2, Seq: 6}}
 	var got []string
-	peer := batchPeer(t, func(i int, m Offer, name string, body []byte) Result {
+	peer := batchPeer(t, func(i int, m link.Offer, name string, body []byte) spool.Result {
 		got = append(got, formatMarks(m.Settled))
 		return honest(i, m, name, body)
 	})
-	if _, err := newTestSender(t).PutBatch(t.Context(), peer, all); err != nil {
+	if _, err := newTestClient(t).PutBatch(t.Context(), peer, all); err != nil {
 		t.Fatal(err)
 	}
 	want := []string{"0000000000000001=5", "", "0000000000000002=6", "0000000000000001=5"}
@@ -114,21 +115,21 @@ func TestBatchTellsTheMarksOfAnOutboxOnce(t *testing.T) {
 func TestBatchJudgesEachFileByItself(t *testing.T) {
 	t.Parallel()
 	all := offers(6, 1)
-	peer := batchPeer(t, func(i int, m Offer, name string, body []byte) Result {
+	peer := batchPeer(t, func(i int, m link.Offer, name string, body []byte) spool.Result {
 		a := honest(i, m, name, body)
 		switch i {
 		case 1:
-			return Result{Err: httpapi.ProblemOf(spool.ErrNameTaken)}
+			return spool.Result{Err: httpapi.ProblemOf(spool.ErrNameTaken)}
 		case 2:
 			a.Receipt.SHA256 = spool.Digest{}
 		case 3:
-			return Result{Err: httpapi.ProblemOf(spool.ErrFull)}
+			return spool.Result{Err: httpapi.ProblemOf(spool.ErrFull)}
 		case 4:
-			a.Receipt = Receipt{ID: m.Key, Duplicate: true, Settled: true}
+			a.Receipt = spool.Receipt{ID: m.Key, Duplicate: true, Settled: true}
 		}
 		return a
 	})
-	results, err := newTestSender(t).PutBatch(t.Context(), peer, all)
+	results, err := newTestClient(t).PutBatch(t.Context(), peer, all)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -137,12 +138,12 @@ func TestBatchJudgesEachFileByItself(t *testing.T) {
 			t.Errorf("file %d suffers from its neighbours: %v", i, results[i].Err)
 		}
 	}
-	wantSendError(t, results[1].Err, Permanent, "name-taken")
-	wantSendError(t, results[2].Err, Unknown, CodeBadReceipt)
-	if e := mustSendError(t, results[3].Err, Refused, "full"); e.RetryAfter == 0 {
+	wantSendError(t, results[1].Err, link.Permanent, "name-taken")
+	wantSendError(t, results[2].Err, link.Unknown, link.CodeBadReceipt)
+	if e := mustSendError(t, results[3].Err, link.Refused, "full"); e.RetryAfter == 0 {
 		t.Error("the wish to wait was lost")
 	}
-	wantSendError(t, results[4].Err, Settled, CodeSettled)
+	wantSendError(t, results[4].Err, link.Settled, link.CodeSettled)
 }
 
 func TestResultsThatStopOrLie(t *testing.T) {
@@ -150,28 +151,28 @@ func TestResultsThatStopOrLie(t *testing.T) {
 	all := offers(3, 1)
 	var lines []string
 	for _, o := range all {
-		lines = append(lines, string(encodeResults([]Result{{Receipt: receiptOf(o)}})))
+		lines = append(lines, string(encodeResults([]spool.Result{{Receipt: receiptOf(o)}})))
 	}
 	cases := map[string]struct {
 		body string
 		good int // files with a receipt
 		code string
 	}{
-		"two lines of three":     {lines[0] + lines[1], 2, CodeBadReceipt},
-		"half a line":            {lines[0] + lines[1][:20], 1, CodeBadReceipt},
-		"garbage":                {lines[0] + "ok\n" + lines[2], 1, CodeBadReceipt},
-		"nothing":                {"", 0, CodeBadReceipt},
-		"another file's":         {lines[1] + lines[0] + lines[2], 0, CodeBadReceipt},
-		"a line of 1 MiB":        {lines[0] + strings.Repeat(" ", 1<<20) + "\n", 1, CodeBadReceipt},
-		"a status like no other": {lines[0] + `{"status":302}` + "\n", 1, CodeBadReceipt},
+		"two lines of three":     {lines[0] + lines[1], 2, link.CodeBadReceipt},
+		"half a line":            {lines[0] + lines[1][:20], 1, link.CodeBadReceipt},
+		"garbage":                {lines[0] + "ok\n" + lines[2], 1, link.CodeBadReceipt},
+		"nothing":                {"", 0, link.CodeBadReceipt},
+		"another file's":         {lines[1] + lines[0] + lines[2], 0, link.CodeBadReceipt},
+		"a line of 1 MiB":        {lines[0] + strings.Repeat(" ", 1<<20) + "\n", 1, link.CodeBadReceipt},
+		"a status like no other": {lines[0] + `{"status":302}` + "\n", 1, link.CodeBadReceipt},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			peer := answering(t, 200, map[string]string{"Content-Type": answersType}, []byte(c.body))
-			results, err := newTestSender(t).PutBatch(t.Context(), peer, all)
+			results, err := newTestClient(t).PutBatch(t.Context(), peer, all)
 			if name != "another file's" {
-				wantSendError(t, err, Unknown, c.code)
+				wantSendError(t, err, link.Unknown, c.code)
 			}
 			for i, r := range results {
 				if i < c.good {
@@ -181,7 +182,7 @@ func TestResultsThatStopOrLie(t *testing.T) {
 					continue
 				}
 				if name != "another file's" || i < 2 {
-					wantSendError(t, r.Err, Unknown, c.code)
+					wantSendError(t, r.Err, link.Unknown, c.code)
 				}
 			}
 		})
@@ -195,25 +196,25 @@ func TestBatchRefusedAsAWhole(t *testing.T) {
 		status  int
 		typ     string
 		body    []byte
-		outcome Outcome
+		outcome link.Outcome
 		code    string
 	}{
-		"busy":         {503, "application/problem+json", mustJSON(t, httpapi.ProblemOf(httpapi.ErrBusy)), Refused, "busy"},
-		"bad framing":  {400, "application/problem+json", mustJSON(t, httpapi.ProblemOf(httpapi.ErrBadHeader)), Passing, CodeNoBatch},
-		"too large":    {413, "application/problem+json", mustJSON(t, httpapi.ProblemOf(httpapi.ErrTooLarge)), Passing, CodeNoBatch},
-		"no such path": {404, "text/html", []byte("<html>"), Passing, CodeNoBatch},
-		"no POST":      {405, "", nil, Passing, CodeNoBatch},
-		"not made":     {501, "", nil, Passing, CodeNoBatch},
-		"the original": {200, "", []byte("success"), Unknown, CodeNoBatch},
-		"gateway":      {502, "", nil, Unknown, httpapi.CodeNoProblem},
-		"elsewhere":    {302, "", nil, Unknown, CodeRedirect},
-		"proxy":        {503, "text/plain", nil, Unknown, httpapi.CodeNoProblem},
+		"busy":         {503, "application/problem+json", mustJSON(t, httpapi.ProblemOf(httpapi.ErrBusy)), link.Refused, "busy"},
+		"bad framing":  {400, "application/problem+json", mustJSON(t, httpapi.ProblemOf(httpapi.ErrBadHeader)), link.Transient, link.CodeNoBatch},
+		"too large":    {413, "application/problem+json", mustJSON(t, httpapi.ProblemOf(httpapi.ErrTooLarge)), link.Transient, link.CodeNoBatch},
+		"no such path": {404, "text/html", []byte("<html>"), link.Transient, link.CodeNoBatch},
+		"no POST":      {405, "", nil, link.Transient, link.CodeNoBatch},
+		"not made":     {501, "", nil, link.Transient, link.CodeNoBatch},
+		"the original": {200, "", []byte("success"), link.Unknown, link.CodeNoBatch},
+		"gateway":      {502, "", nil, link.Unknown, httpapi.CodeNoProblem},
+		"elsewhere":    {302, "", nil, link.Unknown, link.CodeRedirect},
+		"proxy":        {503, "text/plain", nil, link.Unknown, httpapi.CodeNoProblem},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			peer := answering(t, c.status, map[string]string{"Content-Type": c.typ}, c.body)
-			results, err := newTestSender(t).PutBatch(t.Context(), peer, all)
+			results, err := newTestClient(t).PutBatch(t.Context(), peer, all)
 			wantSendError(t, err, c.outcome, c.code)
 			for _, r := range results {
 				wantSendError(t, r.Err, c.outcome, c.code)
@@ -232,11 +233,11 @@ func TestBatchCutInItsMidst(t *testing.T) {
 		c.reset()
 	})
 	within(t, time.Minute, func() {
-		results, err := newTestSender(t).PutBatch(t.Context(), w.peer(), all)
-		wantSendError(t, err, Unknown, CodeCut)
-		wantSendError(t, results[0].Err, Unknown, CodeCut)
-		wantSendError(t, results[2].Err, Unknown, CodeCut)
-		wantSendError(t, results[63].Err, Refused, CodeCut)
+		results, err := newTestClient(t).PutBatch(t.Context(), w.peer(), all)
+		wantSendError(t, err, link.Unknown, link.CodeCut)
+		wantSendError(t, results[0].Err, link.Unknown, link.CodeCut)
+		wantSendError(t, results[2].Err, link.Unknown, link.CodeCut)
+		wantSendError(t, results[63].Err, link.Refused, link.CodeCut)
 	})
 }
 
@@ -245,9 +246,9 @@ func TestBatchToNobody(t *testing.T) {
 	w := newWire(t, func(*wireConn) {})
 	peer := w.peer()
 	w.close()
-	results, err := newTestSender(t).PutBatch(t.Context(), peer, offers(2, 1))
-	wantSendError(t, err, Refused, CodeUnreachable)
-	wantSendError(t, results[1].Err, Refused, CodeUnreachable)
+	results, err := newTestClient(t).PutBatch(t.Context(), peer, offers(2, 1))
+	wantSendError(t, err, link.Refused, link.CodeUnreachable)
+	wantSendError(t, results[1].Err, link.Refused, link.CodeUnreachable)
 }
 
 func TestBatchOnADeadConnectionIsFramedAnew(t *testing.T) {
@@ -258,7 +259,7 @@ func TestBatchOnADeadConnectionIsFramedAnew(t *testing.T) {
 		serveOnce(t, c, all[0])
 		_ = c.readWhole()
 	}, func(c *wireConn) { proxyTo(c, next) })
-	s := newTestSender(t)
+	s := newTestClient(t)
 	if _, err := s.Put(t.Context(), w.peer(), all[0]); err != nil {
 		t.Fatal(err)
 	}
@@ -269,12 +270,12 @@ func TestBatchOnADeadConnectionIsFramedAnew(t *testing.T) {
 }
 
 // proxyTo passes one request on and its answer back.
-func proxyTo(c *wireConn, peer Peer) {
+func proxyTo(c *wireConn, peer link.Endpoint) {
 	r, err := c.readHead()
 	if err != nil {
 		return
 	}
-	req, err := http.NewRequest(r.Method, peer.Base+r.URL.Path, r.Body)
+	req, err := http.NewRequest(r.Method, "http://"+peer.Address+r.URL.Path, r.Body)
 	if err != nil {
 		return
 	}
@@ -292,10 +293,10 @@ func TestBatchThatNoneCanHold(t *testing.T) {
 	t.Parallel()
 	large, nameless := offerOf("a", nil), offerOf("", nil)
 	large.Size, large.Body = maxBatchPartBytes+1, zeros{}
-	for _, o := range []Offer{large, nameless, streamedOffer(bytesOf(expectAbove+1), nil)} {
-		results, err := newTestSender(t).PutBatch(t.Context(), Peer{Base: "http://127.0.0.1:1"}, append(offers(1, 1), o))
-		wantSendError(t, err, Refused, CodeNoBatch)
-		wantSendError(t, results[0].Err, Refused, CodeNoBatch)
+	for _, o := range []link.Offer{large, nameless, streamedOffer(bytesOf(expectAbove+1), nil)} {
+		results, err := newTestClient(t).PutBatch(t.Context(), closedEndpoint(t), append(offers(1, 1), o))
+		wantSendError(t, err, link.Refused, link.CodeNoBatch)
+		wantSendError(t, results[0].Err, link.Refused, link.CodeNoBatch)
 	}
 }
 
@@ -303,15 +304,15 @@ func TestBatchThatNoneCanHold(t *testing.T) {
 // attempt finds out which file it is.
 func TestBatchWithAFileThatCannotBeRead(t *testing.T) {
 	t.Parallel()
-	for size, want := range map[int]Outcome{1: Refused, 1 << 20: Unknown} {
+	for size, want := range map[int]link.Outcome{1: link.Refused, 1 << 20: link.Unknown} {
 		all := offers(3, size)
 		all[1].Body = failingReader{}
-		results, err := newTestSender(t).PutBatch(t.Context(), batchPeer(t, honest), all)
-		if e := mustSendError(t, err, want, CodeCut); !errors.Is(e, os.ErrPermission) {
+		results, err := newTestClient(t).PutBatch(t.Context(), batchPeer(t, honest), all)
+		if e := mustSendError(t, err, want, link.CodeCut); !errors.Is(e, os.ErrPermission) {
 			t.Errorf("cause %v, want the reader's", e.Err)
 		}
-		wantSendError(t, results[0].Err, want, CodeCut)
-		wantSendError(t, results[2].Err, Refused, CodeCut)
+		wantSendError(t, results[0].Err, want, link.CodeCut)
+		wantSendError(t, results[2].Err, link.Refused, link.CodeCut)
 	}
 }
 
@@ -326,7 +327,7 @@ func TestBatchCarriesAnyBytes(t *testing.T) {
 	for i, c := range contents {
 		all[i].Body, all[i].Size, all[i].Digest = bytes.NewReader(c), int64(len(c)), offerOf("", c).Digest
 	}
-	results, err := newTestSender(t).PutBatch(t.Context(), batchPeer(t, honest), all)
+	results, err := newTestClient(t).PutBatch(t.Context(), batchPeer(t, honest), all)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,16 +16,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 const testID = "3f0c8a52-0a1b-4c3d-8e4f-5a6b7c8d9e0f.00c0ffee00c0ffee.2a"
 
 // offerOf offers content under a name.
-func offerOf(name string, content []byte) Offer {
+func offerOf(name string, content []byte) link.Offer {
 	digest := spool.Digest(sha256.Sum256(content))
-	return Offer{Arrival: spool.Arrival{Key: testID, Name: name, Size: int64(len(content)), Digest: &digest}, Body: bytes.NewReader(content)}
+	return link.Offer{Arrival: spool.Arrival{Key: testID, Name: name, Size: int64(len(content)), Digest: &digest}, Body: bytes.NewReader(content)}
 }
 
 // bytesOf gives n bytes that are not all the same.
@@ -38,8 +38,8 @@ func bytesOf(n int) []byte {
 }
 
 // receiptOf is what an honest collector says of an offer.
-func receiptOf(o Offer) Receipt {
-	return Receipt{
+func receiptOf(o link.Offer) spool.Receipt {
+	return spool.Receipt{
 		ID: o.Key, Name: o.Name, PublishedAs: o.Name, Size: o.Size, SHA256: *o.Digest, Collector: "c1", Durability: DurabilityGroup,
 	}
 }
@@ -53,29 +53,29 @@ func mustJSON(t *testing.T, v any) []byte {
 	return b
 }
 
-// newTestSender makes a sender that is closed with the test, with the patience of a real
+// newTestClient makes a sender that is closed with the test, with the timeouts of a real
 // one but for its changes. A busy machine has ten seconds for a connection.
-func newTestSender(t *testing.T, changes ...func(p *patience)) *Sender {
+func newTestClient(t *testing.T, changes ...func(p *timeouts)) *Client {
 	t.Helper()
-	p := NewSender("", 0, httpapi.Access{}).patience
+	p := defaultTimeouts
 	p.dial = 10 * time.Second
 	for _, change := range changes {
 		change(&p)
 	}
-	s := newSender("", 0, httpapi.Access{}, p)
+	s := newClient(ClientConfig{}, p)
 	t.Cleanup(s.Close)
 	return s
 }
 
-// newPipedSender makes a sender for a synctest bubble, where time passes only while
+// newPipedClient makes a sender for a synctest bubble, where time passes only while
 // everybody waits: a busy machine can't make a peer look silent there. Whatever peer it
 // is told, its connections are pipes to the scripts, one to each; more are an error.
-func newPipedSender(t *testing.T, change func(p *patience), scripts ...func(c *wireConn)) *Sender {
+func newPipedClient(t *testing.T, change func(p *timeouts), scripts ...func(c *wireConn)) *Client {
 	t.Helper()
 	if change == nil {
-		change = func(*patience) {}
+		change = func(*timeouts) {}
 	}
-	s := newTestSender(t, change)
+	s := newTestClient(t, change)
 	next := make(chan func(c *wireConn), len(scripts))
 	for _, script := range scripts {
 		next <- script
@@ -94,25 +94,25 @@ func newPipedSender(t *testing.T, change func(p *patience), scripts ...func(c *w
 		}
 		return near, nil
 	}
-	for _, transport := range []*http.Transport{s.keep, s.once} {
+	for _, transport := range []*http.Transport{s.pooled, s.oneShot} {
 		transport.DialContext = dial
 	}
 	return s
 }
 
 // piped is the peer of a piped sender.
-var piped = Peer{Base: "http://peer"}
+var piped = link.Endpoint{Address: "peer"}
 
 // httpPeer is a collector made of a handler.
-func httpPeer(t *testing.T, h http.HandlerFunc) Peer {
+func httpPeer(t *testing.T, h http.HandlerFunc) link.Endpoint {
 	t.Helper()
 	srv := httptest.NewServer(h)
 	t.Cleanup(srv.Close)
-	return Peer{Base: srv.URL}
+	return link.Endpoint{Address: srv.Listener.Addr().String()}
 }
 
 // answering is a collector that takes the whole body and says one thing.
-func answering(t *testing.T, status int, header map[string]string, body []byte) Peer {
+func answering(t *testing.T, status int, header map[string]string, body []byte) link.Endpoint {
 	t.Helper()
 	return httpPeer(t, func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
@@ -153,7 +153,7 @@ func newWire(t *testing.T, scripts ...func(c *wireConn)) *wire {
 	return w
 }
 
-func (w *wire) peer() Peer { return Peer{Base: "http://" + w.ln.Addr().String()} }
+func (w *wire) peer() link.Endpoint { return link.Endpoint{Address: w.ln.Addr().String()} }
 
 func (w *wire) acceptLoop() {
 	for {
@@ -217,13 +217,13 @@ func (c *wireConn) reset() {
 }
 
 // wantSendError checks what an attempt ended with.
-func wantSendError(t *testing.T, err error, outcome Outcome, code string) {
+func wantSendError(t *testing.T, err error, outcome link.Outcome, code string) {
 	t.Helper()
 	_ = mustSendError(t, err, outcome, code)
 }
 
 // mustSendError does so too, and returns it for a closer look.
-func mustSendError(t *testing.T, err error, outcome Outcome, code string) *SendError {
+func mustSendError(t *testing.T, err error, outcome link.Outcome, code string) *link.Error {
 	t.Helper()
 	e := asSendError(t, err)
 	if e.Outcome != outcome || e.Code != code {
@@ -232,9 +232,9 @@ func mustSendError(t *testing.T, err error, outcome Outcome, code string) *SendE
 	return e
 }
 
-func asSendError(t *testing.T, err error) *SendError {
+func asSendError(t *testing.T, err error) *link.Error {
 	t.Helper()
-	e, ok := errors.AsType[*SendError](err)
+	e, ok := errors.AsType[*link.Error](err)
 	if !ok {
 		t.Fatalf("got error %v (%T), want a SendError", err, err)
 	}
@@ -254,4 +254,12 @@ func within(t *testing.T, d time.Duration, f func()) {
 	case <-time.After(d):
 		t.Fatalf("still under way after %v", d)
 	}
+}
+
+// closedEndpoint returns the address of a listener that has just been closed.
+func closedEndpoint(t *testing.T) link.Endpoint {
+	t.Helper()
+	w := newWire(t, func(*wireConn) {})
+	w.close()
+	return w.peer()
 }

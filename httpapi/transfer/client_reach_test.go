@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/link"
 )
 
 // Whoever asks whether a collector is there learns whether it is the one that he means,
@@ -15,22 +17,22 @@ func TestReachFindsTheOneMeant(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
 	srv := serveCollector(t, in, func(c *Collector) { c.cfg.Network = func() string { return "net" } })
-	s := newTestSender(t)
+	s := newTestClient(t)
 	for name, c := range map[string]struct {
-		peer Peer
+		peer link.Endpoint
 		code string // "" for the one that is meant
 	}{
-		"the one":           {Peer{Base: srv.url, Network: "net", Collector: "c1"}, ""},
-		"in any network":    {Peer{Base: srv.url}, ""},
-		"another collector": {Peer{Base: srv.url, Network: "net", Collector: "c2"}, "wrong-collector"},
-		"nobody":            {Peer{Base: "http://127.0.0.1:1"}, CodeUnreachable},
+		"the one":           {link.Endpoint{Address: srv.addr, Network: "net", Collector: "c1"}, ""},
+		"in any network":    {link.Endpoint{Address: srv.addr}, ""},
+		"another collector": {link.Endpoint{Address: srv.addr, Network: "net", Collector: "c2"}, "wrong-collector"},
+		"nobody":            {closedEndpoint(t), link.CodeUnreachable},
 	} {
-		err := s.Reach(t.Context(), c.peer, false)
+		err := s.Ping(t.Context(), c.peer)
 		if c.code == "" && err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 		if c.code != "" {
-			wantSendError(t, err, Refused, c.code)
+			wantSendError(t, err, link.Refused, c.code)
 		}
 	}
 	in.mu.Lock()
@@ -46,23 +48,23 @@ func TestReachSendsAStrangerNothing(t *testing.T) {
 	var requests atomic.Int32
 	srv := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { requests.Add(1) }))
 	defer srv.Close()
-	s := newTestSender(t)
-	if err := s.Reach(t.Context(), Peer{Base: srv.URL}, true); err != nil {
+	s := newTestClient(t)
+	if err := s.Connect(t.Context(), link.Endpoint{Address: srv.Listener.Addr().String()}); err != nil {
 		t.Error(err)
 	}
 	if n := requests.Load(); n > 0 {
 		t.Errorf("%d requests", n)
 	}
 	srv.Close()
-	wantSendError(t, s.Reach(t.Context(), Peer{Base: srv.URL}, true), Refused, CodeUnreachable)
+	wantSendError(t, s.Connect(t.Context(), link.Endpoint{Address: srv.Listener.Addr().String()}), link.Refused, link.CodeUnreachable)
 }
 
 // A process that hangs takes connections and answers nobody.
 func TestReachGivesUpOnAHungCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newPipedSender(t, nil, func(c *wireConn) { _, _ = c.Read(make([]byte, 1<<10)); <-t.Context().Done() })
+		s := newPipedClient(t, nil, func(c *wireConn) { _, _ = c.Read(make([]byte, 1<<10)); <-t.Context().Done() })
 		began := time.Now()
-		wantSendError(t, s.Reach(t.Context(), Peer{Base: "http://c:1"}, false), Refused, CodeUnreachable)
+		wantSendError(t, s.Ping(t.Context(), link.Endpoint{Address: "c:1"}), link.Refused, link.CodeUnreachable)
 		if took := time.Since(began); took > 2*time.Second {
 			t.Errorf("it took %s", took)
 		}

@@ -2,13 +2,12 @@ package transfer
 
 import (
 	"bytes"
-	"context"
 	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"net/url"
+	"path"
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -64,23 +63,19 @@ func plainTarget(name string) (target string, ok bool) {
 	return "/" + name, true
 }
 
-// methodWho is a nonstandard method that identifies a collector. A Go collector responds with a
-// problem document, as for any unknown method. The Node.js runtime rejects the request before it
-// reaches the Node.js collector, which stores every other request as a file.
-const methodWho = "RELAY-WHO"
-
-// isOriginal asks whether a peer is the Node.js collector. An error is a *SendError.
-func (s *Sender) isOriginal(ctx context.Context, peer Peer) (bool, error) {
-	resp, body, err := s.ask(ctx, methodWho, peer, s.firstByte)
-	if err != nil {
-		return false, err
+// LegacyName returns the name under which the Node.js collector stores a file from PutLegacy.
+func LegacyName(name string) string {
+	if _, ok := plainTarget(name); ok {
+		return name
 	}
-	return isLegacyResponse(resp, body), nil
+	return path.Base(escapeName(name))
 }
 
-// isLegacyResponse reports whether a response to methodWho came from Node.js.
-func isLegacyResponse(resp *http.Response, body []byte) bool {
-	return resp.StatusCode == http.StatusBadRequest && resp.Header.Get("Content-Type") == "" && len(body) == 0
+// EscapingDiffers reports whether Put and PutLegacy send a name differently. Using the wrong method
+// for such a name stores the file under another name.
+func EscapingDiffers(name string) bool {
+	target, ok := plainTarget(name)
+	return ok && target != escapeName(name)
 }
 
 const (

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -25,42 +26,42 @@ func TestOutcomeOfEveryAnswer(t *testing.T) {
 	}
 	cases := map[string]struct {
 		p            *httpapi.Problem
-		unsent, sent Outcome
+		unsent, sent link.Outcome
 	}{
-		"bad name":        {problem(spool.ErrName), Permanent, Permanent},
-		"digest mismatch": {problem(spool.ErrDigest), Passing, Passing},
-		"digest conflict": {problem(spool.ErrDigestConflict), Permanent, Permanent},
-		"name taken":      {problem(spool.ErrNameTaken), Permanent, Permanent},
-		"too large":       {problem(httpapi.ErrTooLarge), Permanent, Permanent},
-		"encoded body":    {problem(httpapi.ErrEncodedBody), Permanent, Permanent},
-		"bad header":      {problem(httpapi.ErrBadHeader), Permanent, Permanent},
-		"too many hops":   {problem(httpapi.ErrTooManyHops), Permanent, Permanent},
-		"full":            {problem(spool.ErrFull), Refused, Refused},
-		"busy":            {problem(httpapi.ErrBusy), Refused, Refused},
-		"unavailable":     {problem(httpapi.ErrUnavailable), Refused, Refused},
-		"under way":       {problem(spool.ErrUnderWay), Unknown, Unknown},
-		"wrong cluster":   {problem(httpapi.ErrWrongCluster), Refused, Refused},
-		"io":              {problem(spool.ErrIO), Passing, Passing},
-		"too slow":        {problem(httpapi.ErrTooSlow), Passing, Passing},
-		"short body":      {problem(httpapi.ErrShort), Passing, Passing},
-		"offset":          {problem(&spool.OffsetError{Have: 7}), Passing, Passing},
-		"not found":       {problem(httpapi.ErrNotFound), Passing, Passing},
-		"internal":        {problem(io.ErrClosedPipe), Refused, Unknown},
-		"in doubt":        {problem(errors.Join(spool.ErrIO, spool.ErrInDoubt)), Unknown, Unknown},
+		"bad name":        {problem(spool.ErrName), link.Permanent, link.Permanent},
+		"digest mismatch": {problem(spool.ErrDigest), link.Transient, link.Transient},
+		"digest conflict": {problem(spool.ErrDigestConflict), link.Permanent, link.Permanent},
+		"name taken":      {problem(spool.ErrNameTaken), link.Permanent, link.Permanent},
+		"too large":       {problem(httpapi.ErrTooLarge), link.Permanent, link.Permanent},
+		"encoded body":    {problem(httpapi.ErrEncodedBody), link.Permanent, link.Permanent},
+		"bad header":      {problem(httpapi.ErrBadHeader), link.Permanent, link.Permanent},
+		"too many hops":   {problem(httpapi.ErrTooManyHops), link.Permanent, link.Permanent},
+		"full":            {problem(spool.ErrFull), link.Refused, link.Refused},
+		"busy":            {problem(httpapi.ErrBusy), link.Refused, link.Refused},
+		"unavailable":     {problem(httpapi.ErrUnavailable), link.Refused, link.Refused},
+		"under way":       {problem(spool.ErrUnderWay), link.Unknown, link.Unknown},
+		"wrong cluster":   {problem(httpapi.ErrWrongCluster), link.Refused, link.Refused},
+		"io":              {problem(spool.ErrIO), link.Transient, link.Transient},
+		"too slow":        {problem(httpapi.ErrTooSlow), link.Transient, link.Transient},
+		"short body":      {problem(httpapi.ErrShort), link.Transient, link.Transient},
+		"offset":          {problem(&spool.OffsetError{Have: 7}), link.Transient, link.Transient},
+		"not found":       {problem(httpapi.ErrNotFound), link.Transient, link.Transient},
+		"internal":        {problem(io.ErrClosedPipe), link.Refused, link.Unknown},
+		"in doubt":        {problem(errors.Join(spool.ErrIO, spool.ErrInDoubt)), link.Unknown, link.Unknown},
 
-		"page 101": {page(101), Passing, Passing}, "page 301": {page(301), Passing, Unknown},
-		"page 304": {page(304), Passing, Unknown}, "page 307": {page(307), Passing, Unknown},
-		"page 400": {page(400), Passing, Passing}, "page 401": {page(401), Passing, Passing},
-		"page 403": {page(403), Passing, Passing}, "page 404": {page(404), Passing, Passing},
-		"page 405": {page(405), Passing, Passing}, "page 409": {page(409), Unknown, Unknown},
-		"page 413": {page(413), Permanent, Permanent}, "page 422": {page(422), Permanent, Permanent},
-		"page 429": {page(429), Refused, Unknown}, "page 500": {page(500), Refused, Unknown},
-		"page 501": {page(501), Passing, Passing}, "page 502": {page(502), Refused, Unknown},
-		"page 503": {page(503), Refused, Unknown}, "page 504": {page(504), Refused, Unknown},
-		"page 507": {page(507), Refused, Unknown}, "page 508": {page(508), Permanent, Unknown},
-		"page 599": {page(599), Refused, Unknown}, "page 408": {page(408), Passing, Unknown},
-		"page 499":         {page(499), Passing, Unknown},
-		"a gateway's JSON": {httpapi.ReadProblem(503, http.Header{}, []byte(`{"code":"unavailable"}`)), Refused, Unknown},
+		"page 101": {page(101), link.Transient, link.Transient}, "page 301": {page(301), link.Transient, link.Unknown},
+		"page 304": {page(304), link.Transient, link.Unknown}, "page 307": {page(307), link.Transient, link.Unknown},
+		"page 400": {page(400), link.Transient, link.Transient}, "page 401": {page(401), link.Transient, link.Transient},
+		"page 403": {page(403), link.Transient, link.Transient}, "page 404": {page(404), link.Transient, link.Transient},
+		"page 405": {page(405), link.Transient, link.Transient}, "page 409": {page(409), link.Unknown, link.Unknown},
+		"page 413": {page(413), link.Permanent, link.Permanent}, "page 422": {page(422), link.Permanent, link.Permanent},
+		"page 429": {page(429), link.Refused, link.Unknown}, "page 500": {page(500), link.Refused, link.Unknown},
+		"page 501": {page(501), link.Transient, link.Transient}, "page 502": {page(502), link.Refused, link.Unknown},
+		"page 503": {page(503), link.Refused, link.Unknown}, "page 504": {page(504), link.Refused, link.Unknown},
+		"page 507": {page(507), link.Refused, link.Unknown}, "page 508": {page(508), link.Permanent, link.Unknown},
+		"page 599": {page(599), link.Refused, link.Unknown}, "page 408": {page(408), link.Transient, link.Unknown},
+		"page 499":         {page(499), link.Transient, link.Unknown},
+		"a gateway's JSON": {httpapi.ReadProblem(503, http.Header{}, []byte(`{"code":"unavailable"}`)), link.Refused, link.Unknown},
 	}
 	for name, c := range cases {
 		if got := judge(c.p, false); got != c.unsent {
@@ -79,23 +80,23 @@ func TestAnswersOnTheWire(t *testing.T) {
 		status  int
 		header  map[string]string
 		body    []byte
-		outcome Outcome
+		outcome link.Outcome
 		code    string
 		retry   time.Duration
 	}{
-		"full":             {507, map[string]string{"Retry-After": "7"}, full, Refused, "full", 7 * time.Second},
-		"page of a proxy":  {502, nil, []byte("<html>"), Unknown, "http", 0},
-		"redirect":         {307, map[string]string{"Location": "http://127.0.0.1:1/"}, nil, Unknown, CodeRedirect, 0},
-		"date to come":     {503, map[string]string{"Retry-After": "Fri, 31 Dec 2199 23:59:59 GMT"}, nil, Unknown, "http", 0},
-		"year to wait":     {503, map[string]string{"Retry-After": "31536000"}, nil, Unknown, "http", time.Hour},
-		"conflict":         {422, nil, mustJSON(t, httpapi.ProblemOf(spool.ErrDigestConflict)), Permanent, "digest-conflict", 0},
-		"endless document": {500, nil, bytes.Repeat([]byte("x"), 1<<20), Unknown, "http", 0},
+		"full":             {507, map[string]string{"Retry-After": "7"}, full, link.Refused, "full", 7 * time.Second},
+		"page of a proxy":  {502, nil, []byte("<html>"), link.Unknown, "http", 0},
+		"redirect":         {307, map[string]string{"Location": "http://127.0.0.1:1/"}, nil, link.Unknown, link.CodeRedirect, 0},
+		"date to come":     {503, map[string]string{"Retry-After": "Fri, 31 Dec 2199 23:59:59 GMT"}, nil, link.Unknown, "http", 0},
+		"year to wait":     {503, map[string]string{"Retry-After": "31536000"}, nil, link.Unknown, "http", time.Hour},
+		"conflict":         {422, nil, mustJSON(t, httpapi.ProblemOf(spool.ErrDigestConflict)), link.Permanent, "digest-conflict", 0},
+		"endless document": {500, nil, bytes.Repeat([]byte("x"), 1<<20), link.Unknown, "http", 0},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			peer := answering(t, c.status, c.header, c.body)
-			_, err := newTestSender(t).Put(t.Context(), peer, offerOf("a", []byte("x")))
+			_, err := newTestClient(t).Put(t.Context(), peer, offerOf("a", []byte("x")))
 			e := mustSendError(t, err, c.outcome, c.code)
 			if e.Status != c.status || e.RetryAfter != c.retry || e.Detail == "" {
 				t.Errorf("got %+v, want status %d, retry after %v and words", e, c.status, c.retry)
@@ -108,8 +109,8 @@ func TestFullCollectorIsToldApartBeforeTheBody(t *testing.T) {
 	t.Parallel()
 	peer := httpPeer(t, func(w http.ResponseWriter, r *http.Request) { _ = httpapi.WriteProblem(w, r, spool.ErrFull) })
 	reads := &countingReader{r: zeros{}}
-	_, err := newTestSender(t).Put(t.Context(), peer, Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: reads})
-	wantSendError(t, err, Refused, "full")
+	_, err := newTestClient(t).Put(t.Context(), peer, link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: reads})
+	wantSendError(t, err, link.Refused, "full")
 	if n := reads.n.Load(); n != 0 {
 		t.Errorf("%d bytes of the body were sent", n)
 	}
@@ -121,11 +122,11 @@ func TestNobodyListening(t *testing.T) {
 	peer := w.peer()
 	w.close()
 	for _, size := range []int{0, 10, 1 << 20} {
-		_, err := newTestSender(t).Put(t.Context(), peer, offerOf("a", bytesOf(size)))
-		wantSendError(t, err, Refused, CodeUnreachable)
+		_, err := newTestClient(t).Put(t.Context(), peer, offerOf("a", bytesOf(size)))
+		wantSendError(t, err, link.Refused, link.CodeUnreachable)
 	}
-	_, err := newTestSender(t).Put(t.Context(), Peer{Base: "ftp://x"}, offerOf("a", nil))
-	wantSendError(t, err, Refused, CodeUnreachable)
+	_, err := newTestClient(t).Put(t.Context(), link.Endpoint{Address: "127.0.0.1:99999"}, offerOf("a", nil))
+	wantSendError(t, err, link.Refused, link.CodeUnreachable)
 }
 
 func TestCuts(t *testing.T) {
@@ -134,57 +135,57 @@ func TestCuts(t *testing.T) {
 	small := offerOf("a", []byte("content"))
 	halfReceipt := string(mustJSON(t, receiptOf(small))[:50])
 	cases := map[string]struct {
-		offer   Offer
+		offer   link.Offer
 		script  func(c *wireConn)
-		outcome Outcome
+		outcome link.Outcome
 		code    string
 	}{
 		"reset within the headers": {big, func(c *wireConn) {
 			_, _ = c.br.ReadByte()
 			c.reset()
-		}, Refused, CodeCut},
+		}, link.Refused, link.CodeCut},
 		"reset after the headers, body not begun": {big, func(c *wireConn) {
 			_, _ = c.readHead()
 			c.reset()
-		}, Refused, CodeCut},
+		}, link.Refused, link.CodeCut},
 		"reset after half of the body": {big, func(c *wireConn) {
 			_, _ = c.readHead()
 			c.say(100, nil)
 			_, _ = io.CopyN(io.Discard, c.br, 2<<20)
 			c.reset()
-		}, Unknown, CodeCut},
+		}, link.Unknown, link.CodeCut},
 		"reset after the whole body": {small, func(c *wireConn) {
 			_ = c.readWhole()
 			c.reset()
-		}, Unknown, CodeCut},
-		"closed after an empty file": {offerOf("a", nil), func(c *wireConn) { _ = c.readWhole() }, Unknown, CodeCut},
+		}, link.Unknown, link.CodeCut},
+		"closed after an empty file": {offerOf("a", nil), func(c *wireConn) { _ = c.readWhole() }, link.Unknown, link.CodeCut},
 		"half an answer": {small, func(c *wireConn) {
 			_ = c.readWhole()
 			_, _ = io.WriteString(c, "HTTP/1.1 201 Created\r\nContent-Length: 500\r\n\r\n"+halfReceipt)
-		}, Unknown, CodeBadReceipt},
+		}, link.Unknown, link.CodeBadReceipt},
 		"half a status line": {small, func(c *wireConn) {
 			_ = c.readWhole()
 			_, _ = io.WriteString(c, "HTTP/1.1 20")
-		}, Unknown, CodeCut},
+		}, link.Unknown, link.CodeCut},
 		"no HTTP": {small, func(c *wireConn) {
 			_ = c.readWhole()
 			_, _ = io.WriteString(c, "220 mail.example ESMTP\r\n")
-		}, Unknown, CodeCut},
+		}, link.Unknown, link.CodeCut},
 		"endless headers": {small, func(c *wireConn) {
 			_ = c.readWhole()
 			_, _ = io.WriteString(c, "HTTP/1.1 201 Created\r\nX: "+strings.Repeat("x", 64<<10+1))
-		}, Unknown, CodeCut},
+		}, link.Unknown, link.CodeCut},
 		"half a refusal": {small, func(c *wireConn) {
 			_ = c.readWhole()
 			_, _ = io.WriteString(c, "HTTP/1.1 507 Full\r\nContent-Length: 500\r\n\r\n{")
-		}, Unknown, httpapi.CodeNoProblem},
+		}, link.Unknown, httpapi.CodeNoProblem},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			w := newWire(t, c.script)
 			within(t, time.Minute, func() {
-				_, err := newTestSender(t).Put(t.Context(), w.peer(), c.offer)
+				_, err := newTestClient(t).Put(t.Context(), w.peer(), c.offer)
 				wantSendError(t, err, c.outcome, c.code)
 			})
 			if n := w.accepted(); n != 1 {
@@ -198,21 +199,21 @@ func TestSilences(t *testing.T) {
 	t.Parallel()
 	o := offerOf("a", []byte("content"))
 	cases := map[string]struct{ answer, code string }{
-		"no answer":            {"", CodeNoAnswer},
-		"only interim answers": {"HTTP/1.1 102 Processing\r\n\r\n", CodeNoAnswer},
-		"half an answer":       {"HTTP/1.1 201 Created\r\nContent-Length: 500\r\n\r\n{", CodeBadReceipt},
+		"no answer":            {"", link.CodeNoAnswer},
+		"only interim answers": {"HTTP/1.1 102 Processing\r\n\r\n", link.CodeNoAnswer},
+		"half an answer":       {"HTTP/1.1 201 Created\r\nContent-Length: 500\r\n\r\n{", link.CodeBadReceipt},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				s := newPipedSender(t, nil, func(conn *wireConn) {
+				s := newPipedClient(t, nil, func(conn *wireConn) {
 					_ = conn.readWhole()
 					_, _ = io.WriteString(conn, c.answer)
 					conn.untilClosed()
 				})
 				_, err := s.Put(t.Context(), piped, o)
-				wantSendError(t, err, Unknown, c.code)
+				wantSendError(t, err, link.Unknown, c.code)
 			})
 		})
 	}
@@ -229,9 +230,9 @@ func TestPeerThatTakesNothingIsCut(t *testing.T) {
 	})
 	t.Cleanup(func() { close(over) }) // before the wire waits for its script
 	within(t, time.Minute, func() {
-		s := newTestSender(t, func(p *patience) { p.stall = 100 * time.Millisecond })
-		_, err := s.Put(t.Context(), w.peer(), Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: zeros{}})
-		wantSendError(t, err, Unknown, CodeStalled)
+		s := newTestClient(t, func(p *timeouts) { p.stall = 100 * time.Millisecond })
+		_, err := s.Put(t.Context(), w.peer(), link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: zeros{}})
+		wantSendError(t, err, link.Unknown, link.CodeStalled)
 	})
 }
 
@@ -262,7 +263,7 @@ func TestSlowDiskIsNoSilenceOfTheCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := offerOf("a", make([]byte, expectAbove+64<<10*2))
 		o.Body = &pausing{pause: 600 * time.Millisecond}
-		s := newPipedSender(t, func(p *patience) { p.firstByte, p.goodput = 500*time.Millisecond, 1<<40 },
+		s := newPipedClient(t, func(p *timeouts) { p.firstByte, p.diskRate = 500*time.Millisecond, 1<<40 },
 			func(c *wireConn) { serveOnce(t, c, o) })
 		if _, err := s.Put(t.Context(), piped, o); err != nil {
 			t.Error(err)
@@ -287,14 +288,14 @@ func TestSlowWayIsNoSilenceOfTheCollector(t *testing.T) {
 					}
 					c.say(201, mustJSON(t, receiptOf(o)))
 				}
-				s := newPipedSender(t, func(p *patience) { p.firstByte, p.goodput = 5*time.Second, 1<<40 }, func(c *wireConn) {
+				s := newPipedClient(t, func(p *timeouts) { p.firstByte, p.diskRate = 5*time.Second, 1<<40 }, func(c *wireConn) {
 					if serveOnce(t, c, first); repeated {
 						_, _ = c.readHead()
 						return
 					}
 					slow(c)
 				}, slow)
-				for _, o := range []Offer{first, o} {
+				for _, o := range []link.Offer{first, o} {
 					if _, err := s.Put(t.Context(), piped, o); err != nil {
 						t.Errorf("%d bytes, repeated %v: %v", o.Size, repeated, err)
 					}
@@ -318,17 +319,17 @@ func TestPutWaitsForItsLastRead(t *testing.T) {
 		}
 	})
 	file := &pausing{pause: 100 * time.Millisecond}
-	_, err := newTestSender(t).Put(t.Context(), w.peer(), Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: file})
+	_, err := newTestClient(t).Put(t.Context(), w.peer(), link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: file})
 	if n := file.reading.Load(); n != 0 {
 		t.Error("the file was being read when Put returned")
 	}
-	wantSendError(t, err, Unknown, httpapi.CodeNoProblem)
+	wantSendError(t, err, link.Unknown, httpapi.CodeNoProblem)
 }
 
 func TestAnswerThatStopsWhileTheBodyRuns(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := newPipedSender(t, func(p *patience) { p.goodput = 1 << 60 }, func(c *wireConn) {
+		s := newPipedClient(t, func(p *timeouts) { p.diskRate = 1 << 60 }, func(c *wireConn) {
 			if _, err := c.readHead(); err != nil {
 				return
 			}
@@ -337,8 +338,8 @@ func TestAnswerThatStopsWhileTheBodyRuns(t *testing.T) {
 		})
 		body := &pausing{pause: 100 * time.Millisecond} // else no time would pass
 		within(t, time.Minute, func() {
-			_, err := s.Put(t.Context(), piped, Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 50, Digest: &spool.Digest{}}, Body: body})
-			wantSendError(t, err, Unknown, httpapi.CodeNoProblem)
+			_, err := s.Put(t.Context(), piped, link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 50, Digest: &spool.Digest{}}, Body: body})
+			wantSendError(t, err, link.Unknown, httpapi.CodeNoProblem)
 		})
 	})
 }
@@ -353,8 +354,8 @@ func TestEndlessAnswerIsNotRead(t *testing.T) {
 		n, _ := io.CopyN(c, endless{}, plenty)
 		written <- n
 	})
-	_, err := newTestSender(t).Put(t.Context(), w.peer(), offerOf("a", []byte("x")))
-	wantSendError(t, err, Unknown, CodeBadReceipt)
+	_, err := newTestClient(t).Put(t.Context(), w.peer(), offerOf("a", []byte("x")))
+	wantSendError(t, err, link.Unknown, link.CodeBadReceipt)
 	if n := <-written; n == plenty {
 		t.Errorf("all of %d bytes were taken", n)
 	}
@@ -373,14 +374,14 @@ func TestCallerWhoGivesUp(t *testing.T) {
 		<-arrived
 		cancel()
 	}()
-	_, err := newTestSender(t).Put(ctx, w.peer(), offerOf("a", []byte("x")))
-	wantSendError(t, err, Unknown, CodeCanceled)
-	_, err = newTestSender(t).Put(ctx, w.peer(), offerOf("a", []byte("x")))
-	wantSendError(t, err, Refused, CodeCanceled)
+	_, err := newTestClient(t).Put(ctx, w.peer(), offerOf("a", []byte("x")))
+	wantSendError(t, err, link.Unknown, link.CodeCanceled)
+	_, err = newTestClient(t).Put(ctx, w.peer(), offerOf("a", []byte("x")))
+	wantSendError(t, err, link.Refused, link.CodeCanceled)
 }
 
 // serveOnce answers one request properly and keeps the connection.
-func serveOnce(t *testing.T, c *wireConn, o Offer) {
+func serveOnce(t *testing.T, c *wireConn, o link.Offer) {
 	if err := c.readWhole(); err == nil {
 		c.say(201, mustJSON(t, receiptOf(o)))
 	}
@@ -406,8 +407,8 @@ func TestDeadIdleConnectionIsNoFailure(t *testing.T) {
 				_, _ = io.Copy(io.Discard, head.Body)
 				c.say(201, mustJSON(t, receiptOf(second)))
 			})
-			s := newTestSender(t)
-			for _, o := range []Offer{first, second} {
+			s := newTestClient(t)
+			for _, o := range []link.Offer{first, second} {
 				if _, err := s.Put(t.Context(), w.peer(), o); err != nil {
 					t.Fatalf("%s: %v", o.Name, err)
 				}
@@ -428,12 +429,12 @@ func TestRepeatThatFindsNobodyStaysUnknown(t *testing.T) {
 		_ = c.readWhole() // published, for all that anyone knows
 		_ = w.ln.Close()
 	})
-	s := newTestSender(t)
+	s := newTestClient(t)
 	if _, err := s.Put(t.Context(), w.peer(), o); err != nil {
 		t.Fatal(err)
 	}
 	_, err := s.Put(t.Context(), w.peer(), o)
-	wantSendError(t, err, Unknown, CodeUnreachable)
+	wantSendError(t, err, link.Unknown, link.CodeUnreachable)
 }
 
 func TestLargeBodyIsNotRepeatedUnasked(t *testing.T) {
@@ -448,12 +449,12 @@ func TestLargeBodyIsNotRepeatedUnasked(t *testing.T) {
 	}, func(c *wireConn) {
 		t.Error("the body was sent again from its beginning, where it should have been resumed")
 	})
-	s := newTestSender(t)
+	s := newTestClient(t)
 	if _, err := s.Put(t.Context(), w.peer(), first); err != nil {
 		t.Fatal(err)
 	}
 	_, err := s.Put(t.Context(), w.peer(), big)
-	wantSendError(t, err, Unknown, CodeCut)
+	wantSendError(t, err, link.Unknown, link.CodeCut)
 }
 
 func TestOnePeerInTroubleHoldsUpNoOther(t *testing.T) {
@@ -461,7 +462,7 @@ func TestOnePeerInTroubleHoldsUpNoOther(t *testing.T) {
 	silent := newWire(t, func(c *wireConn) { c.untilClosed() })
 	o := offerOf("a", []byte("x"))
 	healthy := answering(t, 201, nil, mustJSON(t, receiptOf(o)))
-	s := newTestSender(t)
+	s := newTestClient(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var stuck atomic.Int32
 	done := make(chan struct{})
@@ -501,26 +502,26 @@ func TestNoProxyIsAsked(t *testing.T) {
 func TestRefusalOfARepeatedRequestTellsNothingOfTheFirst(t *testing.T) {
 	t.Parallel()
 	o := offerOf("a", []byte("text"))
-	put := func(s *Sender, to Peer) error {
+	put := func(s *Client, to link.Endpoint) error {
 		_, err := s.Put(t.Context(), to, o)
 		return err
 	}
-	putBatch := func(s *Sender, to Peer) error {
-		results, _ := s.PutBatch(t.Context(), to, []Offer{o})
+	putBatch := func(s *Client, to link.Endpoint) error {
+		results, _ := s.PutBatch(t.Context(), to, []link.Offer{o})
 		return results[0].Err
 	}
 	busy := func(c *wireConn) {
 		c.say(http.StatusServiceUnavailable, mustJSON(t, httpapi.ProblemOf(httpapi.ErrBusy)))
 	}
 	for name, c := range map[string]struct {
-		send   func(*Sender, Peer) error
+		send   func(*Client, link.Endpoint) error
 		answer func(*wireConn)
 	}{
 		"503":           {put, busy},
 		"404":           {put, func(c *wireConn) { c.say(http.StatusNotFound, nil) }},
 		"503 for batch": {putBatch, busy},
 		"503 in a line": {putBatch, func(c *wireConn) {
-			line := encodeResults([]Result{{Err: spool.ErrUnavailable}})
+			line := encodeResults([]spool.Result{{Err: spool.ErrUnavailable}})
 			_, _ = fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n%s", answersType, len(line), line)
 		}},
 	} {
@@ -532,10 +533,10 @@ func TestRefusalOfARepeatedRequestTellsNothingOfTheFirst(t *testing.T) {
 			_ = conn.readWhole()
 			c.answer(conn)
 		})
-		s := newTestSender(t)
+		s := newTestClient(t)
 		for try := range 2 {
-			e, _ := errors.AsType[*SendError](c.send(s, w.peer()))
-			if repeated := w.accepted() == 2; e == nil || (e.Outcome == Unknown) != repeated {
+			e, _ := errors.AsType[*link.Error](c.send(s, w.peer()))
+			if repeated := w.accepted() == 2; e == nil || (e.Outcome == link.Unknown) != repeated {
 				t.Errorf("%s, request %d, repeated %v: %+v", name, try, repeated, e)
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/link"
 )
 
 // Two client nodes may have one address, one after the other. What is for the second must not go
@@ -47,10 +48,10 @@ func TestThreatConnectionsAreKeptByNode(t *testing.T) {
 			return "t"
 		},
 	}
-	s := NewSender("", 0, access)
+	s := NewClient(ClientConfig{Access: access})
 	t.Cleanup(s.Close)
 	for _, node := range []string{"", "a", "a", "b", "", "a"} {
-		if _, err := s.Put(t.Context(), Peer{Base: server.URL, Node: node}, offerOf("f", []byte("x"))); err != nil {
+		if _, err := s.Put(t.Context(), link.Endpoint{Address: server.Listener.Addr().String(), Node: node}, offerOf("f", []byte("x"))); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -57,11 +58,11 @@ func checkPutOnWire(t *testing.T, name string, content []byte) {
 			t.Errorf("got %s %q (name %q, %v), want PUT of %q", r.Method, r.URL.EscapedPath(), got, err, name)
 		}
 		m, err := parseOffer(r.Header)
-		want := Offer{
-			Arrival: spool.Arrival{Key: testID, Digest: o.Digest, MTime: o.MTime, Hops: "n1, n2, n3"},
-			Cluster: "cluster1", Settled: o.Settled, PossibleDuplicate: true,
+		want := link.Offer{
+			Arrival: spool.Arrival{Key: testID, Digest: o.Digest, MTime: o.MTime, Hops: "n1, n2, n3", PossibleDuplicate: true},
+			Cluster: "cluster1", Settled: o.Settled,
 		}
-		if diff := cmp.Diff(want, m, sameMeta...); diff != "" || err != nil {
+		if diff := cmp.Diff(offerHeaders{Offer: want}, m, sameMeta...); diff != "" || err != nil {
 			t.Errorf("headers (-want +got):\n%s%v", diff, err)
 		}
 		if announced := r.Header.Get("Expect") != ""; announced != (len(content) > expectAbove) {
@@ -74,7 +75,7 @@ func checkPutOnWire(t *testing.T, name string, content []byte) {
 		w.WriteHeader(http.StatusCreated)
 		_, _ = w.Write(mustJSON(t, receiptOf(o)))
 	})
-	s := newTestSender(t)
+	s := newTestClient(t)
 	s.nodeID = "n3"
 	got, err := s.Put(t.Context(), peer, o)
 	if diff := cmp.Diff(receiptOf(o), got); diff != "" || err != nil {
@@ -92,7 +93,7 @@ func TestHopsThatCannotBeReadDoNotStopAFile(t *testing.T) {
 		}
 		_, _ = w.Write(mustJSON(t, receiptOf(o)))
 	})
-	s := newTestSender(t)
+	s := newTestClient(t)
 	s.nodeID = "n3"
 	if _, err := s.Put(t.Context(), peer, o); err != nil {
 		t.Fatal(err)
@@ -107,7 +108,7 @@ func TestReceiptOfAnEarlierDeliveryCostsNoBody(t *testing.T) {
 	})
 	reads := &countingReader{r: bytes.NewReader(bytesOf(8 << 20))}
 	o.Body = reads
-	r, err := newTestSender(t).Put(t.Context(), peer, o)
+	r, err := newTestClient(t).Put(t.Context(), peer, o)
 	if err != nil || !r.Duplicate {
 		t.Fatalf("got %+v, %v, want a receipt of a duplicate", r, err)
 	}
@@ -119,7 +120,7 @@ func TestReceiptOfAnEarlierDeliveryCostsNoBody(t *testing.T) {
 func TestOnlyTheReceiptOfThisFileCounts(t *testing.T) {
 	t.Parallel()
 	o := offerOf("a.json", []byte("content"))
-	change := func(f func(r *Receipt)) []byte {
+	change := func(f func(r *spool.Receipt)) []byte {
 		r := receiptOf(o)
 		f(&r)
 		return mustJSON(t, r)
@@ -128,10 +129,10 @@ func TestOnlyTheReceiptOfThisFileCounts(t *testing.T) {
 		status int
 		body   []byte
 	}{
-		"another id":        {201, change(func(r *Receipt) { r.ID = "other" })},
-		"another size":      {201, change(func(r *Receipt) { r.Size++ })},
-		"another digest":    {201, change(func(r *Receipt) { r.SHA256[0]++ })},
-		"no digest":         {201, change(func(r *Receipt) { r.SHA256 = spool.Digest{} })},
+		"another id":        {201, change(func(r *spool.Receipt) { r.ID = "other" })},
+		"another size":      {201, change(func(r *spool.Receipt) { r.Size++ })},
+		"another digest":    {201, change(func(r *spool.Receipt) { r.SHA256[0]++ })},
+		"no digest":         {201, change(func(r *spool.Receipt) { r.SHA256 = spool.Digest{} })},
 		"half an object":    {201, mustJSON(t, receiptOf(o))[:40]},
 		"two objects":       {201, bytes.Repeat(mustJSON(t, receiptOf(o)), 2)},
 		"nothing":           {200, nil},
@@ -147,8 +148,8 @@ func TestOnlyTheReceiptOfThisFileCounts(t *testing.T) {
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			_, err := newTestSender(t).Put(t.Context(), answering(t, c.status, nil, c.body), o)
-			if e := mustSendError(t, err, Unknown, CodeBadReceipt); e.Status != c.status {
+			_, err := newTestClient(t).Put(t.Context(), answering(t, c.status, nil, c.body), o)
+			if e := mustSendError(t, err, link.Unknown, link.CodeBadReceipt); e.Status != c.status {
 				t.Errorf("got status %d, want %d", e.Status, c.status)
 			}
 		})
@@ -159,7 +160,7 @@ func TestOriginalCollectorIsKnownByItsWord(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{0, 7, 1 << 20} {
 		o := offerOf("a.json", bytesOf(size))
-		r, err := newTestSender(t).Put(t.Context(), answering(t, 200, nil, []byte("success")), o)
+		r, err := newTestClient(t).Put(t.Context(), answering(t, 200, nil, []byte("success")), o)
 		if err != nil || !r.Original || r.ID != o.Key {
 			t.Fatalf("%d bytes: got %+v, %v, want the original's receipt", size, r, err)
 		}
@@ -175,22 +176,22 @@ func TestSuccessBeforeTheBodyWasTakenIsNone(t *testing.T) {
 		}
 	})
 	// Larger than what sockets buffer, so that it cannot have left.
-	o := Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: zeros{}}
+	o := link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: zeros{}}
 	within(t, time.Minute, func() {
-		_, err := newTestSender(t).Put(t.Context(), w.peer(), o)
-		wantSendError(t, err, Unknown, CodeBadReceipt)
+		_, err := newTestClient(t).Put(t.Context(), w.peer(), o)
+		wantSendError(t, err, link.Unknown, link.CodeBadReceipt)
 	})
 }
 
 func TestSettledIsToldApart(t *testing.T) {
 	t.Parallel()
 	o := offerOf("a.json", []byte("content"))
-	settled := mustJSON(t, Receipt{ID: testID, Name: "a.json", Collector: "c1", Durability: DurabilityGroup, Settled: true})
-	_, err := newTestSender(t).Put(t.Context(), answering(t, 200, nil, settled), o)
-	wantSendError(t, err, Settled, CodeSettled)
+	settled := mustJSON(t, spool.Receipt{ID: testID, Name: "a.json", Collector: "c1", Durability: DurabilityGroup, Settled: true})
+	_, err := newTestClient(t).Put(t.Context(), answering(t, 200, nil, settled), o)
+	wantSendError(t, err, link.Settled, link.CodeSettled)
 	o.Key = "another.id"
-	_, err = newTestSender(t).Put(t.Context(), answering(t, 200, nil, settled), o)
-	wantSendError(t, err, Unknown, CodeBadReceipt)
+	_, err = newTestClient(t).Put(t.Context(), answering(t, 200, nil, settled), o)
+	wantSendError(t, err, link.Unknown, link.CodeBadReceipt)
 }
 
 func TestPutAfterAnAnswerReadsTheFileNoMore(t *testing.T) {
@@ -209,9 +210,9 @@ func TestPutAfterAnAnswerReadsTheFileNoMore(t *testing.T) {
 	file := &closableReader{r: zeros{}}
 	o.Size, o.Body = 1<<30, file
 	within(t, time.Minute, func() {
-		_, err := newTestSender(t).Put(t.Context(), w.peer(), o)
+		_, err := newTestClient(t).Put(t.Context(), w.peer(), o)
 		file.closed.Store(true)
-		wantSendError(t, err, Unknown, httpapi.CodeNoProblem)
+		wantSendError(t, err, link.Unknown, httpapi.CodeNoProblem)
 	})
 	w.close()
 	if file.late.Load() {
@@ -225,34 +226,32 @@ func TestSourceThatCannotBeReadIsNotTheCollectorsFault(t *testing.T) {
 		peer := answering(t, 201, nil, []byte("{}"))
 		broken := offerOf("a", bytesOf(int(size)))
 		broken.Body = failingReader{good: size / 2}
-		_, err := newTestSender(t).Put(t.Context(), peer, broken)
-		if e := mustSendError(t, err, Passing, CodeSource); !errors.Is(e, os.ErrPermission) {
+		_, err := newTestClient(t).Put(t.Context(), peer, broken)
+		if e := mustSendError(t, err, link.Transient, link.CodeSource); !errors.Is(e, os.ErrPermission) {
 			t.Errorf("%d bytes: cause %v, want the reader's", size, e.Err)
 		}
 		short := offerOf("a", bytesOf(int(size)))
 		short.Body = bytes.NewReader(bytesOf(int(size) - 1))
-		_, err = newTestSender(t).Put(t.Context(), peer, short)
-		wantSendError(t, err, Passing, CodeSource)
+		_, err = newTestClient(t).Put(t.Context(), peer, short)
+		wantSendError(t, err, link.Transient, link.CodeSource)
 	}
 }
 
 func TestOffersThatNobodyCanTake(t *testing.T) {
 	t.Parallel()
 	good := offerOf("a", []byte("x"))
-	for name, change := range map[string]func(o *Offer){
-		"no id":       func(o *Offer) { o.Key = "" },
-		"long id":     func(o *Offer) { o.Key = strings.Repeat("i", 129) },
-		"id in lines": func(o *Offer) { o.Key = "a\r\nb" },
-		"no name":     func(o *Offer) { o.Name = "" },
-		"no body":     func(o *Offer) { o.Body = nil },
-		"size":        func(o *Offer) { o.Size = -1 },
-		"held, empty": func(o *Offer) { o.Size, o.Release = 0, make(chan struct{}) },
-		"held, large": func(o *Offer) { o.Size, o.Release = expectAbove+1, make(chan struct{}) },
+	for name, change := range map[string]func(o *link.Offer){
+		"no id":       func(o *link.Offer) { o.Key = "" },
+		"long id":     func(o *link.Offer) { o.Key = strings.Repeat("i", 129) },
+		"id in lines": func(o *link.Offer) { o.Key = "a\r\nb" },
+		"no name":     func(o *link.Offer) { o.Name = "" },
+		"no body":     func(o *link.Offer) { o.Body = nil },
+		"size":        func(o *link.Offer) { o.Size = -1 },
 	} {
 		o := good
 		change(&o)
-		_, err := newTestSender(t).Put(t.Context(), Peer{Base: "http://127.0.0.1:1"}, o)
-		if e, ok := errors.AsType[*SendError](err); !ok || e.Outcome != Permanent || e.Code != CodeBadOffer {
+		_, err := newTestClient(t).Put(t.Context(), closedEndpoint(t), o)
+		if e, ok := errors.AsType[*link.Error](err); !ok || e.Outcome != link.Permanent || e.Code != link.CodeBadOffer {
 			t.Errorf("%s: got %v, want a bad offer", name, err)
 		}
 	}
@@ -272,7 +271,7 @@ func TestManyPutsAtOnceLeaveNothingBehind(t *testing.T) {
 		_, _ = w.Write(mustJSON(t, receiptOf(o)))
 	}))
 	defer srv.Close()
-	s := NewSender("", 4, httpapi.Access{})
+	s := NewClient(ClientConfig{MaxIdle: 4})
 	defer s.Close()
 	var wg sync.WaitGroup
 	for i := range 8 {
@@ -280,7 +279,7 @@ func TestManyPutsAtOnceLeaveNothingBehind(t *testing.T) {
 			for j := range 10 {
 				o := offerOf(fmt.Sprintf("f%d-%d", i, j), bytesOf(j*20<<10))
 				o.Key = fmt.Sprintf("id.%d.%d", i, j)
-				if _, err := s.Put(t.Context(), Peer{Base: srv.URL}, o); err != nil {
+				if _, err := s.Put(t.Context(), link.Endpoint{Address: srv.Listener.Addr().String()}, o); err != nil {
 					t.Errorf("%s: %v", o.Name, err)
 				}
 			}

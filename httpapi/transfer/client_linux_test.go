@@ -7,11 +7,13 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/bucket-relay/bucket-relay/node/link"
 )
 
 // blackHole listens on a port whose queue of connections is full: the kernel
 // then drops every SYN, as a host without power or a firewall would.
-func blackHole(t *testing.T) Peer {
+func blackHole(t *testing.T) link.Endpoint {
 	t.Helper()
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -32,20 +34,20 @@ func blackHole(t *testing.T) Peer {
 	for range 16 { // a backlog of 0 holds one connection; the dials after it hang
 		conn, err := net.DialTimeout("tcp", addr, 200*time.Millisecond)
 		if err != nil {
-			return Peer{Base: "http://" + addr}
+			return link.Endpoint{Address: addr}
 		}
 		t.Cleanup(func() { _ = conn.Close() })
 	}
 	t.Skip("the kernel goes on accepting with a full queue")
-	return Peer{}
+	return link.Endpoint{}
 }
 
 func TestBlackHoleCostsTheDialTimeout(t *testing.T) {
 	t.Parallel()
 	peer := blackHole(t)
-	s := newTestSender(t, func(p *patience) { p.dial = 100 * time.Millisecond })
+	s := newTestClient(t, func(p *timeouts) { p.dial = 100 * time.Millisecond })
 	within(t, time.Minute, func() {
 		_, err := s.Put(t.Context(), peer, offerOf("a", []byte("x")))
-		wantSendError(t, err, Refused, CodeUnreachable)
+		wantSendError(t, err, link.Refused, link.CodeUnreachable)
 	})
 }

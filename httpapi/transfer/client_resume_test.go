@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -19,7 +20,7 @@ import (
 type halfway struct {
 	standing
 	t     *testing.T
-	offer Offer
+	offer link.Offer
 	mu    sync.Mutex
 	calls []string // method, and offset if there is one
 }
@@ -117,7 +118,7 @@ func TestResume(t *testing.T) {
 			t.Parallel()
 			h := &halfway{t: t, offer: offer, standing: c.h}
 			h.have = bytes.Clone(c.h.have)
-			r, err := newTestSender(t).Put(t.Context(), httpPeer(t, h.ServeHTTP), offer)
+			r, err := newTestClient(t).Put(t.Context(), httpPeer(t, h.ServeHTTP), offer)
 			if err != nil || r.Duplicate != c.h.complete {
 				t.Fatalf("got %+v, %v", r, err)
 			}
@@ -144,13 +145,13 @@ func TestResumeOutcomes(t *testing.T) {
 	}
 	cases := map[string]struct {
 		scripts []func(c *wireConn)
-		outcome Outcome
+		outcome link.Outcome
 		code    string
 	}{
 		"under way": {[]func(c *wireConn){
 			put("HTTP/1.1 409 X\r\nContent-Length: 20\r\n\r\n" + `{"code":"under-way"}`),
-		}, Unknown, "under-way"},
-		"503 before the body": {[]func(c *wireConn){put("HTTP/1.1 503 X\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")}, Refused, httpapi.CodeNoProblem},
+		}, link.Unknown, "under-way"},
+		"503 before the body": {[]func(c *wireConn){put("HTTP/1.1 503 X\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")}, link.Refused, httpapi.CodeNoProblem},
 		"cut in the rest": {[]func(c *wireConn){
 			put(tenBytes),
 			func(c *wireConn) {
@@ -159,14 +160,14 @@ func TestResumeOutcomes(t *testing.T) {
 				_, _ = io.CopyN(io.Discard, c.br, 1000)
 				c.reset()
 			},
-		}, Unknown, CodeCut},
+		}, link.Unknown, link.CodeCut},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			w := newWire(t, c.scripts...)
 			within(t, time.Minute, func() {
-				_, err := newTestSender(t).Put(t.Context(), w.peer(), offer)
+				_, err := newTestClient(t).Put(t.Context(), w.peer(), offer)
 				wantSendError(t, err, c.outcome, c.code)
 			})
 		})
@@ -178,7 +179,7 @@ func TestResumeAtAPeerThatNeverAsksForTheRest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		offer := offerOf("big", bytesOf(1<<20))
 		offer.Resume = true
-		s := newPipedSender(t, nil,
+		s := newPipedClient(t, nil,
 			func(c *wireConn) {
 				_, _ = c.readHead()
 				_, _ = io.WriteString(c, tenBytes)
@@ -186,7 +187,7 @@ func TestResumeAtAPeerThatNeverAsksForTheRest(t *testing.T) {
 			},
 			func(c *wireConn) { c.untilClosed() })
 		_, err := s.Put(t.Context(), piped, offer)
-		wantSendError(t, err, Refused, CodeNoAnswer)
+		wantSendError(t, err, link.Refused, link.CodeNoAnswer)
 	})
 }
 
@@ -209,7 +210,7 @@ func TestResumeWaitsForTheGoAheadOfTheRest(t *testing.T) {
 				return
 			}
 			// Longer than an unannounced PUT would wait. Nothing may come meanwhile.
-			_ = c.SetReadDeadline(time.Now().Add(maxGoAhead + 200*time.Millisecond))
+			_ = c.SetReadDeadline(time.Now().Add(continueTimeout + 200*time.Millisecond))
 			if _, err := c.br.Peek(1); err == nil {
 				t.Error("the rest was sent before it was asked for")
 			}
@@ -220,7 +221,7 @@ func TestResumeWaitsForTheGoAheadOfTheRest(t *testing.T) {
 			c.say(201, mustJSON(t, receiptOf(offer)))
 		})
 	within(t, time.Minute, func() {
-		if _, err := newTestSender(t).Put(t.Context(), w.peer(), offer); err != nil {
+		if _, err := newTestClient(t).Put(t.Context(), w.peer(), offer); err != nil {
 			t.Error(err)
 		}
 		<-asked

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -18,8 +19,8 @@ import (
 func TestSenderAndCollectorAgree(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
-	peer := Peer{Base: serveCollector(t, in, nil).url}
-	s := newTestSender(t)
+	peer := link.Endpoint{Address: serveCollector(t, in, nil).addr}
+	s := newTestClient(t)
 	for i, size := range []int{0, 1, expectAbove, expectAbove + 1, 5 << 20} {
 		content := bytesOf(size)
 		o := offerOf(fmt.Sprintf("file %%%d ü.json", i), content)
@@ -39,8 +40,8 @@ func TestSenderAndCollectorAgree(t *testing.T) {
 func TestSenderAndCollectorAgreeOnBatches(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
-	peer := Peer{Base: serveCollector(t, in, nil).url}
-	s := newTestSender(t)
+	peer := link.Endpoint{Address: serveCollector(t, in, nil).addr}
+	s := newTestClient(t)
 	all := offers(300, 1<<10)
 	for _, duplicate := range []bool{false, true} {
 		results, err := s.PutBatch(t.Context(), peer, all)
@@ -58,18 +59,18 @@ func TestSenderAndCollectorAgreeOnBatches(t *testing.T) {
 func TestSenderResumesAtCollector(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
-	peer := Peer{Base: serveCollector(t, in, nil).url}
+	peer := link.Endpoint{Address: serveCollector(t, in, nil).addr}
 	content := bytesOf(8 << 20)
 	o := offerOf("big", content)
 	o.Body = failingReader{good: 5 << 20}
-	_, err := newTestSender(t).Put(t.Context(), peer, o)
-	wantSendError(t, err, Passing, CodeSource)
+	_, err := newTestClient(t).Put(t.Context(), peer, o)
+	wantSendError(t, err, link.Transient, link.CodeSource)
 
 	kept := waitForKept(t, in, o.Key)
 	reads := &countingReader{r: bytes.NewReader(content)}
 	o.Body, o.Resume = reads, true
 	o.Digest = offerOf("big", zeroTo(content, kept)).Digest
-	if _, err := newTestSender(t).Put(t.Context(), peer, o); err != nil {
+	if _, err := newTestClient(t).Put(t.Context(), peer, o); err != nil {
 		t.Fatal(err)
 	}
 	if got, _ := in.file("big"); got != string(zeroTo(content, kept)) {
@@ -79,13 +80,13 @@ func TestSenderResumesAtCollector(t *testing.T) {
 	if n := reads.n.Load(); n > int64(len(content)-kept)+1<<20 {
 		t.Errorf("%d bytes were sent again, of which %d were missing", n, len(content)-kept)
 	}
-	if r, err := newTestSender(t).Put(t.Context(), peer, o); err != nil || !r.Duplicate {
+	if r, err := newTestClient(t).Put(t.Context(), peer, o); err != nil || !r.Duplicate {
 		t.Errorf("resuming a published file: %+v, %v", r, err)
 	}
 	// Where nothing is kept it is an ordinary PUT.
 	o2 := offerOf("new", content)
 	o2.Key, o2.Resume = testID+"2", true
-	if _, err := newTestSender(t).Put(t.Context(), peer, o2); err != nil {
+	if _, err := newTestClient(t).Put(t.Context(), peer, o2); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -123,20 +124,20 @@ func TestRefusalsOfTheCollectorReachTheSender(t *testing.T) {
 	t.Parallel()
 	cases := map[string]struct {
 		begin   error
-		change  func(o *Offer)
-		outcome Outcome
+		change  func(o *link.Offer)
+		outcome link.Outcome
 		code    string
 	}{
-		"full":          {spool.ErrFull, nil, Refused, "full"},
-		"unavailable":   {httpapi.ErrUnavailable, nil, Refused, "unavailable"},
-		"under way":     {spool.ErrUnderWay, nil, Unknown, "under-way"},
-		"conflict":      {spool.ErrDigestConflict, nil, Permanent, "digest-conflict"},
-		"name taken":    {spool.ErrNameTaken, nil, Permanent, "name-taken"},
-		"io":            {spool.ErrIO, nil, Passing, "io"},
-		"settled":       {&spool.SettledError{ID: testID}, nil, Settled, CodeSettled},
-		"wrong cluster": {nil, func(o *Offer) { o.Cluster = "another" }, Refused, "wrong-cluster"},
-		"wrong digest":  {nil, func(o *Offer) { o.Digest[0]++ }, Passing, "digest-mismatch"},
-		"hops":          {nil, func(o *Offer) { o.Hops = strings.Repeat("n,", maxHops) + "n" }, Permanent, "too-many-hops"},
+		"full":          {spool.ErrFull, nil, link.Refused, "full"},
+		"unavailable":   {httpapi.ErrUnavailable, nil, link.Refused, "unavailable"},
+		"under way":     {spool.ErrUnderWay, nil, link.Unknown, "under-way"},
+		"conflict":      {spool.ErrDigestConflict, nil, link.Permanent, "digest-conflict"},
+		"name taken":    {spool.ErrNameTaken, nil, link.Permanent, "name-taken"},
+		"io":            {spool.ErrIO, nil, link.Transient, "io"},
+		"settled":       {&spool.SettledError{ID: testID}, nil, link.Settled, link.CodeSettled},
+		"wrong cluster": {nil, func(o *link.Offer) { o.Cluster = "another" }, link.Refused, "wrong-cluster"},
+		"wrong digest":  {nil, func(o *link.Offer) { o.Digest[0]++ }, link.Transient, "digest-mismatch"},
+		"hops":          {nil, func(o *link.Offer) { o.Hops = strings.Repeat("n,", maxHops) + "n" }, link.Permanent, "too-many-hops"},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -145,13 +146,13 @@ func TestRefusalsOfTheCollectorReachTheSender(t *testing.T) {
 			if c.begin != nil {
 				in.begin = func(spool.Arrival) error { return c.begin }
 			}
-			peer := Peer{Base: serveCollector(t, in, nil).url}
+			peer := link.Endpoint{Address: serveCollector(t, in, nil).addr}
 			for _, size := range []int{10, 1 << 20} {
 				o := offerOf("a", bytesOf(size))
 				if c.change != nil {
 					c.change(&o)
 				}
-				_, err := newTestSender(t).Put(t.Context(), peer, o)
+				_, err := newTestClient(t).Put(t.Context(), peer, o)
 				wantSendError(t, err, c.outcome, c.code)
 			}
 		})
@@ -181,10 +182,10 @@ func TestCollectorWithoutRoomRefuses(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = conn.Close() }()
-	s := newTestSender(t)
+	s := newTestClient(t)
 	for range 20 {
-		_, err := s.Put(t.Context(), Peer{Base: "http://" + ln.Addr().String()}, offerOf("a", []byte("x")))
-		if e := asSendError(t, err); e.Outcome != Refused {
+		_, err := s.Put(t.Context(), link.Endpoint{Address: ln.Addr().String()}, offerOf("a", []byte("x")))
+		if e := asSendError(t, err); e.Outcome != link.Refused {
 			t.Fatalf("got %v (%v), want refused", e, e.Outcome)
 		}
 	}

@@ -1,0 +1,217 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+const (
+	// expectAbove is the size in bytes above which a request uses Expect: 100-continue, so that the
+	// body of a duplicate is not sent. A smaller body is read into memory and sent with the
+	// headers.
+	expectAbove = 64 << 10
+	// maxOffsets limits how many offset corrections one attempt follows.
+	maxOffsets = 3
+	// partialType is the content type of a PATCH that resumes an upload.
+	partialType = "application/partial-upload"
+)
+
+// checkOffer returns an error if no collector could accept the offer.
+func checkOffer(o link.Offer) error {
+	switch {
+	case o.Name == "":
+		return errors.New("no name")
+	case o.Size < 0:
+		return fmt.Errorf("size %d", o.Size)
+	case o.Size > 0 && o.Body == nil:
+		return errors.New("no body")
+	case o.Unchanged == nil && o.Digest == nil:
+		return errors.New("no digest")
+	case o.Unchanged != nil && (o.Resume || o.Size <= expectAbove):
+		return errors.New("a file without a digest is sent whole, and is not a small one")
+	case o.Cluster != "" && fsm.CheckIdent(o.Cluster) != nil:
+		return fmt.Errorf("cluster %w", fsm.CheckIdent(o.Cluster))
+	}
+	if key, err := parseKey(o.Key); err != nil || key != o.Key {
+		return fmt.Errorf("id %.200q cannot travel in a header", o.Key)
+	}
+	return nil
+}
+
+// ClientConfig configures a [Client]. The zero value is usable.
+type ClientConfig struct {
+	// NodeID, unless empty, is appended to the hops of every file to detect routing loops.
+	NodeID string
+	// MaxIdle is the number of idle connections kept per collector; 0 means 30. It does not limit
+	// the requests in flight.
+	MaxIdle int
+	// Access holds the credentials to present to collectors.
+	Access httpapi.Access
+}
+
+// Client makes the requests of the transfer protocol. It keeps connections but no knowledge about
+// collectors, so its caller must choose the requests and file names that a collector supports.
+// Package httplink does that.
+//
+// A Client follows no redirects and uses no proxy. Every error is a [*link.Error]. It is safe for
+// concurrent use.
+type Client struct {
+	nodeID   string
+	access   httpapi.Access
+	timeouts timeouts
+	pooled   *http.Transport // reuses connections
+	// oneShot opens a new connection for each request, and waits for 100 Continue until the request
+	// itself times out.
+	oneShot *http.Transport
+}
+
+// NewClient returns a client without connecting.
+func NewClient(cfg ClientConfig) *Client { return newClient(cfg, defaultTimeouts) }
+
+func newClient(cfg ClientConfig, t timeouts) *Client {
+	transport := httpapi.DialConfig{
+		Access: cfg.Access, Timeout: t.dial, Stall: t.stall, MaxIdle: cmp.Or(cfg.MaxIdle, 30), Expect: min(continueTimeout, t.firstByte),
+	}
+	c := &Client{nodeID: cfg.NodeID, access: cfg.Access, timeouts: t, pooled: httpapi.NewTransport(transport)}
+	transport.MaxIdle, transport.Expect = 0, 24*time.Hour
+	c.oneShot = httpapi.NewTransport(transport)
+	return c
+}
+
+// Close closes idle connections. Calls in flight continue until they finish or their contexts end.
+func (c *Client) Close() { c.pooled.CloseIdleConnections() }
+
+// Put delivers one file. A nil error means that the collector published the file durably, and that
+// its receipt matches the offer's id, size and digest. If Receipt.Original is set, the peer is the
+// Node.js collector, which responds only "success" and gives weaker guarantees.
+//
+// Every error is a [*link.Error]. Put retries only if a reused connection turns out to be closed.
+// Sending the same id twice to a Go collector is harmless.
+func (c *Client) Put(ctx context.Context, to link.Endpoint, o link.Offer) (spool.Receipt, error) {
+	if err := checkOffer(o); err != nil {
+		return spool.Receipt{}, badOffer(err)
+	}
+	if !o.Resume || o.Size == 0 {
+		return c.put(ctx, to, o, fromStart, "")
+	}
+	// The Node.js collector treats a PUT at offset 0 as an ordinary PUT. A Go collector that has a
+	// partial upload responds with the offset at which to resume.
+	offset := int64(0)
+	for range maxOffsets {
+		r, err := c.put(ctx, to, o, offset, "")
+		moved, ok := errors.AsType[*spool.OffsetError](err)
+		if !ok {
+			return r, err
+		}
+		if offset = moved.Have; offset > o.Size {
+			break
+		}
+	}
+	return c.put(ctx, to, o, fromStart, "")
+}
+
+// PutLegacy is Put for a collector that is known to be bucket-relay for Node.js. It sends the name
+// without escapes where possible, because that collector does not decode them. It never resumes.
+func (c *Client) PutLegacy(ctx context.Context, to link.Endpoint, o link.Offer) (spool.Receipt, error) {
+	if err := checkOffer(o); err != nil {
+		return spool.Receipt{}, badOffer(err)
+	}
+	target, _ := plainTarget(o.Name)
+	return c.put(ctx, to, o, fromStart, target)
+}
+
+// fromStart is the offset that sends the whole file, regardless of any partial upload.
+const fromStart = -1
+
+// put sends a file from offset on. Unless offset is fromStart, it may return a
+// *[spool.OffsetError], which means that nothing was accepted. A target that is not empty replaces
+// the escaped name in the request line.
+func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset int64, target string) (spool.Receipt, error) {
+	method, via, start := http.MethodPut, c.pooled, max(0, offset)
+	if offset > 0 {
+		method, via = http.MethodPatch, c.oneShot // the collector first rereads its partial upload
+	}
+	req := c.newRequest(method, to, o.Name)
+	req.URL.Opaque = target
+	h := req.Header
+	offerHeaders{c.passing(o), o.Unchanged != nil}.each(h.Set)
+	if offset != fromStart {
+		h.Set(headerOffset, formatCount(offset))
+	}
+	if offset > 0 {
+		h.Set("Content-Type", partialType)
+		h.Set(headerComplete, formatBool(true))
+	}
+	if offset > 0 || o.Unchanged != nil { // a chunked body has no Content-Length
+		h.Set(headerLength, formatCount(o.Size))
+	}
+	x := &exchange{body: io.NewSectionReader(o.Body, start, o.Size-start), size: o.Size - start, wait: c.timeouts.response(o.Size), access: c.access}
+	var hashed *hashedFile
+	if o.Unchanged != nil {
+		hashed = newHashedFile(x.body, o)
+		x.body, x.trailer = hashed, hashed.trailer
+	}
+	if err := x.send(ctx, via, req); err != nil {
+		return spool.Receipt{}, err
+	}
+	defer x.end()
+	r, err := x.receipt(o, hashed)
+	if e, ok := errors.AsType[*link.Error](err); ok && offset != fromStart {
+		if e.Code == httpapi.CodeOffset || offset > 0 && e.Status == http.StatusNotFound {
+			have, _ := parseCount(x.resp.Header.Get(headerOffset)) // 0 if it is missing or malformed
+			return r, &spool.OffsetError{Have: have}
+		}
+	}
+	return r, err
+}
+
+// passing returns the offer as it is sent, with this node appended to its hops.
+func (c *Client) passing(o link.Offer) link.Offer {
+	if o.Hops == "" {
+		o.Hops = c.nodeID
+		return o
+	}
+	// Anyone who can write to the outbox can store malformed hops. They must not block the file.
+	hops, err := parseHops(o.Hops)
+	switch {
+	case err != nil:
+		o.Hops = c.nodeID
+	case c.nodeID != "":
+		o.Hops = hops + ", " + c.nodeID
+	default:
+		o.Hops = hops
+	}
+	return o
+}
+
+// newRequest returns a request for the named file, or for the root path if name is empty.
+func (c *Client) newRequest(method string, to link.Endpoint, name string) *http.Request {
+	u := &url.URL{Scheme: "http", Host: to.Address, Path: "/" + name, RawPath: escapeName(name)}
+	if c.access.Secure != nil {
+		u.Scheme = "https"
+		if to.Node != "" {
+			u.Host = httpapi.AddressOf(to.Node, to.Address)
+		}
+	}
+	req := &http.Request{
+		Method: method, URL: u, Host: to.Address, Header: make(http.Header, 12),
+		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, // otherwise the transport ignores Expect
+	}
+	req.Header.Set("User-Agent", "bucket-relay")
+	c.access.Authorize(req)
+	if to.Network != "" && to.Collector != "" {
+		req.Header.Set(headerTo, to.Network+"/"+to.Collector)
+	}
+	return req
+}

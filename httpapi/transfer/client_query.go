@@ -1,0 +1,112 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// This file holds the requests that carry no file.
+
+// methodWho is a nonstandard method that identifies a collector. A Go collector responds with a
+// problem document, as for any unknown method. The Node.js runtime rejects the request before it
+// reaches the Node.js collector, which stores every other request as a file.
+const methodWho = "RELAY-WHO"
+
+// Identity is what a collector reveals about itself without receiving a file.
+type Identity struct {
+	Legacy         bool // it is bucket-relay for Node.js
+	Subdirectories bool // it accepts names with slashes
+	ExtendedNames  bool // it accepts names that fail [spool.IsBasicName]
+}
+
+// Identify asks a collector what it is. The request is safe for every kind of collector.
+func (c *Client) Identify(ctx context.Context, to link.Endpoint) (Identity, error) {
+	resp, body, err := c.query(ctx, methodWho, to, c.timeouts.firstByte)
+	if err != nil {
+		return Identity{}, err
+	}
+	return Identity{
+		Legacy:         resp.StatusCode == http.StatusBadRequest && resp.Header.Get("Content-Type") == "" && len(body) == 0,
+		Subdirectories: resp.Header.Get(headerSubdirectories) == formatBool(true),
+		ExtendedNames:  resp.Header.Get(headerExtendedNames) == formatBool(true),
+	}, nil
+}
+
+// Ping checks that the intended collector responds. It must not be called for a collector that may
+// be bucket-relay for Node.js, which would store the request as a file.
+func (c *Client) Ping(ctx context.Context, to link.Endpoint) error {
+	resp, body, err := c.query(ctx, http.MethodGet, to, pingTimeout)
+	if err == nil && resp.StatusCode >= 400 {
+		return refusedBy(httpapi.ReadProblem(resp.StatusCode, resp.Header, body), false)
+	}
+	return err
+}
+
+// Connect checks that the collector's address accepts connections. It sends no request, so it is
+// safe for every kind of collector.
+func (c *Client) Connect(ctx context.Context, to link.Endpoint) error {
+	if err := (dial.Dialer{Timeout: c.timeouts.dial}).Check(ctx, to.Address); err != nil {
+		return unreachable(ctx, to, err)
+	}
+	return nil
+}
+
+// Settle sends the watermarks of an outbox to a collector without a file, so that the collector can
+// drop the ledger rows below them. It must not be called for a legacy collector, which stores any
+// request as a file.
+//
+// The request is a HEAD for the id at the last watermark, which collectors of every release
+// understand. The response is irrelevant. An error is a *link.Error and means that none arrived.
+func (c *Client) Settle(ctx context.Context, to link.Endpoint, outbox spool.SpoolID, marks []spool.Mark) error {
+	if len(marks) == 0 {
+		return nil
+	}
+	req := c.newRequest(http.MethodHead, to, "settled")
+	last := marks[len(marks)-1]
+	req.Header.Set(headerKey, formatKey(spool.ID{Spool: outbox, Epoch: last.Epoch, Seq: last.Seq}.String()))
+	req.Header.Set(headerSettled, formatMarks(marks))
+	resp, err := c.pooled.RoundTrip(req.WithContext(ctx))
+	if err != nil {
+		return unreachable(ctx, to, err)
+	}
+	_ = resp.Body.Close() // the response to a HEAD has no body
+	return nil
+}
+
+// query sends a request for the root path on a new connection and reads the response.
+func (c *Client) query(ctx context.Context, method string, to link.Endpoint, timeout time.Duration) (*http.Response, []byte, error) {
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var body []byte
+	resp, err := c.oneShot.RoundTrip(c.newRequest(method, to, "").WithContext(limited))
+	if err == nil {
+		body, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
+		_ = resp.Body.Close()
+	}
+	if err == nil {
+		return resp, body, nil
+	}
+	e := unreachable(ctx, to, err)
+	if e.Code == link.CodeUnreachable && limited.Err() != nil {
+		e.Detail = fmt.Sprintf("no response for %v", timeout)
+	}
+	return nil, nil, e
+}
+
+// unreachable returns the error for a request without a file that got no response.
+func unreachable(ctx context.Context, to link.Endpoint, err error) *link.Error {
+	e := &link.Error{Outcome: link.Refused, Code: cmp.Or(notLetIn(err), link.CodeUnreachable), Detail: dial.Cause(err), Address: to.Address, Err: err}
+	if ctx.Err() != nil {
+		e.Code = link.CodeCanceled
+	}
+	return e
+}

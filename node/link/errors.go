@@ -1,0 +1,134 @@
+package link
+
+import (
+	"errors"
+	"fmt"
+	"time"
+)
+
+// Outcome is what is known after an attempt that yielded no receipt. It applies only to that
+// attempt: a later Refused does not resolve an earlier Unknown.
+type Outcome int
+
+// The outcomes.
+const (
+	// Refused means that the collector accepted none of the file. The file may be offered to
+	// another collector at once, and the routing rules may be applied again.
+	Refused Outcome = iota + 1
+	// Transient means that the file was not published, although part of it may have been
+	// transferred. It may be retried or offered to another collector.
+	Transient
+	// Unknown means that the collector may have published the file. Only that collector can resolve
+	// the doubt. Offering the file to another collector risks a duplicate.
+	Unknown
+	// Permanent means that the file was not published, and that retrying it unchanged will fail.
+	Permanent
+	// Settled means that the item's id is covered by the collector's watermark. The collector had
+	// the item once but no longer has its receipt. The sender must keep the file.
+	Settled
+)
+
+// String returns the outcome as one lower-case word.
+func (o Outcome) String() string {
+	return [...]string{"none", "refused", "transient", "unknown", "permanent", "settled"}[o]
+}
+
+// Codes that a link assigns. They appear in metrics and dead letters, so their values are stable.
+const (
+	CodeUnreachable = "unreachable" // no connection could be opened
+	CodeCut         = "cut"         // the connection broke before a response
+	CodeNoAnswer    = "no-answer"   // the response timed out
+	CodeStalled     = "stalled"     // the collector stopped reading the body
+	CodeCanceled    = "canceled"    // the caller's context ended
+	CodeSource      = "source"      // the local file was unreadable, changed or shorter than announced
+	CodeBadReceipt  = "bad-receipt" // a success response had no matching receipt
+	CodeRedirect    = "redirect"    // the response was a redirect
+	CodeBadOffer    = "bad-offer"   // the offer is invalid for any collector
+	CodeNoBatch     = "no-batch"    // the collector rejected a batch; the link sends single files from now on
+	CodeSettled     = "settled"     // see the outcome Settled
+	CodePlainOnly   = "plain-only"  // the collector does not encrypt, and is not exempt from encryption
+	CodeTokenOver   = "token-over"  // the token of the collector's node has expired or is revoked
+	CodeFailed      = "failed"      // an error of unknown origin; see ErrorOf
+)
+
+// Codes for a file that was not sent, because the collector could not store its name.
+const (
+	CodeNoSubdirectories = "no-subdirectories" // the name has a slash
+	CodeNoExtendedNames  = "no-extended-names" // the collector's release is too old for the name
+	CodeLegacyName       = "legacy-name"       // the Node.js collector would lose the file
+)
+
+// Codes from a collector that decide what happens to a file. A collector has others too.
+const (
+	CodeUnderWay       = "under-way"       // an earlier request is still publishing the same id
+	CodeDigestMismatch = "digest-mismatch" // the received bytes do not match the offer's digest
+	CodeDigestConflict = "digest-conflict" // the id was published before with other content
+)
+
+// Error says why a file got no receipt, or why a probe failed. Several results may share one Error,
+// so callers must not modify it.
+type Error struct {
+	Outcome    Outcome
+	Status     int           // HTTP status of the response, or its equivalent; 0 if there was no response
+	Code       string        // stable and kebab-case: a Code constant, or any code from the collector
+	Detail     string        // the cause for an operator, such as "connection refused"
+	Address    string        // the collector's host:port if the connection failed, otherwise ""
+	RetryAfter time.Duration // the delay that the collector requested; 0 for none
+	Err        error         // the underlying error; may be nil
+}
+
+// ErrorOf returns the Error in the chain of err, which must not be nil. If there is none, nothing is
+// known about the file, so the outcome is Unknown.
+func ErrorOf(err error) *Error {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e
+	}
+	return &Error{Outcome: Unknown, Code: CodeFailed, Detail: err.Error(), Err: err}
+}
+
+// Error returns a text such as "unreachable: connection refused (10.0.0.7:10089)" or
+// "507 full: the disk is full".
+func (e *Error) Error() string {
+	text := e.Code
+	if e.Status != 0 {
+		text = fmt.Sprintf("%d %s", e.Status, e.Code)
+	}
+	if e.Detail != "" {
+		text += ": " + e.Detail
+	}
+	if e.Address != "" {
+		text += " (" + e.Address + ")"
+	}
+	return text
+}
+
+// Unwrap returns the underlying error.
+func (e *Error) Unwrap() error { return e.Err }
+
+// Local reports whether the attempt failed at the sender. Such an error says nothing about the
+// collector's health.
+func (e *Error) Local() bool {
+	return e.Code == CodeSource || e.Code == CodeBadOffer || e.Code == CodeCanceled
+}
+
+// FileSpecific reports whether the error concerns only this file, so that the collector may still
+// accept others.
+func (e *Error) FileSpecific() bool {
+	switch e.Code {
+	case CodeUnderWay, CodeDigestMismatch, CodeNoSubdirectories, CodeNoExtendedNames, CodeLegacyName:
+		return true
+	}
+	return e.Outcome == Permanent || e.Outcome == Settled
+}
+
+// Unavailable reports whether the collector is unreachable or not ready. It may return at any time.
+func (e *Error) Unavailable() bool {
+	const serviceUnavailable = 503
+	return e.Code == CodeUnreachable || e.Status == serviceUnavailable
+}
+
+// Throttled reports whether the collector, or a proxy in front of it, asked for fewer requests.
+func (e *Error) Throttled() bool {
+	const tooManyRequests = 429
+	return e.Status == tooManyRequests
+}

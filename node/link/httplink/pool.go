@@ -1,0 +1,21 @@
+package httplink
+
+import (
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/link"
+)
+
+// Config configures a [Pool]. The zero value is usable.
+type Config = transfer.ClientConfig
+
+// Pool holds the HTTP connections that its links share. It is safe for concurrent use.
+type Pool struct{ client *transfer.Client }
+
+// NewPool returns a pool without connecting.
+func NewPool(cfg Config) *Pool { return &Pool{transfer.NewClient(cfg)} }
+
+// Open returns a new link to a collector of any kind. It is a [link.Opener].
+func (p *Pool) Open(to link.Endpoint) link.Link { return &relayLink{client: p.client, to: to} }
+
+// Close closes idle connections. Calls in flight continue until they finish or their contexts end.
+func (p *Pool) Close() { p.client.Close() }

@@ -1,0 +1,107 @@
+package link
+
+import (
+	"cmp"
+	"context"
+	"io"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// Link sends files to one collector. It never chooses another collector, and it leaves retries to
+// its caller. All methods are safe for concurrent use and return promptly when ctx ends.
+type Link interface {
+	// Send delivers the offers and returns one result per offer, in the same order. A result
+	// without an error means that the collector has published the file. Every error is an
+	// [*Error]. Send does not modify offers and does not read a body after it has returned.
+	//
+	// Send accepts any offers. Small files share one request if [Capabilities.Batches] is set.
+	// Otherwise the files are sent one after another, until the collector as a whole fails.
+	Send(ctx context.Context, offers []Offer) []spool.Result
+
+	// Probe checks that the collector is reachable. It stores nothing at the collector and is
+	// cheap enough to call every second. An error is an [*Error].
+	Probe(ctx context.Context) error
+
+	// Settle sends the watermarks of an outbox without a file, so that the collector can drop the
+	// ledger rows below them. It does nothing unless [Capabilities.Receipts] is true. An error is
+	// an [*Error].
+	Settle(ctx context.Context, outbox spool.SpoolID, marks []spool.Mark) error
+
+	// Capabilities returns what the link has learned about the collector so far. The value
+	// changes only during Send. Capabilities performs no I/O, so the caller may hold a lock.
+	Capabilities() Capabilities
+}
+
+// Opener returns a new link to an endpoint. It performs no I/O. A link needs no Close, because its
+// connections belong to the provider of the Opener. The caller keeps a link for as long as the
+// endpoint is unchanged, since a new link has to learn the capabilities again.
+type Opener func(Endpoint) Link
+
+// Endpoint says where a collector is and which collector is expected there. It is comparable.
+type Endpoint struct {
+	Address string // host:port
+	// Network and Collector identify the intended collector, so that another collector at the same
+	// address rejects the requests. They are empty if the collector may not know these ids: in a
+	// static network, or if no member runs the collector.
+	Network, Collector string
+	// Node is set if no member runs the collector. It is the id of a client node, or [NoNode].
+	Node string
+}
+
+// NoNode is the [Endpoint.Node] of a collector that belongs to no node, such as a Node.js collector.
+const NoNode = "-"
+
+// EndpointOf returns the endpoint of a collector in a network's table. network is "" if the network
+// is static or unknown. An external collector may belong to another network and have other ids there.
+func EndpointOf(network string, c fsm.Collector) Endpoint {
+	e := Endpoint{Address: c.HostPort()}
+	if c.External {
+		e.Node = cmp.Or(c.Node, NoNode)
+	} else if network != "" {
+		e.Network, e.Collector = network, string(c.ID)
+	}
+	return e
+}
+
+// Capabilities describes what a collector supports. The zero value means that nothing is known yet.
+// It is comparable.
+type Capabilities struct {
+	// Known reports that the link has determined the collector's protocol. It becomes false again
+	// if other software appears to have taken over the address.
+	Known bool
+	// Legacy reports that the collector is bucket-relay for Node.js. It issues no receipts, checks
+	// no digests and cannot resume an upload, so delivery is at-least-once. Legacy implies Known.
+	Legacy bool
+	// Batches reports that Send can deliver several small files in one request. It implies Known.
+	Batches bool
+	// Subdirectories and ExtendedNames report that the collector has announced support for names
+	// with slashes and for names that fail [spool.IsBasicName]. The link asks the collector only
+	// when such a name is offered, so callers offer any legal name regardless of these fields.
+	Subdirectories, ExtendedNames bool
+}
+
+// Receipts reports whether the collector is known to issue receipts and to keep a ledger, so that
+// sending a file again under the same idempotency key does not duplicate it.
+func (c Capabilities) Receipts() bool { return c.Known && !c.Legacy }
+
+// Offer is a file to deliver.
+//
+// Key, the idempotency key, is required and has 1–128 printable ASCII characters. Body provides
+// Size bytes, and the collector verifies them against Digest. Several goroutines may read Body, one
+// at a time.
+type Offer struct {
+	spool.Arrival
+	Cluster string       // the intended cluster; a collector of another cluster rejects the file
+	Settled []spool.Mark // the watermarks of the outbox that issued Key
+	// Resume reports that the collector may have part of the file. Set it after an interrupted
+	// attempt. It is ignored for a collector that cannot resume.
+	Resume bool
+	Body   io.ReaderAt
+	// Unchanged, if not nil, means that Digest is unknown. The link then computes the digest while
+	// it sends, so that the file is read only once, and calls Unchanged after the last byte. An
+	// error prevents the collector from publishing the file, and Send returns it with [CodeSource].
+	// Unchanged requires a file of more than 64 KiB and cannot be combined with Resume.
+	Unchanged func() error
+}
