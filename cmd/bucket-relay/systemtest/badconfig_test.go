@@ -11,7 +11,7 @@ import (
 
 // mistaken is a configuration in which nearly every line has a mistake. A line
 // that ends in a comment "# want: WORDS" must be reported with these words.
-const mistaken = `nmae: n1                         # want: nmae
+const invalidConfig = `nmae: n1                         # want: nmae
 name: a/b                        # want: name
 data_dir: data
 http: localhost                  # want: http
@@ -50,8 +50,8 @@ tests:
   - { name: a, cluster: c, outbox: nope }   # want: outbox
 `
 
-// mistakenStatic is its static file.
-const mistakenStatic = `clusters:
+// invalidStatic is its static file.
+const invalidStatic = `clusters:
   c:
     mode: some                   # want: mode
     collectors:
@@ -60,10 +60,10 @@ const mistakenStatic = `clusters:
       - { id: z, address: 0.0.0.0, port: 1 }   # want: address
 `
 
-// TestBadConfigurationIsReportedAtOnce gives both commands that read a
+// TestAllConfigurationErrorsAreReportedAtOnce gives both commands that read a
 // configuration one full of mistakes: each is reported with its line and a
 // remedy, the exit code is 2, and nothing is created.
-func TestBadConfigurationIsReportedAtOnce(t *testing.T) {
+func TestAllConfigurationErrorsAreReportedAtOnce(t *testing.T) {
 	t.Parallel()
 	for _, command := range []string{"start", "check"} {
 		t.Run(command, func(t *testing.T) {
@@ -73,22 +73,22 @@ func TestBadConfigurationIsReportedAtOnce(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			for file, text := range map[string]string{"c.yaml": mistaken, "static.yaml": mistakenStatic} {
+			for file, text := range map[string]string{"c.yaml": invalidConfig, "static.yaml": invalidStatic} {
 				if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600); err != nil {
 					t.Fatal(err)
 				}
 			}
 			before := snapshot(t, dir)
 			p := startProcess(t, filepath.Join(t.TempDir(), "log"), relayBinary(t), nil, command, "--config", filepath.Join(dir, "c.yaml"))
-			if code := p.awaitEnd(patienceLimit).ExitCode(); code != 2 {
+			if code := p.awaitEnd(waitLimit).ExitCode(); code != 2 {
 				t.Errorf("exit code %d, want 2", code)
 			}
 			if after := snapshot(t, dir); !maps.Equal(before, after) {
 				t.Errorf("something was created or changed: %q, before %q", after, before)
 			}
 			text := strings.ReplaceAll(p.output(), dir+string(filepath.Separator), "")
-			checkReported(t, text, "c.yaml", mistaken)
-			checkReported(t, text, "static.yaml", mistakenStatic)
+			checkReported(t, text, "c.yaml", invalidConfig)
+			checkReported(t, text, "static.yaml", invalidStatic)
 			if t.Failed() {
 				t.Log(text)
 			}
@@ -101,35 +101,35 @@ func checkReported(t *testing.T, output, file, config string) {
 	t.Helper()
 	lines := strings.Split(output, "\n")
 	for i, line := range strings.Split(config, "\n") {
-		_, words, ok := strings.Cut(line, "# want: ")
+		_, fragment, ok := strings.Cut(line, "# want: ")
 		if !ok {
 			continue
 		}
 		place := fmt.Sprintf("%s:%d:", file, i+1)
 		found := false
-		for _, said := range lines {
-			message, remedy, _ := strings.Cut(said, "; ")
-			found = found || strings.HasPrefix(said, place) && strings.Contains(message, words) && remedy != ""
+		for _, reported := range lines {
+			message, remedy, _ := strings.Cut(reported, "; ")
+			found = found || strings.HasPrefix(reported, place) && strings.Contains(message, fragment) && remedy != ""
 		}
 		if !found {
-			t.Errorf("nothing with %q and a remedy at %s", words, place)
+			t.Errorf("nothing with %q and a remedy at %s", fragment, place)
 		}
 	}
 }
 
-// TestStartRefusesWithoutTraces has configurations that are whole, but cannot be
+// TestFailedStartChangesNothing has configurations that are whole, but cannot be
 // run: the exit code says so, and nothing is left behind.
-func TestStartRefusesWithoutTraces(t *testing.T) {
+func TestFailedStartChangesNothing(t *testing.T) {
 	t.Parallel()
 	t.Run("no such file", func(t *testing.T) {
 		p := startProcess(t, filepath.Join(t.TempDir(), "log"), relayBinary(t), nil, "start", "--config", filepath.Join(t.TempDir(), "none.yaml"))
-		if code := p.awaitEnd(patienceLimit).ExitCode(); code != 2 {
+		if code := p.awaitEnd(waitLimit).ExitCode(); code != 2 {
 			t.Errorf("exit code %d, want 2\n%s", code, p.output())
 		}
 	})
 	t.Run("unknown flag", func(t *testing.T) {
 		p := startProcess(t, filepath.Join(t.TempDir(), "log"), relayBinary(t), nil, "start", "--cofnig", "x")
-		if code := p.awaitEnd(patienceLimit).ExitCode(); code != 2 {
+		if code := p.awaitEnd(waitLimit).ExitCode(); code != 2 {
 			t.Errorf("exit code %d, want 2\n%s", code, p.output())
 		}
 	})
@@ -140,7 +140,7 @@ func TestStartRefusesWithoutTraces(t *testing.T) {
 		first.startReady()
 		before := snapshot(t, out.dir)
 		second.start()
-		if code := second.awaitEnd(patienceLimit).ExitCode(); code != 1 {
+		if code := second.awaitEnd(waitLimit).ExitCode(); code != 1 {
 			t.Errorf("exit code %d, want 1\n%s", code, second.tail())
 		}
 		if text := second.output(); !strings.Contains(text, out.dir) || !strings.Contains(text, "in use") {

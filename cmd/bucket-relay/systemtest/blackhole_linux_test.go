@@ -17,22 +17,22 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// TestBlackHoleCostsOthersLittle measures how fast files reach a healthy
+// TestBlackHoleDoesNotSlowOtherCollectors measures how fast files reach a healthy
 // collector while an uploader also has files for one that swallows its packets,
 // against an uploader of the same process that does not. Runs of the two take
 // turns, so that what else the machine does falls on both. The promise is that
 // less than 10 % is lost. The full run is held to it; beside other tests one run says
 // nothing about speed, but that all arrives.
-func TestBlackHoleCostsOthersLittle(t *testing.T) {
-	besideOthers(t)
+func TestBlackHoleDoesNotSlowOtherCollectors(t *testing.T) {
+	parallelUnlessFull(t)
 	t.Run("no handshake", func(t *testing.T) {
-		measureBesideBlackHole(t, func(_ *testing.T, _ *world, sick *inbox) {
-			sick.listed.port = fullBacklog(t)
+		measureBesideBlackHole(t, func(_ *testing.T, _ *world, unreachable *inbox) {
+			unreachable.listed.port = fullBacklog(t)
 		})
 	})
 	t.Run("stopped process", func(t *testing.T) {
-		measureBesideBlackHole(t, func(t *testing.T, w *world, sick *inbox) {
-			n := w.node("sick", sick)
+		measureBesideBlackHole(t, func(t *testing.T, w *world, unreachable *inbox) {
+			n := w.node("sick", unreachable)
 			n.startReady()
 			signalProcess(t, n, syscall.SIGSTOP)
 			t.Cleanup(func() { signalProcess(t, n, syscall.SIGCONT) })
@@ -44,7 +44,7 @@ func TestBlackHoleCostsOthersLittle(t *testing.T) {
 // to claim them costs nothing to speak of: that work is not what is measured.
 const (
 	holeFiles = 2000
-	holeSick  = holeFiles / 100
+	holeStuck = holeFiles / 100
 	holeBytes = 1 << 10
 )
 
@@ -55,8 +55,8 @@ func measureBesideBlackHole(t *testing.T, swallow func(*testing.T, *world, *inbo
 	beside, alone := w.outbox("beside", "a"), w.outbox("alone", "b")
 	// The files that go nowhere are looked at in both, and claimed in one.
 	beside.nexthop, alone.nexthop = toCluster, `'name startsWith "sick." ? nil : "b"'`
-	a, b, sick := w.inbox("a", "a"), w.inbox("b", "b"), w.inbox("sick", "sick")
-	swallow(t, w, sick)
+	a, b, unreachable := w.inbox("a", "a"), w.inbox("b", "b"), w.inbox("sick", "sick")
+	swallow(t, w, unreachable)
 	down, up := w.node("down", a, b), w.node("up", beside, alone)
 	down.startReady()
 	up.startReady()
@@ -104,11 +104,11 @@ func measureBesideBlackHole(t *testing.T, swallow func(*testing.T, *world, *inbo
 			held++
 		}
 	}
-	if want := len(ratios) * holeSick; held != want {
+	if want := len(ratios) * holeStuck; held != want {
 		t.Errorf("%d files are held for the black hole, want %d", held, want)
 	}
 	// The runs may be over before the first request is given up.
-	waitFor(t, patienceLimit, "spools says why they wait", func() (bool, string) {
+	waitFor(t, waitLimit, "spools says why they wait", func() (bool, string) {
 		target := targetOf(up, "sick")
 		return target.State == httpapi.TargetBackoff && target.Reason != "", fmt.Sprintf("%+v", target)
 	})
@@ -123,7 +123,7 @@ func timeRun(t *testing.T, w *world, o *outbox, in *inbox, round int) time.Durat
 	var names []string
 	for i := range holeFiles {
 		names = append(names, fmt.Sprintf("%s.%d.%d", in.cluster, round, i))
-		if i%(holeFiles/holeSick) == 0 {
+		if i%(holeFiles/holeStuck) == 0 {
 			names = append(names, fmt.Sprintf("sick.%d.%d", round, i))
 		}
 	}
@@ -138,17 +138,17 @@ func timeRun(t *testing.T, w *world, o *outbox, in *inbox, round int) time.Durat
 			t.Fatal(err)
 		}
 	}
-	var there []string
-	waitFor(t, patienceLimit, "files at "+in.id, func() (bool, string) {
+	var present []string
+	waitFor(t, waitLimit, "files at "+in.id, func() (bool, string) {
 		var err error
-		if there, err = listNames(in.dir); err != nil {
+		if present, err = listNames(in.dir); err != nil {
 			t.Fatal(err)
 		}
-		n := len(there) - 1 // .relay
+		n := len(present) - 1 // .relay
 		return n == holeFiles, fmt.Sprintf("%d of %d", n, holeFiles)
 	})
 	took := time.Since(start)
-	for _, name := range there { // the next run begins with an empty inbox
+	for _, name := range present { // the next run begins with an empty inbox
 		if name != ".relay" {
 			if err := os.Remove(filepath.Join(in.dir, name)); err != nil {
 				t.Fatal(err)

@@ -74,7 +74,7 @@ func buckets(t *testing.T, dir string) string {
 // awaitJournal waits until the journal in dir has some text.
 func awaitJournal(t *testing.T, dir, text string) {
 	t.Helper()
-	waitFor(t, patienceLimit, "a journal with "+text, func() (bool, string) {
+	waitFor(t, waitLimit, "a journal with "+text, func() (bool, string) {
 		files, _ := filepath.Glob(filepath.Join(dir, ".bucket", "=", "*.journal"))
 		for _, file := range files {
 			if data, err := os.ReadFile(file); err == nil && bytes.Contains(data, []byte(text)) {
@@ -102,7 +102,7 @@ func TestBucketWritesTheLastSliceOnASignal(t *testing.T) {
 
 // Who was held up for longer than it waits, together with its writer, has not waited: the
 // last lines may just have come.
-func TestBucketHeldUpAfterASignalWaitsAnew(t *testing.T) {
+func TestBucketSuspendedAfterASignalRestartsItsWait(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	p, in := startBucket(t, "--spool", dir, "--unit", "24h", "--journal")
@@ -118,13 +118,13 @@ func TestBucketHeldUpAfterASignalWaitsAnew(t *testing.T) {
 	if err := p.cmd.Process.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	code := p.awaitEnd(patienceLimit).ExitCode()
+	code := p.awaitEnd(waitLimit).ExitCode()
 	if got := buckets(t, dir); got != "first\nlast\n" || code != 0 {
 		t.Errorf("exit code %d, written: %q", code, got)
 	}
 }
 
-func TestBucketKilledGoesOnFromItsJournal(t *testing.T) {
+func TestKilledBucketResumesFromItsJournal(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	p, in := startBucket(t, "--spool", dir, "--unit", "24h", "--journal")
@@ -135,7 +135,7 @@ func TestBucketKilledGoesOnFromItsJournal(t *testing.T) {
 		t.Fatalf("before its time there is %q", got)
 	}
 	p, in = startBucket(t, "--spool", dir, "--unit", "24h", "--journal")
-	waitFor(t, patienceLimit, "what was in the journal", func() (bool, string) {
+	waitFor(t, waitLimit, "what was in the journal", func() (bool, string) {
 		got := buckets(t, dir)
 		return got == "one\ntwo\n", got
 	})
@@ -143,7 +143,7 @@ func TestBucketKilledGoesOnFromItsJournal(t *testing.T) {
 	if err := in.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if code := p.awaitEnd(patienceLimit).ExitCode(); code != 0 || len(buckets(t, dir)) != len("one\ntwo\nthree\n") {
+	if code := p.awaitEnd(waitLimit).ExitCode(); code != 0 || len(buckets(t, dir)) != len("one\ntwo\nthree\n") {
 		t.Errorf("exit code %d, in the files %q", code, buckets(t, dir))
 	}
 }
@@ -152,21 +152,21 @@ func TestBucketKilledGoesOnFromItsJournal(t *testing.T) {
 // no line is dropped. Later all is there.
 func TestBucketStopsReadingWhileNothingCanBeWritten(t *testing.T) {
 	t.Parallel()
-	notUnderRace(t)
+	skipUnderRace(t)
 	const line, lines = 1_000_000, 120 // fmt pads to no more
 	dir := t.TempDir()
 	p, in := startBucket(t, "--spool", dir, "--unit", "1s")
 	stage, aside := filepath.Join(dir, ".bucket", "="), filepath.Join(dir, ".bucket", "aside")
-	waitFor(t, patienceLimit, "its start", func() (bool, string) {
+	waitFor(t, waitLimit, "its start", func() (bool, string) {
 		_, err := os.Stat(filepath.Join(stage, "lock"))
 		return err == nil, fmt.Sprint(err)
 	})
-	waitFor(t, patienceLimit, "the end of its start", func() (bool, string) {
+	waitFor(t, waitLimit, "the end of its start", func() (bool, string) {
 		_, err := os.Lstat(filepath.Join(dir, ".bucket-probe="))
 		return os.IsNotExist(err), fmt.Sprint(err)
 	})
 	mustWrite(t, in, "begin\n")
-	waitFor(t, patienceLimit, "the first file", func() (bool, string) { return buckets(t, dir) != "", "" })
+	waitFor(t, waitLimit, "the first file", func() (bool, string) { return buckets(t, dir) != "", "" })
 	if err := os.Rename(stage, aside); err != nil {
 		t.Fatal(err)
 	}
@@ -183,7 +183,7 @@ func TestBucketStopsReadingWhileNothingCanBeWritten(t *testing.T) {
 		}
 		written <- in.Close()
 	}()
-	waitFor(t, patienceLimit, "a full memory and a complaint", func() (bool, string) {
+	waitFor(t, waitLimit, "a full memory and a complaint", func() (bool, string) {
 		return taken.Load() >= 66 && strings.Contains(p.output(), "no such file"), fmt.Sprint(taken.Load(), p.output())
 	})
 	if n := taken.Load(); n > 69 {
@@ -195,7 +195,7 @@ func TestBucketStopsReadingWhileNothingCanBeWritten(t *testing.T) {
 	if err := <-written; err != nil {
 		t.Fatal(err)
 	}
-	if code := p.awaitEnd(patienceLimit).ExitCode(); code != 0 {
+	if code := p.awaitEnd(waitLimit).ExitCode(); code != 0 {
 		t.Errorf("exit code %d\n%s", code, p.tail())
 	}
 	times := make(map[string]int)
@@ -238,7 +238,7 @@ func TestBucketEndsSoonAfterASignal(t *testing.T) {
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	code := p.awaitEnd(patienceLimit).ExitCode()
+	code := p.awaitEnd(waitLimit).ExitCode()
 	if took := time.Since(begun); took > 20*time.Second {
 		t.Errorf("it took %s", took)
 	}

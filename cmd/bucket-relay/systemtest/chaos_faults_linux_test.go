@@ -92,7 +92,7 @@ func (c *chaos) replace(n *node) {
 func (c *chaos) startWipedSite() {
 	c.site.start()
 	removed := map[string]bool{}
-	waitFor(c.t, patienceLimit, "the site is ready", func() (bool, string) {
+	waitFor(c.t, waitLimit, "the site is ready", func() (bool, string) {
 		status := c.site.status()
 		for _, cluster := range chaosClusters {
 			for _, id := range c.members[0].idsOf(cluster) {
@@ -154,7 +154,7 @@ func (c *chaos) closeNetwork() {
 	for _, n := range append(slices.Clone(c.members), c.source) {
 		n.net.insecure = false
 		n.writeConfig()
-		n.hup("configuration reloaded")
+		n.sighup("configuration reloaded")
 	}
 	c.awaitRecovery()
 }
@@ -197,7 +197,7 @@ func (c *chaos) changeSiteToken(clusters ...string) {
 	steps := []func(){
 		func() {
 			c.siteToken = c.issueToken(c.site, "collect", clusters...)
-			c.site.hup("configuration reloaded")
+			c.site.sighup("configuration reloaded")
 		},
 		func() { c.members[0].mustRequest(http.MethodDelete, "/v1/tokens/"+old, "") },
 	}
@@ -207,7 +207,7 @@ func (c *chaos) changeSiteToken(clusters ...string) {
 	c.hold(shortOutage)
 	steps[1-first]()
 	for _, sender := range c.senders {
-		waitFor(c.t, patienceLimit, sender.name+" knows that token "+old+" is revoked", func() (bool, string) {
+		waitFor(c.t, waitLimit, sender.name+" knows that token "+old+" is revoked", func() (bool, string) {
 			var table struct{ Revoked []string }
 			sender.get("/v1/clusters", &table)
 			return slices.Contains(table.Revoked, old), fmt.Sprint(table.Revoked)

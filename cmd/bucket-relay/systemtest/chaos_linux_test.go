@@ -101,7 +101,7 @@ func (c *chaos) run(faults []func()) {
 // start forms a network that has a network key but still accepts clients without a token.
 // It returns when the senders know every collector.
 func (c *chaos) start() {
-	together(c.members...)
+	bootstrapTogether(c.members...)
 	withKey(c.networkKey("key"), c.members...)
 	c.source.net.servers, c.site.net.servers = nil, nil
 	for _, n := range c.members {
@@ -120,7 +120,7 @@ func (c *chaos) start() {
 		for _, cluster := range chaosClusters {
 			sender.awaitIDs(cluster, 3)
 		}
-		waitFor(c.t, patienceLimit, sender.name+" knows the mode", func() (bool, string) {
+		waitFor(c.t, waitLimit, sender.name+" knows the mode", func() (bool, string) {
 			mode := sender.table().Clusters[chaosOne].Mode
 			return mode == "one", mode
 		})
@@ -141,7 +141,7 @@ func (c *chaos) awaitVoters() {
 	for _, n := range c.members {
 		n.awaitReady()
 	}
-	waitFor(c.t, patienceLimit, "three healthy voters", func() (bool, string) {
+	waitFor(c.t, waitLimit, "three healthy voters", func() (bool, string) {
 		var health struct {
 			Healthy   bool
 			Voters    int
@@ -162,7 +162,7 @@ func (c *chaos) logf(format string, args ...any) {
 func (c *chaos) hold(most int) {
 	c.t.Helper()
 	until := c.oracle.made() + 5 + c.rng.IntN(most-4)
-	waitFor(c.t, patienceLimit, "more files", func() (bool, string) { return c.oracle.made() >= until, "" })
+	waitFor(c.t, waitLimit, "more files", func() (bool, string) { return c.oracle.made() >= until, "" })
 }
 
 // pick returns between one and most random nodes, none of them among except.

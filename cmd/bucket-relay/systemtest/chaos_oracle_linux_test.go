@@ -122,7 +122,7 @@ func (o *oracle) awaitNewFiles() {
 		if group[0] == o.forbidden {
 			continue
 		}
-		waitFor(o.w.t, patienceLimit, fmt.Sprintf("a file numbered %d or higher from each sender in %s", from, group), func() (bool, string) {
+		waitFor(o.w.t, waitLimit, fmt.Sprintf("a file numbered %d or higher from each sender in %s", from, group), func() (bool, string) {
 			for _, n := range o.w.nodes {
 				if !n.running() {
 					o.w.t.Fatalf("node %s exited: %v", n.name, n.state)
@@ -159,7 +159,7 @@ func (o *oracle) check() {
 	o.stop()
 	for _, n := range o.senders {
 		for _, out := range n.outboxes {
-			out.awaitEmpty(patienceLimit)
+			out.awaitEmpty(waitLimit)
 			n.awaitQueued(out.name, 0)
 			if dead := out.dead(); len(dead) > 0 {
 				o.w.t.Errorf("outbox %s has dead letters: %q", out.name, dead)
@@ -200,7 +200,7 @@ func (in *watchedInbox) finishReading() {
 	in.t.Helper()
 	r := in.readers[len(in.readers)-1]
 	r.stop()
-	if err := r.look(); err != nil {
+	if err := r.scan(); err != nil {
 		in.t.Fatal(err)
 	}
 	for _, fault := range r.faults {

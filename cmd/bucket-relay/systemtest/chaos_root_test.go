@@ -39,10 +39,10 @@ func (c *chaos) dropPackets(h *hosts) {
 				continue
 			}
 			if direction != "from" {
-				h.deafen(i, j)
+				h.dropFrom(i, j)
 			}
 			if direction != "to" {
-				h.deafen(j, i)
+				h.dropFrom(j, i)
 			}
 		}
 	}

@@ -85,9 +85,9 @@ func pause(t testing.TB, d time.Duration) {
 // the processes has ticks of 10 ms.
 const idleSpan = 25 * time.Second
 
-// onlyFull skips a test that nothing but a machine of its own can pass. Those that
+// skipUnlessFull skips a test that nothing but a machine of its own can pass. Those that
 // are left run at the same time, after all others: idle nodes don't disturb each other.
-func onlyFull(t *testing.T) {
+func skipUnlessFull(t *testing.T) {
 	if !isFull() {
 		t.Skip("measures, and needs a machine of its own: BUCKET_RELAY_FULL=1")
 	}
@@ -104,7 +104,7 @@ func outboxesOf(w *world, cluster string, n int) (out []any) {
 // Three nodes with ten outboxes and no network cost nothing while nothing is to
 // do: no wake-up but the schedule's, and the runtime's own.
 func TestIdleOutboxesCostNothing(t *testing.T) {
-	onlyFull(t)
+	skipUnlessFull(t)
 	w := newWorld(t)
 	in := w.inbox("c1", "c")
 	spools := outboxesOf(w, "c", 10)
@@ -129,12 +129,12 @@ func TestIdleOutboxesCostNothing(t *testing.T) {
 // depends on the machine, up to twofold where it is a virtual one, so the time is only
 // held to what nothing but a mistake would take.
 func TestIdleNetworkCostsLittle(t *testing.T) {
-	onlyFull(t)
+	skipUnlessFull(t)
 	w := newWorld(t)
 	spools := outboxesOf(w, "c", 10)
 	spools = append(spools, w.netInbox("c1", "c"))
 	nodes := []*node{w.member("n1", spools[:5]...), w.member("n2", spools[5:10]...), w.member("n3", spools[10:]...)}
-	together(nodes...)
+	bootstrapTogether(nodes...)
 	startAll(nodes...)
 	for _, n := range nodes {
 		n.awaitReady()

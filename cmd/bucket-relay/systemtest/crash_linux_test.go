@@ -20,7 +20,7 @@ func TestCrashEndsWithSignalAndNoCoreDump(t *testing.T) {
 	if err := n.cmd.Process.Signal(syscall.SIGQUIT); err != nil {
 		t.Fatal(err)
 	}
-	state := n.awaitEnd(patienceLimit)
+	state := n.awaitEnd(waitLimit)
 	if status := state.Sys().(syscall.WaitStatus); status.Signal() != syscall.SIGABRT || status.CoreDump() {
 		t.Errorf("the node ended with %q, want SIGABRT without a core dump", state)
 	}

@@ -18,9 +18,9 @@ import (
 
 // crashCase says how one crash point is reached.
 type crashCase struct {
-	owner string // node whose process crosses it: "up" or "down"
-	left  string // what must be on disk when it is crossed: claims, stage, dead, archive, or nothing in particular
-	play  scenario
+	owner    string // node whose process crosses it: "up" or "down"
+	left     string // what must be on disk when it is crossed: claims, stage, dead, archive, or nothing in particular
+	scenario scenario
 }
 
 // crashCases has every crash point of the spool. A point that no scenario
@@ -159,8 +159,8 @@ type crashRun struct {
 	reader          *reader   // of in
 	others          []*reader // of further inboxes, which get the same files
 	also            []string  // inboxes that share the files of in
-	over            bool      // the crash was
-	cutter          *cutter   // between up and down, in some scenarios
+	crashed         bool      // the crash was
+	cutProxy        *cutProxy // between up and down, in some scenarios
 	producer        *producer
 	samples         *samples
 }
@@ -183,37 +183,37 @@ type scenario struct {
 func runCrash(t *testing.T, point string, nth int, c crashCase) {
 	w := newWorld(t)
 	r := &crashRun{world: w, point: point, nth: nth, samples: newSamples(uint64(nth))}
-	c.play.build(r)
+	c.scenario.build(r)
 	r.up.bin, r.down.bin = crashBinary(t), crashBinary(t)
 	r.owner = map[string]*node{"up": r.up, "down": r.down}[c.owner]
 	r.producer = newProducer(t, r.out.dir, r.samples)
 	r.reader = readInboxesOf(t, append(r.also, r.in.dir), identifySample, takeSome)
 
-	r.down.startReady(r.trap(r.down)...)
-	r.up.startReady(r.trap(r.up)...)
-	if c.play.prepare != nil {
-		c.play.prepare(r)
+	r.down.startReady(r.crashEnv(r.down)...)
+	r.up.startReady(r.crashEnv(r.up)...)
+	if c.scenario.prepare != nil {
+		c.scenario.prepare(r)
 	}
 	for i := 0; !r.died(); i++ {
 		if i == maxWaves {
 			t.Fatalf("%s was not crossed %d times in %d waves", point, nth, maxWaves)
 		}
-		c.play.wave(r)
+		c.scenario.wave(r)
 	}
 	r.checkDeath(c.left)
-	r.over = true
+	r.crashed = true
 	r.owner.restart()
 	r.owner.awaitReady()
-	c.play.wave(r)
-	if c.play.finish != nil {
-		c.play.finish(r)
+	c.scenario.wave(r)
+	if c.scenario.finish != nil {
+		c.scenario.finish(r)
 	}
 	r.checkInvariants()
 }
 
 // trap is what arms the crash point in its owner's process, until it crashed.
-func (r *crashRun) trap(n *node) []string {
-	if n != r.owner || r.over {
+func (r *crashRun) crashEnv(n *node) []string {
+	if n != r.owner || r.crashed {
 		return nil
 	}
 	return []string{fmt.Sprintf("BUCKET_RELAY_CRASH=%s:%d", r.point, r.nth)}
@@ -224,7 +224,7 @@ func (r *crashRun) died() bool { return !r.owner.running() }
 // awaitOr waits for a condition, or for the death of the owner.
 func (r *crashRun) awaitOr(what string, cond func() (bool, string)) {
 	r.t.Helper()
-	waitFor(r.t, patienceLimit, what, func() (bool, string) {
+	waitFor(r.t, waitLimit, what, func() (bool, string) {
 		if r.died() {
 			return true, "dead"
 		}
@@ -251,18 +251,18 @@ func (r *crashRun) checkDeath(left string) {
 	if !n.killedBySIGKILL() || !strings.Contains(n.output(), "crash point "+r.point+" reached") {
 		r.t.Fatalf("%s did not die of %s but: %v\n%s", n.name, r.point, n.state, n.tail())
 	}
-	there := true
+	present := true
 	switch left {
 	case "claims":
-		there = len(r.out.claimed()) > 0
+		present = len(r.out.claimed()) > 0
 	case "dead":
-		there = len(r.out.dead()) > 0
+		present = len(r.out.dead()) > 0
 	case "stage":
-		there = len(r.in.staged()) > 0
+		present = len(r.in.staged()) > 0
 	case "archive":
-		there = len(listFiles(r.t, filepath.Join(r.dir, "archive"))) > 0
+		present = len(listFiles(r.t, filepath.Join(r.dir, "archive"))) > 0
 	}
-	if !there {
+	if !present {
 		r.t.Fatalf("%s was crossed without any %s on disk", r.point, left)
 	}
 }
@@ -271,9 +271,9 @@ func (r *crashRun) checkDeath(left string) {
 func (r *crashRun) checkInvariants() {
 	r.t.Helper()
 	for _, reader := range append(r.others, r.reader) {
-		reader.await(patienceLimit, r.samples.made())
+		reader.await(waitLimit, r.samples.made())
 	}
-	r.out.awaitEmpty(patienceLimit)
+	r.out.awaitEmpty(waitLimit)
 	r.in.checkStage()
 	r.up.stop()
 	r.down.stop()

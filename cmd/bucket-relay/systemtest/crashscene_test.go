@@ -23,14 +23,14 @@ var plain = scenario{
 var oneByOne = scenario{
 	build: plain.build,
 	wave: func(r *crashRun) {
-		letInboxesRest()
+		letInboxesIdle()
 		r.producer.drop(1)
 		r.awaitDelivered()
 	},
 }
 
-// letInboxesRest takes the time after which an inbox is idle, which nothing but that time tells.
-func letInboxesRest() { <-time.After(10 * time.Millisecond) }
+// letInboxesIdle takes the time after which an inbox is idle, which nothing but that time tells.
+func letInboxesIdle() { <-time.After(10 * time.Millisecond) }
 
 // pair lays out one outbox, one inbox and a node for each. The options are
 // those of the outbox.
@@ -142,15 +142,15 @@ var rebinding = scenario{
 // targetState tells how a collector stands in the eyes of the node's outboxes.
 func (n *node) targetState(collector string) string {
 	status, body := httpGet(n.w.t.Context(), n.admin+"/v1/spools")
-	var answer struct {
+	var response struct {
 		Spools []struct {
 			Targets []struct{ Collector, State, Reason string }
 		}
 	}
-	if err := json.Unmarshal([]byte(body), &answer); err != nil {
+	if err := json.Unmarshal([]byte(body), &response); err != nil {
 		return fmt.Sprintf("%d %s", status, body)
 	}
-	for _, s := range answer.Spools {
+	for _, s := range response.Spools {
 		for _, t := range s.Targets {
 			if t.Collector == collector {
 				return strings.TrimSpace(t.State + " " + t.Reason)
@@ -205,11 +205,11 @@ var refusing = scenario{
 	},
 	finish: func(r *crashRun) {
 		made := r.samples.made()
-		waitFor(r.t, patienceLimit, "two of five files dead, the others published", func() (bool, string) {
+		waitFor(r.t, waitLimit, "two of five files dead, the others published", func() (bool, string) {
 			seen, dead := r.reader.seen(), len(r.listDead())
 			return seen+dead == made && dead*5 == made*2, fmt.Sprintf("%d published, %d dead of %d", seen, dead, made)
 		})
-		r.unlimit()
+		r.removeLimits()
 		r.retryAll()
 	},
 }
@@ -225,11 +225,11 @@ var retrying = scenario{
 	},
 	prepare: func(r *crashRun) {
 		r.producer.dropOf(8, tooLarge)
-		waitFor(r.t, patienceLimit, "8 dead files", func() (bool, string) {
+		waitFor(r.t, waitLimit, "8 dead files", func() (bool, string) {
 			dead, claimed := r.listDead(), r.out.claimed()
 			return len(dead) == 8 && len(claimed) == 0, fmt.Sprintf("%q, claimed %q", dead, claimed)
 		})
-		r.unlimit()
+		r.removeLimits()
 	},
 	wave: func(r *crashRun) {
 		dead := r.listDead()
@@ -246,7 +246,7 @@ var retrying = scenario{
 }
 
 // unlimit starts the collecting node again without limits.
-func (r *crashRun) unlimit() {
+func (r *crashRun) removeLimits() {
 	r.down.stop()
 	for _, in := range r.down.inboxes {
 		in.options = nil
@@ -256,7 +256,7 @@ func (r *crashRun) unlimit() {
 
 // retryAll retries every dead file, until there is none.
 func (r *crashRun) retryAll() {
-	waitFor(r.t, patienceLimit, "no dead files", func() (bool, string) {
+	waitFor(r.t, waitLimit, "no dead files", func() (bool, string) {
 		dead := r.listDead()
 		for _, id := range dead {
 			r.retry(id)
@@ -269,13 +269,13 @@ func (r *crashRun) retryAll() {
 // the same id for each, and counts once.
 func (r *crashRun) listDead() (ids []string) {
 	status, body := httpGet(r.t.Context(), r.up.admin+"/v1/dead")
-	var answer struct {
+	var response struct {
 		Dead []struct{ ID, Code, Reason string }
 	}
-	if err := json.Unmarshal([]byte(body), &answer); err != nil {
+	if err := json.Unmarshal([]byte(body), &response); err != nil {
 		return []string{fmt.Sprintf("%d %s", status, body)}
 	}
-	for _, d := range answer.Dead {
+	for _, d := range response.Dead {
 		if d.Code != "too-large" || d.Reason == "" {
 			r.t.Errorf("dead file %s has code %q and reason %q", d.ID, d.Code, d.Reason)
 		}
@@ -307,11 +307,11 @@ func (r *crashRun) retry(id string) {
 var cutting = scenario{
 	build: func(r *crashRun) {
 		r.pair()
-		r.cutter = newCutter(r.t, r.in.port)
-		r.in.listed.port = r.cutter.port
+		r.cutProxy = newCutProxy(r.t, r.in.port)
+		r.in.listed.port = r.cutProxy.port
 	},
 	wave: func(r *crashRun) {
-		r.cutter.cutAfter(2 << 20)
+		r.cutProxy.cutAfter(2 << 20)
 		r.producer.dropOf(1, 3<<20)
 		r.awaitDelivered()
 	},
@@ -325,10 +325,10 @@ var recovering = scenario{
 		r.down.stop()
 		r.producer.drop(60)
 		r.down.restart("BUCKET_RELAY_CRASH=S6.published-some:1")
-		if !r.down.awaitEnd(patienceLimit).Exited() {
-			r.down.restart(r.trap(r.down)...)
+		if !r.down.awaitEnd(waitLimit).Exited() {
+			r.down.restart(r.crashEnv(r.down)...)
 		}
-		waitFor(r.t, patienceLimit, "collector ready or dead", func() (bool, string) {
+		waitFor(r.t, waitLimit, "collector ready or dead", func() (bool, string) {
 			status, body := httpGet(r.t.Context(), r.down.admin+"/readyz")
 			return r.died() || status == http.StatusOK, fmt.Sprintf("%d %s", status, body)
 		})

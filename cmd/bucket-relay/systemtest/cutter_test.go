@@ -10,7 +10,7 @@ import (
 
 // cutter is a wire between an uploader and a collector that breaks when it is
 // told to.
-type cutter struct {
+type cutProxy struct {
 	port   int // on 127.0.0.1
 	target string
 	wg     sync.WaitGroup
@@ -20,14 +20,14 @@ type cutter struct {
 	conns map[net.Conn]struct{}
 }
 
-// newCutter starts a wire to a port of 127.0.0.1, which ends with the test.
-func newCutter(t testing.TB, target int) *cutter {
+// newCutProxy starts a wire to a port of 127.0.0.1, which ends with the test.
+func newCutProxy(t testing.TB, target int) *cutProxy {
 	t.Helper()
 	ln, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(freePort(t))))
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cutter{
+	c := &cutProxy{
 		port:   ln.Addr().(*net.TCPAddr).Port,
 		target: net.JoinHostPort("127.0.0.1", strconv.Itoa(target)),
 		left:   -1, conns: map[net.Conn]struct{}{},
@@ -43,13 +43,13 @@ func newCutter(t testing.TB, target int) *cutter {
 
 // cutAfter has every connection cut when n more bytes went to the collector.
 // Those made later are whole again.
-func (c *cutter) cutAfter(n int64) {
+func (c *cutProxy) cutAfter(n int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.left = n
 }
 
-func (c *cutter) acceptLoop(ln net.Listener) {
+func (c *cutProxy) acceptLoop(ln net.Listener) {
 	for {
 		client, err := ln.Accept()
 		if err != nil {
@@ -63,13 +63,13 @@ func (c *cutter) acceptLoop(ln net.Listener) {
 		c.mu.Lock()
 		c.conns[client], c.conns[server] = struct{}{}, struct{}{}
 		c.mu.Unlock()
-		c.wg.Go(func() { c.carry(server, &counted{client, c}) })
-		c.wg.Go(func() { c.carry(client, server) })
+		c.wg.Go(func() { c.pipe(server, &countingConn{client, c}) })
+		c.wg.Go(func() { c.pipe(client, server) })
 	}
 }
 
 // carry copies one direction. Its end is the end of both.
-func (c *cutter) carry(to net.Conn, from io.Reader) {
+func (c *cutProxy) pipe(to net.Conn, from io.Reader) {
 	_, _ = io.Copy(to, from) // a broken wire is what this is for
 	_ = to.Close()
 	if conn, ok := from.(io.Closer); ok {
@@ -78,7 +78,7 @@ func (c *cutter) carry(to net.Conn, from io.Reader) {
 }
 
 // cut breaks every connection.
-func (c *cutter) cut() {
+func (c *cutProxy) cut() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for conn := range c.conns {
@@ -88,12 +88,12 @@ func (c *cutter) cut() {
 }
 
 // counted counts what goes to the collector.
-type counted struct {
+type countingConn struct {
 	net.Conn
-	c *cutter
+	c *cutProxy
 }
 
-func (r *counted) Read(p []byte) (int, error) {
+func (r *countingConn) Read(p []byte) (int, error) {
 	n, err := r.Conn.Read(p[:min(len(p), 32<<10)])
 	r.c.mu.Lock()
 	due := r.c.left >= 0 && r.c.left <= int64(n)

@@ -12,9 +12,9 @@ import (
 
 // Debian and Ubuntu write the host's own name into /etc/hosts as 127.0.1.1. With
 // that name to advertise, nodes meet and vote all the same.
-func TestNodesMeetAlthoughTheirNamesAreLoopbackAtHome(t *testing.T) {
+func TestNetworkFormsWhenOwnHostNameResolvesToLoopback(t *testing.T) {
 	w := newWorld(t)
-	nodes, _, _ := trio(w)
+	nodes, _, _ := newTrio(w)
 	h := newHosts(t, len(nodes))
 	var join []string
 	for i, n := range nodes {
@@ -41,11 +41,11 @@ func TestNodesMeetAlthoughTheirNamesAreLoopbackAtHome(t *testing.T) {
 		n.net.join, n.net.expect = join, len(nodes)
 	}
 	startAll(nodes...)
-	waitFor(t, patienceLimit, "three vote", func() (bool, string) {
-		var saw []string
+	waitFor(t, waitLimit, "three vote", func() (bool, string) {
+		var observed []string
 		for _, n := range nodes {
-			saw = append(saw, n.status().Role)
+			observed = append(observed, n.status().Role)
 		}
-		return strings.Count(strings.Join(saw, " "), "voter") == 2, fmt.Sprint(saw)
+		return strings.Count(strings.Join(observed, " "), "voter") == 2, fmt.Sprint(observed)
 	})
 }

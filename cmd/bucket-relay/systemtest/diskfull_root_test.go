@@ -50,7 +50,7 @@ func testFullInbox(t *testing.T, full fullDisk, restart bool) {
 	s := newSamples(61)
 	p := newProducer(t, out.dir, s)
 	p.drop(5)
-	out.awaitEmpty(patienceLimit)
+	out.awaitEmpty(waitLimit)
 
 	filler := full.fill(t, in.dir)
 	checkFull(t, in)
@@ -68,7 +68,7 @@ func testFullInbox(t *testing.T, full fullDisk, restart bool) {
 		checkFull(t, in)
 	}
 	for name := range snapshot(t, in.dir, ".*") {
-		if name != "." && !published.MatchString(name) {
+		if name != "." && !sampleName.MatchString(name) {
 			t.Errorf("a full inbox shows %q", name)
 		}
 	}
@@ -76,10 +76,10 @@ func testFullInbox(t *testing.T, full fullDisk, restart bool) {
 	if err := os.RemoveAll(filler); err != nil {
 		t.Fatal(err)
 	}
-	out.awaitEmpty(2 * patienceLimit)
+	out.awaitEmpty(2 * waitLimit)
 	in.checkStage()
 	r := readInbox(t, in.dir, nil)
-	r.await(patienceLimit, s.made())
+	r.await(waitLimit, s.made())
 	r.check(s.made())
 	if dead := out.dead(); len(dead) > 0 {
 		t.Errorf("a full disk set files aside: %q", dead)
@@ -97,7 +97,7 @@ func checkFull(t *testing.T, in *inbox) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := readAnswer(conn)
+	a := readResponse(conn)
 	if a.status != http.StatusInsufficientStorage || a.code != "full" || a.header.Get("Retry-After") == "" {
 		t.Errorf("a full inbox answered %d %s, want 507 full with Retry-After", a.status, a.body)
 	}
@@ -106,9 +106,9 @@ func checkFull(t *testing.T, in *inbox) {
 	}
 }
 
-// TestInboxFullAgainAndAgain relays several times what fits, to a consumer that
+// TestInboxFillsRepeatedly relays several times what fits, to a consumer that
 // takes the files.
-func TestInboxFullAgainAndAgain(t *testing.T) {
+func TestInboxFillsRepeatedly(t *testing.T) {
 	needRoot(t)
 	w := newWorld(t)
 	out, in := w.outbox("out", "c"), w.inbox("in", "c")
@@ -120,8 +120,8 @@ func TestInboxFullAgainAndAgain(t *testing.T) {
 	p := newProducer(t, out.dir, s)
 	p.dropOf(20, 900_000)
 	p.dropOf(400, 30_000)
-	r.await(2*patienceLimit, s.made())
-	out.awaitEmpty(patienceLimit)
+	r.await(2*waitLimit, s.made())
+	out.awaitEmpty(waitLimit)
 	r.check(s.made())
 	in.checkStage()
 }
@@ -166,10 +166,10 @@ func testFullOutbox(t *testing.T, full fullDisk, when string) {
 	down.startReady()
 	for _, in := range spools {
 		r := readInbox(t, in.(*inbox).dir, nil)
-		r.await(patienceLimit, s.made())
+		r.await(waitLimit, s.made())
 		r.check(s.made())
 	}
-	waitFor(t, patienceLimit, "claims gone", func() (bool, string) {
+	waitFor(t, waitLimit, "claims gone", func() (bool, string) {
 		return len(out.claimed()) == 0, fmt.Sprintf("%q", out.claimed())
 	})
 	if status, body := httpGet(t.Context(), up.admin+"/readyz"); status != http.StatusOK {
@@ -212,15 +212,15 @@ func TestFullArchive(t *testing.T) {
 			filler := full.fill(t, archive)
 			s := newSamples(64)
 			newProducer(t, out.dir, s).dropOf(20, 1000)
-			r.await(patienceLimit, s.made())
+			r.await(waitLimit, s.made())
 			out.awaitClaimed(s.made())
 			if err := os.RemoveAll(filler); err != nil {
 				t.Fatal(err)
 			}
-			out.awaitEmpty(2 * patienceLimit)
+			out.awaitEmpty(2 * waitLimit)
 			r.check(s.made())
 			kept := readInbox(t, archive, nil)
-			kept.await(patienceLimit, s.made())
+			kept.await(waitLimit, s.made())
 			kept.check(s.made())
 		})
 	}
@@ -234,26 +234,26 @@ func TestFullDataDir(t *testing.T) {
 	out, in := w.outbox("out", "c"), w.inbox("in", "c")
 	n := w.member("n1", out, in)
 	mountTmpfs(t, n.dataDir(), "size=4m")
-	together(n)
+	bootstrapTogether(n)
 	n.startReady()
-	relayed(t, out, []*inbox{in}, 5)
+	mustRelay(t, out, []*inbox{in}, 5)
 	filler := fillBytes(t, n.dataDir())
 	for i := range 9 { // the first ones may find room in the log
 		n.setCluster(fmt.Sprintf("c%d", i), "one")
 	}
-	waitFor(t, patienceLimit, "the node says that its disk is full", func() (bool, string) {
+	waitFor(t, waitLimit, "the node says that its disk is full", func() (bool, string) {
 		st := n.status()
 		return !st.Ready && st.Status == "stuck" && strings.Contains(st.Remedy, n.dataDir()), fmt.Sprintf("%+v", st)
 	})
-	relayed(t, out, []*inbox{in}, 5)
+	mustRelay(t, out, []*inbox{in}, 5)
 	n.stop()
 	n.start()
-	relayed(t, out, []*inbox{in}, 5)
+	mustRelay(t, out, []*inbox{in}, 5)
 	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)
 	}
 	n.awaitReady()
-	waitFor(t, patienceLimit, "a change of the network", func() (bool, string) {
+	waitFor(t, waitLimit, "a change of the network", func() (bool, string) {
 		status, body := n.setCluster("later", "one")
 		return status/100 == 2, body
 	})

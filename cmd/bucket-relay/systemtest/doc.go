@@ -57,7 +57,7 @@
 //     the step. The call does nothing unless the binary is built with the tag crashpoints.
 //  2. Add the point to crashCases in crashpoint_test.go. Name the node that reaches it, the files that
 //     must be on disk at that moment, and a scenario that leads there.
-//  3. Add it to cutScenes in powercut_steps_root_test.go, which cuts the power at each point.
+//  3. Add it to powerCutCases in powercut_steps_root_test.go, which cuts the power at each point.
 //  4. Run go test -run 'TestEveryCrashPoint/NAME' in this directory.
 //
 // The tests fail if a declared point is missing from either table or is never reached.

@@ -26,42 +26,42 @@ import (
 // front stands before a collector of ours, at the port that uploaders are told,
 // and misbehaves until it is mended. What it lets through really arrives, so a
 // test also sees what the fault did behind the uploader's back.
-type front struct {
-	port   int
-	proxy  *httputil.ReverseProxy
-	hits   atomic.Int64
-	mended chan struct{} // closed when the fault is over
-	mend   func()
-	fault  fault
+type faultProxy struct {
+	port     int
+	proxy    *httputil.ReverseProxy
+	hits     atomic.Int64
+	repaired chan struct{} // closed when the fault is over
+	repair   func()
+	fault    fault
 }
 
 // fault answers a request in the place of the collector.
-type fault func(f *front, w http.ResponseWriter, r *http.Request)
+type fault func(f *faultProxy, w http.ResponseWriter, r *http.Request)
 
-// newFront puts a front before an inbox and into the table in its place. A nil
+// newFaultProxy puts a front before an inbox and into the table in its place. A nil
 // fault passes everything on.
-func newFront(t testing.TB, in *inbox, bad fault) *front {
+func newFaultProxy(t testing.TB, in *inbox, bad fault) *faultProxy {
 	t.Helper()
 	behind := &url.URL{Scheme: "http", Host: net.JoinHostPort("127.0.0.1", strconv.Itoa(in.port))}
-	f := &front{fault: bad, mended: make(chan struct{})}
-	f.mend = sync.OnceFunc(func() { close(f.mended) })
+	f := &faultProxy{fault: bad, repaired: make(chan struct{})}
+	f.repair = sync.OnceFunc(func() { close(f.repaired) })
 	f.proxy = httputil.NewSingleHostReverseProxy(behind)
 	f.proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, err error) {
 		http.Error(w, err.Error(), http.StatusBadGateway)
 	}
 	if bad == nil {
-		f.mend()
+		f.repair()
 	}
 	f.port = serveHTTP(t, http.HandlerFunc(f.serve))
 	in.listed.port = f.port
-	t.Cleanup(f.mend) // before the server closes: a fault may be waiting for it
+	t.Cleanup(f.repair) // before the server closes: a fault may be waiting for it
 	return f
 }
 
-func (f *front) serve(w http.ResponseWriter, r *http.Request) {
+func (f *faultProxy) serve(w http.ResponseWriter, r *http.Request) {
 	f.hits.Add(1)
 	select {
-	case <-f.mended:
+	case <-f.repaired:
 		f.proxy.ServeHTTP(w, r)
 	default:
 		f.fault(f, w, r)
@@ -98,85 +98,85 @@ func serveHTTPAt(t testing.TB, address string, h http.Handler) (port int) {
 // faults are the ways in which a collector, or what stands before it, can fail.
 // The names are those of clusters.
 var faults = map[string]fault{
-	"answers-500": func(_ *front, w http.ResponseWriter, r *http.Request) {
+	"answers-500": func(_ *faultProxy, w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		http.Error(w, "oops", http.StatusInternalServerError)
 	},
-	"answers-503": func(_ *front, w http.ResponseWriter, _ *http.Request) {
+	"answers-503": func(_ *faultProxy, w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Retry-After", "1")
 		http.Error(w, "later", http.StatusServiceUnavailable)
 	},
-	"answers-507": func(_ *front, w http.ResponseWriter, _ *http.Request) {
+	"answers-507": func(_ *faultProxy, w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/problem+json")
 		w.WriteHeader(http.StatusInsufficientStorage)
 		_, _ = io.WriteString(w, `{"type":"urn:bucket-relay:problem:full","title":"No space left","status":507,"code":"full"}`)
 	},
-	"wrong-digest": func(f *front, w http.ResponseWriter, r *http.Request) {
+	"wrong-digest": func(f *faultProxy, w http.ResponseWriter, r *http.Request) {
 		f.falsify(w, r, regexp.MustCompile(`"sha256":"[0-9a-f]{8}`), `"sha256":"00000000`)
 	},
-	"wrong-id": func(f *front, w http.ResponseWriter, r *http.Request) {
+	"wrong-id": func(f *faultProxy, w http.ResponseWriter, r *http.Request) {
 		f.falsify(w, r, regexp.MustCompile(`"id":"[0-9a-f]{8}`), `"id":"00000000`)
 	},
-	"half-an-answer": func(f *front, w http.ResponseWriter, r *http.Request) {
-		status, body := f.ask(r)
+	"half-an-answer": func(f *faultProxy, w http.ResponseWriter, r *http.Request) {
+		status, body := f.forward(r)
 		f.cut(w, fmt.Sprintf("HTTP/1.1 %d OK\r\nContent-Length: %d\r\n\r\n%s", status, len(body), body[:len(body)/2]))
 	},
-	"lost-answer": func(f *front, w http.ResponseWriter, r *http.Request) {
-		f.ask(r)
+	"lost-answer": func(f *faultProxy, w http.ResponseWriter, r *http.Request) {
+		f.forward(r)
 		f.cut(w, "")
 	},
-	"silent": func(f *front, _ http.ResponseWriter, r *http.Request) {
+	"silent": func(f *faultProxy, _ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		select {
-		case <-f.mended:
+		case <-f.repaired:
 		case <-r.Context().Done():
 		}
 	},
-	"silent-at-once": func(f *front, w http.ResponseWriter, _ *http.Request) {
+	"silent-at-once": func(f *faultProxy, w http.ResponseWriter, _ *http.Request) {
 		conn := hijack(w)
 		defer func() { _ = conn.Close() }()
-		<-f.mended
+		<-f.repaired
 	},
-	"a-page": func(_ *front, w http.ResponseWriter, r *http.Request) {
+	"a-page": func(_ *faultProxy, w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		w.Header().Set("Content-Type", "text/html")
 		_, _ = io.WriteString(w, "<html><title>success</title><body>Please log in to the proxy</body></html>")
 	},
-	"created-nothing": func(_ *front, w http.ResponseWriter, r *http.Request) {
+	"created-nothing": func(_ *faultProxy, w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		w.WriteHeader(http.StatusCreated)
 	},
-	"redirects": func(_ *front, w http.ResponseWriter, r *http.Request) {
+	"redirects": func(_ *faultProxy, w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		http.Redirect(w, r, "/elsewhere", http.StatusTemporaryRedirect)
 	},
-	"resets-half-way": func(f *front, w http.ResponseWriter, r *http.Request) {
+	"resets-half-way": func(f *faultProxy, w http.ResponseWriter, r *http.Request) {
 		_, _ = io.CopyN(io.Discard, r.Body, r.ContentLength/2)
 		f.cut(w, "")
 	},
-	"cuts-half-way": func(f *front, w http.ResponseWriter, r *http.Request) {
+	"cuts-half-way": func(f *faultProxy, w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(nil, r.Body, r.ContentLength/2) // the collector gets half of it
-		f.ask(r)
+		f.forward(r)
 		f.cut(w, "")
 	},
 }
 
 // ask hands the request to the collector and keeps the answer.
-func (f *front) ask(r *http.Request) (status int, body string) {
+func (f *faultProxy) forward(r *http.Request) (status int, body string) {
 	rec := &recorder{header: http.Header{}}
 	f.proxy.ServeHTTP(rec, r)
 	return rec.status, rec.body.String()
 }
 
 // falsify passes the request on and changes the answer.
-func (f *front) falsify(w http.ResponseWriter, r *http.Request, what *regexp.Regexp, by string) {
-	status, body := f.ask(r)
+func (f *faultProxy) falsify(w http.ResponseWriter, r *http.Request, pattern *regexp.Regexp, replacement string) {
+	status, body := f.forward(r)
 	w.WriteHeader(status)
-	_, _ = io.WriteString(w, what.ReplaceAllString(body, by))
+	_, _ = io.WriteString(w, pattern.ReplaceAllString(body, replacement))
 }
 
 // cut writes text as it is and then resets the connection.
-func (f *front) cut(w http.ResponseWriter, text string) {
+func (f *faultProxy) cut(w http.ResponseWriter, text string) {
 	conn := hijack(w)
 	_, _ = io.WriteString(conn, text)
 	if text == "" {
@@ -265,12 +265,12 @@ func inboxNames(t testing.TB, in *inbox) []string {
 // awaitFiles waits until every name is in one of the inboxes.
 func awaitFiles(t testing.TB, names []string, ins ...*inbox) {
 	t.Helper()
-	waitFor(t, patienceLimit, "files in "+ins[0].id, func() (bool, string) {
-		var there []string
+	waitFor(t, waitLimit, "files in "+ins[0].id, func() (bool, string) {
+		var present []string
 		for _, in := range ins {
-			there = append(there, inboxNames(t, in)...)
+			present = append(present, inboxNames(t, in)...)
 		}
-		missing := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return slices.Contains(there, n) })
+		missing := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return slices.Contains(present, n) })
 		return len(missing) == 0, fmt.Sprintf("missing %q", missing)
 	})
 }
@@ -279,10 +279,10 @@ func awaitFiles(t testing.TB, names []string, ins ...*inbox) {
 // files once, whole, and nothing else.
 func checkFiles(t testing.TB, names []string, ins ...*inbox) {
 	t.Helper()
-	var there []string
+	var present []string
 	for _, in := range ins {
 		for _, name := range inboxNames(t, in) {
-			there = append(there, name)
+			present = append(present, name)
 			body, err := os.ReadFile(filepath.Join(in.dir, name))
 			if err != nil {
 				t.Error(err)
@@ -292,7 +292,7 @@ func checkFiles(t testing.TB, names []string, ins ...*inbox) {
 		}
 	}
 	want := slices.Sorted(slices.Values(names))
-	if slices.Sort(there); !slices.Equal(there, want) {
-		t.Errorf("published %q\nwant %q", there, want)
+	if slices.Sort(present); !slices.Equal(present, want) {
+		t.Errorf("published %q\nwant %q", present, want)
 	}
 }

@@ -56,12 +56,12 @@ func sampleSum(body []byte) string {
 }
 
 // published is the name of a sample in an inbox, with the suffix of a second one.
-var published = regexp.MustCompile(`^(\d{6,})-([0-9a-f]{16})(~[0-9a-f]+)?\.json$`)
+var sampleName = regexp.MustCompile(`^(\d{6,})-([0-9a-f]{16})(~[0-9a-f]+)?\.json$`)
 
 // identifySample tells which sample a published file is. The error says that
 // it is none, or not whole.
 func identifySample(name string, body []byte) (id string, err error) {
-	m := published.FindStringSubmatch(name)
+	m := sampleName.FindStringSubmatch(name)
 	if m == nil {
 		return "", errors.New("not a name that was ever produced")
 	}

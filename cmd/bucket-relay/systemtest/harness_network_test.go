@@ -16,8 +16,8 @@ import (
 // The part of the harness for networks that agree: nodes with raft and gossip,
 // each on a loopback address of its own.
 
-// netPlace is a node's place in a network: where it listens, whom it knows.
-type netPlace struct {
+// netConfig is a node's place in a network: where it listens, whom it knows.
+type netConfig struct {
 	ip           string
 	raft, gossip int      // ports
 	join         []string // gossip addresses
@@ -31,7 +31,7 @@ type netPlace struct {
 }
 
 // yaml renders what the configuration says of it.
-func (p *netPlace) yaml() string {
+func (p *netConfig) yaml() string {
 	var b strings.Builder
 	if p.insecure {
 		b.WriteString("insecure: true\n")
@@ -69,7 +69,7 @@ func (p *netPlace) yaml() string {
 	return b.String()
 }
 
-func (p *netPlace) gossipAddr() string { return fmt.Sprintf("%s:%d", p.ip, p.gossip) }
+func (p *netConfig) gossipAddr() string { return fmt.Sprintf("%s:%d", p.ip, p.gossip) }
 
 var loopbacks = struct {
 	sync.Mutex
@@ -91,7 +91,7 @@ func loopback() string {
 func (w *world) member(name string, spools ...any) *node {
 	w.t.Helper()
 	n := w.node(name, spools...)
-	n.net = &netPlace{ip: loopback(), raft: freePort(w.t), gossip: freePort(w.t)}
+	n.net = &netConfig{ip: loopback(), raft: freePort(w.t), gossip: freePort(w.t)}
 	n.admin = fmt.Sprintf("http://%s:%d", n.net.ip, freePort(w.t))
 	return n
 }
@@ -125,7 +125,7 @@ func (w *world) netInbox(id, cluster string, options ...string) *inbox {
 }
 
 // together tells nodes the same flags: form a network of as many as they are.
-func together(nodes ...*node) {
+func bootstrapTogether(nodes ...*node) {
 	var all []string
 	for _, n := range nodes {
 		all = append(all, n.net.gossipAddr())
@@ -136,7 +136,7 @@ func together(nodes ...*node) {
 }
 
 // joining tells nodes to join one that is there.
-func joining(seed *node, nodes ...*node) {
+func joinVia(seed *node, nodes ...*node) {
 	for _, n := range nodes {
 		n.net.join, n.net.expect = []string{seed.net.gossipAddr()}, 0
 	}
@@ -237,7 +237,7 @@ func (n *node) collector(id string) (netCollector, bool) {
 // awaitCollector waits until the node's table has a collector.
 func (n *node) awaitCollector(id string) (c netCollector) {
 	n.w.t.Helper()
-	waitFor(n.w.t, patienceLimit, n.name+" knows collector "+id, func() (ok bool, saw string) {
+	waitFor(n.w.t, waitLimit, n.name+" knows collector "+id, func() (ok bool, observed string) {
 		c, ok = n.collector(id)
 		return ok, fmt.Sprintf("%+v", n.table())
 	})
@@ -272,15 +272,15 @@ func leaderAmong(nodes ...*node) (leader *node) {
 // awaitLeader waits until one of the nodes leads.
 func awaitLeader(t testing.TB, nodes ...*node) (leader *node) {
 	t.Helper()
-	waitFor(t, patienceLimit, "a leader", func() (bool, string) {
+	waitFor(t, waitLimit, "a leader", func() (bool, string) {
 		leader = leaderAmong(nodes...)
-		var saw []string
+		var observed []string
 		for _, n := range nodes {
 			if n.running() {
-				saw = append(saw, fmt.Sprintf("%s: %+v", n.name, n.status()))
+				observed = append(observed, fmt.Sprintf("%s: %+v", n.name, n.status()))
 			}
 		}
-		return leader != nil, strings.Join(saw, "\n")
+		return leader != nil, strings.Join(observed, "\n")
 	})
 	return leader
 }
@@ -294,7 +294,7 @@ func (n *node) setCluster(name, mode string) (status int, body string) {
 // mustSetCluster is setCluster until a leader has taken it: on a busy machine another may just be elected.
 func (n *node) mustSetCluster(name, mode string) {
 	n.w.t.Helper()
-	waitFor(n.w.t, patienceLimit, "cluster "+name+" to be set through "+n.name, func() (bool, string) {
+	waitFor(n.w.t, waitLimit, "cluster "+name+" to be set through "+n.name, func() (bool, string) {
 		status, body := n.setCluster(name, mode)
 		if status/100 != 2 && status != http.StatusServiceUnavailable {
 			n.w.t.Fatalf("set cluster %s: %d %s", name, status, body)
@@ -307,7 +307,7 @@ func (n *node) mustSetCluster(name, mode string) {
 // leaders. A status of 4xx fails the test. It returns the response body.
 func (n *node) mustRequest(method, path, body string) (response string) {
 	n.w.t.Helper()
-	waitFor(n.w.t, patienceLimit, method+" "+path+" at "+n.name, func() (bool, string) {
+	waitFor(n.w.t, waitLimit, method+" "+path+" at "+n.name, func() (bool, string) {
 		var status int
 		if status, response = n.httpDo(method, path, body); status/100 == 4 {
 			n.w.t.Fatalf("%s %s at %s: %d %s", method, path, n.name, status, response)
@@ -344,7 +344,7 @@ func awaitEqualTables(t testing.TB, limit time.Duration, nodes ...*node) {
 
 // httpDo sends the node one request with a JSON body; status 0 means that there
 // was no answer.
-func (n *node) httpDo(method, path, body string) (status int, answer string) {
+func (n *node) httpDo(method, path, body string) (status int, response string) {
 	n.w.t.Helper()
 	client := n.http
 	if client == nil {

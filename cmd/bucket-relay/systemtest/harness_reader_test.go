@@ -29,7 +29,7 @@ const (
 type reader struct {
 	t        testing.TB
 	dirs     []string
-	away     string // where taken files are moved
+	movedDir string // where taken files are moved
 	identify func(name string, body []byte) (id string, err error)
 	take     func(name string) action
 	stopOnce sync.Once
@@ -62,7 +62,7 @@ func readInboxOf(t testing.TB, dir string, identify func(string, []byte) (string
 func readInboxesOf(t testing.TB, dirs []string, identify func(string, []byte) (string, error), take func(string) action) *reader {
 	t.Helper()
 	r := &reader{
-		t: t, dirs: dirs, away: t.TempDir(), identify: identify, take: take,
+		t: t, dirs: dirs, movedDir: t.TempDir(), identify: identify, take: take,
 		stopping: make(chan struct{}), ended: make(chan struct{}),
 		left: map[string]os.FileInfo{}, count: map[string]int{}, names: map[string][]string{},
 	}
@@ -70,7 +70,7 @@ func readInboxesOf(t testing.TB, dirs []string, identify func(string, []byte) (s
 	t.Cleanup(func() {
 		r.stop()
 		if t.Failed() && len(r.faults) > 0 {
-			t.Logf("%s: seen by the next service: %q", r.what(), r.faults)
+			t.Logf("%s: seen by the next service: %q", r.label(), r.faults)
 		}
 	})
 	return r
@@ -100,7 +100,7 @@ func (r *reader) readLoop() {
 	tick := time.NewTicker(3 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		if err := r.look(); err != nil {
+		if err := r.scan(); err != nil {
 			r.fault("inbox: %v", err)
 		}
 		select {
@@ -112,7 +112,7 @@ func (r *reader) readLoop() {
 }
 
 // look reads every file that was not there the last time.
-func (r *reader) look() error {
+func (r *reader) scan() error {
 	for _, dir := range r.dirs {
 		names, err := listNames(dir)
 		if err != nil {
@@ -166,7 +166,7 @@ func (r *reader) read(path string) {
 	case remove:
 		err = os.Remove(path)
 	case move:
-		err = os.Rename(path, filepath.Join(r.away, name))
+		err = os.Rename(path, filepath.Join(r.movedDir, name))
 	default:
 		return
 	}
@@ -219,18 +219,18 @@ func (r *reader) namesOf(id string) []string {
 func (r *reader) await(limit time.Duration, n int) {
 	r.t.Helper()
 	var missing []string
-	var looked time.Time
-	waitFor(r.t, limit, fmt.Sprintf("%d files in %s", n, r.what()), func() (bool, string) {
+	var listedAt time.Time
+	waitFor(r.t, limit, fmt.Sprintf("%d files in %s", n, r.label()), func() (bool, string) {
 		seen := r.seen()
-		if time.Since(looked) > time.Second { // it takes a while
-			missing, looked = r.missing(n, 5), time.Now()
+		if time.Since(listedAt) > time.Second { // it takes a while
+			missing, listedAt = r.missing(n, 5), time.Now()
 		}
 		return seen >= n, fmt.Sprintf("%d files, missing e.g. %q", seen, missing)
 	})
 }
 
 // what names the inboxes in messages.
-func (r *reader) what() string { return filepath.Base(r.dirs[0]) }
+func (r *reader) label() string { return filepath.Base(r.dirs[0]) }
 
 // missing lists up to some of the samples 0 to n-1 that were never seen.
 func (r *reader) missing(n, some int) (ids []string) {
@@ -260,7 +260,7 @@ func (r *reader) check(n int) {
 func (r *reader) checkIDs(ids ...string) {
 	r.t.Helper()
 	r.stop()
-	if err := r.look(); err != nil {
+	if err := r.scan(); err != nil {
 		r.t.Fatal(err)
 	}
 	r.checkLeft()
@@ -274,21 +274,21 @@ func (r *reader) checkIDs(ids ...string) {
 		switch c := r.count[id]; {
 		case c == 0:
 			if lost++; lost <= 5 {
-				r.t.Errorf("%s: file %s is lost", r.what(), id)
+				r.t.Errorf("%s: file %s is lost", r.label(), id)
 			}
 		case c > 1:
 			if twice++; twice <= 5 {
-				r.t.Errorf("%s: file %s was published %d times: %q", r.what(), id, c, r.names[id])
+				r.t.Errorf("%s: file %s was published %d times: %q", r.label(), id, c, r.names[id])
 			}
 		}
 	}
 	for id := range r.count {
 		if !want[id] {
-			r.t.Errorf("%s: file %s should not be here", r.what(), id)
+			r.t.Errorf("%s: file %s should not be here", r.label(), id)
 		}
 	}
 	if lost+twice > 0 {
-		r.t.Errorf("%s: of %d files %d lost, %d published twice", r.what(), len(ids), lost, twice)
+		r.t.Errorf("%s: of %d files %d lost, %d published twice", r.label(), len(ids), lost, twice)
 	}
 }
 

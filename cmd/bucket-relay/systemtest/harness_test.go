@@ -20,16 +20,16 @@ import (
 	"time"
 )
 
-// patienceLimit is how long the tests wait for what should take milliseconds,
+// waitLimit is how long the tests wait for what should take milliseconds,
 // on a machine that is busy with other things.
-const patienceLimit = 3 * time.Minute
+const waitLimit = 3 * time.Minute
 
 // isFull reports whether the suites run at full length, as .ci/run has them.
 func isFull() bool { return os.Getenv("BUCKET_RELAY_FULL") == "1" }
 
-// besideOthers lets a test that measures run beside others, but for a run at full
+// parallelUnlessFull lets a test that measures run beside others, but for a run at full
 // length, which has the machine to itself.
-func besideOthers(t *testing.T) {
+func parallelUnlessFull(t *testing.T) {
 	if !isFull() {
 		t.Parallel()
 	}
@@ -41,8 +41,8 @@ var underRace = sync.OnceValue(func() bool {
 	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 })
 
-// notUnderRace skips a test that takes long under the race detector, and shows it nothing new.
-func notUnderRace(t testing.TB) {
+// skipUnderRace skips a test that takes long under the race detector, and shows it nothing new.
+func skipUnderRace(t testing.TB) {
 	t.Helper()
 	if underRace() {
 		t.Skip("runs without the race detector")
@@ -115,7 +115,7 @@ func (p *process) stop() {
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		p.t.Fatalf("stop: %v", err)
 	}
-	if code := p.awaitEnd(patienceLimit).ExitCode(); code != 0 {
+	if code := p.awaitEnd(waitLimit).ExitCode(); code != 0 {
 		p.t.Fatalf("stopped with exit code %d\n%s", code, p.tail())
 	}
 }
@@ -157,20 +157,20 @@ func (p *process) tail() string {
 
 // waitFor polls until cond is true. The text that cond returns describes what
 // it saw; the last one is printed when limit is over.
-func waitFor(t testing.TB, limit time.Duration, what string, cond func() (done bool, saw string)) {
+func waitFor(t testing.TB, limit time.Duration, what string, cond func() (done bool, observed string)) {
 	t.Helper()
 	deadline := time.NewTimer(limit)
 	defer deadline.Stop()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		done, saw := cond()
+		done, observed := cond()
 		if done {
 			return
 		}
 		select {
 		case <-deadline.C:
-			t.Fatalf("%s: not within %v; last seen: %s", what, limit, saw)
+			t.Fatalf("%s: not within %v; last seen: %s", what, limit, observed)
 		case <-tick.C:
 		}
 	}

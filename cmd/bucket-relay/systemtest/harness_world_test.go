@@ -25,16 +25,16 @@ type world struct {
 
 // racing are the tests whose nodes the race detector looks at. It slows them down, and
 // what the others would add is the same code again.
-var racing = []string{
+var raceTests = []string{
 	"TestNetworkOfThreeFormsAndRelays", "TestClientFollowsTheNetwork", "TestOneOfTwoCollectorsDown",
-	"TestLargeFileGoesOnAfterACut", "TestReleasedOutboxIsDelivered", "TestReloadedRulesMoveWaitingFiles",
+	"TestLargeFileResumesAfterADisconnect", "TestReleasedOutboxIsDelivered", "TestReloadedRulesMoveWaitingFiles",
 }
 
 // newWorld makes an empty world, which ends with the test.
 func newWorld(t testing.TB) *world {
 	t.Helper()
-	if name, _, _ := strings.Cut(t.Name(), "/"); !slices.Contains(racing, name) {
-		notUnderRace(t)
+	if name, _, _ := strings.Cut(t.Name(), "/"); !slices.Contains(raceTests, name) {
+		skipUnderRace(t)
 	}
 	w := &world{t: t, dir: t.TempDir()}
 	t.Cleanup(func() {
@@ -148,7 +148,7 @@ type node struct {
 	outboxes []*outbox
 	inboxes  []*inbox
 	bin      string       // relayBinary unless set
-	net      *netPlace    // its place in a network that agrees; nil in a static one
+	net      *netConfig   // its place in a network that agrees; nil in a static one
 	wrap     []string     // put before the command line, such as ip netns exec
 	http     *http.Client // reaches the node; nil is harnessClient
 }
@@ -208,7 +208,7 @@ func (n *node) startReady(env ...string) {
 // awaitReady waits until /readyz answers 200.
 func (n *node) awaitReady() {
 	n.w.t.Helper()
-	waitFor(n.w.t, patienceLimit, "node "+n.name+" ready", func() (bool, string) {
+	waitFor(n.w.t, waitLimit, "node "+n.name+" ready", func() (bool, string) {
 		if !n.running() {
 			n.w.t.Fatalf("node %s ended: %v\n%s", n.name, n.state, n.tail())
 		}
@@ -373,7 +373,7 @@ func (o *outbox) awaitEmpty(limit time.Duration) {
 // awaitClaimed waits until exactly n files are claimed.
 func (o *outbox) awaitClaimed(n int) {
 	o.t.Helper()
-	waitFor(o.t, patienceLimit, fmt.Sprintf("%d files claimed in %s", n, o.name), func() (bool, string) {
+	waitFor(o.t, waitLimit, fmt.Sprintf("%d files claimed in %s", n, o.name), func() (bool, string) {
 		claimed := o.claimed()
 		return len(claimed) == n, fmt.Sprintf("%d claimed, %d waiting", len(claimed), len(o.waiting()))
 	})
@@ -392,7 +392,7 @@ const spareFile = "plain.00000000000000000000000000000001"
 // checkStage waits until no stage file is left: an orphan would stay for ever.
 func (in *inbox) checkStage() {
 	in.t.Helper()
-	waitFor(in.t, patienceLimit, "stage of "+in.id+" empty", func() (bool, string) {
+	waitFor(in.t, waitLimit, "stage of "+in.id+" empty", func() (bool, string) {
 		left := in.staged()
 		return len(left) == 0, fmt.Sprintf("%d stage files: %q", len(left), left[:min(3, len(left))])
 	})

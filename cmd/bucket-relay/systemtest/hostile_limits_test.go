@@ -14,15 +14,15 @@ import (
 	"time"
 )
 
-// TestStrangersHoldLittle opens connections that only want to hold something,
+// TestMisbehavingClientsDoNotBlockUploads opens connections that only want to hold something,
 // and sends on the side: honest files must pass all the time.
-func TestStrangersHoldLittle(t *testing.T) {
+func TestMisbehavingClientsDoNotBlockUploads(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	in := w.inbox("in", "c")
 	n := w.node("down", in)
 	n.startReady()
-	for name, stranger := range map[string]func(*testing.T, *inbox){
+	for name, misbehave := range map[string]func(*testing.T, *inbox){
 		"headers that never end":    slowHeaders,
 		"a body that trickles":      slowBody,
 		"a body that never begins":  noBody,
@@ -31,8 +31,8 @@ func TestStrangersHoldLittle(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			stranger(t, in)
-			honest(t, in, t.Name())
+			misbehave(t, in)
+			mustPut(t, in, t.Name())
 		})
 	}
 	t.Cleanup(func() {
@@ -44,7 +44,7 @@ func TestStrangersHoldLittle(t *testing.T) {
 }
 
 // honest puts a file as curl -T would.
-func honest(t *testing.T, in *inbox, test string) {
+func mustPut(t *testing.T, in *inbox, test string) {
 	t.Helper()
 	name := strings.NewReplacer("/", "-", " ", "_").Replace(test)
 	if a := rawRequest(t, in.port, rawPut("/"+name)); a.status != http.StatusCreated {
@@ -63,7 +63,7 @@ func trickle(conn net.Conn, every time.Duration, text string) time.Duration {
 			return time.Since(start)
 		}
 		<-tick.C
-		if time.Since(start) > patienceLimit {
+		if time.Since(start) > waitLimit {
 			return time.Since(start)
 		}
 	}
@@ -82,7 +82,7 @@ func slowHeaders(t *testing.T, in *inbox) {
 			}
 		})
 	}
-	honest(t, in, t.Name()+" meanwhile")
+	mustPut(t, in, t.Name()+" meanwhile")
 	wg.Wait()
 }
 
@@ -91,12 +91,12 @@ func slowBody(t *testing.T, in *inbox) {
 	conn := dialPort(t, in.port)
 	defer func() { _ = conn.Close() }()
 	_, _ = io.WriteString(conn, "PUT /slow HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\n")
-	done := make(chan rawAnswer, 1)
-	go func() { done <- readAnswer(conn) }()
+	done := make(chan rawResponse, 1)
+	go func() { done <- readResponse(conn) }()
 	took := trickle(conn, 200*time.Millisecond, "a")
-	answer := <-done
-	if answer.status != http.StatusRequestTimeout && answer.status != 0 || took > 30*time.Second {
-		t.Errorf("a slow body got %d %s after %v, want 408", answer.status, answer.body, took)
+	response := <-done
+	if response.status != http.StatusRequestTimeout && response.status != 0 || took > 30*time.Second {
+		t.Errorf("a slow body got %d %s after %v, want 408", response.status, response.body, took)
 	}
 	checkNotPublished(t, in, "slow")
 }
@@ -104,17 +104,17 @@ func slowBody(t *testing.T, in *inbox) {
 // noBody announces one and sends nothing.
 func noBody(t *testing.T, in *inbox) {
 	start := time.Now()
-	answer := rawRequest(t, in.port, "PUT /nothing HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\n")
-	if took := time.Since(start); answer.status != http.StatusRequestTimeout || took > 30*time.Second {
-		t.Errorf("a missing body got %d %s after %v, want 408", answer.status, answer.body, took)
+	response := rawRequest(t, in.port, "PUT /nothing HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\n")
+	if took := time.Since(start); response.status != http.StatusRequestTimeout || took > 30*time.Second {
+		t.Errorf("a missing body got %d %s after %v, want 408", response.status, response.body, took)
 	}
 	checkNotPublished(t, in, "nothing")
 }
 
 func checkNotPublished(t *testing.T, in *inbox, name string) {
 	t.Helper()
-	for _, there := range inboxNames(t, in) {
-		if there == name {
+	for _, present := range inboxNames(t, in) {
+		if present == name {
 			t.Errorf("%s was published", filepath.Join(in.dir, name))
 		}
 	}
@@ -126,10 +126,10 @@ func hugeHeaders(t *testing.T, in *inbox) {
 		strings.Repeat("X-Many: a\r\n", 100_000),
 		"Relay-Hops: " + strings.Repeat("n, ", 100_000) + "n\r\n",
 	} {
-		answer := rawRequest(t, in.port, "PUT /huge HTTP/1.1\r\nHost: x\r\n"+headers+"Content-Length: 5\r\n\r\nhello")
+		response := rawRequest(t, in.port, "PUT /huge HTTP/1.1\r\nHost: x\r\n"+headers+"Content-Length: 5\r\n\r\nhello")
 		// With so much of it unread, the answer may get lost in a reset.
-		if answer.status != http.StatusRequestHeaderFieldsTooLarge && answer.status != 0 {
-			t.Errorf("%d bytes of headers got %d %s, want 431", len(headers), answer.status, answer.body)
+		if response.status != http.StatusRequestHeaderFieldsTooLarge && response.status != 0 {
+			t.Errorf("%d bytes of headers got %d %s, want 431", len(headers), response.status, response.body)
 		}
 	}
 	checkNotPublished(t, in, "huge")
@@ -153,8 +153,8 @@ func garbage(t *testing.T, in *inbox) {
 		if err := conn.(*net.TCPConn).CloseWrite(); err != nil {
 			t.Error(err)
 		}
-		if answer := readAnswer(conn); answer.status/100 != 4 && answer.status != 0 && answer.status != 501 && answer.status != 505 {
-			t.Errorf("%.80q got %d %s", text, answer.status, answer.body)
+		if response := readResponse(conn); response.status/100 != 4 && response.status != 0 && response.status != 501 && response.status != 505 {
+			t.Errorf("%.80q got %d %s", text, response.status, response.body)
 		}
 		_ = conn.Close()
 	}
@@ -186,7 +186,7 @@ func TestTooManyConnections(t *testing.T) {
 	for _, conn := range conns {
 		_ = conn.Close()
 	}
-	waitFor(t, patienceLimit, "room again", func() (bool, string) {
+	waitFor(t, waitLimit, "room again", func() (bool, string) {
 		a := rawRequest(t, in.port, rawPut("/again"))
 		return a.status == http.StatusCreated, fmt.Sprintf("%d %s", a.status, a.body)
 	})
@@ -198,8 +198,8 @@ func TestTooManyConnections(t *testing.T) {
 // putFrom puts a file from another address of this machine.
 func putFrom(t *testing.T, from string, port int, name string) (status int) {
 	t.Helper()
-	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}, Timeout: patienceLimit}
-	client := &http.Client{Timeout: patienceLimit, Transport: &http.Transport{
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}, Timeout: waitLimit}
+	client := &http.Client{Timeout: waitLimit, Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			return dialer.DialContext(ctx, network, addr)

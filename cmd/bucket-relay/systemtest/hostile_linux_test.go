@@ -16,38 +16,38 @@ import (
 
 // trap puts something at path that is no file to be relayed. outside is a
 // directory with a file "secret" in it.
-type trap func(path, outside string) error
+type placeFunc func(path, outside string) error
 
 // traps are what may lie in an outbox beside files, with words of the reason
 // that spools must give.
-var traps = map[string]struct {
-	lay   trap
-	words string
+var hostileEntries = map[string]struct {
+	place    placeFunc
+	fragment string
 }{
 	"link-to-file":     {func(path, outside string) error { return os.Symlink(filepath.Join(outside, "secret"), path) }, "link"},
 	"link-to-dir":      {func(path, outside string) error { return os.Symlink(outside, path) }, "link"},
 	"link-to-none":     {func(path, outside string) error { return os.Symlink(filepath.Join(outside, "none"), path) }, "link"},
 	"link-to-proc":     {func(path, _ string) error { return os.Symlink("/proc/self/environ", path) }, "link"},
 	"fifo":             {func(path, _ string) error { return unix.Mkfifo(path, 0o666) }, "FIFO"},
-	"directory":        {layDirectory, "directory"},
-	"socket":           {laySocket, "socket"},
-	"bidi-\u202e":      {layFile, "bidirectional"},
-	"new\nline":        {layFile, "control"},
-	"bell\a":           {layFile, "control"},
-	"latin-\xe9":       {layFile, "UTF-8"},
-	"separator-\u2028": {layFile, "control"},
+	"directory":        {placeDirectory, "directory"},
+	"socket":           {placeSocket, "socket"},
+	"bidi-\u202e":      {placeFile, "bidirectional"},
+	"new\nline":        {placeFile, "control"},
+	"bell\a":           {placeFile, "control"},
+	"latin-\xe9":       {placeFile, "UTF-8"},
+	"separator-\u2028": {placeFile, "control"},
 }
 
-func layFile(path, _ string) error { return os.WriteFile(path, []byte("hello"), 0o600) }
+func placeFile(path, _ string) error { return os.WriteFile(path, []byte("hello"), 0o600) }
 
-func layDirectory(path, _ string) error {
+func placeDirectory(path, _ string) error {
 	if err := os.Mkdir(path, 0o755); err != nil {
 		return err
 	}
-	return layFile(filepath.Join(path, "below"), "")
+	return placeFile(filepath.Join(path, "below"), "")
 }
 
-func laySocket(path, _ string) error {
+func placeSocket(path, _ string) error {
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return err
@@ -73,26 +73,26 @@ func TestHostileEntriesStayInTheOutbox(t *testing.T) {
 			outside := watchOutside(w)
 			out, in := w.outbox("out", "c", "ready: "+mode, "settle: 100ms"), w.inbox("in", "c")
 			up, down := w.node("up", out), w.node("down", in)
-			lay := func(prefix string) {
-				for name, trap := range traps {
-					if err := trap.lay(filepath.Join(out.dir, prefix+name), outside); err != nil {
+			place := func(prefix string) {
+				for name, entry := range hostileEntries {
+					if err := entry.place(filepath.Join(out.dir, prefix+name), outside); err != nil {
 						t.Fatal(err)
 					}
 				}
 			}
-			lay("1")
+			place("1")
 			down.startReady()
 			up.startReady()
-			lay("2")
+			place("2")
 			before := snapshot(t, out.dir, ".relay")
 			s := newSamples(31)
 			r := readInbox(t, in.dir, takeSome)
 			newProducer(t, out.dir, s).drop(20)
-			r.await(patienceLimit, s.made())
-			awaitRejected(t, up, 2*len(traps))
-			for name, trap := range traps {
-				if !rejectedWith(outboxOf(up), trap.words) {
-					t.Errorf("%q: spools gives no reason with %q: %+v", name, trap.words, outboxOf(up).Rejected)
+			r.await(waitLimit, s.made())
+			awaitRejected(t, up, 2*len(hostileEntries))
+			for name, entry := range hostileEntries {
+				if !rejectedWith(outboxOf(up), entry.fragment) {
+					t.Errorf("%q: spools gives no reason with %q: %+v", name, entry.fragment, outboxOf(up).Rejected)
 				}
 			}
 			if text := runClient(t, up, "spools", "--json"); !strings.Contains(text, "symbolic link") {
@@ -109,7 +109,7 @@ func TestHostileEntriesStayInTheOutbox(t *testing.T) {
 // awaitRejected waits until spools counts n entries that are never taken.
 func awaitRejected(t *testing.T, n *node, want int) {
 	t.Helper()
-	waitFor(t, patienceLimit, fmt.Sprintf("%d entries rejected", want), func() (bool, string) {
+	waitFor(t, waitLimit, fmt.Sprintf("%d entries rejected", want), func() (bool, string) {
 		sum := 0
 		spool := outboxOf(n)
 		for _, r := range spool.Rejected {
@@ -119,15 +119,15 @@ func awaitRejected(t *testing.T, n *node, want int) {
 	})
 }
 
-func rejectedWith(s httpapi.Spool, words string) bool {
+func rejectedWith(s httpapi.Spool, fragment string) bool {
 	return slices.ContainsFunc(s.Rejected, func(w httpapi.Waiting) bool {
-		return w.Files > 0 && w.Sample != "" && strings.Contains(w.Reason, words)
+		return w.Files > 0 && w.Sample != "" && strings.Contains(w.Reason, fragment)
 	})
 }
 
-// TestTakenNamesInTheInbox publishes under a name that something of the
+// TestNameConflictsWithSpecialFiles publishes under a name that something of the
 // consumer's side has already. Nothing is ever written through it.
-func TestTakenNamesInTheInbox(t *testing.T) {
+func TestNameConflictsWithSpecialFiles(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []string{"suffix", "reject", "replace"} {
 		t.Run(policy, func(t *testing.T) {
@@ -140,7 +140,7 @@ func TestTakenNamesInTheInbox(t *testing.T) {
 			up.startReady()
 			kinds := []string{"link-to-file", "link-to-dir", "link-to-none", "fifo", "directory", "socket"}
 			for _, kind := range kinds {
-				if err := traps[kind].lay(filepath.Join(in.dir, kind), outside); err != nil {
+				if err := hostileEntries[kind].place(filepath.Join(in.dir, kind), outside); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -151,7 +151,7 @@ func TestTakenNamesInTheInbox(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			out.awaitEmpty(patienceLimit)
+			out.awaitEmpty(waitLimit)
 			after := snapshot(t, in.dir, ".relay")
 			for _, kind := range kinds {
 				kept := after[kind] == before[kind]
@@ -214,7 +214,7 @@ func TestSwappedDirectoriesBeforeStart(t *testing.T) {
 			}
 			if ready {
 				r := readInbox(t, in.dir, nil)
-				r.await(patienceLimit, s2.made())
+				r.await(waitLimit, s2.made())
 				r.check(s2.made())
 				return
 			}
@@ -230,7 +230,7 @@ func TestSwappedDirectoriesBeforeStart(t *testing.T) {
 // awaitReadyOrRejected waits until the node is ready, or is not ready for a reason that contains name.
 func awaitReadyOrRejected(t *testing.T, n *node, name string) (ready bool, reason string) {
 	t.Helper()
-	waitFor(t, patienceLimit, "the node is ready or rejects "+name, func() (bool, string) {
+	waitFor(t, waitLimit, "the node is ready or rejects "+name, func() (bool, string) {
 		var status int
 		status, reason = n.httpGet("/readyz")
 		ready = status == 200
@@ -256,7 +256,7 @@ func TestSwappedDirectoriesWhileRunning(t *testing.T) {
 			s := newSamples(33)
 			p := newProducer(t, out.dir, s)
 			p.drop(20)
-			out.awaitEmpty(patienceLimit)
+			out.awaitEmpty(waitLimit)
 
 			dir, away := filepath.Join(w.dir, path), filepath.Join(w.dir, "away")
 			p.outbox = openPath(t, out.dir) // the producer has the directory open
@@ -276,17 +276,17 @@ func TestSwappedDirectoriesWhileRunning(t *testing.T) {
 				}
 				// Through the open directories the files may go on arriving, or they wait
 				// with a reason.
-				return len(names)-1 == s.made() || explained(up, down), fmt.Sprintf("%d files, %+v", len(names)-1, outboxOf(up))
+				return len(names)-1 == s.made() || reportsProblem(up, down), fmt.Sprintf("%d files, %+v", len(names)-1, outboxOf(up))
 			}
-			waitFor(t, patienceLimit, "files arrived in the old directory or a reason why not", settled)
+			waitFor(t, waitLimit, "files arrived in the old directory or a reason why not", settled)
 			if err := os.Remove(dir); err != nil {
 				t.Fatal(err)
 			}
 			mustRename(t, away, dir)
 			p.drop(20)
 			r := readInbox(t, in.dir, nil)
-			r.await(patienceLimit, s.made())
-			out.awaitEmpty(patienceLimit)
+			r.await(waitLimit, s.made())
+			out.awaitEmpty(waitLimit)
 			r.check(s.made())
 		})
 	}
@@ -294,7 +294,7 @@ func TestSwappedDirectoriesWhileRunning(t *testing.T) {
 
 // explained reports whether one of the nodes says in words that something is
 // wrong.
-func explained(up, down *node) bool {
+func reportsProblem(up, down *node) bool {
 	spool := outboxOf(up)
 	for _, target := range spool.Targets {
 		if target.Reason != "" {
@@ -324,10 +324,10 @@ func mustRename(t *testing.T, from, to string) {
 	}
 }
 
-// TestQueuesAreNotFollowed puts traps into a queue, as whoever may write to the outbox
+// TestSpecialFilesInAQueueAreNotSent puts traps into a queue, as whoever may write to the outbox
 // can. None of them is read or sent. (A hard link is not among them: one who can put
 // files there can as well copy.)
-func TestQueuesAreNotFollowed(t *testing.T) {
+func TestSpecialFilesInAQueueAreNotSent(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	outside := watchOutside(w)
@@ -342,7 +342,7 @@ func TestQueuesAreNotFollowed(t *testing.T) {
 	epoch, _, _ := strings.Cut(filepath.Base(out.claimed()[0]), ".")
 	i := 100
 	for _, kind := range []string{"link-to-file", "link-to-dir", "link-to-proc", "fifo", "socket", "directory"} {
-		if err := traps[kind].lay(filepath.Join(out.dir, ".relay", "queues", "c@in", fmt.Sprintf("%s.%x.%s", epoch, i, kind)), outside); err != nil {
+		if err := hostileEntries[kind].place(filepath.Join(out.dir, ".relay", "queues", "c@in", fmt.Sprintf("%s.%x.%s", epoch, i, kind)), outside); err != nil {
 			t.Fatal(err)
 		}
 		i++
@@ -352,8 +352,8 @@ func TestQueuesAreNotFollowed(t *testing.T) {
 	up.awaitReady()
 	r := readInbox(t, in.dir, nil)
 	p.drop(3)
-	r.await(patienceLimit, s.made())
-	waitFor(t, patienceLimit, "only the traps are left", func() (bool, string) {
+	r.await(waitLimit, s.made())
+	waitFor(t, waitLimit, "only the traps are left", func() (bool, string) {
 		left := out.claimed()
 		return !slices.ContainsFunc(left, func(name string) bool { return strings.HasSuffix(name, ".json") }), fmt.Sprintf("%q", left)
 	})

@@ -84,8 +84,8 @@ func describe(path string) (string, error) {
 	return info.Mode().String(), nil
 }
 
-// rawAnswer is what came back on a connection; status 0 is none at all.
-type rawAnswer struct {
+// rawResponse is what came back on a connection; status 0 is none at all.
+type rawResponse struct {
 	status int
 	code   string // of a problem document
 	header http.Header
@@ -93,35 +93,35 @@ type rawAnswer struct {
 }
 
 // rawRequest writes text as it is to a port and reads one answer.
-func rawRequest(t testing.TB, port int, text string) rawAnswer {
+func rawRequest(t testing.TB, port int, text string) rawResponse {
 	t.Helper()
 	conn := dialPort(t, port)
 	defer func() { _ = conn.Close() }()
 	_, _ = io.WriteString(conn, text) // the peer may refuse before it has read all
-	return readAnswer(conn)
+	return readResponse(conn)
 }
 
 func dialPort(t testing.TB, port int) net.Conn {
 	t.Helper()
-	dialer := net.Dialer{Timeout: patienceLimit}
+	dialer := net.Dialer{Timeout: waitLimit}
 	conn, err := dialer.DialContext(t.Context(), "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := conn.SetDeadline(time.Now().Add(patienceLimit)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(waitLimit)); err != nil {
 		t.Fatal(err)
 	}
 	return conn
 }
 
-func readAnswer(conn net.Conn) rawAnswer {
+func readResponse(conn net.Conn) rawResponse {
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {
-		return rawAnswer{body: err.Error()}
+		return rawResponse{body: err.Error()}
 	}
 	defer func() { _ = resp.Body.Close() }()
 	body, _ := io.ReadAll(resp.Body) // what there is of it
-	a := rawAnswer{status: resp.StatusCode, header: resp.Header, body: string(body)}
+	a := rawResponse{status: resp.StatusCode, header: resp.Header, body: string(body)}
 	var problem struct {
 		Code string `json:"code"`
 	}
@@ -199,9 +199,9 @@ func TestHostileNamesOverHTTP(t *testing.T) {
 	}
 }
 
-// TestHostileKeysOverHTTP has ids that look like paths: they name the files of
+// TestHostileIdempotencyKeysOverHTTP has ids that look like paths: they name the files of
 // the stage.
-func TestHostileKeysOverHTTP(t *testing.T) {
+func TestHostileIdempotencyKeysOverHTTP(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	watchOutside(w)
@@ -266,15 +266,15 @@ func TestHostilePartsOfABatch(t *testing.T) {
 		t.Fatalf("%d answers, want %d: %s", len(lines), 2*len(badNames), a.body)
 	}
 	for i, line := range lines {
-		var answer struct {
+		var response struct {
 			Status int
 			Code   string
 		}
-		if err := json.Unmarshal([]byte(line), &answer); err != nil {
+		if err := json.Unmarshal([]byte(line), &response); err != nil {
 			t.Errorf("line %d: %v: %s", i, err, line)
 		}
 		bad := i%2 == 0
-		if bad && answer.Status/100 != 4 || !bad && answer.Status != http.StatusCreated {
+		if bad && response.Status/100 != 4 || !bad && response.Status != http.StatusCreated {
 			t.Errorf("part %d (%.60q): %s", i, badNames[i/2], line)
 		}
 	}

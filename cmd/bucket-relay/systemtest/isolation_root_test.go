@@ -20,7 +20,7 @@ import (
 func runWithConfig(t *testing.T, n *node, command string, args ...string) (int, string) {
 	t.Helper()
 	p := startProcess(t, filepath.Join(t.TempDir(), "log"), relayBinary(t), nil, append([]string{command, "--config", n.writeConfig()}, args...)...)
-	return p.awaitEnd(patienceLimit).ExitCode(), p.output()
+	return p.awaitEnd(waitLimit).ExitCode(), p.output()
 }
 
 func TestCheckAsRootTestsTheServiceUser(t *testing.T) {
@@ -105,7 +105,7 @@ func TestNodeWaitsForItsMountsAtBoot(t *testing.T) {
 	unmount()
 
 	n.start()
-	waitFor(t, patienceLimit, "the node names a missing mount", func() (bool, string) {
+	waitFor(t, waitLimit, "the node names a missing mount", func() (bool, string) {
 		_, body := n.httpGet("/readyz")
 		return strings.Contains(body, "is not mounted"), body + n.tail()
 	})
@@ -120,7 +120,7 @@ func TestNodeWaitsForItsMountsAtBoot(t *testing.T) {
 		t.Errorf("the mount point has %v, %v", entries, err)
 	}
 	mount()
-	waitFor(t, patienceLimit, "the file arrives", func() (bool, string) {
+	waitFor(t, waitLimit, "the file arrives", func() (bool, string) {
 		_, err := os.Stat(filepath.Join(in.dir, "file"))
 		return err == nil, n.tail()
 	})

@@ -42,8 +42,8 @@ func TestKillAtRandom(t *testing.T) {
 	t.Logf("seed %d: %d kills (%d of them during a start), %d files in %v",
 		seed, k.kills, k.early, k.reader.seen(), time.Since(began).Round(100*time.Millisecond))
 
-	k.reader.await(2*patienceLimit, files)
-	out.awaitEmpty(patienceLimit)
+	k.reader.await(2*waitLimit, files)
+	out.awaitEmpty(waitLimit)
 	in.checkStage()
 	// One more start of both: nothing may come out of what was remembered.
 	for _, n := range []*node{k.up, k.down} {
@@ -156,7 +156,7 @@ func (k *killer) killAndRestart(victims []*node) {
 // awaitSeen waits until so many files were published, in spite of the kills.
 func (k *killer) awaitSeen(want int) {
 	k.t.Helper()
-	waitFor(k.t, patienceLimit, fmt.Sprintf("%d files after kill %d", want, k.kills), func() (bool, string) {
+	waitFor(k.t, waitLimit, fmt.Sprintf("%d files after kill %d", want, k.kills), func() (bool, string) {
 		for _, n := range []*node{k.up, k.down} {
 			if !n.running() {
 				k.t.Fatalf("node %s ended by itself: %v\n%s", n.name, n.state, n.tail())

@@ -8,14 +8,14 @@ import (
 	"testing"
 )
 
-// TestLargeFileGoesOnAfterACut cuts a file that is hashed while it is sent: soon, late,
+// TestLargeFileResumesAfterADisconnect cuts a file that is hashed while it is sent: soon, late,
 // and in what is sent after a cut, whose digest is known in front. Each cut has at most
 // 8 MiB sent again.
-func TestLargeFileGoesOnAfterACut(t *testing.T) {
+func TestLargeFileResumesAfterADisconnect(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	out, in := w.outbox("out", "c"), w.inbox("in", "c")
-	c := newCutter(t, in.port)
+	c := newCutProxy(t, in.port)
 	in.listed.port = c.port
 	up, down := w.node("up", out), w.node("down", in)
 	down.startReady()
@@ -27,8 +27,8 @@ func TestLargeFileGoesOnAfterACut(t *testing.T) {
 	c.cutAfter(cuts[0])
 	newProducer(t, out.dir, newSamples(1)).rename(name, body)
 	for i, n := range cuts {
-		waitFor(t, patienceLimit, "the cut", func() (bool, string) {
-			due := c.due()
+		waitFor(t, waitLimit, "the cut", func() (bool, string) {
+			due := c.remaining()
 			return due < 0, fmt.Sprintf("%d bytes to go", due)
 		})
 		left += twice + headers - n
@@ -37,8 +37,8 @@ func TestLargeFileGoesOnAfterACut(t *testing.T) {
 		}
 	}
 	c.cutAfter(left)
-	out.awaitEmpty(patienceLimit)
-	if c.due() < 0 {
+	out.awaitEmpty(waitLimit)
+	if c.remaining() < 0 {
 		t.Error("more than 8 MiB were sent again for a cut")
 	}
 	got, err := os.ReadFile(filepath.Join(in.dir, name))
@@ -48,7 +48,7 @@ func TestLargeFileGoesOnAfterACut(t *testing.T) {
 }
 
 // due is how many bytes are left until the cut; negative after it.
-func (c *cutter) due() int64 {
+func (c *cutProxy) remaining() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.left

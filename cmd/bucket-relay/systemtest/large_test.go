@@ -10,9 +10,9 @@ import (
 
 // beside is how long small files took that were put into an outbox, one every
 // 50 ms, while a large one of it was on its way.
-type beside struct {
+type smallFileRun struct {
 	dropped  map[string]time.Time // not seen in the inbox yet
-	took     spread
+	took     durations
 	overtook int // how many were there before the large one was
 }
 
@@ -22,7 +22,7 @@ type beside struct {
 // that others write to, too, makes them take longer, never shorter: so one of three
 // large files is enough to show it.
 func TestSmallFilesFlowBesideALargeOne(t *testing.T) {
-	besideOthers(t)
+	parallelUnlessFull(t)
 	w := newWorld(t)
 	out, in := w.outbox("out", "c"), w.inbox("in", "c")
 	up, down := w.node("up", out), w.node("down", in)
@@ -32,10 +32,10 @@ func TestSmallFilesFlowBesideALargeOne(t *testing.T) {
 		besideLarge(w, out, in, 256<<20)
 		return
 	}
-	var p99 spread
+	var p99 durations
 	for range 3 {
 		p99 = append(p99, besideLarge(w, out, in, 2<<30))
-		if p99.at(0) <= 100*time.Millisecond {
+		if p99.quantile(0) <= 100*time.Millisecond {
 			return
 		}
 	}
@@ -49,20 +49,20 @@ func besideLarge(w *world, out *outbox, in *inbox, size int64) (p99 time.Duratio
 	t.Helper()
 	source := filepath.Join(w.dir, "large")
 	writeLarge(t, source, size)
-	b := beside{dropped: map[string]time.Time{}}
+	b := smallFileRun{dropped: map[string]time.Time{}}
 	start := time.Now()
 	if err := os.Rename(source, filepath.Join(out.dir, "large")); err != nil {
 		t.Fatal(err)
 	}
 	b.run(w, out.dir, in.dir)
 	passing := time.Since(start)
-	out.awaitEmpty(patienceLimit)
+	out.awaitEmpty(waitLimit)
 	if info, err := os.Stat(filepath.Join(in.dir, "large")); err != nil || info.Size() != size {
 		t.Fatalf("the large file: %v, %v", info, err)
 	}
 	n := len(b.took)
 	t.Logf("%d small files beside %d MiB in %v, %d of them faster: p50 %v, p99 %v, worst %v",
-		n, size>>20, passing.Round(time.Millisecond), b.overtook, b.took.at(0.5), b.took.at(0.99), b.took.at(1))
+		n, size>>20, passing.Round(time.Millisecond), b.overtook, b.took.quantile(0.5), b.took.quantile(0.99), b.took.quantile(1))
 	if b.overtook < n/2 {
 		t.Errorf("only %d of %d small files arrived before the large one", b.overtook, n)
 	}
@@ -74,22 +74,22 @@ func besideLarge(w *world, out *outbox, in *inbox, size int64) (p99 time.Duratio
 	if err := os.Remove(filepath.Join(in.dir, "large")); err != nil {
 		t.Error(err)
 	}
-	return b.took.at(0.99)
+	return b.took.quantile(0.99)
 }
 
 // run drops small files until the large one is there, and then waits for them.
-func (b *beside) run(w *world, out, in string) {
+func (b *smallFileRun) run(w *world, out, in string) {
 	const every = 50 * time.Millisecond
-	look := time.NewTicker(time.Millisecond)
-	defer look.Stop()
+	scan := time.NewTicker(time.Millisecond)
+	defer scan.Stop()
 	var last time.Time
-	deadline := time.Now().Add(10 * patienceLimit)
-	for i, through := 0, false; !through || len(b.dropped) > 0; {
-		now := <-look.C
+	deadline := time.Now().Add(10 * waitLimit)
+	for i, largeArrived := 0, false; !largeArrived || len(b.dropped) > 0; {
+		now := <-scan.C
 		if now.After(deadline) {
-			w.t.Fatalf("still on their way: %d small files; the large one arrived: %v", len(b.dropped), through)
+			w.t.Fatalf("still on their way: %d small files; the large one arrived: %v", len(b.dropped), largeArrived)
 		}
-		if !through && now.Sub(last) >= every {
+		if !largeArrived && now.Sub(last) >= every {
 			name := fmt.Sprintf("small-%d", i)
 			w.writeFile(filepath.Join(w.dir, name), name)
 			b.dropped[name], last = time.Now(), now
@@ -98,21 +98,21 @@ func (b *beside) run(w *world, out, in string) {
 			}
 			i++
 		}
-		if b.look(in, through); !through {
-			through = exists(filepath.Join(in, "large"))
+		if b.scan(in, largeArrived); !largeArrived {
+			largeArrived = exists(filepath.Join(in, "large"))
 		}
 	}
 }
 
 // look notes which small files are there by now.
-func (b *beside) look(in string, through bool) {
+func (b *smallFileRun) scan(in string, largeArrived bool) {
 	for name, at := range b.dropped {
 		if !exists(filepath.Join(in, name)) {
 			continue
 		}
 		delete(b.dropped, name)
 		b.took = append(b.took, time.Since(at))
-		if !through {
+		if !largeArrived {
 			b.overtook++
 		}
 	}

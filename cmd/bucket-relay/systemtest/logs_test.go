@@ -20,58 +20,58 @@ func (n *node) logged(from int, levels ...string) (lines []string) {
 	return lines
 }
 
-// TestALostMajorityIsToldOnce counts what the last of three nodes logs in a while.
-func TestALostMajorityIsToldOnce(t *testing.T) {
+// TestLostQuorumIsLoggedOnce counts what the last of three nodes logs in a while.
+func TestLostQuorumIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	const span, most = 10 * time.Second, 8
 	w := newWorld(t)
-	nodes, out, ins := trio(w)
+	nodes, out, ins := newTrio(w)
 	startAll(nodes...)
 	nodes[0].awaitCollectors("c1", "c2")
-	relayed(t, out, ins, 10)
+	mustRelay(t, out, ins, 10)
 	last := nodes[0]
 	from := len(last.output())
 	nodes[1].kill()
 	nodes[2].kill()
-	over := time.After(span)
-	told := regexp.MustCompile(`level=WARN msg="held up" kind=node name=n1 .*reason="no leader: only 1 of 3 voters in sight.* remedy="start n2, n3: `)
-	waitFor(t, patienceLimit, "it is told", func() (bool, string) {
+	elapsed := time.After(span)
+	warning := regexp.MustCompile(`level=WARN msg="held up" kind=node name=n1 .*reason="no leader: only 1 of 3 voters in sight.* remedy="start n2, n3: `)
+	waitFor(t, waitLimit, "it is told", func() (bool, string) {
 		lines := last.logged(from, "WARN")
-		return told.MatchString(strings.Join(lines, "\n")), strings.Join(lines, "\n")
+		return warning.MatchString(strings.Join(lines, "\n")), strings.Join(lines, "\n")
 	})
-	<-over
+	<-elapsed
 	lines := last.logged(from, "DEBUG", "INFO", "WARN", "ERROR")
-	if text := strings.Join(lines, "\n"); len(lines) > most || len(told.FindAllString(text, -1)) != 1 {
+	if text := strings.Join(lines, "\n"); len(lines) > most || len(warning.FindAllString(text, -1)) != 1 {
 		t.Errorf("%d lines in %v, want at most %d, and the loss once:\n%s", len(lines), span, most, text)
 	}
 	from = len(last.output())
 	nodes[1].startReady()
-	waitFor(t, patienceLimit, "its end is told", func() (bool, string) {
+	waitFor(t, waitLimit, "its end is told", func() (bool, string) {
 		text := strings.Join(last.logged(from, "INFO"), "\n")
 		return strings.Contains(text, `msg="no longer held up" kind=node`), text
 	})
 }
 
-// TestAnOrdinaryDayLogsNoError does what operators do, and reads all the logs. Warnings
+// TestRoutineOperationsLogNoError does what operators do, and reads all the logs. Warnings
 // count at full length alone: beside others a machine is slow enough to deserve them.
-func TestAnOrdinaryDayLogsNoError(t *testing.T) {
-	besideOthers(t)
+func TestRoutineOperationsLogNoError(t *testing.T) {
+	parallelUnlessFull(t)
 	w := newWorld(t)
-	nodes, out, ins := trio(w)
+	nodes, out, ins := newTrio(w)
 	startAll(nodes...)
 	nodes[0].awaitCollectors("c1", "c2")
 	f := startFlow(t, out, 19, 20*time.Millisecond)
 	readers := []*reader{readInbox(t, ins[0].dir, takeSome), readInbox(t, ins[1].dir, takeSome)}
 	do := func(what, method, path, body string) {
 		t.Helper()
-		waitFor(t, patienceLimit, what, func() (bool, string) {
-			status, answer := nodes[0].httpDo(method, path, body)
-			return status/100 == 2, fmt.Sprintf("%d %s", status, answer)
+		waitFor(t, waitLimit, what, func() (bool, string) {
+			status, response := nodes[0].httpDo(method, path, body)
+			return status/100 == 2, fmt.Sprintf("%d %s", status, response)
 		})
 	}
 	healthy := func(when string) {
 		t.Helper()
-		waitFor(t, patienceLimit, "healthy "+when, func() (bool, string) {
+		waitFor(t, waitLimit, "healthy "+when, func() (bool, string) {
 			_, body := nodes[0].httpGet("/v1/health")
 			return strings.Contains(body, `"healthy":true`), body
 		})
@@ -82,14 +82,14 @@ func TestAnOrdinaryDayLogsNoError(t *testing.T) {
 		healthy("after a restart")
 	}
 	leaver, dead := w.member("n4", w.netInbox("c4", "other")), w.member("n5", w.netInbox("c5", "other"))
-	joining(nodes[0], leaver, dead)
+	joinVia(nodes[0], leaver, dead)
 	startAll(leaver, dead)
 	do("a leader change", "POST", "/v1/leader/transfer", "{}")
 	do("a snapshot", "GET", "/v1/snapshot", "")
 	if status, body := leaver.httpDo("POST", "/v1/leave", ""); status/100 != 2 {
 		t.Fatalf("leave: %d %s", status, body)
 	}
-	leaver.awaitEnd(patienceLimit)
+	leaver.awaitEnd(waitLimit)
 	healthy("after a node has left")
 	dead.kill()
 	do("the removal of a dead node", "DELETE", "/v1/members/n5", "")
@@ -99,7 +99,7 @@ func TestAnOrdinaryDayLogsNoError(t *testing.T) {
 		}
 	}
 	f.checkAll(t, out, readers...)
-	waitFor(t, patienceLimit, "the dead node is gone for good", func() (bool, string) {
+	waitFor(t, waitLimit, "the dead node is gone for good", func() (bool, string) {
 		_, body := nodes[0].httpGet("/v1/members")
 		return !strings.Contains(body, `"n5"`), body
 	})

@@ -13,8 +13,8 @@ var (
 	markedName  = "invoice\u200f.pdf"
 )
 
-// TestLongNamesTravel needs a system whose own path limit is well above 1,024 bytes.
-func TestLongNamesTravel(t *testing.T) {
+// TestLongNamesAreDelivered needs a system whose own path limit is well above 1,024 bytes.
+func TestLongNamesAreDelivered(t *testing.T) {
 	t.Parallel()
 	if err := os.MkdirAll(filepath.Join(t.TempDir(), longestPath), 0o750); err != nil {
 		t.Skip(err)
@@ -28,7 +28,7 @@ func TestLongNamesTravel(t *testing.T) {
 	for _, name := range names {
 		out.put(name)
 	}
-	waitFor(t, patienceLimit, "the long path in a queue", func() (bool, string) {
+	waitFor(t, waitLimit, "the long path in a queue", func() (bool, string) {
 		got := string(up.command("trace", longestPath))
 		_, err := os.Stat(filepath.Join(out.dir, longestPath))
 		return os.IsNotExist(err) && strings.Contains(got, "waits"), got
@@ -47,7 +47,7 @@ func TestReleasedCollectorGetsLongNamesAfterItsUpgrade(t *testing.T) {
 	w := newWorld(t)
 	in, out := w.inbox("in", "c"), w.outbox("out", "c")
 	up, down := w.node("up", out), w.node("down", in)
-	present := down.bin
+	currentBin := down.bin
 	down.bin = releasedBinary(t)
 	down.startReady()
 	up.startReady()
@@ -58,7 +58,7 @@ func TestReleasedCollectorGetsLongNamesAfterItsUpgrade(t *testing.T) {
 	if remedy := up.stuckFor("in"); !strings.Contains(remedy, "upgrade") {
 		t.Errorf("remedy %q", remedy)
 	}
-	down.bin = present
+	down.bin = currentBin
 	down.stop()
 	down.startReady()
 	in.awaitFile(longestName)
@@ -67,9 +67,9 @@ func TestReleasedCollectorGetsLongNamesAfterItsUpgrade(t *testing.T) {
 
 // The Node.js collector keeps percent-escapes. If they make a name too long for the file
 // system, it responds "success" and stores nothing.
-func TestTheirCollectorIsNotSentANameThatItWouldLose(t *testing.T) {
+func TestNodeJSCollectorIsNotSentANameThatItWouldLose(t *testing.T) {
 	t.Parallel()
-	legacy, port := newTheirs(t), freePort(t)
+	legacy, port := newLegacyPrograms(t), freePort(t)
 	dir, collector := legacy.collector(legacy.network(), "c", "", port)
 	w := newWorld(t)
 	w.cluster("c").add("legacy", awaitListening(t, collector))

@@ -11,7 +11,7 @@ import (
 )
 
 // operating is the page of the manual whose messages and commands are tried here.
-func operating(t *testing.T) string {
+func operatingManual(t *testing.T) string {
 	t.Helper()
 	page, err := os.ReadFile(repoRoot + "/deploy/manual/operating.md")
 	if err != nil {
@@ -21,11 +21,11 @@ func operating(t *testing.T) string {
 }
 
 // Who looks a message up finds it in the words that the programs have.
-func TestTheManualHasOurMessages(t *testing.T) {
+func TestManualQuotesRealMessages(t *testing.T) {
 	t.Parallel()
 	var code strings.Builder
-	for _, room := range []string{"cmd", "httpapi", "membership", "node", "spool"} {
-		err := filepath.WalkDir(filepath.Join(repoRoot, room), func(path string, _ fs.DirEntry, err error) error {
+	for _, dir := range []string{"cmd", "httpapi", "membership", "node", "spool"} {
+		err := filepath.WalkDir(filepath.Join(repoRoot, dir), func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err
 			}
@@ -37,7 +37,7 @@ func TestTheManualHasOurMessages(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	_, table, _ := strings.Cut(operating(t), "| It says | Then |")
+	_, table, _ := strings.Cut(operatingManual(t), "| It says | Then |")
 	table, _, _ = strings.Cut(table, "\n## ")
 	messages := regexp.MustCompile("(?m)^\\| `([^`]+)` \\|").FindAllStringSubmatch(table, -1)
 	if len(messages) < 10 {
@@ -52,7 +52,7 @@ func TestTheManualHasOurMessages(t *testing.T) {
 
 // procedure does at a node what a section of the manual says, word for word but for paths: what
 // systemd and apt do to the service is done to the node.
-func (n *node) procedure(page, heading string, paths ...string) {
+func (n *node) runProcedure(page, heading string, paths ...string) {
 	n.w.t.Helper()
 	_, section, found := strings.Cut(page, "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
@@ -60,7 +60,7 @@ func (n *node) procedure(page, heading string, paths ...string) {
 	if !found || len(commands) == 0 {
 		n.w.t.Fatalf("the manual has no commands for %q", heading)
 	}
-	here := strings.NewReplacer(append(paths, "/var/lib/bucket-relay", n.dataDir())...)
+	localPaths := strings.NewReplacer(append(paths, "/var/lib/bucket-relay", n.dataDir())...)
 	for _, c := range commands {
 		switch line := c[1]; {
 		case strings.HasPrefix(line, "systemctl stop"):
@@ -71,7 +71,7 @@ func (n *node) procedure(page, heading string, paths ...string) {
 			n.stop()
 			n.start()
 		default:
-			cmd := exec.CommandContext(n.w.t.Context(), "sh", "-c", here.Replace(line))
+			cmd := exec.CommandContext(n.w.t.Context(), "sh", "-c", localPaths.Replace(line))
 			cmd.Env = append(os.Environ(), "BUCKET_RELAY_ADDR="+n.admin)
 			if out, err := cmd.CombinedOutput(); err != nil && !strings.Contains(string(out), "add --yes") {
 				n.w.t.Fatalf("%s: %v\n%s", line, err, out)
@@ -81,33 +81,33 @@ func (n *node) procedure(page, heading string, paths ...string) {
 }
 
 // A network is backed up, upgraded, moved and recovered by what the manual says, and files go on.
-func TestTheManualsProcedures(t *testing.T) {
+func TestManualProceduresWork(t *testing.T) {
 	t.Parallel()
-	w, page := newWorld(t), operating(t)
+	w, page := newWorld(t), operatingManual(t)
 	out, in := w.outbox("out", "c"), w.netInbox("k2", "c")
 	n1, n2, n3 := w.member("n1", out), w.member("n2", in), w.member("n3")
-	together(n1, n2, n3)
+	bootstrapTogether(n1, n2, n3)
 	startAll(n1, n2, n3)
 	n1.awaitCollectors("k2")
 	relays := func(name string) {
 		t.Helper()
 		w.writeFile(filepath.Join(out.dir, name), name)
-		waitFor(t, patienceLimit, name+" arrives", func() (bool, string) {
+		waitFor(t, waitLimit, name+" arrives", func() (bool, string) {
 			text, err := os.ReadFile(filepath.Join(in.dir, name))
 			return err == nil && string(text) == name, out.t.Name()
 		})
 	}
 
 	backup := w.mkdir("backup")
-	n1.procedure(page, "Back up", "/backup", backup)
+	n1.runProcedure(page, "Back up", "/backup", backup)
 	if _, err := os.Stat(filepath.Join(backup, "network.snap")); err != nil {
 		t.Error(err)
 	}
-	n2.procedure(page, "Upgrade")
+	n2.runProcedure(page, "Upgrade")
 	relays("upgraded")
 
 	was, disk := n2.status().NodeID, w.mkdir("new-disk")
-	n2.procedure(page, "Move a node", "/srv", in.dir, "/mnt/new-disk", disk)
+	n2.runProcedure(page, "Move a node", "/srv", in.dir, "/mnt/new-disk", disk)
 	for _, dir := range []string{n2.dataDir(), in.dir} {
 		if err := os.RemoveAll(dir); err != nil {
 			t.Fatal(err)
@@ -125,7 +125,7 @@ func TestTheManualsProcedures(t *testing.T) {
 
 	n2.kill()
 	n3.kill()
-	n1.procedure(page, "Recover a network")
+	n1.runProcedure(page, "Recover a network")
 	n1.awaitReady()
 	if role := n1.status().Role; role != "leader" {
 		t.Errorf("the node that was recovered is %s", role)
@@ -133,7 +133,7 @@ func TestTheManualsProcedures(t *testing.T) {
 }
 
 // Every link between our pages leads to a file that is there, and to a heading in it.
-func TestLinksOfThePages(t *testing.T) {
+func TestManualLinksResolve(t *testing.T) {
 	t.Parallel()
 	pages, err := filepath.Glob(repoRoot + "/deploy/manual/*.md")
 	if err != nil || len(pages) == 0 {
@@ -157,8 +157,8 @@ func TestLinksOfThePages(t *testing.T) {
 			}
 			found := l[2] == ""
 			if !found {
-				there, _ := os.ReadFile(target)
-				for _, h := range heading.FindAllStringSubmatch(string(there), -1) {
+				targetText, _ := os.ReadFile(target)
+				for _, h := range heading.FindAllStringSubmatch(string(targetText), -1) {
 					found = found || "#"+strings.ReplaceAll(noAnchor.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-") == l[2]
 				}
 			}

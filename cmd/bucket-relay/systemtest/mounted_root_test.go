@@ -32,7 +32,7 @@ func TestSpoolsAreMountedLate(t *testing.T) {
 	}
 	arrives := func(name string) {
 		t.Helper()
-		waitFor(t, patienceLimit, name+" arrives", func() (bool, string) {
+		waitFor(t, waitLimit, name+" arrives", func() (bool, string) {
 			got, err := os.ReadFile(filepath.Join(in.dir, name))
 			return err == nil && string(got) == name, up.tail() + down.tail()
 		})
@@ -47,7 +47,7 @@ func TestSpoolsAreMountedLate(t *testing.T) {
 	if err := unix.Unmount(in.dir, unix.MNT_DETACH); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, patienceLimit, "the inbox says that it is not mounted", func() (bool, string) {
+	waitFor(t, waitLimit, "the inbox says that it is not mounted", func() (bool, string) {
 		var s httpapi.Spools
 		down.spools(&s)
 		return strings.Contains(s.Spools[0].State, "not mounted"), s.Spools[0].State

@@ -14,96 +14,96 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// sickRoom is where one fault is tried: a cluster of its one collector, and two
+// faultClusters is where one fault is tried: a cluster of its one collector, and two
 // clusters in which a healthy one stands beside it.
-type sickRoom struct {
-	front                   [3]*front
-	solo                    *inbox
-	allSick, allWell        *inbox
-	oneSick, oneWell        *inbox
-	soloFiles, allF, oneF   []string
-	soloName, allName, name string
+type faultClusters struct {
+	proxies                       [3]*faultProxy
+	solo                          *inbox
+	allFaulty, allHealthy         *inbox
+	oneFaulty, oneHealthy         *inbox
+	soloFiles, allFiles, oneFiles []string
+	soloName, allName, name       string
 }
 
-// newSickRoom makes the three clusters. An item of the one cluster whose fate is
+// newFaultClusters makes the three clusters. An item of the one cluster whose fate is
 // unknown stays with the collector that may have it, for longer than the test.
-func newSickRoom(w *world, name string) *sickRoom {
-	s := &sickRoom{name: name + "-one", allName: name + "-all", soloName: name}
+func newFaultClusters(w *world, name string) *faultClusters {
+	s := &faultClusters{name: name + "-one", allName: name + "-all", soloName: name}
 	w.cluster(s.name, "mode: one", "failover_after: 1h")
 	s.solo = w.inbox(name, s.soloName)
-	s.allSick, s.allWell = w.inbox(name+"-all-sick", s.allName), w.inbox(name+"-all-well", s.allName)
-	s.oneSick, s.oneWell = w.inbox(name+"-one-sick", s.name), w.inbox(name+"-one-well", s.name)
-	for i, in := range []*inbox{s.solo, s.allSick, s.oneSick} {
-		s.front[i] = newFront(w.t, in, faults[name])
+	s.allFaulty, s.allHealthy = w.inbox(name+"-all-sick", s.allName), w.inbox(name+"-all-well", s.allName)
+	s.oneFaulty, s.oneHealthy = w.inbox(name+"-one-sick", s.name), w.inbox(name+"-one-well", s.name)
+	for i, in := range []*inbox{s.solo, s.allFaulty, s.oneFaulty} {
+		s.proxies[i] = newFaultProxy(w.t, in, faults[name])
 	}
 	return s
 }
 
-func (s *sickRoom) inboxes() []any {
-	return []any{s.solo, s.allSick, s.allWell, s.oneSick, s.oneWell}
+func (s *faultClusters) inboxes() []any {
+	return []any{s.solo, s.allFaulty, s.allHealthy, s.oneFaulty, s.oneHealthy}
 }
 
-func (s *sickRoom) drop(t *testing.T, outbox string) {
+func (s *faultClusters) drop(t *testing.T, outbox string) {
 	s.soloFiles = dropFiles(t, outbox, s.soloName, fileSizes...)
-	s.allF = dropFiles(t, outbox, s.allName, fileSizes...)
-	s.oneF = dropFiles(t, outbox, s.name, fileSizes...)
+	s.allFiles = dropFiles(t, outbox, s.allName, fileSizes...)
+	s.oneFiles = dropFiles(t, outbox, s.name, fileSizes...)
 }
 
-// TestFailingCollectorLosesNothingAndDelaysNobody has every fault at once beside
+// TestFailingCollectorLosesNothingAndDelaysNoOthers has every fault at once beside
 // healthy collectors. While the faults last, everything that is for healthy
 // collectors arrives and everything else stays claimed, with a reason. When they
 // are over, all of it arrives by itself, once.
-func TestFailingCollectorLosesNothingAndDelaysNobody(t *testing.T) {
+func TestFailingCollectorLosesNothingAndDelaysNoOthers(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	out := w.outbox("out", "well")
 	out.nexthop = toCluster
-	well := w.inbox("well", "well")
-	spools := []any{well}
-	rooms := map[string]*sickRoom{}
+	healthy := w.inbox("well", "well")
+	spools := []any{healthy}
+	byFault := map[string]*faultClusters{}
 	for _, name := range slices.Sorted(maps.Keys(faults)) {
-		rooms[name] = newSickRoom(w, name)
-		spools = append(spools, rooms[name].inboxes()...)
+		byFault[name] = newFaultClusters(w, name)
+		spools = append(spools, byFault[name].inboxes()...)
 	}
 	up, down := w.node("up", out), w.node("down", spools...)
 	down.startReady()
 	up.startReady()
 
-	for _, s := range rooms {
+	for _, s := range byFault {
 		s.drop(t, out.dir)
 	}
-	wellFiles := dropFiles(t, out.dir, "well", fileSizes...)
+	healthyFiles := dropFiles(t, out.dir, "well", fileSizes...)
 
-	awaitFiles(t, wellFiles, well)
-	for _, s := range rooms {
-		awaitFiles(t, s.allF, s.allWell)
+	awaitFiles(t, healthyFiles, healthy)
+	for _, s := range byFault {
+		awaitFiles(t, s.allFiles, s.allHealthy)
 	}
 	// A collector's own rejection sends the file to the other one. A proxy's 503 leaves it in doubt.
-	awaitFiles(t, rooms["answers-507"].oneF, rooms["answers-507"].oneWell)
-	for name, s := range rooms {
+	awaitFiles(t, byFault["answers-507"].oneFiles, byFault["answers-507"].oneHealthy)
+	for name, s := range byFault {
 		awaitReason(t, up, s.solo.id)
 		if held := claimedOf(out, s.soloName); held != len(s.soloFiles) {
 			t.Errorf("%s: %d of %d files are held while the fault lasts", name, held, len(s.soloFiles))
 		}
-		if held := claimedOf(out, s.allName); held != len(s.allF) {
-			t.Errorf("%s: %d of %d files for two are held while one of them fails", name, held, len(s.allF))
+		if held := claimedOf(out, s.allName); held != len(s.allFiles) {
+			t.Errorf("%s: %d of %d files for two are held while one of them fails", name, held, len(s.allFiles))
 		}
 	}
 
-	for _, s := range rooms {
-		for _, f := range s.front {
-			f.mend()
+	for _, s := range byFault {
+		for _, f := range s.proxies {
+			f.repair()
 		}
 	}
-	out.awaitEmpty(2 * patienceLimit)
-	checkFiles(t, wellFiles, well)
-	for name, s := range rooms {
+	out.awaitEmpty(2 * waitLimit)
+	checkFiles(t, healthyFiles, healthy)
+	for name, s := range byFault {
 		t.Run(name, func(t *testing.T) {
 			checkFiles(t, s.soloFiles, s.solo)
-			checkFiles(t, s.allF, s.allWell)
-			checkFiles(t, s.allF, s.allSick)
-			checkFiles(t, s.oneF, s.oneSick, s.oneWell)
-			if s.front[0].hits.Load() == 0 {
+			checkFiles(t, s.allFiles, s.allHealthy)
+			checkFiles(t, s.allFiles, s.allFaulty)
+			checkFiles(t, s.oneFiles, s.oneFaulty, s.oneHealthy)
+			if s.proxies[0].hits.Load() == 0 {
 				t.Error("the fault was never met")
 			}
 		})
@@ -127,7 +127,7 @@ func claimedOf(o *outbox, cluster string) (n int) {
 // awaitReason waits until spools says why a collector's files wait.
 func awaitReason(t testing.TB, n *node, collector string) {
 	t.Helper()
-	waitFor(t, patienceLimit, "reason why "+collector+" waits", func() (bool, string) {
+	waitFor(t, waitLimit, "reason why "+collector+" waits", func() (bool, string) {
 		target := targetOf(n, collector)
 		return target.State == httpapi.TargetBackoff && target.Reason != "" && target.Queued+target.InFlight > 0,
 			fmt.Sprintf("%+v", target)
@@ -175,13 +175,13 @@ func TestOneOfTwoCollectorsDown(t *testing.T) {
 		readA, readB := readInbox(t, a.dir, takeSome), readInbox(t, b.dir, takeSome)
 		s := newSamples(21)
 		newProducer(t, out.dir, s).drop(100)
-		readA.await(patienceLimit, s.made())
+		readA.await(waitLimit, s.made())
 		awaitReason(t, up, "b")
 		out.awaitClaimed(s.made())
 
 		downB.startReady()
-		readB.await(patienceLimit, s.made())
-		out.awaitEmpty(patienceLimit)
+		readB.await(waitLimit, s.made())
+		out.awaitEmpty(waitLimit)
 		readA.check(s.made())
 		readB.check(s.made())
 	})
@@ -205,11 +205,11 @@ func testOtherTakesOver(t *testing.T, mode []string) {
 	s := newSamples(22)
 	p := newProducer(t, out.dir, s)
 	p.drop(100)
-	r.await(patienceLimit, s.made())
-	out.awaitEmpty(patienceLimit)
+	r.await(waitLimit, s.made())
+	out.awaitEmpty(waitLimit)
 
 	downB.startReady()
-	waitFor(t, patienceLimit, "files at b, which is back", func() (bool, string) {
+	waitFor(t, waitLimit, "files at b, which is back", func() (bool, string) {
 		p.drop(5)
 		return len(inboxNames(t, b)) > 0, fmt.Sprintf("%+v", targetOf(up, "b"))
 	})
@@ -218,24 +218,24 @@ func testOtherTakesOver(t *testing.T, mode []string) {
 	p.drop(100)
 	downB.restart()
 	downB.awaitReady()
-	r.await(patienceLimit, s.made())
-	out.awaitEmpty(patienceLimit)
+	r.await(waitLimit, s.made())
+	out.awaitEmpty(waitLimit)
 	r.check(s.made())
 }
 
-// TestClusterWithoutMembersHoldsNobodyUp has files for an empty cluster and for
+// TestEmptyClusterDoesNotBlockOthers has files for an empty cluster and for
 // one that nobody knows. The others flow, spools tells why these wait, and
 // SIGHUP with a mended file moves them.
-func TestClusterWithoutMembersHoldsNobodyUp(t *testing.T) {
+func TestEmptyClusterDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	out := w.outbox("out", "well")
 	out.nexthop = toCluster
-	well, late := w.inbox("well", "well"), w.inbox("late", "late")
+	healthy, late := w.inbox("well", "well"), w.inbox("late", "late")
 	lateMembers := w.cluster("late").members
 	w.cluster("late").members = nil
 	w.cluster("empty")
-	up, down := w.node("up", out), w.node("down", well, late)
+	up, down := w.node("up", out), w.node("down", healthy, late)
 	down.startReady()
 	up.startReady()
 
@@ -243,7 +243,7 @@ func TestClusterWithoutMembersHoldsNobodyUp(t *testing.T) {
 	for _, cluster := range []string{"empty", "nobody-knows", "late"} {
 		stuck = append(stuck, dropFiles(t, out.dir, cluster, fileSizes...)...)
 	}
-	awaitFiles(t, dropFiles(t, out.dir, "well", fileSizes...), well)
+	awaitFiles(t, dropFiles(t, out.dir, "well", fileSizes...), healthy)
 	awaitWaiting(t, up, "empty", "has no members")
 	awaitWaiting(t, up, "nobody-knows", "unknown")
 	if left := len(out.waiting()); left != len(stuck) {
@@ -252,47 +252,47 @@ func TestClusterWithoutMembersHoldsNobodyUp(t *testing.T) {
 
 	static := filepath.Join(w.dir, "up-static.yaml")
 	w.writeFile(static, "clusters: [ no mapping ]\n")
-	up.hup("the old one stays")
+	up.sighup("the old one stays")
 	if !strings.Contains(up.output(), filepath.Base(static)) {
 		t.Errorf("the log does not name the file with the mistake\n%s", up.tail())
 	}
-	awaitFiles(t, dropFiles(t, out.dir, "well", 1, 2, 3), well) // by the old table
+	awaitFiles(t, dropFiles(t, out.dir, "well", 1, 2, 3), healthy) // by the old table
 
 	w.cluster("late").members = lateMembers
 	w.writeFile(static, w.table())
-	up.hup("")
+	up.sighup("")
 	awaitFiles(t, stuck[2*len(fileSizes):], late)
-	waitFor(t, patienceLimit, "only what has no collector is left", func() (bool, string) {
+	waitFor(t, waitLimit, "only what has no collector is left", func() (bool, string) {
 		left := append(out.waiting(), out.claimed()...)
 		return len(left) == 2*len(fileSizes), fmt.Sprintf("%q", left)
 	})
 }
 
 // awaitWaiting waits until spools gives a reason for files of a cluster.
-func awaitWaiting(t testing.TB, n *node, cluster, words string) {
+func awaitWaiting(t testing.TB, n *node, cluster, fragment string) {
 	t.Helper()
-	waitFor(t, patienceLimit, "reason for files of "+cluster, func() (bool, string) {
+	waitFor(t, waitLimit, "reason for files of "+cluster, func() (bool, string) {
 		spool := outboxOf(n)
 		ok := slices.ContainsFunc(spool.Waiting, func(w httpapi.Waiting) bool {
-			return strings.Contains(w.Reason, cluster) && strings.Contains(w.Reason, words) && w.Files == len(fileSizes)
+			return strings.Contains(w.Reason, cluster) && strings.Contains(w.Reason, fragment) && w.Files == len(fileSizes)
 		})
 		return ok, fmt.Sprintf("%+v", spool.Waiting)
 	})
 }
 
 // hup sends SIGHUP, and waits for a line of the log that has the words.
-func (n *node) hup(words string) {
+func (n *node) sighup(fragment string) {
 	n.w.t.Helper()
 	before := len(n.output())
 	if err := n.cmd.Process.Signal(syscall.SIGHUP); err != nil {
 		n.w.t.Fatal(err)
 	}
-	if words == "" {
+	if fragment == "" {
 		return
 	}
-	waitFor(n.w.t, patienceLimit, "log says "+words, func() (bool, string) {
+	waitFor(n.w.t, waitLimit, "log says "+fragment, func() (bool, string) {
 		text := n.output()[before:]
-		return strings.Contains(text, words), text
+		return strings.Contains(text, fragment), text
 	})
 }
 
@@ -301,15 +301,15 @@ func TestReloadedRulesMoveWaitingFiles(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	out := w.outbox("out", "well")
-	well := w.inbox("well", "well")
+	healthy := w.inbox("well", "well")
 	out.nexthop = `'name startsWith "other." ? "well" : nil'`
-	up, down := w.node("up", out), w.node("down", well)
+	up, down := w.node("up", out), w.node("down", healthy)
 	down.startReady()
 	up.startReady()
 	files := dropFiles(t, out.dir, "well", fileSizes...)
 	other := dropFiles(t, out.dir, "other", fileSizes...)
-	awaitFiles(t, other, well)
-	waitFor(t, patienceLimit, "reason why files are left", func() (bool, string) {
+	awaitFiles(t, other, healthy)
+	waitFor(t, waitLimit, "reason why files are left", func() (bool, string) {
 		spool := outboxOf(up)
 		return spool.Queued == len(files) && len(spool.Waiting) == 1, fmt.Sprintf("%+v", spool)
 	})
@@ -320,12 +320,12 @@ func TestReloadedRulesMoveWaitingFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.writeFile(config, strings.ReplaceAll(string(good), `startsWith "other."`, `startsWith (`))
-	up.hup("the old one stays")
-	awaitFiles(t, dropFiles(t, out.dir, "other", 5, 6), well)
+	up.sighup("the old one stays")
+	awaitFiles(t, dropFiles(t, out.dir, "other", 5, 6), healthy)
 	w.writeFile(config, strings.ReplaceAll(string(good), `"other."`, `""`))
-	up.hup("")
-	awaitFiles(t, files, well)
-	out.awaitEmpty(patienceLimit)
+	up.sighup("")
+	awaitFiles(t, files, healthy)
+	out.awaitEmpty(waitLimit)
 	if status, body := httpGet(t.Context(), up.admin+"/readyz"); status != http.StatusOK {
 		t.Errorf("not ready after reloads: %d %s", status, body)
 	}

@@ -14,10 +14,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// longWay joins two hosts by a link of its own, 10.78.0.1 and 10.78.0.2: packets
+// slowLink joins two hosts by a link of its own, 10.78.0.1 and 10.78.0.2: packets
 // pass through this process, which delays and loses them. So the TCP at either end
 // is the kernel's. (tc netem does the same; not every kernel has it.)
-type longWay struct {
+type slowLink struct {
 	*hosts
 	delay time.Duration // one way
 	loss  float64       // share of the packets
@@ -29,15 +29,15 @@ type packet struct {
 	data []byte
 }
 
-func newLongWay(t testing.TB, delay time.Duration, loss float64) *longWay {
+func newSlowLink(t testing.TB, delay time.Duration, loss float64) *slowLink {
 	t.Helper()
-	l := &longWay{hosts: newHosts(t, 2), delay: delay, loss: loss}
+	l := &slowLink{hosts: newHosts(t, 2), delay: delay, loss: loss}
 	a, b := l.end(0), l.end(1)
 	done := make(chan struct{}, 4)
-	for _, way := range [][2]*os.File{{a, b}, {b, a}} {
-		line := make(chan packet, 8192) // beyond it packets are lost, as in any router
-		go func() { defer func() { done <- struct{}{} }(); l.takeLoop(way[0], line) }()
-		go func() { defer func() { done <- struct{}{} }(); l.giveLoop(way[1], line) }()
+	for _, direction := range [][2]*os.File{{a, b}, {b, a}} {
+		queue := make(chan packet, 8192) // beyond it packets are lost, as in any router
+		go func() { defer func() { done <- struct{}{} }(); l.readLoop(direction[0], queue) }()
+		go func() { defer func() { done <- struct{}{} }(); l.writeLoop(direction[1], queue) }()
 	}
 	t.Cleanup(func() {
 		_, _ = a.Close(), b.Close() // ends the loops
@@ -49,10 +49,10 @@ func newLongWay(t testing.TB, delay time.Duration, loss float64) *longWay {
 }
 
 // address of host i on the link.
-func (l *longWay) address(i int) string { return fmt.Sprintf("10.78.0.%d", i+1) }
+func (l *slowLink) address(i int) string { return fmt.Sprintf("10.78.0.%d", i+1) }
 
 // end makes the link's end on host i.
-func (l *longWay) end(i int) *os.File {
+func (l *slowLink) end(i int) *os.File {
 	l.t.Helper()
 	var fd int
 	var err error
@@ -95,29 +95,29 @@ func openTun(name string) (fd int, err error) {
 	return fd, err
 }
 
-// takeLoop puts packets on the way until the device is closed.
-func (l *longWay) takeLoop(from *os.File, line chan<- packet) {
-	defer close(line)
-	dice := rand.New(rand.NewPCG(7, 7))
+// readLoop puts packets on the way until the device is closed.
+func (l *slowLink) readLoop(from *os.File, queue chan<- packet) {
+	defer close(queue)
+	rng := rand.New(rand.NewPCG(7, 7))
 	buf := make([]byte, 65536)
 	for {
 		n, err := from.Read(buf)
 		if err != nil {
 			return
 		}
-		if dice.Float64() < l.loss {
+		if rng.Float64() < l.loss {
 			continue
 		}
 		select {
-		case line <- packet{time.Now().Add(l.delay), append([]byte(nil), buf[:n]...)}:
+		case queue <- packet{time.Now().Add(l.delay), append([]byte(nil), buf[:n]...)}:
 		default:
 		}
 	}
 }
 
-// giveLoop delivers packets when they are due.
-func (l *longWay) giveLoop(to *os.File, line <-chan packet) {
-	for p := range line {
+// writeLoop delivers packets when they are due.
+func (l *slowLink) writeLoop(to *os.File, queue <-chan packet) {
+	for p := range queue {
 		if wait := time.Until(p.due); wait > 0 {
 			<-time.After(wait)
 		}
@@ -129,8 +129,8 @@ func (l *longWay) giveLoop(to *os.File, line <-chan packet) {
 // 100 KB/s, whatever there is room for. The number of requests grows until the
 // outbox has as much of it as max_conn allows, without a setting; the other outbox
 // shows what one request at a time achieves.
-func TestRequestsGrowOnALossyWay(t *testing.T) {
-	many, one := newLongWay(t, 100*time.Millisecond, 0.01).race(24_000, 4_000)
+func TestConcurrencyGrowsOnALossyLink(t *testing.T) {
+	many, one := newSlowLink(t, 100*time.Millisecond, 0.01).measure(24_000, 4_000)
 	if many < 4*one {
 		t.Errorf("%.0f files/s, and %.0f with one request at a time", many, one)
 	}
@@ -139,18 +139,18 @@ func TestRequestsGrowOnALossyWay(t *testing.T) {
 // On a way of 20 ms that loses nothing one request at a time waits most of the time.
 // Without a setting it is the disk and the processor that decide, as at home.
 func TestRequestsGrowOnALongWay(t *testing.T) {
-	var home, many, one float64
-	t.Run("0 ms", func(t *testing.T) { home, _ = newLongWay(t, 0, 0).race(40_000, 8_000) })
-	t.Run("20 ms", func(t *testing.T) { many, one = newLongWay(t, 10*time.Millisecond, 0).race(40_000, 8_000) })
-	if many < 1.5*one || many < 0.5*home {
-		t.Errorf("%.0f files/s; %.0f with one request at a time, %.0f without the way", many, one, home)
+	var local, many, one float64
+	t.Run("0 ms", func(t *testing.T) { local, _ = newSlowLink(t, 0, 0).measure(40_000, 8_000) })
+	t.Run("20 ms", func(t *testing.T) { many, one = newSlowLink(t, 10*time.Millisecond, 0).measure(40_000, 8_000) })
+	if many < 1.5*one || many < 0.5*local {
+		t.Errorf("%.0f files/s; %.0f with one request at a time, %.0f without the way", many, one, local)
 	}
 }
 
 // race sends files of 1 KiB through two outboxes and returns how many a second
 // arrive: of the one, which finds its number of requests, in the second half of
 // them; of the other, which may send one request at a time, over all that time.
-func (l *longWay) race(files, others int) (many, one float64) {
+func (l *slowLink) measure(files, others int) (many, one float64) {
 	t := l.t
 	t.Helper()
 	const fileBytes = 1 << 10
@@ -202,7 +202,7 @@ func listInbox(t testing.TB, w *world, name string) []os.DirEntry {
 }
 
 // startOn starts a node on host i that has a static table.
-func (l *longWay) startOn(w *world, i int, name, spools string) {
+func (l *slowLink) startOn(w *world, i int, name, spools string) {
 	l.t.Helper()
 	path := filepath.Join(w.dir, name+".yaml")
 	w.writeFile(path, fmt.Sprintf("name: %s\ndata_dir: %q\nhttp: 127.0.0.1:10088\ninsecure: true\nnetwork: { static: %q }\n%s",

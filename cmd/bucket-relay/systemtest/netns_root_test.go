@@ -80,7 +80,7 @@ func (h *hosts) heal(i int) {
 }
 
 // deafen makes host i not hear host from: one way only.
-func (h *hosts) deafen(i, from int) {
+func (h *hosts) dropFrom(i, from int) {
 	h.t.Helper()
 	h.in(h.names[i], "nft", fmt.Sprintf("add rule inet cut in ip saddr %s drop", h.ip(from)))
 }
@@ -90,8 +90,8 @@ func (h *hosts) cut(as, bs []int) {
 	h.t.Helper()
 	for _, a := range as {
 		for _, b := range bs {
-			h.deafen(a, b)
-			h.deafen(b, a)
+			h.dropFrom(a, b)
+			h.dropFrom(b, a)
 		}
 	}
 }

@@ -9,38 +9,38 @@ import (
 // Addresses are used again: a container gets the one of another that has just
 // gone, and the network counts ports from the same number everywhere. Files wait
 // for their collector, whoever answers there meanwhile.
-func TestAnotherNetworkAtTheAddressTakesNothing(t *testing.T) {
+func TestAnotherNetworkAtTheSameAddressGetsNoFiles(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	out, in := w.outbox("out", "c"), w.netInbox("c1", "c")
 	up, down := w.member("up", out), w.member("down", in)
-	together(up, down)
+	bootstrapTogether(up, down)
 	startAll(up, down)
 	was := up.awaitCollector("c1")
-	relayed(t, out, []*inbox{in}, 5)
+	mustRelay(t, out, []*inbox{in}, 5)
 	down.kill()
 
 	other := newWorld(t)
 	wrong := other.netInbox("c1", "c")
-	guest := other.member("guest", wrong)
-	guest.net.ip = down.net.ip
-	guest.startReady()
-	if is := guest.awaitCollector("c1"); is.Port != was.Port || is.Address != was.Address {
+	outsider := other.member("guest", wrong)
+	outsider.net.ip = down.net.ip
+	outsider.startReady()
+	if is := outsider.awaitCollector("c1"); is.Port != was.Port || is.Address != was.Address {
 		t.Fatalf("it is at %s:%d, not at %s:%d", is.Address, is.Port, was.Address, was.Port)
 	}
 	samples := newSamples(77)
 	newProducer(t, out.dir, samples).drop(20)
-	waitFor(t, patienceLimit, "the other one refuses", func() (bool, string) {
+	waitFor(t, waitLimit, "the other one refuses", func() (bool, string) {
 		target := targetOf(up, "c1")
 		return strings.Contains(target.Reason, "wrong-collector"), fmt.Sprintf("%+v", target)
 	})
-	guest.stop()
+	outsider.stop()
 	if r := readInbox(t, wrong.dir, nil); r.seen() > 0 {
 		t.Errorf("%d files went to another network", r.seen())
 	}
 
 	down.startReady()
 	r := readInbox(t, in.dir, nil)
-	r.await(patienceLimit, samples.made())
+	r.await(waitLimit, samples.made())
 	r.check(samples.made())
 }

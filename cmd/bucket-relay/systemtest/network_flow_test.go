@@ -53,9 +53,9 @@ func (f *flow) checkAll(t testing.TB, out *outbox, readers ...*reader) {
 	t.Helper()
 	f.stop()
 	for _, r := range readers {
-		r.await(2*patienceLimit, f.samples.made())
+		r.await(2*waitLimit, f.samples.made())
 	}
-	out.awaitEmpty(patienceLimit)
+	out.awaitEmpty(waitLimit)
 	for _, r := range readers {
 		r.check(f.samples.made())
 	}
@@ -71,10 +71,10 @@ func (f *flow) share(r *reader, span time.Duration) float64 {
 }
 
 // spread is a set of durations that a test measured.
-type spread []time.Duration
+type durations []time.Duration
 
 // at is the duration that a share of them does not exceed: 0.5 is the median.
-func (s spread) at(share float64) time.Duration {
+func (s durations) quantile(share float64) time.Duration {
 	sorted := slices.Sorted(slices.Values(s))
 	i := int(math.Ceil(share*float64(len(sorted)))) - 1 // the nearest rank
 	return sorted[max(i, 0)]
@@ -83,11 +83,11 @@ func (s spread) at(share float64) time.Duration {
 // keeps reports whether what was measured is within a limit, as within says. In a run at
 // full length one in twenty, and at least one, may take twice as long: a virtual machine is
 // held up now and then, and of fifty durations the longest is the 99th of a hundred.
-func (s spread) keeps(limit time.Duration) bool {
+func (s durations) meets(limit time.Duration) bool {
 	sorted := slices.Sorted(slices.Values(s))
 	most := len(sorted) - 1
 	if !isFull() {
-		return sorted[most] <= within(limit)
+		return sorted[most] <= scaledLimit(limit)
 	}
 	return sorted[most] <= 2*limit && sorted[max(0, most-max(1, len(sorted)/20))] <= limit
 }
@@ -95,7 +95,7 @@ func (s spread) keeps(limit time.Duration) bool {
 // within is a limit that a test holds itself to. It is exact in the runs at full
 // length, which have the machine to themselves; beside other tests ten times as
 // much passes, which still finds what hangs.
-func within(limit time.Duration) time.Duration {
+func scaledLimit(limit time.Duration) time.Duration {
 	if isFull() {
 		return limit
 	}

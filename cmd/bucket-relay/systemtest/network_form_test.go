@@ -11,16 +11,16 @@ import (
 
 // trio makes three members with an outbox on the first and an inbox on each of
 // the others, both of cluster c, told to form a network together.
-func trio(w *world) (nodes []*node, out *outbox, ins []*inbox) {
+func newTrio(w *world) (nodes []*node, out *outbox, ins []*inbox) {
 	out = w.outbox("out", "c")
 	ins = []*inbox{w.netInbox("c1", "c"), w.netInbox("c2", "c")}
 	nodes = []*node{w.member("n1", out), w.member("n2", ins[0]), w.member("n3", ins[1])}
-	together(nodes...)
+	bootstrapTogether(nodes...)
 	return nodes, out, ins
 }
 
 // relayed drops files and waits until every inbox has them.
-func relayed(t *testing.T, out *outbox, ins []*inbox, n int) {
+func mustRelay(t *testing.T, out *outbox, ins []*inbox, n int) {
 	t.Helper()
 	s := newSamples(uint64(n))
 	newProducer(t, out.dir, s).drop(n)
@@ -29,16 +29,16 @@ func relayed(t *testing.T, out *outbox, ins []*inbox, n int) {
 		readers = append(readers, readInbox(t, in.dir, takeAll))
 	}
 	for _, r := range readers {
-		r.await(patienceLimit, s.made())
+		r.await(waitLimit, s.made())
 		r.check(s.made())
 	}
-	out.awaitEmpty(patienceLimit)
+	out.awaitEmpty(waitLimit)
 }
 
 func TestNetworkOfThreeFormsAndRelays(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	nodes, out, ins := trio(w)
+	nodes, out, ins := newTrio(w)
 	startAll(nodes...)
 	for _, id := range []string{"c1", "c2"} {
 		c := nodes[0].awaitCollector(id)
@@ -46,7 +46,7 @@ func TestNetworkOfThreeFormsAndRelays(t *testing.T) {
 			t.Errorf("collector %s: %+v", id, c)
 		}
 	}
-	relayed(t, out, ins, 50)
+	mustRelay(t, out, ins, 50)
 	networks := map[string]bool{}
 	for _, n := range nodes {
 		networks[n.status().NetworkID] = true
@@ -65,52 +65,52 @@ func TestNetworkOfOneNeedsNoFlags(t *testing.T) {
 	if st := n.status(); st.Role != "leader" || st.NetworkID == "" {
 		t.Errorf("%+v", st)
 	}
-	relayed(t, out, []*inbox{in}, 10)
+	mustRelay(t, out, []*inbox{in}, 10)
 	first := n.table()
 	n.stop()
 	n.startReady()
 	if again := n.table(); fmt.Sprint(again.Clusters) != fmt.Sprint(first.Clusters) {
 		t.Errorf("after a restart %+v, before it %+v", again, first)
 	}
-	relayed(t, out, []*inbox{in}, 10)
+	mustRelay(t, out, []*inbox{in}, 10)
 }
 
-func TestNetworkTakesInAFourthAndASeventh(t *testing.T) {
+func TestNetworkGrowsToSevenMembers(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	nodes, out, ins := trio(w)
+	nodes, out, ins := newTrio(w)
 	startAll(nodes...)
 	in4 := w.netInbox("c4", "c")
 	fourth := w.member("n4", in4)
-	joining(nodes[2], fourth)
+	joinVia(nodes[2], fourth)
 	fourth.startReady()
 	for _, id := range []string{"c1", "c2", "c4"} {
 		nodes[0].awaitCollector(id)
 	}
-	relayed(t, out, append(ins, in4), 10)
+	mustRelay(t, out, append(ins, in4), 10)
 	var more []*node
 	for _, name := range []string{"n5", "n6", "n7"} {
 		n := w.member(name)
-		joining(fourth, n)
+		joinVia(fourth, n)
 		more = append(more, n)
 	}
 	startAll(more...)
-	awaitEqualTables(t, patienceLimit, slices.Concat(nodes, []*node{fourth}, more)...)
+	awaitEqualTables(t, waitLimit, slices.Concat(nodes, []*node{fourth}, more)...)
 }
 
-func TestNetworkComesBackWithOtherAddresses(t *testing.T) {
+func TestNetworkRestartsWithNewAddresses(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	nodes, out, ins := trio(w)
+	nodes, out, ins := newTrio(w)
 	startAll(nodes...)
 	nodes[0].awaitCollectors("c1", "c2")
-	relayed(t, out, ins, 10)
+	mustRelay(t, out, ins, 10)
 	id := nodes[0].status().NetworkID
 	for _, n := range nodes {
 		n.kill()
 		n.move()
 	}
-	together(nodes...)
+	bootstrapTogether(nodes...)
 	startAll(nodes...)
 	awaitLeader(t, nodes...)
 	for i, n := range nodes {
@@ -118,18 +118,18 @@ func TestNetworkComesBackWithOtherAddresses(t *testing.T) {
 			t.Errorf("node %d is in network %s, was in %s", i, got, id)
 		}
 	}
-	waitFor(t, patienceLimit, "the table has the new addresses", func() (bool, string) {
+	waitFor(t, waitLimit, "the table has the new addresses", func() (bool, string) {
 		c1, _ := nodes[0].collector("c1")
 		c2, _ := nodes[0].collector("c2")
 		return c1.Address == nodes[1].net.ip && c2.Address == nodes[2].net.ip, fmt.Sprintf("%+v", nodes[0].table())
 	})
-	relayed(t, out, ins, 10)
+	mustRelay(t, out, ins, 10)
 }
 
-func TestNetworkTakesBackAWipedFormer(t *testing.T) {
+func TestWipedFoundingMemberRejoins(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	nodes, out, ins := trio(w)
+	nodes, out, ins := newTrio(w)
 	startAll(nodes...)
 	nodes[0].awaitCollectors("c1", "c2")
 	id := nodes[0].status()
@@ -138,11 +138,11 @@ func TestNetworkTakesBackAWipedFormer(t *testing.T) {
 		t.Fatal(err)
 	}
 	nodes[0].startReady()
-	waitFor(t, patienceLimit, "the wiped node is taken in", func() (bool, string) {
+	waitFor(t, waitLimit, "the wiped node is taken in", func() (bool, string) {
 		st := nodes[0].status()
 		return st.NetworkID == id.NetworkID && st.NodeID != id.NodeID && st.Ready, fmt.Sprintf("%+v", st)
 	})
-	waitFor(t, patienceLimit, "its old self is gone", func() (bool, string) {
+	waitFor(t, waitLimit, "its old self is gone", func() (bool, string) {
 		var ms struct {
 			Members []struct {
 				NodeID string `json:"node_id"`
@@ -163,14 +163,14 @@ func TestNetworkTakesBackAWipedFormer(t *testing.T) {
 		return voters == 3, fmt.Sprintf("%+v", ms)
 	})
 	nodes[0].awaitCollectors("c1", "c2")
-	relayed(t, out, ins, 10)
+	mustRelay(t, out, ins, 10)
 }
 
-func TestNetworkSaysWhatItWaitsFor(t *testing.T) {
+func TestFormingNetworkReportsWhyItIsNotReady(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	a, b, c := w.member("n1"), w.member("n2"), w.member("n3")
-	together(a, b, c)
+	bootstrapTogether(a, b, c)
 	a.start()
 	awaitUnready(t, a, "forming: 1 of 3")
 	b.net.expect = 5
@@ -193,22 +193,22 @@ func TestNetworkSaysWhatItWaitsFor(t *testing.T) {
 
 func awaitUnready(t *testing.T, n *node, want string) {
 	t.Helper()
-	waitFor(t, patienceLimit, n.name+" says "+want, func() (bool, string) {
+	waitFor(t, waitLimit, n.name+" says "+want, func() (bool, string) {
 		status, body := n.httpGet("/readyz")
 		return status == 503 && strings.Contains(body, want), fmt.Sprintf("%d %s", status, body)
 	})
 }
 
-func TestNetworkRefusesANodeOfAnother(t *testing.T) {
+func TestNetworkRejectsANodeOfAnotherNetwork(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	a, b := w.member("a1"), w.member("b1")
 	startAll(a, b)
 	b.stop()
-	joining(a, b)
+	joinVia(a, b)
 	b.start()
 	awaitUnready(t, b, "another network")
-	waitFor(t, patienceLimit, "the other side says so too", func() (bool, string) {
+	waitFor(t, waitLimit, "the other side says so too", func() (bool, string) {
 		_, body := a.httpGet("/v1/members")
 		return strings.Contains(body, "another network"), body
 	})
@@ -217,14 +217,14 @@ func TestNetworkRefusesANodeOfAnother(t *testing.T) {
 	}
 }
 
-func TestNetworkRefusesANameThatIsTaken(t *testing.T) {
+func TestNetworkRejectsADuplicateName(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	a := w.member("twin")
 	a.startReady()
 	awaitLeader(t, a)
 	b := w.member("other")
-	joining(a, b)
+	joinVia(a, b)
 	b.writeConfig()
 	b.name = "twin"
 	// The same name, another data directory.

@@ -33,10 +33,10 @@ func streamFiles(t *testing.T, out *outbox, pace time.Duration) (check func(ins 
 		stop()
 		for _, in := range ins {
 			r := readInbox(t, in.dir, takeAll)
-			r.await(patienceLimit, s.made())
+			r.await(waitLimit, s.made())
 			r.check(s.made())
 		}
-		out.awaitEmpty(patienceLimit)
+		out.awaitEmpty(waitLimit)
 	}
 }
 
@@ -46,13 +46,13 @@ func TestReleasedLeaderLeavesNoGapForAReplacedNode(t *testing.T) {
 	w := newWorld(t)
 	out, near, in := w.outbox("out", "c"), w.netInbox("near", "c"), w.netInbox("", "c")
 	nodes := []*node{w.member("n1", out, near), w.member("n2", in), w.member("n3")}
-	together(nodes...)
+	bootstrapTogether(nodes...)
 	nodes[2].bin = releasedBinary(t)
 	startAll(nodes...)
 	nodes[0].awaitIDs("c", 2)
-	waitFor(t, patienceLimit, "n3 to lead", func() (bool, string) {
-		_, answer := nodes[0].httpDo("POST", "/v1/leader/transfer", `{"to":"n3"}`)
-		return leaderAmong(nodes...) == nodes[2], answer
+	waitFor(t, waitLimit, "n3 to lead", func() (bool, string) {
+		_, response := nodes[0].httpDo("POST", "/v1/leader/transfer", `{"to":"n3"}`)
+		return leaderAmong(nodes...) == nodes[2], response
 	})
 	nodes[1].kill()
 	nodes[1].wipe()
@@ -82,13 +82,13 @@ func TestWipedClientWithATokenMissesNoFile(t *testing.T) {
 	far.wipe()
 	check := streamFiles(t, out, 10*time.Millisecond)
 	far.start()
-	waitFor(t, patienceLimit, "the registration to be rejected", func() (bool, string) {
+	waitFor(t, waitLimit, "the registration to be rejected", func() (bool, string) {
 		st := far.status()
 		return st.Status == "stuck" && strings.Contains(st.Remedy, "collectors rm far"), st.Reason + st.Remedy
 	})
 	successor := far.status().NodeID
 	far.kill() // so that it cannot close a gap by registering again
-	home.change("collectors", "rm", "far")
+	home.mustChange("collectors", "rm", "far")
 	if text, err := home.cli("clusters", "--json"); err != nil || !strings.Contains(text, successor) {
 		t.Fatalf("the collector was not handed to %s: %v\n%s", successor, err, text)
 	}

@@ -11,23 +11,23 @@ import (
 // write is committed again, in 99 of 100 cases (design §8).
 const failoverLimit = 1200 * time.Millisecond
 
-// TestLeaderKilledNextWriteCommitsSoon kills the leader over and over and
+// TestWritesResumeSoonAfterTheLeaderIsKilled kills the leader over and over and
 // measures how long it takes until another node has committed a write. That it
 // is so in 99 of 100 cases is proved in package consensus, by many more.
-func TestLeaderKilledNextWriteCommitsSoon(t *testing.T) {
-	besideOthers(t)
+func TestWritesResumeSoonAfterTheLeaderIsKilled(t *testing.T) {
+	parallelUnlessFull(t)
 	kills := 5
 	if isFull() {
 		kills = 20
 	}
 	w := newWorld(t)
-	nodes, out, ins := trio(w)
+	nodes, out, ins := newTrio(w)
 	startAll(nodes...)
 	nodes[0].awaitCollectors("c1", "c2")
 	awaitVoters(t, 3, nodes...)
 	f := startFlow(t, out, 7, 10*time.Millisecond)
 	readers := []*reader{readInbox(t, ins[0].dir, takeSome), readInbox(t, ins[1].dir, takeSome)}
-	var took spread
+	var took durations
 	for i := range kills {
 		leader := awaitLeader(t, nodes...)
 		others := slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return n == leader })
@@ -36,11 +36,11 @@ func TestLeaderKilledNextWriteCommitsSoon(t *testing.T) {
 		took = append(took, timeToWrite(t, killed, others[i%2], fmt.Sprintf("w%d", i)))
 		leader.start()
 		leader.awaitReady()
-		awaitEqualTables(t, patienceLimit, nodes...)
+		awaitEqualTables(t, waitLimit, nodes...)
 	}
 	t.Logf("%d kills of the leader: next write after %v (median), %v (p99), %v (longest)",
-		kills, took.at(0.5), took.at(0.99), took.at(1))
-	if !took.keeps(failoverLimit) {
+		kills, took.quantile(0.5), took.quantile(0.99), took.quantile(1))
+	if !took.meets(failoverLimit) {
 		t.Errorf("want at most %v: %v", failoverLimit, took)
 	}
 	for _, n := range nodes {
@@ -57,7 +57,7 @@ func TestLeaderKilledNextWriteCommitsSoon(t *testing.T) {
 // timeToWrite repeats one write until it is acknowledged.
 func timeToWrite(t *testing.T, since time.Time, n *node, name string) time.Duration {
 	t.Helper()
-	waitFor(t, patienceLimit, "a write through "+n.name, func() (bool, string) {
+	waitFor(t, waitLimit, "a write through "+n.name, func() (bool, string) {
 		status, body := n.setCluster(name, "one")
 		return status/100 == 2, fmt.Sprintf("%d %s", status, body)
 	})
@@ -67,7 +67,7 @@ func timeToWrite(t *testing.T, since time.Time, n *node, name string) time.Durat
 // awaitVoters waits until the network has so many voters.
 func awaitVoters(t *testing.T, want int, nodes ...*node) {
 	t.Helper()
-	waitFor(t, patienceLimit, fmt.Sprintf("%d voters", want), func() (bool, string) {
+	waitFor(t, waitLimit, fmt.Sprintf("%d voters", want), func() (bool, string) {
 		for _, n := range nodes {
 			var h struct {
 				Voters int `json:"voters"`
@@ -80,11 +80,11 @@ func awaitVoters(t *testing.T, want int, nodes ...*node) {
 	})
 }
 
-// TestCollectorsNodeKilledIsSkippedSoon kills the node of one collector of a
+// TestCollectorOnAKilledNodeIsSkippedSoon kills the node of one collector of a
 // cluster of mode one while files flow from two outboxes, and measures how long it
 // takes until every uploader ranks it last.
-func TestCollectorsNodeKilledIsSkippedSoon(t *testing.T) {
-	besideOthers(t)
+func TestCollectorOnAKilledNodeIsSkippedSoon(t *testing.T) {
+	parallelUnlessFull(t)
 	const limit = 1500 * time.Millisecond
 	kills := 5
 	if isFull() {
@@ -94,18 +94,18 @@ func TestCollectorsNodeKilledIsSkippedSoon(t *testing.T) {
 	outs := []*outbox{w.outbox("a", "one"), w.outbox("b", "one")}
 	ins := []*inbox{w.netInbox("c1", "one"), w.netInbox("c2", "one")}
 	nodes := []*node{w.member("n1", outs[0]), w.member("n2", outs[1], ins[0]), w.member("n3", ins[1])}
-	together(nodes...)
+	bootstrapTogether(nodes...)
 	startAll(nodes...)
 	nodes[0].mustSetCluster("one", "one")
 	for _, n := range nodes[:2] {
 		n.awaitCollectors("c1", "c2")
 	}
-	var took spread
+	var took durations
 	for range kills {
 		nodes[2].kill()
 		killed := time.Now()
 		for _, n := range nodes[:2] {
-			waitFor(t, patienceLimit, n.name+" skips c2", func() (bool, string) {
+			waitFor(t, waitLimit, n.name+" skips c2", func() (bool, string) {
 				state := targetState(n, "c2")
 				return state == "backoff", fmt.Sprintf("target %q", state)
 			})
@@ -114,14 +114,14 @@ func TestCollectorsNodeKilledIsSkippedSoon(t *testing.T) {
 		nodes[2].start()
 		nodes[2].awaitReady()
 		for _, n := range nodes[:2] {
-			waitFor(t, patienceLimit, n.name+" has c2 back", func() (bool, string) {
+			waitFor(t, waitLimit, n.name+" has c2 back", func() (bool, string) {
 				c, _ := n.collector("c2")
 				return c.Alive && targetState(n, "c2") == "ok", fmt.Sprintf("%+v", c)
 			})
 		}
 	}
-	t.Logf("%d kills: skipped by every uploader after %v (median), %v (p99)", kills, took.at(0.5), took.at(0.99))
-	if !took.keeps(limit) {
+	t.Logf("%d kills: skipped by every uploader after %v (median), %v (p99)", kills, took.quantile(0.5), took.quantile(0.99))
+	if !took.meets(limit) {
 		t.Errorf("want at most %v: %v", limit, took)
 	}
 }

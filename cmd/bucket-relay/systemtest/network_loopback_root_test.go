@@ -16,7 +16,7 @@ func TestLoopbackCollectorInANetworkOfSeveralHostsIsStuck(t *testing.T) {
 	h := newHosts(t, 2)
 	h.place(sender, 0)
 	h.place(owner, 1)
-	together(sender, owner)
+	bootstrapTogether(sender, owner)
 	config := owner.writeConfig()
 	text, err := os.ReadFile(config)
 	if err != nil {
@@ -29,7 +29,7 @@ func TestLoopbackCollectorInANetworkOfSeveralHostsIsStuck(t *testing.T) {
 	s := newSamples(82)
 	newProducer(t, out.dir, s).drop(3)
 	for n, remedy := range map[*node]string{sender: "on node n2, set the collector's `address`", owner: "on this node, set the collector's `address`"} {
-		waitFor(t, patienceLimit, n.name+" to be stuck", func() (bool, string) {
+		waitFor(t, waitLimit, n.name+" to be stuck", func() (bool, string) {
 			st := n.status()
 			return st.Status == "stuck" && strings.Contains(st.Remedy, remedy), fmt.Sprintf("%+v", st)
 		})
@@ -40,8 +40,8 @@ func TestLoopbackCollectorInANetworkOfSeveralHostsIsStuck(t *testing.T) {
 
 	owner.stop()
 	owner.startReady()
-	readInbox(t, in.dir, takeAll).await(patienceLimit, s.made())
+	readInbox(t, in.dir, takeAll).await(waitLimit, s.made())
 	for _, n := range []*node{sender, owner} {
-		waitFor(t, patienceLimit, n.name+" to be ok", func() (bool, string) { st := n.status(); return st.Status == "ok", fmt.Sprintf("%+v", st) })
+		waitFor(t, waitLimit, n.name+" to be ok", func() (bool, string) { st := n.status(); return st.Status == "ok", fmt.Sprintf("%+v", st) })
 	}
 }

@@ -57,37 +57,37 @@ func newBalancer(t testing.TB, nodes ...*node) *balancer {
 
 // guest is a collector of the original in a network: it asks GET /register for
 // its port, listens there, and repeats the same call as its heartbeat.
-type guest struct {
-	*originalCollector
+type registeredCollector struct {
+	*legacyCollector
 	server string // URL of what it takes for the network server
 	query  url.Values
 	ip, id string
 
-	mu      sync.Mutex
-	answers map[string]int // what it was told, and how often
-	failed  []string
-	stop    func()
+	mu        sync.Mutex
+	responses map[string]int // what it was told, and how often
+	failed    []string
+	stop      func()
 }
 
-// guestAnswer is all that the original reads of an answer to /register.
-type guestAnswer struct {
+// registerResponse is all that the original reads of an answer to /register.
+type registerResponse struct {
 	ID   string `json:"id"`
 	Port int    `json:"port"`
 }
 
-// newGuest registers a collector, starts to serve where it is told, and to
+// newRegisteredCollector registers a collector, starts to serve where it is told, and to
 // repeat the call every pace.
-func newGuest(t testing.TB, server, ip string, query url.Values, pace time.Duration) *guest {
+func newRegisteredCollector(t testing.TB, server, ip string, query url.Values, pace time.Duration) *registeredCollector {
 	t.Helper()
-	g := &guest{
-		originalCollector: &originalCollector{t: t, dir: t.TempDir(), puts: map[string]int{}},
-		server:            server, query: query, ip: ip, answers: map[string]int{},
+	g := &registeredCollector{
+		legacyCollector: &legacyCollector{t: t, dir: t.TempDir(), puts: map[string]int{}},
+		server:          server, query: query, ip: ip, responses: map[string]int{},
 	}
 	g.query.Set("address", ip)
-	var got guestAnswer
-	waitFor(t, patienceLimit, "the original's collector is registered", func() (ok bool, saw string) {
-		got, ok, saw = g.register(t.Context())
-		return ok, saw
+	var got registerResponse
+	waitFor(t, waitLimit, "the original's collector is registered", func() (ok bool, observed string) {
+		got, ok, observed = g.register(t.Context())
+		return ok, observed
 	})
 	g.id, g.port = got.ID, got.Port
 	g.query.Set("id", got.ID) // what it repeats from now on
@@ -97,14 +97,14 @@ func newGuest(t testing.TB, server, ip string, query url.Values, pace time.Durat
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		g.beatLoop(ctx, pace)
+		g.heartbeatLoop(ctx, pace)
 	}()
 	g.stop = sync.OnceFunc(func() { cancel(); <-ended })
 	t.Cleanup(g.stop)
 	return g
 }
 
-func (g *guest) register(ctx context.Context) (got guestAnswer, ok bool, saw string) {
+func (g *registeredCollector) register(ctx context.Context) (got registerResponse, ok bool, observed string) {
 	status, body := httpGet(ctx, g.server+"/register?"+g.query.Encode())
 	if status != http.StatusOK {
 		return got, false, fmt.Sprintf("%d %s", status, body)
@@ -113,8 +113,8 @@ func (g *guest) register(ctx context.Context) (got guestAnswer, ok bool, saw str
 	return got, err == nil, body
 }
 
-// beatLoop repeats the registration until ctx ends.
-func (g *guest) beatLoop(ctx context.Context, pace time.Duration) {
+// heartbeatLoop repeats the registration until ctx ends.
+func (g *registeredCollector) heartbeatLoop(ctx context.Context, pace time.Duration) {
 	tick := time.NewTicker(pace)
 	defer tick.Stop()
 	for {
@@ -123,32 +123,32 @@ func (g *guest) beatLoop(ctx context.Context, pace time.Duration) {
 			return
 		case <-tick.C:
 		}
-		got, ok, saw := g.register(context.WithoutCancel(ctx)) // one that was cut might come after a removal
+		got, ok, observed := g.register(context.WithoutCancel(ctx)) // one that was cut might come after a removal
 		g.mu.Lock()
 		if ok {
-			g.answers[fmt.Sprintf("%s:%d", got.ID, got.Port)]++
+			g.responses[fmt.Sprintf("%s:%d", got.ID, got.Port)]++
 		} else if ctx.Err() == nil {
-			g.failed = append(g.failed, saw)
+			g.failed = append(g.failed, observed)
 		}
 		g.mu.Unlock()
 	}
 }
 
-// awaitBeats waits until the call was answered n more times.
-func (g *guest) awaitBeats(n int) {
+// awaitHeartbeats waits until the call was answered n more times.
+func (g *registeredCollector) awaitHeartbeats(n int) {
 	g.t.Helper()
-	had := g.beats()
-	waitFor(g.t, patienceLimit, "heartbeats of the original's collector", func() (bool, string) {
+	had := g.heartbeats()
+	waitFor(g.t, waitLimit, "heartbeats of the original's collector", func() (bool, string) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		return sum(g.answers) >= had+n, fmt.Sprintf("%v, failed %q", g.answers, g.failed)
+		return sum(g.responses) >= had+n, fmt.Sprintf("%v, failed %q", g.responses, g.failed)
 	})
 }
 
-func (g *guest) beats() int {
+func (g *registeredCollector) heartbeats() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return sum(g.answers)
+	return sum(g.responses)
 }
 
 func sum(counts map[string]int) (all int) {
@@ -159,23 +159,23 @@ func sum(counts map[string]int) (all int) {
 }
 
 // checkSame fails the test unless every answer said the same id and port.
-func (g *guest) checkSame() {
+func (g *registeredCollector) checkSame() {
 	g.t.Helper()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	want := fmt.Sprintf("%s:%d", g.id, g.port)
-	if len(g.answers) != 1 || g.answers[want] == 0 {
-		g.t.Errorf("answers to the heartbeats %v, want all %s", g.answers, want)
+	if len(g.responses) != 1 || g.responses[want] == 0 {
+		g.t.Errorf("answers to the heartbeats %v, want all %s", g.responses, want)
 	}
 }
 
-// originalTable is how the original's uploader reads GET /clusters.
-type originalTable map[string]map[string]struct {
+// legacyTable is how the original's uploader reads GET /clusters.
+type legacyTable map[string]map[string]struct {
 	Address string `json:"address"`
 	Port    int    `json:"port"`
 }
 
-func originalClusters(t testing.TB, server string) (table originalTable) {
+func legacyClusters(t testing.TB, server string) (table legacyTable) {
 	t.Helper()
 	status, body := httpGet(t.Context(), server+"/clusters")
 	if status != http.StatusOK {
@@ -187,12 +187,12 @@ func originalClusters(t testing.TB, server string) (table originalTable) {
 	return table
 }
 
-// awaitGone waits until no node's table has a collector.
-func awaitGone(t testing.TB, limit time.Duration, id string, nodes ...*node) {
+// awaitRemoved waits until no node's table has a collector.
+func awaitRemoved(t testing.TB, limit time.Duration, id string, nodes ...*node) {
 	t.Helper()
 	waitFor(t, limit, "collector "+id+" is gone", func() (bool, string) {
 		for _, n := range nodes {
-			if _, there := n.collector(id); there || n.table().Index == 0 {
+			if _, present := n.collector(id); present || n.table().Index == 0 {
 				return false, fmt.Sprintf("%s: %+v", n.name, n.table())
 			}
 		}
@@ -205,7 +205,7 @@ func awaitAbsent(t testing.TB, limit time.Duration, id string, nodes ...*node) {
 	t.Helper()
 	waitFor(t, limit, "collector "+id+" is absent", func() (bool, string) {
 		for _, n := range nodes {
-			if c, there := n.collector(id); !there || c.Absent == "" {
+			if c, present := n.collector(id); !present || c.Absent == "" {
 				return false, fmt.Sprintf("%s: %+v", n.name, n.table())
 			}
 		}
@@ -213,10 +213,10 @@ func awaitAbsent(t testing.TB, limit time.Duration, id string, nodes ...*node) {
 	})
 }
 
-// beatingTrio is a trio whose external collectors have to send a heartbeat a second. It keeps its
+// newHeartbeatTrio is a trio whose external collectors have to send a heartbeat a second. It keeps its
 // leader on a busy machine: the original's programs forget who they are when one heartbeat is refused.
-func beatingTrio(w *world) (nodes []*node, out *outbox, ins []*inbox) {
-	nodes, out, ins = trio(w)
+func newHeartbeatTrio(w *world) (nodes []*node, out *outbox, ins []*inbox) {
+	nodes, out, ins = newTrio(w)
 	for _, n := range nodes {
 		n.net.heartbeat = "1s"
 		n.net.options = append(n.net.options, "raft_multiplier: 5")
@@ -226,44 +226,44 @@ func beatingTrio(w *world) (nodes []*node, out *outbox, ins []*inbox) {
 
 // Collectors of the original in a network of ours: they get files, one is removed, one
 // falls silent, and a node dies behind the balancer.
-func TestCollectorsOfTheOriginalInTheNetwork(t *testing.T) {
+func TestLegacyCollectorsInANetwork(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	nodes, out, _ := beatingTrio(w)
+	nodes, out, _ := newHeartbeatTrio(w)
 	out.nexthop = "[ { match: '', cluster: theirs } ]"
 	startAll(nodes...)
 	lb := newBalancer(t, nodes...)
 	const pace = 300 * time.Millisecond
-	guests := []*guest{ // one at each node, and one behind the balancer
-		newGuest(t, nodes[0].admin, loopback(), url.Values{"cluster": {"theirs"}}, pace),
-		newGuest(t, nodes[1].admin, loopback(), url.Values{"cluster": {"theirs"}, "id": {"undefined"}, "port": {strconv.Itoa(freePort(t))}}, pace),
-		newGuest(t, nodes[2].admin, loopback(), url.Values{"cluster": {"theirs"}, "id": {"json_consumer_1"}, "port": {"undefined"}}, pace),
-		newGuest(t, lb.url, loopback(), url.Values{"cluster": {"theirs"}, "id": {""}, "port": {"undefined"}}, pace),
+	collectors := []*registeredCollector{ // one at each node, and one behind the balancer
+		newRegisteredCollector(t, nodes[0].admin, loopback(), url.Values{"cluster": {"theirs"}}, pace),
+		newRegisteredCollector(t, nodes[1].admin, loopback(), url.Values{"cluster": {"theirs"}, "id": {"undefined"}, "port": {strconv.Itoa(freePort(t))}}, pace),
+		newRegisteredCollector(t, nodes[2].admin, loopback(), url.Values{"cluster": {"theirs"}, "id": {"json_consumer_1"}, "port": {"undefined"}}, pace),
+		newRegisteredCollector(t, lb.url, loopback(), url.Values{"cluster": {"theirs"}, "id": {""}, "port": {"undefined"}}, pace),
 	}
-	silent, parting, staying := guests[0], guests[1], guests[3]
-	for _, g := range guests {
+	silent, parting, staying := collectors[0], collectors[1], collectors[3]
+	for _, g := range collectors {
 		for _, n := range nodes {
 			n.awaitCollector(g.id)
 		}
 	}
-	if guests[2].id != "json_consumer_1" || guests[0].port < 10100 {
-		t.Errorf("%s at %d, %s at %d", guests[0].id, guests[0].port, guests[2].id, guests[2].port)
+	if collectors[2].id != "json_consumer_1" || collectors[0].port < 10100 {
+		t.Errorf("%s at %d, %s at %d", collectors[0].id, collectors[0].port, collectors[2].id, collectors[2].port)
 	}
 	s := newSamples(61)
 	p := newProducer(t, out.dir, s)
 	p.drop(50)
-	for _, g := range guests {
+	for _, g := range collectors {
 		r := readInbox(t, g.dir, takeAll)
-		r.await(patienceLimit, s.made())
+		r.await(waitLimit, s.made())
 		r.check(s.made())
 	}
-	out.awaitEmpty(patienceLimit)
-	for _, g := range guests {
-		g.awaitBeats(10) // as long as what has no heartbeat would live
+	out.awaitEmpty(waitLimit)
+	for _, g := range collectors {
+		g.awaitHeartbeats(10) // as long as what has no heartbeat would live
 		g.checkSame()
 		g.check()
 	}
-	if table := originalClusters(t, lb.url); len(table["theirs"]) != len(guests) {
+	if table := legacyClusters(t, lb.url); len(table["theirs"]) != len(collectors) {
 		t.Errorf("clusters %+v", table)
 	}
 
@@ -272,29 +272,29 @@ func TestCollectorsOfTheOriginalInTheNetwork(t *testing.T) {
 	if status, body := httpGet(t.Context(), remove); status != 200 || strings.TrimSpace(body) != `{"success":1}` {
 		t.Errorf("remove: %d %s", status, body)
 	}
-	awaitGone(t, within(2*time.Second), parting.id, nodes...)
+	awaitRemoved(t, scaledLimit(2*time.Second), parting.id, nodes...)
 	if status, _ := httpGet(t.Context(), remove); status != 500 {
 		t.Errorf("removed again: %d", status)
 	}
 
 	silent.stop()
 	began := time.Now()
-	awaitAbsent(t, patienceLimit, silent.id, nodes...)
-	if took := time.Since(began); took > within(6*time.Second) {
+	awaitAbsent(t, waitLimit, silent.id, nodes...)
+	if took := time.Since(began); took > scaledLimit(6*time.Second) {
 		t.Errorf("without heartbeats it was not absent for %v", took)
 	}
-	if theirs := originalClusters(t, lb.url)["theirs"]; len(theirs) != 2 {
-		t.Errorf("the original's uploaders are told of %+v", theirs)
+	if legacy := legacyClusters(t, lb.url)["theirs"]; len(legacy) != 2 {
+		t.Errorf("the original's uploaders are told of %+v", legacy)
 	}
 	p.drop(10)
-	for _, g := range []*guest{staying, silent} { // it takes files all the same
-		readInbox(t, g.dir, nil).await(patienceLimit, 10)
+	for _, g := range []*registeredCollector{staying, silent} { // it takes files all the same
+		readInbox(t, g.dir, nil).await(waitLimit, 10)
 	}
-	out.awaitEmpty(patienceLimit) // nothing waits for the one that was removed
+	out.awaitEmpty(waitLimit) // nothing waits for the one that was removed
 
 	leader := awaitLeader(t, nodes...)
 	leader.kill()
-	staying.awaitBeats(10)
+	staying.awaitHeartbeats(10)
 	staying.checkSame()
 	for _, n := range nodes {
 		if n != leader {
@@ -304,29 +304,29 @@ func TestCollectorsOfTheOriginalInTheNetwork(t *testing.T) {
 }
 
 // The original's uploader asks for the clusters and sends each file to all of one.
-func TestUploaderOfTheOriginalDeliversIntoTheNetwork(t *testing.T) {
+func TestLegacyUploaderDeliversIntoANetwork(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	nodes, _, ins := trio(w)
+	nodes, _, ins := newTrio(w)
 	startAll(nodes...)
 	lb := newBalancer(t, nodes...)
-	var table originalTable
-	waitFor(t, patienceLimit, "both collectors behind the balancer", func() (bool, string) {
-		table = originalClusters(t, lb.url)
+	var table legacyTable
+	waitFor(t, waitLimit, "both collectors behind the balancer", func() (bool, string) {
+		table = legacyClusters(t, lb.url)
 		return len(table["c"]) == 2, fmt.Sprintf("%+v", table)
 	})
 	s := newSamples(63)
 	for i := range 40 {
 		name, body := s.next()
 		for id, c := range table["c"] {
-			if err := originalUploadTo(t.Context(), net.JoinHostPort(c.Address, strconv.Itoa(c.Port)), name, body, i%2 == 0); err != nil {
+			if err := legacyUploadTo(t.Context(), net.JoinHostPort(c.Address, strconv.Itoa(c.Port)), name, body, i%2 == 0); err != nil {
 				t.Errorf("%s: %v", id, err)
 			}
 		}
 	}
 	for _, in := range ins {
 		r := readInbox(t, in.dir, takeAll)
-		r.await(patienceLimit, s.made())
+		r.await(waitLimit, s.made())
 		r.check(s.made())
 	}
 	// A draining collector is no target, and the original knows no such state.
@@ -334,49 +334,49 @@ func TestUploaderOfTheOriginalDeliversIntoTheNetwork(t *testing.T) {
 		t.Fatalf("drain: %d %s", status, body)
 	}
 	for _, n := range nodes {
-		waitFor(t, patienceLimit, "one collector at "+n.name, func() (bool, string) {
-			table = originalClusters(t, n.admin)
-			_, there := table["c"]["c1"]
-			return len(table["c"]) == 1 && !there, fmt.Sprintf("%+v", table)
+		waitFor(t, waitLimit, "one collector at "+n.name, func() (bool, string) {
+			table = legacyClusters(t, n.admin)
+			_, present := table["c"]["c1"]
+			return len(table["c"]) == 1 && !present, fmt.Sprintf("%+v", table)
 		})
 	}
 }
 
-// originalNetwork is the original's network server: it gives ids and ports,
+// legacyServer is the original's network server: it gives ids and ports,
 // keeps them in memory, and knows three paths.
-type originalNetwork struct {
+type legacyServer struct {
 	url string
 
-	mu       sync.Mutex
-	clusters map[string]map[string]map[string]any
-	asked    map[string]int // by id: how often it was registered
-	removed  []string
-	others   []string // what is no request of the original
-	next     int
+	mu            sync.Mutex
+	clusters      map[string]map[string]map[string]any
+	registrations map[string]int // by id: how often it was registered
+	removed       []string
+	others        []string // what is no request of the original
+	next          int
 }
 
-func newOriginalNetwork(t testing.TB) *originalNetwork {
+func newLegacyServer(t testing.TB) *legacyServer {
 	t.Helper()
-	o := &originalNetwork{clusters: map[string]map[string]map[string]any{}, asked: map[string]int{}}
+	o := &legacyServer{clusters: map[string]map[string]map[string]any{}, registrations: map[string]int{}}
 	o.url = fmt.Sprintf("http://127.0.0.1:%d", serveHTTP(t, o))
 	return o
 }
 
-func (o *originalNetwork) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (o *legacyServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	var answer any
+	var response any
 	switch q := r.URL.Query(); r.URL.Path {
 	case "/clusters":
-		answer = o.clusters
+		response = o.clusters
 	case "/register":
-		answer = o.register(q)
+		response = o.register(q)
 	case "/remove":
 		if !o.remove(q.Get("id")) {
 			w.WriteHeader(http.StatusInternalServerError)
 			return
 		}
-		answer = map[string]int{"success": 1}
+		response = map[string]int{"success": 1}
 	default:
 		if r.Method != http.MethodGet {
 			o.others = append(o.others, r.Method+" "+r.RequestURI)
@@ -384,11 +384,11 @@ func (o *originalNetwork) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusInternalServerError)
 		return
 	}
-	_ = json.NewEncoder(w).Encode(answer)
+	_ = json.NewEncoder(w).Encode(response)
 }
 
 // register repeats a port as the text that it got, and counts up for one without.
-func (o *originalNetwork) register(q url.Values) any {
+func (o *legacyServer) register(q url.Values) any {
 	id, cluster := q.Get("id"), q.Get("cluster")
 	if id == "" {
 		o.next++
@@ -402,11 +402,11 @@ func (o *originalNetwork) register(q url.Values) any {
 		o.clusters[cluster] = map[string]map[string]any{}
 	}
 	o.clusters[cluster][id] = map[string]any{"address": q.Get("address"), "port": port}
-	o.asked[id]++
+	o.registrations[id]++
 	return map[string]any{"id": id, "port": port}
 }
 
-func (o *originalNetwork) remove(id string) bool {
+func (o *legacyServer) remove(id string) bool {
 	for _, members := range o.clusters {
 		if _, ok := members[id]; ok {
 			delete(members, id)
@@ -417,18 +417,18 @@ func (o *originalNetwork) remove(id string) bool {
 	return false
 }
 
-func (o *originalNetwork) saw() string {
+func (o *legacyServer) observed() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return fmt.Sprintf("clusters %v, registered %v, removed %q, others %q", o.clusters, o.asked, o.removed, o.others)
+	return fmt.Sprintf("clusters %v, registered %v, removed %q, others %q", o.clusters, o.registrations, o.removed, o.others)
 }
 
-// TestClientsOfTheOriginalsNetworkServer has our uploader and our collector in a
+// TestClientsOfALegacyNetworkServer has our uploader and our collector in a
 // network of the original.
-func TestClientsOfTheOriginalsNetworkServer(t *testing.T) {
+func TestClientsOfALegacyNetworkServer(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	server := newOriginalNetwork(t)
+	server := newLegacyServer(t)
 	out, in := w.outbox("out", "c"), w.netInbox("ours", "c")
 	in.port = freePort(t)
 	up, down := w.client("up", nil, out), w.client("down", nil, in)
@@ -437,34 +437,34 @@ func TestClientsOfTheOriginalsNetworkServer(t *testing.T) {
 	}
 	startAll(up, down)
 	up.awaitCollector("ours")
-	relayed(t, out, []*inbox{in}, 30)
-	waitFor(t, patienceLimit, "the heartbeat is repeated", func() (bool, string) {
+	mustRelay(t, out, []*inbox{in}, 30)
+	waitFor(t, waitLimit, "the heartbeat is repeated", func() (bool, string) {
 		server.mu.Lock()
-		n := server.asked["ours"]
+		n := server.registrations["ours"]
 		server.mu.Unlock()
-		return n >= 3, server.saw()
+		return n >= 3, server.observed()
 	})
 	// A collector of the original comes, with the port as a text.
-	theirs := newOriginalCollector(t)
+	legacy := newLegacyCollector(t)
 	server.mu.Lock()
-	server.register(url.Values{"cluster": {"c"}, "id": {"theirs"}, "address": {"127.0.0.1"}, "port": {strconv.Itoa(theirs.port)}})
+	server.register(url.Values{"cluster": {"c"}, "id": {"theirs"}, "address": {"127.0.0.1"}, "port": {strconv.Itoa(legacy.port)}})
 	server.mu.Unlock()
 	up.awaitCollector("theirs")
 	s := newSamples(64)
 	newProducer(t, out.dir, s).drop(10)
-	r := readInbox(t, theirs.dir, takeSome)
-	r.await(patienceLimit, s.made())
-	out.awaitEmpty(patienceLimit)
-	theirs.check()
+	r := readInbox(t, legacy.dir, takeSome)
+	r.await(waitLimit, s.made())
+	out.awaitEmpty(waitLimit)
+	legacy.check()
 	server.mu.Lock()
-	if n := server.asked["ours"]; n > 100 {
+	if n := server.registrations["ours"]; n > 100 {
 		t.Errorf("registered %d times, by a heartbeat of a second", n)
 	}
 	server.mu.Unlock()
 	if status, body := down.httpDo("POST", "/v1/leave", ""); status/100 != 2 {
 		t.Fatalf("leave: %d %s", status, body)
 	}
-	if code := down.awaitEnd(patienceLimit).ExitCode(); code != 0 {
+	if code := down.awaitEnd(waitLimit).ExitCode(); code != 0 {
 		t.Errorf("exit code %d\n%s", code, down.tail())
 	}
 	server.mu.Lock()
@@ -474,11 +474,11 @@ func TestClientsOfTheOriginalsNetworkServer(t *testing.T) {
 	// been tried in our own way.
 	others = slices.DeleteFunc(others, func(o string) bool { return o == "PUT /v1/clusters/c/collectors/ours" })
 	if !slices.Equal(removed, []string{"ours"}) || len(others) > 0 {
-		t.Error(server.saw())
+		t.Error(server.observed())
 	}
-	waitFor(t, patienceLimit, "the uploader knows", func() (bool, string) {
-		_, there := up.collector("ours")
-		return !there, fmt.Sprintf("%+v, %s\n%s", up.table(), up.status().Reason, server.saw())
+	waitFor(t, waitLimit, "the uploader knows", func() (bool, string) {
+		_, present := up.collector("ours")
+		return !present, fmt.Sprintf("%+v, %s\n%s", up.table(), up.status().Reason, server.observed())
 	})
 	up.stop()
 	if !strings.Contains(up.output(), "speaks the original's protocol") {
@@ -492,7 +492,7 @@ func TestClientsOfTheOriginalsNetworkServer(t *testing.T) {
 func TestClientsBehindABalancer(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	nodes, _, _ := beatingTrio(w)
+	nodes, _, _ := newHeartbeatTrio(w)
 	startAll(nodes...)
 	lb := newBalancer(t, nodes...)
 	out, in := w.outbox("far", "far"), w.netInbox("far1", "far")
@@ -502,11 +502,11 @@ func TestClientsBehindABalancer(t *testing.T) {
 	}
 	startAll(up, down)
 	nodes[0].awaitCollector("far1")
-	relayed(t, out, []*inbox{in}, 20)
+	mustRelay(t, out, []*inbox{in}, 20)
 	nodes[1].mustSetCluster("far", "one")
 	nodes[2].kill()
-	relayed(t, out, []*inbox{in}, 20)
-	waitFor(t, patienceLimit, "clients with the table of ours", func() (bool, string) {
+	mustRelay(t, out, []*inbox{in}, 20)
+	waitFor(t, waitLimit, "clients with the table of ours", func() (bool, string) {
 		a, b := up.table(), nodes[0].table()
 		return a.Clusters["far"].Mode == "one" && a.Index == b.Index, fmt.Sprintf("%+v\n%+v", a, b)
 	})
@@ -514,11 +514,11 @@ func TestClientsBehindABalancer(t *testing.T) {
 	for i := range 20 {
 		nodes[i%3].mustSetCluster(fmt.Sprintf("x%d", i), "all")
 	}
-	waitFor(t, patienceLimit, "clients with the table of ours", func() (bool, string) {
+	waitFor(t, waitLimit, "clients with the table of ours", func() (bool, string) {
 		a, b := up.table(), nodes[0].table()
 		return a.Clusters["x19"].Mode == "all" && a.Index == b.Index, fmt.Sprintf("%+v\n%+v", a, b)
 	})
-	relayed(t, out, []*inbox{in}, 20)
+	mustRelay(t, out, []*inbox{in}, 20)
 	for _, n := range []*node{up, down} {
 		if strings.Contains(n.output(), "speaks the original's protocol") {
 			t.Errorf("%s takes the balancer for a server of the original", n.name)

@@ -12,7 +12,7 @@ import (
 // is left and the collectors that it knows, at the same rate, and a write is
 // refused within a second.
 func TestFilesFlowWithoutQuorum(t *testing.T) {
-	besideOthers(t)
+	parallelUnlessFull(t)
 	span := 3 * time.Second
 	if isFull() {
 		span = 10 * time.Second
@@ -20,12 +20,12 @@ func TestFilesFlowWithoutQuorum(t *testing.T) {
 	w := newWorld(t)
 	out, in := w.outbox("out", "c"), w.netInbox("c1", "c")
 	nodes := []*node{w.member("n1", out, in), w.member("n2"), w.member("n3")}
-	together(nodes...)
+	bootstrapTogether(nodes...)
 	startAll(nodes...)
 	nodes[0].awaitCollector("c1")
 	r := readInbox(t, in.dir, takeSome)
 	f := startFlow(t, out, 11, 5*time.Millisecond)
-	waitFor(t, patienceLimit, "files flow", func() (bool, string) { return r.seen() > 20, "" })
+	waitFor(t, waitLimit, "files flow", func() (bool, string) { return r.seen() > 20, "" })
 	before := f.share(r, span)
 	nodes[1].kill()
 	nodes[2].kill()
@@ -43,7 +43,7 @@ func TestFilesFlowWithoutQuorum(t *testing.T) {
 			t.Errorf("%s without a quorum: %d %s, want %d", path, status, body, want)
 		}
 	}
-	var took spread
+	var took durations
 	for range 5 {
 		begun := time.Now()
 		status, body := nodes[0].setCluster("late", "one")
@@ -52,35 +52,35 @@ func TestFilesFlowWithoutQuorum(t *testing.T) {
 			t.Fatalf("a write without a quorum: %d %s", status, body)
 		}
 	}
-	t.Logf("a write without a quorum is refused after %v (median), %v (longest)", took.at(0.5), took.at(1))
-	if !took.keeps(time.Second) {
+	t.Logf("a write without a quorum is refused after %v (median), %v (longest)", took.quantile(0.5), took.quantile(1))
+	if !took.meets(time.Second) {
 		t.Errorf("refused after %v, want within 1 s", took)
 	}
 	// Restarted alone it still sends, by the table on its disk.
 	nodes[0].kill()
 	nodes[0].start()
 	seen := r.seen()
-	waitFor(t, patienceLimit, "files flow after a restart alone", func() (bool, string) {
+	waitFor(t, waitLimit, "files flow after a restart alone", func() (bool, string) {
 		return r.seen() > seen+10, fmt.Sprintf("%d files", r.seen())
 	})
 	f.checkAll(t, out, r)
 }
 
-// TestAllKilledComesBackAtOnce kills every node and starts them again.
-func TestAllKilledComesBackAtOnce(t *testing.T) {
-	besideOthers(t)
+// TestNetworkRecoversQuicklyAfterAllNodesAreKilled kills every node and starts them again.
+func TestNetworkRecoversQuicklyAfterAllNodesAreKilled(t *testing.T) {
+	parallelUnlessFull(t)
 	const filesLimit, leaderLimit = time.Second, 3 * time.Second
 	rounds := 2
 	if isFull() {
 		rounds = 5
 	}
 	w := newWorld(t)
-	nodes, out, ins := trio(w)
+	nodes, out, ins := newTrio(w)
 	startAll(nodes...)
 	nodes[0].awaitCollectors("c1", "c2")
 	f := startFlow(t, out, 13, 5*time.Millisecond)
 	readers := []*reader{readInbox(t, ins[0].dir, takeSome), readInbox(t, ins[1].dir, takeSome)}
-	var files, leads spread
+	var files, leads durations
 	for range rounds {
 		for _, n := range nodes {
 			n.kill()
@@ -90,7 +90,7 @@ func TestAllKilledComesBackAtOnce(t *testing.T) {
 		for _, n := range nodes {
 			n.start()
 		}
-		waitFor(t, patienceLimit, "files flow", func() (bool, string) { return readers[0].seen() > seen, "" })
+		waitFor(t, waitLimit, "files flow", func() (bool, string) { return readers[0].seen() > seen, "" })
 		files = append(files, time.Since(begun))
 		awaitLeader(t, nodes...)
 		leads = append(leads, time.Since(begun))
@@ -99,11 +99,11 @@ func TestAllKilledComesBackAtOnce(t *testing.T) {
 		}
 	}
 	t.Logf("all killed and restarted: files after %v (longest %v), a leader after %v (longest %v)",
-		files.at(0.5), files.at(1), leads.at(0.5), leads.at(1))
-	if !files.keeps(filesLimit) {
+		files.quantile(0.5), files.quantile(1), leads.quantile(0.5), leads.quantile(1))
+	if !files.meets(filesLimit) {
 		t.Errorf("files after %v, want within %v", files, filesLimit)
 	}
-	if !leads.keeps(leaderLimit) {
+	if !leads.meets(leaderLimit) {
 		t.Errorf("a leader after %v, want within %v", leads, leaderLimit)
 	}
 	f.checkAll(t, out, readers...)
@@ -111,13 +111,13 @@ func TestAllKilledComesBackAtOnce(t *testing.T) {
 
 // TestRollingRestartLosesNothing restarts the nodes one after the other, under load.
 func TestRollingRestartLosesNothing(t *testing.T) {
-	besideOthers(t)
+	parallelUnlessFull(t)
 	restarts := 6
 	if isFull() {
 		restarts = 9
 	}
 	w := newWorld(t)
-	nodes, out, ins := trio(w)
+	nodes, out, ins := newTrio(w)
 	startAll(nodes...)
 	nodes[0].awaitCollectors("c1", "c2")
 	f := startFlow(t, out, 17, 3*time.Millisecond)
@@ -133,7 +133,7 @@ func TestRollingRestartLosesNothing(t *testing.T) {
 		n.awaitReady()
 	}
 	f.checkAll(t, out, readers...)
-	awaitEqualTables(t, patienceLimit, nodes...)
+	awaitEqualTables(t, waitLimit, nodes...)
 	table := nodes[0].table()
 	for _, name := range written {
 		if _, ok := table.Clusters[name]; !ok {
@@ -147,7 +147,7 @@ func TestRollingRestartLosesNothing(t *testing.T) {
 func TestClientFollowsTheNetwork(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	nodes, _, ins := trio(w)
+	nodes, _, ins := newTrio(w)
 	startAll(nodes...)
 	out, in := w.outbox("far", "c"), w.netInbox("far", "back")
 	back := w.outbox("home", "back")
@@ -161,15 +161,15 @@ func TestClientFollowsTheNetwork(t *testing.T) {
 		t.Errorf("%+v", st)
 	}
 	far.awaitCollectors("c1", "c2", "far")
-	relayed(t, out, ins, 20)
-	relayed(t, back, []*inbox{in}, 20)
+	mustRelay(t, out, ins, 20)
+	mustRelay(t, back, []*inbox{in}, 20)
 	nodes[0].kill()
-	relayed(t, out, ins, 20)
+	mustRelay(t, out, ins, 20)
 	if _, ok := far.collector("far"); !ok {
 		t.Error("the client's collector left the table although it beats")
 	}
 	far.stop()
-	awaitAbsent(t, patienceLimit, "far", nodes[1])
+	awaitAbsent(t, waitLimit, "far", nodes[1])
 	// It starts with nobody there, from the table on its disk.
 	for _, n := range nodes {
 		if n.running() {
@@ -180,20 +180,20 @@ func TestClientFollowsTheNetwork(t *testing.T) {
 		t.Error(err)
 	}
 	far.start()
-	waitFor(t, patienceLimit, "the table of its disk", func() (bool, string) {
+	waitFor(t, waitLimit, "the table of its disk", func() (bool, string) {
 		_, ok := far.collector("c1")
 		return ok, fmt.Sprintf("%+v", far.table())
 	})
 }
 
-// TestClientThatIsDownGetsWhatWaited: others of the cluster have the files already,
+// TestRestartedClientReceivesQueuedFiles: others of the cluster have the files already,
 // and nobody may take that for enough.
-func TestClientThatIsDownGetsWhatWaited(t *testing.T) {
+func TestRestartedClientReceivesQueuedFiles(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	home, out := w.member("home", w.netInbox("near", "c")), w.outbox("home", "c")
 	home.outboxes = append(home.outboxes, out)
-	together(home)
+	bootstrapTogether(home)
 	home.startReady()
 	in := w.netInbox("far", "c")
 	far := w.client("far", []*node{home}, in)
@@ -203,38 +203,38 @@ func TestClientThatIsDownGetsWhatWaited(t *testing.T) {
 	far.kill()
 	s := newSamples(63)
 	newProducer(t, out.dir, s).drop(20)
-	awaitAbsent(t, patienceLimit, "far", home)
+	awaitAbsent(t, waitLimit, "far", home)
 	out.awaitClaimed(20)
 	far.startReady()
 	r := readInbox(t, in.dir, takeSome)
-	r.await(patienceLimit, s.made())
+	r.await(waitLimit, s.made())
 	r.check(s.made())
-	out.awaitEmpty(patienceLimit)
-	waitFor(t, patienceLimit, "it is back", func() (bool, string) {
-		c, there := home.collector("far")
-		return there && c.Absent == "", fmt.Sprintf("%+v", c)
+	out.awaitEmpty(waitLimit)
+	waitFor(t, waitLimit, "it is back", func() (bool, string) {
+		c, present := home.collector("far")
+		return present && c.Absent == "", fmt.Sprintf("%+v", c)
 	})
 }
 
-// TestLeaveTakesANodeOutForGood has a node leave, start again as another one,
+// TestLeaveRemovesANodePermanently has a node leave, start again as another one,
 // and a dead one removed.
-func TestLeaveTakesANodeOutForGood(t *testing.T) {
+func TestLeaveRemovesANodePermanently(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	nodes, out, ins := trio(w)
+	nodes, out, ins := newTrio(w)
 	fourth := w.member("n4", w.netInbox("c4", "c"))
 	startAll(nodes...)
-	joining(nodes[0], fourth)
+	joinVia(nodes[0], fourth)
 	fourth.startReady()
 	nodes[0].awaitCollector("c4")
 	was := fourth.status()
 	if status, body := fourth.httpDo("POST", "/v1/leave", ""); status/100 != 2 {
 		t.Fatalf("leave: %d %s", status, body)
 	}
-	if code := fourth.awaitEnd(patienceLimit).ExitCode(); code != 0 {
+	if code := fourth.awaitEnd(waitLimit).ExitCode(); code != 0 {
 		t.Errorf("exit code %d\n%s", code, fourth.tail())
 	}
-	waitFor(t, patienceLimit, "its collector is gone", func() (bool, string) {
+	waitFor(t, waitLimit, "its collector is gone", func() (bool, string) {
 		_, ok := nodes[0].collector("c4")
 		return !ok, fmt.Sprintf("%+v", nodes[0].table())
 	})
@@ -247,16 +247,16 @@ func TestLeaveTakesANodeOutForGood(t *testing.T) {
 		t.Errorf("removing a node that is alive: %d %s", status, body)
 	}
 	fourth.kill()
-	waitFor(t, patienceLimit, "the dead node can be removed", func() (bool, string) {
+	waitFor(t, waitLimit, "the dead node can be removed", func() (bool, string) {
 		status, body := nodes[0].httpDo("DELETE", "/v1/members/n4", "")
 		return status/100 == 2, fmt.Sprintf("%d %s", status, body)
 	})
 	for _, n := range nodes { // one that still has it would take files for it
-		waitFor(t, patienceLimit, "its collector is gone again at "+n.name, func() (bool, string) {
+		waitFor(t, waitLimit, "its collector is gone again at "+n.name, func() (bool, string) {
 			_, ok := n.collector("c4")
 			return !ok, fmt.Sprintf("%+v", n.table())
 		})
 	}
 	nodes[0].awaitCollectors("c1", "c2")
-	relayed(t, out, ins, 10)
+	mustRelay(t, out, ins, 10)
 }

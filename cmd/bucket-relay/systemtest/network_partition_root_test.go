@@ -14,7 +14,7 @@ const healLimit = 5 * time.Second
 
 // isolated is a trio on hosts of their own: n1 sends to cluster c, which n2 and
 // n3 collect for.
-type isolated struct {
+type partitionedTrio struct {
 	*hosts
 	nodes    []*node
 	out      *outbox
@@ -23,15 +23,15 @@ type isolated struct {
 	readers  []*reader
 }
 
-func newIsolated(t *testing.T) *isolated {
+func newPartitionedTrio(t *testing.T) *partitionedTrio {
 	t.Helper()
 	w := newWorld(t)
-	nodes, out, ins := trio(w)
-	iso := &isolated{hosts: newHosts(t, len(nodes)), nodes: nodes, out: out, samples: newSamples(3)}
+	nodes, out, ins := newTrio(w)
+	iso := &partitionedTrio{hosts: newHosts(t, len(nodes)), nodes: nodes, out: out, samples: newSamples(3)}
 	for i, n := range nodes {
 		iso.place(n, i)
 	}
-	together(nodes...)
+	bootstrapTogether(nodes...)
 	startAll(nodes...)
 	for _, id := range []string{"c1", "c2"} {
 		nodes[0].awaitCollector(id)
@@ -44,7 +44,7 @@ func newIsolated(t *testing.T) *isolated {
 }
 
 // flow drops a file every few milliseconds until stop is called.
-func (iso *isolated) flow() (stop func()) {
+func (iso *partitionedTrio) flow() (stop func()) {
 	end, ended := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -63,35 +63,35 @@ func (iso *isolated) flow() (stop func()) {
 }
 
 // settle checks that the tables are equal soon, and that no file was lost or doubled.
-func (iso *isolated) settle(t *testing.T, stop func(), acknowledged []string) {
+func (iso *partitionedTrio) checkConverged(t *testing.T, stop func(), acknowledged []string) {
 	t.Helper()
 	healed := time.Now()
 	waitFor(t, healLimit, "every acknowledged write is everywhere", func() (bool, string) {
-		var saw strings.Builder
+		var observed strings.Builder
 		ok := true
 		for _, n := range iso.nodes {
 			table := n.table()
-			fmt.Fprintf(&saw, "%s: %+v\n", n.name, table)
+			fmt.Fprintf(&observed, "%s: %+v\n", n.name, table)
 			for _, name := range acknowledged {
 				_, has := table.Clusters[name]
 				ok = ok && has
 			}
 		}
-		return ok, saw.String()
+		return ok, observed.String()
 	})
 	awaitEqualTables(t, healLimit-min(time.Since(healed), healLimit-time.Millisecond), iso.nodes...)
 	t.Logf("tables equal %.2f s after the heal", time.Since(healed).Seconds())
 	stop()
 	for _, r := range iso.readers {
-		r.await(patienceLimit, iso.samples.made())
+		r.await(waitLimit, iso.samples.made())
 		r.check(iso.samples.made())
 	}
-	iso.out.awaitEmpty(patienceLimit)
+	iso.out.awaitEmpty(waitLimit)
 }
 
 // write sets clusters through a node, one after the other, and returns those
 // that were acknowledged.
-func (iso *isolated) write(n *node, prefix string, count int) (acknowledged []string) {
+func (iso *partitionedTrio) write(n *node, prefix string, count int) (acknowledged []string) {
 	for i := range count {
 		name := fmt.Sprintf("%s%d", prefix, i)
 		if status, _ := n.setCluster(name, "one"); status/100 == 2 {
@@ -102,7 +102,7 @@ func (iso *isolated) write(n *node, prefix string, count int) (acknowledged []st
 }
 
 func TestPartitionOfTheLeaderHealsAndLosesNothing(t *testing.T) {
-	iso := newIsolated(t)
+	iso := newPartitionedTrio(t)
 	stop := iso.flow()
 	leader := awaitLeader(t, iso.nodes...)
 	alone, rest := iso.split(leader)
@@ -120,11 +120,11 @@ func TestPartitionOfTheLeaderHealsAndLosesNothing(t *testing.T) {
 		t.Error("the majority acknowledged nothing")
 	}
 	iso.healAll()
-	iso.settle(t, stop, done)
+	iso.checkConverged(t, stop, done)
 }
 
 // split returns the place of a node, and those of the others.
-func (iso *isolated) split(n *node) (one int, others []int) {
+func (iso *partitionedTrio) split(n *node) (one int, others []int) {
 	for i, m := range iso.nodes {
 		if m == n {
 			one = i
@@ -135,13 +135,13 @@ func (iso *isolated) split(n *node) (one int, others []int) {
 	return one, others
 }
 
-func TestPartitionOfEverybodyHealsAndLosesNothing(t *testing.T) {
-	iso := newIsolated(t)
+func TestFullPartitionHealsAndLosesNothing(t *testing.T) {
+	iso := newPartitionedTrio(t)
 	stop := iso.flow()
 	iso.cut([]int{0}, []int{1, 2})
 	iso.cut([]int{1}, []int{2})
 	// Long enough for gossip to give everybody up, and for raft to back off.
-	waitFor(t, patienceLimit, "everybody is alone", func() (bool, string) {
+	waitFor(t, waitLimit, "everybody is alone", func() (bool, string) {
 		for _, n := range iso.nodes {
 			if status, _ := n.setCluster("nobody", "one"); status/100 == 2 {
 				return false, n.name + " still writes"
@@ -152,33 +152,33 @@ func TestPartitionOfEverybodyHealsAndLosesNothing(t *testing.T) {
 	pause := time.NewTimer(12 * time.Second)
 	<-pause.C
 	iso.healAll()
-	iso.settle(t, stop, nil)
+	iso.checkConverged(t, stop, nil)
 }
 
 func TestOneWayPartitionHealsAndLosesNothing(t *testing.T) {
-	iso := newIsolated(t)
+	iso := newPartitionedTrio(t)
 	stop := iso.flow()
 	leader := awaitLeader(t, iso.nodes...)
 	at, others := iso.split(leader)
 	for _, o := range others {
-		iso.deafen(at, o) // it is heard, and hears nobody
+		iso.dropFrom(at, o) // it is heard, and hears nobody
 	}
 	awaitLeader(t, iso.nodes[others[0]], iso.nodes[others[1]])
 	done := iso.write(iso.nodes[others[0]], "heard", 5)
 	iso.healAll()
-	iso.settle(t, stop, done)
+	iso.checkConverged(t, stop, done)
 }
 
 func TestRingPartitionHealsAndLosesNothing(t *testing.T) {
-	iso := newIsolated(t)
+	iso := newPartitionedTrio(t)
 	stop := iso.flow()
 	// Each hears one neighbour and not the other.
 	for i := range iso.nodes {
-		iso.deafen(i, (i+1)%len(iso.nodes))
+		iso.dropFrom(i, (i+1)%len(iso.nodes))
 	}
 	pause := time.NewTimer(3 * time.Second)
 	<-pause.C
 	done := iso.write(iso.nodes[0], "ring", 3)
 	iso.healAll()
-	iso.settle(t, stop, done)
+	iso.checkConverged(t, stop, done)
 }

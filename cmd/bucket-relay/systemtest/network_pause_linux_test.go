@@ -7,16 +7,16 @@ import (
 	"time"
 )
 
-// TestPausedNodeComesBack stops each node in turn by SIGSTOP for longer than it
+// TestPausedNodeRejoins stops each node in turn by SIGSTOP for longer than it
 // takes to be given up, and lets it go on: as if the machine had slept.
-func TestPausedNodeComesBack(t *testing.T) {
-	besideOthers(t)
+func TestPausedNodeRejoins(t *testing.T) {
+	parallelUnlessFull(t)
 	pause := 4 * time.Second
 	if isFull() {
 		pause = 10 * time.Second
 	}
 	w := newWorld(t)
-	nodes, out, ins := trio(w)
+	nodes, out, ins := newTrio(w)
 	startAll(nodes...)
 	nodes[0].awaitCollectors("c1", "c2")
 	f := startFlow(t, out, 19, 10*time.Millisecond)
@@ -24,7 +24,7 @@ func TestPausedNodeComesBack(t *testing.T) {
 	leader := awaitLeader(t, nodes...)
 	for i, n := range []*node{leader, nodes[1]} {
 		signalProcess(t, n, syscall.SIGSTOP)
-		timer := time.AfterFunc(2*patienceLimit, func() { _ = n.cmd.Process.Signal(syscall.SIGCONT) })
+		timer := time.AfterFunc(2*waitLimit, func() { _ = n.cmd.Process.Signal(syscall.SIGCONT) })
 		t.Cleanup(func() { timer.Stop(); _ = n.cmd.Process.Signal(syscall.SIGCONT) })
 		wait := time.NewTimer(pause)
 		<-wait.C
@@ -36,7 +36,7 @@ func TestPausedNodeComesBack(t *testing.T) {
 		signalProcess(t, n, syscall.SIGCONT)
 		resumed := time.Now()
 		n.awaitReady()
-		awaitEqualTables(t, patienceLimit, nodes...)
+		awaitEqualTables(t, waitLimit, nodes...)
 		t.Logf("%s is one with the others %.2f s after a pause of %v", n.name, time.Since(resumed).Seconds(), pause)
 	}
 	f.checkAll(t, out, readers...)

@@ -15,7 +15,7 @@ func TestNodesThatFormedTheirOwnNetworksAreStuck(t *testing.T) {
 	for _, n := range nodes {
 		n.stop()
 	}
-	together(nodes...)
+	bootstrapTogether(nodes...)
 	for _, n := range nodes {
 		n.start()
 	}
@@ -24,18 +24,18 @@ func TestNodesThatFormedTheirOwnNetworksAreStuck(t *testing.T) {
 		return st.Status == "stuck" && strings.Contains(st.Remedy, "move their data_dir away"), fmt.Sprintf("%+v", st)
 	}
 	for _, n := range nodes {
-		waitFor(t, patienceLimit, n.name+" to be stuck", func() (bool, string) { return isStuck(n) })
+		waitFor(t, waitLimit, n.name+" to be stuck", func() (bool, string) { return isStuck(n) })
 	}
 	for _, n := range nodes[1:] {
 		n.stop()
 		n.wipe()
 	}
-	if stuck, saw := isStuck(nodes[0]); !stuck {
-		t.Errorf("the status changed while the other nodes were down: %s", saw)
+	if stuck, observed := isStuck(nodes[0]); !stuck {
+		t.Errorf("the status changed while the other nodes were down: %s", observed)
 	}
 	startAll(nodes[1:]...)
 	for _, n := range nodes {
-		waitFor(t, patienceLimit, n.name+" to be in the network of n1", func() (bool, string) {
+		waitFor(t, waitLimit, n.name+" to be in the network of n1", func() (bool, string) {
 			st := n.status()
 			return st.Status == "ok" && st.NetworkID == nodes[0].status().NetworkID, fmt.Sprintf("%+v", st)
 		})

@@ -19,7 +19,7 @@ func (n *node) idsOf(cluster string) (ids []string) {
 // awaitIDs waits until a cluster has as many collectors as that, and returns their ids.
 func (n *node) awaitIDs(cluster string, count int) (ids []string) {
 	n.w.t.Helper()
-	waitFor(n.w.t, patienceLimit, fmt.Sprintf("%d collectors of cluster %s", count, cluster), func() (bool, string) {
+	waitFor(n.w.t, waitLimit, fmt.Sprintf("%d collectors of cluster %s", count, cluster), func() (bool, string) {
 		ids = n.idsOf(cluster)
 		return len(ids) == count, fmt.Sprintf("%+v", n.table())
 	})
@@ -38,7 +38,7 @@ func (n *node) wipe() {
 // as that in the table of another.
 func (n *node) awaitCollectorsOf(other *node, count int) {
 	n.w.t.Helper()
-	waitFor(n.w.t, patienceLimit, "the collectors are those of "+other.name, func() (bool, string) {
+	waitFor(n.w.t, waitLimit, "the collectors are those of "+other.name, func() (bool, string) {
 		self, has := other.status().NodeID, 0
 		for _, cl := range n.table().Clusters {
 			for _, c := range cl.Collectors {
@@ -60,10 +60,10 @@ func TestWipedNodeTakesOverItsCollectors(t *testing.T) {
 	near, fixed := w.netInbox("", "c"), w.netInbox("", "d")
 	fixed.port = freePort(t)
 	nodes := []*node{w.member("n1", out, near), w.member("n2", in, fixed, w.netInbox("", "twins"), w.netInbox("", "twins")), w.member("n3")}
-	together(nodes...)
+	bootstrapTogether(nodes...)
 	startAll(nodes...)
 	c, d, twins := nodes[0].awaitIDs("c", 2), nodes[0].awaitIDs("d", 1), nodes[0].awaitIDs("twins", 2)
-	relayed(t, out, []*inbox{in, near}, 10)
+	mustRelay(t, out, []*inbox{in, near}, 10)
 
 	nodes[1].kill()
 	check := streamFiles(t, out, 50*time.Millisecond)
@@ -89,7 +89,7 @@ func TestWipedClientTakesOverItsCollector(t *testing.T) {
 	far := w.client("far", []*node{home}, in)
 	far.startReady()
 	was := home.awaitIDs("far", 2)
-	relayed(t, out, []*inbox{in, near}, 10)
+	mustRelay(t, out, []*inbox{in, near}, 10)
 	far.kill()
 	far.wipe()
 	check := streamFiles(t, out, 20*time.Millisecond)

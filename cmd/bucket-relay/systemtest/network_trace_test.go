@@ -11,7 +11,7 @@ import (
 )
 
 // ask runs a command that asks the node.
-func (n *node) ask(args ...string) (code int, out, said string) {
+func (n *node) runCommand(args ...string) (code int, out, errText string) {
 	n.w.t.Helper()
 	cmd := exec.CommandContext(n.w.t.Context(), relayBinary(n.w.t), args...)
 	cmd.Env = append(os.Environ(), "BUCKET_RELAY_ADDR="+n.admin)
@@ -25,26 +25,26 @@ func (n *node) ask(args ...string) (code int, out, said string) {
 
 // awaitTrace waits until the node tells of a file in these lines, as regular expressions without
 // the time, and returns what it says beside them.
-func (n *node) awaitTrace(name string, lines ...string) (said string) {
+func (n *node) awaitTrace(name string, lines ...string) (errText string) {
 	n.w.t.Helper()
 	want := regexp.MustCompile(`^TIME .*\n` + strings.Join(lines, `\n`) + `\n$`)
-	waitFor(n.w.t, patienceLimit, "trace of "+name, func() (bool, string) {
-		code, out, err := n.ask("trace", name)
-		said = err
+	waitFor(n.w.t, waitLimit, "trace of "+name, func() (bool, string) {
+		code, out, err := n.runCommand("trace", name)
+		errText = err
 		return code == 0 && want.MatchString(out), out + err
 	})
-	return said
+	return errText
 }
 
 // A file goes through three nodes, of which any tells where it is; then one is down.
-func TestNetworkTellsWhereAFileIs(t *testing.T) {
+func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	first, mid, second, end := w.outbox("first", "mid"), w.netInbox("mid_1", "mid"), w.outbox("second", "end"), w.netInbox("end_1", "end")
 	n1, n2, n3 := w.member("n1", first), w.member("n2", mid, second), w.member("n3", end)
 	till := w.outbox("till", "end")
 	client := w.client("n4", []*node{n1}, till)
-	together(n1, n2, n3)
+	bootstrapTogether(n1, n2, n3)
 	startAll(n1, n2, n3, client)
 	n1.awaitCollectors("mid_1")
 	n2.awaitCollectors("end_1")
@@ -57,8 +57,8 @@ func TestNetworkTellsWhereAFileIs(t *testing.T) {
 		at + `n1 .* was delivered to collector mid_1 on n2`,
 	}
 	p.rename(name, []byte("hello"))
-	if said := n3.awaitTrace(name, append(hop, `now +n2 .* is in the inbox of collector mid_1 since .*: nobody has taken it yet`, ` +remedy: .*`)...); said != "" {
-		t.Errorf("nothing is missing, but it says %s", said)
+	if errText := n3.awaitTrace(name, append(hop, `now +n2 .* is in the inbox of collector mid_1 since .*: nobody has taken it yet`, ` +remedy: .*`)...); errText != "" {
+		t.Errorf("nothing is missing, but it says %s", errText)
 	}
 
 	// The service between takes it on.
@@ -68,8 +68,8 @@ func TestNetworkTellsWhereAFileIs(t *testing.T) {
 	way := append(hop, at+`n2 .* was taken from outbox second`, at+`n3 .* was published in the inbox of collector end_1, from n2`,
 		at+`n2 .* was delivered to collector end_1 on n3`, `now +n3 .* is in the inbox of collector end_1 .*`, ` +remedy: .*`)
 	n1.awaitTrace(name, way...)
-	if said := client.awaitTrace(name, way...); said != "" {
-		t.Errorf("a client node says %s", said)
+	if errText := client.awaitTrace(name, way...); errText != "" {
+		t.Errorf("a client node says %s", errText)
 	}
 
 	// Nobody can ask the client, which asks all others.
@@ -77,9 +77,9 @@ func TestNetworkTellsWhereAFileIs(t *testing.T) {
 	client.awaitTrace("sale.json", at+`n4 .* was taken from outbox till`, at+`n3 .* was published in the inbox of collector end_1, from n4`,
 		at+`n4 .* was delivered to collector end_1 on n3`, `now .*`, ` +remedy: .*`)
 	id := client.status().NodeID
-	if said := n1.awaitTrace("sale.json", at+`n3 .* was published in .*, from `+id, `now .*`, ` +remedy: .*`); !strings.HasPrefix(said, id) ||
-		!strings.Contains(said, "run `bucket-relay trace` on its machine, 127.") || strings.Count(said, "\n") != 1 {
-		t.Errorf("of a file from a client node it says %q", said)
+	if errText := n1.awaitTrace("sale.json", at+`n3 .* was published in .*, from `+id, `now .*`, ` +remedy: .*`); !strings.HasPrefix(errText, id) ||
+		!strings.Contains(errText, "run `bucket-relay trace` on its machine, 127.") || strings.Count(errText, "\n") != 1 {
+		t.Errorf("of a file from a client node it says %q", errText)
 	}
 
 	// What waits for a node that is gone says so, and so does the answer.
@@ -89,18 +89,18 @@ func TestNetworkTellsWhereAFileIs(t *testing.T) {
 	if err := os.Rename(filepath.Join(mid.dir, "late.json"), filepath.Join(second.dir, "late.json")); err != nil {
 		t.Fatal(err)
 	}
-	said := n1.awaitTrace("late.json", append(hop, at+`n2 .* was taken from outbox second`,
+	errText := n1.awaitTrace("late.json", append(hop, at+`n2 .* was taken from outbox second`,
 		`now +n2 .* waits in outbox second for collector end_1 since .*: .*; .*tr.*`, ` +remedy: .*end_1.*`)...)
-	if !strings.HasPrefix(said, "n3 does not tell all: ") {
-		t.Errorf("it says %q", said)
+	if !strings.HasPrefix(errText, "n3 does not tell all: ") {
+		t.Errorf("it says %q", errText)
 	}
-	code, out, said := n1.ask("trace", "nobody's.json")
-	if code != 1 || out != "" || !regexp.MustCompile(`(?s)^no node .* nobody's.json\nn1 remembers what .*\nn2 remembers .*\nn3 does not tell all`).MatchString(said) {
-		t.Errorf("%d %q %s", code, out, said)
+	code, out, errText := n1.runCommand("trace", "nobody's.json")
+	if code != 1 || out != "" || !regexp.MustCompile(`(?s)^no node .* nobody's.json\nn1 remembers what .*\nn2 remembers .*\nn3 does not tell all`).MatchString(errText) {
+		t.Errorf("%d %q %s", code, out, errText)
 	}
-	code, out, said = n1.ask("spools", "--all")
-	if code != 0 || said != "" || !regexp.MustCompile(`(?s)\nnode n1\noutbox first .*\nnode n2\n.*\ninbox mid_1 .*\nnode n3 +not known: `).MatchString(out) {
-		t.Errorf("%d %s%s", code, out, said)
+	code, out, errText = n1.runCommand("spools", "--all")
+	if code != 0 || errText != "" || !regexp.MustCompile(`(?s)\nnode n1\noutbox first .*\nnode n2\n.*\ninbox mid_1 .*\nnode n3 +not known: `).MatchString(out) {
+		t.Errorf("%d %s%s", code, out, errText)
 	}
 
 	// It comes back, and has forgotten nothing.
@@ -108,7 +108,7 @@ func TestNetworkTellsWhereAFileIs(t *testing.T) {
 	n3.awaitReady()
 	n3.awaitTrace(name, way...)
 	n3.stop()
-	if code, _, _ := n3.ask("trace", name); code != 2 {
+	if code, _, _ := n3.runCommand("trace", name); code != 2 {
 		t.Errorf("exit code %d without an answer", code)
 	}
 }

@@ -10,7 +10,7 @@ import (
 // Files above 64 KiB are open while they travel. However many outboxes have them, both nodes
 // keep descriptors for everything else.
 func TestNodesStayWithinALowLimitOfOpenFiles(t *testing.T) {
-	besideOthers(t)
+	parallelUnlessFull(t)
 	const limit, files = 512, 800
 	w, made := newWorld(t), newSamples(1)
 	in, outboxes := w.inbox("c1", "c"), outboxesOf(w, "c", 4)

@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestFaultsOfTheOriginal goes through what the original gets wrong and no other test
+// TestLegacyBugsAreAbsent goes through what the original gets wrong and no other test
 // shows to be right here.
-func TestFaultsOfTheOriginal(t *testing.T) {
+func TestLegacyBugsAreAbsent(t *testing.T) {
 	t.Parallel()
 	t.Run("error after the end is counted twice and stalls", func(t *testing.T) {
 		testKeptUntil(t, func(w http.ResponseWriter, r *http.Request) bool {
@@ -62,7 +62,7 @@ func startInbox(t *testing.T) *inbox {
 func testKeptUntil(t *testing.T, broken func(w http.ResponseWriter, r *http.Request) bool) {
 	w := newWorld(t)
 	out := w.outbox("out", "c")
-	o := newOriginalCollector(t)
+	o := newLegacyCollector(t)
 	w.cluster("c").add("theirs", o.port)
 	up := w.node("up", out)
 	up.startReady()
@@ -70,14 +70,14 @@ func testKeptUntil(t *testing.T, broken func(w http.ResponseWriter, r *http.Requ
 	s := newSamples(46)
 	p := newProducer(t, out.dir, s)
 	p.drop(5)
-	r.await(patienceLimit, s.made())
+	r.await(waitLimit, s.made())
 	o.setBroken(broken)
 	p.drop(20)
 	awaitReason(t, up, "theirs")
 	out.awaitClaimed(20)
 	o.setBroken(nil)
-	out.awaitEmpty(patienceLimit)
-	r.await(patienceLimit, s.made())
+	out.awaitEmpty(waitLimit)
+	r.await(waitLimit, s.made())
 	r.check(s.made())
 	o.check()
 }
@@ -98,7 +98,7 @@ func testShortBodies(t *testing.T) {
 			if err := conn.(*net.TCPConn).CloseWrite(); err != nil {
 				t.Error(err)
 			}
-			if a := readAnswer(conn); a.status/100 == 2 {
+			if a := readResponse(conn); a.status/100 == 2 {
 				t.Errorf("%q got %d %s", headers+body, a.status, a.body)
 			}
 			_ = conn.Close()

@@ -16,7 +16,7 @@ import (
 // legacyHost runs real Node.js collectors of one cluster on one address. Each sends a heartbeat
 // every second, through a proxy that counts them.
 type legacyHost struct {
-	*theirs
+	*legacyPrograms
 	node        *node
 	cluster, ip string
 	server      string
@@ -24,7 +24,7 @@ type legacyHost struct {
 }
 
 func newLegacyHost(t *testing.T, n *node, cluster string) *legacyHost {
-	h := &legacyHost{theirs: newTheirs(t), node: n, cluster: cluster, ip: loopback()}
+	h := &legacyHost{legacyPrograms: newLegacyPrograms(t), node: n, cluster: cluster, ip: loopback()}
 	target, err := url.Parse(n.admin)
 	if err != nil {
 		t.Fatal(err)
@@ -46,21 +46,21 @@ func (h *legacyHost) start(port string) (p *process, listensAt int) {
 func (h *legacyHost) awaitHeartbeats(n int64) {
 	h.t.Helper()
 	want := h.responses.Load() + n
-	waitFor(h.t, patienceLimit, "heartbeats", func() (bool, string) { return h.responses.Load() >= want, "" })
+	waitFor(h.t, waitLimit, "heartbeats", func() (bool, string) { return h.responses.Load() >= want, "" })
 }
 
 // awaitPorts waits until the table has exactly the given ports as present and as absent.
 func (h *legacyHost) awaitPorts(present, absent []int) {
 	h.t.Helper()
 	slices.Sort(present)
-	waitFor(h.t, patienceLimit, fmt.Sprintf("ports %v present and %v absent", present, absent), func() (bool, string) {
+	waitFor(h.t, waitLimit, fmt.Sprintf("ports %v present and %v absent", present, absent), func() (bool, string) {
 		collectors := h.node.table().Clusters[h.cluster].Collectors
 		got := map[bool][]int{}
 		for _, c := range collectors {
 			got[c.Absent == ""] = append(got[c.Absent == ""], c.Port)
 		}
 		slices.Sort(got[true])
-		listed := len(originalClusters(h.t, h.node.admin)[h.cluster])
+		listed := len(legacyClusters(h.t, h.node.admin)[h.cluster])
 		return slices.Equal(got[true], present) && slices.Equal(got[false], absent) && listed == len(present), fmt.Sprintf("%+v", collectors)
 	})
 }
@@ -75,7 +75,7 @@ func startLegacyNetwork(t *testing.T, firstPort int) *node {
 	return n
 }
 
-func TestTheirCollectorSendsHeartbeatsWithoutItsID(t *testing.T) {
+func TestNodeJSCollectorSendsHeartbeatsWithoutItsID(t *testing.T) {
 	t.Parallel()
 	for name, port := range map[string]string{"configured port": fmt.Sprint(freePort(t)), "no port": "undefined"} {
 		t.Run(name, func(t *testing.T) {
@@ -100,7 +100,7 @@ func TestTheirCollectorSendsHeartbeatsWithoutItsID(t *testing.T) {
 	}
 }
 
-func TestTheirCollectorsShareAHostWithoutPorts(t *testing.T) {
+func TestNodeJSCollectorsShareAHostWithoutPorts(t *testing.T) {
 	t.Parallel()
 	h := newLegacyHost(t, startLegacyNetwork(t, 7400), "c")
 	_, stays := h.start("undefined")
@@ -117,11 +117,11 @@ func TestTheirCollectorsShareAHostWithoutPorts(t *testing.T) {
 }
 
 // The Node.js collector exits when a heartbeat is rejected.
-func TestTheirCollectorOutlivesTheQuorum(t *testing.T) {
+func TestNodeJSCollectorSurvivesQuorumLoss(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	nodes := []*node{w.member("n1"), w.member("n2"), w.member("n3")}
-	together(nodes...)
+	bootstrapTogether(nodes...)
 	startAll(nodes...)
 	h := newLegacyHost(t, nodes[0], "c")
 	p, at := h.start(fmt.Sprint(freePort(t)))
@@ -129,7 +129,7 @@ func TestTheirCollectorOutlivesTheQuorum(t *testing.T) {
 	nodes[1].kill()
 	nodes[2].kill()
 	want := h.responses.Load() + 3
-	waitFor(t, patienceLimit, "heartbeats without a quorum", func() (bool, string) { return h.responses.Load() >= want || !p.running(), "" })
+	waitFor(t, waitLimit, "heartbeats without a quorum", func() (bool, string) { return h.responses.Load() >= want || !p.running(), "" })
 	if !p.running() || strings.Contains(p.output(), "Error") {
 		t.Errorf("the collector exited:\n%s", p.output())
 	}
@@ -139,12 +139,12 @@ func TestTheirCollectorOutlivesTheQuorum(t *testing.T) {
 // program has no id while a heartbeat is in flight.
 func (h *legacyHost) terminate(p *process) {
 	h.t.Helper()
-	waitFor(h.t, patienceLimit, "the middle of a second", func() (bool, string) {
+	waitFor(h.t, waitLimit, "the middle of a second", func() (bool, string) {
 		part := time.Duration(time.Now().Nanosecond())
 		return part > 600*time.Millisecond && part < 800*time.Millisecond, ""
 	})
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		h.t.Fatal(err)
 	}
-	p.awaitEnd(patienceLimit)
+	p.awaitEnd(waitLimit)
 }

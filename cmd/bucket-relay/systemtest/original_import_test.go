@@ -8,9 +8,9 @@ import (
 )
 
 // The configurations of the original's demo become ours, as they are, in each of its networks.
-func TestTheirConfigurations(t *testing.T) {
+func TestNodeJSConfigurationsAreImported(t *testing.T) {
 	t.Parallel()
-	o := newTheirs(t)
+	o := newLegacyPrograms(t)
 	demo := filepath.Join(o.dir, "demo") // a copy: they make directories beside them
 	if err := os.CopyFS(demo, os.DirFS(filepath.Join(filepath.Dir(o.lib), "demo"))); err != nil {
 		t.Fatal(err)
@@ -29,7 +29,7 @@ func TestTheirConfigurations(t *testing.T) {
 			}
 			for _, args := range [][]string{args, {"check", "--config", yaml}} {
 				p := startProcess(t, filepath.Join(t.TempDir(), "log"), relayBinary(t), []string{"BUCKET_RELAY_DATA_DIR=" + t.TempDir()}, args...)
-				if code := p.awaitEnd(patienceLimit).ExitCode(); code != 0 {
+				if code := p.awaitEnd(waitLimit).ExitCode(); code != 0 {
 					t.Fatalf("%s: exit code %d\n%s", args[0], code, p.output())
 				}
 				if args[0] == "check" && !strings.Contains(p.output(), test.want) {

@@ -17,17 +17,17 @@ import (
 // and are skipped.
 
 // theirs is where the original's programs lie, and the files of one test.
-type theirs struct {
+type legacyPrograms struct {
 	t   testing.TB
 	lib string
 	dir string
 	n   int
 }
 
-// newTheirs finds the original: its folder has lib/ and node_modules/.
-func newTheirs(t testing.TB) *theirs {
+// newLegacyPrograms finds the original: its folder has lib/ and node_modules/.
+func newLegacyPrograms(t testing.TB) *legacyPrograms {
 	t.Helper()
-	notUnderRace(t)
+	skipUnderRace(t)
 	dir := os.Getenv("BUCKET_RELAY_ORIGINAL")
 	if dir == "" {
 		dir = filepath.Join(repoRoot, "..", "shared", "original")
@@ -42,11 +42,11 @@ func newTheirs(t testing.TB) *theirs {
 	if _, err := exec.LookPath("node"); err != nil {
 		t.Skipf("needs Node.js for the original's programs: %v", err)
 	}
-	return &theirs{t: t, lib: lib, dir: t.TempDir()}
+	return &legacyPrograms{t: t, lib: lib, dir: t.TempDir()}
 }
 
 // run starts one of the programs with a configuration in JavaScript.
-func (o *theirs) run(program, config string, args ...string) *process {
+func (o *legacyPrograms) run(program, config string, args ...string) *process {
 	o.t.Helper()
 	o.n++
 	base := filepath.Join(o.dir, fmt.Sprintf("%s-%d", program, o.n))
@@ -58,12 +58,12 @@ func (o *theirs) run(program, config string, args ...string) *process {
 }
 
 // network starts its network server and returns the URL.
-func (o *theirs) network() string {
+func (o *legacyPrograms) network() string {
 	o.t.Helper()
 	port := freePort(o.t)
 	p := o.run("bucket-network", fmt.Sprintf("server:{port:%d}, clusters:{port:{start:%d}}", port, freePort(o.t)))
 	server := "http://127.0.0.1:" + strconv.Itoa(port)
-	waitFor(o.t, patienceLimit, "the original's network server", func() (bool, string) {
+	waitFor(o.t, waitLimit, "the original's network server", func() (bool, string) {
 		status, _ := httpGet(o.t.Context(), server+"/clusters")
 		return status == 200, p.output()
 	})
@@ -72,7 +72,7 @@ func (o *theirs) network() string {
 
 // collector starts its collector, and returns its inbox and the process. An empty
 // heartbeat is none.
-func (o *theirs) collector(server, cluster, heartbeat string, port int) (dir string, p *process) {
+func (o *legacyPrograms) collector(server, cluster, heartbeat string, port int) (dir string, p *process) {
 	o.t.Helper()
 	dir = o.t.TempDir()
 	return dir, o.run("bucket-collector", fmt.Sprintf(
@@ -83,7 +83,7 @@ func (o *theirs) collector(server, cluster, heartbeat string, port int) (dir str
 // awaitListening waits until a collector of the original listens, and returns where.
 func awaitListening(t testing.TB, p *process) (port int) {
 	t.Helper()
-	waitFor(t, patienceLimit, "the original's collector listens", func() (bool, string) {
+	waitFor(t, waitLimit, "the original's collector listens", func() (bool, string) {
 		_, text, found := strings.Cut(p.output(), "listening on port:")
 		port, _ = strconv.Atoi(strings.TrimSpace(strings.SplitN(text, "\n", 2)[0]))
 		return found && strings.Contains(text, "\n"), p.output()
@@ -92,14 +92,14 @@ func awaitListening(t testing.TB, p *process) (port int) {
 }
 
 // uploader starts its uploader, which sends all files to one cluster.
-func (o *theirs) uploader(server, cluster string) (dir string, p *process) {
+func (o *legacyPrograms) uploader(server, cluster string) (dir string, p *process) {
 	o.t.Helper()
 	dir = o.t.TempDir()
 	return dir, o.uploaderOf(dir, server, cluster)
 }
 
 // uploaderOf is uploader for a directory that is there.
-func (o *theirs) uploaderOf(dir, server, cluster string) *process {
+func (o *legacyPrograms) uploaderOf(dir, server, cluster string) *process {
 	o.t.Helper()
 	return o.run("bucket-uploader", fmt.Sprintf(
 		"spool:%q, cron_time:'* * * * * *', filter:(f)=>f, nexthop:()=>%q, log:console.log, network:{server:%q, heatbeat:'* * * * * *'}",
@@ -127,7 +127,7 @@ func awaitNamed(t testing.TB, dir string, names []string) {
 	for _, name := range names {
 		want[name] = name
 	}
-	waitFor(t, patienceLimit, "files in "+dir, func() (bool, string) {
+	waitFor(t, waitLimit, "files in "+dir, func() (bool, string) {
 		got := map[string]string{}
 		entries, err := os.ReadDir(dir)
 		for _, e := range entries {
@@ -142,9 +142,9 @@ func awaitNamed(t testing.TB, dir string, names []string) {
 
 // Our uploader and our collector at the original's network server, which calls its
 // own collectors undefined, whatever their cluster is.
-func TestTheirNetworkServer(t *testing.T) {
+func TestNodeJSNetworkServer(t *testing.T) {
 	t.Parallel()
-	o, w := newTheirs(t), newWorld(t)
+	o, w := newLegacyPrograms(t), newWorld(t)
 	server := o.network()
 	toC, toD, in := w.outbox("c", "c"), w.outbox("d", "d"), w.netInbox("ours", "c")
 	in.port = freePort(t)
@@ -162,7 +162,7 @@ func TestTheirNetworkServer(t *testing.T) {
 	names := []string{"a", "b", "c", "d"}
 	for _, out := range []*outbox{toC, toD} {
 		dropNamed(t, out.dir, names)
-		out.awaitEmpty(patienceLimit)
+		out.awaitEmpty(waitLimit)
 	}
 	for _, dir := range []string{inC, inD, in.dir} {
 		awaitNamed(t, dir, names)
@@ -170,21 +170,21 @@ func TestTheirNetworkServer(t *testing.T) {
 	if status, body := down.httpDo("POST", "/v1/leave", ""); status/100 != 2 {
 		t.Fatalf("leave: %d %s", status, body)
 	}
-	if code := down.awaitEnd(patienceLimit).ExitCode(); code != 0 {
+	if code := down.awaitEnd(waitLimit).ExitCode(); code != 0 {
 		t.Errorf("exit code %d\n%s", code, down.tail())
 	}
-	awaitGone(t, patienceLimit, "ours", up)
+	awaitRemoved(t, waitLimit, "ours", up)
 }
 
 // The original's programs in a network of ours that has no leader at first, whose
 // table has a cluster without collectors, and whose nodes they call by a foreign name.
-func TestTheirProgramsInOurNetwork(t *testing.T) {
+func TestNodeJSProgramsInANetwork(t *testing.T) {
 	t.Parallel()
-	o, w := newTheirs(t), newWorld(t)
-	nodes, out, _ := beatingTrio(w)
+	o, w := newLegacyPrograms(t), newWorld(t)
+	nodes, out, _ := newHeartbeatTrio(w)
 	out.nexthop = "[ { match: '', cluster: theirs } ]"
 	nodes[0].start()
-	waitFor(t, patienceLimit, "a node without a leader", func() (bool, string) {
+	waitFor(t, waitLimit, "a node without a leader", func() (bool, string) {
 		status, body := httpGet(t.Context(), nodes[0].admin+"/healthz")
 		return status == 200, body
 	})
@@ -200,14 +200,14 @@ func TestTheirProgramsInOurNetwork(t *testing.T) {
 	nodes[0].mustSetCluster("empty", "all")
 	box, up := o.uploader(nodes[2].admin, "empty")
 	dropNamed(t, box, []string{"a"})
-	waitFor(t, patienceLimit, "its uploader tries again and again", func() (bool, string) {
+	waitFor(t, waitLimit, "its uploader tries again and again", func() (bool, string) {
 		return strings.Count(up.output(), "nexthop not defined") > 2, up.output()
 	})
 	latecomer, p := o.collector(nodes[2].admin, "empty", "", freePort(t))
 	awaitListening(t, p)
 	awaitNamed(t, latecomer, []string{"a"})
-	waitFor(t, patienceLimit, "two collectors", func() (bool, string) {
-		table := originalClusters(t, nodes[0].admin)
+	waitFor(t, waitLimit, "two collectors", func() (bool, string) {
+		table := legacyClusters(t, nodes[0].admin)
 		return len(table["theirs"]) == 2, fmt.Sprint(table)
 	})
 	dropNamed(t, out.dir, []string{"b", "c"})
@@ -223,38 +223,38 @@ func TestTheirProgramsInOurNetwork(t *testing.T) {
 		r.Out.Host = "foreign.example"
 	}})
 	_, refused := o.collector(fmt.Sprintf("http://127.0.0.1:%d", foreign), "theirs", "", freePort(t))
-	if code := refused.awaitEnd(patienceLimit).ExitCode(); code == 0 {
+	if code := refused.awaitEnd(waitLimit).ExitCode(); code == 0 {
 		t.Errorf("a collector that is refused ends as if all was well:\n%s", refused.output())
 	}
 }
 
 // What arrives between two programs of the original arrives with one of ours, too.
-func TestTheirNames(t *testing.T) {
+func TestNodeJSFileNamesArePreserved(t *testing.T) {
 	t.Parallel()
 	names := []string{
 		"plain.json", "a(b)", "c,d;e", "it's!", "[x]", "100%", "a%20b", "%zz", "%2F", "what?", "?x=y&z", "a#b", `q"<>^{|}` + "`",
 		"a+b@c:d$*~=&", `back\slash`, "?", "a??b",
 	}
-	o, w := newTheirs(t), newWorld(t)
-	toTheirs, toOurs := w.outbox("a", "theirs"), w.outbox("b", "ours")
+	o, w := newLegacyPrograms(t), newWorld(t)
+	toLegacy, toOurs := w.outbox("a", "theirs"), w.outbox("b", "ours")
 	in := w.inbox("ours", "ours")
 	server := o.network()
 	port := freePort(t)
 	w.cluster("theirs").add("theirs", port)
-	inTheirs, p := o.collector(server, "theirs", "", port)
+	legacyInbox, p := o.collector(server, "theirs", "", port)
 	awaitListening(t, p)
-	for _, n := range []*node{w.node("down", in), w.node("up", toTheirs, toOurs)} {
+	for _, n := range []*node{w.node("down", in), w.node("up", toLegacy, toOurs)} {
 		n.startReady()
 	}
 	if status, body := httpGet(t.Context(), fmt.Sprintf("%s/register?cluster=ours&id=ours&address=127.0.0.1&port=%d", server, in.port)); status != 200 {
 		t.Fatalf("%d %s", status, body)
 	}
-	theirsToTheirs, _ := o.uploader(server, "theirs")
-	theirsToOurs, _ := o.uploader(server, "ours")
+	legacyToLegacy, _ := o.uploader(server, "theirs")
+	legacyToOurs, _ := o.uploader(server, "ours")
 	for _, pair := range []struct{ what, from, to string }{
-		{"theirs to theirs", theirsToTheirs, inTheirs},
-		{"theirs to ours", theirsToOurs, in.dir},
-		{"ours to theirs", toTheirs.dir, inTheirs},
+		{"theirs to theirs", legacyToLegacy, legacyInbox},
+		{"theirs to ours", legacyToOurs, in.dir},
+		{"ours to theirs", toLegacy.dir, legacyInbox},
 		{"ours to ours", toOurs.dir, in.dir},
 	} {
 		t.Run(pair.what, func(t *testing.T) {
@@ -270,9 +270,9 @@ func TestTheirNames(t *testing.T) {
 }
 
 // The way back: what waits in our queues goes on with the original's programs.
-func TestTheirUploaderTakesOver(t *testing.T) {
+func TestNodeJSUploaderTakesOverUnpackedQueues(t *testing.T) {
 	t.Parallel()
-	o, w := newTheirs(t), newWorld(t)
+	o, w := newLegacyPrograms(t), newWorld(t)
 	out := w.outbox("out", "c")
 	port := freePort(t)
 	w.cluster("c").add("c1", port) // where nobody listens yet
@@ -283,7 +283,7 @@ func TestTheirUploaderTakesOver(t *testing.T) {
 	out.awaitClaimed(len(names))
 	n.stop()
 	p := startProcess(t, filepath.Join(t.TempDir(), "unpack.log"), relayBinary(t), nil, "queue", "unpack", out.dir)
-	if code := p.awaitEnd(patienceLimit).ExitCode(); code != 0 {
+	if code := p.awaitEnd(waitLimit).ExitCode(); code != 0 {
 		t.Fatalf("unpack: %d\n%s", code, p.output())
 	}
 	if err := os.Rename(filepath.Join(out.dir, ".relay"), filepath.Join(t.TempDir(), "relay")); err != nil {

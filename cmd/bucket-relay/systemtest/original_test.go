@@ -14,31 +14,31 @@ import (
 	"testing"
 )
 
-// originalCollector behaves as bucket-collector does: whatever the method, the
+// legacyCollector behaves as bucket-collector does: whatever the method, the
 // raw tail of the URL is the name, the body becomes <name>.tmp and then <name>,
 // and the answer is "success" as soon as the request has ended. It knows none of
 // our headers. Two things that would hurt the real one are noted: a request
 // without a name, which makes it crash, and any method but PUT, which makes an
 // empty file of that name.
-type originalCollector struct {
+type legacyCollector struct {
 	t    testing.TB
 	dir  string
 	port int
 
-	mu     sync.Mutex
-	puts   map[string]int // by raw name
-	harm   []string
-	broken func(w http.ResponseWriter, r *http.Request) bool // answers instead when it returns true
+	mu      sync.Mutex
+	puts    map[string]int // by raw name
+	harmful []string
+	broken  func(w http.ResponseWriter, r *http.Request) bool // answers instead when it returns true
 }
 
-func newOriginalCollector(t testing.TB) *originalCollector {
+func newLegacyCollector(t testing.TB) *legacyCollector {
 	t.Helper()
-	o := &originalCollector{t: t, dir: t.TempDir(), puts: map[string]int{}}
+	o := &legacyCollector{t: t, dir: t.TempDir(), puts: map[string]int{}}
 	o.port = serveHTTP(t, o)
 	return o
 }
 
-func (o *originalCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (o *legacyCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	o.mu.Lock()
 	broken := o.broken
 	o.mu.Unlock()
@@ -54,7 +54,7 @@ func (o *originalCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	name := strings.TrimPrefix(r.RequestURI, "/")
 	o.mu.Lock()
 	if r.Method != http.MethodPut || name == "" {
-		o.harm = append(o.harm, r.Method+" "+r.RequestURI)
+		o.harmful = append(o.harmful, r.Method+" "+r.RequestURI)
 	}
 	o.mu.Unlock()
 	body, err := io.ReadAll(r.Body)
@@ -75,31 +75,31 @@ func (o *originalCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // check fails the test if something was sent that the original cannot take.
-func (o *originalCollector) check() {
+func (o *legacyCollector) check() {
 	o.t.Helper()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.harm) > 0 {
-		o.t.Errorf("requests that the original takes for empty files, or dies of: %q", o.harm)
+	if len(o.harmful) > 0 {
+		o.t.Errorf("requests that the original takes for empty files, or dies of: %q", o.harmful)
 	}
 }
 
-func (o *originalCollector) setBroken(broken func(w http.ResponseWriter, r *http.Request) bool) {
+func (o *legacyCollector) setBroken(broken func(w http.ResponseWriter, r *http.Request) bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.broken = broken
 }
 
-// originalUpload sends a file as bucket-uploader does: a connection of its own,
+// legacyUpload sends a file as bucket-uploader does: a connection of its own,
 // no header but Host and the framing, the name as it is. The answer is read only
 // for the test.
-func originalUpload(ctx context.Context, port int, name string, body []byte, chunked bool) error {
-	return originalUploadTo(ctx, net.JoinHostPort("127.0.0.1", strconv.Itoa(port)), name, body, chunked)
+func legacyUpload(ctx context.Context, port int, name string, body []byte, chunked bool) error {
+	return legacyUploadTo(ctx, net.JoinHostPort("127.0.0.1", strconv.Itoa(port)), name, body, chunked)
 }
 
-// originalUploadTo is the same to any address.
-func originalUploadTo(ctx context.Context, address, name string, body []byte, chunked bool) error {
-	conn, err := (&net.Dialer{Timeout: patienceLimit}).DialContext(ctx, "tcp", address)
+// legacyUploadTo is the same to any address.
+func legacyUploadTo(ctx context.Context, address, name string, body []byte, chunked bool) error {
+	conn, err := (&net.Dialer{Timeout: waitLimit}).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return err
 	}
@@ -119,14 +119,14 @@ func originalUploadTo(ctx context.Context, address, name string, body []byte, ch
 	if _, err := io.WriteString(conn, text); err != nil {
 		return err
 	}
-	if a := readAnswer(conn); a.status != http.StatusCreated {
+	if a := readResponse(conn); a.status != http.StatusCreated {
 		return fmt.Errorf("%s: %d %s", name, a.status, a.body)
 	}
 	return nil
 }
 
-// TestOriginalUploaderDelivers sends many files at once as the original does.
-func TestOriginalUploaderDelivers(t *testing.T) {
+// TestLegacyUploaderDelivers sends many files at once as the original does.
+func TestLegacyUploaderDelivers(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	in := w.inbox("in", "c")
@@ -139,26 +139,26 @@ func TestOriginalUploaderDelivers(t *testing.T) {
 		name, body := s.next()
 		slots <- struct{}{}
 		wg.Go(func() {
-			if err := originalUpload(t.Context(), in.port, name, body, i%4 != 0); err != nil {
+			if err := legacyUpload(t.Context(), in.port, name, body, i%4 != 0); err != nil {
 				t.Error(err)
 			}
 			<-slots
 		})
 	}
 	wg.Wait()
-	r.await(patienceLimit, s.made())
+	r.await(waitLimit, s.made())
 	r.check(s.made())
 	in.checkStage()
 }
 
-// TestOriginalCollectorReceives has our uploader deliver into the original's
+// TestLegacyCollectorReceives has our uploader deliver into the original's
 // collector, also what was claimed before a restart: spools says that this is
 // at-least-once, and nothing is sent that would do harm there.
-func TestOriginalCollectorReceives(t *testing.T) {
+func TestLegacyCollectorReceives(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	out := w.outbox("out", "c")
-	o := newOriginalCollector(t)
+	o := newLegacyCollector(t)
 	w.cluster("c").add("theirs", o.port)
 	up := w.node("up", out)
 	up.startReady()
@@ -168,8 +168,8 @@ func TestOriginalCollectorReceives(t *testing.T) {
 	p.drop(200)
 	p.dropOf(1, 300_000)
 	p.dropOf(1, 3<<20)
-	r.await(patienceLimit, s.made())
-	out.awaitEmpty(patienceLimit)
+	r.await(waitLimit, s.made())
+	out.awaitEmpty(waitLimit)
 	if target := targetOf(up, "theirs"); !target.AtLeastOnce {
 		t.Errorf("spools does not say at least once: %+v", target)
 	}
@@ -190,8 +190,8 @@ func TestOriginalCollectorReceives(t *testing.T) {
 	up.restart()
 	up.awaitReady()
 	o.setBroken(nil) // not before: it might take what the killed node had just sent, and the same file again
-	r.await(patienceLimit, s.made())
-	out.awaitEmpty(patienceLimit)
+	r.await(waitLimit, s.made())
+	out.awaitEmpty(waitLimit)
 	r.check(s.made())
 	o.check()
 }
@@ -200,33 +200,33 @@ func TestOriginalCollectorReceives(t *testing.T) {
 func runClient(t testing.TB, n *node, args ...string) string {
 	t.Helper()
 	p := startProcess(t, filepath.Join(t.TempDir(), "client.log"), relayBinary(t), []string{"BUCKET_RELAY_ADDR=" + n.admin}, args...)
-	if code := p.awaitEnd(patienceLimit).ExitCode(); code != 0 {
+	if code := p.awaitEnd(waitLimit).ExitCode(); code != 0 {
 		t.Errorf("bucket-relay %s: exit code %d\n%s", strings.Join(args, " "), code, p.output())
 	}
 	return p.output()
 }
 
-// TestOriginalCollectorBesideOurs has one of each in a cluster: what a peer is
+// TestLegacyAndCurrentCollectorInOneCluster has one of each in a cluster: what a peer is
 // counts for it alone. A peer at the original's address may become one of ours.
-func TestOriginalCollectorBesideOurs(t *testing.T) {
+func TestLegacyAndCurrentCollectorInOneCluster(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	out, in := w.outbox("out", "c"), w.inbox("ours", "c")
-	o := newOriginalCollector(t)
+	o := newLegacyCollector(t)
 	w.cluster("c").add("theirs", o.port)
 	up := w.node("up", out)
 	w.node("down", in).startReady()
 	up.startReady()
 	s := newSamples(43)
-	ours, theirs := readInbox(t, in.dir, takeSome), readInbox(t, o.dir, takeSome)
+	ours, legacy := readInbox(t, in.dir, takeSome), readInbox(t, o.dir, takeSome)
 	newProducer(t, out.dir, s).drop(100)
-	ours.await(patienceLimit, s.made())
-	theirs.await(patienceLimit, s.made())
-	out.awaitEmpty(patienceLimit)
+	ours.await(waitLimit, s.made())
+	legacy.await(waitLimit, s.made())
+	out.awaitEmpty(waitLimit)
 	if target := targetOf(up, "ours"); target.AtLeastOnce {
 		t.Errorf("our own collector is said to be at least once: %+v", target)
 	}
 	ours.check(s.made())
-	theirs.check(s.made())
+	legacy.check(s.made())
 	o.check()
 }

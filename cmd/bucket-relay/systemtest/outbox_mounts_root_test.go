@@ -17,7 +17,7 @@ import (
 // awaitSpools waits until the node's report of its spools contains text.
 func awaitSpools(t *testing.T, n *node, text string) {
 	t.Helper()
-	waitFor(t, patienceLimit, "spools reports "+text, func() (bool, string) {
+	waitFor(t, waitLimit, "spools reports "+text, func() (bool, string) {
 		var s httpapi.Spools
 		n.spools(&s)
 		report := fmt.Sprintf("%+v", s)
@@ -49,7 +49,7 @@ func TestUnmountedOutboxWaitsForItsMount(t *testing.T) {
 	n.stop()
 	w.writeFile(filepath.Join(disk, "file"), "text")
 	n.start()
-	waitFor(t, patienceLimit, "the node still waits after a restart", func() (bool, string) {
+	waitFor(t, waitLimit, "the node still waits after a restart", func() (bool, string) {
 		_, body := n.httpGet("/readyz")
 		return strings.Contains(body, "is not mounted"), body
 	})
@@ -57,7 +57,7 @@ func TestUnmountedOutboxWaitsForItsMount(t *testing.T) {
 		t.Errorf("the mount point has %v, %v", entries, err)
 	}
 	mustBind(t, disk, out.dir)
-	waitFor(t, patienceLimit, "the file arrives", func() (bool, string) {
+	waitFor(t, waitLimit, "the file arrives", func() (bool, string) {
 		_, err := os.Stat(filepath.Join(in.dir, "file"))
 		return err == nil, n.tail()
 	})
@@ -81,7 +81,7 @@ func TestFilesHiddenByAMountAreReported(t *testing.T) {
 	detach()
 	down.startReady()
 	up.start()
-	waitFor(t, patienceLimit, "the hidden file arrives", func() (bool, string) {
+	waitFor(t, waitLimit, "the hidden file arrives", func() (bool, string) {
 		_, err := os.Stat(filepath.Join(in.dir, "file"))
 		return err == nil, up.tail()
 	})

@@ -17,7 +17,7 @@ import (
 // others may, and none may be lost.
 func TestPowerCutWithConsumer(t *testing.T) {
 	needRoot(t)
-	r := newCutRun(t, "safe", "disk")
+	r := newPowerCutRun(t, "safe", "disk")
 	d := r.disk("disk")
 	r.begin()
 	c := &consumer{dir: r.in.dir, taken: map[string][]time.Time{}}
@@ -26,8 +26,8 @@ func TestPowerCutWithConsumer(t *testing.T) {
 	var cuts []time.Time
 	for range 10 {
 		stop := make(chan struct{})
-		var eating sync.WaitGroup
-		eating.Go(func() { c.eat(stop) })
+		var wg sync.WaitGroup
+		wg.Go(func() { c.consumeLoop(stop) })
 		for range 4 {
 			if err := r.producer.drop(10, -1); err != nil {
 				t.Fatal(err)
@@ -38,7 +38,7 @@ func TestPowerCutWithConsumer(t *testing.T) {
 		d.cut()
 		r.down.kill()
 		close(stop)
-		eating.Wait()
+		wg.Wait()
 		d.repower()
 		r.checkAcknowledged("after the cut")
 		r.down.restart()
@@ -46,7 +46,7 @@ func TestPowerCutWithConsumer(t *testing.T) {
 	}
 	r.awaitAll()
 	again := 0
-	c.look()
+	c.scan()
 	for id, taken := range c.taken {
 		for _, at := range taken[:len(taken)-1] {
 			again++
@@ -89,7 +89,7 @@ func (c *consumer) counts() map[string]int {
 }
 
 // eat looks again and again until stop is closed.
-func (c *consumer) eat(stop <-chan struct{}) {
+func (c *consumer) consumeLoop(stop <-chan struct{}) {
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -97,14 +97,14 @@ func (c *consumer) eat(stop <-chan struct{}) {
 		case <-stop:
 			return
 		case <-tick.C:
-			c.look()
+			c.scan()
 		}
 	}
 }
 
 // look takes what is there: read, removed, and the removal synced. Errors are
 // those of a disk without power.
-func (c *consumer) look() {
+func (c *consumer) scan() {
 	names, err := listNames(c.dir)
 	if err != nil {
 		return

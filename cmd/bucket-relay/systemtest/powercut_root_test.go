@@ -16,8 +16,8 @@ import (
 	"time"
 )
 
-// cutRun is a relay over disks whose power is cut.
-type cutRun struct {
+// powerCutRun is a relay over disks whose power is cut.
+type powerCutRun struct {
 	*world
 	out      *outbox
 	in       *inbox
@@ -26,28 +26,28 @@ type cutRun struct {
 	consumed func() map[string]int // what a consumer took, by sample; nil for none
 
 	// Only for cuts at a step:
-	owner  *node   // crosses it
-	trap   string  // arms it in the owner's environment, until it was crossed
-	wire   *cutter // between the nodes, in some scenes
-	marked bool    // the producer makes done-files
+	owner    *node     // crosses it
+	crashEnv string    // arms it in the owner's environment, until it was crossed
+	proxy    *cutProxy // between the nodes, in some scenes
+	marked   bool      // the producer makes done-files
 }
 
-// newCutRun lays out one outbox and one inbox below directories where disks are
+// newPowerCutRun lays out one outbox and one inbox below directories where disks are
 // to be mounted before anything is started.
-func newCutRun(t *testing.T, outDisk, inDisk string, options ...string) *cutRun {
+func newPowerCutRun(t *testing.T, outDisk, inDisk string, options ...string) *powerCutRun {
 	t.Helper()
 	w := newWorld(t)
-	r := &cutRun{world: w, out: w.outbox("out", "c", options...), in: w.inbox("in", "c")}
+	r := &powerCutRun{world: w, out: w.outbox("out", "c", options...), in: w.inbox("in", "c")}
 	r.out.dir, r.in.dir = filepath.Join(w.dir, outDisk, "out"), filepath.Join(w.dir, inDisk, "in")
 	r.up, r.down = w.node("up", r.out), w.node("down", r.in)
 	return r
 }
 
 // disk mounts a disk in the world.
-func (r *cutRun) disk(name string) *disk { return newDisk(r.t, filepath.Join(r.dir, name), 256) }
+func (r *powerCutRun) disk(name string) *disk { return newDisk(r.t, filepath.Join(r.dir, name), 256) }
 
 // begin makes the directories, durably, and the producer, and starts both nodes.
-func (r *cutRun) begin() {
+func (r *powerCutRun) begin() {
 	r.t.Helper()
 	tmp := filepath.Join(filepath.Dir(r.out.dir), "producer")
 	for _, dir := range []string{r.out.dir, r.in.dir, tmp} {
@@ -61,7 +61,7 @@ func (r *cutRun) begin() {
 	r.producer = &durableProducer{outbox: r.out.dir, tmp: tmp, samples: newSamples(71), marker: r.marked}
 	for _, n := range []*node{r.down, r.up} {
 		if n == r.owner {
-			n.startReady(r.trap)
+			n.startReady(r.crashEnv)
 		} else {
 			n.startReady()
 		}
@@ -83,8 +83,8 @@ type durableProducer struct {
 	samples     *samples
 	marker      bool // make <name>.done too
 
-	mu     sync.Mutex
-	handed []string // names
+	mu       sync.Mutex
+	produced []string // names
 }
 
 // drop hands n files over, unless the disk fails.
@@ -117,7 +117,7 @@ func (p *durableProducer) drop(n, size int) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.handed = append(p.handed, names...)
+	p.produced = append(p.produced, names...)
 	return nil
 }
 
@@ -125,14 +125,14 @@ func (p *durableProducer) drop(n, size int) error {
 func (p *durableProducer) names() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return append([]string(nil), p.handed...)
+	return append([]string(nil), p.produced...)
 }
 
 // claimPrefix is what a claim or a dead file has before its name.
 var claimPrefix = regexp.MustCompile(`^[0-9a-f]{16}\.[0-9a-f]+\.`)
 
 // held returns the names that lie on the outbox's side, in whatever state.
-func (r *cutRun) held() map[string]bool {
+func (r *powerCutRun) held() map[string]bool {
 	held := map[string]bool{}
 	for _, path := range append(append(r.out.waiting(), r.out.claimed()...), r.out.dead()...) {
 		held[claimPrefix.ReplaceAllString(filepath.Base(path), "")] = true
@@ -142,7 +142,7 @@ func (r *cutRun) held() map[string]bool {
 
 // published counts the samples in the inbox and those that were consumed, and
 // fails the test when one is not whole.
-func (r *cutRun) published() map[string]int {
+func (r *powerCutRun) published() map[string]int {
 	r.t.Helper()
 	count := map[string]int{}
 	for _, name := range inboxNames(r.t, r.in) {
@@ -166,7 +166,7 @@ func (r *cutRun) published() map[string]int {
 
 // checkAcknowledged fails the test if a file left the outbox's side and is not
 // published: somebody said it was safe.
-func (r *cutRun) checkAcknowledged(when string) {
+func (r *powerCutRun) checkAcknowledged(when string) {
 	r.t.Helper()
 	held, published := r.held(), r.published()
 	for _, name := range r.producer.names() {
@@ -187,9 +187,9 @@ func idOf(name string) string {
 
 // awaitAll waits until everything that was handed over is published and nothing
 // is left on the outbox's side. That side alone does not tell: a look can miss a file that moves.
-func (r *cutRun) awaitAll() {
+func (r *powerCutRun) awaitAll() {
 	r.t.Helper()
-	waitFor(r.t, 2*patienceLimit, "all files published", func() (bool, string) {
+	waitFor(r.t, 2*waitLimit, "all files published", func() (bool, string) {
 		if held := r.held(); len(held) > 0 {
 			return false, fmt.Sprintf("%d of %d are held", len(held), r.producer.samples.made())
 		}
@@ -201,7 +201,7 @@ func (r *cutRun) awaitAll() {
 
 // checkOnce fails the test if anything was published twice. A file that was not
 // yet handed over when the power was cut may be there or not.
-func (r *cutRun) checkOnce() {
+func (r *powerCutRun) checkOnce() {
 	r.t.Helper()
 	for id, n := range r.published() {
 		if n != 1 {
@@ -224,14 +224,14 @@ func TestPowerCutAtRandom(t *testing.T) {
 		name            string
 		outDisk, inDisk string
 		cuts            int
-		hit             func(*cutRun) []*node // processes on the disk that is cut
+		hit             func(*powerCutRun) []*node // processes on the disk that is cut
 	}{
-		{"outbox side", "disk", "safe", 16, func(r *cutRun) []*node { return []*node{r.up} }},
-		{"inbox side", "safe", "disk", 16, func(r *cutRun) []*node { return []*node{r.down} }},
-		{"both on one disk", "disk", "disk", 10, func(r *cutRun) []*node { return []*node{r.up, r.down} }},
+		{"outbox side", "disk", "safe", 16, func(r *powerCutRun) []*node { return []*node{r.up} }},
+		{"inbox side", "safe", "disk", 16, func(r *powerCutRun) []*node { return []*node{r.down} }},
+		{"both on one disk", "disk", "disk", 10, func(r *powerCutRun) []*node { return []*node{r.up, r.down} }},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			r := newCutRun(t, test.outDisk, test.inDisk)
+			r := newPowerCutRun(t, test.outDisk, test.inDisk)
 			d := r.disk("disk")
 			r.begin()
 			random := rand.New(rand.NewPCG(seed, 1))
@@ -250,7 +250,7 @@ func TestPowerCutAtRandom(t *testing.T) {
 
 // cutOnce lets files flow, cuts the power after some time, and starts again what
 // ran on the disk.
-func (r *cutRun) cutOnce(d *disk, hit []*node, after time.Duration) {
+func (r *powerCutRun) cutOnce(d *disk, hit []*node, after time.Duration) {
 	r.t.Helper()
 	stop := make(chan struct{})
 	var flow sync.WaitGroup
@@ -287,7 +287,7 @@ func (r *cutRun) cutOnce(d *disk, hit []*node, after time.Duration) {
 	}
 	// Go on once something flows again, so that the next cut meets traffic.
 	before := len(inboxNames(r.t, r.in))
-	waitFor(r.t, patienceLimit, "files flow again", func() (bool, string) {
+	waitFor(r.t, waitLimit, "files flow again", func() (bool, string) {
 		n, held := len(inboxNames(r.t, r.in)), len(r.held())
 		return n > before || held == 0, fmt.Sprintf("%d in the inbox, %d held", n, held)
 	})

@@ -11,34 +11,34 @@ import (
 	"testing"
 )
 
-// cutScene is a way to meet a crash point with a disk below it.
-type cutScene struct {
+// powerCutCase is a way to meet a crash point with a disk below it.
+type powerCutCase struct {
 	owner string // node that crosses it: "up" or "down"
 	// build changes the world before anything is started; nil changes nothing.
-	build func(*cutRun)
+	build func(*powerCutRun)
 	// wave brings the owner to the point, sooner or later.
-	wave func(*cutRun)
+	wave func(*powerCutRun)
 	// finish is done after the restart, so that all can be delivered; nil does
 	// nothing.
-	finish func(*cutRun)
+	finish func(*powerCutRun)
 }
 
 // small relays a batch; mixed also relays a file that does not come in one piece; lone relays one alone.
 var (
-	lone  = func(r *cutRun) { letInboxesRest(); r.hand(1, -1) }
-	small = func(r *cutRun) { r.hand(12, -1) }
-	mixed = func(r *cutRun) { r.hand(6, -1); r.hand(1, 3<<20) }
+	lone  = func(r *powerCutRun) { letInboxesIdle(); r.produce(1, -1) }
+	small = func(r *powerCutRun) { r.produce(12, -1) }
+	mixed = func(r *powerCutRun) { r.produce(6, -1); r.produce(1, 3<<20) }
 )
 
-func (r *cutRun) hand(n, size int) {
+func (r *powerCutRun) produce(n, size int) {
 	r.t.Helper()
 	if err := r.producer.drop(n, size); err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-// cutScenes has every crash point of the spool. The keys are for pointOf.
-var cutScenes = map[string]cutScene{
+// powerCutCases has every crash point of the spool. The keys are for pointOf.
+var powerCutCases = map[string]powerCutCase{
 	"U0.claim-renamed": {owner: "up", wave: small},
 	"U1.claimed":       {owner: "up", wave: small},
 	"U1.body-moved":    {owner: "up", build: withSecond, wave: small},
@@ -47,8 +47,8 @@ var cutScenes = map[string]cutScene{
 	"U6.removed":       {owner: "up", wave: small},
 	"U6.body-removed":  {owner: "up", build: withSecond, wave: small},
 	"U6.archived":      {owner: "up", build: withArchive, wave: small},
-	"U7.dead-reason":   {owner: "up", build: withLimit, wave: handTooLarge, finish: retryDead},
-	"U7.dead-moved":    {owner: "up", build: withLimit, wave: handTooLarge, finish: retryDead},
+	"U7.dead-reason":   {owner: "up", build: withLimit, wave: produceTooLarge, finish: retryDead},
+	"U7.dead-moved":    {owner: "up", build: withLimit, wave: produceTooLarge, finish: retryDead},
 
 	"U1.moved after a change": {owner: "up", wave: rewrite},
 	"U1.moved to another":     {owner: "up", build: othersAreDown, wave: small},
@@ -65,7 +65,7 @@ var cutScenes = map[string]cutScene{
 	"S7.inbox-synced":   {owner: "down", wave: mixed},
 	"S8.answered":       {owner: "down", wave: small},
 	"S9.delivered":      {owner: "down", wave: small},
-	"C1.partial-kept":   {owner: "down", build: withCutter, wave: cutHalfWay},
+	"C1.partial-kept":   {owner: "down", build: withCutProxy, wave: cutHalfWay},
 	"C3.recovered-some": {owner: "down", wave: dieTwice},
 
 	"S4.spare-made":      {owner: "down", wave: lone},
@@ -79,12 +79,12 @@ var cutScenes = map[string]cutScene{
 // durable is gone.
 func TestPowerCutAfterEveryStep(t *testing.T) {
 	needRoot(t)
-	checkPoints(t, maps.Keys(cutScenes))
-	for name, scene := range cutScenes {
+	checkPoints(t, maps.Keys(powerCutCases))
+	for name, c := range powerCutCases {
 		for _, nth := range []int{1, 3} {
 			t.Run(fmt.Sprintf("%s:%d", name, nth), func(t *testing.T) {
 				t.Parallel()
-				cutAtStep(t, pointOf(name), nth, scene)
+				cutAtStep(t, pointOf(name), nth, c)
 			})
 		}
 	}
@@ -92,22 +92,22 @@ func TestPowerCutAfterEveryStep(t *testing.T) {
 
 // cutAtStep plays a scene until the owner died of the point, cuts the power, and
 // checks what is left before and after the restart.
-func cutAtStep(t *testing.T, point string, nth int, scene cutScene) {
-	disks := map[string][2]string{"up": {"disk", "safe"}, "down": {"safe", "disk"}}[scene.owner]
-	r := newCutRun(t, disks[0], disks[1])
+func cutAtStep(t *testing.T, point string, nth int, c powerCutCase) {
+	disks := map[string][2]string{"up": {"disk", "safe"}, "down": {"safe", "disk"}}[c.owner]
+	r := newPowerCutRun(t, disks[0], disks[1])
 	d := r.disk("disk")
 	r.up.bin, r.down.bin = crashBinary(t), crashBinary(t)
-	r.owner = map[string]*node{"up": r.up, "down": r.down}[scene.owner]
-	r.trap = fmt.Sprintf("BUCKET_RELAY_CRASH=%s:%d", point, nth)
-	if scene.build != nil {
-		scene.build(r)
+	r.owner = map[string]*node{"up": r.up, "down": r.down}[c.owner]
+	r.crashEnv = fmt.Sprintf("BUCKET_RELAY_CRASH=%s:%d", point, nth)
+	if c.build != nil {
+		c.build(r)
 	}
 	r.begin()
 	for i := 0; r.owner.running(); i++ {
 		if i == maxWaves {
 			t.Fatalf("%s was not crossed %d times in %d waves", point, nth, maxWaves)
 		}
-		scene.wave(r)
+		c.wave(r)
 		r.awaitIdleOrDead()
 	}
 	d.cut()
@@ -116,32 +116,32 @@ func cutAtStep(t *testing.T, point string, nth int, scene cutScene) {
 	}
 	d.repower()
 	r.checkAcknowledged("at rest")
-	r.trap = ""
+	r.crashEnv = ""
 	r.owner.restart()
 	r.owner.awaitReady()
-	if scene.finish != nil {
-		scene.finish(r)
+	if c.finish != nil {
+		c.finish(r)
 	}
-	r.hand(3, -1)
+	r.produce(3, -1)
 	r.awaitAll()
 	r.checkOnce()
 }
 
 // awaitIdleOrDead waits until nothing is left to do, or the owner is dead.
-func (r *cutRun) awaitIdleOrDead() {
+func (r *powerCutRun) awaitIdleOrDead() {
 	r.t.Helper()
-	waitFor(r.t, patienceLimit, "wave over", func() (bool, string) {
+	waitFor(r.t, waitLimit, "wave over", func() (bool, string) {
 		left := append(r.out.waiting(), r.out.claimed()...) // in the order in which files move
 		return !r.owner.running() || len(left) == 0, fmt.Sprintf("left %q", left)
 	})
 }
 
 // withSecond has two collectors get each file.
-func withSecond(r *cutRun) { r.down.inboxes = append(r.down.inboxes, r.inbox("second", "c")) }
+func withSecond(r *powerCutRun) { r.down.inboxes = append(r.down.inboxes, r.inbox("second", "c")) }
 
 // othersAreDown gives some of the files to collectors that are not there. Each is found out once, and is
 // given none after that.
-func othersAreDown(r *cutRun) {
+func othersAreDown(r *powerCutRun) {
 	c := r.cluster("c", "mode: one", "failover_after: 1s") // a restart does not know whether they have them
 	for i := range 8 {
 		c.add(fmt.Sprintf("nobody%d", i), freePort(r.t))
@@ -150,14 +150,14 @@ func othersAreDown(r *cutRun) {
 
 // rewrite has files change after they were offered to a collector that was not
 // there.
-func rewrite(r *cutRun) {
+func rewrite(r *powerCutRun) {
 	r.awaitIdleOrDead()
 	if !r.owner.running() {
 		return
 	}
 	r.down.kill()
-	r.hand(7, -1)
-	waitFor(r.t, patienceLimit, "files claimed and offered", func() (bool, string) {
+	r.produce(7, -1)
+	waitFor(r.t, waitLimit, "files claimed and offered", func() (bool, string) {
 		claimed, state := r.out.claimed(), r.up.targetState("in")
 		return !r.owner.running() || len(claimed) == 7 && strings.HasPrefix(state, "backoff"),
 			fmt.Sprintf("%d claimed, collector %s", len(claimed), state)
@@ -167,27 +167,27 @@ func rewrite(r *cutRun) {
 	r.down.awaitReady()
 }
 
-func withMarkers(r *cutRun) {
+func withMarkers(r *powerCutRun) {
 	r.out.options = append(r.out.options, "ready: done-file")
 	r.marked = true
 }
 
-func withArchive(r *cutRun) {
+func withArchive(r *powerCutRun) {
 	r.out.options = append(r.out.options, fmt.Sprintf("after: { archive: %q }", r.mkdir("disk/archive")))
 }
 
 // withLimit has the collector refuse files of more than 1000 bytes for good.
-func withLimit(r *cutRun) { r.in.options = append(r.in.options, limited) }
+func withLimit(r *powerCutRun) { r.in.options = append(r.in.options, limited) }
 
-func handTooLarge(r *cutRun) {
-	r.hand(2, tooLarge)
-	r.hand(3, 400)
+func produceTooLarge(r *powerCutRun) {
+	r.produce(2, tooLarge)
+	r.produce(3, 400)
 }
 
 // retryTooLarge brings files to dead/ and retries them one by one.
-func retryTooLarge(r *cutRun) {
-	r.hand(2, tooLarge)
-	waitFor(r.t, patienceLimit, "dead files", func() (bool, string) {
+func retryTooLarge(r *powerCutRun) {
+	r.produce(2, tooLarge)
+	waitFor(r.t, waitLimit, "dead files", func() (bool, string) {
 		dead := r.deadIDs()
 		return len(dead) >= 2 || !r.owner.running(), fmt.Sprintf("%q", dead)
 	})
@@ -197,11 +197,11 @@ func retryTooLarge(r *cutRun) {
 }
 
 // retryDead starts the collector without its limit and retries what is dead.
-func retryDead(r *cutRun) {
+func retryDead(r *powerCutRun) {
 	r.down.stop()
 	r.in.options = nil
 	r.down.startReady()
-	waitFor(r.t, patienceLimit, "no dead files", func() (bool, string) {
+	waitFor(r.t, waitLimit, "no dead files", func() (bool, string) {
 		dead := r.deadIDs()
 		for _, id := range dead {
 			r.retryOne(id)
@@ -210,7 +210,7 @@ func retryDead(r *cutRun) {
 	})
 }
 
-func (r *cutRun) deadIDs() (ids []string) {
+func (r *powerCutRun) deadIDs() (ids []string) {
 	_, body := httpGet(r.t.Context(), r.up.admin+"/v1/dead")
 	var list struct{ Dead []struct{ ID string } }
 	if json.Unmarshal([]byte(body), &list) != nil {
@@ -223,7 +223,7 @@ func (r *cutRun) deadIDs() (ids []string) {
 }
 
 // retryOne asks for one dead file to be tried again. The node may die of it.
-func (r *cutRun) retryOne(id string) {
+func (r *powerCutRun) retryOne(id string) {
 	req, err := http.NewRequestWithContext(r.t.Context(), http.MethodPost, r.up.admin+"/v1/dead/"+id+"/retry", nil)
 	if err != nil {
 		r.t.Fatal(err)
@@ -233,28 +233,28 @@ func (r *cutRun) retryOne(id string) {
 	}
 }
 
-// withCutter puts a wire that can break between the two nodes.
-func withCutter(r *cutRun) {
-	r.wire = newCutter(r.t, r.in.port)
-	r.in.listed.port = r.wire.port
+// withCutProxy puts a wire that can break between the two nodes.
+func withCutProxy(r *powerCutRun) {
+	r.proxy = newCutProxy(r.t, r.in.port)
+	r.in.listed.port = r.proxy.port
 }
 
-func cutHalfWay(r *cutRun) {
-	r.wire.cutAfter(2 << 20)
-	r.hand(1, 3<<20)
+func cutHalfWay(r *powerCutRun) {
+	r.proxy.cutAfter(2 << 20)
+	r.produce(1, 3<<20)
 }
 
 // dieTwice lets the collector die in the middle of a group, and then arms it for
 // the recovery of that group.
-func dieTwice(r *cutRun) {
+func dieTwice(r *powerCutRun) {
 	r.down.stop()
-	r.hand(60, -1)
+	r.produce(60, -1)
 	r.down.restart("BUCKET_RELAY_CRASH=S6.published-some:1")
-	if r.down.awaitEnd(patienceLimit).Exited() {
+	if r.down.awaitEnd(waitLimit).Exited() {
 		r.t.Fatalf("the collector did not die in a group\n%s", r.down.tail())
 	}
-	r.down.restart(r.trap)
-	waitFor(r.t, patienceLimit, "collector ready or dead", func() (bool, string) {
+	r.down.restart(r.crashEnv)
+	waitFor(r.t, waitLimit, "collector ready or dead", func() (bool, string) {
 		status, body := httpGet(r.t.Context(), r.down.admin+"/readyz")
 		return !r.down.running() || status == http.StatusOK, fmt.Sprintf("%d %s", status, body)
 	})

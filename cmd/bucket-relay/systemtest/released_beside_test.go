@@ -16,9 +16,9 @@ import (
 // Networks are upgraded node by node, so nodes of the released version and of this
 // one form one network, in any mixture and order.
 
-// TestReleasedNodesBesidePresentOnes has three nodes form a network and send to each
+// TestReleasedAndCurrentNodesInOneNetwork has three nodes form a network and send to each
 // other in every mode.
-func TestReleasedNodesBesidePresentOnes(t *testing.T) {
+func TestReleasedAndCurrentNodesInOneNetwork(t *testing.T) {
 	t.Parallel()
 	// The remaining nodes run the present version.
 	for _, released := range [][]release{{firstRelease, firstRelease}, {firstRelease, secondRelease}, {secondRelease}} {
@@ -43,7 +43,7 @@ func TestReleasedNodesBesidePresentOnes(t *testing.T) {
 				}
 				nodes = append(nodes, n)
 			}
-			together(nodes...)
+			bootstrapTogether(nodes...)
 			startAll(nodes...)
 			for mode, settings := range modes {
 				nodes[2].mustRequest(http.MethodPut, "/v1/clusters/"+mode, settings)
@@ -55,13 +55,13 @@ func TestReleasedNodesBesidePresentOnes(t *testing.T) {
 					}
 				}
 			}
-			awaitEqualTables(t, patienceLimit, nodes...)
+			awaitEqualTables(t, waitLimit, nodes...)
 
 			files := map[string][]string{}
 			// A collector that a busy machine made silent for a moment counts as away, and its
 			// keys go to the next one. So one round in which no key is split will do: versions
 			// that choose differently have none.
-			waitFor(t, patienceLimit, "files with one key at one collector", func() (bool, string) {
+			waitFor(t, waitLimit, "files with one key at one collector", func() (bool, string) {
 				round := len(files["key"])
 				for i, n := range nodes {
 					for mode := range modes {
@@ -74,7 +74,7 @@ func TestReleasedNodesBesidePresentOnes(t *testing.T) {
 					}
 				}
 				for _, n := range nodes {
-					n.outboxes[0].awaitEmpty(patienceLimit)
+					n.outboxes[0].awaitEmpty(waitLimit)
 				}
 				split := splitKeys(t, ins["key"], fmt.Sprintf("-%d-", round))
 				return len(split) == 0, fmt.Sprintf("%q", split)
@@ -121,7 +121,7 @@ func splitKeys(t *testing.T, ins []*inbox, round string) map[string][]string {
 func TestReleasedNetworkIsUpgradedUnderLoad(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		w := newWorld(t)
-		nodes, out, ins := trio(w)
+		nodes, out, ins := newTrio(w)
 		single := w.outbox("single", "one")
 		ones := []*inbox{w.netInbox("o1", "one"), w.netInbox("o2", "one")}
 		nodes[2].outboxes = append(nodes[2].outboxes, single)
@@ -138,7 +138,7 @@ func TestReleasedNetworkIsUpgradedUnderLoad(t *testing.T) {
 				n.awaitCollector(id)
 			}
 		}
-		awaitEqualTables(t, patienceLimit, nodes...)
+		awaitEqualTables(t, waitLimit, nodes...)
 		toAll, toOne := startFlow(t, out, 19, 5*time.Millisecond), startFlow(t, single, 23, 5*time.Millisecond)
 		readers := []*reader{readInbox(t, ins[0].dir, takeSome), readInbox(t, ins[1].dir, takeSome)}
 		one := readInboxesOf(t, []string{ones[0].dir, ones[1].dir}, identifySample, takeSome)
@@ -147,23 +147,23 @@ func TestReleasedNetworkIsUpgradedUnderLoad(t *testing.T) {
 			n.bin = ""
 			n.startReady()
 			seen := one.seen()
-			waitFor(t, patienceLimit, "files flow on", func() (bool, string) { return one.seen() > seen+50, "" })
+			waitFor(t, waitLimit, "files flow on", func() (bool, string) { return one.seen() > seen+50, "" })
 		}
 		toAll.stop()
 		toOne.stop()
-		out.awaitEmpty(patienceLimit)
-		single.awaitEmpty(patienceLimit)
+		out.awaitEmpty(waitLimit)
+		single.awaitEmpty(waitLimit)
 		for _, r := range readers {
 			r.check(toAll.samples.made())
 		}
 		one.check(toOne.samples.made())
-		awaitEqualTables(t, patienceLimit, nodes...)
+		awaitEqualTables(t, waitLimit, nodes...)
 	})
 }
 
-// TestReleasedClientAndPresentMember has a client and a member of different versions
+// TestReleasedAndCurrentClientAndMember has a client and a member of different versions
 // send to each other, and then upgrades the one that is behind.
-func TestReleasedClientAndPresentMember(t *testing.T) {
+func TestReleasedAndCurrentClientAndMember(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		for _, behind := range []string{"client", "member"} {
 			t.Run("released "+behind, func(t *testing.T) {
@@ -177,7 +177,7 @@ func TestReleasedClientAndPresentMember(t *testing.T) {
 				var sent []string
 				for round := range 2 {
 					for _, n := range []*node{member, client} {
-						waitFor(t, patienceLimit, n.name+" knows both collectors", func() (bool, string) {
+						waitFor(t, waitLimit, n.name+" knows both collectors", func() (bool, string) {
 							table := n.table()
 							return len(table.Clusters["to-client"].Collectors)*len(table.Clusters["to-member"].Collectors) == 1, fmt.Sprintf("%+v", table)
 						})
@@ -190,7 +190,7 @@ func TestReleasedClientAndPresentMember(t *testing.T) {
 						w.store(n.outboxes[0], names...)
 					}
 					for _, n := range []*node{member, client} {
-						n.outboxes[0].awaitEmpty(patienceLimit)
+						n.outboxes[0].awaitEmpty(waitLimit)
 					}
 					sent = append(sent, names...)
 					if round == 0 {
@@ -207,8 +207,8 @@ func TestReleasedClientAndPresentMember(t *testing.T) {
 	})
 }
 
-// TestReleasedNodesAndLoneFiles: this uploader holds back the end of a lone file, and trusts that no collector publishes it without.
-func TestReleasedNodesAndLoneFiles(t *testing.T) {
+// TestReleasedNodesAndSingleFiles: this uploader holds back the end of a lone file, and trusts that no collector publishes it without.
+func TestReleasedNodesAndSingleFiles(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		released := rel.binary(t)
 		for _, bins := range [][2]string{{"", released}, {released, ""}, {"", ""}} {
@@ -219,12 +219,12 @@ func TestReleasedNodesAndLoneFiles(t *testing.T) {
 			startAll(down, up)
 			reader, producer := readInbox(t, in.dir, takeSome), newProducer(t, out.dir, s)
 			for range 5 {
-				letInboxesRest()
-				sendWithoutAnEnd(t, in)
-				letInboxesRest()
+				letInboxesIdle()
+				sendUnterminatedBody(t, in)
+				letInboxesIdle()
 				producer.drop(1)
-				reader.await(patienceLimit, s.made())
-				out.awaitEmpty(patienceLimit)
+				reader.await(waitLimit, s.made())
+				out.awaitEmpty(waitLimit)
 			}
 			in.checkStage()
 			reader.check(s.made())
@@ -232,8 +232,8 @@ func TestReleasedNodesAndLoneFiles(t *testing.T) {
 	})
 }
 
-// sendWithoutAnEnd sends all bytes of a file but not the last chunk, and wants it refused.
-func sendWithoutAnEnd(t *testing.T, in *inbox) {
+// sendUnterminatedBody sends all bytes of a file but not the last chunk, and wants it refused.
+func sendUnterminatedBody(t *testing.T, in *inbox) {
 	t.Helper()
 	conn, err := net.DialTCP("tcp", nil, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: in.port})
 	if err != nil {
@@ -244,7 +244,7 @@ func sendWithoutAnEnd(t *testing.T, in *inbox) {
 	if err = errors.Join(err, conn.CloseWrite()); err != nil {
 		t.Fatal(err)
 	}
-	if answer, err := io.ReadAll(conn); !strings.Contains(string(answer), "short-body") {
-		t.Fatalf("a body without an end: %s, %v", answer, err)
+	if response, err := io.ReadAll(conn); !strings.Contains(string(response), "short-body") {
+		t.Fatalf("a body without an end: %s, %v", response, err)
 	}
 }

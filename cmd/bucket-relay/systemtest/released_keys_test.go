@@ -20,7 +20,7 @@ func TestReleasedIdempotencyKeySurvivesTheUpgrade(t *testing.T) {
 	_, first := n.newToken("--send", "c")
 	_, second := n.newToken("--send", "c")
 	listed, _ := n.cli("collectors")
-	client, address := n.stranger(), regexp.MustCompile(`127[.0-9]+:\d+`).FindString(listed)
+	client, address := n.httpsClient(), regexp.MustCompile(`127[.0-9]+:\d+`).FindString(listed)
 	put := func(token, key string, want int) {
 		t.Helper()
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "https://"+address+"/"+key, strings.NewReader("hello"))

@@ -73,10 +73,10 @@ var archivedBy = map[release]map[string]int{
 	},
 }
 
-// TestReleasedFixtureIsWhole checks that each archive contains every kind of data that its
+// TestReleasedFixtureIsComplete checks that each archive contains every kind of data that its
 // release can leave behind, because the content depends on timing when the archive is
 // written. With -update, the test writes the archive first.
-func TestReleasedFixtureIsWhole(t *testing.T) {
+func TestReleasedFixtureIsComplete(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		if *updateReleased {
 			makeReleased(t, rel)
@@ -107,17 +107,17 @@ func makeReleased(t *testing.T, rel release) {
 		return nil
 	})
 	r.out.nexthop = "[ " + releasedRules + ", " + oldRule + " ]"
-	newFront(t, r.ins["o1"], func(f *front, w http.ResponseWriter, r *http.Request) {
+	newFaultProxy(t, r.ins["o1"], func(f *faultProxy, w http.ResponseWriter, r *http.Request) {
 		if f.hits.Load() == 1 {
 			f.proxy.ServeHTTP(w, r) // so that batches follow
 			return
 		}
 		faults["lost-answer"](f, w, r)
 	})
-	here := r.released("here", r.inboxes("a1", "o1", "p1", "p2", "h1", "l1")...)
+	online := r.released("here", r.inboxes("a1", "o1", "p1", "p2", "h1", "l1")...)
 	strict := r.released("strict", r.inboxes("h2", "h3", "n1")...)
 	up := r.released("up", r.out)
-	startAll(here, strict, up)
+	startAll(online, strict, up)
 	r.store(r.out, storedOf("all-", "one-", "key-", "both-", "old-")...)
 	r.store(r.out, "half-dead", "half-retried", "none-dead.json", "none-dead")
 	r.awaitStored(84, "a1")
@@ -126,7 +126,7 @@ func makeReleased(t *testing.T, rel release) {
 	awaitDead(t, up, 2+2*rel.deadLetters(2))
 	r.makeCutRetry(t, strict)
 	retry(t, up, "half-retried")
-	waitFor(t, patienceLimit, "everything is claimed", func() (bool, string) {
+	waitFor(t, waitLimit, "everything is claimed", func() (bool, string) {
 		waiting := r.out.waiting()
 		return len(waiting) == 0, fmt.Sprintf("%q", waiting)
 	})
@@ -134,7 +134,7 @@ func makeReleased(t *testing.T, rel release) {
 	r.store(r.out, storedOf("all-new-", "one-new-", "key-new-", "both-new-")...)
 	r.makeMarked()
 	storeLedger(t, r.ins["l1"])
-	here.stop()
+	online.stop()
 	for id, in := range r.ins {
 		names, err := listNames(in.dir)
 		if err != nil {
@@ -161,7 +161,7 @@ func (r *releasedRelay) released(name string, spools ...any) *node {
 // awaitStored waits until collectors have so many files between them.
 func (r *releasedRelay) awaitStored(n int, ids ...string) {
 	r.t.Helper()
-	waitFor(r.t, patienceLimit, fmt.Sprintf("%d files at %q", n, ids), func() (bool, string) {
+	waitFor(r.t, waitLimit, fmt.Sprintf("%d files at %q", n, ids), func() (bool, string) {
 		all := 0
 		for _, id := range ids {
 			names, err := listNames(r.ins[id].dir)
@@ -184,7 +184,7 @@ func (r release) deadLetters(collectors int) int {
 
 func awaitDead(t *testing.T, n *node, want int) {
 	t.Helper()
-	waitFor(t, patienceLimit, fmt.Sprintf("%d dead letters at %s", want, n.name), func() (bool, string) {
+	waitFor(t, waitLimit, fmt.Sprintf("%d dead letters at %s", want, n.name), func() (bool, string) {
 		dead := listDead(t, n)
 		return len(dead) == want, fmt.Sprintf("%+v", dead)
 	})
@@ -221,7 +221,7 @@ func (r *releasedRelay) makeCutRetry(t *testing.T, strict *node) {
 	n.stop()
 	n.startReady("BUCKET_RELAY_CRASH=U8.retry-linked")
 	retry(t, n, "half-cut")
-	n.awaitEnd(patienceLimit)
+	n.awaitEnd(waitLimit)
 }
 
 // makeMarked leaves files whose writers say with a marker that they are complete:
@@ -237,7 +237,7 @@ func (r *releasedRelay) makeMarked() {
 	n.startReady("BUCKET_RELAY_CRASH=U1.done-marker")
 	r.store(r.marked, "mark-cut")
 	r.writeFile(filepath.Join(r.marked.dir, "mark-cut.done"), "")
-	n.awaitEnd(patienceLimit)
+	n.awaitEnd(waitLimit)
 	r.store(r.marked, "mark-ready", "mark-unfinished")
 	r.writeFile(filepath.Join(r.marked.dir, "mark-ready.done"), "")
 }
@@ -249,21 +249,21 @@ func (r *releasedRelay) makeNetwork(t *testing.T) {
 	member.bin, client.bin = r.release.binary(t), r.release.binary(t)
 	member.startReady()
 	for name, body := range releasedNetworkClusters {
-		if status, answer := member.httpDo(http.MethodPut, "/v1/clusters/"+name, body); status/100 != 2 {
-			t.Fatalf("cluster %s: %d %s", name, status, answer)
+		if status, response := member.httpDo(http.MethodPut, "/v1/clusters/"+name, body); status/100 != 2 {
+			t.Fatalf("cluster %s: %d %s", name, status, response)
 		}
 	}
 	// Raft has a snapshot, and log entries after it.
 	_, snapshot := member.httpGet("/v1/snapshot")
-	if status, answer := member.httpDo(http.MethodPut, "/v1/snapshot", snapshot); status/100 != 2 {
-		t.Fatalf("restore: %d %s", status, answer)
+	if status, response := member.httpDo(http.MethodPut, "/v1/snapshot", snapshot); status/100 != 2 {
+		t.Fatalf("restore: %d %s", status, response)
 	}
 	client.startReady()
-	waitFor(t, patienceLimit, "both collectors", func() (bool, string) {
+	waitFor(t, waitLimit, "both collectors", func() (bool, string) {
 		table := client.table()
 		return len(table.Clusters["to-client"].Collectors)+len(table.Clusters["to-member"].Collectors) == 2, fmt.Sprintf("%+v", table)
 	})
-	awaitEqualTables(t, patienceLimit, member, client)
+	awaitEqualTables(t, waitLimit, member, client)
 	client.kill()
 	r.store(member.outboxes[0], storedNames("old-")...)
 	member.outboxes[0].awaitClaimed(5)
@@ -342,7 +342,7 @@ func packEntry(archive *tar.Writer, dir, name string, e fs.DirEntry, first map[u
 		return err
 	}
 	if filepath.Ext(name) == ".json" {
-		body = bytes.ReplaceAll(body, []byte(dir), []byte(worldMark))
+		body = bytes.ReplaceAll(body, []byte(dir), []byte(worldPlaceholder))
 	}
 	if bytes.Contains(body, []byte(dir)) {
 		return fmt.Errorf("%s holds a path of this machine", name)

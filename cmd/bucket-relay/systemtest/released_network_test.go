@@ -64,10 +64,10 @@ func readStoredIdentity(t *testing.T, dir string) (id storedIdentity) {
 	return id
 }
 
-// TestReleasedNetworkIsWhole starts this version over the data directories of a
+// TestReleasedNetworkStateIsKept starts this version over the data directories of a
 // network: both nodes are who they were, the table is what was agreed on, and what
 // either had for the other arrives.
-func TestReleasedNetworkIsWhole(t *testing.T) {
+func TestReleasedNetworkStateIsKept(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		r := openReleasedRelay(t, rel)
 		member, client := r.releasedNetwork()
@@ -83,7 +83,7 @@ func TestReleasedNetworkIsWhole(t *testing.T) {
 					t.Errorf("%s is %+v, was %+v", n.name, got, want[i])
 				}
 				for j, seen := range nodes {
-					waitFor(t, patienceLimit, n.name+" knows the collector of "+seen.name, func() (bool, string) {
+					waitFor(t, waitLimit, n.name+" knows the collector of "+seen.name, func() (bool, string) {
 						c, ok := n.collector(want[j].collector)
 						return ok && c.Port == want[j].port && c.Node == want[j].NodeID && c.Address == seen.net.ip, fmt.Sprintf("%+v", c)
 					})
@@ -106,7 +106,7 @@ func TestReleasedNetworkIsWhole(t *testing.T) {
 				}
 			}
 			for _, n := range nodes {
-				n.outboxes[0].awaitEmpty(patienceLimit)
+				n.outboxes[0].awaitEmpty(waitLimit)
 			}
 			for _, n := range nodes {
 				n.stop()

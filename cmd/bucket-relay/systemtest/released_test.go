@@ -49,25 +49,25 @@ type spoolCounts struct {
 // awaitQueued waits until an outbox of the node has so many files left.
 func (n *node) awaitQueued(outbox string, want int) (last spoolCounts) {
 	n.w.t.Helper()
-	waitFor(n.w.t, patienceLimit, fmt.Sprintf("%d files left in %s", want, outbox), func() (bool, string) {
-		var answer struct{ Spools []spoolCounts }
-		n.spools(&answer)
-		for _, last = range answer.Spools {
+	waitFor(n.w.t, waitLimit, fmt.Sprintf("%d files left in %s", want, outbox), func() (bool, string) {
+		var response struct{ Spools []spoolCounts }
+		n.spools(&response)
+		for _, last = range response.Spools {
 			if last.Name == outbox {
 				break
 			}
 		}
-		return last.Name == outbox && last.Queued == want && last.InFlight == 0, fmt.Sprintf("%+v", answer)
+		return last.Name == outbox && last.Queued == want && last.InFlight == 0, fmt.Sprintf("%+v", response)
 	})
 	return last
 }
 
 // nodes adds a node with all outboxes, one with the collectors that were there when the
 // released version ran, and one with those that were not.
-func (r *releasedRelay) nodes() (up, there, back *node) {
-	there = r.node("there", r.inboxes("a1", "o1", "p1", "p2", "h1", "l1")...)
-	back = r.node("back", r.inboxes("a2", "o2", "k1", "k2", "h2", "h3", "n1", "x1", "d1")...)
-	return r.node("up", r.out, r.marked, r.cut), there, back
+func (r *releasedRelay) nodes() (up, online, offline *node) {
+	online = r.node("there", r.inboxes("a1", "o1", "p1", "p2", "h1", "l1")...)
+	offline = r.node("back", r.inboxes("a2", "o2", "k1", "k2", "h2", "h3", "n1", "x1", "d1")...)
+	return r.node("up", r.out, r.marked, r.cut), online, offline
 }
 
 // recipient reads the inboxes of a cluster's collectors and knows what they are to get.
@@ -121,7 +121,7 @@ func (r *releasedRelay) readAll(more ...string) []recipient {
 func awaitPending(t *testing.T, readers []recipient) {
 	t.Helper()
 	for _, r := range readers {
-		waitFor(t, patienceLimit, fmt.Sprintf("%d files in %s", len(r.due), r.what()), func() (bool, string) {
+		waitFor(t, waitLimit, fmt.Sprintf("%d files in %s", len(r.due), r.label()), func() (bool, string) {
 			missing := slices.DeleteFunc(slices.Clone(r.due), func(name string) bool { return len(r.namesOf(name)) > 0 })
 			return len(missing) == 0, fmt.Sprintf("missing %d: %.300q", len(missing), missing)
 		})
@@ -134,26 +134,26 @@ func awaitPending(t *testing.T, readers []recipient) {
 func TestReleasedOutboxIsDelivered(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		r := openReleasedRelay(t, rel)
-		up, there, back := r.nodes()
-		startAll(there, back)
+		up, online, offline := r.nodes()
+		startAll(online, offline)
 		up.startReady()
 		r.checkDelivered(t, up)
 	})
 }
 
-// TestReleasedOutboxIsDeliveredInSpiteOfKills kills this version while it opens
+// TestReleasedOutboxIsDeliveredDespiteKills kills this version while it opens
 // those outboxes for the first time, over and over: first while some of the
 // collectors are there, then while all are.
-func TestReleasedOutboxIsDeliveredInSpiteOfKills(t *testing.T) {
+func TestReleasedOutboxIsDeliveredDespiteKills(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		r := openReleasedRelay(t, rel)
-		up, there, back := r.nodes()
-		there.startReady()
+		up, online, offline := r.nodes()
+		online.startReady()
 		k := &killer{t: t, rng: rand.New(rand.NewPCG(seedOf(t), 2))}
 		up.start()
 		for i := range 16 {
 			if i == 8 {
-				back.startReady()
+				offline.startReady()
 			}
 			k.pause(time.Duration(k.rng.IntN(100_000)) * time.Microsecond)
 			up.kill()
@@ -164,26 +164,26 @@ func TestReleasedOutboxIsDeliveredInSpiteOfKills(t *testing.T) {
 	})
 }
 
-// TestReleasedVersionAfterThisOne starts the released version over outboxes that this one
+// TestReleasedVersionAfterADowngrade starts the released version over outboxes that this one
 // has opened, as somebody does who goes back. It delivers everything, or it refuses to
 // start; it never goes on with a part.
-func TestReleasedVersionAfterThisOne(t *testing.T) {
+func TestReleasedVersionAfterADowngrade(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		released := rel.binary(t)
 		r := openReleasedRelay(t, rel)
-		up, there, back := r.nodes()
-		there.startReady()
+		up, online, offline := r.nodes()
+		online.startReady()
 		up.startReady()
 		r.store(r.out, "all-late", "one-late", "key-1-late", "both-late")
-		waitFor(t, patienceLimit, "the new files are taken", func() (bool, string) {
+		waitFor(t, waitLimit, "the new files are taken", func() (bool, string) {
 			waiting := r.out.waiting()
 			return len(waiting) == 0, fmt.Sprintf("%q", waiting)
 		})
 		up.stop()
-		back.startReady()
+		offline.startReady()
 		up.bin = released
 		up.start()
-		waitFor(t, patienceLimit, "the released version is ready or refuses", func() (bool, string) {
+		waitFor(t, waitLimit, "the released version is ready or refuses", func() (bool, string) {
 			status, body := up.httpGet("/readyz")
 			return status == http.StatusOK || !up.running(), body
 		})
@@ -205,8 +205,8 @@ func TestReleasedVersionAfterThisOne(t *testing.T) {
 func TestReleasedClaimsComeFirst(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		r := openReleasedRelay(t, rel)
-		up, there, _ := r.nodes()
-		there.startReady()
+		up, online, _ := r.nodes()
+		online.startReady()
 		claimed, later := storedOf("all-", "both-"), storedOf("all-new-", "both-new-")
 		var mu sync.Mutex
 		var order []string
@@ -227,7 +227,7 @@ func TestReleasedClaimsComeFirst(t *testing.T) {
 		}))
 		r.out.options = append(r.out.options, "max_conn: 1")
 		up.startReady()
-		waitFor(t, patienceLimit, "all files", func() (bool, string) {
+		waitFor(t, waitLimit, "all files", func() (bool, string) {
 			mu.Lock()
 			defer mu.Unlock()
 			return len(order) >= len(claimed)+len(later), fmt.Sprintf("%d of %d", len(order), len(claimed)+len(later))
@@ -264,7 +264,7 @@ func (r *releasedRelay) checkDelivered(t *testing.T, up *node, more ...string) {
 	checkReleasedDead(t, r.release, up)
 	for _, reader := range readers {
 		if seen := reader.seen(); seen != len(reader.due) {
-			t.Errorf("%s has %d files, want %d", reader.what(), seen, len(reader.due))
+			t.Errorf("%s has %d files, want %d", reader.label(), seen, len(reader.due))
 		}
 	}
 
@@ -364,7 +364,7 @@ func storeLedger(t *testing.T, in *inbox) {
 }
 
 // request sends one request about a file to the collector.
-func (in *inbox) request(method, name string, header map[string]string, body []byte) (status int, answered http.Header, answer string) {
+func (in *inbox) request(method, name string, header map[string]string, body []byte) (status int, responseHeader http.Header, response string) {
 	in.t.Helper()
 	url := fmt.Sprintf("http://127.0.0.1:%d/%s", in.port, name)
 	req, err := http.NewRequestWithContext(in.t.Context(), method, url, bytes.NewReader(body))
@@ -386,9 +386,9 @@ func (in *inbox) request(method, name string, header map[string]string, body []b
 	return resp.StatusCode, resp.Header, string(text)
 }
 
-// TestReleasedLedgerIsWhole sends a collector items that it had from the
+// TestReleasedLedgerIsKept sends a collector items that it had from the
 // released version, and the rest of one that was cut.
-func TestReleasedLedgerIsWhole(t *testing.T) {
+func TestReleasedLedgerIsKept(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		r := openReleasedRelay(t, rel)
 		in := r.ins["l1"]
@@ -448,8 +448,8 @@ func TestReleasedVersionAfterARowWasWrittenAhead(t *testing.T) {
 	down.bin = crashBinary(t)
 	down.startReady("BUCKET_RELAY_CRASH=S5.spare-filled:1")
 	var names []string
-	waitFor(t, patienceLimit, "a file goes into the spare", func() (bool, string) {
-		letInboxesRest()
+	waitFor(t, waitLimit, "a file goes into the spare", func() (bool, string) {
+		letInboxesIdle()
 		name := fmt.Sprint("a", len(names))
 		names = append(names, name)
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, fmt.Sprintf("http://127.0.0.1:%d/%s", in.port, name), bytes.NewReader(storedBody(name)))
@@ -464,7 +464,7 @@ func TestReleasedVersionAfterARowWasWrittenAhead(t *testing.T) {
 		_ = resp.Body.Close()
 		return false, resp.Status
 	})
-	down.awaitEnd(patienceLimit)
+	down.awaitEnd(waitLimit)
 	if all := listFiles(t, filepath.Join(in.dir, ".relay", "stage")); len(all) != 2 {
 		t.Fatalf("in stage/ are %q, want the spare and its row", all)
 	}

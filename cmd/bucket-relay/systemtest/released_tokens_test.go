@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// TestReleasedNodesBesideTokens has a node of the released version, which would stop at the
+// TestReleasedNodeBlocksTokensUntilUpgraded has a node of the released version, which would stop at the
 // record of a token, in a network that is being closed. No token is made before it is upgraded.
 // One that comes later follows the table, and no more.
-func TestReleasedNodesBesideTokens(t *testing.T) {
+func TestReleasedNodeBlocksTokensUntilUpgraded(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	nodes := []*node{w.member("n1", w.netInbox("c1", "c")), w.member("n2"), w.member("n3")}
 	old := nodes[2]
-	together(nodes...)
+	bootstrapTogether(nodes...)
 	for _, n := range nodes {
 		n.net.insecure = true
 	}
@@ -24,12 +24,12 @@ func TestReleasedNodesBesideTokens(t *testing.T) {
 	withKey(key, nodes[:2]...)
 	startAll(nodes...)
 	for _, leads := range []string{"n1", "n3"} {
-		waitFor(t, patienceLimit, leads+" to lead", func() (bool, string) {
+		waitFor(t, waitLimit, leads+" to lead", func() (bool, string) {
 			text, err := nodes[0].cli("leader", "transfer", "--to", leads)
 			return err == nil || strings.Contains(text, "leads already"), text
 		})
 		for _, n := range nodes[:2] {
-			waitFor(t, patienceLimit, n.name+" to name the node that is old", func() (bool, string) {
+			waitFor(t, waitLimit, n.name+" to name the node that is old", func() (bool, string) {
 				text, err := n.cli("token", "new", "--read")
 				if err == nil {
 					t.Fatalf("%s made a token beside an old node", n.name)
@@ -43,7 +43,7 @@ func TestReleasedNodesBesideTokens(t *testing.T) {
 	old.bin = ""
 	withKey(key, old)
 	old.startReady()
-	waitFor(t, patienceLimit, "a token once all are upgraded", func() (bool, string) {
+	waitFor(t, waitLimit, "a token once all are upgraded", func() (bool, string) {
 		text, err := old.cli("token", "new", "--read")
 		return err == nil, text
 	})
@@ -51,17 +51,17 @@ func TestReleasedNodesBesideTokens(t *testing.T) {
 
 	late := w.member("n4")
 	late.net.insecure, late.bin = true, releasedBinary(t)
-	joining(nodes[0], late)
+	joinVia(nodes[0], late)
 	late.startReady()
 	late.awaitCollector("c1")
-	waitFor(t, patienceLimit, "the leader to say why n4 is outside of raft", func() (bool, string) {
+	waitFor(t, waitLimit, "the leader to say why n4 is outside of raft", func() (bool, string) {
 		leader := awaitLeader(t, nodes...)
 		text, _ := leader.cli("members")
 		return strings.Contains(text, "n4: follows the table: its version is too old"), text
 	})
-	nodes[0].change("token", "revoke", id)
+	nodes[0].mustChange("token", "revoke", id)
 	nodes[1].mustSetCluster("later", "one")
-	waitFor(t, patienceLimit, "n4 to follow", func() (bool, string) {
+	waitFor(t, waitLimit, "n4 to follow", func() (bool, string) {
 		_, known := late.table().Clusters["later"]
 		return known, late.tail()
 	})
@@ -76,7 +76,7 @@ func TestReleasedNodesBesideTokens(t *testing.T) {
 func TestReleasedClosedNetworkIsUpgraded(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	members, out, ins := trio(w)
+	members, out, ins := newTrio(w)
 	back := w.netInbox("back", "back")
 	members[1].inboxes = append(members[1].inboxes, back)
 	withKey(w.networkKey("key"), members...)
@@ -92,7 +92,7 @@ func TestReleasedClosedNetworkIsUpgraded(t *testing.T) {
 	}
 	_, valid := tokenFile("--read")
 	id, revoked := tokenFile("--read")
-	members[0].change("token", "revoke", id)
+	members[0].mustChange("token", "revoke", id)
 	_, token := tokenFile("--collect", "c", "--send", "back")
 	in := w.netInbox("far", "c")
 	far := w.closedClient("far", token, members, in, w.outbox("far", "back"))
@@ -113,9 +113,9 @@ func TestReleasedClosedNetworkIsUpgraded(t *testing.T) {
 		n.bin = ""
 		n.startReady()
 		for _, r := range readers {
-			r.await(patienceLimit, toAll.samples.made()+1)
+			r.await(waitLimit, toAll.samples.made()+1)
 		}
-		backReader.await(patienceLimit, toBack.samples.made()+1)
+		backReader.await(waitLimit, toBack.samples.made()+1)
 	}
 	toAll.checkAll(t, out, readers...)
 	toBack.checkAll(t, far.outboxes[0], backReader)

@@ -24,8 +24,8 @@ import (
 // The tests check what arrives and what a node reports. They do not depend on the present
 // layout of an outbox, which may change.
 
-// worldMark stands in the archive for the directory of the world.
-const worldMark = "@world@"
+// worldPlaceholder stands in the archive for the directory of the world.
+const worldPlaceholder = "@world@"
 
 // releasedRelay is the static relay that the archive holds: three outboxes, and
 // a collector for each thing that can wait. What the next services had taken
@@ -211,5 +211,5 @@ func unpackEntry(dir string, h *tar.Header, content io.Reader) error {
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(path, bytes.ReplaceAll(body, []byte(worldMark), []byte(dir)), h.FileInfo().Mode())
+	return os.WriteFile(path, bytes.ReplaceAll(body, []byte(worldPlaceholder), []byte(dir)), h.FileInfo().Mode())
 }

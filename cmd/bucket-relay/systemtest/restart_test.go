@@ -17,8 +17,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// pairOf lays out one outbox and one inbox with a node each, none of which runs.
-func pairOf(t *testing.T) (w *world, up, down *node, out *outbox, in *inbox) {
+// newPair lays out one outbox and one inbox with a node each, none of which runs.
+func newPair(t *testing.T) (w *world, up, down *node, out *outbox, in *inbox) {
 	t.Helper()
 	w = newWorld(t)
 	in, out = w.inbox("c1", "json"), w.outbox("out", "json")
@@ -27,7 +27,7 @@ func pairOf(t *testing.T) (w *world, up, down *node, out *outbox, in *inbox) {
 
 func TestClaimsSurviveRestartsWhileCollectorIsDown(t *testing.T) {
 	t.Parallel()
-	_, up, down, out, in := pairOf(t)
+	_, up, down, out, in := newPair(t)
 	s := newSamples(1)
 	p := newProducer(t, out.dir, s)
 	r := readInbox(t, in.dir, takeSome)
@@ -49,8 +49,8 @@ func TestClaimsSurviveRestartsWhileCollectorIsDown(t *testing.T) {
 		up.awaitReady()
 	}
 	down.startReady()
-	r.await(patienceLimit, s.made())
-	out.awaitEmpty(patienceLimit)
+	r.await(waitLimit, s.made())
+	out.awaitEmpty(waitLimit)
 	r.check(s.made())
 }
 
@@ -71,7 +71,7 @@ func containsAll(list, want []string) bool {
 // known from the ledger, not from the inbox.
 func TestInboxIsConsumedWhileCollectorIsDown(t *testing.T) {
 	t.Parallel()
-	_, up, down, out, in := pairOf(t)
+	_, up, down, out, in := newPair(t)
 	down.bin = crashBinary(t)
 	s := newSamples(2)
 	p := newProducer(t, out.dir, s)
@@ -81,19 +81,19 @@ func TestInboxIsConsumedWhileCollectorIsDown(t *testing.T) {
 	up.startReady()
 	for down.running() {
 		p.drop(10)
-		waitFor(t, patienceLimit, "files delivered or collector dead", func() (bool, string) {
+		waitFor(t, waitLimit, "files delivered or collector dead", func() (bool, string) {
 			return !down.running() || r.seen() == s.made(), fmt.Sprintf("%d of %d", r.seen(), s.made())
 		})
 	}
-	waitFor(t, patienceLimit, "inbox consumed", func() (bool, string) {
+	waitFor(t, waitLimit, "inbox consumed", func() (bool, string) {
 		names, err := listNames(in.dir)
 		return err == nil && len(names) == 1, fmt.Sprintf("%q %v", names, err)
 	})
 	down.restart()
 	down.awaitReady()
 	p.drop(10)
-	r.await(patienceLimit, s.made())
-	out.awaitEmpty(patienceLimit)
+	r.await(waitLimit, s.made())
+	out.awaitEmpty(waitLimit)
 	r.check(s.made())
 }
 
@@ -105,7 +105,7 @@ func identifyContent(_ string, body []byte) (string, error) {
 
 func TestNameIsUsedAgainBeforeTheFirstFileIsDelivered(t *testing.T) {
 	t.Parallel()
-	_, up, down, out, in := pairOf(t)
+	_, up, down, out, in := newPair(t)
 	p := newProducer(t, out.dir, newSamples(3))
 	r := readInboxOf(t, in.dir, identifyContent, nil)
 	up.startReady()
@@ -120,10 +120,10 @@ func TestNameIsUsedAgainBeforeTheFirstFileIsDelivered(t *testing.T) {
 	up.kill()
 	up.restart()
 	down.startReady()
-	waitFor(t, patienceLimit, "5 files", func() (bool, string) {
+	waitFor(t, waitLimit, "5 files", func() (bool, string) {
 		return r.seen() == len(ids), fmt.Sprintf("%d files", r.seen())
 	})
-	out.awaitEmpty(patienceLimit)
+	out.awaitEmpty(waitLimit)
 	r.checkIDs(ids...)
 	plain := 0
 	for _, id := range ids {
@@ -152,15 +152,15 @@ func TestOneOfTwoCollectorsHasTheFilesWhenTheUploaderDies(t *testing.T) {
 	down1.startReady()
 	up.startReady()
 	p.drop(300)
-	r1.await(patienceLimit, s.made())
+	r1.await(waitLimit, s.made())
 	out.awaitClaimed(s.made()) // for the second alone, once the receipts of the first are in
 	up.kill()
 	down1.kill()
 	down1.restart()
 	up.restart()
 	down2.startReady()
-	r2.await(patienceLimit, s.made())
-	out.awaitEmpty(patienceLimit)
+	r2.await(waitLimit, s.made())
+	out.awaitEmpty(waitLimit)
 	r1.check(s.made())
 	r2.check(s.made())
 }
@@ -178,7 +178,7 @@ func copyDir(t *testing.T, from, to string) {
 
 func TestClonedOutbox(t *testing.T) {
 	t.Parallel()
-	w, up, down, out, in := pairOf(t)
+	w, up, down, out, in := newPair(t)
 	s := newSamples(5)
 	p := newProducer(t, out.dir, s)
 	r := readInbox(t, in.dir, takeSome)
@@ -195,9 +195,9 @@ func TestClonedOutbox(t *testing.T) {
 	down.startReady()
 	newProducer(t, clone.dir, s).drop(50)
 	p.drop(50)
-	r.await(patienceLimit, s.made())
-	out.awaitEmpty(patienceLimit)
-	clone.awaitEmpty(patienceLimit)
+	r.await(waitLimit, s.made())
+	out.awaitEmpty(waitLimit)
+	clone.awaitEmpty(waitLimit)
 	// Which of the two was first may leave files of the other in dead/: they
 	// were settled when it offered them.
 	checkDeadSettled(t, up, out)
@@ -210,7 +210,7 @@ func TestClonedOutbox(t *testing.T) {
 // held in dead/; it is not lost, and nothing comes twice.
 func TestOutboxClonedWhileItRuns(t *testing.T) {
 	t.Parallel()
-	w, up, down, out, in := pairOf(t)
+	w, up, down, out, in := newPair(t)
 	s := newSamples(7)
 	p := newProducer(t, out.dir, s)
 	r := readInbox(t, in.dir, takeSome)
@@ -222,16 +222,16 @@ func TestOutboxClonedWhileItRuns(t *testing.T) {
 	twin := w.node("twin", clone)
 	down.startReady()
 	twin.startReady()
-	clone.awaitEmpty(patienceLimit)
+	clone.awaitEmpty(waitLimit)
 	newProducer(t, clone.dir, s).drop(1) // carries the twin's marks
-	clone.awaitEmpty(patienceLimit)
+	clone.awaitEmpty(waitLimit)
 	p.drop(60)
-	out.awaitEmpty(patienceLimit)
+	out.awaitEmpty(waitLimit)
 	var want, held []string
 	for _, d := range checkDeadSettled(t, up, out) {
 		held = append(held, d.Name[:6])
 	}
-	waitFor(t, patienceLimit, "every file published or held", func() (bool, string) {
+	waitFor(t, waitLimit, "every file published or held", func() (bool, string) {
 		want = nil
 		for i := range s.made() {
 			if len(r.namesOf(strconv.Itoa(i))) > 0 || !slices.Contains(held, fmt.Sprintf("%06d", i)) {
@@ -250,11 +250,11 @@ type deadFile struct{ ID, Name, Code, Reason string }
 func listDead(t *testing.T, n *node) []deadFile {
 	t.Helper()
 	status, body := httpGet(t.Context(), n.admin+"/v1/dead")
-	var answer struct{ Dead []deadFile }
-	if err := json.Unmarshal([]byte(body), &answer); status != http.StatusOK || err != nil {
+	var response struct{ Dead []deadFile }
+	if err := json.Unmarshal([]byte(body), &response); status != http.StatusOK || err != nil {
 		t.Fatalf("GET /v1/dead: %d %s %v", status, body, err)
 	}
-	return answer.Dead
+	return response.Dead
 }
 
 // checkDeadSettled returns the dead letters of an outbox whose files are all over, and fails
@@ -264,7 +264,7 @@ func listDead(t *testing.T, n *node) []deadFile {
 func checkDeadSettled(t *testing.T, n *node, o *outbox) (dead []deadFile) {
 	t.Helper()
 	onDisk := slices.DeleteFunc(o.dead(), func(name string) bool { return strings.Contains(name, "-why.") })
-	waitFor(t, patienceLimit, "every dead letter listed", func() (bool, string) {
+	waitFor(t, waitLimit, "every dead letter listed", func() (bool, string) {
 		dead = listDead(t, n)
 		return len(dead) == len(onDisk), fmt.Sprintf("%d listed, %d on the disk", len(dead), len(onDisk))
 	})
@@ -276,9 +276,9 @@ func checkDeadSettled(t *testing.T, n *node, o *outbox) (dead []deadFile) {
 	return dead
 }
 
-func TestRestoredOutboxSetsAsideWhatIsSettled(t *testing.T) {
+func TestRestoredOutboxMovesSettledFilesToDeadLetters(t *testing.T) {
 	t.Parallel()
-	w, up, down, out, in := pairOf(t)
+	w, up, down, out, in := newPair(t)
 	s := newSamples(6)
 	p := newProducer(t, out.dir, s)
 	r := readInbox(t, in.dir, takeSome)
@@ -292,15 +292,15 @@ func TestRestoredOutboxSetsAsideWhatIsSettled(t *testing.T) {
 
 	down.startReady()
 	up.restart()
-	r.await(patienceLimit, s.made())
-	waitFor(t, patienceLimit, "all is over", func() (bool, string) { // only when the removals are synced
-		var answer httpapi.Spools
-		up.spools(&answer)
-		return answer.Spools[0].Queued+answer.Spools[0].InFlight == 0, fmt.Sprintf("%+v", answer)
+	r.await(waitLimit, s.made())
+	waitFor(t, waitLimit, "all is over", func() (bool, string) { // only when the removals are synced
+		var response httpapi.Spools
+		up.spools(&response)
+		return response.Spools[0].Queued+response.Spools[0].InFlight == 0, fmt.Sprintf("%+v", response)
 	})
 	p.drop(1) // carries the marks
-	r.await(patienceLimit, s.made())
-	out.awaitEmpty(patienceLimit)
+	r.await(waitLimit, s.made())
+	out.awaitEmpty(waitLimit)
 	up.stop()
 
 	if err := os.RemoveAll(out.dir); err != nil {
@@ -311,7 +311,7 @@ func TestRestoredOutboxSetsAsideWhatIsSettled(t *testing.T) {
 	}
 	up.restart()
 	up.awaitReady()
-	out.awaitEmpty(patienceLimit)
+	out.awaitEmpty(waitLimit)
 	if dead := checkDeadSettled(t, up, out); len(dead) != pending {
 		t.Errorf("%d files are dead, want the %d that were restored", len(dead), pending)
 	}

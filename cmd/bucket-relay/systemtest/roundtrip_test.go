@@ -19,10 +19,10 @@ var oddNames = []string{
 	"$HOME", "*", "|pipe", "<angle>", "^caret", "double..dot", "dot.", "CON", "ending~", "no-extension", strings.Repeat("n", 200), strings.Repeat("ü", 100),
 }
 
-// TestFilesArriveAsTheyWere sends files of all sizes that travel differently,
+// TestFilesArriveUnchanged sends files of all sizes that travel differently,
 // under odd names: bytes, name and mtime are the same, mode and group are those
 // of the configuration.
-func TestFilesArriveAsTheyWere(t *testing.T) {
+func TestFilesArriveUnchanged(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	group := os.Getegid()
@@ -70,7 +70,7 @@ func TestFilesArriveAsTheyWere(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	out.awaitEmpty(patienceLimit)
+	out.awaitEmpty(waitLimit)
 	if got := len(inboxNames(t, in)); got != len(files) {
 		t.Errorf("%d files arrived of %d", got, len(files))
 	}

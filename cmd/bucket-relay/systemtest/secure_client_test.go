@@ -46,9 +46,9 @@ func (w *world) closedClient(name, token string, servers []*node, spools ...any)
 	return n
 }
 
-// closedTrio is a trio with a key, which is started.
-func closedTrio(w *world) (key string, nodes []*node, out *outbox, ins []*inbox) {
-	nodes, out, ins = trio(w)
+// startClosedTrio is a trio with a key, which is started.
+func startClosedTrio(w *world) (key string, nodes []*node, out *outbox, ins []*inbox) {
+	nodes, out, ins = newTrio(w)
 	key = w.networkKey("key")
 	withKey(key, nodes...)
 	startAll(nodes...)
@@ -57,10 +57,10 @@ func closedTrio(w *world) (key string, nodes []*node, out *outbox, ins []*inbox)
 }
 
 // A client node sends and receives in a closed network, while members come and go, and without any.
-func TestAClientNodeInAClosedNetwork(t *testing.T) {
+func TestClientNodeInAClosedNetwork(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	key, nodes, out, ins := closedTrio(w)
+	key, nodes, out, ins := startClosedTrio(w)
 	toC, in, other := w.outbox("far", "c"), w.netInbox("far", "c"), w.netInbox("hidden", "d")
 	nodes[2].kill()
 	nodes[2].inboxes = append(nodes[2].inboxes, other)
@@ -70,14 +70,14 @@ func TestAClientNodeInAClosedNetwork(t *testing.T) {
 	far.awaitCollectors("c1", "c2", "far")
 	nodes[0].awaitListed("c1", "c2", "far", "hidden")
 	ins = append(ins, in)
-	relayed(t, out, ins, 20)
-	relayed(t, toC, ins, 20)
+	mustRelay(t, out, ins, 20)
+	mustRelay(t, toC, ins, 20)
 	if table := far.table(); len(table.Clusters) != 1 {
 		t.Errorf("with a token for cluster c it sees %+v", table)
 	}
 
 	nodes[0].kill()
-	relayed(t, toC, ins, 10)
+	mustRelay(t, toC, ins, 10)
 	nodes[1].kill()
 	nodes[2].kill()
 	far.kill()
@@ -97,20 +97,20 @@ func TestAClientNodeInAClosedNetwork(t *testing.T) {
 	s := newSamples(77)
 	newProducer(t, sender.outboxes[0].dir, s).drop(10)
 	r := readInbox(t, in.dir, takeAll)
-	r.await(patienceLimit, s.made())
+	r.await(waitLimit, s.made())
 	r.check(s.made())
 	if info, err := os.Stat(filepath.Join(far.dataDir(), "client.json")); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("the key of the client node: %v, %v", info, err)
 	}
 }
 
-func TestThreatATokenIsForItsClusterAlone(t *testing.T) {
+func TestThreatTokenIsLimitedToItsCluster(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	key, nodes, _, _ := closedTrio(w)
+	key, nodes, _, _ := startClosedTrio(w)
 	far := w.closedClient("far", w.token(key, "collect:d"), nodes, w.netInbox("far", "c"))
 	far.start()
-	waitFor(t, patienceLimit, "words on both sides", func() (bool, string) {
+	waitFor(t, waitLimit, "words on both sides", func() (bool, string) {
 		member := false
 		for _, n := range nodes {
 			member = member || strings.Contains(n.output(), "token refused") && strings.Contains(n.output(), "collect:d")
@@ -126,11 +126,11 @@ func TestThreatATokenIsForItsClusterAlone(t *testing.T) {
 	nodes[0].awaitListed("mine")
 	thief := w.closedClient("thief", w.token(key, "collect:c"), nodes, &inbox{t: t, id: "mine", cluster: "c", dir: w.mkdir("stolen")})
 	thief.start()
-	waitFor(t, patienceLimit, "it is told why", func() (bool, string) {
+	waitFor(t, waitLimit, "it is told why", func() (bool, string) {
 		return strings.Contains(thief.status().Reason, "belongs to node"), thief.status().Reason
 	})
 	other := w.token(key, "collect:c")
-	waitFor(t, patienceLimit, "a leader to keep its collector from him", func() (bool, string) {
+	waitFor(t, waitLimit, "a leader to keep its collector from him", func() (bool, string) {
 		text, err := nodes[0].cliWith(other, "collectors", "rm", "mine")
 		if err == nil {
 			t.Fatalf("a token removes the collector of another node:\n%s", text)
@@ -140,31 +140,31 @@ func TestThreatATokenIsForItsClusterAlone(t *testing.T) {
 }
 
 // A token that is of no use is told as what it is, and one in its place is taken by a reload.
-func TestAClientNodeGetsAnotherToken(t *testing.T) {
+func TestClientNodeReloadsItsToken(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	key, foreign := w.networkKey("key"), w.networkKey("foreign")
 	home := w.member("home", w.netInbox("near", "c"))
-	together(home)
+	bootstrapTogether(home)
 	withKey(key, home)
 	home.startReady()
 	token := filepath.Join(w.dir, "token")
 	w.writeToken(token, foreign, time.Now().Add(time.Hour), "collect:c")
 	far := w.closedClient("far", token, []*node{home}, w.netInbox("far", "c"))
 	far.start()
-	says := func(words string) {
+	awaitStuck := func(fragment string) {
 		t.Helper()
-		waitFor(t, patienceLimit, "it says "+words, func() (bool, string) {
+		waitFor(t, waitLimit, "it says "+fragment, func() (bool, string) {
 			st := far.status()
-			return strings.Contains(st.Reason, words) && st.Status == "stuck", fmt.Sprintf("%+v", st)
+			return strings.Contains(st.Reason, fragment) && st.Status == "stuck", fmt.Sprintf("%+v", st)
 		})
 	}
-	says("another network key")
+	awaitStuck("another network key")
 	w.writeToken(token, key, time.Now().Add(-time.Hour), "collect:c")
-	far.hup("configuration reloaded")
-	says("has expired")
+	far.sighup("configuration reloaded")
+	awaitStuck("has expired")
 	w.writeToken(token, key, time.Now().Add(time.Hour), "collect:c")
-	far.hup("configuration reloaded")
+	far.sighup("configuration reloaded")
 	home.awaitListed("far")
 	if status, body := far.httpDo("POST", "/v1/leave", ""); status/100 != 2 {
 		t.Fatalf("leave: %d %s", status, body)
@@ -183,10 +183,10 @@ func (n *node) cliWith(token string, args ...string) (out string, err error) {
 }
 
 // Whoever has the address of a client node by now gets nothing that is for it, though he has a token.
-func TestThreatAStrangerAtTheAddressOfAClientNode(t *testing.T) {
+func TestThreatImpostorAtAClientNodesAddress(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	key, nodes, out, _ := closedTrio(w)
+	key, nodes, out, _ := startClosedTrio(w)
 	in := w.netInbox("far", "c")
 	in.port = freePort(t)
 	far := w.closedClient("far", w.token(key, "collect:c"), nodes, in)
@@ -195,31 +195,31 @@ func TestThreatAStrangerAtTheAddressOfAClientNode(t *testing.T) {
 	far.kill()
 
 	stolen := &inbox{t: t, id: "stranger", cluster: "c", dir: w.mkdir("in-stranger"), port: in.port}
-	stranger := w.closedClient("stranger", w.token(key, "collect:c"), nodes, stolen)
-	stranger.net.ip = far.net.ip
-	stranger.start()
-	waitFor(t, patienceLimit, "the stranger has a certificate", func() (bool, string) {
-		return strings.Contains(stranger.status().Reason, "is the address of collector far"), stranger.status().Reason
+	impostor := w.closedClient("stranger", w.token(key, "collect:c"), nodes, stolen)
+	impostor.net.ip = far.net.ip
+	impostor.start()
+	waitFor(t, waitLimit, "the stranger has a certificate", func() (bool, string) {
+		return strings.Contains(impostor.status().Reason, "is the address of collector far"), impostor.status().Reason
 	})
 	s := newSamples(78)
 	newProducer(t, out.dir, s).drop(5)
-	waitFor(t, patienceLimit, "the sender sees another node there", func() (bool, string) {
+	waitFor(t, waitLimit, "the sender sees another node there", func() (bool, string) {
 		text, _ := nodes[0].cli("spools")
 		return strings.Contains(text, "another node has this address now"), text
 	})
-	stranger.kill()
+	impostor.kill()
 	if got := slices.DeleteFunc(listFiles(t, stolen.dir), func(f string) bool { return strings.HasPrefix(f, ".") }); len(got) > 0 {
 		t.Errorf("the stranger got %v", got)
 	}
 	far.startReady()
-	readInbox(t, in.dir, takeAll).await(patienceLimit, s.made())
+	readInbox(t, in.dir, takeAll).await(waitLimit, s.made())
 }
 
 // What waits for its collector is kept, and goes there when its node has another token.
-func TestThreatAStolenCollectTokenEndsWithItsRevocation(t *testing.T) {
+func TestThreatRevokedCollectTokenReceivesNoFiles(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	_, nodes, out, ins := closedTrio(w)
+	_, nodes, out, ins := startClosedTrio(w)
 	id, text := nodes[0].newToken("--collect", "c")
 	token := filepath.Join(w.dir, "token")
 	w.writeFile(token, text)
@@ -227,23 +227,23 @@ func TestThreatAStolenCollectTokenEndsWithItsRevocation(t *testing.T) {
 	far := w.closedClient("far", token, nodes, in)
 	far.startReady()
 	nodes[0].awaitListed("far")
-	relayed(t, out, append(ins, in), 10)
-	waitFor(t, patienceLimit, "its collector to be known as one of the token", func() (bool, string) {
+	mustRelay(t, out, append(ins, in), 10)
+	waitFor(t, waitLimit, "its collector to be known as one of the token", func() (bool, string) {
 		list, _ := nodes[1].cli("token", "ls")
 		return strings.Contains(list, "far"), list
 	})
 
-	if _, told := nodes[1].change("token", "revoke", id); !strings.Contains(told, "bucket-relay collectors rm far\n") {
-		t.Errorf("token revoke says %q", told)
+	if _, errText := nodes[1].mustChange("token", "revoke", id); !strings.Contains(errText, "bucket-relay collectors rm far\n") {
+		t.Errorf("token revoke says %q", errText)
 	}
-	waitFor(t, patienceLimit, "the sender to know", func() (bool, string) { // by its own table
+	waitFor(t, waitLimit, "the sender to know", func() (bool, string) { // by its own table
 		text, _ := nodes[0].cli("clusters", "--json")
 		return strings.Contains(text, id), text
 	})
 	s := newSamples(80)
 	newProducer(t, out.dir, s).drop(10)
-	readInbox(t, ins[0].dir, takeAll).await(patienceLimit, s.made())
-	waitFor(t, patienceLimit, "the remedy", func() (bool, string) {
+	readInbox(t, ins[0].dir, takeAll).await(waitLimit, s.made())
+	waitFor(t, waitLimit, "the remedy", func() (bool, string) {
 		text, _ := nodes[0].cli("spools")
 		return strings.Contains(text, "its token was revoked") && strings.Contains(text, "bucket-relay token new --collect c"), text
 	})
@@ -258,14 +258,14 @@ func TestThreatAStolenCollectTokenEndsWithItsRevocation(t *testing.T) {
 
 	_, text = nodes[0].newToken("--collect", "c")
 	w.writeFile(token, text)
-	far.hup("configuration reloaded")
-	readInbox(t, in.dir, takeAll).await(patienceLimit, s.made())
+	far.sighup("configuration reloaded")
+	readInbox(t, in.dir, takeAll).await(waitLimit, s.made())
 }
 
 func TestSendWithAToken(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	key, nodes, _, ins := closedTrio(w)
+	key, nodes, _, ins := startClosedTrio(w)
 	in := w.netInbox("far", "c")
 	w.closedClient("far", w.token(key, "collect:c"), nodes, in).startReady()
 	nodes[0].awaitListed("far")
@@ -285,10 +285,10 @@ func TestSendWithAToken(t *testing.T) {
 }
 
 // The original's programs go on in a closed network that lets their addresses in.
-func TestTheirProgramsInAClosedNetwork(t *testing.T) {
+func TestNodeJSProgramsInAClosedNetwork(t *testing.T) {
 	t.Parallel()
-	o, w := newTheirs(t), newWorld(t)
-	nodes, out, ins := beatingTrio(w)
+	o, w := newLegacyPrograms(t), newWorld(t)
+	nodes, out, ins := newHeartbeatTrio(w)
 	withKey(w.networkKey("key"), nodes...)
 	for _, n := range nodes {
 		n.net.plainFrom = "127.0.0.1"
@@ -298,7 +298,7 @@ func TestTheirProgramsInAClosedNetwork(t *testing.T) {
 	nodes[0].awaitListed("c1", "c2")
 	dir, p := o.collector(nodes[2].admin, "theirs", "* * * * * *", freePort(t))
 	awaitListening(t, p)
-	waitFor(t, patienceLimit, "its registration", func() (bool, string) {
+	waitFor(t, waitLimit, "its registration", func() (bool, string) {
 		text, _ := nodes[0].cli("collectors")
 		return strings.Contains(text, "theirs"), text
 	})
@@ -314,7 +314,7 @@ func TestTheirProgramsInAClosedNetwork(t *testing.T) {
 	nodes[0].net.plainFrom = ""
 	nodes[0].startReady()
 	dropNamed(t, out.dir, []string{"c"})
-	waitFor(t, patienceLimit, "the remedy", func() (bool, string) {
+	waitFor(t, waitLimit, "the remedy", func() (bool, string) {
 		text, _ := nodes[0].cli("spools")
 		return strings.Contains(text, "plain_from"), text
 	})
@@ -322,10 +322,10 @@ func TestTheirProgramsInAClosedNetwork(t *testing.T) {
 }
 
 // A client node of an open network gets a token: its collectors keep their ids, and what waits for them.
-func TestAClientNodeGoesOnWhenItsNetworkIsClosed(t *testing.T) {
+func TestClientNodeKeepsItsCollectorsWhenTheNetworkIsClosed(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	nodes, out, ins := trio(w)
+	nodes, out, ins := newTrio(w)
 	in := w.netInbox("", "c")
 	far := w.client("far", nodes, in)
 	for _, n := range append(nodes, far) {
@@ -334,7 +334,7 @@ func TestAClientNodeGoesOnWhenItsNetworkIsClosed(t *testing.T) {
 	startAll(append(nodes, far)...)
 	nodes[0].awaitCollectors("c1", "c2")
 	var id string
-	waitFor(t, patienceLimit, "the collector of the client node", func() (bool, string) {
+	waitFor(t, waitLimit, "the collector of the client node", func() (bool, string) {
 		for _, c := range nodes[0].table().Clusters["c"].Collectors {
 			if c.Node == far.status().NodeID {
 				id = c.ID
@@ -343,7 +343,7 @@ func TestAClientNodeGoesOnWhenItsNetworkIsClosed(t *testing.T) {
 		return id != "", ""
 	})
 	ins = append(ins, in)
-	relayed(t, out, ins, 10)
+	mustRelay(t, out, ins, 10)
 
 	key := w.networkKey("key")
 	withKey(key, nodes...)
@@ -351,12 +351,12 @@ func TestAClientNodeGoesOnWhenItsNetworkIsClosed(t *testing.T) {
 		n.stop()
 		n.startReady()
 	}
-	relayed(t, out, ins, 10)
+	mustRelay(t, out, ins, 10)
 	far.stop()
 	for _, n := range nodes { // the last step, which the client node missed
 		n.net.insecure = false
 		n.writeConfig()
-		n.hup("configuration reloaded")
+		n.sighup("configuration reloaded")
 	}
 	s := newSamples(79)
 	newProducer(t, out.dir, s).drop(10)
@@ -367,11 +367,11 @@ func TestAClientNodeGoesOnWhenItsNetworkIsClosed(t *testing.T) {
 	}
 	far.startReady()
 	r := readInbox(t, in.dir, takeAll)
-	r.await(patienceLimit, s.made())
+	r.await(waitLimit, s.made())
 	r.check(s.made())
-	out.awaitEmpty(patienceLimit)
+	out.awaitEmpty(waitLimit)
 	// Files come by the members' table. The client's own copy follows it.
-	waitFor(t, patienceLimit, "the client node has its collector "+id, func() (bool, string) {
+	waitFor(t, waitLimit, "the client node has its collector "+id, func() (bool, string) {
 		c, known := far.collector(id)
 		return known && c.Node == far.status().NodeID, fmt.Sprintf("%+v", far.table())
 	})

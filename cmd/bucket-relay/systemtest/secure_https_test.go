@@ -18,8 +18,8 @@ import (
 	"time"
 )
 
-// ownCertificate writes a certificate that vouches for itself, and its key.
-func (w *world) ownCertificate(cert, key string, days int, names ...string) {
+// writeSelfSigned writes a certificate that vouches for itself, and its key.
+func (w *world) writeSelfSigned(cert, key string, days int, names ...string) {
 	w.t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -69,14 +69,14 @@ func (n *node) browse(name, path, ca string) (status int, err error) {
 }
 
 // Certbot renews a certificate and reloads the node. A file that is of no use changes nothing.
-func TestTheOperatorsCertificateIsRenewedByAReload(t *testing.T) {
+func TestReloadRenewsTheOperatorsCertificate(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	n := w.member("n1", w.netInbox("c1", "c"))
-	together(n)
+	bootstrapTogether(n)
 	withKey(w.networkKey("key"), n)
 	cert, key, ca := filepath.Join(w.dir, "cert.pem"), filepath.Join(w.dir, "cert.key"), filepath.Join(w.dir, "ca.pem")
-	w.ownCertificate(cert, key, 3, "relay.example.com")
+	w.writeSelfSigned(cert, key, 3, "relay.example.com")
 	n.start("BUCKET_RELAY_HTTPS_CERT="+cert, "BUCKET_RELAY_HTTPS_KEY="+key)
 	n.awaitReady()
 	text, err := n.cli("key", "ca")
@@ -84,14 +84,14 @@ func TestTheOperatorsCertificateIsRenewedByAReload(t *testing.T) {
 		t.Fatalf("%v %s", err, text)
 	}
 	w.writeFile(ca, text)
-	shows := func(what, words string) {
+	checkStatus := func(what, fragment string) {
 		t.Helper()
-		if text, err := n.cli("status"); err != nil || !strings.Contains(text, words) {
-			t.Errorf("%s: no %q in the status: %v\n%s", what, words, err, text)
+		if text, err := n.cli("status"); err != nil || !strings.Contains(text, fragment) {
+			t.Errorf("%s: no %q in the status: %v\n%s", what, fragment, err, text)
 		}
 	}
-	shows("at the start", "https    relay.example.com, until ")
-	shows("at the start", "the certificate for relay.example.com ends on ")
+	checkStatus("at the start", "https    relay.example.com, until ")
+	checkStatus("at the start", "the certificate for relay.example.com ends on ")
 	for name, roots := range map[string]string{"relay.example.com": cert, "localhost": ca} {
 		if status, err := n.browse(name, "/v1/status", roots); status != http.StatusOK {
 			t.Errorf("called %s it answers %d, %v", name, status, err)
@@ -102,20 +102,20 @@ func TestTheOperatorsCertificateIsRenewedByAReload(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.ownCertificate(cert, filepath.Join(w.dir, "another.key"), 90, "relay.example.com")
-	n.hup("configuration not reloaded, the old one stays")
-	shows("after a reload of a file that is of no use", "cert.key is not the key of the first certificate")
+	w.writeSelfSigned(cert, filepath.Join(w.dir, "another.key"), 90, "relay.example.com")
+	n.sighup("configuration not reloaded, the old one stays")
+	checkStatus("after a reload of a file that is of no use", "cert.key is not the key of the first certificate")
 	w.writeFile(filepath.Join(w.dir, "old.pem"), string(old))
 	if status, err := n.browse("relay.example.com", "/v1/status", filepath.Join(w.dir, "old.pem")); status != http.StatusOK {
 		t.Errorf("after a reload of a file that is of no use: %d, %v", status, err)
 	}
 
-	w.ownCertificate(cert, key, 90, "relay.example.com", "www.example.com")
-	n.hup("configuration reloaded")
+	w.writeSelfSigned(cert, key, 90, "relay.example.com", "www.example.com")
+	n.sighup("configuration reloaded")
 	if status, err := n.browse("www.example.com", "/v1/status", cert); status != http.StatusOK {
 		t.Errorf("after its renewal: %d, %v", status, err)
 	}
-	shows("after its renewal", "https    relay.example.com, www.example.com, until ")
+	checkStatus("after its renewal", "https    relay.example.com, www.example.com, until ")
 	if text, _ := n.cli("status"); strings.Contains(text, "warning") || strings.Count(n.output(), "ends on") != 1 {
 		t.Errorf("the warning is repeated:\n%s\n%s", text, n.output())
 	}

@@ -22,14 +22,14 @@ func TestNarrowedTokenStopsTheFilesOfTheDroppedCluster(t *testing.T) {
 	far := w.closedClient("far", token, []*node{home}, a, b)
 	far.startReady()
 	home.awaitListed("in-a", "in-b")
-	relayed(t, toB, []*inbox{b}, 5)
+	mustRelay(t, toB, []*inbox{b}, 5)
 
 	w.writeFile(token, narrow)
-	far.hup("configuration reloaded")
+	far.sighup("configuration reloaded")
 	s := newSamples(81)
 	newProducer(t, toB.dir, s).drop(5)
-	relayed(t, toA, []*inbox{a}, 5)
-	waitFor(t, patienceLimit, "the sender to name the missing scope", func() (bool, string) {
+	mustRelay(t, toA, []*inbox{a}, 5)
+	waitFor(t, waitLimit, "the sender to name the missing scope", func() (bool, string) {
 		for _, name := range listFiles(t, b.dir) {
 			if !strings.HasPrefix(name, ".") {
 				t.Fatalf("a node with a token for cluster a received %s of cluster b", name)
@@ -42,7 +42,7 @@ func TestNarrowedTokenStopsTheFilesOfTheDroppedCluster(t *testing.T) {
 	if text, _ := home.cli("queue", "ls", "--json"); !strings.Contains(text, "token new --collect a --collect b`") {
 		t.Errorf("queue ls has another remedy:\n%s", text)
 	}
-	waitFor(t, patienceLimit, "the client to report its inbox as stuck", func() (bool, string) {
+	waitFor(t, waitLimit, "the client to report its inbox as stuck", func() (bool, string) {
 		_, text := far.httpDo(http.MethodGet, "/v1/spools", "")
 		return strings.Count(text, `"stuck"`) == 1 && strings.Contains(text, "not registered"), text
 	})
@@ -54,8 +54,8 @@ func TestNarrowedTokenStopsTheFilesOfTheDroppedCluster(t *testing.T) {
 	}
 
 	w.writeFile(token, wide)
-	far.hup("configuration reloaded")
+	far.sighup("configuration reloaded")
 	r := readInbox(t, b.dir, takeAll)
-	r.await(patienceLimit, s.made())
+	r.await(waitLimit, s.made())
 	r.check(s.made())
 }

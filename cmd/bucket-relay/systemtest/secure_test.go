@@ -50,7 +50,7 @@ func (n *node) cliCommand(args ...string) *exec.Cmd {
 // awaitListed waits until a node with a key knows collectors: what is dropped earlier is not owed to them.
 func (n *node) awaitListed(ids ...string) {
 	n.w.t.Helper()
-	waitFor(n.w.t, patienceLimit, n.name+" to know "+strings.Join(ids, ", "), func() (bool, string) {
+	waitFor(n.w.t, waitLimit, n.name+" to know "+strings.Join(ids, ", "), func() (bool, string) {
 		text, _ := n.cli("collectors")
 		for _, id := range ids {
 			if !strings.Contains(text, id) {
@@ -61,14 +61,14 @@ func (n *node) awaitListed(ids ...string) {
 	})
 }
 
-func TestThreatANetworkWithAKeyIsClosedToStrangers(t *testing.T) {
+func TestThreatNetworkKeyRejectsUnauthenticatedPeers(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	nodes, out, ins := trio(w)
+	nodes, out, ins := newTrio(w)
 	withKey(w.networkKey("key"), nodes...)
 	startAll(nodes...)
 	nodes[0].awaitListed("c1", "c2")
-	relayed(t, out, ins, 20)
+	mustRelay(t, out, ins, 20)
 
 	if text, err := nodes[1].cli("members"); err != nil || strings.Count(text, "alive") != 3 {
 		t.Errorf("members with the node's own token: %v\n%s", err, text)
@@ -80,17 +80,17 @@ func TestThreatANetworkWithAKeyIsClosedToStrangers(t *testing.T) {
 		t.Errorf("a plain request without a token: %d %s", status, body)
 	}
 	for _, address := range []string{nodes[0].net.gossipAddr(), fmt.Sprintf("%s:%d", nodes[0].net.ip, nodes[0].net.raft)} {
-		if answer := greet(t, address); len(answer) != 0 {
-			t.Errorf("a stranger at %s is answered %q", address, answer)
+		if response := sendPlaintext(t, address); len(response) != 0 {
+			t.Errorf("a stranger at %s is answered %q", address, response)
 		}
 	}
 
-	stranger := w.member("stranger", w.netInbox("c9", "c"))
-	joining(nodes[0], stranger)
-	withKey(w.networkKey("other-key"), stranger)
-	stranger.start()
-	waitFor(t, patienceLimit, "both sides to say that the keys differ", func() (bool, string) {
-		return strings.Contains(stranger.output(), "another network key") && strings.Contains(nodes[0].output(), "another network key"), stranger.tail()
+	outsider := w.member("stranger", w.netInbox("c9", "c"))
+	joinVia(nodes[0], outsider)
+	withKey(w.networkKey("other-key"), outsider)
+	outsider.start()
+	waitFor(t, waitLimit, "both sides to say that the keys differ", func() (bool, string) {
+		return strings.Contains(outsider.output(), "another network key") && strings.Contains(nodes[0].output(), "another network key"), outsider.tail()
 	})
 	if text, _ := nodes[0].cli("members"); strings.Contains(text, "stranger") {
 		t.Errorf("a node with another key is a member:\n%s", text)
@@ -98,7 +98,7 @@ func TestThreatANetworkWithAKeyIsClosedToStrangers(t *testing.T) {
 }
 
 // greet says something in plain, and returns what comes back until the other side closes.
-func greet(t *testing.T, address string) []byte {
+func sendPlaintext(t *testing.T, address string) []byte {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
@@ -111,16 +111,16 @@ func greet(t *testing.T, address string) []byte {
 	if _, err := conn.Write(bytes.Repeat([]byte{6}, 100)); err != nil {
 		t.Fatal(err)
 	}
-	answer, _ := io.ReadAll(conn) // a reset is an end, too
-	return answer
+	response, _ := io.ReadAll(conn) // a reset is an end, too
+	return response
 }
 
 // A network gets a key, another one, and is closed, while files flow. The first version of the
 // nodes is the released one where that is at hand.
-func TestReleasedNodesGetAKeyAndAnotherWithoutALoss(t *testing.T) {
+func TestReleasedNodesAddAndRotateANetworkKeyWithoutLoss(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	nodes, out, ins := trio(w)
+	nodes, out, ins := newTrio(w)
 	if os.Getenv("BUCKET_RELAY_RELEASED") != "" {
 		for _, n := range nodes {
 			n.bin = releasedBinary(t)
@@ -136,7 +136,7 @@ func TestReleasedNodesGetAKeyAndAnotherWithoutALoss(t *testing.T) {
 	flows := func() { // what was dropped until now arrives
 		t.Helper()
 		for _, r := range readers {
-			r.await(patienceLimit, f.samples.made())
+			r.await(waitLimit, f.samples.made())
 		}
 	}
 
@@ -166,7 +166,7 @@ func TestReleasedNodesGetAKeyAndAnotherWithoutALoss(t *testing.T) {
 	for _, n := range nodes {
 		n.net.insecure = false
 		n.writeConfig()
-		n.hup("configuration reloaded")
+		n.sighup("configuration reloaded")
 		flows()
 	}
 	if status, _ := nodes[0].httpGet("/v1/status"); status != http.StatusUnauthorized {
@@ -175,11 +175,11 @@ func TestReleasedNodesGetAKeyAndAnotherWithoutALoss(t *testing.T) {
 	for _, keys := range [][]string{{first, second}, {second}} {
 		for _, n := range nodes {
 			file(n, keys...)
-			n.hup("configuration reloaded")
+			n.sighup("configuration reloaded")
 			flows()
 		}
 	}
-	waitFor(t, patienceLimit, "all nodes to have the second key alone", func() (bool, string) {
+	waitFor(t, waitLimit, "all nodes to have the second key alone", func() (bool, string) {
 		text, err := nodes[1].cli("key", "status")
 		return err == nil && strings.Contains(text, "3 of 3 nodes") && strings.Count(text, "k:") == 1, text
 	})

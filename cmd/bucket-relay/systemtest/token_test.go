@@ -20,34 +20,34 @@ import (
 
 // change runs a command that changes the network until a leader has taken it: on a busy machine it
 // may not answer within the time that a change has.
-func (n *node) change(args ...string) (out, told string) {
+func (n *node) mustChange(args ...string) (out, errText string) {
 	n.w.t.Helper()
-	waitFor(n.w.t, patienceLimit, fmt.Sprintf("%q at %s", args, n.name), func() (bool, string) {
+	waitFor(n.w.t, waitLimit, fmt.Sprintf("%q at %s", args, n.name), func() (bool, string) {
 		var stdout, stderr strings.Builder
 		cmd := n.cliCommand(args...)
 		cmd.Stdout, cmd.Stderr = &stdout, &stderr
 		err := cmd.Run()
-		if out, told = stdout.String(), stderr.String(); err != nil && !strings.Contains(told, "(no-leader)") && !strings.Contains(told, "(no-quorum)") {
-			n.w.t.Fatalf("%q at %s: %v\n%s%s", args, n.name, err, out, told)
+		if out, errText = stdout.String(), stderr.String(); err != nil && !strings.Contains(errText, "(no-leader)") && !strings.Contains(errText, "(no-quorum)") {
+			n.w.t.Fatalf("%q at %s: %v\n%s%s", args, n.name, err, out, errText)
 		}
-		return err == nil, told
+		return err == nil, errText
 	})
-	return out, told
+	return out, errText
 }
 
 // newToken makes a token at a node.
 func (n *node) newToken(args ...string) (id, text string) {
 	n.w.t.Helper()
-	out, told := n.change(append([]string{"token", "new", "--json"}, args...)...)
+	out, errText := n.mustChange(append([]string{"token", "new", "--json"}, args...)...)
 	var made struct{ ID, Token string }
-	if err := json.Unmarshal([]byte(out), &made); err != nil || made.Token == "" || strings.Contains(told, made.Token) {
-		n.w.t.Fatalf("token new %q: %v\n%s%s", args, err, out, told)
+	if err := json.Unmarshal([]byte(out), &made); err != nil || made.Token == "" || strings.Contains(errText, made.Token) {
+		n.w.t.Fatalf("token new %q: %v\n%s%s", args, err, out, errText)
 	}
 	return made.ID, made.Token
 }
 
 // stranger is a program that knows the network's certificate and nothing more.
-func (n *node) stranger() *http.Client {
+func (n *node) httpsClient() *http.Client {
 	n.w.t.Helper()
 	ca, err := n.cliCommand("key", "ca").Output()
 	roots := x509.NewCertPool()
@@ -60,7 +60,7 @@ func (n *node) stranger() *http.Client {
 }
 
 // showing sends a request with a token, as curl -u and browsers do.
-func (n *node) showing(by *http.Client, token, method, url, body string) (status int, answer string) {
+func (n *node) requestWithToken(client *http.Client, token, method, url, body string) (status int, response string) {
 	n.w.t.Helper()
 	req, err := http.NewRequestWithContext(n.w.t.Context(), method, url, strings.NewReader(body))
 	if err != nil {
@@ -69,7 +69,7 @@ func (n *node) showing(by *http.Client, token, method, url, body string) (status
 	if token != "" {
 		req.SetBasicAuth("", token)
 	}
-	resp, err := by.Do(req)
+	resp, err := client.Do(req)
 	if err != nil {
 		return 0, err.Error()
 	}
@@ -86,14 +86,14 @@ func (n *node) https(path string) string {
 }
 
 // A token goes to four nodes, of which the last is outside of raft and follows the table over HTTP.
-func TestThreatARevokedTokenIsRefusedEverywhere(t *testing.T) {
-	besideOthers(t)
+func TestThreatRevokedTokenIsRejectedEverywhere(t *testing.T) {
+	parallelUnlessFull(t)
 	w := newWorld(t)
 	in := w.netInbox("c1", "orders")
 	nodes := []*node{w.member("n1", in), w.member("n2"), w.member("n3")}
-	together(nodes...)
+	bootstrapTogether(nodes...)
 	late := w.member("n4")
-	joining(nodes[0], late)
+	joinVia(nodes[0], late)
 	for _, n := range append(nodes, late) {
 		n.net.options = append(n.net.options, "max_voters: 3")
 	}
@@ -102,67 +102,67 @@ func TestThreatARevokedTokenIsRefusedEverywhere(t *testing.T) {
 	startAll(nodes[:3]...)
 	startAll(late)
 	nodes[3].awaitListed("c1")
-	waitFor(t, patienceLimit, "n4 to follow", func() (bool, string) {
+	waitFor(t, waitLimit, "n4 to follow", func() (bool, string) {
 		text, _ := late.cli("members")
 		return strings.Count(text, " follower ") == 1 && strings.Count(text, " voter ") == 2, text
 	})
 
 	id, text := late.newToken("--read", "--send", "orders")
 	other, otherText := nodes[0].newToken("--admin", "--expires", "2h")
-	by := nodes[1].stranger()
-	sees := func(n *node, token string, want int) string {
+	client := nodes[1].httpsClient()
+	expectStatus := func(n *node, token string, want int) string {
 		t.Helper()
-		status, body := n.showing(by, token, http.MethodGet, n.https("/v1/status"), "")
+		status, body := n.requestWithToken(client, token, http.MethodGet, n.https("/v1/status"), "")
 		if status != want {
 			t.Errorf("%s: %d %s, want %d", n.name, status, body, want)
 		}
 		return body
 	}
 	for _, n := range nodes {
-		sees(n, text, http.StatusOK)
-		sees(n, "", http.StatusUnauthorized)
+		expectStatus(n, text, http.StatusOK)
+		expectStatus(n, "", http.StatusUnauthorized)
 	}
 
 	// What is under way ends, too: a poll that waits for longer than the test.
 	polled := make(chan string, 1)
 	go func() {
-		_, answer := late.showing(by, text, http.MethodGet, late.https("/v1/clusters?index=1000000000&wait=5m"), "")
-		polled <- answer
+		_, response := late.requestWithToken(client, text, http.MethodGet, late.https("/v1/clusters?index=1000000000&wait=5m"), "")
+		polled <- response
 	}()
-	upload := startUpload(t, by, text, nodes[0].collectorURL("c1"))
+	upload := startUpload(t, client, text, nodes[0].collectorURL("c1"))
 
 	revoke := func(id, text string) time.Duration {
 		t.Helper()
-		nodes[2].change("token", "revoke", id)
+		nodes[2].mustChange("token", "revoke", id)
 		revokedAt := time.Now()
 		for _, n := range nodes {
-			waitFor(t, patienceLimit, n.name+" to refuse the token", func() (bool, string) {
-				status, body := n.showing(by, text, http.MethodGet, n.https("/v1/status"), "")
+			waitFor(t, waitLimit, n.name+" to refuse the token", func() (bool, string) {
+				status, body := n.requestWithToken(client, text, http.MethodGet, n.https("/v1/status"), "")
 				return status == http.StatusUnauthorized && strings.Contains(body, "revoked"), body
 			})
 		}
 		return time.Since(revokedAt)
 	}
-	took := spread{revoke(id, text)}
-	waitFor(t, patienceLimit, "what is under way to end", func() (bool, string) { return len(polled) == 1 && len(upload) == 1, "" })
+	took := durations{revoke(id, text)}
+	waitFor(t, waitLimit, "what is under way to end", func() (bool, string) { return len(polled) == 1 && len(upload) == 1, "" })
 	if err := <-upload; err == nil {
 		t.Error("a file was taken by a revoked token")
 	}
 	for _, n := range nodes {
-		sees(n, otherText, http.StatusOK)
+		expectStatus(n, otherText, http.StatusOK)
 	}
 	for range 4 {
 		took = append(took, revoke(late.newToken("--read")))
 	}
-	if !took.keeps(time.Second) {
+	if !took.meets(time.Second) {
 		t.Errorf("revoked tokens were refused everywhere after %v", took)
 	}
 
-	list, _ := late.change("token", "ls")
+	list, _ := late.mustChange("token", "ls")
 	if !strings.Contains(list, id) || !strings.Contains(list, other) || strings.Count(list, "revoked") != len(took) || strings.Contains(list, text) {
 		t.Errorf("token ls:\n%s", list)
 	}
-	waitFor(t, patienceLimit, "an unknown token to be none", func() (bool, string) {
+	waitFor(t, waitLimit, "an unknown token to be none", func() (bool, string) {
 		out, err := late.cli("token", "revoke", "0000000000000000")
 		return err != nil && strings.Contains(out, "no record"), out
 	})
@@ -172,8 +172,8 @@ func TestThreatARevokedTokenIsRefusedEverywhere(t *testing.T) {
 		n.stop()
 	}
 	late.start()
-	waitFor(t, patienceLimit, "n4 alone to refuse the token", func() (bool, string) {
-		status, body := late.showing(by, text, http.MethodGet, late.https("/v1/status"), "")
+	waitFor(t, waitLimit, "n4 alone to refuse the token", func() (bool, string) {
+		status, body := late.requestWithToken(client, text, http.MethodGet, late.https("/v1/status"), "")
 		return status == http.StatusUnauthorized && strings.Contains(body, "revoked"), body
 	})
 }
@@ -198,7 +198,7 @@ func (n *node) collectorURL(id string) string {
 }
 
 // startUpload begins to put a file that never ends, and returns what becomes of it.
-func startUpload(t *testing.T, by *http.Client, token, url string) <-chan error {
+func startUpload(t *testing.T, client *http.Client, token, url string) <-chan error {
 	t.Helper()
 	ended := make(chan error, 1)
 	begun := make(chan struct{})
@@ -223,7 +223,7 @@ func startUpload(t *testing.T, by *http.Client, token, url string) <-chan error 
 	}
 	req.SetBasicAuth("", token)
 	go func() {
-		resp, err := by.Do(req)
+		resp, err := client.Do(req)
 		if err == nil {
 			text, _ := io.ReadAll(resp.Body)
 			_ = resp.Body.Close()
@@ -243,7 +243,7 @@ func startUpload(t *testing.T, by *http.Client, token, url string) <-chan error 
 }
 
 // What 'token new' says to do is done here as it stands there.
-func TestTheReadyLineForCurl(t *testing.T) {
+func TestPrintedCurlCommandWorks(t *testing.T) {
 	t.Parallel()
 	for _, program := range []string{"curl", "sh"} {
 		if _, err := exec.LookPath(program); err != nil {
@@ -256,9 +256,9 @@ func TestTheReadyLineForCurl(t *testing.T) {
 	withKey(w.networkKey("key"), n)
 	n.startReady()
 	n.awaitListed("c1")
-	token, told := n.change("token", "new", "--send", "orders")
+	token, errText := n.mustChange("token", "new", "--send", "orders")
 	script := "set -e\n"
-	for line := range strings.Lines(told) {
+	for line := range strings.Lines(errText) {
 		if strings.HasPrefix(line, "  ") {
 			script += strings.Replace(line, "FILE", "hello", 1)
 		}
@@ -276,14 +276,14 @@ func TestTheReadyLineForCurl(t *testing.T) {
 }
 
 // While a key is being replaced one node has the new key beside the old one, and the other not yet.
-func TestATokenMadeWhileAKeyIsReplaced(t *testing.T) {
+func TestTokenCreatedDuringKeyRotationWorksEverywhere(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	ahead, behind := w.member("ahead", w.netInbox("c1", "orders")), w.member("behind")
 	ahead.net.expect = 1
-	joining(ahead, behind)
+	joinVia(ahead, behind)
 	before := w.networkKey("key")
-	waitFor(t, patienceLimit, "a second in which a newer key is made", func() (bool, string) {
+	waitFor(t, waitLimit, "a second in which a newer key is made", func() (bool, string) {
 		made, err := os.Stat(before)
 		return err == nil && time.Now().Unix() > made.ModTime().Unix(), ""
 	})
@@ -300,13 +300,13 @@ func TestATokenMadeWhileAKeyIsReplaced(t *testing.T) {
 	withKey(both, ahead)
 	withKey(before, behind)
 	startAll(ahead, behind)
-	waitFor(t, patienceLimit, "both to know each other's keys", func() (bool, string) {
+	waitFor(t, waitLimit, "both to know each other's keys", func() (bool, string) {
 		text, _ := ahead.cli("key", "status")
 		return strings.Contains(text, "1 of 2 nodes; missing: behind") && strings.Contains(text, "2 of 2 nodes"), text
 	})
 	_, token := ahead.newToken("--read")
 	for _, n := range []*node{ahead, behind} {
-		if status, body := n.showing(ahead.stranger(), token, http.MethodGet, n.https("/v1/status"), ""); status != http.StatusOK {
+		if status, body := n.requestWithToken(ahead.httpsClient(), token, http.MethodGet, n.https("/v1/status"), ""); status != http.StatusOK {
 			t.Errorf("%s: %d %s", n.name, status, body)
 		}
 	}

@@ -25,7 +25,7 @@ func (o *outbox) put(path string) {
 // awaitFile waits until a file of put is in the inbox, at the same place.
 func (in *inbox) awaitFile(path string) {
 	in.t.Helper()
-	waitFor(in.t, patienceLimit, path+" in inbox "+in.id, func() (bool, string) {
+	waitFor(in.t, waitLimit, path+" in inbox "+in.id, func() (bool, string) {
 		body, err := os.ReadFile(filepath.Join(in.dir, path))
 		return string(body) == path, fmt.Sprintf("%q, %v", body, err)
 	})
@@ -34,33 +34,33 @@ func (in *inbox) awaitFile(path string) {
 // stuckFor waits until the node says of a collector that files for it are stuck, and returns the remedy.
 func (n *node) stuckFor(collector string) (remedy string) {
 	n.w.t.Helper()
-	waitFor(n.w.t, patienceLimit, "stuck files for "+collector, func() (bool, string) {
-		var answer struct {
+	waitFor(n.w.t, waitLimit, "stuck files for "+collector, func() (bool, string) {
+		var response struct {
 			Spools []struct {
 				Targets []struct{ Collector, Status, Reason, Remedy string }
 			}
 		}
-		n.spools(&answer)
-		for _, s := range answer.Spools {
+		n.spools(&response)
+		for _, s := range response.Spools {
 			for _, t := range s.Targets {
 				if t.Collector == collector && t.Status == "stuck" {
 					remedy = t.Reason + ": " + t.Remedy
 				}
 			}
 		}
-		return remedy != "", fmt.Sprintf("%+v", answer)
+		return remedy != "", fmt.Sprintf("%+v", response)
 	})
 	return remedy
 }
 
-// TestDirectoriesTravel has files arrive at the place where they were. Who takes none into directories is not sent
+// TestSubdirectoriesArePreserved has files arrive at the place where they were. Who takes none into directories is not sent
 // any, and gets the others.
-func TestDirectoriesTravel(t *testing.T) {
+func TestSubdirectoriesArePreserved(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	deep, flat := w.inbox("deep", "deep", "subdirectories: true"), w.inbox("flat", "flat")
-	original := newOriginalCollector(t)
-	w.cluster("original").add("original", original.port)
+	legacy := newLegacyCollector(t)
+	w.cluster("original").add("original", legacy.port)
 	out := w.outbox("out", "deep", "subdirectories: true")
 	out.nexthop = "[ { match: '^flat', cluster: flat }, { match: '^original', cluster: original }, { match: '^2026/12/', cluster: deep } ]"
 	up, down := w.node("up", out), w.node("down", deep, flat)
@@ -81,15 +81,15 @@ func TestDirectoriesTravel(t *testing.T) {
 	if remedy := up.stuckFor("original"); !strings.Contains(remedy, "original/x") {
 		t.Errorf("remedy %q", remedy)
 	}
-	waitFor(t, patienceLimit, "a file at the original's collector", func() (bool, string) {
-		_, err := os.Stat(filepath.Join(original.dir, "original-y"))
+	waitFor(t, waitLimit, "a file at the original's collector", func() (bool, string) {
+		_, err := os.Stat(filepath.Join(legacy.dir, "original-y"))
 		return err == nil, fmt.Sprint(err)
 	})
-	original.check()
-	if original.puts["original/x"] > 0 {
+	legacy.check()
+	if legacy.puts["original/x"] > 0 {
 		t.Error("the original's collector was sent a file that it would lose")
 	}
-	waitFor(t, patienceLimit, "the receipt in the trace of "+files[0], func() (bool, string) {
+	waitFor(t, waitLimit, "the receipt in the trace of "+files[0], func() (bool, string) {
 		got := string(up.command("trace", files[0]))
 		return strings.Contains(got, "was delivered to collector deep"), got
 	})
@@ -105,14 +105,14 @@ func TestDirectoriesTravel(t *testing.T) {
 	}
 }
 
-// TestTheOriginalsUploaderSendsPaths: its filter may name files in directories.
-func TestTheOriginalsUploaderSendsPaths(t *testing.T) {
+// TestLegacyUploaderSendsPaths: its filter may name files in directories.
+func TestLegacyUploaderSendsPaths(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	in := w.inbox("c1", "json", "subdirectories: true")
 	w.node("down", in).startReady()
 	for _, path := range []string{"sub/a.json", "sub/100%.json"} {
-		if err := originalUpload(t.Context(), in.port, path, []byte(path), true); err != nil {
+		if err := legacyUpload(t.Context(), in.port, path, []byte(path), true); err != nil {
 			t.Fatal(err)
 		}
 		in.awaitFile(path)
@@ -125,8 +125,8 @@ func TestTheOriginalsUploaderSendsPaths(t *testing.T) {
 	}
 }
 
-// TestAReleasedCollectorIsSentNoPaths: it would refuse them for good.
-func TestAReleasedCollectorIsSentNoPaths(t *testing.T) {
+// TestReleasedCollectorIsSentNoPaths: it would refuse them for good.
+func TestReleasedCollectorIsSentNoPaths(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	in := w.inbox("old", "json")
@@ -148,18 +148,18 @@ func TestAReleasedCollectorIsSentNoPaths(t *testing.T) {
 	in.awaitFile("sub/a.json")
 }
 
-// TestWhoCanTakesTheDirectories: where one of a cluster gets a file, it is one that takes it.
-func TestWhoCanTakesTheDirectories(t *testing.T) {
+// TestModeOnePicksACollectorThatAcceptsSubdirectories: where one of a cluster gets a file, it is one that takes it.
+func TestModeOnePicksACollectorThatAcceptsSubdirectories(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	deep, flat := w.netInbox("deep", "json", "subdirectories: true"), w.netInbox("flat", "json")
 	out := w.outbox("out", "json", "subdirectories: true")
 	a, b := w.member("a", out, flat), w.member("b", deep)
-	together(a, b)
+	bootstrapTogether(a, b)
 	startAll(a, b)
 	a.awaitCollectors("deep", "flat")
 	a.mustSetCluster("json", "one")
-	awaitEqualTables(t, patienceLimit, a, b)
+	awaitEqualTables(t, waitLimit, a, b)
 	for i := range 20 {
 		out.put(fmt.Sprintf("2026/%d/x", i))
 	}

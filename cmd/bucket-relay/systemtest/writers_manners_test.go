@@ -18,7 +18,7 @@ const pace = 70 * time.Millisecond
 
 // writer writes body as name into an outbox, in some manner. away is on the same
 // file system.
-type writer func(outbox, away, name string, body []byte) error
+type writer func(outbox, tmpDir, name string, body []byte) error
 
 // writers are the manners for which ready: auto must tell when a file is whole.
 var writers = map[string]writer{
@@ -91,11 +91,11 @@ func writeMapped(outbox, _, name string, body []byte) error {
 	return errors.Join(err, unix.Munmap(m))
 }
 
-func renameIn(outbox, away, name string, body []byte) error {
-	if err := writeSlowly(away, "", name, body); err != nil {
+func renameIn(outbox, tmpDir, name string, body []byte) error {
+	if err := writeSlowly(tmpDir, "", name, body); err != nil {
 		return err
 	}
-	return os.Rename(filepath.Join(away, name), filepath.Join(outbox, name))
+	return os.Rename(filepath.Join(tmpDir, name), filepath.Join(outbox, name))
 }
 
 // renameWithin writes under the names that an outbox passes by.
@@ -111,20 +111,20 @@ func renameWithin(outbox, _, name string, body []byte) error {
 	return os.Rename(filepath.Join(outbox, "."+name+".new"), filepath.Join(outbox, name))
 }
 
-func linkIn(outbox, away, name string, body []byte) error {
-	if err := writeSlowly(away, "", name, body); err != nil {
+func linkIn(outbox, tmpDir, name string, body []byte) error {
+	if err := writeSlowly(tmpDir, "", name, body); err != nil {
 		return err
 	}
-	if err := os.Link(filepath.Join(away, name), filepath.Join(outbox, name)); err != nil {
+	if err := os.Link(filepath.Join(tmpDir, name), filepath.Join(outbox, name)); err != nil {
 		return err
 	}
-	return os.Remove(filepath.Join(away, name))
+	return os.Remove(filepath.Join(tmpDir, name))
 }
 
 // linkEarly goes on writing for a while after the file is in the outbox, also
 // when it has only this one link.
-func linkEarly(outbox, away, name string, body []byte) error {
-	tmp := filepath.Join(away, name)
+func linkEarly(outbox, tmpDir, name string, body []byte) error {
+	tmp := filepath.Join(tmpDir, name)
 	f, err := create(tmp)
 	if err != nil {
 		return err
@@ -144,8 +144,8 @@ func linkEarly(outbox, away, name string, body []byte) error {
 }
 
 // linkUnnamed gives a file its only name when it is whole.
-func linkUnnamed(outbox, away, name string, body []byte) error {
-	fd, err := unix.Open(away, unix.O_TMPFILE|unix.O_RDWR|unix.O_CLOEXEC, 0o600)
+func linkUnnamed(outbox, tmpDir, name string, body []byte) error {
+	fd, err := unix.Open(tmpDir, unix.O_TMPFILE|unix.O_RDWR|unix.O_CLOEXEC, 0o600)
 	if err != nil {
 		return err
 	}

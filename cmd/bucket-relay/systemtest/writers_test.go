@@ -16,28 +16,28 @@ import (
 	"time"
 )
 
-// TestNoHalfWrittenFileIsTaken has writers of every manner at once.
-func TestNoHalfWrittenFileIsTaken(t *testing.T) {
+// TestNoHalfWrittenFileIsClaimed has writers of every manner at once.
+func TestNoHalfWrittenFileIsClaimed(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	out, in, away := w.outbox("out", "c", "settle: 50ms"), w.inbox("in", "c"), w.mkdir("away")
+	out, in, tmpDir := w.outbox("out", "c", "settle: 50ms"), w.inbox("in", "c"), w.mkdir("away")
 	w.node("both", out, in).startReady()
 	r := readInbox(t, in.dir, takeSome)
 	s := newSamples(51)
 	var wg sync.WaitGroup
-	for manner, write := range writers {
+	for style, write := range writers {
 		for _, size := range []int{0, 1, 3000, 300_000} {
 			name, body := s.nextOf(size)
 			wg.Go(func() {
-				if err := write(out.dir, away, name, body); err != nil {
-					t.Errorf("%s, %d bytes: %v", manner, size, err)
+				if err := write(out.dir, tmpDir, name, body); err != nil {
+					t.Errorf("%s, %d bytes: %v", style, size, err)
 				}
 			})
 		}
 	}
 	wg.Wait()
-	r.await(patienceLimit, s.made())
-	waitFor(t, patienceLimit, "only hidden files are left", func() (bool, string) {
+	r.await(waitLimit, s.made())
+	waitFor(t, waitLimit, "only hidden files are left", func() (bool, string) {
 		left := slices.DeleteFunc(out.waiting(), isHidden)
 		return len(left)+len(out.claimed()) == 0, fmt.Sprintf("%q %q", left, out.claimed())
 	})
@@ -80,7 +80,7 @@ func TestAppendAfterAShortPause(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	out.awaitEmpty(patienceLimit)
+	out.awaitEmpty(waitLimit)
 	counted := 0
 	for name, whole := range whole {
 		if !whole {
@@ -123,10 +123,10 @@ func writeInTwo(path string, body []byte) (late bool, err error) {
 	return late, errors.Join(err, f.Close())
 }
 
-// TestOtherWaysToBeReady has writers that close the file between any two
+// TestOtherReadyModes has writers that close the file between any two
 // writes, for longer than auto would wait, where the producer says otherwise
 // when it is whole.
-func TestOtherWaysToBeReady(t *testing.T) {
+func TestOtherReadyModes(t *testing.T) {
 	t.Parallel()
 	reopened := func(path string, body []byte) error {
 		return inChunks(body, func(_ int, chunk []byte) error {
@@ -147,18 +147,18 @@ func TestOtherWaysToBeReady(t *testing.T) {
 			return os.WriteFile(path+".done", nil, 0o600)
 		},
 		"quiet": func(outbox, _, name string, body []byte) error { return reopened(filepath.Join(outbox, name), body) },
-		"rename": func(outbox, away, name string, body []byte) error {
-			if err := reopened(filepath.Join(away, name), body); err != nil {
+		"rename": func(outbox, tmpDir, name string, body []byte) error {
+			if err := reopened(filepath.Join(tmpDir, name), body); err != nil {
 				return err
 			}
-			return os.Rename(filepath.Join(away, name), filepath.Join(outbox, name))
+			return os.Rename(filepath.Join(tmpDir, name), filepath.Join(outbox, name))
 		},
 	}
 	for mode, write := range modes {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)
-			out, in, away := w.outbox("out", "c", "ready: "+mode, "settle: 2s"), w.inbox("in", "c"), w.mkdir("away")
+			out, in, tmpDir := w.outbox("out", "c", "ready: "+mode, "settle: 2s"), w.inbox("in", "c"), w.mkdir("away")
 			w.node("both", out, in).startReady()
 			r := readInbox(t, in.dir, takeSome)
 			s := newSamples(52)
@@ -166,14 +166,14 @@ func TestOtherWaysToBeReady(t *testing.T) {
 			for _, size := range []int{0, 1, 3000, 3000, 3000, 300_000} {
 				name, body := s.nextOf(size)
 				wg.Go(func() {
-					if err := write(out.dir, away, name, body); err != nil {
+					if err := write(out.dir, tmpDir, name, body); err != nil {
 						t.Error(err)
 					}
 				})
 			}
 			wg.Wait()
-			r.await(patienceLimit, s.made())
-			out.awaitEmpty(patienceLimit) // markers too
+			r.await(waitLimit, s.made())
+			out.awaitEmpty(waitLimit) // markers too
 			r.check(s.made())
 		})
 	}
@@ -203,11 +203,11 @@ func dyingWriter(t *testing.T, path string, half []byte) (kill func()) {
 	return kill
 }
 
-// TestWriterThatDiesHalfWay has writers that hold a file open for long and are
+// TestWriterKilledHalfway has writers that hold a file open for long and are
 // killed. While they live nothing is taken. Afterwards no one can tell a half
 // file from a whole one by looking at it: producers that may die write under
 // another name or use a done-file, and then nothing of it is ever taken.
-func TestWriterThatDiesHalfWay(t *testing.T) {
+func TestWriterKilledHalfway(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		mode, name string
@@ -224,7 +224,7 @@ func TestWriterThatDiesHalfWay(t *testing.T) {
 			both.startReady()
 			half := []byte(strings.Repeat("half", 1000))
 			kill := dyingWriter(t, filepath.Join(out.dir, test.name), half)
-			awaitOthersPass(t, out, in, "alive", test.mode)
+			awaitLaterFiles(t, out, in, "alive", test.mode)
 			if names := inboxNames(t, in); len(names) != 3 {
 				t.Fatalf("while its writer lives, the inbox has %q", names)
 			}
@@ -239,7 +239,7 @@ func TestWriterThatDiesHalfWay(t *testing.T) {
 				}
 				return
 			}
-			awaitOthersPass(t, out, in, "dead", test.mode)
+			awaitLaterFiles(t, out, in, "dead", test.mode)
 			if names := inboxNames(t, in); len(names) != 6 {
 				t.Errorf("the inbox has %q", names)
 			}
@@ -250,9 +250,9 @@ func TestWriterThatDiesHalfWay(t *testing.T) {
 	}
 }
 
-// awaitOthersPass sends three more files: when they have arrived, the outbox was
+// awaitLaterFiles sends three more files: when they have arrived, the outbox was
 // looked at several times.
-func awaitOthersPass(t *testing.T, out *outbox, in *inbox, prefix, mode string) {
+func awaitLaterFiles(t *testing.T, out *outbox, in *inbox, prefix, mode string) {
 	t.Helper()
 	for i := range 3 {
 		name := fmt.Sprintf("%s-%d", prefix, i)
@@ -271,7 +271,7 @@ func awaitOthersPass(t *testing.T, out *outbox, in *inbox, prefix, mode string) 
 // awaitWaitingFor waits until spools gives a reason with a word for a file.
 func awaitWaitingFor(t *testing.T, n *node, word string) {
 	t.Helper()
-	waitFor(t, patienceLimit, "reason with "+word, func() (bool, string) {
+	waitFor(t, waitLimit, "reason with "+word, func() (bool, string) {
 		spool := outboxOf(n)
 		for _, reason := range spool.Waiting {
 			if strings.Contains(reason.Reason, word) {
