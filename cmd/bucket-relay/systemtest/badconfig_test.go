@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// mistaken is a configuration in which nearly every line has a mistake. A line
-// that ends in a comment "# want: WORDS" must be reported with these words.
+// invalidConfig has an error in nearly every line. A line that ends in "# want: TEXT" must be
+// reported with a message that contains TEXT.
 const invalidConfig = `nmae: n1                         # want: nmae
 name: a/b                        # want: name
 data_dir: data
@@ -50,7 +50,7 @@ tests:
   - { name: a, cluster: c, outbox: nope }   # want: outbox
 `
 
-// invalidStatic is its static file.
+// invalidStatic is the static file of invalidConfig.
 const invalidStatic = `clusters:
   c:
     mode: some                   # want: mode
@@ -60,9 +60,8 @@ const invalidStatic = `clusters:
       - { id: z, address: 0.0.0.0, port: 1 }   # want: address
 `
 
-// TestAllConfigurationErrorsAreReportedAtOnce gives both commands that read a
-// configuration one full of mistakes: each is reported with its line and a
-// remedy, the exit code is 2, and nothing is created.
+// Both start and check must report each error with its line and a remedy, exit with code 2, and
+// create nothing.
 func TestAllConfigurationErrorsAreReportedAtOnce(t *testing.T) {
 	t.Parallel()
 	for _, command := range []string{"start", "check"} {
@@ -96,7 +95,7 @@ func TestAllConfigurationErrorsAreReportedAtOnce(t *testing.T) {
 	}
 }
 
-// checkReported looks for every wanted problem, as FILE:LINE:COL: MESSAGE; REMEDY.
+// checkReported checks that each expected error is reported as FILE:LINE:COL: MESSAGE; REMEDY.
 func checkReported(t *testing.T, output, file, config string) {
 	t.Helper()
 	lines := strings.Split(output, "\n")
@@ -117,8 +116,7 @@ func checkReported(t *testing.T, output, file, config string) {
 	}
 }
 
-// TestFailedStartChangesNothing has configurations that are whole, but cannot be
-// run: the exit code says so, and nothing is left behind.
+// A node that cannot start must exit with the right code and leave nothing behind.
 func TestFailedStartChangesNothing(t *testing.T) {
 	t.Parallel()
 	t.Run("no such file", func(t *testing.T) {

@@ -17,12 +17,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// TestBlackHoleDoesNotSlowOtherCollectors measures how fast files reach a healthy
-// collector while an uploader also has files for one that swallows its packets,
-// against an uploader of the same process that does not. Runs of the two take
-// turns, so that what else the machine does falls on both. The promise is that
-// less than 10 % is lost. The full run is held to it; beside other tests one run says
-// nothing about speed, but that all arrives.
+// The test measures throughput to a healthy collector while the same outbox has files for a
+// collector that drops all packets. The baseline is a second outbox in the same process. Runs
+// alternate so that other load affects both equally.
+//
+// A full-length run requires a loss of less than 10 %. Otherwise the test checks only that all
+// files arrive.
 func TestBlackHoleDoesNotSlowOtherCollectors(t *testing.T) {
 	parallelUnlessFull(t)
 	t.Run("no handshake", func(t *testing.T) {
@@ -40,27 +40,27 @@ func TestBlackHoleDoesNotSlowOtherCollectors(t *testing.T) {
 	})
 }
 
-// The size of one run. A hundredth as many files are for the sick collector, so that
-// to claim them costs nothing to speak of: that work is not what is measured.
+// The size of one run. Only 1 % of the files are for the unreachable collector, so that the cost of
+// claiming them does not affect the measurement.
 const (
 	holeFiles = 2000
 	holeStuck = holeFiles / 100
 	holeBytes = 1 << 10
 )
 
-// measureBesideBlackHole compares an outbox whose files also go to the
-// collector that swallow breaks with one where as many wait for nobody.
+// measureBesideBlackHole compares two outboxes. One also has files for the collector that swallow
+// breaks, and the other has as many files without a route.
 func measureBesideBlackHole(t *testing.T, swallow func(*testing.T, *world, *inbox)) {
 	w := newWorld(t)
 	beside, alone := w.outbox("beside", "a"), w.outbox("alone", "b")
-	// The files that go nowhere are looked at in both, and claimed in one.
+	// Both outboxes scan the undeliverable files, but only one claims them.
 	beside.nexthop, alone.nexthop = toCluster, `'name startsWith "sick." ? nil : "b"'`
 	a, b, unreachable := w.inbox("a", "a"), w.inbox("b", "b"), w.inbox("sick", "sick")
 	swallow(t, w, unreachable)
 	down, up := w.node("down", a, b), w.node("up", beside, alone)
 	down.startReady()
 	up.startReady()
-	// The first files tell the uploader whom it talks to.
+	// The first file makes the uploader discover the collector's capabilities.
 	for _, first := range []struct {
 		o  *outbox
 		in *inbox
@@ -72,14 +72,14 @@ func measureBesideBlackHole(t *testing.T, swallow func(*testing.T, *world, *inbo
 		}
 	}
 
-	enough, most, want := 1, 1, 0.0 // pairs
+	enough, most, want := 1, 1, 0.0 // enough and most count pairs of runs
 	if isFull() {
 		enough, most, want = 3, 31, 0.9
 	}
 	var ratios []float64
 	for round := 0; ; round++ {
 		var slow, plain time.Duration
-		if round%2 == 0 { // what was done just before weighs on what follows
+		if round%2 == 0 { // alternate the order, because a run affects the next one
 			slow, plain = timeRun(t, w, beside, a, round), timeRun(t, w, alone, b, round)
 		} else {
 			plain, slow = timeRun(t, w, alone, b, round), timeRun(t, w, beside, a, round)
@@ -99,7 +99,7 @@ func measureBesideBlackHole(t *testing.T, swallow func(*testing.T, *world, *inbo
 		}
 	}
 	held := claimedOf(beside, "sick")
-	for _, name := range beside.waiting() { // beyond the window they are not even claimed
+	for _, name := range beside.waiting() { // files beyond the window are not claimed
 		if strings.HasPrefix(name, "sick.") {
 			held++
 		}
@@ -107,15 +107,15 @@ func measureBesideBlackHole(t *testing.T, swallow func(*testing.T, *world, *inbo
 	if want := len(ratios) * holeStuck; held != want {
 		t.Errorf("%d files are held for the black hole, want %d", held, want)
 	}
-	// The runs may be over before the first request is given up.
+	// The runs may finish before the first request times out.
 	waitFor(t, waitLimit, "spools says why they wait", func() (bool, string) {
 		target := targetOf(up, "sick")
 		return target.State == httpapi.TargetBackoff && target.Reason != "", fmt.Sprintf("%+v", target)
 	})
 }
 
-// timeRun moves a directory full of files into an outbox and returns how long
-// it took until those for the healthy collector were in its inbox.
+// timeRun moves a set of files into an outbox and returns the time until the healthy collector has
+// published its share.
 func timeRun(t *testing.T, w *world, o *outbox, in *inbox, round int) time.Duration {
 	t.Helper()
 	store := w.mkdir(fmt.Sprintf("store-%s-%d", o.name, round))
@@ -158,8 +158,8 @@ func timeRun(t *testing.T, w *world, o *outbox, in *inbox, round int) time.Durat
 	return took
 }
 
-// fullBacklog returns a port whose listener accepts nothing and whose backlog is
-// full, so that the kernel drops every further SYN: who dials it hears nothing.
+// fullBacklog returns the port of a listener that accepts nothing and has a full backlog. The
+// kernel drops every further SYN, so a dial hangs.
 func fullBacklog(t *testing.T) (port int) {
 	t.Helper()
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)

@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// startBucket runs the command bucket with an input that stays open.
+// startBucket runs 'bucket-relay bucket' with a standard input that stays open.
 func startBucket(t *testing.T, args ...string) (*process, io.WriteCloser) {
 	t.Helper()
 	log := filepath.Join(t.TempDir(), "log")
@@ -31,13 +31,13 @@ func startBucket(t *testing.T, args ...string) (*process, io.WriteCloser) {
 		t.Fatal(err)
 	}
 	err = cmd.Start()
-	_ = out.Close() // the child has its own
+	_ = out.Close() // the child has its own descriptor
 	if err != nil {
 		t.Fatal(err)
 	}
 	p := &process{t: t, cmd: cmd, log: log, ended: make(chan struct{})}
 	go func() {
-		_ = cmd.Wait() // an exit code is no error here
+		_ = cmd.Wait() // callers check the exit code
 		p.state = cmd.ProcessState
 		close(p.ended)
 	}()
@@ -52,8 +52,8 @@ func mustWrite(t *testing.T, to io.Writer, text string) {
 	}
 }
 
-// buckets returns all that is in the files of dir, in the order of their names,
-// which for files of one slot is not the order of their lines.
+// buckets concatenates the bucket files in dir in name order. For files of one time slot, that may
+// differ from the order of the lines.
 func buckets(t *testing.T, dir string) string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "[0-9]*.bucket"))
@@ -71,7 +71,7 @@ func buckets(t *testing.T, dir string) string {
 	return all.String()
 }
 
-// awaitJournal waits until the journal in dir has some text.
+// awaitJournal waits until the journal in dir contains text.
 func awaitJournal(t *testing.T, dir, text string) {
 	t.Helper()
 	waitFor(t, waitLimit, "a journal with "+text, func() (bool, string) {
@@ -85,8 +85,7 @@ func awaitJournal(t *testing.T, dir, text string) {
 	})
 }
 
-// The signal comes when the program runs, and lines are in the pipe or come
-// right after it.
+// The signal arrives while lines are still in the pipe.
 func TestBucketWritesTheLastSliceOnASignal(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -100,8 +99,8 @@ func TestBucketWritesTheLastSliceOnASignal(t *testing.T) {
 	}
 }
 
-// Who was held up for longer than it waits, together with its writer, has not waited: the
-// last lines may just have come.
+// If the command and its writer are suspended for longer than the grace period, the last lines may
+// have only just arrived. The command must still read them.
 func TestBucketSuspendedAfterASignalRestartsItsWait(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -148,12 +147,11 @@ func TestKilledBucketResumesFromItsJournal(t *testing.T) {
 	}
 }
 
-// While nothing can be written the input is not read beyond what may wait, and
-// no line is dropped. Later all is there.
+// While the command cannot write, it reads no more than its buffer limit and drops no line.
 func TestBucketStopsReadingWhileNothingCanBeWritten(t *testing.T) {
 	t.Parallel()
 	skipUnderRace(t)
-	const line, lines = 1_000_000, 120 // fmt pads to no more
+	const line, lines = 1_000_000, 120 // fmt's maximum width
 	dir := t.TempDir()
 	p, in := startBucket(t, "--spool", dir, "--unit", "1s")
 	stage, aside := filepath.Join(dir, ".bucket", "="), filepath.Join(dir, ".bucket", "aside")
@@ -212,8 +210,8 @@ func TestBucketStopsReadingWhileNothingCanBeWritten(t *testing.T) {
 	}
 }
 
-// A writer that goes on does not hold up the end, but what it lost is said, and the line
-// that was cut is not taken for one.
+// A writer that keeps writing does not delay the exit. The command reports the unwritten input and
+// does not write the truncated last line.
 func TestBucketEndsSoonAfterASignal(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -10,10 +10,10 @@ import (
 	"time"
 )
 
-// cost is what a process has used up so far.
+// cost is a process's resource usage so far.
 type cost struct {
 	cpu   time.Duration
-	wakes int // times that a thread of it slept and was woken
+	wakes int // voluntary context switches of all threads
 }
 
 // costOf reads the cost of a process from /proc (proc_pid_stat(5)).
@@ -52,10 +52,10 @@ func mustRead(t testing.TB, path string) string {
 	return string(data)
 }
 
-// idle returns the share of a core and the wake-ups a second of each node over a span.
+// idle measures each node's share of a core and its wake-ups per second over span.
 func idle(t testing.TB, span time.Duration, nodes ...*node) (shares, wakes []float64) {
 	t.Helper()
-	pause(t, span/2) // what the start left to do
+	pause(t, span/2) // let the startup work finish
 	var before []cost
 	begun := time.Now()
 	for _, n := range nodes {
@@ -72,7 +72,7 @@ func idle(t testing.TB, span time.Duration, nodes ...*node) (shares, wakes []flo
 	return shares, wakes
 }
 
-// pause lets time pass: here nothing is to happen, so there is nothing to wait for.
+// pause sleeps for d. An idle measurement has no condition to wait for.
 func pause(t testing.TB, d time.Duration) {
 	t.Helper()
 	select {
@@ -81,12 +81,11 @@ func pause(t testing.TB, d time.Duration) {
 	}
 }
 
-// idleSpan is long enough for the schedule of ten seconds to come twice. The clock of
-// the processes has ticks of 10 ms.
+// idleSpan covers two runs of the ten-second schedule. CPU time has a resolution of 10 ms.
 const idleSpan = 25 * time.Second
 
-// skipUnlessFull skips a test that nothing but a machine of its own can pass. Those that
-// are left run at the same time, after all others: idle nodes don't disturb each other.
+// skipUnlessFull skips a test that needs the machine to itself. In a full-length run, these tests
+// run in parallel after all others, because idle nodes do not disturb each other.
 func skipUnlessFull(t *testing.T) {
 	if !isFull() {
 		t.Skip("measures, and needs a machine of its own: BUCKET_RELAY_FULL=1")
@@ -101,8 +100,7 @@ func outboxesOf(w *world, cluster string, n int) (out []any) {
 	return out
 }
 
-// Three nodes with ten outboxes and no network cost nothing while nothing is to
-// do: no wake-up but the schedule's, and the runtime's own.
+// Three static nodes with ten idle outboxes wake up only for the schedule and the Go runtime.
 func TestIdleOutboxesCostNothing(t *testing.T) {
 	skipUnlessFull(t)
 	w := newWorld(t)
@@ -114,8 +112,9 @@ func TestIdleOutboxesCostNothing(t *testing.T) {
 	}
 	shares, wakes := idle(t, idleSpan, nodes...)
 	for i := range nodes {
-		// Looks at directories every five seconds make two. Where one lasts a millisecond, Go's
-		// own watcher naps fifty times beside it: that makes twenty at most, and six were seen.
+		// Directory checks every five seconds cause two wake-ups per second. If a check takes a
+		// millisecond, the runtime's monitor thread adds fifty short sleeps. That gives at most
+		// twenty per second; six were measured.
 		if shares[i] >= 0.005 || wakes[i] > 20 {
 			t.Errorf("node %s takes %.2f %% of a core, want less than 0.5, and is woken %.0f times a second",
 				nodes[i].name, 100*shares[i], wakes[i])
@@ -123,11 +122,9 @@ func TestIdleOutboxesCostNothing(t *testing.T) {
 	}
 }
 
-// In a network that agrees there are raft's heartbeats and gossip's probes on top,
-// ten and five of them in a second, whatever there is to do. It is held to
-// some 1.4 times the wake-ups that were measured (node/DESIGN.md, Idle). What one costs
-// depends on the machine, up to twofold where it is a virtual one, so the time is only
-// held to what nothing but a mistake would take.
+// An idle network also has ten raft heartbeats and five gossip probes per second. The limits are
+// about 1.4 times the measured wake-ups (see node/DESIGN.md). A wake-up costs up to twice as much
+// on a virtual machine, so the CPU limits are loose and catch only bugs.
 func TestIdleNetworkCostsLittle(t *testing.T) {
 	skipUnlessFull(t)
 	w := newWorld(t)
@@ -139,7 +136,7 @@ func TestIdleNetworkCostsLittle(t *testing.T) {
 	for _, n := range nodes {
 		n.awaitReady()
 	}
-	awaitVoters(t, 3, nodes...) // the last becomes one after ten seconds
+	awaitVoters(t, 3, nodes...) // the last member becomes a voter after ten seconds
 	leader := awaitLeader(t, nodes...)
 	shares, wakes := idle(t, idleSpan, nodes...)
 	for i, n := range nodes {

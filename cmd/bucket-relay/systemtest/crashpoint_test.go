@@ -16,15 +16,15 @@ import (
 	"testing"
 )
 
-// crashCase says how one crash point is reached.
+// crashCase describes how to reach one crash point.
 type crashCase struct {
-	owner    string // node whose process crosses it: "up" or "down"
-	left     string // what must be on disk when it is crossed: claims, stage, dead, archive, or nothing in particular
+	owner    string // node that reaches the point: "up" or "down"
+	left     string // what must be on disk at the crash: "claims", "stage", "dead", "archive", or "" for no check
 	scenario scenario
 }
 
-// crashCases has every crash point of the spool. A point that no scenario
-// crosses, and one that is missing here, fails the test. The keys are for pointOf.
+// crashCases lists every crash point of the spool. The test fails if a point is missing or its
+// scenario does not reach it. See pointOf for the format of the names.
 var crashCases = map[string]crashCase{
 	"U0.claim-renamed": {"up", "claims", plain},
 	"U1.claimed":       {"up", "claims", plain},
@@ -62,9 +62,9 @@ var crashCases = map[string]crashCase{
 	"S7.only-ahead":      {"down", "", oneByOne},
 }
 
-// TestEveryCrashPoint kills the process at each crash point of the spool, at the first
-// crossing or at a later one (at full length at both), starts it again and checks that no
-// file is lost, none is published twice and none is seen in part.
+// The test kills the process at each crash point and restarts it. No file may be lost, published
+// twice or visible while incomplete. The crash happens either at the first crossing or at a later
+// one; a full-length run tries both.
 func TestEveryCrashPoint(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS == "windows" {
@@ -88,15 +88,14 @@ func TestEveryCrashPoint(t *testing.T) {
 	}
 }
 
-// pointOf returns the crash point that a name begins with. Words after it tell
-// several ways to the same point apart.
+// pointOf returns the crash point at the start of name. Any further words distinguish several ways
+// to reach the same point.
 func pointOf(name string) string {
 	point, _, _ := strings.Cut(name, " ")
 	return point
 }
 
-// checkPoints fails the test if the names leave out a crash point of the spool, or have
-// one that it has not.
+// checkPoints fails the test unless the names cover exactly the declared crash points.
 func checkPoints(t *testing.T, names iter.Seq[string]) {
 	t.Helper()
 	declared, named := declaredPoints(t), map[string]bool{}
@@ -113,8 +112,8 @@ func checkPoints(t *testing.T, names iter.Seq[string]) {
 	}
 }
 
-// declaredPoints reads the crash points from the source of the spool, which a
-// command may not import.
+// declaredPoints parses the crash points from the source of spool/disk, which packages below cmd
+// may not import.
 func declaredPoints(t *testing.T) []string {
 	t.Helper()
 	source := filepath.Join(repoRoot, "spool", "disk", "crash.go")
@@ -143,11 +142,10 @@ func declaredPoints(t *testing.T) []string {
 	return points
 }
 
-// maxWaves bounds how often a scenario is played until its point was crossed
-// often enough.
+// maxWaves limits how often a scenario is repeated to reach its crash point.
 const maxWaves = 40
 
-// crashRun is one crash: a world in which the owner of a crash point meets it.
+// crashRun is the state of one crash test. The owner is the node that reaches the crash point.
 type crashRun struct {
 	*world
 	point string
@@ -157,29 +155,28 @@ type crashRun struct {
 	out             *outbox
 	in              *inbox    // of down
 	reader          *reader   // of in
-	others          []*reader // of further inboxes, which get the same files
-	also            []string  // inboxes that share the files of in
-	crashed         bool      // the crash was
+	others          []*reader // of other inboxes, which each get every file
+	also            []string  // directories of inboxes that share the files with in
+	crashed         bool      // the owner has reached the crash point
 	cutProxy        *cutProxy // between up and down, in some scenarios
 	producer        *producer
 	samples         *samples
 }
 
-// scenario is a way to cross a crash point.
+// scenario is a way to reach a crash point.
 type scenario struct {
-	// build lays out the world before anything is started.
+	// build configures the world before any node starts.
 	build func(*crashRun)
 	// prepare runs once, when both nodes are ready; nil does nothing.
 	prepare func(*crashRun)
-	// wave crosses the point at least once, unless the owner dies of it.
+	// wave crosses the point at least once. It returns early if the owner dies.
 	wave func(*crashRun)
-	// finish ends what is left open, after the restart and one more wave; nil
-	// does nothing.
+	// finish resolves the remaining files after the restart and one more wave. It may be nil.
 	finish func(*crashRun)
 }
 
-// runCrash plays a scenario until the armed process died, starts it again
-// without the trap, and checks the invariants.
+// runCrash repeats a scenario until the owner dies, restarts the owner without the crash point, and
+// checks the invariants.
 func runCrash(t *testing.T, point string, nth int, c crashCase) {
 	w := newWorld(t)
 	r := &crashRun{world: w, point: point, nth: nth, samples: newSamples(uint64(nth))}
@@ -211,7 +208,7 @@ func runCrash(t *testing.T, point string, nth int, c crashCase) {
 	r.checkInvariants()
 }
 
-// trap is what arms the crash point in its owner's process, until it crashed.
+// crashEnv returns the environment that arms the crash point, if n is the owner and has not crashed yet.
 func (r *crashRun) crashEnv(n *node) []string {
 	if n != r.owner || r.crashed {
 		return nil
@@ -232,8 +229,7 @@ func (r *crashRun) awaitOr(what string, cond func() (bool, string)) {
 	})
 }
 
-// awaitDelivered waits until every file so far is in the inbox and over, or the
-// owner is dead.
+// awaitDelivered waits until every file is published and has left the outbox, or the owner is dead.
 func (r *crashRun) awaitDelivered() {
 	r.t.Helper()
 	r.awaitOr("files delivered", func() (bool, string) {
@@ -243,8 +239,7 @@ func (r *crashRun) awaitDelivered() {
 	})
 }
 
-// checkDeath makes sure that the owner died of the crash point, and in the
-// middle of something.
+// checkDeath checks that the owner died at the crash point and left the expected files on disk.
 func (r *crashRun) checkDeath(left string) {
 	r.t.Helper()
 	n := r.owner
@@ -267,7 +262,7 @@ func (r *crashRun) checkDeath(left string) {
 	}
 }
 
-// checkInvariants waits until all is delivered, and judges.
+// checkInvariants waits for all deliveries and checks that each file was published exactly once.
 func (r *crashRun) checkInvariants() {
 	r.t.Helper()
 	for _, reader := range append(r.others, r.reader) {

@@ -14,12 +14,12 @@ import (
 var plain = scenario{
 	build: func(r *crashRun) { r.pair() },
 	wave: func(r *crashRun) {
-		r.producer.drop(12) // they travel in one batch
+		r.producer.drop(12) // sent in one batch
 		r.awaitDelivered()
 	},
 }
 
-// oneByOne relays files that come alone, to an idle inbox.
+// oneByOne relays single files to an idle inbox.
 var oneByOne = scenario{
 	build: plain.build,
 	wave: func(r *crashRun) {
@@ -29,11 +29,10 @@ var oneByOne = scenario{
 	},
 }
 
-// letInboxesIdle takes the time after which an inbox is idle, which nothing but that time tells.
+// letInboxesIdle sleeps until an inbox counts as idle. That state cannot be observed from outside.
 func letInboxesIdle() { <-time.After(10 * time.Millisecond) }
 
-// pair lays out one outbox, one inbox and a node for each. The options are
-// those of the outbox.
+// pair creates one outbox, one inbox and a node for each. The options apply to the outbox.
 func (r *crashRun) pair(options ...string) {
 	r.in = r.inbox("c1", "json")
 	r.out = r.outbox("out", "json", options...)
@@ -56,7 +55,7 @@ func (r *crashRun) alsoTo(id string, options ...string) {
 	r.others = append(r.others, readInbox(r.t, in.dir, takeSome))
 }
 
-// halves relays files that do not come in one piece.
+// halves relays files that are too large for a single write.
 var halves = scenario{
 	build: func(r *crashRun) { r.pair() },
 	wave: func(r *crashRun) {
@@ -65,9 +64,8 @@ var halves = scenario{
 	},
 }
 
-// doneFile relays files whose producer says with a marker that they are
-// finished. A marker that is lost leaves its file in the outbox for ever, and
-// one that outlives its file stays there itself.
+// doneFile relays files that the producer marks as complete with a .done file. A lost marker would
+// leave its file in the outbox forever, and an orphaned marker would stay there too.
 var doneFile = scenario{
 	build: func(r *crashRun) { r.pair("ready: done-file") },
 	wave: func(r *crashRun) {
@@ -80,7 +78,7 @@ var doneFile = scenario{
 	},
 }
 
-// archiving keeps what was delivered. Every file must be kept, and only once.
+// archiving archives the delivered files. Each file must be archived exactly once.
 var archiving = scenario{
 	build: func(r *crashRun) {
 		r.pair(fmt.Sprintf("after: { archive: %q }", r.mkdir("archive")))
@@ -104,10 +102,10 @@ var archiving = scenario{
 	},
 }
 
-// rebinding gives the files of a one cluster to its second collector when the
-// first goes away, and to both again when it is back. Nothing may be on its way to
-// the first when it is killed: what it had published without an answer would go to
-// the second after failover_after, marked as a possible duplicate and rightly so.
+// rebinding uses a cluster of mode one. Files move to the second collector while the first is down,
+// and go to both once it is back. No request may be in flight when the first collector is killed.
+// Otherwise a file that it published without a receipt would correctly go to the second collector
+// after failover_after, as a possible duplicate.
 var rebinding = scenario{
 	build: func(r *crashRun) {
 		r.cluster("json", "mode: one", "failover_after: 1s")
@@ -139,7 +137,7 @@ var rebinding = scenario{
 	},
 }
 
-// targetState tells how a collector stands in the eyes of the node's outboxes.
+// targetState returns the state and reason that the node's outboxes report for a collector.
 func (n *node) targetState(collector string) string {
 	status, body := httpGet(n.w.t.Context(), n.admin+"/v1/spools")
 	var response struct {
@@ -160,8 +158,7 @@ func (n *node) targetState(collector string) string {
 	return "no such target"
 }
 
-// rewriting has files change after they were offered to a collector that was
-// not there: what is sent in the end goes under another id.
+// rewriting changes files after a failed delivery attempt, so they are finally sent under a new ID.
 var rewriting = scenario{
 	build: func(r *crashRun) { r.pair() },
 	wave: func(r *crashRun) {
@@ -182,14 +179,14 @@ var rewriting = scenario{
 	},
 }
 
-// tooLarge is refused for good by a collector with the option limited.
+// A collector with the option limited permanently rejects a file of tooLarge bytes.
 const (
 	tooLarge = 2000
 	limited  = "max_file_size: 1000"
 )
 
-// refusing has files that the collector refuses for good. In the end they are
-// retried with a collector that takes them.
+// refusing sends files that the collector rejects permanently. At the end, they are retried without
+// the size limit.
 var refusing = scenario{
 	build: func(r *crashRun) {
 		r.pair()
@@ -214,8 +211,8 @@ var refusing = scenario{
 	},
 }
 
-// retrying has files that one of three collectors has and the others refused,
-// and retries them one at a time, with collectors that take them.
+// retrying sends files that one of three collectors accepts and two reject. It then removes the
+// size limits and retries the dead letters one at a time.
 var retrying = scenario{
 	build: func(r *crashRun) {
 		r.pair()
@@ -245,7 +242,7 @@ var retrying = scenario{
 	finish: func(r *crashRun) { r.retryAll() },
 }
 
-// unlimit starts the collecting node again without limits.
+// removeLimits restarts the collecting node without size limits.
 func (r *crashRun) removeLimits() {
 	r.down.stop()
 	for _, in := range r.down.inboxes {
@@ -254,7 +251,7 @@ func (r *crashRun) removeLimits() {
 	r.down.startReady()
 }
 
-// retryAll retries every dead file, until there is none.
+// retryAll retries dead letters until none is left.
 func (r *crashRun) retryAll() {
 	waitFor(r.t, waitLimit, "no dead files", func() (bool, string) {
 		dead := r.listDead()
@@ -265,8 +262,8 @@ func (r *crashRun) retryAll() {
 	})
 }
 
-// listDead returns the ids of the dead files. One that several collectors refused has
-// the same id for each, and counts once.
+// listDead returns the distinct IDs of the dead letters. A file that several collectors rejected
+// has the same ID for each.
 func (r *crashRun) listDead() (ids []string) {
 	status, body := httpGet(r.t.Context(), r.up.admin+"/v1/dead")
 	var response struct {
@@ -286,7 +283,7 @@ func (r *crashRun) listDead() (ids []string) {
 	return ids
 }
 
-// retry retries one dead file. There may be no answer: the node may die of it.
+// retry retries one dead letter. The node may reach its crash point before it responds.
 func (r *crashRun) retry(id string) {
 	r.t.Helper()
 	req, err := http.NewRequestWithContext(r.t.Context(), http.MethodPost, r.up.admin+"/v1/dead/"+id+"/retry", nil)
@@ -317,8 +314,8 @@ var cutting = scenario{
 	},
 }
 
-// recovering lets the collector die in the middle of a group, and then in the
-// recovery of that group.
+// recovering kills the collector while it publishes a group of files, and again while it recovers
+// that group.
 var recovering = scenario{
 	build: func(r *crashRun) { r.pair() },
 	wave: func(r *crashRun) {

@@ -8,19 +8,18 @@ import (
 	"testing"
 )
 
-// cutter is a wire between an uploader and a collector that breaks when it is
-// told to.
+// cutProxy is a TCP proxy between an uploader and a collector that cuts its connections on demand.
 type cutProxy struct {
 	port   int // on 127.0.0.1
 	target string
 	wg     sync.WaitGroup
 
 	mu    sync.Mutex
-	left  int64 // bytes until the cut; negative: none is due
+	left  int64 // bytes until the cut; negative if no cut is scheduled
 	conns map[net.Conn]struct{}
 }
 
-// newCutProxy starts a wire to a port of 127.0.0.1, which ends with the test.
+// newCutProxy starts a proxy to a port on 127.0.0.1. It stops at the end of the test.
 func newCutProxy(t testing.TB, target int) *cutProxy {
 	t.Helper()
 	ln, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(freePort(t))))
@@ -41,8 +40,8 @@ func newCutProxy(t testing.TB, target int) *cutProxy {
 	return c
 }
 
-// cutAfter has every connection cut when n more bytes went to the collector.
-// Those made later are whole again.
+// cutAfter cuts all connections once n more bytes have gone to the collector. Later connections are
+// not affected.
 func (c *cutProxy) cutAfter(n int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -68,9 +67,9 @@ func (c *cutProxy) acceptLoop(ln net.Listener) {
 	}
 }
 
-// carry copies one direction. Its end is the end of both.
+// pipe copies one direction and then closes both connections.
 func (c *cutProxy) pipe(to net.Conn, from io.Reader) {
-	_, _ = io.Copy(to, from) // a broken wire is what this is for
+	_, _ = io.Copy(to, from) // errors are expected after a cut
 	_ = to.Close()
 	if conn, ok := from.(io.Closer); ok {
 		_ = conn.Close()
@@ -87,7 +86,7 @@ func (c *cutProxy) cut() {
 	clear(c.conns)
 }
 
-// counted counts what goes to the collector.
+// countingConn counts the bytes sent to the collector and triggers the cut.
 type countingConn struct {
 	net.Conn
 	c *cutProxy

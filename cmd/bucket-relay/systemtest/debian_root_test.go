@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// Debian and Ubuntu write the host's own name into /etc/hosts as 127.0.1.1. With
-// that name to advertise, nodes meet and vote all the same.
+// Debian and Ubuntu map the host's own name to 127.0.1.1 in /etc/hosts. Nodes that advertise that
+// name must still form a network.
 func TestNetworkFormsWhenOwnHostNameResolvesToLoopback(t *testing.T) {
 	w := newWorld(t)
 	nodes, _, _ := newTrio(w)
@@ -34,7 +34,7 @@ func TestNetworkFormsWhenOwnHostNameResolvesToLoopback(t *testing.T) {
 		if err := os.WriteFile(file, []byte(hosts.String()), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		// 'ip netns exec' gives the process mounts of its own.
+		// 'ip netns exec' gives the process its own mount namespace.
 		n.wrap = append(n.wrap, "sh", "-c", `mount --bind "$0" /etc/hosts && exec "$@"`, file)
 	}
 	for _, n := range nodes {

@@ -15,10 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fullDisk is a way in which a small file system can have no room.
+// fullDisk is a small file system and a way to fill it.
 type fullDisk struct {
 	mount func(t *testing.T, dir string)
-	fill  func(t testing.TB, dir string) (path string) // what to remove to have room again
+	fill  func(t testing.TB, dir string) (path string) // returns the path to remove to free the space
 }
 
 var fullDisks = map[string]fullDisk{
@@ -28,9 +28,8 @@ var fullDisks = map[string]fullDisk{
 	"ext4-inodes":  {func(t *testing.T, dir string) { newDisk(t, dir, 16, "-N", "256") }, fillInodes},
 }
 
-// TestFullInbox fills the file system of an inbox: the collector says 507 at
-// once and shows nothing partial, also after a restart, and goes on by itself
-// when there is room.
+// A collector with a full file system responds 507 at once and publishes no partial file, also
+// after a restart. It resumes by itself when space is free.
 func TestFullInbox(t *testing.T) {
 	needRoot(t)
 	for name, full := range fullDisks {
@@ -86,8 +85,7 @@ func testFullInbox(t *testing.T, full fullDisk, restart bool) {
 	}
 }
 
-// checkFull sends a file announced with 100-continue: the answer is 507, at once
-// and instead of the go-ahead.
+// checkFull announces a file with Expect: 100-continue, and checks for an immediate 507 response.
 func checkFull(t *testing.T, in *inbox) {
 	t.Helper()
 	start := time.Now()
@@ -106,8 +104,7 @@ func checkFull(t *testing.T, in *inbox) {
 	}
 }
 
-// TestInboxFillsRepeatedly relays several times what fits, to a consumer that
-// takes the files.
+// The test relays several times the inbox's capacity while a consumer removes the files.
 func TestInboxFillsRepeatedly(t *testing.T) {
 	needRoot(t)
 	w := newWorld(t)
@@ -126,9 +123,9 @@ func TestInboxFillsRepeatedly(t *testing.T) {
 	in.checkStage()
 }
 
-// TestFullOutbox fills the file system of an outbox with files that wait for
-// their collector. They must leave all the same, also after a restart, with some
-// of them claimed before it or none: nobody else makes room.
+// The outbox's file system is full of files that wait for their collector. They must still be
+// delivered, because nothing else frees space. This also holds after a restart, with or without
+// existing claims.
 func TestFullOutbox(t *testing.T) {
 	needRoot(t)
 	for name, full := range fullDisks {
@@ -177,8 +174,7 @@ func testFullOutbox(t *testing.T, full fullDisk, when string) {
 	}
 }
 
-// writeUntilFull makes sure that the producer itself can put nothing more into
-// its outbox, without leaving half a file there.
+// writeUntilFull checks that the producer cannot add a file. It leaves no partial file in the outbox.
 func writeUntilFull(p *producer) {
 	p.t.Helper()
 	tmp := filepath.Join(p.tmp, "more")
@@ -195,8 +191,8 @@ func writeUntilFull(p *producer) {
 	}
 }
 
-// TestFullArchive has no room to keep what was delivered. It stays claimed, is
-// not delivered again, and is kept when there is room.
+// While the archive is full, delivered files stay claimed and are not sent again. They are archived
+// when space is free.
 func TestFullArchive(t *testing.T) {
 	needRoot(t)
 	for name, full := range fullDisks {
@@ -226,8 +222,8 @@ func TestFullArchive(t *testing.T) {
 	}
 }
 
-// TestFullDataDir has no room for raft's log. Files go on, a change of the network waits until there is room, and the
-// node can be stopped and started meanwhile.
+// While raft cannot write its log, files still flow and the node can be restarted. Changes to the
+// table wait for free space.
 func TestFullDataDir(t *testing.T) {
 	needRoot(t)
 	w := newWorld(t)
@@ -238,7 +234,7 @@ func TestFullDataDir(t *testing.T) {
 	n.startReady()
 	mustRelay(t, out, []*inbox{in}, 5)
 	filler := fillBytes(t, n.dataDir())
-	for i := range 9 { // the first ones may find room in the log
+	for i := range 9 { // the first writes may still fit in the log
 		n.setCluster(fmt.Sprintf("c%d", i), "one")
 	}
 	waitFor(t, waitLimit, "the node says that its disk is full", func() (bool, string) {

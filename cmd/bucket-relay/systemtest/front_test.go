@@ -23,23 +23,22 @@ import (
 	"time"
 )
 
-// front stands before a collector of ours, at the port that uploaders are told,
-// and misbehaves until it is mended. What it lets through really arrives, so a
-// test also sees what the fault did behind the uploader's back.
+// faultProxy takes a collector's place in the table and misbehaves until it is repaired. Requests
+// that it forwards reach the real collector, so a test also sees effects that the uploader cannot
+// see.
 type faultProxy struct {
 	port     int
 	proxy    *httputil.ReverseProxy
 	hits     atomic.Int64
-	repaired chan struct{} // closed when the fault is over
+	repaired chan struct{} // closed by repair
 	repair   func()
 	fault    fault
 }
 
-// fault answers a request in the place of the collector.
+// fault handles a request instead of the collector.
 type fault func(f *faultProxy, w http.ResponseWriter, r *http.Request)
 
-// newFaultProxy puts a front before an inbox and into the table in its place. A nil
-// fault passes everything on.
+// newFaultProxy starts a proxy for an inbox and lists it in the table. A nil fault forwards everything.
 func newFaultProxy(t testing.TB, in *inbox, bad fault) *faultProxy {
 	t.Helper()
 	behind := &url.URL{Scheme: "http", Host: net.JoinHostPort("127.0.0.1", strconv.Itoa(in.port))}
@@ -95,8 +94,7 @@ func serveHTTPAt(t testing.TB, address string, h http.Handler) (port int) {
 	return ln.Addr().(*net.TCPAddr).Port
 }
 
-// faults are the ways in which a collector, or what stands before it, can fail.
-// The names are those of clusters.
+// faults are the ways in which a collector or a proxy can fail. The names also serve as cluster names.
 var faults = map[string]fault{
 	"answers-500": func(_ *faultProxy, w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
@@ -161,26 +159,26 @@ var faults = map[string]fault{
 	},
 }
 
-// ask hands the request to the collector and keeps the answer.
+// forward sends the request to the collector and returns the response.
 func (f *faultProxy) forward(r *http.Request) (status int, body string) {
 	rec := &recorder{header: http.Header{}}
 	f.proxy.ServeHTTP(rec, r)
 	return rec.status, rec.body.String()
 }
 
-// falsify passes the request on and changes the answer.
+// falsify forwards the request and alters the response.
 func (f *faultProxy) falsify(w http.ResponseWriter, r *http.Request, pattern *regexp.Regexp, replacement string) {
 	status, body := f.forward(r)
 	w.WriteHeader(status)
 	_, _ = io.WriteString(w, pattern.ReplaceAllString(body, replacement))
 }
 
-// cut writes text as it is and then resets the connection.
+// cut writes text verbatim and closes the connection. If text is empty, it resets the connection.
 func (f *faultProxy) cut(w http.ResponseWriter, text string) {
 	conn := hijack(w)
 	_, _ = io.WriteString(conn, text)
 	if text == "" {
-		_ = conn.(*net.TCPConn).SetLinger(0) // a reset, which would also take back the text
+		_ = conn.(*net.TCPConn).SetLinger(0) // a reset would discard unsent text
 	}
 	_ = conn.Close()
 }
@@ -193,7 +191,7 @@ func hijack(w http.ResponseWriter) net.Conn {
 	return conn
 }
 
-// recorder keeps an answer.
+// recorder is an http.ResponseWriter that stores the response.
 type recorder struct {
 	header http.Header
 	status int
@@ -213,15 +211,14 @@ func (r *recorder) Write(p []byte) (int, error) {
 	return r.body.Write(p)
 }
 
-// toCluster is a next hop for files whose names begin with that of their cluster.
+// toCluster is a nexthop expression for files whose names start with their cluster's name.
 const toCluster = `'split(name, ".")[0]'`
 
-// fileSizes has every way in which a file may travel: empty, in a batch,
-// announced, and in a request of its own that is worth resuming.
+// fileSizes covers every kind of transfer: empty, batched, with Expect: 100-continue, and resumable.
 var fileSizes = []int{0, 1, 1000, 1000, 70_000, 300_000, 1_300_000}
 
-// dropFiles renames one file of each size into an outbox. The names are
-// <cluster>.<number>.<start of the digest>.bin; they are returned.
+// dropFiles renames one file of each size into an outbox and returns the names, which have the form
+// <cluster>.<number>.<digest prefix>.bin.
 func dropFiles(t testing.TB, outbox, cluster string, sizes ...int) (names []string) {
 	t.Helper()
 	tmp := filepath.Join(t.TempDir(), "file")
@@ -246,7 +243,7 @@ func fileSum(body []byte) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// inboxNames lists what a consumer sees.
+// inboxNames lists the names that a consumer sees in the inbox.
 func inboxNames(t testing.TB, in *inbox) []string {
 	t.Helper()
 	entries, err := os.ReadDir(in.dir)
@@ -275,8 +272,7 @@ func awaitFiles(t testing.TB, names []string, ins ...*inbox) {
 	})
 }
 
-// checkFiles fails the test unless the inboxes together hold each of the
-// files once, whole, and nothing else.
+// checkFiles fails the test unless the inboxes together hold exactly the named files, each once and intact.
 func checkFiles(t testing.TB, names []string, ins ...*inbox) {
 	t.Helper()
 	var present []string

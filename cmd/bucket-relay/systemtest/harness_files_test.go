@@ -14,21 +14,20 @@ import (
 	"testing"
 )
 
-// samples makes files whose names tell what is in them, so that a reader can
-// judge each one alone: <number>-<start of the SHA-256 in hex>.json. The same
-// seed gives the same files. Safe for concurrent use.
+// samples generates files whose names contain their checksum, so that a reader can verify each file
+// by itself: <number>-<SHA-256 prefix in hex>.json. The same seed gives the same files. It is safe
+// for concurrent use.
 type samples struct {
 	seed uint64
 	n    atomic.Int64
 }
 
-// newSamples starts a series of samples.
 func newSamples(seed uint64) *samples { return &samples{seed: seed} }
 
-// made is how many there are; they are numbered from 0.
+// made returns the number of samples so far. Samples are numbered from 0.
 func (s *samples) made() int { return int(s.n.Load()) }
 
-// next makes the next sample: 0–4 KiB, one in a thousand up to 3 MiB.
+// next generates the next sample. Most have 0–4 KiB, and one in a thousand has up to 3 MiB.
 func (s *samples) next() (name string, body []byte) {
 	i := s.made()
 	size := rand.New(rand.NewPCG(s.seed, uint64(i))).IntN(4 << 10)
@@ -55,11 +54,11 @@ func sampleSum(body []byte) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// published is the name of a sample in an inbox, with the suffix of a second one.
+// sampleName matches a sample's name in an inbox, including the suffix added after a name conflict.
 var sampleName = regexp.MustCompile(`^(\d{6,})-([0-9a-f]{16})(~[0-9a-f]+)?\.json$`)
 
-// identifySample tells which sample a published file is. The error says that
-// it is none, or not whole.
+// identifySample returns the number of a published sample. It returns an error if the file is not a
+// sample or is damaged.
 func identifySample(name string, body []byte) (id string, err error) {
 	m := sampleName.FindStringSubmatch(name)
 	if m == nil {
@@ -80,7 +79,6 @@ type producer struct {
 	samples *samples
 }
 
-// newProducer makes a producer for an outbox.
 func newProducer(t testing.TB, outbox string, s *samples) *producer {
 	t.Helper()
 	return &producer{t: t, outbox: outbox, tmp: t.TempDir(), samples: s}
@@ -116,8 +114,8 @@ func (p *producer) rename(name string, body []byte) {
 	}
 }
 
-// begin writes the first halves of the next n samples where they can be seen
-// unfinished; finish writes the rest.
+// begin writes the first half of the next n samples directly into the outbox and keeps the files
+// open. finish writes the rest and closes them.
 func (p *producer) begin(n int) (finish func()) {
 	p.t.Helper()
 	type unfinished struct {

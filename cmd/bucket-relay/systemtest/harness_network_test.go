@@ -13,24 +13,23 @@ import (
 	"time"
 )
 
-// The part of the harness for networks that agree: nodes with raft and gossip,
-// each on a loopback address of its own.
+// This part of the harness builds networks with raft and gossip. Each node has its own loopback address.
 
-// netConfig is a node's place in a network: where it listens, whom it knows.
+// netConfig holds a node's network settings: its addresses and the nodes that it contacts.
 type netConfig struct {
 	ip           string
 	raft, gossip int      // ports
 	join         []string // gossip addresses
 	expect       int
-	servers      []string // URLs; then it is a client and has neither raft nor gossip
+	servers      []string // URLs; if set, the node is a client without raft and gossip
 	heartbeat    string
 	options      []string // more lines of the network section
-	insecure     bool     // the address is none of loopback
-	plainFrom    string   // address from which strangers come in plain
-	advertise    string   // a name; then raft and gossip listen on every interface
+	insecure     bool     // sets insecure: true, as a non-loopback address requires
+	plainFrom    string   // address from which unencrypted requests are accepted
+	advertise    string   // a host name; if set, raft and gossip listen on every interface
 }
 
-// yaml renders what the configuration says of it.
+// yaml renders the settings as part of a configuration file.
 func (p *netConfig) yaml() string {
 	var b strings.Builder
 	if p.insecure {
@@ -76,10 +75,9 @@ var loopbacks = struct {
 	next int
 }{next: 1}
 
-// loopback returns an address of 127.0.0.0/8 that this test binary gives out once.
-// Another run at the same time uses others: the ports of collectors are the
-// network's choice, so at the same address the files of one run would go to the
-// other's while a node of it is down.
+// loopback returns an address in 127.0.0.0/8 that it has not returned before. The process ID
+// separates concurrent test runs. Every network assigns the same collector ports, so with a shared
+// address one run's files could reach another run's collector while a node is down.
 func loopback() string {
 	loopbacks.Lock()
 	defer loopbacks.Unlock()
@@ -87,7 +85,7 @@ func loopback() string {
 	return fmt.Sprintf("127.%d.%d.%d", 1+os.Getpid()%250, 10+loopbacks.next/250, 1+loopbacks.next%250)
 }
 
-// member adds a full node of a network. It joins nobody until told whom.
+// member adds a node that runs raft and gossip. Use bootstrapTogether or joinVia to give it peers.
 func (w *world) member(name string, spools ...any) *node {
 	w.t.Helper()
 	n := w.node(name, spools...)
@@ -96,7 +94,7 @@ func (w *world) member(name string, spools ...any) *node {
 	return n
 }
 
-// client adds a node that follows others over HTTP only.
+// client adds a client node, which follows the table of the servers over HTTP.
 func (w *world) client(name string, servers []*node, spools ...any) *node {
 	w.t.Helper()
 	n := w.member(name, spools...)
@@ -107,14 +105,13 @@ func (w *world) client(name string, servers []*node, spools ...any) *node {
 	return n
 }
 
-// move gives a stopped node other addresses, all of them.
+// move gives a stopped node a new IP address and new ports.
 func (n *node) move() {
 	n.net.ip, n.net.raft, n.net.gossip = loopback(), freePort(n.w.t), freePort(n.w.t)
 	n.admin = fmt.Sprintf("http://%s:%d", n.net.ip, freePort(n.w.t))
 }
 
-// netInbox makes an inbox whose collector the network gives a port, and an id
-// too when id is empty.
+// netInbox creates an inbox whose port the network assigns. If id is empty, the ID is assigned too.
 func (w *world) netInbox(id, cluster string, options ...string) *inbox {
 	w.t.Helper()
 	dir := id
@@ -124,7 +121,7 @@ func (w *world) netInbox(id, cluster string, options ...string) *inbox {
 	return &inbox{t: w.t, id: id, cluster: cluster, dir: w.mkdir("in-" + dir), options: options}
 }
 
-// together tells nodes the same flags: form a network of as many as they are.
+// bootstrapTogether configures the nodes to form one new network.
 func bootstrapTogether(nodes ...*node) {
 	var all []string
 	for _, n := range nodes {
@@ -135,7 +132,7 @@ func bootstrapTogether(nodes ...*node) {
 	}
 }
 
-// joining tells nodes to join one that is there.
+// joinVia configures the nodes to join the existing network of seed.
 func joinVia(seed *node, nodes ...*node) {
 	for _, n := range nodes {
 		n.net.join, n.net.expect = []string{seed.net.gossipAddr()}, 0
@@ -152,7 +149,7 @@ func startAll(nodes ...*node) {
 	}
 }
 
-// nodeStatus is the part of GET /v1/status that the tests look at.
+// nodeStatus is the part of GET /v1/status that the tests use.
 type nodeStatus struct {
 	NodeID    string `json:"node_id"`
 	Name      string `json:"name"`
@@ -166,7 +163,7 @@ type nodeStatus struct {
 	Remedy    string `json:"remedy"`
 }
 
-// status returns what the node says of itself; the zero value when it does not answer.
+// status returns the node's status, or the zero value if the node does not respond.
 func (n *node) status() nodeStatus {
 	n.w.t.Helper()
 	var st nodeStatus
@@ -174,7 +171,7 @@ func (n *node) status() nodeStatus {
 	return st
 }
 
-// get decodes an answer of the node and reports whether there was one.
+// get decodes the response to a GET request, and reports whether its status was 200.
 func (n *node) get(path string, into any) bool {
 	n.w.t.Helper()
 	status, body := n.httpGet(path)
@@ -187,7 +184,7 @@ func (n *node) get(path string, into any) bool {
 	return true
 }
 
-// httpGet asks the node.
+// httpGet sends a GET request to the node's admin API.
 func (n *node) httpGet(path string) (status int, body string) {
 	client := n.http
 	if client == nil {
@@ -244,8 +241,8 @@ func (n *node) awaitCollector(id string) (c netCollector) {
 	return c
 }
 
-// awaitCollectors waits until the node sends to all of them: what it takes before goes to those
-// that it knows.
+// awaitCollectors waits until the node's table has all the collectors. A file that is claimed
+// earlier goes only to the collectors known at that time.
 func (n *node) awaitCollectors(ids ...string) {
 	n.w.t.Helper()
 	for _, id := range ids {
@@ -253,7 +250,7 @@ func (n *node) awaitCollectors(ids ...string) {
 	}
 }
 
-// leaderAmong returns the one node that leads, nil while none or several do.
+// leaderAmong returns the leader, or nil if no node or several nodes claim that role.
 func leaderAmong(nodes ...*node) (leader *node) {
 	for _, n := range nodes {
 		if !n.running() {
@@ -285,13 +282,13 @@ func awaitLeader(t testing.TB, nodes ...*node) (leader *node) {
 	return leader
 }
 
-// setCluster writes through a node, once: status 0 means there was no answer.
+// setCluster tries once to set a cluster's mode through the node. Status 0 means no response.
 func (n *node) setCluster(name, mode string) (status int, body string) {
 	n.w.t.Helper()
 	return n.httpDo(http.MethodPut, "/v1/clusters/"+name, fmt.Sprintf(`{"mode":%q}`, mode))
 }
 
-// mustSetCluster is setCluster until a leader has taken it: on a busy machine another may just be elected.
+// mustSetCluster repeats setCluster until it succeeds, since a busy machine may be between two leaders.
 func (n *node) mustSetCluster(name, mode string) {
 	n.w.t.Helper()
 	waitFor(n.w.t, waitLimit, "cluster "+name+" to be set through "+n.name, func() (bool, string) {
@@ -324,7 +321,7 @@ func awaitEqualTables(t testing.TB, limit time.Duration, nodes ...*node) {
 		first, all := "", []string{}
 		equal := true
 		for i, n := range nodes {
-			// Alive and Absent are each node's own view, and no part of the table.
+			// Alive and Absent are each node's own view and are not replicated.
 			table := n.table()
 			for _, cl := range table.Clusters {
 				for i := range cl.Collectors {
@@ -342,8 +339,7 @@ func awaitEqualTables(t testing.TB, limit time.Duration, nodes ...*node) {
 	})
 }
 
-// httpDo sends the node one request with a JSON body; status 0 means that there
-// was no answer.
+// httpDo sends the node one request with a JSON body. Status 0 means no response.
 func (n *node) httpDo(method, path, body string) (status int, response string) {
 	n.w.t.Helper()
 	client := n.http

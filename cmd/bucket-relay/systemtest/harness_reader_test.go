@@ -13,23 +13,22 @@ import (
 	"time"
 )
 
-// action is what the next service does with a file that it found in its inbox.
+// action is what a consumer does with a file in its inbox.
 type action int
 
 const (
-	leave  action = iota // look at it and leave it there
-	remove               // take it by removing it
-	move                 // take it by renaming it elsewhere
+	leave  action = iota // read the file and keep it in the inbox
+	remove               // delete the file
+	move                 // rename the file out of the inbox
 )
 
-// reader is the next service: it looks at the inbox all along, reads each file
-// as soon as it sees it, and takes some. It never looks at the relay's own
-// directory. It notes what must never be seen: a file that is not whole, a
-// strange name, a file that vanishes or is replaced.
+// reader plays the consumer of an inbox. It scans continuously, reads each file as soon as it
+// appears, and takes some files. It ignores the .relay directory. It records as a fault any
+// incomplete file, unknown name, or file that vanishes or is replaced.
 type reader struct {
 	t        testing.TB
 	dirs     []string
-	movedDir string // where taken files are moved
+	movedDir string // destination of the action move
 	identify func(name string, body []byte) (id string, err error)
 	take     func(name string) action
 	stopOnce sync.Once
@@ -37,28 +36,28 @@ type reader struct {
 	ended    chan struct{}
 
 	mu     sync.Mutex
-	left   map[string]os.FileInfo // files that lie there, by path
+	left   map[string]os.FileInfo // files still in the inbox, by path
 	count  map[string]int         // how often each file was published, by id
-	names  map[string][]string    // under which names
+	names  map[string][]string    // the published names, by id
 	faults []string
 }
 
-// readInbox starts to read an inbox of samples. take decides what becomes of a
-// file; nil leaves all of them. It stops with the test, or with check.
+// readInbox starts reading an inbox of samples. take chooses the action for each file; nil leaves
+// all files. The reader stops when check is called or the test ends.
 func readInbox(t testing.TB, dir string, take func(name string) action) *reader {
 	t.Helper()
 	return readInboxOf(t, dir, identifySample, take)
 }
 
-// readInboxOf is readInbox for other files than samples: identify says which
-// of the produced files one is, or what is wrong with it.
+// readInboxOf is readInbox for files that are not samples. identify returns a file's ID, or an
+// error if the file is damaged.
 func readInboxOf(t testing.TB, dir string, identify func(string, []byte) (string, error), take func(string) action) *reader {
 	t.Helper()
 	return readInboxesOf(t, []string{dir}, identify, take)
 }
 
-// readInboxesOf is readInboxOf for inboxes that share the files, as those of a
-// cluster of mode one do: each file must come to one of them.
+// readInboxesOf is readInboxOf for inboxes that share the files, as in a cluster of mode one. Each
+// file must arrive in exactly one of them.
 func readInboxesOf(t testing.TB, dirs []string, identify func(string, []byte) (string, error), take func(string) action) *reader {
 	t.Helper()
 	r := &reader{
@@ -79,8 +78,7 @@ func readInboxesOf(t testing.TB, dirs []string, identify func(string, []byte) (s
 // takeAll is a consumer that leaves the inbox empty.
 func takeAll(string) action { return remove }
 
-// takeSome is a consumer that removes some files, moves some and leaves some,
-// which follows from the name alone.
+// takeSome is a consumer that removes, moves or leaves a file depending only on its name.
 func takeSome(name string) action {
 	sum := 0
 	for _, c := range []byte(name) {
@@ -89,7 +87,7 @@ func takeSome(name string) action {
 	return []action{remove, move, remove, leave}[sum%4]
 }
 
-// stop ends the reading.
+// stop stops the reader and waits for its goroutine.
 func (r *reader) stop() {
 	r.stopOnce.Do(func() { close(r.stopping) })
 	<-r.ended
@@ -111,7 +109,7 @@ func (r *reader) readLoop() {
 	}
 }
 
-// look reads every file that was not there the last time.
+// scan reads every file that has appeared since the last scan.
 func (r *reader) scan() error {
 	for _, dir := range r.dirs {
 		names, err := listNames(dir)
@@ -140,7 +138,7 @@ func listNames(dir string) ([]string, error) {
 	return names, errors.Join(err, d.Close())
 }
 
-// read reads one file, judges it and takes it.
+// read verifies one file, counts it and applies the consumer's action.
 func (r *reader) read(path string) {
 	name := filepath.Base(path)
 	body, info, err := readWhole(path)
@@ -174,11 +172,11 @@ func (r *reader) read(path string) {
 		r.fault("%q vanished: %v", path, err)
 	}
 	r.mu.Lock()
-	delete(r.left, path) // the name may come again
+	delete(r.left, path) // the name may be reused
 	r.mu.Unlock()
 }
 
-// readWhole reads a file and tells which one it was.
+// readWhole returns a file's content and the FileInfo of the same open file.
 func readWhole(path string) (body []byte, info os.FileInfo, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -201,7 +199,7 @@ func (r *reader) fault(format string, args ...any) {
 	}
 }
 
-// seen is how many different files have been published.
+// seen returns the number of distinct files published so far.
 func (r *reader) seen() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -222,17 +220,17 @@ func (r *reader) await(limit time.Duration, n int) {
 	var listedAt time.Time
 	waitFor(r.t, limit, fmt.Sprintf("%d files in %s", n, r.label()), func() (bool, string) {
 		seen := r.seen()
-		if time.Since(listedAt) > time.Second { // it takes a while
+		if time.Since(listedAt) > time.Second { // too slow to do on every poll
 			missing, listedAt = r.missing(n, 5), time.Now()
 		}
 		return seen >= n, fmt.Sprintf("%d files, missing e.g. %q", seen, missing)
 	})
 }
 
-// what names the inboxes in messages.
+// label names the inboxes in failure messages.
 func (r *reader) label() string { return filepath.Base(r.dirs[0]) }
 
-// missing lists up to some of the samples 0 to n-1 that were never seen.
+// missing lists the samples from 0 to n-1 that were never seen. some limits the length of the list.
 func (r *reader) missing(n, some int) (ids []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -244,9 +242,8 @@ func (r *reader) missing(n, some int) (ids []string) {
 	return ids
 }
 
-// check looks once more, stops reading and fails the test unless each of the
-// samples 0 to n-1 was published exactly once, whole, and those that were left
-// are still there, untouched.
+// check stops the reader and scans once more. It fails the test unless each sample from 0 to n-1
+// was published exactly once and intact, and the files left in the inbox are unchanged.
 func (r *reader) check(n int) {
 	r.t.Helper()
 	ids := make([]string, n)
@@ -292,7 +289,7 @@ func (r *reader) checkIDs(ids ...string) {
 	}
 }
 
-// checkLeft reads again what was left in the inbox: nobody else may touch it.
+// checkLeft rereads the files left in the inbox. The relay must not touch a published file.
 func (r *reader) checkLeft() {
 	for path, was := range r.left {
 		body, is, err := readWhole(path)

@@ -20,28 +20,28 @@ import (
 	"time"
 )
 
-// waitLimit is how long the tests wait for what should take milliseconds,
-// on a machine that is busy with other things.
+// waitLimit is how long the tests wait for a condition. Most take milliseconds, but the machine may
+// be busy.
 const waitLimit = 3 * time.Minute
 
-// isFull reports whether the suites run at full length, as .ci/run has them.
+// isFull reports whether the tests run at full length, as in .ci/run.
 func isFull() bool { return os.Getenv("BUCKET_RELAY_FULL") == "1" }
 
-// parallelUnlessFull lets a test that measures run beside others, but for a run at full
-// length, which has the machine to itself.
+// parallelUnlessFull marks a measuring test as parallel, except in a full-length run, where it
+// needs the machine to itself.
 func parallelUnlessFull(t *testing.T) {
 	if !isFull() {
 		t.Parallel()
 	}
 }
 
-// underRace reports whether this binary, and so the nodes, have the race detector.
+// underRace reports whether the test binary, and therefore the nodes, were built with the race detector.
 var underRace = sync.OnceValue(func() bool {
 	info, ok := debug.ReadBuildInfo()
 	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 })
 
-// skipUnderRace skips a test that takes long under the race detector, and shows it nothing new.
+// skipUnderRace skips a test that is slow under the race detector and covers no additional code.
 func skipUnderRace(t testing.TB) {
 	t.Helper()
 	if underRace() {
@@ -49,17 +49,17 @@ func skipUnderRace(t testing.TB) {
 	}
 }
 
-// process is one running bucket-relay. Its methods are for one goroutine.
+// process is a running program. Its methods are not safe for concurrent use.
 type process struct {
 	t     testing.TB
 	cmd   *exec.Cmd
-	log   string        // path of the file with both outputs
-	ended chan struct{} // closed when it is gone; state is set before
+	log   string        // path of the file with standard output and standard error
+	ended chan struct{} // closed when the process has exited and state is set
 	state *os.ProcessState
 }
 
-// startProcess runs a program whose output is appended to the file log. env is
-// added to the test's own. It is killed at the end of the test if it still runs.
+// startProcess runs a program and appends its output to the file log. env is added to the test's
+// environment. The process is killed at the end of the test.
 func startProcess(t testing.TB, log, bin string, env []string, args ...string) *process {
 	t.Helper()
 	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -70,13 +70,13 @@ func startProcess(t testing.TB, log, bin string, env []string, args ...string) *
 	cmd.Env = append(os.Environ(), env...)
 	cmd.Stdout, cmd.Stderr = out, out
 	err = cmd.Start()
-	_ = out.Close() // the child has its own
+	_ = out.Close() // the child has its own descriptor
 	if err != nil {
 		t.Fatalf("start %s: %v", bin, err)
 	}
 	p := &process{t: t, cmd: cmd, log: log, ended: make(chan struct{})}
 	go func() {
-		_ = cmd.Wait() // an exit code is no error here
+		_ = cmd.Wait() // callers check the exit code
 		p.state = cmd.ProcessState
 		close(p.ended)
 	}()
@@ -84,7 +84,7 @@ func startProcess(t testing.TB, log, bin string, env []string, args ...string) *
 	return p
 }
 
-// reap kills the process if it still runs, and waits for its end.
+// reap kills the process if it is still running, and waits for it to exit.
 func (p *process) reap() {
 	_ = p.cmd.Process.Kill() // it may have ended already
 	<-p.ended
@@ -100,7 +100,7 @@ func (p *process) running() bool {
 	}
 }
 
-// kill ends the process by SIGKILL and returns when it is gone.
+// kill sends SIGKILL and waits for the process to exit. The process must still be running.
 func (p *process) kill() {
 	p.t.Helper()
 	if !p.running() {
@@ -109,7 +109,7 @@ func (p *process) kill() {
 	p.reap()
 }
 
-// stop ends the process by SIGTERM. It must exit with 0.
+// stop sends SIGTERM and waits for the process to exit with code 0.
 func (p *process) stop() {
 	p.t.Helper()
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
@@ -140,7 +140,7 @@ func (p *process) killedBySIGKILL() bool {
 	return ok && status.Signaled() && status.Signal() == syscall.SIGKILL
 }
 
-// output returns everything written to the log so far, by earlier processes too.
+// output returns the whole log, including the output of earlier processes.
 func (p *process) output() string {
 	data, err := os.ReadFile(p.log)
 	if err != nil {
@@ -176,7 +176,7 @@ func waitFor(t testing.TB, limit time.Duration, what string, cond func() (done b
 	}
 }
 
-// httpGet returns status and body of a GET; status 0 means there was no answer.
+// httpGet returns the status and body of a GET request. Status 0 means no response.
 func httpGet(ctx context.Context, url string) (status int, body string) {
 	return httpGetBy(ctx, harnessClient, url)
 }
@@ -200,7 +200,7 @@ func httpGetBy(ctx context.Context, client *http.Client, url string) (status int
 	return resp.StatusCode, string(data)
 }
 
-// harnessClient keeps no connections, since the processes come and go.
+// harnessClient does not reuse connections, because the tests restart the servers.
 var harnessClient = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 
 var ports = struct {
@@ -208,10 +208,9 @@ var ports = struct {
 	next int
 }{next: 12000 + rand.IntN(10000)}
 
-// freePort returns a port on 127.0.0.1 that nobody listens on and that this
-// test binary gives out once. It lies below the range from which the system
-// takes ports by itself, and those of the demo's tests, which run at the same time, so it
-// stays free while its process is restarted.
+// freePort returns an unused port on 127.0.0.1 that it has not returned before. The range is below
+// the ephemeral ports and separate from other packages' tests (see doc.go), so the port stays free
+// while a node restarts.
 func freePort(t testing.TB) int {
 	t.Helper()
 	ports.Lock()

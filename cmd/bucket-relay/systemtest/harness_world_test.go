@@ -23,14 +23,14 @@ type world struct {
 	nodes    []*node
 }
 
-// racing are the tests whose nodes the race detector looks at. It slows them down, and
-// what the others would add is the same code again.
+// raceTests lists the tests that run under the race detector. It slows the nodes down, and the
+// other tests would only cover the same code again.
 var raceTests = []string{
 	"TestNetworkOfThreeFormsAndRelays", "TestClientFollowsTheNetwork", "TestOneOfTwoCollectorsDown",
 	"TestLargeFileResumesAfterADisconnect", "TestReleasedOutboxIsDelivered", "TestReloadedRulesMoveWaitingFiles",
 }
 
-// newWorld makes an empty world, which ends with the test.
+// newWorld creates an empty world that is removed at the end of the test.
 func newWorld(t testing.TB) *world {
 	t.Helper()
 	if name, _, _ := strings.Cut(t.Name(), "/"); !slices.Contains(raceTests, name) {
@@ -65,23 +65,22 @@ func (w *world) mkdir(name string) string {
 	return dir
 }
 
-// cluster is one entry of the static table. Changes count for the nodes that
-// are started after them.
+// cluster is one entry of the static table. Changes apply to nodes that start afterwards.
 type cluster struct {
 	name    string
 	options []string // lines like "mode: one"
 	members []*member
 }
 
-// member is one collector of the table. port is what uploaders are told; a
-// test may put a proxy or a fake collector there.
+// member is one collector in the table. Uploaders connect to port, where a test may put a proxy or
+// a fake collector.
 type member struct {
 	id      string
 	address string
 	port    int
 }
 
-// cluster returns the cluster of that name, which it adds to the table.
+// cluster returns the named cluster, and adds it to the table if necessary.
 func (w *world) cluster(name string, options ...string) *cluster {
 	i := slices.IndexFunc(w.clusters, func(c *cluster) bool { return c.name == name })
 	if i < 0 {
@@ -105,7 +104,7 @@ type outbox struct {
 	t       testing.TB
 	name    string
 	dir     string
-	nexthop string   // YAML; at first all files go to one cluster
+	nexthop string   // YAML; by default all files go to one cluster
 	options []string // further lines like "ready: done-file"
 }
 
@@ -119,8 +118,8 @@ func (w *world) outbox(name, cluster string, options ...string) *outbox {
 	}
 }
 
-// inbox is one collector of a configuration. It listens on port; the table
-// says listed.port, which is the same until a test changes it.
+// inbox is one collector of a configuration. It listens on port. The table has listed.port, which
+// is the same unless a test changes it.
 type inbox struct {
 	t       testing.TB
 	id      string
@@ -148,9 +147,9 @@ type node struct {
 	outboxes []*outbox
 	inboxes  []*inbox
 	bin      string       // relayBinary unless set
-	net      *netConfig   // its place in a network that agrees; nil in a static one
-	wrap     []string     // put before the command line, such as ip netns exec
-	http     *http.Client // reaches the node; nil is harnessClient
+	net      *netConfig   // nil if the node uses a static table
+	wrap     []string     // prefix of the command line, such as ip netns exec
+	http     *http.Client // client for the admin API; nil means harnessClient
 }
 
 // node adds a node with any number of *outbox and *inbox.
@@ -187,8 +186,7 @@ func (n *node) start(env ...string) {
 	n.process = startProcess(n.w.t, filepath.Join(n.w.dir, n.name+".log"), line[0], env, line[1:]...)
 }
 
-// restart starts the node again after its process ended, with the
-// configuration that is there.
+// restart starts the node again after its process has exited, without rewriting the configuration.
 func (n *node) restart(env ...string) {
 	n.w.t.Helper()
 	if n.running() {
@@ -205,7 +203,7 @@ func (n *node) startReady(env ...string) {
 	n.awaitReady()
 }
 
-// awaitReady waits until /readyz answers 200.
+// awaitReady waits until /readyz returns 200.
 func (n *node) awaitReady() {
 	n.w.t.Helper()
 	waitFor(n.w.t, waitLimit, "node "+n.name+" ready", func() (bool, string) {
@@ -217,8 +215,8 @@ func (n *node) awaitReady() {
 	})
 }
 
-// writeConfig writes the node's file, and its static file if it has one: the
-// whole table for a node that sends, else just its own collectors.
+// writeConfig writes the node's configuration file and returns its path. A static node also gets a
+// static file: the whole table if it sends, otherwise only its own collectors.
 func (n *node) writeConfig() string {
 	n.w.t.Helper()
 	var b strings.Builder
@@ -308,8 +306,7 @@ func (w *world) writeFile(path, content string) {
 	}
 }
 
-// spools returns the answer of the node's GET /v1/spools, which is only read
-// as far as into points.
+// spools decodes the node's response to GET /v1/spools.
 func (n *node) spools(into any) {
 	n.w.t.Helper()
 	status, body := n.httpGet("/v1/spools")
@@ -321,9 +318,9 @@ func (n *node) spools(into any) {
 	}
 }
 
-// claimed lists the files that are under way, as paths below .relay. One that is for
-// several collectors counts once for each. A walk misses a file that moves to a queue which it has
-// passed, so it takes several to say that there is none.
+// claimed lists the claimed files as paths below .relay. A file for several collectors appears once
+// for each. A walk can miss a file that moves between queues, so an empty result is confirmed by
+// further walks.
 func (o *outbox) claimed() []string {
 	var out []string
 	for walk := 0; walk < 3 && len(out) == 0; walk++ {
@@ -336,14 +333,14 @@ func (o *outbox) claimed() []string {
 	return out
 }
 
-// touchClaims changes the mtime of every claimed file, as a writer does that had
-// it open: what was offered of it no longer counts.
+// touchClaims changes the mtime of every claimed file, like a writer that still has it open. This
+// invalidates earlier delivery attempts.
 func (o *outbox) touchClaims() {
 	o.t.Helper()
 	later := time.Now().Add(time.Second)
 	for _, name := range o.claimed() {
 		err := os.Chtimes(filepath.Join(o.dir, ".relay", name), later, later)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) { // else it got another name just now
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // a missing file was just renamed
 			o.t.Fatal(err)
 		}
 	}
@@ -359,8 +356,7 @@ func (o *outbox) waiting() []string {
 	})
 }
 
-// awaitEmpty waits until the outbox holds neither files nor claims: everything
-// that was in it is over.
+// awaitEmpty waits until the outbox holds neither files nor claims.
 func (o *outbox) awaitEmpty(limit time.Duration) {
 	o.t.Helper()
 	waitFor(o.t, limit, "outbox "+o.name+" empty", func() (bool, string) {
@@ -379,7 +375,7 @@ func (o *outbox) awaitClaimed(n int) {
 	})
 }
 
-// staged lists the files on their way into the inbox, without the spare and the one for its row.
+// staged lists the inbox's stage files, except the spare file and the file that holds its row.
 func (in *inbox) staged() []string {
 	in.t.Helper()
 	return slices.DeleteFunc(listFiles(in.t, filepath.Join(in.dir, ".relay", "stage")), func(name string) bool {
@@ -389,7 +385,7 @@ func (in *inbox) staged() []string {
 
 const spareFile = "plain.00000000000000000000000000000001"
 
-// checkStage waits until no stage file is left: an orphan would stay for ever.
+// checkStage waits until no stage file is left. It fails if one was orphaned.
 func (in *inbox) checkStage() {
 	in.t.Helper()
 	waitFor(in.t, waitLimit, "stage of "+in.id+" empty", func() (bool, string) {
@@ -398,8 +394,8 @@ func (in *inbox) checkStage() {
 	})
 }
 
-// listFiles lists all that is no directory below dir, relative to it. A
-// directory that is not there has none; what vanishes meanwhile is left out.
+// listFiles lists all entries below dir except directories, relative to dir. It ignores a missing
+// dir and entries that vanish during the walk.
 func listFiles(t testing.TB, dir string) []string {
 	t.Helper()
 	var out []string

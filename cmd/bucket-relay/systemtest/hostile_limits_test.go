@@ -14,8 +14,7 @@ import (
 	"time"
 )
 
-// TestMisbehavingClientsDoNotBlockUploads opens connections that only want to hold something,
-// and sends on the side: honest files must pass all the time.
+// Clients that only tie up connections must not keep the collector from accepting valid files.
 func TestMisbehavingClientsDoNotBlockUploads(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -43,7 +42,7 @@ func TestMisbehavingClientsDoNotBlockUploads(t *testing.T) {
 	})
 }
 
-// honest puts a file as curl -T would.
+// mustPut uploads a valid file, as curl -T would.
 func mustPut(t *testing.T, in *inbox, test string) {
 	t.Helper()
 	name := strings.NewReplacer("/", "-", " ", "_").Replace(test)
@@ -52,8 +51,7 @@ func mustPut(t *testing.T, in *inbox, test string) {
 	}
 }
 
-// trickle writes one byte after the other until the peer closes, and returns
-// how long that took.
+// trickle writes one byte per interval until the peer closes the connection, and returns the elapsed time.
 func trickle(conn net.Conn, every time.Duration, text string) time.Duration {
 	start := time.Now()
 	tick := time.NewTicker(every)
@@ -69,7 +67,7 @@ func trickle(conn net.Conn, every time.Duration, text string) time.Duration {
 	}
 }
 
-// slowHeaders sends a byte of a header now and then. ReadHeaderTimeout is 5 s.
+// slowHeaders sends headers one byte at a time. ReadHeaderTimeout is 5 s.
 func slowHeaders(t *testing.T, in *inbox) {
 	var wg sync.WaitGroup
 	for range 50 {
@@ -101,7 +99,7 @@ func slowBody(t *testing.T, in *inbox) {
 	checkNotPublished(t, in, "slow")
 }
 
-// noBody announces one and sends nothing.
+// noBody announces a body and never sends it.
 func noBody(t *testing.T, in *inbox) {
 	start := time.Now()
 	response := rawRequest(t, in.port, "PUT /nothing HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\n")
@@ -127,7 +125,7 @@ func hugeHeaders(t *testing.T, in *inbox) {
 		"Relay-Hops: " + strings.Repeat("n, ", 100_000) + "n\r\n",
 	} {
 		response := rawRequest(t, in.port, "PUT /huge HTTP/1.1\r\nHost: x\r\n"+headers+"Content-Length: 5\r\n\r\nhello")
-		// With so much of it unread, the answer may get lost in a reset.
+		// The server closes with unread data, so a reset may discard the response.
 		if response.status != http.StatusRequestHeaderFieldsTooLarge && response.status != 0 {
 			t.Errorf("%d bytes of headers got %d %s, want 431", len(headers), response.status, response.body)
 		}
@@ -161,8 +159,8 @@ func garbage(t *testing.T, in *inbox) {
 	checkNotPublished(t, in, "garbage")
 }
 
-// TestTooManyConnections fills the share of one peer: it is told so, another
-// peer is not held up, and there is room again when the connections end.
+// A peer that exceeds its connection limit gets 503, and other peers are not affected. The peer is
+// accepted again after its connections close.
 func TestTooManyConnections(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -195,7 +193,7 @@ func TestTooManyConnections(t *testing.T) {
 	checkNotPublished(t, in, "beyond")
 }
 
-// putFrom puts a file from another address of this machine.
+// putFrom uploads a file from another loopback address.
 func putFrom(t *testing.T, from string, port int, name string) (status int) {
 	t.Helper()
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}, Timeout: waitLimit}

@@ -14,12 +14,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// trap puts something at path that is no file to be relayed. outside is a
-// directory with a file "secret" in it.
+// placeFunc creates an entry at path that must not be relayed. outside is a directory that contains
+// the file "secret".
 type placeFunc func(path, outside string) error
 
-// traps are what may lie in an outbox beside files, with words of the reason
-// that spools must give.
+// hostileEntries are entries that an outbox must reject, each with a fragment of the expected reason.
 var hostileEntries = map[string]struct {
 	place    placeFunc
 	fragment string
@@ -53,7 +52,7 @@ func placeSocket(path, _ string) error {
 		return err
 	}
 	defer func() { _ = unix.Close(fd) }()
-	dir, err := os.Open(filepath.Dir(path)) // the path itself may be too long
+	dir, err := os.Open(filepath.Dir(path)) // the full path may be too long for a socket address
 	if err != nil {
 		return err
 	}
@@ -61,9 +60,8 @@ func placeSocket(path, _ string) error {
 	return unix.Bind(fd, &unix.SockaddrUnix{Name: fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), filepath.Base(path))})
 }
 
-// TestHostileEntriesStayInTheOutbox has every trap in an outbox, before the
-// start and while it runs: they stay as they are, with a reason, and the files
-// among them go their way.
+// Hostile entries appear before the start and while the node runs. They stay unchanged and are
+// reported with a reason, while regular files are delivered.
 func TestHostileEntriesStayInTheOutbox(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"auto", "quiet", "rename"} {
@@ -106,7 +104,7 @@ func TestHostileEntriesStayInTheOutbox(t *testing.T) {
 	}
 }
 
-// awaitRejected waits until spools counts n entries that are never taken.
+// awaitRejected waits until the outbox reports want rejected entries.
 func awaitRejected(t *testing.T, n *node, want int) {
 	t.Helper()
 	waitFor(t, waitLimit, fmt.Sprintf("%d entries rejected", want), func() (bool, string) {
@@ -125,8 +123,8 @@ func rejectedWith(s httpapi.Spool, fragment string) bool {
 	})
 }
 
-// TestNameConflictsWithSpecialFiles publishes under a name that something of the
-// consumer's side has already. Nothing is ever written through it.
+// A file's name is already used by a link or special file in the inbox. The collector must never
+// write through that entry.
 func TestNameConflictsWithSpecialFiles(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []string{"suffix", "reject", "replace"} {
@@ -172,9 +170,8 @@ func TestNameConflictsWithSpecialFiles(t *testing.T) {
 	}
 }
 
-// TestSwappedDirectoriesBeforeStart replaces parts of the relay's own
-// directories by links to the outside before a node starts. Links to
-// directories must keep their spool from opening, and no other link may be followed.
+// The test replaces entries of .relay with symbolic links to an outside directory before the node
+// starts. A linked directory must keep its spool from opening, and no other link may be followed.
 func TestSwappedDirectoriesBeforeStart(t *testing.T) {
 	t.Parallel()
 	type swap struct {
@@ -239,9 +236,9 @@ func awaitReadyOrRejected(t *testing.T, n *node, name string) (ready bool, reaso
 	return ready, reason
 }
 
-// TestSwappedDirectoriesWhileRunning moves a directory away from under a running
-// node and puts a link to the outside in its place. Nothing may arrive there;
-// when the directory is back, everything goes on and is published once.
+// The test replaces a directory of a running node with a symbolic link to an outside directory.
+// Nothing may be written there. Once the directory is back, delivery resumes and each file is
+// published once.
 func TestSwappedDirectoriesWhileRunning(t *testing.T) {
 	t.Parallel()
 	for _, path := range []string{"in-in", "in-in/.relay", "in-in/.relay/stage", "out-out", "out-out/.relay", "out-out/.relay/queues", "out-out/.relay/queues/c@in"} {
@@ -274,8 +271,7 @@ func TestSwappedDirectoriesWhileRunning(t *testing.T) {
 				if err != nil {
 					return false, err.Error()
 				}
-				// Through the open directories the files may go on arriving, or they wait
-				// with a reason.
+				// Files may still arrive through the open directory handles, or they wait with a reason.
 				return len(names)-1 == s.made() || reportsProblem(up, down), fmt.Sprintf("%d files, %+v", len(names)-1, outboxOf(up))
 			}
 			waitFor(t, waitLimit, "files arrived in the old directory or a reason why not", settled)
@@ -292,8 +288,7 @@ func TestSwappedDirectoriesWhileRunning(t *testing.T) {
 	}
 }
 
-// explained reports whether one of the nodes says in words that something is
-// wrong.
+// reportsProblem reports whether either node shows a problem in its spool status.
 func reportsProblem(up, down *node) bool {
 	spool := outboxOf(up)
 	for _, target := range spool.Targets {
@@ -324,9 +319,9 @@ func mustRename(t *testing.T, from, to string) {
 	}
 }
 
-// TestSpecialFilesInAQueueAreNotSent puts traps into a queue, as whoever may write to the outbox
-// can. None of them is read or sent. (A hard link is not among them: one who can put
-// files there can as well copy.)
+// Any user who can write to the outbox can put links and special files into a queue. None of them
+// may be read or sent. Hard links are not tested, because that user could just as well copy the
+// file.
 func TestSpecialFilesInAQueueAreNotSent(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

@@ -20,11 +20,11 @@ import (
 	"time"
 )
 
-// secret is what lies outside of the spools and must never be read or written.
+// secret is the content of a file outside the spools that must never be read or written.
 const secret = "the secret that nobody may relay\n"
 
-// watchOutside makes a directory with a secret beside the spools of a world, and fails
-// the test if at its end anything in it is not as it was.
+// watchOutside creates a directory with a secret next to the world's spools. It fails the test if
+// the directory has changed at the end.
 func watchOutside(w *world) (outside string) {
 	w.t.Helper()
 	outside = w.mkdir("outside")
@@ -39,7 +39,7 @@ func watchOutside(w *world) (outside string) {
 	return outside
 }
 
-// snapshot tells for every path below dir what lies there.
+// snapshot describes every entry below dir, except for paths that match a pattern in without.
 func snapshot(t testing.TB, dir string, without ...string) map[string]string {
 	t.Helper()
 	found := map[string]string{}
@@ -66,8 +66,7 @@ func snapshot(t testing.TB, dir string, without ...string) map[string]string {
 	return found
 }
 
-// describe tells type, mode, content and change of one entry, without following
-// a link.
+// describe returns the type, mode, digest and mtime of one entry, without following links.
 func describe(path string) (string, error) {
 	info, err := os.Lstat(path)
 	if err != nil {
@@ -84,7 +83,7 @@ func describe(path string) (string, error) {
 	return info.Mode().String(), nil
 }
 
-// rawResponse is what came back on a connection; status 0 is none at all.
+// rawResponse is a response read from a connection. Status 0 means no response.
 type rawResponse struct {
 	status int
 	code   string // of a problem document
@@ -92,12 +91,12 @@ type rawResponse struct {
 	body   string
 }
 
-// rawRequest writes text as it is to a port and reads one answer.
+// rawRequest writes text verbatim to a port and reads one response.
 func rawRequest(t testing.TB, port int, text string) rawResponse {
 	t.Helper()
 	conn := dialPort(t, port)
 	defer func() { _ = conn.Close() }()
-	_, _ = io.WriteString(conn, text) // the peer may refuse before it has read all
+	_, _ = io.WriteString(conn, text) // the peer may reject the request before reading all of it
 	return readResponse(conn)
 }
 
@@ -120,7 +119,7 @@ func readResponse(conn net.Conn) rawResponse {
 		return rawResponse{body: err.Error()}
 	}
 	defer func() { _ = resp.Body.Close() }()
-	body, _ := io.ReadAll(resp.Body) // what there is of it
+	body, _ := io.ReadAll(resp.Body) // a partial body is fine
 	a := rawResponse{status: resp.StatusCode, header: resp.Header, body: string(body)}
 	var problem struct {
 		Code string `json:"code"`
@@ -146,8 +145,7 @@ var badNames = []string{
 	strings.Repeat("x", 256), strings.Repeat("%c3%a4", 128), strings.Repeat("x", 4096),
 }
 
-// TestHostileNamesOverHTTP sends names that must not become files, and some that
-// only look so, to a collector.
+// The collector must reject unsafe names and accept names that only look unsafe.
 func TestHostileNamesOverHTTP(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -199,8 +197,8 @@ func TestHostileNamesOverHTTP(t *testing.T) {
 	}
 }
 
-// TestHostileIdempotencyKeysOverHTTP has ids that look like paths: they name the files of
-// the stage.
+// Stage files are named after idempotency keys, so an idempotency key that looks like a path must
+// not escape the stage directory.
 func TestHostileIdempotencyKeysOverHTTP(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -240,8 +238,7 @@ func TestHostileIdempotencyKeysOverHTTP(t *testing.T) {
 	}
 }
 
-// TestHostilePartsOfABatch has bad names among good ones: each part is judged
-// alone.
+// Each part of a batch is accepted or rejected independently.
 func TestHostilePartsOfABatch(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

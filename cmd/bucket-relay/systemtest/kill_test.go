@@ -9,14 +9,12 @@ import (
 	"time"
 )
 
-// TestKillAtRandom kills the uploading node, the collecting node or both with
-// SIGKILL, over and over while files flow, at moments that a seed decides: in
-// the middle of the traffic, and right after a start, when they recover. The
-// next service reads the inbox all along and takes some of the files. At the end
-// no file is lost, none was published twice, and none was ever seen in part.
+// The test repeatedly kills the uploader, the collector or both with SIGKILL at random moments:
+// during traffic and during recovery. A consumer reads the inbox throughout and takes some files.
+// No file may be lost, published twice or visible while incomplete.
 //
-// BUCKET_RELAY_SEED repeats a run, as far as the system's scheduling allows;
-// BUCKET_RELAY_FULL=1 runs 6,000 files and 60 kills.
+// BUCKET_RELAY_SEED repeats a run as far as scheduling allows. BUCKET_RELAY_FULL=1 runs 6,000 files
+// and 60 kills.
 func TestKillAtRandom(t *testing.T) {
 	t.Parallel()
 	files, kills := 3000, 30
@@ -45,7 +43,7 @@ func TestKillAtRandom(t *testing.T) {
 	k.reader.await(2*waitLimit, files)
 	out.awaitEmpty(waitLimit)
 	in.checkStage()
-	// One more start of both: nothing may come out of what was remembered.
+	// Restart both nodes once more. Their stored state must not produce duplicates.
 	for _, n := range []*node{k.up, k.down} {
 		n.awaitReady()
 		n.stop()
@@ -82,14 +80,14 @@ type killer struct {
 	rng      *rand.Rand
 	up, down *node
 	reader   *reader
-	files    int // to flow in all
+	files    int // total number to deliver
 
-	kills int // so far; of both nodes at a time counts as one
-	early int // of them within the first moments of a process
+	kills int // so far; killing both nodes counts once
+	early int // kills right after a start
 }
 
-// produce lets files flow: never more than a few thousand ahead of the reader,
-// and one in eight written in place, where the uploader can see it unfinished.
+// produce writes files in the background, at most about 2,000 ahead of the reader. One file in
+// eight is written in place, so the uploader can see it unfinished.
 func (k *killer) produce(p *producer) {
 	ended, stop := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -102,7 +100,7 @@ func (k *killer) produce(p *producer) {
 			if p.samples.made()-k.reader.seen() < 2000 {
 				n := min(40, k.files-p.samples.made())
 				finish()
-				finish = p.begin(n / 8) // till the next round
+				finish = p.begin(n / 8) // finished in the next round
 				p.drop(n - n/8)
 				continue
 			}
@@ -116,8 +114,7 @@ func (k *killer) produce(p *producer) {
 	k.t.Cleanup(func() { close(stop); <-ended })
 }
 
-// run kills until it was done often enough. The pauses are chosen so that the
-// files last for all the kills.
+// run performs the given number of kills, spaced so that the files last until the final kill.
 func (k *killer) run(kills int) {
 	for k.kills < kills {
 		seen := k.reader.seen()
@@ -133,15 +130,15 @@ func (k *killer) run(kills int) {
 	}
 }
 
-// victims chooses who is killed next, and in which order both are. The kill of
-// the collector alone is rarer, as it costs its sender a pause.
+// victims chooses the nodes to kill next, and their order. Killing only the collector is rarer,
+// because it sends the uploader into backoff.
 func (k *killer) victims() []*node {
 	up, down := k.up, k.down
 	return [][]*node{{up}, {up}, {up}, {down}, {down}, {up, down}, {down, up}, {down, up}}[k.rng.IntN(8)]
 }
 
-// killAndRestart kills nodes and starts them again in the same order. They are
-// not waited for: the next kill may well hit a start.
+// killAndRestart kills the nodes and restarts them in the same order. It does not wait for
+// readiness, so the next kill may hit a starting node.
 func (k *killer) killAndRestart(victims []*node) {
 	k.t.Helper()
 	k.kills++
@@ -153,7 +150,7 @@ func (k *killer) killAndRestart(victims []*node) {
 	}
 }
 
-// awaitSeen waits until so many files were published, in spite of the kills.
+// awaitSeen waits until want files have been published.
 func (k *killer) awaitSeen(want int) {
 	k.t.Helper()
 	waitFor(k.t, waitLimit, fmt.Sprintf("%d files after kill %d", want, k.kills), func() (bool, string) {
@@ -167,8 +164,7 @@ func (k *killer) awaitSeen(want int) {
 	})
 }
 
-// pause lets a random moment pass: where in its start a process is hit is what
-// the test wants to leave to chance.
+// pause sleeps for d, so that a kill hits a random moment of the startup.
 func (k *killer) pause(d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

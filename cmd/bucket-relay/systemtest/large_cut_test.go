@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestLargeFileResumesAfterADisconnect cuts a file that is hashed while it is sent: soon, late,
-// and in what is sent after a cut, whose digest is known in front. Each cut has at most
-// 8 MiB sent again.
+// The test cuts the connection three times while a large file is sent: early, late, and during a
+// resumed request, whose digest is known in advance. Each cut may cause at most 8 MiB to be sent
+// again.
 func TestLargeFileResumesAfterADisconnect(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -47,7 +47,7 @@ func TestLargeFileResumesAfterADisconnect(t *testing.T) {
 	}
 }
 
-// due is how many bytes are left until the cut; negative after it.
+// remaining returns the number of bytes until the cut. It is negative after the cut.
 func (c *cutProxy) remaining() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -8,19 +8,17 @@ import (
 	"time"
 )
 
-// beside is how long small files took that were put into an outbox, one every
-// 50 ms, while a large one of it was on its way.
+// smallFileRun measures the latency of small files that enter an outbox every 50 ms while it sends
+// a large file.
 type smallFileRun struct {
 	dropped  map[string]time.Time // not seen in the inbox yet
 	took     durations
-	overtook int // how many were there before the large one was
+	overtook int // how many arrived before the large file
 }
 
-// TestSmallFilesFlowBesideALargeOne puts a file of 2 GiB (256 MiB unless
-// BUCKET_RELAY_FULL=1) and small ones into the same outbox. They don't wait for
-// it: 99 of 100 take at most 100 ms, on a machine that has nothing else to do. A disk
-// that others write to, too, makes them take longer, never shorter: so one of three
-// large files is enough to show it.
+// Small files must not wait for a large file in the same outbox. The large file has 256 MiB, or 2
+// GiB in a full-length run, which also requires a p99 latency of at most 100 ms. Other disk
+// activity can only increase the latency, so one success in three attempts is enough.
 func TestSmallFilesFlowBesideALargeOne(t *testing.T) {
 	parallelUnlessFull(t)
 	w := newWorld(t)
@@ -42,8 +40,8 @@ func TestSmallFilesFlowBesideALargeOne(t *testing.T) {
 	t.Errorf("p99 is %v, want at most 100 ms", p99)
 }
 
-// besideLarge sends a large file and small ones beside it, and returns how long 99 of 100
-// of the small ones took at most. The inbox is empty then.
+// besideLarge sends a large file together with small files and returns the p99 latency of the small
+// files. It leaves the inbox empty.
 func besideLarge(w *world, out *outbox, in *inbox, size int64) (p99 time.Duration) {
 	t := w.t
 	t.Helper()
@@ -77,7 +75,7 @@ func besideLarge(w *world, out *outbox, in *inbox, size int64) (p99 time.Duratio
 	return b.took.quantile(0.99)
 }
 
-// run drops small files until the large one is there, and then waits for them.
+// run drops small files until the large file has arrived, and then waits for the remaining small files.
 func (b *smallFileRun) run(w *world, out, in string) {
 	const every = 50 * time.Millisecond
 	scan := time.NewTicker(time.Millisecond)
@@ -104,7 +102,7 @@ func (b *smallFileRun) run(w *world, out, in string) {
 	}
 }
 
-// look notes which small files are there by now.
+// scan records the small files that have arrived.
 func (b *smallFileRun) scan(in string, largeArrived bool) {
 	for name, at := range b.dropped {
 		if !exists(filepath.Join(in, name)) {
@@ -123,8 +121,7 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// writeLarge makes a file that is on the disk when it returns, so that its own
-// write-out does not disturb what is measured.
+// writeLarge creates and syncs a file, so that its write-back does not disturb the measurement.
 func writeLarge(t testing.TB, path string, size int64) {
 	t.Helper()
 	f, err := os.Create(path)

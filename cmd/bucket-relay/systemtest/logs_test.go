@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// logged are the lines of a node's log from an offset on, of the given levels.
+// logged returns the node's log lines of the given levels, starting at byte offset from.
 func (n *node) logged(from int, levels ...string) (lines []string) {
 	for line := range strings.Lines(n.output()[from:]) {
 		if slices.ContainsFunc(levels, func(l string) bool { return strings.Contains(line, " level="+l+" ") }) {
@@ -20,7 +20,7 @@ func (n *node) logged(from int, levels ...string) (lines []string) {
 	return lines
 }
 
-// TestLostQuorumIsLoggedOnce counts what the last of three nodes logs in a while.
+// The last surviving node of three must log the loss of quorum once, and little else.
 func TestLostQuorumIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	const span, most = 10 * time.Second, 8
@@ -52,8 +52,8 @@ func TestLostQuorumIsLoggedOnce(t *testing.T) {
 	})
 }
 
-// TestRoutineOperationsLogNoError does what operators do, and reads all the logs. Warnings
-// count at full length alone: beside others a machine is slow enough to deserve them.
+// The test performs routine operations and then reads all logs. Warnings fail only a full-length
+// run, because a busy machine causes legitimate warnings.
 func TestRoutineOperationsLogNoError(t *testing.T) {
 	parallelUnlessFull(t)
 	w := newWorld(t)

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// operating is the page of the manual whose messages and commands are tried here.
+// operatingManual returns the manual page whose messages and commands these tests check.
 func operatingManual(t *testing.T) string {
 	t.Helper()
 	page, err := os.ReadFile(repoRoot + "/deploy/manual/operating.md")
@@ -20,7 +20,7 @@ func operatingManual(t *testing.T) string {
 	return string(page)
 }
 
-// Who looks a message up finds it in the words that the programs have.
+// Every message that the manual quotes must occur in the source code.
 func TestManualQuotesRealMessages(t *testing.T) {
 	t.Parallel()
 	var code strings.Builder
@@ -50,8 +50,9 @@ func TestManualQuotesRealMessages(t *testing.T) {
 	}
 }
 
-// procedure does at a node what a section of the manual says, word for word but for paths: what
-// systemd and apt do to the service is done to the node.
+// runProcedure runs the commands of one manual section against the node. paths holds pairs of a
+// path in the manual and its replacement. Commands for systemd and apt are simulated by stopping
+// and starting the node.
 func (n *node) runProcedure(page, heading string, paths ...string) {
 	n.w.t.Helper()
 	_, section, found := strings.Cut(page, "\n## "+heading+"\n")
@@ -80,7 +81,7 @@ func (n *node) runProcedure(page, heading string, paths ...string) {
 	}
 }
 
-// A network is backed up, upgraded, moved and recovered by what the manual says, and files go on.
+// The test backs up, upgrades, moves and recovers a network with the manual's commands.
 func TestManualProceduresWork(t *testing.T) {
 	t.Parallel()
 	w, page := newWorld(t), operatingManual(t)
@@ -132,7 +133,7 @@ func TestManualProceduresWork(t *testing.T) {
 	}
 }
 
-// Every link between our pages leads to a file that is there, and to a heading in it.
+// Every relative link in the README and the manual must point to an existing file and heading.
 func TestManualLinksResolve(t *testing.T) {
 	t.Parallel()
 	pages, err := filepath.Glob(repoRoot + "/deploy/manual/*.md")

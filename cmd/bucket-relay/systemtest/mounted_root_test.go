@@ -13,8 +13,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// File systems that are mounted over an outbox and an inbox while the nodes run are used.
-// One that is unmounted under an inbox is waited for: nobody would read what it covered.
+// Running nodes use file systems that are mounted over an outbox or inbox. If an inbox is
+// unmounted, the collector waits, because no consumer would read the directory underneath.
 func TestSpoolsAreMountedLate(t *testing.T) {
 	needRoot(t)
 	w := newWorld(t)

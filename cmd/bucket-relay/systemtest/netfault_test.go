@@ -14,8 +14,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// faultClusters is where one fault is tried: a cluster of its one collector, and two
-// clusters in which a healthy one stands beside it.
+// faultClusters holds three clusters for one fault. One has only a faulty collector. The other two,
+// of modes all and one, also have a healthy collector.
 type faultClusters struct {
 	proxies                       [3]*faultProxy
 	solo                          *inbox
@@ -25,8 +25,8 @@ type faultClusters struct {
 	soloName, allName, name       string
 }
 
-// newFaultClusters makes the three clusters. An item of the one cluster whose fate is
-// unknown stays with the collector that may have it, for longer than the test.
+// newFaultClusters creates the three clusters. In mode one, a file with an unknown outcome stays
+// with its collector for longer than the test runs.
 func newFaultClusters(w *world, name string) *faultClusters {
 	s := &faultClusters{name: name + "-one", allName: name + "-all", soloName: name}
 	w.cluster(s.name, "mode: one", "failover_after: 1h")
@@ -49,10 +49,8 @@ func (s *faultClusters) drop(t *testing.T, outbox string) {
 	s.oneFiles = dropFiles(t, outbox, s.name, fileSizes...)
 }
 
-// TestFailingCollectorLosesNothingAndDelaysNoOthers has every fault at once beside
-// healthy collectors. While the faults last, everything that is for healthy
-// collectors arrives and everything else stays claimed, with a reason. When they
-// are over, all of it arrives by itself, once.
+// The test injects all faults at once. While they last, healthy collectors get their files and the
+// other files stay claimed, with a reason. After the repair, every file arrives exactly once.
 func TestFailingCollectorLosesNothingAndDelaysNoOthers(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -113,7 +111,7 @@ func TestFailingCollectorLosesNothingAndDelaysNoOthers(t *testing.T) {
 	}
 }
 
-// claimedOf counts the claims of files whose names begin with a cluster's.
+// claimedOf counts the claimed files whose names start with the cluster's name.
 func claimedOf(o *outbox, cluster string) (n int) {
 	for _, c := range o.claimed() {
 		// queues/<cluster>@<collector>/<epoch>.<seq>.<name>
@@ -124,7 +122,7 @@ func claimedOf(o *outbox, cluster string) (n int) {
 	return n
 }
 
-// awaitReason waits until spools says why a collector's files wait.
+// awaitReason waits until the node reports why files for a collector are waiting.
 func awaitReason(t testing.TB, n *node, collector string) {
 	t.Helper()
 	waitFor(t, waitLimit, "reason why "+collector+" waits", func() (bool, string) {
@@ -134,7 +132,7 @@ func awaitReason(t testing.TB, n *node, collector string) {
 	})
 }
 
-// targetOf returns what an uploading node says of a collector.
+// targetOf returns an uploading node's status for a collector.
 func targetOf(n *node, collector string) httpapi.Target {
 	n.w.t.Helper()
 	var s httpapi.Spools
@@ -149,7 +147,7 @@ func targetOf(n *node, collector string) httpapi.Target {
 	return httpapi.Target{}
 }
 
-// outboxOf returns what a node says of its outbox.
+// outboxOf returns the status of the node's first outbox.
 func outboxOf(n *node) httpapi.Spool {
 	n.w.t.Helper()
 	var s httpapi.Spools
@@ -162,8 +160,8 @@ func outboxOf(n *node) httpapi.Spool {
 	return httpapi.Spool{}
 }
 
-// TestOneOfTwoCollectorsDown kills one of two: in an all cluster the other is
-// served at once and the rest follows; in a one cluster the other gets all.
+// One of two collectors is down. In mode all, the other collector gets its files at once and the
+// first catches up later. In modes one and key, the other collector gets all files.
 func TestOneOfTwoCollectorsDown(t *testing.T) {
 	t.Parallel()
 	t.Run("all", func(t *testing.T) {
@@ -190,10 +188,9 @@ func TestOneOfTwoCollectorsDown(t *testing.T) {
 	}
 }
 
-// testOtherTakesOver has a cluster in which one collector gets each file. What
-// refuses the connection has nothing, so the other gets it at once; what was
-// killed under way may have something, which waits for it. One that is back gets
-// its share again.
+// testOtherTakesOver tests a mode in which one collector gets each file. After a refused
+// connection, files go to the other collector at once. Files in flight to a killed collector wait
+// for it, because it may have them. A restarted collector gets its share again.
 func testOtherTakesOver(t *testing.T, mode []string) {
 	w := newWorld(t)
 	w.cluster("c", append(mode, "failover_after: 1h")...)
@@ -223,9 +220,8 @@ func testOtherTakesOver(t *testing.T, mode []string) {
 	r.check(s.made())
 }
 
-// TestEmptyClusterDoesNotBlockOthers has files for an empty cluster and for
-// one that nobody knows. The others flow, spools tells why these wait, and
-// SIGHUP with a mended file moves them.
+// Files for an empty or unknown cluster wait with a reason, while other files flow. They are
+// delivered after SIGHUP loads a corrected static file.
 func TestEmptyClusterDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -256,7 +252,7 @@ func TestEmptyClusterDoesNotBlockOthers(t *testing.T) {
 	if !strings.Contains(up.output(), filepath.Base(static)) {
 		t.Errorf("the log does not name the file with the mistake\n%s", up.tail())
 	}
-	awaitFiles(t, dropFiles(t, out.dir, "well", 1, 2, 3), healthy) // by the old table
+	awaitFiles(t, dropFiles(t, out.dir, "well", 1, 2, 3), healthy) // the old table still applies
 
 	w.cluster("late").members = lateMembers
 	w.writeFile(static, w.table())
@@ -268,7 +264,7 @@ func TestEmptyClusterDoesNotBlockOthers(t *testing.T) {
 	})
 }
 
-// awaitWaiting waits until spools gives a reason for files of a cluster.
+// awaitWaiting waits until the outbox reports a reason containing fragment for a cluster's files.
 func awaitWaiting(t testing.TB, n *node, cluster, fragment string) {
 	t.Helper()
 	waitFor(t, waitLimit, "reason for files of "+cluster, func() (bool, string) {
@@ -280,7 +276,7 @@ func awaitWaiting(t testing.TB, n *node, cluster, fragment string) {
 	})
 }
 
-// hup sends SIGHUP, and waits for a line of the log that has the words.
+// sighup sends SIGHUP and waits for a new log line that contains fragment, unless fragment is empty.
 func (n *node) sighup(fragment string) {
 	n.w.t.Helper()
 	before := len(n.output())
@@ -296,7 +292,7 @@ func (n *node) sighup(fragment string) {
 	})
 }
 
-// TestReloadedRulesMoveWaitingFiles mends rules while files wait for them.
+// Files without a matching rule are delivered after a reload corrects the rules.
 func TestReloadedRulesMoveWaitingFiles(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

@@ -14,16 +14,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// slowLink joins two hosts by a link of its own, 10.78.0.1 and 10.78.0.2: packets
-// pass through this process, which delays and loses them. So the TCP at either end
-// is the kernel's. (tc netem does the same; not every kernel has it.)
+// slowLink connects two hosts, 10.78.0.1 and 10.78.0.2, through TUN devices. Packets pass through
+// this process, which delays and drops them, so both ends use the kernel's TCP. tc netem does the
+// same, but not every kernel has it.
 type slowLink struct {
 	*hosts
 	delay time.Duration // one way
-	loss  float64       // share of the packets
+	loss  float64       // fraction of packets dropped
 }
 
-// packet is on its way until due.
+// packet is a packet in transit, to be delivered at due.
 type packet struct {
 	due  time.Time
 	data []byte
@@ -35,7 +35,7 @@ func newSlowLink(t testing.TB, delay time.Duration, loss float64) *slowLink {
 	a, b := l.end(0), l.end(1)
 	done := make(chan struct{}, 4)
 	for _, direction := range [][2]*os.File{{a, b}, {b, a}} {
-		queue := make(chan packet, 8192) // beyond it packets are lost, as in any router
+		queue := make(chan packet, 8192) // overflow is dropped, as in a router
 		go func() { defer func() { done <- struct{}{} }(); l.readLoop(direction[0], queue) }()
 		go func() { defer func() { done <- struct{}{} }(); l.writeLoop(direction[1], queue) }()
 	}
@@ -48,10 +48,10 @@ func newSlowLink(t testing.TB, delay time.Duration, loss float64) *slowLink {
 	return l
 }
 
-// address of host i on the link.
+// address returns the address of host i on the link.
 func (l *slowLink) address(i int) string { return fmt.Sprintf("10.78.0.%d", i+1) }
 
-// end makes the link's end on host i.
+// end creates the link's device on host i.
 func (l *slowLink) end(i int) *os.File {
 	l.t.Helper()
 	var fd int
@@ -59,7 +59,7 @@ func (l *slowLink) end(i int) *os.File {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		runtime.LockOSThread() // never unlocked: the thread ends in the other network
+		runtime.LockOSThread() // never unlocked, so the thread exits instead of being reused in the namespace
 		var ns *os.File
 		if ns, err = os.Open(filepath.Join("/var/run/netns", l.names[i])); err != nil {
 			return
@@ -95,7 +95,7 @@ func openTun(name string) (fd int, err error) {
 	return fd, err
 }
 
-// readLoop puts packets on the way until the device is closed.
+// readLoop queues packets from a device until it is closed.
 func (l *slowLink) readLoop(from *os.File, queue chan<- packet) {
 	defer close(queue)
 	rng := rand.New(rand.NewPCG(7, 7))
@@ -121,14 +121,13 @@ func (l *slowLink) writeLoop(to *os.File, queue <-chan packet) {
 		if wait := time.Until(p.due); wait > 0 {
 			<-time.After(wait)
 		}
-		_, _ = to.Write(p.data) // a device that is down loses it, as networks do
+		_, _ = to.Write(p.data) // a device that is down drops the packet
 	}
 }
 
-// On a way of 200 ms that loses one packet in a hundred a connection carries some
-// 100 KB/s, whatever there is room for. The number of requests grows until the
-// outbox has as much of it as max_conn allows, without a setting; the other outbox
-// shows what one request at a time achieves.
+// With a round trip of 200 ms and 1 % loss, one TCP connection carries about 100 KB/s regardless of
+// bandwidth. By default, the number of concurrent requests grows up to max_conn. The second outbox,
+// with one request at a time, is the baseline.
 func TestConcurrencyGrowsOnALossyLink(t *testing.T) {
 	many, one := newSlowLink(t, 100*time.Millisecond, 0.01).measure(24_000, 4_000)
 	if many < 4*one {
@@ -147,9 +146,9 @@ func TestRequestsGrowOnALongWay(t *testing.T) {
 	}
 }
 
-// race sends files of 1 KiB through two outboxes and returns how many a second
-// arrive: of the one, which finds its number of requests, in the second half of
-// them; of the other, which may send one request at a time, over all that time.
+// measure sends 1 KiB files through two outboxes and returns their rates in files per second. The
+// first outbox chooses its own concurrency and is measured over the second half of its files. The
+// second sends one request at a time and is measured over the whole run.
 func (l *slowLink) measure(files, others int) (many, one float64) {
 	t := l.t
 	t.Helper()
@@ -186,7 +185,7 @@ func (l *slowLink) measure(files, others int) (many, one float64) {
 	return many, one
 }
 
-// arrivals is how many files have arrived by both ways.
+// arrivals counts the files that have arrived from each outbox.
 type arrivals struct {
 	at           time.Time
 	auto, single int

@@ -18,19 +18,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hosts are network namespaces on one switch, each with an address of its own,
-// 10.77.0.1 and so on. Links between them are cut and healed by nft rules.
+// hosts are network namespaces on one bridge, with the addresses 10.77.0.1 and up. nft rules cut
+// and heal the links between them.
 type hosts struct {
 	t     testing.TB
 	names []string // of the namespaces
 }
 
-// newHosts makes n hosts. They go with the test.
+// newHosts creates n hosts that are removed at the end of the test.
 func newHosts(t testing.TB, n int) *hosts {
 	t.Helper()
 	needRoot(t)
 	h := &hosts{t: t}
-	// The process id keeps runs apart; a namespace's name is its only trace.
+	// The process ID in the namespace names separates concurrent test runs.
 	sw := fmt.Sprintf("brsw%d", os.Getpid())
 	h.add(sw)
 	h.in(sw, "ip", "link", "add", "br0", "type", "bridge")
@@ -73,13 +73,13 @@ func (h *hosts) in(ns string, args ...string) {
 	h.run("ip", append([]string{"netns", "exec", ns}, args...)...)
 }
 
-// heal lets host i hear everybody.
+// heal removes all drop rules of host i.
 func (h *hosts) heal(i int) {
 	h.t.Helper()
 	h.in(h.names[i], "nft", "flush ruleset; add table inet cut; add chain inet cut in { type filter hook input priority 0; }")
 }
 
-// deafen makes host i not hear host from: one way only.
+// dropFrom makes host i drop packets from host from. The other direction is not affected.
 func (h *hosts) dropFrom(i, from int) {
 	h.t.Helper()
 	h.in(h.names[i], "nft", fmt.Sprintf("add rule inet cut in ip saddr %s drop", h.ip(from)))
@@ -109,8 +109,7 @@ func (h *hosts) dial(i int) func(ctx context.Context, network, addr string) (net
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			// The thread is in another network from here on: it is never unlocked,
-			// and so ends with the goroutine.
+			// The thread enters another namespace. It is never unlocked, so it exits with the goroutine.
 			runtime.LockOSThread()
 			var ns *os.File
 			if ns, err = os.Open(filepath.Join("/var/run/netns", h.names[i])); err != nil {
@@ -128,7 +127,7 @@ func (h *hosts) dial(i int) func(ctx context.Context, network, addr string) (net
 	}
 }
 
-// place gives a member its place on host i.
+// place configures a member to run on host i.
 func (h *hosts) place(n *node, i int) {
 	n.net.ip = h.ip(i)
 	n.admin = fmt.Sprintf("http://%s:10088", h.ip(i))

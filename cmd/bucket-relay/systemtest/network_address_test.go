@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// Addresses are used again: a container gets the one of another that has just
-// gone, and the network counts ports from the same number everywhere. Files wait
-// for their collector, whoever answers there meanwhile.
+// Addresses are reused: a container may get the address of a removed container, and every network
+// assigns the same ports. Files must wait for their own collector, even if another one responds at
+// its address.
 func TestAnotherNetworkAtTheSameAddressGetsNoFiles(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

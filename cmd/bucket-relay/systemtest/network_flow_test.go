@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// flow drops files into an outbox at a steady pace until it is stopped, and
-// notes when. Its methods are for one goroutine beside its own.
+// flow drops files into an outbox at a steady pace until it is stopped. Only the test's goroutine
+// may call its methods.
 type flow struct {
 	samples  *samples
 	producer *producer
@@ -42,7 +42,7 @@ func (f *flow) run(pace time.Duration) {
 	}
 }
 
-// stop ends the flow; the files that were dropped are f.samples.made().
+// stop ends the flow. f.samples.made() is then the total number of files.
 func (f *flow) stop() {
 	f.once.Do(func() { close(f.end) })
 	<-f.ended
@@ -61,8 +61,8 @@ func (f *flow) checkAll(t testing.TB, out *outbox, readers ...*reader) {
 	}
 }
 
-// share is how many files become visible in an inbox within a time, divided by
-// how many were dropped in it: the pace of the producer is the machine's.
+// share returns the number of files published during span divided by the number dropped. The ratio
+// does not depend on how fast the producer runs.
 func (f *flow) share(r *reader, span time.Duration) float64 {
 	seen, made := r.seen(), f.samples.made()
 	timer := time.NewTimer(span)
@@ -70,19 +70,19 @@ func (f *flow) share(r *reader, span time.Duration) float64 {
 	return float64(r.seen()-seen) / float64(f.samples.made()-made)
 }
 
-// spread is a set of durations that a test measured.
+// durations is a set of measured durations.
 type durations []time.Duration
 
-// at is the duration that a share of them does not exceed: 0.5 is the median.
+// quantile returns the duration that the given share of the values does not exceed. 0.5 is the median.
 func (s durations) quantile(share float64) time.Duration {
 	sorted := slices.Sorted(slices.Values(s))
 	i := int(math.Ceil(share*float64(len(sorted)))) - 1 // the nearest rank
 	return sorted[max(i, 0)]
 }
 
-// keeps reports whether what was measured is within a limit, as within says. In a run at
-// full length one in twenty, and at least one, may take twice as long: a virtual machine is
-// held up now and then, and of fifty durations the longest is the 99th of a hundred.
+// meets reports whether the durations are within scaledLimit(limit). In a full-length run, one
+// value in twenty (at least one) may be up to twice the limit, because virtual machines stall
+// occasionally and in a small sample the p99 is the maximum.
 func (s durations) meets(limit time.Duration) bool {
 	sorted := slices.Sorted(slices.Values(s))
 	most := len(sorted) - 1
@@ -92,9 +92,8 @@ func (s durations) meets(limit time.Duration) bool {
 	return sorted[most] <= 2*limit && sorted[max(0, most-max(1, len(sorted)/20))] <= limit
 }
 
-// within is a limit that a test holds itself to. It is exact in the runs at full
-// length, which have the machine to themselves; beside other tests ten times as
-// much passes, which still finds what hangs.
+// scaledLimit returns limit in a full-length run, which has the machine to itself. Otherwise it
+// returns ten times the limit, which still detects hangs.
 func scaledLimit(limit time.Duration) time.Duration {
 	if isFull() {
 		return limit

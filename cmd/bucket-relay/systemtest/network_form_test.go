@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// trio makes three members with an outbox on the first and an inbox on each of
-// the others, both of cluster c, told to form a network together.
+// newTrio configures three members that form a network. The first has an outbox for cluster c, and
+// each of the others has an inbox of that cluster.
 func newTrio(w *world) (nodes []*node, out *outbox, ins []*inbox) {
 	out = w.outbox("out", "c")
 	ins = []*inbox{w.netInbox("c1", "c"), w.netInbox("c2", "c")}
@@ -19,7 +19,7 @@ func newTrio(w *world) (nodes []*node, out *outbox, ins []*inbox) {
 	return nodes, out, ins
 }
 
-// relayed drops files and waits until every inbox has them.
+// mustRelay drops n files and checks that every inbox gets each of them once.
 func mustRelay(t *testing.T, out *outbox, ins []*inbox, n int) {
 	t.Helper()
 	s := newSamples(uint64(n))

@@ -7,13 +7,11 @@ import (
 	"time"
 )
 
-// failoverLimit is how long it may take from the kill of the leader until a
-// write is committed again, in 99 of 100 cases (design §8).
+// failoverLimit is the p99 limit for the time from killing the leader to the next committed write.
 const failoverLimit = 1200 * time.Millisecond
 
-// TestWritesResumeSoonAfterTheLeaderIsKilled kills the leader over and over and
-// measures how long it takes until another node has committed a write. That it
-// is so in 99 of 100 cases is proved in package consensus, by many more.
+// The test repeatedly kills the leader and measures the time until another node commits a write.
+// Package consensus checks the p99 with a much larger sample.
 func TestWritesResumeSoonAfterTheLeaderIsKilled(t *testing.T) {
 	parallelUnlessFull(t)
 	kills := 5
@@ -64,7 +62,7 @@ func timeToWrite(t *testing.T, since time.Time, n *node, name string) time.Durat
 	return time.Since(since)
 }
 
-// awaitVoters waits until the network has so many voters.
+// awaitVoters waits until one of the nodes reports want voters.
 func awaitVoters(t *testing.T, want int, nodes ...*node) {
 	t.Helper()
 	waitFor(t, waitLimit, fmt.Sprintf("%d voters", want), func() (bool, string) {
@@ -80,9 +78,8 @@ func awaitVoters(t *testing.T, want int, nodes ...*node) {
 	})
 }
 
-// TestCollectorOnAKilledNodeIsSkippedSoon kills the node of one collector of a
-// cluster of mode one while files flow from two outboxes, and measures how long it
-// takes until every uploader ranks it last.
+// The test kills the node of one collector in a cluster of mode one, and measures the time until
+// both uploaders put that collector in backoff.
 func TestCollectorOnAKilledNodeIsSkippedSoon(t *testing.T) {
 	parallelUnlessFull(t)
 	const limit = 1500 * time.Millisecond
@@ -126,7 +123,7 @@ func TestCollectorOnAKilledNodeIsSkippedSoon(t *testing.T) {
 	}
 }
 
-// targetState is what a node's outbox says of a collector.
+// targetState returns the state that the node's outbox reports for a collector.
 func targetState(n *node, collector string) string {
 	var sp struct {
 		Spools []struct {

@@ -18,11 +18,11 @@ import (
 	"time"
 )
 
-// The original's programs against a network of ours, and ours against its
-// network server.
+// These tests use fakes of the Node.js programs: collectors and uploaders in a current network, and
+// current clients with a Node.js network server.
 
-// balancer passes each request on to the next of several nodes, whether or not
-// it is there: one that is gone is answered with a page of its own.
+// balancer is a round-robin proxy without health checks. If a node is down, the balancer responds
+// with its own error page.
 type balancer struct {
 	url  string
 	hits atomic.Int64
@@ -55,28 +55,28 @@ func newBalancer(t testing.TB, nodes ...*node) *balancer {
 	return b
 }
 
-// guest is a collector of the original in a network: it asks GET /register for
-// its port, listens there, and repeats the same call as its heartbeat.
+// registeredCollector is a fake Node.js collector in a network. It gets its port from GET
+// /register, listens there, and repeats the request as its heartbeat.
 type registeredCollector struct {
 	*legacyCollector
-	server string // URL of what it takes for the network server
+	server string // URL of the network server
 	query  url.Values
 	ip, id string
 
 	mu        sync.Mutex
-	responses map[string]int // what it was told, and how often
+	responses map[string]int // number of heartbeat responses, by "id:port"
 	failed    []string
 	stop      func()
 }
 
-// registerResponse is all that the original reads of an answer to /register.
+// registerResponse holds the fields that the Node.js collector reads from the response to /register.
 type registerResponse struct {
 	ID   string `json:"id"`
 	Port int    `json:"port"`
 }
 
-// newRegisteredCollector registers a collector, starts to serve where it is told, and to
-// repeat the call every pace.
+// newRegisteredCollector registers a collector, serves at the assigned port, and sends a heartbeat
+// every pace.
 func newRegisteredCollector(t testing.TB, server, ip string, query url.Values, pace time.Duration) *registeredCollector {
 	t.Helper()
 	g := &registeredCollector{
@@ -90,7 +90,7 @@ func newRegisteredCollector(t testing.TB, server, ip string, query url.Values, p
 		return ok, observed
 	})
 	g.id, g.port = got.ID, got.Port
-	g.query.Set("id", got.ID) // what it repeats from now on
+	g.query.Set("id", got.ID) // heartbeats repeat the assigned values
 	g.query.Set("port", strconv.Itoa(got.Port))
 	serveHTTPAt(t, net.JoinHostPort(ip, strconv.Itoa(got.Port)), g)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -123,7 +123,7 @@ func (g *registeredCollector) heartbeatLoop(ctx context.Context, pace time.Durat
 			return
 		case <-tick.C:
 		}
-		got, ok, observed := g.register(context.WithoutCancel(ctx)) // one that was cut might come after a removal
+		got, ok, observed := g.register(context.WithoutCancel(ctx)) // a cancelled request could arrive after a removal
 		g.mu.Lock()
 		if ok {
 			g.responses[fmt.Sprintf("%s:%d", got.ID, got.Port)]++
@@ -134,7 +134,7 @@ func (g *registeredCollector) heartbeatLoop(ctx context.Context, pace time.Durat
 	}
 }
 
-// awaitHeartbeats waits until the call was answered n more times.
+// awaitHeartbeats waits for n more successful heartbeats.
 func (g *registeredCollector) awaitHeartbeats(n int) {
 	g.t.Helper()
 	had := g.heartbeats()
@@ -158,7 +158,7 @@ func sum(counts map[string]int) (all int) {
 	return all
 }
 
-// checkSame fails the test unless every answer said the same id and port.
+// checkSame fails the test unless every heartbeat response had the same ID and port.
 func (g *registeredCollector) checkSame() {
 	g.t.Helper()
 	g.mu.Lock()
@@ -169,7 +169,7 @@ func (g *registeredCollector) checkSame() {
 	}
 }
 
-// legacyTable is how the original's uploader reads GET /clusters.
+// legacyTable is the response to GET /clusters as the Node.js uploader reads it.
 type legacyTable map[string]map[string]struct {
 	Address string `json:"address"`
 	Port    int    `json:"port"`
@@ -200,7 +200,7 @@ func awaitRemoved(t testing.TB, limit time.Duration, id string, nodes ...*node) 
 	})
 }
 
-// awaitAbsent waits until all nodes say that a collector misses its heartbeats.
+// awaitAbsent waits until all nodes list a collector as absent.
 func awaitAbsent(t testing.TB, limit time.Duration, id string, nodes ...*node) {
 	t.Helper()
 	waitFor(t, limit, "collector "+id+" is absent", func() (bool, string) {
@@ -213,8 +213,9 @@ func awaitAbsent(t testing.TB, limit time.Duration, id string, nodes ...*node) {
 	})
 }
 
-// newHeartbeatTrio is a trio whose external collectors have to send a heartbeat a second. It keeps its
-// leader on a busy machine: the original's programs forget who they are when one heartbeat is refused.
+// newHeartbeatTrio is newTrio with a heartbeat interval of one second. Long raft timeouts keep the
+// leader stable on a busy machine, because the Node.js programs forget their ID when a heartbeat is
+// rejected.
 func newHeartbeatTrio(w *world) (nodes []*node, out *outbox, ins []*inbox) {
 	nodes, out, ins = newTrio(w)
 	for _, n := range nodes {
@@ -224,8 +225,8 @@ func newHeartbeatTrio(w *world) (nodes []*node, out *outbox, ins []*inbox) {
 	return nodes, out, ins
 }
 
-// Collectors of the original in a network of ours: they get files, one is removed, one
-// falls silent, and a node dies behind the balancer.
+// Node.js collectors register and receive files. Then one is removed, one stops its heartbeats, and
+// a node behind the balancer is killed.
 func TestLegacyCollectorsInANetwork(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -259,7 +260,7 @@ func TestLegacyCollectorsInANetwork(t *testing.T) {
 	}
 	out.awaitEmpty(waitLimit)
 	for _, g := range collectors {
-		g.awaitHeartbeats(10) // as long as what has no heartbeat would live
+		g.awaitHeartbeats(10) // long enough for a collector without heartbeats to expire
 		g.checkSame()
 		g.check()
 	}
@@ -287,10 +288,10 @@ func TestLegacyCollectorsInANetwork(t *testing.T) {
 		t.Errorf("the original's uploaders are told of %+v", legacy)
 	}
 	p.drop(10)
-	for _, g := range []*registeredCollector{staying, silent} { // it takes files all the same
+	for _, g := range []*registeredCollector{staying, silent} { // the absent collector still receives files
 		readInbox(t, g.dir, nil).await(waitLimit, 10)
 	}
-	out.awaitEmpty(waitLimit) // nothing waits for the one that was removed
+	out.awaitEmpty(waitLimit) // no file waits for the removed collector
 
 	leader := awaitLeader(t, nodes...)
 	leader.kill()
@@ -303,7 +304,7 @@ func TestLegacyCollectorsInANetwork(t *testing.T) {
 	}
 }
 
-// The original's uploader asks for the clusters and sends each file to all of one.
+// The Node.js uploader fetches the table and sends each file to every collector of a cluster.
 func TestLegacyUploaderDeliversIntoANetwork(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -329,7 +330,7 @@ func TestLegacyUploaderDeliversIntoANetwork(t *testing.T) {
 		r.await(waitLimit, s.made())
 		r.check(s.made())
 	}
-	// A draining collector is no target, and the original knows no such state.
+	// The legacy table has no draining state, so it must omit a draining collector.
 	if status, body := nodes[1].httpDo("POST", "/v1/clusters/c/collectors/c1/drain", ""); status/100 != 2 {
 		t.Fatalf("drain: %d %s", status, body)
 	}
@@ -342,16 +343,16 @@ func TestLegacyUploaderDeliversIntoANetwork(t *testing.T) {
 	}
 }
 
-// legacyServer is the original's network server: it gives ids and ports,
-// keeps them in memory, and knows three paths.
+// legacyServer is a fake Node.js network server. It assigns IDs and ports, keeps them in memory,
+// and serves three paths.
 type legacyServer struct {
 	url string
 
 	mu            sync.Mutex
 	clusters      map[string]map[string]map[string]any
-	registrations map[string]int // by id: how often it was registered
+	registrations map[string]int // by collector ID
 	removed       []string
-	others        []string // what is no request of the original
+	others        []string // requests other than GET to unknown paths
 	next          int
 }
 
@@ -387,7 +388,7 @@ func (o *legacyServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(response)
 }
 
-// register repeats a port as the text that it got, and counts up for one without.
+// register echoes the port as a string, like the real server, and generates an ID if none is given.
 func (o *legacyServer) register(q url.Values) any {
 	id, cluster := q.Get("id"), q.Get("cluster")
 	if id == "" {
@@ -423,8 +424,7 @@ func (o *legacyServer) observed() string {
 	return fmt.Sprintf("clusters %v, registered %v, removed %q, others %q", o.clusters, o.registrations, o.removed, o.others)
 }
 
-// TestClientsOfALegacyNetworkServer has our uploader and our collector in a
-// network of the original.
+// A current uploader and collector use a Node.js network server.
 func TestClientsOfALegacyNetworkServer(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -444,7 +444,7 @@ func TestClientsOfALegacyNetworkServer(t *testing.T) {
 		server.mu.Unlock()
 		return n >= 3, server.observed()
 	})
-	// A collector of the original comes, with the port as a text.
+	// A Node.js collector registers. Its port is a string in the table.
 	legacy := newLegacyCollector(t)
 	server.mu.Lock()
 	server.register(url.Values{"cluster": {"c"}, "id": {"theirs"}, "address": {"127.0.0.1"}, "port": {strconv.Itoa(legacy.port)}})
@@ -470,8 +470,7 @@ func TestClientsOfALegacyNetworkServer(t *testing.T) {
 	server.mu.Lock()
 	removed, others := slices.Clone(server.removed), slices.Clone(server.others)
 	server.mu.Unlock()
-	// Before the first answer tells what the server is, a registration may have
-	// been tried in our own way.
+	// A client may try a native registration before the first response reveals the kind of server.
 	others = slices.DeleteFunc(others, func(o string) bool { return o == "PUT /v1/clusters/c/collectors/ours" })
 	if !slices.Equal(removed, []string{"ours"}) || len(others) > 0 {
 		t.Error(server.observed())
@@ -486,9 +485,8 @@ func TestClientsOfALegacyNetworkServer(t *testing.T) {
 	}
 }
 
-// TestClientsBehindABalancer has clients that know one address, behind which
-// the nodes take turns. One of them is gone for a while, and the balancer says
-// so in a page of its own: that makes it no server of the original.
+// The clients know only the address of a round-robin balancer. While a node is down, the balancer's
+// error pages must not make them mistake it for a Node.js network server.
 func TestClientsBehindABalancer(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

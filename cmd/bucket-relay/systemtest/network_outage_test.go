@@ -8,9 +8,8 @@ import (
 	"time"
 )
 
-// TestFilesFlowWithoutQuorum kills two nodes of three: files go on between what
-// is left and the collectors that it knows, at the same rate, and a write is
-// refused within a second.
+// With two of three nodes killed, files still flow at the same rate to the known collectors, and
+// writes to the table are rejected within a second.
 func TestFilesFlowWithoutQuorum(t *testing.T) {
 	parallelUnlessFull(t)
 	span := 3 * time.Second
@@ -33,7 +32,7 @@ func TestFilesFlowWithoutQuorum(t *testing.T) {
 	t.Logf("of the files dropped %.3f arrived in the same time with a quorum, %.3f without", before, after)
 	least := 0.9
 	if !isFull() {
-		least = 0.5 // over so short a time, beside others
+		least = 0.5 // the span is short, and other tests are running
 	}
 	if after < least*before {
 		t.Errorf("without a quorum %.3f of the files arrived, before %.3f", after, before)
@@ -56,7 +55,7 @@ func TestFilesFlowWithoutQuorum(t *testing.T) {
 	if !took.meets(time.Second) {
 		t.Errorf("refused after %v, want within 1 s", took)
 	}
-	// Restarted alone it still sends, by the table on its disk.
+	// After a restart without peers, the node sends according to the table on its disk.
 	nodes[0].kill()
 	nodes[0].start()
 	seen := r.seen()
@@ -66,7 +65,6 @@ func TestFilesFlowWithoutQuorum(t *testing.T) {
 	f.checkAll(t, out, r)
 }
 
-// TestNetworkRecoversQuicklyAfterAllNodesAreKilled kills every node and starts them again.
 func TestNetworkRecoversQuicklyAfterAllNodesAreKilled(t *testing.T) {
 	parallelUnlessFull(t)
 	const filesLimit, leaderLimit = time.Second, 3 * time.Second
@@ -109,7 +107,7 @@ func TestNetworkRecoversQuicklyAfterAllNodesAreKilled(t *testing.T) {
 	f.checkAll(t, out, readers...)
 }
 
-// TestRollingRestartLosesNothing restarts the nodes one after the other, under load.
+// The test restarts the nodes one at a time, under load.
 func TestRollingRestartLosesNothing(t *testing.T) {
 	parallelUnlessFull(t)
 	restarts := 6
@@ -142,8 +140,7 @@ func TestRollingRestartLosesNothing(t *testing.T) {
 	}
 }
 
-// TestClientFollowsTheNetwork has a node that is no member send to members and
-// collect for them, while the servers that it knows die one after the other.
+// A client node sends to members and collects from them while its servers are killed one at a time.
 func TestClientFollowsTheNetwork(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -170,7 +167,7 @@ func TestClientFollowsTheNetwork(t *testing.T) {
 	}
 	far.stop()
 	awaitAbsent(t, waitLimit, "far", nodes[1])
-	// It starts with nobody there, from the table on its disk.
+	// With all members down, the client starts from the table on its disk.
 	for _, n := range nodes {
 		if n.running() {
 			n.kill()
@@ -186,8 +183,7 @@ func TestClientFollowsTheNetwork(t *testing.T) {
 	})
 }
 
-// TestRestartedClientReceivesQueuedFiles: others of the cluster have the files already,
-// and nobody may take that for enough.
+// Files must wait for a client that is down, even though the cluster's other collector already has them.
 func TestRestartedClientReceivesQueuedFiles(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -216,8 +212,7 @@ func TestRestartedClientReceivesQueuedFiles(t *testing.T) {
 	})
 }
 
-// TestLeaveRemovesANodePermanently has a node leave, start again as another one,
-// and a dead one removed.
+// A node leaves, rejoins with a new identity, is killed, and is then removed by the operator.
 func TestLeaveRemovesANodePermanently(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -251,7 +246,7 @@ func TestLeaveRemovesANodePermanently(t *testing.T) {
 		status, body := nodes[0].httpDo("DELETE", "/v1/members/n4", "")
 		return status/100 == 2, fmt.Sprintf("%d %s", status, body)
 	})
-	for _, n := range nodes { // one that still has it would take files for it
+	for _, n := range nodes { // a node that still lists the collector would queue files for it
 		waitFor(t, waitLimit, "its collector is gone again at "+n.name, func() (bool, string) {
 			_, ok := n.collector("c4")
 			return !ok, fmt.Sprintf("%+v", n.table())

@@ -12,8 +12,7 @@ import (
 // healLimit is how long tables may differ after a partition has healed.
 const healLimit = 5 * time.Second
 
-// isolated is a trio on hosts of their own: n1 sends to cluster c, which n2 and
-// n3 collect for.
+// partitionedTrio is three members on separate hosts. n1 sends to cluster c, and n2 and n3 collect.
 type partitionedTrio struct {
 	*hosts
 	nodes    []*node
@@ -62,7 +61,8 @@ func (iso *partitionedTrio) flow() (stop func()) {
 	return func() { close(end); <-ended }
 }
 
-// settle checks that the tables are equal soon, and that no file was lost or doubled.
+// checkConverged checks that the tables become equal within healLimit, and that no file was lost or
+// duplicated.
 func (iso *partitionedTrio) checkConverged(t *testing.T, stop func(), acknowledged []string) {
 	t.Helper()
 	healed := time.Now()
@@ -89,8 +89,7 @@ func (iso *partitionedTrio) checkConverged(t *testing.T, stop func(), acknowledg
 	iso.out.awaitEmpty(waitLimit)
 }
 
-// write sets clusters through a node, one after the other, and returns those
-// that were acknowledged.
+// write sets count clusters through a node and returns the names of the acknowledged ones.
 func (iso *partitionedTrio) write(n *node, prefix string, count int) (acknowledged []string) {
 	for i := range count {
 		name := fmt.Sprintf("%s%d", prefix, i)
@@ -123,7 +122,7 @@ func TestPartitionOfTheLeaderHealsAndLosesNothing(t *testing.T) {
 	iso.checkConverged(t, stop, done)
 }
 
-// split returns the place of a node, and those of the others.
+// split returns the index of n and the indexes of the other nodes.
 func (iso *partitionedTrio) split(n *node) (one int, others []int) {
 	for i, m := range iso.nodes {
 		if m == n {
@@ -140,7 +139,7 @@ func TestFullPartitionHealsAndLosesNothing(t *testing.T) {
 	stop := iso.flow()
 	iso.cut([]int{0}, []int{1, 2})
 	iso.cut([]int{1}, []int{2})
-	// Long enough for gossip to give everybody up, and for raft to back off.
+	// Wait long enough for gossip to mark all peers as failed, and for raft to back off.
 	waitFor(t, waitLimit, "everybody is alone", func() (bool, string) {
 		for _, n := range iso.nodes {
 			if status, _ := n.setCluster("nobody", "one"); status/100 == 2 {
@@ -161,7 +160,7 @@ func TestOneWayPartitionHealsAndLosesNothing(t *testing.T) {
 	leader := awaitLeader(t, iso.nodes...)
 	at, others := iso.split(leader)
 	for _, o := range others {
-		iso.dropFrom(at, o) // it is heard, and hears nobody
+		iso.dropFrom(at, o) // the leader can send but not receive
 	}
 	awaitLeader(t, iso.nodes[others[0]], iso.nodes[others[1]])
 	done := iso.write(iso.nodes[others[0]], "heard", 5)
@@ -172,7 +171,7 @@ func TestOneWayPartitionHealsAndLosesNothing(t *testing.T) {
 func TestRingPartitionHealsAndLosesNothing(t *testing.T) {
 	iso := newPartitionedTrio(t)
 	stop := iso.flow()
-	// Each hears one neighbour and not the other.
+	// Each node receives from only one of its two neighbors.
 	for i := range iso.nodes {
 		iso.dropFrom(i, (i+1)%len(iso.nodes))
 	}

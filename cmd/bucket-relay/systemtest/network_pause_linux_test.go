@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TestPausedNodeRejoins stops each node in turn by SIGSTOP for longer than it
-// takes to be given up, and lets it go on: as if the machine had slept.
+// The test suspends the leader and then n2 with SIGSTOP until they count as failed, and resumes
+// them. This simulates a machine that sleeps.
 func TestPausedNodeRejoins(t *testing.T) {
 	parallelUnlessFull(t)
 	pause := 4 * time.Second

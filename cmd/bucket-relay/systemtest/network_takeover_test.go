@@ -16,7 +16,7 @@ func (n *node) idsOf(cluster string) (ids []string) {
 	return ids
 }
 
-// awaitIDs waits until a cluster has as many collectors as that, and returns their ids.
+// awaitIDs waits until a cluster has count collectors, and returns their IDs.
 func (n *node) awaitIDs(cluster string, count int) (ids []string) {
 	n.w.t.Helper()
 	waitFor(n.w.t, waitLimit, fmt.Sprintf("%d collectors of cluster %s", count, cluster), func() (bool, string) {
@@ -34,8 +34,7 @@ func (n *node) wipe() {
 	}
 }
 
-// awaitCollectorsOf waits until the node in its present identity has as many collectors
-// as that in the table of another.
+// awaitCollectorsOf waits until n's table lists count collectors under the current node ID of other.
 func (n *node) awaitCollectorsOf(other *node, count int) {
 	n.w.t.Helper()
 	waitFor(n.w.t, waitLimit, "the collectors are those of "+other.name, func() (bool, string) {
@@ -51,8 +50,8 @@ func (n *node) awaitCollectorsOf(other *node, count int) {
 	})
 }
 
-// A node that comes back without its data directory collects under the ids that
-// its collectors had, and misses no file of a cluster of mode all.
+// A node that restarts without its data directory keeps its collector IDs and misses no file of a
+// cluster of mode all.
 func TestWipedNodeTakesOverItsCollectors(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -79,7 +78,7 @@ func TestWipedNodeTakesOverItsCollectors(t *testing.T) {
 	nodes[1].awaitReady()
 }
 
-// A client has no name in the network: its address goes into the ids, too.
+// A client's name is not unique in the network, so its collector IDs also depend on its address.
 func TestWipedClientTakesOverItsCollector(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// ask runs a command that asks the node.
+// runCommand runs a client command against the node and returns its exit code and both outputs.
 func (n *node) runCommand(args ...string) (code int, out, errText string) {
 	n.w.t.Helper()
 	cmd := exec.CommandContext(n.w.t.Context(), relayBinary(n.w.t), args...)
@@ -23,8 +23,8 @@ func (n *node) runCommand(args ...string) (code int, out, errText string) {
 	return cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()
 }
 
-// awaitTrace waits until the node tells of a file in these lines, as regular expressions without
-// the time, and returns what it says beside them.
+// awaitTrace waits until the trace of a file matches lines, which are regular expressions. It
+// returns the command's standard error.
 func (n *node) awaitTrace(name string, lines ...string) (errText string) {
 	n.w.t.Helper()
 	want := regexp.MustCompile(`^TIME .*\n` + strings.Join(lines, `\n`) + `\n$`)
@@ -36,7 +36,7 @@ func (n *node) awaitTrace(name string, lines ...string) (errText string) {
 	return errText
 }
 
-// A file goes through three nodes, of which any tells where it is; then one is down.
+// A file passes through three nodes, and each node can trace it. Then one node is killed.
 func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -61,7 +61,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 		t.Errorf("nothing is missing, but it says %s", errText)
 	}
 
-	// The service between takes it on.
+	// The intermediate service moves the file to the next outbox.
 	if err := os.Rename(filepath.Join(mid.dir, name), filepath.Join(second.dir, name)); err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 		t.Errorf("a client node says %s", errText)
 	}
 
-	// Nobody can ask the client, which asks all others.
+	// The client can query the members, but they cannot query the client.
 	newProducer(t, till.dir, newSamples(2)).rename("sale.json", []byte("1"))
 	client.awaitTrace("sale.json", at+`n4 .* was taken from outbox till`, at+`n3 .* was published in the inbox of collector end_1, from n4`,
 		at+`n4 .* was delivered to collector end_1 on n3`, `now .*`, ` +remedy: .*`)
@@ -82,7 +82,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 		t.Errorf("of a file from a client node it says %q", errText)
 	}
 
-	// What waits for a node that is gone says so, and so does the answer.
+	// The trace shows a file that waits for a dead node, and warns that this node is missing.
 	n3.kill()
 	p.rename("late.json", []byte("late"))
 	n1.awaitTrace("late.json", append(hop, `now .*`, ` +remedy: .*`)...)
@@ -103,7 +103,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 		t.Errorf("%d %s%s", code, out, errText)
 	}
 
-	// It comes back, and has forgotten nothing.
+	// The node's history survives a restart.
 	n3.restart()
 	n3.awaitReady()
 	n3.awaitTrace(name, way...)

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Files above 64 KiB are open while they travel. However many outboxes have them, both nodes
-// keep descriptors for everything else.
+// Files above 64 KiB stay open during their transfer. However many outboxes have such files, both
+// nodes must keep descriptors free for other work.
 func TestNodesStayWithinALowLimitOfOpenFiles(t *testing.T) {
 	parallelUnlessFull(t)
 	const limit, files = 512, 800

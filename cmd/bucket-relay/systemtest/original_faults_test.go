@@ -8,8 +8,7 @@ import (
 	"testing"
 )
 
-// TestLegacyBugsAreAbsent goes through what the original gets wrong and no other test
-// shows to be right here.
+// The test covers the bugs of bucket-relay for Node.js that no other test covers.
 func TestLegacyBugsAreAbsent(t *testing.T) {
 	t.Parallel()
 	t.Run("error after the end is counted twice and stalls", func(t *testing.T) {
@@ -57,8 +56,8 @@ func startInbox(t *testing.T) *inbox {
 	return in
 }
 
-// testKeptUntil has a collector of the original fail in one way: the files stay
-// until it works, and arrive then.
+// testKeptUntil makes a Node.js collector fail in one way. The files must stay claimed until it
+// works again, and then arrive.
 func testKeptUntil(t *testing.T, broken func(w http.ResponseWriter, r *http.Request) bool) {
 	w := newWorld(t)
 	out := w.outbox("out", "c")
@@ -82,8 +81,8 @@ func testKeptUntil(t *testing.T, broken func(w http.ResponseWriter, r *http.Requ
 	o.check()
 }
 
-// testShortBodies cuts bodies in every way of framing them, with and without an
-// id and a digest. Nothing is published.
+// testShortBodies sends truncated bodies in every framing, with and without an idempotency key, and
+// a body with a wrong digest. Nothing may be published.
 func testShortBodies(t *testing.T) {
 	in := startInbox(t)
 	const put = "PUT /short HTTP/1.1\r\nHost: x\r\n"

@@ -7,11 +7,11 @@ import (
 	"testing"
 )
 
-// The configurations of the original's demo become ours, as they are, in each of its networks.
+// The demo configurations of bucket-relay for Node.js must import unchanged, for each kind of network.
 func TestNodeJSConfigurationsAreImported(t *testing.T) {
 	t.Parallel()
 	o := newLegacyPrograms(t)
-	demo := filepath.Join(o.dir, "demo") // a copy: they make directories beside them
+	demo := filepath.Join(o.dir, "demo") // a copy, because the configurations create directories next to themselves
 	if err := os.CopyFS(demo, os.DirFS(filepath.Join(filepath.Dir(o.lib), "demo"))); err != nil {
 		t.Fatal(err)
 	}

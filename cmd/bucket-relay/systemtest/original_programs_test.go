@@ -13,10 +13,9 @@ import (
 	"testing"
 )
 
-// The original's real programs and ours. Where they are missing these tests say so
-// and are skipped.
+// These tests run the real Node.js programs, and are skipped if those are missing.
 
-// theirs is where the original's programs lie, and the files of one test.
+// legacyPrograms runs the Node.js programs in lib, with their configurations and logs in dir.
 type legacyPrograms struct {
 	t   testing.TB
 	lib string
@@ -24,7 +23,7 @@ type legacyPrograms struct {
 	n   int
 }
 
-// newLegacyPrograms finds the original: its folder has lib/ and node_modules/.
+// newLegacyPrograms finds the checkout of bucket-relay for Node.js, which must have lib and node_modules.
 func newLegacyPrograms(t testing.TB) *legacyPrograms {
 	t.Helper()
 	skipUnderRace(t)
@@ -57,7 +56,7 @@ func (o *legacyPrograms) run(program, config string, args ...string) *process {
 	return startProcess(o.t, base+".log", "node", nil, args...)
 }
 
-// network starts its network server and returns the URL.
+// network starts a Node.js network server and returns its URL.
 func (o *legacyPrograms) network() string {
 	o.t.Helper()
 	port := freePort(o.t)
@@ -70,8 +69,8 @@ func (o *legacyPrograms) network() string {
 	return server
 }
 
-// collector starts its collector, and returns its inbox and the process. An empty
-// heartbeat is none.
+// collector starts a Node.js collector and returns its inbox and process. An empty heartbeat
+// disables heartbeats.
 func (o *legacyPrograms) collector(server, cluster, heartbeat string, port int) (dir string, p *process) {
 	o.t.Helper()
 	dir = o.t.TempDir()
@@ -80,7 +79,7 @@ func (o *legacyPrograms) collector(server, cluster, heartbeat string, port int) 
 		port, dir, server, cluster, heartbeat))
 }
 
-// awaitListening waits until a collector of the original listens, and returns where.
+// awaitListening waits until a Node.js collector listens, and returns its port.
 func awaitListening(t testing.TB, p *process) (port int) {
 	t.Helper()
 	waitFor(t, waitLimit, "the original's collector listens", func() (bool, string) {
@@ -91,14 +90,14 @@ func awaitListening(t testing.TB, p *process) (port int) {
 	return port
 }
 
-// uploader starts its uploader, which sends all files to one cluster.
+// uploader starts a Node.js uploader that sends all files to one cluster.
 func (o *legacyPrograms) uploader(server, cluster string) (dir string, p *process) {
 	o.t.Helper()
 	dir = o.t.TempDir()
 	return dir, o.uploaderOf(dir, server, cluster)
 }
 
-// uploaderOf is uploader for a directory that is there.
+// uploaderOf is uploader for an existing directory.
 func (o *legacyPrograms) uploaderOf(dir, server, cluster string) *process {
 	o.t.Helper()
 	return o.run("bucket-uploader", fmt.Sprintf(
@@ -132,7 +131,7 @@ func awaitNamed(t testing.TB, dir string, names []string) {
 		entries, err := os.ReadDir(dir)
 		for _, e := range entries {
 			if !strings.HasPrefix(e.Name(), ".") {
-				body, _ := os.ReadFile(filepath.Join(dir, e.Name())) // it may be renamed now
+				body, _ := os.ReadFile(filepath.Join(dir, e.Name())) // the file may just have been renamed
 				got[e.Name()] = string(body)
 			}
 		}
@@ -140,8 +139,8 @@ func awaitNamed(t testing.TB, dir string, names []string) {
 	})
 }
 
-// Our uploader and our collector at the original's network server, which calls its
-// own collectors undefined, whatever their cluster is.
+// A current uploader and collector use the Node.js network server, which gives every Node.js
+// collector the ID "undefined".
 func TestNodeJSNetworkServer(t *testing.T) {
 	t.Parallel()
 	o, w := newLegacyPrograms(t), newWorld(t)
@@ -176,8 +175,8 @@ func TestNodeJSNetworkServer(t *testing.T) {
 	awaitRemoved(t, waitLimit, "ours", up)
 }
 
-// The original's programs in a network of ours that has no leader at first, whose
-// table has a cluster without collectors, and whose nodes they call by a foreign name.
+// The Node.js programs join a current network. The test covers a network without a leader, a
+// cluster without collectors, and a request with an unknown Host header.
 func TestNodeJSProgramsInANetwork(t *testing.T) {
 	t.Parallel()
 	o, w := newLegacyPrograms(t), newWorld(t)
@@ -228,7 +227,8 @@ func TestNodeJSProgramsInANetwork(t *testing.T) {
 	}
 }
 
-// What arrives between two programs of the original arrives with one of ours, too.
+// File names that survive a transfer between two Node.js programs must also survive when either
+// side is current.
 func TestNodeJSFileNamesArePreserved(t *testing.T) {
 	t.Parallel()
 	names := []string{
@@ -269,13 +269,13 @@ func TestNodeJSFileNamesArePreserved(t *testing.T) {
 	}
 }
 
-// The way back: what waits in our queues goes on with the original's programs.
+// After a downgrade, the Node.js programs deliver the files that were waiting in queues.
 func TestNodeJSUploaderTakesOverUnpackedQueues(t *testing.T) {
 	t.Parallel()
 	o, w := newLegacyPrograms(t), newWorld(t)
 	out := w.outbox("out", "c")
 	port := freePort(t)
-	w.cluster("c").add("c1", port) // where nobody listens yet
+	w.cluster("c").add("c1", port) // nothing listens there yet
 	n := w.node("n", out)
 	n.startReady()
 	names := []string{"a", "b(1)", "c%"}

@@ -14,12 +14,12 @@ import (
 	"testing"
 )
 
-// legacyCollector behaves as bucket-collector does: whatever the method, the
-// raw tail of the URL is the name, the body becomes <name>.tmp and then <name>,
-// and the answer is "success" as soon as the request has ended. It knows none of
-// our headers. Two things that would hurt the real one are noted: a request
-// without a name, which makes it crash, and any method but PUT, which makes an
-// empty file of that name.
+// legacyCollector is a fake of the Node.js bucket-collector. For any method, it stores the body
+// under the raw URL path, and responds "success" as soon as the request ends. It ignores the
+// relay's headers.
+//
+// It records two kinds of request that would harm the real collector: a request without a name
+// crashes it, and any method other than PUT creates an empty file.
 type legacyCollector struct {
 	t    testing.TB
 	dir  string
@@ -28,7 +28,7 @@ type legacyCollector struct {
 	mu      sync.Mutex
 	puts    map[string]int // by raw name
 	harmful []string
-	broken  func(w http.ResponseWriter, r *http.Request) bool // answers instead when it returns true
+	broken  func(w http.ResponseWriter, r *http.Request) bool // overrides the handler if it returns true
 }
 
 func newLegacyCollector(t testing.TB) *legacyCollector {
@@ -45,7 +45,7 @@ func (o *legacyCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if broken != nil && broken(w, r) {
 		return
 	}
-	if r.Method == "RELAY-WHO" { // Node.js refuses it by itself
+	if r.Method == "RELAY-WHO" { // Node.js itself rejects unknown methods
 		conn := hijack(w)
 		_, _ = io.WriteString(conn, "HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n")
 		_ = conn.Close()
@@ -74,7 +74,7 @@ func (o *legacyCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	o.puts[name]++
 }
 
-// check fails the test if something was sent that the original cannot take.
+// check fails the test if a request would have harmed the real collector.
 func (o *legacyCollector) check() {
 	o.t.Helper()
 	o.mu.Lock()
@@ -90,14 +90,13 @@ func (o *legacyCollector) setBroken(broken func(w http.ResponseWriter, r *http.R
 	o.broken = broken
 }
 
-// legacyUpload sends a file as bucket-uploader does: a connection of its own,
-// no header but Host and the framing, the name as it is. The answer is read only
-// for the test.
+// legacyUpload sends a file like the Node.js bucket-uploader: on a new connection, with minimal
+// headers and an unescaped name. Unlike that program, it checks the response.
 func legacyUpload(ctx context.Context, port int, name string, body []byte, chunked bool) error {
 	return legacyUploadTo(ctx, net.JoinHostPort("127.0.0.1", strconv.Itoa(port)), name, body, chunked)
 }
 
-// legacyUploadTo is the same to any address.
+// legacyUploadTo is legacyUpload for any address.
 func legacyUploadTo(ctx context.Context, address, name string, body []byte, chunked bool) error {
 	conn, err := (&net.Dialer{Timeout: waitLimit}).DialContext(ctx, "tcp", address)
 	if err != nil {
@@ -105,7 +104,7 @@ func legacyUploadTo(ctx context.Context, address, name string, body []byte, chun
 	}
 	defer func() { _ = conn.Close() }()
 	text := fmt.Sprintf("PUT /%s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n", name, address)
-	if chunked { // what Node does with a stream
+	if chunked { // Node.js sends streams in chunks
 		text += "Transfer-Encoding: chunked\r\n\r\n"
 		for rest := body; len(rest) > 0; {
 			n := min(len(rest), 64<<10)
@@ -125,7 +124,7 @@ func legacyUploadTo(ctx context.Context, address, name string, body []byte, chun
 	return nil
 }
 
-// TestLegacyUploaderDelivers sends many files at once as the original does.
+// The test sends many files concurrently, like the Node.js uploader.
 func TestLegacyUploaderDelivers(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -134,7 +133,7 @@ func TestLegacyUploaderDelivers(t *testing.T) {
 	r := readInbox(t, in.dir, takeSome)
 	s := newSamples(41)
 	var wg sync.WaitGroup
-	slots := make(chan struct{}, 30) // its max_conn
+	slots := make(chan struct{}, 30) // the Node.js uploader's max_conn
 	for i := range 200 {
 		name, body := s.next()
 		slots <- struct{}{}
@@ -151,9 +150,8 @@ func TestLegacyUploaderDelivers(t *testing.T) {
 	in.checkStage()
 }
 
-// TestLegacyCollectorReceives has our uploader deliver into the original's
-// collector, also what was claimed before a restart: spools says that this is
-// at-least-once, and nothing is sent that would do harm there.
+// A current uploader delivers to a Node.js collector, including files claimed before a restart. It
+// must report the delivery as at-least-once and send no harmful request.
 func TestLegacyCollectorReceives(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -189,7 +187,7 @@ func TestLegacyCollectorReceives(t *testing.T) {
 	up.kill()
 	up.restart()
 	up.awaitReady()
-	o.setBroken(nil) // not before: it might take what the killed node had just sent, and the same file again
+	o.setBroken(nil) // any earlier, the collector could accept a file from the killed node and then its retry
 	r.await(waitLimit, s.made())
 	out.awaitEmpty(waitLimit)
 	r.check(s.made())
@@ -206,8 +204,7 @@ func runClient(t testing.TB, n *node, args ...string) string {
 	return p.output()
 }
 
-// TestLegacyAndCurrentCollectorInOneCluster has one of each in a cluster: what a peer is
-// counts for it alone. A peer at the original's address may become one of ours.
+// Capabilities are tracked per collector, so only the Node.js collector is at-least-once.
 func TestLegacyAndCurrentCollectorInOneCluster(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// TestPowerCutWithConsumer has a consumer take the files at once. Files taken
-// just before a cut may come again, which only the consumer could prevent; no
-// others may, and none may be lost.
+// A consumer takes the files as soon as they appear. A file taken just before a power cut may be
+// published again, which only the consumer could prevent. No other file may be duplicated, and none
+// may be lost.
 func TestPowerCutWithConsumer(t *testing.T) {
 	needRoot(t)
 	r := newPowerCutRun(t, "safe", "disk")
@@ -88,7 +88,7 @@ func (c *consumer) counts() map[string]int {
 	return counts
 }
 
-// eat looks again and again until stop is closed.
+// consumeLoop scans the inbox until stop is closed.
 func (c *consumer) consumeLoop(stop <-chan struct{}) {
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
@@ -102,8 +102,8 @@ func (c *consumer) consumeLoop(stop <-chan struct{}) {
 	}
 }
 
-// look takes what is there: read, removed, and the removal synced. Errors are
-// those of a disk without power.
+// scan reads and removes every file, and syncs the directory. It ignores I/O errors, which are
+// expected after a power cut.
 func (c *consumer) scan() {
 	names, err := listNames(c.dir)
 	if err != nil {

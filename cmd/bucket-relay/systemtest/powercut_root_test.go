@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// powerCutRun is a relay over disks whose power is cut.
+// powerCutRun is a relay on disks whose power can be cut.
 type powerCutRun struct {
 	*world
 	out      *outbox
@@ -25,15 +25,15 @@ type powerCutRun struct {
 	producer *durableProducer
 	consumed func() map[string]int // what a consumer took, by sample; nil for none
 
-	// Only for cuts at a step:
-	owner    *node     // crosses it
-	crashEnv string    // arms it in the owner's environment, until it was crossed
-	proxy    *cutProxy // between the nodes, in some scenes
+	// These fields are only for cuts at a crash point.
+	owner    *node     // reaches the crash point
+	crashEnv string    // arms the crash point in the owner's environment; empty after the crash
+	proxy    *cutProxy // between the nodes, in some cases
 	marked   bool      // the producer makes done-files
 }
 
-// newPowerCutRun lays out one outbox and one inbox below directories where disks are
-// to be mounted before anything is started.
+// newPowerCutRun configures one outbox and one inbox below the named directories. The caller mounts
+// disks there before it calls begin.
 func newPowerCutRun(t *testing.T, outDisk, inDisk string, options ...string) *powerCutRun {
 	t.Helper()
 	w := newWorld(t)
@@ -76,8 +76,8 @@ func syncPath(path string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// durableProducer hands files over as one that must not lose any does: a file is
-// handed over when it is synced and its name in the outbox is.
+// durableProducer is a producer that must not lose files. A file counts as produced once its
+// content and its directory entry in the outbox are synced.
 type durableProducer struct {
 	outbox, tmp string
 	samples     *samples
@@ -87,7 +87,7 @@ type durableProducer struct {
 	produced []string // names
 }
 
-// drop hands n files over, unless the disk fails.
+// drop produces n files of the given size, or of random sizes if size is negative.
 func (p *durableProducer) drop(n, size int) error {
 	var names []string
 	for range n {
@@ -121,17 +121,17 @@ func (p *durableProducer) drop(n, size int) error {
 	return nil
 }
 
-// names lists what was handed over.
+// names lists the durably produced files.
 func (p *durableProducer) names() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return append([]string(nil), p.produced...)
 }
 
-// claimPrefix is what a claim or a dead file has before its name.
+// claimPrefix matches the ID in front of the name of a claim or dead letter.
 var claimPrefix = regexp.MustCompile(`^[0-9a-f]{16}\.[0-9a-f]+\.`)
 
-// held returns the names that lie on the outbox's side, in whatever state.
+// held returns the names of all files in the outbox: waiting, claimed or dead.
 func (r *powerCutRun) held() map[string]bool {
 	held := map[string]bool{}
 	for _, path := range append(append(r.out.waiting(), r.out.claimed()...), r.out.dead()...) {
@@ -140,8 +140,7 @@ func (r *powerCutRun) held() map[string]bool {
 	return held
 }
 
-// published counts the samples in the inbox and those that were consumed, and
-// fails the test when one is not whole.
+// published counts the samples that are in the inbox or were consumed. It fails the test if one is damaged.
 func (r *powerCutRun) published() map[string]int {
 	r.t.Helper()
 	count := map[string]int{}
@@ -164,8 +163,8 @@ func (r *powerCutRun) published() map[string]int {
 	return count
 }
 
-// checkAcknowledged fails the test if a file left the outbox's side and is not
-// published: somebody said it was safe.
+// checkAcknowledged fails the test if a file has left the outbox without being published, which
+// means that it was acknowledged too early.
 func (r *powerCutRun) checkAcknowledged(when string) {
 	r.t.Helper()
 	held, published := r.held(), r.published()
@@ -185,8 +184,8 @@ func idOf(name string) string {
 	return strconv.Itoa(n)
 }
 
-// awaitAll waits until everything that was handed over is published and nothing
-// is left on the outbox's side. That side alone does not tell: a look can miss a file that moves.
+// awaitAll waits until every produced file is published and the outbox is empty. Checking only the
+// outbox is not enough, because a scan can miss a file that moves.
 func (r *powerCutRun) awaitAll() {
 	r.t.Helper()
 	waitFor(r.t, 2*waitLimit, "all files published", func() (bool, string) {
@@ -199,8 +198,8 @@ func (r *powerCutRun) awaitAll() {
 	})
 }
 
-// checkOnce fails the test if anything was published twice. A file that was not
-// yet handed over when the power was cut may be there or not.
+// checkOnce fails the test if a file was published twice. A file that was not yet durable at the
+// power cut may be present or missing.
 func (r *powerCutRun) checkOnce() {
 	r.t.Helper()
 	for id, n := range r.published() {
@@ -214,9 +213,8 @@ func (r *powerCutRun) checkOnce() {
 	}
 }
 
-// TestPowerCutAtRandom cuts the power of one side at random moments while files
-// flow, and starts that side again. Nobody takes files from the inbox, so each
-// must be there exactly once in the end.
+// The test cuts the power of one side at random moments while files flow, and restarts that side.
+// There is no consumer, so each file must finally be in the inbox exactly once.
 func TestPowerCutAtRandom(t *testing.T) {
 	needRoot(t)
 	seed := seedOf(t)
@@ -248,8 +246,7 @@ func TestPowerCutAtRandom(t *testing.T) {
 	}
 }
 
-// cutOnce lets files flow, cuts the power after some time, and starts again what
-// ran on the disk.
+// cutOnce produces files, cuts the power after a delay, and restarts the nodes that used the disk.
 func (r *powerCutRun) cutOnce(d *disk, hit []*node, after time.Duration) {
 	r.t.Helper()
 	stop := make(chan struct{})
@@ -285,7 +282,7 @@ func (r *powerCutRun) cutOnce(d *disk, hit []*node, after time.Duration) {
 	for _, n := range hit {
 		n.awaitReady()
 	}
-	// Go on once something flows again, so that the next cut meets traffic.
+	// Wait until files flow again, so that the next cut hits traffic.
 	before := len(inboxNames(r.t, r.in))
 	waitFor(r.t, waitLimit, "files flow again", func() (bool, string) {
 		n, held := len(inboxNames(r.t, r.in)), len(r.held())

@@ -11,19 +11,18 @@ import (
 	"testing"
 )
 
-// powerCutCase is a way to meet a crash point with a disk below it.
+// powerCutCase describes how to reach a crash point on a disk whose power can be cut.
 type powerCutCase struct {
-	owner string // node that crosses it: "up" or "down"
+	owner string // node that reaches the point: "up" or "down"
 	// build changes the world before anything is started; nil changes nothing.
 	build func(*powerCutRun)
-	// wave brings the owner to the point, sooner or later.
+	// wave is repeated until the owner reaches the point.
 	wave func(*powerCutRun)
-	// finish is done after the restart, so that all can be delivered; nil does
-	// nothing.
+	// finish runs after the restart, so that all files can be delivered. It may be nil.
 	finish func(*powerCutRun)
 }
 
-// small relays a batch; mixed also relays a file that does not come in one piece; lone relays one alone.
+// Waves: lone relays a single file, small relays a batch, and mixed adds a file that needs several writes.
 var (
 	lone  = func(r *powerCutRun) { letInboxesIdle(); r.produce(1, -1) }
 	small = func(r *powerCutRun) { r.produce(12, -1) }
@@ -37,7 +36,7 @@ func (r *powerCutRun) produce(n, size int) {
 	}
 }
 
-// powerCutCases has every crash point of the spool. The keys are for pointOf.
+// powerCutCases lists every crash point of the spool. See pointOf for the format of the names.
 var powerCutCases = map[string]powerCutCase{
 	"U0.claim-renamed": {owner: "up", wave: small},
 	"U1.claimed":       {owner: "up", wave: small},
@@ -74,9 +73,8 @@ var powerCutCases = map[string]powerCutCase{
 	"S7.only-ahead":      {owner: "down", wave: lone},
 }
 
-// TestPowerCutAfterEveryStep kills a process at each crash point and cuts the
-// power of its disk in the same moment: what the steps before have not made
-// durable is gone.
+// The test kills a process at each crash point and cuts the power of its disk, which discards
+// everything that was not synced.
 func TestPowerCutAfterEveryStep(t *testing.T) {
 	needRoot(t)
 	checkPoints(t, maps.Keys(powerCutCases))
@@ -90,8 +88,8 @@ func TestPowerCutAfterEveryStep(t *testing.T) {
 	}
 }
 
-// cutAtStep plays a scene until the owner died of the point, cuts the power, and
-// checks what is left before and after the restart.
+// cutAtStep repeats a case until the owner dies at the point, cuts the power, and checks the files
+// before and after the restart.
 func cutAtStep(t *testing.T, point string, nth int, c powerCutCase) {
 	disks := map[string][2]string{"up": {"disk", "safe"}, "down": {"safe", "disk"}}[c.owner]
 	r := newPowerCutRun(t, disks[0], disks[1])
@@ -136,20 +134,19 @@ func (r *powerCutRun) awaitIdleOrDead() {
 	})
 }
 
-// withSecond has two collectors get each file.
+// withSecond adds a second collector that gets every file.
 func withSecond(r *powerCutRun) { r.down.inboxes = append(r.down.inboxes, r.inbox("second", "c")) }
 
-// othersAreDown gives some of the files to collectors that are not there. Each is found out once, and is
-// given none after that.
+// othersAreDown assigns some files to collectors that are not running. Each of them fails once and
+// then gets no more files.
 func othersAreDown(r *powerCutRun) {
-	c := r.cluster("c", "mode: one", "failover_after: 1s") // a restart does not know whether they have them
+	c := r.cluster("c", "mode: one", "failover_after: 1s") // after a restart, the outcome of their files is unknown
 	for i := range 8 {
 		c.add(fmt.Sprintf("nobody%d", i), freePort(r.t))
 	}
 }
 
-// rewrite has files change after they were offered to a collector that was not
-// there.
+// rewrite changes files after a failed delivery attempt.
 func rewrite(r *powerCutRun) {
 	r.awaitIdleOrDead()
 	if !r.owner.running() {
@@ -176,7 +173,7 @@ func withArchive(r *powerCutRun) {
 	r.out.options = append(r.out.options, fmt.Sprintf("after: { archive: %q }", r.mkdir("disk/archive")))
 }
 
-// withLimit has the collector refuse files of more than 1000 bytes for good.
+// withLimit makes the collector permanently reject files above 1000 bytes.
 func withLimit(r *powerCutRun) { r.in.options = append(r.in.options, limited) }
 
 func produceTooLarge(r *powerCutRun) {
@@ -184,7 +181,7 @@ func produceTooLarge(r *powerCutRun) {
 	r.produce(3, 400)
 }
 
-// retryTooLarge brings files to dead/ and retries them one by one.
+// retryTooLarge creates dead letters and retries them one at a time.
 func retryTooLarge(r *powerCutRun) {
 	r.produce(2, tooLarge)
 	waitFor(r.t, waitLimit, "dead files", func() (bool, string) {
@@ -196,7 +193,7 @@ func retryTooLarge(r *powerCutRun) {
 	}
 }
 
-// retryDead starts the collector without its limit and retries what is dead.
+// retryDead restarts the collector without its size limit and retries all dead letters.
 func retryDead(r *powerCutRun) {
 	r.down.stop()
 	r.in.options = nil
@@ -222,7 +219,7 @@ func (r *powerCutRun) deadIDs() (ids []string) {
 	return ids
 }
 
-// retryOne asks for one dead file to be tried again. The node may die of it.
+// retryOne retries one dead letter. The node may reach its crash point before it responds.
 func (r *powerCutRun) retryOne(id string) {
 	req, err := http.NewRequestWithContext(r.t.Context(), http.MethodPost, r.up.admin+"/v1/dead/"+id+"/retry", nil)
 	if err != nil {
@@ -233,7 +230,7 @@ func (r *powerCutRun) retryOne(id string) {
 	}
 }
 
-// withCutProxy puts a wire that can break between the two nodes.
+// withCutProxy puts a cutProxy between the two nodes.
 func withCutProxy(r *powerCutRun) {
 	r.proxy = newCutProxy(r.t, r.in.port)
 	r.in.listed.port = r.proxy.port
@@ -244,8 +241,8 @@ func cutHalfWay(r *powerCutRun) {
 	r.produce(1, 3<<20)
 }
 
-// dieTwice lets the collector die in the middle of a group, and then arms it for
-// the recovery of that group.
+// dieTwice kills the collector while it publishes a group of files, and then arms the crash point
+// for the recovery of that group.
 func dieTwice(r *powerCutRun) {
 	r.down.stop()
 	r.produce(60, -1)

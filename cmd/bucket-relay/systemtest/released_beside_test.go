@@ -13,14 +13,12 @@ import (
 	"time"
 )
 
-// Networks are upgraded node by node, so nodes of the released version and of this
-// one form one network, in any mixture and order.
+// Networks are upgraded node by node, so released and current nodes must work together in any combination.
 
-// TestReleasedAndCurrentNodesInOneNetwork has three nodes form a network and send to each
-// other in every mode.
+// Three nodes of mixed versions form a network and send to each other in every mode.
 func TestReleasedAndCurrentNodesInOneNetwork(t *testing.T) {
 	t.Parallel()
-	// The remaining nodes run the present version.
+	// The remaining nodes run the current version.
 	for _, released := range [][]release{{firstRelease, firstRelease}, {firstRelease, secondRelease}, {secondRelease}} {
 		t.Run(fmt.Sprint(released), func(t *testing.T) {
 			t.Parallel()
@@ -58,9 +56,9 @@ func TestReleasedAndCurrentNodesInOneNetwork(t *testing.T) {
 			awaitEqualTables(t, waitLimit, nodes...)
 
 			files := map[string][]string{}
-			// A collector that a busy machine made silent for a moment counts as away, and its
-			// keys go to the next one. So one round in which no key is split will do: versions
-			// that choose differently have none.
+			// On a busy machine a collector may briefly count as down, and its routing keys move to
+			// the next collector. One round without a split routing key is therefore enough.
+			// Versions that choose collectors differently would split keys in every round.
 			waitFor(t, waitLimit, "files with one key at one collector", func() (bool, string) {
 				round := len(files["key"])
 				for i, n := range nodes {
@@ -93,7 +91,8 @@ func TestReleasedAndCurrentNodesInOneNetwork(t *testing.T) {
 	}
 }
 
-// splitKeys returns the keys whose files of one round came to several collectors, with these.
+// splitKeys returns the routing keys whose files of one round reached several collectors, with the
+// IDs of those collectors.
 func splitKeys(t *testing.T, ins []*inbox, round string) map[string][]string {
 	t.Helper()
 	at := map[string][]string{} // collectors by key
@@ -116,8 +115,7 @@ func splitKeys(t *testing.T, ins []*inbox, round string) map[string][]string {
 	return at
 }
 
-// TestReleasedNetworkIsUpgradedUnderLoad replaces the released version by this one, node
-// by node, while files flow in modes all and one.
+// The test upgrades a released network node by node, while files flow in modes all and one.
 func TestReleasedNetworkIsUpgradedUnderLoad(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		w := newWorld(t)
@@ -161,8 +159,7 @@ func TestReleasedNetworkIsUpgradedUnderLoad(t *testing.T) {
 	})
 }
 
-// TestReleasedAndCurrentClientAndMember has a client and a member of different versions
-// send to each other, and then upgrades the one that is behind.
+// A client and a member of different versions send to each other. Then the older node is upgraded.
 func TestReleasedAndCurrentClientAndMember(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		for _, behind := range []string{"client", "member"} {
@@ -207,7 +204,8 @@ func TestReleasedAndCurrentClientAndMember(t *testing.T) {
 	})
 }
 
-// TestReleasedNodesAndSingleFiles: this uploader holds back the end of a lone file, and trusts that no collector publishes it without.
+// Single files are relayed between versions. An uploader may withhold the last chunk of a single
+// file, so no collector may publish a file without that chunk.
 func TestReleasedNodesAndSingleFiles(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		released := rel.binary(t)
@@ -232,7 +230,7 @@ func TestReleasedNodesAndSingleFiles(t *testing.T) {
 	})
 }
 
-// sendUnterminatedBody sends all bytes of a file but not the last chunk, and wants it refused.
+// sendUnterminatedBody sends a whole file without the terminating chunk, and checks that it is rejected.
 func sendUnterminatedBody(t *testing.T, in *inbox) {
 	t.Helper()
 	conn, err := net.DialTCP("tcp", nil, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: in.port})

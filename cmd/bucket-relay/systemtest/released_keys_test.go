@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestReleasedIdempotencyKeySurvivesTheUpgrade retries a file that a release without key scopes
-// published. Keys that are used after the upgrade belong to their tokens.
+// The test retries a file that was published by a release without scoped idempotency keys. After
+// the upgrade, each idempotency key belongs to its token.
 func TestReleasedIdempotencyKeySurvivesTheUpgrade(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

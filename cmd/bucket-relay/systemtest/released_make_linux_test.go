@@ -18,7 +18,7 @@ import (
 
 var updateReleased = flag.Bool("update", false, "rewrite the archives of the releases; see testdata/released/make.sh")
 
-// maxReleasedArchive bounds what the repository carries for the fixture, in bytes.
+// maxReleasedArchive limits the size of an archive in the repository, in bytes.
 const maxReleasedArchive = 300 << 10
 
 // archivedByAll maps patterns to the minimum number of matching files in every archive.
@@ -27,7 +27,7 @@ var archivedByAll = map[string]int{
 	"out-marked/.relay/done/*":               1,   // a marker whose file is being claimed
 	"out-marked/*":                           3,
 	"taken-a1/*":                             80,
-	"taken-o1/one-*":                         1, // the answers were lost
+	"taken-o1/one-*":                         1, // the responses were lost
 	"taken-p?/*":                             20,
 	"taken-h1/*":                             3,
 	"in-l1/.relay/stage/*":                   1, // a part of an upload
@@ -50,7 +50,7 @@ var archivedBy = map[release]map[string]int{
 		"out-out/.relay/dead/*.none-dead.json": 1,
 		"out-out/.relay/dead/*.json.json":      1,
 		"out-out/.relay/dead/*.half-dead":      1,
-		"out-cut/.relay/dead/.retry.*":         1, // a retry under way
+		"out-cut/.relay/dead/.retry.*":         1, // a retry in progress
 		"out-cut/.relay/claimed/@h2/*":         1,
 		"out-marked/.relay/claimed/*":          2,
 		"out-member/.relay/claimed/*":          5,
@@ -98,7 +98,7 @@ func TestReleasedFixtureIsComplete(t *testing.T) {
 	})
 }
 
-// makeReleased has the released version store all that it can, and packs it.
+// makeReleased makes a release store every kind of data, and writes the archive.
 func makeReleased(t *testing.T, rel release) {
 	r := newReleasedRelay(t, rel, func(id string) []string {
 		if id == "h2" || id == "h3" || id == "n1" {
@@ -158,7 +158,7 @@ func (r *releasedRelay) released(name string, spools ...any) *node {
 	return n
 }
 
-// awaitStored waits until collectors have so many files between them.
+// awaitStored waits until the collectors have n files in total.
 func (r *releasedRelay) awaitStored(n int, ids ...string) {
 	r.t.Helper()
 	waitFor(r.t, waitLimit, fmt.Sprintf("%d files at %q", n, ids), func() (bool, string) {
@@ -224,8 +224,8 @@ func (r *releasedRelay) makeCutRetry(t *testing.T, strict *node) {
 	n.awaitEnd(waitLimit)
 }
 
-// makeMarked leaves files whose writers say with a marker that they are complete:
-// two that are claimed, one whose marker is still there, one complete, one not.
+// makeMarked leaves four files in the done-file outbox. Two are claimed, and one of them still has
+// its marker. The third is marked as complete, and the fourth is not.
 func (r *releasedRelay) makeMarked() {
 	n := r.node("marked", r.marked)
 	n.bin = os.Getenv("BUCKET_RELAY_RELEASED_CRASHING")
@@ -242,8 +242,7 @@ func (r *releasedRelay) makeMarked() {
 	r.writeFile(filepath.Join(r.marked.dir, "mark-ready.done"), "")
 }
 
-// makeNetwork leaves a network of one member and one client that sent to each
-// other, with files that either had for the other when it was gone.
+// makeNetwork leaves a network of one member and one client. Each has queued files for the other.
 func (r *releasedRelay) makeNetwork(t *testing.T) {
 	member, client := r.releasedNetwork()
 	member.bin, client.bin = r.release.binary(t), r.release.binary(t)
@@ -274,8 +273,8 @@ func (r *releasedRelay) makeNetwork(t *testing.T) {
 	client.kill()
 }
 
-// pack writes the archive: outboxes, inboxes, what was taken from them, and the
-// data directories of the network. It preserves hard links and symbolic links.
+// pack writes the archive: outboxes, inboxes, consumed files, and the network's data directories.
+// It preserves hard links and symbolic links.
 func (r *releasedRelay) pack() {
 	r.t.Helper()
 	var packed bytes.Buffer

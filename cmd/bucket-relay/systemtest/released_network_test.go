@@ -8,16 +8,16 @@ import (
 	"testing"
 )
 
-// releasedNetworkClusters are the clusters of the network that the archive holds,
-// as they were set. The client's collector is in the first, the member's in the second.
+// releasedNetworkClusters holds the cluster settings of the archived network. The client's
+// collector is in to-client, and the member's collector is in to-member.
 var releasedNetworkClusters = map[string]string{
 	"to-client": `{"mode":"all","failover_after":"45s"}`,
 	"to-member": `{"mode":"key","key":"^(\\w+)-"}`,
 	"spare":     `{"mode":"one"}`,
 }
 
-// releasedNetwork lays out a network of one member, and a client of it. The network
-// gave both collectors id and port.
+// releasedNetwork configures one member and one client. The network assigns the IDs and ports of
+// both collectors.
 func (w *world) releasedNetwork() (member, client *node) {
 	boxes := func(name, to string) (*outbox, *inbox) {
 		return w.outbox(name, to), &inbox{t: w.t, cluster: "to-" + name, dir: w.mkdir("in-" + name)}
@@ -30,7 +30,7 @@ func (w *world) releasedNetwork() (member, client *node) {
 	return member, client
 }
 
-// storedIdentity is what the released version wrote down about a node and its collector.
+// storedIdentity is the identity of a node and its collector, as the release stored it.
 type storedIdentity struct {
 	NodeID    string `json:"node_id"`
 	NetworkID string `json:"network_id"`
@@ -64,9 +64,8 @@ func readStoredIdentity(t *testing.T, dir string) (id storedIdentity) {
 	return id
 }
 
-// TestReleasedNetworkStateIsKept starts this version over the data directories of a
-// network: both nodes are who they were, the table is what was agreed on, and what
-// either had for the other arrives.
+// The current version starts on the data directories of a released network. Both nodes keep their
+// identities, the table is unchanged, and the queued files arrive.
 func TestReleasedNetworkStateIsKept(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		r := openReleasedRelay(t, rel)

@@ -20,8 +20,7 @@ import (
 	"time"
 )
 
-// command runs a command of the present version against the node and returns
-// what it printed.
+// command runs a client command of the current version against the node and returns its standard output.
 func (n *node) command(args ...string) []byte {
 	n.w.t.Helper()
 	cmd := exec.CommandContext(n.w.t.Context(), relayBinary(n.w.t), append(args, "--addr", n.admin)...)
@@ -34,7 +33,7 @@ func (n *node) command(args ...string) []byte {
 	return out
 }
 
-// spoolCounts is what a node says of one outbox, as far as it is read here.
+// spoolCounts is the part of an outbox's status that these tests use.
 type spoolCounts struct {
 	Name     string
 	Queued   int
@@ -46,7 +45,7 @@ type spoolCounts struct {
 	}
 }
 
-// awaitQueued waits until an outbox of the node has so many files left.
+// awaitQueued waits until an outbox has want files queued and none in flight.
 func (n *node) awaitQueued(outbox string, want int) (last spoolCounts) {
 	n.w.t.Helper()
 	waitFor(n.w.t, waitLimit, fmt.Sprintf("%d files left in %s", want, outbox), func() (bool, string) {
@@ -62,19 +61,19 @@ func (n *node) awaitQueued(outbox string, want int) (last spoolCounts) {
 	return last
 }
 
-// nodes adds a node with all outboxes, one with the collectors that were there when the
-// released version ran, and one with those that were not.
+// nodes adds three nodes: up has all outboxes, online has the collectors that were running when the
+// archive was written, and offline has the others.
 func (r *releasedRelay) nodes() (up, online, offline *node) {
 	online = r.node("there", r.inboxes("a1", "o1", "p1", "p2", "h1", "l1")...)
 	offline = r.node("back", r.inboxes("a2", "o2", "k1", "k2", "h2", "h3", "n1", "x1", "d1")...)
 	return r.node("up", r.out, r.marked, r.cut), online, offline
 }
 
-// recipient reads the inboxes of a cluster's collectors and knows what they are to get.
+// recipient is a reader together with the files that it should receive.
 type recipient struct {
 	*reader
-	due   []string // comes by itself, if it was not there already
-	later []string // needs somebody to decide something
+	due   []string // delivered without intervention, or already present
+	later []string // delivered only after an operator acts
 }
 
 // unrouted is the number of stored files that wait for a rule. Their rule was removed after
@@ -86,7 +85,7 @@ func (r *releasedRelay) unrouted() int {
 	return 0
 }
 
-// readAll reads every inbox. more are files that the released version never had.
+// readAll starts a reader for every inbox. more lists files that were added after unpacking.
 func (r *releasedRelay) readAll(more ...string) []recipient {
 	with := func(names []string, groups ...string) []string {
 		for _, name := range more {
@@ -108,7 +107,7 @@ func (r *releasedRelay) readAll(more ...string) []recipient {
 		{r.read("o1", "o2"), with(storedOf("one-", "one-new-"), "one"), nil},
 		{r.read("p1", "p2"), with(storedOf("both-", "both-new-"), "both"), nil},
 		{r.read("k1", "k2"), with(storedOf("key-", "key-new-"), "key"), nil},
-		{r.read("h1"), append(retried, "half-dead"), nil}, // it had all of them
+		{r.read("h1"), append(retried, "half-dead"), nil}, // h1 already had all of them
 		{r.read("h2"), retried, []string{"half-dead"}},
 		{r.read("h3"), retried, []string{"half-dead"}},
 		{r.read("n1"), nil, []string{"none-dead", "none-dead.json"}},
@@ -117,7 +116,7 @@ func (r *releasedRelay) readAll(more ...string) []recipient {
 	}
 }
 
-// awaitPending waits until everything came that comes by itself.
+// awaitPending waits for all files that need no intervention.
 func awaitPending(t *testing.T, readers []recipient) {
 	t.Helper()
 	for _, r := range readers {
@@ -128,9 +127,8 @@ func awaitPending(t *testing.T, readers []recipient) {
 	}
 }
 
-// TestReleasedOutboxIsDelivered starts this version over outboxes that the
-// released one left, with everything that can wait in them. Each collector gets
-// what waits for it, once, and nothing that it had.
+// The current version starts on outboxes that a release left with every kind of pending file. Each
+// collector must get its pending files once, and none that it already had.
 func TestReleasedOutboxIsDelivered(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		r := openReleasedRelay(t, rel)
@@ -141,9 +139,8 @@ func TestReleasedOutboxIsDelivered(t *testing.T) {
 	})
 }
 
-// TestReleasedOutboxIsDeliveredDespiteKills kills this version while it opens
-// those outboxes for the first time, over and over: first while some of the
-// collectors are there, then while all are.
+// The test repeatedly kills the current version while it opens the released outboxes: first with
+// some collectors down, then with all of them running.
 func TestReleasedOutboxIsDeliveredDespiteKills(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		r := openReleasedRelay(t, rel)
@@ -164,9 +161,8 @@ func TestReleasedOutboxIsDeliveredDespiteKills(t *testing.T) {
 	})
 }
 
-// TestReleasedVersionAfterADowngrade starts the released version over outboxes that this one
-// has opened, as somebody does who goes back. It delivers everything, or it refuses to
-// start; it never goes on with a part.
+// A release starts on outboxes that the current version has opened. It must either deliver
+// everything or refuse to start, and never deliver only a part.
 func TestReleasedVersionAfterADowngrade(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		released := rel.binary(t)
@@ -199,9 +195,8 @@ func TestReleasedVersionAfterADowngrade(t *testing.T) {
 	})
 }
 
-// TestReleasedClaimsComeFirst has one collector take one file at a time. The released
-// version kept the order of its files that far: what it had claimed comes before what
-// it had not.
+// With one request at a time, the releases sent claimed files before unclaimed files. The current
+// version must keep that order.
 func TestReleasedClaimsComeFirst(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		r := openReleasedRelay(t, rel)
@@ -212,7 +207,7 @@ func TestReleasedClaimsComeFirst(t *testing.T) {
 		var order []string
 		r.ins["a2"].listed.port = serveHTTP(t, http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
 			if q.Method != http.MethodPut {
-				w.WriteHeader(http.StatusBadRequest) // as Node.js does for methods that it does not know
+				w.WriteHeader(http.StatusBadRequest) // as Node.js does for unknown methods
 				return
 			}
 			_, _ = io.Copy(io.Discard, q.Body)
@@ -220,10 +215,10 @@ func TestReleasedClaimsComeFirst(t *testing.T) {
 			defer mu.Unlock()
 			name := strings.TrimPrefix(q.RequestURI, "/")
 			if plain, err := url.PathUnescape(name); err == nil && slices.Contains(claimed, plain) {
-				name = plain // one that the original's programs could not hand over is escaped
+				name = plain // names that Node.js cannot send verbatim are escaped
 			}
 			order = append(order, name)
-			_, _ = io.WriteString(w, "success") // as the original's collector does
+			_, _ = io.WriteString(w, "success") // as the Node.js collector does
 		}))
 		r.out.options = append(r.out.options, "max_conn: 1")
 		up.startReady()
@@ -241,9 +236,9 @@ func TestReleasedClaimsComeFirst(t *testing.T) {
 	})
 }
 
-// checkDelivered checks all that becomes of the stored files: what waits arrives, and
-// what somebody has to decide on stays, is shown, and arrives after that.
-// more are files that were dropped beside them.
+// checkDelivered checks the outcome of every stored file. Pending files arrive. Files that need an
+// operator are reported, and arrive after the operator acts. more lists files that were added after
+// unpacking.
 func (r *releasedRelay) checkDelivered(t *testing.T, up *node, more ...string) {
 	t.Helper()
 	readers := r.readAll(more...)
@@ -274,7 +269,7 @@ func (r *releasedRelay) checkDelivered(t *testing.T, up *node, more ...string) {
 	up.awaitQueued("out", unrouted)
 	up.stop()
 	r.out.nexthop = "[ " + releasedRules + ", " + oldRule + " ]"
-	for range 2 { // the second time nothing may come out of what was remembered
+	for range 2 { // the second start must not produce duplicates
 		up.startReady()
 		for _, out := range up.outboxes {
 			if left := up.awaitQueued(out.name, 0); left.Dead != 0 || len(out.waiting()) > 0 {
@@ -288,7 +283,7 @@ func (r *releasedRelay) checkDelivered(t *testing.T, up *node, more ...string) {
 	}
 }
 
-// checkReleasedDead compares the dead letters with what the released version wrote down.
+// checkReleasedDead checks the dead letters that the release stored.
 func checkReleasedDead(t *testing.T, rel release, up *node) {
 	t.Helper()
 	var got struct {
@@ -330,16 +325,16 @@ func checkReleasedDead(t *testing.T, rel release, up *node) {
 	}
 }
 
-// The items that the ledger of l1 holds, by their keys.
+// The idempotency keys of the items in the ledger of l1.
 const (
 	ledgerDelivered = "5ca1ab1e-0000-4000-8000-000000000001.00000000000000d1.7"
 	ledgerSettled   = "5ca1ab1e-0000-4000-8000-000000000001.00000000000000e2.3"
-	ledgerMarking   = "5ca1ab1e-0000-4000-8000-000000000001.00000000000000e2.4" // says that 3 is over
+	ledgerMarking   = "5ca1ab1e-0000-4000-8000-000000000001.00000000000000e2.4" // carries the watermark that settles item 3
 	ledgerPart      = "5ca1ab1e-0000-4000-8000-000000000001.00000000000000f3.1"
-	ledgerPartSize  = 1 << 20 // the least that is kept
+	ledgerPartSize  = 1 << 20 // the smallest partial upload that is kept
 )
 
-// storeLedger hands a collector the items, as an uploader does.
+// storeLedger uploads the ledger items to a collector.
 func storeLedger(t *testing.T, in *inbox) {
 	t.Helper()
 	for _, item := range []struct{ key, name, settled string }{
@@ -386,8 +381,7 @@ func (in *inbox) request(method, name string, header map[string]string, body []b
 	return resp.StatusCode, resp.Header, string(text)
 }
 
-// TestReleasedLedgerIsKept sends a collector items that it had from the
-// released version, and the rest of one that was cut.
+// The test resends items that a released collector had published, and completes a partial upload.
 func TestReleasedLedgerIsKept(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		r := openReleasedRelay(t, rel)
@@ -427,7 +421,7 @@ func TestReleasedLedgerIsKept(t *testing.T) {
 		key["Upload-Offset"], key["Upload-Complete"], key["Content-Type"] = fmt.Sprint(ledgerPartSize), "?1", "application/partial-upload"
 		whole := append(make([]byte, ledgerPartSize), "hello"...)
 		sum := sha256.Sum256(whole)
-		key["Repr-Digest"] = "sha-256=:" + base64.StdEncoding.EncodeToString(sum[:]) + ":" // or the part is not believed
+		key["Repr-Digest"] = "sha-256=:" + base64.StdEncoding.EncodeToString(sum[:]) + ":" // required to resume a partial upload
 		if status, _, body := in.request(http.MethodPatch, "part", key, []byte("hello")); status != http.StatusCreated {
 			t.Errorf("the rest: %d %s", status, body)
 		}
@@ -438,8 +432,8 @@ func TestReleasedLedgerIsKept(t *testing.T) {
 	})
 }
 
-// TestReleasedVersionAfterARowWasWrittenAhead goes back to the released version after a kill, and
-// forward again. That one removes the spare, of whose row it knows nothing; so the row must be gone, too.
+// The test downgrades after a kill and then upgrades again. The release removes the spare file
+// without knowing about its row, so the row must not count afterwards.
 func TestReleasedVersionAfterARowWasWrittenAhead(t *testing.T) {
 	t.Parallel()
 	released, w := releasedBinary(t), newWorld(t)

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// TestReleasedNodeBlocksTokensUntilUpgraded has a node of the released version, which would stop at the
-// record of a token, in a network that is being closed. No token is made before it is upgraded.
-// One that comes later follows the table, and no more.
+// A node of the first release would stop at a token's log entry, so no token can be created until
+// that node is upgraded. A released node that joins later only follows the table and stays outside
+// raft.
 func TestReleasedNodeBlocksTokensUntilUpgraded(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

@@ -24,12 +24,11 @@ import (
 // The tests check what arrives and what a node reports. They do not depend on the present
 // layout of an outbox, which may change.
 
-// worldPlaceholder stands in the archive for the directory of the world.
+// worldPlaceholder replaces the world's directory in the archive.
 const worldPlaceholder = "@world@"
 
-// releasedRelay is the static relay that the archive holds: three outboxes, and
-// a collector for each thing that can wait. What the next services had taken
-// lies in taken-<collector>.
+// releasedRelay is the static relay in the archive. It has three outboxes and a collector for each
+// kind of pending file. Consumed files are in taken-<collector>.
 type releasedRelay struct {
 	*world
 	release release // stored the data
@@ -39,9 +38,9 @@ type releasedRelay struct {
 	ins     map[string]*inbox
 }
 
-// The collectors by cluster. Of "all", a1 was there and a2 was not; o1 lost its answers,
-// o2 was not there, nor were those of "key"; h2, h3 and n1 refused large files. A file
-// for "all" and "pair" still waits for a2 when one of the pair has it.
+// releasedClusters lists the collectors by cluster. When the archive was written, a2, o2, k1 and k2
+// were down, the responses of o1 were lost, and h2, h3 and n1 rejected large files. A file for both
+// "all" and "pair" still waits for a2 after one of the pair has it.
 var releasedClusters = []struct {
 	name    string
 	mode    []string
@@ -61,10 +60,10 @@ var releasedClusters = []struct {
 const releasedRules = `{ match: '^all-', cluster: all }, { match: '^one-', cluster: one }, { match: '^key-', cluster: key },` +
 	` { match: '^both-', cluster: [ all, pair ] }, { match: '^half-', cluster: half }, { match: '^none-', cluster: none }`
 
-// oldRule leads to a cluster to which the rules led once.
+// oldRule was in effect when the archive was written, and is absent when the tests start.
 const oldRule = `{ match: '^old-', cluster: old }`
 
-// newReleasedRelay lays out the relay, without any node.
+// newReleasedRelay configures the relay's outboxes and inboxes, without nodes.
 func newReleasedRelay(t testing.TB, rel release, options func(id string) []string) *releasedRelay {
 	t.Helper()
 	r := &releasedRelay{world: newWorld(t), release: rel, ins: map[string]*inbox{}}
@@ -97,7 +96,7 @@ func (r *releasedRelay) inboxes(ids ...string) (ins []any) {
 	return ins
 }
 
-// read reads what some collectors share, together with what was taken from them before.
+// read starts one reader for the collectors' inboxes and their consumed files.
 func (r *releasedRelay) read(ids ...string) *reader {
 	r.t.Helper()
 	var dirs []string
@@ -107,8 +106,8 @@ func (r *releasedRelay) read(ids ...string) *reader {
 	return readInboxesOf(r.t, dirs, identifyStored, nil)
 }
 
-// storedNames are the files of the released version, by what became of them.
-// "new" files were put into the outbox after its node had ended.
+// storedNames returns the names of one group of archived files. Files of the "new" groups entered
+// the outbox after its node had stopped.
 func storedNames(group string) (names []string) {
 	counts := map[string]int{
 		"all-": 60, "one-": 40, "key-": 40, "both-": 20, "old-": 5,
@@ -136,8 +135,8 @@ func storedOf(groups ...string) (names []string) {
 	return names
 }
 
-// storedBody is the content of a stored file: its name, and for some so much more
-// that a strict collector refuses it.
+// storedBody returns the content of a stored file. It is the file's name, padded for some groups so
+// that a collector with a size limit rejects the file.
 func storedBody(name string) []byte {
 	body := name + "\n"
 	if strings.HasPrefix(name, "half-") || strings.HasPrefix(name, "none-") {
@@ -146,7 +145,7 @@ func storedBody(name string) []byte {
 	return []byte(body)
 }
 
-// identifyStored tells which file one is by its content, whatever its name.
+// identifyStored identifies a stored file by its content.
 func identifyStored(_ string, body []byte) (string, error) {
 	name, _, ok := strings.Cut(string(body), "\n")
 	if !ok || !bytes.Equal(body, storedBody(name)) {

@@ -17,7 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// newPair lays out one outbox and one inbox with a node each, none of which runs.
+// newPair configures one outbox and one inbox with a node each, without starting them.
 func newPair(t *testing.T) (w *world, up, down *node, out *outbox, in *inbox) {
 	t.Helper()
 	w = newWorld(t)
@@ -67,8 +67,7 @@ func containsAll(list, want []string) bool {
 	return true
 }
 
-// The consumer may empty its inbox whenever it likes: what was published is
-// known from the ledger, not from the inbox.
+// A consumer may empty the inbox at any time, because the ledger records which files were published.
 func TestInboxIsConsumedWhileCollectorIsDown(t *testing.T) {
 	t.Parallel()
 	_, up, down, out, in := newPair(t)
@@ -76,7 +75,7 @@ func TestInboxIsConsumedWhileCollectorIsDown(t *testing.T) {
 	s := newSamples(2)
 	p := newProducer(t, out.dir, s)
 	r := readInbox(t, in.dir, takeAll)
-	// The collector dies when files are in the inbox and nobody was told.
+	// The collector dies after publishing files and before sending their receipts.
 	down.startReady("BUCKET_RELAY_CRASH=S6.published:3")
 	up.startReady()
 	for down.running() {
@@ -97,7 +96,7 @@ func TestInboxIsConsumedWhileCollectorIsDown(t *testing.T) {
 	r.check(s.made())
 }
 
-// identifyContent tells files apart by what is in them, whatever their names.
+// identifyContent identifies a file by the digest of its content.
 func identifyContent(_ string, body []byte) (string, error) {
 	sum := sha256.Sum256(body)
 	return hex.EncodeToString(sum[:]), nil
@@ -153,7 +152,7 @@ func TestOneOfTwoCollectorsHasTheFilesWhenTheUploaderDies(t *testing.T) {
 	up.startReady()
 	p.drop(300)
 	r1.await(waitLimit, s.made())
-	out.awaitClaimed(s.made()) // for the second alone, once the receipts of the first are in
+	out.awaitClaimed(s.made()) // only the second collector's claims remain after the first has acknowledged
 	up.kill()
 	down1.kill()
 	down1.restart()
@@ -198,16 +197,15 @@ func TestClonedOutbox(t *testing.T) {
 	r.await(waitLimit, s.made())
 	out.awaitEmpty(waitLimit)
 	clone.awaitEmpty(waitLimit)
-	// Which of the two was first may leave files of the other in dead/: they
-	// were settled when it offered them.
+	// The slower outbox may move files to dead/, because the faster one had already settled their IDs.
 	checkDeadSettled(t, up, out)
 	checkDeadSettled(t, twin, clone)
 	r.check(s.made())
 }
 
-// A clone that is made while the uploader runs has ids that the uploader still
-// gives out. What the clone's end makes the collector believe to be settled is
-// held in dead/; it is not lost, and nothing comes twice.
+// A clone of a running outbox shares an epoch in which the uploader still assigns IDs. The clone's
+// watermark makes the collector treat those IDs as settled. The affected files become dead letters,
+// so none is lost or duplicated.
 func TestOutboxClonedWhileItRuns(t *testing.T) {
 	t.Parallel()
 	w, up, down, out, in := newPair(t)
@@ -223,7 +221,7 @@ func TestOutboxClonedWhileItRuns(t *testing.T) {
 	down.startReady()
 	twin.startReady()
 	clone.awaitEmpty(waitLimit)
-	newProducer(t, clone.dir, s).drop(1) // carries the twin's marks
+	newProducer(t, clone.dir, s).drop(1) // carries the clone's watermarks
 	clone.awaitEmpty(waitLimit)
 	p.drop(60)
 	out.awaitEmpty(waitLimit)
@@ -244,7 +242,7 @@ func TestOutboxClonedWhileItRuns(t *testing.T) {
 	r.checkIDs(want...)
 }
 
-// deadFile is one entry of GET /v1/dead, as far as the tests read it.
+// deadFile is the part of an entry of GET /v1/dead that the tests use.
 type deadFile struct{ ID, Name, Code, Reason string }
 
 func listDead(t *testing.T, n *node) []deadFile {
@@ -257,10 +255,9 @@ func listDead(t *testing.T, n *node) []deadFile {
 	return response.Dead
 }
 
-// checkDeadSettled returns the dead letters of an outbox whose files are all over, and fails
-// for those that were set aside for another reason than that their collector was done with
-// them, or for none that one can read. The node lists a file a moment after it is in dead/,
-// as soon as that is durable.
+// checkDeadSettled returns the dead letters of a drained outbox. Each must have the code "settled"
+// and a reason. The node lists a dead letter only once it is durable, so the function waits until
+// the list matches the disk.
 func checkDeadSettled(t *testing.T, n *node, o *outbox) (dead []deadFile) {
 	t.Helper()
 	onDisk := slices.DeleteFunc(o.dead(), func(name string) bool { return strings.Contains(name, "-why.") })
@@ -293,12 +290,12 @@ func TestRestoredOutboxMovesSettledFilesToDeadLetters(t *testing.T) {
 	down.startReady()
 	up.restart()
 	r.await(waitLimit, s.made())
-	waitFor(t, waitLimit, "all is over", func() (bool, string) { // only when the removals are synced
+	waitFor(t, waitLimit, "all is over", func() (bool, string) { // true only after the removals are synced
 		var response httpapi.Spools
 		up.spools(&response)
 		return response.Spools[0].Queued+response.Spools[0].InFlight == 0, fmt.Sprintf("%+v", response)
 	})
-	p.drop(1) // carries the marks
+	p.drop(1) // carries the watermarks
 	r.await(waitLimit, s.made())
 	out.awaitEmpty(waitLimit)
 	up.stop()

@@ -23,7 +23,7 @@ func needRoot(t testing.TB) {
 	}
 }
 
-// mountTmpfs mounts a file system in memory, such as "size=1m,nr_inodes=64".
+// mountTmpfs mounts a tmpfs with options such as "size=1m,nr_inodes=64".
 func mountTmpfs(t testing.TB, dir, options string) {
 	t.Helper()
 	needRoot(t)
@@ -36,8 +36,7 @@ func mountTmpfs(t testing.TB, dir, options string) {
 	t.Cleanup(func() { unmount(t, dir) })
 }
 
-// unmount unmounts at once, or, when something still holds the file system, as
-// soon as it lets go.
+// unmount unmounts dir. If the file system stays busy for five seconds, it is detached lazily.
 func unmount(t testing.TB, dir string) {
 	deadline := time.Now().Add(5 * time.Second)
 	tick := time.NewTicker(10 * time.Millisecond)
@@ -63,7 +62,7 @@ type disk struct {
 	dir   string // where it is mounted
 }
 
-// newDisk makes a disk of some MiB and mounts it at dir. It goes with the test.
+// newDisk creates a disk of mib MiB and mounts it at dir until the end of the test.
 func newDisk(t testing.TB, dir string, mib int64, mkfs ...string) *disk {
 	t.Helper()
 	needRoot(t)
@@ -95,21 +94,19 @@ func (d *disk) run(name string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// mount mounts the image on a loop device that goes by itself when the file
-// system is unmounted, so that it cannot outlive the mount.
+// mount mounts the image on a loop device that the kernel releases at unmount.
 func (d *disk) mount() {
 	d.t.Helper()
 	loop := d.run("losetup", "--find", "--show", d.image)
 	err := unix.Mount(loop, d.dir, "ext4", 0, "")
-	d.run("losetup", "--detach", loop) // now, or when nobody uses it
+	d.run("losetup", "--detach", loop) // takes effect when the device is no longer in use
 	if err != nil {
 		d.t.Fatalf("mount %s: %v", loop, err)
 	}
 }
 
-// shutdown is the ioctl by which ext4 and XFS stop at once, _IOR('X', 125,
-// uint32), and noLogFlush has them leave the journal as it is: what was not
-// synced is gone, as after a power cut.
+// shutdown is the ioctl _IOR('X', 125, uint32), which stops ext4 or XFS at once. With noLogFlush
+// the journal is not flushed, so unsynced data is lost as in a power cut.
 const (
 	shutdown   = 0x8004587D
 	noLogFlush = 2
@@ -128,14 +125,14 @@ func (d *disk) cut() {
 	}
 }
 
-// repower mounts a disk again that was cut. Nobody may have it open.
+// repower remounts a disk after a cut. No process may have it open.
 func (d *disk) repower() {
 	d.t.Helper()
 	unmount(d.t, d.dir)
 	d.mount()
 }
 
-// fillBytes writes a file as large as there is room for, and returns its path.
+// fillBytes fills the file system with one file and returns its path.
 func fillBytes(t testing.TB, dir string) (path string) {
 	t.Helper()
 	path = filepath.Join(dir, ".filler")
@@ -149,17 +146,16 @@ func fillBytes(t testing.TB, dir string) (path string) {
 		for err == nil {
 			_, err = f.Write(block)
 			if err == nil && size > 4<<10 {
-				err = f.Sync() // space that was only promised
+				err = f.Sync() // force delayed allocation
 			}
 		}
 		err = nil
 	}
-	_ = f.Sync() // full is what it should be
+	_ = f.Sync() // may fail, since the disk is full
 	return path
 }
 
-// fillInodes makes empty files until there are no inodes, in a directory that it
-// returns.
+// fillInodes uses up all inodes with empty files, and returns their directory.
 func fillInodes(t testing.TB, dir string) (path string) {
 	t.Helper()
 	path = filepath.Join(dir, ".fillers")

@@ -12,16 +12,15 @@ import (
 	"time"
 )
 
-// oddNames are legal, and easy to get wrong on the way.
+// oddNames are valid file names that are easy to mangle in transit.
 var oddNames = []string{
 	"a b.json", " leading and trailing ", `quo"te's`, "back`tick", "semi;colon", "per%cent%20", "plus+and&amp", "hash#question?", "at@host:80",
 	"umlaut-äöüß", "e\u0301-decomposed", "\u00e9-composed", "日本語.txt", "emoji-🪣", "عربي", "~", "-rf", "--", "a=b", "comma,semi;", "(paren)[b]{c}",
 	"$HOME", "*", "|pipe", "<angle>", "^caret", "double..dot", "dot.", "CON", "ending~", "no-extension", strings.Repeat("n", 200), strings.Repeat("ü", 100),
 }
 
-// TestFilesArriveUnchanged sends files of all sizes that travel differently,
-// under odd names: bytes, name and mtime are the same, mode and group are those
-// of the configuration.
+// The test sends files with odd names and with sizes around each transfer threshold. Content, name
+// and mtime must be unchanged. Mode and group must match the configuration.
 func TestFilesArriveUnchanged(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -48,7 +47,7 @@ func TestFilesArriveUnchanged(t *testing.T) {
 	files := map[string]sent{}
 	for i, name := range oddNames {
 		if strings.HasSuffix(name, "~") && name != "" {
-			continue // an editor's backup, which an outbox passes by
+			continue // an outbox ignores editor backups
 		}
 		files[name] = sent{body: []byte(name), mtime: time.Unix(int64(i)*40_000_000, int64(i)*12_345_678)}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-// token makes a token by a key file, and returns the file that it is in.
+// token signs a token with the network key in the file key, and returns the path of the token file.
 func (w *world) token(key string, scopes ...string) (path string) {
 	w.t.Helper()
 	path = filepath.Join(w.dir, fmt.Sprintf("token-%d", freePort(w.t)))
@@ -20,7 +20,7 @@ func (w *world) token(key string, scopes ...string) (path string) {
 	return path
 }
 
-// writeToken puts a token that ends at a time into a file.
+// writeToken writes a token that expires at ends to path.
 func (w *world) writeToken(path, key string, ends time.Time, scopes ...string) {
 	w.t.Helper()
 	text, err := os.ReadFile(key)
@@ -46,7 +46,7 @@ func (w *world) closedClient(name, token string, servers []*node, spools ...any)
 	return n
 }
 
-// startClosedTrio is a trio with a key, which is started.
+// startClosedTrio starts three members with a network key.
 func startClosedTrio(w *world) (key string, nodes []*node, out *outbox, ins []*inbox) {
 	nodes, out, ins = newTrio(w)
 	key = w.networkKey("key")
@@ -56,7 +56,8 @@ func startClosedTrio(w *world) (key string, nodes []*node, out *outbox, ins []*i
 	return key, nodes, out, ins
 }
 
-// A client node sends and receives in a closed network, while members come and go, and without any.
+// A client node sends and receives in a closed network while members fail, and receives with all
+// members down.
 func TestClientNodeInAClosedNetwork(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -93,7 +94,7 @@ func TestClientNodeInAClosedNetwork(t *testing.T) {
 	for _, n := range nodes {
 		n.kill()
 	}
-	far.start() // with what it has on its disk: no member is there
+	far.start() // starts from the table on its disk, since all members are down
 	s := newSamples(77)
 	newProducer(t, sender.outboxes[0].dir, s).drop(10)
 	r := readInbox(t, in.dir, takeAll)
@@ -120,7 +121,7 @@ func TestThreatTokenIsLimitedToItsCluster(t *testing.T) {
 			fmt.Sprintf("%+v\n%s", st, nodes[0].tail())
 	})
 
-	// Nor does it give what another node has.
+	// A token also gives no access to another node's collector.
 	mine := w.closedClient("mine", w.token(key, "collect:c"), nodes, w.netInbox("mine", "c"))
 	mine.startReady()
 	nodes[0].awaitListed("mine")
@@ -139,7 +140,7 @@ func TestThreatTokenIsLimitedToItsCluster(t *testing.T) {
 	})
 }
 
-// A token that is of no use is told as what it is, and one in its place is taken by a reload.
+// The node reports why its token is invalid, and a reload picks up a replacement.
 func TestClientNodeReloadsItsToken(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -182,7 +183,7 @@ func (n *node) cliWith(token string, args ...string) (out string, err error) {
 	return string(text), err
 }
 
-// Whoever has the address of a client node by now gets nothing that is for it, though he has a token.
+// Another node that takes over a client node's address gets none of its files, even with a valid token.
 func TestThreatImpostorAtAClientNodesAddress(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -215,7 +216,7 @@ func TestThreatImpostorAtAClientNodesAddress(t *testing.T) {
 	readInbox(t, in.dir, takeAll).await(waitLimit, s.made())
 }
 
-// What waits for its collector is kept, and goes there when its node has another token.
+// Files for a collector with a revoked token stay queued, and are delivered once its node has a new token.
 func TestThreatRevokedCollectTokenReceivesNoFiles(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -236,7 +237,7 @@ func TestThreatRevokedCollectTokenReceivesNoFiles(t *testing.T) {
 	if _, errText := nodes[1].mustChange("token", "revoke", id); !strings.Contains(errText, "bucket-relay collectors rm far\n") {
 		t.Errorf("token revoke says %q", errText)
 	}
-	waitFor(t, waitLimit, "the sender to know", func() (bool, string) { // by its own table
+	waitFor(t, waitLimit, "the sender to know", func() (bool, string) { // the sender uses its own copy of the table
 		text, _ := nodes[0].cli("clusters", "--json")
 		return strings.Contains(text, id), text
 	})
@@ -284,7 +285,7 @@ func TestSendWithAToken(t *testing.T) {
 	}
 }
 
-// The original's programs go on in a closed network that lets their addresses in.
+// The Node.js programs keep working in a closed network if plain_from lists their addresses.
 func TestNodeJSProgramsInAClosedNetwork(t *testing.T) {
 	t.Parallel()
 	o, w := newLegacyPrograms(t), newWorld(t)
@@ -321,7 +322,7 @@ func TestNodeJSProgramsInAClosedNetwork(t *testing.T) {
 	awaitNamed(t, dir, []string{"a", "b"})
 }
 
-// A client node of an open network gets a token: its collectors keep their ids, and what waits for them.
+// When a client node of an open network gets a token, its collectors keep their IDs and their queued files.
 func TestClientNodeKeepsItsCollectorsWhenTheNetworkIsClosed(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -353,7 +354,7 @@ func TestClientNodeKeepsItsCollectorsWhenTheNetworkIsClosed(t *testing.T) {
 	}
 	mustRelay(t, out, ins, 10)
 	far.stop()
-	for _, n := range nodes { // the last step, which the client node missed
+	for _, n := range nodes { // close the network while the client node is down
 		n.net.insecure = false
 		n.writeConfig()
 		n.sighup("configuration reloaded")
@@ -370,7 +371,7 @@ func TestClientNodeKeepsItsCollectorsWhenTheNetworkIsClosed(t *testing.T) {
 	r.await(waitLimit, s.made())
 	r.check(s.made())
 	out.awaitEmpty(waitLimit)
-	// Files come by the members' table. The client's own copy follows it.
+	// Senders use the members' table, so the client's own copy may lag behind the files.
 	waitFor(t, waitLimit, "the client node has its collector "+id, func() (bool, string) {
 		c, known := far.collector(id)
 		return known && c.Node == far.status().NodeID, fmt.Sprintf("%+v", far.table())

@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// writeSelfSigned writes a certificate that vouches for itself, and its key.
+// writeSelfSigned writes a self-signed certificate and its private key.
 func (w *world) writeSelfSigned(cert, key string, days int, names ...string) {
 	w.t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -38,7 +38,7 @@ func (w *world) writeSelfSigned(cert, key string, days int, names ...string) {
 	w.writeFile(key, string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret})))
 }
 
-// browse asks a node as a browser does that calls it by a name and believes the certificates of a file.
+// browse sends an HTTPS request for the host name to the node, trusting the certificates in the file ca.
 func (n *node) browse(name, path, ca string) (status int, err error) {
 	n.w.t.Helper()
 	roots := x509.NewCertPool()
@@ -68,7 +68,8 @@ func (n *node) browse(name, path, ca string) (status int, err error) {
 	return resp.StatusCode, resp.Body.Close()
 }
 
-// Certbot renews a certificate and reloads the node. A file that is of no use changes nothing.
+// A tool such as Certbot renews the certificate and reloads the node. An invalid file leaves the
+// old certificate in use.
 func TestReloadRenewsTheOperatorsCertificate(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

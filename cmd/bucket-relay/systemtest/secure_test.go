@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// networkKey makes a key file.
+// networkKey generates a network key and returns the path of its file.
 func (w *world) networkKey(name string) (path string) {
 	w.t.Helper()
 	out, err := exec.Command(relayBinary(w.t), "key", "new").Output()
@@ -27,27 +27,28 @@ func (w *world) networkKey(name string) (path string) {
 	return path
 }
 
-// withKey gives nodes of a network a key.
+// withKey configures the nodes to use the network key in the file path.
 func withKey(path string, nodes ...*node) {
 	for _, n := range nodes {
 		n.net.options = append(n.net.options, "key_file: "+path)
 	}
 }
 
-// cli runs a command with the token that a node keeps for the commands of its machine.
+// cli runs a client command with the token in the node's data directory.
 func (n *node) cli(args ...string) (out string, err error) {
 	text, err := n.cliCommand(args...).CombinedOutput()
 	return string(text), err
 }
 
-// cliCommand is that command before it runs.
+// cliCommand returns the command that cli runs.
 func (n *node) cliCommand(args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(n.w.t.Context(), relayBinary(n.w.t), append(args, "--addr", strings.TrimPrefix(n.admin, "http://"))...)
 	cmd.Env = append(os.Environ(), "BUCKET_RELAY_TOKEN_FILE="+filepath.Join(n.dataDir(), "token"))
 	return cmd
 }
 
-// awaitListed waits until a node with a key knows collectors: what is dropped earlier is not owed to them.
+// awaitListed is awaitCollectors for a node with a network key. A file that is claimed earlier
+// would not go to these collectors.
 func (n *node) awaitListed(ids ...string) {
 	n.w.t.Helper()
 	waitFor(n.w.t, waitLimit, n.name+" to know "+strings.Join(ids, ", "), func() (bool, string) {
@@ -97,7 +98,7 @@ func TestThreatNetworkKeyRejectsUnauthenticatedPeers(t *testing.T) {
 	}
 }
 
-// greet says something in plain, and returns what comes back until the other side closes.
+// sendPlaintext writes unencrypted bytes and returns everything received until the peer closes.
 func sendPlaintext(t *testing.T, address string) []byte {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -111,12 +112,12 @@ func sendPlaintext(t *testing.T, address string) []byte {
 	if _, err := conn.Write(bytes.Repeat([]byte{6}, 100)); err != nil {
 		t.Fatal(err)
 	}
-	response, _ := io.ReadAll(conn) // a reset is an end, too
+	response, _ := io.ReadAll(conn) // a reset also counts as closing
 	return response
 }
 
-// A network gets a key, another one, and is closed, while files flow. The first version of the
-// nodes is the released one where that is at hand.
+// While files flow, a network gets a network key, is closed, and rotates the network key. The nodes
+// start as the first release if its binary is available.
 func TestReleasedNodesAddAndRotateANetworkKeyWithoutLoss(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -133,7 +134,7 @@ func TestReleasedNodesAddAndRotateANetworkKeyWithoutLoss(t *testing.T) {
 	nodes[0].awaitCollectors("c1", "c2")
 	readers := []*reader{readInbox(t, ins[0].dir, takeAll), readInbox(t, ins[1].dir, takeAll)}
 	f := startFlow(t, out, 1, 5*time.Millisecond)
-	flows := func() { // what was dropped until now arrives
+	flows := func() { // waits for all files dropped so far
 		t.Helper()
 		for _, r := range readers {
 			r.await(waitLimit, f.samples.made())
@@ -152,7 +153,7 @@ func TestReleasedNodesAddAndRotateANetworkKeyWithoutLoss(t *testing.T) {
 		}
 		w.writeFile(filepath.Join(w.dir, n.name+".key"), string(lines))
 	}
-	for _, n := range nodes { // one after the other: the others go on in plain
+	for _, n := range nodes { // one at a time, while the others still run unencrypted
 		file(n, first)
 		withKey(filepath.Join(w.dir, n.name+".key"), n)
 		n.stop()

@@ -18,8 +18,8 @@ import (
 	"time"
 )
 
-// change runs a command that changes the network until a leader has taken it: on a busy machine it
-// may not answer within the time that a change has.
+// mustChange runs a command that changes the network. It retries while there is no leader or
+// quorum, which can happen on a busy machine.
 func (n *node) mustChange(args ...string) (out, errText string) {
 	n.w.t.Helper()
 	waitFor(n.w.t, waitLimit, fmt.Sprintf("%q at %s", args, n.name), func() (bool, string) {
@@ -46,7 +46,7 @@ func (n *node) newToken(args ...string) (id, text string) {
 	return made.ID, made.Token
 }
 
-// stranger is a program that knows the network's certificate and nothing more.
+// httpsClient returns a client that trusts the network's CA and has no credentials.
 func (n *node) httpsClient() *http.Client {
 	n.w.t.Helper()
 	ca, err := n.cliCommand("key", "ca").Output()
@@ -59,7 +59,7 @@ func (n *node) httpsClient() *http.Client {
 	return &http.Client{Transport: transport}
 }
 
-// showing sends a request with a token, as curl -u and browsers do.
+// requestWithToken sends a request with the token as the basic authentication password, like curl -u.
 func (n *node) requestWithToken(client *http.Client, token, method, url, body string) (status int, response string) {
 	n.w.t.Helper()
 	req, err := http.NewRequestWithContext(n.w.t.Context(), method, url, strings.NewReader(body))
@@ -85,7 +85,7 @@ func (n *node) https(path string) string {
 	return strings.Replace(n.admin, "http://", "https://", 1) + path
 }
 
-// A token goes to four nodes, of which the last is outside of raft and follows the table over HTTP.
+// The test uses four nodes. The last is outside raft and follows the table over HTTP.
 func TestThreatRevokedTokenIsRejectedEverywhere(t *testing.T) {
 	parallelUnlessFull(t)
 	w := newWorld(t)
@@ -123,7 +123,7 @@ func TestThreatRevokedTokenIsRejectedEverywhere(t *testing.T) {
 		expectStatus(n, "", http.StatusUnauthorized)
 	}
 
-	// What is under way ends, too: a poll that waits for longer than the test.
+	// Revocation also ends requests in flight, such as this long poll.
 	polled := make(chan string, 1)
 	go func() {
 		_, response := late.requestWithToken(client, text, http.MethodGet, late.https("/v1/clusters?index=1000000000&wait=5m"), "")
@@ -167,7 +167,7 @@ func TestThreatRevokedTokenIsRejectedEverywhere(t *testing.T) {
 		return err != nil && strings.Contains(out, "no record"), out
 	})
 
-	// The last table on disk knows it, also when nobody else is there.
+	// The revocation is in the table on disk, so it applies even with all other nodes down.
 	for _, n := range nodes {
 		n.stop()
 	}
@@ -178,7 +178,7 @@ func TestThreatRevokedTokenIsRejectedEverywhere(t *testing.T) {
 	})
 }
 
-// collectorURL is where a collector takes files.
+// collectorURL returns the URL at which a collector accepts files.
 func (n *node) collectorURL(id string) string {
 	n.w.t.Helper()
 	out, err := n.cliCommand("clusters", "--json").Output()
@@ -197,7 +197,7 @@ func (n *node) collectorURL(id string) string {
 	return ""
 }
 
-// startUpload begins to put a file that never ends, and returns what becomes of it.
+// startUpload starts an endless upload. The channel receives its result.
 func startUpload(t *testing.T, client *http.Client, token, url string) <-chan error {
 	t.Helper()
 	ended := make(chan error, 1)
@@ -242,7 +242,7 @@ func startUpload(t *testing.T, client *http.Client, token, url string) <-chan er
 	return ended
 }
 
-// What 'token new' says to do is done here as it stands there.
+// The test runs the commands that 'token new' prints.
 func TestPrintedCurlCommandWorks(t *testing.T) {
 	t.Parallel()
 	for _, program := range []string{"curl", "sh"} {
@@ -275,7 +275,7 @@ func TestPrintedCurlCommandWorks(t *testing.T) {
 	}
 }
 
-// While a key is being replaced one node has the new key beside the old one, and the other not yet.
+// During a rotation, one node has both network keys and the other has only the old one.
 func TestTokenCreatedDuringKeyRotationWorksEverywhere(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

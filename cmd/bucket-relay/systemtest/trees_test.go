@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// put makes a file, and the directories on the way, as a service does.
+// put writes a file and its parent directories into the outbox. The content is the path.
 func (o *outbox) put(path string) {
 	o.t.Helper()
 	at := filepath.Join(o.dir, path)
@@ -22,7 +22,7 @@ func (o *outbox) put(path string) {
 	}
 }
 
-// awaitFile waits until a file of put is in the inbox, at the same place.
+// awaitFile waits until a file written by put is at the same path in the inbox.
 func (in *inbox) awaitFile(path string) {
 	in.t.Helper()
 	waitFor(in.t, waitLimit, path+" in inbox "+in.id, func() (bool, string) {
@@ -31,7 +31,7 @@ func (in *inbox) awaitFile(path string) {
 	})
 }
 
-// stuckFor waits until the node says of a collector that files for it are stuck, and returns the remedy.
+// stuckFor waits until the node reports a collector as stuck, and returns "reason: remedy".
 func (n *node) stuckFor(collector string) (remedy string) {
 	n.w.t.Helper()
 	waitFor(n.w.t, waitLimit, "stuck files for "+collector, func() (bool, string) {
@@ -53,8 +53,8 @@ func (n *node) stuckFor(collector string) (remedy string) {
 	return remedy
 }
 
-// TestSubdirectoriesArePreserved has files arrive at the place where they were. Who takes none into directories is not sent
-// any, and gets the others.
+// Files keep their relative paths. A collector that does not accept subdirectories gets only the
+// top-level files.
 func TestSubdirectoriesArePreserved(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -105,7 +105,7 @@ func TestSubdirectoriesArePreserved(t *testing.T) {
 	}
 }
 
-// TestLegacyUploaderSendsPaths: its filter may name files in directories.
+// The filter of a Node.js uploader can return names that contain directories.
 func TestLegacyUploaderSendsPaths(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -125,7 +125,7 @@ func TestLegacyUploaderSendsPaths(t *testing.T) {
 	}
 }
 
-// TestReleasedCollectorIsSentNoPaths: it would refuse them for good.
+// The first release would reject paths permanently, so the files must wait for its upgrade.
 func TestReleasedCollectorIsSentNoPaths(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -148,7 +148,6 @@ func TestReleasedCollectorIsSentNoPaths(t *testing.T) {
 	in.awaitFile("sub/a.json")
 }
 
-// TestModeOnePicksACollectorThatAcceptsSubdirectories: where one of a cluster gets a file, it is one that takes it.
 func TestModeOnePicksACollectorThatAcceptsSubdirectories(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

@@ -16,11 +16,10 @@ import (
 // test's settle time of 50 ms, so only the check for writers protects an open file.
 const pace = 70 * time.Millisecond
 
-// writer writes body as name into an outbox, in some manner. away is on the same
-// file system.
+// writer writes body to the outbox under name. tmpDir is on the same file system.
 type writer func(outbox, tmpDir, name string, body []byte) error
 
-// writers are the manners for which ready: auto must tell when a file is whole.
+// writers are the write patterns for which ready: auto must detect when a file is complete.
 var writers = map[string]writer{
 	"slowly":                writeSlowly,
 	"the end first":         writeBackwards,
@@ -33,7 +32,7 @@ var writers = map[string]writer{
 	"by two at once":        writeByTwo,
 }
 
-// inChunks calls put for one quarter of body after the other, at a slow pace.
+// inChunks calls put for each quarter of body, with a pause after each call.
 func inChunks(body []byte, put func(off int, chunk []byte) error) error {
 	tick := time.NewTicker(pace)
 	defer tick.Stop()
@@ -60,7 +59,7 @@ func writeSlowly(outbox, _, name string, body []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// writeBackwards gives the file its size at once.
+// writeBackwards sets the file's size first and then writes the last quarter first.
 func writeBackwards(outbox, _, name string, body []byte) error {
 	f, err := create(filepath.Join(outbox, name))
 	if err != nil {
@@ -74,7 +73,7 @@ func writeBackwards(outbox, _, name string, body []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// writeMapped closes the file before it writes: only the mapping is left.
+// writeMapped closes the file and writes only through a memory mapping.
 func writeMapped(outbox, _, name string, body []byte) error {
 	f, err := create(filepath.Join(outbox, name))
 	if err != nil {
@@ -98,7 +97,7 @@ func renameIn(outbox, tmpDir, name string, body []byte) error {
 	return os.Rename(filepath.Join(tmpDir, name), filepath.Join(outbox, name))
 }
 
-// renameWithin writes under the names that an outbox passes by.
+// renameWithin writes under names that an outbox ignores, and then renames one file.
 func renameWithin(outbox, _, name string, body []byte) error {
 	for _, hidden := range []string{"." + name, name + ".tmp", name + ".part", name + ".partial", name + "~"} {
 		if err := os.WriteFile(filepath.Join(outbox, hidden), body[:len(body)/2], 0o600); err != nil {
@@ -121,8 +120,7 @@ func linkIn(outbox, tmpDir, name string, body []byte) error {
 	return os.Remove(filepath.Join(tmpDir, name))
 }
 
-// linkEarly goes on writing for a while after the file is in the outbox, also
-// when it has only this one link.
+// linkEarly keeps writing after it has linked the file into the outbox and removed the first name.
 func linkEarly(outbox, tmpDir, name string, body []byte) error {
 	tmp := filepath.Join(tmpDir, name)
 	f, err := create(tmp)
@@ -143,7 +141,7 @@ func linkEarly(outbox, tmpDir, name string, body []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// linkUnnamed gives a file its only name when it is whole.
+// linkUnnamed writes an O_TMPFILE file and links it when it is complete.
 func linkUnnamed(outbox, tmpDir, name string, body []byte) error {
 	fd, err := unix.Open(tmpDir, unix.O_TMPFILE|unix.O_RDWR|unix.O_CLOEXEC, 0o600)
 	if err != nil {
@@ -157,7 +155,7 @@ func linkUnnamed(outbox, tmpDir, name string, body []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// writeByTwo has two hands write one half each. The first closes its own early.
+// writeByTwo writes each half through its own descriptor, and closes the first descriptor early.
 func writeByTwo(outbox, _, name string, body []byte) error {
 	path, half := filepath.Join(outbox, name), len(body)/2
 	first, err := create(path)

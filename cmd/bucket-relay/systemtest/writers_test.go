@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// TestNoHalfWrittenFileIsClaimed has writers of every manner at once.
+// The test runs all write patterns at once.
 func TestNoHalfWrittenFileIsClaimed(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -44,7 +44,7 @@ func TestNoHalfWrittenFileIsClaimed(t *testing.T) {
 	r.check(s.made())
 }
 
-// isHidden reports whether an outbox passes a name by.
+// isHidden reports whether an outbox ignores the name.
 func isHidden(name string) bool {
 	for _, suffix := range []string{".tmp", ".part", ".partial", "~"} {
 		if strings.HasSuffix(name, suffix) {
@@ -54,10 +54,8 @@ func isHidden(name string) bool {
 	return strings.HasPrefix(name, ".")
 }
 
-// TestAppendAfterAShortPause has writers that close a file half-way and go on
-// with it after a pause much shorter than the settle time for which a file must be
-// unchanged. On a busy machine a pause may become longer; such a file does not
-// count.
+// Writers close a file halfway and append to it after a pause much shorter than the settle time. If
+// a busy machine stretches the pause, that file is not checked.
 func TestAppendAfterAShortPause(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -65,7 +63,7 @@ func TestAppendAfterAShortPause(t *testing.T) {
 	w.node("both", out, in).startReady()
 	s := newSamples(53)
 	var mu sync.Mutex
-	whole := map[string]bool{} // or written too late
+	whole := map[string]bool{} // false if the pause was too long
 	var wg sync.WaitGroup
 	for range 30 {
 		name, body := s.nextOf(1000)
@@ -98,8 +96,8 @@ func TestAppendAfterAShortPause(t *testing.T) {
 	t.Logf("%d of %d writers were fast enough", counted, s.made())
 }
 
-// writeInTwo writes a file in two goes and reports whether too much time passed
-// between them. A file that was taken in a short pause is an error.
+// writeInTwo writes a file in two parts and reports whether the pause between them was too long. It
+// returns an error if the file was claimed during a short pause.
 func writeInTwo(path string, body []byte) (late bool, err error) {
 	f, err := create(path)
 	if err != nil {
@@ -123,9 +121,8 @@ func writeInTwo(path string, body []byte) (late bool, err error) {
 	return late, errors.Join(err, f.Close())
 }
 
-// TestOtherReadyModes has writers that close the file between any two
-// writes, for longer than auto would wait, where the producer says otherwise
-// when it is whole.
+// Writers close the file between writes, for longer than ready: auto would wait. The other modes
+// must still wait for the complete file.
 func TestOtherReadyModes(t *testing.T) {
 	t.Parallel()
 	reopened := func(path string, body []byte) error {
@@ -203,15 +200,14 @@ func dyingWriter(t *testing.T, path string, half []byte) (kill func()) {
 	return kill
 }
 
-// TestWriterKilledHalfway has writers that hold a file open for long and are
-// killed. While they live nothing is taken. Afterwards no one can tell a half
-// file from a whole one by looking at it: producers that may die write under
-// another name or use a done-file, and then nothing of it is ever taken.
+// A writer holds a file open and is killed. The file is not claimed while the writer lives.
+// Afterwards, a partial file looks like a complete one. A producer that may die should therefore
+// use a temporary name or a done-file, and then the partial file is never claimed.
 func TestWriterKilledHalfway(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		mode, name string
-		taken      bool // what it left is sent, byte for byte
+		taken      bool // the partial file is delivered unchanged
 	}{
 		{"auto", "half.json", true}, {"auto", "half.json.tmp", false}, {"auto", ".half.json", false},
 		{"done-file", "half.json", false}, {"rename", "half.json.part", false},
@@ -250,8 +246,8 @@ func TestWriterKilledHalfway(t *testing.T) {
 	}
 }
 
-// awaitLaterFiles sends three more files: when they have arrived, the outbox was
-// looked at several times.
+// awaitLaterFiles delivers three more files in turn, which proves that the outbox was scanned
+// several times.
 func awaitLaterFiles(t *testing.T, out *outbox, in *inbox, prefix, mode string) {
 	t.Helper()
 	for i := range 3 {
@@ -268,7 +264,7 @@ func awaitLaterFiles(t *testing.T, out *outbox, in *inbox, prefix, mode string) 
 	}
 }
 
-// awaitWaitingFor waits until spools gives a reason with a word for a file.
+// awaitWaitingFor waits until the outbox reports a waiting file with a reason that contains word.
 func awaitWaitingFor(t *testing.T, n *node, word string) {
 	t.Helper()
 	waitFor(t, waitLimit, "reason with "+word, func() (bool, string) {
