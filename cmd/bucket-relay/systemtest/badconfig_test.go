@@ -111,7 +111,7 @@ func checkReported(t *testing.T, output, file, config string) {
 			found = found || strings.HasPrefix(reported, place) && strings.Contains(message, fragment) && remedy != ""
 		}
 		if !found {
-			t.Errorf("nothing with %q and a remedy at %s", fragment, place)
+			t.Errorf("no error with %q and a remedy is reported at %s", fragment, place)
 		}
 	}
 }
@@ -142,7 +142,7 @@ func TestFailedStartChangesNothing(t *testing.T) {
 			t.Errorf("exit code %d, want 1\n%s", code, second.tail())
 		}
 		if text := second.output(); !strings.Contains(text, out.dir) || !strings.Contains(text, "in use") {
-			t.Errorf("the message does not say what is in use\n%s", text)
+			t.Errorf("the error does not name the outbox that is in use\n%s", text)
 		}
 		if after := snapshot(t, out.dir); !maps.Equal(before, after) {
 			t.Errorf("the second node changed the outbox: %q, before %q", after, before)

@@ -108,7 +108,7 @@ func measureBesideBlackHole(t *testing.T, swallow func(*testing.T, *world, *inbo
 		t.Errorf("%d files are held for the black hole, want %d", held, want)
 	}
 	// The runs may finish before the first request times out.
-	waitFor(t, waitLimit, "spools says why they wait", func() (bool, string) {
+	waitFor(t, waitLimit, "a backoff reason for the black hole", func() (bool, string) {
 		target := targetOf(up, "sick")
 		return target.State == httpapi.TargetBackoff && target.Reason != "", fmt.Sprintf("%+v", target)
 	})
@@ -186,6 +186,6 @@ func fullBacklog(t *testing.T) (port int) {
 		}
 		t.Cleanup(func() { _ = conn.Close() })
 	}
-	t.Skip("this kernel accepts any number of connections that nobody takes")
+	t.Skip("this kernel does not limit the listen backlog")
 	return 0
 }

@@ -131,10 +131,10 @@ func TestKilledBucketResumesFromItsJournal(t *testing.T) {
 	awaitJournal(t, dir, "two")
 	p.kill()
 	if got := buckets(t, dir); got != "" {
-		t.Fatalf("before its time there is %q", got)
+		t.Fatalf("a bucket was written before its time slot ended: %q", got)
 	}
 	p, in = startBucket(t, "--spool", dir, "--unit", "24h", "--journal")
-	waitFor(t, waitLimit, "what was in the journal", func() (bool, string) {
+	waitFor(t, waitLimit, "the lines from the journal", func() (bool, string) {
 		got := buckets(t, dir)
 		return got == "one\ntwo\n", got
 	})
@@ -155,11 +155,11 @@ func TestBucketStopsReadingWhileNothingCanBeWritten(t *testing.T) {
 	dir := t.TempDir()
 	p, in := startBucket(t, "--spool", dir, "--unit", "1s")
 	stage, aside := filepath.Join(dir, ".bucket", "="), filepath.Join(dir, ".bucket", "aside")
-	waitFor(t, waitLimit, "its start", func() (bool, string) {
+	waitFor(t, waitLimit, "the lock file", func() (bool, string) {
 		_, err := os.Stat(filepath.Join(stage, "lock"))
 		return err == nil, fmt.Sprint(err)
 	})
-	waitFor(t, waitLimit, "the end of its start", func() (bool, string) {
+	waitFor(t, waitLimit, "the removal of the probe file", func() (bool, string) {
 		_, err := os.Lstat(filepath.Join(dir, ".bucket-probe="))
 		return os.IsNotExist(err), fmt.Sprint(err)
 	})
@@ -181,11 +181,11 @@ func TestBucketStopsReadingWhileNothingCanBeWritten(t *testing.T) {
 		}
 		written <- in.Close()
 	}()
-	waitFor(t, waitLimit, "a full memory and a complaint", func() (bool, string) {
+	waitFor(t, waitLimit, "a full buffer and an error message", func() (bool, string) {
 		return taken.Load() >= 66 && strings.Contains(p.output(), "no such file"), fmt.Sprint(taken.Load(), p.output())
 	})
 	if n := taken.Load(); n > 69 {
-		t.Errorf("%d MB were taken while nothing could be written", n)
+		t.Errorf("%d MB were read while nothing could be written", n)
 	}
 	if err := os.Rename(aside, stage); err != nil {
 		t.Fatal(err)
@@ -202,11 +202,11 @@ func TestBucketStopsReadingWhileNothingCanBeWritten(t *testing.T) {
 	}
 	for i := range lines {
 		if n := times[fmt.Sprintf("%d bytes, %03d\n", line, i)]; n != 1 {
-			t.Errorf("line %d is there %d times", i, n)
+			t.Errorf("line %d was written %d times", i, n)
 		}
 	}
 	if n := strings.Count(p.output(), "\n"); n > 20 {
-		t.Errorf("%d lines of complaints:\n%s", n, p.tail())
+		t.Errorf("%d lines of error output, want at most 20:\n%s", n, p.tail())
 	}
 }
 
@@ -238,7 +238,7 @@ func TestBucketEndsSoonAfterASignal(t *testing.T) {
 	}
 	code := p.awaitEnd(waitLimit).ExitCode()
 	if took := time.Since(begun); took > 20*time.Second {
-		t.Errorf("it took %s", took)
+		t.Errorf("the command exited after %s, want at most 20 s", took)
 	}
 	written := buckets(t, dir)
 	lines := strings.Count(written, "\n")

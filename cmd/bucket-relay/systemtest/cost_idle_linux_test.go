@@ -88,7 +88,7 @@ const idleSpan = 25 * time.Second
 // run in parallel after all others, because idle nodes do not disturb each other.
 func skipUnlessFull(t *testing.T) {
 	if !isFull() {
-		t.Skip("measures, and needs a machine of its own: BUCKET_RELAY_FULL=1")
+		t.Skip("this measurement needs an idle machine; set BUCKET_RELAY_FULL=1")
 	}
 	t.Parallel()
 }

@@ -107,7 +107,7 @@ func checkPoints(t *testing.T, names iter.Seq[string]) {
 	}
 	for _, point := range declared {
 		if !named[point] {
-			t.Errorf("nothing crosses crash point %s", point)
+			t.Errorf("no test case covers crash point %s", point)
 		}
 	}
 }
@@ -244,7 +244,7 @@ func (r *crashRun) checkDeath(left string) {
 	r.t.Helper()
 	n := r.owner
 	if !n.killedBySIGKILL() || !strings.Contains(n.output(), "crash point "+r.point+" reached") {
-		r.t.Fatalf("%s did not die of %s but: %v\n%s", n.name, r.point, n.state, n.tail())
+		r.t.Fatalf("%s did not die at crash point %s: %v\n%s", n.name, r.point, n.state, n.tail())
 	}
 	present := true
 	switch left {

@@ -41,7 +41,7 @@ func TestNetworkFormsWhenOwnHostNameResolvesToLoopback(t *testing.T) {
 		n.net.join, n.net.expect = join, len(nodes)
 	}
 	startAll(nodes...)
-	waitFor(t, waitLimit, "three vote", func() (bool, string) {
+	waitFor(t, waitLimit, "a leader and two other voters", func() (bool, string) {
 		var observed []string
 		for _, n := range nodes {
 			observed = append(observed, n.status().Role)

@@ -81,7 +81,7 @@ func testFullInbox(t *testing.T, full fullDisk, restart bool) {
 	r.await(waitLimit, s.made())
 	r.check(s.made())
 	if dead := out.dead(); len(dead) > 0 {
-		t.Errorf("a full disk set files aside: %q", dead)
+		t.Errorf("a full disk caused dead letters: %q", dead)
 	}
 }
 
@@ -97,10 +97,10 @@ func checkFull(t *testing.T, in *inbox) {
 	}
 	a := readResponse(conn)
 	if a.status != http.StatusInsufficientStorage || a.code != "full" || a.header.Get("Retry-After") == "" {
-		t.Errorf("a full inbox answered %d %s, want 507 full with Retry-After", a.status, a.body)
+		t.Errorf("a full inbox responded %d %s, want 507 full with Retry-After", a.status, a.body)
 	}
 	if took := time.Since(start); took > 2*time.Second {
-		t.Errorf("the answer took %v", took)
+		t.Errorf("the response took %v", took)
 	}
 }
 
@@ -237,7 +237,7 @@ func TestFullDataDir(t *testing.T) {
 	for i := range 9 { // the first writes may still fit in the log
 		n.setCluster(fmt.Sprintf("c%d", i), "one")
 	}
-	waitFor(t, waitLimit, "the node says that its disk is full", func() (bool, string) {
+	waitFor(t, waitLimit, "the node to report its full disk", func() (bool, string) {
 		st := n.status()
 		return !st.Ready && st.Status == "stuck" && strings.Contains(st.Remedy, n.dataDir()), fmt.Sprintf("%+v", st)
 	})
@@ -249,7 +249,7 @@ func TestFullDataDir(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.awaitReady()
-	waitFor(t, waitLimit, "a change of the network", func() (bool, string) {
+	waitFor(t, waitLimit, "a successful write to the table", func() (bool, string) {
 		status, body := n.setCluster("later", "one")
 		return status/100 == 2, body
 	})

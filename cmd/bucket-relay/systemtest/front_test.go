@@ -96,15 +96,15 @@ func serveHTTPAt(t testing.TB, address string, h http.Handler) (port int) {
 
 // faults are the ways in which a collector or a proxy can fail. The names also serve as cluster names.
 var faults = map[string]fault{
-	"answers-500": func(_ *faultProxy, w http.ResponseWriter, r *http.Request) {
+	"responds-500": func(_ *faultProxy, w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		http.Error(w, "oops", http.StatusInternalServerError)
 	},
-	"answers-503": func(_ *faultProxy, w http.ResponseWriter, _ *http.Request) {
+	"responds-503": func(_ *faultProxy, w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Retry-After", "1")
 		http.Error(w, "later", http.StatusServiceUnavailable)
 	},
-	"answers-507": func(_ *faultProxy, w http.ResponseWriter, _ *http.Request) {
+	"responds-507": func(_ *faultProxy, w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/problem+json")
 		w.WriteHeader(http.StatusInsufficientStorage)
 		_, _ = io.WriteString(w, `{"type":"urn:bucket-relay:problem:full","title":"No space left","status":507,"code":"full"}`)
@@ -115,11 +115,11 @@ var faults = map[string]fault{
 	"wrong-id": func(f *faultProxy, w http.ResponseWriter, r *http.Request) {
 		f.falsify(w, r, regexp.MustCompile(`"id":"[0-9a-f]{8}`), `"id":"00000000`)
 	},
-	"half-an-answer": func(f *faultProxy, w http.ResponseWriter, r *http.Request) {
+	"half-a-response": func(f *faultProxy, w http.ResponseWriter, r *http.Request) {
 		status, body := f.forward(r)
 		f.cut(w, fmt.Sprintf("HTTP/1.1 %d OK\r\nContent-Length: %d\r\n\r\n%s", status, len(body), body[:len(body)/2]))
 	},
-	"lost-answer": func(f *faultProxy, w http.ResponseWriter, r *http.Request) {
+	"lost-response": func(f *faultProxy, w http.ResponseWriter, r *http.Request) {
 		f.forward(r)
 		f.cut(w, "")
 	},
@@ -283,7 +283,7 @@ func checkFiles(t testing.TB, names []string, ins ...*inbox) {
 			if err != nil {
 				t.Error(err)
 			} else if sum := fileSum(body); !strings.Contains(name, sum) {
-				t.Errorf("%s: %s is not whole: %d bytes, SHA-256 %s…", in.id, name, len(body), sum)
+				t.Errorf("%s: %s is damaged: %d bytes, SHA-256 %s…", in.id, name, len(body), sum)
 			}
 		}
 	}

@@ -62,7 +62,7 @@ var sampleName = regexp.MustCompile(`^(\d{6,})-([0-9a-f]{16})(~[0-9a-f]+)?\.json
 func identifySample(name string, body []byte) (id string, err error) {
 	m := sampleName.FindStringSubmatch(name)
 	if m == nil {
-		return "", errors.New("not a name that was ever produced")
+		return "", errors.New("not the name of a sample")
 	}
 	if sum := sampleSum(body); sum != m[2] {
 		return "", fmt.Errorf("%d bytes with SHA-256 %s…", len(body), sum)

@@ -234,7 +234,7 @@ func (n *node) collector(id string) (netCollector, bool) {
 // awaitCollector waits until the node's table has a collector.
 func (n *node) awaitCollector(id string) (c netCollector) {
 	n.w.t.Helper()
-	waitFor(n.w.t, waitLimit, n.name+" knows collector "+id, func() (ok bool, observed string) {
+	waitFor(n.w.t, waitLimit, n.name+" to know collector "+id, func() (ok bool, observed string) {
 		c, ok = n.collector(id)
 		return ok, fmt.Sprintf("%+v", n.table())
 	})

@@ -69,7 +69,7 @@ func readInboxesOf(t testing.TB, dirs []string, identify func(string, []byte) (s
 	t.Cleanup(func() {
 		r.stop()
 		if t.Failed() && len(r.faults) > 0 {
-			t.Logf("%s: seen by the next service: %q", r.label(), r.faults)
+			t.Logf("%s: faults seen by the consumer: %q", r.label(), r.faults)
 		}
 	})
 	return r
@@ -143,12 +143,12 @@ func (r *reader) read(path string) {
 	name := filepath.Base(path)
 	body, info, err := readWhole(path)
 	if err != nil {
-		r.fault("%q can't be read: %v", path, err)
+		r.fault("cannot read %q: %v", path, err)
 		return
 	}
 	id, err := r.identify(name, body)
 	if err != nil {
-		r.fault("%q is not whole: %v", path, err)
+		r.fault("%q is damaged: %v", path, err)
 	}
 	r.mu.Lock()
 	r.left[path] = info
@@ -281,7 +281,7 @@ func (r *reader) checkIDs(ids ...string) {
 	}
 	for id := range r.count {
 		if !want[id] {
-			r.t.Errorf("%s: file %s should not be here", r.label(), id)
+			r.t.Errorf("%s: unexpected file %s", r.label(), id)
 		}
 	}
 	if lost+twice > 0 {
@@ -302,7 +302,7 @@ func (r *reader) checkLeft() {
 			r.fault("%q was replaced", path)
 		default:
 			if _, err := r.identify(filepath.Base(path), body); err != nil {
-				r.fault("%q is no longer whole: %v", path, err)
+				r.fault("%q was damaged after it was published: %v", path, err)
 			}
 		}
 	}

@@ -45,7 +45,7 @@ var underRace = sync.OnceValue(func() bool {
 func skipUnderRace(t testing.TB) {
 	t.Helper()
 	if underRace() {
-		t.Skip("runs without the race detector")
+		t.Skip("skipped under the race detector")
 	}
 }
 
@@ -129,7 +129,7 @@ func (p *process) awaitEnd(limit time.Duration) *os.ProcessState {
 	case <-p.ended:
 		return p.state
 	case <-timer.C:
-		p.t.Fatalf("process %d still runs after %v\n%s", p.cmd.Process.Pid, limit, p.tail())
+		p.t.Fatalf("process %d is still running after %v\n%s", p.cmd.Process.Pid, limit, p.tail())
 		return nil
 	}
 }

@@ -175,7 +175,7 @@ func (w *world) node(name string, spools ...any) *node {
 func (n *node) start(env ...string) {
 	n.w.t.Helper()
 	if n.process != nil && n.running() {
-		n.w.t.Fatalf("node %s runs already", n.name)
+		n.w.t.Fatalf("node %s is already running", n.name)
 	}
 	bin := n.bin
 	if bin == "" {
@@ -190,7 +190,7 @@ func (n *node) start(env ...string) {
 func (n *node) restart(env ...string) {
 	n.w.t.Helper()
 	if n.running() {
-		n.w.t.Fatalf("node %s still runs", n.name)
+		n.w.t.Fatalf("node %s is still running", n.name)
 	}
 	old := n.process
 	n.process = startProcess(n.w.t, old.log, old.cmd.Path, env, old.cmd.Args[1:]...)
@@ -206,7 +206,7 @@ func (n *node) startReady(env ...string) {
 // awaitReady waits until /readyz returns 200.
 func (n *node) awaitReady() {
 	n.w.t.Helper()
-	waitFor(n.w.t, waitLimit, "node "+n.name+" ready", func() (bool, string) {
+	waitFor(n.w.t, waitLimit, "node "+n.name+" to be ready", func() (bool, string) {
 		if !n.running() {
 			n.w.t.Fatalf("node %s ended: %v\n%s", n.name, n.state, n.tail())
 		}
@@ -359,7 +359,7 @@ func (o *outbox) waiting() []string {
 // awaitEmpty waits until the outbox holds neither files nor claims.
 func (o *outbox) awaitEmpty(limit time.Duration) {
 	o.t.Helper()
-	waitFor(o.t, limit, "outbox "+o.name+" empty", func() (bool, string) {
+	waitFor(o.t, limit, "outbox "+o.name+" to be empty", func() (bool, string) {
 		waiting, claimed := o.waiting(), o.claimed()
 		return len(waiting)+len(claimed) == 0, fmt.Sprintf("%d waiting %q, %d claimed %q",
 			len(waiting), waiting[:min(3, len(waiting))], len(claimed), claimed[:min(3, len(claimed))])
@@ -388,7 +388,7 @@ const spareFile = "plain.00000000000000000000000000000001"
 // checkStage waits until no stage file is left. It fails if one was orphaned.
 func (in *inbox) checkStage() {
 	in.t.Helper()
-	waitFor(in.t, waitLimit, "stage of "+in.id+" empty", func() (bool, string) {
+	waitFor(in.t, waitLimit, "stage of "+in.id+" to be empty", func() (bool, string) {
 		left := in.staged()
 		return len(left) == 0, fmt.Sprintf("%d stage files: %q", len(left), left[:min(3, len(left))])
 	})

@@ -22,11 +22,11 @@ func TestMisbehavingClientsDoNotBlockUploads(t *testing.T) {
 	n := w.node("down", in)
 	n.startReady()
 	for name, misbehave := range map[string]func(*testing.T, *inbox){
-		"headers that never end":    slowHeaders,
-		"a body that trickles":      slowBody,
-		"a body that never begins":  noBody,
-		"headers that are too many": hugeHeaders,
-		"what is no HTTP":           garbage,
+		"headers that never end":   slowHeaders,
+		"a body that trickles":     slowBody,
+		"a body that never begins": noBody,
+		"oversized headers":        hugeHeaders,
+		"malformed requests":       garbage,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -47,7 +47,7 @@ func mustPut(t *testing.T, in *inbox, test string) {
 	t.Helper()
 	name := strings.NewReplacer("/", "-", " ", "_").Replace(test)
 	if a := rawRequest(t, in.port, rawPut("/"+name)); a.status != http.StatusCreated {
-		t.Errorf("an honest file got %d %s", a.status, a.body)
+		t.Errorf("a valid upload got %d %s", a.status, a.body)
 	}
 }
 
@@ -76,7 +76,7 @@ func slowHeaders(t *testing.T, in *inbox) {
 		wg.Go(func() {
 			defer func() { _ = conn.Close() }()
 			if took := trickle(conn, 200*time.Millisecond, "a"); took > 20*time.Second {
-				t.Errorf("unfinished headers were waited for %v", took)
+				t.Errorf("the collector waited %v for unfinished headers", took)
 			}
 		})
 	}
@@ -184,7 +184,7 @@ func TestTooManyConnections(t *testing.T) {
 	for _, conn := range conns {
 		_ = conn.Close()
 	}
-	waitFor(t, waitLimit, "room again", func() (bool, string) {
+	waitFor(t, waitLimit, "the peer to be accepted again", func() (bool, string) {
 		a := rawRequest(t, in.port, rawPut("/again"))
 		return a.status == http.StatusCreated, fmt.Sprintf("%d %s", a.status, a.body)
 	})

@@ -274,7 +274,7 @@ func TestSwappedDirectoriesWhileRunning(t *testing.T) {
 				// Files may still arrive through the open directory handles, or they wait with a reason.
 				return len(names)-1 == s.made() || reportsProblem(up, down), fmt.Sprintf("%d files, %+v", len(names)-1, outboxOf(up))
 			}
-			waitFor(t, waitLimit, "files arrived in the old directory or a reason why not", settled)
+			waitFor(t, waitLimit, "files in the moved directory, or a reported problem", settled)
 			if err := os.Remove(dir); err != nil {
 				t.Fatal(err)
 			}
@@ -348,7 +348,7 @@ func TestSpecialFilesInAQueueAreNotSent(t *testing.T) {
 	r := readInbox(t, in.dir, nil)
 	p.drop(3)
 	r.await(waitLimit, s.made())
-	waitFor(t, waitLimit, "only the traps are left", func() (bool, string) {
+	waitFor(t, waitLimit, "only the hostile entries to remain", func() (bool, string) {
 		left := out.claimed()
 		return !slices.ContainsFunc(left, func(name string) bool { return strings.HasSuffix(name, ".json") }), fmt.Sprintf("%q", left)
 	})

@@ -33,7 +33,7 @@ func watchOutside(w *world) (outside string) {
 	before := snapshot(w.t, outside)
 	w.t.Cleanup(func() {
 		if after := snapshot(w.t, outside); !maps.Equal(before, after) {
-			w.t.Errorf("outside of the spools there was %q, now there is %q", before, after)
+			w.t.Errorf("the directory outside the spools changed from %q to %q", before, after)
 		}
 	})
 	return outside
@@ -168,7 +168,7 @@ func TestHostileNamesOverHTTP(t *testing.T) {
 		}
 	}
 	if after := snapshot(t, w.dir, append(aside, "in-in/.relay")...); !maps.Equal(before, after) {
-		t.Errorf("refused names left something: %q, before %q", after, before)
+		t.Errorf("rejected names changed the directory: %q, was %q", after, before)
 	}
 
 	want := map[string]string{
@@ -219,7 +219,7 @@ func TestHostileIdempotencyKeysOverHTTP(t *testing.T) {
 				text := fmt.Sprintf("%s /key-%d HTTP/1.1\r\nHost: x\r\nConnection: close\r\nIdempotency-Key: %s\r\n"+
 					"Upload-Offset: 0\r\nUpload-Complete: ?1\r\nContent-Type: application/partial-upload\r\nContent-Length: 5\r\n\r\nhello", method, i, form)
 				if a := rawRequest(t, in.port, text); a.status == 0 || a.status >= 500 {
-					t.Errorf("%s with key %.60q: %d %s", method, form, a.status, a.body)
+					t.Errorf("%s with idempotency key %.60q: %d %s", method, form, a.status, a.body)
 				}
 			}
 		}
@@ -231,7 +231,7 @@ func TestHostileIdempotencyKeysOverHTTP(t *testing.T) {
 		}
 	}
 	if after := snapshot(t, w.dir, "*.log", "data-*", "in-in"); !maps.Equal(before, after) {
-		t.Errorf("keys left something: %q, before %q", after, before)
+		t.Errorf("idempotency keys changed files outside the inbox: %q, was %q", after, before)
 	}
 	if a := rawRequest(t, in.port, rawPut("/after")); a.status != http.StatusCreated {
 		t.Errorf("afterwards: %d %s", a.status, a.body)
@@ -260,7 +260,7 @@ func TestHostilePartsOfABatch(t *testing.T) {
 	}
 	lines := strings.Split(strings.TrimSpace(a.body), "\n")
 	if len(lines) != 2*len(badNames) {
-		t.Fatalf("%d answers, want %d: %s", len(lines), 2*len(badNames), a.body)
+		t.Fatalf("%d results, want %d: %s", len(lines), 2*len(badNames), a.body)
 	}
 	for i, line := range lines {
 		var response struct {

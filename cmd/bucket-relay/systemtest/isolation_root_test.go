@@ -120,7 +120,7 @@ func TestNodeWaitsForItsMountsAtBoot(t *testing.T) {
 		t.Errorf("the mount point has %v, %v", entries, err)
 	}
 	mount()
-	waitFor(t, waitLimit, "the file arrives", func() (bool, string) {
+	waitFor(t, waitLimit, "the file to arrive", func() (bool, string) {
 		_, err := os.Stat(filepath.Join(in.dir, "file"))
 		return err == nil, n.tail()
 	})

@@ -52,7 +52,7 @@ func TestKillAtRandom(t *testing.T) {
 	k.up.startReady()
 	k.reader.check(files)
 	if dead := out.dead(); len(dead) > 0 {
-		t.Errorf("files were set aside: %q", dead)
+		t.Errorf("unexpected dead letters: %q", dead)
 	}
 }
 

@@ -85,7 +85,7 @@ func (b *smallFileRun) run(w *world, out, in string) {
 	for i, largeArrived := 0, false; !largeArrived || len(b.dropped) > 0; {
 		now := <-scan.C
 		if now.After(deadline) {
-			w.t.Fatalf("still on their way: %d small files; the large one arrived: %v", len(b.dropped), largeArrived)
+			w.t.Fatalf("%d small files are still in flight; the large file arrived: %v", len(b.dropped), largeArrived)
 		}
 		if !largeArrived && now.Sub(last) >= every {
 			name := fmt.Sprintf("small-%d", i)

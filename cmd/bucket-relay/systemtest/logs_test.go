@@ -35,7 +35,7 @@ func TestLostQuorumIsLoggedOnce(t *testing.T) {
 	nodes[2].kill()
 	elapsed := time.After(span)
 	warning := regexp.MustCompile(`level=WARN msg="held up" kind=node name=n1 .*reason="no leader: only 1 of 3 voters in sight.* remedy="start n2, n3: `)
-	waitFor(t, waitLimit, "it is told", func() (bool, string) {
+	waitFor(t, waitLimit, "the warning about the lost quorum", func() (bool, string) {
 		lines := last.logged(from, "WARN")
 		return warning.MatchString(strings.Join(lines, "\n")), strings.Join(lines, "\n")
 	})
@@ -46,7 +46,7 @@ func TestLostQuorumIsLoggedOnce(t *testing.T) {
 	}
 	from = len(last.output())
 	nodes[1].startReady()
-	waitFor(t, waitLimit, "its end is told", func() (bool, string) {
+	waitFor(t, waitLimit, "the log line about the recovery", func() (bool, string) {
 		text := strings.Join(last.logged(from, "INFO"), "\n")
 		return strings.Contains(text, `msg="no longer held up" kind=node`), text
 	})
@@ -99,11 +99,11 @@ func TestRoutineOperationsLogNoError(t *testing.T) {
 		}
 	}
 	f.checkAll(t, out, readers...)
-	waitFor(t, waitLimit, "the dead node is gone for good", func() (bool, string) {
+	waitFor(t, waitLimit, "the dead node to leave the member list", func() (bool, string) {
 		_, body := nodes[0].httpGet("/v1/members")
 		return !strings.Contains(body, `"n5"`), body
 	})
-	healthy("at the end of the day")
+	healthy("at the end")
 	for _, n := range nodes {
 		n.stop()
 	}
@@ -117,7 +117,7 @@ func TestRoutineOperationsLogNoError(t *testing.T) {
 	known := regexp.MustCompile(`msg="(member failed|held up)"`) // one node was killed
 	for _, line := range warnings {
 		if isFull() && !known.MatchString(line) {
-			t.Errorf("a warning on an ordinary day: %s", line)
+			t.Errorf("unexpected warning: %s", line)
 		}
 	}
 }

@@ -45,7 +45,7 @@ func TestManualQuotesRealMessages(t *testing.T) {
 	}
 	for _, m := range messages {
 		if !strings.Contains(code.String(), m[1]) {
-			t.Errorf("nothing says %q", m[1])
+			t.Errorf("the manual quotes %q, which is not in the source code", m[1])
 		}
 	}
 }
@@ -93,7 +93,7 @@ func TestManualProceduresWork(t *testing.T) {
 	relays := func(name string) {
 		t.Helper()
 		w.writeFile(filepath.Join(out.dir, name), name)
-		waitFor(t, waitLimit, name+" arrives", func() (bool, string) {
+		waitFor(t, waitLimit, name+" to arrive", func() (bool, string) {
 			text, err := os.ReadFile(filepath.Join(in.dir, name))
 			return err == nil && string(text) == name, out.t.Name()
 		})

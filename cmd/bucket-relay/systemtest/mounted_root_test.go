@@ -32,7 +32,7 @@ func TestSpoolsAreMountedLate(t *testing.T) {
 	}
 	arrives := func(name string) {
 		t.Helper()
-		waitFor(t, waitLimit, name+" arrives", func() (bool, string) {
+		waitFor(t, waitLimit, name+" to arrive", func() (bool, string) {
 			got, err := os.ReadFile(filepath.Join(in.dir, name))
 			return err == nil && string(got) == name, up.tail() + down.tail()
 		})

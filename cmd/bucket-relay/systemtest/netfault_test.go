@@ -77,7 +77,7 @@ func TestFailingCollectorLosesNothingAndDelaysNoOthers(t *testing.T) {
 		awaitFiles(t, s.allFiles, s.allHealthy)
 	}
 	// A collector's own rejection sends the file to the other one. A proxy's 503 leaves it in doubt.
-	awaitFiles(t, byFault["answers-507"].oneFiles, byFault["answers-507"].oneHealthy)
+	awaitFiles(t, byFault["responds-507"].oneFiles, byFault["responds-507"].oneHealthy)
 	for name, s := range byFault {
 		awaitReason(t, up, s.solo.id)
 		if held := claimedOf(out, s.soloName); held != len(s.soloFiles) {
@@ -102,12 +102,12 @@ func TestFailingCollectorLosesNothingAndDelaysNoOthers(t *testing.T) {
 			checkFiles(t, s.allFiles, s.allFaulty)
 			checkFiles(t, s.oneFiles, s.oneFaulty, s.oneHealthy)
 			if s.proxies[0].hits.Load() == 0 {
-				t.Error("the fault was never met")
+				t.Error("the fault was never triggered")
 			}
 		})
 	}
 	if dead := out.dead(); len(dead) > 0 {
-		t.Errorf("passing faults set files aside: %q", dead)
+		t.Errorf("temporary faults caused dead letters: %q", dead)
 	}
 }
 
@@ -206,7 +206,7 @@ func testOtherTakesOver(t *testing.T, mode []string) {
 	out.awaitEmpty(waitLimit)
 
 	downB.startReady()
-	waitFor(t, waitLimit, "files at b, which is back", func() (bool, string) {
+	waitFor(t, waitLimit, "files at the restarted collector b", func() (bool, string) {
 		p.drop(5)
 		return len(inboxNames(t, b)) > 0, fmt.Sprintf("%+v", targetOf(up, "b"))
 	})
@@ -250,7 +250,7 @@ func TestEmptyClusterDoesNotBlockOthers(t *testing.T) {
 	w.writeFile(static, "clusters: [ no mapping ]\n")
 	up.sighup("the old one stays")
 	if !strings.Contains(up.output(), filepath.Base(static)) {
-		t.Errorf("the log does not name the file with the mistake\n%s", up.tail())
+		t.Errorf("the log does not name the invalid file\n%s", up.tail())
 	}
 	awaitFiles(t, dropFiles(t, out.dir, "well", 1, 2, 3), healthy) // the old table still applies
 
@@ -258,7 +258,7 @@ func TestEmptyClusterDoesNotBlockOthers(t *testing.T) {
 	w.writeFile(static, w.table())
 	up.sighup("")
 	awaitFiles(t, stuck[2*len(fileSizes):], late)
-	waitFor(t, waitLimit, "only what has no collector is left", func() (bool, string) {
+	waitFor(t, waitLimit, "only files without a collector to remain", func() (bool, string) {
 		left := append(out.waiting(), out.claimed()...)
 		return len(left) == 2*len(fileSizes), fmt.Sprintf("%q", left)
 	})
@@ -286,7 +286,7 @@ func (n *node) sighup(fragment string) {
 	if fragment == "" {
 		return
 	}
-	waitFor(n.w.t, waitLimit, "log says "+fragment, func() (bool, string) {
+	waitFor(n.w.t, waitLimit, "the log line "+fragment, func() (bool, string) {
 		text := n.output()[before:]
 		return strings.Contains(text, fragment), text
 	})

@@ -72,7 +72,7 @@ func (l *slowLink) end(i int) *os.File {
 	}()
 	<-done
 	if err != nil {
-		l.t.Fatalf("a link of our own: %v", err)
+		l.t.Fatalf("create the TUN device: %v", err)
 	}
 	l.in(l.names[i], "ip", "addr", "add", l.address(i)+"/24", "dev", "way0")
 	l.in(l.names[i], "ip", "link", "set", "way0", "up")
@@ -171,7 +171,7 @@ func (l *slowLink) measure(files, others int) (many, one float64) {
 
 	begun := time.Now()
 	var half, end arrivals
-	waitFor(t, 4*time.Minute, "most files arrive", func() (bool, string) {
+	waitFor(t, 4*time.Minute, "95 % of the files", func() (bool, string) {
 		now := arrivals{time.Now(), len(listInbox(t, w, "in-auto")), len(listInbox(t, w, "in-single"))}
 		if half.at.IsZero() && now.auto >= files/2 {
 			half = now

@@ -26,11 +26,11 @@ func TestAnotherNetworkAtTheSameAddressGetsNoFiles(t *testing.T) {
 	outsider.net.ip = down.net.ip
 	outsider.startReady()
 	if is := outsider.awaitCollector("c1"); is.Port != was.Port || is.Address != was.Address {
-		t.Fatalf("it is at %s:%d, not at %s:%d", is.Address, is.Port, was.Address, was.Port)
+		t.Fatalf("the other collector is at %s:%d, want %s:%d", is.Address, is.Port, was.Address, was.Port)
 	}
 	samples := newSamples(77)
 	newProducer(t, out.dir, samples).drop(20)
-	waitFor(t, waitLimit, "the other one refuses", func() (bool, string) {
+	waitFor(t, waitLimit, "the other collector to reject the files", func() (bool, string) {
 		target := targetOf(up, "c1")
 		return strings.Contains(target.Reason, "wrong-collector"), fmt.Sprintf("%+v", target)
 	})

@@ -138,11 +138,11 @@ func TestWipedFoundingMemberRejoins(t *testing.T) {
 		t.Fatal(err)
 	}
 	nodes[0].startReady()
-	waitFor(t, waitLimit, "the wiped node is taken in", func() (bool, string) {
+	waitFor(t, waitLimit, "the wiped node to rejoin", func() (bool, string) {
 		st := nodes[0].status()
 		return st.NetworkID == id.NetworkID && st.NodeID != id.NodeID && st.Ready, fmt.Sprintf("%+v", st)
 	})
-	waitFor(t, waitLimit, "its old self is gone", func() (bool, string) {
+	waitFor(t, waitLimit, "the removal of the old node ID", func() (bool, string) {
 		var ms struct {
 			Members []struct {
 				NodeID string `json:"node_id"`
@@ -193,7 +193,7 @@ func TestFormingNetworkReportsWhyItIsNotReady(t *testing.T) {
 
 func awaitUnready(t *testing.T, n *node, want string) {
 	t.Helper()
-	waitFor(t, waitLimit, n.name+" says "+want, func() (bool, string) {
+	waitFor(t, waitLimit, n.name+" to report "+want, func() (bool, string) {
 		status, body := n.httpGet("/readyz")
 		return status == 503 && strings.Contains(body, want), fmt.Sprintf("%d %s", status, body)
 	})
@@ -208,7 +208,7 @@ func TestNetworkRejectsANodeOfAnotherNetwork(t *testing.T) {
 	joinVia(a, b)
 	b.start()
 	awaitUnready(t, b, "another network")
-	waitFor(t, waitLimit, "the other side says so too", func() (bool, string) {
+	waitFor(t, waitLimit, "the first node to report the other network", func() (bool, string) {
 		_, body := a.httpGet("/v1/members")
 		return strings.Contains(body, "another network"), body
 	})

@@ -102,7 +102,7 @@ func TestCollectorOnAKilledNodeIsSkippedSoon(t *testing.T) {
 		nodes[2].kill()
 		killed := time.Now()
 		for _, n := range nodes[:2] {
-			waitFor(t, waitLimit, n.name+" skips c2", func() (bool, string) {
+			waitFor(t, waitLimit, n.name+" to skip c2", func() (bool, string) {
 				state := targetState(n, "c2")
 				return state == "backoff", fmt.Sprintf("target %q", state)
 			})
@@ -111,7 +111,7 @@ func TestCollectorOnAKilledNodeIsSkippedSoon(t *testing.T) {
 		nodes[2].start()
 		nodes[2].awaitReady()
 		for _, n := range nodes[:2] {
-			waitFor(t, waitLimit, n.name+" has c2 back", func() (bool, string) {
+			waitFor(t, waitLimit, n.name+" to use c2 again", func() (bool, string) {
 				c, _ := n.collector("c2")
 				return c.Alive && targetState(n, "c2") == "ok", fmt.Sprintf("%+v", c)
 			})

@@ -85,7 +85,7 @@ func newRegisteredCollector(t testing.TB, server, ip string, query url.Values, p
 	}
 	g.query.Set("address", ip)
 	var got registerResponse
-	waitFor(t, waitLimit, "the original's collector is registered", func() (ok bool, observed string) {
+	waitFor(t, waitLimit, "the registration of the legacy collector", func() (ok bool, observed string) {
 		got, ok, observed = g.register(t.Context())
 		return ok, observed
 	})
@@ -138,7 +138,7 @@ func (g *registeredCollector) heartbeatLoop(ctx context.Context, pace time.Durat
 func (g *registeredCollector) awaitHeartbeats(n int) {
 	g.t.Helper()
 	had := g.heartbeats()
-	waitFor(g.t, waitLimit, "heartbeats of the original's collector", func() (bool, string) {
+	waitFor(g.t, waitLimit, "heartbeats of the legacy collector", func() (bool, string) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		return sum(g.responses) >= had+n, fmt.Sprintf("%v, failed %q", g.responses, g.failed)
@@ -165,7 +165,7 @@ func (g *registeredCollector) checkSame() {
 	defer g.mu.Unlock()
 	want := fmt.Sprintf("%s:%d", g.id, g.port)
 	if len(g.responses) != 1 || g.responses[want] == 0 {
-		g.t.Errorf("answers to the heartbeats %v, want all %s", g.responses, want)
+		g.t.Errorf("heartbeat responses %v, want all %s", g.responses, want)
 	}
 }
 
@@ -190,7 +190,7 @@ func legacyClusters(t testing.TB, server string) (table legacyTable) {
 // awaitRemoved waits until no node's table has a collector.
 func awaitRemoved(t testing.TB, limit time.Duration, id string, nodes ...*node) {
 	t.Helper()
-	waitFor(t, limit, "collector "+id+" is gone", func() (bool, string) {
+	waitFor(t, limit, "collector "+id+" to be removed", func() (bool, string) {
 		for _, n := range nodes {
 			if _, present := n.collector(id); present || n.table().Index == 0 {
 				return false, fmt.Sprintf("%s: %+v", n.name, n.table())
@@ -203,7 +203,7 @@ func awaitRemoved(t testing.TB, limit time.Duration, id string, nodes ...*node) 
 // awaitAbsent waits until all nodes list a collector as absent.
 func awaitAbsent(t testing.TB, limit time.Duration, id string, nodes ...*node) {
 	t.Helper()
-	waitFor(t, limit, "collector "+id+" is absent", func() (bool, string) {
+	waitFor(t, limit, "collector "+id+" to be absent", func() (bool, string) {
 		for _, n := range nodes {
 			if c, present := n.collector(id); !present || c.Absent == "" {
 				return false, fmt.Sprintf("%s: %+v", n.name, n.table())
@@ -231,15 +231,15 @@ func TestLegacyCollectorsInANetwork(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	nodes, out, _ := newHeartbeatTrio(w)
-	out.nexthop = "[ { match: '', cluster: theirs } ]"
+	out.nexthop = "[ { match: '', cluster: legacy } ]"
 	startAll(nodes...)
 	lb := newBalancer(t, nodes...)
 	const pace = 300 * time.Millisecond
 	collectors := []*registeredCollector{ // one at each node, and one behind the balancer
-		newRegisteredCollector(t, nodes[0].admin, loopback(), url.Values{"cluster": {"theirs"}}, pace),
-		newRegisteredCollector(t, nodes[1].admin, loopback(), url.Values{"cluster": {"theirs"}, "id": {"undefined"}, "port": {strconv.Itoa(freePort(t))}}, pace),
-		newRegisteredCollector(t, nodes[2].admin, loopback(), url.Values{"cluster": {"theirs"}, "id": {"json_consumer_1"}, "port": {"undefined"}}, pace),
-		newRegisteredCollector(t, lb.url, loopback(), url.Values{"cluster": {"theirs"}, "id": {""}, "port": {"undefined"}}, pace),
+		newRegisteredCollector(t, nodes[0].admin, loopback(), url.Values{"cluster": {"legacy"}}, pace),
+		newRegisteredCollector(t, nodes[1].admin, loopback(), url.Values{"cluster": {"legacy"}, "id": {"undefined"}, "port": {strconv.Itoa(freePort(t))}}, pace),
+		newRegisteredCollector(t, nodes[2].admin, loopback(), url.Values{"cluster": {"legacy"}, "id": {"json_consumer_1"}, "port": {"undefined"}}, pace),
+		newRegisteredCollector(t, lb.url, loopback(), url.Values{"cluster": {"legacy"}, "id": {""}, "port": {"undefined"}}, pace),
 	}
 	silent, parting, staying := collectors[0], collectors[1], collectors[3]
 	for _, g := range collectors {
@@ -264,7 +264,7 @@ func TestLegacyCollectorsInANetwork(t *testing.T) {
 		g.checkSame()
 		g.check()
 	}
-	if table := legacyClusters(t, lb.url); len(table["theirs"]) != len(collectors) {
+	if table := legacyClusters(t, lb.url); len(table["legacy"]) != len(collectors) {
 		t.Errorf("clusters %+v", table)
 	}
 
@@ -282,10 +282,10 @@ func TestLegacyCollectorsInANetwork(t *testing.T) {
 	began := time.Now()
 	awaitAbsent(t, waitLimit, silent.id, nodes...)
 	if took := time.Since(began); took > scaledLimit(6*time.Second) {
-		t.Errorf("without heartbeats it was not absent for %v", took)
+		t.Errorf("a collector without heartbeats became absent only after %v", took)
 	}
-	if legacy := legacyClusters(t, lb.url)["theirs"]; len(legacy) != 2 {
-		t.Errorf("the original's uploaders are told of %+v", legacy)
+	if legacy := legacyClusters(t, lb.url)["legacy"]; len(legacy) != 2 {
+		t.Errorf("the legacy table lists %+v, want 2 collectors", legacy)
 	}
 	p.drop(10)
 	for _, g := range []*registeredCollector{staying, silent} { // the absent collector still receives files
@@ -447,9 +447,9 @@ func TestClientsOfALegacyNetworkServer(t *testing.T) {
 	// A Node.js collector registers. Its port is a string in the table.
 	legacy := newLegacyCollector(t)
 	server.mu.Lock()
-	server.register(url.Values{"cluster": {"c"}, "id": {"theirs"}, "address": {"127.0.0.1"}, "port": {strconv.Itoa(legacy.port)}})
+	server.register(url.Values{"cluster": {"c"}, "id": {"legacy"}, "address": {"127.0.0.1"}, "port": {strconv.Itoa(legacy.port)}})
 	server.mu.Unlock()
-	up.awaitCollector("theirs")
+	up.awaitCollector("legacy")
 	s := newSamples(64)
 	newProducer(t, out.dir, s).drop(10)
 	r := readInbox(t, legacy.dir, takeSome)
@@ -458,7 +458,7 @@ func TestClientsOfALegacyNetworkServer(t *testing.T) {
 	legacy.check()
 	server.mu.Lock()
 	if n := server.registrations["ours"]; n > 100 {
-		t.Errorf("registered %d times, by a heartbeat of a second", n)
+		t.Errorf("registered %d times, too often for a heartbeat of one second", n)
 	}
 	server.mu.Unlock()
 	if status, body := down.httpDo("POST", "/v1/leave", ""); status/100 != 2 {
@@ -475,13 +475,13 @@ func TestClientsOfALegacyNetworkServer(t *testing.T) {
 	if !slices.Equal(removed, []string{"ours"}) || len(others) > 0 {
 		t.Error(server.observed())
 	}
-	waitFor(t, waitLimit, "the uploader knows", func() (bool, string) {
+	waitFor(t, waitLimit, "the uploader to drop the collector", func() (bool, string) {
 		_, present := up.collector("ours")
 		return !present, fmt.Sprintf("%+v, %s\n%s", up.table(), up.status().Reason, server.observed())
 	})
 	up.stop()
 	if !strings.Contains(up.output(), "speaks the original's protocol") {
-		t.Error(filepath.Base(up.log), "does not say whom it talks to")
+		t.Error(filepath.Base(up.log), "does not mention the legacy protocol")
 	}
 }
 
@@ -504,7 +504,7 @@ func TestClientsBehindABalancer(t *testing.T) {
 	nodes[1].mustSetCluster("far", "one")
 	nodes[2].kill()
 	mustRelay(t, out, []*inbox{in}, 20)
-	waitFor(t, waitLimit, "clients with the table of ours", func() (bool, string) {
+	waitFor(t, waitLimit, "the client to have the members' table", func() (bool, string) {
 		a, b := up.table(), nodes[0].table()
 		return a.Clusters["far"].Mode == "one" && a.Index == b.Index, fmt.Sprintf("%+v\n%+v", a, b)
 	})
@@ -512,14 +512,14 @@ func TestClientsBehindABalancer(t *testing.T) {
 	for i := range 20 {
 		nodes[i%3].mustSetCluster(fmt.Sprintf("x%d", i), "all")
 	}
-	waitFor(t, waitLimit, "clients with the table of ours", func() (bool, string) {
+	waitFor(t, waitLimit, "the client to have the members' table", func() (bool, string) {
 		a, b := up.table(), nodes[0].table()
 		return a.Clusters["x19"].Mode == "all" && a.Index == b.Index, fmt.Sprintf("%+v\n%+v", a, b)
 	})
 	mustRelay(t, out, []*inbox{in}, 20)
 	for _, n := range []*node{up, down} {
 		if strings.Contains(n.output(), "speaks the original's protocol") {
-			t.Errorf("%s takes the balancer for a server of the original", n.name)
+			t.Errorf("%s mistakes the balancer for a Node.js network server", n.name)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func TestFilesFlowWithoutQuorum(t *testing.T) {
 	nodes[0].awaitCollector("c1")
 	r := readInbox(t, in.dir, takeSome)
 	f := startFlow(t, out, 11, 5*time.Millisecond)
-	waitFor(t, waitLimit, "files flow", func() (bool, string) { return r.seen() > 20, "" })
+	waitFor(t, waitLimit, "files to flow", func() (bool, string) { return r.seen() > 20, "" })
 	before := f.share(r, span)
 	nodes[1].kill()
 	nodes[2].kill()
@@ -88,7 +88,7 @@ func TestNetworkRecoversQuicklyAfterAllNodesAreKilled(t *testing.T) {
 		for _, n := range nodes {
 			n.start()
 		}
-		waitFor(t, waitLimit, "files flow", func() (bool, string) { return readers[0].seen() > seen, "" })
+		waitFor(t, waitLimit, "files to flow", func() (bool, string) { return readers[0].seen() > seen, "" })
 		files = append(files, time.Since(begun))
 		awaitLeader(t, nodes...)
 		leads = append(leads, time.Since(begun))
@@ -163,7 +163,7 @@ func TestClientFollowsTheNetwork(t *testing.T) {
 	nodes[0].kill()
 	mustRelay(t, out, ins, 20)
 	if _, ok := far.collector("far"); !ok {
-		t.Error("the client's collector left the table although it beats")
+		t.Error("the client's collector left the table despite its heartbeats")
 	}
 	far.stop()
 	awaitAbsent(t, waitLimit, "far", nodes[1])
@@ -177,7 +177,7 @@ func TestClientFollowsTheNetwork(t *testing.T) {
 		t.Error(err)
 	}
 	far.start()
-	waitFor(t, waitLimit, "the table of its disk", func() (bool, string) {
+	waitFor(t, waitLimit, "the client to load the table from disk", func() (bool, string) {
 		_, ok := far.collector("c1")
 		return ok, fmt.Sprintf("%+v", far.table())
 	})
@@ -206,7 +206,7 @@ func TestRestartedClientReceivesQueuedFiles(t *testing.T) {
 	r.await(waitLimit, s.made())
 	r.check(s.made())
 	out.awaitEmpty(waitLimit)
-	waitFor(t, waitLimit, "it is back", func() (bool, string) {
+	waitFor(t, waitLimit, "the collector to be present again", func() (bool, string) {
 		c, present := home.collector("far")
 		return present && c.Absent == "", fmt.Sprintf("%+v", c)
 	})
@@ -229,7 +229,7 @@ func TestLeaveRemovesANodePermanently(t *testing.T) {
 	if code := fourth.awaitEnd(waitLimit).ExitCode(); code != 0 {
 		t.Errorf("exit code %d\n%s", code, fourth.tail())
 	}
-	waitFor(t, waitLimit, "its collector is gone", func() (bool, string) {
+	waitFor(t, waitLimit, "the removal of the departed node's collector", func() (bool, string) {
 		_, ok := nodes[0].collector("c4")
 		return !ok, fmt.Sprintf("%+v", nodes[0].table())
 	})
@@ -247,7 +247,7 @@ func TestLeaveRemovesANodePermanently(t *testing.T) {
 		return status/100 == 2, fmt.Sprintf("%d %s", status, body)
 	})
 	for _, n := range nodes { // a node that still lists the collector would queue files for it
-		waitFor(t, waitLimit, "its collector is gone again at "+n.name, func() (bool, string) {
+		waitFor(t, waitLimit, "the removal of the dead node's collector at "+n.name, func() (bool, string) {
 			_, ok := n.collector("c4")
 			return !ok, fmt.Sprintf("%+v", n.table())
 		})

@@ -108,9 +108,9 @@ func TestPartitionOfTheLeaderHealsAndLosesNothing(t *testing.T) {
 	iso.cut([]int{alone}, rest)
 	begun := time.Now()
 	if status, body := leader.setCluster("minority", "one"); status != 503 {
-		t.Errorf("the old leader, alone, answers %d %s", status, body)
+		t.Errorf("the isolated leader responded %d %s, want 503", status, body)
 	} else if took := time.Since(begun); took > 1500*time.Millisecond {
-		t.Errorf("the old leader, alone, says so after %v", took)
+		t.Errorf("the isolated leader rejected the write only after %v", took)
 	}
 	others := []*node{iso.nodes[rest[0]], iso.nodes[rest[1]]}
 	awaitLeader(t, others...)
@@ -140,7 +140,7 @@ func TestFullPartitionHealsAndLosesNothing(t *testing.T) {
 	iso.cut([]int{0}, []int{1, 2})
 	iso.cut([]int{1}, []int{2})
 	// Wait long enough for gossip to mark all peers as failed, and for raft to back off.
-	waitFor(t, waitLimit, "everybody is alone", func() (bool, string) {
+	waitFor(t, waitLimit, "every node to reject writes", func() (bool, string) {
 		for _, n := range iso.nodes {
 			if status, _ := n.setCluster("nobody", "one"); status/100 == 2 {
 				return false, n.name + " still writes"

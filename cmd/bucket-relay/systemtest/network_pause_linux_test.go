@@ -37,7 +37,7 @@ func TestPausedNodeRejoins(t *testing.T) {
 		resumed := time.Now()
 		n.awaitReady()
 		awaitEqualTables(t, waitLimit, nodes...)
-		t.Logf("%s is one with the others %.2f s after a pause of %v", n.name, time.Since(resumed).Seconds(), pause)
+		t.Logf("%s caught up %.2f s after a pause of %v", n.name, time.Since(resumed).Seconds(), pause)
 	}
 	f.checkAll(t, out, readers...)
 }

@@ -37,7 +37,7 @@ func (n *node) wipe() {
 // awaitCollectorsOf waits until n's table lists count collectors under the current node ID of other.
 func (n *node) awaitCollectorsOf(other *node, count int) {
 	n.w.t.Helper()
-	waitFor(n.w.t, waitLimit, "the collectors are those of "+other.name, func() (bool, string) {
+	waitFor(n.w.t, waitLimit, "the collectors to belong to "+other.name, func() (bool, string) {
 		self, has := other.status().NodeID, 0
 		for _, cl := range n.table().Clusters {
 			for _, c := range cl.Collectors {
@@ -95,7 +95,7 @@ func TestWipedClientTakesOverItsCollector(t *testing.T) {
 	far.start()
 	home.awaitCollectorsOf(far, 1)
 	if got := home.idsOf("far"); !slices.Equal(got, was) {
-		t.Errorf("it is %v, was %v", got, was)
+		t.Errorf("the collector IDs are %v, were %v", got, was)
 	}
 	check(near, in)
 }

@@ -58,7 +58,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 	}
 	p.rename(name, []byte("hello"))
 	if errText := n3.awaitTrace(name, append(hop, `now +n2 .* is in the inbox of collector mid_1 since .*: nobody has taken it yet`, ` +remedy: .*`)...); errText != "" {
-		t.Errorf("nothing is missing, but it says %s", errText)
+		t.Errorf("unexpected warning for a complete trace: %s", errText)
 	}
 
 	// The intermediate service moves the file to the next outbox.
@@ -69,7 +69,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 		at+`n2 .* was delivered to collector end_1 on n3`, `now +n3 .* is in the inbox of collector end_1 .*`, ` +remedy: .*`)
 	n1.awaitTrace(name, way...)
 	if errText := client.awaitTrace(name, way...); errText != "" {
-		t.Errorf("a client node says %s", errText)
+		t.Errorf("unexpected warning from a client node: %s", errText)
 	}
 
 	// The client can query the members, but they cannot query the client.
@@ -79,7 +79,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 	id := client.status().NodeID
 	if errText := n1.awaitTrace("sale.json", at+`n3 .* was published in .*, from `+id, `now .*`, ` +remedy: .*`); !strings.HasPrefix(errText, id) ||
 		!strings.Contains(errText, "run `bucket-relay trace` on its machine, 127.") || strings.Count(errText, "\n") != 1 {
-		t.Errorf("of a file from a client node it says %q", errText)
+		t.Errorf("warning for a file from a client node: %q", errText)
 	}
 
 	// The trace shows a file that waits for a dead node, and warns that this node is missing.
@@ -92,7 +92,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 	errText := n1.awaitTrace("late.json", append(hop, at+`n2 .* was taken from outbox second`,
 		`now +n2 .* waits in outbox second for collector end_1 since .*: .*; .*tr.*`, ` +remedy: .*end_1.*`)...)
 	if !strings.HasPrefix(errText, "n3 does not tell all: ") {
-		t.Errorf("it says %q", errText)
+		t.Errorf("warning for a dead node: %q", errText)
 	}
 	code, out, errText := n1.runCommand("trace", "nobody's.json")
 	if code != 1 || out != "" || !regexp.MustCompile(`(?s)^no node .* nobody's.json\nn1 remembers what .*\nn2 remembers .*\nn3 does not tell all`).MatchString(errText) {
@@ -109,6 +109,6 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 	n3.awaitTrace(name, way...)
 	n3.stop()
 	if code, _, _ := n3.runCommand("trace", name); code != 2 {
-		t.Errorf("exit code %d without an answer", code)
+		t.Errorf("exit code %d for a stopped node, want 2", code)
 	}
 }

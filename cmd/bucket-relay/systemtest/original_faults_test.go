@@ -11,7 +11,7 @@ import (
 // The test covers the bugs of bucket-relay for Node.js that no other test covers.
 func TestLegacyBugsAreAbsent(t *testing.T) {
 	t.Parallel()
-	t.Run("error after the end is counted twice and stalls", func(t *testing.T) {
+	t.Run("a reset after the request body stalls the queue", func(t *testing.T) {
 		testKeptUntil(t, func(w http.ResponseWriter, r *http.Request) bool {
 			_, _ = io.Copy(io.Discard, r.Body)
 			conn := hijack(w)
@@ -62,7 +62,7 @@ func testKeptUntil(t *testing.T, broken func(w http.ResponseWriter, r *http.Requ
 	w := newWorld(t)
 	out := w.outbox("out", "c")
 	o := newLegacyCollector(t)
-	w.cluster("c").add("theirs", o.port)
+	w.cluster("c").add("legacy", o.port)
 	up := w.node("up", out)
 	up.startReady()
 	r := readInbox(t, o.dir, nil)
@@ -72,7 +72,7 @@ func testKeptUntil(t *testing.T, broken func(w http.ResponseWriter, r *http.Requ
 	r.await(waitLimit, s.made())
 	o.setBroken(broken)
 	p.drop(20)
-	awaitReason(t, up, "theirs")
+	awaitReason(t, up, "legacy")
 	out.awaitClaimed(20)
 	o.setBroken(nil)
 	out.awaitEmpty(waitLimit)
@@ -105,7 +105,7 @@ func testShortBodies(t *testing.T) {
 	}
 	wrong := put + "Repr-Digest: sha-256=:LPJNul+wow4m6DsqxbninhsWHlwfp0JecwQzYpOLmCQ=:\r\nContent-Length: 5\r\n\r\nother"
 	if a := rawRequest(t, in.port, wrong); a.status != http.StatusUnprocessableEntity || a.code != "digest-mismatch" {
-		t.Errorf("other bytes than announced got %d %s", a.status, a.body)
+		t.Errorf("a body with a wrong digest got %d %s", a.status, a.body)
 	}
 	in.checkStage()
 	if names := inboxNames(t, in); len(names) > 0 {

@@ -17,7 +17,7 @@ func TestNodeJSConfigurationsAreImported(t *testing.T) {
 	}
 	for _, test := range []struct{ name, files, want string }{
 		{"gateway", "gateway/conf/uploader.js", "1 outbox, 0 inboxes"},
-		{"visualize in the original's network", "visualize/conf/uploader.js visualize/conf/collector.js", "1 outbox, 1 inbox"},
+		{"visualize with a legacy network server", "visualize/conf/uploader.js visualize/conf/collector.js", "1 outbox, 1 inbox"},
 		{"archive in the static network", "archive/conf/collector.js network/static.js", "0 outboxes, 1 inbox"},
 		{"all in a network of its own", "gateway/conf/uploader.js visualize/conf/uploader.js visualize/conf/collector.js archive/conf/collector.js network/dynamic.js", "2 outboxes, 2 inboxes"},
 	} {

@@ -36,10 +36,10 @@ func newLegacyPrograms(t testing.TB) *legacyPrograms {
 		_, err = os.Stat(filepath.Join(lib, "bucket-network.js"))
 	}
 	if err != nil {
-		t.Skipf("needs the original's programs, in the folder that BUCKET_RELAY_ORIGINAL names: %v", err)
+		t.Skipf("needs bucket-relay for Node.js in the directory BUCKET_RELAY_ORIGINAL: %v", err)
 	}
 	if _, err := exec.LookPath("node"); err != nil {
-		t.Skipf("needs Node.js for the original's programs: %v", err)
+		t.Skipf("needs Node.js: %v", err)
 	}
 	return &legacyPrograms{t: t, lib: lib, dir: t.TempDir()}
 }
@@ -62,7 +62,7 @@ func (o *legacyPrograms) network() string {
 	port := freePort(o.t)
 	p := o.run("bucket-network", fmt.Sprintf("server:{port:%d}, clusters:{port:{start:%d}}", port, freePort(o.t)))
 	server := "http://127.0.0.1:" + strconv.Itoa(port)
-	waitFor(o.t, waitLimit, "the original's network server", func() (bool, string) {
+	waitFor(o.t, waitLimit, "the Node.js network server", func() (bool, string) {
 		status, _ := httpGet(o.t.Context(), server+"/clusters")
 		return status == 200, p.output()
 	})
@@ -82,7 +82,7 @@ func (o *legacyPrograms) collector(server, cluster, heartbeat string, port int) 
 // awaitListening waits until a Node.js collector listens, and returns its port.
 func awaitListening(t testing.TB, p *process) (port int) {
 	t.Helper()
-	waitFor(t, waitLimit, "the original's collector listens", func() (bool, string) {
+	waitFor(t, waitLimit, "the Node.js collector to listen", func() (bool, string) {
 		_, text, found := strings.Cut(p.output(), "listening on port:")
 		port, _ = strconv.Atoi(strings.TrimSpace(strings.SplitN(text, "\n", 2)[0]))
 		return found && strings.Contains(text, "\n"), p.output()
@@ -181,25 +181,25 @@ func TestNodeJSProgramsInANetwork(t *testing.T) {
 	t.Parallel()
 	o, w := newLegacyPrograms(t), newWorld(t)
 	nodes, out, _ := newHeartbeatTrio(w)
-	out.nexthop = "[ { match: '', cluster: theirs } ]"
+	out.nexthop = "[ { match: '', cluster: legacy } ]"
 	nodes[0].start()
 	waitFor(t, waitLimit, "a node without a leader", func() (bool, string) {
 		status, body := httpGet(t.Context(), nodes[0].admin+"/healthz")
 		return status == 200, body
 	})
 	port := freePort(t)
-	beating, p := o.collector(nodes[0].admin, "theirs", "* * * * * *", port)
+	beating, p := o.collector(nodes[0].admin, "legacy", "* * * * * *", port)
 	startAll(nodes[1:]...)
 	nodes[0].awaitReady()
 	if got := awaitListening(t, p); got != port {
-		t.Errorf("it listens at %d, is configured with %d", got, port)
+		t.Errorf("the collector listens on port %d, want %d", got, port)
 	}
-	mute, p := o.collector(nodes[1].admin, "theirs", "", freePort(t))
+	mute, p := o.collector(nodes[1].admin, "legacy", "", freePort(t))
 	awaitListening(t, p)
 	nodes[0].mustSetCluster("empty", "all")
 	box, up := o.uploader(nodes[2].admin, "empty")
 	dropNamed(t, box, []string{"a"})
-	waitFor(t, waitLimit, "its uploader tries again and again", func() (bool, string) {
+	waitFor(t, waitLimit, "the Node.js uploader to retry", func() (bool, string) {
 		return strings.Count(up.output(), "nexthop not defined") > 2, up.output()
 	})
 	latecomer, p := o.collector(nodes[2].admin, "empty", "", freePort(t))
@@ -207,7 +207,7 @@ func TestNodeJSProgramsInANetwork(t *testing.T) {
 	awaitNamed(t, latecomer, []string{"a"})
 	waitFor(t, waitLimit, "two collectors", func() (bool, string) {
 		table := legacyClusters(t, nodes[0].admin)
-		return len(table["theirs"]) == 2, fmt.Sprint(table)
+		return len(table["legacy"]) == 2, fmt.Sprint(table)
 	})
 	dropNamed(t, out.dir, []string{"b", "c"})
 	awaitNamed(t, beating, []string{"b", "c"})
@@ -221,9 +221,9 @@ func TestNodeJSProgramsInANetwork(t *testing.T) {
 		r.SetURL(behind)
 		r.Out.Host = "foreign.example"
 	}})
-	_, refused := o.collector(fmt.Sprintf("http://127.0.0.1:%d", foreign), "theirs", "", freePort(t))
+	_, refused := o.collector(fmt.Sprintf("http://127.0.0.1:%d", foreign), "legacy", "", freePort(t))
 	if code := refused.awaitEnd(waitLimit).ExitCode(); code == 0 {
-		t.Errorf("a collector that is refused ends as if all was well:\n%s", refused.output())
+		t.Errorf("a rejected collector exited with code 0:\n%s", refused.output())
 	}
 }
 
@@ -236,12 +236,12 @@ func TestNodeJSFileNamesArePreserved(t *testing.T) {
 		"a+b@c:d$*~=&", `back\slash`, "?", "a??b",
 	}
 	o, w := newLegacyPrograms(t), newWorld(t)
-	toLegacy, toOurs := w.outbox("a", "theirs"), w.outbox("b", "ours")
+	toLegacy, toOurs := w.outbox("a", "legacy"), w.outbox("b", "ours")
 	in := w.inbox("ours", "ours")
 	server := o.network()
 	port := freePort(t)
-	w.cluster("theirs").add("theirs", port)
-	legacyInbox, p := o.collector(server, "theirs", "", port)
+	w.cluster("legacy").add("legacy", port)
+	legacyInbox, p := o.collector(server, "legacy", "", port)
 	awaitListening(t, p)
 	for _, n := range []*node{w.node("down", in), w.node("up", toLegacy, toOurs)} {
 		n.startReady()
@@ -249,13 +249,13 @@ func TestNodeJSFileNamesArePreserved(t *testing.T) {
 	if status, body := httpGet(t.Context(), fmt.Sprintf("%s/register?cluster=ours&id=ours&address=127.0.0.1&port=%d", server, in.port)); status != 200 {
 		t.Fatalf("%d %s", status, body)
 	}
-	legacyToLegacy, _ := o.uploader(server, "theirs")
+	legacyToLegacy, _ := o.uploader(server, "legacy")
 	legacyToOurs, _ := o.uploader(server, "ours")
 	for _, pair := range []struct{ what, from, to string }{
-		{"theirs to theirs", legacyToLegacy, legacyInbox},
-		{"theirs to ours", legacyToOurs, in.dir},
-		{"ours to theirs", toLegacy.dir, legacyInbox},
-		{"ours to ours", toOurs.dir, in.dir},
+		{"legacy to legacy", legacyToLegacy, legacyInbox},
+		{"legacy to current", legacyToOurs, in.dir},
+		{"current to legacy", toLegacy.dir, legacyInbox},
+		{"current to current", toOurs.dir, in.dir},
 	} {
 		t.Run(pair.what, func(t *testing.T) {
 			dropNamed(t, pair.from, names)

@@ -80,7 +80,7 @@ func (o *legacyCollector) check() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.harmful) > 0 {
-		o.t.Errorf("requests that the original takes for empty files, or dies of: %q", o.harmful)
+		o.t.Errorf("requests that would crash a Node.js collector or create empty files: %q", o.harmful)
 	}
 }
 
@@ -157,7 +157,7 @@ func TestLegacyCollectorReceives(t *testing.T) {
 	w := newWorld(t)
 	out := w.outbox("out", "c")
 	o := newLegacyCollector(t)
-	w.cluster("c").add("theirs", o.port)
+	w.cluster("c").add("legacy", o.port)
 	up := w.node("up", out)
 	up.startReady()
 	r := readInbox(t, o.dir, takeSome)
@@ -168,7 +168,7 @@ func TestLegacyCollectorReceives(t *testing.T) {
 	p.dropOf(1, 3<<20)
 	r.await(waitLimit, s.made())
 	out.awaitEmpty(waitLimit)
-	if target := targetOf(up, "theirs"); !target.AtLeastOnce {
+	if target := targetOf(up, "legacy"); !target.AtLeastOnce {
 		t.Errorf("spools does not say at least once: %+v", target)
 	}
 	if text := runClient(t, up, "spools"); !strings.Contains(text, "at least once") {
@@ -210,7 +210,7 @@ func TestLegacyAndCurrentCollectorInOneCluster(t *testing.T) {
 	w := newWorld(t)
 	out, in := w.outbox("out", "c"), w.inbox("ours", "c")
 	o := newLegacyCollector(t)
-	w.cluster("c").add("theirs", o.port)
+	w.cluster("c").add("legacy", o.port)
 	up := w.node("up", out)
 	w.node("down", in).startReady()
 	up.startReady()
@@ -221,7 +221,7 @@ func TestLegacyAndCurrentCollectorInOneCluster(t *testing.T) {
 	legacy.await(waitLimit, s.made())
 	out.awaitEmpty(waitLimit)
 	if target := targetOf(up, "ours"); target.AtLeastOnce {
-		t.Errorf("our own collector is said to be at least once: %+v", target)
+		t.Errorf("the current collector is reported as at-least-once: %+v", target)
 	}
 	ours.check(s.made())
 	legacy.check(s.made())

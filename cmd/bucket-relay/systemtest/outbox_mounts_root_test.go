@@ -57,7 +57,7 @@ func TestUnmountedOutboxWaitsForItsMount(t *testing.T) {
 		t.Errorf("the mount point has %v, %v", entries, err)
 	}
 	mustBind(t, disk, out.dir)
-	waitFor(t, waitLimit, "the file arrives", func() (bool, string) {
+	waitFor(t, waitLimit, "the file to arrive", func() (bool, string) {
 		_, err := os.Stat(filepath.Join(in.dir, "file"))
 		return err == nil, n.tail()
 	})
@@ -81,7 +81,7 @@ func TestFilesHiddenByAMountAreReported(t *testing.T) {
 	detach()
 	down.startReady()
 	up.start()
-	waitFor(t, waitLimit, "the hidden file arrives", func() (bool, string) {
+	waitFor(t, waitLimit, "the hidden file to arrive", func() (bool, string) {
 		_, err := os.Stat(filepath.Join(in.dir, "file"))
 		return err == nil, up.tail()
 	})

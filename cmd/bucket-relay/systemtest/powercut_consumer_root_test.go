@@ -51,14 +51,14 @@ func TestPowerCutWithConsumer(t *testing.T) {
 		for _, at := range taken[:len(taken)-1] {
 			again++
 			if !shortlyBefore(at, cuts) {
-				t.Errorf("file %s came again, though it was taken at %v, long before a cut", id, at)
+				t.Errorf("file %s was published again, although it was consumed at %v, long before a cut", id, at)
 			}
 		}
 	}
 	if len(c.faults) > 0 {
 		t.Errorf("the consumer saw %q", c.faults)
 	}
-	t.Logf("%d files, %d came again", r.producer.samples.made(), again)
+	t.Logf("%d files, %d published again", r.producer.samples.made(), again)
 }
 
 func shortlyBefore(at time.Time, cuts []time.Time) bool {

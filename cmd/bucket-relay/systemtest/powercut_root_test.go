@@ -284,7 +284,7 @@ func (r *powerCutRun) cutOnce(d *disk, hit []*node, after time.Duration) {
 	}
 	// Wait until files flow again, so that the next cut hits traffic.
 	before := len(inboxNames(r.t, r.in))
-	waitFor(r.t, waitLimit, "files flow again", func() (bool, string) {
+	waitFor(r.t, waitLimit, "files to flow again", func() (bool, string) {
 		n, held := len(inboxNames(r.t, r.in)), len(r.held())
 		return n > before || held == 0, fmt.Sprintf("%d in the inbox, %d held", n, held)
 	})

@@ -110,7 +110,7 @@ func cutAtStep(t *testing.T, point string, nth int, c powerCutCase) {
 	}
 	d.cut()
 	if !r.owner.killedBySIGKILL() || !strings.Contains(r.owner.output(), "crash point "+point+" reached") {
-		t.Fatalf("the owner did not die of %s: %v\n%s", point, r.owner.state, r.owner.tail())
+		t.Fatalf("the owner did not die at crash point %s: %v\n%s", point, r.owner.state, r.owner.tail())
 	}
 	d.repower()
 	r.checkAcknowledged("at rest")
@@ -128,7 +128,7 @@ func cutAtStep(t *testing.T, point string, nth int, c powerCutCase) {
 // awaitIdleOrDead waits until nothing is left to do, or the owner is dead.
 func (r *powerCutRun) awaitIdleOrDead() {
 	r.t.Helper()
-	waitFor(r.t, waitLimit, "wave over", func() (bool, string) {
+	waitFor(r.t, waitLimit, "the end of the wave", func() (bool, string) {
 		left := append(r.out.waiting(), r.out.claimed()...) // in the order in which files move
 		return !r.owner.running() || len(left) == 0, fmt.Sprintf("left %q", left)
 	})

@@ -59,7 +59,7 @@ func TestReleasedAndCurrentNodesInOneNetwork(t *testing.T) {
 			// On a busy machine a collector may briefly count as down, and its routing keys move to
 			// the next collector. One round without a split routing key is therefore enough.
 			// Versions that choose collectors differently would split keys in every round.
-			waitFor(t, waitLimit, "files with one key at one collector", func() (bool, string) {
+			waitFor(t, waitLimit, "each routing key to stay at one collector", func() (bool, string) {
 				round := len(files["key"])
 				for i, n := range nodes {
 					for mode := range modes {
@@ -109,7 +109,7 @@ func splitKeys(t *testing.T, ins []*inbox, round string) map[string][]string {
 		}
 	}
 	if len(at) != 10 {
-		t.Errorf("%d keys, want 10", len(at))
+		t.Errorf("%d routing keys, want 10", len(at))
 	}
 	maps.DeleteFunc(at, func(_ string, ids []string) bool { return len(ids) == 1 })
 	return at
@@ -145,7 +145,7 @@ func TestReleasedNetworkIsUpgradedUnderLoad(t *testing.T) {
 			n.bin = ""
 			n.startReady()
 			seen := one.seen()
-			waitFor(t, waitLimit, "files flow on", func() (bool, string) { return one.seen() > seen+50, "" })
+			waitFor(t, waitLimit, "files to flow after the upgrade", func() (bool, string) { return one.seen() > seen+50, "" })
 		}
 		toAll.stop()
 		toOne.stop()
@@ -243,6 +243,6 @@ func sendUnterminatedBody(t *testing.T, in *inbox) {
 		t.Fatal(err)
 	}
 	if response, err := io.ReadAll(conn); !strings.Contains(string(response), "short-body") {
-		t.Fatalf("a body without an end: %s, %v", response, err)
+		t.Fatalf("response to an unterminated body: %s, %v", response, err)
 	}
 }

@@ -36,7 +36,7 @@ func TestReleasedIdempotencyKeySurvivesTheUpgrade(t *testing.T) {
 		}
 		_ = resp.Body.Close()
 		if resp.StatusCode != want {
-			t.Errorf("key %s: status %d, want %d", key, resp.StatusCode, want)
+			t.Errorf("idempotency key %s: status %d, want %d", key, resp.StatusCode, want)
 		}
 	}
 	put(first, "before", http.StatusCreated)

@@ -112,7 +112,7 @@ func makeReleased(t *testing.T, rel release) {
 			f.proxy.ServeHTTP(w, r) // so that batches follow
 			return
 		}
-		faults["lost-answer"](f, w, r)
+		faults["lost-response"](f, w, r)
 	})
 	online := r.released("here", r.inboxes("a1", "o1", "p1", "p2", "h1", "l1")...)
 	strict := r.released("strict", r.inboxes("h2", "h3", "n1")...)

@@ -171,7 +171,7 @@ func TestReleasedVersionAfterADowngrade(t *testing.T) {
 		online.startReady()
 		up.startReady()
 		r.store(r.out, "all-late", "one-late", "key-1-late", "both-late")
-		waitFor(t, waitLimit, "the new files are taken", func() (bool, string) {
+		waitFor(t, waitLimit, "the new files to be claimed", func() (bool, string) {
 			waiting := r.out.waiting()
 			return len(waiting) == 0, fmt.Sprintf("%q", waiting)
 		})
@@ -186,7 +186,7 @@ func TestReleasedVersionAfterADowngrade(t *testing.T) {
 		if !up.running() {
 			t.Logf("refused: %s", up.tail())
 			if up.state.ExitCode() == 0 {
-				t.Error("it refused without an error")
+				t.Error("the release refused to start but exited with code 0")
 			}
 			up.bin = ""
 			up.startReady()
@@ -252,7 +252,7 @@ func (r *releasedRelay) checkDelivered(t *testing.T, up *node, more ...string) {
 		}
 	}
 	if shown != unrouted {
-		t.Errorf("%d files that no rule sends anywhere: %+v", unrouted, left)
+		t.Errorf("want a reason for %d files without a rule: %+v", unrouted, left)
 	}
 	up.awaitQueued("marked", 1)
 	up.awaitQueued("cut", 0)
@@ -460,7 +460,7 @@ func TestReleasedVersionAfterARowWasWrittenAhead(t *testing.T) {
 	})
 	down.awaitEnd(waitLimit)
 	if all := listFiles(t, filepath.Join(in.dir, ".relay", "stage")); len(all) != 2 {
-		t.Fatalf("in stage/ are %q, want the spare and its row", all)
+		t.Fatalf("stage/ has %q, want the spare file and its row", all)
 	}
 	down.bin = released
 	down.startReady()
@@ -473,6 +473,6 @@ func TestReleasedVersionAfterARowWasWrittenAhead(t *testing.T) {
 	}
 	readInboxOf(t, in.dir, identifyStored, nil).checkIDs(names...)
 	if dead := listFiles(t, filepath.Join(in.dir, ".relay", "dead")); len(dead) > 0 {
-		t.Errorf("set aside: %q", dead)
+		t.Errorf("unexpected dead letters: %q", dead)
 	}
 }

@@ -195,7 +195,7 @@ func unpackReleased(t testing.TB, rel release, dir string) {
 // unpackEntry makes one file, directory or link.
 func unpackEntry(dir string, h *tar.Header, content io.Reader) error {
 	if !filepath.IsLocal(h.Name) {
-		return fmt.Errorf("%q leads elsewhere", h.Name)
+		return fmt.Errorf("%q is outside the archive's directory", h.Name)
 	}
 	path := filepath.Join(dir, h.Name)
 	switch h.Typeflag {

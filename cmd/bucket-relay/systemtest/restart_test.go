@@ -290,7 +290,7 @@ func TestRestoredOutboxMovesSettledFilesToDeadLetters(t *testing.T) {
 	down.startReady()
 	up.restart()
 	r.await(waitLimit, s.made())
-	waitFor(t, waitLimit, "all is over", func() (bool, string) { // true only after the removals are synced
+	waitFor(t, waitLimit, "the queue to be empty", func() (bool, string) { // true only after the removals are synced
 		var response httpapi.Spools
 		up.spools(&response)
 		return response.Spools[0].Queued+response.Spools[0].InFlight == 0, fmt.Sprintf("%+v", response)

@@ -169,6 +169,6 @@ func fillInodes(t testing.TB, dir string) (path string) {
 		}
 		_ = f.Close()
 	}
-	t.Fatalf("%s has no end of inodes", dir)
+	t.Fatalf("%s did not run out of inodes", dir)
 	return ""
 }

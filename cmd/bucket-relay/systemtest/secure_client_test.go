@@ -101,7 +101,7 @@ func TestClientNodeInAClosedNetwork(t *testing.T) {
 	r.await(waitLimit, s.made())
 	r.check(s.made())
 	if info, err := os.Stat(filepath.Join(far.dataDir(), "client.json")); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("the key of the client node: %v, %v", info, err)
+		t.Errorf("the private key file of the client node: %v, %v", info, err)
 	}
 }
 
@@ -111,7 +111,7 @@ func TestThreatTokenIsLimitedToItsCluster(t *testing.T) {
 	key, nodes, _, _ := startClosedTrio(w)
 	far := w.closedClient("far", w.token(key, "collect:d"), nodes, w.netInbox("far", "c"))
 	far.start()
-	waitFor(t, waitLimit, "words on both sides", func() (bool, string) {
+	waitFor(t, waitLimit, "both sides to report the rejected token", func() (bool, string) {
 		member := false
 		for _, n := range nodes {
 			member = member || strings.Contains(n.output(), "token refused") && strings.Contains(n.output(), "collect:d")
@@ -127,11 +127,11 @@ func TestThreatTokenIsLimitedToItsCluster(t *testing.T) {
 	nodes[0].awaitListed("mine")
 	thief := w.closedClient("thief", w.token(key, "collect:c"), nodes, &inbox{t: t, id: "mine", cluster: "c", dir: w.mkdir("stolen")})
 	thief.start()
-	waitFor(t, waitLimit, "it is told why", func() (bool, string) {
+	waitFor(t, waitLimit, "the second node to report the conflict", func() (bool, string) {
 		return strings.Contains(thief.status().Reason, "belongs to node"), thief.status().Reason
 	})
 	other := w.token(key, "collect:c")
-	waitFor(t, waitLimit, "a leader to keep its collector from him", func() (bool, string) {
+	waitFor(t, waitLimit, "a leader to reject the removal", func() (bool, string) {
 		text, err := nodes[0].cliWith(other, "collectors", "rm", "mine")
 		if err == nil {
 			t.Fatalf("a token removes the collector of another node:\n%s", text)
@@ -155,7 +155,7 @@ func TestClientNodeReloadsItsToken(t *testing.T) {
 	far.start()
 	awaitStuck := func(fragment string) {
 		t.Helper()
-		waitFor(t, waitLimit, "it says "+fragment, func() (bool, string) {
+		waitFor(t, waitLimit, "the client to report "+fragment, func() (bool, string) {
 			st := far.status()
 			return strings.Contains(st.Reason, fragment) && st.Status == "stuck", fmt.Sprintf("%+v", st)
 		})
@@ -199,7 +199,7 @@ func TestThreatImpostorAtAClientNodesAddress(t *testing.T) {
 	impostor := w.closedClient("stranger", w.token(key, "collect:c"), nodes, stolen)
 	impostor.net.ip = far.net.ip
 	impostor.start()
-	waitFor(t, waitLimit, "the stranger has a certificate", func() (bool, string) {
+	waitFor(t, waitLimit, "the impostor to have a certificate", func() (bool, string) {
 		return strings.Contains(impostor.status().Reason, "is the address of collector far"), impostor.status().Reason
 	})
 	s := newSamples(78)
@@ -210,7 +210,7 @@ func TestThreatImpostorAtAClientNodesAddress(t *testing.T) {
 	})
 	impostor.kill()
 	if got := slices.DeleteFunc(listFiles(t, stolen.dir), func(f string) bool { return strings.HasPrefix(f, ".") }); len(got) > 0 {
-		t.Errorf("the stranger got %v", got)
+		t.Errorf("the impostor received %v", got)
 	}
 	far.startReady()
 	readInbox(t, in.dir, takeAll).await(waitLimit, s.made())
@@ -229,7 +229,7 @@ func TestThreatRevokedCollectTokenReceivesNoFiles(t *testing.T) {
 	far.startReady()
 	nodes[0].awaitListed("far")
 	mustRelay(t, out, append(ins, in), 10)
-	waitFor(t, waitLimit, "its collector to be known as one of the token", func() (bool, string) {
+	waitFor(t, waitLimit, "the token to list its collector", func() (bool, string) {
 		list, _ := nodes[1].cli("token", "ls")
 		return strings.Contains(list, "far"), list
 	})
@@ -237,7 +237,7 @@ func TestThreatRevokedCollectTokenReceivesNoFiles(t *testing.T) {
 	if _, errText := nodes[1].mustChange("token", "revoke", id); !strings.Contains(errText, "bucket-relay collectors rm far\n") {
 		t.Errorf("token revoke says %q", errText)
 	}
-	waitFor(t, waitLimit, "the sender to know", func() (bool, string) { // the sender uses its own copy of the table
+	waitFor(t, waitLimit, "the sender to learn of the revocation", func() (bool, string) { // the sender uses its own copy of the table
 		text, _ := nodes[0].cli("clusters", "--json")
 		return strings.Contains(text, id), text
 	})
@@ -254,7 +254,7 @@ func TestThreatRevokedCollectTokenReceivesNoFiles(t *testing.T) {
 		t.Errorf("send: %v\n%s", err, text)
 	}
 	if got := listFiles(t, in.dir); slices.ContainsFunc(got, func(f string) bool { return !strings.HasPrefix(f, ".") }) {
-		t.Errorf("after the revocation it got %v", got)
+		t.Errorf("the collector received %v after the revocation", got)
 	}
 
 	_, text = nodes[0].newToken("--collect", "c")
@@ -294,14 +294,14 @@ func TestNodeJSProgramsInAClosedNetwork(t *testing.T) {
 	for _, n := range nodes {
 		n.net.plainFrom = "127.0.0.1"
 	}
-	out.nexthop = "[ { match: '', cluster: theirs } ]"
+	out.nexthop = "[ { match: '', cluster: legacy } ]"
 	startAll(nodes...)
 	nodes[0].awaitListed("c1", "c2")
-	dir, p := o.collector(nodes[2].admin, "theirs", "* * * * * *", freePort(t))
+	dir, p := o.collector(nodes[2].admin, "legacy", "* * * * * *", freePort(t))
 	awaitListening(t, p)
 	waitFor(t, waitLimit, "its registration", func() (bool, string) {
 		text, _ := nodes[0].cli("collectors")
-		return strings.Contains(text, "theirs"), text
+		return strings.Contains(text, "legacy"), text
 	})
 	dropNamed(t, out.dir, []string{"a", "b"})
 	awaitNamed(t, dir, []string{"a", "b"})

@@ -95,7 +95,7 @@ func TestReloadRenewsTheOperatorsCertificate(t *testing.T) {
 	checkStatus("at the start", "the certificate for relay.example.com ends on ")
 	for name, roots := range map[string]string{"relay.example.com": cert, "localhost": ca} {
 		if status, err := n.browse(name, "/v1/status", roots); status != http.StatusOK {
-			t.Errorf("called %s it answers %d, %v", name, status, err)
+			t.Errorf("request for host %s: %d, %v", name, status, err)
 		}
 	}
 
@@ -105,10 +105,10 @@ func TestReloadRenewsTheOperatorsCertificate(t *testing.T) {
 	}
 	w.writeSelfSigned(cert, filepath.Join(w.dir, "another.key"), 90, "relay.example.com")
 	n.sighup("configuration not reloaded, the old one stays")
-	checkStatus("after a reload of a file that is of no use", "cert.key is not the key of the first certificate")
+	checkStatus("after reloading an invalid certificate", "cert.key is not the key of the first certificate")
 	w.writeFile(filepath.Join(w.dir, "old.pem"), string(old))
 	if status, err := n.browse("relay.example.com", "/v1/status", filepath.Join(w.dir, "old.pem")); status != http.StatusOK {
-		t.Errorf("after a reload of a file that is of no use: %d, %v", status, err)
+		t.Errorf("after reloading an invalid certificate: %d, %v", status, err)
 	}
 
 	w.writeSelfSigned(cert, key, 90, "relay.example.com", "www.example.com")

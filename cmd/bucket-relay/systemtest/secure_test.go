@@ -75,14 +75,14 @@ func TestThreatNetworkKeyRejectsUnauthenticatedPeers(t *testing.T) {
 		t.Errorf("members with the node's own token: %v\n%s", err, text)
 	}
 	if text, _ := nodes[1].cli("trace", "nobody's"); strings.Count(text, " remembers ") != 3 {
-		t.Errorf("not all members tell each other of files:\n%s", text)
+		t.Errorf("the trace does not cover all members:\n%s", text)
 	}
 	if status, body := nodes[0].httpGet("/v1/status"); status != http.StatusUnauthorized || !strings.Contains(body, "https://") {
 		t.Errorf("a plain request without a token: %d %s", status, body)
 	}
 	for _, address := range []string{nodes[0].net.gossipAddr(), fmt.Sprintf("%s:%d", nodes[0].net.ip, nodes[0].net.raft)} {
 		if response := sendPlaintext(t, address); len(response) != 0 {
-			t.Errorf("a stranger at %s is answered %q", address, response)
+			t.Errorf("an unauthenticated connection to %s got the response %q", address, response)
 		}
 	}
 
@@ -90,11 +90,11 @@ func TestThreatNetworkKeyRejectsUnauthenticatedPeers(t *testing.T) {
 	joinVia(nodes[0], outsider)
 	withKey(w.networkKey("other-key"), outsider)
 	outsider.start()
-	waitFor(t, waitLimit, "both sides to say that the keys differ", func() (bool, string) {
+	waitFor(t, waitLimit, "both sides to report different network keys", func() (bool, string) {
 		return strings.Contains(outsider.output(), "another network key") && strings.Contains(nodes[0].output(), "another network key"), outsider.tail()
 	})
 	if text, _ := nodes[0].cli("members"); strings.Contains(text, "stranger") {
-		t.Errorf("a node with another key is a member:\n%s", text)
+		t.Errorf("a node with another network key is a member:\n%s", text)
 	}
 }
 
@@ -171,7 +171,7 @@ func TestReleasedNodesAddAndRotateANetworkKeyWithoutLoss(t *testing.T) {
 		flows()
 	}
 	if status, _ := nodes[0].httpGet("/v1/status"); status != http.StatusUnauthorized {
-		t.Errorf("a plain request to a closed node is answered %d", status)
+		t.Errorf("a plain request to a closed node got status %d, want 401", status)
 	}
 	for _, keys := range [][]string{{first, second}, {second}} {
 		for _, n := range nodes {
@@ -180,12 +180,12 @@ func TestReleasedNodesAddAndRotateANetworkKeyWithoutLoss(t *testing.T) {
 			flows()
 		}
 	}
-	waitFor(t, waitLimit, "all nodes to have the second key alone", func() (bool, string) {
+	waitFor(t, waitLimit, "all nodes to have only the second network key", func() (bool, string) {
 		text, err := nodes[1].cli("key", "status")
 		return err == nil && strings.Contains(text, "3 of 3 nodes") && strings.Count(text, "k:") == 1, text
 	})
 	if text, err := nodes[2].cli("members"); err != nil || strings.Count(text, "alive") != 3 {
-		t.Errorf("members after all: %v\n%s", err, text)
+		t.Errorf("members after the rotation: %v\n%s", err, text)
 	}
 	f.checkAll(t, out, readers...)
 }

@@ -144,9 +144,9 @@ func TestThreatRevokedTokenIsRejectedEverywhere(t *testing.T) {
 		return time.Since(revokedAt)
 	}
 	took := durations{revoke(id, text)}
-	waitFor(t, waitLimit, "what is under way to end", func() (bool, string) { return len(polled) == 1 && len(upload) == 1, "" })
+	waitFor(t, waitLimit, "the requests in flight to end", func() (bool, string) { return len(polled) == 1 && len(upload) == 1, "" })
 	if err := <-upload; err == nil {
-		t.Error("a file was taken by a revoked token")
+		t.Error("an upload with a revoked token was accepted")
 	}
 	for _, n := range nodes {
 		expectStatus(n, otherText, http.StatusOK)
@@ -162,7 +162,7 @@ func TestThreatRevokedTokenIsRejectedEverywhere(t *testing.T) {
 	if !strings.Contains(list, id) || !strings.Contains(list, other) || strings.Count(list, "revoked") != len(took) || strings.Contains(list, text) {
 		t.Errorf("token ls:\n%s", list)
 	}
-	waitFor(t, waitLimit, "an unknown token to be none", func() (bool, string) {
+	waitFor(t, waitLimit, "the revocation of an unknown token to fail", func() (bool, string) {
 		out, err := late.cli("token", "revoke", "0000000000000000")
 		return err != nil && strings.Contains(out, "no record"), out
 	})
@@ -283,7 +283,7 @@ func TestTokenCreatedDuringKeyRotationWorksEverywhere(t *testing.T) {
 	ahead.net.expect = 1
 	joinVia(ahead, behind)
 	before := w.networkKey("key")
-	waitFor(t, waitLimit, "a second in which a newer key is made", func() (bool, string) {
+	waitFor(t, waitLimit, "the next second, so that the new network key is newer", func() (bool, string) {
 		made, err := os.Stat(before)
 		return err == nil && time.Now().Unix() > made.ModTime().Unix(), ""
 	})
@@ -300,7 +300,7 @@ func TestTokenCreatedDuringKeyRotationWorksEverywhere(t *testing.T) {
 	withKey(both, ahead)
 	withKey(before, behind)
 	startAll(ahead, behind)
-	waitFor(t, waitLimit, "both to know each other's keys", func() (bool, string) {
+	waitFor(t, waitLimit, "both nodes to report their network keys", func() (bool, string) {
 		text, _ := ahead.cli("key", "status")
 		return strings.Contains(text, "1 of 2 nodes; missing: behind") && strings.Contains(text, "2 of 2 nodes"), text
 	})

@@ -60,15 +60,15 @@ func TestSubdirectoriesArePreserved(t *testing.T) {
 	w := newWorld(t)
 	deep, flat := w.inbox("deep", "deep", "subdirectories: true"), w.inbox("flat", "flat")
 	legacy := newLegacyCollector(t)
-	w.cluster("original").add("original", legacy.port)
+	w.cluster("legacy").add("legacy", legacy.port)
 	out := w.outbox("out", "deep", "subdirectories: true")
-	out.nexthop = "[ { match: '^flat', cluster: flat }, { match: '^original', cluster: original }, { match: '^2026/12/', cluster: deep } ]"
+	out.nexthop = "[ { match: '^flat', cluster: flat }, { match: '^legacy', cluster: legacy }, { match: '^2026/12/', cluster: deep } ]"
 	up, down := w.node("up", out), w.node("down", deep, flat)
 	down.startReady()
 	up.startReady()
 
 	files := []string{"2026/12/18/a.json", "2026/12/18/100% ü?.json", "2026/12/b.json"}
-	for _, path := range append(slices.Clone(files), "flat/x", "flat-y", "original/x", "original-y", "2026/11/nobody") {
+	for _, path := range append(slices.Clone(files), "flat/x", "flat-y", "legacy/x", "legacy-y", "2026/11/nobody") {
 		out.put(path)
 	}
 	for _, path := range files {
@@ -78,16 +78,16 @@ func TestSubdirectoriesArePreserved(t *testing.T) {
 	if remedy := up.stuckFor("flat"); !strings.Contains(remedy, "flat/x") || !strings.Contains(remedy, "subdirectories: true") {
 		t.Errorf("remedy %q", remedy)
 	}
-	if remedy := up.stuckFor("original"); !strings.Contains(remedy, "original/x") {
+	if remedy := up.stuckFor("legacy"); !strings.Contains(remedy, "legacy/x") {
 		t.Errorf("remedy %q", remedy)
 	}
-	waitFor(t, waitLimit, "a file at the original's collector", func() (bool, string) {
-		_, err := os.Stat(filepath.Join(legacy.dir, "original-y"))
+	waitFor(t, waitLimit, "a file at the legacy collector", func() (bool, string) {
+		_, err := os.Stat(filepath.Join(legacy.dir, "legacy-y"))
 		return err == nil, fmt.Sprint(err)
 	})
 	legacy.check()
-	if legacy.puts["original/x"] > 0 {
-		t.Error("the original's collector was sent a file that it would lose")
+	if legacy.puts["legacy/x"] > 0 {
+		t.Error("the legacy collector was sent a file that it would lose")
 	}
 	waitFor(t, waitLimit, "the receipt in the trace of "+files[0], func() (bool, string) {
 		got := string(up.command("trace", files[0]))
@@ -101,7 +101,7 @@ func TestSubdirectoriesArePreserved(t *testing.T) {
 	}
 	flat.awaitFile("flat/x")
 	if dead := out.dead(); len(dead) > 0 {
-		t.Errorf("set aside: %s", dead)
+		t.Errorf("unexpected dead letters: %s", dead)
 	}
 }
 
@@ -140,7 +140,7 @@ func TestReleasedCollectorIsSentNoPaths(t *testing.T) {
 	in.awaitFile("b.json")
 	up.stuckFor("old")
 	if dead := out.dead(); len(dead) > 0 {
-		t.Fatalf("set aside: %s", dead)
+		t.Fatalf("unexpected dead letters: %s", dead)
 	}
 	down.stop()
 	down.bin, in.options = "", []string{"subdirectories: true"}

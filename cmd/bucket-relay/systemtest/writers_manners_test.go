@@ -21,15 +21,15 @@ type writer func(outbox, tmpDir, name string, body []byte) error
 
 // writers are the write patterns for which ready: auto must detect when a file is complete.
 var writers = map[string]writer{
-	"slowly":                writeSlowly,
-	"the end first":         writeBackwards,
-	"through a mapping":     writeMapped,
-	"renamed in":            renameIn,
-	"renamed within":        renameWithin,
-	"linked in":             linkIn,
-	"linked before the end": linkEarly,
-	"linked from nowhere":   linkUnnamed,
-	"by two at once":        writeByTwo,
+	"slowly":                  writeSlowly,
+	"the end first":           writeBackwards,
+	"through a mapping":       writeMapped,
+	"renamed in":              renameIn,
+	"renamed within":          renameWithin,
+	"linked in":               linkIn,
+	"linked before the end":   linkEarly,
+	"linked from O_TMPFILE":   linkUnnamed,
+	"through two descriptors": writeByTwo,
 }
 
 // inChunks calls put for each quarter of body, with a pause after each call.

@@ -115,7 +115,7 @@ func writeInTwo(path string, body []byte) (late bool, err error) {
 		return true, nil
 	}
 	if err != nil {
-		return late, fmt.Errorf("taken within %v: %w", time.Since(begun), err)
+		return late, fmt.Errorf("claimed within %v: %w", time.Since(begun), err)
 	}
 	_, err = f.Write(body[len(body)/2:])
 	return late, errors.Join(err, f.Close())
