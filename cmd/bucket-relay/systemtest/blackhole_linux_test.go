@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // The test measures throughput to a healthy collector while the same outbox has files for a
@@ -108,7 +109,7 @@ func measureBesideBlackHole(t *testing.T, swallow func(*testing.T, *world, *inbo
 		t.Errorf("%d files are held for the black hole, want %d", held, want)
 	}
 	// The runs may finish before the first request times out.
-	waitFor(t, waitLimit, "a backoff reason for the black hole", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "a backoff reason for the black hole", func() (bool, string) {
 		target := targetOf(up, "sick")
 		return target.State == httpapi.TargetBackoff && target.Reason != "", fmt.Sprintf("%+v", target)
 	})
@@ -139,7 +140,7 @@ func timeRun(t *testing.T, w *world, o *outbox, in *inbox, round int) time.Durat
 		}
 	}
 	var present []string
-	waitFor(t, waitLimit, "files at "+in.id, func() (bool, string) {
+	nodetest.Within(t, waitLimit, "files at "+in.id, func() (bool, string) {
 		var err error
 		if present, err = listNames(in.dir); err != nil {
 			t.Fatal(err)

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // startBucket runs 'bucket-relay bucket' with a standard input that stays open.
@@ -74,7 +76,7 @@ func buckets(t *testing.T, dir string) string {
 // awaitJournal waits until the journal in dir contains text.
 func awaitJournal(t *testing.T, dir, text string) {
 	t.Helper()
-	waitFor(t, waitLimit, "a journal with "+text, func() (bool, string) {
+	nodetest.Within(t, waitLimit, "a journal with "+text, func() (bool, string) {
 		files, _ := filepath.Glob(filepath.Join(dir, ".bucket", "=", "*.journal"))
 		for _, file := range files {
 			if data, err := os.ReadFile(file); err == nil && bytes.Contains(data, []byte(text)) {
@@ -134,7 +136,7 @@ func TestKilledBucketResumesFromItsJournal(t *testing.T) {
 		t.Fatalf("a bucket was written before its time slot ended: %q", got)
 	}
 	p, in = startBucket(t, "--spool", dir, "--unit", "24h", "--journal")
-	waitFor(t, waitLimit, "the lines from the journal", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the lines from the journal", func() (bool, string) {
 		got := buckets(t, dir)
 		return got == "one\ntwo\n", got
 	})
@@ -155,16 +157,16 @@ func TestBucketStopsReadingWhileNothingCanBeWritten(t *testing.T) {
 	dir := t.TempDir()
 	p, in := startBucket(t, "--spool", dir, "--unit", "1s")
 	stage, aside := filepath.Join(dir, ".bucket", "="), filepath.Join(dir, ".bucket", "aside")
-	waitFor(t, waitLimit, "the lock file", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the lock file", func() (bool, string) {
 		_, err := os.Stat(filepath.Join(stage, "lock"))
 		return err == nil, fmt.Sprint(err)
 	})
-	waitFor(t, waitLimit, "the removal of the probe file", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the removal of the probe file", func() (bool, string) {
 		_, err := os.Lstat(filepath.Join(dir, ".bucket-probe="))
 		return os.IsNotExist(err), fmt.Sprint(err)
 	})
 	mustWrite(t, in, "begin\n")
-	waitFor(t, waitLimit, "the first file", func() (bool, string) { return buckets(t, dir) != "", "" })
+	nodetest.Within(t, waitLimit, "the first file", func() (bool, string) { return buckets(t, dir) != "", "" })
 	if err := os.Rename(stage, aside); err != nil {
 		t.Fatal(err)
 	}
@@ -181,7 +183,7 @@ func TestBucketStopsReadingWhileNothingCanBeWritten(t *testing.T) {
 		}
 		written <- in.Close()
 	}()
-	waitFor(t, waitLimit, "a full buffer and an error message", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "a full buffer and an error message", func() (bool, string) {
 		return taken.Load() >= 66 && strings.Contains(p.output(), "no such file"), fmt.Sprint(taken.Load(), p.output())
 	})
 	if n := taken.Load(); n > 69 {

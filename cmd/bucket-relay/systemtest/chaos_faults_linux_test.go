@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // The longest outages, counted in files per cluster. See chaosPace.
@@ -92,7 +93,7 @@ func (c *chaos) replace(n *node) {
 func (c *chaos) startWipedSite() {
 	c.site.start()
 	removed := map[string]bool{}
-	waitFor(c.t, waitLimit, "the site is ready", func() (bool, string) {
+	nodetest.Within(c.t, waitLimit, "the site is ready", func() (bool, string) {
 		status := c.site.status()
 		for _, cluster := range chaosClusters {
 			for _, id := range c.members[0].idsOf(cluster) {
@@ -207,7 +208,7 @@ func (c *chaos) changeSiteToken(clusters ...string) {
 	c.hold(shortOutage)
 	steps[1-first]()
 	for _, sender := range c.senders {
-		waitFor(c.t, waitLimit, sender.name+" knows that token "+old+" is revoked", func() (bool, string) {
+		nodetest.Within(c.t, waitLimit, sender.name+" knows that token "+old+" is revoked", func() (bool, string) {
 			var table struct{ Revoked []string }
 			sender.get("/v1/clusters", &table)
 			return slices.Contains(table.Revoked, old), fmt.Sprint(table.Revoked)

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // The chaos tests are in four files:
@@ -120,7 +122,7 @@ func (c *chaos) start() {
 		for _, cluster := range chaosClusters {
 			sender.awaitIDs(cluster, 3)
 		}
-		waitFor(c.t, waitLimit, sender.name+" knows the mode", func() (bool, string) {
+		nodetest.Within(c.t, waitLimit, sender.name+" knows the mode", func() (bool, string) {
 			mode := sender.table().Clusters[chaosOne].Mode
 			return mode == "one", mode
 		})
@@ -141,7 +143,7 @@ func (c *chaos) awaitVoters() {
 	for _, n := range c.members {
 		n.awaitReady()
 	}
-	waitFor(c.t, waitLimit, "three healthy voters", func() (bool, string) {
+	nodetest.Within(c.t, waitLimit, "three healthy voters", func() (bool, string) {
 		var health struct {
 			Healthy   bool
 			Voters    int
@@ -162,7 +164,7 @@ func (c *chaos) logf(format string, args ...any) {
 func (c *chaos) hold(most int) {
 	c.t.Helper()
 	until := c.oracle.made() + 5 + c.rng.IntN(most-4)
-	waitFor(c.t, waitLimit, "more files", func() (bool, string) { return c.oracle.made() >= until, "" })
+	nodetest.Within(c.t, waitLimit, "more files", func() (bool, string) { return c.oracle.made() >= until, "" })
 }
 
 // pick returns between one and most random nodes, none of them among except.

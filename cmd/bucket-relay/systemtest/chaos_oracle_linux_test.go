@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // chaosPace is the interval at which each cluster gets a new file.
@@ -122,7 +124,7 @@ func (o *oracle) awaitNewFiles() {
 		if group[0] == o.forbidden {
 			continue
 		}
-		waitFor(o.w.t, waitLimit, fmt.Sprintf("a file numbered %d or higher from each sender in %s", from, group), func() (bool, string) {
+		nodetest.Within(o.w.t, waitLimit, fmt.Sprintf("a file numbered %d or higher from each sender in %s", from, group), func() (bool, string) {
 			for _, n := range o.w.nodes {
 				if !n.running() {
 					o.w.t.Fatalf("node %s exited: %v", n.name, n.state)

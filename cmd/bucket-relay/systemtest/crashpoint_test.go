@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // crashCase describes how to reach one crash point.
@@ -221,7 +223,7 @@ func (r *crashRun) died() bool { return !r.owner.running() }
 // awaitOr waits for a condition, or for the death of the owner.
 func (r *crashRun) awaitOr(what string, cond func() (bool, string)) {
 	r.t.Helper()
-	waitFor(r.t, waitLimit, what, func() (bool, string) {
+	nodetest.Within(r.t, waitLimit, what, func() (bool, string) {
 		if r.died() {
 			return true, "dead"
 		}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // plain relays small files from one outbox to one inbox.
@@ -202,7 +204,7 @@ var refusing = scenario{
 	},
 	finish: func(r *crashRun) {
 		made := r.samples.made()
-		waitFor(r.t, waitLimit, "two of five files dead, the others published", func() (bool, string) {
+		nodetest.Within(r.t, waitLimit, "two of five files dead, the others published", func() (bool, string) {
 			seen, dead := r.reader.seen(), len(r.listDead())
 			return seen+dead == made && dead*5 == made*2, fmt.Sprintf("%d published, %d dead of %d", seen, dead, made)
 		})
@@ -222,7 +224,7 @@ var retrying = scenario{
 	},
 	prepare: func(r *crashRun) {
 		r.producer.dropOf(8, tooLarge)
-		waitFor(r.t, waitLimit, "8 dead files", func() (bool, string) {
+		nodetest.Within(r.t, waitLimit, "8 dead files", func() (bool, string) {
 			dead, claimed := r.listDead(), r.out.claimed()
 			return len(dead) == 8 && len(claimed) == 0, fmt.Sprintf("%q, claimed %q", dead, claimed)
 		})
@@ -253,7 +255,7 @@ func (r *crashRun) removeLimits() {
 
 // retryAll retries dead letters until none is left.
 func (r *crashRun) retryAll() {
-	waitFor(r.t, waitLimit, "no dead files", func() (bool, string) {
+	nodetest.Within(r.t, waitLimit, "no dead files", func() (bool, string) {
 		dead := r.listDead()
 		for _, id := range dead {
 			r.retry(id)
@@ -325,7 +327,7 @@ var recovering = scenario{
 		if !r.down.awaitEnd(waitLimit).Exited() {
 			r.down.restart(r.crashEnv(r.down)...)
 		}
-		waitFor(r.t, waitLimit, "collector ready or dead", func() (bool, string) {
+		nodetest.Within(r.t, waitLimit, "collector ready or dead", func() (bool, string) {
 			status, body := httpGet(r.t.Context(), r.down.admin+"/readyz")
 			return r.died() || status == http.StatusOK, fmt.Sprintf("%d %s", status, body)
 		})

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // Debian and Ubuntu map the host's own name to 127.0.1.1 in /etc/hosts. Nodes that advertise that
@@ -41,7 +43,7 @@ func TestNetworkFormsWhenOwnHostNameResolvesToLoopback(t *testing.T) {
 		n.net.join, n.net.expect = join, len(nodes)
 	}
 	startAll(nodes...)
-	waitFor(t, waitLimit, "a leader and two other voters", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "a leader and two other voters", func() (bool, string) {
 		var observed []string
 		for _, n := range nodes {
 			observed = append(observed, n.status().Role)

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // fullDisk is a small file system and a way to fill it.
@@ -166,7 +168,7 @@ func testFullOutbox(t *testing.T, full fullDisk, when string) {
 		r.await(waitLimit, s.made())
 		r.check(s.made())
 	}
-	waitFor(t, waitLimit, "claims gone", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "claims gone", func() (bool, string) {
 		return len(out.claimed()) == 0, fmt.Sprintf("%q", out.claimed())
 	})
 	if status, body := httpGet(t.Context(), up.admin+"/readyz"); status != http.StatusOK {
@@ -237,7 +239,7 @@ func TestFullDataDir(t *testing.T) {
 	for i := range 9 { // the first writes may still fit in the log
 		n.setCluster(fmt.Sprintf("c%d", i), "one")
 	}
-	waitFor(t, waitLimit, "the node to report its full disk", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the node to report its full disk", func() (bool, string) {
 		st := n.status()
 		return !st.Ready && st.Status == "stuck" && strings.Contains(st.Remedy, n.dataDir()), fmt.Sprintf("%+v", st)
 	})
@@ -249,7 +251,7 @@ func TestFullDataDir(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.awaitReady()
-	waitFor(t, waitLimit, "a successful write to the table", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "a successful write to the table", func() (bool, string) {
 		status, body := n.setCluster("later", "one")
 		return status/100 == 2, body
 	})

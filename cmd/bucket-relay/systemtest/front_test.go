@@ -21,6 +21,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // faultProxy takes a collector's place in the table and misbehaves until it is repaired. Requests
@@ -262,7 +264,7 @@ func inboxNames(t testing.TB, in *inbox) []string {
 // awaitFiles waits until every name is in one of the inboxes.
 func awaitFiles(t testing.TB, names []string, ins ...*inbox) {
 	t.Helper()
-	waitFor(t, waitLimit, "files in "+ins[0].id, func() (bool, string) {
+	nodetest.Within(t, waitLimit, "files in "+ins[0].id, func() (bool, string) {
 		var present []string
 		for _, in := range ins {
 			present = append(present, inboxNames(t, in)...)

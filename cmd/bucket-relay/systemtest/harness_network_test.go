@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // This part of the harness builds networks with raft and gossip. Each node has its own loopback address.
@@ -234,7 +236,7 @@ func (n *node) collector(id string) (netCollector, bool) {
 // awaitCollector waits until the node's table has a collector.
 func (n *node) awaitCollector(id string) (c netCollector) {
 	n.w.t.Helper()
-	waitFor(n.w.t, waitLimit, n.name+" to know collector "+id, func() (ok bool, observed string) {
+	nodetest.Within(n.w.t, waitLimit, n.name+" to know collector "+id, func() (ok bool, observed string) {
 		c, ok = n.collector(id)
 		return ok, fmt.Sprintf("%+v", n.table())
 	})
@@ -269,7 +271,7 @@ func leaderAmong(nodes ...*node) (leader *node) {
 // awaitLeader waits until one of the nodes leads.
 func awaitLeader(t testing.TB, nodes ...*node) (leader *node) {
 	t.Helper()
-	waitFor(t, waitLimit, "a leader", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "a leader", func() (bool, string) {
 		leader = leaderAmong(nodes...)
 		var observed []string
 		for _, n := range nodes {
@@ -291,7 +293,7 @@ func (n *node) setCluster(name, mode string) (status int, body string) {
 // mustSetCluster repeats setCluster until it succeeds, since a busy machine may be between two leaders.
 func (n *node) mustSetCluster(name, mode string) {
 	n.w.t.Helper()
-	waitFor(n.w.t, waitLimit, "cluster "+name+" to be set through "+n.name, func() (bool, string) {
+	nodetest.Within(n.w.t, waitLimit, "cluster "+name+" to be set through "+n.name, func() (bool, string) {
 		status, body := n.setCluster(name, mode)
 		if status/100 != 2 && status != http.StatusServiceUnavailable {
 			n.w.t.Fatalf("set cluster %s: %d %s", name, status, body)
@@ -304,7 +306,7 @@ func (n *node) mustSetCluster(name, mode string) {
 // leaders. A status of 4xx fails the test. It returns the response body.
 func (n *node) mustRequest(method, path, body string) (response string) {
 	n.w.t.Helper()
-	waitFor(n.w.t, waitLimit, method+" "+path+" at "+n.name, func() (bool, string) {
+	nodetest.Within(n.w.t, waitLimit, method+" "+path+" at "+n.name, func() (bool, string) {
 		var status int
 		if status, response = n.httpDo(method, path, body); status/100 == 4 {
 			n.w.t.Fatalf("%s %s at %s: %d %s", method, path, n.name, status, response)
@@ -317,7 +319,7 @@ func (n *node) mustRequest(method, path, body string) (response string) {
 // awaitEqualTables waits until all nodes have the same table.
 func awaitEqualTables(t testing.TB, limit time.Duration, nodes ...*node) {
 	t.Helper()
-	waitFor(t, limit, "equal tables", func() (bool, string) {
+	nodetest.Within(t, limit, "equal tables", func() (bool, string) {
 		first, all := "", []string{}
 		equal := true
 		for i, n := range nodes {

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // action is what a consumer does with a file in its inbox.
@@ -218,7 +220,7 @@ func (r *reader) await(limit time.Duration, n int) {
 	r.t.Helper()
 	var missing []string
 	var listedAt time.Time
-	waitFor(r.t, limit, fmt.Sprintf("%d files in %s", n, r.label()), func() (bool, string) {
+	nodetest.Within(r.t, limit, fmt.Sprintf("%d files in %s", n, r.label()), func() (bool, string) {
 		seen := r.seen()
 		if time.Since(listedAt) > time.Second { // too slow to do on every poll
 			missing, listedAt = r.missing(n, 5), time.Now()

@@ -155,27 +155,6 @@ func (p *process) tail() string {
 	return "last lines of " + filepath.Base(p.log) + ":\n" + strings.Join(lines[max(0, len(lines)-30):], "\n")
 }
 
-// waitFor polls until cond is true. The text that cond returns describes what
-// it saw; the last one is printed when limit is over.
-func waitFor(t testing.TB, limit time.Duration, what string, cond func() (done bool, observed string)) {
-	t.Helper()
-	deadline := time.NewTimer(limit)
-	defer deadline.Stop()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		done, observed := cond()
-		if done {
-			return
-		}
-		select {
-		case <-deadline.C:
-			t.Fatalf("%s: not within %v; last seen: %s", what, limit, observed)
-		case <-tick.C:
-		}
-	}
-}
-
 // httpGet returns the status and body of a GET request. Status 0 means no response.
 func httpGet(ctx context.Context, url string) (status int, body string) {
 	return httpGetBy(ctx, harnessClient, url)

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // world is a temporary directory with outboxes, inboxes, nodes and the static
@@ -206,7 +208,7 @@ func (n *node) startReady(env ...string) {
 // awaitReady waits until /readyz returns 200.
 func (n *node) awaitReady() {
 	n.w.t.Helper()
-	waitFor(n.w.t, waitLimit, "node "+n.name+" to be ready", func() (bool, string) {
+	nodetest.Within(n.w.t, waitLimit, "node "+n.name+" to be ready", func() (bool, string) {
 		if !n.running() {
 			n.w.t.Fatalf("node %s ended: %v\n%s", n.name, n.state, n.tail())
 		}
@@ -359,7 +361,7 @@ func (o *outbox) waiting() []string {
 // awaitEmpty waits until the outbox holds neither files nor claims.
 func (o *outbox) awaitEmpty(limit time.Duration) {
 	o.t.Helper()
-	waitFor(o.t, limit, "outbox "+o.name+" to be empty", func() (bool, string) {
+	nodetest.Within(o.t, limit, "outbox "+o.name+" to be empty", func() (bool, string) {
 		waiting, claimed := o.waiting(), o.claimed()
 		return len(waiting)+len(claimed) == 0, fmt.Sprintf("%d waiting %q, %d claimed %q",
 			len(waiting), waiting[:min(3, len(waiting))], len(claimed), claimed[:min(3, len(claimed))])
@@ -369,7 +371,7 @@ func (o *outbox) awaitEmpty(limit time.Duration) {
 // awaitClaimed waits until exactly n files are claimed.
 func (o *outbox) awaitClaimed(n int) {
 	o.t.Helper()
-	waitFor(o.t, waitLimit, fmt.Sprintf("%d files claimed in %s", n, o.name), func() (bool, string) {
+	nodetest.Within(o.t, waitLimit, fmt.Sprintf("%d files claimed in %s", n, o.name), func() (bool, string) {
 		claimed := o.claimed()
 		return len(claimed) == n, fmt.Sprintf("%d claimed, %d waiting", len(claimed), len(o.waiting()))
 	})
@@ -388,7 +390,7 @@ const spareFile = "plain.00000000000000000000000000000001"
 // checkStage waits until no stage file is left. It fails if one was orphaned.
 func (in *inbox) checkStage() {
 	in.t.Helper()
-	waitFor(in.t, waitLimit, "stage of "+in.id+" to be empty", func() (bool, string) {
+	nodetest.Within(in.t, waitLimit, "stage of "+in.id+" to be empty", func() (bool, string) {
 		left := in.staged()
 		return len(left) == 0, fmt.Sprintf("%d stage files: %q", len(left), left[:min(3, len(left))])
 	})

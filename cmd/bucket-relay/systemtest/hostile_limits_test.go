@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // Clients that only tie up connections must not keep the collector from accepting valid files.
@@ -184,7 +186,7 @@ func TestTooManyConnections(t *testing.T) {
 	for _, conn := range conns {
 		_ = conn.Close()
 	}
-	waitFor(t, waitLimit, "the peer to be accepted again", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the peer to be accepted again", func() (bool, string) {
 		a := rawRequest(t, in.port, rawPut("/again"))
 		return a.status == http.StatusCreated, fmt.Sprintf("%d %s", a.status, a.body)
 	})

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // placeFunc creates an entry at path that must not be relayed. outside is a directory that contains
@@ -107,7 +108,7 @@ func TestHostileEntriesStayInTheOutbox(t *testing.T) {
 // awaitRejected waits until the outbox reports want rejected entries.
 func awaitRejected(t *testing.T, n *node, want int) {
 	t.Helper()
-	waitFor(t, waitLimit, fmt.Sprintf("%d entries rejected", want), func() (bool, string) {
+	nodetest.Within(t, waitLimit, fmt.Sprintf("%d entries rejected", want), func() (bool, string) {
 		sum := 0
 		spool := outboxOf(n)
 		for _, r := range spool.Rejected {
@@ -227,7 +228,7 @@ func TestSwappedDirectoriesBeforeStart(t *testing.T) {
 // awaitReadyOrRejected waits until the node is ready, or is not ready for a reason that contains name.
 func awaitReadyOrRejected(t *testing.T, n *node, name string) (ready bool, reason string) {
 	t.Helper()
-	waitFor(t, waitLimit, "the node is ready or rejects "+name, func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the node is ready or rejects "+name, func() (bool, string) {
 		var status int
 		status, reason = n.httpGet("/readyz")
 		ready = status == 200
@@ -274,7 +275,7 @@ func TestSwappedDirectoriesWhileRunning(t *testing.T) {
 				// Files may still arrive through the open directory handles, or they wait with a reason.
 				return len(names)-1 == s.made() || reportsProblem(up, down), fmt.Sprintf("%d files, %+v", len(names)-1, outboxOf(up))
 			}
-			waitFor(t, waitLimit, "files in the moved directory, or a reported problem", settled)
+			nodetest.Within(t, waitLimit, "files in the moved directory, or a reported problem", settled)
 			if err := os.Remove(dir); err != nil {
 				t.Fatal(err)
 			}
@@ -348,7 +349,7 @@ func TestSpecialFilesInAQueueAreNotSent(t *testing.T) {
 	r := readInbox(t, in.dir, nil)
 	p.drop(3)
 	r.await(waitLimit, s.made())
-	waitFor(t, waitLimit, "only the hostile entries to remain", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "only the hostile entries to remain", func() (bool, string) {
 		left := out.claimed()
 		return !slices.ContainsFunc(left, func(name string) bool { return strings.HasSuffix(name, ".json") }), fmt.Sprintf("%q", left)
 	})

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 func TestIgnoredFilesKeepTheOutboxStatusOK(t *testing.T) {
@@ -28,7 +29,7 @@ func TestIgnoredFilesKeepTheOutboxStatusOK(t *testing.T) {
 		t.Errorf("outbox: %+v", s)
 	}
 	mustRename(t, filepath.Join(out.dir, "batch.tmp"), filepath.Join(out.dir, "batch"))
-	waitFor(t, waitLimit, "the renamed directory and nothing else", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the renamed directory and nothing else", func() (bool, string) {
 		names := inboxNames(t, in)
 		slices.Sort(names)
 		return slices.Equal(names, []string{"b.csv", "batch"}), fmt.Sprint(names)
@@ -44,7 +45,7 @@ func TestWithoutWatchFilesLeaveOnlyOnSchedule(t *testing.T) {
 	n.startReady()
 	awaitScheduled := func(files int) {
 		t.Helper()
-		waitFor(t, waitLimit, fmt.Sprintf("%d files wait for the schedule", files), func() (bool, string) {
+		nodetest.Within(t, waitLimit, fmt.Sprintf("%d files wait for the schedule", files), func() (bool, string) {
 			s := outboxOf(n)
 			return s.Status == httpapi.StatusOK && s.Queued == files && len(s.Waiting) == 1 && s.Waiting[0].Files == files &&
 				strings.Contains(s.Waiting[0].Reason, "cron_time"), fmt.Sprintf("%+v", s)

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // runWithConfig runs a command with the node's configuration and returns its exit code and output.
@@ -105,7 +106,7 @@ func TestNodeWaitsForItsMountsAtBoot(t *testing.T) {
 	unmount()
 
 	n.start()
-	waitFor(t, waitLimit, "the node names a missing mount", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the node names a missing mount", func() (bool, string) {
 		_, body := n.httpGet("/readyz")
 		return strings.Contains(body, "is not mounted"), body + n.tail()
 	})
@@ -120,7 +121,7 @@ func TestNodeWaitsForItsMountsAtBoot(t *testing.T) {
 		t.Errorf("the mount point has %v, %v", entries, err)
 	}
 	mount()
-	waitFor(t, waitLimit, "the file to arrive", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the file to arrive", func() (bool, string) {
 		_, err := os.Stat(filepath.Join(in.dir, "file"))
 		return err == nil, n.tail()
 	})

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // The test repeatedly kills the uploader, the collector or both with SIGKILL at random moments:
@@ -153,7 +155,7 @@ func (k *killer) killAndRestart(victims []*node) {
 // awaitSeen waits until want files have been published.
 func (k *killer) awaitSeen(want int) {
 	k.t.Helper()
-	waitFor(k.t, waitLimit, fmt.Sprintf("%d files after kill %d", want, k.kills), func() (bool, string) {
+	nodetest.Within(k.t, waitLimit, fmt.Sprintf("%d files after kill %d", want, k.kills), func() (bool, string) {
 		for _, n := range []*node{k.up, k.down} {
 			if !n.running() {
 				k.t.Fatalf("node %s ended by itself: %v\n%s", n.name, n.state, n.tail())

@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // The test cuts the connection three times while a large file is sent: early, late, and during a
@@ -27,7 +29,7 @@ func TestLargeFileResumesAfterADisconnect(t *testing.T) {
 	c.cutAfter(cuts[0])
 	newProducer(t, out.dir, newSamples(1)).rename(name, body)
 	for i, n := range cuts {
-		waitFor(t, waitLimit, "the cut", func() (bool, string) {
+		nodetest.Within(t, waitLimit, "the cut", func() (bool, string) {
 			due := c.remaining()
 			return due < 0, fmt.Sprintf("%d bytes to go", due)
 		})

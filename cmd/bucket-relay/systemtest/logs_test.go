@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // logged returns the node's log lines of the given levels, starting at byte offset from.
@@ -35,7 +37,7 @@ func TestLostQuorumIsLoggedOnce(t *testing.T) {
 	nodes[2].kill()
 	elapsed := time.After(span)
 	warning := regexp.MustCompile(`level=WARN msg="held up" kind=node name=n1 .*reason="no leader: only 1 of 3 voters in sight.* remedy="start n2, n3: `)
-	waitFor(t, waitLimit, "the warning about the lost quorum", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the warning about the lost quorum", func() (bool, string) {
 		lines := last.logged(from, "WARN")
 		return warning.MatchString(strings.Join(lines, "\n")), strings.Join(lines, "\n")
 	})
@@ -46,7 +48,7 @@ func TestLostQuorumIsLoggedOnce(t *testing.T) {
 	}
 	from = len(last.output())
 	nodes[1].startReady()
-	waitFor(t, waitLimit, "the log line about the recovery", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the log line about the recovery", func() (bool, string) {
 		text := strings.Join(last.logged(from, "INFO"), "\n")
 		return strings.Contains(text, `msg="no longer held up" kind=node`), text
 	})
@@ -64,14 +66,14 @@ func TestRoutineOperationsLogNoError(t *testing.T) {
 	readers := []*reader{readInbox(t, ins[0].dir, takeSome), readInbox(t, ins[1].dir, takeSome)}
 	do := func(what, method, path, body string) {
 		t.Helper()
-		waitFor(t, waitLimit, what, func() (bool, string) {
+		nodetest.Within(t, waitLimit, what, func() (bool, string) {
 			status, response := nodes[0].httpDo(method, path, body)
 			return status/100 == 2, fmt.Sprintf("%d %s", status, response)
 		})
 	}
 	healthy := func(when string) {
 		t.Helper()
-		waitFor(t, waitLimit, "healthy "+when, func() (bool, string) {
+		nodetest.Within(t, waitLimit, "healthy "+when, func() (bool, string) {
 			_, body := nodes[0].httpGet("/v1/health")
 			return strings.Contains(body, `"healthy":true`), body
 		})
@@ -99,7 +101,7 @@ func TestRoutineOperationsLogNoError(t *testing.T) {
 		}
 	}
 	f.checkAll(t, out, readers...)
-	waitFor(t, waitLimit, "the dead node to leave the member list", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the dead node to leave the member list", func() (bool, string) {
 		_, body := nodes[0].httpGet("/v1/members")
 		return !strings.Contains(body, `"n5"`), body
 	})

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 var (
@@ -28,7 +30,7 @@ func TestLongNamesAreDelivered(t *testing.T) {
 	for _, name := range names {
 		out.put(name)
 	}
-	waitFor(t, waitLimit, "the long path in a queue", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the long path in a queue", func() (bool, string) {
 		got := string(up.command("trace", longestPath))
 		_, err := os.Stat(filepath.Join(out.dir, longestPath))
 		return os.IsNotExist(err) && strings.Contains(got, "waits"), got

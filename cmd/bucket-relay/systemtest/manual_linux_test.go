@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // operatingManual returns the manual page whose messages and commands these tests check.
@@ -93,7 +95,7 @@ func TestManualProceduresWork(t *testing.T) {
 	relays := func(name string) {
 		t.Helper()
 		w.writeFile(filepath.Join(out.dir, name), name)
-		waitFor(t, waitLimit, name+" to arrive", func() (bool, string) {
+		nodetest.Within(t, waitLimit, name+" to arrive", func() (bool, string) {
 			text, err := os.ReadFile(filepath.Join(in.dir, name))
 			return err == nil && string(text) == name, out.t.Name()
 		})

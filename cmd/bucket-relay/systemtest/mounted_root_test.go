@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // Running nodes use file systems that are mounted over an outbox or inbox. If an inbox is
@@ -32,7 +33,7 @@ func TestSpoolsAreMountedLate(t *testing.T) {
 	}
 	arrives := func(name string) {
 		t.Helper()
-		waitFor(t, waitLimit, name+" to arrive", func() (bool, string) {
+		nodetest.Within(t, waitLimit, name+" to arrive", func() (bool, string) {
 			got, err := os.ReadFile(filepath.Join(in.dir, name))
 			return err == nil && string(got) == name, up.tail() + down.tail()
 		})
@@ -47,7 +48,7 @@ func TestSpoolsAreMountedLate(t *testing.T) {
 	if err := unix.Unmount(in.dir, unix.MNT_DETACH); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, waitLimit, "the inbox says that it is not mounted", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the inbox says that it is not mounted", func() (bool, string) {
 		var s httpapi.Spools
 		down.spools(&s)
 		return strings.Contains(s.Spools[0].State, "not mounted"), s.Spools[0].State

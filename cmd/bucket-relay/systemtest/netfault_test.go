@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // faultClusters holds three clusters for one fault. One has only a faulty collector. The other two,
@@ -125,7 +126,7 @@ func claimedOf(o *outbox, cluster string) (n int) {
 // awaitReason waits until the node reports why files for a collector are waiting.
 func awaitReason(t testing.TB, n *node, collector string) {
 	t.Helper()
-	waitFor(t, waitLimit, "reason why "+collector+" waits", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "reason why "+collector+" waits", func() (bool, string) {
 		target := targetOf(n, collector)
 		return target.State == httpapi.TargetBackoff && target.Reason != "" && target.Queued+target.InFlight > 0,
 			fmt.Sprintf("%+v", target)
@@ -206,7 +207,7 @@ func testOtherTakesOver(t *testing.T, mode []string) {
 	out.awaitEmpty(waitLimit)
 
 	downB.startReady()
-	waitFor(t, waitLimit, "files at the restarted collector b", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "files at the restarted collector b", func() (bool, string) {
 		p.drop(5)
 		return len(inboxNames(t, b)) > 0, fmt.Sprintf("%+v", targetOf(up, "b"))
 	})
@@ -258,7 +259,7 @@ func TestEmptyClusterDoesNotBlockOthers(t *testing.T) {
 	w.writeFile(static, w.table())
 	up.sighup("")
 	awaitFiles(t, stuck[2*len(fileSizes):], late)
-	waitFor(t, waitLimit, "only files without a collector to remain", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "only files without a collector to remain", func() (bool, string) {
 		left := append(out.waiting(), out.claimed()...)
 		return len(left) == 2*len(fileSizes), fmt.Sprintf("%q", left)
 	})
@@ -267,7 +268,7 @@ func TestEmptyClusterDoesNotBlockOthers(t *testing.T) {
 // awaitWaiting waits until the outbox reports a reason containing fragment for a cluster's files.
 func awaitWaiting(t testing.TB, n *node, cluster, fragment string) {
 	t.Helper()
-	waitFor(t, waitLimit, "reason for files of "+cluster, func() (bool, string) {
+	nodetest.Within(t, waitLimit, "reason for files of "+cluster, func() (bool, string) {
 		spool := outboxOf(n)
 		ok := slices.ContainsFunc(spool.Waiting, func(w httpapi.Waiting) bool {
 			return strings.Contains(w.Reason, cluster) && strings.Contains(w.Reason, fragment) && w.Files == len(fileSizes)
@@ -286,7 +287,7 @@ func (n *node) sighup(fragment string) {
 	if fragment == "" {
 		return
 	}
-	waitFor(n.w.t, waitLimit, "the log line "+fragment, func() (bool, string) {
+	nodetest.Within(n.w.t, waitLimit, "the log line "+fragment, func() (bool, string) {
 		text := n.output()[before:]
 		return strings.Contains(text, fragment), text
 	})
@@ -305,7 +306,7 @@ func TestReloadedRulesMoveWaitingFiles(t *testing.T) {
 	files := dropFiles(t, out.dir, "well", fileSizes...)
 	other := dropFiles(t, out.dir, "other", fileSizes...)
 	awaitFiles(t, other, healthy)
-	waitFor(t, waitLimit, "reason why files are left", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "reason why files are left", func() (bool, string) {
 		spool := outboxOf(up)
 		return spool.Queued == len(files) && len(spool.Waiting) == 1, fmt.Sprintf("%+v", spool)
 	})

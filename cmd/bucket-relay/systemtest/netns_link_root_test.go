@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // slowLink connects two hosts, 10.78.0.1 and 10.78.0.2, through TUN devices. Packets pass through
@@ -171,7 +173,7 @@ func (l *slowLink) measure(files, others int) (many, one float64) {
 
 	begun := time.Now()
 	var half, end arrivals
-	waitFor(t, 4*time.Minute, "95 % of the files", func() (bool, string) {
+	nodetest.Within(t, 4*time.Minute, "95 % of the files", func() (bool, string) {
 		now := arrivals{time.Now(), len(listInbox(t, w, "in-auto")), len(listInbox(t, w, "in-single"))}
 		if half.at.IsZero() && now.auto >= files/2 {
 			half = now

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // Addresses are reused: a container may get the address of a removed container, and every network
@@ -30,7 +32,7 @@ func TestAnotherNetworkAtTheSameAddressGetsNoFiles(t *testing.T) {
 	}
 	samples := newSamples(77)
 	newProducer(t, out.dir, samples).drop(20)
-	waitFor(t, waitLimit, "the other collector to reject the files", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the other collector to reject the files", func() (bool, string) {
 		target := targetOf(up, "c1")
 		return strings.Contains(target.Reason, "wrong-collector"), fmt.Sprintf("%+v", target)
 	})

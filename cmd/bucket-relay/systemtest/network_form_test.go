@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // newTrio configures three members that form a network. The first has an outbox for cluster c, and
@@ -118,7 +120,7 @@ func TestNetworkRestartsWithNewAddresses(t *testing.T) {
 			t.Errorf("node %d is in network %s, was in %s", i, got, id)
 		}
 	}
-	waitFor(t, waitLimit, "the table has the new addresses", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the table has the new addresses", func() (bool, string) {
 		c1, _ := nodes[0].collector("c1")
 		c2, _ := nodes[0].collector("c2")
 		return c1.Address == nodes[1].net.ip && c2.Address == nodes[2].net.ip, fmt.Sprintf("%+v", nodes[0].table())
@@ -138,11 +140,11 @@ func TestWipedFoundingMemberRejoins(t *testing.T) {
 		t.Fatal(err)
 	}
 	nodes[0].startReady()
-	waitFor(t, waitLimit, "the wiped node to rejoin", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the wiped node to rejoin", func() (bool, string) {
 		st := nodes[0].status()
 		return st.NetworkID == id.NetworkID && st.NodeID != id.NodeID && st.Ready, fmt.Sprintf("%+v", st)
 	})
-	waitFor(t, waitLimit, "the removal of the old node ID", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the removal of the old node ID", func() (bool, string) {
 		var ms struct {
 			Members []struct {
 				NodeID string `json:"node_id"`
@@ -193,7 +195,7 @@ func TestFormingNetworkReportsWhyItIsNotReady(t *testing.T) {
 
 func awaitUnready(t *testing.T, n *node, want string) {
 	t.Helper()
-	waitFor(t, waitLimit, n.name+" to report "+want, func() (bool, string) {
+	nodetest.Within(t, waitLimit, n.name+" to report "+want, func() (bool, string) {
 		status, body := n.httpGet("/readyz")
 		return status == 503 && strings.Contains(body, want), fmt.Sprintf("%d %s", status, body)
 	})
@@ -208,7 +210,7 @@ func TestNetworkRejectsANodeOfAnotherNetwork(t *testing.T) {
 	joinVia(a, b)
 	b.start()
 	awaitUnready(t, b, "another network")
-	waitFor(t, waitLimit, "the first node to report the other network", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the first node to report the other network", func() (bool, string) {
 		_, body := a.httpGet("/v1/members")
 		return strings.Contains(body, "another network"), body
 	})

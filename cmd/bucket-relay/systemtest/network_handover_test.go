@@ -6,6 +6,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // streamFiles drops a file into an outbox at a steady pace. The returned function ends the stream
@@ -50,7 +52,7 @@ func TestReleasedLeaderLeavesNoGapForAReplacedNode(t *testing.T) {
 	nodes[2].bin = releasedBinary(t)
 	startAll(nodes...)
 	nodes[0].awaitIDs("c", 2)
-	waitFor(t, waitLimit, "n3 to lead", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "n3 to lead", func() (bool, string) {
 		_, response := nodes[0].httpDo("POST", "/v1/leader/transfer", `{"to":"n3"}`)
 		return leaderAmong(nodes...) == nodes[2], response
 	})
@@ -82,7 +84,7 @@ func TestWipedClientWithATokenMissesNoFile(t *testing.T) {
 	far.wipe()
 	check := streamFiles(t, out, 10*time.Millisecond)
 	far.start()
-	waitFor(t, waitLimit, "the registration to be rejected", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the registration to be rejected", func() (bool, string) {
 		st := far.status()
 		return st.Status == "stuck" && strings.Contains(st.Remedy, "collectors rm far"), st.Reason + st.Remedy
 	})

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // failoverLimit is the p99 limit for the time from killing the leader to the next committed write.
@@ -55,7 +57,7 @@ func TestWritesResumeSoonAfterTheLeaderIsKilled(t *testing.T) {
 // timeToWrite repeats one write until it is acknowledged.
 func timeToWrite(t *testing.T, since time.Time, n *node, name string) time.Duration {
 	t.Helper()
-	waitFor(t, waitLimit, "a write through "+n.name, func() (bool, string) {
+	nodetest.Within(t, waitLimit, "a write through "+n.name, func() (bool, string) {
 		status, body := n.setCluster(name, "one")
 		return status/100 == 2, fmt.Sprintf("%d %s", status, body)
 	})
@@ -65,7 +67,7 @@ func timeToWrite(t *testing.T, since time.Time, n *node, name string) time.Durat
 // awaitVoters waits until one of the nodes reports want voters.
 func awaitVoters(t *testing.T, want int, nodes ...*node) {
 	t.Helper()
-	waitFor(t, waitLimit, fmt.Sprintf("%d voters", want), func() (bool, string) {
+	nodetest.Within(t, waitLimit, fmt.Sprintf("%d voters", want), func() (bool, string) {
 		for _, n := range nodes {
 			var h struct {
 				Voters int `json:"voters"`
@@ -102,7 +104,7 @@ func TestCollectorOnAKilledNodeIsSkippedSoon(t *testing.T) {
 		nodes[2].kill()
 		killed := time.Now()
 		for _, n := range nodes[:2] {
-			waitFor(t, waitLimit, n.name+" to skip c2", func() (bool, string) {
+			nodetest.Within(t, waitLimit, n.name+" to skip c2", func() (bool, string) {
 				state := targetState(n, "c2")
 				return state == "backoff", fmt.Sprintf("target %q", state)
 			})
@@ -111,7 +113,7 @@ func TestCollectorOnAKilledNodeIsSkippedSoon(t *testing.T) {
 		nodes[2].start()
 		nodes[2].awaitReady()
 		for _, n := range nodes[:2] {
-			waitFor(t, waitLimit, n.name+" to use c2 again", func() (bool, string) {
+			nodetest.Within(t, waitLimit, n.name+" to use c2 again", func() (bool, string) {
 				c, _ := n.collector("c2")
 				return c.Alive && targetState(n, "c2") == "ok", fmt.Sprintf("%+v", c)
 			})

@@ -7,6 +7,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 func TestLoopbackCollectorInANetworkOfSeveralHostsIsStuck(t *testing.T) {
@@ -29,7 +31,7 @@ func TestLoopbackCollectorInANetworkOfSeveralHostsIsStuck(t *testing.T) {
 	s := newSamples(82)
 	newProducer(t, out.dir, s).drop(3)
 	for n, remedy := range map[*node]string{sender: "on node n2, set the collector's `address`", owner: "on this node, set the collector's `address`"} {
-		waitFor(t, waitLimit, n.name+" to be stuck", func() (bool, string) {
+		nodetest.Within(t, waitLimit, n.name+" to be stuck", func() (bool, string) {
 			st := n.status()
 			return st.Status == "stuck" && strings.Contains(st.Remedy, remedy), fmt.Sprintf("%+v", st)
 		})
@@ -42,6 +44,6 @@ func TestLoopbackCollectorInANetworkOfSeveralHostsIsStuck(t *testing.T) {
 	owner.startReady()
 	readInbox(t, in.dir, takeAll).await(waitLimit, s.made())
 	for _, n := range []*node{sender, owner} {
-		waitFor(t, waitLimit, n.name+" to be ok", func() (bool, string) { st := n.status(); return st.Status == "ok", fmt.Sprintf("%+v", st) })
+		nodetest.Within(t, waitLimit, n.name+" to be ok", func() (bool, string) { st := n.status(); return st.Status == "ok", fmt.Sprintf("%+v", st) })
 	}
 }

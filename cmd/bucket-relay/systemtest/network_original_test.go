@@ -16,6 +16,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // These tests use fakes of the Node.js programs: collectors and uploaders in a current network, and
@@ -85,7 +87,7 @@ func newRegisteredCollector(t testing.TB, server, ip string, query url.Values, p
 	}
 	g.query.Set("address", ip)
 	var got registerResponse
-	waitFor(t, waitLimit, "the registration of the legacy collector", func() (ok bool, observed string) {
+	nodetest.Within(t, waitLimit, "the registration of the legacy collector", func() (ok bool, observed string) {
 		got, ok, observed = g.register(t.Context())
 		return ok, observed
 	})
@@ -138,7 +140,7 @@ func (g *registeredCollector) heartbeatLoop(ctx context.Context, pace time.Durat
 func (g *registeredCollector) awaitHeartbeats(n int) {
 	g.t.Helper()
 	had := g.heartbeats()
-	waitFor(g.t, waitLimit, "heartbeats of the legacy collector", func() (bool, string) {
+	nodetest.Within(g.t, waitLimit, "heartbeats of the legacy collector", func() (bool, string) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		return sum(g.responses) >= had+n, fmt.Sprintf("%v, failed %q", g.responses, g.failed)
@@ -190,7 +192,7 @@ func legacyClusters(t testing.TB, server string) (table legacyTable) {
 // awaitRemoved waits until no node's table has a collector.
 func awaitRemoved(t testing.TB, limit time.Duration, id string, nodes ...*node) {
 	t.Helper()
-	waitFor(t, limit, "collector "+id+" to be removed", func() (bool, string) {
+	nodetest.Within(t, limit, "collector "+id+" to be removed", func() (bool, string) {
 		for _, n := range nodes {
 			if _, present := n.collector(id); present || n.table().Index == 0 {
 				return false, fmt.Sprintf("%s: %+v", n.name, n.table())
@@ -203,7 +205,7 @@ func awaitRemoved(t testing.TB, limit time.Duration, id string, nodes ...*node) 
 // awaitAbsent waits until all nodes list a collector as absent.
 func awaitAbsent(t testing.TB, limit time.Duration, id string, nodes ...*node) {
 	t.Helper()
-	waitFor(t, limit, "collector "+id+" to be absent", func() (bool, string) {
+	nodetest.Within(t, limit, "collector "+id+" to be absent", func() (bool, string) {
 		for _, n := range nodes {
 			if c, present := n.collector(id); !present || c.Absent == "" {
 				return false, fmt.Sprintf("%s: %+v", n.name, n.table())
@@ -312,7 +314,7 @@ func TestLegacyUploaderDeliversIntoANetwork(t *testing.T) {
 	startAll(nodes...)
 	lb := newBalancer(t, nodes...)
 	var table legacyTable
-	waitFor(t, waitLimit, "both collectors behind the balancer", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "both collectors behind the balancer", func() (bool, string) {
 		table = legacyClusters(t, lb.url)
 		return len(table["c"]) == 2, fmt.Sprintf("%+v", table)
 	})
@@ -335,7 +337,7 @@ func TestLegacyUploaderDeliversIntoANetwork(t *testing.T) {
 		t.Fatalf("drain: %d %s", status, body)
 	}
 	for _, n := range nodes {
-		waitFor(t, waitLimit, "one collector at "+n.name, func() (bool, string) {
+		nodetest.Within(t, waitLimit, "one collector at "+n.name, func() (bool, string) {
 			table = legacyClusters(t, n.admin)
 			_, present := table["c"]["c1"]
 			return len(table["c"]) == 1 && !present, fmt.Sprintf("%+v", table)
@@ -438,7 +440,7 @@ func TestClientsOfALegacyNetworkServer(t *testing.T) {
 	startAll(up, down)
 	up.awaitCollector("ours")
 	mustRelay(t, out, []*inbox{in}, 30)
-	waitFor(t, waitLimit, "the heartbeat is repeated", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the heartbeat is repeated", func() (bool, string) {
 		server.mu.Lock()
 		n := server.registrations["ours"]
 		server.mu.Unlock()
@@ -475,7 +477,7 @@ func TestClientsOfALegacyNetworkServer(t *testing.T) {
 	if !slices.Equal(removed, []string{"ours"}) || len(others) > 0 {
 		t.Error(server.observed())
 	}
-	waitFor(t, waitLimit, "the uploader to drop the collector", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the uploader to drop the collector", func() (bool, string) {
 		_, present := up.collector("ours")
 		return !present, fmt.Sprintf("%+v, %s\n%s", up.table(), up.status().Reason, server.observed())
 	})
@@ -504,7 +506,7 @@ func TestClientsBehindABalancer(t *testing.T) {
 	nodes[1].mustSetCluster("far", "one")
 	nodes[2].kill()
 	mustRelay(t, out, []*inbox{in}, 20)
-	waitFor(t, waitLimit, "the client to have the members' table", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the client to have the members' table", func() (bool, string) {
 		a, b := up.table(), nodes[0].table()
 		return a.Clusters["far"].Mode == "one" && a.Index == b.Index, fmt.Sprintf("%+v\n%+v", a, b)
 	})
@@ -512,7 +514,7 @@ func TestClientsBehindABalancer(t *testing.T) {
 	for i := range 20 {
 		nodes[i%3].mustSetCluster(fmt.Sprintf("x%d", i), "all")
 	}
-	waitFor(t, waitLimit, "the client to have the members' table", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the client to have the members' table", func() (bool, string) {
 		a, b := up.table(), nodes[0].table()
 		return a.Clusters["x19"].Mode == "all" && a.Index == b.Index, fmt.Sprintf("%+v\n%+v", a, b)
 	})

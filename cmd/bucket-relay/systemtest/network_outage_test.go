@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // With two of three nodes killed, files still flow at the same rate to the known collectors, and
@@ -24,7 +26,7 @@ func TestFilesFlowWithoutQuorum(t *testing.T) {
 	nodes[0].awaitCollector("c1")
 	r := readInbox(t, in.dir, takeSome)
 	f := startFlow(t, out, 11, 5*time.Millisecond)
-	waitFor(t, waitLimit, "files to flow", func() (bool, string) { return r.seen() > 20, "" })
+	nodetest.Within(t, waitLimit, "files to flow", func() (bool, string) { return r.seen() > 20, "" })
 	before := f.share(r, span)
 	nodes[1].kill()
 	nodes[2].kill()
@@ -59,7 +61,7 @@ func TestFilesFlowWithoutQuorum(t *testing.T) {
 	nodes[0].kill()
 	nodes[0].start()
 	seen := r.seen()
-	waitFor(t, waitLimit, "files flow after a restart alone", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "files flow after a restart alone", func() (bool, string) {
 		return r.seen() > seen+10, fmt.Sprintf("%d files", r.seen())
 	})
 	f.checkAll(t, out, r)
@@ -88,7 +90,7 @@ func TestNetworkRecoversQuicklyAfterAllNodesAreKilled(t *testing.T) {
 		for _, n := range nodes {
 			n.start()
 		}
-		waitFor(t, waitLimit, "files to flow", func() (bool, string) { return readers[0].seen() > seen, "" })
+		nodetest.Within(t, waitLimit, "files to flow", func() (bool, string) { return readers[0].seen() > seen, "" })
 		files = append(files, time.Since(begun))
 		awaitLeader(t, nodes...)
 		leads = append(leads, time.Since(begun))
@@ -177,7 +179,7 @@ func TestClientFollowsTheNetwork(t *testing.T) {
 		t.Error(err)
 	}
 	far.start()
-	waitFor(t, waitLimit, "the client to load the table from disk", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the client to load the table from disk", func() (bool, string) {
 		_, ok := far.collector("c1")
 		return ok, fmt.Sprintf("%+v", far.table())
 	})
@@ -206,7 +208,7 @@ func TestRestartedClientReceivesQueuedFiles(t *testing.T) {
 	r.await(waitLimit, s.made())
 	r.check(s.made())
 	out.awaitEmpty(waitLimit)
-	waitFor(t, waitLimit, "the collector to be present again", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the collector to be present again", func() (bool, string) {
 		c, present := home.collector("far")
 		return present && c.Absent == "", fmt.Sprintf("%+v", c)
 	})
@@ -229,7 +231,7 @@ func TestLeaveRemovesANodePermanently(t *testing.T) {
 	if code := fourth.awaitEnd(waitLimit).ExitCode(); code != 0 {
 		t.Errorf("exit code %d\n%s", code, fourth.tail())
 	}
-	waitFor(t, waitLimit, "the removal of the departed node's collector", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the removal of the departed node's collector", func() (bool, string) {
 		_, ok := nodes[0].collector("c4")
 		return !ok, fmt.Sprintf("%+v", nodes[0].table())
 	})
@@ -242,12 +244,12 @@ func TestLeaveRemovesANodePermanently(t *testing.T) {
 		t.Errorf("removing a node that is alive: %d %s", status, body)
 	}
 	fourth.kill()
-	waitFor(t, waitLimit, "the dead node can be removed", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the dead node can be removed", func() (bool, string) {
 		status, body := nodes[0].httpDo("DELETE", "/v1/members/n4", "")
 		return status/100 == 2, fmt.Sprintf("%d %s", status, body)
 	})
 	for _, n := range nodes { // a node that still lists the collector would queue files for it
-		waitFor(t, waitLimit, "the removal of the dead node's collector at "+n.name, func() (bool, string) {
+		nodetest.Within(t, waitLimit, "the removal of the dead node's collector at "+n.name, func() (bool, string) {
 			_, ok := n.collector("c4")
 			return !ok, fmt.Sprintf("%+v", n.table())
 		})

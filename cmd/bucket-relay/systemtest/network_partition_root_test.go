@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // healLimit is how long tables may differ after a partition has healed.
@@ -66,7 +68,7 @@ func (iso *partitionedTrio) flow() (stop func()) {
 func (iso *partitionedTrio) checkConverged(t *testing.T, stop func(), acknowledged []string) {
 	t.Helper()
 	healed := time.Now()
-	waitFor(t, healLimit, "every acknowledged write is everywhere", func() (bool, string) {
+	nodetest.Within(t, healLimit, "every acknowledged write is everywhere", func() (bool, string) {
 		var observed strings.Builder
 		ok := true
 		for _, n := range iso.nodes {
@@ -140,7 +142,7 @@ func TestFullPartitionHealsAndLosesNothing(t *testing.T) {
 	iso.cut([]int{0}, []int{1, 2})
 	iso.cut([]int{1}, []int{2})
 	// Wait long enough for gossip to mark all peers as failed, and for raft to back off.
-	waitFor(t, waitLimit, "every node to reject writes", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "every node to reject writes", func() (bool, string) {
 		for _, n := range iso.nodes {
 			if status, _ := n.setCluster("nobody", "one"); status/100 == 2 {
 				return false, n.name + " still writes"

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // The test follows the remedy that the nodes give.
@@ -24,7 +26,7 @@ func TestNodesThatFormedTheirOwnNetworksAreStuck(t *testing.T) {
 		return st.Status == "stuck" && strings.Contains(st.Remedy, "move their data_dir away"), fmt.Sprintf("%+v", st)
 	}
 	for _, n := range nodes {
-		waitFor(t, waitLimit, n.name+" to be stuck", func() (bool, string) { return isStuck(n) })
+		nodetest.Within(t, waitLimit, n.name+" to be stuck", func() (bool, string) { return isStuck(n) })
 	}
 	for _, n := range nodes[1:] {
 		n.stop()
@@ -35,7 +37,7 @@ func TestNodesThatFormedTheirOwnNetworksAreStuck(t *testing.T) {
 	}
 	startAll(nodes[1:]...)
 	for _, n := range nodes {
-		waitFor(t, waitLimit, n.name+" to be in the network of n1", func() (bool, string) {
+		nodetest.Within(t, waitLimit, n.name+" to be in the network of n1", func() (bool, string) {
 			st := n.status()
 			return st.Status == "ok" && st.NetworkID == nodes[0].status().NetworkID, fmt.Sprintf("%+v", st)
 		})

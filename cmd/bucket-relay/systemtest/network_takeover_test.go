@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // idsOf lists the collectors of a cluster, as a node's table has them.
@@ -19,7 +21,7 @@ func (n *node) idsOf(cluster string) (ids []string) {
 // awaitIDs waits until a cluster has count collectors, and returns their IDs.
 func (n *node) awaitIDs(cluster string, count int) (ids []string) {
 	n.w.t.Helper()
-	waitFor(n.w.t, waitLimit, fmt.Sprintf("%d collectors of cluster %s", count, cluster), func() (bool, string) {
+	nodetest.Within(n.w.t, waitLimit, fmt.Sprintf("%d collectors of cluster %s", count, cluster), func() (bool, string) {
 		ids = n.idsOf(cluster)
 		return len(ids) == count, fmt.Sprintf("%+v", n.table())
 	})
@@ -37,7 +39,7 @@ func (n *node) wipe() {
 // awaitCollectorsOf waits until n's table lists count collectors under the current node ID of other.
 func (n *node) awaitCollectorsOf(other *node, count int) {
 	n.w.t.Helper()
-	waitFor(n.w.t, waitLimit, "the collectors to belong to "+other.name, func() (bool, string) {
+	nodetest.Within(n.w.t, waitLimit, "the collectors to belong to "+other.name, func() (bool, string) {
 		self, has := other.status().NodeID, 0
 		for _, cl := range n.table().Clusters {
 			for _, c := range cl.Collectors {

@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // runCommand runs a client command against the node and returns its exit code and both outputs.
@@ -28,7 +30,7 @@ func (n *node) runCommand(args ...string) (code int, out, errText string) {
 func (n *node) awaitTrace(name string, lines ...string) (errText string) {
 	n.w.t.Helper()
 	want := regexp.MustCompile(`^TIME .*\n` + strings.Join(lines, `\n`) + `\n$`)
-	waitFor(n.w.t, waitLimit, "trace of "+name, func() (bool, string) {
+	nodetest.Within(n.w.t, waitLimit, "trace of "+name, func() (bool, string) {
 		code, out, err := n.runCommand("trace", name)
 		errText = err
 		return code == 0 && want.MatchString(out), out + err

@@ -5,6 +5,8 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // Files above 64 KiB stay open during their transfer. However many outboxes have such files, both
@@ -22,7 +24,7 @@ func TestNodesStayWithinALowLimitOfOpenFiles(t *testing.T) {
 		n.wrap = []string{"sh", "-c", fmt.Sprintf(`ulimit -n %d && exec "$@"`, limit), "sh"}
 		n.startReady()
 	}
-	waitFor(t, 2*time.Minute, "all files", func() (bool, string) {
+	nodetest.Within(t, 2*time.Minute, "all files", func() (bool, string) {
 		for _, n := range nodes {
 			if open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.cmd.Process.Pid)); err != nil || len(open) > limit*9/10 {
 				t.Fatalf("the %s has %d of %d files open (%v)", n.name, len(open), limit, err)

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // legacyHost runs real Node.js collectors of one cluster on one address. Each sends a heartbeat
@@ -46,14 +48,14 @@ func (h *legacyHost) start(port string) (p *process, listensAt int) {
 func (h *legacyHost) awaitHeartbeats(n int64) {
 	h.t.Helper()
 	want := h.responses.Load() + n
-	waitFor(h.t, waitLimit, "heartbeats", func() (bool, string) { return h.responses.Load() >= want, "" })
+	nodetest.Within(h.t, waitLimit, "heartbeats", func() (bool, string) { return h.responses.Load() >= want, "" })
 }
 
 // awaitPorts waits until the table has exactly the given ports as present and as absent.
 func (h *legacyHost) awaitPorts(present, absent []int) {
 	h.t.Helper()
 	slices.Sort(present)
-	waitFor(h.t, waitLimit, fmt.Sprintf("ports %v present and %v absent", present, absent), func() (bool, string) {
+	nodetest.Within(h.t, waitLimit, fmt.Sprintf("ports %v present and %v absent", present, absent), func() (bool, string) {
 		collectors := h.node.table().Clusters[h.cluster].Collectors
 		got := map[bool][]int{}
 		for _, c := range collectors {
@@ -129,7 +131,7 @@ func TestNodeJSCollectorSurvivesQuorumLoss(t *testing.T) {
 	nodes[1].kill()
 	nodes[2].kill()
 	want := h.responses.Load() + 3
-	waitFor(t, waitLimit, "heartbeats without a quorum", func() (bool, string) { return h.responses.Load() >= want || !p.running(), "" })
+	nodetest.Within(t, waitLimit, "heartbeats without a quorum", func() (bool, string) { return h.responses.Load() >= want || !p.running(), "" })
 	if !p.running() || strings.Contains(p.output(), "Error") {
 		t.Errorf("the collector exited:\n%s", p.output())
 	}
@@ -139,7 +141,7 @@ func TestNodeJSCollectorSurvivesQuorumLoss(t *testing.T) {
 // program has no id while a heartbeat is in flight.
 func (h *legacyHost) terminate(p *process) {
 	h.t.Helper()
-	waitFor(h.t, waitLimit, "the middle of a second", func() (bool, string) {
+	nodetest.Within(h.t, waitLimit, "the middle of a second", func() (bool, string) {
 		part := time.Duration(time.Now().Nanosecond())
 		return part > 600*time.Millisecond && part < 800*time.Millisecond, ""
 	})

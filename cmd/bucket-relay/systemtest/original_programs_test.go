@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // These tests run the real Node.js programs, and are skipped if those are missing.
@@ -62,7 +64,7 @@ func (o *legacyPrograms) network() string {
 	port := freePort(o.t)
 	p := o.run("bucket-network", fmt.Sprintf("server:{port:%d}, clusters:{port:{start:%d}}", port, freePort(o.t)))
 	server := "http://127.0.0.1:" + strconv.Itoa(port)
-	waitFor(o.t, waitLimit, "the Node.js network server", func() (bool, string) {
+	nodetest.Within(o.t, waitLimit, "the Node.js network server", func() (bool, string) {
 		status, _ := httpGet(o.t.Context(), server+"/clusters")
 		return status == 200, p.output()
 	})
@@ -82,7 +84,7 @@ func (o *legacyPrograms) collector(server, cluster, heartbeat string, port int) 
 // awaitListening waits until a Node.js collector listens, and returns its port.
 func awaitListening(t testing.TB, p *process) (port int) {
 	t.Helper()
-	waitFor(t, waitLimit, "the Node.js collector to listen", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the Node.js collector to listen", func() (bool, string) {
 		_, text, found := strings.Cut(p.output(), "listening on port:")
 		port, _ = strconv.Atoi(strings.TrimSpace(strings.SplitN(text, "\n", 2)[0]))
 		return found && strings.Contains(text, "\n"), p.output()
@@ -126,7 +128,7 @@ func awaitNamed(t testing.TB, dir string, names []string) {
 	for _, name := range names {
 		want[name] = name
 	}
-	waitFor(t, waitLimit, "files in "+dir, func() (bool, string) {
+	nodetest.Within(t, waitLimit, "files in "+dir, func() (bool, string) {
 		got := map[string]string{}
 		entries, err := os.ReadDir(dir)
 		for _, e := range entries {
@@ -183,7 +185,7 @@ func TestNodeJSProgramsInANetwork(t *testing.T) {
 	nodes, out, _ := newHeartbeatTrio(w)
 	out.nexthop = "[ { match: '', cluster: legacy } ]"
 	nodes[0].start()
-	waitFor(t, waitLimit, "a node without a leader", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "a node without a leader", func() (bool, string) {
 		status, body := httpGet(t.Context(), nodes[0].admin+"/healthz")
 		return status == 200, body
 	})
@@ -199,13 +201,13 @@ func TestNodeJSProgramsInANetwork(t *testing.T) {
 	nodes[0].mustSetCluster("empty", "all")
 	box, up := o.uploader(nodes[2].admin, "empty")
 	dropNamed(t, box, []string{"a"})
-	waitFor(t, waitLimit, "the Node.js uploader to retry", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the Node.js uploader to retry", func() (bool, string) {
 		return strings.Count(up.output(), "nexthop not defined") > 2, up.output()
 	})
 	latecomer, p := o.collector(nodes[2].admin, "empty", "", freePort(t))
 	awaitListening(t, p)
 	awaitNamed(t, latecomer, []string{"a"})
-	waitFor(t, waitLimit, "two collectors", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "two collectors", func() (bool, string) {
 		table := legacyClusters(t, nodes[0].admin)
 		return len(table["legacy"]) == 2, fmt.Sprint(table)
 	})

@@ -12,12 +12,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // awaitSpools waits until the node's report of its spools contains text.
 func awaitSpools(t *testing.T, n *node, text string) {
 	t.Helper()
-	waitFor(t, waitLimit, "spools reports "+text, func() (bool, string) {
+	nodetest.Within(t, waitLimit, "spools reports "+text, func() (bool, string) {
 		var s httpapi.Spools
 		n.spools(&s)
 		report := fmt.Sprintf("%+v", s)
@@ -49,7 +50,7 @@ func TestUnmountedOutboxWaitsForItsMount(t *testing.T) {
 	n.stop()
 	w.writeFile(filepath.Join(disk, "file"), "text")
 	n.start()
-	waitFor(t, waitLimit, "the node still waits after a restart", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the node still waits after a restart", func() (bool, string) {
 		_, body := n.httpGet("/readyz")
 		return strings.Contains(body, "is not mounted"), body
 	})
@@ -57,7 +58,7 @@ func TestUnmountedOutboxWaitsForItsMount(t *testing.T) {
 		t.Errorf("the mount point has %v, %v", entries, err)
 	}
 	mustBind(t, disk, out.dir)
-	waitFor(t, waitLimit, "the file to arrive", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the file to arrive", func() (bool, string) {
 		_, err := os.Stat(filepath.Join(in.dir, "file"))
 		return err == nil, n.tail()
 	})
@@ -81,7 +82,7 @@ func TestFilesHiddenByAMountAreReported(t *testing.T) {
 	detach()
 	down.startReady()
 	up.start()
-	waitFor(t, waitLimit, "the hidden file to arrive", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the hidden file to arrive", func() (bool, string) {
 		_, err := os.Stat(filepath.Join(in.dir, "file"))
 		return err == nil, up.tail()
 	})

@@ -14,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // powerCutRun is a relay on disks whose power can be cut.
@@ -188,7 +190,7 @@ func idOf(name string) string {
 // outbox is not enough, because a scan can miss a file that moves.
 func (r *powerCutRun) awaitAll() {
 	r.t.Helper()
-	waitFor(r.t, 2*waitLimit, "all files published", func() (bool, string) {
+	nodetest.Within(r.t, 2*waitLimit, "all files published", func() (bool, string) {
 		if held := r.held(); len(held) > 0 {
 			return false, fmt.Sprintf("%d of %d are held", len(held), r.producer.samples.made())
 		}
@@ -284,7 +286,7 @@ func (r *powerCutRun) cutOnce(d *disk, hit []*node, after time.Duration) {
 	}
 	// Wait until files flow again, so that the next cut hits traffic.
 	before := len(inboxNames(r.t, r.in))
-	waitFor(r.t, waitLimit, "files to flow again", func() (bool, string) {
+	nodetest.Within(r.t, waitLimit, "files to flow again", func() (bool, string) {
 		n, held := len(inboxNames(r.t, r.in)), len(r.held())
 		return n > before || held == 0, fmt.Sprintf("%d in the inbox, %d held", n, held)
 	})

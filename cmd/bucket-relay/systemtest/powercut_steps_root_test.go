@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // powerCutCase describes how to reach a crash point on a disk whose power can be cut.
@@ -128,7 +130,7 @@ func cutAtStep(t *testing.T, point string, nth int, c powerCutCase) {
 // awaitIdleOrDead waits until nothing is left to do, or the owner is dead.
 func (r *powerCutRun) awaitIdleOrDead() {
 	r.t.Helper()
-	waitFor(r.t, waitLimit, "the end of the wave", func() (bool, string) {
+	nodetest.Within(r.t, waitLimit, "the end of the wave", func() (bool, string) {
 		left := append(r.out.waiting(), r.out.claimed()...) // in the order in which files move
 		return !r.owner.running() || len(left) == 0, fmt.Sprintf("left %q", left)
 	})
@@ -154,7 +156,7 @@ func rewrite(r *powerCutRun) {
 	}
 	r.down.kill()
 	r.produce(7, -1)
-	waitFor(r.t, waitLimit, "files claimed and offered", func() (bool, string) {
+	nodetest.Within(r.t, waitLimit, "files claimed and offered", func() (bool, string) {
 		claimed, state := r.out.claimed(), r.up.targetState("in")
 		return !r.owner.running() || len(claimed) == 7 && strings.HasPrefix(state, "backoff"),
 			fmt.Sprintf("%d claimed, collector %s", len(claimed), state)
@@ -184,7 +186,7 @@ func produceTooLarge(r *powerCutRun) {
 // retryTooLarge creates dead letters and retries them one at a time.
 func retryTooLarge(r *powerCutRun) {
 	r.produce(2, tooLarge)
-	waitFor(r.t, waitLimit, "dead files", func() (bool, string) {
+	nodetest.Within(r.t, waitLimit, "dead files", func() (bool, string) {
 		dead := r.deadIDs()
 		return len(dead) >= 2 || !r.owner.running(), fmt.Sprintf("%q", dead)
 	})
@@ -198,7 +200,7 @@ func retryDead(r *powerCutRun) {
 	r.down.stop()
 	r.in.options = nil
 	r.down.startReady()
-	waitFor(r.t, waitLimit, "no dead files", func() (bool, string) {
+	nodetest.Within(r.t, waitLimit, "no dead files", func() (bool, string) {
 		dead := r.deadIDs()
 		for _, id := range dead {
 			r.retryOne(id)
@@ -251,7 +253,7 @@ func dieTwice(r *powerCutRun) {
 		r.t.Fatalf("the collector did not die in a group\n%s", r.down.tail())
 	}
 	r.down.restart(r.crashEnv)
-	waitFor(r.t, waitLimit, "collector ready or dead", func() (bool, string) {
+	nodetest.Within(r.t, waitLimit, "collector ready or dead", func() (bool, string) {
 		status, body := httpGet(r.t.Context(), r.down.admin+"/readyz")
 		return !r.down.running() || status == http.StatusOK, fmt.Sprintf("%d %s", status, body)
 	})

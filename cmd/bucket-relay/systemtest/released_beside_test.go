@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // Networks are upgraded node by node, so released and current nodes must work together in any combination.
@@ -59,7 +61,7 @@ func TestReleasedAndCurrentNodesInOneNetwork(t *testing.T) {
 			// On a busy machine a collector may briefly count as down, and its routing keys move to
 			// the next collector. One round without a split routing key is therefore enough.
 			// Versions that choose collectors differently would split keys in every round.
-			waitFor(t, waitLimit, "each routing key to stay at one collector", func() (bool, string) {
+			nodetest.Within(t, waitLimit, "each routing key to stay at one collector", func() (bool, string) {
 				round := len(files["key"])
 				for i, n := range nodes {
 					for mode := range modes {
@@ -145,7 +147,7 @@ func TestReleasedNetworkIsUpgradedUnderLoad(t *testing.T) {
 			n.bin = ""
 			n.startReady()
 			seen := one.seen()
-			waitFor(t, waitLimit, "files to flow after the upgrade", func() (bool, string) { return one.seen() > seen+50, "" })
+			nodetest.Within(t, waitLimit, "files to flow after the upgrade", func() (bool, string) { return one.seen() > seen+50, "" })
 		}
 		toAll.stop()
 		toOne.stop()
@@ -174,7 +176,7 @@ func TestReleasedAndCurrentClientAndMember(t *testing.T) {
 				var sent []string
 				for round := range 2 {
 					for _, n := range []*node{member, client} {
-						waitFor(t, waitLimit, n.name+" knows both collectors", func() (bool, string) {
+						nodetest.Within(t, waitLimit, n.name+" knows both collectors", func() (bool, string) {
 							table := n.table()
 							return len(table.Clusters["to-client"].Collectors)*len(table.Clusters["to-member"].Collectors) == 1, fmt.Sprintf("%+v", table)
 						})

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 var updateReleased = flag.Bool("update", false, "rewrite the archives of the releases; see testdata/released/make.sh")
@@ -126,7 +128,7 @@ func makeReleased(t *testing.T, rel release) {
 	awaitDead(t, up, 2+2*rel.deadLetters(2))
 	r.makeCutRetry(t, strict)
 	retry(t, up, "half-retried")
-	waitFor(t, waitLimit, "everything is claimed", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "everything is claimed", func() (bool, string) {
 		waiting := r.out.waiting()
 		return len(waiting) == 0, fmt.Sprintf("%q", waiting)
 	})
@@ -161,7 +163,7 @@ func (r *releasedRelay) released(name string, spools ...any) *node {
 // awaitStored waits until the collectors have n files in total.
 func (r *releasedRelay) awaitStored(n int, ids ...string) {
 	r.t.Helper()
-	waitFor(r.t, waitLimit, fmt.Sprintf("%d files at %q", n, ids), func() (bool, string) {
+	nodetest.Within(r.t, waitLimit, fmt.Sprintf("%d files at %q", n, ids), func() (bool, string) {
 		all := 0
 		for _, id := range ids {
 			names, err := listNames(r.ins[id].dir)
@@ -184,7 +186,7 @@ func (r release) deadLetters(collectors int) int {
 
 func awaitDead(t *testing.T, n *node, want int) {
 	t.Helper()
-	waitFor(t, waitLimit, fmt.Sprintf("%d dead letters at %s", want, n.name), func() (bool, string) {
+	nodetest.Within(t, waitLimit, fmt.Sprintf("%d dead letters at %s", want, n.name), func() (bool, string) {
 		dead := listDead(t, n)
 		return len(dead) == want, fmt.Sprintf("%+v", dead)
 	})
@@ -258,7 +260,7 @@ func (r *releasedRelay) makeNetwork(t *testing.T) {
 		t.Fatalf("restore: %d %s", status, response)
 	}
 	client.startReady()
-	waitFor(t, waitLimit, "both collectors", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "both collectors", func() (bool, string) {
 		table := client.table()
 		return len(table.Clusters["to-client"].Collectors)+len(table.Clusters["to-member"].Collectors) == 2, fmt.Sprintf("%+v", table)
 	})

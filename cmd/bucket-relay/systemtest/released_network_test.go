@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // releasedNetworkClusters holds the cluster settings of the archived network. The client's
@@ -82,7 +84,7 @@ func TestReleasedNetworkStateIsKept(t *testing.T) {
 					t.Errorf("%s is %+v, was %+v", n.name, got, want[i])
 				}
 				for j, seen := range nodes {
-					waitFor(t, waitLimit, n.name+" knows the collector of "+seen.name, func() (bool, string) {
+					nodetest.Within(t, waitLimit, n.name+" knows the collector of "+seen.name, func() (bool, string) {
 						c, ok := n.collector(want[j].collector)
 						return ok && c.Port == want[j].port && c.Node == want[j].NodeID && c.Address == seen.net.ip, fmt.Sprintf("%+v", c)
 					})

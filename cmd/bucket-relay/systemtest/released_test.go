@@ -18,6 +18,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // command runs a client command of the current version against the node and returns its standard output.
@@ -48,7 +50,7 @@ type spoolCounts struct {
 // awaitQueued waits until an outbox has want files queued and none in flight.
 func (n *node) awaitQueued(outbox string, want int) (last spoolCounts) {
 	n.w.t.Helper()
-	waitFor(n.w.t, waitLimit, fmt.Sprintf("%d files left in %s", want, outbox), func() (bool, string) {
+	nodetest.Within(n.w.t, waitLimit, fmt.Sprintf("%d files left in %s", want, outbox), func() (bool, string) {
 		var response struct{ Spools []spoolCounts }
 		n.spools(&response)
 		for _, last = range response.Spools {
@@ -120,7 +122,7 @@ func (r *releasedRelay) readAll(more ...string) []recipient {
 func awaitPending(t *testing.T, readers []recipient) {
 	t.Helper()
 	for _, r := range readers {
-		waitFor(t, waitLimit, fmt.Sprintf("%d files in %s", len(r.due), r.label()), func() (bool, string) {
+		nodetest.Within(t, waitLimit, fmt.Sprintf("%d files in %s", len(r.due), r.label()), func() (bool, string) {
 			missing := slices.DeleteFunc(slices.Clone(r.due), func(name string) bool { return len(r.namesOf(name)) > 0 })
 			return len(missing) == 0, fmt.Sprintf("missing %d: %.300q", len(missing), missing)
 		})
@@ -171,7 +173,7 @@ func TestReleasedVersionAfterADowngrade(t *testing.T) {
 		online.startReady()
 		up.startReady()
 		r.store(r.out, "all-late", "one-late", "key-1-late", "both-late")
-		waitFor(t, waitLimit, "the new files to be claimed", func() (bool, string) {
+		nodetest.Within(t, waitLimit, "the new files to be claimed", func() (bool, string) {
 			waiting := r.out.waiting()
 			return len(waiting) == 0, fmt.Sprintf("%q", waiting)
 		})
@@ -179,7 +181,7 @@ func TestReleasedVersionAfterADowngrade(t *testing.T) {
 		offline.startReady()
 		up.bin = released
 		up.start()
-		waitFor(t, waitLimit, "the released version is ready or refuses", func() (bool, string) {
+		nodetest.Within(t, waitLimit, "the released version is ready or refuses", func() (bool, string) {
 			status, body := up.httpGet("/readyz")
 			return status == http.StatusOK || !up.running(), body
 		})
@@ -222,7 +224,7 @@ func TestReleasedClaimsComeFirst(t *testing.T) {
 		}))
 		r.out.options = append(r.out.options, "max_conn: 1")
 		up.startReady()
-		waitFor(t, waitLimit, "all files", func() (bool, string) {
+		nodetest.Within(t, waitLimit, "all files", func() (bool, string) {
 			mu.Lock()
 			defer mu.Unlock()
 			return len(order) >= len(claimed)+len(later), fmt.Sprintf("%d of %d", len(order), len(claimed)+len(later))
@@ -442,7 +444,7 @@ func TestReleasedVersionAfterARowWasWrittenAhead(t *testing.T) {
 	down.bin = crashBinary(t)
 	down.startReady("BUCKET_RELAY_CRASH=S5.spare-filled:1")
 	var names []string
-	waitFor(t, waitLimit, "a file goes into the spare", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "a file goes into the spare", func() (bool, string) {
 		letInboxesIdle()
 		name := fmt.Sprint("a", len(names))
 		names = append(names, name)

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // A node of the first release would stop at a token's log entry, so no token can be created until
@@ -24,12 +26,12 @@ func TestReleasedNodeBlocksTokensUntilUpgraded(t *testing.T) {
 	withKey(key, nodes[:2]...)
 	startAll(nodes...)
 	for _, leads := range []string{"n1", "n3"} {
-		waitFor(t, waitLimit, leads+" to lead", func() (bool, string) {
+		nodetest.Within(t, waitLimit, leads+" to lead", func() (bool, string) {
 			text, err := nodes[0].cli("leader", "transfer", "--to", leads)
 			return err == nil || strings.Contains(text, "leads already"), text
 		})
 		for _, n := range nodes[:2] {
-			waitFor(t, waitLimit, n.name+" to name the node that is old", func() (bool, string) {
+			nodetest.Within(t, waitLimit, n.name+" to name the node that is old", func() (bool, string) {
 				text, err := n.cli("token", "new", "--read")
 				if err == nil {
 					t.Fatalf("%s made a token beside an old node", n.name)
@@ -43,7 +45,7 @@ func TestReleasedNodeBlocksTokensUntilUpgraded(t *testing.T) {
 	old.bin = ""
 	withKey(key, old)
 	old.startReady()
-	waitFor(t, waitLimit, "a token once all are upgraded", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "a token once all are upgraded", func() (bool, string) {
 		text, err := old.cli("token", "new", "--read")
 		return err == nil, text
 	})
@@ -54,14 +56,14 @@ func TestReleasedNodeBlocksTokensUntilUpgraded(t *testing.T) {
 	joinVia(nodes[0], late)
 	late.startReady()
 	late.awaitCollector("c1")
-	waitFor(t, waitLimit, "the leader to say why n4 is outside of raft", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the leader to say why n4 is outside of raft", func() (bool, string) {
 		leader := awaitLeader(t, nodes...)
 		text, _ := leader.cli("members")
 		return strings.Contains(text, "n4: follows the table: its version is too old"), text
 	})
 	nodes[0].mustChange("token", "revoke", id)
 	nodes[1].mustSetCluster("later", "one")
-	waitFor(t, waitLimit, "n4 to follow", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "n4 to follow", func() (bool, string) {
 		_, known := late.table().Clusters["later"]
 		return known, late.tail()
 	})

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // newPair configures one outbox and one inbox with a node each, without starting them.
@@ -80,11 +81,11 @@ func TestInboxIsConsumedWhileCollectorIsDown(t *testing.T) {
 	up.startReady()
 	for down.running() {
 		p.drop(10)
-		waitFor(t, waitLimit, "files delivered or collector dead", func() (bool, string) {
+		nodetest.Within(t, waitLimit, "files delivered or collector dead", func() (bool, string) {
 			return !down.running() || r.seen() == s.made(), fmt.Sprintf("%d of %d", r.seen(), s.made())
 		})
 	}
-	waitFor(t, waitLimit, "inbox consumed", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "inbox consumed", func() (bool, string) {
 		names, err := listNames(in.dir)
 		return err == nil && len(names) == 1, fmt.Sprintf("%q %v", names, err)
 	})
@@ -119,7 +120,7 @@ func TestNameIsUsedAgainBeforeTheFirstFileIsDelivered(t *testing.T) {
 	up.kill()
 	up.restart()
 	down.startReady()
-	waitFor(t, waitLimit, "5 files", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "5 files", func() (bool, string) {
 		return r.seen() == len(ids), fmt.Sprintf("%d files", r.seen())
 	})
 	out.awaitEmpty(waitLimit)
@@ -229,7 +230,7 @@ func TestOutboxClonedWhileItRuns(t *testing.T) {
 	for _, d := range checkDeadSettled(t, up, out) {
 		held = append(held, d.Name[:6])
 	}
-	waitFor(t, waitLimit, "every file published or held", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "every file published or held", func() (bool, string) {
 		want = nil
 		for i := range s.made() {
 			if len(r.namesOf(strconv.Itoa(i))) > 0 || !slices.Contains(held, fmt.Sprintf("%06d", i)) {
@@ -261,7 +262,7 @@ func listDead(t *testing.T, n *node) []deadFile {
 func checkDeadSettled(t *testing.T, n *node, o *outbox) (dead []deadFile) {
 	t.Helper()
 	onDisk := slices.DeleteFunc(o.dead(), func(name string) bool { return strings.Contains(name, "-why.") })
-	waitFor(t, waitLimit, "every dead letter listed", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "every dead letter listed", func() (bool, string) {
 		dead = listDead(t, n)
 		return len(dead) == len(onDisk), fmt.Sprintf("%d listed, %d on the disk", len(dead), len(onDisk))
 	})
@@ -290,7 +291,7 @@ func TestRestoredOutboxMovesSettledFilesToDeadLetters(t *testing.T) {
 	down.startReady()
 	up.restart()
 	r.await(waitLimit, s.made())
-	waitFor(t, waitLimit, "the queue to be empty", func() (bool, string) { // true only after the removals are synced
+	nodetest.Within(t, waitLimit, "the queue to be empty", func() (bool, string) { // true only after the removals are synced
 		var response httpapi.Spools
 		up.spools(&response)
 		return response.Spools[0].Queued+response.Spools[0].InFlight == 0, fmt.Sprintf("%+v", response)

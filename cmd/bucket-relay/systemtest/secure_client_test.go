@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // token signs a token with the network key in the file key, and returns the path of the token file.
@@ -111,7 +112,7 @@ func TestThreatTokenIsLimitedToItsCluster(t *testing.T) {
 	key, nodes, _, _ := startClosedTrio(w)
 	far := w.closedClient("far", w.token(key, "collect:d"), nodes, w.netInbox("far", "c"))
 	far.start()
-	waitFor(t, waitLimit, "both sides to report the rejected token", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "both sides to report the rejected token", func() (bool, string) {
 		member := false
 		for _, n := range nodes {
 			member = member || strings.Contains(n.output(), "token refused") && strings.Contains(n.output(), "collect:d")
@@ -127,11 +128,11 @@ func TestThreatTokenIsLimitedToItsCluster(t *testing.T) {
 	nodes[0].awaitListed("mine")
 	thief := w.closedClient("thief", w.token(key, "collect:c"), nodes, &inbox{t: t, id: "mine", cluster: "c", dir: w.mkdir("stolen")})
 	thief.start()
-	waitFor(t, waitLimit, "the second node to report the conflict", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the second node to report the conflict", func() (bool, string) {
 		return strings.Contains(thief.status().Reason, "belongs to node"), thief.status().Reason
 	})
 	other := w.token(key, "collect:c")
-	waitFor(t, waitLimit, "a leader to reject the removal", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "a leader to reject the removal", func() (bool, string) {
 		text, err := nodes[0].cliWith(other, "collectors", "rm", "mine")
 		if err == nil {
 			t.Fatalf("a token removes the collector of another node:\n%s", text)
@@ -155,7 +156,7 @@ func TestClientNodeReloadsItsToken(t *testing.T) {
 	far.start()
 	awaitStuck := func(fragment string) {
 		t.Helper()
-		waitFor(t, waitLimit, "the client to report "+fragment, func() (bool, string) {
+		nodetest.Within(t, waitLimit, "the client to report "+fragment, func() (bool, string) {
 			st := far.status()
 			return strings.Contains(st.Reason, fragment) && st.Status == "stuck", fmt.Sprintf("%+v", st)
 		})
@@ -199,12 +200,12 @@ func TestThreatImpostorAtAClientNodesAddress(t *testing.T) {
 	impostor := w.closedClient("stranger", w.token(key, "collect:c"), nodes, stolen)
 	impostor.net.ip = far.net.ip
 	impostor.start()
-	waitFor(t, waitLimit, "the impostor to have a certificate", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the impostor to have a certificate", func() (bool, string) {
 		return strings.Contains(impostor.status().Reason, "is the address of collector far"), impostor.status().Reason
 	})
 	s := newSamples(78)
 	newProducer(t, out.dir, s).drop(5)
-	waitFor(t, waitLimit, "the sender sees another node there", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the sender sees another node there", func() (bool, string) {
 		text, _ := nodes[0].cli("spools")
 		return strings.Contains(text, "another node has this address now"), text
 	})
@@ -229,7 +230,7 @@ func TestThreatRevokedCollectTokenReceivesNoFiles(t *testing.T) {
 	far.startReady()
 	nodes[0].awaitListed("far")
 	mustRelay(t, out, append(ins, in), 10)
-	waitFor(t, waitLimit, "the token to list its collector", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the token to list its collector", func() (bool, string) {
 		list, _ := nodes[1].cli("token", "ls")
 		return strings.Contains(list, "far"), list
 	})
@@ -237,14 +238,14 @@ func TestThreatRevokedCollectTokenReceivesNoFiles(t *testing.T) {
 	if _, errText := nodes[1].mustChange("token", "revoke", id); !strings.Contains(errText, "bucket-relay collectors rm far\n") {
 		t.Errorf("token revoke says %q", errText)
 	}
-	waitFor(t, waitLimit, "the sender to learn of the revocation", func() (bool, string) { // the sender uses its own copy of the table
+	nodetest.Within(t, waitLimit, "the sender to learn of the revocation", func() (bool, string) { // the sender uses its own copy of the table
 		text, _ := nodes[0].cli("clusters", "--json")
 		return strings.Contains(text, id), text
 	})
 	s := newSamples(80)
 	newProducer(t, out.dir, s).drop(10)
 	readInbox(t, ins[0].dir, takeAll).await(waitLimit, s.made())
-	waitFor(t, waitLimit, "the remedy", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the remedy", func() (bool, string) {
 		text, _ := nodes[0].cli("spools")
 		return strings.Contains(text, "its token was revoked") && strings.Contains(text, "bucket-relay token new --collect c"), text
 	})
@@ -299,7 +300,7 @@ func TestNodeJSProgramsInAClosedNetwork(t *testing.T) {
 	nodes[0].awaitListed("c1", "c2")
 	dir, p := o.collector(nodes[2].admin, "legacy", "* * * * * *", freePort(t))
 	awaitListening(t, p)
-	waitFor(t, waitLimit, "its registration", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "its registration", func() (bool, string) {
 		text, _ := nodes[0].cli("collectors")
 		return strings.Contains(text, "legacy"), text
 	})
@@ -315,7 +316,7 @@ func TestNodeJSProgramsInAClosedNetwork(t *testing.T) {
 	nodes[0].net.plainFrom = ""
 	nodes[0].startReady()
 	dropNamed(t, out.dir, []string{"c"})
-	waitFor(t, waitLimit, "the remedy", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the remedy", func() (bool, string) {
 		text, _ := nodes[0].cli("spools")
 		return strings.Contains(text, "plain_from"), text
 	})
@@ -335,7 +336,7 @@ func TestClientNodeKeepsItsCollectorsWhenTheNetworkIsClosed(t *testing.T) {
 	startAll(append(nodes, far)...)
 	nodes[0].awaitCollectors("c1", "c2")
 	var id string
-	waitFor(t, waitLimit, "the collector of the client node", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the collector of the client node", func() (bool, string) {
 		for _, c := range nodes[0].table().Clusters["c"].Collectors {
 			if c.Node == far.status().NodeID {
 				id = c.ID
@@ -372,7 +373,7 @@ func TestClientNodeKeepsItsCollectorsWhenTheNetworkIsClosed(t *testing.T) {
 	r.check(s.made())
 	out.awaitEmpty(waitLimit)
 	// Senders use the members' table, so the client's own copy may lag behind the files.
-	waitFor(t, waitLimit, "the client node has its collector "+id, func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the client node has its collector "+id, func() (bool, string) {
 		c, known := far.collector(id)
 		return known && c.Node == far.status().NodeID, fmt.Sprintf("%+v", far.table())
 	})

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // The wide token stays valid, so the sender still has connections that the old certificate proved.
@@ -29,7 +31,7 @@ func TestNarrowedTokenStopsTheFilesOfTheDroppedCluster(t *testing.T) {
 	s := newSamples(81)
 	newProducer(t, toB.dir, s).drop(5)
 	mustRelay(t, toA, []*inbox{a}, 5)
-	waitFor(t, waitLimit, "the sender to name the missing scope", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the sender to name the missing scope", func() (bool, string) {
 		for _, name := range listFiles(t, b.dir) {
 			if !strings.HasPrefix(name, ".") {
 				t.Fatalf("a node with a token for cluster a received %s of cluster b", name)
@@ -42,7 +44,7 @@ func TestNarrowedTokenStopsTheFilesOfTheDroppedCluster(t *testing.T) {
 	if text, _ := home.cli("queue", "ls", "--json"); !strings.Contains(text, "token new --collect a --collect b`") {
 		t.Errorf("queue ls has another remedy:\n%s", text)
 	}
-	waitFor(t, waitLimit, "the client to report its inbox as stuck", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the client to report its inbox as stuck", func() (bool, string) {
 		_, text := far.httpDo(http.MethodGet, "/v1/spools", "")
 		return strings.Count(text, `"stuck"`) == 1 && strings.Contains(text, "not registered"), text
 	})

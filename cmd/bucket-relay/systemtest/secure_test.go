@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // networkKey generates a network key and returns the path of its file.
@@ -51,7 +53,7 @@ func (n *node) cliCommand(args ...string) *exec.Cmd {
 // would not go to these collectors.
 func (n *node) awaitListed(ids ...string) {
 	n.w.t.Helper()
-	waitFor(n.w.t, waitLimit, n.name+" to know "+strings.Join(ids, ", "), func() (bool, string) {
+	nodetest.Within(n.w.t, waitLimit, n.name+" to know "+strings.Join(ids, ", "), func() (bool, string) {
 		text, _ := n.cli("collectors")
 		for _, id := range ids {
 			if !strings.Contains(text, id) {
@@ -90,7 +92,7 @@ func TestThreatNetworkKeyRejectsUnauthenticatedPeers(t *testing.T) {
 	joinVia(nodes[0], outsider)
 	withKey(w.networkKey("other-key"), outsider)
 	outsider.start()
-	waitFor(t, waitLimit, "both sides to report different network keys", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "both sides to report different network keys", func() (bool, string) {
 		return strings.Contains(outsider.output(), "another network key") && strings.Contains(nodes[0].output(), "another network key"), outsider.tail()
 	})
 	if text, _ := nodes[0].cli("members"); strings.Contains(text, "stranger") {
@@ -180,7 +182,7 @@ func TestReleasedNodesAddAndRotateANetworkKeyWithoutLoss(t *testing.T) {
 			flows()
 		}
 	}
-	waitFor(t, waitLimit, "all nodes to have only the second network key", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "all nodes to have only the second network key", func() (bool, string) {
 		text, err := nodes[1].cli("key", "status")
 		return err == nil && strings.Contains(text, "3 of 3 nodes") && strings.Count(text, "k:") == 1, text
 	})

@@ -16,13 +16,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // mustChange runs a command that changes the network. It retries while there is no leader or
 // quorum, which can happen on a busy machine.
 func (n *node) mustChange(args ...string) (out, errText string) {
 	n.w.t.Helper()
-	waitFor(n.w.t, waitLimit, fmt.Sprintf("%q at %s", args, n.name), func() (bool, string) {
+	nodetest.Within(n.w.t, waitLimit, fmt.Sprintf("%q at %s", args, n.name), func() (bool, string) {
 		var stdout, stderr strings.Builder
 		cmd := n.cliCommand(args...)
 		cmd.Stdout, cmd.Stderr = &stdout, &stderr
@@ -102,7 +104,7 @@ func TestThreatRevokedTokenIsRejectedEverywhere(t *testing.T) {
 	startAll(nodes[:3]...)
 	startAll(late)
 	nodes[3].awaitListed("c1")
-	waitFor(t, waitLimit, "n4 to follow", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "n4 to follow", func() (bool, string) {
 		text, _ := late.cli("members")
 		return strings.Count(text, " follower ") == 1 && strings.Count(text, " voter ") == 2, text
 	})
@@ -136,7 +138,7 @@ func TestThreatRevokedTokenIsRejectedEverywhere(t *testing.T) {
 		nodes[2].mustChange("token", "revoke", id)
 		revokedAt := time.Now()
 		for _, n := range nodes {
-			waitFor(t, waitLimit, n.name+" to refuse the token", func() (bool, string) {
+			nodetest.Within(t, waitLimit, n.name+" to refuse the token", func() (bool, string) {
 				status, body := n.requestWithToken(client, text, http.MethodGet, n.https("/v1/status"), "")
 				return status == http.StatusUnauthorized && strings.Contains(body, "revoked"), body
 			})
@@ -144,7 +146,7 @@ func TestThreatRevokedTokenIsRejectedEverywhere(t *testing.T) {
 		return time.Since(revokedAt)
 	}
 	took := durations{revoke(id, text)}
-	waitFor(t, waitLimit, "the requests in flight to end", func() (bool, string) { return len(polled) == 1 && len(upload) == 1, "" })
+	nodetest.Within(t, waitLimit, "the requests in flight to end", func() (bool, string) { return len(polled) == 1 && len(upload) == 1, "" })
 	if err := <-upload; err == nil {
 		t.Error("an upload with a revoked token was accepted")
 	}
@@ -162,7 +164,7 @@ func TestThreatRevokedTokenIsRejectedEverywhere(t *testing.T) {
 	if !strings.Contains(list, id) || !strings.Contains(list, other) || strings.Count(list, "revoked") != len(took) || strings.Contains(list, text) {
 		t.Errorf("token ls:\n%s", list)
 	}
-	waitFor(t, waitLimit, "the revocation of an unknown token to fail", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the revocation of an unknown token to fail", func() (bool, string) {
 		out, err := late.cli("token", "revoke", "0000000000000000")
 		return err != nil && strings.Contains(out, "no record"), out
 	})
@@ -172,7 +174,7 @@ func TestThreatRevokedTokenIsRejectedEverywhere(t *testing.T) {
 		n.stop()
 	}
 	late.start()
-	waitFor(t, waitLimit, "n4 alone to refuse the token", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "n4 alone to refuse the token", func() (bool, string) {
 		status, body := late.requestWithToken(client, text, http.MethodGet, late.https("/v1/status"), "")
 		return status == http.StatusUnauthorized && strings.Contains(body, "revoked"), body
 	})
@@ -283,7 +285,7 @@ func TestTokenCreatedDuringKeyRotationWorksEverywhere(t *testing.T) {
 	ahead.net.expect = 1
 	joinVia(ahead, behind)
 	before := w.networkKey("key")
-	waitFor(t, waitLimit, "the next second, so that the new network key is newer", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the next second, so that the new network key is newer", func() (bool, string) {
 		made, err := os.Stat(before)
 		return err == nil && time.Now().Unix() > made.ModTime().Unix(), ""
 	})
@@ -300,7 +302,7 @@ func TestTokenCreatedDuringKeyRotationWorksEverywhere(t *testing.T) {
 	withKey(both, ahead)
 	withKey(before, behind)
 	startAll(ahead, behind)
-	waitFor(t, waitLimit, "both nodes to report their network keys", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "both nodes to report their network keys", func() (bool, string) {
 		text, _ := ahead.cli("key", "status")
 		return strings.Contains(text, "1 of 2 nodes; missing: behind") && strings.Contains(text, "2 of 2 nodes"), text
 	})

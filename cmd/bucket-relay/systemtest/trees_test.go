@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // put writes a file and its parent directories into the outbox. The content is the path.
@@ -25,7 +27,7 @@ func (o *outbox) put(path string) {
 // awaitFile waits until a file written by put is at the same path in the inbox.
 func (in *inbox) awaitFile(path string) {
 	in.t.Helper()
-	waitFor(in.t, waitLimit, path+" in inbox "+in.id, func() (bool, string) {
+	nodetest.Within(in.t, waitLimit, path+" in inbox "+in.id, func() (bool, string) {
 		body, err := os.ReadFile(filepath.Join(in.dir, path))
 		return string(body) == path, fmt.Sprintf("%q, %v", body, err)
 	})
@@ -34,7 +36,7 @@ func (in *inbox) awaitFile(path string) {
 // stuckFor waits until the node reports a collector as stuck, and returns "reason: remedy".
 func (n *node) stuckFor(collector string) (remedy string) {
 	n.w.t.Helper()
-	waitFor(n.w.t, waitLimit, "stuck files for "+collector, func() (bool, string) {
+	nodetest.Within(n.w.t, waitLimit, "stuck files for "+collector, func() (bool, string) {
 		var response struct {
 			Spools []struct {
 				Targets []struct{ Collector, Status, Reason, Remedy string }
@@ -81,7 +83,7 @@ func TestSubdirectoriesArePreserved(t *testing.T) {
 	if remedy := up.stuckFor("legacy"); !strings.Contains(remedy, "legacy/x") {
 		t.Errorf("remedy %q", remedy)
 	}
-	waitFor(t, waitLimit, "a file at the legacy collector", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "a file at the legacy collector", func() (bool, string) {
 		_, err := os.Stat(filepath.Join(legacy.dir, "legacy-y"))
 		return err == nil, fmt.Sprint(err)
 	})
@@ -89,7 +91,7 @@ func TestSubdirectoriesArePreserved(t *testing.T) {
 	if legacy.puts["legacy/x"] > 0 {
 		t.Error("the legacy collector was sent a file that it would lose")
 	}
-	waitFor(t, waitLimit, "the receipt in the trace of "+files[0], func() (bool, string) {
+	nodetest.Within(t, waitLimit, "the receipt in the trace of "+files[0], func() (bool, string) {
 		got := string(up.command("trace", files[0]))
 		return strings.Contains(got, "was delivered to collector deep"), got
 	})

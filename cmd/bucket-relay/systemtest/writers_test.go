@@ -14,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // The test runs all write patterns at once.
@@ -37,7 +39,7 @@ func TestNoHalfWrittenFileIsClaimed(t *testing.T) {
 	}
 	wg.Wait()
 	r.await(waitLimit, s.made())
-	waitFor(t, waitLimit, "only hidden files are left", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "only hidden files are left", func() (bool, string) {
 		left := slices.DeleteFunc(out.waiting(), isHidden)
 		return len(left)+len(out.claimed()) == 0, fmt.Sprintf("%q %q", left, out.claimed())
 	})
@@ -267,7 +269,7 @@ func awaitLaterFiles(t *testing.T, out *outbox, in *inbox, prefix, mode string) 
 // awaitWaitingFor waits until the outbox reports a waiting file with a reason that contains word.
 func awaitWaitingFor(t *testing.T, n *node, word string) {
 	t.Helper()
-	waitFor(t, waitLimit, "reason with "+word, func() (bool, string) {
+	nodetest.Within(t, waitLimit, "reason with "+word, func() (bool, string) {
 		spool := outboxOf(n)
 		for _, reason := range spool.Waiting {
 			if strings.Contains(reason.Reason, word) {
