@@ -7,11 +7,11 @@
 // TestMain builds the command with the Go toolchain, so the tests need nothing but Go. To test a
 // prebuilt binary instead, set BUCKET_RELAY_BINARY to the path of a file named bucket-relay.
 //
-//   - A process (harness_test.go) is a running program that a test can stop or kill.
+//   - A process (harness_process_test.go) is a running program that a test can stop or kill.
 //   - A world (harness_world_test.go) is a temporary directory with outboxes, inboxes and nodes.
 //     It writes the configuration files of its nodes.
 //   - harness_network_test.go adds members and client nodes, each on its own loopback address.
-//   - A producer (harness_files_test.go) writes sample files whose names determine their content.
+//   - A producer (harness_producer_test.go) writes sample files whose names determine their content.
 //   - A reader (harness_reader_test.go) consumes an inbox and checks that no file was lost,
 //     duplicated or truncated.
 //

@@ -48,10 +48,3 @@ func TestLargeFileResumesAfterADisconnect(t *testing.T) {
 		t.Errorf("%d bytes arrived, of %d, %v; equal: %v", len(got), len(body), err, bytes.Equal(got, body))
 	}
 }
-
-// remaining returns the number of bytes until the cut. It is negative after the cut.
-func (c *cutProxy) remaining() int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.left
-}

@@ -48,6 +48,13 @@ func (c *cutProxy) cutAfter(n int64) {
 	c.left = n
 }
 
+// remaining returns the number of bytes until the cut. It is negative after the cut.
+func (c *cutProxy) remaining() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.left
+}
+
 func (c *cutProxy) acceptLoop(ln net.Listener) {
 	for {
 		client, err := ln.Accept()
