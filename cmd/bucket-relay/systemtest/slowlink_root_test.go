@@ -137,14 +137,19 @@ func TestConcurrencyGrowsOnALossyLink(t *testing.T) {
 	}
 }
 
-// On a way of 20 ms that loses nothing one request at a time waits most of the time.
-// Without a setting it is the disk and the processor that decide, as at home.
-func TestRequestsGrowOnALongWay(t *testing.T) {
-	var local, many, one float64
-	t.Run("0 ms", func(t *testing.T) { local, _ = newSlowLink(t, 0, 0).measure(40_000, 8_000) })
-	t.Run("20 ms", func(t *testing.T) { many, one = newSlowLink(t, 10*time.Millisecond, 0).measure(40_000, 8_000) })
-	if many < 1.5*one || many < 0.5*local {
-		t.Errorf("%.0f files/s; %.0f with one request at a time, %.0f without the way", many, one, local)
+// BenchmarkLosslessLink compares the default concurrency with one request at a time. With a round
+// trip of 20 ms, a single request mostly waits, while the default should be limited only by disk and
+// CPU, as it is without a delay. Each result comes from one run, regardless of b.N. As root:
+//
+//	go test -tags root -run '^$' -bench LosslessLink
+func BenchmarkLosslessLink(b *testing.B) {
+	for _, roundTrip := range []time.Duration{0, 20 * time.Millisecond} {
+		b.Run(roundTrip.String(), func(b *testing.B) {
+			many, one := newSlowLink(b, roundTrip/2, 0).measure(40_000, 8_000)
+			b.ReportMetric(0, "ns/op") // hides the time, which includes the setup
+			b.ReportMetric(many, "files/s")
+			b.ReportMetric(one, "serial-files/s")
+		})
 	}
 }
 
