@@ -71,7 +71,7 @@ func (s *state) clusterPut(index uint64, b ClusterPut) (Result, error) {
 	if known {
 		next = *old
 	}
-	if err := next.change(b); err != nil {
+	if err := next.update(b); err != nil {
 		return Result{}, err
 	}
 	if known && next.Mode == old.Mode && next.FailoverAfter == old.FailoverAfter && keyText(next) == keyText(*old) {
@@ -82,8 +82,8 @@ func (s *state) clusterPut(index uint64, b ClusterPut) (Result, error) {
 	return Result{Changed: true}, nil
 }
 
-// change applies the non-empty fields of b.
-func (c *Cluster) change(b ClusterPut) error {
+// update applies the non-empty fields of b.
+func (c *Cluster) update(b ClusterPut) error {
 	switch b.Mode {
 	case "":
 	case ModeAll, ModeOne, ModeKey:
@@ -99,7 +99,7 @@ func (c *Cluster) change(b ClusterPut) error {
 		}
 		re, err := regexp.Compile(b.Key)
 		if err != nil {
-			return fail(ErrInvalid, "key %.100q: %s", b.Key, complaint(err))
+			return fail(ErrInvalid, "key %.100q: %s", b.Key, regexpProblem(err))
 		}
 		c.Key = re
 	}
@@ -116,9 +116,9 @@ func (c *Cluster) change(b ClusterPut) error {
 	return nil
 }
 
-// complaint describes a regexp error in text that is stable across Go releases, because replicas
+// regexpProblem describes a regexp error in text that is stable across Go releases, because replicas
 // may be built with different releases.
-func complaint(err error) string {
+func regexpProblem(err error) string {
 	if se := (*syntax.Error)(nil); errors.As(err, &se) {
 		return string(se.Code)
 	}
@@ -238,8 +238,8 @@ func (s *state) nodeDelete(index uint64, b NodeDelete) (Result, error) {
 	if found {
 		s.nodes = slices.Delete(slices.Clone(s.nodes), at, at+1)
 	}
-	for _, there := range gone {
-		c, _ := s.collector(there.cluster, there.id)
+	for _, atHost := range gone {
+		c, _ := s.collector(atHost.cluster, atHost.id)
 		s.deleteCollector(index, c)
 	}
 	return Result{Changed: true}, nil

@@ -43,7 +43,7 @@ func TestClusterPut(t *testing.T) {
 			Cluster{Mode: ModeOne, FailoverAfter: DefaultFailoverAfter}, "", false},
 		{"only the time", []Body{ClusterPut{Name: "c", Mode: ModeOne}}, ClusterPut{Name: "c", FailoverAfterMS: 7 * 24 * 3600 * 1000},
 			Cluster{Mode: ModeOne, FailoverAfter: 7 * 24 * time.Hour}, "", false},
-		{"collectors stay", []Body{own("i", "n", 1)}, ClusterPut{Name: "c", Mode: ModeOne},
+		{"collectors stay", []Body{nodePut("i", "n", 1)}, ClusterPut{Name: "c", Mode: ModeOne},
 			Cluster{Mode: ModeOne, FailoverAfter: DefaultFailoverAfter, Collectors: []Collector{{ID: "i"}}}, "", false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -104,7 +104,7 @@ func TestRefusals(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			r := newReplica(t)
-			r.must(key, own("i", "n", 1), ext("e", 2))
+			r.must(key, nodePut("i", "n", 1), externalPut("e", 2))
 			r.mustFail(tc.want, tc.body)
 		})
 	}
@@ -123,7 +123,7 @@ func TestClusterDelete(t *testing.T) {
 
 func TestCollectorState(t *testing.T) {
 	r := newReplica(t)
-	r.must(own("i", "n", 1))
+	r.must(nodePut("i", "n", 1))
 	for _, tc := range []struct {
 		body    CollectorState
 		changed bool
@@ -142,21 +142,21 @@ func TestCollectorState(t *testing.T) {
 
 func TestCollectorDeleteLeavesTheCluster(t *testing.T) {
 	r := newReplica(t)
-	r.must(own("i", "n", 1))
+	r.must(nodePut("i", "n", 1))
 	if res := r.must(CollectorDelete{ID: "i"}); !res.Changed || res.Collector.ID != "i" {
 		t.Errorf("%+v", res)
 	}
 	if c, ok := r.View().Table.Clusters["c"]; !ok || len(c.Collectors) != 0 {
 		t.Errorf("%+v, %v", c, ok)
 	}
-	if res := r.must(own("j", "m", 1)); res.Collector.Port != 1 {
+	if res := r.must(nodePut("j", "m", 1)); res.Collector.Port != 1 {
 		t.Errorf("the address is not free again: %+v", res)
 	}
 }
 
 func TestTheSilentAreDeleted(t *testing.T) {
 	r := newReplica(t)
-	r.must(ext("e", 1), own("i", "n", 2))
+	r.must(externalPut("e", 1), nodePut("i", "n", 2))
 	last := r.Beats()["e"].Last.UnixMilli()
 	for _, tc := range []struct {
 		name    string
@@ -168,9 +168,9 @@ func TestTheSilentAreDeleted(t *testing.T) {
 		{"silent since that very moment", CollectorDelete{ID: "e", IfSilentSinceMS: last}, true},
 	} {
 		res := r.must(tc.body)
-		_, there := r.View().Table.Collector(tc.body.ID)
-		if res.Changed != tc.deleted || there == tc.deleted {
-			t.Errorf("%s: %+v, still there %v", tc.name, res, there)
+		_, atHost := r.View().Table.Collector(tc.body.ID)
+		if res.Changed != tc.deleted || atHost == tc.deleted {
+			t.Errorf("%s: %+v, still there %v", tc.name, res, atHost)
 		}
 	}
 	if beats := r.Beats(); len(beats) != 0 {
@@ -180,9 +180,9 @@ func TestTheSilentAreDeleted(t *testing.T) {
 
 func TestHeartbeats(t *testing.T) {
 	r := newReplica(t)
-	put := ext("e", 1)
+	put := externalPut("e", 1)
 	put.EveryMS = 5000
-	r.must(put, own("i", "n", 2), ext("f", 3))
+	r.must(put, nodePut("i", "n", 2), externalPut("f", 3))
 	table := r.View().Table
 	res, err := r.run(Command{ReqID: "late", Time: noon.Add(time.Hour), Body: Heartbeat{IDs: []CollectorID{"none", "e", "i", "e"}}})
 	if err != nil || res.Changed {
@@ -232,11 +232,11 @@ func TestNodes(t *testing.T) {
 
 func TestNodeDeleteTakesItsCollectorsAlong(t *testing.T) {
 	r := newReplica(t)
-	client := ext("client", 4)
+	client := externalPut("client", 4)
 	client.Node = "n"
-	other := own("j", "n", 2)
+	other := nodePut("j", "n", 2)
 	other.Cluster = "d"
-	r.must(NodePut{Node{ID: "n", Name: "n1"}}, own("i", "n", 1), other, own("k", "m", 3), client)
+	r.must(NodePut{Node{ID: "n", Name: "n1"}}, nodePut("i", "n", 1), other, nodePut("k", "m", 3), client)
 	view := r.View()
 	if res := r.must(NodeDelete{ID: "n"}); !res.Changed || res.Index != r.index {
 		t.Errorf("%+v", res)
@@ -270,7 +270,7 @@ func TestWordsOfFailuresAreBounded(t *testing.T) {
 	} {
 		r := newReplica(t)
 		_, err := r.do(b)
-		if err == nil || len(err.Error()) > maxFailure {
+		if err == nil || len(err.Error()) > maxFailureBytes {
 			t.Errorf("%T: %d bytes", b, len(err.Error()))
 		}
 		restored(t, r.snapshot(), r.index)

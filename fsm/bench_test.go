@@ -11,17 +11,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// spread says how the collectors of a benchmark lie over clusters and hosts.
-type spread struct{ clusters, hosts int }
+// layout says how the collectors of a benchmark lie over clusters and hosts.
+type layout struct{ clusters, hosts int }
 
-// spreads are a usual network and the corners: all in one cluster, each in one
+// layouts are a usual network and the corners: all in one cluster, each in one
 // of its own, all at one address.
-var spreads = []spread{{100, 250}, {1, 250}, {10000, 250}, {100, 1}}
+var layouts = []layout{{100, 250}, {1, 250}, {10000, 250}, {100, 1}}
 
-func (s spread) String() string { return fmt.Sprintf("clusters=%d/hosts=%d", s.clusters, s.hosts) }
+func (s layout) String() string { return fmt.Sprintf("clusters=%d/hosts=%d", s.clusters, s.hosts) }
 
 // put is the registration of the i-th collector.
-func (s spread) put(i int) CollectorPut {
+func (s layout) put(i int) CollectorPut {
 	host := i % s.hosts
 	return CollectorPut{
 		ID: CollectorID(fmt.Sprintf("collector-%05d", i)), Cluster: ClusterName(fmt.Sprintf("cluster-%05d", i%s.clusters)),
@@ -30,7 +30,7 @@ func (s spread) put(i int) CollectorPut {
 }
 
 // mustFill returns a state with 10,000 collectors, 1,000 nodes and a full table of requests.
-func mustFill(tb testing.TB, s spread) (*FSM, uint64) {
+func mustFill(tb testing.TB, s layout) (*FSM, uint64) {
 	tb.Helper()
 	f, index := New(), uint64(0)
 	apply := func(b Body) {
@@ -54,7 +54,7 @@ func mustFill(tb testing.TB, s spread) (*FSM, uint64) {
 }
 
 // bodies are commands that meet what mustFill has filled in, the i-th of its log.
-func (s spread) bodies() map[string]func(i int) Body {
+func (s layout) bodies() map[string]func(i int) Body {
 	return map[string]func(i int) Body{
 		"again": func(i int) Body { return s.put(i % 10000) },
 		"drain": func(i int) Body {
@@ -87,7 +87,7 @@ func entries(tb testing.TB, index *uint64, n int, body func(i int) Body) []*raft
 }
 
 func BenchmarkApply(b *testing.B) {
-	for _, s := range spreads {
+	for _, s := range layouts {
 		f, index := mustFill(b, s)
 		for name, body := range s.bodies() {
 			b.Run(name+"/"+s.String(), func(b *testing.B) {
@@ -107,7 +107,7 @@ func BenchmarkApply(b *testing.B) {
 // tells whether it copies or parses all there is: 10,000 collectors are 1 MB.
 func TestACommandDoesNotPayForTheSizeOfTheTable(t *testing.T) {
 	const most = 32 << 10 // bytes a command
-	for _, s := range spreads {
+	for _, s := range layouts {
 		f, index := mustFill(t, s)
 		f.View()
 		for name, body := range s.bodies() {
@@ -130,7 +130,7 @@ func TestACommandDoesNotPayForTheSizeOfTheTable(t *testing.T) {
 // BenchmarkView looks after every command, which is the worst case for a view.
 // What it costs is the difference to the same command of BenchmarkApply.
 func BenchmarkView(b *testing.B) {
-	for _, s := range spreads {
+	for _, s := range layouts {
 		f, index := mustFill(b, s)
 		b.Run("drain/"+s.String(), func(b *testing.B) {
 			logs := entries(b, &index, b.N, s.bodies()["drain"])
@@ -144,7 +144,7 @@ func BenchmarkView(b *testing.B) {
 }
 
 func BenchmarkSnapshot(b *testing.B) {
-	f, _ := mustFill(b, spreads[0])
+	f, _ := mustFill(b, layouts[0])
 	var file bytes.Buffer
 	if _, err := f.s.freeze().write(&file); err != nil {
 		b.Fatal(err)

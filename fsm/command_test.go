@@ -140,8 +140,8 @@ func TestDecodeSeesEveryBitThatIsWrong(t *testing.T) {
 	}
 }
 
-// grown is a body with a field that no version has.
-type grown struct {
+// bodyWithExtraField is a body with a field that no version has.
+type bodyWithExtraField struct {
 	NodeDelete
 	More int `json:"more"`
 }
@@ -154,7 +154,7 @@ func TestEncodeRefusesWhatDecodeWouldNotTake(t *testing.T) {
 		"request id of 65 bytes": {ReqID: strings.Repeat("r", 65), Body: NodeDelete{ID: "n"}},
 		"request id not UTF-8":   {ReqID: "\xff", Body: NodeDelete{ID: "n"}},
 		"no body":                {ReqID: "r"},
-		"a body of another make": {ReqID: "r", Body: grown{NodeDelete{ID: "n"}, 1}},
+		"a body of another make": {ReqID: "r", Body: bodyWithExtraField{NodeDelete{ID: "n"}, 1}},
 		"body larger than 1 MiB": {ReqID: "r", Body: NodeDelete{ID: big}},
 		"actor of 1 MiB":         {ReqID: "r", Actor: big, Body: NodeDelete{ID: "n"}},
 	} {
@@ -230,7 +230,7 @@ func FuzzDecode(f *testing.F) {
 			t.Fatalf("%#v reads back as %#v, %v", c, back, err)
 		}
 		r := newReplica(t)
-		r.must(own("i", "n", 0), ext("a", 0))
+		r.must(nodePut("i", "n", 0), externalPut("a", 0))
 		if _, err := r.run(c); errors.Is(err, ErrUnknownCommand) {
 			t.Fatal(err)
 		}

@@ -48,17 +48,17 @@ var failureCodes = map[string]error{
 	"invalid": ErrInvalid, "not-found": ErrNotFound, "taken": ErrTaken, "in-use": ErrInUse, "no-port": ErrNoPort,
 }
 
-// maxFailure limits the length of a failure message, which is stored in the state and may quote
+// maxFailureBytes limits the length of a failure message, which is stored in the state and may quote
 // untrusted input.
-const maxFailure = 500 // bytes
+const maxFailureBytes = 500 // bytes
 
 // fail returns the error for a rejected command. Its text is stored in the replicated state, so the
 // messages that Apply produces must never be reworded. That includes those of CheckIdent and
 // CheckAddress. Package network rewords the unclear ones for display.
 func fail(sentinel error, format string, args ...any) error {
 	text := fmt.Sprintf("%s: %s", sentinel, fmt.Sprintf(format, args...))
-	if len(text) > maxFailure {
-		text = strings.ToValidUTF8(text[:maxFailure], "")
+	if len(text) > maxFailureBytes {
+		text = strings.ToValidUTF8(text[:maxFailureBytes], "")
 	}
 	for code, err := range failureCodes {
 		if errors.Is(sentinel, err) {

@@ -10,9 +10,9 @@ const maxPort = 65535
 // index looks up collectors by id, host or node. It is derived from the clusters and is not stored
 // in snapshots.
 type index struct {
-	home  map[CollectorID]ClusterName
-	hosts map[string][]slot // by normalized host, sorted; ports are unique
-	nodes map[string][]slot // by node id, sorted; omits collectors without a node
+	clusterOf map[CollectorID]ClusterName
+	hosts     map[string][]slot // by normalized host, sorted; ports are unique
+	nodes     map[string][]slot // by node id, sorted; omits collectors without a node
 }
 
 // slot is a port in use.
@@ -24,7 +24,7 @@ type slot struct {
 }
 
 func newIndex() index {
-	return index{home: map[CollectorID]ClusterName{}, hosts: map[string][]slot{}, nodes: map[string][]slot{}}
+	return index{clusterOf: map[CollectorID]ClusterName{}, hosts: map[string][]slot{}, nodes: map[string][]slot{}}
 }
 
 func slotOf(c Collector) slot { return slot{c.Port, c.ID, c.Cluster, c.Node} }
@@ -34,16 +34,16 @@ func (a slot) compare(b slot) int {
 }
 
 func (x *index) add(c Collector) {
-	x.home[c.ID] = c.Cluster
-	insertSlot(x.hosts, plainHost(c.Address), slotOf(c))
+	x.clusterOf[c.ID] = c.Cluster
+	insertSlot(x.hosts, normalizeHost(c.Address), slotOf(c))
 	if c.Node != "" {
 		insertSlot(x.nodes, c.Node, slotOf(c))
 	}
 }
 
 func (x *index) remove(c Collector) {
-	delete(x.home, c.ID)
-	removeSlot(x.hosts, plainHost(c.Address), slotOf(c))
+	delete(x.clusterOf, c.ID)
+	removeSlot(x.hosts, normalizeHost(c.Address), slotOf(c))
 	removeSlot(x.nodes, c.Node, slotOf(c))
 }
 
@@ -62,15 +62,15 @@ func removeSlot(m map[string][]slot, key string, s slot) {
 	}
 }
 
-// from returns the slots with a port of at least p.
-func from(slots []slot, p int) []slot {
+// slotsFrom returns the slots with a port of at least p.
+func slotsFrom(slots []slot, p int) []slot {
 	at, _ := slices.BinarySearchFunc(slots, p, func(s slot, p int) int { return cmp.Compare(s.port, p) })
 	return slots[at:]
 }
 
 // at returns the collector at a normalized host and port.
 func (x *index) at(host string, port int) (CollectorID, bool) {
-	if s := from(x.hosts[host], port); len(s) > 0 && s[0].port == port {
+	if s := slotsFrom(x.hosts[host], port); len(s) > 0 && s[0].port == port {
 		return s[0].id, true
 	}
 	return "", false
@@ -79,11 +79,11 @@ func (x *index) at(host string, port int) (CollectorID, bool) {
 // freePort returns the lowest port from start that is not in skip and is not used at the host or by
 // the node. It returns 0 if no port is free.
 func (x *index) freePort(host, node string, start int, skip map[int]bool) int {
-	there, own := from(x.hosts[host], start), from(x.nodes[node], start)
+	atHost, own := slotsFrom(x.hosts[host], start), slotsFrom(x.nodes[node], start)
 	for p := start; p <= maxPort; p++ {
 		taken := skip[p]
-		for len(there) > 0 && there[0].port == p {
-			there, taken = there[1:], true
+		for len(atHost) > 0 && atHost[0].port == p {
+			atHost, taken = atHost[1:], true
 		}
 		for len(own) > 0 && own[0].port == p {
 			own, taken = own[1:], true
@@ -99,7 +99,7 @@ func (x *index) freePort(host, node string, start int, skip map[int]bool) int {
 // matches any port. Among several matches, it returns the lowest id.
 func (x *index) registered(cluster ClusterName, node, host string, port int) (CollectorID, bool) {
 	var found CollectorID
-	for _, s := range from(x.hosts[host], port) {
+	for _, s := range slotsFrom(x.hosts[host], port) {
 		if port != 0 && s.port != port {
 			break
 		}

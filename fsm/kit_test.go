@@ -67,24 +67,24 @@ func (r *replica) must(bodies ...Body) Result {
 // mustFail applies a body that is to end with an error and to change nothing.
 func (r *replica) mustFail(want error, b Body) {
 	r.tb.Helper()
-	before := r.rest()
+	before := r.encodeWithoutRequests()
 	res, err := r.do(b)
 	if !errors.Is(err, want) || res.Changed {
 		r.tb.Errorf("%#v: %+v, %v, want %v", b, res, err, want)
 	}
-	if after := r.rest(); !bytes.Equal(before, after) {
+	if after := r.encodeWithoutRequests(); !bytes.Equal(before, after) {
 		r.tb.Errorf("%#v: ended with %v and changed\n%s\nto\n%s", b, err, before, after)
 	}
 }
 
-// rest renders the state without what every command changes.
-func (r *replica) rest() []byte {
+// encodeWithoutRequests renders the state without what every command changes.
+func (r *replica) encodeWithoutRequests() []byte {
 	z := r.s.freeze()
 	z.Applied, z.requests = 1<<60, nil
 	return mustWrite(r.tb, z)
 }
 
-func mustWrite(tb testing.TB, z frozen) []byte {
+func mustWrite(tb testing.TB, z frozenState) []byte {
 	tb.Helper()
 	var b bytes.Buffer
 	if _, err := z.write(&b); err != nil {
@@ -132,15 +132,15 @@ func (r *replica) mustCollector(id CollectorID) Collector {
 // memorySink is a raft.SnapshotSink in memory. It fails after room bytes, unless that is 0.
 type memorySink struct {
 	bytes.Buffer
-	room              int
+	limit             int
 	closed, cancelled bool
 }
 
-var errNoRoom = errors.New("no room")
+var errSinkFull = errors.New("no room")
 
 func (s *memorySink) Write(b []byte) (int, error) {
-	if s.room > 0 && s.Len()+len(b) > s.room {
-		return 0, errNoRoom
+	if s.limit > 0 && s.Len()+len(b) > s.limit {
+		return 0, errSinkFull
 	}
 	return s.Buffer.Write(b)
 }
@@ -171,11 +171,11 @@ func golden(t *testing.T, name string, got []byte) []byte {
 	return want
 }
 
-// own is a registration by a node, ext one by somebody outside.
-func own(id CollectorID, node string, port int) CollectorPut {
+// nodePut is a registration by a node, ext one by somebody outside.
+func nodePut(id CollectorID, node string, port int) CollectorPut {
 	return CollectorPut{ID: id, Cluster: "c", Node: node, Address: "10.0.0.1", Port: port}
 }
 
-func ext(id CollectorID, port int) CollectorPut {
+func externalPut(id CollectorID, port int) CollectorPut {
 	return CollectorPut{ID: id, Cluster: "c", Address: "10.0.0.9", Port: port, External: true}
 }

@@ -64,12 +64,12 @@ func (f *FSM) applyLocked(index uint64, cmd Command) Outcome {
 	out := Outcome{Result: res, Err: err}
 	f.s.requests.put(cmd.ReqID, out)
 	if res.Changed {
-		f.announceLocked()
+		f.notifyLocked()
 	}
 	return out
 }
 
-func (f *FSM) announceLocked() {
+func (f *FSM) notifyLocked() {
 	close(f.changed)
 	f.changed = make(chan struct{})
 }
@@ -78,14 +78,14 @@ func (f *FSM) announceLocked() {
 // clusters. Later calls copy nothing.
 func (f *FSM) View() View {
 	f.mu.RLock()
-	v, shown := f.s.view(), f.s.isShown()
+	v, published := f.s.view(), f.s.isPublished()
 	f.mu.RUnlock()
-	if shown {
+	if published {
 		return v
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.s.show()
+	f.s.publish()
 	return f.s.view()
 }
 
@@ -108,7 +108,7 @@ func (f *FSM) Collector(id CollectorID) (Collector, bool) {
 func (f *FSM) CollectorAt(address string, port int) (Collector, bool) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	id, _ := f.s.index.at(plainHost(address), port)
+	id, _ := f.s.index.at(normalizeHost(address), port)
 	return f.s.collector("", id)
 }
 

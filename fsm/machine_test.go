@@ -21,7 +21,7 @@ func TestAnUnknownCommandStopsTheReplicaForGood(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newReplica(t)
-			r.must(own("i", "n", 1))
+			r.must(nodePut("i", "n", 1))
 			snapshot, before, changed := r.snapshot(), r.View(), r.Changed()
 			out := r.Apply(&raft.Log{Index: 2, Data: data}).(*Outcome)
 			if !errors.Is(out.Err, ErrUnknownCommand) || !errors.Is(r.Failed(), ErrUnknownCommand) || !strings.Contains(out.Err.Error(), "log entry 2") {
@@ -29,7 +29,7 @@ func TestAnUnknownCommandStopsTheReplicaForGood(t *testing.T) {
 			}
 			refuses := func() {
 				t.Helper()
-				if _, err := r.do(own("j", "n", 2)); !errors.Is(err, ErrUnknownCommand) {
+				if _, err := r.do(nodePut("j", "n", 2)); !errors.Is(err, ErrUnknownCommand) {
 					t.Errorf("a command after it: %v", err)
 				}
 				if _, err := r.Snapshot(); !errors.Is(err, ErrUnknownCommand) {
@@ -58,7 +58,7 @@ func TestAHealthyReplicaHasNotFailed(t *testing.T) {
 
 func TestEntriesThatAreNoCommandsArePassedOver(t *testing.T) {
 	r := newReplica(t)
-	r.must(own("i", "n", 1))
+	r.must(nodePut("i", "n", 1))
 	index, sum := r.Hash()
 	for _, kind := range []raft.LogType{raft.LogNoop, raft.LogBarrier, raft.LogConfiguration} {
 		if out := r.Apply(&raft.Log{Index: 2, Type: kind, Data: []byte("x")}).(*Outcome); *out != (Outcome{}) {
@@ -85,17 +85,17 @@ func TestChanged(t *testing.T) {
 		body   Body
 		closed bool
 	}{
-		{"table", own("j", "n", 2), true},
+		{"table", nodePut("j", "n", 2), true},
 		{"node", NodePut{Node{ID: "m", Name: "m"}}, true},
 		{"network", NetworkInit{NetworkID: "net"}, true},
-		{"nothing new", own("i", "n", 1), false},
+		{"nothing new", nodePut("i", "n", 1), false},
 		{"heartbeat", Heartbeat{IDs: []CollectorID{"e"}}, false},
-		{"a registration that is a heartbeat", ext("e", 3), false},
+		{"a registration that is a heartbeat", externalPut("e", 3), false},
 		{"error", CollectorDelete{ID: "none"}, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			r := newReplica(t)
-			r.must(own("i", "n", 1), ext("e", 3))
+			r.must(nodePut("i", "n", 1), externalPut("e", 3))
 			changed := r.Changed()
 			_, _ = r.do(tc.body) // the error case is meant
 			if isClosed(changed) != tc.closed {
@@ -130,11 +130,11 @@ func TestViewsNeverChange(t *testing.T) {
 	}
 	keep()
 	for _, b := range []Body{
-		NetworkInit{NetworkID: "net"}, own("b", "n", 1), own("d", "n", 2), own("a", "m", 3), own("c", "m", 4),
-		own("b", "n", 5), CollectorState{ID: "c", State: StateDraining}, ext("e", 6), CollectorDelete{ID: "a"},
-		with(own("b", "n", 5), func(b *CollectorPut) { b.Cluster = "x" }), ClusterPut{Name: "c", Mode: ModeKey, Key: "k"},
+		NetworkInit{NetworkID: "net"}, nodePut("b", "n", 1), nodePut("d", "n", 2), nodePut("a", "m", 3), nodePut("c", "m", 4),
+		nodePut("b", "n", 5), CollectorState{ID: "c", State: StateDraining}, externalPut("e", 6), CollectorDelete{ID: "a"},
+		with(nodePut("b", "n", 5), func(b *CollectorPut) { b.Cluster = "x" }), ClusterPut{Name: "c", Mode: ModeKey, Key: "k"},
 		NodePut{Node{ID: "n", Name: "n1"}}, NodePut{Node{ID: "m", Name: "m1"}}, NodePut{Node{ID: "m", Name: "m2"}},
-		NodeDelete{ID: "m"}, CollectorDelete{ID: "b"}, ClusterDelete{Name: "x"}, own("z", "n", 7), NodeDelete{ID: "n"},
+		NodeDelete{ID: "m"}, CollectorDelete{ID: "b"}, ClusterDelete{Name: "x"}, nodePut("z", "n", 7), NodeDelete{ID: "n"},
 	} {
 		r.must(b)
 		keep()
@@ -156,7 +156,7 @@ func viewText(v View) string {
 
 func TestAViewAfterNothingCopiesNothing(t *testing.T) {
 	r := newReplica(t)
-	r.must(own("i", "n", 1))
+	r.must(nodePut("i", "n", 1))
 	r.View()
 	if n := testing.AllocsPerRun(100, func() { r.View() }); n != 0 {
 		t.Errorf("%v allocations", n)
@@ -168,7 +168,7 @@ func TestAViewAfterNothingCopiesNothing(t *testing.T) {
 func TestReadersSeeNoHalfChange(t *testing.T) {
 	r := newReplica(t)
 	mover := func(i int) Body {
-		return with(own("mover", "m", 1), func(b *CollectorPut) { b.Cluster = ClusterName(fmt.Sprint("m", i%3)) })
+		return with(nodePut("mover", "m", 1), func(b *CollectorPut) { b.Cluster = ClusterName(fmt.Sprint("m", i%3)) })
 	}
 	r.must(mover(0))
 	done := make(chan struct{})
@@ -176,7 +176,7 @@ func TestReadersSeeNoHalfChange(t *testing.T) {
 	for range 3 {
 		wg.Go(func() {
 			for !isClosed(done) {
-				checkWhole(t, r.View())
+				checkConsistent(t, r.View())
 				r.Hash()
 				r.Beats()
 				_ = r.Failed()
@@ -184,14 +184,14 @@ func TestReadersSeeNoHalfChange(t *testing.T) {
 		})
 	}
 	for i := range 300 {
-		r.must(mover(i), own("a", "n", 2), with(own("b", "n", 3), func(b *CollectorPut) { b.Cluster = "d" }))
+		r.must(mover(i), nodePut("a", "n", 2), with(nodePut("b", "n", 3), func(b *CollectorPut) { b.Cluster = "d" }))
 		r.must(NodeDelete{ID: "n"})
 	}
 	close(done)
 	wg.Wait()
 }
 
-func checkWhole(t *testing.T, v View) {
+func checkConsistent(t *testing.T, v View) {
 	movers := 0
 	for name, c := range v.Table.Clusters {
 		for _, m := range c.Collectors {
@@ -212,7 +212,7 @@ func checkWhole(t *testing.T, v View) {
 
 func TestAnOutcomeBelongsToTheCaller(t *testing.T) {
 	r := newReplica(t)
-	entry := r.entry(Command{ReqID: "one", Time: noon, Body: own("i", "n", 1)})
+	entry := r.entry(Command{ReqID: "one", Time: noon, Body: nodePut("i", "n", 1)})
 	first := r.Apply(entry).(*Outcome)
 	want := *first
 	*first = Outcome{Err: errors.New("spoiled")}
@@ -242,7 +242,7 @@ func TestHashCoversEverything(t *testing.T) {
 	r := newReplica(t)
 	note("nothing", r)
 	for _, b := range []Body{
-		NetworkInit{NetworkID: "net"}, ClusterPut{Name: "c"}, ext("e", 1), Heartbeat{IDs: []CollectorID{"e"}}, NodePut{Node{ID: "n", Name: "n1"}},
+		NetworkInit{NetworkID: "net"}, ClusterPut{Name: "c"}, externalPut("e", 1), Heartbeat{IDs: []CollectorID{"e"}}, NodePut{Node{ID: "n", Name: "n1"}},
 		CollectorState{ID: "e", State: StateDraining},
 	} {
 		r.must(b)

@@ -31,7 +31,7 @@ func (s *state) collectorPut(index uint64, at time.Time, b CollectorPut) (Result
 	if s.view().HasToken(b.Token) {
 		next.Token, s.byToken = b.Token, true
 	}
-	if err := s.givePort(&next, old, known, b); err != nil {
+	if err := s.assignPort(&next, old, known, b); err != nil {
 		return Result{}, err
 	}
 	if b.External {
@@ -91,7 +91,7 @@ func (b CollectorPut) every() time.Duration {
 func (s *state) registered(b CollectorPut) (Collector, bool, error) {
 	id := b.ID
 	if id == "" {
-		if id, known := s.index.registered(b.Cluster, b.Node, plainHost(b.Address), b.Port); known {
+		if id, known := s.index.registered(b.Cluster, b.Node, normalizeHost(b.Address), b.Port); known {
 			c, _ := s.collector(b.Cluster, id)
 			return c, true, nil
 		}
@@ -111,9 +111,9 @@ func ownerOf(c Collector) string {
 	return "node " + c.Node
 }
 
-// givePort checks the requested port or allocates one, using only the table.
-func (s *state) givePort(next *Collector, old Collector, known bool, b CollectorPut) error {
-	host := plainHost(next.Address)
+// assignPort checks the requested port or allocates one, using only the table.
+func (s *state) assignPort(next *Collector, old Collector, known bool, b CollectorPut) error {
+	host := normalizeHost(next.Address)
 	if b.Port != 0 {
 		if id, taken := s.index.at(host, b.Port); taken && id != next.ID {
 			return fail(ErrTaken, "%s is the address of collector %s", next.HostPort(), id)

@@ -35,7 +35,7 @@ func (s *state) collectorReplace(index uint64, at time.Time, b CollectorReplace)
 	}
 	// The port is settled before the first change, so that the registration below cannot fail.
 	place := Collector{ID: old.ID, Node: put.Node, Address: put.Address, Port: put.Port}
-	if err := s.givePort(&place, old, true, put); err != nil {
+	if err := s.assignPort(&place, old, true, put); err != nil {
 		return Result{}, err
 	}
 	put.Port = place.Port

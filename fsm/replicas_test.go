@@ -42,7 +42,7 @@ var anyBody = rapid.Custom(func(t *rapid.T) Body {
 	case 8:
 		return NodeDelete{ID: anyNode.Draw(t, "node")}
 	case 9:
-		ends := noon.Add(rapid.SampledFrom([]time.Duration{-keepToken - time.Second, 0, time.Hour}).Draw(t, "ends"))
+		ends := noon.Add(rapid.SampledFrom([]time.Duration{-tokenRetention - time.Second, 0, time.Hour}).Draw(t, "ends"))
 		return TokenPut{Token{ID: anyNode.Draw(t, "token"), Scopes: []string{"read"}, ExpiresMS: ends.UnixMilli()}}
 	case 10:
 		return TokenRevoke{ID: anyNode.Draw(t, "token")}
@@ -68,7 +68,7 @@ var anyCommand = rapid.Custom(func(t *rapid.T) Command {
 	return Command{
 		ReqID: fmt.Sprint(rapid.IntRange(0, 400).Draw(t, "request")),
 		Time: noon.Add(time.Duration(rapid.IntRange(-5000, 5000).Draw(t, "ms"))*time.Millisecond +
-			rapid.SampledFrom([]time.Duration{0, 0, 0, -2 * keepToken}).Draw(t, "long ago")),
+			rapid.SampledFrom([]time.Duration{0, 0, 0, -2 * tokenRetention}).Draw(t, "long ago")),
 		Body: anyBody.Draw(t, "body"),
 	}
 })
@@ -122,7 +122,7 @@ func checkInvariants(t *rapid.T, r *replica) {
 	beats := r.Beats()
 	for name, cl := range r.s.clusters {
 		for i, c := range cl.Collectors {
-			where := fmt.Sprint(plainHost(c.Address), " ", c.Port)
+			where := fmt.Sprint(normalizeHost(c.Address), " ", c.Port)
 			if other, taken := at[where]; taken {
 				t.Fatalf("%s and %s are both at %s", other, c.ID, where)
 			}

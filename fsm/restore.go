@@ -23,7 +23,7 @@ func (f *FSM) Restore(r io.ReadCloser) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.s = s
-	f.announceLocked()
+	f.notifyLocked()
 	return nil
 }
 
@@ -34,7 +34,7 @@ func ReadSnapshot(r io.Reader) (View, map[CollectorID]Beat, error) {
 	if err != nil {
 		return View{}, nil, err
 	}
-	s.show()
+	s.publish()
 	return s.view(), s.beats, nil
 }
 
@@ -48,7 +48,7 @@ func readState(r io.Reader) (*state, error) {
 
 // parseSnapshot reads and validates a whole snapshot. The input is untrusted.
 func parseSnapshot(r io.Reader) (*state, error) {
-	in := &summedReader{r: bufio.NewReaderSize(r, 64<<10), sum: sha256.New()}
+	in := &hashingReader{r: bufio.NewReaderSize(r, 64<<10), sum: sha256.New()}
 	head := make([]byte, len(snapshotMagic)+1)
 	if _, err := io.ReadFull(in, head); err != nil {
 		return nil, fmt.Errorf("read header: %w", err)
@@ -83,20 +83,20 @@ func parseSnapshot(r io.Reader) (*state, error) {
 	return p.s, nil
 }
 
-// summedReader hashes what is read through it.
-type summedReader struct {
+// hashingReader hashes what is read through it.
+type hashingReader struct {
 	r   *bufio.Reader
 	sum hash.Hash
 }
 
-func (r *summedReader) Read(b []byte) (int, error) {
+func (r *hashingReader) Read(b []byte) (int, error) {
 	n, err := r.r.Read(b)
 	r.sum.Write(b[:n])
 	return n, err
 }
 
 // record reads one record. It checks the length before allocating.
-func (r *summedReader) record() (kind byte, raw []byte, err error) {
+func (r *hashingReader) record() (kind byte, raw []byte, err error) {
 	var head [5]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return 0, nil, err
@@ -153,8 +153,8 @@ func (p *parser) record(kind byte, raw []byte) error {
 	return fmt.Errorf("unknown record type %d", kind)
 }
 
-// sorted checks that a record's sort key is greater than the previous one.
-func (p *parser) sorted(key string) error {
+// checkOrder checks that a record's sort key is greater than the previous one.
+func (p *parser) checkOrder(key string) error {
 	if key <= p.key {
 		return fmt.Errorf("%.100q is out of order after %.100q", key, p.key)
 	}
@@ -188,7 +188,7 @@ func (p *parser) cluster(raw []byte) error {
 	if err := strictJSON(raw, &r); err != nil {
 		return err
 	}
-	if err := p.sorted(string(r.Name)); err != nil {
+	if err := p.checkOrder(string(r.Name)); err != nil {
 		return err
 	}
 	if err := CheckIdent(string(r.Name)); err != nil {
@@ -198,7 +198,7 @@ func (p *parser) cluster(raw []byte) error {
 	if r.Mode == "" || r.FailoverMS <= 0 {
 		return fmt.Errorf("cluster %s lacks mode or failover_after", r.Name)
 	}
-	if err := c.change(ClusterPut{Name: r.Name, Mode: r.Mode, Key: r.Key, FailoverAfterMS: r.FailoverMS}); err != nil {
+	if err := c.update(ClusterPut{Name: r.Name, Mode: r.Mode, Key: r.Key, FailoverAfterMS: r.FailoverMS}); err != nil {
 		return err
 	}
 	p.s.clusters[r.Name], p.s.dirty[r.Name] = &c, struct{}{}
@@ -211,7 +211,7 @@ func (p *parser) collector(raw []byte) error {
 		return err
 	}
 	// Sort by cluster, then by id. Names cannot contain the separator byte.
-	if err := p.sorted(string(c.Cluster) + "\x00" + string(c.ID)); err != nil {
+	if err := p.checkOrder(string(c.Cluster) + "\x00" + string(c.ID)); err != nil {
 		return err
 	}
 	if err := c.check(); err != nil {
@@ -224,10 +224,10 @@ func (p *parser) collector(raw []byte) error {
 	if !ok {
 		return fmt.Errorf("collector %s belongs to unknown cluster %s", c.ID, c.Cluster)
 	}
-	if _, twice := p.s.index.home[c.ID]; twice {
+	if _, duplicate := p.s.index.clusterOf[c.ID]; duplicate {
 		return fmt.Errorf("duplicate collector %s", c.ID)
 	}
-	if other, taken := p.s.index.at(plainHost(c.Address), c.Port); taken {
+	if other, taken := p.s.index.at(normalizeHost(c.Address), c.Port); taken {
 		return fmt.Errorf("collectors %s and %s are both at %s", other, c.ID, c.HostPort())
 	}
 	if c.External {
@@ -244,7 +244,7 @@ func (p *parser) node(raw []byte) error {
 	if err := strictJSON(raw, &n); err != nil {
 		return err
 	}
-	if err := p.sorted(n.ID); err != nil {
+	if err := p.checkOrder(n.ID); err != nil {
 		return err
 	}
 	p.s.nodes = append(p.s.nodes, n)
@@ -256,7 +256,7 @@ func (p *parser) beat(raw []byte) error {
 	if err := strictJSON(raw, &r); err != nil {
 		return err
 	}
-	if err := p.sorted(string(r.ID)); err != nil {
+	if err := p.checkOrder(string(r.ID)); err != nil {
 		return err
 	}
 	c, ok := p.s.collector("", r.ID)
@@ -275,10 +275,10 @@ func (p *parser) request(raw []byte) error {
 	if r.ReqID == "" || len(r.ReqID) > maxReqID || len(p.s.requests.ring) == maxRequests {
 		return fmt.Errorf("request %.100q has an invalid id or exceeds the number of stored requests", r.ReqID)
 	}
-	if f := r.Failure; f != nil && (failureCodes[f.Code] == nil || len(f.Text) > maxFailure) {
+	if f := r.Failure; f != nil && (failureCodes[f.Code] == nil || len(f.Text) > maxFailureBytes) {
 		return fmt.Errorf("invalid stored error with code %.100q and %d bytes of text", f.Code, len(f.Text))
 	}
-	if _, twice := p.s.requests.get(r.ReqID); twice {
+	if _, duplicate := p.s.requests.get(r.ReqID); duplicate {
 		return fmt.Errorf("duplicate request %.100q", r.ReqID)
 	}
 	p.s.requests.put(r.ReqID, r.outcome())
@@ -290,7 +290,7 @@ func (p *parser) token(raw []byte) error {
 	if err := strictJSON(raw, &t); err != nil {
 		return err
 	}
-	if err := p.sorted(t.ID); err != nil {
+	if err := p.checkOrder(t.ID); err != nil {
 		return err
 	}
 	p.s.tokens = append(p.s.tokens, t)
@@ -344,7 +344,7 @@ func CopySnapshot(w io.Writer, r io.Reader, to Target) error {
 	}
 	s.keepTokens(to.Tokens) // first, because collectors refer to tokens
 	for _, c := range to.Collectors {
-		if err := s.keep(to.Index, c, to.Beats[c.ID]); err != nil {
+		if err := s.keepCollector(to.Index, c, to.Beats[c.ID]); err != nil {
 			return fmt.Errorf("keep collector %s: %w", c.ID, err)
 		}
 	}
@@ -354,12 +354,12 @@ func CopySnapshot(w io.Writer, r io.Reader, to Target) error {
 	return err
 }
 
-// keep adds a collector to the table, replacing any with the same id or the same address and port.
-func (s *state) keep(index uint64, c Collector, beat Beat) error {
+// keepCollector adds a collector to the table, replacing any with the same id or the same address and port.
+func (s *state) keepCollector(index uint64, c Collector, beat Beat) error {
 	if old, known := s.collector("", c.ID); known {
 		s.deleteCollector(index, old)
 	}
-	if id, taken := s.index.at(plainHost(c.Address), c.Port); taken {
+	if id, taken := s.index.at(normalizeHost(c.Address), c.Port); taken {
 		other, _ := s.collector("", id)
 		s.deleteCollector(index, other)
 	}

@@ -11,20 +11,20 @@ import (
 	"testing"
 )
 
-// closer tells whether it was closed.
-type closer struct {
+// closeRecorder tells whether it was closed.
+type closeRecorder struct {
 	io.Reader
 	closed bool
 }
 
-func (c *closer) Close() error { c.closed = true; return nil }
+func (c *closeRecorder) Close() error { c.closed = true; return nil }
 
-// mustRefuse restores something bad over a replica, which has to stay as it was.
-func mustRefuse(t *testing.T, r *replica, name string, snapshot []byte) {
+// mustReject restores something bad over a replica, which has to stay as it was.
+func mustReject(t *testing.T, r *replica, name string, snapshot []byte) {
 	t.Helper()
 	_, before := r.Hash()
 	changed := r.Changed()
-	in := &closer{Reader: bytes.NewReader(snapshot)}
+	in := &closeRecorder{Reader: bytes.NewReader(snapshot)}
 	if err := r.Restore(in); !errors.Is(err, ErrBadSnapshot) || !in.closed {
 		t.Errorf("%s: %v, closed %v", name, err, in.closed)
 	}
@@ -34,24 +34,24 @@ func mustRefuse(t *testing.T, r *replica, name string, snapshot []byte) {
 }
 
 func TestRestoreReplacesEverything(t *testing.T) {
-	r := full(t)
+	r := populatedReplica(t)
 	snapshot := r.snapshot()
 	other := newReplica(t)
-	other.must(own("x", "y", 1), ClusterPut{Name: "gone"}, NodePut{Node{ID: "y", Name: "y"}}, ext("old", 2))
-	in := &closer{Reader: bytes.NewReader(snapshot)}
+	other.must(nodePut("x", "y", 1), ClusterPut{Name: "gone"}, NodePut{Node{ID: "y", Name: "y"}}, externalPut("old", 2))
+	in := &closeRecorder{Reader: bytes.NewReader(snapshot)}
 	if err := other.Restore(in); err != nil || !in.closed {
 		t.Fatal(err, in.closed)
 	}
 	if !bytes.Equal(other.snapshot(), snapshot) || viewText(other.View()) != viewText(r.View()) {
 		t.Errorf("restored as %s", viewText(other.View()))
 	}
-	if _, err := other.do(own("x2", "y", 1)); err != nil {
+	if _, err := other.do(nodePut("x2", "y", 1)); err != nil {
 		t.Errorf("an address of before is still taken: %v", err)
 	}
 }
 
 func TestRestoreSeesAllDamage(t *testing.T) {
-	r := full(t)
+	r := populatedReplica(t)
 	good := r.snapshot()
 	for i := range good {
 		bad := bytes.Clone(good)
@@ -65,8 +65,8 @@ func TestRestoreSeesAllDamage(t *testing.T) {
 			t.Fatalf("cut at %d: %v", n, err)
 		}
 	}
-	mustRefuse(t, r, "one byte more", append(bytes.Clone(good), 0))
-	mustRefuse(t, r, "twice", append(bytes.Clone(good), good...))
+	mustReject(t, r, "one byte more", append(bytes.Clone(good), 0))
+	mustReject(t, r, "twice", append(bytes.Clone(good), good...))
 }
 
 // records makes a snapshot with the right lengths, count and digest of any records.
@@ -107,7 +107,7 @@ func TestRestoreTakesNothingOnTrust(t *testing.T) {
 	if err := New().Restore(io.NopCloser(bytes.NewReader(good.file()))); err != nil {
 		t.Fatal(err)
 	}
-	r := full(t)
+	r := populatedReplica(t)
 	// Each case replaces the text of one record, or its kind too.
 	for _, tc := range []struct {
 		name string
@@ -159,28 +159,28 @@ func TestRestoreTakesNothingOnTrust(t *testing.T) {
 	} {
 		bad := append(records{}, good...)
 		bad[tc.at].kind, bad[tc.at].text = tc.kind, tc.text
-		mustRefuse(t, r, tc.name, bad.file())
+		mustReject(t, r, tc.name, bad.file())
 	}
 	headless := append(append(records{}, good[1:7]...), records{{255, `{"records":6}`}}...)
-	mustRefuse(t, r, "without a header", headless.file())
-	twice := append(append(append(records{}, good[:7]...), good[6]), records{{255, `{"records":8}`}}...)
-	mustRefuse(t, r, "request twice", twice.file())
+	mustReject(t, r, "without a header", headless.file())
+	duplicate := append(append(append(records{}, good[:7]...), good[6]), records{{255, `{"records":8}`}}...)
+	mustReject(t, r, "request twice", duplicate.file())
 	nodes := append(append(append(records{}, good[:5]...), good[4]), records{{5, beatText}, {255, `{"records":7}`}}...)
-	mustRefuse(t, r, "node twice", nodes.file())
+	mustReject(t, r, "node twice", nodes.file())
 }
 
 func TestRestoreRefusesTooManyRequests(t *testing.T) {
 	f := New().s.freeze()
 	for i := range maxRequests + 1 {
-		f.requests = append(f.requests, answered{fmt.Sprint("request ", i), &Outcome{}})
+		f.requests = append(f.requests, storedRequest{fmt.Sprint("request ", i), &Outcome{}})
 	}
-	mustRefuse(t, newReplica(t), "4097 requests", mustWrite(t, f))
+	mustReject(t, newReplica(t), "4097 requests", mustWrite(t, f))
 	f.requests = f.requests[1:]
 	restored(t, mustWrite(t, f), 0)
 }
 
 func TestRestoreRefusesNewerFormatsAndSaysSo(t *testing.T) {
-	r := full(t)
+	r := populatedReplica(t)
 	good := r.snapshot()
 	body := bytes.Clone(good[:len(good)-sha256.Size])
 	body[len(snapshotMagic)] = 2
@@ -190,10 +190,10 @@ func TestRestoreRefusesNewerFormatsAndSaysSo(t *testing.T) {
 	}
 }
 
-// endless is a snapshot that never ends, of one byte again and again.
-type endless struct{ read int }
+// endlessReader is a snapshot that never ends, of one byte again and again.
+type endlessReader struct{ read int }
 
-func (e *endless) Read(b []byte) (int, error) {
+func (e *endlessReader) Read(b []byte) (int, error) {
 	for i := range b {
 		b[i] = 0xff
 	}
@@ -204,7 +204,7 @@ func (e *endless) Read(b []byte) (int, error) {
 func TestRestoreBelievesNoLength(t *testing.T) {
 	head := []byte(snapshotMagic + "\x01")
 	for name, length := range map[string]uint32{"4 GiB": 1<<32 - 1, "a byte more than a record may have": maxRecord + 1} {
-		rest := &endless{}
+		rest := &endlessReader{}
 		in := io.MultiReader(bytes.NewReader(binary.BigEndian.AppendUint32(append(bytes.Clone(head), recordHeader), length)), rest)
 		if err := New().Restore(io.NopCloser(in)); !errors.Is(err, ErrBadSnapshot) {
 			t.Errorf("%s: %v", name, err)
@@ -218,8 +218,8 @@ func TestRestoreBelievesNoLength(t *testing.T) {
 // FuzzRestore looks for snapshots that Restore takes and that then have no
 // stable form of their own. Half of its inputs get the right digest.
 func FuzzRestore(f *testing.F) {
-	f.Add(full(f).snapshot(), false)
-	f.Add(full(f).snapshot(), true)
+	f.Add(populatedReplica(f).snapshot(), false)
+	f.Add(populatedReplica(f).snapshot(), true)
 	f.Add(newReplica(f).snapshot(), true)
 	f.Add(records{{1, headText}, {2, clusterText}, {3, externalText}, {3, collectorText}, {4, nodeText}, {5, beatText}, {6, requestText}, {255, `{"records":7}`}}.file(), true)
 	f.Add([]byte(snapshotMagic+"\x01\x01\xff\xff\xff\xff"), false)
@@ -236,7 +236,7 @@ func FuzzRestore(f *testing.F) {
 		}
 		checkReplica(t, r)
 		r.index = r.View().Applied
-		_, _ = r.do(own("fuzz", "n", 0)) // may be taken; must not panic
+		_, _ = r.do(nodePut("fuzz", "n", 0)) // may be taken; must not panic
 		checkReplica(t, r)
 	})
 }

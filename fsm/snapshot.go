@@ -22,18 +22,18 @@ const (
 	maxRecord       = 1 << 20 // bytes
 )
 
-// frozen is an immutable copy of the state from which a snapshot is written.
-type frozen struct {
+// frozenState is an immutable copy of the state from which a snapshot is written.
+type frozenState struct {
 	View
 	beats    map[CollectorID]Beat
-	requests []answered // oldest first
+	requests []storedRequest // oldest first
 }
 
 // freeze captures the current state. It copies only the heartbeats, the request list and the
 // clusters that have changed since the last view.
-func (s *state) freeze() frozen {
-	s.show()
-	return frozen{View: s.view(), beats: maps.Clone(s.beats), requests: s.requests.list()}
+func (s *state) freeze() frozenState {
+	s.publish()
+	return frozenState{View: s.view(), beats: maps.Clone(s.beats), requests: s.requests.list()}
 }
 
 // Snapshot implements raft.FSM. It captures the current state and returns immediately. Persist does
@@ -50,7 +50,7 @@ func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 
 // Persist implements raft.FSMSnapshot. A snapshot that cannot be written in full
 // is cancelled.
-func (z frozen) Persist(sink raft.SnapshotSink) error {
+func (z frozenState) Persist(sink raft.SnapshotSink) error {
 	if _, err := z.write(sink); err != nil {
 		_ = sink.Cancel() // the write error takes precedence
 		return fmt.Errorf("write snapshot: %w", err)
@@ -59,10 +59,10 @@ func (z frozen) Persist(sink raft.SnapshotSink) error {
 }
 
 // Release implements raft.FSMSnapshot.
-func (z frozen) Release() {}
+func (z frozenState) Release() {}
 
 // write encodes a snapshot and returns its trailing digest. The output is deterministic.
-func (z frozen) write(to io.Writer) (sum [sha256.Size]byte, err error) {
+func (z frozenState) write(to io.Writer) (sum [sha256.Size]byte, err error) {
 	hash := sha256.New()
 	buf := bufio.NewWriterSize(io.MultiWriter(to, hash), 64<<10)
 	w := recordWriter{buf: buf}

@@ -55,9 +55,9 @@ func TestDamagedSnapshotIsNotCopied(t *testing.T) {
 // that is pending for a collector which the snapshot does not know, or knew elsewhere.
 func TestCopiedSnapshotKeepsTheCollectorsThatAreThere(t *testing.T) {
 	was := newReplica(t)
-	was.must(own("stays", "n1", 1))
-	was.must(own("moved", "n1", 2))
-	was.must(own("gone", "n2", 3))
+	was.must(nodePut("stays", "n1", 1))
+	was.must(nodePut("moved", "n1", 2))
+	was.must(nodePut("gone", "n2", 3))
 	var from copySink
 	snapshot, err := was.Snapshot()
 	if err == nil {
@@ -67,10 +67,10 @@ func TestCopiedSnapshotKeepsTheCollectorsThatAreThere(t *testing.T) {
 		t.Fatal(err)
 	}
 	is := newReplica(t)
-	is.must(own("moved", "n1", 7))
-	is.must(own("new", "n3", 3)) // at the address of gone
+	is.must(nodePut("moved", "n1", 7))
+	is.must(nodePut("new", "n3", 3)) // at the address of gone
 	is.must(CollectorState{ID: "new", State: StateDraining})
-	is.must(ext("theirs", 9))
+	is.must(externalPut("theirs", 9))
 	var kept []Collector
 	for _, cl := range is.View().Table.Clusters {
 		kept = append(kept, cl.Collectors...)

@@ -11,23 +11,23 @@ import (
 	"time"
 )
 
-// full returns a replica that has something of everything.
-func full(tb testing.TB) *replica {
+// populatedReplica returns a replica that has something of everything.
+func populatedReplica(tb testing.TB) *replica {
 	r := newReplica(tb)
 	r.must(
 		NetworkInit{NetworkID: "4f5a2f4e-33b6-4cf1-b8d0-7a9a9f1c0001"},
 		ClusterPut{Name: "keyed", Mode: ModeKey, Key: `^(<[^_]+>)_`, FailoverAfterMS: 1500},
 		ClusterPut{Name: "empty", Mode: ModeOne},
-		own("i", "n", 0), own("j", "m", 0), ext("e", 7), CollectorState{ID: "j", State: StateDraining},
-		with(ext("client", 8), func(b *CollectorPut) { b.Cluster, b.Node, b.EveryMS = "keyed", "k", 1000 }),
+		nodePut("i", "n", 0), nodePut("j", "m", 0), externalPut("e", 7), CollectorState{ID: "j", State: StateDraining},
+		with(externalPut("client", 8), func(b *CollectorPut) { b.Cluster, b.Node, b.EveryMS = "keyed", "k", 1000 }),
 		NodePut{Node{ID: "n", Name: "n1", HTTP: "n1.example:10088"}}, NodePut{Node{ID: "m", Name: "n2"}},
 		Heartbeat{IDs: []CollectorID{"e"}},
 	)
 	r.mustFail(ErrInUse, ClusterDelete{Name: "c"})
 	r.mustFail(ErrNotFound, ClusterDelete{Name: "none"})
-	r.mustFail(ErrTaken, own("i", "m", 1))
+	r.mustFail(ErrTaken, nodePut("i", "m", 1))
 	r.mustFail(ErrInvalid, NodePut{})
-	r.mustFail(ErrNoPort, with(own("z", "n", 0), func(b *CollectorPut) { b.PortStart, b.SkipPorts = 65535, []int{65535} }))
+	r.mustFail(ErrNoPort, with(nodePut("z", "n", 0), func(b *CollectorPut) { b.PortStart, b.SkipPorts = 65535, []int{65535} }))
 	return r
 }
 
@@ -55,7 +55,7 @@ func checkReplica(tb testing.TB, r *replica) {
 // The file stands for snapshots that exist. A difference calls for a new format
 // with a file of its own, not for -update.
 func TestASnapshotHasTheBytesOfItsFormat(t *testing.T) {
-	r := full(t)
+	r := populatedReplica(t)
 	file := golden(t, "snapshot-v1.bin", r.snapshot())
 	again := restored(t, file, r.index)
 	_, want := r.Hash()
@@ -66,7 +66,7 @@ func TestASnapshotHasTheBytesOfItsFormat(t *testing.T) {
 }
 
 func TestReadSnapshot(t *testing.T) {
-	r := full(t)
+	r := populatedReplica(t)
 	v, beats, err := ReadSnapshot(bytes.NewReader(r.snapshot()))
 	if err != nil || viewText(v) != viewText(r.View()) || !maps.Equal(beats, r.Beats()) || len(beats) != 2 {
 		t.Errorf("%+v %v, %v", v, beats, err)
@@ -80,13 +80,13 @@ func TestReadSnapshot(t *testing.T) {
 }
 
 func TestASnapshotIsOfTheMomentWhenItWasTaken(t *testing.T) {
-	r := full(t)
+	r := populatedReplica(t)
 	want := r.snapshot()
 	snap, err := r.Snapshot()
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.must(own("i", "n", 9), CollectorDelete{ID: "e"}, NodeDelete{ID: "m"}, ClusterDelete{Name: "empty"}, Heartbeat{IDs: []CollectorID{"client"}})
+	r.must(nodePut("i", "n", 9), CollectorDelete{ID: "e"}, NodeDelete{ID: "m"}, ClusterDelete{Name: "empty"}, Heartbeat{IDs: []CollectorID{"client"}})
 	var sink memorySink
 	if err := snap.Persist(&sink); err != nil || !bytes.Equal(sink.Bytes(), want) {
 		t.Errorf("it has changed: %v", err)
@@ -94,16 +94,16 @@ func TestASnapshotIsOfTheMomentWhenItWasTaken(t *testing.T) {
 }
 
 func TestASnapshotThatCannotBeWrittenIsCancelled(t *testing.T) {
-	r := full(t)
+	r := populatedReplica(t)
 	size := len(r.snapshot())
-	for _, room := range []int{1, size / 2, size - 1} {
+	for _, limit := range []int{1, size / 2, size - 1} {
 		snap, err := r.Snapshot()
 		if err != nil {
 			t.Fatal(err)
 		}
-		sink := memorySink{room: room}
-		if err := snap.Persist(&sink); !errors.Is(err, errNoRoom) || !sink.cancelled || sink.closed {
-			t.Errorf("room for %d: %v, cancelled %v, closed %v", room, err, sink.cancelled, sink.closed)
+		sink := memorySink{limit: limit}
+		if err := snap.Persist(&sink); !errors.Is(err, errSinkFull) || !sink.cancelled || sink.closed {
+			t.Errorf("room for %d: %v, cancelled %v, closed %v", limit, err, sink.cancelled, sink.closed)
 		}
 	}
 }

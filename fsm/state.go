@@ -52,26 +52,26 @@ type state struct {
 	requests   *requests
 	index      index
 
-	shown Table                    // the immutable table that views share
-	dirty map[ClusterName]struct{} // clusters that differ from shown
+	published Table                    // the immutable table that views share
+	dirty     map[ClusterName]struct{} // clusters that differ from published
 }
 
 func newState() *state {
 	return &state{
 		clusters: map[ClusterName]*Cluster{}, beats: map[CollectorID]Beat{}, requests: newRequests(), index: newIndex(),
-		shown: Table{Clusters: map[ClusterName]Cluster{}}, dirty: map[ClusterName]struct{}{},
+		published: Table{Clusters: map[ClusterName]Cluster{}}, dirty: map[ClusterName]struct{}{},
 	}
 }
 
-// isShown reports whether s.shown is up to date.
-func (s *state) isShown() bool { return s.shown.Index == s.tableIndex && len(s.dirty) == 0 }
+// isPublished reports whether s.published is up to date.
+func (s *state) isPublished() bool { return s.published.Index == s.tableIndex && len(s.dirty) == 0 }
 
-// show brings s.shown up to date.
-func (s *state) show() {
-	if s.isShown() {
+// publish brings s.published up to date.
+func (s *state) publish() {
+	if s.isPublished() {
 		return
 	}
-	next := s.shown.Clusters
+	next := s.published.Clusters
 	if len(s.dirty) > 0 {
 		next = maps.Clone(next)
 	}
@@ -81,17 +81,17 @@ func (s *state) show() {
 			delete(next, name)
 			continue
 		}
-		shown := *c
-		shown.Collectors = slices.Clone(c.Collectors)
-		next[name] = shown
+		published := *c
+		published.Collectors = slices.Clone(c.Collectors)
+		next[name] = published
 	}
 	clear(s.dirty)
-	s.shown = Table{Index: s.tableIndex, Clusters: next, Revoked: revoked(s.tokens)}
+	s.published = Table{Index: s.tableIndex, Clusters: next, Revoked: revoked(s.tokens)}
 }
 
-// view returns a View whose table is as of the last call to show.
+// view returns a View whose table is as of the last call to publish.
 func (s *state) view() View {
-	return View{Applied: s.applied, NetworkID: s.networkID, Table: s.shown, Nodes: s.nodes, Tokens: s.tokens, ByToken: s.byToken, MinLevel: s.minLevel}
+	return View{Applied: s.applied, NetworkID: s.networkID, Table: s.published, Nodes: s.nodes, Tokens: s.tokens, ByToken: s.byToken, MinLevel: s.minLevel}
 }
 
 // touch records that the command at the given index changed a cluster.
@@ -102,11 +102,11 @@ func (s *state) touch(at uint64, name ClusterName) {
 
 // collector looks up a collector in a cluster. An empty cluster name matches any cluster.
 func (s *state) collector(cluster ClusterName, id CollectorID) (Collector, bool) {
-	home, ok := s.index.home[id]
-	if !ok || cluster != "" && cluster != home {
+	clusterName, ok := s.index.clusterOf[id]
+	if !ok || cluster != "" && cluster != clusterName {
 		return Collector{}, false
 	}
-	cs := s.clusters[home].Collectors
+	cs := s.clusters[clusterName].Collectors
 	at, ok := slices.BinarySearchFunc(cs, id, byID)
 	if !ok {
 		return Collector{}, false
@@ -118,7 +118,7 @@ func (s *state) collector(cluster ClusterName, id CollectorID) (Collector, bool)
 // the same id in any cluster, and keeps the heartbeat state.
 func (s *state) setCollector(at uint64, c Collector) {
 	if old, ok := s.collector("", c.ID); ok && old.Cluster != c.Cluster {
-		s.takeOut(at, old)
+		s.removeFromCluster(at, old)
 	}
 	cl, ok := s.clusters[c.Cluster]
 	if !ok {
@@ -142,11 +142,11 @@ func (s *state) setCollector(at uint64, c Collector) {
 
 // deleteCollector removes a collector with its heartbeats. Its cluster stays.
 func (s *state) deleteCollector(at uint64, c Collector) {
-	s.takeOut(at, c)
+	s.removeFromCluster(at, c)
 	delete(s.beats, c.ID)
 }
 
-func (s *state) takeOut(at uint64, c Collector) {
+func (s *state) removeFromCluster(at uint64, c Collector) {
 	cl := s.clusters[c.Cluster]
 	i, _ := slices.BinarySearchFunc(cl.Collectors, c.ID, byID)
 	cl.Collectors = slices.Delete(cl.Collectors, i, i+1)
@@ -173,12 +173,12 @@ const maxRequests = 4096
 // requests holds the outcomes of the most recent commands.
 type requests struct {
 	outcomes map[string]*Outcome // stored outcomes are immutable
-	ring     []answered          // at most maxRequests
+	ring     []storedRequest     // at most maxRequests
 	oldest   int                 // position of the oldest entry once the ring is full
 }
 
-// answered is a request with its outcome.
-type answered struct {
+// storedRequest is a request with its outcome.
+type storedRequest struct {
 	reqID   string
 	outcome *Outcome
 }
@@ -197,16 +197,16 @@ func (r *requests) get(id string) (Outcome, bool) {
 func (r *requests) put(id string, o Outcome) {
 	r.outcomes[id] = &o
 	if len(r.ring) < maxRequests {
-		r.ring = append(r.ring, answered{id, &o})
+		r.ring = append(r.ring, storedRequest{id, &o})
 		return
 	}
 	delete(r.outcomes, r.ring[r.oldest].reqID)
-	r.ring[r.oldest] = answered{id, &o}
+	r.ring[r.oldest] = storedRequest{id, &o}
 	r.oldest = (r.oldest + 1) % maxRequests
 }
 
 // list copies the requests, oldest first.
-func (r *requests) list() []answered {
-	out := make([]answered, 0, len(r.ring))
+func (r *requests) list() []storedRequest {
+	out := make([]storedRequest, 0, len(r.ring))
 	return append(append(out, r.ring[r.oldest:]...), r.ring[:r.oldest]...)
 }

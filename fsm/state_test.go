@@ -8,7 +8,7 @@ import (
 )
 
 func TestARepeatedRequestIsAnsweredAndNotApplied(t *testing.T) {
-	put := Command{ReqID: "put", Time: noon, Body: own("i", "n", 0)}
+	put := Command{ReqID: "put", Time: noon, Body: nodePut("i", "n", 0)}
 	refused := Command{ReqID: "refused", Time: noon, Body: ClusterDelete{Name: "c"}}
 	r := newReplica(t)
 	first, err := r.run(put)

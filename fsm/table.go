@@ -162,9 +162,9 @@ func CheckAddress(a string) error {
 	return nil
 }
 
-// plainHost normalizes a host. A name is converted to lower case and loses its trailing dot. An IP
+// normalizeHost normalizes a host. A name is converted to lower case and loses its trailing dot. An IP
 // address takes its shortest form, and an IPv4-mapped address becomes IPv4.
-func plainHost(host string) string {
+func normalizeHost(host string) string {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return ip.Unmap().String()
 	}

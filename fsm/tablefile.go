@@ -112,7 +112,7 @@ func (on clusterOnDisk) cluster(name ClusterName, seen map[CollectorID]bool) (Cl
 	if on.Mode == "" {
 		on.Mode = ModeAll
 	}
-	if err := c.change(ClusterPut{Name: name, Mode: on.Mode, Key: on.Key, FailoverAfterMS: on.FailoverMS}); err != nil {
+	if err := c.update(ClusterPut{Name: name, Mode: on.Mode, Key: on.Key, FailoverAfterMS: on.FailoverMS}); err != nil {
 		return Cluster{}, err
 	}
 	for _, m := range on.Collectors {

@@ -17,7 +17,7 @@ func tableText(t Table) string { return viewText(View{Table: t}) }
 // The file stands for tables that lie on disks. A difference calls for a new
 // version with a file of its own, not for -update.
 func TestATableHasTheBytesOfItsVersion(t *testing.T) {
-	want := full(t).View().Table
+	want := populatedReplica(t).View().Table
 	b, err := EncodeTable(want)
 	if err != nil {
 		t.Fatal(err)
@@ -76,7 +76,7 @@ func TestEncodeTableRefusesWhatCouldNotBeRead(t *testing.T) {
 }
 
 func TestDecodeTableSeesAllDamage(t *testing.T) {
-	good, err := EncodeTable(full(t).View().Table)
+	good, err := EncodeTable(populatedReplica(t).View().Table)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,7 +141,7 @@ func TestDecodedCollectorsAreSorted(t *testing.T) {
 
 // FuzzDecodeTable looks for tables that are read and cannot be written again.
 func FuzzDecodeTable(f *testing.F) {
-	b, err := EncodeTable(full(f).View().Table)
+	b, err := EncodeTable(populatedReplica(f).View().Table)
 	if err != nil {
 		f.Fatal(err)
 	}

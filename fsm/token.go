@@ -71,9 +71,9 @@ func (v View) Level() int {
 }
 
 const (
-	keepToken = 30 * 24 * time.Hour // how long a record is kept after the token expires
-	maxScopes = 100
-	maxBy     = 200 // bytes
+	tokenRetention  = 30 * 24 * time.Hour // how long a record is kept after the token expires
+	maxScopes       = 100
+	maxCreatorBytes = 200 // bytes
 )
 
 var scopeForm = regexp.MustCompile(`^[a-z]{1,20}(:(\*|[A-Za-z0-9][A-Za-z0-9._:-]{0,99}))?$`)
@@ -99,8 +99,8 @@ func (t Token) check() error {
 			return fail(ErrInvalid, "scope %.100q", scope)
 		}
 	}
-	if len(t.By) > maxBy {
-		return fail(ErrInvalid, "maker of %d bytes, want at most %d", len(t.By), maxBy)
+	if len(t.By) > maxCreatorBytes {
+		return fail(ErrInvalid, "maker of %d bytes, want at most %d", len(t.By), maxCreatorBytes)
 	}
 	return nil
 }
@@ -120,10 +120,10 @@ func (s *state) tokenPut(index uint64, at time.Time, b TokenPut) (Result, error)
 	if _, found := slices.BinarySearchFunc(s.tokens, b.Token.ID, tokenByID); found {
 		return Result{}, fail(ErrTaken, "there is a token %s already", b.Token.ID)
 	}
-	over := at.Add(-keepToken).UnixMilli()
+	cutoff := at.Add(-tokenRetention).UnixMilli()
 	next := make([]Token, 0, len(s.tokens)+1)
 	for _, t := range s.tokens {
-		if t.ExpiresMS >= over {
+		if t.ExpiresMS >= cutoff {
 			next = append(next, t)
 		} else if t.Revoked {
 			s.tableIndex = index // the id leaves Table.Revoked

@@ -14,7 +14,7 @@ func token(id string, life time.Duration) TokenPut {
 
 func TestARevokedTokenIsInEveryTable(t *testing.T) {
 	r := newReplica(t)
-	r.must(own("i", "n", 1), token("b", time.Hour), token("a", time.Hour), token("c", time.Hour))
+	r.must(nodePut("i", "n", 1), token("b", time.Hour), token("a", time.Hour), token("c", time.Hour))
 	before := r.View()
 	if before.Table.Index != 1 || before.Table.Revoked != nil {
 		t.Errorf("a new token changes the table: %+v", before.Table)
@@ -83,7 +83,7 @@ func TestTokensThatMakeNoSenseAreRefused(t *testing.T) {
 		"no scope":        func(b *Token) { b.Scopes = nil },
 		"too many scopes": func(b *Token) { b.Scopes = slices.Repeat(b.Scopes, maxScopes+1) },
 		"a scope of two":  func(b *Token) { b.Scopes = []string{"read admin"} },
-		"a long maker":    func(b *Token) { b.By = string(bytes.Repeat([]byte("x"), maxBy+1)) },
+		"a long maker":    func(b *Token) { b.By = string(bytes.Repeat([]byte("x"), maxCreatorBytes+1)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := token("b", time.Hour)
@@ -102,11 +102,11 @@ func TestRecordsThatAreLongOverGoWithTheNextToken(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	at(keepToken+time.Hour, token("late", 2*keepToken))
+	at(tokenRetention+time.Hour, token("late", 2*tokenRetention))
 	if n := len(r.View().Tokens); n != 3 {
 		t.Errorf("%d records 30 days after the end, want all 3", n)
 	}
-	at(keepToken+time.Hour+time.Second, token("later", 2*keepToken))
+	at(tokenRetention+time.Hour+time.Second, token("later", 2*tokenRetention))
 	v := r.View()
 	if len(v.Tokens) != 2 || v.Table.Revoked != nil || v.Table.Index != r.index {
 		t.Errorf("after more than 30 days: %+v, revoked %q at index %d", v.Tokens, v.Table.Revoked, v.Table.Index)
@@ -117,7 +117,7 @@ func TestRecordsThatAreLongOverGoWithTheNextToken(t *testing.T) {
 // The file stands for snapshots that exist, as snapshot-v1.bin does for those without tokens,
 // which older programs read.
 func TestTokensStandInSnapshots(t *testing.T) {
-	r := full(t)
+	r := populatedReplica(t)
 	if r.View().Level() != 0 {
 		t.Error("without tokens older programs understand the state")
 	}

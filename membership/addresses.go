@@ -20,7 +20,7 @@ const lookupTimeout = 3 * time.Second
 
 // advertise returns the IP address to advertise in gossip, or "" to let the transport choose. A
 // name that does not resolve yet must not prevent startup, so advertise then returns "" and the
-// problem. For a name that resolves to a loopback address, see outside.
+// problem. For a name that resolves to a loopback address, see externalAddress.
 func advertise(ctx context.Context, t transport, name string, seeds []string) (ip string, problem error) {
 	if name == "" {
 		return "", nil
@@ -38,38 +38,38 @@ func advertise(ctx context.Context, t transport, name string, seeds []string) (i
 	if _, err := netip.ParseAddr(name); err == nil {
 		return ips[0].String(), nil
 	}
-	return t.outside(ctx, name, ips, seeds)
+	return t.externalAddress(ctx, name, ips, seeds)
 }
 
-// outside chooses the address to advertise for a name that may resolve to loopback. Debian maps the
+// externalAddress chooses the address to advertise for a name that may resolve to loopback. Debian maps the
 // host name to 127.0.1.1 in /etc/hosts, which would make other machines dial themselves.
 //
 // In order of preference, it returns another address of the name, a specific listen address, the
 // source address of the route to a seed, or the address of the default route. It keeps loopback
 // only if this node listens on loopback, all other seeds are on loopback, or there is no network.
 // The error explains why the name was not used.
-func (s *sockets) outside(ctx context.Context, name string, ips []netip.Addr, seeds []string) (string, error) {
-	if !ips[0].IsLoopback() || s.at.Addr().IsLoopback() {
+func (s *sockets) externalAddress(ctx context.Context, name string, ips []netip.Addr, seeds []string) (string, error) {
+	if !ips[0].IsLoopback() || s.listenAddr.Addr().IsLoopback() {
 		return ips[0].String(), nil
 	}
 	if i := slices.IndexFunc(ips, func(ip netip.Addr) bool { return !ip.IsLoopback() }); i >= 0 {
 		return ips[i].String(), nil
 	}
 	others, _ := resolveSeeds(ctx, s, "", seeds) // failed lookups are retried when joining
-	away := slices.DeleteFunc(slices.Clone(others), func(a netip.AddrPort) bool { return a.Addr().IsLoopback() })
-	if len(others) > 0 && len(away) == 0 {
+	remote := slices.DeleteFunc(slices.Clone(others), func(a netip.AddrPort) bool { return a.Addr().IsLoopback() })
+	if len(others) > 0 && len(remote) == 0 {
 		return ips[0].String(), nil
 	}
 	problem := fmt.Errorf("%s resolves to the loopback address %s on this machine, which other hosts cannot reach", name, ips[0])
-	if !s.at.Addr().IsUnspecified() {
-		return s.at.Addr().String(), problem
+	if !s.listenAddr.Addr().IsUnspecified() {
+		return s.listenAddr.Addr().String(), problem
 	}
-	for _, other := range away {
+	for _, other := range remote {
 		if ip, err := s.route(other); err == nil && dialable(ip) && !ip.IsLoopback() {
 			return ip.String(), problem
 		}
 	}
-	if ip, err := s.address(); err == nil {
+	if ip, err := s.defaultAddress(); err == nil {
 		return ip.String(), problem
 	}
 	if len(seeds) == 0 {
@@ -89,7 +89,7 @@ func resolveSeeds(ctx context.Context, t transport, self string, seeds []string)
 		wg.Go(func() { found[i], errs[i] = resolveSeed(ctx, t, seed) })
 	}
 	wg.Wait()
-	others := slices.DeleteFunc(slices.Concat(found...), func(at netip.AddrPort) bool { return at.String() == self || t.own(at) })
+	others := slices.DeleteFunc(slices.Concat(found...), func(at netip.AddrPort) bool { return at.String() == self || t.isOwn(at) })
 	return others, errors.Join(errs...)
 }
 

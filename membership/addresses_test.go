@@ -31,7 +31,7 @@ func TestANameOnLoopbackIsNoAddressForOthers(t *testing.T) {
 		"no other address, and nobody to call":  {":", "n1", "", true, "127.0.1.1", ""},
 	} {
 		t.Run(what, func(t *testing.T) {
-			s := &sockets{at: netip.MustParseAddrPort(strings.Replace(tc.listen, ":", "0.0.0.0", 1) + ":10090")}
+			s := &sockets{listenAddr: netip.MustParseAddrPort(strings.Replace(tc.listen, ":", "0.0.0.0", 1) + ":10090")}
 			s.resolve = func(_ context.Context, host string) ([]netip.Addr, error) {
 				if ip, err := netip.ParseAddr(host); err == nil {
 					return []netip.Addr{ip}, nil
@@ -51,7 +51,7 @@ func TestANameOnLoopbackIsNoAddressForOthers(t *testing.T) {
 				}
 				return netip.MustParseAddr(ip), nil
 			}
-			s.address = func() (netip.Addr, error) { return give(own) }
+			s.defaultAddress = func() (netip.Addr, error) { return give(own) }
 			s.route = func(netip.AddrPort) (netip.Addr, error) { return give(route) }
 			got, err := advertise(t.Context(), s, tc.name, strings.Fields(tc.seeds))
 			if got != tc.want || (err != nil) != (tc.problem != "") || err != nil && !strings.Contains(err.Error(), tc.problem) {

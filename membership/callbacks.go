@@ -34,21 +34,21 @@ func (c callbacks) NotifyAlive(n *memberlist.Node) error {
 	if n.Name == c.name {
 		return nil
 	}
-	m, err := read(n)
+	m, err := decodeMember(n)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err == nil {
-		err = c.judgeLocked(m)
+		err = c.admitLocked(m)
 	}
 	changed := false
 	switch {
 	case err == nil:
-		changed = c.table.setAnswered(n.Name, false)
+		changed = c.table.setResponsive(n.Name, false)
 	case errors.Is(err, errOtherNetwork):
 		changed = c.table.drop(n.Name) // it was admitted before it had a network id
-		changed = c.refuseLocked(m, err) || changed
+		changed = c.rejectLocked(m, err) || changed
 	default:
-		changed = c.refuseLocked(m, err)
+		changed = c.rejectLocked(m, err)
 	}
 	if changed {
 		c.changedLocked()
@@ -56,17 +56,17 @@ func (c callbacks) NotifyAlive(n *memberlist.Node) error {
 	return err
 }
 
-// judgeLocked returns the reason to reject a node with valid metadata, or nil to admit it.
-func (p *Pool) judgeLocked(m Member) error {
+// admitLocked returns the reason to reject a node with valid metadata, or nil to admit it.
+func (p *Pool) admitLocked(m Member) error {
 	self := p.table.self
 	switch {
 	case otherNetwork(self.NetworkID, m.NetworkID):
 		return p.otherNetworkLocked(m.Meta)
 	case m.NodeID == self.NodeID && m.Generation > self.Generation:
 		return fmt.Errorf("%w: generation %d runs at %s, and this process is the older generation %d; stop this process, which is a copy or a leftover",
-			errTwice, m.Generation, m.Address, self.Generation)
-	case p.table.newerStart(m.Meta):
-		return errNewerStart
+			errDuplicateNode, m.Generation, m.Address, self.Generation)
+	case p.table.isSuperseded(m.Meta):
+		return errSuperseded
 	}
 	return nil
 }
@@ -84,7 +84,7 @@ func (c callbacks) NotifyMerge(peers []*memberlist.Node) error {
 	own := c.table.self.NetworkID
 	var foreign []Member
 	for _, n := range peers {
-		m, err := read(n)
+		m, err := decodeMember(n)
 		if err != nil || n.State == memberlist.StateDead || n.State == memberlist.StateLeft {
 			continue
 		}
@@ -99,11 +99,11 @@ func (c callbacks) NotifyMerge(peers []*memberlist.Node) error {
 		return nil
 	}
 	err := c.otherNetworkLocked(foreign[0].Meta)
-	noted := false
+	changed := false
 	for _, m := range foreign {
-		noted = c.refuseLocked(m, c.otherNetworkLocked(m.Meta)) || noted
+		changed = c.rejectLocked(m, c.otherNetworkLocked(m.Meta)) || changed
 	}
-	if noted {
+	if changed {
 		c.changedLocked()
 	}
 	return err
@@ -112,11 +112,11 @@ func (c callbacks) NotifyMerge(peers []*memberlist.Node) error {
 // NotifyConflict implements memberlist.ConflictDelegate. One gossip name at two addresses means
 // that a data directory was copied.
 func (c callbacks) NotifyConflict(existing, other *memberlist.Node) {
-	m, _ := read(other)
+	m, _ := decodeMember(other)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.refuseLocked(m, fmt.Errorf("%w, at %s and at %s; a copied data_dir does not make a new node, so stop one of them and remove its data_dir",
-		errTwice, existing.Address(), other.Address())) {
+	if c.rejectLocked(m, fmt.Errorf("%w, at %s and at %s; a copied data_dir does not make a new node, so stop one of them and remove its data_dir",
+		errDuplicateNode, existing.Address(), other.Address())) {
 		c.changedLocked()
 	}
 }
@@ -128,18 +128,18 @@ func (c callbacks) NotifyJoin(n *memberlist.Node) { c.memberAlive(n) }
 func (c callbacks) NotifyUpdate(n *memberlist.Node) { c.memberAlive(n) }
 
 func (p *Pool) memberAlive(n *memberlist.Node) {
-	m, err := read(n)
+	m, err := decodeMember(n)
 	if err != nil || n.Name == p.name {
 		return // this node, or one that NotifyAlive rejected
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.judgeLocked(m) != nil {
+	if p.admitLocked(m) != nil {
 		return
 	}
 	if p.table.setAlive(m, time.Now()) {
 		p.log.add(slog.LevelInfo, "member is alive", memberAttrs(m)...)
-		p.alone = ""
+		p.aloneReason = ""
 	}
 	p.changedLocked()
 }
@@ -174,15 +174,15 @@ func (callbacks) AckPayload() []byte { return nil }
 func (c callbacks) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.table.setAnswered(n.Name, true) {
+	if c.table.setResponsive(n.Name, true) {
 		c.changedLocked()
 	}
 }
 
-// learn parses two conditions from memberlist's log that its API does not expose: a member is
+// parseLibraryLog parses two conditions from memberlist's log that its API does not expose: a member is
 // suspect (Node.State is never set), or is reachable only by TCP. If the wording changes, a test
 // fails, and a suspect is shown as alive for the second until it fails.
-func (p *Pool) learn(text string) {
+func (p *Pool) parseLibraryLog(text string) {
 	note := func(gossip string, change func(string) bool) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -206,26 +206,26 @@ func between(text, before, after string) (string, bool) {
 	return strings.CutSuffix(text, after)
 }
 
-// refuseLocked records why a node was rejected and reports whether the refusal is new. Rejecting an
+// rejectLocked records why a node was rejected and reports whether the refusal is new. Rejecting an
 // older generation of a live node is routine and is not recorded.
-func (p *Pool) refuseLocked(m Member, reason error) bool {
-	if errors.Is(reason, errNewerStart) {
+func (p *Pool) rejectLocked(m Member, reason error) bool {
+	if errors.Is(reason, errSuperseded) {
 		return false
 	}
 	r := Refusal{
 		NodeID: m.NodeID, Name: m.Name, Address: m.Address, At: time.Now(),
-		Reason: reason.Error(), Fatal: errors.Is(reason, errTwice) && m.NodeID == p.table.self.NodeID,
+		Reason: reason.Error(), Fatal: errors.Is(reason, errDuplicateNode) && m.NodeID == p.table.self.NodeID,
 	}
-	if !p.refused.note(r) {
+	if !p.refused.record(r) {
 		return false
 	}
 	p.log.add(slog.LevelWarn, "node rejected", append(memberAttrs(m), slog.String("reason", r.Reason))...)
 	return true
 }
 
-// read converts a memberlist node to a Member. On error, the Member still has the address and the
+// decodeMember converts a memberlist node to a Member. On error, the Member still has the address and the
 // node id from the gossip name.
-func read(n *memberlist.Node) (Member, error) {
+func decodeMember(n *memberlist.Node) (Member, error) {
 	m := Member{Address: n.Address()}
 	meta, err := decodeMeta(n.Meta)
 	if err == nil && meta.gossipName() != n.Name {

@@ -15,13 +15,13 @@ import (
 // Join timing. Each node retries one missing node at a time, and the interval grows with the member
 // count. The whole network therefore dials a dead node about once a second.
 const (
-	firstPause = 200 * time.Millisecond // first retry delay while alone; doubles each time
-	longPause  = 15 * time.Second       // maximum retry delay while alone
-	minRejoin  = 3 * time.Second        // minimum interval once joined; one second per member
-	maxRejoin  = 30 * time.Second       // maximum interval once joined
+	minJoinBackoff = 200 * time.Millisecond // first retry delay while alone; doubles each time
+	maxJoinBackoff = 15 * time.Second       // maximum retry delay while alone
+	minRejoin      = 3 * time.Second        // minimum interval once joined; one second per member
+	maxRejoin      = 30 * time.Second       // maximum interval once joined
 
-	goneTried   = 8  // failed or stopped nodes to try along with the seeds while alone
-	joinsAtOnce = 16 // maximum concurrent joins
+	maxGoneTargets     = 8  // failed or stopped nodes to try along with the seeds while alone
+	maxConcurrentJoins = 16 // maximum concurrent joins
 )
 
 // joinLoop looks for nodes while the pool is open. While this node is alone, it tries all seeds and
@@ -35,16 +35,16 @@ func (p *Pool) joinLoop() {
 		if tries++; !alone {
 			tries = 0
 		}
-		if !p.pause(last, tries) {
+		if !p.awaitNextJoin(last, tries) {
 			return
 		}
 	}
 }
 
-// pause waits until the next attempt is due. It returns false if the pool closes. Once a second, it
+// awaitNextJoin waits until the next attempt is due. It returns false if the pool closes. Once a second, it
 // checks whether this node has become alone, which changes the delay.
-func (p *Pool) pause(last time.Time, tries int) bool {
-	wait := jitter(min(firstPause<<min(max(tries-1, 0), 10), longPause))
+func (p *Pool) awaitNextJoin(last time.Time, tries int) bool {
+	wait := jitter(min(minJoinBackoff<<min(max(tries-1, 0), 10), maxJoinBackoff))
 	for {
 		p.mu.Lock()
 		others := p.table.reachable()
@@ -71,28 +71,28 @@ func jitter(d time.Duration) time.Duration { return d*3/4 + rand.N(d/2) }
 // findNodes makes one join attempt and reports whether this node is still alone.
 func (p *Pool) findNodes(tries int) (alone bool) {
 	p.mu.Lock()
-	there, gone := p.table.addresses()
+	live, gone := p.table.addresses()
 	p.mu.Unlock()
 	found, problem := resolveSeeds(p.loops, p.transport, p.Addr(), p.config.Seeds)
-	targets := missing(append(found, parseAll(gone[:min(len(gone), goneTried)])...), there)
-	if len(there) > 0 {
-		targets = pick(missing(append(found, parseAll(gone)...), there))
+	targets := missing(append(found, parseAll(gone[:min(len(gone), maxGoneTargets)])...), live)
+	if len(live) > 0 {
+		targets = pick(missing(append(found, parseAll(gone)...), live))
 	}
 	errs := p.join(targets)
 	problem = errors.Join(problem, errors.Join(errs...))
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.noteForeignLocked(found, targets, errs)
+	p.recordForeignLocked(found, targets, errs)
 	reason := ""
 	if alone = p.table.reachable() == 0; alone && problem != nil {
-		reason = "no other node found: " + plain(problem)
-		if len(there) == 0 && tries == 0 {
+		reason = "no other node found: " + errorLine(problem)
+		if len(live) == 0 && tries == 0 {
 			p.log.add(slog.LevelInfo, "no other node found yet", slog.String("reason", reason))
 		}
 	}
-	if reason != p.alone {
-		p.alone = reason
+	if reason != p.aloneReason {
+		p.aloneReason = reason
 		p.changedLocked()
 	}
 	return alone
@@ -103,7 +103,7 @@ func (p *Pool) findNodes(tries int) (alone bool) {
 // that.
 func (p *Pool) join(targets []netip.AddrPort) []error {
 	errs := make([]error, len(targets))
-	slots := make(chan struct{}, joinsAtOnce)
+	slots := make(chan struct{}, maxConcurrentJoins)
 	var wg sync.WaitGroup
 	for i, target := range targets {
 		slots <- struct{}{}
@@ -113,7 +113,7 @@ func (p *Pool) join(targets []netip.AddrPort) []error {
 				return
 			}
 			if _, err := p.list.Join([]string{target.String()}); err != nil {
-				errs[i] = errors.New(plain(err) + p.transport.notGossip(target.String()))
+				errs[i] = errors.New(errorLine(err) + p.transport.portAdvice(target.String()))
 			}
 		})
 	}
@@ -121,24 +121,24 @@ func (p *Pool) join(targets []netip.AddrPort) []error {
 	return errs
 }
 
-// noteForeignLocked records which seeds belong to another network. A seed stays recorded while it
+// recordForeignLocked records which seeds belong to another network. A seed stays recorded while it
 // is briefly unreachable, so that its restart does not change this node's status.
-func (p *Pool) noteForeignLocked(seeds, targets []netip.AddrPort, errs []error) {
-	if p.foreign == nil {
-		p.foreign = make(map[netip.AddrPort]time.Time)
+func (p *Pool) recordForeignLocked(seeds, targets []netip.AddrPort, errs []error) {
+	if p.foreignSeeds == nil {
+		p.foreignSeeds = make(map[netip.AddrPort]time.Time)
 	}
 	for i, target := range targets {
 		switch {
 		// memberlist keeps only the text of a delegate's error.
 		case errs[i] != nil && strings.Contains(errs[i].Error(), errOtherNetwork.Error()) && slices.Contains(seeds, target):
-			p.foreign[target] = time.Now()
-		case errs[i] == nil || time.Since(p.foreign[target]) > keepRefusal:
-			delete(p.foreign, target)
+			p.foreignSeeds[target] = time.Now()
+		case errs[i] == nil || time.Since(p.foreignSeeds[target]) > refusalRetention:
+			delete(p.foreignSeeds, target)
 		}
 	}
-	there, _ := p.table.addresses()
-	maps.DeleteFunc(p.foreign, func(seed netip.AddrPort, at time.Time) bool {
-		return there[seed.String()] || !slices.Contains(seeds, seed) && time.Since(at) > keepRefusal
+	live, _ := p.table.addresses()
+	maps.DeleteFunc(p.foreignSeeds, func(seed netip.AddrPort, at time.Time) bool {
+		return live[seed.String()] || !slices.Contains(seeds, seed) && time.Since(at) > refusalRetention
 	})
 }
 
@@ -146,12 +146,12 @@ func (p *Pool) noteForeignLocked(seeds, targets []netip.AddrPort, errs []error) 
 func (p *Pool) ForeignSeeds() (addresses []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.foreign) == 0 {
+	if len(p.foreignSeeds) == 0 {
 		return nil
 	}
-	there, _ := p.table.addresses()
-	for seed := range p.foreign {
-		if !there[seed.String()] {
+	live, _ := p.table.addresses()
+	for seed := range p.foreignSeeds {
+		if !live[seed.String()] {
 			addresses = append(addresses, seed.String())
 		}
 	}
@@ -160,11 +160,11 @@ func (p *Pool) ForeignSeeds() (addresses []string) {
 }
 
 // missing returns the targets that are not live members, without duplicates.
-func missing(targets []netip.AddrPort, there map[string]bool) []netip.AddrPort {
+func missing(targets []netip.AddrPort, live map[string]bool) []netip.AddrPort {
 	seen := make(map[netip.AddrPort]bool, len(targets))
 	var out []netip.AddrPort
 	for _, target := range targets {
-		if !there[target.String()] && !seen[target] {
+		if !live[target.String()] && !seen[target] {
 			seen[target] = true
 			out = append(out, target)
 		}

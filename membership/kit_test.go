@@ -28,23 +28,23 @@ func testMeta(i int) Meta {
 // address is where the i-th node of a test is at first.
 func address(i int) string { return fmt.Sprintf("10.%d.%d.1:10090", i/256, i%256) }
 
-// lab is nodes on a network in memory, in a bubble.
-type lab struct {
+// testNetwork is nodes on a network in memory, in a bubble.
+type testNetwork struct {
 	t     *testing.T
 	net   *fakeNetwork
 	seeds []string
 	log   *logBuffer
 }
 
-func newLab(t *testing.T, seeds ...string) *lab {
+func newTestNetwork(t *testing.T, seeds ...string) *testNetwork {
 	// The pools are closed before this: the library's last probes end by time, and
 	// time stands still once a bubble's test is over.
 	t.Cleanup(func() { time.Sleep(10 * time.Second) })
-	return &lab{t: t, net: newFakeNetwork(), seeds: seeds, log: &logBuffer{}}
+	return &testNetwork{t: t, net: newFakeNetwork(), seeds: seeds, log: &logBuffer{}}
 }
 
 // open starts the i-th node, changed by change, at an address.
-func (l *lab) open(i int, at string, change func(*Config)) *Pool {
+func (l *testNetwork) open(i int, at string, change func(*Config)) *Pool {
 	l.t.Helper()
 	c := Config{Meta: testMeta(i), Seeds: l.seeds, transport: l.net.transport(at), Logger: l.log.logger(fmt.Sprintf("n%d", i))}
 	if change != nil {
@@ -63,7 +63,7 @@ func (l *lab) open(i int, at string, change func(*Config)) *Pool {
 }
 
 // form starts nodes 1 to n and waits until all see each other.
-func (l *lab) form(n int) []*Pool {
+func (l *testNetwork) form(n int) []*Pool {
 	l.t.Helper()
 	var pools []*Pool
 	for i := 1; i <= n; i++ {
@@ -75,7 +75,7 @@ func (l *lab) form(n int) []*Pool {
 
 // formQuiet is form, and waits until nobody passes on any more that a node has come:
 // that would end a suspicion.
-func (l *lab) formQuiet(n int) []*Pool {
+func (l *testNetwork) formQuiet(n int) []*Pool {
 	l.t.Helper()
 	pools := l.form(n)
 	time.Sleep(2 * time.Second)
@@ -84,7 +84,7 @@ func (l *lab) formQuiet(n int) []*Pool {
 
 // within waits until cond is true and returns how long that took. It fails the
 // test with the log when it takes longer than limit.
-func (l *lab) within(limit time.Duration, what string, cond func() bool) time.Duration {
+func (l *testNetwork) within(limit time.Duration, what string, cond func() bool) time.Duration {
 	l.t.Helper()
 	began := time.Now()
 	for {
@@ -100,10 +100,10 @@ func (l *lab) within(limit time.Duration, what string, cond func() bool) time.Du
 	}
 }
 
-// newsLimit is when all of a larger network know of a change. That takes up to 400 ms, but
+// propagationLimit is when all of a larger network know of a change. That takes up to 400 ms, but
 // gossip is chance: in one of some thousand trials somebody hears nothing, and has it from
 // the next full exchange of states.
-const newsLimit = pushPullInterval + time.Second
+const propagationLimit = pushPullInterval + time.Second
 
 // allSee reports whether each of the pools sees n members, all alive.
 func allSee(pools []*Pool, n int) bool {

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// lastTimeout limits the wait for each of the two final messages to be sent.
-const lastTimeout = time.Second
+// announceTimeout limits the wait for each of the two final messages to be sent.
+const announceTimeout = time.Second
 
 // Leave announces that this node is leaving the network permanently, and then leaves. The pool
 // keeps listening and tracking other nodes until Close, but sends no more updates about this node.
@@ -21,7 +21,7 @@ func (p *Pool) Leave(ctx context.Context) error {
 	if p.closed {
 		return ErrClosed
 	}
-	return p.tellAndLeave(ctx, IntentLeave)
+	return p.announceAndLeave(ctx, IntentLeave)
 }
 
 // Close announces that this node is stopping temporarily, unless it has already left, and shuts the
@@ -33,7 +33,7 @@ func (p *Pool) Close(ctx context.Context) error {
 	if p.closed {
 		return nil
 	}
-	if err := p.tellAndLeave(ctx, IntentStop); err != nil {
+	if err := p.announceAndLeave(ctx, IntentStop); err != nil {
 		p.log.add(slog.LevelWarn, "cannot announce the shutdown to other members", slog.Any("err", err))
 	}
 	p.closed = true
@@ -44,9 +44,9 @@ func (p *Pool) Close(ctx context.Context) error {
 	return err
 }
 
-// tellAndLeave broadcasts the intent, waits until it is sent, and then leaves. Without the wait,
+// announceAndLeave broadcasts the intent, waits until it is sent, and then leaves. Without the wait,
 // the leave message would replace the intent in memberlist's queue. The caller must hold p.exit.
-func (p *Pool) tellAndLeave(ctx context.Context, intent Intent) error {
+func (p *Pool) announceAndLeave(ctx context.Context, intent Intent) error {
 	if p.left {
 		return nil
 	}
@@ -58,10 +58,10 @@ func (p *Pool) tellAndLeave(ctx context.Context, intent Intent) error {
 		}
 	})
 	<-p.updated // takes a millisecond; a late update could replace the final messages
-	if err := p.list.UpdateNode(timeLeft(ctx, lastTimeout)); err != nil {
+	if err := p.list.UpdateNode(timeLeft(ctx, announceTimeout)); err != nil {
 		p.log.add(slog.LevelDebug, "timed out announcing the intent to stop or leave", slog.Any("err", err))
 	}
-	return p.list.Leave(timeLeft(ctx, lastTimeout))
+	return p.list.Leave(timeLeft(ctx, announceTimeout))
 }
 
 // timeLeft returns the time until ctx ends, clamped between 1 ms and limit. memberlist treats zero

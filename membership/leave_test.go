@@ -11,7 +11,7 @@ import (
 
 func TestCloseIsAStopAndLeaveIsForGood(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, address(1))
+		l := newTestNetwork(t, address(1))
 		pools := l.form(7)
 		began := time.Now()
 		if err := pools[6].Close(t.Context()); err != nil {
@@ -24,16 +24,16 @@ func TestCloseIsAStopAndLeaveIsForGood(t *testing.T) {
 			t.Fatal(err)
 		}
 		rest := pools[:5]
-		l.within(newsLimit, "all know", func() bool { return allSee(rest, 5) })
+		l.within(propagationLimit, "all know", func() bool { return allSee(rest, 5) })
 		// Gossip may find out that a node is gone before it hears why.
-		told := slices.DeleteFunc(slices.Clone(rest), func(p *Pool) bool {
+		informed := slices.DeleteFunc(slices.Clone(rest), func(p *Pool) bool {
 			stopped, gone := member(p, 7), member(p, 6)
 			return stopped.State != StateLeft || stopped.Intent != IntentStop || gone.State != StateLeft || gone.Intent != IntentLeave
 		})
-		if len(told) < 4 {
-			t.Fatalf("%d of 5 know who stopped and who left", len(told))
+		if len(informed) < 4 {
+			t.Fatalf("%d of 5 know who stopped and who left", len(informed))
 		}
-		witness := told[0]
+		witness := informed[0]
 		if s := member(pools[5], 6); s.State != StateLeft || s.Intent != IntentLeave {
 			t.Errorf("it sees itself as %s, %q", s.State, s.Intent)
 		}
@@ -44,12 +44,12 @@ func TestCloseIsAStopAndLeaveIsForGood(t *testing.T) {
 		if err := pools[5].Close(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		witness.expire(time.Now().Add(keepLeft))
+		witness.expire(time.Now().Add(leftRetention))
 		if state(witness, 6) != "" || state(witness, 7) != StateLeft {
 			t.Error("after an hour the one that left is to be gone, the one that stopped is not")
 		}
 		again := l.open(7, address(7), func(c *Config) { c.Meta.Generation = 2 })
-		l.within(newsLimit, "back after a stop", func() bool { return allSee(append(rest, again), 6) })
+		l.within(propagationLimit, "back after a stop", func() bool { return allSee(append(rest, again), 6) })
 		if m := member(witness, 7); m.Intent != IntentNone {
 			t.Errorf("it still intends to %s", m.Intent)
 		}
@@ -60,7 +60,7 @@ func TestCloseIsAStopAndLeaveIsForGood(t *testing.T) {
 func TestAStopRightAfterAnUpdateIsSeenAsAStop(t *testing.T) {
 	for range 30 {
 		synctest.Test(t, func(t *testing.T) {
-			l := newLab(t, address(1))
+			l := newTestNetwork(t, address(1))
 			pools := l.form(3)
 			time.Sleep(time.Second)
 			pools[2].Update(func(m *Meta) { m.Role = RoleVoter })
@@ -81,7 +81,7 @@ func TestAStopRightAfterAnUpdateIsSeenAsAStop(t *testing.T) {
 
 func TestLeaveAndCloseInAnyOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, address(1))
+		l := newTestNetwork(t, address(1))
 		pools := l.form(2)
 		for range 2 {
 			if err := pools[1].Leave(t.Context()); err != nil {
@@ -109,7 +109,7 @@ func TestLeaveAndCloseInAnyOrder(t *testing.T) {
 
 func TestAnIntentToLeaveOutlivesClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, address(1))
+		l := newTestNetwork(t, address(1))
 		pools := l.form(2)
 		pools[1].Update(func(m *Meta) { m.Intent = IntentLeave })
 		if err := pools[1].Close(t.Context()); err != nil {
@@ -122,9 +122,9 @@ func TestAnIntentToLeaveOutlivesClose(t *testing.T) {
 // Close does not wait for others that are not there, nor for a dial under way.
 func TestCloseIsBoundedWhenNobodyAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, address(1))
+		l := newTestNetwork(t, address(1))
 		pools := l.form(3)
-		l.net.Part([]string{address(1)}, []string{address(2), address(3)})
+		l.net.Partition([]string{address(1)}, []string{address(2), address(3)})
 		time.Sleep(30 * time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()

@@ -14,9 +14,9 @@ import (
 // that a blocked terminal cannot stall gossip. writeLoop writes them. Records are dropped when the
 // queue is full.
 type logQueue struct {
-	out    *slog.Logger
-	listen func(text string) // called first with each memberlist line; may be nil
-	lines  chan slog.Record
+	out           *slog.Logger
+	onLibraryLine func(text string) // called first with each memberlist line; may be nil
+	lines         chan slog.Record
 }
 
 const (
@@ -69,8 +69,8 @@ func (q *logQueue) Write(p []byte) (int, error) {
 	if _, after, ok := strings.Cut(text, "memberlist: "); ok {
 		text = after
 	}
-	if q.listen != nil {
-		q.listen(text)
+	if q.onLibraryLine != nil {
+		q.onLibraryLine(text)
 	}
 	q.add(slog.LevelDebug, "gossip library", slog.String("text", text[:min(len(text), maxLine)]))
 	return len(p), nil
@@ -79,9 +79,9 @@ func (q *logQueue) Write(p []byte) (int, error) {
 // socketDetails matches the operation and addresses that package net puts before an error's cause.
 var socketDetails = regexp.MustCompile(`\b(dial|read|write) tcp[46]?( \S+)?: ((connect|connectex|read|write): )?`)
 
-// plain converts a multi-line memberlist error to one line of limited length, without socket
+// errorLine converts a multi-line memberlist error to one line of limited length, without socket
 // details.
-func plain(err error) string {
+func errorLine(err error) string {
 	var parts []string
 	for part := range strings.SplitSeq(err.Error(), "\n") {
 		part = strings.TrimPrefix(strings.TrimSpace(part), "* ")

@@ -28,7 +28,7 @@ func TestLinesOfTheLibraryAreForDebugging(t *testing.T) {
 		var out bytes.Buffer
 		heard := "nothing"
 		b := newLogQueue(slog.New(slog.NewTextHandler(&out, nil)))
-		b.listen = func(text string) { heard = text }
+		b.onLibraryLine = func(text string) { heard = text }
 		b.library().Print(in)
 		if b.drain(); heard != want || out.Len() > 0 {
 			t.Errorf("%q: heard %q, logged %q", in, heard, &out)
@@ -81,14 +81,14 @@ func TestALongLineIsCut(t *testing.T) {
 
 func TestErrorsOfTheLibraryBecomeOneLine(t *testing.T) {
 	err := fmt.Errorf("1 error occurred:\n\t* failed to join a: refused\n\n\n2 errors occurred:\n\t* b\n\t* c\n")
-	if got := plain(err); got != "failed to join a: refused; b; c" {
+	if got := errorLine(err); got != "failed to join a: refused; b; c" {
 		t.Errorf("got %q", got)
 	}
 	err = fmt.Errorf("failed to join [::1]:1: dial tcp [::1]:1: connect: connection refused")
-	if got, want := plain(err), "failed to join [::1]:1: connection refused"; got != want {
+	if got, want := errorLine(err), "failed to join [::1]:1: connection refused"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if got := plain(fmt.Errorf("%s", strings.Repeat("ü", 1000))); len(got) > 410 {
+	if got := errorLine(fmt.Errorf("%s", strings.Repeat("ü", 1000))); len(got) > 410 {
 		t.Errorf("%d bytes", len(got))
 	}
 }

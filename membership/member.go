@@ -32,15 +32,15 @@ type Member struct {
 }
 
 // HTTP returns the member's HTTP host:port, or "" if it has none.
-func (m Member) HTTP() string { return m.dial(m.HTTPPort) }
+func (m Member) HTTP() string { return m.hostPort(m.HTTPPort) }
 
 // Raft returns the member's raft host:port, or "" if it has none.
-func (m Member) Raft() string { return m.dial(m.RaftPort) }
+func (m Member) Raft() string { return m.hostPort(m.RaftPort) }
 
 // reachable reports whether m is alive or suspect.
 func (m Member) reachable() bool { return m.State == StateAlive || m.State == StateSuspect }
 
-func (m Member) dial(port int) string {
+func (m Member) hostPort(port int) string {
 	host := m.Advertise
 	if host == "" {
 		host, _, _ = net.SplitHostPort(m.Address)

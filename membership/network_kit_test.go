@@ -86,9 +86,9 @@ func (n *fakeNetwork) Cut(from, to string) {
 	n.cuts[[2]string{from, to}] = true
 }
 
-// Part cuts both ways between every address of one group and every one of the
+// Partition cuts both ways between every address of one group and every one of the
 // other.
-func (n *fakeNetwork) Part(group, others []string) {
+func (n *fakeNetwork) Partition(group, others []string) {
 	for _, a := range group {
 		for _, b := range others {
 			n.Cut(a, b)
@@ -162,7 +162,7 @@ type endpoint struct {
 	conns   map[*conn]bool // guarded by net.mu; open ones of this side
 }
 
-var errNotThere = errors.New("connection refused")
+var errRefused = errors.New("connection refused")
 
 // FinalAdvertiseAddr implements memberlist.Transport.
 func (e *endpoint) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
@@ -184,13 +184,13 @@ func (e *endpoint) lookup(_ context.Context, host string) ([]netip.Addr, error) 
 	return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
 }
 
-func (e *endpoint) own(addr netip.AddrPort) bool { return addr == e.at }
+func (e *endpoint) isOwn(addr netip.AddrPort) bool { return addr == e.at }
 
-func (e *endpoint) outside(_ context.Context, _ string, ips []netip.Addr, _ []string) (string, error) {
+func (e *endpoint) externalAddress(_ context.Context, _ string, ips []netip.Addr, _ []string) (string, error) {
 	return ips[0].String(), nil
 }
 
-func (e *endpoint) notGossip(string) string { return "" }
+func (e *endpoint) portAdvice(string) string { return "" }
 
 // WriteTo implements memberlist.Transport. Like UDP it says nothing of what is
 // lost.
@@ -265,7 +265,7 @@ func (e *endpoint) DialTimeout(addr string, timeout time.Duration) (net.Conn, er
 	defer n.mu.Unlock()
 	other := n.ends[to]
 	if other == nil || n.ends[e.at] != e || len(other.streams) == cap(other.streams) {
-		return nil, fail(fmt.Errorf("%s: %w", addr, errNotThere))
+		return nil, fail(fmt.Errorf("%s: %w", addr, errRefused))
 	}
 	n.traffic.Streams++
 	mine, theirs := newStream(e, other)

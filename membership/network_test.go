@@ -111,7 +111,7 @@ func TestNetworkKillFreesTheAddress(t *testing.T) {
 		if _, err := mine.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 			t.Errorf("the stream of a killed node: %v", err)
 		}
-		if _, err := a.DialTimeout(address(2), time.Second); !errors.Is(err, errNotThere) {
+		if _, err := a.DialTimeout(address(2), time.Second); !errors.Is(err, errRefused) {
 			t.Errorf("dialled a killed node: %v", err)
 		}
 		if _, _, err := n.transport(address(2)).FinalAdvertiseAddr("", 0); err != nil {

@@ -20,11 +20,11 @@ func TestALongPartitionHeals(t *testing.T) {
 	for _, cut := range []time.Duration{10 * time.Second, 10 * time.Minute} {
 		t.Run(cut.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := newLab(t, "first:10090")
+				l := newTestNetwork(t, "first:10090")
 				l.net.SetName("first", "10.0.1.1")
 				pools := l.form(7)
 				l.net.SetName("first")
-				l.net.Part(addresses(1, 4), addresses(5, 7))
+				l.net.Partition(addresses(1, 4), addresses(5, 7))
 				time.Sleep(cut)
 				if !allSee(pools[:4], 4) || !allSee(pools[4:], 3) {
 					t.Fatal("the halves still see each other")
@@ -41,7 +41,7 @@ func TestALongPartitionHeals(t *testing.T) {
 // others carry the probes between them.
 func TestACutBetweenTwoIsBridgedByOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, address(1))
+		l := newTestNetwork(t, address(1))
 		pools := l.form(5)
 		l.net.Cut(address(1), address(2))
 		for range 60 {
@@ -55,7 +55,7 @@ func TestACutBetweenTwoIsBridgedByOthers(t *testing.T) {
 
 func TestWhereOnlyTCPGetsThroughTheReasonIsShown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, address(1))
+		l := newTestNetwork(t, address(1))
 		pools := l.form(2)
 		l.net.SetLoss(1) // packets only
 		l.within(5*time.Second, "a reason", func() bool { return strings.Contains(member(pools[0], 2).Reason, "UDP") })
@@ -70,7 +70,7 @@ func TestWhereOnlyTCPGetsThroughTheReasonIsShown(t *testing.T) {
 
 func TestGossipBearsLossAndDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, address(1))
+		l := newTestNetwork(t, address(1))
 		l.net.SetDelay(20 * time.Millisecond)
 		pools := l.form(5)
 		l.net.SetLoss(0.05)

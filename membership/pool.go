@@ -33,13 +33,13 @@ type Pool struct {
 
 	// mu guards the fields below. memberlist holds its own lock during callbacks, so memberlist
 	// must not be called while mu is held.
-	mu      sync.Mutex
-	table   *table
-	meta    []byte // of table.self, encoded
-	refused refusals
-	foreign map[netip.AddrPort]time.Time // seeds of another network, and when each last showed that
-	alone   string                       // why no other node was found; empty if one was, or there is none to try
-	changed chan struct{}
+	mu           sync.Mutex
+	table        *table
+	meta         []byte // of table.self, encoded
+	refused      refusals
+	foreignSeeds map[netip.AddrPort]time.Time // seeds of another network, and when each last showed that
+	aloneReason  string                       // why no other node was found; empty if one was, or there is none to try
+	changed      chan struct{}
 }
 
 // lifecycle holds the state needed to shut a pool down.
@@ -76,7 +76,7 @@ func Open(ctx context.Context, config Config) (*Pool, error) {
 		meta:  meta, refused: make(refusals),
 	}
 	p.exit, p.updated = make(chan struct{}, 1), make(chan struct{})
-	p.log.listen = p.learn
+	p.log.onLibraryLine = p.parseLibraryLog
 	if err := p.listen(ctx); err != nil {
 		return nil, err
 	}
@@ -157,7 +157,7 @@ func (p *Pool) Refusals() []Refusal {
 func (p *Pool) Reason() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.alone
+	return p.aloneReason
 }
 
 // Update changes this node's metadata. It never blocks, and changes in quick succession are
@@ -182,7 +182,7 @@ func (p *Pool) Update(change func(*Meta)) {
 	p.table.self.Meta, p.meta = meta, encoded
 	for _, m := range p.table.foreign() {
 		p.table.drop(m.gossipName())
-		p.refuseLocked(m, p.otherNetworkLocked(m.Meta))
+		p.rejectLocked(m, p.otherNetworkLocked(m.Meta))
 	}
 	p.changedLocked()
 	wake(p.dirty)
@@ -198,8 +198,8 @@ func (p *Pool) Forget(nodeID string) {
 }
 
 const (
-	updatePause = time.Second / 10 // minimum time between metadata broadcasts
-	expireEvery = 10 * time.Second // how often old members and refusals are expired
+	updateInterval = time.Second / 10 // minimum time between metadata broadcasts
+	expireEvery    = 10 * time.Second // how often old members and refusals are expired
 )
 
 // updateLoop broadcasts changes to this node's metadata, expires old entries and logs name clashes.
@@ -213,7 +213,7 @@ func (p *Pool) updateLoop() {
 		case <-p.loops.Done():
 			return
 		case <-p.dirty:
-			p.tell()
+			p.broadcastMeta()
 		case <-ticker.C:
 			p.expire(time.Now())
 			clashes = p.logClashes(clashes)
@@ -221,11 +221,11 @@ func (p *Pool) updateLoop() {
 	}
 }
 
-// tell broadcasts this node's metadata and then waits for updatePause, so that further changes are
+// broadcastMeta broadcasts this node's metadata and then waits for updateInterval, so that further changes are
 // batched.
-func (p *Pool) tell() {
+func (p *Pool) broadcastMeta() {
 	_ = p.list.UpdateNode(time.Millisecond) // on timeout, the broadcast continues in the background
-	timer := time.NewTimer(updatePause)
+	timer := time.NewTimer(updateInterval)
 	defer timer.Stop()
 	select {
 	case <-p.loops.Done():

@@ -14,7 +14,7 @@ func TestNodesWithTheSameSeedsFindEachOther(t *testing.T) {
 	for _, n := range []int{3, 7} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := newLab(t, "n1:10090", "n2:10090", "n3", "nobody:10090")
+				l := newTestNetwork(t, "n1:10090", "n2:10090", "n3", "nobody:10090")
 				for i := 1; i <= 3; i++ {
 					l.net.SetName(fmt.Sprintf("n%d", i), strings.TrimSuffix(address(i), ":10090"))
 				}
@@ -40,7 +40,7 @@ func TestNodesWithTheSameSeedsFindEachOther(t *testing.T) {
 
 func TestALonelyNodeSaysWhy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, address(1), "gone:10090", address(9))
+		l := newTestNetwork(t, address(1), "gone:10090", address(9))
 		p := l.open(1, address(1), nil)
 		l.within(time.Second, "a reason", func() bool { return p.Reason() != "" })
 		for _, want := range []string{"gone", "no such host", address(9), "connection refused"} {
@@ -58,7 +58,7 @@ func TestALonelyNodeSaysWhy(t *testing.T) {
 
 func TestANodeWithoutSeedsIsContent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newTestNetwork(t)
 		p := l.open(1, address(1), nil)
 		time.Sleep(time.Minute)
 		if p.Reason() != "" || len(p.Members()) != 1 {
@@ -75,7 +75,7 @@ func TestDetectionTime(t *testing.T) {
 			var all, first []time.Duration
 			for range 40 {
 				synctest.Test(t, func(t *testing.T) {
-					l := newLab(t, address(1), address(2))
+					l := newTestNetwork(t, address(1), address(2))
 					var pools []*Pool
 					for i := 1; i <= n; i++ {
 						time.Sleep(rand.N(200 * time.Millisecond)) // or all would probe at the same instants
@@ -108,7 +108,7 @@ func TestDetectionTime(t *testing.T) {
 // in the same moment, it may have failed by then.
 func TestASuspectIsShownBeforeItFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, address(1))
+		l := newTestNetwork(t, address(1))
 		pools := l.formQuiet(2)
 		since := member(pools[0], 2).Since
 		l.net.Kill(address(2))
@@ -125,9 +125,9 @@ func TestASuspectIsShownBeforeItFails(t *testing.T) {
 
 func TestASuspectThatAnswersIsAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, address(1))
+		l := newTestNetwork(t, address(1))
 		pools := l.formQuiet(2)
-		l.net.Part([]string{address(2)}, []string{address(1)})
+		l.net.Partition([]string{address(2)}, []string{address(1)})
 		l.within(time.Second, "suspect", func() bool { return state(pools[0], 2) == StateSuspect })
 		l.net.Heal()
 		l.within(time.Second, "alive", func() bool { return state(pools[0], 2) == StateAlive })
@@ -140,7 +140,7 @@ func TestASuspectThatAnswersIsAlive(t *testing.T) {
 
 func TestARestartAtANewAddressIsSeenWithinASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, address(1), address(2))
+		l := newTestNetwork(t, address(1), address(2))
 		pools := l.form(3)
 		l.net.Kill(address(3))
 		again := l.open(3, address(33), func(c *Config) { c.Meta.Generation = 2 })
@@ -162,7 +162,7 @@ func TestARestartAtANewAddressIsSeenWithinASecond(t *testing.T) {
 
 func TestAllRestartedAtNewAddressesMeetAgainByName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, "n1:10090", "all:10090")
+		l := newTestNetwork(t, "n1:10090", "all:10090")
 		l.net.SetName("n1", "10.0.1.1")
 		pools := l.form(3)
 		for i, p := range pools {
@@ -188,7 +188,7 @@ func TestAllRestartedAtNewAddressesMeetAgainByName(t *testing.T) {
 
 func TestARestoredNodeIsLetInWithALowerGeneration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, address(1))
+		l := newTestNetwork(t, address(1))
 		a := l.open(1, address(1), nil)
 		b := l.open(2, address(2), func(c *Config) { c.Meta.Generation = 9 })
 		l.within(time.Minute, "both there", func() bool { return allSee([]*Pool{a, b}, 2) })
@@ -201,7 +201,7 @@ func TestARestoredNodeIsLetInWithALowerGeneration(t *testing.T) {
 
 func TestUpdatesSpreadAndAreCoalesced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, address(1))
+		l := newTestNetwork(t, address(1))
 		pools := l.form(7)
 		since := member(pools[6], 1).Since
 		seen := make(map[int]bool)
@@ -213,7 +213,7 @@ func TestUpdatesSpreadAndAreCoalesced(t *testing.T) {
 		if len(seen) > 15 {
 			t.Errorf("100 changes in a second were told %d times", len(seen))
 		}
-		took := l.within(newsLimit, "all know", func() bool {
+		took := l.within(propagationLimit, "all know", func() bool {
 			return !slices.ContainsFunc(pools, func(p *Pool) bool { m := member(p, 1); return m.Expect != 99 || m.Role != RoleVoter })
 		})
 		t.Logf("known to 7 after %v", took)
@@ -230,7 +230,7 @@ func TestUpdatesSpreadAndAreCoalesced(t *testing.T) {
 
 func TestChangedIsClosedAtEachChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, address(1))
+		l := newTestNetwork(t, address(1))
 		p := l.open(1, address(1), nil)
 		changed := p.Changed()
 		l.open(2, address(2), nil)
@@ -251,7 +251,7 @@ func TestChangedIsClosedAtEachChange(t *testing.T) {
 
 func TestForgetRemovesOnlyWhoIsGone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, address(1))
+		l := newTestNetwork(t, address(1))
 		pools := l.form(2)
 		l.net.Kill(address(2))
 		l.within(3*time.Second, "failed", func() bool { return state(pools[0], 2) == StateFailed })
@@ -271,7 +271,7 @@ func TestForgetRemovesOnlyWhoIsGone(t *testing.T) {
 // A container's name may not be known to its name server yet.
 func TestAnUnknownAdvertisedNameKeepsNobodyDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newTestNetwork(t)
 		p := l.open(1, address(1), func(c *Config) { c.Advertise = "n1" })
 		synctest.Wait()
 		if p.Addr() != address(1) || !strings.Contains(l.log.String(), "cannot use the advertised name") {

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	keepRefusal = 2 * time.Minute // a rejected node retries every 30 s
-	maxRefusals = 64              // further refusals are dropped, which bounds the effect of a flood
+	refusalRetention = 2 * time.Minute // a rejected node retries every 30 s
+	maxRefusals      = 64              // further refusals are dropped, which bounds the effect of a flood
 )
 
 // refusals holds the recently rejected nodes. The pool's mutex guards it.
@@ -20,9 +20,9 @@ type refusals map[refusalKey]Refusal
 // same id.
 type refusalKey struct{ nodeID, address, reason string }
 
-// note stores a refusal or refreshes its time, and reports whether it is new. New refusals are
+// record stores a refusal or refreshes its time, and reports whether it is new. New refusals are
 // dropped once maxRefusals are stored.
-func (rs refusals) note(r Refusal) bool {
+func (rs refusals) record(r Refusal) bool {
 	key := refusalKey{r.NodeID, r.Address, r.Reason}
 	_, known := rs[key]
 	if !known && len(rs) >= maxRefusals {
@@ -32,10 +32,10 @@ func (rs refusals) note(r Refusal) bool {
 	return !known
 }
 
-// expire removes the refusals that have not recurred within keepRefusal.
+// expire removes the refusals that have not recurred within refusalRetention.
 func (rs refusals) expire(now time.Time) (changed bool) {
 	for key, r := range rs {
-		if now.Sub(r.At) > keepRefusal {
+		if now.Sub(r.At) > refusalRetention {
 			delete(rs, key)
 			changed = true
 		}
@@ -63,7 +63,7 @@ func (t *table) clashes() []Refusal {
 	all := t.members()
 	for _, m := range all {
 		name := strings.ToLower(m.Name)
-		if first, ok := oldest[name]; m.reachable() && (!ok || older(m, first)) {
+		if first, ok := oldest[name]; m.reachable() && (!ok || hasPriority(m, first)) {
 			oldest[name] = m
 		}
 	}
@@ -86,10 +86,10 @@ func (t *table) clashes() []Refusal {
 	return out
 }
 
-// older reports whether a has priority over b for a name. The node with raft state wins, then the
+// hasPriority reports whether a has priority over b for a name. The node with raft state wins, then the
 // higher generation, then the lower node id. Times cannot decide, because each node sees itself
 // first.
-func older(a, b Member) bool {
+func hasPriority(a, b Member) bool {
 	if a.HasState != b.HasState {
 		return a.HasState
 	}

@@ -18,7 +18,7 @@ func TestManyNodes(t *testing.T) {
 		n = 200
 	}
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, address(1), address(2), address(3))
+		l := newTestNetwork(t, address(1), address(2), address(3))
 		quiet := func(c *Config) { c.Logger = slog.New(slog.DiscardHandler) }
 		began := time.Now()
 		var pools []*Pool
@@ -49,7 +49,7 @@ func TestManyNodes(t *testing.T) {
 // What gossip costs three nodes at rest.
 func TestTrafficOfThree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, address(1))
+		l := newTestNetwork(t, address(1))
 		l.form(3)
 		time.Sleep(5 * time.Second)
 		r := l.rate(3, 10*time.Minute)
@@ -65,7 +65,7 @@ type rate struct{ bytes, packets, perStream float64 }
 
 // rate measures what n nodes send, with 28 bytes of headers for a packet and,
 // roughly, 400 for a stream.
-func (l *lab) rate(n int, during time.Duration) rate {
+func (l *testNetwork) rate(n int, during time.Duration) rate {
 	before := l.net.Traffic()
 	time.Sleep(during)
 	after := l.net.Traffic()

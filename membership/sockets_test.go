@@ -16,8 +16,8 @@ import (
 	"go.uber.org/goleak"
 )
 
-// openReal opens a pool on sockets.
-func openReal(t *testing.T, i int, listen string, change func(*Config)) *Pool {
+// openOnSockets opens a pool on sockets.
+func openOnSockets(t *testing.T, i int, listen string, change func(*Config)) *Pool {
 	t.Helper()
 	c := Config{Meta: testMeta(i), Listen: listen}
 	if change != nil {
@@ -35,8 +35,8 @@ func openReal(t *testing.T, i int, listen string, change func(*Config)) *Pool {
 	return p
 }
 
-// eventually waits until cond is true, on real time.
-func eventually(t *testing.T, p *Pool, what string, cond func() bool) time.Duration {
+// awaitChange waits until cond is true, on real time.
+func awaitChange(t *testing.T, p *Pool, what string, cond func() bool) time.Duration {
 	t.Helper()
 	began := time.Now()
 	limit := time.After(time.Minute)
@@ -70,21 +70,21 @@ func noLeaks(t *testing.T) {
 
 func TestNodesOnSocketsMeetAndPart(t *testing.T) {
 	noLeaks(t)
-	a := openReal(t, 1, "127.0.1.1:0", nil)
-	b := openReal(t, 2, "127.0.1.2:0", func(c *Config) { c.Seeds = []string{a.Addr()} })
-	c := openReal(t, 3, "0.0.0.0:0", func(c *Config) { c.Seeds, c.Advertise = []string{b.Addr()}, "localhost" })
+	a := openOnSockets(t, 1, "127.0.1.1:0", nil)
+	b := openOnSockets(t, 2, "127.0.1.2:0", func(c *Config) { c.Seeds = []string{a.Addr()} })
+	c := openOnSockets(t, 3, "0.0.0.0:0", func(c *Config) { c.Seeds, c.Advertise = []string{b.Addr()}, "localhost" })
 	if host, port, _ := net.SplitHostPort(c.Addr()); host != "127.0.0.1" || port == "0" {
 		t.Errorf("advertises %s, want the address of localhost", c.Addr())
 	}
 	for _, p := range []*Pool{a, b, c} {
-		eventually(t, p, "three", func() bool { return alive(p) == 3 })
+		awaitChange(t, p, "three", func() bool { return alive(p) == 3 })
 	}
 	b.Update(func(m *Meta) { m.Role = RoleVoter })
-	eventually(t, a, "the role", func() bool { return member(a, 2).Role == RoleVoter })
+	awaitChange(t, a, "the role", func() bool { return member(a, 2).Role == RoleVoter })
 	if err := b.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, a, "the stop", func() bool { return state(a, 2) == StateLeft && member(a, 2).Intent == IntentStop })
+	awaitChange(t, a, "the stop", func() bool { return state(a, 2) == StateLeft && member(a, 2).Intent == IntentStop })
 	if _, err := Open(t.Context(), Config{Meta: testMeta(4), Listen: a.Addr()}); err == nil {
 		t.Error("two pools on one port")
 	}
@@ -92,15 +92,15 @@ func TestNodesOnSocketsMeetAndPart(t *testing.T) {
 
 func TestARestartOnSocketsIsSeen(t *testing.T) {
 	noLeaks(t)
-	a := openReal(t, 1, "127.0.2.1:0", nil)
-	b := openReal(t, 2, "127.0.2.2:0", func(c *Config) { c.Seeds = []string{a.Addr()} })
-	eventually(t, a, "two", func() bool { return state(a, 2) == StateAlive })
+	a := openOnSockets(t, 1, "127.0.2.1:0", nil)
+	b := openOnSockets(t, 2, "127.0.2.2:0", func(c *Config) { c.Seeds = []string{a.Addr()} })
+	awaitChange(t, a, "two", func() bool { return state(a, 2) == StateAlive })
 	if err := b.transport.Shutdown(); err != nil { // as kill -9: without a word
 		t.Fatal(err)
 	}
 	began := time.Now()
-	openReal(t, 2, "127.0.2.3:0", func(c *Config) { c.Meta.Generation, c.Seeds = 2, []string{a.Addr()} })
-	eventually(t, a, "the new start", func() bool { return member(a, 2).Generation == 2 })
+	openOnSockets(t, 2, "127.0.2.3:0", func(c *Config) { c.Meta.Generation, c.Seeds = 2, []string{a.Addr()} })
+	awaitChange(t, a, "the new start", func() bool { return member(a, 2).Generation == 2 })
 	t.Logf("seen %v after it was started", time.Since(began)) // held to a second without sockets
 }
 
@@ -123,7 +123,7 @@ func TestCloseCutsAStreamThatHangs(t *testing.T) {
 			taken <- conn
 		}
 	}()
-	p := openReal(t, 1, "127.0.0.1:0", func(c *Config) { c.Seeds = []string{silent.Addr().String()} })
+	p := openOnSockets(t, 1, "127.0.0.1:0", func(c *Config) { c.Seeds = []string{silent.Addr().String()} })
 	conn := <-taken
 	if _, err := io.ReadFull(conn, make([]byte, 16)); err != nil { // it is in the exchange
 		t.Error(err)
@@ -183,7 +183,7 @@ func TestOpenRefusesWhatCannotWork(t *testing.T) {
 // The own address among the seeds is skipped in each of its forms.
 func TestTheOwnAddressIsNoSeed(t *testing.T) {
 	noLeaks(t)
-	p := openReal(t, 1, "127.0.3.1:0", func(c *Config) { c.Advertise = "127.0.3.2" }) // as behind a NAT
+	p := openOnSockets(t, 1, "127.0.3.1:0", func(c *Config) { c.Advertise = "127.0.3.2" }) // as behind a NAT
 	_, port, _ := net.SplitHostPort(p.Addr())
 	found, err := resolveSeeds(t.Context(), p.transport, p.Addr(), []string{"127.0.3.1:" + port, p.Addr(), "127.0.3.3:" + port, "127.0.3.1:1"})
 	if err != nil || len(found) != 2 {
@@ -192,8 +192,8 @@ func TestTheOwnAddressIsNoSeed(t *testing.T) {
 }
 
 func TestWhichAddressesAreOwn(t *testing.T) {
-	bound := &sockets{at: netip.MustParseAddrPort("127.0.0.1:10090")}
-	every := &sockets{at: netip.MustParseAddrPort("0.0.0.0:10090")}
+	bound := &sockets{listenAddr: netip.MustParseAddrPort("127.0.0.1:10090")}
+	every := &sockets{listenAddr: netip.MustParseAddrPort("0.0.0.0:10090")}
 	for addr, want := range map[string][2]bool{
 		"127.0.0.1:10090": {true, true},
 		"127.0.0.2:10090": {false, true},
@@ -201,7 +201,7 @@ func TestWhichAddressesAreOwn(t *testing.T) {
 		"192.0.2.1:10090": {false, false},
 	} {
 		at := netip.MustParseAddrPort(addr)
-		if got := [2]bool{bound.own(at), every.own(at)}; got != want {
+		if got := [2]bool{bound.isOwn(at), every.isOwn(at)}; got != want {
 			t.Errorf("%s: got %v, want %v", addr, got, want)
 		}
 	}
@@ -250,8 +250,8 @@ func TestASeedThatIsNoGossipPortIsToldFromOneThatIsDown(t *testing.T) {
 					_ = conn.Close()
 				}
 			}()
-			p := openReal(t, 1, "127.0.0.1:0", func(c *Config) { c.Seeds = []string{ln.Addr().String()} })
-			eventually(t, p, "a reason", func() bool { return p.Reason() != "" })
+			p := openOnSockets(t, 1, "127.0.0.1:0", func(c *Config) { c.Seeds = []string{ln.Addr().String()} })
+			awaitChange(t, p, "a reason", func() bool { return p.Reason() != "" })
 			if got := strings.Contains(p.Reason(), "gossip port, 10090 by default"); got != c.want {
 				t.Errorf("says %q", p.Reason())
 			}
@@ -284,7 +284,7 @@ func TestPacketsArriveAsTheyWereSent(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, b := openTransport(t, c.from), openTransport(t, c.listen)
-			to := net.JoinHostPort(c.to, strconv.Itoa(int(b.at.Port())))
+			to := net.JoinHostPort(c.to, strconv.Itoa(int(b.listenAddr.Port())))
 			sent := [][]byte{[]byte("first"), bytes.Repeat([]byte("x"), 60000), []byte("last")}
 			for _, data := range sent {
 				if _, err := a.WriteTo(data, to); err != nil {
@@ -300,7 +300,7 @@ func TestPacketsArriveAsTheyWereSent(t *testing.T) {
 					t.Fatal("nothing came")
 				}
 			}
-			want := net.JoinHostPort(c.seen, strconv.Itoa(int(a.at.Port())))
+			want := net.JoinHostPort(c.seen, strconv.Itoa(int(a.listenAddr.Port())))
 			for i, p := range kept {
 				if !bytes.Equal(p.Buf, sent[i]) || p.From.String() != want || cap(p.Buf) > 2*len(p.Buf)+64 {
 					t.Errorf("%d: %d bytes of %d kept, from %s, want %d from %s", i, len(p.Buf), cap(p.Buf), p.From, len(sent[i]), want)
@@ -334,7 +334,7 @@ func TestPacketThatCannotBeSentIsAnError(t *testing.T) {
 func TestShutdownDoesNotWaitForWhoTakesPackets(t *testing.T) {
 	s := openTransport(t, "127.0.5.1")
 	for range 10 {
-		if _, err := s.WriteTo([]byte("x"), s.at.String()); err != nil {
+		if _, err := s.WriteTo([]byte("x"), s.listenAddr.String()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -370,19 +370,19 @@ func TestThreatGossipTakesAndSendsSealedPacketsAlone(t *testing.T) {
 		t.Cleanup(func() { _ = s.Shutdown() })
 		return s
 	}
-	member, stranger := open(sealedBy('m')), open(nil)
-	for _, from := range []*sockets{stranger, member} {
-		if _, err := from.WriteTo([]byte("alive"), member.at.String()); err != nil {
+	member, outsider := open(sealedBy('m')), open(nil)
+	for _, from := range []*sockets{outsider, member} {
+		if _, err := from.WriteTo([]byte("alive"), member.listenAddr.String()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if p := <-member.PacketCh(); p.From.String() != member.at.String() || string(p.Buf) != "alive" {
+	if p := <-member.PacketCh(); p.From.String() != member.listenAddr.String() || string(p.Buf) != "alive" {
 		t.Errorf("got %q from %v", p.Buf, p.From)
 	}
-	if _, err := member.WriteTo([]byte("alive"), stranger.at.String()); err != nil {
+	if _, err := member.WriteTo([]byte("alive"), outsider.listenAddr.String()); err != nil {
 		t.Fatal(err)
 	}
-	if p := <-stranger.PacketCh(); string(p.Buf) != "malive" {
+	if p := <-outsider.PacketCh(); string(p.Buf) != "malive" {
 		t.Errorf("others read %q", p.Buf)
 	}
 }

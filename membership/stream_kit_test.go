@@ -35,9 +35,9 @@ type chunk struct {
 
 // newStream connects two endpoints. Their network's lock is held.
 func newStream(a, b *endpoint) (mine, theirs *conn) {
-	there, back := newQueue(), newQueue()
-	mine = &conn{end: a, peer: b.at, in: back, out: there}
-	theirs = &conn{end: b, peer: a.at, in: there, out: back}
+	live, back := newQueue(), newQueue()
+	mine = &conn{end: a, peer: b.at, in: back, out: live}
+	theirs = &conn{end: b, peer: a.at, in: live, out: back}
 	a.conns[mine], b.conns[theirs] = true, true
 	return mine, theirs
 }
@@ -47,7 +47,7 @@ func newQueue() *queue { return &queue{changed: make(chan struct{})} }
 // Read implements net.Conn.
 func (c *conn) Read(p []byte) (int, error) {
 	for {
-		n, changed, next, err := c.in.take(p)
+		n, changed, next, err := c.in.read(p)
 		if n > 0 || err != nil {
 			return n, err
 		}
@@ -64,9 +64,9 @@ func (c *conn) Read(p []byte) (int, error) {
 	}
 }
 
-// take reads what has arrived. If that is nothing yet it returns what to wait
+// read reads what has arrived. If that is nothing yet it returns what to wait
 // for: a change, and the time next unless that is zero.
-func (q *queue) take(p []byte) (n int, changed <-chan struct{}, next time.Time, err error) {
+func (q *queue) read(p []byte) (n int, changed <-chan struct{}, next time.Time, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := time.Now()

@@ -11,14 +11,14 @@ import (
 
 // How long a member is listed after it goes away.
 const (
-	keepFailed = 72 * time.Hour // failed or stopped temporarily
-	keepLeft   = time.Hour      // left permanently
+	failedRetention = 72 * time.Hour // failed or stopped temporarily
+	leftRetention   = time.Hour      // left permanently
 )
 
 // entry is a member and its gossip name.
 type entry struct {
 	Member
-	gossip  string
+	name    string
 	tcpOnly bool // the last successful probe worked only over TCP
 }
 
@@ -33,15 +33,15 @@ func newTable(self Member) *table { return &table{self: self, others: make(map[s
 
 // setAlive marks a generation of a node as alive and stores its metadata. It reports whether that
 // generation has just joined.
-func (t *table) setAlive(m Member, now time.Time) (came bool) {
+func (t *table) setAlive(m Member, now time.Time) (joined bool) {
 	old := t.others[m.NodeID]
 	m.State, m.Since = StateAlive, now
-	if old != nil && old.gossip == m.gossipName() && old.reachable() {
+	if old != nil && old.name == m.gossipName() && old.reachable() {
 		m.Since = old.Since
-		t.others[m.NodeID] = &entry{Member: m, gossip: old.gossip, tcpOnly: old.tcpOnly}
+		t.others[m.NodeID] = &entry{Member: m, name: old.name, tcpOnly: old.tcpOnly}
 		return false
 	}
-	t.others[m.NodeID] = &entry{Member: m, gossip: m.gossipName()}
+	t.others[m.NodeID] = &entry{Member: m, name: m.gossipName()}
 	return true
 }
 
@@ -59,9 +59,9 @@ func (t *table) setGone(gossip string, now time.Time) (Member, bool) {
 	return e.Member, true
 }
 
-// newerStart reports whether a later generation of m's node is alive. Dead generations do not
+// isSuperseded reports whether a later generation of m's node is alive. Dead generations do not
 // count, because a node with a restored data directory would otherwise be rejected for days.
-func (t *table) newerStart(m Meta) bool {
+func (t *table) isSuperseded(m Meta) bool {
 	if m.NodeID == t.self.NodeID {
 		return m.Generation < t.self.Generation
 	}
@@ -79,9 +79,9 @@ func (t *table) setSuspect(gossip string) bool {
 	return true
 }
 
-// setAnswered clears the suspicion of a member. direct is true if the member responded to this
+// setResponsive clears the suspicion of a member. direct is true if the member responded to this
 // node's probe, and false if gossip reported it alive.
-func (t *table) setAnswered(gossip string, direct bool) bool {
+func (t *table) setResponsive(gossip string, direct bool) bool {
 	e := t.find(gossip)
 	if e == nil {
 		return false
@@ -127,9 +127,9 @@ func (t *table) forget(nodeID string) bool {
 // expire removes failed and departed nodes whose retention time has passed.
 func (t *table) expire(now time.Time) (changed bool) {
 	for id, e := range t.others {
-		keep := keepFailed
+		keep := failedRetention
 		if e.Intent == IntentLeave {
-			keep = keepLeft
+			keep = leftRetention
 		}
 		if !e.reachable() && now.Sub(e.Since) > keep {
 			delete(t.others, id)
@@ -157,7 +157,7 @@ func otherNetwork(a, b string) bool { return a != "" && b != "" && a != b }
 func (t *table) find(gossip string) *entry {
 	id, _, _ := strings.Cut(gossip, ".")
 	e := t.others[id]
-	if e == nil || e.gossip != gossip {
+	if e == nil || e.name != gossip {
 		return nil
 	}
 	return e
@@ -190,16 +190,16 @@ func (t *table) reachable() (n int) {
 
 // addresses returns the gossip addresses of the other live members and, in random order, those of
 // failed or stopped members that may return.
-func (t *table) addresses() (there map[string]bool, gone []string) {
-	there = make(map[string]bool)
+func (t *table) addresses() (live map[string]bool, gone []string) {
+	live = make(map[string]bool)
 	for _, e := range t.others {
 		switch {
 		case e.reachable():
-			there[e.Address] = true
+			live[e.Address] = true
 		case e.Intent != IntentLeave:
 			gone = append(gone, e.Address)
 		}
 	}
 	rand.Shuffle(len(gone), func(i, j int) { gone[i], gone[j] = gone[j], gone[i] })
-	return there, gone
+	return live, gone
 }

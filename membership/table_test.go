@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func started(i int, generation uint64) Member {
+func memberAt(i int, generation uint64) Member {
 	m := Member{Meta: testMeta(i), Address: address(i)}
 	m.Generation = generation
 	return m
@@ -14,17 +14,17 @@ func started(i int, generation uint64) Member {
 // Messages about an older start come late, in any order; they change nothing.
 func TestAnOlderStartDoesNotTouchTheNewer(t *testing.T) {
 	now := time.Now()
-	tab := newTable(started(1, 1))
-	tab.setAlive(started(2, 1), now)
-	tab.setAlive(started(2, 2), now.Add(time.Second))
-	if !tab.newerStart(started(2, 1).Meta) || tab.newerStart(started(2, 2).Meta) || tab.newerStart(started(2, 3).Meta) {
+	tab := newTable(memberAt(1, 1))
+	tab.setAlive(memberAt(2, 1), now)
+	tab.setAlive(memberAt(2, 2), now.Add(time.Second))
+	if !tab.isSuperseded(memberAt(2, 1).Meta) || tab.isSuperseded(memberAt(2, 2).Meta) || tab.isSuperseded(memberAt(2, 3).Meta) {
 		t.Error("which start is newer is judged wrong")
 	}
-	old := started(2, 1).gossipName()
+	old := memberAt(2, 1).gossipName()
 	if _, gone := tab.setGone(old, now); gone {
 		t.Error("the older start took the newer with it")
 	}
-	if tab.setSuspect(old) || tab.setAnswered(old, true) || tab.setTCPOnly(old) || tab.drop(old) {
+	if tab.setSuspect(old) || tab.setResponsive(old, true) || tab.setTCPOnly(old) || tab.drop(old) {
 		t.Error("the older start changed the newer")
 	}
 	if e := tab.others[nodeID(2)]; e == nil || e.Generation != 2 || e.State != StateAlive {
@@ -40,13 +40,13 @@ func TestAnOlderStartDoesNotTouchTheNewer(t *testing.T) {
 func TestSinceMovesWhenANodeComesOrGoes(t *testing.T) {
 	t0 := time.Now()
 	at := func(s int) time.Time { return t0.Add(time.Duration(s) * time.Second) }
-	tab := newTable(started(1, 1))
+	tab := newTable(memberAt(1, 1))
 	since := func() time.Time { return tab.others[nodeID(2)].Since }
-	name := started(2, 1).gossipName()
-	if came := tab.setAlive(started(2, 1), at(1)); !came || !since().Equal(at(1)) {
+	name := memberAt(2, 1).gossipName()
+	if joined := tab.setAlive(memberAt(2, 1), at(1)); !joined || !since().Equal(at(1)) {
 		t.Error("came")
 	}
-	if came := tab.setAlive(started(2, 1), at(2)); came || !since().Equal(at(1)) {
+	if joined := tab.setAlive(memberAt(2, 1), at(2)); joined || !since().Equal(at(1)) {
 		t.Error("said something new")
 	}
 	if tab.setSuspect(name); !since().Equal(at(1)) {
@@ -58,10 +58,10 @@ func TestSinceMovesWhenANodeComesOrGoes(t *testing.T) {
 	if tab.setGone(name, at(4)); !since().Equal(at(3)) {
 		t.Error("is still gone")
 	}
-	if came := tab.setAlive(started(2, 1), at(5)); !came || !since().Equal(at(5)) {
+	if joined := tab.setAlive(memberAt(2, 1), at(5)); !joined || !since().Equal(at(5)) {
 		t.Error("is back")
 	}
-	if came := tab.setAlive(started(2, 2), at(6)); !came || !since().Equal(at(6)) {
+	if joined := tab.setAlive(memberAt(2, 2), at(6)); !joined || !since().Equal(at(6)) {
 		t.Error("was started again")
 	}
 }
@@ -82,11 +82,11 @@ func TestWhereToDialAMember(t *testing.T) {
 }
 
 func TestTheOlderOfTwo(t *testing.T) {
-	plain, state := started(2, 5), started(9, 1)
+	plain, state := memberAt(2, 5), memberAt(9, 1)
 	state.HasState = true
-	often := started(3, 7)
-	for _, c := range []struct{ a, b Member }{{state, plain}, {often, plain}, {state, often}, {started(1, 1), started(2, 1)}} {
-		if !older(c.a, c.b) || older(c.b, c.a) {
+	often := memberAt(3, 7)
+	for _, c := range []struct{ a, b Member }{{state, plain}, {often, plain}, {state, often}, {memberAt(1, 1), memberAt(2, 1)}} {
+		if !hasPriority(c.a, c.b) || hasPriority(c.b, c.a) {
 			t.Errorf("%s of start %d is to be the older of %s", c.a.NodeID, c.a.Generation, c.b.NodeID)
 		}
 	}
@@ -96,15 +96,15 @@ func TestRefusalsAreBounded(t *testing.T) {
 	rs := make(refusals)
 	now := time.Now()
 	for i := range 10 * maxRefusals {
-		rs.note(Refusal{NodeID: nodeID(i), Reason: "x", At: now})
+		rs.record(Refusal{NodeID: nodeID(i), Reason: "x", At: now})
 	}
 	if len(rs) != maxRefusals {
 		t.Errorf("%d are kept", len(rs))
 	}
-	if rs.note(Refusal{NodeID: nodeID(0), Reason: "x", At: now.Add(time.Second)}) {
+	if rs.record(Refusal{NodeID: nodeID(0), Reason: "x", At: now.Add(time.Second)}) {
 		t.Error("a repetition is new")
 	}
-	if rs.expire(now.Add(keepRefusal + time.Millisecond)); len(rs) != 1 {
+	if rs.expire(now.Add(refusalRetention + time.Millisecond)); len(rs) != 1 {
 		t.Errorf("%d are left, want the one that was repeated", len(rs))
 	}
 }

@@ -20,23 +20,23 @@ type transport interface {
 	memberlist.NodeAwareTransport
 	// lookup returns all addresses of a name.
 	lookup(ctx context.Context, host string) ([]netip.Addr, error)
-	// own reports whether addr is an address of this transport.
-	own(addr netip.AddrPort) bool
-	// outside returns the address to advertise for a name that resolves to ips on this machine.
+	// isOwn reports whether addr is an address of this transport.
+	isOwn(addr netip.AddrPort) bool
+	// externalAddress returns the address to advertise for a name that resolves to ips on this machine.
 	// problem explains why the name could not be used.
-	outside(ctx context.Context, name string, ips []netip.Addr, seeds []string) (ip string, problem error)
-	// notGossip returns advice for the operator if the last stream to addr connected but got no
+	externalAddress(ctx context.Context, name string, ips []netip.Addr, seeds []string) (ip string, problem error)
+	// portAdvice returns advice for the operator if the last stream to addr connected but got no
 	// gossip response. Otherwise it returns "".
-	notGossip(addr string) string
+	portAdvice(addr string) string
 }
 
 // sockets is the network transport. It uses one port for packets (UDP) and streams (TCP). Shutdown
 // closes the streams that it dialled, so that an unresponsive peer cannot block shutdown.
 type sockets struct {
-	udp      *net.UDPConn
-	tcp      net.Listener
-	security Security       // or nil
-	at       netip.AddrPort // listen address
+	udp        *net.UDPConn
+	tcp        net.Listener
+	security   Security       // or nil
+	listenAddr netip.AddrPort // listen address
 
 	packets chan *memberlist.Packet
 	streams chan net.Conn
@@ -46,12 +46,12 @@ type sockets struct {
 	cancel context.CancelFunc
 	loops  sync.WaitGroup
 
-	others sync.Map // host:port → advice, for targets whose last stream got no gossip response
+	advice sync.Map // host:port → advice, for targets whose last stream got no gossip response
 
 	// DNS and routing lookups. Tests replace them.
-	resolve func(ctx context.Context, host string) ([]netip.Addr, error)
-	route   func(other netip.AddrPort) (netip.Addr, error)
-	address func() (netip.Addr, error)
+	resolve        func(ctx context.Context, host string) ([]netip.Addr, error)
+	route          func(other netip.AddrPort) (netip.Addr, error)
+	defaultAddress func() (netip.Addr, error)
 }
 
 // openSockets listens on host:port.
@@ -70,7 +70,7 @@ func openSockets(ctx context.Context, address string, security Security, logger 
 	}
 	s := &sockets{
 		security: security, logger: logger, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
-		resolve: lookup, route: routeTo, address: ownAddress,
+		resolve: lookup, route: routeTo, defaultAddress: ownAddress,
 	}
 	for range portTries {
 		if err = s.listen(netip.AddrPortFrom(ip, uint16(port))); err == nil || port != 0 {
@@ -98,8 +98,8 @@ func (s *sockets) listen(at netip.AddrPort) error {
 	if err != nil {
 		return err
 	}
-	s.tcp, s.at = tcp, netip.AddrPortFrom(at.Addr(), uint16(tcp.Addr().(*net.TCPAddr).Port))
-	if s.udp, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(s.at)); err != nil {
+	s.tcp, s.listenAddr = tcp, netip.AddrPortFrom(at.Addr(), uint16(tcp.Addr().(*net.TCPAddr).Port))
+	if s.udp, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(s.listenAddr)); err != nil {
 		return errors.Join(err, tcp.Close())
 	}
 	for size := receiveBuffer; size > 0 && s.udp.SetReadBuffer(size) != nil; size /= 2 {
@@ -124,7 +124,7 @@ func (s *sockets) packetLoop() {
 			s.logger.Printf("[ERR] memberlist: Error reading UDP packet: %v", err)
 			continue
 		}
-		from = plainPort(from)
+		from = unmapAddrPort(from)
 		data, ok := buf[:n], true
 		if s.security != nil {
 			data, ok = s.security.OpenFrom(data, from)
@@ -169,18 +169,18 @@ const acceptPause = 100 * time.Millisecond
 
 // FinalAdvertiseAddr implements memberlist.Transport. It always returns the listening port.
 func (s *sockets) FinalAdvertiseAddr(ip string, _ int) (net.IP, int, error) {
-	own := s.at.Addr()
+	own := s.listenAddr.Addr()
 	var err error
 	switch {
 	case ip != "":
 		own, err = netip.ParseAddr(ip)
 	case own == netip.IPv4Unspecified():
-		own, err = s.address()
+		own, err = s.defaultAddress()
 	}
 	if err != nil {
 		return nil, 0, err
 	}
-	return own.Unmap().AsSlice(), int(s.at.Port()), nil
+	return own.Unmap().AsSlice(), int(s.listenAddr.Port()), nil
 }
 
 // PacketCh implements memberlist.Transport.
@@ -199,7 +199,7 @@ func (s *sockets) WriteTo(b []byte, address string) (time.Time, error) {
 		}
 		to = resolved.AddrPort()
 	}
-	to = plainPort(to)
+	to = unmapAddrPort(to)
 	if s.security != nil {
 		b = s.security.SealFor(b, to)
 	}
@@ -207,8 +207,8 @@ func (s *sockets) WriteTo(b []byte, address string) (time.Time, error) {
 	return time.Now(), err
 }
 
-// plainPort converts an IPv4-mapped IPv6 address to IPv4.
-func plainPort(a netip.AddrPort) netip.AddrPort {
+// unmapAddrPort converts an IPv4-mapped IPv6 address to IPv4.
+func unmapAddrPort(a netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(a.Addr().Unmap(), a.Port())
 }
 
@@ -231,23 +231,23 @@ func (s *sockets) DialTimeout(addr string, timeout time.Duration) (net.Conn, err
 		return nil, err
 	}
 	stop := context.AfterFunc(s.ctx, func() { _ = conn.Close() })
-	return &dialled{Conn: conn, ended: func(gossip, answered bool) {
+	return &outgoingStream{Conn: conn, ended: func(gossip, answered bool) {
 		stop()
 		switch {
 		case gossip:
-			s.others.Delete(addr)
+			s.advice.Delete(addr)
 		case answered || s.security != nil:
-			s.others.Store(addr, wrongPort)
+			s.advice.Store(addr, wrongPortAdvice)
 		default:
-			s.others.Store(addr, noKey)
+			s.advice.Store(addr, noKeyAdvice)
 		}
 	}}, nil
 }
 
 // Advice for the operator when a target does not respond with gossip.
 const (
-	wrongPort = " (not a gossip port; network.join needs the gossip port, 10090 by default, not the http or raft port)"
-	noKey     = " (the peer closed the connection; either it requires a network key, see network.key_file, or " +
+	wrongPortAdvice = " (not a gossip port; network.join needs the gossip port, 10090 by default, not the http or raft port)"
+	noKeyAdvice     = " (the peer closed the connection; either it requires a network key, see network.key_file, or " +
 		"this is not its gossip port, 10090 by default)"
 )
 
@@ -271,12 +271,12 @@ func (s *sockets) lookup(ctx context.Context, host string) ([]netip.Addr, error)
 	return s.resolve(ctx, host)
 }
 
-func (s *sockets) own(addr netip.AddrPort) bool {
-	if addr.Port() != s.at.Port() {
+func (s *sockets) isOwn(addr netip.AddrPort) bool {
+	if addr.Port() != s.listenAddr.Port() {
 		return false
 	}
-	if !s.at.Addr().IsUnspecified() {
-		return addr.Addr() == s.at.Addr()
+	if !s.listenAddr.Addr().IsUnspecified() {
+		return addr.Addr() == s.listenAddr.Addr()
 	}
 	if addr.Addr().IsLoopback() {
 		return true
@@ -288,31 +288,31 @@ func (s *sockets) own(addr netip.AddrPort) bool {
 	})
 }
 
-func (s *sockets) notGossip(addr string) string {
-	what, _ := s.others.Load(addr)
+func (s *sockets) portAdvice(addr string) string {
+	what, _ := s.advice.Load(addr)
 	text, _ := what.(string) // empty if the target speaks gossip
 	return text
 }
 
-// dialled is an outgoing stream that reports on Close whether the peer spoke the gossip protocol. A
+// outgoingStream is an outgoing stream that reports on Close whether the peer spoke the gossip protocol. A
 // single goroutine must read and close it.
-type dialled struct {
+type outgoingStream struct {
 	net.Conn
-	ended            func(gossip, answered bool)
-	gossip, answered bool
+	ended                  func(gossip, answered bool)
+	spokeGossip, responded bool
 }
 
 // Read implements net.Conn.
-func (d *dialled) Read(b []byte) (int, error) {
+func (d *outgoingStream) Read(b []byte) (int, error) {
 	n, err := d.Conn.Read(b)
 	// Gossip begins with a binary message type, whereas an HTTP response begins with a letter.
-	d.answered = d.answered || n > 0
-	d.gossip = d.gossip || n > 0 && (b[0] < ' ' || b[0] > '~')
+	d.responded = d.responded || n > 0
+	d.spokeGossip = d.spokeGossip || n > 0 && (b[0] < ' ' || b[0] > '~')
 	return n, err
 }
 
 // Close implements net.Conn.
-func (d *dialled) Close() error {
-	d.ended(d.gossip, d.answered)
+func (d *outgoingStream) Close() error {
+	d.ended(d.spokeGossip, d.responded)
 	return d.Conn.Close()
 }

@@ -26,7 +26,7 @@ type cluster struct {
 func inCluster(t *testing.T, test func(t *testing.T, c *cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{nodes: newNodes(t, NewMemoryNetwork()), names: make(map[string]string)}
-		onFaulty(c.nodes) // which is in memory
+		useFaultyDisks(c.nodes) // which is in memory
 		test(t, c)
 		for id := range c.by {
 			c.stop(id)
@@ -53,16 +53,16 @@ func (c *cluster) start(id string, expect int) *Peer {
 		ID: id, Name: cfg.Name, Raft: p.Addr(), HTTP: "http-" + id, Expect: expect,
 		HasState: p.hasState(), Alive: true, Since: time.Now(),
 	})
-	go c.tell(id, p)
+	go c.publishStatus(id, p)
 	return p
 }
 
-// tell keeps what gossip says of a node's state up to date until its peer closes.
-func (c *cluster) tell(id string, p *Peer) {
+// publishStatus keeps what gossip says of a node's state up to date until its peer closes.
+func (c *cluster) publishStatus(id string, p *Peer) {
 	for {
 		changed := p.Changed()
 		s := p.Status()
-		c.see(id, func(m *voters.Member) { m.HasState, m.NetworkID = s.HasState, s.NetworkID })
+		c.updateGossip(id, func(m *voters.Member) { m.HasState, m.NetworkID = s.HasState, s.NetworkID })
 		select {
 		case <-changed:
 		case <-p.ctx.Done():
@@ -71,14 +71,14 @@ func (c *cluster) tell(id string, p *Peer) {
 	}
 }
 
-// see changes what gossip says of a node, if anything changes.
-func (c *cluster) see(id string, how func(*voters.Member)) {
+// updateGossip changes what gossip says of a node, if anything changes.
+func (c *cluster) updateGossip(id string, update func(*voters.Member)) {
 	for _, m := range c.gossip.Members() {
 		if m.ID != id {
 			continue
 		}
 		was := m
-		how(&m)
+		update(&m)
 		if m.Alive != was.Alive {
 			m.Since = time.Now()
 		}
@@ -99,22 +99,22 @@ func (c *cluster) ask(_ context.Context, http string, q voters.Query) (voters.An
 // kill ends a node at once; gossip takes a second to notice.
 func (c *cluster) kill(id string) {
 	var was voters.Member
-	c.see(id, func(m *voters.Member) { was = *m })
+	c.updateGossip(id, func(m *voters.Member) { was = *m })
 	c.stop(id) // which also has gossip see it
 	c.gossip.set(was)
 	time.Sleep(time.Second)
-	c.see(id, func(m *voters.Member) { m.Alive = false })
+	c.updateGossip(id, func(m *voters.Member) { m.Alive = false })
 }
 
 // leave has a node say that it leaves, and go when it is out.
 func (c *cluster) leave(id string) {
 	c.t.Helper()
-	c.see(id, func(m *voters.Member) { m.Leaving = true })
+	c.updateGossip(id, func(m *voters.Member) { m.Leaving = true })
 	c.until(10*time.Second, id+" to be out", func() bool {
 		return c.leader() != nil && !strings.Contains(c.shape(), id) && !slices.Contains(c.catalogue(), id)
 	})
 	c.stop(id)
-	c.see(id, func(m *voters.Member) { m.Leaving = true })
+	c.updateGossip(id, func(m *voters.Member) { m.Leaving = true })
 }
 
 // leader is who leads; nil when nobody does.
@@ -179,14 +179,14 @@ func (c *cluster) state() string {
 	return text
 }
 
-// becomes waits for a shape.
-func (c *cluster) becomes(limit time.Duration, want string) {
+// awaitShape waits for a shape.
+func (c *cluster) awaitShape(limit time.Duration, want string) {
 	c.t.Helper()
 	c.until(limit, "shape "+want, func() bool { return c.shape() == want })
 }
 
-// stays makes sure that a shape holds.
-func (c *cluster) stays(d time.Duration, want string) {
+// keepsShape makes sure that a shape holds.
+func (c *cluster) keepsShape(d time.Duration, want string) {
 	c.t.Helper()
 	for range 20 {
 		time.Sleep(d / 20)

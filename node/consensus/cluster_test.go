@@ -12,21 +12,21 @@ import (
 func TestClusterGrowsAndShrinks(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *cluster) {
 		c.start("n1", 1)
-		c.becomes(3*time.Second, "n1")
+		c.awaitShape(3*time.Second, "n1")
 		c.start("n2", 0)
-		c.becomes(3*time.Second, "n1 (n2)")
-		c.stays(time.Minute, "n1 (n2)")
+		c.awaitShape(3*time.Second, "n1 (n2)")
+		c.keepsShape(time.Minute, "n1 (n2)")
 		c.start("n3", 0)
-		c.becomes(3*time.Second, "n1 (n2) (n3)")
-		c.becomes(13*time.Second, "n1 n2 n3")
+		c.awaitShape(3*time.Second, "n1 (n2) (n3)")
+		c.awaitShape(13*time.Second, "n1 n2 n3")
 		c.start("n4", 0)
-		c.becomes(3*time.Second, "n1 n2 n3 (n4)")
-		c.stays(time.Minute, "n1 n2 n3 (n4)")
+		c.awaitShape(3*time.Second, "n1 n2 n3 (n4)")
+		c.keepsShape(time.Minute, "n1 n2 n3 (n4)")
 		c.start("n5", 0)
-		c.becomes(16*time.Second, "n1 n2 n3 n4 n5")
+		c.awaitShape(16*time.Second, "n1 n2 n3 n4 n5")
 		c.start("n6", 0)
 		c.start("n7", 0)
-		c.stays(time.Minute, "n1 n2 n3 n4 n5")
+		c.keepsShape(time.Minute, "n1 n2 n3 n4 n5")
 		if got := c.catalogue(); len(got) != 7 {
 			t.Errorf("catalogue %v, want all seven", got)
 		}
@@ -37,7 +37,7 @@ func TestClusterGrowsAndShrinks(t *testing.T) {
 		}
 		c.leave("n7")
 		c.leave("n5")
-		c.becomes(16*time.Second, "n1 n2 n3 n4 n6")
+		c.awaitShape(16*time.Second, "n1 n2 n3 n4 n6")
 		c.leave(c.leader().cfg.NodeID)
 		c.until(5*time.Second, "three voters and a spare", func() bool {
 			return len(strings.Fields(c.shape())) == 4 && strings.Count(c.shape(), "(") == 1
@@ -62,7 +62,7 @@ func TestClusterForms(t *testing.T) {
 			c.start(id, 3)
 			pause(t.Context(), 5*time.Second)
 		}
-		c.becomes(5*time.Second, "n1 n2 n3")
+		c.awaitShape(5*time.Second, "n1 n2 n3")
 		c.until(2*time.Second, "network id everywhere", func() bool {
 			id := c.by["n1"].Status().NetworkID
 			return id != "" && c.by["n2"].Status().NetworkID == id && c.by["n3"].Status().NetworkID == id
@@ -85,11 +85,11 @@ func TestClusterSwapsAVoter(t *testing.T) {
 		c.begin("n1", "n2", "n3", "n4")
 		dead := other(c.nodes, c.leader()).cfg.NodeID
 		c.kill(dead)
-		c.stays(28*time.Second, "n1 n2 n3 (n4)")
+		c.keepsShape(28*time.Second, "n1 n2 n3 (n4)")
 		c.until(5*time.Second, "swap", func() bool { return strings.HasSuffix(c.shape(), "n4 ("+dead+")") })
 		c.start(dead, 3)
 		c.until(5*time.Second, "the dead to learn of it", func() bool { return c.by[dead].Status().Role == RoleNonvoter })
-		c.stays(time.Minute, c.shape())
+		c.keepsShape(time.Minute, c.shape())
 	})
 }
 
@@ -116,7 +116,7 @@ func TestClusterLetsASwappedVoterKnow(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *cluster) {
 		c.begin("n1", "n2", "n3", "n4", "n5")
 		c.start("n6", 0)
-		c.stays(time.Minute, "n1 n2 n3 n4 n5")
+		c.keepsShape(time.Minute, "n1 n2 n3 n4 n5")
 		dead := other(c.nodes, c.leader()).cfg.NodeID
 		c.kill(dead)
 		c.until(50*time.Second, "swap", func() bool { return strings.HasSuffix(c.shape(), "n4 n5 n6 ("+dead+")") })
@@ -124,7 +124,7 @@ func TestClusterLetsASwappedVoterKnow(t *testing.T) {
 		c.until(5*time.Second, "the dead to be out", func() bool { return len(strings.Fields(c.shape())) == 5 })
 		c.until(5*time.Second, "the dead to learn of it", func() bool { return c.by[dead].Status().Role == RoleFollower })
 		leader := c.leader()
-		c.stays(time.Minute, c.shape())
+		c.keepsShape(time.Minute, c.shape())
 		if c.leader() != leader {
 			t.Error("the one that is out has deposed the leader")
 		}
@@ -163,7 +163,7 @@ func TestClusterMovesAsAWhole(t *testing.T) {
 		for _, id := range []string{"n1", "n2", "n3"} {
 			c.start(id, 3)
 		}
-		c.becomes(5*time.Second, "n1 n2 n3")
+		c.awaitShape(5*time.Second, "n1 n2 n3")
 		c.until(3*time.Second, "addresses", func() bool {
 			for i, s := range c.leader().Servers() {
 				if s.Address != c.by[s.ID].Addr() || s.Address == old[i].Address {
@@ -189,6 +189,6 @@ func TestClusterReplacesAWipedNode(t *testing.T) {
 			return !strings.Contains(shape, wiped) && !strings.Contains(shape, "(") && strings.HasSuffix(shape, "n4") &&
 				!slices.Contains(c.catalogue(), wiped)
 		})
-		c.stays(time.Minute, c.shape())
+		c.keepsShape(time.Minute, c.shape())
 	})
 }

@@ -55,5 +55,5 @@ type Config struct {
 	lead func(context.Context)
 }
 
-// times scales a timeout by Multiplier.
-func (c Config) times(d time.Duration) time.Duration { return d * time.Duration(c.Multiplier) }
+// scale scales a timeout by Multiplier.
+func (c Config) scale(d time.Duration) time.Duration { return d * time.Duration(c.Multiplier) }

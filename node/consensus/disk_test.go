@@ -15,22 +15,22 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/store"
 )
 
-// faulty is a store in memory, whose writes hang or fail as told. Safe for concurrent use.
-type faulty struct {
+// faultyDisk is a store in memory, whose writes hang or fail as told. Safe for concurrent use.
+type faultyDisk struct {
 	*raft.InmemStore
 	mu   sync.Mutex
 	hold chan struct{} // writes wait until it is closed; nil: they do not
 	err  error
 }
 
-func newFaulty() *faulty { return &faulty{InmemStore: raft.NewInmemStore()} }
+func newFaultyDisk() *faultyDisk { return &faultyDisk{InmemStore: raft.NewInmemStore()} }
 
-func (f *faulty) Close() error { return nil }
+func (f *faultyDisk) Close() error { return nil }
 
-func (f *faulty) Probe() error { return f.before() }
+func (f *faultyDisk) Probe() error { return f.before() }
 
 // hang has every write wait until the returned function is called.
-func (f *faulty) hang() (resume func()) {
+func (f *faultyDisk) hang() (resume func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	hold := make(chan struct{})
@@ -45,13 +45,13 @@ func (f *faulty) hang() (resume func()) {
 	}
 }
 
-func (f *faulty) fail(err error) {
+func (f *faultyDisk) fail(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.err = err
 }
 
-func (f *faulty) before() error {
+func (f *faultyDisk) before() error {
 	f.mu.Lock()
 	hold, err := f.hold, f.err
 	f.mu.Unlock()
@@ -61,34 +61,34 @@ func (f *faulty) before() error {
 	return err
 }
 
-func (f *faulty) StoreLogs(logs []*raft.Log) error {
+func (f *faultyDisk) StoreLogs(logs []*raft.Log) error {
 	if err := f.before(); err != nil {
 		return err
 	}
 	return f.InmemStore.StoreLogs(logs)
 }
 
-func (f *faulty) SetUint64(key []byte, v uint64) error {
+func (f *faultyDisk) SetUint64(key []byte, v uint64) error {
 	if err := f.before(); err != nil {
 		return err
 	}
 	return f.InmemStore.SetUint64(key, v)
 }
 
-func (f *faulty) Set(key, v []byte) error {
+func (f *faultyDisk) Set(key, v []byte) error {
 	if err := f.before(); err != nil {
 		return err
 	}
 	return f.InmemStore.Set(key, v)
 }
 
-// onFaulty gives every node a faulty store, whose probe fails and hangs with it.
-func onFaulty(n *nodes) map[string]*faulty {
-	stores := make(map[string]*faulty)
+// useFaultyDisks gives every node a faulty store, whose probe fails and hangs with it.
+func useFaultyDisks(n *nodes) map[string]*faultyDisk {
+	stores := make(map[string]*faultyDisk)
 	n.change = func(c *Config) {
 		s := stores[c.NodeID]
 		if s == nil {
-			s = newFaulty()
+			s = newFaultyDisk()
 			stores[c.NodeID] = s
 		}
 		c.disk = func(string) (store.Disk, error) { return s, nil }
@@ -99,7 +99,7 @@ func onFaulty(n *nodes) map[string]*faulty {
 func TestLeaderWhoseDiskHangsIsReplacedAndComesBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())
-		stores := onFaulty(n)
+		stores := useFaultyDisks(n)
 		n.mustForm("n1", "n2", "n3")
 		leader := n.mustLead()
 		resume := stores[leader.cfg.NodeID].hang()
@@ -141,7 +141,7 @@ func TestLeaderWhoseDiskHangsIsReplacedAndComesBack(t *testing.T) {
 func TestSingleLeaderLeadsAgainAfterItsDiskHung(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())
-		stores := onFaulty(n)
+		stores := useFaultyDisks(n)
 		p := n.mustForm("n1")
 		resume := stores["n1"].hang()
 		pause(t.Context(), 10*time.Second)
@@ -158,7 +158,7 @@ func TestSingleLeaderLeadsAgainAfterItsDiskHung(t *testing.T) {
 func TestFailedWritePoisonsTheStoreAndStopsTheNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())
-		stores := onFaulty(n)
+		stores := useFaultyDisks(n)
 		n.mustForm("n1", "n2", "n3")
 		leader := n.mustLead()
 		id := leader.cfg.NodeID
@@ -193,7 +193,7 @@ func TestFailedWritePoisonsTheStoreAndStopsTheNode(t *testing.T) {
 func TestFailedTermWriteDoesNotPanic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())
-		stores := onFaulty(n)
+		stores := useFaultyDisks(n)
 		p := n.mustForm("n1")
 		stores["n1"].fail(errors.New("input/output error"))
 		_ = propose(t.Context(), p, "lost") // the leader of one steps down and stands again: a new term
@@ -207,7 +207,7 @@ func TestFailedTermWriteDoesNotPanic(t *testing.T) {
 
 func TestOpenOnAFailedDiskReturnsAnError(t *testing.T) {
 	n := newNodes(t, nil)
-	stores := onFaulty(n)
+	stores := useFaultyDisks(n)
 	cfg := n.config("n1")
 	stores["n1"].fail(errors.New("input/output error"))
 	if _, err := Open(t.Context(), cfg); !errors.Is(err, ErrDisk) {
@@ -218,7 +218,7 @@ func TestOpenOnAFailedDiskReturnsAnError(t *testing.T) {
 func TestCloseDoesNotWaitForAProbeThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())
-		stores := onFaulty(n)
+		stores := useFaultyDisks(n)
 		p := n.mustForm("n1")
 		resume := stores["n1"].hang()
 		pause(t.Context(), 1500*time.Millisecond)
@@ -241,7 +241,7 @@ func TestCloseDoesNotWaitForAProbeThatHangs(t *testing.T) {
 func TestAStartWithoutRoomCanBeEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())
-		cfg, disk := n.config("n1"), newFaulty()
+		cfg, disk := n.config("n1"), newFaultyDisk()
 		disk.fail(&fs.PathError{Op: "write", Path: "raft.db", Err: syscall.ENOSPC})
 		cfg.disk = func(string) (store.Disk, error) { return disk, nil }
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)

@@ -19,7 +19,7 @@ type engine struct {
 	logs  raft.LogStore // store with a cache in front
 	trans *wire.Transport
 	raft  *raft.Raft
-	asks  asks
+	calls callTracker
 }
 
 // Raft timeouts. Config.Multiplier scales electionTimeout but not commitTimeout.
@@ -62,9 +62,9 @@ func (p *Peer) openEngine(ctx context.Context, elected chan<- bool) (e *engine, 
 	if err != nil {
 		return e, err
 	}
-	e.store = store.New(disk, func(gone bool) {
-		e.trans.Withdraw(gone)
-		p.withdraw(gone)
+	e.store = store.New(disk, func(withdrawn bool) {
+		e.trans.Withdraw(withdrawn)
+		p.withdraw(withdrawn)
 	}, p.fail)
 	if e.logs, err = raft.NewLogCache(cachedLogs, e.store); err != nil {
 		return e, err
@@ -84,9 +84,9 @@ func (p *Peer) openEngine(ctx context.Context, elected chan<- bool) (e *engine, 
 	}
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(p.cfg.NodeID)
-	c.HeartbeatTimeout = p.cfg.times(electionTimeout)
-	c.ElectionTimeout = p.cfg.times(electionTimeout)
-	c.LeaderLeaseTimeout = p.cfg.times(electionTimeout)
+	c.HeartbeatTimeout = p.cfg.scale(electionTimeout)
+	c.ElectionTimeout = p.cfg.scale(electionTimeout)
+	c.LeaderLeaseTimeout = p.cfg.scale(electionTimeout)
 	c.CommitTimeout = commitTimeout
 	c.BatchApplyCh = true // commands are enqueued one at a time but committed in batches
 	c.TrailingLogs = keptLogs
@@ -119,15 +119,15 @@ func (e *engine) startRaft(ctx context.Context, c *raft.Config, m *machine, snap
 	return nil
 }
 
-// close shuts raft down, waiting at most patience, and closes the transport and the store.
-func (e *engine) close(patience time.Duration) error {
+// close shuts raft down, waiting at most timeout, and closes the transport and the store.
+func (e *engine) close(timeout time.Duration) error {
 	e.store.StopWaiting()
 	// Shutdown waits for the replication goroutines, so release their held entries and abort their
 	// requests in flight.
 	e.trans.StopWaiting()
 	e.trans.Withdraw(true)
-	e.asks.close(patience / 2) // a disconnected leader soon steps down and fails pending calls
-	ctx, cancel := context.WithTimeout(context.Background(), patience/2)
+	e.calls.close(timeout / 2) // a disconnected leader soon steps down and fails pending calls
+	ctx, cancel := context.WithTimeout(context.Background(), timeout/2)
 	defer cancel()
 	down := e.raft.Shutdown() // start the shutdown even if no time is left to wait
 	if err := await(ctx, func() raft.Future { return down }); err != nil {

@@ -42,10 +42,10 @@ func loseLeader(t *testing.T, n *nodes, i int) time.Duration {
 func TestLeaderLostNextWriteCommitsInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())
-		onFaulty(n) // which is in memory
+		useFaultyDisks(n) // which is in memory
 		n.mustForm("n1", "n2", "n3")
 		var took []time.Duration
-		for i := range either(100, 200) {
+		for i := range shortOrFull(100, 200) {
 			took = append(took, loseLeader(t, n, i))
 		}
 		slices.Sort(took)
@@ -66,7 +66,7 @@ func TestLeaderLostNextWriteCommitsInTime(t *testing.T) {
 func TestHealedFollowerCatchesUpAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())
-		onFaulty(n) // which is in memory
+		useFaultyDisks(n) // which is in memory
 		n.mustForm("n1", "n2", "n3")
 		leader := n.mustLead()
 		follower := other(n, leader)

@@ -118,7 +118,7 @@ func (n *nodes) stop(id string) {
 	delete(n.by, id)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	p.lead.withdraw(true) // as killed: nothing is handed over
+	p.lead.setWithdrawn(true) // as killed: nothing is handed over
 	if err := p.Close(ctx); err != nil {
 		n.t.Errorf("close %s: %v", id, err)
 	}
@@ -138,8 +138,8 @@ func (n *nodes) mustForm(ids ...string) *Peer {
 	return n.mustLead()
 }
 
-// mustName waits until the leader has named the network, and returns the name.
-func (n *nodes) mustName(p *Peer) string {
+// mustHaveNetworkID waits until the leader has named the network, and returns the name.
+func (n *nodes) mustHaveNetworkID(p *Peer) string {
 	n.t.Helper()
 	n.eventually("network id", func() (bool, string) { return p.FSM().View().NetworkID != "", "" })
 	return p.FSM().View().NetworkID

@@ -21,29 +21,29 @@ type leadership struct {
 
 func newLeadership() *leadership { return &leadership{changed: make(chan struct{})} }
 
-// elect records a leadership notification from raft. It cancels the leader's work even if the value
+// setElected records a leadership notification from raft. It cancels the leader's work even if the value
 // is unchanged, because leadership may have been lost and regained in between.
-func (l *leadership) elect(leads bool) { l.change(func() { l.elected = leads }) }
+func (l *leadership) setElected(leads bool) { l.change(func() { l.elected = leads }) }
 
-// withdraw suspends leadership while the disk does not respond.
-func (l *leadership) withdraw(gone bool) { l.change(func() { l.withdrawn = gone }) }
+// setWithdrawn suspends leadership while the disk does not respond.
+func (l *leadership) setWithdrawn(withdrawn bool) { l.change(func() { l.withdrawn = withdrawn }) }
 
-func (l *leadership) change(how func()) {
+func (l *leadership) change(update func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	how()
+	update()
 	close(l.changed)
 	l.changed = make(chan struct{})
 }
 
-// gone reports whether this node has withdrawn.
-func (l *leadership) gone() bool {
+// isWithdrawn reports whether this node has withdrawn.
+func (l *leadership) isWithdrawn() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.withdrawn
 }
 
-func (l *leadership) now() (leads bool, changed <-chan struct{}) {
+func (l *leadership) state() (leads bool, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.elected && !l.withdrawn, l.changed
@@ -53,9 +53,9 @@ func (l *leadership) now() (leads bool, changed <-chan struct{}) {
 // leadership ends, and calls of work never overlap.
 func (l *leadership) run(ctx context.Context, work func(context.Context)) {
 	for ctx.Err() == nil {
-		leads, changed := l.now()
+		leads, changed := l.state()
 		if leads {
-			l.term(ctx, changed, work)
+			l.runTerm(ctx, changed, work)
 			continue
 		}
 		select {
@@ -65,7 +65,7 @@ func (l *leadership) run(ctx context.Context, work func(context.Context)) {
 	}
 }
 
-func (l *leadership) term(ctx context.Context, ended <-chan struct{}, work func(context.Context)) {
+func (l *leadership) runTerm(ctx context.Context, ended <-chan struct{}, work func(context.Context)) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() { work(ctx) })
@@ -77,21 +77,23 @@ func (l *leadership) term(ctx context.Context, ended <-chan struct{}, work func(
 	wg.Wait()
 }
 
-// leading adapts a Peer to voters.Raft.
-type leading struct{ *Peer }
+// leaderRaft adapts a Peer to voters.Raft.
+type leaderRaft struct{ *Peer }
 
-var _ voters.Raft = leading{}
+var _ voters.Raft = leaderRaft{}
 
 // Barrier implements voters.Raft.
-func (l leading) Barrier(ctx context.Context) error { return l.barrier(ctx) }
+func (l leaderRaft) Barrier(ctx context.Context) error { return l.barrier(ctx) }
 
-// Turn implements voters.Raft.
-func (l leading) Turn(ctx context.Context) (done func(), err error) { return l.takeTurn(ctx) }
+// LockConfig implements voters.Raft.
+func (l leaderRaft) LockConfig(ctx context.Context) (done func(), err error) {
+	return l.lockConfig(ctx)
+}
 
-// Look implements voters.Raft.
-func (l leading) Look() (voters.State, error) {
+// State implements voters.Raft.
+func (l leaderRaft) State() (voters.State, error) {
 	servers, index := l.configuration() // read first, so the other values are at least as new
-	if err := l.mayLead(); err != nil {
+	if err := l.checkLeader(); err != nil {
 		return voters.State{}, err
 	}
 	view := l.FSM().View()
@@ -104,21 +106,21 @@ func (l leading) Look() (voters.State, error) {
 			s.Collecting[c.Node] = true
 		}
 	}
-	for _, h := range l.survey() {
-		s.Contacts[h.ID] = voters.Contact{Recent: l.recent(h), Lag: h.Lag}
+	for _, h := range l.serverHealth() {
+		s.Contacts[h.ID] = voters.Contact{Recent: l.respondedRecently(h), Lag: h.Lag}
 	}
 	return s, nil
 }
 
 // Do implements voters.Raft.
-func (l leading) Do(ctx context.Context, a voters.Action, index uint64) error {
+func (l leaderRaft) Do(ctx context.Context, a voters.Action, index uint64) error {
 	var body fsm.Body
 	switch a.Step {
 	case voters.SetAddress, voters.AddNonvoter, voters.Promote, voters.Demote, voters.Remove:
-		return l.change(ctx, a.Step, a.Server, index)
+		return l.changeConfig(ctx, a.Step, a.Server, index)
 	case voters.Transfer:
 		return l.Transfer(ctx, a.Server.ID)
-	case voters.NameNetwork:
+	case voters.SetNetworkID:
 		body = fsm.NetworkInit{NetworkID: cmp.Or(l.cfg.NetworkID, l.cfg.NewID())}
 	case voters.PutNode:
 		body = fsm.NodePut{Node: a.Node}

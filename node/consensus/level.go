@@ -10,18 +10,18 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 )
 
-// raise returns ErrOutdated unless every server supports level. That is the case if the state
+// requireLevel returns ErrOutdated unless every server supports level. That is the case if the state
 // already has the level, or if every server has announced it through gossip. A server that gossip
 // does not know counts as outdated.
 //
 // If the level is new, no server can be added until done is called. After that, the level of the
 // state keeps outdated servers out.
-func (p *Peer) raise(ctx context.Context, level int) (done func(), err error) {
+func (p *Peer) requireLevel(ctx context.Context, level int) (done func(), err error) {
 	if level == 0 || level <= p.FSM().View().Level() {
 		return func() {}, nil
 	}
-	if done, err = p.takeTurn(ctx); err != nil {
-		return nil, p.explain(ctx, err)
+	if done, err = p.lockConfig(ctx); err != nil {
+		return nil, p.translateError(ctx, err)
 	}
 	if old := p.Outdated(level); len(old) > 0 {
 		done()

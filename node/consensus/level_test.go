@@ -33,7 +33,7 @@ func TestNothingNewIsSentBeforeAllServersUnderstandIt(t *testing.T) {
 			t.Fatal(err)
 		}
 		var snapshot bytes.Buffer
-		if err := frozen.Persist(&savedSink{ctx: t.Context(), w: &snapshot}); err != nil {
+		if err := frozen.Persist(&writerSink{ctx: t.Context(), w: &snapshot}); err != nil {
 			t.Fatal(err)
 		}
 		load := func() error { return leader.Load(t.Context(), bytes.NewReader(snapshot.Bytes()), true) }

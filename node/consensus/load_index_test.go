@@ -10,7 +10,7 @@ import (
 func TestTheIndexOfTheTableNeverGoesBack(t *testing.T) {
 	n := newNodes(t, nil)
 	leader := n.mustForm("n1")
-	n.mustName(leader)
+	n.mustHaveNetworkID(leader)
 	mustPropose(t, leader, "saved")
 	var saved bytes.Buffer
 	if err := leader.Save(t.Context(), &saved); err != nil {
@@ -31,13 +31,13 @@ func TestTheIndexOfTheTableNeverGoesBack(t *testing.T) {
 	}
 }
 
-// slowly is a reader that does something before it ends.
-type slowly struct {
+// hookedReader is a reader that does something before it ends.
+type hookedReader struct {
 	io.Reader
 	last func()
 }
 
-func (s slowly) Read(b []byte) (int, error) {
+func (s hookedReader) Read(b []byte) (int, error) {
 	n, err := s.Reader.Read(b)
 	if err != nil {
 		s.last()
@@ -48,13 +48,13 @@ func (s slowly) Read(b []byte) (int, error) {
 func TestLoadedIndexIsBeyondWhatCameWhileTheSnapshotArrived(t *testing.T) {
 	n := newNodes(t, nil)
 	leader := n.mustForm("n1")
-	n.mustName(leader)
+	n.mustHaveNetworkID(leader)
 	var saved bytes.Buffer
 	if err := leader.Save(t.Context(), &saved); err != nil {
 		t.Fatal(err)
 	}
 	var last uint64
-	arrives := slowly{&saved, func() {
+	arrives := hookedReader{&saved, func() {
 		mustPropose(t, leader, "meanwhile")
 		last = leader.engine.raft.LastIndex()
 	}}

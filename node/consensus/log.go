@@ -26,7 +26,7 @@ func newRaftLogger(l *slog.Logger) hclog.Logger {
 func (r raftLog) Accept(_ string, level hclog.Level, event string, args ...any) {
 	l := slog.LevelDebug
 	switch {
-	case slices.ContainsFunc(toldOtherwise, func(begin string) bool { return strings.HasPrefix(event, begin) }):
+	case slices.ContainsFunc(demotedPrefixes, func(begin string) bool { return strings.HasPrefix(event, begin) }):
 	case level == hclog.Error:
 		l = slog.LevelError
 	case level == hclog.Warn:
@@ -40,9 +40,9 @@ func (r raftLog) Accept(_ string, level hclog.Level, event string, args ...any) 
 	}
 }
 
-// toldOtherwise lists the prefixes of raft messages that are demoted to debug level. Raft logs them
+// demotedPrefixes lists the prefixes of raft messages that are demoted to debug level. Raft logs them
 // on every attempt, and the node already reports the same conditions once.
-var toldOtherwise = []string{
+var demotedPrefixes = []string{
 	// Failed requests to or from an unreachable peer. Package wire reports these.
 	"failed to appendEntries to", "failed to heartbeat to", "failed to make requestVote RPC",
 	"failed to make requestPreVote RPC", "failed to install snapshot", "failed to send snapshot to", "failed to contact",
@@ -62,17 +62,17 @@ func attrs(args []any) []slog.Attr {
 	out := make([]slog.Attr, 0, (len(args)+1)/2)
 	for len(args) > 0 {
 		if len(args) == 1 {
-			return append(out, slog.Any("extra", plain(args[0])))
+			return append(out, slog.Any("extra", logValue(args[0])))
 		}
 		key := strings.NewReplacer("-", "_", " ", "_").Replace(fmt.Sprint(args[0]))
-		out = append(out, slog.Any(strings.ToLower(key), plain(args[1])))
+		out = append(out, slog.Any(strings.ToLower(key), logValue(args[1])))
 		args = args[2:]
 	}
 	return out
 }
 
-// plain converts v to an immutable value that every log handler can format.
-func plain(v any) any {
+// logValue converts v to an immutable value that every log handler can format.
+func logValue(v any) any {
 	switch v := v.(type) {
 	case hclog.Format:
 		if len(v) > 0 {

@@ -45,7 +45,7 @@ func TestRestoredMachineDoesNotTrustTheIndexOfTheConfiguration(t *testing.T) {
 		t.Fatal(err)
 	}
 	var b bytes.Buffer
-	if err := s.Persist(&savedSink{ctx: t.Context(), w: &b}); err != nil {
+	if err := s.Persist(&writerSink{ctx: t.Context(), w: &b}); err != nil {
 		t.Fatal(err)
 	}
 	m := newMachine(fsm.New(), func(error) {})
@@ -73,7 +73,7 @@ func TestEntriesOfRaftsOwnAreNotWaitedFor(t *testing.T) {
 		if last == command {
 			t.Fatal("the barrier is no entry")
 		}
-		if got := leader.toApply(last); got != command {
+		if got := leader.lastCommandIndex(last); got != command {
 			t.Errorf("of %d entries the last for the state machine is %d, not %d", last, got, command)
 		}
 	})
@@ -85,7 +85,7 @@ func TestReadIsConfirmedAfterARestartFromASnapshot(t *testing.T) {
 	n.change = func(c *Config) { c.lead = func(ctx context.Context) { <-ctx.Done() } }
 	p := n.mustForm("n1")
 	mustPropose(t, p, "c1")
-	if err := p.change(t.Context(), voters.AddNonvoter, voters.Server{ID: "n2", Address: "127.0.0.1:1"}, 0); err != nil {
+	if err := p.changeConfig(t.Context(), voters.AddNonvoter, voters.Server{ID: "n2", Address: "127.0.0.1:1"}, 0); err != nil {
 		t.Fatal(err)
 	}
 	if err := p.engine.raft.Snapshot().Error(); err != nil {

@@ -21,9 +21,9 @@ type memoryConn struct {
 }
 
 // newMemoryConns makes both ends of a connection from host to an address.
-func newMemoryConns(n *MemoryNetwork, there way, host, to string) (ours, theirs *memoryConn) {
+func newMemoryConns(n *MemoryNetwork, there route, host, to string) (ours, theirs *memoryConn) {
 	out := newPipe(there)
-	in := newPipe(way{there.to, there.from})
+	in := newPipe(route{there.to, there.from})
 	from := address(net.JoinHostPort(host, "1"))
 	ours = &memoryConn{in: in, out: out, local: from, remote: address(to), net: n, changed: make(chan struct{})}
 	theirs = &memoryConn{in: out, out: in, local: address(to), remote: from, net: n, changed: make(chan struct{})}
@@ -42,10 +42,10 @@ func (c *memoryConn) Read(b []byte) (int, error) {
 		if !deadline.IsZero() && !time.Now().Before(deadline) {
 			return 0, os.ErrDeadlineExceeded
 		}
-		cut, _, ways := c.net.look(c.in.way)
+		cut, _, ways := c.net.routeState(c.in.way)
 		n, next, more, err := 0, time.Time{}, c.in.waiting(), error(nil)
 		if !cut {
-			n, next, more, err = c.in.take(b)
+			n, next, more, err = c.in.read(b)
 		}
 		if n > 0 || err != nil {
 			return n, err
@@ -84,7 +84,7 @@ func (c *memoryConn) Write(b []byte) (int, error) {
 	if closed {
 		return 0, net.ErrClosed
 	}
-	_, delay, _ := c.net.look(c.out.way)
+	_, delay, _ := c.net.routeState(c.out.way)
 	return c.out.put(b, time.Now().Add(delay))
 }
 
@@ -130,7 +130,7 @@ func (c *memoryConn) RemoteAddr() net.Addr { return c.remote }
 
 // pipe is one direction of a connection. Safe for concurrent use.
 type pipe struct {
-	way way
+	way route
 
 	mu     sync.Mutex
 	parts  []part
@@ -144,7 +144,7 @@ type part struct {
 	at time.Time
 }
 
-func newPipe(w way) *pipe { return &pipe{way: w, signal: make(chan struct{})} }
+func newPipe(w route) *pipe { return &pipe{way: w, signal: make(chan struct{})} }
 
 func (p *pipe) put(b []byte, at time.Time) (int, error) {
 	p.mu.Lock()
@@ -172,9 +172,9 @@ func (p *pipe) waiting() <-chan struct{} {
 	return p.signal
 }
 
-// take reads what has arrived. With nothing it tells when the next part will
+// read reads what has arrived. With nothing it tells when the next part will
 // arrive, zero when there is none, and is closed when there is one.
-func (p *pipe) take(b []byte) (n int, next time.Time, more <-chan struct{}, err error) {
+func (p *pipe) read(b []byte) (n int, next time.Time, more <-chan struct{}, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.parts) == 0 {

@@ -19,21 +19,21 @@ import (
 type MemoryNetwork struct {
 	mu        sync.Mutex
 	listeners map[string]*memoryListener // by host:port
-	cuts      map[way]bool
-	delays    map[way]time.Duration
+	cuts      map[route]bool
+	delays    map[route]time.Duration
 	changed   chan struct{} // closed at every change of the ways
 	port      int           // the last one that was given out
 }
 
-// way is from one host to another.
-type way struct{ from, to string }
+// route is from one host to another.
+type route struct{ from, to string }
 
 // NewMemoryNetwork makes a network without hosts.
 func NewMemoryNetwork() *MemoryNetwork {
 	return &MemoryNetwork{
 		listeners: make(map[string]*memoryListener),
-		cuts:      make(map[way]bool),
-		delays:    make(map[way]time.Duration),
+		cuts:      make(map[route]bool),
+		delays:    make(map[route]time.Duration),
 		changed:   make(chan struct{}),
 		port:      10000,
 	}
@@ -45,7 +45,7 @@ func (n *MemoryNetwork) Host(name string) wire.Network { return memoryHost{n, na
 
 // Cut cuts the way from one host to another; the way back stays.
 func (n *MemoryNetwork) Cut(from, to string) {
-	n.change(func() { n.cuts[way{from, to}] = true })
+	n.change(func() { n.cuts[route{from, to}] = true })
 }
 
 // Heal mends every way.
@@ -55,7 +55,7 @@ func (n *MemoryNetwork) Heal() {
 
 // Delay has everything from one host to another take so long, from now on.
 func (n *MemoryNetwork) Delay(from, to string, d time.Duration) {
-	n.change(func() { n.delays[way{from, to}] = d })
+	n.change(func() { n.delays[route{from, to}] = d })
 }
 
 func (n *MemoryNetwork) change(do func()) {
@@ -66,8 +66,8 @@ func (n *MemoryNetwork) change(do func()) {
 	n.changed = make(chan struct{})
 }
 
-// look tells how a way is, and is closed when that changes.
-func (n *MemoryNetwork) look(w way) (cut bool, delay time.Duration, changed <-chan struct{}) {
+// routeState tells how a way is, and is closed when that changes.
+func (n *MemoryNetwork) routeState(w route) (cut bool, delay time.Duration, changed <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.cuts[w], n.delays[w], n.changed
@@ -108,8 +108,8 @@ func (h memoryHost) Dial(ctx context.Context, to string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	there, back := way{h.name, host}, way{host, h.name}
-	for _, w := range []way{there, back} {
+	there, back := route{h.name, host}, route{host, h.name}
+	for _, w := range []route{there, back} {
 		if err := h.net.pass(ctx, w); err != nil {
 			return nil, fmt.Errorf("dial %s: %w", to, err)
 		}
@@ -134,9 +134,9 @@ func (h memoryHost) Dial(ctx context.Context, to string) (net.Conn, error) {
 var errRefused = errors.New("connection refused")
 
 // pass waits until one packet has gone that way.
-func (n *MemoryNetwork) pass(ctx context.Context, w way) error {
+func (n *MemoryNetwork) pass(ctx context.Context, w route) error {
 	for {
-		cut, delay, changed := n.look(w)
+		cut, delay, changed := n.routeState(w)
 		if !cut {
 			if delay == 0 || pause(ctx, delay) {
 				return ctx.Err()

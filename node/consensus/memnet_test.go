@@ -42,10 +42,10 @@ func carries(t *testing.T, from, to net.Conn, text string) bool {
 	if _, err := io.WriteString(from, text); err != nil {
 		t.Fatal(err)
 	}
-	return hears(t, to, text)
+	return receives(t, to, text)
 }
 
-func hears(t *testing.T, c net.Conn, text string) bool {
+func receives(t *testing.T, c net.Conn, text string) bool {
 	t.Helper()
 	if err := c.SetReadDeadline(time.Now().Add(time.Second)); err != nil {
 		t.Fatal(err)
@@ -70,7 +70,7 @@ func TestCutHoldsBackOneWayOnly(t *testing.T) {
 			t.Error("the other way is cut too")
 		}
 		n.Heal()
-		if !hears(t, b, "held") {
+		if !receives(t, b, "held") {
 			t.Error("what was held back is lost")
 		}
 	})

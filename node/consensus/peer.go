@@ -25,15 +25,15 @@ type Peer struct {
 	machine      *machine
 	engine       *engine
 	lead         *leadership
-	status       *tracker
+	status       *statusTracker
 	watchdog     watchdog
 	bootstrapper *voters.Bootstrapper
 	loop         *voters.Loop
 
-	turn      chan struct{} // lock for deciding on and changing the configuration
-	line      chan struct{} // lock for stamping and enqueuing a command
-	confirmed atomic.Uint64 // latest term in which this node completed a barrier
-	failed    chan error    // capacity 1
+	configLock  chan struct{} // lock for deciding on and changing the configuration
+	enqueueLock chan struct{} // lock for stamping and enqueuing a command
+	confirmed   atomic.Uint64 // latest term in which this node completed a barrier
+	failed      chan error    // capacity 1
 
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
@@ -51,24 +51,24 @@ const shutdownTimeout = 5 * time.Second
 // ctx applies only to the call itself.
 func Open(ctx context.Context, cfg Config) (*Peer, error) {
 	p := &Peer{
-		cfg:    cfg,
-		log:    cfg.Logger,
-		lead:   newLeadership(),
-		status: newTracker(),
-		turn:   make(chan struct{}, 1),
-		line:   make(chan struct{}, 1),
-		failed: make(chan error, 1),
+		cfg:         cfg,
+		log:         cfg.Logger,
+		lead:        newLeadership(),
+		status:      newTracker(),
+		configLock:  make(chan struct{}, 1),
+		enqueueLock: make(chan struct{}, 1),
+		failed:      make(chan error, 1),
 	}
-	p.watchdog.ask = p.barrier
+	p.watchdog.probe = p.barrier
 	p.machine = newMachine(fsm.New(), p.fail)
 	p.machine.contested = cfg.Contested
 	p.bootstrapper = &voters.Bootstrapper{
 		Self: cfg.NodeID, Expect: cfg.Expect, Members: cfg.Members, Ask: cfg.Ask, Logger: cfg.Logger,
-		HasState: p.hasState, NetworkID: p.networkID, Bootstrap: p.bootstrap, SetReason: p.status.setUnformed,
+		HasState: p.hasState, NetworkID: p.networkID, Bootstrap: p.bootstrap, SetReason: p.status.setBootstrapReason,
 	}
 	p.loop = &voters.Loop{
 		Self: cfg.NodeID, Policy: voters.Policy{MaxVoters: cfg.MaxVoters, DeadAfter: cfg.DeadAfter},
-		Members: cfg.Members, Raft: leading{p}, Logger: cfg.Logger,
+		Members: cfg.Members, Raft: leaderRaft{p}, Logger: cfg.Logger,
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.close = onceClose(p.shutDown)
@@ -90,7 +90,7 @@ func (p *Peer) start(ctx context.Context) error {
 	if err := p.machine.Failed(); err != nil {
 		return errors.Join(err, p.engine.close(shutdownTimeout))
 	}
-	p.engine.trans.AskWhoLeads(p.leadsFor)
+	p.engine.trans.SetLeadsFunc(p.leadsFor)
 	lead := p.cfg.lead
 	if lead == nil {
 		lead = p.loop.Run
@@ -138,10 +138,10 @@ func (p *Peer) fail(err error) {
 }
 
 // withdraw records that this node has left or rejoined raft because of its disk.
-func (p *Peer) withdraw(gone bool) {
-	p.lead.withdraw(gone)
-	p.status.lookAgain()
-	if gone {
+func (p *Peer) withdraw(withdrawn bool) {
+	p.lead.setWithdrawn(withdrawn)
+	p.status.requestRefresh()
+	if withdrawn {
 		p.log.Error("the disk of data_dir is unresponsive or full; this node suspends raft until the disk recovers")
 		return
 	}
@@ -154,8 +154,8 @@ func (p *Peer) drainLoop(elected <-chan bool) {
 	for {
 		select {
 		case leads := <-elected:
-			p.lead.elect(leads)
-			p.status.lookAgain()
+			p.lead.setElected(leads)
+			p.status.requestRefresh()
 		case <-p.ctx.Done():
 			return
 		}
@@ -167,7 +167,7 @@ func (p *Peer) drainLoop(elected <-chan bool) {
 func (p *Peer) Close(ctx context.Context) error { return p.close(ctx) }
 
 func (p *Peer) shutDown(ctx context.Context) error {
-	if p.engine.raft.State() == raft.Leader && !p.lead.gone() && p.successor() != "" {
+	if p.engine.raft.State() == raft.Leader && !p.lead.isWithdrawn() && p.successor() != "" {
 		// Transfer while all parts still work, so that the other voters need no election timeout.
 		if err := p.transfer(ctx, ""); err != nil {
 			p.log.Warn("cannot transfer leadership before shutdown", "err", err)
@@ -175,19 +175,19 @@ func (p *Peer) shutDown(ctx context.Context) error {
 	}
 	p.cancel() // stop the loops first, because they use raft
 	p.loops.Wait()
-	patience := p.cfg.times(shutdownTimeout)
+	timeout := p.cfg.scale(shutdownTimeout)
 	if deadline, ok := ctx.Deadline(); ok {
-		patience = min(patience, max(lastMoment, time.Until(deadline)))
+		timeout = min(timeout, max(minShutdownTime, time.Until(deadline)))
 	}
-	if err := p.engine.close(patience); err != nil {
+	if err := p.engine.close(timeout); err != nil {
 		return fmt.Errorf("close raft: %w", err)
 	}
 	return nil
 }
 
-// lastMoment is how long raft may take to stop when the deadline has already passed. It is usually
+// minShutdownTime is how long raft may take to stop when the deadline has already passed. It is usually
 // long enough for the store to be closed.
-const lastMoment = 250 * time.Millisecond
+const minShutdownTime = 250 * time.Millisecond
 
 // onceClose makes f idempotent.
 func onceClose(f func(context.Context) error) func(context.Context) error {

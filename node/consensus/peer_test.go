@@ -32,7 +32,7 @@ func TestANodeWithATermButNoLogCanFoundANetwork(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newNodes(t, NewMemoryNetwork())
-				disks := onFaulty(n)
+				disks := useFaultyDisks(n)
 				n.config("n1")
 				for key, value := range written {
 					if err := disks["n1"].SetUint64([]byte(key), value); err != nil {

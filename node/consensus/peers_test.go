@@ -36,9 +36,9 @@ func TestRestartedFollowerHasItsTableAtOnce(t *testing.T) {
 func TestDeposedLeaderLetsAPeerVoteForTheNext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())
-		onFaulty(n)
+		useFaultyDisks(n)
 		n.mustForm(ids5()...)
-		n.mustName(n.mustLead())
+		n.mustHaveNetworkID(n.mustLead())
 		n.stop(without(ids5(), n.mustLead().cfg.NodeID)[3])
 		var took []time.Duration
 		for i := range 10 {

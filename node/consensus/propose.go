@@ -33,12 +33,12 @@ func (p *Peer) Propose(ctx context.Context, c fsm.Command) (fsm.Result, error) {
 // that replicas apply both in quick succession. The outcome of first is discarded. It may be nil,
 // and every version must understand it.
 func (p *Peer) ProposeAfter(ctx context.Context, first fsm.Body, c fsm.Command) (fsm.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, p.cfg.times(proposeTimeout))
+	ctx, cancel := context.WithTimeout(ctx, p.cfg.scale(proposeTimeout))
 	defer cancel()
-	if err := p.mayLead(); err != nil {
+	if err := p.checkLeader(); err != nil {
 		return fsm.Result{}, err
 	}
-	done, err := p.raise(ctx, c.Level())
+	done, err := p.requireLevel(ctx, c.Level())
 	if err != nil {
 		return fsm.Result{}, err
 	}
@@ -48,7 +48,7 @@ func (p *Peer) ProposeAfter(ctx context.Context, first fsm.Body, c fsm.Command) 
 
 // apply is ProposeAfter without a timeout.
 func (p *Peer) apply(ctx context.Context, first fsm.Body, c fsm.Command) (fsm.Result, error) {
-	if err := p.mayLead(); err != nil {
+	if err := p.checkLeader(); err != nil {
 		return fsm.Result{}, err
 	}
 	if c.ReqID == "" {
@@ -58,9 +58,9 @@ func (p *Peer) apply(ctx context.Context, first fsm.Body, c fsm.Command) (fsm.Re
 		c.Actor = p.cfg.Name
 	}
 	var applied raft.ApplyFuture
-	err := p.engine.asks.await(ctx, func() raft.Future {
+	err := p.engine.calls.await(ctx, func() raft.Future {
 		if first != nil {
-			if f, ok := p.enqueue(ctx, fsm.Command{ReqID: p.cfg.NewID(), Actor: c.Actor, Body: first}).(failed); ok {
+			if f, ok := p.enqueue(ctx, fsm.Command{ReqID: p.cfg.NewID(), Actor: c.Actor, Body: first}).(doneFuture); ok {
 				return f
 			}
 		}
@@ -71,7 +71,7 @@ func (p *Peer) apply(ctx context.Context, first fsm.Body, c fsm.Command) (fsm.Re
 		return f
 	})
 	if err != nil {
-		return fsm.Result{}, p.explain(ctx, err)
+		return fsm.Result{}, p.translateError(ctx, err)
 	}
 	out, ok := applied.Response().(*fsm.Outcome)
 	if !ok {
@@ -84,17 +84,17 @@ func (p *Peer) apply(ctx context.Context, first fsm.Body, c fsm.Command) (fsm.Re
 // increase with log indexes.
 func (p *Peer) enqueue(ctx context.Context, c fsm.Command) raft.Future {
 	select {
-	case p.line <- struct{}{}:
+	case p.enqueueLock <- struct{}{}:
 	case <-ctx.Done():
-		return failed{ctx.Err()}
+		return doneFuture{ctx.Err()}
 	}
-	defer func() { <-p.line }()
+	defer func() { <-p.enqueueLock }()
 	c.Time = p.machine.stamp(time.Now())
 	b, err := c.Encode()
 	if err != nil {
-		return failed{err}
+		return doneFuture{err}
 	}
-	return p.engine.raft.Apply(b, p.cfg.times(proposeTimeout))
+	return p.engine.raft.Apply(b, p.cfg.scale(proposeTimeout))
 }
 
 // Confirm returns nil once FSM().View() includes everything that was committed before the call. A
@@ -104,9 +104,9 @@ func (p *Peer) enqueue(ctx context.Context, c fsm.Command) raft.Future {
 // entries are applied. It returns *NotLeaderError on any other node, and ErrUnavailable if it takes
 // longer than 750 ms.
 func (p *Peer) Confirm(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, p.cfg.times(proposeTimeout))
+	ctx, cancel := context.WithTimeout(ctx, p.cfg.scale(proposeTimeout))
 	defer cancel()
-	if err := p.mayLead(); err != nil {
+	if err := p.checkLeader(); err != nil {
 		return err
 	}
 	// Until an entry of its own term is committed, a leader does not know what
@@ -126,8 +126,8 @@ func (p *Peer) Confirm(ctx context.Context) error {
 		// The node was deposed and re-elected, so the barrier belongs to an earlier term.
 		return p.notLeader()
 	}
-	if err := p.machine.wait(ctx, p.toApply(index)); err != nil {
-		return p.explain(ctx, err)
+	if err := p.machine.wait(ctx, p.lastCommandIndex(index)); err != nil {
+		return p.translateError(ctx, err)
 	}
 	return nil
 }
@@ -137,8 +137,8 @@ func (p *Peer) Confirm(ctx context.Context) error {
 // have been in flight for longer than an election takes.
 func (p *Peer) verify(ctx context.Context) error {
 	for start := time.Now(); ; {
-		if err := p.engine.asks.await(ctx, p.engine.raft.VerifyLeader); err != nil {
-			return p.explain(ctx, err)
+		if err := p.engine.calls.await(ctx, p.engine.raft.VerifyLeader); err != nil {
+			return p.translateError(ctx, err)
 		}
 		voters, confirming := 0, 0
 		for _, s := range p.Servers() {
@@ -156,10 +156,10 @@ func (p *Peer) verify(ctx context.Context) error {
 	}
 }
 
-// toApply returns the index of the last unapplied command at or before index. If there is none, it
+// lastCommandIndex returns the index of the last unapplied command at or before index. If there is none, it
 // returns an index that is already applied. Only commands change the view, and a restored machine
 // does not know the indexes of the other entries that its snapshot covers.
-func (p *Peer) toApply(index uint64) uint64 {
+func (p *Peer) lastCommandIndex(index uint64) uint64 {
 	for applied := p.machine.appliedIndex(); index > applied; index-- {
 		var l raft.Log
 		if err := p.engine.logs.GetLog(index, &l); err != nil {
@@ -175,21 +175,21 @@ func (p *Peer) toApply(index uint64) uint64 {
 // barrier returns once all previously committed entries are applied on this node. Only the leader
 // may call it.
 func (p *Peer) barrier(ctx context.Context) error {
-	err := p.engine.asks.await(ctx, func() raft.Future {
-		return p.engine.raft.Barrier(p.cfg.times(proposeTimeout))
+	err := p.engine.calls.await(ctx, func() raft.Future {
+		return p.engine.raft.Barrier(p.cfg.scale(proposeTimeout))
 	})
 	if err != nil {
-		return p.explain(ctx, err)
+		return p.translateError(ctx, err)
 	}
 	return nil
 }
 
-// mayLead returns an error unless the peer is open and is a working leader.
-func (p *Peer) mayLead() error {
+// checkLeader returns an error unless the peer is open and is a working leader.
+func (p *Peer) checkLeader() error {
 	if p.ctx.Err() != nil {
 		return ErrClosed
 	}
-	if p.engine.raft.State() == raft.Leader && !p.lead.gone() {
+	if p.engine.raft.State() == raft.Leader && !p.lead.isWithdrawn() {
 		return nil
 	}
 	return p.notLeader()
@@ -203,15 +203,15 @@ func (p *Peer) notLeader() error {
 	return &NotLeaderError{ID: string(id), Address: string(addr), Name: p.DisplayName(string(id))}
 }
 
-// explain translates a raft error into an error of this package.
-func (p *Peer) explain(ctx context.Context, err error) error {
+// translateError translates a raft error into an error of this package.
+func (p *Peer) translateError(ctx context.Context, err error) error {
 	switch {
 	case p.ctx.Err() != nil, errors.Is(err, raft.ErrRaftShutdown):
 		return ErrClosed
 	case errors.Is(err, raft.ErrNotLeader):
 		return p.notLeader()
 	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		p.watchdog.refused()
+		p.watchdog.recordRejection()
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrEnqueueTimeout),
 		errors.Is(err, raft.ErrAbortedByRestore), ctx.Err() != nil,

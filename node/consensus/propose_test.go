@@ -19,7 +19,7 @@ import (
 func inBubble(t *testing.T, test func(*testing.T, *nodes)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())
-		onFaulty(n) // which is in memory
+		useFaultyDisks(n) // which is in memory
 		stores := n.change
 		n.change = func(c *Config) {
 			stores(c)
@@ -46,9 +46,9 @@ func TestOnlyTheLeaderTakesCommandsAndNamesItself(t *testing.T) {
 			"load":     p.Load(t.Context(), nil, false),
 			"health":   func() error { _, err := p.Health(); return err }(),
 		} {
-			var not *NotLeaderError
-			if !errors.As(err, &not) || not.ID != leader.cfg.NodeID || not.Address != leader.Addr() {
-				t.Errorf("%s on a follower: %v (%+v)", what, err, not)
+			var notLeader *NotLeaderError
+			if !errors.As(err, &notLeader) || notLeader.ID != leader.cfg.NodeID || notLeader.Address != leader.Addr() {
+				t.Errorf("%s on a follower: %v (%+v)", what, err, notLeader)
 			}
 		}
 	})
@@ -71,8 +71,8 @@ func TestWithoutAQuorumAWriteIsUnavailableInTime(t *testing.T) {
 		for range 20 {
 			start := time.Now()
 			err := propose(t.Context(), leader, "c1")
-			var not *NotLeaderError
-			if !errors.Is(err, ErrUnavailable) && !errors.As(err, &not) {
+			var notLeader *NotLeaderError
+			if !errors.Is(err, ErrUnavailable) && !errors.As(err, &notLeader) {
 				t.Errorf("propose without a quorum: %v", err)
 			}
 			if took := time.Since(start); took > 750*time.Millisecond {
@@ -165,9 +165,9 @@ func TestNewLeaderConfirmsNothingBeforeItKnowsWhatIsCommitted(t *testing.T) {
 	})
 }
 
-func otherOf(n *nodes, not ...*Peer) *Peer {
+func otherOf(n *nodes, notLeader ...*Peer) *Peer {
 	for _, p := range n.by {
-		if p != not[0] && p != not[1] {
+		if p != notLeader[0] && p != notLeader[1] {
 			return p
 		}
 	}
@@ -275,10 +275,10 @@ func TestUnknownCommandStopsTheNode(t *testing.T) {
 	})
 }
 
-// stuck is a future that is never answered.
-type stuck struct{ asked chan struct{} }
+// stuckFuture is a future that is never answered.
+type stuckFuture struct{ asked chan struct{} }
 
-func (s stuck) Error() error { <-s.asked; return nil }
+func (s stuckFuture) Error() error { <-s.asked; return nil }
 
 func TestAwaitDoesNotOutlastItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -286,14 +286,14 @@ func TestAwaitDoesNotOutlastItsContext(t *testing.T) {
 		defer cancel()
 		end := make(chan struct{})
 		for name, ask := range map[string]func() raft.Future{
-			"a future that is never answered": func() raft.Future { return stuck{end} },
-			"a question that is never taken":  func() raft.Future { <-end; return failed{} },
+			"a future that is never answered": func() raft.Future { return stuckFuture{end} },
+			"a question that is never taken":  func() raft.Future { <-end; return doneFuture{} },
 		} {
 			if err := await(ctx, ask); !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
-		if err := await(t.Context(), func() raft.Future { return failed{raft.ErrNotLeader} }); !errors.Is(err, raft.ErrNotLeader) {
+		if err := await(t.Context(), func() raft.Future { return doneFuture{raft.ErrNotLeader} }); !errors.Is(err, raft.ErrNotLeader) {
 			t.Errorf("the future's own error: %v", err)
 		}
 		close(end)

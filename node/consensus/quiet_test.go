@@ -23,7 +23,7 @@ func TestAVoterWithoutAMajorityIsQuiet(t *testing.T) {
 		for _, id := range []string{"n1", "n2", "n3"} {
 			c.start(id, 3)
 		}
-		c.becomes(time.Minute, "n1 n2 n3")
+		c.awaitShape(time.Minute, "n1 n2 n3")
 		synctest.Wait()
 		log.Reset()
 		c.kill("n2")

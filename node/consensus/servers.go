@@ -57,31 +57,31 @@ func (p *Peer) bootstrap(ctx context.Context, servers []voters.Server) error {
 		c.Servers = append(c.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(s.ID), Address: raft.ServerAddress(s.Address)})
 	}
 	err := p.engine.store.Bootstrap(func() error {
-		return p.engine.asks.await(ctx, func() raft.Future { return p.engine.raft.BootstrapCluster(c) })
+		return p.engine.calls.await(ctx, func() raft.Future { return p.engine.raft.BootstrapCluster(c) })
 	})
 	if err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
-		return fmt.Errorf("bootstrap: %w", p.explain(ctx, err))
+		return fmt.Errorf("bootstrap: %w", p.translateError(ctx, err))
 	}
-	p.status.lookAgain()
+	p.status.requestRefresh()
 	return nil
 }
 
-// change makes one configuration change, on the leader only. Raft rejects it if the current
+// changeConfig makes one configuration change, on the leader only. Raft rejects it if the current
 // configuration does not have the index prevIndex; 0 disables that check. After a successful call,
 // the configuration method reflects the change. An existing server's address is updated in place,
 // and a voter that is added as a nonvoter keeps its vote.
-func (p *Peer) change(ctx context.Context, step voters.Step, s voters.Server, prevIndex uint64) error {
-	if err := p.mayLead(); err != nil {
+func (p *Peer) changeConfig(ctx context.Context, step voters.Step, s voters.Server, prevIndex uint64) error {
+	if err := p.checkLeader(); err != nil {
 		return err
 	}
-	id, address, timeout := raft.ServerID(s.ID), raft.ServerAddress(s.Address), p.cfg.times(proposeTimeout)
+	id, address, timeout := raft.ServerID(s.ID), raft.ServerAddress(s.Address), p.cfg.scale(proposeTimeout)
 	var changed raft.IndexFuture
-	err := p.engine.asks.await(ctx, func() raft.Future {
+	err := p.engine.calls.await(ctx, func() raft.Future {
 		moved := p.holdMoving(ctx, s)
 		defer moved() // on every path, or the entries would be held forever
 		switch r := p.engine.raft; {
 		case ctx.Err() != nil:
-			return failed{ctx.Err()}
+			return doneFuture{ctx.Err()}
 		case step == voters.Remove:
 			changed = r.RemoveServer(id, prevIndex, timeout)
 		case step == voters.Demote:
@@ -97,14 +97,14 @@ func (p *Peer) change(ctx context.Context, step voters.Step, s voters.Server, pr
 		err = p.machine.wait(ctx, changed.Index())
 	}
 	if err != nil {
-		return fmt.Errorf("%s %s: %w", step, p.DisplayName(s.ID), p.explain(ctx, err))
+		return fmt.Errorf("%s %s: %w", step, p.DisplayName(s.ID), p.translateError(ctx, err))
 	}
 	if step == voters.Remove {
 		if err := p.finalReplication(s, changed.Index()); err != nil {
 			p.log.Warn("cannot notify the raft server of its removal", "peer", p.DisplayName(s.ID), "err", err)
 		}
 	}
-	p.status.lookAgain()
+	p.status.requestRefresh()
 	return nil
 }
 
@@ -119,7 +119,7 @@ func (p *Peer) holdMoving(ctx context.Context, s voters.Server) (moved func()) {
 	return func() {
 		defer release()
 		// The main loop handles this call after the change. The change reports any lost leadership.
-		_ = p.engine.asks.await(ctx, p.engine.raft.VerifyLeader)
+		_ = p.engine.calls.await(ctx, p.engine.raft.VerifyLeader)
 	}
 }
 
@@ -131,7 +131,7 @@ func (p *Peer) finalReplication(s voters.Server, index uint64) error {
 	if c.Silent {
 		return nil
 	}
-	if index > c.Index+maxFinal {
+	if index > c.Index+maxFinalEntries {
 		return fmt.Errorf("the server is %d log entries behind", index-c.Index)
 	}
 	req := &raft.AppendEntriesRequest{
@@ -155,8 +155,8 @@ func (p *Peer) finalReplication(s voters.Server, index uint64) error {
 	return p.engine.trans.AppendEntries(raft.ServerID(s.ID), raft.ServerAddress(s.Address), req, new(raft.AppendEntriesResponse))
 }
 
-// maxFinal is the maximum number of entries that finalReplication sends.
-const maxFinal = 64
+// maxFinalEntries is the maximum number of entries that finalReplication sends.
+const maxFinalEntries = 64
 
 // Remove permanently removes a node from the configuration, and deletes it and its collectors from
 // the catalogue. It returns once both changes are committed. It is safe to retry.
@@ -168,17 +168,17 @@ const maxFinal = 64
 //     leadership and then returns this error.
 //   - ErrUnavailable: the removal may be partly done.
 func (p *Peer) Remove(ctx context.Context, id string) error {
-	if err := p.mayLead(); err != nil {
+	if err := p.checkLeader(); err != nil {
 		return err
 	}
-	done, err := p.takeTurn(ctx)
+	done, err := p.lockConfig(ctx)
 	if err != nil {
-		return fmt.Errorf("remove %s: %w", p.DisplayName(id), p.explain(ctx, err))
+		return fmt.Errorf("remove %s: %w", p.DisplayName(id), p.translateError(ctx, err))
 	}
 	defer done()
 	s, known := p.server(id)
 	if known {
-		if left, healthy := p.countVoters(p.survey(), id); s.Voter && healthy < quorum(left) {
+		if left, healthy := p.countVoters(p.serverHealth(), id); s.Voter && healthy < quorum(left) {
 			return fmt.Errorf("remove %s: %w: %d other voters would remain, of which %d are healthy", p.DisplayName(id), ErrQuorum, left, healthy)
 		}
 		if id == p.cfg.NodeID {
@@ -188,7 +188,7 @@ func (p *Peer) Remove(ctx context.Context, id string) error {
 			return p.notLeader()
 		}
 		_, index := p.configuration()
-		if err := p.change(ctx, voters.Remove, s, index); err != nil {
+		if err := p.changeConfig(ctx, voters.Remove, s, index); err != nil {
 			return err
 		}
 	}
@@ -202,13 +202,13 @@ func (p *Peer) Remove(ctx context.Context, id string) error {
 	return err
 }
 
-// takeTurn acquires the local lock for reading and then changing the configuration. Raft normally
+// lockConfig acquires the local lock for reading and then changing the configuration. Raft normally
 // rejects a change that is based on a stale configuration. That check is unavailable after a
 // restart from a snapshot, when the index of the configuration is unknown.
-func (p *Peer) takeTurn(ctx context.Context) (done func(), err error) {
+func (p *Peer) lockConfig(ctx context.Context) (done func(), err error) {
 	select {
-	case p.turn <- struct{}{}:
-		return func() { <-p.turn }, nil
+	case p.configLock <- struct{}{}:
+		return func() { <-p.configLock }, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}

@@ -73,15 +73,15 @@ func TestLeaderStuckInATransferGivesUp(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		// As in hashicorp/raft#696: commands are refused, and nothing else is wrong.
-		_ = leader.explain(t.Context(), raft.ErrLeadershipTransferInProgress)
+		_ = leader.translateError(t.Context(), raft.ErrLeadershipTransferInProgress)
 		pause(t.Context(), 40*time.Second)
 		select {
 		case err := <-leader.Failed():
 			t.Errorf("it takes commands, and gave up: %v", err)
 		default:
 		}
-		leader.watchdog.ask = func(context.Context) error { return raft.ErrLeadershipTransferInProgress }
-		_ = leader.explain(t.Context(), raft.ErrLeadershipTransferInProgress)
+		leader.watchdog.probe = func(context.Context) error { return raft.ErrLeadershipTransferInProgress }
+		_ = leader.translateError(t.Context(), raft.ErrLeadershipTransferInProgress)
 		pause(t.Context(), 29*time.Second)
 		select {
 		case err := <-leader.Failed():
@@ -168,8 +168,8 @@ func TestRemovedLeaderHandsOverFirst(t *testing.T) {
 		leader := n.mustLead()
 		pause(t.Context(), time.Second)
 		err := leader.Remove(t.Context(), leader.cfg.NodeID)
-		var not *NotLeaderError
-		if !errors.As(err, &not) {
+		var notLeader *NotLeaderError
+		if !errors.As(err, &notLeader) {
 			t.Fatalf("remove itself: %v", err)
 		}
 		next := n.mustLead()
@@ -214,7 +214,7 @@ func TestServersAreAddedPromotedDemotedAndRemoved(t *testing.T) {
 		} {
 			_, index := leader.configuration()
 			s.Voter = step.step == voters.Promote
-			if err := leader.change(t.Context(), step.step, s, index); err != nil {
+			if err := leader.changeConfig(t.Context(), step.step, s, index); err != nil {
 				t.Fatalf("%s: %v", step.step, err)
 			}
 			if got := roleOf(leader.Servers(), "n4"); got != step.want {
@@ -238,10 +238,10 @@ func TestChangeOfAnotherConfigurationIsRefused(t *testing.T) {
 		if index == 0 {
 			t.Fatal("the index of the configuration is not known")
 		}
-		if err := leader.change(t.Context(), voters.AddNonvoter, voters.Server{ID: "n4", Address: "n4:1"}, index); err != nil {
+		if err := leader.changeConfig(t.Context(), voters.AddNonvoter, voters.Server{ID: "n4", Address: "n4:1"}, index); err != nil {
 			t.Fatal(err)
 		}
-		if err := leader.change(t.Context(), voters.AddNonvoter, voters.Server{ID: "n5", Address: "n5:1"}, index); err == nil {
+		if err := leader.changeConfig(t.Context(), voters.AddNonvoter, voters.Server{ID: "n5", Address: "n5:1"}, index); err == nil {
 			t.Error("a change of an old configuration was made")
 		}
 	})
@@ -270,17 +270,17 @@ func TestLeaderLoopRunsWhileLeadingOnly(t *testing.T) {
 			}
 		}
 		expect(0)
-		l.elect(true)
+		l.setElected(true)
 		expect(1)
-		l.elect(false)
-		l.elect(true) // at once: another leadership, after the first has stopped
+		l.setElected(false)
+		l.setElected(true) // at once: another leadership, after the first has stopped
 		expect(1)
 		pause(ctx, 2*time.Second)
 		expect(1)
-		l.withdraw(true)
+		l.setWithdrawn(true)
 		pause(ctx, 2*time.Second)
 		expect(0)
-		l.withdraw(false)
+		l.setWithdrawn(false)
 		expect(1)
 		cancel()
 		<-done
@@ -295,7 +295,7 @@ func TestRemovedServerLearnsOfItAlsoWhileARequestIsUnderWay(t *testing.T) {
 		s, _ := leader.server(p.cfg.NodeID)
 		n.net.Delay(p.cfg.NodeID, leader.cfg.NodeID, 200*time.Millisecond) // one nearly always is
 		pause(t.Context(), time.Second)
-		if err := leader.change(t.Context(), voters.Remove, s, 0); err != nil {
+		if err := leader.changeConfig(t.Context(), voters.Remove, s, 0); err != nil {
 			t.Fatal(err)
 		}
 		pause(t.Context(), 100*time.Millisecond)
@@ -315,7 +315,7 @@ func TestAddressChangesAtOnce(t *testing.T) {
 		for i := range 40 {
 			pause(t.Context(), 12*time.Second*time.Duration(i%2)+time.Duration(i)*3*time.Millisecond)
 			start := time.Now()
-			if err := leader.change(t.Context(), voters.SetAddress, voters.Server{ID: p.cfg.NodeID, Address: fmt.Sprintf("elsewhere:%d", i), Voter: true}, 0); err != nil {
+			if err := leader.changeConfig(t.Context(), voters.SetAddress, voters.Server{ID: p.cfg.NodeID, Address: fmt.Sprintf("elsewhere:%d", i), Voter: true}, 0); err != nil {
 				t.Fatal(err)
 			}
 			if took := time.Since(start); took > 100*time.Millisecond {
@@ -342,7 +342,7 @@ func TestAddressChangesWhileEntriesFlow(t *testing.T) {
 		}
 		for i := range 30 {
 			s := voters.Server{ID: p.cfg.NodeID, Address: fmt.Sprintf("elsewhere:%d", i), Voter: true}
-			if err := leader.change(t.Context(), voters.SetAddress, s, 0); err != nil {
+			if err := leader.changeConfig(t.Context(), voters.SetAddress, s, 0); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -360,7 +360,7 @@ func TestChangeThatIsGivenUpHoldsNothingBack(t *testing.T) {
 		pause(t.Context(), 2*time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
-		if err := leader.change(ctx, voters.SetAddress, moving, 0); err == nil {
+		if err := leader.changeConfig(ctx, voters.SetAddress, moving, 0); err == nil {
 			t.Error("the change was not given up")
 		}
 		n.net.Heal()

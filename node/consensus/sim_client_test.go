@@ -17,8 +17,8 @@ const (
 )
 
 var (
-	errNobody = errors.New("no leader is known")
-	errDown   = errors.New("the node is down")
+	errNoLeader = errors.New("no leader is known")
+	errDown     = errors.New("the node is down")
 )
 
 // write has the node at bring a command to the leader. An error that is not the
@@ -44,7 +44,7 @@ func atLeader[T any](ctx context.Context, s *sim, at string, do func(p *Peer) (T
 	defer cancel()
 	for {
 		got, err := tryLeader(ctx, s, at, do)
-		if err == nil || !worthAnother(err) {
+		if err == nil || !isRetryable(err) {
 			return got, err
 		}
 		if !pause(ctx, simPause) {
@@ -66,11 +66,11 @@ func tryLeader[T any](ctx context.Context, s *sim, at string, do func(p *Peer) (
 		return do(p)
 	}
 	if status.LeaderID == "" || !s.gossip.of(at).sees(status.LeaderID) {
-		return none, errNobody
+		return none, errNoLeader
 	}
 	return call(ctx, s, at, status.LeaderID, func(p *Peer) (T, error) {
 		if p.Status().Role != RoleLeader {
-			return none, errNobody
+			return none, errNoLeader
 		}
 		return do(p)
 	})
@@ -99,7 +99,7 @@ func call[T any](ctx context.Context, s *sim, from, to string, do func(p *Peer) 
 }
 
 func exchange[T any](ctx context.Context, s *sim, from, to string, do func(p *Peer) (T, error)) (got T, err error) {
-	if err := s.net.pass(ctx, way{from, to}); err != nil {
+	if err := s.net.pass(ctx, route{from, to}); err != nil {
 		return got, err
 	}
 	p := s.peer(to)
@@ -107,7 +107,7 @@ func exchange[T any](ctx context.Context, s *sim, from, to string, do func(p *Pe
 		return got, errRefused
 	}
 	answer, result := do(p)
-	if err := s.net.pass(ctx, way{to, from}); err != nil {
+	if err := s.net.pass(ctx, route{to, from}); err != nil {
 		return got, err
 	}
 	if s.peer(to) != p {
@@ -116,10 +116,10 @@ func exchange[T any](ctx context.Context, s *sim, from, to string, do func(p *Pe
 	return answer, result
 }
 
-// worthAnother reports whether an error may be gone in a moment.
-func worthAnother(err error) bool {
-	_, not := errors.AsType[*NotLeaderError](err)
-	return not || errors.Is(err, errNobody) || errors.Is(err, ErrUnavailable) || errors.Is(err, ErrClosed) ||
+// isRetryable reports whether an error may be gone in a moment.
+func isRetryable(err error) bool {
+	_, notLeader := errors.AsType[*NotLeaderError](err)
+	return notLeader || errors.Is(err, errNoLeader) || errors.Is(err, ErrUnavailable) || errors.Is(err, ErrClosed) ||
 		errors.Is(err, errRefused) || errors.Is(err, context.DeadlineExceeded)
 }
 
@@ -128,7 +128,7 @@ func worthAnother(err error) bool {
 func (s *sim) put(ctx context.Context, at string, name fsm.ClusterName) error {
 	_, err := s.write(ctx, at, "put-"+string(name), fsm.ClusterPut{Name: name})
 	if err == nil {
-		s.note(name)
+		s.recordAck(name)
 	}
 	return err
 }

@@ -48,21 +48,21 @@ func (s *sim) deafen(id string) {
 	}
 }
 
-// mustMend undoes every fault: all ways are open and quick, and all nodes run.
-func (s *sim) mustMend() {
+// mustHeal undoes every fault: all ways are open and quick, and all nodes run.
+func (s *sim) mustHeal() {
 	s.t.Helper()
 	s.net.Heal()
 	for id := range s.disks {
-		s.bringNear(id)
+		s.resetLatency(id)
 		if s.by[id] == nil {
 			s.mustStart(id, 0)
 		}
 	}
 }
 
-// mustHurt does something random to the network, to a node, or to the leader. At
+// mustInjectFault does something random to the network, to a node, or to the leader. At
 // most two nodes are down at a time. It returns what it did.
-func (s *sim) mustHurt(rng *rand.Rand) string {
+func (s *sim) mustInjectFault(rng *rand.Rand) string {
 	s.t.Helper()
 	all := sortedKeys(s.disks)
 	rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })

@@ -23,7 +23,7 @@ func (s *sim) writeOnce(at, reqID string, body fsm.Body) (res fsm.Result, tries 
 		if err == nil {
 			return res, tries
 		}
-		if !worthAnother(err) {
+		if !isRetryable(err) {
 			break
 		}
 	}
@@ -51,8 +51,8 @@ func (s *sim) mustCount(p *Peer, reqID string) (n int) {
 	return n
 }
 
-// ends are the ways in which a leader is lost.
-var ends = []struct {
+// leaderFailures are the ways in which a leader is lost.
+var leaderFailures = []struct {
 	name string
 	come func(s *sim, id string)
 }{
@@ -72,9 +72,9 @@ func TestSimLeaderLostInAForwardedWrite(t *testing.T) {
 	inSim(t, 1, func(t *testing.T, s *sim) {
 		s.mustBegin("n1", "n2", "n3")
 		begun, repeated, twice := 0, 0, 0
-		step := either(500*time.Microsecond, 100*time.Microsecond)
+		step := shortOrFull(500*time.Microsecond, 100*time.Microsecond)
 		for after := time.Duration(0); after < 6*time.Millisecond; after += step {
-			for _, end := range ends {
+			for _, end := range leaderFailures {
 				begun++
 				name := numbered("round", begun)
 				tries, entries := s.mustLoseLeader(name, after, func(id string) { end.come(s, id) })
@@ -125,8 +125,8 @@ func (s *sim) mustLoseLeader(name fsm.ClusterName, after time.Duration, lose fun
 		s.t.Errorf("%s: the deletion is answered as one that changed nothing", name)
 	}
 	s.writeOnce(rest[1], "remake-"+string(name), fsm.ClusterPut{Name: name})
-	s.note(name)
-	s.mustMend()
+	s.recordAck(name)
+	s.mustHeal()
 	s.mustSettle(3 * time.Second)
 	return tries, s.mustCount(s.leader(), "delete-"+string(name))
 }
@@ -138,7 +138,7 @@ func TestSimRequestIsAnsweredAlikeByEveryLeader(t *testing.T) {
 	inSim(t, 1, func(t *testing.T, s *sim) {
 		s.mustBegin("n1", "n2", "n3")
 		made := make(map[string]fsm.Result)
-		for round := range either(10, 100) {
+		for round := range shortOrFull(10, 100) {
 			reqID := fmt.Sprintf("request-%d", round)
 			body := fsm.ClusterPut{Name: "c", FailoverAfterMS: int64(1000 + round)}
 			made[reqID] = s.writeEverywhere(reqID, body)
@@ -152,7 +152,7 @@ func TestSimRequestIsAnsweredAlikeByEveryLeader(t *testing.T) {
 				t.Fatal(err)
 			}
 			s.until(10*time.Second, "another leader", func() bool { return s.leader() != nil && s.leader() != leader })
-			s.mustMend()
+			s.mustHeal()
 			for reqID, want := range made {
 				if got := s.writeEverywhere(reqID, body); got != want {
 					t.Errorf("%s is answered with %+v, and was with %+v", reqID, got, want)

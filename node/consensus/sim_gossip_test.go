@@ -75,8 +75,8 @@ func (o *simView) sees(id string) bool {
 	return o.members[id].Alive
 }
 
-// say puts a node in that has just started. Those connected with it see it at once.
-func (g *simGossip) say(m voters.Member) {
+// announce puts a node in that has just started. Those connected with it see it at once.
+func (g *simGossip) announce(m voters.Member) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	m.Generation = g.truth[m.ID].Generation + 1
@@ -85,18 +85,18 @@ func (g *simGossip) say(m voters.Member) {
 }
 
 // amend changes what a node says of itself. Those that see it learn it at once.
-func (g *simGossip) amend(id string, how func(*voters.Member)) {
+func (g *simGossip) amend(id string, update func(*voters.Member)) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	m := g.truth[id]
-	how(&m)
+	update(&m)
 	g.truth[id] = m
 	if !m.Alive {
 		return // it says nothing any more
 	}
 	for _, o := range g.views {
 		if known := o.members[id]; known.Alive && known.Generation == m.Generation {
-			o.take(m)
+			o.record(m)
 		}
 	}
 }
@@ -128,24 +128,24 @@ func (g *simGossip) spreadLocked() {
 			continue
 		}
 		near := whole
-		if !g.net.whole() {
+		if !g.net.isFullyConnected() {
 			near = g.connectedLocked(id)
 		}
 		for other, m := range g.truth {
 			known, ok := o.members[other]
 			switch {
 			case near[other]:
-				o.take(m)
+				o.record(m)
 			case ok && known.Alive:
 				known.Alive = false
-				o.take(known)
+				o.record(known)
 			}
 		}
 	}
 }
 
-// take notes a member, if anything is new.
-func (o *simView) take(m voters.Member) {
+// record notes a member, if anything is new.
+func (o *simView) record(m voters.Member) {
 	known, ok := o.members[m.ID]
 	m.Since = known.Since
 	if ok && m == known {
@@ -175,7 +175,7 @@ func (g *simGossip) connectedLocked(id string) map[string]bool {
 	near := map[string]bool{id: true}
 	for found := []string{id}; len(found) > 0; found = found[1:] {
 		for other := range g.livingLocked() {
-			if !near[other] && g.net.joined(found[0], other) {
+			if !near[other] && g.net.isConnected(found[0], other) {
 				near[other] = true
 				found = append(found, other)
 			}
@@ -184,16 +184,16 @@ func (g *simGossip) connectedLocked(id string) map[string]bool {
 	return near
 }
 
-// whole reports whether all ways are open.
-func (n *MemoryNetwork) whole() bool {
+// isFullyConnected reports whether all ways are open.
+func (n *MemoryNetwork) isFullyConnected() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return len(n.cuts) == 0
 }
 
-// joined reports whether both ways between two hosts are open.
-func (n *MemoryNetwork) joined(a, b string) bool {
+// isConnected reports whether both ways between two hosts are open.
+func (n *MemoryNetwork) isConnected(a, b string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return !n.cuts[way{a, b}] && !n.cuts[way{b, a}]
+	return !n.cuts[route{a, b}] && !n.cuts[route{b, a}]
 }

@@ -15,15 +15,15 @@ import (
 func TestSimHoursOfFaults(t *testing.T) {
 	t.Parallel()
 	rng := mustSeed(t)
-	inSim(t, either(5, 1), func(t *testing.T, s *sim) {
+	inSim(t, shortOrFull(5, 1), func(t *testing.T, s *sim) {
 		s.mustBegin(ids5()...)
 		s.mustStart("n6", 0)
 		s.mustStart("n7", 0)
 		stop := s.writersEvery(15*time.Second, "hour", sortedKeys(s.disks)...)
 		faults := 0
-		for begin := time.Now(); time.Since(begin) < either(20*time.Minute, 6*time.Hour); {
-			faults += s.mustSuffer(rng)
-			s.mustMend()
+		for begin := time.Now(); time.Since(begin) < shortOrFull(20*time.Minute, 6*time.Hour); {
+			faults += s.mustInjectFaults(rng)
+			s.mustHeal()
 			pause(t.Context(), time.Duration(rng.IntN(40))*time.Second)
 			s.mustSettle(time.Minute)
 		}
@@ -39,13 +39,13 @@ func TestSimHoursOfFaults(t *testing.T) {
 	})
 }
 
-// mustSuffer adds one fault to the other, up to five, and lets them last. It returns
+// mustInjectFaults adds one fault to the other, up to five, and lets them last. It returns
 // how many there were.
-func (s *sim) mustSuffer(rng *rand.Rand) int {
+func (s *sim) mustInjectFaults(rng *rand.Rand) int {
 	s.t.Helper()
 	n := 1 + rng.IntN(5)
 	for range n {
-		s.t.Logf("%s: %s", time.Now().Format("15:04:05.000"), s.mustHurt(rng))
+		s.t.Logf("%s: %s", time.Now().Format("15:04:05.000"), s.mustInjectFault(rng))
 		pause(s.t.Context(), time.Duration(rng.IntN(20000))*time.Millisecond)
 	}
 	s.mustAgree()

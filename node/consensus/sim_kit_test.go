@@ -27,10 +27,10 @@ import (
 // others are for the goroutine of the test.
 type sim struct {
 	*cluster
-	gossip *simGossip
-	disks  map[string]*faulty
-	apart  time.Duration       // how far a node is from another while nothing is wrong
-	seen   map[uint64][32]byte // what the state was, at the indexes that were looked at
+	gossip  *simGossip
+	disks   map[string]*faultyDisk
+	latency time.Duration       // how far a node is from another while nothing is wrong
+	seen    map[uint64][32]byte // what the state was, at the indexes that were looked at
 
 	mu    sync.Mutex
 	up    map[string]*Peer
@@ -45,8 +45,8 @@ func inSim(t *testing.T, multiplier int, test func(t *testing.T, s *sim)) {
 		s := &sim{
 			cluster: &cluster{nodes: newNodes(t, net)},
 			gossip:  newSimGossip(net),
-			disks:   make(map[string]*faulty),
-			apart:   time.Millisecond,
+			disks:   make(map[string]*faultyDisk),
+			latency: time.Millisecond,
 			seen:    make(map[uint64][32]byte),
 			up:      make(map[string]*Peer),
 			acked:   make(map[fsm.ClusterName]bool),
@@ -65,8 +65,8 @@ func inSim(t *testing.T, multiplier int, test func(t *testing.T, s *sim)) {
 // full reports whether the long forms of the tests are to run.
 func full() bool { return os.Getenv("BUCKET_RELAY_FULL") == "1" }
 
-// either is the first in a short run and the second in a full one.
-func either[T any](short, long T) T {
+// shortOrFull is the first in a short run and the second in a full one.
+func shortOrFull[T any](short, long T) T {
 	if full() {
 		return long
 	}
@@ -97,8 +97,8 @@ func (s *sim) mustStart(id string, expect int) *Peer {
 	cfg.Members, cfg.Expect = s.gossip.join(id), expect
 	cfg.Ask = s.askFrom(id)
 	if s.disks[id] == nil {
-		s.disks[id] = newFaulty()
-		s.bringNear(id)
+		s.disks[id] = newFaultyDisk()
+		s.resetLatency(id)
 	}
 	cfg.disk = func(string) (store.Disk, error) { return s.disks[id], nil }
 	p, err := Open(s.t.Context(), cfg)
@@ -109,14 +109,14 @@ func (s *sim) mustStart(id string, expect int) *Peer {
 	s.mu.Lock()
 	s.up[id] = p
 	s.mu.Unlock()
-	s.gossip.say(voters.Member{ID: id, Name: cfg.Name, Raft: p.Addr(), HTTP: id, Expect: expect, HasState: p.hasState(), Alive: true})
-	go s.tellLoop(id, p)
+	s.gossip.announce(voters.Member{ID: id, Name: cfg.Name, Raft: p.Addr(), HTTP: id, Expect: expect, HasState: p.hasState(), Alive: true})
+	go s.statusLoop(id, p)
 	return p
 }
 
-// tellLoop has gossip know what a node has become, until its peer closes. That one gives up
+// statusLoop has gossip know what a node has become, until its peer closes. That one gives up
 // is a failure: nothing that happens here is beyond mending.
-func (s *sim) tellLoop(id string, p *Peer) {
+func (s *sim) statusLoop(id string, p *Peer) {
 	for {
 		changed := p.Changed()
 		status := p.Status()
@@ -154,12 +154,12 @@ func (s *sim) mustBegin(ids ...string) *Peer {
 // running lists the nodes that are up, sorted.
 func (s *sim) running() []string { return sortedKeys(s.by) }
 
-// bringNear has everything between a node and all others take as long as it does when
+// resetLatency has everything between a node and all others take as long as it does when
 // nothing is wrong.
-func (s *sim) bringNear(id string) {
+func (s *sim) resetLatency(id string) {
 	s.net.change(func() {
 		for other := range s.disks {
-			s.net.delays[way{id, other}], s.net.delays[way{other, id}] = s.apart, s.apart
+			s.net.delays[route{id, other}], s.net.delays[route{other, id}] = s.latency, s.latency
 		}
 	})
 }
@@ -170,8 +170,8 @@ func (s *sim) setDelay(a, b string, d time.Duration) {
 	s.net.Delay(b, a, d)
 }
 
-// note notes what was acknowledged.
-func (s *sim) note(name fsm.ClusterName) {
+// recordAck notes what was acknowledged.
+func (s *sim) recordAck(name fsm.ClusterName) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.acked[name] = true

@@ -69,8 +69,8 @@ func (h *history) add(op porcupine.Operation, known bool) {
 	h.ops = append(h.ops, op)
 }
 
-// mustJudge checks the history.
-func (h *history) mustJudge(t *testing.T) porcupine.CheckResult {
+// mustCheck checks the history.
+func (h *history) mustCheck(t *testing.T) porcupine.CheckResult {
 	t.Helper()
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -84,7 +84,7 @@ func (h *history) mustJudge(t *testing.T) porcupine.CheckResult {
 	if reads < 100 || len(h.ops)-reads < 100 {
 		t.Error("too little was done to prove anything")
 	}
-	result := porcupine.CheckOperationsTimeout(registers, h.ops, either(time.Minute, 10*time.Minute))
+	result := porcupine.CheckOperationsTimeout(registers, h.ops, shortOrFull(time.Minute, 10*time.Minute))
 	if result == porcupine.Unknown {
 		t.Fatal("the check took too long")
 	}
@@ -129,7 +129,7 @@ func mustRecord(t *testing.T, long time.Duration, read reader) *history {
 	h := &history{}
 	rng := mustSeed(t)
 	inSim(t, 1, func(t *testing.T, s *sim) {
-		s.apart = 5 * time.Millisecond // so that much is under way at any time
+		s.latency = 5 * time.Millisecond // so that much is under way at any time
 		s.mustBegin(ids5()...)
 		ctx, cancel := context.WithCancel(t.Context())
 		var clients sync.WaitGroup
@@ -141,19 +141,19 @@ func mustRecord(t *testing.T, long time.Duration, read reader) *history {
 		for begin := time.Now(); time.Since(begin) < long; {
 			var fault string
 			if rng.IntN(3) > 0 {
-				fault = s.mustHurt(rng)
+				fault = s.mustInjectFault(rng)
 			} else {
-				s.mustMend()
+				s.mustHeal()
 				fault = s.strand()
 			}
 			t.Logf("%s: %s", time.Since(begin), fault)
 			pause(ctx, time.Duration(rng.IntN(3000))*time.Millisecond)
 			if rng.IntN(2) == 0 {
-				s.mustMend()
+				s.mustHeal()
 				pause(ctx, time.Duration(rng.IntN(2000))*time.Millisecond)
 			}
 		}
-		s.mustMend()
+		s.mustHeal()
 		pause(ctx, 3*time.Second)
 		cancel()
 		clients.Wait()
@@ -164,11 +164,11 @@ func mustRecord(t *testing.T, long time.Duration, read reader) *history {
 
 func TestSimReadsAndWritesAreLinearizable(t *testing.T) {
 	t.Parallel()
-	for range either(1, 20) {
-		h := mustRecord(t, either(time.Minute, 5*time.Minute), func(s *sim, ctx context.Context, at string) (fsm.View, error) {
+	for range shortOrFull(1, 20) {
+		h := mustRecord(t, shortOrFull(time.Minute, 5*time.Minute), func(s *sim, ctx context.Context, at string) (fsm.View, error) {
 			return s.read(ctx, at)
 		})
-		if got := h.mustJudge(t); got != porcupine.Ok {
+		if got := h.mustCheck(t); got != porcupine.Ok {
 			t.Error("the history is not linearizable")
 		}
 	}
@@ -185,7 +185,7 @@ func TestSimReadsOfAnyNodeAreNotLinearizable(t *testing.T) {
 		}
 		return p.FSM().View(), nil
 	})
-	if got := h.mustJudge(t); got != porcupine.Illegal {
+	if got := h.mustCheck(t); got != porcupine.Illegal {
 		t.Error("reads without a leader are taken for linearizable")
 	}
 }
@@ -199,7 +199,7 @@ func TestSimCheckFindsWhatIsNotLinearizable(t *testing.T) {
 	get := func(v, from, to int64) porcupine.Operation {
 		return porcupine.Operation{Input: register{key: "r"}, Output: v, Call: from, Return: to}
 	}
-	dark := int64(math.MaxInt64)
+	unknown := int64(math.MaxInt64)
 	for _, c := range []struct {
 		name string
 		ops  []porcupine.Operation
@@ -211,9 +211,9 @@ func TestSimCheckFindsWhatIsNotLinearizable(t *testing.T) {
 		{"a read back in time", []porcupine.Operation{put(1, 1, 10), get(1, 2, 3), get(0, 4, 5)}, false},
 		{"a write done twice", []porcupine.Operation{put(1, 1, 2), put(2, 3, 4), get(2, 5, 6), get(1, 7, 8)}, false},
 		{"a write lost", []porcupine.Operation{put(1, 1, 2), get(0, 3, 4)}, false},
-		{"a write in the dark, done", []porcupine.Operation{put(1, 1, dark), get(0, 2, 3), get(1, 4, 5)}, true},
-		{"a write in the dark, not done", []porcupine.Operation{put(1, 1, dark), get(0, 2, 3), get(0, 4, 5)}, true},
-		{"a write in the dark, undone", []porcupine.Operation{put(1, 1, dark), get(1, 2, 3), get(0, 4, 5)}, false},
+		{"a write in the dark, done", []porcupine.Operation{put(1, 1, unknown), get(0, 2, 3), get(1, 4, 5)}, true},
+		{"a write in the dark, not done", []porcupine.Operation{put(1, 1, unknown), get(0, 2, 3), get(0, 4, 5)}, true},
+		{"a write in the dark, undone", []porcupine.Operation{put(1, 1, unknown), get(1, 2, 3), get(0, 4, 5)}, false},
 	} {
 		if got := porcupine.CheckOperations(registers, slices.Clone(c.ops)); got != c.want {
 			t.Errorf("%s: %t", c.name, got)

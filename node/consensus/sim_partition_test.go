@@ -134,7 +134,7 @@ func TestSimPartitionsHeal(t *testing.T) {
 				stop()
 
 				stop = s.writers("cut", ids5()...)
-				pause(t.Context(), either(3*time.Second, time.Minute))
+				pause(t.Context(), shortOrFull(3*time.Second, time.Minute))
 				count := stop()
 				for _, id := range writable {
 					if count[id] < 15 {
@@ -148,7 +148,7 @@ func TestSimPartitionsHeal(t *testing.T) {
 				}
 				s.mustAgree()
 				stop = s.writers("healed", ids5()...)
-				s.mustMend()
+				s.mustHeal()
 				pause(t.Context(), 2*time.Second)
 				count = stop()
 				for _, id := range ids5() {
@@ -207,13 +207,13 @@ func TestSimSlowFollowerSlowsNobody(t *testing.T) {
 					s.setDelay(slow, id, far)
 				}
 				pause(t.Context(), 5*time.Second)
-				during := s.mustTime("during", leader, either(400, 4000))
+				during := s.mustTime("during", leader, shortOrFull(400, 4000))
 				t.Logf("99 %% take at most %s with all near, %s with one far", before, during)
 				if during > before+time.Millisecond {
 					t.Errorf("a write takes %s, and took %s before", during, before)
 				}
 				if 2*far > 500*time.Millisecond { // no connection comes about
-					s.mustMend()
+					s.mustHeal()
 					far = time.Second / 10
 				}
 				begin := time.Now()

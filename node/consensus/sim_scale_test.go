@@ -126,8 +126,8 @@ func (s *sim) mustReachVoters(i int) time.Duration {
 // receives what it does with ten.
 func TestSimRaftDoesNotFeelTheNumberOfNodes(t *testing.T) {
 	t.Parallel()
-	long := either(15*time.Second, 5*time.Minute)
-	few, many := mustMeasure(t, 10, long), mustMeasure(t, either(60, 1000), long)
+	long := shortOrFull(15*time.Second, 5*time.Minute)
+	few, many := mustMeasure(t, 10, long), mustMeasure(t, shortOrFull(60, 1000), long)
 	for _, got := range []traffic{few, many} {
 		t.Logf("the leader sends %.0f B/s and receives %.0f B/s, %.0f requests/s; all voters have a write after %s",
 			got.sent, got.received, got.writes, got.slowest)
@@ -143,7 +143,7 @@ func TestSimRaftDoesNotFeelTheNumberOfNodes(t *testing.T) {
 	} {
 		t.Logf("%s: %.2f", name, ratio)
 		if ratio > 1.2 {
-			t.Errorf("with %s nodes %.2f times as much as with ten: %s", either("60", "1000"), ratio, name)
+			t.Errorf("with %s nodes %.2f times as much as with ten: %s", shortOrFull("60", "1000"), ratio, name)
 		}
 	}
 }

@@ -30,28 +30,28 @@ func (p *Peer) Save(ctx context.Context, w io.Writer) error {
 		return fmt.Errorf("save: %w", err)
 	}
 	defer s.Release()
-	if err := s.Persist(&savedSink{ctx: ctx, w: w}); err != nil {
+	if err := s.Persist(&writerSink{ctx: ctx, w: w}); err != nil {
 		return fmt.Errorf("save: %w", err)
 	}
 	return nil
 }
 
-// savedSink is a raft.SnapshotSink that writes to an io.Writer.
-type savedSink struct {
+// writerSink is a raft.SnapshotSink that writes to an io.Writer.
+type writerSink struct {
 	ctx context.Context
 	w   io.Writer
 }
 
-func (s *savedSink) Write(b []byte) (int, error) {
+func (s *writerSink) Write(b []byte) (int, error) {
 	if err := s.ctx.Err(); err != nil {
 		return 0, err
 	}
 	return s.w.Write(b)
 }
 
-func (s *savedSink) Close() error  { return nil }
-func (s *savedSink) Cancel() error { return nil }
-func (s *savedSink) ID() string    { return "saved" }
+func (s *writerSink) Close() error  { return nil }
+func (s *writerSink) Cancel() error { return nil }
+func (s *writerSink) ID() string    { return "saved" }
 
 // Load replaces the state of the whole network with a snapshot from Save, and returns once a quorum
 // has it. Only the leader can load a snapshot. Load keeps the current servers. It also keeps the
@@ -62,7 +62,7 @@ func (s *savedSink) ID() string    { return "saved" }
 // was changed. force suppresses ErrWrongNetwork. ErrUnavailable means that ctx ended first, and the
 // snapshot may or may not take effect.
 func (p *Peer) Load(ctx context.Context, r io.Reader, force bool) error {
-	if err := p.mayLead(); err != nil {
+	if err := p.checkLeader(); err != nil {
 		return err
 	}
 	raw, err := readSnapshot(r)
@@ -71,21 +71,21 @@ func (p *Peer) Load(ctx context.Context, r io.Reader, force bool) error {
 	}
 	// Raft gives the snapshot the index before+1. The gap leaves room for commands in flight.
 	before := p.engine.raft.LastIndex() + loadGap
-	b, view, err := p.takeIn(raw, before+1, force)
+	b, view, err := p.prepareSnapshot(raw, before+1, force)
 	if err != nil {
 		return fmt.Errorf("load: %w", err)
 	}
-	done, err := p.raise(ctx, view.Level())
+	done, err := p.requireLevel(ctx, view.Level())
 	if err != nil {
 		return fmt.Errorf("load: %w", err)
 	}
 	defer done()
 	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Size: int64(len(b)), Index: before}
-	err = p.engine.asks.await(ctx, func() raft.Future {
-		return failed{p.engine.raft.Restore(meta, bytes.NewReader(b), 0)}
+	err = p.engine.calls.await(ctx, func() raft.Future {
+		return doneFuture{p.engine.raft.Restore(meta, bytes.NewReader(b), 0)}
 	})
 	if err != nil {
-		return fmt.Errorf("load: %w", p.explain(ctx, err))
+		return fmt.Errorf("load: %w", p.translateError(ctx, err))
 	}
 	p.log.Warn("replicated state restored from a snapshot", "index", view.Applied, "network_id", view.NetworkID)
 	return nil
@@ -108,9 +108,9 @@ func readSnapshot(r io.Reader) ([]byte, error) {
 	return b, nil
 }
 
-// takeIn validates a snapshot and rewrites it as the state at index. With force, a snapshot of
+// prepareSnapshot validates a snapshot and rewrites it as the state at index. With force, a snapshot of
 // another network gets this network's id, by which the nodes recognize each other.
-func (p *Peer) takeIn(b []byte, index uint64, force bool) ([]byte, fsm.View, error) {
+func (p *Peer) prepareSnapshot(b []byte, index uint64, force bool) ([]byte, fsm.View, error) {
 	view, _, err := fsm.ReadSnapshot(bytes.NewReader(b))
 	if err != nil {
 		return nil, fsm.View{}, err

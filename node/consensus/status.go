@@ -38,24 +38,24 @@ type Status struct {
 }
 
 // Status returns the current status. It does not block.
-func (p *Peer) Status() Status { return p.status.note(p.look()) }
+func (p *Peer) Status() Status { return p.status.update(p.currentStatus()) }
 
 // Changed returns a channel that is closed when a field of Status other than Term or Commit
 // changes.
 func (p *Peer) Changed() <-chan struct{} { return p.status.changes() }
 
-// tracker stores the last Status and notifies waiters of changes. It is safe for concurrent use.
-type tracker struct {
-	again chan struct{} // capacity 1; wakes watchLoop
+// statusTracker stores the last Status and notifies waiters of changes. It is safe for concurrent use.
+type statusTracker struct {
+	refresh chan struct{} // capacity 1; wakes watchLoop
 
-	mu       sync.Mutex
-	last     Status
-	unformed string // why there is no raft state yet
-	changed  chan struct{}
+	mu              sync.Mutex
+	last            Status
+	bootstrapReason string // why there is no raft state yet
+	changed         chan struct{}
 }
 
-// watchEvery is how often the status is refreshed when there are no events.
-const watchEvery = time.Second
+// watchInterval is how often the status is refreshed when there are no events.
+const watchInterval = time.Second
 
 // watchLoop refreshes the status on raft observations and FSM changes. The periodic refresh makes
 // up for dropped observations.
@@ -63,23 +63,23 @@ func (p *Peer) watchLoop() {
 	observer := raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
 		case raft.RaftState, raft.LeaderObservation, raft.PeerObservation:
-			p.status.lookAgain()
+			p.status.requestRefresh()
 		}
 		return false
 	})
 	p.engine.raft.RegisterObserver(observer)
 	defer p.engine.raft.DeregisterObserver(observer)
-	ticker := time.NewTicker(watchEvery)
+	ticker := time.NewTicker(watchInterval)
 	defer ticker.Stop()
 	for {
 		table := p.machine.Changed()
 		p.Status()
 		select {
-		case <-p.status.again:
+		case <-p.status.refresh:
 		case <-table:
 		case <-ticker.C:
 			alive := p.alive()
-			p.engine.trans.WarnOfSilent(func(id string) bool { return alive[id] })
+			p.engine.trans.WarnUnresponsive(func(id string) bool { return alive[id] })
 			if err := p.watchdog.check(p.ctx); err != nil {
 				p.fail(err)
 			}
@@ -89,8 +89,8 @@ func (p *Peer) watchLoop() {
 	}
 }
 
-// look builds a Status from raft's current state.
-func (p *Peer) look() Status {
+// currentStatus builds a Status from raft's current state.
+func (p *Peer) currentStatus() Status {
 	r := p.engine.raft
 	s := Status{Term: r.CurrentTerm(), Commit: r.CommitIndex(), HasState: p.hasState(), NetworkID: p.networkID()}
 	servers, _ := p.configuration()
@@ -105,7 +105,7 @@ func (p *Peer) look() Status {
 		s.Role = RoleLeader
 	}
 	if s.LeaderID == "" && s.HasState {
-		s.Reason = p.leaderless(s.Role, servers)
+		s.Reason = p.noLeaderReason(s.Role, servers)
 	}
 	return s
 }
@@ -121,8 +121,8 @@ func roleOf(servers []voters.Server, id string) Role {
 	return RoleNonvoter
 }
 
-// leaderless explains why no leader is known.
-func (p *Peer) leaderless(role Role, servers []voters.Server) string {
+// noLeaderReason explains why no leader is known.
+func (p *Peer) noLeaderReason(role Role, servers []voters.Server) string {
 	if role == RoleFollower {
 		return "this node is not a raft server yet; waiting for the leader to add it"
 	}
@@ -162,7 +162,7 @@ func (p *Peer) networkID() string { return cmp.Or(p.cfg.NetworkID, p.machine.Vie
 // leadsFor reports whether this node is the leader in term and has server id in its configuration.
 // The channel is closed when leadership may have changed.
 func (p *Peer) leadsFor(term uint64, id string) (leads bool, changed <-chan struct{}) {
-	_, changed = p.lead.now() // get the channel first, so that no later change is missed
+	_, changed = p.lead.state() // get the channel first, so that no later change is missed
 	r := p.engine.raft
 	if r.State() != raft.Leader || r.CurrentTerm() != term {
 		return false, changed
@@ -170,16 +170,16 @@ func (p *Peer) leadsFor(term uint64, id string) (leads bool, changed <-chan stru
 	return roleOf(p.Servers(), id) != RoleFollower, changed
 }
 
-func newTracker() *tracker {
-	return &tracker{again: make(chan struct{}, 1), changed: make(chan struct{})}
+func newTracker() *statusTracker {
+	return &statusTracker{refresh: make(chan struct{}, 1), changed: make(chan struct{})}
 }
 
-// note records s and wakes the waiters if a field other than Term or Commit has changed.
-func (t *tracker) note(s Status) Status {
+// update records s and wakes the waiters if a field other than Term or Commit has changed.
+func (t *statusTracker) update(s Status) Status {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !s.HasState {
-		s.Reason = t.unformed
+		s.Reason = t.bootstrapReason
 	}
 	was := t.last
 	was.Term, was.Commit = s.Term, s.Commit
@@ -191,24 +191,24 @@ func (t *tracker) note(s Status) Status {
 	return s
 }
 
-func (t *tracker) changes() <-chan struct{} {
+func (t *statusTracker) changes() <-chan struct{} {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.changed
 }
 
-// setUnformed records why there is no raft state yet.
-func (t *tracker) setUnformed(reason string) {
+// setBootstrapReason records why there is no raft state yet.
+func (t *statusTracker) setBootstrapReason(reason string) {
 	t.mu.Lock()
-	t.unformed = reason
+	t.bootstrapReason = reason
 	t.mu.Unlock()
-	t.lookAgain()
+	t.requestRefresh()
 }
 
-// lookAgain asks watchLoop to refresh the status.
-func (t *tracker) lookAgain() {
+// requestRefresh asks watchLoop to refresh the status.
+func (t *statusTracker) requestRefresh() {
 	select {
-	case t.again <- struct{}{}:
+	case t.refresh <- struct{}{}:
 	default:
 	}
 }
@@ -234,17 +234,17 @@ type ServerHealth struct {
 // Health returns the health of the servers without blocking. It returns *NotLeaderError on any node
 // but the leader.
 func (p *Peer) Health() (Health, error) {
-	if err := p.mayLead(); err != nil {
+	if err := p.checkLeader(); err != nil {
 		return Health{}, err
 	}
-	servers := p.survey()
+	servers := p.serverHealth()
 	all, healthy := p.countVoters(servers, "")
 	return Health{Servers: servers, FailureTolerance: max(0, healthy-quorum(all))}, nil
 }
 
-// survey returns the health of every server. A server that has never responded lags by the whole
+// serverHealth returns the health of every server. A server that has never responded lags by the whole
 // log.
-func (p *Peer) survey() []ServerHealth {
+func (p *Peer) serverHealth() []ServerHealth {
 	var all []ServerHealth
 	alive, last := p.alive(), p.engine.raft.LastIndex()
 	for _, s := range p.Servers() {
@@ -262,10 +262,10 @@ func (p *Peer) survey() []ServerHealth {
 	return all
 }
 
-// recent reports whether a server responded within two election timeouts. A leader contacts each
+// respondedRecently reports whether a server responded within two election timeouts. A leader contacts each
 // responsive server many times per election timeout.
-func (p *Peer) recent(s ServerHealth) bool {
-	return s.LastContact >= 0 && s.LastContact <= p.cfg.times(2*electionTimeout)
+func (p *Peer) respondedRecently(s ServerHealth) bool {
+	return s.LastContact >= 0 && s.LastContact <= p.cfg.scale(2*electionTimeout)
 }
 
 // countVoters counts the voters other than without, and the healthy ones among them. A voter is
@@ -274,7 +274,7 @@ func (p *Peer) countVoters(servers []ServerHealth, without string) (all, healthy
 	for _, s := range servers {
 		if s.Voter && s.ID != without {
 			all++
-			if s.Alive && p.recent(s) {
+			if s.Alive && p.respondedRecently(s) {
 				healthy++
 			}
 		}

@@ -156,7 +156,7 @@ func TestInspectTellsWhatTheDirectoryHolds(t *testing.T) {
 func TestRecoverMakesTheOnlyVoterOfANodeThatLostItsQuorum(t *testing.T) {
 	n := newNodes(t, nil)
 	leader := n.mustForm("n1", "n2", "n3")
-	network := n.mustName(leader)
+	network := n.mustHaveNetworkID(leader)
 	mustPropose(t, leader, "c1")
 	n.mustHave(n.by["n1"], "c1")
 	for _, id := range []string{"n2", "n3", "n1"} {
@@ -202,7 +202,7 @@ func TestRecoverWithoutStateChangesNothing(t *testing.T) {
 func TestSavedStateIsLoadedByTheWholeNetwork(t *testing.T) {
 	n := newNodes(t, nil)
 	leader := n.mustForm("n1", "n2", "n3")
-	n.mustName(leader)
+	n.mustHaveNetworkID(leader)
 	mustPropose(t, leader, "saved")
 	var saved bytes.Buffer
 	if err := leader.Save(t.Context(), &saved); err != nil {
@@ -234,7 +234,7 @@ func TestSavedStateIsLoadedByTheWholeNetwork(t *testing.T) {
 func TestLoadRefusesWhatIsDamagedOrOfAnotherNetwork(t *testing.T) {
 	n := newNodes(t, nil)
 	p := n.mustForm("n1")
-	network := n.mustName(p)
+	network := n.mustHaveNetworkID(p)
 	mustPropose(t, p, "c1")
 	var saved, foreign bytes.Buffer
 	if err := p.Save(t.Context(), &saved); err != nil {

@@ -22,7 +22,7 @@ const transferTimeout = 5 * time.Second
 // voter, and ErrQuorum if no other voter is healthy. It returns ErrUnavailable if the transfer does
 // not finish within 5 s; this node may then still be the leader.
 func (p *Peer) Transfer(ctx context.Context, to string) error {
-	if err := p.mayLead(); err != nil {
+	if err := p.checkLeader(); err != nil {
 		return err
 	}
 	return p.transfer(ctx, to)
@@ -36,21 +36,21 @@ func (p *Peer) transfer(ctx context.Context, to string) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, p.cfg.times(transferTimeout))
+	ctx, cancel := context.WithTimeout(ctx, p.cfg.scale(transferTimeout))
 	defer cancel()
 	p.log.Info("transferring leadership", "peer", p.DisplayName(s.ID))
-	since := time.Now().Add(-p.cfg.times(2 * electionTimeout))
+	since := time.Now().Add(-p.cfg.scale(2 * electionTimeout))
 	for {
 		if err := p.awaitFollowing(ctx, s.ID, since); err != nil {
 			return fmt.Errorf("transfer leadership to %s: %w: %w", p.DisplayName(s.ID), ErrUnavailable, err)
 		}
-		err = p.engine.asks.await(ctx, func() raft.Future {
+		err = p.engine.calls.await(ctx, func() raft.Future {
 			return p.engine.raft.LeadershipTransferToServer(raft.ServerID(s.ID), raft.ServerAddress(s.Address))
 		})
 		if err == nil || p.engine.raft.State() != raft.Leader {
 			return nil
 		}
-		p.watchdog.refused() // have the watchdog check whether raft is now stuck
+		p.watchdog.recordRejection() // have the watchdog check whether raft is now stuck
 		// Raft gives up after one election timeout, so retry until ctx ends.
 		if ctx.Err() != nil || errors.Is(err, raft.ErrRaftShutdown) {
 			return fmt.Errorf("transfer leadership to %s: %w: %w", p.DisplayName(s.ID), ErrUnavailable, err)
@@ -70,7 +70,7 @@ var errNotFollowing = errors.New("the node does not acknowledge log entries")
 // command, permanently if leadership ends in the meantime (hashicorp/raft#696).
 func (p *Peer) awaitFollowing(ctx context.Context, id string, since time.Time) error {
 	for !p.engine.trans.Contact(id).AcknowledgedAt.After(since) && p.engine.raft.State() == raft.Leader {
-		if !pause(ctx, p.cfg.times(commitTimeout)) {
+		if !pause(ctx, p.cfg.scale(commitTimeout)) {
 			return errNotFollowing
 		}
 	}
@@ -93,8 +93,8 @@ func (p *Peer) nextLeader(to string) (voters.Server, error) {
 // successor returns the id of the other healthy voter with the least lag, or "" if there is none.
 func (p *Peer) successor() string {
 	best, lag := "", uint64(0)
-	for _, s := range p.survey() {
-		if s.Voter && s.ID != p.cfg.NodeID && s.Alive && p.recent(s) && (best == "" || s.Lag < lag) {
+	for _, s := range p.serverHealth() {
+		if s.Voter && s.ID != p.cfg.NodeID && s.Alive && p.respondedRecently(s) && (best == "" || s.Lag < lag) {
 			best, lag = s.ID, s.Lag
 		}
 	}
@@ -104,15 +104,15 @@ func (p *Peer) successor() string {
 // watchdog detects a leader that rejects commands because a leadership transfer never ends
 // (hashicorp/raft#696). It is safe for concurrent use.
 type watchdog struct {
-	ask   func(context.Context) error // submits an entry to raft
+	probe func(context.Context) error // submits an entry to raft
 	since atomic.Pointer[time.Time]   // time of the first rejection; nil if there is none
 }
 
 // stuckAfter is how long a leader may reject commands before it counts as stuck.
 const stuckAfter = 30 * time.Second
 
-// refused records that raft has rejected a command, or may do so.
-func (w *watchdog) refused() {
+// recordRejection records that raft has rejected a command, or may do so.
+func (w *watchdog) recordRejection() {
 	now := time.Now()
 	w.since.CompareAndSwap(nil, &now)
 }
@@ -124,9 +124,9 @@ func (w *watchdog) check(ctx context.Context) error {
 	if since == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, watchEvery)
+	ctx, cancel := context.WithTimeout(ctx, watchInterval)
 	defer cancel()
-	if err := w.ask(ctx); !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+	if err := w.probe(ctx); !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
 		w.since.Store(nil) // raft accepts commands, or this node is no longer the leader
 		return nil
 	}

@@ -52,7 +52,7 @@ func TestStuckIsARefusalThatLasts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		answer := raft.ErrLeadershipTransferInProgress
 		asked := 0
-		w := &watchdog{ask: func(context.Context) error { asked++; return answer }}
+		w := &watchdog{probe: func(context.Context) error { asked++; return answer }}
 		for range 60 {
 			if err := w.check(t.Context()); err != nil {
 				t.Fatalf("nobody was refused: %v", err)
@@ -62,14 +62,14 @@ func TestStuckIsARefusalThatLasts(t *testing.T) {
 		if asked > 0 {
 			t.Errorf("raft was asked %d times without a reason", asked)
 		}
-		w.refused()
+		w.recordRejection()
 		pause(t.Context(), 20*time.Second)
 		answer = raft.ErrNotLeader // deposed: whoever leads next is another matter
 		if err := w.check(t.Context()); err != nil {
 			t.Error(err)
 		}
 		answer = raft.ErrLeadershipTransferInProgress
-		w.refused()
+		w.recordRejection()
 		pause(t.Context(), 20*time.Second)
 		if err := w.check(t.Context()); err != nil {
 			t.Errorf("refused for 20s only: %v", err)

@@ -18,8 +18,8 @@ import (
 // so expiry would protect nothing. It could also cause failures: a machine without a battery-backed
 // clock starts in 1970.
 var (
-	always  = time.Date(1970, 1, 1, 0, 0, 1, 0, time.UTC)
-	forever = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
+	validFrom  = time.Date(1970, 1, 1, 0, 0, 1, 0, time.UTC)
+	validUntil = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 )
 
 // authority is the CA of a network. All members derive the same private key, and each creates its
@@ -56,7 +56,7 @@ func caName(id KeyID) string { return caPrefix + id.String() }
 func caTemplate(id KeyID, public *ecdsa.PublicKey) *x509.Certificate {
 	return &x509.Certificate{
 		Subject: pkix.Name{CommonName: caName(id)}, SubjectKeyId: subjectKeyID(public),
-		NotBefore: always, NotAfter: forever,
+		NotBefore: validFrom, NotAfter: validUntil,
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}
 }
@@ -90,24 +90,24 @@ func mustSign(template, parent *x509.Certificate, public *ecdsa.PublicKey, by *e
 // anchor returns a root certificate for a CA of which only the public key is known. It is signed
 // with a throwaway private key, because verifiers do not check the signature of a root.
 func anchor(id KeyID, public *ecdsa.PublicKey) *x509.Certificate {
-	nobody, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	throwaway, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		panic("keyring: " + err.Error())
 	}
 	root := caTemplate(id, public)
-	return mustSign(root, root, public, nobody)
+	return mustSign(root, root, public, throwaway)
 }
 
 // chain returns the newest CA cross-signed by each older CA, so that peers with only an older
 // network key can verify a leaf. The reverse must never be signed: it would admit the holders of an
 // old network key after that key is removed.
 func (r *Ring) chain() [][]byte {
-	var behind [][]byte
-	first := r.members[0].ca
-	for _, m := range r.members[1:] {
-		behind = append(behind, mustSign(caTemplate(r.members[0].id, &first.key.PublicKey), m.ca.cert, &first.key.PublicKey, m.ca.key).Raw)
+	var crossSigned [][]byte
+	first := r.keys[0].ca
+	for _, m := range r.keys[1:] {
+		crossSigned = append(crossSigned, mustSign(caTemplate(r.keys[0].id, &first.key.PublicKey), m.ca.cert, &first.key.PublicKey, m.ca.key).Raw)
 	}
-	return behind
+	return crossSigned
 }
 
 // leaf describes a leaf certificate to issue.
@@ -120,7 +120,7 @@ type leaf struct {
 
 // sign creates a certificate for a public key and returns it with its chain.
 func (r *Ring) sign(l leaf, public *ecdsa.PublicKey) [][]byte {
-	first := r.members[0].ca
+	first := r.keys[0].ca
 	l.subject.CommonName = "bucket-relay"
 	cert := mustSign(&x509.Certificate{
 		Subject: l.subject, DNSNames: l.names, IPAddresses: l.addresses,
@@ -142,7 +142,7 @@ func (r *Ring) issue(l leaf) *tls.Certificate {
 // roots returns the CA certificates of the ring.
 func (r *Ring) roots() *x509.CertPool {
 	pool := x509.NewCertPool()
-	for _, m := range r.members {
+	for _, m := range r.keys {
 		pool.AddCert(m.ca.cert)
 	}
 	return pool
@@ -152,7 +152,7 @@ func (r *Ring) roots() *x509.CertPool {
 // secret.
 func (r *Ring) CA() []byte {
 	var out []byte
-	for _, m := range r.members {
+	for _, m := range r.keys {
 		out = append(out, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: m.ca.cert.Raw})...)
 	}
 	return out

@@ -106,9 +106,9 @@ type PublicKey struct {
 	Tokens []byte `json:"tokens"`
 }
 
-// credentialsTime is the maximum lifetime of a client node's certificate. The node renews the
+// credentialsLifetime is the maximum lifetime of a client node's certificate. The node renews the
 // certificate long before it expires.
-const credentialsTime = 30 * 24 * time.Hour
+const credentialsLifetime = 30 * 24 * time.Hour
 
 // Issue creates credentials for the client node with the given public key and token. They expire no
 // later than the token, and are backdated by a day to tolerate slow clocks.
@@ -121,7 +121,7 @@ func (r *Ring) Issue(public []byte, t Token, now time.Time) (Credentials, error)
 	if err != nil {
 		return Credentials{}, errors.New("invalid public key for a client node")
 	}
-	until := now.Add(credentialsTime)
+	until := now.Add(credentialsLifetime)
 	if t.Expires.Before(until) {
 		until = t.Expires
 	}
@@ -138,7 +138,7 @@ func (r *Ring) Issue(public []byte, t Token, now time.Time) (Credentials, error)
 		subject: pkix.Name{SerialNumber: t.ID, OrganizationalUnit: []string{strings.Join(send, " ")}, Organization: []string{collectAttribute(t)}},
 		names:   []string{clientID(public) + clientName}, from: now.Add(-24 * time.Hour), until: until,
 	}, key)}
-	for _, m := range r.members {
+	for _, m := range r.keys {
 		c.Keys = append(c.Keys, PublicKey{m.id.String(), publicBytes(&m.ca.key.PublicKey), m.tokens.Public().(ed25519.PublicKey)})
 	}
 	return c, nil
@@ -178,7 +178,7 @@ func (i *Identity) UseToken(text string, key ClientKey, c Credentials) (Token, e
 		return t, err
 	}
 	s := &state{roots: x509.NewCertPool(), members: x509.NewCertPool(), tokens: make(tokenKeys)}
-	s.believe(id, ca)
+	s.trust(id, ca)
 	s.members.AddCert(anchor(id, ca))
 	for _, k := range c.Keys {
 		id, err := parseKeyID(k.ID)
@@ -189,7 +189,7 @@ func (i *Identity) UseToken(text string, key ClientKey, c Credentials) (Token, e
 		if err != nil {
 			return t, fmt.Errorf("the credentials have an invalid CA for network key %q: %w", k.ID, err)
 		}
-		s.believe(id, ca)
+		s.trust(id, ca)
 		s.tokens[k.ID] = k.Tokens
 	}
 	if len(c.Certificate) > 0 {
@@ -203,8 +203,8 @@ func (i *Identity) UseToken(text string, key ClientKey, c Credentials) (Token, e
 	return t, nil
 }
 
-// believe adds a trusted CA, given its public key.
-func (s *state) believe(id KeyID, ca *ecdsa.PublicKey) {
+// trust adds a trusted CA, given its public key.
+func (s *state) trust(id KeyID, ca *ecdsa.PublicKey) {
 	if !slices.Contains(s.keys, id) {
 		s.roots.AddCert(anchor(id, ca))
 		s.keys = append(s.keys, id)

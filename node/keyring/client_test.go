@@ -57,7 +57,7 @@ func TestAClientNodeGetsInWithoutItsOldCertificate(t *testing.T) {
 			if _, err := client.UseToken(next.Sign(&token, KeyID{}), key, credentials); err != nil {
 				t.Fatal(err)
 			}
-			peer, dialled, accepted := converse(t, client, NewMember(next, Hosts{}), memberName, false, false)
+			peer, dialled, accepted := exchange(t, client, NewMember(next, Hosts{}), memberName, false, false)
 			if dialled != nil || accepted != nil || (peer.Client == key.ID()) != c.peer {
 				t.Errorf("%v, %v, taken for %+v", dialled, accepted, peer)
 			}
@@ -74,7 +74,7 @@ func TestThreatACertificateSaysWhereItsNodeMaySend(t *testing.T) {
 		want  string
 	}{
 		"a short token": {Token{ID: "0011223344556677", Scopes: []string{"send:a", "collect:b", "admin"}, Expires: now.Add(time.Hour)}, now.Add(time.Hour), "[send:a send:*]"},
-		"a long one":    {Token{ID: "0011223344556677", Scopes: []string{"collect:b"}, Expires: now.Add(10 * credentialsTime)}, now.Add(credentialsTime), "[]"},
+		"a long one":    {Token{ID: "0011223344556677", Scopes: []string{"collect:b"}, Expires: now.Add(10 * credentialsLifetime)}, now.Add(credentialsLifetime), "[]"},
 	} {
 		issued, err := NewRing(fixedKey(1)).Issue(NewClientKey().Public(), c.token, now)
 		if err != nil {
@@ -122,10 +122,10 @@ func TestThreatAStolenKeyIsOfNoUseWithClientNodesThatHaveANewToken(t *testing.T)
 		"the thief, with a new token": {next, NewRing(stolen), false},
 	} {
 		node, id := client(c.token)
-		if _, dialled, _ := converse(t, node, NewMember(c.member, Hosts{}), memberName, false, false); (dialled == nil) != c.believed {
+		if _, dialled, _ := exchange(t, node, NewMember(c.member, Hosts{}), memberName, false, false); (dialled == nil) != c.believed {
 			t.Errorf("%s: the client node asks him: %v", name, dialled)
 		}
-		if peer, _, _ := converse(t, NewMember(c.member, Hosts{}), node, NameOf(id), false, false); peer.Member != c.believed {
+		if peer, _, _ := exchange(t, NewMember(c.member, Hosts{}), node, NameOf(id), false, false); peer.Member != c.believed {
 			t.Errorf("%s: he comes to it as %+v", name, peer)
 		}
 	}

@@ -32,18 +32,18 @@ var (
 )
 
 const (
-	tlsHandshake   = 0x16                   // first byte of TLS; none of our plaintext protocols starts with it
-	plainRemember  = 30 * time.Second       // delay before TLS is tried again on a plaintext address
-	closeTime      = 250 * time.Millisecond // limit for sending the TLS close alert to a stalled peer
-	handshakeBytes = 1
-	// maxProof is how many bytes a peer may send before it is authenticated. Up to maxUnproved
+	tlsHandshake    = 0x16                   // first byte of TLS; none of our plaintext protocols starts with it
+	plainRetryDelay = 30 * time.Second       // delay before TLS is tried again on a plaintext address
+	closeTime       = 250 * time.Millisecond // limit for sending the TLS close alert to a stalled peer
+	peekBytes       = 1
+	// maxHandshakeBytes is how many bytes a peer may send before it is authenticated. Up to maxPending
 	// peers can do so concurrently. Members need 1,000 to 2,000 bytes, plus a few hundred for each
 	// additional network key.
-	maxProof = 32 << 10
+	maxHandshakeBytes = 32 << 10
 )
 
-// errLongProof is returned for a handshake that is longer than maxProof.
-var errLongProof = errors.New("the peer's TLS handshake is too large")
+// errHandshakeTooLarge is returned for a handshake that is longer than maxHandshakeBytes.
+var errHandshakeTooLarge = errors.New("the peer's TLS handshake is too large")
 
 // Errors for a certificate that fails verification. They omit the certificate's contents.
 var (
@@ -78,7 +78,7 @@ func (s *state) forMembers(auth tls.ClientAuthType) *tls.Config {
 	}
 	if auth == tls.RequireAndVerifyClientCert {
 		c.VerifyConnection = func(conn tls.ConnectionState) error {
-			if !who(conn.PeerCertificates[0]).Member {
+			if !peerOf(conn.PeerCertificates[0]).Member {
 				return ErrNoKeyThere
 			}
 			return nil
@@ -94,28 +94,28 @@ func (s *state) forMembers(auth tls.ClientAuthType) *tls.Config {
 // ErrPlain unless plain is set. Otherwise Accept admits every peer, including plaintext ones, and
 // the caller must authorize each request. After an error, the caller must close conn.
 func (i *Identity) Accept(conn net.Conn, members, plain bool) (net.Conn, error) {
-	first := make([]byte, handshakeBytes)
+	first := make([]byte, peekBytes)
 	if _, err := io.ReadFull(conn, first); err != nil {
 		return nil, err
 	}
-	read := &unread{Conn: conn, first: first, left: unlimited}
+	read := &peekedConn{Conn: conn, first: first, left: unlimited}
 	if first[0] != tlsHandshake {
 		if members && !plain {
 			return nil, ErrPlain
 		}
 		return read, nil
 	}
-	read.left = maxProof
+	read.left = maxHandshakeBytes
 	secured := tls.Server(read, i.config(members))
 	if err := secured.HandshakeContext(context.Background()); err != nil {
 		if !members && secured.ConnectionState().ServerName != memberName && isAlert(err) {
 			return nil, ErrNotBelieved
 		}
-		return nil, explain(err)
+		return nil, translateTLSError(err)
 	}
 	read.left = unlimited
 	if members {
-		return &quick{secured}, nil
+		return &tlsConn{secured}, nil
 	}
 	return secured, nil // not wrapped, because net/http checks for *tls.Conn
 }
@@ -123,12 +123,12 @@ func (i *Identity) Accept(conn net.Conn, members, plain bool) (net.Conn, error) 
 // isAlert reports whether the peer aborted the handshake with a TLS alert. OpenSSL sends the alert
 // unencrypted when encryption is already required, so it appears here as a local error.
 func isAlert(err error) bool {
-	said, ok := errors.AsType[*net.OpError](err)
-	return ok && (said.Op == "remote error" || said.Op == "local error")
+	input, ok := errors.AsType[*net.OpError](err)
+	return ok && (input.Op == "remote error" || input.Op == "local error")
 }
 
-// unread is a connection that replays the bytes that Accept has peeked at.
-type unread struct {
+// peekedConn is a connection that replays the bytes that Accept has peeked at.
+type peekedConn struct {
 	net.Conn
 	first []byte
 	left  int // remaining read limit in bytes, or unlimited
@@ -136,7 +136,7 @@ type unread struct {
 
 const unlimited = -1
 
-func (u *unread) Read(p []byte) (int, error) {
+func (u *peekedConn) Read(p []byte) (int, error) {
 	if len(u.first) > 0 && len(p) > 0 {
 		n := copy(p, u.first)
 		u.first = u.first[n:]
@@ -146,7 +146,7 @@ func (u *unread) Read(p []byte) (int, error) {
 		return u.Conn.Read(p)
 	}
 	if u.left == 0 {
-		return 0, errLongProof
+		return 0, errHandshakeTooLarge
 	}
 	n, err := u.Conn.Read(p[:min(len(p), u.left)])
 	u.left -= n
@@ -154,7 +154,7 @@ func (u *unread) Read(p []byte) (int, error) {
 }
 
 // CloseWrite lets net/http finish sending a response before it closes the connection.
-func (u *unread) CloseWrite() error {
+func (u *peekedConn) CloseWrite() error {
 	if half, ok := u.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}
@@ -171,7 +171,7 @@ type Dialer = func(context.Context) (net.Conn, error)
 // for that address for a while. Nodes with and without the network key can thus work together while
 // it is rolled out. A man in the middle can then read all traffic.
 func (i *Identity) Dial(ctx context.Context, address, name string, plain bool, dial Dialer) (net.Conn, error) {
-	if since, ok := i.plain.Load(address); plain && ok && time.Since(since.(time.Time)) < plainRemember {
+	if since, ok := i.plain.Load(address); plain && ok && time.Since(since.(time.Time)) < plainRetryDelay {
 		return dial(ctx)
 	}
 	conn, err := dial(ctx)
@@ -184,16 +184,16 @@ func (i *Identity) Dial(ctx context.Context, address, name string, plain bool, d
 		config.RootCAs = s.members
 	}
 	if s.own != nil {
-		config.GetClientCertificate = s.show
+		config.GetClientCertificate = s.clientCertificateFor
 	}
 	secured := tls.Client(conn, config)
 	if err = secured.HandshakeContext(ctx); err == nil {
 		i.plain.Delete(address)
-		return &quick{secured}, nil
+		return &tlsConn{secured}, nil
 	}
 	_ = conn.Close() // no data was sent on it
 	if !speaksPlain(err) {
-		return nil, explain(err)
+		return nil, translateTLSError(err)
 	}
 	if !plain {
 		return nil, ErrPlain
@@ -202,10 +202,10 @@ func (i *Identity) Dial(ctx context.Context, address, name string, plain bool, d
 	return dial(ctx)
 }
 
-// show returns the certificate to present when a server requests one. A client node omits a
+// clientCertificateFor returns the certificate to present when a server requests one. A client node omits a
 // certificate that would be rejected, so that it can still use its token to get a new one.
-func (s *state) show(asked *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-	if s.ring == nil && (time.Now().After(s.own.Leaf.NotAfter) || asked.SupportsCertificate(s.own) != nil) {
+func (s *state) clientCertificateFor(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+	if s.ring == nil && (time.Now().After(s.own.Leaf.NotAfter) || request.SupportsCertificate(s.own) != nil) {
 		return new(tls.Certificate), nil
 	}
 	return s.own, nil
@@ -218,25 +218,25 @@ func speaksPlain(err error) bool {
 	return errors.As(err, &other) || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 }
 
-// quick is a TLS connection whose Close does not wait the five seconds that crypto/tls allows a
+// tlsConn is a TLS connection whose Close does not wait the five seconds that crypto/tls allows a
 // stalled peer. Its Read translates certificate rejections, which in TLS 1.3 arrive after the
 // handshake.
-type quick struct{ *tls.Conn }
+type tlsConn struct{ *tls.Conn }
 
-func (q *quick) Read(p []byte) (int, error) {
+func (q *tlsConn) Read(p []byte) (int, error) {
 	n, err := q.Conn.Read(p)
-	return n, explain(err)
+	return n, translateTLSError(err)
 }
 
-func (q *quick) Close() error {
+func (q *tlsConn) Close() error {
 	cut := time.AfterFunc(closeTime, func() { _ = q.NetConn().Close() })
 	defer cut.Stop()
 	return q.Conn.Close()
 }
 
-// explain translates TLS errors into errors about network keys and tokens. The errors of
-// crypto/x509 can quote the certificate of an unverified peer, so explain drops their text.
-func explain(err error) error {
+// translateTLSError translates TLS errors into errors about network keys and tokens. The errors of
+// crypto/x509 can quote the certificate of an unverified peer, so their text is dropped.
+func translateTLSError(err error) error {
 	var (
 		unknown x509.UnknownAuthorityError
 		name    x509.HostnameError

@@ -29,11 +29,11 @@ func TestThreatErrorsOmitTextOfUnverifiedCertificate(t *testing.T) {
 	}{
 		"other name":        {func(c *x509.Certificate) { c.DNSNames = []string{marker + ".example"} }, errOtherNode},
 		"unknown authority": {func(*x509.Certificate) {}, ErrOtherKey},
-		"expired":           {func(c *x509.Certificate) { c.NotAfter = always.Add(time.Hour) }, ErrEnded},
+		"expired":           {func(c *x509.Certificate) { c.NotAfter = validFrom.Add(time.Hour) }, ErrEnded},
 		"malformed":         {func(c *x509.Certificate) { c.URIs = []*url.URL{{Scheme: "x", Host: marker + ".."}} }, errBadCertificate},
 	} {
 		t.Run(name, func(t *testing.T) {
-			template := &x509.Certificate{Subject: pkix.Name{CommonName: marker}, DNSNames: []string{memberName}, NotBefore: always, NotAfter: forever}
+			template := &x509.Certificate{Subject: pkix.Name{CommonName: marker}, DNSNames: []string{memberName}, NotBefore: validFrom, NotAfter: validUntil}
 			c.edit(template)
 			raw, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 			if err != nil {

@@ -11,50 +11,50 @@ import (
 	"time"
 )
 
-// saying is a connection on which the other side says one thing and goes.
-type saying struct {
+// scriptedConn is a connection on which the other side says one thing and goes.
+type scriptedConn struct {
 	net.Conn
 	*bytes.Reader
-	heard bytes.Buffer
+	written bytes.Buffer
 }
 
-func (s *saying) Read(p []byte) (int, error)       { return s.Reader.Read(p) }
-func (s *saying) Write(p []byte) (int, error)      { return s.heard.Write(p) }
-func (s *saying) Close() error                     { return nil }
-func (s *saying) SetDeadline(time.Time) error      { return nil }
-func (s *saying) SetWriteDeadline(time.Time) error { return nil }
-func (s *saying) RemoteAddr() net.Addr             { return hostAddr("10.0.0.1:1") }
-func (s *saying) LocalAddr() net.Addr              { return hostAddr("10.0.0.2:1") }
+func (s *scriptedConn) Read(p []byte) (int, error)       { return s.Reader.Read(p) }
+func (s *scriptedConn) Write(p []byte) (int, error)      { return s.written.Write(p) }
+func (s *scriptedConn) Close() error                     { return nil }
+func (s *scriptedConn) SetDeadline(time.Time) error      { return nil }
+func (s *scriptedConn) SetWriteDeadline(time.Time) error { return nil }
+func (s *scriptedConn) RemoteAddr() net.Addr             { return hostAddr("10.0.0.1:1") }
+func (s *scriptedConn) LocalAddr() net.Addr              { return hostAddr("10.0.0.2:1") }
 
 // hello is what a TLS client begins with.
 func hello(name string) []byte {
-	silent := &saying{Reader: bytes.NewReader(nil)}
+	silent := &scriptedConn{Reader: bytes.NewReader(nil)}
 	_ = tls.Client(silent, &tls.Config{ServerName: name}).Handshake() // nobody answers
-	return silent.heard.Bytes()
+	return silent.written.Bytes()
 }
 
 // Whatever a stranger begins with, he is no member. What he says in plain to the API arrives as he said it.
 func FuzzAccept(f *testing.F) {
 	first := hello(memberName)
-	for _, said := range [][]byte{
+	for _, input := range [][]byte{
 		nil, {tlsHandshake}, first, first[:len(first)/2], hello("n1.example.com"), append(bytes.Clone(first), first...),
 		[]byte("GET / HTTP/1.1\r\n\r\n"), []byte("BRraft\x01\x00\x00\x00"), {0}, {244, 1}, {sealedPacket},
 	} {
-		f.Add(said)
+		f.Add(input)
 	}
 	node := NewMember(NewRing(fixedKey(1)), Hosts{Names: []string{"n1"}})
-	f.Fuzz(func(t *testing.T, said []byte) {
-		if conn, err := node.Accept(&saying{Reader: bytes.NewReader(said)}, true, false); err == nil {
+	f.Fuzz(func(t *testing.T, input []byte) {
+		if conn, err := node.Accept(&scriptedConn{Reader: bytes.NewReader(input)}, true, false); err == nil {
 			t.Errorf("a member: %T", conn)
 		}
-		conn, err := node.Accept(&saying{Reader: bytes.NewReader(said)}, false, false)
-		if plain := len(said) > 0 && said[0] != tlsHandshake; (err == nil) != plain {
+		conn, err := node.Accept(&scriptedConn{Reader: bytes.NewReader(input)}, false, false)
+		if plain := len(input) > 0 && input[0] != tlsHandshake; (err == nil) != plain {
 			t.Fatalf("at the API: %v", err)
 		}
 		if err != nil {
 			return
 		}
-		if got, err := io.ReadAll(conn); err != nil || !bytes.Equal(got, said) {
+		if got, err := io.ReadAll(conn); err != nil || !bytes.Equal(got, input) {
 			t.Errorf("%q arrives, %v", got, err)
 		}
 	})

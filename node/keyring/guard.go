@@ -37,16 +37,16 @@ type Guard struct {
 	revoked func(token string) bool
 	log     *slog.Logger
 
-	mu     sync.Mutex
-	sealed map[netip.AddrPort]KeyID // network key that each peer last used
-	told   map[string]time.Time     // when each rejection was last logged, by address and reason
-	open   map[*kept]struct{}       // connections with members and to client nodes
+	mu       sync.Mutex
+	peerKeys map[netip.AddrPort]KeyID  // network key that each peer last used
+	logged   map[string]time.Time      // when each rejection was last logged, by address and reason
+	open     map[*trackedConn]struct{} // connections with members and to client nodes
 }
 
 // NewGuard returns a Guard for a node. revoked reports whether the token with the given id is
 // revoked, and may be nil. Call Cut after each new revocation.
 func NewGuard(i *Identity, r Rules, revoked func(token string) bool, log *slog.Logger) *Guard {
-	g := &Guard{Identity: i, revoked: revoked, log: log, sealed: make(map[netip.AddrPort]KeyID), told: make(map[string]time.Time), open: make(map[*kept]struct{})}
+	g := &Guard{Identity: i, revoked: revoked, log: log, peerKeys: make(map[netip.AddrPort]KeyID), logged: make(map[string]time.Time), open: make(map[*trackedConn]struct{})}
 	g.SetRules(r)
 	return g
 }
@@ -84,7 +84,7 @@ func (g *Guard) ListenMembers(ln net.Listener) net.Listener {
 	if g == nil {
 		return ln
 	}
-	return memberListener{g.Identity.Listen(ln, true, func() bool { return g.Rules().Plain }, g.refused), g}
+	return memberListener{g.Identity.Listen(ln, true, func() bool { return g.Rules().Plain }, g.logRejection), g}
 }
 
 // ListenAll wraps ln so that it accepts both TLS and plaintext from any peer. The caller must
@@ -93,7 +93,7 @@ func (g *Guard) ListenAll(ln net.Listener) net.Listener {
 	if g == nil {
 		return ln
 	}
-	return publicListener{g.Identity.Listen(ln, false, func() bool { return true }, g.refused), g}
+	return publicListener{g.Identity.Listen(ln, false, func() bool { return true }, g.logRejection), g}
 }
 
 // publicListener logs requested host names that the node's certificates lack.
@@ -109,7 +109,7 @@ func (l publicListener) Accept() (net.Conn, error) {
 	if secured, ok := conn.(*tls.Conn); ok {
 		name, from := secured.ConnectionState().ServerName, hostOf(conn.RemoteAddr().String())
 		name = name[:min(len(name), maxReason)]
-		if !l.guard.isCalled(name) && l.guard.isNews(from+" "+name, time.Now()) {
+		if !l.guard.coversName(name) && l.guard.shouldLog(from+" "+name, time.Now()) {
 			l.guard.log.Info("a client requested a host name that is not in this node's certificate", "remote", from, "name", name, "remedy", "add the name to http_names")
 		}
 	}
@@ -117,42 +117,42 @@ func (l publicListener) Accept() (net.Conn, error) {
 }
 
 const (
-	repeatRefusal = 10 * time.Minute // interval before the same rejection is logged again
-	maxTold       = 1000             // maximum number of rejections logged per interval
-	maxReason     = 200              // in bytes; an error may contain untrusted input
+	logRepeatInterval = 10 * time.Minute // interval before the same rejection is logged again
+	maxLogged         = 1000             // maximum number of rejections logged per interval
+	maxReason         = 200              // in bytes; an error may contain untrusted input
 )
 
-// refused logs a rejected connection and the reason, with rate limiting.
-func (g *Guard) refused(conn net.Conn, why error) {
+// logRejection logs a rejected connection and the reason, with rate limiting.
+func (g *Guard) logRejection(conn net.Conn, cause error) {
 	from := hostOf(conn.RemoteAddr().String())
-	if errors.Is(why, io.EOF) || errors.Is(why, syscall.ECONNRESET) { // typical of load balancer health checks
+	if errors.Is(cause, io.EOF) || errors.Is(cause, syscall.ECONNRESET) { // typical of load balancer health checks
 		g.log.Debug("peer closed the connection before the handshake", "remote", from)
 		return
 	}
-	if broken, ok := errors.AsType[*net.OpError](why); ok && !errors.Is(why, ErrOtherKey) {
-		why = broken.Err // drop the port numbers, which would defeat deduplication
+	if broken, ok := errors.AsType[*net.OpError](cause); ok && !errors.Is(cause, ErrOtherKey) {
+		cause = broken.Err // drop the port numbers, which would defeat deduplication
 	}
-	reason := why.Error()
+	reason := cause.Error()
 	reason = reason[:min(len(reason), maxReason)]
-	if g.isNews(from+" "+reason, time.Now()) {
+	if g.shouldLog(from+" "+reason, time.Now()) {
 		g.log.Warn("connection rejected", "remote", from, "local", conn.LocalAddr().String(), "err", reason)
 	}
 }
 
-// isNews reports whether a rejection should be logged now.
-func (g *Guard) isNews(refusal string, now time.Time) bool {
+// shouldLog reports whether a rejection should be logged now.
+func (g *Guard) shouldLog(refusal string, now time.Time) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if now.Sub(g.told[refusal]) < repeatRefusal {
+	if now.Sub(g.logged[refusal]) < logRepeatInterval {
 		return false
 	}
-	if len(g.told) >= maxTold {
-		maps.DeleteFunc(g.told, func(_ string, at time.Time) bool { return now.Sub(at) >= repeatRefusal })
+	if len(g.logged) >= maxLogged {
+		maps.DeleteFunc(g.logged, func(_ string, at time.Time) bool { return now.Sub(at) >= logRepeatInterval })
 	}
-	if len(g.told) >= maxTold {
+	if len(g.logged) >= maxLogged {
 		return false
 	}
-	g.told[refusal] = now
+	g.logged[refusal] = now
 	return true
 }
 
@@ -190,12 +190,12 @@ func (g *Guard) DialNamed(ctx context.Context, address, name string, dial Dialer
 	if err != nil {
 		return nil, err
 	}
-	if secured, ok := conn.(*quick); ok {
+	if secured, ok := conn.(*tlsConn); ok {
 		if at, err := netip.ParseAddrPort(conn.RemoteAddr().String()); err == nil {
-			g.noteSealed(at, provedBy(secured.ConnectionState().VerifiedChains)[0])
+			g.recordPeerKey(at, verifiedBy(secured.ConnectionState().VerifiedChains)[0])
 		}
 	}
-	return g.keep(conn)
+	return g.track(conn)
 }
 
 // memberListener keeps track of the connections of members.
@@ -211,32 +211,32 @@ func (l memberListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if conn, err = l.guard.keep(conn); err == nil {
+		if conn, err = l.guard.track(conn); err == nil {
 			return conn, nil
 		}
 	}
 }
 
-// kept is a long-lived connection with a member or to a client node. Cut closes it when its
+// trackedConn is a long-lived connection with a member or to a client node. Cut closes it when its
 // certificate is no longer trusted, or when it uses plaintext and that is no longer allowed.
-type kept struct {
+type trackedConn struct {
 	net.Conn
 	guard  *Guard
 	client *x509.Certificate // the peer's certificate, if the peer is a client node
 }
 
-// keep registers a connection for Cut. On error it closes the connection.
-func (g *Guard) keep(conn net.Conn) (net.Conn, error) {
-	k := &kept{Conn: conn, guard: g}
-	if secured, ok := conn.(*quick); ok {
-		if certs := secured.ConnectionState().PeerCertificates; len(certs) > 0 && who(certs[0]).Client != "" {
+// track registers a connection for Cut. On error it closes the connection.
+func (g *Guard) track(conn net.Conn) (net.Conn, error) {
+	k := &trackedConn{Conn: conn, guard: g}
+	if secured, ok := conn.(*tlsConn); ok {
+		if certs := secured.ConnectionState().PeerCertificates; len(certs) > 0 && peerOf(certs[0]).Client != "" {
 			k.client = certs[0]
 		}
 	}
 	g.mu.Lock()
 	g.open[k] = struct{}{}
 	g.mu.Unlock()
-	if err := g.doubt(conn); err != nil { // covers a change between the handshake and the registration
+	if err := g.checkTrust(conn); err != nil { // covers a change between the handshake and the registration
 		_ = k.Close()
 		return nil, err
 	}
@@ -244,16 +244,16 @@ func (g *Guard) keep(conn net.Conn) (net.Conn, error) {
 }
 
 // Close closes the connection and forgets it.
-func (k *kept) Close() error {
+func (k *trackedConn) Close() error {
 	k.guard.mu.Lock()
 	delete(k.guard.open, k)
 	k.guard.mu.Unlock()
 	return k.Conn.Close()
 }
 
-// doubt returns the reason why a connection would be rejected now, or nil.
-func (g *Guard) doubt(conn net.Conn) error {
-	secured, ok := conn.(*quick)
+// checkTrust returns the reason why a connection would be rejected now, or nil.
+func (g *Guard) checkTrust(conn net.Conn) error {
+	secured, ok := conn.(*tlsConn)
 	if !ok {
 		if g.Rules().Plain {
 			return nil
@@ -278,14 +278,14 @@ func (g *Guard) MayGoOn(conn net.Conn) bool {
 	if cert := clientCertificate(conn); cert != nil {
 		return !time.Now().After(cert.NotAfter)
 	}
-	_, cut := conn.(*kept)
+	_, cut := conn.(*trackedConn)
 	return cut || g.Rules().Plain || g.IsPlainFrom(conn.RemoteAddr().String())
 }
 
 // clientCertificate returns the certificate of the client node that a dialled connection leads
 // to. It returns nil for members and plain connections.
 func clientCertificate(conn net.Conn) *x509.Certificate {
-	if k, ok := conn.(*kept); ok {
+	if k, ok := conn.(*trackedConn); ok {
 		return k.client
 	}
 	return nil
@@ -294,20 +294,20 @@ func clientCertificate(conn net.Conn) *x509.Certificate {
 // Cut closes the connections that would now be rejected.
 func (g *Guard) Cut() {
 	g.mu.Lock()
-	var over []*kept
+	var untrusted []*trackedConn
 	for k := range g.open {
-		if g.doubt(k.Conn) != nil {
-			over = append(over, k)
+		if g.checkTrust(k.Conn) != nil {
+			untrusted = append(untrusted, k)
 		}
 	}
 	g.mu.Unlock()
-	for _, k := range over {
+	for _, k := range untrusted {
 		_ = k.Close() // the reader sees the error
 	}
 }
 
-// provedBy returns the IDs of the network keys whose CAs verified the peer.
-func provedBy(chains [][]*x509.Certificate) (ids []KeyID) {
+// verifiedBy returns the IDs of the network keys whose CAs verified the peer.
+func verifiedBy(chains [][]*x509.Certificate) (ids []KeyID) {
 	for _, chain := range chains {
 		if id, err := parseKeyID(strings.TrimPrefix(chain[len(chain)-1].Subject.CommonName, caPrefix)); err == nil {
 			ids = append(ids, id)
@@ -316,23 +316,23 @@ func provedBy(chains [][]*x509.Certificate) (ids []KeyID) {
 	return ids
 }
 
-// maxSealed limits the size of Guard.sealed. A network has fewer members.
-const maxSealed = 10_000
+// maxPeerKeys limits the size of Guard.sealed. A network has fewer members.
+const maxPeerKeys = 10_000
 
-func (g *Guard) noteSealed(at netip.AddrPort, id KeyID) {
+func (g *Guard) recordPeerKey(at netip.AddrPort, id KeyID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if len(g.sealed) >= maxSealed {
-		clear(g.sealed)
+	if len(g.peerKeys) >= maxPeerKeys {
+		clear(g.peerKeys)
 	}
-	g.sealed[at] = id
+	g.peerKeys[at] = id
 }
 
 // SealFor encrypts a packet with a network key that the destination is known to have. While
 // Rules.Plain is set, a destination that has never used encryption gets the packet unencrypted.
 func (g *Guard) SealFor(packet []byte, to netip.AddrPort) []byte {
 	g.mu.Lock()
-	id, known := g.sealed[to]
+	id, known := g.peerKeys[to]
 	g.mu.Unlock()
 	if !known && g.Rules().Plain {
 		return packet
@@ -349,6 +349,6 @@ func (g *Guard) OpenFrom(packet []byte, from netip.AddrPort) (plain []byte, ok b
 	if err != nil {
 		return nil, false
 	}
-	g.noteSealed(from, KeyID(packet[1:packetHead]))
+	g.recordPeerKey(from, KeyID(packet[1:packetHead]))
 	return plain, true
 }

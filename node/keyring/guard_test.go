@@ -91,9 +91,9 @@ func TestThreatAClientNodeGetsNothingAfterItsTokenIsRevoked(t *testing.T) {
 	dial := func(ctx context.Context) (net.Conn, error) { return (&net.Dialer{}).DialContext(ctx, "tcp", address) }
 	other, _ := newClient(t, ring)
 	for name, sender := range map[string]*Identity{"a member": NewMember(ring, Hosts{}), "another client node": other} {
-		var over atomic.Bool
+		var untrusted atomic.Bool
 		g := NewGuard(sender, Rules{}, func(token string) bool {
-			return over.Load() && token == client.state.Load().own.Leaf.Subject.SerialNumber
+			return untrusted.Load() && token == client.state.Load().own.Leaf.Subject.SerialNumber
 		}, slog.New(slog.DiscardHandler))
 		conn, err := g.DialNamed(t.Context(), address, NameOf(id), dial)
 		if err != nil {
@@ -103,7 +103,7 @@ func TestThreatAClientNodeGetsNothingAfterItsTokenIsRevoked(t *testing.T) {
 		if err := conn.SetDeadline(time.Now().Add(time.Minute)); err != nil || !g.MayGoOn(conn) {
 			t.Errorf("%s: the connection is over before the token is revoked: %v", name, err)
 		}
-		over.Store(true)
+		untrusted.Store(true)
 		g.Cut()
 		if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("%s: the connection goes on: %v", name, err)
@@ -124,7 +124,7 @@ func TestThreatAClientNodeGetsNothingAfterItsTokenHasEnded(t *testing.T) {
 	if _, err := client.UseToken(ring.Sign(&token, KeyID{}), key, c); err != nil {
 		t.Fatal(err)
 	}
-	if _, dialled, _ := converse(t, NewMember(ring, Hosts{}), client, NameOf(key.ID()), false, false); !errors.Is(dialled, ErrEnded) {
+	if _, dialled, _ := exchange(t, NewMember(ring, Hosts{}), client, NameOf(key.ID()), false, false); !errors.Is(dialled, ErrEnded) {
 		t.Errorf("a member connects: %v", dialled)
 	}
 }
@@ -182,31 +182,31 @@ func TestThreatAStrangerFillsNeitherTheLogNorMemory(t *testing.T) {
 	var log bytes.Buffer
 	g := NewGuard(NewMember(NewRing(newKey()), Hosts{}), Rules{}, nil, slog.New(slog.NewTextHandler(&log, nil)))
 	from := &fromHost{host: "10.0.0.1:1"}
-	for i := range 3 * maxTold {
-		g.refused(from, fmt.Errorf("%d %s", i, strings.Repeat("x", 10_000)))
+	for i := range 3 * maxLogged {
+		g.logRejection(from, fmt.Errorf("%d %s", i, strings.Repeat("x", 10_000)))
 	}
-	if len(g.told) > maxTold || log.Len() > 2*maxTold*maxReason {
-		t.Errorf("%d refusals are remembered, %d bytes are in the log", len(g.told), log.Len())
+	if len(g.logged) > maxLogged || log.Len() > 2*maxLogged*maxReason {
+		t.Errorf("%d refusals are remembered, %d bytes are in the log", len(g.logged), log.Len())
 	}
-	for refusal := range g.told { // later
-		g.told[refusal] = time.Now().Add(-repeatRefusal)
+	for refusal := range g.logged { // later
+		g.logged[refusal] = time.Now().Add(-logRepeatInterval)
 	}
-	if g.refused(from, ErrPlain); !strings.Contains(log.String(), ErrPlain.Error()) {
+	if g.logRejection(from, ErrPlain); !strings.Contains(log.String(), ErrPlain.Error()) {
 		t.Error("the log never tells of a refusal again")
 	}
 	foreign := x509.UnknownAuthorityError{Cert: &x509.Certificate{Issuer: pkix.Name{CommonName: caPrefix + strings.Repeat("x", 10_000)}}}
-	if text := explain(foreign).Error(); len(text) > maxReason {
+	if text := translateTLSError(foreign).Error(); len(text) > maxReason {
 		t.Errorf("an error repeats what a stranger has sent: %.300s", text)
 	}
 }
 
-// damaged sends all but the first message with a wrong last byte, as the alerts of OpenSSL come in.
-type damaged struct {
+// corruptingConn sends all but the first message with a wrong last byte, as the alerts of OpenSSL come in.
+type corruptingConn struct {
 	net.Conn
 	sent bool
 }
 
-func (d *damaged) Write(p []byte) (int, error) {
+func (d *corruptingConn) Write(p []byte) (int, error) {
 	if d.sent {
 		p = bytes.Clone(p)
 		p[len(p)-1]++
@@ -220,7 +220,7 @@ func TestWhoDoesNotBelieveACertificateIsTold(t *testing.T) {
 	node := NewMember(NewRing(newKey()), Hosts{Names: []string{"n1"}})
 	for name, wrap := range map[string]func(net.Conn) net.Conn{
 		"Go":      func(conn net.Conn) net.Conn { return conn },
-		"OpenSSL": func(conn net.Conn) net.Conn { return &damaged{Conn: conn} },
+		"OpenSSL": func(conn net.Conn) net.Conn { return &corruptingConn{Conn: conn} },
 	} {
 		left, right := connected(t)
 		go func() { // its error is not what counts
@@ -254,7 +254,7 @@ func TestTheLogTellsByWhichNameANodeIsCalledInVain(t *testing.T) {
 		if _, err := public.Accept(); err != nil {
 			t.Fatal(err)
 		}
-		if told := strings.Contains(log.String(), "http_names"); told != (name == "relay.example.com") {
+		if logged := strings.Contains(log.String(), "http_names"); logged != (name == "relay.example.com") {
 			t.Errorf("called %s: %s", name, log.String())
 		}
 	}
@@ -263,7 +263,7 @@ func TestTheLogTellsByWhichNameANodeIsCalledInVain(t *testing.T) {
 // Whoever has copied the wrong file is told so on either machine.
 func TestBothSidesSayWhatToDoAboutAnotherKey(t *testing.T) {
 	one, other := NewMember(NewRing(newKey()), Hosts{}), NewMember(NewRing(newKey()), Hosts{})
-	_, dialled, accepted := converse(t, one, other, memberName, true, false)
+	_, dialled, accepted := exchange(t, one, other, memberName, true, false)
 	for _, err := range []error{dialled, accepted} {
 		if err == nil || !strings.Contains(err.Error(), "same key file") {
 			t.Errorf("got %v", err)

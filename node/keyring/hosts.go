@@ -19,35 +19,35 @@ type Hosts struct {
 // Browsers reject certificates that are valid for many years. They also remember a manually
 // accepted certificate by its bytes, so a node reuses a certificate for as long as possible.
 const (
-	publicTime  = 90 * 24 * time.Hour
-	publicRenew = publicTime / 3 // renewal time before expiry
-	maxPublic   = 16             // number of cached certificates
+	publicLifetime = 90 * 24 * time.Hour
+	publicRenew    = publicLifetime / 3 // renewal time before expiry
+	maxPublic      = 16                 // number of cached certificates
 )
 
 // UseCertificate sets the operator's certificate, whose Leaf must be set. A nil cert removes it.
 // The node presents it only for the names that it contains. Other names get the network's
 // certificate, so clients that trust the network's CA keep working.
-func (i *Identity) UseCertificate(cert *tls.Certificate) { i.named.Store(cert) }
+func (i *Identity) UseCertificate(cert *tls.Certificate) { i.operatorCert.Store(cert) }
 
 // Certificate returns the operator's certificate, or nil.
-func (i *Identity) Certificate() *tls.Certificate { return i.named.Load() }
+func (i *Identity) Certificate() *tls.Certificate { return i.operatorCert.Load() }
 
 // certificateFor selects the server certificate for a client that is not a node.
 func (i *Identity) certificateFor(hello *tls.ClientHelloInfo, s *state) *tls.Certificate {
-	called := hello.ServerName
-	if called == "" { // the client dialled an IP address
-		called = hostOf(hello.Conn.LocalAddr().String())
+	requested := hello.ServerName
+	if requested == "" { // the client dialled an IP address
+		requested = hostOf(hello.Conn.LocalAddr().String())
 	}
-	if cert := i.named.Load(); cert != nil && cert.Leaf.VerifyHostname(called) == nil {
+	if cert := i.operatorCert.Load(); cert != nil && cert.Leaf.VerifyHostname(requested) == nil {
 		return cert
 	}
 	return s.certificate(i.hosts, hello.ServerName, time.Now())
 }
 
-// isCalled reports whether one of the node's certificates covers name. An empty name stands for an
+// coversName reports whether one of the node's certificates covers name. An empty name stands for an
 // IP address and is always covered.
-func (i *Identity) isCalled(name string) bool {
-	cert := i.named.Load()
+func (i *Identity) coversName(name string) bool {
+	cert := i.operatorCert.Load()
 	return name == "" || strings.HasSuffix(name, ".relay.internal") || i.hosts.has(name) || cert != nil && cert.Leaf.VerifyHostname(name) == nil
 }
 
@@ -72,7 +72,7 @@ func (s *state) certificate(hosts Hosts, name string, now time.Time) *tls.Certif
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if now.After(p.until.Add(-publicRenew)) {
-		p.certs, p.until = make(map[string]*tls.Certificate), now.Add(publicTime)
+		p.certs, p.until = make(map[string]*tls.Certificate), now.Add(publicLifetime)
 	}
 	cert := p.certs[name]
 	if cert == nil {

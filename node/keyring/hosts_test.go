@@ -35,7 +35,7 @@ func TestTheOperatorsCertificateIsForItsNamesAlone(t *testing.T) {
 	node := NewMember(r, Hosts{Names: []string{"n1", "localhost"}, Addresses: []net.IP{net.IPv4(127, 0, 0, 1)}})
 	public := NewRing(newKey())
 	certificate := func(names []string, addresses ...net.IP) *tls.Certificate {
-		cert := public.issue(leaf{names: names, addresses: addresses, from: always, until: forever})
+		cert := public.issue(leaf{names: names, addresses: addresses, from: validFrom, until: validUntil})
 		cert.Leaf, _ = x509.ParseCertificate(cert.Certificate[0]) // it was just made
 		return cert
 	}

@@ -18,10 +18,10 @@ const memberName = "member.relay.internal"
 // Identity holds the certificate that a process presents and the CAs that it trusts. Its network
 // keys can be replaced while connections are open. It is safe for concurrent use.
 type Identity struct {
-	state atomic.Pointer[state]
-	hosts Hosts
-	named atomic.Pointer[tls.Certificate] // the operator's certificate, or nil
-	plain sync.Map                        // address → time of the fallback to plaintext
+	state        atomic.Pointer[state]
+	hosts        Hosts
+	operatorCert atomic.Pointer[tls.Certificate] // the operator's certificate, or nil
+	plain        sync.Map                        // address → time of the fallback to plaintext
 }
 
 // state holds everything that is derived from the network keys, so that it can be replaced
@@ -38,7 +38,7 @@ type state struct {
 	tokens  tokenKeys
 	public  publicLeaf
 
-	checked checkedTokens
+	verified tokenCache
 }
 
 // NewMember returns the identity of a node that has the network key. hosts lists the names and
@@ -55,7 +55,7 @@ func (i *Identity) Use(ring *Ring) {
 	roots := ring.roots()
 	i.state.Store(&state{
 		ring: ring, roots: roots, members: roots, keys: ring.IDs(), tokens: ring.tokenKeys(),
-		own: ring.issue(leaf{names: []string{memberName}, from: always, until: forever}),
+		own: ring.issue(leaf{names: []string{memberName}, from: validFrom, until: validUntil}),
 	})
 }
 
@@ -67,12 +67,12 @@ func (i *Identity) Ring() *Ring { return i.state.Load().ring }
 func (i *Identity) CheckToken(text string, now time.Time) (Token, error) {
 	s := i.state.Load()
 	sum := sha256.Sum256([]byte(text))
-	if t, known := s.checked.get(sum); known && now.Before(t.Expires.Add(clockLeeway)) {
+	if t, known := s.verified.get(sum); known && now.Before(t.Expires.Add(clockLeeway)) {
 		return t, nil
 	}
 	t, err := s.tokens.check(text, now)
 	if err == nil {
-		s.checked.put(sum, t)
+		s.verified.put(sum, t)
 	}
 	return t, err
 }
@@ -90,18 +90,18 @@ func (i *Identity) Who(conn *tls.ConnectionState) Peer {
 		return Peer{}
 	}
 	s := i.state.Load()
-	by, peer := provedBy(conn.VerifiedChains), who(conn.PeerCertificates[0])
-	believed := s.keys
+	by, peer := verifiedBy(conn.VerifiedChains), peerOf(conn.PeerCertificates[0])
+	trusted := s.keys
 	if peer.Member && s.ring == nil {
-		believed = s.keys[:1]
+		trusted = s.keys[:1]
 	}
-	if !slices.ContainsFunc(by, func(id KeyID) bool { return slices.Contains(believed, id) }) {
+	if !slices.ContainsFunc(by, func(id KeyID) bool { return slices.Contains(trusted, id) }) {
 		return Peer{}
 	}
 	return peer
 }
 
-func who(cert *x509.Certificate) Peer {
+func peerOf(cert *x509.Certificate) Peer {
 	if cert.VerifyHostname(memberName) == nil {
 		return Peer{Member: true}
 	}

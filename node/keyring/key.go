@@ -24,13 +24,13 @@ var (
 
 // Key is a network key, the shared secret of a network. Any node that has it is a member.
 type Key struct {
-	secret [32]byte
-	made   int64 // creation time in Unix seconds; a newer CA never cross-signs an older one
+	secret  [32]byte
+	created int64 // creation time in Unix seconds; a newer CA never cross-signs an older one
 }
 
 // NewKey generates a random network key. The creation time made orders it among other network keys.
 func NewKey(made time.Time) Key {
-	k := Key{made: made.Unix()}
+	k := Key{created: made.Unix()}
 	_, _ = rand.Read(k.secret[:]) // never fails, see crypto/rand
 	return k
 }
@@ -59,7 +59,7 @@ func ParseKey(text string) (Key, error) {
 	}
 	k := Key{secret: [32]byte(body)}
 	for _, b := range body[len(k.secret):] {
-		k.made = k.made<<8 | int64(b)
+		k.created = k.created<<8 | int64(b)
 	}
 	return k, nil
 }
@@ -67,7 +67,7 @@ func ParseKey(text string) (Key, error) {
 // Secret returns the network key in its file format: "brk1-" followed by 64 characters that encode
 // the secret, the creation time and a checksum.
 func (k Key) Secret() string {
-	body := binary.BigEndian.AppendUint64(k.secret[:], uint64(k.made)<<(64-8*timeBytes))[:len(k.secret)+timeBytes]
+	body := binary.BigEndian.AppendUint64(k.secret[:], uint64(k.created)<<(64-8*timeBytes))[:len(k.secret)+timeBytes]
 	return keyPrefix + keyText.EncodeToString(append(body, sumOf(body)...))
 }
 

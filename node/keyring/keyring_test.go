@@ -17,7 +17,7 @@ import (
 
 // fixedKey is a key whose derivations are pinned: nodes of all versions must agree on them.
 func fixedKey(b byte) Key {
-	k := Key{made: 1_800_000_000 + int64(b)}
+	k := Key{created: 1_800_000_000 + int64(b)}
 	for i := range k.secret {
 		k.secret[i] = b + byte(i)
 	}
@@ -141,8 +141,8 @@ func TestThreatPackets(t *testing.T) {
 	}
 }
 
-// converse has from dial to, with members only or not, and returns what each side says of it.
-func converse(t *testing.T, from, to *Identity, name string, members, plain bool) (peer Peer, dialled, accepted error) {
+// exchange has from dial to, with members only or not, and returns what each side says of it.
+func exchange(t *testing.T, from, to *Identity, name string, members, plain bool) (peer Peer, dialled, accepted error) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -242,7 +242,7 @@ func TestThreatWhoMeetsWhom(t *testing.T) {
 		"another key, plain being allowed": {member(a), member(b), memberName, true, true, ErrOtherKey, errAny, Peer{}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			peer, dialled, accepted := converse(t, c.from, c.to, c.name, c.members, c.plain)
+			peer, dialled, accepted := exchange(t, c.from, c.to, c.name, c.members, c.plain)
 			if !matches(dialled, c.dialled) {
 				t.Errorf("who dials has error %v, want %v", dialled, c.dialled)
 			}
@@ -289,10 +289,10 @@ func TestThreatAStolenKeyIsOfNoUseAfterItsRotation(t *testing.T) {
 		thief := NewMember(NewRing(stolen), Hosts{})
 		s := thief.state.Load()
 		s.own.Certificate = append(s.own.Certificate, both.chain()...)
-		for _, m := range both.members { // he does not mind whom he meets
+		for _, m := range both.keys { // he does not mind whom he meets
 			s.roots.AddCert(m.ca.cert)
 		}
-		peer, _, accepted := converse(t, thief, NewMember(NewRing(next), Hosts{}), memberName, true, false)
+		peer, _, accepted := exchange(t, thief, NewMember(NewRing(next), Hosts{}), memberName, true, false)
 		if !errors.Is(accepted, ErrOtherKey) || peer.Member {
 			t.Errorf("let in with a key that was removed: %v, %+v", accepted, peer)
 		}
@@ -312,7 +312,7 @@ func TestThreatARemovedKeyIsNotBelievedAnyMore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	state := conn.(*quick).ConnectionState()
+	state := conn.(*tlsConn).ConnectionState()
 	if !node.Who(&state).Member {
 		t.Fatal("a member is not known as one")
 	}
@@ -451,32 +451,32 @@ func TestThreatASilentStrangerHoldsUpNobody(t *testing.T) {
 // Thousands may do it at the same time.
 func TestThreatAStrangerProvesHimselfInFewBytes(t *testing.T) {
 	node := NewMember(NewRing(newKey()), Hosts{})
-	stranger := NewRing(newKey()).issue(leaf{names: []string{memberName}, from: always, until: forever})
+	outsider := NewRing(newKey()).issue(leaf{names: []string{memberName}, from: validFrom, until: validUntil})
 	for range 300 {
-		stranger.Certificate = append(stranger.Certificate, stranger.Certificate[0])
+		outsider.Certificate = append(outsider.Certificate, outsider.Certificate[0])
 	}
 	for _, members := range []bool{true, false} {
 		left, right := connected(t)
 		config := &tls.Config{ServerName: memberName, InsecureSkipVerify: true}
-		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return stranger, nil }
+		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return outsider, nil }
 		go func() { _ = tls.Client(left, config).HandshakeContext(t.Context()) }() // refused by the other side
-		if _, err := node.Accept(right, members, false); !errors.Is(err, errLongProof) {
+		if _, err := node.Accept(right, members, false); !errors.Is(err, errHandshakeTooLarge) {
 			t.Errorf("members alone %v: %v", members, err)
 		}
 	}
 }
 
 func TestThreatOneAddressCannotFillAListener(t *testing.T) {
-	l := &Listener{unproved: make(map[net.Conn]string)}
+	l := &Listener{pending: make(map[net.Conn]string)}
 	for range maxFromHost {
-		if err := l.note(&fromHost{host: "10.0.0.1:1"}); err != nil {
+		if err := l.addPending(&fromHost{host: "10.0.0.1:1"}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := l.note(&fromHost{host: "10.0.0.1:2"}); !errors.Is(err, errUnproved) {
+	if err := l.addPending(&fromHost{host: "10.0.0.1:2"}); !errors.Is(err, errTooManyPending) {
 		t.Errorf("one more from the same address: %v", err)
 	}
-	if err := l.note(&fromHost{host: "10.0.0.2:1"}); err != nil {
+	if err := l.addPending(&fromHost{host: "10.0.0.2:1"}); err != nil {
 		t.Errorf("another address: %v", err)
 	}
 }

@@ -29,7 +29,7 @@ var ErrPacket = errors.New("the packet is not from a member of this network")
 func (r *Ring) Seal(packet []byte, known KeyID) []byte {
 	m := r.find(known)
 	if m == nil {
-		m = &r.members[len(r.members)-1]
+		m = &r.keys[len(r.keys)-1]
 	}
 	out := make([]byte, packetHead+chacha20poly1305.NonceSizeX, PacketOverhead+len(packet))
 	out[0] = sealedPacket

@@ -15,10 +15,10 @@ import (
 //
 // The newest network key signs certificates, and all of them are trusted. To rotate, add the new
 // network key to each node in turn, and remove the old one when all nodes have both.
-type Ring struct{ members []member } // the newest first
+type Ring struct{ keys []ringKey } // the newest first
 
-// member holds the values derived from one network key.
-type member struct {
+// ringKey holds the values derived from one network key.
+type ringKey struct {
 	id      KeyID
 	packets cipher.AEAD
 	ca      authority
@@ -53,13 +53,13 @@ func ParseRing(text string) (*Ring, error) {
 // NewRing returns a ring of the given network keys. There must be at least one.
 func NewRing(keys ...Key) *Ring {
 	r := &Ring{}
-	newestFirst := func(a, b Key) int { return cmp.Compare(b.made, a.made) }
+	newestFirst := func(a, b Key) int { return cmp.Compare(b.created, a.created) }
 	for _, k := range slices.SortedStableFunc(slices.Values(keys), newestFirst) {
 		packets, err := chacha20poly1305.NewX(k.derive("gossip", chacha20poly1305.KeySize))
 		if err != nil {
 			panic("keyring: " + err.Error()) // only for an encryption key of the wrong length
 		}
-		r.members = append(r.members, member{
+		r.keys = append(r.keys, ringKey{
 			id: k.ID(), packets: packets, ca: newAuthority(k),
 			tokens: ed25519.NewKeyFromSeed(k.derive("token", ed25519.SeedSize)),
 		})
@@ -69,8 +69,8 @@ func NewRing(keys ...Key) *Ring {
 
 // IDs returns the IDs of the network keys, newest first.
 func (r *Ring) IDs() []KeyID {
-	ids := make([]KeyID, len(r.members))
-	for i, m := range r.members {
+	ids := make([]KeyID, len(r.keys))
+	for i, m := range r.keys {
 		ids[i] = m.id
 	}
 	return ids
@@ -82,11 +82,11 @@ func (r *Ring) String() string { return fmt.Sprint(r.IDs()) }
 // GoString is String, for %#v.
 func (r *Ring) GoString() string { return r.String() }
 
-// find returns the member with the given ID, or nil.
-func (r *Ring) find(id KeyID) *member {
-	for i := range r.members {
-		if r.members[i].id == id {
-			return &r.members[i]
+// find returns the network key with the given ID, or nil.
+func (r *Ring) find(id KeyID) *ringKey {
+	for i := range r.keys {
+		if r.keys[i].id == id {
+			return &r.keys[i]
 		}
 	}
 	return nil

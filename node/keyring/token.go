@@ -65,7 +65,7 @@ type claims struct {
 func (r *Ring) Sign(t *Token, with KeyID) string {
 	m := r.find(with)
 	if m == nil {
-		m = &r.members[0]
+		m = &r.keys[0]
 	}
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails, see crypto/rand
@@ -90,7 +90,7 @@ type tokenKeys map[string]ed25519.PublicKey
 
 func (r *Ring) tokenKeys() tokenKeys {
 	keys := make(tokenKeys)
-	for _, m := range r.members {
+	for _, m := range r.keys {
 		keys[m.id.String()] = m.tokens.Public().(ed25519.PublicKey)
 	}
 	return keys

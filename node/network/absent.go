@@ -20,11 +20,11 @@ const (
 	// are longer than any measured interval.
 	noBeat  = 24 * time.Hour
 	oneBeat = noBeat - time.Second
-	// unansweredAbsent is how long a collector without an interval may be unreachable before it is
-	// absent. Each member probes it every answerEvery, with the timeout answerTime.
-	unansweredAbsent = 24 * time.Hour
-	answerEvery      = 10 * time.Minute
-	answerTime       = 3 * time.Second
+	// unreachableAbsent is how long a collector without an interval may be unreachable before it is
+	// absent. Each member probes it every probeInterval, with the timeout probeLoopTimeout.
+	unreachableAbsent = 24 * time.Hour
+	probeInterval     = 10 * time.Minute
+	probeLoopTimeout  = 3 * time.Second
 )
 
 // interval returns the heartbeat interval of a legacy collector after a heartbeat at now. The
@@ -47,42 +47,42 @@ func interval(beat fsm.Beat, now time.Time, least time.Duration) time.Duration {
 // because heartbeats cannot be committed without one. A new term restarts the heartbeat timeouts of
 // collectors that are not already absent.
 type heartbeatWatch struct {
-	term   uint64    // leader's term at the last check; 0 if there was no leader
-	looked time.Time // time of the last check
-	heard  map[fsm.CollectorID]heardBeat
-	absent map[fsm.CollectorID]time.Time // time of each absent collector's last heartbeat
-	// answered is the time of the last successful probe of each collector without an interval.
+	term      uint64    // leader's term at the last check; 0 if there was no leader
+	checked   time.Time // time of the last check
+	lastBeats map[fsm.CollectorID]observedBeat
+	absent    map[fsm.CollectorID]time.Time // time of each absent collector's last heartbeat
+	// lastReached is the time of the last successful probe of each collector without an interval.
 	// Probes do not depend on a leader.
-	answered map[fsm.CollectorID]time.Time
+	lastReached map[fsm.CollectorID]time.Time
 }
 
-// heardBeat is a collector's last heartbeat: its time in the replicated state, and the estimated
+// observedBeat is a collector's last heartbeat: its time in the replicated state, and the estimated
 // time of its arrival on this node's clock.
-type heardBeat struct{ last, at time.Time }
+type observedBeat struct{ last, at time.Time }
 
-// look updates the watch from the current heartbeats. term is the leader's term, or 0 if there is
+// check updates the watch from the current heartbeats. term is the leader's term, or 0 if there is
 // no leader. It returns the delay until the next check, or 0 if no check is due.
-func (w *heartbeatWatch) look(now time.Time, term uint64, beats map[fsm.CollectorID]fsm.Beat) time.Duration {
+func (w *heartbeatWatch) check(now time.Time, term uint64, beats map[fsm.CollectorID]fsm.Beat) time.Duration {
 	if term == 0 {
 		w.term = 0
 		return 0
 	}
-	heard, absent := make(map[fsm.CollectorID]heardBeat, len(beats)), map[fsm.CollectorID]time.Time{}
+	heard, absent := make(map[fsm.CollectorID]observedBeat, len(beats)), map[fsm.CollectorID]time.Time{}
 	var next time.Duration
 	for id, beat := range beats {
-		h, known := w.heard[id]
+		h, known := w.lastBeats[id]
 		_, gone := w.absent[id]
 		limit, beats := missedBeats*beat.Every, beat.Every < oneBeat
 		if !beats {
-			limit = unansweredAbsent
+			limit = unreachableAbsent
 		}
 		switch fresh := !known || !h.last.Equal(beat.Last); {
 		case term != w.term && (fresh || !gone) && (beats || !known):
-			h = heardBeat{beat.Last, now}
+			h = observedBeat{beat.Last, now}
 		case fresh: // use the heartbeat's own time, clamped to the span between the two checks
-			h = heardBeat{beat.Last, now.Add(-min(max(0, now.Sub(beat.Last)), now.Sub(w.looked)))}
+			h = observedBeat{beat.Last, now.Add(-min(max(0, now.Sub(beat.Last)), now.Sub(w.checked)))}
 		}
-		if at := w.answered[id]; !beats && at.After(h.at) {
+		if at := w.lastReached[id]; !beats && at.After(h.at) {
 			h.at = at
 		}
 		heard[id] = h
@@ -96,7 +96,7 @@ func (w *heartbeatWatch) look(now time.Time, term uint64, beats map[fsm.Collecto
 			next = wait
 		}
 	}
-	w.term, w.looked, w.heard, w.absent = term, now, heard, absent
+	w.term, w.checked, w.lastBeats, w.absent = term, now, heard, absent
 	return next
 }
 
@@ -112,8 +112,8 @@ func (m *member) absentLoop() {
 			if st.LeaderID == "" && st.Role != consensus.RoleLeader {
 				term = 0
 			}
-			w.answered, _ = m.answered.Load().(map[fsm.CollectorID]time.Time)
-			if wait := w.look(time.Now(), term, m.peer.FSM().Beats()); wait > 0 {
+			w.lastReached, _ = m.lastReached.Load().(map[fsm.CollectorID]time.Time)
+			if wait := w.check(time.Now(), term, m.peer.FSM().Beats()); wait > 0 {
 				// A heartbeat may change the interval without signaling a change.
 				again = time.After(min(wait, m.cfg.Network.Heartbeat))
 			}
@@ -131,9 +131,9 @@ func (m *member) absentLoop() {
 	}
 }
 
-// whoAnswers probes each collector without an interval, and returns the time of the last successful
+// probeReachable probes each collector without an interval, and returns the time of the last successful
 // connection to each.
-func whoAnswers(ctx context.Context, before map[fsm.CollectorID]time.Time, table fsm.Table, beats map[fsm.CollectorID]fsm.Beat) map[fsm.CollectorID]time.Time {
+func probeReachable(ctx context.Context, before map[fsm.CollectorID]time.Time, table fsm.Table, beats map[fsm.CollectorID]fsm.Beat) map[fsm.CollectorID]time.Time {
 	now := map[fsm.CollectorID]time.Time{}
 	for id, beat := range beats {
 		c, known := table.Collector(id)
@@ -143,21 +143,21 @@ func whoAnswers(ctx context.Context, before map[fsm.CollectorID]time.Time, table
 		if at, answered := before[id]; answered {
 			now[id] = at
 		}
-		if connect(ctx, c, answerTime) == nil {
+		if connect(ctx, c, probeLoopTimeout) == nil {
 			now[id] = time.Now()
 		}
 	}
 	return now
 }
 
-// answerLoop periodically probes the collectors without an interval.
-func (m *member) answerLoop() {
+// probeLoop periodically probes the collectors without an interval.
+func (m *member) probeLoop() {
 	var answered map[fsm.CollectorID]time.Time
 	for {
-		if sleep(m.ctx, answerEvery); m.ctx.Err() != nil {
+		if sleep(m.ctx, probeInterval); m.ctx.Err() != nil {
 			return
 		}
-		answered = whoAnswers(m.ctx, answered, m.peer.FSM().View().Table, m.peer.FSM().Beats())
-		m.answered.Store(answered)
+		answered = probeReachable(m.ctx, answered, m.peer.FSM().View().Table, m.peer.FSM().Beats())
+		m.lastReached.Store(answered)
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// watched is a heartbeatWatch and the heartbeats that it sees, on a clock of its own.
-type watched struct {
+// watchFixture is a heartbeatWatch and the heartbeats that it sees, on a clock of its own.
+type watchFixture struct {
 	t     *testing.T
 	w     heartbeatWatch
 	now   time.Time
@@ -23,17 +23,17 @@ type watched struct {
 
 // beat has collectors send a heartbeat, which is due every second. Their time is the
 // leader's, whose clock is skewed.
-func (w *watched) beat(skew time.Duration, ids ...fsm.CollectorID) {
+func (w *watchFixture) beat(skew time.Duration, ids ...fsm.CollectorID) {
 	for _, id := range ids {
 		w.beats[id] = fsm.Beat{Last: w.now.Add(skew), Every: time.Second}
 	}
 }
 
 // after lets time go by and checks who is absent then.
-func (w *watched) after(d time.Duration, term uint64, want ...fsm.CollectorID) {
+func (w *watchFixture) after(d time.Duration, term uint64, want ...fsm.CollectorID) {
 	w.t.Helper()
 	w.now = w.now.Add(d)
-	w.w.look(w.now, term, w.beats)
+	w.w.check(w.now, term, w.beats)
 	if got := slices.Sorted(maps.Keys(w.w.absent)); !slices.Equal(got, want) {
 		w.t.Errorf("absent are %v, want %v", got, want)
 	}
@@ -41,7 +41,7 @@ func (w *watched) after(d time.Duration, term uint64, want ...fsm.CollectorID) {
 
 func TestCollectorIsAbsentAfterThreeHeartbeats(t *testing.T) {
 	for _, skew := range []time.Duration{0, time.Hour, -time.Hour} {
-		w := &watched{t: t, now: time.Now(), beats: map[fsm.CollectorID]fsm.Beat{}}
+		w := &watchFixture{t: t, now: time.Now(), beats: map[fsm.CollectorID]fsm.Beat{}}
 		w.beat(skew, "a", "b")
 		w.after(0, 1)
 		w.after(2*time.Second, 1)
@@ -62,7 +62,7 @@ func TestCollectorIsAbsentAfterThreeHeartbeats(t *testing.T) {
 // Without a leader nobody's heartbeats get through, and the next one gives everybody
 // the full time; who was absent before still is.
 func TestNobodyIsAbsentForWantOfALeader(t *testing.T) {
-	w := &watched{t: t, now: time.Now(), beats: map[fsm.CollectorID]fsm.Beat{}}
+	w := &watchFixture{t: t, now: time.Now(), beats: map[fsm.CollectorID]fsm.Beat{}}
 	w.beat(0, "a", "gone")
 	w.after(0, 1)
 	w.after(2*time.Second, 1)
@@ -95,17 +95,17 @@ func TestIntervalIsMeasured(t *testing.T) {
 
 // Without an interval there is nothing to miss: only who does not answer for a day is absent.
 func TestCollectorWithoutHeartbeatsStays(t *testing.T) {
-	w := &watched{t: t, now: time.Now(), beats: map[fsm.CollectorID]fsm.Beat{}}
+	w := &watchFixture{t: t, now: time.Now(), beats: map[fsm.CollectorID]fsm.Beat{}}
 	for id, every := range map[fsm.CollectorID]time.Duration{"a": noBeat, "b": oneBeat} {
 		w.beats[id] = fsm.Beat{Last: w.now.Add(-100 * time.Hour), Every: every}
 	}
 	w.after(0, 1)
 	w.after(23*time.Hour, 1)
-	w.w.answered = map[fsm.CollectorID]time.Time{"a": w.now}
+	w.w.lastReached = map[fsm.CollectorID]time.Time{"a": w.now}
 	w.after(2*time.Hour, 2, "b")
 	w.after(21*time.Hour, 3, "b")
 	w.after(2*time.Hour, 3, "a", "b")
-	w.w.answered = map[fsm.CollectorID]time.Time{"b": w.now}
+	w.w.lastReached = map[fsm.CollectorID]time.Time{"b": w.now}
 	w.after(time.Second, 3, "a")
 }
 
@@ -121,7 +121,7 @@ func TestWhoAnswersIsAsked(t *testing.T) {
 	}
 	port := ln.Addr().(*net.TCPAddr).Port
 	beats := map[fsm.CollectorID]fsm.Beat{"there": {Every: noBeat}, "gone": {Every: noBeat}, "beats": {Every: time.Second}}
-	answered := whoAnswers(t.Context(), nil, tableAt(1, col("there", port), col("gone", freePort(t)), col("beats", port)), beats)
+	answered := probeReachable(t.Context(), nil, tableAt(1, col("there", port), col("gone", freePort(t)), col("beats", port)), beats)
 	if got := slices.Sorted(maps.Keys(answered)); !slices.Equal(got, []fsm.CollectorID{"there"}) {
 		t.Errorf("answers from %v", got)
 	}
@@ -145,7 +145,7 @@ func TestSilentCollectorStaysInTheTable(t *testing.T) {
 	}
 	register := func() (bool, string) {
 		for range 3 { // two heartbeats tell the interval
-			_, err := apis[0].Register(t.Context(), httpapi.OriginalRegistration{Cluster: "c", ID: "guest", Address: "127.0.0.1", Port: 9})
+			_, err := apis[0].Register(t.Context(), httpapi.LegacyRegistration{Cluster: "c", ID: "guest", Address: "127.0.0.1", Port: 9})
 			if err != nil {
 				return false, fmt.Sprint(err)
 			}
@@ -157,7 +157,7 @@ func TestSilentCollectorStaysInTheTable(t *testing.T) {
 		for i, c := range apis {
 			eventually(t, fmt.Sprint(what, " at ", i), func() (bool, string) {
 				table, err := c.Clusters(t.Context(), 0, 0)
-				old, err2 := c.OriginalClusters(t.Context())
+				old, err2 := c.LegacyClusters(t.Context())
 				state := fmt.Sprintf("%+v %+v %v %v", table, old, err, err2)
 				ms := table.Clusters["c"].Collectors
 				_, named := old["c"]

@@ -54,7 +54,7 @@ func (n *Network) DeleteCluster(ctx context.Context, name string) error {
 
 // PutCollector implements httpapi.Network.
 func (n *Network) PutCollector(ctx context.Context, cluster, id string, reg httpapi.Registration) (httpapi.Registered, error) {
-	reg.Token = n.shownToken(ctx, reg)
+	reg.Token = n.presentedToken(ctx, reg)
 	body := fsm.CollectorPut{
 		ID: fsm.CollectorID(id), Cluster: fsm.ClusterName(cluster), Node: reg.Node, Address: reg.Address, Port: reg.Port,
 		SkipPorts: reg.SkipPorts, PortStart: reg.PortStart, External: reg.External, Token: reg.Token,
@@ -69,7 +69,7 @@ func (n *Network) PutCollector(ctx context.Context, cluster, id string, reg http
 	if err := n.checkNode(ctx, body); err != nil {
 		return httpapi.Registered{}, err
 	}
-	if err := n.replaceUnproved(ctx, body); err != nil {
+	if err := n.replaceTokenless(ctx, body); err != nil {
 		return httpapi.Registered{}, err
 	}
 	return n.register(ctx, body, func(ctx context.Context, c *httpapi.Client) (httpapi.Registered, error) {
@@ -122,11 +122,11 @@ func (n *Network) checkCluster(b fsm.CollectorPut) error {
 		httpapi.ErrConflict, b.ID, old.HostPort(), old.Cluster)
 }
 
-// replaceUnproved deletes the collector that a client node had before its first token, if the
+// replaceTokenless deletes the collector that a client node had before its first token, if the
 // leader is too old to hand it over.
-func (n *Network) replaceUnproved(ctx context.Context, b fsm.CollectorPut) error {
+func (n *Network) replaceTokenless(ctx context.Context, b fsm.CollectorPut) error {
 	m, _ := n.parts()
-	if m == nil || httpapi.Forwarded(ctx) || !keyring.IsClient(b.Node) || m.ledByOld(fsm.LevelHandover) == nil {
+	if m == nil || httpapi.Forwarded(ctx) || !keyring.IsClient(b.Node) || m.checkLeaderLevel(fsm.LevelHandover) == nil {
 		return nil
 	}
 	table, _ := n.tables.get()
@@ -168,16 +168,16 @@ func (n *Network) DeleteCollector(ctx context.Context, cluster, id string) error
 	return err
 }
 
-// makeRoom implements registry. A member removes nothing itself, because the leader removes a dead
+// freeID implements registry. A member removes nothing itself, because the leader removes a dead
 // member and its collectors when another member has its name. A holder with a different name has
 // been renamed, and keeps its ids.
-func (n *Network) makeRoom(_ context.Context, has config.Collector) (kept bool, err error) {
+func (n *Network) freeID(_ context.Context, current config.Collector) (kept bool, err error) {
 	m, err := n.asMember()
 	if err != nil {
 		return false, err
 	}
 	table, _ := n.tables.get()
-	holder, listed := table.Collector(has.ID)
+	holder, listed := table.Collector(current.ID)
 	return listed && slices.ContainsFunc(m.members().Members, func(one httpapi.Member) bool {
 		return one.NodeID == holder.Node && one.Name != "" && !strings.EqualFold(one.Name, n.cfg.Name)
 	}), nil
@@ -225,7 +225,7 @@ func (n *Network) SaveSnapshot(ctx context.Context, w io.Writer) error {
 		return apiError(m.peer.Save(ctx, w))
 	}
 	c, err := m.leaderClient()
-	if errors.Is(err, errNobodyLeads) {
+	if errors.Is(err, errNoLeader) {
 		return m.noLeader(ctx, err)
 	}
 	if err != nil {
@@ -285,8 +285,8 @@ func (n *Network) Confirm(ctx context.Context) error {
 	return nil
 }
 
-// ask sends a bootstrap probe to the node whose admin API is at http.
-func (m *member) ask(ctx context.Context, http string, q voters.Query) (voters.Answer, error) {
+// queryBootstrap sends a bootstrap probe to the node whose admin API is at http.
+func (m *member) queryBootstrap(ctx context.Context, http string, q voters.Query) (voters.Answer, error) {
 	c, err := m.clients.get(http)
 	if err != nil {
 		return voters.Answer{}, err

@@ -12,7 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-func (f *three) testRegistrations(t *testing.T) {
+func (f *threeNodes) testRegistrations(t *testing.T) {
 	ctx := t.Context()
 	n3 := f.nodes[2].Status().NodeID
 	external := func(address string, port int) httpapi.Registration {
@@ -20,10 +20,10 @@ func (f *three) testRegistrations(t *testing.T) {
 	}
 	for i, c := range f.clients {
 		id := fmt.Sprint("ext", i)
-		put := func(cluster, id string, reg httpapi.Registration, want error, words string) {
+		put := func(cluster, id string, reg httpapi.Registration, want error, text string) {
 			t.Helper()
 			_, err := c.PutCollector(ctx, cluster, id, reg)
-			if !errors.Is(err, want) || err != nil && !strings.Contains(err.Error(), words) {
+			if !errors.Is(err, want) || err != nil && !strings.Contains(err.Error(), text) {
 				t.Errorf("through node %d: %s/%s %+v: %v, want %v", i, cluster, id, reg, err, want)
 			}
 		}
@@ -65,7 +65,7 @@ func (f *three) testRegistrations(t *testing.T) {
 	}
 }
 
-func (f *three) testIndexOfChanges(t *testing.T) {
+func (f *threeNodes) testIndexOfChanges(t *testing.T) {
 	for i, n := range f.nodes {
 		for _, method := range []string{http.MethodPut, http.MethodDelete} {
 			req, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.Addr()+"/v1/clusters/indexed", strings.NewReader(`{"mode":"one"}`))
@@ -84,8 +84,8 @@ func (f *three) testIndexOfChanges(t *testing.T) {
 			for _, other := range f.nodes {
 				eventually(t, "the change is there with its index", func() (bool, string) {
 					table := other.now()
-					_, there := table.Clusters["indexed"]
-					return table.Index >= index && there == (method == http.MethodPut), fmt.Sprintf("%+v, want index %d", table, index)
+					_, present := table.Clusters["indexed"]
+					return table.Index >= index && present == (method == http.MethodPut), fmt.Sprintf("%+v, want index %d", table, index)
 				})
 			}
 		}

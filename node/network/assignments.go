@@ -11,9 +11,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
-// assigned is the id and port of one collector. They are stored so that the collector keeps
+// assignment is the id and port of one collector. They are stored so that the collector keeps
 // them after a restart, even while no other node is reachable.
-type assigned struct {
+type assignment struct {
 	ID   fsm.CollectorID `json:"id"`
 	Port int             `json:"port"`
 	// Former is the id under which the network still lists the inbox after the configuration
@@ -24,7 +24,7 @@ type assigned struct {
 // assignments is collectors.json, by the path of the inbox. Every write replaces the whole file, so
 // concurrent changes share one write. Safe for concurrent use.
 type assignments struct {
-	*datadir.Index[assigned]
+	*datadir.Index[assignment]
 	writing sync.Mutex // held during a write; taken before mu
 
 	mu   sync.Mutex
@@ -32,15 +32,15 @@ type assignments struct {
 }
 
 type assignmentBatch struct {
-	entries map[string]assigned
+	entries map[string]assignment
 	written bool  // guarded by writing
 	err     error // guarded by writing
 }
 
-// openAssigned reads the assignments of an earlier run. A damaged file is an error, because new
+// openAssignments reads the assignments of an earlier run. A damaged file is an error, because new
 // ids would cut the inboxes off from their queues.
-func openAssigned(dir string) (*assignments, error) {
-	given, err := datadir.OpenIndex[assigned](filepath.Join(dir, datadir.CollectorsFile), "collectors")
+func openAssignments(dir string) (*assignments, error) {
+	given, err := datadir.OpenIndex[assignment](filepath.Join(dir, datadir.CollectorsFile), "collectors")
 	if err != nil {
 		return nil, fmt.Errorf("%w; restore the file, or set id and port for every collector in the configuration and remove the file", err)
 	}
@@ -53,13 +53,13 @@ func openAssigned(dir string) (*assignments, error) {
 }
 
 // set stores the assignment of an inbox durably.
-func (s *assignments) set(inbox string, a assigned) error {
+func (s *assignments) set(inbox string, a assignment) error {
 	if s.Get(inbox) == a {
 		return nil
 	}
 	s.mu.Lock()
 	if s.next == nil {
-		s.next = &assignmentBatch{entries: map[string]assigned{}}
+		s.next = &assignmentBatch{entries: map[string]assignment{}}
 	}
 	batch := s.next
 	batch.entries[inbox] = a
@@ -79,26 +79,26 @@ func (s *assignments) set(inbox string, a assigned) error {
 // assignIDs stores the ids of collectors in one write. Configured ids come first, because they
 // may be taken from another inbox.
 func (s *assignments) assignIDs(registrars ...*registrar) error {
-	return s.Change(func(all map[string]assigned) {
+	return s.Change(func(all map[string]assignment) {
 		for _, configured := range []bool{true, false} {
 			for _, r := range registrars {
-				next := r.assignment(all[r.cfg.Spool])
+				next := r.initialAssignment(all[r.cfg.Spool])
 				if (r.cfg.ID != "") != configured || next == all[r.cfg.Spool] {
 					continue
 				}
 				// An inbox that had this id gets another one if it comes back.
-				maps.DeleteFunc(all, func(_ string, other assigned) bool { return other.ID == next.ID })
+				maps.DeleteFunc(all, func(_ string, other assignment) bool { return other.ID == next.ID })
 				all[r.cfg.Spool] = next
 			}
 		}
 	})
 }
 
-// assignment returns what the collector starts with, given what was stored for its inbox.
-func (r *registrar) assignment(stored assigned) assigned {
-	next := assigned{ID: cmp.Or(r.cfg.ID, stored.ID), Port: stored.Port, Former: cmp.Or(stored.Former, stored.ID)}
+// initialAssignment returns what the collector starts with, given what was stored for its inbox.
+func (r *registrar) initialAssignment(stored assignment) assignment {
+	next := assignment{ID: cmp.Or(r.cfg.ID, stored.ID), Port: stored.Port, Former: cmp.Or(stored.Former, stored.ID)}
 	if next.ID == "" {
-		next.ID = r.lastingID()
+		next.ID = r.deriveID()
 	}
 	if next.Former == next.ID {
 		next.Former = ""

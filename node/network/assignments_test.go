@@ -21,7 +21,7 @@ func TestIDsOfAllCollectorsAreStoredAtOnce(t *testing.T) {
 	}
 	n, dir := networkOf(), t.TempDir()
 	n.cfg, n.id, n.host = cfg, id, &testNode{}
-	if n.given, err = openAssigned(dir); err != nil {
+	if n.assignments, err = openAssignments(dir); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.assignIDs(); err != nil {
@@ -42,7 +42,7 @@ func TestIDsOfAllCollectorsAreStoredAtOnce(t *testing.T) {
 func TestConcurrentAssignmentsShareAWrite(t *testing.T) {
 	const count = 50
 	dir := t.TempDir()
-	s, err := openAssigned(dir)
+	s, err := openAssignments(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +50,7 @@ func TestConcurrentAssignmentsShareAWrite(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range count {
 		wg.Go(func() {
-			if err := s.set(fmt.Sprint("/in", i), assigned{ID: fsm.CollectorID(fmt.Sprint("c", i)), Port: 1 + i}); err != nil {
+			if err := s.set(fmt.Sprint("/in", i), assignment{ID: fsm.CollectorID(fmt.Sprint("c", i)), Port: 1 + i}); err != nil {
 				t.Error(err)
 			}
 		})
@@ -64,7 +64,7 @@ func TestConcurrentAssignmentsShareAWrite(t *testing.T) {
 	}
 	s.writing.Unlock()
 	wg.Wait()
-	if again, err := openAssigned(dir); err != nil || len(again.All()) != count {
+	if again, err := openAssignments(dir); err != nil || len(again.All()) != count {
 		t.Errorf("stored: %v, %v", again, err)
 	}
 }

@@ -22,26 +22,26 @@ import (
 // registers its collectors over HTTP, using the configured servers. A server is a member, a load
 // balancer in front of members, or a legacy network server.
 type client struct {
-	self
+	deps
 	follower *follower
 	stop     context.CancelFunc
 	wg       sync.WaitGroup
 
 	missing map[fsm.CollectorID]time.Time // when the legacy server stopped listing each collector; owned by the follower
-	leftOut []string                      // unusable entries of the legacy server's table; owned by the follower
+	ignored []string                      // unusable entries of the legacy server's table; owned by the follower
 
-	mu       sync.Mutex
-	original map[string]bool // servers that speak only the legacy protocol
-	answered string          // the server that responded last
+	mu         sync.Mutex
+	legacy     map[string]bool // servers that speak only the legacy protocol
+	lastServer string          // the server that responded last
 }
 
 // openClient starts to follow the table.
-func openClient(s self) *client {
+func openClient(s deps) *client {
 	ctx, stop := context.WithCancel(context.Background())
 	s.log = s.log.With("component", "network")
-	c := &client{self: s, stop: stop, original: map[string]bool{}, missing: map[fsm.CollectorID]time.Time{}}
-	c.follower = newFollower(s, c.servers, c.belongs)
-	c.follower.foreign, c.follower.ours = c.foreign, c.setOurs
+	c := &client{deps: s, stop: stop, legacy: map[string]bool{}, missing: map[fsm.CollectorID]time.Time{}}
+	c.follower = newFollower(s, c.servers, c.checkNetwork)
+	c.follower.onForeign, c.follower.onNative = c.pollLegacy, c.setNative
 	c.wg.Go(func() { c.follower.follow(ctx, func() bool { return true }) })
 	return c
 }
@@ -53,9 +53,9 @@ func (c *client) close() {
 
 func (c *client) servers() []string { return slices.Clone(c.cfg.Network.Servers) }
 
-// belongs permanently adopts the first network that responds, and rejects any other. A server of
+// checkNetwork permanently adopts the first network that responds, and rejects any other. A server of
 // another network would send files to the wrong collectors.
-func (c *client) belongs(networkID string) error {
+func (c *client) checkNetwork(networkID string) error {
 	if err := c.id.Belongs(networkID); err != nil {
 		return fmt.Errorf("%w; to switch to that network, remove %s and %s from data_dir", err, datadir.IdentityFile, datadir.TableFile)
 	}
@@ -74,31 +74,31 @@ func (c *client) belongs(networkID string) error {
 	return c.id.Joined(networkID)
 }
 
-// foreign handles a server that does not speak this API. It polls the server as a legacy server,
-// then sleeps for the heartbeat interval or originalPoll, whichever is shorter.
+// pollLegacy handles a server that does not speak this API. It polls the server as a legacy server,
+// then sleeps for the heartbeat interval or legacyPollInterval, whichever is shorter.
 //
 // Once the node knows a network id, it rejects such servers, so that another program at the same
 // address cannot redirect files.
-func (c *client) foreign(ctx context.Context, server *httpapi.Client) error {
+func (c *client) pollLegacy(ctx context.Context, server *httpapi.Client) error {
 	if own := c.id.Get().NetworkID; own != "" {
 		return fmt.Errorf("%s: %w; this node belongs to network %s; to switch to another network, remove %s and %s from data_dir",
 			server.Addr(), httpapi.ErrForeign, own, datadir.IdentityFile, datadir.TableFile)
 	}
-	asking, cancel := context.WithTimeout(ctx, followAnswer)
+	asking, cancel := context.WithTimeout(ctx, followResponseTime)
 	defer cancel()
-	clusters, err := server.OriginalClusters(asking)
+	clusters, err := server.LegacyClusters(asking)
 	if err != nil {
 		return err
 	}
-	table, leftOut, err := clusters.Table()
+	table, ignored, err := clusters.Table()
 	if err != nil {
 		return err
 	}
-	if !slices.Equal(leftOut, c.leftOut) {
-		c.leftOut = leftOut
-		c.log.Warn("ignoring invalid entries in the table of the Node.js network server; they receive no files", "left_out", leftOut)
+	if !slices.Equal(ignored, c.ignored) {
+		c.ignored = ignored
+		c.log.Warn("ignoring invalid entries in the table of the Node.js network server; they receive no files", "left_out", ignored)
 	}
-	c.setOriginal(server.Addr())
+	c.setLegacy(server.Addr())
 	now, _ := c.tables.get()
 	c.keepMissing(table, now)
 	if table.Index = now.Index; !sameCollectors(table, now) {
@@ -106,7 +106,7 @@ func (c *client) foreign(ctx context.Context, server *httpapi.Client) error {
 		c.tables.replace(table)
 	}
 	c.follower.report("")
-	sleep(ctx, min(c.cfg.Network.Heartbeat, originalPoll))
+	sleep(ctx, min(c.cfg.Network.Heartbeat, legacyPollInterval))
 	return nil
 }
 
@@ -127,7 +127,7 @@ func (c *client) keepMissing(next, now fsm.Table) {
 		}
 	}
 	for name, was := range now.Clusters {
-		is := next.Clusters[name]
+		actual := next.Clusters[name]
 		for _, m := range was.Collectors {
 			if known[m.ID] || places[m.HostPort()] {
 				continue
@@ -138,36 +138,36 @@ func (c *client) keepMissing(next, now fsm.Table) {
 				c.missing[m.ID] = since
 			}
 			if time.Since(since) < missingBeats*c.cfg.Network.Heartbeat {
-				is.Collectors = append(is.Collectors, m)
+				actual.Collectors = append(actual.Collectors, m)
 			} else {
 				delete(c.missing, m.ID)
 			}
 		}
-		if len(is.Collectors) > len(next.Clusters[name].Collectors) {
-			is.Name, is.Mode, is.FailoverAfter = name, fsm.ModeAll, fsm.DefaultFailoverAfter
-			fsm.SortCollectors(is.Collectors)
-			next.Clusters[name] = is
+		if len(actual.Collectors) > len(next.Clusters[name].Collectors) {
+			actual.Name, actual.Mode, actual.FailoverAfter = name, fsm.ModeAll, fsm.DefaultFailoverAfter
+			fsm.SortCollectors(actual.Collectors)
+			next.Clusters[name] = actual
 		}
 	}
 }
 
-// originalPoll is the longest interval between polls of a legacy server, which has no long poll.
-const originalPoll = 5 * time.Second
+// legacyPollInterval is the longest interval between polls of a legacy server, which has no long poll.
+const legacyPollInterval = 5 * time.Second
 
-func (c *client) setOriginal(addr string) {
+func (c *client) setLegacy(addr string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.original[addr] {
-		c.original[addr] = true
+	if !c.legacy[addr] {
+		c.legacy[addr] = true
 		c.log.Info("server uses the protocol of bucket-relay for Node.js", "server", addr)
 	}
 }
 
-// setOurs records that a server speaks this API, even if it was a legacy server before.
-func (c *client) setOurs(addr string) {
+// setNative records that a server speaks this API, even if it was a legacy server before.
+func (c *client) setNative(addr string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.original, addr)
+	delete(c.legacy, addr)
 }
 
 // sameCollectors reports whether two tables have the same clusters and collectors. It ignores the
@@ -179,9 +179,9 @@ func sameCollectors(a, b fsm.Table) bool {
 // PutCollector implements registry. It uses the first server that responds.
 func (c *client) PutCollector(ctx context.Context, cluster, id string, reg httpapi.Registration) (httpapi.Registered, error) {
 	var out httpapi.Registered
-	err := c.anyServer(ctx, func(ctx context.Context, server *httpapi.Client, original bool) (err error) {
-		if original {
-			out, err = server.Register(ctx, httpapi.OriginalRegistration{Cluster: cluster, ID: id, Address: reg.Address, Port: reg.Port})
+	err := c.anyServer(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) (err error) {
+		if legacy {
+			out, err = server.Register(ctx, httpapi.LegacyRegistration{Cluster: cluster, ID: id, Address: reg.Address, Port: reg.Port})
 			out.Index = 0 // a legacy server has no index; the next poll shows the change
 			return err
 		}
@@ -196,26 +196,26 @@ func (c *client) PutCollector(ctx context.Context, cluster, id string, reg httpa
 	return out, err
 }
 
-// makeRoom implements registry. An absent collector stays in the table, and may hold the id that
-// this node used before it lost its data directory, so makeRoom deletes it. A live holder whose
+// freeID implements registry. An absent collector stays in the table, and may hold the id that
+// this node used before it lost its data directory, so freeID deletes it. A live holder whose
 // port is in use on this machine belongs to another local node of the same name, and is kept.
-func (c *client) makeRoom(ctx context.Context, has config.Collector) (kept bool, err error) {
-	err = c.anyServer(ctx, func(ctx context.Context, server *httpapi.Client, original bool) error {
-		if original {
+func (c *client) freeID(ctx context.Context, current config.Collector) (kept bool, err error) {
+	err = c.anyServer(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
+		if legacy {
 			return nil
 		}
 		doc, err := server.Clusters(ctx, 0, 0)
 		if err != nil {
 			return err
 		}
-		for _, one := range doc.Clusters[string(has.Cluster)].Collectors {
-			if one.ID != string(has.ID) || !one.External {
+		for _, one := range doc.Clusters[string(current.Cluster)].Collectors {
+			if one.ID != string(current.ID) || !one.External {
 				continue
 			}
 			if !one.Alive {
-				return server.DeleteCollector(ctx, string(has.Cluster), one.ID)
+				return server.DeleteCollector(ctx, string(current.Cluster), one.ID)
 			}
-			kept = one.Port != has.Port && isTaken(ctx, net.JoinHostPort(one.Address, strconv.Itoa(one.Port)))
+			kept = one.Port != current.Port && isTaken(ctx, net.JoinHostPort(one.Address, strconv.Itoa(one.Port)))
 		}
 		return nil
 	})
@@ -236,11 +236,11 @@ func (c *client) unregister(ctx context.Context, all []*registrar) error {
 	var errs []error
 	for _, r := range all {
 		ctx, cancel := context.WithTimeout(ctx, registerTime)
-		err := c.anyServer(ctx, func(ctx context.Context, server *httpapi.Client, original bool) error {
-			if original {
-				return server.Remove(ctx, string(r.has.ID))
+		err := c.anyServer(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
+			if legacy {
+				return server.Remove(ctx, string(r.effective.ID))
 			}
-			return server.DeleteCollector(ctx, string(r.cfg.Cluster), string(r.has.ID))
+			return server.DeleteCollector(ctx, string(r.cfg.Cluster), string(r.effective.ID))
 		})
 		cancel()
 		if !errors.Is(err, httpapi.ErrNotFound) {
@@ -264,19 +264,19 @@ func (n *Network) AtServer(ctx context.Context, do func(context.Context, *httpap
 
 // anyServer calls do with the server that responded last, then with the others, until a call
 // succeeds. An explicit rejection ends the attempts, because the other servers would repeat it.
-func (c *client) anyServer(ctx context.Context, do func(ctx context.Context, server *httpapi.Client, original bool) error) error {
+func (c *client) anyServer(ctx context.Context, do func(ctx context.Context, server *httpapi.Client, legacy bool) error) error {
 	var errs []error
 	servers := c.ordered()
 	for i, addr := range servers {
 		err := c.atServer(ctx, addr, len(servers)-i, do)
 		if err == nil {
 			c.mu.Lock()
-			c.answered = addr
+			c.lastServer = addr
 			c.mu.Unlock()
 			return nil
 		}
 		errs = append(errs, err)
-		if ctx.Err() != nil || !worthAnotherServer(err) {
+		if ctx.Err() != nil || !shouldTryNextServer(err) {
 			break
 		}
 	}
@@ -286,7 +286,7 @@ func (c *client) anyServer(ctx context.Context, do func(ctx context.Context, ser
 // atServer calls do with one server. It divides the time until ctx's deadline among the remaining
 // servers, so that an unresponsive server cannot use all of it.
 func (c *client) atServer(ctx context.Context, addr string, left int,
-	do func(ctx context.Context, server *httpapi.Client, original bool) error) error {
+	do func(ctx context.Context, server *httpapi.Client, legacy bool) error) error {
 	server, err := c.clients.get(addr)
 	if err != nil {
 		return err
@@ -297,9 +297,9 @@ func (c *client) atServer(ctx context.Context, addr string, left int,
 		defer cancel()
 	}
 	c.mu.Lock()
-	original := c.original[server.Addr()]
+	legacy := c.legacy[server.Addr()]
 	c.mu.Unlock()
-	return do(ctx, server, original)
+	return do(ctx, server, legacy)
 }
 
 // ordered returns the servers, starting with the server that responded last.
@@ -307,13 +307,13 @@ func (c *client) ordered() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	out := c.servers()
-	if i := slices.Index(out, c.answered); i > 0 {
+	if i := slices.Index(out, c.lastServer); i > 0 {
 		out[0], out[i] = out[i], out[0]
 	}
 	return out
 }
 
-func worthAnotherServer(err error) bool {
+func shouldTryNextServer(err error) bool {
 	p, refused := errors.AsType[*httpapi.Problem](err)
 	return !refused || p.Status >= 500 || p.Status == 404
 }

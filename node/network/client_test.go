@@ -35,7 +35,7 @@ func clientOf(t *testing.T, servers ...*fakeServer) *client {
 		cfg.Network.Servers = append(cfg.Network.Servers, s.url)
 	}
 	log := slog.New(slog.DiscardHandler)
-	c := openClient(self{cfg: cfg, host: &testNode{t: t}, id: id, tables: openTableStore(dir, log), log: log, clients: newClientPool(httpapi.Access{})})
+	c := openClient(deps{cfg: cfg, host: &testNode{t: t}, id: id, tables: openTableStore(dir, log), log: log, clients: newClientPool(httpapi.Access{})})
 	t.Cleanup(c.clients.close)
 	t.Cleanup(c.close)
 	return c
@@ -61,7 +61,7 @@ func TestClientFollowsAndRegistersAtAnotherServerWhenOneDies(t *testing.T) {
 	t.Parallel()
 	a, b := newFakeServer(t, "ours", 7), newFakeServer(t, "ours", 7)
 	got := make(chan string, 10)
-	a.answer, b.answer = registrations(got), registrations(got)
+	a.handler, b.handler = registrations(got), registrations(got)
 	c := clientOf(t, a, b)
 	awaitIndex(t, c.tables, 7)
 	for range 2 {
@@ -83,7 +83,7 @@ func TestClientFollowsAndRegistersAtAnotherServerWhenOneDies(t *testing.T) {
 	if first := c.ordered()[0]; first != b.url {
 		t.Errorf("it would ask %s first, which is dead", first)
 	}
-	if err := c.unregister(t.Context(), []*registrar{{cfg: config.Collector{Cluster: "c"}, has: config.Collector{ID: "c1"}}}); err != nil {
+	if err := c.unregister(t.Context(), []*registrar{{cfg: config.Collector{Cluster: "c"}, effective: config.Collector{ID: "c1"}}}); err != nil {
 		t.Error(err)
 	}
 }
@@ -94,7 +94,7 @@ func TestClientRegistersBesideASilentServer(t *testing.T) {
 	t.Parallel()
 	silent, good := newFakeServer(t, "ours", 7), newFakeServer(t, "ours", 7)
 	got := make(chan string, 10)
-	silent.answer, good.answer = silence, registrations(got)
+	silent.handler, good.handler = silence, registrations(got)
 	c := clientOf(t, silent, good)
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
 	defer cancel()
@@ -115,7 +115,7 @@ func TestClientEndsAtARefusal(t *testing.T) {
 		_, _ = w.Write([]byte(`{"type":"about:blank","title":"T","status":409,"code":"conflict","detail":"is another's"}`))
 		return true
 	}
-	a.answer, b.answer = refuse, refuse
+	a.handler, b.handler = refuse, refuse
 	c := clientOf(t, a, b)
 	if _, err := c.PutCollector(t.Context(), "c", "c1", httpapi.Registration{}); !errors.Is(err, httpapi.ErrConflict) {
 		t.Error(err)
@@ -135,19 +135,19 @@ func TestClientStaysInTheNetworkThatAnsweredFirst(t *testing.T) {
 	}
 	ours.set(func(f *fakeServer) { f.network, f.table = "theirs", tableAt(100) })
 	c.close()
-	again := openClient(c.self)
+	again := openClient(c.deps)
 	defer again.close()
 	eventually(t, "it says so", func() (bool, string) {
-		why := again.follower.status()
-		return strings.Contains(why, "of another network (theirs)") && strings.Contains(why, datadir.IdentityFile), why
+		reason := again.follower.status()
+		return strings.Contains(reason, "of another network (theirs)") && strings.Contains(reason, datadir.IdentityFile), reason
 	})
 	if again.tables.index() != 7 {
 		t.Error("it took the table of another network")
 	}
 }
 
-// original answers as the original's network server does.
-func original(got chan<- string, clusters string) func(w http.ResponseWriter, r *http.Request) bool {
+// legacyHandler answers as the original's network server does.
+func legacyHandler(got chan<- string, clusters string) func(w http.ResponseWriter, r *http.Request) bool {
 	return func(w http.ResponseWriter, r *http.Request) bool {
 		switch r.URL.Path {
 		case "/clusters":
@@ -170,7 +170,7 @@ func TestClientOfTheOriginalsServer(t *testing.T) {
 	server := newFakeServer(t, "", 0)
 	got := make(chan string, 10)
 	const first = `{"c":{"i":{"address":"127.0.0.1","port":"10100"}}}`
-	server.answer = original(got, first)
+	server.handler = legacyHandler(got, first)
 	c := clientOf(t, server)
 	awaitIndex(t, c.tables, 1)
 	eventually(t, "no complaint", func() (bool, string) { return c.follower.status() == "", c.follower.status() })
@@ -178,7 +178,7 @@ func TestClientOfTheOriginalsServer(t *testing.T) {
 	if err != nil || r != (httpapi.Registered{ID: "c1", Port: 10101}) {
 		t.Errorf("%+v %v", r, err)
 	}
-	if err := c.unregister(t.Context(), []*registrar{{cfg: config.Collector{Cluster: "c"}, has: config.Collector{ID: "c1"}}}); err != nil {
+	if err := c.unregister(t.Context(), []*registrar{{cfg: config.Collector{Cluster: "c"}, effective: config.Collector{ID: "c1"}}}); err != nil {
 		t.Error(err)
 	}
 	if a, b := <-got, <-got; a != "/register?address=127.0.0.1&cluster=c&id=c1&port=10101" || b != "/remove?id=c1" {
@@ -189,7 +189,7 @@ func TestClientOfTheOriginalsServer(t *testing.T) {
 	if c.tables.index() != 1 {
 		t.Error("a table that is the same counts as a new one")
 	}
-	server.set(func(f *fakeServer) { f.answer = original(got, `{"c":{}}`) })
+	server.set(func(f *fakeServer) { f.handler = legacyHandler(got, `{"c":{}}`) })
 	awaitIndex(t, c.tables, 2)
 }
 
@@ -200,7 +200,7 @@ func TestClientKeepsWhatTheOriginalForgot(t *testing.T) {
 	col := func(id string, port int) fsm.Collector {
 		return fsm.Collector{ID: fsm.CollectorID(id), Cluster: "c", Address: "h", Port: port, State: fsm.StateActive, External: true}
 	}
-	c := &client{self: self{cfg: config.Config{Network: config.Network{Heartbeat: time.Second}}}, missing: map[fsm.CollectorID]time.Time{}}
+	c := &client{deps: deps{cfg: config.Config{Network: config.Network{Heartbeat: time.Second}}}, missing: map[fsm.CollectorID]time.Time{}}
 	synctest.Test(t, func(t *testing.T) {
 		now := tableAt(5, col("a", 1), col("b", 2))
 		seen := func(next fsm.Table, want ...string) {
@@ -234,7 +234,7 @@ func TestClientKeepsWhatTheOriginalForgot(t *testing.T) {
 func TestClientTakesNothingFromWhatIsNoNetwork(t *testing.T) {
 	t.Parallel()
 	for name, set := range map[string]func(f *fakeServer){
-		"the original's server": func(f *fakeServer) { f.answer = original(nil, `{}`) },
+		"the original's server": func(f *fakeServer) { f.handler = legacyHandler(nil, `{}`) },
 		"a static node":         func(f *fakeServer) { f.network, f.table = "", tableAt(100) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -244,7 +244,7 @@ func TestClientTakesNothingFromWhatIsNoNetwork(t *testing.T) {
 			awaitIndex(t, c.tables, 7)
 			c.close()
 			server.set(set)
-			again := openClient(c.self)
+			again := openClient(c.deps)
 			defer again.close()
 			eventually(t, "it says so", func() (bool, string) {
 				return strings.Contains(again.follower.status(), "this node belongs to network ours"), again.follower.status()
@@ -262,11 +262,11 @@ func TestClientSeesTheOriginalReplaced(t *testing.T) {
 	t.Parallel()
 	server := newFakeServer(t, "ours", 3)
 	got := make(chan string, 10)
-	server.answer = original(got, `{"c":{}}`)
+	server.handler = legacyHandler(got, `{"c":{}}`)
 	c := clientOf(t, server)
 	c.tables.replace(tableAt(500))
 	eventually(t, "a poll", func() (bool, string) { return server.count("GET /clusters") > 0, "" })
-	server.set(func(f *fakeServer) { f.answer = registrations(got) })
+	server.set(func(f *fakeServer) { f.handler = registrations(got) })
 	awaitIndex(t, c.tables, 3)
 	if _, err := c.PutCollector(t.Context(), "c", "c1", httpapi.Registration{}); err != nil {
 		t.Fatal(err)
@@ -299,7 +299,7 @@ func TestLeaveOfAClientTakesItsCollectorsOut(t *testing.T) {
 	t.Parallel()
 	server := newFakeServer(t, "ours", 7)
 	got := make(chan string, 10)
-	server.answer = registrations(got)
+	server.handler = registrations(got)
 	dir := t.TempDir()
 	if err := os.MkdirAll(filepath.Join(dir, "in"), 0o750); err != nil {
 		t.Fatal(err)
@@ -346,10 +346,10 @@ func TestAClientKnowsWhetherThereIsALeader(t *testing.T) {
 	server := newFakeServer(t, "ours", 7)
 	var leads atomic.Bool
 	leads.Store(true)
-	server.answer = func(w http.ResponseWriter, _ *http.Request) bool {
-		has := leads.Load()
+	server.handler = func(w http.ResponseWriter, _ *http.Request) bool {
+		current := leads.Load()
 		table := httpapi.NewClusters(tableAt(7), nil)
-		table.NetworkID, table.HasLeader = "ours", &has
+		table.NetworkID, table.HasLeader = "ours", &current
 		return json.NewEncoder(w).Encode(table) == nil
 	}
 	c := clientOf(t, server)

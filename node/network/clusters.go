@@ -12,9 +12,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// clusterMaker creates the configured clusters that the network lacks. It creates a cluster before
+// clusterCreator creates the configured clusters that the network lacks. It creates a cluster before
 // registering a collector in it, because the registration would create it in mode all.
-type clusterMaker struct {
+type clusterCreator struct {
 	registry
 	want   []fsm.Cluster
 	tables *tableStore
@@ -22,11 +22,11 @@ type clusterMaker struct {
 }
 
 // PutCollector implements registry.
-func (m *clusterMaker) PutCollector(ctx context.Context, cluster, id string, reg httpapi.Registration) (httpapi.Registered, error) {
+func (m *clusterCreator) PutCollector(ctx context.Context, cluster, id string, reg httpapi.Registration) (httpapi.Registered, error) {
 	table, _ := m.tables.get()
 	for _, c := range m.want {
 		if _, known := table.Clusters[c.Name]; !known && string(c.Name) == cluster {
-			if _, err := m.make(ctx, c); err != nil {
+			if _, err := m.create(ctx, c); err != nil {
 				return httpapi.Registered{}, fmt.Errorf("create cluster %s: %w", c.Name, err)
 			}
 		}
@@ -42,14 +42,14 @@ func specOf(c fsm.Cluster) httpapi.ClusterSpec {
 	return spec
 }
 
-// make creates a cluster unless it exists, and returns the cluster's settings in the network.
-func (m *clusterMaker) make(ctx context.Context, c fsm.Cluster) (httpapi.ClusterSpec, error) {
-	is, err := m.clusterNow(ctx, c.Name)
+// create creates a cluster unless it exists, and returns the cluster's settings in the network.
+func (m *clusterCreator) create(ctx context.Context, c fsm.Cluster) (httpapi.ClusterSpec, error) {
+	actual, err := m.clusterNow(ctx, c.Name)
 	if !errors.Is(err, httpapi.ErrNotFound) {
-		return is, err
+		return actual, err
 	}
 	if err := m.PutCluster(ctx, string(c.Name), specOf(c)); err != nil {
-		return is, err
+		return actual, err
 	}
 	m.log.Info("cluster created", "cluster", c.Name, "mode", c.Mode)
 	return specOf(c), nil
@@ -57,14 +57,14 @@ func (m *clusterMaker) make(ctx context.Context, c fsm.Cluster) (httpapi.Cluster
 
 // loop creates all configured clusters, including those without a local collector, and warns about
 // existing clusters with different settings. It returns when it is done or ctx ends.
-func (m *clusterMaker) loop(ctx context.Context) {
+func (m *clusterCreator) loop(ctx context.Context) {
 	for _, c := range m.want {
 		for pause := registerPauseMin; ctx.Err() == nil; pause = min(2*pause, registerPauseMax) {
-			is, err := m.try(ctx, c)
-			if err == nil && is != specOf(c) {
-				differences, remedy := compareCluster(c, is)
+			actual, err := m.try(ctx, c)
+			if err == nil && actual != specOf(c) {
+				differences, remedy := compareCluster(c, actual)
 				m.log.Warn("cluster already exists with different settings; keeping the network's settings", "cluster", c.Name,
-					"mode", is.Mode, "configured", c.Mode, "differences", differences, "remedy", remedy)
+					"mode", actual.Mode, "configured", c.Mode, "differences", differences, "remedy", remedy)
 			}
 			if errors.Is(err, httpapi.ErrInvalid) {
 				m.log.Error("the network rejected a configured cluster", "cluster", c.Name, "err", err)
@@ -80,17 +80,17 @@ func (m *clusterMaker) loop(ctx context.Context) {
 
 // compareCluster lists the settings in which the network's cluster differs from the configured
 // one, and the command that applies the configured values.
-func compareCluster(want fsm.Cluster, is httpapi.ClusterSpec) (differences, remedy string) {
+func compareCluster(want fsm.Cluster, actual httpapi.ClusterSpec) (differences, remedy string) {
 	spec, command := specOf(want), "bucket-relay cluster set "+string(want.Name)
 	var found []string
-	add := func(setting, has, configured string) {
-		found = append(found, fmt.Sprintf("%s is %s, configured %s", setting, cmp.Or(has, "unset"), cmp.Or(configured, "unset")))
+	add := func(setting, current, configured string) {
+		found = append(found, fmt.Sprintf("%s is %s, configured %s", setting, cmp.Or(current, "unset"), cmp.Or(configured, "unset")))
 	}
-	if is.Mode != spec.Mode {
-		add("mode", string(is.Mode), string(spec.Mode))
+	if actual.Mode != spec.Mode {
+		add("mode", string(actual.Mode), string(spec.Mode))
 	}
-	if is.Key != spec.Key {
-		add("key", is.Key, spec.Key)
+	if actual.Key != spec.Key {
+		add("key", actual.Key, spec.Key)
 	}
 	if len(found) > 0 {
 		command += " --mode " + string(spec.Mode)
@@ -98,21 +98,21 @@ func compareCluster(want fsm.Cluster, is httpapi.ClusterSpec) (differences, reme
 			command += " --key '" + strings.ReplaceAll(spec.Key, "'", `'\''`) + "'"
 		}
 	}
-	if is.FailoverAfter != spec.FailoverAfter {
-		has, configured := is.FailoverAfter, fsm.FormatFailover(want.FailoverAfter)
-		if has == fsm.FailoverNever.String() {
-			has = fsm.NeverText
+	if actual.FailoverAfter != spec.FailoverAfter {
+		current, configured := actual.FailoverAfter, fsm.FormatFailover(want.FailoverAfter)
+		if current == fsm.FailoverNever.String() {
+			current = fsm.NeverText
 		}
-		add("failover_after", has, configured)
+		add("failover_after", current, configured)
 		command += " --failover-after " + configured
 	}
 	return strings.Join(found, "; "), "the configuration only creates clusters; to apply it, run `" + command + "`"
 }
 
-func (m *clusterMaker) try(ctx context.Context, c fsm.Cluster) (httpapi.ClusterSpec, error) {
+func (m *clusterCreator) try(ctx context.Context, c fsm.Cluster) (httpapi.ClusterSpec, error) {
 	ctx, cancel := context.WithTimeout(ctx, registerTime)
 	defer cancel()
-	return m.make(ctx, c)
+	return m.create(ctx, c)
 }
 
 // clusterNow implements registry.
@@ -133,8 +133,8 @@ func (n *Network) clusterNow(ctx context.Context, name fsm.ClusterName) (httpapi
 func (c *client) clusterNow(ctx context.Context, name fsm.ClusterName) (httpapi.ClusterSpec, error) {
 	var spec httpapi.ClusterSpec
 	known := false
-	err := c.anyServer(ctx, func(ctx context.Context, server *httpapi.Client, original bool) error {
-		if known = original; original {
+	err := c.anyServer(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
+		if known = legacy; legacy {
 			spec = httpapi.ClusterSpec{Mode: fsm.ModeAll, FailoverAfter: fsm.DefaultFailoverAfter.String()}
 			return nil
 		}
@@ -142,9 +142,9 @@ func (c *client) clusterNow(ctx context.Context, name fsm.ClusterName) (httpapi.
 		if err != nil {
 			return err
 		}
-		var is httpapi.Cluster
-		is, known = table.Clusters[string(name)]
-		spec = httpapi.ClusterSpec{Mode: is.Mode, Key: is.Key, FailoverAfter: is.FailoverAfter}
+		var actual httpapi.Cluster
+		actual, known = table.Clusters[string(name)]
+		spec = httpapi.ClusterSpec{Mode: actual.Mode, Key: actual.Key, FailoverAfter: actual.FailoverAfter}
 		return nil
 	})
 	if err == nil && !known {

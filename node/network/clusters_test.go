@@ -12,8 +12,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// modes waits until a node's table has these clusters, and each with its collectors.
-func modes(t *testing.T, n *testNode, want map[fsm.ClusterName]string) {
+// awaitClusters waits until a node's table has these clusters, and each with its collectors.
+func awaitClusters(t *testing.T, n *testNode, want map[fsm.ClusterName]string) {
 	t.Helper()
 	eventually(t, "the clusters", func() (bool, string) {
 		got := map[fsm.ClusterName]string{}
@@ -47,7 +47,7 @@ clusters: { orders: { mode: one }, events: { mode: key, key: '^(a)' } }
 collectors: [ { cluster: orders, spool: DIR/in } ]
 `)
 	n := mustOpen(t, mustLoadFile(t, file))
-	modes(t, n, map[fsm.ClusterName]string{"orders": "one  1", "events": "key ^(a) 0"})
+	awaitClusters(t, n, map[fsm.ClusterName]string{"orders": "one  1", "events": "key ^(a) 0"})
 	if err := n.PutCluster(t.Context(), "orders", httpapi.ClusterSpec{Mode: fsm.ModeAll}); err != nil {
 		t.Fatal(err)
 	}
@@ -58,9 +58,9 @@ collectors: [ { cluster: orders, spool: DIR/in } ]
 	var log nodetest.Log
 	n = mustOpen(t, mustLoadFile(t, file), slog.New(slog.NewTextHandler(&log, nil)))
 	eventually(t, "a word on the other mode", func() (bool, string) { return log.Has("already exists with different settings"), "" })
-	modes(t, n, map[fsm.ClusterName]string{"orders": "all  1", "events": "key ^(a) 0"})
+	awaitClusters(t, n, map[fsm.ClusterName]string{"orders": "all  1", "events": "key ^(a) 0"})
 
-	long := &clusterMaker{registry: n, log: n.log, want: []fsm.Cluster{
+	long := &clusterCreator{registry: n, log: n.log, want: []fsm.Cluster{
 		{Name: "long", Mode: fsm.ModeKey, Key: regexp.MustCompile(strings.Repeat("x", 2000))},
 	}}
 	if long.loop(t.Context()); !log.Has("rejected a configured cluster") {
@@ -71,5 +71,5 @@ collectors: [ { cluster: orders, spool: DIR/in } ]
 clusters: { orders: { mode: one }, more: { mode: one } }
 collectors: [ { cluster: more, spool: DIR/in } ]
 `)))
-	modes(t, client, map[fsm.ClusterName]string{"orders": "all  1", "events": "key ^(a) 0", "more": "one  1"})
+	awaitClusters(t, client, map[fsm.ClusterName]string{"orders": "all  1", "events": "key ^(a) 0", "more": "one  1"})
 }

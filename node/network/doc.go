@@ -11,7 +11,7 @@
 // data directory.
 //
 // For a member, member.go opens raft and gossip, member_loops.go propagates their state, leader.go
-// forwards writes to the leader, and api.go and report.go serve the admin API.
+// forwards writes to the leader, and api.go and health.go serve the admin API.
 //
 // handover.go passes a collector to its successor, and faults.go finds conditions that need an
 // operator. legacy.go serves the collectors of bucket-relay for Node.js, which comments call legacy

@@ -21,14 +21,14 @@ type fakeServer struct {
 	t   *testing.T
 	url string
 
-	mu      sync.Mutex
-	network string
-	table   fsm.Table
-	asked   []string // "METHOD /path"
-	answer  func(w http.ResponseWriter, r *http.Request) bool
-	changed chan struct{} // closed and replaced by set
-	done    chan struct{} // closed by close
-	close   func()
+	mu       sync.Mutex
+	network  string
+	table    fsm.Table
+	requests []string // "METHOD /path"
+	handler  func(w http.ResponseWriter, r *http.Request) bool
+	changed  chan struct{} // closed and replaced by set
+	done     chan struct{} // closed by close
+	close    func()
 }
 
 func newFakeServer(t *testing.T, network string, index uint64) *fakeServer {
@@ -54,8 +54,8 @@ func tableAt(index uint64, cs ...fsm.Collector) fsm.Table {
 
 func (f *fakeServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.mu.Lock()
-	f.asked = append(f.asked, r.Method+" "+r.URL.Path)
-	answer, network := f.answer, f.network
+	f.requests = append(f.requests, r.Method+" "+r.URL.Path)
+	answer, network := f.handler, f.network
 	f.mu.Unlock()
 	if answer != nil && answer(w, r) {
 		return
@@ -112,7 +112,7 @@ func (f *fakeServer) set(change func(f *fakeServer)) {
 func (f *fakeServer) count(request string) (n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, a := range f.asked {
+	for _, a := range f.requests {
 		if strings.HasPrefix(a, request) {
 			n++
 		}

@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	// clashPatience is how long two members may share a name before that is a fault. Gossip
+	// clashGrace is how long two members may share a name before that is a fault. Gossip
 	// needs a few seconds to notice that a replaced node is dead.
-	clashPatience = 30 * time.Second
-	// conflictPatience is how long a registration may conflict before that is a fault. A
+	clashGrace = 30 * time.Second
+	// conflictGrace is how long a registration may conflict before that is a fault. A
 	// handover takes up to about 40 s.
-	conflictPatience = 2 * time.Minute
+	conflictGrace = 2 * time.Minute
 )
 
 // Fault is a condition of the network that lasts until an operator acts.
@@ -38,7 +38,7 @@ func (n *Network) Fault() (Fault, bool) {
 		switch {
 		case r.Fatal && !r.Clash:
 			return Fault{r.Reason, "stop one of the two nodes; to run both, give one an empty data_dir and another name"}, true
-		case r.Fatal && time.Since(r.At) >= clashPatience:
+		case r.Fatal && time.Since(r.At) >= clashGrace:
 			return Fault{r.Reason, "set another `name` on this node and restart it, or stop the other node if this one replaces it"}, true
 		}
 	}
@@ -69,23 +69,23 @@ func (m *member) splitFault() (Fault, bool) {
 
 // conflictFault reports a registration that conflicts until an operator acts.
 func (n *Network) conflictFault(r *registrar) (Fault, bool) {
-	why, since := r.why.conflict()
+	reason, since := r.obstacle.conflict()
 	if since.IsZero() {
 		return Fault{}, false
 	}
-	id := r.known().ID
+	id := r.stored().ID
 	holder, listed := n.tables.newest().Collector(id)
 	if !listed || holder.Node == r.nodeID {
-		return Fault{why, "give the collector another `port`, or remove the collector that has the address with `bucket-relay collectors rm ID`"},
-			time.Since(since) >= conflictPatience
+		return Fault{reason, "give the collector another `port`, or remove the collector that has the address with `bucket-relay collectors rm ID`"},
+			time.Since(since) >= conflictGrace
 	}
 	owner := holder.Node
 	if m, _ := n.parts(); m != nil {
 		owner = m.peer.DisplayName(owner)
 	}
 	// Only an operator can take a collector from a client node with a token.
-	return Fault{why, fmt.Sprintf("if this node replaces node %s, run `bucket-relay collectors rm %s` on a member while this node runs; "+
-		"otherwise give the collector another `id`", owner, id)}, keyring.IsClient(holder.Node) || time.Since(since) >= conflictPatience
+	return Fault{reason, fmt.Sprintf("if this node replaces node %s, run `bucket-relay collectors rm %s` on a member while this node runs; "+
+		"otherwise give the collector another `id`", owner, id)}, keyring.IsClient(holder.Node) || time.Since(since) >= conflictGrace
 }
 
 // LoopbackCheck finds collectors that are registered at a loopback address in a network of several

@@ -18,8 +18,8 @@ import (
 const (
 	// followWait is the maximum duration of one long poll.
 	followWait = 20 * time.Second
-	// followAnswer is the additional time allowed for the response.
-	followAnswer = 5 * time.Second
+	// followResponseTime is the additional time allowed for the response.
+	followResponseTime = 5 * time.Second
 	// Bounds of the backoff after a failed request.
 	followPauseMin = 100 * time.Millisecond
 	followPauseMax = 5 * time.Second
@@ -28,38 +28,38 @@ const (
 // follower keeps the node's table current by long-polling other nodes. Only status is safe for
 // concurrent use.
 type follower struct {
-	self
+	deps
 	wait    time.Duration
 	servers func() []string // candidates, as host:port or URL; the result may change
-	// belongs returns an error if a table of that network must be rejected.
-	belongs func(networkID string) error
-	// foreign, if not nil, is called for a server that does not speak this API. It must set its own
+	// checkNetwork returns an error if a table of that network must be rejected.
+	checkNetwork func(networkID string) error
+	// onForeign, if not nil, is called for a server that does not speak this API. It must set its own
 	// timeouts.
-	foreign func(ctx context.Context, server *httpapi.Client) error
-	ours    func(server string) // if not nil, called for a server that speaks this API
+	onForeign func(ctx context.Context, server *httpapi.Client) error
+	onNative  func(server string) // if not nil, called for a server that speaks this API
 
 	order  maphash.Seed // determines the order of the servers
 	server string       // the server of the last request
 	known  string       // the server of the last accepted response
 	failed int          // consecutive failures
 
-	why       obstacle             // why the table cannot be followed
+	obstacle  obstacle             // why the table cannot be followed
 	hasLeader atomic.Pointer[bool] // from the last response; false after a failure; nil at first or if the server omits it
 }
 
-func newFollower(s self, servers func() []string, belongs func(networkID string) error) *follower {
-	f := &follower{self: s, wait: followWait, servers: servers, belongs: belongs, order: maphash.MakeSeed()}
+func newFollower(s deps, servers func() []string, checkNetwork func(networkID string) error) *follower {
+	f := &follower{deps: s, wait: followWait, servers: servers, checkNetwork: checkNetwork, order: maphash.MakeSeed()}
 	f.report("no server of the network has responded yet")
 	return f
 }
 
 // status returns why the table cannot be followed, or "" if it can. Safe for concurrent use.
 func (f *follower) status() string {
-	why, _ := f.why.get()
-	return why
+	reason, _ := f.obstacle.get()
+	return reason
 }
 
-func (f *follower) report(reason string) { f.why.set(reason, nil) }
+func (f *follower) report(reason string) { f.obstacle.set(reason, nil) }
 
 // follow polls for newer tables until ctx ends or wanted returns false. It uses the same server
 // until a request fails, and then moves to the next.
@@ -72,7 +72,7 @@ func (f *follower) follow(ctx context.Context, wanted func() bool) {
 			continue
 		}
 		f.server = f.next(servers)
-		err := shorten(f.ask(ctx))
+		err := shorten(f.poll(ctx))
 		if ctx.Err() != nil {
 			return
 		}
@@ -88,7 +88,7 @@ func (f *follower) follow(ctx context.Context, wanted func() bool) {
 		if f.hasLeader.Load() != nil {
 			f.hasLeader.Store(new(bool))
 		}
-		f.why.set(fmt.Sprintf("cannot update the table: %v", err), err)
+		f.obstacle.set(fmt.Sprintf("cannot update the table: %v", err), err)
 		f.pause(ctx)
 	}
 }
@@ -107,9 +107,9 @@ func (f *follower) next(servers []string) string {
 	})
 }
 
-// ask long-polls the server for a table newer than the local one. The first request to a server
+// poll long-polls the server for a table newer than the local one. The first request to a server
 // does not wait, so that the follower quickly learns whether the server is responsive.
-func (f *follower) ask(ctx context.Context) error {
+func (f *follower) poll(ctx context.Context) error {
 	c, err := f.clients.get(f.server)
 	if err != nil {
 		return err
@@ -119,19 +119,19 @@ func (f *follower) ask(ctx context.Context) error {
 		wait = 0
 	}
 	doc, err := f.table(ctx, c, wait)
-	if err != nil && first && f.foreign != nil && isForeign(err) {
-		return f.foreign(ctx, c)
+	if err != nil && first && f.onForeign != nil && isForeign(err) {
+		return f.onForeign(ctx, c)
 	}
 	if err != nil {
 		return err
 	}
 	// Check the network id of every response, because another server may have taken over the
 	// address.
-	if err := f.belongs(doc.NetworkID); err != nil {
+	if err := f.checkNetwork(doc.NetworkID); err != nil {
 		return fmt.Errorf("%s: %w", c.Addr(), err)
 	}
-	if f.known = f.server; first && f.ours != nil {
-		f.ours(c.Addr())
+	if f.known = f.server; first && f.onNative != nil {
+		f.onNative(c.Addr())
 	}
 	f.hasLeader.Store(doc.HasLeader)
 	table, err := doc.Table()
@@ -147,7 +147,7 @@ func (f *follower) ask(ctx context.Context) error {
 }
 
 func (f *follower) table(ctx context.Context, c *httpapi.Client, wait time.Duration) (httpapi.Clusters, error) {
-	ctx, cancel := context.WithTimeout(ctx, wait+wait/16+followAnswer)
+	ctx, cancel := context.WithTimeout(ctx, wait+wait/16+followResponseTime)
 	defer cancel()
 	return c.Clusters(ctx, f.tables.index(), wait)
 }

@@ -16,16 +16,16 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
-// followed runs a follower over servers until the test ends. It returns the
+// startFollower runs a follower over servers until the test ends. It returns the
 // tables that it fills, and what it reported last.
-func followed(t *testing.T, change func(f *follower), servers ...*fakeServer) (*tableStore, func() string) {
+func startFollower(t *testing.T, change func(f *follower), servers ...*fakeServer) (*tableStore, func() string) {
 	t.Helper()
 	var urls []string
 	for _, s := range servers {
 		urls = append(urls, s.url)
 	}
 	id := identityIn(t, "ours")
-	f := newFollower(self{id: id, tables: newTableStore(tableAt(5)), log: slog.New(slog.DiscardHandler), clients: newClientPool(httpapi.Access{})},
+	f := newFollower(deps{id: id, tables: newTableStore(tableAt(5)), log: slog.New(slog.DiscardHandler), clients: newClientPool(httpapi.Access{})},
 		func() []string { return slices.Clone(urls) }, id.Belongs)
 	f.wait = 10 * time.Second
 	f.report("nothing yet")
@@ -64,17 +64,17 @@ func TestFollowerGoesOnToAServerThatHasTheTable(t *testing.T) {
 	gone := newFakeServer(t, "ours", 9)
 	gone.close()
 	proxy, behind, foreign, good := newFakeServer(t, "ours", 9), newFakeServer(t, "ours", 4), newFakeServer(t, "theirs", 99), newFakeServer(t, "ours", 9)
-	proxy.answer = page(http.StatusBadGateway)
-	tables, said := followed(t, nil, gone, proxy, behind, foreign, good)
+	proxy.handler = page(http.StatusBadGateway)
+	tables, logged := startFollower(t, nil, gone, proxy, behind, foreign, good)
 	awaitIndex(t, tables, 9)
-	eventually(t, "no more complaint", func() (bool, string) { return said() == "", said() })
+	eventually(t, "no more complaint", func() (bool, string) { return logged() == "", logged() })
 	// It stays with the one that answers, until that dies.
 	asked := behind.count("")
 	good.set(func(f *fakeServer) { f.table = tableAt(10) })
 	good.close()
-	eventually(t, "the others are asked again", func() (bool, string) { return behind.count("") > asked, said() })
+	eventually(t, "the others are asked again", func() (bool, string) { return behind.count("") > asked, logged() })
 	eventually(t, "it says why no table comes", func() (bool, string) {
-		return strings.HasPrefix(said(), "cannot update the table: "), said()
+		return strings.HasPrefix(logged(), "cannot update the table: "), logged()
 	})
 }
 
@@ -84,11 +84,11 @@ func TestFollowerSaysWhatIsWrongWithTheOnlyServer(t *testing.T) {
 		"out of date (index 4, this node has 5)": newFakeServer(t, "ours", 4),
 		"of another network (theirs) than":       newFakeServer(t, "theirs", 9),
 	} {
-		_, said := followed(t, nil, server)
-		eventually(t, want, func() (bool, string) { return strings.Contains(said(), want), said() })
+		_, logged := startFollower(t, nil, server)
+		eventually(t, want, func() (bool, string) { return strings.Contains(logged(), want), logged() })
 	}
-	_, said := followed(t, nil)
-	eventually(t, "no server", func() (bool, string) { return said() == "no reachable member has the table", said() })
+	_, logged := startFollower(t, nil)
+	eventually(t, "no server", func() (bool, string) { return logged() == "no reachable member has the table", logged() })
 }
 
 // A server whose table is empty, or as old as ours, is asked once and then
@@ -96,14 +96,14 @@ func TestFollowerSaysWhatIsWrongWithTheOnlyServer(t *testing.T) {
 func TestFollowerDoesNotSpin(t *testing.T) {
 	t.Parallel()
 	empty, behind, nonsense := newFakeServer(t, "", 0), newFakeServer(t, "ours", 1), newFakeServer(t, "ours", 9)
-	nonsense.answer = func(w http.ResponseWriter, _ *http.Request) bool {
+	nonsense.handler = func(w http.ResponseWriter, _ *http.Request) bool {
 		_, _ = w.Write([]byte("[]"))
 		return true
 	}
 	began := time.Now() // a slow machine asks less often than the pauses have it, never more
-	followed(t, func(f *follower) { f.tables, f.wait = newTableStore(tableAt(0)), time.Hour }, empty)
-	followed(t, nil, behind)
-	followed(t, nil, nonsense)
+	startFollower(t, func(f *follower) { f.tables, f.wait = newTableStore(tableAt(0)), time.Hour }, empty)
+	startFollower(t, nil, behind)
+	startFollower(t, nil, nonsense)
 	for what, server := range map[string]*fakeServer{"behind": behind, "nonsense": nonsense} {
 		var n int
 		eventually(t, what, func() (bool, string) {
@@ -128,33 +128,33 @@ func TestFollowerTriesTheOriginalsProtocolOnlyWhereItMayBe(t *testing.T) {
 	t.Parallel()
 	for status, want := range map[int]bool{200: true, 404: true, 405: true, 501: true, 500: false, 502: false, 503: false, 504: false} {
 		server := newFakeServer(t, "ours", 9)
-		server.answer = page(status)
+		server.handler = page(status)
 		tried := make(chan struct{}, 1)
-		_, said := followed(t, func(f *follower) {
-			f.foreign = func(context.Context, *httpapi.Client) error {
+		_, logged := startFollower(t, func(f *follower) {
+			f.onForeign = func(context.Context, *httpapi.Client) error {
 				signal(tried)
 				return errors.New("was tried")
 			}
 		}, server)
-		eventually(t, "an answer", func() (bool, string) { return said() != "nothing yet", said() })
+		eventually(t, "an answer", func() (bool, string) { return logged() != "nothing yet", logged() })
 		if got := len(tried) > 0; got != want {
-			t.Errorf("a page of status %d: tried %v, want %v (%s)", status, got, want, said())
+			t.Errorf("a page of status %d: tried %v, want %v (%s)", status, got, want, logged())
 		}
 	}
 	refusing := newFakeServer(t, "ours", 9) // one of ours, whatever it says
-	refusing.answer = func(w http.ResponseWriter, _ *http.Request) bool {
+	refusing.handler = func(w http.ResponseWriter, _ *http.Request) bool {
 		w.Header().Set("Content-Type", "application/problem+json")
 		w.WriteHeader(http.StatusNotFound)
 		_, _ = w.Write([]byte(`{"type":"about:blank","title":"Not found","status":404,"code":"not-found"}`))
 		return true
 	}
-	_, said := followed(t, func(f *follower) {
-		f.foreign = func(context.Context, *httpapi.Client) error {
+	_, logged := startFollower(t, func(f *follower) {
+		f.onForeign = func(context.Context, *httpapi.Client) error {
 			t.Error("one of ours taken for the original")
 			return nil
 		}
 	}, refusing)
-	eventually(t, "an answer", func() (bool, string) { return said() != "nothing yet", said() })
+	eventually(t, "an answer", func() (bool, string) { return logged() != "nothing yet", logged() })
 }
 
 // Followers spread over the servers at first, and those of one that fails over the others.
@@ -163,7 +163,7 @@ func TestFollowersSpreadOverTheServers(t *testing.T) {
 	servers := []string{"a", "b", "c"}
 	ways := map[string]int{}
 	for range 6000 {
-		f := newFollower(self{}, nil, nil)
+		f := newFollower(deps{}, nil, nil)
 		f.server = f.next(servers)
 		if got := f.next(servers); got != f.server {
 			t.Fatalf("%s answers, and %s is asked", f.server, got)
@@ -183,7 +183,7 @@ func TestFollowersSpreadOverTheServers(t *testing.T) {
 func TestFollowerAsksEveryServerBeforeOneAgain(t *testing.T) {
 	t.Parallel()
 	for listed, want := range map[string]string{"a": "a", "ab": "ab", "abcde": "abcde", "abacb": "abc"} {
-		servers, f := strings.Split(listed, ""), newFollower(self{}, nil, nil)
+		servers, f := strings.Split(listed, ""), newFollower(deps{}, nil, nil)
 		for range 20 {
 			var asked []string
 			for range want {
@@ -202,7 +202,7 @@ func TestFollowerAsksEveryServerBeforeOneAgain(t *testing.T) {
 func TestFollowerGoesOnFromAServerThatIsNoLongerNamed(t *testing.T) {
 	t.Parallel()
 	for range 100 {
-		servers, f := []string{"a", "b", "c"}, newFollower(self{}, nil, nil)
+		servers, f := []string{"a", "b", "c"}, newFollower(deps{}, nil, nil)
 		first := f.next(servers)
 		f.server, f.failed = first, 1
 		f.server = f.next(servers)

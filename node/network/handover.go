@@ -145,19 +145,19 @@ func (m *member) succeeds(put fsm.CollectorPut, old fsm.Collector) bool {
 	}
 	absent, _ := m.tables.absentees()
 	_, isAbsent := absent[old.ID]
-	return isAbsent && put.External && isUnprovedClient(old) && put.ID == old.ID && put.Cluster == old.Cluster &&
+	return isAbsent && put.External && isTokenlessClient(old) && put.ID == old.ID && put.Cluster == old.Cluster &&
 		put.Address == old.Address && (put.Port == 0 || put.Port == old.Port)
 }
 
-// isUnprovedClient reports whether a collector belongs to a client node without a key pair.
-func isUnprovedClient(c fsm.Collector) bool {
+// isTokenlessClient reports whether a collector belongs to a client node without a key pair.
+func isTokenlessClient(c fsm.Collector) bool {
 	return c.External && c.Node != "" && !keyring.IsClient(c.Node)
 }
 
 // isFirstToken reports whether a client node registers a collector again after it got its first
 // token. The token gives it a new node id, and it cannot prove that it owned the old one.
 func isFirstToken(put fsm.CollectorPut, old fsm.Collector) bool {
-	return keyring.IsClient(put.Node) && isUnprovedClient(old) && put.ID == old.ID && put.Cluster == old.Cluster
+	return keyring.IsClient(put.Node) && isTokenlessClient(old) && put.ID == old.ID && put.Cluster == old.Cluster
 }
 
 // claimant returns the waiting registration that would succeed if a collector were deleted.

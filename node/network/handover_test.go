@@ -12,7 +12,7 @@ import (
 )
 
 // testHandover goes through a follower, which forwards each request to the leader.
-func (f *three) testHandover(t *testing.T) {
+func (f *threeNodes) testHandover(t *testing.T) {
 	ctx, via := t.Context(), f.clients[f.follower()]
 	leader, _ := f.nodes[f.leader()].parts()
 	put := func(node string) error {

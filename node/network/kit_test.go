@@ -165,7 +165,7 @@ func mustLoadFile(t *testing.T, file string) config.Config {
 
 // networkOf is a network without anything but registrars.
 func networkOf(rs ...*registrar) *Network {
-	n := &Network{self: self{log: slog.New(slog.DiscardHandler), tables: newTableStore(fsm.Table{})}, gone: make(chan struct{}), registrars: rs}
-	n.life, n.end = context.WithCancel(context.Background())
+	n := &Network{deps: deps{log: slog.New(slog.DiscardHandler), tables: newTableStore(fsm.Table{})}, gone: make(chan struct{}), registrars: rs}
+	n.lifetime, n.end = context.WithCancel(context.Background())
 	return n
 }

@@ -61,7 +61,7 @@ func (m *member) atLeader(ctx context.Context, requestID string, here func(conte
 	var last error
 	for {
 		err := m.tryLeader(limit, requestID, here, call)
-		if err == nil || !worthAnotherTry(err) {
+		if err == nil || !isRetryable(err) {
 			return apiError(err)
 		}
 		if last == nil || !errors.Is(err, context.DeadlineExceeded) {
@@ -73,18 +73,18 @@ func (m *member) atLeader(ctx context.Context, requestID string, here func(conte
 	}
 }
 
-// errNobodyLeads is returned while no leader is known.
-var errNobodyLeads = errors.New("no leader is known")
+// errNoLeader is returned while no leader is known.
+var errNoLeader = errors.New("no leader is known")
 
-// errUnnamed is returned until the first leader has assigned the network id. The table must stay
+// errNoNetworkID is returned until the first leader has assigned the network id. The table must stay
 // empty until then, because followers need to know which network a table belongs to.
-var errUnnamed = errors.New("the network has no id yet")
+var errNoNetworkID = errors.New("the network has no id yet")
 
 func (m *member) tryLeader(ctx context.Context, requestID string, here func(context.Context) error,
 	call func(context.Context, *httpapi.Client) error) error {
 	if st := m.peer.Status(); st.Role == consensus.RoleLeader {
 		if st.NetworkID == "" {
-			return errUnnamed
+			return errNoNetworkID
 		}
 		err := here(ctx)
 		if err == nil {
@@ -93,7 +93,7 @@ func (m *member) tryLeader(ctx context.Context, requestID string, here func(cont
 		return err
 	}
 	if httpapi.Forwarded(ctx) {
-		return errNobodyLeads // the sender considers this node the leader, which it may soon be
+		return errNoLeader // the sender considers this node the leader, which it may soon be
 	}
 	c, err := m.leaderClient()
 	if err != nil {
@@ -106,15 +106,15 @@ func (m *member) tryLeader(ctx context.Context, requestID string, here func(cont
 func (m *member) leaderClient() (*httpapi.Client, error) {
 	leader, ok := m.leader()
 	if !ok || leader.NodeID == m.id.Get().NodeID {
-		return nil, errNobodyLeads
+		return nil, errNoLeader
 	}
 	return m.clients.get(leader.HTTP())
 }
 
-// worthAnotherTry reports whether an error is transient and may end with a leader change.
-func worthAnotherTry(err error) bool {
+// isRetryable reports whether an error is transient and may end with a leader change.
+func isRetryable(err error) bool {
 	_, notLeader := errors.AsType[*consensus.NotLeaderError](err)
-	return notLeader || errors.Is(err, errNobodyLeads) || errors.Is(err, errUnnamed) || errors.Is(err, consensus.ErrUnavailable) ||
+	return notLeader || errors.Is(err, errNoLeader) || errors.Is(err, errNoNetworkID) || errors.Is(err, consensus.ErrUnavailable) ||
 		errors.Is(err, httpapi.ErrNoLeader) || errors.Is(err, httpapi.ErrNoQuorum) || errors.Is(err, httpapi.ErrNoNode) ||
 		errors.Is(err, context.DeadlineExceeded)
 }
@@ -151,20 +151,20 @@ var apiErrors = []struct{ inner, api error }{
 	{consensus.ErrClosed, httpapi.ErrUnavailable},
 }
 
-// renamed is an internal error that also matches an API error. It keeps the internal message,
+// mappedError is an internal error that also matches an API error. It keeps the internal message,
 // because both errors mean the same.
-type renamed struct {
+type mappedError struct {
 	error
 	api error
 }
 
 // Unwrap returns the API error and the internal error.
-func (r renamed) Unwrap() []error { return []error{r.api, r.error} }
+func (r mappedError) Unwrap() []error { return []error{r.api, r.error} }
 
 func apiError(err error) error {
 	for _, e := range apiErrors {
 		if errors.Is(err, e.inner) {
-			return renamed{rewordStored(err), e.api}
+			return mappedError{rewordStored(err), e.api}
 		}
 	}
 	if _, ok := errors.AsType[*consensus.NotLeaderError](err); ok {

@@ -87,7 +87,7 @@ func (m *member) leave(ctx context.Context) error {
 	m.pool.Update(func(meta *membership.Meta) { meta.Intent = membership.IntentLeave })
 	ctx, cancel := context.WithTimeout(ctx, leaveTime)
 	defer cancel()
-	if err := m.beLetGo(ctx, self); err != nil {
+	if err := m.awaitRemoval(ctx, self); err != nil {
 		m.pool.Update(func(meta *membership.Meta) { meta.Intent = membership.IntentNone })
 		return errors.Join(err, m.id.SetLeaving(false))
 	}
@@ -97,11 +97,11 @@ func (m *member) leave(ctx context.Context) error {
 	return nil
 }
 
-// beLetGo asks the leader to remove this node. A leader first transfers its leadership.
-func (m *member) beLetGo(ctx context.Context, self string) error {
+// awaitRemoval asks the leader to remove this node. A leader first transfers its leadership.
+func (m *member) awaitRemoval(ctx context.Context, self string) error {
 	var last error
 	for {
-		err := m.askToGo(ctx, self)
+		err := m.requestRemoval(ctx, self)
 		if err == nil {
 			return nil
 		}
@@ -118,14 +118,14 @@ func (m *member) beLetGo(ctx context.Context, self string) error {
 	}
 }
 
-func (m *member) askToGo(ctx context.Context, self string) error {
+func (m *member) requestRemoval(ctx context.Context, self string) error {
 	if m.peer.Status().Role == consensus.RoleLeader {
 		if err := m.peer.Transfer(ctx, ""); err != nil {
 			return apiError(err)
 		}
 	}
 	c, err := m.leaderClient()
-	if errors.Is(err, errNobodyLeads) {
+	if errors.Is(err, errNoLeader) {
 		return m.noLeader(ctx, err)
 	}
 	if err != nil {

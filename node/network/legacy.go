@@ -23,7 +23,7 @@ import (
 // before it listens. See DESIGN.md.
 
 // Register implements httpapi.Network. It handles a start or a heartbeat of a legacy collector.
-func (n *Network) Register(ctx context.Context, o httpapi.OriginalRegistration) (out httpapi.Registered, err error) {
+func (n *Network) Register(ctx context.Context, o httpapi.LegacyRegistration) (out httpapi.Registered, err error) {
 	m, err := n.asMember()
 	if err != nil {
 		return out, err
@@ -108,7 +108,7 @@ func (n *Network) Unregister(ctx context.Context, id string) error {
 
 // removeLegacy runs on the leader. The caller of a host alias still listens, and exits after the response.
 func (m *member) removeLegacy(ctx context.Context, request string, id fsm.CollectorID) error {
-	switch running := probeHost(ctx, behindAlias(m.peer.FSM().View().Table, id)).listening; {
+	switch running := probeHost(ctx, resolveAlias(m.peer.FSM().View().Table, id)).listening; {
 	case len(running) == 1:
 		id = running[0].ID
 	case len(running) > 1:
@@ -143,8 +143,8 @@ func replyID(put fsm.CollectorPut, c fsm.Collector) string {
 	return string(c.ID)
 }
 
-// behindAlias returns the collectors that a host alias stands for, and none for another id.
-func behindAlias(table fsm.Table, id fsm.CollectorID) (found []fsm.Collector) {
+// resolveAlias returns the collectors that a host alias stands for, and none for another id.
+func resolveAlias(table fsm.Table, id fsm.CollectorID) (found []fsm.Collector) {
 	if !strings.HasPrefix(string(id), aliasPrefix) {
 		return nil
 	}

@@ -33,21 +33,21 @@ const commandLevel = fsm.LevelHandover
 // must not change while old and new nodes can bootstrap a network together.
 const probeVersion = 1
 
-// lastWords bounds how long gossip may take to announce that the node is stopping.
-const lastWords = 2 * time.Second
+// announceTimeout bounds how long gossip may take to announce that the node is stopping.
+const announceTimeout = 2 * time.Second
 
 // member connects a full node to its network. It owns raft and gossip, and passes state between
 // them and the node. Neither raft nor gossip depends on the other or on the node.
 //
 // It runs these goroutines: stateLoop passes raft's state to gossip and the node. reachLoop reports
 // unreachable nodes to the uploaders. followLoop polls the table while the node is outside raft.
-// absentLoop watches replicated heartbeats. answerLoop probes collectors that send no heartbeats.
+// absentLoop watches replicated heartbeats. probeLoop probes collectors that send no heartbeats.
 // offers.loop watches the ports offered to legacy collectors.
 type member struct {
-	self
-	peer     *consensus.Peer
-	pool     *membership.Pool
-	answered atomic.Value // map[fsm.CollectorID]time.Time: last successful probe of each collector without heartbeats
+	deps
+	peer        *consensus.Peer
+	pool        *membership.Pool
+	lastReached atomic.Value // map[fsm.CollectorID]time.Time: last successful probe of each collector without heartbeats
 
 	follower *follower   // polls the table while this node is outside raft
 	offers   *portOffers // used while this node is the leader
@@ -62,11 +62,11 @@ type member struct {
 // openMember opens raft, then gossip, and starts the member's loops. Raft opens first, so that the
 // first gossip message says whether this node has raft state. http is the host:port of the admin
 // API.
-func openMember(ctx context.Context, s self, http string) (_ *member, err error) {
+func openMember(ctx context.Context, s deps, http string) (_ *member, err error) {
 	log := s.log
 	s.log = log.With("component", "network")
-	m := &member{self: s, offers: newPortOffers()}
-	m.follower = newFollower(s, m.tableServers, m.belongs)
+	m := &member{deps: s, offers: newPortOffers()}
+	m.follower = newFollower(s, m.tableServers, m.checkNetwork)
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	defer func() {
 		if err != nil {
@@ -80,7 +80,7 @@ func openMember(ctx context.Context, s self, http string) (_ *member, err error)
 		Dir: filepath.Join(cfg.DataDir, datadir.RaftDir), Listen: cfg.Raft, Advertise: cfg.Advertised(cfg.Raft),
 		Expect: expected(cfg), Multiplier: cfg.Network.RaftMultiplier, MaxVoters: cfg.Network.MaxVoters, DeadAfter: cfg.Network.DeadAfter,
 		Contested: m.claims.recorder(time.Now()),
-		Members:   view, Ask: m.ask, NewID: datadir.NewID, Network: raftNetwork{guard: s.guard}, Logger: log.With("component", "raft"),
+		Members:   view, Ask: m.queryBootstrap, NewID: datadir.NewID, Network: raftNetwork{guard: s.guard}, Logger: log.With("component", "raft"),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("raft: %w", err)
@@ -89,7 +89,7 @@ func openMember(ctx context.Context, s self, http string) (_ *member, err error)
 		return nil, fmt.Errorf("gossip: %w", err)
 	}
 	view.attach(m.pool)
-	for _, loop := range []func(){m.stateLoop, m.reachLoop, m.followLoop, m.absentLoop, m.answerLoop} {
+	for _, loop := range []func(){m.stateLoop, m.reachLoop, m.followLoop, m.absentLoop, m.probeLoop} {
 		m.wg.Go(loop)
 	}
 	m.wg.Go(func() { m.offers.loop(m.ctx) })
@@ -169,7 +169,7 @@ func (m *member) close(ctx context.Context) error {
 		errs = append(errs, m.peer.Close(ctx))
 	}
 	if m.pool != nil {
-		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastWords)
+		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), announceTimeout)
 		errs = append(errs, m.pool.Close(last))
 		cancel()
 	}

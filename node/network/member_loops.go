@@ -30,7 +30,7 @@ func (m *member) stateLoop() {
 			m.claims.lead(st.Term, time.Now())
 		}
 		var release <-chan time.Time
-		if wait := m.takeView(known); wait > 0 {
+		if wait := m.publishView(known); wait > 0 {
 			release = time.After(wait)
 		}
 		select {
@@ -53,10 +53,10 @@ func (n *Network) TellKeys() {
 	}
 }
 
-// takeView publishes raft's table, and makes gossip forget the nodes that were removed since the
-// last call. known maps the ids of the catalogue to names, and takeView updates it. If the table
-// is withheld during a handover, takeView returns when to try again.
-func (m *member) takeView(known map[string]string) (wait time.Duration) {
+// publishView publishes raft's table, and makes gossip forget the nodes that were removed since the
+// last call. known maps the ids of the catalogue to names, and publishView updates it. If the table
+// is withheld during a handover, publishView returns when to try again.
+func (m *member) publishView(known map[string]string) (wait time.Duration) {
 	view := m.peer.FSM().View()
 	if view.NetworkID != "" { // before the table, because uploaders record which network a table belongs to
 		if err := m.joined(view.NetworkID); err != nil {
@@ -121,9 +121,9 @@ func (m *member) followLoop() {
 	}
 }
 
-// belongs adopts the network id of the first server that responds, and rejects any other id. A node
+// checkNetwork adopts the network id of the first server that responds, and rejects any other id. A node
 // outside raft cannot learn the id from the log.
-func (m *member) belongs(networkID string) error {
+func (m *member) checkNetwork(networkID string) error {
 	if err := m.id.Belongs(networkID); err != nil {
 		return err
 	}

@@ -21,16 +21,16 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
-// three is a network of three nodes in this process. The second runs collector c1.
-type three struct {
+// threeNodes is a network of three nodes in this process. The second runs collector c1.
+type threeNodes struct {
 	t       *testing.T
 	nodes   []*testNode
 	clients []*httpapi.Client
 }
 
-func newThree(t *testing.T) *three {
+func newThreeNodes(t *testing.T) *threeNodes {
 	t.Helper()
-	f := &three{t: t}
+	f := &threeNodes{t: t}
 	var gossip []string
 	for i := range 3 {
 		gossip = append(gossip, fmt.Sprintf("127.0.201.%d:%d", i+1, freePort(t)))
@@ -56,7 +56,7 @@ func newThree(t *testing.T) *three {
 }
 
 // leader is the place of the node that leads, by its own word.
-func (f *three) leader() int {
+func (f *threeNodes) leader() int {
 	f.t.Helper()
 	at := -1
 	eventually(f.t, "a leader", func() (bool, string) {
@@ -71,11 +71,11 @@ func (f *three) leader() int {
 }
 
 // follower is the place of one that does not.
-func (f *three) follower() int { return (f.leader() + 1) % 3 }
+func (f *threeNodes) follower() int { return (f.leader() + 1) % 3 }
 
 func TestNetworkOfThree(t *testing.T) {
 	t.Parallel()
-	f := newThree(t)
+	f := newThreeNodes(t)
 	t.Run("takes writes anywhere", f.testWrites)
 	t.Run("takes registrations of whom it knows", f.testRegistrations)
 	t.Run("tells the index of a change", f.testIndexOfChanges)
@@ -88,7 +88,7 @@ func TestNetworkOfThree(t *testing.T) {
 	t.Run("lets nodes go", f.testRemoveAndLeave)
 }
 
-func (f *three) testWrites(t *testing.T) {
+func (f *threeNodes) testWrites(t *testing.T) {
 	ctx := t.Context()
 	for i, c := range f.clients {
 		name := fmt.Sprint("w", i)
@@ -118,7 +118,7 @@ func (f *three) testWrites(t *testing.T) {
 }
 
 // Whoever registers can't say that it was by another token than he has shown.
-func (f *three) testTokens(t *testing.T) {
+func (f *threeNodes) testTokens(t *testing.T) {
 	at := f.nodes[f.follower()]
 	for _, id := range []string{"others", "shown"} {
 		token := httpapi.Token{ID: id, Scopes: []string{"collect:c"}, Made: time.Now(), Expires: time.Now().Add(time.Hour)}
@@ -139,7 +139,7 @@ func (f *three) testTokens(t *testing.T) {
 	}
 }
 
-func (f *three) testReports(t *testing.T) {
+func (f *threeNodes) testReports(t *testing.T) {
 	for i, c := range f.clients {
 		eventually(t, fmt.Sprint("members and health at node ", i), func() (bool, string) {
 			ms, err := c.Members(t.Context())
@@ -165,7 +165,7 @@ func (f *three) testReports(t *testing.T) {
 	}
 }
 
-func (f *three) testDrain(t *testing.T) {
+func (f *threeNodes) testDrain(t *testing.T) {
 	state := func(want string) {
 		t.Helper()
 		for _, n := range f.nodes {
@@ -193,7 +193,7 @@ func (f *three) testDrain(t *testing.T) {
 	}
 }
 
-func (f *three) testTransfer(t *testing.T) {
+func (f *threeNodes) testTransfer(t *testing.T) {
 	was := f.leader()
 	to := (was + 1) % 3
 	through := (was + 2) % 3
@@ -210,7 +210,7 @@ func (f *three) testTransfer(t *testing.T) {
 	}
 }
 
-func (f *three) testSnapshot(t *testing.T) {
+func (f *threeNodes) testSnapshot(t *testing.T) {
 	ctx, at := t.Context(), f.follower()
 	if err := f.clients[at].SetCluster(ctx, "kept", httpapi.ClusterSpec{Mode: fsm.ModeOne}); err != nil {
 		t.Fatal(err)
@@ -241,7 +241,7 @@ func (f *three) testSnapshot(t *testing.T) {
 	}
 }
 
-func (f *three) testRemoveAndLeave(t *testing.T) {
+func (f *threeNodes) testRemoveAndLeave(t *testing.T) {
 	ctx := t.Context()
 	if err := f.clients[0].RemoveMember(ctx, "n3"); !errors.Is(err, httpapi.ErrConflict) {
 		t.Errorf("one that is alive: %v", err)
@@ -272,8 +272,8 @@ func (f *three) testRemoveAndLeave(t *testing.T) {
 		t.Error(err)
 	}
 	eventually(t, "its collector is gone", func() (bool, string) {
-		_, there := f.nodes[0].now().Collector("c1")
-		return !there, fmt.Sprintf("%+v", f.nodes[0].now())
+		_, present := f.nodes[0].now().Collector("c1")
+		return !present, fmt.Sprintf("%+v", f.nodes[0].now())
 	})
 	eventually(t, "nobody is missed", func() (bool, string) {
 		h, err := f.clients[0].Health(ctx)
@@ -295,8 +295,8 @@ func (f *three) testRemoveAndLeave(t *testing.T) {
 	}
 }
 
-// beside opens a node that sees, by gossip, a leader whose API is a fake.
-func beside(t *testing.T, leader *fakeServer) *testNode {
+// openWithFakeLeader opens a node that sees, by gossip, a leader whose API is a fake.
+func openWithFakeLeader(t *testing.T, leader *fakeServer) *testNode {
 	t.Helper()
 	port, err := portOf(strings.TrimPrefix(leader.url, "http://"))
 	if err != nil {
@@ -343,9 +343,9 @@ func send(t *testing.T, n *testNode, id string) (*http.Response, time.Duration) 
 	return resp, time.Since(began)
 }
 
-// soon is how long an answer may take that the node holds for less than a second. It
+// responseLimit is how long an answer may take that the node holds for less than a second. It
 // is less than the 30 s for which a client of the API would wait for a silent leader.
-const soon = 10 * time.Second
+const responseLimit = 10 * time.Second
 
 // A write is brought to the leader under one id, however often that takes; one
 // that another node brought is not passed on.
@@ -354,7 +354,7 @@ func TestWriteIsPassedOnUnderOneId(t *testing.T) {
 	leader := newFakeServer(t, "", 7)
 	var passedOn atomic.Int64
 	var seen sync.Map // ids
-	leader.answer = func(w http.ResponseWriter, r *http.Request) bool {
+	leader.handler = func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method != http.MethodPut {
 			return false
 		}
@@ -369,7 +369,7 @@ func TestWriteIsPassedOnUnderOneId(t *testing.T) {
 		_, _ = w.Write([]byte(`{"type":"about:blank","title":"T","status":503,"code":"no-leader"}`))
 		return true
 	}
-	n := beside(t, leader)
+	n := openWithFakeLeader(t, leader)
 	// On a busy machine the time for a write may be over after the first try.
 	for writes := 1; ; writes++ {
 		resp, _ := send(t, n, "")
@@ -382,7 +382,7 @@ func TestWriteIsPassedOnUnderOneId(t *testing.T) {
 	}
 	before := passedOn.Load()
 	resp, took := send(t, n, "r-1")
-	if resp.StatusCode != http.StatusServiceUnavailable || resp.Header.Get("Retry-After") == "" || took > soon {
+	if resp.StatusCode != http.StatusServiceUnavailable || resp.Header.Get("Retry-After") == "" || took > responseLimit {
 		t.Errorf("a request that meets no leader: %d after %v, Retry-After %q", resp.StatusCode, took, resp.Header.Get("Retry-After"))
 	}
 	if passedOn.Load() > before {
@@ -393,14 +393,14 @@ func TestWriteIsPassedOnUnderOneId(t *testing.T) {
 func TestWriteWithoutALeaderIsAnsweredSoon(t *testing.T) {
 	t.Parallel()
 	leader := newFakeServer(t, "", 7)
-	leader.answer = silence
-	n := beside(t, leader)
+	leader.handler = silence
+	n := openWithFakeLeader(t, leader)
 	resp, took := send(t, n, "")
-	if resp.StatusCode != http.StatusServiceUnavailable || took > soon {
+	if resp.StatusCode != http.StatusServiceUnavailable || took > responseLimit {
 		t.Errorf("a leader that is silent: %d after %v", resp.StatusCode, took)
 	}
 	alone := mustOpen(t, mustLoadFile(t, memberFile(t, "n1", "127.0.0.1:0", fmt.Sprintf("join: [ 127.0.0.1:%d ]", freePort(t)), "")))
-	if resp, took = send(t, alone, ""); resp.StatusCode != http.StatusServiceUnavailable || took > soon {
+	if resp, took = send(t, alone, ""); resp.StatusCode != http.StatusServiceUnavailable || took > responseLimit {
 		t.Errorf("no leader: %d after %v", resp.StatusCode, took)
 	}
 	h, err := alone.Health(t.Context())

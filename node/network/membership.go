@@ -71,11 +71,11 @@ func reachable(m membership.Member) bool {
 // alive returns a function that reports whether a collector's node is reachable. Collectors that no
 // member runs count as alive, because only their senders can tell.
 func (m *member) alive() func(fsm.Collector) bool {
-	there := map[string]bool{}
+	present := map[string]bool{}
 	for _, one := range m.pool.Members() {
-		there[one.NodeID] = reachable(one)
+		present[one.NodeID] = reachable(one)
 	}
-	return func(c fsm.Collector) bool { return c.External || c.Node == "" || there[c.Node] }
+	return func(c fsm.Collector) bool { return c.External || c.Node == "" || present[c.Node] }
 }
 
 // left returns the nodes that have permanently left the network. Gossip remembers them for a while,

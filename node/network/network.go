@@ -22,7 +22,7 @@ const closeTime = 10 * time.Second
 type Host interface {
 	// OpenCollector opens a collector with the id and port of c, and returns a function that closes
 	// it. If former is not empty, the collector also accepts files sent to that id.
-	OpenCollector(ctx context.Context, c config.Collector, former fsm.CollectorID) (closes func(context.Context) error, err error)
+	OpenCollector(ctx context.Context, c config.Collector, former fsm.CollectorID) (closeCollector func(context.Context) error, err error)
 	// Unproved returns why the node cannot yet prove its identity to members. It returns nil if the
 	// node can, or does not need to.
 	Unproved() error
@@ -36,8 +36,8 @@ type Host interface {
 	Fail(err error)
 }
 
-// self holds the dependencies that Network, member, client and follower share.
-type self struct {
+// deps holds the dependencies that Network, member, client and follower share.
+type deps struct {
 	cfg     config.Config
 	id      *datadir.Keeper
 	host    Host
@@ -53,10 +53,10 @@ type self struct {
 // It implements httpapi.Network for the admin API, which starts before Open so that it can report
 // the progress of the start. Safe for concurrent use.
 type Network struct {
-	self
-	given *assignments // ids and ports of the collectors, by inbox; nil in a static network
+	deps
+	assignments *assignments // ids and ports of the collectors, by inbox; nil in a static network
 
-	life          context.Context // ends when StopRegistering begins
+	lifetime      context.Context // ends when StopRegistering begins
 	end           context.CancelFunc
 	work          sync.WaitGroup // the loop that saves the table, and a running Leave
 	gone          chan struct{}  // closed when the node has left
@@ -89,8 +89,8 @@ const (
 // New returns the network of a node. The initial table comes from the data directory or from the
 // static configuration. Nothing runs until Open is called.
 func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, guard *keyring.Guard, access httpapi.Access) (_ *Network, err error) {
-	n := &Network{self: self{cfg, id, host, log, newTableStore(cfg.Table), newClientPool(access), guard}, gone: make(chan struct{})}
-	n.life, n.end = context.WithCancel(context.Background())
+	n := &Network{deps: deps{cfg, id, host, log, newTableStore(cfg.Table), newClientPool(access), guard}, gone: make(chan struct{})}
+	n.lifetime, n.end = context.WithCancel(context.Background())
 	if n.isStatic() {
 		return n, nil
 	}
@@ -98,7 +98,7 @@ func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, gua
 	if id.Get().NetworkID == "" {
 		n.tables.forgetIndex()
 	}
-	n.given, err = openAssigned(cfg.DataDir)
+	n.assignments, err = openAssignments(cfg.DataDir)
 	return n, err
 }
 
@@ -119,18 +119,18 @@ func (n *Network) Open(ctx context.Context, http string) error {
 	}
 	switch n.cfg.Kind() {
 	case config.KindMember:
-		m, err := openMember(ctx, n.self, http)
+		m, err := openMember(ctx, n.deps, http)
 		if err != nil {
 			return err
 		}
 		n.change(func() { n.member = m })
 	case config.KindClient:
-		c := openClient(n.self)
+		c := openClient(n.deps)
 		n.change(func() { n.client = c })
 	default:
 		return nil
 	}
-	n.work.Go(func() { n.tables.keepLoop(n.life.Done()) })
+	n.work.Go(func() { n.tables.saveLoop(n.lifetime.Done()) })
 	return nil
 }
 
@@ -206,12 +206,12 @@ func (n *Network) AddCollector(ctx context.Context, c config.Collector) error {
 
 func (n *Network) newRegistrar(c config.Collector) *registrar {
 	r := &registrar{
-		cfg: c, reach: n.cfg.Reach(c), name: n.cfg.Name, nodeID: n.id.Get().NodeID, network: n.registry(), tables: n.tables, given: n.given,
+		cfg: c, address: n.cfg.Reach(c), name: n.cfg.Name, nodeID: n.id.Get().NodeID, network: n.registry(), tables: n.tables, assignments: n.assignments,
 		log: n.log.With("component", "registrar", "cluster", c.Cluster), open: n.host.OpenCollector,
 	}
 	if n.cfg.Kind() == config.KindClient {
 		r.heartbeat = n.cfg.Network.Heartbeat
-		r.name += "\x00" + r.reach // only members have unique names
+		r.name += "\x00" + r.address // only members have unique names
 	}
 	return r
 }
@@ -225,7 +225,7 @@ func (n *Network) assignIDs() error {
 	for _, c := range n.cfg.Collectors {
 		all = append(all, n.newRegistrar(c))
 	}
-	if err := n.given.assignIDs(all...); err != nil {
+	if err := n.assignments.assignIDs(all...); err != nil {
 		return fmt.Errorf("store the ids of the collectors: %w", err)
 	}
 	return nil
@@ -238,8 +238,8 @@ func (n *Network) all() []*registrar {
 	return slices.Clone(n.registrars)
 }
 
-func (n *Network) registry() *clusterMaker {
-	m := &clusterMaker{registry: n, want: n.cfg.Clusters, tables: n.tables, log: n.log.With("component", "network")}
+func (n *Network) registry() *clusterCreator {
+	m := &clusterCreator{registry: n, want: n.cfg.Clusters, tables: n.tables, log: n.log.With("component", "network")}
 	if n.client != nil {
 		m.registry = n.client
 	}
@@ -312,7 +312,7 @@ func (n *Network) Leave(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return n.leave(func() error { return m.leave(n.life) }) // not ctx, because the caller may disconnect
+	return n.leave(func() error { return m.leave(n.lifetime) }) // not ctx, because the caller may disconnect
 }
 
 // leave calls do to remove the node from the network. It stops the registrars first, because they

@@ -38,7 +38,7 @@ func (n *Network) Others() (others []Other, oneIsEnough bool) {
 			}
 		}
 	}
-	return append(others, n.strangers(known)...), false
+	return append(others, n.nonMembers(known)...), false
 }
 
 func (n *Network) otherMember(one httpapi.Member) Other {
@@ -62,9 +62,9 @@ func (n *Network) other(o Other, address string) Other {
 	return o
 }
 
-// strangers returns the nodes that run collectors but are not members. The addresses of their admin
+// nonMembers returns the nodes that run collectors but are not members. The addresses of their admin
 // APIs are unknown.
-func (n *Network) strangers(known map[string]bool) (others []Other) {
+func (n *Network) nonMembers(known map[string]bool) (others []Other) {
 	for _, c := range n.cfg.Collectors {
 		known[string(c.ID)] = true // a static table does not name a collector's node
 	}

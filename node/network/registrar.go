@@ -34,106 +34,106 @@ type registry interface {
 	// clusterNow returns a cluster's settings, including every acknowledged change. It returns
 	// ErrNotFound if the cluster does not exist.
 	clusterNow(ctx context.Context, name fsm.ClusterName) (httpapi.ClusterSpec, error)
-	// makeRoom removes a dead collector that holds this collector's id, if this node is responsible
+	// freeID removes a dead collector that holds this collector's id, if this node is responsible
 	// for that. kept reports that the id permanently belongs to another node.
-	makeRoom(ctx context.Context, has config.Collector) (kept bool, err error)
+	freeID(ctx context.Context, current config.Collector) (kept bool, err error)
 }
 
 // registrar keeps one local collector registered under its configured or assigned id and port, and
 // opens the collector as soon as both are known. Except for status, its methods are called only
 // during setup and then by the goroutine that runs loop.
 type registrar struct {
-	cfg       config.Collector // as configured
-	reach     string           // the advertised address
-	name      string           // the node's name; for a client node, also its address
-	nodeID    string
-	heartbeat time.Duration // 0 on a member, which needs no heartbeat
-	network   registry
-	tables    *tableStore
-	given     *assignments
-	log       *slog.Logger
-	open      func(ctx context.Context, c config.Collector, former fsm.CollectorID) (closes func(context.Context) error, err error)
+	cfg         config.Collector // as configured
+	address     string           // the advertised address
+	name        string           // the node's name; for a client node, also its address
+	nodeID      string
+	heartbeat   time.Duration // 0 on a member, which needs no heartbeat
+	network     registry
+	tables      *tableStore
+	assignments *assignments
+	log         *slog.Logger
+	open        func(ctx context.Context, c config.Collector, former fsm.CollectorID) (closeCollector func(context.Context) error, err error)
 
-	has    config.Collector            // with the effective id and port; port 0 until one is assigned
-	skip   []int                       // ports that are in use on this machine
-	closes func(context.Context) error // nil while the collector is not open
+	effective      config.Collector            // with the effective id and port; port 0 until one is assigned
+	skip           []int                       // ports that are in use on this machine
+	closeCollector func(context.Context) error // nil while the collector is not open
 
 	registration
 
-	why obstacle // why the collector is not registered
+	obstacle obstacle // why the collector is not registered
 }
 
-// known returns the collector's stored assignment.
-func (r *registrar) known() assigned { return r.given.Get(r.cfg.Spool) }
+// stored returns the collector's stored assignment.
+func (r *registrar) stored() assignment { return r.assignments.Get(r.cfg.Spool) }
 
-func (r *registrar) note(a assigned) error { return r.given.set(r.cfg.Spool, a) }
+func (r *registrar) store(a assignment) error { return r.assignments.set(r.cfg.Spool, a) }
 
 // begin assigns the collector's id, and opens the collector if its port is configured or stored. A
 // node can therefore receive files even if it starts while no other member is reachable.
 func (r *registrar) begin(ctx context.Context) error {
-	if stored := r.known(); r.assignment(stored) != stored {
-		if err := r.given.assignIDs(r); err != nil {
-			return fmt.Errorf("collector %s: %w", r.assignment(stored).ID, err)
+	if stored := r.stored(); r.initialAssignment(stored) != stored {
+		if err := r.assignments.assignIDs(r); err != nil {
+			return fmt.Errorf("collector %s: %w", r.initialAssignment(stored).ID, err)
 		}
 	}
-	known := r.known()
-	r.has = r.cfg
-	r.has.ID, r.has.Port = known.ID, cmp.Or(r.cfg.Port, known.Port)
-	r.why.set("not registered yet", nil)
-	if r.has.Port == 0 {
+	known := r.stored()
+	r.effective = r.cfg
+	r.effective.ID, r.effective.Port = known.ID, cmp.Or(r.cfg.Port, known.Port)
+	r.obstacle.set("not registered yet", nil)
+	if r.effective.Port == 0 {
 		return nil
 	}
 	return r.listen(ctx)
 }
 
-// lastingID derives an id for a collector without a configured id. taken lists ids that other nodes
+// deriveID derives an id for a collector without a configured id. taken lists ids that other nodes
 // own. A node that has lost its data directory derives the same id again, and so receives the files
 // that other nodes have queued for the collector.
-func (r *registrar) lastingID(taken ...string) fsm.CollectorID {
+func (r *registrar) deriveID(taken ...string) fsm.CollectorID {
 	sum := sha256.Sum256([]byte(strings.Join(append([]string{strings.ToLower(r.name), r.cfg.Spool}, taken...), "\x00")))
 	return fsm.CollectorID(fmt.Sprintf("%s-%x", r.cfg.Cluster[:min(len(r.cfg.Cluster), 80)], sum[:6]))
 }
 
-// takeOtherID switches a collector that has never been registered to the next derived id. It closes
+// switchID switches a collector that has never been registered to the next derived id. It closes
 // the collector, and the next registration attempt reopens it.
-func (r *registrar) takeOtherID(ctx context.Context) error {
-	next := r.lastingID(string(r.has.ID))
-	r.log.Info("collector id belongs to another node; choosing a new id", "collector", r.has.ID, "next", next)
-	if err := r.note(assigned{ID: next}); err != nil {
+func (r *registrar) switchID(ctx context.Context) error {
+	next := r.deriveID(string(r.effective.ID))
+	r.log.Info("collector id belongs to another node; choosing a new id", "collector", r.effective.ID, "next", next)
+	if err := r.store(assignment{ID: next}); err != nil {
 		return err
 	}
-	r.has.ID = next
+	r.effective.ID = next
 	return r.close(ctx)
 }
 
 // listen opens the collector on its current port. If that port is in use and was not configured,
 // listen gives it up and returns nil.
 func (r *registrar) listen(ctx context.Context) error {
-	closes, err := r.open(ctx, r.has, r.known().Former)
+	closeCollector, err := r.open(ctx, r.effective, r.stored().Former)
 	if err != nil && r.cfg.Port == 0 && errors.Is(err, syscall.EADDRINUSE) {
-		r.log.Warn("port is in use on this machine; requesting another port", "collector", r.has.ID, "port", r.has.Port)
+		r.log.Warn("port is in use on this machine; requesting another port", "collector", r.effective.ID, "port", r.effective.Port)
 		r.skipPort()
 		return nil
 	}
 	if err == nil {
-		r.closes = closes
+		r.closeCollector = closeCollector
 	}
 	return err
 }
 
 // skipPort makes the next registration request a different port.
 func (r *registrar) skipPort() {
-	r.skip = append(r.skip[max(0, len(r.skip)-maxSkipped):], r.has.Port)
-	r.has.Port = 0
+	r.skip = append(r.skip[max(0, len(r.skip)-maxSkipped):], r.effective.Port)
+	r.effective.Port = 0
 }
 
 // close closes the collector if it is open.
 func (r *registrar) close(ctx context.Context) error {
-	closes := r.closes
-	if r.closes = nil; closes == nil {
+	closeCollector := r.closeCollector
+	if r.closeCollector = nil; closeCollector == nil {
 		return nil
 	}
-	return closes(ctx)
+	return closeCollector(ctx)
 }
 
 // loop registers the collector, and registers it again whenever the table disagrees or a heartbeat
@@ -151,9 +151,9 @@ func (r *registrar) loop(ctx context.Context) {
 			pause = min(2*pause, registerPauseMax)
 			continue
 		}
-		r.why.set("", nil)
+		r.obstacle.set("", nil)
 		began := time.Now()
-		lost := r.stay(ctx, index)
+		lost := r.awaitMismatch(ctx, index)
 		if !lost || time.Since(began) >= registerPauseMax {
 			pause = registerPauseMin
 		}
@@ -170,7 +170,7 @@ func (r *registrar) backOff(ctx context.Context, pause time.Duration, cause erro
 	ctx, cancel := context.WithTimeout(ctx, pause)
 	defer cancel()
 	blocked := func() bool {
-		c, listed := r.tables.newest().Clusters[r.cfg.Cluster].Collector(r.has.ID)
+		c, listed := r.tables.newest().Clusters[r.cfg.Cluster].Collector(r.effective.ID)
 		return listed && c.Node != r.nodeID
 	}
 	if !errors.Is(cause, httpapi.ErrConflict) || !blocked() {
@@ -185,64 +185,64 @@ func (r *registrar) backOff(ctx context.Context, pause time.Duration, cause erro
 func (r *registrar) register(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, registerTime)
 	defer cancel()
-	if r.closes == nil && r.has.Port != 0 { // takeOtherID closed the collector
+	if r.closeCollector == nil && r.effective.Port != 0 { // switchID closed the collector
 		if err := r.listen(ctx); err != nil {
 			return 0, err
 		}
 	}
-	reg := httpapi.Registration{Node: r.nodeID, Address: r.reach, Port: r.has.Port, SkipPorts: r.skip}
+	reg := httpapi.Registration{Node: r.nodeID, Address: r.address, Port: r.effective.Port, SkipPorts: r.skip}
 	if r.heartbeat > 0 {
 		reg.External, reg.Heartbeat = true, r.heartbeat.String()
 	}
-	got, err := r.network.PutCollector(ctx, string(r.cfg.Cluster), string(r.has.ID), reg)
-	known := r.known()
+	got, err := r.network.PutCollector(ctx, string(r.cfg.Cluster), string(r.effective.ID), reg)
+	known := r.stored()
 	switch {
 	case err == nil:
-	case errors.Is(err, httpapi.ErrConflict) && r.cfg.Port == 0 && r.has.Port != 0 && r.tables.takenElsewhere(r.reach, r.has.Port, r.has.ID, known.Former):
+	case errors.Is(err, httpapi.ErrConflict) && r.cfg.Port == 0 && r.effective.Port != 0 && r.tables.takenElsewhere(r.address, r.effective.Port, r.effective.ID, known.Former):
 		// The port was assigned to another collector while this one was not in the table.
 		r.skipPort()
 		return 0, errors.Join(err, r.close(ctx))
 	case errors.Is(err, httpapi.ErrConflict) && known.Former != "":
 		return 0, fmt.Errorf("%w; this collector's id was %s before; once no files are queued for that id, run `bucket-relay collectors rm %[2]s`", err, known.Former)
 	case errors.Is(err, httpapi.ErrConflict) && r.cfg.ID == "":
-		// If makeRoom cannot free the id, an operator must. The error names the id's owner.
-		if kept, _ := r.network.makeRoom(ctx, r.has); kept && known.Port == 0 {
-			return 0, errors.Join(err, r.takeOtherID(ctx))
+		// If freeID cannot free the id, an operator must. The error names the id's owner.
+		if kept, _ := r.network.freeID(ctx, r.effective); kept && known.Port == 0 {
+			return 0, errors.Join(err, r.switchID(ctx))
 		}
 		return 0, err
 	default:
 		return 0, err
 	}
-	if got.Port != r.has.Port {
+	if got.Port != r.effective.Port {
 		if err := r.moveTo(ctx, got.Port); err != nil {
 			return 0, err
 		}
 	}
-	return got.Index, r.note(assigned{ID: r.has.ID, Port: got.Port})
+	return got.Index, r.store(assignment{ID: r.effective.ID, Port: got.Port})
 }
 
 // moveTo opens the collector on a newly assigned port. After an error the collector is closed.
 func (r *registrar) moveTo(ctx context.Context, port int) error {
-	if r.closes != nil {
+	if r.closeCollector != nil {
 		r.skipPort()
 		if err := r.close(ctx); err != nil {
 			return err
 		}
 	}
-	r.has.Port = port
+	r.effective.Port = port
 	if err := r.listen(ctx); err != nil {
-		r.has.Port = 0 // the next attempt requests a port again and opens it
+		r.effective.Port = 0 // the next attempt requests a port again and opens it
 		return err
 	}
-	if r.closes == nil {
+	if r.closeCollector == nil {
 		return fmt.Errorf("port %d is in use on this machine", port)
 	}
 	return nil
 }
 
-// stay waits until the table disagrees with the registration or the next heartbeat is due. It
+// awaitMismatch waits until the table disagrees with the registration or the next heartbeat is due. It
 // reports whether the table disagrees.
-func (r *registrar) stay(ctx context.Context, index uint64) (lost bool) {
+func (r *registrar) awaitMismatch(ctx context.Context, index uint64) (lost bool) {
 	if r.heartbeat > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, r.heartbeat)
@@ -250,14 +250,14 @@ func (r *registrar) stay(ctx context.Context, index uint64) (lost bool) {
 	}
 	// A legacy server returns no index, so it is unknown which table should contain the
 	// registration. In that case only the heartbeat repeats the registration.
-	return r.tables.await(ctx, func(t fsm.Table) bool { return index > 0 && t.Index >= index && !r.agrees(t) })
+	return r.tables.await(ctx, func(t fsm.Table) bool { return index > 0 && t.Index >= index && !r.isListedIn(t) })
 }
 
-// agrees reports whether a table lists the collector with its current node, address and port. A
+// isListedIn reports whether a table lists the collector with its current node, address and port. A
 // legacy server's table has no nodes.
-func (r *registrar) agrees(t fsm.Table) bool {
-	c, ok := t.Clusters[r.cfg.Cluster].Collector(r.has.ID)
-	return ok && (c.Node == r.nodeID || c.Node == "") && c.Address == r.reach && c.Port == r.has.Port
+func (r *registrar) isListedIn(t fsm.Table) bool {
+	c, ok := t.Clusters[r.cfg.Cluster].Collector(r.effective.ID)
+	return ok && (c.Node == r.nodeID || c.Node == "") && c.Address == r.address && c.Port == r.effective.Port
 }
 
 // sleep waits for d, or until ctx ends.
@@ -271,13 +271,13 @@ func sleep(ctx context.Context, d time.Duration) {
 func (r *registrar) fail(err error) {
 	reason := fmt.Sprintf("not registered: %v", err)
 	if r.status() != reason {
-		r.log.Debug("collector is not registered", "collector", r.has.ID, "err", err)
+		r.log.Debug("collector is not registered", "collector", r.effective.ID, "err", err)
 	}
-	r.why.set(reason, err)
+	r.obstacle.set(reason, err)
 }
 
 // status returns why the collector is not registered, or "" if it is. Safe for concurrent use.
 func (r *registrar) status() string {
-	why, _ := r.why.get()
-	return why
+	reason, _ := r.obstacle.get()
+	return reason
 }

@@ -33,8 +33,8 @@ type fakeRegistry struct {
 	kept    bool // the ids are other nodes'
 }
 
-func (f *fakeRegistry) makeRoom(_ context.Context, has config.Collector) (kept bool, err error) {
-	f.dropped = append(f.dropped, has.ID)
+func (f *fakeRegistry) freeID(_ context.Context, current config.Collector) (kept bool, err error) {
+	f.dropped = append(f.dropped, current.ID)
 	return f.kept, nil
 }
 
@@ -52,8 +52,8 @@ func (f *fakeRegistry) count() int {
 	return len(f.all)
 }
 
-// gives answers every registration with a port, and puts it in the table.
-func gives(tables *tableStore, ports ...int) *fakeRegistry {
+// grantingRegistry answers every registration with a port, and puts it in the table.
+func grantingRegistry(tables *tableStore, ports ...int) *fakeRegistry {
 	f := &fakeRegistry{}
 	f.put = func(cluster, id string, reg httpapi.Registration) (httpapi.Registered, error) {
 		port := reg.Port
@@ -79,13 +79,13 @@ func gives(tables *tableStore, ports ...int) *fakeRegistry {
 // network gives. taken are ports that cannot be listened on here.
 func registrarIn(t *testing.T, dir string, port int, network *fakeRegistry, tables *tableStore, taken ...int) *registrar {
 	t.Helper()
-	given, err := openAssigned(dir)
+	given, err := openAssignments(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return &registrar{
-		cfg:   config.Collector{Cluster: "c", Spool: "/in", Port: port, Address: "127.0.0.1"},
-		reach: "127.0.0.1", nodeID: "n", network: network, tables: tables, given: given, log: slog.New(slog.DiscardHandler),
+		cfg:     config.Collector{Cluster: "c", Spool: "/in", Port: port, Address: "127.0.0.1"},
+		address: "127.0.0.1", nodeID: "n", network: network, tables: tables, assignments: given, log: slog.New(slog.DiscardHandler),
 		open: func(_ context.Context, c config.Collector, _ fsm.CollectorID) (func(context.Context) error, error) {
 			if slices.Contains(taken, c.Port) {
 				return nil, fmt.Errorf("listen: %w", syscall.EADDRINUSE)
@@ -109,20 +109,20 @@ func mustRun(t *testing.T, r *registrar) (stop func()) {
 
 func TestRegistrarKeepsIdAndPort(t *testing.T) {
 	dir, tables := t.TempDir(), newTableStore(fsm.Table{})
-	r := registrarIn(t, dir, 0, gives(tables, 10100), tables)
-	if err := r.begin(t.Context()); err != nil || r.closes != nil || r.has.ID == "" {
-		t.Fatalf("%+v %v", r.has, err)
+	r := registrarIn(t, dir, 0, grantingRegistry(tables, 10100), tables)
+	if err := r.begin(t.Context()); err != nil || r.closeCollector != nil || r.effective.ID == "" {
+		t.Fatalf("%+v %v", r.effective, err)
 	}
-	if _, err := r.register(t.Context()); err != nil || r.closes == nil || r.has.Port != 10100 {
-		t.Fatalf("%+v %v", r.has, err)
+	if _, err := r.register(t.Context()); err != nil || r.closeCollector == nil || r.effective.Port != 10100 {
+		t.Fatalf("%+v %v", r.effective, err)
 	}
 	if err := r.close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	// Alone at the next start, it listens at once, as the same.
 	again := registrarIn(t, dir, 0, nil, tables)
-	if err := again.begin(t.Context()); err != nil || again.closes == nil || again.has.ID != r.has.ID || again.has.Port != 10100 {
-		t.Errorf("after a restart %+v %v, was %+v", again.has, err, r.has)
+	if err := again.begin(t.Context()); err != nil || again.closeCollector == nil || again.effective.ID != r.effective.ID || again.effective.Port != 10100 {
+		t.Errorf("after a restart %+v %v, was %+v", again.effective, err, r.effective)
 	}
 	if again.status() == "" {
 		t.Error("it says that it is registered before it is")
@@ -134,7 +134,7 @@ func TestRegistrarKeepsIdAndPort(t *testing.T) {
 // is pending for it any more; until then the new one can't have its place.
 func TestRenamedCollectorTakesWhatWaitsForItsOldName(t *testing.T) {
 	dir, tables := t.TempDir(), newTableStore(fsm.Table{})
-	network := gives(tables, 10100)
+	network := grantingRegistry(tables, 10100)
 	rename := func(id fsm.CollectorID) *registrar {
 		r := registrarIn(t, dir, 0, network, tables)
 		r.cfg.ID = id
@@ -154,21 +154,21 @@ func TestRenamedCollectorTakesWhatWaitsForItsOldName(t *testing.T) {
 	}
 	_ = rename("b").close(t.Context())
 	c := rename("c") // before b was ever registered
-	if _, err := c.register(t.Context()); !errors.Is(err, httpapi.ErrConflict) || !strings.Contains(err.Error(), "collectors rm a`") || c.closes == nil || c.has.Port != 10100 {
-		t.Errorf("it left its port: %+v %v", c.has, err)
+	if _, err := c.register(t.Context()); !errors.Is(err, httpapi.ErrConflict) || !strings.Contains(err.Error(), "collectors rm a`") || c.closeCollector == nil || c.effective.Port != 10100 {
+		t.Errorf("it left its port: %+v %v", c.effective, err)
 	}
-	if got := c.known(); got != (assigned{ID: "c", Port: 10100, Former: "a"}) {
+	if got := c.stored(); got != (assignment{ID: "c", Port: 10100, Former: "a"}) {
 		t.Errorf("%+v", got)
 	}
 	network.put = answer
-	if _, err := c.register(t.Context()); err != nil || c.known().Former != "" {
-		t.Errorf("%+v %v", c.known(), err)
+	if _, err := c.register(t.Context()); err != nil || c.stored().Former != "" {
+		t.Errorf("%+v %v", c.stored(), err)
 	}
 }
 
 func TestRegistrarSkipsPortsThatAreTakenHere(t *testing.T) {
 	tables := newTableStore(fsm.Table{})
-	network := gives(tables, 10100, 10101, 10102)
+	network := grantingRegistry(tables, 10100, 10101, 10102)
 	r := registrarIn(t, t.TempDir(), 0, network, tables, 10100, 10101)
 	if err := r.begin(t.Context()); err != nil {
 		t.Fatal(err)
@@ -178,8 +178,8 @@ func TestRegistrarSkipsPortsThatAreTakenHere(t *testing.T) {
 			t.Error("registered at a port that is taken")
 		}
 	}
-	if _, err := r.register(t.Context()); err != nil || r.has.Port != 10102 || r.closes == nil {
-		t.Errorf("%+v %v", r.has, err)
+	if _, err := r.register(t.Context()); err != nil || r.effective.Port != 10102 || r.closeCollector == nil {
+		t.Errorf("%+v %v", r.effective, err)
 	}
 	if want := []int{10100, 10101}; !slices.Equal(network.all[2].SkipPorts, want) {
 		t.Errorf("skipped %v, want %v", network.all[2].SkipPorts, want)
@@ -195,7 +195,7 @@ func TestRegistrarSkipsPortsThatAreTakenHere(t *testing.T) {
 // as if it were.
 func TestRegistrarOpensBeforeItIsRegistered(t *testing.T) {
 	dir, tables := t.TempDir(), newTableStore(fsm.Table{})
-	r := registrarIn(t, dir, 0, gives(tables, 10100), tables)
+	r := registrarIn(t, dir, 0, grantingRegistry(tables, 10100), tables)
 	if err := r.begin(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -204,7 +204,7 @@ func TestRegistrarOpensBeforeItIsRegistered(t *testing.T) {
 		return nil, errors.New("no space")
 	}
 	for range 2 {
-		if _, err := r.register(t.Context()); err == nil || r.closes != nil {
+		if _, err := r.register(t.Context()); err == nil || r.closeCollector != nil {
 			t.Errorf("registered although nobody listens: %v", err)
 		}
 	}
@@ -215,21 +215,21 @@ func TestRegistrarOpensBeforeItIsRegistered(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if _, err := r.register(t.Context()); err == nil || r.closes == nil {
+		if _, err := r.register(t.Context()); err == nil || r.closeCollector == nil {
 			t.Errorf("registered although the port is not kept: %v", err)
 		}
 	}
 	if err := os.Remove(obstacle); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.register(t.Context()); err != nil || r.known().Port != 10100 {
-		t.Errorf("%+v %v", r.known(), err)
+	if _, err := r.register(t.Context()); err != nil || r.stored().Port != 10100 {
+		t.Errorf("%+v %v", r.stored(), err)
 	}
 }
 
 func TestRegistrarGivesUpAPortThatIsAnothers(t *testing.T) {
 	dir, tables := t.TempDir(), newTableStore(fsm.Table{})
-	network := gives(tables, 10100)
+	network := grantingRegistry(tables, 10100)
 	r := registrarIn(t, dir, 0, network, tables)
 	if err := r.begin(t.Context()); err != nil {
 		t.Fatal(err)
@@ -245,15 +245,15 @@ func TestRegistrarGivesUpAPortThatIsAnothers(t *testing.T) {
 		return httpapi.Registered{ID: id, Port: 10105, Index: 9}, nil
 	}
 	// As long as the table has nobody else there, it stays.
-	if _, err := r.register(t.Context()); !errors.Is(err, httpapi.ErrConflict) || r.closes == nil {
+	if _, err := r.register(t.Context()); !errors.Is(err, httpapi.ErrConflict) || r.closeCollector == nil {
 		t.Errorf("%v", err)
 	}
 	tables.replace(tableAt(8, fsm.Collector{ID: "other", Cluster: "c", Node: "m", Address: "127.0.0.1", Port: 10100, State: fsm.StateActive}))
-	if _, err := r.register(t.Context()); !errors.Is(err, httpapi.ErrConflict) || r.closes != nil {
+	if _, err := r.register(t.Context()); !errors.Is(err, httpapi.ErrConflict) || r.closeCollector != nil {
 		t.Errorf("%v", err)
 	}
-	if _, err := r.register(t.Context()); err != nil || r.has.Port != 10105 || r.known().Port != 10105 {
-		t.Errorf("%+v %v", r.has, err)
+	if _, err := r.register(t.Context()); err != nil || r.effective.Port != 10105 || r.stored().Port != 10105 {
+		t.Errorf("%+v %v", r.effective, err)
 	}
 	network.put = put
 }
@@ -262,9 +262,9 @@ func TestRegistrarRepeatsWhatTheTableLost(t *testing.T) {
 	for _, heartbeat := range []time.Duration{0, 10 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			tables := newTableStore(fsm.Table{})
-			network := gives(tables)
+			network := grantingRegistry(tables)
 			r := registrarIn(t, t.TempDir(), 10100, network, tables)
-			r.cfg.ID, r.reach, r.heartbeat = "c1", "a", heartbeat
+			r.cfg.ID, r.address, r.heartbeat = "c1", "a", heartbeat
 			defer mustRun(t, r)()
 			synctest.Wait()
 			if network.count() != 1 || r.status() != "" {
@@ -286,7 +286,7 @@ func TestRegistrarRepeatsWhatTheTableLost(t *testing.T) {
 				time.Sleep(time.Second)
 				synctest.Wait()
 				want++
-				if table, _ := tables.get(); !r.agrees(table) || network.count() != want {
+				if table, _ := tables.get(); !r.isListedIn(table) || network.count() != want {
 					t.Errorf("%d registrations, want %d; the table has %+v", network.count(), want, table)
 				}
 			}
@@ -310,7 +310,7 @@ func TestRegistrarCallsTheOriginalOnceAHeartbeat(t *testing.T) {
 		r.heartbeat = 10 * time.Second
 		defer mustRun(t, r)()
 		time.Sleep(15 * time.Second)
-		tables.replace(tableAt(4, fsm.Collector{ID: r.has.ID, Cluster: "c", Address: "127.0.0.1", Port: 10100, External: true}))
+		tables.replace(tableAt(4, fsm.Collector{ID: r.effective.ID, Cluster: "c", Address: "127.0.0.1", Port: 10100, External: true}))
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		if n := network.count(); n != 3 {
@@ -353,7 +353,7 @@ func TestRegistrarDoesNotArgueWithoutEnd(t *testing.T) {
 				return httpapi.Registered{ID: id, Port: reg.Port}, nil
 			}}
 			r := registrarIn(t, t.TempDir(), 10100, network, newTableStore(tableAt(1, c.says)))
-			r.cfg.ID, r.reach, r.heartbeat = "c1", "a", 10*time.Second
+			r.cfg.ID, r.address, r.heartbeat = "c1", "a", 10*time.Second
 			defer mustRun(t, r)()
 			time.Sleep(59 * time.Second)
 			synctest.Wait()

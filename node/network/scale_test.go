@@ -27,7 +27,7 @@ func (v voterStub) Status() httpapi.Status {
 }
 
 func newVoterStub(t *testing.T) voterStub {
-	v := voterStub{Network: &Network{self: self{id: &datadir.Keeper{}, tables: newTableStore(fsm.Table{})}}}
+	v := voterStub{Network: &Network{deps: deps{id: &datadir.Keeper{}, tables: newTableStore(fsm.Table{})}}}
 	v.server = httptest.NewServer(httpapi.NewAdmin(httpapi.AdminConfig{Node: onlyNetwork{of: v}}))
 	t.Cleanup(v.server.Close)
 	return v
@@ -104,7 +104,7 @@ func TestFollowersSeeAChangeWithinTwoSeconds(t *testing.T) {
 	followers := make([]*tableStore, n)
 	for i := range followers {
 		followers[i] = newTableStore(fsm.Table{})
-		f := newFollower(self{tables: followers[i], log: slog.New(slog.DiscardHandler), clients: newClientPool(httpapi.Access{})},
+		f := newFollower(deps{tables: followers[i], log: slog.New(slog.DiscardHandler), clients: newClientPool(httpapi.Access{})},
 			func() []string { return addrs }, func(string) error { return nil })
 		loops.Go(func() {
 			defer f.clients.close()

@@ -41,8 +41,8 @@ func (n *Network) Clusters(ctx context.Context, index uint64, wait time.Duration
 	out.MarkAbsent(n.tables.absentees())
 	out.NetworkID = n.ID()
 	if m, _ := n.parts(); m != nil {
-		has := m.leaderName() != ""
-		out.HasLeader = &has
+		current := m.leaderName() != ""
+		out.HasLeader = &current
 	}
 	return out, nil
 }
@@ -58,30 +58,30 @@ func (n *Network) alive() func(fsm.Collector) bool {
 
 // Status fills in the network fields of st. It returns why the network keeps the node from being
 // ready, and a remedy if one is known.
-func (n *Network) Status(st *httpapi.Status) (why, remedy string) {
+func (n *Network) Status(st *httpapi.Status) (reason, remedy string) {
 	st.Index, st.NetworkID = n.tables.index(), n.ID()
 	m, c := n.parts()
 	switch {
 	case m != nil:
 		peer := m.peer.Status()
-		st.Role, st.Leader, why = httpapi.Role(peer.Role), m.leaderName(), m.reason(peer)
+		st.Role, st.Leader, reason = httpapi.Role(peer.Role), m.leaderName(), m.reason(peer)
 	case c != nil:
 		st.Role = httpapi.RoleClient
-		why, remedy = c.follower.why.get()
+		reason, remedy = c.follower.obstacle.get()
 	case n.isStatic():
 		st.Role = httpapi.RoleStatic
 	}
 	switch {
 	case n.HasLeft():
-		why = "left the network"
+		reason = "left the network"
 	case n.Leaving():
-		why = "leaving the network"
-	case m != nil && why != "" && m.peer.Status().NoDisk:
+		reason = "leaving the network"
+	case m != nil && reason != "" && m.peer.Status().NoDisk:
 		remedy = "check that the disk of data_dir works and has free space; files are still delivered in the meantime"
-	case m != nil && why != "":
+	case m != nil && reason != "":
 		remedy = m.remedy()
 	}
-	return why, remedy
+	return reason, remedy
 }
 
 // Registration is the registration status of a local collector.
@@ -97,14 +97,14 @@ type Registration struct {
 func (n *Network) Registrations() []Registration {
 	var out []Registration
 	for _, r := range n.all() {
-		why, remedy := r.why.get()
+		reason, remedy := r.obstacle.get()
 		if n.cfg.Kind() != config.KindClient {
 			remedy = ""
 		}
 		if fault, stuck := n.conflictFault(r); stuck {
-			why, remedy = fault.Reason, fault.Remedy
+			reason, remedy = fault.Reason, fault.Remedy
 		}
-		out = append(out, Registration{r.known().ID, r.cfg.Spool, why, remedy})
+		out = append(out, Registration{r.stored().ID, r.cfg.Spool, reason, remedy})
 	}
 	return out
 }
@@ -112,16 +112,16 @@ func (n *Network) Registrations() []Registration {
 // obstacle records why an operation cannot proceed. The zero value means no obstacle. Safe for
 // concurrent use.
 type obstacle struct {
-	mu          sync.Mutex
-	why, remedy string
-	conflicting time.Time // since when every attempt has ended in a conflict; zero otherwise
+	mu             sync.Mutex
+	reason, remedy string
+	conflicting    time.Time // since when every attempt has ended in a conflict; zero otherwise
 }
 
 // set records a reason and the error that caused it. An empty reason clears the obstacle.
-func (o *obstacle) set(why string, err error) {
+func (o *obstacle) set(reason string, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.why, o.remedy = why, ""
+	o.reason, o.remedy = reason, ""
 	if !errors.Is(err, httpapi.ErrConflict) {
 		o.conflicting = time.Time{}
 	} else if o.conflicting.IsZero() {
@@ -133,18 +133,18 @@ func (o *obstacle) set(why string, err error) {
 }
 
 // get returns the reason, and a remedy if a client node's credentials were rejected.
-func (o *obstacle) get() (why, remedy string) {
+func (o *obstacle) get() (reason, remedy string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.why, o.remedy
+	return o.reason, o.remedy
 }
 
 // conflict returns the reason and the start of the current conflict, or the zero time if there is
 // no conflict.
-func (o *obstacle) conflict() (why string, since time.Time) {
+func (o *obstacle) conflict() (reason string, since time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.why, o.conflicting
+	return o.reason, o.conflicting
 }
 
 // Leaving reports whether a call to Leave is in progress.

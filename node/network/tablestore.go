@@ -24,14 +24,14 @@ type tableStore struct {
 	log    *slog.Logger
 	saving sync.Mutex // serializes writes of the file; taken before mu
 
-	mu          sync.Mutex
-	table       fsm.Table
-	withheld    fsm.Table                     // a newer table that gapFilter delays
-	unreachable map[string]bool               // node ids, from gossip; replaced as a whole
-	absent      map[fsm.CollectorID]time.Time // last heartbeat of each absent external collector; replaced as a whole
-	absents     uint64                        // counts the changes of absent
-	changed     chan struct{}                 // closed and replaced when table or absent changes
-	dirty       chan struct{}                 // capacity 1; signals that the file is out of date
+	mu            sync.Mutex
+	table         fsm.Table
+	withheld      fsm.Table                     // a newer table that gapFilter delays
+	unreachable   map[string]bool               // node ids, from gossip; replaced as a whole
+	absent        map[fsm.CollectorID]time.Time // last heartbeat of each absent external collector; replaced as a whole
+	absentVersion uint64                        // counts the changes of absent
+	changed       chan struct{}                 // closed and replaced when table or absent changes
+	dirty         chan struct{}                 // capacity 1; signals that the file is out of date
 }
 
 // newTableStore returns a store that starts with t and does not save to disk.
@@ -106,7 +106,7 @@ func (s *tableStore) withhold(t fsm.Table) {
 	defer s.mu.Unlock()
 	if t.Index > s.withheld.Index {
 		s.withheld = t
-		s.tellLocked()
+		s.notifyLocked()
 	}
 }
 
@@ -141,11 +141,11 @@ func (s *tableStore) forgetIndex() {
 
 func (s *tableStore) setLocked(t fsm.Table) {
 	s.table = t
-	s.tellLocked()
+	s.notifyLocked()
 	signal(s.dirty)
 }
 
-func (s *tableStore) tellLocked() {
+func (s *tableStore) notifyLocked() {
 	close(s.changed)
 	s.changed = make(chan struct{})
 }
@@ -162,7 +162,7 @@ func (s *tableStore) setUnreachable(nodes map[string]bool) {
 func (s *tableStore) absentees() (absent map[fsm.CollectorID]time.Time, version uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.absent, s.absents
+	return s.absent, s.absentVersion
 }
 
 // setAbsent replaces the set of absent collectors. It logs each newly absent collector, because an
@@ -180,8 +180,8 @@ func (s *tableStore) setAbsent(absent map[fsm.CollectorID]time.Time) {
 		}
 	}
 	s.absent = absent
-	s.absents++
-	s.tellLocked()
+	s.absentVersion++
+	s.notifyLocked()
 }
 
 // down returns the absent collectors and those whose nodes gossip cannot reach.
@@ -230,18 +230,18 @@ func (s *tableStore) save() error {
 	return datadir.WriteFile(s.path, raw)
 }
 
-// keepPause is the delay before a failed save is retried.
-const keepPause = 10 * time.Second
+// saveRetryDelay is the delay before a failed save is retried.
+const saveRetryDelay = 10 * time.Second
 
-// keepLoop saves the table after changes, coalescing rapid ones. When stop is closed, it saves any
-// unsaved table and returns. A failure does not affect the running node, so keepLoop logs it once
+// saveLoop saves the table after changes, coalescing rapid ones. When stop is closed, it saves any
+// unsaved table and returns. A failure does not affect the running node, so saveLoop logs it once
 // and retries.
-func (s *tableStore) keepLoop(stop <-chan struct{}) {
+func (s *tableStore) saveLoop(stop <-chan struct{}) {
 	failing := false
 	for stopped := false; !stopped; {
 		var again <-chan time.Time
 		if failing {
-			again = time.After(keepPause)
+			again = time.After(saveRetryDelay)
 		}
 		select {
 		case <-stop:

@@ -50,7 +50,7 @@ func TestTableIsKeptForTheNextStart(t *testing.T) {
 	}
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
-	wg.Go(func() { a.keepLoop(stop) })
+	wg.Go(func() { a.saveLoop(stop) })
 	a.offer(tableAt(7, fsm.Collector{ID: "c1", Cluster: "c", Node: "n", Address: "127.0.0.1", Port: 10100, State: fsm.StateActive}))
 	eventually(t, "the file", func() (bool, string) {
 		again := openTableStore(dir, log)
@@ -68,29 +68,29 @@ func TestDamagedTableIsLeftOutAndSaid(t *testing.T) {
 	dir := t.TempDir()
 	for _, content := range []string{"", "null", "{}", `{"version":2}`, "\x00\x01", `{"version":1,"sha256":"00","table":{"index":9}}`} {
 		mustWrite(t, filepath.Join(dir, datadir.TableFile), content)
-		var said strings.Builder
-		a := openTableStore(dir, slog.New(slog.NewTextHandler(&said, nil)))
-		if table, _ := a.get(); table.Index != 0 || len(table.Clusters) != 0 || !strings.Contains(said.String(), "cannot read the saved table") {
-			t.Errorf("%q: %+v, said %q", content, table, said.String())
+		var logged strings.Builder
+		a := openTableStore(dir, slog.New(slog.NewTextHandler(&logged, nil)))
+		if table, _ := a.get(); table.Index != 0 || len(table.Clusters) != 0 || !strings.Contains(logged.String(), "cannot read the saved table") {
+			t.Errorf("%q: %+v, said %q", content, table, logged.String())
 		}
 	}
 }
 
 func TestTableThatCannotBeKeptIsSaidOnce(t *testing.T) {
-	var said nodetest.Log
+	var logged nodetest.Log
 	a := newTableStore(fsm.Table{})
-	a.path, a.log = filepath.Join(t.TempDir(), "gone", datadir.TableFile), slog.New(slog.NewTextHandler(&said, nil))
+	a.path, a.log = filepath.Join(t.TempDir(), "gone", datadir.TableFile), slog.New(slog.NewTextHandler(&logged, nil))
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
-	wg.Go(func() { a.keepLoop(stop) })
+	wg.Go(func() { a.saveLoop(stop) })
 	for i := range uint64(20) {
 		a.offer(tableAt(i + 1))
 		eventually(t, "the loop takes it", func() (bool, string) { return len(a.dirty) == 0, "" })
 	}
-	eventually(t, "it is said", func() (bool, string) { return said.Count("cannot save the table") > 0, "" })
+	eventually(t, "it is said", func() (bool, string) { return logged.Count("cannot save the table") > 0, "" })
 	close(stop)
 	wg.Wait()
-	if n := said.Count("cannot save the table"); n != 1 {
+	if n := logged.Count("cannot save the table"); n != 1 {
 		t.Errorf("said %d times", n)
 	}
 }
@@ -102,7 +102,7 @@ func TestGivenIdsThatMakeNoSenseAreAnError(t *testing.T) {
 		`{"version":1,"collectors":{"/in":{"id":"c","port":65536}}}`, `{"version":1,"collectors":{"/in":{"id":"c","port":-1}}}`,
 	} {
 		mustWrite(t, filepath.Join(dir, datadir.CollectorsFile), content)
-		if _, err := openAssigned(dir); err == nil || !strings.Contains(err.Error(), datadir.CollectorsFile) {
+		if _, err := openAssignments(dir); err == nil || !strings.Contains(err.Error(), datadir.CollectorsFile) {
 			t.Errorf("%q: %v", content, err)
 		}
 	}
@@ -121,12 +121,12 @@ func TestLastTableIsKept(t *testing.T) {
 		a.offer(tableAt(1))
 		stop := make(chan struct{})
 		var wg sync.WaitGroup
-		wg.Go(func() { a.keepLoop(stop) })
+		wg.Go(func() { a.saveLoop(stop) })
 		time.Sleep(time.Second)
 		if err := os.Remove(obstacle); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(keepPause)
+		time.Sleep(saveRetryDelay)
 		synctest.Wait()
 		if got := openTableStore(dir, log).index(); got != 1 {
 			t.Errorf("index %d on disk", got)

@@ -59,7 +59,7 @@ func (n *Network) RevokeToken(ctx context.Context, id string) error {
 func (n *Network) writeToken(ctx context.Context, body fsm.Body, call func(context.Context, *httpapi.Client) error) error {
 	m, err := n.asMember()
 	if err == nil {
-		err = m.ledByOld(fsm.LevelTokens)
+		err = m.checkLeaderLevel(fsm.LevelTokens)
 	}
 	if err == nil {
 		_, err = n.write(ctx, body, call)
@@ -67,25 +67,25 @@ func (n *Network) writeToken(ctx context.Context, body fsm.Body, call func(conte
 	return err
 }
 
-// shownToken returns the id of the token to record with a collector. It returns "" if the token's
+// presentedToken returns the id of the token to record with a collector. It returns "" if the token's
 // record may be missing or a member may be too old for the field, because the registration matters
 // more than the token id.
-func (n *Network) shownToken(ctx context.Context, reg httpapi.Registration) string {
+func (n *Network) presentedToken(ctx context.Context, reg httpapi.Registration) string {
 	id := reg.Token
 	if !httpapi.Forwarded(ctx) {
 		id = n.host.ShownToken(ctx)
 	}
 	const level = fsm.LevelCollectorTokens
 	m, err := n.asMember()
-	if err != nil || m.ledByOld(level) != nil || len(m.peer.Outdated(level)) > 0 || inRaft(m.peer.Status().Role) && !m.peer.FSM().View().HasToken(id) {
+	if err != nil || m.checkLeaderLevel(level) != nil || len(m.peer.Outdated(level)) > 0 || inRaft(m.peer.Status().Role) && !m.peer.FSM().View().HasToken(id) {
 		return ""
 	}
 	return id
 }
 
-// ledByOld returns ErrOutdated if the leader's command level is below level. Such a leader cannot
+// checkLeaderLevel returns ErrOutdated if the leader's command level is below level. Such a leader cannot
 // report that error itself.
-func (m *member) ledByOld(level int) error {
+func (m *member) checkLeaderLevel(level int) error {
 	leader, ok := m.leader()
 	if !ok || leader.Level >= level {
 		return nil
@@ -101,7 +101,7 @@ func (m *member) ledByOld(level int) error {
 func (n *Network) Tokens(ctx context.Context) (out httpapi.TokenList, err error) {
 	m, err := n.asMember()
 	if err == nil {
-		err = m.ledByOld(fsm.LevelTokens)
+		err = m.checkLeaderLevel(fsm.LevelTokens)
 	}
 	if err != nil {
 		return out, err

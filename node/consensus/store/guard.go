@@ -27,17 +27,17 @@ var ErrDisk = errors.New("the disk that holds the raft log failed")
 // because the kernel has accepted none of the data and the retry writes all of it again. Meanwhile,
 // files continue to flow by the last table.
 type guard struct {
-	withdraw func(gone bool) // called when the first write hangs and when the last one ends
-	failed   func(error)     // called once, when poisoned
-	stopped  chan struct{}   // closed to stop waiting for free space
+	withdraw func(withdrawn bool) // called when the first write hangs and when the last one ends
+	failed   func(error)          // called once, when poisoned
+	stopped  chan struct{}        // closed to stop waiting for free space
 
-	mu       sync.Mutex // held during calls of withdraw and failed, which must not block
-	hanging  int        // number of hung writes
-	since    time.Time  // when the first of them began
-	full     error      // latest disk-full error; nil once all hung writes have succeeded
-	poison   error
-	gone     bool      // last value passed to withdraw
-	lastGood time.Time // end of the last write that succeeded
+	mu        sync.Mutex // held during calls of withdraw and failed, which must not block
+	hanging   int        // number of hung writes
+	since     time.Time  // when the first of them began
+	full      error      // latest disk-full error; nil once all hung writes have succeeded
+	poison    error
+	withdrawn bool      // last value passed to withdraw
+	lastGood  time.Time // end of the last write that succeeded
 }
 
 // Write durations are counted in ticks. A suspended process receives only one tick when it resumes,
@@ -46,8 +46,8 @@ const (
 	tick      = 375 * time.Millisecond
 	hangAfter = 8 * tick   // 3 s
 	failAfter = 160 * tick // a minute
-	// roomPause is the delay before a write to a full disk is retried.
-	roomPause = time.Second
+	// diskFullRetry is the delay before a write to a full disk is retried.
+	diskFullRetry = time.Second
 )
 
 // do runs write and waits until it completes, failAfter elapses or ctx ends. Once ctx has ended,
@@ -71,10 +71,10 @@ func (g *guard) do(ctx context.Context, what string, write func() error) error {
 			if !isFull(err) || g.isStopped() {
 				return g.finish(what, err, hung)
 			}
-			g.lacksRoom(err, start, !hung)
+			g.recordDiskFull(err, start, !hung)
 			hung, waited = true, 0
 			go func() {
-				g.rest(ctx)
+				g.awaitRetry(ctx)
 				done <- write()
 			}()
 		case <-ctx.Done():
@@ -86,7 +86,7 @@ func (g *guard) do(ctx context.Context, what string, write func() error) error {
 			return g.finish(what, fmt.Errorf("no response for %s", failAfter), hung)
 		case waited >= hangAfter && !hung:
 			hung = true
-			g.hangs(start)
+			g.recordHang(start)
 		}
 	}
 }
@@ -103,7 +103,7 @@ func (g *guard) finish(what string, err error, hung bool) error {
 		if g.hanging == 0 {
 			g.full = nil
 		}
-		g.tellLocked()
+		g.notifyLocked()
 		return nil
 	}
 	err = fmt.Errorf("%w: %s: %w", ErrDisk, what, err)
@@ -112,7 +112,7 @@ func (g *guard) finish(what string, err error, hung bool) error {
 	}
 	if g.poison == nil {
 		g.poison = err
-		g.tellLocked()
+		g.notifyLocked()
 		g.failed(err)
 	}
 	return err
@@ -125,20 +125,20 @@ func isFull(err error) bool {
 	return ok && failed.Op == "write" && (errors.Is(failed, syscall.ENOSPC) || errors.Is(failed, syscall.EDQUOT))
 }
 
-// lacksRoom records a disk-full error. If first is set, it also counts the write as hung.
-func (g *guard) lacksRoom(err error, start time.Time, first bool) {
+// recordDiskFull records a disk-full error. If first is set, it also counts the write as hung.
+func (g *guard) recordDiskFull(err error, start time.Time, first bool) {
 	g.mu.Lock()
 	g.full = err
 	g.mu.Unlock()
 	if first {
-		g.hangs(start)
+		g.recordHang(start)
 	}
 }
 
-// rest waits for roomPause, or until ctx ends or the guard is stopped.
-func (g *guard) rest(ctx context.Context) {
+// awaitRetry waits for diskFullRetry, or until ctx ends or the guard is stopped.
+func (g *guard) awaitRetry(ctx context.Context) {
 	select {
-	case <-time.After(roomPause):
+	case <-time.After(diskFullRetry):
 	case <-ctx.Done():
 	case <-g.stopped:
 	}
@@ -153,20 +153,20 @@ func (g *guard) isStopped() bool {
 	}
 }
 
-func (g *guard) hangs(start time.Time) {
+func (g *guard) recordHang(start time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.hanging++; g.hanging == 1 {
 		g.since = start
 	}
-	g.tellLocked()
+	g.notifyLocked()
 }
 
-// tellLocked calls withdraw if the disk has become usable or unusable.
-func (g *guard) tellLocked() {
-	if gone := g.poison != nil || g.hanging > 0; gone != g.gone {
-		g.gone = gone
-		g.withdraw(gone)
+// notifyLocked calls withdraw if the disk has become usable or unusable.
+func (g *guard) notifyLocked() {
+	if withdrawn := g.poison != nil || g.hanging > 0; withdrawn != g.withdrawn {
+		g.withdrawn = withdrawn
+		g.withdraw(withdrawn)
 	}
 }
 

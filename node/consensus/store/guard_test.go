@@ -33,11 +33,11 @@ func TestWriteThatNeverEndsPoisonsTheStore(t *testing.T) {
 func TestAWriteWaitsForRoom(t *testing.T) {
 	full := &fs.PathError{Op: "write", Path: "raft.db", Err: syscall.ENOSPC}
 	synctest.Test(t, func(t *testing.T) {
-		var told []bool
-		s := New(nil, func(gone bool) { told = append(told, gone) }, func(err error) { t.Error(err) })
-		room := time.Now().Add(time.Hour)
+		var calls []bool
+		s := New(nil, func(withdrawn bool) { calls = append(calls, withdrawn) }, func(err error) { t.Error(err) })
+		freedAt := time.Now().Add(time.Hour)
 		err := s.guard.do(t.Context(), "write", func() error {
-			if time.Now().Before(room) {
+			if time.Now().Before(freedAt) {
 				return full
 			}
 			if !strings.Contains(s.Problem(), "no space left") {
@@ -45,8 +45,8 @@ func TestAWriteWaitsForRoom(t *testing.T) {
 			}
 			return nil
 		})
-		if err != nil || !slices.Equal(told, []bool{true, false}) || s.Problem() != "" {
-			t.Errorf("%v, withdrew %v, %q", err, told, s.Problem())
+		if err != nil || !slices.Equal(calls, []bool{true, false}) || s.Problem() != "" {
+			t.Errorf("%v, withdrew %v, %q", err, calls, s.Problem())
 		}
 	})
 	synctest.Test(t, func(t *testing.T) {
@@ -81,7 +81,7 @@ func TestTickOrTwoIsNoHangingDisk(t *testing.T) {
 
 // One write ends, and is about to say so, when another has hung for too long.
 func TestGuardStaysWithdrawnForTheWriteThatHangsLast(t *testing.T) {
-	gone := false
+	withdrawn := false
 	back, again := make(chan struct{}), make(chan struct{}, 2)
 	g := &guard{withdraw: func(now bool) {
 		if now {
@@ -93,23 +93,23 @@ func TestGuardStaysWithdrawnForTheWriteThatHangsLast(t *testing.T) {
 			case <-time.After(20 * time.Millisecond):
 			}
 		}
-		gone = now
+		withdrawn = now
 	}}
-	g.hangs(time.Now())
+	g.recordHang(time.Now())
 	<-again
 	var both sync.WaitGroup
 	both.Go(func() { _ = g.finish("write", nil, true) })
 	<-back
-	both.Go(func() { g.hangs(time.Now()) })
+	both.Go(func() { g.recordHang(time.Now()) })
 	both.Wait()
-	if !gone || g.problem() == "" {
+	if !withdrawn || g.problem() == "" {
 		t.Error("it is back while a write hangs")
 	}
 }
 
 func TestStoreThatHangsIsNotClosed(t *testing.T) {
 	s := New(nil, func(bool) {}, func(error) {})
-	s.guard.hangs(time.Now())
+	s.guard.recordHang(time.Now())
 	if err := s.Close(); err != nil {
 		t.Error(err)
 	}

@@ -25,28 +25,28 @@ type Store struct {
 // New returns a Store that monitors d. It calls withdraw(true) when the node must leave raft, and
 // withdraw(false) when the node may rejoin. It calls failed once, with an ErrDisk, when the store
 // becomes permanently unwritable. The callbacks must not block or call the store.
-func New(d Disk, withdraw func(gone bool), failed func(error)) *Store {
+func New(d Disk, withdraw func(withdrawn bool), failed func(error)) *Store {
 	return &Store{Disk: d, guard: guard{withdraw: withdraw, failed: failed, stopped: make(chan struct{}), lastGood: time.Now()}}
 }
 
 // Problem describes what is wrong with the disk. It returns "" if the disk is healthy.
 func (s *Store) Problem() string { return s.guard.problem() }
 
-// probeEvery is how often an idle disk is probed.
-const probeEvery = time.Second
+// probeInterval is how often an idle disk is probed.
+const probeInterval = time.Second
 
-// ProbeLoop probes the disk whenever it has been idle for probeEvery. It returns when ctx ends or
+// ProbeLoop probes the disk whenever it has been idle for probeInterval. It returns when ctx ends or
 // the disk fails.
 func (s *Store) ProbeLoop(ctx context.Context) {
 	for {
-		if idle := s.guard.idle(); idle >= probeEvery {
+		if idle := s.guard.idle(); idle >= probeInterval {
 			if s.guard.do(ctx, "probe", s.Disk.Probe) != nil {
 				return
 			}
 			continue
 		}
 		select {
-		case <-time.After(probeEvery - s.guard.idle()):
+		case <-time.After(probeInterval - s.guard.idle()):
 		case <-ctx.Done():
 			return
 		}

@@ -13,15 +13,15 @@ type Step string
 
 // The steps. The first five change the raft configuration.
 const (
-	SetAddress  Step = "set address"
-	AddNonvoter Step = "add nonvoter"
-	Promote     Step = "promote"
-	Demote      Step = "demote"
-	Remove      Step = "remove"
-	Transfer    Step = "transfer leadership"
-	NameNetwork Step = "set network id"
-	PutNode     Step = "put node"
-	DeleteNode  Step = "delete node"
+	SetAddress   Step = "set address"
+	AddNonvoter  Step = "add nonvoter"
+	Promote      Step = "promote"
+	Demote       Step = "demote"
+	Remove       Step = "remove"
+	Transfer     Step = "transfer leadership"
+	SetNetworkID Step = "set network id"
+	PutNode      Step = "put node"
+	DeleteNode   Step = "delete node"
 )
 
 // Action is one step that the leader takes.
@@ -41,7 +41,7 @@ func (a Action) subject() string { return cmp.Or(a.Node.ID, a.Server.ID) }
 // each rule.
 func (s *situation) decide() []Action {
 	if s.NetworkID == "" {
-		return []Action{{Step: NameNetwork, Reason: "the network has no id yet"}}
+		return []Action{{Step: SetNetworkID, Reason: "the network has no id yet"}}
 	}
 	rules := []func() []Action{
 		s.addresses, // first, because all other actions need reachable servers
@@ -65,14 +65,14 @@ func (s *situation) decide() []Action {
 // stale entry holds a needed address first gets an unresolvable placeholder.
 func (s *situation) addresses() []Action {
 	var direct, freed []Action
-	for _, id := range s.everybody() {
+	for _, id := range s.allIDs() {
 		server, in := s.server[id]
 		m := s.member[id]
-		if !in || !m.Alive || m.Raft == "" || m.Raft == server.Address || s.foreign(m) != "" {
+		if !in || !m.Alive || m.Raft == "" || m.Raft == server.Address || s.foreignReason(m) != "" {
 			continue
 		}
-		if way := s.makeWay(id, m.Raft); way != nil {
-			freed = append(freed, way...)
+		if freeing := s.freeAddress(id, m.Raft); freeing != nil {
+			freed = append(freed, freeing...)
 			continue
 		}
 		server.Address = m.Raft
@@ -81,9 +81,9 @@ func (s *situation) addresses() []Action {
 	return append(direct, freed...) // direct updates resolve most conflicts without placeholders
 }
 
-// makeWay returns the actions that free an address for node id. It returns nil if the address is
+// freeAddress returns the actions that free an address for node id. It returns nil if the address is
 // free. It returns an empty, non-nil slice if a server that is alive still uses the address.
-func (s *situation) makeWay(id, address string) []Action {
+func (s *situation) freeAddress(id, address string) []Action {
 	for _, other := range s.Servers {
 		if other.ID == id || other.Address != address {
 			continue
@@ -91,14 +91,14 @@ func (s *situation) makeWay(id, address string) []Action {
 		if m := s.member[other.ID]; s.alive(other.ID) && (m.Raft == address || m.Raft == "") {
 			return []Action{}
 		}
-		other.Address = nowhere(other.ID)
+		other.Address = placeholderAddress(other.ID)
 		return []Action{{Step: SetAddress, Server: other, Reason: "its address now belongs to node " + s.displayName(id)}}
 	}
 	return nil
 }
 
-// nowhere returns an unresolvable address (RFC 2606) that is unique to the server.
-func nowhere(id string) string { return id + ".invalid:1" }
+// placeholderAddress returns an unresolvable address (RFC 2606) that is unique to the server.
+func placeholderAddress(id string) string { return id + ".invalid:1" }
 
 // additions adds the chosen standbys to the configuration as nonvoters.
 func (s *situation) additions() []Action {
@@ -108,8 +108,8 @@ func (s *situation) additions() []Action {
 		if _, in := s.server[id]; in {
 			continue
 		}
-		if way := s.makeWay(id, m.Raft); way != nil {
-			actions = append(actions, way...)
+		if freeing := s.freeAddress(id, m.Raft); freeing != nil {
+			actions = append(actions, freeing...)
 			continue
 		}
 		actions = append(actions, Action{
@@ -128,8 +128,8 @@ func (s *situation) additions() []Action {
 // server that was offline would start elections with its stale configuration.
 func (s *situation) removals() []Action {
 	var actions []Action
-	remove := func(v Server, why string) {
-		actions = append(actions, Action{Step: Remove, Server: v, Reason: why})
+	remove := func(v Server, reason string) {
+		actions = append(actions, Action{Step: Remove, Server: v, Reason: reason})
 	}
 	for _, v := range s.Servers {
 		dead := s.deadFor(v.ID)
@@ -156,7 +156,7 @@ func (s *situation) handOver() []Action {
 		return nil
 	}
 	for _, id := range s.live {
-		if s.keepsUp(id) {
+		if s.isCaughtUp(id) {
 			return []Action{{Step: Transfer, Server: s.server[id], Reason: "the leader is leaving the network"}}
 		}
 	}
@@ -180,7 +180,7 @@ func (s *situation) putNodes() []Action {
 	var actions []Action
 	for _, m := range s.members {
 		want := fsm.Node{ID: m.ID, Name: m.Name, HTTP: m.HTTP}
-		if !s.alive(m.ID) || m.Leaving || m.HTTP == "" || s.refused[m.ID] != "" || s.node[m.ID] == want {
+		if !s.alive(m.ID) || m.Leaving || m.HTTP == "" || s.rejected[m.ID] != "" || s.node[m.ID] == want {
 			continue
 		}
 		actions = append(actions, Action{Step: PutNode, Node: want, Reason: "the member is new or has changed"})
@@ -196,18 +196,18 @@ func (s *situation) deleteNodes() []Action {
 		if _, in := s.server[n.ID]; in {
 			continue
 		}
-		why := ""
+		reason := ""
 		switch {
 		case s.member[n.ID].Leaving:
-			why = "the node is leaving the network"
+			reason = "the node is leaving the network"
 		case s.replaced(n.ID) && s.handedOver(n.ID):
-			why = "replaced by a new node with the same name"
+			reason = "replaced by a new node with the same name"
 		case s.deadFor(n.ID) >= s.policy.DeadAfter:
-			why = fmt.Sprintf("dead for %s", s.policy.DeadAfter)
+			reason = fmt.Sprintf("dead for %s", s.policy.DeadAfter)
 		default:
 			continue
 		}
-		actions = append(actions, Action{Step: DeleteNode, Node: n, Reason: why})
+		actions = append(actions, Action{Step: DeleteNode, Node: n, Reason: reason})
 	}
 	return actions
 }

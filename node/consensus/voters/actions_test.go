@@ -17,11 +17,11 @@ var testPolicy = Policy{MaxVoters: 5, DeadAfter: 72 * time.Hour}
 // scene reads a situation from words such as "1V 2V:dead=40s 3N:alive=3s 4F".
 // V is a voter, N a nonvoter, F outside the configuration. The first node leads.
 // All are alive, in contact and in the catalogue unless the marks say otherwise.
-func scene(words string) *situation {
+func scene(spec string) *situation {
 	now, self := time.Unix(1_000_000, 0), ""
 	var members []Member
 	state, remembered := State{NetworkID: "net", Contacts: make(map[string]Contact)}, make(memory)
-	for _, word := range strings.Fields(words) {
+	for _, word := range strings.Fields(spec) {
 		what, marks, _ := strings.Cut(word, ":")
 		id, kind := what[:len(what)-1], what[len(what)-1]
 		self = cmp.Or(self, id)
@@ -76,7 +76,7 @@ func scene(words string) *situation {
 	}
 	s := newSituation(now, self, testPolicy, members, state)
 	s.memory = remembered
-	s.judge()
+	s.classify()
 	return s
 }
 

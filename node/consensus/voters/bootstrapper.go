@@ -13,11 +13,11 @@ import (
 
 // Bootstrap timing.
 const (
-	formEvery = time.Second
-	// promiseFor is how long a node's agreement binds it, and askFor is the timeout for querying
-	// the other nodes. askFor is shorter, so that no node bootstraps on an expired promise.
-	promiseFor = 30 * time.Second
-	askFor     = 5 * time.Second
+	bootstrapInterval = time.Second
+	// promiseLifetime is how long a node's agreement binds it, and queryTimeout is the timeout for querying
+	// the other nodes. queryTimeout is shorter, so that no node bootstraps on an expired promise.
+	promiseLifetime = 30 * time.Second
+	queryTimeout    = 5 * time.Second
 )
 
 // Bootstrapper forms a new network. Among the nodes with the same Expect, only the node with the
@@ -46,17 +46,17 @@ type Bootstrapper struct {
 // Run tries to form a network every second and on every gossip change. It returns when ctx ends or
 // the node has raft state, from its own bootstrap or from a leader that added it.
 func (b *Bootstrapper) Run(ctx context.Context) {
-	ticker := time.NewTicker(formEvery)
+	ticker := time.NewTicker(bootstrapInterval)
 	defer ticker.Stop()
-	told := ""
+	logged := ""
 	for ctx.Err() == nil && !b.HasState() {
 		changed := b.Members.Changed()
 		reason := b.try(ctx)
 		b.SetReason(reason)
-		if reason != told && reason != "" {
+		if reason != logged && reason != "" {
 			b.Logger.Info("no network yet", "reason", reason)
 		}
-		told = reason
+		logged = reason
 		select {
 		case <-ctx.Done():
 		case <-ticker.C:
@@ -68,25 +68,25 @@ func (b *Bootstrapper) Run(ctx context.Context) {
 
 // try makes one attempt and returns the reason why there is no network yet.
 func (b *Bootstrapper) try(ctx context.Context) string {
-	v := b.look()
+	v := b.survey()
 	switch {
 	case b.Expect == 1 && v.network == "":
 		return b.form(ctx, []Member{v.self})
 	case v.network != "":
-		return v.waitForOwn()
+		return v.knownNetworkReason()
 	case len(v.networked) > 0:
 		return "waiting to be added to the network of " + names(v.networked)
 	case b.Expect == 0 && len(v.others) == 0:
 		return "waiting to join a network: no node in network.join responds"
 	case b.Expect == 0:
-		return "waiting to join a network: no network has formed yet on " + names(v.others) + v.nobodyForms()
+		return "waiting to join a network: no network has formed yet on " + names(v.others) + v.missingExpectHint()
 	case v.differing.ID != "":
 		return fmt.Sprintf("bootstrap_expect differs: %s has %d and this node has %d; set the same value on all nodes",
 			v.differing.Name, v.differing.Expect, b.Expect)
 	case v.clash != "":
 		return fmt.Sprintf("two nodes are named %s; rename one of them", v.clash)
 	case len(v.agreeing) < b.Expect:
-		return fmt.Sprintf("forming the network: found %d of %d nodes (%s)", len(v.agreeing), b.Expect, names(v.agreeing)) + v.joining()
+		return fmt.Sprintf("forming the network: found %d of %d nodes (%s)", len(v.agreeing), b.Expect, names(v.agreeing)) + v.joinOnlySuffix()
 	}
 	chosen := v.agreeing[:b.Expect]
 	if chosen[0].ID != b.Self {
@@ -98,15 +98,15 @@ func (b *Bootstrapper) try(ctx context.Context) string {
 // form queries the chosen nodes and bootstraps if all agree. This node must be the first of them.
 // If form does not bootstrap, it returns the reason.
 func (b *Bootstrapper) form(ctx context.Context, chosen []Member) string {
-	if why := b.begin(); why != "" {
-		return why
+	if reason := b.begin(); reason != "" {
+		return reason
 	}
 	defer b.release()
-	if why := b.askAll(ctx, chosen); why != "" {
-		return fmt.Sprintf("forming the network: found %d of %d nodes, but %s", len(chosen), b.Expect, why)
+	if reason := b.queryAll(ctx, chosen); reason != "" {
+		return fmt.Sprintf("forming the network: found %d of %d nodes, but %s", len(chosen), b.Expect, reason)
 	}
-	if why := b.commit(); why != "" {
-		return why
+	if reason := b.commit(); reason != "" {
+		return reason
 	}
 	servers := make([]Server, len(chosen))
 	for i, m := range chosen {
@@ -124,27 +124,27 @@ func (b *Bootstrapper) form(ctx context.Context, chosen []Member) string {
 	return ""
 }
 
-// askAll queries the other chosen nodes concurrently. It returns the first rejection in list order.
-func (b *Bootstrapper) askAll(ctx context.Context, chosen []Member) string {
+// queryAll queries the other chosen nodes concurrently. It returns the first rejection in list order.
+func (b *Bootstrapper) queryAll(ctx context.Context, chosen []Member) string {
 	for _, m := range chosen {
 		if m.Raft == "" {
 			return m.Name + " has not announced its raft address"
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, askFor)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	q := Query{From: b.Self, Name: chosen[0].Name, Expect: b.Expect, Members: ids(chosen)}
-	whys := make([]string, len(chosen))
+	reasons := make([]string, len(chosen))
 	var wg sync.WaitGroup
 	for i, m := range chosen {
 		if m.ID != b.Self {
-			wg.Go(func() { whys[i] = b.askOne(ctx, m, q) })
+			wg.Go(func() { reasons[i] = b.queryOne(ctx, m, q) })
 		}
 	}
 	wg.Wait()
-	for _, why := range whys {
-		if why != "" {
-			return why
+	for _, reason := range reasons {
+		if reason != "" {
+			return reason
 		}
 	}
 	if ctx.Err() != nil {
@@ -153,7 +153,7 @@ func (b *Bootstrapper) askAll(ctx context.Context, chosen []Member) string {
 	return ""
 }
 
-func (b *Bootstrapper) askOne(ctx context.Context, m Member, q Query) string {
+func (b *Bootstrapper) queryOne(ctx context.Context, m Member, q Query) string {
 	answer, err := b.Ask(ctx, m.HTTP, q)
 	switch {
 	case err != nil:
@@ -176,8 +176,8 @@ type view struct {
 	clash     string   // a name that occurs twice in agreeing
 }
 
-// look classifies the gossip members.
-func (b *Bootstrapper) look() view {
+// survey classifies the gossip members.
+func (b *Bootstrapper) survey() view {
 	v := view{self: Member{ID: b.Self}}
 	members := slices.Clone(b.Members.Members())
 	slices.SortFunc(members, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
@@ -207,16 +207,16 @@ func (b *Bootstrapper) look() view {
 	return v
 }
 
-// nobodyForms returns a hint for the operator if no other node has bootstrap_expect.
-func (v view) nobodyForms() string {
+// missingExpectHint returns a hint for the operator if no other node has bootstrap_expect.
+func (v view) missingExpectHint() string {
 	if slices.ContainsFunc(v.others, func(m Member) bool { return m.Expect != 0 }) {
 		return ""
 	}
 	return "; to form one, set bootstrap_expect to the number of initial nodes on each of them"
 }
 
-// joining returns a message suffix that names the nodes without bootstrap_expect.
-func (v view) joining() string {
+// joinOnlySuffix returns a message suffix that names the nodes without bootstrap_expect.
+func (v view) joinOnlySuffix() string {
 	join := slices.DeleteFunc(slices.Clone(v.others), func(m Member) bool { return m.Expect != 0 })
 	if len(join) == 0 {
 		return ""
@@ -224,9 +224,9 @@ func (v view) joining() string {
 	return "; without bootstrap_expect: " + names(join)
 }
 
-// waitForOwn explains why a node cannot yet follow its known network. It returns "" if a member
+// knownNetworkReason explains why a node cannot yet follow its known network. It returns "" if a member
 // with that network's raft state is alive.
-func (v view) waitForOwn() string {
+func (v view) knownNetworkReason() string {
 	for _, m := range v.networked {
 		if m.HasState && m.NetworkID == v.network {
 			return ""

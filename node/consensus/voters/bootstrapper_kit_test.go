@@ -17,12 +17,12 @@ type fakeNodes struct {
 	t    *testing.T
 	byID map[string]*fakeNode
 
-	mu       sync.Mutex                          // held to change anything, byID too, once a node has started
-	lost     func(from, to string) bool          // nil: nothing is
-	delay    func(from, to string) time.Duration // nil: 5 ms
-	stubborn bool                                // asking does not heed its context
-	adopted  time.Duration                       // after a bootstrap the others hear of it; 0: never
-	begun    [][]string
+	mu            sync.Mutex                          // held to change anything, byID too, once a node has started
+	lost          func(from, to string) bool          // nil: nothing is
+	delay         func(from, to string) time.Duration // nil: 5 ms
+	ignoreContext bool                                // asking does not heed its context
+	adopted       time.Duration                       // after a bootstrap the others hear of it; 0: never
+	bootstrapped  [][]string
 }
 
 type fakeNode struct {
@@ -55,7 +55,7 @@ func (v *fakeNodes) start(id string, expect int) *fakeNode {
 	n.Bootstrapper = &Bootstrapper{
 		Self: id, Expect: expect, Members: n.gossip,
 		Logger: slog.New(slog.DiscardHandler),
-		Ask:    n.puts, HasState: n.has, NetworkID: n.network, Bootstrap: n.begins, SetReason: n.says,
+		Ask:    n.query, HasState: n.has, NetworkID: n.network, Bootstrap: n.bootstrap, SetReason: n.setReason,
 	}
 	v.mu.Lock()
 	v.byID[id] = n
@@ -68,8 +68,8 @@ func (v *fakeNodes) start(id string, expect int) *fakeNode {
 	return n
 }
 
-// dies stops a node; the others see it fail.
-func (n *fakeNode) dies() {
+// kill stops a node; the others see it fail.
+func (n *fakeNode) kill() {
 	n.stop()
 	n.v.mu.Lock()
 	delete(n.v.byID, n.Self)
@@ -79,8 +79,8 @@ func (n *fakeNode) dies() {
 	}
 }
 
-// sees limits a node's view to some others.
-func (n *fakeNode) sees(ids ...string) {
+// limitView limits a node's view to some others.
+func (n *fakeNode) limitView(ids ...string) {
 	for _, m := range n.gossip.Members() {
 		if m.ID != n.Self && !slices.Contains(ids, m.ID) {
 			n.gossip.forget(m.ID)
@@ -88,8 +88,8 @@ func (n *fakeNode) sees(ids ...string) {
 	}
 }
 
-// settles makes a node part of a network, for itself and in the eyes of all.
-func (n *fakeNode) settles(network string) {
+// joinNetwork makes a node part of a network, for itself and in the eyes of all.
+func (n *fakeNode) joinNetwork(network string) {
 	n.v.mu.Lock()
 	n.state, n.own = true, network
 	n.v.mu.Unlock()
@@ -98,7 +98,7 @@ func (n *fakeNode) settles(network string) {
 	}
 }
 
-func (n *fakeNode) puts(ctx context.Context, http string, q Query) (Answer, error) {
+func (n *fakeNode) query(ctx context.Context, http string, q Query) (Answer, error) {
 	to := strings.TrimSuffix(strings.TrimPrefix(http, "h"), ":2")
 	n.v.mu.Lock()
 	n.asked++
@@ -109,7 +109,7 @@ func (n *fakeNode) puts(ctx context.Context, http string, q Query) (Answer, erro
 	lost := n.v.lost != nil && n.v.lost(n.Self, to)
 	other := n.v.byID[to]
 	n.v.mu.Unlock()
-	if n.v.stubborn {
+	if n.v.ignoreContext {
 		ctx = context.Background()
 	}
 	if lost || other == nil {
@@ -137,7 +137,7 @@ func (n *fakeNode) network() string {
 	return n.own
 }
 
-func (n *fakeNode) begins(_ context.Context, servers []Server) error {
+func (n *fakeNode) bootstrap(_ context.Context, servers []Server) error {
 	n.v.mu.Lock()
 	defer n.v.mu.Unlock()
 	var list []string
@@ -155,18 +155,18 @@ func (n *fakeNode) begins(_ context.Context, servers []Server) error {
 			})
 		}
 	}
-	n.v.begun = append(n.v.begun, list)
+	n.v.bootstrapped = append(n.v.bootstrapped, list)
 	n.state = true
 	return nil
 }
 
-func (n *fakeNode) says(reason string) {
+func (n *fakeNode) setReason(reason string) {
 	n.v.mu.Lock()
 	defer n.v.mu.Unlock()
 	n.reason = reason
 }
 
-func (n *fakeNode) why() string {
+func (n *fakeNode) lastReason() string {
 	n.v.mu.Lock()
 	defer n.v.mu.Unlock()
 	return n.reason
@@ -175,7 +175,7 @@ func (n *fakeNode) why() string {
 func (v *fakeNodes) networks() [][]string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return slices.Clone(v.begun)
+	return slices.Clone(v.bootstrapped)
 }
 
 // pause waits, and reports whether it could before ctx ended.

@@ -12,12 +12,12 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// aTick is until nodes that start together have formed: one that is asked before it sees
+// formTime is until nodes that start together have formed: one that is asked before it sees
 // the others refuses, and is asked again after a second, which takes a moment.
-const aTick = 1500 * time.Millisecond
+const formTime = 1500 * time.Millisecond
 
-// forms lets time pass and compares the networks that there are after it.
-func forms(t *testing.T, v *fakeNodes, d time.Duration, want ...[]string) {
+// wantNetworks lets time pass and compares the networks that there are after it.
+func wantNetworks(t *testing.T, v *fakeNodes, d time.Duration, want ...[]string) {
 	t.Helper()
 	time.Sleep(d)
 	synctest.Wait()
@@ -26,10 +26,10 @@ func forms(t *testing.T, v *fakeNodes, d time.Duration, want ...[]string) {
 	}
 }
 
-func says(t *testing.T, n *fakeNode, want string) {
+func wantReason(t *testing.T, n *fakeNode, want string) {
 	t.Helper()
 	synctest.Wait()
-	if got := n.why(); !strings.Contains(got, want) {
+	if got := n.lastReason(); !strings.Contains(got, want) {
 		t.Errorf("node %s says %q, want %q", n.Self, got, want)
 	}
 }
@@ -38,24 +38,24 @@ func TestThreeFormANetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
 		three := v.start("3", 3)
-		forms(t, v, time.Minute)
-		says(t, three, "found 1 of 3 nodes (n3)")
+		wantNetworks(t, v, time.Minute)
+		wantReason(t, three, "found 1 of 3 nodes (n3)")
 		two := v.start("2", 3)
-		forms(t, v, time.Minute)
-		says(t, two, "found 2 of 3 nodes (n2, n3)")
+		wantNetworks(t, v, time.Minute)
+		wantReason(t, two, "found 2 of 3 nodes (n2, n3)")
 		one := v.start("1", 3)
-		forms(t, v, aTick, []string{"1", "2", "3"})
-		says(t, one, "")
+		wantNetworks(t, v, formTime, []string{"1", "2", "3"})
+		wantReason(t, one, "")
 		if n := two.asked + three.asked; n != 0 {
 			t.Errorf("those who do not have the lowest id asked %d times", n)
 		}
-		one.settles("net")
-		forms(t, v, time.Minute, []string{"1", "2", "3"})
-		says(t, two, "waiting to be added to the network of n1")
-		two.settles("net")
-		forms(t, v, time.Minute, []string{"1", "2", "3"})
-		if why := two.why(); why != "" {
-			t.Errorf("a node with a network says %q", why)
+		one.joinNetwork("net")
+		wantNetworks(t, v, time.Minute, []string{"1", "2", "3"})
+		wantReason(t, two, "waiting to be added to the network of n1")
+		two.joinNetwork("net")
+		wantNetworks(t, v, time.Minute, []string{"1", "2", "3"})
+		if reason := two.lastReason(); reason != "" {
+			t.Errorf("a node with a network says %q", reason)
 		}
 	})
 }
@@ -67,13 +67,13 @@ func TestLowestOfManyForm(t *testing.T) {
 		for _, id := range []string{"5", "4", "3", "2", "1"} {
 			v.start(id, 3)
 		}
-		forms(t, v, time.Minute)
-		says(t, v.byID["1"], "n2 cannot be queried: connection refused")
-		says(t, v.byID["4"], "found 3 of 3 nodes (n1, n2, n3); waiting for n1 to bootstrap it")
+		wantNetworks(t, v, time.Minute)
+		wantReason(t, v.byID["1"], "n2 cannot be queried: connection refused")
+		wantReason(t, v.byID["4"], "found 3 of 3 nodes (n1, n2, n3); waiting for n1 to bootstrap it")
 		v.mu.Lock()
 		v.lost = nil
 		v.mu.Unlock()
-		forms(t, v, 2*time.Second, []string{"1", "2", "3"})
+		wantNetworks(t, v, 2*time.Second, []string{"1", "2", "3"})
 	})
 }
 
@@ -81,7 +81,7 @@ func TestOneFormsAloneAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
 		v.start("1", 1)
-		forms(t, v, 0, []string{"1"})
+		wantNetworks(t, v, 0, []string{"1"})
 	})
 }
 
@@ -89,12 +89,12 @@ func TestJoinOnlyNeverForms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
 		one := v.start("1", 0)
-		says(t, one, "no node in network.join responds")
+		wantReason(t, one, "no node in network.join responds")
 		v.start("2", 0)
-		forms(t, v, time.Hour)
-		says(t, one, "no network has formed yet on n2; to form one, set bootstrap_expect")
-		v.start("3", 1).settles("net")
-		says(t, one, "waiting to be added to the network of n3")
+		wantNetworks(t, v, time.Hour)
+		wantReason(t, one, "no network has formed yet on n2; to form one, set bootstrap_expect")
+		v.start("3", 1).joinNetwork("net")
+		wantReason(t, one, "waiting to be added to the network of n3")
 	})
 }
 
@@ -103,10 +103,10 @@ func TestAForgottenExpectIsNamed(t *testing.T) {
 		v := newFakeNodes(t)
 		one, two := v.start("1", 3), v.start("2", 0)
 		v.start("3", 3)
-		forms(t, v, time.Minute)
-		says(t, one, "found 2 of 3 nodes (n1, n3); without bootstrap_expect: n2")
-		if why := two.why(); strings.Contains(why, "bootstrap_expect") {
-			t.Errorf("one that joins those who form says %q", why)
+		wantNetworks(t, v, time.Minute)
+		wantReason(t, one, "found 2 of 3 nodes (n1, n3); without bootstrap_expect: n2")
+		if reason := two.lastReason(); strings.Contains(reason, "bootstrap_expect") {
+			t.Errorf("one that joins those who form says %q", reason)
 		}
 	})
 }
@@ -116,9 +116,9 @@ func TestExpectMismatch(t *testing.T) {
 		v := newFakeNodes(t)
 		one, two := v.start("1", 2), v.start("2", 5)
 		v.start("3", 2)
-		forms(t, v, time.Hour)
-		says(t, one, "bootstrap_expect differs: n2 has 5 and this node has 2; set the same value on all nodes")
-		says(t, two, "bootstrap_expect differs: n1 has 2 and this node has 5")
+		wantNetworks(t, v, time.Hour)
+		wantReason(t, one, "bootstrap_expect differs: n2 has 5 and this node has 2; set the same value on all nodes")
+		wantReason(t, two, "bootstrap_expect differs: n1 has 2 and this node has 5")
 	})
 }
 
@@ -127,8 +127,8 @@ func TestTwoOfOneNameDoNotForm(t *testing.T) {
 		v := newFakeNodes(t)
 		one := v.start("1", 2)
 		one.gossip.put(Member{ID: "2", Name: "n1", Raft: "h2:1", HTTP: "h2:2", Alive: true, Expect: 2})
-		forms(t, v, time.Hour)
-		says(t, one, "two nodes are named n1")
+		wantNetworks(t, v, time.Hour)
+		wantReason(t, one, "two nodes are named n1")
 	})
 }
 
@@ -137,19 +137,19 @@ func TestUnknownRaftAddressWaits(t *testing.T) {
 		v := newFakeNodes(t)
 		one := v.start("1", 2)
 		one.gossip.put(Member{ID: "2", Name: "n2", HTTP: "h2:2", Alive: true, Expect: 2})
-		forms(t, v, time.Hour)
-		says(t, one, "n2 has not announced its raft address")
+		wantNetworks(t, v, time.Hour)
+		wantReason(t, one, "n2 has not announced its raft address")
 	})
 }
 
 func TestSlowAnswersAreNone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
-		v.delay = func(string, string) time.Duration { return askFor + time.Second }
+		v.delay = func(string, string) time.Duration { return queryTimeout + time.Second }
 		one := v.start("1", 2)
 		v.start("2", 2)
-		forms(t, v, time.Hour)
-		says(t, one, "n2 cannot be queried: context deadline exceeded")
+		wantNetworks(t, v, time.Hour)
+		wantReason(t, one, "n2 cannot be queried: context deadline exceeded")
 	})
 }
 
@@ -157,12 +157,12 @@ func TestSlowAnswersAreNone(t *testing.T) {
 func TestLateAnswersAreNone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
-		v.stubborn = true
-		v.delay = func(string, string) time.Duration { return promiseFor + time.Second }
+		v.ignoreContext = true
+		v.delay = func(string, string) time.Duration { return promiseLifetime + time.Second }
 		one := v.start("1", 2)
 		v.start("2", 2)
-		forms(t, v, 10*time.Minute)
-		says(t, one, "the other nodes did not respond in time")
+		wantNetworks(t, v, 10*time.Minute)
+		wantReason(t, one, "the other nodes did not respond in time")
 		time.Sleep(time.Minute) // for what is still being asked
 	})
 }
@@ -175,8 +175,8 @@ func TestHalfCutOffDoesNotForm(t *testing.T) {
 		for _, id := range []string{"1", "2", "3"} {
 			v.start(id, 3)
 		}
-		forms(t, v, time.Hour)
-		says(t, v.byID["1"], "n3 cannot be queried")
+		wantNetworks(t, v, time.Hour)
+		wantReason(t, v.byID["1"], "n3 cannot be queried")
 	})
 }
 
@@ -188,13 +188,13 @@ func TestTwoListsDoNotForm(t *testing.T) {
 		for _, id := range []string{"1", "2", "3", "4"} {
 			v.start(id, 3)
 		}
-		v.byID["2"].sees("3", "4")
+		v.byID["2"].limitView("3", "4")
 		v.mu.Lock()
 		v.lost = nil
 		v.mu.Unlock()
-		forms(t, v, time.Hour)
-		says(t, v.byID["1"], "n2 rejected the bootstrap: it has found 3 of 3 nodes: n2, n3, n4")
-		says(t, v.byID["2"], "n3 rejected the bootstrap: it has found 4 of 3 nodes: n1, n2, n3, n4")
+		wantNetworks(t, v, time.Hour)
+		wantReason(t, v.byID["1"], "n2 rejected the bootstrap: it has found 3 of 3 nodes: n2, n3, n4")
+		wantReason(t, v.byID["2"], "n3 rejected the bootstrap: it has found 4 of 3 nodes: n1, n2, n3, n4")
 	})
 }
 
@@ -205,12 +205,12 @@ func TestBootstrapperWipedAtOnce(t *testing.T) {
 		for _, id := range []string{"1", "2", "3"} {
 			v.start(id, 3)
 		}
-		forms(t, v, aTick, []string{"1", "2", "3"})
-		v.byID["1"].dies()
+		wantNetworks(t, v, formTime, []string{"1", "2", "3"})
+		v.byID["1"].kill()
 		v.start("4", 3)
-		forms(t, v, 20*time.Second, []string{"1", "2", "3"})
-		says(t, v.byID["2"], "agreed to a bootstrap by node n1")
-		forms(t, v, 15*time.Second, []string{"1", "2", "3"}, []string{"2", "3", "4"})
+		wantNetworks(t, v, 20*time.Second, []string{"1", "2", "3"})
+		wantReason(t, v.byID["2"], "agreed to a bootstrap by node n1")
+		wantNetworks(t, v, 15*time.Second, []string{"1", "2", "3"}, []string{"2", "3", "4"})
 	})
 }
 
@@ -221,13 +221,13 @@ func TestBootstrapperWipedLater(t *testing.T) {
 		for _, id := range []string{"1", "2", "3"} {
 			v.start(id, 3)
 		}
-		forms(t, v, aTick, []string{"1", "2", "3"})
-		v.byID["2"].settles("net")
-		v.byID["3"].settles("net")
-		v.byID["1"].dies()
+		wantNetworks(t, v, formTime, []string{"1", "2", "3"})
+		v.byID["2"].joinNetwork("net")
+		v.byID["3"].joinNetwork("net")
+		v.byID["1"].kill()
 		again := v.start("0", 3)
-		forms(t, v, time.Hour, []string{"1", "2", "3"})
-		says(t, again, "waiting to be added to the network of n2, n3")
+		wantNetworks(t, v, time.Hour, []string{"1", "2", "3"})
+		wantReason(t, again, "waiting to be added to the network of n2, n3")
 	})
 }
 
@@ -236,27 +236,27 @@ func TestBootstrapperWipedLater(t *testing.T) {
 func TestKnownNetworkIsNotFoundedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
-		v.start("2", 3).settles("net")
+		v.start("2", 3).joinNetwork("net")
 		one := v.start("1", 3)
 		v.mu.Lock()
 		one.own = "net"
 		v.mu.Unlock()
-		forms(t, v, time.Minute)
-		says(t, one, "")
-		v.byID["2"].dies()
+		wantNetworks(t, v, time.Minute)
+		wantReason(t, one, "")
+		v.byID["2"].kill()
 		v.start("3", 3)
 		v.start("4", 3)
-		forms(t, v, time.Hour)
-		says(t, one, "waiting for a node of network net: none is reachable")
+		wantNetworks(t, v, time.Hour)
+		wantReason(t, one, "waiting for a node of network net: none is reachable")
 	})
 }
 
 func TestKnownNetworkOfOneIsNotFoundedAgain(t *testing.T) {
 	v := newFakeNodes(t)
 	n := &fakeNode{v: v, gossip: newGossip(member("1")), own: "net"}
-	n.Bootstrapper = &Bootstrapper{Self: "1", Expect: 1, Members: n.gossip, Logger: slog.New(slog.DiscardHandler), NetworkID: n.network, Bootstrap: n.begins}
-	if why := n.try(t.Context()); why != "waiting for a node of network net: none is reachable" {
-		t.Errorf("says %q", why)
+	n.Bootstrapper = &Bootstrapper{Self: "1", Expect: 1, Members: n.gossip, Logger: slog.New(slog.DiscardHandler), NetworkID: n.network, Bootstrap: n.bootstrap}
+	if reason := n.try(t.Context()); reason != "waiting for a node of network net: none is reachable" {
+		t.Errorf("says %q", reason)
 	}
 	if len(v.networks()) > 0 {
 		t.Error("a second network was founded")
@@ -266,10 +266,10 @@ func TestKnownNetworkOfOneIsNotFoundedAgain(t *testing.T) {
 func TestStateOnDiskAsksNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
-		v.start("2", 2).settles("")
+		v.start("2", 2).joinNetwork("")
 		one := v.start("1", 2)
-		one.settles("")
-		forms(t, v, time.Hour)
+		one.joinNetwork("")
+		wantNetworks(t, v, time.Hour)
 		if one.asked != 0 {
 			t.Errorf("asked %d times", one.asked)
 		}
@@ -331,25 +331,25 @@ func TestAnswer(t *testing.T) {
 func TestPromiseWhileAsking(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &Bootstrapper{Self: "2", Members: newGossip()}
-		if why := b.begin(); why != "" {
-			t.Fatal(why)
+		if reason := b.begin(); reason != "" {
+			t.Fatal(reason)
 		}
-		if why := b.promise("3"); why != "it is starting a bootstrap itself" {
-			t.Errorf("to a higher id: %q", why)
+		if reason := b.promise("3"); reason != "it is starting a bootstrap itself" {
+			t.Errorf("to a higher id: %q", reason)
 		}
-		if why := b.promise("1"); why != "" {
-			t.Errorf("to a lower id: %q", why)
+		if reason := b.promise("1"); reason != "" {
+			t.Errorf("to a lower id: %q", reason)
 		}
-		if why := b.commit(); why != "forming the network: gave way to a bootstrap by node 1" {
-			t.Errorf("its own asking: %q", why)
+		if reason := b.commit(); reason != "forming the network: gave way to a bootstrap by node 1" {
+			t.Errorf("its own asking: %q", reason)
 		}
 		b.release()
-		if why := b.begin(); why != "forming the network: agreed to a bootstrap by node 1" {
-			t.Errorf("again: %q", why)
+		if reason := b.begin(); reason != "forming the network: agreed to a bootstrap by node 1" {
+			t.Errorf("again: %q", reason)
 		}
-		time.Sleep(promiseFor)
-		if why := b.begin(); why != "" {
-			t.Errorf("when the promise is over: %q", why)
+		time.Sleep(promiseLifetime)
+		if reason := b.begin(); reason != "" {
+			t.Errorf("when the promise is over: %q", reason)
 		}
 	})
 }
@@ -375,7 +375,7 @@ func chaos(t *testing.T, seed uint64) int {
 	loss := r.Float64() * 0.6
 	v.lost = func(string, string) bool { return wire.Float64() < loss }
 	v.delay = func(string, string) time.Duration { return time.Duration(wire.IntN(3000)) * time.Millisecond }
-	v.adopted = promiseFor - askFor
+	v.adopted = promiseLifetime - queryTimeout
 	var all []string
 	for i := range 3 + r.IntN(4) {
 		id := fmt.Sprint(i)
@@ -406,11 +406,11 @@ func chaos(t *testing.T, seed uint64) int {
 func TestPromisesOfLongAgoFoundNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &Bootstrapper{Self: "2", Members: newGossip()}
-		if why := b.begin(); why != "" {
-			t.Fatal(why)
+		if reason := b.begin(); reason != "" {
+			t.Fatal(reason)
 		}
-		time.Sleep(promiseFor)
-		if why := b.commit(); why == "" {
+		time.Sleep(promiseLifetime)
+		if reason := b.commit(); reason == "" {
 			t.Error("it founds a network with nodes that may be bound no more")
 		}
 		if b.committed {

@@ -10,7 +10,7 @@ func TestReplacedNodeKeepsItsCollectorsForItsSuccessor(t *testing.T) {
 	s := scene("1V 2V 3V 4F:dead=1m,name=n3")
 	deletedAfter := func(d time.Duration) bool {
 		s.now = s.now.Add(d)
-		s.judge()
+		s.classify()
 		return slices.Contains(steps(s.decide()), "delete node 4")
 	}
 	if !deletedAfter(0) {

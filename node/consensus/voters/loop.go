@@ -9,28 +9,28 @@ import (
 )
 
 const (
-	// lookEvery is the evaluation interval when idle. lookAgain is the interval while a change is
+	// idleInterval is the evaluation interval when idle. busyInterval is the interval while a change is
 	// in progress, such as a nonvoter catching up.
-	lookEvery = 10 * time.Second
-	lookAgain = time.Second
+	idleInterval = 10 * time.Second
+	busyInterval = time.Second
 	// actionTimeout limits one action. A leader without a quorum steps down sooner.
 	actionTimeout = 10 * time.Second
-	// retryMax is the maximum backoff for a failed action. The backoff starts at lookAgain and
+	// retryMax is the maximum backoff for a failed action. The backoff starts at busyInterval and
 	// doubles.
 	retryMax = 30 * time.Second
-	// quietTries is how often an action may fail before the failure is logged. The resulting delay
+	// unloggedFailures is how often an action may fail before the failure is logged. The resulting delay
 	// of a few seconds hides failures during a leadership change.
-	quietTries = 3
+	unloggedFailures = 3
 )
 
 // Raft is the interface through which a Loop uses the leader's raft.
 type Raft interface {
 	// Barrier returns once all changes of earlier leaders are applied on this node.
 	Barrier(ctx context.Context) error
-	// Turn acquires this node's lock for configuration changes. done releases it.
-	Turn(ctx context.Context) (done func(), err error)
-	// Look returns the current state. It fails on a node that is not the leader.
-	Look() (State, error)
+	// LockConfig acquires this node's lock for configuration changes. done releases it.
+	LockConfig(ctx context.Context) (done func(), err error)
+	// State returns the current state. It fails on a node that is not the leader.
+	State() (State, error)
 	// Do executes an action. index is the State.Index that the action is based on; a configuration
 	// change fails if that index is stale.
 	Do(ctx context.Context, a Action, index uint64) error
@@ -78,7 +78,7 @@ func (l *Loop) Run(ctx context.Context) {
 	defer l.successors.Store(nil)
 	for l.Raft.Barrier(ctx) != nil {
 		select {
-		case <-time.After(lookAgain):
+		case <-time.After(busyInterval):
 		case <-ctx.Done():
 			return
 		}
@@ -108,18 +108,18 @@ func (l *Loop) pass(ctx context.Context) time.Duration {
 // step evaluates the situation and executes the most urgent action. It holds the configuration lock
 // throughout, because an action is only safe for the configuration that was evaluated.
 func (l *Loop) step(ctx context.Context) (wait time.Duration, more bool) {
-	done, err := l.Raft.Turn(ctx)
+	done, err := l.Raft.LockConfig(ctx)
 	if err != nil {
 		return 0, false
 	}
 	defer done()
-	state, err := l.Raft.Look()
+	state, err := l.Raft.State()
 	if err != nil {
-		return lookAgain, false // leadership is ending
+		return busyInterval, false // leadership is ending
 	}
 	s := newSituation(time.Now(), l.Self, l.Policy, l.Members.Members(), state)
 	l.memory.remember(s)
-	s.judge()
+	s.classify()
 	reasons, successors := s.reasons(), s.successors()
 	l.reasons.Store(&reasons)
 	l.successors.Store(&successors)
@@ -127,10 +127,10 @@ func (l *Loop) step(ctx context.Context) (wait time.Duration, more bool) {
 		l.act(ctx, next, s.displayName(next.subject()), state.Index)
 		return 0, true
 	}
-	if len(l.failed) > 0 || s.underWay() {
-		return lookAgain, false
+	if len(l.failed) > 0 || s.hasPendingTimer() {
+		return busyInterval, false
 	}
-	return lookEvery, false
+	return idleInterval, false
 }
 
 // choose returns the most urgent action that is not in backoff. It discards the retry state of
@@ -161,12 +161,12 @@ func (l *Loop) act(ctx context.Context, a Action, subject string, index uint64) 
 	case err == nil:
 		log.Info("membership changed")
 		f.text = ""
-	case f.tries >= quietTries && f.text != err.Error():
+	case f.tries >= unloggedFailures && f.text != err.Error():
 		log.Warn("cannot change the membership", "err", err)
 		f.text = err.Error()
 	}
 	f.tries++
-	f.until = time.Now().Add(min(retryMax, lookAgain<<min(f.tries-1, 10)))
+	f.until = time.Now().Add(min(retryMax, busyInterval<<min(f.tries-1, 10)))
 	l.failed[a.key()] = f
 }
 

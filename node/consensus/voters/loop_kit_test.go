@@ -91,7 +91,7 @@ func newFakeRaft(t *testing.T, self string, voters ...string) *fakeRaft {
 	return f
 }
 
-func (f *fakeRaft) Turn(context.Context) (func(), error) { return func() {}, nil }
+func (f *fakeRaft) LockConfig(context.Context) (func(), error) { return func() {}, nil }
 
 func (f *fakeRaft) Barrier(context.Context) error {
 	if f.atBarrier != nil {
@@ -100,7 +100,7 @@ func (f *fakeRaft) Barrier(context.Context) error {
 	return nil
 }
 
-func (f *fakeRaft) Look() (State, error) {
+func (f *fakeRaft) State() (State, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := f.state
@@ -156,7 +156,7 @@ func (f *fakeRaft) change(a Action) (what string, how func()) {
 		return string(a.Step) + " " + a.Server.ID, set
 	case Transfer:
 		return "transfer to " + a.Server.ID, func() {}
-	case NameNetwork:
+	case SetNetworkID:
 		return "name", func() { f.state.NetworkID = "net" }
 	case PutNode:
 		return "put " + a.Node.Name, put
@@ -170,8 +170,8 @@ func (f *fakeRaft) change(a Action) (what string, how func()) {
 	return kind + a.Server.ID + " at " + a.Server.Address, set
 }
 
-// took returns what was done since the last call.
-func (f *fakeRaft) took() []string {
+// drainActions returns what was done since the last call.
+func (f *fakeRaft) drainActions() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	done := f.done

@@ -22,8 +22,8 @@ func TestLoopGrowsANetwork(t *testing.T) {
 		c.put(member("2"))
 		after(t, f, time.Second, "put n2", "nonvoter 2 at h2:1")
 		after(t, f, time.Hour)
-		if why := r.Reasons()["2"]; !strings.HasPrefix(why, "spare") {
-			t.Errorf("the reason why 2 is no voter is %q", why)
+		if reason := r.Reasons()["2"]; !strings.HasPrefix(reason, "spare") {
+			t.Errorf("the reason why 2 is no voter is %q", reason)
 		}
 		c.put(member("3"))
 		after(t, f, 9*time.Second, "put n3", "nonvoter 3 at h3:1")
@@ -37,13 +37,13 @@ func after(t *testing.T, f *fakeRaft, d time.Duration, want ...string) {
 	t.Helper()
 	time.Sleep(d)
 	synctest.Wait()
-	if diff := cmp.Diff(want, f.took()); diff != "" {
+	if diff := cmp.Diff(want, f.drainActions()); diff != "" {
 		t.Errorf("within %s: -want +got\n%s", d, diff)
 	}
 }
 
-// orderly is a fake of voters that are all in good order.
-func orderly(t *testing.T, ids ...string) (*fakeRaft, *fakeGossip) {
+// healthyVoters is a fake of voters that are all in good order.
+func healthyVoters(t *testing.T, ids ...string) (*fakeRaft, *fakeGossip) {
 	f, c := newFakeRaft(t, ids[0], ids...), newGossip()
 	f.state.NetworkID = "net"
 	for _, id := range ids {
@@ -56,7 +56,7 @@ func orderly(t *testing.T, ids ...string) (*fakeRaft, *fakeGossip) {
 
 func TestLoopSwapsADeadVoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, c := orderly(t, "1", "2", "3")
+		f, c := healthyVoters(t, "1", "2", "3")
 		c.put(member("4"))
 		lead(t, f, c, nil)
 		after(t, f, time.Minute, "put n4", "nonvoter 4 at h4:1")
@@ -84,7 +84,7 @@ func revive(f *fakeRaft, c *fakeGossip, id string) {
 // A voter that gossip takes for dead, but that answers raft, keeps its vote.
 func TestLoopBelievesRaft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, c := orderly(t, "1", "2", "3")
+		f, c := healthyVoters(t, "1", "2", "3")
 		c.put(member("4"))
 		lead(t, f, c, nil)
 		after(t, f, time.Minute, "put n4", "nonvoter 4 at h4:1")
@@ -98,7 +98,7 @@ func TestLoopBelievesRaft(t *testing.T) {
 
 func TestLoopHeedsGossipAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, c := orderly(t, "1", "2", "3")
+		f, c := healthyVoters(t, "1", "2", "3")
 		lead(t, f, c, nil)
 		after(t, f, time.Minute)
 		c.change("2", func(m *Member) { m.Raft = "elsewhere:1" })
@@ -109,7 +109,7 @@ func TestLoopHeedsGossipAtOnce(t *testing.T) {
 func TestLoopRetriesAndGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		f, c := orderly(t, "1")
+		f, c := healthyVoters(t, "1")
 		f.fail["put n2"] = errors.New("no such luck")
 		lead(t, f, c, slog.New(slog.NewTextHandler(&log, nil)))
 		synctest.Wait()
@@ -118,7 +118,7 @@ func TestLoopRetriesAndGoesOn(t *testing.T) {
 		after(t, f, time.Second, "put n2 failed")
 		time.Sleep(10 * time.Minute)
 		synctest.Wait()
-		if n := len(f.took()); n < 15 || n > 30 {
+		if n := len(f.drainActions()); n < 15 || n > 30 {
 			t.Errorf("tried %d times in ten minutes", n)
 		}
 		if n := strings.Count(log.String(), "no such luck"); n != 1 {
@@ -133,7 +133,7 @@ func TestLoopRetriesAndGoesOn(t *testing.T) {
 // done again and again without a pause.
 func TestLoopDoesNotSpin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, c := orderly(t, "1", "2", "3")
+		f, c := healthyVoters(t, "1", "2", "3")
 		lead(t, f, c, nil)
 		synctest.Wait()
 		c.change("1", func(m *Member) { m.Leaving = true })
@@ -144,7 +144,7 @@ func TestLoopDoesNotSpin(t *testing.T) {
 
 func TestLoopWaitsForTheBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, c := orderly(t, "1")
+		f, c := healthyVoters(t, "1")
 		c.put(member("2"))
 		begin := time.Now()
 		f.atBarrier = func() error {
@@ -163,18 +163,18 @@ func TestLoopWaitsForTheBarrier(t *testing.T) {
 // for its place, and is left alone: it would not learn that it is out.
 func TestLoopTriesAnotherNonvoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, c := orderly(t, "1", "2", "3", "4")
+		f, c := healthyVoters(t, "1", "2", "3", "4")
 		for _, id := range []string{"5", "6"} {
 			c.put(member(id))
 		}
 		f.with(func() { f.silent["5"] = true })
 		r, _ := lead(t, f, c, nil)
 		after(t, f, time.Second, "put n5", "put n6", "nonvoter 5 at h5:1")
-		if why := r.Reasons()["5"]; why != "does not respond to the leader's raft requests" {
-			t.Errorf("the reason of 5 is %q", why)
+		if reason := r.Reasons()["5"]; reason != "does not respond to the leader's raft requests" {
+			t.Errorf("the reason of 5 is %q", reason)
 		}
-		if why := r.Reasons()["6"]; !strings.HasPrefix(why, "follows the table") {
-			t.Errorf("the reason of 6 is %q", why)
+		if reason := r.Reasons()["6"]; !strings.HasPrefix(reason, "follows the table") {
+			t.Errorf("the reason of 6 is %q", reason)
 		}
 		after(t, f, 58*time.Second)
 		after(t, f, 3*time.Second, "nonvoter 6 at h6:1", "voter 6 at h6:1")
@@ -187,7 +187,7 @@ func TestLoopTriesAnotherNonvoter(t *testing.T) {
 // A server that gossip does not know is given its full time by every new leader.
 func TestLoopBeginsAnew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, c := orderly(t, "1", "2", "3")
+		f, c := healthyVoters(t, "1", "2", "3")
 		c.forget("3")
 		f.silent["3"] = true
 		r, stop := lead(t, f, c, nil)

@@ -51,8 +51,8 @@ func (m *model) index(id string) int {
 	return slices.IndexFunc(m.members, func(o Member) bool { return o.ID == id })
 }
 
-// look is the situation as it is now.
-func (m *model) look() *situation {
+// evaluate is the situation as it is now.
+func (m *model) evaluate() *situation {
 	m.state.Contacts = make(map[string]Contact)
 	for _, server := range m.state.Servers {
 		i := m.index(server.ID)
@@ -60,13 +60,13 @@ func (m *model) look() *situation {
 	}
 	s := newSituation(m.now, m.self, testPolicy, m.members, m.state)
 	m.memory.remember(s)
-	s.judge()
+	s.classify()
 	return s
 }
 
 // quorum reports whether the leader can commit anything.
 func (m *model) quorum() bool {
-	p := m.look()
+	p := m.evaluate()
 	return p.safe(p.voters)
 }
 
@@ -106,7 +106,7 @@ func (m *model) do(t *rapid.T, a Action) {
 // settle acts until there is nothing left to do now, checking every step.
 func (m *model) settle(t *rapid.T) {
 	for round := 0; ; round++ {
-		p := m.look()
+		p := m.evaluate()
 		actions := p.decide()
 		if len(actions) == 0 {
 			return
@@ -125,7 +125,7 @@ func (m *model) settle(t *rapid.T) {
 
 // check holds one step against what must always be.
 func (m *model) check(t *rapid.T, before *situation, a Action) {
-	after := m.look()
+	after := m.evaluate()
 	if before.safe(before.voters) && !after.safe(after.voters) {
 		t.Fatalf("%v costs the quorum: %v", a, m.state.Servers)
 	}
@@ -143,8 +143,8 @@ func (m *model) check(t *rapid.T, before *situation, a Action) {
 	}
 }
 
-// happen does something at random.
-func (m *model) happen(t *rapid.T) {
+// randomEvent does something at random.
+func (m *model) randomEvent(t *rapid.T) {
 	m.now = m.now.Add(time.Duration(rapid.SampledFrom([]int{0, 1, 5, 11, 31, 3600, 73 * 3600}).Draw(t, "seconds")) * time.Second)
 	i := rapid.IntRange(0, len(m.members)-1).Draw(t, "member")
 	member := &m.members[i]
@@ -206,7 +206,7 @@ func (m *model) kill(id string) bool {
 		return true
 	}
 	member.Alive, member.Since = true, was
-	m.look()
+	m.evaluate()
 	return false
 }
 
@@ -224,11 +224,11 @@ func TestModel(t *testing.T) {
 		m := newModel(rapid.SampledFrom([]int{1, 3, 5}).Draw(t, "voters"))
 		m.settle(t)
 		for range rapid.IntRange(0, 30).Draw(t, "events") {
-			m.happen(t)
+			m.randomEvent(t)
 			m.settle(t)
 		}
 		m.heal(t)
-		m.checkOrder(t)
+		m.checkConverged(t)
 	})
 }
 
@@ -246,9 +246,9 @@ func (m *model) heal(t *rapid.T) {
 	}
 }
 
-// checkOrder says what a network at rest looks like.
-func (m *model) checkOrder(t *rapid.T) {
-	p := m.look()
+// checkConverged says what a network at rest looks like.
+func (m *model) checkConverged(t *rapid.T) {
+	p := m.evaluate()
 	eligible := 0
 	for _, member := range m.members {
 		if member.Alive && !member.Leaving {

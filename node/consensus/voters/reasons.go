@@ -11,20 +11,20 @@ import (
 // same while the situation does.
 func (s *situation) reasons() map[string]string {
 	reasons := make(map[string]string)
-	for _, id := range s.everybody() {
-		if why := s.why(id); why != "" {
-			reasons[id] = why
+	for _, id := range s.allIDs() {
+		if reason := s.reason(id); reason != "" {
+			reasons[id] = reason
 		}
 	}
 	return reasons
 }
 
-func (s *situation) why(id string) string {
+func (s *situation) reason(id string) string {
 	server, in := s.server[id]
 	m := s.member[id]
 	switch {
-	case s.refused[id] != "":
-		return s.refused[id]
+	case s.rejected[id] != "":
+		return s.rejected[id]
 	case m.Leaving && in:
 		return "leaving; remains a raft server until a majority of the other voters is healthy"
 	case m.Leaving:
@@ -38,13 +38,13 @@ func (s *situation) why(id string) string {
 	case !s.alive(id) || server.Voter:
 		return ""
 	case !in:
-		return s.whyOutside(m)
+		return s.outsideReason(m)
 	default:
-		return s.whyNonvoter(m)
+		return s.nonvoterReason(m)
 	}
 }
 
-func (s *situation) whyOutside(m Member) string {
+func (s *situation) outsideReason(m Member) string {
 	if m.Raft == "" {
 		return "has not announced its raft address"
 	}
@@ -57,11 +57,11 @@ func (s *situation) whyOutside(m Member) string {
 	return fmt.Sprintf("follows the table without raft: there are already %d voters and spare voters", s.policy.MaxVoters)
 }
 
-func (s *situation) whyNonvoter(m Member) string {
+func (s *situation) nonvoterReason(m Member) string {
 	switch {
 	case !s.healthy(m.ID):
 		return "does not respond to the leader's raft requests"
-	case !s.keepsUp(m.ID):
+	case !s.isCaughtUp(m.ID):
 		return "catching up with the raft log"
 	case !s.stable(m):
 		return fmt.Sprintf("cannot vote until it has been alive for %s", stableFor)
@@ -70,9 +70,9 @@ func (s *situation) whyNonvoter(m Member) string {
 	}
 }
 
-// underWay reports whether the passage of time alone can change the next decision.
-func (s *situation) underWay() bool {
-	for _, id := range s.everybody() {
+// hasPendingTimer reports whether the passage of time alone can change the next decision.
+func (s *situation) hasPendingTimer() bool {
+	for _, id := range s.allIDs() {
 		m := s.member[id]
 		server, in := s.server[id]
 		dead := s.deadFor(id)
@@ -81,7 +81,7 @@ func (s *situation) underWay() bool {
 			return true
 		case dead > 0 && dead < max(swapAfter, stableFor):
 			return true
-		case in && id != s.self && dead == 0 && (!s.keepsUp(id) || !server.Voter && !slices.Contains(s.standbys, id)):
+		case in && id != s.self && dead == 0 && (!s.isCaughtUp(id) || !server.Voter && !slices.Contains(s.standbys, id)):
 			return true
 		case server.Voter && m.Leaving, s.memory[id].handover.successor != "":
 			return true
@@ -99,20 +99,20 @@ func (s *situation) replaced(id string) bool {
 // name returns a node's normalized name from gossip, or from the catalogue if gossip has forgotten
 // the node.
 func (s *situation) name(id string) string {
-	return plainName(cmp.Or(s.member[id].Name, s.node[id].Name))
+	return normalizeName(cmp.Or(s.member[id].Name, s.node[id].Name))
 }
 
 // displayName returns a node's name for messages.
 func (s *situation) displayName(id string) string { return DisplayName(id, s.members, s.Nodes) }
 
-// plainName normalizes a name. Gossip compares names case-insensitively.
-func plainName(name string) string { return strings.ToLower(name) }
+// normalizeName normalizes a name. Gossip compares names case-insensitively.
+func normalizeName(name string) string { return strings.ToLower(name) }
 
 // assignNames determines which node holds each name. Among nodes that are alive, a node that the
 // network knows has priority, then the node that has been alive longest. A name passes from a dead
 // node to a new one once they have been dead and alive, respectively, for 10 s.
 func (s *situation) assignNames() {
-	ids := s.everybody()
+	ids := s.allIDs()
 	slices.SortFunc(ids, func(a, b string) int {
 		return cmp.Or(cmp.Compare(s.nameRank(a), s.nameRank(b)),
 			s.member[a].Since.Compare(s.member[b].Since), cmp.Compare(a, b))
@@ -132,7 +132,7 @@ func (s *situation) nameRank(id string) int {
 	switch dead := s.deadFor(id); {
 	case id == s.self:
 		return 0
-	case m.Leaving || s.foreign(m) != "":
+	case m.Leaving || s.foreignReason(m) != "":
 		return 9
 	case dead >= stableFor:
 		return 5
@@ -151,8 +151,8 @@ func (s *situation) nameRank(id string) int {
 	}
 }
 
-// foreign explains why a member belongs to another network. It returns "" if it does not.
-func (s *situation) foreign(m Member) string {
+// foreignReason explains why a member belongs to another network. It returns "" if it does not.
+func (s *situation) foreignReason(m Member) string {
 	_, server := s.server[m.ID]
 	switch {
 	case m.NetworkID != "" && m.NetworkID != s.NetworkID && s.NetworkID != "":
@@ -163,12 +163,12 @@ func (s *situation) foreign(m Member) string {
 	return ""
 }
 
-// refusal explains why a member is rejected. It returns "" if the member may join.
-func (s *situation) refusal(m Member) string {
-	if why := s.foreign(m); why != "" {
-		return why
+// rejectionReason explains why a member is rejected. It returns "" if the member may join.
+func (s *situation) rejectionReason(m Member) string {
+	if reason := s.foreignReason(m); reason != "" {
+		return reason
 	}
-	if holder := s.holder[plainName(m.Name)]; holder != "" && holder != m.ID && m.Alive && !m.Leaving {
+	if holder := s.holder[normalizeName(m.Name)]; holder != "" && holder != m.ID && m.Alive && !m.Leaving {
 		return fmt.Sprintf("the name %s is already used by node %s", m.Name, holder)
 	}
 	return ""

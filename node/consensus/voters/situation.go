@@ -20,9 +20,9 @@ const (
 	stableFor = 10 * time.Second
 	// swapAfter is how long a voter must be dead to be swapped for a standby.
 	swapAfter = 30 * time.Second
-	// hopelessAfter is how long a nonvoter may be unresponsive before another node is tried in its
+	// silentAfter is how long a nonvoter may be unresponsive before another node is tried in its
 	// place.
-	hopelessAfter = time.Minute
+	silentAfter = time.Minute
 	// startGrace is how long the collectors of a replaced node wait for a successor that has
 	// registered no collector yet. It may still be opening its spools.
 	startGrace = 10 * time.Minute
@@ -48,13 +48,13 @@ type situation struct {
 	node   map[string]fsm.Node // catalogue entries
 
 	holder   map[string]string // name → id of the node that holds it
-	refused  map[string]string // id → reason for rejection
+	rejected map[string]string // id → reason for rejection
 	voters   []string          // ids, sorted
 	live     []string          // ids of the voters that are not to be replaced
 	standbys []string          // ids that are to be nonvoters, best first
 }
 
-// newSituation indexes the state of gossip and raft. Call memory.remember and then judge to fill in
+// newSituation indexes the state of gossip and raft. Call memory.remember and then classify to fill in
 // the derived fields.
 func newSituation(now time.Time, self string, policy Policy, members []Member, state State) *situation {
 	s := &situation{
@@ -73,13 +73,13 @@ func newSituation(now time.Time, self string, policy Policy, members []Member, s
 	return s
 }
 
-// judge determines the name holders, the rejected members, the voters and the standbys.
-func (s *situation) judge() {
-	s.holder, s.refused = make(map[string]string), make(map[string]string)
+// classify determines the name holders, the rejected members, the voters and the standbys.
+func (s *situation) classify() {
+	s.holder, s.rejected = make(map[string]string), make(map[string]string)
 	s.assignNames()
 	for _, m := range s.members {
-		if why := s.refusal(m); why != "" {
-			s.refused[m.ID] = why
+		if reason := s.rejectionReason(m); reason != "" {
+			s.rejected[m.ID] = reason
 		}
 	}
 	for _, v := range s.Servers {
@@ -115,20 +115,20 @@ func (s *situation) healthy(id string) bool {
 	return id == s.self || s.alive(id) && s.Contacts[id].Recent
 }
 
-// keepsUp reports whether a server is healthy and has nearly the whole log.
-func (s *situation) keepsUp(id string) bool { return s.healthy(id) && s.Contacts[id].Lag <= maxLag }
+// isCaughtUp reports whether a server is healthy and has nearly the whole log.
+func (s *situation) isCaughtUp(id string) bool { return s.healthy(id) && s.Contacts[id].Lag <= maxLag }
 
 // ready reports whether a standby may be promoted.
-func (s *situation) ready(id string) bool { return s.keepsUp(id) && s.stable(s.member[id]) }
+func (s *situation) ready(id string) bool { return s.isCaughtUp(id) && s.stable(s.member[id]) }
 
 // stable reports whether a member has been alive for stableFor.
 func (s *situation) stable(m Member) bool { return m.Alive && s.now.Sub(m.Since) >= stableFor }
 
-// hopeless reports whether a nonvoter has been unresponsive for so long that another node should
+// isLongSilent reports whether a nonvoter has been unresponsive for so long that another node should
 // take its place.
-func (s *situation) hopeless(id string) bool {
+func (s *situation) isLongSilent(id string) bool {
 	since := s.memory[id].silentSince
-	return !since.IsZero() && s.now.Sub(since) >= hopelessAfter
+	return !since.IsZero() && s.now.Sub(since) >= silentAfter
 }
 
 // replaceable reports whether a voter should be replaced: it is leaving, it has been dead for
@@ -154,8 +154,8 @@ func without(ids []string, id string) []string {
 	return slices.DeleteFunc(slices.Clone(ids), func(other string) bool { return other == id })
 }
 
-// everybody returns the sorted ids of all nodes in gossip, raft or the catalogue.
-func (s *situation) everybody() []string {
+// allIDs returns the sorted ids of all nodes in gossip, raft or the catalogue.
+func (s *situation) allIDs() []string {
 	var ids []string
 	for id := range s.member {
 		ids = append(ids, id)
@@ -177,7 +177,7 @@ func (s *situation) chooseStandbys() []string {
 	for id, m := range s.member {
 		server, in := s.server[id]
 		brief := in && !m.Alive && s.deadFor(id) < swapAfter
-		if id != s.self && !server.Voter && (m.Alive || brief) && !m.Leaving && m.Raft != "" && m.Level >= s.Level && s.refused[id] == "" {
+		if id != s.self && !server.Voter && (m.Alive || brief) && !m.Leaving && m.Raft != "" && m.Level >= s.Level && s.rejected[id] == "" {
 			ids = append(ids, id)
 		}
 	}
@@ -191,7 +191,7 @@ func (s *situation) chooseStandbys() []string {
 func (s *situation) standbyRank(id string) int {
 	_, in := s.server[id]
 	switch {
-	case in && s.hopeless(id):
+	case in && s.isLongSilent(id):
 		return 2
 	case in:
 		return 0
@@ -219,18 +219,18 @@ type absence struct {
 // gossip, raft or the catalogue.
 func (m *memory) remember(s *situation) {
 	now := make(memory)
-	for _, id := range s.everybody() {
+	for _, id := range s.allIDs() {
 		a := (*m)[id]
-		a.lookForLife(s, id)
-		a.lookForAnswers(s, id)
+		a.trackLiveness(s, id)
+		a.trackResponses(s, id)
 		now[id] = a
 	}
 	*m, s.memory = now, now
 }
 
-// lookForLife records since when neither gossip nor raft has had contact with a node. If gossip saw
+// trackLiveness records since when neither gossip nor raft has had contact with a node. If gossip saw
 // the node fail, it uses that time, unless raft had contact later.
-func (a *absence) lookForLife(s *situation, id string) {
+func (a *absence) trackLiveness(s *situation, id string) {
 	if s.alive(id) || s.Contacts[id].Recent {
 		a.seen, a.deadSince = s.now, time.Time{}
 		return
@@ -247,8 +247,8 @@ func (a *absence) lookForLife(s *situation, id string) {
 	}
 }
 
-// lookForAnswers records since when a nonvoter that gossip sees has not responded to raft.
-func (a *absence) lookForAnswers(s *situation, id string) {
+// trackResponses records since when a nonvoter that gossip sees has not responded to raft.
+func (a *absence) trackResponses(s *situation, id string) {
 	server, in := s.server[id]
 	if !in || server.Voter || s.Contacts[id].Recent || !s.alive(id) {
 		a.heard, a.silentSince = s.now, time.Time{}

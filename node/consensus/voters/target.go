@@ -60,7 +60,7 @@ func (s *situation) dropExcess() []Action {
 		return nil
 	}
 	slices.SortFunc(staying, func(a, b string) int {
-		return cmp.Or(cmp.Compare(s.worth(a), s.worth(b)), -cmp.Compare(a, b))
+		return cmp.Or(cmp.Compare(s.demotionRank(a), s.demotionRank(b)), -cmp.Compare(a, b))
 	})
 	id := staying[0]
 	if id == s.self || !s.safeWithout(id) || (!s.replaceable(id) && !s.settled()) {
@@ -68,15 +68,15 @@ func (s *situation) dropExcess() []Action {
 	}
 	server := s.server[id]
 	server.Voter = false
-	why := "an even number of voters adds no failure tolerance"
+	reason := "an even number of voters adds no failure tolerance"
 	if s.replaceable(id) {
-		why = "the node is dead, and another voter has replaced it"
+		reason = "the node is dead, and another voter has replaced it"
 	}
-	return []Action{{Step: Demote, Server: server, Reason: why}}
+	return []Action{{Step: Demote, Server: server, Reason: reason}}
 }
 
-// worth ranks voters for demotion. The lowest value is demoted first.
-func (s *situation) worth(id string) int {
+// demotionRank ranks voters for demotion. The lowest value is demoted first.
+func (s *situation) demotionRank(id string) int {
 	switch {
 	case id == s.self:
 		return 9
@@ -101,7 +101,7 @@ func (s *situation) settled() bool {
 		return true
 	}
 	for _, id := range s.standbys {
-		if !s.ready(id) && !s.hopeless(id) {
+		if !s.ready(id) && !s.isLongSilent(id) {
 			return false
 		}
 	}

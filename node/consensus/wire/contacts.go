@@ -24,13 +24,13 @@ type contacts struct {
 	log  *slog.Logger
 	name func(id string) string // for the log
 	mu   sync.Mutex
-	by   map[string]*contact // by node id
+	byID map[string]*contact // by node id
 }
 
 type contact struct {
 	Contact
-	back    chan struct{} // closed when a silent node responds again
-	silence silence
+	recovered chan struct{} // closed when a silent node responds again
+	silence   silence
 }
 
 // silence describes a run of failed requests to a node.
@@ -44,19 +44,19 @@ const (
 	// warnAfter is how long a live node may be silent before a warning is logged. It is longer than
 	// a restart.
 	warnAfter = 10 * time.Second
-	// warnTried is how recent the last failure must be for a warning. Followers send no requests,
+	// warnRecent is how recent the last failure must be for a warning. Followers send no requests,
 	// so their records go stale.
-	warnTried = 5 * time.Second
+	warnRecent = 5 * time.Second
 )
 
 func (c *contacts) ofLocked(id string) *contact {
-	k := c.by[id]
+	k := c.byID[id]
 	if k == nil {
 		k = &contact{}
-		if c.by == nil {
-			c.by = make(map[string]*contact)
+		if c.byID == nil {
+			c.byID = make(map[string]*contact)
 		}
-		c.by[id] = k
+		c.byID[id] = k
 	}
 	return k
 }
@@ -74,27 +74,27 @@ func (c *contacts) silent(id string) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if k := c.ofLocked(id); k.Silent {
-		return k.back
+		return k.recovered
 	}
 	return nil
 }
 
-// note records the outcome of a request. Any response counts as contact.
-func (c *contacts) note(id string, err error) {
+// record records the outcome of a request. Any response counts as contact.
+func (c *contacts) record(id string, err error) {
 	c.mu.Lock()
 	k, now := c.ofLocked(id), time.Now()
 	was := *k
 	if err == nil {
 		k.Last, k.Silent = now, false
 	} else if !k.Silent {
-		k.Silent, k.back, k.silence = true, make(chan struct{}), silence{since: now}
+		k.Silent, k.recovered, k.silence = true, make(chan struct{}), silence{since: now}
 	}
 	if err != nil {
 		k.silence.tried, k.silence.err = now, err
 	}
 	c.mu.Unlock()
 	if err == nil && was.Silent {
-		close(was.back)
+		close(was.recovered)
 		if was.silence.warned {
 			c.log.Info("node responds to raft requests again", "peer", c.name(id))
 		}
@@ -124,13 +124,13 @@ func (c *contacts) confirmed(id string, sent time.Time) {
 func (c *contacts) warn(alive func(id string) bool) {
 	warned, now := map[string]error{}, time.Now()
 	c.mu.Lock()
-	for id, k := range c.by {
+	for id, k := range c.byID {
 		s := &k.silence
 		switch {
 		case !k.Silent || s.warned:
 		case !alive(id):
 			s.since = now // restart the timer until the node is alive again
-		case now.Sub(s.since) >= warnAfter && now.Sub(s.tried) < warnTried:
+		case now.Sub(s.since) >= warnAfter && now.Sub(s.tried) < warnRecent:
 			s.warned, warned[id] = true, s.err
 		}
 	}

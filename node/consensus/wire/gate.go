@@ -42,8 +42,8 @@ func (g *gate) pass(id string, closing <-chan struct{}) {
 }
 
 // hold blocks requests with entries for the node until release is called. It returns once a request
-// is waiting at the gate, or after patience if none arrives.
-func (g *gate) hold(ctx context.Context, id string, patience time.Duration) (release func()) {
+// is waiting at the gate, or after timeout if none arrives.
+func (g *gate) hold(ctx context.Context, id string, timeout time.Duration) (release func()) {
 	h := hold{arrived: make(chan struct{}, 1), released: make(chan struct{})}
 	g.mu.Lock()
 	if g.held == nil {
@@ -51,7 +51,7 @@ func (g *gate) hold(ctx context.Context, id string, patience time.Duration) (rel
 	}
 	g.held[id] = h
 	g.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	select {
 	case <-h.arrived:

@@ -105,8 +105,8 @@ func readHandshake(r io.Reader) (handshake, error) {
 	return h, nil
 }
 
-// answer returns the reply to h from a listener with the given node and network ids.
-func (h handshake) answer(node, network string) reply {
+// replyFor returns the reply to h from a listener with the given node and network ids.
+func (h handshake) replyFor(node, network string) reply {
 	if h.to != node {
 		return otherNode
 	}

@@ -74,7 +74,7 @@ func TestHandshakeIsAnswered(t *testing.T) {
 		"another node":                    {handshake{"net", "n3", "n1"}, "net", otherNode},
 		"the node meant, another network": {handshake{"old", "n2", "n1"}, "net", otherNetwork},
 	} {
-		if got := c.h.answer("n2", c.network); got != c.want {
+		if got := c.h.replyFor("n2", c.network); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
 		}
 	}

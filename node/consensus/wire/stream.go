@@ -61,7 +61,7 @@ func listen(ctx context.Context, cfg Config) (*stream, error) {
 	}
 	return &stream{
 		listener: ln, network: cfg.Network, addr: address(net.JoinHostPort(host, port)),
-		self: cfg.NodeID, networkID: cfg.NetworkID, timeout: cfg.times(dialTimeout), log: cfg.Logger, name: cfg.displayName,
+		self: cfg.NodeID, networkID: cfg.NetworkID, timeout: cfg.scale(dialTimeout), log: cfg.Logger, name: cfg.displayName,
 		conns: make(map[net.Conn]struct{}), replied: make(map[string]reply),
 	}, nil
 }
@@ -90,15 +90,15 @@ func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, e
 	if err != nil {
 		return nil, err
 	}
-	if err := s.greet(ctx, c, id); err != nil {
+	if err := s.sendHandshake(ctx, c, id); err != nil {
 		_ = c.Close() // already failed
 		return nil, err
 	}
-	return s.keep(c, func() error { return readReply(c) })
+	return s.track(c, func() error { return readReply(c) })
 }
 
-// greet sends the handshake.
-func (s *stream) greet(ctx context.Context, c net.Conn, id string) error {
+// sendHandshake sends the handshake.
+func (s *stream) sendHandshake(ctx context.Context, c net.Conn, id string) error {
 	deadline, _ := ctx.Deadline()
 	if err := c.SetDeadline(deadline); err != nil {
 		return err
@@ -116,9 +116,9 @@ func (s *stream) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		kept, err := s.keep(c, func() error { return s.receive(c) })
+		tracked, err := s.track(c, func() error { return s.receive(c) })
 		if !errors.Is(err, errWithdrawn) {
-			return kept, err
+			return tracked, err
 		}
 	}
 }
@@ -147,7 +147,7 @@ func (s *stream) receive(c net.Conn) error {
 
 // reply decides on a handshake. It logs a rejection unless the dialler got the same one last time.
 func (s *stream) reply(h handshake, remote net.Addr) reply {
-	r := h.answer(s.self, s.networkID())
+	r := h.replyFor(s.self, s.networkID())
 	s.mu.Lock()
 	before := s.replied[h.from]
 	if len(s.replied) >= maxReplied {
@@ -161,34 +161,34 @@ func (s *stream) reply(h handshake, remote net.Addr) reply {
 	return r
 }
 
-// keep tracks a connection, or closes it if the stream is withdrawn or closed.
-func (s *stream) keep(c net.Conn, begin func() error) (net.Conn, error) {
-	kept := &conn{Conn: c, stream: s, begin: sync.OnceValue(begin)}
+// track registers a connection, or closes it if the stream is withdrawn or closed.
+func (s *stream) track(c net.Conn, begin func() error) (net.Conn, error) {
+	tracked := &conn{Conn: c, stream: s, begin: sync.OnceValue(begin)}
 	s.mu.Lock()
 	down := s.down
 	if down == nil {
-		s.conns[kept] = struct{}{}
+		s.conns[tracked] = struct{}{}
 	}
 	s.mu.Unlock()
 	if down != nil {
 		_ = c.Close() // no request was sent on it
 		return nil, down
 	}
-	return kept, nil
+	return tracked, nil
 }
 
 // withdraw implements Transport.Withdraw.
-func (s *stream) withdraw(gone bool) {
+func (s *stream) withdraw(withdrawn bool) {
 	s.mu.Lock()
 	switch {
 	case errors.Is(s.down, errClosed):
-	case gone:
+	case withdrawn:
 		s.down = errWithdrawn
 	default:
 		s.down = nil
 	}
 	s.mu.Unlock()
-	if gone {
+	if withdrawn {
 		s.closeConns()
 	}
 }

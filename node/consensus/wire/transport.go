@@ -36,11 +36,11 @@ type Config struct {
 const (
 	dialTimeout    = 500 * time.Millisecond // to get a connection
 	requestTimeout = time.Second            // for a request, and for each 16 KiB of a snapshot
-	// askAgain is how often leadership is rechecked while entries are held.
-	askAgain = 300 * time.Millisecond
+	// recheckInterval is how often leadership is rechecked while entries are held.
+	recheckInterval = 300 * time.Millisecond
 )
 
-func (c Config) times(d time.Duration) time.Duration { return d * time.Duration(c.Multiplier) }
+func (c Config) scale(d time.Duration) time.Duration { return d * time.Duration(c.Multiplier) }
 
 func (c Config) displayName(id string) string {
 	if c.DisplayName == nil {
@@ -94,31 +94,31 @@ func Open(ctx context.Context, cfg Config) (*Transport, error) {
 		Stream:                  s,
 		MaxPool:                 3,
 		MaxRPCsInFlight:         1,
-		Timeout:                 cfg.times(requestTimeout),
+		Timeout:                 cfg.scale(requestTimeout),
 		MsgpackUseNewTimeFormat: true,
 	})
 	inner.TimeoutScale = 16 << 10 // the receiver writes a snapshot to disk before it responds
 	return &Transport{cfg: cfg, inner: inner, stream: s, contacts: contacts{log: cfg.Logger, name: cfg.displayName}, closing: make(chan struct{})}, nil
 }
 
-// AskWhoLeads sets the function that decides whether held entries should keep waiting.
-func (t *Transport) AskWhoLeads(f Leads) { t.leads.Store(&f) }
+// SetLeadsFunc sets the function that decides whether held entries should keep waiting.
+func (t *Transport) SetLeadsFunc(f Leads) { t.leads.Store(&f) }
 
 // Contact returns a summary of another node's responses.
 func (t *Transport) Contact(id string) Contact { return t.contacts.of(id) }
 
-// WarnOfSilent logs one warning for each live node that has long been unresponsive. Call it about
+// WarnUnresponsive logs one warning for each live node that has long been unresponsive. Call it about
 // once a second.
-func (t *Transport) WarnOfSilent(alive func(id string) bool) { t.contacts.warn(alive) }
+func (t *Transport) WarnUnresponsive(alive func(id string) bool) { t.contacts.warn(alive) }
 
-// Withdraw closes all connections and rejects new ones if gone is true. A call with false allows
+// Withdraw closes all connections and rejects new ones if withdrawn is true. A call with false allows
 // connections again.
-func (t *Transport) Withdraw(gone bool) { t.stream.withdraw(gone) }
+func (t *Transport) Withdraw(withdrawn bool) { t.stream.withdraw(withdrawn) }
 
 // Hold holds back entries for a server until release is called, so that raft can update the
 // server's address. It first waits briefly for a request in flight to complete.
 func (t *Transport) Hold(ctx context.Context, id string) (release func()) {
-	return t.gate.hold(ctx, id, t.cfg.times(askAgain))
+	return t.gate.hold(ctx, id, t.cfg.scale(recheckInterval))
 }
 
 // target returns the dial target for a server. It prefers the address from gossip to addr.
@@ -136,17 +136,17 @@ func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
 func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	beat := isHeartbeat(args)
 	if !beat {
-		t.await(string(id), args.Term)
+		t.awaitResponsive(string(id), args.Term)
 		t.gate.pass(string(id), t.closing)
 	}
 	sent := time.Now()
 	err := t.inner.AppendEntries(id, t.target(id, addr), args, resp)
-	t.contacts.note(string(id), err)
+	t.contacts.record(string(id), err)
 	if err != nil {
 		return err
 	}
 	if !resp.Success {
-		return t.refused(args.Term, id)
+		return t.rejectionError(args.Term, id)
 	}
 	t.contacts.confirmed(string(id), sent)
 	if !beat {
@@ -155,9 +155,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, arg
 	return nil
 }
 
-// refused returns the error for a rejected request: errOutdated if this node no longer leads that
+// rejectionError returns the error for a rejected request: errOutdated if this node no longer leads that
 // server in term, and nil otherwise.
-func (t *Transport) refused(term uint64, by raft.ServerID) error {
+func (t *Transport) rejectionError(term uint64, by raft.ServerID) error {
 	if leads, _ := t.leadsFor(term, string(by)); !leads {
 		return errOutdated
 	}
@@ -171,14 +171,14 @@ func isHeartbeat(a *raft.AppendEntriesRequest) bool {
 
 // InstallSnapshot implements raft.Transport.
 func (t *Transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	t.await(string(id), args.Term)
+	t.awaitResponsive(string(id), args.Term)
 	err := t.inner.InstallSnapshot(id, t.target(id, addr), args, resp, data)
-	t.contacts.note(string(id), err)
+	t.contacts.record(string(id), err)
 	switch {
 	case err != nil:
 		return err
 	case !resp.Success:
-		return t.refused(args.Term, id)
+		return t.rejectionError(args.Term, id)
 	}
 	t.contacts.acknowledged(string(id), args.LastLogIndex)
 	return nil
@@ -187,14 +187,14 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, a
 // RequestVote implements raft.Transport.
 func (t *Transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	err := t.inner.RequestVote(id, t.target(id, addr), args, resp)
-	t.contacts.note(string(id), err)
+	t.contacts.record(string(id), err)
 	return err
 }
 
 // RequestPreVote implements raft.WithPreVote.
 func (t *Transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	err := t.inner.RequestPreVote(id, t.target(id, addr), args, resp)
-	t.contacts.note(string(id), err)
+	t.contacts.record(string(id), err)
 	return err
 }
 
@@ -227,9 +227,9 @@ func (t *Transport) leadsFor(term uint64, id string) (leads bool, changed <-chan
 	return true, nil
 }
 
-// await blocks while node id is unresponsive. It returns early if the transport closes, this node
+// awaitResponsive blocks while node id is unresponsive. It returns early if the transport closes, this node
 // is no longer the leader in term, or id is no longer in the configuration.
-func (t *Transport) await(id string, term uint64) {
+func (t *Transport) awaitResponsive(id string, term uint64) {
 	for {
 		back := t.contacts.silent(id)
 		if back == nil {
@@ -239,7 +239,7 @@ func (t *Transport) await(id string, term uint64) {
 		if !leads {
 			return
 		}
-		timer := time.NewTimer(t.cfg.times(askAgain))
+		timer := time.NewTimer(t.cfg.scale(recheckInterval))
 		select {
 		case <-back:
 		case <-changed:

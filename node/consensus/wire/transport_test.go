@@ -20,11 +20,11 @@ type link struct {
 	to     raft.ServerAddress // of n2
 	rpc    chan raft.RPC      // what n2 was asked
 
-	refuses atomic.Bool // n2 says no
+	rejects atomic.Bool // n2 says no
 }
 
-// nobodyLeads says that no node leads.
-func nobodyLeads(uint64, string) (bool, <-chan struct{}) { return false, nil }
+// neverLeads says that no node leads.
+func neverLeads(uint64, string) (bool, <-chan struct{}) { return false, nil }
 
 func newLink(t *testing.T) *link {
 	t.Helper()
@@ -50,7 +50,7 @@ func newLink(t *testing.T) *link {
 			select {
 			case r := <-l.n2.Consumer():
 				l.rpc <- r
-				r.Respond(&raft.AppendEntriesResponse{Success: !l.refuses.Load()}, nil)
+				r.Respond(&raft.AppendEntriesResponse{Success: !l.rejects.Load()}, nil)
 			case <-done:
 				return
 			}
@@ -152,14 +152,14 @@ func TestEntriesDoNotWaitInVain(t *testing.T) {
 	for name, end := range map[string]func(*Transport){
 		"the transport closes":    func(l *Transport) { _ = l.Close() },
 		"raft is about to close":  (*Transport).StopWaiting,
-		"this node leads no more": func(l *Transport) { l.AskWhoLeads(nobodyLeads) },
+		"this node leads no more": func(l *Transport) { l.SetLeadsFunc(neverLeads) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := newLink(t)
 				l.down(t)
 				done := make(chan struct{})
-				go func() { defer close(done); l.n1.await("n2", 3) }()
+				go func() { defer close(done); l.n1.awaitResponsive("n2", 3) }()
 				synctest.Wait()
 				end(l.n1)
 				start := time.Now()
@@ -189,11 +189,11 @@ func TestPeerIsDialledWhereGossipSeesIt(t *testing.T) {
 func TestLateRefusalDeposesNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLink(t)
-		l.refuses.Store(true)
+		l.rejects.Store(true)
 		if err := l.heartbeat(); err != nil {
 			t.Errorf("while it leads: %v", err)
 		}
-		l.n1.AskWhoLeads(nobodyLeads)
+		l.n1.SetLeadsFunc(neverLeads)
 		if err := l.heartbeat(); !errors.Is(err, errOutdated) {
 			t.Errorf("afterwards: %v", err)
 		}
@@ -206,11 +206,11 @@ func TestPeerThatComesBackIsNoFailure(t *testing.T) {
 		var out bytes.Buffer
 		c := contacts{log: slog.New(slog.NewTextHandler(&out, nil)), name: Config{}.displayName}
 		for i := range 60 {
-			c.note("n2", errors.New("refused"))
+			c.record("n2", errors.New("refused"))
 			c.warn(func(string) bool { return i > 55 })
 			time.Sleep(time.Second)
 		}
-		if c.note("n2", nil); out.Len() > 0 {
+		if c.record("n2", nil); out.Len() > 0 {
 			t.Errorf("says %s", out.String())
 		}
 	})
@@ -221,18 +221,18 @@ func TestReachablePeerThatDoesNotAnswerIsLoggedOnce(t *testing.T) {
 		var out bytes.Buffer
 		c := contacts{log: slog.New(slog.NewTextHandler(&out, nil)), name: Config{}.displayName}
 		for range 60 { // n3 is gone, n4 was asked once and n5 answers again, as after a restart
-			c.note("n2", errors.New("refused"))
-			c.note("n3", errors.New("refused"))
+			c.record("n2", errors.New("refused"))
+			c.record("n3", errors.New("refused"))
 			c.warn(func(id string) bool { return id != "n3" })
-			if time.Sleep(time.Second); c.by["n4"] == nil {
-				c.note("n4", errors.New("refused"))
-				c.note("n5", errors.New("refused"))
-				c.note("n5", nil)
+			if time.Sleep(time.Second); c.byID["n4"] == nil {
+				c.record("n4", errors.New("refused"))
+				c.record("n5", errors.New("refused"))
+				c.record("n5", nil)
 			}
 		}
-		c.note("n2", nil)
-		c.note("n2", nil)
-		c.note("n3", nil)
+		c.record("n2", nil)
+		c.record("n2", nil)
+		c.record("n3", nil)
 		if got := strings.Count(out.String(), "\n"); got != 2 || strings.Count(out.String(), "peer=n2") != 2 {
 			t.Errorf("%d messages:\n%s", got, out.String())
 		}

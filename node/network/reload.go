@@ -12,16 +12,16 @@ import (
 // registration controls the loop of a registrar. It is guarded by Network.mu.
 type registration struct {
 	end  context.CancelFunc // nil until the loop starts
-	over chan struct{}
+	done chan struct{}
 }
 
 // beginLocked starts a registrar's loop, which runs until ctx ends or DropCollector stops it.
 func (n *Network) beginLocked(ctx context.Context, r *registrar) {
 	ctx, end := context.WithCancel(ctx)
-	over := make(chan struct{})
-	r.registration = registration{end, over}
+	done := make(chan struct{})
+	r.registration = registration{end, done}
 	n.registrations.Go(func() {
-		defer close(over)
+		defer close(done)
 		r.loop(ctx)
 	})
 }
@@ -37,7 +37,7 @@ func (n *Network) AddLater(ctx context.Context, c config.Collector) error {
 	if n.phase != registering {
 		return nil // StartRegistering starts the loop unless the node leaves or stops
 	}
-	life, end := context.WithCancel(n.life)
+	life, end := context.WithCancel(n.lifetime)
 	stop := n.stop
 	n.stop = func() { end(); stop() }
 	n.beginLocked(life, n.registrars[len(n.registrars)-1])
@@ -57,12 +57,12 @@ func (n *Network) DropCollector(ctx context.Context, inbox string) error {
 	r := n.registrars[i]
 	if r.end == nil {
 		n.mu.Unlock()
-		return fmt.Errorf("%w: collector %s has not started to register yet", httpapi.ErrUnavailable, r.has.ID)
+		return fmt.Errorf("%w: collector %s has not started to register yet", httpapi.ErrUnavailable, r.effective.ID)
 	}
 	r.end()
 	n.mu.Unlock()
 	select {
-	case <-r.over:
+	case <-r.done:
 	case <-ctx.Done():
 		return ctx.Err() // a later call completes the removal
 	}

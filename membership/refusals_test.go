@@ -11,7 +11,7 @@ import (
 )
 
 // networkOf opens the pools of a network with nodes from..to, seeded by the first.
-func networkOf(l *lab, id string, from, to int) []*Pool {
+func networkOf(l *testNetwork, id string, from, to int) []*Pool {
 	l.t.Helper()
 	var pools []*Pool
 	for i := from; i <= to; i++ {
@@ -29,7 +29,7 @@ func networkOf(l *lab, id string, from, to int) []*Pool {
 
 func TestAnotherNetworkIsRefusedByBothSides(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newTestNetwork(t)
 		x, y := networkOf(l, networkX, 1, 3), networkOf(l, networkY, 4, 6)
 		l.net.SetName("other", "10.0.1.1")
 		l.within(40*time.Second, "both sides say so", func() bool { return reasonOf(x[0], 4) != "" && reasonOf(y[0], 1) != "" })
@@ -49,7 +49,7 @@ func TestAnotherNetworkIsRefusedByBothSides(t *testing.T) {
 			t.Errorf("logged %d times", n)
 		}
 		l.net.SetName("other")
-		time.Sleep(keepRefusal + time.Minute)
+		time.Sleep(refusalRetention + time.Minute)
 		if len(x[0].Refusals()) > 0 {
 			t.Error("a refusal that is over is still shown")
 		}
@@ -60,7 +60,7 @@ func TestAnotherNetworkIsRefusedByBothSides(t *testing.T) {
 // by what others tell.
 func TestANewNodeOfAnotherNetworkIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newTestNetwork(t)
 		x := networkOf(l, networkX, 1, 3)
 		stray := l.open(9, address(9), func(c *Config) { c.Meta.NetworkID, c.Seeds = networkY, []string{address(2)} })
 		l.within(time.Second, "both sides say so", func() bool { return reasonOf(x[1], 9) != "" && reasonOf(stray, 2) != "" })
@@ -77,7 +77,7 @@ func TestANewNodeOfAnotherNetworkIsRefused(t *testing.T) {
 // A node without a network hears of two, decides for one, and is lost to the other.
 func TestANodeThatFindsItsNetworkForgetsTheOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newTestNetwork(t)
 		x, y := networkOf(l, networkX, 1, 2), networkOf(l, networkY, 4, 5)
 		e := l.open(9, address(9), func(c *Config) { c.Seeds = []string{address(1), address(4)} })
 		l.within(5*time.Second, "it is let in by both", func() bool { return allSee(x, 3) && allSee(y, 3) && alive(e) == 5 })
@@ -103,7 +103,7 @@ func TestANodeThatFindsItsNetworkForgetsTheOther(t *testing.T) {
 
 func TestTwoNodesOfOneNameClashOnAllSides(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, address(1))
+		l := newTestNetwork(t, address(1))
 		pools := l.form(2)
 		pools[0].Update(func(m *Meta) { m.HasState = true })
 		pools[1].Update(func(m *Meta) { m.HasState = true })
@@ -135,7 +135,7 @@ func TestTwoNodesOfOneNameClashOnAllSides(t *testing.T) {
 func TestACopyOfANodeIsToldSo(t *testing.T) {
 	t.Run("of the same generation", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			l := newLab(t, address(1))
+			l := newTestNetwork(t, address(1))
 			pools := l.form(2)
 			clone := l.open(2, address(22), nil)
 			l.within(20*time.Second, "all say so", func() bool {
@@ -148,7 +148,7 @@ func TestACopyOfANodeIsToldSo(t *testing.T) {
 	})
 	t.Run("started once more", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			l := newLab(t, address(1))
+			l := newTestNetwork(t, address(1))
 			pools := l.form(2)
 			clone := l.open(2, address(22), func(c *Config) { c.Meta.Generation = 2 })
 			l.within(20*time.Second, "the older knows", func() bool { return reasonOf(pools[1], 2) != "" })
@@ -162,8 +162,8 @@ func TestACopyOfANodeIsToldSo(t *testing.T) {
 	})
 }
 
-// speak makes a pool tell bytes of itself that it would never encode.
-func (p *Pool) speak(meta []byte) {
+// gossipRawMeta makes a pool tell bytes of itself that it would never encode.
+func (p *Pool) gossipRawMeta(meta []byte) {
 	p.mu.Lock()
 	p.meta = meta
 	p.mu.Unlock()
@@ -178,10 +178,10 @@ func TestUnreadableMetadataIsRefusedWithTheReason(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := newLab(t, address(1))
+				l := newTestNetwork(t, address(1))
 				pools := l.form(2)
 				odd := l.open(3, address(3), func(c *Config) { c.Seeds = []string{"first:10090"} })
-				odd.speak(meta)
+				odd.gossipRawMeta(meta)
 				l.net.SetName("first", "10.0.1.1")
 				l.within(20*time.Second, "it is said", func() bool { return reasonOf(pools[0], 3) != "" })
 				t.Log(reasonOf(pools[0], 3))
@@ -200,7 +200,7 @@ func TestUnreadableMetadataIsRefusedWithTheReason(t *testing.T) {
 // Whoever sends rubbish in a node's name must not make it call itself not ready.
 func TestRubbishInOnesOwnNameIsNotFatal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newLab(t).open(1, address(1), nil)
+		p := newTestNetwork(t).open(1, address(1), nil)
 		n := &memberlist.Node{Name: nodeID(1) + ".99", Addr: net.IPv4(10, 0, 9, 9), Meta: []byte("rubbish")}
 		if err := (callbacks{p}).NotifyAlive(n); err == nil {
 			t.Fatal("let in")
@@ -213,10 +213,10 @@ func TestRubbishInOnesOwnNameIsNotFatal(t *testing.T) {
 
 func TestMetadataOfALaterRevisionIsShown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, address(1))
+		l := newTestNetwork(t, address(1))
 		pools := l.form(2)
 		odd := l.open(3, address(3), nil)
-		odd.speak(append(append([]byte{1, 7}, odd.meta[2:]...), "\x00more to come"...))
+		odd.gossipRawMeta(append(append([]byte{1, 7}, odd.meta[2:]...), "\x00more to come"...))
 		time.Sleep(15 * time.Second)
 		if !allSee(pools, 3) || len(pools[0].Refusals()) > 0 {
 			t.Errorf("a later revision is refused: %+v", pools[0].Refusals())

@@ -18,12 +18,12 @@ import (
 func TestIDsOutliveTheDataDirectory(t *testing.T) {
 	idOf := func(name, spool string) fsm.CollectorID {
 		tables := newTableStore(fsm.Table{})
-		r := registrarIn(t, t.TempDir(), 0, gives(tables, 10100), tables)
+		r := registrarIn(t, t.TempDir(), 0, grantingRegistry(tables, 10100), tables)
 		r.name, r.cfg.Spool = name, spool
 		if err := r.begin(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		return r.has.ID
+		return r.effective.ID
 	}
 	was := idOf("n2", "/in")
 	if again := idOf("N2", "/in"); again != was || fsm.CheckIdent(string(was)) != nil {
@@ -39,12 +39,12 @@ func TestIDsOutliveTheDataDirectory(t *testing.T) {
 func TestAnIDThatMovedStaysAtItsInbox(t *testing.T) {
 	dir, tables := t.TempDir(), newTableStore(fsm.Table{})
 	begin := func(spool string, id fsm.CollectorID) fsm.CollectorID {
-		r := registrarIn(t, dir, 0, gives(tables, 10100), tables)
+		r := registrarIn(t, dir, 0, grantingRegistry(tables, 10100), tables)
 		r.cfg.Spool, r.cfg.ID = spool, id
 		if err := r.begin(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		return r.has.ID
+		return r.effective.ID
 	}
 	begin("/old", "x")
 	begin("/new", "x")
@@ -56,7 +56,7 @@ func TestAnIDThatMovedStaysAtItsInbox(t *testing.T) {
 // The network gives an id to one node at a time: the collector asks until the one that had it is out.
 func TestADeadNodesIDIsAskedForUntilItIsFree(t *testing.T) {
 	tables := newTableStore(fsm.Table{})
-	network := gives(tables, 10100)
+	network := grantingRegistry(tables, 10100)
 	answer := network.put
 	network.put = func(string, string, httpapi.Registration) (httpapi.Registered, error) {
 		return httpapi.Registered{}, httpapi.ErrConflict
@@ -65,12 +65,12 @@ func TestADeadNodesIDIsAskedForUntilItIsFree(t *testing.T) {
 	if err := r.begin(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.register(t.Context()); err == nil || !slices.Equal(network.dropped, []fsm.CollectorID{r.has.ID}) {
+	if _, err := r.register(t.Context()); err == nil || !slices.Equal(network.dropped, []fsm.CollectorID{r.effective.ID}) {
 		t.Errorf("%v, made room for %v", err, network.dropped)
 	}
 	network.put = answer
-	if _, err := r.register(t.Context()); err != nil || r.has.Port != 10100 {
-		t.Errorf("once it is free: %+v %v", r.has, err)
+	if _, err := r.register(t.Context()); err != nil || r.effective.Port != 10100 {
+		t.Errorf("once it is free: %+v %v", r.effective, err)
 	}
 	named := registrarIn(t, t.TempDir(), 0, network, tables)
 	named.cfg.ID = "a" // by a person, who may have given it twice
@@ -92,7 +92,7 @@ func TestAnotherNodesIDIsLeftToIt(t *testing.T) {
 		var ids []string
 		for range 2 {
 			tables := newTableStore(fsm.Table{})
-			network := gives(tables, 10100)
+			network := grantingRegistry(tables, 10100)
 			answer := network.put
 			network.put = func(string, string, httpapi.Registration) (httpapi.Registered, error) {
 				return httpapi.Registered{}, httpapi.ErrConflict
@@ -102,19 +102,19 @@ func TestAnotherNodesIDIsLeftToIt(t *testing.T) {
 			if err := r.begin(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			was := r.has.ID
-			if _, err := r.register(t.Context()); err == nil || r.has.ID == was || r.known().ID != r.has.ID {
-				t.Errorf("%v, it was %s and is %s", err, was, r.has.ID)
+			was := r.effective.ID
+			if _, err := r.register(t.Context()); err == nil || r.effective.ID == was || r.stored().ID != r.effective.ID {
+				t.Errorf("%v, it was %s and is %s", err, was, r.effective.ID)
 			}
 			network.put = answer
-			if _, err := r.register(t.Context()); err != nil || r.closes == nil {
-				t.Errorf("%v, open %v", err, r.closes != nil)
+			if _, err := r.register(t.Context()); err != nil || r.closeCollector == nil {
+				t.Errorf("%v, open %v", err, r.closeCollector != nil)
 			}
-			ids = append(ids, string(r.has.ID))
+			ids = append(ids, string(r.effective.ID))
 			network.put = func(string, string, httpapi.Registration) (httpapi.Registered, error) {
 				return httpapi.Registered{}, httpapi.ErrConflict
 			}
-			if _, err := r.register(t.Context()); err == nil || string(r.has.ID) != ids[0] {
+			if _, err := r.register(t.Context()); err == nil || string(r.effective.ID) != ids[0] {
 				t.Errorf("%v, what was registered has another id", err)
 			}
 		}
@@ -133,7 +133,7 @@ func TestANeighbourKeepsItsID(t *testing.T) {
 	}
 	port := l.Addr().(*net.TCPAddr).Port
 	s := newFakeServer(t, "ours", 7)
-	s.answer = func(w http.ResponseWriter, r *http.Request) bool {
+	s.handler = func(w http.ResponseWriter, r *http.Request) bool {
 		if r.URL.Path != "/v1/clusters" {
 			return false
 		}
@@ -144,14 +144,14 @@ func TestANeighbourKeepsItsID(t *testing.T) {
 	}
 	c := clientOf(t, s)
 	for _, own := range []int{0, port} {
-		if kept, err := c.makeRoom(t.Context(), config.Collector{ID: "a", Cluster: "c", Port: own}); err != nil || kept != (own == 0) {
+		if kept, err := c.freeID(t.Context(), config.Collector{ID: "a", Cluster: "c", Port: own}); err != nil || kept != (own == 0) {
 			t.Errorf("it listens at %d itself: kept %v, %v", own, kept, err)
 		}
 	}
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if kept, err := c.makeRoom(t.Context(), config.Collector{ID: "a", Cluster: "c"}); err != nil || kept {
+	if kept, err := c.freeID(t.Context(), config.Collector{ID: "a", Cluster: "c"}); err != nil || kept {
 		t.Errorf("nobody listens there: kept %v, %v", kept, err)
 	}
 }
@@ -167,7 +167,7 @@ func TestClientDropsWhatIsSilent(t *testing.T) {
 		s := newFakeServer(t, "ours", 7)
 		var mu sync.Mutex
 		var dropped []string
-		s.answer = func(w http.ResponseWriter, r *http.Request) bool {
+		s.handler = func(w http.ResponseWriter, r *http.Request) bool {
 			if r.Method == http.MethodDelete {
 				mu.Lock()
 				defer mu.Unlock()
@@ -182,7 +182,7 @@ func TestClientDropsWhatIsSilent(t *testing.T) {
 			doc.NetworkID = "ours"
 			return json.NewEncoder(w).Encode(doc) == nil
 		}
-		if kept, err := clientOf(t, s).makeRoom(t.Context(), config.Collector{ID: "a", Cluster: "c"}); err != nil || kept {
+		if kept, err := clientOf(t, s).freeID(t.Context(), config.Collector{ID: "a", Cluster: "c"}); err != nil || kept {
 			t.Error(kept, err)
 		}
 		mu.Lock()

@@ -28,14 +28,14 @@ func TestClosedPeerLeavesNobodyWaiting(t *testing.T) {
 
 func TestAsksAreAnsweredBeforeTheyAreClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := new(asks)
+		a := new(callTracker)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		asked := make(chan struct{})
 		err := a.await(ctx, func() raft.Future {
 			close(asked)
 			pause(context.Background(), 3*time.Second)
-			return failed{nil}
+			return doneFuture{nil}
 		})
 		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("an answer that takes longer than its context: %v", err)
@@ -46,7 +46,7 @@ func TestAsksAreAnsweredBeforeTheyAreClosed(t *testing.T) {
 		if took := time.Since(start); took != 2*time.Second {
 			t.Errorf("closed after %s, not when the last was answered", took)
 		}
-		if err := a.await(t.Context(), func() raft.Future { return failed{nil} }); !errors.Is(err, raft.ErrRaftShutdown) {
+		if err := a.await(t.Context(), func() raft.Future { return doneFuture{nil} }); !errors.Is(err, raft.ErrRaftShutdown) {
 			t.Errorf("asked after close: %v", err)
 		}
 		a.close(time.Minute) // again
@@ -55,11 +55,11 @@ func TestAsksAreAnsweredBeforeTheyAreClosed(t *testing.T) {
 
 func TestAsksAreClosedInTimeAlsoWhenRaftHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := new(asks)
+		a := new(callTracker)
 		hang := make(chan struct{})
 		defer close(hang)
 		go func() {
-			_ = a.await(t.Context(), func() raft.Future { <-hang; return failed{nil} }) // ends with the test
+			_ = a.await(t.Context(), func() raft.Future { <-hang; return doneFuture{nil} }) // ends with the test
 		}()
 		synctest.Wait()
 		start := time.Now()

@@ -28,7 +28,7 @@ type Answer struct {
 // exclusive promise: for 30 s, this node agrees with no other node and does not bootstrap a network
 // itself. Answer does not block and is safe for concurrent use.
 func (b *Bootstrapper) Answer(q Query) Answer {
-	v := b.look()
+	v := b.survey()
 	a := Answer{HasState: b.HasState(), NetworkID: v.network, Expect: b.Expect, Members: ids(v.agreeing[:min(len(v.agreeing), b.Expect)])}
 	switch asked := slices.Sorted(slices.Values(q.Members)); {
 	case a.HasState || a.NetworkID != "":
@@ -74,7 +74,7 @@ func (b *Bootstrapper) promise(to string) string {
 	case bound && b.promised.to != b.Self && b.promised.to != to:
 		return "it has already agreed to a bootstrap by node " + b.displayName(b.promised.to)
 	}
-	b.promised = promise{to: to, until: time.Now().Add(promiseFor)}
+	b.promised = promise{to: to, until: time.Now().Add(promiseLifetime)}
 	return ""
 }
 
@@ -85,7 +85,7 @@ func (b *Bootstrapper) begin() string {
 	if b.promised.holds() && b.promised.to != b.Self {
 		return fmt.Sprintf("forming the network: agreed to a bootstrap by node %s", b.displayName(b.promised.to))
 	}
-	b.promised = promise{to: b.Self, until: time.Now().Add(promiseFor)}
+	b.promised = promise{to: b.Self, until: time.Now().Add(promiseLifetime)}
 	return ""
 }
 

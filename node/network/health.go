@@ -186,8 +186,8 @@ func nodeHealth(one httpapi.Member) httpapi.NodeHealth {
 func (n *Network) NetworkNumbers() (httpapi.NetworkNumbers, bool) {
 	m, c := n.parts()
 	if c != nil {
-		has := c.follower.hasLeader.Load()
-		return httpapi.NetworkNumbers{Client: true, HasLeader: has != nil && *has}, has != nil
+		current := c.follower.hasLeader.Load()
+		return httpapi.NetworkNumbers{Client: true, HasLeader: current != nil && *current}, current != nil
 	}
 	if m == nil {
 		return httpapi.NetworkNumbers{}, false

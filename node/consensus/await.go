@@ -8,15 +8,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// await calls ask and waits for the future that it returns, or until ctx ends. Both the call and
+// await calls submit and waits for the future that it returns, or until ctx ends. Both the call and
 // the future can block for as long as raft's main loop does, or longer (hashicorp/raft#498). If ctx
 // ends first, the outcome is unknown, and the waiting goroutine exits when the future completes.
-func await(ctx context.Context, ask func() raft.Future) error {
+func await(ctx context.Context, submit func() raft.Future) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	done := make(chan error, 1)
-	go func() { done <- ask().Error() }()
+	go func() { done <- submit().Error() }()
 	select {
 	case err := <-done:
 		return err
@@ -25,14 +25,14 @@ func await(ctx context.Context, ask func() raft.Future) error {
 	}
 }
 
-// failed is a future that has failed.
-type failed struct{ err error }
+// doneFuture is a future that has failed.
+type doneFuture struct{ err error }
 
-func (f failed) Error() error { return f.err }
+func (f doneFuture) Error() error { return f.err }
 
-// asks tracks pending raft calls. Raft drops queued requests when it shuts down, so their callers
+// callTracker tracks pending raft calls. Raft drops queued requests when it shuts down, so their callers
 // would wait forever. It is safe for concurrent use.
-type asks struct {
+type callTracker struct {
 	mu      sync.Mutex // held to add to pending
 	closed  bool
 	pending sync.WaitGroup
@@ -40,23 +40,23 @@ type asks struct {
 
 // await is like the function await, but tracks the call. It returns raft.ErrRaftShutdown after
 // close.
-func (a *asks) await(ctx context.Context, ask func() raft.Future) error {
+func (a *callTracker) await(ctx context.Context, submit func() raft.Future) error {
 	return await(ctx, func() raft.Future {
 		a.mu.Lock()
 		if a.closed {
 			a.mu.Unlock()
-			return failed{raft.ErrRaftShutdown}
+			return doneFuture{raft.ErrRaftShutdown}
 		}
 		a.pending.Add(1)
 		a.mu.Unlock()
 		defer a.pending.Done()
-		return failed{ask().Error()}
+		return doneFuture{submit().Error()}
 	})
 }
 
 // close rejects new calls and waits for pending calls to finish. It waits at most limit, because
 // raft may be blocked on a hung disk.
-func (a *asks) close(limit time.Duration) {
+func (a *callTracker) close(limit time.Duration) {
 	a.mu.Lock()
 	a.closed = true
 	a.mu.Unlock()

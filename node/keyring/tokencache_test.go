@@ -34,12 +34,12 @@ func TestThreatARememberedTokenEndsAllTheSame(t *testing.T) {
 }
 
 func TestFewTokensAreRemembered(t *testing.T) {
-	var c checkedTokens
-	for n := range uint64(maxChecked + 10) {
+	var c tokenCache
+	for n := range uint64(maxCachedTokens + 10) {
 		c.put(sha256.Sum256(binary.BigEndian.AppendUint64(nil, n)), Token{})
 	}
-	if len(c.by) > maxChecked {
-		t.Errorf("%d of them, want at most %d", len(c.by), maxChecked)
+	if len(c.by) > maxCachedTokens {
+		t.Errorf("%d of them, want at most %d", len(c.by), maxCachedTokens)
 	}
 }
 
