@@ -9,6 +9,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // queuesTimeout limits how long a scrape waits for the queues, which are normally available at once.
@@ -141,7 +143,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	s.network(m.node.NetworkNumbers())
 	s.queues(m.node)
 	for _, sp := range m.node.Spools().Spools {
-		s.condition(string(sp.Kind), sp.Name, sp.Status)
+		s.condition(string(sp.Kind), sp.Name, sp.Condition())
 		s.disk(string(sp.Kind), sp.Name, sp.Disk)
 		s.emit(metricNotes, float64(len(sp.Notes)), string(sp.Kind), sp.Name)
 		switch sp.Kind {
@@ -185,7 +187,7 @@ func (s scrape) status(st Status) {
 		s.emit(metricPaused, 1, p.Kind, p.Name)
 	}
 	s.disk("node", st.Name, st.Disk)
-	s.condition("node", st.Name, st.Status)
+	s.condition("node", st.Name, st.Condition())
 }
 
 func (s scrape) disk(kind, name string, d *Disk) {
@@ -197,9 +199,9 @@ func (s scrape) disk(kind, name string, d *Disk) {
 }
 
 // condition reports the status of a node, spool or queue, if it is known.
-func (s scrape) condition(kind, name, status string) {
-	if status != "" {
-		s.emit(metricStatus, 1, kind, name, status)
+func (s scrape) condition(kind, name string, c spool.Condition) {
+	if c.Status != "" {
+		s.emit(metricStatus, 1, kind, name, string(c.Status))
 	}
 }
 
@@ -240,10 +242,10 @@ func (s scrape) queues(q Queues) {
 		return
 	}
 	for _, q := range list.Queues {
-		s.condition("queue", q.Spool+"/"+q.Queue, q.Status)
+		s.condition("queue", q.Spool+"/"+q.Queue, q.Condition())
 		s.emit(metricQueueFiles, float64(q.Files), q.Spool, q.Queue)
 		s.emit(metricQueueOldest, q.OldestS, q.Spool, q.Queue)
-		s.emit(metricQueueStuck, boolValue(q.Status == StatusStuck), q.Spool, q.Queue)
+		s.emit(metricQueueStuck, boolValue(q.Condition().Status == spool.StatusStuck), q.Spool, q.Queue)
 	}
 }
 

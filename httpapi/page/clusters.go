@@ -5,8 +5,55 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
+
+// QueueRow combines the queues for one collector over all outboxes of the network.
+//
+// It embeds the API's type, so that a new field of [httpapi.Queue] reaches the script without a
+// change here. Files and OldestS cover all outboxes. The other embedded fields come from the
+// queue with the worst status among the queues that have files.
+type QueueRow struct {
+	httpapi.Queue
+
+	Node  string        `json:"node"`  // name of the node that runs the collector
+	State fsm.State     `json:"state"` // empty if the collector is not in the table
+	Alive bool          `json:"alive"`
+	In    []OutboxQueue `json:"in"`    // the queues that have files
+	Nodes []string      `json:"nodes"` // ids of the nodes that have this queue
+}
+
+// OutboxQueue is the queue of one outbox, as its node reported it.
+type OutboxQueue struct {
+	httpapi.Queue
+
+	Node string `json:"node"` // id
+}
+
+func newQueueRow(name, cluster, collector string) *QueueRow {
+	return &QueueRow{
+		Queue: httpapi.Queue{Queue: name, Cluster: cluster, Collector: collector, Status: httpapi.StatusOK},
+		In:    []OutboxQueue{}, Nodes: []string{},
+	}
+}
+
+// add adds the queue of one outbox to the row.
+func (r *QueueRow) add(n Seen, q httpapi.Queue) {
+	node := cmp.Or(n.NodeID, n.Name)
+	if !slices.Contains(r.Nodes, node) {
+		r.Nodes = append(r.Nodes, node)
+	}
+	files, oldest := r.Files+q.Files, max(r.OldestS, q.OldestS)
+	if q.Files > 0 {
+		if len(r.In) == 0 || rank(q.Condition().Status) < rank(r.Condition().Status) {
+			r.Queue = q
+		}
+		r.In = append(r.In, OutboxQueue{q, node})
+	}
+	r.Files, r.OldestS = files, oldest
+}
 
 // queueRows returns, by cluster, a row for each collector in the table and for each other queue
 // that has files.
@@ -19,10 +66,9 @@ func (s survey) queueRows() map[string][]QueueRow {
 	for name, cluster := range s.clusters.Clusters {
 		for _, c := range cluster.Collectors {
 			id := httpapi.QueueName(name, c.ID)
-			rows[id] = &QueueRow{
-				ID: id, Cluster: name, Collector: c.ID, Node: cmp.Or(names[c.Node], c.Node), State: c.State, Alive: c.Alive,
-				Status: httpapi.StatusOK, In: []Place{}, Nodes: []string{},
-			}
+			row := newQueueRow(id, name, c.ID)
+			row.Node, row.State, row.Alive = cmp.Or(names[c.Node], c.Node), c.State, c.Alive
+			rows[id] = row
 		}
 	}
 	for _, n := range s.nodes {
@@ -32,7 +78,7 @@ func (s survey) queueRows() map[string][]QueueRow {
 				continue // an empty queue without a collector in the table
 			}
 			if row == nil {
-				row = &QueueRow{ID: q.Queue, Cluster: q.Cluster, Collector: q.Collector, Status: httpapi.StatusOK, In: []Place{}, Nodes: []string{}}
+				row = newQueueRow(q.Queue, q.Cluster, q.Collector)
 				rows[q.Queue] = row
 			}
 			row.add(n, q)
@@ -45,25 +91,10 @@ func (s survey) queueRows() map[string][]QueueRow {
 	}
 	for _, list := range byCluster {
 		slices.SortStableFunc(list, func(a, b QueueRow) int {
-			return cmp.Or(cmp.Compare(rank(a.Status), rank(b.Status)), cmp.Compare(b.OldestS, a.OldestS))
+			return cmp.Or(cmp.Compare(rank(a.Condition().Status), rank(b.Condition().Status)), cmp.Compare(b.OldestS, a.OldestS))
 		})
 	}
 	return byCluster
-}
-
-// add adds the queue of one outbox to the row.
-func (r *QueueRow) add(n Seen, q httpapi.Queue) {
-	if id := cmp.Or(n.NodeID, n.Name); !slices.Contains(r.Nodes, id) {
-		r.Nodes = append(r.Nodes, id)
-	}
-	r.Files += q.Files
-	r.OldestS = max(r.OldestS, q.OldestS)
-	if q.Files > 0 {
-		r.In = append(r.In, Place{Node: cmp.Or(n.NodeID, n.Name), Name: n.Name, Spool: q.Spool, Files: q.Files})
-		if rank(q.Status) < rank(r.Status) {
-			r.Status, r.Reason, r.Remedy = q.Status, q.Reason, q.Remedy
-		}
-	}
 }
 
 func (s survey) clusterRows() []ClusterRow {
@@ -77,7 +108,7 @@ func (s survey) clusterRows() []ClusterRow {
 	var rows []ClusterRow
 	for _, name := range slices.SortedFunc(maps.Keys(names), httpapi.CompareNames) {
 		c := s.clusters.Clusters[name]
-		row := ClusterRow{Name: name, Mode: c.Mode, Key: c.Key, Collectors: len(c.Collectors), Status: httpapi.StatusOK}
+		row := ClusterRow{Name: name, Mode: c.Mode, Key: c.Key, Collectors: len(c.Collectors), Condition: Condition{Status: spool.StatusOK}}
 		for _, m := range c.Collectors {
 			if m.Alive {
 				row.Alive++
@@ -88,7 +119,7 @@ func (s survey) clusterRows() []ClusterRow {
 			row.OldestS = max(row.OldestS, q.OldestS)
 		}
 		if queues := s.queues[name]; len(queues) > 0 { // the worst is first
-			row.Status, row.Reason = queues[0].Status, queues[0].Reason
+			row.Condition = conditionOf(queues[0].Condition())
 		}
 		rows = append(rows, row)
 	}

@@ -7,12 +7,14 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 func get(t *testing.T, h http.Handler, path string, into any) *http.Response {
@@ -116,5 +118,24 @@ func TestUnreachableNodes(t *testing.T) {
 	}
 	if v.First.Stuck != 2 || v.First.Up != 8 || v.First.Leader != "n1" {
 		t.Errorf("%+v", v.First)
+	}
+}
+
+// A field of httpapi.Queue reaches the script although this package does not name it.
+func TestQueueRowPassesTheWorstQueueThrough(t *testing.T) {
+	t.Parallel()
+	s := newScene()
+	s.nodes[2].Queues[0].SetCondition(spool.Waiting("backing off", ""))
+	s.nodes[3].Queues[0].AtLeast = true
+	var rows List[QueueRow]
+	get(t, New(s, nil), "/page/rows.json?cluster=images", &rows)
+	want := s.nodes[3].Queues[0]
+	want.Files, want.OldestS = 231+12, 190
+	row := rows.Rows[0]
+	if row.Queue != want {
+		t.Errorf("got %+v, want %+v", row.Queue, want)
+	}
+	if wantIn := []OutboxQueue{{s.nodes[2].Queues[0], "id2"}, {s.nodes[3].Queues[0], "id3"}}; !slices.Equal(row.In, wantIn) {
+		t.Errorf("outboxes: got %+v, want %+v", row.In, wantIn)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // pageRows is how many rows of a list are sent at a time.
@@ -14,9 +15,23 @@ const pageRows = 100
 
 // The statuses that the page assigns to a node that reports none itself.
 const (
-	statusDown    = "down"
-	statusUnknown = "unknown" // the node cannot be queried
+	statusDown    spool.Status = "down"
+	statusUnknown spool.Status = "unknown" // the node cannot be queried
 )
+
+// Condition is a [spool.Condition] with the JSON names that the script reads.
+type Condition struct {
+	Status spool.Status `json:"status"`
+	Reason string       `json:"reason"`
+	Remedy string       `json:"remedy"`
+	Since  time.Time    `json:"since,omitzero"`
+}
+
+// conditionOf converts c. An older node reports no status, which counts as ok.
+func conditionOf(c spool.Condition) Condition {
+	c.Status = cmp.Or(c.Status, spool.StatusOK)
+	return Condition(c)
+}
 
 // List is one page of a list.
 type List[T any] struct {
@@ -58,13 +73,10 @@ type NodeRow struct {
 	Name    string        `json:"name"`
 	Version string        `json:"version"`
 	Role    httpapi.Role  `json:"role"`
-	Status  string        `json:"status"`
-	Reason  string        `json:"reason"`
-	Remedy  string        `json:"remedy"`
-	Since   *time.Time    `json:"since,omitempty"`
 	Files   int           `json:"files"`
 	Spools  int           `json:"spools"`
 	Disk    *httpapi.Disk `json:"disk,omitempty"`
+	Condition
 }
 
 // ClusterRow is one cluster, with the status of its worst queue.
@@ -76,33 +88,7 @@ type ClusterRow struct {
 	Alive      int      `json:"alive"`
 	Files      int      `json:"files"`
 	OldestS    float64  `json:"oldest_s"`
-	Status     string   `json:"status"`
-	Reason     string   `json:"reason"`
-}
-
-// QueueRow sums the queues for one collector over all outboxes of the network.
-type QueueRow struct {
-	ID        string    `json:"id"` // the name of the queue
-	Cluster   string    `json:"cluster"`
-	Collector string    `json:"collector"` // empty if any collector of the cluster may take the files
-	Node      string    `json:"node"`      // the node that runs the collector
-	State     fsm.State `json:"state"`     // empty when it is not in the table
-	Alive     bool      `json:"alive"`
-	Files     int       `json:"files"`
-	OldestS   float64   `json:"oldest_s"`
-	Status    string    `json:"status"`
-	Reason    string    `json:"reason"`
-	Remedy    string    `json:"remedy"`
-	In        []Place   `json:"in"`    // the outboxes that hold the files
-	Nodes     []string  `json:"nodes"` // ids of the nodes that have this queue
-}
-
-// Place is an outbox or inbox that has files.
-type Place struct {
-	Node  string `json:"node"` // id
-	Name  string `json:"name"` // of the node
-	Spool string `json:"spool"`
-	Files int    `json:"files"`
+	Condition
 }
 
 // PauseRow is one pause on a node.
@@ -113,7 +99,12 @@ type PauseRow struct {
 }
 
 // DeadRow counts the dead letters of an outbox or inbox.
-type DeadRow Place
+type DeadRow struct {
+	Node  string `json:"node"` // id
+	Name  string `json:"name"` // name of the node
+	Spool string `json:"spool"`
+	Files int    `json:"files"`
+}
 
 // SpoolRow is an outbox or inbox of a node.
 type SpoolRow struct {
@@ -123,10 +114,8 @@ type SpoolRow struct {
 	Files    int          `json:"files"` // queued files; for an inbox, unread files
 	OldestS  float64      `json:"oldest_s"`
 	Dead     int          `json:"dead"`
-	Status   string       `json:"status"`
-	Reason   string       `json:"reason"`
-	Remedy   string       `json:"remedy"`
 	LastFile *time.Time   `json:"last_file,omitempty"`
+	Condition
 }
 
 func newView(s survey, nodes, clusters, dead, pauses int) View {
@@ -157,11 +146,12 @@ func cut[T any](rows []T, from int) List[T] {
 }
 
 // rank returns the sort order of a status, with the worst first.
-func rank(status string) int {
-	if i := slices.Index([]string{statusDown, httpapi.StatusStuck, httpapi.StatusWaiting, httpapi.StatusOK}, status); i >= 0 {
+func rank(status spool.Status) int {
+	order := []spool.Status{statusDown, spool.StatusStuck, spool.StatusWaiting, spool.StatusOK}
+	if i := slices.Index(order, status); i >= 0 {
 		return i
 	}
-	return len(statusUnknown) // after all others
+	return len(order)
 }
 
 func (s survey) first(nodes []NodeRow, dead []DeadRow) First {
@@ -169,9 +159,9 @@ func (s survey) first(nodes []NodeRow, dead []DeadRow) First {
 	f.NoLeader = f.Leader == "" && s.nodes[0].Status.Role != httpapi.RoleStatic
 	for _, n := range nodes {
 		switch n.Status {
-		case statusDown, httpapi.StatusStuck:
+		case statusDown, spool.StatusStuck:
 			f.Stuck++
-		case httpapi.StatusWaiting:
+		case spool.StatusWaiting:
 			f.Waiting++
 		}
 		if n.Status != statusDown && n.Status != statusUnknown {
@@ -217,8 +207,8 @@ func (s survey) nodeRows() []NodeRow {
 	var rows []NodeRow
 	for _, n := range s.nodes {
 		row := NodeRow{
-			ID: cmp.Or(n.NodeID, n.Name), Name: n.Name, Version: n.Status.Version, Role: n.Status.Role, Status: cmp.Or(n.Status.Status, httpapi.StatusOK),
-			Reason: n.Status.Why, Remedy: n.Status.Remedy, Since: n.Status.Since, Spools: len(n.Spools), Disk: n.Status.Disk,
+			ID: cmp.Or(n.NodeID, n.Name), Name: n.Name, Version: n.Status.Version, Role: n.Status.Role,
+			Spools: len(n.Spools), Disk: n.Status.Disk, Condition: conditionOf(n.Status.Condition()),
 		}
 		switch {
 		case n.Unasked:
@@ -265,7 +255,7 @@ func (s survey) spoolRows(node string) []SpoolRow {
 		for _, sp := range n.Spools {
 			row := SpoolRow{
 				ID: string(sp.Kind) + " " + sp.Name, Name: sp.Name, Kind: sp.Kind, Files: sp.Queued, OldestS: sp.OldestS, Dead: sp.Dead,
-				Status: cmp.Or(sp.Status, httpapi.StatusOK), Reason: sp.Reason, Remedy: sp.Remedy,
+				Condition: conditionOf(sp.Condition()),
 			}
 			if sp.Inbox != nil {
 				row.Files, row.OldestS, row.LastFile = 0, 0, sp.Inbox.LastFile

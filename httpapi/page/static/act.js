@@ -71,7 +71,7 @@ export function setMode(cluster) {
 export function move(row, others) {
   const to = el('select', { id: 'to', onchange: () => recount() },
     el('option', { value: '' }, 'whoever the rules say'),
-    ...[`${row.cluster}@`, ...others].filter((name) => name !== row.id).map((name) => el('option', { value: name }, name.endsWith('@') ? `any collector of ${row.cluster}` : name)));
+    ...[`${row.cluster}@`, ...others].filter((name) => name !== row.queue).map((name) => el('option', { value: name }, name.endsWith('@') ? `any collector of ${row.cluster}` : name)));
   const words = p('Counting …');
   let counted = [];
   const go = confirm({ title: `Move what waits for ${row.collector || `any of ${row.cluster}`}`, body: [el('p', {}, el('label', { htmlFor: 'to' }, 'To'), to), words], button: 'Move' }, async () => {
@@ -88,7 +88,7 @@ export function move(row, others) {
     go.disabled = true;
     try {
       const now = await Promise.all(row.in.map(async (place) => {
-        const c = { spool: place.spool, queue: row.id, to: asked };
+        const c = { spool: place.spool, queue: row.queue, to: asked };
         const got = await ask('v1/queues/move', { node: place.node }, { ...c, dry_run: true });
         return { node: place.node, change: c, time: got.time, files: got.files };
       }));

@@ -118,7 +118,7 @@ function makeCluster() {
     if (view.operate && !view.static && e.item.mode && !mode.firstChild) {
       mode.append(el('button', { type: 'button', onclick: () => setMode(e.item) }, 'Set the mode …'));
     }
-    await fill(e, body, { cluster: name }, queueRow, (row, q) => updateQueue(row, q, e));
+    await fill(e, body, { cluster: name }, (q) => q.queue, queueRow, (row, q) => updateQueue(row, q, e));
   });
 }
 
@@ -130,7 +130,7 @@ function updateCluster(e, c) {
 }
 
 // fill draws the rows below a cluster or a node.
-async function fill(e, body, what, make, update) {
+async function fill(e, body, what, id, make, update) {
   let list;
   try {
     list = await ask('page/rows.json', { ...what, from: e.from || 0 });
@@ -138,7 +138,7 @@ async function fill(e, body, what, make, update) {
     return; // the banner tells it
   }
   e.rows = list.rows;
-  keep(body.querySelector('.rows'), list.rows, (row) => row.id, make, update);
+  keep(body.querySelector('.rows'), list.rows, id, make, update);
   body.querySelector(':scope > .pager').replaceWith(pager(list, (row) => {
     e.from = row;
     e.fill();
@@ -160,10 +160,10 @@ function updateQueue(e, q, cluster) {
   if (buttons.dataset.can === can.join()) return;
   buttons.dataset.can = can.join();
   buttons.replaceChildren(...can.map((text) => el('button', {
-    type: 'button', 'aria-label': `${text} ${q.id}`,
+    type: 'button', 'aria-label': `${text} ${q.queue}`,
     onclick: () => {
-      if (text === 'Move …') move(e.item, cluster.rows.filter((r) => r.state).map((r) => r.id));
-      else if (text === 'Pause …') pause({ kind: 'queue', name: e.item.id, nodes: e.item.nodes }, e.item.files, byPage());
+      if (text === 'Move …') move(e.item, cluster.rows.filter((r) => r.state).map((r) => r.queue));
+      else if (text === 'Pause …') pause({ kind: 'queue', name: e.item.queue, nodes: e.item.nodes }, e.item.files, byPage());
       else drain(e.item);
     },
   }, text)));
@@ -183,7 +183,7 @@ function makeNode() {
   return fold((e, body) => {
     if (!body.firstChild) body.append(el('div', { className: 'rows' }), el('p', { className: 'pager' }));
     const stop = (row) => pause({ kind: 'outbox', name: row.item.name, nodes: [e.item.id] }, row.item.files, byPage());
-    return fill(e, body, { node: e.item.id }, () => {
+    return fill(e, body, { node: e.item.id }, (s) => s.id, () => {
       const row = el('div', { className: 'row' }, el('div', { className: 'what' }));
       row.append(el('button', { type: 'button', onclick: () => stop(row) }, 'Pause …'));
       return row;
