@@ -13,7 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/pagetest"
 )
 
-const drawn = `document.querySelectorAll('#nodes-list details').length === 10`
+const nodesDrawn = `document.querySelectorAll('#nodes-list details').length === 10`
 
 // press presses the button that begins with a text.
 func press(b *pagetest.Browser, within, text string) {
@@ -22,10 +22,10 @@ func press(b *pagetest.Browser, within, text string) {
 	b.Run(pagetest.Eval(find + `.click()`))
 }
 
-func wantDone(t *testing.T, s *scene, change string) {
+func wantChange(t *testing.T, s *fakeNetwork, change string) {
 	t.Helper()
 	pagetest.WaitFor(t, 10*time.Second, func() string {
-		if !s.did(change) {
+		if !s.hasChange(change) {
 			return "not done: " + change
 		}
 		return ""
@@ -34,20 +34,20 @@ func wantDone(t *testing.T, s *scene, change string) {
 
 // A bookmark may have the token in it.
 func TestPageWithTokenInURL(t *testing.T) {
-	b, s := pagetest.Open(t), newScene()
+	b, s := pagetest.Open(t), newFakeNetwork()
 	b.Visit(strings.Replace(s.serve(t, nil), "://", "://x:token@", 1), 1280, 800)
-	b.Want("the nodes", drawn)
+	b.Want("the nodes", nodesDrawn)
 }
 
 // Ten nodes with a hundred collectors, as an operator sees them who has to act.
 func TestPageShowsAndChangesNetwork(t *testing.T) {
-	b, s := pagetest.Open(t), newScene()
+	b, s := pagetest.Open(t), newFakeNetwork()
 	addr := s.serve(t, nil)
 	b.Scheme("light", "reduce")
 	b.Visit(addr, 1280, 800)
-	b.Want("the nodes", drawn)
+	b.Want("the nodes", nodesDrawn)
 	b.Want("what is stuck first", `/images/.test(document.querySelector('#clusters-list details').textContent) && document.querySelectorAll('#clusters-list details[open]').length === 0`)
-	b.Want("the first line", `/1 stuck.*3 min.*250.*10 of 10.*n1 leads/s.test(document.querySelector('#first').textContent)`)
+	b.Want("the first line", `/1 stuck.*3 min.*250.*10 of 10.*n1 leads/s.test(document.querySelector('#summary').textContent)`)
 	b.Shot("network-light")
 
 	b.Run(pagetest.Eval(`document.querySelector('#clusters-list summary').click()`))
@@ -56,26 +56,26 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 	b.Shot("network-queues-light")
 	press(b, "#clusters-list .row", "Move")
 	press(b, "#dialog", "Move 200 files")
-	wantDone(t, s, "move images@images_04 to ")
+	wantChange(t, s, "move images@images_04 to ")
 	press(b, "#clusters-list .row", "Drain")
 	b.Want("what it touches", `/The 243 files that wait/.test(document.querySelector('#dialog').textContent)`)
 	press(b, "#dialog", "Drain")
-	wantDone(t, s, "drain images images_04 true")
+	wantChange(t, s, "drain images images_04 true")
 	press(b, "#clusters-list .row", "Pause")
 	press(b, "#dialog", "Pause")
-	wantDone(t, s, "pause queue images@images_04")
+	wantChange(t, s, "pause queue images@images_04")
 	b.Want("the pause", `/queue images@images_04 on n3.*the page of n1/.test(document.querySelector('#pauses').innerText)`)
 	b.Shot("network-paused-light")
 	press(b, "#pauses", "Resume")
-	wantDone(t, s, "resume queue images@images_04")
+	wantChange(t, s, "resume queue images@images_04")
 	press(b, "#clusters-list .inner", "Set the mode")
 	b.Run(pagetest.Eval(`document.querySelector('#mode').value = 'all'`))
 	press(b, "#dialog", "Set the mode")
-	wantDone(t, s, "mode images all")
+	wantChange(t, s, "mode images all")
 
 	b.Run(pagetest.Eval(`document.querySelector('#name').value = 'picture.jpg'; document.querySelector('#search button').click()`))
 	b.Want("where the file is", `/waits in outbox camera for images_04: its node is not in sight/.test(document.querySelector('#steps .now').textContent)`)
-	b.Want("who did not answer", `/n7 was not asked/.test(document.querySelector('#asked').textContent)`)
+	b.Want("who did not answer", `/n7 was not asked/.test(document.querySelector('#trace-nodes').textContent)`)
 	press(b, "#last", "Show")
 	b.Want("the last files", `/some.jpg was taken from outbox camera/.test(document.querySelector('#last-steps').textContent)`)
 	b.Scheme("dark", "reduce")
@@ -85,16 +85,16 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 
 // Dead letters are changed by the filter that lists them, and many are removed only by who types the number.
 func TestPageChangesDeadLetters(t *testing.T) {
-	b, s := pagetest.Open(t), newScene()
+	b, s := pagetest.Open(t), newFakeNetwork()
 	addr := s.serve(t, nil)
 	b.Scheme("light", "reduce")
 	b.Visit(addr, 1280, 800)
-	b.Want("the nodes", drawn)
+	b.Want("the nodes", nodesDrawn)
 	b.Run(pagetest.Eval(`document.querySelector('#dead-list summary').click()`))
 	b.Want("a page of them", `document.querySelectorAll('.letters li').length === 100`)
 	b.Run(pagetest.Eval(`document.querySelector('.letters input').click()`))
 	press(b, "#dead-list", "Retry 1 file")
-	wantDone(t, s, "retry 1")
+	wantChange(t, s, "retry 1")
 	b.Run(pagetest.Eval(`document.querySelector('.filter input').value = 'picture-00*'; document.querySelector('.filter button').click()`))
 	b.Want("those that match", `document.querySelectorAll('.letters li').length === 9`)
 	s.mu.Lock() // the list of all takes its time, and the buttons are still about those nine
@@ -102,7 +102,7 @@ func TestPageChangesDeadLetters(t *testing.T) {
 	b.Run(pagetest.Eval(`document.querySelector('.letters input').click(); document.querySelector('.letters input').click()`))
 	press(b, "#dead-list", "Retry 9 files")
 	s.mu.Unlock()
-	wantDone(t, s, "retry 9")
+	wantChange(t, s, "retry 9")
 	b.Run(pagetest.Eval(`document.querySelector('.filter input').value = 'picture-00*'; document.querySelector('.filter button').click()`))
 	b.Want("none of them left", `/^None at/.test(document.querySelector('#dead-list [role=status]').textContent)`)
 	b.Run(pagetest.Eval(`document.querySelector('.filter input').value = ''; document.querySelector('.filter button').click()`))
@@ -116,17 +116,17 @@ func TestPageChangesDeadLetters(t *testing.T) {
 	b.Want("a button that waits for the number", `document.querySelector('#dialog .danger').disabled`)
 	b.Shot("network-remove-light")
 	b.Run(chromedp.SendKeys("#typed", "240"+kb.Enter))
-	wantDone(t, s, "remove 240")
+	wantChange(t, s, "remove 240")
 	b.Want("the one that came later", `/^1 file at/.test(document.querySelector('#dead-list [role=status]').textContent)`)
 	b.WantClean(addr)
 }
 
 func TestPageOnAPhoneByKeyboard(t *testing.T) {
-	b, s := pagetest.Open(t), newScene()
+	b, s := pagetest.Open(t), newFakeNetwork()
 	addr := s.serve(t, nil)
 	b.Scheme("dark", "reduce")
 	b.Visit(addr, 360, 800)
-	b.Want("the nodes", drawn)
+	b.Want("the nodes", nodesDrawn)
 	b.Run(pagetest.Eval(`document.querySelector('#clusters-list summary').focus()`), chromedp.KeyEvent(kb.Enter))
 	b.Want("its queues", `document.querySelectorAll('#clusters-list .row').length === 20`)
 	b.Want("nothing beside the screen", `document.documentElement.scrollWidth <= 360`)
@@ -144,7 +144,7 @@ func TestPageOnAPhoneByKeyboard(t *testing.T) {
 
 // Whoever may only read is told so, and offered nothing else.
 func TestPageWithReadOnlyToken(t *testing.T) {
-	b, s := pagetest.Open(t), newScene()
+	b, s := pagetest.Open(t), newFakeNetwork()
 	addr := s.serve(t, func(_ *http.Request, right httpapi.Right, _ string) error {
 		if right == httpapi.RightOperate {
 			return httpapi.ErrForbidden
@@ -152,10 +152,10 @@ func TestPageWithReadOnlyToken(t *testing.T) {
 		return nil
 	})
 	b.Visit(addr, 1280, 800)
-	b.Want("the nodes", drawn)
+	b.Want("the nodes", nodesDrawn)
 	b.Run(pagetest.Eval(`document.querySelectorAll('#clusters-list summary, #dead-list summary').forEach((s) => s.click())`))
 	b.Want("the queues and letters", `document.querySelectorAll('.row').length === 100 && document.querySelectorAll('.letters li').length === 100`)
-	b.Want("why", `/You may look/.test(document.querySelector('#may').textContent)`)
+	b.Want("why", `/You may look/.test(document.querySelector('#read-only').textContent)`)
 	b.Want("no button that changes anything", `![...document.querySelectorAll('button')].some((b) => b.checkVisibility() && /Drain|Move|Retry|Remove|mode/.test(b.textContent))`)
 	b.WantClean(addr)
 }
@@ -163,16 +163,16 @@ func TestPageWithReadOnlyToken(t *testing.T) {
 // Names are text, whatever they look like.
 func TestHostileNamesOnThePage(t *testing.T) {
 	name := `<img src=x onerror="console.error('ran')"><b>n1</b>`
-	b, s := pagetest.Open(t), newScene(name, `"];--`, "constructor", "__proto__")
+	b, s := pagetest.Open(t), newFakeNetwork(name, `"];--`, "constructor", "__proto__")
 	s.dead[0].Name = name
 	addr := s.serve(t, nil)
 	b.Visit(addr, 1280, 800)
-	b.Want("the nodes", drawn)
+	b.Want("the nodes", nodesDrawn)
 	b.Want("the name as text", `document.querySelector('#nodes-list').textContent.includes('<b>n1</b>')`)
 	b.Run(pagetest.Eval(`document.querySelector('#dead-list summary').click()`))
 	b.Want("the file as text", `document.querySelector('.letters').textContent.includes('<b>n1</b>')`)
 	b.Run(pagetest.Eval(`document.querySelector('#name').value = '<img src=x>'; document.querySelector('#search button').click()`))
-	b.Want("the search as text", `document.querySelector('#found-title').textContent === '<img src=x>'`)
+	b.Want("the search as text", `document.querySelector('#trace-title').textContent === '<img src=x>'`)
 	b.Want("no element of a name", `!document.querySelector('img')`)
 	b.WantClean(addr)
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// scene is the page of a make-believe network of ten nodes and a hundred collectors. One node answers for all
+// fakeNetwork is the page of a make-believe network of ten nodes and a hundred collectors. One node answers for all
 // of them, and does what it is told to.
-type scene struct {
+type fakeNetwork struct {
 	httpapi.Node // nil: what the page does not ask
 	httpapi.Network
 
@@ -24,12 +24,12 @@ type scene struct {
 	table   httpapi.Clusters
 	dead    []httpapi.DeadFile
 	surveys int
-	done    []string // changes
+	changes []string // the changes that the page requested
 }
 
-// newScene has the first nodes called so.
-func newScene(names ...string) *scene {
-	s := &scene{table: httpapi.Clusters{Clusters: map[string]httpapi.Cluster{}}}
+// newFakeNetwork has the first nodes called so.
+func newFakeNetwork(names ...string) *fakeNetwork {
+	s := &fakeNetwork{table: httpapi.Clusters{Clusters: map[string]httpapi.Cluster{}}}
 	for i := range 10 {
 		name := fmt.Sprintf("n%d", i+1)
 		if i < len(names) {
@@ -47,11 +47,11 @@ func newScene(names ...string) *scene {
 	for _, name := range []string{"archive", "images", "orders"} {
 		s.table.Clusters[name] = httpapi.Cluster{Mode: fsm.ModeOne}
 	}
-	s.collect("archive", 70)
-	s.collect("images", 20)
-	s.collect("orders", 10)
-	s.wait(2, "images@images_04", 231, 190, "its node is not in sight")
-	s.wait(3, "images@images_04", 12, 100, "its node is not in sight")
+	s.addCollectors("archive", 70)
+	s.addCollectors("images", 20)
+	s.addCollectors("orders", 10)
+	s.addQueue(2, "images@images_04", 231, 190, "its node is not in sight")
+	s.addQueue(3, "images@images_04", 12, 100, "its node is not in sight")
 	s.nodes[2].Status.Status, s.nodes[2].Status.Why = httpapi.StatusStuck, "images_04: its node is not in sight"
 	s.nodes[2].Status.Remedy = "start the node, or move its queue"
 	s.nodes[3].Spools[0].Dead = 250
@@ -64,7 +64,7 @@ func newScene(names ...string) *scene {
 	return s
 }
 
-func (s *scene) collect(cluster string, n int) {
+func (s *fakeNetwork) addCollectors(cluster string, n int) {
 	c := s.table.Clusters[cluster]
 	for i := range n {
 		c.Collectors = append(c.Collectors, httpapi.ClusterCollector{
@@ -74,14 +74,14 @@ func (s *scene) collect(cluster string, n int) {
 	s.table.Clusters[cluster] = c
 }
 
-func (s *scene) wait(node int, queue string, files int, oldest float64, reason string) {
+func (s *fakeNetwork) addQueue(node int, queue string, files int, oldest float64, reason string) {
 	cluster, collector, _ := httpapi.CutQueueName(queue)
 	s.nodes[node].Queues = append(s.nodes[node].Queues, httpapi.Queue{
 		Spool: "camera", Queue: queue, Cluster: cluster, Collector: collector, Files: files, OldestS: oldest, Status: httpapi.StatusStuck, Reason: reason,
 	})
 }
 
-func (s *scene) Survey(context.Context) []Seen {
+func (s *fakeNetwork) Survey(context.Context) []Seen {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.surveys++
@@ -91,13 +91,13 @@ func (s *scene) Survey(context.Context) []Seen {
 	return all
 }
 
-func (s *scene) Clusters(context.Context, uint64, time.Duration) (httpapi.Clusters, error) {
+func (s *fakeNetwork) Clusters(context.Context, uint64, time.Duration) (httpapi.Clusters, error) {
 	return s.table, nil
 }
 
-func (s *scene) At(context.Context, string, bool) (*httpapi.Client, error) { return nil, nil }
-func (s *scene) SpoolsOfAll(context.Context) []httpapi.NodeSpools          { return nil }
-func (s *scene) Trace(_ context.Context, name string, _ bool) httpapi.Trace {
+func (s *fakeNetwork) At(context.Context, string, bool) (*httpapi.Client, error) { return nil, nil }
+func (s *fakeNetwork) SpoolsOfAll(context.Context) []httpapi.NodeSpools          { return nil }
+func (s *fakeNetwork) Trace(_ context.Context, name string, _ bool) httpapi.Trace {
 	out := httpapi.Trace{Nodes: []httpapi.TracedNode{{Name: "n1"}, {Name: "n7", Error: "it does not answer in time"}}}
 	if name == "" { // the last of all
 		name = "some.jpg"
@@ -112,7 +112,7 @@ func (s *scene) Trace(_ context.Context, name string, _ bool) httpapi.Trace {
 	return out
 }
 
-func (s *scene) ListDead(_ context.Context, f httpapi.DeadFilter, after string, limit int) (list httpapi.DeadList, err error) {
+func (s *fakeNetwork) ListDead(_ context.Context, f httpapi.DeadFilter, after string, limit int) (list httpapi.DeadList, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	match := f.Matcher()
@@ -132,7 +132,7 @@ func (s *scene) ListDead(_ context.Context, f httpapi.DeadFilter, after string, 
 	return list, nil
 }
 
-func (s *scene) changeDead(what string, f httpapi.DeadFilter) (done httpapi.DeadChanged, err error) {
+func (s *fakeNetwork) changeDead(action string, f httpapi.DeadFilter) (done httpapi.DeadChanged, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	match := f.Matcher()
@@ -142,66 +142,66 @@ func (s *scene) changeDead(what string, f httpapi.DeadFilter) (done httpapi.Dead
 		}
 		return match(d)
 	})
-	s.done = append(s.done, fmt.Sprintf("%s %d", what, done.Files))
+	s.changes = append(s.changes, fmt.Sprintf("%s %d", action, done.Files))
 	return done, nil
 }
 
-func (s *scene) RetryDeadAll(_ context.Context, f httpapi.DeadFilter) (httpapi.DeadChanged, error) {
+func (s *fakeNetwork) RetryDeadAll(_ context.Context, f httpapi.DeadFilter) (httpapi.DeadChanged, error) {
 	return s.changeDead("retry", f)
 }
 
-func (s *scene) RemoveDeadAll(_ context.Context, f httpapi.DeadFilter) (httpapi.DeadChanged, error) {
+func (s *fakeNetwork) RemoveDeadAll(_ context.Context, f httpapi.DeadFilter) (httpapi.DeadChanged, error) {
 	return s.changeDead("remove", f)
 }
 
-func (s *scene) MoveQueue(_ context.Context, c httpapi.QueueChange) (httpapi.QueueChanged, error) {
+func (s *fakeNetwork) MoveQueue(_ context.Context, c httpapi.QueueChange) (httpapi.QueueChanged, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !c.DryRun {
-		s.done = append(s.done, "move "+c.Queue+" to "+c.To)
+		s.changes = append(s.changes, "move "+c.Queue+" to "+c.To)
 	}
 	return httpapi.QueueChanged{Files: 100}, nil
 }
 
-func (s *scene) Pause(_ context.Context, p httpapi.Pause) error {
+func (s *fakeNetwork) Pause(_ context.Context, p httpapi.Pause) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.nodes[2].Status.Pauses = append(s.nodes[2].Status.Pauses, p)
-	s.done = append(s.done, "pause "+p.Kind+" "+p.Name)
+	s.changes = append(s.changes, "pause "+p.Kind+" "+p.Name)
 	return nil
 }
 
-func (s *scene) Resume(_ context.Context, kind, name string) error {
+func (s *fakeNetwork) Resume(_ context.Context, kind, name string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.nodes[2].Status.Pauses = nil
-	s.done = append(s.done, "resume "+kind+" "+name)
+	s.changes = append(s.changes, "resume "+kind+" "+name)
 	return nil
 }
 
-func (s *scene) DrainCollector(_ context.Context, cluster, id string, drain bool) error {
+func (s *fakeNetwork) DrainCollector(_ context.Context, cluster, id string, drain bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.done = append(s.done, fmt.Sprintf("drain %s %s %v", cluster, id, drain))
+	s.changes = append(s.changes, fmt.Sprintf("drain %s %s %v", cluster, id, drain))
 	return nil
 }
 
-func (s *scene) PutCluster(_ context.Context, name string, spec httpapi.ClusterSpec) error {
+func (s *fakeNetwork) PutCluster(_ context.Context, name string, spec httpapi.ClusterSpec) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.done = append(s.done, fmt.Sprintf("mode %s %s", name, spec.Mode))
+	s.changes = append(s.changes, fmt.Sprintf("mode %s %s", name, spec.Mode))
 	return nil
 }
 
-// did reports whether a change was made.
-func (s *scene) did(change string) bool {
+// hasChange reports whether a change was made.
+func (s *fakeNetwork) hasChange(change string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Contains(s.done, change)
+	return slices.Contains(s.changes, change)
 }
 
 // serve is the whole admin API of the node that tells of them all.
-func (s *scene) serve(t *testing.T, authorize httpapi.Authorize) string {
+func (s *fakeNetwork) serve(t *testing.T, authorize httpapi.Authorize) string {
 	t.Helper()
 	srv := httptest.NewServer(httpapi.NewAdmin(httpapi.AdminConfig{Node: s, Network: s, Overview: s, Page: New(s, authorize), Authorize: authorize}))
 	t.Cleanup(func() {

@@ -16,14 +16,16 @@ import (
 //go:embed static
 var static embed.FS
 
-// types maps each served file to its content type.
-var types = map[string]string{
+// contentTypes maps each served file to its content type.
+var contentTypes = map[string]string{
 	"index.html":  "text/html; charset=utf-8",
 	"page.js":     "text/javascript; charset=utf-8",
-	"act.js":      "text/javascript; charset=utf-8",
-	"kit.js":      "text/javascript; charset=utf-8",
+	"actions.js":  "text/javascript; charset=utf-8",
+	"api.js":      "text/javascript; charset=utf-8",
+	"dom.js":      "text/javascript; charset=utf-8",
+	"format.js":   "text/javascript; charset=utf-8",
 	"dead.js":     "text/javascript; charset=utf-8",
-	"find.js":     "text/javascript; charset=utf-8",
+	"trace.js":    "text/javascript; charset=utf-8",
 	"page.css":    "text/css; charset=utf-8",
 	"favicon.svg": "image/svg+xml",
 }
@@ -33,8 +35,8 @@ var types = map[string]string{
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// freshFor is how long a survey is cached for all viewers.
-const freshFor = 2 * time.Second
+// cacheTime is how long a survey is cached for all viewers.
+const cacheTime = 2 * time.Second
 
 // Network is the interface that the page needs from its node. Its methods must be safe for
 // concurrent use. Survey may take a few seconds.
@@ -57,14 +59,14 @@ type Seen struct {
 // New returns the handler for / and /page/. The caller must check the read right. authorize
 // determines whether the page offers actions to the viewer.
 func New(network Network, authorize httpapi.Authorize) http.Handler {
-	return &handler{network: network, authorize: authorize, turn: make(chan struct{}, 1)}
+	return &handler{network: network, authorize: authorize, lock: make(chan struct{}, 1)}
 }
 
 type handler struct {
 	network   Network
 	authorize httpapi.Authorize
 
-	turn chan struct{} // a lock that guards last; send to acquire it
+	lock chan struct{} // a lock that guards last; send to acquire it
 	last survey
 }
 
@@ -83,42 +85,42 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	switch name {
 	case "network.json":
-		h.answer(w, r, func(s survey) any {
+		h.serveJSON(w, r, func(s survey) any {
 			v := newView(s, offset(r, "nodes"), offset(r, "clusters"), offset(r, "dead"), offset(r, "pauses"))
 			v.Operate = h.authorize.Check(r, httpapi.RightOperate, "") == nil
 			return v
 		})
 	case "rows.json":
-		h.answer(w, r, func(s survey) any {
+		h.serveJSON(w, r, func(s survey) any {
 			if node := r.FormValue("node"); node != "" {
-				return cut(s.spoolRows(node), offset(r, "from"))
+				return paginate(s.spoolRows(node), offset(r, "from"))
 			}
-			return cut(s.queues[r.FormValue("cluster")], offset(r, "from"))
+			return paginate(s.queues[r.FormValue("cluster")], offset(r, "from"))
 		})
 	default:
 		asset(w, r, name)
 	}
 }
 
-func (h *handler) answer(w http.ResponseWriter, r *http.Request, what func(survey) any) {
-	s, err := h.look(r.Context())
+func (h *handler) serveJSON(w http.ResponseWriter, r *http.Request, extract func(survey) any) {
+	s, err := h.currentSurvey(r.Context())
 	if err != nil {
 		httpapi.WriteProblem(w, r, err)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(what(s)) // the peer may be gone
+	_ = json.NewEncoder(w).Encode(extract(s)) // the peer may be gone
 }
 
-// look returns the cached survey, or makes a new one if that is older than freshFor.
-func (h *handler) look(ctx context.Context) (survey, error) {
+// currentSurvey returns the cached survey, or makes a new one if that is older than cacheTime.
+func (h *handler) currentSurvey(ctx context.Context) (survey, error) {
 	select {
-	case h.turn <- struct{}{}:
-		defer func() { <-h.turn }()
+	case h.lock <- struct{}{}:
+		defer func() { <-h.lock }()
 	case <-ctx.Done():
 		return survey{}, httpapi.ErrUnavailable
 	}
-	if time.Since(h.last.at) < freshFor {
+	if time.Since(h.last.at) < cacheTime {
 		return h.last, nil
 	}
 	table, err := h.network.Clusters(ctx, 0, 0)
@@ -144,11 +146,11 @@ func offset(r *http.Request, key string) int {
 // two versions.
 func asset(w http.ResponseWriter, r *http.Request, name string) {
 	raw, err := static.ReadFile("static/" + name)
-	if err != nil || types[name] == "" {
+	if err != nil || contentTypes[name] == "" {
 		httpapi.WriteProblem(w, r, httpapi.ErrNotFound)
 		return
 	}
-	w.Header().Set("Content-Type", types[name])
+	w.Header().Set("Content-Type", contentTypes[name])
 	w.Header().Set("Content-Security-Policy", policy)
 	http.ServeContent(w, r, name, time.Time{}, bytes.NewReader(raw))
 }

@@ -31,8 +31,8 @@ func get(t *testing.T, h http.Handler, path string, into any) *http.Response {
 
 func TestEachFileIsServedWithThePolicy(t *testing.T) {
 	t.Parallel()
-	h := New(newScene(), nil)
-	for name, typ := range types {
+	h := New(newFakeNetwork(), nil)
+	for name, typ := range contentTypes {
 		r := get(t, h, "/page/"+name, nil)
 		if r.StatusCode != 200 || r.Header.Get("Content-Type") != typ || r.Header.Get("Content-Security-Policy") != policy {
 			t.Errorf("%s: %d %v", name, r.StatusCode, r.Header)
@@ -54,7 +54,7 @@ func TestAssetsHaveNoInlineCode(t *testing.T) {
 	}
 	bad := regexp.MustCompile(`<style|style=|\son[a-z]+="|<script>|javascript:|innerHTML|outerHTML|insertAdjacentHTML|document\.write|https?://[^w]|//cdn`)
 	names, err := fs.Glob(static, "static/*")
-	if err != nil || len(names) != len(types) {
+	if err != nil || len(names) != len(contentTypes) {
 		t.Fatalf("files %v (%v), want those that are served", names, err)
 	}
 	for _, name := range names {
@@ -75,8 +75,8 @@ func TestSurveysAndRowsAreLimited(t *testing.T) {
 }
 
 func testSurveysAndRowsAreLimited(t *testing.T) {
-	s := newScene()
-	s.collect("archive", 2000)
+	s := newFakeNetwork()
+	s.addCollectors("archive", 2000)
 	for i := range 300 {
 		s.table.Clusters[fmt.Sprintf("c%d", i)] = httpapi.Cluster{}
 	}
@@ -90,7 +90,7 @@ func testSurveysAndRowsAreLimited(t *testing.T) {
 	if s.surveys != 1 {
 		t.Errorf("the nodes were asked %d times", s.surveys)
 	}
-	<-time.After(freshFor)
+	<-time.After(cacheTime)
 	if get(t, h, "/page/network.json", nil); s.surveys != 2 {
 		t.Errorf("after two seconds they were asked %d times in all", s.surveys)
 	}
@@ -105,7 +105,7 @@ func testSurveysAndRowsAreLimited(t *testing.T) {
 // A node that nobody can ask is no fault; one that does not answer is the first that is seen.
 func TestUnreachableNodes(t *testing.T) {
 	t.Parallel()
-	s := newScene()
+	s := newFakeNetwork()
 	s.nodes[5] = Seen{Name: "n6", NodeID: "id5", Error: "it does not answer in time"}
 	s.nodes[6] = Seen{Name: "n7", NodeID: "id6", Error: "it is stopped", Unasked: true}
 	var v View
@@ -116,15 +116,15 @@ func TestUnreachableNodes(t *testing.T) {
 	if l := v.Nodes.Rows[9]; l.Name != "n7" || l.Status != statusUnknown {
 		t.Errorf("last %+v", l)
 	}
-	if v.First.Stuck != 2 || v.First.Up != 8 || v.First.Leader != "n1" {
-		t.Errorf("%+v", v.First)
+	if v.Summary.Stuck != 2 || v.Summary.Up != 8 || v.Summary.Leader != "n1" {
+		t.Errorf("%+v", v.Summary)
 	}
 }
 
 // A field of httpapi.Queue reaches the script although this package does not name it.
 func TestQueueRowPassesTheWorstQueueThrough(t *testing.T) {
 	t.Parallel()
-	s := newScene()
+	s := newFakeNetwork()
 	s.nodes[2].Queues[0].SetCondition(spool.Waiting("backing off", ""))
 	s.nodes[3].Queues[0].AtLeast = true
 	var rows List[QueueRow]

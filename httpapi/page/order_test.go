@@ -22,7 +22,7 @@ func TestListsUseNaturalOrder(t *testing.T) {
 	s.queues = s.queueRows()
 	v := newView(s, 0, 0, 0, 0)
 	want := []string{"n1", "n9", "n10"}
-	for what, got := range map[string][]string{
+	for list, got := range map[string][]string{
 		"nodes":      names(v.Nodes.Rows, func(r NodeRow) string { return r.Name }),
 		"clusters":   names(v.Clusters.Rows, func(r ClusterRow) string { return r.Name }),
 		"collectors": names(s.queues["n1"], func(r QueueRow) string { return r.Collector }),
@@ -30,7 +30,7 @@ func TestListsUseNaturalOrder(t *testing.T) {
 		"pauses":     names(v.Pauses.Rows, func(r PauseRow) string { return r.Node }),
 	} {
 		if !slices.Equal(got, want) {
-			t.Errorf("%s: %q", what, got)
+			t.Errorf("%s: %q", list, got)
 		}
 	}
 }

@@ -46,15 +46,15 @@ type View struct {
 	Time     time.Time        `json:"time"`
 	Operate  bool             `json:"operate"` // the viewer may make changes
 	Static   bool             `json:"static"`  // the clusters are read from a file
-	First    First            `json:"first"`
+	Summary  Summary          `json:"summary"`
 	Nodes    List[NodeRow]    `json:"nodes"`    // worst status first
 	Clusters List[ClusterRow] `json:"clusters"` // likewise
 	Dead     List[DeadRow]    `json:"dead"`     // most files first
 	Pauses   List[PauseRow]   `json:"pauses"`   // by node
 }
 
-// First is the summary at the top of the page.
-type First struct {
+// Summary is the summary at the top of the page.
+type Summary struct {
 	Stuck    int       `json:"stuck"` // nodes that are stuck or down
 	Waiting  int       `json:"waiting"`
 	Up       int       `json:"up"`
@@ -121,9 +121,9 @@ type SpoolRow struct {
 func newView(s survey, nodes, clusters, dead, pauses int) View {
 	v := View{Time: s.at.UTC(), Node: s.nodes[0].Name, Static: s.nodes[0].Status.Role == httpapi.RoleStatic}
 	nodeRows, deadRows := s.nodeRows(), s.deadRows()
-	v.First = s.first(nodeRows, deadRows)
-	v.Nodes, v.Clusters, v.Dead = cut(nodeRows, nodes), cut(s.clusterRows(), clusters), cut(deadRows, dead)
-	v.Pauses = cut(s.pauseRows(), pauses)
+	v.Summary = s.summary(nodeRows, deadRows)
+	v.Nodes, v.Clusters, v.Dead = paginate(nodeRows, nodes), paginate(s.clusterRows(), clusters), paginate(deadRows, dead)
+	v.Pauses = paginate(s.pauseRows(), pauses)
 	return v
 }
 
@@ -138,9 +138,9 @@ func (s survey) pauseRows() []PauseRow {
 	return rows
 }
 
-// cut returns the page of rows that starts at from. If from is past the end, it returns the last
+// paginate returns the page of rows that starts at from. If from is past the end, it returns the last
 // page.
-func cut[T any](rows []T, from int) List[T] {
+func paginate[T any](rows []T, from int) List[T] {
 	from = min(from, max(0, len(rows)-1)/pageRows*pageRows)
 	return List[T]{Rows: append([]T{}, rows[from:min(len(rows), from+pageRows)]...), From: from, Total: len(rows)}
 }
@@ -154,8 +154,8 @@ func rank(status spool.Status) int {
 	return len(order)
 }
 
-func (s survey) first(nodes []NodeRow, dead []DeadRow) First {
-	f := First{Nodes: len(nodes), Leader: s.leader()}
+func (s survey) summary(nodes []NodeRow, dead []DeadRow) Summary {
+	f := Summary{Nodes: len(nodes), Leader: s.leader()}
 	f.NoLeader = f.Leader == "" && s.nodes[0].Status.Role != httpapi.RoleStatic
 	for _, n := range nodes {
 		switch n.Status {
@@ -167,7 +167,7 @@ func (s survey) first(nodes []NodeRow, dead []DeadRow) First {
 		if n.Status != statusDown && n.Status != statusUnknown {
 			f.Up++
 		}
-		if n.Disk != nil && n.Disk.SizeBytes > 0 && (f.Disk == nil || share(n.Disk) < share(f.Disk.Disk)) {
+		if n.Disk != nil && n.Disk.SizeBytes > 0 && (f.Disk == nil || freeFraction(n.Disk) < freeFraction(f.Disk.Disk)) {
 			f.Disk = &n
 		}
 	}
@@ -185,8 +185,8 @@ func (s survey) first(nodes []NodeRow, dead []DeadRow) First {
 	return f
 }
 
-// share returns the fraction of a disk that is free.
-func share(d *httpapi.Disk) float64 { return float64(d.FreeBytes) / float64(d.SizeBytes) }
+// freeFraction returns the fraction of a disk that is free.
+func freeFraction(d *httpapi.Disk) float64 { return float64(d.FreeBytes) / float64(d.SizeBytes) }
 
 // leader returns the leader that most nodes report. A partitioned node may not know the current
 // leader yet.

@@ -1,53 +1,55 @@
 // The page of a node: what the whole network looks like, as this node sees it.
 
-import { drain, move, pause, resume, setMode } from './act.js';
+import { drain, move, pause, resume, setMode } from './actions.js';
+import { call } from './api.js';
 import { showDead } from './dead.js';
-import './find.js';
-import { ask, badge, count, el, files, keep, number, pager, put, size, span, when } from './kit.js';
+import { badge, el, pager, setText, syncList } from './dom.js';
+import { count, duration, files, number, size, timestamp } from './format.js';
+import './trace.js';
 
-const EVERY = 4000; // ms between two looks
-const OLD = 15000; // ms after which a picture is called old
+const REFRESH_MS = 4000; // ms between two looks
+const STALE_MS = 15000; // ms after which a picture is called old
 
 const $ = (id) => document.querySelector(`#${id}`);
 const from = { nodes: 0, clusters: 0, dead: 0, pauses: 0 }; // the first rows that are shown
-let view = null, seen = 0, timer = 0, under = false;
+let view = null, loadedAt = 0, timer = 0, loading = false;
 
 async function refresh() {
   clearTimeout(timer);
-  if (document.hidden || under) return;
-  under = true;
+  if (document.hidden || loading) return;
+  loading = true;
   try {
-    view = await ask('page/network.json', from);
-    seen = Date.now();
+    view = await call('page/network.json', from);
+    loadedAt = Date.now();
     draw();
     $('banner').hidden = true;
   } catch (err) {
-    const age = seen ? `What you see is ${span((Date.now() - seen) / 1000)} old. ` : '';
+    const age = loadedAt ? `What you see is ${duration((Date.now() - loadedAt) / 1000)} old. ` : '';
     $('banner').textContent = `${age}The node does not tell how the network is: ${err.message}`;
-    $('banner').hidden = Boolean(seen) && Date.now() - seen < OLD;
+    $('banner').hidden = Boolean(loadedAt) && Date.now() - loadedAt < STALE_MS;
   }
-  under = false;
-  timer = setTimeout(refresh, EVERY);
+  loading = false;
+  timer = setTimeout(refresh, REFRESH_MS);
 }
 
 function draw() {
-  put($('where'), `as ${view.node} sees it at ${when(view.time)}`);
-  document.title = `${view.first.stuck ? `(${view.first.stuck}) ` : ''}Bucket-Relay, ${view.node}`;
-  put($('may'), view.operate ? '' : 'You may look. To change something, sign in with a token made with the right admin.');
-  drawFirst(view.first);
-  keep($('clusters-list'), view.clusters.rows, (c) => c.name, makeCluster, updateCluster);
-  keep($('nodes-list'), view.nodes.rows, (n) => n.id, makeNode, updateNode);
+  setText($('source'), `as ${view.node} sees it at ${timestamp(view.time)}`);
+  document.title = `${view.summary.stuck ? `(${view.summary.stuck}) ` : ''}Bucket-Relay, ${view.node}`;
+  setText($('read-only'), view.operate ? '' : 'You may look. To change something, sign in with a token made with the right admin.');
+  drawSummary(view.summary);
+  syncList($('clusters-list'), view.clusters.rows, (c) => c.name, makeCluster, updateCluster);
+  syncList($('nodes-list'), view.nodes.rows, (n) => n.id, makeNode, updateNode);
   $('pauses').hidden = view.pauses.total === 0;
-  keep($('pauses-list'), view.pauses.rows, (p) => `${p.node_id} ${p.kind} ${p.name}`, makePause, updatePause);
+  syncList($('pauses-list'), view.pauses.rows, (p) => `${p.node_id} ${p.kind} ${p.name}`, makePause, updatePause);
   showDead($('dead-list'), view.dead, view.operate);
-  empty('clusters', 'No cluster yet: one comes with its first collector.');
-  empty('dead', 'None: no file was set aside.');
+  drawEmptyText('clusters', 'No cluster yet: one comes with its first collector.');
+  drawEmptyText('dead', 'None: no file was set aside.');
   for (const part of Object.keys(from)) drawPager(part);
 }
 
-function empty(part, words) {
+function drawEmptyText(part, text) {
   const list = $(`${part}-list`);
-  list.nextElementSibling?.matches('.none') || list.after(el('p', { className: 'none soft' }, words));
+  list.nextElementSibling?.matches('.none') || list.after(el('p', { className: 'none soft' }, text));
   list.nextElementSibling.hidden = view[part].total > 0;
 }
 
@@ -60,152 +62,152 @@ function drawPager(part) {
   }));
 }
 
-// drawFirst draws the first line: five links, each to what it is about.
-function drawFirst(f) {
+// drawSummary draws the first line: five links, each to what it is about.
+function drawSummary(f) {
   const disk = f.disk && f.disk.disk;
   const low = disk && (disk.free_bytes < 0.1 * disk.size_bytes || disk.free_bytes < (disk.reserve_bytes || 0));
   const paused = view.pauses.total;
   const items = [
     ['nodes', 'Health', f.stuck ? `${number(f.stuck)} stuck` : f.waiting ? `${number(f.waiting)} waiting` : 'all well', f.stuck ? 'bad' : f.waiting ? 'warn' : 'good',
       f.stuck || f.waiting ? `of ${count(f.nodes, 'node', 'nodes')}` : ''],
-    ['clusters', 'Oldest file waits', f.oldest ? span(f.oldest.oldest_s) : 'none', f.oldest && f.oldest.status !== 'ok' ? 'warn' : 'good',
+    ['clusters', 'Oldest file waits', f.oldest ? duration(f.oldest.oldest_s) : 'none', f.oldest && f.oldest.status !== 'ok' ? 'warn' : 'good',
       f.oldest ? `for ${f.oldest.collector || f.oldest.cluster}, of ${number(f.files)}` : ''],
     ['dead', 'Dead letters', number(f.dead), f.dead ? 'bad' : 'good', ''],
     ['nodes', 'Nodes up', `${f.up} of ${f.nodes}`, f.no_leader ? 'bad' : f.up < f.nodes ? 'warn' : 'good', f.no_leader ? 'no leader: files flow, changes wait' : f.leader && `${f.leader} leads`],
     [paused ? 'pauses' : 'nodes', 'Disks and pauses', disk ? `${size(disk.free_bytes)} free` : 'not known', low || paused ? 'warn' : 'good',
       `${disk ? `on ${f.disk.name}, the fullest; ` : ''}${paused ? `${number(paused)} paused` : 'nothing paused'}`],
   ];
-  keep($('first'), items, (item) => item[1], ([to, title]) => el('a', { href: `#${to}` }, el('span', {}, title), el('b'), el('small')), (e, [, , text, mood, more]) => {
-    e.className = mood;
-    put(e.querySelector('b'), text);
-    put(e.querySelector('small'), more || '');
+  syncList($('summary'), items, (item) => item[1], ([to, title]) => el('a', { href: `#${to}` }, el('span', {}, title), el('b'), el('small')), (e, [, , text, level, detail]) => {
+    e.className = level;
+    setText(e.querySelector('b'), text);
+    setText(e.querySelector('small'), detail || '');
   });
 }
 
 function makePause(row) {
-  return el('div', { className: 'row' }, el('p', { className: 'what' }), el('button', { type: 'button', onclick: () => resume(row) }, 'Resume'));
+  return el('div', { className: 'row' }, el('p', { className: 'description' }), el('button', { type: 'button', onclick: () => resume(row) }, 'Resume'));
 }
 
 function updatePause(e, p) {
-  put(e.firstChild, `${p.kind} ${p.name} on ${p.node}, ${p.until ? `until ${when(p.until)}` : 'until somebody resumes'}${p.by ? `, by ${p.by}` : ''}${p.why ? `: ${p.why}` : ''}`);
+  setText(e.firstChild, `${p.kind} ${p.name} on ${p.node}, ${p.until ? `until ${timestamp(p.until)}` : 'until somebody resumes'}${p.by ? `, by ${p.by}` : ''}${p.why ? `: ${p.why}` : ''}`);
   e.lastChild.hidden = !view.operate;
 }
 
-const byPage = () => `the page of ${view.node}`;
+const pausedBy = () => `the page of ${view.node}`;
 
-// fold is a row that opens: fill gets its body whenever that is to be drawn.
-function fold(fill) {
+// expandable is a row that opens: fill gets its body whenever that is to be drawn.
+function expandable(fill) {
   const body = el('div', { className: 'inner' });
   const e = el('details', { ontoggle: () => e.open && fill(e, body) }, el('summary'), body);
   e.fill = () => e.open && fill(e, body);
   return e;
 }
 
-// head writes a summary, and leaves it alone where it says the same.
-function head(e, status, parts, reason) {
+// drawSummaryLine writes a summary, and leaves it alone where it says the same.
+function drawSummaryLine(e, status, parts, reason) {
   const key = JSON.stringify([status, parts, reason]);
-  if (e.dataset.said === key) return;
-  e.dataset.said = key;
+  if (e.dataset.drawn === key) return;
+  e.dataset.drawn = key;
   e.firstElementChild.replaceChildren(badge(status), ...parts.filter(Boolean).map((part, i) => el(i ? 'span' : 'b', {}, part)),
     reason ? el('span', { className: 'reason' }, reason) : '');
 }
 
 function makeCluster() {
-  return fold(async (e, body) => {
+  return expandable(async (e, body) => {
     if (!body.firstChild) body.append(el('p', { className: 'buttons' }), el('div', { className: 'rows' }), el('p', { className: 'pager' }));
     const { name } = e.item;
     const mode = body.firstChild;
     if (view.operate && !view.static && e.item.mode && !mode.firstChild) {
       mode.append(el('button', { type: 'button', onclick: () => setMode(e.item) }, 'Set the mode …'));
     }
-    await fill(e, body, { cluster: name }, (q) => q.queue, queueRow, (row, q) => updateQueue(row, q, e));
+    await fill(e, body, { cluster: name }, (q) => q.queue, makeQueue, (row, q) => updateQueue(row, q, e));
   });
 }
 
 function updateCluster(e, c) {
   e.item = c;
   const alive = c.alive < c.collectors ? `${c.alive} of ${count(c.collectors, 'collector', 'collectors')} in sight` : count(c.collectors, 'collector', 'collectors');
-  head(e, c.status, [c.name, c.mode ? `mode ${c.mode}` : 'not in the table', alive, c.files ? `${files(c.files)} waiting, the oldest for ${span(c.oldest_s)}` : 'nothing waits'], c.reason);
+  drawSummaryLine(e, c.status, [c.name, c.mode ? `mode ${c.mode}` : 'not in the table', alive, c.files ? `${files(c.files)} waiting, the oldest for ${duration(c.oldest_s)}` : 'nothing waits'], c.reason);
   e.fill();
 }
 
 // fill draws the rows below a cluster or a node.
-async function fill(e, body, what, id, make, update) {
+async function fill(e, body, parameters, id, make, update) {
   let list;
   try {
-    list = await ask('page/rows.json', { ...what, from: e.from || 0 });
+    list = await call('page/rows.json', { ...parameters, from: e.from || 0 });
   } catch {
     return; // the banner tells it
   }
   e.rows = list.rows;
-  keep(body.querySelector('.rows'), list.rows, id, make, update);
+  syncList(body.querySelector('.rows'), list.rows, id, make, update);
   body.querySelector(':scope > .pager').replaceWith(pager(list, (row) => {
     e.from = row;
     e.fill();
   }));
 }
 
-const queueRow = () => el('div', { className: 'row' }, el('div', { className: 'what' }), el('p', { className: 'buttons' }));
+const makeQueue = () => el('div', { className: 'row' }, el('div', { className: 'description' }), el('p', { className: 'buttons' }));
 
 function updateQueue(e, q, cluster) {
   e.item = q;
   const where = q.node ? `on ${q.node}` : q.collector ? 'gone from the table' : '';
   const state = [q.state === 'draining' && 'draining', q.state && !q.alive && 'not in sight'].filter(Boolean).join(', ');
-  describe(e.firstChild, q, [q.collector || 'any collector', where, state, q.files ? `${files(q.files)}, the oldest for ${span(q.oldest_s)}` : 'nothing waits']);
-  const can = [];
-  if (view.operate && q.state && !view.static) can.push(q.state === 'draining' ? 'Take files again …' : 'Drain …');
-  if (view.operate && q.nodes.length) can.push('Pause …');
-  if (view.operate && q.files) can.push('Move …');
+  drawRow(e.firstChild, q, [q.collector || 'any collector', where, state, q.files ? `${files(q.files)}, the oldest for ${duration(q.oldest_s)}` : 'nothing waits']);
+  const labels = [];
+  if (view.operate && q.state && !view.static) labels.push(q.state === 'draining' ? 'Take files again …' : 'Drain …');
+  if (view.operate && q.nodes.length) labels.push('Pause …');
+  if (view.operate && q.files) labels.push('Move …');
   const buttons = e.lastChild;
-  if (buttons.dataset.can === can.join()) return;
-  buttons.dataset.can = can.join();
-  buttons.replaceChildren(...can.map((text) => el('button', {
+  if (buttons.dataset.labels === labels.join()) return;
+  buttons.dataset.labels = labels.join();
+  buttons.replaceChildren(...labels.map((text) => el('button', {
     type: 'button', 'aria-label': `${text} ${q.queue}`,
     onclick: () => {
       if (text === 'Move …') move(e.item, cluster.rows.filter((r) => r.state).map((r) => r.queue));
-      else if (text === 'Pause …') pause({ kind: 'queue', name: e.item.queue, nodes: e.item.nodes }, e.item.files, byPage());
+      else if (text === 'Pause …') pause({ kind: 'queue', name: e.item.queue, nodes: e.item.nodes }, e.item.files, pausedBy());
       else drain(e.item);
     },
   }, text)));
 }
 
-// describe writes what a row is about, and why it does not go on.
-function describe(e, item, parts) {
+// drawRow writes what a row is about, and why it does not go on.
+function drawRow(e, item, parts) {
   const key = JSON.stringify([item.status, parts, item.reason, item.remedy]);
-  if (e.dataset.said === key) return;
-  e.dataset.said = key;
+  if (e.dataset.drawn === key) return;
+  e.dataset.drawn = key;
   e.replaceChildren(badge(item.status), ...parts.filter(Boolean).map((part, i) => el(i ? 'span' : 'b', {}, part)));
   if (item.reason) e.append(el('span', { className: 'reason' }, item.reason));
   if (item.remedy) e.append(el('span', { className: 'remedy' }, item.remedy));
 }
 
 function makeNode() {
-  return fold((e, body) => {
+  return expandable((e, body) => {
     if (!body.firstChild) body.append(el('div', { className: 'rows' }), el('p', { className: 'pager' }));
-    const stop = (row) => pause({ kind: 'outbox', name: row.item.name, nodes: [e.item.id] }, row.item.files, byPage());
+    const pauseOutbox = (row) => pause({ kind: 'outbox', name: row.item.name, nodes: [e.item.id] }, row.item.files, pausedBy());
     return fill(e, body, { node: e.item.id }, (s) => s.id, () => {
-      const row = el('div', { className: 'row' }, el('div', { className: 'what' }));
-      row.append(el('button', { type: 'button', onclick: () => stop(row) }, 'Pause …'));
+      const row = el('div', { className: 'row' }, el('div', { className: 'description' }));
+      row.append(el('button', { type: 'button', onclick: () => pauseOutbox(row) }, 'Pause …'));
       return row;
     }, (row, s) => {
       row.item = s;
       row.lastChild.hidden = s.kind !== 'outbox' || !view.operate;
-      describe(row.firstChild, s, spoolParts(s));
+      drawRow(row.firstChild, s, spoolParts(s));
     });
   });
 }
 
 function spoolParts(s) {
-  const waits = s.kind === 'inbox' ? 'not read yet' : 'waiting';
-  return [`${s.kind} ${s.name}`, s.files ? `${files(s.files)} ${waits}${s.oldest_s >= 1 ? `, the oldest for ${span(s.oldest_s)}` : ''}` : '',
-    s.dead ? `${files(s.dead)} set aside` : '', s.last_file ? `last file at ${when(s.last_file)}` : ''];
+  const state = s.kind === 'inbox' ? 'not read yet' : 'waiting';
+  return [`${s.kind} ${s.name}`, s.files ? `${files(s.files)} ${state}${s.oldest_s >= 1 ? `, the oldest for ${duration(s.oldest_s)}` : ''}` : '',
+    s.dead ? `${files(s.dead)} set aside` : '', s.last_file ? `last file at ${timestamp(s.last_file)}` : ''];
 }
 
 function updateNode(e, n) {
   e.item = n;
   const disk = n.disk ? `${size(n.disk.free_bytes)} of ${size(n.disk.size_bytes)} free` : '';
   const reason = [n.reason, n.remedy].filter(Boolean).join('. To do: ');
-  head(e, n.status, [n.name, n.role, n.version, n.files ? `${files(n.files)} waiting` : '', disk], reason);
+  drawSummaryLine(e, n.status, [n.name, n.role, n.version, n.files ? `${files(n.files)} waiting` : '', disk], reason);
   e.fill();
 }
 

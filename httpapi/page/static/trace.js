@@ -1,0 +1,86 @@
+// The search: what happened to a file, and where it is, as the command trace tells it.
+
+import { call } from './api.js';
+import { el } from './dom.js';
+import { count, timestamp } from './format.js';
+
+const box = document.querySelector('#trace');
+
+const stepTexts = {
+  taken: (s) => `was taken from outbox ${s.spool}`,
+  delivered: (s) => `was delivered to ${recipient(s)}${onPeer(s)}`,
+  received: (s) => `was published in the inbox of ${recipient(s)}`,
+  moved: (s) => `went from queue ${s.queue} to ${s.to}`,
+  'set-aside': () => 'was set aside',
+  retried: () => 'was put back on its way',
+  removed: () => 'was removed',
+  vanished: (s) => `was gone from queue ${s.queue}, and nobody knows why`,
+  waiting: (s) => `waits in outbox ${s.spool} for ${recipient(s)}`,
+  'not-taken': (s) => `lies in outbox ${s.spool} and is not taken`,
+  unread: (s) => `is in the inbox of ${recipient(s)}: nobody has taken it yet`,
+  tried: (s) => `was taken from the inbox of ${recipient(s)} by bucket-relay each`,
+};
+
+function recipient(s) {
+  const [cluster, collector] = (s.queue || `@${s.spool || ''}`).split('@');
+  return collector || `any collector of ${cluster}`;
+}
+
+const onPeer = (s) => (s.peer ? ` on ${s.peer}` : '');
+
+export async function find(name) {
+  const title = document.querySelector('#trace-title');
+  const steps = document.querySelector('#steps'), notes = document.querySelector('#trace-nodes');
+  box.hidden = false;
+  title.textContent = `Looking for ${name} …`;
+  steps.replaceChildren();
+  notes.replaceChildren();
+  let found;
+  try {
+    found = await call('v1/trace', { name });
+  } catch (err) {
+    title.textContent = `${name} can't be looked for: ${err.message}`;
+    return;
+  }
+  title.textContent = found.steps.length ? name : `No node knows ${name}`;
+  steps.replaceChildren(...found.steps.map((s) => stepLine(s, name)));
+  notes.replaceChildren(...found.nodes.map((n) => nodeNote(n, found.steps.length)).filter(Boolean).map((text) => el('li', {}, text)));
+  box.focus();
+}
+
+// stepLine is one step of a file, with its name where that is not clear.
+function stepLine(s, name) {
+  const text = (stepTexts[s.step] || (() => s.step))(s);
+  return el('li', { className: s.now ? 'now' : '' },
+    el('span', { className: 'soft' }, `${s.at ? timestamp(s.at) : ''} ${s.node}`),
+    el('span', {}, `${s.name !== name ? `${s.name} ` : ''}${text}${s.published_as ? ` as ${s.published_as}` : ''}${s.reason ? `: ${s.reason}` : ''}`,
+      s.remedy ? el('small', {}, s.remedy) : null));
+}
+
+// nodeNote say what a node could not tell; where nothing was found, how far back it remembers.
+function nodeNote(n, hasSteps) {
+  if (n.error) return `${n.name} was not asked, or not in full: ${n.error}`;
+  const missed = n.missed ? ` It has missed ${files(n.missed)}.` : '';
+  if (hasSteps) return missed && n.name + missed;
+  return n.since ? `${n.name} remembers what happened since ${timestamp(n.since)}.${missed}` : `${n.name} remembers nothing.`;
+}
+
+document.querySelector('#search').addEventListener('submit', (event) => {
+  event.preventDefault();
+  find(document.querySelector('#name').value);
+});
+document.querySelector('#trace-close').addEventListener('click', () => {
+  box.hidden = true;
+  document.querySelector('#name').focus();
+});
+
+document.querySelector('#last-show').addEventListener('click', async (event) => {
+  const list = document.querySelector('#last-steps');
+  try {
+    const { steps } = await call('v1/trace', { latest: true });
+    list.replaceChildren(...(steps.length ? steps.reverse().map((s) => stepLine(s)) : [el('li', {}, 'No node remembers any.')]));
+    event.target.textContent = 'Show again';
+  } catch (err) {
+    list.replaceChildren(el('li', {}, `They can't be shown: ${err.message}`));
+  }
+});
