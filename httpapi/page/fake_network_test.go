@@ -50,15 +50,15 @@ func newFakeNetwork(names ...string) *fakeNetwork {
 	s.addCollectors("archive", 70)
 	s.addCollectors("images", 20)
 	s.addCollectors("orders", 10)
-	s.addQueue(2, "images@images_04", 231, 190, "its node is not in sight")
-	s.addQueue(3, "images@images_04", 12, 100, "its node is not in sight")
-	s.nodes[2].Status.Status, s.nodes[2].Status.Why = httpapi.StatusStuck, "images_04: its node is not in sight"
+	s.addQueue(2, "images@images_04", 231, 190, "its node is unreachable")
+	s.addQueue(3, "images@images_04", 12, 100, "its node is unreachable")
+	s.nodes[2].Status.Status, s.nodes[2].Status.Why = httpapi.StatusStuck, "images_04: its node is unreachable"
 	s.nodes[2].Status.Remedy = "start the node, or move its queue"
 	s.nodes[3].Spools[0].Dead = 250
 	for i := range 250 {
 		s.dead = append(s.dead, httpapi.DeadFile{
 			ID: fmt.Sprintf("d%03d", i), Spool: "camera", Name: fmt.Sprintf("picture-%03d.jpg", i), Size: 1 << 20, Code: "too-large",
-			Reason: "a file of more than 1 MB is not taken", Attempts: 1, At: time.Now().Add(-time.Hour),
+			Reason: "the file exceeds the limit of 1 MB", Attempts: 1, At: time.Now().Add(-time.Hour),
 		})
 	}
 	return s
@@ -98,7 +98,7 @@ func (s *fakeNetwork) Clusters(context.Context, uint64, time.Duration) (httpapi.
 func (s *fakeNetwork) At(context.Context, string, bool) (*httpapi.Client, error) { return nil, nil }
 func (s *fakeNetwork) SpoolsOfAll(context.Context) []httpapi.NodeSpools          { return nil }
 func (s *fakeNetwork) Trace(_ context.Context, name string, _ bool) httpapi.Trace {
-	out := httpapi.Trace{Nodes: []httpapi.TracedNode{{Name: "n1"}, {Name: "n7", Error: "it does not answer in time"}}}
+	out := httpapi.Trace{Nodes: []httpapi.TracedNode{{Name: "n1"}, {Name: "n7", Error: "timeout"}}}
 	if name == "" { // the last of all
 		name = "some.jpg"
 	}
@@ -106,7 +106,7 @@ func (s *fakeNetwork) Trace(_ context.Context, name string, _ bool) httpapi.Trac
 		at := time.Now().Add(-time.Minute)
 		out.Steps = []httpapi.Step{
 			{At: &at, Node: "n3", Step: httpapi.StepTaken, Name: name, Spool: "camera"},
-			{Now: true, At: &at, Node: "n3", Step: httpapi.StepWaiting, Name: name, Spool: "camera", Queue: "images@images_04", Reason: "its node is not in sight"},
+			{Now: true, At: &at, Node: "n3", Step: httpapi.StepWaiting, Name: name, Spool: "camera", Queue: "images@images_04", Reason: "its node is unreachable"},
 		}
 	}
 	return out

@@ -106,7 +106,7 @@ func testSurveysAndRowsAreLimited(t *testing.T) {
 func TestUnreachableNodes(t *testing.T) {
 	t.Parallel()
 	s := newFakeNetwork()
-	s.nodes[5] = Seen{Name: "n6", NodeID: "id5", Error: "it does not answer in time"}
+	s.nodes[5] = Seen{Name: "n6", NodeID: "id5", Error: "timeout"}
 	s.nodes[6] = Seen{Name: "n7", NodeID: "id6", Error: "it is stopped", Unasked: true}
 	var v View
 	get(t, New(s, nil), "/page/network.json", &v)

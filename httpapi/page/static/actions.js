@@ -18,7 +18,7 @@ export function confirm({ title, body, button, mustType = 0, danger = false }, a
       try {
         await action();
       } catch (err) {
-        notify(`Nothing more was changed: ${err.message}`, true);
+        notify(`The action failed and may be incomplete: ${err.message}`, true);
       }
       dialog.close();
       document.dispatchEvent(new Event('changed'));
@@ -27,7 +27,7 @@ export function confirm({ title, body, button, mustType = 0, danger = false }, a
   if (typed) {
     submit.disabled = true;
     typed.addEventListener('input', () => { submit.disabled = typed.value.replace(/[\s,.]/g, '') !== String(mustType); });
-    form.append(el('label', { htmlFor: 'typed' }, `Type ${mustType} to go on`), typed);
+    form.append(el('label', { htmlFor: 'typed' }, `Type ${mustType} to confirm`), typed);
   }
   form.append(el('p', { className: 'buttons' }, el('button', { type: 'button', onclick: () => dialog.close() }, 'Cancel'), submit));
   dialog.replaceChildren(form);
@@ -43,47 +43,47 @@ export function drain(row) {
   const undo = row.state === 'draining';
   const path = `v1/clusters/${encodeURIComponent(row.cluster)}/collectors/${encodeURIComponent(row.collector)}/drain`;
   confirm({
-    title: undo ? `Let ${row.collector} take files again?` : `Drain ${row.collector}?`,
-    body: [p(undo ? 'It gets new files again.' : `It gets no new files. ${row.files === 1 ? 'The file that waits' : `The ${files(row.files)} that wait`} for it now may still go to it.`)],
-    button: undo ? 'Take files again' : 'Drain',
+    title: undo ? `Stop draining ${row.collector}?` : `Drain ${row.collector}?`,
+    body: [p(undo ? 'The collector will receive new files again.' : `The collector will receive no new files. The ${files(row.files)} already queued for it may still be delivered to it.`)],
+    button: undo ? 'Stop draining' : 'Drain',
   }, async () => {
     await change('POST', undo ? `${path}?undo` : path);
-    notify(undo ? `${row.collector} takes files again.` : `${row.collector} gets no new files.`);
+    notify(undo ? `${row.collector} receives new files again.` : `${row.collector} is draining and receives no new files.`);
   });
 }
 
 export function setMode(cluster) {
   const key = el('input', { id: 'key', value: cluster.key, autocomplete: 'off', spellcheck: false });
-  const part = el('p', { hidden: cluster.mode !== 'key' }, el('label', { htmlFor: 'key' }, 'Key: a regexp on the name, whose first group is the key'), key);
+  const part = el('p', { hidden: cluster.mode !== 'key' }, el('label', { htmlFor: 'key' }, 'Routing key pattern: a regular expression for the file name, whose first group is the routing key'), key);
   const mode = el('select', { id: 'mode', onchange: () => { part.hidden = mode.value !== 'key'; } },
-    ...[['all', 'all: each collector gets every file'], ['one', 'one: each file goes to one collector'], ['key', 'key: files of one key go to the same collector']]
+    ...[['all', 'all: each collector gets every file'], ['one', 'one: each file goes to one collector'], ['key', 'key: files with the same routing key go to the same collector']]
       .map(([value, text]) => el('option', { value, selected: value === cluster.mode }, text)));
   confirm({
     title: `Mode of ${cluster.name}`,
     body: [el('p', {}, el('label', { htmlFor: 'mode' }, 'Mode'), mode), part,
-      p(`It holds for files that are taken from then on. It touches none of the ${files(cluster.files)} that wait.`)],
-    button: 'Set the mode',
+      p(`The mode applies to new files. It does not affect the ${files(cluster.files)} already queued.`)],
+    button: 'Set mode',
   }, async () => {
     await change('PUT', `v1/clusters/${encodeURIComponent(cluster.name)}`, { mode: mode.value, key: mode.value === 'key' ? key.value : '' });
-    notify(`${cluster.name} has the mode ${mode.value}.`);
+    notify(`${cluster.name} now has the mode ${mode.value}.`);
   });
 }
 
 // move counts at every outbox first, and then moves what was counted, and nothing that came later.
 export function move(row, others) {
   const to = el('select', { id: 'to', onchange: () => recount() },
-    el('option', { value: '' }, 'whoever the rules say'),
+    el('option', { value: '' }, 'apply the routing rules again'),
     ...[`${row.cluster}@`, ...others].filter((name) => name !== row.queue).map((name) => el('option', { value: name }, name.endsWith('@') ? `any collector of ${row.cluster}` : name)));
   const status = p('Counting …');
   let counted = [];
-  const submit = confirm({ title: `Move what waits for ${row.collector || `any of ${row.cluster}`}`, body: [el('p', {}, el('label', { htmlFor: 'to' }, 'To'), to), status], button: 'Move' }, async () => {
+  const submit = confirm({ title: `Move the files queued for ${row.collector || `any collector of ${row.cluster}`}`, body: [el('p', {}, el('label', { htmlFor: 'to' }, 'To'), to), status], button: 'Move' }, async () => {
     let done = 0, left = 0;
     for (const c of counted) {
       const got = await call('v1/queues/move', { node: c.node }, { ...c.change, before: c.time });
       done += got.files;
       left += got.left || 0;
     }
-    notify(`${files(done)} moved${left ? `; ${files(left)} stay, since they are being sent, or others get them as well` : ''}.`);
+    notify(`${files(done)} moved${left ? `; ${files(left)} not moved (in flight, or also queued for other collectors)` : ''}.`);
   });
   const recount = async () => {
     const destination = to.value;
@@ -97,11 +97,11 @@ export function move(row, others) {
       if (destination !== to.value) return;
       counted = now;
       const n = now.reduce((sum, c) => sum + c.files, 0);
-      status.textContent = `${files(n)} of ${count(now.length, 'outbox', 'outboxes')}. What comes later is not touched.`;
+      status.textContent = `${files(n)} in ${count(now.length, 'outbox', 'outboxes')}. Files that arrive after this count are not affected.`;
       submit.textContent = `Move ${files(n)}`;
       submit.disabled = n === 0;
     } catch (err) {
-      if (destination === to.value) status.textContent = `It can't be done: ${err.message}`;
+      if (destination === to.value) status.textContent = `Cannot move the files: ${err.message}`;
     }
   };
   recount();
@@ -110,13 +110,13 @@ export function move(row, others) {
 // pause keeps files in their queues. what has kind, name and the nodes where that is to be; waiting is how many
 // files that holds up now.
 export function pause(target, waiting, by) {
-  const time = el('select', { id: 'for' }, ...[['1h', 'an hour'], ['4h', 'four hours'], ['24h', 'a day'], ['', 'until somebody resumes']]
+  const time = el('select', { id: 'for' }, ...[['1h', '1 hour'], ['4h', '4 hours'], ['24h', '1 day'], ['', 'until resumed']]
     .map(([value, text]) => el('option', { value }, text)));
   const why = el('input', { id: 'why', maxLength: 200, autocomplete: 'off' });
   confirm({
     title: `Pause ${target.kind} ${target.name}?`,
-    body: [p(`${files(waiting)} that wait now, and those that come, stay in the queue meanwhile. New files are still taken.`),
-      el('p', {}, el('label', { htmlFor: 'for' }, 'For'), time), el('p', {}, el('label', { htmlFor: 'why' }, 'Why'), why)],
+    body: [p(`Delivery stops, and the ${files(waiting)} now queued will wait. New files are still added to the queue.`),
+      el('p', {}, el('label', { htmlFor: 'for' }, 'Duration'), time), el('p', {}, el('label', { htmlFor: 'why' }, 'Reason'), why)],
     button: 'Pause',
   }, async () => {
     for (const node of target.nodes) await call('v1/pause', { node }, { kind: target.kind, name: target.name, for: time.value, by, why: why.value });
@@ -127,7 +127,7 @@ export function pause(target, waiting, by) {
 export async function resume(row) {
   try {
     await call('v1/resume', { node: row.node_id }, { kind: row.kind, name: row.name });
-    notify(`${row.kind} ${row.name} goes on.`);
+    notify(`${row.kind} ${row.name} is resumed.`);
   } catch (err) {
     notify(err.message, true);
   }

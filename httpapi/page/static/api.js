@@ -13,5 +13,5 @@ export async function call(path, parameters = {}, body) {
 export async function readResponse(response) {
   if (response.ok) return response.status === 204 ? null : response.json();
   const problem = await response.json().catch(() => ({}));
-  throw new Error(problem.detail || problem.title || `the node answers ${response.status}`);
+  throw new Error(problem.detail || problem.title || `the node responded with status ${response.status}`);
 }

@@ -30,7 +30,7 @@ class DeadList {
         this.filter = Object.fromEntries(new FormData(this.form));
         this.load();
       },
-    }, input('name', 'Name, or a pattern as *.json'), input('code', 'Code'), el('button', {}, 'Show'));
+    }, input('name', 'Name or pattern (*.json)'), input('code', 'Error code'), el('button', {}, 'Filter'));
     this.status = el('p', { className: 'soft', role: 'status' });
     this.body.append(this.form, this.status, this.buttons, this.rows, this.next);
   }
@@ -45,7 +45,7 @@ class DeadList {
       // for since: the buttons are about what was counted.
       this.list = after ? { ...list, total: this.list.total, time: this.list.time, filter } : { ...list, filter };
     } catch (err) {
-      this.status.textContent = `They can't be listed: ${err.message}`;
+      this.status.textContent = `Cannot list the dead letters: ${err.message}`;
       return;
     }
     this.selected.clear();
@@ -54,12 +54,12 @@ class DeadList {
 
   draw() {
     const { dead, total = 0, time, next } = this.list;
-    this.status.textContent = total ? `${files(total)} at ${timestamp(time)}, the oldest first.` : `None at ${timestamp(time)}.`;
+    this.status.textContent = total ? `${files(total)} as of ${timestamp(time)}, oldest first.` : `No matching files as of ${timestamp(time)}.`;
     this.next.hidden = !next;
     this.rows.replaceChildren(...dead.map((d) => el('li', {},
-      el('input', { type: 'checkbox', 'aria-label': `Pick ${d.name}`, onchange: (event) => this.select(d.id, event.target.checked) }),
+      el('input', { type: 'checkbox', 'aria-label': `Select ${d.name}`, onchange: (event) => this.select(d.id, event.target.checked) }),
       el('div', {}, el('b', {}, d.name), ` ${size(d.size)}, ${timestamp(d.at)}`,
-        el('span', { className: 'soft' }, `${d.code}: ${d.reason}${d.attempts ? ` (${count(d.attempts, 'try', 'tries')})` : ''}`)))));
+        el('span', { className: 'soft' }, `${d.code}: ${d.reason}${d.attempts ? ` (${count(d.attempts, 'attempt', 'attempts')})` : ''}`)))));
     this.drawButtons();
   }
 
@@ -79,11 +79,11 @@ class DeadList {
       el('button', {
         type: 'button', className: 'danger',
         onclick: () => confirm({
-          title: `Remove ${files(n)} for good?`, danger: true, mustType: n, button: `Remove ${files(n)}`,
-          body: [el('p', {}, 'Nobody gets them then, and nothing brings them back.')],
+          title: `Permanently remove ${files(n)}?`, danger: true, mustType: n, button: `Remove ${files(n)}`,
+          body: [el('p', {}, 'The files will be deleted and never delivered. This cannot be undone.')],
         }, () => this.change('remove', selection)),
       }, `Remove ${files(n)} …`),
-      el('span', { className: 'soft' }, selected.length ? 'that are selected' : 'that match, on all pages'),
+      el('span', { className: 'soft' }, selected.length ? 'applies to the selected files' : 'applies to all matching files, on all pages'),
     ] : []));
   }
 
@@ -91,7 +91,7 @@ class DeadList {
     const done = await call(`v1/dead/${action}`, { node: this.node }, selection);
     const firstError = Object.values(done.errors || {})[0];
     const failed = done.failed ? ` ${number(done.failed)} failed: ${firstError}` : '';
-    notify(`${files(done.files)} ${action === 'retry' ? 'put back on the way' : 'removed'}.${failed}`, Boolean(done.failed));
+    notify(`${files(done.files)} ${action === 'retry' ? 'requeued' : 'removed'}.${failed}`, Boolean(done.failed));
     await this.load();
     document.dispatchEvent(new Event('changed'));
   }

@@ -49,8 +49,8 @@ export function pager(list, show) {
   if (list.total <= list.rows.length) return bar;
   const to = list.from + list.rows.length;
   bar.append(
-    el('button', { type: 'button', disabled: list.from === 0, onclick: () => show(Math.max(0, list.from - 100)) }, 'Back'),
-    el('span', {}, `${number(list.from + 1)} to ${number(to)} of ${number(list.total)}, the worst first`),
+    el('button', { type: 'button', disabled: list.from === 0, onclick: () => show(Math.max(0, list.from - 100)) }, 'Previous'),
+    el('span', {}, `${number(list.from + 1)} to ${number(to)} of ${number(list.total)}, worst first`),
     el('button', { type: 'button', disabled: to >= list.total, onclick: () => show(to) }, 'Next'),
   );
   return bar;
@@ -58,7 +58,7 @@ export function pager(list, show) {
 
 // badge is a state in a word and a colour.
 export function badge(status) {
-  return el('span', { className: `badge ${status}` }, { unknown: 'not asked' }[status] || status);
+  return el('span', { className: `badge ${status}` }, status);
 }
 
 // notify tells what became of a change.

@@ -24,8 +24,8 @@ async function refresh() {
     draw();
     $('banner').hidden = true;
   } catch (err) {
-    const age = loadedAt ? `What you see is ${duration((Date.now() - loadedAt) / 1000)} old. ` : '';
-    $('banner').textContent = `${age}The node does not tell how the network is: ${err.message}`;
+    const age = loadedAt ? `The data on this page is ${duration((Date.now() - loadedAt) / 1000)} old. ` : '';
+    $('banner').textContent = `${age}Cannot load the network status: ${err.message}`;
     $('banner').hidden = Boolean(loadedAt) && Date.now() - loadedAt < STALE_MS;
   }
   loading = false;
@@ -33,17 +33,17 @@ async function refresh() {
 }
 
 function draw() {
-  setText($('source'), `as ${view.node} sees it at ${timestamp(view.time)}`);
+  setText($('source'), `reported by ${view.node} at ${timestamp(view.time)}`);
   document.title = `${view.summary.stuck ? `(${view.summary.stuck}) ` : ''}Bucket-Relay, ${view.node}`;
-  setText($('read-only'), view.operate ? '' : 'You may look. To change something, sign in with a token made with the right admin.');
+  setText($('read-only'), view.operate ? '' : 'Read-only. To make changes, sign in with a token that has the scope admin.');
   drawSummary(view.summary);
   syncList($('clusters-list'), view.clusters.rows, (c) => c.name, makeCluster, updateCluster);
   syncList($('nodes-list'), view.nodes.rows, (n) => n.id, makeNode, updateNode);
   $('pauses').hidden = view.pauses.total === 0;
   syncList($('pauses-list'), view.pauses.rows, (p) => `${p.node_id} ${p.kind} ${p.name}`, makePause, updatePause);
   showDead($('dead-list'), view.dead, view.operate);
-  drawEmptyText('clusters', 'No cluster yet: one comes with its first collector.');
-  drawEmptyText('dead', 'None: no file was set aside.');
+  drawEmptyText('clusters', 'No clusters yet. A cluster is created when its first collector registers.');
+  drawEmptyText('dead', 'No dead letters.');
   for (const part of Object.keys(from)) drawPager(part);
 }
 
@@ -68,14 +68,14 @@ function drawSummary(f) {
   const low = disk && (disk.free_bytes < 0.1 * disk.size_bytes || disk.free_bytes < (disk.reserve_bytes || 0));
   const paused = view.pauses.total;
   const items = [
-    ['nodes', 'Health', f.stuck ? `${number(f.stuck)} stuck` : f.waiting ? `${number(f.waiting)} waiting` : 'all well', f.stuck ? 'bad' : f.waiting ? 'warn' : 'good',
+    ['nodes', 'Health', f.stuck ? `${number(f.stuck)} stuck` : f.waiting ? `${number(f.waiting)} waiting` : 'healthy', f.stuck ? 'bad' : f.waiting ? 'warn' : 'good',
       f.stuck || f.waiting ? `of ${count(f.nodes, 'node', 'nodes')}` : ''],
-    ['clusters', 'Oldest file waits', f.oldest ? duration(f.oldest.oldest_s) : 'none', f.oldest && f.oldest.status !== 'ok' ? 'warn' : 'good',
-      f.oldest ? `for ${f.oldest.collector || f.oldest.cluster}, of ${number(f.files)}` : ''],
+    ['clusters', 'Oldest queued file', f.oldest ? duration(f.oldest.oldest_s) : 'none', f.oldest && f.oldest.status !== 'ok' ? 'warn' : 'good',
+      f.oldest ? `for ${f.oldest.collector || f.oldest.cluster}; ${files(f.files)} queued` : ''],
     ['dead', 'Dead letters', number(f.dead), f.dead ? 'bad' : 'good', ''],
-    ['nodes', 'Nodes up', `${f.up} of ${f.nodes}`, f.no_leader ? 'bad' : f.up < f.nodes ? 'warn' : 'good', f.no_leader ? 'no leader: files flow, changes wait' : f.leader && `${f.leader} leads`],
-    [paused ? 'pauses' : 'nodes', 'Disks and pauses', disk ? `${size(disk.free_bytes)} free` : 'not known', low || paused ? 'warn' : 'good',
-      `${disk ? `on ${f.disk.name}, the fullest; ` : ''}${paused ? `${number(paused)} paused` : 'nothing paused'}`],
+    ['nodes', 'Nodes up', `${f.up} of ${f.nodes}`, f.no_leader ? 'bad' : f.up < f.nodes ? 'warn' : 'good', f.no_leader ? 'no leader: delivery continues, but the table cannot change' : f.leader && `leader: ${f.leader}`],
+    [paused ? 'pauses' : 'nodes', 'Disks and pauses', disk ? `${size(disk.free_bytes)} free` : 'unknown', low || paused ? 'warn' : 'good',
+      `${disk ? `fullest disk, on ${f.disk.name}; ` : ''}${paused ? `${number(paused)} paused` : 'nothing paused'}`],
   ];
   syncList($('summary'), items, (item) => item[1], ([to, title]) => el('a', { href: `#${to}` }, el('span', {}, title), el('b'), el('small')), (e, [, , text, level, detail]) => {
     e.className = level;
@@ -89,11 +89,11 @@ function makePause(row) {
 }
 
 function updatePause(e, p) {
-  setText(e.firstChild, `${p.kind} ${p.name} on ${p.node}, ${p.until ? `until ${timestamp(p.until)}` : 'until somebody resumes'}${p.by ? `, by ${p.by}` : ''}${p.why ? `: ${p.why}` : ''}`);
+  setText(e.firstChild, `${p.kind} ${p.name} on ${p.node}, ${p.until ? `until ${timestamp(p.until)}` : 'until resumed'}${p.by ? `, by ${p.by}` : ''}${p.why ? `: ${p.why}` : ''}`);
   e.lastChild.hidden = !view.operate;
 }
 
-const pausedBy = () => `the page of ${view.node}`;
+const pausedBy = () => `the web page on ${view.node}`;
 
 // expandable is a row that opens: fill gets its body whenever that is to be drawn.
 function expandable(fill) {
@@ -118,7 +118,7 @@ function makeCluster() {
     const { name } = e.item;
     const mode = body.firstChild;
     if (view.operate && !view.static && e.item.mode && !mode.firstChild) {
-      mode.append(el('button', { type: 'button', onclick: () => setMode(e.item) }, 'Set the mode …'));
+      mode.append(el('button', { type: 'button', onclick: () => setMode(e.item) }, 'Set mode …'));
     }
     await fill(e, body, { cluster: name }, (q) => q.queue, makeQueue, (row, q) => updateQueue(row, q, e));
   });
@@ -126,8 +126,8 @@ function makeCluster() {
 
 function updateCluster(e, c) {
   e.item = c;
-  const alive = c.alive < c.collectors ? `${c.alive} of ${count(c.collectors, 'collector', 'collectors')} in sight` : count(c.collectors, 'collector', 'collectors');
-  drawSummaryLine(e, c.status, [c.name, c.mode ? `mode ${c.mode}` : 'not in the table', alive, c.files ? `${files(c.files)} waiting, the oldest for ${duration(c.oldest_s)}` : 'nothing waits'], c.reason);
+  const alive = c.alive < c.collectors ? `${c.alive} of ${count(c.collectors, 'collector', 'collectors')} reachable` : count(c.collectors, 'collector', 'collectors');
+  drawSummaryLine(e, c.status, [c.name, c.mode ? `mode ${c.mode}` : 'not in the table', alive, c.files ? `${files(c.files)} queued, oldest ${duration(c.oldest_s)}` : 'no files queued'], c.reason);
   e.fill();
 }
 
@@ -151,11 +151,11 @@ const makeQueue = () => el('div', { className: 'row' }, el('div', { className: '
 
 function updateQueue(e, q, cluster) {
   e.item = q;
-  const where = q.node ? `on ${q.node}` : q.collector ? 'gone from the table' : '';
-  const state = [q.state === 'draining' && 'draining', q.state && !q.alive && 'not in sight'].filter(Boolean).join(', ');
-  drawRow(e.firstChild, q, [q.collector || 'any collector', where, state, q.files ? `${files(q.files)}, the oldest for ${duration(q.oldest_s)}` : 'nothing waits']);
+  const where = q.node ? `on ${q.node}` : q.collector ? 'no longer in the table' : '';
+  const state = [q.state === 'draining' && 'draining', q.state && !q.alive && 'unreachable'].filter(Boolean).join(', ');
+  drawRow(e.firstChild, q, [q.collector || 'any collector', where, state, q.files ? `${files(q.files)}, oldest ${duration(q.oldest_s)}` : 'no files queued']);
   const labels = [];
-  if (view.operate && q.state && !view.static) labels.push(q.state === 'draining' ? 'Take files again …' : 'Drain …');
+  if (view.operate && q.state && !view.static) labels.push(q.state === 'draining' ? 'Stop draining …' : 'Drain …');
   if (view.operate && q.nodes.length) labels.push('Pause …');
   if (view.operate && q.files) labels.push('Move …');
   const buttons = e.lastChild;
@@ -198,16 +198,16 @@ function makeNode() {
 }
 
 function spoolParts(s) {
-  const state = s.kind === 'inbox' ? 'not read yet' : 'waiting';
-  return [`${s.kind} ${s.name}`, s.files ? `${files(s.files)} ${state}${s.oldest_s >= 1 ? `, the oldest for ${duration(s.oldest_s)}` : ''}` : '',
-    s.dead ? `${files(s.dead)} set aside` : '', s.last_file ? `last file at ${timestamp(s.last_file)}` : ''];
+  const state = s.kind === 'inbox' ? 'unread' : 'queued';
+  return [`${s.kind} ${s.name}`, s.files ? `${files(s.files)} ${state}${s.oldest_s >= 1 ? `, oldest ${duration(s.oldest_s)}` : ''}` : '',
+    s.dead ? count(s.dead, 'dead letter', 'dead letters') : '', s.last_file ? `last file at ${timestamp(s.last_file)}` : ''];
 }
 
 function updateNode(e, n) {
   e.item = n;
   const disk = n.disk ? `${size(n.disk.free_bytes)} of ${size(n.disk.size_bytes)} free` : '';
-  const reason = [n.reason, n.remedy].filter(Boolean).join('. To do: ');
-  drawSummaryLine(e, n.status, [n.name, n.role, n.version, n.files ? `${files(n.files)} waiting` : '', disk], reason);
+  const reason = [n.reason, n.remedy].filter(Boolean).join('. Remedy: ');
+  drawSummaryLine(e, n.status, [n.name, n.role, n.version, n.files ? `${files(n.files)} queued` : '', disk], reason);
   e.fill();
 }
 

@@ -7,17 +7,17 @@ import { count, timestamp } from './format.js';
 const box = document.querySelector('#trace');
 
 const stepTexts = {
-  taken: (s) => `was taken from outbox ${s.spool}`,
+  taken: (s) => `was picked up from outbox ${s.spool}`,
   delivered: (s) => `was delivered to ${recipient(s)}${onPeer(s)}`,
   received: (s) => `was published in the inbox of ${recipient(s)}`,
-  moved: (s) => `went from queue ${s.queue} to ${s.to}`,
-  'set-aside': () => 'was set aside',
-  retried: () => 'was put back on its way',
+  moved: (s) => `was moved from queue ${s.queue} to ${s.to}`,
+  'set-aside': () => 'became a dead letter',
+  retried: () => 'was requeued',
   removed: () => 'was removed',
-  vanished: (s) => `was gone from queue ${s.queue}, and nobody knows why`,
-  waiting: (s) => `waits in outbox ${s.spool} for ${recipient(s)}`,
-  'not-taken': (s) => `lies in outbox ${s.spool} and is not taken`,
-  unread: (s) => `is in the inbox of ${recipient(s)}: nobody has taken it yet`,
+  vanished: (s) => `disappeared from queue ${s.queue} for an unknown reason`,
+  waiting: (s) => `is queued in outbox ${s.spool} for ${recipient(s)}`,
+  'not-taken': (s) => `is in outbox ${s.spool} and has not been picked up`,
+  unread: (s) => `is in the inbox of ${recipient(s)} and has not been consumed yet`,
   tried: (s) => `was taken from the inbox of ${recipient(s)} by bucket-relay each`,
 };
 
@@ -32,17 +32,17 @@ export async function find(name) {
   const title = document.querySelector('#trace-title');
   const steps = document.querySelector('#steps'), notes = document.querySelector('#trace-nodes');
   box.hidden = false;
-  title.textContent = `Looking for ${name} …`;
+  title.textContent = `Searching for ${name} …`;
   steps.replaceChildren();
   notes.replaceChildren();
   let found;
   try {
     found = await call('v1/trace', { name });
   } catch (err) {
-    title.textContent = `${name} can't be looked for: ${err.message}`;
+    title.textContent = `Cannot search for ${name}: ${err.message}`;
     return;
   }
-  title.textContent = found.steps.length ? name : `No node knows ${name}`;
+  title.textContent = found.steps.length ? name : `No node has a record of ${name}`;
   steps.replaceChildren(...found.steps.map((s) => stepLine(s, name)));
   notes.replaceChildren(...found.nodes.map((n) => nodeNote(n, found.steps.length)).filter(Boolean).map((text) => el('li', {}, text)));
   box.focus();
@@ -59,10 +59,10 @@ function stepLine(s, name) {
 
 // nodeNote say what a node could not tell; where nothing was found, how far back it remembers.
 function nodeNote(n, hasSteps) {
-  if (n.error) return `${n.name} was not asked, or not in full: ${n.error}`;
-  const missed = n.missed ? ` It has missed ${files(n.missed)}.` : '';
-  if (hasSteps) return missed && n.name + missed;
-  return n.since ? `${n.name} remembers what happened since ${timestamp(n.since)}.${missed}` : `${n.name} remembers nothing.`;
+  if (n.error) return `The results from ${n.name} are missing or incomplete: ${n.error}`;
+  const missed = n.missed ? `${n.name} could not record ${count(n.missed, 'event', 'events')}.` : '';
+  if (hasSteps) return missed;
+  return n.since ? `The history of ${n.name} begins at ${timestamp(n.since)}. ${missed}` : `The history of ${n.name} is empty.`;
 }
 
 document.querySelector('#search').addEventListener('submit', (event) => {
@@ -78,9 +78,9 @@ document.querySelector('#last-show').addEventListener('click', async (event) => 
   const list = document.querySelector('#last-steps');
   try {
     const { steps } = await call('v1/trace', { latest: true });
-    list.replaceChildren(...(steps.length ? steps.reverse().map((s) => stepLine(s)) : [el('li', {}, 'No node remembers any.')]));
-    event.target.textContent = 'Show again';
+    list.replaceChildren(...(steps.length ? steps.reverse().map((s) => stepLine(s)) : [el('li', {}, 'No node has recorded any files.')]));
+    event.target.textContent = 'Refresh';
   } catch (err) {
-    list.replaceChildren(el('li', {}, `They can't be shown: ${err.message}`));
+    list.replaceChildren(el('li', {}, `Cannot load the recent files: ${err.message}`));
   }
 });
