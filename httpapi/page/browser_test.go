@@ -11,11 +11,12 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/pagetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 const nodesDrawn = `document.querySelectorAll('#nodes-list details').length === 10`
 
-// press presses the button that begins with a text.
+// press clicks the first enabled button below the selector within whose label starts with text.
 func press(b *pagetest.Browser, within, text string) {
 	find := `[...document.querySelectorAll('` + within + ` button')].find((b) => b.textContent.startsWith('` + text + `') && !b.disabled)`
 	b.Want("the button "+text, find)
@@ -24,41 +25,36 @@ func press(b *pagetest.Browser, within, text string) {
 
 func wantChange(t *testing.T, s *fakeNetwork, change string) {
 	t.Helper()
-	pagetest.WaitFor(t, 10*time.Second, func() string {
-		if !s.hasChange(change) {
-			return "not done: " + change
-		}
-		return ""
-	})
+	nodetest.Within(t, 10*time.Second, "the change "+change, func() (bool, string) { return s.hasChange(change), "not requested" })
 }
 
-// A bookmark may have the token in it.
+// A bookmarked URL may contain the token.
 func TestPageWithTokenInURL(t *testing.T) {
 	b, s := pagetest.Open(t), newFakeNetwork()
 	b.Visit(strings.Replace(s.serve(t, nil), "://", "://x:token@", 1), 1280, 800)
 	b.Want("the nodes", nodesDrawn)
 }
 
-// Ten nodes with a hundred collectors, as an operator sees them who has to act.
+// An operator inspects and changes a network of ten nodes and a hundred collectors.
 func TestPageShowsAndChangesNetwork(t *testing.T) {
 	b, s := pagetest.Open(t), newFakeNetwork()
 	addr := s.serve(t, nil)
 	b.Scheme("light", "reduce")
 	b.Visit(addr, 1280, 800)
 	b.Want("the nodes", nodesDrawn)
-	b.Want("what is stuck first", `/images/.test(document.querySelector('#clusters-list details').textContent) && document.querySelectorAll('#clusters-list details[open]').length === 0`)
-	b.Want("the first line", `/1 stuck.*3 min.*250.*10 of 10.*leader: n1/s.test(document.querySelector('#summary').textContent)`)
+	b.Want("the stuck cluster is first", `/images/.test(document.querySelector('#clusters-list details').textContent) && document.querySelectorAll('#clusters-list details[open]').length === 0`)
+	b.Want("the summary", `/1 stuck.*3 min.*250.*10 of 10.*leader: n1/s.test(document.querySelector('#summary').textContent)`)
 	b.Shot("network-light")
 
 	b.Run(pagetest.Eval(`document.querySelector('#clusters-list summary').click()`))
-	b.Want("its queues", `document.querySelectorAll('#clusters-list .row').length === 20`)
-	b.Want("the worst first", `/images_04.*243 files/s.test(document.querySelector('#clusters-list .row').textContent)`)
+	b.Want("the cluster's queues", `document.querySelectorAll('#clusters-list .row').length === 20`)
+	b.Want("the worst queue is first", `/images_04.*243 files/s.test(document.querySelector('#clusters-list .row').textContent)`)
 	b.Shot("network-queues-light")
 	press(b, "#clusters-list .row", "Move")
 	press(b, "#dialog", "Move 200 files")
 	wantChange(t, s, "move images@images_04 to ")
 	press(b, "#clusters-list .row", "Drain")
-	b.Want("what it touches", `/The 243 files already queued/.test(document.querySelector('#dialog').textContent)`)
+	b.Want("the number of affected files", `/The 243 files already queued/.test(document.querySelector('#dialog').textContent)`)
 	press(b, "#dialog", "Drain")
 	wantChange(t, s, "drain images images_04 true")
 	press(b, "#clusters-list .row", "Pause")
@@ -74,16 +70,16 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 	wantChange(t, s, "mode images all")
 
 	b.Run(pagetest.Eval(`document.querySelector('#name').value = 'picture.jpg'; document.querySelector('#search button').click()`))
-	b.Want("where the file is", `/is queued in outbox camera for images_04: its node is unreachable/.test(document.querySelector('#steps .now').textContent)`)
-	b.Want("who did not answer", `/results from n7 are missing/.test(document.querySelector('#trace-nodes').textContent)`)
+	b.Want("the file's location", `/is queued in outbox camera for images_04: its node is unreachable/.test(document.querySelector('#steps .now').textContent)`)
+	b.Want("the node that did not respond", `/results from n7 are missing/.test(document.querySelector('#trace-nodes').textContent)`)
 	press(b, "#last", "Show")
-	b.Want("the last files", `/some.jpg was picked up from outbox camera/.test(document.querySelector('#last-steps').textContent)`)
+	b.Want("the recent files", `/some.jpg was picked up from outbox camera/.test(document.querySelector('#last-steps').textContent)`)
 	b.Scheme("dark", "reduce")
 	b.Shot("network-found-dark")
 	b.WantClean(addr)
 }
 
-// Dead letters are changed by the filter that lists them, and many are removed only by who types the number.
+// A change uses the filter of the displayed list. To remove many files, the user must type their number.
 func TestPageChangesDeadLetters(t *testing.T) {
 	b, s := pagetest.Open(t), newFakeNetwork()
 	addr := s.serve(t, nil)
@@ -91,33 +87,33 @@ func TestPageChangesDeadLetters(t *testing.T) {
 	b.Visit(addr, 1280, 800)
 	b.Want("the nodes", nodesDrawn)
 	b.Run(pagetest.Eval(`document.querySelector('#dead-list summary').click()`))
-	b.Want("a page of them", `document.querySelectorAll('.letters li').length === 100`)
+	b.Want("one page of dead letters", `document.querySelectorAll('.letters li').length === 100`)
 	b.Run(pagetest.Eval(`document.querySelector('.letters input').click()`))
 	press(b, "#dead-list", "Retry 1 file")
 	wantChange(t, s, "retry 1")
 	b.Run(pagetest.Eval(`document.querySelector('.filter input').value = 'picture-00*'; document.querySelector('.filter button').click()`))
-	b.Want("those that match", `document.querySelectorAll('.letters li').length === 9`)
-	s.mu.Lock() // the list of all takes its time, and the buttons are still about those nine
+	b.Want("the matching dead letters", `document.querySelectorAll('.letters li').length === 9`)
+	s.mu.Lock() // while the unfiltered list is loading, the buttons must still apply to the nine files
 	b.Run(pagetest.Eval(`document.querySelector('.filter input').value = ''; document.querySelector('.filter button').click()`))
 	b.Run(pagetest.Eval(`document.querySelector('.letters input').click(); document.querySelector('.letters input').click()`))
 	press(b, "#dead-list", "Retry 9 files")
 	s.mu.Unlock()
 	wantChange(t, s, "retry 9")
 	b.Run(pagetest.Eval(`document.querySelector('.filter input').value = 'picture-00*'; document.querySelector('.filter button').click()`))
-	b.Want("none of them left", `/^No matching files/.test(document.querySelector('#dead-list [role=status]').textContent)`)
+	b.Want("an empty list", `/^No matching files/.test(document.querySelector('#dead-list [role=status]').textContent)`)
 	b.Run(pagetest.Eval(`document.querySelector('.filter input').value = ''; document.querySelector('.filter button').click()`))
 	b.Want("a button with the number", `/Remove 240 files/.test(document.querySelector('#dead-list .danger').textContent)`)
-	s.mu.Lock() // one more that nobody has seen
+	s.mu.Lock() // add a dead letter that the page has not listed
 	late := s.dead[0]
 	late.ID, late.At = "d999", time.Now().Add(time.Hour)
 	s.dead = append(s.dead, late)
 	s.mu.Unlock()
 	press(b, "#dead-list", "Remove 240 files")
-	b.Want("a button that waits for the number", `document.querySelector('#dialog .danger').disabled`)
+	b.Want("a button that is disabled until the number is typed", `document.querySelector('#dialog .danger').disabled`)
 	b.Shot("network-remove-light")
 	b.Run(chromedp.SendKeys("#typed", "240"+kb.Enter))
 	wantChange(t, s, "remove 240")
-	b.Want("the one that came later", `/^1 file as of/.test(document.querySelector('#dead-list [role=status]').textContent)`)
+	b.Want("the dead letter that was added later", `/^1 file as of/.test(document.querySelector('#dead-list [role=status]').textContent)`)
 	b.WantClean(addr)
 }
 
@@ -128,21 +124,21 @@ func TestPageOnAPhoneByKeyboard(t *testing.T) {
 	b.Visit(addr, 360, 800)
 	b.Want("the nodes", nodesDrawn)
 	b.Run(pagetest.Eval(`document.querySelector('#clusters-list summary').focus()`), chromedp.KeyEvent(kb.Enter))
-	b.Want("its queues", `document.querySelectorAll('#clusters-list .row').length === 20`)
-	b.Want("nothing beside the screen", `document.documentElement.scrollWidth <= 360`)
+	b.Want("the cluster's queues", `document.querySelectorAll('#clusters-list .row').length === 20`)
+	b.Want("no horizontal overflow", `document.documentElement.scrollWidth <= 360`)
 	b.Shot("network-phone-dark")
 	b.Run(chromedp.KeyEvent(kb.Tab), chromedp.KeyEvent(kb.Tab))
 	b.Want("the first button of a queue", `/^Drain/.test(document.activeElement.textContent)`)
 	b.Run(chromedp.KeyEvent(kb.Enter))
 	b.Want("the dialog", `document.querySelector('#dialog').open && document.querySelector('#dialog').contains(document.activeElement)`)
-	b.Want("nothing beside the screen", `document.documentElement.scrollWidth <= 360`)
+	b.Want("no horizontal overflow", `document.documentElement.scrollWidth <= 360`)
 	b.Shot("network-phone-dialog-dark")
 	b.Run(chromedp.KeyEvent(kb.Escape))
-	b.Want("the hand where it was", `!document.querySelector('#dialog').open && /^Drain/.test(document.activeElement.textContent)`)
+	b.Want("the focus returns to the button", `!document.querySelector('#dialog').open && /^Drain/.test(document.activeElement.textContent)`)
 	b.WantClean(addr)
 }
 
-// Whoever may only read is told so, and offered nothing else.
+// A viewer with only the read right sees a notice and no buttons for changes.
 func TestPageWithReadOnlyToken(t *testing.T) {
 	b, s := pagetest.Open(t), newFakeNetwork()
 	addr := s.serve(t, func(_ *http.Request, right httpapi.Right, _ string) error {
@@ -154,13 +150,13 @@ func TestPageWithReadOnlyToken(t *testing.T) {
 	b.Visit(addr, 1280, 800)
 	b.Want("the nodes", nodesDrawn)
 	b.Run(pagetest.Eval(`document.querySelectorAll('#clusters-list summary, #dead-list summary').forEach((s) => s.click())`))
-	b.Want("the queues and letters", `document.querySelectorAll('.row').length === 100 && document.querySelectorAll('.letters li').length === 100`)
-	b.Want("why", `/Read-only/.test(document.querySelector('#read-only').textContent)`)
+	b.Want("the queues and dead letters", `document.querySelectorAll('.row').length === 100 && document.querySelectorAll('.letters li').length === 100`)
+	b.Want("the read-only notice", `/Read-only/.test(document.querySelector('#read-only').textContent)`)
 	b.Want("no button that changes anything", `![...document.querySelectorAll('button')].some((b) => b.checkVisibility() && /Drain|Move|Retry|Remove|mode/.test(b.textContent))`)
 	b.WantClean(addr)
 }
 
-// Names are text, whatever they look like.
+// Names are shown as text, even if they look like HTML.
 func TestHostileNamesOnThePage(t *testing.T) {
 	name := `<img src=x onerror="console.error('ran')"><b>n1</b>`
 	b, s := pagetest.Open(t), newFakeNetwork(name, `"];--`, "constructor", "__proto__")
@@ -173,6 +169,6 @@ func TestHostileNamesOnThePage(t *testing.T) {
 	b.Want("the file as text", `document.querySelector('.letters').textContent.includes('<b>n1</b>')`)
 	b.Run(pagetest.Eval(`document.querySelector('#name').value = '<img src=x>'; document.querySelector('#search button').click()`))
 	b.Want("the search as text", `document.querySelector('#trace-title').textContent === '<img src=x>'`)
-	b.Want("no element of a name", `!document.querySelector('img')`)
+	b.Want("no element was created from a name", `!document.querySelector('img')`)
 	b.WantClean(addr)
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// fakeNetwork is the page of a make-believe network of ten nodes and a hundred collectors. One node answers for all
-// of them, and does what it is told to.
+// fakeNetwork simulates ten nodes with a hundred collectors. One node serves the requests for all of them
+// and records the changes.
 type fakeNetwork struct {
-	httpapi.Node // nil: what the page does not ask
+	httpapi.Node // nil; the page does not call the other methods
 	httpapi.Network
 
 	mu      sync.Mutex
@@ -27,7 +27,7 @@ type fakeNetwork struct {
 	changes []string // the changes that the page requested
 }
 
-// newFakeNetwork has the first nodes called so.
+// newFakeNetwork returns a network whose first nodes have the given names.
 func newFakeNetwork(names ...string) *fakeNetwork {
 	s := &fakeNetwork{table: httpapi.Clusters{Clusters: map[string]httpapi.Cluster{}}}
 	for i := range 10 {
@@ -99,7 +99,7 @@ func (s *fakeNetwork) At(context.Context, string, bool) (*httpapi.Client, error)
 func (s *fakeNetwork) SpoolsOfAll(context.Context) []httpapi.NodeSpools          { return nil }
 func (s *fakeNetwork) Trace(_ context.Context, name string, _ bool) httpapi.Trace {
 	out := httpapi.Trace{Nodes: []httpapi.TracedNode{{Name: "n1"}, {Name: "n7", Error: "timeout"}}}
-	if name == "" { // the last of all
+	if name == "" { // a request for the latest events
 		name = "some.jpg"
 	}
 	if name != "nowhere" {
@@ -200,7 +200,7 @@ func (s *fakeNetwork) hasChange(change string) bool {
 	return slices.Contains(s.changes, change)
 }
 
-// serve is the whole admin API of the node that tells of them all.
+// serve starts the admin API with the page and returns its URL.
 func (s *fakeNetwork) serve(t *testing.T, authorize httpapi.Authorize) string {
 	t.Helper()
 	srv := httptest.NewServer(httpapi.NewAdmin(httpapi.AdminConfig{Node: s, Network: s, Overview: s, Page: New(s, authorize), Authorize: authorize}))

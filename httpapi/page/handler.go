@@ -109,7 +109,7 @@ func (h *handler) serveJSON(w http.ResponseWriter, r *http.Request, extract func
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(extract(s)) // the peer may be gone
+	_ = json.NewEncoder(w).Encode(extract(s)) // the client may have disconnected
 }
 
 // currentSurvey returns the cached survey, or makes a new one if that is older than cacheTime.

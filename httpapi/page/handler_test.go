@@ -45,8 +45,8 @@ func TestEachFileIsServedWithThePolicy(t *testing.T) {
 	}
 }
 
-// The policy allows no inline script or style, and nothing makes text into elements. A browser would refuse, or
-// worse, not.
+// The policy forbids inline scripts and styles, so the assets must not use them. The scripts must not
+// parse text as HTML either.
 func TestAssetsHaveNoInlineCode(t *testing.T) {
 	t.Parallel()
 	if strings.Contains(policy, "unsafe") || strings.Contains(policy, "*") {
@@ -55,7 +55,7 @@ func TestAssetsHaveNoInlineCode(t *testing.T) {
 	bad := regexp.MustCompile(`<style|style=|\son[a-z]+="|<script>|javascript:|innerHTML|outerHTML|insertAdjacentHTML|document\.write|https?://[^w]|//cdn`)
 	names, err := fs.Glob(static, "static/*")
 	if err != nil || len(names) != len(contentTypes) {
-		t.Fatalf("files %v (%v), want those that are served", names, err)
+		t.Fatalf("files %v (%v), want the files in contentTypes", names, err)
 	}
 	for _, name := range names {
 		raw, err := static.ReadFile(name)
@@ -68,7 +68,8 @@ func TestAssetsHaveNoInlineCode(t *testing.T) {
 	}
 }
 
-// However many look at however large a network, the nodes are asked once in two seconds, and 100 rows are sent.
+// Regardless of the number of viewers and collectors, the nodes are queried once in two seconds and a
+// response has at most 100 rows.
 func TestSurveysAndRowsAreLimited(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, testSurveysAndRowsAreLimited)
@@ -88,11 +89,11 @@ func testSurveysAndRowsAreLimited(t *testing.T) {
 		get(t, h, "/page/rows.json?cluster=archive&from=99999", &rows)
 	}
 	if s.surveys != 1 {
-		t.Errorf("the nodes were asked %d times", s.surveys)
+		t.Errorf("got %d surveys, want 1", s.surveys)
 	}
 	<-time.After(cacheTime)
 	if get(t, h, "/page/network.json", nil); s.surveys != 2 {
-		t.Errorf("after two seconds they were asked %d times in all", s.surveys)
+		t.Errorf("got %d surveys after the cache expired, want 2", s.surveys)
 	}
 	if v.Clusters.From != 300 || len(v.Clusters.Rows) != 3 || v.Clusters.Total != 303 {
 		t.Errorf("clusters from %d: %d of %d", v.Clusters.From, len(v.Clusters.Rows), v.Clusters.Total)
@@ -102,7 +103,8 @@ func testSurveysAndRowsAreLimited(t *testing.T) {
 	}
 }
 
-// A node that nobody can ask is no fault; one that does not answer is the first that is seen.
+// A node that does not respond is listed first. A node that cannot be queried is listed last and is not
+// counted as stuck.
 func TestUnreachableNodes(t *testing.T) {
 	t.Parallel()
 	s := newFakeNetwork()

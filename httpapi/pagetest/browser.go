@@ -1,9 +1,7 @@
-// Package pagetest opens a page in a headless browser, for tests of what a visitor
-// sees.
+// Package pagetest drives a headless browser for tests of web pages.
 //
-// Browser is the one type. Where there is no Chromium the test that asks for one is
-// skipped and says so. The environment variable BUCKET_DEMO_SHOTS names a directory
-// that keeps screenshots.
+// [Open] starts a [Browser], or skips the test if Chromium is not installed. If the environment
+// variable BUCKET_DEMO_SHOTS names a directory, screenshots are saved there.
 package pagetest
 
 import (
@@ -25,49 +23,52 @@ import (
 	"github.com/chromedp/cdproto/network"
 	cdp "github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// browserTime bounds a whole test in the browser.
-const browserTime = 90 * time.Second
+// testTimeout limits the lifetime of a browser.
+const testTimeout = 90 * time.Second
 
-// shotsEnv names a directory where screenshots are kept, for people to look at.
+// shotsEnv is the environment variable that names the directory for screenshots.
 const shotsEnv = "BUCKET_DEMO_SHOTS"
 
-// Browser is a headless browser with one page. It notes what a visitor's console
-// would show and whom the page asks for something.
+// Browser is a headless browser with one page. It records the page's console output and the URLs
+// that the page requests.
 type Browser struct {
 	t   *testing.T
 	ctx context.Context
 
 	mu       sync.Mutex
 	console  []string // errors, warnings, exceptions
-	requests []string // addresses
+	requests []string // URLs
 }
 
-// Open starts a browser, or skips the test where there is none.
+// Open starts a browser, which ends with the test. It skips the test with -short or if no browser is
+// installed.
 func Open(t *testing.T) *Browser {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("short: a browser takes its time")
+		t.Skip("browser tests do not run with -short")
 	}
 	path := findBrowser()
 	if path == "" {
 		t.Skip("no browser: none of chromium, chromium-browser, google-chrome is in PATH")
 	}
 	profile := filepath.Join(t.TempDir(), "profile")
-	t.Cleanup(func() { awaitGone(t, profile) })
+	t.Cleanup(func() { removeProfile(t, profile) })
 	options := append([]chromedp.ExecAllocatorOption{}, chromedp.DefaultExecAllocatorOptions[:]...)
 	options = append(options, chromedp.ExecPath(path), chromedp.UserDataDir(profile), chromedp.WSURLReadTimeout(40*time.Second))
 	if os.Getuid() == 0 {
-		options = append(options, chromedp.NoSandbox) // it refuses to run as root with one
+		options = append(options, chromedp.NoSandbox) // Chromium does not run as root with a sandbox
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), browserTime)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	t.Cleanup(cancel)
 	alloc, end := chromedp.NewExecAllocator(ctx, options...)
 	t.Cleanup(end)
 	b := &Browser{t: t}
 	var closePage context.CancelFunc
-	b.ctx, closePage = chromedp.NewContext(alloc, chromedp.WithListener(b.note))
+	b.ctx, closePage = chromedp.NewContext(alloc, chromedp.WithListener(b.recordEvent))
 	t.Cleanup(closePage) // waits for the browser
 	if _, err := chromedp.Call(b.ctx, network.Enable, network.EnableParams{}); err != nil {
 		t.Fatalf("start %s: %v", path, err)
@@ -84,23 +85,22 @@ func findBrowser() string {
 	return ""
 }
 
-// awaitGone removes the profile of a browser. Its last processes may still write
-// while they die, so it is tried until it works.
-func awaitGone(t *testing.T, profile string) {
+// removeProfile removes a browser's profile directory. It retries, because the browser's processes may
+// still write to the directory while they exit.
+func removeProfile(t *testing.T, profile string) {
 	t.Helper()
-	WaitFor(t, 20*time.Second, func() string {
-		if p := processOf(profile); p != "" {
-			return "the browser still runs: " + p
+	nodetest.Within(t, 20*time.Second, "the browser's profile is removed", func() (bool, string) {
+		if p := findProcess(profile); p != "" {
+			return false, "the browser is still running: " + p
 		}
-		if err := os.RemoveAll(profile); err != nil {
-			return err.Error()
-		}
-		return ""
+		err := os.RemoveAll(profile)
+		return err == nil, fmt.Sprint(err)
 	})
 }
 
-// processOf finds a process that was started with the profile, where /proc tells.
-func processOf(profile string) string {
+// findProcess returns the command line of a process that uses the profile. It returns "" if there is
+// no such process, or no /proc.
+func findProcess(profile string) string {
 	lines, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, line := range lines {
 		if raw, err := os.ReadFile(line); err == nil && bytes.Contains(raw, []byte(profile)) {
@@ -110,27 +110,17 @@ func processOf(profile string) string {
 	return ""
 }
 
-// WaitFor calls wrong until it returns nothing, and fails with what it said last.
-func WaitFor(t *testing.T, limit time.Duration, wrong func() string) {
+// WaitFor polls problem until it returns "". If the limit passes first, the test fails with the last
+// result. New tests should use [nodetest.Within].
+func WaitFor(t *testing.T, limit time.Duration, problem func() string) {
 	t.Helper()
-	deadline := time.NewTimer(limit)
-	defer deadline.Stop()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		what := wrong()
-		if what == "" {
-			return
-		}
-		select {
-		case <-deadline.C:
-			t.Fatalf("after %s: %s", limit, what)
-		case <-tick.C:
-		}
-	}
+	nodetest.Within(t, limit, "the page", func() (bool, string) {
+		text := problem()
+		return text == "", text
+	})
 }
 
-func (b *Browser) note(event any) {
+func (b *Browser) recordEvent(event any) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch e := event.(type) {
@@ -139,16 +129,17 @@ func (b *Browser) note(event any) {
 	case *cdp.EventExceptionThrown:
 		b.console = append(b.console, (&chromedp.ExceptionError{ExceptionDetails: e.ExceptionDetails}).Error())
 	case *cdp.EventConsoleAPICalled:
-		var words []string
+		var args []string
 		for _, a := range e.Args {
-			words = append(words, string(a.Value))
+			args = append(args, string(a.Value))
 		}
-		b.console = append(b.console, fmt.Sprintf("%s: %s", e.Type, strings.Join(words, " ")))
+		b.console = append(b.console, fmt.Sprintf("%s: %s", e.Type, strings.Join(args, " ")))
 	case *log.EventEntryAdded:
 		b.console = append(b.console, fmt.Sprintf("%s: %s (%s)", e.Entry.Level, e.Entry.Text, e.Entry.URL))
 	}
 }
 
+// Run performs the steps in order, and fails the test after an error.
 func (b *Browser) Run(steps ...chromedp.Action[chromedp.Void]) {
 	b.t.Helper()
 	if err := chromedp.Do(b.ctx, steps...); err != nil {
@@ -162,25 +153,25 @@ func (b *Browser) Visit(addr string, width, height int64) {
 	b.Run(chromedp.EmulateViewport(width, height), chromedp.Navigate(addr))
 }
 
-// Want waits until an expression of the page's script is true.
+// Want waits until a JavaScript expression is true in the page. what describes it if the test fails.
 func (b *Browser) Want(what, expression string) {
 	b.t.Helper()
-	WaitFor(b.t, 20*time.Second, func() string {
-		held, err := chromedp.Run(b.ctx, chromedp.Evaluate[bool]("Boolean("+expression+")"))
-		if err == nil && held {
-			return ""
+	nodetest.Within(b.t, 20*time.Second, what, func() (bool, string) {
+		isTrue, err := chromedp.Run(b.ctx, chromedp.Evaluate[bool]("Boolean("+expression+")"))
+		if err == nil && isTrue {
+			return true, ""
 		}
-		return fmt.Sprintf("%s: %s is not so (%v)\npage: %s", what, expression, err, b.Text())
+		return false, fmt.Sprintf("%s is false (error: %v)\npage: %s", expression, err, b.Text())
 	})
 }
 
-// Text is what the page says, for a failure.
+// Text returns the visible text of the page, for failure messages.
 func (b *Browser) Text() string {
 	out, _ := chromedp.Run(b.ctx, chromedp.Evaluate[string]("document.body.innerText"))
 	return out
 }
 
-// Shot keeps a screenshot of the whole page, if somebody asked for them.
+// Shot saves a screenshot of the whole page as name.png, if BUCKET_DEMO_SHOTS is set.
 func (b *Browser) Shot(name string) {
 	b.t.Helper()
 	dir := os.Getenv(shotsEnv)
@@ -196,8 +187,7 @@ func (b *Browser) Shot(name string) {
 	}
 }
 
-// Scheme has the page believe that its visitor likes dark or light, and that
-// motion is welcome or not.
+// Scheme sets the media features prefers-color-scheme and prefers-reduced-motion.
 func (b *Browser) Scheme(colours, motion string) {
 	b.t.Helper()
 	_, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
@@ -210,11 +200,11 @@ func (b *Browser) Scheme(colours, motion string) {
 	}
 }
 
-// WantClean fails if the console had anything to say, or if the page asked
-// another server than the one at addr.
+// WantClean fails the test if the page wrote to the console, or sent a request to a server other than
+// addr.
 func (b *Browser) WantClean(addr string) {
 	b.t.Helper()
-	ours, err := url.Parse(addr)
+	server, err := url.Parse(addr)
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -224,16 +214,16 @@ func (b *Browser) WantClean(addr string) {
 		b.t.Errorf("console of the page (%s): %q", runtime.GOOS, b.console)
 	}
 	for _, request := range b.requests {
-		if u, err := url.Parse(request); err != nil || u.Host != ours.Host {
-			b.t.Errorf("the page asks %s", request)
+		if u, err := url.Parse(request); err != nil || u.Host != server.Host {
+			b.t.Errorf("the page requested %s from another server", request)
 		}
 	}
 	if len(b.requests) == 0 {
-		b.t.Error("no request was seen, so nothing was checked")
+		b.t.Error("no request was recorded, so nothing was checked")
 	}
 }
 
-// Eval runs a script for what it does.
+// Eval returns an action that runs a script and discards its result.
 func Eval(script string) chromedp.Action[chromedp.Void] {
 	return chromedp.Evaluate[chromedp.Void](script)
 }

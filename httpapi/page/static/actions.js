@@ -1,4 +1,4 @@
-// What the page can change. Everything says first how many files it touches.
+// The operator's actions. Each confirmation dialog shows how many files the action affects.
 
 import { call, readResponse, request } from './api.js';
 import { el, notify } from './dom.js';
@@ -6,7 +6,8 @@ import { count, files } from './format.js';
 
 const dialog = document.querySelector('#dialog');
 
-// confirm opens a dialog. act runs when its button is pressed; with a number above ten, that has to be typed.
+// confirm opens a dialog that runs action when the user submits it, and returns the submit button. If mustType is
+// above 10, the user must first type that number.
 export function confirm({ title, body, button, mustType = 0, danger = false }, action) {
   const submit = el('button', { className: danger ? 'danger' : 'main' }, button);
   const typed = mustType > 10 && el('input', { inputMode: 'numeric', autocomplete: 'off', id: 'typed' });
@@ -69,7 +70,7 @@ export function setMode(cluster) {
   });
 }
 
-// move counts at every outbox first, and then moves what was counted, and nothing that came later.
+// move counts the files in each outbox with a dry run. It then moves only those files, not files that arrived later.
 export function move(row, others) {
   const to = el('select', { id: 'to', onchange: () => recount() },
     el('option', { value: '' }, 'apply the routing rules again'),
@@ -107,8 +108,8 @@ export function move(row, others) {
   recount();
 }
 
-// pause keeps files in their queues. what has kind, name and the nodes where that is to be; waiting is how many
-// files that holds up now.
+// pause holds files in their queues. target has the kind and name of the pause, and the nodes on which to apply it.
+// waiting is the number of files that are queued now.
 export function pause(target, waiting, by) {
   const time = el('select', { id: 'for' }, ...[['1h', '1 hour'], ['4h', '4 hours'], ['24h', '1 day'], ['', 'until resumed']]
     .map(([value, text]) => el('option', { value }, text)));

@@ -1,9 +1,11 @@
 // Requests to the node.
 
-// request is fetch for a path beside the page. The page's own address may have a token in it, which fetch refuses.
+// request fetches a path relative to the page. It drops any token in the page's URL, because fetch rejects a URL
+// with credentials.
 export const request = (path, options) => fetch(new URL(path, location.origin + location.pathname), options);
 
-// call sends a request and returns its answer. It fails with the words of a refusal.
+// call sends a GET, or a POST if there is a body, and returns the decoded response. For an error response it throws
+// the message of the problem document.
 export async function call(path, parameters = {}, body) {
   const query = new URLSearchParams(Object.entries(parameters).filter(([, value]) => value !== '' && value !== undefined));
   const options = body && { method: 'POST', body: JSON.stringify(body), headers: { 'Content-Type': 'application/json' } };

@@ -1,5 +1,5 @@
-// Dead letters: one list for each outbox or inbox that has some. List, number and change have one filter and
-// the time at which the list was read, so that nothing is touched that nobody has seen.
+// Dead letters, in one list per outbox or inbox. A retry or removal uses the filter and the time of the displayed
+// list, so it affects only files that the operator saw counted.
 
 import { confirm } from './actions.js';
 import { call } from './api.js';
@@ -40,9 +40,9 @@ class DeadList {
     const filter = after ? this.list.filter : this.filter;
     try {
       const list = await call('v1/dead', { node: this.node, spool: this.spool, ...filter, limit: 100, after });
-      if (sequence !== this.sequence) return; // somebody asked for others meanwhile
-      // The total and the time are those of the first page, and the filter is that of the list, whatever was asked
-      // for since: the buttons are about what was counted.
+      if (sequence !== this.sequence) return; // a newer request has replaced this one
+      // Later pages keep the total, time and filter of the first page, even if the form has changed since. The
+      // buttons must apply to the files that were counted.
       this.list = after ? { ...list, total: this.list.total, time: this.list.time, filter } : { ...list, filter };
     } catch (err) {
       this.status.textContent = `Cannot list the dead letters: ${err.message}`;

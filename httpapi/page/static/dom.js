@@ -2,7 +2,8 @@
 
 import { number } from './format.js';
 
-// el makes an element. Whatever is given as text stays text. Properties that begin with on are listeners.
+// el creates an element. Strings become text nodes and are never parsed as HTML. A property whose name starts with
+// "on" is an event listener.
 export function el(name, properties = {}, ...children) {
   const e = document.createElement(name);
   for (const [key, value] of Object.entries(properties)) {
@@ -18,8 +19,8 @@ export function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
 
-// syncList makes the children of a parent those of the items. An item keeps its element by its id. The order rests
-// while something in the parent has the focus: a row must not move away from under a hand.
+// syncList gives parent one child per item, and reuses the element of an item with the same id. It does not reorder
+// the children while one has the focus or a dialog is open, so that a row does not move while the user works with it.
 export function syncList(parent, items, id, make, update) {
   const existing = new Map([...parent.children].map((e) => [e.dataset.id, e]));
   const keepOrder = parent.contains(document.activeElement) || document.querySelector('dialog[open]');
@@ -43,7 +44,8 @@ export function syncList(parent, items, id, make, update) {
   });
 }
 
-// pager shows which part of a list is seen, where it is longer; go gets the first row of another part.
+// pager returns the page controls of a list, which are empty if the list fits on one page. It calls show with the
+// index of the first row of the requested page.
 export function pager(list, show) {
   const bar = el('p', { className: 'pager' });
   if (list.total <= list.rows.length) return bar;
@@ -56,12 +58,12 @@ export function pager(list, show) {
   return bar;
 }
 
-// badge is a state in a word and a colour.
+// badge returns a coloured label for a status.
 export function badge(status) {
   return el('span', { className: `badge ${status}` }, status);
 }
 
-// notify tells what became of a change.
+// notify shows the result of an action at the top of the page.
 export function notify(text, bad = false) {
   const notice = document.querySelector('#notice');
   notice.textContent = text;

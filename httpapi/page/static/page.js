@@ -1,4 +1,4 @@
-// The page of a node: what the whole network looks like, as this node sees it.
+// The entry point of the page. It polls the node for the state of the whole network and draws it.
 
 import { drain, move, pause, resume, setMode } from './actions.js';
 import { call } from './api.js';
@@ -7,11 +7,11 @@ import { badge, el, pager, setText, syncList } from './dom.js';
 import { count, duration, files, number, size, timestamp } from './format.js';
 import './trace.js';
 
-const REFRESH_MS = 4000; // ms between two looks
-const STALE_MS = 15000; // ms after which a picture is called old
+const REFRESH_MS = 4000;
+const STALE_MS = 15000; // if refreshes fail, a banner appears when the data is this old
 
 const $ = (id) => document.querySelector(`#${id}`);
-const from = { nodes: 0, clusters: 0, dead: 0, pauses: 0 }; // the first rows that are shown
+const from = { nodes: 0, clusters: 0, dead: 0, pauses: 0 }; // the first visible row of each list
 let view = null, loadedAt = 0, timer = 0, loading = false;
 
 async function refresh() {
@@ -62,7 +62,7 @@ function drawPager(part) {
   }));
 }
 
-// drawSummary draws the first line: five links, each to what it is about.
+// drawSummary draws the five tiles at the top. Each tile links to its section.
 function drawSummary(f) {
   const disk = f.disk && f.disk.disk;
   const low = disk && (disk.free_bytes < 0.1 * disk.size_bytes || disk.free_bytes < (disk.reserve_bytes || 0));
@@ -95,7 +95,7 @@ function updatePause(e, p) {
 
 const pausedBy = () => `the web page on ${view.node}`;
 
-// expandable is a row that opens: fill gets its body whenever that is to be drawn.
+// expandable returns a row that the user can open. While the row is open, fill is called to draw its body.
 function expandable(fill) {
   const body = el('div', { className: 'inner' });
   const e = el('details', { ontoggle: () => e.open && fill(e, body) }, el('summary'), body);
@@ -103,7 +103,7 @@ function expandable(fill) {
   return e;
 }
 
-// drawSummaryLine writes a summary, and leaves it alone where it says the same.
+// drawSummaryLine draws the heading of an expandable row, unless its content is unchanged.
 function drawSummaryLine(e, status, parts, reason) {
   const key = JSON.stringify([status, parts, reason]);
   if (e.dataset.drawn === key) return;
@@ -137,7 +137,7 @@ async function fill(e, body, parameters, id, make, update) {
   try {
     list = await call('page/rows.json', { ...parameters, from: e.from || 0 });
   } catch {
-    return; // the banner tells it
+    return; // refresh reports connection errors in the banner
   }
   e.rows = list.rows;
   syncList(body.querySelector('.rows'), list.rows, id, make, update);
@@ -171,7 +171,7 @@ function updateQueue(e, q, cluster) {
   }, text)));
 }
 
-// drawRow writes what a row is about, and why it does not go on.
+// drawRow draws a queue, an outbox or an inbox with its status, reason and remedy.
 function drawRow(e, item, parts) {
   const key = JSON.stringify([item.status, parts, item.reason, item.remedy]);
   if (e.dataset.drawn === key) return;

@@ -1,4 +1,4 @@
-// The search: what happened to a file, and where it is, as the command trace tells it.
+// The file search. It shows a file's history and current location, like `bucket-relay trace`.
 
 import { call } from './api.js';
 import { el } from './dom.js';
@@ -48,7 +48,7 @@ export async function find(name) {
   box.focus();
 }
 
-// stepLine is one step of a file, with its name where that is not clear.
+// stepLine draws one step. It includes the file's name if that differs from the searched name.
 function stepLine(s, name) {
   const text = (stepTexts[s.step] || (() => s.step))(s);
   return el('li', { className: s.now ? 'now' : '' },
@@ -57,7 +57,7 @@ function stepLine(s, name) {
       s.remedy ? el('small', {}, s.remedy) : null));
 }
 
-// nodeNote say what a node could not tell; where nothing was found, how far back it remembers.
+// nodeNote describes the gaps in a node's results. If no steps were found, it says when the node's history begins.
 function nodeNote(n, hasSteps) {
   if (n.error) return `The results from ${n.name} are missing or incomplete: ${n.error}`;
   const missed = n.missed ? `${n.name} could not record ${count(n.missed, 'event', 'events')}.` : '';
