@@ -69,29 +69,29 @@ type Config struct {
 // has a default.
 func (c Config) Validate() error {
 	var found []error
-	mistake := func(format string, args ...any) { found = append(found, fmt.Errorf(format, args...)) }
+	problem := func(format string, args ...any) { found = append(found, fmt.Errorf(format, args...)) }
 	if c.Unit != 0 && (c.Unit < minUnit || c.Unit > maxUnit) {
-		mistake("unit %s is out of range: must be from 1ms to 24h", c.Unit)
+		problem("unit %s is out of range: must be from 1ms to 24h", c.Unit)
 	}
 	switch {
 	case c.Dir != "":
 	case c.Write == nil:
-		mistake("no directory: specify the directory for the files")
+		problem("no directory: specify the directory for the files")
 	case c.Journal:
-		mistake("no directory: specify the directory for the journal")
+		problem("no directory: specify the directory for the journal")
 	}
 	suffix := cmp.Or(c.Suffix, DefaultSuffix)
 	if err := spool.CheckName(c.Prefix + "0"); err != nil {
-		mistake("prefix %q: %w", c.Prefix, err)
+		problem("prefix %q: %w", c.Prefix, err)
 	}
 	if err := spool.CheckName("0" + suffix); err != nil {
-		mistake("suffix %q: %w", c.Suffix, err)
+		problem("suffix %q: %w", c.Suffix, err)
 	}
-	if n, room := len(c.Prefix)+len(suffix), spool.MaxNameBytes-numberBytes; n > room {
-		mistake("prefix and suffix have %d bytes together; the limit is %d", n, room)
+	if n, limit := len(c.Prefix)+len(suffix), spool.MaxNameBytes-numberBytes; n > limit {
+		problem("prefix and suffix have %d bytes together; the limit is %d", n, limit)
 	}
 	if c.MaxPending < 0 {
-		mistake("max pending %d is negative", c.MaxPending)
+		problem("max pending %d is negative", c.MaxPending)
 	}
 	return errors.Join(found...)
 }
@@ -101,7 +101,7 @@ func (c Config) withDefaults() Config {
 	c.Suffix = cmp.Or(c.Suffix, DefaultSuffix)
 	c.MaxPending = cmp.Or(c.MaxPending, DefaultMaxPending)
 	if c.Encode == nil {
-		c.Encode = joined
+		c.Encode = joinEntries
 	}
 	if c.OnError == nil {
 		c.OnError = func(error) {}
@@ -112,10 +112,10 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-func joined(entries [][]byte) ([]byte, error) { return bytes.Join(entries, []byte("\n")), nil }
+func joinEntries(entries [][]byte) ([]byte, error) { return bytes.Join(entries, []byte("\n")), nil }
 
 // Lines is an Encode function that ends every entry with a newline, including the last. The
 // resulting text files can be concatenated.
 func Lines(entries [][]byte) ([]byte, error) {
-	return joined(append(slices.Clip(entries), nil))
+	return joinEntries(append(slices.Clip(entries), nil))
 }

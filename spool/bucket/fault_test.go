@@ -282,7 +282,7 @@ func TestDamagedJournalIsKeptAside(t *testing.T) {
 		var told []error
 		cfg := Config{Dir: dir, OnError: func(err error) { told = append(told, err) }}
 		mustClose(t, mustOpen(t, cfg))
-		stage := filepath.Join(dir, ourName, "=")
+		stage := filepath.Join(dir, stateDir, "=")
 		good := string(journalOf("good"))
 		for name, content := range map[string]string{
 			"7.1.1.journal":    good + strings.Repeat("\x00", 100), // the end that a power cut left
@@ -340,7 +340,7 @@ func TestNoFileForASliceWithoutEntries(t *testing.T) {
 			if len(entries) == 0 {
 				t.Error("Encode was called without entries")
 			}
-			return joined(entries)
+			return joinEntries(entries)
 		}})
 		d.FailAt(3, syscall.ENOSPC) // the first two begin the journal
 		if err := m.Put([]byte("entry")); !errors.Is(err, syscall.ENOSPC) {

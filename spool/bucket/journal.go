@@ -34,7 +34,7 @@ func (m *Maker) beginJournal(s *slice) error {
 	return nil
 }
 
-func record(entry []byte) []byte {
+func encodeRecord(entry []byte) []byte {
 	r := binary.BigEndian.AppendUint32(make([]byte, 0, recordHeader+len(entry)), uint32(len(entry)))
 	r = binary.BigEndian.AppendUint32(r, crc32.Update(crc32.Checksum(r, castagnoli), castagnoli, entry))
 	return append(r, entry...)

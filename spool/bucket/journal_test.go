@@ -9,7 +9,7 @@ import (
 func journalOf(entries ...string) []byte {
 	data := []byte(journalMagic)
 	for _, e := range entries {
-		data = append(data, record([]byte(e))...)
+		data = append(data, encodeRecord([]byte(e))...)
 	}
 	return data
 }
@@ -64,7 +64,7 @@ func FuzzJournal(f *testing.F) {
 		entries, _ := readJournal(data)
 		anew := []byte(journalMagic)
 		for _, e := range entries {
-			anew = append(anew, record(e)...)
+			anew = append(anew, encodeRecord(e)...)
 		}
 		if len(entries) > 0 && !bytes.HasPrefix(data, anew) {
 			t.Errorf("%q gives %q", data, entries)

@@ -71,7 +71,7 @@ func checkPublished(t *testing.T, dir string, want map[string]string) {
 // beside the lock.
 func checkStage(t *testing.T, dir string, want ...string) {
 	t.Helper()
-	names, err := filepath.Glob(filepath.Join(dir, ourName, "=", "*"))
+	names, err := filepath.Glob(filepath.Join(dir, stateDir, "=", "*"))
 	if err != nil {
 		t.Fatal(err)
 	}

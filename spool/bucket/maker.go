@@ -33,14 +33,14 @@ type Maker struct {
 	// mu guards the fields below. It is held while a record is written to the journal, because
 	// records must be in the order of the entries, and a slice must not end between the record and
 	// its entry.
-	mu      sync.Mutex
-	timer   *time.Timer   // wakes writeLoop to check for due slices
-	current *slice        // the slice that receives entries; nil if there is none
-	waiting []*slice      // unwritten slices, including current, oldest first
-	pending int64         // memory used by the waiting slices, in bytes
-	seq     uint64        // seq of the newest slice
-	room    chan struct{} // closed when pending decreases
-	closed  bool
+	mu         sync.Mutex
+	timer      *time.Timer   // wakes writeLoop to check for due slices
+	current    *slice        // the slice that receives entries; nil if there is none
+	waiting    []*slice      // unwritten slices, including current, oldest first
+	pending    int64         // memory used by the waiting slices, in bytes
+	seq        uint64        // seq of the newest slice
+	spaceFreed chan struct{} // closed when pending decreases
+	closed     bool
 }
 
 // entryOverhead is the memory charged per entry in addition to its bytes, so that the number of
@@ -58,7 +58,7 @@ func Open(cfg Config) (*Maker, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	m := &Maker{cfg: cfg.withDefaults(), timer: time.NewTimer(0), room: make(chan struct{})}
+	m := &Maker{cfg: cfg.withDefaults(), timer: time.NewTimer(0), spaceFreed: make(chan struct{})}
 	m.close = sync.OnceValue(m.closeOnce)
 	if cfg.Write == nil || cfg.Journal {
 		if err := m.openStage(); err != nil {
@@ -83,12 +83,12 @@ func (m *Maker) Put(entry []byte) error {
 // it returns the context's cause or ErrClosed, and the entry was not accepted.
 func (m *Maker) PutWait(ctx context.Context, entry []byte) error {
 	for {
-		room, err := m.put(entry)
+		spaceFreed, err := m.put(entry)
 		if !errors.Is(err, ErrFull) {
 			return err
 		}
 		select {
-		case <-room:
+		case <-spaceFreed:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -96,7 +96,7 @@ func (m *Maker) PutWait(ctx context.Context, entry []byte) error {
 }
 
 // put implements Put. With ErrFull it returns a channel that is closed when memory has been freed.
-func (m *Maker) put(entry []byte) (room <-chan struct{}, err error) {
+func (m *Maker) put(entry []byte) (spaceFreed <-chan struct{}, err error) {
 	need := int64(len(entry)) + entryOverhead
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -107,11 +107,11 @@ func (m *Maker) put(entry []byte) (room <-chan struct{}, err error) {
 		return nil, fmt.Errorf("%w: it needs %d bytes, but the buffer for unwritten entries holds only %d", ErrTooLarge, need, m.cfg.MaxPending)
 	case m.pending+need > m.cfg.MaxPending:
 		m.endLocked() // otherwise no memory would be freed before the slot ends
-		return m.room, ErrFull
+		return m.spaceFreed, ErrFull
 	}
 	s, err := m.currentLocked(time.Now())
 	if err == nil && s.journal != nil {
-		if _, err = s.journal.Write(record(entry)); err != nil {
+		if _, err = s.journal.Write(encodeRecord(entry)); err != nil {
 			m.endLocked() // no record may follow a partial record
 		}
 	}
@@ -161,20 +161,20 @@ func (m *Maker) endLocked() {
 
 // Bounds of the backoff after a failed write. It doubles with each failure.
 const (
-	firstPause = 100 * time.Millisecond
-	lastPause  = 30 * time.Second
+	minBackoff = 100 * time.Millisecond
+	maxBackoff = 30 * time.Second
 )
 
 // writeLoop writes each slice when it is due, until Close.
 func (m *Maker) writeLoop() {
 	for s := m.next(); s != nil; s = m.next() {
 		if err := m.write(s); err != nil {
-			s.pause = min(max(2*s.pause, firstPause), lastPause)
-			s.due = time.Now().Add(s.pause)
-			m.cfg.OnError(fmt.Errorf("%w; retrying in %s", err, s.pause))
+			s.backoff = min(max(2*s.backoff, minBackoff), maxBackoff)
+			s.due = time.Now().Add(s.backoff)
+			m.cfg.OnError(fmt.Errorf("%w; retrying in %s", err, s.backoff))
 			continue
 		}
-		m.forget(s)
+		m.removeWritten(s)
 	}
 }
 
@@ -202,15 +202,15 @@ func (m *Maker) next() *slice {
 	return nil
 }
 
-// forget removes a written slice from the list and wakes callers of PutWait.
-func (m *Maker) forget(s *slice) {
+// removeWritten removes a written slice from the list and wakes callers of PutWait.
+func (m *Maker) removeWritten(s *slice) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.waiting = slices.DeleteFunc(m.waiting, func(e *slice) bool { return e == s })
 	m.pending -= s.bytes
 	if !m.closed {
-		close(m.room)
-		m.room = make(chan struct{})
+		close(m.spaceFreed)
+		m.spaceFreed = make(chan struct{})
 	}
 }
 
@@ -224,7 +224,7 @@ func (m *Maker) closeOnce() error {
 	m.mu.Lock()
 	m.closed = true
 	m.endLocked()
-	close(m.room) // waiting PutWait calls return ErrClosed
+	close(m.spaceFreed) // waiting PutWait calls return ErrClosed
 	m.timer.Reset(0)
 	m.mu.Unlock()
 	m.loop.Wait()

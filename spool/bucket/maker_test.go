@@ -190,7 +190,7 @@ func TestFullMakerRefusesAndMakesRoom(t *testing.T) {
 		if err := m.PutWait(t.Context(), []byte("z")); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(healed); took > lastPause { // the slot has hours to go
+		if took := time.Since(healed); took > maxBackoff { // the slot has hours to go
 			t.Errorf("there was room after %s", took)
 		}
 		mustClose(t, m)
@@ -235,7 +235,7 @@ func TestOpenRefuses(t *testing.T) {
 	dir := t.TempDir()
 	mustOpen(t, Config{Dir: dir})
 	linked := t.TempDir()
-	if err := os.Symlink(t.TempDir(), filepath.Join(linked, ourName)); err != nil {
+	if err := os.Symlink(t.TempDir(), filepath.Join(linked, stateDir)); err != nil {
 		t.Skip(err)
 	}
 	cases := map[string]struct {

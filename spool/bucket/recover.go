@@ -15,25 +15,25 @@ import (
 
 // Names that the Maker reserves. Outboxes ignore names that begin with a dot.
 const (
-	ourName  = ".bucket"
+	stateDir = ".bucket"
 	lockName = "lock"
 )
 
 func (m *Maker) stageName() string { return "=" + m.cfg.Prefix }
-func (m *Maker) stagePath() string { return filepath.Join(m.cfg.Dir, ourName, m.stageName()) }
+func (m *Maker) stagePath() string { return filepath.Join(m.cfg.Dir, stateDir, m.stageName()) }
 
 // openDirs opens the directory and its stage. The caller closes both.
 func (m *Maker) openDirs(create bool) (dir, stage disk.Dir, err error) {
 	if dir, err = m.cfg.open(m.cfg.Dir); err != nil {
 		return nil, nil, err
 	}
-	ours, err := dir.Sub(ourName, create)
+	state, err := dir.Sub(stateDir, create)
 	if err == nil {
-		stage, err = ours.Sub(m.stageName(), create)
+		stage, err = state.Sub(m.stageName(), create)
 		if err == nil && create {
-			err = ours.Sync() // makes the stage's directory entry durable
+			err = state.Sync() // makes the stage's directory entry durable
 		}
-		err = errors.Join(err, ours.Close())
+		err = errors.Join(err, state.Close())
 	}
 	if err != nil {
 		return nil, nil, errors.Join(err, dir.Close())
@@ -84,16 +84,16 @@ func (m *Maker) openStage() (err error) {
 		return err
 	}
 	for _, m.seq = range slices.Sorted(maps.Keys(found)) {
-		if err := m.takeUp(stage, found[m.seq]); err != nil {
+		if err := m.requeue(stage, found[m.seq]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// takeUp queues a recovered slice. It loads the entries from the journal unless a .whole file
+// requeue queues a recovered slice. It loads the entries from the journal unless a .whole file
 // exists.
-func (m *Maker) takeUp(stage disk.Dir, s *slice) error {
+func (m *Maker) requeue(stage disk.Dir, s *slice) error {
 	if s.journaled && !s.whole {
 		data, err := disk.ReadSmall(stage, s.file(suffixJournal), math.MaxInt64-1)
 		if err != nil {

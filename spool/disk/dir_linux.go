@@ -89,7 +89,7 @@ func (d *osDir) RenameNew(name string, to Dir, newName string) error {
 }
 
 func (d *osDir) rename(op, name string, to Dir, newName string, flags uint) error {
-	t, err := onDisk(to)
+	t, err := unwrapOSDir(to)
 	if err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func (d *osDir) rename(op, name string, to Dir, newName string, flags uint) erro
 }
 
 func (d *osDir) Link(name string, to Dir, newName string) error {
-	t, err := onDisk(to)
+	t, err := unwrapOSDir(to)
 	if err != nil {
 		return err
 	}
@@ -251,7 +251,7 @@ func releaseAtLeast(release string, major, minor int) bool {
 // OpenRaw opens a file in d as an *os.File, which bbolt requires. It does not follow symbolic
 // links.
 func OpenRaw(d Dir, name string, flags int, mode fs.FileMode) (*os.File, error) {
-	o, err := onDisk(d)
+	o, err := unwrapOSDir(d)
 	if err != nil {
 		return nil, err
 	}
@@ -261,7 +261,7 @@ func OpenRaw(d Dir, name string, flags int, mode fs.FileMode) (*os.File, error) 
 // Where returns the current path of an open directory, or "" if it is unknown or the directory was
 // removed.
 func Where(d Dir) string {
-	o, err := onDisk(d)
+	o, err := unwrapOSDir(d)
 	if err != nil {
 		return ""
 	}
@@ -278,7 +278,7 @@ func Where(d Dir) string {
 // MayWrite returns an error if the process cannot create entries in d because of permissions or a
 // read-only file system. It writes nothing, so nil does not guarantee that a write succeeds.
 func MayWrite(d Dir) error {
-	o, err := onDisk(d)
+	o, err := unwrapOSDir(d)
 	if err != nil {
 		return nil
 	}

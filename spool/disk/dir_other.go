@@ -97,7 +97,7 @@ func (d *osDir) SetOwner(mode fs.FileMode, gid int) error {
 }
 
 func (d *osDir) Rename(name string, to Dir, newName string) error {
-	t, err := onDisk(to)
+	t, err := unwrapOSDir(to)
 	if err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func (d *osDir) Rename(name string, to Dir, newName string) error {
 }
 
 func (d *osDir) RenameNew(name string, to Dir, newName string) error {
-	t, err := onDisk(to)
+	t, err := unwrapOSDir(to)
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (d *osDir) RenameNew(name string, to Dir, newName string) error {
 }
 
 func (d *osDir) Link(name string, to Dir, newName string) error {
-	t, err := onDisk(to)
+	t, err := unwrapOSDir(to)
 	if err != nil {
 		return err
 	}
@@ -229,7 +229,7 @@ func fromFileInfo(fi fs.FileInfo) Stat {
 
 // OpenRaw opens a file in d as an *os.File, which bbolt requires. It rejects symbolic links.
 func OpenRaw(d Dir, name string, flags int, mode fs.FileMode) (*os.File, error) {
-	o, err := onDisk(d)
+	o, err := unwrapOSDir(d)
 	if err != nil {
 		return nil, err
 	}

@@ -11,9 +11,9 @@ const (
 	// directBlock is the required alignment of the address, length and offset of a direct write. It
 	// is the size of a page and of the largest disk sector.
 	directBlock = 4096
-	// directLeast is the minimum size of a direct write. Each direct write waits for the disk, so
+	// minDirectBytes is the minimum size of a direct write. Each direct write waits for the disk, so
 	// smaller writes are faster through the page cache.
-	directLeast = 512 << 10
+	minDirectBytes = 512 << 10
 )
 
 func (f *osFile) Direct() bool {
@@ -41,7 +41,7 @@ func (f *osFile) pwrite(fd int, p []byte) (int, error) {
 }
 
 func (f *osFile) canDirect(p []byte) bool {
-	return len(p) >= directLeast && f.off%directBlock == 0 && uintptr(unsafe.Pointer(&p[0]))%directBlock == 0
+	return len(p) >= minDirectBytes && f.off%directBlock == 0 && uintptr(unsafe.Pointer(&p[0]))%directBlock == 0
 }
 
 func (f *osFile) setDirect(fd int, on bool) error {

@@ -159,10 +159,10 @@ type Space struct {
 	FreeInodes, TotalInodes int64
 }
 
-// onDisk unwraps d to the real directory, for operations between two directories.
-func onDisk(d Dir) (*osDir, error) {
+// unwrapOSDir unwraps d to the real directory, for operations between two directories.
+func unwrapOSDir(d Dir) (*osDir, error) {
 	if w, ok := d.(interface{ Unwrap() Dir }); ok {
-		return onDisk(w.Unwrap())
+		return unwrapOSDir(w.Unwrap())
 	}
 	o, ok := d.(*osDir)
 	if !ok {

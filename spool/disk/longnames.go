@@ -77,16 +77,16 @@ func (d *longDir) Symlink(target, name string) error {
 
 func (d *longDir) Rename(name string, to Dir, newName string) error {
 	defer d.releaseName(name)
-	return into(to, newName, func(to Dir, stored string) error { return d.Dir.Rename(storedName(name), to, stored) })
+	return createIn(to, newName, func(to Dir, stored string) error { return d.Dir.Rename(storedName(name), to, stored) })
 }
 
 func (d *longDir) RenameNew(name string, to Dir, newName string) error {
 	defer d.releaseName(name)
-	return into(to, newName, func(to Dir, stored string) error { return d.Dir.RenameNew(storedName(name), to, stored) })
+	return createIn(to, newName, func(to Dir, stored string) error { return d.Dir.RenameNew(storedName(name), to, stored) })
 }
 
 func (d *longDir) Link(name string, to Dir, newName string) error {
-	return into(to, newName, func(to Dir, stored string) error { return d.Dir.Link(storedName(name), to, stored) })
+	return createIn(to, newName, func(to Dir, stored string) error { return d.Dir.Link(storedName(name), to, stored) })
 }
 
 func (d *longDir) Remove(name string) error {
@@ -127,9 +127,9 @@ func (d *longDir) Sync() error {
 	return nil
 }
 
-// into calls create with the directory and the stored name for a new entry of to,
+// createIn calls create with the directory and the stored name for a new entry of to,
 // which may or may not be a view with long names.
-func into(to Dir, name string, create func(to Dir, stored string) error) error {
+func createIn(to Dir, name string, create func(to Dir, stored string) error) error {
 	for at := to; ; {
 		switch d := at.(type) {
 		case *longDir:

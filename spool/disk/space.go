@@ -17,7 +17,7 @@ func (s Space) Reserve() int64 { return min(s.TotalBytes/100*reservePercent, max
 // out. It returns "" if they fit or if the space is unknown.
 func (s Space) Lack(reserve, n int64) string {
 	if s.TotalBytes > 0 && max(n, 0)+reserve > s.FreeBytes {
-		return fmt.Sprintf("%s are free, and %s are held in reserve", size(s.FreeBytes), size(reserve))
+		return fmt.Sprintf("%s are free, and %s are held in reserve", formatBytes(s.FreeBytes), formatBytes(reserve))
 	}
 	if inodes := max(minFreeInodes, s.TotalInodes/1000); s.TotalInodes > 0 && s.FreeInodes <= inodes {
 		return fmt.Sprintf("%d inodes are free, and %d are held in reserve", s.FreeInodes, inodes)
@@ -25,8 +25,8 @@ func (s Space) Lack(reserve, n int64) string {
 	return ""
 }
 
-// size formats a number of bytes for a message.
-func size(n int64) string {
+// formatBytes formats a number of bytes for a message.
+func formatBytes(n int64) string {
 	switch {
 	case n < 1e6:
 		return fmt.Sprintf("%d bytes", n)

@@ -25,7 +25,7 @@ type Tree struct {
 	// used.
 	Group int
 
-	making sync.Mutex // held while a directory is created
+	mkdirMu sync.Mutex // held while a directory is created
 
 	mu      sync.Mutex
 	changes int            // counts changes; guarded by mu, like changed
@@ -38,8 +38,8 @@ func NewTree(top Dir) *Tree { return &Tree{Dir: top, Group: -1, changed: map[str
 // Unwrap returns the root directory.
 func (t *Tree) Unwrap() Dir { return t.Dir }
 
-// putTries limits the attempts of Put when another process keeps removing the empty directories.
-const putTries = 8
+// maxPutAttempts limits the attempts of Put when another process keeps removing the empty directories.
+const maxPutAttempts = 8
 
 // Put moves an entry of from to path, and creates missing parent directories. If the path exists,
 // Put replaces it when replace is set and returns fs.ErrExist otherwise.
@@ -49,11 +49,11 @@ func (t *Tree) Put(from Dir, name, path string, replace bool) error {
 		move = from.Rename
 	}
 	for try := 1; ; try++ {
-		err := t.in(path, true, func(d Dir, as string) error { return move(name, d, as) })
-		if !errors.Is(err, fs.ErrNotExist) || try == putTries {
+		err := t.withParent(path, true, func(d Dir, as string) error { return move(name, d, as) })
+		if !errors.Is(err, fs.ErrNotExist) || try == maxPutAttempts {
 			return err
 		}
-		if _, gone := from.Stat(name); gone != nil {
+		if _, statErr := from.Stat(name); statErr != nil {
 			return err
 		}
 	}
@@ -64,7 +64,7 @@ func (t *Tree) Put(from Dir, name, path string, replace bool) error {
 func (t *Tree) Doubt(path string) {
 	for i, c := range path {
 		if c == '/' {
-			t.change(path[:i])
+			t.markChanged(path[:i])
 		}
 	}
 }
@@ -79,8 +79,8 @@ func (t *Tree) Sync() error {
 		return err
 	}
 	for _, dir := range slices.Sorted(maps.Keys(changed)) {
-		err := t.in(dir+"/.", false, func(d Dir, _ string) error { return d.Sync() })
-		if err != nil && !isTheirs(err) {
+		err := t.withParent(dir+"/.", false, func(d Dir, _ string) error { return d.Sync() })
+		if err != nil && !isChangedByOthers(err) {
 			return err
 		}
 	}
@@ -90,14 +90,14 @@ func (t *Tree) Sync() error {
 	return nil
 }
 
-// isTheirs reports whether err means that another process has removed or replaced a directory, or
+// isChangedByOthers reports whether err means that another process has removed or replaced a directory, or
 // revoked access to it.
-func isTheirs(err error) bool {
+func isChangedByOthers(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, spool.ErrUnsafe) || errors.Is(err, fs.ErrPermission)
 }
 
-// in calls do with the parent directory of path and the last component of path.
-func (t *Tree) in(path string, create bool, do func(d Dir, name string) error) error {
+// withParent calls do with the parent directory of path and the last component of path.
+func (t *Tree) withParent(path string, create bool, do func(d Dir, name string) error) error {
 	slash := strings.LastIndexByte(path, '/')
 	if slash < 0 {
 		return do(t.Dir, path)
@@ -111,13 +111,13 @@ func (t *Tree) in(path string, create bool, do func(d Dir, name string) error) e
 		return err
 	}
 	if err = do(d, name); err == nil && create {
-		t.change(dir)
+		t.markChanged(dir)
 	}
 	_ = d.Close() // durability is handled by Sync
 	return err
 }
 
-func (t *Tree) change(dir string) {
+func (t *Tree) markChanged(dir string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.changes++
@@ -126,7 +126,7 @@ func (t *Tree) change(dir string) {
 
 // OpenDir opens a subdirectory by its path.
 func (t *Tree) OpenDir(path string) (d Dir, err error) {
-	err = t.in(path, false, func(in Dir, name string) (err error) { d, err = in.Sub(name, false); return err })
+	err = t.withParent(path, false, func(in Dir, name string) (err error) { d, err = in.Sub(name, false); return err })
 	return d, err
 }
 
@@ -134,11 +134,11 @@ func (t *Tree) OpenDir(path string) (d Dir, err error) {
 func (t *Tree) open(path string, create bool) (Dir, error) {
 	at := t.Dir
 	for done, rest := 0, path; rest != ""; {
-		name, behind, _ := strings.Cut(rest, "/")
+		name, remainder, _ := strings.Cut(rest, "/")
 		next, err := at.Sub(name, false)
 		if create && errors.Is(err, fs.ErrNotExist) {
-			if next, err = t.make(at, name); err == nil && done > 0 {
-				t.change(path[:done-1])
+			if next, err = t.mkdir(at, name); err == nil && done > 0 {
+				t.markChanged(path[:done-1])
 			}
 		}
 		if at != t.Dir {
@@ -147,24 +147,24 @@ func (t *Tree) open(path string, create bool) (Dir, error) {
 		if err != nil {
 			return nil, err
 		}
-		at, rest, done = next, behind, done+len(name)+1
+		at, rest, done = next, remainder, done+len(name)+1
 	}
 	return at, nil
 }
 
-// make creates a directory with the permissions of its parent, so that a reader of the parent can
+// mkdir creates a directory with the permissions of its parent, so that a reader of the parent can
 // also remove files from it. The directory gets its final name only after the permissions are set.
-func (t *Tree) make(parent Dir, name string) (Dir, error) {
+func (t *Tree) mkdir(parent Dir, name string) (Dir, error) {
 	const fresh = NewPrefix + "dir"
-	t.making.Lock()
-	defer t.making.Unlock()
+	t.mkdirMu.Lock()
+	defer t.mkdirMu.Unlock()
 	d, err := parent.Sub(fresh, true)
 	if err != nil {
 		return nil, err
 	}
 	st, err := parent.Self()
 	if err == nil {
-		t.share(d, st)
+		t.inheritPermissions(d, st)
 		if err = parent.RenameNew(fresh, parent, name); errors.Is(err, syscall.EINVAL) {
 			err = parent.Rename(fresh, parent, name) // NFS and FUSE; this replaces at most an empty directory
 		}
@@ -178,10 +178,10 @@ func (t *Tree) make(parent Dir, name string) (Dir, error) {
 	return parent.Sub(name, false)
 }
 
-// share gives a new directory the mode and group of its parent, as far as the system allows. A
+// inheritPermissions gives a new directory the mode and group of its parent, as far as the system allows. A
 // systemd service may be forbidden to set the setgid bit, only a member of a group may assign that
 // group, and some file systems have no modes.
-func (t *Tree) share(d Dir, parent Stat) {
+func (t *Tree) inheritPermissions(d Dir, parent Stat) {
 	group, plain := t.Group, parent.Mode&^fs.ModeSetgid
 	if group < 0 {
 		group = int(parent.GID)
@@ -193,37 +193,37 @@ func (t *Tree) share(d Dir, parent Stat) {
 
 // Open is like Dir.Open but accepts a path.
 func (t *Tree) Open(path string) (f File, err error) {
-	err = t.in(path, false, func(d Dir, name string) (err error) { f, err = d.Open(name); return err })
+	err = t.withParent(path, false, func(d Dir, name string) (err error) { f, err = d.Open(name); return err })
 	return f, err
 }
 
 // Create is like Dir.Create but accepts a path, and creates missing parent directories.
 func (t *Tree) Create(path string, mode fs.FileMode) (f File, err error) {
-	err = t.in(path, true, func(d Dir, name string) (err error) { f, err = d.Create(name, mode); return err })
+	err = t.withParent(path, true, func(d Dir, name string) (err error) { f, err = d.Create(name, mode); return err })
 	return f, err
 }
 
 // Stat is like Dir.Stat but accepts a path.
 func (t *Tree) Stat(path string) (st Stat, err error) {
-	err = t.in(path, false, func(d Dir, name string) (err error) { st, err = d.Stat(name); return err })
+	err = t.withParent(path, false, func(d Dir, name string) (err error) { st, err = d.Stat(name); return err })
 	return st, err
 }
 
 // Rename is like Dir.Rename but accepts a path as the source.
 func (t *Tree) Rename(path string, to Dir, newName string) error {
-	return t.in(path, false, func(d Dir, name string) error {
-		return into(to, newName, func(to Dir, stored string) error { return d.Rename(name, to, stored) })
+	return t.withParent(path, false, func(d Dir, name string) error {
+		return createIn(to, newName, func(to Dir, stored string) error { return d.Rename(name, to, stored) })
 	})
 }
 
 // RenameNew is like Dir.RenameNew but accepts a path as the source.
 func (t *Tree) RenameNew(path string, to Dir, newName string) error {
-	return t.in(path, false, func(d Dir, name string) error {
-		return into(to, newName, func(to Dir, stored string) error { return d.RenameNew(name, to, stored) })
+	return t.withParent(path, false, func(d Dir, name string) error {
+		return createIn(to, newName, func(to Dir, stored string) error { return d.RenameNew(name, to, stored) })
 	})
 }
 
 // Remove is like Dir.Remove but accepts a path.
 func (t *Tree) Remove(path string) error {
-	return t.in(path, false, func(d Dir, name string) error { return d.Remove(name) })
+	return t.withParent(path, false, func(d Dir, name string) error { return d.Remove(name) })
 }

@@ -19,38 +19,38 @@ import (
 
 // Exit codes with a special meaning, as defined by sysexits.h and by shells.
 const (
-	exitBadData = 65  // EX_DATAERR: a retry will not help
-	exitLater   = 75  // EX_TEMPFAIL: a temporary failure that the file did not cause
-	exitNoRight = 126 // the shell found the command but cannot execute it
-	exitNoFind  = 127 // the shell did not find the command
+	exitBadData       = 65  // EX_DATAERR: a retry will not help
+	exitTempFail      = 75  // EX_TEMPFAIL: a temporary failure that the file did not cause
+	exitNotExecutable = 126 // the shell found the command but cannot execute it
+	exitNotFound      = 127 // the shell did not find the command
 )
 
-// errLeftOpen is returned when a command exited but a process that it started kept its output open.
+// errOutputLeftOpen is returned when a command exited but a process that it started kept its output open.
 // The output may be incomplete.
-var errLeftOpen = errors.New("the command exited, but a process that it started kept its output open")
+var errOutputLeftOpen = errors.New("the command exited, but a process that it started kept its output open")
 
-// ended describes how a command ended.
-type ended struct {
-	code    int   // the exit code, or -1 after a signal
-	ran     bool  // the command was started
-	lost    bool  // its output could not be written
-	err     error // the cause of a failure; nil for exit code 0
-	timeout bool
+// commandResult describes how a command ended.
+type commandResult struct {
+	code         int   // the exit code, or -1 after a signal
+	ran          bool  // the command was started
+	outputFailed bool  // its output could not be written
+	err          error // the cause of a failure; nil for exit code 0
+	timeout      bool
 
-	unstarted bool // the program could not be executed
+	startFailed bool // the program could not be executed
 }
 
 // withWriteError records that the output could not be written, unless err is nil. That error replaces
 // the command's own, which it may have caused.
-func (e ended) withWriteError(err error) ended {
+func (e commandResult) withWriteError(err error) commandResult {
 	if err == nil {
 		return e
 	}
-	return ended{ran: e.ran, lost: true, err: fmt.Errorf("cannot write the command's output: %w", err)}
+	return commandResult{ran: e.ran, outputFailed: true, err: fmt.Errorf("cannot write the command's output: %w", err)}
 }
 
 // run runs the command for a file until it exits, times out or r.kill ends.
-func (r *runner) run(t *taken, stdout, stderr io.Writer) ended {
+func (r *runner) run(t *input, stdout, stderr io.Writer) commandResult {
 	// On Linux a command is killed when the thread that started it ends, and Go may end any idle
 	// thread (golang/go#27505).
 	runtime.LockOSThread()
@@ -68,18 +68,18 @@ func (r *runner) run(t *taken, stdout, stderr io.Writer) ended {
 		}
 	}()
 	if err != nil {
-		return ended{err: err}
+		return commandResult{err: err}
 	}
 	err = r.execute(cmd, stdout, stderr)
 	if cmd.Process == nil {
-		return ended{err: err, unstarted: true}
+		return commandResult{err: err, startFailed: true}
 	}
 	if err != nil {
 		killGroup(cmd.Process)
 	}
-	e := ended{code: cmd.ProcessState.ExitCode(), ran: true, err: err}
+	e := commandResult{code: cmd.ProcessState.ExitCode(), ran: true, err: err}
 	switch {
-	case errors.Is(err, errLeftOpen):
+	case errors.Is(err, errOutputLeftOpen):
 	case err != nil && limited.Err() != nil && r.kill.Err() == nil:
 		e.err, e.timeout = fmt.Errorf("it took longer than %s", r.cfg.Timeout), true
 	case e.code > 0:
@@ -89,7 +89,7 @@ func (r *runner) run(t *taken, stdout, stderr io.Writer) ended {
 }
 
 // command prepares the command for a file. The caller closes the opened files, also after an error.
-func (r *runner) command(ctx context.Context, t *taken) (cmd *exec.Cmd, opened []*os.File, err error) {
+func (r *runner) command(ctx context.Context, t *input) (cmd *exec.Cmd, opened []*os.File, err error) {
 	path := filepath.Join(t.dir.Path(), t.name)
 	args := make([]string, len(r.cfg.Command))
 	for i, arg := range r.cfg.Command {
@@ -100,7 +100,7 @@ func (r *runner) command(ctx context.Context, t *taken) (cmd *exec.Cmd, opened [
 		"RELAY_POSSIBLE_DUPLICATE="+possibleDuplicate(t))
 	cmd.SysProcAttr = ownGroup()
 	cmd.Cancel = func() error { return endGroup(cmd.Process) }
-	cmd.WaitDelay = r.cfg.seams.patience // between SIGTERM and SIGKILL
+	cmd.WaitDelay = r.cfg.seams.exitTimeout // between SIGTERM and SIGKILL
 	lock, err := lockWork(filepath.Join(t.dir.Path(), workName(t.path)))
 	if err != nil {
 		return nil, nil, err
@@ -120,7 +120,7 @@ func (r *runner) command(ctx context.Context, t *taken) (cmd *exec.Cmd, opened [
 }
 
 // possibleDuplicate returns "1" if the inbox has tagged the input as a possible duplicate, and otherwise "".
-func possibleDuplicate(t *taken) string {
+func possibleDuplicate(t *input) string {
 	f, err := t.dir.Open(t.name)
 	if err != nil {
 		return "" // the command cannot read the file either
@@ -134,14 +134,14 @@ func possibleDuplicate(t *taken) string {
 
 // execute runs a command and copies its output. cmd.Process stays nil if the command did not start.
 func (r *runner) execute(cmd *exec.Cmd, stdout, stderr io.Writer) error {
-	patience := r.cfg.seams.patience
+	timeout := r.cfg.seams.exitTimeout
 	out, err := openPipe(stdout)
 	if err != nil {
 		return err
 	}
 	diagnostics, err := openPipe(stderr)
 	if err != nil {
-		out.finish(patience)
+		out.finish(timeout)
 		return err
 	}
 	cmd.Stdout, cmd.Stderr = out.w, diagnostics.w
@@ -149,72 +149,72 @@ func (r *runner) execute(cmd *exec.Cmd, stdout, stderr io.Writer) error {
 		err = r.children.wait(cmd)
 	}
 	closed := make(chan bool)
-	go func() { closed <- diagnostics.finish(patience) }()
-	if outClosed := out.finish(patience); !<-closed || !outClosed {
-		return cmp.Or(err, errLeftOpen)
+	go func() { closed <- diagnostics.finish(timeout) }()
+	if outClosed := out.finish(timeout); !<-closed || !outClosed {
+		return cmp.Or(err, errOutputLeftOpen)
 	}
 	return err
 }
 
-// tail keeps the beginning and the end of a command's output. It is safe for concurrent use by the
+// outputLog keeps the beginning and the end of a command's output. It is safe for concurrent use by the
 // writers of both streams.
-type tail struct {
+type outputLog struct {
 	mu          sync.Mutex
 	first, last []byte // last holds up to twice keptBytes
-	left        int64  // bytes omitted between first and last
-	complaint   []byte // the end of the standard error
+	omitted     int64  // bytes omitted between first and last
+	stderrEnd   []byte // the end of the standard error
 }
 
 const keptBytes = 32 << 10
 
-func (t *tail) keep(p []byte, complaint bool) {
+func (t *outputLog) add(p []byte, isStderr bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if complaint {
-		t.complaint = append(t.complaint, p...)
-		t.complaint = t.complaint[max(0, len(t.complaint)-maxLastWords):]
+	if isStderr {
+		t.stderrEnd = append(t.stderrEnd, p...)
+		t.stderrEnd = t.stderrEnd[max(0, len(t.stderrEnd)-maxLastLineBytes):]
 	}
 	n := min(keptBytes-len(t.first), len(p))
 	t.first = append(t.first, p[:n]...)
 	t.last = append(t.last, p[n:]...)
-	if over := len(t.last) - keptBytes; over > keptBytes {
-		t.left += int64(over)
-		t.last = append([]byte(nil), t.last[over:]...)
+	if excess := len(t.last) - keptBytes; excess > keptBytes {
+		t.omitted += int64(excess)
+		t.last = append([]byte(nil), t.last[excess:]...)
 	}
 }
 
 // text returns the retained output.
-func (t *tail) text() string {
+func (t *outputLog) text() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	last, left := t.last, t.left
-	if over := len(last) - keptBytes; over > 0 {
-		last, left = last[over:], left+int64(over)
+	last, omitted := t.last, t.omitted
+	if excess := len(last) - keptBytes; excess > 0 {
+		last, omitted = last[excess:], omitted+int64(excess)
 	}
-	if left > 0 {
-		return fmt.Sprintf("%s\n[%d bytes are left out]\n%s", t.first, left, last)
+	if omitted > 0 {
+		return fmt.Sprintf("%s\n[%d bytes are left out]\n%s", t.first, omitted, last)
 	}
 	return string(t.first) + string(last)
 }
 
-// maxLastWords is the maximum length in bytes of the output line that is quoted in a reason.
-const maxLastWords = 200
+// maxLastLineBytes is the maximum length in bytes of the output line that is quoted in a reason.
+const maxLastLineBytes = 200
 
-// lastWords returns the last line of the standard error or, if that is empty, of the output.
-func (t *tail) lastWords() string {
+// lastLine returns the last line of the standard error or, if that is empty, of the output.
+func (t *outputLog) lastLine() string {
 	text := t.text()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	line := strings.TrimSpace(string(t.complaint))
+	line := strings.TrimSpace(string(t.stderrEnd))
 	if line == "" {
-		line = strings.TrimSpace(text[max(0, len(text)-maxLastWords):])
+		line = strings.TrimSpace(text[max(0, len(text)-maxLastLineBytes):])
 	}
 	return strings.ToValidUTF8(line[strings.LastIndexByte(line, '\n')+1:], "?")
 }
 
-// printed records one output stream of a command in a tail and forwards it.
-type printed struct {
-	tail     *tail
+// streamWriter records one output stream of a command in a tail and forwards it.
+type streamWriter struct {
+	log      *outputLog
 	to       io.Writer // may be nil
 	isStderr bool
 	written  bool
@@ -223,8 +223,8 @@ type printed struct {
 
 // Write implements io.Writer. It ignores a failure to forward the standard error, which holds only
 // diagnostics. The standard output may be the result, so its failure is recorded and returned.
-func (w *printed) Write(p []byte) (int, error) {
-	w.tail.keep(p, w.isStderr)
+func (w *streamWriter) Write(p []byte) (int, error) {
+	w.log.add(p, w.isStderr)
 	if w.to == nil {
 		return len(p), nil
 	}
@@ -236,8 +236,8 @@ func (w *printed) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// after waits for pause or until ctx ends.
-func after(ctx context.Context, pause time.Duration) {
+// sleep waits for pause or until ctx ends.
+func sleep(ctx context.Context, pause time.Duration) {
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
 	select {

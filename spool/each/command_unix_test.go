@@ -51,7 +51,7 @@ func TestSlowReaderGetsAllOutput(t *testing.T) {
 	var got bytes.Buffer
 	w.cfg.Stdout = writerFunc(func(p []byte) (int, error) {
 		if got.Len() == 0 {
-			after(t.Context(), 6*w.cfg.seams.patience)
+			sleep(t.Context(), 6*w.cfg.seams.exitTimeout)
 		}
 		return got.Write(p)
 	})

@@ -59,47 +59,47 @@ type Config struct {
 
 // seams holds the dependencies and timings that tests replace.
 type seams struct {
-	open     func(path string) (disk.Dir, error) // nil: disk.Open
-	pause    func(waits int) time.Duration       // nil: pauseAfter
-	hold     time.Duration                       // the first pause after all files are blocked; 0: one second
-	patience time.Duration                       // 0: patience
-	look     time.Duration                       // 0: lookEvery
-	bounds   intake.Bounds                       // zero: intake.DefaultBounds
+	open          func(path string) (disk.Dir, error) // nil: disk.Open
+	backoff       func(waits int) time.Duration       // nil: backoffFor
+	firstPause    time.Duration                       // the first pause after all files are blocked; 0: one second
+	exitTimeout   time.Duration                       // 0: exitTimeout
+	checkInterval time.Duration                       // 0: checkInterval
+	bounds        intake.Bounds                       // zero: intake.DefaultBounds
 }
 
-// plain lists the characters that may accompany {} in an argument, because no shell or interpreter
+// safeArgChars lists the characters that may accompany {} in an argument, because no shell or interpreter
 // treats them as code.
-const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+=@%:,./"
+const safeArgChars = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+=@%:,./"
 
 // Validate reports all configuration errors at once, one per line.
 func (c Config) Validate() error {
 	var found []error
-	mistake := func(format string, args ...any) { found = append(found, fmt.Errorf(format, args...)) }
+	problem := func(format string, args ...any) { found = append(found, fmt.Errorf(format, args...)) }
 	if c.Inbox == "" {
-		mistake("no inbox: specify the directory whose files to process")
+		problem("no inbox: specify the directory whose files to process")
 	}
 	if len(c.Command) == 0 || c.Command[0] == "" {
-		mistake("no command: put it after --, as in: each INBOX -- import-order {}")
+		problem("no command: put it after --, as in: each INBOX -- import-order {}")
 	}
 	for _, arg := range c.Command {
-		if rest := strings.ReplaceAll(arg, "{}", ""); rest != arg && strings.Trim(rest, plain) != "" {
-			mistake(`{} in %q would run a file name as code: pass it as a separate argument, as in: sh -c 'import-order "$1"' sh {}`, arg)
+		if rest := strings.ReplaceAll(arg, "{}", ""); rest != arg && strings.Trim(rest, safeArgChars) != "" {
+			problem(`{} in %q would run a file name as code: pass it as a separate argument, as in: sh -c 'import-order "$1"' sh {}`, arg)
 		}
 	}
 	if c.Parallel < 1 || c.Parallel > 1000 {
-		mistake("--parallel %d is out of range: must be from 1 to 1000", c.Parallel)
+		problem("--parallel %d is out of range: must be from 1 to 1000", c.Parallel)
 	}
 	if c.Tries < 1 || c.Tries > 100 {
-		mistake("--tries %d is out of range: must be from 1 to 100", c.Tries)
+		problem("--tries %d is out of range: must be from 1 to 100", c.Tries)
 	}
 	if c.Timeout < 0 || c.Grace < 0 {
-		mistake("--timeout and --grace cannot be negative")
+		problem("--timeout and --grace cannot be negative")
 	}
 	return errors.Join(found...)
 }
 
-// ready validates the configuration and returns it with absolute paths and defaults.
-func (c Config) ready() (Config, error) {
+// resolve validates the configuration and returns it with absolute paths and defaults.
+func (c Config) resolve() (Config, error) {
 	err := c.Validate()
 	if err != nil {
 		return c, err
@@ -130,27 +130,27 @@ func (c Config) ready() (Config, error) {
 	if c.seams.open == nil {
 		c.seams.open = disk.Open
 	}
-	if c.seams.pause == nil {
-		c.seams.pause = pauseAfter
+	if c.seams.backoff == nil {
+		c.seams.backoff = backoffFor
 	}
-	if c.seams.hold == 0 {
-		c.seams.hold = time.Second
+	if c.seams.firstPause == 0 {
+		c.seams.firstPause = time.Second
 	}
-	if c.seams.look == 0 {
-		c.seams.look = lookEvery
+	if c.seams.checkInterval == 0 {
+		c.seams.checkInterval = checkInterval
 	}
-	if c.seams.patience == 0 {
-		c.seams.patience = patience
+	if c.seams.exitTimeout == 0 {
+		c.seams.exitTimeout = exitTimeout
 	}
 	return c, nil
 }
 
-// patience is how long a command has to exit after SIGTERM, and how long its remaining processes
+// exitTimeout is how long a command has to exit after SIGTERM, and how long its remaining processes
 // have to close the output.
-const patience = 5 * time.Second
+const exitTimeout = 5 * time.Second
 
-// pauseAfter returns the backoff with the given number. It grows from 16 s to hours, following
+// backoffFor returns the backoff with the given number. It grows from 16 s to hours, following
 // Sidekiq's schedule.
-func pauseAfter(waits int) time.Duration {
+func backoffFor(waits int) time.Duration {
 	return time.Duration(math.Pow(float64(waits), 4)+15) * time.Second
 }

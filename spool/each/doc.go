@@ -4,8 +4,8 @@
 //
 // A file leaves the inbox by a rename that is durable before its command starts, so a crash never
 // forgets an attempt. The command's standard output can be published in an outbox exactly once,
-// however often the command ran. run.go has the loop, try.go one attempt, process.go the lifetime of
-// its processes, work.go its directory, later.go the backoff, output.go the publishing, and recover.go
+// however often the command ran. run.go has the loop, attempt.go one attempt, process.go the lifetime of
+// its processes, workdir.go its directory, backoff.go the backoff, output.go the publishing, and recover.go
 // the recovery after a crash.
 //
 // The package does not use a node or the network, and does not interpret file contents.

@@ -29,7 +29,7 @@ func Find(inbox, name string) (found []Tried, err error) {
 	if err != nil {
 		return nil, err
 	}
-	err = eachTaken(d.each, func(sub disk.Dir, s slot) error {
+	err = eachAttemptDir(d.each, func(sub disk.Dir, s slot) error {
 		tree := disk.NewTree(sub)
 		_, err := tree.Stat(slotPath(name)) // format version 1 uses this in try/ too
 		if s.due == 0 && errors.Is(err, fs.ErrNotExist) {
@@ -48,9 +48,9 @@ func Find(inbox, name string) (found []Tried, err error) {
 	return found, errors.Join(err, d.close())
 }
 
-// eachTaken visits the directories in try/ and later/. A slot with due 0 represents a directory in
+// eachAttemptDir visits the directories in try/ and later/. A slot with due 0 represents a directory in
 // try/.
-func eachTaken(each disk.Dir, visit func(disk.Dir, slot) error) error {
+func eachAttemptDir(each disk.Dir, visit func(disk.Dir, slot) error) error {
 	for _, name := range []string{tryDir, laterDir} {
 		dir, err := each.Sub(name, false)
 		if err != nil {

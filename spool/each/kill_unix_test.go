@@ -40,7 +40,7 @@ func childConfig(dir string) Config {
 		Inbox: filepath.Join(dir, "in"), Out: filepath.Join(dir, "out"), Command: []string{"sh", "-c", cmp.Or(os.Getenv(childScript), "cat")},
 		Parallel: 4, Tries: 100, Grace: time.Minute,
 	}
-	c.seams.pause = func(int) time.Duration { return 0 }
+	c.seams.backoff = func(int) time.Duration { return 0 }
 	return c
 }
 
@@ -79,7 +79,7 @@ func TestKilledForReal(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		after(t.Context(), time.Duration(rng.IntN(5000))*time.Microsecond)
+		sleep(t.Context(), time.Duration(rng.IntN(5000))*time.Microsecond)
 		_ = child.Process.Kill()
 		if err := child.Wait(); err == nil || err.Error() != "signal: killed" {
 			t.Fatalf("the child: %v", err)

@@ -40,9 +40,9 @@ func newWorld(t *testing.T, script string) *world {
 		}
 	}
 	w.cfg = Config{Inbox: w.in, Command: []string{"sh", "-c", script}, Parallel: 1, Tries: 3, Grace: time.Minute, Report: w.report, Complain: w.hear}
-	w.cfg.seams.pause = func(int) time.Duration { return 0 }
-	w.cfg.seams.hold = time.Millisecond
-	w.cfg.seams.patience = 50 * time.Millisecond
+	w.cfg.seams.backoff = func(int) time.Duration { return 0 }
+	w.cfg.seams.firstPause = time.Millisecond
+	w.cfg.seams.exitTimeout = 50 * time.Millisecond
 	return w
 }
 

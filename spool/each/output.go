@@ -22,14 +22,14 @@ const (
 // output is the standard output of one attempt on its way into the outbox. Each attempt opens the
 // directories again, so it follows an outbox that was recreated.
 type output struct {
-	dir    *disk.Tree // the outbox
-	ours   disk.Dir   // .each in the outbox
-	stage  disk.Dir   // the directory of this journal in ours
-	name   string     // the staged name without its suffix
-	path   string     // the path to publish under
-	part   disk.File
-	bytes  int64
-	failed error // the error of a write
+	dir         *disk.Tree // the outbox
+	stageParent disk.Dir   // .each in the outbox
+	stage       disk.Dir   // the directory of this journal in stageParent
+	name        string     // the staged name without its suffix
+	path        string     // the path to publish under
+	part        disk.File
+	bytes       int64
+	failed      error // the error of a write
 }
 
 // openOut opens an outbox and the journal's staging directory in it.
@@ -39,8 +39,8 @@ func openOut(path string, id spool.SpoolID, open func(string) (disk.Dir, error))
 		return nil, err
 	}
 	o := &output{dir: disk.NewTree(dir)}
-	if o.ours, err = durableSub(dir, stageDir); err == nil {
-		o.stage, err = durableSub(o.ours, id.String())
+	if o.stageParent, err = durableSub(dir, stageDir); err == nil {
+		o.stage, err = durableSub(o.stageParent, id.String())
 	}
 	if err != nil {
 		return nil, errors.Join(err, o.close())
@@ -64,9 +64,9 @@ func durableSub(d disk.Dir, name string) (disk.Dir, error) {
 }
 
 // begin creates the file that an attempt writes to.
-func (o *output) begin(t *taken) (err error) {
+func (o *output) begin(t *input) (err error) {
 	o.path, o.name = t.path, fmt.Sprintf("%d..%s", t.try, workName(t.path)) // no flat name has this form
-	if embeds(t.path) {
+	if fitsInEntry(t.path) {
 		o.name = fmt.Sprintf("%d.%s", t.try, spool.FlatName(t.path))
 	}
 	if err := disk.RemoveIfThere(o.stage, o.name+partSuffix); err != nil {
@@ -98,7 +98,7 @@ func (o *output) complete() (bool, error) {
 		return false, o.drop()
 	}
 	err := o.part.Sync()
-	if err == nil && !embeds(o.path) {
+	if err == nil && !fitsInEntry(o.path) {
 		err = disk.ReplaceFile(o.stage, o.name+pathSuffix, []byte(o.path), 0o640)
 	}
 	if err = errors.Join(err, o.part.Close()); err == nil {
@@ -125,7 +125,7 @@ func (o *output) publish() (as string, err error) {
 		err = fmt.Errorf("cannot move the output for %q into %s: %w; give this user write access to the file's directory there",
 			o.path, o.dir.Path(), fs.ErrPermission)
 	}
-	if err = errors.Join(err, o.dir.Sync()); err != nil || embeds(o.path) {
+	if err = errors.Join(err, o.dir.Sync()); err != nil || fitsInEntry(o.path) {
 		return as, err
 	}
 	return as, disk.RemoveIfThere(o.stage, o.name+pathSuffix)
@@ -136,7 +136,7 @@ func (o *output) close() error {
 	if o.part != nil {
 		errs = append(errs, o.drop())
 	}
-	for _, d := range []disk.Dir{o.stage, o.ours, o.dir} {
+	for _, d := range []disk.Dir{o.stage, o.stageParent, o.dir} {
 		if d != nil {
 			errs = append(errs, d.Close())
 		}
@@ -183,7 +183,7 @@ func (s *store) recoverOutputs(path string, open func(string) (disk.Dir, error))
 		return nil
 	})
 	if err == nil { // the changes of a killed process may not be durable yet
-		err = errors.Join(o.dir.Sync(), o.ours.Sync(), o.stage.Sync())
+		err = errors.Join(o.dir.Sync(), o.stageParent.Sync(), o.stage.Sync())
 	}
 	for _, name := range whole {
 		if err == nil {
@@ -215,11 +215,11 @@ func (s *store) recoverWhole(o *output, staged string) error {
 			return fmt.Errorf("%s/%s is damaged: it must contain the path under which to publish %s", o.stage.Path(), staged+pathSuffix, staged+wholeSuffix)
 		}
 	}
-	d, err := s.tryAt(n)
+	d, err := s.attemptDir(n)
 	if err != nil {
 		return err
 	}
-	if err := newTaken(d, path, n, 0).removeInputDurably(); err != nil {
+	if err := newInput(d, path, n, 0).removeInputDurably(); err != nil {
 		return err
 	}
 	o.name, o.path = staged, path

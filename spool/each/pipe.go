@@ -46,13 +46,13 @@ func (p *pipe) Write(b []byte) (int, error) {
 }
 
 // finish waits for the end of the stream after the command has exited. It returns false if another
-// process keeps the pipe open for longer than patience. Time spent waiting for the destination
+// process keeps the pipe open for longer than timeout. Time spent waiting for the destination
 // does not count while the data can still be the command's own.
-func (p *pipe) finish(patience time.Duration) bool {
+func (p *pipe) finish(timeout time.Duration) bool {
 	const samples = 50
 	_ = p.w.Close() // nothing was written through this descriptor
 	limit := p.bytes.Load() + maxPipeBytes
-	tick := time.NewTicker(patience / samples)
+	tick := time.NewTicker(timeout / samples)
 	defer tick.Stop()
 	for waited := 0; waited < samples; {
 		select {

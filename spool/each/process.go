@@ -56,7 +56,7 @@ func (r *runner) endProcesses(parent disk.Dir, try int, name string) bool {
 	var blocker Blocker
 	defer r.status.set(&blocker, Blocker{})
 	began := time.Now()
-	for pause := time.Millisecond; ; pause = min(2*pause, r.cfg.seams.patience/5) {
+	for pause := time.Millisecond; ; pause = min(2*pause, r.cfg.seams.exitTimeout/5) {
 		found := killMarked(r.marker(try, name))
 		lock, err := lockWork(work) // any other error means that the command removed the directory
 		if lock != nil {
@@ -65,11 +65,11 @@ func (r *runner) endProcesses(parent disk.Dir, try int, name string) bool {
 		if !found && !errors.Is(err, errInUse) {
 			return true
 		}
-		if time.Since(began) > r.cfg.seams.patience {
+		if time.Since(began) > r.cfg.seams.exitTimeout {
 			if blocker == (Blocker{}) {
 				r.status.set(&blocker, Blocker{"a process of an earlier attempt is still running and could not be killed",
 					"end that process; find it with: fuser -v " + work})
-				r.complain(fmt.Errorf("a process of an earlier attempt is still running and could not be killed; "+
+				r.reportError(fmt.Errorf("a process of an earlier attempt is still running and could not be killed; "+
 					"waiting for it to exit (find it with: fuser -v %s)", work))
 			}
 			if r.ctx.Err() != nil {

@@ -23,7 +23,7 @@ func (r *runner) recover() error {
 	if err := s.eachTry(r.recoverEntry); err != nil {
 		return err
 	}
-	return s.dropWhys()
+	return s.removeOrphanedSidecars()
 }
 
 // eachTry visits the entries of all try/<n> directories. visit may change the directory.
@@ -33,7 +33,7 @@ func (s *store) eachTry(visit func(n int, d *disk.Tree, e disk.Entry) error) err
 		if err != nil || n < 1 {
 			return nil // not part of the journal
 		}
-		d, err := s.tryAt(n)
+		d, err := s.attemptDir(n)
 		if err != nil {
 			return err
 		}
@@ -63,7 +63,7 @@ func (s *store) migrate(_ int, d *disk.Tree, e disk.Entry) error {
 // recoverEntry clears one entry of try/<n>.
 func (r *runner) recoverEntry(n int, d *disk.Tree, e disk.Entry) error {
 	if !e.Type.IsDir() {
-		return r.reportKept(r.store.sweep(d, e.Name))
+		return r.reportLeftovers(r.store.sweep(d, e.Name))
 	}
 	// The search for the input comes second: a surviving process could still remove it.
 	if !r.endProcesses(d, n, e.Name) {
@@ -74,9 +74,9 @@ func (r *runner) recoverEntry(n int, d *disk.Tree, e disk.Entry) error {
 		return err
 	}
 	if path == "" {
-		return r.reportKept(r.store.sweep(d, e.Name))
+		return r.reportLeftovers(r.store.sweep(d, e.Name))
 	}
-	t := newTaken(d, path, n, n-1)
+	t := newInput(d, path, n, n-1)
 	if err := t.checkInput(); err != nil {
 		return err
 	}
@@ -88,13 +88,13 @@ func (r *runner) recoverEntry(n int, d *disk.Tree, e disk.Entry) error {
 	if err != nil {
 		return err
 	}
-	return r.reportKept(r.store.discard(t))
+	return r.reportLeftovers(r.store.discard(t))
 }
 
-// reportKept reports leftovers that belong to no running attempt, and returns err.
-func (r *runner) reportKept(kept string, err error) error {
+// reportLeftovers reports leftovers that belong to no running attempt, and returns err.
+func (r *runner) reportLeftovers(kept string, err error) error {
 	if kept != "" {
-		r.complain(errors.New("an earlier command left files beside its input; they were moved to " + kept))
+		r.reportError(errors.New("an earlier command left files beside its input; they were moved to " + kept))
 	}
 	return err
 }

@@ -16,17 +16,17 @@ import (
 )
 
 const (
-	// lookEvery is the interval at which the runner verifies the inbox path and scans for files
+	// checkInterval is the interval at which the runner verifies the inbox path and scans for files
 	// that had no event.
-	lookEvery = 5 * time.Second
-	// longestHold is the longest pause while all files are blocked.
-	longestHold = time.Minute
-	// staleHolds is how long an idle runner keeps its blocker after a pause, in units of the first pause:
+	checkInterval = 5 * time.Second
+	// maxPause is the longest pause while all files are blocked.
+	maxPause = time.Minute
+	// staleBlockerPauses is how long an idle runner keeps its blocker after a pause, in units of the first pause:
 	// two minutes. A file that was still blocked would have failed again by then.
-	staleHolds = 120
-	// foundAtOnce is the number of ready files that are buffered in memory. The oldest is processed
+	staleBlockerPauses = 120
+	// maxFoundFiles is the number of ready files that are buffered in memory. The oldest is processed
 	// first.
-	foundAtOnce = 1024
+	maxFoundFiles = 1024
 )
 
 // runner processes the files of an inbox as long as the inbox stays at its path. One goroutine owns
@@ -39,17 +39,17 @@ type runner struct {
 	status   *status
 	children *children
 
-	finder  *intake.Finder
-	found   []*intake.File // the files to process next
-	moved   chan struct{}  // capacity 1; signals that the inbox may have been replaced
-	over    chan Result
-	running int
-	again   bool          // the last file was a retry
-	hold    time.Duration // the length of the last pause of all files; 0 if they are not blocked
-	held    time.Time     // when that pause ends
-	blamed  string        // the last cause that was reported
-	blocker Blocker       // the cause of the pause, as the node sees it
-	told    map[string]bool
+	finder       *intake.Finder
+	found        []*intake.File // the files to process next
+	moved        chan struct{}  // capacity 1; signals that the inbox may have been replaced
+	results      chan Result
+	running      int
+	lastWasRetry bool          // the last file was a retry
+	pause        time.Duration // the length of the last pause of all files; 0 if they are not blocked
+	pausedUntil  time.Time     // when that pause ends
+	lastCause    string        // the last cause that was reported
+	blocker      Blocker       // the cause of the pause, as the node sees it
+	reported     map[string]bool
 
 	mu sync.Mutex // held while Complain runs
 }
@@ -61,13 +61,13 @@ type runner struct {
 // Run returns errors only from its start: mistakes in cfg, spool.ErrLocked if another process holds
 // the inbox, or a directory or command that is missing or unusable. Later errors go to cfg.Complain.
 func Run(ctx, kill context.Context, cfg Config) error {
-	cfg, err := cfg.ready()
+	cfg, err := cfg.resolve()
 	if err != nil {
 		return err
 	}
 	kill, killNow := context.WithCancel(kill)
 	defer killNow()
-	defer context.AfterFunc(ctx, func() { after(kill, cfg.Grace); killNow() })()
+	defer context.AfterFunc(ctx, func() { sleep(kill, cfg.Grace); killNow() })()
 	procs := &children{waited: make(chan struct{}, 1)}
 	if os.Getpid() == 1 {
 		reaping, stop := context.WithCancel(context.WithoutCancel(ctx))
@@ -99,15 +99,15 @@ func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, er
 	if err != nil {
 		return nil, err
 	}
-	r := &runner{cfg: cfg, ctx: ctx, kill: kill, store: s, children: procs, moved: make(chan struct{}, 1), over: make(chan Result), told: map[string]bool{}}
-	r.status = &status{dir: s.each.Path(), complain: r.complain}
+	r := &runner{cfg: cfg, ctx: ctx, kill: kill, store: s, children: procs, moved: make(chan struct{}, 1), results: make(chan Result), reported: map[string]bool{}}
+	r.status = &status{dir: s.each.Path(), reportError: r.reportError}
 	r.status.reset()
 	if err := r.recover(); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
 	r.finder = intake.New(intake.Config{
-		Subdirectories: cfg.Subdirectories, Watch: true, Moved: r.signalMoved, Settle: cfg.seams.hold, Grace: cfg.seams.hold / 20,
-		SettleUnseen: cfg.seams.hold, // a collector publishes only complete files
+		Subdirectories: cfg.Subdirectories, Watch: true, Moved: r.signalMoved, Settle: cfg.seams.firstPause, Grace: cfg.seams.firstPause / 20,
+		SettleUnseen: cfg.seams.firstPause, // a collector publishes only complete files
 		Bounds:       cfg.seams.bounds,
 	}.Defaults(), s.root, slog.New(slog.DiscardHandler))
 	r.finder.Watch()
@@ -124,7 +124,7 @@ func (r *runner) signalMoved() {
 
 // reopen opens the directory at the inbox path as soon as it exists. It returns nil if ctx ends first.
 func (r *runner) reopen(why error) *runner {
-	for pause := r.cfg.seams.hold; r.ctx.Err() == nil; pause = min(2*pause, longestHold) {
+	for pause := r.cfg.seams.firstPause; r.ctx.Err() == nil; pause = min(2*pause, maxPause) {
 		next, err := open(r.ctx, r.kill, r.cfg, r.children)
 		if err == nil {
 			return next
@@ -132,8 +132,8 @@ func (r *runner) reopen(why error) *runner {
 		if !errors.Is(err, fs.ErrNotExist) {
 			why = err
 		}
-		r.complain(why)
-		after(r.ctx, pause)
+		r.reportError(why)
+		sleep(r.ctx, pause)
 	}
 	return nil
 }
@@ -141,22 +141,22 @@ func (r *runner) reopen(why error) *runner {
 // loop starts commands until ctx ends or the inbox is replaced. In the second case it returns the
 // error that describes the replacement.
 func (r *runner) loop() error {
-	tick := time.NewTicker(r.cfg.seams.look)
+	tick := time.NewTicker(r.cfg.seams.checkInterval)
 	defer tick.Stop()
 	for {
-		r.startSome()
+		r.startAttempts()
 		select {
 		case <-r.ctx.Done():
 			return nil
-		case res := <-r.over:
+		case res := <-r.results:
 			r.record(res)
 		case <-r.finder.Wake():
 		case <-r.moved:
-			if err := r.look(); err != nil {
+			if err := r.checkInbox(); err != nil {
 				return err
 			}
 		case <-tick.C:
-			if err := r.look(); err != nil {
+			if err := r.checkInbox(); err != nil {
 				return err
 			}
 		}
@@ -166,7 +166,7 @@ func (r *runner) loop() error {
 // drain waits for the running commands.
 func (r *runner) drain() {
 	for r.running > 0 {
-		r.record(<-r.over)
+		r.record(<-r.results)
 	}
 }
 
@@ -176,10 +176,10 @@ func (r *runner) close() error { return errors.Join(r.finder.Close(), r.store.cl
 func (r *runner) record(res Result) {
 	r.running--
 	r.cfg.Report(res)
-	if res.blame != nil {
-		r.pauseAll(res.blame, res.blocker)
+	if res.blockErr != nil {
+		r.pauseAll(res.blockErr, res.blocker)
 	} else if res.Outcome != PutBack {
-		r.hold = 0
+		r.pause = 0
 		r.status.set(&r.blocker, Blocker{})
 	}
 }
@@ -188,35 +188,35 @@ func (r *runner) record(res Result) {
 // why may quote the command's output, so the node gets only b.
 func (r *runner) pauseAll(why error, b Blocker) {
 	r.status.set(&r.blocker, b)
-	if r.hold == 0 {
-		r.blamed = ""
+	if r.pause == 0 {
+		r.lastCause = ""
 	}
-	r.hold = min(max(2*r.hold, r.cfg.seams.hold), longestHold)
-	r.held = time.Now().Add(r.hold)
-	if r.blamed != why.Error() {
-		r.blamed = why.Error()
-		r.complain(fmt.Errorf("%w; all files wait without using up an attempt, and processing resumes within %s after this is fixed", why, longestHold))
+	r.pause = min(max(2*r.pause, r.cfg.seams.firstPause), maxPause)
+	r.pausedUntil = time.Now().Add(r.pause)
+	if r.lastCause != why.Error() {
+		r.lastCause = why.Error()
+		r.reportError(fmt.Errorf("%w; all files wait without using up an attempt, and processing resumes within %s after this is fixed", why, maxPause))
 	}
 }
 
-func (r *runner) complain(err error) {
+func (r *runner) reportError(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.cfg.Complain(err)
 }
 
-// startSome starts as many commands as allowed, and arranges for loop to wake when more can start.
-func (r *runner) startSome() {
+// startAttempts starts as many commands as allowed, and arranges for loop to wake when more can start.
+func (r *runner) startAttempts() {
 	for r.ctx.Err() == nil {
-		most := r.cfg.Parallel
-		if r.hold > 0 {
-			most = 1 // a single attempt tests whether the cause is gone
+		limit := r.cfg.Parallel
+		if r.pause > 0 {
+			limit = 1 // a single attempt tests whether the cause is gone
 		}
-		if r.running >= most {
+		if r.running >= limit {
 			return
 		}
-		if r.hold > 0 && time.Now().Before(r.held) {
-			r.finder.Arm(r.held)
+		if r.pause > 0 && time.Now().Before(r.pausedUntil) {
+			r.finder.Arm(r.pausedUntil)
 			return
 		}
 		t, err := r.next()
@@ -225,43 +225,43 @@ func (r *runner) startSome() {
 			continue
 		}
 		if t == nil {
-			if r.running == 0 && time.Since(r.held) > staleHolds*r.cfg.seams.hold {
+			if r.running == 0 && time.Since(r.pausedUntil) > staleBlockerPauses*r.cfg.seams.firstPause {
 				r.status.set(&r.blocker, Blocker{})
 			}
 			r.finder.Arm(r.store.later.firstDue())
 			return
 		}
 		r.running++
-		go func() { r.over <- r.attempt(t) }() // drain waits for it
+		go func() { r.results <- r.attempt(t) }() // drain waits for it
 	}
 }
 
 // next takes the next file, or returns nil if there is none. It alternates between new files and
 // retries.
-func (r *runner) next() (*taken, error) {
-	r.again = !r.again
+func (r *runner) next() (*input, error) {
+	r.lastWasRetry = !r.lastWasRetry
 	for range 2 {
-		take := r.takeNew
-		if r.again {
-			take = r.takeDue
+		accept := r.claimNew
+		if r.lastWasRetry {
+			accept = r.claimDue
 		}
-		if t, err := take(); t != nil || err != nil {
+		if t, err := accept(); t != nil || err != nil {
 			return t, err
 		}
-		r.again = !r.again
+		r.lastWasRetry = !r.lastWasRetry
 	}
 	return nil, nil
 }
 
-// takeDue takes the next file whose backoff has expired.
-func (r *runner) takeDue() (*taken, error) {
-	return r.store.later.take(r.store, time.Now(), func(parent disk.Dir, name string) error {
-		return r.reportKept(r.store.sweep(parent, name))
+// claimDue takes the next file whose backoff has expired.
+func (r *runner) claimDue() (*input, error) {
+	return r.store.later.claimDue(r.store, time.Now(), func(parent disk.Dir, name string) error {
+		return r.reportLeftovers(r.store.sweep(parent, name))
 	})
 }
 
-// takeNew takes the next file out of the inbox.
-func (r *runner) takeNew() (*taken, error) {
+// claimNew takes the next file out of the inbox.
+func (r *runner) claimNew() (*input, error) {
 	for {
 		if len(r.found) == 0 {
 			if err := r.find(); err != nil || len(r.found) == 0 {
@@ -270,7 +270,7 @@ func (r *runner) takeNew() (*taken, error) {
 		}
 		f := r.found[0]
 		r.found = r.found[1:]
-		t, err := r.store.take(r.store.root, f.Name, f.Name, 1, 0)
+		t, err := r.store.claim(r.store.root, f.Name, f.Name, 1, 0)
 		if err == nil {
 			r.finder.Taken(f)
 			return t, nil
@@ -284,13 +284,13 @@ func (r *runner) takeNew() (*taken, error) {
 
 // find scans the inbox until it has found ready files or has checked all entries.
 func (r *runner) find() error {
-	take := func(f intake.File) intake.File {
-		f.To, f.Final = []intake.Recipient{{Queue: ourDir}}, true
+	accept := func(f intake.File) intake.File {
+		f.To, f.Final = []intake.Recipient{{Queue: journalDir}}, true
 		return f
 	}
 	for more := true; more && len(r.found) == 0 && r.ctx.Err() == nil; {
 		var err error
-		r.found, more, err = r.finder.Find(r.ctx, foundAtOnce, take)
+		r.found, more, err = r.finder.Find(r.ctx, maxFoundFiles, accept)
 		if err != nil {
 			return err
 		}
@@ -299,10 +299,10 @@ func (r *runner) find() error {
 	return nil
 }
 
-// look verifies that the inbox is still at its path, requests a scan, and reports rejected files
+// checkInbox verifies that the inbox is still at its path, requests a scan, and reports rejected files
 // and fallbacks.
-func (r *runner) look() error {
-	if err := r.store.inPlace(r.cfg.seams.open); err != nil {
+func (r *runner) checkInbox() error {
+	if err := r.store.checkInPlace(r.cfg.seams.open); err != nil {
 		return err
 	}
 	if len(r.found) == 0 && (r.finder.Quiet() || r.finder.Rests()) {
@@ -310,18 +310,18 @@ func (r *runner) look() error {
 	}
 	st := r.finder.Stats()
 	for why, n := range st.Rejected {
-		r.tellOnce(fmt.Sprintf("skipping files: %s, e.g. %q: %s", why, n.Sample, intake.Remedy(why, true)), why)
+		r.reportOnce(fmt.Sprintf("skipping files: %s, e.g. %q: %s", why, n.Sample, intake.Remedy(why, true)), why)
 	}
 	for _, why := range st.Fallbacks {
-		r.tellOnce(fmt.Sprintf("%s, every %s", why, lookEvery), why)
+		r.reportOnce(fmt.Sprintf("%s, every %s", why, checkInterval), why)
 	}
 	return nil
 }
 
-// tellOnce reports a persistent condition once.
-func (r *runner) tellOnce(words, why string) {
-	if !r.told[why] {
-		r.told[why] = true
-		r.complain(errors.New(words))
+// reportOnce reports a persistent condition once.
+func (r *runner) reportOnce(message, why string) {
+	if !r.reported[why] {
+		r.reported[why] = true
+		r.reportError(errors.New(message))
 	}
 }

@@ -128,7 +128,7 @@ func TestNamesThatNoRelayTakesStayAndAreTold(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(w.in, "dir"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	w.cfg.seams.look = time.Millisecond
+	w.cfg.seams.checkInterval = time.Millisecond
 	stop := w.start()
 	disktest.WaitFor(t, "complaints", func() (any, bool) {
 		said := w.complaints()
@@ -207,7 +207,7 @@ func TestCommandThatIsStoppedWithUsLosesNoTry(t *testing.T) {
 		w := newWorld(t, "echo begun >&2; "+script)
 		ctx, stop := context.WithCancel(t.Context())
 		w.cfg.Stderr = writerFunc(func(p []byte) (int, error) { stop(); return len(p), nil })
-		w.cfg.seams.patience = time.Hour
+		w.cfg.seams.exitTimeout = time.Hour
 		w.put("a")
 		if err := Run(ctx, t.Context(), w.cfg); err != nil {
 			t.Error(err)
@@ -262,7 +262,7 @@ func TestSecondRunnerIsRefused(t *testing.T) {
 
 func TestInboxMadeAnewIsFollowed(t *testing.T) {
 	w := newWorld(t, `true`)
-	w.cfg.seams.look = time.Millisecond
+	w.cfg.seams.checkInterval = time.Millisecond
 	stop := w.start()
 	w.put("a")
 	w.await("a done")
@@ -295,7 +295,7 @@ func TestOutputOfTheCommandIsKeptInPart(t *testing.T) {
 	if !strings.HasSuffix(d.Output, "y\nlast words\n") || len(d.Output) != maxOutputBytes || d.Reason != "exit code 65: last words" {
 		t.Errorf("kept %d bytes, reason %q", len(d.Output), d.Reason)
 	}
-	all, err := os.ReadFile(filepath.Join(w.in, ".relay", "each", "dead", beside(d.ID, outMark, "a")))
+	all, err := os.ReadFile(filepath.Join(w.in, ".relay", "each", "dead", sidecarName(d.ID, outputInfix, "a")))
 	if text := string(all); err != nil || !strings.HasPrefix(text, "first\n") || !strings.HasSuffix(text, "last words\n") ||
 		len(text) > 2*keptBytes+100 || !strings.Contains(text, "bytes are left out") {
 		t.Errorf("kept %d bytes, %v", len(text), err)
@@ -348,7 +348,7 @@ func TestRetryPutsFilesBackUnderTheirNames(t *testing.T) {
 
 func TestFilesAreFoundBetweenTheirTries(t *testing.T) {
 	w := newWorld(t, `exit 1`)
-	w.cfg.seams.pause = nil // many seconds
+	w.cfg.seams.backoff = nil // many seconds
 	find := func(name string) []Tried {
 		t.Helper()
 		found, err := Find(w.in, name)

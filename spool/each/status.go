@@ -33,15 +33,15 @@ func diskBlocker(err error) Blocker {
 }
 
 // attemptBlocker describes an attempt whose decision is isBlocked.
-func (r *runner) attemptBlocker(e ended) Blocker {
+func (r *runner) attemptBlocker(e commandResult) Blocker {
 	switch {
-	case e.lost && r.cfg.Out == "":
+	case e.outputFailed && r.cfg.Out == "":
 		return Blocker{e.err.Error(), "free up space where the standard output of `each` goes, or restart `each` with a writable one"}
-	case e.code == exitNoFind:
+	case e.code == exitNotFound:
 		return Blocker{"the command exits with 127 (not found)", "install the missing program or correct PATH; the standard error of `each` names the program"}
-	case e.code == exitNoRight:
+	case e.code == exitNotExecutable:
 		return Blocker{"the command exits with 126 (not executable)", "make the program executable for the user of `each`; the standard error of `each` names the program"}
-	case e.unstarted:
+	case e.startFailed:
 		return Blocker{"cannot start the command: " + e.err.Error(), "install the program and make it executable for the user of `each`"}
 	}
 	return diskBlocker(e.err)
@@ -49,8 +49,8 @@ func (r *runner) attemptBlocker(e ended) Blocker {
 
 // status publishes the oldest active blocker in the status file. It is safe for concurrent use.
 type status struct {
-	dir      string // the journal
-	complain func(error)
+	dir         string // the journal
+	reportError func(error)
 
 	mu     sync.Mutex // guards active, and is held while the file is written
 	active []*Blocker
@@ -76,7 +76,7 @@ func (s *status) set(current *Blocker, b Blocker) {
 		s.active = slices.DeleteFunc(s.active, func(p *Blocker) bool { return p == current })
 	}
 	if err := s.writeLocked(); err != nil {
-		s.complain(fmt.Errorf("cannot report the status to the node: %w", err))
+		s.reportError(fmt.Errorf("cannot report the status to the node: %w", err))
 	}
 }
 

@@ -32,7 +32,7 @@ func TestBlockerLastsUntilAnAttemptSucceeds(t *testing.T) {
 	w.put("a")
 	w.start()
 	w.awaitBlocker("127")
-	if text, err := os.ReadFile(filepath.Join(w.in, relayDir, ourDir, statusFile)); len(text) != statusBytes || strings.Contains(string(text), "secret") {
+	if text, err := os.ReadFile(filepath.Join(w.in, relayDir, journalDir, statusFile)); len(text) != statusBytes || strings.Contains(string(text), "secret") {
 		t.Errorf("status file: %.200q, %v", text, err)
 	}
 	if err := os.WriteFile(installed, nil, 0o600); err != nil {
@@ -55,8 +55,8 @@ func TestBlockerEndsWithItsProcess(t *testing.T) {
 
 func TestBlockerExpiresWhenNoFileWaits(t *testing.T) {
 	w := newWorld(t, "exit 127")
-	w.cfg.seams.hold, w.cfg.seams.look = 5*time.Millisecond, 10*time.Millisecond
-	w.cfg.seams.pause = func(int) time.Duration { return 20 * time.Second }
+	w.cfg.seams.firstPause, w.cfg.seams.checkInterval = 5*time.Millisecond, 10*time.Millisecond
+	w.cfg.seams.backoff = func(int) time.Duration { return 20 * time.Second }
 	w.put("a")
 	w.start()
 	w.awaitBlocker("127")

@@ -20,7 +20,7 @@ import (
 // Names of entries below an inbox. The node owns relayDir.
 const (
 	relayDir     = ".relay"
-	ourDir       = "each"
+	journalDir   = "each"
 	idFile       = "id"
 	lockFile     = "lock"
 	outFile      = "out"
@@ -47,22 +47,22 @@ type store struct {
 	dead    disk.Dir
 	lock    *os.File
 	id      spool.SpoolID
-	later   later
+	later   backoffQueue
 
 	mu    sync.Mutex         // guards what follows
 	tries map[int]*disk.Tree // try/<n> by n, opened once
-	busy  map[place]bool
+	busy  map[attemptKey]bool
 }
 
-// place identifies an attempt. It stays busy until the attempt has finished, because the work directory
+// attemptKey identifies an attempt. It stays busy until the attempt has finished, because the work directory
 // and the staged output are named after it.
-type place struct {
+type attemptKey struct {
 	try  int
 	path string
 }
 
-// taken is an input whose command is running or about to start.
-type taken struct {
+// input is an input whose command is running or about to start.
+type input struct {
 	path  string     // the path that the file had in the inbox
 	try   int        // the number of the attempt, starting at 1
 	waits int        // the number of backoffs so far
@@ -70,13 +70,13 @@ type taken struct {
 	name  string     // the path of the file below dir
 }
 
-func newTaken(dir *disk.Tree, path string, try, waits int) *taken {
-	return &taken{path: path, try: try, waits: waits, dir: dir, name: workPath(path)}
+func newInput(dir *disk.Tree, path string, try, waits int) *input {
+	return &input{path: path, try: try, waits: waits, dir: dir, name: workPath(path)}
 }
 
 // openStore locks the inbox for this process. It returns spool.ErrLocked if another process holds it.
 func openStore(path string, open func(string) (disk.Dir, error)) (s *store, err error) {
-	s = &store{tries: map[int]*disk.Tree{}, busy: map[place]bool{}, wasLink: disk.IsLink(path)}
+	s = &store{tries: map[int]*disk.Tree{}, busy: map[attemptKey]bool{}, wasLink: disk.IsLink(path)}
 	defer func() {
 		if err != nil {
 			err = errors.Join(fmt.Errorf("inbox %s: %w", path, err), s.close())
@@ -91,18 +91,18 @@ func openStore(path string, open func(string) (disk.Dir, error)) (s *store, err 
 	if err != nil {
 		return s, err
 	}
-	s.each, err = relay.Sub(ourDir, true)
+	s.each, err = relay.Sub(journalDir, true)
 	if err == nil {
 		err = errors.Join(relay.Sync(), s.root.Sync())
 	}
 	if err = errors.Join(err, relay.Close()); err != nil {
-		return s, whoMay(err)
+		return s, withPermissionRemedy(err)
 	}
 	if s.lock, err = lock(s.each.Path()); errors.Is(err, spool.ErrLocked) {
 		return s, fmt.Errorf("%w: another 'each' is running for this inbox; use --parallel to run several commands at a time", spool.ErrLocked)
 	}
 	if err != nil {
-		return s, whoMay(err)
+		return s, withPermissionRemedy(err)
 	}
 	if s.id, err = claimID(s.each); err != nil {
 		return s, err
@@ -144,7 +144,7 @@ func openRelay(root disk.Dir) (disk.Dir, error) {
 	return root.Sub(relayDir, true)
 }
 
-func whoMay(err error) error {
+func withPermissionRemedy(err error) error {
 	if disk.IsNotPermitted(err) {
 		return fmt.Errorf("%w: run this command as the same user as the node that owns the inbox", err)
 	}
@@ -200,8 +200,8 @@ func (s *store) close() error {
 	return errors.Join(errs...)
 }
 
-// tryAt returns try/<n>. Its name is durable.
-func (s *store) tryAt(n int) (*disk.Tree, error) {
+// attemptDir returns try/<n>. Its name is durable.
+func (s *store) attemptDir(n int) (*disk.Tree, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if d := s.tries[n]; d != nil {
@@ -218,20 +218,20 @@ func (s *store) tryAt(n int) (*disk.Tree, error) {
 	return s.tries[n], nil
 }
 
-// take moves the file name, whose inbox path is path, into a new work directory. The move is durable
+// claim moves the file name, whose inbox path is path, into a new work directory. The move is durable
 // after a Sync of the result's dir. It returns fs.ErrNotExist if the file is gone, and fs.ErrExist
 // while another file with the same path has an attempt with the same number.
-func (s *store) take(from disk.Dir, name, path string, try, waits int) (*taken, error) {
-	d, err := s.tryAt(try)
+func (s *store) claim(from disk.Dir, name, path string, try, waits int) (*input, error) {
+	d, err := s.attemptDir(try)
 	if err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.busy[place{try, path}] {
+	if s.busy[attemptKey{try, path}] {
 		return nil, fs.ErrExist
 	}
-	t := newTaken(d, path, try, waits)
+	t := newInput(d, path, try, waits)
 	if err := d.Put(from, name, t.name, false); err != nil {
 		for dir := t.name; strings.Contains(dir, "/"); { // remove the empty directories that Put made
 			dir = dir[:strings.LastIndexByte(dir, '/')]
@@ -239,20 +239,20 @@ func (s *store) take(from disk.Dir, name, path string, try, waits int) (*taken, 
 		}
 		return nil, err
 	}
-	s.busy[place{try, path}] = true
+	s.busy[attemptKey{try, path}] = true
 	return t, nil
 }
 
 // release marks an attempt as finished.
-func (s *store) release(t *taken) {
+func (s *store) release(t *input) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.busy, place{t.try, t.path})
+	delete(s.busy, attemptKey{t.try, t.path})
 }
 
-// inPlace returns an error if the inbox or a journal directory was moved or replaced. Files that
+// checkInPlace returns an error if the inbox or a journal directory was moved or replaced. Files that
 // are moved into such a directory would never be found again.
-func (s *store) inPlace(open func(string) (disk.Dir, error)) error {
+func (s *store) checkInPlace(open func(string) (disk.Dir, error)) error {
 	err := errors.Join(disk.AtPath(open, s.root, s.wasLink), disk.LeadsTo(open, s.each.Path(), s.each),
 		disk.Within(s.each, tryDir, s.try), disk.Within(s.each, laterDir, s.later.dir), disk.Within(s.each, deadDir, s.dead))
 	s.mu.Lock()
@@ -264,7 +264,7 @@ func (s *store) inPlace(open func(string) (disk.Dir, error)) error {
 }
 
 // putBack returns a file to where it was before its attempt. The attempt does not count.
-func (s *store) putBack(t *taken) error {
+func (s *store) putBack(t *input) error {
 	if t.try == 1 && t.waits == 0 {
 		err := s.root.Put(t.dir, t.name, t.path, false)
 		if !errors.Is(err, fs.ErrExist) {

@@ -61,7 +61,7 @@ func (w *Watch) Look() (c Counts, err error) {
 	if c.Blocker, err = readBlocker(d.each); err != nil {
 		return c, err
 	}
-	c.Left, err = left(d.each)
+	c.Left, err = countWaiting(d.each)
 	return c, err
 }
 
@@ -89,9 +89,9 @@ func countLeftovers(each disk.Dir) (n int, err error) {
 	return n, errors.Join(err, dir.Close())
 }
 
-// left counts the files in try/ and later/. It returns 0 while a process holds the journal.
-func left(each disk.Dir) (n int, err error) {
-	err = eachTaken(each, func(sub disk.Dir, _ slot) error {
+// countWaiting counts the files in try/ and later/. It returns 0 while a process holds the journal.
+func countWaiting(each disk.Dir) (n int, err error) {
+	err = eachAttemptDir(each, func(sub disk.Dir, _ slot) error {
 		return disk.Each(sub, func(disk.Entry) error { n++; return nil })
 	})
 	if err != nil || n == 0 {

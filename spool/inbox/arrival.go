@@ -29,7 +29,7 @@ func (in *Inbox) Begin(a spool.Arrival) (spool.Staging, error) {
 // discarded, and Have is 0, if the arrival announces a different name, size or digest than before,
 // or has no digest after a restart.
 func (in *Inbox) Resume(a spool.Arrival, offset int64) (spool.Staging, error) {
-	return in.receive(a, func(k itemKey, a spool.Arrival) (*staging, error) { return in.stageKept(k, a, offset) })
+	return in.receive(a, func(k itemKey, a spool.Arrival) (*staging, error) { return in.stageResumed(k, a, offset) })
 }
 
 // receive validates an arrival, acquires its item key for the caller and calls stage.
@@ -61,7 +61,7 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 		return nil, err
 	}
 	var s *staging
-	if err = in.known(k, a); err == nil {
+	if err = in.checkAdmissible(k, a); err == nil {
 		s, err = stage(k, a)
 	}
 	if err != nil {
@@ -71,10 +71,10 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 	return s, nil
 }
 
-// known returns an error if the item was already published or cannot have its name.
-func (in *Inbox) known(k itemKey, a spool.Arrival) error {
+// checkAdmissible returns an error if the item was already published or cannot have its name.
+func (in *Inbox) checkAdmissible(k itemKey, a spool.Arrival) error {
 	r, state, err := in.findScoped(k, a.Key)
-	if r.key != k && state != rowSettled && !r.agrees(a) {
+	if r.key != k && state != rowSettled && !r.matches(a) {
 		state = rowNone // another sender used this idempotency key before scopes existed
 	}
 	switch {
@@ -82,7 +82,7 @@ func (in *Inbox) known(k itemKey, a spool.Arrival) error {
 		return err
 	case state == rowSettled:
 		return &spool.SettledError{ID: a.Key}
-	case state != rowNone && !r.agrees(a):
+	case state != rowNone && !r.matches(a):
 		return fmt.Errorf("%w: %s", spool.ErrDigestConflict, k)
 	case state != rowNone: // PREPARED also means published, because the previous owner has finished
 		in.counts.duplicates.Add(1)
@@ -151,7 +151,7 @@ func (in *Inbox) Progress(key string) (spool.Progress, error) {
 		return spool.Progress{}, err
 	}
 	defer in.index.release(k)
-	in.publisher.flushMarks()
+	in.publisher.flushWatermarks()
 	r, state, err := in.findScoped(k, spool.BareKey(key))
 	switch state {
 	case rowSettled:

@@ -150,10 +150,10 @@ func BenchmarkUnread(b *testing.B) {
 	in := mustInbox(b, dir)
 	turns, longest := 0, time.Duration(0)
 	for b.Loop() {
-		in.round.quiet = false
-		for again := true; again; again = in.round.names != nil {
+		in.scan.quiet = false
+		for again := true; again; again = in.scan.names != nil {
 			begun := time.Now()
-			in.lookAtFiles()
+			in.scanStep()
 			turns, longest = turns+1, max(longest, time.Since(begun))
 		}
 	}

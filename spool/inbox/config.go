@@ -66,14 +66,14 @@ type Publication struct {
 
 // seams are the dependencies and thresholds that tests override.
 type seams struct {
-	openDir    func(path string) (disk.Dir, error) // nil: disk.Open
-	commit     func(write func() error) error      // around every ledger transaction; nil: write()
-	now        func() time.Time                    // nil: time.Now
-	retryAfter time.Duration                       // interval between recovery attempts; 0: 1 s
-	idleAfter  time.Duration                       // time from the last group until the inbox is idle; 0: idleAfter
-	together   int                                 // minimum number of files for a syncfs; 0: togetherFrom
-	resumeFrom int64                               // minimum size of a part that is kept; 0: 1 MiB
-	directFrom int64                               // minimum size for direct I/O; 0: directFrom
+	openDir        func(path string) (disk.Dir, error) // nil: disk.Open
+	commit         func(write func() error) error      // around every ledger transaction; nil: write()
+	now            func() time.Time                    // nil: time.Now
+	retryAfter     time.Duration                       // interval between recovery attempts; 0: 1 s
+	idleAfter      time.Duration                       // time from the last group until the inbox is idle; 0: idleAfter
+	syncfsMinFiles int                                 // minimum number of files for a syncfs; 0: syncfsMinFiles
+	resumeFrom     int64                               // minimum size of a part that is kept; 0: 1 MiB
+	directFrom     int64                               // minimum size for direct I/O; 0: directFrom
 }
 
 // withDefaults fills in the unset fields.
@@ -108,8 +108,8 @@ func (c Config) withDefaults() Config {
 	if c.seams.idleAfter == 0 {
 		c.seams.idleAfter = idleAfter
 	}
-	if c.seams.together == 0 {
-		c.seams.together = togetherFrom
+	if c.seams.syncfsMinFiles == 0 {
+		c.seams.syncfsMinFiles = syncfsMinFiles
 	}
 	if c.seams.resumeFrom == 0 {
 		c.seams.resumeFrom = 1 << 20

@@ -42,8 +42,8 @@ type dirs struct {
 }
 
 // openDirs opens the directories except stage/, creates missing ones, and takes the lock. It
-// follows a symbolic link at path only if links is set.
-func openDirs(path string, open func(string) (disk.Dir, error), links bool) (d *dirs, err error) {
+// follows a symbolic link at path only if followLink is set.
+func openDirs(path string, open func(string) (disk.Dir, error), followLink bool) (d *dirs, err error) {
 	d = &dirs{path: path, openDir: open}
 	defer func() {
 		if err != nil {
@@ -55,13 +55,13 @@ func openDirs(path string, open func(string) (disk.Dir, error), links bool) (d *
 		return d, err
 	}
 	d.root = disk.NewTree(root)
-	if d.wasLink = disk.IsLink(path); d.wasLink && !links {
+	if d.wasLink = disk.IsLink(path); d.wasLink && !followLink {
 		return d, disk.ErrLink
 	}
 	if d.relay, err = d.root.Sub(relayDir, true); err != nil {
 		return d, err
 	}
-	if err = private(d.relay); err != nil {
+	if err = checkNotWorldWritable(d.relay); err != nil {
 		return d, err
 	}
 	if d.lock, err = disk.LockFile(filepath.Join(path, relayDir), "lock"); err != nil {
@@ -100,12 +100,12 @@ func (d *dirs) openStage() (was bool, err error) {
 	if err := d.relay.Sync(); err != nil {
 		return was, err
 	}
-	return was, d.sameFileSystem()
+	return was, d.checkSameFileSystem()
 }
 
-// private rejects a world-writable directory. Files placed there would be published as if they had
+// checkNotWorldWritable rejects a world-writable directory. Files placed there would be published as if they had
 // been received.
-func private(d disk.Dir) error {
+func checkNotWorldWritable(d disk.Dir) error {
 	st, err := d.Self()
 	if err != nil {
 		return err
@@ -116,10 +116,10 @@ func private(d disk.Dir) error {
 	return nil
 }
 
-// sameFileSystem verifies that a file can be renamed from stage/ to the inbox. The kernel compares
+// checkSameFileSystem verifies that a file can be renamed from stage/ to the inbox. The kernel compares
 // mounts before it looks up names. Renaming a nonexistent name therefore detects even a bind mount,
 // and the reader never sees a test file.
-func (d *dirs) sameFileSystem() error {
+func (d *dirs) checkSameFileSystem() error {
 	none := ".relay-" + randomHex(8)
 	err := d.stage.RenameNew(none, d.root, none)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -176,10 +176,10 @@ func (d *dirs) tryProbe(mode fs.FileMode, gid int) (chmod bool, err error) {
 // set its tag, whatever the final mode is.
 func stageMode(published fs.FileMode) fs.FileMode { return published | 0o600 }
 
-// inPlace returns an error if the paths no longer lead to the open directories, where the reader
+// checkInPlace returns an error if the paths no longer lead to the open directories, where the reader
 // would not find published files. The error is disk.ErrReplaced if usable directories have taken
 // their place.
-func (d *dirs) inPlace() error {
+func (d *dirs) checkInPlace() error {
 	err := disk.AtPath(d.openDir, d.root, d.wasLink)
 	switch {
 	case errors.Is(err, disk.ErrReplaced) && d.unmounted():
@@ -220,8 +220,8 @@ func (d *dirs) unmounted() bool {
 	return err == nil && devs[0] == devs[1] && was.Dev != devs[1]
 }
 
-// asideReason is the content of the reason file of an entry in dead/.
-type asideReason struct {
+// deadReason is the content of the reason file of an entry in dead/.
+type deadReason struct {
 	Name   string    `json:"name"`
 	Reason string    `json:"reason"`
 	At     time.Time `json:"at"`
@@ -229,12 +229,12 @@ type asideReason struct {
 
 // setAside moves an unexpected or unusable entry of from to dead/. It writes the reason file first,
 // so that every entry in dead/ has one.
-func (d *dirs) setAside(from disk.Dir, name, why string) error {
+func (d *dirs) setAside(from disk.Dir, name, reason string) error {
 	to := randomHex(4) + "." + name
 	if most := spool.MaxNameBytes - len(disk.NewPrefix) - len(reasonSuffix); len(to) > most {
 		to = to[:most] // the reason file has the full name
 	}
-	text, err := json.MarshalIndent(asideReason{Name: name, Reason: why, At: time.Now().UTC()}, "", "  ")
+	text, err := json.MarshalIndent(deadReason{Name: name, Reason: reason, At: time.Now().UTC()}, "", "  ")
 	if err != nil {
 		return err
 	}
@@ -247,8 +247,8 @@ func (d *dirs) setAside(from disk.Dir, name, why string) error {
 	return errors.Join(d.dead.Sync(), from.Sync())
 }
 
-// deadFiles counts the entries of dead/ by their reason files.
-func (d *dirs) deadFiles() (n int, err error) {
+// countDead counts the entries of dead/ by their reason files.
+func (d *dirs) countDead() (n int, err error) {
 	err = disk.Each(d.dead, func(e disk.Entry) error {
 		if strings.HasSuffix(e.Name, reasonSuffix) {
 			n++
@@ -281,9 +281,9 @@ func randomHex(bytes int) string {
 	return hex.EncodeToString(b)
 }
 
-// shortOf describes why a file of n bytes does not fit in addition to the reserve. It returns "" if
+// spaceShortage describes why a file of n bytes does not fit in addition to the reserve. It returns "" if
 // the file fits, or if the free space is unknown and the write has to find out.
-func shortOf(d disk.Dir, reserve, n int64) string {
+func spaceShortage(d disk.Dir, reserve, n int64) string {
 	sp, err := d.Space()
 	if err != nil {
 		return ""

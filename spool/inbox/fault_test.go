@@ -26,7 +26,7 @@ func faultInbox(dir string, fd *disktest.Disk, change ...func(*Config)) (*Inbox,
 		c.seams.resumeFrom = 8
 		c.seams.openDir = fd.Open
 		c.seams.retryAfter = cmp.Or(c.seams.retryAfter, time.Millisecond)
-		c.seams.together = 2
+		c.seams.syncfsMinFiles = 2
 		c.seams.commit = func(write func() error) error {
 			if err := fd.Step("commit", "ledger.db"); err != nil {
 				return err // nothing was written

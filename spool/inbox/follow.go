@@ -22,10 +22,10 @@ import (
 // The caller must close the inbox that Follow returned last.
 func (in *Inbox) Follow(ctx context.Context) (*Inbox, error) {
 	if in.phase == running {
-		err := in.dirs.inPlace()
+		err := in.dirs.checkInPlace()
 		switch {
 		case err == nil:
-			in.keepLedgerID()
+			in.restoreLedgerID()
 			in.checkDisk()
 			return in, nil
 		case !errors.Is(err, disk.ErrReplaced):
@@ -45,7 +45,7 @@ func (in *Inbox) Follow(ctx context.Context) (*Inbox, error) {
 		return in, err
 	}
 	if in.phase == stopped { // otherwise the directory is unchanged
-		in.tellLeft()
+		in.logUnreadFiles()
 		if err := in.dropParts(); err != nil {
 			in.log.Debug("cannot remove partial uploads from the former inbox directory", "err", err)
 		}
@@ -64,19 +64,19 @@ func (in *Inbox) openNext(ctx context.Context) (*Inbox, error) {
 	return open(ctx, in.cfg, in)
 }
 
-// keepLedgerID restores a missing ledger-id. After an error the next call retries, because the
+// restoreLedgerID restores a missing ledger-id. After an error the next call retries, because the
 // ledger may be in the middle of being reopened.
-func (in *Inbox) keepLedgerID() {
-	if in.index.trouble() != nil {
+func (in *Inbox) restoreLedgerID() {
+	if in.index.unavailableErr() != nil {
 		return
 	}
-	if err := in.ledger.Load().keepID(in.dirs.relay); err != nil {
+	if err := in.ledger.Load().restoreID(in.dirs.relay); err != nil {
 		in.log.Debug("cannot check or restore the ledger-id file", "err", err)
 	}
 }
 
-// tellLeft logs how many unread files remain in the former inbox directory.
-func (in *Inbox) tellLeft() {
+// logUnreadFiles logs how many unread files remain in the former inbox directory.
+func (in *Inbox) logUnreadFiles() {
 	left := 0
 	err := disk.Each(in.dirs.root, func(e disk.Entry) error {
 		if !strings.HasPrefix(e.Name, ".") {
@@ -94,7 +94,7 @@ func (in *Inbox) tellLeft() {
 // in the new directory, and nothing else would free the space.
 func (in *Inbox) dropParts() error {
 	l, now := in.ledger.Load(), in.cfg.seams.now()
-	if err := in.confirm(); err != nil {
+	if err := in.confirmLedger(); err != nil {
 		return err
 	}
 	if err := in.publisher.dropSpare(); err != nil {

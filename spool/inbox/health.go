@@ -16,8 +16,8 @@ import (
 // more often, so the report is steady while the cause lasts.
 const failureAge = 5 * time.Minute
 
-// ledgerFellBack is the warning for a ledger with a damaged meta page.
-const ledgerFellBack = "a meta page of the ledger was damaged, so its last transaction may be lost: " +
+// warningLedgerFellBack is the warning for a ledger with a damaged meta page.
+const warningLedgerFellBack = "a meta page of the ledger was damaged, so its last transaction may be lost: " +
 	"the files that were published last are published again if their senders retry them; check the disk"
 
 // health holds the causes of an inbox's failures. Safe for concurrent use.
@@ -48,7 +48,7 @@ func Unavailable(cause error) *Inbox {
 
 // Err returns the error behind Stats.Reason, or nil if the inbox accepts files.
 func (in *Inbox) Err() error {
-	if cause := in.health.cause.Load(); cause != nil && in.index.trouble() != nil {
+	if cause := in.health.cause.Load(); cause != nil && in.index.unavailableErr() != nil {
 		return *cause
 	}
 	return nil
@@ -73,22 +73,22 @@ func (in *Inbox) AccessErr() error {
 
 // checkDisk updates the free space, the permissions and the number of unread files.
 func (in *Inbox) checkDisk() {
-	in.lookAtDisk()
+	in.updateDiskStatus()
 	var denied error
-	if in.counts.looked.Load().barred != "" {
+	if in.counts.diskStatus.Load().unwritable != "" {
 		denied = cmp.Or(disk.MayWrite(in.dirs.root), disk.MayWrite(in.dirs.stage))
 	}
 	in.health.access.Store(&denied)
-	in.lookAtFiles()
+	in.scanStep()
 }
 
 // Warnings returns the events since the start that may cause duplicates.
 func (in *Inbox) Warnings() (warnings []string) {
-	if in.counts.forgot.Load() {
-		warnings = append(warnings, forgot)
+	if in.counts.ledgerReset.Load() {
+		warnings = append(warnings, warningLedgerReset)
 	}
 	if in.health.fellBack.Load() {
-		warnings = append(warnings, ledgerFellBack)
+		warnings = append(warnings, warningLedgerFellBack)
 	}
 	return warnings
 }
@@ -96,7 +96,7 @@ func (in *Inbox) Warnings() (warnings []string) {
 // setCause makes the inbox reject files. It reports whether the cause has changed.
 func (in *Inbox) setCause(cause error) bool {
 	in.health.cause.Store(&cause)
-	return in.index.fail(cause.Error())
+	return in.index.setReason(cause.Error())
 }
 
 // currentFailure returns the last upload failure unless it is outdated. A published file proves

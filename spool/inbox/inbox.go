@@ -31,9 +31,9 @@ type Inbox struct {
 	publisher *publisher
 	counts    *counts
 	health    health
-	round     round // used only by Open, Follow and Close
+	scan      inboxScan // used only by Open, Follow and Close
 
-	ledgerUnusable bool // see reopenLedger; guarded by publisher.turn
+	ledgerUnusable bool // see reopenLedger; guarded by publisher.workMu
 }
 
 // phase is the lifecycle state of an inbox. It only increases.
@@ -101,7 +101,7 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 	if err != nil {
 		return err
 	}
-	if err := in.counts.learn(in.ledger.Load(), in.cfg.seams.now()); err != nil {
+	if err := in.counts.loadTimes(in.ledger.Load(), in.cfg.seams.now()); err != nil {
 		return err
 	}
 	hadStage, err := in.dirs.openStage()
@@ -111,18 +111,18 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 	if in.chmod, err = in.dirs.probe(in.cfg.FileMode, in.gid); err != nil {
 		return err
 	}
-	dead, err := in.dirs.deadFiles()
+	dead, err := in.dirs.countDead()
 	if err != nil {
 		return err
 	}
 	in.counts.dead.Store(int64(dead))
 	switch {
 	case former != nil && former.phase == stopped:
-		if err := in.ledger.Load().learn(former.ledger.Load(), former.publisher.published); err != nil {
+		if err := in.ledger.Load().importFrom(former.ledger.Load(), former.publisher.published); err != nil {
 			return fmt.Errorf("cannot import the record of delivered files from the former inbox directory; restart the node to continue without that record: %w", err)
 		}
 	case made && hadStage: // stage/ is created after the ledger, so a ledger was lost
-		in.warnForgot()
+		in.warnLedgerReset()
 	}
 	if former != nil && !hadStage { // without stage/, recovery would delete the rows of these files
 		if err := in.write(ledgerWrite{delivered: former.publisher.published}); err != nil {
@@ -133,12 +133,12 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 	return err
 }
 
-// forgot is the warning for an inbox that had to replace its ledger with an empty one.
-const forgot = "the ledger was missing or replaced, and a new one was started: files that were delivered before are published again if their senders retry them"
+// warningLedgerReset is the warning for an inbox that had to replace its ledger with an empty one.
+const warningLedgerReset = "the ledger was missing or replaced, and a new one was started: files that were delivered before are published again if their senders retry them"
 
-func (in *Inbox) warnForgot() {
-	in.counts.forgot.Store(true)
-	in.log.Warn(forgot)
+func (in *Inbox) warnLedgerReset() {
+	in.counts.ledgerReset.Store(true)
+	in.log.Warn(warningLedgerReset)
 }
 
 // openLedger opens the ledger and reports whether it created one. With mustExist it never does.
@@ -149,7 +149,7 @@ func (in *Inbox) openLedger(mustExist bool) (made bool, err error) {
 	}
 	if fellBack { // warn first: the next commit overwrites the damaged page
 		in.health.fellBack.Store(true)
-		in.log.Warn(ledgerFellBack)
+		in.log.Warn(warningLedgerFellBack)
 	}
 	l, err := openBolt(in.dirs.relay, ledgerFile, 0, in.publisher.fail)
 	if err != nil {
@@ -158,12 +158,12 @@ func (in *Inbox) openLedger(mustExist bool) (made bool, err error) {
 	l.commit = func(write func() error) error {
 		return in.cfg.Monitor.Run(func() error { return in.cfg.seams.commit(write) })
 	}
-	in.ledger.Store(l) // also if confirm fails: a successor of this inbox copies its rows
-	return made, in.confirm()
+	in.ledger.Store(l) // also if confirmLedger fails: a successor of this inbox copies its rows
+	return made, in.confirmLedger()
 }
 
 // write commits a transaction, which also deletes the next batch of obsolete rows. The caller holds
-// publisher.turn or is opening the inbox.
+// publisher.workMu or is opening the inbox.
 func (in *Inbox) write(w ledgerWrite) error {
 	w.sweep, w.now = in.publisher.sweeps, in.cfg.seams.now()
 	if w.empty() {
@@ -172,24 +172,24 @@ func (in *Inbox) write(w ledgerWrite) error {
 	if len(w.prepare) > 0 {
 		in.counts.last.Store(w.now.Unix())
 	}
-	w.times = in.counts.times()
+	w.times = in.counts.encodeTimes()
 	in.publisher.spare.holder.Store(nil) // the transaction invalidates the write-ahead row
 	left, err := in.ledger.Load().write(w)
 	if err != nil {
 		return err
 	}
 	in.publisher.sweeps = left
-	in.index.committed(w)
+	in.index.recordCommit(w)
 	return nil
 }
 
 // setAside moves an entry of from to dead/, and counts and logs it.
-func (in *Inbox) setAside(from disk.Dir, name, why string) error {
-	if err := in.dirs.setAside(from, name, why); err != nil {
+func (in *Inbox) setAside(from disk.Dir, name, reason string) error {
+	if err := in.dirs.setAside(from, name, reason); err != nil {
 		return err
 	}
 	in.counts.dead.Add(1)
-	in.log.Warn("moved a file to .relay/dead", "file", name, "reason", why)
+	in.log.Warn("moved a file to .relay/dead", "file", name, "reason", reason)
 	return nil
 }
 
@@ -216,7 +216,7 @@ func (in *Inbox) release() error {
 		return nil
 	}
 	in.phase = closed
-	return errors.Join(in.dropRound(), in.closeLedger(), in.dirs.close())
+	return errors.Join(in.closeScan(), in.closeLedger(), in.dirs.close())
 }
 
 func (in *Inbox) closeLedger() error {

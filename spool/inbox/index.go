@@ -16,23 +16,23 @@ type index struct {
 	mu     sync.Mutex
 	closed bool
 	reason string // why the inbox rejects files; "" if it accepts them
-	// underWay holds the item keys in flight, from Begin until the Staging ends. Only the owner of
+	// inFlight holds the item keys in flight, from Begin until the Staging ends. Only the owner of
 	// an item key touches its stage file, and recovery skips the file.
-	underWay map[itemKey]struct{}
+	inFlight map[itemKey]struct{}
 	parts    map[itemKey]part
 	// leftovers are stage files that could not be removed. Their sync may have failed, so recovery
 	// does not keep them.
 	leftovers map[itemKey]struct{}
 	// epochs holds the known epochs: those with rows or a watermark in the ledger, and those with a
 	// stage file.
-	epochs map[epochKey]epoch
-	marks  map[epochKey]uint64 // watermarks to commit with the next group
+	epochs     map[epochKey]epoch
+	watermarks map[epochKey]uint64 // watermarks to commit with the next group
 }
 
 // epoch summarizes the ledger's content for one epoch of an outbox.
 type epoch struct {
-	mark uint64 // the committed watermark; 0 if there is none
-	top  uint64 // the highest seq that has or had a row; higher ones need no lookup
+	watermark  uint64 // the committed watermark; 0 if there is none
+	highestSeq uint64 // the highest seq that has or had a row; higher ones need no lookup
 }
 
 // part is a stage file from which an upload can resume.
@@ -43,8 +43,8 @@ type part struct {
 
 func newIndex() *index {
 	return &index{
-		underWay: map[itemKey]struct{}{}, parts: map[itemKey]part{}, leftovers: map[itemKey]struct{}{},
-		epochs: map[epochKey]epoch{}, marks: map[epochKey]uint64{},
+		inFlight: map[itemKey]struct{}{}, parts: map[itemKey]part{}, leftovers: map[itemKey]struct{}{},
+		epochs: map[epochKey]epoch{}, watermarks: map[epochKey]uint64{},
 	}
 }
 
@@ -59,8 +59,8 @@ func (x *index) enter() error {
 	return nil
 }
 
-// also registers a goroutine that may outlive the current call. The goroutine must call leave.
-func (x *index) also() { x.calls.Add(1) }
+// enterGoroutine registers a goroutine that may outlive the current call. The goroutine must call leave.
+func (x *index) enterGoroutine() { x.calls.Add(1) }
 
 func (x *index) leave() { x.calls.Done() }
 
@@ -79,38 +79,38 @@ func (x *index) acquire(k itemKey) error {
 	if x.reason != "" {
 		return fmt.Errorf("%w: %s", spool.ErrUnavailable, x.reason)
 	}
-	if _, ok := x.underWay[k]; ok {
+	if _, ok := x.inFlight[k]; ok {
 		return fmt.Errorf("%w: %s", spool.ErrUnderWay, k)
 	}
-	x.underWay[k] = struct{}{}
+	x.inFlight[k] = struct{}{}
 	return nil
 }
 
 func (x *index) release(k itemKey) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	delete(x.underWay, k)
+	delete(x.inFlight, k)
 }
 
-func (x *index) isUnderWay(k itemKey) bool {
+func (x *index) isInFlight(k itemKey) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	_, ok := x.underWay[k]
+	_, ok := x.inFlight[k]
 	return ok
 }
 
-// fail sets the reason for rejecting files, or clears it with "". It reports whether the reason
+// setReason sets the reason for rejecting files, or clears it with "". It reports whether the reason
 // changed.
-func (x *index) fail(reason string) bool {
+func (x *index) setReason(reason string) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	news := x.reason != reason
+	changed := x.reason != reason
 	x.reason = reason
-	return news
+	return changed
 }
 
-// trouble returns ErrUnavailable, with the reason, while the inbox rejects files.
-func (x *index) trouble() error {
+// unavailableErr returns ErrUnavailable, with the reason, while the inbox rejects files.
+func (x *index) unavailableErr() error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.reason == "" {
@@ -119,26 +119,26 @@ func (x *index) trouble() error {
 	return fmt.Errorf("%w: %s", spool.ErrUnavailable, x.reason)
 }
 
-// begun records that an item has a new, empty stage file. Its epoch becomes known, because a
+// recordBegin records that an item has a new, empty stage file. Its epoch becomes known, because a
 // watermark may have to drop the file before any file of the epoch is published.
-func (x *index) begun(k itemKey) {
+func (x *index) recordBegin(k itemKey) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	delete(x.parts, k)
-	x.knownLocked(k)
+	x.addEpochLocked(k)
 }
 
-func (x *index) knownLocked(k itemKey) {
+func (x *index) addEpochLocked(k itemKey) {
 	if k.kind == keyItem {
 		x.epochs[k.epoch()] = x.epochs[k.epoch()]
 	}
 }
 
-func (x *index) keep(k itemKey, p part) {
+func (x *index) addPart(k itemKey, p part) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.parts[k] = p
-	x.knownLocked(k)
+	x.addEpochLocked(k)
 }
 
 func (x *index) part(k itemKey) (part, bool) {
@@ -148,8 +148,8 @@ func (x *index) part(k itemKey) (part, bool) {
 	return p, ok
 }
 
-// removed records whether an item's stage file could be removed.
-func (x *index) removed(k itemKey, ok bool) {
+// recordRemoval records whether an item's stage file could be removed.
+func (x *index) recordRemoval(k itemKey, ok bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	delete(x.parts, k)
@@ -167,31 +167,31 @@ func (x *index) isLeftover(k itemKey) bool {
 	return ok
 }
 
-// idle acquires and returns the item keys of the parts that have no owner. Unless all is set, it
+// acquireIdleParts acquires and returns the item keys of the parts that have no owner. Unless all is set, it
 // returns only settled items. The caller must release each item key.
-func (x *index) idle(all bool) []itemKey {
+func (x *index) acquireIdleParts(all bool) []itemKey {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	var keys []itemKey
 	for k := range x.parts {
-		if _, busy := x.underWay[k]; !busy && (all || x.overLocked(k)) {
-			x.underWay[k] = struct{}{}
+		if _, busy := x.inFlight[k]; !busy && (all || x.isSettledLocked(k)) {
+			x.inFlight[k] = struct{}{}
 			keys = append(keys, k)
 		}
 	}
 	return keys
 }
 
-// over reports whether the sender has settled an item, even if the watermark is not committed yet.
+// isSettled reports whether the sender has settled an item, even if the watermark is not committed yet.
 // That is sufficient to drop a part, which carries no guarantee.
-func (x *index) over(k itemKey) bool {
+func (x *index) isSettled(k itemKey) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return x.overLocked(k)
+	return x.isSettledLocked(k)
 }
 
-func (x *index) overLocked(k itemKey) bool {
-	return k.kind == keyItem && k.id().Seq <= max(x.epochs[k.epoch()].mark, x.marks[k.epoch()])
+func (x *index) isSettledLocked(k itemKey) bool {
+	return k.kind == keyItem && k.id().Seq <= max(x.epochs[k.epoch()].watermark, x.watermarks[k.epoch()])
 }
 
 // state returns the state of an item if it is known without a ledger lookup: the item is settled,
@@ -204,43 +204,43 @@ func (x *index) state(k itemKey) (state rowState, known bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	e, seq := x.epochs[k.epoch()], k.id().Seq
-	if seq <= e.mark {
+	if seq <= e.watermark {
 		return rowSettled, true
 	}
-	return rowNone, seq > e.top
+	return rowNone, seq > e.highestSeq
 }
 
 // acknowledge records a watermark for the next group. It ignores watermarks of unknown epochs.
 func (x *index) acknowledge(e epochKey, seq uint64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if have, known := x.epochs[e]; known && seq > max(have.mark, x.marks[e]) {
-		x.marks[e] = seq
+	if have, known := x.epochs[e]; known && seq > max(have.watermark, x.watermarks[e]) {
+		x.watermarks[e] = seq
 	}
 }
 
-// hasMarks reports whether watermarks wait for the next transaction.
-func (x *index) hasMarks() bool {
+// hasWatermarks reports whether watermarks wait for the next transaction.
+func (x *index) hasWatermarks() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return len(x.marks) > 0
+	return len(x.watermarks) > 0
 }
 
-// takeMarks removes and returns the pending watermarks. It discards a watermark that arrived while
+// takeWatermarks removes and returns the pending watermarks. It discards a watermark that arrived while
 // a higher one was being committed. That commit must already be recorded in the index, or the lower
 // watermark would replace the higher one.
-func (x *index) takeMarks() map[epochKey]uint64 {
+func (x *index) takeWatermarks() map[epochKey]uint64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	marks := x.marks
-	maps.DeleteFunc(marks, func(e epochKey, seq uint64) bool { return seq <= x.epochs[e].mark })
-	x.marks = map[epochKey]uint64{}
+	marks := x.watermarks
+	maps.DeleteFunc(marks, func(e epochKey, seq uint64) bool { return seq <= x.epochs[e].watermark })
+	x.watermarks = map[epochKey]uint64{}
 	return marks
 }
 
-// preparing removes the group's files from parts so that they are not cleaned up. From now on they
+// recordPrepare removes the group's files from parts so that they are not cleaned up. From now on they
 // may have rows, even if the commit fails.
-func (x *index) preparing(group []*staging) {
+func (x *index) recordPrepare(group []*staging) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, s := range group {
@@ -248,8 +248,8 @@ func (x *index) preparing(group []*staging) {
 	}
 }
 
-// committed updates the index after a transaction.
-func (x *index) committed(w ledgerWrite) {
+// recordCommit updates the index after a transaction.
+func (x *index) recordCommit(w ledgerWrite) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, r := range w.delivered {
@@ -258,12 +258,12 @@ func (x *index) committed(w ledgerWrite) {
 	for _, r := range w.prepare {
 		if r.key.kind == keyItem {
 			e := x.epochs[r.key.epoch()]
-			e.top = max(e.top, r.key.id().Seq)
+			e.highestSeq = max(e.highestSeq, r.key.id().Seq)
 			x.epochs[r.key.epoch()] = e
 		}
 	}
-	for k, seq := range w.marks {
-		x.epochs[k] = epoch{mark: seq, top: x.epochs[k].top}
+	for k, seq := range w.watermarks {
+		x.epochs[k] = epoch{watermark: seq, highestSeq: x.epochs[k].highestSeq}
 	}
 }
 
@@ -274,16 +274,16 @@ func (x *index) load(epochs map[epochKey]epoch) {
 	defer x.mu.Unlock()
 	x.epochs = epochs
 	for k := range x.parts {
-		x.knownLocked(k)
+		x.addEpochLocked(k)
 	}
-	for k := range x.underWay {
-		x.knownLocked(k)
+	for k := range x.inFlight {
+		x.addEpochLocked(k)
 	}
 }
 
 // count returns the index's values for Stats.
-func (x *index) count() (reason string, underWay, parts int) {
+func (x *index) count() (reason string, inFlight, parts int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return x.reason, len(x.underWay), len(x.parts)
+	return x.reason, len(x.inFlight), len(x.parts)
 }

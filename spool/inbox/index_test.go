@@ -13,13 +13,13 @@ import (
 // committed. It must not follow it: the rows in between are gone.
 func TestAMarkNeverGoesBack(t *testing.T) {
 	x, e := newIndex(), epochKey{spool: testSpool, epoch: 7}
-	x.load(map[epochKey]epoch{e: {mark: 10}})
+	x.load(map[epochKey]epoch{e: {watermark: 10}})
 	x.acknowledge(e, 100)
-	w := ledgerWrite{marks: x.takeMarks()}
+	w := ledgerWrite{watermarks: x.takeWatermarks()}
 	x.acknowledge(e, 50)
-	x.committed(w)
-	want(t, "marks to commit", len(x.takeMarks()), 0)
-	want(t, "over", x.over(idKey(spool.ID{Spool: testSpool, Epoch: 7, Seq: 99})), true)
+	x.recordCommit(w)
+	want(t, "marks to commit", len(x.takeWatermarks()), 0)
+	want(t, "over", x.isSettled(idKey(spool.ID{Spool: testSpool, Epoch: 7, Seq: 99})), true)
 }
 
 // A late duplicate that arrives between the commit that drops its row and the

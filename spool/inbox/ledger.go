@@ -14,11 +14,11 @@ import (
 
 // The buckets of ledger.db. The package comment describes their content.
 var (
-	bucketMeta      = []byte("meta")
-	bucketPrepared  = []byte("prepared")
-	bucketDelivered = []byte("delivered")
-	bucketExpiry    = []byte("expiry")
-	bucketMarks     = []byte("marks")
+	bucketMeta       = []byte("meta")
+	bucketPrepared   = []byte("prepared")
+	bucketDelivered  = []byte("delivered")
+	bucketExpiry     = []byte("expiry")
+	bucketWatermarks = []byte("marks")
 )
 
 // sweepRows limits the rows that one transaction deletes, so that settling a long epoch does not
@@ -44,20 +44,20 @@ type ledger struct {
 
 // ledgerWrite is one transaction. Its parts are applied in the order of the fields.
 type ledgerWrite struct {
-	prepare   []row               // rows to insert or rewrite as PREPARED
-	undo      []itemKey           // PREPARED rows to delete without delivering them
-	marks     map[epochKey]uint64 // new watermarks; each must be higher than the stored one
-	delivered []row               // S9: from PREPARED to DELIVERED, unless a watermark covers the row
-	sweep     []epochKey          // epochs that may have rows below their watermark
-	now       time.Time           // rows that have expired by this time are dropped
-	times     []byte              // stored in the meta bucket; see unread
+	prepare    []row               // rows to insert or rewrite as PREPARED
+	undo       []itemKey           // PREPARED rows to delete without delivering them
+	watermarks map[epochKey]uint64 // new watermarks; each must be higher than the stored one
+	delivered  []row               // S9: from PREPARED to DELIVERED, unless a watermark covers the row
+	sweep      []epochKey          // epochs that may have rows below their watermark
+	now        time.Time           // rows that have expired by this time are dropped
+	times      []byte              // stored in the meta bucket; see unread
 }
 
 func (w *ledgerWrite) empty() bool {
-	return len(w.prepare)+len(w.undo)+len(w.delivered)+len(w.marks)+len(w.sweep) == 0
+	return len(w.prepare)+len(w.undo)+len(w.delivered)+len(w.watermarks)+len(w.sweep) == 0
 }
 
-// write commits w and returns the epochs of w.sweep and w.marks that still have rows to drop. After
+// write commits w and returns the epochs of w.sweep and w.watermarks that still have rows to drop. After
 // an error it is unknown whether w was committed, so the caller must reopen the ledger to find out.
 // Another write may happen before that.
 func (l *ledger) write(w ledgerWrite) (left []epochKey, err error) {
@@ -90,8 +90,8 @@ func applyWrite(tx *bbolt.Tx, w ledgerWrite) ([]epochKey, error) {
 			return nil, err
 		}
 	}
-	for e, seq := range w.marks {
-		if err := tx.Bucket(bucketMarks).Put(e.bytes(), encodeMark(e, seq)); err != nil {
+	for e, seq := range w.watermarks {
+		if err := tx.Bucket(bucketWatermarks).Put(e.bytes(), encodeWatermark(e, seq)); err != nil {
 			return nil, err
 		}
 		w.sweep = append(w.sweep, e)
@@ -118,7 +118,7 @@ func deliver(tx *bbolt.Tx, r row) error {
 	case keyPlain:
 		return nil
 	case keyItem:
-		if seq, ok, err := getMark(tx, r.key.epoch()); err != nil || ok && r.key.id().Seq <= seq {
+		if seq, ok, err := getWatermark(tx, r.key.epoch()); err != nil || ok && r.key.id().Seq <= seq {
 			return err
 		}
 	case keyForeign:
@@ -138,15 +138,15 @@ func expiryKey(r row) []byte {
 // expire drops expired rows. A row that was rewritten since has another expiry entry and stays.
 func expire(tx *bbolt.Tx, now time.Time) error {
 	index := tx.Bucket(bucketExpiry)
-	var over [][]byte
+	var keys [][]byte
 	c := index.Cursor()
-	for k, _ := c.First(); len(k) > 8 && len(over) < sweepRows; k, _ = c.Next() {
+	for k, _ := c.First(); len(k) > 8 && len(keys) < sweepRows; k, _ = c.Next() {
 		if int64(binary.BigEndian.Uint64(k)) > now.Unix() {
 			break
 		}
-		over = append(over, bytes.Clone(k))
+		keys = append(keys, bytes.Clone(k))
 	}
-	for _, k := range over {
+	for _, k := range keys {
 		if err := index.Delete(k); err != nil {
 			return err
 		}
@@ -171,22 +171,22 @@ func expire(tx *bbolt.Tx, now time.Time) error {
 // sweep drops the DELIVERED rows that a watermark covers, and returns the epochs that it did not
 // finish. PREPARED rows are in another bucket and are never dropped here.
 func sweep(tx *bbolt.Tx, epochs []epochKey) (left []epochKey, err error) {
-	room := sweepRows
+	budget := sweepRows
 	for _, e := range epochs {
-		seq, ok, err := getMark(tx, e)
+		seq, ok, err := getWatermark(tx, e)
 		if err != nil {
 			return left, err
 		}
 		if !ok {
 			continue
 		}
-		over, done := covered(tx, e, seq, room)
-		for _, k := range over {
+		keys, done := covered(tx, e, seq, budget)
+		for _, k := range keys {
 			if err := tx.Bucket(bucketDelivered).Delete(k); err != nil {
 				return left, err
 			}
 		}
-		room -= len(over)
+		budget -= len(keys)
 		if !done {
 			left = append(left, e)
 		}
@@ -210,12 +210,12 @@ func covered(tx *bbolt.Tx, e epochKey, seq uint64, n int) (keys [][]byte, done b
 	return keys, true
 }
 
-func getMark(tx *bbolt.Tx, e epochKey) (seq uint64, ok bool, err error) {
-	v := tx.Bucket(bucketMarks).Get(e.bytes())
+func getWatermark(tx *bbolt.Tx, e epochKey) (seq uint64, ok bool, err error) {
+	v := tx.Bucket(bucketWatermarks).Get(e.bytes())
 	if v == nil {
 		return 0, false, nil
 	}
-	seq, err = decodeMark(e, v)
+	seq, err = decodeWatermark(e, v)
 	return seq, err == nil, err
 }
 
@@ -243,7 +243,7 @@ func (l *ledger) find(k itemKey, now time.Time) (r row, state rowState, err erro
 			// One transaction stores a watermark and drops its rows, so both must be read in one
 			// transaction too. The index is updated only after the commit.
 			var seq uint64
-			if seq, ok, err = getMark(tx, k.epoch()); ok && k.id().Seq <= seq {
+			if seq, ok, err = getWatermark(tx, k.epoch()); ok && k.id().Seq <= seq {
 				state = rowSettled
 			}
 		}
@@ -278,13 +278,13 @@ func (l *ledger) prepared() (rows map[itemKey]row, err error) {
 func (l *ledger) epochs() (all map[epochKey]epoch, sweep []epochKey, err error) {
 	all = map[epochKey]epoch{}
 	err = l.db.View(func(tx *bbolt.Tx) error {
-		err := tx.Bucket(bucketMarks).ForEach(func(k, v []byte) error {
+		err := tx.Bucket(bucketWatermarks).ForEach(func(k, v []byte) error {
 			e, ok := parseEpochKey(k)
 			if !ok {
-				return fmt.Errorf("%w: invalid watermark key %x", errRow, k)
+				return fmt.Errorf("%w: invalid watermark key %x", errCorruptRow, k)
 			}
-			seq, err := decodeMark(e, v)
-			all[e] = epoch{mark: seq}
+			seq, err := decodeWatermark(e, v)
+			all[e] = epoch{watermark: seq}
 			return err
 		})
 		if err != nil {
@@ -294,10 +294,10 @@ func (l *ledger) epochs() (all map[epochKey]epoch, sweep []epochKey, err error) 
 			err := eachEpoch(tx.Bucket(bucket), func(first, last spool.ID) {
 				k := idKey(first).epoch()
 				e := all[k]
-				if string(bucket) == string(bucketDelivered) && first.Seq <= e.mark {
+				if string(bucket) == string(bucketDelivered) && first.Seq <= e.watermark {
 					sweep = append(sweep, k)
 				}
-				e.top = max(e.top, last.Seq)
+				e.highestSeq = max(e.highestSeq, last.Seq)
 				all[k] = e
 			})
 			if err != nil {
@@ -338,13 +338,13 @@ func eachEpoch(rows *bbolt.Bucket, visit func(first, last spool.ID)) error {
 // close waits for reads in flight and closes the file.
 func (l *ledger) close() error { return l.db.Close() }
 
-// learn atomically imports the deliveries of another ledger. It also imports published, which may
+// importFrom atomically imports the deliveries of another ledger. It also imports published, which may
 // not be DELIVERED there yet. Other PREPARED rows have no receipt, so their senders will retry.
-func (l *ledger) learn(from *ledger, published []row) (err error) {
+func (l *ledger) importFrom(from *ledger, published []row) (err error) {
 	defer faultsAsPanics()()
 	defer func() {
-		if broken := recover(); broken != nil {
-			err = fmt.Errorf("%v", broken)
+		if recovered := recover(); recovered != nil {
+			err = fmt.Errorf("%v", recovered)
 		}
 	}()
 	return l.db.Update(func(tx *bbolt.Tx) error {
@@ -354,29 +354,29 @@ func (l *ledger) learn(from *ledger, published []row) (err error) {
 					return err
 				}
 			}
-			return errors.Join(learnMarks(tx, old), learnDelivered(tx, old))
+			return errors.Join(importWatermarks(tx, old), importDelivered(tx, old))
 		})
 	})
 }
 
-func learnMarks(tx, old *bbolt.Tx) error {
-	return old.Bucket(bucketMarks).ForEach(func(k, v []byte) error {
+func importWatermarks(tx, old *bbolt.Tx) error {
+	return old.Bucket(bucketWatermarks).ForEach(func(k, v []byte) error {
 		e, ok := parseEpochKey(k)
 		if !ok {
-			return fmt.Errorf("%w: invalid watermark key %x", errRow, k)
+			return fmt.Errorf("%w: invalid watermark key %x", errCorruptRow, k)
 		}
-		seq, err := decodeMark(e, v)
+		seq, err := decodeWatermark(e, v)
 		if err != nil {
 			return err
 		}
-		if have, ok, err := getMark(tx, e); err != nil || ok && have >= seq {
+		if have, ok, err := getWatermark(tx, e); err != nil || ok && have >= seq {
 			return err
 		}
-		return tx.Bucket(bucketMarks).Put(bytes.Clone(k), bytes.Clone(v))
+		return tx.Bucket(bucketWatermarks).Put(bytes.Clone(k), bytes.Clone(v))
 	})
 }
 
-func learnDelivered(tx, old *bbolt.Tx) error {
+func importDelivered(tx, old *bbolt.Tx) error {
 	return old.Bucket(bucketDelivered).ForEach(func(k, v []byte) error {
 		if tx.Bucket(bucketPrepared).Get(k) != nil || tx.Bucket(bucketDelivered).Get(k) != nil {
 			return nil

@@ -70,15 +70,15 @@ func TestLedgerDamagedWhileOpenStopsOnlyItsInbox(t *testing.T) {
 				}
 				wantErr(t, "cause", in.Err(), ErrLedgerCorrupt)
 				disktest.WaitFor(t, "an attempt to reopen the ledger", func() (any, bool) {
-					in.publisher.turn.Lock()
-					defer in.publisher.turn.Unlock()
+					in.publisher.workMu.Lock()
+					defer in.publisher.workMu.Unlock()
 					return in.Err(), in.ledgerUnusable
 				})
 				// The remedy works without a restart.
 				wantErr(t, "remove", os.Remove(filepath.Join(filepath.Dir(path), ledgerIDFile)), nil)
 				waitBack(t, in)
 				mustPut(t, in, testID(101), "new", "text")
-				want(t, "warnings", in.Warnings(), []string{forgot})
+				want(t, "warnings", in.Warnings(), []string{warningLedgerReset})
 			})
 		}
 	}
@@ -94,7 +94,7 @@ func TestLedgerThatFallsBackWarns(t *testing.T) {
 		in, path := filledInbox(t)
 		mustClose(t, in)
 		damageNewestMeta(t, path)
-		for _, warnings := range [][]string{{ledgerFellBack}, nil} { // the first start repairs the page
+		for _, warnings := range [][]string{{warningLedgerFellBack}, nil} { // the first start repairs the page
 			in = mustInbox(t, in.cfg.Dir)
 			want(t, "warnings", in.Warnings(), warnings)
 			mustClose(t, in)
@@ -107,7 +107,7 @@ func TestLedgerThatFallsBackWarns(t *testing.T) {
 			t.Error("the last file was published again")
 		}
 		waitBack(t, in)
-		want(t, "warnings", in.Warnings(), []string{ledgerFellBack})
+		want(t, "warnings", in.Warnings(), []string{warningLedgerFellBack})
 	})
 }
 

@@ -105,11 +105,11 @@ func (g *guardedDB) run(tx *bbolt.Tx, fn func(*bbolt.Tx) error) error {
 func (g *guardedDB) guard(fn func() error) (err error) {
 	defer faultsAsPanics()()
 	defer func() {
-		if broken := recover(); broken != nil {
-			err = g.fail(describePanic(broken))
+		if recovered := recover(); recovered != nil {
+			err = g.fail(describePanic(recovered))
 		}
 	}()
-	if err = fn(); errors.Is(err, errRow) {
+	if err = fn(); errors.Is(err, errCorruptRow) {
 		return g.fail(err.Error())
 	}
 	return err
@@ -122,9 +122,9 @@ func (g *guardedDB) fail(what string) error {
 }
 
 // describePanic explains a value that was recovered from bbolt.
-func describePanic(broken any) string {
-	if _, isFault := broken.(interface{ Addr() uintptr }); isFault {
+func describePanic(recovered any) string {
+	if _, isFault := recovered.(interface{ Addr() uintptr }); isFault {
 		return "a page cannot be read: the file was truncated or the disk failed"
 	}
-	return fmt.Sprint(broken)
+	return fmt.Sprint(recovered)
 }

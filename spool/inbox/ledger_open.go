@@ -25,7 +25,7 @@ const (
 	ledgerVersion  = 1
 
 	ledgerLockWait = time.Second
-	ledgerMap      = 1 << 20 // initial size of the memory map in bytes; it doubles as needed
+	ledgerMapBytes = 1 << 20 // initial size of the memory map in bytes; it doubles as needed
 )
 
 var (
@@ -43,7 +43,7 @@ const ledgerRemedy = "remove %s/" + ledgerIDFile + " to start a new ledger: file
 // The id is stored twice, in ledger.db and in ledger-id. That distinguishes a first start from a
 // ledger that is missing or belongs to another inbox.
 // Errors: ErrLedgerLost, ErrLedgerCorrupt, ErrLedgerVersion, ErrLocked.
-func prepareLedger(relay disk.Dir, mustExist bool, setAside func(from disk.Dir, name, why string) error) (made, fellBack bool, err error) {
+func prepareLedger(relay disk.Dir, mustExist bool, setAside func(from disk.Dir, name, reason string) error) (made, fellBack bool, err error) {
 	id, err := readLedgerID(relay)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && mustExist:
@@ -63,20 +63,20 @@ func prepareLedger(relay disk.Dir, mustExist bool, setAside func(from disk.Dir, 
 func checkLedger(relay disk.Dir, id spool.SpoolID) (fellBack bool, err error) {
 	st, err := relay.Stat(ledgerFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		return false, ledgerTrouble(ErrLedgerLost, relay, ledgerFile+" is missing")
+		return false, ledgerError(ErrLedgerLost, relay, ledgerFile+" is missing")
 	}
 	if err != nil {
 		return false, err
 	}
 	found, err := inspectLedger(relay, st)
 	if err == nil && found.id != id {
-		return false, ledgerTrouble(ErrLedgerLost, relay, ledgerFile+" belongs to another inbox")
+		return false, ledgerError(ErrLedgerLost, relay, ledgerFile+" belongs to another inbox")
 	}
 	return found.fellBack, err
 }
 
-// ledgerTrouble returns an error of the given kind with its remedy.
-func ledgerTrouble(kind error, relay disk.Dir, what string) error {
+// ledgerError returns an error of the given kind with its remedy.
+func ledgerError(kind error, relay disk.Dir, what string) error {
 	first := "restore the ledger, or "
 	if errors.Is(kind, ErrLedgerCorrupt) {
 		first = "check the disk, then "
@@ -87,7 +87,7 @@ func ledgerTrouble(kind error, relay disk.Dir, what string) error {
 // makeLedger handles a missing ledger-id and reports whether it created a ledger. An empty
 // ledger.db remains from an interrupted creation and is reused. Any other ledger.db means that the
 // operator removed ledger-id to start a new ledger, so it is set aside.
-func makeLedger(relay disk.Dir, setAside func(from disk.Dir, name, why string) error) (made bool, err error) {
+func makeLedger(relay disk.Dir, setAside func(from disk.Dir, name, reason string) error) (made bool, err error) {
 	st, err := relay.Stat(ledgerFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return true, createLedger(relay)
@@ -120,7 +120,7 @@ func createLedger(relay disk.Dir) error {
 	if err != nil {
 		return err
 	}
-	err = l.db.Update(func(tx *bbolt.Tx) error { return layOut(tx, id) })
+	err = l.db.Update(func(tx *bbolt.Tx) error { return initBuckets(tx, id) })
 	if err := errors.Join(err, l.close()); err != nil {
 		return err
 	}
@@ -133,8 +133,8 @@ func createLedger(relay disk.Dir) error {
 	return writeLedgerID(relay, id)
 }
 
-func layOut(tx *bbolt.Tx, id spool.SpoolID) error {
-	for _, name := range [][]byte{bucketMeta, bucketPrepared, bucketDelivered, bucketExpiry, bucketMarks} {
+func initBuckets(tx *bbolt.Tx, id spool.SpoolID) error {
+	for _, name := range [][]byte{bucketMeta, bucketPrepared, bucketDelivered, bucketExpiry, bucketWatermarks} {
 		if _, err := tx.CreateBucket(name); err != nil {
 			return err
 		}
@@ -142,17 +142,17 @@ func layOut(tx *bbolt.Tx, id spool.SpoolID) error {
 	meta := tx.Bucket(bucketMeta)
 	var begun unread
 	begun.last.Store(time.Now().Unix())
-	return errors.Join(meta.Put(metaVersion, []byte{ledgerVersion}), meta.Put(metaID, id[:]), meta.Put(metaTimes, begun.times()))
+	return errors.Join(meta.Put(metaVersion, []byte{ledgerVersion}), meta.Put(metaID, id[:]), meta.Put(metaTimes, begun.encodeTimes()))
 }
 
 func writeLedgerID(relay disk.Dir, id spool.SpoolID) error {
 	return disk.ReplaceFile(relay, ledgerIDFile, []byte(ledgerIDPrefix+id.String()+"\n"), 0o640)
 }
 
-// keepID rewrites ledger-id if it was removed while the ledger is in use. A clean-up job may delete
+// restoreID rewrites ledger-id if it was removed while the ledger is in use. A clean-up job may delete
 // it as an old file, and the next start would treat that as the operator's request for a new
 // ledger.
-func (l *ledger) keepID(relay disk.Dir) error {
+func (l *ledger) restoreID(relay disk.Dir) error {
 	if _, err := relay.Stat(ledgerIDFile); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -174,7 +174,7 @@ func readLedgerID(relay disk.Dir) (spool.SpoolID, error) {
 	uuid, ok := strings.CutPrefix(strings.TrimSuffix(string(text), "\n"), ledgerIDPrefix)
 	id, err := spool.ParseSpoolID(uuid)
 	if !ok || err != nil {
-		return spool.SpoolID{}, ledgerTrouble(ErrLedgerLost, relay, ledgerIDFile+" has invalid content")
+		return spool.SpoolID{}, ledgerError(ErrLedgerLost, relay, ledgerIDFile+" has invalid content")
 	}
 	return id, nil
 }
@@ -186,7 +186,7 @@ func openBolt(relay disk.Dir, name string, flags int, damaged func(error)) (*led
 	db, err := guardedOpen(relay, name, flags, &bbolt.Options{
 		NoFreelistSync:  true,
 		FreelistType:    bbolt.FreelistMapType,
-		InitialMmapSize: ledgerMap,
+		InitialMmapSize: ledgerMapBytes,
 	}, damaged)
 	if err != nil {
 		return nil, err
@@ -197,13 +197,13 @@ func openBolt(relay disk.Dir, name string, flags int, damaged func(error)) (*led
 // guardedOpen is bbolt.Open that returns an error instead of panicking. See openBolt for damaged.
 func guardedOpen(relay disk.Dir, name string, flags int, o *bbolt.Options, damaged func(error)) (*guardedDB, error) {
 	g := &guardedDB{damaged: func(what string) error {
-		err := ledgerTrouble(ErrLedgerCorrupt, relay, what)
+		err := ledgerError(ErrLedgerCorrupt, relay, what)
 		damaged(err)
 		return err
 	}}
 	o.Timeout = ledgerLockWait
-	o.OpenFile = func(name string, asked int, mode os.FileMode) (_ *os.File, err error) {
-		g.file, err = disk.OpenRaw(relay, name, asked&^os.O_CREATE|flags, mode)
+	o.OpenFile = func(name string, boltFlags int, mode os.FileMode) (_ *os.File, err error) {
+		g.file, err = disk.OpenRaw(relay, name, boltFlags&^os.O_CREATE|flags, mode)
 		return g.file, err
 	}
 	err := g.guard(func() (err error) {
@@ -229,7 +229,7 @@ type inspection struct {
 func inspectLedger(relay disk.Dir, st disk.Stat) (found inspection, err error) {
 	// bbolt would initialize an empty file.
 	if !st.Mode.IsRegular() || st.Size == 0 {
-		return found, ledgerTrouble(ErrLedgerCorrupt, relay, ledgerFile+" is empty or not a file")
+		return found, ledgerError(ErrLedgerCorrupt, relay, ledgerFile+" is empty or not a file")
 	}
 	f, err := relay.Open(ledgerFile)
 	if err != nil {
@@ -237,7 +237,7 @@ func inspectLedger(relay disk.Dir, st disk.Stat) (found inspection, err error) {
 	}
 	found.fellBack, err = verifyPages(f, st.Size)
 	if err := errors.Join(err, f.Close()); err != nil {
-		return found, ledgerTrouble(ErrLedgerCorrupt, relay, err.Error())
+		return found, ledgerError(ErrLedgerCorrupt, relay, err.Error())
 	}
 	db, err := guardedOpen(relay, ledgerFile, 0, &bbolt.Options{ReadOnly: true}, func(error) {})
 	if err != nil {
@@ -249,7 +249,7 @@ func inspectLedger(relay disk.Dir, st disk.Stat) (found inspection, err error) {
 	})
 	err = errors.Join(err, db.Close())
 	if err != nil && !errors.Is(err, ErrLedgerVersion) && !errors.Is(err, ErrLedgerCorrupt) {
-		err = ledgerTrouble(ErrLedgerCorrupt, relay, err.Error())
+		err = ledgerError(ErrLedgerCorrupt, relay, err.Error())
 	}
 	return found, err
 }
@@ -262,7 +262,7 @@ func readAll(tx *bbolt.Tx) (id spool.SpoolID, rows int, err error) {
 	version := meta.Get(metaVersion)
 	if len(version) != 1 || version[0] != ledgerVersion {
 		return id, 0, &spool.RemedyError{
-			Err:    fmt.Errorf("%w: found version %d, but this program supports version %d", ErrLedgerVersion, first(version), ledgerVersion),
+			Err:    fmt.Errorf("%w: found version %d, but this program supports version %d", ErrLedgerVersion, firstByte(version), ledgerVersion),
 			Remedy: "run the newer version of bucket-relay that wrote the ledger",
 		}
 	}
@@ -271,7 +271,7 @@ func readAll(tx *bbolt.Tx) (id spool.SpoolID, rows int, err error) {
 	}
 	check := map[string]func(k, v []byte) error{
 		string(bucketPrepared): checkRow, string(bucketDelivered): checkRow,
-		string(bucketMarks): checkMark, string(bucketExpiry): func(_, _ []byte) error { return nil },
+		string(bucketWatermarks): checkWatermark, string(bucketExpiry): func(_, _ []byte) error { return nil },
 	}
 	for name, one := range check {
 		b := tx.Bucket([]byte(name))
@@ -294,12 +294,12 @@ func checkRow(k, v []byte) error {
 	return err
 }
 
-func checkMark(k, v []byte) error {
+func checkWatermark(k, v []byte) error {
 	e, ok := parseEpochKey(k)
 	if !ok {
-		return fmt.Errorf("%w: invalid watermark key %x", errRow, k)
+		return fmt.Errorf("%w: invalid watermark key %x", errCorruptRow, k)
 	}
-	_, err := decodeMark(e, v)
+	_, err := decodeWatermark(e, v)
 	return err
 }
 
@@ -310,7 +310,7 @@ func boltError(relay disk.Dir, err error) error {
 	if _, ok := errors.AsType[*fs.PathError](err); ok {
 		return err
 	}
-	return ledgerTrouble(ErrLedgerCorrupt, relay, err.Error())
+	return ledgerError(ErrLedgerCorrupt, relay, err.Error())
 }
 
 // faultsAsPanics turns memory faults in the calling goroutine into recoverable panics until the

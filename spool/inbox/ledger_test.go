@@ -23,13 +23,13 @@ func TestRowFormat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	item := row{key: idKey(id), name: "a.json", publishedAs: "a~2a.json", size: 5, digest: spool.Digest{1, 2}, text: testID(0x2a)}
+	item := row{key: idKey(id), name: "a.json", publishedAs: "a~2a.json", size: 5, digest: spool.Digest{1, 2}, idempotencyKey: testID(0x2a)}
 	foreign, err := parseKey("their key")
 	if err != nil {
 		t.Fatal(err)
 	}
 	other := row{
-		key: foreign, name: "b", publishedAs: "b", size: 1 << 40, text: "their key",
+		key: foreign, name: "b", publishedAs: "b", size: 1 << 40, idempotencyKey: "their key",
 		expires: time.Date(2026, 7, 1, 0, 0, 0, 0, time.UTC),
 	}
 	released := other // as releases without scopes wrote it
@@ -53,18 +53,18 @@ func TestRowFormat(t *testing.T) {
 		}
 		for i := range b {
 			b[i] ^= 0x10
-			if _, err := decodeRow(c.r.key, b); !errors.Is(err, errRow) {
+			if _, err := decodeRow(c.r.key, b); !errors.Is(err, errCorruptRow) {
 				t.Errorf("byte %d flipped: %v", i, err)
 			}
 			b[i] ^= 0x10
-			if _, err := decodeRow(c.r.key, b[:i]); !errors.Is(err, errRow) {
+			if _, err := decodeRow(c.r.key, b[:i]); !errors.Is(err, errCorruptRow) {
 				t.Errorf("cut to %d bytes: %v", i, err)
 			}
 		}
 		wrongKey := c.r.key
 		wrongKey.b[31]++
 		_, err = decodeRow(wrongKey, b)
-		wantErr(t, "row under another key", err, errRow)
+		wantErr(t, "row under another key", err, errCorruptRow)
 	}
 }
 
@@ -139,7 +139,7 @@ func TestLedgerThatCantBeUsed(t *testing.T) {
 			})
 		}, ErrLedgerCorrupt},
 		{"a mark is broken", func(t *testing.T, dir string) error {
-			return editLedger(dir, func(tx *bbolt.Tx) error { return tx.Bucket(bucketMarks).Put(make([]byte, 24), []byte("?")) })
+			return editLedger(dir, func(tx *bbolt.Tx) error { return tx.Bucket(bucketWatermarks).Put(make([]byte, 24), []byte("?")) })
 		}, ErrLedgerCorrupt},
 		{"a bucket is missing", func(t *testing.T, dir string) error {
 			return editLedger(dir, func(tx *bbolt.Tx) error { return tx.DeleteBucket(bucketExpiry) })
@@ -344,7 +344,7 @@ func TestOldExpiryEntryLeavesTheNewRow(t *testing.T) {
 		t.Fatal(err)
 	}
 	l, now := in.ledger.Load(), time.Unix(1_000_000, 0).UTC()
-	r := row{key: k, name: "n", publishedAs: "n", text: "theirs", expires: now.Add(foreignKeyAge)}
+	r := row{key: k, name: "n", publishedAs: "n", idempotencyKey: "theirs", expires: now.Add(foreignKeyAge)}
 	old := r
 	old.expires = now
 	for _, w := range []ledgerWrite{{delivered: []row{old}}, {delivered: []row{r}}, {now: now}} {
@@ -376,7 +376,7 @@ func TestLongEpochIsSweptInChunks(t *testing.T) {
 				return err
 			}
 		}
-		return tx.Bucket(bucketMarks).Put(e.bytes(), encodeMark(e, rows-1))
+		return tx.Bucket(bucketWatermarks).Put(e.bytes(), encodeWatermark(e, rows-1))
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -13,24 +13,24 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// nameTries limits how often an item gets a new name because its name was taken between the check
+// maxNameAttempts limits how often an item gets a new name because its name was taken between the check
 // and the rename.
-const nameTries = 8
+const maxNameAttempts = 8
 
-// names chooses the names of one group.
-type names struct {
-	in     *Inbox
-	chosen map[string]bool // names assigned in this group, whether or not they are published yet
-	look   bool            // check the inbox before choosing a name
-	taken  bool            // a check found a name in use
+// namePicker chooses the names of one group.
+type namePicker struct {
+	in          *Inbox
+	chosen      map[string]bool // names assigned in this group, whether or not they are published yet
+	checkFirst  bool            // check the inbox before choosing a name
+	sawConflict bool            // a check found a name in use
 }
 
-func newNames(in *Inbox) *names { return &names{in: in, chosen: map[string]bool{}} }
+func newNamePicker(in *Inbox) *namePicker { return &namePicker{in: in, chosen: map[string]bool{}} }
 
-// shareName reports whether two files of a group have the same name. Such a group must check its
+// hasDuplicateNames reports whether two files of a group have the same name. Such a group must check its
 // names first. A file whose conflict is detected only by the rename is numbered after the others,
 // so an older version would get a higher number than a newer one.
-func shareName(group []*staging) bool {
+func hasDuplicateNames(group []*staging) bool {
 	seen := make(map[string]struct{}, len(group))
 	for _, s := range group {
 		seen[s.row.name] = struct{}{}
@@ -38,29 +38,29 @@ func shareName(group []*staging) bool {
 	return len(seen) < len(group)
 }
 
-// choose sets the name under which a row is published. Most names are free, so unless n.look is set
+// choose sets the name under which a row is published. Most names are free, so unless n.checkFirst is set
 // it leaves the check of a name without directories to the rename. Errors: ErrNameTaken, ErrIO.
-func (n *names) choose(r *row) error {
+func (n *namePicker) choose(r *row) error {
 	if n.in.cfg.OnConflict == ConflictReplace {
 		r.publishedAs = r.name // a directory of that name makes the rename fail
 		return nil
 	}
-	if !n.look && !strings.Contains(r.name, "/") {
+	if !n.checkFirst && !strings.Contains(r.name, "/") {
 		r.publishedAs = r.name
 		n.chosen[r.name] = true
 		return nil
 	}
-	name, err := n.detour(r.name)
+	name, err := n.usablePath(r.name)
 	if err != nil {
 		return err
 	}
 	taken, err := n.isTaken(name)
-	n.taken = n.taken || taken
+	n.sawConflict = n.sawConflict || taken
 	if taken && n.in.cfg.OnConflict == ConflictReject {
 		return fmt.Errorf("%w: %q", spool.ErrNameTaken, r.name)
 	}
 	if taken {
-		name, err = n.number(name)
+		name, err = n.numberedName(name)
 	}
 	if err != nil {
 		return err
@@ -73,31 +73,31 @@ func (n *names) choose(r *row) error {
 	return nil
 }
 
-// detour chooses another directory if a component of path exists but is not a directory. If sub is
+// usablePath chooses another directory if a component of path exists but is not a directory. If sub is
 // a file, sub/a.json becomes sub~2/a.json, and a later sub/b.json goes to sub~2 too.
-func (n *names) detour(path string) (string, error) {
+func (n *namePicker) usablePath(path string) (string, error) {
 	slash := strings.LastIndexByte(path, '/')
 	if slash < 0 {
 		return path, nil
 	}
-	dir, err := n.directory(path[:slash])
+	dir, err := n.usableDir(path[:slash])
 	return dir + path[slash:], err
 }
 
-func (n *names) directory(dir string) (string, error) {
+func (n *namePicker) usableDir(dir string) (string, error) {
 	if may, err := n.mayBeDir(dir); may || err != nil {
 		return dir, err
 	}
 	if slash := strings.LastIndexByte(dir, '/'); slash >= 0 {
-		up, err := n.directory(dir[:slash])
+		up, err := n.usableDir(dir[:slash])
 		if err != nil {
 			return "", err
 		}
 		if up != dir[:slash] {
-			return n.directory(up + dir[slash:])
+			return n.usableDir(up + dir[slash:])
 		}
 	}
-	for i := 2; i <= detours && n.in.cfg.OnConflict != ConflictReject; i++ {
+	for i := 2; i <= maxDirNumber && n.in.cfg.OnConflict != ConflictReject; i++ {
 		other := spool.SuffixedName(dir, strconv.Itoa(i))
 		if may, err := n.mayBeDir(other); may || err != nil {
 			return other, err
@@ -106,11 +106,11 @@ func (n *names) directory(dir string) (string, error) {
 	return "", notADirectory(dir)
 }
 
-// detours is the highest number that is tried for a directory.
-const detours = 100
+// maxDirNumber is the highest number that is tried for a directory.
+const maxDirNumber = 100
 
 // mayBeDir reports whether path is a directory or does not exist.
-func (n *names) mayBeDir(path string) (bool, error) {
+func (n *namePicker) mayBeDir(path string) (bool, error) {
 	st, err := n.in.dirs.root.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -127,9 +127,9 @@ func notADirectory(dir string) error {
 	return fmt.Errorf("%w: %q exists and is not a directory", spool.ErrNameTaken, dir)
 }
 
-// number returns a free alternative for a name in use, with the first number after those in use,
+// numberedName returns a free alternative for a name in use, with the first number after those in use,
 // starting at 2. Thousands may be in use, so it uses an exponential search.
-func (n *names) number(name string) (string, error) {
+func (n *namePicker) numberedName(name string) (string, error) {
 	var err error
 	taken := func(i int) bool {
 		taken, e := n.isTaken(spool.SuffixedName(name, strconv.Itoa(i)))
@@ -151,7 +151,7 @@ func (n *names) number(name string) (string, error) {
 }
 
 // isTaken reports whether a name was chosen or is in the inbox.
-func (n *names) isTaken(name string) (bool, error) {
+func (n *namePicker) isTaken(name string) (bool, error) {
 	if n.chosen[name] {
 		return true, nil
 	}
@@ -170,44 +170,44 @@ func (n *names) isTaken(name string) (bool, error) {
 // always has the name in the receipt.
 //
 // The items in done are in the inbox. The items in failed are definitely unpublished and have
-// refusal set. An error means that the state of some item is unknown. between is called between two
+// rejection set. An error means that the state of some item is unknown. between is called between two
 // renames.
-func (in *Inbox) rename(names *names, group []*staging, between func()) (done, failed []*staging, err error) {
+func (in *Inbox) rename(names *namePicker, group []*staging, between func()) (done, failed []*staging, err error) {
 	for try := 0; len(group) > 0; try++ {
 		var taken []*staging
 		for i, s := range group {
 			if try+i > 0 {
 				between()
 			}
-			stays, err := in.renameOne(s.key.stageName(), s.row)
+			unpublished, err := in.renameOne(s.key.stageName(), s.row)
 			switch {
 			case err == nil:
 				done = append(done, s)
-			case !stays:
+			case !unpublished:
 				return done, failed, err
-			case errors.Is(err, fs.ErrExist) && try < nameTries:
+			case errors.Is(err, fs.ErrExist) && try < maxNameAttempts:
 				taken = append(taken, s)
 			default:
-				s.refusal = err
+				s.rejection = err
 				failed = append(failed, s)
 			}
 		}
-		var refused []*staging
-		if group, refused, err = in.renumber(names, taken); err != nil {
+		var rejected []*staging
+		if group, rejected, err = in.renumber(names, taken); err != nil {
 			return done, failed, err
 		}
-		failed = append(failed, refused...)
+		failed = append(failed, rejected...)
 	}
 	return done, failed, nil
 }
 
 // renumber chooses other names for items whose names are taken, and commits them.
-func (in *Inbox) renumber(names *names, taken []*staging) (again, refused []*staging, err error) {
-	names.look = true
+func (in *Inbox) renumber(names *namePicker, taken []*staging) (again, rejected []*staging, err error) {
+	names.checkFirst = true
 	var w ledgerWrite
 	for _, s := range taken {
-		if s.refusal = names.choose(&s.row); s.refusal != nil {
-			refused = append(refused, s)
+		if s.rejection = names.choose(&s.row); s.rejection != nil {
+			rejected = append(rejected, s)
 			continue
 		}
 		again = append(again, s)
@@ -216,15 +216,15 @@ func (in *Inbox) renumber(names *names, taken []*staging) (again, refused []*sta
 	if len(again) > 0 {
 		err = in.write(w)
 	}
-	return again, refused, err
+	return again, rejected, err
 }
 
-// renameOne moves one item into the inbox. After an error, stays reports that the item is
+// renameOne moves one item into the inbox. After an error, unpublished reports that the item is
 // definitely not in the inbox: the stage file still exists, or another process removed it.
-func (in *Inbox) renameOne(from string, r row) (stays bool, err error) {
+func (in *Inbox) renameOne(from string, r row) (unpublished bool, err error) {
 	stage, root := in.dirs.stage, in.dirs.root
 	replace := in.cfg.OnConflict == ConflictReplace
-	if replace && in.newerThere(from, r) {
+	if replace && in.targetIsNewer(from, r) {
 		return true, spool.ErrNewer
 	}
 	if err = root.Put(stage, from, r.publishedAs, replace); err == nil {
@@ -232,7 +232,7 @@ func (in *Inbox) renameOne(from string, r row) (stays bool, err error) {
 	}
 	_, statErr := stage.Stat(from)
 	gone := errors.Is(statErr, fs.ErrNotExist)
-	if stays = statErr == nil || gone && errors.Is(err, fs.ErrNotExist); !stays {
+	if unpublished = statErr == nil || gone && errors.Is(err, fs.ErrNotExist); !unpublished {
 		return false, fmt.Errorf("rename %s: %w", r.key, errors.Join(err, statErr))
 	}
 	if !replace && errors.Is(err, fs.ErrExist) {
@@ -294,16 +294,16 @@ func (o origin) newerThan(p origin) bool {
 	return o.id.Epoch == p.id.Epoch && o.id.Seq > p.id.Seq
 }
 
-// newerThere reports whether the file that a staged file would replace is a newer version. It runs
+// targetIsNewer reports whether the file that a staged file would replace is a newer version. It runs
 // right before the rename, because that file may not be published yet when the group is prepared.
 // An unreadable file is replaced.
-func (in *Inbox) newerThere(from string, r row) bool {
-	there, ok := originAt(in.dirs.root, r.publishedAs)
+func (in *Inbox) targetIsNewer(from string, r row) bool {
+	existing, ok := originAt(in.dirs.root, r.publishedAs)
 	if !ok {
 		return false
 	}
 	staged, ok := originAt(in.dirs.stage, from)
-	return ok && there.newerThan(staged)
+	return ok && existing.newerThan(staged)
 }
 
 // originAt reads the origin of a file. It reports false if the file is unreadable or has none.

@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// groupFiles is the maximum number of files in one transaction.
-	groupFiles = 1024
-	// syncsAtOnce limits concurrent file syncs, each of which occupies a thread. Concurrent syncs
+	// maxGroupFiles is the maximum number of files in one transaction.
+	maxGroupFiles = 1024
+	// maxConcurrentSyncs limits concurrent file syncs, each of which occupies a thread. Concurrent syncs
 	// share the commits of the file system's journal.
-	syncsAtOnce = 64
+	maxConcurrentSyncs = 64
 	// syncFailureWindow is the period in which two failed syncs stop the inbox. It then rejects
 	// files until a disk test succeeds.
 	syncFailureWindow = time.Minute
@@ -39,46 +39,46 @@ func (in *Inbox) PublishAll(all []spool.Staging) []spool.Result {
 	for i := range all {
 		s := all[i].(*staging)
 		if out[i].Err = s.begin(); out[i].Err == nil {
-			begun[i], s.answer = s, make(chan spool.Result, 1)
+			begun[i], s.result = s, make(chan spool.Result, 1)
 		}
 	}
-	var whole []*staging
+	var complete []*staging
 	for i, s := range begun {
-		if s == nil || s.text != nil && s.err == nil && s.hasDigest() && in.publisher.publishSpare(s) {
+		if s == nil || s.content != nil && s.err == nil && s.hasDigest() && in.publisher.publishSpare(s) {
 			continue
 		}
 		if out[i].Err = s.finalize(); out[i].Err == nil {
-			whole = append(whole, s)
+			complete = append(complete, s)
 		}
 	}
-	in.publisher.add(whole)
+	in.publisher.add(complete)
 	for i, s := range begun {
 		if s == nil {
 			continue
 		}
 		if out[i].Err == nil {
-			out[i] = <-s.answer
+			out[i] = <-s.result
 		}
 		if out[i].Err != nil {
-			s.refuse(out[i].Err)
+			s.reject(out[i].Err)
 		}
 	}
 	return out
 }
 
-// tell sends the result to the waiting caller. Only the first result counts.
-func (s *staging) tell(receipt spool.Receipt, err error) {
+// sendResult sends the result to the waiting caller. Only the first result counts.
+func (s *staging) sendResult(receipt spool.Receipt, err error) {
 	select {
-	case s.answer <- spool.Result{Receipt: receipt, Err: err}:
+	case s.result <- spool.Result{Receipt: receipt, Err: err}:
 	default:
 	}
 }
 
-// tellRefused sends each rejected item its error and returns the remaining items.
-func tellRefused(group []*staging) (rest []*staging) {
+// reportRejected sends each rejected item its error and returns the remaining items.
+func reportRejected(group []*staging) (rest []*staging) {
 	for _, s := range group {
-		if s.refusal != nil {
-			s.tell(spool.Receipt{}, s.refusal)
+		if s.rejection != nil {
+			s.sendResult(spool.Receipt{}, s.rejection)
 		} else {
 			rest = append(rest, s)
 		}
@@ -86,9 +86,9 @@ func tellRefused(group []*staging) (rest []*staging) {
 	return rest
 }
 
-func tellAll(group []*staging, err error) {
+func failAll(group []*staging, err error) {
 	for _, s := range group {
-		s.tell(spool.Receipt{}, err)
+		s.sendResult(spool.Receipt{}, err)
 	}
 }
 
@@ -96,61 +96,61 @@ func tellAll(group []*staging, err error) {
 // together, and items that arrive meanwhile form the next group. There is no timer. Under low load
 // a group has one item and no delay, and under high load the groups grow.
 type publisher struct {
-	in    *Inbox
-	syncs chan struct{}   // semaphore for running syncs; capacity syncsAtOnce
-	wake  chan struct{}   // capacity 1: there is work, or the inbox failed
-	life  context.Context // canceled by stop
-	end   context.CancelFunc
-	ended sync.WaitGroup
-	spare spare
-	flush atomic.Bool // commit the pending watermarks even if no file waits
+	in     *Inbox
+	syncs  chan struct{}   // semaphore for running syncs; capacity maxConcurrentSyncs
+	wake   chan struct{}   // capacity 1: there is work, or the inbox failed
+	ctx    context.Context // canceled by stop
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
+	spare  spare
+	flush  atomic.Bool // commit the pending watermarks even if no file waits
 
-	mu       sync.Mutex
-	waiting  []*staging // bounded by the number of stagings in PublishAll
-	lastFail time.Time  // time of the last failed sync
-	oneByOne time.Time  // until this time, files are synced individually
+	mu                sync.Mutex
+	waiting           []*staging // bounded by the number of stagings in PublishAll
+	lastSyncFailure   time.Time  // time of the last failed sync
+	syncfsPausedUntil time.Time  // until this time, files are synced individually
 
 	// State of syncTogether.
-	doubts, begun atomic.Uint64 // numbers of failed and of started syncfs calls
-	syncing       sync.Mutex    // held during a syncfs
-	last          syncResult    // guarded by syncing
+	syncfsFailures, syncfsCalls atomic.Uint64 // numbers of failed and of started syncfs calls
+	syncfsMu                    sync.Mutex    // held during a syncfs
+	lastSyncfs                  syncResult    // guarded by syncfsMu
 
-	// turn is held by the goroutine while it works, and by any user of the spare. It guards the
+	// workMu is held by the goroutine while it works, and by any user of the spare. It guards the
 	// fields below. It is not needed while the inbox is being opened or after it has stopped.
-	turn      sync.Mutex
-	lastGroup time.Time  // when the last group ended
-	published []row      // published rows that await S9; a successor inbox imports them
-	sweeps    []epochKey // epochs with acknowledged rows to drop
-	taken     bool       // the last group had a name conflict, so the next checks its names first
+	workMu      sync.Mutex
+	lastGroup   time.Time  // when the last group ended
+	published   []row      // published rows that await S9; a successor inbox imports them
+	sweeps      []epochKey // epochs with acknowledged rows to drop
+	hadConflict bool       // the last group had a name conflict, so the next checks its names first
 }
 
 func newPublisher(in *Inbox) *publisher {
-	p := &publisher{in: in, syncs: make(chan struct{}, syncsAtOnce), wake: make(chan struct{}, 1)}
-	p.life, p.end = context.WithCancel(context.Background())
+	p := &publisher{in: in, syncs: make(chan struct{}, maxConcurrentSyncs), wake: make(chan struct{}, 1)}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
 }
 
 func (p *publisher) start() {
-	p.ended.Go(func() {
+	p.wg.Go(func() {
 		p.publishLoop()
-		p.tidy()
+		p.finalCommit()
 	})
 }
 
 // stop ends the goroutine. No item may be waiting.
 func (p *publisher) stop() {
-	p.end()
-	p.ended.Wait()
+	p.cancel()
+	p.wg.Wait()
 }
 
-// add performs S3 for the items and queues them together. Items beyond groupFiles go into a later
+// add performs S3 for the items and queues them together. Items beyond maxGroupFiles go into a later
 // group.
 func (p *publisher) add(group []*staging) {
 	if len(group) == 0 {
 		return
 	}
 	p.sync(group)
-	group = tellRefused(group)
+	group = reportRejected(group)
 	p.mu.Lock()
 	p.waiting = append(p.waiting, group...)
 	p.mu.Unlock()
@@ -164,19 +164,19 @@ func (p *publisher) signal() {
 	}
 }
 
-// flushMarks makes the publisher commit pending watermarks without waiting for a file. It does not block.
-func (p *publisher) flushMarks() {
-	if p.in.index.hasMarks() {
+// flushWatermarks makes the publisher commit pending watermarks without waiting for a file. It does not block.
+func (p *publisher) flushWatermarks() {
+	if p.in.index.hasWatermarks() {
 		p.flush.Store(true)
 		p.signal()
 	}
 }
 
-// take dequeues the next group.
-func (p *publisher) take() []*staging {
+// dequeue dequeues the next group.
+func (p *publisher) dequeue() []*staging {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	n := min(groupFiles, len(p.waiting))
+	n := min(maxGroupFiles, len(p.waiting))
 	group := p.waiting[:n:n]
 	p.waiting = append([]*staging(nil), p.waiting[n:]...)
 	return group
@@ -186,8 +186,8 @@ func (p *publisher) take() []*staging {
 // and tries to recover.
 func (p *publisher) publishLoop() {
 	for {
-		if p.in.index.trouble() != nil {
-			if !p.comeBack() {
+		if p.in.index.unavailableErr() != nil {
+			if !p.awaitRecovery() {
 				return
 			}
 			continue
@@ -197,21 +197,21 @@ func (p *publisher) publishLoop() {
 		}
 		select {
 		case <-p.wake:
-		case <-p.life.Done():
+		case <-p.ctx.Done():
 			return
 		}
 	}
 }
 
-// tidy brings the ledger up to date at shutdown. If it fails, recovery reaches the same state.
-func (p *publisher) tidy() {
+// finalCommit brings the ledger up to date at shutdown. If it fails, recovery reaches the same state.
+func (p *publisher) finalCommit() {
 	if p.spare.state != spareMoving {
 		_ = p.dropSpare() // the next start may run as another user
 	}
-	if p.in.index.trouble() != nil {
+	if p.in.index.unavailableErr() != nil {
 		return // a transaction would invalidate the write-ahead row of a file in doubt
 	}
-	if err := p.in.write(p.due()); err != nil {
+	if err := p.in.write(p.pendingWrite()); err != nil {
 		p.in.log.Warn("cannot update the ledger at shutdown; the next start will update it", "err", err)
 		return
 	}
@@ -221,12 +221,12 @@ func (p *publisher) tidy() {
 // work publishes the next group, or renews the spare if there is none. It reports whether there may
 // be more work.
 func (p *publisher) work() bool {
-	p.turn.Lock()
-	defer p.turn.Unlock()
-	if p.in.index.trouble() != nil { // publishSpare may have failed while it held turn
+	p.workMu.Lock()
+	defer p.workMu.Unlock()
+	if p.in.index.unavailableErr() != nil { // publishSpare may have failed while it held workMu
 		return true
 	}
-	group := p.take()
+	group := p.dequeue()
 	if flush := p.flush.Swap(false); len(group) == 0 && len(p.sweeps) == 0 && !flush {
 		p.renewSpare()
 		return false
@@ -236,36 +236,36 @@ func (p *publisher) work() bool {
 	return true
 }
 
-// due returns the changes that the next transaction must include: S9 for earlier groups, and the
+// pendingWrite returns the changes that the next transaction must include: S9 for earlier groups, and the
 // pending watermarks.
-func (p *publisher) due() ledgerWrite {
-	return ledgerWrite{delivered: p.published, marks: p.in.index.takeMarks()}
+func (p *publisher) pendingWrite() ledgerWrite {
+	return ledgerWrite{delivered: p.published, watermarks: p.in.index.takeWatermarks()}
 }
 
 // publishGroup performs S4 to S8 for a group, and S9 for the previous group. Each step finishes for
 // all items before the next step begins.
 func (p *publisher) publishGroup(group []*staging) {
 	in := p.in
-	if err := in.dirs.inPlace(); err != nil {
+	if err := in.dirs.checkInPlace(); err != nil {
 		p.fail(err)
-		tellAll(group, in.index.trouble())
+		failAll(group, in.index.unavailableErr())
 		return
 	}
 	if err := p.syncNames(group); err != nil {
 		p.syncFailed(err)
-		tellAll(group, diskError(err))
+		failAll(group, diskError(err))
 		return
 	}
-	names := newNames(in)
-	names.look = p.taken || shareName(group)
+	names := newNamePicker(in)
+	names.checkFirst = p.hadConflict || hasDuplicateNames(group)
 	for _, s := range group {
-		s.refusal = names.choose(&s.row)
+		s.rejection = names.choose(&s.row)
 	}
-	group = tellRefused(group)
-	in.index.preparing(group)
+	group = reportRejected(group)
+	in.index.recordPrepare(group)
 	// S5: from here on the items are published, now or after a restart.
 	if err := p.commit(group); err != nil {
-		p.inDoubt(group, err)
+		p.resolveInDoubt(group, err)
 		return
 	}
 	if len(group) == 0 {
@@ -273,14 +273,14 @@ func (p *publisher) publishGroup(group []*staging) {
 	}
 	disk.Crash(disk.PointPrepared)
 	if err := p.moveGroup(names, group); err != nil {
-		p.inDoubt(group, err)
+		p.resolveInDoubt(group, err)
 	}
-	p.taken = names.taken
+	p.hadConflict = names.sawConflict
 }
 
 // commit writes the PREPARED rows of a group, together with the changes that are due.
 func (p *publisher) commit(group []*staging) error {
-	w := p.due()
+	w := p.pendingWrite()
 	w.prepare = make([]row, 0, len(group))
 	for _, s := range group {
 		w.prepare = append(w.prepare, s.row)
@@ -292,8 +292,8 @@ func (p *publisher) commit(group []*staging) error {
 		disk.Crash(disk.PointDelivered)
 	}
 	p.published = nil
-	if len(w.marks) > 0 {
-		p.in.dropIdle(false)
+	if len(w.watermarks) > 0 {
+		p.in.dropIdleParts(false)
 	}
 	return nil
 }
@@ -301,7 +301,7 @@ func (p *publisher) commit(group []*staging) error {
 // syncNames performs S4. Each file's entry in stage/ must be durable before its row. Otherwise
 // recovery would treat a lost stage file as published.
 func (p *publisher) syncNames(group []*staging) error {
-	if slices.ContainsFunc(group, func(s *staging) bool { return !s.named }) {
+	if slices.ContainsFunc(group, func(s *staging) bool { return !s.nameDurable }) {
 		if err := p.in.dirs.stage.Sync(); err != nil {
 			return err
 		}
@@ -314,14 +314,14 @@ func (p *publisher) syncNames(group []*staging) error {
 
 // moveGroup performs S6 to S8 for items with a PREPARED row. After an error it is unknown whether
 // the items without a result are in the inbox.
-func (p *publisher) moveGroup(names *names, group []*staging) error {
+func (p *publisher) moveGroup(names *namePicker, group []*staging) error {
 	in, now := p.in, p.in.cfg.seams.now()
 	done, failed, err := in.rename(names, group, func() { disk.Crash(disk.PointPublishedSome) }) // S6
 	if err != nil {
 		return err
 	}
 	if len(done) > 0 {
-		if err := p.answer(done, now, false); err != nil {
+		if err := p.acknowledge(done, now, false); err != nil {
 			return err
 		}
 	}
@@ -337,13 +337,13 @@ func (p *publisher) moveGroup(names *names, group []*staging) error {
 	if err := in.write(w); err != nil {
 		return err
 	}
-	tellRefused(failed)
+	reportRejected(failed)
 	return nil
 }
 
-// answer performs S7 and S8 for items that were renamed at the given time. If ahead is set, done is
+// acknowledge performs S7 and S8 for items that were renamed at the given time. If ahead is set, done is
 // the file from the spare, whose row is not committed yet.
-func (p *publisher) answer(done []*staging, at time.Time, ahead bool) error {
+func (p *publisher) acknowledge(done []*staging, at time.Time, ahead bool) error {
 	in := p.in
 	disk.Crash(disk.PointPublished)
 	// S7: until the inbox is synced, a power cut may undo the renames.
@@ -360,21 +360,21 @@ func (p *publisher) answer(done []*staging, at time.Time, ahead bool) error {
 		}
 	}
 	p.published = slices.Grow(p.published, len(done))
-	told := make([]Publication, 0, len(done))
+	publications := make([]Publication, 0, len(done))
 	for _, s := range done { // S8
 		p.published = append(p.published, s.row)
-		in.published(s.row)
+		in.countPublished(s.row)
 		receipt := s.row.receipt(false)
-		told = append(told, Publication{receipt, at, s.whole.Hops, s.whole.PossibleDuplicate})
-		s.tell(receipt, nil)
+		publications = append(publications, Publication{receipt, at, s.arrival.Hops, s.arrival.PossibleDuplicate})
+		s.sendResult(receipt, nil)
 	}
 	disk.Crash(disk.PointAnswered)
-	in.cfg.Published(told)
+	in.cfg.Published(publications)
 	return nil
 }
 
-// published counts an item that is in the inbox.
-func (in *Inbox) published(r row) {
+// countPublished counts an item that is in the inbox.
+func (in *Inbox) countPublished(r row) {
 	in.counts.published.Add(1)
 	if r.publishedAs != r.name {
 		in.counts.renamed.Add(1)

@@ -181,9 +181,9 @@ func TestNoRoomForAnything(t *testing.T) {
 func TestInboxThatCantBeSyncedIsInDoubtUntilItCan(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
-	broken := true
+	recovered := true
 	fd.FailWhen(func(op disktest.Op) error {
-		if broken && op.Kind == "dirsync" && op.Dir == dir {
+		if recovered && op.Kind == "dirsync" && op.Dir == dir {
 			return syscall.EIO
 		}
 		return nil

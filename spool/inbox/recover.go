@@ -53,11 +53,11 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 		w.undo = slices.Collect(maps.Keys(published))
 		clear(published)
 	}
-	staged, err := in.sortStage(ctx, published, &w)
+	staged, err := in.classifyStage(ctx, published, &w)
 	if err != nil {
 		return nil, err
 	}
-	done, failed, err := in.rename(newNames(in), staged, func() { disk.Crash(disk.PointRecovered) })
+	done, failed, err := in.rename(newNamePicker(in), staged, func() { disk.Crash(disk.PointRecovered) })
 	if err != nil {
 		return nil, err
 	}
@@ -68,17 +68,17 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 		}
 	}
 	for _, s := range done {
-		in.published(s.row)
+		in.countPublished(s.row)
 		published[s.row.key] = s.row
 	}
-	told := make([]Publication, 0, len(published))
+	publications := make([]Publication, 0, len(published))
 	for _, r := range published {
 		w.delivered = append(w.delivered, r)
-		told = append(told, Publication{Receipt: r.receipt(false), At: in.cfg.seams.now()})
+		publications = append(publications, Publication{Receipt: r.receipt(false), At: in.cfg.seams.now()})
 	}
-	in.cfg.Published(told)
+	in.cfg.Published(publications)
 	for _, s := range failed {
-		in.log.Warn("cannot publish a file during recovery; its sender must send it again", "item", s.row.key.String(), "err", s.refusal)
+		in.log.Warn("cannot publish a file during recovery; its sender must send it again", "item", s.row.key.String(), "err", s.rejection)
 		w.undo = append(w.undo, s.row.key)
 	}
 	if err := in.write(w); err != nil {
@@ -88,7 +88,7 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 	in.publisher.published = nil
 	for _, s := range failed {
 		_, state, err := in.find(s.row.key)
-		if err == nil && state == rowNone && !in.index.isUnderWay(s.row.key) {
+		if err == nil && state == rowNone && !in.index.isInFlight(s.row.key) {
 			err = in.keepOrRemove(s.row.key)
 		}
 		if err != nil {
@@ -98,9 +98,9 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 	return published, nil
 }
 
-// sortStage classifies the entries of stage/. It returns the items to rename and removes them from
+// classifyStage classifies the entries of stage/. It returns the items to rename and removes them from
 // prepared. It keeps resumable parts, removes other parts, and sets unexpected files aside.
-func (in *Inbox) sortStage(ctx context.Context, prepared map[itemKey]row, w *ledgerWrite) (staged []*staging, err error) {
+func (in *Inbox) classifyStage(ctx context.Context, prepared map[itemKey]row, w *ledgerWrite) (staged []*staging, err error) {
 	err = disk.Each(in.dirs.stage, func(e disk.Entry) error {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -118,23 +118,23 @@ func (in *Inbox) sortStage(ctx context.Context, prepared map[itemKey]row, w *led
 		}
 		r, isPrepared := prepared[k]
 		delete(prepared, k)
-		why := ""
+		reason := ""
 		switch {
 		case !ours || !st.Mode.IsRegular():
-			why = "the inbox did not create this file"
+			reason = "the inbox did not create this file"
 		case isPrepared && st.Size != r.size:
-			why = fmt.Sprintf("the file had %d bytes when it was synced, but now has %d", r.size, st.Size)
+			reason = fmt.Sprintf("the file had %d bytes when it was synced, but now has %d", r.size, st.Size)
 		case isPrepared:
 			staged = append(staged, &staging{row: r})
 			return nil
-		case in.index.isUnderWay(k):
+		case in.index.isInFlight(k):
 			return nil
 		}
 		if isPrepared {
 			w.undo = append(w.undo, k)
 		}
-		if why != "" {
-			return in.setAside(in.dirs.stage, e.Name, why)
+		if reason != "" {
+			return in.setAside(in.dirs.stage, e.Name, reason)
 		}
 		r, state, err := in.find(k)
 		switch {
@@ -142,7 +142,7 @@ func (in *Inbox) sortStage(ctx context.Context, prepared map[itemKey]row, w *led
 			return err
 		case state == rowSettled:
 			return in.removeStage(k)
-		case state == rowDelivered && st.Size == r.size && in.isWhole(r):
+		case state == rowDelivered && st.Size == r.size && in.matchesDigest(r):
 			in.log.Error("the disk lost the directory entry of a published file; publishing the file again", "item", k.String())
 			staged = append(staged, &staging{row: r})
 			return nil
@@ -152,8 +152,8 @@ func (in *Inbox) sortStage(ctx context.Context, prepared map[itemKey]row, w *led
 	return staged, err
 }
 
-// isWhole reports whether the stage file of a row matches the row's digest.
-func (in *Inbox) isWhole(r row) bool {
+// matchesDigest reports whether the stage file of a row matches the row's digest.
+func (in *Inbox) matchesDigest(r row) bool {
 	f, err := in.dirs.stage.Open(r.key.stageName())
 	if err != nil {
 		return false
@@ -196,6 +196,6 @@ func (in *Inbox) keepOrRemove(k itemKey) error {
 		in.log.Warn("cannot keep a partial upload; discarding it", "item", k.String(), "err", err)
 		return in.removeStage(k)
 	}
-	in.index.keep(k, part{size: st.Size})
+	in.index.addPart(k, part{size: st.Size})
 	return nil
 }

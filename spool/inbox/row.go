@@ -132,7 +132,7 @@ func (k itemKey) ledgerKey() []byte {
 func parseLedgerKey(b []byte) (itemKey, error) {
 	k := itemKey{}
 	if len(b) != 1+len(k.b) || (b[0] != byte(keyItem) && b[0] != byte(keyForeign) && b[0] != byte(keyPlain)) {
-		return k, fmt.Errorf("%w: invalid item key %x", errRow, b)
+		return k, fmt.Errorf("%w: invalid item key %x", errCorruptRow, b)
 	}
 	k.kind = keyKind(b[0])
 	copy(k.b[:], b[1:])
@@ -159,13 +159,13 @@ func parseEpochKey(b []byte) (epochKey, bool) {
 
 // row is the ledger's record of an item. Its layout is in the package comment.
 type row struct {
-	key         itemKey
-	name        string
-	publishedAs string
-	size        int64
-	digest      spool.Digest
-	expires     time.Time // whole seconds; if zero, only a watermark removes the row
-	text        string    // the idempotency key as received, for receipts
+	key            itemKey
+	name           string
+	publishedAs    string
+	size           int64
+	digest         spool.Digest
+	expires        time.Time // whole seconds; if zero, only a watermark removes the row
+	idempotencyKey string    // the idempotency key as received, for receipts
 	// ownerUnknown is set for the row of a foreign key that was written before keys had scopes.
 	// Any sender may have used that key.
 	ownerUnknown bool
@@ -182,14 +182,14 @@ const rowFixed = 1 + 8 + 32 + 8 + 2 + 2 + 2 + crcBytes
 
 const crcBytes = 4
 
-var rowTable = crc32.MakeTable(crc32.Castagnoli)
+var crcTable = crc32.MakeTable(crc32.Castagnoli)
 
-var errRow = errors.New("corrupt ledger row")
+var errCorruptRow = errors.New("corrupt ledger row")
 
 // encode returns the value of the row. The item key is not stored in the value, but the checksum
 // covers it, so a misplaced row is detected.
 func (r row) encode() []byte {
-	as, text := r.publishedAs, r.text
+	as, text := r.publishedAs, r.idempotencyKey
 	if as == r.name {
 		as = "" // the usual case, and a name is never empty
 	}
@@ -216,17 +216,17 @@ func (r row) encode() []byte {
 }
 
 func rowSum(k itemKey, value []byte) uint32 {
-	return crc32.Update(crc32.Checksum(k.ledgerKey(), rowTable), rowTable, value)
+	return crc32.Update(crc32.Checksum(k.ledgerKey(), crcTable), crcTable, value)
 }
 
 // decodeRow decodes a row. The result does not refer to b.
 func decodeRow(k itemKey, b []byte) (row, error) {
 	if len(b) < rowFixed || b[0] != rowVersion {
-		return row{}, fmt.Errorf("%w: %s: invalid length or version (%d bytes, version %d)", errRow, k, len(b), first(b))
+		return row{}, fmt.Errorf("%w: %s: invalid length or version (%d bytes, version %d)", errCorruptRow, k, len(b), firstByte(b))
 	}
 	body := b[:len(b)-crcBytes]
 	if binary.BigEndian.Uint32(b[len(body):]) != rowSum(k, body) {
-		return row{}, fmt.Errorf("%w: %s: checksum mismatch", errRow, k)
+		return row{}, fmt.Errorf("%w: %s: checksum mismatch", errCorruptRow, k)
 	}
 	r := row{key: k, size: int64(binary.BigEndian.Uint64(b[1:]))}
 	copy(r.digest[:], b[9:])
@@ -234,24 +234,24 @@ func decodeRow(k itemKey, b []byte) (row, error) {
 		r.expires = time.Unix(at, 0).UTC()
 	}
 	rest := body[49:]
-	for _, s := range []*string{&r.name, &r.publishedAs, &r.text} {
+	for _, s := range []*string{&r.name, &r.publishedAs, &r.idempotencyKey} {
 		if len(rest) < 2 || len(rest) < 2+int(binary.BigEndian.Uint16(rest)) {
-			return row{}, fmt.Errorf("%w: %s: invalid field lengths", errRow, k)
+			return row{}, fmt.Errorf("%w: %s: invalid field lengths", errCorruptRow, k)
 		}
 		n := int(binary.BigEndian.Uint16(rest))
 		*s, rest = string(rest[2:2+n]), rest[2+n:]
 	}
-	r.ownerUnknown = k.kind == keyForeign && first(rest) != scopeAware
+	r.ownerUnknown = k.kind == keyForeign && firstByte(rest) != scopeAware
 	if r.publishedAs == "" {
 		r.publishedAs = r.name
 	}
 	if k.kind == keyItem {
-		r.text = k.id().String()
+		r.idempotencyKey = k.id().String()
 	}
 	return r, nil
 }
 
-func first(b []byte) byte {
+func firstByte(b []byte) byte {
 	if len(b) == 0 {
 		return 0
 	}
@@ -260,28 +260,28 @@ func first(b []byte) byte {
 
 // receipt is the receipt of the row's item.
 func (r row) receipt(duplicate bool) spool.Receipt {
-	return spool.Receipt{ID: r.text, Name: r.name, PublishedAs: r.publishedAs, Size: r.size, SHA256: r.digest, Duplicate: duplicate}
+	return spool.Receipt{ID: r.idempotencyKey, Name: r.name, PublishedAs: r.publishedAs, Size: r.size, SHA256: r.digest, Duplicate: duplicate}
 }
 
-// agrees reports whether an arrival matches the row. It ignores fields that the sender left unset.
-func (r row) agrees(a spool.Arrival) bool {
+// matches reports whether an arrival matches the row. It ignores fields that the sender left unset.
+func (r row) matches(a spool.Arrival) bool {
 	return r.name == a.Name && (a.Size < 0 || a.Size == r.size) && (a.Digest == nil || *a.Digest == r.digest)
 }
 
-// encodeMark returns the ledger value of a watermark: version, seq, and a checksum over the epoch
+// encodeWatermark returns the ledger value of a watermark: version, seq, and a checksum over the epoch
 // and the value.
-func encodeMark(e epochKey, seq uint64) []byte {
+func encodeWatermark(e epochKey, seq uint64) []byte {
 	b := binary.BigEndian.AppendUint64([]byte{rowVersion}, seq)
-	return binary.BigEndian.AppendUint32(b, crc32.Update(crc32.Checksum(e.bytes(), rowTable), rowTable, b))
+	return binary.BigEndian.AppendUint32(b, crc32.Update(crc32.Checksum(e.bytes(), crcTable), crcTable, b))
 }
 
-func decodeMark(e epochKey, b []byte) (uint64, error) {
+func decodeWatermark(e epochKey, b []byte) (uint64, error) {
 	if len(b) != 1+8+crcBytes || b[0] != rowVersion {
-		return 0, fmt.Errorf("%w: watermark of %s epoch %016x: invalid length or version", errRow, e.spool, e.epoch)
+		return 0, fmt.Errorf("%w: watermark of %s epoch %016x: invalid length or version", errCorruptRow, e.spool, e.epoch)
 	}
 	seq := binary.BigEndian.Uint64(b[1:])
-	if string(encodeMark(e, seq)) != string(b) {
-		return 0, fmt.Errorf("%w: watermark of %s epoch %016x: checksum mismatch", errRow, e.spool, e.epoch)
+	if string(encodeWatermark(e, seq)) != string(b) {
+		return 0, fmt.Errorf("%w: watermark of %s epoch %016x: checksum mismatch", errCorruptRow, e.spool, e.epoch)
 	}
 	return seq, nil
 }

@@ -44,7 +44,7 @@ func TestRowFromBeforeScopesMatchesEveryScope(t *testing.T) {
 	in := mustInbox(t, t.TempDir())
 	old := row{
 		key: foreignKey("1"), name: "a", publishedAs: "a", size: 4, digest: sha256.Sum256([]byte("text")),
-		expires: time.Now().Add(time.Hour), text: "1", ownerUnknown: true,
+		expires: time.Now().Add(time.Hour), idempotencyKey: "1", ownerUnknown: true,
 	}
 	if _, err := in.ledger.Load().write(ledgerWrite{delivered: []row{old}}); err != nil {
 		t.Fatal(err)

@@ -37,9 +37,9 @@ const (
 	// idleAfter is the time from the last group until an inbox counts as idle. A busier inbox does
 	// not benefit from two extra syncs per file.
 	idleAfter = 5 * time.Millisecond
-	// lookLasts is how long the result of inPlace stays valid while the spare waits for its sender.
+	// pathCheckValidity is how long the result of checkInPlace stays valid while the spare waits for its sender.
 	// In a group, the syncs between that check and the rename take as long.
-	lookLasts = time.Millisecond
+	pathCheckValidity = time.Millisecond
 )
 
 type spareState uint8
@@ -53,7 +53,7 @@ const (
 
 // spare is the state of the spare file.
 type spare struct {
-	state  spareState // guarded by turn, like the next three
+	state  spareState // guarded by workMu, like the next three
 	wanted bool       // a file has used the spare, or could have
 	warned bool       // a failure has been logged
 	filled time.Time  // when the holder filled it
@@ -68,18 +68,18 @@ type spare struct {
 // mayUseSpare reports whether a file qualifies for the spare. Without a reserve the commit may fail
 // for lack of space, and rejecting the file is better than leaving it in doubt.
 func (s *staging) mayUseSpare() bool {
-	return s.whole.Alone && s.whole.Size > 0 && s.whole.Size <= spareBytes && s.in.cfg.ReserveBytes >= 0
+	return s.arrival.Alone && s.arrival.Size > 0 && s.arrival.Size <= spareBytes && s.in.cfg.ReserveBytes >= 0
 }
 
 // fillSpare performs S2 to S5 with the complete content of a file. It reports whether it used the
 // spare.
-func (p *publisher) fillSpare(s *staging, text []byte) bool {
-	if !p.turn.TryLock() {
+func (p *publisher) fillSpare(s *staging, content []byte) bool {
+	if !p.workMu.TryLock() {
 		return false
 	}
-	defer p.turn.Unlock()
+	defer p.workMu.Unlock()
 	in := p.in
-	if time.Since(p.lastGroup) < in.cfg.seams.idleAfter || in.index.trouble() != nil {
+	if time.Since(p.lastGroup) < in.cfg.seams.idleAfter || in.index.unavailableErr() != nil {
 		return false
 	}
 	p.spare.wanted = true
@@ -89,24 +89,24 @@ func (p *publisher) fillSpare(s *staging, text []byte) bool {
 	if _, err := in.dirs.stage.Stat(s.key.stageName()); !errors.Is(err, fs.ErrNotExist) {
 		return false // a part exists, which the normal path replaces
 	}
-	r, names := s.rowOf(int64(len(text)), sha256.Sum256(text)), newNames(in)
-	names.look = true
+	r, names := s.rowOf(int64(len(content)), sha256.Sum256(content)), newNamePicker(in)
+	names.checkFirst = true
 	if names.choose(&r) != nil {
 		return false
 	}
-	if !p.syncSpare(s, text, r) {
+	if !p.syncSpare(s, content, r) {
 		_ = p.dropSpare() // on failure, the next renewal drops it
 		return false
 	}
 	disk.Crash(disk.PointSpareFilled)
-	s.row, s.text, s.n = r, bytes.Clone(text), r.size
+	s.row, s.content, s.n = r, bytes.Clone(content), r.size
 	p.spare.holder.Store(s)
 	return true
 }
 
 // syncSpare writes the content and the row concurrently, and checks that the inbox is still at its
 // path. It reports whether everything succeeded.
-func (p *publisher) syncSpare(s *staging, text []byte, r row) bool {
+func (p *publisher) syncSpare(s *staging, content []byte, r row) bool {
 	p.spare.state = spareUsed
 	f, err := p.in.dirs.openSpare()
 	if err != nil {
@@ -114,8 +114,8 @@ func (p *publisher) syncSpare(s *staging, text []byte, r row) bool {
 	}
 	var rowErr, moved error
 	var ahead sync.WaitGroup
-	ahead.Go(func() { rowErr, moved = p.in.writeAhead(r), p.in.dirs.inPlace() })
-	err = errors.Join(s.writeSpare(f, text), f.Close())
+	ahead.Go(func() { rowErr, moved = p.in.writeAhead(r), p.in.dirs.checkInPlace() })
+	err = errors.Join(s.writeSpare(f, content), f.Close())
 	ahead.Wait()
 	p.spare.filled = time.Now()
 	if err != nil || rowErr != nil && !errors.Is(rowErr, fs.ErrNotExist) {
@@ -137,14 +137,14 @@ func (d *dirs) openSpare() (disk.File, error) {
 	return f, nil
 }
 
-func (s *staging) writeSpare(f disk.File, text []byte) error {
-	if _, err := f.Write(text); err != nil {
+func (s *staging) writeSpare(f disk.File, content []byte) error {
+	if _, err := f.Write(content); err != nil {
 		return err
 	}
 	if err := s.setAttributes(f); err != nil {
 		return err
 	}
-	if s.whole.MTime.IsZero() { // otherwise the file would keep the spare's access time
+	if s.arrival.MTime.IsZero() { // otherwise the file would keep the spare's access time
 		if err := f.SetTimes(time.Now()); err != nil {
 			return err
 		}
@@ -167,28 +167,28 @@ func (p *publisher) spareFailed(err error) {
 // publishSpare performs S6 to S8 for the file in the spare. It reports whether the file has a
 // result. If not, the file is not in the inbox.
 func (p *publisher) publishSpare(s *staging) bool {
-	p.turn.Lock()
-	defer p.turn.Unlock()
-	defer passPanicOn()
-	if p.spare.holder.Load() != s || p.in.index.trouble() != nil {
+	p.workMu.Lock()
+	defer p.workMu.Unlock()
+	defer crashOnPanic()
+	if p.spare.holder.Load() != s || p.in.index.unavailableErr() != nil {
 		return false
 	}
-	if time.Since(p.spare.filled) > lookLasts && p.in.dirs.inPlace() != nil {
+	if time.Since(p.spare.filled) > pathCheckValidity && p.in.dirs.checkInPlace() != nil {
 		return false
 	}
 	p.spare.holder.Store(nil)
 	p.spare.state = spareMoving
 	group, now := []*staging{s}, p.in.cfg.seams.now()
-	stays, err := p.in.renameOne(spareName, s.row)
-	if stays {
+	unpublished, err := p.in.renameOne(spareName, s.row)
+	if unpublished {
 		p.spare.state = spareUsed
 		return false
 	}
 	if err == nil {
-		err = p.answer(group, now, true)
+		err = p.acknowledge(group, now, true)
 	}
 	if err != nil {
-		p.inDoubt(group, err)
+		p.resolveInDoubt(group, err)
 	} else {
 		p.spare.state, p.spare.warned = spareGone, false
 	}
@@ -196,12 +196,12 @@ func (p *publisher) publishSpare(s *staging) bool {
 	return true
 }
 
-// passPanicOn makes a panic end the process, as a panic in the publisher's goroutine does. Otherwise
+// crashOnPanic makes a panic end the process, as a panic in the publisher's goroutine does. Otherwise
 // net/http would recover it, and the inbox would continue with a file in an unknown state.
-func passPanicOn() {
-	if broken := recover(); broken != nil {
-		go func(text string) { panic(text) }(fmt.Sprintf("%v\n%s", broken, debug.Stack()))
-		select {} // keep holding turn
+func crashOnPanic() {
+	if recovered := recover(); recovered != nil {
+		go func(content string) { panic(content) }(fmt.Sprintf("%v\n%s", recovered, debug.Stack()))
+		select {} // keep holding workMu
 	}
 }
 
@@ -210,7 +210,7 @@ func (s *staging) leaveSpare() error {
 	if s.err = s.create(); s.err != nil {
 		return s.err
 	}
-	if _, err := s.store(s.text); err != nil {
+	if _, err := s.store(s.content); err != nil {
 		s.err = diskError(err)
 	}
 	return s.err

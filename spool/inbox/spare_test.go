@@ -260,7 +260,7 @@ func TestEndOfAnInboxLeavesTheRowOfAFileInDoubt(t *testing.T) {
 		wantErr(t, "put", err, spool.ErrInDoubt)
 		in.stop()
 		in.fd.FailWhen(nil)
-		in.publisher.tidy()
+		in.publisher.finalCommit()
 		mustClose(t, in.Inbox)
 		wantDelivered(t, mustFaultInbox(t, in.dir, in.fd), testID(2), "b", "two")
 	})
@@ -430,7 +430,7 @@ func TestSpareIsNotPublishedInAnInboxThatWasMovedAway(t *testing.T) {
 			var s spool.Staging
 			if late {
 				s = in.fill(2, "b", "two")
-				time.Sleep(2 * lookLasts)
+				time.Sleep(2 * pathCheckValidity)
 			}
 			wantErr(t, "move", os.Rename(in.dir, in.dir+".away"), nil)
 			if !late {

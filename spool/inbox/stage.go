@@ -34,47 +34,47 @@ const (
 	// reader must read from disk; see DESIGN.md. There is no writeback then, so a sync starts only
 	// every maxFlushBytes.
 	directFrom = 1 << 30
-	// hashApart is the size in bytes from which a chunk is hashed in a separate goroutine while it
+	// concurrentHashBytes is the size in bytes from which a chunk is hashed in a separate goroutine while it
 	// is written. Hashing takes about as long as the write. For a smaller chunk, the handoff costs
 	// more than it saves.
-	hashApart = 256 << 10
+	concurrentHashBytes = 256 << 10
 )
 
 // staging is one item from its first byte to its receipt. It implements spool.Staging. The
 // receiving goroutine owns it first, then the publisher's goroutine. A staging created by recovery
 // represents a complete file and has only its row set.
 type staging struct {
-	in    *Inbox
-	whole spool.Arrival
-	row   // only the item key is set until the content is complete
+	in      *Inbox
+	arrival spool.Arrival
+	row     // only the item key is set until the content is complete
 
-	f       disk.File // nil after closing, and while the file may use or does use the spare
-	text    []byte    // content of a file in the spare, in case it needs a stage file later
-	hash    hash.Hash
-	n       int64 // bytes in the file
-	resumed bool  // some bytes were kept from an earlier upload
-	durable bool  // all n bytes are synced, and the file is closed
-	err     error // the first failure; nothing is written or synced after it
-	failure error // what Publish returned
-	ended   bool
-	doubts  uint64 // number of failed syncfs calls before the first byte
+	f              disk.File // nil after closing, and while the file may use or does use the spare
+	content        []byte    // content of a file in the spare, in case it needs a stage file later
+	hash           hash.Hash
+	n              int64 // bytes in the file
+	resumed        bool  // some bytes were kept from an earlier upload
+	durable        bool  // all n bytes are synced, and the file is closed
+	err            error // the first failure; nothing is written or synced after it
+	failure        error // what Publish returned
+	ended          bool
+	syncfsFailures uint64 // number of failed syncfs calls before the first byte
 
-	direct  bool       // writes bypass the page cache
-	checked int64      // n at the last check of the free space, if the size is unknown
-	flushed int64      // n when the last background sync began
-	flush   chan error // capacity 1; result of the running background sync, or nil
-	named   bool       // the entry in stage/ is durable: S4 is done
+	direct      bool       // writes bypass the page cache
+	checked     int64      // n at the last check of the free space, if the size is unknown
+	flushed     int64      // n when the last background sync began
+	flush       chan error // capacity 1; result of the running background sync, or nil
+	nameDurable bool       // the entry in stage/ is durable: S4 is done
 
-	refusal error             // why the item is definitely not published
-	answer  chan spool.Result // capacity 1; read once
+	rejection error             // why the item is definitely not published
+	result    chan spool.Result // capacity 1; read once
 }
 
 // stageNew starts a new upload of an item that the caller owns.
 func (in *Inbox) stageNew(k itemKey, a spool.Arrival) (*staging, error) {
-	if err := in.room(a.Size); err != nil {
+	if err := in.ensureSpace(a.Size); err != nil {
 		return nil, err
 	}
-	s := &staging{in: in, row: row{key: k}, whole: a, hash: sha256.New(), doubts: in.publisher.doubts.Load()}
+	s := &staging{in: in, row: row{key: k}, arrival: a, hash: sha256.New(), syncfsFailures: in.publisher.syncfsFailures.Load()}
 	if s.mayUseSpare() {
 		return s, nil // the first Write chooses between the spare and a stage file
 	}
@@ -107,7 +107,7 @@ func (s *staging) create() error {
 	if err != nil {
 		return diskError(err)
 	}
-	in.index.begun(s.key)
+	in.index.recordBegin(s.key)
 	disk.Crash(disk.PointStageCreated)
 	return nil
 }
@@ -115,11 +115,11 @@ func (s *staging) create() error {
 // reserve preallocates the space for a large file, so that a full disk is detected before the
 // transfer.
 func (s *staging) reserve() error {
-	if s.whole.Size <= largeFile {
+	if s.arrival.Size <= largeFile {
 		return nil
 	}
-	s.direct = s.whole.Size >= s.in.cfg.seams.directFrom && s.f.Direct()
-	if err := s.f.Reserve(s.whole.Size); disk.IsFull(err) { // the writes will report other errors
+	s.direct = s.arrival.Size >= s.in.cfg.seams.directFrom && s.f.Direct()
+	if err := s.f.Reserve(s.arrival.Size); disk.IsFull(err) { // the writes will report other errors
 		return diskError(err)
 	}
 	return nil
@@ -135,13 +135,13 @@ func (s *staging) Write(p []byte) (int, error) {
 		return 0, spool.ErrClosed
 	}
 	if s.err == nil {
-		s.err = s.mayGrow(int64(len(p)))
+		s.err = s.checkLimits(int64(len(p)))
 	}
 	if s.err != nil || len(p) == 0 {
 		return 0, s.err
 	}
 	if s.f == nil {
-		if int64(len(p)) == s.whole.Size && s.in.publisher.fillSpare(s, p) {
+		if int64(len(p)) == s.arrival.Size && s.in.publisher.fillSpare(s, p) {
 			return len(p), nil
 		}
 		if s.err = s.create(); s.err != nil {
@@ -154,19 +154,19 @@ func (s *staging) Write(p []byte) (int, error) {
 		s.err = diskError(err)
 		return n, s.err
 	}
-	if s.n != s.whole.Size {
+	if s.n != s.arrival.Size {
 		disk.Crash(disk.PointStageHalf)
 	}
-	return n, s.flushSome()
+	return n, s.syncInBackground()
 }
 
-// mayGrow checks the limits for n more bytes.
-func (s *staging) mayGrow(n int64) error {
+// checkLimits checks the limits for n more bytes.
+func (s *staging) checkLimits(n int64) error {
 	size, limit := s.n+n, s.in.cfg.MaxFileBytes
 	switch {
-	case s.whole.Size >= 0 && size > s.whole.Size:
-		return fmt.Errorf("%w: more than the %d bytes that were announced", spool.ErrTooLarge, s.whole.Size)
-	case s.whole.Size >= 0:
+	case s.arrival.Size >= 0 && size > s.arrival.Size:
+		return fmt.Errorf("%w: more than the %d bytes that were announced", spool.ErrTooLarge, s.arrival.Size)
+	case s.arrival.Size >= 0:
 		return nil
 	case limit > 0 && size > limit:
 		return fmt.Errorf("%w: the limit is %d bytes", spool.ErrTooLarge, limit)
@@ -174,13 +174,13 @@ func (s *staging) mayGrow(n int64) error {
 		return nil
 	}
 	s.checked = size
-	return s.in.room(n)
+	return s.in.ensureSpace(n)
 }
 
 // store writes p to the file and hashes it, concurrently if p is large. After an error the digest
 // is invalid, and the item can only be dropped.
 func (s *staging) store(p []byte) (int, error) {
-	if len(p) < hashApart {
+	if len(p) < concurrentHashBytes {
 		n, err := s.f.Write(p)
 		s.hash.Write(p[:n])
 		return n, err
@@ -192,9 +192,9 @@ func (s *staging) store(p []byte) (int, error) {
 	return n, err
 }
 
-// flushSome starts background syncs of a large file. It blocks if the running sync falls too far
+// syncInBackground starts background syncs of a large file. It blocks if the running sync falls too far
 // behind.
-func (s *staging) flushSome() error {
+func (s *staging) syncInBackground() error {
 	fresh := s.n - s.flushed
 	running := s.flush != nil && len(s.flush) == 0
 	if fresh < flushBytes || (running || s.direct) && fresh < maxFlushBytes {
@@ -205,7 +205,7 @@ func (s *staging) flushSome() error {
 	}
 	s.flushed = s.n
 	s.flush = make(chan error, 1)
-	s.in.index.also()
+	s.in.index.enterGoroutine()
 	go func(f disk.File, named bool, done chan<- error) { // waited for by awaitFlush and by Close
 		defer s.in.index.leave()
 		err := f.Sync()
@@ -216,7 +216,7 @@ func (s *staging) flushSome() error {
 			disk.Crash(disk.PointPartialKept)
 		}
 		done <- err
-	}(s.f, s.named, s.flush)
+	}(s.f, s.nameDurable, s.flush)
 	return nil
 }
 
@@ -228,12 +228,12 @@ func (s *staging) awaitFlush() error {
 	}
 	err := <-s.flush
 	s.flush = nil
-	s.named = s.named || err == nil
-	return s.synced(err)
+	s.nameDurable = s.nameDurable || err == nil
+	return s.recordSync(err)
 }
 
-// synced records the result of a sync of the stage file.
-func (s *staging) synced(err error) error {
+// recordSync records the result of a sync of the stage file.
+func (s *staging) recordSync(err error) error {
 	if err != nil && s.err == nil {
 		s.in.publisher.syncFailed(err)
 		s.err = diskError(err)
@@ -242,7 +242,7 @@ func (s *staging) synced(err error) error {
 }
 
 // Announce implements spool.Staging.
-func (s *staging) Announce(d spool.Digest) { s.whole.Digest = &d }
+func (s *staging) Announce(d spool.Digest) { s.arrival.Digest = &d }
 
 // finalize completes S2. It verifies the size and digest, and sets the file's final attributes
 // before the sync.
@@ -250,10 +250,10 @@ func (s *staging) finalize() error {
 	if s.err != nil {
 		return s.err
 	}
-	if s.whole.Size >= 0 && s.n != s.whole.Size {
-		return fmt.Errorf("%w: %d of %d bytes", spool.ErrShort, s.n, s.whole.Size)
+	if s.arrival.Size >= 0 && s.n != s.arrival.Size {
+		return fmt.Errorf("%w: %d of %d bytes", spool.ErrShort, s.n, s.arrival.Size)
 	}
-	if s.text != nil {
+	if s.content != nil {
 		if err := s.leaveSpare(); err != nil {
 			return err
 		}
@@ -263,7 +263,7 @@ func (s *staging) finalize() error {
 		if s.resumed {
 			return &spool.OffsetError{Have: 0}
 		}
-		return fmt.Errorf("%w: got %s, expected %s", spool.ErrDigest, s.digest, s.whole.Digest)
+		return fmt.Errorf("%w: got %s, expected %s", spool.ErrDigest, s.digest, s.arrival.Digest)
 	}
 	if err := s.setAttributes(s.f); err != nil {
 		return diskError(err)
@@ -273,7 +273,7 @@ func (s *staging) finalize() error {
 }
 
 func (s *staging) rowOf(size int64, digest spool.Digest) row {
-	r := row{key: s.key, name: s.whole.Name, publishedAs: s.whole.Name, size: size, digest: digest, text: s.whole.Key}
+	r := row{key: s.key, name: s.arrival.Name, publishedAs: s.arrival.Name, size: size, digest: digest, idempotencyKey: s.arrival.Key}
 	if s.key.kind == keyForeign {
 		r.expires = s.in.cfg.seams.now().Add(foreignKeyAge).UTC().Truncate(time.Second)
 	}
@@ -281,12 +281,12 @@ func (s *staging) rowOf(size int64, digest spool.Digest) row {
 }
 
 // hasDigest reports whether the row has the digest that was announced, if one was.
-func (s *staging) hasDigest() bool { return s.whole.Digest == nil || *s.whole.Digest == s.digest }
+func (s *staging) hasDigest() bool { return s.arrival.Digest == nil || *s.arrival.Digest == s.digest }
 
 func (s *staging) setAttributes(f disk.File) error {
-	if tag := s.in.tagOf(s.key, s.whole); tag != "" {
+	if tag := s.in.tagOf(s.key, s.arrival); tag != "" {
 		if err := f.SetTag(tag); err != nil && disk.IsFull(err) {
-			return err // other errors only disable a later node's loop check, and newerThere
+			return err // other errors only disable a later node's loop check, and targetIsNewer
 		}
 	}
 	if s.in.chmod || s.in.gid >= 0 {
@@ -294,10 +294,10 @@ func (s *staging) setAttributes(f disk.File) error {
 			return err
 		}
 	}
-	if s.whole.MTime.IsZero() {
+	if s.arrival.MTime.IsZero() {
 		return nil
 	}
-	return f.SetTimes(s.whole.MTime)
+	return f.SetTimes(s.arrival.MTime)
 }
 
 // sync performs S3.
@@ -305,7 +305,7 @@ func (s *staging) sync() error {
 	if err := s.awaitFlush(); err != nil || s.durable {
 		return err
 	}
-	if s.n < s.whole.Size && s.whole.Size > largeFile {
+	if s.n < s.arrival.Size && s.arrival.Size > largeFile {
 		if err := s.f.Truncate(s.n); err != nil { // frees the preallocated space
 			return diskError(err)
 		}
@@ -313,7 +313,7 @@ func (s *staging) sync() error {
 	s.in.publisher.syncs <- struct{}{}
 	err := s.f.Sync()
 	<-s.in.publisher.syncs
-	if err := s.synced(err); err != nil {
+	if err := s.recordSync(err); err != nil {
 		return err
 	}
 	return s.closeDurable()
@@ -369,7 +369,7 @@ func (s *staging) begin() error {
 // end releases the staging's resources. It releases the item key last.
 func (s *staging) end() {
 	s.close()
-	if p := s.in.publisher; s.text != nil { // the next spare is due
+	if p := s.in.publisher; s.content != nil { // the next spare is due
 		p.spare.holder.CompareAndSwap(s, nil)
 		p.signal()
 	}
@@ -387,14 +387,14 @@ func (s *staging) close() {
 	}
 }
 
-// refuse keeps or drops the content of an unpublished item, depending on the error. It ignores
+// reject keeps or drops the content of an unpublished item, depending on the error. It ignores
 // failures: content that cannot be kept is sent again, and a file that cannot be removed becomes a
 // leftover.
-func (s *staging) refuse(why error) {
-	s.failure = why
+func (s *staging) reject(err error) {
+	s.failure = err
 	switch {
-	case errors.Is(why, spool.ErrInDoubt): // the file may be PREPARED: only recovery may decide
-	case errors.Is(why, spool.ErrShort), errors.Is(why, spool.ErrFull), errors.Is(why, spool.ErrUnavailable):
+	case errors.Is(err, spool.ErrInDoubt): // the file may be PREPARED: only recovery may decide
+	case errors.Is(err, spool.ErrShort), errors.Is(err, spool.ErrFull), errors.Is(err, spool.ErrUnavailable):
 		_ = s.keep()
 	default:
 		_ = s.drop()

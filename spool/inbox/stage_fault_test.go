@@ -56,7 +56,7 @@ func TestLargePiecesGoIntoTheDigest(t *testing.T) {
 	in := mustInbox(t, dir)
 	h := sha256.New()
 	const pieces = 5
-	piece := make([]byte, hashApart+1)
+	piece := make([]byte, concurrentHashBytes+1)
 	s := mustBegin(t, in, spool.Arrival{Key: testID(1), Name: "a", Size: pieces * int64(len(piece))})
 	for i := range pieces {
 		for j := range piece {
@@ -78,7 +78,7 @@ func TestLargePiecesGoIntoTheDigest(t *testing.T) {
 func TestLargePieceThatIsNotWrittenFailsTheItem(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
-	piece := make([]byte, hashApart)
+	piece := make([]byte, concurrentHashBytes)
 	s := mustBegin(t, in, spool.Arrival{Key: testID(1), Name: "a", Size: int64(len(piece))})
 	fd.FailWhen(on("write", testSpool.String(), func() error { return syscall.EIO }))
 	_, err := s.Write(piece)

@@ -40,16 +40,16 @@ type Stats struct {
 
 // counts holds the values behind Stats. It survives a replacement of the directory.
 type counts struct {
-	forgot atomic.Bool
-	looked atomic.Pointer[look]
+	ledgerReset atomic.Bool
+	diskStatus  atomic.Pointer[diskStatus]
 	unread
 
 	dead, published, renamed, duplicates, syncFailures atomic.Int64
 }
 
-// look is the result of lookAtDisk; see Stats.
-type look struct {
-	full, barred        string
+// diskStatus is the result of updateDiskStatus; see Stats.
+type diskStatus struct {
+	full, unwritable    string
 	free, size, reserve int64
 }
 
@@ -62,30 +62,30 @@ func (in *Inbox) Stats() Stats {
 		Duplicates: c.duplicates.Load(), SyncFailures: c.syncFailures.Load(), Unread: c.report(),
 	}
 	s.Reason, s.UnderWay, s.Partials = in.index.count()
-	if l := c.looked.Load(); l != nil {
-		s.Full, s.Barred = l.full, l.barred
+	if l := c.diskStatus.Load(); l != nil {
+		s.Full, s.Barred = l.full, l.unwritable
 		s.FreeBytes, s.SizeBytes, s.ReserveBytes = l.free, l.size, l.reserve
 	}
-	if c.forgot.Load() {
-		s.Forgot = forgot
+	if c.ledgerReset.Load() {
+		s.Forgot = warningLedgerReset
 	}
 	return s
 }
 
-// lookAtDisk checks whether the disk is full or not writable. Otherwise neither would be noticed
+// updateDiskStatus checks whether the disk is full or not writable. Otherwise neither would be noticed
 // until a file arrives.
-func (in *Inbox) lookAtDisk() {
-	var l look
+func (in *Inbox) updateDiskStatus() {
+	var l diskStatus
 	if sp, err := in.dirs.stage.Space(); err == nil {
 		l.free, l.size, l.reserve = sp.FreeBytes, sp.TotalBytes, reserveOf(sp, in.cfg.ReserveBytes)
-		if why := sp.Lack(l.reserve, 0); why != "" {
-			l.full = "the disk is full: " + why
+		if shortage := sp.Lack(l.reserve, 0); shortage != "" {
+			l.full = "the disk is full: " + shortage
 		}
 	}
 	for _, d := range []disk.Dir{in.dirs.root, in.dirs.stage} {
 		if err := disk.MayWrite(d); err != nil {
-			l.barred = err.Error()
+			l.unwritable = err.Error()
 		}
 	}
-	in.counts.looked.Store(&l)
+	in.counts.diskStatus.Store(&l)
 }

@@ -27,7 +27,7 @@ func TestLookTellsOfAFullDisk(t *testing.T) {
 		{disk.Space{}, ""}, // a file system that tells nothing
 	} {
 		fd.SetSpace(func(disk.Space) disk.Space { return c.sp })
-		in.lookAtDisk()
+		in.updateDiskStatus()
 		if full := in.Stats().Full; !strings.Contains(full, c.says) || (full == "") != (c.says == "") {
 			t.Errorf("%+v: says %q, want %q", c.sp, full, c.says)
 		}
@@ -49,7 +49,7 @@ func TestLookTellsOfMissingPermissions(t *testing.T) {
 			if err := os.Chmod(d, mode); err != nil {
 				t.Fatal(err)
 			}
-			in.lookAtDisk()
+			in.updateDiskStatus()
 			if barred := in.Stats().Barred; (barred != "") != (mode != 0o750) {
 				t.Errorf("%s of mode %o: says %q", d, mode, barred)
 			}

@@ -7,11 +7,11 @@ import (
 )
 
 const (
-	// togetherFrom is the minimum number of files for a sync of the whole file system. Fewer files
+	// syncfsMinFiles is the minimum number of files for a sync of the whole file system. Fewer files
 	// are synced individually, which does not flush other programs' data.
-	togetherFrom = 8
-	// syncEach is the assumed cost per file of individual fsyncs.
-	syncEach = 4 * time.Millisecond
+	syncfsMinFiles = 8
+	// fsyncCost is the assumed cost per file of individual fsyncs.
+	fsyncCost = 4 * time.Millisecond
 	// slowSync is the duration above which a syncfs may count as too slow. A busy disk is enough to
 	// explain shorter durations.
 	slowSync = 500 * time.Millisecond
@@ -22,31 +22,31 @@ const (
 
 // syncResult is the result of a syncfs.
 type syncResult struct {
-	doubts uint64 // number of earlier failed calls
-	err    error
+	earlierFailures uint64 // number of earlier failed calls
+	err             error
 }
 
-// together reports whether n files should share a sync of the file system.
-func (p *publisher) together(n int) bool {
+// shouldSyncTogether reports whether n files should share a sync of the file system.
+func (p *publisher) shouldSyncTogether(n int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return n >= p.in.cfg.seams.together && !p.in.cfg.seams.now().Before(p.oneByOne)
+	return n >= p.in.cfg.seams.syncfsMinFiles && !p.in.cfg.seams.now().Before(p.syncfsPausedUntil)
 }
 
-func (p *publisher) notTogetherUntil(t time.Time) {
+func (p *publisher) pauseSyncfs(t time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.oneByOne = t
+	p.syncfsPausedUntil = t
 }
 
-// sync performs S3 for a group. It sets refusal for each item that cannot be synced.
+// sync performs S3 for a group. It sets rejection for each item that cannot be synced.
 func (p *publisher) sync(group []*staging) {
-	if p.together(len(group)) && p.syncTogether(group) {
+	if p.shouldSyncTogether(len(group)) && p.syncTogether(group) {
 		return
 	}
 	var wg sync.WaitGroup
 	for _, s := range group {
-		wg.Go(func() { s.refusal = s.sync() })
+		wg.Go(func() { s.rejection = s.sync() })
 	}
 	wg.Wait()
 }
@@ -56,30 +56,30 @@ func (p *publisher) sync(group []*staging) {
 //
 // The kernel reports an error only once and does not identify the file. Therefore only one syncfs
 // runs at a time, and a failure rejects all files that share it. A failure may also affect any file
-// that was being written. p.doubts counts the failures, and a file that started at a different
+// that was being written. p.syncfsFailures counts the failures, and a file that started at a different
 // count gets its own fsync.
 func (p *publisher) syncTogether(group []*staging) bool {
-	before := p.begun.Load()
-	p.syncing.Lock()
-	if p.begun.Load() == before { // otherwise a syncfs has started and finished since, and covers the group
+	before := p.syncfsCalls.Load()
+	p.syncfsMu.Lock()
+	if p.syncfsCalls.Load() == before { // otherwise a syncfs has started and finished since, and covers the group
 		p.syncAll(len(group))
 	}
-	last := p.last
-	p.syncing.Unlock()
+	last := p.lastSyncfs
+	p.syncfsMu.Unlock()
 	if errors.Is(last.err, errors.ErrUnsupported) {
 		return false
 	}
 	for _, s := range group {
-		s.named = s.named || last.err == nil
+		s.nameDurable = s.nameDurable || last.err == nil
 		switch {
 		case last.err != nil:
 			s.err = diskError(last.err)
-			s.refusal = s.err
-		case s.doubts != last.doubts:
-			s.refusal = s.sync()
+			s.rejection = s.err
+		case s.syncfsFailures != last.earlierFailures:
+			s.rejection = s.sync()
 		default:
-			if s.refusal = s.awaitFlush(); s.refusal == nil {
-				s.refusal = s.closeDurable()
+			if s.rejection = s.awaitFlush(); s.rejection == nil {
+				s.rejection = s.closeDurable()
 			}
 		}
 	}
@@ -88,27 +88,27 @@ func (p *publisher) syncTogether(group []*staging) bool {
 
 // syncAll syncs the whole file system for the given number of files and for other waiting groups.
 func (p *publisher) syncAll(files int) {
-	if !p.together(files) { // the previous syncfs may have started a pause
-		p.last = syncResult{err: errors.ErrUnsupported}
+	if !p.shouldSyncTogether(files) { // the previous syncfs may have started a pause
+		p.lastSyncfs = syncResult{err: errors.ErrUnsupported}
 		return
 	}
-	p.begun.Add(1)
-	p.last.doubts = p.doubts.Load()
+	p.syncfsCalls.Add(1)
+	p.lastSyncfs.earlierFailures = p.syncfsFailures.Load()
 	now := p.in.cfg.seams.now
 	began := now()
-	p.last.err = p.in.dirs.stage.SyncAll()
+	p.lastSyncfs.err = p.in.dirs.stage.SyncAll()
 	ended := now()
 	took := ended.Sub(began)
 	switch {
-	case errors.Is(p.last.err, errors.ErrUnsupported):
-		p.notTogetherUntil(ended.AddDate(100, 0, 0))
-	case p.last.err != nil:
+	case errors.Is(p.lastSyncfs.err, errors.ErrUnsupported):
+		p.pauseSyncfs(ended.AddDate(100, 0, 0))
+	case p.lastSyncfs.err != nil:
 		// The error may belong to another program and may recur. An fsync reports only the errors
 		// of its own file.
-		p.doubts.Add(1)
-		p.notTogetherUntil(ended.Add(syncFailureWindow))
-		p.syncFailed(p.last.err)
-	case took > max(slowSync, syncEach*time.Duration(files)):
-		p.notTogetherUntil(ended.Add(pauseFactor * took))
+		p.syncfsFailures.Add(1)
+		p.pauseSyncfs(ended.Add(syncFailureWindow))
+		p.syncFailed(p.lastSyncfs.err)
+	case took > max(slowSync, fsyncCost*time.Duration(files)):
+		p.pauseSyncfs(ended.Add(pauseFactor * took))
 	}
 }

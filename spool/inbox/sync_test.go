@@ -134,7 +134,7 @@ func TestFailedSyncOfAllCastsDoubtOnWhatIsUnderWay(t *testing.T) {
 	now := time.Date(2026, 7, 1, 0, 0, 0, 0, time.UTC)
 	in := mustFaultInbox(t, dir, fd, func(c *Config) {
 		c.seams.now = func() time.Time { now = now.Add(syncFailureWindow); return now } // no two in a minute
-		c.seams.together = 2
+		c.seams.syncfsMinFiles = 2
 	})
 	under := stagedItems(t, in, 1, "under way", "likewise")
 	empty := mustBegin(t, in, arrival(testID(3), "f3", "late"))

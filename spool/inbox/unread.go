@@ -17,7 +17,7 @@ import (
 // Unread describes how well the reader of an inbox keeps up.
 type Unread struct {
 	// Files is the number of unread files, or -1 if it is unknown. It can be minutes old; see
-	// lookAtFiles. Names that begin with a dot do not count. Oldest is the arrival time of the
+	// scanStep. Names that begin with a dot do not count. Oldest is the arrival time of the
 	// oldest file, or zero if there is none. Above 1000 files it comes from a sample.
 	Files  int
 	Oldest time.Time
@@ -38,10 +38,10 @@ func (u Unread) Behind(now time.Time) bool {
 }
 
 const (
-	// turnTime is the approximate time limit of one scan step. A step runs every five seconds.
-	turnTime = 25 * time.Millisecond
-	// turnNames is the number of directory entries read at a time.
-	turnNames = 500
+	// scanStepTime is the approximate time limit of one scan step. A step runs every five seconds.
+	scanStepTime = 25 * time.Millisecond
+	// scanBatchNames is the number of directory entries read at a time.
+	scanBatchNames = 500
 	// sampleFiles controls sampling. The scan stats each of the first sampleFiles files, every
 	// second file of the next sampleFiles, and so on. A stat costs more than reading a name, and
 	// fills the kernel's caches.
@@ -53,84 +53,84 @@ const (
 
 // unread holds the results of the scans. It survives a replacement of the directory.
 type unread struct {
-	seen         atomic.Pointer[seenFiles]
+	lastScan     atomic.Pointer[scanResult]
 	keptUp, last atomic.Int64 // Unix seconds; 0: never
 }
 
-type seenFiles struct {
+type scanResult struct {
 	files  int
-	oldest oldest
+	oldest oldestFile
 }
 
-type oldest struct {
-	name string
-	came time.Time
+type oldestFile struct {
+	name    string
+	arrived time.Time
 }
 
-func (o *oldest) meet(name string, st disk.Stat) {
-	if came := st.Changed(); o.name == "" || came.Before(o.came) {
-		*o = oldest{name, came}
+func (o *oldestFile) update(name string, st disk.Stat) {
+	if arrived := st.Changed(); o.name == "" || arrived.Before(o.arrived) {
+		*o = oldestFile{name, arrived}
 	}
 }
 
-// round is one complete scan of an inbox.
-type round struct {
-	seenFiles
-	names     disk.Lister // nil between two rounds
-	first     bool        // there is no earlier result
-	changed   time.Time   // the directory's modification time at the start of the round
-	quiet     bool        // changed was more than quietTime old at that point
-	published int64       // total of published files at the start of the round
-	since     int64       // files published since the start of the previous round
+// inboxScan is one complete scan of an inbox.
+type inboxScan struct {
+	scanResult
+	names          disk.Lister // nil between two rounds
+	first          bool        // there is no earlier result
+	changed        time.Time   // the directory's modification time at the start of the scan
+	quiet          bool        // changed was more than quietTime old at that point
+	published      int64       // total of published files at the start of the scan
+	newlyPublished int64       // files published since the start of the previous scan
 }
 
-// lookAtFiles counts the files in the inbox incrementally, because their number is unbounded. It
-// continues the current round, or starts one if the directory has changed. 200,000 files take about
+// scanStep counts the files in the inbox incrementally, because their number is unbounded. It
+// continues the current scan, or starts one if the directory has changed. 200,000 files take about
 // ten calls, and a million about fifty.
-func (in *Inbox) lookAtFiles() {
-	r := &in.round
+func (in *Inbox) scanStep() {
+	r := &in.scan
 	var err error
 	if r.names == nil {
-		err = in.beginRound()
+		err = in.beginScan()
 	}
-	for begun := time.Now(); err == nil && r.names != nil && time.Since(begun) < turnTime; {
+	for begun := time.Now(); err == nil && r.names != nil && time.Since(begun) < scanStepTime; {
 		err = in.readNames()
 	}
 	if r.first {
-		in.tellFiles()
+		in.storeScanResult()
 	}
 	if err != nil {
-		in.log.Debug("cannot count the files in the inbox", "err", errors.Join(err, in.dropRound()))
-		in.counts.seen.Store(nil)
-		in.round = round{}
+		in.log.Debug("cannot count the files in the inbox", "err", errors.Join(err, in.closeScan()))
+		in.counts.lastScan.Store(nil)
+		in.scan = inboxScan{}
 	}
 }
 
-// beginRound starts a round unless the directory is unchanged. It first checks whether the oldest
-// file of the previous round still exists.
-func (in *Inbox) beginRound() error {
+// beginScan starts a scan unless the directory is unchanged. It first checks whether the oldest
+// file of the previous scan still exists.
+func (in *Inbox) beginScan() error {
 	st, err := in.dirs.root.Self()
 	if err != nil {
 		return err
 	}
-	was := &in.round
-	if was.quiet && was.changed.Equal(st.MTime) && !in.cfg.Subdirectories { // changes in subdirectories do not affect this time
+	previous := &in.scan
+	if previous.quiet && previous.changed.Equal(st.MTime) && !in.cfg.Subdirectories { // changes in subdirectories do not affect this time
 		return nil
 	}
-	next := round{changed: st.MTime, quiet: time.Since(st.MTime) > quietTime, published: in.counts.published.Load()}
-	if next.first = was.changed.IsZero(); !next.first {
-		next.since = next.published - was.published
+	next := inboxScan{changed: st.MTime, quiet: time.Since(st.MTime) > quietTime, published: in.counts.published.Load()}
+	if next.first = previous.changed.IsZero(); !next.first {
+		next.newlyPublished = next.published - previous.published
 	}
-	if name := was.oldest.name; name != "" {
+	if name := previous.oldest.name; name != "" {
 		switch st, err := in.dirs.root.Stat(name); {
 		case err == nil:
-			next.oldest.meet(name, st)
-		case errors.Is(err, fs.ErrNotExist) && time.Since(was.oldest.came) < ReaderTime:
+			next.oldest.update(name, st)
+		case errors.Is(err, fs.ErrNotExist) && time.Since(previous.oldest.arrived) < ReaderTime:
 			in.counts.keptUp.Store(time.Now().Unix())
 		}
 	}
 	next.names, err = in.listFiles()
-	in.round = next
+	in.scan = next
 	return err
 }
 
@@ -146,17 +146,17 @@ func (in *Inbox) listFiles() (disk.Lister, error) {
 	return w, nil
 }
 
-// readNames reads the next entries of the round, and ends the round after the last entry.
+// readNames reads the next entries of the scan, and ends the scan after the last entry.
 func (in *Inbox) readNames() error {
-	r := &in.round
-	entries, err := r.names.Next(turnNames)
+	r := &in.scan
+	entries, err := r.names.Next(scanBatchNames)
 	for _, e := range entries {
 		if e.Type != 0 || strings.HasPrefix(e.Name, ".") {
 			continue
 		}
 		if r.files%(1+r.files/sampleFiles) == 0 {
 			if st, err := in.dirs.root.Stat(e.Name); err == nil { // otherwise the reader has removed it
-				r.oldest.meet(e.Name, st)
+				r.oldest.update(e.Name, st)
 			}
 		}
 		r.files++
@@ -165,23 +165,23 @@ func (in *Inbox) readNames() error {
 		return err
 	}
 	if r.files == 0 {
-		r.oldest = oldest{}
-		if r.since > 0 { // the reader has removed all new files
+		r.oldest = oldestFile{}
+		if r.newlyPublished > 0 { // the reader has removed all new files
 			in.counts.keptUp.Store(time.Now().Unix())
 		}
 	}
-	in.tellFiles()
-	return in.dropRound()
+	in.storeScanResult()
+	return in.closeScan()
 }
 
-func (in *Inbox) tellFiles() {
-	seen := in.round.seenFiles
-	in.counts.seen.Store(&seen)
+func (in *Inbox) storeScanResult() {
+	seen := in.scan.scanResult
+	in.counts.lastScan.Store(&seen)
 }
 
-func (in *Inbox) dropRound() error {
-	names := in.round.names
-	if in.round.names = nil; names == nil {
+func (in *Inbox) closeScan() error {
+	names := in.scan.names
+	if in.scan.names = nil; names == nil {
 		return nil
 	}
 	return names.Close()
@@ -189,21 +189,21 @@ func (in *Inbox) dropRound() error {
 
 func (u *unread) report() Unread {
 	out := Unread{Files: -1, KeptUp: fromUnix(u.keptUp.Load()), Last: fromUnix(u.last.Load())}
-	if s := u.seen.Load(); s != nil {
-		out.Files, out.Oldest = s.files, s.oldest.came
+	if s := u.lastScan.Load(); s != nil {
+		out.Files, out.Oldest = s.files, s.oldest.arrived
 	}
 	return out
 }
 
-// times encodes the times for the ledger: last (8) | keptUp (8). They are stored so that a reader
+// encodeTimes encodes the times for the ledger: last (8) | keptUp (8). They are stored so that a reader
 // that does not return after a restart is detected.
-func (u *unread) times() []byte {
+func (u *unread) encodeTimes() []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(u.last.Load())), uint64(u.keptUp.Load()))
 }
 
-// learn loads the times from the ledger unless they are already set. Ledgers of older versions have
+// loadTimes loads the times from the ledger unless they are already set. Ledgers of older versions have
 // none.
-func (u *unread) learn(l *ledger, now time.Time) error {
+func (u *unread) loadTimes(l *ledger, now time.Time) error {
 	if u.last.Load() != 0 {
 		return nil
 	}

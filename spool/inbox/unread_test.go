@@ -19,8 +19,8 @@ func mustRemove(t *testing.T, dir string, names ...string) {
 
 // countFiles looks until all are counted.
 func countFiles(in *Inbox) {
-	for in.lookAtFiles(); in.round.names != nil; {
-		in.lookAtFiles()
+	for in.scanStep(); in.scan.names != nil; {
+		in.scanStep()
 	}
 }
 
@@ -69,7 +69,7 @@ func TestWhoKeepsUp(t *testing.T) {
 			mustPut(t, in, "k1", "a", "text")
 			countFiles(in)
 			mustPut(t, in, "k2", "b", "text")
-			in.round.oldest.came = in.round.oldest.came.Add(-c.waited)
+			in.scan.oldest.arrived = in.scan.oldest.arrived.Add(-c.waited)
 			mustRemove(t, dir, "a")
 			countFiles(in)
 			if st := in.Stats(); st.Files != 1 || st.KeptUp.IsZero() == c.keeps {
@@ -90,37 +90,37 @@ func TestWhoKeepsUp(t *testing.T) {
 // A round is made in turns, and none while the directory does not change.
 func TestARoundTakesTurns(t *testing.T) {
 	dir := t.TempDir()
-	for i := range 2*turnNames + 1 {
+	for i := range 2*scanBatchNames + 1 {
 		mustWrite(t, filepath.Join(dir, fmt.Sprint(i)), "")
 	}
 	in := mustInbox(t, dir)
 	countFiles(in)
-	in.round.quiet = false
-	if err := in.beginRound(); err != nil {
+	in.scan.quiet = false
+	if err := in.beginScan(); err != nil {
 		t.Fatal(err)
 	}
-	if err := in.readNames(); err != nil || in.round.names == nil {
-		t.Fatalf("the first turn: %v, over: %t", err, in.round.names == nil)
+	if err := in.readNames(); err != nil || in.scan.names == nil {
+		t.Fatalf("the first turn: %v, over: %t", err, in.scan.names == nil)
 	}
 	countFiles(in)
-	if st := in.Stats(); st.Files != 2*turnNames+1 {
-		t.Errorf("%+v, want %d files", st.Unread, 2*turnNames+1)
+	if st := in.Stats(); st.Files != 2*scanBatchNames+1 {
+		t.Errorf("%+v, want %d files", st.Unread, 2*scanBatchNames+1)
 	}
-	in.round.quiet = true
-	changed := in.round.changed
+	in.scan.quiet = true
+	changed := in.scan.changed
 	mustRemove(t, dir, "7")
 	if err := os.Chtimes(dir, changed, changed); err != nil {
 		t.Fatal(err)
 	}
 	countFiles(in)
-	if st := in.Stats(); st.Files != 2*turnNames+1 {
+	if st := in.Stats(); st.Files != 2*scanBatchNames+1 {
 		t.Errorf("an unchanged directory was read")
 	}
 	if err := os.Chtimes(dir, changed, changed.Add(time.Second)); err != nil {
 		t.Fatal(err)
 	}
 	countFiles(in)
-	if st := in.Stats(); st.Files != 2*turnNames {
+	if st := in.Stats(); st.Files != 2*scanBatchNames {
 		t.Errorf("a changed directory: %+v", st.Unread)
 	}
 }

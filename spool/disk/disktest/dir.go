@@ -28,7 +28,7 @@ func (f *faultDir) at(name string) string { return filepath.Join(f.Path(), name)
 func (f *faultDir) Open(name string) (disk.File, error) {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()
-	if err := f.d.lookLocked(); err != nil {
+	if err := f.d.checkPowerLocked(); err != nil {
 		return nil, err
 	}
 	in, err := f.Dir.Open(name)
@@ -38,7 +38,7 @@ func (f *faultDir) Open(name string) (disk.File, error) {
 func (f *faultDir) Append(name string) (disk.File, error) {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()
-	if err := f.d.lookLocked(); err != nil {
+	if err := f.d.checkPowerLocked(); err != nil {
 		return nil, err
 	}
 	in, err := f.Dir.Append(name)
@@ -67,7 +67,7 @@ func (f *faultDir) Create(name string, mode fs.FileMode) (disk.File, error) {
 func (f *faultDir) Overwrite(name string, text []byte) error {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()
-	if err := f.d.lookLocked(); err != nil {
+	if err := f.d.checkPowerLocked(); err != nil {
 		return err
 	}
 	if _, err := f.Dir.Stat(name); err != nil {
@@ -93,11 +93,11 @@ func (f *faultDir) file(name string, in disk.File, err error) (disk.File, error)
 func (f *faultDir) Stat(name string) (disk.Stat, error) {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()
-	if err := f.d.lookLocked(); err != nil {
+	if err := f.d.checkPowerLocked(); err != nil {
 		return disk.Stat{}, err
 	}
 	st, err := f.Dir.Stat(name)
-	return f.d.seenLocked(st), err
+	return f.d.adjustLinksLocked(st), err
 }
 
 func (f *faultDir) Rename(name string, to disk.Dir, newName string) error {
@@ -117,7 +117,7 @@ func (f *faultDir) rename(name string, to disk.Dir, newName string, do func(stri
 	}
 	from, target := f.at(name), filepath.Join(to.Path(), newName)
 	ino := inodeAt(from)
-	if node := f.d.inodes[ino]; node != nil && node.gone && filepath.Base(f.Path()) == stageDir {
+	if node := f.d.inodes[ino]; node != nil && node.lost && filepath.Base(f.Path()) == stageDir {
 		f.d.t.Errorf("%s was published although a failed sync lost its content", name)
 	}
 	shadow, old := "", inodeAt(target)
@@ -224,7 +224,7 @@ func (f *faultDir) remove(kind, name string, do func(string) error) error {
 func (f *faultDir) Sub(name string, create bool) (disk.Dir, error) {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()
-	if err := f.d.lookLocked(); err != nil {
+	if err := f.d.checkPowerLocked(); err != nil {
 		return nil, err
 	}
 	path := f.at(name)
@@ -249,7 +249,7 @@ func (f *faultDir) Sub(name string, create bool) (disk.Dir, error) {
 func (f *faultDir) List() (disk.Lister, error) {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()
-	if err := f.d.lookLocked(); err != nil {
+	if err := f.d.checkPowerLocked(); err != nil {
 		return nil, err
 	}
 	return f.Dir.List()
@@ -276,9 +276,9 @@ func (f *faultDir) SyncAll() error {
 	}
 	for _, node := range f.d.inodes {
 		switch {
-		case node.synced == node.size || node.gone:
+		case node.synced == node.size || node.lost:
 		case err != nil:
-			node.gone, node.unseen = true, true
+			node.lost, node.errorPending = true, true
 		default:
 			node.synced = node.size
 		}
@@ -294,7 +294,7 @@ func (f *faultDir) SyncAll() error {
 func (f *faultDir) Space() (disk.Space, error) {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()
-	if err := f.d.lookLocked(); err != nil {
+	if err := f.d.checkPowerLocked(); err != nil {
 		return disk.Space{}, err
 	}
 	sp, err := f.Dir.Space()

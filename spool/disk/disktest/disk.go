@@ -50,23 +50,23 @@ type Disk struct {
 	t     testing.TB
 	limbo string // holds removed files until their removal is durable
 
-	mu      sync.Mutex // held during every operation, which serializes them
-	fail    func(Op) error
-	space   func(disk.Space) disk.Space // nil reports the real values
-	frozen  bool
-	trace   []Op
-	undo    []*undoStep           // not durable yet, oldest first
-	inodes  map[uint64]*faultNode // files created through the Disk
-	limboed int
-	hidden  map[uint64]uint64 // names in limbo by inode, which Stat does not count
+	mu       sync.Mutex // held during every operation, which serializes them
+	fail     func(Op) error
+	space    func(disk.Space) disk.Space // nil reports the real values
+	powerCut bool
+	trace    []Op
+	undo     []*undoStep           // not durable yet, oldest first
+	inodes   map[uint64]*faultNode // files created through the Disk
+	limboed  int
+	hidden   map[uint64]uint64 // names in limbo by inode, which Stat does not count
 }
 
 // faultNode is the simulated durability state of a file.
 type faultNode struct {
-	size   int64 // bytes written
-	synced int64 // bytes that are durable
-	gone   bool  // a sync failed: the dirty bytes are lost, even after later syncs
-	unseen bool  // SyncAll failed, and the file's own Sync has not reported it yet
+	size         int64 // bytes written
+	synced       int64 // bytes that are durable
+	lost         bool  // a sync failed: the dirty bytes are lost, even after later syncs
+	errorPending bool  // SyncAll failed, and the file's own Sync has not reported it yet
 }
 
 // undoStep reverts one change of a directory.
@@ -152,7 +152,7 @@ func (d *Disk) Ops() []Op {
 func (d *Disk) CutPower() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.frozen = true
+	d.powerCut = true
 }
 
 // Revive allows operations again after CutPower and reverts nothing, which simulates kill -9.
@@ -160,7 +160,7 @@ func (d *Disk) CutPower() {
 func (d *Disk) Revive() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.fail, d.frozen, d.trace = nil, false, nil
+	d.fail, d.powerCut, d.trace = nil, false, nil
 }
 
 // Restore puts the directories into the state that a disk would have after the power cut, and
@@ -181,7 +181,7 @@ func (d *Disk) Restore(rng *rand.Rand, roots ...string) {
 	for _, root := range roots {
 		d.dropUnsynced(rng, root)
 	}
-	d.undo, d.fail, d.frozen, d.trace = nil, nil, false, nil
+	d.undo, d.fail, d.powerCut, d.trace = nil, nil, false, nil
 	d.inodes = map[uint64]*faultNode{}
 }
 
@@ -200,7 +200,7 @@ func (d *Disk) dropUnsynced(rng *rand.Rand, root string) {
 			return nil
 		}
 		size := node.synced
-		if rng != nil && !node.gone {
+		if rng != nil && !node.lost {
 			size += rng.Int64N(fi.Size() - node.synced + 1)
 		}
 		return os.Truncate(path, size)
@@ -213,7 +213,7 @@ func (d *Disk) dropUnsynced(rng *rand.Rand, root string) {
 // stepLocked counts a change and returns the injected error, if any.
 func (d *Disk) stepLocked(kind, dir, name string) (Op, error) {
 	op := Op{N: len(d.trace) + 1, Kind: kind, Dir: dir, Name: name}
-	if d.frozen {
+	if d.powerCut {
 		return op, &fs.PathError{Op: kind, Path: filepath.Join(dir, name), Err: ErrPowerCut}
 	}
 	d.trace = append(d.trace, op)
@@ -222,7 +222,7 @@ func (d *Disk) stepLocked(kind, dir, name string) (Op, error) {
 	}
 	err := d.fail(op)
 	if errors.Is(err, ErrPowerCut) {
-		d.frozen = true
+		d.powerCut = true
 	}
 	if err != nil {
 		err = &fs.PathError{Op: kind, Path: filepath.Join(dir, name), Err: err}
@@ -230,9 +230,9 @@ func (d *Disk) stepLocked(kind, dir, name string) (Op, error) {
 	return op, err
 }
 
-// lookLocked fails a read-only operation after a power cut.
-func (d *Disk) lookLocked() error {
-	if d.frozen {
+// checkPowerLocked fails a read-only operation after a power cut.
+func (d *Disk) checkPowerLocked() error {
+	if d.powerCut {
 		return ErrPowerCut
 	}
 	return nil
@@ -290,8 +290,8 @@ func (d *Disk) dropLocked(path string, ino uint64) {
 	}
 }
 
-// seenLocked subtracts a file's links in limbo from its link count.
-func (d *Disk) seenLocked(st disk.Stat) disk.Stat {
+// adjustLinksLocked subtracts a file's links in limbo from its link count.
+func (d *Disk) adjustLinksLocked(st disk.Stat) disk.Stat {
 	st.Links -= min(st.Links, d.hidden[st.Ino])
 	return st
 }

@@ -25,35 +25,35 @@ func TestFaultDiskForgetsWhatWasNotSynced(t *testing.T) {
 		{"nothing synced", func(_, _ disk.Dir, f disk.File) error { return nil }, "old=before"},
 		{"only the bytes", func(_, _ disk.Dir, f disk.File) error { return f.Sync() }, "old=before"},
 		{"only the name", func(d, _ disk.Dir, f disk.File) error { return d.Sync() }, "new= old=before"},
-		{"both", func(d, _ disk.Dir, f disk.File) error { return errorsOf(f.Sync(), d.Sync()) }, "new=text old=before"},
+		{"both", func(d, _ disk.Dir, f disk.File) error { return firstError(f.Sync(), d.Sync()) }, "new=text old=before"},
 		{"rename undone", func(d, sub disk.Dir, f disk.File) error {
-			return errorsOf(f.Sync(), d.Sync(), d.Rename("new", d, "renamed"))
+			return firstError(f.Sync(), d.Sync(), d.Rename("new", d, "renamed"))
 		}, "new=text old=before"},
 		{"rename synced", func(d, sub disk.Dir, f disk.File) error {
-			return errorsOf(f.Sync(), d.Rename("new", d, "renamed"), d.Sync())
+			return firstError(f.Sync(), d.Rename("new", d, "renamed"), d.Sync())
 		}, "old=before renamed=text"},
 		{"rename over another undone", func(d, sub disk.Dir, f disk.File) error {
-			return errorsOf(f.Sync(), d.Sync(), d.Rename("new", d, "old"))
+			return firstError(f.Sync(), d.Sync(), d.Rename("new", d, "old"))
 		}, "new=text old=before"},
 		{"remove undone", func(d, _ disk.Dir, f disk.File) error { return d.Remove("old") }, "old=before"},
-		{"remove synced", func(d, _ disk.Dir, f disk.File) error { return errorsOf(d.Remove("old"), d.Sync()) }, "new="},
+		{"remove synced", func(d, _ disk.Dir, f disk.File) error { return firstError(d.Remove("old"), d.Sync()) }, "new="},
 		{"moved out, target not synced", func(d, sub disk.Dir, f disk.File) error {
-			return errorsOf(f.Sync(), d.Sync(), d.Rename("old", sub, "x"), d.Sync())
+			return firstError(f.Sync(), d.Sync(), d.Rename("old", sub, "x"), d.Sync())
 		}, "new=text old=before"},
 		{"moved out, target synced", func(d, sub disk.Dir, f disk.File) error {
-			return errorsOf(f.Sync(), d.Sync(), d.Rename("old", sub, "x"), sub.Sync())
+			return firstError(f.Sync(), d.Sync(), d.Rename("old", sub, "x"), sub.Sync())
 		}, "new=text"},
 		{"symbolic link undone", func(d, _ disk.Dir, f disk.File) error {
-			return errorsOf(d.Sync(), d.Symlink("old", "l"))
+			return firstError(d.Sync(), d.Symlink("old", "l"))
 		}, "new= old=before"},
 		{"symbolic link synced", func(d, _ disk.Dir, f disk.File) error {
-			return errorsOf(d.Symlink("old", "l"), d.Sync())
+			return firstError(d.Symlink("old", "l"), d.Sync())
 		}, "l->old new= old=before"},
 		{"symbolic link removed, not synced", func(d, _ disk.Dir, f disk.File) error {
-			return errorsOf(d.Symlink("old", "l"), d.Sync(), d.Remove("l"))
+			return firstError(d.Symlink("old", "l"), d.Sync(), d.Remove("l"))
 		}, "l->old new= old=before"},
 		{"symbolic link replaced, not synced", func(d, _ disk.Dir, f disk.File) error {
-			return errorsOf(d.Symlink("old", "l"), d.Symlink("new", "m"), d.Sync(), d.Rename("m", d, "l"))
+			return firstError(d.Symlink("old", "l"), d.Symlink("new", "m"), d.Sync(), d.Rename("m", d, "l"))
 		}, "l->old m->new new= old=before"},
 	} {
 		root, fd := MemDir(t), New(t)
@@ -71,10 +71,10 @@ func TestFaultDiskForgetsWhatWasNotSynced(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = f.Write([]byte("text"))
-		wantErr(t, c.what, errorsOf(err, c.steps(d, sub, f)), nil)
+		wantErr(t, c.what, firstError(err, c.steps(d, sub, f)), nil)
 		fd.CutPower()
 		wantErr(t, c.what+": after the cut", d.Sync(), ErrPowerCut)
-		_ = errorsOf(f.Close(), sub.Close(), d.Close())
+		_ = firstError(f.Close(), sub.Close(), d.Close())
 		fd.Restore(nil, root)
 		want(t, c.what, files(t, root), c.want)
 	}
@@ -100,7 +100,7 @@ func TestFaultDiskFailsTheNthChange(t *testing.T) {
 	wantErr(t, "removed", err, os.ErrNotExist)
 }
 
-func errorsOf(errs ...error) error {
+func firstError(errs ...error) error {
 	for _, err := range errs {
 		if err != nil {
 			return err

@@ -31,13 +31,13 @@ func (f *faultFile) Stat() (disk.Stat, error) {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()
 	st, err := f.File.Stat()
-	return f.d.seenLocked(st), err
+	return f.d.adjustLinksLocked(st), err
 }
 
 func (f *faultFile) Opened() disk.Stat {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()
-	return f.d.seenLocked(f.File.Opened())
+	return f.d.adjustLinksLocked(f.File.Opened())
 }
 
 func (f *faultFile) Write(p []byte) (n int, err error) {
@@ -75,15 +75,15 @@ func (f *faultFile) Sync() error {
 	switch {
 	case err != nil:
 		if node != nil && !errors.Is(err, ErrPowerCut) {
-			node.gone = true
+			node.lost = true
 		}
 		return err
 	case node == nil: // not created through the Disk, so it counts as durable
 		return nil
-	case node.unseen:
-		node.unseen = false
+	case node.errorPending:
+		node.errorPending = false
 		return &fs.PathError{Op: "sync", Path: f.name, Err: syscall.EIO}
-	case node.gone:
+	case node.lost:
 		f.d.t.Errorf("%s was synced again after a failed sync", f.name)
 		return nil
 	}

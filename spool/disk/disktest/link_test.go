@@ -88,7 +88,7 @@ func TestASymbolicLinkHasNamesInSeveralDirectories(t *testing.T) {
 				wantErr(t, "replace", b.Rename("n", c, "l"), nil)
 				wantLink(t, b, "m", target, 1)
 				wantLink(t, c, "l", "other", 1)
-				wantErr(t, "remove", errorsOf(b.Remove("m"), c.Remove("l")), nil)
+				wantErr(t, "remove", firstError(b.Remove("m"), c.Remove("l")), nil)
 			}
 			_, err := a.Readlink("file")
 			wantErr(t, "readlink of a file", err, syscall.EINVAL)
@@ -104,7 +104,7 @@ func TestACutForgetsTheNamesOfALinkThatWereNotSynced(t *testing.T) {
 		fd := New(t)
 		l := newLinkDirs(t, fd.Open)
 		a, b, c := l.dirs[0], l.dirs[1], l.dirs[2]
-		wantErr(t, "links", errorsOf(a.Symlink("x", "l"), a.Link("l", b, "l"), a.Link("l", c, "l")), nil)
+		wantErr(t, "links", firstError(a.Symlink("x", "l"), a.Link("l", b, "l"), a.Link("l", c, "l")), nil)
 		left := uint64(0)
 		for i, d := range l.dirs {
 			if synced>>i&1 == 1 {

@@ -55,7 +55,7 @@ func tree(t *testing.T, dir string) (all []string) {
 // leftovers returns the files in all directories of leftovers/ as "path=content", sorted.
 func (w *world) leftovers() (all []string) {
 	w.t.Helper()
-	dirs, _ := filepath.Glob(filepath.Join(w.in, relayDir, ourDir, leftoversDir, "*")) // the pattern is valid
+	dirs, _ := filepath.Glob(filepath.Join(w.in, relayDir, journalDir, leftoversDir, "*")) // the pattern is valid
 	for _, dir := range dirs {
 		all = append(all, tree(w.t, dir)...)
 	}
@@ -103,7 +103,7 @@ func TestFilesBesideTheInput(t *testing.T) {
 func TestCrashKeepsTheOnlyCopy(t *testing.T) {
 	w := newWorld(t, "cat")
 	w.cfg.Out = w.out
-	try := filepath.Join(w.in, relayDir, ourDir, tryDir, "1")
+	try := filepath.Join(w.in, relayDir, journalDir, tryDir, "1")
 	for path, content := range map[string]string{workPath("a") + ".gz": "a", workPath("b"): "b", workPath("b") + ".gz": "partial"} {
 		path = filepath.Join(try, path)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o750), os.WriteFile(path, []byte(content), 0o600)); err != nil {
@@ -197,7 +197,7 @@ func TestPowerCutAtEveryStepOfALongPath(t *testing.T) {
 func TestFormatVersion1Opens(t *testing.T) {
 	w := newWorld(t, "cat")
 	w.cfg.Subdirectories, w.cfg.Out = true, w.out
-	journal := filepath.Join(w.in, relayDir, ourDir)
+	journal := filepath.Join(w.in, relayDir, journalDir)
 	if err := errors.Join(os.CopyFS(filepath.Dir(w.in), os.DirFS("testdata/v1")), os.WriteFile(filepath.Join(journal, outFile), []byte(w.out), 0o600)); err != nil {
 		t.Fatal(err)
 	}
@@ -236,7 +236,7 @@ func TestFormatVersion1Opens(t *testing.T) {
 // Format version 1 moved a leftover directory to later/ as if it were an input.
 func TestDirectoryInABackoffSlotBlocksNothing(t *testing.T) {
 	w := newWorld(t, "cat")
-	dir := filepath.Join(w.in, relayDir, ourDir, laterDir, "1.1.1", "a.d")
+	dir := filepath.Join(w.in, relayDir, journalDir, laterDir, "1.1.1", "a.d")
 	if err := errors.Join(os.MkdirAll(dir, 0o750), os.WriteFile(filepath.Join(dir, "x"), []byte("x"), 0o600)); err != nil {
 		t.Fatal(err)
 	}

@@ -38,18 +38,18 @@ func (d *dirs) createAhead() error {
 }
 
 func (in *Inbox) writeAhead(r row) error {
-	head, err := in.ledger.Load().aheadHead()
+	head, err := in.ledger.Load().aheadHeader()
 	if err != nil {
 		return err
 	}
 	return in.dirs.stage.Overwrite(aheadName, encodeAhead(head, r))
 }
 
-// confirm makes the ledger durable before files are removed based on its content. It commits the
+// confirmLedger makes the ledger durable before files are removed based on its content. It commits the
 // write-ahead row if that is valid. It also commits if there is no such row: after a kill or a
 // failed sync the last commit may exist only in memory, and repeating a failed sync does not help.
 // If there is no space for an empty commit, it falls back to a sync.
-func (in *Inbox) confirm() error {
+func (in *Inbox) confirmLedger() error {
 	l := in.ledger.Load()
 	rows, err := l.rowsAhead(in.dirs.relay)
 	if err != nil {
@@ -83,11 +83,11 @@ func (l *ledger) rowsAhead(relay disk.Dir) ([]row, error) {
 	if _, err := disk.NewTree(relay).Stat(stageDir + "/" + spareName); !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	head, err := l.aheadHead()
+	head, err := l.aheadHeader()
 	if err != nil {
 		return nil, err
 	}
-	if first(text) == 1 {
+	if firstByte(text) == 1 {
 		head[0] = 1
 	}
 	if r, ok := decodeAhead(head, text); ok {
@@ -113,9 +113,9 @@ func (d *dirs) dropAhead() error {
 	return d.stage.Sync()
 }
 
-// aheadHead returns the header of a currently valid write-ahead file. See the package comment for
+// aheadHeader returns the header of a currently valid write-ahead file. See the package comment for
 // the layout.
-func (l *ledger) aheadHead() (head []byte, err error) {
+func (l *ledger) aheadHeader() (head []byte, err error) {
 	err = l.db.View(func(tx *bbolt.Tx) error {
 		head = append([]byte{aheadVersion}, tx.Bucket(bucketMeta).Get(metaID)...)
 		head = binary.BigEndian.AppendUint64(head, uint64(tx.ID()))
@@ -129,7 +129,7 @@ func encodeAhead(head []byte, r row) []byte {
 	b := append(append(make([]byte, 0, aheadBytes), head...), r.key.ledgerKey()...)
 	b = append(binary.BigEndian.AppendUint16(b, uint16(len(value))), value...)
 	b = b[:aheadBytes-crcBytes]
-	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, rowTable))
+	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, crcTable))
 }
 
 // decodeAhead decodes the write-ahead row. It reports false for an outdated file and for a torn

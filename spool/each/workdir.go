@@ -27,9 +27,9 @@ func workPath(path string) string { return workName(path) + "/" + path }
 // maxEmbeddedBytes is the longest path that is stored as part of a directory entry.
 const maxEmbeddedBytes = 200
 
-// embeds reports whether the flat form of path leaves room for a prefix and a suffix in one
+// fitsInEntry reports whether the flat form of path leaves room for a prefix and a suffix in one
 // directory entry. This is true for every path of format version 1.
-func embeds(path string) bool {
+func fitsInEntry(path string) bool {
 	if !strings.Contains(path, "/") {
 		return len(path) <= maxEmbeddedBytes
 	}
@@ -105,7 +105,7 @@ func makeWritable(path string, mode fs.FileMode) {
 // checkInput returns fs.ErrNotExist if the command has removed its input or has replaced it with
 // something that is not a regular file. It first undoes a chmod of the input's directories, which
 // tar does when it extracts there.
-func (t *taken) checkInput() error {
+func (t *input) checkInput() error {
 	for i, c := range t.name {
 		if c != '/' {
 			continue
@@ -122,7 +122,7 @@ func (t *taken) checkInput() error {
 }
 
 // removeInput removes the input if it still exists. The next Sync of t.dir makes that durable.
-func (t *taken) removeInput() error {
+func (t *input) removeInput() error {
 	err := t.checkInput()
 	if err == nil {
 		err = t.dir.Remove(t.name)
@@ -134,7 +134,7 @@ func (t *taken) removeInput() error {
 }
 
 // removeInputDurably removes the input and syncs its directories.
-func (t *taken) removeInputDurably() error {
+func (t *input) removeInputDurably() error {
 	if err := t.removeInput(); err != nil {
 		return err
 	}
@@ -144,7 +144,7 @@ func (t *taken) removeInputDurably() error {
 
 // discard removes the work directory of an input that is stored elsewhere now. The command can
 // create its other files again. A directory that cannot be removed is kept, as by sweep.
-func (s *store) discard(t *taken) (kept string, err error) {
+func (s *store) discard(t *input) (kept string, err error) {
 	name := workName(t.path)
 	if err := removeTree(t.dir, name); err == nil {
 		return "", nil
@@ -172,7 +172,7 @@ func (s *store) sweep(parent disk.Dir, name string) (kept string, err error) {
 			return "", nil
 		}
 	}
-	return s.keep(parent, name, st.Mode.IsDir() && isWorkName(name))
+	return s.moveToLeftovers(parent, name, st.Mode.IsDir() && isWorkName(name))
 }
 
 func isWorkName(name string) bool {
@@ -180,8 +180,8 @@ func isWorkName(name string) bool {
 	return err == nil && len(sum) == 16
 }
 
-// keep moves an entry to a new directory in leftovers/. A work directory becomes that directory.
-func (s *store) keep(parent disk.Dir, name string, isWork bool) (kept string, err error) {
+// moveToLeftovers moves an entry to a new directory in leftovers/. A work directory becomes that directory.
+func (s *store) moveToLeftovers(parent disk.Dir, name string, isWork bool) (kept string, err error) {
 	dir, err := durableSub(s.each, leftoversDir) // opened each time: the operator may remove it
 	if err != nil {
 		return "", err

@@ -20,51 +20,51 @@ func (p *publisher) syncFailed(err error) {
 	p.in.counts.syncFailures.Add(1)
 	now := p.in.cfg.seams.now()
 	p.mu.Lock()
-	again := !p.lastFail.IsZero() && now.Sub(p.lastFail) < syncFailureWindow
-	p.lastFail = now
+	again := !p.lastSyncFailure.IsZero() && now.Sub(p.lastSyncFailure) < syncFailureWindow
+	p.lastSyncFailure = now
 	p.mu.Unlock()
 	if again {
 		p.fail(fmt.Errorf("two syncs failed within %s: %w", syncFailureWindow, err))
 	}
 }
 
-// fail stops the inbox until comeBack succeeds. Any goroutine may call it.
-func (p *publisher) fail(why error) {
-	if p.in.setCause(why) {
-		p.in.log.Debug("inbox is rejecting files", "err", why)
+// fail stops the inbox until awaitRecovery succeeds. Any goroutine may call it.
+func (p *publisher) fail(cause error) {
+	if p.in.setCause(cause) {
+		p.in.log.Debug("inbox is rejecting files", "err", cause)
 	}
 	p.signal()
 }
 
-// comeBack rejects waiting items for the retry interval and then tries once to reopen the inbox. It
+// awaitRecovery rejects waiting items for the retry interval and then tries once to reopen the inbox. It
 // returns false if the publisher must stop.
-func (p *publisher) comeBack() bool {
+func (p *publisher) awaitRecovery() bool {
 	timer := time.NewTimer(p.in.cfg.seams.retryAfter)
 	defer timer.Stop()
 	for {
-		trouble := p.in.index.trouble()
-		if trouble == nil {
+		unavailable := p.in.index.unavailableErr()
+		if unavailable == nil {
 			return true // the waiting items can be published
 		}
-		if waiting := p.take(); len(waiting) > 0 {
-			tellAll(waiting, trouble)
+		if waiting := p.dequeue(); len(waiting) > 0 {
+			failAll(waiting, unavailable)
 			continue
 		}
 		select {
 		case <-p.wake:
-		case <-p.life.Done():
+		case <-p.ctx.Done():
 			return false
 		case <-timer.C:
-			p.tryAgain()
+			p.tryReopen()
 			return true
 		}
 	}
 }
 
-func (p *publisher) tryAgain() {
-	p.turn.Lock()
-	defer p.turn.Unlock()
-	if p.in.index.trouble() == nil { // publishSpare has already recovered the inbox
+func (p *publisher) tryReopen() {
+	p.workMu.Lock()
+	defer p.workMu.Unlock()
+	if p.in.index.unavailableErr() == nil { // publishSpare has already recovered the inbox
 		return
 	}
 	if _, err := p.reopen(); err != nil {
@@ -82,7 +82,7 @@ func (p *publisher) reopen() (published map[itemKey]row, err error) {
 			return nil, err
 		}
 	}
-	if err := in.dirs.inPlace(); err != nil {
+	if err := in.dirs.checkInPlace(); err != nil {
 		return nil, err
 	}
 	if _, err := in.dirs.probe(in.cfg.FileMode, in.gid); err != nil {
@@ -94,20 +94,20 @@ func (p *publisher) reopen() (published map[itemKey]row, err error) {
 	if err := in.reopenLedger(); err != nil {
 		return nil, err
 	}
-	if published, err = in.recover(p.life, false); err != nil {
+	if published, err = in.recover(p.ctx, false); err != nil {
 		return nil, err
 	}
-	in.index.fail("")
+	in.index.setReason("")
 	in.log.Debug("inbox is accepting files again")
 	return published, nil
 }
 
 // reopenLedger opens the ledger after a failure. It starts a new one only if the operator has
-// removed ledger-id after an earlier attempt asked for that. The caller holds publisher.turn.
+// removed ledger-id after an earlier attempt asked for that. The caller holds publisher.workMu.
 func (in *Inbox) reopenLedger() error {
 	made, err := in.openLedger(!in.ledgerUnusable)
 	if made {
-		in.warnForgot()
+		in.warnLedgerReset()
 	}
 	switch {
 	case err == nil:
@@ -119,21 +119,21 @@ func (in *Inbox) reopenLedger() error {
 	return err
 }
 
-// inDoubt resolves a group whose progress is unknown. None of its files may be removed. If recovery
+// resolveInDoubt resolves a group whose progress is unknown. None of its files may be removed. If recovery
 // succeeds at once, every item gets a definite result. Otherwise every item gets ErrInDoubt.
-func (p *publisher) inDoubt(group []*staging, cause error) {
+func (p *publisher) resolveInDoubt(group []*staging, cause error) {
 	p.fail(cause)
 	published, err := p.reopen()
 	if err != nil {
 		p.fail(err)
-		tellAll(group, fmt.Errorf("%w: %w", spool.ErrInDoubt, cause))
+		failAll(group, fmt.Errorf("%w: %w", spool.ErrInDoubt, cause))
 		return
 	}
 	for _, s := range group {
 		if r, ok := published[s.row.key]; ok {
-			s.tell(r.receipt(false), nil)
+			s.sendResult(r.receipt(false), nil)
 		} else {
-			s.tell(spool.Receipt{}, cmp.Or(s.refusal, diskError(cause)))
+			s.sendResult(spool.Receipt{}, cmp.Or(s.rejection, diskError(cause)))
 		}
 	}
 }

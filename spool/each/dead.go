@@ -37,7 +37,7 @@ type Dead struct {
 
 // label returns the name in a dead letter's directory entries: its path, or a hash of a long path.
 func label(path string) string {
-	if embeds(path) {
+	if fitsInEntry(path) {
 		return path
 	}
 	return workName(path)
@@ -46,27 +46,27 @@ func label(path string) string {
 // entry returns the name of the dead letter in dead/.
 func (d Dead) entry() string { return d.ID.FileName(label(d.Name)) }
 
-// The files beside a dead letter have one of these marks between the ID and the label.
+// The files beside a dead letter have one of these infixes between the ID and the label.
 const (
-	whyMark = "-why."
-	outMark = "-out."
+	reasonInfix = "-why."
+	outputInfix = "-out."
 )
 
-func beside(id spool.ID, mark, name string) string {
-	return strings.TrimSuffix(id.FileName(""), ".") + mark + spool.FlatName(label(name))
+func sidecarName(id spool.ID, infix, name string) string {
+	return strings.TrimSuffix(id.FileName(""), ".") + infix + spool.FlatName(label(name))
 }
 
 const (
 	maxOutputBytes = 1000    // limits Why.Output, because a list can have thousands of entries
-	maxWhyBytes    = 1 << 16 // exceeds the size of any reason as JSON
+	maxReasonBytes = 1 << 16 // exceeds the size of any reason as JSON
 )
 
 // setAside turns an input into a dead letter and stores what its command printed. The reason is
-// durable first. A crash can leave a reason without a file, which dropWhys removes.
-func (s *store) setAside(t *taken, why Why, printed string) error {
+// durable first. A crash can leave a reason without a file, which removeOrphanedSidecars removes.
+func (s *store) setAside(t *input, why Why, printed string) error {
 	why.At = time.Now().UTC()
 	why.Output = strings.ToValidUTF8(printed[max(0, len(printed)-maxOutputBytes):], "?")
-	if !embeds(t.path) {
+	if !fitsInEntry(t.path) {
 		why.Path = t.path
 	}
 	text, err := json.MarshalIndent(why, "", "  ")
@@ -76,11 +76,11 @@ func (s *store) setAside(t *taken, why Why, printed string) error {
 	id := spool.ID{Spool: s.id, Seq: uint64(why.At.UnixMicro())}
 	for ; ; id.Seq++ {
 		if len(printed) > maxOutputBytes {
-			if err := disk.ReplaceFile(s.dead, beside(id, outMark, t.path), []byte(printed), 0o640); err != nil {
+			if err := disk.ReplaceFile(s.dead, sidecarName(id, outputInfix, t.path), []byte(printed), 0o640); err != nil {
 				return err
 			}
 		}
-		if err := disk.ReplaceFile(s.dead, beside(id, whyMark, t.path), append(text, '\n'), 0o640); err != nil {
+		if err := disk.ReplaceFile(s.dead, sidecarName(id, reasonInfix, t.path), append(text, '\n'), 0o640); err != nil {
 			return err
 		}
 		err := t.dir.RenameNew(t.name, s.dead, id.FileName(label(t.path)))
@@ -88,15 +88,15 @@ func (s *store) setAside(t *taken, why Why, printed string) error {
 			continue
 		}
 		if err != nil {
-			return errors.Join(err, dropBeside(s.dead, id, t.path))
+			return errors.Join(err, removeSidecars(s.dead, id, t.path))
 		}
 		return s.dead.Sync()
 	}
 }
 
-// dropBeside removes the reason and the output of a dead letter that no longer exists.
-func dropBeside(dead disk.Dir, id spool.ID, name string) error {
-	return errors.Join(disk.RemoveIfThere(dead, beside(id, whyMark, name)), disk.RemoveIfThere(dead, beside(id, outMark, name)))
+// removeSidecars removes the reason and the output of a dead letter that no longer exists.
+func removeSidecars(dead disk.Dir, id spool.ID, name string) error {
+	return errors.Join(disk.RemoveIfThere(dead, sidecarName(id, reasonInfix, name)), disk.RemoveIfThere(dead, sidecarName(id, outputInfix, name)))
 }
 
 // Aside gives access to the dead letters of an inbox. The zero value has none. It keeps nothing open,
@@ -121,7 +121,7 @@ func (a Aside) open() (d asideDirs, err error) {
 	d.root = disk.NewTree(root)
 	relay, err := d.root.Sub(relayDir, false)
 	if err == nil {
-		d.each, err = relay.Sub(ourDir, false)
+		d.each, err = relay.Sub(journalDir, false)
 		err = errors.Join(err, relay.Close())
 	}
 	if err == nil {
@@ -176,7 +176,7 @@ func (a Aside) walk(ctx context.Context, only Selection, visit func(asideDirs, D
 			return ctx.Err()
 		}
 		one.Size = st.Size
-		text, err := disk.ReadSmall(d.dead, beside(one.ID, whyMark, name), maxWhyBytes)
+		text, err := disk.ReadSmall(d.dead, sidecarName(one.ID, reasonInfix, name), maxReasonBytes)
 		if err == nil {
 			err = json.Unmarshal(text, &one.Why)
 		}
@@ -218,28 +218,28 @@ func (a Aside) change(ctx context.Context, only Selection, match func(Dead) bool
 		return nil
 	})
 	if len(gone) > 0 {
-		err = errors.Join(err, a.settle(gone))
+		err = errors.Join(err, a.commitRemovals(gone))
 	}
 	return errors.Join(append(failed, err)...)
 }
 
-// settle makes a change durable and then removes the reasons.
-func (a Aside) settle(gone []Dead) error {
+// commitRemovals makes a change durable and then removes the reasons.
+func (a Aside) commitRemovals(gone []Dead) error {
 	d, err := a.open()
 	if err != nil {
 		return err
 	}
 	errs := []error{d.root.Sync(), d.dead.Sync()}
 	for _, one := range gone {
-		errs = append(errs, dropBeside(d.dead, one.ID, one.Name))
+		errs = append(errs, removeSidecars(d.dead, one.ID, one.Name))
 	}
 	return errors.Join(append(errs, d.close())...)
 }
 
-// dropWhys removes the orphaned reasons, outputs and temporary files that a crash left.
-func (s *store) dropWhys() error {
+// removeOrphanedSidecars removes the orphaned reasons, outputs and temporary files that a crash left.
+func (s *store) removeOrphanedSidecars() error {
 	return disk.Each(s.dead, func(e disk.Entry) error {
-		file := besideWhat(e.Name)
+		file := sidecarOwner(e.Name)
 		if file == "" && !strings.HasPrefix(e.Name, disk.NewPrefix) {
 			return nil
 		}
@@ -250,15 +250,15 @@ func (s *store) dropWhys() error {
 	})
 }
 
-// besideWhat returns the dead letter that a reason or output file belongs to, or "" for any other
+// sidecarOwner returns the dead letter that a reason or output file belongs to, or "" for any other
 // entry.
-func besideWhat(entry string) string {
-	if _, _, _, isFile := spool.CutFileName(entry); isFile { // a dead letter, even if its name contains a mark
+func sidecarOwner(entry string) string {
+	if _, _, _, isFile := spool.CutFileName(entry); isFile { // a dead letter, even if its name contains an infix
 		return ""
 	}
 	id, rest, _ := strings.Cut(entry, "-")
-	for _, mark := range []string{whyMark, outMark} {
-		if name, ok := strings.CutPrefix("-"+rest, mark); ok {
+	for _, infix := range []string{reasonInfix, outputInfix} {
+		if name, ok := strings.CutPrefix("-"+rest, infix); ok {
 			return id + "." + name
 		}
 	}
@@ -268,10 +268,10 @@ func besideWhat(entry string) string {
 // renameFree moves a file to name without replacing anything, and stores the name that it used in
 // as. If the name is taken, it adds a number. If a non-directory is in the way, the top directory
 // gets the number. If the path is too long for a number, the file loses its directories.
-func renameFree(from disk.Dir, was string, to *disk.Tree, name string, as *string) error {
+func renameFree(from disk.Dir, source string, to *disk.Tree, name string, as *string) error {
 	free := name
 	for n := 2; ; n++ {
-		err := to.Put(from, was, free, false)
+		err := to.Put(from, source, free, false)
 		switch {
 		case errors.Is(err, spool.ErrUnsafe):
 			dir, rest, _ := strings.Cut(name, "/")

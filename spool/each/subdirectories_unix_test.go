@@ -50,7 +50,7 @@ func TestAFileFromADirectoryIsFoundWhileItWaits(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, "exit 1")
 	w.cfg.Subdirectories = true
-	w.cfg.seams.pause = nil // many seconds; a longer one would be taken for a clock that was set back
+	w.cfg.seams.backoff = nil // many seconds; a longer one would be taken for a clock that was set back
 	if err := os.Mkdir(filepath.Join(w.in, "2026"), 0o750); err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +86,7 @@ func TestAllDirectoriesAreReadInTheEnd(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, "exit 0")
 	w.cfg.Subdirectories = true
-	w.cfg.seams.look = time.Millisecond
+	w.cfg.seams.checkInterval = time.Millisecond
 	w.cfg.seams.bounds = intake.DefaultBounds
 	w.cfg.seams.bounds.Dirs, w.cfg.seams.bounds.Watched = 2, 0
 	var want []string

@@ -19,7 +19,7 @@ const partAge = 7 * 24 * time.Hour
 // keep makes the received bytes and their directory entry durable for a resume. It drops them
 // instead if they are too few or unusable, or if the item is settled.
 func (s *staging) keep() error {
-	if s.err != nil || s.text != nil || s.key.kind == keyPlain || s.n < s.in.cfg.seams.resumeFrom {
+	if s.err != nil || s.content != nil || s.key.kind == keyPlain || s.n < s.in.cfg.seams.resumeFrom {
 		return s.drop()
 	}
 	if err := s.sync(); err != nil {
@@ -29,10 +29,10 @@ func (s *staging) keep() error {
 		s.in.publisher.syncFailed(err)
 		return errors.Join(diskError(err), s.drop())
 	}
-	announced := s.whole
-	s.in.index.keep(s.key, part{size: s.n, announced: &announced})
+	announced := s.arrival
+	s.in.index.addPart(s.key, part{size: s.n, announced: &announced})
 	disk.Crash(disk.PointPartialKept)
-	if s.in.index.over(s.key) { // the watermark may arrive before the connection ends
+	if s.in.index.isSettled(s.key) { // the watermark may arrive before the connection ends
 		return s.drop()
 	}
 	return nil
@@ -48,13 +48,13 @@ func (s *staging) drop() error {
 // PREPARED row, because only S6 may remove a prepared file.
 func (in *Inbox) removeStage(k itemKey) error {
 	err := disk.RemoveIfThere(in.dirs.stage, k.stageName())
-	in.index.removed(k, err == nil)
+	in.index.recordRemoval(k, err == nil)
 	in.publisher.spare.stale.Store(true)
 	return err
 }
 
-// stageKept opens the kept bytes of an item that the caller owns.
-func (in *Inbox) stageKept(k itemKey, a spool.Arrival, offset int64) (*staging, error) {
+// stageResumed opens the kept bytes of an item that the caller owns.
+func (in *Inbox) stageResumed(k itemKey, a spool.Arrival, offset int64) (*staging, error) {
 	p, ok := in.index.part(k)
 	if ok && !p.continues(a) {
 		if err := in.removeStage(k); err != nil {
@@ -68,11 +68,11 @@ func (in *Inbox) stageKept(k itemKey, a spool.Arrival, offset int64) (*staging, 
 	if !ok {
 		return in.stageNew(k, a)
 	}
-	if err := in.room(a.Size - p.size); err != nil {
+	if err := in.ensureSpace(a.Size - p.size); err != nil {
 		return nil, err
 	}
-	s := &staging{in: in, row: row{key: k}, whole: a, hash: sha256.New(), n: p.size, resumed: true, checked: p.size, flushed: p.size,
-		doubts: in.publisher.doubts.Load()}
+	s := &staging{in: in, row: row{key: k}, arrival: a, hash: sha256.New(), n: p.size, resumed: true, checked: p.size, flushed: p.size,
+		syncfsFailures: in.publisher.syncfsFailures.Load()}
 	if err := s.openKept(); err != nil {
 		return nil, err
 	}
@@ -127,24 +127,24 @@ func readKept(f disk.File, size int64, h hash.Hash) error {
 	return f.Truncate(size)
 }
 
-// room returns ErrFull if a file of n bytes does not fit, even after abandoned parts are removed.
-func (in *Inbox) room(n int64) error {
-	why := shortOf(in.dirs.stage, in.cfg.ReserveBytes, n)
-	if why != "" && in.dropIdle(true) > 0 {
-		why = shortOf(in.dirs.stage, in.cfg.ReserveBytes, n)
+// ensureSpace returns ErrFull if a file of n bytes does not fit, even after abandoned parts are removed.
+func (in *Inbox) ensureSpace(n int64) error {
+	shortage := spaceShortage(in.dirs.stage, in.cfg.ReserveBytes, n)
+	if shortage != "" && in.dropIdleParts(true) > 0 {
+		shortage = spaceShortage(in.dirs.stage, in.cfg.ReserveBytes, n)
 	}
-	if why != "" {
-		return fmt.Errorf("%w: %s", spool.ErrFull, why)
+	if shortage != "" {
+		return fmt.Errorf("%w: %s", spool.ErrFull, shortage)
 	}
 	return nil
 }
 
-// dropIdle removes the parts of settled items and, if old is set, parts older than partAge. It
+// dropIdleParts removes the parts of settled items and, if old is set, parts older than partAge. It
 // returns the number removed. It skips a part that keep is still working on.
-func (in *Inbox) dropIdle(old bool) (n int) {
-	for _, k := range in.index.idle(old) {
+func (in *Inbox) dropIdleParts(old bool) (n int) {
+	for _, k := range in.index.acquireIdleParts(old) {
 		st, err := in.dirs.stage.Stat(k.stageName())
-		if in.index.over(k) || err == nil && in.isOld(st) {
+		if in.index.isSettled(k) || err == nil && in.isOld(st) {
 			if in.removeStage(k) == nil { // otherwise it is a leftover, and a later recovery retries
 				n++
 			}

@@ -42,7 +42,7 @@ func slotAfter(pause time.Duration, tries, waits int) slot {
 // slotPath returns the location of a file in a slot: its flat name, or for a long path the same
 // directories as during an attempt.
 func slotPath(path string) string {
-	if embeds(path) {
+	if fitsInEntry(path) {
 		return spool.FlatName(path)
 	}
 	if !strings.Contains(path, "/") {
@@ -51,20 +51,20 @@ func slotPath(path string) string {
 	return workPath(path)
 }
 
-// later holds the files that wait for their next attempt. It is safe for concurrent use, except
-// that only one goroutine may call take.
-type later struct {
+// backoffQueue holds the files that wait for their next attempt. It is safe for concurrent use, except
+// that only one goroutine may call claimDue.
+type backoffQueue struct {
 	dir disk.Dir // later/
 
 	mu    sync.Mutex // held while a slot is filled or removed
 	slots map[slot]bool
 
-	open    *disk.Tree   // the slot that take is emptying, or nil
+	open    *disk.Tree   // the slot that claimDue is emptying, or nil
 	slot    slot         // the name of open
 	entries []disk.Entry // the next entries of open
 }
 
-func (l *later) load() error {
+func (l *backoffQueue) load() error {
 	l.slots = map[slot]bool{}
 	return disk.Each(l.dir, func(e disk.Entry) error {
 		if s, ok := parseSlot(e.Name); ok {
@@ -75,7 +75,7 @@ func (l *later) load() error {
 }
 
 // next returns the slot that is due first, if there is one.
-func (l *later) next() (first slot, ok bool) {
+func (l *backoffQueue) next() (first slot, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for s := range l.slots {
@@ -87,7 +87,7 @@ func (l *later) next() (first slot, ok bool) {
 }
 
 // firstDue returns the time at which the first file is due, or zero if there is none.
-func (l *later) firstDue() time.Time {
+func (l *backoffQueue) firstDue() time.Time {
 	if first, ok := l.next(); ok {
 		return time.Unix(first.due, 0)
 	}
@@ -95,9 +95,9 @@ func (l *later) firstDue() time.Time {
 }
 
 // put durably moves an input into a slot, or into a later one if its name is taken there.
-func (l *later) put(t *taken, s slot) error { return l.move(t.dir, t.name, t.path, s) }
+func (l *backoffQueue) put(t *input, s slot) error { return l.move(t.dir, t.name, t.path, s) }
 
-func (l *later) move(from disk.Dir, name, path string, s slot) error {
+func (l *backoffQueue) move(from disk.Dir, name, path string, s slot) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for ; ; s.due++ {
@@ -123,9 +123,9 @@ func (l *later) move(from disk.Dir, name, path string, s slot) error {
 	}
 }
 
-// take starts the next attempt of a file that is due. It returns nil if no file is due. Entries that
+// claimDue starts the next attempt of a file that is due. It returns nil if no file is due. Entries that
 // hold no input are passed to sweep.
-func (l *later) take(s *store, now time.Time, sweep func(parent disk.Dir, name string) error) (*taken, error) {
+func (l *backoffQueue) claimDue(s *store, now time.Time, sweep func(parent disk.Dir, name string) error) (*input, error) {
 	for {
 		if len(l.entries) == 0 {
 			if ok, err := l.read(now); err != nil || !ok {
@@ -135,9 +135,9 @@ func (l *later) take(s *store, now time.Time, sweep func(parent disk.Dir, name s
 		e := l.entries[0]
 		l.entries = l.entries[1:]
 		name, path, err := l.resolve(e, sweep)
-		var t *taken
+		var t *input
 		if err == nil {
-			t, err = s.take(l.open, name, path, l.slot.tries+1, l.slot.waits)
+			t, err = s.claim(l.open, name, path, l.slot.tries+1, l.slot.waits)
 		}
 		if errors.Is(err, fs.ErrExist) { // another file with this path has an attempt
 			err = l.move(l.open, name, path, slot{now.Unix() + 1, l.slot.tries, l.slot.waits})
@@ -156,7 +156,7 @@ func (l *later) take(s *store, now time.Time, sweep func(parent disk.Dir, name s
 
 // resolve returns the location and the inbox path of the input in an entry of the open slot. It sweeps
 // an entry without an input and returns fs.ErrNotExist.
-func (l *later) resolve(e disk.Entry, sweep func(parent disk.Dir, name string) error) (name, path string, err error) {
+func (l *backoffQueue) resolve(e disk.Entry, sweep func(parent disk.Dir, name string) error) (name, path string, err error) {
 	if path, ok := cutSlotName(e.Name); ok && e.Type.IsRegular() {
 		return e.Name, path, nil
 	}
@@ -178,15 +178,15 @@ func cutSlotName(name string) (path string, ok bool) {
 	return spool.CutFlatName(name)
 }
 
-// namesAtOnce is how many names of a slot are read at a time.
-const namesAtOnce = 256
+// slotBatchNames is how many names of a slot are read at a time.
+const slotBatchNames = 256
 
 // read reads the next entries of a slot that is due, and removes empty slots.
-func (l *later) read(now time.Time) (found bool, err error) {
+func (l *backoffQueue) read(now time.Time) (found bool, err error) {
 	for {
 		if l.open == nil {
 			first, ok := l.next()
-			if !ok || first.due > now.Unix() && !tooFar(first, now) {
+			if !ok || first.due > now.Unix() && !clockWentBack(first, now) {
 				return false, nil
 			}
 			dir, err := l.dir.Sub(first.String(), false)
@@ -200,7 +200,7 @@ func (l *later) read(now time.Time) (found bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		entries, err := list.Next(namesAtOnce)
+		entries, err := list.Next(slotBatchNames)
 		if err = errors.Join(err, list.Close()); err != nil && !errors.Is(err, io.EOF) {
 			return false, err
 		}
@@ -214,14 +214,14 @@ func (l *later) read(now time.Time) (found bool, err error) {
 	}
 }
 
-// tooFar reports whether a slot is due so late that the clock must have been set back since.
-func tooFar(s slot, now time.Time) bool {
-	return s.due-now.Unix() > 2*int64(pauseAfter(s.waits)/time.Second)
+// clockWentBack reports whether a slot is due so late that the clock must have been set back since.
+func clockWentBack(s slot, now time.Time) bool {
+	return s.due-now.Unix() > 2*int64(backoffFor(s.waits)/time.Second)
 }
 
 // drop removes an empty slot. The slot stays if a file has arrived in the meantime. A directory
 // that cannot be removed is left for the next start.
-func (l *later) drop(s slot) {
+func (l *backoffQueue) drop(s slot) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.dir.RemoveSub(s.String()); !errors.Is(err, fs.ErrExist) {
@@ -229,7 +229,7 @@ func (l *later) drop(s slot) {
 	}
 }
 
-func (l *later) closeOpen() error {
+func (l *backoffQueue) closeOpen() error {
 	if l.open == nil {
 		return nil
 	}

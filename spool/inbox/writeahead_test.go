@@ -45,7 +45,7 @@ func TestFileThatWasTakenBeforeItsCommitDoesNotComeAgain(t *testing.T) {
 // Its file has the name of its key, and there is no spare.
 func TestRowOfVersion1IsRead(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
-		head, err := in.ledger.Load().aheadHead()
+		head, err := in.ledger.Load().aheadHeader()
 		wantErr(t, "head", err, nil)
 		in.cutAt("rename")
 		text, err := os.ReadFile(in.staged(aheadName))
@@ -73,7 +73,7 @@ func TestRowThatCantBeReadIsRemoved(t *testing.T) {
 func TestFormatOfARowThatIsWrittenAhead(t *testing.T) {
 	head := slices.Concat([]byte{aheadVersion}, testSpool[:], []byte{0, 0, 0, 0, 0, 0, 0, 9})
 	rowOf := func(seq uint64, name string) row {
-		return row{key: idKey(spool.ID{Spool: testSpool, Epoch: 7, Seq: seq}), name: name, publishedAs: name, size: 3, text: testID(seq)}
+		return row{key: idKey(spool.ID{Spool: testSpool, Epoch: 7, Seq: seq}), name: name, publishedAs: name, size: 3, idempotencyKey: testID(seq)}
 	}
 	text := encodeAhead(head, rowOf(1, "a"))
 	const spoolID = "ab0102030405460788090a0b0c0d0e0f"

@@ -35,75 +35,75 @@ type Result struct {
 	// Leftovers is the directory with the files that the command left beside its input, or "".
 	Leftovers string `json:"leftovers,omitempty"`
 
-	blame   error   // a cause that blocks all files, or nil
-	blocker Blocker // describes blame without the command's output
+	blockErr error   // a cause that blocks all files, or nil
+	blocker  Blocker // describes blockErr without the command's output
 }
 
-// longTime is how long a command may run before the runner reports it.
-const longTime = 15 * time.Minute
+// slowCommandTime is how long a command may run before the runner reports it.
+const slowCommandTime = 15 * time.Minute
 
 // decision is what the end of a command means for its file.
 type decision int
 
 const (
-	isDone    decision = iota
-	isRefused          // exit code 65: a dead letter at once
-	hasFailed          // uses up an attempt
-	isLater            // exit code 75: uses up no attempt
-	isBlocked          // uses up no attempt; other files would fail too, so all wait
+	isDone        decision = iota
+	isRejected             // exit code 65: a dead letter at once
+	hasFailed              // uses up an attempt
+	isTempFailure          // exit code 75: uses up no attempt
+	isBlocked              // uses up no attempt; other files would fail too, so all wait
 )
 
 // classify maps the end of a command to a decision.
-func classify(e ended) decision {
+func classify(e commandResult) decision {
 	switch {
-	case !e.ran, e.lost, e.code == exitNoRight, e.code == exitNoFind:
+	case !e.ran, e.outputFailed, e.code == exitNotExecutable, e.code == exitNotFound:
 		return isBlocked
 	case e.err == nil:
 		return isDone
 	case e.code == exitBadData:
-		return isRefused
-	case e.code == exitLater:
-		return isLater
+		return isRejected
+	case e.code == exitTempFail:
+		return isTempFailure
 	}
 	return hasFailed
 }
 
 // attempt runs the command for a file and then moves or removes the file. A failure after ctx has
 // ended does not count, because the shutdown may have caused it.
-func (r *runner) attempt(t *taken) Result {
+func (r *runner) attempt(t *input) Result {
 	defer r.store.release(t)
-	defer time.AfterFunc(longTime, func() {
-		r.complain(fmt.Errorf("%q: the command has been running for %s; use --timeout to end commands that hang", t.path, longTime))
+	defer time.AfterFunc(slowCommandTime, func() {
+		r.reportError(fmt.Errorf("%q: the command has been running for %s; use --timeout to end commands that hang", t.path, slowCommandTime))
 	}).Stop()
-	res, began, said := Result{Name: t.path, Attempt: t.try}, time.Now(), &tail{}
-	v, e := r.runFor(t, said, &res)
+	res, began, log := Result{Name: t.path, Attempt: t.try}, time.Now(), &outputLog{}
+	v, e := r.runFor(t, log, &res)
 	if res.TookS = time.Since(began).Seconds(); e.err != nil {
 		res.Why = e.err.Error()
-		if last := said.lastWords(); last != "" {
+		if last := log.lastLine(); last != "" {
 			res.Why += ": " + last
 		}
 	}
 	if e.code < 0 || e.code > 128 { // a signal, which a supervisor may have sent to this process too
-		after(r.ctx, r.cfg.seams.patience/10)
+		sleep(r.ctx, r.cfg.seams.exitTimeout/10)
 	}
-	if v != isDone && v != isRefused && r.ctx.Err() != nil {
+	if v != isDone && v != isRejected && r.ctx.Err() != nil {
 		res.Outcome = PutBack
 	}
 	if v != isDone && e.ran && !r.endProcesses(t.dir, t.try, workName(t.path)) {
 		res.Outcome = PutBack // the file stays in try/, and the next start waits for the process
 		return res
 	}
-	r.settle(t, v, e, said, &res)
+	r.settle(t, v, e, log, &res)
 	return res
 }
 
 // runFor runs the command for a file and publishes what it writes.
-func (r *runner) runFor(t *taken, said *tail, res *Result) (decision, ended) {
+func (r *runner) runFor(t *input, log *outputLog, res *Result) (decision, commandResult) {
 	out, err := r.begin(t)
 	if err != nil {
-		return isBlocked, ended{err: err}
+		return isBlocked, commandResult{err: err}
 	}
-	e := r.runWith(t, out, said)
+	e := r.runWith(t, out, log)
 	v := classify(e)
 	if out == nil {
 		return v, e
@@ -114,13 +114,13 @@ func (r *runner) runFor(t *taken, said *tail, res *Result) (decision, ended) {
 		}
 	}
 	if err := out.close(); err != nil { // the next attempt or start removes an incomplete output
-		r.complain(err)
+		r.reportError(err)
 	}
 	return v, e
 }
 
 // begin makes an attempt durable before it starts, and creates the file for its output.
-func (r *runner) begin(t *taken) (*output, error) {
+func (r *runner) begin(t *input) (*output, error) {
 	if err := t.dir.Sync(); err != nil || r.cfg.Out == "" {
 		return nil, err
 	}
@@ -135,14 +135,14 @@ func (r *runner) begin(t *taken) (*output, error) {
 }
 
 // runWith runs the command and sends its standard output to out, or to cfg.Stdout if out is nil.
-func (r *runner) runWith(t *taken, out *output, said *tail) ended {
-	stderr := &printed{tail: said, to: r.cfg.Stderr, isStderr: true}
+func (r *runner) runWith(t *input, out *output, log *outputLog) commandResult {
+	stderr := &streamWriter{log: log, to: r.cfg.Stderr, isStderr: true}
 	if out != nil {
 		return r.run(t, out, stderr).withWriteError(out.failed)
 	}
-	stdout := &printed{tail: said, to: r.cfg.Stdout}
+	stdout := &streamWriter{log: log, to: r.cfg.Stdout}
 	e := r.run(t, stdout, stderr)
-	if errors.Is(e.err, errLeftOpen) {
+	if errors.Is(e.err, errOutputLeftOpen) {
 		e.err = nil // the command itself succeeded, and all of its own output was copied
 	}
 	if e.err == nil && stdout.failed == nil && stdout.written && r.cfg.SyncStdout != nil {
@@ -153,15 +153,15 @@ func (r *runner) runWith(t *taken, out *output, said *tail) ended {
 
 // deliver publishes the output of a successful command. A complete output is never made again, so
 // the remaining steps are repeated until they succeed or are left to the next start.
-func (r *runner) deliver(t *taken, out *output) (as string, err error) {
+func (r *runner) deliver(t *input, out *output) (as string, err error) {
 	some, err := out.complete()
 	if err != nil || !some {
 		return "", err
 	}
-	if !r.must(t.removeInputDurably) {
+	if !r.retryUntilDone(t.removeInputDurably) {
 		return "", nil
 	}
-	r.must(func() error {
+	r.retryUntilDone(func() error {
 		name, err := out.publish()
 		if name != "" {
 			as = name
@@ -172,28 +172,28 @@ func (r *runner) deliver(t *taken, out *output) (as string, err error) {
 }
 
 // settle moves or removes the input according to the decision, and clears the work directory.
-func (r *runner) settle(t *taken, v decision, e ended, said *tail, res *Result) {
+func (r *runner) settle(t *input, v decision, e commandResult, log *outputLog, res *Result) {
 	var move func() error
 	switch {
 	case res.Outcome == PutBack:
 		move = func() error { return r.store.putBack(t) }
 	case v == isDone:
 		res.Outcome = Done
-	case v == isRefused || v == hasFailed && t.try >= r.cfg.Tries:
+	case v == isRejected || v == hasFailed && t.try >= r.cfg.Tries:
 		why := Why{Code: codeOf(e), Reason: res.Why, Tries: t.try}
-		res.Outcome, move = SetAside, func() error { return r.store.setAside(t, why, said.text()) }
+		res.Outcome, move = SetAside, func() error { return r.store.setAside(t, why, log.text()) }
 	default:
 		to, pause := r.nextTry(t, v)
 		res.NextS = pause.Seconds()
 		res.Outcome, move = Again, func() error { return r.store.later.put(t, to) }
 	}
-	if move == nil && !r.must(t.removeInput) || move != nil && !r.moveInput(t, move, res) {
+	if move == nil && !r.retryUntilDone(t.removeInput) || move != nil && !r.moveInput(t, move, res) {
 		return // the next start recovers the work directory
 	}
 	if v == isBlocked && res.Outcome == Again {
-		res.blame, res.blocker = errors.New(res.Why), r.attemptBlocker(e)
+		res.blockErr, res.blocker = errors.New(res.Why), r.attemptBlocker(e)
 	}
-	r.must(func() (err error) {
+	r.retryUntilDone(func() (err error) {
 		var kept string
 		if res.Outcome == Done || res.Outcome == Gone {
 			kept, err = r.store.sweep(t.dir, workName(t.path))
@@ -207,9 +207,9 @@ func (r *runner) settle(t *taken, v decision, e ended, said *tail, res *Result) 
 
 // moveInput repeats move until it succeeds. If the command has removed its input, the outcome becomes
 // Gone. It returns false if the input stays in its work directory, where the next open recovers it.
-func (r *runner) moveInput(t *taken, move func() error, res *Result) (moved bool) {
+func (r *runner) moveInput(t *input, move func() error, res *Result) (moved bool) {
 	tried := false
-	r.must(func() error {
+	r.retryUntilDone(func() error {
 		err := t.checkInput()
 		if errors.Is(err, fs.ErrNotExist) {
 			if moved = true; !tried { // otherwise an earlier move failed after its rename
@@ -222,7 +222,7 @@ func (r *runner) moveInput(t *taken, move func() error, res *Result) (moved bool
 		}
 		tried, err = true, move()
 		if moved = err == nil; errors.Is(err, fs.ErrNotExist) {
-			r.complain(err) // a journal directory was removed, so the runner is about to reopen
+			r.reportError(err) // a journal directory was removed, so the runner is about to reopen
 			return nil
 		}
 		return err
@@ -230,30 +230,30 @@ func (r *runner) moveInput(t *taken, move func() error, res *Result) (moved bool
 	return moved
 }
 
-// maxIdleWaits limits the backoff of a file that uses up no attempts to about 22 minutes.
-const maxIdleWaits = 6
+// maxTempFailWaits limits the backoff of a file that uses up no attempts to about 22 minutes.
+const maxTempFailWaits = 6
 
 // nextTry returns the slot and the backoff for a file's next attempt.
-func (r *runner) nextTry(t *taken, v decision) (slot, time.Duration) {
+func (r *runner) nextTry(t *input, v decision) (slot, time.Duration) {
 	tries, waits := t.try, t.waits+1
-	pause := r.cfg.seams.pause(waits)
+	pause := r.cfg.seams.backoff(waits)
 	switch v {
-	case isLater:
-		tries, waits = t.try-1, min(waits, max(t.waits, maxIdleWaits))
-		pause = r.cfg.seams.pause(waits)
+	case isTempFailure:
+		tries, waits = t.try-1, min(waits, max(t.waits, maxTempFailWaits))
+		pause = r.cfg.seams.backoff(waits)
 	case isBlocked: // all files are blocked, so this one resumes soon after the others
 		tries, waits = t.try-1, t.waits
-		pause = r.cfg.seams.pause(1)
+		pause = r.cfg.seams.backoff(1)
 	}
 	return slotAfter(pause, tries, waits), pause
 }
 
 // codeOf returns the Why.Code for a failed command.
-func codeOf(e ended) string {
+func codeOf(e commandResult) string {
 	switch {
 	case e.timeout:
 		return "timeout"
-	case errors.Is(e.err, errLeftOpen):
+	case errors.Is(e.err, errOutputLeftOpen):
 		return "output-open"
 	case e.code < 0:
 		return "signal"
@@ -261,23 +261,23 @@ func codeOf(e ended) string {
 	return fmt.Sprint("exit-", e.code)
 }
 
-// must repeats a disk operation until it succeeds. It returns false if the runner stops first, and
+// retryUntilDone repeats a disk operation until it succeeds. It returns false if the runner stops first, and
 // the next start then finishes the work.
-func (r *runner) must(do func() error) bool {
+func (r *runner) retryUntilDone(do func() error) bool {
 	var blocker Blocker
 	defer r.status.set(&blocker, Blocker{})
-	pause := r.cfg.seams.hold
+	pause := r.cfg.seams.firstPause
 	for {
 		err := do()
 		if err == nil {
 			return true
 		}
 		r.status.set(&blocker, diskBlocker(err))
-		r.complain(err)
+		r.reportError(err)
 		if r.ctx.Err() != nil {
 			return false
 		}
-		after(r.ctx, pause)
-		pause = min(2*pause, longestHold)
+		sleep(r.ctx, pause)
+		pause = min(2*pause, maxPause)
 	}
 }
