@@ -16,7 +16,7 @@ import (
 // Maker collects entries and writes one file for each time slice that has entries. Create it with
 // Open. It is safe for concurrent use.
 //
-// The wall clock at the time of Put determines an entry's slot. A slice ends when its slot is over,
+// The wall clock at the time of Put determines an entry's slot. A slice ends when its slot ends,
 // when an entry of another slot arrives (even an earlier one, if the clock was set back), when Put
 // exceeds MaxPending, and at Close. One slot can therefore produce several files. While the first
 // file exists, the second gets ~2 before the suffix, and so on. No file is ever replaced.
@@ -51,7 +51,7 @@ const entryOverhead = 32
 // left unwritten after a kill or a failed Close. Journals become files as if their slices had just
 // ended.
 //
-// Errors: those of Config.Validate; ErrLocked; spool.ErrUnsafe if .bucket or the stage is not a
+// Errors: any from Config.Validate; ErrLocked; spool.ErrUnsafe if .bucket or the stage is not a
 // directory; others if Dir is missing or not writable. A full disk is an error only for the first
 // Open in Dir, because space may become free later.
 func Open(cfg Config) (*Maker, error) {

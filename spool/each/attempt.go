@@ -261,8 +261,8 @@ func codeOf(e commandResult) string {
 	return fmt.Sprint("exit-", e.code)
 }
 
-// retryUntilDone repeats a disk operation until it succeeds. It returns false if the runner stops first, and
-// the next start then finishes the work.
+// retryUntilDone repeats a disk operation until it succeeds. It returns false if the runner stops
+// first, and the next start then finishes the work.
 func (r *runner) retryUntilDone(do func() error) bool {
 	var blocker Blocker
 	defer r.status.set(&blocker, Blocker{})

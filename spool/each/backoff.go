@@ -51,8 +51,8 @@ func slotPath(path string) string {
 	return workPath(path)
 }
 
-// backoffQueue holds the files that wait for their next attempt. It is safe for concurrent use, except
-// that only one goroutine may call claimDue.
+// backoffQueue holds the files that wait for their next attempt. It is safe for concurrent use,
+// except that only one goroutine may call claimDue.
 type backoffQueue struct {
 	dir disk.Dir // later/
 
@@ -123,8 +123,8 @@ func (l *backoffQueue) move(from disk.Dir, name, path string, s slot) error {
 	}
 }
 
-// claimDue starts the next attempt of a file that is due. It returns nil if no file is due. Entries that
-// hold no input are passed to sweep.
+// claimDue starts the next attempt of a file that is due. It returns nil if no file is due. Entries
+// that hold no input are passed to sweep.
 func (l *backoffQueue) claimDue(s *store, now time.Time, sweep func(parent disk.Dir, name string) error) (*input, error) {
 	for {
 		if len(l.entries) == 0 {
@@ -154,8 +154,8 @@ func (l *backoffQueue) claimDue(s *store, now time.Time, sweep func(parent disk.
 	}
 }
 
-// resolve returns the location and the inbox path of the input in an entry of the open slot. It sweeps
-// an entry without an input and returns fs.ErrNotExist.
+// resolve returns the location and the inbox path of the input in an entry of the open slot. It
+// sweeps an entry without an input and returns fs.ErrNotExist.
 func (l *backoffQueue) resolve(e disk.Entry, sweep func(parent disk.Dir, name string) error) (name, path string, err error) {
 	if path, ok := cutSlotName(e.Name); ok && e.Type.IsRegular() {
 		return e.Name, path, nil

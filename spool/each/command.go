@@ -25,8 +25,8 @@ const (
 	exitNotFound      = 127 // the shell did not find the command
 )
 
-// errOutputLeftOpen is returned when a command exited but a process that it started kept its output open.
-// The output may be incomplete.
+// errOutputLeftOpen is returned when a command exited but a process that it started kept its output
+// open. The output may be incomplete.
 var errOutputLeftOpen = errors.New("the command exited, but a process that it started kept its output open")
 
 // commandResult describes how a command ended.
@@ -156,8 +156,8 @@ func (r *runner) execute(cmd *exec.Cmd, stdout, stderr io.Writer) error {
 	return err
 }
 
-// outputLog keeps the beginning and the end of a command's output. It is safe for concurrent use by the
-// writers of both streams.
+// outputLog keeps the beginning and the end of a command's output. It is safe for concurrent use by
+// the writers of both streams.
 type outputLog struct {
 	mu          sync.Mutex
 	first, last []byte // last holds up to twice keptBytes

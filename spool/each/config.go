@@ -67,8 +67,8 @@ type seams struct {
 	bounds        intake.Bounds                       // zero: intake.DefaultBounds
 }
 
-// safeArgChars lists the characters that may accompany {} in an argument, because no shell or interpreter
-// treats them as code.
+// safeArgChars lists the characters that may accompany {} in an argument, because no shell or
+// interpreter treats them as code.
 const safeArgChars = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+=@%:,./"
 
 // Validate reports all configuration errors at once, one per line.

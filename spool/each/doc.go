@@ -4,9 +4,10 @@
 //
 // A file leaves the inbox by a rename that is durable before its command starts, so a crash never
 // forgets an attempt. The command's standard output can be published in an outbox exactly once,
-// however often the command ran. run.go has the loop, attempt.go one attempt, process.go the lifetime of
-// its processes, workdir.go its directory, backoff.go the backoff, output.go the publishing, and recover.go
-// the recovery after a crash.
+// however often the command ran. run.go has the main loop, and attempt.go runs one attempt.
+// process.go ends an attempt's processes, workdir.go manages its directory, and output.go publishes
+// its output. backoff.go schedules retries, dead.go stores dead letters, and recover.go recovers
+// after a crash.
 //
 // The package does not use a node or the network, and does not interpret file contents.
 //

@@ -48,8 +48,8 @@ func Find(inbox, name string) (found []Tried, err error) {
 	return found, errors.Join(err, d.close())
 }
 
-// eachAttemptDir visits the directories in try/ and later/. A slot with due 0 represents a directory in
-// try/.
+// eachAttemptDir visits the directories in try/ and later/. A slot with due 0 represents a
+// directory in try/.
 func eachAttemptDir(each disk.Dir, visit func(disk.Dir, slot) error) error {
 	for _, name := range []string{tryDir, laterDir} {
 		dir, err := each.Sub(name, false)

@@ -21,8 +21,8 @@ const (
 	checkInterval = 5 * time.Second
 	// maxPause is the longest pause while all files are blocked.
 	maxPause = time.Minute
-	// staleBlockerPauses is how long an idle runner keeps its blocker after a pause, in units of the first pause:
-	// two minutes. A file that was still blocked would have failed again by then.
+	// staleBlockerPauses is how long an idle runner keeps its blocker after a pause, in units of
+	// the first pause: two minutes. A file that was still blocked would have failed again by then.
 	staleBlockerPauses = 120
 	// maxFoundFiles is the number of ready files that are buffered in memory. The oldest is processed
 	// first.
@@ -58,7 +58,7 @@ type runner struct {
 // waits for the running commands. It terminates them when kill ends or after cfg.Grace. An attempt
 // that fails after ctx has ended does not count. As process 1, Run also reaps orphaned processes.
 //
-// Run returns errors only from its start: mistakes in cfg, spool.ErrLocked if another process holds
+// Run returns errors only from its start: an invalid cfg, spool.ErrLocked if another process holds
 // the inbox, or a directory or command that is missing or unusable. Later errors go to cfg.Complain.
 func Run(ctx, kill context.Context, cfg Config) error {
 	cfg, err := cfg.resolve()
@@ -299,8 +299,8 @@ func (r *runner) find() error {
 	return nil
 }
 
-// checkInbox verifies that the inbox is still at its path, requests a scan, and reports rejected files
-// and fallbacks.
+// checkInbox verifies that the inbox is still at its path, requests a scan, and reports rejected
+// files and fallbacks.
 func (r *runner) checkInbox() error {
 	if err := r.store.checkInPlace(r.cfg.seams.open); err != nil {
 		return err

@@ -61,8 +61,8 @@ func (s *status) reset() {
 	_ = s.writeLocked() // no attempt runs yet; set tries again and reports the error
 }
 
-// set stores b in a variable of the caller, which must set it to the zero value when the cause is gone.
-// It writes the file only after a change.
+// set stores b in a variable of the caller, which must set it to the zero value when the cause is
+// gone. It writes the file only after a change.
 func (s *status) set(current *Blocker, b Blocker) {
 	if *current == b {
 		return

@@ -54,8 +54,8 @@ type store struct {
 	busy  map[attemptKey]bool
 }
 
-// attemptKey identifies an attempt. It stays busy until the attempt has finished, because the work directory
-// and the staged output are named after it.
+// attemptKey identifies an attempt. It stays busy until the attempt has finished, because the work
+// directory and the staged output are named after it.
 type attemptKey struct {
 	try  int
 	path string

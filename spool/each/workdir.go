@@ -27,7 +27,7 @@ func workPath(path string) string { return workName(path) + "/" + path }
 // maxEmbeddedBytes is the longest path that is stored as part of a directory entry.
 const maxEmbeddedBytes = 200
 
-// fitsInEntry reports whether the flat form of path leaves room for a prefix and a suffix in one
+// fitsInEntry reports whether the flat form of path leaves space for a prefix and a suffix in one
 // directory entry. This is true for every path of format version 1.
 func fitsInEntry(path string) bool {
 	if !strings.Contains(path, "/") {

@@ -103,8 +103,8 @@ func (d *dirs) openStage() (was bool, err error) {
 	return was, d.checkSameFileSystem()
 }
 
-// checkNotWorldWritable rejects a world-writable directory. Files placed there would be published as if they had
-// been received.
+// checkNotWorldWritable rejects a world-writable directory. Files placed there would be published
+// as if they had been received.
 func checkNotWorldWritable(d disk.Dir) error {
 	st, err := d.Self()
 	if err != nil {
@@ -116,9 +116,9 @@ func checkNotWorldWritable(d disk.Dir) error {
 	return nil
 }
 
-// checkSameFileSystem verifies that a file can be renamed from stage/ to the inbox. The kernel compares
-// mounts before it looks up names. Renaming a nonexistent name therefore detects even a bind mount,
-// and the reader never sees a test file.
+// checkSameFileSystem verifies that a file can be renamed from stage/ to the inbox. The kernel
+// compares mounts before it looks up names. Renaming a nonexistent name therefore detects even a
+// bind mount, and the reader never sees a test file.
 func (d *dirs) checkSameFileSystem() error {
 	none := ".relay-" + randomHex(8)
 	err := d.stage.RenameNew(none, d.root, none)
@@ -281,8 +281,8 @@ func randomHex(bytes int) string {
 	return hex.EncodeToString(b)
 }
 
-// spaceShortage describes why a file of n bytes does not fit in addition to the reserve. It returns "" if
-// the file fits, or if the free space is unknown and the write has to find out.
+// spaceShortage describes why a file of n bytes does not fit in addition to the reserve. It returns
+// "" if the file fits, or if the free space is unknown and the write has to find out.
 func spaceShortage(d disk.Dir, reserve, n int64) string {
 	sp, err := d.Space()
 	if err != nil {

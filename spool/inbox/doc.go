@@ -2,10 +2,10 @@
 // published once and never partially, and its receipt stays valid through kill -9 and power
 // cuts. An [Inbox] receives a file as a [spool.Staging] and returns a [spool.Receipt].
 //
-// arrival.go decides whether a file is new, stage.go stores its content, and names.go chooses
-// its name. publish.go publishes files in groups, and spare.go is the fast path for a single
-// small file. recover.go handles crash recovery, and health.go reports failures. The package
-// does not depend on the network or on clusters.
+// arrival.go decides whether a file is new, stage.go stores its content, and names.go chooses its
+// name. publish.go publishes files in groups, and spare.go is the fast path for a single small
+// file. recover.go handles crash recovery, failure.go reopens the inbox after a disk error, and
+// health.go reports failures. The package does not depend on the network or on clusters.
 //
 // In this package, an item key is the id or idempotency key that identifies an upload. It is
 // "foreign" if it is not an outbox's id, and "plain" if the sender supplied none. A part is the

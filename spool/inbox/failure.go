@@ -36,8 +36,8 @@ func (p *publisher) fail(cause error) {
 	p.signal()
 }
 
-// awaitRecovery rejects waiting items for the retry interval and then tries once to reopen the inbox. It
-// returns false if the publisher must stop.
+// awaitRecovery rejects waiting items for the retry interval and then tries once to reopen the
+// inbox. It returns false if the publisher must stop.
 func (p *publisher) awaitRecovery() bool {
 	timer := time.NewTimer(p.in.cfg.seams.retryAfter)
 	defer timer.Stop()
@@ -119,8 +119,9 @@ func (in *Inbox) reopenLedger() error {
 	return err
 }
 
-// resolveInDoubt resolves a group whose progress is unknown. None of its files may be removed. If recovery
-// succeeds at once, every item gets a definite result. Otherwise every item gets ErrInDoubt.
+// resolveInDoubt resolves a group whose progress is unknown. None of its files may be removed. If
+// recovery succeeds at once, every item gets a definite result. Otherwise every item gets
+// ErrInDoubt.
 func (p *publisher) resolveInDoubt(group []*staging, cause error) {
 	p.fail(cause)
 	published, err := p.reopen()

@@ -51,7 +51,7 @@ const (
 //
 // Errors: ErrLocked if another process has the inbox open. ErrUnsafe if the directories are
 // unsuitable or not on a local file system. ErrLedgerLost, ErrLedgerCorrupt and ErrLedgerVersion if
-// earlier deliveries cannot be determined; the message tells the operator what to do. Other errors
+// earlier deliveries cannot be determined; the message includes the remedy. Other errors
 // come from the disk. After an error nothing stays open.
 func Open(ctx context.Context, cfg Config) (*Inbox, error) {
 	cfg = cfg.withDefaults()

@@ -167,8 +167,8 @@ func (x *index) isLeftover(k itemKey) bool {
 	return ok
 }
 
-// acquireIdleParts acquires and returns the item keys of the parts that have no owner. Unless all is set, it
-// returns only settled items. The caller must release each item key.
+// acquireIdleParts acquires and returns the item keys of the parts that have no owner. Unless all
+// is set, it returns only settled items. The caller must release each item key.
 func (x *index) acquireIdleParts(all bool) []itemKey {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -182,8 +182,8 @@ func (x *index) acquireIdleParts(all bool) []itemKey {
 	return keys
 }
 
-// isSettled reports whether the sender has settled an item, even if the watermark is not committed yet.
-// That is sufficient to drop a part, which carries no guarantee.
+// isSettled reports whether the sender has settled an item, even if the watermark is not committed
+// yet. That is sufficient to drop a part, which carries no guarantee.
 func (x *index) isSettled(k itemKey) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -226,9 +226,9 @@ func (x *index) hasWatermarks() bool {
 	return len(x.watermarks) > 0
 }
 
-// takeWatermarks removes and returns the pending watermarks. It discards a watermark that arrived while
-// a higher one was being committed. That commit must already be recorded in the index, or the lower
-// watermark would replace the higher one.
+// takeWatermarks removes and returns the pending watermarks. It discards a watermark that arrived
+// while a higher one was being committed. That commit must already be recorded in the index, or the
+// lower watermark would replace the higher one.
 func (x *index) takeWatermarks() map[epochKey]uint64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -238,8 +238,8 @@ func (x *index) takeWatermarks() map[epochKey]uint64 {
 	return marks
 }
 
-// recordPrepare removes the group's files from parts so that they are not cleaned up. From now on they
-// may have rows, even if the commit fails.
+// recordPrepare removes the group's files from parts so that they are not cleaned up. From now on
+// they may have rows, even if the commit fails.
 func (x *index) recordPrepare(group []*staging) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

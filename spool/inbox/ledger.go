@@ -57,9 +57,9 @@ func (w *ledgerWrite) empty() bool {
 	return len(w.prepare)+len(w.undo)+len(w.delivered)+len(w.watermarks)+len(w.sweep) == 0
 }
 
-// write commits w and returns the epochs of w.sweep and w.watermarks that still have rows to drop. After
-// an error it is unknown whether w was committed, so the caller must reopen the ledger to find out.
-// Another write may happen before that.
+// write commits w and returns the epochs of w.sweep and w.watermarks that still have rows to drop.
+// After an error it is unknown whether w was committed, so the caller must reopen the ledger to
+// find out. Another write may happen before that.
 func (l *ledger) write(w ledgerWrite) (left []epochKey, err error) {
 	err = l.commit(func() error {
 		return l.db.Update(func(tx *bbolt.Tx) error {
@@ -272,7 +272,7 @@ func (l *ledger) prepared() (rows map[itemKey]row, err error) {
 	return rows, err
 }
 
-// epochs returns all epochs that have a watermark or a row. sweep lists those that still have
+// epochs returns all epochs that have a watermark or a row. sweep lists the epochs that still have
 // DELIVERED rows at or below their watermark. It seeks from epoch to epoch instead of reading every
 // row.
 func (l *ledger) epochs() (all map[epochKey]epoch, sweep []epochKey, err error) {
@@ -338,8 +338,8 @@ func eachEpoch(rows *bbolt.Bucket, visit func(first, last spool.ID)) error {
 // close waits for reads in flight and closes the file.
 func (l *ledger) close() error { return l.db.Close() }
 
-// importFrom atomically imports the deliveries of another ledger. It also imports published, which may
-// not be DELIVERED there yet. Other PREPARED rows have no receipt, so their senders will retry.
+// importFrom atomically imports the deliveries of another ledger. It also imports published, which
+// may not be DELIVERED there yet. Other PREPARED rows have no receipt, so their senders will retry.
 func (l *ledger) importFrom(from *ledger, published []row) (err error) {
 	defer faultsAsPanics()()
 	defer func() {

@@ -149,8 +149,8 @@ func writeLedgerID(relay disk.Dir, id spool.SpoolID) error {
 	return disk.ReplaceFile(relay, ledgerIDFile, []byte(ledgerIDPrefix+id.String()+"\n"), 0o640)
 }
 
-// restoreID rewrites ledger-id if it was removed while the ledger is in use. A clean-up job may delete
-// it as an old file, and the next start would treat that as the operator's request for a new
+// restoreID rewrites ledger-id if it was removed while the ledger is in use. A clean-up job may
+// delete it as an old file, and the next start would treat that as the operator's request for a new
 // ledger.
 func (l *ledger) restoreID(relay disk.Dir) error {
 	if _, err := relay.Stat(ledgerIDFile); !errors.Is(err, fs.ErrNotExist) {

@@ -13,8 +13,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// maxNameAttempts limits how often an item gets a new name because its name was taken between the check
-// and the rename.
+// maxNameAttempts limits how often an item gets a new name because its name was taken between the
+// check and the rename.
 const maxNameAttempts = 8
 
 // namePicker chooses the names of one group.
@@ -27,9 +27,9 @@ type namePicker struct {
 
 func newNamePicker(in *Inbox) *namePicker { return &namePicker{in: in, chosen: map[string]bool{}} }
 
-// hasDuplicateNames reports whether two files of a group have the same name. Such a group must check its
-// names first. A file whose conflict is detected only by the rename is numbered after the others,
-// so an older version would get a higher number than a newer one.
+// hasDuplicateNames reports whether two files of a group have the same name. Such a group must
+// check its names first. A file whose conflict is detected only by the rename is numbered after the
+// others, so an older version would get a higher number than a newer one.
 func hasDuplicateNames(group []*staging) bool {
 	seen := make(map[string]struct{}, len(group))
 	for _, s := range group {
@@ -38,8 +38,9 @@ func hasDuplicateNames(group []*staging) bool {
 	return len(seen) < len(group)
 }
 
-// choose sets the name under which a row is published. Most names are free, so unless n.checkFirst is set
-// it leaves the check of a name without directories to the rename. Errors: ErrNameTaken, ErrIO.
+// choose sets the name under which a row is published. Most names are free, so unless n.checkFirst
+// is set it leaves the check of a name without directories to the rename. Errors: ErrNameTaken,
+// ErrIO.
 func (n *namePicker) choose(r *row) error {
 	if n.in.cfg.OnConflict == ConflictReplace {
 		r.publishedAs = r.name // a directory of that name makes the rename fail
@@ -73,8 +74,8 @@ func (n *namePicker) choose(r *row) error {
 	return nil
 }
 
-// usablePath chooses another directory if a component of path exists but is not a directory. If sub is
-// a file, sub/a.json becomes sub~2/a.json, and a later sub/b.json goes to sub~2 too.
+// usablePath chooses another directory if a component of path exists but is not a directory. If sub
+// is a file, sub/a.json becomes sub~2/a.json, and a later sub/b.json goes to sub~2 too.
 func (n *namePicker) usablePath(path string) (string, error) {
 	slash := strings.LastIndexByte(path, '/')
 	if slash < 0 {
@@ -127,8 +128,8 @@ func notADirectory(dir string) error {
 	return fmt.Errorf("%w: %q exists and is not a directory", spool.ErrNameTaken, dir)
 }
 
-// numberedName returns a free alternative for a name in use, with the first number after those in use,
-// starting at 2. Thousands may be in use, so it uses an exponential search.
+// numberedName returns a free alternative for a name in use, with the first number after those in
+// use, starting at 2. Thousands may be in use, so it uses an exponential search.
 func (n *namePicker) numberedName(name string) (string, error) {
 	var err error
 	taken := func(i int) bool {

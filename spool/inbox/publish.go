@@ -14,8 +14,8 @@ import (
 const (
 	// maxGroupFiles is the maximum number of files in one transaction.
 	maxGroupFiles = 1024
-	// maxConcurrentSyncs limits concurrent file syncs, each of which occupies a thread. Concurrent syncs
-	// share the commits of the file system's journal.
+	// maxConcurrentSyncs limits concurrent file syncs, each of which occupies a thread. Concurrent
+	// syncs share the commits of the file system's journal.
 	maxConcurrentSyncs = 64
 	// syncFailureWindow is the period in which two failed syncs stop the inbox. It then rejects
 	// files until a disk test succeeds.
@@ -236,8 +236,8 @@ func (p *publisher) work() bool {
 	return true
 }
 
-// pendingWrite returns the changes that the next transaction must include: S9 for earlier groups, and the
-// pending watermarks.
+// pendingWrite returns the changes that the next transaction must include: S9 for earlier groups,
+// and the pending watermarks.
 func (p *publisher) pendingWrite() ledgerWrite {
 	return ledgerWrite{delivered: p.published, watermarks: p.in.index.takeWatermarks()}
 }
@@ -341,8 +341,8 @@ func (p *publisher) moveGroup(names *namePicker, group []*staging) error {
 	return nil
 }
 
-// acknowledge performs S7 and S8 for items that were renamed at the given time. If ahead is set, done is
-// the file from the spare, whose row is not committed yet.
+// acknowledge performs S7 and S8 for items that were renamed at the given time. If ahead is set,
+// done is the file from the spare, whose row is not committed yet.
 func (p *publisher) acknowledge(done []*staging, at time.Time, ahead bool) error {
 	in := p.in
 	disk.Crash(disk.PointPublished)

@@ -98,8 +98,8 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 	return published, nil
 }
 
-// classifyStage classifies the entries of stage/. It returns the items to rename and removes them from
-// prepared. It keeps resumable parts, removes other parts, and sets unexpected files aside.
+// classifyStage classifies the entries of stage/. It returns the items to rename and removes them
+// from prepared. It keeps resumable parts, removes other parts, and sets unexpected files aside.
 func (in *Inbox) classifyStage(ctx context.Context, prepared map[itemKey]row, w *ledgerWrite) (staged []*staging, err error) {
 	err = disk.Each(in.dirs.stage, func(e disk.Entry) error {
 		if err := ctx.Err(); err != nil {

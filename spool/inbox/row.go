@@ -268,8 +268,8 @@ func (r row) matches(a spool.Arrival) bool {
 	return r.name == a.Name && (a.Size < 0 || a.Size == r.size) && (a.Digest == nil || *a.Digest == r.digest)
 }
 
-// encodeWatermark returns the ledger value of a watermark: version, seq, and a checksum over the epoch
-// and the value.
+// encodeWatermark returns the ledger value of a watermark: version, seq, and a checksum over the
+// epoch and the value.
 func encodeWatermark(e epochKey, seq uint64) []byte {
 	b := binary.BigEndian.AppendUint64([]byte{rowVersion}, seq)
 	return binary.BigEndian.AppendUint32(b, crc32.Update(crc32.Checksum(e.bytes(), crcTable), crcTable, b))

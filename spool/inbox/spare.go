@@ -37,8 +37,8 @@ const (
 	// idleAfter is the time from the last group until an inbox counts as idle. A busier inbox does
 	// not benefit from two extra syncs per file.
 	idleAfter = 5 * time.Millisecond
-	// pathCheckValidity is how long the result of checkInPlace stays valid while the spare waits for its sender.
-	// In a group, the syncs between that check and the rename take as long.
+	// pathCheckValidity is how long the result of checkInPlace stays valid while the spare waits
+	// for its sender. In a group, the syncs between that check and the rename take as long.
 	pathCheckValidity = time.Millisecond
 )
 
@@ -48,7 +48,7 @@ const (
 	spareGone   spareState = iota // no write-ahead row is valid; a file of that name is a leftover
 	spareReady                    // empty, and durable
 	spareUsed                     // may have content and a row; not published
-	spareMoving                   // may be published; only the write-ahead row can tell
+	spareMoving                   // may be published; only the write-ahead row records that
 )
 
 // spare is the state of the spare file.

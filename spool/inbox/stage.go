@@ -34,9 +34,9 @@ const (
 	// reader must read from disk; see DESIGN.md. There is no writeback then, so a sync starts only
 	// every maxFlushBytes.
 	directFrom = 1 << 30
-	// concurrentHashBytes is the size in bytes from which a chunk is hashed in a separate goroutine while it
-	// is written. Hashing takes about as long as the write. For a smaller chunk, the handoff costs
-	// more than it saves.
+	// concurrentHashBytes is the size in bytes from which a chunk is hashed in a separate goroutine
+	// while it is written. Hashing takes about as long as the write. For a smaller chunk, the
+	// handoff costs more than it saves.
 	concurrentHashBytes = 256 << 10
 )
 
@@ -192,8 +192,8 @@ func (s *staging) store(p []byte) (int, error) {
 	return n, err
 }
 
-// syncInBackground starts background syncs of a large file. It blocks if the running sync falls too far
-// behind.
+// syncInBackground starts background syncs of a large file. It blocks if the running sync falls too
+// far behind.
 func (s *staging) syncInBackground() error {
 	fresh := s.n - s.flushed
 	running := s.flush != nil && len(s.flush) == 0

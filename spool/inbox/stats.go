@@ -28,8 +28,8 @@ type Stats struct {
 	Dead int
 
 	Unread
-	// Published counts the published files. Renamed counts those that got another name because of a
-	// conflict.
+	// Published counts the published files. Renamed counts the files that got another name because
+	// of a conflict.
 	Published int64
 	Renamed   int64
 	// Duplicates counts arrivals of items that had been published before.
@@ -72,8 +72,8 @@ func (in *Inbox) Stats() Stats {
 	return s
 }
 
-// updateDiskStatus checks whether the disk is full or not writable. Otherwise neither would be noticed
-// until a file arrives.
+// updateDiskStatus checks whether the disk is full or not writable. Otherwise neither would be
+// noticed until a file arrives.
 func (in *Inbox) updateDiskStatus() {
 	var l diskStatus
 	if sp, err := in.dirs.stage.Space(); err == nil {

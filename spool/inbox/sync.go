@@ -56,8 +56,8 @@ func (p *publisher) sync(group []*staging) {
 //
 // The kernel reports an error only once and does not identify the file. Therefore only one syncfs
 // runs at a time, and a failure rejects all files that share it. A failure may also affect any file
-// that was being written. p.syncfsFailures counts the failures, and a file that started at a different
-// count gets its own fsync.
+// that was being written. p.syncfsFailures counts the failures, and a file that started at a
+// different count gets its own fsync.
 func (p *publisher) syncTogether(group []*staging) bool {
 	before := p.syncfsCalls.Load()
 	p.syncfsMu.Lock()

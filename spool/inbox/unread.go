@@ -195,14 +195,14 @@ func (u *unread) report() Unread {
 	return out
 }
 
-// encodeTimes encodes the times for the ledger: last (8) | keptUp (8). They are stored so that a reader
-// that does not return after a restart is detected.
+// encodeTimes encodes the times for the ledger: last (8) | keptUp (8). They are stored so that a
+// reader that does not return after a restart is detected.
 func (u *unread) encodeTimes() []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(u.last.Load())), uint64(u.keptUp.Load()))
 }
 
-// loadTimes loads the times from the ledger unless they are already set. Ledgers of older versions have
-// none.
+// loadTimes loads the times from the ledger unless they are already set. Ledgers of older versions
+// have none.
 func (u *unread) loadTimes(l *ledger, now time.Time) error {
 	if u.last.Load() != 0 {
 		return nil

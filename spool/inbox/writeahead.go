@@ -45,8 +45,8 @@ func (in *Inbox) writeAhead(r row) error {
 	return in.dirs.stage.Overwrite(aheadName, encodeAhead(head, r))
 }
 
-// confirmLedger makes the ledger durable before files are removed based on its content. It commits the
-// write-ahead row if that is valid. It also commits if there is no such row: after a kill or a
+// confirmLedger makes the ledger durable before files are removed based on its content. It commits
+// the write-ahead row if that is valid. It also commits if there is no such row: after a kill or a
 // failed sync the last commit may exist only in memory, and repeating a failed sync does not help.
 // If there is no space for an empty commit, it falls back to a sync.
 func (in *Inbox) confirmLedger() error {
