@@ -244,7 +244,7 @@ func (x *index) recordPrepare(group []*staging) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, s := range group {
-		delete(x.parts, s.key)
+		delete(x.parts, s.row.key)
 	}
 }
 

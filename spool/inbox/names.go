@@ -180,7 +180,7 @@ func (in *Inbox) rename(names *namePicker, group []*staging, between func()) (do
 			if try+i > 0 {
 				between()
 			}
-			unpublished, err := in.renameOne(s.key.stageName(), s.row)
+			unpublished, err := in.renameOne(s.row.key.stageName(), s.row)
 			switch {
 			case err == nil:
 				done = append(done, s)

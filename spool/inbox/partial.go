@@ -19,7 +19,7 @@ const partAge = 7 * 24 * time.Hour
 // keep makes the received bytes and their directory entry durable for a resume. It drops them
 // instead if they are too few or unusable, or if the item is settled.
 func (s *staging) keep() error {
-	if s.err != nil || s.content != nil || s.key.kind == keyPlain || s.n < s.in.cfg.seams.resumeFrom {
+	if s.err != nil || s.content != nil || s.row.key.kind == keyPlain || s.n < s.in.cfg.seams.resumeFrom {
 		return s.drop()
 	}
 	if err := s.sync(); err != nil {
@@ -30,9 +30,9 @@ func (s *staging) keep() error {
 		return errors.Join(diskError(err), s.drop())
 	}
 	announced := s.arrival
-	s.in.index.addPart(s.key, part{size: s.n, announced: &announced})
+	s.in.index.addPart(s.row.key, part{size: s.n, announced: &announced})
 	disk.Crash(disk.PointPartialKept)
-	if s.in.index.isSettled(s.key) { // the watermark may arrive before the connection ends
+	if s.in.index.isSettled(s.row.key) { // the watermark may arrive before the connection ends
 		return s.drop()
 	}
 	return nil
@@ -41,7 +41,7 @@ func (s *staging) keep() error {
 // drop removes the received bytes.
 func (s *staging) drop() error {
 	s.close()
-	return s.in.removeStage(s.key)
+	return s.in.removeStage(s.row.key)
 }
 
 // removeStage removes the stage file of an item that the caller owns. The item must not have a
@@ -71,7 +71,7 @@ func (in *Inbox) stageResumed(k itemKey, a spool.Arrival, offset int64) (*stagin
 	if err := in.ensureSpace(a.Size - p.size); err != nil {
 		return nil, err
 	}
-	s := &staging{in: in, row: row{key: k}, arrival: a, hash: sha256.New(), n: p.size, resumed: true, checked: p.size, flushed: p.size,
+	s := &staging{in: in, row: row{key: k}, arrival: a, hash: sha256.New(), n: p.size, resumed: true, checked: p.size, flush: backgroundSync{size: p.size},
 		syncfsFailures: in.publisher.syncfsFailures.Load()}
 	if err := s.openKept(); err != nil {
 		return nil, err
@@ -97,7 +97,7 @@ func (p part) continues(a spool.Arrival) bool {
 // openKept opens the stage file for appending and hashes its content. It discards a file that is
 // too short, or that is complete and already has a read-only mode.
 func (s *staging) openKept() error {
-	f, err := s.in.dirs.stage.Append(s.key.stageName())
+	f, err := s.in.dirs.stage.Append(s.row.key.stageName())
 	if err == nil {
 		if err = readKept(f, s.n, s.hash); err == nil {
 			s.f = f
@@ -106,7 +106,7 @@ func (s *staging) openKept() error {
 		_ = f.Close()
 	}
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, fs.ErrPermission) {
-		return errors.Join(s.in.removeStage(s.key), &spool.OffsetError{Have: 0})
+		return errors.Join(s.in.removeStage(s.row.key), &spool.OffsetError{Have: 0})
 	}
 	return diskError(err)
 }

@@ -86,7 +86,7 @@ func (p *publisher) fillSpare(s *staging, content []byte) bool {
 	if p.spare.state != spareReady || p.spare.stale.Load() {
 		return false
 	}
-	if _, err := in.dirs.stage.Stat(s.key.stageName()); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := in.dirs.stage.Stat(s.row.key.stageName()); !errors.Is(err, fs.ErrNotExist) {
 		return false // a part exists, which the normal path replaces
 	}
 	r, names := s.rowOf(int64(len(content)), sha256.Sum256(content)), newNamePicker(in)

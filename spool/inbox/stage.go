@@ -46,27 +46,41 @@ const (
 type staging struct {
 	in      *Inbox
 	arrival spool.Arrival
-	row     // only the item key is set until the content is complete
+	row     row // only the item key is set until the content is complete
 
-	f              disk.File // nil after closing, and while the file may use or does use the spare
-	content        []byte    // content of a file in the spare, in case it needs a stage file later
-	hash           hash.Hash
-	n              int64 // bytes in the file
-	resumed        bool  // some bytes were kept from an earlier upload
-	durable        bool  // all n bytes are synced, and the file is closed
-	err            error // the first failure; nothing is written or synced after it
-	failure        error // what Publish returned
-	ended          bool
+	f       disk.File // nil after closing, and while the file may use or does use the spare
+	content []byte    // content of a file in the spare, in case it needs a stage file later
+	hash    hash.Hash
+	n       int64 // bytes in the file
+	resumed bool  // some bytes were kept from an earlier upload
+	direct  bool  // writes bypass the page cache
+	checked int64 // n at the last check of the free space, if the size is unknown
+
+	flush          backgroundSync
+	durable        bool   // all n bytes are synced, and the file is closed
+	nameDurable    bool   // the entry in stage/ is durable: S4 is done
 	syncfsFailures uint64 // number of failed syncfs calls before the first byte
 
-	direct      bool       // writes bypass the page cache
-	checked     int64      // n at the last check of the free space, if the size is unknown
-	flushed     int64      // n when the last background sync began
-	flush       chan error // capacity 1; result of the running background sync, or nil
-	nameDurable bool       // the entry in stage/ is durable: S4 is done
-
+	err       error             // the first failure; nothing is written or synced after it
 	rejection error             // why the item is definitely not published
 	result    chan spool.Result // capacity 1; read once
+	failure   error             // what Publish returned
+	ended     bool
+}
+
+// backgroundSync tracks the syncs that run while a large file is being written. At most one runs at
+// a time.
+type backgroundSync struct {
+	size int64      // the size of the file when the last sync began
+	done chan error // capacity 1; receives the result of that sync; nil once the result was read
+}
+
+// isDue reports whether a file that has grown to size bytes needs the next sync.
+func (b *backgroundSync) isDue(size int64, direct bool) bool {
+	if running := b.done != nil && len(b.done) == 0; running || direct {
+		return size-b.size >= maxFlushBytes
+	}
+	return size-b.size >= flushBytes
 }
 
 // stageNew starts a new upload of an item that the caller owns.
@@ -93,21 +107,21 @@ func (in *Inbox) stageNew(k itemKey, a spool.Arrival) (*staging, error) {
 func (s *staging) create() error {
 	in := s.in
 	create := func() (err error) {
-		s.f, err = in.dirs.stage.Create(s.key.stageName(), stageMode(in.cfg.FileMode))
+		s.f, err = in.dirs.stage.Create(s.row.key.stageName(), stageMode(in.cfg.FileMode))
 		return err
 	}
 	err := create()
 	if errors.Is(err, fs.ErrExist) {
 		// The file remains from an earlier attempt. It is safe to remove: the caller owns the item
 		// key and has checked that there is no row.
-		if err = in.removeStage(s.key); err == nil {
+		if err = in.removeStage(s.row.key); err == nil {
 			err = create()
 		}
 	}
 	if err != nil {
 		return diskError(err)
 	}
-	in.index.recordBegin(s.key)
+	in.index.recordBegin(s.row.key)
 	disk.Crash(disk.PointStageCreated)
 	return nil
 }
@@ -195,16 +209,13 @@ func (s *staging) store(p []byte) (int, error) {
 // syncInBackground starts background syncs of a large file. It blocks if the running sync falls too
 // far behind.
 func (s *staging) syncInBackground() error {
-	fresh := s.n - s.flushed
-	running := s.flush != nil && len(s.flush) == 0
-	if fresh < flushBytes || (running || s.direct) && fresh < maxFlushBytes {
+	if !s.flush.isDue(s.n, s.direct) {
 		return nil
 	}
 	if err := s.awaitFlush(); err != nil {
 		return err
 	}
-	s.flushed = s.n
-	s.flush = make(chan error, 1)
+	s.flush = backgroundSync{size: s.n, done: make(chan error, 1)}
 	s.in.index.enterGoroutine()
 	go func(f disk.File, named bool, done chan<- error) { // waited for by awaitFlush and by Close
 		defer s.in.index.leave()
@@ -216,18 +227,18 @@ func (s *staging) syncInBackground() error {
 			disk.Crash(disk.PointPartialKept)
 		}
 		done <- err
-	}(s.f, s.nameDurable, s.flush)
+	}(s.f, s.nameDurable, s.flush.done)
 	return nil
 }
 
 // awaitFlush waits for the background sync. If the sync failed, the data is lost. The file must not
 // be synced again, because a second sync would report success.
 func (s *staging) awaitFlush() error {
-	if s.flush == nil {
+	if s.flush.done == nil {
 		return s.err
 	}
-	err := <-s.flush
-	s.flush = nil
+	err := <-s.flush.done
+	s.flush.done = nil
 	s.nameDurable = s.nameDurable || err == nil
 	return s.recordSync(err)
 }
@@ -263,7 +274,7 @@ func (s *staging) finalize() error {
 		if s.resumed {
 			return &spool.OffsetError{Have: 0}
 		}
-		return fmt.Errorf("%w: got %s, expected %s", spool.ErrDigest, s.digest, s.arrival.Digest)
+		return fmt.Errorf("%w: got %s, expected %s", spool.ErrDigest, s.row.digest, s.arrival.Digest)
 	}
 	if err := s.setAttributes(s.f); err != nil {
 		return diskError(err)
@@ -273,18 +284,20 @@ func (s *staging) finalize() error {
 }
 
 func (s *staging) rowOf(size int64, digest spool.Digest) row {
-	r := row{key: s.key, name: s.arrival.Name, publishedAs: s.arrival.Name, size: size, digest: digest, idempotencyKey: s.arrival.Key}
-	if s.key.kind == keyForeign {
+	r := row{key: s.row.key, name: s.arrival.Name, publishedAs: s.arrival.Name, size: size, digest: digest, idempotencyKey: s.arrival.Key}
+	if s.row.key.kind == keyForeign {
 		r.expires = s.in.cfg.seams.now().Add(foreignKeyAge).UTC().Truncate(time.Second)
 	}
 	return r
 }
 
 // hasDigest reports whether the row has the digest that was announced, if one was.
-func (s *staging) hasDigest() bool { return s.arrival.Digest == nil || *s.arrival.Digest == s.digest }
+func (s *staging) hasDigest() bool {
+	return s.arrival.Digest == nil || *s.arrival.Digest == s.row.digest
+}
 
 func (s *staging) setAttributes(f disk.File) error {
-	if tag := s.in.tagOf(s.key, s.arrival); tag != "" {
+	if tag := s.in.tagOf(s.row.key, s.arrival); tag != "" {
 		if err := f.SetTag(tag); err != nil && disk.IsFull(err) {
 			return err // other errors only disable a later node's loop check, and targetIsNewer
 		}
@@ -373,8 +386,8 @@ func (s *staging) end() {
 		p.spare.holder.CompareAndSwap(s, nil)
 		p.signal()
 	}
-	s.in.recordUpload(s.key, cmp.Or(s.failure, s.err))
-	s.in.index.release(s.key)
+	s.in.recordUpload(s.row.key, cmp.Or(s.failure, s.err))
+	s.in.index.release(s.row.key)
 	s.in.index.leave()
 }
 

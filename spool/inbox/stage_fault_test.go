@@ -125,13 +125,13 @@ func TestWriterWaitsForASlowSync(t *testing.T) {
 		in := mustInbox(t, dir)
 		s := mustBegin(t, in, spool.Arrival{Key: testID(1), Name: "a", Size: 8 * maxFlushBytes}).(*staging)
 		running := make(chan error, 1)
-		s.flush = running // a sync that covers nothing yet
+		s.flush.done = running // a sync that covers nothing yet
 		for range 3 {
 			if _, err := s.Write(make([]byte, maxFlushBytes/4)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if s.flush != running {
+		if s.flush.done != running {
 			t.Fatal("a second sync began beside the first")
 		}
 		written := make(chan error, 1)
