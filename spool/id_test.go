@@ -24,7 +24,7 @@ func TestIDText(t *testing.T) {
 	}
 }
 
-func TestParseIDTakesOneSpellingOnly(t *testing.T) {
+func TestParseIDAcceptsOnlyTheCanonicalForm(t *testing.T) {
 	const uuid = "f81d4fae-7dec-41d0-8765-00a0c91e6bf6"
 	for _, s := range []string{
 		"", ".", "..", uuid, uuid + ".1.1", uuid + ".000000000000001f", uuid + ".000000000000001f.",
@@ -41,7 +41,7 @@ func TestParseIDTakesOneSpellingOnly(t *testing.T) {
 	}
 }
 
-func TestIDsReadBackAsTheyWereWritten(t *testing.T) {
+func TestIDRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		id := ID{Epoch: rapid.Uint64().Draw(t, "epoch"), Seq: rapid.Uint64Range(1, math.MaxUint64).Draw(t, "seq")}
 		copy(id.Spool[:], rapid.SliceOfN(rapid.Byte(), 16, 16).Draw(t, "spool"))
@@ -57,7 +57,7 @@ func TestIDsReadBackAsTheyWereWritten(t *testing.T) {
 }
 
 // A path is one name on disk, from which it comes back. All other names are as they were.
-func TestPathsAreOneNameOnDisk(t *testing.T) {
+func TestFileNameFlattensPaths(t *testing.T) {
 	id := ID{Epoch: 1, Seq: 2}
 	const head = "0000000000000001.2."
 	for path, want := range map[string]string{
@@ -115,7 +115,7 @@ func FuzzParseID(f *testing.F) {
 }
 
 // A log in JSON has to show an id as it stands everywhere else.
-func TestAnIDIsTextInALogOfJSON(t *testing.T) {
+func TestIDIsLoggedAsTextInJSON(t *testing.T) {
 	var out bytes.Buffer
 	id := ID{Spool: NewSpoolID(), Epoch: 1, Seq: 2}
 	slog.New(slog.NewJSONHandler(&out, nil)).Info("x", "item", id, "spool", id.Spool)

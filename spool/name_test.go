@@ -66,7 +66,7 @@ func TestCheckPath(t *testing.T) {
 	}
 }
 
-func TestReasonsOfBadNamesDoNotRepeatThem(t *testing.T) {
+func TestNameErrorOmitsTheName(t *testing.T) {
 	const hostile = "evil\nlog line"
 	if err := CheckName(hostile); err == nil || strings.Contains(err.Error(), "evil") {
 		t.Errorf("%v", err)
@@ -108,14 +108,14 @@ func FuzzCheckName(f *testing.F) {
 }
 
 // A directory may take nearly all of the room, and a name is never cut away.
-func TestSuffixedNameKeepsAName(t *testing.T) {
+func TestSuffixedNameNeverEmptiesTheStem(t *testing.T) {
 	dir := strings.Repeat("d", 195)
 	if got, want := SuffixedName(dir+"/ab", "123"), dir+"/a~123"; got != want {
 		t.Errorf("got %s", got)
 	}
 }
 
-func TestSuffixedNameStaysLegal(t *testing.T) {
+func TestSuffixedNameIsValid(t *testing.T) {
 	for _, c := range []struct{ name, want string }{
 		{"a.json", "a~5.json"},
 		{"a.tar.gz", "a~5.tar.gz"},

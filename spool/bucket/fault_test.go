@@ -31,18 +31,18 @@ func failKind(d *disktest.Disk, kind string) {
 
 // putSome puts six numbered entries over three slices, each again until it is
 // taken, three times at most, and returns those that were.
-func putSome(m *Maker, run int) (taken []string) {
+func putSome(m *Maker, run int) (accepted []string) {
 	for i := range 6 {
 		entry := fmt.Sprintf("%d.%d", run, i)
 		for range 3 {
 			if m.Put([]byte(entry)) == nil {
-				taken = append(taken, entry)
+				accepted = append(accepted, entry)
 				break
 			}
 		}
 		time.Sleep(400 * time.Millisecond)
 	}
-	return taken
+	return accepted
 }
 
 // everyChange runs a scenario with a fault at its first change, at its second,
@@ -74,18 +74,18 @@ func TestAnyChangeMayFail(t *testing.T) {
 					for err != nil { // each try is another change
 						m, err = Open(cfg)
 					}
-					taken := putSome(m, 0)
+					accepted := putSome(m, 0)
 					time.Sleep(time.Hour) // everything is tried again
 					mustClose(t, m)
-					if len(taken) != 6 {
-						t.Errorf("only %d entries were taken", len(taken))
+					if len(accepted) != 6 {
+						t.Errorf("only %d entries were taken", len(accepted))
 					}
 					changes := len(d.Ops())
 					// An empty journal that could neither be begun nor removed is
 					// swept up by the next start.
 					d.FailWhen(nil)
 					mustClose(t, mustOpen(t, cfg))
-					checkOnce(t, dir, taken)
+					checkOnce(t, dir, accepted)
 					checkStage(t, dir)
 					return changes
 				})
@@ -127,11 +127,11 @@ func TestKilledAtAnyChange(t *testing.T) {
 	everyChange(t, func(t *testing.T, d *disktest.Disk, n int) (changes int) {
 		dir := disktest.MemDir(t)
 		cfg := Config{Dir: dir, Unit: time.Second, Journal: true, open: d.Open}
-		var taken []string
+		var accepted []string
 		for run, kill := range []int{n, n%13 + 1, 10_000} { // in the recovery, too, a little later each time
 			d.FailAt(kill, disktest.ErrPowerCut)
 			if m, err := Open(cfg); err == nil {
-				taken = append(taken, putSome(m, run)...)
+				accepted = append(accepted, putSome(m, run)...)
 				time.Sleep(time.Minute)
 				_ = m.Close()
 			}
@@ -140,27 +140,27 @@ func TestKilledAtAnyChange(t *testing.T) {
 			}
 			d.Revive()
 		}
-		checkOnce(t, dir, taken)
+		checkOnce(t, dir, accepted)
 		checkStage(t, dir)
 		return changes
 	})
 }
 
 // What Close has written outlives a power cut.
-func TestClosedIsDurable(t *testing.T) {
+func TestFilesAreDurableAfterClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, d := disktest.MemDir(t), disktest.New(t)
 		m := mustOpen(t, Config{Dir: dir, Unit: time.Second, open: d.Open})
-		taken := putSome(m, 0)
+		accepted := putSome(m, 0)
 		mustClose(t, m)
 		d.CutPower()
 		d.Restore(nil, dir)
-		checkOnce(t, dir, taken)
+		checkOnce(t, dir, accepted)
 	})
 }
 
 // The order that everything rests on.
-func TestStepsOfASlice(t *testing.T) {
+func TestOrderOfDiskOperations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := disktest.New(t)
 		m := mustOpen(t, Config{Dir: disktest.MemDir(t), Journal: true, open: d.Open})
@@ -184,7 +184,7 @@ func TestStepsOfASlice(t *testing.T) {
 }
 
 // A record that was written in part ends its journal, so that the next can be read.
-func TestJournalThatCannotBeWrittenTakesNothing(t *testing.T) {
+func TestPutFailsWhenTheJournalCannotBeWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, d := disktest.MemDir(t), disktest.New(t)
 		cfg := Config{Dir: dir, Journal: true, open: d.Open}
@@ -212,11 +212,11 @@ func TestJournalThatCannotBeWrittenTakesNothing(t *testing.T) {
 	})
 }
 
-func TestFailedSyncOfTheDirectoryIsTold(t *testing.T) {
+func TestFailedDirectorySyncIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, d := disktest.MemDir(t), disktest.New(t)
-		var told []error
-		m := mustOpen(t, Config{Dir: dir, open: d.Open, OnError: func(err error) { told = append(told, err) }})
+		var reported []error
+		m := mustOpen(t, Config{Dir: dir, open: d.Open, OnError: func(err error) { reported = append(reported, err) }})
 		fail := func() {
 			d.FailWhen(func(op disktest.Op) error {
 				if op.Kind == "dirsync" && op.Dir == dir {
@@ -229,8 +229,8 @@ func TestFailedSyncOfTheDirectoryIsTold(t *testing.T) {
 		fail()
 		time.Sleep(time.Hour)
 		synctest.Wait()
-		if len(told) < 100 || !errors.Is(told[99], ErrUnsynced) {
-			t.Errorf("told %v", told)
+		if len(reported) < 100 || !errors.Is(reported[99], ErrUnsynced) {
+			t.Errorf("told %v", reported)
 		}
 		d.FailWhen(nil)
 		time.Sleep(time.Minute)
@@ -250,7 +250,7 @@ func TestFailedSyncOfTheDirectoryIsTold(t *testing.T) {
 
 // With Write and a journal a slice is handed over once, as long as nothing is
 // killed; what can't be removed afterwards is not a reason to do it again.
-func TestWriteIsNotCalledAgainForAJournalThatStays(t *testing.T) {
+func TestWriteIsNotRepeatedWhenTheJournalCannotBeRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, d := disktest.MemDir(t), disktest.New(t)
 		var got []string
@@ -276,11 +276,11 @@ func TestWriteIsNotCalledAgainForAJournalThatStays(t *testing.T) {
 	})
 }
 
-func TestDamagedJournalIsKeptAside(t *testing.T) {
+func TestDamagedJournalIsSetAside(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		var told []error
-		cfg := Config{Dir: dir, OnError: func(err error) { told = append(told, err) }}
+		var reported []error
+		cfg := Config{Dir: dir, OnError: func(err error) { reported = append(reported, err) }}
 		mustClose(t, mustOpen(t, cfg))
 		stage := filepath.Join(dir, stateDir, "=")
 		good := string(journalOf("good"))
@@ -308,8 +308,8 @@ func TestDamagedJournalIsKeptAside(t *testing.T) {
 		if want := "map[7.1.bucket:good 7.3.bucket:good 7.8.bucket:whole]"; fmt.Sprint(published(t, dir)) != want {
 			t.Errorf("published %q, want %s", published(t, dir), want)
 		}
-		if len(told) != 3 || !errors.Is(told[0], ErrJournal) {
-			t.Errorf("told %v", told)
+		if len(reported) != 3 || !errors.Is(reported[0], ErrJournal) {
+			t.Errorf("told %v", reported)
 		}
 	})
 }

@@ -16,7 +16,7 @@ func journalOf(entries ...string) []byte {
 
 // Wherever a kill cuts a journal, the whole records before are read, and the
 // rest is not called damage.
-func TestJournalIsReadUpToAnyCut(t *testing.T) {
+func TestTruncatedJournalYieldsItsCompleteRecords(t *testing.T) {
 	whole := journalOf("a", "", "bc", "def")
 	ends := []int{len(journalOf("a")), len(journalOf("a", "")), len(journalOf("a", "", "bc")), len(whole)}
 	for cut := range len(whole) + 1 {
@@ -31,7 +31,7 @@ func TestJournalIsReadUpToAnyCut(t *testing.T) {
 	}
 }
 
-func TestJournalKnowsDamage(t *testing.T) {
+func TestJournalDamageIsDetected(t *testing.T) {
 	whole := journalOf("abcdef", "ghijkl")
 	for at := range whole {
 		bad := slices.Clone(whole)
@@ -62,14 +62,14 @@ func FuzzJournal(f *testing.F) {
 	f.Add(append(journalOf("a"), 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		entries, _ := readJournal(data)
-		anew := []byte(journalMagic)
+		rewritten := []byte(journalMagic)
 		for _, e := range entries {
-			anew = append(anew, encodeRecord(e)...)
+			rewritten = append(rewritten, encodeRecord(e)...)
 		}
-		if len(entries) > 0 && !bytes.HasPrefix(data, anew) {
+		if len(entries) > 0 && !bytes.HasPrefix(data, rewritten) {
 			t.Errorf("%q gives %q", data, entries)
 		}
-		again, damaged := readJournal(anew)
+		again, damaged := readJournal(rewritten)
 		if len(again) != len(entries) || damaged {
 			t.Errorf("%d entries written anew are %d, damaged %t", len(entries), len(again), damaged)
 		}

@@ -44,7 +44,7 @@ func child(dir string) error {
 	}
 }
 
-func TestKilledForReal(t *testing.T) {
+func TestRepeatedSIGKILLLosesNothing(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))

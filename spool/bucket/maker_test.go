@@ -69,7 +69,7 @@ func TestClockSetBackBeginsAnotherSlice(t *testing.T) {
 	})
 }
 
-func TestPutTakesACopy(t *testing.T) {
+func TestPutCopiesTheEntry(t *testing.T) {
 	dir := t.TempDir()
 	m := mustOpen(t, Config{Dir: dir, Unit: 24 * time.Hour})
 	entry := []byte("mine")
@@ -85,7 +85,7 @@ func TestPutTakesACopy(t *testing.T) {
 	}
 }
 
-func TestEncodeAndWriteTakeTheirParts(t *testing.T) {
+func TestCustomEncodeAndWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var got []string
 		m := mustOpen(t, Config{
@@ -106,9 +106,9 @@ func TestEncodeAndWriteTakeTheirParts(t *testing.T) {
 	})
 }
 
-func TestFailedWriteIsTriedAgainAndHoldsUpNoOther(t *testing.T) {
+func TestFailedWriteIsRetriedWithoutBlockingOtherSlices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var got, told []string
+		var got, reported []string
 		var broken sync.Map // names that fail
 		broken.Store("10957.0.bucket", true)
 		m := mustOpen(t, Config{
@@ -119,7 +119,7 @@ func TestFailedWriteIsTriedAgainAndHoldsUpNoOther(t *testing.T) {
 				got = append(got, name+" "+string(content))
 				return nil
 			},
-			OnError: func(err error) { told = append(told, err.Error()) },
+			OnError: func(err error) { reported = append(reported, err.Error()) },
 		})
 		mustPut(t, m, "a")
 		time.Sleep(time.Second)
@@ -129,9 +129,9 @@ func TestFailedWriteIsTriedAgainAndHoldsUpNoOther(t *testing.T) {
 		if !slices.Equal(got, []string{"10957.1.bucket b"}) {
 			t.Errorf("while the first fails the second is %q", got)
 		}
-		if len(told) < 8 || len(told) > 12 || told[0] != "write 10957.0.bucket: disk fails; retrying in 100ms" ||
-			!strings.HasSuffix(told[9], "retrying in 30s") {
-			t.Errorf("told %q", told)
+		if len(reported) < 8 || len(reported) > 12 || reported[0] != "write 10957.0.bucket: disk fails; retrying in 100ms" ||
+			!strings.HasSuffix(reported[9], "retrying in 30s") {
+			t.Errorf("told %q", reported)
 		}
 		broken.Clear()
 		time.Sleep(time.Minute)
@@ -159,7 +159,7 @@ func TestEncodeThatFailsIsCalledAgain(t *testing.T) {
 	})
 }
 
-func TestFullMakerRefusesAndMakesRoom(t *testing.T) {
+func TestFullBufferRejectsEntriesAndEndsTheSlice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var broken atomic.Bool
 		var got []string
@@ -200,7 +200,7 @@ func TestFullMakerRefusesAndMakesRoom(t *testing.T) {
 	})
 }
 
-func TestCloseFreesThoseWhoWaitForRoom(t *testing.T) {
+func TestCloseUnblocksPutWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := mustOpen(t, Config{MaxPending: 100, Write: func(string, []byte) error { return errDisk }})
 		mustPut(t, m, strings.Repeat("x", 68))
@@ -231,7 +231,7 @@ func TestCloseIsFinal(t *testing.T) {
 	})
 }
 
-func TestOpenRefuses(t *testing.T) {
+func TestOpenErrors(t *testing.T) {
 	dir := t.TempDir()
 	mustOpen(t, Config{Dir: dir})
 	linked := t.TempDir()
@@ -257,7 +257,7 @@ func TestOpenRefuses(t *testing.T) {
 	mustOpen(t, Config{Dir: dir, Write: func(string, []byte) error { return nil }}) // needs no lock
 }
 
-func TestValidateTellsAllMistakes(t *testing.T) {
+func TestValidateReportsAllErrors(t *testing.T) {
 	err := Config{Unit: time.Microsecond, Prefix: ".a", Suffix: "/", MaxPending: -1}.Validate()
 	if err == nil || len(strings.Split(err.Error(), "\n")) != 5 {
 		t.Errorf("want five mistakes, got %v", err)

@@ -14,19 +14,19 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// world is a Maker with a journal, a disk that fails at times, and what was
+// model is a Maker with a journal, a disk that fails at times, and what was
 // acknowledged.
-type world struct {
-	t     *testing.T
-	rt    *rapid.T
-	cfg   Config
-	disk  *disktest.Disk
-	m     *Maker
-	n     int
-	taken []string
+type model struct {
+	t        *testing.T
+	rt       *rapid.T
+	cfg      Config
+	disk     *disktest.Disk
+	m        *Maker
+	n        int
+	accepted []string
 }
 
-func (w *world) open() {
+func (w *model) open() {
 	w.disk.Revive()
 	var err error
 	if w.m, err = Open(w.cfg); err != nil {
@@ -34,12 +34,12 @@ func (w *world) open() {
 	}
 }
 
-func (w *world) put(rt *rapid.T) {
+func (w *model) put(rt *rapid.T) {
 	w.n++
 	entry := fmt.Sprintf("entry %d", w.n)
 	err := w.m.Put([]byte(entry))
 	if err == nil {
-		w.taken = append(w.taken, entry)
+		w.accepted = append(w.accepted, entry)
 		return
 	}
 	if !errors.Is(err, ErrFull) && !errors.Is(err, errDisk) {
@@ -49,12 +49,12 @@ func (w *world) put(rt *rapid.T) {
 
 // Whatever fails, for however long, and whenever it is killed: every entry that
 // was acknowledged is in one file, once.
-func TestOnceInAnyStory(t *testing.T) {
+func TestEachEntryIsWrittenOnceUnderRandomFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		// rapid would ask a *testing.T for its deadline, and a bubble has none.
 		rapid.Check(struct{ testing.TB }{t}, func(rt *rapid.T) {
 			dir := disktest.MemDir(t)
-			w := &world{t: t, rt: rt, disk: disktest.New(t)}
+			w := &model{t: t, rt: rt, disk: disktest.New(t)}
 			w.cfg = Config{Dir: dir, Unit: time.Second, Journal: true, MaxPending: 1000, open: w.disk.Open}
 			w.open()
 			defer func() { _ = w.m.Close() }()
@@ -86,7 +86,7 @@ func TestOnceInAnyStory(t *testing.T) {
 			if err := w.m.Close(); err != nil {
 				rt.Fatal(err)
 			}
-			checkOnce(t, dir, w.taken)
+			checkOnce(t, dir, w.accepted)
 			checkStage(t, dir)
 			if t.Failed() {
 				rt.Fatal("see above")

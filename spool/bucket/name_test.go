@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestNameTellsDayAndSlot(t *testing.T) {
+func TestNameContainsDayAndSlot(t *testing.T) {
 	midnight := time.Date(2026, 11, 26, 0, 0, 0, 0, time.UTC) // day 20783
 	cases := []struct {
 		unit time.Duration
@@ -48,7 +48,7 @@ func TestSlotEndsWhereTheNextBegins(t *testing.T) {
 	}
 }
 
-func TestParseGivesBackWhatNameTold(t *testing.T) {
+func TestParseAcceptsOnlyGeneratedNames(t *testing.T) {
 	good := map[string]slot{
 		"a-20783.0.bucket":               {20783, 0},
 		"a-20783.86400000.bucket":        {20783, 86400000},

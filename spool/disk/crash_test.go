@@ -12,7 +12,7 @@ import (
 
 // A crash point that no code crosses, or code that crosses one that is not in
 // the table, would make the kill tests prove less than they say.
-func TestEveryCrashPointIsCrossed(t *testing.T) {
+func TestEveryCrashPointIsUsed(t *testing.T) {
 	fset := token.NewFileSet()
 	values := map[string]CrashPoint{} // by the constant's name
 	crossed := map[string][]string{}  // positions of the calls, by the constant's name

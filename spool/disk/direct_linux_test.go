@@ -10,7 +10,7 @@ import (
 
 // Whatever pieces a file comes in, and on whatever file system: what can't be written directly
 // takes the other way, and each byte has its place.
-func TestDirectWritesLeaveNoTrace(t *testing.T) {
+func TestDirectWritesPreserveContent(t *testing.T) {
 	t.Parallel()
 	content := make([]byte, 6<<20+17)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(content)

@@ -32,7 +32,7 @@ func mustOpenRead(t *testing.T, text string) (File, string) {
 	return f, path
 }
 
-func TestReadFileReads(t *testing.T) {
+func TestOpenedFileIsReadOnly(t *testing.T) {
 	t.Parallel()
 	f, _ := mustOpenRead(t, "some text")
 	if err := iotest.TestReader(io.NewSectionReader(f, 0, 9), []byte("some text")); err != nil {
@@ -50,7 +50,7 @@ func TestReadFileReads(t *testing.T) {
 }
 
 // A descriptor that is closed is nobody's: its number may be another file's.
-func TestReadFileIsClosedOnce(t *testing.T) {
+func TestClosedFileDoesNotUseItsDescriptor(t *testing.T) {
 	t.Parallel()
 	f, path := mustOpenRead(t, "text")
 	if err := f.Close(); err != nil {

@@ -13,7 +13,7 @@ import (
 
 // What Sync has made durable is at its place after a power cut, with the directories on the way, also when the process that
 // put it there was killed before.
-func TestAPathIsDurableAfterASync(t *testing.T) {
+func TestPathIsDurableAfterSync(t *testing.T) {
 	t.Parallel()
 	for _, killed := range []bool{false, true} {
 		fd := disktest.New(t)

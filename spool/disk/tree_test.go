@@ -79,7 +79,7 @@ func TestNoPathLeadsOutOfATree(t *testing.T) {
 }
 
 // Who may take files from the top may take them from a directory that was made.
-func TestNewDirectoriesAreLikeTheirs(t *testing.T) {
+func TestNewDirectoriesInheritModeAndGroup(t *testing.T) {
 	t.Parallel()
 	group := os.Getegid()
 	if os.Geteuid() == 0 { // who may give any
@@ -107,7 +107,7 @@ func TestNewDirectoriesAreLikeTheirs(t *testing.T) {
 }
 
 // RestrictSUIDSGID of our own service refuses the bit, and the rest of the mode counts all the same.
-func TestNewDirectoriesAreSharedWithoutSetgid(t *testing.T) {
+func TestNewDirectoriesInheritModeWhenSetgidIsForbidden(t *testing.T) {
 	t.Parallel()
 	_, beside, top := newTree(t)
 	if err := os.Chmod(top, fs.ModeSetgid|0o770); err != nil {
@@ -152,7 +152,7 @@ func (r restricted) SetOwner(mode fs.FileMode, gid int) error {
 }
 
 // A directory that others remove while it is empty is made again.
-func TestPutMakesDirectoriesAgain(t *testing.T) {
+func TestPutRecreatesRemovedDirectories(t *testing.T) {
 	t.Parallel()
 	tree, beside, top := newTree(t)
 	n := 0
@@ -172,7 +172,7 @@ func TestPutMakesDirectoriesAgain(t *testing.T) {
 }
 
 // A directory that others have taken for themselves holds up nothing.
-func TestSyncPassesOverDirectoriesOfOthers(t *testing.T) {
+func TestSyncSkipsInaccessibleDirectories(t *testing.T) {
 	t.Parallel()
 	_, beside, top := newTree(t)
 	in, err := disk.Open(top)
@@ -216,7 +216,7 @@ func (r *removing) RenameNew(name string, to disk.Dir, newName string) error {
 	return r.Dir.RenameNew(name, to, newName)
 }
 
-func TestWalkFindsFilesBelow(t *testing.T) {
+func TestWalkListsSubdirectories(t *testing.T) {
 	t.Parallel()
 	tree, _, top := newTree(t)
 	deepest := strings.Repeat("d/", spool.MaxDepth)

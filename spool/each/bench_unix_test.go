@@ -25,13 +25,13 @@ func BenchmarkFile(b *testing.B) {
 	} {
 		b.Run(c.name+"/each", func(b *testing.B) {
 			dir := benchFiles(b)
-			ctx, enough := context.WithCancel(b.Context())
+			ctx, cancel := context.WithCancel(b.Context())
 			left := b.N
 			cfg := Config{
 				Inbox: filepath.Join(dir, "in"), Command: []string{c.command}, Parallel: 1, Tries: 1, Grace: time.Minute,
 				Report: func(Result) {
 					if left--; left == 0 {
-						enough()
+						cancel()
 					}
 				},
 			}

@@ -15,7 +15,7 @@ import (
 func TestInputIsKeptUntilItsOutputIsWritten(t *testing.T) {
 	for _, failing := range []string{"write", "sync"} {
 		t.Run(failing, func(t *testing.T) {
-			w := newWorld(t, "cat; exit 0")
+			w := newFixture(t, "cat; exit 0")
 			var repaired atomic.Bool
 			fail := func(step string) error {
 				if step == failing && !repaired.Load() {
@@ -28,8 +28,8 @@ func TestInputIsKeptUntilItsOutputIsWritten(t *testing.T) {
 			w.put("a")
 			w.start()
 			disktest.WaitFor(t, "more failures than --tries", func() (any, bool) { all := w.outcomes(); return all, len(all) > w.cfg.Tries })
-			if all := strings.Join(w.outcomes(), ","); strings.Contains(all, "done") || !strings.Contains(w.complaints(), "no space") {
-				t.Errorf("outcomes %s, complaints %q", all, w.complaints())
+			if all := strings.Join(w.outcomes(), ","); strings.Contains(all, "done") || !strings.Contains(w.errorLog(), "no space") {
+				t.Errorf("outcomes %s, complaints %q", all, w.errorLog())
 			}
 			repaired.Store(true)
 			disktest.WaitFor(t, "success", func() (any, bool) { all := w.outcomes(); return all, all[len(all)-1] == "a done" })
@@ -37,8 +37,8 @@ func TestInputIsKeptUntilItsOutputIsWritten(t *testing.T) {
 	}
 }
 
-func TestUnwritableStderrIsNoFailure(t *testing.T) {
-	w := newWorld(t, "cat >&2")
+func TestUnwritableStderrIsIgnored(t *testing.T) {
+	w := newFixture(t, "cat >&2")
 	w.cfg.Stderr = writerFunc(func([]byte) (int, error) { return 0, syscall.ENOSPC })
 	w.put("a")
 	w.runUntil("a done")
@@ -47,7 +47,7 @@ func TestUnwritableStderrIsNoFailure(t *testing.T) {
 // The command exits while its output is still in the pipe and the reader is stalled.
 func TestSlowReaderGetsAllOutput(t *testing.T) {
 	const size = 40_000 // more than one read, and less than a pipe holds
-	w := newWorld(t, "head -c 40000 /dev/zero")
+	w := newFixture(t, "head -c 40000 /dev/zero")
 	var got bytes.Buffer
 	w.cfg.Stdout = writerFunc(func(p []byte) (int, error) {
 		if got.Len() == 0 {

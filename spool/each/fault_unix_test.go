@@ -29,11 +29,11 @@ func everyStep(t *testing.T, atLeast int, scenario func(t *testing.T, d *disktes
 	}
 }
 
-// crashed runs until the disk is gone, which Run complains of or fails with.
-func (w *world) crashed(outcomes int) {
+// runUntilCrash runs until the disk is gone, which Run complains of or fails with.
+func (w *fixture) runUntilCrash(outcomes int) {
 	ctx, end := context.WithCancel(w.t.Context())
 	defer end()
-	w.complain = end
+	w.onError = end
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -50,17 +50,17 @@ func (w *world) crashed(outcomes int) {
 	})
 	end()
 	<-ended
-	w.complain = nil
+	w.onError = nil
 }
 
-// finish runs until no file is left. One that is moved may be overlooked, so the last look is
+// runUntilEmpty runs until no file is left. One that is moved may be overlooked, so the last look is
 // after the end.
-func (w *world) finish() {
+func (w *fixture) runUntilEmpty() {
 	for done := false; !done; {
-		stop, left := w.start(), func() []string { return append(files(w.t, w.in), w.left()...) }
+		stop, left := w.start(), func() []string { return append(files(w.t, w.in), w.journalFiles()...) }
 		disktest.WaitFor(w.t, "the last file", func() (any, bool) {
 			files := left()
-			return []any{files, w.complaints()}, len(files) == 0
+			return []any{files, w.errorLog()}, len(files) == 0
 		})
 		if err := stop(); err != nil {
 			w.t.Error(err)
@@ -76,14 +76,14 @@ func TestCrashAtEveryStep(t *testing.T) {
 			t.Run(fmt.Sprintf("%s, outbox %t", how, out), func(t *testing.T) {
 				t.Parallel()
 				everyStep(t, 10, func(t *testing.T, d *disktest.Disk, n int) int {
-					w := newWorld(t, "")
+					w := newFixture(t, "")
 					w.cfg.Command, w.cfg.Tries, w.cfg.seams.open = []string{"tee", "-a", filepath.Join(filepath.Dir(w.in), "log")}, 10, d.Open
 					if out {
 						w.cfg.Out = w.out
 					}
 					w.put("a")
 					d.FailAt(n, disktest.ErrPowerCut)
-					w.crashed(1)
+					w.runUntilCrash(1)
 					changes := len(d.Ops())
 					d.FailWhen(nil)
 					if how == "killed" {
@@ -92,7 +92,7 @@ func TestCrashAtEveryStep(t *testing.T) {
 						d.CutPower()
 						d.Restore(nil, w.in, w.out)
 					}
-					w.finish()
+					w.runUntilEmpty()
 					if log, err := os.ReadFile(filepath.Join(filepath.Dir(w.in), "log")); strings.Trim(string(log), "a") != "" || len(log) == 0 {
 						t.Errorf("the command saw %q, %v", log, err)
 					}
@@ -119,14 +119,14 @@ func TestAnyStepMayFail(t *testing.T) {
 		t.Run(c.script, func(t *testing.T) {
 			t.Parallel()
 			everyStep(t, 10, func(t *testing.T, d *disktest.Disk, n int) int {
-				w := newWorld(t, c.script)
+				w := newFixture(t, c.script)
 				w.cfg.Out, w.cfg.Tries, w.cfg.seams.open = w.out, 2, d.Open
 				w.put("a")
 				d.FailAt(n, syscall.ENOSPC)
 				stop := w.start()
 				disktest.WaitFor(t, "the file", func() (any, bool) {
 					all := w.outcomes()
-					return []any{all, w.complaints()}, len(all) > 0 && !strings.HasSuffix(all[len(all)-1], "again")
+					return []any{all, w.errorLog()}, len(all) > 0 && !strings.HasSuffix(all[len(all)-1], "again")
 				})
 				if err := stop(); err != nil {
 					t.Error(err)
@@ -143,8 +143,8 @@ func TestAnyStepMayFail(t *testing.T) {
 }
 
 // A command that takes the machine down with it does not do so for ever.
-func TestTryIsOnTheDiskBeforeItStarts(t *testing.T) {
-	w, d := newWorld(t, "echo begun >&2; exec sleep 100"), disktest.New(t)
+func TestAttemptIsDurableBeforeItStarts(t *testing.T) {
+	w, d := newFixture(t, "echo begun >&2; exec sleep 100"), disktest.New(t)
 	w.cfg.Tries, w.cfg.seams.open = 1, d.Open
 	ctx, end := context.WithCancel(t.Context())
 	w.cfg.Stderr = writerFunc(func(p []byte) (int, error) { d.CutPower(); end(); return len(p), nil })
@@ -153,7 +153,7 @@ func TestTryIsOnTheDiskBeforeItStarts(t *testing.T) {
 	d.Restore(nil, w.in)
 	w.cfg.Stderr = nil
 	stop := w.start()
-	disktest.WaitFor(t, "file set aside", func() (any, bool) { return w.left(), len(w.dead()) == 1 })
+	disktest.WaitFor(t, "file set aside", func() (any, bool) { return w.journalFiles(), len(w.dead()) == 1 })
 	if err := stop(); err != nil || w.dead()[0].Code != "crash" {
 		t.Errorf("%v, %+v", err, w.dead())
 	}
@@ -161,7 +161,7 @@ func TestTryIsOnTheDiskBeforeItStarts(t *testing.T) {
 
 // While an output can't be published, another file of its name waits: it would take its place.
 func TestOutputOfTheSameNameWaits(t *testing.T) {
-	w, d := newWorld(t, "cat"), disktest.New(t)
+	w, d := newFixture(t, "cat"), disktest.New(t)
 	w.cfg.Out, w.cfg.Parallel, w.cfg.seams.open = w.out, 2, d.Open
 	failed := make(chan struct{}, 1000)
 	d.FailWhen(func(op disktest.Op) error {

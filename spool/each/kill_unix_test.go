@@ -44,7 +44,7 @@ func childConfig(dir string) Config {
 	return c
 }
 
-func startChild(t *testing.T, w *world, script string) (child *exec.Cmd, stdout io.Reader) {
+func startChild(t *testing.T, w *fixture, script string) (child *exec.Cmd, stdout io.Reader) {
 	t.Helper()
 	child = exec.CommandContext(t.Context(), os.Args[0])
 	child.Env = append(os.Environ(), childDir+"="+filepath.Dir(w.in), childScript+"="+script)
@@ -60,13 +60,13 @@ func startChild(t *testing.T, w *world, script string) (child *exec.Cmd, stdout 
 }
 
 // Whenever it is killed, each output is there in the end, and once.
-func TestKilledForReal(t *testing.T) {
+func TestRepeatedSIGKILLLosesNothing(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	w := newWorld(t, "")
+	w := newFixture(t, "")
 	w.cfg = childConfig(filepath.Dir(w.in))
-	w.cfg.Report, w.cfg.Complain = w.report, w.hear
+	w.cfg.Report, w.cfg.Complain = w.report, w.recordError
 	made := 0
 	for range 6 {
 		for range 20 {
@@ -85,7 +85,7 @@ func TestKilledForReal(t *testing.T) {
 			t.Fatalf("the child: %v", err)
 		}
 	}
-	w.finish()
+	w.runUntilEmpty()
 	got := files(t, w.out)
 	for _, f := range got {
 		if name, content, _ := strings.Cut(f, "="); name != content {
@@ -102,7 +102,7 @@ func TestCommandEndsWithItsRunner(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("elsewhere it goes on")
 	}
-	w := newWorld(t, "")
+	w := newFixture(t, "")
 	w.put("a")
 	child, out := startChild(t, w, "echo $$ >&2; exec sleep 100")
 	var pid int

@@ -17,52 +17,52 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// world is an inbox, an outbox and what Run says.
-type world struct {
+// fixture is an inbox, an outbox and what Run says.
+type fixture struct {
 	t       *testing.T
 	in, out string
 	cfg     Config
 
-	mu       sync.Mutex
-	results  []Result
-	said     []string
-	complain func()
+	mu      sync.Mutex
+	results []Result
+	errors  []string
+	onError func()
 }
 
-// newWorld returns one whose command is a script of sh, with the file as its input.
-func newWorld(t *testing.T, script string) *world {
+// newFixture returns one whose command is a script of sh, with the file as its input.
+func newFixture(t *testing.T, script string) *fixture {
 	t.Helper()
 	dir := disktest.MemDir(t)
-	w := &world{t: t, in: filepath.Join(dir, "in"), out: filepath.Join(dir, "out")}
+	w := &fixture{t: t, in: filepath.Join(dir, "in"), out: filepath.Join(dir, "out")}
 	for _, d := range []string{w.in, w.out} {
 		if err := os.Mkdir(d, 0o755); err != nil {
 			t.Fatal(err)
 		}
 	}
-	w.cfg = Config{Inbox: w.in, Command: []string{"sh", "-c", script}, Parallel: 1, Tries: 3, Grace: time.Minute, Report: w.report, Complain: w.hear}
+	w.cfg = Config{Inbox: w.in, Command: []string{"sh", "-c", script}, Parallel: 1, Tries: 3, Grace: time.Minute, Report: w.report, Complain: w.recordError}
 	w.cfg.seams.backoff = func(int) time.Duration { return 0 }
 	w.cfg.seams.firstPause = time.Millisecond
 	w.cfg.seams.exitTimeout = 50 * time.Millisecond
 	return w
 }
 
-func (w *world) report(r Result) {
+func (w *fixture) report(r Result) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.results = append(w.results, r)
 }
 
-func (w *world) hear(err error) {
+func (w *fixture) recordError(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.said = append(w.said, err.Error())
-	if w.complain != nil {
-		w.complain()
+	w.errors = append(w.errors, err.Error())
+	if w.onError != nil {
+		w.onError()
 	}
 }
 
 // outcomes are the results so far, as "a done" or "a again 2" with the number of the try.
-func (w *world) outcomes() []string {
+func (w *fixture) outcomes() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var all []string
@@ -72,14 +72,14 @@ func (w *world) outcomes() []string {
 	return all
 }
 
-func (w *world) complaints() string {
+func (w *fixture) errorLog() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return strings.Join(w.said, "\n")
+	return strings.Join(w.errors, "\n")
 }
 
 // put publishes files in the inbox, each with its name as content.
-func (w *world) put(names ...string) {
+func (w *fixture) put(names ...string) {
 	w.t.Helper()
 	for _, name := range names {
 		staged := filepath.Join(filepath.Dir(w.in), "staged")
@@ -93,7 +93,7 @@ func (w *world) put(names ...string) {
 }
 
 // start runs, again after an error, until stop is called, which returns what Run did last.
-func (w *world) start() (stop func() error) {
+func (w *fixture) start() (stop func() error) {
 	ctx, cancel := context.WithCancel(w.t.Context())
 	ended := make(chan error, 1)
 	go func() {
@@ -113,7 +113,7 @@ func (w *world) start() (stop func() error) {
 }
 
 // runUntil runs until the outcomes are these, in any order.
-func (w *world) runUntil(want ...string) {
+func (w *fixture) runUntil(want ...string) {
 	w.t.Helper()
 	stop := w.start()
 	w.await(want...)
@@ -122,13 +122,13 @@ func (w *world) runUntil(want ...string) {
 	}
 }
 
-func (w *world) await(want ...string) {
+func (w *fixture) await(want ...string) {
 	w.t.Helper()
 	slices.Sort(want)
 	disktest.WaitFor(w.t, "outcomes", func() (any, bool) {
 		got := w.outcomes()
 		slices.Sort(got)
-		return []any{got, w.complaints()}, slices.Equal(got, want)
+		return []any{got, w.errorLog()}, slices.Equal(got, want)
 	})
 }
 
@@ -155,8 +155,8 @@ func files(t *testing.T, dir string) (all []string) {
 	return all
 }
 
-// left returns the files below .relay/each that a try has to do with.
-func (w *world) left() (all []string) {
+// journalFiles returns the files below .relay/each that a try has to do with.
+func (w *fixture) journalFiles() (all []string) {
 	w.t.Helper()
 	base := filepath.Join(w.in, ".relay", "each")
 	for _, dir := range []string{"try/*/*", "later/*/*", "dead/*"} {
@@ -181,7 +181,7 @@ func wantFiles(t *testing.T, what string, got []string, want ...string) {
 }
 
 // dead returns what was set aside.
-func (w *world) dead() (all []Dead) {
+func (w *fixture) dead() (all []Dead) {
 	w.t.Helper()
 	if err := (Aside{w.in}).Each(w.t.Context(), func(d Dead) error { all = append(all, d); return nil }); err != nil {
 		w.t.Fatal(err)

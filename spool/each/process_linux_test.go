@@ -18,7 +18,7 @@ import (
 
 // survivor returns a script whose first attempt starts a background process and then runs rest. Later
 // attempts exit with 65 if that process is still running. The process writes its ID to the file pid.
-func survivor(w *world, launcher, rest string) string {
+func survivor(w *fixture, launcher, rest string) string {
 	return fmt.Sprintf(`cd %q
 if [ $RELAY_ATTEMPT != 1 ]; then grep -q . /proc/$(cat pid)/cmdline 2>/dev/null && exit 65; exit 0; fi
 %s sh -c 'echo $$ > pid; exec sleep 30' >/dev/null 2>&1 &
@@ -29,7 +29,7 @@ until [ -s pid ]; do sleep 0.01; done
 func TestFailedAttemptLeavesNoProcess(t *testing.T) {
 	for _, launcher := range []string{"", "env -i", "3<&- setsid"} {
 		t.Run(launcher, func(t *testing.T) {
-			w := newWorld(t, "")
+			w := newFixture(t, "")
 			w.cfg.Command[2] = survivor(w, launcher, "exit 1")
 			w.put("a")
 			w.runUntil("a again", "a done")
@@ -38,9 +38,9 @@ func TestFailedAttemptLeavesNoProcess(t *testing.T) {
 }
 
 // killDuringAttempt kills a runner with SIGKILL while a background process of its command is running.
-func killDuringAttempt(t *testing.T, launcher string) *world {
+func killDuringAttempt(t *testing.T, launcher string) *fixture {
 	t.Helper()
-	w := newWorld(t, "")
+	w := newFixture(t, "")
 	w.cfg.Command[2] = survivor(w, launcher, "echo started >&2; wait")
 	w.put("a")
 	child, out := startChild(t, w, w.cfg.Command[2])
@@ -61,7 +61,7 @@ func TestRestartKillsSurvivors(t *testing.T) {
 func TestRestartWaitsForASurvivorThatItCannotFind(t *testing.T) {
 	w := killDuringAttempt(t, "env -i")
 	w.start()
-	disktest.WaitFor(t, "a complaint", func() (any, bool) { return w.outcomes(), strings.Contains(w.complaints(), "still running") })
+	disktest.WaitFor(t, "a complaint", func() (any, bool) { return w.outcomes(), strings.Contains(w.errorLog(), "still running") })
 	w.awaitBlocker("could not be killed")
 	var pid int
 	text, err := os.ReadFile(filepath.Join(filepath.Dir(w.in), "pid"))
@@ -79,7 +79,7 @@ func TestRestartWaitsForASurvivorThatItCannotFind(t *testing.T) {
 // Each command orphans a process and waits until it is reaped: kill -0 succeeds for a zombie.
 // The reaper must leave the commands' own exit codes to the runner.
 func TestProcess1ReapsOrphans(t *testing.T) {
-	w := newWorld(t, "")
+	w := newFixture(t, "")
 	const files = 20
 	for i := range files {
 		w.put(fmt.Sprint(i))
@@ -113,7 +113,7 @@ for i in $(seq 500); do kill -0 $pid 2>/dev/null || exec cat; sleep 0.01; done; 
 
 func TestPossibleDuplicateIsPassedToTheCommand(t *testing.T) {
 	t.Setenv("RELAY_POSSIBLE_DUPLICATE", "inherited")
-	w := newWorld(t, `test $RELAY_ATTEMPT = 2 && echo "[$RELAY_POSSIBLE_DUPLICATE]"`)
+	w := newFixture(t, `test $RELAY_ATTEMPT = 2 && echo "[$RELAY_POSSIBLE_DUPLICATE]"`)
 	w.cfg.Out = w.out
 	w.put("plain", "tagged")
 	in, err := disk.Open(w.in)

@@ -17,7 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-func TestExitCodeDecides(t *testing.T) {
+func TestExitCodeDeterminesTheOutcome(t *testing.T) {
 	cases := map[string]struct {
 		script string
 		want   []string
@@ -29,23 +29,23 @@ func TestExitCodeDecides(t *testing.T) {
 		"1":              {"exit 1", []string{"a again", "a again", "a set-aside"}, "exit-1", 2},
 		"a signal":       {"kill -9 $$", []string{"a again", "a again", "a set-aside"}, "signal", 2},
 		"1, then 0":      {`test "$RELAY_ATTEMPT" = 2`, []string{"a again", "a done"}, "", 0},
-		"75 for long":    {counting(`test $n = 9 || exit 75`), append(many("a again", 8), "a done"), "", 0},
-		"126 for long":   {counting(`test $n = 9 || exit 126`), append(many("a again", 8), "a done"), "", 0},
-		"127 for long":   {counting(`test $n = 9 || exit 127`), append(many("a again", 8), "a done"), "", 0},
+		"75 for long":    {withRunCount(`test $n = 9 || exit 75`), append(repeated("a again", 8), "a done"), "", 0},
+		"126 for long":   {withRunCount(`test $n = 9 || exit 126`), append(repeated("a again", 8), "a done"), "", 0},
+		"127 for long":   {withRunCount(`test $n = 9 || exit 127`), append(repeated("a again", 8), "a done"), "", 0},
 		"takes its file": {`rm "$FILE"`, []string{"a done"}, "", 0},
 		"and fails then": {`rm "$FILE"; exit 1`, []string{"a gone"}, "", 0},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := newWorld(t, strings.ReplaceAll(c.script, "$FILE", "$1"))
+			w := newFixture(t, strings.ReplaceAll(c.script, "$FILE", "$1"))
 			if strings.Contains(c.script, "$FILE") {
 				w.cfg.Command = append(w.cfg.Command, "sh", "{}")
 			}
 			w.put("a")
 			w.runUntil(c.want...)
 			wantFiles(t, "inbox", files(t, w.in))
-			if left := w.left(); len(left) != c.left {
+			if left := w.journalFiles(); len(left) != c.left {
 				t.Errorf("left: %q", left)
 			}
 			dead := w.dead()
@@ -59,20 +59,20 @@ func TestExitCodeDecides(t *testing.T) {
 	}
 }
 
-// counting puts the number of times that a script runs into $n.
-func counting(script string) string {
+// withRunCount puts the number of times that a script runs into $n.
+func withRunCount(script string) string {
 	return `cd "$(dirname "$(readlink /proc/self/fd/0)")/../../../../../.."; echo >> runs; n=$(wc -l < runs); ` + script
 }
 
-func many(text string, n int) (all []string) {
+func repeated(text string, n int) (all []string) {
 	for range n {
 		all = append(all, text)
 	}
 	return all
 }
 
-func TestOutputIsAFileOfThatName(t *testing.T) {
-	w := newWorld(t, `tr a-z A-Z; echo not this >&2`)
+func TestOutputIsPublishedUnderTheInputName(t *testing.T) {
+	w := newFixture(t, `tr a-z A-Z; echo not this >&2`)
 	w.cfg.Out = w.out
 	w.put("a.json", "b.json")
 	if err := os.WriteFile(filepath.Join(w.out, "b.json"), []byte("old"), 0o644); err != nil {
@@ -80,29 +80,29 @@ func TestOutputIsAFileOfThatName(t *testing.T) {
 	}
 	w.runUntil("a.json done", "b.json done")
 	wantFiles(t, "outbox", files(t, w.out), "a.json=A.JSON", "b.json=old", "b~2.json=B.JSON")
-	wantFiles(t, "left", w.left())
+	wantFiles(t, "left", w.journalFiles())
 }
 
-func TestNoOutputIsNoFile(t *testing.T) {
-	w := newWorld(t, `true`)
+func TestEmptyOutputIsNotPublished(t *testing.T) {
+	w := newFixture(t, `true`)
 	w.cfg.Out = w.out
 	w.put("a")
 	w.runUntil("a done")
 	wantFiles(t, "outbox", files(t, w.out))
-	wantFiles(t, "left", w.left())
+	wantFiles(t, "left", w.journalFiles())
 }
 
-func TestOutputOfACommandThatFailsIsNoFile(t *testing.T) {
-	w := newWorld(t, `cat; test $RELAY_ATTEMPT = 2`)
+func TestOutputOfAFailedCommandIsNotPublished(t *testing.T) {
+	w := newFixture(t, `cat; test $RELAY_ATTEMPT = 2`)
 	w.cfg.Out = w.out
 	w.put("a")
 	w.runUntil("a again", "a done")
 	wantFiles(t, "outbox", files(t, w.out), "a=a")
 }
 
-func TestNamesStayNames(t *testing.T) {
+func TestShellCharactersInNamesAreNotInterpreted(t *testing.T) {
 	names := []string{"two words", "-rf", `"quoted' $(touch x) ;`, "ä~2.part", "{}", "*"}
-	w := newWorld(t, `test "$RELAY_NAME" = "$(basename -- "$1")" && cat -- "$1"`)
+	w := newFixture(t, `test "$RELAY_NAME" = "$(basename -- "$1")" && cat -- "$1"`)
 	w.cfg.Command = append(w.cfg.Command, "sh", "{}")
 	w.cfg.Out = w.out
 	w.put(names...)
@@ -122,8 +122,8 @@ func TestNamesStayNames(t *testing.T) {
 	}
 }
 
-func TestNamesThatNoRelayTakesStayAndAreTold(t *testing.T) {
-	w := newWorld(t, `true`)
+func TestInvalidNamesAreSkippedAndReported(t *testing.T) {
+	w := newFixture(t, `true`)
 	w.put("a\nb", "\xff", "good")
 	if err := os.Mkdir(filepath.Join(w.in, "dir"), 0o755); err != nil {
 		t.Fatal(err)
@@ -131,8 +131,8 @@ func TestNamesThatNoRelayTakesStayAndAreTold(t *testing.T) {
 	w.cfg.seams.checkInterval = time.Millisecond
 	stop := w.start()
 	disktest.WaitFor(t, "complaints", func() (any, bool) {
-		said := w.complaints()
-		return said, strings.Contains(said, `"a\nb"`) && strings.Contains(said, `"\xff"`) && strings.Contains(said, `"dir"`)
+		logged := w.errorLog()
+		return logged, strings.Contains(logged, `"a\nb"`) && strings.Contains(logged, `"\xff"`) && strings.Contains(logged, `"dir"`)
 	})
 	w.await("good done")
 	if err := stop(); err != nil || len(files(t, w.in)) != 2 {
@@ -140,7 +140,7 @@ func TestNamesThatNoRelayTakesStayAndAreTold(t *testing.T) {
 	}
 }
 
-func TestCodeIsNotMadeOfNames(t *testing.T) {
+func TestPlaceholderInsideCodeIsRejected(t *testing.T) {
 	for arg, ok := range map[string]bool{
 		"{}": true, "--in={}": true, "/tmp/{}.gz": true, "s3://b/{}": true,
 		"cat {}": false, "'{}'": false, "$({})": false, "{};": false, "open({})": false, "{}\n": false,
@@ -152,8 +152,8 @@ func TestCodeIsNotMadeOfNames(t *testing.T) {
 	}
 }
 
-func TestCommandThatCannotStartUsesUpNoTry(t *testing.T) {
-	w := newWorld(t, "")
+func TestCommandThatCannotStartUsesNoAttempt(t *testing.T) {
+	w := newFixture(t, "")
 	program := filepath.Join(filepath.Dir(w.in), "program")
 	if err := os.WriteFile(program, []byte("#!/bin/sh\n"), 0o755); err != nil {
 		t.Fatal(err)
@@ -171,13 +171,13 @@ func TestCommandThatCannotStartUsesUpNoTry(t *testing.T) {
 		t.Fatal(err)
 	}
 	disktest.WaitFor(t, "b", func() (any, bool) { all := w.outcomes(); return all, all[len(all)-1] == "b done" })
-	if err := stop(); err != nil || !strings.Contains(w.complaints(), "no such file") {
-		t.Errorf("%v; said %q", err, w.complaints())
+	if err := stop(); err != nil || !strings.Contains(w.errorLog(), "no such file") {
+		t.Errorf("%v; said %q", err, w.errorLog())
 	}
 }
 
-func TestStopGivesTimeAndUsesUpNoTry(t *testing.T) {
-	w := newWorld(t, `echo begun >&2; read line; sleep 100`)
+func TestShutdownWaitsForTheCommandAndUsesNoAttempt(t *testing.T) {
+	w := newFixture(t, `echo begun >&2; read line; sleep 100`)
 	began := make(chan struct{}, 10)
 	w.cfg.Stderr = writerFunc(func(p []byte) (int, error) { began <- struct{}{}; return len(p), nil })
 	w.put("a")
@@ -198,13 +198,13 @@ func TestStopGivesTimeAndUsesUpNoTry(t *testing.T) {
 	}
 	w.await("a put-back")
 	wantFiles(t, "inbox", files(t, w.in), "a=a")
-	wantFiles(t, "left", w.left())
+	wantFiles(t, "left", w.journalFiles())
 }
 
 // systemd sends SIGTERM to a whole service, so a command may die before we know that we are to stop.
-func TestCommandThatIsStoppedWithUsLosesNoTry(t *testing.T) {
+func TestCommandSignaledDuringShutdownUsesNoAttempt(t *testing.T) {
 	for _, script := range []string{"kill -TERM $$", "exit 143"} {
-		w := newWorld(t, "echo begun >&2; "+script)
+		w := newFixture(t, "echo begun >&2; "+script)
 		ctx, stop := context.WithCancel(t.Context())
 		w.cfg.Stderr = writerFunc(func(p []byte) (int, error) { stop(); return len(p), nil })
 		w.cfg.seams.exitTimeout = time.Hour
@@ -221,7 +221,7 @@ type writerFunc func([]byte) (int, error)
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
 func TestTimeoutEndsTheWholeGroup(t *testing.T) {
-	w := newWorld(t, `sleep 100 & echo $! >&2; trap '' TERM; wait; wait`)
+	w := newFixture(t, `sleep 100 & echo $! >&2; trap '' TERM; wait; wait`)
 	var pid bytes.Buffer
 	w.cfg.Stderr, w.cfg.Timeout, w.cfg.Tries = &pid, 100*time.Millisecond, 1
 	w.put("a")
@@ -236,19 +236,19 @@ func TestTimeoutEndsTheWholeGroup(t *testing.T) {
 }
 
 // What a command leaves behind may keep its output open for ever.
-func TestGrandchildHoldsUpNobody(t *testing.T) {
-	w := newWorld(t, `sleep 100 & echo $RELAY_NAME`)
+func TestBackgroundProcessDoesNotBlockTheRunner(t *testing.T) {
+	w := newFixture(t, `sleep 100 & echo $RELAY_NAME`)
 	w.put("a")
 	w.runUntil("a done")
-	w = newWorld(t, `sleep 100 & echo $RELAY_NAME`)
+	w = newFixture(t, `sleep 100 & echo $RELAY_NAME`)
 	w.cfg.Out, w.cfg.Tries = w.out, 1
 	w.put("a") // of its output more may have followed
 	w.runUntil("a set-aside")
 	wantFiles(t, "outbox", files(t, w.out))
 }
 
-func TestSecondRunnerIsRefused(t *testing.T) {
-	w := newWorld(t, `true`)
+func TestSecondRunnerIsRejected(t *testing.T) {
+	w := newFixture(t, `true`)
 	stop := w.start()
 	w.put("a")
 	w.await("a done")
@@ -260,8 +260,8 @@ func TestSecondRunnerIsRefused(t *testing.T) {
 	}
 }
 
-func TestInboxMadeAnewIsFollowed(t *testing.T) {
-	w := newWorld(t, `true`)
+func TestRecreatedInboxIsFollowed(t *testing.T) {
+	w := newFixture(t, `true`)
 	w.cfg.seams.checkInterval = time.Millisecond
 	stop := w.start()
 	w.put("a")
@@ -276,7 +276,7 @@ func TestInboxMadeAnewIsFollowed(t *testing.T) {
 	if err := os.Rename(w.in, w.in+".old"); err != nil {
 		t.Fatal(err)
 	}
-	disktest.WaitFor(t, "complaint", func() (any, bool) { return w.complaints(), strings.Contains(w.complaints(), "no such file") })
+	disktest.WaitFor(t, "complaint", func() (any, bool) { return w.errorLog(), strings.Contains(w.errorLog(), "no such file") })
 	if err := os.Mkdir(w.in, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -287,8 +287,8 @@ func TestInboxMadeAnewIsFollowed(t *testing.T) {
 	}
 }
 
-func TestOutputOfTheCommandIsKeptInPart(t *testing.T) {
-	w := newWorld(t, `echo first; yes | head -c 300000; echo last words; exit 65`)
+func TestDeadLetterKeepsTruncatedOutput(t *testing.T) {
+	w := newFixture(t, `echo first; yes | head -c 300000; echo last words; exit 65`)
 	w.put("a")
 	w.runUntil("a set-aside")
 	d := w.dead()[0]
@@ -300,14 +300,14 @@ func TestOutputOfTheCommandIsKeptInPart(t *testing.T) {
 		len(text) > 2*keptBytes+100 || !strings.Contains(text, "bytes are left out") {
 		t.Errorf("kept %d bytes, %v", len(text), err)
 	}
-	if err := (Aside{w.in}).Remove(t.Context(), func(Dead) bool { return true }); err != nil || len(w.left()) != 0 {
-		t.Errorf("%v, left %q", err, w.left())
+	if err := (Aside{w.in}).Remove(t.Context(), func(Dead) bool { return true }); err != nil || len(w.journalFiles()) != 0 {
+		t.Errorf("%v, left %q", err, w.journalFiles())
 	}
 }
 
 // Beside a file that was set aside lies why. A name that looks like that is a name all the same.
-func TestReasonsOfNoFileAreRemovedAndNoFile(t *testing.T) {
-	w := newWorld(t, `exit 65`)
+func TestOnlyOrphanedReasonFilesAreRemoved(t *testing.T) {
+	w := newFixture(t, `exit 65`)
 	w.put("a", "x-why.y", "x-out.y")
 	w.runUntil("a set-aside", "x-why.y set-aside", "x-out.y set-aside")
 	for _, d := range w.dead() {
@@ -319,13 +319,13 @@ func TestReasonsOfNoFileAreRemovedAndNoFile(t *testing.T) {
 	}
 	w.put("b")
 	w.runUntil("a set-aside", "x-why.y set-aside", "x-out.y set-aside", "b set-aside")
-	if dead, left := w.dead(), w.left(); len(dead) != 3 || len(left) != 6 {
+	if dead, left := w.dead(), w.journalFiles(); len(dead) != 3 || len(left) != 6 {
 		t.Errorf("set aside: %+v, there: %q", dead, left)
 	}
 }
 
 func TestRetryPutsFilesBackUnderTheirNames(t *testing.T) {
-	w := newWorld(t, `exit 65`)
+	w := newFixture(t, `exit 65`)
 	w.put("a", "b")
 	w.runUntil("a set-aside", "b set-aside")
 	w.put("a")
@@ -335,19 +335,19 @@ func TestRetryPutsFilesBackUnderTheirNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantFiles(t, "inbox", files(t, w.in), "a=a", "a~2=a", "b=b")
-	wantFiles(t, "left", w.left())
+	wantFiles(t, "left", w.journalFiles())
 	w.results = nil
 	w.runUntil("a set-aside", "a~2 set-aside", "b set-aside")
 	if err := aside.Remove(t.Context(), func(d Dead) bool { return d.Name != "b" }); err != nil {
 		t.Fatal(err)
 	}
-	if d := w.dead(); len(d) != 1 || d[0].Name != "b" || len(w.left()) != 2 {
-		t.Errorf("%+v, %q", d, w.left())
+	if d := w.dead(); len(d) != 1 || d[0].Name != "b" || len(w.journalFiles()) != 2 {
+		t.Errorf("%+v, %q", d, w.journalFiles())
 	}
 }
 
-func TestFilesAreFoundBetweenTheirTries(t *testing.T) {
-	w := newWorld(t, `exit 1`)
+func TestFindReportsWaitingAndRunningFiles(t *testing.T) {
+	w := newFixture(t, `exit 1`)
 	w.cfg.seams.backoff = nil // many seconds
 	find := func(name string) []Tried {
 		t.Helper()
@@ -377,8 +377,8 @@ func TestFilesAreFoundBetweenTheirTries(t *testing.T) {
 	}
 }
 
-func TestManyAtATime(t *testing.T) {
-	w := newWorld(t, `test $((${RELAY_NAME%x} % 7)) != 0 || test $RELAY_ATTEMPT = 2`)
+func TestParallelCommands(t *testing.T) {
+	w := newFixture(t, `test $((${RELAY_NAME%x} % 7)) != 0 || test $RELAY_ATTEMPT = 2`)
 	w.cfg.Parallel = 8
 	var want []string
 	for i := range 100 {
@@ -389,12 +389,12 @@ func TestManyAtATime(t *testing.T) {
 		}
 	}
 	w.runUntil(want...)
-	wantFiles(t, "left", w.left())
+	wantFiles(t, "left", w.journalFiles())
 }
 
 // A node renames whole files into its inbox. A person may copy one.
 func TestFileThatIsBeingWrittenWaits(t *testing.T) {
-	w := newWorld(t, "cat")
+	w := newFixture(t, "cat")
 	w.cfg.Out = w.out
 	w.start()
 	f, err := os.Create(filepath.Join(w.in, "slow"))

@@ -14,7 +14,7 @@ import (
 )
 
 // awaitBlocker waits until a node would see a blocker whose reason contains want, or none for "".
-func (w *world) awaitBlocker(want string) {
+func (w *fixture) awaitBlocker(want string) {
 	w.t.Helper()
 	disktest.WaitFor(w.t, "the blocker "+want, func() (any, bool) {
 		c, err := (&Watch{Inbox: w.in}).Look()
@@ -26,7 +26,7 @@ func (w *world) awaitBlocker(want string) {
 }
 
 func TestBlockerLastsUntilAnAttemptSucceeds(t *testing.T) {
-	w := newWorld(t, "")
+	w := newFixture(t, "")
 	installed := filepath.Join(w.out, "installed")
 	w.cfg.Command[2] = "test -e " + installed + " || { echo secret >&2; exit 127; }"
 	w.put("a")
@@ -42,7 +42,7 @@ func TestBlockerLastsUntilAnAttemptSucceeds(t *testing.T) {
 }
 
 func TestBlockerEndsWithItsProcess(t *testing.T) {
-	w := newWorld(t, "cat")
+	w := newFixture(t, "cat")
 	w.cfg.Stdout = writerFunc(func([]byte) (int, error) { return 0, syscall.ENOSPC })
 	w.put("a")
 	stop := w.start()
@@ -54,7 +54,7 @@ func TestBlockerEndsWithItsProcess(t *testing.T) {
 }
 
 func TestBlockerExpiresWhenNoFileWaits(t *testing.T) {
-	w := newWorld(t, "exit 127")
+	w := newFixture(t, "exit 127")
 	w.cfg.seams.firstPause, w.cfg.seams.checkInterval = 5*time.Millisecond, 10*time.Millisecond
 	w.cfg.seams.backoff = func(int) time.Duration { return 20 * time.Second }
 	w.put("a")
@@ -66,7 +66,7 @@ func TestBlockerExpiresWhenNoFileWaits(t *testing.T) {
 func TestRepeatedDiskErrorIsABlocker(t *testing.T) {
 	for _, suffix := range []string{"a", partSuffix, wholeSuffix} { // taking, writing and publishing
 		t.Run(suffix, func(t *testing.T) {
-			w, d := newWorld(t, "cat"), disktest.New(t)
+			w, d := newFixture(t, "cat"), disktest.New(t)
 			w.cfg.Out, w.cfg.seams.open = w.out, d.Open
 			d.FailWhen(func(op disktest.Op) error {
 				if op.Name == suffix || suffix != "a" && strings.HasSuffix(op.Name, suffix) {

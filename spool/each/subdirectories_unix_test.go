@@ -14,9 +14,9 @@ import (
 )
 
 // A file from a directory is tried, set aside and retried as any, and its output lies in the same directory.
-func TestFilesFromDirectories(t *testing.T) {
+func TestFilesInSubdirectories(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, `grep -q bad && exit 65; test "$RELAY_ATTEMPT" = 2 && echo "$RELAY_NAME"`)
+	w := newFixture(t, `grep -q bad && exit 65; test "$RELAY_ATTEMPT" = 2 && echo "$RELAY_NAME"`)
 	w.cfg.Subdirectories, w.cfg.Out = true, w.out
 	if err := os.MkdirAll(filepath.Join(w.in, "2026", "12"), 0o750); err != nil {
 		t.Fatal(err)
@@ -41,14 +41,14 @@ func TestFilesFromDirectories(t *testing.T) {
 	if text, err := os.ReadFile(filepath.Join(w.in, "2026", "bad")); string(text) != "2026/bad" {
 		t.Errorf("retried: %q, %v", text, err)
 	}
-	if left := w.left(); len(left) > 0 {
+	if left := w.journalFiles(); len(left) > 0 {
 		t.Errorf("left: %q", left)
 	}
 }
 
-func TestAFileFromADirectoryIsFoundWhileItWaits(t *testing.T) {
+func TestFindReportsAWaitingFileFromASubdirectory(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, "exit 1")
+	w := newFixture(t, "exit 1")
 	w.cfg.Subdirectories = true
 	w.cfg.seams.backoff = nil // many seconds; a longer one would be taken for a clock that was set back
 	if err := os.Mkdir(filepath.Join(w.in, "2026"), 0o750); err != nil {
@@ -61,9 +61,9 @@ func TestAFileFromADirectoryIsFoundWhileItWaits(t *testing.T) {
 	}
 }
 
-func TestDirectoriesAreLeftAlone(t *testing.T) {
+func TestSubdirectoriesAreIgnoredByDefault(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, "exit 0")
+	w := newFixture(t, "exit 0")
 	if err := os.Mkdir(filepath.Join(w.in, "done"), 0o750); err != nil {
 		t.Fatal(err)
 	}
@@ -82,9 +82,9 @@ func TestDirectoriesAreLeftAlone(t *testing.T) {
 }
 
 // Very many directories are read some at a time.
-func TestAllDirectoriesAreReadInTheEnd(t *testing.T) {
+func TestAllSubdirectoriesAreEventuallyScanned(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, "exit 0")
+	w := newFixture(t, "exit 0")
 	w.cfg.Subdirectories = true
 	w.cfg.seams.checkInterval = time.Millisecond
 	w.cfg.seams.bounds = intake.DefaultBounds
@@ -101,9 +101,9 @@ func TestAllDirectoriesAreReadInTheEnd(t *testing.T) {
 }
 
 // What has the name of a directory and is none holds up no output, and is left alone.
-func TestAnOutputMeetsAFileInPlaceOfItsDirectory(t *testing.T) {
+func TestOutputDirectoryIsNumberedIfAFileHasItsName(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, "cat")
+	w := newFixture(t, "cat")
 	w.cfg.Subdirectories, w.cfg.Out = true, w.out
 	for _, name := range []string{"2026", "2026~2"} {
 		if err := os.WriteFile(filepath.Join(w.out, name), []byte("theirs"), 0o600); err != nil {

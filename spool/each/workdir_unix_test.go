@@ -15,16 +15,16 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// newPathWorld returns a world whose script gets the path of the file as $1.
-func newPathWorld(t *testing.T, script string) *world {
+// newPathFixture returns a world whose script gets the path of the file as $1.
+func newPathFixture(t *testing.T, script string) *fixture {
 	t.Helper()
-	w := newWorld(t, script)
+	w := newFixture(t, script)
 	w.cfg.Command = append(w.cfg.Command, "sh", "{}")
 	return w
 }
 
 // putPath is put for a file whose directories may be missing.
-func (w *world) putPath(path string) {
+func (w *fixture) putPath(path string) {
 	w.t.Helper()
 	if err := os.MkdirAll(filepath.Join(w.in, filepath.Dir(path)), 0o750); err != nil {
 		w.t.Fatal(err)
@@ -53,7 +53,7 @@ func tree(t *testing.T, dir string) (all []string) {
 }
 
 // leftovers returns the files in all directories of leftovers/ as "path=content", sorted.
-func (w *world) leftovers() (all []string) {
+func (w *fixture) leftovers() (all []string) {
 	w.t.Helper()
 	dirs, _ := filepath.Glob(filepath.Join(w.in, relayDir, journalDir, leftoversDir, "*")) // the pattern is valid
 	for _, dir := range dirs {
@@ -84,11 +84,11 @@ func TestFilesBesideTheInput(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := newPathWorld(t, `test "$RELAY_NAME" = a || exit 0; `+c.script)
+			w := newPathFixture(t, `test "$RELAY_NAME" = a || exit 0; `+c.script)
 			w.put("a")
 			w.runUntil(c.outcomes...)
 			wantFiles(t, "leftovers", w.leftovers(), c.kept...)
-			wantFiles(t, "journal", w.left())
+			wantFiles(t, "journal", w.journalFiles())
 			counts, err := (&Watch{Inbox: w.in}).Look()
 			if last := w.results[len(w.results)-1]; err != nil || counts != (Counts{Leftovers: len(c.kept)}) || (last.Leftovers != "") != (c.kept != nil) {
 				t.Errorf("counts %+v, %v; result %+v", counts, err, last)
@@ -101,7 +101,7 @@ func TestFilesBesideTheInput(t *testing.T) {
 }
 
 func TestCrashKeepsTheOnlyCopy(t *testing.T) {
-	w := newWorld(t, "cat")
+	w := newFixture(t, "cat")
 	w.cfg.Out = w.out
 	try := filepath.Join(w.in, relayDir, journalDir, tryDir, "1")
 	for path, content := range map[string]string{workPath("a") + ".gz": "a", workPath("b"): "b", workPath("b") + ".gz": "partial"} {
@@ -113,8 +113,8 @@ func TestCrashKeepsTheOnlyCopy(t *testing.T) {
 	w.runUntil("b done")
 	wantFiles(t, "outbox", files(t, w.out), "b=b")
 	wantFiles(t, "leftovers", w.leftovers(), "a.gz=a")
-	if !strings.Contains(w.complaints(), leftoversDir) {
-		t.Errorf("complaints: %q", w.complaints())
+	if !strings.Contains(w.errorLog(), leftoversDir) {
+		t.Errorf("complaints: %q", w.errorLog())
 	}
 }
 
@@ -128,7 +128,7 @@ func TestNamesOfAnyLength(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := newPathWorld(t, `yes | head -c 2000 >&2; exit 1`)
+			w := newPathFixture(t, `yes | head -c 2000 >&2; exit 1`)
 			w.cfg.Subdirectories, w.cfg.Out, w.cfg.Tries = true, w.out, 2
 			var found []Tried
 			w.cfg.Stderr = writerFunc(func(p []byte) (int, error) { found, _ = Find(w.in, path); return len(p), nil })
@@ -146,13 +146,13 @@ func TestNamesOfAnyLength(t *testing.T) {
 			w.results, w.cfg.Command[2] = nil, `test "${1##*/}" = "${RELAY_NAME##*/}" && cat "$1"`
 			w.runUntil(path + " done")
 			wantFiles(t, "outbox", tree(t, w.out), path+"="+path)
-			wantFiles(t, "journal", append(w.left(), w.leftovers()...))
+			wantFiles(t, "journal", append(w.journalFiles(), w.leftovers()...))
 		})
 	}
 }
 
-func TestConflictAtTheLongestPathGivesALegalName(t *testing.T) {
-	w := newWorld(t, "cat")
+func TestConflictAtTheLongestPathGivesAValidName(t *testing.T) {
+	w := newFixture(t, "cat")
 	w.cfg.Subdirectories, w.cfg.Out = true, w.out
 	path := strings.Repeat(strings.Repeat("d", 255)+"/", 3) + strings.Repeat("d", 254) + "/a"
 	for range 2 {
@@ -172,18 +172,18 @@ func TestPowerCutAtEveryStepOfALongPath(t *testing.T) {
 	t.Parallel()
 	path := "sub/" + strings.Repeat("n", 255)
 	everyStep(t, 30, func(t *testing.T, d *disktest.Disk, n int) int {
-		w := newWorld(t, "test $RELAY_ATTEMPT != 1 && cat")
+		w := newFixture(t, "test $RELAY_ATTEMPT != 1 && cat")
 		w.cfg.Subdirectories, w.cfg.Out, w.cfg.Tries, w.cfg.seams.open = true, w.out, 10, d.Open
 		w.putPath(path)
 		d.FailAt(n, disktest.ErrPowerCut)
-		w.crashed(2)
+		w.runUntilCrash(2)
 		changes := len(d.Ops())
 		d.CutPower()
 		d.Restore(nil, w.in, w.out)
 		stop := w.start()
 		disktest.WaitFor(t, "the output", func() (any, bool) {
 			_, err := os.Stat(filepath.Join(w.out, path))
-			return []any{w.left(), w.complaints()}, err == nil && len(w.left()) == 0
+			return []any{w.journalFiles(), w.errorLog()}, err == nil && len(w.journalFiles()) == 0
 		})
 		_ = stop() // the start may have been interrupted
 		wantFiles(t, "outbox", tree(t, w.out), path+"="+path)
@@ -195,7 +195,7 @@ func TestPowerCutAtEveryStepOfALongPath(t *testing.T) {
 // Release 26495c1 wrote testdata/v1 and was killed with SIGKILL. It has two running attempts, two
 // files in backoff, two dead letters, a complete output, and leftovers of a command in try/1.
 func TestFormatVersion1Opens(t *testing.T) {
-	w := newWorld(t, "cat")
+	w := newFixture(t, "cat")
 	w.cfg.Subdirectories, w.cfg.Out = true, w.out
 	journal := filepath.Join(w.in, relayDir, journalDir)
 	if err := errors.Join(os.CopyFS(filepath.Dir(w.in), os.DirFS("testdata/v1")), os.WriteFile(filepath.Join(journal, outFile), []byte(w.out), 0o600)); err != nil {
@@ -227,7 +227,7 @@ func TestFormatVersion1Opens(t *testing.T) {
 	wantFiles(t, "outbox", tree(t, w.out), "later.json=later.json", "running.json=running.json",
 		"sub/later.json=sub/later.json", "sub/running.json=sub/running.json", "whole.json=whole.json")
 	wantFiles(t, "leftovers", w.leftovers(), ".tmp1=hidden", "gz.json.d/part=unpacked")
-	wantFiles(t, "journal", w.left())
+	wantFiles(t, "journal", w.journalFiles())
 	if id, err := os.ReadFile(filepath.Join(journal, idFile)); !strings.HasPrefix(string(id), idMagic+before[0].ID.Spool.String()) {
 		t.Errorf("id: %q, %v", id, err)
 	}
@@ -235,7 +235,7 @@ func TestFormatVersion1Opens(t *testing.T) {
 
 // Format version 1 moved a leftover directory to later/ as if it were an input.
 func TestDirectoryInABackoffSlotBlocksNothing(t *testing.T) {
-	w := newWorld(t, "cat")
+	w := newFixture(t, "cat")
 	dir := filepath.Join(w.in, relayDir, journalDir, laterDir, "1.1.1", "a.d")
 	if err := errors.Join(os.MkdirAll(dir, 0o750), os.WriteFile(filepath.Join(dir, "x"), []byte("x"), 0o600)); err != nil {
 		t.Fatal(err)

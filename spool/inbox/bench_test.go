@@ -148,15 +148,15 @@ func BenchmarkUnread(b *testing.B) {
 		}
 	}
 	in := mustInbox(b, dir)
-	turns, longest := 0, time.Duration(0)
+	steps, longest := 0, time.Duration(0)
 	for b.Loop() {
 		in.scan.quiet = false
 		for again := true; again; again = in.scan.names != nil {
 			begun := time.Now()
 			in.scanStep()
-			turns, longest = turns+1, max(longest, time.Since(begun))
+			steps, longest = steps+1, max(longest, time.Since(begun))
 		}
 	}
-	b.ReportMetric(float64(turns)/float64(b.N), "turns")
+	b.ReportMetric(float64(steps)/float64(b.N), "turns")
 	b.ReportMetric(float64(longest.Microseconds())/1000, "ms/longest")
 }

@@ -16,11 +16,11 @@ func TestKeptPartIsReadFromDiskAfterARestart(t *testing.T) {
 	if err := unix.Statfs(dir, &fsys); err != nil || fsys.Type == unix.TMPFS_MAGIC || fsys.Type == unix.OVERLAYFS_SUPER_MAGIC {
 		t.Skip("needs a file system with its own disk")
 	}
-	in := mustInbox(t, dir, small)
+	in := mustInbox(t, dir, resumeSmallFiles)
 	text := strings.Repeat("x", 1<<16)
 	keepHalf(t, in, arrival(testID(1), "a", text), text, 1<<15)
 	mustClose(t, in)
-	want(t, "parts", mustInbox(t, dir, small).Stats().Partials, 1)
+	want(t, "parts", mustInbox(t, dir, resumeSmallFiles).Stats().Partials, 1)
 	f, err := os.Open(filepath.Join(dir, relayDir, stageDir, testID(1)))
 	if err != nil {
 		t.Fatal(err)

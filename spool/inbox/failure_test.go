@@ -17,13 +17,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// movable opens an inbox that has delivered the file a, and does not try to come back from a failure.
+// mustSwappableInbox opens an inbox that has delivered the file a, and does not try to come back from a failure.
 // swap exchanges its directory with another one.
-func movable(t *testing.T, way func(*Config)) (in *Inbox, fd *disktest.Disk, swap func()) {
+func mustSwappableInbox(t *testing.T, mode func(*Config)) (in *Inbox, fd *disktest.Disk, swap func()) {
 	t.Helper()
 	dir, fd := filepath.Join(disktest.MemDir(t), "inbox"), disktest.New(t)
 	wantErr(t, "mkdir", errors.Join(os.Mkdir(dir, 0o750), os.Mkdir(dir+".other", 0o750)), nil)
-	in = mustFaultInbox(t, dir, fd, way, func(c *Config) { c.seams.retryAfter = time.Hour })
+	in = mustFaultInbox(t, dir, fd, mode, func(c *Config) { c.seams.retryAfter = time.Hour })
 	mustPut(t, in, testID(1), "a", "one")
 	in.publisher.work() // the spare is made by now, if one is due
 	return in, fd, func() {
@@ -32,11 +32,11 @@ func movable(t *testing.T, way func(*Config)) (in *Inbox, fd *disktest.Disk, swa
 }
 
 // A full disk is a reason to put another directory in the place of an inbox.
-func TestInboxWhoseRecoveryFailedHandsOnItsDeliveries(t *testing.T) {
-	eachWay(t, func(t *testing.T, way func(*Config)) {
+func TestSuccessorImportsDeliveriesAfterAFailedRecovery(t *testing.T) {
+	inBothModes(t, func(t *testing.T, mode func(*Config)) {
 		for _, full := range []string{"commit", "committed"} {
-			in, fd, swap := movable(t, way)
-			fd.FailWhen(noRoomFor(full))
+			in, fd, swap := mustSwappableInbox(t, mode)
+			fd.FailWhen(diskFullOn(full))
 			_, err := put(in, arrival(testID(2), "b", "two"), "two")
 			wantErr(t, "put", err, spool.ErrInDoubt)
 			old := files(t, in.cfg.Dir)
@@ -50,8 +50,8 @@ func TestInboxWhoseRecoveryFailedHandsOnItsDeliveries(t *testing.T) {
 	})
 }
 
-func TestRecoveryThatFailsHandsOnWhatItHasPublished(t *testing.T) {
-	in, fd, swap := movable(t, func(*Config) {})
+func TestSuccessorImportsFilesPublishedByAFailedRecovery(t *testing.T) {
+	in, fd, swap := mustSwappableInbox(t, func(*Config) {})
 	commits := 0
 	fd.FailWhen(func(op disktest.Op) error {
 		if op.Kind == "commit" {
@@ -69,7 +69,7 @@ func TestRecoveryThatFailsHandsOnWhatItHasPublished(t *testing.T) {
 	wantDelivered(t, mustFollow(t, in), testID(2), "b", "two")
 }
 
-func noRoomFor(kind string) func(disktest.Op) error {
+func diskFullOn(kind string) func(disktest.Op) error {
 	return func(op disktest.Op) error {
 		if op.Kind == kind {
 			return syscall.ENOSPC
@@ -79,8 +79,8 @@ func noRoomFor(kind string) func(disktest.Op) error {
 }
 
 // Without stage/ a recovery can't tell what was published. The inbox that ran until then can.
-func TestInboxInTroubleHandsOnItsDeliveriesWhenStageIsRemoved(t *testing.T) {
-	in, _, _ := movable(t, func(*Config) {})
+func TestSuccessorImportsDeliveriesAfterStageIsRemoved(t *testing.T) {
+	in, _, _ := mustSwappableInbox(t, func(*Config) {})
 	s := mustBegin(t, in, arrival(testID(2), "b", ""))
 	wantErr(t, "remove", os.RemoveAll(filepath.Join(in.cfg.Dir, relayDir, stageDir)), nil)
 	_, err := s.Publish()
@@ -89,10 +89,10 @@ func TestInboxInTroubleHandsOnItsDeliveriesWhenStageIsRemoved(t *testing.T) {
 }
 
 // An inbox that is left loses its stage files without rows, and may be put back.
-func TestFileInDoubtComesOnceToAnInboxThatIsPutBack(t *testing.T) {
-	eachWay(t, func(t *testing.T, way func(*Config)) {
+func TestFileInDoubtIsPublishedOnceInARestoredInbox(t *testing.T) {
+	inBothModes(t, func(t *testing.T, mode func(*Config)) {
 		for n := 1; ; n++ {
-			in, fd, swap := movable(t, way)
+			in, fd, swap := mustSwappableInbox(t, mode)
 			fd.FailAt(n, syscall.EIO, 1000)
 			if _, err := put(in, arrival(testID(2), "b", "two"), "two"); err == nil {
 				return
@@ -111,11 +111,11 @@ func TestFileInDoubtComesOnceToAnInboxThatIsPutBack(t *testing.T) {
 }
 
 // An old part is cleared away when room is short. One that was completed may have a row.
-func TestResumedFileInDoubtIsNotClearedAway(t *testing.T) {
-	eachWay(t, func(t *testing.T, way func(*Config)) {
+func TestResumedFileInDoubtIsNotRemovedToFreeSpace(t *testing.T) {
+	inBothModes(t, func(t *testing.T, mode func(*Config)) {
 		dir, fd := disktest.MemDir(t), disktest.New(t)
 		var later atomic.Int64
-		in := mustFaultInbox(t, dir, fd, way, func(c *Config) {
+		in := mustFaultInbox(t, dir, fd, mode, func(c *Config) {
 			c.seams.now = func() time.Time { return time.Now().Add(time.Duration(later.Load())) }
 		})
 		a := arrival(testID(1), "a", longText)
@@ -141,7 +141,7 @@ func TestResumedFileInDoubtIsNotClearedAway(t *testing.T) {
 		wantErr(t, "drop", other.Drop(), nil)
 		fd.SetSpace(nil)
 		fd.FailWhen(nil)
-		waitBack(t, in)
+		waitAvailable(t, in)
 		_, _ = put(in, a, longText) // published, or answered with its receipt
 		want(t, "files", files(t, dir), "a="+longText)
 	})
@@ -150,7 +150,7 @@ func TestResumedFileInDoubtIsNotClearedAway(t *testing.T) {
 // A commit whose sync has failed is there for whoever reads, and gone after a power cut. Here it
 // takes back the row of a file that could not be renamed: with that row and without its bytes the
 // file would count as published.
-func TestCommitThatIsNotOnTheDiskIsNotBelieved(t *testing.T) {
+func TestRecoveryDoesNotTrustAnUnsyncedCommit(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	ledger := filepath.Join(dir, relayDir, ledgerFile)
 	var onDisk []byte
@@ -168,7 +168,7 @@ func TestCommitThatIsNotOnTheDiskIsNotBelieved(t *testing.T) {
 			return errors.Join(err, readErr)
 		}
 	})
-	fd.FailWhen(on("rename", "", func() error { loseNext = true; return syscall.EIO }))
+	fd.FailWhen(faultOnce("rename", "", func() error { loseNext = true; return syscall.EIO }))
 	_, err := put(in, arrival(testID(1), "a", "text"), "text")
 	wantErr(t, "put", err, spool.ErrIO)
 	mustClose(t, in)

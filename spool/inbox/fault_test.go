@@ -39,47 +39,47 @@ func faultInbox(dir string, fd *disktest.Disk, change ...func(*Config)) (*Inbox,
 	})...)
 }
 
-// sent is one item of a scenario and what its sender was told.
-type sent struct {
+// sentItem is one item of a scenario and what its sender was told.
+type sentItem struct {
 	key, name, text string
 	acked           bool // a receipt came
-	doubt           bool // ErrInDoubt came last
-	as              string
+	inDoubt         bool // ErrInDoubt came last
+	publishedAs     string
 }
 
 // scenario sends a few items of all kinds, as a sender does: each once.
 type scenario struct {
-	t     *testing.T
-	dir   string
-	items []*sent
-	eat   bool // a reader takes each file once its receipt is out
-	way   func(*Config)
+	t         *testing.T
+	dir       string
+	items     []*sentItem
+	hasReader bool // a reader takes each file once its receipt is out
+	mode      func(*Config)
 }
 
-// eachWay runs a test without the spare, and with it.
-func eachWay(t *testing.T, test func(t *testing.T, way func(*Config))) {
+// inBothModes runs a test without the spare, and with it.
+func inBothModes(t *testing.T, test func(t *testing.T, mode func(*Config))) {
 	t.Parallel()
-	for name, way := range map[string]func(*Config){"usual": func(*Config) {}, "spare": alwaysIdle} {
+	for name, mode := range map[string]func(*Config){"usual": func(*Config) {}, "spare": alwaysIdle} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			test(t, way)
+			test(t, mode)
 		})
 	}
 }
 
-func (sc *scenario) item(key, name, text string) *sent {
+func (sc *scenario) item(key, name, text string) *sentItem {
 	for _, it := range sc.items {
 		if it.text == text {
 			return it
 		}
 	}
-	it := &sent{key: key, name: name, text: text}
+	it := &sentItem{key: key, name: name, text: text}
 	sc.items = append(sc.items, it)
 	return it
 }
 
-// told notes the answer to an item.
-func (sc *scenario) told(it *sent, r spool.Receipt, err error) {
+// recordResult notes the answer to an item.
+func (sc *scenario) recordResult(it *sentItem, r spool.Receipt, err error) {
 	if d, ok := errors.AsType[*spool.DeliveredError](err); ok {
 		r, err = d.Receipt, nil
 	}
@@ -87,32 +87,32 @@ func (sc *scenario) told(it *sent, r spool.Receipt, err error) {
 		return
 	}
 	// A plain item in doubt stays so. So does any other while the inbox can't say.
-	it.doubt = errors.Is(err, spool.ErrInDoubt) || it.doubt && (it.key == "" || errors.Is(err, spool.ErrUnavailable))
+	it.inDoubt = errors.Is(err, spool.ErrInDoubt) || it.inDoubt && (it.key == "" || errors.Is(err, spool.ErrUnavailable))
 	if err != nil {
 		return
 	}
-	if it.acked && it.key != "" && it.as != r.PublishedAs {
-		sc.t.Errorf("%s: receipts say %q and %q", it.text, it.as, r.PublishedAs)
+	if it.acked && it.key != "" && it.publishedAs != r.PublishedAs {
+		sc.t.Errorf("%s: receipts say %q and %q", it.text, it.publishedAs, r.PublishedAs)
 	}
-	it.as = r.PublishedAs
-	if !it.acked && sc.eat {
+	it.publishedAs = r.PublishedAs
+	if !it.acked && sc.hasReader {
 		if err := os.Remove(filepath.Join(sc.dir, r.PublishedAs)); err != nil {
 			sc.t.Errorf("%s: receipt, but no file: %v", it.text, err)
 		}
-		for dir := filepath.Dir(it.as); dir != "."; dir = filepath.Dir(dir) {
+		for dir := filepath.Dir(it.publishedAs); dir != "."; dir = filepath.Dir(dir) {
 			_ = os.Remove(filepath.Join(sc.dir, dir)) // if it is empty
 		}
 	}
 	it.acked = true
 }
 
-func (sc *scenario) send(in *Inbox, it *sent) {
-	if it.key == "" && (it.acked || it.doubt) {
+func (sc *scenario) send(in *Inbox, it *sentItem) {
+	if it.key == "" && (it.acked || it.inDoubt) {
 		return // each plain arrival is a new file
 	}
 	in.publisher.work() // the spare is made by now, if one is due
 	r, err := put(in, arrival(it.key, it.name, it.text), it.text)
-	sc.told(it, r, err)
+	sc.recordResult(it, r, err)
 }
 
 // run is the scenario. It goes on after errors, as others' items do.
@@ -132,16 +132,16 @@ func (sc *scenario) run(in *Inbox) {
 }
 
 // sendInParts cuts the upload after the first half and resumes it.
-func (sc *scenario) sendInParts(in *Inbox, it *sent) {
+func (sc *scenario) sendInParts(in *Inbox, it *sentItem) {
 	a, half := arrival(it.key, it.name, it.text), len(it.text)/2
 	s, err := in.Begin(a)
 	if err != nil {
-		sc.told(it, spool.Receipt{}, err)
+		sc.recordResult(it, spool.Receipt{}, err)
 		return
 	}
 	if _, err := s.Write([]byte(it.text[:half])); err != nil {
 		_ = s.Drop()
-		sc.told(it, spool.Receipt{}, err)
+		sc.recordResult(it, spool.Receipt{}, err)
 		return
 	}
 	_ = s.Keep()
@@ -151,31 +151,31 @@ func (sc *scenario) sendInParts(in *Inbox, it *sent) {
 	}
 	s, err = in.Resume(a, p.Offset)
 	if err != nil {
-		sc.told(it, spool.Receipt{}, err)
+		sc.recordResult(it, spool.Receipt{}, err)
 		return
 	}
 	if _, err := s.Write([]byte(it.text[p.Offset:])); err != nil {
 		_ = s.Drop()
-		sc.told(it, spool.Receipt{}, err)
+		sc.recordResult(it, spool.Receipt{}, err)
 		return
 	}
 	r, err := s.Publish()
-	sc.told(it, r, err)
+	sc.recordResult(it, r, err)
 }
 
 // sendTogether publishes items in one group, if nothing else is under way.
-func (sc *scenario) sendTogether(in *Inbox, items ...*sent) {
-	var jobs []*sent
+func (sc *scenario) sendTogether(in *Inbox, items ...*sentItem) {
+	var jobs []*sentItem
 	var stagings []spool.Staging
 	for _, it := range items {
 		s, err := in.Begin(arrival(it.key, it.name, it.text))
 		if err != nil {
-			sc.told(it, spool.Receipt{}, err)
+			sc.recordResult(it, spool.Receipt{}, err)
 			continue
 		}
 		if _, err := s.Write([]byte(it.text)); err != nil {
 			_ = s.Drop()
-			sc.told(it, spool.Receipt{}, err)
+			sc.recordResult(it, spool.Receipt{}, err)
 			continue
 		}
 		jobs, stagings = append(jobs, it), append(stagings, s)
@@ -194,32 +194,32 @@ func (sc *scenario) sendTogether(in *Inbox, items ...*sent) {
 	}
 	for range stagings {
 		a := <-answers
-		sc.told(jobs[a.i], a.r, a.err)
+		sc.recordResult(jobs[a.i], a.r, a.err)
 	}
 }
 
 // sendAll publishes items with one sync of all.
-func (sc *scenario) sendAll(in *Inbox, items ...*sent) {
-	var jobs []*sent
+func (sc *scenario) sendAll(in *Inbox, items ...*sentItem) {
+	var jobs []*sentItem
 	var stagings []spool.Staging
 	for _, it := range items {
-		if it.key == "" && (it.acked || it.doubt) {
+		if it.key == "" && (it.acked || it.inDoubt) {
 			continue
 		}
 		s, err := in.Begin(arrival(it.key, it.name, it.text))
 		if err != nil {
-			sc.told(it, spool.Receipt{}, err)
+			sc.recordResult(it, spool.Receipt{}, err)
 			continue
 		}
 		if _, err := s.Write([]byte(it.text)); err != nil {
 			_ = s.Drop()
-			sc.told(it, spool.Receipt{}, err)
+			sc.recordResult(it, spool.Receipt{}, err)
 			continue
 		}
 		jobs, stagings = append(jobs, it), append(stagings, s)
 	}
 	for i, p := range in.PublishAll(stagings) {
-		sc.told(jobs[i], p.Receipt, p.Err)
+		sc.recordResult(jobs[i], p.Receipt, p.Err)
 	}
 }
 
@@ -238,15 +238,15 @@ func (sc *scenario) check(when string, again bool) {
 		n := count[it.text]
 		delete(count, it.text)
 		wantN := 0
-		if it.acked && !sc.eat {
+		if it.acked && !sc.hasReader {
 			wantN = 1
 		}
 		switch {
 		case it.acked && n != wantN:
 			sc.t.Errorf("%s: %q has a receipt and is there %d times, not %d", when, it.text, n, wantN)
-		case !it.acked && !it.doubt && n != 0:
+		case !it.acked && !it.inDoubt && n != 0:
 			sc.t.Errorf("%s: %q was refused and is there", when, it.text)
-		case !it.acked && it.doubt && n > 1:
+		case !it.acked && it.inDoubt && n > 1:
 			sc.t.Errorf("%s: %q is there %d times", when, it.text, n)
 		case again && it.key != "" && !it.acked:
 			sc.t.Errorf("%s: %q never got a receipt", when, it.text)
@@ -280,7 +280,7 @@ func (sc *scenario) mustList() string {
 func (sc *scenario) finish(fd *disktest.Disk, when string) {
 	sc.t.Helper()
 	for round := range 2 {
-		in, err := faultInbox(sc.dir, fd, sc.way)
+		in, err := faultInbox(sc.dir, fd, sc.mode)
 		if err != nil {
 			sc.t.Fatalf("%s: reopen: %v", when, err)
 		}
@@ -309,11 +309,11 @@ func (sc *scenario) finish(fd *disktest.Disk, when string) {
 }
 
 // countOps runs the scenario without a fault.
-func countOps(t *testing.T, way func(*Config)) []disktest.Op {
+func countOps(t *testing.T, mode func(*Config)) []disktest.Op {
 	t.Helper()
 	fd := disktest.New(t)
-	sc := &scenario{t: t, dir: disktest.MemDir(t), way: way}
-	in, err := faultInbox(sc.dir, fd, sc.way)
+	sc := &scenario{t: t, dir: disktest.MemDir(t), mode: mode}
+	in, err := faultInbox(sc.dir, fd, sc.mode)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -326,17 +326,17 @@ func countOps(t *testing.T, way func(*Config)) []disktest.Op {
 // TestEveryDiskOperationFails fails each change in turn, alone and with those
 // after it, so that coming back fails, too: nothing that was refused appears,
 // nothing with a receipt is lost or doubled.
-func TestEveryDiskOperationFails(t *testing.T) { eachWay(t, everyDiskOperationFails) }
+func TestEveryDiskOperationFails(t *testing.T) { inBothModes(t, everyDiskOperationFails) }
 
-func everyDiskOperationFails(t *testing.T, way func(*Config)) {
-	ops := countOps(t, way)
+func everyDiskOperationFails(t *testing.T, mode func(*Config)) {
+	ops := countOps(t, mode)
 	for _, cause := range []error{syscall.EIO, syscall.ENOSPC} {
 		for _, more := range []int{0, 2, 9} {
 			for n := 1; n <= len(ops)+1; n++ {
 				when := fmt.Sprintf("%v at op %d and %d more", cause, n, more)
 				fd := disktest.New(t)
 				fd.FailAt(n, cause, more)
-				runFault(t, way, fd, nil, when)
+				runFault(t, mode, fd, nil, when)
 				if t.Failed() {
 					t.Fatalf("%s; ops: %v", when, ops[max(0, n-3):min(n+1, len(ops))])
 				}
@@ -347,22 +347,22 @@ func everyDiskOperationFails(t *testing.T, way func(*Config)) {
 
 // TestKillAtEveryStepThenPowerCut ends the process before each change, lets the
 // next one recover and give out receipts, and cuts the power under that one.
-func TestKillAtEveryStepThenPowerCut(t *testing.T) { eachWay(t, killAtEveryStepThenPowerCut) }
+func TestKillAtEveryStepThenPowerCut(t *testing.T) { inBothModes(t, killAtEveryStepThenPowerCut) }
 
-func killAtEveryStepThenPowerCut(t *testing.T, way func(*Config)) {
-	ops := countOps(t, way)
+func killAtEveryStepThenPowerCut(t *testing.T, mode func(*Config)) {
+	ops := countOps(t, mode)
 	for n := 1; n <= len(ops)+1; n++ {
 		when := fmt.Sprintf("killed at op %d", n)
 		fd := disktest.New(t)
 		fd.FailAt(n, disktest.ErrPowerCut)
-		sc := &scenario{t: t, dir: disktest.MemDir(t), way: way}
-		in, err := faultInbox(sc.dir, fd, sc.way)
+		sc := &scenario{t: t, dir: disktest.MemDir(t), mode: mode}
+		in, err := faultInbox(sc.dir, fd, sc.mode)
 		if err == nil {
 			sc.run(in)
 			_ = in.Close() // the dead process's descriptors and lock
 		}
 		fd.Revive()
-		if in, err = faultInbox(sc.dir, fd, sc.way); err != nil {
+		if in, err = faultInbox(sc.dir, fd, sc.mode); err != nil {
 			t.Fatalf("%s: reopen: %v", when, err)
 		}
 		sc.check(when+", reopened", false)
@@ -381,10 +381,10 @@ func killAtEveryStepThenPowerCut(t *testing.T, way func(*Config)) {
 
 // TestPowerCutAtEveryStep cuts the power before each change, and so after each
 // one, with nothing unsynced surviving and with random parts of it surviving.
-func TestPowerCutAtEveryStep(t *testing.T) { eachWay(t, powerCutAtEveryStep) }
+func TestPowerCutAtEveryStep(t *testing.T) { inBothModes(t, powerCutAtEveryStep) }
 
-func powerCutAtEveryStep(t *testing.T, way func(*Config)) {
-	ops := countOps(t, way)
+func powerCutAtEveryStep(t *testing.T, mode func(*Config)) {
+	ops := countOps(t, mode)
 	for n := 1; n <= len(ops)+1; n++ {
 		for seed := range uint64(3) {
 			when := fmt.Sprintf("power cut at op %d, seed %d", n, seed)
@@ -394,7 +394,7 @@ func powerCutAtEveryStep(t *testing.T, way func(*Config)) {
 			if seed > 0 {
 				rng = rand.New(rand.NewPCG(seed, uint64(n)))
 			}
-			runFault(t, way, fd, rng, when)
+			runFault(t, mode, fd, rng, when)
 			if t.Failed() {
 				t.Fatalf("%s; ops: %v", when, ops[max(0, n-3):min(n+1, len(ops))])
 			}
@@ -404,10 +404,10 @@ func powerCutAtEveryStep(t *testing.T, way func(*Config)) {
 
 // runFault runs the scenario on a disk with a fault ahead, twice: with the
 // files left alone and with a reader that takes them. rng as in restore.
-func runFault(t *testing.T, way func(*Config), fd *disktest.Disk, rng *rand.Rand, when string) {
+func runFault(t *testing.T, mode func(*Config), fd *disktest.Disk, rng *rand.Rand, when string) {
 	t.Helper()
-	sc := &scenario{t: t, dir: disktest.MemDir(t), eat: rng != nil && rng.IntN(2) == 0, way: way}
-	in, err := faultInbox(sc.dir, fd, sc.way)
+	sc := &scenario{t: t, dir: disktest.MemDir(t), hasReader: rng != nil && rng.IntN(2) == 0, mode: mode}
+	in, err := faultInbox(sc.dir, fd, sc.mode)
 	if err == nil {
 		sc.run(in)
 		if err := in.Close(); err != nil && !errors.Is(err, disktest.ErrPowerCut) {
@@ -416,7 +416,7 @@ func runFault(t *testing.T, way func(*Config), fd *disktest.Disk, rng *rand.Rand
 	}
 	fd.Restore(rng, sc.dir)
 	if len(sc.items) == 0 { // it did not open; a restart must heal that
-		if in, err = faultInbox(sc.dir, fd, sc.way); err != nil {
+		if in, err = faultInbox(sc.dir, fd, sc.mode); err != nil {
 			t.Fatalf("%s: open after the fault: %v", when, err)
 		}
 		sc.run(in)

@@ -14,9 +14,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// followed opens an inbox in a directory that has a place to be moved to, and delivers a
+// mustInboxWithDelivery opens an inbox in a directory that has a place to be moved to, and delivers a
 // file to it whose receipt is lost.
-func followed(t *testing.T, change ...func(*Config)) (dir string, in *Inbox) {
+func mustInboxWithDelivery(t *testing.T, change ...func(*Config)) (dir string, in *Inbox) {
 	t.Helper()
 	dir = filepath.Join(t.TempDir(), "inbox")
 	if err := os.Mkdir(dir, 0o750); err != nil {
@@ -46,7 +46,7 @@ func mustFollow(t *testing.T, in *Inbox) *Inbox {
 
 // Whatever happens to its directories, an inbox goes on with what is at its path, and
 // publishes nothing twice.
-func TestAnInboxFollowsItsPath(t *testing.T) {
+func TestFollowOpensTheReplacementDirectory(t *testing.T) {
 	remove := func(below string) func(dir string) error {
 		return func(dir string) error { return os.RemoveAll(filepath.Join(dir, below)) }
 	}
@@ -58,7 +58,7 @@ func TestAnInboxFollowsItsPath(t *testing.T) {
 		"without dead":      remove(relayDir + "/" + deadDir),
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir, in := followed(t)
+			dir, in := mustInboxWithDelivery(t)
 			if same := mustFollow(t, in); same != in {
 				t.Fatal("an inbox that was not touched is another one")
 			}
@@ -87,7 +87,7 @@ func TestAnInboxFollowsItsPath(t *testing.T) {
 
 // A link in the path may be switched, as a release is. One that is put in the place of the inbox
 // would let its maker choose where files go.
-func TestAnInboxFollowsOnlyTheLinkItWasOpenedBy(t *testing.T) {
+func TestFollowAcceptsOnlyALinkThatExistedAtOpen(t *testing.T) {
 	dir := t.TempDir()
 	link, first, second := filepath.Join(dir, "inbox"), filepath.Join(dir, "1"), filepath.Join(dir, "2")
 	switchTo := func(target string) error { return errors.Join(os.Remove(link), os.Symlink(target, link)) }
@@ -114,8 +114,8 @@ func TestAnInboxFollowsOnlyTheLinkItWasOpenedBy(t *testing.T) {
 }
 
 // Nor is a link followed that is put there once the inbox has given up its directory.
-func TestAnInboxThatWasReplacedFollowsNoLink(t *testing.T) {
-	dir, in := followed(t)
+func TestFollowRejectsALinkAfterAFailedReopen(t *testing.T) {
+	dir, in := mustInboxWithDelivery(t)
 	elsewhere, bad := t.TempDir(), filepath.Join(dir, relayDir)
 	if err := errors.Join(os.Rename(dir, dir+".old"), os.Mkdir(dir, 0o750), os.WriteFile(bad, nil, 0o600)); err != nil {
 		t.Fatal(err)
@@ -138,8 +138,8 @@ func TestAnInboxThatWasReplacedFollowsNoLink(t *testing.T) {
 	mustPut(t, mustFollow(t, in), testID(2), "b", "more")
 }
 
-func TestAnInboxWaitsForItsPath(t *testing.T) {
-	dir, in := followed(t)
+func TestFollowWaitsForAUsableDirectory(t *testing.T) {
+	dir, in := mustInboxWithDelivery(t)
 	if err := os.Rename(dir, dir+".old"); err != nil {
 		t.Fatal(err)
 	}
@@ -170,9 +170,9 @@ func TestAnInboxWaitsForItsPath(t *testing.T) {
 	}
 }
 
-func TestFilesLeftInAReplacedInboxAreNamed(t *testing.T) {
+func TestUnreadFilesInAReplacedInboxAreLogged(t *testing.T) {
 	var log bytes.Buffer
-	dir, in := followed(t, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+	dir, in := mustInboxWithDelivery(t, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 	if err := errors.Join(os.Rename(dir, dir+".old"), os.Mkdir(dir, 0o750)); err != nil {
 		t.Fatal(err)
 	}
@@ -182,26 +182,26 @@ func TestFilesLeftInAReplacedInboxAreNamed(t *testing.T) {
 	}
 }
 
-// elsewhere gives a directory another device number, as of a file system of its own.
-type elsewhere struct{ disk.Dir }
+// otherDeviceDir gives a directory another device number, as of a file system of its own.
+type otherDeviceDir struct{ disk.Dir }
 
-func (d elsewhere) Unwrap() disk.Dir { return d.Dir }
+func (d otherDeviceDir) Unwrap() disk.Dir { return d.Dir }
 
-func (d elsewhere) Self() (disk.Stat, error) {
+func (d otherDeviceDir) Self() (disk.Stat, error) {
 	st, err := d.Dir.Self()
 	st.Dev++
 	return st, err
 }
 
 // What a mount had covered is no inbox: its reader will not look there once it is mounted again.
-func TestAnUnmountedInboxIsNotFollowed(t *testing.T) {
+func TestFollowIgnoresABareMountPoint(t *testing.T) {
 	mounted := true
 	var dir string
-	dir, in := followed(t, func(c *Config) {
+	dir, in := mustInboxWithDelivery(t, func(c *Config) {
 		c.seams.openDir = func(path string) (disk.Dir, error) {
 			d, err := disk.Open(path)
 			if err == nil && mounted && path == c.Dir {
-				return elsewhere{d}, nil
+				return otherDeviceDir{d}, nil
 			}
 			return d, err
 		}
@@ -216,8 +216,8 @@ func TestAnUnmountedInboxIsNotFollowed(t *testing.T) {
 }
 
 // A file that was on its way when stage/ went is not taken for a published one.
-func TestWhatWasPreparedComesAgainWithoutStage(t *testing.T) {
-	dir, in := followed(t)
+func TestFollowAcceptsAPreparedItemAgainAfterStageIsRemoved(t *testing.T) {
+	dir, in := mustInboxWithDelivery(t)
 	r := row{key: mustKey(t, testID(2)), name: "b", publishedAs: "b", size: 4, digest: *arrival("", "", "more").Digest}
 	if _, err := in.ledger.Load().write(ledgerWrite{prepare: []row{r}, now: time.Now()}); err != nil {
 		t.Fatal(err)
@@ -238,9 +238,9 @@ func mustKey(t *testing.T, s string) itemKey {
 }
 
 // Two inboxes that changed places wait for a person: each has the other's ledger now.
-func TestInboxesThatChangePlacesSaySo(t *testing.T) {
-	a, one := followed(t)
-	b, two := followed(t)
+func TestSwappedInboxesReportARemedy(t *testing.T) {
+	a, one := mustInboxWithDelivery(t)
+	b, two := mustInboxWithDelivery(t)
 	swap := func() {
 		t.Helper()
 		if err := errors.Join(os.Rename(a, a+".x"), os.Rename(b, a), os.Rename(a+".x", b)); err != nil {
@@ -259,8 +259,8 @@ func TestInboxesThatChangePlacesSaySo(t *testing.T) {
 }
 
 // The sender of a large file begins anew in the next inbox, and the room of its part is given back.
-func TestNoPartsStayInAReplacedInbox(t *testing.T) {
-	dir, in := followed(t)
+func TestFollowRemovesPartialsFromTheOldDirectory(t *testing.T) {
+	dir, in := mustInboxWithDelivery(t)
 	s, err := in.Begin(arrival(testID(2), "b", "text"))
 	if err != nil {
 		t.Fatal(err)
@@ -282,8 +282,8 @@ func TestNoPartsStayInAReplacedInbox(t *testing.T) {
 }
 
 // A job that removes old files takes ledger-id for one. That is nobody's consent to forget deliveries.
-func TestTheIDOfALedgerIsPutBack(t *testing.T) {
-	dir, in := followed(t)
+func TestFollowRestoresTheLedgerID(t *testing.T) {
+	dir, in := mustInboxWithDelivery(t)
 	if err := os.Remove(filepath.Join(dir, relayDir, ledgerIDFile)); err != nil {
 		t.Fatal(err)
 	}

@@ -100,8 +100,8 @@ func shorten(text []byte) string {
 	return fmt.Sprintf("%d:%x", len(text), sha256.Sum256(text))
 }
 
-// below lists the names in a directory of .relay.
-func below(t testing.TB, dir, sub string) []string {
+// relayEntries lists the names in a directory of .relay.
+func relayEntries(t testing.TB, dir, sub string) []string {
 	t.Helper()
 	des, err := os.ReadDir(filepath.Join(dir, relayDir, sub))
 	if err != nil {
@@ -147,7 +147,7 @@ func TestPublishedFileHasNameBytesTimeAndMode(t *testing.T) {
 			}
 			want(t, "mtime", fi.ModTime().UTC(), a.MTime)
 			want(t, "mode", fi.Mode(), fs.FileMode(0o666))
-			want(t, "stage", below(t, dir, stageDir), []string{})
+			want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 		}
 	}
 }
@@ -159,7 +159,7 @@ func TestDuplicateGetsTheFirstReceipt(t *testing.T) {
 	first := mustPut(t, in, testID(0x2f), "a", "text")
 	want(t, "published as", first.PublishedAs, "a~2")
 	first.Duplicate = true
-	look := func(in *Inbox) {
+	checkDuplicate := func(in *Inbox) {
 		t.Helper()
 		_, err := put(in, arrival(testID(0x2f), "a", "text"), "text")
 		d, ok := errors.AsType[*spool.DeliveredError](err)
@@ -173,18 +173,18 @@ func TestDuplicateGetsTheFirstReceipt(t *testing.T) {
 		}
 		want(t, "receipt", *p.Receipt, first)
 	}
-	look(in)
+	checkDuplicate(in)
 	mustPut(t, in, testID(3), "b", "moves the row to DELIVERED")
-	look(in)
+	checkDuplicate(in)
 	if err := os.Remove(filepath.Join(dir, "a~2")); err != nil { // the reader takes it
 		t.Fatal(err)
 	}
 	mustClose(t, in)
-	look(mustInbox(t, dir))
+	checkDuplicate(mustInbox(t, dir))
 	want(t, "files", files(t, dir), "a=other b=moves the row to DELIVERED")
 }
 
-func TestRefusals(t *testing.T) {
+func TestInvalidUploadsAreRejected(t *testing.T) {
 	dir := t.TempDir()
 	in := mustInbox(t, dir, func(c *Config) { c.MaxFileBytes = 10; c.OnConflict = ConflictReject })
 	mustPut(t, in, testID(1), "taken", "text")
@@ -217,14 +217,14 @@ func TestRefusals(t *testing.T) {
 	} {
 		_, err := put(in, c.a, c.text)
 		wantErr(t, c.what, err, c.want)
-		want(t, c.what+": stage", below(t, dir, stageDir), []string{})
+		want(t, c.what+": stage", relayEntries(t, dir, stageDir), []string{})
 	}
 	want(t, "files", files(t, dir), "foreign=text taken=text")
 	want(t, "under way", in.Stats().UnderWay, 0)
 	mustPut(t, in, testID(9), "x", "now right")
 }
 
-func TestSameKeyTwiceAtOnce(t *testing.T) {
+func TestConcurrentUploadWithTheSameIdempotencyKeyIsRejected(t *testing.T) {
 	in := mustInbox(t, t.TempDir())
 	a := arrival(testID(1), "a", "text")
 	s, err := in.Begin(a)
@@ -245,7 +245,7 @@ func TestSameKeyTwiceAtOnce(t *testing.T) {
 	mustPut(t, in, a.Key, "a", "text")
 }
 
-func TestPlainArrivalsAreAllNew(t *testing.T) {
+func TestUploadsWithoutAnIdempotencyKeyAreNotDeduplicated(t *testing.T) {
 	dir := t.TempDir()
 	in := mustInbox(t, dir)
 	for range 3 {
@@ -266,7 +266,7 @@ func TestPlainArrivalsAreAllNew(t *testing.T) {
 	want(t, "rows of plain arrivals", len(rows), 0)
 }
 
-func TestForeignKeyIsForgottenAfterADay(t *testing.T) {
+func TestForeignKeyExpiresAfterADay(t *testing.T) {
 	dir := t.TempDir()
 	now := time.Date(2026, 7, 1, 12, 0, 0, 0, time.UTC)
 	in := mustInbox(t, dir, func(c *Config) { c.seams.now = func() time.Time { return now } })
@@ -333,7 +333,7 @@ func TestReplaceNeverReplacesADirectory(t *testing.T) {
 	wantErr(t, "directory came while writing", err, spool.ErrNameTaken)
 	_, err = put(in, arrival(testID(1), "d", "x"), "x")
 	wantErr(t, "directory was there", err, spool.ErrNameTaken)
-	want(t, "stage", below(t, dir, stageDir), []string{})
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 }
 
 func TestSymbolicLinkInTheInboxIsNotFollowed(t *testing.T) {
@@ -352,7 +352,7 @@ func TestSymbolicLinkInTheInboxIsNotFollowed(t *testing.T) {
 	}
 }
 
-func TestATakenNameIsGivenTheNextNumber(t *testing.T) {
+func TestNameConflictGetsTheNextNumber(t *testing.T) {
 	dir := t.TempDir()
 	in := mustInbox(t, dir)
 	other := spool.ID{Spool: spool.SpoolID{9}, Epoch: 1, Seq: 1}.String()
@@ -396,7 +396,7 @@ func TestSecondProcessIsLockedOut(t *testing.T) {
 }
 
 func TestUnsafeDirectories(t *testing.T) {
-	for what, spoil := range map[string]func(dir string) error{
+	for what, damage := range map[string]func(dir string) error{
 		".relay is a link": func(dir string) error { return os.Symlink(t.TempDir(), filepath.Join(dir, relayDir)) },
 		"stage is a link": func(dir string) error {
 			return errors.Join(os.Mkdir(filepath.Join(dir, relayDir), 0o700), os.Symlink(t.TempDir(), filepath.Join(dir, relayDir, stageDir)))
@@ -407,7 +407,7 @@ func TestUnsafeDirectories(t *testing.T) {
 		},
 	} {
 		dir := t.TempDir()
-		if err := spoil(dir); err != nil {
+		if err := damage(dir); err != nil {
 			t.Skip(err)
 		}
 		_, err := openTestInbox(dir)

@@ -11,7 +11,7 @@ import (
 
 // Requests overtake each other, so a lower mark may come while a higher one is being
 // committed. It must not follow it: the rows in between are gone.
-func TestAMarkNeverGoesBack(t *testing.T) {
+func TestWatermarkNeverDecreases(t *testing.T) {
 	x, e := newIndex(), epochKey{spool: testSpool, epoch: 7}
 	x.load(map[epochKey]epoch{e: {watermark: 10}})
 	x.acknowledge(e, 100)

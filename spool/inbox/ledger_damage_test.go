@@ -76,7 +76,7 @@ func TestLedgerDamagedWhileOpenStopsOnlyItsInbox(t *testing.T) {
 				})
 				// The remedy works without a restart.
 				wantErr(t, "remove", os.Remove(filepath.Join(filepath.Dir(path), ledgerIDFile)), nil)
-				waitBack(t, in)
+				waitAvailable(t, in)
 				mustPut(t, in, testID(101), "new", "text")
 				want(t, "warnings", in.Warnings(), []string{warningLedgerReset})
 			})
@@ -84,7 +84,7 @@ func TestLedgerDamagedWhileOpenStopsOnlyItsInbox(t *testing.T) {
 	}
 }
 
-func TestLedgerThatFallsBackWarns(t *testing.T) {
+func TestDamagedMetaPageCausesAWarning(t *testing.T) {
 	damageNewestMeta := func(t *testing.T, path string) {
 		m, _, err := currentMeta(bytes.NewReader(mustReadFile(t, path)))
 		wantErr(t, "meta", err, nil)
@@ -106,7 +106,7 @@ func TestLedgerThatFallsBackWarns(t *testing.T) {
 		if _, err := put(in, arrival(testID(80), "f80", "text"), "text"); err == nil {
 			t.Error("the last file was published again")
 		}
-		waitBack(t, in)
+		waitAvailable(t, in)
 		want(t, "warnings", in.Warnings(), []string{warningLedgerFellBack})
 	})
 }

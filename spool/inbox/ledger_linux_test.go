@@ -10,7 +10,7 @@ import (
 
 // A killed process may leave a commit in the page cache alone. A power cut would take it back after
 // recovery has acted on it. Here there is no room for the commit that would make it durable.
-func TestLedgerIsSyncedBeforeItIsBelieved(t *testing.T) {
+func TestLedgerIsSyncedBeforeRecovery(t *testing.T) {
 	dir := t.TempDir()
 	mustClose(t, mustInbox(t, dir))
 	path := filepath.Join(dir, relayDir, ledgerFile)

@@ -68,7 +68,7 @@ func TestRowFormat(t *testing.T) {
 	}
 }
 
-func TestStageNamesAreReadBack(t *testing.T) {
+func TestStageNameRoundTrip(t *testing.T) {
 	for _, key := range []string{testID(1), testID(spool.Closed), "foreign key", ""} {
 		k, err := parseKey(key)
 		if err != nil {
@@ -90,7 +90,7 @@ func TestStageNamesAreReadBack(t *testing.T) {
 	}
 }
 
-func TestLedgerThatCantBeUsed(t *testing.T) {
+func TestUnusableLedger(t *testing.T) {
 	relay := func(dir, name string) string { return filepath.Join(dir, relayDir, name) }
 	for _, c := range []struct {
 		what  string
@@ -190,7 +190,7 @@ func TestLedgerThatCantBeUsed(t *testing.T) {
 				want(t, "same item again", mustPut(t, in, testID(1), "a", "text").PublishedAs, "a~2")
 				mustClose(t, in)
 			}
-			dead := strings.Join(below(t, dir, deadDir), " ")
+			dead := strings.Join(relayEntries(t, dir, deadDir), " ")
 			if c.what != "gone" && (!strings.Contains(dead, ledgerFile) || !strings.Contains(dead, reasonSuffix)) {
 				t.Errorf("dead: %s", dead)
 			}
@@ -209,7 +209,7 @@ func editLedger(dir string, edit func(tx *bbolt.Tx) error) error {
 
 // A job may delete the ledger, id and all. The inbox goes on, since a person may have meant that,
 // but says what it means, until the next start.
-func TestAnInboxMissesItsLedger(t *testing.T) {
+func TestDeletedLedgerCausesAWarning(t *testing.T) {
 	dir := disktest.MemDir(t)
 	check := func(when string, want int) {
 		t.Helper()
@@ -217,7 +217,7 @@ func TestAnInboxMissesItsLedger(t *testing.T) {
 		in := mustInbox(t, dir, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 		mustClose(t, in)
 		const meaning = "delivered before are published again"
-		if said, logged := strings.Count(in.Stats().Forgot, meaning), strings.Count(log.String(), meaning); said != want || logged != want {
+		if reported, logged := strings.Count(in.Stats().Forgot, meaning), strings.Count(log.String(), meaning); reported != want || logged != want {
 			t.Errorf("%s: status %q, log %q", when, in.Stats().Forgot, &log)
 		}
 	}
@@ -231,7 +231,7 @@ func TestAnInboxMissesItsLedger(t *testing.T) {
 }
 
 // A start that was cut between ledger.db and ledger-id is no lost ledger.
-func TestFirstStartWasCut(t *testing.T) {
+func TestInterruptedFirstStartKeepsItsLedger(t *testing.T) {
 	dir := disktest.MemDir(t)
 	mustClose(t, mustInbox(t, dir))
 	id := filepath.Join(dir, relayDir, ledgerIDFile)
@@ -245,10 +245,10 @@ func TestFirstStartWasCut(t *testing.T) {
 	mustInbox(t, dir)
 	after, err := os.ReadFile(id)
 	want(t, "ledger id", fmt.Sprint(string(after), err), fmt.Sprint(string(before), nil))
-	want(t, "dead", below(t, dir, deadDir), []string{})
+	want(t, "dead", relayEntries(t, dir, deadDir), []string{})
 }
 
-func TestSettledItemsAreAnsweredFromTheMark(t *testing.T) {
+func TestWatermarkIdentifiesSettledItems(t *testing.T) {
 	dir := disktest.MemDir(t)
 	in := mustInbox(t, dir)
 	for seq := uint64(1); seq <= 4; seq++ {
@@ -293,7 +293,7 @@ func TestSettledItemsAreAnsweredFromTheMark(t *testing.T) {
 }
 
 // After a restart an epoch is known by its rows alone.
-func TestMarkAfterARestart(t *testing.T) {
+func TestWatermarkIsAcceptedAfterARestart(t *testing.T) {
 	dir := disktest.MemDir(t)
 	in := mustInbox(t, dir)
 	mustPut(t, in, testID(1), "a", "text")
@@ -306,20 +306,20 @@ func TestMarkAfterARestart(t *testing.T) {
 }
 
 // A mark drops the part of an upload that is over: nobody will go on with it.
-func TestMarkDropsPartials(t *testing.T) {
+func TestWatermarkDropsPartials(t *testing.T) {
 	dir := disktest.MemDir(t)
-	in := mustInbox(t, dir, small)
+	in := mustInbox(t, dir, resumeSmallFiles)
 	keepHalf(t, in, arrival(testID(1), "a", longText), longText, 20)
 	keepHalf(t, in, arrival(testID(3), "c", longText), longText, 20)
 	mustPut(t, in, testID(2), "b", "text")
 	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 2}})
 	mustPut(t, in, testID(4), "d", "text")
-	want(t, "stage", below(t, dir, stageDir), []string{testID(3)})
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{testID(3)})
 }
 
 // An item that is published although its sender has said that it is over leaves
 // no row behind that no mark would ever drop.
-func TestItemPublishedAfterItsMark(t *testing.T) {
+func TestItemPublishedAfterItsWatermarkLeavesNoRow(t *testing.T) {
 	dir := disktest.MemDir(t)
 	in := mustInbox(t, dir)
 	s := mustBegin(t, in, arrival(testID(1), "a", "text"))
@@ -392,7 +392,7 @@ func TestLongEpochIsSweptInChunks(t *testing.T) {
 
 // The ledger is asked only for items that it may know: not for one that was
 // claimed after all that have come. So it is after a restart.
-func TestLedgerIsAskedOnlyForWhatItMayKnow(t *testing.T) {
+func TestNewItemsSkipTheLedgerLookup(t *testing.T) {
 	dir := disktest.MemDir(t)
 	in := mustInbox(t, dir)
 	check := func(when string) {

@@ -26,12 +26,12 @@ type inboxModel struct {
 	in   *Inbox
 	open map[uint64]spool.Staging // by seq
 
-	written   map[uint64]string        // bytes of the open stagings
-	kept      map[uint64]string        // bytes that a resume goes on with
-	delivered map[uint64]spool.Receipt // until settled
-	files     map[string]string        // what a reader sees
-	mark      uint64
-	noted     uint64 // a mark that the next group writes
+	written          map[uint64]string        // bytes of the open stagings
+	kept             map[uint64]string        // bytes that a resume goes on with
+	delivered        map[uint64]spool.Receipt // until settled
+	files            map[string]string        // what a reader sees
+	watermark        uint64
+	pendingWatermark uint64 // a mark that the next group writes
 }
 
 func modelText(seq uint64) string {
@@ -51,7 +51,7 @@ func (m *inboxModel) reopen() {
 		if err := m.in.Close(); err != nil {
 			m.t.Fatalf("close: %v", err)
 		}
-		m.mark = max(m.mark, m.noted)
+		m.watermark = max(m.watermark, m.pendingWatermark)
 	}
 	var err error
 	if m.in, err = faultInbox(m.dir, m.fd); err != nil {
@@ -59,9 +59,9 @@ func (m *inboxModel) reopen() {
 	}
 }
 
-// cut ends the process, or the power, with stagings open. A mark that was only
+// crash ends the process, or the power, with stagings open. A mark that was only
 // noted is lost; both senders and we go on from what the ledger says.
-func (m *inboxModel) cut(power bool) {
+func (m *inboxModel) crash(power bool) {
 	m.fd.CutPower()
 	for _, s := range m.open {
 		_ = s.Drop()
@@ -72,7 +72,7 @@ func (m *inboxModel) cut(power bool) {
 	} else {
 		m.fd.Revive()
 		for seq, text := range m.written {
-			if delete(m.kept, seq); len(text) >= 8 && seq > m.mark {
+			if delete(m.kept, seq); len(text) >= 8 && seq > m.watermark {
 				m.kept[seq] = text
 			}
 		}
@@ -82,19 +82,19 @@ func (m *inboxModel) cut(power bool) {
 			delete(m.kept, seq) // may be there or not: see begin
 		}
 	}
-	m.open, m.written, m.noted, m.in = map[uint64]spool.Staging{}, map[uint64]string{}, m.mark, nil
+	m.open, m.written, m.pendingWatermark, m.in = map[uint64]spool.Staging{}, map[uint64]string{}, m.watermark, nil
 	m.reopen()
 }
 
-// refusal checks an answer to Begin or Resume and reports whether it was one.
-func (m *inboxModel) refusal(seq uint64, err error) bool {
+// checkRejection checks an answer to Begin or Resume and reports whether it was one.
+func (m *inboxModel) checkRejection(seq uint64, err error) bool {
 	_, busy := m.open[seq]
 	first, known := m.delivered[seq]
 	var want string
 	switch {
 	case busy:
 		want = spool.ErrUnderWay.Error()
-	case seq <= m.mark:
+	case seq <= m.watermark:
 		want = "settled"
 	case known:
 		want = "delivered"
@@ -120,7 +120,7 @@ func (m *inboxModel) refusal(seq uint64, err error) bool {
 
 func (m *inboxModel) begin(seq uint64) {
 	s, err := m.in.Begin(m.arrival(seq))
-	if m.refusal(seq, err) {
+	if m.checkRejection(seq, err) {
 		return
 	}
 	if err != nil {
@@ -133,7 +133,7 @@ func (m *inboxModel) begin(seq uint64) {
 func (m *inboxModel) resume(seq uint64) {
 	offset := int64(len(m.kept[seq]))
 	s, err := m.in.Resume(m.arrival(seq), offset)
-	if m.refusal(seq, err) {
+	if m.checkRejection(seq, err) {
 		return
 	}
 	if off, ok := errors.AsType[*spool.OffsetError](err); ok && m.kept[seq] == "" {
@@ -164,9 +164,9 @@ func (m *inboxModel) publish(seq uint64) {
 	if err != nil {
 		m.t.Fatalf("publish %d: %v", seq, err)
 	}
-	m.mark = max(m.mark, m.noted)
+	m.watermark = max(m.watermark, m.pendingWatermark)
 	for k := range m.kept {
-		if k <= m.mark {
+		if k <= m.watermark {
 			delete(m.kept, k)
 		}
 	}
@@ -257,10 +257,10 @@ func TestInboxAgainstModel(t *testing.T) {
 				_, busy := m.open[seq]
 				_, known := m.delivered[seq]
 				switch {
-				case busy && errors.Is(err, spool.ErrUnderWay), !busy && seq <= m.mark && p.Settled:
-				case !busy && seq > m.mark && known && p.Receipt != nil:
-				case !busy && seq > m.mark && !known && p.Offset == int64(len(m.kept[seq])) && (p.Offset > 0) == (err == nil):
-				case !busy && seq > m.mark && !known && m.kept[seq] == "" && err == nil:
+				case busy && errors.Is(err, spool.ErrUnderWay), !busy && seq <= m.watermark && p.Settled:
+				case !busy && seq > m.watermark && known && p.Receipt != nil:
+				case !busy && seq > m.watermark && !known && p.Offset == int64(len(m.kept[seq])) && (p.Offset > 0) == (err == nil):
+				case !busy && seq > m.watermark && !known && m.kept[seq] == "" && err == nil:
 					m.kept[seq] = modelText(seq)[:p.Offset] // after a power cut
 				default:
 					rt.Fatalf("progress of %d: %+v, %v", seq, p, err)
@@ -271,10 +271,10 @@ func TestInboxAgainstModel(t *testing.T) {
 					return // of an unknown epoch nothing is noted
 				}
 				// As a sender does: everything up to the mark was delivered.
-				for m.delivered[m.noted+1].ID != "" && rapid.Bool().Draw(rt, "one more") {
-					m.noted++
+				for m.delivered[m.pendingWatermark+1].ID != "" && rapid.Bool().Draw(rt, "one more") {
+					m.pendingWatermark++
 				}
-				m.in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: m.noted}})
+				m.in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: m.pendingWatermark}})
 			},
 			"read": func(rt *rapid.T) {
 				for _, name := range slices.Sorted(maps.Keys(m.files)) {
@@ -296,8 +296,8 @@ func TestInboxAgainstModel(t *testing.T) {
 				}
 				m.reopen()
 			},
-			"kill":      func(rt *rapid.T) { m.cut(false) },
-			"power cut": func(rt *rapid.T) { m.cut(true) },
+			"kill":      func(rt *rapid.T) { m.crash(false) },
+			"power cut": func(rt *rapid.T) { m.crash(true) },
 			"":          func(rt *rapid.T) { m.check() },
 		})
 	})

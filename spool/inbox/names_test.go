@@ -56,7 +56,7 @@ func TestReplaceKeepsTheNewerFileOfAnOutbox(t *testing.T) {
 				t.Errorf("%s: %v", what, err)
 			}
 			want(t, what, files(t, dir), "a="+c.stays)
-			want(t, "stage", below(t, dir, stageDir), []string{})
+			want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 		}
 	}
 }
@@ -83,7 +83,7 @@ func publishBoth(t *testing.T, in *Inbox, a, b spool.Arrival) error {
 }
 
 // Who reads them by their numbers reads the states of a file in their order, also beside one from before.
-func TestFilesOfOneNameKeepTheirOrder(t *testing.T) {
+func TestFilesWithTheSameNameAreNumberedInOrder(t *testing.T) {
 	dir := t.TempDir()
 	in := mustInbox(t, dir)
 	mustPut(t, in, testID(1), "a", "0")

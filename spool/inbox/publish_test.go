@@ -16,14 +16,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-func waitBack(t testing.TB, in *Inbox) {
+func waitAvailable(t testing.TB, in *Inbox) {
 	t.Helper()
 	disktest.WaitFor(t, "inbox comes back", func() (any, bool) { s := in.Stats(); return s, s.Reason == "" })
 }
 
-// on returns a fault that does something, or fails, at the first change of a
+// faultOnce returns a fault that does something, or fails, at the first change of a
 // kind whose name contains a text.
-func on(kind, name string, do func() error) func(disktest.Op) error {
+func faultOnce(kind, name string, do func() error) func(disktest.Op) error {
 	done := false
 	return func(op disktest.Op) error {
 		if done || op.Kind != kind || !strings.Contains(op.Name, name) {
@@ -49,7 +49,7 @@ func mustFaultInbox(t testing.TB, dir string, fd *disktest.Disk, change ...func(
 func TestNameTakenWhileCommitting(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
-	fd.FailWhen(on("committed", "", func() error { mustWrite(t, filepath.Join(dir, "a"), "quick"); return nil }))
+	fd.FailWhen(faultOnce("committed", "", func() error { mustWrite(t, filepath.Join(dir, "a"), "quick"); return nil }))
 	first := mustPut(t, in, testID(1), "a", "text")
 	want(t, "published as", first.PublishedAs, "a~2")
 	fd.CutPower()
@@ -66,10 +66,10 @@ func TestNameTakenWhileCommitting(t *testing.T) {
 func TestNameTakenWhileCommittingUnderReject(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd, func(c *Config) { c.OnConflict = ConflictReject })
-	fd.FailWhen(on("committed", "", func() error { mustWrite(t, filepath.Join(dir, "a"), "quick"); return nil }))
+	fd.FailWhen(faultOnce("committed", "", func() error { mustWrite(t, filepath.Join(dir, "a"), "quick"); return nil }))
 	_, err := put(in, arrival(testID(1), "a", "a longer text"), "a longer text")
 	wantErr(t, "put", err, spool.ErrNameTaken)
-	want(t, "stage", below(t, dir, stageDir), []string{})
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 	if err := os.Remove(filepath.Join(dir, "a")); err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +80,7 @@ func TestNameTakenWhileCommittingUnderReject(t *testing.T) {
 
 // No room in the directory: the item is refused for good, so that its sender
 // may go elsewhere, and its bytes are not sent again.
-func TestNoRoomForTheName(t *testing.T) {
+func TestDiskFullAtRename(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
 	text := "long enough to keep"
@@ -141,7 +141,7 @@ func TestCommitInDoubt(t *testing.T) {
 			})
 			_, err := put(in, arrival(testID(1), "a", "text"), "text")
 			wantErr(t, "put", err, c.err)
-			waitBack(t, in)
+			waitAvailable(t, in)
 			if c.present {
 				want(t, "files", files(t, dir), "a=text")
 			} else {
@@ -158,7 +158,7 @@ func TestCommitInDoubt(t *testing.T) {
 
 // No room for anything, not even a test file: that is no dying disk. Items are
 // refused one by one, and things go on by themselves when there is room.
-func TestNoRoomForAnything(t *testing.T) {
+func TestFullDiskDoesNotStopTheInbox(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
 	fd.FailWhen(func(op disktest.Op) error {
@@ -178,7 +178,7 @@ func TestNoRoomForAnything(t *testing.T) {
 	mustPut(t, in, testID(1), "a", "text")
 }
 
-func TestInboxThatCantBeSyncedIsInDoubtUntilItCan(t *testing.T) {
+func TestItemIsInDoubtUntilTheInboxCanBeSynced(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
 	recovered := true
@@ -198,7 +198,7 @@ func TestInboxThatCantBeSyncedIsInDoubtUntilItCan(t *testing.T) {
 		t.Error("no reason")
 	}
 	fd.FailWhen(nil)
-	waitBack(t, in)
+	waitAvailable(t, in)
 	_, err = put(in, arrival(testID(1), "a", "text"), "text")
 	if _, ok := errors.AsType[*spool.DeliveredError](err); !ok {
 		t.Errorf("sent again: %v", err)
@@ -219,7 +219,7 @@ func TestFailedFileSyncCostsOneItemAndTwoStopTheInbox(t *testing.T) {
 	text := "long enough to keep, but its bytes are gone"
 	_, err := put(in, arrival(testID(1), "a", text), text)
 	wantErr(t, "first", err, spool.ErrIO)
-	want(t, "stage", below(t, dir, stageDir), []string{})
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 	want(t, "reason after one", in.Stats().Reason, "")
 	now = now.Add(syncFailureWindow)
 	_, err = put(in, arrival(testID(1), "a", text), text)
@@ -244,7 +244,7 @@ func TestFailedFileSyncCostsOneItemAndTwoStopTheInbox(t *testing.T) {
 		t.Error("the inbox came back on a disk that can't sync")
 	}
 	fd.FailWhen(nil)
-	waitBack(t, in)
+	waitAvailable(t, in)
 	mustPut(t, in, testID(1), "a", text)
 	want(t, "sync failures", in.Stats().SyncFailures, 3)
 }
@@ -275,7 +275,7 @@ func TestInboxDirectoryIsSwappedWhileRunning(t *testing.T) {
 		t.Fatal(err)
 	}
 	swap(aside, dir)
-	waitBack(t, in)
+	waitAvailable(t, in)
 	mustPut(t, in, testID(1), "a", "text")
 	want(t, "files", files(t, dir), "a=text")
 
@@ -289,11 +289,11 @@ func TestInboxDirectoryIsSwappedWhileRunning(t *testing.T) {
 		t.Fatal(err)
 	}
 	swap(aside, filepath.Join(dir, relayDir))
-	waitBack(t, in)
+	waitAvailable(t, in)
 }
 
 // Items that wait for each other's group share its transaction.
-func TestGroupsAreShared(t *testing.T) {
+func TestWaitingItemsShareATransaction(t *testing.T) {
 	in := mustInbox(t, disktest.MemDir(t))
 	const n = 50
 	held, free, groups := make(chan struct{}, 1), make(chan struct{}), 0

@@ -17,8 +17,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// selfProving is a text that says of itself whether it is whole.
-func selfProving(n int) string {
+// checksummedText is a text that says of itself whether it is whole.
+func checksummedText(n int) string {
 	body := fmt.Sprintf("%d:", n) + strings.Repeat("x", n%3000)
 	return fmt.Sprintf("%x%s", sha256.Sum256([]byte(body)), body)
 }
@@ -55,7 +55,7 @@ func TestConcurrentSendersAndReader(t *testing.T) {
 		wg.Go(func() {
 			for i := range items {
 				n := (i*7+sender/2*31)%items + 1 // two senders each in the same order
-				if err := deliverSomehow(in, uint64(n), selfProving(n), sender); err != nil {
+				if err := deliverWithRetries(in, uint64(n), checksummedText(n), sender); err != nil {
 					t.Errorf("item %d: %v", n, err)
 				}
 			}
@@ -65,8 +65,8 @@ func TestConcurrentSendersAndReader(t *testing.T) {
 	close(quit)
 	<-gone
 	for n := 1; n <= items; n++ {
-		if seen[selfProving(n)] != 1 {
-			t.Errorf("item %d was seen %d times", n, seen[selfProving(n)])
+		if seen[checksummedText(n)] != 1 {
+			t.Errorf("item %d was seen %d times", n, seen[checksummedText(n)])
 		}
 	}
 	want(t, "distinct files", len(seen), items)
@@ -97,8 +97,8 @@ func readInbox(t *testing.T, dir string, seen map[string]int) {
 	}
 }
 
-// deliverSomehow sends an item until there is a receipt, now and then in parts.
-func deliverSomehow(in *Inbox, n uint64, text string, sender int) error {
+// deliverWithRetries sends an item until there is a receipt, now and then in parts.
+func deliverWithRetries(in *Inbox, n uint64, text string, sender int) error {
 	a := arrival(testID(n), fmt.Sprint("name", n%5), text)
 	for {
 		var offset int64

@@ -14,22 +14,22 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// prepared leaves an item PREPARED with its file in stage/, as a kill between
+// mustLeavePrepared leaves an item PREPARED with its file in stage/, as a kill between
 // S5 and S6 does.
-func prepared(t *testing.T, dir string, fd *disktest.Disk, key, name, text string) {
+func mustLeavePrepared(t *testing.T, dir string, fd *disktest.Disk, key, name, text string) {
 	t.Helper()
 	in := mustFaultInbox(t, dir, fd)
-	fd.FailWhen(on("rename", "", func() error { return disktest.ErrPowerCut }))
+	fd.FailWhen(faultOnce("rename", "", func() error { return disktest.ErrPowerCut }))
 	_, err := put(in, arrival(key, name, text), text)
 	wantErr(t, "put", err, spool.ErrInDoubt)
 	_ = in.Close()
 	fd.Revive()
-	want(t, "stage", len(below(t, dir, stageDir)), 1)
+	want(t, "stage", len(relayEntries(t, dir, stageDir)), 1)
 }
 
 func TestPreparedFileIsPublishedAtTheStart(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
-	prepared(t, dir, fd, testID(1), "a", "text")
+	mustLeavePrepared(t, dir, fd, testID(1), "a", "text")
 	mustWrite(t, filepath.Join(dir, "a"), "came first")
 	in := mustFaultInbox(t, dir, fd)
 	want(t, "files", files(t, dir), "a=came first a~2=text")
@@ -42,7 +42,7 @@ func TestPreparedFileIsPublishedAtTheStart(t *testing.T) {
 
 func TestPreparedFileWhoseNameIsTakenUnderReject(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
-	prepared(t, dir, fd, testID(1), "a", "text")
+	mustLeavePrepared(t, dir, fd, testID(1), "a", "text")
 	mustWrite(t, filepath.Join(dir, "a"), "came first")
 	in := mustFaultInbox(t, dir, fd, func(c *Config) { c.OnConflict = ConflictReject })
 	want(t, "files", files(t, dir), "a=came first")
@@ -52,11 +52,11 @@ func TestPreparedFileWhoseNameIsTakenUnderReject(t *testing.T) {
 
 // No room for the name at the start: the inbox opens. The sender, who has had no answer, may go
 // elsewhere, so no later start publishes the item. If it comes back, bytes that are worth it are kept.
-func TestPreparedFileThatCantHaveItsName(t *testing.T) {
+func TestFailedRenameDuringRecovery(t *testing.T) {
 	for text, kept := range map[string]int{"text": 0, longText: len(longText)} {
 		dir, fd := disktest.MemDir(t), disktest.New(t)
-		prepared(t, dir, fd, testID(1), "a", text)
-		fd.FailWhen(on("rename", testSpool.String(), func() error { return syscall.ENOSPC }))
+		mustLeavePrepared(t, dir, fd, testID(1), "a", text)
+		fd.FailWhen(faultOnce("rename", testSpool.String(), func() error { return syscall.ENOSPC }))
 		mustClose(t, mustFaultInbox(t, dir, fd))
 		in := mustFaultInbox(t, dir, fd)
 		want(t, "files", files(t, dir), "")
@@ -75,9 +75,9 @@ func TestPreparedFileThatCantHaveItsName(t *testing.T) {
 
 // Only the rename takes a prepared file out of stage/, or somebody who removes all of it. Then it
 // can't be said what was published, and twice is better than never.
-func TestPreparedFileComesAgainWithoutStage(t *testing.T) {
+func TestOpenAcceptsAPreparedItemAgainAfterStageIsRemoved(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
-	prepared(t, dir, fd, testID(1), "a", "text")
+	mustLeavePrepared(t, dir, fd, testID(1), "a", "text")
 	if err := os.RemoveAll(filepath.Join(dir, relayDir, stageDir)); err != nil {
 		t.Fatal(err)
 	}
@@ -86,9 +86,9 @@ func TestPreparedFileComesAgainWithoutStage(t *testing.T) {
 	want(t, "files", files(t, dir), "a=text")
 }
 
-func TestPreparedFileThatIsNotWhatItWasIsSetAside(t *testing.T) {
+func TestTruncatedPreparedFileIsSetAside(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
-	prepared(t, dir, fd, testID(1), "a", "text")
+	mustLeavePrepared(t, dir, fd, testID(1), "a", "text")
 	if err := os.Truncate(filepath.Join(dir, relayDir, stageDir, testID(1)), 2); err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +99,7 @@ func TestPreparedFileThatIsNotWhatItWasIsSetAside(t *testing.T) {
 }
 
 // What is not ours is never removed: it goes to dead/ with a reason.
-func TestForeignThingsInStageAreSetAside(t *testing.T) {
+func TestUnknownEntriesInStageAreSetAside(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	mustClose(t, mustInbox(t, dir))
 	stage := filepath.Join(dir, relayDir, stageDir)
@@ -114,8 +114,8 @@ func TestForeignThingsInStageAreSetAside(t *testing.T) {
 	fd.CutPower()
 	_ = in.Close()
 	fd.Restore(nil, dir)
-	want(t, "stage", below(t, dir, stageDir), []string{})
-	dead := below(t, dir, deadDir)
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
+	dead := relayEntries(t, dir, deadDir)
 	want(t, "dead", len(dead), 6)
 	for _, name := range dead {
 		if strings.HasSuffix(name, ".README") {
@@ -129,7 +129,7 @@ func TestForeignThingsInStageAreSetAside(t *testing.T) {
 
 func TestOrphansInStage(t *testing.T) {
 	dir := disktest.MemDir(t)
-	in := mustInbox(t, dir, small)
+	in := mustInbox(t, dir, resumeSmallFiles)
 	mustPut(t, in, testID(9), "x", "makes the epoch known")
 	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 9}})
 	mustClose(t, in)
@@ -152,18 +152,18 @@ func TestOrphansInStage(t *testing.T) {
 	} {
 		mustWrite(t, filepath.Join(stage, name), text)
 	}
-	in = mustInbox(t, dir, small)
-	want(t, "stage", below(t, dir, stageDir), []string{testID(20), foreign.stageName()})
-	want(t, "dead", below(t, dir, deadDir), []string{})
+	in = mustInbox(t, dir, resumeSmallFiles)
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{testID(20), foreign.stageName()})
+	want(t, "dead", relayEntries(t, dir, deadDir), []string{})
 	s := in.Stats()
 	want(t, "partials", s.Partials, 2)
 }
 
 // A disk that said that a name was durable, and lost it: the row says
 // DELIVERED, but the file is back in stage/.
-func TestLostNameIsPublishedAgain(t *testing.T) {
+func TestFileIsRepublishedAfterALostRename(t *testing.T) {
 	dir := disktest.MemDir(t)
-	in := mustInbox(t, dir, small)
+	in := mustInbox(t, dir, resumeSmallFiles)
 	mustPut(t, in, testID(1), "a", "text")
 	mustPut(t, in, testID(2), "b", "text")
 	mustClose(t, in)
@@ -174,22 +174,22 @@ func TestLostNameIsPublishedAgain(t *testing.T) {
 	mustWrite(t, filepath.Join(stage, testID(2)), "else") // not the bytes of the row
 	// While there is no room for its name the file waits.
 	fd := disktest.New(t)
-	fd.FailWhen(on("rename", testSpool.String(), func() error { return syscall.ENOSPC }))
+	fd.FailWhen(faultOnce("rename", testSpool.String(), func() error { return syscall.ENOSPC }))
 	mustClose(t, mustFaultInbox(t, dir, fd))
-	want(t, "stage", below(t, dir, stageDir), []string{testID(1)})
-	mustInbox(t, dir, small)
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{testID(1)})
+	mustInbox(t, dir, resumeSmallFiles)
 	want(t, "files", files(t, dir), "a=text b=text")
-	want(t, "stage", below(t, dir, stageDir), []string{})
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 }
 
 // A recovery makes the names durable that it gives, before the ledger says
 // DELIVERED: the next group may already drop the row.
-func TestRecoveredNameIsDurableBeforeItsRowGoes(t *testing.T) {
+func TestRecoveredNameIsDurableBeforeItsRowIsDropped(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
-	prepared(t, dir, fd, testID(1), "a", "text")
+	mustLeavePrepared(t, dir, fd, testID(1), "a", "text")
 	in := mustFaultInbox(t, dir, fd)
 	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 1}}) // the sender has asked and was told
-	fd.FailWhen(on("committed", "", func() error { return disktest.ErrPowerCut }))
+	fd.FailWhen(faultOnce("committed", "", func() error { return disktest.ErrPowerCut }))
 	_, err := put(in, arrival(testID(2), "b", "text"), "text")
 	wantErr(t, "put", err, spool.ErrInDoubt)
 	_ = in.Close()
@@ -198,16 +198,16 @@ func TestRecoveredNameIsDurableBeforeItsRowGoes(t *testing.T) {
 	want(t, "files", files(t, dir), "a=text b=text")
 }
 
-// breakOnce makes the next commit fail, so that the inbox reopens.
-func breakOnce(t *testing.T, in *Inbox, fd *disktest.Disk) {
+// forceReopen makes the next commit fail, so that the inbox reopens.
+func forceReopen(t *testing.T, in *Inbox, fd *disktest.Disk) {
 	t.Helper()
-	fd.FailWhen(on("commit", "", func() error { return syscall.EIO }))
+	fd.FailWhen(faultOnce("commit", "", func() error { return syscall.EIO }))
 	_, err := put(in, arrival(testID(99), "broken", "text"), "text")
 	wantErr(t, "put that breaks the inbox", err, spool.ErrIO)
-	waitBack(t, in)
+	waitAvailable(t, in)
 }
 
-func TestResumedItemThatARecoveryPublishesIsNoPart(t *testing.T) {
+func TestResumedItemPublishedByRecoveryLeavesNoPartial(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
 	keepHalf(t, in, arrival(testID(1), "a", longText), longText, 20)
@@ -216,20 +216,20 @@ func TestResumedItemThatARecoveryPublishesIsNoPart(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustFill(t, s, longText[20:])
-	fd.FailWhen(on("committed", "", func() error { return syscall.EIO }))
+	fd.FailWhen(faultOnce("committed", "", func() error { return syscall.EIO }))
 	_, err = s.Publish()
 	wantErr(t, "publish", err, nil)
 	want(t, "files", files(t, dir), "a="+longText)
 	want(t, "kept parts", in.Stats().Partials, 0)
 }
 
-func TestReopeningLeavesWhatIsUnderWayAlone(t *testing.T) {
+func TestReopenKeepsUploadsInFlight(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
 	keepHalf(t, in, arrival(testID(2), "kept", longText), longText, 20)
 	s := mustBegin(t, in, arrival(testID(1), "a", "text"))
 	mustFill(t, s, "te")
-	breakOnce(t, in, fd)
+	forceReopen(t, in, fd)
 	mustFill(t, s, "xt")
 	_, err := s.Publish()
 	wantErr(t, "publish", err, nil)
@@ -252,15 +252,15 @@ func TestLeftoverOfAFailedSyncIsNotKept(t *testing.T) {
 	})
 	_, err := put(in, arrival(testID(1), "a", longText), longText)
 	wantErr(t, "put", err, spool.ErrIO)
-	want(t, "stage", below(t, dir, stageDir), []string{testID(1)})
-	breakOnce(t, in, fd)
-	want(t, "stage", below(t, dir, stageDir), []string{})
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{testID(1)})
+	forceReopen(t, in, fd)
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 	mustPut(t, in, testID(1), "a", longText)
 }
 
 // While the process runs, a ledger that lost its id is a lost ledger: the inbox
 // must not go on with a new one.
-func TestLedgerIDGoesWhileRunning(t *testing.T) {
+func TestLedgerIDIsRemovedWhileRunning(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
 	mustPut(t, in, testID(1), "a", "text")
@@ -272,23 +272,23 @@ func TestLedgerIDGoesWhileRunning(t *testing.T) {
 	if err := os.Remove(id); err != nil {
 		t.Fatal(err)
 	}
-	fd.FailWhen(on("commit", "", func() error { return syscall.EIO }))
+	fd.FailWhen(faultOnce("commit", "", func() error { return syscall.EIO }))
 	_, err = put(in, arrival(testID(2), "b", "text"), "text")
 	wantErr(t, "put", err, spool.ErrInDoubt)
 	if reason := in.Stats().Reason; !strings.Contains(reason, ErrLedgerLost.Error()) {
 		t.Errorf("reason: %q", reason)
 	}
 	mustWrite(t, id, string(text))
-	waitBack(t, in)
+	waitAvailable(t, in)
 	_, err = put(in, arrival(testID(1), "a", "text"), "text")
 	if _, ok := errors.AsType[*spool.DeliveredError](err); !ok {
 		t.Errorf("sent again: %v", err)
 	}
 }
 
-func TestInboxOnAnotherFileSystemThanItsStage(t *testing.T) {
+func TestStageOnAnotherFileSystemIsRejected(t *testing.T) {
 	fd := disktest.New(t)
-	fd.FailWhen(on("rename", ".relay-", func() error { return syscall.EXDEV }))
+	fd.FailWhen(faultOnce("rename", ".relay-", func() error { return syscall.EXDEV }))
 	dir := disktest.MemDir(t)
 	_, err := faultInbox(dir, fd)
 	wantErr(t, "open", err, spool.ErrUnsafe)

@@ -14,7 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-func TestFullIsSaidBeforeTheBytesCome(t *testing.T) {
+func TestBeginRejectsAFileThatDoesNotFit(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd, func(c *Config) { c.ReserveBytes = 100 })
 	fd.SetSpace(func(disk.Space) disk.Space { return disk.Space{FreeBytes: 1000, TotalBytes: 1 << 40} })
@@ -26,7 +26,7 @@ func TestFullIsSaidBeforeTheBytesCome(t *testing.T) {
 	s, err := begin(1, 900)
 	wantErr(t, "fits", err, nil)
 	wantErr(t, "drop", s.Drop(), nil)
-	want(t, "stage", below(t, dir, stageDir), []string{})
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 }
 
 func TestDefaultReserveAndInodes(t *testing.T) {
@@ -65,30 +65,30 @@ func TestUnknownSizeStopsWhenTheDiskFillsUp(t *testing.T) {
 	wantErr(t, "write", err, spool.ErrFull)
 	_, err = s.Publish()
 	wantErr(t, "publish", err, spool.ErrFull)
-	want(t, "stage", below(t, dir, stageDir), []string{})
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 }
 
-func TestEveryWayToFindTheDiskFull(t *testing.T) {
+func TestDiskFullAtEachOperation(t *testing.T) {
 	big := strings.Repeat("x", 2<<20)
 	for _, kind := range []string{"create", "write", "reserve", "sync", "rename"} {
 		dir, fd := disktest.MemDir(t), disktest.New(t)
 		in := mustFaultInbox(t, dir, fd)
 		for range 2 { // which is no reason to take the disk for a dying one
-			fd.FailWhen(on(kind, "", func() error { return syscall.ENOSPC }))
+			fd.FailWhen(faultOnce(kind, "", func() error { return syscall.ENOSPC }))
 			_, err := put(in, arrival(testID(1), "a", big), big)
 			wantErr(t, kind, err, spool.ErrFull)
 		}
 		want(t, kind+": files", files(t, dir), "")
 		want(t, kind+": reason", in.Stats().Reason, "")
 		if kind != "rename" {
-			want(t, kind+": stage", below(t, dir, stageDir), []string{})
+			want(t, kind+": stage", relayEntries(t, dir, stageDir), []string{})
 		}
 		mustPut(t, in, testID(1), "a", big)
 	}
 }
 
 // An upload that nobody goes on with makes room for one that is going on.
-func TestAbandonedPartialsMakeRoom(t *testing.T) {
+func TestAbandonedPartialsAreRemovedToFreeSpace(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	now := time.Now()
 	in := mustFaultInbox(t, dir, fd, func(c *Config) { c.seams.now = func() time.Time { return now } })
@@ -108,7 +108,7 @@ func TestAbandonedPartialsMakeRoom(t *testing.T) {
 
 // So does one whose sender says, with the file that takes its place, that it is
 // over: the ledger would have that only with a file that finds room.
-func TestPartialsThatAreOverMakeRoom(t *testing.T) {
+func TestSettledPartialsAreRemovedToFreeSpace(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
 	keepHalf(t, in, arrival(testID(1), "a", longText), longText, 20)
@@ -120,12 +120,12 @@ func TestPartialsThatAreOverMakeRoom(t *testing.T) {
 	})
 	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 1}})
 	mustPut(t, in, testID(2), "a", "x")
-	want(t, "stage", below(t, dir, stageDir), []string{})
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 }
 
 // The room that was reserved for a large file is given back while nobody sends
 // it, be it kept or found after a kill.
-func TestReservedRoomIsGivenBack(t *testing.T) {
+func TestPreallocatedSpaceIsReleased(t *testing.T) {
 	const whole = 32 << 20
 	a := spool.Arrival{Key: testID(1), Name: "a", Size: whole, Digest: &spool.Digest{}}
 	for _, how := range []string{"kept", "killed"} {
@@ -158,7 +158,7 @@ func TestReservedRoomIsGivenBack(t *testing.T) {
 }
 
 // A cut costs at most 8 MiB, of which 2 may be on their way to the disk: what lies further back was synced.
-func TestLargeFilesAreSyncedOnTheWay(t *testing.T) {
+func TestLargeFilesAreSyncedDuringTheUpload(t *testing.T) {
 	const size = 22 << 20
 	for piece, directFrom := range map[int]int64{64 << 10: 1 << 40, 1 << 20: 1 << 20} {
 		dir, fd := disktest.MemDir(t), disktest.New(t)

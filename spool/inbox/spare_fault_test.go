@@ -61,16 +61,16 @@ func (in *spareInbox) wantEachOnce(when string, acked map[string]bool) {
 			t.Fatalf("%s: %s was there: %v, and is now: %v", when, f.name, taken[f.name], err == nil)
 		}
 	}
-	want(t, when+": dead", below(t, in.dir, deadDir), []string{})
+	want(t, when+": dead", relayEntries(t, in.dir, deadDir), []string{})
 }
 
-// TestSpareThroughEveryFault has the disk fail from each step on, or the power, and cuts the power at the end.
-func TestSpareThroughEveryFault(t *testing.T) {
+// TestSpareSurvivesAFaultAtEveryStep has the disk fail from each step on, or the power, and cuts the power at the end.
+func TestSpareSurvivesAFaultAtEveryStep(t *testing.T) {
 	t.Parallel()
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		in.sendThree()
 		mustClose(t, in.Inbox)
-		if steps := in.steps(); len(steps) >= spareSteps || !in.tookSpare() {
+		if steps := in.steps(); len(steps) >= spareSteps || !in.usedSpare() {
 			t.Fatalf("not every step of the spare is tried: %q", steps)
 		}
 	})
@@ -89,9 +89,9 @@ func TestSpareThroughEveryFault(t *testing.T) {
 	}
 }
 
-// TestSpareThroughAKillAndAPowerCutInTheNextStart: what the killed process did is there for the next one to see, and
+// TestSpareSurvivesAKillAndAPowerCutDuringRecovery: what the killed process did is there for the next one to see, and
 // not durable.
-func TestSpareThroughAKillAndAPowerCutInTheNextStart(t *testing.T) {
+func TestSpareSurvivesAKillAndAPowerCutDuringRecovery(t *testing.T) {
 	t.Parallel()
 	for n := 1; n <= spareSteps; n++ {
 		for m := 1; m <= startSteps; m++ {
@@ -112,7 +112,7 @@ func TestSpareThroughAKillAndAPowerCutInTheNextStart(t *testing.T) {
 }
 
 // Where the ledger has no room for an empty commit, nothing but its removal voids the row.
-func TestSpareOutlastsItsRowOnAFullDisk(t *testing.T) {
+func TestSpareIsRemovedAfterItsRowOnAFullDisk(t *testing.T) {
 	for m := 1; m <= startSteps; m++ {
 		withSpare(t, func(_ *testing.T, in *spareInbox) {
 			in.fill(3, "c", "three")
@@ -123,7 +123,7 @@ func TestSpareOutlastsItsRowOnAFullDisk(t *testing.T) {
 				if op.N == m {
 					return disktest.ErrPowerCut
 				}
-				return noRoomFor("commit")(op)
+				return diskFullOn("commit")(op)
 			})
 			if next, err := faultInbox(in.dir, in.fd, alwaysIdle); err == nil {
 				_ = next.Close()
@@ -135,18 +135,18 @@ func TestSpareOutlastsItsRowOnAFullDisk(t *testing.T) {
 }
 
 // Were the row left, a job that removes old files would make a refused file count as published.
-func TestRowOfARefusedFileIsNotLeftLying(t *testing.T) {
-	for name, refuse := range map[string]func(*spareInbox){
+func TestWriteAheadRowOfARejectedFileIsRemoved(t *testing.T) {
+	for name, reject := range map[string]func(*spareInbox){
 		"no room": func(in *spareInbox) {
-			in.fd.FailWhen(noRoomFor("write"))
+			in.fd.FailWhen(diskFullOn("write"))
 			_, err := put(in.Inbox, arrival(testID(2), "b", "two"), "two")
 			wantErr(in.t, "put", err, spool.ErrFull)
 		},
 		"in trouble": func(in *spareInbox) {
 			s := in.fill(2, "b", "two")
-			in.fd.FailWhen(on("create", probeName, func() error { return syscall.EIO }))
+			in.fd.FailWhen(faultOnce("create", probeName, func() error { return syscall.EIO }))
 			in.publisher.fail(syscall.EIO)
-			wantRefused(in.t, s, spool.ErrUnavailable)
+			wantRejected(in.t, s, spool.ErrUnavailable)
 			time.Sleep(in.cfg.seams.retryAfter)
 		},
 		"closed in trouble": func(in *spareInbox) {
@@ -156,8 +156,8 @@ func TestRowOfARefusedFileIsNotLeftLying(t *testing.T) {
 		},
 	} {
 		withSpare(t, func(_ *testing.T, in *spareInbox) {
-			refuse(in)
-			in.rest()
+			reject(in)
+			in.waitIdle()
 			_ = os.Remove(in.staged(spareName))
 			in.fd.CutPower()
 			_ = in.Close()
@@ -169,11 +169,11 @@ func TestRowOfARefusedFileIsNotLeftLying(t *testing.T) {
 }
 
 // The directory that was the inbox loses its parts, and may be put back.
-func TestSpareOutlastsItsRowInAFullInboxThatIsReplaced(t *testing.T) {
+func TestSpareIsRemovedAfterItsRowInAFullReplacedInbox(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		in.fill(3, "c", "three")
-		first := on("remove", aheadName, func() error { return syscall.EIO })
-		in.fd.FailWhen(func(op disktest.Op) error { return errors.Join(first(op), noRoomFor("commit")(op)) })
+		first := faultOnce("remove", aheadName, func() error { return syscall.EIO })
+		in.fd.FailWhen(func(op disktest.Op) error { return errors.Join(first(op), diskFullOn("commit")(op)) })
 		in.stop()
 		wantErr(t, "drop parts", errors.Join(in.dropParts(), in.Close()), nil)
 		in.fd.Revive()

@@ -39,15 +39,15 @@ func withSpare(t *testing.T, test func(*testing.T, *spareInbox), change ...func(
 	wantErr(t, "mkdir", os.Mkdir(dir, 0o750), nil)
 	synctest.Test(t, func(t *testing.T) {
 		in := &spareInbox{mustFaultInbox(t, dir, fd, append([]func(*Config){alwaysIdle}, change...)...), t, dir, fd}
-		in.rest()
+		in.waitIdle()
 		mustPut(t, in.Inbox, testID(1), "a", "one")
-		in.rest()
+		in.waitIdle()
 		test(t, in)
 	})
 }
 
-// rest waits until the inbox has nothing to do, and forgets what was done to the disk.
-func (in *spareInbox) rest() {
+// waitIdle waits until the inbox has nothing to do, and forgets what was done to the disk.
+func (in *spareInbox) waitIdle() {
 	synctest.Wait()
 	in.fd.Reset()
 }
@@ -62,8 +62,8 @@ func (in *spareInbox) fill(seq uint64, name, text string) spool.Staging {
 	return s
 }
 
-// tookSpare reports whether a file was renamed from the spare since the last rest.
-func (in *spareInbox) tookSpare() bool {
+// usedSpare reports whether a file was renamed from the spare since the last rest.
+func (in *spareInbox) usedSpare() bool {
 	return slices.ContainsFunc(in.fd.Ops(), func(op disktest.Op) bool { return op.Kind == "rename" && op.Name == spareName })
 }
 
@@ -89,23 +89,23 @@ func (in *spareInbox) steps() (kinds []string) {
 	return kinds
 }
 
-func TestLoneFileIsDurableBeforeItsEndAndVisibleAtOnceAfterIt(t *testing.T) {
+func TestSingleFileIsDurableAfterWriteAndVisibleAfterPublish(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		s := in.fill(2, "b", "two")
 		want(t, "before its end", slices.Sorted(slices.Values(in.steps())), []string{"overwrite", "overwritten", "sync", "times", "write"})
 		want(t, "files", files(t, in.dir), "a=one")
-		in.rest()
+		in.waitIdle()
 		r, err := s.Publish()
 		wantErr(t, "publish", err, nil)
 		want(t, "receipt", r, spool.Receipt{ID: testID(2), Name: "b", PublishedAs: "b", Size: 3, SHA256: *arrival("", "", "two").Digest})
 		want(t, "after it", strings.Join(in.steps(), " "), "rename dirsync commit committed create write sync dirsync")
 		want(t, "files", files(t, in.dir), "a=one b=two")
 		mustClose(t, in.Inbox)
-		want(t, "stage", below(t, in.dir, stageDir), []string{})
+		want(t, "stage", relayEntries(t, in.dir, stageDir), []string{})
 	})
 }
 
-func TestWhichFilesTakeTheSpare(t *testing.T) {
+func TestWhichFilesUseTheSpare(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Config)
 		size   int
@@ -120,7 +120,7 @@ func TestWhichFilesTakeTheSpare(t *testing.T) {
 	} {
 		withSpare(t, func(t *testing.T, in *spareInbox) {
 			mustPut(t, in.Inbox, testID(2), "b", strings.Repeat("x", c.size))
-			want(t, name, in.tookSpare(), c.takes)
+			want(t, name, in.usedSpare(), c.takes)
 		}, c.change)
 	}
 	withSpare(t, func(t *testing.T, in *spareInbox) {
@@ -128,7 +128,7 @@ func TestWhichFilesTakeTheSpare(t *testing.T) {
 		mustFill(t, s, "two")
 		_, err := s.Publish()
 		wantErr(t, "publish", err, nil)
-		want(t, "one of a batch", in.tookSpare(), false)
+		want(t, "one of a batch", in.usedSpare(), false)
 	})
 }
 
@@ -143,14 +143,14 @@ func TestSlowDiskDoesNotMakeAnInboxIdle(t *testing.T) {
 		})
 		for i, pause := range []time.Duration{0, idleAfter / 2, idleAfter, 0} {
 			time.Sleep(pause)
-			in.rest()
+			in.waitIdle()
 			mustPut(t, in.Inbox, testID(uint64(2+i)), "b", "text")
-			want(t, "the spare after "+pause.String(), in.tookSpare(), pause == idleAfter)
+			want(t, "the spare after "+pause.String(), in.usedSpare(), pause == idleAfter)
 		}
 	}, func(c *Config) { c.seams.idleAfter = idleAfter })
 }
 
-func TestFileOfTheSpareLooksLikeAnyOther(t *testing.T) {
+func TestFileFromTheSpareHasNormalAttributes(t *testing.T) {
 	for _, mtime := range []time.Time{{}, time.Unix(1e9, 0)} {
 		withSpare(t, func(t *testing.T, in *spareInbox) {
 			old := time.Unix(1e8, 0)
@@ -159,7 +159,7 @@ func TestFileOfTheSpareLooksLikeAnyOther(t *testing.T) {
 			a.MTime, a.Hops = mtime, "n1"
 			_, err := put(in.Inbox, a, "two")
 			wantErr(t, "put", err, nil)
-			want(t, "the spare", in.tookSpare(), true)
+			want(t, "the spare", in.usedSpare(), true)
 			path := filepath.Join(in.dir, "sub", "b")
 			fi, err := os.Stat(path)
 			wantErr(t, "stat", err, nil)
@@ -175,7 +175,7 @@ func TestFileOfTheSpareLooksLikeAnyOther(t *testing.T) {
 }
 
 // A user who is not root can't open such a file to go on with it, nor give it its tag.
-func TestStageFileMayBeWrittenWhateverItsModeWillBe(t *testing.T) {
+func TestStageFileIsWritableDespiteAReadOnlyFileMode(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		keepHalf(t, in.Inbox, arrival(testID(2), "b", longText), longText, 20)
 		for _, name := range []string{spareName, testID(2)} {
@@ -186,30 +186,30 @@ func TestStageFileMayBeWrittenWhateverItsModeWillBe(t *testing.T) {
 	}, func(c *Config) { c.FileMode = 0o440 })
 }
 
-func TestFileInTheSpareThatDoesNotEndIsNotPublished(t *testing.T) {
+func TestUnfinishedUploadInTheSpareIsNotPublished(t *testing.T) {
 	for name, end := range map[string]func(*spareInbox, spool.Staging){
 		"cut":     func(in *spareInbox, s spool.Staging) { wantErr(in.t, "keep", s.Keep(), nil) },
 		"dropped": func(in *spareInbox, s spool.Staging) { wantErr(in.t, "drop", s.Drop(), nil) },
 		"never":   func(in *spareInbox, _ spool.Staging) { in.cutPower() },
 		"too long": func(in *spareInbox, s spool.Staging) {
 			_, _ = s.Write([]byte("more"))
-			wantRefused(in.t, s, spool.ErrTooLarge)
+			wantRejected(in.t, s, spool.ErrTooLarge)
 		},
 		"not whole": func(in *spareInbox, s spool.Staging) {
 			s.Announce(spool.Digest{1})
-			wantRefused(in.t, s, spool.ErrDigest)
+			wantRejected(in.t, s, spool.ErrDigest)
 		},
 	} {
 		for _, cut := range []bool{false, true} {
 			withSpare(t, func(t *testing.T, in *spareInbox) {
 				end(in, in.fill(2, "b", longText))
-				if in.rest(); cut {
+				if in.waitIdle(); cut {
 					_ = os.Remove(in.staged(spareName)) // as a job does that removes old files
 					in.cutPower()
 				}
 				want(t, name, files(t, in.dir), "a=one")
 				mustPut(t, in.Inbox, testID(2), "b", "two")
-				want(t, name+": the next spare", in.tookSpare(), !cut && name != "never")
+				want(t, name+": the next spare", in.usedSpare(), !cut && name != "never")
 				want(t, name, files(t, in.dir), "a=one b=two")
 			})
 		}
@@ -217,17 +217,17 @@ func TestFileInTheSpareThatDoesNotEndIsNotPublished(t *testing.T) {
 }
 
 // A disk may keep the second removal and forget the first, and then the row would say "published".
-func TestRowIsGoneForGoodBeforeTheSpareGoes(t *testing.T) {
+func TestWriteAheadRowIsDurablyRemovedBeforeTheSpare(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		in.fill(2, "b", "two")
-		in.rest()
+		in.waitIdle()
 		mustClose(t, in.Inbox)
 		ops := in.fd.Ops()
 		want(t, "steps", []string{ops[0].Name, ops[1].Kind, ops[2].Name}, []string{aheadName, "dirsync", spareName})
 	})
 }
 
-func TestInboxInTroubleNeitherFillsNorPublishesItsSpare(t *testing.T) {
+func TestUnavailableInboxNeitherFillsNorPublishesItsSpare(t *testing.T) {
 	for _, filled := range []bool{false, true} {
 		withSpare(t, func(t *testing.T, in *spareInbox) {
 			a := arrival(testID(2), "b", "two")
@@ -237,10 +237,10 @@ func TestInboxInTroubleNeitherFillsNorPublishesItsSpare(t *testing.T) {
 				mustFill(t, s, "two")
 			}
 			in.publisher.fail(syscall.EIO)
-			if in.rest(); !filled {
+			if in.waitIdle(); !filled {
 				mustFill(t, s, "two")
 			}
-			wantRefused(t, s, spool.ErrUnavailable)
+			wantRejected(t, s, spool.ErrUnavailable)
 			want(t, "a row was written", slices.Contains(in.steps(), "overwrite"), false)
 			want(t, "files", files(t, in.dir), "a=one")
 		})
@@ -248,7 +248,7 @@ func TestInboxInTroubleNeitherFillsNorPublishesItsSpare(t *testing.T) {
 }
 
 // The goroutine may learn of its end before it learns of the trouble.
-func TestEndOfAnInboxLeavesTheRowOfAFileInDoubt(t *testing.T) {
+func TestCloseKeepsTheWriteAheadRowOfAFileInDoubt(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		in.fd.FailWhen(func(op disktest.Op) error {
 			if op.Kind == "dirsync" {
@@ -267,7 +267,7 @@ func TestEndOfAnInboxLeavesTheRowOfAFileInDoubt(t *testing.T) {
 }
 
 // The collector's buffer serves another request as soon as Write returns.
-func TestFileInTheSpareKeepsItsOwnBytes(t *testing.T) {
+func TestSpareCopiesTheWriteBuffer(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		s, buffer := mustBegin(t, in.Inbox, spool.Arrival{Name: "b", Size: 3, Alone: true}), []byte("two")
 		_, err := s.Write(buffer)
@@ -280,7 +280,7 @@ func TestFileInTheSpareKeepsItsOwnBytes(t *testing.T) {
 	})
 }
 
-func TestWholeFileThatMayNotBeWrittenIsSentAgain(t *testing.T) {
+func TestCompleteReadOnlyPartialIsNotResumed(t *testing.T) {
 	if os.Getuid() == 0 {
 		t.Skip("root may write to any file")
 	}
@@ -289,8 +289,8 @@ func TestWholeFileThatMayNotBeWrittenIsSentAgain(t *testing.T) {
 			a := arrival(testID(2), "b", longText)
 			s := mustBegin(t, in.Inbox, a)
 			mustFill(t, s, longText)
-			in.fd.FailWhen(on("rename", "", func() error { return syscall.ENOSPC }))
-			if wantRefused(t, s, spool.ErrFull); restart {
+			in.fd.FailWhen(faultOnce("rename", "", func() error { return syscall.ENOSPC }))
+			if wantRejected(t, s, spool.ErrFull); restart {
 				in.cutPower()
 			}
 			_, err := in.Resume(a, a.Size)
@@ -301,7 +301,7 @@ func TestWholeFileThatMayNotBeWrittenIsSentAgain(t *testing.T) {
 	}
 }
 
-func TestSpareThatCantBeMadeIsToldOnceAndStopsNothing(t *testing.T) {
+func TestFailureToCreateTheSpareIsLoggedOnce(t *testing.T) {
 	var log strings.Builder
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		in.fd.FailWhen(func(op disktest.Op) error {
@@ -312,28 +312,28 @@ func TestSpareThatCantBeMadeIsToldOnceAndStopsNothing(t *testing.T) {
 		})
 		for seq := range uint64(3) {
 			mustPut(t, in.Inbox, testID(2+seq), "b", "two")
-			in.rest()
+			in.waitIdle()
 		}
 		want(t, "failed syncs", in.Stats().SyncFailures, 0)
 	}, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 	want(t, "warnings", strings.Count(log.String(), "level=WARN"), 1)
 }
 
-func wantRefused(t *testing.T, s spool.Staging, why error) {
+func wantRejected(t *testing.T, s spool.Staging, why error) {
 	t.Helper()
 	_, err := s.Publish()
 	wantErr(t, "publish", err, why)
 }
 
 // Their commit voids its row: from the spare it would be published without one.
-func TestFileInTheSpareHoldsUpNobodyAndTakesTheUsualWayAfterOthers(t *testing.T) {
+func TestFileInTheSpareJoinsAGroupWhenOvertaken(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		s := in.fill(2, "b", "two")
 		mustPut(t, in.Inbox, testID(3), "b", "three")
 		r, err := s.Publish()
 		wantErr(t, "publish", err, nil)
 		want(t, "name", r.PublishedAs, "b~2")
-		want(t, "the spare", in.tookSpare(), false)
+		want(t, "the spare", in.usedSpare(), false)
 		want(t, "files", files(t, in.dir), "a=one b=three b~2=two")
 	})
 }
@@ -364,7 +364,7 @@ func TestFileInTheSpareWhoseNameIsTaken(t *testing.T) {
 	})
 }
 
-func TestOlderStateInTheSpareReplacesNoNewerOne(t *testing.T) {
+func TestOlderVersionInTheSpareDoesNotReplaceANewerOne(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		newer, older := arrival(testID(3), "b", "new"), arrival(testID(2), "b", "old")
 		newer.MTime, older.MTime = time.Unix(2e9, 0), time.Unix(1e9, 0)
@@ -373,13 +373,13 @@ func TestOlderStateInTheSpareReplacesNoNewerOne(t *testing.T) {
 		if _, has := originAt(in.dirs.root, "b"); !has {
 			t.Skip("no extended attributes here")
 		}
-		in.rest()
+		in.waitIdle()
 		_, err = put(in.Inbox, older, "old")
 		wantErr(t, "older", err, spool.ErrNewer)
 	}, func(c *Config) { c.OnConflict = ConflictReplace })
 }
 
-func TestSpareThatSomebodyHasTouchedIsNotUsed(t *testing.T) {
+func TestModifiedSpareIsNotUsed(t *testing.T) {
 	for name, touch := range map[string]func(in *spareInbox) error{
 		"removed":     func(in *spareInbox) error { return os.Remove(in.staged(spareName)) },
 		"row removed": func(in *spareInbox) error { return os.Remove(in.staged(aheadName)) },
@@ -389,10 +389,10 @@ func TestSpareThatSomebodyHasTouchedIsNotUsed(t *testing.T) {
 		withSpare(t, func(t *testing.T, in *spareInbox) {
 			wantErr(t, name, touch(in), nil)
 			mustPut(t, in.Inbox, testID(2), "b", "two")
-			want(t, name, in.tookSpare(), false)
-			in.rest()
+			want(t, name, in.usedSpare(), false)
+			in.waitIdle()
 			mustPut(t, in.Inbox, testID(3), "c", "three")
-			want(t, name+": the next one", in.tookSpare(), true)
+			want(t, name+": the next one", in.usedSpare(), true)
 			want(t, name, files(t, in.dir), "a=one b=two c=three")
 			want(t, name+": failed syncs", in.Stats().SyncFailures, 0)
 		})
@@ -400,7 +400,7 @@ func TestSpareThatSomebodyHasTouchedIsNotUsed(t *testing.T) {
 }
 
 // Recovery takes a stage file for that of the row with its key.
-func TestEarlierTryDoesNotOutlastTheFile(t *testing.T) {
+func TestStageFileOfAnEarlierAttemptIsNotRepublished(t *testing.T) {
 	for _, dropped := range []bool{false, true} {
 		withSpare(t, func(t *testing.T, in *spareInbox) {
 			a := arrival(testID(2), "b", longText)
@@ -419,7 +419,7 @@ func TestEarlierTryDoesNotOutlastTheFile(t *testing.T) {
 			in.cutPower()
 			wantDelivered(t, in.Inbox, testID(2), "b", longText)
 			want(t, "files", files(t, in.dir), "a=one b="+longText)
-			want(t, "dead", below(t, in.dir, deadDir), []string{})
+			want(t, "dead", relayEntries(t, in.dir, deadDir), []string{})
 		})
 	}
 }
@@ -436,22 +436,22 @@ func TestSpareIsNotPublishedInAnInboxThatWasMovedAway(t *testing.T) {
 			if !late {
 				s = in.fill(2, "b", "two")
 			}
-			wantRefused(t, s, spool.ErrUnavailable)
+			wantRejected(t, s, spool.ErrUnavailable)
 			want(t, "files", files(t, in.dir+".away"), "a=one")
 		})
 	}
 }
 
-func TestFileGoesOnWithoutASpareThatFails(t *testing.T) {
+func TestUploadSucceedsWhenTheSpareFails(t *testing.T) {
 	for _, kind := range []string{"overwrite", "write", "sync"} {
 		for cause, failures := range map[error]int{syscall.ENOSPC: 0, syscall.EIO: 1} {
 			var log strings.Builder
 			withSpare(t, func(t *testing.T, in *spareInbox) {
-				in.fd.FailWhen(on(kind, "", func() error { return cause }))
+				in.fd.FailWhen(faultOnce(kind, "", func() error { return cause }))
 				mustPut(t, in.Inbox, testID(2), "b", "two")
-				want(t, kind+": the spare", in.tookSpare(), false)
+				want(t, kind+": the spare", in.usedSpare(), false)
 				want(t, kind+": failed syncs", in.Stats().SyncFailures, failures)
-				in.rest()
+				in.waitIdle()
 				in.cutPower()
 				want(t, kind, files(t, in.dir), "a=one b=two")
 			}, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })

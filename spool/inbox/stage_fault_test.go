@@ -35,7 +35,7 @@ func TestFailedBackgroundSyncFailsTheItem(t *testing.T) {
 		in := mustFaultInbox(t, dir, fd)
 		text := strings.Repeat("x", flushBytes+1)
 		s := mustBegin(t, in, arrival(testID(1), "a", text))
-		fd.FailWhen(on("sync", testSpool.String(), func() error { return syscall.EIO }))
+		fd.FailWhen(faultOnce("sync", testSpool.String(), func() error { return syscall.EIO }))
 		mustFill(t, s, text)
 		var err error
 		if end == "publish" {
@@ -45,13 +45,13 @@ func TestFailedBackgroundSyncFailsTheItem(t *testing.T) {
 		}
 		wantErr(t, end, err, spool.ErrIO)
 		want(t, end+": files", files(t, dir), "")
-		want(t, end+": stage", below(t, dir, stageDir), []string{})
+		want(t, end+": stage", relayEntries(t, dir, stageDir), []string{})
 	}
 }
 
 // The pieces of a large file are hashed beside the write, and are the writer's
 // again when Write returns.
-func TestLargePiecesGoIntoTheDigest(t *testing.T) {
+func TestLargeChunksAreHashed(t *testing.T) {
 	dir := disktest.MemDir(t)
 	in := mustInbox(t, dir)
 	h := sha256.New()
@@ -75,19 +75,19 @@ func TestLargePiecesGoIntoTheDigest(t *testing.T) {
 
 // A large piece that could not be written whole leaves nothing that could be
 // published, though its digest may have come to an end.
-func TestLargePieceThatIsNotWrittenFailsTheItem(t *testing.T) {
+func TestFailedWriteOfALargeChunkFailsTheItem(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
 	piece := make([]byte, concurrentHashBytes)
 	s := mustBegin(t, in, spool.Arrival{Key: testID(1), Name: "a", Size: int64(len(piece))})
-	fd.FailWhen(on("write", testSpool.String(), func() error { return syscall.EIO }))
+	fd.FailWhen(faultOnce("write", testSpool.String(), func() error { return syscall.EIO }))
 	_, err := s.Write(piece)
 	wantErr(t, "write", err, spool.ErrIO)
 	fd.FailWhen(nil)
 	_, err = s.Publish()
 	wantErr(t, "publish", err, spool.ErrIO)
 	want(t, "files", files(t, dir), "")
-	want(t, "stage", below(t, dir, stageDir), []string{})
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 }
 
 // The name of a large file is made durable once on the way, not with every

@@ -31,7 +31,7 @@ func mustFill(t testing.TB, s spool.Staging, text string) {
 	}
 }
 
-func small(c *Config) { c.seams.resumeFrom = 8 }
+func resumeSmallFiles(c *Config) { c.seams.resumeFrom = 8 }
 
 // keepHalf begins an item and keeps what is before cut.
 func keepHalf(t testing.TB, in *Inbox, a spool.Arrival, text string, cut int) {
@@ -49,12 +49,12 @@ func TestResume(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		for _, key := range []string{testID(1), "their key"} {
 			dir := t.TempDir()
-			in := mustInbox(t, dir, small)
+			in := mustInbox(t, dir, resumeSmallFiles)
 			a := arrival(key, "a", longText)
 			keepHalf(t, in, a, longText, 20)
 			if restart {
 				mustClose(t, in)
-				in = mustInbox(t, dir, small)
+				in = mustInbox(t, dir, resumeSmallFiles)
 			}
 			p, err := in.Progress(key)
 			if err != nil || p.Offset != 20 {
@@ -81,7 +81,7 @@ func TestResume(t *testing.T) {
 	}
 }
 
-func TestPartsThatCantBeGoneOnWith(t *testing.T) {
+func TestPartialsThatCannotBeResumed(t *testing.T) {
 	other := arrival(testID(1), "a", strings.ToUpper(longText))
 	offset := func(what string, err error, have int64) {
 		t.Helper()
@@ -90,12 +90,12 @@ func TestPartsThatCantBeGoneOnWith(t *testing.T) {
 		}
 	}
 	t.Run("nothing kept", func(t *testing.T) {
-		in := mustInbox(t, t.TempDir(), small)
+		in := mustInbox(t, t.TempDir(), resumeSmallFiles)
 		_, err := in.Resume(other, 5)
 		offset("resume", err, 0)
 	})
 	t.Run("other digest", func(t *testing.T) {
-		in := mustInbox(t, t.TempDir(), small)
+		in := mustInbox(t, t.TempDir(), resumeSmallFiles)
 		keepHalf(t, in, arrival(testID(1), "a", longText), longText, 20)
 		_, err := in.Resume(other, 20)
 		offset("resume", err, 0)
@@ -107,10 +107,10 @@ func TestPartsThatCantBeGoneOnWith(t *testing.T) {
 	})
 	t.Run("other digest after a restart", func(t *testing.T) {
 		dir := t.TempDir()
-		in := mustInbox(t, dir, small)
+		in := mustInbox(t, dir, resumeSmallFiles)
 		keepHalf(t, in, arrival(testID(1), "a", longText), longText, 20)
 		mustClose(t, in)
-		in = mustInbox(t, dir, small)
+		in = mustInbox(t, dir, resumeSmallFiles)
 		s, err := in.Resume(other, 20)
 		if err != nil {
 			t.Fatal(err)
@@ -123,39 +123,39 @@ func TestPartsThatCantBeGoneOnWith(t *testing.T) {
 	})
 	t.Run("smaller after a restart", func(t *testing.T) {
 		dir := t.TempDir()
-		in := mustInbox(t, dir, small)
+		in := mustInbox(t, dir, resumeSmallFiles)
 		keepHalf(t, in, arrival(testID(1), "a", longText), longText, 20)
 		mustClose(t, in)
-		in = mustInbox(t, dir, small)
+		in = mustInbox(t, dir, resumeSmallFiles)
 		_, err := in.Resume(arrival(testID(1), "a", longText[:19]), 20)
 		offset("resume", err, 0)
 	})
 	t.Run("no digest after a restart", func(t *testing.T) {
 		dir := t.TempDir()
-		in := mustInbox(t, dir, small)
+		in := mustInbox(t, dir, resumeSmallFiles)
 		a := arrival(testID(1), "a", longText)
 		keepHalf(t, in, a, longText, 20)
 		mustClose(t, in)
-		in = mustInbox(t, dir, small)
+		in = mustInbox(t, dir, resumeSmallFiles)
 		a.Digest = nil
 		_, err := in.Resume(a, 20)
 		offset("resume", err, 0)
 	})
 	t.Run("too small", func(t *testing.T) {
-		in := mustInbox(t, t.TempDir(), small)
+		in := mustInbox(t, t.TempDir(), resumeSmallFiles)
 		keepHalf(t, in, arrival(testID(1), "a", longText), longText, 7)
 		_, err := in.Progress(testID(1))
 		wantErr(t, "progress", err, spool.ErrUnknown)
 	})
 	t.Run("plain", func(t *testing.T) {
 		dir := t.TempDir()
-		in := mustInbox(t, dir, small)
+		in := mustInbox(t, dir, resumeSmallFiles)
 		keepHalf(t, in, arrival("", "a", longText), longText, 20)
-		want(t, "stage", below(t, dir, stageDir), []string{})
+		want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 	})
 	t.Run("begin discards", func(t *testing.T) {
 		dir := t.TempDir()
-		in := mustInbox(t, dir, small)
+		in := mustInbox(t, dir, resumeSmallFiles)
 		keepHalf(t, in, arrival(testID(1), "a", longText), longText, 20)
 		mustPut(t, in, testID(1), "b", "new")
 		want(t, "files", files(t, dir), "b=new")
@@ -164,7 +164,7 @@ func TestPartsThatCantBeGoneOnWith(t *testing.T) {
 }
 
 func TestShortBodyIsKept(t *testing.T) {
-	in := mustInbox(t, t.TempDir(), small)
+	in := mustInbox(t, t.TempDir(), resumeSmallFiles)
 	s := mustBegin(t, in, arrival(testID(1), "a", longText))
 	mustFill(t, s, longText[:20])
 	_, err := s.Publish()
@@ -176,7 +176,7 @@ func TestShortBodyIsKept(t *testing.T) {
 func TestResumedFileThatIsLongerOrShorterThanKept(t *testing.T) {
 	for _, size := range []int64{19, 25} {
 		dir := t.TempDir()
-		in := mustInbox(t, dir, small)
+		in := mustInbox(t, dir, resumeSmallFiles)
 		a := arrival(testID(1), "a", longText)
 		keepHalf(t, in, a, longText, 20)
 		if err := os.Truncate(filepath.Join(dir, relayDir, stageDir, testID(1)), size); err != nil {
@@ -199,10 +199,10 @@ func TestResumedFileThatIsLongerOrShorterThanKept(t *testing.T) {
 	}
 }
 
-func TestAbandonedPartialsGoAfterAWeek(t *testing.T) {
+func TestAbandonedPartialsAreRemovedAfterAWeek(t *testing.T) {
 	dir := t.TempDir()
 	now := time.Now()
-	clock := func(c *Config) { small(c); c.seams.now = func() time.Time { return now } }
+	clock := func(c *Config) { resumeSmallFiles(c); c.seams.now = func() time.Time { return now } }
 	in := mustInbox(t, dir, clock)
 	a := arrival(testID(1), "a", longText)
 	a.MTime = time.Unix(1, 0) // the source's time says nothing about the upload
@@ -214,10 +214,10 @@ func TestAbandonedPartialsGoAfterAWeek(t *testing.T) {
 	mustClose(t, in)
 	now = now.Add(2 * time.Hour)
 	in = mustInbox(t, dir, clock)
-	want(t, "partials after", fmt.Sprint(in.Stats().Partials, below(t, dir, stageDir)), "0 []")
+	want(t, "partials after", fmt.Sprint(in.Stats().Partials, relayEntries(t, dir, stageDir)), "0 []")
 }
 
-func TestNoModeFromTheUmask(t *testing.T) {
+func TestFileModeIgnoresTheUmask(t *testing.T) {
 	dir := t.TempDir()
 	in := mustInbox(t, dir, func(c *Config) { c.FileMode = 0o604 })
 	mustPut(t, in, testID(1), "a", "text")
@@ -228,7 +228,7 @@ func TestNoModeFromTheUmask(t *testing.T) {
 	want(t, "mode", fmt.Sprintf("%o", fi.Mode()), "604")
 }
 
-func TestHopsGoWithTheFile(t *testing.T) {
+func TestHopsAreStoredInTheTag(t *testing.T) {
 	dir := t.TempDir()
 	in := mustInbox(t, dir)
 	a := arrival(testID(1), "a", "text")
@@ -248,7 +248,7 @@ func TestHopsGoWithTheFile(t *testing.T) {
 
 // A file that is written past the system's memory is cut in the midst of a page, and its last bytes
 // are no whole page: it arrives whole, whatever was written which way.
-func TestLargeFileGoesOnInTheMidstOfAPage(t *testing.T) {
+func TestDirectWriteResumesInTheMiddleOfAPage(t *testing.T) {
 	dir := t.TempDir()
 	in := mustInbox(t, dir, func(c *Config) { c.seams.directFrom = 1 << 20 })
 	content := make([]byte, 21<<20+11)

@@ -14,7 +14,7 @@ import (
 )
 
 // An inbox says that its disk is full, also when nobody sends.
-func TestLookTellsOfAFullDisk(t *testing.T) {
+func TestStatsReportAFullDisk(t *testing.T) {
 	fd := disktest.New(t)
 	in := mustFaultInbox(t, disktest.MemDir(t), fd, func(c *Config) { c.ReserveBytes = 100 })
 	for _, c := range []struct {
@@ -35,7 +35,7 @@ func TestLookTellsOfAFullDisk(t *testing.T) {
 }
 
 // An inbox says that it may not be written to, also when nobody sends.
-func TestLookTellsOfMissingPermissions(t *testing.T) {
+func TestStatsReportMissingPermissions(t *testing.T) {
 	if os.Geteuid() == 0 {
 		t.Skip("root writes everywhere")
 	}

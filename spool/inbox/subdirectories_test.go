@@ -13,10 +13,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-func deep(c *Config) { c.Subdirectories = true }
+func withSubdirectories(c *Config) { c.Subdirectories = true }
 
-// treeOf is an inbox beside a directory that nothing may reach.
-func treeOf(t *testing.T, change ...func(*Config)) (in *Inbox, dir string) {
+// mustTreeInbox is an inbox beside a directory that nothing may reach.
+func mustTreeInbox(t *testing.T, change ...func(*Config)) (in *Inbox, dir string) {
 	t.Helper()
 	base := disktest.MemDir(t)
 	dir = filepath.Join(base, "in")
@@ -31,7 +31,7 @@ func treeOf(t *testing.T, change ...func(*Config)) (in *Inbox, dir string) {
 	if err := os.Symlink("../outside", filepath.Join(dir, "link")); err != nil {
 		t.Fatal(err)
 	}
-	in, err := openTestInbox(dir, append(change, deep)...)
+	in, err := openTestInbox(dir, append(change, withSubdirectories)...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,14 +45,14 @@ func treeOf(t *testing.T, change ...func(*Config)) (in *Inbox, dir string) {
 }
 
 // What has the name of a directory and is none is left alone, and so is a directory with the name of a file.
-func TestPathsMeetWhatIsThere(t *testing.T) {
+func TestPathConflicts(t *testing.T) {
 	t.Parallel()
 	for how, want := range map[Conflict]map[string]string{
 		ConflictSuffix:  {"new/a": "new/a", "dir/a": "dir/a", "dir": "dir~2", "file/a": "file~2/a", "link/b/c": "link~2/b/c", "file~2/a": "file~2/a~2"},
 		ConflictReject:  {"new/a": "new/a", "dir/a": "dir/a", "dir": "", "file/a": "", "link/b/c": ""},
 		ConflictReplace: {"new/a": "new/a", "dir/a": "dir/a", "dir": "", "file/a": "", "link/b/c": ""},
 	} {
-		in, dir := treeOf(t, func(c *Config) { c.OnConflict = how })
+		in, dir := mustTreeInbox(t, func(c *Config) { c.OnConflict = how })
 		for i, name := range []string{"new/a", "dir/a", "dir", "file/a", "link/b/c", "file~2/a"} {
 			as, asked := want[name]
 			if !asked {
@@ -74,9 +74,9 @@ func TestPathsMeetWhatIsThere(t *testing.T) {
 }
 
 // In one group a file and a directory may want one name.
-func TestAGroupWantsANameForAFileAndADirectory(t *testing.T) {
+func TestFileAndDirectoryWithTheSameNameInOneGroup(t *testing.T) {
 	t.Parallel()
-	in, _ := treeOf(t)
+	in, _ := mustTreeInbox(t)
 	var all []spool.Staging
 	for i, name := range []string{"x", "x/y", "z/y", "z"} {
 		s, err := in.Begin(arrival(testID(uint64(i+1)), name, "text"))
@@ -96,9 +96,9 @@ func TestAGroupWantsANameForAFileAndADirectory(t *testing.T) {
 	}
 }
 
-func TestHostilePathsAreRefused(t *testing.T) {
+func TestUnsafePathsAreRejected(t *testing.T) {
 	t.Parallel()
-	in, _ := treeOf(t)
+	in, _ := mustTreeInbox(t)
 	for _, name := range []string{"../x", "dir/../../x", "/x", "dir//x", "dir/", ".relay/stage/x", "dir/.x", ".", "dir/.", "a/\n/b", "a\x00/b"} {
 		if _, err := put(in, arrival("", name, "x"), "x"); !errors.Is(err, spool.ErrName) {
 			t.Errorf("%q: %v", name, err)
@@ -107,9 +107,9 @@ func TestHostilePathsAreRefused(t *testing.T) {
 }
 
 // Files below wait for a reader like any.
-func TestUnreadFilesBelowAreCounted(t *testing.T) {
+func TestUnreadFilesInSubdirectoriesAreCounted(t *testing.T) {
 	t.Parallel()
-	in, _ := treeOf(t)
+	in, _ := mustTreeInbox(t)
 	for i := range 3 {
 		if _, err := put(in, arrival("", "d"+strconv.Itoa(i)+"/x", "x"), "x"); err != nil {
 			t.Fatal(err)

@@ -34,8 +34,8 @@ func wantAll(t *testing.T, what string, got []spool.Result, err error) {
 	}
 }
 
-// kinds are the changes since the last reset, in short.
-func kinds(fd *disktest.Disk) string {
+// opKinds are the changes since the last reset, in short.
+func opKinds(fd *disktest.Disk) string {
 	var out []string
 	for _, op := range fd.Ops() {
 		kind := op.Kind
@@ -47,13 +47,13 @@ func kinds(fd *disktest.Disk) string {
 	return strings.Join(out, " ")
 }
 
-func TestManyShareOneSync(t *testing.T) {
+func TestBatchSharesOneSyncfs(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
 	all := stagedItems(t, in, 1, "one", "two", "three")
 	fd.Reset()
 	wantAll(t, "published", in.PublishAll(all), nil)
-	want(t, "steps", strings.TrimSuffix(kinds(fd), dir[strings.LastIndex(dir, "/")+1:]),
+	want(t, "steps", strings.TrimSuffix(opKinds(fd), dir[strings.LastIndex(dir, "/")+1:]),
 		"syncall commit committed rename rename rename ")
 	want(t, "files", files(t, dir), "f1=one f2=two f3=three")
 	wantAll(t, "ended", in.PublishAll(all), spool.ErrClosed)
@@ -61,11 +61,11 @@ func TestManyShareOneSync(t *testing.T) {
 	one := stagedItems(t, in, 4, "four")
 	fd.Reset()
 	wantAll(t, "alone", in.PublishAll(one), nil)
-	want(t, "steps of one", strings.HasPrefix(kinds(fd), "sync stage commit committed rename"), true)
+	want(t, "steps of one", strings.HasPrefix(opKinds(fd), "sync stage commit committed rename"), true)
 }
 
 // Names that are taken are found by the rename, and then share a transaction. The next group looks first.
-func TestTakenNamesShareATransaction(t *testing.T) {
+func TestNameConflictsShareATransaction(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
 	for _, name := range []string{"f1", "f3", "f4"} {
@@ -82,13 +82,13 @@ func TestTakenNamesShareATransaction(t *testing.T) {
 		all := stagedItems(t, in, c.first, "one", "two", "three")
 		fd.Reset()
 		wantAll(t, "published", in.PublishAll(all), nil)
-		want(t, "steps", kinds(fd), c.steps)
+		want(t, "steps", opKinds(fd), c.steps)
 	}
 	want(t, "files", files(t, dir), "f1=theirs f1~2=one f2=two f3=theirs f3~2=three f4=theirs f4~2=one f5=two f6=three")
 }
 
 // One that is not whole costs only itself.
-func TestPublishAllRefusesOne(t *testing.T) {
+func TestPublishAllRejectsOnlyTheIncompleteFile(t *testing.T) {
 	dir := disktest.MemDir(t)
 	in := mustFaultInbox(t, dir, disktest.New(t))
 	all := stagedItems(t, in, 1, "one", "two")
@@ -98,10 +98,10 @@ func TestPublishAllRefusesOne(t *testing.T) {
 	wantErr(t, "short", got[2].Err, spool.ErrShort)
 	want(t, "name", got[1].Receipt.PublishedAs, "f2")
 	want(t, "files", files(t, dir), "f1=one f2=two")
-	want(t, "stage", below(t, dir, stageDir), []string{})
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 }
 
-func TestFailedSyncOfAllRefusesTheGroup(t *testing.T) {
+func TestFailedSyncfsRejectsTheGroup(t *testing.T) {
 	for _, c := range []struct {
 		cause, told error
 		failures    uint64
@@ -110,11 +110,11 @@ func TestFailedSyncOfAllRefusesTheGroup(t *testing.T) {
 		in := mustFaultInbox(t, dir, fd)
 		all := stagedItems(t, in, 1, "a text that is long enough to keep", "another text")
 		fd.Reset()
-		fd.FailWhen(on("syncall", "", func() error { return c.cause }))
+		fd.FailWhen(faultOnce("syncall", "", func() error { return c.cause }))
 		wantAll(t, "refused", in.PublishAll(all), c.told)
-		want(t, "nothing is synced again", kinds(fd), "syncall remove remove")
+		want(t, "nothing is synced again", opKinds(fd), "syncall remove remove")
 		want(t, "files", files(t, dir), "")
-		want(t, "stage", below(t, dir, stageDir), []string{})
+		want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 		want(t, "failures", in.Stats().SyncFailures, c.failures)
 		want(t, "reason", in.Stats().Reason, "")
 
@@ -122,34 +122,34 @@ func TestFailedSyncOfAllRefusesTheGroup(t *testing.T) {
 		all = stagedItems(t, in, 1, "a text that is long enough to keep", "another text")
 		fd.Reset()
 		wantAll(t, "sent again", in.PublishAll(all), nil)
-		want(t, "syncs each", strings.Contains(kinds(fd), "syncall"), false)
+		want(t, "syncs each", strings.Contains(opKinds(fd), "syncall"), false)
 		want(t, "files", files(t, dir), "f1=a text that is long enough to keep f2=another text")
 	}
 }
 
 // A failed sync may have lost bytes of files that are still coming in, and the
 // system does not say so to the sync that comes for them.
-func TestFailedSyncOfAllCastsDoubtOnWhatIsUnderWay(t *testing.T) {
+func TestFailedSyncfsAffectsUploadsInFlight(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	now := time.Date(2026, 7, 1, 0, 0, 0, 0, time.UTC)
 	in := mustFaultInbox(t, dir, fd, func(c *Config) {
 		c.seams.now = func() time.Time { now = now.Add(syncFailureWindow); return now } // no two in a minute
 		c.seams.syncfsMinFiles = 2
 	})
-	under := stagedItems(t, in, 1, "under way", "likewise")
+	inFlight := stagedItems(t, in, 1, "under way", "likewise")
 	empty := mustBegin(t, in, arrival(testID(3), "f3", "late"))
 	failing := stagedItems(t, in, 4, "four", "five")
-	fd.FailWhen(on("syncall", "", func() error { return syscall.EIO }))
+	fd.FailWhen(faultOnce("syncall", "", func() error { return syscall.EIO }))
 	wantAll(t, "failing", in.PublishAll(failing), spool.ErrIO)
 	mustFill(t, empty, "late") // no byte of it was there to be lost
-	got := in.PublishAll(append(under, empty))
+	got := in.PublishAll(append(inFlight, empty))
 	wantAll(t, "under way", got[:2], spool.ErrIO)
 	wantErr(t, "late", got[2].Err, nil)
 	want(t, "files", files(t, dir), "f3=late")
 	wantAll(t, "again", in.PublishAll(stagedItems(t, in, 1, "under way", "likewise")), nil)
 }
 
-func TestTwoFailedSyncsOfAllStopTheInbox(t *testing.T) {
+func TestFailedSyncfsCountsTowardsStoppingTheInbox(t *testing.T) {
 	fd := disktest.New(t)
 	in := mustFaultInbox(t, disktest.MemDir(t), fd)
 	fd.FailWhen(func(op disktest.Op) error {
@@ -164,11 +164,11 @@ func TestTwoFailedSyncsOfAllStopTheInbox(t *testing.T) {
 	_, err := in.Begin(arrival(testID(3), "c", "text"))
 	wantErr(t, "after two", err, spool.ErrUnavailable)
 	fd.FailWhen(nil)
-	waitBack(t, in)
+	waitAvailable(t, in)
 }
 
 // Where there is no sync of all that tells its errors, each file is synced.
-func TestWithoutASyncOfAll(t *testing.T) {
+func TestFilesAreSyncedIndividuallyWithoutSyncfs(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
 	fd.FailWhen(func(op disktest.Op) error {
@@ -181,7 +181,7 @@ func TestWithoutASyncOfAll(t *testing.T) {
 		all := stagedItems(t, in, 10*round+1, "one", "two")
 		fd.Reset()
 		wantAll(t, "published", in.PublishAll(all), nil)
-		want(t, "steps", strings.HasPrefix(kinds(fd), steps), true)
+		want(t, "steps", strings.HasPrefix(opKinds(fd), steps), true)
 	}
 	want(t, "files", files(t, dir), "f11=one f12=two f1=one f2=two")
 	want(t, "reason", in.Stats().Reason, "")
@@ -189,7 +189,7 @@ func TestWithoutASyncOfAll(t *testing.T) {
 
 // Others' writes on the file system must not hold us up for long: after a sync
 // of all that took more than its files would have, they are synced each.
-func TestSlowSyncOfAllIsNotRepeatedAtOnce(t *testing.T) {
+func TestSlowSyncfsCausesAPause(t *testing.T) {
 	fd := disktest.New(t)
 	now := time.Date(2026, 7, 1, 0, 0, 0, 0, time.UTC)
 	in := mustFaultInbox(t, disktest.MemDir(t), fd, func(c *Config) { c.seams.now = func() time.Time { return now } })
@@ -200,11 +200,11 @@ func TestSlowSyncOfAllIsNotRepeatedAtOnce(t *testing.T) {
 		seq += 2
 		fd.Reset()
 		wantAll(t, "published", in.PublishAll(all), nil)
-		return strings.Count(kinds(fd), "syncall")
+		return strings.Count(opKinds(fd), "syncall")
 	}
 	want(t, "quick", syncs(), 1)
 	takes := func(d time.Duration) {
-		fd.FailWhen(on("syncall", "", func() error { now = now.Add(d); return nil }))
+		fd.FailWhen(faultOnce("syncall", "", func() error { now = now.Add(d); return nil }))
 	}
 	takes(slowSync)
 	want(t, "a busy disk", syncs(), 1)
@@ -219,7 +219,7 @@ func TestSlowSyncOfAllIsNotRepeatedAtOnce(t *testing.T) {
 }
 
 // A panic on the way is caught further up, and nothing stays under way after it.
-func TestPanicLeavesNothingUnderWay(t *testing.T) {
+func TestPanicLeavesNoUploadInFlight(t *testing.T) {
 	now := time.Now
 	in := mustInbox(t, disktest.MemDir(t), func(c *Config) { c.seams.now = func() time.Time { return now() } })
 	var all []spool.Staging

@@ -25,7 +25,7 @@ func countFiles(in *Inbox) {
 }
 
 // A reader that kept up and stopped is missed, also after a restart.
-func TestAReaderThatStoppedIsMissed(t *testing.T) {
+func TestStoppedReaderIsReported(t *testing.T) {
 	dir := t.TempDir()
 	in := mustInbox(t, dir)
 	begun := in.Stats().Last
@@ -58,7 +58,7 @@ func TestAReaderThatStoppedIsMissed(t *testing.T) {
 
 // Files that come and go between two looks have a reader, and what a job removes that clears old
 // files away has none.
-func TestWhoKeepsUp(t *testing.T) {
+func TestCleanupJobDoesNotCountAsAReader(t *testing.T) {
 	for name, c := range map[string]struct {
 		waited time.Duration
 		keeps  bool
@@ -88,7 +88,7 @@ func TestWhoKeepsUp(t *testing.T) {
 }
 
 // A round is made in turns, and none while the directory does not change.
-func TestARoundTakesTurns(t *testing.T) {
+func TestScanIsIncremental(t *testing.T) {
 	dir := t.TempDir()
 	for i := range 2*scanBatchNames + 1 {
 		mustWrite(t, filepath.Join(dir, fmt.Sprint(i)), "")

@@ -26,14 +26,14 @@ func wantDelivered(t *testing.T, in *Inbox, key, name, text string) {
 // cutAt sends the file b, and cuts the power before the first step of a kind.
 func (in *spareInbox) cutAt(kind string) {
 	in.t.Helper()
-	in.fd.FailWhen(on(kind, "", func() error { return disktest.ErrPowerCut }))
+	in.fd.FailWhen(faultOnce(kind, "", func() error { return disktest.ErrPowerCut }))
 	_, err := put(in.Inbox, arrival(testID(2), "b", "two"), "two")
 	wantErr(in.t, "put", err, spool.ErrInDoubt)
 	_ = in.Close()
 	in.fd.Restore(nil, in.dir)
 }
 
-func TestFileThatWasTakenBeforeItsCommitDoesNotComeAgain(t *testing.T) {
+func TestFileReadBeforeItsCommitIsNotRepublished(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		in.cutAt("commit")
 		wantErr(t, "take", os.Remove(filepath.Join(in.dir, "b")), nil)
@@ -43,7 +43,7 @@ func TestFileThatWasTakenBeforeItsCommitDoesNotComeAgain(t *testing.T) {
 }
 
 // Its file has the name of its key, and there is no spare.
-func TestRowOfVersion1IsRead(t *testing.T) {
+func TestWriteAheadRowOfVersion1IsRead(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		head, err := in.ledger.Load().aheadHeader()
 		wantErr(t, "head", err, nil)
@@ -58,19 +58,19 @@ func TestRowOfVersion1IsRead(t *testing.T) {
 	})
 }
 
-func TestRowThatCantBeReadIsRemoved(t *testing.T) {
+func TestCorruptWriteAheadRowIsRemoved(t *testing.T) {
 	for _, size := range []int{0, 4, aheadBytes, aheadBytes + 1} {
 		withSpare(t, func(t *testing.T, in *spareInbox) {
 			in.cutAt("commit")
 			mustWrite(t, in.staged(aheadName), strings.Repeat("x", size))
 			in.Inbox = mustFaultInbox(t, in.dir, in.fd)
-			want(t, "stage", below(t, in.dir, stageDir), []string{})
-			want(t, "dead", below(t, in.dir, deadDir), []string{})
+			want(t, "stage", relayEntries(t, in.dir, stageDir), []string{})
+			want(t, "dead", relayEntries(t, in.dir, deadDir), []string{})
 		})
 	}
 }
 
-func TestFormatOfARowThatIsWrittenAhead(t *testing.T) {
+func TestWriteAheadRowFormat(t *testing.T) {
 	head := slices.Concat([]byte{aheadVersion}, testSpool[:], []byte{0, 0, 0, 0, 0, 0, 0, 9})
 	rowOf := func(seq uint64, name string) row {
 		return row{key: idKey(spool.ID{Spool: testSpool, Epoch: 7, Seq: seq}), name: name, publishedAs: name, size: 3, idempotencyKey: testID(seq)}

@@ -16,7 +16,7 @@ import (
 
 // The layer must forget exactly what a disk may forget, or the tests on it
 // prove nothing.
-func TestFaultDiskForgetsWhatWasNotSynced(t *testing.T) {
+func TestPowerCutLosesUnsyncedChanges(t *testing.T) {
 	for _, c := range []struct {
 		what  string
 		steps func(d, sub disk.Dir, f disk.File) error

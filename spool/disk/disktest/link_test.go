@@ -65,7 +65,7 @@ func wantLink(t *testing.T, d disk.Dir, name, target string, links uint64) {
 	}
 }
 
-func TestASymbolicLinkHasNamesInSeveralDirectories(t *testing.T) {
+func TestSymbolicLinkCanBeHardLinked(t *testing.T) {
 	for what, open := range map[string]func(string) (disk.Dir, error){"disk": disk.Open, "fault disk": New(t).Open} {
 		t.Run(what, func(t *testing.T) {
 			l := newLinkDirs(t, open)
@@ -99,7 +99,7 @@ func TestASymbolicLinkHasNamesInSeveralDirectories(t *testing.T) {
 }
 
 // Each name of a link lives as long as its own directory remembers it.
-func TestACutForgetsTheNamesOfALinkThatWereNotSynced(t *testing.T) {
+func TestPowerCutLosesUnsyncedHardLinks(t *testing.T) {
 	for synced := range 8 { // one bit for each directory
 		fd := New(t)
 		l := newLinkDirs(t, fd.Open)
