@@ -4,12 +4,13 @@ package each
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 func TestInputIsKeptUntilItsOutputIsWritten(t *testing.T) {
@@ -27,12 +28,18 @@ func TestInputIsKeptUntilItsOutputIsWritten(t *testing.T) {
 			w.cfg.SyncStdout = func() error { return fail("sync") }
 			w.put("a")
 			w.start()
-			disktest.WaitFor(t, "more failures than --tries", func() (any, bool) { all := w.outcomes(); return all, len(all) > w.cfg.Tries })
+			nodetest.Eventually(t, "more failures than --tries", func() (bool, string) {
+				all := w.outcomes()
+				return len(all) > w.cfg.Tries, fmt.Sprint(all)
+			})
 			if all := strings.Join(w.outcomes(), ","); strings.Contains(all, "done") || !strings.Contains(w.errorLog(), "no space") {
 				t.Errorf("outcomes %s, complaints %q", all, w.errorLog())
 			}
 			repaired.Store(true)
-			disktest.WaitFor(t, "success", func() (any, bool) { all := w.outcomes(); return all, all[len(all)-1] == "a done" })
+			nodetest.Eventually(t, "success", func() (bool, string) {
+				all := w.outcomes()
+				return all[len(all)-1] == "a done", fmt.Sprint(all)
+			})
 		})
 	}
 }

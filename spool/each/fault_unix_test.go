@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
@@ -39,13 +40,13 @@ func (w *fixture) runUntilCrash(outcomes int) {
 		defer close(ended)
 		_ = Run(ctx, ctx, w.cfg) // its error is the fault
 	}()
-	disktest.WaitFor(w.t, "a crash", func() (any, bool) {
+	nodetest.Eventually(w.t, "a crash", func() (bool, string) {
 		select {
 		case <-ended:
-			return nil, true
+			return true, ""
 		default:
 			got := w.outcomes()
-			return got, len(got) == outcomes
+			return len(got) == outcomes, fmt.Sprint(got)
 		}
 	})
 	end()
@@ -58,9 +59,9 @@ func (w *fixture) runUntilCrash(outcomes int) {
 func (w *fixture) runUntilEmpty() {
 	for done := false; !done; {
 		stop, left := w.start(), func() []string { return append(files(w.t, w.in), w.journalFiles()...) }
-		disktest.WaitFor(w.t, "the last file", func() (any, bool) {
+		nodetest.Eventually(w.t, "the last file", func() (bool, string) {
 			files := left()
-			return []any{files, w.errorLog()}, len(files) == 0
+			return len(files) == 0, fmt.Sprintf("%+v; %v", files, w.errorLog())
 		})
 		if err := stop(); err != nil {
 			w.t.Error(err)
@@ -124,9 +125,9 @@ func TestAnyStepMayFail(t *testing.T) {
 				w.put("a")
 				d.FailAt(n, syscall.ENOSPC)
 				stop := w.start()
-				disktest.WaitFor(t, "the file", func() (any, bool) {
+				nodetest.Eventually(t, "the file", func() (bool, string) {
 					all := w.outcomes()
-					return []any{all, w.errorLog()}, len(all) > 0 && !strings.HasSuffix(all[len(all)-1], "again")
+					return len(all) > 0 && !strings.HasSuffix(all[len(all)-1], "again"), fmt.Sprintf("%+v; %v", all, w.errorLog())
 				})
 				if err := stop(); err != nil {
 					t.Error(err)
@@ -153,7 +154,9 @@ func TestAttemptIsDurableBeforeItStarts(t *testing.T) {
 	d.Restore(nil, w.in)
 	w.cfg.Stderr = nil
 	stop := w.start()
-	disktest.WaitFor(t, "file set aside", func() (any, bool) { return w.journalFiles(), len(w.dead()) == 1 })
+	nodetest.Eventually(t, "file set aside", func() (bool, string) {
+		return len(w.dead()) == 1, fmt.Sprint(w.journalFiles())
+	})
 	if err := stop(); err != nil || w.dead()[0].Code != "crash" {
 		t.Errorf("%v, %+v", err, w.dead())
 	}

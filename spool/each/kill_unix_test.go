@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // The child of a kill test is this test binary with these variables. It runs commands until it is killed.
@@ -111,8 +111,8 @@ func TestCommandEndsWithItsRunner(t *testing.T) {
 	}
 	_ = child.Process.Kill()
 	_ = child.Wait() // says that it was killed
-	disktest.WaitFor(t, "end of the command", func() (any, bool) {
+	nodetest.Eventually(t, "end of the command", func() (bool, string) {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		return string(stat), err != nil || strings.Contains(string(stat), ") Z ")
+		return err != nil || strings.Contains(string(stat), ") Z "), string(stat)
 	})
 }

@@ -5,6 +5,7 @@ package each
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -14,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
@@ -125,10 +127,10 @@ func (w *fixture) runUntil(want ...string) {
 func (w *fixture) await(want ...string) {
 	w.t.Helper()
 	slices.Sort(want)
-	disktest.WaitFor(w.t, "outcomes", func() (any, bool) {
+	nodetest.Eventually(w.t, "outcomes", func() (bool, string) {
 		got := w.outcomes()
 		slices.Sort(got)
-		return []any{got, w.errorLog()}, slices.Equal(got, want)
+		return slices.Equal(got, want), fmt.Sprintf("%+v; %v", got, w.errorLog())
 	})
 }
 

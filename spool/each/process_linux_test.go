@@ -11,9 +11,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
 // survivor returns a script whose first attempt starts a background process and then runs rest. Later
@@ -61,7 +61,9 @@ func TestRestartKillsSurvivors(t *testing.T) {
 func TestRestartWaitsForASurvivorThatItCannotFind(t *testing.T) {
 	w := killDuringAttempt(t, "env -i")
 	w.start()
-	disktest.WaitFor(t, "a complaint", func() (any, bool) { return w.outcomes(), strings.Contains(w.errorLog(), "still running") })
+	nodetest.Eventually(t, "a complaint", func() (bool, string) {
+		return strings.Contains(w.errorLog(), "still running"), fmt.Sprint(w.outcomes())
+	})
 	w.awaitBlocker("could not be killed")
 	var pid int
 	text, err := os.ReadFile(filepath.Join(filepath.Dir(w.in), "pid"))

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
 func TestExitCodeDeterminesTheOutcome(t *testing.T) {
@@ -130,9 +130,9 @@ func TestInvalidNamesAreSkippedAndReported(t *testing.T) {
 	}
 	w.cfg.seams.checkInterval = time.Millisecond
 	stop := w.start()
-	disktest.WaitFor(t, "complaints", func() (any, bool) {
+	nodetest.Eventually(t, "complaints", func() (bool, string) {
 		logged := w.errorLog()
-		return logged, strings.Contains(logged, `"a\nb"`) && strings.Contains(logged, `"\xff"`) && strings.Contains(logged, `"dir"`)
+		return strings.Contains(logged, `"a\nb"`) && strings.Contains(logged, `"\xff"`) && strings.Contains(logged, `"dir"`), logged
 	})
 	w.await("good done")
 	if err := stop(); err != nil || len(files(t, w.in)) != 2 {
@@ -166,11 +166,17 @@ func TestCommandThatCannotStartUsesNoAttempt(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.put("b")
-	disktest.WaitFor(t, "more tries than there are", func() (any, bool) { n := len(w.outcomes()); return n, n > 2*w.cfg.Tries })
+	nodetest.Eventually(t, "more tries than there are", func() (bool, string) {
+		n := len(w.outcomes())
+		return n > 2*w.cfg.Tries, fmt.Sprint(n)
+	})
 	if err := os.Rename(program+".away", program); err != nil {
 		t.Fatal(err)
 	}
-	disktest.WaitFor(t, "b", func() (any, bool) { all := w.outcomes(); return all, all[len(all)-1] == "b done" })
+	nodetest.Eventually(t, "b", func() (bool, string) {
+		all := w.outcomes()
+		return all[len(all)-1] == "b done", fmt.Sprint(all)
+	})
 	if err := stop(); err != nil || !strings.Contains(w.errorLog(), "no such file") {
 		t.Errorf("%v; said %q", err, w.errorLog())
 	}
@@ -229,9 +235,9 @@ func TestTimeoutEndsTheWholeGroup(t *testing.T) {
 	if d := w.dead(); d[0].Code != "timeout" || !strings.Contains(d[0].Reason, "longer than 100ms") {
 		t.Errorf("%+v", d)
 	}
-	disktest.WaitFor(t, "end of what the command started", func() (any, bool) {
+	nodetest.Eventually(t, "end of what the command started", func() (bool, string) {
 		stat, err := os.ReadFile("/proc/" + strings.TrimSpace(pid.String()) + "/stat")
-		return string(stat), err != nil || bytes.Contains(stat, []byte(") Z "))
+		return err != nil || bytes.Contains(stat, []byte(") Z ")), string(stat)
 	})
 }
 
@@ -276,7 +282,9 @@ func TestRecreatedInboxIsFollowed(t *testing.T) {
 	if err := os.Rename(w.in, w.in+".old"); err != nil {
 		t.Fatal(err)
 	}
-	disktest.WaitFor(t, "complaint", func() (any, bool) { return w.errorLog(), strings.Contains(w.errorLog(), "no such file") })
+	nodetest.Eventually(t, "complaint", func() (bool, string) {
+		return strings.Contains(w.errorLog(), "no such file"), w.errorLog()
+	})
 	if err := os.Mkdir(w.in, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -406,9 +414,9 @@ func TestFileThatIsBeingWrittenWaits(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.put(strings.TrimSpace(part)) // which is done meanwhile
-		disktest.WaitFor(t, part, func() (any, bool) {
+		nodetest.Eventually(t, part, func() (bool, string) {
 			all := w.outcomes()
-			return all, len(all) > 0 && all[len(all)-1] == strings.TrimSpace(part)+" done"
+			return len(all) > 0 && all[len(all)-1] == strings.TrimSpace(part)+" done", fmt.Sprint(all)
 		})
 	}
 	if err := f.Close(); err != nil {

@@ -3,6 +3,7 @@
 package each
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,18 +11,19 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
 // awaitBlocker waits until a node would see a blocker whose reason contains want, or none for "".
 func (w *fixture) awaitBlocker(want string) {
 	w.t.Helper()
-	disktest.WaitFor(w.t, "the blocker "+want, func() (any, bool) {
+	nodetest.Eventually(w.t, "the blocker "+want, func() (bool, string) {
 		c, err := (&Watch{Inbox: w.in}).Look()
 		if want == "" {
-			return []any{c, err}, err == nil && c.Blocker == Blocker{}
+			return err == nil && c.Blocker == Blocker{}, fmt.Sprintf("%+v; %v", c, err)
 		}
-		return []any{c, err}, strings.Contains(c.Blocker.Reason, want) && c.Blocker.Remedy != ""
+		return strings.Contains(c.Blocker.Reason, want) && c.Blocker.Remedy != "", fmt.Sprintf("%+v; %v", c, err)
 	})
 }
 

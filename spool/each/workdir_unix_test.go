@@ -4,6 +4,7 @@ package each
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
@@ -181,9 +183,9 @@ func TestPowerCutAtEveryStepOfALongPath(t *testing.T) {
 		d.CutPower()
 		d.Restore(nil, w.in, w.out)
 		stop := w.start()
-		disktest.WaitFor(t, "the output", func() (any, bool) {
+		nodetest.Eventually(t, "the output", func() (bool, string) {
 			_, err := os.Stat(filepath.Join(w.out, path))
-			return []any{w.journalFiles(), w.errorLog()}, err == nil && len(w.journalFiles()) == 0
+			return err == nil && len(w.journalFiles()) == 0, fmt.Sprintf("%+v; %v", w.journalFiles(), w.errorLog())
 		})
 		_ = stop() // the start may have been interrupted
 		wantFiles(t, "outbox", tree(t, w.out), path+"="+path)

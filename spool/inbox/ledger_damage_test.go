@@ -15,6 +15,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
@@ -69,10 +70,10 @@ func TestLedgerDamagedWhileOpenStopsOnlyItsInbox(t *testing.T) {
 					t.Fatal("the file was accepted")
 				}
 				wantErr(t, "cause", in.Err(), ErrLedgerCorrupt)
-				disktest.WaitFor(t, "an attempt to reopen the ledger", func() (any, bool) {
+				nodetest.Eventually(t, "an attempt to reopen the ledger", func() (bool, string) {
 					in.publisher.workMu.Lock()
 					defer in.publisher.workMu.Unlock()
-					return in.Err(), in.ledgerUnusable
+					return in.ledgerUnusable, fmt.Sprint(in.Err())
 				})
 				// The remedy works without a restart.
 				wantErr(t, "remove", os.Remove(filepath.Join(filepath.Dir(path), ledgerIDFile)), nil)

@@ -14,6 +14,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
@@ -387,7 +388,10 @@ func TestLongEpochIsSweptInChunks(t *testing.T) {
 		_ = in.ledger.Load().db.View(func(tx *bbolt.Tx) error { n = tx.Bucket(bucketDelivered).Stats().KeyN; return nil })
 		return n
 	}
-	disktest.WaitFor(t, "rows go", func() (any, bool) { n := left(); return n, n == 1 })
+	nodetest.Eventually(t, "rows go", func() (bool, string) {
+		n := left()
+		return n == 1, fmt.Sprint(n)
+	})
 }
 
 // The ledger is asked only for items that it may know: not for one that was

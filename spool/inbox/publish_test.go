@@ -12,13 +12,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
 func waitAvailable(t testing.TB, in *Inbox) {
 	t.Helper()
-	disktest.WaitFor(t, "inbox comes back", func() (any, bool) { s := in.Stats(); return s, s.Reason == "" })
+	nodetest.Eventually(t, "inbox comes back", func() (bool, string) {
+		s := in.Stats()
+		return s.Reason == "", s.Reason
+	})
 }
 
 // faultOnce returns a fault that does something, or fails, at the first change of a
@@ -231,14 +235,14 @@ func TestFailedFileSyncCostsOneItemAndTwoStopTheInbox(t *testing.T) {
 	_, err = put(in, arrival(testID(1), "a", text), text)
 	wantErr(t, "after two", err, spool.ErrUnavailable)
 	fd.Reset()
-	disktest.WaitFor(t, "three test files", func() (any, bool) { // none of them can be synced
+	nodetest.Eventually(t, "three test files", func() (bool, string) { // none of them can be synced
 		n := 0
 		for _, op := range fd.Ops() {
 			if op.Kind == "create" && op.Name == probeName {
 				n++
 			}
 		}
-		return n, n >= 3
+		return n >= 3, fmt.Sprint(n)
 	})
 	if in.Stats().Reason == "" {
 		t.Error("the inbox came back on a disk that can't sync")
@@ -316,10 +320,10 @@ func TestWaitingItemsShareATransaction(t *testing.T) {
 	for i := 2; i <= n; i++ {
 		go send(i)
 	}
-	disktest.WaitFor(t, "all wait", func() (any, bool) {
+	nodetest.Eventually(t, "all wait", func() (bool, string) {
 		in.publisher.mu.Lock()
 		defer in.publisher.mu.Unlock()
-		return len(in.publisher.waiting), len(in.publisher.waiting) == n-1
+		return len(in.publisher.waiting) == n-1, fmt.Sprint(len(in.publisher.waiting))
 	})
 	close(free)
 	for range n {
