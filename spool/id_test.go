@@ -56,7 +56,8 @@ func TestIDRoundTrip(t *testing.T) {
 	})
 }
 
-// A path is one name on disk, from which it comes back. All other names are as they were.
+// A path is encoded as a single file name and can be decoded again. A name without a slash is not
+// changed.
 func TestFileNameFlattensPaths(t *testing.T) {
 	id := ID{Epoch: 1, Seq: 2}
 	const head = "0000000000000001.2."
@@ -114,7 +115,7 @@ func FuzzParseID(f *testing.F) {
 	})
 }
 
-// A log in JSON has to show an id as it stands everywhere else.
+// A JSON log must show an id in its usual text form.
 func TestIDIsLoggedAsTextInJSON(t *testing.T) {
 	var out bytes.Buffer
 	id := ID{Spool: NewSpoolID(), Epoch: 1, Seq: 2}

@@ -73,8 +73,8 @@ func TestNameErrorOmitsTheName(t *testing.T) {
 	}
 }
 
-// FuzzCheckName holds an accepted name to what the rest of the spool relies on:
-// it stays in its directory and can be logged.
+// FuzzCheckName checks the properties that the spool relies on: an accepted name stays in its
+// directory and is safe to log.
 func FuzzCheckName(f *testing.F) {
 	for _, name := range []string{"a.json", "..", "a/b", "a\u202e", "\xff", strings.Repeat("x", 201), ".relay", "a\x00"} {
 		f.Add(name)
@@ -107,7 +107,7 @@ func FuzzCheckName(f *testing.F) {
 	})
 }
 
-// A directory may take nearly all of the room, and a name is never cut away.
+// The directories may use nearly the whole length limit. The stem still keeps one character.
 func TestSuffixedNameNeverEmptiesTheStem(t *testing.T) {
 	dir := strings.Repeat("d", 195)
 	if got, want := SuffixedName(dir+"/ab", "123"), dir+"/a~123"; got != want {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// BenchmarkPut times entries of 100 bytes, with the writing of their files.
+// BenchmarkPut measures Put for entries of 100 bytes, including the writing of their files.
 func BenchmarkPut(b *testing.B) {
 	for _, journal := range []bool{false, true} {
 		b.Run(fmt.Sprintf("journal=%t", journal), func(b *testing.B) {

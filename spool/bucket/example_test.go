@@ -11,7 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/bucket"
 )
 
-// Events of five seconds each become a file in the outbox of a relay.
+// This example writes events into the outbox of a node, one file per time slice.
 func Example() {
 	outbox, err := os.MkdirTemp("", "outbox")
 	if err != nil {
@@ -21,7 +21,7 @@ func Example() {
 
 	m, err := bucket.Open(bucket.Config{
 		Dir:     outbox,
-		Unit:    24 * time.Hour, // mostly 5s; here all must end up in one file
+		Unit:    24 * time.Hour, // usually 5s; this example needs a single file
 		Prefix:  "events-",
 		Journal: true,
 		OnError: func(err error) { log.Print(err) },
@@ -44,7 +44,7 @@ func Example() {
 	}
 	for _, f := range files {
 		if _, _, err := bucket.Parse(f.Name(), "events-", ".bucket"); err != nil {
-			continue // .bucket, where the journal was
+			continue // skip .bucket, which holds the journal
 		}
 		content, err := os.ReadFile(outbox + "/" + f.Name())
 		if err != nil {
@@ -57,7 +57,7 @@ func Example() {
 	// {"id":2}
 }
 
-// Slices may be encoded, and go elsewhere than to a directory.
+// Encode sets the file format, and Write sends the files somewhere other than a directory.
 func ExampleConfig() {
 	m, err := bucket.Open(bucket.Config{
 		Suffix: ".gz",

@@ -17,8 +17,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// failKind fails changes of one kind, "sync", or of one kind and suffix, "remove
-// .journal", until FailWhen(nil).
+// failKind fails all operations of a kind, such as "sync", or of a kind and a file suffix, such as
+// "remove .journal". FailWhen(nil) ends the failures.
 func failKind(d *disktest.Disk, kind string) {
 	what, suffix, _ := strings.Cut(kind, " ")
 	d.FailWhen(func(op disktest.Op) error {
@@ -29,8 +29,8 @@ func failKind(d *disktest.Disk, kind string) {
 	})
 }
 
-// putSome puts six numbered entries over three slices, each again until it is
-// taken, three times at most, and returns those that were.
+// putSome puts six numbered entries across three slices, with up to three attempts each. It returns
+// the accepted entries.
 func putSome(m *Maker, run int) (accepted []string) {
 	for i := range 6 {
 		entry := fmt.Sprintf("%d.%d", run, i)
@@ -45,8 +45,8 @@ func putSome(m *Maker, run int) (accepted []string) {
 	return accepted
 }
 
-// everyChange runs a scenario with a fault at its first change, at its second,
-// and so on, until it ends before the fault. It returns how many changes there were.
+// everyChange runs a scenario with a fault at disk operation 1, 2 and so on, until the scenario
+// ends before it reaches the fault. The scenario returns its number of operations.
 func everyChange(t *testing.T, scenario func(t *testing.T, d *disktest.Disk, n int) (changes int)) {
 	for n := 1; ; n++ {
 		changes := 0
@@ -71,18 +71,18 @@ func TestAnyChangeMayFail(t *testing.T) {
 					cfg := Config{Dir: dir, Unit: time.Second, Journal: journal, open: d.Open}
 					d.FailAt(n, syscall.ENOSPC, more)
 					m, err := Open(cfg)
-					for err != nil { // each try is another change
+					for err != nil { // each attempt uses up an injected failure
 						m, err = Open(cfg)
 					}
 					accepted := putSome(m, 0)
-					time.Sleep(time.Hour) // everything is tried again
+					time.Sleep(time.Hour) // lets all retries run
 					mustClose(t, m)
 					if len(accepted) != 6 {
 						t.Errorf("only %d entries were taken", len(accepted))
 					}
 					changes := len(d.Ops())
-					// An empty journal that could neither be begun nor removed is
-					// swept up by the next start.
+					// The next Open removes an empty journal whose creation and removal both
+					// failed.
 					d.FailWhen(nil)
 					mustClose(t, mustOpen(t, cfg))
 					checkOnce(t, dir, accepted)
@@ -94,8 +94,8 @@ func TestAnyChangeMayFail(t *testing.T) {
 	}
 }
 
-// At Close everything is tried once more and no more. What fails then is kept
-// if there is a journal or the file was complete, and called lost if not.
+// Close makes exactly one more attempt. A slice that fails is kept if it has a journal or its file
+// is complete. Otherwise Close reports its entries as lost.
 func TestAnyChangeMayFailAtClose(t *testing.T) {
 	for _, journal := range []bool{false, true} {
 		for n, changes := 1, 1; n <= changes; n++ {
@@ -122,13 +122,13 @@ func TestAnyChangeMayFailAtClose(t *testing.T) {
 	}
 }
 
-// A kill before the n-th change, and so after the one before it.
+// The process is killed before each disk operation in turn.
 func TestKilledAtAnyChange(t *testing.T) {
 	everyChange(t, func(t *testing.T, d *disktest.Disk, n int) (changes int) {
 		dir := disktest.MemDir(t)
 		cfg := Config{Dir: dir, Unit: time.Second, Journal: true, open: d.Open}
 		var accepted []string
-		for run, kill := range []int{n, n%13 + 1, 10_000} { // in the recovery, too, a little later each time
+		for run, kill := range []int{n, n%13 + 1, 10_000} { // the second kill hits the recovery, at a varying step
 			d.FailAt(kill, disktest.ErrPowerCut)
 			if m, err := Open(cfg); err == nil {
 				accepted = append(accepted, putSome(m, run)...)
@@ -146,7 +146,7 @@ func TestKilledAtAnyChange(t *testing.T) {
 	})
 }
 
-// What Close has written outlives a power cut.
+// The files that Close has written survive a power cut.
 func TestFilesAreDurableAfterClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, d := disktest.MemDir(t), disktest.New(t)
@@ -159,7 +159,7 @@ func TestFilesAreDurableAfterClose(t *testing.T) {
 	})
 }
 
-// The order that everything rests on.
+// The crash guarantees depend on this order; see the package comment.
 func TestOrderOfDiskOperations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := disktest.New(t)
@@ -183,7 +183,8 @@ func TestOrderOfDiskOperations(t *testing.T) {
 	})
 }
 
-// A record that was written in part ends its journal, so that the next can be read.
+// A partly written record ends its journal. Later entries go into a new journal, where they can be
+// read.
 func TestPutFailsWhenTheJournalCannotBeWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, d := disktest.MemDir(t), disktest.New(t)
@@ -192,7 +193,7 @@ func TestPutFailsWhenTheJournalCannotBeWritten(t *testing.T) {
 		mustPut(t, m, "before")
 		d.FailWhen(func(op disktest.Op) error {
 			if op.Kind == "write" {
-				return syscall.ENOSPC // after half of it
+				return syscall.ENOSPC // half of the data is written
 			}
 			return nil
 		})
@@ -248,8 +249,8 @@ func TestFailedDirectorySyncIsReported(t *testing.T) {
 	})
 }
 
-// With Write and a journal a slice is handed over once, as long as nothing is
-// killed; what can't be removed afterwards is not a reason to do it again.
+// With Write and Journal, a slice is passed to Write once unless the process is killed. A failure
+// to remove the journal does not repeat the call.
 func TestWriteIsNotRepeatedWhenTheJournalCannotBeRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, d := disktest.MemDir(t), disktest.New(t)
@@ -285,7 +286,7 @@ func TestDamagedJournalIsSetAside(t *testing.T) {
 		stage := filepath.Join(dir, stateDir, "=")
 		good := string(journalOf("good"))
 		for name, content := range map[string]string{
-			"7.1.1.journal":    good + strings.Repeat("\x00", 100), // the end that a power cut left
+			"7.1.1.journal":    good + strings.Repeat("\x00", 100), // zeros after a power cut
 			"7.2.2.journal":    "something else",
 			"7.3.3.journal":    good + "\x00\x00\x00\x08torn", // a kill in the middle of a Put
 			"7.4.4.journal":    journalMagic[:5],
@@ -301,7 +302,7 @@ func TestDamagedJournalIsSetAside(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for range 2 { // a second start finds nothing to say
+		for range 2 { // the second Open reports nothing
 			mustClose(t, mustOpen(t, cfg))
 		}
 		checkStage(t, dir, "7.1.1.damaged", "7.2.2.damaged", "7.6.6.damaged", "notes")
@@ -314,7 +315,7 @@ func TestDamagedJournalIsSetAside(t *testing.T) {
 	})
 }
 
-// A full disk is a reason to wait, not to refuse the start.
+// Open succeeds on a full disk, because space may become free later.
 func TestOpenOnAFullDisk(t *testing.T) {
 	dir, d := disktest.MemDir(t), disktest.New(t)
 	mustClose(t, mustOpen(t, Config{Dir: dir, open: d.Open}))
@@ -331,8 +332,8 @@ func TestOpenOnAFullDisk(t *testing.T) {
 	}
 }
 
-// A slice whose only entry was refused, because the journal had no room for it,
-// has nothing to write: no file appears, and nobody is asked to encode nothing.
+// The only entry of a slice is rejected because the journal cannot be written. No file appears, and
+// Encode is not called.
 func TestNoFileForASliceWithoutEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, d := disktest.MemDir(t), disktest.New(t)
@@ -342,7 +343,7 @@ func TestNoFileForASliceWithoutEntries(t *testing.T) {
 			}
 			return joinEntries(entries)
 		}})
-		d.FailAt(3, syscall.ENOSPC) // the first two begin the journal
+		d.FailAt(3, syscall.ENOSPC) // the first two operations create the journal
 		if err := m.Put([]byte("entry")); !errors.Is(err, syscall.ENOSPC) {
 			t.Fatalf("put: %v, want that the disk is full", err)
 		}

@@ -14,8 +14,8 @@ func journalOf(entries ...string) []byte {
 	return data
 }
 
-// Wherever a kill cuts a journal, the whole records before are read, and the
-// rest is not called damage.
+// A kill may truncate a journal at any byte. The complete records are read, and the rest does not
+// count as damage.
 func TestTruncatedJournalYieldsItsCompleteRecords(t *testing.T) {
 	whole := journalOf("a", "", "bc", "def")
 	ends := []int{len(journalOf("a")), len(journalOf("a", "")), len(journalOf("a", "", "bc")), len(whole)}
@@ -51,8 +51,8 @@ func TestJournalDamageIsDetected(t *testing.T) {
 	}
 }
 
-// FuzzJournal holds the reader to returning only what, written anew, is the
-// very same bytes: no entry is made up, none is cut.
+// FuzzJournal checks that the entries from readJournal encode to the same bytes again, so no entry
+// is invented or truncated.
 func FuzzJournal(f *testing.F) {
 	f.Add([]byte(nil))
 	f.Add([]byte(journalMagic))

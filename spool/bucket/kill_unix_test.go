@@ -14,8 +14,8 @@ import (
 
 // The child of a kill test is this test binary with these variables.
 const (
-	childDir = "BUCKET_TEST_DIR" // where it writes; not set: not a child
-	childRun = "BUCKET_TEST_RUN" // goes in front of its entries
+	childDir = "BUCKET_TEST_DIR" // the directory to write to; unset in the parent
+	childRun = "BUCKET_TEST_RUN" // the prefix of its entries
 )
 
 func TestMain(m *testing.M) {
@@ -66,8 +66,8 @@ func TestRepeatedSIGKILLLosesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		out := bufio.NewScanner(pipe) // its acknowledged entries
-		// Counted from an entry and not from the start, which takes a busy
-		// machine any time.
+		// The delay starts at an entry, because a busy machine may take arbitrarily long to start
+		// the child.
 		last, delay := 20+rng.IntN(200), time.Duration(rng.IntN(20_000))*time.Microsecond
 		for n := 1; out.Scan(); n++ {
 			acknowledged = append(acknowledged, out.Text())

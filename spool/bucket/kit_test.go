@@ -67,8 +67,8 @@ func checkPublished(t *testing.T, dir string, want map[string]string) {
 	checkStage(t, dir)
 }
 
-// checkStage fails the test unless the stage of the empty prefix has these files alone,
-// beside the lock.
+// checkStage fails the test unless the stage of the empty prefix contains only the lock and these
+// files.
 func checkStage(t *testing.T, dir string, want ...string) {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(dir, stateDir, "=", "*"))
@@ -86,8 +86,8 @@ func checkStage(t *testing.T, dir string, want ...string) {
 	}
 }
 
-// checkOnce fails the test unless every acknowledged entry is in exactly one
-// file, once, and nothing is twice.
+// checkOnce fails the test unless every acknowledged entry appears exactly once and no other entry
+// appears twice.
 func checkOnce(t *testing.T, dir string, acknowledged []string) {
 	t.Helper()
 	times := make(map[string]int)

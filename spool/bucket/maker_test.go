@@ -17,7 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// In a bubble the time begins at midnight of 2000-01-01, day 10957.
+// In a synctest bubble, the clock starts at midnight on 2000-01-01, which is day 10957.
 
 func TestEachSliceIsAFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -29,7 +29,7 @@ func TestEachSliceIsAFile(t *testing.T) {
 		time.Sleep(4 * time.Second) // the very end of slot 1
 		mustPut(t, m, "c")
 		time.Sleep(time.Nanosecond)
-		synctest.Wait() // the slot is over, without another Put
+		synctest.Wait() // the slot ends without another Put
 		want := map[string]string{"p-10957.0.bucket": "midnight", "p-10957.1.bucket": "a\n\nb\nc"}
 		checkPublished(t, dir, want)
 		time.Sleep(time.Hour)
@@ -53,7 +53,8 @@ func TestTakenNameIsNeverReplaced(t *testing.T) {
 	})
 }
 
-// The bubble's clock can't be set back; the slot of the current slice can.
+// The clock of a synctest bubble cannot be set back, so the test moves the current slice forward
+// instead.
 func TestClockSetBackBeginsAnotherSlice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
@@ -163,7 +164,7 @@ func TestFullBufferRejectsEntriesAndEndsTheSlice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var broken atomic.Bool
 		var got []string
-		time.Sleep(time.Hour) // midnight alone is a slot that is over at once
+		time.Sleep(time.Hour) // slot 0 is only the instant of midnight, and would end at once
 		m := mustOpen(t, Config{Unit: 24 * time.Hour, MaxPending: 200, Write: func(_ string, content []byte) error {
 			if broken.Load() {
 				return errDisk

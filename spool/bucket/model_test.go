@@ -14,8 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// model is a Maker with a journal, a disk that fails at times, and what was
-// acknowledged.
+// model is a Maker with a journal on a disk that can fail. It records the accepted entries.
 type model struct {
 	t        *testing.T
 	rt       *rapid.T
@@ -47,8 +46,7 @@ func (w *model) put(rt *rapid.T) {
 	}
 }
 
-// Whatever fails, for however long, and whenever it is killed: every entry that
-// was acknowledged is in one file, once.
+// After any sequence of faults, restarts and kills, every accepted entry appears exactly once.
 func TestEachEntryIsWrittenOnceUnderRandomFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		// rapid would ask a *testing.T for its deadline, and a bubble has none.
@@ -68,7 +66,7 @@ func TestEachEntryIsWrittenOnceUnderRandomFaults(t *testing.T) {
 				"fail": func(rt *rapid.T) { failKind(w.disk, rapid.SampledFrom(kinds).Draw(rt, "kind")) },
 				"heal": func(*rapid.T) { w.disk.FailWhen(nil) },
 				"restart": func(rt *rapid.T) {
-					_ = w.m.Close() // with what is broken
+					_ = w.m.Close() // the injected faults still apply
 					w.open()
 				},
 				"kill": func(rt *rapid.T) {
@@ -82,7 +80,7 @@ func TestEachEntryIsWrittenOnceUnderRandomFaults(t *testing.T) {
 			if err := w.m.Close(); err != nil {
 				rt.Fatal(err)
 			}
-			w.open() // sweeps up journals that could not be begun
+			w.open() // removes journals whose creation failed
 			if err := w.m.Close(); err != nil {
 				rt.Fatal(err)
 			}

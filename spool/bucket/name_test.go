@@ -34,7 +34,7 @@ func TestNameContainsDayAndSlot(t *testing.T) {
 	}
 }
 
-// The end of a slot is the first moment of another one, and nothing lies between.
+// The end of a slot is the first instant of the next slot, with no gap.
 func TestSlotEndsWhereTheNextBegins(t *testing.T) {
 	midnight := time.Date(2026, 11, 26, 0, 0, 0, 0, time.UTC)
 	for _, unit := range []time.Duration{time.Millisecond, 7 * time.Second, 5 * time.Hour, 24 * time.Hour} {
@@ -76,7 +76,7 @@ func TestParseAcceptsOnlyGeneratedNames(t *testing.T) {
 	}
 }
 
-// FuzzParse holds every name that is taken to being one that a Maker gives.
+// FuzzParse checks that every name that Parse accepts is a name that a Maker could generate.
 func FuzzParse(f *testing.F) {
 	f.Add("20783.12~2.bucket", "", "")
 	f.Add("x-1.5", "x-", "5")

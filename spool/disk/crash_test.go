@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// A crash point that no code crosses, or code that crosses one that is not in
-// the table, would make the kill tests prove less than they say.
+// Every declared crash point must be used, and every used crash point must be declared. Otherwise
+// the kill tests would cover less than they claim.
 func TestEveryCrashPointIsUsed(t *testing.T) {
 	fset := token.NewFileSet()
 	values := map[string]CrashPoint{} // by the constant's name
@@ -51,7 +51,7 @@ func TestEveryCrashPointIsUsed(t *testing.T) {
 	}
 }
 
-// fromDisk returns Name of an expression disk.Name, else "".
+// fromDisk returns Name for an expression disk.Name, and "" otherwise.
 func fromDisk(e ast.Expr) string {
 	sel, ok := e.(*ast.SelectorExpr)
 	if !ok {
@@ -63,8 +63,7 @@ func fromDisk(e ast.Expr) string {
 	return sel.Sel.Name
 }
 
-// parseSources reads the code of the spool and of all packages below it, without
-// their tests.
+// parseSources parses the non-test files of spool and its subpackages.
 func parseSources(t *testing.T, fset *token.FileSet) []*ast.File {
 	t.Helper()
 	var out []*ast.File

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// Whatever pieces a file comes in, and on whatever file system: what can't be written directly
-// takes the other way, and each byte has its place.
+// The content must be correct for any write size and file system. Writes that cannot use direct I/O
+// go through the page cache.
 func TestDirectWritesPreserveContent(t *testing.T) {
 	t.Parallel()
 	content := make([]byte, 6<<20+17)
@@ -32,7 +32,7 @@ func TestDirectWritesPreserveContent(t *testing.T) {
 			f.Direct()
 			for left, i := content, 0; len(left) > 0; i++ {
 				n := min(pieces[i%len(pieces)], len(left))
-				if i == 2 { // somebody goes on with the file
+				if i == 2 { // reopen the file, as a resume does
 					if err := f.Close(); err != nil {
 						t.Fatal(err)
 					}

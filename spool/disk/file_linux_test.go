@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// mustOpenRead writes a file and opens it through the seam.
+// mustOpenRead writes a file and opens it with Dir.Open.
 func mustOpenRead(t *testing.T, text string) (File, string) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "f")
@@ -49,7 +49,7 @@ func TestOpenedFileIsReadOnly(t *testing.T) {
 	}
 }
 
-// A descriptor that is closed is nobody's: its number may be another file's.
+// A closed descriptor must not be used, because another file may have its number.
 func TestClosedFileDoesNotUseItsDescriptor(t *testing.T) {
 	t.Parallel()
 	f, path := mustOpenRead(t, "text")
@@ -74,7 +74,7 @@ func TestClosedFileDoesNotUseItsDescriptor(t *testing.T) {
 	}
 }
 
-// A lease lasts no longer than the file is open: who writes must not wait.
+// Close releases the lease, so that writers are not blocked.
 func TestLeaseEndsWithTheFile(t *testing.T) {
 	t.Parallel()
 	f, path := mustOpenRead(t, "text")

@@ -11,8 +11,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// What Sync has made durable is at its place after a power cut, with the directories on the way, also when the process that
-// put it there was killed before.
+// After Sync, a file and its parent directories survive a power cut. That also holds if a killed
+// process put the file there.
 func TestPathIsDurableAfterSync(t *testing.T) {
 	t.Parallel()
 	for _, killed := range []bool{false, true} {

@@ -16,7 +16,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// newTree is a tree with a file "x" beside it to put into it.
+// newTree returns an empty tree and its parent directory, which contains a file "x" to put into the
+// tree.
 func newTree(t *testing.T) (tree *disk.Tree, beside disk.Dir, top string) {
 	t.Helper()
 	base := t.TempDir()
@@ -78,11 +79,11 @@ func TestNoPathLeadsOutOfATree(t *testing.T) {
 	}
 }
 
-// Who may take files from the top may take them from a directory that was made.
+// A user who can remove files from the root can also remove them from a new subdirectory.
 func TestNewDirectoriesInheritModeAndGroup(t *testing.T) {
 	t.Parallel()
 	group := os.Getegid()
-	if os.Geteuid() == 0 { // who may give any
+	if os.Geteuid() == 0 { // root may assign any group
 		group = 4321
 	}
 	for _, mode := range []fs.FileMode{fs.ModeDir | 0o773, fs.ModeDir | fs.ModeSetgid | 0o773} {
@@ -106,7 +107,8 @@ func TestNewDirectoriesInheritModeAndGroup(t *testing.T) {
 	}
 }
 
-// RestrictSUIDSGID of our own service refuses the bit, and the rest of the mode counts all the same.
+// The packaged systemd unit sets RestrictSUIDSGID, which forbids the setgid bit. The rest of the
+// mode must still be applied.
 func TestNewDirectoriesInheritModeWhenSetgidIsForbidden(t *testing.T) {
 	t.Parallel()
 	_, beside, top := newTree(t)
@@ -131,7 +133,7 @@ func TestNewDirectoriesInheritModeWhenSetgidIsForbidden(t *testing.T) {
 	}
 }
 
-// restricted may not set the setgid bit, like what is below.
+// restricted rejects the setgid bit, also in its subdirectories.
 type restricted struct{ disk.Dir }
 
 func (r restricted) Unwrap() disk.Dir { return r.Dir }
@@ -151,7 +153,7 @@ func (r restricted) SetOwner(mode fs.FileMode, gid int) error {
 	return r.Dir.SetOwner(mode, gid)
 }
 
-// A directory that others remove while it is empty is made again.
+// Put recreates an empty directory that another process removes concurrently.
 func TestPutRecreatesRemovedDirectories(t *testing.T) {
 	t.Parallel()
 	tree, beside, top := newTree(t)
@@ -171,7 +173,7 @@ func TestPutRecreatesRemovedDirectories(t *testing.T) {
 	}
 }
 
-// A directory that others have taken for themselves holds up nothing.
+// Sync does not fail if another user has revoked access to a subdirectory.
 func TestSyncSkipsInaccessibleDirectories(t *testing.T) {
 	t.Parallel()
 	_, beside, top := newTree(t)
@@ -190,7 +192,7 @@ func TestSyncSkipsInaccessibleDirectories(t *testing.T) {
 	}
 }
 
-// forbidden lets nobody into the directories below.
+// forbidden denies access to its subdirectories while now is set.
 type forbidden struct {
 	disk.Dir
 	now bool
@@ -205,7 +207,7 @@ func (s *forbidden) Sub(name string, create bool) (disk.Dir, error) {
 	return s.Dir.Sub(name, create)
 }
 
-// removing calls before ahead of each rename.
+// removing calls the function before at the start of each RenameNew.
 type removing struct {
 	disk.Dir
 	before func()
@@ -232,7 +234,7 @@ func TestWalkListsSubdirectories(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []string{"1", "a/2", "a/b/3", deepest + "6", deepest + "e/", "link"}
-	if os.Geteuid() != 0 { // whom nothing is shut for
+	if os.Geteuid() != 0 { // root can read any directory
 		if err := os.Chmod(filepath.Join(top, "shut"), 0); err != nil {
 			t.Fatal(err)
 		}

@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// Each file of 1 KB through a command, beside the loop of a shell that does the same as durably:
+// BenchmarkFile runs a command for each file of 1 KB, and compares that with an equally durable
+// shell loop:
 //
 //	go test -run '^$' -bench . -benchtime 500x ./spool/each
 func BenchmarkFile(b *testing.B) {
@@ -54,7 +55,7 @@ func BenchmarkFile(b *testing.B) {
 	}
 }
 
-// benchFiles makes an inbox with a file for each turn, and an outbox.
+// benchFiles creates an inbox with b.N files, and an outbox.
 func benchFiles(b *testing.B) (dir string) {
 	b.Helper()
 	dir = b.TempDir()

@@ -15,8 +15,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// everyStep runs a scenario with a fault at its first change of the disk, at its second, and so
-// on, until it ends before the fault. It returns how many changes there were.
+// everyStep runs a scenario with a fault at disk operation 1, 2 and so on, until the scenario ends
+// before it reaches the fault. The scenario returns its number of operations, which must reach
+// atLeast.
 func everyStep(t *testing.T, atLeast int, scenario func(t *testing.T, d *disktest.Disk, n int) (changes int)) {
 	for n := 1; ; n++ {
 		changes := 0
@@ -30,7 +31,8 @@ func everyStep(t *testing.T, atLeast int, scenario func(t *testing.T, d *disktes
 	}
 }
 
-// runUntilCrash runs until the disk is gone, which Run complains of or fails with.
+// runUntilCrash runs until Run reports or returns the injected fault, or until the given number of
+// attempts has finished.
 func (w *fixture) runUntilCrash(outcomes int) {
 	ctx, end := context.WithCancel(w.t.Context())
 	defer end()
@@ -38,7 +40,7 @@ func (w *fixture) runUntilCrash(outcomes int) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		_ = Run(ctx, ctx, w.cfg) // its error is the fault
+		_ = Run(ctx, ctx, w.cfg) // returns the injected fault
 	}()
 	nodetest.Eventually(w.t, "a crash", func() (bool, string) {
 		select {
@@ -54,8 +56,8 @@ func (w *fixture) runUntilCrash(outcomes int) {
 	w.onError = nil
 }
 
-// runUntilEmpty runs until no file is left. One that is moved may be overlooked, so the last look is
-// after the end.
+// runUntilEmpty runs until no file is left. A listing may miss a file that is being moved, so it
+// checks again after Run has stopped.
 func (w *fixture) runUntilEmpty() {
 	for done := false; !done; {
 		stop, left := w.start(), func() []string { return append(files(w.t, w.in), w.journalFiles()...) }
@@ -70,7 +72,7 @@ func (w *fixture) runUntilEmpty() {
 	}
 }
 
-// A crash at any step loses no file, and with an outbox each output is there once.
+// A crash at any step loses no file. With an outbox, each output is published exactly once.
 func TestCrashAtEveryStep(t *testing.T) {
 	for _, how := range []string{"killed", "power cut"} {
 		for _, out := range []bool{true, false} {
@@ -107,7 +109,8 @@ func TestCrashAtEveryStep(t *testing.T) {
 	}
 }
 
-// What the disk refuses once is done later: nothing is lost, made twice or counted as a try.
+// A failed disk operation is retried. No file is lost or duplicated, and the failure uses no
+// attempt.
 func TestAnyStepMayFail(t *testing.T) {
 	for _, c := range []struct {
 		script string
@@ -143,14 +146,14 @@ func TestAnyStepMayFail(t *testing.T) {
 	}
 }
 
-// A command that takes the machine down with it does not do so for ever.
+// A command that crashes the machine must not be retried forever.
 func TestAttemptIsDurableBeforeItStarts(t *testing.T) {
 	w, d := newFixture(t, "echo begun >&2; exec sleep 100"), disktest.New(t)
 	w.cfg.Tries, w.cfg.seams.open = 1, d.Open
 	ctx, end := context.WithCancel(t.Context())
 	w.cfg.Stderr = writerFunc(func(p []byte) (int, error) { d.CutPower(); end(); return len(p), nil })
 	w.put("a")
-	_ = Run(ctx, ctx, w.cfg) // its error is the power cut
+	_ = Run(ctx, ctx, w.cfg) // returns the power cut
 	d.Restore(nil, w.in)
 	w.cfg.Stderr = nil
 	stop := w.start()
@@ -162,7 +165,8 @@ func TestAttemptIsDurableBeforeItStarts(t *testing.T) {
 	}
 }
 
-// While an output can't be published, another file of its name waits: it would take its place.
+// While an output cannot be published, another input with the same name waits, because its output
+// would replace the staged one.
 func TestOutputOfTheSameNameWaits(t *testing.T) {
 	w, d := newFixture(t, "cat"), disktest.New(t)
 	w.cfg.Out, w.cfg.Parallel, w.cfg.seams.open = w.out, 2, d.Open
@@ -178,7 +182,7 @@ func TestOutputOfTheSameNameWaits(t *testing.T) {
 	w.put("a")
 	<-failed
 	w.put("a", "b")
-	for range 5 { // b is as far as it gets, and a could be
+	for range 5 { // gives b time to finish, and the second a time to start by mistake
 		<-failed
 	}
 	d.FailWhen(nil)

@@ -21,8 +21,8 @@ import (
 
 // The child of a kill test is this test binary with these variables. It runs commands until it is killed.
 const (
-	childDir    = "EACH_TEST_DIR"    // that has in/ and out/; not set: not a child
-	childScript = "EACH_TEST_SCRIPT" // of sh
+	childDir    = "EACH_TEST_DIR"    // contains in/ and out/; unset in the parent
+	childScript = "EACH_TEST_SCRIPT" // the shell script to run
 )
 
 func TestMain(m *testing.M) {
@@ -59,7 +59,7 @@ func startChild(t *testing.T, w *fixture, script string) (child *exec.Cmd, stdou
 	return child, stdout
 }
 
-// Whenever it is killed, each output is there in the end, and once.
+// The runner is killed at random times. Each output must still be published exactly once.
 func TestRepeatedSIGKILLLosesNothing(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -97,7 +97,7 @@ func TestRepeatedSIGKILLLosesNothing(t *testing.T) {
 	}
 }
 
-// No command that a killed process has started goes on beside the next try of its file.
+// A command must not outlive a killed runner, or it would overlap with the next attempt.
 func TestCommandEndsWithItsRunner(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("elsewhere it goes on")
@@ -110,7 +110,7 @@ func TestCommandEndsWithItsRunner(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = child.Process.Kill()
-	_ = child.Wait() // says that it was killed
+	_ = child.Wait() // reports the signal
 	nodetest.Eventually(t, "end of the command", func() (bool, string) {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 		return err != nil || strings.Contains(string(stat), ") Z "), string(stat)

@@ -19,7 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// fixture is an inbox, an outbox and what Run says.
+// fixture is an inbox and an outbox, and records what Run reports.
 type fixture struct {
 	t       *testing.T
 	in, out string
@@ -31,7 +31,8 @@ type fixture struct {
 	onError func()
 }
 
-// newFixture returns one whose command is a script of sh, with the file as its input.
+// newFixture returns a fixture whose command is a shell script that reads the file from its
+// standard input.
 func newFixture(t *testing.T, script string) *fixture {
 	t.Helper()
 	dir := disktest.MemDir(t)
@@ -63,7 +64,7 @@ func (w *fixture) recordError(err error) {
 	}
 }
 
-// outcomes are the results so far, as "a done" or "a again 2" with the number of the try.
+// outcomes returns the results so far, such as "a done" or "a again".
 func (w *fixture) outcomes() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -94,13 +95,15 @@ func (w *fixture) put(names ...string) {
 	}
 }
 
-// start runs, again after an error, until stop is called, which returns what Run did last.
+// start calls Run in the background and restarts it after an error. stop ends it and returns its
+// last result.
 func (w *fixture) start() (stop func() error) {
 	ctx, cancel := context.WithCancel(w.t.Context())
 	ended := make(chan error, 1)
 	go func() {
 		err := Run(ctx, w.t.Context(), w.cfg)
-		// As a service is. The disk may fail, and a process that another test starts has the lock, too, for a moment.
+		// Restart as a supervisor would. The disk may fail, and a process that another test forks
+		// holds the lock briefly too.
 		for err != nil && ctx.Err() == nil {
 			err = Run(ctx, w.t.Context(), w.cfg)
 		}
@@ -114,7 +117,7 @@ func (w *fixture) start() (stop func() error) {
 	return stop
 }
 
-// runUntil runs until the outcomes are these, in any order.
+// runUntil runs until the outcomes equal want, in any order.
 func (w *fixture) runUntil(want ...string) {
 	w.t.Helper()
 	stop := w.start()
@@ -134,7 +137,7 @@ func (w *fixture) await(want ...string) {
 	})
 }
 
-// files returns the files of a directory as "name=content", but for ours.
+// files returns the files of a directory as "name=content". It skips subdirectories.
 func files(t *testing.T, dir string) (all []string) {
 	t.Helper()
 	es, err := os.ReadDir(dir)
@@ -146,7 +149,7 @@ func files(t *testing.T, dir string) (all []string) {
 			continue
 		}
 		content, err := os.ReadFile(filepath.Join(dir, e.Name()))
-		if errors.Is(err, fs.ErrNotExist) { // a command runs for it by now
+		if errors.Is(err, fs.ErrNotExist) { // the runner has just claimed it
 			continue
 		}
 		if err != nil {
@@ -157,7 +160,7 @@ func files(t *testing.T, dir string) (all []string) {
 	return all
 }
 
-// journalFiles returns the files below .relay/each that a try has to do with.
+// journalFiles returns the entries of try/, later/ and dead/, and the staged outputs.
 func (w *fixture) journalFiles() (all []string) {
 	w.t.Helper()
 	base := filepath.Join(w.in, ".relay", "each")
@@ -182,7 +185,7 @@ func wantFiles(t *testing.T, what string, got []string, want ...string) {
 	}
 }
 
-// dead returns what was set aside.
+// dead returns the dead letters.
 func (w *fixture) dead() (all []Dead) {
 	w.t.Helper()
 	if err := (Aside{w.in}).Each(w.t.Context(), func(d Dead) error { all = append(all, d); return nil }); err != nil {

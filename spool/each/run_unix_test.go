@@ -21,7 +21,7 @@ func TestExitCodeDeterminesTheOutcome(t *testing.T) {
 	cases := map[string]struct {
 		script string
 		want   []string
-		code   string // of the file that was set aside
+		code   string // of the dead letter
 		left   int    // files below .relay/each, reasons included
 	}{
 		"0":              {"exit 0", []string{"a done"}, "", 0},
@@ -59,7 +59,7 @@ func TestExitCodeDeterminesTheOutcome(t *testing.T) {
 	}
 }
 
-// withRunCount puts the number of times that a script runs into $n.
+// withRunCount prefixes a script with code that sets $n to the number of runs so far.
 func withRunCount(script string) string {
 	return `cd "$(dirname "$(readlink /proc/self/fd/0)")/../../../../../.."; echo >> runs; n=$(wc -l < runs); ` + script
 }
@@ -207,7 +207,8 @@ func TestShutdownWaitsForTheCommandAndUsesNoAttempt(t *testing.T) {
 	wantFiles(t, "left", w.journalFiles())
 }
 
-// systemd sends SIGTERM to a whole service, so a command may die before we know that we are to stop.
+// systemd sends SIGTERM to all processes of a service, so a command may die before the runner
+// notices the shutdown.
 func TestCommandSignaledDuringShutdownUsesNoAttempt(t *testing.T) {
 	for _, script := range []string{"kill -TERM $$", "exit 143"} {
 		w := newFixture(t, "echo begun >&2; "+script)
@@ -241,14 +242,14 @@ func TestTimeoutEndsTheWholeGroup(t *testing.T) {
 	})
 }
 
-// What a command leaves behind may keep its output open for ever.
+// A background process of a command may keep the output open forever.
 func TestBackgroundProcessDoesNotBlockTheRunner(t *testing.T) {
 	w := newFixture(t, `sleep 100 & echo $RELAY_NAME`)
 	w.put("a")
 	w.runUntil("a done")
 	w = newFixture(t, `sleep 100 & echo $RELAY_NAME`)
 	w.cfg.Out, w.cfg.Tries = w.out, 1
-	w.put("a") // of its output more may have followed
+	w.put("a") // the output may be incomplete, so it is not published
 	w.runUntil("a set-aside")
 	wantFiles(t, "outbox", files(t, w.out))
 }
@@ -272,7 +273,7 @@ func TestRecreatedInboxIsFollowed(t *testing.T) {
 	stop := w.start()
 	w.put("a")
 	w.await("a done")
-	for os.RemoveAll(w.in) != nil { // while Run makes .relay anew
+	for os.RemoveAll(w.in) != nil { // Run may be recreating .relay
 	}
 	if err := os.Mkdir(w.in, 0o755); err != nil {
 		t.Fatal(err)
@@ -313,7 +314,8 @@ func TestDeadLetterKeepsTruncatedOutput(t *testing.T) {
 	}
 }
 
-// Beside a file that was set aside lies why. A name that looks like that is a name all the same.
+// The reason of a dead letter is stored beside it. A dead letter whose own name looks like a reason
+// file must not be removed.
 func TestOnlyOrphanedReasonFilesAreRemoved(t *testing.T) {
 	w := newFixture(t, `exit 65`)
 	w.put("a", "x-why.y", "x-out.y")
@@ -356,7 +358,7 @@ func TestRetryPutsFilesBackUnderTheirNames(t *testing.T) {
 
 func TestFindReportsWaitingAndRunningFiles(t *testing.T) {
 	w := newFixture(t, `exit 1`)
-	w.cfg.seams.backoff = nil // many seconds
+	w.cfg.seams.backoff = nil // the default backoff
 	find := func(name string) []Tried {
 		t.Helper()
 		found, err := Find(w.in, name)
@@ -400,7 +402,7 @@ func TestParallelCommands(t *testing.T) {
 	wantFiles(t, "left", w.journalFiles())
 }
 
-// A node renames whole files into its inbox. A person may copy one.
+// A node renames complete files into its inbox, but an operator may copy a file there.
 func TestFileThatIsBeingWrittenWaits(t *testing.T) {
 	w := newFixture(t, "cat")
 	w.cfg.Out = w.out
@@ -413,7 +415,7 @@ func TestFileThatIsBeingWrittenWaits(t *testing.T) {
 		if _, err := f.WriteString(part); err != nil {
 			t.Fatal(err)
 		}
-		w.put(strings.TrimSpace(part)) // which is done meanwhile
+		w.put(strings.TrimSpace(part)) // is processed while the slow file is open
 		nodetest.Eventually(t, part, func() (bool, string) {
 			all := w.outcomes()
 			return len(all) > 0 && all[len(all)-1] == strings.TrimSpace(part)+" done", fmt.Sprint(all)

@@ -13,7 +13,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// A file from a directory is tried, set aside and retried as any, and its output lies in the same directory.
+// A file in a subdirectory is retried and becomes a dead letter like any other. Its output gets the
+// same path in the outbox.
 func TestFilesInSubdirectories(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, `grep -q bad && exit 65; test "$RELAY_ATTEMPT" = 2 && echo "$RELAY_NAME"`)
@@ -32,7 +33,7 @@ func TestFilesInSubdirectories(t *testing.T) {
 	if len(dead) != 1 || dead[0].Name != "2026/bad" || dead[0].Code != "exit-65" {
 		t.Fatalf("set aside: %+v", dead)
 	}
-	if err := os.RemoveAll(filepath.Join(w.in, "2026")); err != nil { // as whoever tidies does
+	if err := os.RemoveAll(filepath.Join(w.in, "2026")); err != nil { // as a clean-up job would
 		t.Fatal(err)
 	}
 	if err := (Aside{w.in}).Retry(t.Context(), func(Dead) bool { return true }); err != nil {
@@ -50,7 +51,7 @@ func TestFindReportsAWaitingFileFromASubdirectory(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, "exit 1")
 	w.cfg.Subdirectories = true
-	w.cfg.seams.backoff = nil // many seconds; a longer one would be taken for a clock that was set back
+	w.cfg.seams.backoff = nil // the default backoff; a longer one would look as if the clock had been set back
 	if err := os.Mkdir(filepath.Join(w.in, "2026"), 0o750); err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +82,7 @@ func TestSubdirectoriesAreIgnoredByDefault(t *testing.T) {
 	}
 }
 
-// Very many directories are read some at a time.
+// A large number of directories is scanned a few at a time.
 func TestAllSubdirectoriesAreEventuallyScanned(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, "exit 0")
@@ -100,7 +101,7 @@ func TestAllSubdirectoriesAreEventuallyScanned(t *testing.T) {
 	w.runUntil(want...)
 }
 
-// What has the name of a directory and is none holds up no output, and is left alone.
+// A file that has the name of a needed directory is not changed and does not block the output.
 func TestOutputDirectoryIsNumberedIfAFileHasItsName(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, "cat")

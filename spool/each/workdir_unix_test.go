@@ -123,7 +123,8 @@ func TestCrashKeepsTheOnlyCopy(t *testing.T) {
 // longPath has the maximum length, and so has its base name.
 var longPath = strings.Repeat(strings.Repeat("%", 191)+"/", 4)[:767] + "x/" + strings.Repeat("語", 85)
 
-// Every name passes through a backoff, a dead letter, a retry and the outbox, and ends {}.
+// Each name passes through a backoff, a dead letter, a retry and the outbox. The path in {} ends
+// with the file's base name.
 func TestNamesOfAnyLength(t *testing.T) {
 	for name, path := range map[string]string{
 		"subdirectory": "sub/a.json", "201 bytes": strings.Repeat("n", 201), "255 bytes": strings.Repeat("語", 85), "1024 bytes": longPath,

@@ -13,9 +13,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// BenchmarkPublish measures durable files a second with 1 KiB each, through an
-// inbox and by a plain copy that syncs each file and, in groups of all that
-// wait, the directory: the best that a program without a ledger can do.
+// BenchmarkPublish measures how many files of 1 KiB become durable per second. It compares an inbox
+// with a plain copy that syncs each file and shares the directory syncs, which is the best that a
+// program without a ledger can do.
 func BenchmarkPublish(b *testing.B) {
 	for _, n := range []int{1, 16, 64, 256} {
 		b.Run(fmt.Sprintf("inbox/%d", n), func(b *testing.B) {
@@ -97,7 +97,7 @@ func plainCopy(dir string, i int, text []byte, g *groupSync) error {
 	return g.wait()
 }
 
-// groupSync syncs a directory for all that wait.
+// groupSync syncs a directory once for all waiting callers.
 type groupSync struct {
 	d       disk.Dir
 	wake    chan struct{}
@@ -135,7 +135,8 @@ func (g *groupSync) loop(quit chan struct{}) {
 	}
 }
 
-// BenchmarkUnread counts 200,000 files that nobody has taken: a round, and its longest turn.
+// BenchmarkUnread measures a complete scan of 200,000 unread files, and the longest step of the
+// scan.
 func BenchmarkUnread(b *testing.B) {
 	dir := b.TempDir()
 	for i := range 200_000 {

@@ -17,21 +17,21 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// mustSwappableInbox opens an inbox that has delivered the file a, and does not try to come back from a failure.
-// swap exchanges its directory with another one.
+// mustSwappableInbox opens an inbox that has published the file a and does not retry after a
+// failure. swap exchanges its directory with another one.
 func mustSwappableInbox(t *testing.T, mode func(*Config)) (in *Inbox, fd *disktest.Disk, swap func()) {
 	t.Helper()
 	dir, fd := filepath.Join(disktest.MemDir(t), "inbox"), disktest.New(t)
 	wantErr(t, "mkdir", errors.Join(os.Mkdir(dir, 0o750), os.Mkdir(dir+".other", 0o750)), nil)
 	in = mustFaultInbox(t, dir, fd, mode, func(c *Config) { c.seams.retryAfter = time.Hour })
 	mustPut(t, in, testID(1), "a", "one")
-	in.publisher.work() // the spare is made by now, if one is due
+	in.publisher.work() // creates the spare if one is due
 	return in, fd, func() {
 		wantErr(t, "swap", errors.Join(os.Rename(dir, dir+".away"), os.Rename(dir+".other", dir), os.Rename(dir+".away", dir+".other")), nil)
 	}
 }
 
-// A full disk is a reason to put another directory in the place of an inbox.
+// An operator may replace the inbox directory because its disk is full.
 func TestSuccessorImportsDeliveriesAfterAFailedRecovery(t *testing.T) {
 	inBothModes(t, func(t *testing.T, mode func(*Config)) {
 		for _, full := range []string{"commit", "committed"} {
@@ -44,7 +44,7 @@ func TestSuccessorImportsDeliveriesAfterAFailedRecovery(t *testing.T) {
 			fd.FailWhen(nil)
 			in = mustFollow(t, in)
 			wantDelivered(t, in, testID(1), "a", "one")
-			_, _ = put(in, arrival(testID(2), "b", "two"), "two") // published, or answered with its receipt
+			_, _ = put(in, arrival(testID(2), "b", "two"), "two") // publishes the file or repeats its receipt
 			want(t, full+": files", strings.TrimSpace(old+" "+files(t, in.cfg.Dir)), "a=one b=two")
 		}
 	})
@@ -57,7 +57,7 @@ func TestSuccessorImportsFilesPublishedByAFailedRecovery(t *testing.T) {
 		if op.Kind == "commit" {
 			commits++
 		}
-		if op.Kind == "committed" && commits == 1 || op.Kind == "commit" && commits == 3 { // the file's, and the last of recovery
+		if op.Kind == "committed" && commits == 1 || op.Kind == "commit" && commits == 3 { // the file's commit, and the last commit of recovery
 			return syscall.EIO
 		}
 		return nil
@@ -78,7 +78,7 @@ func diskFullOn(kind string) func(disktest.Op) error {
 	}
 }
 
-// Without stage/ a recovery can't tell what was published. The inbox that ran until then can.
+// Without stage/, recovery cannot determine what was published. The previous inbox still knows.
 func TestSuccessorImportsDeliveriesAfterStageIsRemoved(t *testing.T) {
 	in, _, _ := mustSwappableInbox(t, func(*Config) {})
 	s := mustBegin(t, in, arrival(testID(2), "b", ""))
@@ -88,7 +88,8 @@ func TestSuccessorImportsDeliveriesAfterStageIsRemoved(t *testing.T) {
 	wantDelivered(t, mustFollow(t, in), testID(1), "a", "one")
 }
 
-// An inbox that is left loses its stage files without rows, and may be put back.
+// Follow removes the stage files without a row from the former directory, which the operator may
+// restore later.
 func TestFileInDoubtIsPublishedOnceInARestoredInbox(t *testing.T) {
 	inBothModes(t, func(t *testing.T, mode func(*Config)) {
 		for n := 1; ; n++ {
@@ -102,7 +103,7 @@ func TestFileInDoubtIsPublishedOnceInARestoredInbox(t *testing.T) {
 				swap()
 				in = mustFollow(t, in)
 			}
-			_, _ = put(in, arrival(testID(2), "b", "two"), "two") // published, or answered with its receipt
+			_, _ = put(in, arrival(testID(2), "b", "two"), "two") // publishes the file or repeats its receipt
 			if got := files(t, in.cfg.Dir); got != "a=one b=two" {
 				t.Fatalf("the disk failed from step %d on: %s", n, got)
 			}
@@ -110,7 +111,8 @@ func TestFileInDoubtIsPublishedOnceInARestoredInbox(t *testing.T) {
 	})
 }
 
-// An old part is cleared away when room is short. One that was completed may have a row.
+// Old partial uploads are removed when space is short. A partial upload that was completed may have
+// a row, so it must stay.
 func TestResumedFileInDoubtIsNotRemovedToFreeSpace(t *testing.T) {
 	inBothModes(t, func(t *testing.T, mode func(*Config)) {
 		dir, fd := disktest.MemDir(t), disktest.New(t)
@@ -125,7 +127,7 @@ func TestResumedFileInDoubtIsNotRemovedToFreeSpace(t *testing.T) {
 		wantErr(t, "resume", err, nil)
 		mustFill(t, s, longText[20:])
 		full := false
-		fd.FailWhen(func(op disktest.Op) error { // from the moment when its row is written
+		fd.FailWhen(func(op disktest.Op) error { // the disk is full once the row is written
 			if full = full || op.Kind == "committed" || op.Kind == "rename"; full && op.Kind != "remove" && op.Kind != "dirsync" {
 				return syscall.ENOSPC
 			}
@@ -142,14 +144,14 @@ func TestResumedFileInDoubtIsNotRemovedToFreeSpace(t *testing.T) {
 		fd.SetSpace(nil)
 		fd.FailWhen(nil)
 		waitAvailable(t, in)
-		_, _ = put(in, a, longText) // published, or answered with its receipt
+		_, _ = put(in, a, longText) // publishes the file or repeats its receipt
 		want(t, "files", files(t, dir), "a="+longText)
 	})
 }
 
-// A commit whose sync has failed is there for whoever reads, and gone after a power cut. Here it
-// takes back the row of a file that could not be renamed: with that row and without its bytes the
-// file would count as published.
+// A commit whose sync failed is visible to readers but lost in a power cut. Here that commit
+// deletes the row of a file that could not be renamed. If the row came back after the stage file
+// was removed, the file would count as published.
 func TestRecoveryDoesNotTrustAnUnsyncedCommit(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	ledger := filepath.Join(dir, relayDir, ledgerFile)

@@ -39,24 +39,24 @@ func faultInbox(dir string, fd *disktest.Disk, change ...func(*Config)) (*Inbox,
 	})...)
 }
 
-// sentItem is one item of a scenario and what its sender was told.
+// sentItem is one item of a scenario and the result that its sender received.
 type sentItem struct {
 	key, name, text string
-	acked           bool // a receipt came
-	inDoubt         bool // ErrInDoubt came last
+	acked           bool // the sender has a receipt
+	inDoubt         bool // the last result was ErrInDoubt
 	publishedAs     string
 }
 
-// scenario sends a few items of all kinds, as a sender does: each once.
+// scenario uploads items of every kind and records the results.
 type scenario struct {
 	t         *testing.T
 	dir       string
 	items     []*sentItem
-	hasReader bool // a reader takes each file once its receipt is out
+	hasReader bool // a reader removes each file after its receipt
 	mode      func(*Config)
 }
 
-// inBothModes runs a test without the spare, and with it.
+// inBothModes runs a test once without the spare and once with it.
 func inBothModes(t *testing.T, test func(t *testing.T, mode func(*Config))) {
 	t.Parallel()
 	for name, mode := range map[string]func(*Config){"usual": func(*Config) {}, "spare": alwaysIdle} {
@@ -78,7 +78,7 @@ func (sc *scenario) item(key, name, text string) *sentItem {
 	return it
 }
 
-// recordResult notes the answer to an item.
+// recordResult records the result of an upload.
 func (sc *scenario) recordResult(it *sentItem, r spool.Receipt, err error) {
 	if d, ok := errors.AsType[*spool.DeliveredError](err); ok {
 		r, err = d.Receipt, nil
@@ -86,7 +86,8 @@ func (sc *scenario) recordResult(it *sentItem, r spool.Receipt, err error) {
 	if _, ok := errors.AsType[*spool.SettledError](err); ok && it.acked {
 		return
 	}
-	// A plain item in doubt stays so. So does any other while the inbox can't say.
+	// An item without an idempotency key stays in doubt forever. Any other item stays in doubt
+	// while the inbox is unavailable.
 	it.inDoubt = errors.Is(err, spool.ErrInDoubt) || it.inDoubt && (it.key == "" || errors.Is(err, spool.ErrUnavailable))
 	if err != nil {
 		return
@@ -110,12 +111,12 @@ func (sc *scenario) send(in *Inbox, it *sentItem) {
 	if it.key == "" && (it.acked || it.inDoubt) {
 		return // each plain arrival is a new file
 	}
-	in.publisher.work() // the spare is made by now, if one is due
+	in.publisher.work() // creates the spare if one is due
 	r, err := put(in, arrival(it.key, it.name, it.text), it.text)
 	sc.recordResult(it, r, err)
 }
 
-// run is the scenario. It goes on after errors, as others' items do.
+// run uploads all items. An error for one item does not stop the others.
 func (sc *scenario) run(in *Inbox) {
 	sc.send(in, sc.item(testID(1), "a.x", "text one"))
 	sc.send(in, sc.item(testID(2), "a.x", "text two"))
@@ -131,7 +132,7 @@ func (sc *scenario) run(in *Inbox) {
 		sc.item(testID(9), "f", "text ten"), sc.item(testID(10), "g", "text eleven"))
 }
 
-// sendInParts cuts the upload after the first half and resumes it.
+// sendInParts interrupts the upload after the first half and resumes it.
 func (sc *scenario) sendInParts(in *Inbox, it *sentItem) {
 	a, half := arrival(it.key, it.name, it.text), len(it.text)/2
 	s, err := in.Begin(a)
@@ -163,7 +164,7 @@ func (sc *scenario) sendInParts(in *Inbox, it *sentItem) {
 	sc.recordResult(it, r, err)
 }
 
-// sendTogether publishes items in one group, if nothing else is under way.
+// sendTogether publishes items concurrently, so that they can share a group.
 func (sc *scenario) sendTogether(in *Inbox, items ...*sentItem) {
 	var jobs []*sentItem
 	var stagings []spool.Staging
@@ -198,7 +199,7 @@ func (sc *scenario) sendTogether(in *Inbox, items ...*sentItem) {
 	}
 }
 
-// sendAll publishes items with one sync of all.
+// sendAll publishes items as a batch, which shares one syncfs.
 func (sc *scenario) sendAll(in *Inbox, items ...*sentItem) {
 	var jobs []*sentItem
 	var stagings []spool.Staging
@@ -223,8 +224,8 @@ func (sc *scenario) sendAll(in *Inbox, items ...*sentItem) {
 	}
 }
 
-// check compares the inbox with what the senders were told. With settledYet
-// every keyed item was sent again until a receipt came.
+// check compares the inbox with the results that the senders received. If again is set, every item
+// with an idempotency key must have a receipt.
 func (sc *scenario) check(when string, again bool) {
 	sc.t.Helper()
 	count := map[string]int{}
@@ -276,7 +277,7 @@ func (sc *scenario) mustList() string {
 	return b.String()
 }
 
-// finish opens the inbox without faults and sends what has no receipt again.
+// finish opens the inbox without faults and resends the items that have no receipt.
 func (sc *scenario) finish(fd *disktest.Disk, when string) {
 	sc.t.Helper()
 	for round := range 2 {
@@ -291,10 +292,10 @@ func (sc *scenario) finish(fd *disktest.Disk, when string) {
 			}
 		}
 		sc.check(fmt.Sprintf("%s, sent again in round %d", when, round), true)
-		// The second time the sender asks again for all: nothing may be new.
+		// In the second round the sender repeats every item. No file may be published again.
 		if round == 1 {
 			for _, it := range sc.items {
-				if it.key != "" && it.key != testID(1) { // that one is settled
+				if it.key != "" && it.key != testID(1) { // item 1 is settled
 					sc.send(in, it)
 				}
 			}
@@ -308,7 +309,7 @@ func (sc *scenario) finish(fd *disktest.Disk, when string) {
 	}
 }
 
-// countOps runs the scenario without a fault.
+// countOps runs the scenario without a fault and returns its disk operations.
 func countOps(t *testing.T, mode func(*Config)) []disktest.Op {
 	t.Helper()
 	fd := disktest.New(t)
@@ -323,9 +324,9 @@ func countOps(t *testing.T, mode func(*Config)) []disktest.Op {
 	return fd.Ops()
 }
 
-// TestEveryDiskOperationFails fails each change in turn, alone and with those
-// after it, so that coming back fails, too: nothing that was refused appears,
-// nothing with a receipt is lost or doubled.
+// TestEveryDiskOperationFails fails each disk operation in turn. It also fails the following
+// operations, so that recovery fails too. No rejected file may appear, and no file with a receipt
+// may be lost or duplicated.
 func TestEveryDiskOperationFails(t *testing.T) { inBothModes(t, everyDiskOperationFails) }
 
 func everyDiskOperationFails(t *testing.T, mode func(*Config)) {
@@ -345,8 +346,8 @@ func everyDiskOperationFails(t *testing.T, mode func(*Config)) {
 	}
 }
 
-// TestKillAtEveryStepThenPowerCut ends the process before each change, lets the
-// next one recover and give out receipts, and cuts the power under that one.
+// TestKillAtEveryStepThenPowerCut simulates a kill before each disk operation. The next process
+// recovers and issues receipts, and then the power is cut.
 func TestKillAtEveryStepThenPowerCut(t *testing.T) { inBothModes(t, killAtEveryStepThenPowerCut) }
 
 func killAtEveryStepThenPowerCut(t *testing.T, mode func(*Config)) {
@@ -359,7 +360,7 @@ func killAtEveryStepThenPowerCut(t *testing.T, mode func(*Config)) {
 		in, err := faultInbox(sc.dir, fd, sc.mode)
 		if err == nil {
 			sc.run(in)
-			_ = in.Close() // the dead process's descriptors and lock
+			_ = in.Close() // releases the descriptors and the lock of the killed process
 		}
 		fd.Revive()
 		if in, err = faultInbox(sc.dir, fd, sc.mode); err != nil {
@@ -379,8 +380,8 @@ func killAtEveryStepThenPowerCut(t *testing.T, mode func(*Config)) {
 	}
 }
 
-// TestPowerCutAtEveryStep cuts the power before each change, and so after each
-// one, with nothing unsynced surviving and with random parts of it surviving.
+// TestPowerCutAtEveryStep cuts the power before each disk operation. Either all unsynced changes
+// are lost, or a random part of them survives.
 func TestPowerCutAtEveryStep(t *testing.T) { inBothModes(t, powerCutAtEveryStep) }
 
 func powerCutAtEveryStep(t *testing.T, mode func(*Config)) {
@@ -402,8 +403,9 @@ func powerCutAtEveryStep(t *testing.T, mode func(*Config)) {
 	}
 }
 
-// runFault runs the scenario on a disk with a fault ahead, twice: with the
-// files left alone and with a reader that takes them. rng as in restore.
+// runFault runs the scenario on a disk with an injected fault, cuts the power, and checks the
+// recovery. rng is passed to Restore. If rng is not nil, it also decides whether a reader removes
+// the files.
 func runFault(t *testing.T, mode func(*Config), fd *disktest.Disk, rng *rand.Rand, when string) {
 	t.Helper()
 	sc := &scenario{t: t, dir: disktest.MemDir(t), hasReader: rng != nil && rng.IntN(2) == 0, mode: mode}
@@ -415,7 +417,7 @@ func runFault(t *testing.T, mode func(*Config), fd *disktest.Disk, rng *rand.Ran
 		}
 	}
 	fd.Restore(rng, sc.dir)
-	if len(sc.items) == 0 { // it did not open; a restart must heal that
+	if len(sc.items) == 0 { // Open failed; a restart must succeed
 		if in, err = faultInbox(sc.dir, fd, sc.mode); err != nil {
 			t.Fatalf("%s: open after the fault: %v", when, err)
 		}

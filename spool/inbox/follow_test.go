@@ -14,8 +14,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// mustInboxWithDelivery opens an inbox in a directory that has a place to be moved to, and delivers a
-// file to it whose receipt is lost.
+// mustInboxWithDelivery opens an inbox in a directory that the test can rename. It publishes the
+// file a, which is not settled, so a sender may repeat it.
 func mustInboxWithDelivery(t *testing.T, change ...func(*Config)) (dir string, in *Inbox) {
 	t.Helper()
 	dir = filepath.Join(t.TempDir(), "inbox")
@@ -44,7 +44,7 @@ func mustFollow(t *testing.T, in *Inbox) *Inbox {
 	return next
 }
 
-// Whatever happens to its directories, an inbox goes on with what is at its path, and
+// When its directories are replaced or removed, an inbox continues in the directory at its path and
 // publishes nothing twice.
 func TestFollowOpensTheReplacementDirectory(t *testing.T) {
 	remove := func(below string) func(dir string) error {
@@ -85,8 +85,8 @@ func TestFollowOpensTheReplacementDirectory(t *testing.T) {
 	}
 }
 
-// A link in the path may be switched, as a release is. One that is put in the place of the inbox
-// would let its maker choose where files go.
+// A symbolic link that existed at Open may be pointed elsewhere. A link that replaces the directory
+// later is not followed, because its creator could choose where files go.
 func TestFollowAcceptsOnlyALinkThatExistedAtOpen(t *testing.T) {
 	dir := t.TempDir()
 	link, first, second := filepath.Join(dir, "inbox"), filepath.Join(dir, "1"), filepath.Join(dir, "2")
@@ -113,7 +113,7 @@ func TestFollowAcceptsOnlyALinkThatExistedAtOpen(t *testing.T) {
 	wantErr(t, "with a link in its place", err, spool.ErrUnavailable)
 }
 
-// Nor is a link followed that is put there once the inbox has given up its directory.
+// A symbolic link is also rejected if it appears after the inbox has stopped using its directory.
 func TestFollowRejectsALinkAfterAFailedReopen(t *testing.T) {
 	dir, in := mustInboxWithDelivery(t)
 	elsewhere, bad := t.TempDir(), filepath.Join(dir, relayDir)
@@ -146,7 +146,7 @@ func TestFollowWaitsForAUsableDirectory(t *testing.T) {
 	if next := mustFollow(t, in); next != in || in.Stats().Reason == "" {
 		t.Errorf("with nothing at the path: another inbox: %t, reason %q", next != in, in.Stats().Reason)
 	}
-	// A file is there, then a directory that can't be used, then one that can.
+	// The path leads first to a file, then to an unusable directory, and then to a usable one.
 	if err := os.WriteFile(dir, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -182,7 +182,7 @@ func TestUnreadFilesInAReplacedInboxAreLogged(t *testing.T) {
 	}
 }
 
-// otherDeviceDir gives a directory another device number, as of a file system of its own.
+// otherDeviceDir reports a different device number, as if the directory were a mounted file system.
 type otherDeviceDir struct{ disk.Dir }
 
 func (d otherDeviceDir) Unwrap() disk.Dir { return d.Dir }
@@ -193,7 +193,8 @@ func (d otherDeviceDir) Self() (disk.Stat, error) {
 	return st, err
 }
 
-// What a mount had covered is no inbox: its reader will not look there once it is mounted again.
+// The directory below a mount is not used as the inbox. The next mount would hide its files from
+// the reader.
 func TestFollowIgnoresABareMountPoint(t *testing.T) {
 	mounted := true
 	var dir string
@@ -215,7 +216,7 @@ func TestFollowIgnoresABareMountPoint(t *testing.T) {
 	}
 }
 
-// A file that was on its way when stage/ went is not taken for a published one.
+// A PREPARED item does not count as published if all of stage/ was removed.
 func TestFollowAcceptsAPreparedItemAgainAfterStageIsRemoved(t *testing.T) {
 	dir, in := mustInboxWithDelivery(t)
 	r := row{key: mustKey(t, testID(2)), name: "b", publishedAs: "b", size: 4, digest: *arrival("", "", "more").Digest}
@@ -237,7 +238,8 @@ func mustKey(t *testing.T, s string) itemKey {
 	return k
 }
 
-// Two inboxes that changed places wait for a person: each has the other's ledger now.
+// Two inboxes whose directories were swapped wait for an operator, because each finds the other's
+// ledger.
 func TestSwappedInboxesReportARemedy(t *testing.T) {
 	a, one := mustInboxWithDelivery(t)
 	b, two := mustInboxWithDelivery(t)
@@ -258,7 +260,8 @@ func TestSwappedInboxesReportARemedy(t *testing.T) {
 	mustPut(t, mustFollow(t, two), testID(2), "b", "more")
 }
 
-// The sender of a large file begins anew in the next inbox, and the room of its part is given back.
+// The sender restarts its upload in the new directory, so the partial upload in the old one only
+// wastes space.
 func TestFollowRemovesPartialsFromTheOldDirectory(t *testing.T) {
 	dir, in := mustInboxWithDelivery(t)
 	s, err := in.Begin(arrival(testID(2), "b", "text"))
@@ -281,7 +284,8 @@ func TestFollowRemovesPartialsFromTheOldDirectory(t *testing.T) {
 	mustPut(t, next, testID(2), "b", "text")
 }
 
-// A job that removes old files takes ledger-id for one. That is nobody's consent to forget deliveries.
+// A clean-up job may delete ledger-id as an old file. That must not count as the operator's request
+// for a new ledger.
 func TestFollowRestoresTheLedgerID(t *testing.T) {
 	dir, in := mustInboxWithDelivery(t)
 	if err := os.Remove(filepath.Join(dir, relayDir, ledgerIDFile)); err != nil {

@@ -43,13 +43,13 @@ var testSpool = spool.SpoolID{0xab, 1, 2, 3, 4, 5, 0x46, 7, 0x88, 9, 10, 11, 12,
 
 func testID(seq uint64) string { return spool.ID{Spool: testSpool, Epoch: 7, Seq: seq}.String() }
 
-// arrival describes text under name as our sender does.
+// arrival returns the Arrival that an uploader would send for a file with this content.
 func arrival(key, name, text string) spool.Arrival {
 	d := spool.Digest(sha256.Sum256([]byte(text)))
 	return spool.Arrival{Key: key, Name: name, Size: int64(len(text)), Digest: &d}
 }
 
-// put sends one item whole, and alone.
+// put uploads one item in a single Write, outside a batch.
 func put(in *Inbox, a spool.Arrival, text string) (spool.Receipt, error) {
 	a.Alone = true
 	s, err := in.Begin(a)
@@ -100,7 +100,7 @@ func shorten(text []byte) string {
 	return fmt.Sprintf("%d:%x", len(text), sha256.Sum256(text))
 }
 
-// relayEntries lists the names in a directory of .relay.
+// relayEntries lists the names in a subdirectory of .relay.
 func relayEntries(t testing.TB, dir, sub string) []string {
 	t.Helper()
 	des, err := os.ReadDir(filepath.Join(dir, relayDir, sub))
@@ -176,7 +176,7 @@ func TestDuplicateGetsTheFirstReceipt(t *testing.T) {
 	checkDuplicate(in)
 	mustPut(t, in, testID(3), "b", "moves the row to DELIVERED")
 	checkDuplicate(in)
-	if err := os.Remove(filepath.Join(dir, "a~2")); err != nil { // the reader takes it
+	if err := os.Remove(filepath.Join(dir, "a~2")); err != nil { // the reader removes the file
 		t.Fatal(err)
 	}
 	mustClose(t, in)
@@ -286,7 +286,7 @@ func TestForeignKeyExpiresAfterADay(t *testing.T) {
 	_, err = in.Progress(key)
 	wantErr(t, "after a day", err, spool.ErrUnknown)
 	want(t, "published as", mustPut(t, in, key, "a", "text").PublishedAs[:2], "a~")
-	// The sweep of the first time's entry must not take the second row along.
+	// Expiring the first upload must not delete the row of the second.
 	mustPut(t, in, testID(2), "c", "writes S9")
 	p, err := in.Progress(key)
 	if err != nil || p.Receipt == nil {
@@ -360,7 +360,7 @@ func TestNameConflictGetsTheNextNumber(t *testing.T) {
 	mustPut(t, in, testID(1), "a.x", "one")
 	want(t, "second", mustPut(t, in, other, "a.x", "two").PublishedAs, "a~2.x")
 	want(t, "third", mustPut(t, in, third, "a.x", "three").PublishedAs, "a~3.x")
-	for n := 4; n <= 20; n++ { // others put them there
+	for n := 4; n <= 20; n++ { // files of another program
 		mustWrite(t, filepath.Join(dir, fmt.Sprintf("a~%d.x", n)), "")
 	}
 	want(t, "behind many", mustPut(t, in, testID(2), "a.x", "last").PublishedAs, "a~21.x")

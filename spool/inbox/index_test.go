@@ -9,8 +9,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// Requests overtake each other, so a lower mark may come while a higher one is being
-// committed. It must not follow it: the rows in between are gone.
+// Requests can be reordered, so a lower watermark may arrive while a higher one is being committed.
+// It must not replace the higher one, because the rows between the two are already deleted.
 func TestWatermarkNeverDecreases(t *testing.T) {
 	x, e := newIndex(), epochKey{spool: testSpool, epoch: 7}
 	x.load(map[epochKey]epoch{e: {watermark: 10}})
@@ -22,8 +22,8 @@ func TestWatermarkNeverDecreases(t *testing.T) {
 	want(t, "over", x.isSettled(idKey(spool.ID{Spool: testSpool, Epoch: 7, Seq: 99})), true)
 }
 
-// A late duplicate that arrives between the commit that drops its row and the
-// moment when the inbox hears of that commit is settled, not new.
+// A duplicate may arrive after the commit that drops its row, but before the index records that
+// commit. The item must not be treated as new.
 func TestDuplicateWhileItsRowIsDropped(t *testing.T) {
 	var in *Inbox
 	late := make(chan error, 8)

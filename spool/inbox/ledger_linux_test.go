@@ -8,8 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A killed process may leave a commit in the page cache alone. A power cut would take it back after
-// recovery has acted on it. Here there is no room for the commit that would make it durable.
+// The last commit of a killed process may exist only in the page cache. A power cut would undo it
+// after recovery has acted on it. In this test the disk is too full for the commit that would
+// normally make it durable.
 func TestLedgerIsSyncedBeforeRecovery(t *testing.T) {
 	dir := t.TempDir()
 	mustClose(t, mustInbox(t, dir))

@@ -171,7 +171,7 @@ func TestUnusableLedger(t *testing.T) {
 			if err := c.spoil(t, dir); err != nil {
 				t.Fatal(err)
 			}
-			for range 2 { // looking changes nothing
+			for range 2 { // a failed Open changes nothing
 				_, err := openTestInbox(dir)
 				wantErr(t, "open", err, c.err)
 				if !errors.Is(c.err, ErrLedgerVersion) && err != nil && !strings.Contains(err.Error(), "remove "+filepath.Join(dir, relayDir, ledgerIDFile)) {
@@ -181,7 +181,7 @@ func TestUnusableLedger(t *testing.T) {
 			if errors.Is(c.err, ErrLedgerVersion) {
 				return
 			}
-			// The remedy works, and what was there is set aside.
+			// The remedy works, and the old ledger is moved to dead/.
 			if err := os.Remove(relay(dir, ledgerIDFile)); err != nil {
 				t.Fatal(err)
 			}
@@ -208,8 +208,8 @@ func editLedger(dir string, edit func(tx *bbolt.Tx) error) error {
 	return errors.Join(db.Update(edit), db.Close())
 }
 
-// A job may delete the ledger, id and all. The inbox goes on, since a person may have meant that,
-// but says what it means, until the next start.
+// Both ledger.db and ledger-id are deleted. The inbox continues, because the operator may have
+// intended that, but it warns about duplicates until the next start.
 func TestDeletedLedgerCausesAWarning(t *testing.T) {
 	dir := disktest.MemDir(t)
 	check := func(when string, want int) {
@@ -231,7 +231,7 @@ func TestDeletedLedgerCausesAWarning(t *testing.T) {
 	check("the one after that", 0)
 }
 
-// A start that was cut between ledger.db and ledger-id is no lost ledger.
+// A crash between the creation of ledger.db and of ledger-id does not count as a lost ledger.
 func TestInterruptedFirstStartKeepsItsLedger(t *testing.T) {
 	dir := disktest.MemDir(t)
 	mustClose(t, mustInbox(t, dir))
@@ -256,7 +256,7 @@ func TestWatermarkIdentifiesSettledItems(t *testing.T) {
 		mustPut(t, in, testID(seq), fmt.Sprint("f", seq), "text")
 	}
 	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 3}, {Epoch: 99, Seq: spool.Closed}})
-	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 2}}) // older news
+	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 2}}) // a stale watermark
 	_, err := put(in, arrival(testID(3), "f3", "text"), "text")
 	if _, ok := errors.AsType[*spool.DeliveredError](err); !ok {
 		t.Errorf("before the mark is written: %v", err)
@@ -293,7 +293,7 @@ func TestWatermarkIdentifiesSettledItems(t *testing.T) {
 	want(t, "rows", fmt.Sprint(rows, err), "0 <nil>")
 }
 
-// After a restart an epoch is known by its rows alone.
+// After a restart, the inbox knows an epoch only from its rows.
 func TestWatermarkIsAcceptedAfterARestart(t *testing.T) {
 	dir := disktest.MemDir(t)
 	in := mustInbox(t, dir)
@@ -306,7 +306,7 @@ func TestWatermarkIsAcceptedAfterARestart(t *testing.T) {
 	want(t, "progress", fmt.Sprint(p.Settled, err), "true <nil>")
 }
 
-// A mark drops the part of an upload that is over: nobody will go on with it.
+// A watermark drops the partial upload of a settled item, because no sender will resume it.
 func TestWatermarkDropsPartials(t *testing.T) {
 	dir := disktest.MemDir(t)
 	in := mustInbox(t, dir, resumeSmallFiles)
@@ -318,8 +318,8 @@ func TestWatermarkDropsPartials(t *testing.T) {
 	want(t, "stage", relayEntries(t, dir, stageDir), []string{testID(3)})
 }
 
-// An item that is published although its sender has said that it is over leaves
-// no row behind that no mark would ever drop.
+// An item may be published after its sender has settled it. It must leave no row, because no later
+// watermark would drop that row.
 func TestItemPublishedAfterItsWatermarkLeavesNoRow(t *testing.T) {
 	dir := disktest.MemDir(t)
 	in := mustInbox(t, dir)
@@ -336,8 +336,7 @@ func TestItemPublishedAfterItsWatermarkLeavesNoRow(t *testing.T) {
 	want(t, "rows", fmt.Sprint(rows, err), "1 <nil>")
 }
 
-// An entry of the expiry index that outlived its row must not take along the
-// row that the same key got since.
+// An outdated entry of the expiry index must not delete a newer row with the same item key.
 func TestOldExpiryEntryLeavesTheNewRow(t *testing.T) {
 	in := mustInbox(t, disktest.MemDir(t))
 	k, err := parseKey("theirs")
@@ -362,8 +361,8 @@ func TestOldExpiryEntryLeavesTheNewRow(t *testing.T) {
 	want(t, "state in the end", fmt.Sprint(state, err), fmt.Sprint(rowNone, nil))
 }
 
-// A long epoch is settled in transactions of bounded size, and all of it, also
-// when a restart comes between.
+// The rows of a long epoch are deleted in transactions of bounded size. The deletion completes even
+// across a restart.
 func TestLongEpochIsSweptInChunks(t *testing.T) {
 	dir := disktest.MemDir(t)
 	in := mustInbox(t, dir)
@@ -394,8 +393,8 @@ func TestLongEpochIsSweptInChunks(t *testing.T) {
 	})
 }
 
-// The ledger is asked only for items that it may know: not for one that was
-// claimed after all that have come. So it is after a restart.
+// An item whose seq is above every row of its epoch needs no ledger lookup. That also holds after a
+// restart.
 func TestNewItemsSkipTheLedgerLookup(t *testing.T) {
 	dir := disktest.MemDir(t)
 	in := mustInbox(t, dir)
@@ -412,7 +411,7 @@ func TestNewItemsSkipTheLedgerLookup(t *testing.T) {
 		}
 	}
 	mustPut(t, in, testID(4), "a", "text")
-	mustPut(t, in, testID(2), "a", "text") // the PREPARED one
+	mustPut(t, in, testID(2), "a", "text") // stays PREPARED
 	check("at once")
 	mustClose(t, in)
 	in = mustInbox(t, dir)

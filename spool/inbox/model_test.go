@@ -18,7 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// inboxModel is what an inbox must do, in a few maps.
+// inboxModel is a simple model of the required behavior of an inbox.
 type inboxModel struct {
 	t    *rapid.T
 	dir  string
@@ -27,11 +27,11 @@ type inboxModel struct {
 	open map[uint64]spool.Staging // by seq
 
 	written          map[uint64]string        // bytes of the open stagings
-	kept             map[uint64]string        // bytes that a resume goes on with
+	kept             map[uint64]string        // bytes kept for a resume
 	delivered        map[uint64]spool.Receipt // until settled
 	files            map[string]string        // what a reader sees
 	watermark        uint64
-	pendingWatermark uint64 // a mark that the next group writes
+	pendingWatermark uint64 // committed with the next group
 }
 
 func modelText(seq uint64) string {
@@ -59,8 +59,8 @@ func (m *inboxModel) reopen() {
 	}
 }
 
-// crash ends the process, or the power, with stagings open. A mark that was only
-// noted is lost; both senders and we go on from what the ledger says.
+// crash simulates a kill or a power cut while stagings are open. A watermark that was not committed
+// is lost, so the model returns to the committed one.
 func (m *inboxModel) crash(power bool) {
 	m.fd.CutPower()
 	for _, s := range m.open {
@@ -79,14 +79,14 @@ func (m *inboxModel) crash(power bool) {
 	}
 	if power {
 		for seq := range m.open {
-			delete(m.kept, seq) // may be there or not: see begin
+			delete(m.kept, seq) // may or may not survive; see resume
 		}
 	}
 	m.open, m.written, m.pendingWatermark, m.in = map[uint64]spool.Staging{}, map[uint64]string{}, m.watermark, nil
 	m.reopen()
 }
 
-// checkRejection checks an answer to Begin or Resume and reports whether it was one.
+// checkRejection reports whether the model expects Begin or Resume to fail, and if so checks err.
 func (m *inboxModel) checkRejection(seq uint64, err error) bool {
 	_, busy := m.open[seq]
 	first, known := m.delivered[seq]
@@ -137,7 +137,7 @@ func (m *inboxModel) resume(seq uint64) {
 		return
 	}
 	if off, ok := errors.AsType[*spool.OffsetError](err); ok && m.kept[seq] == "" {
-		// After a power cut more may be there than the model knows.
+		// After a power cut, the inbox may have kept more bytes than the model expects.
 		if s, err = m.in.Resume(m.arrival(seq), off.Have); err == nil {
 			m.kept[seq] = modelText(seq)[:off.Have]
 		}
@@ -268,9 +268,9 @@ func TestInboxAgainstModel(t *testing.T) {
 			},
 			"settle": func(rt *rapid.T) {
 				if len(m.delivered) == 0 {
-					return // of an unknown epoch nothing is noted
+					return // the inbox ignores watermarks of unknown epochs
 				}
-				// As a sender does: everything up to the mark was delivered.
+				// Like a real sender, settle only items that were delivered.
 				for m.delivered[m.pendingWatermark+1].ID != "" && rapid.Bool().Draw(rt, "one more") {
 					m.pendingWatermark++
 				}

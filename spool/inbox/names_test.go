@@ -44,7 +44,7 @@ func TestReplaceKeepsTheNewerFileOfAnOutbox(t *testing.T) {
 					t.Fatal(err)
 				}
 				now := time.Now()
-				if err := os.Chtimes(filepath.Join(dir, "a"), now, now); err != nil { // the consumer does
+				if err := os.Chtimes(filepath.Join(dir, "a"), now, now); err != nil { // a consumer may change the time
 					t.Fatal(err)
 				}
 				mustClose(t, in)
@@ -82,7 +82,8 @@ func publishBoth(t *testing.T, in *Inbox, a, b spool.Arrival) error {
 	return done[1].Err
 }
 
-// Who reads them by their numbers reads the states of a file in their order, also beside one from before.
+// A reader that sorts by number gets the versions of a file in order, even if an earlier version is
+// already in the inbox.
 func TestFilesWithTheSameNameAreNumberedInOrder(t *testing.T) {
 	dir := t.TempDir()
 	in := mustInbox(t, dir)

@@ -10,9 +10,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// A part may be the first that came of its epoch, and is dropped like any other
-// when its sender says that it is over: a file that changed while it was sent
-// goes on under a new id.
+// A partial upload may be the first item of its epoch. A watermark must still drop it, because a
+// file that changed during its upload is sent again under a new id.
 func TestWatermarkDropsThePartialOfAnEpochWithoutRows(t *testing.T) {
 	for _, again := range []string{"", "restart", "reopen"} {
 		dir, fd := disktest.MemDir(t), disktest.New(t)
@@ -32,7 +31,7 @@ func TestWatermarkDropsThePartialOfAnEpochWithoutRows(t *testing.T) {
 	}
 }
 
-// The news that an item is over may be faster than the end of its connection.
+// The watermark may arrive before the inbox notices the broken connection.
 func TestKeepDropsASettledPartial(t *testing.T) {
 	for _, c := range []struct{ reopened, written bool }{{}, {written: true}, {reopened: true}} {
 		dir, fd := disktest.MemDir(t), disktest.New(t)
@@ -43,7 +42,7 @@ func TestKeepDropsASettledPartial(t *testing.T) {
 			forceReopen(t, in, fd)
 		}
 		in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 1}})
-		if c.written { // the mark, to the ledger
+		if c.written { // commits the watermark
 			mustPut(t, in, testID(2), "a", longText)
 		}
 		wantErr(t, "keep", s.Keep(), nil)

@@ -25,8 +25,8 @@ func waitAvailable(t testing.TB, in *Inbox) {
 	})
 }
 
-// faultOnce returns a fault that does something, or fails, at the first change of a
-// kind whose name contains a text.
+// faultOnce returns a function for FailWhen. It calls do at the first operation of the given kind
+// whose name contains name, and injects the result.
 func faultOnce(kind, name string, do func() error) func(disktest.Op) error {
 	done := false
 	return func(op disktest.Op) error {
@@ -48,8 +48,8 @@ func mustFaultInbox(t testing.TB, dir string, fd *disktest.Disk, change ...func(
 	return in
 }
 
-// A name that is taken between the look and the rename: the receipt has the
-// second name, and the ledger has it before the file does.
+// Another program takes the name just before the rename. The receipt has the new name, and the
+// ledger records that name before the file gets it.
 func TestNameTakenWhileCommitting(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
@@ -82,8 +82,8 @@ func TestNameTakenWhileCommittingUnderReject(t *testing.T) {
 	want(t, "refused item after a restart", files(t, dir), "")
 }
 
-// No room in the directory: the item is refused for good, so that its sender
-// may go elsewhere, and its bytes are not sent again.
+// The directory cannot grow. The rejection is definite, so the sender may use another collector.
+// The content is kept, so a retry here need not send it again.
 func TestDiskFullAtRename(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
@@ -112,14 +112,14 @@ func TestDiskFullAtRename(t *testing.T) {
 	want(t, "files", files(t, dir), "a="+text)
 }
 
-// A commit that fails is in doubt. While the ledger can't be read the sender is
-// told so; when it can, the item is published or refused as the ledger says.
+// The outcome of a failed commit is unknown. The sender gets ErrInDoubt if the ledger cannot be
+// reopened. Otherwise the ledger determines whether the item is published or rejected.
 func TestCommitInDoubt(t *testing.T) {
 	for _, c := range []struct {
 		what    string
 		op      string
 		cause   error
-		more    int // changes that fail after it, so that coming back fails
+		more    int // further operations that fail, so that recovery fails too
 		err     error
 		present bool
 	}{
@@ -160,8 +160,8 @@ func TestCommitInDoubt(t *testing.T) {
 	}
 }
 
-// No room for anything, not even a test file: that is no dying disk. Items are
-// refused one by one, and things go on by themselves when there is room.
+// A disk without space even for the test file does not count as failing. Each upload is rejected
+// individually, and uploads succeed again when space is free.
 func TestFullDiskDoesNotStopTheInbox(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
@@ -296,7 +296,7 @@ func TestInboxDirectoryIsSwappedWhileRunning(t *testing.T) {
 	waitAvailable(t, in)
 }
 
-// Items that wait for each other's group share its transaction.
+// Items that arrive during a commit share the next transaction.
 func TestWaitingItemsShareATransaction(t *testing.T) {
 	in := mustInbox(t, disktest.MemDir(t))
 	const n = 50

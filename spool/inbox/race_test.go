@@ -17,7 +17,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// checksummedText is a text that says of itself whether it is whole.
+// checksummedText returns a text that starts with the checksum of the rest, so a reader can detect
+// a partial file.
 func checksummedText(n int) string {
 	body := fmt.Sprintf("%d:", n) + strings.Repeat("x", n%3000)
 	return fmt.Sprintf("%x%s", sha256.Sum256([]byte(body)), body)
@@ -27,8 +28,8 @@ func isWholeText(text []byte) bool {
 	return len(text) > 64 && fmt.Sprintf("%x", sha256.Sum256(text[64:])) == string(text[:64])
 }
 
-// Senders that race for the same keys, marks, resumes, and a reader that takes
-// every file as soon as it sees it: each item is seen once, and whole.
+// Several senders upload and resume the same items concurrently, while a reader removes each file
+// as soon as it appears. The reader must see each item exactly once, and complete.
 func TestConcurrentSendersAndReader(t *testing.T) {
 	dir := disktest.MemDir(t)
 	in := mustInbox(t, dir, func(c *Config) { c.seams.resumeFrom = 100 })
@@ -54,7 +55,7 @@ func TestConcurrentSendersAndReader(t *testing.T) {
 	for sender := range senders {
 		wg.Go(func() {
 			for i := range items {
-				n := (i*7+sender/2*31)%items + 1 // two senders each in the same order
+				n := (i*7+sender/2*31)%items + 1 // pairs of senders use the same order
 				if err := deliverWithRetries(in, uint64(n), checksummedText(n), sender); err != nil {
 					t.Errorf("item %d: %v", n, err)
 				}
@@ -97,7 +98,8 @@ func readInbox(t *testing.T, dir string, seen map[string]int) {
 	}
 }
 
-// deliverWithRetries sends an item until there is a receipt, now and then in parts.
+// deliverWithRetries uploads an item until it has a receipt. It interrupts and resumes some
+// uploads.
 func deliverWithRetries(in *Inbox, n uint64, text string, sender int) error {
 	a := arrival(testID(n), fmt.Sprint("name", n%5), text)
 	for {
@@ -136,8 +138,8 @@ func deliverWithRetries(in *Inbox, n uint64, text string, sender int) error {
 	}
 }
 
-// Close may come at any moment: whoever is cut off learns it, and nothing is
-// left in between.
+// Close may be called at any time. An interrupted upload gets ErrClosed, and a file is published if
+// and only if it has a receipt.
 func TestCloseWhileSending(t *testing.T) {
 	dir := disktest.MemDir(t)
 	in := mustInbox(t, dir)

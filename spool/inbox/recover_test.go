@@ -50,8 +50,9 @@ func TestPreparedFileWhoseNameIsTakenUnderReject(t *testing.T) {
 	wantErr(t, "sent again", err, spool.ErrNameTaken)
 }
 
-// No room for the name at the start: the inbox opens. The sender, who has had no answer, may go
-// elsewhere, so no later start publishes the item. If it comes back, bytes that are worth it are kept.
+// The inbox opens even if the rename fails for lack of space. The sender has no response and may
+// use another collector, so no later start may publish the item. The content is kept for a resume
+// if it is large enough.
 func TestFailedRenameDuringRecovery(t *testing.T) {
 	for text, kept := range map[string]int{"text": 0, longText: len(longText)} {
 		dir, fd := disktest.MemDir(t), disktest.New(t)
@@ -73,8 +74,8 @@ func TestFailedRenameDuringRecovery(t *testing.T) {
 	}
 }
 
-// Only the rename takes a prepared file out of stage/, or somebody who removes all of it. Then it
-// can't be said what was published, and twice is better than never.
+// Normally only the rename removes a prepared file from stage/. If all of stage/ was removed, it is
+// unknown what was published, and a duplicate is better than a loss.
 func TestOpenAcceptsAPreparedItemAgainAfterStageIsRemoved(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	mustLeavePrepared(t, dir, fd, testID(1), "a", "text")
@@ -98,7 +99,7 @@ func TestTruncatedPreparedFileIsSetAside(t *testing.T) {
 	mustPut(t, in, testID(1), "a", "text")
 }
 
-// What is not ours is never removed: it goes to dead/ with a reason.
+// Unknown entries are never deleted. They are moved to dead/ with a reason.
 func TestUnknownEntriesInStageAreSetAside(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	mustClose(t, mustInbox(t, dir))
@@ -146,9 +147,9 @@ func TestOrphansInStage(t *testing.T) {
 		testID(20):          longText,        // kept
 		foreign.stageName(): longText,        // kept
 		testID(21):          longText[:7],    // too small
-		plain.stageName():   longText,        // nobody can go on with it
+		plain.stageName():   longText,        // cannot be resumed
 		testID(5):           longText,        // settled
-		probeName:           "left by a cut", // ours
+		probeName:           "left by a cut", // the inbox's own test file
 	} {
 		mustWrite(t, filepath.Join(stage, name), text)
 	}
@@ -159,8 +160,7 @@ func TestOrphansInStage(t *testing.T) {
 	want(t, "partials", s.Partials, 2)
 }
 
-// A disk that said that a name was durable, and lost it: the row says
-// DELIVERED, but the file is back in stage/.
+// The disk has lost a synced rename: the row is DELIVERED, but the file is in stage/ again.
 func TestFileIsRepublishedAfterALostRename(t *testing.T) {
 	dir := disktest.MemDir(t)
 	in := mustInbox(t, dir, resumeSmallFiles)
@@ -171,8 +171,8 @@ func TestFileIsRepublishedAfterALostRename(t *testing.T) {
 	if err := os.Rename(filepath.Join(dir, "a"), filepath.Join(stage, testID(1))); err != nil {
 		t.Fatal(err)
 	}
-	mustWrite(t, filepath.Join(stage, testID(2)), "else") // not the bytes of the row
-	// While there is no room for its name the file waits.
+	mustWrite(t, filepath.Join(stage, testID(2)), "else") // does not match the row's digest
+	// The file stays in stage/ while the rename fails for lack of space.
 	fd := disktest.New(t)
 	fd.FailWhen(faultOnce("rename", testSpool.String(), func() error { return syscall.ENOSPC }))
 	mustClose(t, mustFaultInbox(t, dir, fd))
@@ -182,13 +182,13 @@ func TestFileIsRepublishedAfterALostRename(t *testing.T) {
 	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 }
 
-// A recovery makes the names durable that it gives, before the ledger says
-// DELIVERED: the next group may already drop the row.
+// Recovery must sync its renames before it marks the rows as DELIVERED, because the next group may
+// drop those rows.
 func TestRecoveredNameIsDurableBeforeItsRowIsDropped(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	mustLeavePrepared(t, dir, fd, testID(1), "a", "text")
 	in := mustFaultInbox(t, dir, fd)
-	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 1}}) // the sender has asked and was told
+	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 1}}) // the sender got its receipt from a progress request
 	fd.FailWhen(faultOnce("committed", "", func() error { return disktest.ErrPowerCut }))
 	_, err := put(in, arrival(testID(2), "b", "text"), "text")
 	wantErr(t, "put", err, spool.ErrInDoubt)
@@ -239,8 +239,8 @@ func TestReopenKeepsUploadsInFlight(t *testing.T) {
 	wantErr(t, "progress", err, nil)
 }
 
-// A stage file whose sync failed and that can't be removed is not mistaken for
-// a part to go on with when the inbox reopens.
+// If the sync of a stage file failed and the file cannot be removed, recovery must not keep it for
+// a resume.
 func TestLeftoverOfAFailedSyncIsNotKept(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
@@ -258,8 +258,8 @@ func TestLeftoverOfAFailedSyncIsNotKept(t *testing.T) {
 	mustPut(t, in, testID(1), "a", longText)
 }
 
-// While the process runs, a ledger that lost its id is a lost ledger: the inbox
-// must not go on with a new one.
+// If ledger-id disappears while the inbox is open, the ledger counts as lost. The inbox must not
+// start a new one.
 func TestLedgerIDIsRemovedWhileRunning(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)

@@ -41,7 +41,7 @@ func TestDefaultReserveAndInodes(t *testing.T) {
 		{disk.Space{FreeBytes: 1 << 40, TotalBytes: 1 << 40, FreeInodes: 17, TotalInodes: 64}, nil},
 		{disk.Space{FreeBytes: 1 << 40, TotalBytes: 1 << 40, FreeInodes: 16, TotalInodes: 64}, spool.ErrFull},
 		{disk.Space{FreeBytes: 1 << 40, TotalBytes: 1 << 40, FreeInodes: 1000, TotalInodes: 1_000_000}, spool.ErrFull},
-		{disk.Space{}, nil}, // a file system that tells nothing
+		{disk.Space{}, nil}, // a file system that reports no sizes
 	} {
 		fd := disktest.New(t)
 		in := mustFaultInbox(t, disktest.MemDir(t), fd, func(cfg *Config) { cfg.ReserveBytes = 0 })
@@ -73,7 +73,7 @@ func TestDiskFullAtEachOperation(t *testing.T) {
 	for _, kind := range []string{"create", "write", "reserve", "sync", "rename"} {
 		dir, fd := disktest.MemDir(t), disktest.New(t)
 		in := mustFaultInbox(t, dir, fd)
-		for range 2 { // which is no reason to take the disk for a dying one
+		for range 2 { // two failures must not stop the inbox
 			fd.FailWhen(faultOnce(kind, "", func() error { return syscall.ENOSPC }))
 			_, err := put(in, arrival(testID(1), "a", big), big)
 			wantErr(t, kind, err, spool.ErrFull)
@@ -87,7 +87,7 @@ func TestDiskFullAtEachOperation(t *testing.T) {
 	}
 }
 
-// An upload that nobody goes on with makes room for one that is going on.
+// An abandoned partial upload is removed when a new upload needs the space.
 func TestAbandonedPartialsAreRemovedToFreeSpace(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	now := time.Now()
@@ -106,8 +106,8 @@ func TestAbandonedPartialsAreRemovedToFreeSpace(t *testing.T) {
 	mustPut(t, in, testID(2), "b", "x")
 }
 
-// So does one whose sender says, with the file that takes its place, that it is
-// over: the ledger would have that only with a file that finds room.
+// A settled partial upload is removed when space is short, even before its watermark is committed.
+// That commit would need a file that fits.
 func TestSettledPartialsAreRemovedToFreeSpace(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
@@ -123,8 +123,8 @@ func TestSettledPartialsAreRemovedToFreeSpace(t *testing.T) {
 	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 }
 
-// The room that was reserved for a large file is given back while nobody sends
-// it, be it kept or found after a kill.
+// The preallocated space of an interrupted upload is released, both by Keep and by recovery after a
+// kill.
 func TestPreallocatedSpaceIsReleased(t *testing.T) {
 	const whole = 32 << 20
 	a := spool.Arrival{Key: testID(1), Name: "a", Size: whole, Digest: &spool.Digest{}}
@@ -157,7 +157,8 @@ func TestPreallocatedSpaceIsReleased(t *testing.T) {
 	}
 }
 
-// A cut costs at most 8 MiB, of which 2 may be on their way to the disk: what lies further back was synced.
+// A power cut loses at most 8 MiB. The collector buffers 2 MiB of that, so the inbox may lose at
+// most 6 MiB.
 func TestLargeFilesAreSyncedDuringTheUpload(t *testing.T) {
 	const size = 22 << 20
 	for piece, directFrom := range map[int]int64{64 << 10: 1 << 40, 1 << 20: 1 << 20} {

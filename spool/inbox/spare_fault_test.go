@@ -18,11 +18,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// spareSteps is more than the changes that the files of sendThree and the end of the inbox make, and
-// startSteps more than those of a start up to its first commit, and of removing the spare after it.
+// spareSteps exceeds the number of disk operations of sendThree and Close. startSteps exceeds the
+// number from the start of Open through its first commit and the removal of the spare.
 const spareSteps, startSteps = 51, 14
 
-// sendThree sends a file, all of another one but for its end, and a third. It returns those with a receipt.
+// sendThree uploads three files, but does not publish the second. It reports which files have a
+// receipt.
 func (in *spareInbox) sendThree() (acked map[string]bool) {
 	_, errB := put(in.Inbox, arrival(testID(2), "sub/b", "two"), "two")
 	in.steps()
@@ -38,7 +39,8 @@ func (in *spareInbox) sendThree() (acked map[string]bool) {
 	return map[string]bool{"sub/b": errB == nil, "d": errD == nil}
 }
 
-// wantEachOnce has a reader take what is there, and sends all three again.
+// wantEachOnce removes the published files as a reader would, and uploads all three again. Each
+// file must be published exactly once in total.
 func (in *spareInbox) wantEachOnce(when string, acked map[string]bool) {
 	t := in.t
 	t.Helper()
@@ -64,7 +66,8 @@ func (in *spareInbox) wantEachOnce(when string, acked map[string]bool) {
 	want(t, when+": dead", relayEntries(t, in.dir, deadDir), []string{})
 }
 
-// TestSpareSurvivesAFaultAtEveryStep has the disk fail from each step on, or the power, and cuts the power at the end.
+// TestSpareSurvivesAFaultAtEveryStep injects a disk error or a power cut at each step, and cuts the
+// power at the end.
 func TestSpareSurvivesAFaultAtEveryStep(t *testing.T) {
 	t.Parallel()
 	withSpare(t, func(t *testing.T, in *spareInbox) {
@@ -89,8 +92,7 @@ func TestSpareSurvivesAFaultAtEveryStep(t *testing.T) {
 	}
 }
 
-// TestSpareSurvivesAKillAndAPowerCutDuringRecovery: what the killed process did is there for the next one to see, and
-// not durable.
+// The next process sees the changes of the killed process, but they are not durable yet.
 func TestSpareSurvivesAKillAndAPowerCutDuringRecovery(t *testing.T) {
 	t.Parallel()
 	for n := 1; n <= spareSteps; n++ {
@@ -111,7 +113,8 @@ func TestSpareSurvivesAKillAndAPowerCutDuringRecovery(t *testing.T) {
 	}
 }
 
-// Where the ledger has no room for an empty commit, nothing but its removal voids the row.
+// If there is no space for an empty commit, only the removal of the write-ahead file invalidates
+// its row.
 func TestSpareIsRemovedAfterItsRowOnAFullDisk(t *testing.T) {
 	for m := 1; m <= startSteps; m++ {
 		withSpare(t, func(_ *testing.T, in *spareInbox) {
@@ -134,7 +137,8 @@ func TestSpareIsRemovedAfterItsRowOnAFullDisk(t *testing.T) {
 	}
 }
 
-// Were the row left, a job that removes old files would make a refused file count as published.
+// If the row remained and a clean-up job removed the spare, the rejected file would count as
+// published.
 func TestWriteAheadRowOfARejectedFileIsRemoved(t *testing.T) {
 	for name, reject := range map[string]func(*spareInbox){
 		"no room": func(in *spareInbox) {
@@ -168,7 +172,8 @@ func TestWriteAheadRowOfARejectedFileIsRemoved(t *testing.T) {
 	}
 }
 
-// The directory that was the inbox loses its parts, and may be put back.
+// Follow removes the partial uploads from the former inbox directory, which the operator may
+// restore later.
 func TestSpareIsRemovedAfterItsRowInAFullReplacedInbox(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		in.fill(3, "c", "three")
@@ -191,7 +196,7 @@ func TestPanicInTheCommitOfTheSpareEndsTheProcess(t *testing.T) {
 			mustPut(t, in, testID(1), "a", "one")
 			synctest.Wait()
 			in.ledger.Load().commit = func(func() error) error { panic("a broken page") }
-			defer func() { _ = recover(); os.Exit(0) }() // as net/http, which goes on
+			defer func() { _ = recover(); os.Exit(0) }() // net/http also recovers and continues
 			mustPut(t, in, testID(2), "b", "two")
 		})
 	}

@@ -21,10 +21,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// alwaysIdle has every small file that comes alone go into the spare, once there is one.
+// alwaysIdle makes every single small file use the spare, if one is ready.
 func alwaysIdle(c *Config) { c.ReserveBytes, c.seams.idleAfter = 1, -time.Hour }
 
-// spareInbox is an inbox in a bubble, where a test knows when the spare is ready.
+// spareInbox is an inbox in a synctest bubble, so that a test can wait until the spare is ready.
 type spareInbox struct {
 	*Inbox
 	t   *testing.T
@@ -46,13 +46,13 @@ func withSpare(t *testing.T, test func(*testing.T, *spareInbox), change ...func(
 	})
 }
 
-// waitIdle waits until the inbox has nothing to do, and forgets what was done to the disk.
+// waitIdle waits until the inbox is idle, and clears the recorded disk operations.
 func (in *spareInbox) waitIdle() {
 	synctest.Wait()
 	in.fd.Reset()
 }
 
-// fill sends all of a file but for its end.
+// fill writes the complete content of a file but does not publish it.
 func (in *spareInbox) fill(seq uint64, name, text string) spool.Staging {
 	in.t.Helper()
 	a := arrival(testID(seq), name, text)
@@ -62,12 +62,12 @@ func (in *spareInbox) fill(seq uint64, name, text string) spool.Staging {
 	return s
 }
 
-// usedSpare reports whether a file was renamed from the spare since the last rest.
+// usedSpare reports whether a file was renamed from the spare since the last waitIdle.
 func (in *spareInbox) usedSpare() bool {
 	return slices.ContainsFunc(in.fd.Ops(), func(op disktest.Op) bool { return op.Kind == "rename" && op.Name == spareName })
 }
 
-// cutPower starts the inbox again after a power cut.
+// cutPower simulates a power cut and reopens the inbox.
 func (in *spareInbox) cutPower() {
 	in.t.Helper()
 	in.fd.CutPower()
@@ -80,7 +80,7 @@ func (in *spareInbox) staged(name string) string {
 	return filepath.Join(in.dir, relayDir, stageDir, name)
 }
 
-// steps lists the kinds of what was done to the disk since the last rest.
+// steps returns the kinds of the disk operations since the last waitIdle.
 func (in *spareInbox) steps() (kinds []string) {
 	synctest.Wait()
 	for _, op := range in.fd.Ops() {
@@ -132,7 +132,7 @@ func TestWhichFilesUseTheSpare(t *testing.T) {
 	})
 }
 
-// The pause that counts is that before a file comes, however long its own syncs take.
+// The idle time is measured from the end of the previous group, however long its syncs took.
 func TestSlowDiskDoesNotMakeAnInboxIdle(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		in.fd.FailWhen(func(op disktest.Op) error {
@@ -174,7 +174,7 @@ func TestFileFromTheSpareHasNormalAttributes(t *testing.T) {
 	}
 }
 
-// A user who is not root can't open such a file to go on with it, nor give it its tag.
+// Only root could reopen a read-only stage file for a resume, or set its tag.
 func TestStageFileIsWritableDespiteAReadOnlyFileMode(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		keepHalf(t, in.Inbox, arrival(testID(2), "b", longText), longText, 20)
@@ -204,7 +204,7 @@ func TestUnfinishedUploadInTheSpareIsNotPublished(t *testing.T) {
 			withSpare(t, func(t *testing.T, in *spareInbox) {
 				end(in, in.fill(2, "b", longText))
 				if in.waitIdle(); cut {
-					_ = os.Remove(in.staged(spareName)) // as a job does that removes old files
+					_ = os.Remove(in.staged(spareName)) // as a clean-up job would
 					in.cutPower()
 				}
 				want(t, name, files(t, in.dir), "a=one")
@@ -216,7 +216,8 @@ func TestUnfinishedUploadInTheSpareIsNotPublished(t *testing.T) {
 	}
 }
 
-// A disk may keep the second removal and forget the first, and then the row would say "published".
+// Without a sync between the two removals, a power cut could undo only the first. The row would
+// then claim that the file was published.
 func TestWriteAheadRowIsDurablyRemovedBeforeTheSpare(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		in.fill(2, "b", "two")
@@ -247,7 +248,7 @@ func TestUnavailableInboxNeitherFillsNorPublishesItsSpare(t *testing.T) {
 	}
 }
 
-// The goroutine may learn of its end before it learns of the trouble.
+// The publisher may notice the shutdown before it notices the failure.
 func TestCloseKeepsTheWriteAheadRowOfAFileInDoubt(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		in.fd.FailWhen(func(op disktest.Op) error {
@@ -266,7 +267,7 @@ func TestCloseKeepsTheWriteAheadRowOfAFileInDoubt(t *testing.T) {
 	})
 }
 
-// The collector's buffer serves another request as soon as Write returns.
+// The collector reuses its buffer for another request as soon as Write returns.
 func TestSpareCopiesTheWriteBuffer(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		s, buffer := mustBegin(t, in.Inbox, spool.Arrival{Name: "b", Size: 3, Alone: true}), []byte("two")
@@ -325,7 +326,8 @@ func wantRejected(t *testing.T, s spool.Staging, why error) {
 	wantErr(t, "publish", err, why)
 }
 
-// Their commit voids its row: from the spare it would be published without one.
+// The commit of another file invalidates the write-ahead row. A rename from the spare would then
+// publish a file that has no row.
 func TestFileInTheSpareJoinsAGroupWhenOvertaken(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		s := in.fill(2, "b", "two")
@@ -399,7 +401,8 @@ func TestModifiedSpareIsNotUsed(t *testing.T) {
 	}
 }
 
-// Recovery takes a stage file for that of the row with its key.
+// Recovery matches a stage file to the row with the same item key, even if the file is from an
+// earlier attempt.
 func TestStageFileOfAnEarlierAttemptIsNotRepublished(t *testing.T) {
 	for _, dropped := range []bool{false, true} {
 		withSpare(t, func(t *testing.T, in *spareInbox) {

@@ -27,8 +27,7 @@ func TestKeptBytesSurviveAPowerCut(t *testing.T) {
 	}
 }
 
-// A sync in the background that fails takes bytes with it; a later sync that
-// succeeds does not bring them back.
+// A failed background sync loses data, even if a later sync succeeds.
 func TestFailedBackgroundSyncFailsTheItem(t *testing.T) {
 	for _, end := range []string{"publish", "keep"} {
 		dir, fd := disktest.MemDir(t), disktest.New(t)
@@ -49,8 +48,8 @@ func TestFailedBackgroundSyncFailsTheItem(t *testing.T) {
 	}
 }
 
-// The pieces of a large file are hashed beside the write, and are the writer's
-// again when Write returns.
+// A large chunk is hashed concurrently with its write. The caller may reuse the buffer when Write
+// returns.
 func TestLargeChunksAreHashed(t *testing.T) {
 	dir := disktest.MemDir(t)
 	in := mustInbox(t, dir)
@@ -73,8 +72,8 @@ func TestLargeChunksAreHashed(t *testing.T) {
 	}
 }
 
-// A large piece that could not be written whole leaves nothing that could be
-// published, though its digest may have come to an end.
+// If the write of a large chunk fails, the item cannot be published, even though the whole chunk
+// was hashed.
 func TestFailedWriteOfALargeChunkFailsTheItem(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
@@ -90,8 +89,8 @@ func TestFailedWriteOfALargeChunkFailsTheItem(t *testing.T) {
 	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 }
 
-// The name of a large file is made durable once on the way, not with every
-// stretch of its bytes: each costs the small files beside it a sync of theirs.
+// stage/ is synced once during a large upload, not with every background sync. Each directory sync
+// delays concurrent small files.
 func TestNameOfALargeFileIsSyncedOnce(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
@@ -117,8 +116,7 @@ func TestNameOfALargeFileIsSyncedOnce(t *testing.T) {
 	want(t, "drop", s.Drop(), nil)
 }
 
-// A disk that syncs slower than the bytes come holds them up: no more than 6 MiB
-// are ever without a sync.
+// Write blocks if the disk syncs more slowly than data arrives, so at most 6 MiB are unsynced.
 func TestWriterWaitsForASlowSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := disktest.MemDir(t)
@@ -135,7 +133,7 @@ func TestWriterWaitsForASlowSync(t *testing.T) {
 			t.Fatal("a second sync began beside the first")
 		}
 		written := make(chan error, 1)
-		go func() { // ends with its write
+		go func() { // ends when the write returns
 			_, err := s.Write(make([]byte, maxFlushBytes/4))
 			written <- err
 		}()

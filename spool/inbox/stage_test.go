@@ -33,7 +33,7 @@ func mustFill(t testing.TB, s spool.Staging, text string) {
 
 func resumeSmallFiles(c *Config) { c.seams.resumeFrom = 8 }
 
-// keepHalf begins an item and keeps what is before cut.
+// keepHalf uploads the first cut bytes of an item and keeps them for a resume.
 func keepHalf(t testing.TB, in *Inbox, a spool.Arrival, text string, cut int) {
 	t.Helper()
 	s := mustBegin(t, in, a)
@@ -117,7 +117,7 @@ func TestPartialsThatCannotBeResumed(t *testing.T) {
 		}
 		mustFill(t, s, strings.ToUpper(longText)[20:])
 		_, err = s.Publish()
-		offset("publish", err, 0) // not ErrDigest: the sender's file is right
+		offset("publish", err, 0) // not ErrDigest: the kept bytes may be the cause
 		_, err = in.Progress(testID(1))
 		wantErr(t, "progress", err, spool.ErrUnknown)
 	})
@@ -205,7 +205,7 @@ func TestAbandonedPartialsAreRemovedAfterAWeek(t *testing.T) {
 	clock := func(c *Config) { resumeSmallFiles(c); c.seams.now = func() time.Time { return now } }
 	in := mustInbox(t, dir, clock)
 	a := arrival(testID(1), "a", longText)
-	a.MTime = time.Unix(1, 0) // the source's time says nothing about the upload
+	a.MTime = time.Unix(1, 0) // the source's mtime must not count as the age of the upload
 	keepHalf(t, in, a, longText, 20)
 	mustClose(t, in)
 	now = now.Add(partAge - time.Hour)
@@ -241,13 +241,13 @@ func TestHopsAreStoredInTheTag(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = f.Close() }()
-	if got := f.Tag(); got != a.Hops && got != "" { // "" where there are no attributes
+	if got := f.Tag(); got != a.Hops && got != "" { // "" without extended attributes
 		t.Errorf("hops: %q", got)
 	}
 }
 
-// A file that is written past the system's memory is cut in the midst of a page, and its last bytes
-// are no whole page: it arrives whole, whatever was written which way.
+// An upload that uses direct I/O is interrupted in the middle of a page, and also ends with a
+// partial page. The mix of direct and cached writes must produce the right content.
 func TestDirectWriteResumesInTheMiddleOfAPage(t *testing.T) {
 	dir := t.TempDir()
 	in := mustInbox(t, dir, func(c *Config) { c.seams.directFrom = 1 << 20 })

@@ -13,7 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// An inbox says that its disk is full, also when nobody sends.
+// An inbox reports a full disk even if no file arrives.
 func TestStatsReportAFullDisk(t *testing.T) {
 	fd := disktest.New(t)
 	in := mustFaultInbox(t, disktest.MemDir(t), fd, func(c *Config) { c.ReserveBytes = 100 })
@@ -24,7 +24,7 @@ func TestStatsReportAFullDisk(t *testing.T) {
 		{disk.Space{FreeBytes: 100, TotalBytes: 1000}, ""},
 		{disk.Space{FreeBytes: 99, TotalBytes: 1000}, "99 bytes are free"},
 		{disk.Space{FreeBytes: 500, TotalBytes: 1000, FreeInodes: 16, TotalInodes: 64}, "16 inodes are free"},
-		{disk.Space{}, ""}, // a file system that tells nothing
+		{disk.Space{}, ""}, // a file system that reports no sizes
 	} {
 		fd.SetSpace(func(disk.Space) disk.Space { return c.sp })
 		in.updateDiskStatus()
@@ -34,7 +34,7 @@ func TestStatsReportAFullDisk(t *testing.T) {
 	}
 }
 
-// An inbox says that it may not be written to, also when nobody sends.
+// An inbox reports that it is not writable even if no file arrives.
 func TestStatsReportMissingPermissions(t *testing.T) {
 	if os.Geteuid() == 0 {
 		t.Skip("root writes everywhere")

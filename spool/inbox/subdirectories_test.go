@@ -15,7 +15,8 @@ import (
 
 func withSubdirectories(c *Config) { c.Subdirectories = true }
 
-// mustTreeInbox is an inbox beside a directory that nothing may reach.
+// mustTreeInbox opens an inbox that contains a directory, a file, and a symbolic link to a
+// directory outside. The test fails if anything is written outside.
 func mustTreeInbox(t *testing.T, change ...func(*Config)) (in *Inbox, dir string) {
 	t.Helper()
 	base := disktest.MemDir(t)
@@ -44,7 +45,8 @@ func mustTreeInbox(t *testing.T, change ...func(*Config)) (in *Inbox, dir string
 	return in, dir
 }
 
-// What has the name of a directory and is none is left alone, and so is a directory with the name of a file.
+// An existing entry is not changed if a path needs it to be a directory, or if a file needs the
+// name of a directory.
 func TestPathConflicts(t *testing.T) {
 	t.Parallel()
 	for how, want := range map[Conflict]map[string]string{
@@ -73,7 +75,7 @@ func TestPathConflicts(t *testing.T) {
 	}
 }
 
-// In one group a file and a directory may want one name.
+// A file and a directory in the same group may need the same name.
 func TestFileAndDirectoryWithTheSameNameInOneGroup(t *testing.T) {
 	t.Parallel()
 	in, _ := mustTreeInbox(t)
@@ -106,7 +108,7 @@ func TestUnsafePathsAreRejected(t *testing.T) {
 	}
 }
 
-// Files below wait for a reader like any.
+// Files in subdirectories count as unread too.
 func TestUnreadFilesInSubdirectoriesAreCounted(t *testing.T) {
 	t.Parallel()
 	in, _ := mustTreeInbox(t)
@@ -115,7 +117,7 @@ func TestUnreadFilesInSubdirectoriesAreCounted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for range 3 { // turns
+	for range 3 { // scan steps
 		if _, err := in.Follow(t.Context()); err != nil {
 			t.Fatal(err)
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// stagedItems begins items with these texts, whose seqs count from first, and writes them.
+// stagedItems begins and writes one item for each text. The seqs start at first.
 func stagedItems(t *testing.T, in *Inbox, first int, texts ...string) []spool.Staging {
 	t.Helper()
 	var all []spool.Staging
@@ -26,7 +26,7 @@ func stagedItems(t *testing.T, in *Inbox, first int, texts ...string) []spool.St
 	return all
 }
 
-// wantAll compares the results of a PublishAll with one error, or nil.
+// wantAll checks that every result of a PublishAll has the given error, which may be nil.
 func wantAll(t *testing.T, what string, got []spool.Result, err error) {
 	t.Helper()
 	for i, p := range got {
@@ -34,7 +34,8 @@ func wantAll(t *testing.T, what string, got []spool.Result, err error) {
 	}
 }
 
-// opKinds are the changes since the last reset, in short.
+// opKinds returns the kinds of the disk operations since the last reset. A directory sync appears
+// as the name of the directory.
 func opKinds(fd *disktest.Disk) string {
 	var out []string
 	for _, op := range fd.Ops() {
@@ -64,7 +65,8 @@ func TestBatchSharesOneSyncfs(t *testing.T) {
 	want(t, "steps of one", strings.HasPrefix(opKinds(fd), "sync stage commit committed rename"), true)
 }
 
-// Names that are taken are found by the rename, and then share a transaction. The next group looks first.
+// The rename detects name conflicts, and the new names share one transaction. The next group checks
+// its names before the rename.
 func TestNameConflictsShareATransaction(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
@@ -87,7 +89,7 @@ func TestNameConflictsShareATransaction(t *testing.T) {
 	want(t, "files", files(t, dir), "f1=theirs f1~2=one f2=two f3=theirs f3~2=three f4=theirs f4~2=one f5=two f6=three")
 }
 
-// One that is not whole costs only itself.
+// An incomplete file does not affect the rest of its batch.
 func TestPublishAllRejectsOnlyTheIncompleteFile(t *testing.T) {
 	dir := disktest.MemDir(t)
 	in := mustFaultInbox(t, dir, disktest.New(t))
@@ -105,7 +107,7 @@ func TestFailedSyncfsRejectsTheGroup(t *testing.T) {
 	for _, c := range []struct {
 		cause, told error
 		failures    uint64
-	}{{syscall.EIO, spool.ErrIO, 1}, {syscall.ENOSPC, spool.ErrFull, 0}} { // a full disk is no dying one
+	}{{syscall.EIO, spool.ErrIO, 1}, {syscall.ENOSPC, spool.ErrFull, 0}} { // a full disk does not count as a sync failure
 		dir, fd := disktest.MemDir(t), disktest.New(t)
 		in := mustFaultInbox(t, dir, fd)
 		all := stagedItems(t, in, 1, "a text that is long enough to keep", "another text")
@@ -118,7 +120,7 @@ func TestFailedSyncfsRejectsTheGroup(t *testing.T) {
 		want(t, "failures", in.Stats().SyncFailures, c.failures)
 		want(t, "reason", in.Stats().Reason, "")
 
-		// The error may have been a neighbour's, who has more of them.
+		// The error may belong to another program and may recur, so the retry does not use syncfs.
 		all = stagedItems(t, in, 1, "a text that is long enough to keep", "another text")
 		fd.Reset()
 		wantAll(t, "sent again", in.PublishAll(all), nil)
@@ -127,13 +129,13 @@ func TestFailedSyncfsRejectsTheGroup(t *testing.T) {
 	}
 }
 
-// A failed sync may have lost bytes of files that are still coming in, and the
-// system does not say so to the sync that comes for them.
+// A failed syncfs may have lost data of uploads in flight, and the next syncfs does not report
+// that.
 func TestFailedSyncfsAffectsUploadsInFlight(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	now := time.Date(2026, 7, 1, 0, 0, 0, 0, time.UTC)
 	in := mustFaultInbox(t, dir, fd, func(c *Config) {
-		c.seams.now = func() time.Time { now = now.Add(syncFailureWindow); return now } // no two in a minute
+		c.seams.now = func() time.Time { now = now.Add(syncFailureWindow); return now } // no two failures fall within the window
 		c.seams.syncfsMinFiles = 2
 	})
 	inFlight := stagedItems(t, in, 1, "under way", "likewise")
@@ -141,7 +143,7 @@ func TestFailedSyncfsAffectsUploadsInFlight(t *testing.T) {
 	failing := stagedItems(t, in, 4, "four", "five")
 	fd.FailWhen(faultOnce("syncall", "", func() error { return syscall.EIO }))
 	wantAll(t, "failing", in.PublishAll(failing), spool.ErrIO)
-	mustFill(t, empty, "late") // no byte of it was there to be lost
+	mustFill(t, empty, "late") // it had no data yet when the sync failed
 	got := in.PublishAll(append(inFlight, empty))
 	wantAll(t, "under way", got[:2], spool.ErrIO)
 	wantErr(t, "late", got[2].Err, nil)
@@ -167,13 +169,13 @@ func TestFailedSyncfsCountsTowardsStoppingTheInbox(t *testing.T) {
 	waitAvailable(t, in)
 }
 
-// Where there is no sync of all that tells its errors, each file is synced.
+// If the system has no syncfs that reports errors, each file is synced individually.
 func TestFilesAreSyncedIndividuallyWithoutSyncfs(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)
 	fd.FailWhen(func(op disktest.Op) error {
 		if op.Kind == "syncall" {
-			return syscall.ENOTSUP // is errors.ErrUnsupported
+			return syscall.ENOTSUP // matches errors.ErrUnsupported
 		}
 		return nil
 	})
@@ -187,8 +189,8 @@ func TestFilesAreSyncedIndividuallyWithoutSyncfs(t *testing.T) {
 	want(t, "reason", in.Stats().Reason, "")
 }
 
-// Others' writes on the file system must not hold us up for long: after a sync
-// of all that took more than its files would have, they are synced each.
+// Writes of other programs must not delay the inbox for long. After a syncfs that was slower than
+// individual syncs would have been, files are synced individually for a while.
 func TestSlowSyncfsCausesAPause(t *testing.T) {
 	fd := disktest.New(t)
 	now := time.Date(2026, 7, 1, 0, 0, 0, 0, time.UTC)
@@ -218,7 +220,7 @@ func TestSlowSyncfsCausesAPause(t *testing.T) {
 	want(t, "after the pause", syncs(), 1)
 }
 
-// A panic on the way is caught further up, and nothing stays under way after it.
+// The caller may recover from a panic in PublishAll, so the panic must release all item keys.
 func TestPanicLeavesNoUploadInFlight(t *testing.T) {
 	now := time.Now
 	in := mustInbox(t, disktest.MemDir(t), func(c *Config) { c.seams.now = func() time.Time { return now() } })

@@ -17,14 +17,14 @@ func mustRemove(t *testing.T, dir string, names ...string) {
 	}
 }
 
-// countFiles looks until all are counted.
+// countFiles runs scan steps until the scan is complete.
 func countFiles(in *Inbox) {
 	for in.scanStep(); in.scan.names != nil; {
 		in.scanStep()
 	}
 }
 
-// A reader that kept up and stopped is missed, also after a restart.
+// A reader that used to keep up and has stopped is reported, even after a restart.
 func TestStoppedReaderIsReported(t *testing.T) {
 	dir := t.TempDir()
 	in := mustInbox(t, dir)
@@ -56,8 +56,8 @@ func TestStoppedReaderIsReported(t *testing.T) {
 	}
 }
 
-// Files that come and go between two looks have a reader, and what a job removes that clears old
-// files away has none.
+// A file that arrives and is removed between two scans shows that a reader keeps up. A clean-up job
+// that removes old files does not.
 func TestCleanupJobDoesNotCountAsAReader(t *testing.T) {
 	for name, c := range map[string]struct {
 		waited time.Duration
@@ -87,7 +87,7 @@ func TestCleanupJobDoesNotCountAsAReader(t *testing.T) {
 	}
 }
 
-// A round is made in turns, and none while the directory does not change.
+// A scan runs in steps. No scan starts while the directory is unchanged.
 func TestScanIsIncremental(t *testing.T) {
 	dir := t.TempDir()
 	for i := range 2*scanBatchNames + 1 {

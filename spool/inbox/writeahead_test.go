@@ -23,7 +23,7 @@ func wantDelivered(t *testing.T, in *Inbox, key, name, text string) {
 	}
 }
 
-// cutAt sends the file b, and cuts the power before the first step of a kind.
+// cutAt uploads the file b and cuts the power before the first disk operation of the given kind.
 func (in *spareInbox) cutAt(kind string) {
 	in.t.Helper()
 	in.fd.FailWhen(faultOnce(kind, "", func() error { return disktest.ErrPowerCut }))
@@ -42,7 +42,7 @@ func TestFileReadBeforeItsCommitIsNotRepublished(t *testing.T) {
 	})
 }
 
-// Its file has the name of its key, and there is no spare.
+// Version 1 had no spare, and named the stage file after the item key.
 func TestWriteAheadRowOfVersion1IsRead(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		head, err := in.ledger.Load().aheadHeader()

@@ -14,8 +14,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// The layer must forget exactly what a disk may forget, or the tests on it
-// prove nothing.
+// The simulated disk must lose exactly what a real disk may lose, or the tests that use it prove
+// nothing.
 func TestPowerCutLosesUnsyncedChanges(t *testing.T) {
 	for _, c := range []struct {
 		what  string
@@ -95,7 +95,7 @@ func TestFaultDiskFailsTheNthChange(t *testing.T) {
 	want(t, "bytes of a write without space", n, 2)
 	wantErr(t, "third", f.Close(), nil)
 	wantErr(t, "fourth", d.Remove("a"), nil)
-	want(t, "trace", len(fd.Ops()), 3) // closing is no change
+	want(t, "trace", len(fd.Ops()), 3) // Close is not counted
 	_, err = os.Stat(filepath.Join(root, "a"))
 	wantErr(t, "removed", err, os.ErrNotExist)
 }

@@ -50,14 +50,14 @@ func (l *linkDirs) open(t *testing.T, open func(string) (disk.Dir, error)) {
 	}
 }
 
-// wantLink checks that the name in d is a symbolic link with so many names.
+// wantLink checks that name is a symbolic link with the given target and link count.
 func wantLink(t *testing.T, d disk.Dir, name, target string, links uint64) {
 	t.Helper()
 	st, err := d.Stat(name)
 	if err != nil || st.Mode.Type() != fs.ModeSymlink {
 		t.Errorf("%s/%s: mode %v, %v; want a symbolic link", d.Path(), name, st.Mode, err)
 	}
-	if runtime.GOOS == "linux" && st.Links != links { // others do not count
+	if runtime.GOOS == "linux" && st.Links != links { // the link count is checked only on Linux
 		t.Errorf("%s/%s has %d names, want %d", d.Path(), name, st.Links, links)
 	}
 	if got, err := d.Readlink(name); got != target || err != nil {
@@ -71,7 +71,7 @@ func TestSymbolicLinkCanBeHardLinked(t *testing.T) {
 			l := newLinkDirs(t, open)
 			a, b, c := l.dirs[0], l.dirs[1], l.dirs[2]
 			mustWrite(t, filepath.Join(l.root, "a", "file"), "text")
-			// One target is there, one is not, one is no path at all.
+			// The targets are an existing file, a missing file, and text that is not a path.
 			for _, target := range []string{"file", "../none", "collector=x y/\xff"} {
 				wantErr(t, "symlink", a.Symlink(target, "l"), nil)
 				wantErr(t, "symlink over it", a.Symlink("x", "l"), fs.ErrExist)
@@ -98,7 +98,7 @@ func TestSymbolicLinkCanBeHardLinked(t *testing.T) {
 	}
 }
 
-// Each name of a link lives as long as its own directory remembers it.
+// A hard link survives a power cut only if its own directory was synced.
 func TestPowerCutLosesUnsyncedHardLinks(t *testing.T) {
 	for synced := range 8 { // one bit for each directory
 		fd := New(t)
