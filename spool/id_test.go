@@ -71,14 +71,14 @@ func TestFileNameFlattensPaths(t *testing.T) {
 	}
 	for _, name := range []string{".a", ".a%.b", ".a%%b", ".%a", ".a%", ".a/b", "..%a", "", "a/b"} {
 		if _, _, path, ok := CutFileName(head + name); ok {
-			t.Errorf("%q is taken for %q", name, path)
+			t.Errorf("CutFileName accepted %q as the path %q", name, path)
 		}
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		path := rapid.StringMatching(`[a%][a%.]{0,4}(/[a%][a%.]{0,4}){0,4}`).Draw(t, "path")
 		name := id.FileName(path)
 		if _, _, got, ok := CutFileName(name); !ok || got != path || strings.Contains(name, "/") {
-			t.Fatalf("%q lies there as %q, which is %q, %v", path, name, got, ok)
+			t.Fatalf("%q is encoded as %q, which decodes to %q, %v", path, name, got, ok)
 		}
 	})
 }
@@ -92,7 +92,7 @@ func TestNewSpoolIDsAreVersion4UUIDs(t *testing.T) {
 			t.Fatalf("%s reads back as %v, %v", s, got, err)
 		}
 		if seen[id] || s[14] != '4' || !strings.ContainsRune("89ab", rune(s[19])) {
-			t.Fatalf("%s", s)
+			t.Fatalf("%s is a duplicate or not a version 4 UUID", s)
 		}
 		seen[id] = true
 	}

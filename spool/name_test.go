@@ -69,7 +69,7 @@ func TestCheckPath(t *testing.T) {
 func TestNameErrorOmitsTheName(t *testing.T) {
 	const hostile = "evil\nlog line"
 	if err := CheckName(hostile); err == nil || strings.Contains(err.Error(), "evil") {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want an error that omits the name", err)
 	}
 }
 
@@ -98,7 +98,7 @@ func FuzzCheckName(f *testing.F) {
 		}
 		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, nil, 0o600); err != nil {
-			t.Errorf("%q can't be a file: %v", name, err)
+			t.Errorf("cannot create a file named %q: %v", name, err)
 			return
 		}
 		if err := os.Remove(path); err != nil {

@@ -55,7 +55,7 @@ func everyChange(t *testing.T, scenario func(t *testing.T, d *disktest.Disk, n i
 		})
 		if changes < n {
 			if n < 20 {
-				t.Fatalf("only %d changes: this proves little", changes)
+				t.Fatalf("only %d disk operations; the scenario is too short to be meaningful", changes)
 			}
 			return
 		}
@@ -78,7 +78,7 @@ func TestAnyChangeMayFail(t *testing.T) {
 					time.Sleep(time.Hour) // lets all retries run
 					mustClose(t, m)
 					if len(accepted) != 6 {
-						t.Errorf("only %d entries were taken", len(accepted))
+						t.Errorf("only %d entries were accepted", len(accepted))
 					}
 					changes := len(d.Ops())
 					// The next Open removes an empty journal whose creation and removal both
@@ -114,7 +114,7 @@ func TestAnyChangeMayFailAtClose(t *testing.T) {
 					if !lost {
 						checkOnce(t, dir, []string{"a", "b"})
 					} else if journal || len(published(t, dir)) > 0 {
-						t.Errorf("called lost, journal=%t, there: %q, %v", journal, published(t, dir), err)
+						t.Errorf("entries were reported as lost, journal=%t, published: %q, %v", journal, published(t, dir), err)
 					}
 				})
 			})
@@ -208,7 +208,7 @@ func TestPutFailsWhenTheJournalCannotBeWritten(t *testing.T) {
 		mustClose(t, mustOpen(t, cfg))
 		checkOnce(t, dir, []string{"before", "after"})
 		if there := fmt.Sprint(published(t, dir)); strings.Contains(there, "to") {
-			t.Errorf("the entry was refused, and is there: %q", there)
+			t.Errorf("the rejected entry was published: %q", there)
 		}
 	})
 }
@@ -231,7 +231,7 @@ func TestFailedDirectorySyncIsReported(t *testing.T) {
 		time.Sleep(time.Hour)
 		synctest.Wait()
 		if len(reported) < 100 || !errors.Is(reported[99], ErrUnsynced) {
-			t.Errorf("told %v", reported)
+			t.Errorf("reported errors: %v", reported)
 		}
 		d.FailWhen(nil)
 		time.Sleep(time.Minute)
@@ -271,7 +271,7 @@ func TestWriteIsNotRepeatedWhenTheJournalCannotBeRemoved(t *testing.T) {
 		d.FailWhen(nil)
 		mustClose(t, mustOpen(t, cfg))
 		if !slices.Equal(got, []string{"10957.0.bucket a", "10957.0.bucket a"}) {
-			t.Errorf("at least once, in all %q", got)
+			t.Errorf("Write calls after the restart: %q, want the slice twice", got)
 		}
 		checkPublished(t, dir, nil)
 	})
@@ -296,7 +296,7 @@ func TestDamagedJournalIsSetAside(t *testing.T) {
 			".new.7.7.7.whole": "half",
 			"7.8.8.whole":      "whole",
 			"7.8.8.journal":    good,
-			"notes":            "somebody else's",
+			"notes":            "an unrelated file",
 		} {
 			if err := os.WriteFile(filepath.Join(stage, name), []byte(content), 0o600); err != nil {
 				t.Fatal(err)
@@ -310,7 +310,7 @@ func TestDamagedJournalIsSetAside(t *testing.T) {
 			t.Errorf("published %q, want %s", published(t, dir), want)
 		}
 		if len(reported) != 3 || !errors.Is(reported[0], ErrJournal) {
-			t.Errorf("told %v", reported)
+			t.Errorf("reported errors: %v", reported)
 		}
 	})
 }
@@ -345,7 +345,7 @@ func TestNoFileForASliceWithoutEntries(t *testing.T) {
 		}})
 		d.FailAt(3, syscall.ENOSPC) // the first two operations create the journal
 		if err := m.Put([]byte("entry")); !errors.Is(err, syscall.ENOSPC) {
-			t.Fatalf("put: %v, want that the disk is full", err)
+			t.Fatalf("put: got %v, want ENOSPC", err)
 		}
 		time.Sleep(time.Minute)
 		mustClose(t, m)

@@ -71,7 +71,7 @@ func FuzzJournal(f *testing.F) {
 		}
 		again, damaged := readJournal(rewritten)
 		if len(again) != len(entries) || damaged {
-			t.Errorf("%d entries written anew are %d, damaged %t", len(entries), len(again), damaged)
+			t.Errorf("%d re-encoded entries are read as %d, damaged %t", len(entries), len(again), damaged)
 		}
 	})
 }

@@ -82,7 +82,7 @@ func TestRepeatedSIGKILLLosesNothing(t *testing.T) {
 	mustClose(t, mustOpen(t, Config{Dir: dir}))
 	t.Logf("%d entries acknowledged, %d files", len(acknowledged), len(published(t, dir)))
 	if len(acknowledged) < 100 {
-		t.Errorf("only %d entries: this proves little", len(acknowledged))
+		t.Errorf("only %d entries; the run is too short to be meaningful", len(acknowledged))
 	}
 	checkOnce(t, dir, acknowledged)
 	checkStage(t, dir)

@@ -98,12 +98,12 @@ func checkOnce(t *testing.T, dir string, acknowledged []string) {
 	}
 	for _, e := range acknowledged {
 		if times[e] != 1 {
-			t.Errorf("%q was acknowledged and is there %d times", e, times[e])
+			t.Errorf("%q was acknowledged and appears %d times", e, times[e])
 		}
 	}
 	for e, n := range times {
 		if n > 1 {
-			t.Errorf("%q is there %d times", e, n)
+			t.Errorf("%q appears %d times", e, n)
 		}
 	}
 }

@@ -128,17 +128,17 @@ func TestFailedWriteIsRetriedWithoutBlockingOtherSlices(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if !slices.Equal(got, []string{"10957.1.bucket b"}) {
-			t.Errorf("while the first fails the second is %q", got)
+			t.Errorf("written while the first slice fails: %q", got)
 		}
 		if len(reported) < 8 || len(reported) > 12 || reported[0] != "write 10957.0.bucket: disk fails; retrying in 100ms" ||
 			!strings.HasSuffix(reported[9], "retrying in 30s") {
-			t.Errorf("told %q", reported)
+			t.Errorf("reported errors: %q", reported)
 		}
 		broken.Clear()
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if !slices.Equal(got, []string{"10957.1.bucket b", "10957.0.bucket a"}) {
-			t.Errorf("in the end %q", got)
+			t.Errorf("written after the repair: %q", got)
 		}
 	})
 }
@@ -176,15 +176,15 @@ func TestFullBufferRejectsEntriesAndEndsTheSlice(t *testing.T) {
 		x, y := strings.Repeat("x", 100-entryOverhead), strings.Repeat("y", 100-entryOverhead)
 		mustPut(t, m, x, y)
 		if err := m.Put(nil); !errors.Is(err, ErrFull) {
-			t.Fatalf("beyond the bound: %v", err)
+			t.Fatalf("Put beyond MaxPending: got %v, want ErrFull", err)
 		}
 		if err := m.Put(make([]byte, 200)); !errors.Is(err, ErrTooLarge) {
-			t.Errorf("more than ever fits: %v", err)
+			t.Errorf("entry larger than MaxPending: got %v, want ErrTooLarge", err)
 		}
 		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, errors.New("enough"))
 		defer cancel()
 		if err := m.PutWait(ctx, nil); err == nil || err.Error() != "enough" {
-			t.Errorf("waited for room: %v", err)
+			t.Errorf("PutWait: got %v, want the context's cause", err)
 		}
 		broken.Store(false)
 		healed := time.Now()
@@ -192,7 +192,7 @@ func TestFullBufferRejectsEntriesAndEndsTheSlice(t *testing.T) {
 			t.Fatal(err)
 		}
 		if took := time.Since(healed); took > maxBackoff { // the slot has hours to go
-			t.Errorf("there was room after %s", took)
+			t.Errorf("PutWait returned only after %s", took)
 		}
 		mustClose(t, m)
 		if want := []string{x + "\n" + y, "z"}; !slices.Equal(got, want) {
@@ -213,7 +213,7 @@ func TestCloseUnblocksPutWait(t *testing.T) {
 		}
 		synctest.Wait()
 		if !errors.Is(waited, ErrClosed) {
-			t.Errorf("the one who waited got %v", waited)
+			t.Errorf("PutWait: got %v, want ErrClosed", waited)
 		}
 	})
 }
@@ -227,7 +227,7 @@ func TestCloseIsFinal(t *testing.T) {
 			t.Errorf("%v, then %v", first, second)
 		}
 		if err := m.Put([]byte("b")); !errors.Is(err, ErrClosed) {
-			t.Errorf("put after it: %v", err)
+			t.Errorf("Put after Close: got %v, want ErrClosed", err)
 		}
 	})
 }
@@ -261,21 +261,21 @@ func TestOpenErrors(t *testing.T) {
 func TestValidateReportsAllErrors(t *testing.T) {
 	err := Config{Unit: time.Microsecond, Prefix: ".a", Suffix: "/", MaxPending: -1}.Validate()
 	if err == nil || len(strings.Split(err.Error(), "\n")) != 5 {
-		t.Errorf("want five mistakes, got %v", err)
+		t.Errorf("want five errors, got %v", err)
 	}
 	write := func(string, []byte) error { return nil }
 	bad := map[string]Config{
 		"a long unit":               {Dir: "x", Unit: 24*time.Hour + 1},
 		"a negative unit":           {Dir: "x", Unit: -1},
-		"a journal nowhere":         {Write: write, Journal: true},
+		"a journal without Dir":     {Write: write, Journal: true},
 		"a long name":               {Dir: "x", Prefix: strings.Repeat("p", 217)},
 		"a very long name":          {Dir: "x", Suffix: strings.Repeat("s", 300)},
-		"a control letter":          {Dir: "x", Suffix: "\n"},
+		"a control character":       {Dir: "x", Suffix: "\n"},
 		"a prefix with a separator": {Dir: "x", Prefix: "a/b"},
 	}
 	for name, cfg := range bad {
 		if err := cfg.Validate(); err == nil {
-			t.Errorf("%s is taken", name)
+			t.Errorf("%s was accepted", name)
 		}
 	}
 	for _, cfg := range []Config{{Dir: "x"}, {Write: write}, {Dir: "x", Prefix: strings.Repeat("p", 216)}, {Dir: "x", Unit: time.Millisecond}} {

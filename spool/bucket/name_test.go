@@ -71,7 +71,7 @@ func TestParseAcceptsOnlyGeneratedNames(t *testing.T) {
 	}
 	for _, name := range bad {
 		if day, n, err := Parse(name, "a-", ""); !errors.Is(err, ErrName) {
-			t.Errorf("%q is taken for %d.%d (%v)", name, day, n, err)
+			t.Errorf("%q was parsed as %d.%d (%v)", name, day, n, err)
 		}
 	}
 }

@@ -31,7 +31,7 @@ func TestEveryCrashPointIsUsed(t *testing.T) {
 				at := fset.Position(n.Pos()).String()
 				arg := fromDisk(n.Args[0])
 				if arg == "" {
-					t.Errorf("%s: Crash wants a constant of this package", at)
+					t.Errorf("%s: the argument of Crash must be a constant of package disk", at)
 					return true
 				}
 				crossed[arg] = append(crossed[arg], at)
@@ -41,12 +41,12 @@ func TestEveryCrashPointIsUsed(t *testing.T) {
 	}
 	for name := range values {
 		if len(crossed[name]) == 0 {
-			t.Errorf("no code crosses %s", name)
+			t.Errorf("no code uses %s", name)
 		}
 	}
 	for name, at := range crossed {
 		if _, ok := values[name]; !ok {
-			t.Errorf("%s: %s is no crash point", at, name)
+			t.Errorf("%s: %s is not a crash point", at, name)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func TestSyncAllOfTheRealDisk(t *testing.T) {
 	}
 	path, err := os.MkdirTemp("/dev/shm", "spool")
 	if err != nil {
-		t.Skip("nothing is in memory here")
+		t.Skip("/dev/shm is not available")
 	}
 	defer func() { _ = os.RemoveAll(path) }()
 	mem, err := Open(path)

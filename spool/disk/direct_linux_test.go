@@ -50,7 +50,7 @@ func TestDirectWritesPreserveContent(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got, err := os.ReadFile(filepath.Join(dir, "f")); !bytes.Equal(got, content) {
-				t.Errorf("%s, pieces %v: another content, %v", dir, pieces, err)
+				t.Errorf("%s, pieces %v: the content differs; read error: %v", dir, pieces, err)
 			}
 			if err := d.Remove("f"); err != nil {
 				t.Fatal(err)

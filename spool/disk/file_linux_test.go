@@ -45,7 +45,7 @@ func TestOpenedFileIsReadOnly(t *testing.T) {
 		t.Errorf("across the end: %d, %v", n, err)
 	}
 	if _, err := f.Write([]byte("x")); err == nil {
-		t.Error("it can be written to")
+		t.Error("Write succeeded on a file opened for reading")
 	}
 }
 
@@ -79,7 +79,7 @@ func TestLeaseEndsWithTheFile(t *testing.T) {
 	t.Parallel()
 	f, path := mustOpenRead(t, "text")
 	if busy, err := f.Writer(); busy || err != nil {
-		t.Skipf("no leases here: %v, %v", busy, err)
+		t.Skipf("leases are not available: %v, %v", busy, err)
 	}
 	openForWriting := func() (*os.File, error) { return os.OpenFile(path, os.O_WRONLY|syscall.O_NONBLOCK, 0) }
 	if w, err := openForWriting(); !errors.Is(err, syscall.EWOULDBLOCK) {

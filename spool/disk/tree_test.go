@@ -58,16 +58,16 @@ func TestNoPathLeadsOutOfATree(t *testing.T) {
 		mustWrite(t, filepath.Join(top, "file"))
 		for _, path := range []string{"link/secret", "../x", "a/../../x", "/etc/passwd", "link/../x", "file/x", "a//b", "./x", "a/..", "a/"} {
 			if _, err := tree.Stat(path); err == nil {
-				t.Errorf("%s with a link to %s: it is seen", path, link)
+				t.Errorf("%s with a link to %s: Stat succeeded", path, link)
 			}
 			if _, err := tree.Open(path); err == nil {
-				t.Errorf("%s with a link to %s: it is open", path, link)
+				t.Errorf("%s with a link to %s: Open succeeded", path, link)
 			}
 			if err := tree.Put(beside, "x", path, true); err == nil {
-				t.Errorf("%s with a link to %s: a file was put there", path, link)
+				t.Errorf("%s with a link to %s: Put succeeded", path, link)
 			}
 			if err := tree.Remove(path); err == nil {
-				t.Errorf("%s with a link to %s: it is gone", path, link)
+				t.Errorf("%s with a link to %s: Remove succeeded", path, link)
 			}
 		}
 		if err := os.Remove(filepath.Join(top, "link")); err != nil {
@@ -166,10 +166,10 @@ func TestPutRecreatesRemovedDirectories(t *testing.T) {
 		}
 	}}
 	if err := tree.Put(from, "x", "a/b/x", false); err != nil || n != 4 {
-		t.Errorf("%d tries: %v", n, err)
+		t.Errorf("%d attempts: %v", n, err)
 	}
 	if err := errors.Join(os.RemoveAll(filepath.Join(top, "a")), tree.Sync()); err != nil {
-		t.Errorf("sync of what is gone: %v", err)
+		t.Errorf("sync of a removed directory: %v", err)
 	}
 }
 
@@ -270,6 +270,6 @@ func TestWalkListsSubdirectories(t *testing.T) {
 		}
 	}
 	if err := errors.Join(err, w.Close()); err != nil {
-		t.Errorf("a walk that is ended early: %v", err)
+		t.Errorf("closing an unfinished walk: %v", err)
 	}
 }

@@ -33,7 +33,7 @@ func TestInputIsKeptUntilItsOutputIsWritten(t *testing.T) {
 				return len(all) > w.cfg.Tries, fmt.Sprint(all)
 			})
 			if all := strings.Join(w.outcomes(), ","); strings.Contains(all, "done") || !strings.Contains(w.errorLog(), "no space") {
-				t.Errorf("outcomes %s, complaints %q", all, w.errorLog())
+				t.Errorf("outcomes %s, errors %q", all, w.errorLog())
 			}
 			repaired.Store(true)
 			nodetest.Eventually(t, "success", func() (bool, string) {

@@ -24,7 +24,7 @@ func everyStep(t *testing.T, atLeast int, scenario func(t *testing.T, d *disktes
 		t.Run(fmt.Sprint(n), func(t *testing.T) { changes = scenario(t, disktest.New(t), n) })
 		if changes < n || t.Failed() {
 			if n <= atLeast && !t.Failed() {
-				t.Fatalf("only %d changes: this proves little", changes)
+				t.Fatalf("only %d disk operations; the scenario is too short to be meaningful", changes)
 			}
 			return
 		}
@@ -61,7 +61,7 @@ func (w *fixture) runUntilCrash(outcomes int) {
 func (w *fixture) runUntilEmpty() {
 	for done := false; !done; {
 		stop, left := w.start(), func() []string { return append(files(w.t, w.in), w.journalFiles()...) }
-		nodetest.Eventually(w.t, "the last file", func() (bool, string) {
+		nodetest.Eventually(w.t, "all files to be processed", func() (bool, string) {
 			files := left()
 			return len(files) == 0, fmt.Sprintf("%+v; %v", files, w.errorLog())
 		})
@@ -128,7 +128,7 @@ func TestAnyStepMayFail(t *testing.T) {
 				w.put("a")
 				d.FailAt(n, syscall.ENOSPC)
 				stop := w.start()
-				nodetest.Eventually(t, "the file", func() (bool, string) {
+				nodetest.Eventually(t, "the file to be processed", func() (bool, string) {
 					all := w.outcomes()
 					return len(all) > 0 && !strings.HasSuffix(all[len(all)-1], "again"), fmt.Sprintf("%+v; %v", all, w.errorLog())
 				})
@@ -138,7 +138,7 @@ func TestAnyStepMayFail(t *testing.T) {
 				wantFiles(t, "inbox", files(t, w.in))
 				wantFiles(t, "outbox", files(t, w.out), c.want...)
 				if dead := w.dead(); (len(dead) == 1) != (c.want == nil) {
-					t.Errorf("set aside: %+v", dead)
+					t.Errorf("dead letters: %+v", dead)
 				}
 				return len(d.Ops())
 			})
@@ -157,7 +157,7 @@ func TestAttemptIsDurableBeforeItStarts(t *testing.T) {
 	d.Restore(nil, w.in)
 	w.cfg.Stderr = nil
 	stop := w.start()
-	nodetest.Eventually(t, "file set aside", func() (bool, string) {
+	nodetest.Eventually(t, "a dead letter", func() (bool, string) {
 		return len(w.dead()) == 1, fmt.Sprint(w.journalFiles())
 	})
 	if err := stop(); err != nil || w.dead()[0].Code != "crash" {

@@ -100,7 +100,7 @@ func TestRepeatedSIGKILLLosesNothing(t *testing.T) {
 // A command must not outlive a killed runner, or it would overlap with the next attempt.
 func TestCommandEndsWithItsRunner(t *testing.T) {
 	if runtime.GOOS != "linux" {
-		t.Skip("elsewhere it goes on")
+		t.Skip("only Linux kills a command when its parent dies")
 	}
 	w := newFixture(t, "")
 	w.put("a")
@@ -111,7 +111,7 @@ func TestCommandEndsWithItsRunner(t *testing.T) {
 	}
 	_ = child.Process.Kill()
 	_ = child.Wait() // reports the signal
-	nodetest.Eventually(t, "end of the command", func() (bool, string) {
+	nodetest.Eventually(t, "the command to exit", func() (bool, string) {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 		return err != nil || strings.Contains(string(stat), ") Z "), string(stat)
 	})

@@ -61,7 +61,7 @@ func TestRestartKillsSurvivors(t *testing.T) {
 func TestRestartWaitsForASurvivorThatItCannotFind(t *testing.T) {
 	w := killDuringAttempt(t, "env -i")
 	w.start()
-	nodetest.Eventually(t, "a complaint", func() (bool, string) {
+	nodetest.Eventually(t, "an error report", func() (bool, string) {
 		return strings.Contains(w.errorLog(), "still running"), fmt.Sprint(w.outcomes())
 	})
 	w.awaitBlocker("could not be killed")

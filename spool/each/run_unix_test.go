@@ -24,16 +24,16 @@ func TestExitCodeDeterminesTheOutcome(t *testing.T) {
 		code   string // of the dead letter
 		left   int    // files below .relay/each, reasons included
 	}{
-		"0":              {"exit 0", []string{"a done"}, "", 0},
-		"65":             {"echo no such customer >&2; exit 65", []string{"a set-aside"}, "exit-65", 2},
-		"1":              {"exit 1", []string{"a again", "a again", "a set-aside"}, "exit-1", 2},
-		"a signal":       {"kill -9 $$", []string{"a again", "a again", "a set-aside"}, "signal", 2},
-		"1, then 0":      {`test "$RELAY_ATTEMPT" = 2`, []string{"a again", "a done"}, "", 0},
-		"75 for long":    {withRunCount(`test $n = 9 || exit 75`), append(repeated("a again", 8), "a done"), "", 0},
-		"126 for long":   {withRunCount(`test $n = 9 || exit 126`), append(repeated("a again", 8), "a done"), "", 0},
-		"127 for long":   {withRunCount(`test $n = 9 || exit 127`), append(repeated("a again", 8), "a done"), "", 0},
-		"takes its file": {`rm "$FILE"`, []string{"a done"}, "", 0},
-		"and fails then": {`rm "$FILE"; exit 1`, []string{"a gone"}, "", 0},
+		"0":                           {"exit 0", []string{"a done"}, "", 0},
+		"65":                          {"echo no such customer >&2; exit 65", []string{"a set-aside"}, "exit-65", 2},
+		"1":                           {"exit 1", []string{"a again", "a again", "a set-aside"}, "exit-1", 2},
+		"a signal":                    {"kill -9 $$", []string{"a again", "a again", "a set-aside"}, "signal", 2},
+		"1, then 0":                   {`test "$RELAY_ATTEMPT" = 2`, []string{"a again", "a done"}, "", 0},
+		"75 repeatedly":               {withRunCount(`test $n = 9 || exit 75`), append(repeated("a again", 8), "a done"), "", 0},
+		"126 repeatedly":              {withRunCount(`test $n = 9 || exit 126`), append(repeated("a again", 8), "a done"), "", 0},
+		"127 repeatedly":              {withRunCount(`test $n = 9 || exit 127`), append(repeated("a again", 8), "a done"), "", 0},
+		"removes its input":           {`rm "$FILE"`, []string{"a done"}, "", 0},
+		"removes its input and fails": {`rm "$FILE"; exit 1`, []string{"a gone"}, "", 0},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -46,14 +46,14 @@ func TestExitCodeDeterminesTheOutcome(t *testing.T) {
 			w.runUntil(c.want...)
 			wantFiles(t, "inbox", files(t, w.in))
 			if left := w.journalFiles(); len(left) != c.left {
-				t.Errorf("left: %q", left)
+				t.Errorf("files left in the journal: %q", left)
 			}
 			dead := w.dead()
 			if c.code == "" && len(dead) == 0 {
 				return
 			}
 			if len(dead) != 1 || dead[0].Code != c.code || dead[0].Name != "a" || dead[0].Size != 1 {
-				t.Errorf("set aside: %+v, want %s", dead, c.code)
+				t.Errorf("dead letters: %+v, want %s", dead, c.code)
 			}
 		})
 	}
@@ -80,7 +80,7 @@ func TestOutputIsPublishedUnderTheInputName(t *testing.T) {
 	}
 	w.runUntil("a.json done", "b.json done")
 	wantFiles(t, "outbox", files(t, w.out), "a.json=A.JSON", "b.json=old", "b~2.json=B.JSON")
-	wantFiles(t, "left", w.journalFiles())
+	wantFiles(t, "journal", w.journalFiles())
 }
 
 func TestEmptyOutputIsNotPublished(t *testing.T) {
@@ -89,7 +89,7 @@ func TestEmptyOutputIsNotPublished(t *testing.T) {
 	w.put("a")
 	w.runUntil("a done")
 	wantFiles(t, "outbox", files(t, w.out))
-	wantFiles(t, "left", w.journalFiles())
+	wantFiles(t, "journal", w.journalFiles())
 }
 
 func TestOutputOfAFailedCommandIsNotPublished(t *testing.T) {
@@ -130,7 +130,7 @@ func TestInvalidNamesAreSkippedAndReported(t *testing.T) {
 	}
 	w.cfg.seams.checkInterval = time.Millisecond
 	stop := w.start()
-	nodetest.Eventually(t, "complaints", func() (bool, string) {
+	nodetest.Eventually(t, "reports of the invalid names", func() (bool, string) {
 		logged := w.errorLog()
 		return strings.Contains(logged, `"a\nb"`) && strings.Contains(logged, `"\xff"`) && strings.Contains(logged, `"dir"`), logged
 	})
@@ -166,19 +166,19 @@ func TestCommandThatCannotStartUsesNoAttempt(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.put("b")
-	nodetest.Eventually(t, "more tries than there are", func() (bool, string) {
+	nodetest.Eventually(t, "more failures than --tries", func() (bool, string) {
 		n := len(w.outcomes())
 		return n > 2*w.cfg.Tries, fmt.Sprint(n)
 	})
 	if err := os.Rename(program+".away", program); err != nil {
 		t.Fatal(err)
 	}
-	nodetest.Eventually(t, "b", func() (bool, string) {
+	nodetest.Eventually(t, "b to succeed", func() (bool, string) {
 		all := w.outcomes()
 		return all[len(all)-1] == "b done", fmt.Sprint(all)
 	})
 	if err := stop(); err != nil || !strings.Contains(w.errorLog(), "no such file") {
-		t.Errorf("%v; said %q", err, w.errorLog())
+		t.Errorf("%v; reported errors: %q", err, w.errorLog())
 	}
 }
 
@@ -204,7 +204,7 @@ func TestShutdownWaitsForTheCommandAndUsesNoAttempt(t *testing.T) {
 	}
 	w.await("a put-back")
 	wantFiles(t, "inbox", files(t, w.in), "a=a")
-	wantFiles(t, "left", w.journalFiles())
+	wantFiles(t, "journal", w.journalFiles())
 }
 
 // systemd sends SIGTERM to all processes of a service, so a command may die before the runner
@@ -236,7 +236,7 @@ func TestTimeoutEndsTheWholeGroup(t *testing.T) {
 	if d := w.dead(); d[0].Code != "timeout" || !strings.Contains(d[0].Reason, "longer than 100ms") {
 		t.Errorf("%+v", d)
 	}
-	nodetest.Eventually(t, "end of what the command started", func() (bool, string) {
+	nodetest.Eventually(t, "the background process to exit", func() (bool, string) {
 		stat, err := os.ReadFile("/proc/" + strings.TrimSpace(pid.String()) + "/stat")
 		return err != nil || bytes.Contains(stat, []byte(") Z ")), string(stat)
 	})
@@ -283,7 +283,7 @@ func TestRecreatedInboxIsFollowed(t *testing.T) {
 	if err := os.Rename(w.in, w.in+".old"); err != nil {
 		t.Fatal(err)
 	}
-	nodetest.Eventually(t, "complaint", func() (bool, string) {
+	nodetest.Eventually(t, "a report of the missing inbox", func() (bool, string) {
 		return strings.Contains(w.errorLog(), "no such file"), w.errorLog()
 	})
 	if err := os.Mkdir(w.in, 0o755); err != nil {
@@ -330,7 +330,7 @@ func TestOnlyOrphanedReasonFilesAreRemoved(t *testing.T) {
 	w.put("b")
 	w.runUntil("a set-aside", "x-why.y set-aside", "x-out.y set-aside", "b set-aside")
 	if dead, left := w.dead(), w.journalFiles(); len(dead) != 3 || len(left) != 6 {
-		t.Errorf("set aside: %+v, there: %q", dead, left)
+		t.Errorf("dead letters: %+v, there: %q", dead, left)
 	}
 }
 
@@ -345,7 +345,7 @@ func TestRetryPutsFilesBackUnderTheirNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantFiles(t, "inbox", files(t, w.in), "a=a", "a~2=a", "b=b")
-	wantFiles(t, "left", w.journalFiles())
+	wantFiles(t, "journal", w.journalFiles())
 	w.results = nil
 	w.runUntil("a set-aside", "a~2 set-aside", "b set-aside")
 	if err := aside.Remove(t.Context(), func(d Dead) bool { return d.Name != "b" }); err != nil {
@@ -368,19 +368,19 @@ func TestFindReportsWaitingAndRunningFiles(t *testing.T) {
 		return found
 	}
 	if got := find("a"); got != nil {
-		t.Errorf("before any try: %+v", got)
+		t.Errorf("before the first attempt: %+v", got)
 	}
 	w.put("a", "b")
 	w.runUntil("a again", "b again")
 	if got := find("a"); len(got) != 1 || got[0].Tries != 1 || got[0].Next.IsZero() {
-		t.Errorf("between two tries: %+v", got)
+		t.Errorf("between two attempts: %+v", got)
 	}
 	try := filepath.Join(w.in, ".relay", "each", "try", "2")
 	if err := errors.Join(os.MkdirAll(try, 0o750), os.WriteFile(filepath.Join(try, "a"), nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	if got := find("a"); len(got) != 2 || got[0] != (Tried{Tries: 2}) {
-		t.Errorf("while another of its name is tried: %+v", got)
+		t.Errorf("while another file with the same name is running: %+v", got)
 	}
 	if got := find("../2/a"); got != nil {
 		t.Errorf("a path: %+v", got)
@@ -399,7 +399,7 @@ func TestParallelCommands(t *testing.T) {
 		}
 	}
 	w.runUntil(want...)
-	wantFiles(t, "left", w.journalFiles())
+	wantFiles(t, "journal", w.journalFiles())
 }
 
 // A node renames complete files into its inbox, but an operator may copy a file there.

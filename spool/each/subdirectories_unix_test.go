@@ -31,7 +31,7 @@ func TestFilesInSubdirectories(t *testing.T) {
 	}
 	dead := w.dead()
 	if len(dead) != 1 || dead[0].Name != "2026/bad" || dead[0].Code != "exit-65" {
-		t.Fatalf("set aside: %+v", dead)
+		t.Fatalf("dead letters: %+v", dead)
 	}
 	if err := os.RemoveAll(filepath.Join(w.in, "2026")); err != nil { // as a clean-up job would
 		t.Fatal(err)
@@ -43,7 +43,7 @@ func TestFilesInSubdirectories(t *testing.T) {
 		t.Errorf("retried: %q, %v", text, err)
 	}
 	if left := w.journalFiles(); len(left) > 0 {
-		t.Errorf("left: %q", left)
+		t.Errorf("files left in the journal: %q", left)
 	}
 }
 
@@ -75,10 +75,10 @@ func TestSubdirectoriesAreIgnoredByDefault(t *testing.T) {
 	}
 	w.cfg.Subdirectories, w.cfg.Out = true, filepath.Join(w.in, "done")
 	if err := Run(t.Context(), t.Context(), w.cfg); err == nil || !strings.Contains(err.Error(), "is inside the inbox") {
-		t.Errorf("an output below the inbox: %v", err)
+		t.Errorf("an outbox inside the inbox: %v", err)
 	}
 	if slices.Contains(w.outcomes(), "done/a done") {
-		t.Error("a file in a directory was taken")
+		t.Error("a file in a subdirectory was processed")
 	}
 }
 

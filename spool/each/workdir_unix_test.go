@@ -116,7 +116,7 @@ func TestCrashKeepsTheOnlyCopy(t *testing.T) {
 	wantFiles(t, "outbox", files(t, w.out), "b=b")
 	wantFiles(t, "leftovers", w.leftovers(), "a.gz=a")
 	if !strings.Contains(w.errorLog(), leftoversDir) {
-		t.Errorf("complaints: %q", w.errorLog())
+		t.Errorf("errors: %q", w.errorLog())
 	}
 }
 

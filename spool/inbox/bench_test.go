@@ -158,6 +158,6 @@ func BenchmarkUnread(b *testing.B) {
 			steps, longest = steps+1, max(longest, time.Since(begun))
 		}
 	}
-	b.ReportMetric(float64(steps)/float64(b.N), "turns")
+	b.ReportMetric(float64(steps)/float64(b.N), "steps")
 	b.ReportMetric(float64(longest.Microseconds())/1000, "ms/longest")
 }

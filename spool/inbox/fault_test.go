@@ -59,7 +59,7 @@ type scenario struct {
 // inBothModes runs a test once without the spare and once with it.
 func inBothModes(t *testing.T, test func(t *testing.T, mode func(*Config))) {
 	t.Parallel()
-	for name, mode := range map[string]func(*Config){"usual": func(*Config) {}, "spare": alwaysIdle} {
+	for name, mode := range map[string]func(*Config){"normal": func(*Config) {}, "spare": alwaysIdle} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			test(t, mode)
@@ -93,7 +93,7 @@ func (sc *scenario) recordResult(it *sentItem, r spool.Receipt, err error) {
 		return
 	}
 	if it.acked && it.key != "" && it.publishedAs != r.PublishedAs {
-		sc.t.Errorf("%s: receipts say %q and %q", it.text, it.publishedAs, r.PublishedAs)
+		sc.t.Errorf("%s: two receipts have different names, %q and %q", it.text, it.publishedAs, r.PublishedAs)
 	}
 	it.publishedAs = r.PublishedAs
 	if !it.acked && sc.hasReader {
@@ -244,11 +244,11 @@ func (sc *scenario) check(when string, again bool) {
 		}
 		switch {
 		case it.acked && n != wantN:
-			sc.t.Errorf("%s: %q has a receipt and is there %d times, not %d", when, it.text, n, wantN)
+			sc.t.Errorf("%s: %q has a receipt and is in the inbox %d times, want %d", when, it.text, n, wantN)
 		case !it.acked && !it.inDoubt && n != 0:
-			sc.t.Errorf("%s: %q was refused and is there", when, it.text)
+			sc.t.Errorf("%s: %q was rejected but is in the inbox", when, it.text)
 		case !it.acked && it.inDoubt && n > 1:
-			sc.t.Errorf("%s: %q is there %d times", when, it.text, n)
+			sc.t.Errorf("%s: %q is in the inbox %d times", when, it.text, n)
 		case again && it.key != "" && !it.acked:
 			sc.t.Errorf("%s: %q never got a receipt", when, it.text)
 		}

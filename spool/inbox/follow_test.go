@@ -52,7 +52,7 @@ func TestFollowOpensTheReplacementDirectory(t *testing.T) {
 	}
 	for name, change := range map[string]func(dir string) error{
 		"another directory": func(dir string) error { return errors.Join(os.Rename(dir, dir+".old"), os.Mkdir(dir, 0o750)) },
-		"made again":        func(dir string) error { return errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o750)) },
+		"recreated":         func(dir string) error { return errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o750)) },
 		"without .relay":    remove(relayDir),
 		"without stage":     remove(relayDir + "/" + stageDir),
 		"without dead":      remove(relayDir + "/" + deadDir),
@@ -60,14 +60,14 @@ func TestFollowOpensTheReplacementDirectory(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir, in := mustInboxWithDelivery(t)
 			if same := mustFollow(t, in); same != in {
-				t.Fatal("an inbox that was not touched is another one")
+				t.Fatal("Follow replaced an inbox whose directories are unchanged")
 			}
 			if err := change(dir); err != nil {
 				t.Fatal(err)
 			}
 			next := mustFollow(t, in)
 			if _, err := put(next, arrival(testID(1), "a", "text"), "text"); !errors.As(err, new(*spool.DeliveredError)) {
-				t.Errorf("a file that was delivered before: %v", err)
+				t.Errorf("repeated upload: got %v, want DeliveredError", err)
 			}
 			mustPut(t, next, testID(2), "b", "more")
 			if got, err := os.ReadFile(filepath.Join(dir, "b")); err != nil || string(got) != "more" {
@@ -77,9 +77,9 @@ func TestFollowOpensTheReplacementDirectory(t *testing.T) {
 				t.Errorf("stats %+v", s)
 			}
 			_, err := in.Begin(arrival(testID(3), "c", "text"))
-			wantErr(t, "the inbox that was left", err, spool.ErrClosed)
+			wantErr(t, "Begin on the former inbox", err, spool.ErrClosed)
 			if again := mustFollow(t, next); again != next {
-				t.Error("it does not settle")
+				t.Error("a second Follow replaced the inbox again")
 			}
 		})
 	}
@@ -107,7 +107,7 @@ func TestFollowAcceptsOnlyALinkThatExistedAtOpen(t *testing.T) {
 		t.Fatal(err)
 	}
 	if next := mustFollow(t, in); next != in || !strings.Contains(in.Stats().Reason, disk.ErrLink.Error()) {
-		t.Errorf("it followed the link: %t, reason %q", next != in, in.Stats().Reason)
+		t.Errorf("followed the link: %t, reason %q", next != in, in.Stats().Reason)
 	}
 	_, err := put(in, arrival(testID(2), "b", "text"), "text")
 	wantErr(t, "with a link in its place", err, spool.ErrUnavailable)
@@ -121,16 +121,16 @@ func TestFollowRejectsALinkAfterAFailedReopen(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := in.Follow(t.Context()); err == nil {
-		t.Fatal("it uses a directory with a file called .relay")
+		t.Fatal("Follow accepted a directory in which .relay is a file")
 	}
 	if err := errors.Join(os.RemoveAll(dir), os.Symlink(elsewhere, dir)); err != nil {
 		t.Fatal(err)
 	}
 	if next, err := in.Follow(t.Context()); next != in || !errors.Is(err, disk.ErrLink) || !strings.Contains(in.Stats().Reason, disk.ErrLink.Error()) {
-		t.Errorf("with a link: another inbox: %t, %v, reason %q", next != in, err, in.Stats().Reason)
+		t.Errorf("with a link: inbox replaced: %t, %v, reason %q", next != in, err, in.Stats().Reason)
 	}
 	if got, err := os.ReadDir(elsewhere); err != nil || len(got) > 0 {
-		t.Errorf("behind the link are %v, %v", got, err)
+		t.Errorf("the link's target contains %v, %v; want nothing", got, err)
 	}
 	if err := errors.Join(os.Remove(dir), os.Mkdir(dir, 0o750)); err != nil {
 		t.Fatal(err)
@@ -144,14 +144,14 @@ func TestFollowWaitsForAUsableDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if next := mustFollow(t, in); next != in || in.Stats().Reason == "" {
-		t.Errorf("with nothing at the path: another inbox: %t, reason %q", next != in, in.Stats().Reason)
+		t.Errorf("with nothing at the path: inbox replaced: %t, reason %q", next != in, in.Stats().Reason)
 	}
 	// The path leads first to a file, then to an unusable directory, and then to a usable one.
 	if err := os.WriteFile(dir, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if next := mustFollow(t, in); next != in {
-		t.Error("it went on with a file")
+		t.Error("Follow accepted a regular file as the inbox")
 	}
 	bad := filepath.Join(dir, relayDir)
 	if err := errors.Join(os.Remove(dir), os.Mkdir(dir, 0o750), os.WriteFile(bad, nil, 0o600)); err != nil {
@@ -166,7 +166,7 @@ func TestFollowWaitsForAUsableDirectory(t *testing.T) {
 	next := mustFollow(t, in)
 	mustPut(t, next, testID(2), "b", "more")
 	if _, err := put(next, arrival(testID(1), "a", "text"), "text"); !errors.As(err, new(*spool.DeliveredError)) {
-		t.Errorf("a file that was delivered before: %v", err)
+		t.Errorf("repeated upload: got %v, want DeliveredError", err)
 	}
 }
 
@@ -178,7 +178,7 @@ func TestUnreadFilesInAReplacedInboxAreLogged(t *testing.T) {
 	}
 	mustFollow(t, in)
 	if !strings.Contains(log.String(), "files=1") {
-		t.Errorf("the log does not tell of the file:\n%s", &log)
+		t.Errorf("the log does not mention the unread file:\n%s", &log)
 	}
 }
 
@@ -212,7 +212,7 @@ func TestFollowIgnoresABareMountPoint(t *testing.T) {
 		t.Fatal(err)
 	}
 	if next := mustFollow(t, in); next != in || !strings.Contains(in.Stats().Reason, "not mounted") {
-		t.Errorf("another inbox: %t, reason %q", next != in, in.Stats().Reason)
+		t.Errorf("inbox replaced: %t, reason %q", next != in, in.Stats().Reason)
 	}
 }
 
@@ -252,7 +252,7 @@ func TestSwappedInboxesReportARemedy(t *testing.T) {
 	swap()
 	for _, in := range []*Inbox{one, two} {
 		if same, err := in.Follow(t.Context()); same != in || !errors.Is(err, spool.ErrLocked) || !strings.Contains(in.Stats().Reason, "restore the previous directory") {
-			t.Errorf("%v, it says %q", err, in.Stats().Reason)
+			t.Errorf("got %v with reason %q, want ErrLocked and a remedy", err, in.Stats().Reason)
 		}
 	}
 	swap()
@@ -276,10 +276,10 @@ func TestFollowRemovesPartialsFromTheOldDirectory(t *testing.T) {
 	}
 	next := mustFollow(t, in)
 	if _, err := s.Publish(); err == nil {
-		t.Error("it was published in the inbox that was left")
+		t.Error("the file was published in the former inbox")
 	}
 	if left, err := os.ReadDir(filepath.Join(dir+".old", relayDir, stageDir)); err != nil || len(left) > 0 {
-		t.Errorf("left are %v, %v", left, err)
+		t.Errorf("the former stage/ contains %v, %v; want nothing", left, err)
 	}
 	mustPut(t, next, testID(2), "b", "text")
 }
@@ -297,6 +297,6 @@ func TestFollowRestoresTheLedgerID(t *testing.T) {
 	}
 	again := mustInbox(t, dir)
 	if _, err := put(again, arrival(testID(1), "a", "text"), "text"); !errors.As(err, new(*spool.DeliveredError)) {
-		t.Errorf("a file that was delivered before: %v", err)
+		t.Errorf("repeated upload: got %v, want DeliveredError", err)
 	}
 }

@@ -220,7 +220,7 @@ func TestInvalidUploadsAreRejected(t *testing.T) {
 		want(t, c.what+": stage", relayEntries(t, dir, stageDir), []string{})
 	}
 	want(t, "files", files(t, dir), "foreign=text taken=text")
-	want(t, "under way", in.Stats().UnderWay, 0)
+	want(t, "uploads in flight", in.Stats().UnderWay, 0)
 	mustPut(t, in, testID(9), "x", "now right")
 }
 
@@ -275,7 +275,7 @@ func TestForeignKeyExpiresAfterADay(t *testing.T) {
 	want(t, "id", r.ID, key)
 	mustPut(t, in, testID(1), "b", "writes S9")
 	if page, err := os.ReadFile("../../deploy/manual/http.md"); err != nil || !strings.Contains(string(page), fmt.Sprintf("for %v hours", foreignKeyAge.Hours())) {
-		t.Errorf("the manual does not tell how long a key is known: %v", err)
+		t.Errorf("the manual does not state how long an idempotency key is remembered: %v", err)
 	}
 	now = now.Add(foreignKeyAge - time.Second)
 	_, err := put(in, arrival(key, "a", "text"), "text")
@@ -330,9 +330,9 @@ func TestReplaceNeverReplacesADirectory(t *testing.T) {
 	_, err = s.Write([]byte("x"))
 	wantErr(t, "write", err, nil)
 	_, err = s.Publish()
-	wantErr(t, "directory came while writing", err, spool.ErrNameTaken)
+	wantErr(t, "directory created during the upload", err, spool.ErrNameTaken)
 	_, err = put(in, arrival(testID(1), "d", "x"), "x")
-	wantErr(t, "directory was there", err, spool.ErrNameTaken)
+	wantErr(t, "directory existed before the upload", err, spool.ErrNameTaken)
 	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 }
 
@@ -363,7 +363,7 @@ func TestNameConflictGetsTheNextNumber(t *testing.T) {
 	for n := 4; n <= 20; n++ { // files of another program
 		mustWrite(t, filepath.Join(dir, fmt.Sprintf("a~%d.x", n)), "")
 	}
-	want(t, "behind many", mustPut(t, in, testID(2), "a.x", "last").PublishedAs, "a~21.x")
+	want(t, "after many numbered names", mustPut(t, in, testID(2), "a.x", "last").PublishedAs, "a~21.x")
 }
 
 func TestClosedInbox(t *testing.T) {
@@ -402,7 +402,7 @@ func TestUnsafeDirectories(t *testing.T) {
 			return errors.Join(os.Mkdir(filepath.Join(dir, relayDir), 0o700), os.Symlink(t.TempDir(), filepath.Join(dir, relayDir, stageDir)))
 		},
 		".relay is a file": func(dir string) error { return os.WriteFile(filepath.Join(dir, relayDir), nil, 0o600) },
-		"anybody may write": func(dir string) error {
+		"world-writable": func(dir string) error {
 			return errors.Join(os.Mkdir(filepath.Join(dir, relayDir), 0o700), os.Chmod(filepath.Join(dir, relayDir), 0o777))
 		},
 	} {

@@ -18,8 +18,8 @@ func TestWatermarkNeverDecreases(t *testing.T) {
 	w := ledgerWrite{watermarks: x.takeWatermarks()}
 	x.acknowledge(e, 50)
 	x.recordCommit(w)
-	want(t, "marks to commit", len(x.takeWatermarks()), 0)
-	want(t, "over", x.isSettled(idKey(spool.ID{Spool: testSpool, Epoch: 7, Seq: 99})), true)
+	want(t, "watermarks to commit", len(x.takeWatermarks()), 0)
+	want(t, "settled", x.isSettled(idKey(spool.ID{Spool: testSpool, Epoch: 7, Seq: 99})), true)
 }
 
 // A duplicate may arrive after the commit that drops its row, but before the index records that
@@ -50,6 +50,6 @@ func TestDuplicateWhileItsRowIsDropped(t *testing.T) {
 	var settled *spool.SettledError
 	var delivered *spool.DeliveredError
 	if !errors.As(err, &settled) && !errors.As(err, &delivered) {
-		t.Errorf("late duplicate: %v, want that it is settled", err)
+		t.Errorf("late duplicate: got %v, want SettledError or DeliveredError", err)
 	}
 }

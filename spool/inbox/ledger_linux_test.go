@@ -35,8 +35,8 @@ func TestLedgerIsSyncedBeforeRecovery(t *testing.T) {
 		return st.Dirty
 	}
 	if dirty() == 0 {
-		t.Skip("this file system tells of no pages that are not synced")
+		t.Skip("this file system reports no dirty pages")
 	}
 	mustInbox(t, dir, func(c *Config) { c.seams.commit = func(func() error) error { return unix.ENOSPC } })
-	want(t, "pages that are not synced", dirty(), 0)
+	want(t, "dirty pages", dirty(), 0)
 }

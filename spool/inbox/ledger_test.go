@@ -59,7 +59,7 @@ func TestRowFormat(t *testing.T) {
 			}
 			b[i] ^= 0x10
 			if _, err := decodeRow(c.r.key, b[:i]); !errors.Is(err, errCorruptRow) {
-				t.Errorf("cut to %d bytes: %v", i, err)
+				t.Errorf("truncated to %d bytes: %v", i, err)
 			}
 		}
 		wrongKey := c.r.key
@@ -86,7 +86,7 @@ func TestStageNameRoundTrip(t *testing.T) {
 	}
 	for _, name := range []string{"", "probe", "a", "foreign.", "foreign.00", "plain." + strings.Repeat("0", 64), "foreign." + strings.Repeat("A", 64), testID(1) + ".x"} {
 		if _, ok := parseStageName(name); ok {
-			t.Errorf("%q is taken for ours", name)
+			t.Errorf("%q was accepted as a stage name", name)
 		}
 	}
 }
@@ -106,12 +106,12 @@ func TestUnusableLedger(t *testing.T) {
 			mustClose(t, in)
 			return os.Rename(relay(other, ledgerFile), relay(dir, ledgerFile))
 		}, ErrLedgerLost},
-		{"id can't be read", func(t *testing.T, dir string) error {
+		{"invalid ledger-id", func(t *testing.T, dir string) error {
 			return os.WriteFile(relay(dir, ledgerIDFile), []byte("?"), 0o600)
 		}, ErrLedgerLost},
 		{"empty", func(t *testing.T, dir string) error { return os.Truncate(relay(dir, ledgerFile), 0) }, ErrLedgerCorrupt},
-		{"cut", func(t *testing.T, dir string) error { return os.Truncate(relay(dir, ledgerFile), 9000) }, ErrLedgerCorrupt},
-		{"cut far from its beginning", func(t *testing.T, dir string) error {
+		{"truncated", func(t *testing.T, dir string) error { return os.Truncate(relay(dir, ledgerFile), 9000) }, ErrLedgerCorrupt},
+		{"large and truncated", func(t *testing.T, dir string) error {
 			err := editLedger(dir, func(tx *bbolt.Tx) error {
 				for seq := uint64(1); seq <= 20_000; seq++ {
 					r := row{key: idKey(spool.ID{Spool: testSpool, Epoch: 7, Seq: seq}), name: "n", publishedAs: "n"}
@@ -126,20 +126,20 @@ func TestUnusableLedger(t *testing.T) {
 			}
 			return os.Truncate(relay(dir, ledgerFile), 1<<20)
 		}, ErrLedgerCorrupt},
-		{"cut to the metas", func(t *testing.T, dir string) error { return os.Truncate(relay(dir, ledgerFile), 4096) }, ErrLedgerCorrupt},
+		{"truncated to one page", func(t *testing.T, dir string) error { return os.Truncate(relay(dir, ledgerFile), 4096) }, ErrLedgerCorrupt},
 		{"not a database", func(t *testing.T, dir string) error {
 			return os.WriteFile(relay(dir, ledgerFile), []byte(strings.Repeat("no ledger ", 10_000)), 0o600)
 		}, ErrLedgerCorrupt},
 		{"another program's database", func(t *testing.T, dir string) error {
 			return errors.Join(os.Remove(relay(dir, ledgerFile)), editLedger(dir, func(*bbolt.Tx) error { return nil }))
 		}, ErrLedgerCorrupt},
-		{"a row is broken", func(t *testing.T, dir string) error {
+		{"corrupt row", func(t *testing.T, dir string) error {
 			return editLedger(dir, func(tx *bbolt.Tx) error {
 				id, err := spool.ParseID(testID(1))
 				return errors.Join(err, tx.Bucket(bucketDelivered).Put(idKey(id).ledgerKey(), []byte("?")))
 			})
 		}, ErrLedgerCorrupt},
-		{"a mark is broken", func(t *testing.T, dir string) error {
+		{"corrupt watermark", func(t *testing.T, dir string) error {
 			return editLedger(dir, func(tx *bbolt.Tx) error { return tx.Bucket(bucketWatermarks).Put(make([]byte, 24), []byte("?")) })
 		}, ErrLedgerCorrupt},
 		{"a bucket is missing", func(t *testing.T, dir string) error {
@@ -259,7 +259,7 @@ func TestWatermarkIdentifiesSettledItems(t *testing.T) {
 	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 2}}) // a stale watermark
 	_, err := put(in, arrival(testID(3), "f3", "text"), "text")
 	if _, ok := errors.AsType[*spool.DeliveredError](err); !ok {
-		t.Errorf("before the mark is written: %v", err)
+		t.Errorf("before the watermark is committed: %v", err)
 	}
 	mustPut(t, in, testID(5), "f5", "text")
 	check := func(in *Inbox, settled ...uint64) {
@@ -273,12 +273,12 @@ func TestWatermarkIdentifiesSettledItems(t *testing.T) {
 			want(t, "progress", fmt.Sprint(p.Settled, err), "true <nil>")
 		}
 		_, err := in.Progress(spool.ID{Spool: testSpool, Epoch: 99, Seq: 1}.String())
-		wantErr(t, "epoch nobody knew", err, spool.ErrUnknown)
+		wantErr(t, "unknown epoch", err, spool.ErrUnknown)
 	}
 	check(in, 1, 2, 3)
 	_, err = put(in, arrival(testID(4), "f4", "text"), "text")
 	if _, ok := errors.AsType[*spool.DeliveredError](err); !ok {
-		t.Errorf("above the mark: %v", err)
+		t.Errorf("above the watermark: %v", err)
 	}
 	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: spool.Closed}})
 	mustClose(t, in)
@@ -387,7 +387,7 @@ func TestLongEpochIsSweptInChunks(t *testing.T) {
 		_ = in.ledger.Load().db.View(func(tx *bbolt.Tx) error { n = tx.Bucket(bucketDelivered).Stats().KeyN; return nil })
 		return n
 	}
-	nodetest.Eventually(t, "rows go", func() (bool, string) {
+	nodetest.Eventually(t, "the settled rows to be deleted", func() (bool, string) {
 		n := left()
 		return n == 1, fmt.Sprint(n)
 	})

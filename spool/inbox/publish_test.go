@@ -19,7 +19,7 @@ import (
 
 func waitAvailable(t testing.TB, in *Inbox) {
 	t.Helper()
-	nodetest.Eventually(t, "inbox comes back", func() (bool, string) {
+	nodetest.Eventually(t, "the inbox to accept files again", func() (bool, string) {
 		s := in.Stats()
 		return s.Reason == "", s.Reason
 	})
@@ -79,7 +79,7 @@ func TestNameTakenWhileCommittingUnderReject(t *testing.T) {
 	}
 	mustClose(t, in)
 	mustFaultInbox(t, dir, fd)
-	want(t, "refused item after a restart", files(t, dir), "")
+	want(t, "rejected item after a restart", files(t, dir), "")
 }
 
 // The directory cannot grow. The rejection is definite, so the sender may use another collector.
@@ -97,7 +97,7 @@ func TestDiskFullAtRename(t *testing.T) {
 	_, err := put(in, arrival(testID(1), "a", text), text)
 	wantErr(t, "put", err, spool.ErrFull)
 	rows, err := in.ledger.Load().prepared()
-	want(t, "prepared rows of a refused item", fmt.Sprint(len(rows), err), "0 <nil>")
+	want(t, "prepared rows of a rejected item", fmt.Sprint(len(rows), err), "0 <nil>")
 	want(t, "reason", in.Stats().Reason, "")
 	p, err := in.Progress(testID(1))
 	want(t, "progress", fmt.Sprint(p.Offset, p.Size, p.Receipt == nil, err), "19 19 true <nil>")
@@ -123,11 +123,11 @@ func TestCommitInDoubt(t *testing.T) {
 		err     error
 		present bool
 	}{
-		{"not written, at once readable", "commit", syscall.EIO, 0, spool.ErrIO, false},
-		{"no room, at once readable", "commit", syscall.ENOSPC, 0, spool.ErrFull, false},
-		{"written, at once readable", "committed", syscall.EIO, 0, nil, true},
-		{"not written, not readable", "commit", syscall.EIO, 2, spool.ErrInDoubt, false},
-		{"written, not readable", "committed", syscall.EIO, 2, spool.ErrInDoubt, true},
+		{"not written, recovery succeeds", "commit", syscall.EIO, 0, spool.ErrIO, false},
+		{"disk full, recovery succeeds", "commit", syscall.ENOSPC, 0, spool.ErrFull, false},
+		{"written, recovery succeeds", "committed", syscall.EIO, 0, nil, true},
+		{"not written, recovery fails", "commit", syscall.EIO, 2, spool.ErrInDoubt, false},
+		{"written, recovery fails", "committed", syscall.EIO, 2, spool.ErrInDoubt, true},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			dir, fd := disktest.MemDir(t), disktest.New(t)
@@ -199,7 +199,7 @@ func TestItemIsInDoubtUntilTheInboxCanBeSynced(t *testing.T) {
 	_, err = in.Progress(testID(1))
 	wantErr(t, "progress", err, spool.ErrUnavailable)
 	if in.Stats().Reason == "" {
-		t.Error("no reason")
+		t.Error("Stats has no reason")
 	}
 	fd.FailWhen(nil)
 	waitAvailable(t, in)
@@ -245,7 +245,7 @@ func TestFailedFileSyncCostsOneItemAndTwoStopTheInbox(t *testing.T) {
 		return n >= 3, fmt.Sprint(n)
 	})
 	if in.Stats().Reason == "" {
-		t.Error("the inbox came back on a disk that can't sync")
+		t.Error("the inbox accepts files although the disk cannot sync")
 	}
 	fd.FailWhen(nil)
 	waitAvailable(t, in)
@@ -273,7 +273,7 @@ func TestInboxDirectoryIsSwappedWhileRunning(t *testing.T) {
 		t.Fatal(err)
 	}
 	if in.Stats().Reason == "" {
-		t.Error("no reason")
+		t.Error("Stats has no reason")
 	}
 	if err := os.Remove(dir); err != nil {
 		t.Fatal(err)
@@ -320,7 +320,7 @@ func TestWaitingItemsShareATransaction(t *testing.T) {
 	for i := 2; i <= n; i++ {
 		go send(i)
 	}
-	nodetest.Eventually(t, "all wait", func() (bool, string) {
+	nodetest.Eventually(t, "all uploads to be queued", func() (bool, string) {
 		in.publisher.mu.Lock()
 		defer in.publisher.mu.Unlock()
 		return len(in.publisher.waiting) == n-1, fmt.Sprint(len(in.publisher.waiting))

@@ -73,7 +73,7 @@ func TestConcurrentSendersAndReader(t *testing.T) {
 	want(t, "distinct files", len(seen), items)
 	s := in.Stats()
 	want(t, "published", s.Published, items)
-	want(t, "under way", s.UnderWay, 0)
+	want(t, "uploads in flight", s.UnderWay, 0)
 }
 
 func readInbox(t *testing.T, dir string, seen map[string]int) {

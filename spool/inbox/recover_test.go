@@ -293,7 +293,7 @@ func TestStageOnAnotherFileSystemIsRejected(t *testing.T) {
 	_, err := faultInbox(dir, fd)
 	wantErr(t, "open", err, spool.ErrUnsafe)
 	fd.FailWhen(nil)
-	want(t, "a start that failed has left a ledger", mustFaultInbox(t, dir, fd).Stats().Forgot, "")
+	want(t, "ledger warning after a failed start", mustFaultInbox(t, dir, fd).Stats().Forgot, "")
 }
 
 func TestLedgerIsDurableBeforeItsID(t *testing.T) {

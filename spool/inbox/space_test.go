@@ -101,7 +101,7 @@ func TestAbandonedPartialsAreRemovedToFreeSpace(t *testing.T) {
 	})
 	_, err := in.Begin(arrival(testID(2), "b", "x"))
 	wantErr(t, "full", err, spool.ErrFull)
-	want(t, "young partials stay", in.Stats().Partials, 1)
+	want(t, "recent partials", in.Stats().Partials, 1)
 	now = now.Add(partAge + time.Minute)
 	mustPut(t, in, testID(2), "b", "x")
 }
@@ -141,7 +141,7 @@ func TestPreallocatedSpaceIsReleased(t *testing.T) {
 		}
 		s := mustBegin(t, in, a)
 		if used() < whole {
-			t.Skip("nothing is reserved here")
+			t.Skip("this file system does not preallocate")
 		}
 		mustFill(t, s, strings.Repeat("x", 2<<20))
 		if how == "kept" {
@@ -151,7 +151,7 @@ func TestPreallocatedSpaceIsReleased(t *testing.T) {
 			wantErr(t, "drop after close", s.Drop(), nil)
 			in = mustInbox(t, dir)
 		}
-		want(t, how+": room", used(), 2<<20)
+		want(t, how+": allocated bytes", used(), 2<<20)
 		p, err := in.Progress(a.Key)
 		want(t, how+": progress", fmt.Sprint(p.Offset, err), "2097152 <nil>")
 	}
@@ -178,7 +178,7 @@ func TestLargeFilesAreSyncedDuringTheUpload(t *testing.T) {
 		in = mustFaultInbox(t, dir, fd)
 		p, err := in.Progress(testID(1))
 		if err != nil || p.Offset < size-6<<20 || p.Offset > size {
-			t.Errorf("progress after the cut, in pieces of %d: %+v, %v", piece, p, err)
+			t.Errorf("progress after the power cut, with chunks of %d bytes: %+v, %v", piece, p, err)
 		}
 	}
 }

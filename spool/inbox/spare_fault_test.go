@@ -60,7 +60,7 @@ func (in *spareInbox) wantEachOnce(when string, acked map[string]bool) {
 			wantErr(t, when, err, nil)
 		}
 		if _, err := os.Stat(filepath.Join(in.dir, f.name)); (err == nil) == taken[f.name] {
-			t.Fatalf("%s: %s was there: %v, and is now: %v", when, f.name, taken[f.name], err == nil)
+			t.Fatalf("%s: %s published before the retry: %v, by the retry: %v; want exactly once", when, f.name, taken[f.name], err == nil)
 		}
 	}
 	want(t, when+": dead", relayEntries(t, in.dir, deadDir), []string{})
@@ -74,7 +74,7 @@ func TestSpareSurvivesAFaultAtEveryStep(t *testing.T) {
 		in.sendThree()
 		mustClose(t, in.Inbox)
 		if steps := in.steps(); len(steps) >= spareSteps || !in.usedSpare() {
-			t.Fatalf("not every step of the spare is tried: %q", steps)
+			t.Fatalf("the scenario does not use the spare, or has more steps than spareSteps: %q", steps)
 		}
 	})
 	for _, cause := range []error{disktest.ErrPowerCut, syscall.EIO, syscall.ENOSPC} {
@@ -141,19 +141,19 @@ func TestSpareIsRemovedAfterItsRowOnAFullDisk(t *testing.T) {
 // published.
 func TestWriteAheadRowOfARejectedFileIsRemoved(t *testing.T) {
 	for name, reject := range map[string]func(*spareInbox){
-		"no room": func(in *spareInbox) {
+		"disk full": func(in *spareInbox) {
 			in.fd.FailWhen(diskFullOn("write"))
 			_, err := put(in.Inbox, arrival(testID(2), "b", "two"), "two")
 			wantErr(in.t, "put", err, spool.ErrFull)
 		},
-		"in trouble": func(in *spareInbox) {
+		"unavailable": func(in *spareInbox) {
 			s := in.fill(2, "b", "two")
 			in.fd.FailWhen(faultOnce("create", probeName, func() error { return syscall.EIO }))
 			in.publisher.fail(syscall.EIO)
 			wantRejected(in.t, s, spool.ErrUnavailable)
 			time.Sleep(in.cfg.seams.retryAfter)
 		},
-		"closed in trouble": func(in *spareInbox) {
+		"closed while unavailable": func(in *spareInbox) {
 			in.fill(2, "b", "two")
 			in.publisher.fail(syscall.EIO)
 			mustClose(in.t, in.Inbox)
@@ -182,7 +182,7 @@ func TestSpareIsRemovedAfterItsRowInAFullReplacedInbox(t *testing.T) {
 		in.stop()
 		wantErr(t, "drop parts", errors.Join(in.dropParts(), in.Close()), nil)
 		in.fd.Revive()
-		in.wantEachOnce("put back", nil)
+		in.wantEachOnce("restored", nil)
 	})
 }
 

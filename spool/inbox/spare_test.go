@@ -92,13 +92,13 @@ func (in *spareInbox) steps() (kinds []string) {
 func TestSingleFileIsDurableAfterWriteAndVisibleAfterPublish(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		s := in.fill(2, "b", "two")
-		want(t, "before its end", slices.Sorted(slices.Values(in.steps())), []string{"overwrite", "overwritten", "sync", "times", "write"})
+		want(t, "operations before Publish", slices.Sorted(slices.Values(in.steps())), []string{"overwrite", "overwritten", "sync", "times", "write"})
 		want(t, "files", files(t, in.dir), "a=one")
 		in.waitIdle()
 		r, err := s.Publish()
 		wantErr(t, "publish", err, nil)
 		want(t, "receipt", r, spool.Receipt{ID: testID(2), Name: "b", PublishedAs: "b", Size: 3, SHA256: *arrival("", "", "two").Digest})
-		want(t, "after it", strings.Join(in.steps(), " "), "rename dirsync commit committed create write sync dirsync")
+		want(t, "operations after Publish", strings.Join(in.steps(), " "), "rename dirsync commit committed create write sync dirsync")
 		want(t, "files", files(t, in.dir), "a=one b=two")
 		mustClose(t, in.Inbox)
 		want(t, "stage", relayEntries(t, in.dir, stageDir), []string{})
@@ -145,7 +145,7 @@ func TestSlowDiskDoesNotMakeAnInboxIdle(t *testing.T) {
 			time.Sleep(pause)
 			in.waitIdle()
 			mustPut(t, in.Inbox, testID(uint64(2+i)), "b", "text")
-			want(t, "the spare after "+pause.String(), in.usedSpare(), pause == idleAfter)
+			want(t, "used the spare after "+pause.String(), in.usedSpare(), pause == idleAfter)
 		}
 	}, func(c *Config) { c.seams.idleAfter = idleAfter })
 }
@@ -159,7 +159,7 @@ func TestFileFromTheSpareHasNormalAttributes(t *testing.T) {
 			a.MTime, a.Hops = mtime, "n1"
 			_, err := put(in.Inbox, a, "two")
 			wantErr(t, "put", err, nil)
-			want(t, "the spare", in.usedSpare(), true)
+			want(t, "used the spare", in.usedSpare(), true)
 			path := filepath.Join(in.dir, "sub", "b")
 			fi, err := os.Stat(path)
 			wantErr(t, "stat", err, nil)
@@ -169,7 +169,7 @@ func TestFileFromTheSpareHasNormalAttributes(t *testing.T) {
 			}
 			var st unix.Stat_t
 			wantErr(t, "stat", unix.Stat(path, &st), nil)
-			want(t, "read when the spare was made", st.Atim.Nano() == old.UnixNano(), false)
+			want(t, "kept the spare's access time", st.Atim.Nano() == old.UnixNano(), false)
 		}, func(c *Config) { c.FileMode = 0o440 })
 	}
 }
@@ -188,14 +188,14 @@ func TestStageFileIsWritableDespiteAReadOnlyFileMode(t *testing.T) {
 
 func TestUnfinishedUploadInTheSpareIsNotPublished(t *testing.T) {
 	for name, end := range map[string]func(*spareInbox, spool.Staging){
-		"cut":     func(in *spareInbox, s spool.Staging) { wantErr(in.t, "keep", s.Keep(), nil) },
-		"dropped": func(in *spareInbox, s spool.Staging) { wantErr(in.t, "drop", s.Drop(), nil) },
-		"never":   func(in *spareInbox, _ spool.Staging) { in.cutPower() },
+		"interrupted": func(in *spareInbox, s spool.Staging) { wantErr(in.t, "keep", s.Keep(), nil) },
+		"dropped":     func(in *spareInbox, s spool.Staging) { wantErr(in.t, "drop", s.Drop(), nil) },
+		"never":       func(in *spareInbox, _ spool.Staging) { in.cutPower() },
 		"too long": func(in *spareInbox, s spool.Staging) {
 			_, _ = s.Write([]byte("more"))
 			wantRejected(in.t, s, spool.ErrTooLarge)
 		},
-		"not whole": func(in *spareInbox, s spool.Staging) {
+		"wrong digest": func(in *spareInbox, s spool.Staging) {
 			s.Announce(spool.Digest{1})
 			wantRejected(in.t, s, spool.ErrDigest)
 		},
@@ -209,7 +209,7 @@ func TestUnfinishedUploadInTheSpareIsNotPublished(t *testing.T) {
 				}
 				want(t, name, files(t, in.dir), "a=one")
 				mustPut(t, in.Inbox, testID(2), "b", "two")
-				want(t, name+": the next spare", in.usedSpare(), !cut && name != "never")
+				want(t, name+": used the next spare", in.usedSpare(), !cut && name != "never")
 				want(t, name, files(t, in.dir), "a=one b=two")
 			})
 		}
@@ -296,7 +296,7 @@ func TestCompleteReadOnlyPartialIsNotResumed(t *testing.T) {
 			}
 			_, err := in.Resume(a, a.Size)
 			if off, is := errors.AsType[*spool.OffsetError](err); !is || off.Have != 0 {
-				t.Errorf("resume: %v, want to be told to begin anew", err)
+				t.Errorf("resume: got %v, want OffsetError at 0", err)
 			}
 		}, func(c *Config) { c.FileMode = 0o440 })
 	}
@@ -335,7 +335,7 @@ func TestFileInTheSpareJoinsAGroupWhenOvertaken(t *testing.T) {
 		r, err := s.Publish()
 		wantErr(t, "publish", err, nil)
 		want(t, "name", r.PublishedAs, "b~2")
-		want(t, "the spare", in.usedSpare(), false)
+		want(t, "used the spare", in.usedSpare(), false)
 		want(t, "files", files(t, in.dir), "a=one b=three b~2=two")
 	})
 }
@@ -373,7 +373,7 @@ func TestOlderVersionInTheSpareDoesNotReplaceANewerOne(t *testing.T) {
 		_, err := put(in.Inbox, newer, "new")
 		wantErr(t, "newer", err, nil)
 		if _, has := originAt(in.dirs.root, "b"); !has {
-			t.Skip("no extended attributes here")
+			t.Skip("the file system has no extended attributes")
 		}
 		in.waitIdle()
 		_, err = put(in.Inbox, older, "old")
@@ -394,7 +394,7 @@ func TestModifiedSpareIsNotUsed(t *testing.T) {
 			want(t, name, in.usedSpare(), false)
 			in.waitIdle()
 			mustPut(t, in.Inbox, testID(3), "c", "three")
-			want(t, name+": the next one", in.usedSpare(), true)
+			want(t, name+": used the next spare", in.usedSpare(), true)
 			want(t, name, files(t, in.dir), "a=one b=two c=three")
 			want(t, name+": failed syncs", in.Stats().SyncFailures, 0)
 		})
@@ -452,7 +452,7 @@ func TestUploadSucceedsWhenTheSpareFails(t *testing.T) {
 			withSpare(t, func(t *testing.T, in *spareInbox) {
 				in.fd.FailWhen(faultOnce(kind, "", func() error { return cause }))
 				mustPut(t, in.Inbox, testID(2), "b", "two")
-				want(t, kind+": the spare", in.usedSpare(), false)
+				want(t, kind+": used the spare", in.usedSpare(), false)
 				want(t, kind+": failed syncs", in.Stats().SyncFailures, failures)
 				in.waitIdle()
 				in.cutPower()

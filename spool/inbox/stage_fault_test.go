@@ -130,7 +130,7 @@ func TestWriterWaitsForASlowSync(t *testing.T) {
 			}
 		}
 		if s.flush.done != running {
-			t.Fatal("a second sync began beside the first")
+			t.Fatal("a second sync started while the first was running")
 		}
 		written := make(chan error, 1)
 		go func() { // ends when the write returns
@@ -139,7 +139,7 @@ func TestWriterWaitsForASlowSync(t *testing.T) {
 		}()
 		synctest.Wait()
 		if len(written) > 0 {
-			t.Errorf("%d bytes were written beside a sync", s.n)
+			t.Errorf("Write did not block: %d bytes were written during one sync", s.n)
 		}
 		running <- nil
 		want(t, "write", <-written, nil)

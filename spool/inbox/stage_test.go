@@ -43,7 +43,7 @@ func keepHalf(t testing.TB, in *Inbox, a spool.Arrival, text string, cut int) {
 	}
 }
 
-const longText = "a text that is long enough to be cut and gone on with"
+const longText = "a text that is long enough to be split and resumed later"
 
 func TestResume(t *testing.T) {
 	for _, restart := range []bool{false, true} {
@@ -185,7 +185,7 @@ func TestResumedFileThatIsLongerOrShorterThanKept(t *testing.T) {
 		s, err := in.Resume(a, 20)
 		if size < 20 {
 			if off, ok := errors.AsType[*spool.OffsetError](err); !ok || off.Have != 0 {
-				t.Errorf("file was cut: %v", err)
+				t.Errorf("truncated file: got %v, want OffsetError at 0", err)
 			}
 			continue
 		}
@@ -276,6 +276,6 @@ func TestDirectWriteResumesInTheMiddleOfAPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := os.ReadFile(filepath.Join(dir, "a")); !bytes.Equal(got, content) {
-		t.Errorf("another content, %v", err)
+		t.Errorf("the published content differs; read error: %v", err)
 	}
 }

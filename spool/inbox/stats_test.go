@@ -29,7 +29,7 @@ func TestStatsReportAFullDisk(t *testing.T) {
 		fd.SetSpace(func(disk.Space) disk.Space { return c.sp })
 		in.updateDiskStatus()
 		if full := in.Stats().Full; !strings.Contains(full, c.says) || (full == "") != (c.says == "") {
-			t.Errorf("%+v: says %q, want %q", c.sp, full, c.says)
+			t.Errorf("%+v: Stats reports %q, want %q", c.sp, full, c.says)
 		}
 	}
 }
@@ -37,10 +37,10 @@ func TestStatsReportAFullDisk(t *testing.T) {
 // An inbox reports that it is not writable even if no file arrives.
 func TestStatsReportMissingPermissions(t *testing.T) {
 	if os.Geteuid() == 0 {
-		t.Skip("root writes everywhere")
+		t.Skip("root can write to any directory")
 	}
 	if runtime.GOOS != "linux" {
-		t.Skip("it is not known there")
+		t.Skip("write access is checked only on Linux")
 	}
 	dir := t.TempDir()
 	in := mustInbox(t, dir)
@@ -51,7 +51,7 @@ func TestStatsReportMissingPermissions(t *testing.T) {
 			}
 			in.updateDiskStatus()
 			if barred := in.Stats().Barred; (barred != "") != (mode != 0o750) {
-				t.Errorf("%s of mode %o: says %q", d, mode, barred)
+				t.Errorf("%s of mode %o: Stats reports %q", d, mode, barred)
 			}
 		}
 	}

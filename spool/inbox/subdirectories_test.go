@@ -39,7 +39,7 @@ func mustTreeInbox(t *testing.T, change ...func(*Config)) (in *Inbox, dir string
 	t.Cleanup(func() {
 		mustClose(t, in)
 		if des, err := os.ReadDir(filepath.Join(base, "outside")); err != nil || len(des) > 0 {
-			t.Errorf("outside lies %v, %v", des, err)
+			t.Errorf("the directory outside the inbox contains %v, %v", des, err)
 		}
 	})
 	return in, dir
@@ -69,7 +69,7 @@ func TestPathConflicts(t *testing.T) {
 			}
 			text, readErr := os.ReadFile(filepath.Join(dir, as))
 			if err != nil || r.PublishedAs != as || string(text) != name {
-				t.Errorf("%s %s: published as %q, %v; there is %q, %v", how, name, r.PublishedAs, err, text, readErr)
+				t.Errorf("%s %s: published as %q, %v; content %q, %v", how, name, r.PublishedAs, err, text, readErr)
 			}
 		}
 	}

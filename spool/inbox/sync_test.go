@@ -113,8 +113,8 @@ func TestFailedSyncfsRejectsTheGroup(t *testing.T) {
 		all := stagedItems(t, in, 1, "a text that is long enough to keep", "another text")
 		fd.Reset()
 		fd.FailWhen(faultOnce("syncall", "", func() error { return c.cause }))
-		wantAll(t, "refused", in.PublishAll(all), c.told)
-		want(t, "nothing is synced again", opKinds(fd), "syncall remove remove")
+		wantAll(t, "rejected", in.PublishAll(all), c.told)
+		want(t, "operations", opKinds(fd), "syncall remove remove")
 		want(t, "files", files(t, dir), "")
 		want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 		want(t, "failures", in.Stats().SyncFailures, c.failures)
@@ -124,7 +124,7 @@ func TestFailedSyncfsRejectsTheGroup(t *testing.T) {
 		all = stagedItems(t, in, 1, "a text that is long enough to keep", "another text")
 		fd.Reset()
 		wantAll(t, "sent again", in.PublishAll(all), nil)
-		want(t, "syncs each", strings.Contains(opKinds(fd), "syncall"), false)
+		want(t, "used syncfs", strings.Contains(opKinds(fd), "syncall"), false)
 		want(t, "files", files(t, dir), "f1=a text that is long enough to keep f2=another text")
 	}
 }
@@ -145,7 +145,7 @@ func TestFailedSyncfsAffectsUploadsInFlight(t *testing.T) {
 	wantAll(t, "failing", in.PublishAll(failing), spool.ErrIO)
 	mustFill(t, empty, "late") // it had no data yet when the sync failed
 	got := in.PublishAll(append(inFlight, empty))
-	wantAll(t, "under way", got[:2], spool.ErrIO)
+	wantAll(t, "in flight", got[:2], spool.ErrIO)
 	wantErr(t, "late", got[2].Err, nil)
 	want(t, "files", files(t, dir), "f3=late")
 	wantAll(t, "again", in.PublishAll(stagedItems(t, in, 1, "under way", "likewise")), nil)
@@ -213,7 +213,7 @@ func TestSlowSyncfsCausesAPause(t *testing.T) {
 	slow := slowSync + 1
 	takes(slow)
 	want(t, "slow", syncs(), 1)
-	want(t, "after it", syncs(), 0)
+	want(t, "after the slow syncfs", syncs(), 0)
 	now = now.Add(pauseFactor*slow - 1)
 	want(t, "in the pause", syncs(), 0)
 	now = now.Add(1)

@@ -46,7 +46,7 @@ func TestStoppedReaderIsReported(t *testing.T) {
 	mustRemove(t, dir, "a", "b")
 	countFiles(in)
 	if st := in.Stats(); st.Files != 0 || !st.Oldest.IsZero() || st.KeptUp.IsZero() || st.Behind(later) {
-		t.Errorf("a reader took all: %+v, behind %t", st.Unread, st.Behind(later))
+		t.Errorf("after the reader removed all files: %+v, behind %t", st.Unread, st.Behind(later))
 	}
 	mustPut(t, in, "k3", "c", "text")
 	mustClose(t, in)
@@ -62,7 +62,7 @@ func TestCleanupJobDoesNotCountAsAReader(t *testing.T) {
 	for name, c := range map[string]struct {
 		waited time.Duration
 		keeps  bool
-	}{"a reader": {0, true}, "a job that clears away": {ReaderTime, false}} {
+	}{"a reader": {0, true}, "a clean-up job": {ReaderTime, false}} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			in := mustInbox(t, dir)
@@ -83,7 +83,7 @@ func TestCleanupJobDoesNotCountAsAReader(t *testing.T) {
 	mustRemove(t, dir, "a")
 	countFiles(in)
 	if st := in.Stats(); st.KeptUp.IsZero() {
-		t.Errorf("taken before anybody looked: %+v", st.Unread)
+		t.Errorf("a file removed before the first scan did not count as read: %+v", st.Unread)
 	}
 }
 
@@ -100,7 +100,7 @@ func TestScanIsIncremental(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := in.readNames(); err != nil || in.scan.names == nil {
-		t.Fatalf("the first turn: %v, over: %t", err, in.scan.names == nil)
+		t.Fatalf("the first step: %v, scan finished: %t", err, in.scan.names == nil)
 	}
 	countFiles(in)
 	if st := in.Stats(); st.Files != 2*scanBatchNames+1 {

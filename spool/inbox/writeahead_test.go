@@ -19,7 +19,7 @@ func wantDelivered(t *testing.T, in *Inbox, key, name, text string) {
 	t.Helper()
 	_, err := put(in, arrival(key, name, text), text)
 	if _, is := errors.AsType[*spool.DeliveredError](err); !is {
-		t.Errorf("%s again: %v, want its receipt", name, err)
+		t.Errorf("repeated upload of %s: got %v, want DeliveredError", name, err)
 	}
 }
 
@@ -36,7 +36,7 @@ func (in *spareInbox) cutAt(kind string) {
 func TestFileReadBeforeItsCommitIsNotRepublished(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		in.cutAt("commit")
-		wantErr(t, "take", os.Remove(filepath.Join(in.dir, "b")), nil)
+		wantErr(t, "remove", os.Remove(filepath.Join(in.dir, "b")), nil)
 		wantDelivered(t, mustFaultInbox(t, in.dir, in.fd), testID(2), "b", "two")
 		want(t, "files", files(t, in.dir), "a=one")
 	})
@@ -87,7 +87,7 @@ func TestWriteAheadRowFormat(t *testing.T) {
 	next := encodeAhead(later, rowOf(2, strings.Repeat("b", spool.MaxNameBytes)))
 	for cut := range len(next) {
 		if r, ok := decodeAhead(later, slices.Concat(next[:cut], text[cut:])); ok {
-			t.Fatalf("a write that was cut after %d bytes has a row: %+v", cut, r)
+			t.Fatalf("a write torn after %d bytes decodes to a row: %+v", cut, r)
 		}
 		if r, ok := decodeAhead(later, next[:cut]); ok {
 			t.Fatalf("a file of %d bytes has a row: %+v", cut, r)

@@ -73,7 +73,7 @@ func TestPowerCutLosesUnsyncedChanges(t *testing.T) {
 		_, err = f.Write([]byte("text"))
 		wantErr(t, c.what, firstError(err, c.steps(d, sub, f)), nil)
 		fd.CutPower()
-		wantErr(t, c.what+": after the cut", d.Sync(), ErrPowerCut)
+		wantErr(t, c.what+": after the power cut", d.Sync(), ErrPowerCut)
 		_ = firstError(f.Close(), sub.Close(), d.Close())
 		fd.Restore(nil, root)
 		want(t, c.what, files(t, root), c.want)

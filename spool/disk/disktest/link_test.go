@@ -61,7 +61,7 @@ func wantLink(t *testing.T, d disk.Dir, name, target string, links uint64) {
 		t.Errorf("%s/%s has %d names, want %d", d.Path(), name, st.Links, links)
 	}
 	if got, err := d.Readlink(name); got != target || err != nil {
-		t.Errorf("%s/%s says %q, %v; want %q", d.Path(), name, got, err, target)
+		t.Errorf("%s/%s points to %q, %v; want %q", d.Path(), name, got, err, target)
 	}
 }
 
@@ -113,9 +113,9 @@ func TestPowerCutLosesUnsyncedHardLinks(t *testing.T) {
 			}
 		}
 		fd.CutPower()
-		wantErr(t, "symlink after the cut", a.Symlink("x", "m"), ErrPowerCut)
+		wantErr(t, "symlink after the power cut", a.Symlink("x", "m"), ErrPowerCut)
 		_, err := a.Readlink("l")
-		wantErr(t, "readlink after the cut", err, ErrPowerCut)
+		wantErr(t, "readlink after the power cut", err, ErrPowerCut)
 		fd.Restore(nil, l.root)
 		l.open(t, fd.Open)
 		for i, d := range l.dirs {
