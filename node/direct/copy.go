@@ -2,34 +2,29 @@ package direct
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
-	"os"
+	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
-	"github.com/bucket-relay/bucket-relay/node/delivery"
-	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/node/link"
 )
 
-// pauseDoublings caps the backoff, because a user is waiting. The delay stops growing at 2 to 4 s,
-// after the fifth consecutive failure.
-const pauseDoublings = 5
+// The backoff doubles from minBackoff to maxBackoff. An uploader's grows further, but here a user is
+// waiting.
+const (
+	minBackoff = 250 * time.Millisecond
+	maxBackoff = 4 * time.Second
+)
 
 // fillTime is an upper bound on the time to fill the network buffers to a collector that is not
 // reading.
 const fillTime = time.Second
 
-var (
-	// errInterrupted is a file's error when the context ends.
-	errInterrupted = errors.New("interrupted before it was acknowledged")
-	errChanged     = errors.New("it changed while it was being sent; send it when it is complete")
-)
+// errInterrupted is a file's error when the context ends.
+var errInterrupted = errors.New("interrupted before it was acknowledged")
 
 // oneCopy delivers one copy of a file to one of its candidate collectors. It is used by a single
 // goroutine. A turn is a series of consecutive attempts at the same collector.
@@ -56,11 +51,11 @@ func (c *oneCopy) to() fsm.Collector { return c.choice[c.at] }
 
 // run retries until a collector acknowledges the file, rejects it permanently, or has failed for
 // longer than the sender's timeout.
-func (c *oneCopy) run(ctx context.Context) (transfer.Receipt, error) {
+func (c *oneCopy) run(ctx context.Context) (Receipt, error) {
 	for n := 1; ; n++ {
 		receipt, err := c.attempt(ctx)
-		failed, ok := errors.AsType[*transfer.SendError](err)
-		if !ok || ctx.Err() != nil || failed.Outcome == transfer.Permanent || failed.Outcome == transfer.Settled || failed.Code == transfer.CodeSource {
+		failed, ok := errors.AsType[*link.Error](err)
+		if !ok || ctx.Err() != nil || failed.Outcome == link.Permanent || failed.Outcome == link.Settled || failed.Code == link.CodeSource {
 			return receipt, err // delivered, or not retryable
 		}
 		if changed := c.file.unchanged(); changed != nil {
@@ -77,7 +72,7 @@ func (c *oneCopy) run(ctx context.Context) (transfer.Receipt, error) {
 			}
 			return receipt, fmt.Errorf("given up after %s: %w", since.Round(time.Second), err)
 		}
-		pause := min(max(delivery.Backoff(min(n, pauseDoublings)), failed.RetryAfter), c.cfg.Timeout-since)
+		pause := min(max(backoff(n), failed.RetryAfter), c.cfg.Timeout-since)
 		c.progress.Waits(c.file.Name(), string(c.to().ID), err, pause)
 		select {
 		case <-ctx.Done():
@@ -86,6 +81,13 @@ func (c *oneCopy) run(ctx context.Context) (transfer.Receipt, error) {
 			c.turnTo(next)
 		}
 	}
+}
+
+// backoff returns the delay after the n-th consecutive failure, for n of at least 1. It is drawn from
+// the upper half of its range, so that files do not retry in step.
+func backoff(n int) time.Duration {
+	limit := min(minBackoff<<min(n-1, 10), maxBackoff)
+	return limit/2 + rand.N(limit/2+1)
 }
 
 // turnTo switches to another candidate and resets the progress, which is per collector.
@@ -112,14 +114,12 @@ func (c *oneCopy) moved(upTo int64) {
 }
 
 // attempt makes one attempt to send the file.
-func (c *oneCopy) attempt(ctx context.Context) (transfer.Receipt, error) {
-	c.mu.Lock()
-	peer := delivery.PeerIn(c.network, c.to())
-	c.mu.Unlock()
-	o := transfer.Offer{Cluster: c.cfg.Cluster, Resume: c.resume, PossibleDuplicate: c.duplicate, Body: reads{c.file, c.read}}
+func (c *oneCopy) attempt(ctx context.Context) (Receipt, error) {
+	o := link.Offer{Cluster: c.cfg.Cluster, Resume: c.resume, Body: progressReader{c.file, c.read}}
 	o.Key, o.Name, o.Size, o.MTime = c.id, c.file.stat.Name(), c.file.stat.Size(), c.file.stat.ModTime().UTC()
-	o.Digest = &c.file.digest
-	receipt, err := c.sender.Put(ctx, peer, o)
+	o.Digest, o.PossibleDuplicate = &c.file.digest, c.duplicate
+	result := c.linkTo(c.to()).Send(ctx, []link.Offer{o})[0]
+	receipt, err := result.Receipt, result.Err
 	if err != nil {
 		return receipt, err
 	}
@@ -140,7 +140,7 @@ func (c *oneCopy) attempt(ctx context.Context) (transfer.Receipt, error) {
 // each file after the first therefore makes only one attempt per collector. A file in doubt stays
 // with its collector, because only that collector knows the outcome. After the cluster's
 // failover_after, the file goes to another collector, flagged as a possible duplicate.
-func (c *oneCopy) note(e *transfer.SendError) (since time.Duration, next int) {
+func (c *oneCopy) note(e *link.Error) (since time.Duration, next int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now, all := time.Now(), c.Sender.failing
@@ -156,10 +156,10 @@ func (c *oneCopy) note(e *transfer.SendError) (since time.Duration, next int) {
 		c.failing = began
 	}
 	c.furthest[c.at] = max(c.furthest[c.at], c.sent)
-	if e.Outcome == transfer.Unknown && c.unknown.IsZero() {
+	if e.Outcome == link.Unknown && c.unknown.IsZero() {
 		c.unknown = now
 	}
-	c.resume = c.resume || e.Outcome != transfer.Refused
+	c.resume = c.resume || e.Outcome != link.Refused
 	never := c.cluster.FailoverAfter == fsm.FailoverNever
 	if len(c.choice) == 1 || !c.unknown.IsZero() && (never || now.Sub(c.unknown) < c.cluster.FailoverAfter) {
 		if !never && c.standInComesLocked() {
@@ -177,72 +177,4 @@ func (c *oneCopy) note(e *transfer.SendError) (since time.Duration, next int) {
 func (c *oneCopy) standInComesLocked() bool {
 	works := func(to fsm.Collector) bool { return c.Sender.failing[to.ID].IsZero() }
 	return c.cluster.FailoverAfter < c.cfg.Timeout && slices.ContainsFunc(c.choice[c.at+1:], works)
-}
-
-// file is an open file that is being sent. It is immutable after openFile, so all copies may use it
-// concurrently.
-type file struct {
-	*os.File
-	stat   fs.FileInfo // taken before the file was opened
-	digest spool.Digest
-}
-
-// openFile opens a file and computes its digest, reporting to progress as it reads. It returns
-// errChanged if the file is still being written. The caller must close the file.
-func openFile(ctx context.Context, path string, progress Progress) (*file, error) {
-	stat, err := statRegular(path)
-	if err != nil {
-		return nil, err
-	}
-	open, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	f, h := &file{File: open, stat: stat}, sha256.New()
-	body := reads{f, func(upTo int64) { progress.Reading(path, upTo, stat.Size()) }}
-	_, err = delivery.Copy(ctx, h, io.NewSectionReader(body, 0, stat.Size()))
-	if err = errors.Join(err, f.unchanged()); err != nil {
-		_ = f.Close() // read-only
-		return nil, err
-	}
-	h.Sum(f.digest[:0])
-	return f, nil
-}
-
-// unchanged returns errChanged if the size or modification time has changed since the file was
-// opened.
-func (f *file) unchanged() error {
-	now, err := f.Stat()
-	if err == nil && (now.Size() != f.stat.Size() || !now.ModTime().Equal(f.stat.ModTime())) {
-		err = errChanged
-	}
-	return err
-}
-
-// statRegular follows symbolic links and rejects anything but a regular file. Call it before
-// opening the file, because opening a FIFO would block.
-func statRegular(path string) (fs.FileInfo, error) {
-	stat, err := os.Stat(path)
-	switch {
-	case err != nil:
-		return nil, err
-	case stat.IsDir():
-		return nil, errors.New("not a regular file but a directory")
-	case !stat.Mode().IsRegular():
-		return nil, errors.New("not a regular file")
-	}
-	return stat, nil
-}
-
-// reads is an io.ReaderAt for a file that reports the offset reached by each read.
-type reads struct {
-	file *file
-	upTo func(int64)
-}
-
-// ReadAt implements io.ReaderAt.
-func (r reads) ReadAt(b []byte, off int64) (int, error) {
-	n, err := r.file.ReadAt(b, off)
-	r.upTo(off + int64(n))
-	return n, err
 }

@@ -54,7 +54,7 @@ func (f *fakeCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	body, _ := io.ReadAll(r.Body)
-	receipt := transfer.Receipt{Collector: f.id, Durability: transfer.DurabilityGroup}
+	receipt := Receipt{Collector: f.id, Durability: transfer.DurabilityGroup}
 	receipt.ID, receipt.Name = key, strings.TrimPrefix(r.URL.Path, "/")
 	receipt.Size, receipt.SHA256 = int64(len(body)), sha256.Sum256(body)
 	w.WriteHeader(http.StatusCreated)

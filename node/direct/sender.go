@@ -17,7 +17,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/node/link/httplink"
 	"github.com/bucket-relay/bucket-relay/node/routing"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
@@ -63,31 +64,35 @@ type Progress interface {
 // Result is the outcome for one file. Programs read its JSON encoding, so the field names must keep
 // their meaning.
 type Result struct {
-	File     string             `json:"file"`           // path as given
-	Name     string             `json:"name,omitempty"` // name as sent; empty if the file could not be read
-	Cluster  string             `json:"cluster"`        // target cluster
-	Size     int64              `json:"size"`
-	SHA256   string             `json:"sha256,omitempty"` // in hexadecimal
-	Receipts []transfer.Receipt `json:"receipts"`         // sorted by collector; never nil
-	Errors   map[string]string  `json:"errors,omitempty"` // by collector; "" holds an error with the file itself
-	Took     time.Duration      `json:"-"`
+	File     string            `json:"file"`           // path as given
+	Name     string            `json:"name,omitempty"` // name as sent; empty if the file could not be read
+	Cluster  string            `json:"cluster"`        // target cluster
+	Size     int64             `json:"size"`
+	SHA256   string            `json:"sha256,omitempty"` // in hexadecimal
+	Receipts []Receipt         `json:"receipts"`         // sorted by collector; never nil
+	Errors   map[string]string `json:"errors,omitempty"` // by collector; "" holds an error with the file itself
+	Took     time.Duration     `json:"-"`
 	// PossibleDuplicate reports that the file failed over while in doubt, so a second collector may have it.
 	PossibleDuplicate bool `json:"possible_duplicate,omitempty"`
 }
+
+// Receipt is an alias for callers that may not import package spool.
+type Receipt = spool.Receipt
 
 // Arrived reports whether every intended collector has acknowledged the file.
 func (r Result) Arrived() bool { return len(r.Errors) == 0 }
 
 // Sender sends files to the collectors of one cluster. It is safe for concurrent use.
 type Sender struct {
-	cfg    Config
-	sender *transfer.Sender
+	cfg  Config
+	pool *httplink.Pool
 
 	mu      sync.Mutex // guards the fields below; held during requests to the source
 	cluster fsm.Cluster
 	network string                        // network id; empty in a static network
 	asked   time.Time                     // when the cluster was last fetched
 	failing map[fsm.CollectorID]time.Time // start of each collector's failures without progress
+	links   map[link.Endpoint]link.Link
 }
 
 // Open returns a Sender for the configured cluster. It looks the cluster up first, so that a wrong
@@ -96,16 +101,16 @@ type Sender struct {
 // Open returns the source's error or, if the cluster does not exist, an error that lists the known
 // clusters.
 func Open(ctx context.Context, cfg Config) (*Sender, error) {
-	s := &Sender{cfg: cfg, failing: make(map[fsm.CollectorID]time.Time)}
+	s := &Sender{cfg: cfg, failing: make(map[fsm.CollectorID]time.Time), links: make(map[link.Endpoint]link.Link)}
 	if err := s.lookLocked(ctx); err != nil {
 		return nil, err
 	}
-	s.sender = transfer.NewSender("", 0, cfg.Access)
+	s.pool = httplink.NewPool(httplink.Config{Access: cfg.Access})
 	return s, nil
 }
 
 // Close closes the connections to the collectors. It must not be called while Send is running.
-func (s *Sender) Close() { s.sender.Close() }
+func (s *Sender) Close() { s.pool.Close() }
 
 // Send sends the files, up to Config.Parallel at a time, and reports whether all of them arrived.
 //
@@ -140,7 +145,7 @@ func (s *Sender) Send(ctx context.Context, files []string, progress Progress, do
 // is the same for every collector.
 func (s *Sender) sendFile(ctx context.Context, path string, n int, id string, progress Progress) Result {
 	start := time.Now()
-	r := Result{File: path, Cluster: s.cfg.Cluster, Receipts: []transfer.Receipt{}, Errors: make(map[string]string)}
+	r := Result{File: path, Cluster: s.cfg.Cluster, Receipts: []Receipt{}, Errors: make(map[string]string)}
 	var mu sync.Mutex // guards r
 	fail := func(who fsm.CollectorID, err error) {
 		if ctx.Err() != nil {
@@ -182,9 +187,20 @@ func (s *Sender) sendFile(ctx context.Context, path string, n int, id string, pr
 		})
 	}
 	wg.Wait()
-	slices.SortFunc(r.Receipts, func(a, b transfer.Receipt) int { return cmp.Compare(a.Collector, b.Collector) })
+	slices.SortFunc(r.Receipts, func(a, b Receipt) int { return cmp.Compare(a.Collector, b.Collector) })
 	r.Took = time.Since(start)
 	return r
+}
+
+// linkTo returns the link to a collector. All files share it, and so share what it has learned.
+func (s *Sender) linkTo(c fsm.Collector) link.Link {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	to := link.EndpointOf(s.network, c)
+	if s.links[to] == nil {
+		s.links[to] = s.pool.Open(to)
+	}
+	return s.links[to]
 }
 
 // tableFresh is how long a sender caches the table.

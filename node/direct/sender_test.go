@@ -17,8 +17,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/node/routing"
 )
 
@@ -145,12 +145,12 @@ func TestGivesNobodyUpWhoGetsFurther(t *testing.T) {
 		first, second := &oneCopy{Sender: s, choice: to}, &oneCopy{Sender: s, choice: to}
 		for i := range 5 {
 			first.sent = int64(i)
-			if since, _ := first.note(&transfer.SendError{}); since != 0 {
+			if since, _ := first.note(&link.Error{}); since != 0 {
 				t.Errorf("at %d bytes it has failed for %s", i, since)
 			}
 			time.Sleep(time.Minute)
 		}
-		if since, _ := second.note(&transfer.SendError{}); since != time.Minute {
+		if since, _ := second.note(&link.Error{}); since != time.Minute {
 			t.Errorf("the next file fails since %s, want as long as the collector", since)
 		}
 	})
@@ -167,14 +167,14 @@ func TestAFirstAttemptMayGetFurther(t *testing.T) {
 			c.read(100)
 			time.Sleep(flows)
 			c.read(900)
-			since, next := c.note(&transfer.SendError{Outcome: transfer.Unknown})
+			since, next := c.note(&link.Error{Outcome: link.Unknown})
 			if since != want {
 				t.Errorf("read for %s: fails since %s, want %s", flows, since, want)
 			}
 			c.turnTo(next)
 			time.Sleep(time.Minute)
 			c.read(100)
-			if since, _ := c.note(&transfer.SendError{Outcome: transfer.Unknown}); since != want+time.Minute {
+			if since, _ := c.note(&link.Error{Outcome: link.Unknown}); since != want+time.Minute {
 				t.Errorf("read for %s: with the next it fails since %s, want %s", flows, since, want+time.Minute)
 			}
 		})
@@ -193,7 +193,7 @@ func TestJudgesEachCollectorByHowFarItGot(t *testing.T) {
 			if step.sent > 0 { // else it fails before anything is read
 				c.moved(step.sent)
 			}
-			since, next := c.note(&transfer.SendError{Outcome: transfer.Unknown})
+			since, next := c.note(&link.Error{Outcome: link.Unknown})
 			c.turnTo(next)
 			if since != step.want {
 				t.Errorf("attempt %d: fails since %s, want %s", i+1, since, step.want)
@@ -211,7 +211,7 @@ func TestGivesEachCollectorItsOwnTime(t *testing.T) {
 		c := &oneCopy{Sender: s, choice: []fsm.Collector{{ID: "a"}, {ID: "b"}}}
 		for i, want := range []time.Duration{time.Hour, 0, time.Second, 2 * time.Second} {
 			var since time.Duration
-			if since, c.at = c.note(&transfer.SendError{Outcome: transfer.Refused}); since != want {
+			if since, c.at = c.note(&link.Error{Outcome: link.Refused}); since != want {
 				t.Errorf("attempt %d: fails since %s, want %s", i+1, since, want)
 			}
 			delete(s.failing, "b")
@@ -230,7 +230,7 @@ func TestWaitsForAStandInThatWorks(t *testing.T) {
 		s := &Sender{failing: map[fsm.CollectorID]time.Time{"a": time.Now().Add(-time.Hour), "b": c.standIn}}
 		s.cfg.Timeout, s.cluster.FailoverAfter = time.Minute, c.failover
 		one := &oneCopy{Sender: s, choice: []fsm.Collector{{ID: "a"}, {ID: "b"}}}
-		if since, next := one.note(&transfer.SendError{Outcome: transfer.Unknown}); next != 0 || (since >= s.cfg.Timeout) != c.givenUp {
+		if since, next := one.note(&link.Error{Outcome: link.Unknown}); next != 0 || (since >= s.cfg.Timeout) != c.givenUp {
 			t.Errorf("%+v: fails since %s, and it is the turn of %d", c, since, next)
 		}
 	}
