@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	tokenVar    = "BUCKET_RELAY_TOKEN_FILE"
-	whereTokens = "Run the command on a node's machine as root or as the node's user, or set " + tokenVar + " to a file that contains a token."
+	tokenVar  = "BUCKET_RELAY_TOKEN_FILE"
+	tokenHint = "Run the command on a node's machine as root or as the node's user, or set " + tokenVar + " to a file that contains a token."
 )
 
 // access returns a command's credentials for a closed network: the token in the file
@@ -32,7 +32,7 @@ func access() (httpapi.Access, error) {
 	if err != nil || text == "" {
 		return httpapi.Access{}, err
 	}
-	return accessBy(text, identity, nil, nil), nil
+	return tokenAccess(text, identity, nil, nil), nil
 }
 
 // accessToCollectors is like access, for sending files. Client nodes get a certificate that a member
@@ -43,15 +43,15 @@ func accessToCollectors(ctx context.Context, member *httpapi.Client, cluster str
 		return httpapi.Access{}, err
 	}
 	key, got := keyring.NewClientKey(), keyring.Credentials{}
-	unproved := member.Certificate(ctx, key.Public(), &got)
-	if unproved == nil {
-		_, unproved = identity.UseToken(text, key, got)
+	certErr := member.Certificate(ctx, key.Public(), &got)
+	if certErr == nil {
+		_, certErr = identity.UseToken(text, key, got)
 	}
 	revoked := func(token string) bool {
 		table, _ := member.Clusters(ctx, 0, 0) // an unreachable member must not prevent sending
 		return slices.Contains(table.Revoked, token)
 	}
-	return onlyCollectorsOf(cluster, accessBy(text, identity, unproved, revoked)), nil
+	return onlyCollectorsOf(cluster, tokenAccess(text, identity, certErr, revoked)), nil
 }
 
 // onlyCollectorsOf rejects connections to client nodes whose token does not include the cluster.
@@ -71,10 +71,10 @@ func onlyCollectorsOf(cluster string, a httpapi.Access) httpapi.Access {
 	return a
 }
 
-// accessBy returns credentials that present a token to members. unproved is why there is no
+// tokenAccess returns credentials that present a token to members. certErr is why there is no
 // certificate for client nodes, if there is none. revoked identifies client nodes that must get no
 // files.
-func accessBy(text string, identity *keyring.Identity, unproved error, revoked func(token string) bool) httpapi.Access {
+func tokenAccess(text string, identity *keyring.Identity, certErr error, revoked func(token string) bool) httpapi.Access {
 	guard := keyring.NewGuard(identity, keyring.Rules{}, revoked, slog.New(slog.DiscardHandler))
 	return httpapi.Access{
 		Token: func(address string) string {
@@ -89,8 +89,8 @@ func accessBy(text string, identity *keyring.Identity, unproved error, revoked f
 			switch {
 			case name == "":
 				return nil, fmt.Errorf("%s: %w; send the file through a node's outbox instead", hostPort, httpapi.ErrPlainOnly)
-			case node != "" && unproved != nil:
-				return nil, fmt.Errorf("cannot get a certificate to authenticate to client node %s: %w", node, unproved)
+			case node != "" && certErr != nil:
+				return nil, fmt.Errorf("cannot get a certificate to authenticate to client node %s: %w", node, certErr)
 			}
 			conn, err := guard.DialNamed(ctx, hostPort, name, func(ctx context.Context) (net.Conn, error) { return dial(ctx, hostPort) })
 			if errors.Is(err, keyring.ErrPlain) {
@@ -142,7 +142,7 @@ func connect(addr string) (*httpapi.Client, error) {
 		return nil, err
 	}
 	if a.Secure == nil && strings.HasPrefix(addr, "https://") {
-		return nil, fmt.Errorf("%s requires a token, but none was found\n%s", addr, whereTokens)
+		return nil, fmt.Errorf("%s requires a token, but none was found\n%s", addr, tokenHint)
 	}
 	return httpapi.NewClientWith(a, addr)
 }

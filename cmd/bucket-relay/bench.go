@@ -79,7 +79,7 @@ files slowly for a minute after many were deleted. To avoid this, use --ext4 or
 	_ = cmd.Flags().MarkHidden("drain") // kept for older versions
 	completeFlag(cmd, "dir", directories)
 	completeFlag(cmd, "profile", directories)
-	completeFlag(cmd, "workload", words("small", "medium", "large", "latency", "queue", "backlog"))
+	completeFlag(cmd, "workload", oneOf("small", "medium", "large", "latency", "queue", "backlog"))
 	noCompletion(cmd, "runs", "scale", "ext4", "xfs", "seed")
 	return localCommand(cmd, func(ctx context.Context, c *call) (err error) {
 		all := bench.Standard()
@@ -148,7 +148,7 @@ func printBench(w io.Writer, r bench.Report, markdown bool) {
 		notes = append(notes, "the nodes had a network key: files were sent over TLS")
 	}
 	for _, row := range r.Rows {
-		table.Add(benchCells(row)...)
+		table.Add(benchRow(row)...)
 		if len(row.Floor) > 0 {
 			notes = append(notes, fmt.Sprintf("%s: the floor, a copy with the relay's claims and checksums, takes %s", row.Name, timeText(row.Floor)))
 		}
@@ -169,8 +169,8 @@ func printBench(w io.Writer, r bench.Report, markdown bool) {
 	fmt.Fprintln(w, "\n"+bullet+strings.Join(notes, "\n"+bullet))
 }
 
-// benchCells formats the table row of one workload.
-func benchCells(r bench.Row) []string {
+// benchRow formats the table row of one workload.
+func benchRow(r bench.Row) []string {
 	files := fmt.Sprintf("%d x %s", r.Files, console.Bytes(r.FileBytes))
 	if r.Error != "" {
 		return []string{string(r.Name), files, "-", "FAILED", "-", "-", "-", "-", "-"}

@@ -84,42 +84,42 @@ func checkBucket(cfg bucket.Config) error {
 }
 
 const (
-	maxLineBytes = 16 << 20
-	readBytes    = 64 << 10 // size of one read
-	lastWords    = time.Second
-	putAgain     = time.Second      // delay before a failed line is retried
-	sameAgain    = 10 * time.Second // how long a repeated error is suppressed
+	maxLineBytes   = 16 << 20
+	readBytes      = 64 << 10 // size of one read
+	finalReadTime  = time.Second
+	retryDelay     = time.Second      // delay before a failed line is retried
+	repeatInterval = 10 * time.Second // how long a repeated error is suppressed
 )
 
-// fillBuckets reads lines from in until EOF, or for at most lastWords after a signal.
+// fillBuckets reads lines from in until EOF, or for at most finalReadTime after a signal.
 func fillBuckets(ctx context.Context, cfg bucket.Config, in io.Reader, stderr io.Writer) error {
-	cfg.Encode, cfg.OnError = bucket.Lines, complaints(stderr, "bucket")
+	cfg.Encode, cfg.OnError = bucket.Lines, errorPrinter(stderr, "bucket")
 	m, err := bucket.Open(cfg)
 	if err != nil {
 		return err
 	}
-	asked, restore := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	signaled, restore := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer restore()
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
-	defer context.AfterFunc(asked, func() {
+	defer context.AfterFunc(signaled, func() {
 		restore() // a second signal now terminates the process
-		time.AfterFunc(lastWords, func() { cancel(errors.New("the buffer was still full at shutdown")) })
+		time.AfterFunc(finalReadTime, func() { cancel(errors.New("the buffer was still full at shutdown")) })
 	})()
-	f := &filler{maker: m, complain: cfg.OnError}
+	f := &lineSplitter{maker: m, printError: cfg.OnError}
 	ended := make(chan error, 1)
 	go func() { ended <- f.readLoop(ctx, in) }() // a pipe read cannot be interrupted; it ends with the process
 	select {
 	case err = <-ended:
-	case <-asked.Done():
-		err = f.awaitLast(ended)
+	case <-signaled.Done():
+		err = f.awaitEOF(ended)
 	}
 	return errors.Join(err, f.finish(ctx), m.Close())
 }
 
-// complaints returns a function that prints a running command's errors. It suppresses an error with
-// the same cause as the previous one for sameAgain, because errors may repeat many times a second.
-func complaints(w io.Writer, command string) func(error) {
+// errorPrinter returns a function that prints a running command's errors. It suppresses an error with
+// the same cause as the previous one for repeatInterval, because errors may repeat many times a second.
+func errorPrinter(w io.Writer, command string) func(error) {
 	var mu sync.Mutex
 	var last string
 	var at time.Time
@@ -130,7 +130,7 @@ func complaints(w io.Writer, command string) func(error) {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if cause == last && time.Since(at) < sameAgain {
+		if cause == last && time.Since(at) < repeatInterval {
 			return
 		}
 		last, at = cause, time.Now()
@@ -138,27 +138,27 @@ func complaints(w io.Writer, command string) func(error) {
 	}
 }
 
-// filler splits its input into lines and writes them to a bucket.Maker.
-type filler struct {
-	maker    *bucket.Maker
-	complain func(error)
+// lineSplitter splits its input into lines and writes them to a bucket.Maker.
+type lineSplitter struct {
+	maker      *bucket.Maker
+	printError func(error)
 
-	mu      sync.Mutex // guards the fields below; held while lines are written
-	line    []byte     // the incomplete current line
-	tooLong int64      // length of the current line if it is too long, else 0
-	lines   int        // completed lines, including skipped ones
-	leftOut int        // lines skipped because they were too long
-	taken   time.Time  // when input was last processed
-	over    bool       // no more input is accepted
-	err     error      // why input was stopped before EOF
+	mu        sync.Mutex // guards the fields below; held while lines are written
+	line      []byte     // the incomplete current line
+	tooLong   int64      // length of the current line if it is too long, else 0
+	lines     int        // completed lines, including skipped ones
+	skipped   int        // lines skipped because they were too long
+	lastInput time.Time  // when input was last processed
+	stopped   bool       // no more input is accepted
+	err       error      // why input was stopped before EOF
 }
 
 // readLoop writes every line of in until EOF or until no more input is accepted.
-func (f *filler) readLoop(ctx context.Context, in io.Reader) error {
+func (f *lineSplitter) readLoop(ctx context.Context, in io.Reader) error {
 	buf := make([]byte, readBytes)
 	for {
 		n, err := in.Read(buf)
-		if !f.take(ctx, buf[:n]) || errors.Is(err, io.EOF) {
+		if !f.consume(ctx, buf[:n]) || errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err != nil {
@@ -167,10 +167,10 @@ func (f *filler) readLoop(ctx context.Context, in io.Reader) error {
 	}
 }
 
-// awaitLast waits for EOF after a signal. It counts ticks instead of elapsed time, so that a stall
+// awaitEOF waits for EOF after a signal. It counts ticks instead of elapsed time, so that a stall
 // of this process, which also stalls the reader, counts as only one tick.
-func (f *filler) awaitLast(ended <-chan error) error {
-	tick := time.NewTicker(lastWords / 40)
+func (f *lineSplitter) awaitEOF(ended <-chan error) error {
+	tick := time.NewTicker(finalReadTime / 40)
 	defer tick.Stop()
 	for range 40 {
 		select {
@@ -181,20 +181,20 @@ func (f *filler) awaitLast(ended <-chan error) error {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.over || time.Since(f.taken) > lastWords/10 {
+	if f.stopped || time.Since(f.lastInput) > finalReadTime/10 {
 		return nil
 	}
-	f.over = true
+	f.stopped = true
 	return fmt.Errorf("input continued after the signal: the lines after line %d were not written", f.lines)
 }
 
-// take writes the complete lines of a chunk and buffers the remainder. It reports whether more input
+// consume writes the complete lines of a chunk and buffers the remainder. It reports whether more input
 // is accepted.
-func (f *filler) take(ctx context.Context, chunk []byte) bool {
+func (f *lineSplitter) consume(ctx context.Context, chunk []byte) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	defer func() { f.taken = time.Now() }()
-	for !f.over {
+	defer func() { f.lastInput = time.Now() }()
+	for !f.stopped {
 		head, tail, ended := bytes.Cut(chunk, []byte("\n"))
 		if f.tooLong == 0 && len(f.line)+len(head) <= maxLineBytes {
 			f.line = append(f.line, head...)
@@ -212,26 +212,26 @@ func (f *filler) take(ctx context.Context, chunk []byte) bool {
 }
 
 // finish writes a final line that lacks a newline, and stops accepting input.
-func (f *filler) finish(ctx context.Context) error {
+func (f *lineSplitter) finish(ctx context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !f.over && (len(f.line) > 0 || f.tooLong > 0) {
+	if !f.stopped && (len(f.line) > 0 || f.tooLong > 0) {
 		f.endLineLocked(ctx)
 	}
-	f.over = true
-	if f.leftOut > 0 {
-		return errors.Join(f.err, fmt.Errorf("skipped %s longer than %s", console.Count(f.leftOut, "line", "lines"), console.Bytes(maxLineBytes)))
+	f.stopped = true
+	if f.skipped > 0 {
+		return errors.Join(f.err, fmt.Errorf("skipped %s longer than %s", console.Count(f.skipped, "line", "lines"), console.Bytes(maxLineBytes)))
 	}
 	return f.err
 }
 
 // endLineLocked writes the current line, retrying until it succeeds or ctx ends. It skips a line
 // that is too long.
-func (f *filler) endLineLocked(ctx context.Context) {
+func (f *lineSplitter) endLineLocked(ctx context.Context) {
 	f.lines++
 	if f.tooLong > 0 {
-		f.complain(fmt.Errorf("line %d skipped: its length of %s exceeds %s", f.lines, console.Bytes(f.tooLong), console.Bytes(maxLineBytes)))
-		f.leftOut++
+		f.printError(fmt.Errorf("line %d skipped: its length of %s exceeds %s", f.lines, console.Bytes(f.tooLong), console.Bytes(maxLineBytes)))
+		f.skipped++
 		f.tooLong = 0
 		return
 	}
@@ -242,14 +242,14 @@ func (f *filler) endLineLocked(ctx context.Context) {
 			return
 		}
 		if ctx.Err() == nil {
-			f.complain(fmt.Errorf("line %d: %w; retrying in %s", f.lines, err, putAgain))
+			f.printError(fmt.Errorf("line %d: %w; retrying in %s", f.lines, err, retryDelay))
 			select {
-			case <-time.After(putAgain):
+			case <-time.After(retryDelay):
 			case <-ctx.Done():
 			}
 		}
 		if ctx.Err() != nil {
-			f.over, f.err = true, fmt.Errorf("line %d and later lines were not written: %w", f.lines, err)
+			f.stopped, f.err = true, fmt.Errorf("line %d and later lines were not written: %w", f.lines, err)
 			return
 		}
 	}

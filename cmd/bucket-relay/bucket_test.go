@@ -18,8 +18,8 @@ import (
 func fillAll(t *testing.T, in io.Reader) (text, stderr string, err error) {
 	t.Helper()
 	dir := t.TempDir()
-	var said bytes.Buffer
-	err = fillBuckets(t.Context(), bucket.Config{Dir: dir, Unit: 24 * time.Hour}, in, &said)
+	var errs bytes.Buffer
+	err = fillBuckets(t.Context(), bucket.Config{Dir: dir, Unit: 24 * time.Hour}, in, &errs)
 	files, globErr := filepath.Glob(filepath.Join(dir, "[0-9]*.bucket")) // by their slots
 	if globErr != nil {
 		t.Fatal(globErr)
@@ -31,10 +31,10 @@ func fillAll(t *testing.T, in io.Reader) (text, stderr string, err error) {
 		}
 		text += string(content)
 	}
-	return text, said.String(), err
+	return text, errs.String(), err
 }
 
-func TestLinesAreCutAtNewlinesAlone(t *testing.T) {
+func TestBucketSplitsOnlyAtNewlines(t *testing.T) {
 	cases := map[string]struct{ in, want string }{
 		"nothing":             {"", ""},
 		"a line":              {"a\n", "a\n"},
@@ -46,7 +46,7 @@ func TestLinesAreCutAtNewlinesAlone(t *testing.T) {
 		"more than one chunk": {strings.Repeat("line\n", readBytes), strings.Repeat("line\n", readBytes)},
 	}
 	for name, c := range cases {
-		for way, reader := range map[string]func(io.Reader) io.Reader{"at once": same, "by bytes": iotest.OneByteReader} {
+		for way, reader := range map[string]func(io.Reader) io.Reader{"at once": identity, "by bytes": iotest.OneByteReader} {
 			if way == "by bytes" && len(c.in) > 100 {
 				continue
 			}
@@ -60,9 +60,9 @@ func TestLinesAreCutAtNewlinesAlone(t *testing.T) {
 	}
 }
 
-func same(r io.Reader) io.Reader { return r }
+func identity(r io.Reader) io.Reader { return r }
 
-func TestLineThatIsTooLongIsLeftOutAndSaid(t *testing.T) {
+func TestBucketSkipsAndReportsLongLines(t *testing.T) {
 	long := strings.Repeat("x", maxLineBytes+1)
 	for _, end := range []string{"\n", ""} {
 		got, stderr, err := fillAll(t, strings.NewReader("before\n"+long+"\nafter\n"+long+end))
@@ -71,7 +71,7 @@ func TestLineThatIsTooLongIsLeftOutAndSaid(t *testing.T) {
 		}
 		for _, want := range []string{"line 2 skipped: its length of 16.0 MiB exceeds 16.0 MiB", "line 4 skipped"} {
 			if !strings.Contains(stderr, want) {
-				t.Errorf("said %q, want %q", stderr, want)
+				t.Errorf("printed %q, want %q", stderr, want)
 			}
 		}
 		if err == nil || !strings.Contains(err.Error(), "skipped 2 lines") {
@@ -80,7 +80,7 @@ func TestLineThatIsTooLongIsLeftOutAndSaid(t *testing.T) {
 	}
 }
 
-func TestInputThatFailsIsSaidAndWhatCameIsWritten(t *testing.T) {
+func TestBucketWritesPartialInputAndReportsReadError(t *testing.T) {
 	errRead := errors.New("cable cut")
 	got, _, err := fillAll(t, io.MultiReader(strings.NewReader("a\nb"), iotest.ErrReader(errRead)))
 	if got != "a\nb\n" || !errors.Is(err, errRead) {

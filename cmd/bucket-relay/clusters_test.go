@@ -1,7 +1,6 @@
 package main
 
 import (
-	"strings"
 	"testing"
 )
 
@@ -31,7 +30,7 @@ func TestClustersAndCollectorsTables(t *testing.T) {
 		`l1         logs     10.0.0.9:10101        draining, external`)
 }
 
-func TestAnEmptyTableIsSaidInWords(t *testing.T) {
+func TestEmptyTablesPrintAMessage(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{
 		"GET /v1/clusters": {`{"index":1,"clusters":{}}`}, "GET /v1/members": {`{"members":[]}`},
 	})
@@ -43,38 +42,11 @@ func TestClusterSetAndRemove(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"PUT /v1/clusters/images": {""}, "DELETE /v1/clusters/images": {"", "409 conflict"}})
 	f.runAt(t, "cluster", "set", "images", "--mode", "key", "--key", "^(.)", "--failover-after", "1m").
 		check(t, 0, "cluster images is set")
-	if !f.wasAsked(`PUT /v1/clusters/images {"mode":"key","key":"^(.)","failover_after":"1m0s"}`) {
-		t.Errorf("asked %q", f.asked)
+	if !f.received(`PUT /v1/clusters/images {"mode":"key","key":"^(.)","failover_after":"1m0s"}`) {
+		t.Errorf("asked %q", f.requests)
 	}
 	f.runAt(t, "cluster", "rm", "images", "--json").check(t, 0, "{", `  "removed": "images"`, "}")
 	got := f.runAt(t, "cluster", "rm", "images")
 	got.check(t, 1, "")
-	got.says(t, "the reason (conflict)")
-}
-
-func TestCollectorsRemoveReportsAHandover(t *testing.T) {
-	handedOver := strings.Replace(twoClusters, "id-2", "id-3", 1)
-	f := newFakeNode(t, map[string][]string{
-		"GET /v1/clusters":                         {twoClusters, handedOver, twoClusters, handedOver, twoClusters, "503 no-leader"},
-		"GET /v1/members":                          {`{"members":[]}`},
-		"DELETE /v1/clusters/images/collectors/i1": {""},
-	})
-	f.runAt(t, "collectors", "rm", "i1").
-		check(t, 0, "collector i1 passed to node id-3, which was waiting for it; do not repeat this command")
-	f.runAt(t, "collectors", "rm", "i1", "--json").check(t, 0, "{", `  "handed_over_to": "id-3",`, `  "removed": "i1"`, "}")
-	f.runAt(t, "collectors", "rm", "i1").says(t, "cannot determine whether collector i1 passed")
-}
-
-func TestCollectorsRemoveAndDrain(t *testing.T) {
-	f := newFakeNode(t, map[string][]string{
-		"GET /v1/clusters":                             {twoClusters},
-		"DELETE /v1/clusters/images/collectors/i1":     {""},
-		"POST /v1/clusters/images/collectors/i1/drain": {""},
-	})
-	f.runAt(t, "collectors", "rm", "i1").check(t, 0, "collector i1 is removed")
-	f.runAt(t, "drain", "i1").check(t, 0, "collector i1 is draining and receives no new files")
-	f.runAt(t, "drain", "i1", "--undo").check(t, 0, "collector i1 is active again")
-	got := f.runAt(t, "collectors", "rm", "nobody")
-	got.check(t, 1, "")
-	got.says(t, `"nobody"`, "not found")
+	got.checkStderr(t, "the reason (conflict)")
 }

@@ -43,12 +43,12 @@ aside. Pass the ids to 'bucket-relay dead retry' or 'bucket-relay dead rm'.`,
 		Example: `  bucket-relay dead ls
   bucket-relay dead ls --cluster images --name '*.png'`,
 	}
-	only := deadFlags(cmd)
+	filter := deadFlags(cmd)
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
-		if err := checkPattern(*only); err != nil {
+		if err := checkPattern(*filter); err != nil {
 			return err
 		}
-		list, err := listDead(ctx, c.node, *only)
+		list, err := listDead(ctx, c.node, *filter)
 		return show(c, list, err, func(w io.Writer, list deadList) {
 			printDead(w, list)
 			if list.More {
@@ -65,10 +65,10 @@ type deadList struct {
 	More  bool               `json:"more"` // there are more than the node can list
 }
 
-func listDead(ctx context.Context, c *httpapi.Client, only httpapi.DeadFilter) (deadList, error) {
+func listDead(ctx context.Context, c *httpapi.Client, filter httpapi.DeadFilter) (deadList, error) {
 	all := deadList{Dead: []httpapi.DeadFile{}}
 	for after := ""; ; {
-		page, err := c.ListDead(ctx, only, after, httpapi.MaxDeadPage)
+		page, err := c.ListDead(ctx, filter, after, httpapi.MaxDeadPage)
 		if err != nil {
 			return all, err
 		}
@@ -87,17 +87,17 @@ func printDead(w io.Writer, list deadList) {
 	}
 	t := console.NewTable("ID", "NAME", console.Right+"SIZE", console.Right+"AGE", "OUTBOX", "WHY")
 	for _, d := range list.Dead {
-		why := d.Reason
+		reason := d.Reason
 		if d.Collector != "" {
-			why = d.Collector + ": " + why
+			reason = d.Collector + ": " + reason
 		}
-		t.Add(d.ID, d.Name, console.Bytes(d.Size), console.Age(time.Since(d.At)), d.Spool, why)
+		t.Add(d.ID, d.Name, console.Bytes(d.Size), console.Age(time.Since(d.At)), d.Spool, reason)
 	}
 	printOr(w, t, "there are no dead letters")
 }
 
 func newDeadRetry() *cobra.Command {
-	d := deadChange{past: "retried", key: "retried", act: (*httpapi.Client).RetryDeadAll, sure: true}
+	d := deadChange{past: "retried", key: "retried", act: (*httpapi.Client).RetryDeadAll, confirmed: true}
 	return d.command(&cobra.Command{
 		Use:   "retry ID… | --all",
 		Short: "Retry dead letters",
@@ -124,7 +124,7 @@ Without --yes, the command only reports how many files it would delete.`,
   bucket-relay dead rm --all --code too-large --yes`,
 	}
 	d := deadChange{past: "removed permanently", key: "removed", act: (*httpapi.Client).RemoveDeadAll}
-	cmd.Flags().BoolVar(&d.sure, "yes", false, "confirm the deletion")
+	cmd.Flags().BoolVar(&d.confirmed, "yes", false, "confirm the deletion")
 	return d.command(cmd)
 }
 
@@ -145,8 +145,8 @@ func deadFlags(cmd *cobra.Command) *httpapi.DeadFilter {
 	cmd.Flags().StringVar(&f.Collector, "collector", "", "select files that this collector rejected")
 	cmd.Flags().StringVar(&f.Code, "code", "", "select files with this error code, such as too-large")
 	cmd.Flags().StringVar(&f.Name, "name", "", "select files whose names match this pattern, such as '*.json'")
-	completeFlag(cmd, "cluster", knownBy(clusterNames))
-	completeFlag(cmd, "collector", knownBy(collectorIDs))
+	completeFlag(cmd, "cluster", completeFromNode(clusterNames))
+	completeFlag(cmd, "collector", completeFromNode(collectorIDs))
 	noCompletion(cmd, "outbox", "code", "name")
 	return f
 }
@@ -166,19 +166,19 @@ const (
 
 // deadChange is a command that applies one action to selected dead letters.
 type deadChange struct {
-	past string // the action's past participle, for messages
-	key  string // field name of the ids in the JSON output
-	act  func(*httpapi.Client, context.Context, httpapi.DeadFilter) (httpapi.DeadChanged, error)
-	sure bool // if false, only report what would be done
+	past      string // the action's past participle, for messages
+	key       string // field name of the ids in the JSON output
+	act       func(*httpapi.Client, context.Context, httpapi.DeadFilter) (httpapi.DeadChanged, error)
+	confirmed bool // if false, only report what would be done
 }
 
 func (d *deadChange) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Args = cobra.ArbitraryArgs
-	cmd.ValidArgsFunction = knownBy(deadIDs)
-	only := deadFlags(cmd)
+	cmd.ValidArgsFunction = completeFromNode(deadIDs)
+	filter := deadFlags(cmd)
 	all := cmd.Flags().Bool("all", false, "select all dead letters that match the filter flags")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
-		filtered := cmp.Or(only.Spool, only.Cluster, only.Collector, only.Code, only.Name) != ""
+		filtered := cmp.Or(filter.Spool, filter.Cluster, filter.Collector, filter.Code, filter.Name) != ""
 		switch {
 		case *all && len(c.args) > 0:
 			return usageError{errors.New("give ids or --all, not both")}
@@ -187,20 +187,20 @@ func (d *deadChange) command(cmd *cobra.Command) *cobra.Command {
 		case !*all && len(c.args) == 0:
 			return usageError{errors.New("give the ids from 'bucket-relay dead ls', or --all")}
 		}
-		if err := checkPattern(*only); err != nil {
+		if err := checkPattern(*filter); err != nil {
 			return err
 		}
-		if !d.sure {
-			return onlySay(ctx, c, *all, *only)
+		if !d.confirmed {
+			return requireYes(ctx, c, *all, *filter)
 		}
-		some := []httpapi.DeadFilter{*only}
+		filters := []httpapi.DeadFilter{*filter}
 		if !*all {
-			some = nil
+			filters = nil
 			for ids := range slices.Chunk(c.args, maxIDs) {
-				some = append(some, httpapi.DeadFilter{IDs: ids})
+				filters = append(filters, httpapi.DeadFilter{IDs: ids})
 			}
 		}
-		done, err := d.run(ctx, c.node, some)
+		done, err := d.run(ctx, c.node, filters)
 		if err != nil {
 			return err
 		}
@@ -208,11 +208,11 @@ func (d *deadChange) command(cmd *cobra.Command) *cobra.Command {
 	})
 }
 
-// onlySay returns an error that says how many files would be removed and asks for --yes.
-func onlySay(ctx context.Context, c *call, all bool, only httpapi.DeadFilter) error {
+// requireYes returns an error that says how many files would be removed and asks for --yes.
+func requireYes(ctx context.Context, c *call, all bool, filter httpapi.DeadFilter) error {
 	files, atLeast := len(c.args), ""
 	if all {
-		counted, err := c.node.ListDead(ctx, only, "", 0)
+		counted, err := c.node.ListDead(ctx, filter, "", 0)
 		if err != nil {
 			return err
 		}
@@ -224,9 +224,9 @@ func onlySay(ctx context.Context, c *call, all bool, only httpapi.DeadFilter) er
 }
 
 // run sends one request per filter and sums the responses.
-func (d *deadChange) run(ctx context.Context, c *httpapi.Client, some []httpapi.DeadFilter) (httpapi.DeadChanged, error) {
+func (d *deadChange) run(ctx context.Context, c *httpapi.Client, filters []httpapi.DeadFilter) (httpapi.DeadChanged, error) {
 	done := httpapi.DeadChanged{IDs: []string{}, Errors: map[string]string{}}
-	for _, f := range some {
+	for _, f := range filters {
 		got, err := d.act(c, ctx, f)
 		if err != nil {
 			return done, err

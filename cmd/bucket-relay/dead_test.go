@@ -36,9 +36,9 @@ func newDeadPages(t *testing.T, n int) (url string) {
 	return server.URL
 }
 
-func TestDeadListTurnsPages(t *testing.T) {
+func TestDeadListFollowsPagination(t *testing.T) {
 	url := newDeadPages(t, 5)
-	got := runHere(t, "dead", "ls", "--addr", url)
+	got := runLocal(t, "dead", "ls", "--addr", url)
 	got.check(t, 0,
 		`ID  NAME     SIZE  AGE  OUTBOX  WHY`,
 		`1   aaaaa\n   0 B   0s  o1      <big>`,
@@ -46,7 +46,7 @@ func TestDeadListTurnsPages(t *testing.T) {
 		`3   aaa\n     0 B   0s  o1      <big>`,
 		`4   aa\n      0 B   0s  o1      <big>`,
 		`5   a\n       0 B   0s  o1      <big>`)
-	got = runHere(t, "dead", "ls", "--json", "--addr", url)
+	got = runLocal(t, "dead", "ls", "--json", "--addr", url)
 	var list httpapi.DeadList
 	if err := json.Unmarshal([]byte(got.out), &list); err != nil || len(list.Dead) != 5 || list.Total != 5 || list.More {
 		t.Errorf("%v\n%s", err, got.out)
@@ -54,7 +54,7 @@ func TestDeadListTurnsPages(t *testing.T) {
 	if !strings.Contains(got.out, "\n    {\n      \"id\": \"1\",\n") || !strings.Contains(got.out, `"<big>"`) {
 		t.Errorf("not for people:\n%s", got.out)
 	}
-	runHere(t, "dead", "ls", "--json", "--addr", newDeadPages(t, 0)).check(t, 0,
+	runLocal(t, "dead", "ls", "--json", "--addr", newDeadPages(t, 0)).check(t, 0,
 		"{", `  "dead": [],`, `  "total": 0,`, `  "more": false`, "}")
 }
 
@@ -65,22 +65,22 @@ func TestDeadAllIsOneRequest(t *testing.T) {
 		"POST /v1/dead/remove": {`{"files":5000}`},
 	})
 	f.runAt(t, "dead", "retry", "--all", "--code", "too-large").check(t, 0, "5000 files retried")
-	if len(f.asked) != 1 || f.asked[0] != `POST /v1/dead/retry {"code":"too-large"}` {
-		t.Errorf("asked %q", f.asked)
+	if len(f.requests) != 1 || f.requests[0] != `POST /v1/dead/retry {"code":"too-large"}` {
+		t.Errorf("asked %q", f.requests)
 	}
 	got := f.runAt(t, "dead", "retry", "x\x1b", "y")
 	got.check(t, 1, "1 file retried")
-	got.says(t, `x\x1b: gone (not-found)`, "2 other files also failed")
+	got.checkStderr(t, `x\x1b: gone (not-found)`, "2 other files also failed")
 	got = f.runAt(t, "dead", "rm", "--all", "--name", "*.png")
 	got.check(t, 2, "")
-	got.says(t, "this would remove 5000 files permanently; add --yes")
-	if !f.wasAsked("GET /v1/dead?limit=0&name=%2A.png") || f.wasAsked("POST /v1/dead/remove") {
-		t.Errorf("asked %q", f.asked)
+	got.checkStderr(t, "this would remove 5000 files permanently; add --yes")
+	if !f.received("GET /v1/dead?limit=0&name=%2A.png") || f.received("POST /v1/dead/remove") {
+		t.Errorf("asked %q", f.requests)
 	}
 	f.runAt(t, "dead", "rm", "--all", "--name", "*.png", "--yes").check(t, 0, "5000 files removed permanently")
 	got = f.runAt(t, "dead", "rm", "--all", "--name", "[", "--yes")
 	got.check(t, 2, "")
-	got.says(t, "--name")
+	got.checkStderr(t, "--name")
 }
 
 // Programs read what the first release printed: the ids, what failed, and more.
@@ -92,17 +92,17 @@ func TestDeadJSONNamesEveryFile(t *testing.T) {
 	got := f.runAt(t, "dead", "retry", "a", "b", "c", "--json")
 	got.check(t, 1, "{", `  "cut": false,`, `  "failed": {`, `    "c": "gone (not-found)"`, `  },`, `  "failures": 1,`, `  "files": 2,`,
 		`  "more": false,`, `  "retried": [`, `    "a",`, `    "b"`, `  ]`, `}`)
-	got.says(t, "c: gone (not-found)")
+	got.checkStderr(t, "c: gone (not-found)")
 	f.runAt(t, "dead", "retry", "--all", "--json").check(t, 0,
 		"{", `  "cut": false,`, `  "failed": {},`, `  "failures": 0,`, `  "files": 0,`, `  "more": false,`, `  "retried": []`, `}`)
 	got = f.runAt(t, "dead", "rm", "--all", "--yes", "--json")
 	got.check(t, 0, "{", `  "cut": true,`, `  "failed": {},`, `  "failures": 0,`, `  "files": 300000,`, `  "more": false,`,
 		`  "removed": [`, `    "a"`, `  ]`, `}`)
-	got.says(t, "the list of ids is truncated")
+	got.checkStderr(t, "the list of ids is truncated")
 }
 
 // An older node knows no filters and takes one file at a time.
-func TestDeadAtAnOlderNode(t *testing.T) {
+func TestDeadWithAnOlderNode(t *testing.T) {
 	file := func(id, code string) string {
 		return fmt.Sprintf(`{"id":%q,"spool":"o1","name":"%s.txt","code":%q,"reason":"why","at":"2026-07-01T12:00:00Z"}`, id, id, code)
 	}
@@ -118,13 +118,13 @@ func TestDeadAtAnOlderNode(t *testing.T) {
 	}
 	got = f.runAt(t, "dead", "ls", "--code", "full")
 	got.check(t, 0, "")
-	got.says(t, "more dead letters than the node can list")
+	got.checkStderr(t, "more dead letters than the node can list")
 	got = f.runAt(t, "dead", "retry", "--all", "--name", "b*")
 	got.check(t, 0, "1 file retried")
-	got.says(t, "run the command again")
+	got.checkStderr(t, "run the command again")
 	got = f.runAt(t, "dead", "rm", "a", "b", "--yes")
 	got.check(t, 1, "1 file removed permanently")
-	got.says(t, "b: the reason (not-found)")
+	got.checkStderr(t, "b: the reason (not-found)")
 	got = f.runAt(t, "dead", "retry", "--all", "--name", "b*", "--json")
 	if got.code != 0 || !strings.Contains(got.out, "\"retried\": [\n    \"b\"\n  ]") || !strings.Contains(got.out, `"more": true`) {
 		t.Errorf("%+v", got)

@@ -73,7 +73,7 @@ signal terminates them. An attempt that is terminated this way does not count.`,
 			}
 			return nil
 		},
-		ValidArgsFunction: firstOf(directories),
+		ValidArgsFunction: firstArgOnly(directories),
 	}
 	cmd.Flags().StringVar(&cfg.Out, "out", "", "publish the command's standard output in this existing directory")
 	cmd.Flags().IntVar(&cfg.Parallel, "parallel", each.DefaultParallel, "maximum number of commands that run at a time")
@@ -111,11 +111,11 @@ func runEach(ctx context.Context, c *call, cfg each.Config) error {
 			}
 		}
 	}()
-	t := &teller{call: c, line: console.NewLine(c.stderr), begun: time.Now(), counts: map[each.Outcome]int{}}
+	t := &eachReporter{call: c, line: console.NewLine(c.stderr), started: time.Now(), counts: map[each.Outcome]int{}}
 	_, terminal := console.Width(c.stderr)
 	t.progress = terminal && cfg.Out != "" // without --out, commands write to the terminal
-	cfg.Report, cfg.Complain = t.report, complaints(c.stderr, "each")
-	cfg.Stdout, cfg.Stderr = &plainWriter{w: console.Raw(c.stdout)}, &plainWriter{w: console.Raw(c.stderr), line: t.line}
+	cfg.Report, cfg.Complain = t.report, errorPrinter(c.stderr, "each")
+	cfg.Stdout, cfg.Stderr = &passthroughWriter{w: console.Raw(c.stdout)}, &passthroughWriter{w: console.Raw(c.stderr), line: t.line}
 	cfg.SyncStdout = syncIfFile(c.stdout)
 	if c.json {
 		cfg.Stdout, cfg.SyncStdout = cfg.Stderr, syncIfFile(c.stderr)
@@ -125,7 +125,7 @@ func runEach(ctx context.Context, c *call, cfg each.Config) error {
 		return err
 	}
 	t.line.Erase()
-	fmt.Fprintf(c.stderr, "%s in %s\n", t.summary(), console.Age(time.Since(t.begun)))
+	fmt.Fprintf(c.stderr, "%s in %s\n", t.summary(), console.Age(time.Since(t.started)))
 	return nil
 }
 
@@ -139,16 +139,16 @@ func syncIfFile(w io.Writer) func() error {
 	return nil
 }
 
-// teller prints a line for each failed attempt and, with --json, a record for every attempt.
-type teller struct {
+// eachReporter prints a line for each failed attempt and, with --json, a record for every attempt.
+type eachReporter struct {
 	*call
 	line     *console.Line
 	progress bool
-	begun    time.Time
+	started  time.Time
 	counts   map[each.Outcome]int
 }
 
-func (t *teller) report(r each.Result) {
+func (t *eachReporter) report(r each.Result) {
 	t.counts[r.Outcome]++
 	if t.json {
 		_ = json.NewEncoder(t.stdout).Encode(r) // keep processing files even if the reader has gone
@@ -164,7 +164,7 @@ func (t *teller) report(r each.Result) {
 	}
 }
 
-func (t *teller) summary() string {
+func (t *eachReporter) summary() string {
 	text := console.Count(t.counts[each.Done], "file", "files") + " done"
 	if n := t.counts[each.SetAside]; n > 0 {
 		text += fmt.Sprintf(", %d set aside", n)
@@ -192,15 +192,15 @@ func resultText(r each.Result) string {
 	return ""
 }
 
-// plainWriter forwards the output of commands unchanged, one write at a time. It erases the progress
+// passthroughWriter forwards the output of commands unchanged, one write at a time. It erases the progress
 // line first.
-type plainWriter struct {
+type passthroughWriter struct {
 	mu   sync.Mutex
 	w    io.Writer
 	line *console.Line // may be nil
 }
 
-func (p *plainWriter) Write(b []byte) (int, error) {
+func (p *passthroughWriter) Write(b []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.line != nil {

@@ -12,7 +12,7 @@ import (
 )
 
 // Without --out, the output of the command is data. It reaches standard output unchanged.
-func TestEachPassesBinaryOutputOn(t *testing.T) {
+func TestEachForwardsBinaryOutput(t *testing.T) {
 	const content = "\x1f\x8b\x00\x1b[2J\r"
 	in, path := t.TempDir(), filepath.Join(t.TempDir(), "all")
 	if err := os.WriteFile(filepath.Join(in, "a"), []byte(content), 0o600); err != nil {

@@ -13,20 +13,20 @@ import (
 	"testing"
 )
 
-// fakeNode answers the admin API from a list of answers, by "METHOD /path".
+// fakeNode responses the admin API from a list of responses, by "METHOD /path".
 // Each one is a document, or the code of a problem after its status: "409 in-use".
-// Several answers to one request are given in turn; the last one stays.
+// Several responses to one request are given in turn; the last one stays.
 type fakeNode struct {
 	url string
 
-	mu      sync.Mutex
-	answers map[string][]string
-	asked   []string // "METHOD /path?query body", in their order
+	mu        sync.Mutex
+	responses map[string][]string
+	requests  []string // "METHOD /path?query body", in their order
 }
 
-func newFakeNode(t *testing.T, answers map[string][]string) *fakeNode {
+func newFakeNode(t *testing.T, responses map[string][]string) *fakeNode {
 	t.Helper()
-	f := &fakeNode{answers: answers}
+	f := &fakeNode{responses: responses}
 	server := httptest.NewServer(f)
 	t.Cleanup(server.Close)
 	f.url = server.URL
@@ -37,16 +37,16 @@ func (f *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body) // a body that is cut is what arrived of it
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.asked = append(f.asked, strings.TrimSpace(r.Method+" "+r.URL.RequestURI()+" "+string(body)))
-	answer, ok := f.next(r.Method + " " + r.URL.Path)
+	f.requests = append(f.requests, strings.TrimSpace(r.Method+" "+r.URL.RequestURI()+" "+string(body)))
+	response, ok := f.next(r.Method + " " + r.URL.Path)
 	if !ok {
 		http.Error(w, "the test expects no such request", http.StatusTeapot)
 		return
 	}
 	var status int
 	var code string
-	if n, _ := fmt.Sscanf(answer, "%d %s", &status, &code); n != 2 {
-		_, _ = io.WriteString(w, answer)
+	if n, _ := fmt.Sscanf(response, "%d %s", &status, &code); n != 2 {
+		_, _ = io.WriteString(w, response)
 		return
 	}
 	w.Header().Set("Content-Type", "application/problem+json")
@@ -55,21 +55,21 @@ func (f *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (f *fakeNode) next(request string) (string, bool) {
-	list := f.answers[request]
+	list := f.responses[request]
 	if len(list) == 0 {
 		return "", false
 	}
 	if len(list) > 1 {
-		f.answers[request] = list[1:]
+		f.responses[request] = list[1:]
 	}
 	return list[0], true
 }
 
-// wasAsked reports whether a request like this came: the first words of it.
-func (f *fakeNode) wasAsked(request string) bool {
+// received reports whether a request like this came: the first fragments of it.
+func (f *fakeNode) received(request string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.ContainsFunc(f.asked, func(s string) bool { return s == request || strings.HasPrefix(s, request+" ") })
+	return slices.ContainsFunc(f.requests, func(s string) bool { return s == request || strings.HasPrefix(s, request+" ") })
 }
 
 // outcome is what a command did.
@@ -81,10 +81,10 @@ type outcome struct {
 // runAt runs a command against the node.
 func (f *fakeNode) runAt(t *testing.T, args ...string) outcome {
 	t.Helper()
-	return runHere(t, append(args, "--addr", f.url)...)
+	return runLocal(t, append(args, "--addr", f.url)...)
 }
 
-func runHere(t *testing.T, args ...string) outcome {
+func runLocal(t *testing.T, args ...string) outcome {
 	t.Helper()
 	var out, err bytes.Buffer
 	code := run(context.WithoutCancel(t.Context()), args, streams{strings.NewReader(""), &out, &err})
@@ -103,10 +103,10 @@ func (o outcome) check(t *testing.T, code int, want ...string) {
 	}
 }
 
-// says fails the test unless standard error has the words.
-func (o outcome) says(t *testing.T, words ...string) {
+// says fails the test unless standard error has the fragments.
+func (o outcome) checkStderr(t *testing.T, fragments ...string) {
 	t.Helper()
-	for _, w := range words {
+	for _, w := range fragments {
 		if !strings.Contains(o.err, w) {
 			t.Errorf("standard error lacks %q:\n%s", w, o.err)
 		}

@@ -24,7 +24,7 @@ func TestHealthTable(t *testing.T) {
 		`leader n1, 3 voters: can lose 1 more node`)
 }
 
-func TestHealthIsAFailureWhenTheNetworkIsUnwell(t *testing.T) {
+func TestHealthFailsForAnUnhealthyNetwork(t *testing.T) {
 	cases := map[string]struct {
 		doc  string
 		want []string
@@ -51,7 +51,7 @@ func TestHealthIsAFailureWhenTheNetworkIsUnwell(t *testing.T) {
 	}
 }
 
-func TestHealthWithMoreToSpare(t *testing.T) {
+func TestHealthWithFailureToleranceOfTwo(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"GET /v1/health": {`{"healthy":true,"leader":"n1","voters":5,"failure_tolerance":2}`}})
 	f.runAt(t, "health").check(t, 0, "leader n1, 5 voters: can lose 2 more nodes")
 }

@@ -55,8 +55,8 @@ reject the configuration until you replace the placeholder.`,
 		for _, note := range result.Notes {
 			fmt.Fprintln(cmd.ErrOrStderr(), note)
 		}
-		if result.Open > 0 {
-			return fmt.Errorf("%s to be written by hand; 'bucket-relay check' shows where", console.Count(result.Open, "value has", "values have"))
+		if result.Placeholders > 0 {
+			return fmt.Errorf("%s to be written by hand; 'bucket-relay check' shows where", console.Count(result.Placeholders, "value has", "values have"))
 		}
 		return nil
 	}

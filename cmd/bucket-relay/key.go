@@ -72,15 +72,15 @@ type keyHolders struct {
 }
 
 func keyStatusOf(all httpapi.Members) (s keyStatus) {
-	var there []httpapi.Member
+	var members []httpapi.Member
 	for _, m := range all.Members {
 		// A stopped raft server will return and must then be accepted.
 		if m.State != "left" || m.Role == httpapi.RoleVoter || m.Role == httpapi.RoleNonvoter {
-			there = append(there, m)
+			members = append(members, m)
 		}
 	}
 	at := map[string]int{}
-	for _, m := range there {
+	for _, m := range members {
 		if len(m.Keys) == 0 {
 			s.Plain = append(s.Plain, m.Name)
 		}
@@ -94,7 +94,7 @@ func keyStatusOf(all httpapi.Members) (s keyStatus) {
 	complete := 0
 	for i := range s.Keys {
 		k := &s.Keys[i]
-		for _, m := range there {
+		for _, m := range members {
 			if slices.Contains(m.Keys, k.ID) {
 				k.Nodes = append(k.Nodes, m.Name)
 			} else {

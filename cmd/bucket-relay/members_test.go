@@ -23,7 +23,7 @@ func TestMembersTable(t *testing.T) {
 		`n\x1b[2J: stable for 4s of 10s`)
 }
 
-func TestMembersSayWhoWasRefused(t *testing.T) {
+func TestMembersListsRefusedNodes(t *testing.T) {
 	at := time.Now().Add(-time.Minute).UTC().Format(time.RFC3339)
 	f := newFakeNode(t, map[string][]string{
 		"GET /v1/status": {`{"node_id":"id-1","name":"n1","network_id":"net","role":"follower","reason":"no leader is in sight"}`},
@@ -51,7 +51,7 @@ func TestMembersOfANodeThatIsNotInANetworkYet(t *testing.T) {
 	newFakeNode(t, answers()).runAt(t, "members").check(t, 0, "not in a network yet: forming: 1 of 3")
 
 	got := newFakeNode(t, answers()).runAt(t, "members", "--json")
-	var doc membersSeen
+	var doc membersReport
 	if err := json.Unmarshal([]byte(got.out), &doc); err != nil || got.code != 0 {
 		t.Fatalf("exit code %d, %v: %s", got.code, err, got.out)
 	}
@@ -60,15 +60,15 @@ func TestMembersOfANodeThatIsNotInANetworkYet(t *testing.T) {
 	}
 }
 
-func TestRemoveAndItsRefusal(t *testing.T) {
+func TestRemoveReportsSuccessAndRejection(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"DELETE /v1/members/n3": {"", "409 conflict"}})
 	f.runAt(t, "remove", "n3").check(t, 0, "node n3 is removed")
 	got := f.runAt(t, "remove", "n3")
 	got.check(t, 1, "")
-	got.says(t, "the reason (conflict)")
+	got.checkStderr(t, "the reason (conflict)")
 }
 
-func TestCompletionOfWhatTheNetworkHas(t *testing.T) {
+func TestCompletionQueriesTheNode(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{
 		"GET /v1/clusters": {twoClusters},
 		"GET /v1/members":  {`{"members":[{"node_id":"id-2","name":"n2","state":"failed"}]}`},
@@ -86,7 +86,7 @@ func TestCompletionOfWhatTheNetworkHas(t *testing.T) {
 		at := len(words) - strings.Count(command, "--")
 		line := append([]string{"__complete"}, words[:at]...)
 		line = append(append(append(line, "--addr", f.url), words[at:]...), "")
-		if got := runHere(t, line...); !strings.Contains("\n"+got.out, "\n"+want+"\n") {
+		if got := runLocal(t, line...); !strings.Contains("\n"+got.out, "\n"+want+"\n") {
 			t.Errorf("%s: lacks %q:\n%s", command, want, got.out)
 		}
 	}

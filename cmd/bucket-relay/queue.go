@@ -164,7 +164,7 @@ a~2.json. Dead letters remain dead letters, in the format of the older version.
 In an outbox with 'ready: done-file', each file needs a new .done file.`,
 		Example:           `  bucket-relay queue unpack /srv/camera/out`,
 		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: firstOf(directories),
+		ValidArgsFunction: firstArgOnly(directories),
 	}, func(ctx context.Context, c *call) error {
 		done, err := node.UnpackOutbox(ctx, c.args[0])
 		if err != nil && done == (node.Unpacked{}) {

@@ -42,9 +42,9 @@ collector may already have a file, and both collectors then publish it.`,
   bucket-relay queue move json_consumer_1 --to json_consumer_2
   bucket-relay queue move cluster1@json_consumer_1 --to archive@`,
 	}
-	q := queueChange{verb: "move", past: "moved", act: (*httpapi.Client).MoveQueue, sure: true}
+	q := queueChange{verb: "move", past: "moved", act: (*httpapi.Client).MoveQueue, confirmed: true}
 	cmd.Flags().StringVar(&q.to, "to", "", "destination collector or cluster (default: route the files again)")
-	completeFlag(cmd, "to", knownBy(queueTargets))
+	completeFlag(cmd, "to", completeFromNode(queueTargets))
 	return q.command(cmd)
 }
 
@@ -66,7 +66,7 @@ typing that number. Without a terminal, it requires --yes.`,
   bucket-relay queue drop cluster1@json_consumer_1 --yes`,
 	}
 	q := queueChange{verb: "drop", past: "dropped permanently", act: (*httpapi.Client).DropQueue}
-	cmd.Flags().BoolVar(&q.sure, "yes", false, "do not ask for confirmation")
+	cmd.Flags().BoolVar(&q.confirmed, "yes", false, "do not ask for confirmation")
 	return q.command(cmd)
 }
 
@@ -75,12 +75,12 @@ type queueChange struct {
 	verb, past string
 	act        func(*httpapi.Client, context.Context, httpapi.QueueChange) (httpapi.QueueChanged, error)
 	to         string // the value of --to
-	sure       bool   // no confirmation is needed
+	confirmed  bool   // no confirmation is needed
 }
 
 func (q *queueChange) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Args = cobra.ExactArgs(1)
-	cmd.ValidArgsFunction = firstOf(knownBy(queueNames))
+	cmd.ValidArgsFunction = firstArgOnly(completeFromNode(queueNames))
 	outbox := outboxFlag(cmd, "outbox of the queue; required if several outboxes have this queue")
 	dryRun := cmd.Flags().Bool("dry-run", false, "show how many files would be affected, and change nothing")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
@@ -120,16 +120,16 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 		return show(c, found, nil, func(w io.Writer, found httpapi.QueueChanged) {
 			fmt.Fprintf(w, "this would %s\n", what)
 			if found.Left > 0 {
-				fmt.Fprintf(w, "%s would stay: %s\n", console.Count(found.Left, "file", "files"), q.whyLeft())
+				fmt.Fprintf(w, "%s would stay: %s\n", console.Count(found.Left, "file", "files"), q.whyUnchanged())
 			}
 		})
 	}
-	if q.sure || found.Files == 0 {
+	if q.confirmed || found.Files == 0 {
 		fmt.Fprintf(c.stderr, "about to %s\n", what)
 	} else if err := confirm(ctx, c, found.Files, what); err != nil {
 		return err
 	}
-	if q.sure || found.Files > 0 { // an empty queue was not confirmed, so leave it unchanged
+	if q.confirmed || found.Files > 0 { // an empty queue was not confirmed, so leave it unchanged
 		change.DryRun, change.Before = false, found.Time
 		if found, err = q.act(c.node, ctx, change); err != nil {
 			return err
@@ -139,7 +139,7 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 		fmt.Fprintf(w, "%s %s\n", console.Count(done.Files, "file", "files"), q.past)
 	})
 	if found.Left > 0 {
-		fmt.Fprintf(c.stderr, "%s stayed: %s\n", console.Count(found.Left, "file", "files"), q.whyLeft())
+		fmt.Fprintf(c.stderr, "%s stayed: %s\n", console.Count(found.Left, "file", "files"), q.whyUnchanged())
 	}
 	return failUnless(found.Left == 0, err)
 }
@@ -156,8 +156,8 @@ func targetOf(from httpapi.Queue, to string) (string, error) {
 	return name, nil
 }
 
-// whyLeft explains why files stayed in their queue and what to do.
-func (q *queueChange) whyLeft() string {
+// whyUnchanged explains why files stayed in their queue and what to do.
+func (q *queueChange) whyUnchanged() string {
 	if q.verb == "move" && q.to == "" {
 		return "run the command again for files in flight; use --to for files that other collectors also receive or that match no rule"
 	}

@@ -11,19 +11,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openTerminal returns both ends of a terminal: the one of a person, and the one
+// openTerminal returns both ends of a terminal: the one of a user, and the one
 // of a command.
-func openTerminal(t *testing.T) (person, command *os.File) {
+func openTerminal(t *testing.T) (user, command *os.File) {
 	t.Helper()
-	person, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
+	user, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = person.Close() })
-	if err := unix.IoctlSetPointerInt(int(person.Fd()), unix.TIOCSPTLCK, 0); err != nil {
+	t.Cleanup(func() { _ = user.Close() })
+	if err := unix.IoctlSetPointerInt(int(user.Fd()), unix.TIOCSPTLCK, 0); err != nil {
 		t.Fatal(err)
 	}
-	n, err := unix.IoctlGetInt(int(person.Fd()), unix.TIOCGPTN)
+	n, err := unix.IoctlGetInt(int(user.Fd()), unix.TIOCGPTN)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,10 +32,10 @@ func openTerminal(t *testing.T) (person, command *os.File) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = command.Close() })
-	return person, command
+	return user, command
 }
 
-func TestQueueDropAsksAPerson(t *testing.T) {
+func TestQueueDropPromptsOnATerminal(t *testing.T) {
 	t.Setenv("TERM", "xterm")
 	for typed, want := range map[string]struct {
 		code int
@@ -47,23 +47,23 @@ func TestQueueDropAsksAPerson(t *testing.T) {
 	} {
 		t.Run(strings.TrimSpace(typed), func(t *testing.T) {
 			f := newFakeNode(t, map[string][]string{"GET /v1/queues": {someQueues}, "POST /v1/queues/drop": {counted, `{"files":12}`}})
-			person, command := openTerminal(t)
+			user, command := openTerminal(t)
 			var out bytes.Buffer
 			code := make(chan int, 1)
 			go func() {
 				code <- run(t.Context(), []string{"queue", "drop", "gone", "--addr", f.url}, streams{command, &out, command})
 			}()
-			question, err := bufio.NewReader(person).ReadString(':')
+			question, err := bufio.NewReader(user).ReadString(':')
 			if err != nil || !strings.Contains(question, "drop 12 files of queue x@gone") {
 				t.Errorf("was asked %q, %v", question, err)
 			}
-			if _, err := person.WriteString(typed); err != nil {
+			if _, err := user.WriteString(typed); err != nil {
 				t.Fatal(err)
 			}
 			if got := <-code; got != want.code || out.String() != want.out {
 				t.Errorf("exit code %d, %q; want %+v", got, out.String(), want)
 			}
-			if left := len(f.answers["POST /v1/queues/drop"]); left != 1 {
+			if left := len(f.responses["POST /v1/queues/drop"]); left != 1 {
 				t.Errorf("%d answers are left", left)
 			}
 		})

@@ -13,7 +13,7 @@ const someQueues = `{"queues":[
 	{"spool":"o2","queue":"y@both","cluster":"y","collector":"both","files":1,"oldest_s":1,"status":"ok"},
 	{"spool":"o1","queue":"y@both","cluster":"y","collector":"both","files":1,"oldest_s":1,"status":"ok"}]}`
 
-func TestQueueListShowsStuckOnesFirst(t *testing.T) {
+func TestQueueListShowsStuckQueuesFirst(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"GET /v1/queues": {someQueues}})
 	f.runAt(t, "queue", "ls").check(t, 0,
 		`QUEUE   OUTBOX  FILES  OLDEST  STATE`,
@@ -42,26 +42,26 @@ func TestQueueMove(t *testing.T) {
 		"this would move 12 files of queue x@gone in outbox o1, the oldest 1d1h old")
 	got := f.runAt(t, "queue", "move", "gone", "--to", "c1")
 	got.check(t, 0, "12 files moved")
-	got.says(t, "about to move 12 files of queue x@gone in outbox o1 to x@c1, the oldest 1d1h old")
+	got.checkStderr(t, "about to move 12 files of queue x@gone in outbox o1 to x@c1, the oldest 1d1h old")
 	// What came after the count is not touched.
-	if !f.wasAsked(`POST /v1/queues/move {"spool":"o1","queue":"x@gone","to":"x@c1","before":"2026-07-01T12:00:00Z"}`) {
-		t.Errorf("asked %q", f.asked)
+	if !f.received(`POST /v1/queues/move {"spool":"o1","queue":"x@gone","to":"x@c1","before":"2026-07-01T12:00:00Z"}`) {
+		t.Errorf("asked %q", f.requests)
 	}
 	got = f.runAt(t, "queue", "move", "x@gone")
 	got.check(t, 1, "9 files moved")
-	got.says(t, "3 files stayed", "run the command again", "use --to")
-	if !f.wasAsked(`POST /v1/queues/move {"spool":"o1","queue":"x@gone","before":"2026-07-01T12:00:00Z"}`) {
-		t.Errorf("asked %q", f.asked)
+	got.checkStderr(t, "3 files stayed", "run the command again", "use --to")
+	if !f.received(`POST /v1/queues/move {"spool":"o1","queue":"x@gone","before":"2026-07-01T12:00:00Z"}`) {
+		t.Errorf("asked %q", f.requests)
 	}
 }
 
-func TestQueueDropNeedsAWord(t *testing.T) {
+func TestQueueDropRequiresConfirmation(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"GET /v1/queues": {someQueues}, "POST /v1/queues/drop": {counted, counted, `{"files":12}`}})
 	got := f.runAt(t, "queue", "drop", "x@gone")
 	got.check(t, 2, "")
-	got.says(t, "this would permanently drop 12 files of queue x@gone in outbox o1, the oldest 1d1h old; add --yes")
-	if len(f.answers["POST /v1/queues/drop"]) != 2 {
-		t.Errorf("asked %q", f.asked)
+	got.checkStderr(t, "this would permanently drop 12 files of queue x@gone in outbox o1, the oldest 1d1h old; add --yes")
+	if len(f.responses["POST /v1/queues/drop"]) != 2 {
+		t.Errorf("asked %q", f.requests)
 	}
 	f.runAt(t, "queue", "drop", "x@gone", "--yes", "--json").check(t, 0, "{", `  "files": 12`, "}")
 
@@ -70,12 +70,12 @@ func TestQueueDropNeedsAWord(t *testing.T) {
 	f.runAt(t, "queue", "drop", "x@gone").check(t, 0, "0 files dropped permanently")
 }
 
-func TestQueueNamesThatAreNotClear(t *testing.T) {
+func TestQueueRejectsAmbiguousAndUnknownNames(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"GET /v1/queues": {someQueues}, "POST /v1/queues/move": {counted}})
 	for _, tc := range []struct {
-		args []string
-		code int
-		says string
+		args   []string
+		code   int
+		stderr string
 	}{
 		{[]string{"x"}, 2, `"x" matches 3 queues, such as x@c1 and x@; give the full name`},
 		{[]string{"both"}, 2, "2 outboxes have a queue y@both; select one, for example with --outbox"},
@@ -89,19 +89,19 @@ func TestQueueNamesThatAreNotClear(t *testing.T) {
 	} {
 		got := f.runAt(t, append([]string{"queue", "move"}, tc.args...)...)
 		got.check(t, tc.code, "")
-		got.says(t, tc.says)
+		got.checkStderr(t, tc.stderr)
 	}
 	f.runAt(t, "queue", "move", "both", "--outbox", "o2", "--dry-run").check(t, 0,
 		"this would move 12 files of queue y@both in outbox o2, the oldest 1s old")
 	f.runAt(t, "queue", "move", "x@", "--dry-run").check(t, 0, "this would move 12 files of queue x@ in outbox o1")
 }
 
-func TestQueueMoveTakesShortTargets(t *testing.T) {
+func TestQueueMoveAcceptsShortTargets(t *testing.T) {
 	for to, want := range map[string]string{"c2": "x@c2", "y": "x@y", "y@both": "y@both", "y@": "y@"} {
 		f := newFakeNode(t, map[string][]string{"GET /v1/queues": {someQueues}, "POST /v1/queues/move": {counted}})
 		f.runAt(t, "queue", "move", "gone", "--to", to).check(t, 0, "12 files moved")
-		if !f.wasAsked(`POST /v1/queues/move {"spool":"o1","queue":"x@gone","to":"` + want + `","before":"2026-07-01T12:00:00Z"}`) {
-			t.Errorf("--to %s: asked %q", to, f.asked)
+		if !f.received(`POST /v1/queues/move {"spool":"o1","queue":"x@gone","to":"` + want + `","before":"2026-07-01T12:00:00Z"}`) {
+			t.Errorf("--to %s: asked %q", to, f.requests)
 		}
 	}
 }
@@ -110,8 +110,8 @@ func TestNodesWithoutQueues(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"GET /v1/queues": {"404 not-found", "501 no-queues"}})
 	got := f.runAt(t, "queue", "ls")
 	got.check(t, 1, "")
-	got.says(t, "older version", "bucket-relay spools")
+	got.checkStderr(t, "older version", "bucket-relay spools")
 	got = f.runAt(t, "queue", "drop", "x", "--yes")
 	got.check(t, 1, "")
-	got.says(t, "the reason (no-queues)")
+	got.checkStderr(t, "the reason (no-queues)")
 }

@@ -10,10 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
-	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
-	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
 // streams are where a command reads and writes. Stdout carries results only.
@@ -29,8 +25,8 @@ const (
 	groupNetwork = "network"
 )
 
-// runsItself annotates a command that has both subcommands and an action of its own.
-const runsItself = "runs_itself"
+// hasOwnAction annotates a command that has both subcommands and an action of its own.
+const hasOwnAction = "has_own_action"
 
 // run executes one command line, prints any error, and returns the exit code. It escapes terminal
 // control characters in everything that a command prints; see [console.Raw] for binary output.
@@ -95,7 +91,7 @@ Most other commands query a running node, by default the one on this machine.`,
 	root.CompletionOptions.HiddenDefaultCmd = false
 	root.SetUsageTemplate(strings.NewReplacer(
 		"{{if .Runnable}}\n  {{.UseLine}}{{end}}{{if .HasAvailableSubCommands}}\n  {{.CommandPath}} [command]{{end}}",
-		"\n  {{if .HasAvailableSubCommands}}{{if .Annotations."+runsItself+"}}{{.UseLine}}\n  {{end}}"+
+		"\n  {{if .HasAvailableSubCommands}}{{if .Annotations."+hasOwnAction+"}}{{.UseLine}}\n  {{end}}"+
 			"{{.CommandPath}} COMMAND{{else}}{{.UseLine}}{{end}}",
 		"[command] --help", "COMMAND --help").Replace(root.UsageTemplate()))
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
@@ -117,7 +113,7 @@ func checkArgs(cmd *cobra.Command) {
 	}
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		err := check(cmd, args)
-		if _, worded := errors.AsType[usageError](err); err == nil || worded {
+		if _, isUsage := errors.AsType[usageError](err); err == nil || isUsage {
 			return err
 		}
 		if cmd.HasSubCommands() { // the argument was taken for a subcommand
@@ -140,66 +136,4 @@ func helpOrUnknown(cmd *cobra.Command, args []string) error {
 		err = fmt.Errorf("%w; did you mean %s?", err, strings.Join(near, " or "))
 	}
 	return usageError{err}
-}
-
-// usageError is an invalid command line or configuration. It causes exit code 2.
-type usageError struct{ err error }
-
-// Error returns the message of the cause.
-func (e usageError) Error() string { return e.err.Error() }
-
-// Unwrap returns the cause.
-func (e usageError) Unwrap() error { return e.err }
-
-// errShown is returned by a command that has already printed its error.
-var errShown = errors.New("already shown")
-
-// report prints an error and returns the corresponding exit code.
-func report(w io.Writer, cmd *cobra.Command, err error) int {
-	code := 1
-	problems, mistaken := errors.AsType[config.Problems](err)
-	if _, usage := errors.AsType[usageError](err); usage || mistaken {
-		code = 2
-	}
-	_, trouble := errors.AsType[troubleError](err)
-	switch {
-	case errors.Is(err, errShown):
-	case mistaken:
-		fmt.Fprintln(w, problems)
-		fmt.Fprintf(w, "%s: %s in the configuration; nothing was done\n", cmd.CommandPath(), console.Count(len(problems), "error", "errors"))
-	default:
-		fmt.Fprintf(w, "%s: %s\n", cmd.CommandPath(), explain(err))
-		if code == 2 {
-			fmt.Fprintf(w, "Run '%s --help' for usage.\n", cmd.CommandPath())
-		}
-	}
-	if trouble {
-		return 2
-	}
-	return code
-}
-
-// explain formats an error for the user. For a rejection by a node, it shows the node's message
-// followed by the stable error code in parentheses.
-func explain(err error) string {
-	_, sending := errors.AsType[*transfer.SendError](err) // its message is already complete
-	if p, ok := errors.AsType[*httpapi.Problem](err); ok && !sending {
-		text := p.Detail
-		if text == "" {
-			text = p.Title
-		}
-		text = fmt.Sprintf("%s (%s)", text, p.Code)
-		if errors.Is(err, httpapi.ErrNoToken) {
-			text += "\n" + whereTokens
-		}
-		return text
-	}
-	switch {
-	case errors.Is(err, keyring.ErrOtherKey):
-		return err.Error() + "\nThe token was issued with a different network key. Run 'bucket-relay token new' on a node's machine to create a new token.\n" + whereTokens
-	case errors.Is(err, keyring.ErrPlain): // its message already includes the remedy
-	case errors.Is(err, httpapi.ErrNoNode):
-		return err.Error() + "\nCheck that the node is running, or select another node with --addr or BUCKET_RELAY_ADDR."
-	}
-	return err.Error()
 }

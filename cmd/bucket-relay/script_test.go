@@ -26,8 +26,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// patience is how long a script waits for what must come true.
-const patience = 3 * time.Minute
+// scriptTimeout is how long a script waits for what must come true.
+const scriptTimeout = 3 * time.Minute
 
 func TestMain(m *testing.M) {
 	// The tests mostly wait: for nodes that find each other, or for what must not happen.
@@ -113,7 +113,7 @@ func exits(ts *testscript.TestScript, neg bool, args []string) {
 
 // eventually [PATTERN] -- PROGRAM ARG…: the program succeeds in the end and its
 // output matches. It is run again and again until then; what it said last is
-// there for stdout and stderr to look at. With ! it fails in the end.
+// there for stdout and stderr to check at. With ! it fails in the end.
 func eventually(ts *testscript.TestScript, neg bool, args []string) {
 	dash := slices.Index(args, "--")
 	if dash < 0 {
@@ -154,15 +154,15 @@ func leaves(ts *testscript.TestScript, neg bool, args []string) {
 	})
 }
 
-// poll calls look until it is content. When patience ends the script fails with
+// poll calls check until it is content. When scriptTimeout ends the script fails with
 // what was seen last.
-func poll(ts *testscript.TestScript, what string, look func() (string, bool)) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+func poll(ts *testscript.TestScript, what string, check func() (string, bool)) {
+	ctx, cancel := context.WithTimeout(context.Background(), scriptTimeout)
 	defer cancel()
 	ticker := time.NewTicker(30 * time.Millisecond)
 	defer ticker.Stop()
 	for {
-		last, ok := look()
+		last, ok := check()
 		if ok {
 			return
 		}

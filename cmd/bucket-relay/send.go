@@ -41,7 +41,7 @@ files again. If delivery must survive a crash of this machine, use an outbox.`,
 	to := cmd.Flags().String("to", "", "destination cluster (required)")
 	timeout := cmd.Flags().Duration("timeout", time.Minute, "how long to retry a collector that makes no progress")
 	parallel := cmd.Flags().Int("parallel", 4, "maximum number of files in flight")
-	completeFlag(cmd, "to", knownBy(clusterNames))
+	completeFlag(cmd, "to", completeFromNode(clusterNames))
 	noCompletion(cmd, "timeout", "parallel")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		switch {
@@ -52,32 +52,32 @@ files again. If delivery must survive a crash of this machine, use an outbox.`,
 		case *timeout < 0:
 			return usageError{fmt.Errorf("--timeout %s is negative", *timeout)}
 		}
-		shown, err := accessToCollectors(ctx, c.node, *to)
+		credentials, err := accessToCollectors(ctx, c.node, *to)
 		if err != nil {
 			return err
 		}
-		sender, err := direct.Open(ctx, direct.Config{Source: c.node, Cluster: *to, Timeout: *timeout, Parallel: *parallel, Access: shown})
+		sender, err := direct.Open(ctx, direct.Config{Source: c.node, Cluster: *to, Timeout: *timeout, Parallel: *parallel, Access: credentials})
 		if err != nil {
 			return err
 		}
 		defer sender.Close()
-		s := &sending{call: c, line: console.NewLine(c.stderr), begun: time.Now()}
-		arrived := sender.Send(ctx, c.args, s, s.over)
+		s := &sendProgress{call: c, line: console.NewLine(c.stderr), started: time.Now()}
+		arrived := sender.Send(ctx, c.args, s, s.printResult)
 		s.line.Erase()
 		if !c.json && len(c.args) > 1 {
 			fmt.Fprintf(c.stderr, "%d of %s acknowledged, %s in %s (%s/s)\n", s.arrived, console.Count(len(c.args), "file", "files"),
-				console.Bytes(s.moved), console.Took(time.Since(s.begun)), console.Bytes(int64(s.rate())))
+				console.Bytes(s.moved), console.Took(time.Since(s.started)), console.Bytes(int64(s.rate())))
 		}
 		return failUnless(arrived, s.err)
 	})
 }
 
-// sending shows the progress of a send: a progress bar, and a line for each finished file. It
+// sendProgress shows the progress of a send: a progress bar, and a line for each finished file. It
 // implements direct.Progress and is safe for concurrent use.
-type sending struct {
+type sendProgress struct {
 	*call
-	line  *console.Line
-	begun time.Time
+	line    *console.Line
+	started time.Time
 
 	mu              sync.Mutex // guards the fields below
 	expected, moved int64      // bytes
@@ -86,12 +86,12 @@ type sending struct {
 }
 
 // Expect adjusts the total number of bytes to send.
-func (s *sending) Expect(bytes int64) { s.add(bytes, 0) }
+func (s *sendProgress) Expect(bytes int64) { s.add(bytes, 0) }
 
 // Moved adds to the number of bytes sent.
-func (s *sending) Moved(bytes int64) { s.add(0, bytes) }
+func (s *sendProgress) Moved(bytes int64) { s.add(0, bytes) }
 
-func (s *sending) add(expected, moved int64) {
+func (s *sendProgress) add(expected, moved int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.expected += expected
@@ -111,13 +111,13 @@ func (s *sending) add(expected, moved int64) {
 }
 
 // rate returns the average bytes sent per second.
-func (s *sending) rate() float64 {
-	return max(float64(s.moved)/max(time.Since(s.begun).Seconds(), 0.001), 0)
+func (s *sendProgress) rate() float64 {
+	return max(float64(s.moved)/max(time.Since(s.started).Seconds(), 0.001), 0)
 }
 
 // Reading shows the progress of hashing a file, which precedes its upload. It shows nothing once any
 // bytes have been sent.
-func (s *sending) Reading(file string, upTo, size int64) {
+func (s *sendProgress) Reading(file string, upTo, size int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.moved == 0 && size > 0 {
@@ -128,12 +128,12 @@ func (s *sending) Reading(file string, upTo, size int64) {
 }
 
 // Waits prints why an attempt failed and when the next one follows.
-func (s *sending) Waits(file, collector string, err error, pause time.Duration) {
+func (s *sendProgress) Waits(file, collector string, err error, pause time.Duration) {
 	s.line.Above(s.stderr, fmt.Sprintf("%s: %s: %s; retrying in %s", console.Printable(file), collector, explain(err), pause.Round(10*time.Millisecond)))
 }
 
-// over prints the result for one file.
-func (s *sending) over(d direct.Result) {
+// printResult prints the result for one file.
+func (s *sendProgress) printResult(d direct.Result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ended++

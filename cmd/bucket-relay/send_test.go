@@ -13,15 +13,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/direct"
 )
 
-// newSending returns the progress of a send of some files, which is printed as in a log.
-func newSending(out, err *bytes.Buffer, files ...string) *sending {
-	return &sending{call: &call{args: files, stdout: out, stderr: err}, line: console.NewLine(err), begun: time.Now()}
+// newSendProgress returns the progress of a send of some files, which is printed as in a log.
+func newSendProgress(out, err *bytes.Buffer, files ...string) *sendProgress {
+	return &sendProgress{call: &call{args: files, stdout: out, stderr: err}, line: console.NewLine(err), started: time.Now()}
 }
 
-func TestSendSaysHowFarItIs(t *testing.T) {
+func TestSendPrintsProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out, err bytes.Buffer
-		s := newSending(&out, &err, "a", "b")
+		s := newSendProgress(&out, &err, "a", "b")
 		s.Expect(100 << 20)
 		for range 6 {
 			time.Sleep(time.Second)
@@ -30,7 +30,7 @@ func TestSendSaysHowFarItIs(t *testing.T) {
 		if want := "0/2 files   50%  50.0 MiB of 100.0 MiB  10.0 MiB/s  5s left\n"; err.String() != want {
 			t.Errorf("printed %q\nwant %q", err.String(), want)
 		}
-		s.over(direct.Result{File: "a", Name: "a", Size: 10 << 20, Receipts: []transfer.Receipt{{Collector: "k"}}, Took: 2 * time.Second})
+		s.printResult(direct.Result{File: "a", Name: "a", Size: 10 << 20, Receipts: []transfer.Receipt{{Collector: "k"}}, Took: 2 * time.Second})
 		if want := "a -> k  10.0 MiB in 2.0s\n"; out.String() != want {
 			t.Errorf("printed %q, want %q", out.String(), want)
 		}
@@ -39,8 +39,8 @@ func TestSendSaysHowFarItIs(t *testing.T) {
 
 func TestSendEscapesNames(t *testing.T) {
 	var out, err bytes.Buffer
-	s := newSending(&out, &err, "a")
-	s.over(direct.Result{File: "a\x1b[2Jb\u202e", Errors: map[string]string{"": "no"}})
+	s := newSendProgress(&out, &err, "a")
+	s.printResult(direct.Result{File: "a\x1b[2Jb\u202e", Errors: map[string]string{"": "no"}})
 	s.Waits("c\r", "k", errors.New("busy"), time.Second)
 	if want := "a\\x1b[2Jb\\u202e: not sent: no\nc\\r: k: busy; retrying in 1s\n"; err.String() != want {
 		t.Errorf("printed %q, want %q", err.String(), want)
@@ -49,10 +49,10 @@ func TestSendEscapesNames(t *testing.T) {
 
 // A rate of nothing, a retry that starts again and a total of nothing must not
 // divide by zero or show more than there is.
-func TestSendSurvivesOddNumbers(t *testing.T) {
+func TestSendProgressEdgeCases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out, err bytes.Buffer
-		s := newSending(&out, &err, "a")
+		s := newSendProgress(&out, &err, "a")
 		s.Moved(0)
 		s.Expect(100)
 		for _, n := range []int64{150, -150, -1, 101} {

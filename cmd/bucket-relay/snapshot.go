@@ -167,7 +167,7 @@ func printSnapshot(w io.Writer, s node.SnapshotInfo) {
 	}
 	tokens := console.NewTable("TOKEN", "SCOPES", "ENDS", "STATE")
 	for _, t := range s.Tokens {
-		tokens.Add(t.ID, strings.Join(t.Scopes, " "), t.Expires.Local().Format(tokenEnds), tokenState(t.Expires, t.Revoked))
+		tokens.Add(t.ID, strings.Join(t.Scopes, " "), t.Expires.Local().Format(expiryLayout), tokenState(t.Expires, t.Revoked))
 	}
 	for _, t := range []*console.Table{nodes, clusters, collectors, tokens} {
 		if !t.Empty() {

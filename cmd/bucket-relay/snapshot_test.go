@@ -26,8 +26,8 @@ const goldenContents = "network net-1 at index 9, 2 clusters, 2 collectors, 1 no
 
 func TestSnapshotInspect(t *testing.T) {
 	path, _ := goldenSnapshot(t)
-	ends := time.UnixMilli(1_800_000_000_000).Format(tokenEnds)
-	runHere(t, "snapshot", "inspect", path).check(t, 0,
+	ends := time.UnixMilli(1_800_000_000_000).Format(expiryLayout)
+	runLocal(t, "snapshot", "inspect", path).check(t, 0,
 		goldenContents,
 		``,
 		`NODE  HTTP            NODE ID`,
@@ -45,7 +45,7 @@ func TestSnapshotInspect(t *testing.T) {
 		`00aa   send:logs read  `+ends+`  valid`,
 		`00bb   collect:logs    `+ends+`  revoked`)
 
-	got := runHere(t, "snapshot", "inspect", path, "--json")
+	got := runLocal(t, "snapshot", "inspect", path, "--json")
 	var info node.SnapshotInfo
 	if err := json.Unmarshal([]byte(got.out), &info); err != nil || info.NetworkID != "net-1" || len(info.Clusters) != 2 {
 		t.Errorf("%v:\n%s", err, got.out)
@@ -69,7 +69,7 @@ func TestSnapshotSave(t *testing.T) {
 }
 
 // What is cut on its way replaces no good snapshot, and is not passed on either.
-func TestSnapshotSaveKeepsTheOldFileWhenTheNewOneIsNotWhole(t *testing.T) {
+func TestSnapshotSaveKeepsTheOldFileIfTheResponseIsTruncated(t *testing.T) {
 	_, content := goldenSnapshot(t)
 	f := newFakeNode(t, map[string][]string{"GET /v1/snapshot": {content[:len(content)-5]}})
 	file := filepath.Join(t.TempDir(), "net.snap")
@@ -79,7 +79,7 @@ func TestSnapshotSaveKeepsTheOldFileWhenTheNewOneIsNotWhole(t *testing.T) {
 	for _, to := range []string{file, "-"} {
 		got := f.runAt(t, "snapshot", "save", to)
 		got.check(t, 1, "")
-		got.says(t, "incomplete or invalid snapshot", "nothing was written", "bad snapshot")
+		got.checkStderr(t, "incomplete or invalid snapshot", "nothing was written", "bad snapshot")
 	}
 	if kept, err := os.ReadFile(file); err != nil || string(kept) != "old" {
 		t.Errorf("%q, %v", kept, err)
@@ -91,9 +91,9 @@ func TestSnapshotRestore(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"PUT /v1/snapshot": {"409 wrong-network", ""}})
 	got := f.runAt(t, "snapshot", "restore", path)
 	got.check(t, 1, "")
-	got.says(t, "(wrong-network)")
+	got.checkStderr(t, "(wrong-network)")
 	f.runAt(t, "snapshot", "restore", path, "--force").check(t, 0, path+" restored: "+goldenContents)
-	if !f.wasAsked("PUT /v1/snapshot "+strings.TrimSpace(content)) || !f.wasAsked("PUT /v1/snapshot?force "+strings.TrimSpace(content)) {
-		t.Errorf("asked %.200q", f.asked)
+	if !f.received("PUT /v1/snapshot "+strings.TrimSpace(content)) || !f.received("PUT /v1/snapshot?force "+strings.TrimSpace(content)) {
+		t.Errorf("asked %.200q", f.requests)
 	}
 }

@@ -36,7 +36,7 @@ with a reason and a remedy. To find a single file, use 'bucket-relay trace'.`,
 	every := cmd.Flags().Duration("interval", time.Second, "time between refreshes with --watch")
 	noCompletion(cmd, "interval")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
-		look := func() error {
+		refresh := func() error {
 			if *all {
 				spools, err := c.node.SpoolsOfAll(ctx)
 				return show(c, spools, err, c.printSpoolsOfAll)
@@ -45,18 +45,18 @@ with a reason and a remedy. To find a single file, use 'bucket-relay trace'.`,
 			return show(c, spools, err, printSpools)
 		}
 		if !*watch {
-			return look()
+			return refresh()
 		}
 		if *every < 100*time.Millisecond {
 			return usageError{fmt.Errorf("--interval %s is too short: want at least 100ms", *every)}
 		}
-		return repeat(ctx, c, *every, look)
+		return repeat(ctx, c, *every, refresh)
 	})
 }
 
-// repeat calls look immediately and then at every interval. It returns nil when the context ends. On
+// repeat calls refresh immediately and then at every interval. It returns nil when the context ends. On
 // a terminal, each output replaces the previous one.
-func repeat(ctx context.Context, c *call, every time.Duration, look func() error) error {
+func repeat(ctx context.Context, c *call, every time.Duration, refresh func() error) error {
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
 	_, terminal := console.Width(c.stdout)
@@ -64,7 +64,7 @@ func repeat(ctx context.Context, c *call, every time.Duration, look func() error
 		if terminal {
 			fmt.Fprint(console.Raw(c.stdout), "\x1b[H\x1b[2J\x1b[3J") // cursor home, clear the screen and the scrollback
 		}
-		err := look()
+		err := refresh()
 		if ctx.Err() != nil {
 			return nil
 		}

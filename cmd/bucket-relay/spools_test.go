@@ -11,12 +11,12 @@ import (
 )
 
 // The usual end of --watch is an interrupt, which is no failure.
-func TestSpoolsWatchEndsWellWithAnInterrupt(t *testing.T) {
+func TestSpoolsWatchSucceedsWhenInterrupted(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
-	asked := 0
+	requests := 0
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if asked++; asked == 3 {
+		if requests++; requests == 3 {
 			interrupt()
 		}
 		_, _ = w.Write([]byte(`{"spools":[{"name":"o1","kind":"outbox","queued":3,"oldest_s":75}]}`))
@@ -49,7 +49,7 @@ func TestStatusAndRemedyComeFromTheNode(t *testing.T) {
 }
 
 // A node of an older version does not say how an outbox stands.
-func TestAnOutboxIsNoBetterThanWhatItHolds(t *testing.T) {
+func TestOutboxStatusIsDerivedForOlderNodes(t *testing.T) {
 	for holds, want := range map[string]string{
 		`"targets":[{"collector":"a","status":"waiting"}]`:                                                          "ok",
 		`"targets":[{"collector":"a","status":"ok","queued":1},{"collector":"b","status":"waiting","queued":1}]`:    "waiting",
@@ -62,4 +62,20 @@ func TestAnOutboxIsNoBetterThanWhatItHolds(t *testing.T) {
 			t.Errorf("%s: want %s, got\n%s", holds, want, got.out)
 		}
 	}
+}
+
+func TestSpoolsOfAllNodes(t *testing.T) {
+	f := newFakeNode(t, map[string][]string{"GET /v1/spools": {
+		`{"spools":[],"nodes":[{"name":"n1","spools":[{"name":"o1","kind":"outbox","queued":3,"oldest_s":75}]},{"name":"n2","spools":[],"error":"gone"},{"name":"n3","spools":[]}]}`,
+		`{"spools":[{"name":"o1","kind":"outbox"}]}`,
+	}})
+	f.runAt(t, "spools", "--all").check(t, 0,
+		"SPOOL      QUEUED  IN FLIGHT  DEAD  OLDEST  STATE",
+		"node n1",
+		"outbox o1       3          0     0   1m15s  ok",
+		"node n2                                     unknown: gone",
+		"node n3                                     no outbox and no inbox")
+	got := f.runAt(t, "spools", "--all")
+	got.check(t, 0, "SPOOL      QUEUED  IN FLIGHT  DEAD  OLDEST  STATE", "outbox o1       0          0     0       -  ok")
+	got.checkStderr(t, "older version")
 }

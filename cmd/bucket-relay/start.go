@@ -66,9 +66,9 @@ file name.`,
 		Args: cobra.NoArgs,
 	}
 	path := configFlag(cmd)
-	over := overrideFlags(cmd)
+	overrides := overrideFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		cfg, err := config.Load(*path, os.Getenv, over())
+		cfg, err := config.Load(*path, os.Getenv, overrides())
 		if err != nil {
 			return err
 		}
@@ -80,38 +80,38 @@ file name.`,
 // overrideFlags adds the flags that override the configuration. The returned function yields the
 // flags that were set. config.Load validates them, so that all errors are reported together.
 func overrideFlags(cmd *cobra.Command) func() config.Overrides {
-	var over config.Overrides
-	var take []func()
+	var overrides config.Overrides
+	var collect []func()
 	flag := func(to **string, name, usage string, complete cobra.CompletionFunc) {
 		env := "BUCKET_RELAY_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
 		value := cmd.Flags().String(name, "", usage+" ($"+env+")")
 		completeFlag(cmd, name, complete)
-		take = append(take, func() {
+		collect = append(collect, func() {
 			if cmd.Flags().Changed(name) {
 				*to = value
 			}
 		})
 	}
 	nothing := cobra.NoFileCompletions
-	flag(&over.Name, "name", "name of this node; default: the host name", nothing)
-	flag(&over.DataDir, "data-dir", "directory for the node's identity and state", directories)
-	flag(&over.HTTP, "http", "host:port of the admin API; default: "+config.DefaultHTTP, nothing)
-	flag(&over.Raft, "raft", "host:port for raft; default: "+config.DefaultRaft, nothing)
-	flag(&over.Gossip, "gossip", "host:port for gossip; default: "+config.DefaultGossip, nothing)
-	flag(&over.Advertise, "advertise", "IP address or DNS name at which other nodes reach this node", nothing)
-	flag(&over.Join, "join", "comma-separated gossip addresses of members; may include this node", nothing)
-	flag(&over.BootstrapExpect, "bootstrap-expect", "number of nodes that form a new network; must be the same on all of them", nothing)
-	flag(&over.KeyFile, "key-file", "file with the network key; see 'bucket-relay key --help'", anyFiles)
-	flag(&over.TokenFile, "token-file", "file with the token of a client node", anyFiles)
-	flag(&over.HTTPSCert, "https-cert", "file with your own TLS certificate for browsers and curl", anyFiles)
-	flag(&over.HTTPSKey, "https-key", "file with the private key for --https-cert", anyFiles)
-	flag(&over.LogFormat, "log-format", "log format: text or json; default: text", words("text", "json"))
-	flag(&over.LogLevel, "log-level", "log level: debug, info, warn or error; default: info", words("debug", "info", "warn", "error"))
+	flag(&overrides.Name, "name", "name of this node; default: the host name", nothing)
+	flag(&overrides.DataDir, "data-dir", "directory for the node's identity and state", directories)
+	flag(&overrides.HTTP, "http", "host:port of the admin API; default: "+config.DefaultHTTP, nothing)
+	flag(&overrides.Raft, "raft", "host:port for raft; default: "+config.DefaultRaft, nothing)
+	flag(&overrides.Gossip, "gossip", "host:port for gossip; default: "+config.DefaultGossip, nothing)
+	flag(&overrides.Advertise, "advertise", "IP address or DNS name at which other nodes reach this node", nothing)
+	flag(&overrides.Join, "join", "comma-separated gossip addresses of members; may include this node", nothing)
+	flag(&overrides.BootstrapExpect, "bootstrap-expect", "number of nodes that form a new network; must be the same on all of them", nothing)
+	flag(&overrides.KeyFile, "key-file", "file with the network key; see 'bucket-relay key --help'", anyFiles)
+	flag(&overrides.TokenFile, "token-file", "file with the token of a client node", anyFiles)
+	flag(&overrides.HTTPSCert, "https-cert", "file with your own TLS certificate for browsers and curl", anyFiles)
+	flag(&overrides.HTTPSKey, "https-key", "file with the private key for --https-cert", anyFiles)
+	flag(&overrides.LogFormat, "log-format", "log format: text or json; default: text", oneOf("text", "json"))
+	flag(&overrides.LogLevel, "log-level", "log level: debug, info, warn or error; default: info", oneOf("debug", "info", "warn", "error"))
 	return func() config.Overrides {
-		for _, f := range take {
+		for _, f := range collect {
 			f()
 		}
-		return over
+		return overrides
 	}
 }
 
@@ -157,8 +157,8 @@ func serve(ctx context.Context, n *node.Node, reload <-chan os.Signal, log *slog
 	}
 }
 
-// levelled is a log handler whose minimum level a reload can change.
-type levelled struct {
+// levelHandler is a log handler whose minimum level a reload can change.
+type levelHandler struct {
 	slog.Handler
 	*slog.LevelVar
 }
@@ -177,9 +177,9 @@ func newLogger(w io.Writer, cfg config.Log) *slog.Logger {
 		},
 	}
 	if cfg.Format == "json" {
-		return slog.New(levelled{slog.NewJSONHandler(w, options), level})
+		return slog.New(levelHandler{slog.NewJSONHandler(w, options), level})
 	}
-	return slog.New(levelled{slog.NewTextHandler(w, options), level})
+	return slog.New(levelHandler{slog.NewTextHandler(w, options), level})
 }
 
 // profileVar is the environment variable that names a file for a CPU profile of the node's whole

@@ -69,11 +69,11 @@ created, no member can be downgraded to a version without that support.`,
 	read := flags.Bool("read", false, "allow reading the status of all nodes")
 	admin := flags.Bool("admin", false, "allow all operations")
 	expires := flags.String("expires", "90d", "lifetime of the token, such as 365d or 12h")
-	completeFlag(cmd, "send", knownBy(clusterNames))
-	completeFlag(cmd, "collect", knownBy(clusterNames))
+	completeFlag(cmd, "send", completeFromNode(clusterNames))
+	completeFlag(cmd, "collect", completeFromNode(clusterNames))
 	noCompletion(cmd, "expires")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
-		valid, err := parseSpan(*expires)
+		valid, err := parseLifetime(*expires)
 		if err != nil {
 			return usageError{fmt.Errorf("--expires %w", err)}
 		}
@@ -102,8 +102,8 @@ created, no member can be downgraded to a version without that support.`,
 	})
 }
 
-// parseSpan parses a duration in days, such as 90d, or in the format of time.ParseDuration.
-func parseSpan(text string) (time.Duration, error) {
+// parseLifetime parses a duration in days, such as 90d, or in the format of time.ParseDuration.
+func parseLifetime(text string) (time.Duration, error) {
 	if days, ok := strings.CutSuffix(text, "d"); ok {
 		if n, err := strconv.ParseUint(days, 10, 16); err == nil {
 			return time.Duration(n) * 24 * time.Hour, nil
@@ -122,11 +122,11 @@ func explainToken(ctx context.Context, c *call, t httpapi.Token) {
 		t.ID, strings.Join(t.Scopes, " "), t.Expires.Local().Format("2006-01-02 15:04 MST"), t.ID)
 	collects := slices.ContainsFunc(t.Scopes, func(s string) bool { return strings.HasPrefix(s, scopeCollect) })
 	if target := curlTarget(ctx, c, t.Scopes); target != "" {
-		ca, believe := "  bucket-relay key ca > ca.pem\n", "--cacert ca.pem "
+		ca, cacertFlag := "  bucket-relay key ca > ca.pem\n", "--cacert ca.pem "
 		if showsOwnCertificate(ctx, c.node, target) {
-			ca, believe = "", ""
+			ca, cacertFlag = "", ""
 		}
-		fmt.Fprintf(c.stderr, "to use it with curl, store it in the variable TOKEN and run:\n%s  curl %s-u \":$TOKEN\" %s\n", ca, believe, target)
+		fmt.Fprintf(c.stderr, "to use it with curl, store it in the variable TOKEN and run:\n%s  curl %s-u \":$TOKEN\" %s\n", ca, cacertFlag, target)
 	}
 	if collects {
 		fmt.Fprintf(c.stderr, "to use it on a client node, store it in a file of mode 0600 and configure:\n  network: { servers: [ %s ], token_file: /etc/bucket-relay/token }\n",
@@ -175,15 +175,15 @@ func collectorURL(ctx context.Context, node *httpapi.Client, cluster string) str
 	return "https://COLLECTOR:PORT/"
 }
 
-// mostServers is how many servers the example configuration lists. A client needs only one to be
+// maxExampleServers is how many servers the example configuration lists. A client needs only one to be
 // reachable.
-const mostServers = 3
+const maxExampleServers = 3
 
 // serversOf returns the URLs of members that a client can follow.
 func serversOf(ctx context.Context, node *httpapi.Client) (urls []string) {
 	members, _ := node.Members(ctx) // on failure, use the queried node
 	for _, m := range members.Members {
-		if m.HTTP != "" && m.State == "alive" && len(urls) < mostServers {
+		if m.HTTP != "" && m.State == "alive" && len(urls) < maxExampleServers {
 			urls = append(urls, "https://"+m.HTTP)
 		}
 	}
@@ -215,13 +215,13 @@ nodes keep in their data directories for local commands.`,
 func printTokens(w io.Writer, all httpapi.TokenList) {
 	out := console.NewTable("ID", "SCOPES", "MADE BY", "MADE", "ENDS", "STATE", "COLLECTORS")
 	for _, t := range all.Tokens {
-		out.Add(t.ID, strings.Join(t.Scopes, " "), t.By, t.Made.Local().Format(time.DateOnly), t.Expires.Local().Format(tokenEnds),
+		out.Add(t.ID, strings.Join(t.Scopes, " "), t.By, t.Made.Local().Format(time.DateOnly), t.Expires.Local().Format(expiryLayout),
 			tokenState(t.Expires, t.Revoked), strings.Join(t.Collectors, " "))
 	}
 	printOr(w, out, "there are no tokens")
 }
 
-const tokenEnds = "2006-01-02 15:04"
+const expiryLayout = "2006-01-02 15:04"
 
 func tokenState(expires time.Time, revoked bool) string {
 	switch {
@@ -250,18 +250,18 @@ ls' shows the creator of each token. To lock out a holder of the network key,
 rotate the network key.`,
 		Example:           `  bucket-relay token revoke 5f3c9a1d20b7e466`,
 		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: firstOf(knownBy(tokenIDs)),
+		ValidArgsFunction: firstArgOnly(completeFromNode(tokenIDs)),
 	}, func(ctx context.Context, c *call) error {
 		if err := c.node.RevokeToken(ctx, c.args[0]); err != nil {
 			return err
 		}
-		tellLeft(ctx, c)
+		printRevokedCollectors(ctx, c)
 		return c.done("revoked", c.args[0], "token %s is revoked")
 	})
 }
 
-// tellLeft prints the collectors registered with a revoked token and the commands that remove them.
-func tellLeft(ctx context.Context, c *call) {
+// printRevokedCollectors prints the collectors registered with a revoked token and the commands that remove them.
+func printRevokedCollectors(ctx context.Context, c *call) {
 	all, err := c.node.Tokens(ctx)
 	if err != nil {
 		fmt.Fprintf(c.stderr, "cannot list the collectors that are registered with this token (%v); see 'bucket-relay token ls'\n", explain(err))

@@ -48,18 +48,12 @@ and 2 if the search failed. To see where a file would be sent, use
 			err = errors.New("the node runs an older version that keeps no history; use --addr to query a newer node")
 		}
 		if err = show(c, found, err, printTrace); err != nil {
-			return troubleError{err}
+			return searchError{err}
 		}
-		c.printTraced(found)
+		c.printTraceGaps(found)
 		return failUnless(len(found.Steps) > 0, nil)
 	})
 }
-
-// troubleError is an error that prevents a search. It causes exit code 2, as in grep.
-type troubleError struct{ error }
-
-// Unwrap returns the cause.
-func (e troubleError) Unwrap() error { return e.error }
 
 // stepTime is the time layout for steps.
 const stepTime = "2006-01-02 15:04:05.000"
@@ -74,7 +68,7 @@ func printTrace(w io.Writer, found httpapi.Trace) {
 		if !s.Now && s.At != nil {
 			at = s.At.UTC().Format(stepTime)
 		}
-		t.Add(at, s.Node, s.Name, stepWords(s))
+		t.Add(at, s.Node, s.Name, describeStep(s))
 		if s.Remedy != "" {
 			t.Add("", "", "", "remedy: "+s.Remedy)
 		}
@@ -82,55 +76,55 @@ func printTrace(w io.Writer, found httpapi.Trace) {
 	t.Print(w)
 }
 
-// printTraced prints to standard error why the trace may be incomplete.
-func (c *call) printTraced(found httpapi.Trace) {
+// printTraceGaps prints to standard error why the trace may be incomplete.
+func (c *call) printTraceGaps(found httpapi.Trace) {
 	if len(found.Steps) == 0 {
 		fmt.Fprintln(c.stderr, "no responding node has a record of "+console.Printable(c.args[0]))
 		defer fmt.Fprintln(c.stderr, "a node with network.servers or network.static cannot be queried from other machines; if the file came from such a node, run this command there")
 	}
 	for _, n := range found.Nodes {
-		say := func(format string, args ...any) {
+		printf := func(format string, args ...any) {
 			fmt.Fprintf(c.stderr, "%s %s\n", console.Printable(n.Name), console.Printable(fmt.Sprintf(format, args...)))
 		}
 		switch {
 		case n.Error != "":
-			say("returned incomplete results: %s", n.Error)
+			printf("returned incomplete results: %s", n.Error)
 		case len(found.Steps) > 0:
 		case n.Since == nil:
-			say("has no history")
+			printf("has no history")
 		default:
-			say("has history since %s UTC", n.Since.UTC().Format("2006-01-02 15:04"))
+			printf("has history since %s UTC", n.Since.UTC().Format("2006-01-02 15:04"))
 		}
 		if n.Missed > 0 {
-			say("failed to record %s", console.Count(int(n.Missed), "event", "events"))
+			printf("failed to record %s", console.Count(int(n.Missed), "event", "events"))
 		}
 		if n.More {
-			say("has older events that are not shown")
+			printf("has older events that are not shown")
 		}
 	}
 }
 
-// stepWords describes a step, as a phrase that follows the file's name.
-func stepWords(s httpapi.Step) string {
+// describeStep describes a step, as a phrase that follows the file's name.
+func describeStep(s httpapi.Step) string {
 	_, collector, _ := httpapi.CutQueueName(s.Queue)
-	whom := "collector " + collector
+	recipient := "collector " + collector
 	if collector == "" {
-		whom = "any collector of cluster " + strings.TrimSuffix(s.Queue, "@")
+		recipient = "any collector of cluster " + strings.TrimSuffix(s.Queue, "@")
 	}
 	switch s.Step {
 	case httpapi.StepTaken:
 		return "was taken from outbox " + s.Spool
 	case httpapi.StepDelivered:
-		return "was delivered to " + whom + on(s.Peer) + as(s) + tries(s, "; last error: ") + duplicateNote(s)
+		return "was delivered to " + recipient + onNode(s.Peer) + publishedAs(s) + attemptsText(s, "; last error: ") + duplicateNote(s)
 	case httpapi.StepReceived:
-		return "was published in the inbox of " + whom + as(s) + from(s.Peer) + duplicateNote(s)
+		return "was published in the inbox of " + recipient + publishedAs(s) + fromNode(s.Peer) + duplicateNote(s)
 	case httpapi.StepMoved:
 		return fmt.Sprintf("was moved from queue %s to %s%s", s.Queue, s.To, because(s.Reason))
 	case httpapi.StepSetAside:
 		if s.Now && s.At != nil {
-			return "has been set aside" + at(s) + because(s.Reason) + tries(s, "")
+			return "has been set aside" + sinceText(s) + because(s.Reason) + attemptsText(s, "")
 		}
-		return "was set aside" + because(s.Reason) + tries(s, "")
+		return "was set aside" + because(s.Reason) + attemptsText(s, "")
 	case httpapi.StepRetried:
 		return "was requeued for a retry"
 	case httpapi.StepRemoved:
@@ -138,13 +132,13 @@ func stepWords(s httpapi.Step) string {
 	case httpapi.StepVanished:
 		return fmt.Sprintf("disappeared from queue %s for an unknown reason", s.Queue)
 	case httpapi.StepWaiting:
-		return fmt.Sprintf("is waiting in outbox %s for %s%s%s%s%s", s.Spool, whom, at(s), because(cmp.Or(s.Reason, "queued for sending")), tries(s, ""), next(s))
+		return fmt.Sprintf("is waiting in outbox %s for %s%s%s%s%s", s.Spool, recipient, sinceText(s), because(cmp.Or(s.Reason, "queued for sending")), attemptsText(s, ""), nextRetryText(s))
 	case httpapi.StepNotTaken:
-		return fmt.Sprintf("is in outbox %s%s but is not queued%s", s.Spool, at(s), because(s.Reason))
+		return fmt.Sprintf("is in outbox %s%s but is not queued%s", s.Spool, sinceText(s), because(s.Reason))
 	case httpapi.StepUnread:
-		return "is in the inbox of " + whom + at(s) + ": no consumer has taken it yet"
+		return "is in the inbox of " + recipient + sinceText(s) + ": no consumer has taken it yet"
 	case httpapi.StepTried:
-		return fmt.Sprintf("was taken from the inbox of %s by 'bucket-relay each'%s%s%s", whom, because(s.Reason), tries(s, ""), next(s))
+		return fmt.Sprintf("was taken from the inbox of %s by 'bucket-relay each'%s%s%s", recipient, because(s.Reason), attemptsText(s, ""), nextRetryText(s))
 	}
 	return s.Step + because(s.Reason) // a step from a newer version
 }
@@ -163,36 +157,36 @@ func because(reason string) string {
 	return ": " + reason
 }
 
-func on(node string) string {
+func onNode(node string) string {
 	if node == "" {
 		return ""
 	}
 	return " on " + node
 }
 
-func from(node string) string {
+func fromNode(node string) string {
 	if node == "" {
 		return ""
 	}
 	return ", from " + node
 }
 
-func as(s httpapi.Step) string {
+func publishedAs(s httpapi.Step) string {
 	if s.PublishedAs == "" {
 		return ""
 	}
 	return " as " + s.PublishedAs
 }
 
-// at returns " since <time>" for a current state, and otherwise "".
-func at(s httpapi.Step) string {
+// sinceText returns " since <time>" for a current state, and otherwise "".
+func sinceText(s httpapi.Step) string {
 	if !s.Now || s.At == nil {
 		return ""
 	}
 	return " since " + s.At.UTC().Format(stepTime[:len(stepTime)-4])
 }
 
-func tries(s httpapi.Step, before string) string {
+func attemptsText(s httpapi.Step, before string) string {
 	if s.Attempts < 2 {
 		return ""
 	}
@@ -203,7 +197,7 @@ func tries(s httpapi.Step, before string) string {
 	return text + ")"
 }
 
-func next(s httpapi.Step) string {
+func nextRetryText(s httpapi.Step) string {
 	if s.Next == nil {
 		return ""
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestTraceSaysWhatHappenedInWords(t *testing.T) {
+func TestTraceDescribesEachStep(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"GET /v1/trace": {`{"steps":[
 		{"at":"2026-07-01T12:00:00Z","node":"n1","step":"taken","name":"a\n\u001b[31m.json","spool":"out"},
 		{"at":"2026-07-01T12:00:01Z","node":"n1","step":"moved","name":"a","queue":"c@c1","to":"c@","reason":"it was away"},
@@ -26,35 +26,19 @@ func TestTraceSaysWhatHappenedInWords(t *testing.T) {
 		`now                      n1    a                 was taken from the inbox of collector c1 by 'bucket-relay each': its command runs (2 attempts)`,
 		`now                      n1    a                 is waiting in outbox out for any collector of cluster c since 2026-07-01 12:00:00: queued for sending`,
 		`                                                 remedy: start one`)
-	got.says(t, "n1 failed to record 7 events\n", "n1 has older events that are not shown\n", "n3 returned incomplete results: it does not answer in time\n")
-	if !f.wasAsked("GET /v1/trace?name=" + url.QueryEscape("a&b=c #1.json")) {
-		t.Errorf("asked %q", f.asked)
+	got.checkStderr(t, "n1 failed to record 7 events\n", "n1 has older events that are not shown\n", "n3 returned incomplete results: it does not answer in time\n")
+	if !f.received("GET /v1/trace?name=" + url.QueryEscape("a&b=c #1.json")) {
+		t.Errorf("asked %q", f.requests)
 	}
 }
 
-func TestTraceEndsAsGrepDoes(t *testing.T) {
+func TestTraceExitCodesMatchGrep(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"GET /v1/trace": {`{"steps":[],"nodes":[{"name":"n1","since":"2026-06-01T00:00:00Z"},{"name":"n2"}]}`, "404 not-found"}})
 	got := f.runAt(t, "trace", "a\xff\n.json")
 	got.check(t, 1, "")
-	got.says(t, `no responding node has a record of a\xff\n.json`+"\n", "n1 has history since 2026-06-01 00:00 UTC\n", "n2 has no history\n")
+	got.checkStderr(t, `no responding node has a record of a\xff\n.json`+"\n", "n1 has history since 2026-06-01 00:00 UTC\n", "n2 has no history\n")
 	f.runAt(t, "trace", "").check(t, 2, "")
 	got = f.runAt(t, "trace", "a")
 	got.check(t, 2, "")
-	got.says(t, "older version")
-}
-
-func TestSpoolsOfAllNodes(t *testing.T) {
-	f := newFakeNode(t, map[string][]string{"GET /v1/spools": {
-		`{"spools":[],"nodes":[{"name":"n1","spools":[{"name":"o1","kind":"outbox","queued":3,"oldest_s":75}]},{"name":"n2","spools":[],"error":"gone"},{"name":"n3","spools":[]}]}`,
-		`{"spools":[{"name":"o1","kind":"outbox"}]}`,
-	}})
-	f.runAt(t, "spools", "--all").check(t, 0,
-		"SPOOL      QUEUED  IN FLIGHT  DEAD  OLDEST  STATE",
-		"node n1",
-		"outbox o1       3          0     0   1m15s  ok",
-		"node n2                                     unknown: gone",
-		"node n3                                     no outbox and no inbox")
-	got := f.runAt(t, "spools", "--all")
-	got.check(t, 0, "SPOOL      QUEUED  IN FLIGHT  DEAD  OLDEST  STATE", "outbox o1       0          0     0       -  ok")
-	got.says(t, "older version")
+	got.checkStderr(t, "older version")
 }

@@ -71,7 +71,7 @@ func (c content) create(ctx context.Context, dir string) error {
 
 // writeFile makes a new file, and syncs it if it is alone. It reads and writes, rather than
 // have the kernel copy, since a relay has to see the bytes too.
-func writeFile(ctx context.Context, dir disk.Dir, name string, from io.Reader, buf []byte, alone bool) error {
+func writeFile(ctx context.Context, dir disk.Dir, name string, from io.Reader, buf []byte, sync bool) error {
 	f, err := dir.Create(name, 0o640)
 	if err != nil {
 		return err
@@ -86,7 +86,7 @@ func writeFile(ctx context.Context, dir disk.Dir, name string, from io.Reader, b
 		err = errors.Join(err, context.Cause(ctx))
 	}
 	err = errors.Join(err, early.Wait())
-	if alone && err == nil {
+	if sync && err == nil {
 		err = f.Sync()
 	}
 	return errors.Join(err, f.Close())

@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-func TestContentFindsEveryDifference(t *testing.T) {
+func TestCheckFindsEveryDifference(t *testing.T) {
 	c := content{seed: 1, files: 3, size: 1<<20 + 3}
-	for name, spoil := range map[string]func(file func(i int) string) error{
+	for name, corrupt := range map[string]func(file func(i int) string) error{
 		"a changed byte": func(file func(int) string) error {
 			f, err := os.OpenFile(file(1), os.O_WRONLY, 0)
 			if err != nil {
@@ -38,7 +38,7 @@ func TestContentFindsEveryDifference(t *testing.T) {
 			if err := c.check(dir); err != nil {
 				t.Fatalf("before: %v", err)
 			}
-			if err := spoil(func(i int) string { return filepath.Join(dir, nameOf(i)) }); err != nil {
+			if err := corrupt(func(i int) string { return filepath.Join(dir, nameOf(i)) }); err != nil {
 				t.Fatal(err)
 			}
 			if err := c.check(dir); !errors.Is(err, ErrContent) {

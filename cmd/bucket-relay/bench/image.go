@@ -11,16 +11,16 @@ import (
 	"strings"
 )
 
-// makeFileSystem has the options of mkfs.<kind>. All blocks and tables are there from the
+// mkfsOptions has the options of mkfs.<kind>. All blocks and tables are there from the
 // start, so that nothing of the kind happens while something is measured.
-var makeFileSystem = map[string][]string{
+var mkfsOptions = map[string][]string{
 	// An inode for each 8 KiB lets a backlog of a million files into 8 GiB.
 	"ext4": {"-q", "-F", "-m", "0", "-O", "has_journal", "-i", "8192", "-E", "lazy_itable_init=0,lazy_journal_init=0,nodiscard"},
 	"xfs":  {"-q", "-K"},
 }
 
-// imageLeast is the size in bytes below which an image has no room beside its journal.
-const imageLeast = 64 << 20
+// minImageBytes is the size in bytes below which an image has no room beside its journal.
+const minImageBytes = 64 << 20
 
 // ParseImageSize reads a size such as 512MiB or 8G; all units are powers of 1024. Empty is 0.
 func ParseImageSize(text string) (int64, error) {
@@ -33,8 +33,8 @@ func ParseImageSize(text string) (int64, error) {
 	if err != nil || !known || n < 1 || n > math.MaxInt64>>shift {
 		return 0, errors.New("want a size such as 512MiB or 8GiB")
 	}
-	if n<<shift < imageLeast {
-		return 0, fmt.Errorf("too small: want at least %d MiB", imageLeast>>20)
+	if n<<shift < minImageBytes {
+		return 0, fmt.Errorf("too small: want at least %d MiB", minImageBytes>>20)
 	}
 	return n << shift, nil
 }
@@ -50,7 +50,7 @@ func mountImage(ctx context.Context, kind, file, dir string, size int64) error {
 	if _, err := runTool(ctx, "fallocate", "--length", strconv.FormatInt(size, 10), file); err != nil {
 		return err
 	}
-	if _, err := runTool(ctx, "mkfs."+kind, append(makeFileSystem[kind], file)...); err != nil {
+	if _, err := runTool(ctx, "mkfs."+kind, append(mkfsOptions[kind], file)...); err != nil {
 		return err
 	}
 	ctx = context.WithoutCancel(ctx) // half of this would leave the device behind

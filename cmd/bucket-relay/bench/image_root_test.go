@@ -38,7 +38,7 @@ func TestImageIsMeasuredAndUnmounted(t *testing.T) {
 		case !c.stop && !strings.HasPrefix(report.Machine.FileSystem, c.kind+" on /dev/loop"):
 			t.Errorf("measured on %s", report.Machine.FileSystem)
 		}
-		mustBeGone(t, cfg.Dir)
+		mustBeCleanedUp(t, cfg.Dir)
 		mounts, err := os.ReadFile("/proc/self/mountinfo")
 		if err != nil || strings.Contains(string(mounts), cfg.Dir) {
 			t.Errorf("%v, still mounted:\n%s", err, mounts)
@@ -49,12 +49,12 @@ func TestImageIsMeasuredAndUnmounted(t *testing.T) {
 	}
 }
 
-// TestAnImageIsRefusedWhenItIsTooSmall for what is to be measured in it.
-func TestAnImageIsRefusedWhenItIsTooSmall(t *testing.T) {
+// TestImageTooSmallForTheWorkload for what is to be measured in it.
+func TestImageTooSmallForTheWorkload(t *testing.T) {
 	cfg := testConfig(t, Workload{Name: Large, Files: 1, FileBytes: 200 << 20})
 	cfg.Image, cfg.ImageBytes = "ext4", 256<<20
 	if _, err := Run(t.Context(), cfg); !errors.Is(err, ErrSpace) {
 		t.Errorf("got %v", err)
 	}
-	mustBeGone(t, cfg.Dir)
+	mustBeCleanedUp(t, cfg.Dir)
 }

@@ -14,7 +14,7 @@ import (
 
 // spaced has a file delivered now and then, and returns how long each took until a consumer saw it
 // in the directory target. The limit and the relay have the same consumer, so both pay for waking it.
-func (m measurement) spaced(ctx context.Context, target string, deliver func(i int) error) (Spread, error) {
+func (m measurement) measureLatencies(ctx context.Context, target string, deliver func(i int) error) (Spread, error) {
 	dir, err := disk.Open(target)
 	if err != nil {
 		return nil, err
@@ -39,7 +39,7 @@ func (m measurement) spaced(ctx context.Context, target string, deliver func(i i
 			return nil, err
 		}
 		delays[i] = seen.Sub(begin).Seconds()
-		if err := pause(ctx, m.w.Every); err != nil {
+		if err := sleep(ctx, m.w.Every); err != nil {
 			return nil, err
 		}
 	}
@@ -51,7 +51,7 @@ func (m measurement) spaced(ctx context.Context, target string, deliver func(i i
 func awaitFile(ctx context.Context, dir disk.Dir, name string, event <-chan struct{}) (time.Time, error) {
 	every := 50 * time.Microsecond
 	if runtime.GOOS == "linux" {
-		every = lookEvery // should there be no events
+		every = pollInterval // should there be no events
 	}
 	for {
 		select {

@@ -23,7 +23,7 @@ const parts = 16
 type copier struct {
 	content
 	src, dst disk.Dir
-	alone    bool // each file has its own sync
+	syncEach bool // each file has its own sync
 	digests  bool // each byte goes through two SHA-256, as at the two ends of a relay
 }
 
@@ -49,7 +49,7 @@ func (m measurement) limit(ctx context.Context, dir string) error {
 		begin, used := time.Now(), processorTime()
 		if m.w.Name == Latency {
 			var delays Spread
-			delays, err = m.spaced(ctx, target, func(i int) error { return c.copy(ctx, i, i+1) })
+			delays, err = m.measureLatencies(ctx, target, func(i int) error { return c.copy(ctx, i, i+1) })
 			took.addDelays(delays)
 		} else {
 			atOnce = min(parts, c.files)
@@ -58,7 +58,7 @@ func (m measurement) limit(ctx context.Context, dir string) error {
 		}
 		took.CPUSeconds = append(took.CPUSeconds, (processorTime() - used).Seconds())
 		took.Best = fmt.Sprintf("syncfs x%d", atOnce)
-		if c.alone {
+		if c.syncEach {
 			took.Best = fmt.Sprintf("fsync x%d", atOnce)
 		}
 		took.Ways = []Timing{{Way: took.Best, Seconds: took.Seconds}}
@@ -77,7 +77,7 @@ func (m measurement) withCopier(ctx context.Context, dir string, copyAll func(c 
 		return err
 	}
 	defer c.close()
-	c.alone = m.w.Name == Latency || errors.Is(c.dst.SyncAll(), errors.ErrUnsupported)
+	c.syncEach = m.w.Name == Latency || errors.Is(c.dst.SyncAll(), errors.ErrUnsupported)
 	if err := copyAll(c, target); err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func (c copier) copy(ctx context.Context, first, end int) error {
 			return err
 		}
 	}
-	if !c.alone {
+	if !c.syncEach {
 		if err := c.dst.SyncAll(); err != nil {
 			return err
 		}
@@ -134,7 +134,7 @@ func (c copier) write(ctx context.Context, i int, buf []byte) error {
 	if c.digests {
 		from = io.TeeReader(f, io.MultiWriter(sha256.New(), sha256.New()))
 	}
-	return writeFile(ctx, c.dst, "."+nameOf(i), from, buf, c.alone)
+	return writeFile(ctx, c.dst, "."+nameOf(i), from, buf, c.syncEach)
 }
 
 // produce renames file i into an outbox, as a producer does.

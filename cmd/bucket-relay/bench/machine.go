@@ -91,7 +91,7 @@ func checkSpace(dir string, workloads []Workload) error {
 	}
 	for _, w := range workloads {
 		copies := int64(2)
-		if w.waits() { // the relay removes them as they arrive
+		if w.prefilled() { // the relay removes them as they arrive
 			copies = 1
 		}
 		// A file takes whole blocks, and a kilobyte in directories, the ledger and the logs.

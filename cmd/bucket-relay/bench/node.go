@@ -16,9 +16,9 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// nodeLimit is for a node to become ready, and to end after it was told to. One that is
+// nodeTimeout is for a node to become ready, and to end after it was told to. One that is
 // busy gives its requests ten seconds and then syncs what is done, which waits for the disk.
-const nodeLimit = time.Minute
+const nodeTimeout = time.Minute
 
 // start starts a node, in an environment without what would change its configuration. Its
 // warnings go to standard error. It is among the nodes until the context ends; then it is
@@ -33,7 +33,7 @@ func (m measurement) start(ctx context.Context, nodes *errgroup.Group, r *relay,
 		file := fmt.Sprintf("%s-%d-%s.pprof", m.w.Name, m.run+1, name)
 		cmd.Env = append(cmd.Env, "BUCKET_RELAY_CPUPROFILE="+filepath.Join(m.cfg.ProfileDir, file))
 	}
-	cmd.Stderr, cmd.WaitDelay = os.Stderr, nodeLimit
+	cmd.Stderr, cmd.WaitDelay = os.Stderr, nodeTimeout
 	cmd.Cancel = func() error {
 		used.PeakRSS = append(used.PeakRSS, peakRSS(cmd.Process.Pid))
 		return cmd.Process.Signal(syscall.SIGTERM)
@@ -54,14 +54,14 @@ func (m measurement) start(ctx context.Context, nodes *errgroup.Group, r *relay,
 
 // awaitReady waits for the node with this port of its admin API. The probe needs no token.
 func awaitReady(ctx context.Context, port any) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, nodeLimit, fmt.Errorf("%w: a node is not ready after %v", ErrStalled, nodeLimit))
+	ctx, cancel := context.WithTimeoutCause(ctx, nodeTimeout, fmt.Errorf("%w: a node is not ready after %v", ErrStalled, nodeTimeout))
 	defer cancel()
 	probe, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://127.0.0.1:%d/readyz", port), nil)
 	if err != nil {
 		return err
 	}
 	direct := &http.Transport{DisableKeepAlives: true}
-	return until(ctx, lookEvery, func() (bool, error) {
+	return pollUntil(ctx, pollInterval, func() (bool, error) {
 		resp, err := direct.RoundTrip(probe)
 		if err != nil {
 			return false, nil // it does not listen yet

@@ -83,14 +83,14 @@ func (m measurement) relay(ctx context.Context, dir string) error {
 	}
 	m.step("creating files")
 	files := r.source
-	if m.w.waits() {
+	if m.w.prefilled() {
 		files = r.outbox
 	}
 	if err := m.files.create(ctx, files); err != nil {
 		return err
 	}
 	m.step("relay")
-	if err := m.through(ctx, r); err != nil {
+	if err := m.runNodes(ctx, r); err != nil {
 		return err
 	}
 	m.row.Relay.Arrived, m.row.Relay.ByRun = m.w.Files, m.row.Relay.Seconds
@@ -99,7 +99,7 @@ func (m measurement) relay(ctx context.Context, dir string) error {
 
 // through runs both nodes for as long as the files take. The clock starts when both are
 // ready or, with files that wait for it, when the uploader starts.
-func (m measurement) through(ctx context.Context, r *relay) (err error) {
+func (m measurement) runNodes(ctx context.Context, r *relay) (err error) {
 	nodes, running := errgroup.WithContext(ctx) // which ends with the first node that fails
 	ctx, stop := context.WithCancel(running)
 	defer func() {
@@ -120,7 +120,7 @@ func (m measurement) through(ctx context.Context, r *relay) (err error) {
 		return err
 	}
 	g, both := errgroup.WithContext(ctx)
-	if m.w.waits() {
+	if m.w.prefilled() {
 		g.Go(func() error { return m.send(both, r, begin) })
 	}
 	g.Go(func() error {
@@ -128,7 +128,7 @@ func (m measurement) through(ctx context.Context, r *relay) (err error) {
 		took.ReadySeconds = append(took.ReadySeconds, max(collectorReady, time.Since(begin)).Seconds())
 		return err
 	})
-	if err := g.Wait(); err != nil || m.w.waits() {
+	if err := g.Wait(); err != nil || m.w.prefilled() {
 		return err
 	}
 	return m.send(ctx, r, time.Now())

@@ -41,7 +41,7 @@ type Row struct {
 
 // newRow returns the row of a workload that is not measured yet.
 func newRow(w Workload) Row {
-	if w.waits() {
+	if w.prefilled() {
 		return Row{Workload: w, Against: Small}
 	}
 	return Row{Workload: w, Against: "limit"}
@@ -96,7 +96,7 @@ type Usage struct {
 // compare adds the ratio of the run that was just measured.
 func (r *Row) compare(rows []Row) {
 	last := func(s Spread) float64 { return s[len(s)-1] }
-	if !r.waits() {
+	if !r.prefilled() {
 		r.Ratio = append(r.Ratio, last(r.Limit.Seconds)/last(r.Relay.Seconds))
 		return
 	}

@@ -100,7 +100,7 @@ type measurement struct {
 // second run begins with the relay. The floor comes after both.
 func (m measurement) measure(ctx context.Context) error {
 	sides := []func(ctx context.Context, dir string) error{m.limit, m.relay}
-	if m.w.waits() {
+	if m.w.prefilled() {
 		sides = sides[1:]
 	}
 	if m.run%2 == 1 {
@@ -127,7 +127,7 @@ func (m measurement) step(what string) {
 }
 
 // pause waits, or returns the reason why the context ended.
-func pause(ctx context.Context, d time.Duration) error {
+func sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():
 		return context.Cause(ctx)

@@ -25,7 +25,7 @@ func TestRunMeasuresEverything(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mustBeGone(t, cfg.Dir)
+	mustBeCleanedUp(t, cfg.Dir)
 	for i, row := range report.Rows {
 		r, runs := row.Relay, 2
 		if row.Name == Backlog {
@@ -40,7 +40,7 @@ func TestRunMeasuresEverything(t *testing.T) {
 				t.Errorf("%s: usage %+v", row.Name, u)
 			}
 		}
-		if (len(row.Limit.Seconds) == 0) != row.waits() || (len(r.Latency.P99) == runs) != (row.Name == Latency) {
+		if (len(row.Limit.Seconds) == 0) != row.prefilled() || (len(r.Latency.P99) == runs) != (row.Name == Latency) {
 			t.Errorf("%s: limit %v, relay %v", row.Name, row.Limit, r)
 		}
 	}
@@ -50,7 +50,7 @@ func TestRunMeasuresEverything(t *testing.T) {
 	mustHaveReleasedFields(t, report)
 }
 
-func TestNodesHaveAKeyWhenAskedTo(t *testing.T) {
+func TestKeyOptionGivesNodesANetworkKey(t *testing.T) {
 	t.Setenv(needsKeyVar, "1")
 	cfg := testConfig(t, Workload{Name: Small, Files: 20, FileBytes: 100})
 	for _, cfg.Key = range []bool{false, true} {
@@ -81,12 +81,12 @@ func TestStopCleansUp(t *testing.T) {
 			if _, err := Run(ctx, cfg); !errors.Is(err, context.Canceled) {
 				t.Errorf("got %v", err)
 			}
-			mustBeGone(t, cfg.Dir)
+			mustBeCleanedUp(t, cfg.Dir)
 		})
 	}
 }
 
-func TestANodeThatEndsIsAnError(t *testing.T) {
+func TestNodeExitIsAnError(t *testing.T) {
 	cfg := testConfig(t, Workload{Name: Queue, Files: 1, FileBytes: 1})
 	cfg.Binary = filepath.Join(t.TempDir(), "broken")
 	mustWrite(t, cfg.Binary, "#!/bin/sh\nexit 3\n")
@@ -97,13 +97,13 @@ func TestANodeThatEndsIsAnError(t *testing.T) {
 	if !errors.Is(err, ErrStalled) || !strings.Contains(err.Error(), "queue, run 1") || !strings.Contains(err.Error(), "collector exited: exit status 3") {
 		t.Errorf("got %v", err)
 	}
-	mustBeGone(t, cfg.Dir)
+	mustBeCleanedUp(t, cfg.Dir)
 }
 
-// TestAFailedWorkloadSaysSo and is not tried again; the others go on. Queue is compared
+// TestFailedWorkloadIsReportedAndSkipped and is not tried again; the others go on. Queue is compared
 // with the runs of Small.
-func TestAFailedWorkloadSaysSo(t *testing.T) {
-	t.Setenv(spoilVar, nameOf(7))
+func TestFailedWorkloadIsReportedAndSkipped(t *testing.T) {
+	t.Setenv(corruptVar, nameOf(7))
 	cfg := testConfig(t, Workload{Name: Medium, Files: 10, FileBytes: 100}, Workload{Name: Small, Files: 5, FileBytes: 100},
 		Workload{Name: Queue, Files: 5, FileBytes: 100})
 	cfg.Runs = 2
@@ -119,17 +119,17 @@ func TestAFailedWorkloadSaysSo(t *testing.T) {
 			t.Errorf("row %+v", row)
 		}
 	}
-	mustBeGone(t, cfg.Dir)
+	mustBeCleanedUp(t, cfg.Dir)
 }
 
-func TestRunAsksForRoomFirst(t *testing.T) {
+func TestRunChecksFreeSpaceFirst(t *testing.T) {
 	cfg := testConfig(t, Workload{Name: Large, Files: 1, FileBytes: 1 << 50})
 	cfg.Progress = func(string) { t.Error("it began") }
 	_, err := Run(t.Context(), cfg)
 	if !errors.Is(err, ErrSpace) || !strings.Contains(err.Error(), "workload large needs") || !strings.Contains(err.Error(), "--dir") {
 		t.Errorf("got %v", err)
 	}
-	mustBeGone(t, cfg.Dir)
+	mustBeCleanedUp(t, cfg.Dir)
 }
 
 func TestSpread(t *testing.T) {

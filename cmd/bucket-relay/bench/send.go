@@ -10,11 +10,11 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// lookEvery is short beside what the fastest workload takes, and long beside a look.
-const lookEvery = 2 * time.Millisecond
+// pollInterval is short beside what the fastest workload takes, and long beside a look.
+const pollInterval = 2 * time.Millisecond
 
 // patience is how long the slowest disk may take.
-func (w Workload) patience() time.Duration {
+func (w Workload) timeout() time.Duration {
 	const eachFile, bytesASecond = 5 * time.Millisecond, 2 << 20
 	return time.Minute + time.Duration(w.Files)*(w.Every+eachFile+time.Duration(w.FileBytes)*time.Second/bytesASecond)
 }
@@ -22,7 +22,7 @@ func (w Workload) patience() time.Duration {
 // send has the relay take the files, and notes the times from begin until they are in
 // the inbox.
 func (m measurement) send(ctx context.Context, r *relay, begin time.Time) error {
-	limit := m.w.patience()
+	limit := m.w.timeout()
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%w: not all files arrived within %v", ErrStalled, limit))
 	defer cancel()
 	p, err := m.openCopier(r.source, r.outbox)
@@ -39,7 +39,7 @@ func (m measurement) send(ctx context.Context, r *relay, begin time.Time) error 
 		return err
 	}
 	if m.w.Name == Latency {
-		delays, err := m.spaced(ctx, r.inbox, produce)
+		delays, err := m.measureLatencies(ctx, r.inbox, produce)
 		if err == nil {
 			took.addDelays(delays)
 			took.FirstSeconds = append(took.FirstSeconds, delays[0])
@@ -47,7 +47,7 @@ func (m measurement) send(ctx context.Context, r *relay, begin time.Time) error 
 		return err
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	if !m.w.waits() {
+	if !m.w.prefilled() {
 		g.Go(func() error {
 			for i := range m.w.Files {
 				if err := produce(i); err != nil {
@@ -66,7 +66,7 @@ func (m measurement) send(ctx context.Context, r *relay, begin time.Time) error 
 // the last file first, which costs neither.
 func (m measurement) awaitAll(ctx context.Context, r *relay, begin time.Time) error {
 	took := &m.row.Relay
-	err := until(ctx, lookEvery, func() (bool, error) {
+	err := pollUntil(ctx, pollInterval, func() (bool, error) {
 		arrived, err := list(r.inbox, 2) // one of them may be .relay
 		return len(arrived) > 0, err
 	})
@@ -74,25 +74,25 @@ func (m measurement) awaitAll(ctx context.Context, r *relay, begin time.Time) er
 		return err
 	}
 	took.FirstSeconds = append(took.FirstSeconds, time.Since(begin).Seconds())
-	seldom := lookEvery * time.Duration(min(1+m.w.Files/2000, 5)) // a hundredth of what the files take
-	err = until(ctx, seldom, func() (bool, error) {
+	slowInterval := pollInterval * time.Duration(min(1+m.w.Files/2000, 5)) // a hundredth of what the files take
+	err = pollUntil(ctx, slowInterval, func() (bool, error) {
 		_, err := os.Lstat(filepath.Join(r.inbox, nameOf(m.w.Files-1)))
 		return err == nil, nil
 	})
 	if err == nil {
-		err = until(ctx, lookEvery, r.isEmpty)
+		err = pollUntil(ctx, pollInterval, r.isEmpty)
 	}
 	took.Seconds = append(took.Seconds, time.Since(begin).Seconds())
 	return err
 }
 
 // until asks again and again until something is so.
-func until(ctx context.Context, every time.Duration, is func() (bool, error)) error {
+func pollUntil(ctx context.Context, every time.Duration, check func() (bool, error)) error {
 	for {
-		if so, err := is(); so || err != nil {
+		if done, err := check(); done || err != nil {
 			return err
 		}
-		if err := pause(ctx, every); err != nil {
+		if err := sleep(ctx, every); err != nil {
 			return err
 		}
 	}
@@ -100,7 +100,7 @@ func until(ctx context.Context, every time.Duration, is func() (bool, error)) er
 
 // isEmpty reports whether no file is on its way to the inbox. It looks in the order in
 // which files pass, so that none can slip by; and first of all into the queue, which is
-// seldom empty before the end. To find the first file in a directory that had a hundred
+// slowInterval empty before the end. To find the first file in a directory that had a hundred
 // thousand more takes long.
 func (r *relay) isEmpty() (bool, error) {
 	for _, dir := range []string{r.queue, r.source, r.outbox, r.queue} {

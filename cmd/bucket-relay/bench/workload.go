@@ -29,8 +29,8 @@ type Workload struct {
 	Every     time.Duration `json:"every_ns,omitempty"` // Latency: between one file and the next
 }
 
-// largeLeast is the smallest that Large is scaled to: a relay sends smaller files in another way.
-const largeLeast = 16 << 20
+// minLargeBytes is the smallest that Large is scaled to: a relay sends smaller files in another way.
+const minLargeBytes = 16 << 20
 
 // Standard returns all workloads at their full size.
 func Standard() []Workload {
@@ -73,12 +73,12 @@ func Pick(all []Workload, names []string, scale float64) ([]Workload, error) {
 			return nil, fmt.Errorf("unknown workload %q: want one or more of small, medium, large, latency, queue, backlog", name)
 		}
 		wanted[all[at].Name] = true
-		wanted[Small] = wanted[Small] || all[at].waits()
+		wanted[Small] = wanted[Small] || all[at].prefilled()
 	}
 	all = slices.DeleteFunc(slices.Clone(all), func(w Workload) bool { return !wanted[w.Name] })
 	for i := range all {
 		if w := &all[i]; w.Name == Large {
-			w.FileBytes = max(int64(math.Round(float64(w.FileBytes)*scale)), largeLeast)
+			w.FileBytes = max(int64(math.Round(float64(w.FileBytes)*scale)), minLargeBytes)
 		} else {
 			w.Files = max(int(math.Round(float64(w.Files)*scale)), 1)
 		}
@@ -88,4 +88,4 @@ func Pick(all []Workload, names []string, scale float64) ([]Workload, error) {
 
 // waits reports whether the files lie in the outbox before the uploader starts.
 // There is no limit to that; its rate is compared with that of Small.
-func (w Workload) waits() bool { return w.Name == Queue || w.Name == Backlog }
+func (w Workload) prefilled() bool { return w.Name == Queue || w.Name == Backlog }

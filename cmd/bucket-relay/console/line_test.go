@@ -9,18 +9,18 @@ import (
 	"unicode/utf8"
 )
 
-func same(text string) func() string { return func() string { return text } }
+func fixedText(text string) func() string { return func() string { return text } }
 
-func TestLineIsDrawnOverItselfOnATerminal(t *testing.T) {
+func TestLineIsRedrawnInPlaceOnATerminal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out, term bytes.Buffer
 		l := &Line{w: &term, terminal: true, width: 40}
-		l.Show(0.5, same("half"))
-		l.Show(0.6, same("too soon"))
+		l.Show(0.5, fixedText("half"))
+		l.Show(0.6, fixedText("too soon"))
 		time.Sleep(drawEvery)
-		l.Show(1, same("all"))
+		l.Show(1, fixedText("all"))
 		time.Sleep(drawEvery)
-		l.Show(-1, same("no bar"))
+		l.Show(-1, fixedText("no bar"))
 		if want := "\r[=====>    ] half\r[==========] all \rno bar" + strings.Repeat(" ", 11); term.String() != want {
 			t.Errorf("drew %q\nwant %q", term.String(), want)
 		}
@@ -30,14 +30,14 @@ func TestLineIsDrawnOverItselfOnATerminal(t *testing.T) {
 			t.Errorf("printed %q and drew %q", out.String(), term.String())
 		}
 		term.Reset()
-		l.Show(-1, same(strings.Repeat("ü", 50))) // at once, below what stays
+		l.Show(-1, fixedText(strings.Repeat("ü", 50))) // at once, below what stays
 		if n := utf8.RuneCountInString(strings.TrimPrefix(term.String(), "\r")); n != 39 {
 			t.Errorf("%d runes on 40 columns: %q", n, term.String())
 		}
 	})
 }
 
-func TestLineIsPrintedNowAndThenElsewhere(t *testing.T) {
+func TestLineIsPrintedPeriodicallyWithoutATerminal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		l := NewLine(&log)

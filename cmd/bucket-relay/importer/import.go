@@ -27,7 +27,7 @@ type Result struct {
 	// Notes say what was left out, what differs and what needs a person, one a line.
 	Notes []string
 	// Open is how many values a person has to write. config.Load refuses each of them.
-	Open int
+	Placeholders int
 }
 
 // Import turns configurations of the original into one of ours. It needs Node.js and runs
@@ -40,7 +40,7 @@ func Import(ctx context.Context, files []string) (Result, error) {
 	var errs []error
 	for _, file := range files {
 		p := program{File: file}
-		err := ask(ctx, request{File: file}, &p)
+		err := runProbe(ctx, request{File: file}, &p)
 		if err == nil && p.Kind == "" {
 			err = fmt.Errorf("%s is not a configuration of bucket-relay for Node.js: it does not export nexthop, spool, server or clusters", file)
 		}
@@ -65,30 +65,30 @@ type writer struct {
 }
 
 // of returns the programs of a kind.
-func (w *writer) of(kind string) []program {
+func (w *writer) programsOf(kind string) []program {
 	return slices.DeleteFunc(slices.Clone(w.programs), func(p program) bool { return p.Kind != kind })
 }
 
-func (w *writer) note(p program, format string, args ...any) {
+func (w *writer) addNote(p program, format string, args ...any) {
 	w.result.Notes = append(w.result.Notes, p.File+": "+fmt.Sprintf(format, args...))
 }
 
 func (w *writer) line(format string, args ...any) { fmt.Fprintf(&w.text, format+"\n", args...) }
 
 // open writes a value that config.Load refuses with the reason.
-func (w *writer) open(p program, indent, key, why string) {
-	w.result.Open++
-	w.line("%s%s: %s", indent, key, quote(config.Untranslated+filepath.Base(p.File)+": "+why))
-	w.note(p, "%s is not translated: %s; replace its placeholder in the new configuration", key, why)
+func (w *writer) placeholder(p program, indent, key, reason string) {
+	w.result.Placeholders++
+	w.line("%s%s: %s", indent, key, quote(config.Untranslated+filepath.Base(p.File)+": "+reason))
+	w.addNote(p, "%s is not translated: %s; replace its placeholder in the new configuration", key, reason)
 }
 
 func (w *writer) write(ctx context.Context) error {
-	servers, statics := w.of("network"), w.of("static")
+	servers, statics := w.programsOf("network"), w.programsOf("static")
 	if len(servers)+len(statics) > 1 {
 		both := append(servers, statics...)
 		return fmt.Errorf("%s and %s define two networks, but a node can be in only one; import them separately", both[0].File, both[1].File)
 	}
-	w.leftOut()
+	w.noteOmissions()
 	for _, p := range statics {
 		w.result.Static = w.static(p)
 		if len(w.programs) == 1 {
@@ -98,7 +98,7 @@ func (w *writer) write(ctx context.Context) error {
 	if err := w.network(servers, len(statics) > 0); err != nil {
 		return err
 	}
-	if ups := w.of("uploader"); len(ups) > 0 {
+	if ups := w.programsOf("uploader"); len(ups) > 0 {
 		w.line("uploaders:")
 		for _, p := range ups {
 			if err := w.uploader(ctx, p, len(ups) > 1); err != nil {
@@ -106,7 +106,7 @@ func (w *writer) write(ctx context.Context) error {
 			}
 		}
 	}
-	if collectors := w.of("collector"); len(collectors) > 0 {
+	if collectors := w.programsOf("collector"); len(collectors) > 0 {
 		w.line("collectors:")
 		for _, p := range collectors {
 			w.collector(p, statics)
@@ -121,34 +121,34 @@ func (w *writer) write(ctx context.Context) error {
 }
 
 // known are the settings that the original's programs read.
-var known = map[string][]string{
+var knownSettings = map[string][]string{
 	"uploader":  {"spool", "max_conn", "cron_time", "filter", "nexthop", "log", "network.server", "network.heatbeat"},
 	"collector": {"id", "address", "port", "spool", "log", "network.server", "network.cluster", "network.heatbeat"},
 	"network":   {"server", "clusters"},
 	"static":    {"clusters"},
 }
 
-// leftOut notes what has no equal here, and what was found out here and now.
-func (w *writer) leftOut() {
+// noteOmissions notes what has no equal here, and what was found out here and now.
+func (w *writer) noteOmissions() {
 	var log []string
 	for _, p := range w.programs {
 		for _, key := range p.Keys {
-			if !slices.Contains(known[p.Kind], key) {
-				w.note(p, "%s is omitted: bucket-relay for Node.js ignores it in this kind of configuration", key)
+			if !slices.Contains(knownSettings[p.Kind], key) {
+				w.addNote(p, "%s is omitted: bucket-relay for Node.js ignores it in this kind of configuration", key)
 			}
 		}
 		if slices.Contains(p.Keys, "log") {
 			log = append(log, p.File)
 		}
-		if len(p.Here) > 0 {
-			w.note(p, "the result depends on these values, which were read on this machine: %s", strings.Join(p.Here, ", "))
+		if len(p.MachineInputs) > 0 {
+			w.addNote(p, "the result depends on these values, which were read on this machine: %s", strings.Join(p.MachineInputs, ", "))
 		}
 		if p.Relative {
-			w.note(p, "spool is a relative path and was resolved against the current directory: %s", p.Spool)
+			w.addNote(p, "spool is a relative path and was resolved against the current directory: %s", p.Spool)
 		}
 	}
 	if len(log) > 0 {
-		w.note(program{File: strings.Join(log, ", ")}, "log is omitted: a node logs to standard error; see the settings log_format and log_level")
+		w.addNote(program{File: strings.Join(log, ", ")}, "log is omitted: a node logs to standard error; see the settings log_format and log_level")
 	}
 }
 
@@ -166,7 +166,7 @@ func (w *writer) network(servers []program, static bool) error {
 	case static:
 		w.line("network: { static: %s }", StaticFile)
 		if len(names) > 0 {
-			w.note(program{File: urls[names[0]]}, "network.server is omitted: the static network replaces it")
+			w.addNote(program{File: urls[names[0]]}, "network.server is omitted: the static network replaces it")
 		}
 	case len(names) > 1:
 		return fmt.Errorf("%s uses the network server %s, but %s uses %s; import them separately", urls[names[0]], names[0], urls[names[1]], names[1])
@@ -194,7 +194,7 @@ func (w *writer) server(p program, names []string, insecure bool) error {
 	}
 	w.line("http: %s", quote(net.JoinHostPort(host, port)))
 	if host != "" {
-		w.note(p, "bucket-relay for Node.js ignores server.address and listens on all addresses; this node listens only on %s", host)
+		w.addNote(p, "bucket-relay for Node.js ignores server.address and listens on all addresses; this node listens only on %s", host)
 	}
 	if insecure || !config.IsLoopback(host) {
 		w.line("insecure: true # accepts connections from other machines without a network key")
@@ -215,15 +215,15 @@ func (w *writer) heartbeat() string {
 		}
 		g, err := gaps(spec)
 		if err != nil {
-			w.note(p, "network.heatbeat %q is omitted: %v; the default heartbeat interval is 10s", spec, err)
-		} else if shortest.least == 0 || g.least < shortest.least {
+			w.addNote(p, "network.heatbeat %q is omitted: %v; the default heartbeat interval is 10s", spec, err)
+		} else if shortest.shortest == 0 || g.shortest < shortest.shortest {
 			shortest = g
 		}
 	}
-	if shortest.least == 0 {
+	if shortest.shortest == 0 {
 		return ""
 	}
-	return ", heartbeat: " + shortest.least.String()
+	return ", heartbeat: " + shortest.shortest.String()
 }
 
 func (w *writer) collector(p program, statics []program) {
@@ -242,7 +242,7 @@ func (w *writer) collector(p program, statics []program) {
 	put("spool", quote(p.Spool))
 	put("id", quote(id))
 	if cluster == "" {
-		w.open(p, lead, "cluster", "the collector has no network.cluster")
+		w.placeholder(p, lead, "cluster", "the collector has no network.cluster")
 	}
 	put("cluster", quote(cluster))
 	put("address", quote(address))

@@ -63,11 +63,11 @@ func TestFunctionsBecomeRulesOrAreRefused(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			mustLoadBut(t, filepath.Join(dir, "x.yaml"), result)
+			mustLoadExceptPlaceholders(t, filepath.Join(dir, "x.yaml"), result)
 			got, _, _ := strings.Cut(string(result.Config), "tests:")
 			_, got, _ = strings.Cut(got, "cron_time: '* * * * * *'\n")
 			for _, note := range result.Notes {
-				if result.Open == 0 && !strings.Contains(note, "log is omitted") {
+				if result.Placeholders == 0 && !strings.Contains(note, "log is omitted") {
 					got += "# " + strings.TrimPrefix(note, js+": ") + "\n"
 				}
 			}
@@ -81,21 +81,21 @@ func TestFunctionsBecomeRulesOrAreRefused(t *testing.T) {
 	}
 }
 
-// mustLoadBut loads a result: what is left to a person is all that is wrong with it.
-func mustLoadBut(t *testing.T, path string, result Result) {
+// mustLoadExceptPlaceholders loads a result: what is left to a person is all that is wrong with it.
+func mustLoadExceptPlaceholders(t *testing.T, path string, result Result) {
 	t.Helper()
 	mustWrite(t, path, string(result.Config))
 	c, err := config.Load(path, func(string) string { return "" }, config.Overrides{})
 	problems, _ := errors.AsType[config.Problems](err)
-	if len(problems) != result.Open || result.Open > 0 && !strings.Contains(problems[0].Message, "nexthop is not translated: x.js: ") {
-		t.Errorf("%d values are left, and it says: %v\n%s", result.Open, err, result.Config)
+	if len(problems) != result.Placeholders || result.Placeholders > 0 && !strings.Contains(problems[0].Message, "nexthop is not translated: x.js: ") {
+		t.Errorf("%d values are left, and it says: %v\n%s", result.Placeholders, err, result.Config)
 	}
 	if failed := config.RunTests(c); failed != nil {
 		t.Error(failed)
 	}
 }
 
-func TestConfigurationsBecomeOne(t *testing.T) {
+func TestConfigurationsAreMerged(t *testing.T) {
 	needNode(t)
 	file := filepath.Join("testdata", "configurations.txtar")
 	golden, err := txtar.ParseFile(file)
@@ -144,7 +144,7 @@ func TestConfigurationsBecomeOne(t *testing.T) {
 	}
 }
 
-func TestAConfigurationThatNeverEndsIsNamed(t *testing.T) {
+func TestTimeoutErrorNamesTheFile(t *testing.T) {
 	needNode(t)
 	js := filepath.Join(t.TempDir(), "x.js")
 	mustWrite(t, js, "for (;;);")
@@ -155,7 +155,7 @@ func TestAConfigurationThatNeverEndsIsNamed(t *testing.T) {
 	}
 }
 
-func TestWithoutNodeItSaysWhatToInstall(t *testing.T) {
+func TestMissingNodeJSErrorHasARemedy(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	if _, err := Import(t.Context(), []string{"x.js"}); err == nil || !strings.Contains(err.Error(), "install Node.js") {
 		t.Errorf("got %v", err)

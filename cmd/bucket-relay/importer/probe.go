@@ -16,8 +16,8 @@ import (
 // timeLimit is what a configuration may take to be loaded and asked.
 const timeLimit = 30 * time.Second
 
-// maxPrinted is what it may print meanwhile, in bytes.
-const maxPrinted = 64 << 20
+// maxOutputBytes is what it may print meanwhile, in bytes.
+const maxOutputBytes = 64 << 20
 
 //go:embed probe
 var probe embed.FS
@@ -30,22 +30,22 @@ type request struct {
 
 // program is a configuration of the original. Values have the type that they have there.
 type program struct {
-	File      string         `json:"-"`    // as it was named
-	Kind      string         `json:"kind"` // uploader, collector, network, static, or "" for none of them
-	Keys      []string       `json:"keys"` // all that it has, those of network: with "network." in front
-	Spool     string         `json:"spool"`
-	Relative  bool           `json:"relative"` // the spool was; it is absolute by now
-	MaxConn   any            `json:"max_conn"`
-	CronTime  any            `json:"cron_time"`
-	ID        any            `json:"id"`
-	Address   any            `json:"address"`
-	Port      any            `json:"port"`
-	Server    map[string]any `json:"server"`
-	Clusters  map[string]any `json:"clusters"`
-	Network   map[string]any `json:"network"`
-	Decisions *decision      `json:"tree"`    // of an uploader
-	Refused   string         `json:"refused"` // why they can't be translated
-	Here      []string       `json:"here"`    // what it learned of this machine, such as "variable HOME"
+	File          string         `json:"-"`    // as it was named
+	Kind          string         `json:"kind"` // uploader, collector, network, static, or "" for none of them
+	Keys          []string       `json:"keys"` // all that it has, those of network: with "network." in front
+	Spool         string         `json:"spool"`
+	Relative      bool           `json:"relative"` // the spool was; it is absolute by now
+	MaxConn       any            `json:"max_conn"`
+	CronTime      any            `json:"cron_time"`
+	ID            any            `json:"id"`
+	Address       any            `json:"address"`
+	Port          any            `json:"port"`
+	Server        map[string]any `json:"server"`
+	Clusters      map[string]any `json:"clusters"`
+	Network       map[string]any `json:"network"`
+	Decisions     *decision      `json:"tree"`    // of an uploader
+	Refused       string         `json:"refused"` // why they can't be translated
+	MachineInputs []string       `json:"here"`    // what it learned of this machine, such as "variable HOME"
 }
 
 // answers are what the functions of an uploader say of names.
@@ -56,7 +56,7 @@ type answers struct {
 }
 
 // ask runs a configuration in Node.js and decodes the answer into to.
-func ask(ctx context.Context, req request, to any) error {
+func runProbe(ctx context.Context, req request, to any) error {
 	node, err := exec.LookPath("node")
 	if err != nil {
 		return errors.New("node is not in PATH: install Node.js (the package nodejs, or nodejs.org), or run the import on a machine that has it")
@@ -81,7 +81,7 @@ func ask(ctx context.Context, req request, to any) error {
 	ctx, cancel := context.WithTimeout(ctx, timeLimit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, node, "--expose-internals", "-")
-	var stdout, stderr printed
+	var stdout, stderr limitedBuffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(input), &stdout, &stderr
 	cmd.WaitDelay = time.Second // for what it may have started
 	err = cmd.Run()
@@ -109,11 +109,11 @@ func firstLine(s string) string {
 }
 
 // printed keeps what a program prints, and fails when that is too much.
-type printed struct{ bytes.Buffer }
+type limitedBuffer struct{ bytes.Buffer }
 
 // Write implements io.Writer.
-func (p *printed) Write(b []byte) (int, error) {
-	if p.Len()+len(b) > maxPrinted {
+func (p *limitedBuffer) Write(b []byte) (int, error) {
+	if p.Len()+len(b) > maxOutputBytes {
 		return 0, errors.New("output limit exceeded")
 	}
 	return p.Buffer.Write(b)

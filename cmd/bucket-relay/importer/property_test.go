@@ -139,7 +139,7 @@ func TestRandomFunctionsAndTheirRulesAgree(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%v\n%s", err, code)
 			}
-			if result.Open > 0 {
+			if result.Placeholders > 0 {
 				if config := string(result.Config); strings.Contains(config, "the translated rules route it") || !odd && !strings.Contains(config, "no file name is routed to a cluster") {
 					t.Errorf("not translated:\n%s\n%s", code, result.Config)
 				}
@@ -157,7 +157,7 @@ func TestRandomFunctionsAndTheirRulesAgree(t *testing.T) {
 				t.Errorf("%v\n%s\n%s", failed, code, result.Config)
 			}
 			var want answers
-			if err := ask(t.Context(), request{File: js, Names: names}, &want); err != nil {
+			if err := runProbe(t.Context(), request{File: js, Names: names}, &want); err != nil {
 				t.Fatal(err)
 			}
 			for i, name := range names {

@@ -9,9 +9,9 @@ import (
 	"unicode/utf8"
 )
 
-// maxSent is the last character that the original can send in a name. Beyond it there is
-// nothing to agree with, and what JavaScript and Go find alike differs.
-const maxSent = 0xFF
+// maxLegacyRune is the last character that the original can send in a name. Beyond it there is
+// nothing to agree with, and what JavaScript and Go find perCluster differs.
+const maxLegacyRune = 0xFF
 
 // What an expression consists of, outside of a class and in one.
 var (
@@ -126,7 +126,7 @@ func translateChar(t, flags string, inClass bool) (string, error) {
 		}
 	}
 	switch {
-	case r > 0xFFFF, r == utf8.RuneError, 0xD800 <= r && r < 0xE000, r > maxSent && strings.Contains(flags, "i"):
+	case r > 0xFFFF, r == utf8.RuneError, 0xD800 <= r && r < 0xE000, r > maxLegacyRune && strings.Contains(flags, "i"):
 		return "", fmt.Errorf("%q is outside the characters that bucket-relay for Node.js can send in a name", r)
 	case !strconv.IsPrint(r):
 		return fmt.Sprintf(`\x{%X}`, r), nil

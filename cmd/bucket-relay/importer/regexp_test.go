@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestTranslateRefusesWhatGoLacks(t *testing.T) {
+func TestTranslateRejectsUnsupportedSyntax(t *testing.T) {
 	for _, test := range []struct{ source, flags, why string }{
 		{`^(?=a)`, "", "lookahead"},
 		{`(?<!a)b`, "", "lookbehind"},
@@ -79,8 +79,8 @@ func randomName(r *rand.Rand) string {
 	return strings.ReplaceAll(b.String(), "/", "+")
 }
 
-// TestTranslatedExpressionsMatchAlike lets Node.js and Go match the same names.
-func TestTranslatedExpressionsMatchAlike(t *testing.T) {
+// TestTranslatedExpressionsMatchTheSameNames lets Node.js and Go match the same names.
+func TestTranslatedExpressionsMatchTheSameNames(t *testing.T) {
 	needNode(t)
 	const seed = 1
 	r := rand.New(rand.NewPCG(seed, seed))
@@ -97,7 +97,7 @@ func TestTranslatedExpressionsMatchAlike(t *testing.T) {
 		questions[i] = q
 	}
 	var characters []string
-	for c := '!'; c <= maxSent; c++ {
+	for c := '!'; c <= maxLegacyRune; c++ {
 		characters = append(characters, string(c))
 	}
 	for _, class := range []string{`[\d-!-~a]`, `[^\s-a-f]`, `[a-\d-z]`, `[!-%-a]`, `[--a]`, `[\W\d-]`, `[]`, `[^]`, `[\S]`, `[^\S]`} {

@@ -13,7 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/routing"
 )
 
-// decision is a question with what follows from either answer, or where a file goes.
+// decision is a question with what follows from either answer, or where a file routesAny.
 type decision struct {
 	Source string    `json:"source"` // of the question, a regular expression of JavaScript; translated by finish
 	Flags  string    `json:"flags"`
@@ -22,30 +22,30 @@ type decision struct {
 
 	To    string `json:"to"`    // the cluster, or "" for a file that stays
 	Stays string `json:"stays"` // why: by "filter", by "nexthop", or by an "error", at which the original ends
-	Why   string `json:"why"`   // the error
+	Error string `json:"why"`   // the error
 }
 
-func (d *decision) asks() bool { return d.Yes != nil }
+func (d *decision) isBranch() bool { return d.Yes != nil }
 
 // each calls f for the decision and all that follow from it.
 func (d *decision) each(f func(*decision)) {
 	f(d)
-	if d.asks() {
+	if d.isBranch() {
 		d.Yes.each(f)
 		d.No.each(f)
 	}
 }
 
 // finish translates the questions, and makes one of two that lead to the same.
-func (d *decision) finish() error {
-	if !d.asks() {
+func (d *decision) translateTree() error {
+	if !d.isBranch() {
 		if d.To != "" && fsm.CheckIdent(d.To) != nil {
 			return fmt.Errorf("nexthop returns %.100q, which is not a valid cluster name", d.To)
 		}
 		return nil
 	}
 	for _, next := range []*decision{d.Yes, d.No} {
-		if err := next.finish(); err != nil {
+		if err := next.translateTree(); err != nil {
 			return err
 		}
 	}
@@ -54,7 +54,7 @@ func (d *decision) finish() error {
 		return err
 	}
 	d.Source, d.Flags = match, ""
-	if d.No.asks() && reflect.DeepEqual(d.Yes, d.No.Yes) {
+	if d.No.isBranch() && reflect.DeepEqual(d.Yes, d.No.Yes) {
 		d.Source, d.No = either(d.Source, d.No.Source), d.No.No
 	}
 	return nil
@@ -79,7 +79,7 @@ type ruleSet struct {
 	filter     string // "" for none
 	rules      []rule // the first that matches wins; if there are none, the expression decides
 	expression string
-	fails      string // the error that some names give
+	crash      string // the error that some names give
 }
 
 type rule struct{ match, cluster string }
@@ -87,15 +87,15 @@ type rule struct{ match, cluster string }
 // newRuleSet writes decisions as rules or, where that is not possible, as an expression.
 func newRuleSet(d *decision) (ruleSet, error) {
 	var r ruleSet
-	goes := false
+	routesAny := false
 	d.each(func(d *decision) {
-		goes = goes || d.To != ""
-		r.fails = cmp.Or(r.fails, d.Why)
+		routesAny = routesAny || d.To != ""
+		r.crash = cmp.Or(r.crash, d.Error)
 	})
-	if !goes {
-		return r, errors.New(strings.TrimSuffix("no file name is routed to a cluster: "+r.fails, ": "))
+	if !routesAny {
+		return r, errors.New(strings.TrimSuffix("no file name is routed to a cluster: "+r.crash, ": "))
 	}
-	if d.asks() && d.No.Stays == "filter" || !d.chain(&r.rules) && d.asks() && d.No.Stays != "" {
+	if d.isBranch() && d.No.Stays == "filter" || !d.chain(&r.rules) && d.isBranch() && d.No.Stays != "" {
 		r.filter, d = d.Source, d.Yes
 	}
 	r.rules = nil
@@ -110,7 +110,7 @@ func (d *decision) chain(to *[]rule) bool {
 	switch {
 	case d.To != "":
 		*to = append(*to, rule{"", d.To})
-	case d.asks():
+	case d.isBranch():
 		*to = append(*to, rule{d.Source, d.Yes.To})
 		return d.Yes.To != "" && d.No.chain(to)
 	}
@@ -122,11 +122,11 @@ func (d *decision) text(indent string) string {
 	switch {
 	case d.To != "":
 		return strconv.Quote(d.To)
-	case !d.asks():
+	case !d.isBranch():
 		return "nil"
 	}
 	yes := d.Yes.text(indent + "  ")
-	if d.Yes.asks() {
+	if d.Yes.isBranch() {
 		yes = "(\n" + indent + "  " + yes + ")"
 	}
 	match := strconv.Quote(d.Source)

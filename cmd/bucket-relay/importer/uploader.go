@@ -14,10 +14,10 @@ import (
 // uploader writes an outbox. several: there are others, so tests have to name it.
 func (w *writer) uploader(ctx context.Context, p program, several bool) error {
 	w.line("  - spool: %s", quote(p.Spool))
-	const most = 1000
-	if n, err := strconv.Atoi(text(p.MaxConn)); err == nil && n > most {
-		w.line("    max_conn: %d", most)
-		w.note(p, "max_conn was reduced from %d to the maximum of %d per collector", n, most)
+	const maxConn = 1000
+	if n, err := strconv.Atoi(text(p.MaxConn)); err == nil && n > maxConn {
+		w.line("    max_conn: %d", maxConn)
+		w.addNote(p, "max_conn was reduced from %d to the maximum of %d per collector", n, maxConn)
 	} else if err != nil && p.MaxConn != nil || n != 0 {
 		w.line("    max_conn: %s", number(p.MaxConn))
 	}
@@ -28,12 +28,12 @@ func (w *writer) uploader(ctx context.Context, p program, several bool) error {
 	}
 	if err != nil {
 		w.code(ctx, p)
-		w.open(p, "    ", "nexthop", err.Error())
+		w.placeholder(p, "    ", "nexthop", err.Error())
 		return nil
 	}
 	w.rules(r)
-	if r.fails != "" {
-		w.note(p, "some file names crash bucket-relay for Node.js, and such files now stay in the outbox: %s", r.fails)
+	if r.crash != "" {
+		w.addNote(p, "some file names crash bucket-relay for Node.js, and such files now stay in the outbox: %s", r.crash)
 	}
 	for _, t := range tests {
 		outbox, cluster := "", "null"
@@ -54,7 +54,7 @@ func translateRules(ctx context.Context, p program) (ruleSet, []test, error) {
 	if p.Refused != "" {
 		return ruleSet{}, nil, errors.New(p.Refused)
 	}
-	if err := p.Decisions.finish(); err != nil {
+	if err := p.Decisions.translateTree(); err != nil {
 		return ruleSet{}, nil, err
 	}
 	r, err := newRuleSet(p.Decisions)
@@ -68,7 +68,7 @@ func translateRules(ctx context.Context, p program) (ruleSet, []test, error) {
 // code writes the functions as comments, for whoever has to write the rules.
 func (w *writer) code(ctx context.Context, p program) {
 	var got answers
-	if err := ask(ctx, request{File: p.File, Names: []string{}}, &got); err != nil {
+	if err := runProbe(ctx, request{File: p.File, Names: []string{}}, &got); err != nil {
 		return // it is in the file, too
 	}
 	for i, key := range []string{"filter", "nexthop"} {
@@ -95,34 +95,34 @@ func (w *writer) schedule(p program) {
 	spec := text(p.CronTime)
 	fields := strings.Fields(spec)
 	if len(fields) < 5 {
-		w.open(p, "    ", "cron_time", fmt.Sprintf("%q is not a cron schedule", spec))
+		w.placeholder(p, "    ", "cron_time", fmt.Sprintf("%q is not a cron schedule", spec))
 		return
 	}
 	day, month, weekday := fields[len(fields)-3], fields[len(fields)-2], fields[len(fields)-1]
 	g, err := gaps(spec)
 	switch {
 	case err != nil:
-		w.open(p, "    ", "cron_time", fmt.Sprintf("%q: %v", spec, err))
+		w.placeholder(p, "    ", "cron_time", fmt.Sprintf("%q: %v", spec, err))
 		return
 	case strings.ContainsAny(month, "0123456789"):
-		w.open(p, "    ", "cron_time", fmt.Sprintf("%q has numeric months, which old versions of the Node.js cron package count from 0; January is now 1", spec))
+		w.placeholder(p, "    ", "cron_time", fmt.Sprintf("%q has numeric months, which old versions of the Node.js cron package count from 0; January is now 1", spec))
 		return
 	case day != "*" && weekday != "*":
-		w.open(p, "    ", "cron_time", fmt.Sprintf("%q restricts both the day of the month and the weekday, and would now run when either matches", spec))
+		w.placeholder(p, "    ", "cron_time", fmt.Sprintf("%q restricts both the day of the month and the weekday, and would now run when either matches", spec))
 		return
 	}
 	w.line("    cron_time: %s", quoteAlways(spec))
-	hours := strings.Join(fields[len(fields)-4:], "")           // and days
-	if g.most > time.Minute || strings.Trim(hours, "*") != "" { // the time is meant
+	hours := strings.Join(fields[len(fields)-4:], "")              // and days
+	if g.longest > time.Minute || strings.Trim(hours, "*") != "" { // the time is meant
 		w.line("    watch: false # scan the outbox only at cron_time, as before")
 	}
 	if strings.ContainsAny(hours, "0123456789") {
-		w.note(p, "cron_time %q is now interpreted in UTC, not in local time; adjust the hours if your time zone differs", spec)
+		w.addNote(p, "cron_time %q is now interpreted in UTC, not in local time; adjust the hours if your time zone differs", spec)
 	}
 }
 
 // gap is the least and the most time between two firings of a schedule.
-type gap struct{ least, most time.Duration }
+type gap struct{ shortest, longest time.Duration }
 
 // gaps looks at the first hundred firings.
 func gaps(spec string) (gap, error) {
@@ -138,10 +138,10 @@ func gaps(spec string) (gap, error) {
 			break
 		}
 		between := next.Sub(at)
-		if g.least == 0 || between < g.least {
-			g.least = between
+		if g.shortest == 0 || between < g.shortest {
+			g.shortest = between
 		}
-		g.most, at = max(g.most, between), next
+		g.longest, at = max(g.longest, between), next
 	}
 	return g, nil
 }

@@ -72,7 +72,7 @@ func (w *writer) static(p program) []byte {
 			fmt.Fprintf(&b, "    - { id: %s, address: %s, port: %s }\n", quote(id), quote(address), port)
 			for _, key := range slices.Sorted(maps.Keys(c)) {
 				if !slices.Contains([]string{"id", "address", "port"}, key) {
-					w.note(p, "%s of a collector of cluster %s is omitted: bucket-relay for Node.js ignores it in a static network", key, name)
+					w.addNote(p, "%s of a collector of cluster %s is omitted: bucket-relay for Node.js ignores it in a static network", key, name)
 				}
 			}
 		}

@@ -16,10 +16,10 @@ import (
 
 // Bounds of a verification.
 const (
-	maxReal  = 1000 // names of the spool that are asked about
-	maxMade  = 5000 // names made from expressions likewise
-	maxAlike = 3    // tests that are written of those with the same answer
-	maxTests = 50   // of all
+	maxSpoolNames      = 1000 // names of the spool that are asked about
+	maxGeneratedNames  = 5000 // names made from expressions likewise
+	maxTestsPerCluster = 3    // tests that are written of those with the same answer
+	maxTests           = 50   // of all
 )
 
 // test is a name and where the original sends it; "" is a file that stays.
@@ -32,23 +32,23 @@ func verify(ctx context.Context, p program, r ruleSet) ([]test, error) {
 	if err != nil {
 		return nil, err
 	}
-	names := append(spooled(p.Spool), made(p.Decisions, texts(p.File))...)
+	names := append(spoolNames(p.Spool), generateNames(p.Decisions, stringLiterals(p.File))...)
 	names = slices.DeleteFunc(names, func(name string) bool { return spool.CheckName(name) != nil })
 	var got answers
-	if err := ask(ctx, request{File: p.File, Names: append(names, "a")}, &got); err != nil {
+	if err := runProbe(ctx, request{File: p.File, Names: append(names, "a")}, &got); err != nil {
 		return nil, err
 	}
 	if got.Refused != "" {
 		return nil, errors.New(got.Refused)
 	}
 	var tests []test
-	alike := map[string]int{}
+	perCluster := map[string]int{}
 	for i, name := range names {
 		want := got.Answers[i].To
 		if to := route(name); to != want {
 			return nil, fmt.Errorf("the functions route %q to %q, but the translated rules route it to %q", name, want, to)
 		}
-		if alike[want]++; alike[want] <= maxAlike && len(tests) < maxTests {
+		if perCluster[want]++; perCluster[want] <= maxTestsPerCluster && len(tests) < maxTests {
 			tests = append(tests, test{name, want})
 		}
 	}
@@ -56,13 +56,13 @@ func verify(ctx context.Context, p program, r ruleSet) ([]test, error) {
 }
 
 // spooled are names in a directory. One that is not there has none.
-func spooled(dir string) []string {
+func spoolNames(dir string) []string {
 	f, err := os.Open(dir)
 	if err != nil {
 		return nil
 	}
 	defer func() { _ = f.Close() }()
-	names, err := f.Readdirnames(maxReal)
+	names, err := f.Readdirnames(maxSpoolNames)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil
 	}
@@ -74,7 +74,7 @@ var quoted = regexp.MustCompile(`'[^'\n]+'|"[^"\n]+"`)
 
 // texts are those that stand in a program. Had a comparison with one gone unnoticed, it
 // would show.
-func texts(file string) []string {
+func stringLiterals(file string) []string {
 	code, err := os.ReadFile(file)
 	if err != nil {
 		return nil
@@ -88,17 +88,17 @@ func texts(file string) []string {
 
 // made are names that the questions match, alone and together, and some beside them; so
 // are those of the texts.
-func made(d *decision, texts []string) []string {
+func generateNames(d *decision, texts []string) []string {
 	var parts []string
 	d.each(func(d *decision) {
-		if re, err := syntax.Parse(d.Source, syntax.Perl); d.asks() && err == nil {
+		if re, err := syntax.Parse(d.Source, syntax.Perl); d.isBranch() && err == nil {
 			parts = append(parts, examples(re.Simplify())...)
 		}
 	})
 	parts = append(append(parts, "b"), texts...)
 	var names []string
 	add := func(name string) {
-		if len(names) < maxMade && !slices.Contains(names, name) && strings.IndexFunc(name, func(r rune) bool { return r <= ' ' || r > maxSent }) < 0 {
+		if len(names) < maxGeneratedNames && !slices.Contains(names, name) && strings.IndexFunc(name, func(r rune) bool { return r <= ' ' || r > maxLegacyRune }) < 0 {
 			names = append(names, name)
 		}
 	}

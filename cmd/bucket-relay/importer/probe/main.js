@@ -9,7 +9,7 @@ const answer = (value) => {
   }
   end.call(process, 0);
 };
-const words = (e) => String(e && e.message || e).split('\n')[0];
+const firstLine = (e) => String(e && e.message || e).split('\n')[0];
 
 // decide does what the original's uploader does with a file.
 const decide = (config, file) => {
@@ -23,8 +23,8 @@ const decide = (config, file) => {
     if (to instanceof Promise) refuse('nexthop returns a promise, which bucket-relay for Node.js does not await');
     return to || to === 0 ? { to: String(to) } : { stays: 'nexthop' };
   } catch (e) {
-    if (!refused && e && e.code === 'ERR_INVALID_ARG_TYPE') refused = words(e);
-    return { stays: 'error', why: words(e) };
+    if (!refused && e && e.code === 'ERR_INVALID_ARG_TYPE') refused = firstLine(e);
+    return { stays: 'error', why: firstLine(e) };
   }
 };
 
@@ -96,7 +96,7 @@ const main = () => {
     const compile = Module.prototype._compile;
     Module.prototype._compile = function (content, ...more) {
       let text = content;
-      try { text = parse ? rewrite(content, parse) : content; } catch (e) { refused = refused || words(e); }
+      try { text = parse ? rewrite(content, parse) : content; } catch (e) { refused = refused || firstLine(e); }
       return compile.call(this, text, ...more);
     };
   }
@@ -107,7 +107,7 @@ const main = () => {
     request.file = fs.realpathSync(request.file); // as errors have it
     config = Module.createRequire(request.file)(request.file);
   } catch (e) {
-    return answer({ error: (e instanceof SyntaxError ? String(e.stack).split('\n')[0] + ': ' : '') + words(e) });
+    return answer({ error: (e instanceof SyntaxError ? String(e.stack).split('\n')[0] + ': ' : '') + firstLine(e) });
   }
   if (config === null || typeof config !== 'object') return answer({ error: 'it exports nothing' });
   if (request.names) {
@@ -123,4 +123,4 @@ const main = () => {
   }
   return answer({ ...said, refused, here: [...here] });
 };
-try { main(); } catch (e) { answer({ error: words(e) }); }
+try { main(); } catch (e) { answer({ error: firstLine(e) }); }

@@ -3,7 +3,7 @@ package main
 import "testing"
 
 // What does not run shows in the exit code, unless only a restart is left to do.
-func TestReloadTellsByItsExitCode(t *testing.T) {
+func TestReloadExitCode(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"POST /v1/reload": {
 		`{"changed":["outbox /out: rate"],"restart":["http"],"failed":["inbox /in can't be opened: no such file or directory"]}`,
 		`{"changed":[],"restart":["http"]}`, `{"changed":[],"restart":[]}`,

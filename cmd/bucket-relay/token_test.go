@@ -9,7 +9,7 @@ import (
 
 const madeToken = `{"id":"0011223344556677","scopes":["send:orders","collect:invoices"],"made":"2026-01-02T12:00:00Z","expires":"2027-01-02T12:00:00Z","by":"n1","token":"eyJhbGciOi"}`
 
-func TestANewTokenStandsAlone(t *testing.T) {
+func TestTokenNewPrintsOnlyTheTokenOnStdout(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{
 		"POST /v1/tokens": {madeToken},
 		"GET /v1/clusters": {`{"index":1,"clusters":{"orders":{"mode":"all","collectors":[
@@ -18,22 +18,22 @@ func TestANewTokenStandsAlone(t *testing.T) {
 	})
 	got := f.runAt(t, "token", "new", "--send", "orders", "--collect", "invoices", "--expires", "365d")
 	got.check(t, 0, "eyJhbGciOi")
-	got.says(t, `curl --cacert ca.pem -u ":$TOKEN" -T FILE https://10.0.0.1:10100/`,
+	got.checkStderr(t, `curl --cacert ca.pem -u ":$TOKEN" -T FILE https://10.0.0.1:10100/`,
 		"network: { servers: [ https://10.0.0.1:10088 ], token_file: ", "bucket-relay token revoke 0011223344556677")
 	if strings.Contains(got.err, "eyJhbGciOi") {
 		t.Errorf("the token is repeated where logs are kept: %s", got.err)
 	}
-	if want := `POST /v1/tokens {"scopes":["send:orders","collect:invoices"],"valid":"8760h0m0s"}`; !f.wasAsked(want) {
-		t.Errorf("asked %q, want %s", f.asked, want)
+	if want := `POST /v1/tokens {"scopes":["send:orders","collect:invoices"],"valid":"8760h0m0s"}`; !f.received(want) {
+		t.Errorf("asked %q, want %s", f.requests, want)
 	}
 	f.runAt(t, "token", "new", "--send", "*", "--read", "--admin")
-	if want := `POST /v1/tokens {"scopes":["send:*","read","admin"],"valid":"2160h0m0s"}`; !f.wasAsked(want) {
-		t.Errorf("asked %q, want %s", f.asked, want)
+	if want := `POST /v1/tokens {"scopes":["send:*","read","admin"],"valid":"2160h0m0s"}`; !f.received(want) {
+		t.Errorf("asked %q, want %s", f.requests, want)
 	}
 }
 
-// With --cacert curl would believe the network's authority alone, and refuse the operator's certificate.
-func TestCurlNeedsNoAuthorityWhereTheOperatorHasACertificate(t *testing.T) {
+// With --cacert curl would cacertFlag the network's authority alone, and refuse the operator's certificate.
+func TestCurlExampleOmitsCACertForTheOperatorsCertificate(t *testing.T) {
 	collector := `{"index":1,"clusters":{"orders":{"mode":"all","collectors":[{"id":"c1","address":"%s","port":10100,"state":"active"}]}}}`
 	for address, want := range map[string]string{
 		"n1.example.com": `curl -u ":$TOKEN" -T FILE https://n1.example.com:10100/`,
@@ -44,45 +44,36 @@ func TestCurlNeedsNoAuthorityWhereTheOperatorHasACertificate(t *testing.T) {
 			"GET /v1/clusters": {fmt.Sprintf(collector, address)},
 			"GET /v1/status":   {`{"https":{"names":["*.example.com"],"expires":"2099-01-02T12:00:00Z"}}`},
 		})
-		f.runAt(t, "token", "new", "--send", "orders").says(t, want)
+		f.runAt(t, "token", "new", "--send", "orders").checkStderr(t, want)
 	}
 }
 
 // Who may not read the node's own token is not told to make one with the command that he just ran.
-func TestWithoutATokenTheCommandSaysWhereOneIs(t *testing.T) {
+func TestMissingTokenErrorIncludesHint(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"POST /v1/tokens": {"401 no-token"}})
 	got := f.runAt(t, "token", "new", "--read")
 	got.check(t, 1)
-	got.says(t, "the reason (no-token)", "as root or as the node's user", tokenVar)
+	got.checkStderr(t, "the reason (no-token)", "as root or as the node's user", tokenVar)
 }
 
 // Who has copied https:// from the manual is told what is missing, and not that the address is wrong.
-func TestWhatIsWrongWithTheTokenIsSaid(t *testing.T) {
+func TestTokenLookupErrors(t *testing.T) {
 	t.Setenv("BUCKET_RELAY_DATA_DIR", t.TempDir())
-	runHere(t, "status", "--addr", "https://127.0.0.1:1").says(t, "requires a token", "on a node's machine", tokenVar)
+	runLocal(t, "status", "--addr", "https://127.0.0.1:1").checkStderr(t, "requires a token", "on a node's machine", tokenVar)
 	t.Setenv(tokenVar, filepath.Join(t.TempDir(), "none"))
-	runHere(t, "status").says(t, tokenVar+": open ")
+	runLocal(t, "status").checkStderr(t, tokenVar+": open ")
 }
 
-// Who removes the old key while a node is stopped locks that out.
-func TestAStoppedNodeCountsWhileAKeyIsReplaced(t *testing.T) {
-	members := `{"members":[{"name":"n1","state":"alive","role":"leader","keys":["k:00000002","k:00000001"]},
-		{"name":"n2","state":"left","role":"voter","keys":["k:00000001"]},{"name":"gone","state":"left","role":"follower","keys":["k:00000001"]}]}`
-	f := newFakeNode(t, map[string][]string{"GET /v1/members": {members}})
-	f.runAt(t, "key", "status").check(t, 1, "k:00000002  1 of 2 nodes; missing: n2", "k:00000001  2 of 2 nodes",
-		"next: add the new key to the nodes that lack it, or remove the old key from the nodes that still have it, and reload")
-}
-
-func TestATokenForNothing(t *testing.T) {
+func TestTokenNewRejectsInvalidFlags(t *testing.T) {
 	f := newFakeNode(t, nil)
 	f.runAt(t, "token", "new").check(t, 2)
 	for _, span := range []string{"365", "soon", "d", "-3d", "1.5d"} {
 		got := f.runAt(t, "token", "new", "--read", "--expires", span)
 		got.check(t, 2)
-		got.says(t, "want a duration such as 365d or 12h")
+		got.checkStderr(t, "want a duration such as 365d or 12h")
 	}
-	if len(f.asked) > 0 {
-		t.Errorf("asked %q", f.asked)
+	if len(f.requests) > 0 {
+		t.Errorf("asked %q", f.requests)
 	}
 }
 
@@ -110,9 +101,9 @@ func TestTokensAreListedAndRevoked(t *testing.T) {
 	f.runAt(t, "token", "revoke", "a1").check(t, 0, "token a1 is revoked")
 	got = f.runAt(t, "token", "revoke", "a1")
 	got.check(t, 0, "token a1 is revoked")
-	got.says(t, "receive no more files", "  bucket-relay collectors rm far\n  bucket-relay collectors rm near\n")
+	got.checkStderr(t, "receive no more files", "  bucket-relay collectors rm far\n  bucket-relay collectors rm near\n")
 	got = f.runAt(t, "token", "revoke", "a1")
 	got.check(t, 0, "token a1 is revoked")
-	got.says(t, "cannot list the collectors", "token ls")
+	got.checkStderr(t, "cannot list the collectors", "token ls")
 	f.runAt(t, "token", "revoke", "a1").check(t, 1)
 }

@@ -57,7 +57,7 @@ func runNode(config string) error {
 		return err
 	}
 	for _, c := range cfg.Collectors {
-		if name := os.Getenv(spoilVar); name != "" {
+		if name := os.Getenv(corruptVar); name != "" {
 			if err := os.Truncate(filepath.Join(c.Spool, name), 3); !errors.Is(err, os.ErrNotExist) {
 				return err
 			}
@@ -66,9 +66,9 @@ func runNode(config string) error {
 	return nil
 }
 
-// spoilVar names a file that a node cuts short in its inbox, if it is there, before it
+// corruptVar names a file that a node cuts short in its inbox, if it is there, before it
 // ends.
-const spoilVar = "BENCH_TEST_SPOIL"
+const corruptVar = "BENCH_TEST_CORRUPT"
 
 // needsKeyVar has a node end that was given no network key.
 const needsKeyVar = "BENCH_TEST_NEEDS_KEY"
@@ -83,9 +83,9 @@ func testConfig(t testing.TB, workloads ...Workload) Config {
 	return Config{Dir: t.TempDir(), Binary: self, Version: "test", Workloads: workloads, Runs: 1, Seed: 7, Progress: func(string) {}}
 }
 
-// mustBeGone fails the test if anything is left in dir, or a process that was
+// mustBeCleanedUp fails the test if anything is left in dir, or a process that was
 // started with a path below it.
-func mustBeGone(t *testing.T, dir string) {
+func mustBeCleanedUp(t *testing.T, dir string) {
 	t.Helper()
 	left, err := os.ReadDir(dir)
 	if err != nil || len(left) > 0 {

@@ -1,0 +1,112 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/node"
+	"github.com/bucket-relay/bucket-relay/node/config"
+)
+
+func newCheck() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "check --config FILE",
+		Short: "Validate a configuration",
+		Long: `Validate a configuration and run the routing tests that it contains. Every error
+is reported with its position and a suggested fix. The exit code is 2 if there
+is an error or a test fails.
+
+Problems that are specific to this machine are reported as warnings: files and
+directories that the node's user cannot access, and ports that another program
+uses. The ports of a running node are not reported.
+
+When root runs the check on Linux, it tests the permissions of the user that
+owns data_dir, with the groups of the systemd service. Use --user to test
+another user.
+
+Environment variables override the file, as they do for 'start', so run both
+commands in the same environment. The check changes nothing, except that it
+tests an archive directory on NFS or FUSE with a temporary file.`,
+		Example: `  bucket-relay check --config relay.yaml
+  sudo bucket-relay check --config relay.yaml --user bucket-relay`,
+	}
+	path := configFlag(cmd)
+	userName := cmd.Flags().String("user", "", "test the permissions of this user; needs root (default: the owner of data_dir)")
+	noCompletion(cmd, "user")
+	return localCommand(cmd, func(ctx context.Context, c *call) error {
+		cfg, err := loadConfigFile(*path)
+		if err == nil {
+			if failed := config.RunTests(cfg); len(failed) > 0 {
+				err = failed
+			}
+		}
+		if err == nil {
+			account, err := cfg.ServiceAccount(ctx, *userName)
+			if err != nil {
+				return usageError{fmt.Errorf("--user: %w", err)}
+			}
+			cfg.Warnings = append(cfg.Warnings, node.ObstaclesFor(ctx, cfg, account)...)
+		}
+		if c.json {
+			return printCheck(c, cfg, err)
+		}
+		if err != nil {
+			return err
+		}
+		for _, p := range cfg.Warnings {
+			fmt.Fprintf(c.stderr, "warning: %s\n", p)
+		}
+		fmt.Fprintf(c.stdout, "%s is valid: %s\n", cfg.File, summary(cfg))
+		return nil
+	})
+}
+
+// summary describes what a configuration would run.
+func summary(c config.Config) string {
+	text := console.Count(len(c.Uploaders), "outbox", "outboxes") + ", " + console.Count(len(c.Collectors), "inbox", "inboxes")
+	switch n := len(c.Tests); n {
+	case 0:
+		return text
+	case 1:
+		return text + ", 1 test passed"
+	default:
+		return fmt.Sprintf("%s, %d tests passed", text, n)
+	}
+}
+
+// finding is the JSON form of one error or warning.
+type finding struct {
+	File    string `json:"file"`
+	Line    int    `json:"line,omitempty"`
+	Column  int    `json:"column,omitempty"`
+	Message string `json:"message"`
+	Remedy  string `json:"remedy"`
+}
+
+func findings(ps config.Problems) []finding {
+	out := make([]finding, len(ps))
+	for i, p := range ps {
+		out[i] = finding{p.File, p.Line, p.Col, p.Message, p.Remedy}
+	}
+	return out
+}
+
+// printCheck prints the result as JSON. The result includes the errors, so they are not printed
+// separately. The exit code is the same as without --json.
+func printCheck(c *call, cfg config.Config, err error) error {
+	problems, ok := errors.AsType[config.Problems](err)
+	if err != nil && !ok {
+		return err
+	}
+	shown := c.printJSON(map[string]any{
+		"ok": err == nil, "problems": findings(problems), "warnings": findings(cfg.Warnings), "tests": len(cfg.Tests),
+	})
+	if shown == nil && err != nil {
+		return usageError{errShown}
+	}
+	return shown
+}

@@ -1,0 +1,193 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+func collectorIDs(ctx context.Context, c *httpapi.Client) ([]string, error) {
+	table, err := c.Clusters(ctx, 0, 0)
+	var found []string
+	for name, cluster := range table.Clusters {
+		for _, m := range cluster.Collectors {
+			found = append(found, cobra.CompletionWithDesc(m.ID, "cluster "+name))
+		}
+	}
+	return found, err
+}
+
+func newCollectors() *cobra.Command {
+	cmd := nodeCommand(&cobra.Command{
+		Use:   "collectors",
+		Short: "List collectors, or remove one",
+		Long: `List the collectors in the node's table, each with its cluster, the address at
+which uploaders reach it, the node that runs it, and its state:
+
+  active         The collector accepts files.
+  draining       It receives no new files; see 'bucket-relay drain'.
+  not in sight   Its node is unreachable. Its files wait or go to other
+                 collectors.
+  external       It runs outside the network's members and sends heartbeats.
+  absent         It has missed three heartbeats; the time since the last one is
+                 shown. Its files wait until it returns or is removed.`,
+		Example: `  bucket-relay collectors
+  bucket-relay collectors rm json_consumer_1`,
+		Args:        cobra.NoArgs,
+		Annotations: map[string]string{hasOwnAction: "yes"},
+	}, func(ctx context.Context, c *call) error {
+		table, err := c.node.Clusters(ctx, 0, 0)
+		return show(c, table, err, func(w io.Writer, table httpapi.Clusters) { printCollectors(w, table, nodeNames(ctx, c.node)) })
+	})
+	cmd.AddCommand(newCollectorsRemove())
+	return cmd
+}
+
+// nodeNames maps node ids to names. The map is empty if the node cannot list members, as in a static
+// network. Callers then show the ids.
+func nodeNames(ctx context.Context, c *httpapi.Client) map[string]string {
+	names := map[string]string{}
+	members, _ := c.Members(ctx)
+	for _, m := range members.Members {
+		names[m.NodeID] = m.Name
+	}
+	return names
+}
+
+func printCollectors(w io.Writer, table httpapi.Clusters, names map[string]string) {
+	out := console.NewTable("COLLECTOR", "CLUSTER", "ADDRESS", "NODE", "STATE")
+	for _, name := range slices.SortedFunc(maps.Keys(table.Clusters), httpapi.CompareNames) {
+		collectors := slices.Clone(table.Clusters[name].Collectors)
+		slices.SortFunc(collectors, func(a, b httpapi.ClusterCollector) int { return httpapi.CompareNames(a.ID, b.ID) })
+		for _, m := range collectors {
+			state := string(m.State)
+			switch {
+			case !m.AbsentSince.IsZero():
+				state += ", absent for " + console.Age(time.Since(m.AbsentSince))
+			case !m.Alive:
+				state += ", not in sight"
+			}
+			if m.External {
+				state += ", external"
+			}
+			out.Add(m.ID, name, net.JoinHostPort(m.Address, strconv.Itoa(m.Port)), nameOr(names, m.Node), state)
+		}
+	}
+	printOr(w, out, "there are no collectors")
+}
+
+func nameOr(names map[string]string, id string) string {
+	if name := names[id]; name != "" {
+		return name
+	}
+	return id
+}
+
+func newCollectorsRemove() *cobra.Command {
+	return nodeCommand(&cobra.Command{
+		Use:     "rm ID",
+		Aliases: []string{"remove"},
+		Short:   "Remove a collector permanently",
+		Long: `Remove a collector that will not return. Stop the collector first, because a
+running collector registers again immediately. To take a running collector out
+of service, use 'bucket-relay drain'.
+
+The files that are queued for the collector are not lost. In a cluster of mode
+one or key, they go to other collectors. In a cluster of mode all, they stay in
+the collector's queue in each outbox, which 'bucket-relay queue ls' shows as
+stuck. They are delivered if a collector with the same id returns. Otherwise,
+redirect them with 'queue move' or discard them with 'queue drop'.
+
+If another node is waiting to register the same id, such as a client node whose
+data directory was wiped, that node gets the collector and its queued files. The
+output reports this, and the JSON output has the field handed_over_to.`,
+		Example:           `  bucket-relay collectors rm json_consumer_1`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: firstArgOnly(completeFromNode(collectorIDs)),
+	}, func(ctx context.Context, c *call) error {
+		id := c.args[0]
+		successor, err := removeCollector(ctx, c, id)
+		switch {
+		case err != nil:
+			return err
+		case successor == "":
+			return c.done("removed", id, "collector %s is removed")
+		case c.json:
+			return c.printJSON(map[string]string{"removed": id, "handed_over_to": successor})
+		}
+		return c.done("removed", id, "collector %s passed to node "+nameOr(nodeNames(ctx, c.node), successor)+
+			", which was waiting for it; do not repeat this command")
+	})
+}
+
+// removeCollector removes a collector from its node. If another node has the collector
+// afterwards, it returns the id of that node.
+func removeCollector(ctx context.Context, c *call, id string) (successor string, err error) {
+	before, err := c.node.Clusters(ctx, 0, 0)
+	if err != nil {
+		return "", err
+	}
+	cluster, owner := findCollector(before, id)
+	if err := c.node.DeleteCollector(ctx, cluster, id); err != nil {
+		return "", err
+	}
+	after, err := c.node.ClustersConsistent(ctx)
+	if err != nil {
+		fmt.Fprintf(c.stderr, "cannot determine whether collector %s passed to another node (%v); check 'bucket-relay collectors' before you repeat this command\n", id, err)
+		return "", nil
+	}
+	if _, now := findCollector(after, id); now != owner {
+		return now, nil
+	}
+	return "", nil
+}
+
+// findCollector returns the cluster and the node of a collector, or empty strings.
+func findCollector(table httpapi.Clusters, id string) (cluster, node string) {
+	for name, one := range table.Clusters {
+		for _, m := range one.Collectors {
+			if m.ID == id {
+				return name, m.Node
+			}
+		}
+	}
+	return "", ""
+}
+
+func newDrain() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "drain COLLECTOR [--undo]",
+		Short: "Stop routing new files to a collector",
+		Long: `Stop routing new files to a collector. Files that are already queued for it are
+still delivered. You can stop the collector when 'bucket-relay spools --all'
+shows no files queued for it.
+
+The collector stays in the state draining, even if its node restarts, until you
+run the command with --undo.`,
+		Example: `  bucket-relay drain json_consumer_1
+  bucket-relay drain json_consumer_1 --undo`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: firstArgOnly(completeFromNode(collectorIDs)),
+	}
+	undo := cmd.Flags().Bool("undo", false, "route new files to the collector again")
+	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
+		change, key, sentence := c.node.Drain, "drained", "collector %s is draining and receives no new files"
+		if *undo {
+			change, key, sentence = c.node.Undrain, "active", "collector %s is active again"
+		}
+		if err := change(ctx, c.args[0]); err != nil {
+			return err
+		}
+		return c.done(key, c.args[0], sentence)
+	})
+}

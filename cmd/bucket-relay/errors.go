@@ -1,0 +1,83 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// usageError is an invalid command line or configuration. It causes exit code 2.
+type usageError struct{ err error }
+
+// Error returns the message of the cause.
+func (e usageError) Error() string { return e.err.Error() }
+
+// Unwrap returns the cause.
+func (e usageError) Unwrap() error { return e.err }
+
+// errShown is returned by a command that has already printed its error.
+var errShown = errors.New("already shown")
+
+// report prints an error and returns the corresponding exit code.
+func report(w io.Writer, cmd *cobra.Command, err error) int {
+	code := 1
+	problems, invalidConfig := errors.AsType[config.Problems](err)
+	if _, usage := errors.AsType[usageError](err); usage || invalidConfig {
+		code = 2
+	}
+	_, searchFailed := errors.AsType[searchError](err)
+	switch {
+	case errors.Is(err, errShown):
+	case invalidConfig:
+		fmt.Fprintln(w, problems)
+		fmt.Fprintf(w, "%s: %s in the configuration; nothing was done\n", cmd.CommandPath(), console.Count(len(problems), "error", "errors"))
+	default:
+		fmt.Fprintf(w, "%s: %s\n", cmd.CommandPath(), explain(err))
+		if code == 2 {
+			fmt.Fprintf(w, "Run '%s --help' for usage.\n", cmd.CommandPath())
+		}
+	}
+	if searchFailed {
+		return 2
+	}
+	return code
+}
+
+// explain formats an error for the user. For a rejection by a node, it shows the node's message
+// followed by the stable error code in parentheses.
+func explain(err error) string {
+	_, sending := errors.AsType[*transfer.SendError](err) // its message is already complete
+	if p, ok := errors.AsType[*httpapi.Problem](err); ok && !sending {
+		text := p.Detail
+		if text == "" {
+			text = p.Title
+		}
+		text = fmt.Sprintf("%s (%s)", text, p.Code)
+		if errors.Is(err, httpapi.ErrNoToken) {
+			text += "\n" + tokenHint
+		}
+		return text
+	}
+	switch {
+	case errors.Is(err, keyring.ErrOtherKey):
+		return err.Error() + "\nThe token was issued with a different network key. Run 'bucket-relay token new' on a node's machine to create a new token.\n" + tokenHint
+	case errors.Is(err, keyring.ErrPlain): // its message already includes the remedy
+	case errors.Is(err, httpapi.ErrNoNode):
+		return err.Error() + "\nCheck that the node is running, or select another node with --addr or BUCKET_RELAY_ADDR."
+	}
+	return err.Error()
+}
+
+// searchError is an error that prevents a search. It causes exit code 2, as in grep.
+type searchError struct{ error }
+
+// Unwrap returns the cause.
+func (e searchError) Unwrap() error { return e.error }

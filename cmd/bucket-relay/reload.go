@@ -1,0 +1,61 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+func newReload() *cobra.Command {
+	return nodeCommand(&cobra.Command{
+		Use:   "reload",
+		Short: "Reload a node's configuration",
+		Long: `Make a running node read its configuration file again and apply the changes. The
+command lists the settings that changed and the settings that need a restart.
+'bucket-relay status' also lists the latter until the node is restarted.
+
+If the configuration is invalid, nothing changes. All errors are listed, and the
+exit code is 2.
+
+If an outbox or inbox cannot be opened, the other changes still apply, and the
+exit code is 1. Correct the cause, then check with 'bucket-relay spools'.
+
+SIGHUP also reloads the configuration, but reports the result only in the log.`,
+		Example: `  bucket-relay reload
+  bucket-relay reload --json | jq .restart`,
+	}, func(ctx context.Context, c *call) error {
+		done, err := c.node.Reload(ctx)
+		if p, ok := errors.AsType[*httpapi.Problem](err); ok && len(p.Mistakes) > 0 {
+			for _, m := range p.Mistakes {
+				fmt.Fprintln(c.stderr, console.Printable(m))
+			}
+			fmt.Fprintf(c.stderr, "%s: %s; nothing was changed\n", c.cmd.CommandPath(), console.Count(len(p.Mistakes), "error", "errors"))
+			return usageError{errShown}
+		}
+		return failUnless(len(done.Failed) == 0, show(c, done, err, printReloaded))
+	})
+}
+
+func printReloaded(w io.Writer, done httpapi.Reloaded) {
+	for _, what := range done.Changed {
+		fmt.Fprintf(w, "changed: %s\n", console.Printable(what))
+	}
+	for _, what := range done.Restart {
+		fmt.Fprintf(w, "needs a restart: %s\n", console.Printable(what))
+	}
+	for _, what := range done.Failed {
+		fmt.Fprintf(w, "does not run: %s\n", console.Printable(what))
+	}
+	if len(done.Failed) > 0 {
+		fmt.Fprintln(w, "correct the cause and reload again; no restart is needed")
+	}
+	if len(done.Changed)+len(done.Restart)+len(done.Failed) == 0 {
+		fmt.Fprintln(w, "nothing has changed")
+	}
+}
