@@ -14,13 +14,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/bucket"
 )
 
-// fillAll runs the command's core over in and returns all that is in its files.
+// fillAll runs fillBuckets on in and returns the concatenated contents of the resulting files.
 func fillAll(t *testing.T, in io.Reader) (text, stderr string, err error) {
 	t.Helper()
 	dir := t.TempDir()
 	var errs bytes.Buffer
 	err = fillBuckets(t.Context(), bucket.Config{Dir: dir, Unit: 24 * time.Hour}, in, &errs)
-	files, globErr := filepath.Glob(filepath.Join(dir, "[0-9]*.bucket")) // by their slots
+	files, globErr := filepath.Glob(filepath.Join(dir, "[0-9]*.bucket")) // sorted by slot
 	if globErr != nil {
 		t.Fatal(globErr)
 	}
@@ -38,9 +38,9 @@ func TestBucketSplitsOnlyAtNewlines(t *testing.T) {
 	cases := map[string]struct{ in, want string }{
 		"nothing":             {"", ""},
 		"a line":              {"a\n", "a\n"},
-		"without its end":     {"a\nb", "a\nb\n"},
+		"no final newline":    {"a\nb", "a\nb\n"},
 		"empty lines":         {"\n\na\n\n", "\n\na\n\n"},
-		"an end of DOS":       {"a\r\nb\r\n", "a\r\nb\r\n"},
+		"CRLF":                {"a\r\nb\r\n", "a\r\nb\r\n"},
 		"not UTF-8":           {"\xff\x00\n", "\xff\x00\n"},
 		"the longest line":    {strings.Repeat("x", maxLineBytes) + "\n", strings.Repeat("x", maxLineBytes) + "\n"},
 		"more than one chunk": {strings.Repeat("line\n", readBytes), strings.Repeat("line\n", readBytes)},
@@ -75,7 +75,7 @@ func TestBucketSkipsAndReportsLongLines(t *testing.T) {
 			}
 		}
 		if err == nil || !strings.Contains(err.Error(), "skipped 2 lines") {
-			t.Errorf("in the end: %v", err)
+			t.Errorf("final error: %v", err)
 		}
 	}
 }

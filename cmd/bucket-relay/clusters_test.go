@@ -23,7 +23,7 @@ func TestClustersAndCollectorsTables(t *testing.T) {
 		`COLLECTOR  CLUSTER  ADDRESS         NODE  STATE`,
 		`i1         images   [::1]:10100     n2    active, not in sight`,
 		`l1         logs     10.0.0.9:10101        draining, external`)
-	// Where nobody can say how a node is called, it has its id.
+	// If the node cannot list the members, the table shows node ids instead of names.
 	f.runAt(t, "collectors").check(t, 0,
 		`COLLECTOR  CLUSTER  ADDRESS         NODE  STATE`,
 		`i1         images   [::1]:10100     id-2  active, not in sight`,
@@ -43,7 +43,7 @@ func TestClusterSetAndRemove(t *testing.T) {
 	f.runAt(t, "cluster", "set", "images", "--mode", "key", "--key", "^(.)", "--failover-after", "1m").
 		check(t, 0, "cluster images is set")
 	if !f.received(`PUT /v1/clusters/images {"mode":"key","key":"^(.)","failover_after":"1m0s"}`) {
-		t.Errorf("asked %q", f.requests)
+		t.Errorf("received %q", f.requests)
 	}
 	f.runAt(t, "cluster", "rm", "images", "--json").check(t, 0, "{", `  "removed": "images"`, "}")
 	got := f.runAt(t, "cluster", "rm", "images")

@@ -13,7 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// newDeadPages is a node with n files that were set aside, in pages of two.
+// newDeadPages starts a fake node that lists n dead letters in pages of two.
 func newDeadPages(t *testing.T, n int) (url string) {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -52,7 +52,7 @@ func TestDeadListFollowsPagination(t *testing.T) {
 		t.Errorf("%v\n%s", err, got.out)
 	}
 	if !strings.Contains(got.out, "\n    {\n      \"id\": \"1\",\n") || !strings.Contains(got.out, `"<big>"`) {
-		t.Errorf("not for people:\n%s", got.out)
+		t.Errorf("JSON is not indented, or is HTML-escaped:\n%s", got.out)
 	}
 	runLocal(t, "dead", "ls", "--json", "--addr", newDeadPages(t, 0)).check(t, 0,
 		"{", `  "dead": [],`, `  "total": 0,`, `  "more": false`, "}")
@@ -66,7 +66,7 @@ func TestDeadAllIsOneRequest(t *testing.T) {
 	})
 	f.runAt(t, "dead", "retry", "--all", "--code", "too-large").check(t, 0, "5000 files retried")
 	if len(f.requests) != 1 || f.requests[0] != `POST /v1/dead/retry {"code":"too-large"}` {
-		t.Errorf("asked %q", f.requests)
+		t.Errorf("received %q", f.requests)
 	}
 	got := f.runAt(t, "dead", "retry", "x\x1b", "y")
 	got.check(t, 1, "1 file retried")
@@ -75,7 +75,7 @@ func TestDeadAllIsOneRequest(t *testing.T) {
 	got.check(t, 2, "")
 	got.checkStderr(t, "this would remove 5000 files permanently; add --yes")
 	if !f.received("GET /v1/dead?limit=0&name=%2A.png") || f.received("POST /v1/dead/remove") {
-		t.Errorf("asked %q", f.requests)
+		t.Errorf("received %q", f.requests)
 	}
 	f.runAt(t, "dead", "rm", "--all", "--name", "*.png", "--yes").check(t, 0, "5000 files removed permanently")
 	got = f.runAt(t, "dead", "rm", "--all", "--name", "[", "--yes")
@@ -83,7 +83,7 @@ func TestDeadAllIsOneRequest(t *testing.T) {
 	got.checkStderr(t, "--name")
 }
 
-// Programs read what the first release printed: the ids, what failed, and more.
+// Programs rely on the fields of the first release: the ids, "failed" and "more".
 func TestDeadJSONNamesEveryFile(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{
 		"POST /v1/dead/retry":  {`{"files":2,"ids":["a","b"],"failed":1,"errors":{"c":"gone (not-found)"},"more":true}`, `{"files":0}`},
@@ -101,7 +101,7 @@ func TestDeadJSONNamesEveryFile(t *testing.T) {
 	got.checkStderr(t, "the list of ids is truncated")
 }
 
-// An older node knows no filters and takes one file at a time.
+// An older node supports no filters and changes one file per request.
 func TestDeadWithAnOlderNode(t *testing.T) {
 	file := func(id, code string) string {
 		return fmt.Sprintf(`{"id":%q,"spool":"o1","name":"%s.txt","code":%q,"reason":"why","at":"2026-07-01T12:00:00Z"}`, id, id, code)

@@ -2,7 +2,8 @@
 //
 //   - the node (start)
 //   - tools that explain a configuration before it is used (check, route)
-//   - a benchmark of the local machine (bench)
+//   - a converter for configurations of bucket-relay for Node.js (import; see package importer)
+//   - a benchmark of the local machine (bench; see package bench)
 //   - offline tools for a stopped network (snapshot inspect, recover)
 //   - a writer that collects lines into files in an outbox (bucket)
 //   - a consumer that runs a command for each file of an inbox (each)

@@ -8,7 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // Without --out, the output of the command is data. It reaches standard output unchanged.
@@ -28,13 +29,10 @@ func TestEachForwardsBinaryOutput(t *testing.T) {
 	var errs strings.Builder
 	code := make(chan int, 1)
 	go func() { code <- run(ctx, []string{"each", in, "--", "cat"}, streams{nil, out, &errs}) }()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); <-tick.C {
-		if info, err := out.Stat(); err != nil || info.Size() > 0 {
-			break
-		}
-	}
+	nodetest.Eventually(t, "the command's output", func() (bool, string) {
+		info, err := out.Stat()
+		return err != nil || info.Size() > 0, "no output"
+	})
 	stop()
 	if c := <-code; c != 0 || !strings.Contains(errs.String(), "1 file done") {
 		t.Errorf("exit code %d: %s", c, errs.String())

@@ -13,15 +13,15 @@ import (
 	"testing"
 )
 
-// fakeNode responses the admin API from a list of responses, by "METHOD /path".
-// Each one is a document, or the code of a problem after its status: "409 in-use".
-// Several responses to one request are given in turn; the last one stays.
+// fakeNode serves the admin API from lists of responses, keyed by "METHOD /path". A response is a
+// document, or a status followed by a problem code, such as "409 in-use". The responses for one
+// request are used in order, and the last one is repeated.
 type fakeNode struct {
 	url string
 
 	mu        sync.Mutex
 	responses map[string][]string
-	requests  []string // "METHOD /path?query body", in their order
+	requests  []string // "METHOD /path?query body", in order of arrival
 }
 
 func newFakeNode(t *testing.T, responses map[string][]string) *fakeNode {
@@ -34,13 +34,13 @@ func newFakeNode(t *testing.T, responses map[string][]string) *fakeNode {
 }
 
 func (f *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	body, _ := io.ReadAll(r.Body) // a body that is cut is what arrived of it
+	body, _ := io.ReadAll(r.Body) // a truncated body is recorded as it is
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.requests = append(f.requests, strings.TrimSpace(r.Method+" "+r.URL.RequestURI()+" "+string(body)))
 	response, ok := f.next(r.Method + " " + r.URL.Path)
 	if !ok {
-		http.Error(w, "the test expects no such request", http.StatusTeapot)
+		http.Error(w, "unexpected request", http.StatusTeapot)
 		return
 	}
 	var status int
@@ -65,14 +65,14 @@ func (f *fakeNode) next(request string) (string, bool) {
 	return list[0], true
 }
 
-// received reports whether a request like this came: the first fragments of it.
+// received reports whether the node has received a request that starts with the given words.
 func (f *fakeNode) received(request string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.ContainsFunc(f.requests, func(s string) bool { return s == request || strings.HasPrefix(s, request+" ") })
 }
 
-// outcome is what a command did.
+// outcome is the exit code and the output of a command.
 type outcome struct {
 	code     int
 	out, err string
@@ -91,8 +91,7 @@ func runLocal(t *testing.T, args ...string) outcome {
 	return outcome{code, out.String(), err.String()}
 }
 
-// check fails the test unless the command ended so. want are lines of its
-// output, all of them in this order.
+// check fails the test unless the command exited with code and printed exactly the lines in want.
 func (o outcome) check(t *testing.T, code int, want ...string) {
 	t.Helper()
 	if o.code != code {
@@ -103,7 +102,7 @@ func (o outcome) check(t *testing.T, code int, want ...string) {
 	}
 }
 
-// says fails the test unless standard error has the fragments.
+// checkStderr fails the test unless standard error contains every fragment.
 func (o outcome) checkStderr(t *testing.T, fragments ...string) {
 	t.Helper()
 	for _, w := range fragments {

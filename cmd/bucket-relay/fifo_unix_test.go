@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fifo NAME: makes a named pipe.
+// fifo NAME creates a named pipe.
 func fifo(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(unix.Mkfifo(ts.MkAbs(args[0]), 0o600))
 }

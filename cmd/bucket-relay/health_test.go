@@ -29,7 +29,7 @@ func TestHealthFailsForAnUnhealthyNetwork(t *testing.T) {
 		doc  string
 		want []string
 	}{
-		"nothing to spare": {`{"leader":"n1","voters":2,"warnings":["an even number of voters: add a node"]}`,
+		"no failure tolerance": {`{"leader":"n1","voters":2,"warnings":["an even number of voters: add a node"]}`,
 			[]string{"leader n1, 2 voters: can lose no more nodes", "warning: an even number of voters: add a node", "not healthy"}},
 		"no leader": {`{"voters":3,"failure_tolerance":1}`,
 			[]string{"no leader, 3 voters: the table of collectors cannot be changed", "not healthy"}},
@@ -40,7 +40,7 @@ func TestHealthFailsForAnUnhealthyNetwork(t *testing.T) {
 			got := f.runAt(t, "health")
 			got.check(t, 1, c.want...)
 			if got.err != "" {
-				t.Errorf("said twice: %s", got.err)
+				t.Errorf("unexpected standard error: %s", got.err)
 			}
 			got = f.runAt(t, "health", "--json")
 			var doc httpapi.Health

@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-// Who removes the old key while a node is stopped locks that out.
+// Removing the old network key while a voter is stopped would lock that voter out.
 func TestKeyStatusCountsStoppedVoters(t *testing.T) {
 	members := `{"members":[{"name":"n1","state":"alive","role":"leader","keys":["k:00000002","k:00000001"]},
 		{"name":"n2","state":"left","role":"voter","keys":["k:00000001"]},{"name":"gone","state":"left","role":"follower","keys":["k:00000001"]}]}`

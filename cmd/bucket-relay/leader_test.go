@@ -10,10 +10,10 @@ func TestLeaderTransferPrintsTheNewLeader(t *testing.T) {
 		args []string
 		seen []string
 	}{
-		"to any":     {nil, []string{one, one, none, two}},
-		"by name":    {[]string{"--to", "N2"}, []string{one, none, two}},
-		"by id":      {[]string{"--to", "id-2"}, []string{one, one, two}},
-		"leads then": {[]string{"--to", "n2"}, []string{two}},
+		"to any":             {nil, []string{one, one, none, two}},
+		"by name":            {[]string{"--to", "N2"}, []string{one, none, two}},
+		"by id":              {[]string{"--to", "id-2"}, []string{one, one, two}},
+		"already the leader": {[]string{"--to", "n2"}, []string{two}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFakeNode(t, map[string][]string{"GET /v1/members": c.seen, "POST /v1/leader/transfer": {""}})

@@ -11,11 +11,11 @@ func TestLeaveRefusesWhileOutboxesHoldFiles(t *testing.T) {
 	got.check(t, 1, "")
 	got.checkStderr(t, "outbox o1 (/srv/out) holds 3 undelivered files", "the node has not left", "--force", "stay in place")
 	if f.received("POST /v1/leave") {
-		t.Error("it left")
+		t.Error("the node was asked to leave")
 	}
 }
 
-// A supervisor may start the node again: then another node answers.
+// A supervisor may restart the process, which then responds with a new node id.
 func TestLeaveWaitsForTheNodeToStop(t *testing.T) {
 	for name, args := range map[string][]string{"empty": {"leave"}, "forced": {"leave", "--force"}} {
 		t.Run(name, func(t *testing.T) {

@@ -40,7 +40,7 @@ func TestMembersListsRefusedNodes(t *testing.T) {
 	}
 }
 
-// A node that waits for others has no members to show, which is no failure.
+// A node that is still waiting for its network has no members to list. That is not a failure.
 func TestMembersOfANodeThatIsNotInANetworkYet(t *testing.T) {
 	answers := func() map[string][]string {
 		return map[string][]string{
@@ -81,7 +81,7 @@ func TestCompletionQueriesTheNode(t *testing.T) {
 		"collectors rm":        "i1\tcluster images",
 		"drain":                "l1\tcluster logs",
 	} {
-		// The flag comes before one that is completed itself.
+		// --addr must come before the flag that is being completed.
 		words := strings.Fields(command)
 		at := len(words) - strings.Count(command, "--")
 		line := append([]string{"__complete"}, words[:at]...)

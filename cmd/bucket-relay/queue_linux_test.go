@@ -11,8 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openTerminal returns both ends of a terminal: the one of a user, and the one
-// of a command.
+// openTerminal returns the user's end and the command's end of a pseudo-terminal.
 func openTerminal(t *testing.T) (user, command *os.File) {
 	t.Helper()
 	user, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
@@ -55,7 +54,7 @@ func TestQueueDropPromptsOnATerminal(t *testing.T) {
 			}()
 			question, err := bufio.NewReader(user).ReadString(':')
 			if err != nil || !strings.Contains(question, "drop 12 files of queue x@gone") {
-				t.Errorf("was asked %q, %v", question, err)
+				t.Errorf("prompt is %q, %v", question, err)
 			}
 			if _, err := user.WriteString(typed); err != nil {
 				t.Fatal(err)
@@ -64,7 +63,7 @@ func TestQueueDropPromptsOnATerminal(t *testing.T) {
 				t.Errorf("exit code %d, %q; want %+v", got, out.String(), want)
 			}
 			if left := len(f.responses["POST /v1/queues/drop"]); left != 1 {
-				t.Errorf("%d answers are left", left)
+				t.Errorf("%d responses are unused, want 1", left)
 			}
 		})
 	}

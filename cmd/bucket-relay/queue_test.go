@@ -43,15 +43,15 @@ func TestQueueMove(t *testing.T) {
 	got := f.runAt(t, "queue", "move", "gone", "--to", "c1")
 	got.check(t, 0, "12 files moved")
 	got.checkStderr(t, "about to move 12 files of queue x@gone in outbox o1 to x@c1, the oldest 1d1h old")
-	// What came after the count is not touched.
+	// Files that arrive after the count are not affected.
 	if !f.received(`POST /v1/queues/move {"spool":"o1","queue":"x@gone","to":"x@c1","before":"2026-07-01T12:00:00Z"}`) {
-		t.Errorf("asked %q", f.requests)
+		t.Errorf("received %q", f.requests)
 	}
 	got = f.runAt(t, "queue", "move", "x@gone")
 	got.check(t, 1, "9 files moved")
 	got.checkStderr(t, "3 files stayed", "run the command again", "use --to")
 	if !f.received(`POST /v1/queues/move {"spool":"o1","queue":"x@gone","before":"2026-07-01T12:00:00Z"}`) {
-		t.Errorf("asked %q", f.requests)
+		t.Errorf("received %q", f.requests)
 	}
 }
 
@@ -61,11 +61,11 @@ func TestQueueDropRequiresConfirmation(t *testing.T) {
 	got.check(t, 2, "")
 	got.checkStderr(t, "this would permanently drop 12 files of queue x@gone in outbox o1, the oldest 1d1h old; add --yes")
 	if len(f.responses["POST /v1/queues/drop"]) != 2 {
-		t.Errorf("asked %q", f.requests)
+		t.Errorf("received %q", f.requests)
 	}
 	f.runAt(t, "queue", "drop", "x@gone", "--yes", "--json").check(t, 0, "{", `  "files": 12`, "}")
 
-	// Without files there is nothing to confirm, and so nothing may go.
+	// An empty queue needs no confirmation, so the command must not drop files that arrive later.
 	f = newFakeNode(t, map[string][]string{"GET /v1/queues": {someQueues}, "POST /v1/queues/drop": {`{"files":0}`, `{"files":12}`}})
 	f.runAt(t, "queue", "drop", "x@gone").check(t, 0, "0 files dropped permanently")
 }
@@ -84,7 +84,7 @@ func TestQueueRejectsAmbiguousAndUnknownNames(t *testing.T) {
 		{[]string{""}, 1, `there is no queue ""`},
 		{[]string{"x@c1", "--outbox", "o2"}, 1, `there is no queue "x@c1"`},
 		{[]string{"c1", "--to", "@c2"}, 2, "want a collector of cluster x, CLUSTER@COLLECTOR or CLUSTER@"},
-		{[]string{"c1", "--to", ""}, 2, "want a collector"}, // an empty variable of a script
+		{[]string{"c1", "--to", ""}, 2, "want a collector"}, // an unset variable in a script
 		{nil, 2, "got 0 arguments; usage: bucket-relay queue move "},
 	} {
 		got := f.runAt(t, append([]string{"queue", "move"}, tc.args...)...)

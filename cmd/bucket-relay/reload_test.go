@@ -2,16 +2,16 @@ package main
 
 import "testing"
 
-// What does not run shows in the exit code, unless only a restart is left to do.
+// The exit code is 1 if a spool cannot be opened. A change that only needs a restart is not a failure.
 func TestReloadExitCode(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"POST /v1/reload": {
-		`{"changed":["outbox /out: rate"],"restart":["http"],"failed":["inbox /in can't be opened: no such file or directory"]}`,
+		`{"changed":["outbox /out: rate"],"restart":["http"],"failed":["inbox /in cannot be opened: no such file or directory"]}`,
 		`{"changed":[],"restart":["http"]}`, `{"changed":[],"restart":[]}`,
 	}})
 	f.runAt(t, "reload").check(t, 1,
 		"changed: outbox /out: rate",
 		"needs a restart: http",
-		"does not run: inbox /in can't be opened: no such file or directory",
+		"does not run: inbox /in cannot be opened: no such file or directory",
 		"correct the cause and reload again; no restart is needed")
 	f.runAt(t, "reload").check(t, 0, "needs a restart: http")
 	f.runAt(t, "reload").check(t, 0, "nothing has changed")

@@ -26,19 +26,19 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// scriptTimeout is how long a script waits for what must come true.
+// scriptTimeout limits how long a script waits for a condition.
 const scriptTimeout = 3 * time.Minute
 
 func TestMain(m *testing.M) {
-	// The tests mostly wait: for nodes that find each other, or for what must not happen.
+	// The tests spend most of their time waiting, so run more of them than there are CPUs.
 	if err := flag.Set("test.parallel", strconv.Itoa(4*runtime.GOMAXPROCS(0))); err != nil {
 		panic(err)
 	}
 	testscript.Main(m, map[string]func(){"bucket-relay": main})
 }
 
-// TestScripts runs testdata/script/*.txtar. Beside testscript's own commands
-// they have those of scriptCommands.
+// TestScripts runs testdata/script/*.txtar. The scripts can use scriptCommands in addition to the
+// built-in commands of testscript.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	testscript.Run(t, testscript.Params{
@@ -69,11 +69,11 @@ var scriptCommands = map[string]func(*testscript.TestScript, bool, []string){
 	"halfput":    halfput,
 }
 
-// scriptPort counts the ports of the scripts, from 11000 to 11999: below those that the
-// system gives to others before the script's own process has taken it.
+// scriptPort allocates the scripts' ports from 11000 to 11999. The range is below the ephemeral ports,
+// which the system could assign to another process before the script's node listens.
 var scriptPort atomic.Int64
 
-// freeport NAME…: each variable gets a port that nobody listens on, and no other script has.
+// freeport NAME… sets each variable to a free port that no other script uses.
 func freeport(ts *testscript.TestScript, neg bool, names []string) {
 	for _, name := range names {
 		for free := false; !free; {
@@ -87,7 +87,7 @@ func freeport(ts *testscript.TestScript, neg bool, names []string) {
 	}
 }
 
-// expand FILE…: replaces $NAME in the files by the script's variables.
+// expand FILE… replaces $NAME in the files with the script's variables.
 func expand(ts *testscript.TestScript, neg bool, files []string) {
 	for _, file := range files {
 		text := os.Expand(ts.ReadFile(file), ts.Getenv)
@@ -95,7 +95,7 @@ func expand(ts *testscript.TestScript, neg bool, files []string) {
 	}
 }
 
-// exits CODE PROGRAM ARG…: the program ends with this exit code.
+// exits CODE PROGRAM ARG… runs the program and checks its exit code.
 func exits(ts *testscript.TestScript, neg bool, args []string) {
 	want, err := strconv.Atoi(args[0])
 	ts.Check(err)
@@ -111,9 +111,9 @@ func exits(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// eventually [PATTERN] -- PROGRAM ARG…: the program succeeds in the end and its
-// output matches. It is run again and again until then; what it said last is
-// there for stdout and stderr to check at. With ! it fails in the end.
+// eventually [PATTERN] -- PROGRAM ARG… runs the program repeatedly until it succeeds and its output
+// matches. With !, it waits for the program to fail instead. The commands stdout and stderr then see
+// the last output.
 func eventually(ts *testscript.TestScript, neg bool, args []string) {
 	dash := slices.Index(args, "--")
 	if dash < 0 {
@@ -137,7 +137,7 @@ func eventually(ts *testscript.TestScript, neg bool, args []string) {
 	fmt.Fprint(ts.Stderr(), stderr.String())
 }
 
-// arrives FILE SAME: in the end there is a file with the same content.
+// arrives FILE SAME waits until FILE exists and has the content of SAME.
 func arrives(ts *testscript.TestScript, neg bool, args []string) {
 	want := ts.ReadFile(args[1])
 	poll(ts, "file "+args[0], func() (string, bool) {
@@ -146,16 +146,16 @@ func arrives(ts *testscript.TestScript, neg bool, args []string) {
 	})
 }
 
-// leaves FILE: in the end there is no such file.
+// leaves FILE waits until FILE no longer exists.
 func leaves(ts *testscript.TestScript, neg bool, args []string) {
-	poll(ts, "the end of "+args[0], func() (string, bool) {
+	poll(ts, "the removal of "+args[0], func() (string, bool) {
 		_, err := os.Lstat(ts.MkAbs(args[0]))
 		return fmt.Sprint(err), errors.Is(err, fs.ErrNotExist)
 	})
 }
 
-// poll calls check until it is content. When scriptTimeout ends the script fails with
-// what was seen last.
+// poll calls check until it reports true. After scriptTimeout, it fails the script with the last
+// state. It cannot use nodetest.Within, because a TestScript is not a testing.TB.
 func poll(ts *testscript.TestScript, what string, check func() (string, bool)) {
 	ctx, cancel := context.WithTimeout(context.Background(), scriptTimeout)
 	defer cancel()
@@ -168,14 +168,14 @@ func poll(ts *testscript.TestScript, what string, check func() (string, bool)) {
 		}
 		select {
 		case <-ctx.Done():
-			ts.Fatalf("waited in vain for %s; last seen:\n%s", what, last)
+			ts.Fatalf("timed out waiting for %s; last state:\n%s", what, last)
 		case <-ticker.C:
 		}
 	}
 }
 
-// put URL FILE [HEADER: VALUE]…: sends the file as curl -T does and prints the
-// answer's status and body.
+// put URL FILE [HEADER: VALUE]… uploads the file like curl -T and prints the response's status and
+// body.
 func put(ts *testscript.TestScript, neg bool, args []string) {
 	req, err := http.NewRequest(http.MethodPut, args[0], strings.NewReader(ts.ReadFile(args[1])))
 	ts.Check(err)
@@ -195,8 +195,8 @@ func put(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// halfput PORT: begins a delivery and never ends it. The connection stays open
-// until the script is over.
+// halfput PORT starts an upload and never finishes it. The connection stays open until the script
+// ends.
 func halfput(ts *testscript.TestScript, neg bool, args []string) {
 	conn, err := net.Dial("tcp", "127.0.0.1:"+args[0])
 	ts.Check(err)
@@ -205,8 +205,7 @@ func halfput(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 }
 
-// signal NAME WORD: sends the signal to the background process that has the
-// word among its arguments.
+// signal NAME WORD sends the signal to the background process that has WORD among its arguments.
 func sendSignal(ts *testscript.TestScript, neg bool, args []string) {
 	signals := map[string]os.Signal{"HUP": syscall.SIGHUP, "TERM": syscall.SIGTERM, "INT": os.Interrupt, "KILL": os.Kill}
 	for _, cmd := range slices.Backward(ts.BackgroundCmds()) {

@@ -13,7 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/direct"
 )
 
-// newSendProgress returns the progress of a send of some files, which is printed as in a log.
+// newSendProgress returns a sendProgress for the given files whose output is not a terminal.
 func newSendProgress(out, err *bytes.Buffer, files ...string) *sendProgress {
 	return &sendProgress{call: &call{args: files, stdout: out, stderr: err}, line: console.NewLine(err), started: time.Now()}
 }
@@ -47,8 +47,8 @@ func TestSendEscapesNames(t *testing.T) {
 	}
 }
 
-// A rate of nothing, a retry that starts again and a total of nothing must not
-// divide by zero or show more than there is.
+// A zero rate, a restarted upload and a zero total must not cause a division by zero or a progress
+// above 100%.
 func TestSendProgressEdgeCases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out, err bytes.Buffer

@@ -11,7 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node"
 )
 
-// goldenSnapshot is one that the tests of package node keep.
+// goldenSnapshot returns the snapshot that the node's tests use as a golden file.
 func goldenSnapshot(t *testing.T) (path, content string) {
 	t.Helper()
 	path = filepath.Join("..", "..", "node", "testdata", "network.snap")
@@ -68,7 +68,7 @@ func TestSnapshotSave(t *testing.T) {
 	}
 }
 
-// What is cut on its way replaces no good snapshot, and is not passed on either.
+// A truncated snapshot neither replaces an existing file nor reaches standard output.
 func TestSnapshotSaveKeepsTheOldFileIfTheResponseIsTruncated(t *testing.T) {
 	_, content := goldenSnapshot(t)
 	f := newFakeNode(t, map[string][]string{"GET /v1/snapshot": {content[:len(content)-5]}})
@@ -94,6 +94,6 @@ func TestSnapshotRestore(t *testing.T) {
 	got.checkStderr(t, "(wrong-network)")
 	f.runAt(t, "snapshot", "restore", path, "--force").check(t, 0, path+" restored: "+goldenContents)
 	if !f.received("PUT /v1/snapshot "+strings.TrimSpace(content)) || !f.received("PUT /v1/snapshot?force "+strings.TrimSpace(content)) {
-		t.Errorf("asked %.200q", f.requests)
+		t.Errorf("received %.200q", f.requests)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// The usual end of --watch is an interrupt, which is no failure.
+// An interrupt is the normal way to end --watch, so it is not a failure.
 func TestSpoolsWatchSucceedsWhenInterrupted(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
@@ -32,7 +32,7 @@ func TestSpoolsWatchSucceedsWhenInterrupted(t *testing.T) {
 	}
 }
 
-// What the node says counts, for a spool and for the node.
+// spools and status print the status and the remedy that the node reports.
 func TestStatusAndRemedyComeFromTheNode(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{
 		"GET /v1/spools": {`{"spools":[{"name":"o1","kind":"outbox","queued":1,"dead":1,"status":"stuck","reason":"files were set aside","remedy":"dead ls"}]}`},
@@ -48,7 +48,7 @@ func TestStatusAndRemedyComeFromTheNode(t *testing.T) {
 	}
 }
 
-// A node of an older version does not say how an outbox stands.
+// An older node reports no status for an outbox, so the command derives one from the outbox's targets.
 func TestOutboxStatusIsDerivedForOlderNodes(t *testing.T) {
 	for holds, want := range map[string]string{
 		`"targets":[{"collector":"a","status":"waiting"}]`:                                                          "ok",

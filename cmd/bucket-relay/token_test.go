@@ -21,18 +21,18 @@ func TestTokenNewPrintsOnlyTheTokenOnStdout(t *testing.T) {
 	got.checkStderr(t, `curl --cacert ca.pem -u ":$TOKEN" -T FILE https://10.0.0.1:10100/`,
 		"network: { servers: [ https://10.0.0.1:10088 ], token_file: ", "bucket-relay token revoke 0011223344556677")
 	if strings.Contains(got.err, "eyJhbGciOi") {
-		t.Errorf("the token is repeated where logs are kept: %s", got.err)
+		t.Errorf("standard error, which may be logged, contains the token: %s", got.err)
 	}
 	if want := `POST /v1/tokens {"scopes":["send:orders","collect:invoices"],"valid":"8760h0m0s"}`; !f.received(want) {
-		t.Errorf("asked %q, want %s", f.requests, want)
+		t.Errorf("received %q, want %s", f.requests, want)
 	}
 	f.runAt(t, "token", "new", "--send", "*", "--read", "--admin")
 	if want := `POST /v1/tokens {"scopes":["send:*","read","admin"],"valid":"2160h0m0s"}`; !f.received(want) {
-		t.Errorf("asked %q, want %s", f.requests, want)
+		t.Errorf("received %q, want %s", f.requests, want)
 	}
 }
 
-// With --cacert curl would cacertFlag the network's authority alone, and refuse the operator's certificate.
+// With --cacert, curl would trust only the network's CA and reject the operator's certificate.
 func TestCurlExampleOmitsCACertForTheOperatorsCertificate(t *testing.T) {
 	collector := `{"index":1,"clusters":{"orders":{"mode":"all","collectors":[{"id":"c1","address":"%s","port":10100,"state":"active"}]}}}`
 	for address, want := range map[string]string{
@@ -48,7 +48,7 @@ func TestCurlExampleOmitsCACertForTheOperatorsCertificate(t *testing.T) {
 	}
 }
 
-// Who may not read the node's own token is not told to make one with the command that he just ran.
+// A user who cannot read the node's token needs a remedy other than the 'token new' that just failed.
 func TestMissingTokenErrorIncludesHint(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"POST /v1/tokens": {"401 no-token"}})
 	got := f.runAt(t, "token", "new", "--read")
@@ -56,7 +56,8 @@ func TestMissingTokenErrorIncludesHint(t *testing.T) {
 	got.checkStderr(t, "the reason (no-token)", "as root or as the node's user", tokenVar)
 }
 
-// Who has copied https:// from the manual is told what is missing, and not that the address is wrong.
+// With an https:// address and no token, the error names the missing token instead of blaming the
+// address.
 func TestTokenLookupErrors(t *testing.T) {
 	t.Setenv("BUCKET_RELAY_DATA_DIR", t.TempDir())
 	runLocal(t, "status", "--addr", "https://127.0.0.1:1").checkStderr(t, "requires a token", "on a node's machine", tokenVar)
@@ -73,7 +74,7 @@ func TestTokenNewRejectsInvalidFlags(t *testing.T) {
 		got.checkStderr(t, "want a duration such as 365d or 12h")
 	}
 	if len(f.requests) > 0 {
-		t.Errorf("asked %q", f.requests)
+		t.Errorf("received %q", f.requests)
 	}
 }
 
@@ -94,7 +95,7 @@ func TestTokensAreListedAndRevoked(t *testing.T) {
 	}
 	for _, state := range []string{"valid", "revoked", "over"} {
 		if strings.Count(got.out, state) != 1 {
-			t.Errorf("%q is not there once in\n%s", state, got.out)
+			t.Errorf("%q does not appear exactly once in\n%s", state, got.out)
 		}
 	}
 	f.runAt(t, "token", "ls").check(t, 0, "there are no tokens")

@@ -28,7 +28,7 @@ func TestTraceDescribesEachStep(t *testing.T) {
 		`                                                 remedy: start one`)
 	got.checkStderr(t, "n1 failed to record 7 events\n", "n1 has older events that are not shown\n", "n3 returned incomplete results: it does not answer in time\n")
 	if !f.received("GET /v1/trace?name=" + url.QueryEscape("a&b=c #1.json")) {
-		t.Errorf("asked %q", f.requests)
+		t.Errorf("received %q", f.requests)
 	}
 }
 

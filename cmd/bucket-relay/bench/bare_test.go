@@ -23,23 +23,25 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// A bare relay shows how soon a single file can be there at best: two processes, HTTP, and
-// the syncs that a relay needs. It has no rules, ids, checks, limits, ledger or recovery.
+// A bare relay gives a lower bound for the latency of a single file. It has two processes, HTTP and
+// the necessary syncs, but no rules, ids, checks, limits, ledger or recovery.
 
-// bareVar has the test binary run as a node of a bare relay, with one of these orders of syncs.
+// bareVar makes the test binary run as a node of a bare relay. Its value is one of the sync orders
+// below.
 const bareVar = "BENCH_TEST_BARE"
 
 const (
-	// fileAlone syncs what a copy does. A power cut may deliver the file twice.
+	// fileAlone syncs only what a local copy syncs. A power failure may deliver the file twice.
 	fileAlone = "file-alone"
 	// inOrder syncs the queue, the file, its name and a row, one after the other.
 	inOrder = "in-order"
-	// atOnce syncs the queue, the file and a row at the same time, and the name not at all, as
-	// ours does, which has a spare file with a durable name.
+	// atOnce syncs the queue, the file and a row concurrently. Like the real relay, whose spare file
+	// already has a durable name, it does not sync the staged name.
 	atOnce = "at-once"
 )
 
-// BenchmarkSingleFile tells how much later than the copy a file is visible, with bare relays and with ours:
+// BenchmarkSingleFile measures how much later a file is visible than with a local copy, for the bare
+// relays and the real one:
 //
 //	TMPDIR=/srv/gateway go test -run '^$' -bench SingleFile -benchtime 5x ./cmd/bucket-relay/bench
 func BenchmarkSingleFile(b *testing.B) {
@@ -77,13 +79,13 @@ func mustRunBare(t testing.TB, order string, files int) Row {
 	return report.Rows[0]
 }
 
-// bare is one node of a bare relay. Files go from one directory to the other.
+// bare is one node of a bare relay. It moves files between the directories from and to.
 type bare struct {
 	order    string
 	from, to disk.Dir
 }
 
-// runBare is runNode for a bare relay. What it opens goes with the process.
+// runBare is runNode for a bare relay. It leaves its resources to be released when the process exits.
 func runBare(ctx context.Context, config, order string) error {
 	dir, b := filepath.Dir(config), bare{order: order}
 	own, err1 := os.ReadFile(config)
@@ -137,7 +139,8 @@ func (b bare) uploadLoop(wake <-chan struct{}, collector string) {
 	}
 }
 
-// upload sends a claimed file with its digest behind it. The collector publishes nothing before that is there.
+// upload sends a claimed file, followed by its digest. The collector publishes the file only after the
+// digest has arrived.
 func (b bare) upload(name, collector string) error {
 	var claim errgroup.Group
 	switch b.order {
@@ -171,7 +174,7 @@ func (b bare) upload(name, collector string) error {
 	return errors.Join(err, resp.Body.Close(), b.to.Remove(name), b.to.Sync())
 }
 
-// waitFor is an empty part of a body that takes as long as the function does.
+// waitFor is an empty reader that blocks until the function returns.
 type waitFor func() error
 
 func (w waitFor) Read([]byte) (int, error) {

@@ -19,22 +19,22 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// earlyBytes is how much of a large file is written before a sync begins beside the
-// writing, unless one is running. So the disk is busy from the start.
+// earlyBytes is the number of bytes of a large file after which a background sync starts, unless one
+// is running. This keeps the disk busy while the file is being written.
 const earlyBytes = 8 << 20
 
-// sourcesText says in a report what create does.
+// sourcesText describes, for the report, how create prepares the source files.
 const sourcesText = "incompressible, created and synced before the clock starts, and in the page cache for both measurements"
 
-// content makes the bytes of a workload's files from their number, so that a copy can
-// be compared without its source. The bytes do not compress.
+// content generates the incompressible bytes of a workload's files from their numbers, so that a copy
+// can be verified without its source.
 type content struct {
 	seed  uint64
 	files int
-	size  int64 // of each
+	size  int64 // of each file, in bytes
 }
 
-// buffer is room for a whole file, or for a part of a large one.
+// buffer returns a buffer for a whole file, or for 1 MiB of a large one.
 func (c content) buffer() []byte { return make([]byte, min(c.size+1, 1<<20)) }
 
 // nameOf returns the name of file number i.
@@ -48,8 +48,8 @@ func (c content) reader(i int) io.Reader {
 	return io.LimitReader(rand.NewChaCha8(key), c.size)
 }
 
-// create makes the files in dir, which is made too, and waits until they are on the disk, with all
-// else that was written or removed before, so that it does not weigh on what is measured next.
+// create creates dir and the files in it. It then syncs all file systems, so that pending writes and
+// removals do not slow down the next measurement.
 func (c content) create(ctx context.Context, dir string) error {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return err
@@ -65,12 +65,12 @@ func (c content) create(ctx context.Context, dir string) error {
 			return fmt.Errorf("create source files: %w", err)
 		}
 	}
-	_ = exec.CommandContext(ctx, "sync").Run() // where there is none, it weighs on both sides alike
+	_ = exec.CommandContext(ctx, "sync").Run() // without sync(1), both measurements are slowed equally
 	return nil
 }
 
-// writeFile makes a new file, and syncs it if it is alone. It reads and writes, rather than
-// have the kernel copy, since a relay has to see the bytes too.
+// writeFile creates a file, and syncs it if sync is true. It copies through user space instead of
+// using a kernel copy, because a relay also has to read the bytes.
 func writeFile(ctx context.Context, dir disk.Dir, name string, from io.Reader, buf []byte, sync bool) error {
 	f, err := dir.Create(name, 0o640)
 	if err != nil {
@@ -92,8 +92,8 @@ func writeFile(ctx context.Context, dir disk.Dir, name string, from io.Reader, b
 	return errors.Join(err, f.Close())
 }
 
-// check compares all files, which must be in a directory, with no others but dotfiles.
-// Errors wrap ErrContent.
+// check verifies that dir contains exactly the expected files, apart from dotfiles. A difference
+// yields an error that wraps ErrContent.
 func (c content) check(dir string) error {
 	got, want := c.buffer(), c.buffer()
 	for i := range c.files {
@@ -108,7 +108,7 @@ func (c content) check(dir string) error {
 	return err
 }
 
-// checkFile compares one file. got and want are room of the same size to read into.
+// checkFile verifies one file. got and want are read buffers of equal size.
 func (c content) checkFile(path string, i int, got, want []byte) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -117,7 +117,7 @@ func (c content) checkFile(path string, i int, got, want []byte) error {
 	defer func() { _ = f.Close() }()
 	for r, at := c.reader(i), 0; ; at += len(got) {
 		n, err := io.ReadFull(f, got)
-		m, _ := io.ReadFull(r, want) // a generator has no errors but its end
+		m, _ := io.ReadFull(r, want) // the generator can only fail with EOF
 		if !bytes.Equal(got[:n], want[:m]) {
 			return fmt.Errorf("%s, after byte %d", path, at)
 		}
@@ -127,8 +127,8 @@ func (c content) checkFile(path string, i int, got, want []byte) error {
 	}
 }
 
-// list returns the names in a directory that are no dotfiles: all, or those among the
-// first n. One that is not there has none.
+// list returns the names in a directory, without dotfiles. If n is positive, it reads only the first n
+// entries. A missing directory counts as empty.
 func list(dir string, n int) ([]string, error) {
 	d, err := os.Open(dir)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -20,12 +20,12 @@ func TestCheckFindsEveryDifference(t *testing.T) {
 			_, err = f.WriteAt([]byte("spoilt"), 1<<20-3)
 			return errors.Join(err, f.Close())
 		},
-		"an end cut off":  func(file func(int) string) error { return os.Truncate(file(0), 1<<20) },
-		"a byte too many": func(file func(int) string) error { return os.Truncate(file(0), c.size+1) },
-		"an empty file":   func(file func(int) string) error { return os.Truncate(file(0), 0) },
-		"a missing file":  func(file func(int) string) error { return os.Remove(file(1)) },
-		"a second copy":   func(file func(int) string) error { return os.Link(file(1), file(1)+"~1") },
-		"two files' names": func(file func(int) string) error {
+		"a truncated file": func(file func(int) string) error { return os.Truncate(file(0), 1<<20) },
+		"a byte too many":  func(file func(int) string) error { return os.Truncate(file(0), c.size+1) },
+		"an empty file":    func(file func(int) string) error { return os.Truncate(file(0), 0) },
+		"a missing file":   func(file func(int) string) error { return os.Remove(file(1)) },
+		"a second copy":    func(file func(int) string) error { return os.Link(file(1), file(1)+"~1") },
+		"another file's content": func(file func(int) string) error {
 			return errors.Join(os.Rename(file(0), file(1)), os.Link(file(1), file(0)))
 		},
 	} {
@@ -34,7 +34,7 @@ func TestCheckFindsEveryDifference(t *testing.T) {
 			if err := c.create(t.Context(), dir); err != nil {
 				t.Fatal(err)
 			}
-			mustWrite(t, filepath.Join(dir, ".hidden"), "is passed by")
+			mustWrite(t, filepath.Join(dir, ".hidden"), "ignored")
 			if err := c.check(dir); err != nil {
 				t.Fatalf("before: %v", err)
 			}

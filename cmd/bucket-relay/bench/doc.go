@@ -1,37 +1,36 @@
-// Package bench measures how close a relay comes to what the disk itself can do.
+// Package bench implements 'bucket-relay bench', which compares a relay with a local copy on the
+// same disk.
 //
-// [Run] takes a [Config] and gives a [Report], which has a [Row] for each [Workload].
-// In each run it measures two things on the same disk, one after the other:
+// [Run] takes a [Config] and returns a [Report] with one [Row] per [Workload]. Each run measures:
 //
-//   - the limit: the best durable copy in one process. Files are read, created under
-//     another name, written, synced, renamed, their directory synced, and their sources
-//     removed; see limit.go;
-//   - the relay: an uploader and a collector, two processes of the real binary with an
-//     ordinary configuration, over loopback HTTP in a static network; see relay.go.
+//   - the limit: the fastest durable copy in one process. It writes each file under a temporary
+//     name, syncs it, renames it, syncs the directory and removes the source. See limit.go.
+//   - the relay: an uploader and a collector in a static network. They are two processes of the
+//     real binary with default settings, connected over HTTP on loopback. See relay.go.
+//   - the floor, for [Small] and [Medium] only: the limit plus the claims and digests that a
+//     relay's guarantees require. See floor.go.
 //
-// Runs take turns in which of the two goes first, since what was done just before
-// weighs on what follows. A ratio is that of one run. After both comes the floor of
-// [Small] and [Medium], which shows what a relay's guarantees cost by themselves; see floor.go.
+// The limit and the relay alternate in going first, because earlier disk activity slows down the
+// next measurement. Each ratio compares two measurements from the same run.
 //
-// # What is fair
+// # Fairness
 //
-// Sources are made and synced before the clock starts, so the page cache holds them
-// for both sides. Their content comes from a generator with a seed, so every copy is
-// compared byte for byte without its source, after the clock.
+// Source files are created and synced before the clock starts, so they are in the page cache for
+// both measurements. Their content comes from a seeded generator. After the clock has stopped, every
+// copy is verified byte for byte against the generator.
 //
-// The limit's clock starts with the files in its source directory. The relay's starts
-// with both nodes ready and the files in a directory beside the outbox, before the first
-// of them is renamed into it, and stops when nothing is left of them there, in the outbox
-// and in its queue. So the relay is charged for the producer, and its ratio is rather too
-// low than too high. A file of [Latency] counts on both sides when a consumer has seen it.
+// The limit's clock starts when the files are in its source directory. The relay's clock starts when
+// both nodes are ready, before the first file is renamed from a staging directory into the outbox.
+// It stops when the staging directory, the outbox and the queue are empty. The relay's time thus
+// includes the producer's renames, which understates its ratio. For [Latency], both clocks stop when
+// a consumer has seen the file.
 //
-// [Queue] and [Backlog] are about what has piled up: the outbox is full before the
-// uploader starts, and the clock starts with its process. Their rates are compared with
-// that of [Small] in the same run.
+// [Queue] and [Backlog] measure how fast a backlog drains. The outbox is filled before the uploader
+// starts, and the clock starts with the uploader's process. Their rates are compared with the rate
+// of [Small] in the same run.
 //
-// # Where it runs
+// # Platforms and cleanup
 //
-// On Linux and macOS, in a directory that Run makes and removes. Processes that it starts
-// are ended, also after a failure or when the context ends; an image that it mounts is
-// unmounted.
+// The benchmark runs on Linux and macOS, in a directory that Run creates and removes. Run stops its
+// processes and unmounts its image before it returns, even after a failure or cancellation.
 package bench

@@ -9,9 +9,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// floor has the workload copied within dir as the limit does, with what no relay of this kind
-// can do without: it claims each file by a rename into a queue, syncs that, and makes a digest
-// for each end. What the relay takes beyond it goes to the producer, the wire and the ledger.
+// floor measures the same copy as limit, plus the work that any relay of this kind must do: it claims
+// each file by renaming it into a queue, syncs the queue, and computes a digest for each end. The rest
+// of the relay's time is spent on the producer, the network and the ledger.
 func (m measurement) floor(ctx context.Context, dir string) error {
 	m.step("floor")
 	path := filepath.Join(dir, "queue")

@@ -11,18 +11,19 @@ import (
 	"strings"
 )
 
-// mkfsOptions has the options of mkfs.<kind>. All blocks and tables are there from the
-// start, so that nothing of the kind happens while something is measured.
+// mkfsOptions holds the options for mkfs.<kind>. They initialize all blocks and tables up front, so
+// that no lazy initialization runs during a measurement.
 var mkfsOptions = map[string][]string{
-	// An inode for each 8 KiB lets a backlog of a million files into 8 GiB.
+	// One inode per 8 KiB lets a backlog of a million files fit into 8 GiB.
 	"ext4": {"-q", "-F", "-m", "0", "-O", "has_journal", "-i", "8192", "-E", "lazy_itable_init=0,lazy_journal_init=0,nodiscard"},
 	"xfs":  {"-q", "-K"},
 }
 
-// minImageBytes is the size in bytes below which an image has no room beside its journal.
+// minImageBytes is the smallest image that has free space in addition to its journal.
 const minImageBytes = 64 << 20
 
-// ParseImageSize reads a size such as 512MiB or 8G; all units are powers of 1024. Empty is 0.
+// ParseImageSize parses a size such as 512MiB or 8G. All units are powers of 1024. It returns 0 for an
+// empty string.
 func ParseImageSize(text string) (int64, error) {
 	if text == "" {
 		return 0, nil
@@ -39,7 +40,7 @@ func ParseImageSize(text string) (int64, error) {
 	return n << shift, nil
 }
 
-// mountImage makes a file system of a kind in a file of a size, and mounts it.
+// mountImage creates a file system of the given kind and size in file, and mounts it on dir.
 func mountImage(ctx context.Context, kind, file, dir string, size int64) error {
 	if os.Geteuid() != 0 {
 		return errors.New("mounting requires root: use sudo, or omit --ext4 and --xfs")
@@ -53,22 +54,22 @@ func mountImage(ctx context.Context, kind, file, dir string, size int64) error {
 	if _, err := runTool(ctx, "mkfs."+kind, append(mkfsOptions[kind], file)...); err != nil {
 		return err
 	}
-	ctx = context.WithoutCancel(ctx) // half of this would leave the device behind
-	// Direct, since a large file takes four times as long where the page cache has it twice.
+	ctx = context.WithoutCancel(ctx) // an interruption would leak the loop device
+	// Use direct I/O. A large file takes four times as long if the page cache holds it twice.
 	loop, err := runTool(ctx, "losetup", "--find", "--show", "--direct-io=on", file)
 	if err != nil {
 		return err
 	}
 	_, mountErr := runTool(ctx, "mount", loop, dir)
-	_, detachErr := runTool(ctx, "losetup", "--detach", loop) // now or, if it is mounted, with that
+	_, detachErr := runTool(ctx, "losetup", "--detach", loop) // deferred until the unmount if the device is mounted
 	if mountErr == nil && detachErr != nil {
 		return errors.Join(detachErr, unmount(dir))
 	}
 	return errors.Join(mountErr, detachErr)
 }
 
-// unmount unmounts an image as soon as nobody has a file open there, such as a program
-// that looks at new disks.
+// unmount unmounts an image lazily, because another program, such as a disk scanner, may have a file
+// open in it.
 func unmount(dir string) error {
 	_, err := runTool(context.Background(), "umount", "--lazy", dir)
 	return err
@@ -78,7 +79,7 @@ func runTool(ctx context.Context, name string, args ...string) (string, error) {
 	out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
 	text := strings.TrimSpace(string(out))
 	if err != nil {
-		text, _, _ = strings.Cut(text, "\n") // mkfs.xfs adds all its options
+		text, _, _ = strings.Cut(text, "\n") // mkfs.xfs appends its usage text
 		return "", fmt.Errorf("%s: %w: %s", name, err, text)
 	}
 	return text, nil

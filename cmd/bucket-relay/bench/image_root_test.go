@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// TestImageIsMeasuredAndUnmounted, also when it ends early.
+// The image is unmounted even if the benchmark is canceled.
 func TestImageIsMeasuredAndUnmounted(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: it mounts a file system")
@@ -49,7 +49,6 @@ func TestImageIsMeasuredAndUnmounted(t *testing.T) {
 	}
 }
 
-// TestImageTooSmallForTheWorkload for what is to be measured in it.
 func TestImageTooSmallForTheWorkload(t *testing.T) {
 	cfg := testConfig(t, Workload{Name: Large, Files: 1, FileBytes: 200 << 20})
 	cfg.Image, cfg.ImageBytes = "ext4", 256<<20

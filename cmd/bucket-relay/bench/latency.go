@@ -12,8 +12,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// spaced has a file delivered now and then, and returns how long each took until a consumer saw it
-// in the directory target. The limit and the relay have the same consumer, so both pay for waking it.
+// measureLatencies delivers the files one at a time, with pauses, and returns the time until a
+// consumer saw each file in the directory target. The limit and the relay use the same consumer, so
+// both include the time to wake it.
 func (m measurement) measureLatencies(ctx context.Context, target string, deliver func(i int) error) (Spread, error) {
 	dir, err := disk.Open(target)
 	if err != nil {
@@ -46,12 +47,12 @@ func (m measurement) measureLatencies(ctx context.Context, target string, delive
 	return delays, nil
 }
 
-// awaitFile returns when a name was seen in a directory. On Linux an event tells of it: to look
-// again and again takes the processor from the nodes, and a timer there is up to a millisecond late.
+// awaitFile waits for a name to appear in a directory and returns the time. On Linux it relies on
+// events, because fast polling takes CPU time from the nodes, and timers can be a millisecond late.
 func awaitFile(ctx context.Context, dir disk.Dir, name string, event <-chan struct{}) (time.Time, error) {
 	every := 50 * time.Microsecond
 	if runtime.GOOS == "linux" {
-		every = pollInterval // should there be no events
+		every = pollInterval // fallback if no event arrives
 	}
 	for {
 		select {

@@ -15,19 +15,19 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// parts of the files are copied at the same time, so that one is synced while others
-// are written. More are no faster, nor is an fsync for each file.
+// parts is the number of groups of files that are copied concurrently, so that one group is synced
+// while others are written. Neither more groups nor an fsync per file is faster.
 const parts = 16
 
 // copier copies files in this process as durably as a relay does.
 type copier struct {
 	content
 	src, dst disk.Dir
-	syncEach bool // each file has its own sync
-	digests  bool // each byte goes through two SHA-256, as at the two ends of a relay
+	syncEach bool // fsync each file instead of calling syncfs
+	digests  bool // hash each byte twice with SHA-256, like the two ends of a relay
 }
 
-// openCopier opens the directories that the workload's files go from and to.
+// openCopier opens the source and target directories.
 func (m measurement) openCopier(source, target string) (c copier, err error) {
 	c.content = m.files
 	if c.src, err = disk.Open(source); err != nil {
@@ -41,7 +41,7 @@ func (m measurement) openCopier(source, target string) (c copier, err error) {
 
 func (c copier) close() { _, _ = c.src.Close(), c.dst.Close() }
 
-// limit has the workload copied within dir, and notes what that took.
+// limit copies the workload within dir and records the time taken.
 func (m measurement) limit(ctx context.Context, dir string) error {
 	m.step("limit")
 	return m.withCopier(ctx, dir, func(c copier, target string) (err error) {
@@ -66,7 +66,7 @@ func (m measurement) limit(ctx context.Context, dir string) error {
 	})
 }
 
-// withCopier makes the workload's files in dir, has them copied, and compares the copies.
+// withCopier creates the workload's files in dir, calls copyAll, and verifies the copies.
 func (m measurement) withCopier(ctx context.Context, dir string, copyAll func(c copier, target string) error) error {
 	source, target := filepath.Join(dir, "source"), filepath.Join(dir, "target")
 	if err := errors.Join(m.files.create(ctx, source), os.Mkdir(target, 0o750)); err != nil {
@@ -84,7 +84,7 @@ func (m measurement) withCopier(ctx context.Context, dir string, copyAll func(c 
 	return c.check(target)
 }
 
-// inParts calls do for all parts that have files, at the same time.
+// inParts divides the files into at most parts ranges and calls do for each range concurrently.
 func (c copier) inParts(ctx context.Context, do func(ctx context.Context, first, end int) error) error {
 	g, ctx := errgroup.WithContext(ctx)
 	n := min(parts, c.files)
@@ -94,7 +94,7 @@ func (c copier) inParts(ctx context.Context, do func(ctx context.Context, first,
 	return g.Wait()
 }
 
-// copy moves the files first to end-1, each step for all of them before the next.
+// copy moves the files first to end-1. It completes each step for all files before it starts the next.
 func (c copier) copy(ctx context.Context, first, end int) error {
 	buf := c.buffer()
 	for i := first; i < end; i++ {
@@ -123,7 +123,7 @@ func (c copier) copy(ctx context.Context, first, end int) error {
 	return nil
 }
 
-// write copies file i to its name for the time being.
+// write copies file i to its temporary name.
 func (c copier) write(ctx context.Context, i int, buf []byte) error {
 	f, err := c.src.Open(nameOf(i))
 	if err != nil {

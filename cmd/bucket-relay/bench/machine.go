@@ -11,16 +11,16 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Machine is where it was measured. What is not known here is empty.
+// Machine describes the machine that was measured. Unknown values are empty.
 type Machine struct {
 	Cores      int    `json:"cores"`
 	CPU        string `json:"cpu"`
 	Memory     int64  `json:"memory_bytes,omitempty"`
 	Kernel     string `json:"kernel"`
-	Platform   string `json:"platform"` // as linux/amd64
+	Platform   string `json:"platform"` // such as linux/amd64
 	Go         string `json:"go"`
 	Dir        string `json:"dir"`         // where the files were
-	FileSystem string `json:"file_system"` // that was measured, as "ext4 on /dev/vda"
+	FileSystem string `json:"file_system"` // such as "ext4 on /dev/vda"
 }
 
 // thisMachine describes the machine and the file system of dir.
@@ -43,7 +43,7 @@ func thisMachine(dir string) Machine {
 	return m
 }
 
-// warnings say what about the disk makes the figures mean less.
+// warnings returns the properties of the file system that make the results unrepresentative.
 func (m Machine) warnings() []string {
 	switch {
 	case strings.HasPrefix(m.FileSystem, "tmpfs"), strings.HasPrefix(m.FileSystem, "ramfs"):
@@ -54,7 +54,7 @@ func (m Machine) warnings() []string {
 	return nil
 }
 
-// outputOf returns what a program prints, or nothing where there is no such program.
+// outputOf returns a program's output, or "" if the program is not installed.
 func outputOf(program string, args ...string) string {
 	out, _ := exec.Command(program, args...).Output()
 	return strings.TrimSpace(string(out))
@@ -62,13 +62,14 @@ func outputOf(program string, args ...string) string {
 
 const noJournal = "ext4 without a journal"
 
-// fileSystemOf words the mount that dir is below.
+// fileSystemOf describes the file system that contains dir.
 func fileSystemOf(dir string) string {
 	found := strings.Fields(outputOf("findmnt", "--noheadings", "--output", "FSTYPE,SOURCE,MAJ:MIN", "--target", dir))
 	if len(found) != 3 {
 		return ""
 	}
-	// A journal has its name from the kernel's for the device, whatever that was mounted by.
+	// The journal is named after the kernel's name for the device, which may differ from the mount's
+	// source.
 	device, err := filepath.EvalSymlinks("/sys/dev/block/" + found[2])
 	journals, _ := filepath.Glob("/proc/fs/jbd2/" + filepath.Base(device) + "-*")
 	if found[0] == "ext4" && err == nil && len(journals) == 0 {
@@ -77,8 +78,8 @@ func fileSystemOf(dir string) string {
 	return found[0] + " on " + found[1]
 }
 
-// checkSpace returns ErrSpace, with what is needed, unless dir has room for the largest of
-// the workloads. Each is removed before the next one is measured. So nobody's disk is filled.
+// checkSpace returns ErrSpace unless dir has enough free space for each workload, so that the
+// benchmark never fills a disk. A workload's files are removed before the next workload starts.
 func checkSpace(dir string, workloads []Workload) error {
 	d, err := disk.Open(dir)
 	if err != nil {
@@ -91,10 +92,10 @@ func checkSpace(dir string, workloads []Workload) error {
 	}
 	for _, w := range workloads {
 		copies := int64(2)
-		if w.prefilled() { // the relay removes them as they arrive
+		if w.prefilled() { // the relay removes each source as its copy arrives
 			copies = 1
 		}
-		// A file takes whole blocks, and a kilobyte in directories, the ledger and the logs.
+		// A file occupies whole blocks, plus about a kilobyte in directories, the ledger and the logs.
 		if need := copies*int64(w.Files)*(w.FileBytes+5<<10) + 64<<20; need > space.FreeBytes {
 			return fmt.Errorf("%w: workload %s needs %d MiB on %s, which has %d MiB free; select another disk with --dir, use a larger image, or reduce the workload with --scale, --workload or --quick",
 				ErrSpace, w.Name, need>>20, dir, space.FreeBytes>>20)

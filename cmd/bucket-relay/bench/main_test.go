@@ -18,8 +18,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node"
 )
 
-// TestMain makes the test binary a bucket-relay that knows `start --config FILE`
-// alone, so that a measurement can run it as its nodes.
+// TestMain lets the test binary act as `bucket-relay start --config FILE`, so that the benchmark can
+// use it for its nodes.
 func TestMain(m *testing.M) {
 	if len(os.Args) == 4 && os.Args[1] == "start" {
 		if err := runNode(os.Args[3]); err != nil {
@@ -66,14 +66,13 @@ func runNode(config string) error {
 	return nil
 }
 
-// corruptVar names a file that a node cuts short in its inbox, if it is there, before it
-// ends.
+// corruptVar names a file that a node truncates in its inbox before it exits, if the file exists.
 const corruptVar = "BENCH_TEST_CORRUPT"
 
-// needsKeyVar has a node end that was given no network key.
+// needsKeyVar makes a node fail if it has no network key.
 const needsKeyVar = "BENCH_TEST_NEEDS_KEY"
 
-// testConfig measures in a directory of the test, with the test binary as node.
+// testConfig returns a Config that uses a temporary directory and runs the test binary as its nodes.
 func testConfig(t testing.TB, workloads ...Workload) Config {
 	t.Helper()
 	self, err := os.Executable()
@@ -83,8 +82,8 @@ func testConfig(t testing.TB, workloads ...Workload) Config {
 	return Config{Dir: t.TempDir(), Binary: self, Version: "test", Workloads: workloads, Runs: 1, Seed: 7, Progress: func(string) {}}
 }
 
-// mustBeCleanedUp fails the test if anything is left in dir, or a process that was
-// started with a path below it.
+// mustBeCleanedUp fails the test if dir is not empty, or if a process with dir in its arguments is
+// running.
 func mustBeCleanedUp(t *testing.T, dir string) {
 	t.Helper()
 	left, err := os.ReadDir(dir)

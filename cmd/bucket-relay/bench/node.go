@@ -16,13 +16,13 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// nodeTimeout is for a node to become ready, and to end after it was told to. One that is
-// busy gives its requests ten seconds and then syncs what is done, which waits for the disk.
+// nodeTimeout limits how long a node may take to become ready, or to exit after SIGTERM. A busy node
+// gives its requests ten seconds and then waits for a final sync.
 const nodeTimeout = time.Minute
 
-// start starts a node, in an environment without what would change its configuration. Its
-// warnings go to standard error. It is among the nodes until the context ends; then it is
-// ended as an operator does it, and what it used is in used.
+// start starts a node without the environment variables that could change its configuration, and adds
+// it to the group nodes. The node's warnings go to standard error. When ctx ends, the node gets
+// SIGTERM, and its resource usage is appended to used.
 func (m measurement) start(ctx context.Context, nodes *errgroup.Group, r *relay, name string, used *Usage) error {
 	cmd := exec.CommandContext(ctx, m.cfg.Binary, "start", "--config", filepath.Join(r.dir, name+".yaml"))
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, "BUCKET_RELAY_") })
@@ -42,7 +42,7 @@ func (m measurement) start(ctx context.Context, nodes *errgroup.Group, r *relay,
 		return fmt.Errorf("start the %s: %w", name, err)
 	}
 	nodes.Go(func() error {
-		_ = cmd.Wait() // how it ended is in its state
+		_ = cmd.Wait() // ProcessState has the result
 		if state := cmd.ProcessState; ctx.Err() == nil || !state.Success() {
 			return fmt.Errorf("%w: the %s exited: %s", ErrStalled, name, state)
 		}
@@ -52,7 +52,7 @@ func (m measurement) start(ctx context.Context, nodes *errgroup.Group, r *relay,
 	return nil
 }
 
-// awaitReady waits for the node with this port of its admin API. The probe needs no token.
+// awaitReady waits until the node whose admin API is on port is ready. The probe needs no token.
 func awaitReady(ctx context.Context, port any) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, nodeTimeout, fmt.Errorf("%w: a node is not ready after %v", ErrStalled, nodeTimeout))
 	defer cancel()
@@ -64,15 +64,14 @@ func awaitReady(ctx context.Context, port any) error {
 	return pollUntil(ctx, pollInterval, func() (bool, error) {
 		resp, err := direct.RoundTrip(probe)
 		if err != nil {
-			return false, nil // it does not listen yet
+			return false, nil // not listening yet
 		}
 		return resp.StatusCode == http.StatusOK, resp.Body.Close()
 	})
 }
 
-// peakRSS returns the most memory that a running process had at a time, in bytes, or 0
-// where there is no /proc. What is known of a process that has ended will not do: there
-// the memory of the one that started it counts too.
+// peakRSS returns the peak resident memory of a running process in bytes, or 0 without /proc. The
+// rusage of an exited process is unsuitable, because it includes the memory of the parent.
 func peakRSS(pid int) float64 {
 	proc, _ := procfs.NewProc(pid)
 	status, _ := proc.NewStatus()

@@ -15,8 +15,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// nodeFiles are what an operator would write for both nodes, with nothing tuned. The
-// numbers are those of their ports.
+// nodeFiles are the configuration files of both nodes, with default settings. The format arguments are
+// relay.ports.
 var nodeFiles = map[string]string{
 	"uploader.yaml": `name: uploader
 data_dir: data-uploader
@@ -35,17 +35,17 @@ collectors: [ { cluster: inbox, id: inbox_1, spool: inbox } ]
 	"static.yaml": "clusters: { inbox: [ { id: inbox_1, address: 127.0.0.1, port: %[3]d } ] }\n",
 }
 
-// keyFile has the network key, which the nodes are given if that is asked for.
+// keyFile holds the network key. The nodes use it only if Config.Key is set.
 const keyFile = "network.key"
 
-// relay is an uploader and a collector in one directory. A file goes from source, unless
-// it is in the outbox from the start, through outbox and queue to the inbox.
+// relay is an uploader and a collector in one directory. A file moves from source through outbox and
+// queue to inbox. The files of a prefilled workload start in outbox.
 type relay struct {
 	dir, source, outbox, queue, inbox string
-	ports                             []any // of the uploader's and the collector's admin API, and of inbox_1
+	ports                             []any // uploader's admin API, collector's admin API, collector inbox_1
 }
 
-// newRelay makes the directories in dir and writes the configuration of both nodes.
+// newRelay creates the directories in dir and writes the configuration of both nodes.
 func newRelay(dir string) (*relay, error) {
 	r := &relay{
 		dir: dir, source: filepath.Join(dir, "source"), outbox: filepath.Join(dir, "outbox"),
@@ -59,7 +59,7 @@ func newRelay(dir string) (*relay, error) {
 		if err != nil {
 			return nil, err
 		}
-		defer func() { _ = l.Close() }() // when all are found, so that they differ
+		defer func() { _ = l.Close() }() // stays open until all ports are chosen, so that they differ
 		r.ports = append(r.ports, l.Addr().(*net.TCPAddr).Port)
 	}
 	d, err := disk.Open(dir)
@@ -75,7 +75,7 @@ func newRelay(dir string) (*relay, error) {
 	return r, disk.ReplaceFile(d, keyFile, []byte(keyring.NewKey(time.Now()).Secret()+"\n"), 0o600)
 }
 
-// relay sends the workload through two new nodes in dir and notes what that took.
+// relay sends the workload through two new nodes in dir and records the time taken.
 func (m measurement) relay(ctx context.Context, dir string) error {
 	r, err := newRelay(dir)
 	if err != nil {
@@ -97,10 +97,10 @@ func (m measurement) relay(ctx context.Context, dir string) error {
 	return m.files.check(r.inbox)
 }
 
-// through runs both nodes for as long as the files take. The clock starts when both are
-// ready or, with files that wait for it, when the uploader starts.
+// runNodes runs both nodes until all files have arrived. The clock starts when both nodes are ready
+// or, for a prefilled workload, when the uploader starts.
 func (m measurement) runNodes(ctx context.Context, r *relay) (err error) {
-	nodes, running := errgroup.WithContext(ctx) // which ends with the first node that fails
+	nodes, running := errgroup.WithContext(ctx) // running is canceled when a node fails
 	ctx, stop := context.WithCancel(running)
 	defer func() {
 		stop()

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// Report is what Run found. Its JSON is for programs: names are added, never changed or taken away.
+// Report is the result of Run. Programs read its JSON, so fields may be added but never renamed or
+// removed.
 type Report struct {
 	Version     string    `json:"version"`
 	Started     time.Time `json:"started"`
@@ -14,28 +15,27 @@ type Report struct {
 	Runs        int       `json:"runs"`
 	Key         bool      `json:"key"` // the nodes had a network key
 	Machine     Machine   `json:"machine"`
-	Sources     string    `json:"sources"`            // how they are made, in words
-	Warnings    []string  `json:"warnings,omitempty"` // why the figures may mean less than they seem to
+	Sources     string    `json:"sources"`            // describes how the source files are prepared
+	Warnings    []string  `json:"warnings,omitempty"` // why the results may be unrepresentative
 	Rows        []Row     `json:"rows"`
 }
 
-// Row is one workload.
+// Row holds the results of one workload.
 type Row struct {
 	Workload
-	// Error, if not empty, says why it could not be measured. Nothing but Workload
-	// and Against is set then.
+	// Error, if not empty, is why the workload failed. Only Workload and Against are then set.
 	Error string `json:"error,omitempty"`
-	// Limit is that of the best durable copy in one process. Queue and Backlog have none.
+	// Limit is the result of the fastest durable copy in one process. Queue and Backlog have none.
 	Limit Limit `json:"limit,omitzero"`
-	// Floor is the seconds of that copy with a relay's claims and digests, but no wire and
-	// no ledger. Small and Medium have one.
+	// Floor is the time in seconds of that copy plus a relay's claims and digests, without the network and
+	// the ledger. Only Small and Medium have a floor.
 	Floor Spread `json:"floor_s,omitempty"`
 	Relay Relay  `json:"relay"`
-	// Against says what Ratio is to: "limit" or "small".
+	// Against is the baseline of Ratio: "limit" or "small".
 	Against Name `json:"against"`
-	// Ratio is how much of the limit the relay reaches: 1 is as fast, 0.5 takes twice
-	// the time. For Latency it is that of the medians of single files, for Queue and
-	// Backlog that of the rate to Small's in the same run; none if Small has failed.
+	// Ratio is the relay's speed relative to the limit: 1 is equally fast, and 0.5 takes twice as long.
+	// For Latency it compares the median times of single files. For Queue and Backlog it compares the rate
+	// with Small's rate in the same run, and is empty if Small failed.
 	Ratio Spread `json:"ratio"`
 }
 
@@ -47,24 +47,24 @@ func newRow(w Workload) Row {
 	return Row{Workload: w, Against: "limit"}
 }
 
-// Limit is what the copy in one process made of a workload.
+// Limit holds the results of the copy in one process.
 type Limit struct {
 	Times
 	CPUSeconds Spread   `json:"cpu_s"` // user and system
-	Best       string   `json:"best"`  // how it synced and how many parts it copied at a time, as "syncfs x16"
-	Ways       []Timing `json:"ways"`  // has Best alone
+	Best       string   `json:"best"`  // sync method and concurrency, such as "syncfs x16"
+	Ways       []Timing `json:"ways"`  // contains only Best
 }
 
-// Timing is what a way to copy took in each run.
+// Timing holds the time of one copy method in each run.
 type Timing struct {
 	Way     string    `json:"way"`
 	Seconds []float64 `json:"seconds"`
 }
 
-// Times are what a workload took in each run.
+// Times holds a workload's time in each run.
 type Times struct {
-	Seconds Spread `json:"seconds"` // for all files; of Latency, for the median one
-	// Of Latency alone: the delays of its files.
+	Seconds Spread `json:"seconds"` // for all files; for Latency, the median per file
+	// Latency has percentiles of the time per file. It is set only for the workload Latency.
 	Latency struct {
 		P50 Spread `json:"p50"`
 		P99 Spread `json:"p99"`
@@ -72,25 +72,25 @@ type Times struct {
 	} `json:"latency,omitzero"`
 }
 
-// Relay is what two nodes made of a workload.
+// Relay holds the results of the two nodes.
 type Relay struct {
-	// Times are from the first rename into the outbox until the last file is visible
-	// in the inbox and no claim is left. For Queue and Backlog, from the start of the
-	// uploader's process; for Latency, from rename to visible.
+	// Times run from the first rename into the outbox until the last file is visible in the inbox and the
+	// queue is empty. For Queue and Backlog, they start with the uploader's process. For Latency, they run
+	// from each file's rename until the file is visible.
 	Times
-	ByRun        []float64 `json:"by_run"`            // Seconds, of each run
+	ByRun        []float64 `json:"by_run"`            // the individual values of Seconds
 	Arrived      int       `json:"arrived,omitempty"` // files
 	FirstSeconds Spread    `json:"first_s"`           // until the first file is visible
-	DropSeconds  Spread    `json:"drop_s"`            // of the renames into the outbox
+	DropSeconds  Spread    `json:"drop_s"`            // spent on renames into the outbox
 	ReadySeconds Spread    `json:"ready_s"`           // from the start of a node until it is ready; the slower of the two
 	Uploader     Usage     `json:"uploader"`
 	Collector    Usage     `json:"collector"`
 }
 
-// Usage is what a process used from its start to its end.
+// Usage holds the resources that a process used during its lifetime.
 type Usage struct {
 	CPUSeconds Spread `json:"cpu_s"`          // user and system
-	PeakRSS    Spread `json:"peak_rss_bytes"` // the most memory at a time; 0 where it is not known
+	PeakRSS    Spread `json:"peak_rss_bytes"` // 0 if unknown
 }
 
 // compare adds the ratio of the run that was just measured.
@@ -108,25 +108,25 @@ func (r *Row) compare(rows []Row) {
 	}
 }
 
-// addDelays adds those of the files of one run.
+// addDelays records the per-file latencies of one run.
 func (t *Times) addDelays(delays Spread) {
 	l := &t.Latency
 	l.P50, l.P99, l.Max = append(l.P50, delays.At(0.5)), append(l.P99, delays.At(0.99)), append(l.Max, delays.At(1))
 	t.Seconds = append(t.Seconds, delays.At(0.5))
 }
 
-// Spread is what the runs gave, in their order. Its JSON is the middle and the ends:
-// {"median": 2, "min": 1, "max": 5}.
+// Spread holds one value per run, in order. Its JSON form has the median and the extremes: {"median":
+// 2, "min": 1, "max": 5}.
 type Spread []float64
 
-// At returns the value that a share of the others lies below: 0 gives the lowest, 0.5
-// the median, 1 the highest. None give 0.
+// At returns a quantile: 0 is the minimum, 0.5 the median and 1 the maximum. It returns 0 for an empty
+// Spread.
 func (s Spread) At(share float64) float64 {
 	if len(s) == 0 {
 		return 0
 	}
 	sorted := slices.Sorted(slices.Values(s))
-	if share == 0.5 { // of an even number, the mean of the two in the middle
+	if share == 0.5 { // for an even count, the mean of the two middle values
 		return (sorted[(len(s)-1)/2] + sorted[len(s)/2]) / 2
 	}
 	return sorted[int(share*float64(len(s)-1)+0.5)]

@@ -12,9 +12,9 @@ import (
 	"testing"
 )
 
-// mustHaveReleasedFields compares a report of all workloads with one that the released binary
-// printed with --drain; only the words about its machine were shortened. Each field must be there
-// with its type, and must have a value if it had one.
+// mustHaveReleasedFields compares a report of all workloads with a report that the released binary
+// printed with --drain, in which only the machine's description was shortened. Every field must still
+// exist, have the same type, and be nonzero if it was nonzero.
 func mustHaveReleasedFields(t *testing.T, report Report) {
 	t.Helper()
 	// These depend on the machine.

@@ -11,16 +11,16 @@ import (
 	"time"
 )
 
-// Run measures, as the package comment says, and returns when everything is
-// removed again. It takes minutes. It ends early when ctx does, with the reason.
+// Run performs the benchmark that the package comment describes, and removes its files before it
+// returns. It takes minutes. If ctx ends, Run stops early and returns the context's cause.
 //
-// A workload that fails is not measured again, and the others go on: then Run
-// returns the errors of all that failed, and a report in which their rows have
-// [Row.Error]. With any other error the report is empty.
+// A workload that fails is skipped in later runs, and the others continue. Run then returns the joined
+// errors and a report in which the failed rows have [Row.Error]. After any other error, the report is
+// empty.
 //
-// Errors: errors.ErrUnsupported and ErrSpace before anything is measured; else
-// ErrContent, ErrStalled, or *fs.PathError. What could not be removed or unmounted is
-// joined.
+// Errors: errors.ErrUnsupported and ErrSpace occur before any measurement. Later errors wrap
+// ErrContent, ErrStalled or *fs.PathError. Errors from removing files or unmounting are joined to the
+// result.
 func Run(ctx context.Context, cfg Config) (report Report, err error) {
 	if runtime.GOOS == "windows" {
 		return Report{}, fmt.Errorf("the benchmark runs only on Linux and macOS: %w", errors.ErrUnsupported)
@@ -30,7 +30,7 @@ func Run(ctx context.Context, cfg Config) (report Report, err error) {
 		return Report{}, fmt.Errorf("create the working directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(base)) }()
-	dir, err := filepath.Abs(base) // the nodes' configuration has paths of its own
+	dir, err := filepath.Abs(base) // the nodes resolve relative paths against their configuration files
 	if err != nil {
 		return Report{}, err
 	}
@@ -48,7 +48,7 @@ func Run(ctx context.Context, cfg Config) (report Report, err error) {
 	return measureAll(ctx, cfg, dir)
 }
 
-// measureAll makes all runs, of all workloads in each that have not failed.
+// measureAll performs all runs. Each run measures every workload that has not failed.
 func measureAll(ctx context.Context, cfg Config, dir string) (Report, error) {
 	started := time.Now()
 	report := Report{Version: cfg.Version, Started: started.UTC(), Runs: cfg.Runs, Key: cfg.Key, Machine: thisMachine(dir), Sources: sourcesText}
@@ -63,8 +63,8 @@ func measureAll(ctx context.Context, cfg Config, dir string) (Report, error) {
 	for run := range cfg.Runs {
 		for i, w := range cfg.Workloads {
 			row := &report.Rows[i]
-			// To make and remove a backlog's files takes minutes, and a disk may be slower for some
-			// time after that. So it is measured once, at the end.
+			// Creating and removing a backlog's files takes minutes and can slow the disk for a while afterwards,
+			// so the backlog is measured only in the last run.
 			if row.Error != "" || w.Name == Backlog && run < cfg.Runs-1 {
 				continue
 			}
@@ -93,11 +93,11 @@ type measurement struct {
 	run   int    // from 0
 	w     Workload
 	files content
-	row   *Row // gets what it took
+	row   *Row // receives the results
 }
 
-// measure takes the limit and the relay in turns, each in a directory of its own: each
-// second run begins with the relay. The floor comes after both.
+// measure measures the limit and the relay, each in its own directory. Every second run starts with
+// the relay. The floor comes last.
 func (m measurement) measure(ctx context.Context) error {
 	sides := []func(ctx context.Context, dir string) error{m.limit, m.relay}
 	if m.w.prefilled() {
@@ -121,12 +121,12 @@ func (m measurement) measure(ctx context.Context) error {
 	return nil
 }
 
-// step tells that a step begins.
+// step reports the start of a step.
 func (m measurement) step(what string) {
 	m.cfg.Progress(fmt.Sprintf("%s, run %d of %d: %s", m.w.Name, m.run+1, m.cfg.Runs, what))
 }
 
-// pause waits, or returns the reason why the context ended.
+// sleep waits for d. If ctx ends first, it returns the context's cause.
 func sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():

@@ -60,7 +60,7 @@ func TestKeyOptionGivesNodesANetworkKey(t *testing.T) {
 	}
 }
 
-// TestStopCleansUp ends a measurement at each of its kinds of steps.
+// TestStopCleansUp cancels the benchmark at each kind of step.
 func TestStopCleansUp(t *testing.T) {
 	for _, at := range []string{"limit", "creating files", "relay", "floor"} {
 		t.Run(at, func(t *testing.T) {
@@ -100,8 +100,7 @@ func TestNodeExitIsAnError(t *testing.T) {
 	mustBeCleanedUp(t, cfg.Dir)
 }
 
-// TestFailedWorkloadIsReportedAndSkipped and is not tried again; the others go on. Queue is compared
-// with the runs of Small.
+// The other workloads continue after a failure, and Queue is still compared with Small.
 func TestFailedWorkloadIsReportedAndSkipped(t *testing.T) {
 	t.Setenv(corruptVar, nameOf(7))
 	cfg := testConfig(t, Workload{Name: Medium, Files: 10, FileBytes: 100}, Workload{Name: Small, Files: 5, FileBytes: 100},
@@ -124,7 +123,7 @@ func TestFailedWorkloadIsReportedAndSkipped(t *testing.T) {
 
 func TestRunChecksFreeSpaceFirst(t *testing.T) {
 	cfg := testConfig(t, Workload{Name: Large, Files: 1, FileBytes: 1 << 50})
-	cfg.Progress = func(string) { t.Error("it began") }
+	cfg.Progress = func(string) { t.Error("the benchmark started") }
 	_, err := Run(t.Context(), cfg)
 	if !errors.Is(err, ErrSpace) || !strings.Contains(err.Error(), "workload large needs") || !strings.Contains(err.Error(), "--dir") {
 		t.Errorf("got %v", err)

@@ -10,17 +10,16 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// pollInterval is short beside what the fastest workload takes, and long beside a look.
+// pollInterval is short compared with the fastest workload and long compared with one poll.
 const pollInterval = 2 * time.Millisecond
 
-// patience is how long the slowest disk may take.
+// timeout returns a time limit that is generous enough for the slowest disk.
 func (w Workload) timeout() time.Duration {
 	const eachFile, bytesASecond = 5 * time.Millisecond, 2 << 20
 	return time.Minute + time.Duration(w.Files)*(w.Every+eachFile+time.Duration(w.FileBytes)*time.Second/bytesASecond)
 }
 
-// send has the relay take the files, and notes the times from begin until they are in
-// the inbox.
+// send feeds the files to the relay and records the time from begin until they are in the inbox.
 func (m measurement) send(ctx context.Context, r *relay, begin time.Time) error {
 	limit := m.w.timeout()
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%w: not all files arrived within %v", ErrStalled, limit))
@@ -61,9 +60,8 @@ func (m measurement) send(ctx context.Context, r *relay, begin time.Time) error 
 	return g.Wait()
 }
 
-// awaitAll waits until nothing is left of the files on their way to the inbox. To read a
-// directory takes the processor and the directory's lock from the nodes, so it waits for
-// the last file first, which costs neither.
+// awaitAll waits until all files have reached the inbox. Reading a directory competes with the nodes
+// for the CPU and the directory's lock, so it first waits for the last file with a cheap Lstat.
 func (m measurement) awaitAll(ctx context.Context, r *relay, begin time.Time) error {
 	took := &m.row.Relay
 	err := pollUntil(ctx, pollInterval, func() (bool, error) {
@@ -74,7 +72,7 @@ func (m measurement) awaitAll(ctx context.Context, r *relay, begin time.Time) er
 		return err
 	}
 	took.FirstSeconds = append(took.FirstSeconds, time.Since(begin).Seconds())
-	slowInterval := pollInterval * time.Duration(min(1+m.w.Files/2000, 5)) // a hundredth of what the files take
+	slowInterval := pollInterval * time.Duration(min(1+m.w.Files/2000, 5)) // about 1% of the workload's time
 	err = pollUntil(ctx, slowInterval, func() (bool, error) {
 		_, err := os.Lstat(filepath.Join(r.inbox, nameOf(m.w.Files-1)))
 		return err == nil, nil
@@ -86,7 +84,7 @@ func (m measurement) awaitAll(ctx context.Context, r *relay, begin time.Time) er
 	return err
 }
 
-// until asks again and again until something is so.
+// pollUntil calls check at the given interval until check reports true or fails.
 func pollUntil(ctx context.Context, every time.Duration, check func() (bool, error)) error {
 	for {
 		if done, err := check(); done || err != nil {
@@ -98,10 +96,10 @@ func pollUntil(ctx context.Context, every time.Duration, check func() (bool, err
 	}
 }
 
-// isEmpty reports whether no file is on its way to the inbox. It looks in the order in
-// which files pass, so that none can slip by; and first of all into the queue, which is
-// slowInterval empty before the end. To find the first file in a directory that had a hundred
-// thousand more takes long.
+// isEmpty reports whether no file is still on its way to the inbox. It checks the directories in the
+// order in which files pass through them, so that it cannot miss a moving file. It also checks the
+// queue first, as a shortcut: the queue is rarely empty before the end, and reading a directory that
+// once held a hundred thousand files is slow.
 func (r *relay) isEmpty() (bool, error) {
 	for _, dir := range []string{r.queue, r.source, r.outbox, r.queue} {
 		names, err := list(dir, 2) // one of them may be .relay

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// processorTime returns what this process has used so far, user and system.
+// processorTime returns the user and system CPU time of this process so far.
 func processorTime() time.Duration {
 	var used syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &used) // fails for wrong arguments only
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &used) // fails only for invalid arguments
 	return time.Duration(used.Utime.Nano() + used.Stime.Nano())
 }

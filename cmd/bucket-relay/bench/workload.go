@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Name tells workloads apart.
+// Name identifies a workload.
 type Name string
 
 // The workloads, in the order in which they are measured.
@@ -16,20 +16,20 @@ const (
 	Small   Name = "small"   // many files of 1 KiB
 	Medium  Name = "medium"  // many files of 100 KiB
 	Large   Name = "large"   // one large file
-	Latency Name = "latency" // a file now and then, into an idle relay
-	Queue   Name = "queue"   // a backlog that waits when the uploader starts, until it is gone
-	Backlog Name = "backlog" // a far longer one
+	Latency Name = "latency" // single files into an idle relay
+	Queue   Name = "queue"   // files that are in the outbox before the uploader starts
+	Backlog Name = "backlog" // like Queue, with many more files
 )
 
-// Workload is a number of files of one size, and when they are there.
+// Workload describes the number, size and timing of the files in one measurement.
 type Workload struct {
 	Name      Name          `json:"name"`
 	Files     int           `json:"files"`
 	FileBytes int64         `json:"file_bytes"`
-	Every     time.Duration `json:"every_ns,omitempty"` // Latency: between one file and the next
+	Every     time.Duration `json:"every_ns,omitempty"` // pause between files; only for Latency
 }
 
-// minLargeBytes is the smallest that Large is scaled to: a relay sends smaller files in another way.
+// minLargeBytes is the lower bound for scaling Large, because a relay sends smaller files differently.
 const minLargeBytes = 16 << 20
 
 // Standard returns all workloads at their full size.
@@ -56,9 +56,9 @@ func Quick() []Workload {
 	}
 }
 
-// Pick returns those of all workloads that have these names, scaled: a scale of 0.1 gives a tenth of
-// the files, or of the one file's bytes. Queue and Backlog bring Small along, which they
-// are compared with.
+// Pick selects the named workloads from all and scales them. A scale of 0.1 yields a tenth of the
+// files or, for Large, a tenth of the bytes. Queue and Backlog also select Small, which is their
+// baseline.
 func Pick(all []Workload, names []string, scale float64) ([]Workload, error) {
 	if len(names) == 0 {
 		return nil, errors.New("no workload given")
@@ -86,6 +86,6 @@ func Pick(all []Workload, names []string, scale float64) ([]Workload, error) {
 	return all, nil
 }
 
-// waits reports whether the files lie in the outbox before the uploader starts.
-// There is no limit to that; its rate is compared with that of Small.
+// prefilled reports whether the files are in the outbox before the uploader starts. Such a workload
+// has no Limit and is compared with Small instead.
 func (w Workload) prefilled() bool { return w.Name == Queue || w.Name == Backlog }

@@ -30,7 +30,7 @@ func TestLineIsRedrawnInPlaceOnATerminal(t *testing.T) {
 			t.Errorf("printed %q and drew %q", out.String(), term.String())
 		}
 		term.Reset()
-		l.Show(-1, fixedText(strings.Repeat("ü", 50))) // at once, below what stays
+		l.Show(-1, fixedText(strings.Repeat("ü", 50))) // drawn immediately, below the permanent line
 		if n := utf8.RuneCountInString(strings.TrimPrefix(term.String(), "\r")); n != 39 {
 			t.Errorf("%d runes on 40 columns: %q", n, term.String())
 		}

@@ -15,26 +15,27 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-// StaticFile is what the configuration calls the file of a static network, beside it.
+// StaticFile is the name of the static network's file, relative to the generated configuration.
 const StaticFile = "static.yaml"
 
-// Result is what became of configurations of the original.
+// Result is the output of Import.
 type Result struct {
-	// Config is a configuration of ours. It is empty if there was only a static network.
+	// Config is the YAML configuration. It is empty if the only input was a static network.
 	Config []byte
-	// Static is the file StaticFile, empty without a static network.
+	// Static is the content of StaticFile. It is empty without a static network.
 	Static []byte
-	// Notes say what was left out, what differs and what needs a person, one a line.
+	// Notes are one-line messages about settings that were omitted, behave differently, or must be written
+	// by hand.
 	Notes []string
-	// Open is how many values a person has to write. config.Load refuses each of them.
+	// Placeholders is the number of values that must be written by hand. config.Load rejects each of them.
 	Placeholders int
 }
 
-// Import turns configurations of the original into one of ours. It needs Node.js and runs
-// the configurations, with all that they do when they are loaded; ctx ends that.
+// Import converts configuration files of bucket-relay for Node.js to one YAML configuration. It
+// executes the files with Node.js, including their side effects. Canceling ctx kills Node.js.
 //
-// Errors name the file: one that can't be run in time, or is no configuration, and those
-// that do not belong to one network.
+// Import fails if a file cannot be loaded within the time limit or is not a configuration, or if the
+// files belong to different networks. The errors name the files.
 func Import(ctx context.Context, files []string) (Result, error) {
 	w := &writer{}
 	var errs []error
@@ -56,7 +57,7 @@ func Import(ctx context.Context, files []string) (Result, error) {
 	return w.result, nil
 }
 
-// writer writes the configuration.
+// writer builds the Result.
 type writer struct {
 	programs []program
 	text     strings.Builder
@@ -64,7 +65,7 @@ type writer struct {
 	result   Result
 }
 
-// of returns the programs of a kind.
+// programsOf returns the programs of one kind.
 func (w *writer) programsOf(kind string) []program {
 	return slices.DeleteFunc(slices.Clone(w.programs), func(p program) bool { return p.Kind != kind })
 }
@@ -75,7 +76,7 @@ func (w *writer) addNote(p program, format string, args ...any) {
 
 func (w *writer) line(format string, args ...any) { fmt.Fprintf(&w.text, format+"\n", args...) }
 
-// open writes a value that config.Load refuses with the reason.
+// placeholder writes a value that config.Load rejects, quoting the reason.
 func (w *writer) placeholder(p program, indent, key, reason string) {
 	w.result.Placeholders++
 	w.line("%s%s: %s", indent, key, quote(config.Untranslated+filepath.Base(p.File)+": "+reason))
@@ -120,7 +121,7 @@ func (w *writer) write(ctx context.Context) error {
 	return nil
 }
 
-// known are the settings that the original's programs read.
+// knownSettings lists the settings that each legacy program reads. "heatbeat" is their spelling.
 var knownSettings = map[string][]string{
 	"uploader":  {"spool", "max_conn", "cron_time", "filter", "nexthop", "log", "network.server", "network.heatbeat"},
 	"collector": {"id", "address", "port", "spool", "log", "network.server", "network.cluster", "network.heatbeat"},
@@ -128,7 +129,8 @@ var knownSettings = map[string][]string{
 	"static":    {"clusters"},
 }
 
-// noteOmissions notes what has no equal here, and what was found out here and now.
+// noteOmissions adds notes for settings without an equivalent, and for values that depend on this
+// machine.
 func (w *writer) noteOmissions() {
 	var log []string
 	for _, p := range w.programs {
@@ -152,7 +154,7 @@ func (w *writer) noteOmissions() {
 	}
 }
 
-// network writes how the node is in a network, and where it listens.
+// network writes the node's network settings and its listen address.
 func (w *writer) network(servers []program, static bool) error {
 	urls, insecure := map[string]string{}, false
 	for _, p := range w.programs {
@@ -184,7 +186,7 @@ func (w *writer) network(servers []program, static bool) error {
 	return nil
 }
 
-// server writes a node that takes the place of the original's network server.
+// server writes the settings of a node that replaces the legacy network server.
 func (w *writer) server(p program, names []string, insecure bool) error {
 	host, port := text(p.Server["address"]), text(p.Server["port"])
 	for _, name := range names {
@@ -205,7 +207,8 @@ func (w *writer) server(p program, names []string, insecure bool) error {
 	return nil
 }
 
-// heartbeat is the shortest of the programs', which are schedules.
+// heartbeat returns the heartbeat setting for the shortest of the programs' cron schedules, or "" if
+// there is none.
 func (w *writer) heartbeat() string {
 	shortest := gap{}
 	for _, p := range w.programs {

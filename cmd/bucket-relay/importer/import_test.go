@@ -17,7 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-var updateGolden = flag.Bool("update", false, "write golden files anew")
+var updateGolden = flag.Bool("update", false, "rewrite the golden files")
 
 func needNode(t *testing.T) {
 	t.Helper()
@@ -40,7 +40,7 @@ func TestFunctionsBecomeRulesOrAreRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { // when all are done
+	t.Cleanup(func() { // runs after all subtests
 		if *updateGolden {
 			mustWrite(t, file, string(txtar.Format(golden)))
 		}
@@ -81,14 +81,14 @@ func TestFunctionsBecomeRulesOrAreRefused(t *testing.T) {
 	}
 }
 
-// mustLoadExceptPlaceholders loads a result: what is left to a person is all that is wrong with it.
+// mustLoadExceptPlaceholders loads a result and checks that its placeholders are its only errors.
 func mustLoadExceptPlaceholders(t *testing.T, path string, result Result) {
 	t.Helper()
 	mustWrite(t, path, string(result.Config))
 	c, err := config.Load(path, func(string) string { return "" }, config.Overrides{})
 	problems, _ := errors.AsType[config.Problems](err)
 	if len(problems) != result.Placeholders || result.Placeholders > 0 && !strings.Contains(problems[0].Message, "nexthop is not translated: x.js: ") {
-		t.Errorf("%d values are left, and it says: %v\n%s", result.Placeholders, err, result.Config)
+		t.Errorf("%d placeholders, but config.Load returned: %v\n%s", result.Placeholders, err, result.Config)
 	}
 	if failed := config.RunTests(c); failed != nil {
 		t.Error(failed)

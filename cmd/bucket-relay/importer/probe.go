@@ -13,28 +13,28 @@ import (
 	"time"
 )
 
-// timeLimit is what a configuration may take to be loaded and asked.
+// timeLimit limits one run of Node.js.
 const timeLimit = 30 * time.Second
 
-// maxOutputBytes is what it may print meanwhile, in bytes.
+// maxOutputBytes limits each output stream of that run.
 const maxOutputBytes = 64 << 20
 
 //go:embed probe
 var probe embed.FS
 
-// request is what the programs of probe are asked; see probe/request.js.
+// request is the input of the probe scripts; see probe/request.js.
 type request struct {
 	File  string   `json:"file"`
-	Names []string `json:"names"` // nil for what it says and decides, empty for the code alone
+	Names []string `json:"names"` // nil requests the settings and decisions; empty requests only the source code
 }
 
-// program is a configuration of the original. Values have the type that they have there.
+// program is one legacy configuration. Fields of type any keep their JavaScript type.
 type program struct {
-	File          string         `json:"-"`    // as it was named
-	Kind          string         `json:"kind"` // uploader, collector, network, static, or "" for none of them
-	Keys          []string       `json:"keys"` // all that it has, those of network: with "network." in front
+	File          string         `json:"-"`    // as given by the user
+	Kind          string         `json:"kind"` // uploader, collector, network, static, or "" if unrecognized
+	Keys          []string       `json:"keys"` // all settings; nested network settings have the prefix "network."
 	Spool         string         `json:"spool"`
-	Relative      bool           `json:"relative"` // the spool was; it is absolute by now
+	Relative      bool           `json:"relative"` // Spool was relative and has been made absolute
 	MaxConn       any            `json:"max_conn"`
 	CronTime      any            `json:"cron_time"`
 	ID            any            `json:"id"`
@@ -43,19 +43,19 @@ type program struct {
 	Server        map[string]any `json:"server"`
 	Clusters      map[string]any `json:"clusters"`
 	Network       map[string]any `json:"network"`
-	Decisions     *decision      `json:"tree"`    // of an uploader
-	Refused       string         `json:"refused"` // why they can't be translated
-	MachineInputs []string       `json:"here"`    // what it learned of this machine, such as "variable HOME"
+	Decisions     *decision      `json:"tree"`    // only for an uploader
+	Refused       string         `json:"refused"` // why the functions cannot be translated
+	MachineInputs []string       `json:"here"`    // machine-specific inputs, such as "variable HOME"
 }
 
-// answers are what the functions of an uploader say of names.
+// answers holds the results of an uploader's functions for a list of file names.
 type answers struct {
 	Answers []decision `json:"answers"` // one for each name
-	Refused string     `json:"refused"` // why they are not to be trusted
-	Code    []string   `json:"code"`    // filter and nexthop
+	Refused string     `json:"refused"` // why the results are unreliable
+	Code    []string   `json:"code"`    // source of filter and nexthop
 }
 
-// ask runs a configuration in Node.js and decodes the answer into to.
+// runProbe runs a configuration in Node.js and decodes the probe's response into to.
 func runProbe(ctx context.Context, req request, to any) error {
 	node, err := exec.LookPath("node")
 	if err != nil {
@@ -83,7 +83,7 @@ func runProbe(ctx context.Context, req request, to any) error {
 	cmd := exec.CommandContext(ctx, node, "--expose-internals", "-")
 	var stdout, stderr limitedBuffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(input), &stdout, &stderr
-	cmd.WaitDelay = time.Second // for what it may have started
+	cmd.WaitDelay = time.Second // child processes may keep the pipes open
 	err = cmd.Run()
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return fmt.Errorf("%s: timed out after %s; check whether the file blocks or loops", shown, time.Since(start).Round(time.Second))
@@ -108,7 +108,7 @@ func firstLine(s string) string {
 	return line
 }
 
-// printed keeps what a program prints, and fails when that is too much.
+// limitedBuffer is a buffer whose writes fail beyond maxOutputBytes.
 type limitedBuffer struct{ bytes.Buffer }
 
 // Write implements io.Writer.

@@ -13,21 +13,21 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/routing"
 )
 
-// functions makes random functions of an uploader: of what can be translated, and of odd
-// things that mostly can't, where a wrong answer would be easy to give.
+// functions generates random filter and nexthop functions. It uses translatable constructs, and odd
+// ones that are mostly untranslatable and easy to translate wrongly.
 type functions struct {
 	*rand.Rand
-	odd int // how many more things that can't be translated
+	odd int // number of odd constructs still to generate
 }
 
-// word is a text that occurs in names, too, see name.
+// word returns a string that also occurs in the generated names.
 func (r *functions) word() string {
 	return pick(r.Rand, "a", "json", ".json", "alarm", "_", "a_", "x.", ".", "7", "A", "Json", "é", "ab", "_a", "", "a.json")
 }
 
 func (r *functions) quoted() string { return "'" + r.word() + "'" }
 
-// name makes a name of such words.
+// name returns a file name built from such words.
 func (r *functions) name() string {
 	name := ""
 	for range 1 + r.IntN(4) {
@@ -36,7 +36,7 @@ func (r *functions) name() string {
 	return "n"[:r.IntN(2)] + strings.TrimLeft(name, ".")
 }
 
-// part is the name or a text from it, which may be empty or undefined.
+// part returns an expression for the name or a substring of it, which may be empty or undefined.
 func (r *functions) part() string {
 	if r.odd > 0 && r.IntN(2) == 0 {
 		r.odd--
@@ -106,8 +106,8 @@ func (r *functions) nexthop() string {
 	return b.String() + "  return " + pick(r.Rand, "'c1'", "'c9'", "null", r.condition(1)+" && 'c5'") + ";\n"
 }
 
-// TestRandomFunctionsAndTheirRulesAgree imports random uploaders, and lets the
-// functions and the loaded configuration route the same random names.
+// TestRandomFunctionsAndTheirRulesAgree imports random uploaders and checks that the functions and the
+// resulting configuration route random names in the same way.
 func TestRandomFunctionsAndTheirRulesAgree(t *testing.T) {
 	needNode(t)
 	rounds, seed := 10, uint64(1)
@@ -166,7 +166,7 @@ func TestRandomFunctionsAndTheirRulesAgree(t *testing.T) {
 					got = string(targets[0].Cluster)
 				}
 				if name != "" && got != want.Answers[i].To {
-					t.Fatalf("%q goes to %q, with the functions to %q\n%s\n%s", name, got, want.Answers[i].To, code, result.Config)
+					t.Fatalf("the rules route %q to %q, but the functions route it to %q\n%s\n%s", name, got, want.Answers[i].To, code, result.Config)
 				}
 			}
 		})

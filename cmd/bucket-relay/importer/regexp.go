@@ -9,19 +9,18 @@ import (
 	"unicode/utf8"
 )
 
-// maxLegacyRune is the last character that the original can send in a name. Beyond it there is
-// nothing to agree with, and what JavaScript and Go find perCluster differs.
+// maxLegacyRune is the highest code point that a legacy uploader can send in a name. Above it, there
+// is no behavior to preserve, and JavaScript and Go fold case differently.
 const maxLegacyRune = 0xFF
 
-// What an expression consists of, outside of a class and in one.
+// These match the next term of an expression, outside and inside a character class.
 var (
 	term      = regexp.MustCompile(`(?s)^(\\x[[:xdigit:]]{2}|\\u[[:xdigit:]]{4}|\\.|\(\?<[\pL_$][\pL\pN_$]*>|\(\?.|\{\d+(,\d*)?\}|\[\^?\]?|.)`)
 	classTerm = regexp.MustCompile(`(?s)^(\\x[[:xdigit:]]{2}|\\u[[:xdigit:]]{4}|\\.|.)`)
 )
 
-// translate writes a regular expression of JavaScript in the syntax of Go, so that both
-// match the same names: those of one line that the original can send. The error says in
-// words what Go does not have.
+// translate converts a JavaScript regular expression to Go syntax. Both match the same names, among
+// the single-line names that a legacy uploader can send. An error names the unsupported feature.
 func translate(source, flags string) (string, error) {
 	out, err := translateTerms(source, flags)
 	if strings.Contains(flags, "i") {
@@ -47,7 +46,7 @@ func translateTerms(rest, flags string) (string, error) {
 		var err error
 		switch {
 		case t == "[]":
-			t = `[^\x00-\x{10FFFF}]` // nothing
+			t = `[^\x00-\x{10FFFF}]` // matches nothing
 		case t == "[^]":
 			t = "." // names are one line
 		case t[0] == '[':
@@ -55,7 +54,7 @@ func translateTerms(rest, flags string) (string, error) {
 			class, rest, err = translateClass(rest, flags)
 			t += class
 		case strings.HasPrefix(t, "(?<") && len(t) > 3:
-			t = "(" // its name makes no difference
+			t = "(" // the group's name is irrelevant
 		case strings.HasPrefix(t, "(?") && t != "(?:":
 			err = errors.New("lookahead and lookbehind are not supported")
 		case t == `\b`, t == `\B`, t == "(?:", t[0] == '{' && len(t) > 1, strings.Contains(".^$|()*+?", t):
@@ -70,9 +69,10 @@ func translateTerms(rest, flags string) (string, error) {
 	return out.String(), nil
 }
 
-// translateClass translates a class from behind its bracket on, and returns what follows it.
+// translateClass translates a character class, starting after its opening bracket. It also returns the
+// text after the class.
 func translateClass(rest, flags string) (class, after string, err error) {
-	begins, single := false, false // the last term may begin a range; it is one character
+	begins, single := false, false // whether the previous term can start a range, and whether it is one character
 	for rest != "" {
 		t := classTerm.FindString(rest)
 		rest = rest[len(t):]
@@ -81,7 +81,7 @@ func translateClass(rest, flags string) (class, after string, err error) {
 		}
 		next := classTerm.FindString(rest)
 		if t == "-" && begins && next != "]" {
-			if !single || isSet(next) { // a hyphen beside a set
+			if !single || isSet(next) { // a hyphen next to a set such as \d is literal
 				t = `\-`
 			}
 			class, rest = class+t, rest[len(next):]
@@ -110,12 +110,12 @@ func translateChar(t, flags string, inClass bool) (string, error) {
 		switch {
 		case strings.ContainsRune("dDwW", r):
 			return t, nil
-		case r == 's': // of the spaces beyond ASCII one can be sent
+		case r == 's': // U+00A0 is the only non-ASCII space that can be sent
 			return map[bool]string{false: `[\s\xA0]`, true: `\s\xA0`}[inClass], nil
 		case r == 'S':
 			return map[bool]string{false: `[^\s\xA0]`, true: `!-\x9F\xA1-\x{10FFFF}`}[inClass], nil
 		case len(t) > 1+size: // \xHH, \uHHHH
-			code, _ := strconv.ParseUint(t[2:], 16, 32) // they are digits
+			code, _ := strconv.ParseUint(t[2:], 16, 32) // the term's pattern guarantees hex digits
 			r = rune(code)
 		case strings.ContainsRune("0123456789k", r):
 			return "", fmt.Errorf("the backreference %s is not supported", t)

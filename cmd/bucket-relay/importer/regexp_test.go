@@ -32,7 +32,7 @@ func TestTranslateRejectsUnsupportedSyntax(t *testing.T) {
 // pick returns one of the words.
 func pick[T any](r *rand.Rand, words ...T) T { return words[r.IntN(len(words))] }
 
-// randomExpression makes an expression of JavaScript, or what is nearly one.
+// randomExpression returns a JavaScript regular expression, which may be invalid.
 func randomExpression(r *rand.Rand, depth int) string {
 	var b strings.Builder
 	for range 1 + r.IntN(4) {
@@ -69,7 +69,7 @@ func randomClass(r *rand.Rand) string {
 	return b.String() + "]"
 }
 
-// randomName makes a name that the original can send.
+// randomName returns a name that a legacy uploader can send.
 func randomName(r *rand.Rand) string {
 	var b strings.Builder
 	for range 1 + r.IntN(6) {
@@ -79,7 +79,7 @@ func randomName(r *rand.Rand) string {
 	return strings.ReplaceAll(b.String(), "/", "+")
 }
 
-// TestTranslatedExpressionsMatchTheSameNames lets Node.js and Go match the same names.
+// TestTranslatedExpressionsMatchTheSameNames compares the matches of Node.js and Go.
 func TestTranslatedExpressionsMatchTheSameNames(t *testing.T) {
 	needNode(t)
 	const seed = 1
@@ -123,7 +123,7 @@ func TestTranslatedExpressionsMatchTheSameNames(t *testing.T) {
 	legal, translated, matched := 0, 0, 0
 	for i, q := range questions {
 		if answers[i] == nil {
-			continue // no expression
+			continue // not a valid expression
 		}
 		legal++
 		text, err := translate(q.Source, q.Flags)
@@ -134,7 +134,7 @@ func TestTranslatedExpressionsMatchTheSameNames(t *testing.T) {
 		re := regexp.MustCompile(text)
 		for j, name := range q.Names {
 			if got, want := re.MatchString(name), answers[i][j]; got != want {
-				t.Errorf("/%s/%s, here %s, on %q: %v, JavaScript says %v", q.Source, q.Flags, text, name, got, want)
+				t.Errorf("/%s/%s, translated to %s, on %q: got %v, JavaScript returns %v", q.Source, q.Flags, text, name, got, want)
 			} else if want {
 				matched++
 			}

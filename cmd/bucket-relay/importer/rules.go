@@ -13,21 +13,22 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/routing"
 )
 
-// decision is a question with what follows from either answer, or where a file routesAny.
+// decision is a node of a decision tree. A branch tests the file name against Source. A leaf says
+// where the file goes.
 type decision struct {
-	Source string    `json:"source"` // of the question, a regular expression of JavaScript; translated by finish
+	Source string    `json:"source"` // a JavaScript regular expression until translateTree converts it
 	Flags  string    `json:"flags"`
 	Yes    *decision `json:"yes"`
 	No     *decision `json:"no"`
 
 	To    string `json:"to"`    // the cluster, or "" for a file that stays
-	Stays string `json:"stays"` // why: by "filter", by "nexthop", or by an "error", at which the original ends
-	Error string `json:"why"`   // the error
+	Stays string `json:"stays"` // why it stays: "filter", "nexthop", or "error", which crashes a legacy uploader
+	Error string `json:"why"`   // message for Stays == "error"
 }
 
 func (d *decision) isBranch() bool { return d.Yes != nil }
 
-// each calls f for the decision and all that follow from it.
+// each calls f for d and all its descendants.
 func (d *decision) each(f func(*decision)) {
 	f(d)
 	if d.isBranch() {
@@ -36,7 +37,8 @@ func (d *decision) each(f func(*decision)) {
 	}
 }
 
-// finish translates the questions, and makes one of two that lead to the same.
+// translateTree converts the tree's regular expressions to Go syntax, and merges consecutive branches
+// that have the same outcome.
 func (d *decision) translateTree() error {
 	if !d.isBranch() {
 		if d.To != "" && fsm.CheckIdent(d.To) != nil {
@@ -60,7 +62,7 @@ func (d *decision) translateTree() error {
 	return nil
 }
 
-// either matches what one of two expressions matches.
+// either returns an expression that matches a or b.
 func either(a, b string) string {
 	const fold = "(?i)"
 	restA, foldA := strings.CutPrefix(a, fold)
@@ -74,17 +76,17 @@ func either(a, b string) string {
 	return a + "|" + b
 }
 
-// ruleSet is what an uploader of ours is told, as text.
+// ruleSet holds the routing settings of the new uploader, as text.
 type ruleSet struct {
 	filter     string // "" for none
 	rules      []rule // the first that matches wins; if there are none, the expression decides
 	expression string
-	crash      string // the error that some names give
+	crash      string // the exception that some names cause, if any
 }
 
 type rule struct{ match, cluster string }
 
-// newRuleSet writes decisions as rules or, where that is not possible, as an expression.
+// newRuleSet converts a decision tree to a list of rules or, if that is impossible, to an expression.
 func newRuleSet(d *decision) (ruleSet, error) {
 	var r ruleSet
 	routesAny := false
@@ -105,7 +107,8 @@ func newRuleSet(d *decision) (ruleSet, error) {
 	return r, nil
 }
 
-// chain appends the decision as rules, if it is one: each yes leads to a cluster.
+// chain appends the tree to a list of rules. It reports whether that is possible, which requires every
+// match to lead directly to a cluster.
 func (d *decision) chain(to *[]rule) bool {
 	switch {
 	case d.To != "":
@@ -117,7 +120,7 @@ func (d *decision) chain(to *[]rule) bool {
 	return true
 }
 
-// text writes the decision as an expression, one question a line.
+// text formats the tree as an expression, with one branch per line.
 func (d *decision) text(indent string) string {
 	switch {
 	case d.To != "":
@@ -136,7 +139,8 @@ func (d *decision) text(indent string) string {
 	return fmt.Sprintf("name matches %s ? %s :\n%s%s", match, yes, indent, d.No.text(indent))
 }
 
-// compile returns the rules as a node has it. It says "" for a file that stays.
+// compile returns a function that routes a name as a node would. The function returns "" for a file
+// that stays in the outbox.
 func (r ruleSet) compile() (func(name string) string, error) {
 	filter, err := regexp.Compile(r.filter)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-// uploader writes an outbox. several: there are others, so tests have to name it.
+// uploader writes one uploader. If there are several, its tests name the outbox.
 func (w *writer) uploader(ctx context.Context, p program, several bool) error {
 	w.line("  - spool: %s", quote(p.Spool))
 	const maxConn = 1000
@@ -48,8 +48,8 @@ func (w *writer) uploader(ctx context.Context, p program, several bool) error {
 	return nil
 }
 
-// translateRules turns the functions into rules that answer as they do, with some tests
-// of it. An error says why that can't be done.
+// translateRules converts filter and nexthop to equivalent rules, and returns tests for them. An error
+// explains why the functions cannot be translated.
 func translateRules(ctx context.Context, p program) (ruleSet, []test, error) {
 	if p.Refused != "" {
 		return ruleSet{}, nil, errors.New(p.Refused)
@@ -65,11 +65,11 @@ func translateRules(ctx context.Context, p program) (ruleSet, []test, error) {
 	return r, tests, err
 }
 
-// code writes the functions as comments, for whoever has to write the rules.
+// code copies the functions into comments, to help the user write the rules by hand.
 func (w *writer) code(ctx context.Context, p program) {
 	var got answers
 	if err := runProbe(ctx, request{File: p.File, Names: []string{}}, &got); err != nil {
-		return // it is in the file, too
+		return // the user can still read them in the source file
 	}
 	for i, key := range []string{"filter", "nexthop"} {
 		w.line("    # %s: %s", key, strings.ReplaceAll(plainLines(got.Code[i]), "\n", "\n    # "))
@@ -90,7 +90,7 @@ func (w *writer) rules(r ruleSet) {
 	}
 }
 
-// schedule writes when the outbox is scanned.
+// schedule writes the settings that determine when the outbox is scanned.
 func (w *writer) schedule(p program) {
 	spec := text(p.CronTime)
 	fields := strings.Fields(spec)
@@ -112,8 +112,8 @@ func (w *writer) schedule(p program) {
 		return
 	}
 	w.line("    cron_time: %s", quoteAlways(spec))
-	hours := strings.Join(fields[len(fields)-4:], "")              // and days
-	if g.longest > time.Minute || strings.Trim(hours, "*") != "" { // the time is meant
+	hours := strings.Join(fields[len(fields)-4:], "")              // the hour and all date fields
+	if g.longest > time.Minute || strings.Trim(hours, "*") != "" { // the schedule is deliberate, not just frequent polling
 		w.line("    watch: false # scan the outbox only at cron_time, as before")
 	}
 	if strings.ContainsAny(hours, "0123456789") {
@@ -121,10 +121,10 @@ func (w *writer) schedule(p program) {
 	}
 }
 
-// gap is the least and the most time between two firings of a schedule.
+// gap is the shortest and the longest time between two firings of a schedule.
 type gap struct{ shortest, longest time.Duration }
 
-// gaps looks at the first hundred firings.
+// gaps measures the first hundred firings of a schedule.
 func gaps(spec string) (gap, error) {
 	schedule, err := config.ParseCron(spec)
 	if err != nil {

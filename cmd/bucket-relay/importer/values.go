@@ -12,7 +12,7 @@ import (
 	"unicode"
 )
 
-// text is a value of JavaScript as a text; what is neither text nor number is "".
+// text formats a JavaScript string or number. It returns "" for other types.
 func text(v any) string {
 	switch v := v.(type) {
 	case string:
@@ -23,7 +23,7 @@ func text(v any) string {
 	return ""
 }
 
-// number writes a whole number for YAML, or else what config.Load refuses.
+// number formats an integer for YAML. It quotes any other value, so that config.Load rejects it.
 func number(v any) string {
 	s := text(v)
 	if _, err := strconv.Atoi(s); err != nil && s != "" {
@@ -34,7 +34,7 @@ func number(v any) string {
 
 var plainWord = regexp.MustCompile(`^([/A-Za-z][\w./-]*|\d+\.\d+\.\d+\.\d+)$`)
 
-// quote writes a text for YAML: as it is where it can't be read as something else.
+// quote formats a string for YAML, without quotes if that is unambiguous.
 func quote(s string) string {
 	if s == "" || plainWord.MatchString(s) && !slices.Contains([]string{"y", "n", "yes", "no", "on", "off", "true", "false", "null"}, strings.ToLower(s)) {
 		return s
@@ -44,13 +44,13 @@ func quote(s string) string {
 
 func quoteAlways(s string) string {
 	if strings.ContainsFunc(s, func(r rune) bool { return !strconv.IsPrint(r) }) {
-		b, _ := json.Marshal(s) // of a text it never fails, and YAML reads JSON
+		b, _ := json.Marshal(s) // cannot fail for a string, and JSON is valid YAML
 		return string(b)
 	}
 	return "'" + strings.ReplaceAll(s, "'", "''") + "'"
 }
 
-// plainLines is a program as it can stand in comments.
+// plainLines removes the characters from source code that cannot appear in a YAML comment.
 func plainLines(code string) string {
 	return strings.Map(func(r rune) rune {
 		if r != '\n' && r != '\t' && !unicode.IsPrint(r) {
@@ -68,7 +68,7 @@ func (w *writer) static(p program) []byte {
 		fmt.Fprintf(&b, "  %s:\n", quote(name))
 		for _, c := range entries(p, name) {
 			address, port := text(c["address"]), number(c["port"])
-			id := cmp.Or(text(c["id"]), name+"-"+address+"-"+port) // the original needs none
+			id := cmp.Or(text(c["id"]), name+"-"+address+"-"+port) // the id is optional in a legacy static network
 			fmt.Fprintf(&b, "    - { id: %s, address: %s, port: %s }\n", quote(id), quote(address), port)
 			for _, key := range slices.Sorted(maps.Keys(c)) {
 				if !slices.Contains([]string{"id", "address", "port"}, key) {
@@ -80,7 +80,7 @@ func (w *writer) static(p program) []byte {
 	return []byte(b.String())
 }
 
-// entries are the collectors of a cluster in a static network.
+// entries returns the collectors of a cluster in a static network.
 func entries(p program, cluster string) []map[string]any {
 	list, _ := p.Clusters[cluster].([]any)
 	var out []map[string]any
@@ -92,7 +92,7 @@ func entries(p program, cluster string) []map[string]any {
 	return out
 }
 
-// clusterOf finds the cluster of a collector in a static network, "" if it is in none.
+// clusterOf returns the cluster of a collector in a static network, or "" if there is none.
 func clusterOf(p program, id, address, port string) string {
 	for _, name := range slices.Sorted(maps.Keys(p.Clusters)) {
 		for _, c := range entries(p, name) {

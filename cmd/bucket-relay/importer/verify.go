@@ -14,19 +14,19 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// Bounds of a verification.
+// Limits for verify.
 const (
-	maxSpoolNames      = 1000 // names of the spool that are asked about
-	maxGeneratedNames  = 5000 // names made from expressions likewise
-	maxTestsPerCluster = 3    // tests that are written of those with the same answer
-	maxTests           = 50   // of all
+	maxSpoolNames      = 1000 // names read from the outbox
+	maxGeneratedNames  = 5000 // names generated from the expressions
+	maxTestsPerCluster = 3    // tests written for each cluster
+	maxTests           = 50   // tests written in total
 )
 
-// test is a name and where the original sends it; "" is a file that stays.
+// test is a file name and the cluster to which the functions route it, or "" if the file stays.
 type test struct{ name, cluster string }
 
-// verify lets the functions of an uploader and its rules answer the same names: those
-// in its spool, and some that the questions match. It returns some for the configuration.
+// verify checks that an uploader's functions and its translated rules agree on the names in its outbox
+// and on generated names. It returns a sample of the results as tests for the configuration.
 func verify(ctx context.Context, p program, r ruleSet) ([]test, error) {
 	route, err := r.compile()
 	if err != nil {
@@ -55,7 +55,7 @@ func verify(ctx context.Context, p program, r ruleSet) ([]test, error) {
 	return tests, nil
 }
 
-// spooled are names in a directory. One that is not there has none.
+// spoolNames returns up to maxSpoolNames names from a directory, or nil if it cannot be read.
 func spoolNames(dir string) []string {
 	f, err := os.Open(dir)
 	if err != nil {
@@ -72,8 +72,8 @@ func spoolNames(dir string) []string {
 
 var quoted = regexp.MustCompile(`'[^'\n]+'|"[^"\n]+"`)
 
-// texts are those that stand in a program. Had a comparison with one gone unnoticed, it
-// would show.
+// stringLiterals returns string literals from a program. Used as file names, they reveal any
+// comparison that the probe did not notice.
 func stringLiterals(file string) []string {
 	code, err := os.ReadFile(file)
 	if err != nil {
@@ -86,8 +86,8 @@ func stringLiterals(file string) []string {
 	return found
 }
 
-// made are names that the questions match, alone and together, and some beside them; so
-// are those of the texts.
+// generateNames builds test names from texts and from strings that the tree's expressions match. It
+// uses each string by itself, with small variations, and in pairs.
 func generateNames(d *decision, texts []string) []string {
 	var parts []string
 	d.each(func(d *decision) {
@@ -117,7 +117,7 @@ func generateNames(d *decision, texts []string) []string {
 	return names
 }
 
-// examples are a few texts that an expression matches, were it not for its anchors.
+// examples returns a few strings that an expression matches if its anchors are ignored.
 func examples(re *syntax.Regexp) []string {
 	switch re.Op {
 	case syntax.OpLiteral:

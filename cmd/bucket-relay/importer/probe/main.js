@@ -1,4 +1,4 @@
-// Loads the configuration and answers the request.
+// Loads the configuration and responds to the request.
 
 const writeSync = fs.writeSync;
 const end = process.reallyExit;
@@ -11,7 +11,7 @@ const answer = (value) => {
 };
 const firstLine = (e) => String(e && e.message || e).split('\n')[0];
 
-// decide does what the original's uploader does with a file.
+// decide routes one file as the legacy uploader does.
 const decide = (config, file) => {
   try {
     const kept = config.filter([file]);
@@ -30,8 +30,9 @@ const decide = (config, file) => {
 
 const same = (a, b) => JSON.stringify(a) === JSON.stringify(b);
 
-// join makes a tree of a question and what follows from its answers, or leaves out a question
-// that makes no difference. without is a tree where one is answered no, and so are those that need it.
+// join builds a branch from a question and its two subtrees, or omits a question that does not affect
+// the result. without returns the tree that remains if a question, and every question that implies it,
+// is answered no.
 const join = (q, yes, no) => (same(yes, no) || same(without(yes, q.key), no) ? yes : { ...q, yes, no });
 const without = (tree, key) => {
   if (!tree.source) return tree;
@@ -57,7 +58,8 @@ const explore = (config, given) => {
   return tree;
 };
 
-// answersFor asks often enough to notice when one in a thousand goes elsewhere.
+// answersFor routes the names often enough to detect a function that sends one file in a thousand
+// elsewhere.
 const answersFor = (config, names) => {
   const each = () => names.map((n) => decide(config, n));
   const answers = each();
@@ -70,7 +72,7 @@ const answersFor = (config, names) => {
   return answers;
 };
 
-// describe tells the kind of a configuration and what it says.
+// describe returns the kind of a configuration and its settings.
 const describe = (config) => {
   const { server, clusters, network, filter, nexthop, spool } = config;
   const isFunction = (f) => typeof f === 'function';
@@ -104,7 +106,7 @@ const main = () => {
   process.argv = [process.argv[0], 'bucket-relay', request.file];
   let config;
   try {
-    request.file = fs.realpathSync(request.file); // as errors have it
+    request.file = fs.realpathSync(request.file); // the form that appears in stack traces
     config = Module.createRequire(request.file)(request.file);
   } catch (e) {
     return answer({ error: (e instanceof SyntaxError ? String(e.stack).split('\n')[0] + ': ' : '') + firstLine(e) });

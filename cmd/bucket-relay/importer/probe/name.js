@@ -1,8 +1,9 @@
-// What the functions of a configuration get in place of a file's name: an object that
-// answers as a text does, by asking. What it can't answer for every name it refuses.
+// The stand-in that filter and nexthop receive instead of a file name. It behaves like a string by
+// turning each operation into a question. It refuses any operation that it cannot answer for all
+// names.
 
-// A question is a regular expression over the name; needs are those that hold wherever it does.
-let asked = []; // in the run under way: first what was given with its answers, then what is new, with yes
+// A question is a regular expression on the name. Its needs are the questions that it implies.
+let asked = []; // questions of the current run: first those with preset answers, then new ones, answered yes
 let next = 0;
 let known = new Map();
 
@@ -16,10 +17,10 @@ const ask = (source, flags = '', needs = []) => {
   return asked[next++].yes;
 };
 
-const insides = new WeakMap(); // of each stand-in what is behind it
+const insides = new WeakMap(); // maps each stand-in to the value that it represents
 const inside = (x) => (x !== null && typeof x === 'object' ? insides.get(x) : undefined);
 
-// standIn makes an object whose properties are what get returns, as { is: value }.
+// standIn returns an object whose properties come from get, which returns { is: value }.
 const standIn = (behind, get) => {
   const wrong = () => refuse('the code treats the file name as an object');
   const proxy = new Proxy(Object.create(null), {
@@ -34,11 +35,13 @@ const standIn = (behind, get) => {
   return proxy;
 };
 
-// number stands for a whole number; atLeast answers with undefined what it does not know.
+// number returns a stand-in for an integer. atLeast returns undefined if the comparison cannot be
+// decided.
 const number = (atLeast) => standIn({ atLeast }, () => undefined);
 
-// The name and its parts. is, begins, ends and has give the question whether the text is, begins
-// with, ends with or has c, which is quoted and has n characters, or false. None is ever empty.
+// Descriptions of the name and its parts, none of which is ever empty. The methods is, begins, ends
+// and has return the question whether the part equals, starts with, ends with or contains c, or false
+// if that is impossible. c is already quoted and stands for n characters.
 const quote = (c) => c.replace(/[!-/:-@[-^`{-~]/g, '\\$&');
 const after = (n) => (n ? `^[^]${n > 1 ? `{${n}}` : ''}` : '^');
 const whole = { whole: true, is: (c) => `^${c}$`, begins: (c) => '^' + c, ends: (c) => c + '$', has: (c) => c };
@@ -53,7 +56,7 @@ const lastPiece = (sep) => ({ without: sep, is: (c) => `(?:^|${quote(sep)})${c}$
 const before = (sep, i) => '^' + `[^${quote(sep)}]*${quote(sep)}`.repeat(i);
 const piece = (sep, i) => ({ without: sep, is: (c) => `${before(sep, i)}${c}(?:${quote(sep)}|$)`, begins: (c) => before(sep, i) + c });
 
-// holds asks one of the four questions of a text.
+// holds asks one of those four questions about a part.
 const holds = (text, how, c) => {
   if (typeof c !== 'string') refuse('the code compares the file name with a value that is not a string');
   if (c === '') return how !== 'is';
@@ -63,7 +66,8 @@ const holds = (text, how, c) => {
   return source !== false && ask(source, text.lower ? 'i' : '', text.needs);
 };
 
-// matches asks a regular expression of the configuration. fresh: it begins anew each time.
+// matches asks a regular expression from the configuration as a question. fresh means that the caller
+// ignores lastIndex.
 const spent = new WeakSet();
 const matches = (text, re, fresh) => {
   if (!text.whole) refuse(`${re} is applied to a part of the file name`);
@@ -71,10 +75,11 @@ const matches = (text, re, fresh) => {
   if (!fresh) spent.add(re);
   if (text.lower && !re.ignoreCase && /[A-Z[]|\\[^.dws/_-]/.test(re.source)) refuse(`${re} is applied to the lower-cased file name`);
   const flags = (text.lower || re.ignoreCase ? 'i' : '') + (re.unicode ? 'u' : '') + (re.unicodeSets ? 'v' : '');
-  return ask(re.source, flags) ? standIn({}, () => refuse(`the code uses the text that ${re} matched`)) : null; // names are one line, so m and s say nothing
+  return ask(re.source, flags) ? standIn({}, () => refuse(`the code uses the text that ${re} matched`)) : null; // names have one line, so the flags m and s have no effect
 };
 
-// part is a part of the name if each condition holds, otherwise what stands beside the first that does not.
+// part returns a stand-in for a part of the name if all conditions hold. Otherwise it returns the
+// fallback value of the first condition that fails.
 const part = (text, lower, ...conditions) => {
   const needs = [];
   for (const [source, otherwise] of conditions) {
@@ -127,7 +132,7 @@ const nameOf = (text) => standIn(text, (key) => {
   return { is: +key ? part(middle(+key, 1), text.lower, [after(+key + 1), undefined]) : slice(text, 0, 1) };
 });
 
-// pieces stands for what split gives.
+// pieces returns a stand-in for the result of split.
 const pieces = (sep, lower) => {
   let changed = false;
   const get = (i) => part(piece(sep, i), lower, ...(i ? [[before(sep, i), undefined]] : []), [`${before(sep, i)}[^${quote(sep)}]`, '']);

@@ -1,5 +1,5 @@
-// The operators and functions of JavaScript that would not notice a stand-in, or that
-// ask more than the name.
+// Replacements for JavaScript operators and functions that would not notice a stand-in, or whose
+// results depend on more than the file name.
 
 const plain = {
   '==': (a, b) => a == b, '===': (a, b) => a === b,
@@ -27,7 +27,7 @@ const compare = (op, a, b) => {
 };
 const find = (list, x) => list.findIndex((y) => compare('===', x, y));
 
-// What rewrite puts in the place of operators.
+// The functions that rewrite substitutes for operators.
 globalThis.$relay = {
   compare,
   pick(x, cases) {
@@ -39,7 +39,7 @@ globalThis.$relay = {
     const x = type === 'object' && inside(value());
     return !x ? type : x.atLeast ? 'number' : x.is ? 'string' : type;
   },
-  key(x, object) { // no own key is no key: what objects inherit is not meant
+  key(x, object) { // only own properties count, not inherited ones
     if (!inside(x)) return x;
     if (inside(object())) refuse('the code indexes the file name with a value derived from it');
     const keys = Object.keys(object());
@@ -50,19 +50,19 @@ globalThis.$relay = {
   sign(x) { return inside(x) && inside(x).atLeast ? 1 : x; }, // for ~indexOf(…), where it is neither -1 nor 0
 };
 
-// rewrite replaces the operators of a program. Lines stay where they are.
+// rewrite replaces the operators in a program and preserves its line numbers.
 const rewrite = (source, parse) => {
   const code = (n) => source.slice(n.start, n.end);
   const later = (n) => `()=>(${/\b(await|yield)\b/.test(code(n)) ? '$relay.unknown()' : code(n)}${code(n).includes('//') ? '\n' : ''})`;
   const write = (n) => {
     const call = n.type === 'ExpressionStatement' && n.expression.type === 'CallExpression' && code(n.expression.callee);
-    if (call && /^(console\.\w+|([\w$]+\.)*log)$/.test(call)) return ';' + code(n).replace(/[^\n]/g, ''); // a message decides nothing
+    if (call && /^(console\.\w+|([\w$]+\.)*log)$/.test(call)) return ';' + code(n).replace(/[^\n]/g, ''); // logging does not affect routing
     const children = Object.keys(n).filter((k) => !(n.shorthand && k === 'key')).flatMap((k) => n[k])
       .filter((c) => c && typeof c.type === 'string' && c.end > c.start).sort((a, b) => a.start - b.start);
     const gaps = children.map((c, i) => source.slice(i ? children[i - 1].end : n.start, c.start));
     const end = source.slice(children.length ? children[children.length - 1].end : n.start, n.end);
     const text = (edit = (c, i, s) => s) => children.map((c, i) => gaps[i] + edit(c, i, write(c))).join('') + end;
-    const comma = (call) => { // between two operands, beside comments and brackets
+    const comma = (call) => { // replaces the operator with a comma, skipping comments and keeping parentheses
       gaps[1] = gaps[1].replace(/\/\*[^]*?\*\/|\/\/.*/g, '').replace(n.operator, ',');
       return `$relay.${call}${text()})`;
     };
@@ -84,11 +84,11 @@ const rewrite = (source, parse) => {
   return write(parse(source, { ecmaVersion: 'latest', sourceType: 'script', allowReturnOutsideFunction: true }));
 };
 
-// here is what the configuration learned of this machine when it was loaded.
+// here records the machine-specific values that the configuration read while it was loaded.
 const here = new Set();
 
-// guard has the functions that compare without an operator notice stand-ins, and those that
-// ask for more than the name refuse while filter and nexthop are asked.
+// guard patches built-in functions. Functions that compare values learn to handle stand-ins. Functions
+// whose results depend on more than the name refuse while filter and nexthop are being explored.
 const guard = () => {
   const replace = (object, key, f, most = 0) => {
     const old = object[key];

@@ -1,11 +1,11 @@
-// Runs one configuration of the original in its user's own Node.js, and tells what it says
-// and what its functions decide. In front of it stands `const request = { file, names };`:
+// Runs one legacy configuration in the user's Node.js and reports its settings and routing decisions.
+// The caller prepends `const request = { file, names };`:
 //
-//   names: null   what it says, and the decisions for all names: the functions get a stand-in for
-//                 the name, and each question that they ask of it is answered both ways
-//   names: […]    the answers for these names; the configuration runs as it is
+//   names: null   report the settings and the decision tree: the functions get a stand-in for
+//                 the name, and each test that they apply to it is answered both ways
+//   names: […]    report the results for these names; the configuration runs unmodified
 //
-// The answer is the last line of standard output, in JSON.
+// The response is the last line of standard output, in JSON.
 'use strict';
 const fs = require('fs');
 const path = require('path');
@@ -13,7 +13,8 @@ const Module = require('module');
 
 let exploring = false;
 
-// refused is why the functions can't be translated: the first reason, even if they catch the error.
+// refused is the first reason why the functions cannot be translated. It is kept even if they catch
+// the error.
 let refused = '';
 const refuse = (why) => {
   const error = new Error(why);
