@@ -8,7 +8,6 @@ import (
 	"io"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -69,28 +68,19 @@ func queuesOf(ctx context.Context, c *httpapi.Client, outbox string) (httpapi.Qu
 
 func printQueues(w io.Writer, list httpapi.QueueList) {
 	queues := list.Queues
-	urgency := []string{httpapi.StatusOK, httpapi.StatusWaiting, httpapi.StatusStuck}
 	slices.SortStableFunc(queues, func(a, b httpapi.Queue) int {
 		return cmp.Or(
-			cmp.Compare(slices.Index(urgency, b.Status), slices.Index(urgency, a.Status)),
+			worstFirst(a.Condition(), b.Condition()),
 			httpapi.CompareNames(a.Spool, b.Spool), httpapi.CompareNames(a.Queue, b.Queue))
 	})
 	t := console.NewTable("QUEUE", "OUTBOX", console.Right+"FILES", console.Right+"OLDEST", "STATE")
 	for _, q := range queues {
-		files, state := strconv.Itoa(q.Files), q.Status
+		files := strconv.Itoa(q.Files)
 		if q.AtLeast {
 			files += "+"
 		}
-		if q.Since != nil {
-			state += " for " + console.Age(time.Since(*q.Since))
-		}
-		if q.Reason != "" {
-			state += ": " + q.Reason
-		}
-		t.Add(q.Queue, q.Spool, files, oldest(q.Files, q.OldestS), state)
-		if q.Remedy != "" {
-			t.Add("", "", "", "", "remedy: "+q.Remedy)
-		}
+		t.Add(q.Queue, q.Spool, files, oldest(q.Files, q.OldestS), conditionTextWithAge(q.Condition()))
+		addRemedy(t, q.Remedy)
 	}
 	printOr(w, t, "there are no queues: no files are waiting for a collector")
 }

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"io"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 func newSpools() *cobra.Command {
@@ -124,7 +124,7 @@ func (c *call) printSpoolsOfAll(w io.Writer, spools httpapi.Spools) {
 func addSpool(t *console.Table, s httpapi.Spool) {
 	state := cmp.Or(s.State, worstStatus(s))
 	if s.Status != "" {
-		state = withReason(s.Status, s.Reason)
+		state = conditionText(s.Condition())
 	}
 	if s.Inbox != nil {
 		state += fmt.Sprintf("; %s of %s at %s, %d published", s.Inbox.Collector, s.Inbox.Cluster, s.Inbox.Address, s.Inbox.Published)
@@ -140,9 +140,7 @@ func addSpool(t *console.Table, s httpapi.Spool) {
 		}
 	}
 	t.Add(fmt.Sprintf("%s %s", s.Kind, s.Name), strconv.Itoa(s.Queued), strconv.Itoa(s.InFlight), dead, oldest(s.Queued, s.OldestS), state)
-	if s.Remedy != "" {
-		t.Add("", "", "", "", "", "remedy: "+s.Remedy)
-	}
+	addRemedy(t, s.Remedy)
 	for _, target := range s.Targets {
 		addTarget(t, target)
 	}
@@ -157,39 +155,29 @@ func addSpool(t *console.Table, s httpapi.Spool) {
 	}
 }
 
-func withReason(status, reason string) string {
-	if reason == "" {
-		return status
-	}
-	if strings.HasPrefix(reason, status+" ") { // "paused by ops"
-		return reason
-	}
-	return status + ": " + reason
-}
-
 // worstStatus derives a spool's status from its targets and rejected files, for older nodes that
 // report no status.
 func worstStatus(s httpapi.Spool) string {
-	worst := httpapi.StatusOK
+	if len(s.Rejected) > 0 {
+		return httpapi.StatusStuck
+	}
+	var conditions []spool.Condition
 	for _, t := range s.Targets {
-		if t.Queued+t.InFlight > 0 && (t.Status == httpapi.StatusStuck || t.Status == httpapi.StatusWaiting && worst == httpapi.StatusOK) {
-			worst = t.Status
+		if t.Queued+t.InFlight > 0 {
+			conditions = append(conditions, t.Condition())
 		}
 	}
-	if len(s.Rejected) > 0 {
-		worst = httpapi.StatusStuck
-	}
-	return worst
+	return string(spool.Worst(conditions...).Status)
 }
 
 func addTarget(t *console.Table, target httpapi.Target) {
-	state := target.State
-	if target.Status == httpapi.StatusStuck {
-		state = target.Status
+	c := target.Condition()
+	if c.Status != spool.StatusStuck {
+		c.Status = spool.Status(target.State) // more specific, such as "backoff" or "paused"
 	}
-	state = withReason(state, target.Reason)
-	if target.Remedy != "" {
-		state += "; " + target.Remedy
+	state := conditionText(c)
+	if c.Remedy != "" {
+		state += "; " + c.Remedy
 	}
 	if target.AtLeastOnce {
 		state += " (sends no receipts, so delivery is at least once)"

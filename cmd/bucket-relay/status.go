@@ -42,7 +42,7 @@ func printStatus(w io.Writer, s httpapi.Status) {
 	lines := [][2]string{
 		{"name", s.Name},
 		{"ready", ready},
-		{"status", withReason(s.Status, s.Why)},
+		{"status", conditionText(s.Condition())},
 		{"remedy", s.Remedy},
 		{"role", string(s.Role)},
 		{"leader", s.Leader},

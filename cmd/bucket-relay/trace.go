@@ -69,9 +69,7 @@ func printTrace(w io.Writer, found httpapi.Trace) {
 			at = s.At.UTC().Format(stepTime)
 		}
 		t.Add(at, s.Node, s.Name, describeStep(s))
-		if s.Remedy != "" {
-			t.Add("", "", "", "remedy: "+s.Remedy)
-		}
+		addRemedy(t, s.Remedy)
 	}
 	t.Print(w)
 }

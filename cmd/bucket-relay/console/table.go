@@ -34,6 +34,11 @@ func (t *Table) Add(cells ...string) {
 	t.rows = append(t.rows, cells)
 }
 
+// AddNote appends a row that has text only in its last column.
+func (t *Table) AddNote(text string) {
+	t.Add(append(make([]string, len(t.right)-1), text)...)
+}
+
 // Empty reports whether the table has no rows.
 func (t *Table) Empty() bool { return len(t.rows) == 1 }
 
