@@ -385,3 +385,12 @@ func TestRefusedHeadersSayWhatTheyShouldBe(t *testing.T) {
 		}
 	}
 }
+
+func TestSlashInNameIsRejectedWithARemedy(t *testing.T) {
+	t.Parallel()
+	status, h, answer := serveCollector(t, newFakeInbox(t), nil).do("PUT", "/sub/a.json", strings.NewReader("x"))
+	wantProblem(t, status, answer, 422, "bad-name")
+	if !strings.Contains(string(answer), "subdirectories: true") || h.Get(headerSubdirectories) != "" {
+		t.Errorf("got %s with the headers %v, want the remedy and no %s", answer, h, headerSubdirectories)
+	}
+}

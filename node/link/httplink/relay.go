@@ -91,21 +91,24 @@ func (l *relayLink) sendOne(ctx context.Context, o link.Offer) (r spool.Result) 
 
 // sendBatch sends the files whose names the collector supports in one request.
 func (l *relayLink) sendBatch(ctx context.Context, offers []link.Offer) []spool.Result {
-	atRisk := func(o link.Offer) bool { return needsSupport(o.Name, false) }
-	if !slices.ContainsFunc(offers, atRisk) {
+	var caps link.Capabilities // at first, assume a collector that has announced nothing
+	unsupported := func(o link.Offer) bool { return checkName(caps, o.Name) != nil }
+	if !slices.ContainsFunc(offers, unsupported) {
 		return l.putBatch(ctx, offers)
 	}
 	caps, err := l.identifyCached(ctx)
-	if caps.Legacy {
+	switch {
+	case caps.Legacy:
 		return sendEach(ctx, offers, l.sendOne)
+	case !slices.ContainsFunc(offers, unsupported):
+		return l.putBatch(ctx, offers)
 	}
 	results := make([]spool.Result, len(offers))
-	supported := make([]link.Offer, 0, len(offers))
+	var supported []link.Offer
 	for i, o := range offers {
-		if atRisk(o) {
-			results[i].Err = cmp.Or(err, checkName(caps, o.Name))
-		}
-		if results[i].Err == nil {
+		if nameErr := checkName(caps, o.Name); nameErr != nil {
+			results[i].Err = cmp.Or(err, nameErr)
+		} else {
 			supported = append(supported, o)
 		}
 	}

@@ -1,0 +1,41 @@
+package httplink
+
+import (
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/node/link/linktest"
+)
+
+func newTestPool(t *testing.T) *Pool {
+	t.Helper()
+	p := NewPool(Config{NodeID: "n1"})
+	t.Cleanup(p.Close)
+	return p
+}
+
+func TestConformanceWithRelayCollector(t *testing.T) {
+	linktest.Run(t, newTestPool(t).Open, linktest.StartCollector)
+}
+
+// In a static network the endpoint has no ids, so the link must allow for a Node.js collector.
+func TestConformanceWithoutIDs(t *testing.T) {
+	linktest.Run(t, newTestPool(t).Open, func(t *testing.T) *linktest.Collector {
+		c := linktest.StartCollector(t)
+		c.Endpoint = link.Endpoint{Address: c.Endpoint.Address}
+		return c
+	})
+}
+
+func TestConformanceWithLegacyCollector(t *testing.T) {
+	linktest.Run(t, newTestPool(t).Open, linktest.StartLegacyCollector)
+}
+
+func TestConformanceOfLegacyLink(t *testing.T) {
+	p := newTestPool(t)
+	linktest.Run(t, func(to link.Endpoint) link.Link { return legacyLink{p.client, to} }, linktest.StartLegacyCollector)
+}
+
+func TestConformanceWithRateLimit(t *testing.T) {
+	linktest.Run(t, link.NewRateLimit(1<<30).Wrap(newTestPool(t).Open), linktest.StartCollector)
+}

@@ -1,0 +1,120 @@
+package linktest
+
+import (
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
+)
+
+// The ids of the collector that StartCollector runs.
+const (
+	network     = "net"
+	collectorID = "c1"
+	cluster     = "orders"
+)
+
+// Collector is a running collector for one test. It stops when the test ends.
+type Collector struct {
+	Endpoint link.Endpoint
+	Legacy   bool // it behaves like the collector of bucket-relay for Node.js
+
+	dir      string
+	listener *faultyListener
+	requests atomic.Int64
+	inbox    *recordingInbox // nil for a legacy collector
+}
+
+// StartCollector runs the collector endpoint of package transfer with an inbox on disk. The collector
+// does not accept subdirectories.
+func StartCollector(t *testing.T) *Collector {
+	t.Helper()
+	c := newCollector(t)
+	c.Endpoint.Network, c.Endpoint.Collector = network, collectorID
+	in, err := inbox.Open(t.Context(), inbox.Config{Dir: c.dir, ReserveBytes: -1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.inbox = &recordingInbox{Inbox: in}
+	handler := transfer.NewCollector(transfer.CollectorConfig{
+		ID: collectorID, Cluster: cluster, Logger: slog.New(slog.DiscardHandler),
+		Network: func() string { return network }, Inbox: func() transfer.Inbox { return c.inbox },
+	})
+	server := httptest.Server{Listener: transfer.Listener{Listener: c.listener}}
+	server.Config = httpapi.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		c.requests.Add(1)
+		handler.ServeHTTP(w, r)
+	}), httpapi.Limits{}, nil)
+	server.Start()
+	t.Cleanup(func() {
+		c.Stop()
+		server.Close() // waits for the handlers
+		if err := in.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return c
+}
+
+func newCollector(t *testing.T) *Collector {
+	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = ln.Close() })
+	return &Collector{Endpoint: link.Endpoint{Address: ln.Addr().String()}, dir: t.TempDir(), listener: &faultyListener{Listener: ln}}
+}
+
+// Stop closes the collector's port and its connections.
+func (c *Collector) Stop() { c.listener.stop() }
+
+// SetFault sets what happens to the collector's responses from now on.
+func (c *Collector) SetFault(f Fault) { c.listener.fault.Store(int32(f)) }
+
+// Requests returns how many requests have reached the collector's handler.
+func (c *Collector) Requests() int { return int(c.requests.Load()) }
+
+// Files returns the content of every published file by name.
+func (c *Collector) Files(t *testing.T) map[string]string {
+	t.Helper()
+	entries, err := os.ReadDir(c.dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	files := map[string]string{}
+	for _, e := range entries {
+		if e.IsDir() || strings.HasSuffix(e.Name(), ".tmp") {
+			continue
+		}
+		content, err := os.ReadFile(filepath.Join(c.dir, e.Name()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		files[e.Name()] = string(content)
+	}
+	return files
+}
+
+// recordingInbox is an inbox that remembers the last watermarks that it received.
+type recordingInbox struct {
+	*inbox.Inbox
+	marks atomic.Pointer[[]spool.Mark]
+}
+
+// Settle implements transfer.Inbox.
+func (in *recordingInbox) Settle(id spool.SpoolID, marks []spool.Mark) {
+	in.marks.Store(&marks)
+	in.Inbox.Settle(id, marks)
+}
