@@ -11,15 +11,15 @@ type Stats struct {
 	// Reason explains why the inbox rejects all files. It is "" if the inbox accepts files.
 	Reason string
 	// Full is a message if the free space is below the reserve, so that files are rejected, and ""
-	// otherwise. Full, the sizes and Barred are as of the last Open or Follow.
+	// otherwise. Full, the sizes and Unwritable are as of the last Open or Follow.
 	Full string
 	// FreeBytes and SizeBytes describe the file system, and ReserveBytes is the space kept free.
 	// All are 0 if unknown.
 	FreeBytes, SizeBytes, ReserveBytes int64
-	// Barred explains why the inbox is not writable. It is "" if the inbox is writable.
-	Barred string
-	// Forgot is a warning if the inbox had to replace a missing ledger, and "" otherwise.
-	Forgot string
+	// Unwritable explains why the inbox is not writable. It is "" if the inbox is writable.
+	Unwritable string
+	// LedgerReset is a warning if the inbox had to replace a missing ledger, and "" otherwise.
+	LedgerReset string
 	// UnderWay counts the items being received.
 	UnderWay int
 	// Partials counts the interrupted uploads that are kept for a resume.
@@ -63,11 +63,11 @@ func (in *Inbox) Stats() Stats {
 	}
 	s.Reason, s.UnderWay, s.Partials = in.index.count()
 	if l := c.diskStatus.Load(); l != nil {
-		s.Full, s.Barred = l.full, l.unwritable
+		s.Full, s.Unwritable = l.full, l.unwritable
 		s.FreeBytes, s.SizeBytes, s.ReserveBytes = l.free, l.size, l.reserve
 	}
 	if c.ledgerReset.Load() {
-		s.Forgot = warningLedgerReset
+		s.LedgerReset = warningLedgerReset
 	}
 	return s
 }

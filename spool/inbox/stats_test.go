@@ -19,7 +19,7 @@ func TestStatsReportAFullDisk(t *testing.T) {
 	in := mustFaultInbox(t, disktest.MemDir(t), fd, func(c *Config) { c.ReserveBytes = 100 })
 	for _, c := range []struct {
 		sp   disk.Space
-		says string
+		want string
 	}{
 		{disk.Space{FreeBytes: 100, TotalBytes: 1000}, ""},
 		{disk.Space{FreeBytes: 99, TotalBytes: 1000}, "99 bytes are free"},
@@ -28,8 +28,8 @@ func TestStatsReportAFullDisk(t *testing.T) {
 	} {
 		fd.SetSpace(func(disk.Space) disk.Space { return c.sp })
 		in.updateDiskStatus()
-		if full := in.Stats().Full; !strings.Contains(full, c.says) || (full == "") != (c.says == "") {
-			t.Errorf("%+v: Stats reports %q, want %q", c.sp, full, c.says)
+		if full := in.Stats().Full; !strings.Contains(full, c.want) || (full == "") != (c.want == "") {
+			t.Errorf("%+v: Stats reports %q, want %q", c.sp, full, c.want)
 		}
 	}
 }
@@ -50,8 +50,8 @@ func TestStatsReportMissingPermissions(t *testing.T) {
 				t.Fatal(err)
 			}
 			in.updateDiskStatus()
-			if barred := in.Stats().Barred; (barred != "") != (mode != 0o750) {
-				t.Errorf("%s of mode %o: Stats reports %q", d, mode, barred)
+			if unwritable := in.Stats().Unwritable; (unwritable != "") != (mode != 0o750) {
+				t.Errorf("%s of mode %o: Stats reports %q", d, mode, unwritable)
 			}
 		}
 	}

@@ -105,7 +105,7 @@ func TestPublishAllRejectsOnlyTheIncompleteFile(t *testing.T) {
 
 func TestFailedSyncfsRejectsTheGroup(t *testing.T) {
 	for _, c := range []struct {
-		cause, told error
+		cause, want error
 		failures    uint64
 	}{{syscall.EIO, spool.ErrIO, 1}, {syscall.ENOSPC, spool.ErrFull, 0}} { // a full disk does not count as a sync failure
 		dir, fd := disktest.MemDir(t), disktest.New(t)
@@ -113,7 +113,7 @@ func TestFailedSyncfsRejectsTheGroup(t *testing.T) {
 		all := stagedItems(t, in, 1, "a text that is long enough to keep", "another text")
 		fd.Reset()
 		fd.FailWhen(faultOnce("syncall", "", func() error { return c.cause }))
-		wantAll(t, "rejected", in.PublishAll(all), c.told)
+		wantAll(t, "rejected", in.PublishAll(all), c.want)
 		want(t, "operations", opKinds(fd), "syncall remove remove")
 		want(t, "files", files(t, dir), "")
 		want(t, "stage", relayEntries(t, dir, stageDir), []string{})
@@ -138,7 +138,7 @@ func TestFailedSyncfsAffectsUploadsInFlight(t *testing.T) {
 		c.seams.now = func() time.Time { now = now.Add(syncFailureWindow); return now } // no two failures fall within the window
 		c.seams.syncfsMinFiles = 2
 	})
-	inFlight := stagedItems(t, in, 1, "under way", "likewise")
+	inFlight := stagedItems(t, in, 1, "in flight", "likewise")
 	empty := mustBegin(t, in, arrival(testID(3), "f3", "late"))
 	failing := stagedItems(t, in, 4, "four", "five")
 	fd.FailWhen(faultOnce("syncall", "", func() error { return syscall.EIO }))
@@ -148,7 +148,7 @@ func TestFailedSyncfsAffectsUploadsInFlight(t *testing.T) {
 	wantAll(t, "in flight", got[:2], spool.ErrIO)
 	wantErr(t, "late", got[2].Err, nil)
 	want(t, "files", files(t, dir), "f3=late")
-	wantAll(t, "again", in.PublishAll(stagedItems(t, in, 1, "under way", "likewise")), nil)
+	wantAll(t, "again", in.PublishAll(stagedItems(t, in, 1, "in flight", "likewise")), nil)
 }
 
 func TestFailedSyncfsCountsTowardsStoppingTheInbox(t *testing.T) {
