@@ -182,7 +182,7 @@ func TestOutputOfTheSameNameWaits(t *testing.T) {
 	w.put("a")
 	<-failed
 	w.put("a", "b")
-	for range 5 { // gives b time to finish, and the second a time to start by mistake
+	for range 5 { // long enough for b to run, and for the second input "a" to start if it could
 		<-failed
 	}
 	d.FailWhen(nil)

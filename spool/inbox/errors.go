@@ -8,7 +8,7 @@ var (
 	// deliveries are then unknown, so the operator must decide how to continue. The message
 	// explains the options.
 	ErrLedgerLost = errors.New("ledger is lost")
-	// ErrLedgerCorrupt is returned when ledger.db can't be read.
+	// ErrLedgerCorrupt is returned when ledger.db cannot be read.
 	ErrLedgerCorrupt = errors.New("ledger is corrupt")
 	// ErrLedgerVersion is returned when a newer version wrote the ledger.
 	ErrLedgerVersion = errors.New("ledger has an unknown version")

@@ -26,7 +26,7 @@ import (
 //
 //	Gone ── renewSpare ─▶ Ready ── fillSpare ─▶ Used ── publishSpare ─▶ Moving ── commit ─▶ Gone
 //	                                              └── dropSpare ─▶ Gone    ├── recovery ─▶ Gone
-//	                                                                       └── the rename is refused ─▶ Used
+//	                                                                       └── the rename fails ─▶ Used
 
 const (
 	// spareName has the form of a plain upload's name, so every release removes the file at
