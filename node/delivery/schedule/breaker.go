@@ -1,0 +1,107 @@
+package schedule
+
+import (
+	"math/rand/v2"
+	"time"
+)
+
+// MaxBackoff is the longest delay before a retry. It also caps the delay that a collector requests.
+const MaxBackoff = 30 * time.Second
+
+const (
+	minBackoff = 250 * time.Millisecond
+
+	// minPoll and maxPoll bound the delay for a collector that is unreachable or not ready yet.
+	// Probes are cheap, and queued files should arrive within a second of its return. The delay
+	// grows with the length of the outage.
+	minPoll = 150 * time.Millisecond
+	maxPoll = 900 * time.Millisecond
+)
+
+// Backoff returns the delay after the n-th consecutive failure. Its upper bound doubles from 250 ms
+// to MaxBackoff. The delay is drawn from the upper half of the range, so that senders do not retry
+// in step. An n below 1 counts as 1.
+func Backoff(n int, rng *rand.Rand) time.Duration {
+	d := MaxBackoff
+	if n < 8 {
+		d = minBackoff << max(0, n-1)
+	}
+	return d/2 + time.Duration(rng.Int64N(int64(d/2+1)))
+}
+
+// Health is the state of a [Breaker].
+type Health uint8
+
+// The states of a collector.
+const (
+	Healthy     Health = iota // gets regular requests
+	Failing                   // gets a trial request with one file after each backoff
+	Unreachable               // gets only probes, which carry no file
+)
+
+// Failure describes a failure of the collector as a whole.
+type Failure struct {
+	Unreachable bool          // no connection could be opened, or a probe failed
+	NotReady    bool          // the collector responds and may become ready at any time
+	RetryAfter  time.Duration // the delay that the collector requested; 0 for none
+}
+
+// Breaker is a circuit breaker that limits requests to a failing collector.
+type Breaker struct {
+	rand     *rand.Rand
+	health   Health
+	failures int       // consecutive
+	since    time.Time // time of the first consecutive failure
+	until    time.Time // no request or probe starts before this time
+}
+
+// Health returns the collector's state.
+func (b *Breaker) Health() Health { return b.health }
+
+// Open reports whether the collector gets only probes or trial requests.
+func (b *Breaker) Open() bool { return b.health != Healthy }
+
+// Since returns when an open breaker opened.
+func (b *Breaker) Since() time.Time { return b.since }
+
+// Until returns the end of an open breaker's current backoff.
+func (b *Breaker) Until() time.Time { return b.until }
+
+// Fail opens the breaker and starts a backoff. Failures during a backoff are ignored, so concurrent
+// requests count as one failure.
+func (b *Breaker) Fail(now time.Time, f Failure) {
+	if b.Open() && now.Before(b.until) {
+		return
+	}
+	if !b.Open() {
+		b.since = now
+	}
+	b.health = Failing
+	if f.Unreachable {
+		b.health = Unreachable
+	}
+	b.failures++
+	delay := Backoff(b.failures, b.rand)
+	if f.Unreachable || f.NotReady {
+		delay = min(max(now.Sub(b.since)/20, minPoll), maxPoll)
+		delay -= time.Duration(b.rand.Int64N(int64(delay / 3)))
+	}
+	b.until = now.Add(max(delay, min(f.RetryAfter, MaxBackoff)))
+}
+
+// Suspect marks the collector as unreachable on the strength of a hint, such as gossip. If it was
+// healthy, a probe is due at once.
+func (b *Breaker) Suspect(now time.Time) {
+	if !b.Open() {
+		b.failures, b.since, b.until = 1, now, now
+	}
+	b.health = Unreachable
+}
+
+// EndBackoff makes the next probe or trial request due at once, and restarts the doubling.
+func (b *Breaker) EndBackoff(now time.Time) { b.failures, b.until = min(b.failures, 1), now }
+
+// Reset marks the collector as healthy.
+func (b *Breaker) Reset() { *b = Breaker{rand: b.rand} }
+
+func (b *Breaker) due(now time.Time) bool { return !now.Before(b.until) }

@@ -1,0 +1,71 @@
+package schedule
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+)
+
+const ms = time.Millisecond
+
+func TestBackoffDoublesToItsLimit(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	for n, want := range map[int]time.Duration{0: 250 * ms, 1: 250 * ms, 2: 500 * ms, 7: 16 * time.Second, 8: MaxBackoff, 1000: MaxBackoff} {
+		for range 50 {
+			if d := Backoff(n, rng); d < want/2 || d > want {
+				t.Fatalf("Backoff(%d) = %s, want %s to %s", n, d, want/2, want)
+			}
+		}
+	}
+}
+
+func TestBreakerDelay(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		failure  Failure
+		times    int // one minute apart
+		health   Health
+		min, max time.Duration
+	}{
+		{"first failure", Failure{}, 1, Failing, 125 * ms, 250 * ms},
+		{"third failure", Failure{}, 3, Failing, 500 * ms, time.Second},
+		{"unreachable", Failure{Unreachable: true}, 1, Unreachable, 100 * ms, minPoll},
+		{"long outage", Failure{Unreachable: true}, 20, Unreachable, 600 * ms, maxPoll},
+		{"not ready", Failure{NotReady: true}, 20, Failing, 600 * ms, maxPoll},
+		{"requested delay", Failure{RetryAfter: 5 * time.Second}, 1, Failing, 5 * time.Second, 5 * time.Second},
+		{"excessive requested delay", Failure{RetryAfter: time.Hour}, 1, Failing, MaxBackoff, MaxBackoff},
+	} {
+		b, now := &newFixture(1).Breaker, epoch
+		for i := range c.times {
+			now = epoch.Add(time.Duration(i) * time.Minute)
+			b.Fail(now, c.failure)
+			b.Fail(now, Failure{RetryAfter: time.Hour}) // a concurrent request is ignored
+		}
+		if d := b.Until().Sub(now); b.Health() != c.health || d < c.min || d > c.max || !b.Since().Equal(epoch) {
+			t.Errorf("%s: health %d since %v with a delay of %s, want %d and %s to %s", c.name, b.Health(), b.Since(), d, c.health, c.min, c.max)
+		}
+	}
+}
+
+func TestOneProbeAtATime(t *testing.T) {
+	x := newFixture(4)
+	want := func(when string, want bool) {
+		t.Helper()
+		if got := x.StartProbe(epoch); got != want {
+			t.Fatalf("%s: StartProbe = %t, want %t", when, got, want)
+		}
+	}
+	want("healthy", false)
+	x.add(1, small)
+	x.dispatch(epoch)
+	x.Breaker.Suspect(epoch)
+	want("with a request in flight", false)
+	x.finish(0)
+	want("suspected", true)
+	want("with a probe in flight", false)
+	x.EndProbe()
+	x.Breaker.Fail(epoch, Failure{Unreachable: true})
+	want("during the backoff", false)
+	x.Breaker.EndBackoff(epoch)
+	want("after the backoff", true)
+}

@@ -1,0 +1,28 @@
+// Package schedule decides what a queue sends next to its collector.
+//
+// A [Schedule] is a state machine with no lock, clock, goroutine or I/O. Its owner passes in the
+// time and the source of randomness, serializes all calls, and performs the requests. The same
+// calls therefore always lead to the same decisions, and tests simulate hours in milliseconds.
+// The model is package tracker of etcd-io/raft.
+//
+// A file is in exactly one of these places:
+//
+//	          Add, Requeue               Next
+//	owner ───────────────────▶ lane ─────────────▶ Request (owner)
+//	  │                         ▲
+//	  │  Delay                  │ Advance
+//	  └──────────▶ delayed ─────┘
+//
+// [Schedule.Remove] returns files from the lanes and the delayed list to the owner. After
+// [Schedule.Finish] the owner decides what becomes of each file of the request.
+//
+// The parts of a Schedule are:
+//
+//   - Two lanes (lane.go). Small files travel in batches, and each large file has its own request.
+//   - The dispatch rules (dispatch.go), which choose the lane and the size of the next request.
+//   - The limiter (limiter.go), which chooses how many requests may be in flight.
+//   - The pace (capacity.go), which says how many more files the queue should be given.
+//   - The [Breaker] (breaker.go), which holds requests back while the collector fails.
+//
+// The package knows nothing about protocols, the table of collectors or the causes of failures.
+package schedule

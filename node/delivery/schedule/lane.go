@@ -1,0 +1,78 @@
+package schedule
+
+import "slices"
+
+// lane is a first-in first-out list of files that are ready to be sent.
+type lane[F File] struct {
+	files []F
+	bytes int64 // sum of their sizes
+}
+
+func (l *lane[F]) len() int { return len(l.files) }
+
+func (l *lane[F]) push(f F) {
+	l.files = append(l.files, f)
+	l.bytes += f.Size()
+}
+
+// requeue inserts the files of one request at the front, but behind files that were claimed
+// earlier, because another request may have failed first.
+func (l *lane[F]) requeue(files []F) {
+	i, first := 0, files[0].Position()
+	for i < len(l.files) && l.files[i].Position().before(first) {
+		i++
+	}
+	l.files = slices.Insert(l.files, i, files...)
+	l.bytes += totalSize(files)
+}
+
+// take removes and returns up to n files from the front. It returns nil if there are none.
+func (l *lane[F]) take(n int) []F {
+	if n = min(n, len(l.files)); n == 0 {
+		return nil
+	}
+	taken := slices.Clone(l.files[:n])
+	clear(l.files[:n])
+	l.files = l.files[n:]
+	l.bytes -= totalSize(taken)
+	if len(l.files) == 0 {
+		l.files = nil // release the backing array
+	}
+	return taken
+}
+
+// takeTrial removes the first file that is not suspect, or the first file if all are suspect.
+func (l *lane[F]) takeTrial() []F {
+	if i := l.firstTrusted(); i > 0 {
+		f := l.files[i]
+		l.files = slices.Insert(slices.Delete(l.files, i, i+1), 0, f)
+	}
+	return l.take(1)
+}
+
+// firstTrusted returns the index of the first file that is not suspect, or -1.
+func (l *lane[F]) firstTrusted() int {
+	return slices.IndexFunc(l.files, func(f F) bool { return !f.Suspect() })
+}
+
+func (l *lane[F]) hasTrusted() bool { return l.firstTrusted() >= 0 }
+
+// remove removes and returns the files that match.
+func (l *lane[F]) remove(match func(F) bool) (removed []F) {
+	l.files = slices.DeleteFunc(l.files, func(f F) bool {
+		matches := match(f)
+		if matches {
+			removed = append(removed, f)
+			l.bytes -= f.Size()
+		}
+		return matches
+	})
+	return removed
+}
+
+func totalSize[F File](files []F) (sum int64) {
+	for _, f := range files {
+		sum += f.Size()
+	}
+	return sum
+}

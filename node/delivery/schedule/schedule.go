@@ -1,0 +1,214 @@
+package schedule
+
+import (
+	"cmp"
+	"iter"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// File is the schedule's view of a queued file. The results of its methods must not change while
+// the schedule holds the file.
+type File interface {
+	// Size returns the size in bytes.
+	Size() int64
+	// Position returns the file's place in the order of claims.
+	Position() Position
+	// Suspect reports whether the file has repeatedly caused failures. A suspect file is the last
+	// choice for a trial request.
+	Suspect() bool
+}
+
+// Position orders files by the time of their claims.
+type Position struct {
+	Earlier bool // an earlier run claimed the file
+	Seq     uint64
+}
+
+func (p Position) before(other Position) bool {
+	if p.Earlier != other.Earlier {
+		return p.Earlier
+	}
+	return p.Seq < other.Seq
+}
+
+// Batching says whether a collector accepts several files in one request.
+type Batching uint8
+
+// The kinds of batching.
+const (
+	BatchingUnknown     Batching = iota // at most one small and one large file are in flight
+	BatchingUnsupported                 // single files, with the maximum number of requests
+	BatchingSupported
+)
+
+// Config configures a Schedule.
+type Config struct {
+	// MaxRequests is the maximum number of requests in flight. It must be at least 1.
+	MaxRequests int
+	// BaseRequests is the number of requests in flight unless MaxRequests gives more throughput.
+	// 0 means 4.
+	BaseRequests int
+	// Rand supplies the jitter of backoffs. The Schedule must be its only user.
+	Rand *rand.Rand
+}
+
+// Schedule holds the waiting files of one queue and counts its requests in flight. It is not safe
+// for concurrent use.
+type Schedule[F File] struct {
+	// Breaker tracks the collector's health. The owner reports failures and recoveries to it.
+	Breaker Breaker
+
+	maxRequests int
+	window      int // files that the owner may keep in memory
+	batching    Batching
+	rand        *rand.Rand
+
+	small, large lane[F]
+	delayed      []delayed[F] // soonest first
+
+	inFlight     inFlight
+	probing      bool // a probe is in flight
+	smallWasLast bool // the last regular request carried small files
+	limiter      limiter
+	pace         int // files that the collector accepts in about a second
+}
+
+// delayed is a file in its own backoff.
+type delayed[F File] struct {
+	file  F
+	until time.Time
+}
+
+// New returns an empty schedule for a healthy collector whose batching is unknown.
+func New[F File](cfg Config) *Schedule[F] {
+	return &Schedule[F]{
+		Breaker:     Breaker{rand: cfg.Rand},
+		maxRequests: cfg.MaxRequests,
+		window:      minWindow,
+		rand:        cfg.Rand,
+		limiter:     newLimiter(cmp.Or(cfg.BaseRequests, baseRequests), cfg.MaxRequests),
+		pace:        minPace,
+	}
+}
+
+// SetBatching records what the collector supports.
+func (s *Schedule[F]) SetBatching(b Batching) { s.batching = b }
+
+// Add appends a file to its lane.
+func (s *Schedule[F]) Add(f F) { s.laneOf(f).push(f) }
+
+// Requeue returns files to their original positions. They must be all small or all large.
+func (s *Schedule[F]) Requeue(files []F) {
+	if len(files) > 0 {
+		s.laneOf(files[0]).requeue(files)
+	}
+}
+
+// Delay holds a file back until the given time. It then goes to the end of its lane.
+func (s *Schedule[F]) Delay(f F, until time.Time) {
+	i, _ := slices.BinarySearchFunc(s.delayed, until, func(d delayed[F], until time.Time) int {
+		if d.until.After(until) {
+			return 1
+		}
+		return -1 // insert after files with the same deadline
+	})
+	s.delayed = slices.Insert(s.delayed, i, delayed[F]{f, until})
+}
+
+// Backoff returns the delay after the n-th consecutive failure of a file. See [Backoff].
+func (s *Schedule[F]) Backoff(n int) time.Duration { return Backoff(n, s.rand) }
+
+// Advance moves the files whose delay has ended to their lanes.
+func (s *Schedule[F]) Advance(now time.Time) {
+	n := 0
+	for n < len(s.delayed) && !s.delayed[n].until.After(now) {
+		s.Add(s.delayed[n].file)
+		n++
+	}
+	s.delayed = slices.Delete(s.delayed, 0, n)
+}
+
+// Remove removes and returns the waiting files that match. It calls match once for each file, in
+// the order of [Schedule.Waiting]. match may modify the file, but not the schedule's lists.
+func (s *Schedule[F]) Remove(match func(f F, isDelayed bool) bool) []F {
+	inLane := func(f F) bool { return match(f, false) }
+	removed := slices.Concat(s.small.remove(inLane), s.large.remove(inLane))
+	s.delayed = slices.DeleteFunc(s.delayed, func(d delayed[F]) bool {
+		matches := match(d.file, true)
+		if matches {
+			removed = append(removed, d.file)
+		}
+		return matches
+	})
+	return removed
+}
+
+// Waiting yields the small files, the large files and then the delayed files.
+func (s *Schedule[F]) Waiting() iter.Seq[F] {
+	return func(yield func(F) bool) {
+		for _, files := range [...][]F{s.small.files, s.large.files} {
+			for _, f := range files {
+				if !yield(f) {
+					return
+				}
+			}
+		}
+		for _, d := range s.delayed {
+			if !yield(d.file) {
+				return
+			}
+		}
+	}
+}
+
+// Delayed yields each delayed file and the end of its delay, soonest first.
+func (s *Schedule[F]) Delayed() iter.Seq2[F, time.Time] {
+	return func(yield func(F, time.Time) bool) {
+		for _, d := range s.delayed {
+			if !yield(d.file, d.until) {
+				return
+			}
+		}
+	}
+}
+
+// NumDelayed returns the number of delayed files.
+func (s *Schedule[F]) NumDelayed() int { return len(s.delayed) }
+
+// FirstDelayed returns the file whose delay ends first, and that time. ok is false if no file is
+// delayed.
+func (s *Schedule[F]) FirstDelayed() (f F, until time.Time, ok bool) {
+	if len(s.delayed) == 0 {
+		return f, until, false
+	}
+	return s.delayed[0].file, s.delayed[0].until, true
+}
+
+// RetryAt returns when the next probe or trial request may start. ok is false if the collector is
+// healthy, or if a request or probe has to end first.
+func (s *Schedule[F]) RetryAt() (at time.Time, ok bool) {
+	return s.Breaker.until, s.Breaker.Open() && s.inFlight.requests() == 0 && !s.probing
+}
+
+// StartProbe reports whether an unreachable collector is due for a probe. If so, no request starts
+// until the owner calls EndProbe.
+func (s *Schedule[F]) StartProbe(now time.Time) bool {
+	at, ok := s.RetryAt()
+	if !ok || now.Before(at) || s.Breaker.health != Unreachable {
+		return false
+	}
+	s.probing = true
+	return true
+}
+
+// EndProbe records the end of a probe. The owner reports its result to the Breaker.
+func (s *Schedule[F]) EndProbe() { s.probing = false }
+
+func (s *Schedule[F]) laneOf(f F) *lane[F] {
+	if IsLarge(f.Size()) {
+		return &s.large
+	}
+	return &s.small
+}
