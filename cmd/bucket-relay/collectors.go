@@ -38,7 +38,7 @@ which uploaders reach it, the node that runs it, and its state:
   draining       It receives no new files; see 'bucket-relay drain'.
   not in sight   Its node is unreachable. Its files wait or go to other
                  collectors.
-  external       It runs outside the network's members and sends heartbeats.
+  external       It does not run on a member, and sends heartbeats instead.
   absent         It has missed three heartbeats; the time since the last one is
                  shown. Its files wait until it returns or is removed.`,
 		Example: `  bucket-relay collectors

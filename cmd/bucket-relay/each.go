@@ -21,7 +21,7 @@ import (
 func newEach() *cobra.Command {
 	var cfg each.Config
 	cmd := &cobra.Command{
-		Use:   "each INBOX [--out OUTBOX] -- COMMAND [ARG…]",
+		Use:   "each INBOX [--out OUTBOX] [flags] -- COMMAND [ARG…]",
 		Short: "Run a command for each file that arrives in an inbox",
 		Long: `Run a command for each file that arrives in an inbox, until a signal stops it.
 No running node is required.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/link"
 )
 
 // usageError is an invalid command line or configuration. It causes exit code 2.
@@ -54,7 +54,7 @@ func report(w io.Writer, cmd *cobra.Command, err error) int {
 // explain formats an error for the user. For a rejection by a node, it shows the node's message
 // followed by the stable error code in parentheses.
 func explain(err error) string {
-	_, sending := errors.AsType[*transfer.SendError](err) // its message is already complete
+	_, sending := errors.AsType[*link.Error](err) // its message is already complete
 	if p, ok := errors.AsType[*httpapi.Problem](err); ok && !sending {
 		text := p.Detail
 		if text == "" {

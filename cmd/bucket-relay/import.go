@@ -17,7 +17,7 @@ import (
 
 func newImport() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "import X.js…",
+		Use:   "import FILE.js…",
 		Short: "Convert configurations of bucket-relay for Node.js",
 		Long: `Convert the JavaScript configuration files of bucket-relay for Node.js to one
 YAML configuration. Give the files of all programs that run on one machine:

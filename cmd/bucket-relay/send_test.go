@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/direct"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // newSendProgress returns a sendProgress for the given files whose output is not a terminal.
@@ -30,7 +30,7 @@ func TestSendPrintsProgress(t *testing.T) {
 		if want := "0/2 files   50%  50.0 MiB of 100.0 MiB  10.0 MiB/s  5s left\n"; err.String() != want {
 			t.Errorf("printed %q\nwant %q", err.String(), want)
 		}
-		s.printResult(direct.Result{File: "a", Name: "a", Size: 10 << 20, Receipts: []transfer.Receipt{{Collector: "k"}}, Took: 2 * time.Second})
+		s.printResult(direct.Result{File: "a", Name: "a", Size: 10 << 20, Receipts: []spool.Receipt{{Collector: "k"}}, Took: 2 * time.Second})
 		if want := "a -> k  10.0 MiB in 2.0s\n"; out.String() != want {
 			t.Errorf("printed %q, want %q", out.String(), want)
 		}

@@ -32,7 +32,7 @@ nodes, start all three with the same flags:
 
 The network forms when all three are running, and then tolerates the failure of
 any one node. Until then, 'bucket-relay members' shows what the nodes are
-waiting for. Keep the flags for later starts, where they have no effect.
+waiting for. The flags have no effect on later starts and can stay in place.
 
 To join an existing network, give the gossip address of at least one member:
 

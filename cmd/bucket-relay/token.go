@@ -60,7 +60,8 @@ name '*' matches all clusters.
 All members must run a version that supports tokens. After the first token is
 created, no member can be downgraded to a version without that support.`,
 		Example: `  TOKEN=$(bucket-relay token new --send orders --expires 365d)
-  bucket-relay token new --send '*' --collect invoices > client.token
+  (umask 077; bucket-relay token new --collect invoices > client.token)
+  bucket-relay token new --send '*' --collect invoices
   bucket-relay token new --read --expires 12h`,
 	}
 	flags := cmd.Flags()
