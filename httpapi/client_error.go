@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"strings"
-	"syscall"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 )
 
 // ErrNoNode is returned when a [Client] gets no response from its address. The node is not running,
@@ -43,32 +43,10 @@ func (e *requestError) Error() string {
 func (e *requestError) Is(target error) bool { return e.unreachable && target == ErrNoNode }
 func (e *requestError) Unwrap() error        { return e.cause }
 
-// shortCause describes a network error without the operations and addresses that package net adds,
-// for example as "connection refused". It keeps the text of any other error, because an error from
-// authentication includes its remedy.
+// shortCause describes why a request got no response, for example as "connection refused".
 func shortCause(err error) string {
 	if failed, ok := errors.AsType[*requestError](err); ok {
 		err = failed.cause
 	}
-	text := err.Error()
-	if op, ok := errors.AsType[*net.OpError](err); ok {
-		return strings.Replace(text, op.Error(), opCause(op), 1)
-	}
-	if errors.Is(err, io.EOF) {
-		return strings.Replace(text, io.EOF.Error(), "connection closed", 1)
-	}
-	return strings.Replace(text, context.DeadlineExceeded.Error(), "timeout", 1)
-}
-
-func opCause(op *net.OpError) string {
-	if dns, ok := errors.AsType[*net.DNSError](op); ok {
-		return fmt.Sprintf("cannot resolve %s: %s", dns.Name, dns.Err)
-	}
-	if op.Timeout() {
-		return "timeout"
-	}
-	if errno, ok := errors.AsType[syscall.Errno](op); ok {
-		return errno.Error()
-	}
-	return op.Err.Error()
+	return strings.Replace(dial.Cause(err), context.DeadlineExceeded.Error(), "timed out", 1)
 }

@@ -23,10 +23,10 @@ func TestRequestErrorHasAShortCause(t *testing.T) {
 	}{
 		{refused, "connection refused"},
 		{fmt.Errorf("handshake: %w", refused), "handshake: connection refused"},
-		{dial(os.ErrDeadlineExceeded), "timeout"},
-		{dial(&net.DNSError{Name: "n1", Err: "no such host", Server: "127.0.0.53:53"}), "cannot resolve n1: no such host"},
+		{dial(os.ErrDeadlineExceeded), "connection timed out"},
+		{dial(&net.DNSError{Name: "n1", Err: "no such host", IsNotFound: true}), "name not found"},
 		{io.EOF, "connection closed"},
-		{context.DeadlineExceeded, "timeout"},
+		{context.DeadlineExceeded, "timed out"},
 		{ErrPlainOnly, ErrPlainOnly.Error()},
 	} {
 		err := error(&requestError{addr: "http://n1:1", cause: tc.cause, unreachable: true})
