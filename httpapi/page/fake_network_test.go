@@ -166,7 +166,7 @@ func (s *fakeNetwork) MoveQueue(_ context.Context, c httpapi.QueueChange) (httpa
 func (s *fakeNetwork) Pause(_ context.Context, p httpapi.Pause) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.nodes[2].Status.Pauses = append(s.nodes[2].Status.Pauses, p)
+	s.nodes[2].Status.Pauses = []httpapi.Pause{p} // the page sends it to two nodes, and n3 stands for both
 	s.changes = append(s.changes, "pause "+p.Kind+" "+p.Name)
 	return nil
 }
