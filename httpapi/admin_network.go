@@ -183,23 +183,24 @@ func staticNetwork(http.ResponseWriter, *http.Request) error {
 // a body has read-only fields. They are ignored if they match the current state and rejected
 // otherwise, so that a user who edited one does not believe that it has changed.
 
-// clusterBody is the body of PUT /v1/clusters/{name}: a ClusterSpec or a Cluster.
+// clusterBody is the body of PUT /v1/clusters/{name}. An omitted field keeps its value. The result
+// of a GET for the cluster is accepted too.
 type clusterBody struct {
-	Mode          fsm.Mode           `json:"mode"`
-	Key           string             `json:"key"`
-	FailoverAfter string             `json:"failover_after"`
-	Collectors    []ClusterCollector `json:"collectors"`
+	Mode          fsm.Mode           `json:"mode,omitempty"`
+	Key           string             `json:"key,omitempty"`                          // in mode key, the regular expression that extracts the routing key
+	FailoverAfter string             `json:"failover_after,omitempty" example:"30s"` // a duration of at most 7 days, or `never`
+	Collectors    []ClusterCollector `json:"collectors,omitempty"`                   // read-only; if present, it must match the table
 }
 
-// collectorBody is the body of PUT /v1/clusters/{name}/collectors/{id}: a Registration or a
-// ClusterCollector.
+// collectorBody is the body of PUT /v1/clusters/{name}/collectors/{id}. A [ClusterCollector] from
+// the table is accepted too.
 type collectorBody struct {
 	Registration
 
-	ID          string    `json:"id"`
-	State       fsm.State `json:"state"`
-	Alive       bool      `json:"alive"`
-	AbsentSince time.Time `json:"absent_since"`
+	ID          string    `json:"id,omitempty"`          // if present, it must match the path
+	State       fsm.State `json:"state,omitempty"`       // if present, it must match the table
+	Alive       bool      `json:"alive,omitempty"`       // ignored
+	AbsentSince time.Time `json:"absent_since,omitzero"` // ignored
 }
 
 // checkClusterReadOnly rejects a body whose collectors differ from those in the table.

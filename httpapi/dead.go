@@ -19,13 +19,15 @@ type DeadList struct {
 	// More reports that there are more dead letters. They are on the next page or, if Next is
 	// empty, beyond what the node can list.
 	More bool `json:"more,omitempty"`
-	// Next is the value of the parameter after that requests the next page.
+	// Next is the value to pass as the parameter `after` to get the next page.
 	Next string `json:"next,omitempty"`
 	// Total counts all matching dead letters. Only the first page has it, because later pages would
 	// have to read everything again.
 	Total int `json:"total,omitempty"`
-	// Time is when the listing began, by the node's clock. A change that uses it as Before does not
-	// affect later dead letters. The handler sets it; older nodes omit it.
+	// Time is when the listing began, by the node's clock. A change that passes it as
+	// [DeadFilter.Before] does not affect later dead letters. Older nodes omit it.
+	//
+	// The handler sets it.
 	Time time.Time `json:"time,omitzero"`
 }
 
@@ -42,24 +44,27 @@ type DeadFile struct {
 	Delivered []string  `json:"delivered,omitempty"` // collectors that have the file
 	Owed      []string  `json:"owed,omitempty"`      // collectors that still lack it
 	Attempts  int       `json:"attempts,omitempty"`
-	At        time.Time `json:"at"` // UTC
-	// Output is the last 1000 bytes, at most, that the failed command printed.
+	At        time.Time `json:"at"` // when the file became a dead letter, in UTC
+	// Output is the last 1000 bytes, at most, that the failed command printed. For a caller
+	// without the scope admin it is omitted, and its last line is removed from Reason.
 	Output string `json:"output,omitempty"`
 }
 
-// DeadFilter selects the dead letters that match all fields that are set. The zero value selects
+// DeadFilter selects the dead letters that match all fields that are set. An empty filter selects
 // all dead letters.
 type DeadFilter struct {
 	Spool     string `json:"spool,omitempty"` // name of the outbox or inbox
 	Collector string `json:"collector,omitempty"`
 	Cluster   string `json:"cluster,omitempty"`
 	Code      string `json:"code,omitempty"`
-	Name      string `json:"name,omitempty"` // a path.Match pattern
-	// IDs selects exactly these dead letters, and none if it is empty but not nil. It cannot be
-	// combined with the fields above. Before is ignored, because a file gets a new id when it
+	Name      string `json:"name,omitempty"` // a glob pattern such as `*.json`, in the syntax of Go's path.Match
+	// IDs selects exactly these dead letters, and an empty list selects none. It cannot be combined
+	// with the other criteria. The field Before is ignored, because a file gets a new id when it
 	// becomes a dead letter again.
+	//
+	// A nil slice means that IDs is not set.
 	IDs []string `json:"ids,omitzero"`
-	// Before selects files that became dead letters before that time. Zero means no limit.
+	// Before selects files that became dead letters before that time. By default there is no limit.
 	Before time.Time `json:"before,omitzero"`
 }
 
@@ -83,16 +88,20 @@ type DeadLetters interface {
 // failures, the response would be 60 MB, which a [Client] still accepts.
 const MaxDeadIDs = 200_000
 
-// DeadChanged is the result of a bulk retry or removal. Use Done and Fail to fill it in.
+// DeadChanged is the result of a bulk retry or removal.
+//
+// Use Done and Fail to fill it in.
 type DeadChanged struct {
-	Files int `json:"files"` // retried or removed
+	Files int `json:"files"` // number of files that were retried or removed
 	// IDs are the ids that these files had as dead letters.
 	IDs    []string `json:"ids,omitempty"`
-	Failed int      `json:"failed,omitempty"` // still dead letters, or unknown ids
+	Failed int      `json:"failed,omitempty"` // number of files that are still dead letters, and of unknown ids
 	// Errors maps each failed id to an error message.
 	Errors map[string]string `json:"errors,omitempty"`
-	// Cut reports that IDs and Errors were truncated at MaxDeadIDs. Files and Failed still count
-	// all files.
+	// Cut reports that IDs and Errors were truncated at 200,000 entries. The numbers in Files and
+	// Failed still count all files.
+	//
+	// The limit is [MaxDeadIDs].
 	Cut bool `json:"cut,omitempty"`
 	// More reports that the node could not process all files at once. Repeat the request.
 	More bool `json:"more,omitempty"`

@@ -40,6 +40,7 @@ type LegacyAddress struct {
 	Port    int
 }
 
+// legacyAddressJSON is a collector's address in the format of bucket-relay for Node.js.
 type legacyAddressJSON struct {
 	Address string     `json:"address"`
 	Port    legacyPort `json:"port"`

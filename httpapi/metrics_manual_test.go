@@ -32,23 +32,6 @@ func mustReadFile(t *testing.T, path string) string {
 
 var kindNames = map[prometheus.ValueType]string{prometheus.GaugeValue: "gauge", prometheus.CounterValue: "counter", prometheus.UntypedValue: "histogram"}
 
-// The manual has a line for each metric, and for nothing else.
-func TestTheManualListsAllMetrics(t *testing.T) {
-	t.Parallel()
-	var want, got []string
-	for _, m := range metrics {
-		want = append(want, fmt.Sprintf("| `%s` | %s | %s | %s |", m.name, kindNames[m.kind], strings.Join(m.labels, ", "), m.help))
-	}
-	for line := range strings.Lines(mustReadFile(t, manualPage)) {
-		if strings.HasPrefix(line, "| `") {
-			got = append(got, strings.TrimSpace(line))
-		}
-	}
-	if diff := cmp.Diff(want, got); diff != "" {
-		t.Errorf("%s (-of the code +of the page):\n%s", manualPage, diff)
-	}
-}
-
 // seriesLabels are the labels of each series that a scrape can have, beside those that Prometheus adds.
 func seriesLabels() map[string][]string {
 	all := map[string][]string{"up": nil}

@@ -66,10 +66,10 @@ type Members struct {
 type Member struct {
 	NodeID  string `json:"node_id"`
 	Name    string `json:"name"`
-	Address string `json:"address"`
-	HTTP    string `json:"http"`
-	Raft    string `json:"raft"`
-	State   string `json:"state"` // alive, suspect, failed or left
+	Address string `json:"address"` // gossip address
+	HTTP    string `json:"http"`    // address of the admin API
+	Raft    string `json:"raft"`    // raft address
+	State   string `json:"state"`   // alive, suspect, failed or left
 	Role    Role   `json:"role"`
 	Leader  bool   `json:"leader"`
 	// Generation counts the starts of the node.
@@ -84,12 +84,12 @@ type Member struct {
 // Health is the response to GET /v1/health.
 type Health struct {
 	Healthy bool   `json:"healthy"` // there is a leader and every node is alive
-	Leader  string `json:"leader"`  // name; empty if there is no leader
+	Leader  string `json:"leader"`  // name of the leader; empty if there is none
 	Voters  int    `json:"voters"`
 	// FailureTolerance is how many more voters may fail before the network loses its quorum. Files
 	// continue to flow without a quorum.
 	FailureTolerance int          `json:"failure_tolerance"`
-	Index            uint64       `json:"index"` // of the table
+	Index            uint64       `json:"index"` // index of the table
 	Nodes            []NodeHealth `json:"nodes"` // sorted by name
 	Warnings         []string     `json:"warnings,omitempty"`
 }
@@ -103,7 +103,7 @@ type NodeHealth struct {
 	Voter         bool     `json:"voter"`
 	Leader        bool     `json:"leader"`
 	Role          Role     `json:"role"`
-	LastContactMS *float64 `json:"last_contact_ms"` // since its last response to the leader; null if it is not a raft peer
+	LastContactMS *float64 `json:"last_contact_ms"` // time since the node's last response to the leader; null if it is not a raft peer
 	Lag           *uint64  `json:"lag"`             // unacknowledged log entries; null if it is not a raft peer
 	Reason        string   `json:"reason,omitempty"`
 }
@@ -125,7 +125,7 @@ type Transfer struct {
 // Probe is the body of POST /v1/internal/bootstrap-check, with which a node proposes to bootstrap a
 // network.
 type Probe struct {
-	From    string   `json:"from"` // node id
+	From    string   `json:"from"` // id of the proposing node
 	Name    string   `json:"name"`
 	Expect  int      `json:"expect"`
 	Members []string `json:"members"` // ids of the proposed members

@@ -754,487 +754,330 @@ components:
         Upload-Complete: { $ref: '#/components/headers/Upload-Complete' }
         Upload-Length: { $ref: '#/components/headers/Upload-Length' }
   schemas:
-    Problem:
-      description: A refusal, as of RFC 9457
+    Condition: { type: string, description: 'ok, waiting (recovers without an operator) or stuck (an operator must act)' }
+    Role: { type: string, description: 'leader, voter, nonvoter, follower, client or static' }
+    PauseKind: { type: string, description: 'outbox, queue or collector' }
+    CollectorState: { type: string, description: active or draining }
+    Mode:
+      description: 'Each file goes to all collectors of the cluster, to any one collector, or to the collector that its routing key selects.'
+      type: string
+      enum: [all, one, key]
+    Receipt:
+      description: Confirms that the file is in the inbox, on stable storage.
       type: object
-      required: [type, title, status, code]
+      required: [id, name, size, collector, durability]
       properties:
-        type: { type: string }
-        title: { type: string, description: The same for every problem of one code }
-        status: { type: integer, description: That of the answer }
-        code: { type: string, description: 'Stable, for programs' }
-        detail: { type: string, description: 'This case, in words' }
-        request_id: { type: string, description: Finds the cause in the log of the node }
-        retry_after_s: { type: integer, format: int64, description: After how many seconds to ask again }
-        mistakes:
-          description: Those of a configuration that was not taken over, each with its place and a remedy
-          type: array
-          items: { type: string }
+        id: { type: string, description: 'the `Idempotency-Key`, or a generated id if the request had none' }
+        name: { type: string, description: the requested name }
+        published_as: { type: string, description: the name in the inbox }
+        size: { type: integer, format: int64 }
+        sha256: { type: string, description: in hexadecimal }
+        collector: { type: string }
+        durability: { type: string }
+        settled: { type: boolean, description: 'the file was delivered long ago, and the collector only knows its id' }
+    Credentials:
+      description: The certificate of a client node, and the public parts of the network keys.
+      type: object
+      required: [certificate, keys]
+      properties:
+        certificate: { type: array, items: { type: string, format: byte }, description: 'DER, the leaf first' }
+        keys: { type: array, items: { $ref: '#/components/schemas/PublicKey' } }
+    PublicKey:
+      description: The public part of a network key.
+      type: object
+      required: [id, ca, tokens]
+      properties:
+        id: { type: string }
+        ca: { type: string, format: byte }
+        tokens: { type: string, format: byte }
+    OriginalRemoved:
+      type: object
+      required: [success]
+      properties:
+        success: { type: integer }
+    OriginalClusters:
+      type: object
+      additionalProperties: { type: object, additionalProperties: { $ref: '#/components/schemas/OriginalAddress' } }
 
-    Status:
-      description: Fields that mean nothing in the node's kind of network are empty
+    # The remaining schemas are generated from the Go types by 'go generate ./httpapi'. Do not edit them.
+    Certificate:
+      description: 'Summarizes a TLS certificate.'
       type: object
-      required: [version, node_id, name, network_id, role, leader, index, ready, reason, uptime_s, insecure]
+      required: [names, expires]
       properties:
-        version: { type: string }
+        names: { type: array, items: { type: string }, description: 'DNS names and IP addresses' }
+        expires: { type: string, format: date-time }
+    CertificateRequest:
+      description: 'The body of POST /v1/certificate.'
+      type: object
+      required: [key]
+      properties:
+        key: { type: string, format: byte, description: 'the public half of a client node''s key pair' }
+    Cluster:
+      description: 'One cluster of the table.'
+      type: object
+      required: [mode, collectors]
+      properties:
+        mode: { $ref: '#/components/schemas/Mode' }
+        key: { type: string, description: 'A regular expression for the file name, in mode key. Its first group is the routing key.' }
+        failover_after: { type: string, example: '30s', description: 'Always a duration, so that older nodes can parse it. The value 167h59m59.999s means never.' }
+        collectors: { type: array, items: { $ref: '#/components/schemas/ClusterCollector' }, description: 'sorted by id, never null' }
+    ClusterChange:
+      description: 'The body of PUT /v1/clusters/{name}. An omitted field keeps its value. The result of a GET for the cluster is accepted too.'
+      type: object
+      properties:
+        mode: { $ref: '#/components/schemas/Mode' }
+        key: { type: string, description: 'in mode key, the regular expression that extracts the routing key' }
+        failover_after: { type: string, example: '30s', description: 'a duration of at most 7 days, or `never`' }
+        collectors: { type: array, items: { $ref: '#/components/schemas/ClusterCollector' }, description: 'read-only; if present, it must match the table' }
+    ClusterCollector:
+      description: 'One collector of a cluster.'
+      type: object
+      required: [id, node, address, port, state, alive]
+      properties:
+        id: { type: string }
+        node: { type: string, description: 'id of the node that runs the collector; empty if no node does' }
+        address: { type: string }
+        port: { type: integer }
+        state: { $ref: '#/components/schemas/CollectorState' }
+        alive: { type: boolean, description: 'a hint from gossip; true if no hint is available' }
+        external: { type: boolean, description: 'Set for a collector that no member of the network runs.' }
+        absent_since: { type: string, format: date-time, description: 'The time, in UTC, of the last heartbeat of an external collector that has missed three heartbeats. It is omitted for other collectors. Files for an absent collector wait.' }
+    Clusters:
+      description: 'The response to GET /v1/clusters: this node''s copy of the table.'
+      type: object
+      required: [index, clusters]
+      properties:
+        index: { type: integer, format: int64, description: 'Repeated in the Relay-Index header. A caller passes it to wait for the next change.' }
+        network_id: { type: string, description: 'Identifies the network, because a different node may now respond at the same address. It is empty in a static network and for a node that is in no network.' }
+        clusters: { type: object, additionalProperties: { $ref: '#/components/schemas/Cluster' } }
+        revoked: { type: array, items: { type: string }, description: 'ids of revoked tokens, sorted' }
+        has_leader: { type: boolean, description: 'whether the node knows a leader; omitted in a static network' }
+    CollectorChange:
+      description: 'The body of PUT /v1/clusters/{name}/collectors/{id}. A `ClusterCollector` from the table is accepted too.'
+      type: object
+      required: [address]
+      properties:
+        node: { type: string, description: 'id of the collector''s node; required unless `external` is set' }
+        address: { type: string, description: 'IP address or DNS name that uploaders dial' }
+        port: { type: integer, description: 'without it, the network assigns a port' }
+        skip_ports: { type: array, items: { type: integer }, description: 'Lists ports that must not be assigned. It applies only without `port`.' }
+        port_start: { type: integer, description: 'The first port to consider. Without it, the network decides.' }
+        external: { type: boolean, description: 'Set by a node that is not a member. The collector counts as absent after it misses three heartbeats, which are repeated registrations. With a heartbeat of 24h or none, it counts as absent when its address has not responded for a day.' }
+        heartbeat: { type: string, example: '10s', description: 'interval between registrations if `external` is set' }
+        token: { type: string, description: 'The id of the caller''s token. A node sets it when it forwards the request.' }
+        id: { type: string, description: 'if present, it must match the path' }
+        state: { $ref: '#/components/schemas/CollectorState' }
+        alive: { type: boolean, description: 'ignored' }
+        absent_since: { type: string, format: date-time, description: 'ignored' }
+    DeadChanged:
+      description: 'The result of a bulk retry or removal.'
+      type: object
+      required: [files]
+      properties:
+        files: { type: integer, description: 'number of files that were retried or removed' }
+        ids: { type: array, items: { type: string }, description: 'The ids that these files had as dead letters.' }
+        failed: { type: integer, description: 'number of files that are still dead letters, and of unknown ids' }
+        errors: { type: object, additionalProperties: { type: string }, description: 'Maps each failed id to an error message.' }
+        cut: { type: boolean, description: 'Reports that `ids` and `errors` were truncated at 200,000 entries. The numbers in `files` and `failed` still count all files.' }
+        more: { type: boolean, description: 'Reports that the node could not process all files at once. Repeat the request.' }
+    DeadFile:
+      description: 'Describes one dead letter and its cause. Requests to retry or remove it use its `id`.'
+      type: object
+      required: [id, spool, name, size, code, reason, at]
+      properties:
+        id: { type: string }
+        spool: { type: string, description: 'name of the outbox, or of the inbox whose command failed' }
+        name: { type: string }
+        size: { type: integer, format: int64 }
+        code: { type: string, description: 'stable, kebab-case' }
+        reason: { type: string, description: 'human-readable' }
+        collector: { type: string }
+        cluster: { type: string }
+        delivered: { type: array, items: { type: string }, description: 'collectors that have the file' }
+        owed: { type: array, items: { type: string }, description: 'collectors that still lack it' }
+        attempts: { type: integer }
+        at: { type: string, format: date-time, description: 'when the file became a dead letter, in UTC' }
+        output: { type: string, description: 'The last 1000 bytes, at most, that the failed command printed. For a caller without the scope admin it is omitted, and its last line is removed from `reason`.' }
+    DeadFilter:
+      description: 'Selects the dead letters that match all fields that are set. An empty filter selects all dead letters.'
+      type: object
+      properties:
+        spool: { type: string, description: 'name of the outbox or inbox' }
+        collector: { type: string }
+        cluster: { type: string }
+        code: { type: string }
+        name: { type: string, description: 'a glob pattern such as `*.json`, in the syntax of Go''s path.Match' }
+        ids: { type: array, items: { type: string }, description: 'Selects exactly these dead letters, and an empty list selects none. It cannot be combined with the other criteria. The field `before` is ignored, because a file gets a new id when it becomes a dead letter again.' }
+        before: { type: string, format: date-time, description: 'Selects files that became dead letters before that time. By default there is no limit.' }
+    DeadList:
+      description: 'The response to GET /v1/dead: a page of dead letters, ordered by outbox and then by claim, oldest first.'
+      type: object
+      required: [dead]
+      properties:
+        dead: { type: array, items: { $ref: '#/components/schemas/DeadFile' } }
+        more: { type: boolean, description: 'Reports that there are more dead letters. They are on the next page or, if `next` is empty, beyond what the node can list.' }
+        next: { type: string, description: 'The value to pass as the parameter `after` to get the next page.' }
+        total: { type: integer, description: 'Counts all matching dead letters. Only the first page has it, because later pages would have to read everything again.' }
+        time: { type: string, format: date-time, description: 'When the listing began, by the node''s clock. A change that passes it as `before` does not affect later dead letters. Older nodes omit it.' }
+    Disk:
+      description: 'The space on a file system, as of a few seconds ago.'
+      type: object
+      required: [free_bytes, size_bytes]
+      properties:
+        free_bytes: { type: integer, format: int64 }
+        size_bytes: { type: integer, format: int64 }
+        reserve_bytes: { type: integer, format: int64, description: 'with less free space, an inbox rejects files' }
+    EachCounts:
+      description: 'Counts the files that ''bucket-relay each'' took from an inbox and that need an operator''s attention, as of a few seconds ago.'
+      type: object
+      required: [dead, left]
+      properties:
+        dead: { type: integer, description: 'dead letters that the command could not process' }
+        left: { type: integer, description: 'waiting for a retry while no ''each'' runs' }
+        leftovers: { type: integer, description: 'Counts the directories with files that commands left beside their input, up to 10,000.' }
+        blocked: { type: string, description: 'Explains why the running ''each'' makes no progress. It is usually empty.' }
+        remedy: { type: string, description: 'what an operator can do about `blocked`' }
+        unreadable: { type: string, description: 'Explains why the node cannot count or list these files. It is usually empty.' }
+    Health:
+      description: 'The response to GET /v1/health.'
+      type: object
+      required: [healthy, leader, voters, failure_tolerance, index, nodes]
+      properties:
+        healthy: { type: boolean, description: 'there is a leader and every node is alive' }
+        leader: { type: string, description: 'name of the leader; empty if there is none' }
+        voters: { type: integer }
+        failure_tolerance: { type: integer, description: 'How many more voters may fail before the network loses its quorum. Files continue to flow without a quorum.' }
+        index: { type: integer, format: int64, description: 'index of the table' }
+        nodes: { type: array, items: { $ref: '#/components/schemas/NodeHealth' }, description: 'sorted by name' }
+        warnings: { type: array, items: { type: string } }
+    InboxCounts:
+      description: 'An inbox''s totals since its node started.'
+      type: object
+      required: [collector, cluster, address, published, renamed, duplicates, sync_failures, refused_connections]
+      properties:
+        collector: { type: string }
+        cluster: { type: string }
+        address: { type: string, description: 'host:port on which the collector listens' }
+        published: { type: integer, format: int64 }
+        renamed: { type: integer, format: int64, description: 'published under another name because of a name conflict' }
+        duplicates: { type: integer, format: int64, description: 'repeated uploads that got an earlier receipt' }
+        sync_failures: { type: integer, format: int64, description: 'Counts failed syncs. The affected files were not acknowledged.' }
+        refused_connections: { type: integer, format: int64, description: 'Counts the connections that the listener''s limits rejected.' }
+        last_file: { type: string, format: date-time, description: 'When a file was last published or, if none was, when the inbox was created.' }
+        unread: { $ref: '#/components/schemas/Unread' }
+    Member:
+      description: 'One node of the network as gossip sees it.'
+      type: object
+      required: [node_id, name, address, http, raft, state, role, leader]
+      properties:
         node_id: { type: string }
         name: { type: string }
-        network_id: { type: string }
+        address: { type: string, description: 'gossip address' }
+        http: { type: string, description: 'address of the admin API' }
+        raft: { type: string, description: 'raft address' }
+        state: { type: string, description: 'alive, suspect, failed or left' }
         role: { $ref: '#/components/schemas/Role' }
-        leader: { type: string, description: Name of the node that leads }
-        index: { type: integer, format: int64, description: That of the table }
-        ready: { type: boolean }
-        reason: { type: string, description: 'Why it is not ready, in words' }
-        uptime_s: { type: number }
-        insecure: { type: boolean, description: It listens off loopback without keys }
-        warnings: { type: array, items: { type: string } }
-        plain_clients: { type: array, items: { $ref: '#/components/schemas/PlainClient' } }
-        plain_requests: { type: integer, format: int64, description: Requests that came without encryption. Only with a network key }
-        https: { $ref: '#/components/schemas/Certificate' }
-        loaded: { type: string, format: date-time, description: When the node took its configuration over last }
-        not_reloaded: { type: string, description: 'Why a later one was not taken over, in words' }
-        needs_restart:
-          description: What of the configuration waits for a restart
-          type: array
-          items: { type: string }
-        pauses: { type: array, items: { $ref: '#/components/schemas/Pause' } }
-        missed_events: { type: integer, format: int64, description: What happened to files since the node started and is not in its history }
-        disk: { $ref: '#/components/schemas/Disk' }
-        status: { $ref: '#/components/schemas/Condition' }
-        why: { type: string, description: 'Why it is waiting or stuck, in words' }
-        remedy: { type: string, description: 'What to do about it, in words' }
-        since: { type: string, format: date-time, description: Since when it is }
-    PauseKind: { type: string, description: 'outbox, queue or collector' }
+        leader: { type: boolean }
+        generation: { type: integer, format: int64, description: 'Counts the starts of the node.' }
+        reason: { type: string, description: 'Explains why the node does not have its intended role yet.' }
+        keys: { type: array, items: { type: string }, description: 'The public names of the node''s network keys, the active one first. A node without a network key does not encrypt.' }
+    Members:
+      description: 'The response to GET /v1/members.'
+      type: object
+      required: [members]
+      properties:
+        members: { type: array, items: { $ref: '#/components/schemas/Member' }, description: 'sorted by name' }
+        refused: { type: array, items: { $ref: '#/components/schemas/Refusal' }, description: 'nodes that were not admitted, with reasons' }
+    NodeHealth:
+      description: 'The health of one node.'
+      type: object
+      required: [node_id, name, state, alive, voter, leader, role, last_contact_ms, lag]
+      properties:
+        node_id: { type: string }
+        name: { type: string }
+        state: { type: string, description: 'according to gossip' }
+        alive: { type: boolean }
+        voter: { type: boolean }
+        leader: { type: boolean }
+        role: { $ref: '#/components/schemas/Role' }
+        last_contact_ms: { type: number, nullable: true, description: 'time since the node''s last response to the leader; null if it is not a raft peer' }
+        lag: { type: integer, format: int64, nullable: true, description: 'unacknowledged log entries; null if it is not a raft peer' }
+        reason: { type: string }
+    NodeSpools:
+      description: 'Holds the spools of one node of a network.'
+      type: object
+      required: [name, spools]
+      properties:
+        name: { type: string, description: 'the node''s name, or its address if the name is unknown' }
+        node_id: { type: string }
+        error: { type: string, description: 'why the spools are unknown; empty on success' }
+        spools: { type: array, items: { $ref: '#/components/schemas/Spool' } }
+    OriginalAddress:
+      description: 'A collector''s address in the format of bucket-relay for Node.js.'
+      type: object
+      required: [address, port]
+      properties:
+        address: { type: string }
+        port: { type: integer }
+    OriginalRegistered:
+      description: 'The response to GET /register.'
+      type: object
+      required: [id, port]
+      properties:
+        id: { type: string }
+        port: { type: integer }
+    OutboxCounts:
+      description: 'An outbox''s totals since its node started.'
+      type: object
+      required: [set_aside]
+      properties:
+        set_aside: { type: integer, format: int64, description: 'files that became dead letters' }
+        failures: { type: object, additionalProperties: { type: integer, format: int64 }, description: 'failed attempts, by code' }
+        possible_duplicates: { type: integer, format: int64, description: 'Counts deliveries that were flagged as possible duplicates.' }
+        held_by_rate: { type: boolean, description: 'Set while the configured rate limit slows deliveries.' }
+        swept: { type: integer, format: int64, description: 'Counts the files that were removed from the archive because of their age.' }
     Pause:
+      description: 'Holds files in their queues. New files are still added to paused queues.'
       type: object
       required: [kind, name, since]
       properties:
         kind: { $ref: '#/components/schemas/PauseKind' }
         name: { type: string }
-        by: { type: string, description: Who wants it }
-        why: { type: string }
+        by: { type: string, description: 'who requested the pause' }
+        why: { type: string, description: 'free text' }
         since: { type: string, format: date-time }
-        until: { type: string, format: date-time, description: When it ends by itself. Without it somebody has to resume }
+        until: { type: string, format: date-time, description: 'when the pause expires; omitted if it lasts until resumed' }
     PauseChange:
+      description: 'A request to pause or resume. Resuming uses only `kind` and `name`.'
       type: object
       required: [kind, name]
       properties:
         kind: { $ref: '#/components/schemas/PauseKind' }
         name: { type: string }
-        for: { type: string, example: 2h, description: Without it somebody has to resume }
-        by: { type: string, description: Who wants it }
-        why: { type: string }
-    Reloaded:
-      description: What differs in the configuration that was taken over, by the keys of its file
-      type: object
-      required: [changed, restart]
-      properties:
-        changed: { type: array, items: { type: string }, description: What holds now }
-        restart: { type: array, items: { type: string }, description: What holds after the next start }
-        failed: { type: array, items: { type: string }, description: 'Which outboxes and inboxes do not run as they should, and why. Once that is mended another reload is enough' }
-    Role: { type: string, description: 'leader, voter, nonvoter, follower, client or static' }
-    Condition:
-      description: 'ok, waiting (goes on by itself) or stuck (somebody must act)'
-      type: string
+        for: { type: string, example: '2h', description: 'a duration; without it, the pause lasts until resumed' }
+        by: { type: string, description: 'who requests the pause; the default is the caller''s address' }
+        why: { type: string, description: 'free text' }
     PlainClient:
+      description: 'A client that connects without encryption.'
       type: object
       required: [address, requests, last]
       properties:
         address: { type: string }
         requests: { type: integer, format: int64 }
         last: { type: string, format: date-time }
-    Certificate:
-      type: object
-      required: [names, expires]
-      properties:
-        names: { type: array, items: { type: string }, description: And IP addresses }
-        expires: { type: string, format: date-time }
-    Disk:
-      description: The room on a file system some seconds ago
-      type: object
-      required: [free_bytes, size_bytes]
-      properties:
-        free_bytes: { type: integer, format: int64 }
-        size_bytes: { type: integer, format: int64 }
-        reserve_bytes: { type: integer, format: int64, description: 'What is to stay free: with less, an inbox takes no files' }
-
-    Spools:
-      type: object
-      required: [spools]
-      properties:
-        spools: { type: array, items: { $ref: '#/components/schemas/Spool' } }
-        nodes: { type: array, items: { $ref: '#/components/schemas/NodeSpools' }, description: 'All nodes, this one among them, where they were asked for' }
-    NodeSpools:
-      type: object
-      required: [name, spools]
-      properties:
-        name: { type: string, description: Or the address }
-        node_id: { type: string }
-        error: { type: string, description: Why its spools are not known }
-        spools: { type: array, items: { $ref: '#/components/schemas/Spool' } }
-    Spool:
-      description: An outbox or an inbox. Numbers count files unless the name says otherwise
-      type: object
-      required: [name, kind, path, queued, in_flight, dead, oldest_s, targets]
-      properties:
-        name: { type: string }
-        kind: { type: string, description: outbox or inbox }
-        path: { type: string }
-        queued: { type: integer, description: 'Of an outbox: waiting. Of an inbox: uploads that were cut and kept' }
-        in_flight: { type: integer, description: 'Being sent, or being received' }
-        dead: { type: integer, description: Set aside }
-        oldest_s: { type: number, description: 'Age of the oldest that waits, in seconds' }
-        state: { type: string, description: 'Why it does not work, in words' }
-        targets: { type: array, items: { $ref: '#/components/schemas/Target' } }
-        waiting: { type: array, items: { $ref: '#/components/schemas/Waiting' } }
-        rejected: { type: array, items: { $ref: '#/components/schemas/Waiting' } }
-        notes: { type: array, items: { type: string }, description: 'What does not work here as it should, and is done in another way' }
-        disk: { $ref: '#/components/schemas/Disk' }
-        status: { $ref: '#/components/schemas/Condition' }
-        reason: { type: string, description: 'Why it is waiting or stuck, in words' }
-        remedy: { type: string, description: 'What to do about it, in words' }
-        since: { type: string, format: date-time }
-        inbox: { $ref: '#/components/schemas/InboxCounts' }
-        outbox: { $ref: '#/components/schemas/OutboxCounts' }
-        each: { $ref: '#/components/schemas/EachCounts' }
-    Target:
-      description: What an outbox has for one collector
-      type: object
-      required: [collector, queued, in_flight, oldest_s, state, reason]
-      properties:
-        collector: { type: string }
-        cluster: { type: string }
-        queued: { type: integer }
-        in_flight: { type: integer }
-        oldest_s: { type: number }
-        state: { type: string, description: 'ok, backoff (waits after a failure), draining, or gone (from the table)' }
-        reason: { type: string }
-        status: { $ref: '#/components/schemas/Condition' }
-        remedy: { type: string }
-        since: { type: string, format: date-time }
-        delivered: { type: integer, format: int64, description: Files that it has acknowledged since the node started }
-        delivered_bytes: { type: integer, format: int64 }
-        limit: { type: integer, description: How many requests may be under way to it at a time }
-        at_least_once: { type: boolean, description: It is one of the original and knows no ids. A file may be published twice there }
-    Waiting:
-      description: Files that stay in an outbox for one reason
-      type: object
-      required: [reason, files]
-      properties:
-        reason: { type: string }
-        files: { type: integer }
-        sample: { type: string, description: The name of one of them }
-        status: { $ref: '#/components/schemas/Condition' }
-        remedy: { type: string }
-        since: { type: string, format: date-time, description: When the first of them changed last }
-    InboxCounts:
-      description: Since the node started
-      type: object
-      required: [collector, cluster, address, published, renamed, duplicates, sync_failures, refused_connections]
-      properties:
-        collector: { type: string }
-        cluster: { type: string }
-        address: { type: string, description: Host and port that it listens on }
-        published: { type: integer, format: int64 }
-        renamed: { type: integer, format: int64, description: 'Published under another name, since theirs was taken' }
-        duplicates: { type: integer, format: int64, description: Answered with an earlier receipt }
-        sync_failures: { type: integer, format: int64 }
-        refused_connections: { type: integer, format: int64 }
-        last_file: { type: string, format: date-time }
-        unread: { $ref: '#/components/schemas/Unread' }
-    Unread:
-      description: Files that nobody has taken yet
-      type: object
-      required: [files]
-      properties:
-        files: { type: integer }
-        oldest: { type: string, format: date-time, description: When the first of them came }
-    OutboxCounts:
-      description: Since the node started
-      type: object
-      required: [set_aside]
-      properties:
-        set_aside: { type: integer, format: int64 }
-        possible_duplicates: { type: integer, format: int64, description: Deliveries that were flagged as possible duplicates }
-        failures: { type: object, additionalProperties: { type: integer, format: int64 }, description: 'Attempts at a file that failed, by code' }
-        held_by_rate: { type: boolean, description: Files would go faster without the rate of the configuration }
-        swept: { type: integer, format: int64, description: Old files that were removed from the archive }
-    EachCounts:
-      description: Files that `bucket-relay each` took and that somebody has to act for
-      type: object
-      required: [dead, left]
-      properties:
-        dead: { type: integer, description: Set aside }
-        left: { type: integer, description: Wait for their next try while no `each` runs }
-        leftovers: { type: integer, description: 'Directories with files that commands left beside their input, up to 10,000' }
-        blocked: { type: string, description: Why the running `each` makes no progress }
-        remedy: { type: string, description: What to do about `blocked` }
-        unreadable: { type: string, description: 'Why they can not be counted, in words' }
-
-    Trace:
-      type: object
-      required: [steps, nodes]
-      properties:
-        steps: { type: array, items: { $ref: '#/components/schemas/Step' }, description: 'First what happened, in order of time, then where the file is' }
-        nodes: { type: array, items: { $ref: '#/components/schemas/TracedNode' } }
-    Step:
-      type: object
-      required: [node, step, name]
-      properties:
-        at: { type: string, format: date-time, description: 'When it happened, or with `now` since when it is so' }
-        now: { type: boolean, description: This is where the file is }
-        node: { type: string, description: Name of the node that tells it }
-        step: { type: string, description: 'taken, delivered, received, moved, set-aside, retried, removed, vanished, waiting, not-taken or unread' }
-        name: { type: string }
-        published_as: { type: string }
-        id: { type: string }
-        size: { type: integer, format: int64 }
-        sha256: { type: string }
-        spool: { type: string, description: 'The outbox, or the collector of the inbox' }
-        queue: { type: string, description: Whom it is for }
-        to: { type: string, description: The queue that it was moved to }
-        peer: { type: string, description: The node that it went to or came from }
-        attempts: { type: integer }
-        possible_duplicate: { type: boolean, description: A delivered or received file may be at another collector too }
-        reason: { type: string }
-        remedy: { type: string }
-        next: { type: string, format: date-time, description: When it is tried again }
-    TracedNode:
-      description: A node that was asked
-      type: object
-      required: [name]
-      properties:
-        name: { type: string, description: Or the address }
-        node_id: { type: string }
-        error: { type: string, description: Why its answer lacks something }
-        since: { type: string, format: date-time, description: How far back it remembers }
-        missed: { type: integer, format: int64, description: Events that it could not write down }
-        more: { type: boolean, description: 'It knows older steps, too' }
-
-    DeadList:
-      type: object
-      required: [dead]
-      properties:
-        dead: { type: array, items: { $ref: '#/components/schemas/DeadFile' } }
-        more: { type: boolean, description: There are others }
-        next: { type: string, description: 'For the next page, as the parameter `after`' }
-        total: { type: integer, description: How many match. On the first page alone }
-        time: { type: string, format: date-time, description: 'For a change that touches nothing newer, as its `before`' }
-    DeadFile:
-      description: A file that was set aside, and why
-      type: object
-      required: [id, spool, name, size, code, reason, at]
-      properties:
-        id: { type: string }
-        spool: { type: string, description: 'Name of the outbox, or of the inbox whose command failed' }
-        name: { type: string }
-        size: { type: integer, format: int64 }
-        code: { type: string, description: 'Stable, for programs' }
-        reason: { type: string, description: In words }
-        collector: { type: string }
-        cluster: { type: string }
-        delivered: { type: array, items: { type: string }, description: Collectors that have it }
-        owed: { type: array, items: { type: string }, description: Collectors that do not }
-        attempts: { type: integer }
-        at: { type: string, format: date-time }
-        output: { type: string, description: 'The end of the output of the failed command. It needs the scope admin, as does its last line in reason' }
-    DeadFilter:
-      description: Files to which all that is given applies. An empty document means all files
-      type: object
-      properties:
-        spool: { type: string }
-        collector: { type: string }
-        cluster: { type: string }
-        code: { type: string }
-        name: { type: string, description: 'A pattern, such as `*.json`' }
-        ids: { type: array, items: { type: string }, description: These alone. It goes with no other criterion }
-        before: { type: string, format: date-time, description: Set aside before that time }
-    DeadChanged:
-      type: object
-      required: [files]
-      properties:
-        files: { type: integer, description: How many were retried or removed }
-        ids: { type: array, items: { type: string }, description: The ids that they had }
-        failed: { type: integer, description: How many are still set aside }
-        errors: { type: object, additionalProperties: { type: string }, description: 'Why, by their ids' }
-        cut: { type: boolean, description: There are too many to name all }
-        more: { type: boolean, description: 'Not all could be looked at: ask again' }
-
-    QueueList:
-      type: object
-      required: [queues]
-      properties:
-        queues: { type: array, items: { $ref: '#/components/schemas/Queue' } }
-        time: { type: string, format: date-time, description: 'For a change that touches nothing newer, as its `before`' }
-    Queue:
-      type: object
-      required: [spool, queue, cluster, files, oldest_s, status]
-      properties:
-        spool: { type: string, description: Name of the outbox }
-        queue: { type: string, description: '`<cluster>@<collector>`, or `<cluster>@` for what any of its collectors may take' }
-        cluster: { type: string }
-        collector: { type: string }
-        files: { type: integer }
-        at_least: { type: boolean, description: 'There may be more: they are still being counted' }
-        oldest_s: { type: number }
-        status: { $ref: '#/components/schemas/Condition' }
-        reason: { type: string }
-        remedy: { type: string }
-        since: { type: string, format: date-time }
-    QueueChange:
-      type: object
-      required: [queue]
-      properties:
-        spool: { type: string, description: The outbox. Not needed where the node has one }
-        queue: { type: string }
-        to: { type: string, description: 'Of a move: the queue that gets the files. Without it the rules decide anew' }
-        before: { type: string, format: date-time, description: Leave alone what came at that time or later }
-        dry_run: { type: boolean, description: Only count }
-    QueueChanged:
-      type: object
-      required: [files]
-      properties:
-        files: { type: integer }
-        left: { type: integer, description: 'How many stay, such as those that are being sent: ask again for them' }
-        time: { type: string, format: date-time, description: 'After a dry run: the `before` that touches nothing else' }
-
-    Clusters:
-      type: object
-      required: [index, clusters]
-      properties:
-        index: { type: integer, format: int64 }
-        network_id: { type: string, description: Whose table it is }
-        clusters: { type: object, additionalProperties: { $ref: '#/components/schemas/Cluster' } }
-        revoked: { type: array, items: { type: string }, description: Ids of tokens that all nodes refuse }
-        has_leader: { type: boolean, description: Whether the node that answers knows a leader; missing in a static network }
-    Mode:
-      description: 'Each file goes to all collectors, to one of them, or to the one that its key belongs to'
-      type: string
-      enum: [all, one, key]
-    Cluster:
-      type: object
-      required: [mode, collectors]
-      properties:
-        mode: { $ref: '#/components/schemas/Mode' }
-        key: { type: string, description: 'Of mode `key`: a regular expression for the name of a file, whose first group is the key' }
-        failover_after: { type: string, example: 30s, description: 'Always a time span, so that older nodes can read it. `167h59m59.999s` means `never`' }
-        collectors: { type: array, items: { $ref: '#/components/schemas/ClusterCollector' } }
-    ClusterCollector:
-      type: object
-      required: [id, node, address, port, state, alive]
-      properties:
-        id: { type: string }
-        node: { type: string, description: Id of the node that runs it. Empty for a service that is none }
-        address: { type: string }
-        port: { type: integer }
-        state: { $ref: '#/components/schemas/CollectorState' }
-        alive: { type: boolean }
-        external: { type: boolean, description: No member of the network runs it }
-        absent_since: { type: string, format: date-time, description: When one that has missed three heartbeats was heard of last }
-    CollectorState: { type: string, description: active or draining }
-    ClusterChange:
-      description: What is left out stays as it is. What `GET` gives for the cluster is taken, too
-      type: object
-      properties:
-        mode: { $ref: '#/components/schemas/Mode' }
-        key: { type: string }
-        failover_after: { type: string, example: 30s, description: 'A time span of at most 7 days, or `never`' }
-        collectors: { type: array, items: { $ref: '#/components/schemas/ClusterCollector' }, description: 'Is not changed here. If it is given, it must be what it is' }
-    CollectorChange:
-      description: What the table says of the collector is taken, too
-      type: object
-      required: [address]
-      properties:
-        node: { type: string, description: Id of the node that runs it. Needed unless it is external }
-        address: { type: string, description: IP address or DNS name that uploaders reach it by }
-        port: { type: integer, description: Without one it is given one }
-        skip_ports: { type: array, items: { type: integer }, description: Ports that it must not be given }
-        port_start: { type: integer, description: From where on it is given one }
-        external: { type: boolean, description: No member of the network runs it }
-        heartbeat: { type: string, example: 10s, description: 'Of an external one: how often it is registered again. It is absent when it misses three, or without any when nobody answers at its address for a day' }
-        token: { type: string, description: For nodes that pass a request on }
-        id: { type: string, description: 'If it is given, it must be that of the path' }
-        state: { $ref: '#/components/schemas/CollectorState' }
-        alive: { type: boolean, description: Is passed over }
-        absent_since: { type: string, format: date-time, description: Is passed over }
-    Registered:
-      type: object
-      required: [id, port]
-      properties:
-        id: { type: string }
-        port: { type: integer }
-        index: { type: integer, format: int64, description: That of the first table that has it so }
-
-    Members:
-      type: object
-      required: [members]
-      properties:
-        members: { type: array, items: { $ref: '#/components/schemas/Member' } }
-        refused: { type: array, items: { $ref: '#/components/schemas/Refusal' } }
-    Member:
-      type: object
-      required: [node_id, name, address, http, raft, state, role, leader]
-      properties:
-        node_id: { type: string }
-        name: { type: string }
-        address: { type: string, description: That of its gossip }
-        http: { type: string }
-        raft: { type: string }
-        state: { type: string, description: 'alive, suspect, failed or left' }
-        role: { $ref: '#/components/schemas/Role' }
-        leader: { type: boolean }
-        generation: { type: integer, format: int64, description: Counts its starts }
-        reason: { type: string, description: Why it is not yet what it is to be }
-        keys: { type: array, items: { type: string }, description: 'Public names of its network keys, the one in use first' }
-    Refusal:
-      description: A node that was not taken in
-      type: object
-      required: [name, node_id, address, reason, at]
-      properties:
-        name: { type: string }
-        node_id: { type: string }
-        address: { type: string }
-        reason: { type: string }
-        at: { type: string, format: date-time }
-    Health:
-      type: object
-      required: [healthy, leader, voters, failure_tolerance, index, nodes]
-      properties:
-        healthy: { type: boolean, description: There is a leader and every node is alive }
-        leader: { type: string }
-        voters: { type: integer }
-        failure_tolerance: { type: integer, description: How many more voters may fail before nothing can be changed. Files flow on then }
-        index: { type: integer, format: int64 }
-        nodes: { type: array, items: { $ref: '#/components/schemas/NodeHealth' } }
-        warnings: { type: array, items: { type: string } }
-    NodeHealth:
-      type: object
-      required: [node_id, name, state, alive, voter, leader, role, last_contact_ms, lag]
-      properties:
-        node_id: { type: string }
-        name: { type: string }
-        state: { type: string }
-        alive: { type: boolean }
-        voter: { type: boolean }
-        leader: { type: boolean }
-        role: { $ref: '#/components/schemas/Role' }
-        last_contact_ms: { type: number, nullable: true, description: Since it answered the leader }
-        lag: { type: integer, format: int64, nullable: true, description: Log entries that it has not confirmed }
-        reason: { type: string }
-    Transfer:
-      type: object
-      properties:
-        to: { type: string, description: Name or id of a node. Without it the best one is taken }
     Probe:
+      description: 'The body of POST /v1/internal/bootstrap-check, with which a node proposes to bootstrap a network.'
       type: object
       required: [from, name, expect, members, version]
       properties:
-        from: { type: string }
+        from: { type: string, description: 'id of the proposing node' }
         name: { type: string }
         expect: { type: integer }
-        members: { type: array, items: { type: string } }
+        members: { type: array, items: { type: string }, description: 'ids of the proposed members' }
         version: { type: integer }
     ProbeAnswer:
+      description: 'The response to a `Probe`. With `ok`, the node promises not to take part in another bootstrap for a while.'
       type: object
       required: [ok, has_state, expect, members]
       properties:
@@ -1244,13 +1087,192 @@ components:
         expect: { type: integer }
         members: { type: array, items: { type: string } }
         reason: { type: string }
-
-    TokenList:
+    Problem:
+      description: 'An error response: a problem document as defined in RFC 9457.'
       type: object
-      required: [tokens]
+      required: [type, title, status, code]
       properties:
-        tokens: { type: array, items: { $ref: '#/components/schemas/Token' } }
+        type: { type: string }
+        title: { type: string, description: 'the same for every problem with this code' }
+        status: { type: integer, description: 'the HTTP status of the response' }
+        code: { type: string, description: 'stable, for programs' }
+        detail: { type: string, description: 'describes this occurrence' }
+        request_id: { type: string, description: 'identifies the cause in the node''s log' }
+        retry_after_s: { type: integer, format: int64, description: 'seconds to wait before a retry' }
+        mistakes: { type: array, items: { type: string }, description: 'Lists the errors in a rejected configuration, each with its location and a remedy.' }
+    Queue:
+      description: 'Describes the files in one outbox that wait for one collector, or for any collector of a cluster.'
+      type: object
+      required: [spool, queue, cluster, files, oldest_s, status]
+      properties:
+        spool: { type: string, description: 'name of the outbox' }
+        queue: { type: string, description: '`<cluster>@<collector>`, or `<cluster>@` for any collector' }
+        cluster: { type: string }
+        collector: { type: string }
+        files: { type: integer }
+        at_least: { type: boolean, description: 'counting is in progress, so `files` is a lower bound' }
+        oldest_s: { type: number, description: 'age of the oldest file in seconds, 0 when none' }
+        status: { $ref: '#/components/schemas/Condition' }
+        reason: { type: string, description: 'why the status is not ok' }
+        remedy: { type: string, description: 'what an operator can do; for the status waiting, only if it persists' }
+        since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
+    QueueChange:
+      description: 'A request to move or drop the files of one queue.'
+      type: object
+      required: [queue]
+      properties:
+        spool: { type: string, description: 'the outbox; optional if the node has only one' }
+        queue: { type: string }
+        to: { type: string, description: 'The destination queue of a move. If it is empty, the files are routed again as new files.' }
+        before: { type: string, format: date-time, description: 'Limits the change to files that the outbox claimed before that time. The default is now.' }
+        dry_run: { type: boolean, description: 'count the files without changing them' }
+    QueueChanged:
+      description: 'Reports how many files were moved or dropped, or would be in a dry run.'
+      type: object
+      required: [files]
+      properties:
+        files: { type: integer }
+        left: { type: integer, description: 'Counts the files that remain because they are in flight or could not be moved or dropped. Repeat the request for them. In a move without `to`, files that are also queued for other collectors remain too, because routing them again would resend them to all collectors.' }
+        time: { type: string, format: date-time, description: 'The effective `before` of the request. After a dry run, a request that passes this time affects only files that were counted.' }
+    QueueList:
+      description: 'The response to GET /v1/queues.'
+      type: object
+      required: [queues]
+      properties:
+        queues: { type: array, items: { $ref: '#/components/schemas/Queue' } }
+        time: { type: string, format: date-time, description: 'When the listing began, by the node''s clock. A change that passes it as `before` does not affect later files.' }
+    Refusal:
+      description: 'Describes a node that was not admitted to the network.'
+      type: object
+      required: [name, node_id, address, reason, at]
+      properties:
+        name: { type: string }
+        node_id: { type: string }
+        address: { type: string }
+        reason: { type: string }
+        at: { type: string, format: date-time }
+    Registered:
+      description: 'The response to a registration: the collector''s id and port.'
+      type: object
+      required: [id, port]
+      properties:
+        id: { type: string }
+        port: { type: integer }
+        index: { type: integer, format: int64, description: 'index of the first table that includes the registration' }
+    Reloaded:
+      description: 'The response to POST /v1/reload. It lists the changed settings by their names in the configuration file. An invalid configuration changes nothing and returns a `Problem` that lists the errors.'
+      type: object
+      required: [changed, restart]
+      properties:
+        changed: { type: array, items: { type: string }, description: 'settings that are in effect now' }
+        restart: { type: array, items: { type: string }, description: 'settings that take effect after a restart' }
+        failed: { type: array, items: { type: string }, description: 'Describes the outboxes and inboxes that do not run as configured. After the cause is fixed, another reload is enough.' }
+    Spool:
+      description: 'The state of one outbox or inbox. The numbers are current values from the spool itself, and count files unless the name says otherwise.'
+      type: object
+      required: [name, kind, path, queued, in_flight, dead, oldest_s, targets]
+      properties:
+        name: { type: string }
+        kind: { type: string, description: 'outbox or inbox' }
+        path: { type: string }
+        queued: { type: integer, description: 'outbox: files that wait, claimed or not; inbox: partial uploads' }
+        in_flight: { type: integer, description: 'being sent, or being received' }
+        dead: { type: integer, description: 'dead letters' }
+        oldest_s: { type: number, description: 'age of the oldest queued file in seconds, 0 when none' }
+        state: { type: string, description: 'why the spool does not work; empty if it works' }
+        targets: { type: array, items: { $ref: '#/components/schemas/Target' }, description: 'outbox: one per collector, sorted by id' }
+        waiting: { type: array, items: { $ref: '#/components/schemas/Waiting' }, description: 'outbox: files not yet offered to any collector' }
+        rejected: { type: array, items: { $ref: '#/components/schemas/Waiting' }, description: 'outbox: entries that cannot be claimed as they are' }
+        notes: { type: array, items: { type: string }, description: 'active fallbacks, such as working without leases' }
+        disk: { $ref: '#/components/schemas/Disk' }
+        status: { $ref: '#/components/schemas/Condition' }
+        reason: { type: string, description: 'why the status is not ok' }
+        remedy: { type: string, description: 'what an operator can do' }
+        since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
+        inbox: { $ref: '#/components/schemas/InboxCounts' }
+        outbox: { $ref: '#/components/schemas/OutboxCounts' }
+        each: { $ref: '#/components/schemas/EachCounts' }
+    Spools:
+      description: 'The response to GET /v1/spools: every outbox and inbox of the node, in configuration order.'
+      type: object
+      required: [spools]
+      properties:
+        spools: { type: array, items: { $ref: '#/components/schemas/Spool' } }
+        nodes: { type: array, items: { $ref: '#/components/schemas/NodeSpools' }, description: 'Lists all nodes of the network, including this one. It is set only with ?all.' }
+    Status:
+      description: 'The response to GET /v1/status: the node''s identity and state. Fields that do not apply to its kind of network are empty.'
+      type: object
+      required: [version, node_id, name, network_id, role, leader, index, ready, reason, uptime_s, insecure]
+      properties:
+        version: { type: string }
+        node_id: { type: string }
+        name: { type: string }
+        network_id: { type: string }
+        role: { $ref: '#/components/schemas/Role' }
+        leader: { type: string, description: 'name of the leader' }
+        index: { type: integer, format: int64, description: 'index of the node''s copy of the table' }
+        ready: { type: boolean }
+        reason: { type: string, description: 'why it is not ready; empty if it is ready' }
+        uptime_s: { type: number }
+        insecure: { type: boolean, description: 'the node listens beyond loopback without a network key' }
+        warnings: { type: array, items: { type: string }, description: 'human-readable sentences' }
+        plain_clients: { type: array, items: { $ref: '#/components/schemas/PlainClient' }, description: 'The clients that connected without encryption since the node started, most recent first.' }
+        plain_requests: { type: integer, format: int64, description: 'Counts the requests that arrived without encryption. Only a node with a network key reports it.' }
+        https: { $ref: '#/components/schemas/Certificate' }
+        loaded: { type: string, format: date-time, description: 'When the node last applied a configuration, at startup or by a reload.' }
+        not_reloaded: { type: string, description: 'Explains why a later reload was rejected. It is empty if none was.' }
+        needs_restart: { type: array, items: { type: string }, description: 'Lists the changed settings that take effect only after a restart.' }
+        pauses: { type: array, items: { $ref: '#/components/schemas/Pause' } }
+        missed_events: { type: integer, format: int64, description: 'Counts the file events since the node started that are missing from its history.' }
+        disk: { $ref: '#/components/schemas/Disk' }
+        status: { $ref: '#/components/schemas/Condition' }
+        why: { type: string, description: 'why the status is not ok' }
+        remedy: { type: string, description: 'what an operator can do' }
+        since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
+    Step:
+      description: 'One event in a file''s history or, if `now` is set, the file''s current location.'
+      type: object
+      required: [node, step, name]
+      properties:
+        at: { type: string, format: date-time, description: 'The time of the event, by the node''s clock. If `now` is set, it is when the current state began, if known.' }
+        now: { type: boolean, description: 'this step is the file''s current location' }
+        node: { type: string, description: 'name of the reporting node' }
+        step: { type: string, description: 'One of taken, delivered, received, moved, set-aside, retried, removed, vanished, waiting, not-taken, unread and tried.' }
+        name: { type: string }
+        published_as: { type: string, description: 'the name in the inbox, if it differs from `name`' }
+        id: { type: string }
+        size: { type: integer, format: int64, description: 'in bytes' }
+        sha256: { type: string }
+        spool: { type: string, description: 'the outbox, or the collector of the inbox' }
+        queue: { type: string, description: 'name of the queue' }
+        to: { type: string, description: 'the queue that the file was moved to' }
+        peer: { type: string, description: 'name or id of the destination or source node' }
+        attempts: { type: integer, description: 'attempts so far' }
+        possible_duplicate: { type: boolean, description: 'Reports that a delivered or received file may be at another collector too.' }
+        reason: { type: string, description: 'for a delivered file, why the previous attempt failed' }
+        remedy: { type: string, description: 'what the operator should do' }
+        next: { type: string, format: date-time, description: 'time of the next attempt' }
+    Target:
+      description: 'The state of deliveries from one outbox to one collector.'
+      type: object
+      required: [collector, queued, in_flight, oldest_s, state, reason]
+      properties:
+        collector: { type: string }
+        cluster: { type: string }
+        queued: { type: integer }
+        in_flight: { type: integer }
+        oldest_s: { type: number, description: 'age of the oldest queued file in seconds' }
+        state: { type: string, description: 'One of ok, backoff (waiting after a failure), draining, paused and gone (no longer in the table).' }
+        reason: { type: string, description: 'human-readable; empty if `state` is ok' }
+        status: { $ref: '#/components/schemas/Condition' }
+        remedy: { type: string, description: 'what an operator can do' }
+        since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
+        delivered: { type: integer, format: int64, description: 'Counts the files that the collector has acknowledged to this outbox since the node started.' }
+        delivered_bytes: { type: integer, format: int64, description: 'total size of those files' }
+        limit: { type: integer, description: 'The number of requests that may be in flight to the collector. It adapts automatically between 1 and max_conn.' }
+        at_least_once: { type: boolean, description: 'Set for a Node.js collector. That collector ignores ids, so it may publish a file twice if a response is lost.' }
     Token:
+      description: 'The record of a token.'
       type: object
       required: [id, scopes, made, expires]
       properties:
@@ -1258,67 +1280,61 @@ components:
         scopes: { type: array, items: { type: string } }
         made: { type: string, format: date-time }
         expires: { type: string, format: date-time }
-        by: { type: string, description: 'Who made it: a node, or the id of another token' }
+        by: { type: string, description: 'the creator: a node, or the id of another token' }
         revoked: { type: boolean }
-        collectors: { type: array, items: { type: string }, description: Ids of those that are registered with it }
-        token: { type: string, description: The text that its holder shows }
+        collectors: { type: array, items: { type: string }, description: 'The sorted ids of the collectors registered with this token. After the token expires or is revoked, they get no files but stay in the table, so that their queued files are not lost.' }
+        token: { type: string, description: 'The secret that the holder presents. Only the response that creates the token has it.' }
+    TokenList:
+      description: 'The response to GET /v1/tokens.'
+      type: object
+      required: [tokens]
+      properties:
+        tokens: { type: array, items: { $ref: '#/components/schemas/Token' }, description: 'sorted by id; omits tokens that expired long ago' }
     TokenRequest:
+      description: 'The body of POST /v1/tokens.'
       type: object
       required: [scopes, valid]
       properties:
-        scopes: { type: array, items: { type: string }, description: '`read`, `admin`, `send:CLUSTER` or `collect:CLUSTER`, where `*` is every cluster' }
-        valid: { type: string, example: 720h, description: For how long }
-    CertificateRequest:
+        scopes: { type: array, items: { type: string }, description: 'read, admin, send:CLUSTER or collect:CLUSTER; * is every cluster' }
+        valid: { type: string, example: '720h', description: 'the token''s lifetime' }
+    Trace:
+      description: 'The response to GET /v1/trace.'
       type: object
-      required: [key]
+      required: [steps, nodes]
       properties:
-        key: { type: string, format: byte, description: The public half of its key pair }
-    Credentials:
+        steps: { type: array, items: { $ref: '#/components/schemas/Step' }, description: 'past events in time order, then current locations' }
+        nodes: { type: array, items: { $ref: '#/components/schemas/TracedNode' }, description: 'sorted by name' }
+    TracedNode:
+      description: 'Describes a node that a trace queried or failed to query.'
       type: object
-      required: [certificate, keys]
+      required: [name]
       properties:
-        certificate: { type: array, items: { type: string, format: byte }, description: 'DER, the leaf first' }
-        keys: { type: array, items: { $ref: '#/components/schemas/PublicKey' } }
-    PublicKey:
-      description: What may be known of a network key
+        name: { type: string, description: 'the node''s name, or its address if the name is unknown' }
+        node_id: { type: string }
+        error: { type: string, description: 'Explains why the node''s response is incomplete or missing. It is empty on success.' }
+        since: { type: string, format: date-time, description: 'The time of the oldest event in the node''s history, for any file. It is omitted if the history is empty.' }
+        missed: { type: integer, format: int64, description: 'Counts the events after `since`, for any file, that the node could not record.' }
+        more: { type: boolean, description: 'Reports that the node has older steps too.' }
+    Transfer:
+      description: 'The body of POST /v1/leader/transfer.'
       type: object
-      required: [id, ca, tokens]
       properties:
-        id: { type: string }
-        ca: { type: string, format: byte }
-        tokens: { type: string, format: byte }
-
-    OriginalRegistered:
+        to: { type: string, description: 'name or id of a node; empty for the best candidate' }
+    Unread:
+      description: 'Counts the files in an inbox that no consumer has taken. The count is a few seconds old, or up to a minute for 100,000 files or more.'
       type: object
-      required: [id, port]
+      required: [files]
       properties:
-        id: { type: string }
-        port: { type: integer }
-    OriginalRemoved:
+        files: { type: integer }
+        oldest: { type: string, format: date-time, description: 'arrival time of the oldest file, if there is one' }
+    Waiting:
+      description: 'Counts the files that remain in an outbox for the same reason. Files that the filter excludes and files that are being written have the status ok.'
       type: object
-      required: [success]
+      required: [reason, files]
       properties:
-        success: { type: integer }
-    OriginalClusters:
-      type: object
-      additionalProperties: { type: object, additionalProperties: { $ref: '#/components/schemas/OriginalAddress' } }
-    OriginalAddress:
-      type: object
-      required: [address, port]
-      properties:
-        address: { type: string }
-        port: { type: integer }
-
-    Receipt:
-      description: The file is in the inbox for good
-      type: object
-      required: [id, name, size, collector, durability]
-      properties:
-        id: { type: string, description: 'The `Idempotency-Key`, or the one that was made for the file' }
-        name: { type: string, description: The name that was asked for }
-        published_as: { type: string, description: The name that it got }
-        size: { type: integer, format: int64 }
-        sha256: { type: string, description: In hexadecimal }
-        collector: { type: string }
-        durability: { type: string }
-        settled: { type: boolean, description: 'It was delivered long ago, and nothing but its id is known any more' }
+        reason: { type: string, description: 'human-readable' }
+        files: { type: integer }
+        sample: { type: string, description: 'the name of one of the files' }
+        status: { $ref: '#/components/schemas/Condition' }
+        remedy: { type: string, description: 'what an operator can do' }
+        since: { type: string, format: date-time, description: 'the earliest time at which one of the files last changed, in UTC' }

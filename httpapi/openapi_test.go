@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"net/http"
 	"net/http/httptest"
-	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -58,47 +57,6 @@ func TestOpenAPIHasEveryRoute(t *testing.T) {
 	}
 }
 
-func TestOpenAPIHasTheTypes(t *testing.T) {
-	t.Parallel()
-	answers := map[string]any{
-		"Problem": problemJSON{}, "OriginalRegistered": legacyRegistered{}, "OriginalAddress": legacyAddressJSON{},
-	}
-	for _, v := range []any{
-		Status{}, Reloaded{}, Pause{}, PlainClient{}, Certificate{}, Disk{}, Spools{}, Spool{}, Target{}, Waiting{}, InboxCounts{}, Unread{}, OutboxCounts{},
-		EachCounts{}, DeadList{}, DeadFile{}, DeadChanged{}, QueueList{}, Queue{}, QueueChanged{}, Clusters{}, Cluster{}, ClusterCollector{},
-		Registered{}, Members{}, Member{}, Refusal{}, Health{}, NodeHealth{}, ProbeAnswer{}, TokenList{}, Token{},
-		NodeSpools{}, Trace{}, Step{}, TracedNode{},
-	} {
-		answers[reflect.TypeOf(v).Name()] = v
-	}
-	requests := map[string]any{
-		"ClusterChange": clusterBody{}, "CollectorChange": collectorBody{}, "CertificateRequest": certificateRequest{},
-		"DeadFilter": DeadFilter{}, "QueueChange": QueueChange{}, "PauseChange": PauseChange{}, "Transfer": Transfer{}, "Probe": Probe{}, "TokenRequest": TokenRequest{},
-	}
-	// Credentials are of package node/keyring and Receipt of spool: they are compared there and in transfer.
-	elsewhere := []string{"OriginalRemoved", "Credentials", "PublicKey", "Receipt"}
-	for name, schema := range document().Schemas() {
-		of, request := requests[name], true
-		if of == nil {
-			of, request = answers[name], false
-		}
-		if of == nil {
-			if s, _ := schema.(map[string]any); s["properties"] != nil && !slices.Contains(elsewhere, name) {
-				t.Errorf("schema %s is compared with nothing", name)
-			}
-			continue
-		}
-		if err := document().CompareType(name, reflect.TypeOf(of), request); err != nil {
-			t.Error(err)
-		}
-	}
-	for name := range answers {
-		if document().Schemas()[name] == nil {
-			t.Errorf("there is no schema %s", name)
-		}
-	}
-}
-
 // What breaks generated clients, by what went wrong elsewhere. That no list is null is seen in the answers
 // of all other tests.
 func TestOpenAPISuitsClientGenerators(t *testing.T) {
@@ -130,6 +88,10 @@ func TestOpenAPISuitsClientGenerators(t *testing.T) {
 			if value == nil {
 				t.Errorf("%s: %q has no value: is it behind a comma without quotes?", at, key)
 			}
+		}
+		ref, _ := o["$ref"].(string)
+		if name, ok := strings.CutPrefix(ref, "#/components/schemas/"); ok && document().Schemas()[name] == nil {
+			t.Errorf("%s: schema %s is not defined; add its type to TestGeneratedSchemasAreCurrent", at, name)
 		}
 		if o["type"] == "array" && o["items"] == nil {
 			t.Errorf("%s: an array without items", at)
@@ -200,4 +162,18 @@ func (s *recordingWriter) WriteHeader(status int) {
 func (s *recordingWriter) Write(b []byte) (int, error) {
 	s.body.Write(b)
 	return s.ResponseWriter.Write(b)
+}
+
+// A hand-written schema with properties could drift from its Go type. Only the types of other packages
+// have one, and the tests of node and transfer compare them. OriginalRemoved has no Go type.
+func TestOpenAPIHasNoOtherHandWrittenTypes(t *testing.T) {
+	t.Parallel()
+	_, generated, _ := strings.Cut(string(openAPIDocument), schemasMarker)
+	allowed := []string{"OriginalRemoved", "Credentials", "PublicKey", "Receipt"}
+	for name, schema := range document().Schemas() {
+		s, _ := schema.(map[string]any)
+		if s["properties"] != nil && !slices.Contains(allowed, name) && !strings.Contains(generated, "\n    "+name+":") {
+			t.Errorf("schema %s is written by hand; generate it in TestGeneratedSchemasAreCurrent", name)
+		}
+	}
 }

@@ -8,7 +8,7 @@ import (
 
 // NodeSpools holds the spools of one node of a network.
 type NodeSpools struct {
-	Name   string  `json:"name"` // or address
+	Name   string  `json:"name"` // the node's name, or its address if the name is unknown
 	NodeID string  `json:"node_id,omitempty"`
 	Error  string  `json:"error,omitempty"` // why the spools are unknown; empty on success
 	Spools []Spool `json:"spools"`

@@ -18,12 +18,12 @@ const (
 
 // Pause holds files in their queues. New files are still added to paused queues.
 type Pause struct {
-	Kind  string    `json:"kind"` // outbox, queue or collector
+	Kind  string    `json:"kind" schema:"PauseKind"`
 	Name  string    `json:"name"`
 	By    string    `json:"by,omitempty"`  // who requested the pause
 	Why   string    `json:"why,omitempty"` // free text
 	Since time.Time `json:"since"`
-	Until time.Time `json:"until,omitzero"` // when it expires; zero if it lasts until resumed
+	Until time.Time `json:"until,omitzero"` // when the pause expires; omitted if it lasts until resumed
 }
 
 // String describes the pause without its kind and name.
@@ -47,11 +47,11 @@ func (p Pause) String() string {
 
 // PauseChange is a request to pause or resume. Resuming uses only Kind and Name.
 type PauseChange struct {
-	Kind string `json:"kind"`
+	Kind string `json:"kind" schema:"PauseKind"`
 	Name string `json:"name"`
-	For  string `json:"for,omitempty"` // a duration such as 2h; empty means until resumed
-	By   string `json:"by,omitempty"`
-	Why  string `json:"why,omitempty"`
+	For  string `json:"for,omitempty" example:"2h"` // a duration; without it, the pause lasts until resumed
+	By   string `json:"by,omitempty"`               // who requests the pause; the default is the caller's address
+	Why  string `json:"why,omitempty"`              // free text
 }
 
 // Pauses starts and ends pauses durably. Pause replaces an earlier pause of the same kind and name.

@@ -231,16 +231,19 @@ func wholeSeconds(d time.Duration) int64 {
 	return int64((d + time.Second - 1) / time.Second)
 }
 
-// problemJSON is the wire format of a Problem.
+// problemJSON is an error response: a problem document as defined in RFC 9457.
+//
+// It is the wire format of [Problem].
 type problemJSON struct {
 	Type        string `json:"type"`
-	Title       string `json:"title"`
-	Status      int    `json:"status"`
-	Code        string `json:"code"`
-	Detail      string `json:"detail,omitempty"`
-	RequestID   string `json:"request_id,omitempty"`
-	RetryAfterS int64  `json:"retry_after_s,omitempty"`
+	Title       string `json:"title"`                   // the same for every problem with this code
+	Status      int    `json:"status"`                  // the HTTP status of the response
+	Code        string `json:"code"`                    // stable, for programs
+	Detail      string `json:"detail,omitempty"`        // describes this occurrence
+	RequestID   string `json:"request_id,omitempty"`    // identifies the cause in the node's log
+	RetryAfterS int64  `json:"retry_after_s,omitempty"` // seconds to wait before a retry
 
+	// Mistakes lists the errors in a rejected configuration, each with its location and a remedy.
 	Mistakes []string `json:"mistakes,omitempty"`
 }
 

@@ -22,25 +22,26 @@ func CutQueueName(name string) (cluster, collector string, ok bool) {
 // Queue describes the files in one outbox that wait for one collector, or for any collector of a
 // cluster.
 type Queue struct {
-	Spool string `json:"spool"` // name of the outbox
-	Queue string `json:"queue"` // "<cluster>@<collector>" or "<cluster>@"; see QueueName
-	// Cluster and Collector are the parts of that name.
+	Spool     string     `json:"spool"` // name of the outbox
+	Queue     string     `json:"queue"` // `<cluster>@<collector>`, or `<cluster>@` for any collector
 	Cluster   string     `json:"cluster"`
 	Collector string     `json:"collector,omitempty"`
 	Files     int        `json:"files"`
-	AtLeast   bool       `json:"at_least,omitempty"` // Files is a lower bound while counting is in progress
+	AtLeast   bool       `json:"at_least,omitempty"` // counting is in progress, so Files is a lower bound
 	OldestS   float64    `json:"oldest_s"`           // age of the oldest file in seconds, 0 when none
-	Status    string     `json:"status"`             // ok, waiting or stuck
-	Reason    string     `json:"reason,omitempty"`   // human-readable; empty when Status is ok
-	Remedy    string     `json:"remedy,omitempty"`   // what the operator should do; if waiting, only if that persists
-	Since     *time.Time `json:"since,omitempty"`    // UTC; when it became waiting or stuck
+	Status    string     `json:"status" schema:"Condition"`
+	Reason    string     `json:"reason,omitempty"` // why the status is not ok
+	Remedy    string     `json:"remedy,omitempty"` // what an operator can do; for the status waiting, only if it persists
+	Since     *time.Time `json:"since,omitempty"`  // when the status became waiting or stuck, in UTC
 }
 
 // QueueList is the response to GET /v1/queues.
 type QueueList struct {
 	Queues []Queue `json:"queues"`
-	// Time is when the listing began, by the node's clock. A change that uses it as Before does not
-	// affect later files. The handler sets it.
+	// Time is when the listing began, by the node's clock. A change that passes it as
+	// [QueueChange.Before] does not affect later files.
+	//
+	// The handler sets it.
 	Time time.Time `json:"time,omitzero"`
 }
 
@@ -51,20 +52,24 @@ type QueueChange struct {
 	// To is the destination queue of a move. If it is empty, the files are routed again as new
 	// files.
 	To string `json:"to,omitempty"`
-	// Before limits the change to files that the outbox claimed before that time. Zero means now.
+	// Before limits the change to files that the outbox claimed before that time. The default is
+	// now.
 	Before time.Time `json:"before,omitzero"`
-	DryRun bool      `json:"dry_run,omitempty"` // only count
+	DryRun bool      `json:"dry_run,omitempty"` // count the files without changing them
 }
 
 // QueueChanged reports how many files were moved or dropped, or would be in a dry run.
 type QueueChanged struct {
 	Files int `json:"files"`
 	// Left counts the files that remain because they are in flight or could not be moved or
-	// dropped. Repeat the request for them. In a move without To, files that are also queued for
-	// other collectors remain too, because routing them again would resend them to all collectors.
+	// dropped. Repeat the request for them. In a move without [QueueChange.To], files that are also
+	// queued for other collectors remain too, because routing them again would resend them to all
+	// collectors.
 	Left int `json:"left,omitempty"`
-	// Time is the effective Before of the request. After a dry run, a request that uses it as
-	// Before affects only files that were counted. The handler sets it.
+	// Time is the effective [QueueChange.Before] of the request. After a dry run, a request that
+	// passes this time affects only files that were counted.
+	//
+	// The handler sets it.
 	Time time.Time `json:"time,omitzero"`
 }
 

@@ -11,18 +11,18 @@ import (
 
 // Registration is the body of PUT /v1/clusters/{name}/collectors/{id}.
 type Registration struct {
-	Node    string `json:"node"`    // id of the node that runs it
-	Address string `json:"address"` // IP address or DNS name that uploaders dial
-	Port    int    `json:"port,omitempty"`
-	// SkipPorts are ports that must not be assigned. It applies only if Port is 0.
+	Node    string `json:"node" required:"false"` // id of the collector's node; required unless External is set
+	Address string `json:"address"`               // IP address or DNS name that uploaders dial
+	Port    int    `json:"port,omitempty"`        // without it, the network assigns a port
+	// SkipPorts lists ports that must not be assigned. It applies only without Port.
 	SkipPorts []int `json:"skip_ports,omitempty"`
-	// PortStart is the first port to consider. With 0, the network decides.
+	// PortStart is the first port to consider. Without it, the network decides.
 	PortStart int `json:"port_start,omitempty"`
 	// External is set by a node that is not a member. The collector counts as absent after it
 	// misses three heartbeats, which are repeated registrations. With a heartbeat of 24h or none,
 	// it counts as absent when its address has not responded for a day.
 	External  bool   `json:"external,omitempty"`
-	Heartbeat string `json:"heartbeat,omitempty"` // interval if External, in time.ParseDuration format
+	Heartbeat string `json:"heartbeat,omitempty" example:"10s"` // interval between registrations if External is set
 	// Token is the id of the caller's token. A node sets it when it forwards the request.
 	Token string `json:"token,omitempty"`
 }
@@ -31,7 +31,7 @@ type Registration struct {
 type Registered struct {
 	ID    string `json:"id"`
 	Port  int    `json:"port"`
-	Index uint64 `json:"index,omitempty"` // of the first table that includes the registration
+	Index uint64 `json:"index,omitempty"` // index of the first table that includes the registration
 }
 
 const (

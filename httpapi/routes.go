@@ -9,7 +9,9 @@ import (
 )
 
 // openAPIDocument describes all admin routes and the collector's port. Tests check it against both.
+// Its paths are written by hand, and most of its schemas are generated from this package's types.
 //
+//go:generate go test -run ^TestGenerated -update .
 //go:embed openapi.yaml
 var openAPIDocument []byte
 

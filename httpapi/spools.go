@@ -26,27 +26,27 @@ const (
 // and count files unless the name says otherwise.
 type Spool struct {
 	Name string `json:"name"`
-	Kind Kind   `json:"kind"`
+	Kind Kind   `json:"kind"` // outbox or inbox
 	Path string `json:"path"`
 
-	Queued   int     `json:"queued"`    // outbox: waiting, claimed or not; inbox: partial uploads kept
+	Queued   int     `json:"queued"`    // outbox: files that wait, claimed or not; inbox: partial uploads
 	InFlight int     `json:"in_flight"` // being sent, or being received
-	Dead     int     `json:"dead"`
-	OldestS  float64 `json:"oldest_s"` // age of the oldest queued file in seconds, 0 when none
+	Dead     int     `json:"dead"`      // dead letters
+	OldestS  float64 `json:"oldest_s"`  // age of the oldest queued file in seconds, 0 when none
 
-	State    string    `json:"state,omitempty"`    // why it does not work; empty if it works
+	State    string    `json:"state,omitempty"`    // why the spool does not work; empty if it works
 	Targets  []Target  `json:"targets"`            // outbox: one per collector, sorted by id
 	Waiting  []Waiting `json:"waiting,omitempty"`  // outbox: files not yet offered to any collector
 	Rejected []Waiting `json:"rejected,omitempty"` // outbox: entries that cannot be claimed as they are
 	Notes    []string  `json:"notes,omitempty"`    // active fallbacks, such as working without leases
 	Disk     *Disk     `json:"disk,omitempty"`
 
-	// Status, Reason, Remedy and Since describe the worst condition in the spool. They have the
-	// same meaning as in [Queue]. Older nodes omit them.
-	Status string     `json:"status,omitempty"`
-	Reason string     `json:"reason,omitempty"`
-	Remedy string     `json:"remedy,omitempty"`
-	Since  *time.Time `json:"since,omitempty"`
+	// The worst condition in the spool. Older nodes omit these fields.
+
+	Status string     `json:"status,omitempty" schema:"Condition"`
+	Reason string     `json:"reason,omitempty"` // why the status is not ok
+	Remedy string     `json:"remedy,omitempty"` // what an operator can do
+	Since  *time.Time `json:"since,omitempty"`  // when the status became waiting or stuck, in UTC
 
 	Inbox  *InboxCounts  `json:"inbox,omitempty"`  // inbox only
 	Outbox *OutboxCounts `json:"outbox,omitempty"` // outbox only
@@ -68,17 +68,18 @@ type Target struct {
 	Cluster   string  `json:"cluster,omitempty"`
 	Queued    int     `json:"queued"`
 	InFlight  int     `json:"in_flight"`
-	OldestS   float64 `json:"oldest_s"`
-	State     string  `json:"state"`
-	Reason    string  `json:"reason"` // human-readable; empty when State is ok
-	// Status, Remedy and Since have the same meaning as in [Queue].
-	Status string     `json:"status,omitempty"`
-	Remedy string     `json:"remedy,omitempty"`
-	Since  *time.Time `json:"since,omitempty"`
+	OldestS   float64 `json:"oldest_s"` // age of the oldest queued file in seconds
+	// State is one of ok, backoff (waiting after a failure), draining, paused and gone (no longer in
+	// the table).
+	State  string     `json:"state"`
+	Reason string     `json:"reason"` // human-readable; empty if State is ok
+	Status string     `json:"status,omitempty" schema:"Condition"`
+	Remedy string     `json:"remedy,omitempty"` // what an operator can do
+	Since  *time.Time `json:"since,omitempty"`  // when the status became waiting or stuck, in UTC
 	// Delivered counts the files that the collector has acknowledged to this outbox since the
-	// node started, and DeliveredBytes their bytes.
+	// node started.
 	Delivered      uint64 `json:"delivered,omitempty"`
-	DeliveredBytes uint64 `json:"delivered_bytes,omitempty"`
+	DeliveredBytes uint64 `json:"delivered_bytes,omitempty"` // total size of those files
 	// Limit is the number of requests that may be in flight to the collector. It adapts
 	// automatically between 1 and max_conn.
 	Limit int `json:"limit,omitempty"`
@@ -87,16 +88,15 @@ type Target struct {
 	AtLeastOnce bool `json:"at_least_once,omitempty"`
 }
 
-// Waiting counts the files that remain in an outbox for the same reason.
+// Waiting counts the files that remain in an outbox for the same reason. Files that the filter
+// excludes and files that are being written have the status ok.
 type Waiting struct {
-	Reason string `json:"reason"` // human-readable
-	Files  int    `json:"files"`
-	Sample string `json:"sample,omitempty"` // the name of one of them
-	// Status and Remedy have the same meaning as in [Queue]. Files that the filter excludes and
-	// files that are being written are ok.
-	Status string     `json:"status,omitempty"`
-	Remedy string     `json:"remedy,omitempty"`
-	Since  *time.Time `json:"since,omitempty"` // UTC; the earliest time at which one of them last changed
+	Reason string     `json:"reason"` // human-readable
+	Files  int        `json:"files"`
+	Sample string     `json:"sample,omitempty"` // the name of one of the files
+	Status string     `json:"status,omitempty" schema:"Condition"`
+	Remedy string     `json:"remedy,omitempty"` // what an operator can do
+	Since  *time.Time `json:"since,omitempty"`  // the earliest time at which one of the files last changed, in UTC
 }
 
 // OutboxCounts are an outbox's totals since its node started.
@@ -116,10 +116,10 @@ type OutboxCounts struct {
 type InboxCounts struct {
 	Collector  string `json:"collector"`
 	Cluster    string `json:"cluster"`
-	Address    string `json:"address"` // host:port it listens on
+	Address    string `json:"address"` // host:port on which the collector listens
 	Published  uint64 `json:"published"`
 	Renamed    uint64 `json:"renamed"`    // published under another name because of a name conflict
-	Duplicates uint64 `json:"duplicates"` // answered with an earlier receipt
+	Duplicates uint64 `json:"duplicates"` // repeated uploads that got an earlier receipt
 	// SyncFailures counts failed syncs. The affected files were not acknowledged.
 	SyncFailures uint64 `json:"sync_failures"`
 	// RefusedConns counts the connections that the listener's limits rejected.
@@ -133,7 +133,7 @@ type InboxCounts struct {
 // or up to a minute for 100,000 files or more.
 type Unread struct {
 	Files  int        `json:"files"`
-	Oldest *time.Time `json:"oldest,omitempty"` // arrival of the oldest file; nil if there is none
+	Oldest *time.Time `json:"oldest,omitempty"` // arrival time of the oldest file, if there is one
 }
 
 // EachCounts counts the files that 'bucket-relay each' took from an inbox and that need an
@@ -143,10 +143,10 @@ type EachCounts struct {
 	Left int `json:"left"` // waiting for a retry while no 'each' runs
 	// Leftovers counts the directories with files that commands left beside their input, up to 10,000.
 	Leftovers int `json:"leftovers,omitempty"`
-	// Blocked says why the running 'each' makes no progress, and Remedy what to do. Both are usually empty.
+	// Blocked explains why the running 'each' makes no progress. It is usually empty.
 	Blocked string `json:"blocked,omitempty"`
-	Remedy  string `json:"remedy,omitempty"`
-	// Unreadable says why the node can't count or list them; empty when it can.
+	Remedy  string `json:"remedy,omitempty"` // what an operator can do about Blocked
+	// Unreadable explains why the node cannot count or list these files. It is usually empty.
 	Unreadable string `json:"unreadable,omitempty"`
 }
 

@@ -26,12 +26,12 @@ type Status struct {
 	Name      string   `json:"name"`
 	NetworkID string   `json:"network_id"`
 	Role      Role     `json:"role"`
-	Leader    string   `json:"leader"`
-	Index     uint64   `json:"index"`
+	Leader    string   `json:"leader"` // name of the leader
+	Index     uint64   `json:"index"`  // index of the node's copy of the table
 	Ready     bool     `json:"ready"`
 	Reason    string   `json:"reason"` // why it is not ready; empty if it is ready
 	UptimeS   float64  `json:"uptime_s"`
-	Insecure  bool     `json:"insecure"`           // listens beyond loopback without a network key
+	Insecure  bool     `json:"insecure"`           // the node listens beyond loopback without a network key
 	Warnings  []string `json:"warnings,omitempty"` // human-readable sentences
 
 	Doors
@@ -45,37 +45,39 @@ type Status struct {
 	Standing
 }
 
-// Standing is the worst status among a node's spools and its network membership. The fields have
-// the same meaning as in [Queue], where Why is called Reason. Older nodes omit them.
+// Standing is the worst condition among a node's spools and its network membership. Older nodes
+// omit its fields.
 type Standing struct {
-	Status string     `json:"status,omitempty"`
-	Why    string     `json:"why,omitempty"`
-	Remedy string     `json:"remedy,omitempty"`
-	Since  *time.Time `json:"since,omitempty"`
+	Status string     `json:"status,omitempty" schema:"Condition"`
+	Why    string     `json:"why,omitempty"`    // why the status is not ok
+	Remedy string     `json:"remedy,omitempty"` // what an operator can do
+	Since  *time.Time `json:"since,omitempty"`  // when the status became waiting or stuck, in UTC
 }
 
 // Loading describes the state of a node's configuration.
 type Loading struct {
-	// Loaded is when the node last applied a configuration, at startup or by a reload. NotReloaded
-	// explains why a later reload was rejected, and is empty if none was.
-	Loaded      time.Time `json:"loaded,omitzero"`
-	NotReloaded string    `json:"not_reloaded,omitempty"`
-	// NeedsRestart lists the settings that wait for a restart, as in [Reloaded].
+	// Loaded is when the node last applied a configuration, at startup or by a reload.
+	Loaded time.Time `json:"loaded,omitzero"`
+	// NotReloaded explains why a later reload was rejected. It is empty if none was.
+	NotReloaded string `json:"not_reloaded,omitempty"`
+	// NeedsRestart lists the changed settings that take effect only after a restart.
 	NeedsRestart []string `json:"needs_restart,omitempty"`
 }
 
 // Reloaded is the response to POST /v1/reload. It lists the changed settings by their names in the
-// configuration file. An invalid configuration changes nothing and returns a [Problem] with
-// Mistakes.
+// configuration file. An invalid configuration changes nothing and returns a [Problem] that lists
+// the errors.
 type Reloaded struct {
-	Changed []string `json:"changed"` // in effect now
-	Restart []string `json:"restart"` // in effect after a restart
+	Changed []string `json:"changed"` // settings that are in effect now
+	Restart []string `json:"restart"` // settings that take effect after a restart
 	// Failed describes the outboxes and inboxes that do not run as configured. After the cause is
 	// fixed, another reload is enough.
 	Failed []string `json:"failed,omitempty"`
 }
 
-// Disk is the space on a file system, as of a few seconds ago. A *Disk is nil if it is unknown.
+// Disk is the space on a file system, as of a few seconds ago.
+//
+// A *Disk is nil if it is unknown.
 type Disk struct {
 	FreeBytes    int64 `json:"free_bytes"`
 	SizeBytes    int64 `json:"size_bytes"`
@@ -87,7 +89,8 @@ type Doors struct {
 	// PlainClients are the clients that connected without encryption since the node started, most
 	// recent first.
 	PlainClients []PlainClient `json:"plain_clients,omitempty"`
-	// PlainRequests counts their requests; nil without a network key.
+	// PlainRequests counts the requests that arrived without encryption. Only a node with a network
+	// key reports it.
 	PlainRequests *uint64 `json:"plain_requests,omitempty"`
 	// HTTPS is the operator's own certificate, for browsers and curl; nil without one.
 	HTTPS *Certificate `json:"https,omitempty"`

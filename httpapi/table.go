@@ -9,40 +9,43 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// Clusters is the response to GET /v1/clusters: this node's copy of the table. Index is repeated in
-// the Relay-Index header, so that a caller can wait for the next change. NetworkID identifies the
-// network, because a different node may now respond at the same address. It is empty in a static
-// network and for a node that is in no network.
+// Clusters is the response to GET /v1/clusters: this node's copy of the table.
 type Clusters struct {
-	Index     uint64             `json:"index"`
+	// Index is repeated in the Relay-Index header. A caller passes it to wait for the next change.
+	Index uint64 `json:"index"`
+	// NetworkID identifies the network, because a different node may now respond at the same address.
+	// It is empty in a static network and for a node that is in no network.
 	NetworkID string             `json:"network_id,omitempty"`
 	Clusters  map[string]Cluster `json:"clusters"`
 	Revoked   []string           `json:"revoked,omitempty"`    // ids of revoked tokens, sorted
-	HasLeader *bool              `json:"has_leader,omitempty"` // whether the node knows a leader; nil if the network has no leaders
+	HasLeader *bool              `json:"has_leader,omitempty"` // whether the node knows a leader; omitted in a static network
 	Absents   uint64             `json:"-"`                    // distinguishes tables with the same index; see MarkAbsent
 }
 
 // Cluster is one cluster of the table.
 type Cluster struct {
-	Mode          fsm.Mode           `json:"mode"`
-	Key           string             `json:"key,omitempty"`            // in mode key, the regexp that extracts the routing key
-	FailoverAfter string             `json:"failover_after,omitempty"` // in time.Duration format
-	Collectors    []ClusterCollector `json:"collectors"`               // sorted by id, never null
+	Mode fsm.Mode `json:"mode"`
+	// Key is a regular expression for the file name, in mode key. Its first group is the routing key.
+	Key string `json:"key,omitempty"`
+	// FailoverAfter is always a duration, so that older nodes can parse it. The value 167h59m59.999s
+	// means never.
+	FailoverAfter string             `json:"failover_after,omitempty" example:"30s"`
+	Collectors    []ClusterCollector `json:"collectors"` // sorted by id, never null
 }
 
-// ClusterCollector is one collector of a cluster. Alive is a hint from gossip, and is true if no
-// hint is available.
+// ClusterCollector is one collector of a cluster.
 type ClusterCollector struct {
 	ID      string    `json:"id"`
-	Node    string    `json:"node"`
+	Node    string    `json:"node"` // id of the node that runs the collector; empty if no node does
 	Address string    `json:"address"`
 	Port    int       `json:"port"`
 	State   fsm.State `json:"state"`
-	Alive   bool      `json:"alive"`
+	Alive   bool      `json:"alive"` // a hint from gossip; true if no hint is available
 	// External is set for a collector that no member of the network runs.
 	External bool `json:"external,omitempty"`
 	// AbsentSince is the time, in UTC, of the last heartbeat of an external collector that has
-	// missed three heartbeats. It is zero for other collectors. Files for an absent collector wait.
+	// missed three heartbeats. It is omitted for other collectors. Files for an absent collector
+	// wait.
 	AbsentSince time.Time `json:"absent_since,omitzero"`
 }
 

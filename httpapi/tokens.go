@@ -30,8 +30,8 @@ type Tokens interface {
 
 // TokenRequest is the body of POST /v1/tokens.
 type TokenRequest struct {
-	Scopes []string `json:"scopes"` // read, admin, send:CLUSTER or collect:CLUSTER; * is every cluster
-	Valid  string   `json:"valid"`  // lifetime, in time.ParseDuration format
+	Scopes []string `json:"scopes"`               // read, admin, send:CLUSTER or collect:CLUSTER; * is every cluster
+	Valid  string   `json:"valid" example:"720h"` // the token's lifetime
 }
 
 // Token is the record of a token.

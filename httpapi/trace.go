@@ -29,19 +29,21 @@ type Step struct {
 	// At is the time of the event, by the node's clock. If Now is set, it is when the current state
 	// began, if known.
 	At   *time.Time `json:"at,omitempty"`
-	Now  bool       `json:"now,omitempty"`
-	Node string     `json:"node"` // name of the reporting node
-	Step string     `json:"step"`
+	Now  bool       `json:"now,omitempty"` // this step is the file's current location
+	Node string     `json:"node"`          // name of the reporting node
+	// Step is one of taken, delivered, received, moved, set-aside, retried, removed, vanished,
+	// waiting, not-taken, unread and tried.
+	Step string `json:"step"`
 
 	Name        string `json:"name"`
-	PublishedAs string `json:"published_as,omitempty"` // if different from Name
+	PublishedAs string `json:"published_as,omitempty"` // the name in the inbox, if it differs from Name
 	ID          string `json:"id,omitempty"`
 	Size        *int64 `json:"size,omitempty"` // in bytes
 	SHA256      string `json:"sha256,omitempty"`
 
 	Spool    string `json:"spool,omitempty"`    // the outbox, or the collector of the inbox
-	Queue    string `json:"queue,omitempty"`    // see QueueName
-	To       string `json:"to,omitempty"`       // the queue that it was moved to
+	Queue    string `json:"queue,omitempty"`    // name of the queue
+	To       string `json:"to,omitempty"`       // the queue that the file was moved to
 	Peer     string `json:"peer,omitempty"`     // name or id of the destination or source node
 	Attempts int    `json:"attempts,omitempty"` // attempts so far
 	// PossibleDuplicate reports that a delivered or received file may be at another collector too.
@@ -54,14 +56,14 @@ type Step struct {
 
 // TracedNode describes a node that a trace queried or failed to query.
 type TracedNode struct {
-	Name   string `json:"name"` // or address
+	Name   string `json:"name"` // the node's name, or its address if the name is unknown
 	NodeID string `json:"node_id,omitempty"`
 	// Error explains why the node's response is incomplete or missing. It is empty on success.
 	Error string `json:"error,omitempty"`
-	// Since is the time of the oldest event in the node's history, for any file. It is nil if the
+	// Since is the time of the oldest event in the node's history, for any file. It is omitted if the
 	// history is empty.
 	Since *time.Time `json:"since,omitempty"`
-	// Missed counts the events since then, for any file, that the node could not record.
+	// Missed counts the events after Since, for any file, that the node could not record.
 	Missed int64 `json:"missed,omitempty"`
 	// More reports that the node has older steps too.
 	More bool `json:"more,omitempty"`
