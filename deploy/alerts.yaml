@@ -1,5 +1,5 @@
-# Alarms for Prometheus: name this file below rule_files. What to do about each stands in
-# deploy/manual/metrics.md. Thresholds are for files that matter within the hour: set them to yours.
+# Alerting rules for Prometheus. List this file under rule_files. deploy/manual/metrics.md explains how to
+# handle each alert. The thresholds assume that files must arrive within an hour; adjust them as needed.
 groups:
   - name: bucket-relay
     rules:
@@ -8,7 +8,7 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: The node at {{ $labels.instance }} does not answer.
+          summary: The node at {{ $labels.instance }} is unreachable.
           manual: deploy/manual/metrics.md#relaynodedown
 
       - alert: RelayStuck
@@ -16,7 +16,7 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: The {{ $labels.kind }} {{ $labels.name }} at {{ $labels.instance }} is stuck until somebody acts.
+          summary: The {{ $labels.kind }} {{ $labels.name }} at {{ $labels.instance }} is stuck and needs an operator.
           manual: deploy/manual/metrics.md#relaystuck
 
       - alert: RelayFilesLate
@@ -31,17 +31,17 @@ groups:
         expr: increase(relay_outbox_set_aside_files_total[15m]) > 0 or delta(relay_inbox_dead_files[15m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: Files of {{ $labels.outbox }}{{ $labels.inbox }} at {{ $labels.instance }} were set aside.
+          summary: Files of {{ $labels.outbox }}{{ $labels.inbox }} at {{ $labels.instance }} became dead letters.
           manual: deploy/manual/metrics.md#relaynewdeadletters
 
-      # A reader that comes once a day is not missed by this. For its inbox have a rule of your own:
+      # This alert does not cover an inbox that is read only once a day. Add a rule like this for such an inbox:
       # time() - relay_inbox_oldest_timestamp_seconds{inbox="NAME"} > 90000
       - alert: RelayInboxNotRead
         expr: relay_status{kind="inbox", status="waiting"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: Nobody takes the files from inbox {{ $labels.name }} at {{ $labels.instance }} any more.
+          summary: The consumer of inbox {{ $labels.name }} at {{ $labels.instance }} has stopped taking files.
           manual: deploy/manual/metrics.md#relayinboxnotread
 
       - alert: RelayNothingArrived
@@ -49,7 +49,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: No file has come to inbox {{ $labels.inbox }} at {{ $labels.instance }} for {{ $value | humanizeDuration }}.
+          summary: No file has arrived in inbox {{ $labels.inbox }} at {{ $labels.instance }} for {{ $value | humanizeDuration }}.
           manual: deploy/manual/metrics.md#relaynothingarrived
 
       - alert: RelayDiskLow
@@ -57,7 +57,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The disk of {{ $labels.kind }} {{ $labels.name }} at {{ $labels.instance }} has {{ $value | humanizePercentage }} left.
+          summary: The disk of {{ $labels.kind }} {{ $labels.name }} at {{ $labels.instance }} has {{ $value | humanizePercentage }} free space.
           manual: deploy/manual/metrics.md#relaydisklow
 
       - alert: RelayNoLeader
@@ -65,7 +65,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: The node at {{ $labels.instance }} knows no leader.
+          summary: The node at {{ $labels.instance }} has no leader.
           manual: deploy/manual/metrics.md#relaynoleader
 
       - alert: RelayReloadFailed
@@ -73,7 +73,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The node at {{ $labels.instance }} goes on by an older configuration than it was given.
+          summary: The node at {{ $labels.instance }} failed to reload and still uses its previous configuration.
           manual: deploy/manual/metrics.md#relayreloadfailed
 
       - alert: RelayCertificateEnds
@@ -81,5 +81,5 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The certificate for browsers at {{ $labels.instance }} ends in {{ $value | humanizeDuration }}.
+          summary: The HTTPS certificate at {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
           manual: deploy/manual/metrics.md#relaycertificateends

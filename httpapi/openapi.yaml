@@ -4,15 +4,16 @@ info:
   version: '1'
   license: { name: MIT }
   description: |
-    What a node of Bucket-Relay says and takes over HTTP. Two servers are described here: a node's HTTP port, and the port of
-    a collector, at which files are delivered (`/` and `/{name}`, which have a server of their own).
+    The HTTP API of Bucket-Relay. This document describes two servers: the admin API on a node's HTTP port, and the port on
+    which a collector receives files. The collector's paths are `/` and `/{name}`, and have their own `servers` entry.
 
-    Every path that has `GET` answers `HEAD`, too. Every refusal is a problem document (`Problem`), whose `code` is for
-    programs. Fields may be added to answers at any time: pass over those that you do not know. Fields and parameters of
-    requests that change something are checked, and unknown ones refused. Texts such as a state may get new values, too.
+    Every path that supports `GET` also supports `HEAD`. Every error response is a problem document (`Problem`) with a stable
+    `code`. New versions may add fields to responses, so clients must ignore unknown fields. String fields such as a state
+    may get new values too. A request that changes state is rejected if it has an unknown field or parameter.
 
-    `x-right` is what a token has to give where the network has a key: `none`, `follow` (any token), `read`, `collect`, `operate`
-    (the scope `admin`), `deliver` (`send:CLUSTER`), `member` (other nodes alone) or `original` (addresses of `plain_from`).
+    If the network has a network key, `x-right` is the right that a request needs: `none`, `follow` (any token), `read`, `collect`,
+    `operate` (the scope `admin`), `deliver` (the scope `send:CLUSTER`), `member` (only members of the network) or `original`
+    (the scope `admin`, or an address in `plain_from`).
 servers:
   - url: '{scheme}://{host}:{port}'
     description: The HTTP port of a node
@@ -26,10 +27,10 @@ security:
   - password: []
 tags:
   - { name: node, description: A node and its files }
-  - { name: network, description: What all nodes of a network share }
-  - { name: tokens, description: Who may do what }
-  - { name: original, description: 'For the programs of the original, which read JSON and send no User-Agent' }
-  - { name: internal, description: Between nodes }
+  - { name: network, description: State that all nodes of a network share }
+  - { name: tokens, description: Access control }
+  - { name: original, description: 'For the programs of bucket-relay for Node.js, which read only the JSON body and send no User-Agent' }
+  - { name: internal, description: Requests between nodes }
   - { name: files, description: The port of a collector }
 paths:
   /healthz:
@@ -37,10 +38,10 @@ paths:
       operationId: getLiveness
       tags: [node]
       x-right: none
-      summary: Does the process answer?
+      summary: Check that the process is running
       responses:
         '200':
-          description: It does
+          description: The process is running
           content: { text/plain: { schema: { type: string } } }
         default: { $ref: '#/components/responses/Problem' }
   /readyz:
@@ -48,15 +49,15 @@ paths:
       operationId: getReadiness
       tags: [node]
       x-right: none
-      summary: Does the node do its work?
+      summary: Check that the node is ready
       parameters:
-        - { name: noleader, in: query, schema: { type: boolean }, description: Ask only whether files flow. They do without a leader }
+        - { name: noleader, in: query, schema: { type: boolean }, description: 'Do not require a leader, because files are delivered without one' }
       responses:
         '200':
-          description: It does
+          description: The node is ready
           content: { text/plain: { schema: { type: string } } }
         '503':
-          description: 'It does not, with the reason in words for who may read'
+          description: 'The node is not ready. The body has the reason if the client has the right `read`'
           content: { text/plain: { schema: { type: string } } }
         default: { $ref: '#/components/responses/Problem' }
   /metrics:
@@ -64,10 +65,10 @@ paths:
       operationId: getMetrics
       tags: [node]
       x-right: read
-      summary: The metrics of Prometheus
+      summary: Get the Prometheus metrics
       responses:
         '200':
-          description: Metrics in the text format, or in another one that was asked for
+          description: The metrics in the text format, or in another format that the client requested
           content: { text/plain: { schema: { type: string } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/openapi.yaml:
@@ -75,7 +76,7 @@ paths:
       operationId: getOpenAPI
       tags: [node]
       x-right: read
-      summary: This file
+      summary: Get this document
       responses:
         '200':
           description: An OpenAPI document
@@ -86,10 +87,10 @@ paths:
       operationId: getStatus
       tags: [node]
       x-right: read
-      summary: Who the node is, and whether it serves
+      summary: Get the node's identity and status
       responses:
         '200':
-          description: The node
+          description: The node's status
           content: { application/json: { schema: { $ref: '#/components/schemas/Status' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/spools:
@@ -97,12 +98,12 @@ paths:
       operationId: listSpools
       tags: [node]
       x-right: read
-      summary: Every outbox and inbox of the node, in the order of its configuration
+      summary: List the node's outboxes and inboxes, in configuration order
       parameters:
-        - { name: all, in: query, schema: { type: boolean }, description: 'Those of all nodes, too' }
+        - { name: all, in: query, schema: { type: boolean }, description: Include the spools of all nodes }
       responses:
         '200':
-          description: All of them
+          description: The outboxes and inboxes
           content: { application/json: { schema: { $ref: '#/components/schemas/Spools' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/trace:
@@ -110,14 +111,14 @@ paths:
       operationId: traceFile
       tags: [network]
       x-right: read
-      summary: What happened to a file, and where it is
+      summary: Get a file's history and current location
       parameters:
-        - { name: name, in: query, schema: { type: string }, description: 'Its name or id. Needed without `latest`' }
-        - { name: latest, in: query, schema: { type: boolean }, description: What happened last to any files }
-        - { name: local, in: query, schema: { type: boolean }, description: Ask no other node }
+        - { name: name, in: query, schema: { type: string }, description: 'The name or id of the file. Required unless `latest` is set' }
+        - { name: latest, in: query, schema: { type: boolean }, description: Return the latest events of all files }
+        - { name: local, in: query, schema: { type: boolean }, description: Do not query other nodes }
       responses:
         '200':
-          description: 'Each step, and who was asked'
+          description: The steps, and the nodes that were queried
           content: { application/json: { schema: { $ref: '#/components/schemas/Trace' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/dead:
@@ -125,20 +126,20 @@ paths:
       operationId: listDeadFiles
       tags: [node]
       x-right: read
-      summary: Files that were set aside, by outbox, the oldest first
+      summary: List dead letters by outbox, oldest first
       parameters:
         - { name: spool, in: query, schema: { type: string }, description: Name of the outbox or inbox }
-        - { name: collector, in: query, schema: { type: string }, description: Id of the collector that refused them }
-        - { name: cluster, in: query, schema: { type: string }, description: Its cluster }
-        - { name: code, in: query, schema: { type: string }, description: Why they were set aside }
-        - { name: name, in: query, schema: { type: string }, description: 'A pattern, such as *.json' }
-        - { name: after, in: query, schema: { type: string }, description: The `next` of the page before }
-        - { name: before, in: query, schema: { type: string, format: date-time }, description: Set aside before that time }
-        - { name: limit, in: query, schema: { type: integer, minimum: 0, maximum: 10000, default: 10000 }, description: How many at most. With 0 they are only counted }
+        - { name: collector, in: query, schema: { type: string }, description: Id of the collector that rejected the files }
+        - { name: cluster, in: query, schema: { type: string }, description: Cluster of that collector }
+        - { name: code, in: query, schema: { type: string }, description: Error code of the dead letters }
+        - { name: name, in: query, schema: { type: string }, description: 'A glob pattern for the file name, such as *.json' }
+        - { name: after, in: query, schema: { type: string }, description: The field `next` of the previous page }
+        - { name: before, in: query, schema: { type: string, format: date-time }, description: Only files that became dead letters before this time }
+        - { name: limit, in: query, schema: { type: integer, minimum: 0, maximum: 10000, default: 10000 }, description: 'Maximum number of results. With 0, the files are only counted' }
         - { $ref: '#/components/parameters/Node' }
       responses:
         '200':
-          description: A page of them. `next` asks for the next one
+          description: One page of dead letters. Pass `next` as `after` to get the next page
           content: { application/json: { schema: { $ref: '#/components/schemas/DeadList' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/dead/retry:
@@ -146,7 +147,7 @@ paths:
       operationId: retryDeadFiles
       tags: [node]
       x-right: operate
-      summary: Put all files that match back on their way
+      summary: Requeue all dead letters that match a filter
       parameters:
         - { $ref: '#/components/parameters/Node' }
       requestBody:
@@ -154,7 +155,7 @@ paths:
         content: { application/json: { schema: { $ref: '#/components/schemas/DeadFilter' } } }
       responses:
         '200':
-          description: What became of them
+          description: The files that were requeued or that failed
           content: { application/json: { schema: { $ref: '#/components/schemas/DeadChanged' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/dead/remove:
@@ -162,7 +163,7 @@ paths:
       operationId: removeDeadFiles
       tags: [node]
       x-right: operate
-      summary: Remove all files that match, for good
+      summary: Permanently delete all dead letters that match a filter
       parameters:
         - { $ref: '#/components/parameters/Node' }
       requestBody:
@@ -170,7 +171,7 @@ paths:
         content: { application/json: { schema: { $ref: '#/components/schemas/DeadFilter' } } }
       responses:
         '200':
-          description: What became of them
+          description: The files that were deleted or that failed
           content: { application/json: { schema: { $ref: '#/components/schemas/DeadChanged' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/dead/{id}:
@@ -178,32 +179,32 @@ paths:
       operationId: removeDeadFile
       tags: [node]
       x-right: operate
-      summary: Remove a file that was set aside, for good
+      summary: Permanently delete one dead letter
       parameters:
-        - { name: id, in: path, required: true, schema: { type: string }, description: 'Its id, as the list has it' }
+        - { name: id, in: path, required: true, schema: { type: string }, description: Id of the dead letter }
       responses:
-        '204': { description: Done }
+        '204': { description: The dead letter was deleted }
         default: { $ref: '#/components/responses/Problem' }
   /v1/dead/{id}/retry:
     post:
       operationId: retryDeadFile
       tags: [node]
       x-right: operate
-      summary: Put a file that was set aside back on its way
+      summary: Requeue one dead letter
       parameters:
-        - { name: id, in: path, required: true, schema: { type: string }, description: 'Its id, as the list has it' }
+        - { name: id, in: path, required: true, schema: { type: string }, description: Id of the dead letter }
       responses:
-        '204': { description: Done }
+        '204': { description: The dead letter was requeued }
         default: { $ref: '#/components/responses/Problem' }
   /v1/reload:
     post:
       operationId: reload
       tags: [node]
       x-right: operate
-      summary: Have the node read its configuration again, and take over what can change while it runs
+      summary: Reload the configuration file and apply the settings that need no restart
       responses:
         '200':
-          description: What differs
+          description: The settings that changed
           content: { application/json: { schema: { $ref: '#/components/schemas/Reloaded' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/pause:
@@ -211,7 +212,7 @@ paths:
       operationId: pause
       tags: [node]
       x-right: operate
-      summary: Keep the files of an outbox, a queue or a collector in their queues. New ones are still taken into these
+      summary: Pause deliveries for an outbox, a queue or a collector. New files are still queued
       parameters:
         - { $ref: '#/components/parameters/Node' }
       requestBody:
@@ -219,7 +220,7 @@ paths:
         content: { application/json: { schema: { $ref: '#/components/schemas/PauseChange' } } }
       responses:
         '200':
-          description: It is paused, also after a restart
+          description: The pause, which survives a restart
           content: { application/json: { schema: { $ref: '#/components/schemas/Pause' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/resume:
@@ -234,19 +235,19 @@ paths:
         required: true
         content: { application/json: { schema: { $ref: '#/components/schemas/PauseChange' } } }
       responses:
-        '204': { description: It has ended }
+        '204': { description: The pause has ended }
         default: { $ref: '#/components/responses/Problem' }
   /v1/queues:
     get:
       operationId: listQueues
       tags: [node]
       x-right: read
-      summary: What waits in each outbox of the node, and for whom
+      summary: List the queues of the node's outboxes
       parameters:
         - { $ref: '#/components/parameters/Node' }
       responses:
         '200':
-          description: All queues
+          description: The queues
           content: { application/json: { schema: { $ref: '#/components/schemas/QueueList' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/queues/move:
@@ -254,7 +255,7 @@ paths:
       operationId: moveQueue
       tags: [node]
       x-right: operate
-      summary: Give the files of a queue to another one, or back to the rules
+      summary: Move the files of a queue to another queue, or route them again
       parameters:
         - { $ref: '#/components/parameters/Node' }
       requestBody:
@@ -262,7 +263,7 @@ paths:
         content: { application/json: { schema: { $ref: '#/components/schemas/QueueChange' } } }
       responses:
         '200':
-          description: How many
+          description: The number of files
           content: { application/json: { schema: { $ref: '#/components/schemas/QueueChanged' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/queues/drop:
@@ -270,7 +271,7 @@ paths:
       operationId: dropQueue
       tags: [node]
       x-right: operate
-      summary: Remove the files of a queue, for good
+      summary: Permanently delete the files of a queue
       parameters:
         - { $ref: '#/components/parameters/Node' }
       requestBody:
@@ -278,7 +279,7 @@ paths:
         content: { application/json: { schema: { $ref: '#/components/schemas/QueueChange' } } }
       responses:
         '200':
-          description: How many
+          description: The number of files
           content: { application/json: { schema: { $ref: '#/components/schemas/QueueChanged' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/clusters:
@@ -286,14 +287,14 @@ paths:
       operationId: listClusters
       tags: [network]
       x-right: follow
-      summary: The table that says who collects for which cluster
+      summary: Get the table of clusters and their collectors
       parameters:
-        - { name: index, in: query, schema: { type: integer, format: int64, minimum: 0 }, description: Wait for a table above this index }
-        - { name: wait, in: query, schema: { type: string, example: 60s }, description: 'For how long at most, up to 5m' }
-        - { name: consistent, in: query, schema: { type: boolean }, description: Have every change that was acknowledged before }
+        - { name: index, in: query, schema: { type: integer, format: int64, minimum: 0 }, description: Wait until the index of the table exceeds this value }
+        - { name: wait, in: query, schema: { type: string, example: 60s }, description: 'Maximum time to wait, up to 5m' }
+        - { name: consistent, in: query, schema: { type: boolean }, description: Include every change that was acknowledged before this request }
       responses:
         '200':
-          description: 'The table, as far as a token may see it'
+          description: The table, limited to the clusters that the token may see
           headers: { Relay-Index: { $ref: '#/components/headers/Relay-Index' } }
           content: { application/json: { schema: { $ref: '#/components/schemas/Clusters' } } }
         default: { $ref: '#/components/responses/Problem' }
@@ -302,9 +303,9 @@ paths:
       operationId: getCluster
       tags: [network]
       x-right: follow
-      summary: One cluster
+      summary: Get one cluster
       parameters:
-        - { name: name, in: path, required: true, schema: { type: string }, description: The cluster }
+        - { name: name, in: path, required: true, schema: { type: string }, description: Name of the cluster }
       responses:
         '200':
           description: The cluster
@@ -315,9 +316,9 @@ paths:
       operationId: putCluster
       tags: [network]
       x-right: operate
-      summary: Make or change a cluster
+      summary: Create or update a cluster
       parameters:
-        - { name: name, in: path, required: true, schema: { type: string }, description: The cluster }
+        - { name: name, in: path, required: true, schema: { type: string }, description: Name of the cluster }
       requestBody:
         required: true
         content: { application/json: { schema: { $ref: '#/components/schemas/ClusterChange' } } }
@@ -330,7 +331,7 @@ paths:
       x-right: operate
       summary: Remove a cluster that has no collectors
       parameters:
-        - { name: name, in: path, required: true, schema: { type: string }, description: The cluster }
+        - { name: name, in: path, required: true, schema: { type: string }, description: Name of the cluster }
       responses:
         '204': { $ref: '#/components/responses/Changed' }
         default: { $ref: '#/components/responses/Problem' }
@@ -339,16 +340,16 @@ paths:
       operationId: putCollector
       tags: [network]
       x-right: collect
-      summary: Register a collector. Where no member runs it this is its heartbeat, too
+      summary: Register a collector. For an external collector, this request is also the heartbeat
       parameters:
-        - { name: name, in: path, required: true, schema: { type: string }, description: The cluster }
-        - { name: id, in: path, required: true, schema: { type: string }, description: The collector }
+        - { name: name, in: path, required: true, schema: { type: string }, description: Name of the cluster }
+        - { name: id, in: path, required: true, schema: { type: string }, description: Id of the collector }
       requestBody:
         required: true
         content: { application/json: { schema: { $ref: '#/components/schemas/CollectorChange' } } }
       responses:
         '200':
-          description: Its id and port
+          description: The collector's id and port
           headers: { Relay-Index: { $ref: '#/components/headers/Relay-Index' } }
           content: { application/json: { schema: { $ref: '#/components/schemas/Registered' } } }
         default: { $ref: '#/components/responses/Problem' }
@@ -356,10 +357,10 @@ paths:
       operationId: deleteCollector
       tags: [network]
       x-right: collect
-      summary: Take a collector out of the table. What waits for it stays
+      summary: Remove a collector from the table. Its queued files are kept
       parameters:
-        - { name: name, in: path, required: true, schema: { type: string }, description: The cluster }
-        - { name: id, in: path, required: true, schema: { type: string }, description: The collector }
+        - { name: name, in: path, required: true, schema: { type: string }, description: Name of the cluster }
+        - { name: id, in: path, required: true, schema: { type: string }, description: Id of the collector }
       responses:
         '204': { $ref: '#/components/responses/Changed' }
         default: { $ref: '#/components/responses/Problem' }
@@ -368,11 +369,11 @@ paths:
       operationId: drainCollector
       tags: [network]
       x-right: operate
-      summary: Give a collector nothing new
+      summary: Stop assigning new files to a collector
       parameters:
-        - { name: name, in: path, required: true, schema: { type: string }, description: The cluster }
-        - { name: id, in: path, required: true, schema: { type: string }, description: The collector }
-        - { name: undo, in: query, schema: { type: boolean }, description: Give it files again }
+        - { name: name, in: path, required: true, schema: { type: string }, description: Name of the cluster }
+        - { name: id, in: path, required: true, schema: { type: string }, description: Id of the collector }
+        - { name: undo, in: query, schema: { type: boolean }, description: End the drain }
       responses:
         '204': { $ref: '#/components/responses/Changed' }
         default: { $ref: '#/components/responses/Problem' }
@@ -381,10 +382,10 @@ paths:
       operationId: listMembers
       tags: [network]
       x-right: read
-      summary: Who is in the network
+      summary: List the members of the network
       responses:
         '200':
-          description: All nodes
+          description: The members
           content: { application/json: { schema: { $ref: '#/components/schemas/Members' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/members/{node}:
@@ -392,9 +393,9 @@ paths:
       operationId: removeMember
       tags: [network]
       x-right: operate
-      summary: Remove a node that will not come back
+      summary: Permanently remove a failed member
       parameters:
-        - { name: node, in: path, required: true, schema: { type: string }, description: Its name or id }
+        - { name: node, in: path, required: true, schema: { type: string }, description: Name or id of the member }
       responses:
         '204': { $ref: '#/components/responses/Changed' }
         default: { $ref: '#/components/responses/Problem' }
@@ -403,10 +404,10 @@ paths:
       operationId: getHealth
       tags: [network]
       x-right: read
-      summary: How the network judges itself
+      summary: Get the health of the network
       responses:
         '200':
-          description: Its state and that of each node
+          description: The health of the network and of each member
           content: { application/json: { schema: { $ref: '#/components/schemas/Health' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/snapshot:
@@ -414,19 +415,19 @@ paths:
       operationId: saveSnapshot
       tags: [network]
       x-right: read
-      summary: Copy the table and what else the nodes agree on
+      summary: Download a snapshot of the replicated state, including the table
       responses:
         '200':
-          description: The snapshot which is whole when the answer ends as HTTP wants it
+          description: The snapshot. It is complete only if the response ends with its final chunk
           content: { application/octet-stream: { schema: { type: string, format: binary } } }
         default: { $ref: '#/components/responses/Problem' }
     put:
       operationId: restoreSnapshot
       tags: [network]
       x-right: operate
-      summary: Replace the state of the network by a snapshot
+      summary: Replace the network's state with a snapshot
       parameters:
-        - { name: force, in: query, schema: { type: boolean }, description: Also by that of another network }
+        - { name: force, in: query, schema: { type: boolean }, description: Accept a snapshot of another network }
       requestBody:
         required: true
         content: { application/octet-stream: { schema: { type: string, format: binary } } }
@@ -438,7 +439,7 @@ paths:
       operationId: transferLeadership
       tags: [network]
       x-right: operate
-      summary: Hand the leadership to another node
+      summary: Transfer leadership to another node
       requestBody:
         required: false
         content: { application/json: { schema: { $ref: '#/components/schemas/Transfer' } } }
@@ -450,7 +451,7 @@ paths:
       operationId: leaveNetwork
       tags: [network]
       x-right: operate
-      summary: Take this node out of its network for good. It then stops
+      summary: Permanently remove this node from its network. The node then stops
       responses:
         '204': { $ref: '#/components/responses/Changed' }
         default: { $ref: '#/components/responses/Problem' }
@@ -459,10 +460,10 @@ paths:
       operationId: getAuthorities
       tags: [tokens]
       x-right: none
-      summary: 'The certificates that vouch for the nodes of a network with a key'
+      summary: Get the CA certificates of a network that has a network key
       responses:
         '200':
-          description: Certificates as PEM
+          description: The certificates in PEM format
           content: { application/x-pem-file: { schema: { type: string } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/tokens:
@@ -470,23 +471,23 @@ paths:
       operationId: listTokens
       tags: [tokens]
       x-right: operate
-      summary: What the network knows of its tokens
+      summary: List the token records
       responses:
         '200':
-          description: 'All of them, without their texts'
+          description: The records, without the secret tokens
           content: { application/json: { schema: { $ref: '#/components/schemas/TokenList' } } }
         default: { $ref: '#/components/responses/Problem' }
     post:
       operationId: makeToken
       tags: [tokens]
       x-right: operate
-      summary: Make a token
+      summary: Create a token
       requestBody:
         required: true
         content: { application/json: { schema: { $ref: '#/components/schemas/TokenRequest' } } }
       responses:
         '200':
-          description: 'The token, with the text that its holder shows. Nobody can be asked for it again'
+          description: The record and the secret token. The secret cannot be retrieved later
           content: { application/json: { schema: { $ref: '#/components/schemas/Token' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/tokens/{id}:
@@ -494,9 +495,9 @@ paths:
       operationId: revokeToken
       tags: [tokens]
       x-right: operate
-      summary: Have all nodes refuse a token
+      summary: Revoke a token on all nodes
       parameters:
-        - { name: id, in: path, required: true, schema: { type: string }, description: Its id }
+        - { name: id, in: path, required: true, schema: { type: string }, description: Id of the token }
       responses:
         '204': { $ref: '#/components/responses/Changed' }
         default: { $ref: '#/components/responses/Problem' }
@@ -505,13 +506,13 @@ paths:
       operationId: certifyNode
       tags: [internal]
       x-right: follow
-      summary: Certify the key of a client node
+      summary: Issue a certificate for the public key of a client node
       requestBody:
         required: true
         content: { application/json: { schema: { $ref: '#/components/schemas/CertificateRequest' } } }
       responses:
         '200':
-          description: What it proves itself by
+          description: The client node's credentials
           content: { application/json: { schema: { $ref: '#/components/schemas/Credentials' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/internal/tokens:
@@ -519,7 +520,7 @@ paths:
       operationId: noteToken
       tags: [internal]
       x-right: member
-      summary: Keep the record of a token that another node has made
+      summary: Store the record of a token that another node created
       requestBody:
         required: true
         content: { application/json: { schema: { $ref: '#/components/schemas/Token' } } }
@@ -531,13 +532,13 @@ paths:
       operationId: checkBootstrap
       tags: [internal]
       x-right: member
-      summary: Would this node form a network?
+      summary: Ask whether this node agrees to bootstrap a network
       requestBody:
         required: true
         content: { application/json: { schema: { $ref: '#/components/schemas/Probe' } } }
       responses:
         '200':
-          description: Whether it would
+          description: The node's decision
           content: { application/json: { schema: { $ref: '#/components/schemas/ProbeAnswer' } } }
         default: { $ref: '#/components/responses/Problem' }
   /register:
@@ -545,15 +546,15 @@ paths:
       operationId: registerOriginal
       tags: [original]
       x-right: original
-      summary: Register a collector as the original does
+      summary: Register a collector with the protocol of bucket-relay for Node.js
       parameters:
-        - { name: cluster, in: query, required: true, schema: { type: string }, description: The cluster }
-        - { name: id, in: query, schema: { type: string }, description: Its id; none to be given one }
-        - { name: address, in: query, schema: { type: string }, description: Where uploaders reach it; none for the address of the caller }
-        - { name: port, in: query, schema: { type: integer }, description: Its port; none to be given one }
+        - { name: cluster, in: query, required: true, schema: { type: string }, description: Name of the cluster }
+        - { name: id, in: query, schema: { type: string }, description: Id of the collector. Omit it to have an id assigned }
+        - { name: address, in: query, schema: { type: string }, description: Address at which uploaders reach the collector. The default is the address of the caller }
+        - { name: port, in: query, schema: { type: integer }, description: Port of the collector. Omit it to have a port assigned }
       responses:
         '200':
-          description: Its id and port
+          description: The collector's id and port
           headers: { Relay-Index: { $ref: '#/components/headers/Relay-Index' } }
           content: { application/json: { schema: { $ref: '#/components/schemas/OriginalRegistered' } } }
         default: { $ref: '#/components/responses/Problem' }
@@ -562,12 +563,12 @@ paths:
       operationId: removeOriginal
       tags: [original]
       x-right: original
-      summary: Remove a collector as the original does
+      summary: Remove a collector with the protocol of bucket-relay for Node.js
       parameters:
-        - { name: id, in: query, required: true, schema: { type: string }, description: Its id }
+        - { name: id, in: query, required: true, schema: { type: string }, description: Id of the collector }
       responses:
         '200':
-          description: It is removed
+          description: The collector was removed
           headers: { Relay-Index: { $ref: '#/components/headers/Relay-Index' } }
           content: { application/json: { schema: { $ref: '#/components/schemas/OriginalRemoved' } } }
         default: { $ref: '#/components/responses/Problem' }
@@ -576,17 +577,17 @@ paths:
       operationId: listOriginalClusters
       tags: [original]
       x-right: follow
-      summary: The table as the original has it
+      summary: Get the table in the format of bucket-relay for Node.js
       responses:
         '200':
-          description: Clusters with their collectors by id
+          description: The clusters, each with its collectors by id
           headers: { Relay-Index: { $ref: '#/components/headers/Relay-Index' } }
           content: { application/json: { schema: { $ref: '#/components/schemas/OriginalClusters' } } }
         default: { $ref: '#/components/responses/Problem' }
   /:
     servers:
       - url: '{scheme}://{host}:{port}'
-        description: The port of a collector, as the table has it
+        description: The port of a collector, as listed in the table
         variables:
           scheme: { default: http, enum: [http, https] }
           host: { default: 127.0.0.1 }
@@ -595,12 +596,12 @@ paths:
       operationId: describeCollector
       tags: [files]
       x-right: deliver
-      summary: Which collector this is
+      summary: Identify the collector
       parameters:
         - { $ref: '#/components/parameters/Relay-To' }
       responses:
         '200':
-          description: One line
+          description: One line of text
           content: { text/plain: { schema: { type: string } } }
         default: { $ref: '#/components/responses/Problem' }
     post:
@@ -616,13 +617,13 @@ paths:
         content: { multipart/mixed: { schema: { type: string, format: binary } } }
       responses:
         '200':
-          description: 'A line for each part, in their order: a `Receipt` with the field `status`, or a `Problem`. Parts without a line were not published'
+          description: 'One line per part, in order: a `Receipt` with an additional field `status`, or a `Problem`. Parts without a line were not published'
           content: { application/x-ndjson: { schema: { type: string } } }
         default: { $ref: '#/components/responses/Problem' }
   /{name}:
     servers:
       - url: '{scheme}://{host}:{port}'
-        description: The port of a collector, as the table has it
+        description: The port of a collector, as listed in the table
         variables:
           scheme: { default: http, enum: [http, https] }
           host: { default: 127.0.0.1 }
@@ -651,10 +652,10 @@ paths:
         content: { '*/*': { schema: { type: string, format: binary } } }
       responses:
         '201':
-          description: It is in the inbox, on stable storage
+          description: The file is in the inbox, on stable storage
           content: { application/json: { schema: { $ref: '#/components/schemas/Receipt' } } }
         '200':
-          description: It was delivered before, and this is the receipt again
+          description: An earlier request delivered the file. The response repeats its receipt
           content: { application/json: { schema: { $ref: '#/components/schemas/Receipt' } } }
         '204': { $ref: '#/components/responses/Partial' }
         default: { $ref: '#/components/responses/Problem' }
@@ -662,7 +663,7 @@ paths:
       operationId: continueFile
       tags: [files]
       x-right: deliver
-      summary: Deliver the rest of a file, or a further piece of it
+      summary: Resume an upload with the rest of the file, or with its next part
       parameters:
         - { $ref: '#/components/parameters/Name' }
         - { $ref: '#/components/parameters/Idempotency-Key' }
@@ -682,10 +683,10 @@ paths:
         content: { application/partial-upload: { schema: { type: string, format: binary } } }
       responses:
         '201':
-          description: It is in the inbox, on stable storage
+          description: The file is in the inbox, on stable storage
           content: { application/json: { schema: { $ref: '#/components/schemas/Receipt' } } }
         '200':
-          description: It was delivered before, and this is the receipt again
+          description: An earlier request delivered the file. The response repeats its receipt
           content: { application/json: { schema: { $ref: '#/components/schemas/Receipt' } } }
         '204': { $ref: '#/components/responses/Partial' }
         default: { $ref: '#/components/responses/Problem' }
@@ -693,7 +694,7 @@ paths:
       operationId: getProgress
       tags: [files]
       x-right: deliver
-      summary: How much of a file is there?
+      summary: Get the offset of an interrupted upload
       parameters:
         - { $ref: '#/components/parameters/Name' }
         - { $ref: '#/components/parameters/Idempotency-Key' }
@@ -702,53 +703,53 @@ paths:
         - { $ref: '#/components/parameters/Relay-To' }
       responses:
         '200':
-          description: It is published
+          description: The file is published
           headers: { Upload-Complete: { $ref: '#/components/headers/Upload-Complete' } }
         '204': { $ref: '#/components/responses/Partial' }
         default: { $ref: '#/components/responses/Problem' }
 components:
   securitySchemes:
-    token: { type: http, scheme: bearer, description: The text of a token }
-    password: { type: http, scheme: basic, description: 'Any name, and the text of a token as the password' }
+    token: { type: http, scheme: bearer, description: The token }
+    password: { type: http, scheme: basic, description: 'Any user name, with the token as the password' }
   headers:
     Relay-Index:
-      description: The index of the table that the answer shows, or from which on tables have the change. Nodes of older versions may not send it
+      description: The index of the returned table, or of the first table that includes the change. Older nodes may omit it
       schema: { type: integer, format: int64 }
-    Upload-Offset: { description: How many bytes are kept, schema: { type: integer, format: int64 } }
+    Upload-Offset: { description: The number of bytes that the collector has stored, schema: { type: integer, format: int64 } }
     Upload-Complete: { description: '`?1` when the file is published, `?0` otherwise', schema: { type: string, example: '?1' } }
-    Upload-Length: { description: 'The size of the whole file, where it is known', schema: { type: integer, format: int64 } }
+    Upload-Length: { description: 'The size of the whole file, if known', schema: { type: integer, format: int64 } }
   parameters:
-    Node: { name: node, in: query, schema: { type: string }, description: 'Name or id of the node that is meant, if not this one' }
+    Node: { name: node, in: query, schema: { type: string }, description: 'Name or id of the node to forward the request to. The default is this node' }
     Name:
-      { name: name, in: path, required: true, schema: { type: string }, description: 'The name that the file gets, at most 255 bytes (1,024 with directories), escaped as in any URL. A `/` is one only at collectors with `subdirectories: true`, whose answers have `Relay-Subdirectories: ?1`' }
+      { name: name, in: path, required: true, schema: { type: string }, description: 'The percent-encoded file name, at most 255 bytes (1,024 with directories). Only collectors with `subdirectories: true` accept `/` as a directory separator. Their responses have `Relay-Subdirectories: ?1`' }
     Idempotency-Key:
       name: Idempotency-Key
       in: header
       schema: { type: string, example: '"order-4711"' }
-      description: 1 to 128 printable characters of ASCII, in quotes, that name this file for good. However often it is sent, it is published once. Each token has its own keys
+      description: Identifies the file with 1 to 128 printable ASCII characters in quotes. A repeated request does not publish the file again. Idempotency keys are scoped to the token
     Repr-Digest:
-      { name: Repr-Digest, in: header, schema: { type: string, example: 'sha-256=:LPJNul+wow4m6DsqxbninhsWHlwfp0JecwQzYpOLmCQ=:' }, description: The SHA-256 of the whole file. Other bytes are refused }
-    Relay-Mtime: { name: Relay-Mtime, in: header, schema: { type: string, format: date-time }, description: When the file was last changed }
-    Relay-Cluster: { name: Relay-Cluster, in: header, schema: { type: string }, description: The cluster that the file is for. A collector of another one refuses it }
-    Relay-Hops: { name: Relay-Hops, in: header, schema: { type: string }, description: 'The ids of the nodes that the file has passed, separated by commas' }
-    Relay-Settled: { name: Relay-Settled, in: header, schema: { type: string }, description: 'Up to where all files of an outbox are settled. For uploaders' }
+      { name: Repr-Digest, in: header, schema: { type: string, example: 'sha-256=:LPJNul+wow4m6DsqxbninhsWHlwfp0JecwQzYpOLmCQ=:' }, description: The SHA-256 of the whole file. The collector rejects a file whose checksum differs }
+    Relay-Mtime: { name: Relay-Mtime, in: header, schema: { type: string, format: date-time }, description: The modification time of the file }
+    Relay-Cluster: { name: Relay-Cluster, in: header, schema: { type: string }, description: The destination cluster. A collector of another cluster rejects the request }
+    Relay-Hops: { name: Relay-Hops, in: header, schema: { type: string }, description: 'The ids of the nodes that the file has passed through, separated by commas' }
+    Relay-Settled: { name: Relay-Settled, in: header, schema: { type: string }, description: 'The watermark up to which all files of an outbox are settled. Only uploaders send it' }
     Relay-Possible-Duplicate: { name: Relay-Possible-Duplicate, in: header, schema: { type: string, example: '?1' }, description: 'Another collector may have published the file too. The collector records the flag with the file' }
-    Relay-To: { name: Relay-To, in: header, schema: { type: string }, description: '`<network id>/<collector id>`. Any other collector refuses the request' }
-    Relay-Digest-Follows: { name: Relay-Digest-Follows, in: header, schema: { type: string, example: '?1' }, description: '`Repr-Digest` comes as a trailer' }
-    Upload-Offset: { name: Upload-Offset, in: header, schema: { type: integer, format: int64 }, description: Where in the file the body begins. With `PUT` 0 alone }
+    Relay-To: { name: Relay-To, in: header, schema: { type: string }, description: '`<network id>/<collector id>`. Any other collector rejects the request' }
+    Relay-Digest-Follows: { name: Relay-Digest-Follows, in: header, schema: { type: string, example: '?1' }, description: '`Repr-Digest` is sent as a trailer' }
+    Upload-Offset: { name: Upload-Offset, in: header, schema: { type: integer, format: int64 }, description: The offset in the file at which the body begins. It must be 0 for `PUT` }
     Upload-Length: { name: Upload-Length, in: header, schema: { type: integer, format: int64 }, description: The size of the whole file }
-    Upload-Complete: { name: Upload-Complete, in: header, schema: { type: string, example: '?1' }, description: '`?0` when more is to come' }
+    Upload-Complete: { name: Upload-Complete, in: header, schema: { type: string, example: '?1' }, description: '`?0` if more of the file follows in a later request' }
   responses:
     Problem:
-      description: It is refused, or failed. The code says why
+      description: The request was rejected or failed. The field `code` identifies the cause
       headers:
-        Retry-After: { description: After how many seconds to ask again, schema: { type: integer } }
+        Retry-After: { description: Seconds to wait before a retry, schema: { type: integer } }
       content: { application/problem+json: { schema: { $ref: '#/components/schemas/Problem' } } }
     Changed:
-      description: Done
+      description: The change was made
       headers: { Relay-Index: { $ref: '#/components/headers/Relay-Index' } }
     Partial:
-      description: A part of the file is kept
+      description: The collector has stored a part of the file
       headers:
         Upload-Offset: { $ref: '#/components/headers/Upload-Offset' }
         Upload-Complete: { $ref: '#/components/headers/Upload-Complete' }
