@@ -14,6 +14,8 @@
 //   - A producer (harness_producer_test.go) writes sample files whose names determine their content.
 //   - A reader (harness_reader_test.go) consumes an inbox and checks that no file was lost,
 //     duplicated or truncated.
+//   - The other harness files provide steady traffic, faulty proxies and, for root, disks whose power
+//     can be cut and hosts in network namespaces.
 //
 // A typical test:
 //
@@ -47,9 +49,10 @@
 //   - BUCKET_RELAY_RELEASED=$(.ci/released) enables the tests that run released binaries. Their names
 //     start with TestReleased. testdata/released holds data that each release stored.
 //   - BUCKET_RELAY_ORIGINAL names a checkout of bucket-relay for Node.js, with lib and node_modules.
-//     It enables the tests that run those programs, which also need node in PATH.
-//   - With -race, the nodes are built with the race detector too. Only the tests listed in
-//     harness_world_test.go then create a world; the others that need one are skipped.
+//     It enables the tests that run those programs, which also need node in PATH. Their names start
+//     with TestNodeJS. Tests that start with TestLegacy use fakes and always run.
+//   - With -race, the nodes are built with the race detector too. Tests that create a world are
+//     then skipped, unless raceTests lists them.
 //
 // # Adding a crash point
 //
