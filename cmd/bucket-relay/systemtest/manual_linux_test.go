@@ -1,6 +1,7 @@
 package systemtest
 
 import (
+	"context"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -52,20 +53,20 @@ func TestManualQuotesRealMessages(t *testing.T) {
 	}
 }
 
-// runProcedure runs the commands of one manual section against the node. paths holds pairs of a
+// runProcedure runs the commands of one manual section without sudo. paths holds pairs of a
 // path in the manual and its replacement. Commands for systemd and apt are simulated by stopping
 // and starting the node.
 func (n *node) runProcedure(page, heading string, paths ...string) {
 	n.w.t.Helper()
 	_, section, found := strings.Cut(page, "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
-	commands := regexp.MustCompile(`(?m)^\$ (?:sudo )?(.*)$`).FindAllStringSubmatch(section, -1)
+	commands := regexp.MustCompile(`(?m)^\$ (.*)$`).FindAllStringSubmatch(section, -1)
 	if !found || len(commands) == 0 {
 		n.w.t.Fatalf("the manual has no commands for %q", heading)
 	}
 	localPaths := strings.NewReplacer(append(paths, "/var/lib/bucket-relay", n.dataDir())...)
 	for _, c := range commands {
-		switch line := c[1]; {
+		switch line := strings.ReplaceAll(c[1], "sudo ", ""); {
 		case strings.HasPrefix(line, "systemctl stop"):
 			n.stop()
 		case strings.HasPrefix(line, "systemctl start"):
@@ -74,9 +75,12 @@ func (n *node) runProcedure(page, heading string, paths ...string) {
 			n.stop()
 			n.start()
 		default:
-			cmd := exec.CommandContext(n.w.t.Context(), "sh", "-c", localPaths.Replace(line))
+			ctx, cancel := context.WithTimeout(n.w.t.Context(), waitLimit) // some commands are loops
+			cmd := exec.CommandContext(ctx, "sh", "-c", localPaths.Replace(line))
 			cmd.Env = append(os.Environ(), "BUCKET_RELAY_ADDR="+n.admin)
-			if out, err := cmd.CombinedOutput(); err != nil && !strings.Contains(string(out), "add --yes") {
+			out, err := cmd.CombinedOutput()
+			cancel()
+			if err != nil && !strings.Contains(string(out), "add --yes") {
 				n.w.t.Fatalf("%s: %v\n%s", line, err, out)
 			}
 		}
