@@ -175,7 +175,7 @@ func (c *chaos) pick(most int, except ...*node) []*node {
 }
 
 // pause is the partition that needs no privileges. A stopped process keeps its connections
-// open but answers nothing.
+// open but does not respond.
 func (c *chaos) pause() {
 	nodes := c.pick(2)
 	c.logf("pause %s", nodeNames(nodes))

@@ -329,7 +329,7 @@ func TestSpecialFilesInAQueueAreNotSent(t *testing.T) {
 	outside := watchOutside(w)
 	out, in := w.outbox("out", "c"), w.inbox("in", "c")
 	up, down := w.node("up", out), w.node("down", in)
-	up.startReady() // with nobody to send to, so that there is an epoch
+	up.startReady() // the collector is down, so the claims stay and show the epoch
 	s := newSamples(34)
 	p := newProducer(t, out.dir, s)
 	p.drop(3)

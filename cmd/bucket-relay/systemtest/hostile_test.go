@@ -21,7 +21,7 @@ import (
 )
 
 // secret is the content of a file outside the spools that must never be read or written.
-const secret = "the secret that nobody may relay\n"
+const secret = "a secret that must not be relayed\n"
 
 // watchOutside creates a directory with a secret next to the world's spools. It fails the test if
 // the directory has changed at the end.

@@ -21,7 +21,7 @@ import (
 //   - released_fixture_test.go lists the files that the nodes were given, and unpacks an archive;
 //   - released_spools_test.go and released_network_test.go start the current version on that data.
 //
-// The tests check what arrives and what a node reports. They do not depend on the present
+// The tests check what arrives and what a node reports. They do not depend on the current
 // layout of an outbox, which may change.
 
 // worldPlaceholder replaces the world's directory in the archive.

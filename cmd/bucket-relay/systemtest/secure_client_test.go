@@ -196,8 +196,8 @@ func TestThreatImpostorAtAClientNodesAddress(t *testing.T) {
 	nodes[0].awaitListed("far")
 	far.kill()
 
-	stolen := &inbox{t: t, id: "stranger", cluster: "c", dir: w.mkdir("in-stranger"), port: in.port}
-	impostor := w.closedClient("stranger", w.token(key, "collect:c"), nodes, stolen)
+	stolen := &inbox{t: t, id: "impostor", cluster: "c", dir: w.mkdir("in-impostor"), port: in.port}
+	impostor := w.closedClient("impostor", w.token(key, "collect:c"), nodes, stolen)
 	impostor.net.ip = far.net.ip
 	impostor.start()
 	nodetest.Within(t, waitLimit, "the impostor to have a certificate", func() (bool, string) {

@@ -88,14 +88,14 @@ func TestThreatNetworkKeyRejectsUnauthenticatedPeers(t *testing.T) {
 		}
 	}
 
-	outsider := w.member("stranger", w.netInbox("c9", "c"))
+	outsider := w.member("outsider", w.netInbox("c9", "c"))
 	joinVia(nodes[0], outsider)
 	withKey(w.networkKey("other-key"), outsider)
 	outsider.start()
 	nodetest.Within(t, waitLimit, "both sides to report different network keys", func() (bool, string) {
 		return strings.Contains(outsider.output(), "another network key") && strings.Contains(nodes[0].output(), "another network key"), outsider.tail()
 	})
-	if text, _ := nodes[0].cli("members"); strings.Contains(text, "stranger") {
+	if text, _ := nodes[0].cli("members"); strings.Contains(text, "outsider") {
 		t.Errorf("a node with another network key is a member:\n%s", text)
 	}
 }
