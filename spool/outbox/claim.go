@@ -204,7 +204,7 @@ func (o *Outbox) giveUp(c *claims, f *claim, err error) {
 		o.finder.NotTaken(f.File, err)
 		return
 	}
-	o.log.Warn("file can't be put into its queues yet", "item", f.id, "name", f.Name, "err", err)
+	o.log.Warn("cannot move a file into its queues, will retry", "item", f.id, "name", f.Name, "err", err)
 	if c.queue != nil {
 		time.AfterFunc(o.cfg.Settle, func() {
 			c.queue.Return(f.was)
@@ -220,7 +220,7 @@ func (o *Outbox) enterEach(c *claims, f *claim) error {
 	if errors.Is(err, errNoMarkers) {
 		o.leaveQueues(f)
 		o.needsCopies = true
-		o.finder.NoteFallback("links", err.Error()+": a file for several collectors is copied for each")
+		o.finder.NoteFallback("links", err.Error()+": a file for several collectors is copied for each collector")
 		err = o.enterAll(c, f)
 	}
 	if err == nil && o.needsCopies && len(f.copies) > 1 {

@@ -26,9 +26,9 @@ import (
 // exists, the next run executes the plan before any queue makes the file available.
 
 // errNoMarkers is returned when the file system does not support markers.
-var errNoMarkers = errors.New("this file system has no links that are counted")
+var errNoMarkers = errors.New("the file system lacks symbolic links, hard links or link counts")
 
-var errNoRoom = errors.New("no space left for a copy for each collector")
+var errNoRoom = errors.New("not enough free space to copy the file for each collector")
 
 // noMarkers wraps err in errNoMarkers if it means that links are unsupported.
 func noMarkers(err error) error {
@@ -220,7 +220,7 @@ func (o *Outbox) restoreCopies() error {
 	c := &claims{ids: o.ids.begin(), again: true, looked: true}
 	for _, body := range plans {
 		if err := o.restorePlan(c, body); err != nil {
-			return fmt.Errorf("go on with copies: %w", err)
+			return fmt.Errorf("resume copying files into their queues: %w", err)
 		}
 	}
 	if len(c.files) > 0 {
@@ -244,7 +244,7 @@ func (o *Outbox) restorePlan(c *claims, body string) error {
 	err = json.Unmarshal(text, &p)
 	id, idErr := spool.ParseID(p.ID)
 	if err != nil || idErr != nil || p.Format != 1 || bodyName(id) != body || len(p.To) < 2 {
-		return fmt.Errorf("%s%s is damaged", body, planSuffix)
+		return fmt.Errorf("copy plan %s%s is damaged", body, planSuffix)
 	}
 	f := &claim{File: &intake.File{Name: p.Name}, from: o.shared, at: body, id: id, moved: true}
 	for _, to := range p.To {

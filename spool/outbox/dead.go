@@ -68,7 +68,7 @@ func (q *Queue) SetAside(ctx context.Context, items []Item, whys []Reason) ([]It
 	}
 	to, err := q.o.deadQueue(q.name, true)
 	if err != nil {
-		return items, fmt.Errorf("set files aside: %w", err)
+		return items, fmt.Errorf("open dead letter directory: %w", err)
 	}
 	q.o.asides.RLock()
 	defer q.o.asides.RUnlock()
@@ -78,7 +78,7 @@ func (q *Queue) SetAside(ctx context.Context, items []Item, whys []Reason) ([]It
 		}
 	}
 	if err := writeReasons(to.dir, items, whys); err != nil {
-		return items, fmt.Errorf("write why files are set aside: %w", err)
+		return items, fmt.Errorf("write dead letter reasons: %w", err)
 	}
 	disk.Crash(disk.PointDeadReason)
 	m := &move{source: q, to: to}
@@ -173,7 +173,7 @@ func (o *Outbox) deadQueue(queue string, create bool) (*Queue, error) {
 func (q *Queue) dropReasons(items []Item) {
 	for _, it := range items {
 		if err := disk.RemoveIfThere(q.dir, reasonName(it.ID, it.Name)); err != nil {
-			q.o.log.Warn("reason of a dead letter is left over", "item", it.ID, "name", it.Name, "err", err)
+			q.o.log.Warn("cannot remove the reason file of a former dead letter", "item", it.ID, "name", it.Name, "err", err)
 		}
 	}
 }
@@ -272,7 +272,7 @@ func (o *Outbox) eachDeadIn(ctx context.Context, queue string, selects DeadSelec
 			err = json.Unmarshal(text, &dead.Reason)
 		}
 		if err != nil {
-			dead.Reason = Reason{Reason: "why it was set aside can't be read: " + err.Error()}
+			dead.Reason = Reason{Reason: "cannot read the reason file: " + err.Error()}
 		}
 		return errors.Join(visit(dead), ctx.Err())
 	})

@@ -171,7 +171,7 @@ func (s digestStore) put(id digestID, r digestRecord) error {
 	s.announce(id)
 	return s.with(true, func(d disk.Dir) error {
 		if sp, err := d.Space(); err == nil && sp.FreeInodes < min(spareInodes, sp.TotalInodes/4) {
-			return fmt.Errorf("few inodes are left: %w", syscall.ENOSPC)
+			return fmt.Errorf("too few free inodes: %w", syscall.ENOSPC)
 		}
 		name, text := id.name(), r.String()
 		err := d.Symlink(text, name)
@@ -316,7 +316,7 @@ func (f *File) Verify(sum spool.Digest) error {
 	}
 	path := filepath.Join(f.item.queue.o.dead.Path(), f.item.queue.name, f.item.fileName())
 	return fmt.Errorf("%w: its SHA-256 was %s and is now %s; check the disk, then restore the content of %s and retry it "+
-		"(to send it as it is, touch it first)", ErrCorrupt, f.recorded, sum, path)
+		"(to send the file unchanged, run touch on it before the retry)", ErrCorrupt, f.recorded, sum, path)
 }
 
 // CodeCorrupt is the code of a dead letter that failed Verify.

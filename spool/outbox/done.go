@@ -70,7 +70,7 @@ func (o *Outbox) returnDoneFile(f *claim) {
 		return
 	}
 	if err := o.undoRecord(f.Name, f.recordName()); err != nil {
-		o.log.Warn("done-file can't be put back yet, its file waits", "item", f.Name, "err", err)
+		o.log.Warn("cannot restore a .done file, will retry; its file stays in the outbox until then", "item", f.Name, "err", err)
 		o.recordsLeft = true
 	}
 }

@@ -6,9 +6,9 @@ import "errors"
 var (
 	// ErrSpoolID is returned when the outbox has claimed files but its id is missing or damaged.
 	// With a new id, files that were already delivered would be delivered again.
-	ErrSpoolID = errors.New("spool-id lost")
+	ErrSpoolID = errors.New("the spool-id file is missing or damaged")
 	// ErrQueueName is returned when a string is not a valid queue name.
-	ErrQueueName = errors.New("bad name of a queue")
+	ErrQueueName = errors.New("invalid queue name")
 )
 
 // Errors about a claimed file.
@@ -28,10 +28,10 @@ var (
 var (
 	// ErrMoved is returned when a different directory is at the path of the outbox. This Outbox can
 	// still send its files while another Outbox is opened for the new directory.
-	ErrMoved = errors.New("another directory is in its place")
+	ErrMoved = errors.New("a different directory is now at this path")
 	// ErrRemoved is returned when the outbox or a required directory in .relay was removed. Close
 	// the outbox and open its path again.
-	ErrRemoved = errors.New("it was removed")
+	ErrRemoved = errors.New("the outbox or one of its .relay directories was removed")
 	// ErrGone is returned when the outbox directory was removed with all its contents.
-	ErrGone = errors.New("nothing is left of it")
+	ErrGone = errors.New("the outbox was removed with all its contents")
 )

@@ -67,7 +67,7 @@ func (o *Outbox) Find(ctx context.Context, want Wanted, visit func(Place) error)
 			return visit(Place{q.name, id, name, o.ids.claimedAt(epoch, seq)})
 		})
 		if err != nil {
-			return fmt.Errorf("look for a file in queue %s: %w", q.name, err)
+			return fmt.Errorf("search queue %s: %w", q.name, err)
 		}
 	}
 	return nil

@@ -32,7 +32,7 @@ func (q *Queue) bodyOf(marker string) (string, error) {
 
 // errMarker is returned for a marker with an invalid target. Some versions of btrfs leave such
 // markers after a power cut.
-var errMarker = errors.New("marker does not name a file in shared/")
+var errMarker = errors.New("symbolic link does not point to a file in .relay/shared")
 
 // mark creates a file's marker in a queue. The first marker is a symbolic link, and the others are
 // hard links to it. The node owns the symbolic link, so it is always permitted to link it. The link
@@ -52,7 +52,7 @@ func (o *Outbox) mark(f *claim, it Item) error {
 	}
 	st, err := first.queue.dir.Stat(first.fileName())
 	if err == nil && st.Links != 2 { // the first receipt would remove a body that other queues need
-		err = fmt.Errorf("%w: it does not count links", errNoMarkers)
+		err = fmt.Errorf("%w: link counts are not reported", errNoMarkers)
 	}
 	if err != nil {
 		return errors.Join(err, disk.RemoveIfThere(q.dir, it.fileName()))

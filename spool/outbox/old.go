@@ -20,7 +20,7 @@ import (
 func (o *Outbox) openOld() error {
 	old, full, err := version1.Open(o.relay, o.dead)
 	if full {
-		o.log.Warn("no room for the file that keeps older versions from this outbox", "dir", o.relay.Path())
+		o.log.Warn("cannot create the file that locks older versions out of this outbox: the disk is full", "dir", o.relay.Path())
 	}
 	if old == nil || err != nil {
 		return err
@@ -89,7 +89,7 @@ func (o *Outbox) adopt(q *Queue, items []Item, admit func(intake.File) intake.Fi
 		}
 	}
 	if err := o.enqueue(c); err != nil {
-		return fmt.Errorf("files of an earlier version: %w", err)
+		return fmt.Errorf("queue files claimed by an earlier version: %w", err)
 	}
 	return nil
 }
@@ -190,7 +190,7 @@ func oldRecipients(d Dead, admit func(intake.File) intake.File) ([]intake.Recipi
 	case d.Reason.Code == "":
 		return nil, version1.ErrReason // it is unknown which collectors have the file
 	case len(d.Reason.Delivered) > 0 && len(c.Only) == 0:
-		return nil, errors.New("everybody has it; remove it instead")
+		return nil, errors.New("all collectors already have the file; remove the dead letter instead of retrying it")
 	}
 	r := admit(c)
 	if len(r.To) == 0 {

@@ -40,7 +40,7 @@ func Open(ctx context.Context, cfg Config) (*Outbox, error) {
 	switch cfg.Ready {
 	case "", intake.Auto, intake.DoneFile, intake.Quiet, intake.Rename:
 	default:
-		return nil, fmt.Errorf("open outbox %s: unknown readiness %q", cfg.Dir, cfg.Ready)
+		return nil, fmt.Errorf("open outbox %s: unknown readiness mode %q", cfg.Dir, cfg.Ready)
 	}
 	o := &Outbox{cfg: cfg.withDefaults(), removers: semaphore.NewWeighted(removers - 1)}
 	o.log = o.cfg.Logger
@@ -137,7 +137,7 @@ func (o *Outbox) openDirs() error {
 			return err
 		}
 		if st.Dev != root.Dev {
-			return fmt.Errorf("%w: %s is on another file system, files can't be moved there", spool.ErrUnsafe, (*sub.d).Path())
+			return fmt.Errorf("%w: %s is on a different file system than the outbox, so files cannot be moved there", spool.ErrUnsafe, (*sub.d).Path())
 		}
 	}
 	ds := []disk.Dir{o.shared.Dir, o.dead, o.done, o.queuesDir, o.relay, o.root}
@@ -157,7 +157,7 @@ func (o *Outbox) openDirs() error {
 func (o *Outbox) probe() error {
 	err := disk.ProbeMove(o.root, o.shared.Dir)
 	if disk.IsCrossDevice(err) {
-		return fmt.Errorf("%w: files can't be moved to %s: %w", spool.ErrUnsafe, o.shared.Path(), err)
+		return fmt.Errorf("%w: cannot move files to %s: %w", spool.ErrUnsafe, o.shared.Path(), err)
 	}
 	if disk.IsFull(err) {
 		err = nil // a full outbox must be able to send, because that frees space
@@ -185,7 +185,7 @@ func (o *Outbox) loadID() error {
 		return listErr
 	}
 	if some {
-		return fmt.Errorf("%w: there are files under way in %s: %w", ErrSpoolID, o.relay.Path(), err)
+		return fmt.Errorf("%w, but %s contains undelivered files that need it: %w", ErrSpoolID, o.relay.Path(), err)
 	}
 	o.id = spool.NewSpoolID()
 	return o.writeID()

@@ -44,7 +44,7 @@ func (o *Outbox) keepID() {
 		return
 	}
 	if err := o.writeID(); err != nil { // the next check retries
-		o.log.Debug("spool-id is gone and can't be written", "err", err)
+		o.log.Debug("cannot restore the missing spool-id file", "err", err)
 	}
 }
 

@@ -90,9 +90,9 @@ func probeRenameNew(d disk.Dir, name string) (supported bool, err error) {
 	if err = d.Link(name, d, second); err != nil && !disk.IsFull(err) {
 		_ = clean()
 		return false, &spool.RemedyError{
-			Err: fmt.Errorf("%w: the file system of the archive %s has neither a rename that keeps existing files nor hard links (%s), "+
+			Err: fmt.Errorf("%w: the file system of the archive %s supports neither renaming without overwriting nor hard links (%s), "+
 				"so an archived file could be overwritten", spool.ErrUnsafe, d.Path(), disk.ErrWords(err)),
-			Remedy: "archive to a local file system or to NFS",
+			Remedy: "put the archive on a local file system or on NFS",
 		}
 	}
 	return false, errors.Join(err, clean())

@@ -80,7 +80,7 @@ func TestWithoutLeasesAutoWaitsForQuietAndSaysSo(t *testing.T) {
 		if got := time.Since(begin); got != 50*time.Second {
 			t.Errorf("picked after %v, want SettleUnseen", got)
 		}
-		if fb := o.Stats().Fallbacks; len(fb) != 1 || !strings.Contains(fb[0], "leases do not work here") {
+		if fb := o.Stats().Fallbacks; len(fb) != 1 || !strings.Contains(fb[0], "file leases are not available") {
 			t.Errorf("fallbacks %q", fb)
 		}
 		_ = o.Close()

@@ -22,12 +22,12 @@ const (
 
 // errNoTimes is returned on file systems where a rename does not update the ctime, such as FAT and
 // some FUSE file systems. A newly archived file may look old there, so nothing is removed.
-var errNoTimes = errors.New("its file system does not note when a file was renamed, so it can't be known how long one has been there: " +
-	"leave out `keep` and reload, or have the archive on another one")
+var errNoTimes = errors.New("the archive's file system does not record when a file was renamed, so the age of archived files is unknown: " +
+	"remove `keep` and reload, or move the archive to another file system")
 
 // errInUse is returned when a rename or mount has turned the archive into an outbox or inbox,
 // possibly of another node. Such a directory is not swept.
-var errInUse = errors.New("it has a " + relayName + ", so it is an outbox or inbox: archive to a directory of its own")
+var errInUse = errors.New("the directory contains " + relayName + ", so it is an outbox or inbox: use a separate directory for the archive")
 
 // SweepArchive removes the regular files that were archived before the given time, and returns
 // their number. With Subdirectories it also removes files in subdirectories, but not the
@@ -89,7 +89,7 @@ func (o *Outbox) eachArchived(d *disk.Tree, visit func(disk.Entry) error) error 
 		return visit(e)
 	})
 	if len(spools) > 0 {
-		err = errors.Join(err, fmt.Errorf("%s in it is not emptied: %w", spools[0], errInUse))
+		err = errors.Join(err, fmt.Errorf("skipped subdirectory %s: %w", spools[0], errInUse))
 	}
 	return err
 }

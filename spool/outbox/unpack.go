@@ -245,4 +245,4 @@ func (u *unpacker) leftovers() error {
 }
 
 // errLeftInQueues is returned by Unpack when some file could not be put back.
-var errLeftInQueues = errors.New("there are still files in queues/, which version 1 would overlook")
+var errLeftInQueues = errors.New("some files remain in .relay/queues, where older versions do not find them")

@@ -16,29 +16,29 @@ import (
 // Reasons why a file is not taken, as they appear in Stats. Unclaimed and Unreadable are prefixes,
 // followed by the text of the disk error.
 const (
-	Settling     = "not ready: changed a moment ago"
+	Settling     = "not ready: modified recently"
 	HasWriter    = "not ready: open for writing"
-	Unconfirmed  = "not ready: its writer cannot be seen, so it must stay unchanged for longer"
-	NotDone      = "not ready: waits for its .done file"
-	NoFile       = "a .done file without its file"
-	Unwanted     = "no rule takes it"
-	Unclaimed    = "can't be claimed: "
-	Unreadable   = "can't be read: "
-	UnreadDir    = "a directory that can't be read, or lies too deep"
-	AwaitsRename = "has the name of an unfinished upload, and waits to be renamed"
-	NotRenamed   = "stuck: still has the name of an unfinished upload: rename it, or allow the name with final_names"
+	Unconfirmed  = "not ready: the node cannot detect whether the file is still open, so it waits longer for changes"
+	NotDone      = "not ready: waiting for its .done file"
+	NoFile       = "is a .done file without a matching file"
+	Unwanted     = "no rule matches the file"
+	Unclaimed    = "cannot be claimed: "
+	Unreadable   = "cannot be read: "
+	UnreadDir    = "is a directory that is unreadable or nested too deeply"
+	AwaitsRename = "has a temporary name and is waiting to be renamed"
+	NotRenamed   = "still has a temporary name"
 
-	AwaitsDirRename = "is in a directory with a temporary name, and waits for the directory to be renamed"
-	Ignored         = "is ignored: it matches `ignore`, or is in lost+found"
-	Scheduled       = "waits for the next scan at cron_time"
-	Reclaimed       = "was claimed and put back repeatedly, because it had changed or was open each time"
+	AwaitsDirRename = "is in a directory with a temporary name and is waiting for the directory to be renamed"
+	Ignored         = "is ignored because it matches `ignore` or is in lost+found"
+	Scheduled       = "is waiting for the next scan at cron_time"
+	Reclaimed       = "was modified or open for writing each time the node tried to queue it"
 	DirNotRenamed   = "is still in a directory with a temporary name"
 )
 
 // Reasons that an outbox adds to Stats for entries in its .relay directory.
 const (
 	Orphaned = "is in no queue, probably because the outbox was copied without its symbolic links"
-	Foreign  = "is in the .relay directory, but was not created by the node"
+	Foreign  = "is in the .relay directory but was not created by the node"
 )
 
 // HasLinks was the reason of a file with several hard links.
@@ -47,43 +47,43 @@ const (
 const HasLinks = "has more than one hard link"
 
 // MoreOpenFiles is the remedy when the process has run out of file descriptors.
-const MoreOpenFiles = "raise the limit of open files (LimitNOFILE, ulimit -n) and restart"
+const MoreOpenFiles = "raise the open file limit (LimitNOFILE or ulimit -n) and restart the node"
 
 // Remedy returns the action that an operator must take for a reason from Stats. It returns "" if
 // the files will proceed without intervention.
 func Remedy(reason string, rejected bool) string {
 	switch {
 	case reason == NotRenamed:
-		return "rename them, or allow the names with final_names"
+		return "rename the files, or allow their names with final_names"
 	case reason == DirNotRenamed:
 		return "rename the directory, or allow its name with final_names"
 	case reason == Reclaimed:
-		return "stop the program that keeps opening or changing them; if there is none, the file system changes " +
-			"a file's inode number or time on rename: move the outbox, or set `ready` to rename or done-file"
+		return "stop the program that keeps opening or modifying the files; if there is none, the file system changes " +
+			"a file's inode number or time on rename, so move the outbox to another file system or set `ready` to rename or done-file"
 	case reason == Orphaned:
-		return "stop the node, copy the original outbox again with `rsync -aH`, and start the node"
+		return "stop the node, copy the outbox again from its source with `rsync -aH`, and start the node"
 	case reason == Foreign:
-		return "move them out of .relay and restart the node; to send a file, put it in the outbox itself"
+		return "move the files out of .relay and restart the node; to send a file, put it in the outbox itself"
 	case reason == UnreadDir:
-		return fmt.Sprintf("give the node's user the right to read them; below %d others none is read", spool.MaxDepth)
+		return fmt.Sprintf("give the node's user read access to the directories, and nest them at most %d levels deep", spool.MaxDepth)
 	case strings.HasSuffix(reason, syscall.EMFILE.Error()):
 		return MoreOpenFiles
 	case strings.HasPrefix(reason, Unreadable):
-		return "give the node's user the right to read them"
+		return "give the node's user read access to the files"
 	case strings.HasPrefix(reason, Unclaimed):
-		return "see that the node's user may move them, and that the disk has room and works"
+		return "give the node's user permission to move the files, and check the disk for errors and free space"
 	case reason == spool.ErrNameEncoding.Error():
 		return "convert the names to UTF-8, for example with `convmv -r -f latin1 -t utf8 --notest`, and set the writer's character set to UTF-8"
 	case rejected && reason == disk.TypeWords(fs.ModeDir):
-		return "allow `subdirectories` to have the files in them taken, match them with `ignore`, or move them away"
+		return "enable `subdirectories` to send the files in these directories, match the directories with `ignore`, or move them elsewhere"
 	case rejected:
-		return "move them away, or put them there as plain files with another name"
+		return "move these entries away, or replace them with regular files that have valid names"
 	}
 	switch reason {
 	case Settling, HasWriter, Unconfirmed, NotDone, NoFile, AwaitsRename, AwaitsDirRename, Ignored, Scheduled:
 		return ""
 	}
-	return "add a rule that takes them, or start a collector for their cluster; `bucket-relay route` explains the rules"
+	return "add a rule that matches the files, or start a collector for their cluster; `bucket-relay route` explains the rules"
 }
 
 const (
@@ -246,7 +246,7 @@ func (f *Finder) NoteFallback(what, words string) {
 func fallbackRemedy(what string) string {
 	switch what {
 	case "lease":
-		return "to avoid the wait, rename finished files in and set `ready: rename`; on a local Linux file system, CAP_LEASE also avoids it"
+		return "to avoid the wait, rename complete files into the outbox and set `ready: rename`; on a local Linux file system, CAP_LEASE also avoids it"
 	case "links":
 		return "to avoid the copies, move the outbox to a file system that supports links"
 	}

@@ -72,16 +72,16 @@ func (f *Finder) NoteLeases(err error) {
 	pathErr := (*fs.PathError)(nil)
 	switch {
 	case !f.fs.IsLocal():
-		cause = " (" + f.fs.Name + " hides the writers of other hosts)"
+		cause = " (" + f.fs.Name + " does not report writers on other hosts)"
 	case errors.Is(err, fs.ErrPermission):
 		cause = " (files belong to another user, and the process lacks CAP_LEASE)"
 	case errors.As(err, &pathErr):
 		cause = fmt.Sprintf(" (%v)", pathErr.Err)
 	}
 	if f.cfg.Watch {
-		files = "a file that was not renamed in on this host"
+		files = "a file that was not renamed into the directory on this host"
 	}
-	f.NoteFallback("lease", fmt.Sprintf("%v%s: %s is taken after it has been unchanged for %v", disk.ErrNoLease, cause, files, f.cfg.SettleUnseen))
+	f.NoteFallback("lease", fmt.Sprintf("%v%s: %s counts as complete after it has been unchanged for %v", disk.ErrNoLease, cause, files, f.cfg.SettleUnseen))
 }
 
 // shortPause is the first pause before a file that is not ready is checked again.

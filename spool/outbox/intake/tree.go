@@ -40,6 +40,6 @@ func (f *Finder) watchBelow(dir string) {
 		return
 	}
 	if err := f.watch.add(dir); err != nil {
-		f.NoteFallback("watch below", fmt.Sprintf("not all directories can be watched: %v: files in the others are found on the schedule only", err))
+		f.NoteFallback("watch below", fmt.Sprintf("cannot watch all subdirectories (%v): only scheduled scans find files in the unwatched ones", err))
 	}
 }

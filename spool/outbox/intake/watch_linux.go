@@ -72,7 +72,7 @@ func canLeaseAnyFile() bool {
 }
 
 func (f *Finder) noteUnwatched(err error) {
-	f.NoteFallback("watch", fmt.Sprintf("watching does not work here: %v: files are found on the schedule only", err))
+	f.NoteFallback("watch", fmt.Sprintf("cannot watch the directory (%v): only scheduled scans find new files", err))
 }
 
 func newWatcher(f *Finder) (*watcher, error) {
@@ -109,7 +109,7 @@ func (w *watcher) add(dir string) error {
 		if _, known := w.below[uint32(watch)]; !known && len(w.below) >= w.f.cfg.Bounds.Watched {
 			w.below[uint32(watch)] = ""
 			_, err = unix.InotifyRmWatch(int(fd), uint32(watch))
-			err = errors.Join(err, fmt.Errorf("there are more than %d", w.f.cfg.Bounds.Watched))
+			err = errors.Join(err, fmt.Errorf("more than %d subdirectories", w.f.cfg.Bounds.Watched))
 			return
 		}
 		w.below[uint32(watch)] = dir + "/"

@@ -15,13 +15,13 @@ const (
 	ClaimedName = "claimed"
 )
 
-const claimedText = `The files of this outbox that are under way lie in queues/, one directory for
-each collector. Versions that know only claimed/ can't go on with them. To go back
-to one, stop the node and run
+const claimedText = `The undelivered files of this outbox are in queues/, in one directory per
+collector. Older versions, which use claimed/, cannot deliver them. To downgrade
+to such a version, stop the node and run
 
     bucket-relay queue unpack DIRECTORY
 
-which puts all waiting files back into the outbox under their names.
+This command returns all queued files to the outbox under their original names.
 `
 
 // Open locks version 1 out of an outbox and returns the directory of its claims, or nil if there is

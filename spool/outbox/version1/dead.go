@@ -13,7 +13,7 @@ import (
 
 // ErrReason is returned when the reason file of a dead letter is missing or damaged. It is then
 // unknown which collectors already have the file.
-var ErrReason = errors.New("reason file missing or damaged")
+var ErrReason = errors.New("the reason file is missing or damaged")
 
 const (
 	reasonSuffix = ".json"
@@ -42,7 +42,7 @@ func ReadReason(dead disk.Dir, file string, r any) error {
 	}
 	id, err := spool.ParseID(h.ID)
 	if err != nil || h.Format != 1 || id.FileName(h.Name) != file {
-		return fmt.Errorf("%w: it is about another file, or of another version", ErrReason)
+		return fmt.Errorf("%w: it describes a different file or has an unknown format", ErrReason)
 	}
 	return nil
 }
@@ -109,7 +109,7 @@ func finishRetry(dead, claimed disk.Dir, name string) error {
 	}
 	var r retry
 	if err := json.Unmarshal(text, &r); err != nil || r.Format != 1 || retryPrefix+r.Dead != name {
-		return fmt.Errorf("%s: not a retry of version 1", name)
+		return fmt.Errorf("%s is not a valid retry record of outbox format version 1", name)
 	}
 	_, err = dead.Stat(r.Dead)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -118,7 +118,7 @@ func finishRetry(dead, claimed disk.Dir, name string) error {
 	if err == nil { // otherwise the last claim was made and may already be settled
 		for i, c := range r.Claims {
 			if err := r.claim(dead, claimed, c, i == len(r.Claims)-1); err != nil {
-				return fmt.Errorf("go on with a retry: %w", err)
+				return fmt.Errorf("resume an interrupted retry: %w", err)
 			}
 		}
 	}
