@@ -111,7 +111,7 @@ type admin struct {
 	tokenWarned atomic.Int64 // time of the last warning about a rejected token, in Unix nanoseconds
 }
 
-// serve serves a request on its route, or writes an error response. Server errors are logged with
+// serve runs the handler of a route, or writes an error response. Server errors are logged with
 // the request ID that the client receives.
 func (a *admin) serve(w http.ResponseWriter, r *http.Request, rt route) {
 	r, err := a.admit(w, r, rt.right)
@@ -158,8 +158,8 @@ func (a *admin) admit(w http.ResponseWriter, r *http.Request, right Right) (*htt
 	return r, a.cfg.Authorize.Check(r, right, r.PathValue("name"))
 }
 
-// isExpectedFailure reports whether a failed request need not be logged. That is the case if the request was
-// canceled, as during shutdown, or if there is no leader, which the node already logs.
+// isExpectedFailure reports whether a failed request need not be logged. That is the case if the
+// request was canceled, as during shutdown, or if there is no leader, which the node already logs.
 func isExpectedFailure(r *http.Request, err error) bool {
 	leaderless := errors.Is(err, ErrNoLeader) || errors.Is(err, ErrNoQuorum) || errors.Is(err, ErrNotInNetwork)
 	return r.Context().Err() != nil || leaderless && !errors.Is(err, ErrNoNode)

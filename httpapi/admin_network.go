@@ -221,8 +221,8 @@ func (a *admin) checkClusterReadOnly(r *http.Request, c clusterBody) error {
 	return nil
 }
 
-// checkCollectorReadOnly rejects a body whose id differs from the path, or whose state differs from the
-// table.
+// checkCollectorReadOnly rejects a body whose id differs from the path, or whose state differs from
+// the table.
 func (a *admin) checkCollectorReadOnly(r *http.Request, b collectorBody) error {
 	id := r.PathValue("id")
 	if b.ID != "" && b.ID != id {

@@ -16,7 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestNetworkWireForm pins the JSON of a network of several nodes.
+// TestNetworkWireForm pins the JSON of the routes of a consensus network.
 func TestNetworkWireForm(t *testing.T) {
 	t.Parallel()
 	contact, lag := 1.5, uint64(0)
@@ -33,7 +33,7 @@ func TestNetworkWireForm(t *testing.T) {
 				Healthy: false, Leader: "n1", Voters: 1, FailureTolerance: 0, Index: 9, Warnings: []string{"add a node"},
 				Nodes: []NodeHealth{
 					{NodeID: "id1", Name: "n1", State: "alive", Alive: true, Voter: true, Leader: true, Role: RoleLeader, LastContactMS: &contact, Lag: &lag},
-					{NodeID: "id2", Name: "n2", State: "failed", Role: RoleFollower, Reason: "not in sight"},
+					{NodeID: "id2", Name: "n2", State: "failed", Role: RoleFollower, Reason: "unreachable"},
 				},
 			}, nil
 		},
@@ -54,7 +54,7 @@ func TestNetworkWireForm(t *testing.T) {
 		{"GET /v1/health", "", `{"healthy":false,"leader":"n1","voters":1,"failure_tolerance":0,"index":9,"nodes":[` +
 			`{"node_id":"id1","name":"n1","state":"alive","alive":true,"voter":true,"leader":true,"role":"leader","last_contact_ms":1.5,"lag":0},` +
 			`{"node_id":"id2","name":"n2","state":"failed","alive":false,"voter":false,"leader":false,"role":"follower",` +
-			`"last_contact_ms":null,"lag":null,"reason":"not in sight"}],"warnings":["add a node"]}`},
+			`"last_contact_ms":null,"lag":null,"reason":"unreachable"}],"warnings":["add a node"]}`},
 		{"PUT /v1/clusters/c/collectors/c9", `{"node":"id1","address":"10.0.0.1"}`, `{"id":"c9","port":10107,"index":12}`},
 		{"POST /v1/internal/bootstrap-check", `{"from":"id2","name":"n2","expect":3,"members":["id1","id2"],"version":1}`,
 			`{"ok":true,"has_state":true,"network_id":"net","expect":3,"members":["id1"],"reason":"why"}`},
@@ -85,7 +85,8 @@ func TestNetworkListsAreNotNull(t *testing.T) {
 	}
 }
 
-// TestChangesReachTheNetwork calls every change once, and looks at what arrives.
+// TestChangesReachTheNetwork requests each kind of change and checks the arguments that the Network
+// gets.
 func TestChangesReachTheNetwork(t *testing.T) {
 	t.Parallel()
 	var got string
@@ -155,7 +156,7 @@ func TestRegistrationReachesTheNetwork(t *testing.T) {
 	}
 }
 
-// TestInvalidChangesDoNotReachTheNetwork: the fake fails the test when called.
+// The fake network fails the test if it is called.
 func TestInvalidChangesDoNotReachTheNetwork(t *testing.T) {
 	t.Parallel()
 	h := newNetworkAdmin(t, newFakeNode(), &fakeNetwork{})
@@ -203,12 +204,12 @@ func TestInvalidChangesDoNotReachTheNetwork(t *testing.T) {
 		method, path, _ := strings.Cut(tc.call, " ")
 		p := wantRejection(t, tc.call+" "+tc.body[:min(len(tc.body), 80)], requestWithBody(h, method, path, tc.body, nil), tc.status, tc.code)
 		if p.Detail == "" {
-			t.Errorf("%s %.80s: no words", tc.call, tc.body)
+			t.Errorf("%s %.80s: the problem has no detail", tc.call, tc.body)
 		}
 	}
 }
 
-// TestNetworkErrorCodes pins status and code of every sentinel, on both ends.
+// TestNetworkErrorCodes pins the status and code of each sentinel, in the server and in the client.
 func TestNetworkErrorCodes(t *testing.T) {
 	t.Parallel()
 	var refuse error
@@ -254,10 +255,10 @@ func TestForwardedRequestsAreDetected(t *testing.T) {
 	h := newNetworkAdmin(t, newFakeNode(), n)
 	c := newTestClient(t, h)
 	if err := c.Leave(t.Context()); err != nil || forwarded || id != "" {
-		t.Errorf("a request of a client: forwarded %t, id %q, %v", forwarded, id, err)
+		t.Errorf("direct request: forwarded %t, id %q, %v", forwarded, id, err)
 	}
 	if err := c.Leave(Forward(t.Context(), "req-1")); err != nil || !forwarded || id != "req-1" {
-		t.Errorf("a request of a node: forwarded %t, id %q, %v", forwarded, id, err)
+		t.Errorf("forwarded request: forwarded %t, id %q, %v", forwarded, id, err)
 	}
 	n.leave = nil
 	for _, bad := range []string{"", "a b", strings.Repeat("x", 65), "-", "a,b"} {
@@ -277,7 +278,7 @@ func TestChangesAreLogged(t *testing.T) {
 	}
 }
 
-// deadlineWriter notes the deadline that the connection of a request gets.
+// deadlineWriter records the read deadline that a handler sets.
 type deadlineWriter struct {
 	*httptest.ResponseRecorder
 	deadline time.Time
@@ -288,8 +289,7 @@ func (d *deadlineWriter) SetReadDeadline(t time.Time) error {
 	return nil
 }
 
-// A body that comes too slowly, or that nobody reads, holds a connection for no
-// longer than adminBodyTimeout.
+// A slow or unread body holds a connection for at most adminBodyTimeout.
 func TestBodiesHaveADeadline(t *testing.T) {
 	t.Parallel()
 	late := iotest.ErrReader(&net.OpError{Op: "read", Err: os.ErrDeadlineExceeded})

@@ -63,7 +63,7 @@ func TestReloadReportsChangesOrErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := mustRead(t, request(newTestAdmin(f), "POST", "/v1/reload", "localhost", nil)); got != `{"changed":[],"restart":[]}`+"\n" {
-		t.Errorf("nothing has changed: %s", got)
+		t.Errorf("reload without changes: got %s", got)
 	}
 	f.reloaded = Reloaded{Changed: []string{"log_level"}, Restart: []string{"http"}}
 	if got, err := client.Reload(t.Context()); err != nil || !reflect.DeepEqual(got, f.reloaded) {
@@ -104,7 +104,7 @@ func TestReadyzGivesTheReason(t *testing.T) {
 		t.Errorf("got %d %q, want 503 and the reason", resp.StatusCode, got)
 	}
 	if resp := request(newTestAdmin(f), "GET", "/healthz", "localhost", nil); resp.StatusCode != 200 {
-		t.Errorf("/healthz: got %d, want 200: the process lives", resp.StatusCode)
+		t.Errorf("/healthz: got %d, want 200 although the node is not ready", resp.StatusCode)
 	}
 }
 
@@ -117,7 +117,7 @@ func TestThreatReadyzHidesNamesWithoutToken(t *testing.T) {
 		resp := request(h, "GET", "/readyz", "localhost", nil)
 		body := mustRead(t, resp)
 		if resp.StatusCode != http.StatusServiceUnavailable || !strings.Contains(body, want) || err != nil && strings.Contains(body, "n2") {
-			t.Errorf("who is answered %v reads %d %s", err, resp.StatusCode, body)
+			t.Errorf("Authorize returns %v: got %d %s", err, resp.StatusCode, body)
 		}
 	}
 }
@@ -153,12 +153,12 @@ func TestOnlyKnownHostsAreServed(t *testing.T) {
 			t.Errorf("Host %q: got %d, want %d", host, resp.StatusCode, want)
 		}
 		if body := mustRead(t, resp); want == 403 && (!strings.Contains(body, `"code":"forbidden-host"`) || !strings.Contains(body, "http_names")) {
-			t.Errorf("Host %q: no code, or not the key to mend: %s", host, body)
+			t.Errorf("Host %q: the response lacks the code or the setting http_names: %s", host, body)
 		}
 	}
 }
 
-// Load balancers and orchestrators call a node by names that it does not know.
+// Load balancers and orchestrators use host names that the node does not know.
 func TestProbesSkipHostCheck(t *testing.T) {
 	t.Parallel()
 	h := newTestAdmin(newFakeNode())
@@ -199,7 +199,7 @@ func TestCrossOriginChangesAreRejected(t *testing.T) {
 
 func TestGetChangesNothing(t *testing.T) {
 	t.Parallel()
-	h := newTestAdmin(newFakeNode()) // whose changes all fail the test by a 500
+	h := newTestAdmin(newFakeNode()) // any change would return 500
 	for _, path := range []string{"/v1/dead/x/retry", "/v1/dead/x", "/v1/leave", "/v1/leader/transfer", "/v1/members/x"} {
 		resp := request(h, "GET", path, "localhost", nil)
 		if body := mustRead(t, resp); resp.StatusCode != 405 || resp.Header.Get("Allow") == "" || !strings.Contains(body, `"code":"method"`) {
@@ -249,11 +249,11 @@ func TestStaticNetworkRejectsNetworkRoutes(t *testing.T) {
 func TestNotFound(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
-	gone := func(string) error { return fmt.Errorf("nobody of that id: %w", ErrNotFound) }
+	gone := func(string) error { return fmt.Errorf("unknown id: %w", ErrNotFound) }
 	f.retry, f.remove = gone, gone
 	h := newTestAdmin(f)
 	for _, call := range []string{
-		"GET /", "GET /v1", "GET /v1/nothing", "GET /v1/clusters/nobody", "DELETE /v1/dead/x", "POST /v1/dead/x/retry", "GET /registers",
+		"GET /", "GET /v1", "GET /v1/nothing", "GET /v1/clusters/unknown", "DELETE /v1/dead/x", "POST /v1/dead/x/retry", "GET /registers",
 	} {
 		method, path, _ := strings.Cut(call, " ")
 		resp := request(h, method, path, "localhost", nil)

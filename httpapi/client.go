@@ -99,7 +99,7 @@ func (c *Client) Status(ctx context.Context) (Status, error) {
 }
 
 // Reload makes the node reread its configuration. An invalid configuration changes nothing and
-// returns a *[Problem] that lists the mistakes.
+// returns a *[Problem] that lists the errors.
 func (c *Client) Reload(ctx context.Context) (Reloaded, error) {
 	var out Reloaded
 	return out, c.call(ctx, http.MethodPost, "/v1/reload", nil, &out, 0)

@@ -110,8 +110,8 @@ func (c *Client) changeOneByOne(ctx context.Context, f DeadFilter, change func(c
 	return out, nil
 }
 
-// lacksBulkRoutes reports whether err means that the node has no route for bulk changes. A node that has
-// /v1/dead/{id} takes the last path segment for an id and responds 405.
+// lacksBulkRoutes reports whether err means that the node has no route for bulk changes. A node
+// that has /v1/dead/{id} takes the last path segment for an id and responds 405.
 func lacksBulkRoutes(err error) bool { return errors.Is(err, ErrNotFound) || errors.Is(err, ErrMethod) }
 
 // page filters and paginates the list of an older node, as a newer node would.

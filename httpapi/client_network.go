@@ -99,7 +99,8 @@ func collectorPath(cluster, id string) string {
 	return "/v1/clusters/" + url.PathEscape(cluster) + "/collectors/" + url.PathEscape(id)
 }
 
-// lookUpCollectorPath returns the URL path of a collector. If cluster is empty, it looks the cluster up.
+// lookUpCollectorPath returns the URL path of a collector. If cluster is empty, it looks the
+// cluster up.
 func (c *Client) lookUpCollectorPath(ctx context.Context, cluster, id string) (string, error) {
 	if cluster != "" {
 		return collectorPath(cluster, id), nil

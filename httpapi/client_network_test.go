@@ -63,7 +63,7 @@ func TestClientNetworkMethods(t *testing.T) {
 		{"cluster c {Mode:one Key: FailoverAfter:1m}", func() error { return c.SetCluster(ctx, "c", ClusterSpec{Mode: "one", FailoverAfter: "1m"}) }},
 		{"no cluster gone", func() error { return c.DeleteCluster(ctx, "gone") }},
 		{"no collector c/c9", func() error { return c.DeleteCollector(ctx, "c", "c9") }},
-		{"no collector cluster1/c1", func() error { return c.DeleteCollector(ctx, "", "c1") }}, // looked up
+		{"no collector cluster1/c1", func() error { return c.DeleteCollector(ctx, "", "c1") }}, // the client looks up the cluster
 		{"drain cluster1/c1 true", func() error { return c.Drain(ctx, "c1") }},
 		{"drain cluster1/c1 false", func() error { return c.Undrain(ctx, "c1") }},
 		{`transfer "n2"`, func() error { return c.TransferLeadership(ctx, "n2") }},
@@ -75,11 +75,11 @@ func TestClientNetworkMethods(t *testing.T) {
 		}
 	}
 	for name, call := range map[string]func() error{
-		"drain": func() error { return c.Drain(ctx, "nobody") }, "undrain": func() error { return c.Undrain(ctx, "nobody") },
-		"delete": func() error { return c.DeleteCollector(ctx, "", "nobody") },
+		"drain": func() error { return c.Drain(ctx, "unknown") }, "undrain": func() error { return c.Undrain(ctx, "unknown") },
+		"delete": func() error { return c.DeleteCollector(ctx, "", "unknown") },
 	} {
 		if err := call(); !errors.Is(err, ErrNotFound) {
-			t.Errorf("%s of nobody: %v, want ErrNotFound", name, err)
+			t.Errorf("%s of an unknown collector: got %v, want ErrNotFound", name, err)
 		}
 	}
 }

@@ -74,11 +74,11 @@ func TestClientReportsStaticNetwork(t *testing.T) {
 		err := call()
 		p, ok := errors.AsType[*Problem](err)
 		if !errors.Is(err, ErrStaticNetwork) || !ok || p.Status != 501 || !strings.Contains(err.Error(), "static network") {
-			t.Errorf("%s: got %v, want the static network in words", name, err)
+			t.Errorf("%s: got %v, want ErrStaticNetwork with an explanation", name, err)
 		}
 	}
-	if err := c.Drain(ctx, "nobody"); !errors.Is(err, ErrNotFound) {
-		t.Errorf("drain of nobody: got %v, want ErrNotFound", err)
+	if err := c.Drain(ctx, "unknown"); !errors.Is(err, ErrNotFound) {
+		t.Errorf("drain of an unknown collector: got %v, want ErrNotFound", err)
 	}
 }
 
@@ -86,11 +86,11 @@ func TestClientErrors(t *testing.T) {
 	t.Parallel()
 	page := newTestClient(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "<html>") }))
 	if _, err := page.Status(t.Context()); err == nil || !strings.Contains(err.Error(), "the response is not from bucket-relay") {
-		t.Errorf("a page: got %v", err)
+		t.Errorf("HTML response: got %v", err)
 	}
 	away := newTestClient(t, http.RedirectHandler("http://127.0.0.1:1/", http.StatusFound))
 	if p, ok := errors.AsType[*Problem](second(away.Status(t.Context()))); !ok || p.Status != http.StatusFound {
-		t.Errorf("a redirect was followed, or not told: %v", p)
+		t.Errorf("got %v, want the redirect as a problem", p)
 	}
 	srv := httptest.NewServer(http.NotFoundHandler())
 	gone, err := NewClient(srv.Listener.Addr().String())
@@ -99,7 +99,7 @@ func TestClientErrors(t *testing.T) {
 	}
 	srv.Close()
 	if _, err := gone.Status(t.Context()); !errors.Is(err, ErrNoNode) || !strings.Contains(err.Error(), gone.Addr()) {
-		t.Errorf("nobody there: got %v, want ErrNoNode and the address", err)
+		t.Errorf("closed port: got %v, want ErrNoNode and the address", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -117,7 +117,7 @@ func TestClientAddresses(t *testing.T) {
 		c, err := NewClient(addr)
 		switch {
 		case want == "" && err == nil:
-			t.Errorf("%q: taken as %s", addr, c.Addr())
+			t.Errorf("%q: accepted as %s, want an error", addr, c.Addr())
 		case want != "" && (err != nil || c.Addr() != want):
 			t.Errorf("%q: got %v, %v", addr, c, err)
 		}

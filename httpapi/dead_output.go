@@ -24,7 +24,7 @@ func (d DeadFile) WithoutOutput() DeadFile {
 }
 
 // hideOutput removes the output of commands from a [DeadList] unless the caller has [RightOperate].
-// It filters the finished response, because a node answers a forwarded request with the rights of
+// It filters the finished response, because a node serves a forwarded request with the rights of
 // the forwarding member.
 func (a *admin) hideOutput(serve apiFunc) apiFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// newDeadNode is a node that really has files set aside.
+// newDeadNode returns a node whose retry and remove operations change its list of dead letters.
 func newDeadNode(files int) *fakeNode {
 	f := newFakeNode()
 	f.dead.Dead = mixedDead(files)
@@ -29,12 +29,12 @@ func newDeadNode(files int) *fakeNode {
 	return f
 }
 
-// deadID has numbers of different lengths, so that their order is not that of the texts.
+// deadID returns ids whose numbers differ in length, so that numeric and lexical order differ.
 func deadID(n int) string { return fmt.Sprintf("3f0c.00c0ffee00c0ffee.%x", n) }
 
 var noon = time.Date(2026, 7, 1, 12, 0, 0, 0, time.UTC)
 
-// mixedDead returns n files of two outboxes and three codes, the newest first.
+// mixedDead returns n dead letters with two outboxes and three codes, newest first.
 func mixedDead(n int) []DeadFile {
 	var files []DeadFile
 	for i := n; i > 0; i-- {
@@ -55,8 +55,8 @@ func deadIDs(files []DeadFile) []string {
 	return ids
 }
 
-// What is listed is what is counted is what is changed, whoever does the work: the
-// node, or the client of an older one.
+// A filter selects the same files for a list, a count and a change. This also holds when the client
+// emulates the filter for an older node.
 func TestListCountAndChangeAgree(t *testing.T) {
 	t.Parallel()
 	const files = 40
@@ -74,7 +74,7 @@ func TestListCountAndChangeAgree(t *testing.T) {
 		"name":       {DeadFilter{Name: "1*.png"}, 6},
 		"time":       {DeadFilter{Before: noon.Add(10 * time.Second)}, 9},
 		"everything": {DeadFilter{Spool: "o2", Collector: "c1", Cluster: "images", Code: "bad-name", Name: "?.png", Before: noon.Add(5 * time.Second)}, 1},
-		"nobody":     {DeadFilter{Collector: "c2"}, 0},
+		"unknown":    {DeadFilter{Collector: "c2"}, 0},
 	}
 	for node, open := range nodes {
 		for name, tc := range filters {
@@ -103,7 +103,7 @@ func TestListCountAndChangeAgree(t *testing.T) {
 	}
 }
 
-// listAllDead turns the pages and fails the test when their order is wrong.
+// listAllDead fetches all pages, and fails the test unless the files are sorted by age.
 func listAllDead(t *testing.T, c *Client, f DeadFilter, limit int) []DeadFile {
 	t.Helper()
 	var all []DeadFile
@@ -118,13 +118,13 @@ func listAllDead(t *testing.T, c *Client, f DeadFilter, limit int) []DeadFile {
 		}
 	}
 	if !slices.IsSortedFunc(all, func(a, b DeadFile) int { return a.At.Compare(b.At) }) {
-		t.Errorf("not the oldest first: %v", deadIDs(all))
+		t.Errorf("not sorted by age: %v", deadIDs(all))
 	}
 	return all
 }
 
-// olderAdmin makes a node forget what it can do with many dead files: it drops
-// parameters and the new fields of the list, as nodes did before.
+// olderAdmin simulates a node of the first release. It has no bulk changes, ignores the parameters
+// of the list and omits its newer fields.
 func olderAdmin(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/v1/dead/retry" || r.URL.Path == "/v1/dead/remove" {
@@ -170,7 +170,7 @@ func TestDeadByIDs(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newTestClient(t, h)
-			// A page on which nothing is selected must not remove everything.
+			// An empty selection must not remove everything.
 			if done, err := c.RemoveDeadAll(t.Context(), DeadFilter{IDs: []string{}}); err != nil || done.Files+done.Failed > 0 {
 				t.Errorf("no ids: %+v, %v", done, err)
 			}
@@ -185,7 +185,7 @@ func TestDeadByIDs(t *testing.T) {
 	}
 }
 
-// One that fails does not stop the others, and is told without its cause.
+// A failed file does not stop the others. Its internal cause is logged but not sent to the client.
 func TestBulkRetryContinuesAfterFailure(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
@@ -195,7 +195,7 @@ func TestBulkRetryContinuesAfterFailure(t *testing.T) {
 		case deadID(1):
 			return errors.New("secret /srv/path")
 		case deadID(2):
-			return errors.Join(ErrNotFound, errors.New("gone meanwhile"))
+			return errors.Join(ErrNotFound, errors.New("already removed"))
 		}
 		return nil
 	}
@@ -213,8 +213,8 @@ func TestBulkRetryContinuesAfterFailure(t *testing.T) {
 	check(t, DeadChanged{Failed: 1, Errors: map[string]string{deadID(2): fmt.Sprintf("dead letter %q: not found (not-found)", deadID(2))}}, done, err)
 }
 
-// An answer has a bound, says when it reached it, and counts on. A client reads the
-// largest one.
+// The lists of ids stop at MaxDeadIDs and set Cut, while the counts continue. The largest possible
+// response fits the client's size limit.
 func TestDeadChangedIsTruncated(t *testing.T) {
 	t.Parallel()
 	var done DeadChanged
@@ -225,7 +225,7 @@ func TestDeadChangedIsTruncated(t *testing.T) {
 		done.Failed++
 	}
 	if done.Fail("c", ErrNotFound); done.Cut {
-		t.Error("cut before the bound")
+		t.Error("Cut is set below the limit")
 	}
 	done.Done("a")
 	done.Fail("b", ErrNotFound)
@@ -233,7 +233,7 @@ func TestDeadChangedIsTruncated(t *testing.T) {
 		t.Errorf("%d files, %d failed, %d ids, %d errors, cut: %t", done.Files, done.Failed, len(done.IDs), len(done.Errors), done.Cut)
 	}
 	if body, err := encodeJSON(done); err != nil || len(body) > maxResponseBytes {
-		t.Errorf("%d bytes, %v; a client reads %d", len(body), err, maxResponseBytes)
+		t.Errorf("%d bytes, %v; the client's limit is %d", len(body), err, maxResponseBytes)
 	}
 }
 

@@ -4,7 +4,8 @@
 //
 // [Client] queries and controls a node. [Node] and [Network] are the interfaces that a node
 // implements to serve the API. [Clusters] is the wire format of the table, and [Problem] is the
-// format of error responses.
+// format of error responses. The wire types that report a status convert to and from
+// spool.Condition with SetCondition and Condition.
 //
 // # Following the table
 //

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// fakeNetwork is a Network of functions. A call without one fails its test.
+// fakeNetwork is a Network with one function field per method. Calling a method whose field is nil
+// fails the test.
 type fakeNetwork struct {
 	t          *testing.T
 	members    Members
@@ -28,7 +29,7 @@ type fakeNetwork struct {
 	confirm    func(ctx context.Context) error
 }
 
-// call runs f, which must be there.
+// call runs f, or fails the test if the method's function is not set.
 func call[T any](t *testing.T, name string, isSet bool, f func() T) T {
 	t.Helper()
 	if !isSet {
@@ -107,7 +108,7 @@ func (f *fakeNetwork) Confirm(ctx context.Context) error {
 	return call(f.t, "Confirm", f.confirm != nil, func() error { return f.confirm(ctx) })
 }
 
-// newNetworkAdmin is the admin API of a node in a network of several.
+// newNetworkAdmin returns the admin API of a node in a consensus network.
 func newNetworkAdmin(t *testing.T, f *fakeNode, n *fakeNetwork) http.Handler {
 	n.t = t
 	return NewAdmin(AdminConfig{Node: f, Network: n})

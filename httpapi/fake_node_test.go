@@ -12,13 +12,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// fakeNode is a Node made of values.
+// fakeNode is a Node that returns the values in its fields.
 type fakeNode struct {
 	status   Status
 	spools   Spools
 	blocked  string
 	clusters func(ctx context.Context, index uint64, wait time.Duration) (Clusters, error)
-	numbers  *NetworkNumbers // nil: nothing to tell
+	numbers  *NetworkNumbers // nil if the node has no network metrics
 	queues   QueueList
 	dead     DeadList
 	retry    func(id string) error
@@ -70,8 +70,8 @@ func (f *fakeNode) RemoveDeadAll(_ context.Context, filter DeadFilter) (DeadChan
 	return f.changeDead(filter, f.remove)
 }
 
-// changeDead changes one after the other. An error of one that was asked for alone is
-// that of the call.
+// changeDead changes the selected dead letters one by one. If the filter names a single id, an
+// error other than ErrNotFound fails the whole call.
 func (f *fakeNode) changeDead(filter DeadFilter, change func(id string) error) (done DeadChanged, err error) {
 	ids := filter.IDs
 	if ids == nil {

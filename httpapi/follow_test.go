@@ -17,8 +17,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// A caller whose table is newer than ours waits for a moment, since we are
-// behind as a rule, and is then told what we have.
+// If the caller's index is newer than the node's, the node is usually just behind. It waits briefly
+// and then returns its own table.
 func TestPollWithNewerIndexWaitsBriefly(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
@@ -31,7 +31,7 @@ func TestPollWithNewerIndexWaitsBriefly(t *testing.T) {
 	c := newTestClient(t, newTestAdmin(f))
 	got, err := c.Clusters(t.Context(), 8, time.Minute)
 	if err != nil || got.Index != 7 || wait != maxCatchUp {
-		t.Errorf("index 8: told of %d after %v, %v, want 7 after %v", got.Index, wait, err, maxCatchUp)
+		t.Errorf("index 8: got %d after %v, %v, want 7 after %v", got.Index, wait, err, maxCatchUp)
 	}
 	if _, err := c.Clusters(t.Context(), 7, time.Minute); err != nil || wait < time.Minute {
 		t.Errorf("index 7: waited %v, %v", wait, err)
@@ -49,11 +49,11 @@ func TestPollWaitsHaveJitter(t *testing.T) {
 		seen[wait] = true
 	}
 	if len(seen) < 2 {
-		t.Error("all waits are of the same length")
+		t.Error("the waits have no jitter")
 	}
 }
 
-// TestWaitingRequestsAreBounded fills all places, and frees one.
+// TestWaitingRequestsAreBounded starts the maximum number of long polls and then ends one.
 func TestWaitingRequestsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, reg := newFakeNode(), prometheus.NewRegistry()
@@ -68,7 +68,7 @@ func TestWaitingRequestsAreBounded(t *testing.T) {
 			return Clusters{Index: 7}, nil
 		}
 		h := NewAdmin(AdminConfig{Node: f, Network: &fakeNetwork{t: t}, Registry: reg})
-		NewAdmin(AdminConfig{Node: f, Network: &fakeNetwork{t: t}, Registry: reg}) // which changes nothing of the first
+		NewAdmin(AdminConfig{Node: f, Network: &fakeNetwork{t: t}, Registry: reg}) // a second API must not replace the gauge of the first
 		poll := func(ctx context.Context, query string) *http.Response {
 			r := httptest.NewRequestWithContext(ctx, "GET", "/v1/clusters"+query, nil)
 			r.Host = "localhost"
@@ -87,15 +87,15 @@ func TestWaitingRequestsAreBounded(t *testing.T) {
 		}
 		synctest.Wait()
 		if got := waiting.Load(); got != maxPolls {
-			t.Errorf("%d wait, want %d", got, maxPolls)
+			t.Errorf("%d polls are waiting, want %d", got, maxPolls)
 		}
 		if page := mustRead(t, request(h, "GET", "/metrics", "localhost", nil)); !strings.Contains(page, "relay_network_blocked_polls 3072\n") {
 			t.Errorf("metrics: %s", page)
 		}
-		if p := wantRejection(t, "one more", poll(ctx, "?index=7&wait=60s"), 503, "busy"); p.RetryAfter == 0 {
-			t.Errorf("one more: %+v, want to be told when to come back", p)
+		if p := wantRejection(t, "poll above the limit", poll(ctx, "?index=7&wait=60s"), 503, "busy"); p.RetryAfter == 0 {
+			t.Errorf("poll above the limit: got %+v, want Retry-After", p)
 		}
-		for _, query := range []string{"", "?index=6&wait=60s"} { // have their answer already
+		for _, query := range []string{"", "?index=6&wait=60s"} { // these requests need not wait
 			if resp := poll(ctx, query); resp.StatusCode != 200 {
 				t.Errorf("%q: got %d", query, resp.StatusCode)
 			}
@@ -105,12 +105,12 @@ func TestWaitingRequestsAreBounded(t *testing.T) {
 		go poll(ctx, "?index=7&wait=60s")
 		synctest.Wait()
 		if got := waiting.Load(); got != maxPolls {
-			t.Errorf("%d wait after one came and one went, want %d", got, maxPolls)
+			t.Errorf("%d polls are waiting after one was replaced, want %d", got, maxPolls)
 		}
 		end()
 		synctest.Wait()
 		if got := waiting.Load(); got != 0 {
-			t.Errorf("%d wait after the end", got)
+			t.Errorf("%d polls are still waiting after cancellation", got)
 		}
 	})
 }
@@ -141,7 +141,7 @@ func TestConsistentReadsAreConfirmed(t *testing.T) {
 	if _, err := c.ConsistentIndex(t.Context()); !errors.Is(err, ErrNoLeader) {
 		t.Errorf("index without a quorum: %v", err)
 	}
-	n.confirm = nil // would fail the test
+	n.confirm = nil // a call now fails the test
 	if _, err := c.Clusters(t.Context(), 0, 0); err != nil {
 		t.Error(err)
 	}
@@ -186,7 +186,7 @@ func TestLargeTablesAreCompressed(t *testing.T) {
 	}
 }
 
-// An answer is encoded once for all who waited, until the table or the hints change.
+// Waiting polls share one encoded response until the table changes or its liveness hints are stale.
 func TestPollsShareOneEncoding(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var shared sharedTable
@@ -201,18 +201,18 @@ func TestPollsShareOneEncoding(t *testing.T) {
 		}
 		first := of(Clusters{Index: 1})
 		if of(Clusters{Index: 1}) != first {
-			t.Error("encoded twice at one time")
+			t.Error("the same table was encoded twice")
 		}
 		if of(Clusters{Index: 2}) == first {
-			t.Error("an older table was passed out")
+			t.Error("got the cached response for an older index")
 		}
 		if of(Clusters{Index: 2}) == of(Clusters{Index: 2, Absents: 1}) {
-			t.Error("who is absent was told as it was before")
+			t.Error("got the cached response although the absent collectors changed")
 		}
 		second := of(Clusters{Index: 2})
 		time.Sleep(shareTime)
 		if of(Clusters{Index: 2}) == second {
-			t.Error("the hints of a while ago were passed out")
+			t.Error("got the cached response after shareTime")
 		}
 	})
 }
@@ -228,7 +228,7 @@ func TestHeadReturnsTableIndex(t *testing.T) {
 	}
 }
 
-// An answer counts as it is when it was unpacked.
+// The limit applies to the decompressed size.
 func TestClientLimitsResponseSize(t *testing.T) {
 	t.Parallel()
 	bomb := compress(make([]byte, maxResponseBytes+1))

@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 )
@@ -38,7 +37,7 @@ func serve(t *testing.T, srv *http.Server, ln net.Listener) {
 	})
 }
 
-// wantProblem checks status and code of an answer.
+// wantProblem is like wantRejection, for a body that has already been read.
 func wantProblem(t testing.TB, status int, body []byte, wantStatus int, wantCode string) Problem {
 	t.Helper()
 	var p Problem
@@ -46,40 +45,23 @@ func wantProblem(t testing.TB, status int, body []byte, wantStatus int, wantCode
 		t.Fatalf("no problem document: %v: %s", err, body)
 	}
 	if status != wantStatus || p.Status != wantStatus || p.Code != wantCode {
-		t.Errorf("answer %d with %d %s, want %d %s: %s", status, p.Status, p.Code, wantStatus, wantCode, body)
+		t.Errorf("got status %d with problem %d %s, want %d %s: %s", status, p.Status, p.Code, wantStatus, wantCode, body)
 	}
 	return p
 }
 
-// eventually waits for a condition.
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	ctx := t.Context()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	late := time.After(time.Minute)
-	for !holds() {
-		select {
-		case <-tick.C:
-		case <-late:
-			t.Fatalf("not so within a minute: %s", what)
-		case <-ctx.Done():
-			t.Fatal(ctx.Err())
-		}
-	}
-}
-
-// zeros are a file and a body without an end.
+// zeros is an endless source of zero bytes.
 type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error)            { clear(p); return len(p), nil }
 func (zeros) ReadAt(p []byte, _ int64) (int, error) { clear(p); return len(p), nil }
 
-// request sends one request to a handler, as a client that called it by host.
+// request sends a request with the given Host to a handler, and validates the response against
+// openapi.yaml.
 func request(h http.Handler, method, target, host string, header map[string]string) *http.Response {
 	r := httptest.NewRequest(method, target, nil)
 	r.Host = host
-	r.Header.Set("User-Agent", "test") // who does not say is the original
+	r.Header.Set("User-Agent", "test") // a request without one counts as a legacy request
 	for k, v := range header {
 		r.Header.Set(k, v)
 	}
@@ -100,10 +82,10 @@ func mustRead(t *testing.T, resp *http.Response) string {
 
 var timeField = regexp.MustCompile(`"time":"[0-9TZ:.-]{20,30}"`)
 
-// withoutTime puts a word in the place of the node's time.
+// withoutTime replaces the node's time in a JSON document with "now".
 func withoutTime(document string) string { return timeField.ReplaceAllString(document, `"time":"now"`) }
 
-// requestWithBody makes one request with a body to a handler.
+// requestWithBody is like request, with a body and the Host localhost.
 func requestWithBody(h http.Handler, method, target, body string, header map[string]string) *http.Response {
 	r := httptest.NewRequest(method, target, strings.NewReader(body))
 	r.Host = "localhost"
@@ -116,7 +98,7 @@ func requestWithBody(h http.Handler, method, target, body string, header map[str
 	return w.Result()
 }
 
-// wantRejection checks the status and the code of a refusal, and returns it.
+// wantRejection checks the status and code of an error response, and returns its problem document.
 func wantRejection(t *testing.T, what string, resp *http.Response, status int, code string) Problem {
 	t.Helper()
 	var p Problem
@@ -131,8 +113,8 @@ func wantRejection(t *testing.T, what string, resp *http.Response, status int, c
 	return p
 }
 
-// sendLine makes the request "METHOD /path body" and returns the code of the problem
-// that it is answered, or "", and the answer.
+// sendLine sends the request "METHOD /path body". It returns the problem code, which is empty on
+// success, and the response body.
 func sendLine(t *testing.T, h http.Handler, call string) (code, response string) {
 	t.Helper()
 	parts := append(strings.SplitN(call, " ", 3), "")
@@ -142,7 +124,7 @@ func sendLine(t *testing.T, h http.Handler, call string) (code, response string)
 	return p.Code, response
 }
 
-// newTestClient connects a client to a node's admin API.
+// newTestClient serves h until the test ends and returns a client for it.
 func newTestClient(t *testing.T, h http.Handler) *Client {
 	t.Helper()
 	srv := httptest.NewServer(validateResponses(t, h))

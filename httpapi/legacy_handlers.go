@@ -80,8 +80,8 @@ func (a *admin) legacyClusters(w http.ResponseWriter, r *http.Request) error {
 	return writeTable(w, r, table.legacy())
 }
 
-// parseLegacyRegistration parses the query. A parameter that is empty or "undefined" counts as absent.
-// A missing or wildcard address is replaced with the caller's address.
+// parseLegacyRegistration parses the query. A parameter that is empty or "undefined" counts as
+// absent. A missing or wildcard address is replaced with the caller's address.
 func parseLegacyRegistration(q url.Values, remote string) (LegacyRegistration, error) {
 	reg := LegacyRegistration{Cluster: legacyParam(q, "cluster"), ID: legacyParam(q, "id"), Address: legacyParam(q, "address")}
 	if err := fsm.CheckIdent(reg.Cluster); err != nil {
@@ -120,8 +120,8 @@ func callerIP(remote string) string {
 	return host
 }
 
-// legacyParam returns a parameter of a legacy query, or "" if it is absent. The Node.js collector sends
-// "undefined" for a missing value.
+// legacyParam returns a parameter of a legacy query, or "" if it is absent. The Node.js collector
+// sends "undefined" for a missing value.
 func legacyParam(q url.Values, key string) string {
 	if v := q.Get(key); v != "undefined" {
 		return v

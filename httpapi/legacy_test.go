@@ -18,7 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// TestLegacyWireForm pins what the original's programs read.
+// TestLegacyWireForm pins the JSON that the Node.js programs read.
 func TestLegacyWireForm(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
@@ -46,8 +46,8 @@ func TestLegacyWireForm(t *testing.T) {
 	}
 }
 
-// An external collector that is absent is named by our API and not by the original's,
-// whose uploader hangs at a cluster without members.
+// /v1/clusters lists an absent external collector, but /clusters omits it. /clusters also omits
+// empty clusters, because the Node.js uploader hangs on them.
 func TestLegacyTableOmitsAbsentCollectors(t *testing.T) {
 	t.Parallel()
 	col := func(id, cluster string) fsm.Collector {
@@ -67,7 +67,7 @@ func TestLegacyTableOmitsAbsentCollectors(t *testing.T) {
 	}
 	h := newNetworkAdmin(t, f, &fakeNetwork{})
 	if got := mustRead(t, request(h, "GET", "/clusters", "localhost", nil)); got != `{"C":{"a":{"address":"10.0.0.1","port":1}}}`+"\n" {
-		t.Errorf("the original's uploader is told %s", got)
+		t.Errorf("legacy table: got %s", got)
 	}
 	text := mustRead(t, request(h, "GET", "/v1/clusters", "localhost", nil))
 	var got Clusters
@@ -75,7 +75,7 @@ func TestLegacyTableOmitsAbsentCollectors(t *testing.T) {
 		t.Fatal(err)
 	}
 	if again := got.Absent(); !maps.Equal(again, since) || strings.Count(text, "absent_since") != 2 || strings.Count(text, `"alive":false`) != 2 {
-		t.Errorf("absent are %v in %s", again, text)
+		t.Errorf("got absent collectors %v in %s", again, text)
 	}
 }
 
@@ -119,7 +119,7 @@ func TestLegacyRegistrations(t *testing.T) {
 	}
 }
 
-// A page can make a browser send any GET: these two change something.
+// Any web page can make a browser send a GET, and these two GET requests change state.
 func TestLegacyChangesRejectWebPages(t *testing.T) {
 	t.Parallel()
 	n := &fakeNetwork{} // fails the test when called
@@ -138,13 +138,13 @@ func TestLegacyChangesRejectWebPages(t *testing.T) {
 	n.unregister = func(context.Context, string) error { return nil }
 	for _, path := range paths {
 		if resp := request(h, "GET", path, "localhost", map[string]string{"Sec-Fetch-Site": "none"}); resp.StatusCode != 200 {
-			t.Errorf("%s typed by a person: %d", path, resp.StatusCode)
+			t.Errorf("%s from the address bar: %d", path, resp.StatusCode)
 		}
 	}
 }
 
-// The original looks only at the status; a node that passes the request on wants
-// to know whether there was a leader.
+// A Node.js collector checks only the status. A node that forwards the request reads the code, to
+// learn whether there was a leader.
 func TestFailedLegacyRemovalIs500(t *testing.T) {
 	t.Parallel()
 	n := &fakeNetwork{unregister: func(_ context.Context, id string) error {
@@ -165,7 +165,7 @@ func TestFailedLegacyRemovalIs500(t *testing.T) {
 	}
 }
 
-// Ours against theirs, and theirs against ours.
+// TestClientLegacyMethods runs the client's legacy methods against the legacy handlers.
 func TestClientLegacyMethods(t *testing.T) {
 	t.Parallel()
 	var got LegacyRegistration
@@ -190,8 +190,7 @@ func TestClientLegacyMethods(t *testing.T) {
 	check(t, LegacyClusters{"cluster1": {"c1": {"127.0.0.1", 10100}}}, clusters, err)
 }
 
-// FuzzRegister: whatever the query is, what reaches the network obeys the rules
-// of the table, and goes over the wire again as it is.
+// FuzzRegister checks that any accepted query yields a valid table entry and survives a round trip.
 func FuzzRegister(f *testing.F) {
 	for _, q := range []string{
 		"cluster=C&address=10.0.0.1&id=i&port=7", "cluster=C&address=undefined", "cluster=C&address=%3A%3A1&port=00080",
@@ -226,7 +225,7 @@ func FuzzRegister(f *testing.F) {
 	})
 }
 
-// The answers of the original's own server: it repeats the port of a query as text.
+// The Node.js server returns a port as a string if it got the port from a query.
 func TestClientDecodesLegacyResponses(t *testing.T) {
 	t.Parallel()
 	response := ""
@@ -252,12 +251,12 @@ func TestClientDecodesLegacyResponses(t *testing.T) {
 	}
 	response = `<html>`
 	if err := c.Remove(t.Context(), "i"); !errors.Is(err, ErrForeign) {
-		t.Errorf("remove, a page: %v", err)
+		t.Errorf("remove with an HTML response: %v", err)
 	}
 }
 
-// The original's server calls every collector undefined that registers without an
-// id, and keeps one that moved to another cluster in both.
+// The Node.js server lists each collector that registers without an id as "undefined". It lists a
+// collector that moved to another cluster in both clusters.
 func TestLegacyTableDerivesCollectorIDs(t *testing.T) {
 	t.Parallel()
 	at := func(port int) LegacyAddress { return LegacyAddress{"10.0.0.1", port} }
@@ -280,7 +279,7 @@ func TestLegacyTableDerivesCollectorIDs(t *testing.T) {
 	}
 }
 
-// The original's programs don't say who they are, and read nothing but the body.
+// The Node.js programs send no User-Agent and read only the body.
 func TestLegacyErrorResponses(t *testing.T) {
 	t.Parallel()
 	n := &fakeNetwork{
@@ -307,7 +306,7 @@ func TestLegacyErrorResponses(t *testing.T) {
 	}
 }
 
-// A collector of the original that starts before there is a leader waits for one.
+// A Node.js collector may start before the network has a leader.
 func TestLegacyRegistrationWaitsForLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -31,7 +31,7 @@ func TestTheManualHasTheLimits(t *testing.T) {
 	}
 }
 
-// An uploader may have this many requests under way, and a proxy's users share its address.
+// An uploader may have max_conn requests in flight, and all users of a proxy share its address.
 func TestPeerLimitExceedsMaxConn(t *testing.T) {
 	const maxConn = 1000
 	if l := DefaultLimits(); l.ConnsPerPeer < 2*maxConn || l.Conns <= l.ConnsPerPeer || l.MaxHeaderBytes < 64<<10 {

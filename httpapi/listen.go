@@ -190,8 +190,8 @@ func (l *Listener) reject(conn *net.TCPConn, reason string) {
 	})
 }
 
-// respondAndDrain waits for the first bytes of a request, writes the response even if none arrive, and reads
-// until the peer closes. Each step has a timeout.
+// respondAndDrain waits for the first bytes of a request, writes the response even if none arrive,
+// and reads until the peer closes. Each step has a timeout.
 func respondAndDrain(conn *net.TCPConn, response []byte) {
 	extendDeadline := func() { _ = conn.SetDeadline(time.Now().Add(rejectTimeout)) } // a closed connection fails below
 	extendDeadline()

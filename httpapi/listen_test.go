@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -10,13 +11,14 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 func TestConnectionsAboveTheLimit(t *testing.T) {
 	t.Parallel()
 	for name, limits := range map[string]Limits{
 		"per peer": {ConnsPerPeer: 2},
-		"in all":   {Conns: 2},
+		"total":    {Conns: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -35,7 +37,7 @@ func TestConnectionsAboveTheLimit(t *testing.T) {
 						t.Errorf("the limit is not named: %s", body)
 					}
 					if !resp.Close || resp.Header.Get("Retry-After") == "" {
-						t.Errorf("refused with %v", resp.Header)
+						t.Errorf("got headers %v, want Connection: close and Retry-After", resp.Header)
 					}
 				}
 				return resp.StatusCode
@@ -53,15 +55,16 @@ func TestConnectionsAboveTheLimit(t *testing.T) {
 			if err := first.Close(); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, "a place that was given back is taken", func() bool {
-				return status(wiretest.Dial(t, ln.Addr().String())) == 204
+			nodetest.Eventually(t, "a released slot is reused", func() (bool, string) {
+				got := status(wiretest.Dial(t, ln.Addr().String()))
+				return got == 204, fmt.Sprint("status ", got)
 			})
 		})
 	}
 }
 
-// An answer that comes before its request is an error to Go's client, and no
-// refusal that a sender could act on.
+// Go's client treats a response that precedes its request as a transport error, so a sender would
+// not see the 503.
 func TestRejectionWaitsForTheRequest(t *testing.T) {
 	t.Parallel()
 	ln, err := Listen(t.Context(), "127.0.0.1:0", Limits{Conns: 1})
@@ -70,10 +73,10 @@ func TestRejectionWaitsForTheRequest(t *testing.T) {
 	}
 	serve(t, NewServer(http.NotFoundHandler(), Limits{}, nil), ln)
 	wiretest.Dial(t, ln.Addr().String()).Send("", "GET / HTTP/1.1", "Host: x")
-	eventually(t, "the place is taken", func() bool {
+	nodetest.Eventually(t, "the first connection is accepted", func() (bool, string) {
 		ln.mu.Lock()
 		defer ln.mu.Unlock()
-		return ln.open == 1
+		return ln.open == 1, fmt.Sprint(ln.open, " connections are open")
 	})
 	for range 3 {
 		c := wiretest.Dial(t, ln.Addr().String())
@@ -81,7 +84,7 @@ func TestRejectionWaitsForTheRequest(t *testing.T) {
 			t.Fatal(err)
 		}
 		if b, err := c.In.ReadByte(); err == nil {
-			t.Fatalf("answered before the request, beginning with %q", b)
+			t.Fatalf("got a response before sending the request, starting with %q", b)
 		}
 		if err := c.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 			t.Fatal(err)
@@ -122,11 +125,11 @@ func TestListenerCloseWaitsForRejections(t *testing.T) {
 	if err := <-ended; err == nil {
 		t.Error("accepted after Close")
 	}
-	for range 2 { // net/http may close twice; the place is given back once
+	for range 2 { // net/http may close twice; the slot is released once
 		_ = conn.Close()
 	}
 	if ln.open != 0 || len(ln.peers) != 0 || ln.rejecting != 0 {
-		t.Errorf("open %d, peers %v, refusing %d", ln.open, ln.peers, ln.rejecting)
+		t.Errorf("open %d, peers %v, rejecting %d", ln.open, ln.peers, ln.rejecting)
 	}
 }
 
@@ -151,6 +154,6 @@ func TestSlowHeadersTimeOut(t *testing.T) {
 	}
 	rest, err := io.ReadAll(c.In) // until the server closes
 	if err != nil || bytes.HasPrefix(rest, []byte("HTTP/1.1 2")) {
-		t.Errorf("answered %q, then %v", rest, err)
+		t.Errorf("got %q, then %v", rest, err)
 	}
 }

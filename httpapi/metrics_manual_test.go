@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// The pages and files below deploy/ that speak of metrics.
+// The files in deploy/ that refer to metrics.
 const (
 	manualPage = "../deploy/manual/metrics.md"
 	alertsFile = "../deploy/alerts.yaml"
@@ -32,7 +32,8 @@ func mustReadFile(t *testing.T, path string) string {
 
 var kindNames = map[prometheus.ValueType]string{prometheus.GaugeValue: "gauge", prometheus.CounterValue: "counter", prometheus.UntypedValue: "histogram"}
 
-// seriesLabels are the labels of each series that a scrape can have, beside those that Prometheus adds.
+// seriesLabels returns the labels of every series that a scrape can have, without the labels that
+// Prometheus adds.
 func seriesLabels() map[string][]string {
 	all := map[string][]string{"up": nil}
 	for _, m := range metrics {
@@ -51,8 +52,8 @@ var (
 	templateLabel   = regexp.MustCompile(`{{ *(?:\$labels\.)?(\w+)`)
 )
 
-// queryError says what a query asks for that there is not, "" if there is all of it. The words, a
-// summary or a legend, may name the labels of its series.
+// queryError describes a syntax error or an unknown series or label in a query, and returns "" for
+// a valid query. text is a summary or legend, and may refer only to labels of the query's series.
 func queryError(query, text string) string {
 	parsed, err := metricsql.Parse(grafanaInterval.ReplaceAllString(query, "5m"))
 	if err != nil {
@@ -109,11 +110,11 @@ func TestQueryErrorFindsInvalidQueries(t *testing.T) {
 		}
 	}
 	if queryError("relay_ready", "{{ $labels.outbox }}") == "" || queryError("relay_ready", "{{outbox}}") == "" || queryError("relay_ready ==", "") == "" {
-		t.Error("words with a wrong label, or half a query, pass")
+		t.Error("an unknown label in a summary, or an incomplete query, was accepted")
 	}
 }
 
-// Each alarm asks for what there is, and has a paragraph in the manual; and so the other way round.
+// Each alert has a valid query, and the alerts match the sections of the manual.
 func TestAlerts(t *testing.T) {
 	t.Parallel()
 	alert := regexp.MustCompile(`^(\w+)
@@ -133,7 +134,7 @@ func TestAlerts(t *testing.T) {
 	for _, text := range strings.Split(mustReadFile(t, alertsFile), "- alert: ")[1:] {
 		m := alert.FindStringSubmatch(text)
 		if m == nil {
-			t.Errorf("not in the form of the others: %s", text)
+			t.Errorf("the alert does not have the expected format: %s", text)
 			continue
 		}
 		if wrong := queryError(m[2], m[3]); wrong != "" {
@@ -145,11 +146,12 @@ func TestAlerts(t *testing.T) {
 		pointers = append(pointers, m[4])
 	}
 	if diff := cmp.Diff(pointers, sections); diff != "" {
-		t.Errorf("-alarms +sections of the manual:\n%s", diff)
+		t.Errorf("-alerts +sections of the manual:\n%s", diff)
 	}
 }
 
-// The dashboard asks for what there is, and can be provisioned: then nobody fills in its data source.
+// The dashboard's queries are valid. It selects its data source with a variable, because
+// provisioning does not prompt for one.
 func TestDashboard(t *testing.T) {
 	t.Parallel()
 	var d struct {
@@ -172,7 +174,7 @@ func TestDashboard(t *testing.T) {
 		t.Errorf("id %v, uid %q, variables %+v", d.ID, d.UID, variables)
 	}
 	if variables[1].Query != "label_values("+metricBuild.name+", instance)" {
-		t.Errorf("the nodes are found by %s", variables[1].Query)
+		t.Errorf("unexpected query for the node variable: %s", variables[1].Query)
 	}
 	for _, p := range d.Panels {
 		if p.Datasource.UID != "${datasource}" || len(p.Targets) == 0 {

@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// networkLines is what a scrape says of the network.
+// networkLines returns the network metrics of one scrape.
 func networkLines(t *testing.T, n Node) []string {
 	t.Helper()
 	reg := prometheus.NewPedanticRegistry()
@@ -41,7 +41,7 @@ func TestNetworkMetrics(t *testing.T) {
 	follower := withNumbers(NetworkNumbers{
 		Members: map[string]int{"alive": 4}, Voters: 3, FailureTolerance: -1, TableIndex: 40, Applied: 1, Committed: 2,
 	})
-	ahead := withNumbers(NetworkNumbers{Raft: true, Applied: 43, Committed: 41}) // the two were read at two moments
+	ahead := withNumbers(NetworkNumbers{Raft: true, Applied: 43, Committed: 41}) // the two indexes are not read atomically
 	for name, tc := range map[string]struct {
 		node Node
 		want []string
@@ -73,7 +73,7 @@ func TestSpoolMetrics(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
 	f.status.Insecure, f.status.Status = true, StatusWaiting
-	f.status.Loaded, f.status.NotReloaded = time.UnixMilli(1_700_000_000_500), "a mistake"
+	f.status.Loaded, f.status.NotReloaded = time.UnixMilli(1_700_000_000_500), "invalid configuration"
 	outbox := Spool{
 		Name: "/out\xff", Kind: KindOutbox, Status: StatusStuck, Queued: 3, InFlight: 1, Dead: 2, OldestS: 4.5,
 		Waiting: []Waiting{{Reason: "no rule matches", Files: 2}, {Reason: "no cluster", Files: 3}}, Rejected: []Waiting{{Reason: "symlink", Files: 1}},
@@ -91,7 +91,7 @@ func TestSpoolMetrics(t *testing.T) {
 	arrived := time.Unix(1_700_000_100, 0)
 	inbox.Inbox.LastFile, inbox.Inbox.Unread = &arrived, &Unread{Files: 9, Oldest: &arrived}
 	inbox.Disk = &Disk{FreeBytes: 500, SizeBytes: 1000, ReserveBytes: 10}
-	f.spools = Spools{Spools: []Spool{outbox, outbox, inbox}} // the same twice must not spoil the page
+	f.spools = Spools{Spools: []Spool{outbox, outbox, inbox}} // a duplicate must not fail the scrape
 	reg := prometheus.NewPedanticRegistry()
 	reg.MustRegister(NewMetrics(f))
 	h := NewAdmin(AdminConfig{Node: f, Registry: reg})
@@ -142,7 +142,7 @@ func TestSpoolMetrics(t *testing.T) {
 	}
 }
 
-// ignoreOrder compares lists without their order.
+// ignoreOrder compares lists of strings as sets.
 var ignoreOrder = cmp.Transformer("set", func(in []string) map[string]bool {
 	out := map[string]bool{}
 	for _, s := range in {
@@ -179,6 +179,6 @@ func TestQueueMetrics(t *testing.T) {
 	}
 	n.err = errors.New("closed")
 	if got := lines(n); got != nil {
-		t.Errorf("a node that can't tell has %v", got)
+		t.Errorf("got %v although Queues failed", got)
 	}
 }

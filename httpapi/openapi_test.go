@@ -15,7 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
 )
 
-// document is openapi.yaml without the port of a collector.
+// document is openapi.yaml without the paths of a collector's port.
 var document = sync.OnceValue(func() *wiretest.API {
 	api, err := wiretest.LoadAPI("openapi.yaml", false)
 	if err != nil {
@@ -57,8 +57,8 @@ func TestOpenAPIHasEveryRoute(t *testing.T) {
 	}
 }
 
-// What breaks generated clients, by what went wrong elsewhere. That no list is null is seen in the answers
-// of all other tests.
+// TestOpenAPISuitsClientGenerators checks for errors that are known to break generated clients. The
+// other tests check that no list in a response is null.
 func TestOpenAPISuitsClientGenerators(t *testing.T) {
 	t.Parallel()
 	ids := map[string]string{}
@@ -70,23 +70,23 @@ func TestOpenAPISuitsClientGenerators(t *testing.T) {
 		for name, op := range api.Operations {
 			id, _ := op["operationId"].(string)
 			if id == "" || ids[id] != "" {
-				t.Errorf("%s: operationId %q, as of %q", name, id, ids[id])
+				t.Errorf("%s: operationId %q is empty or also used by %q", name, id, ids[id])
 			}
 			ids[id] = name
 			responses, _ := op["responses"].(map[string]any)
 			if len(responses) < 2 || responses["default"] == nil {
-				t.Errorf("%s: no answer, or none for a refusal: %v", name, responses)
+				t.Errorf("%s: want a success response and a default response, got %v", name, responses)
 			}
 			_, path, _ := strings.Cut(name, " ")
 			if got := api.Parameters(op, "path"); len(got) != strings.Count(path, "{") {
-				t.Errorf("%s: the path has other parameters than %v", name, got)
+				t.Errorf("%s: the declared path parameters %v do not match the path", name, got)
 			}
 		}
 	}
 	document().Walk(func(at string, o map[string]any) {
 		for key, value := range o {
 			if value == nil {
-				t.Errorf("%s: %q has no value: is it behind a comma without quotes?", at, key)
+				t.Errorf("%s: %q has no value; quote the description if it contains a comma", at, key)
 			}
 		}
 		ref, _ := o["$ref"].(string)
@@ -108,7 +108,7 @@ func TestOpenAPISuitsClientGenerators(t *testing.T) {
 	})
 	for name := range document().Schemas() {
 		if strings.EqualFold(name, "error") {
-			t.Errorf("a schema called %s hides the type of many languages", name)
+			t.Errorf("the schema name %s collides with a built-in type in many languages", name)
 		}
 	}
 }
@@ -121,7 +121,8 @@ func TestOpenAPIIsServed(t *testing.T) {
 	}
 }
 
-// matchOpenAPI compares an answer with the document, unless a test has made it up itself.
+// matchOpenAPI validates a response against openapi.yaml. It skips compressed and legacy responses,
+// and responses that do not come from NewAdmin.
 func matchOpenAPI(r *http.Request, status int, h http.Header, body []byte) error {
 	if h.Get("Content-Security-Policy") == "" || h.Get("Content-Encoding") != "" || isLegacyCaller(r) {
 		return nil
@@ -129,14 +130,14 @@ func matchOpenAPI(r *http.Request, status int, h http.Header, body []byte) error
 	return document().CheckAnswer(r.Method, r.URL.EscapedPath(), status, h, body)
 }
 
-// mustMatchOpenAPI has every test that uses ask or send be one of the document, too.
+// mustMatchOpenAPI panics if a recorded response does not match openapi.yaml.
 func mustMatchOpenAPI(r *http.Request, w *httptest.ResponseRecorder) {
 	if err := matchOpenAPI(r, w.Code, w.Header(), w.Body.Bytes()); err != nil {
 		panic(err)
 	}
 }
 
-// validateResponses does the same for the handlers that a test asks through a Client.
+// validateResponses wraps h so that the test fails if a response does not match openapi.yaml.
 func validateResponses(t *testing.T, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		seen := &recordingWriter{ResponseWriter: w, status: http.StatusOK}
@@ -147,7 +148,7 @@ func validateResponses(t *testing.T, h http.Handler) http.Handler {
 	})
 }
 
-// recordingWriter keeps what it writes.
+// recordingWriter keeps a copy of the response that it writes.
 type recordingWriter struct {
 	http.ResponseWriter
 	status int
@@ -164,8 +165,9 @@ func (s *recordingWriter) Write(b []byte) (int, error) {
 	return s.ResponseWriter.Write(b)
 }
 
-// A hand-written schema with properties could drift from its Go type. Only the types of other packages
-// have one, and the tests of node and transfer compare them. OriginalRemoved has no Go type.
+// A hand-written schema with properties could drift from its Go type. Only the types of other
+// packages have one, and the tests of node and transfer compare them. OriginalRemoved has no Go
+// type.
 func TestOpenAPIHasNoOtherHandWrittenTypes(t *testing.T) {
 	t.Parallel()
 	_, generated, _ := strings.Cut(string(openAPIDocument), schemasMarker)

@@ -62,7 +62,7 @@ func (a *admin) proxyByNode(serve apiFunc) apiFunc {
 	}
 }
 
-// proxy proxies r to the client's node and copies the response to w.
+// proxy forwards r to the client's node, whose name is node, and copies the response to w.
 func (c *Client) proxy(w http.ResponseWriter, r *http.Request, node string) error {
 	var body io.Reader
 	if r.Method == http.MethodPost {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// fakeOverview is an Overview that knows one other node, n2.
+// fakeOverview is the Overview of node n1, which knows one other node, n2.
 type fakeOverview struct {
 	Overview
 	n2 *Client
@@ -24,8 +24,8 @@ func (o fakeOverview) At(_ context.Context, node string, _ bool) (*Client, error
 	return nil, ErrNotFound
 }
 
-// newProxyingAdmin is the admin API of a node that can ask another one. Its own queues are those of changes, which gets what
-// is changed at n2.
+// newProxyingAdmin returns the admin API of a node that can proxy requests to n2. Queue changes at
+// n2 are appended to changes.
 func newProxyingAdmin(t *testing.T, authorize Authorize, changes *[]QueueChange) http.Handler {
 	t.Helper()
 	n2 := newQueueNode()
@@ -63,7 +63,8 @@ func TestNodeParameterProxiesRequest(t *testing.T) {
 	}
 }
 
-// The other node believes this one. So whoever may not do a thing here may not have it done there.
+// The target node trusts the proxying node, so the proxying node must check the caller's right and
+// origin.
 func TestUnauthorizedRequestIsNotProxied(t *testing.T) {
 	t.Parallel()
 	var changes []QueueChange
@@ -78,8 +79,8 @@ func TestUnauthorizedRequestIsNotProxied(t *testing.T) {
 		header    map[string]string
 		code      string
 	}{
-		"a token that only reads": {reader, nil, "forbidden"},
-		"a page of another site":  {nil, map[string]string{"Sec-Fetch-Site": "cross-site", "Origin": "http://elsewhere.example"}, "cross-origin"},
+		"a read-only token":      {reader, nil, "forbidden"},
+		"a cross-origin request": {nil, map[string]string{"Sec-Fetch-Site": "cross-site", "Origin": "http://elsewhere.example"}, "cross-origin"},
 	} {
 		r := httptest.NewRequest(http.MethodPost, "/v1/queues/move?node=n2", strings.NewReader(`{"spool":"o1","queue":"images@c1"}`))
 		r.Host = "localhost"
@@ -94,7 +95,8 @@ func TestUnauthorizedRequestIsNotProxied(t *testing.T) {
 	}
 }
 
-// The page and all that it is made of is for who may read, whom a browser asks for a token by itself.
+// The page and all its assets need the read right. WWW-Authenticate makes a browser prompt for the
+// token.
 func TestThePageNeedsAToken(t *testing.T) {
 	t.Parallel()
 	h := NewAdmin(AdminConfig{Node: newFakeNode(), Page: http.NotFoundHandler(), Authorize: func(*http.Request, Right, string) error { return ErrNoToken }})

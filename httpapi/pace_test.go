@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// slowPeer is a connection whose reads take wait of the time of a bubble and
-// give n bytes, unless the deadline comes first.
+// slowPeer is a connection for use in a synctest bubble. Each read takes the time wait and returns
+// n bytes, unless the deadline expires first.
 type slowPeer struct {
 	http.ResponseWriter
 	deadline time.Time
@@ -27,16 +27,16 @@ func (p *slowPeer) SetReadDeadline(t time.Time) error {
 
 func (p *slowPeer) Read(b []byte) (int, error) {
 	if left := time.Until(p.deadline); left < p.wait {
-		time.Sleep(left) // of the bubble
+		time.Sleep(left)
 		return 0, os.ErrDeadlineExceeded
 	}
-	time.Sleep(p.wait) // of the bubble
+	time.Sleep(p.wait)
 	return min(p.n, len(b)), p.err
 }
 
 func (p *slowPeer) Close() error { return nil }
 
-// paced asks for 10 bytes in every 10 seconds.
+// paced requires 10 bytes per 10 seconds.
 func paced(p *slowPeer) *PacedBody {
 	return PaceBody(p, &http.Request{Body: p}, 10*time.Second, 1)
 }
@@ -67,7 +67,7 @@ func TestPaceFailsBelowMinimumRate(t *testing.T) {
 	})
 }
 
-// A fast start is no credit for a stall.
+// A fast start earns no credit for a later stall.
 func TestPaceFailsStallAfterOneWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &slowPeer{n: 1 << 20}
@@ -85,7 +85,7 @@ func TestPaceFailsStallAfterOneWindow(t *testing.T) {
 	})
 }
 
-// A disk that takes its time is not the sender's fault.
+// A slow local disk must not disconnect the sender.
 func TestPaceIgnoresLocalDelays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := paced(&slowPeer{wait: time.Second, n: 1})
@@ -93,7 +93,7 @@ func TestPaceIgnoresLocalDelays(t *testing.T) {
 			if _, err := b.Read(make([]byte, 8)); err != nil {
 				t.Fatalf("read %d: %v", i, err)
 			}
-			time.Sleep(time.Minute) // of the bubble: we write
+			time.Sleep(time.Minute) // simulates a slow disk
 		}
 	})
 }
@@ -104,7 +104,7 @@ func TestPaceAfterTheBody(t *testing.T) {
 		b := paced(p)
 		b.GiveUp()
 		if time.Until(p.deadline) != 10*time.Second {
-			t.Errorf("what is left of a body may take %v", time.Until(p.deadline))
+			t.Errorf("the deadline for draining the body is in %v, want 10s", time.Until(p.deadline))
 		}
 		for range 2 {
 			if _, err := b.Read(make([]byte, 8)); !errors.Is(err, io.EOF) {
@@ -113,7 +113,7 @@ func TestPaceAfterTheBody(t *testing.T) {
 		}
 		p.deadline = time.Time{} // as net/http does at the end of a body
 		if b.GiveUp(); !p.deadline.IsZero() {
-			t.Error("a deadline on a connection that is not being read")
+			t.Error("GiveUp set a deadline after the end of the body")
 		}
 	})
 }

@@ -175,7 +175,7 @@ func trimSentinel(err, sentinel error) string {
 	return text
 }
 
-// Mistaken returns the error for a rejected configuration, with a list of its mistakes.
+// Mistaken returns the error for a rejected configuration, with a list of its problems.
 func Mistaken(mistakes ...string) error {
 	const maxListed = 100
 	p := problemf(ErrInvalid, "the configuration has errors; the previous configuration stays in effect")

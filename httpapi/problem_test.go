@@ -43,7 +43,7 @@ func TestProblemDocument(t *testing.T) {
 	}
 }
 
-// A code is stable and means one thing; the sentinels survive the wire.
+// Each sentinel maps to its code, and each code maps back to a sentinel with the same code.
 func TestProblemKinds(t *testing.T) {
 	t.Parallel()
 	for _, k := range problemKinds {
@@ -55,12 +55,12 @@ func TestProblemKinds(t *testing.T) {
 			t.Errorf("%v: %d %s", k.err, k.status, k.code)
 		}
 		if back := p.Unwrap(); back == nil || problemOf(back).Code != k.code {
-			t.Errorf("%s means %v", k.code, back)
+			t.Errorf("code %s unwraps to %v", k.code, back)
 		}
 	}
-	// What fails because something ended early is told by what failed.
+	// A specific sentinel takes precedence over the io.ErrUnexpectedEOF that caused it.
 	if p := problemOf(fmt.Errorf("%w: %w", ErrBadSnapshot, io.ErrUnexpectedEOF)); p.Code != "bad-snapshot" {
-		t.Errorf("a snapshot that was cut is %s", p.Code)
+		t.Errorf("truncated snapshot: got code %s", p.Code)
 	}
 	if p := (&Problem{Code: "newer"}); p.Unwrap() != nil {
 		t.Errorf("%v", p.Unwrap())

@@ -69,17 +69,17 @@ func TestClientChangesQueues(t *testing.T) {
 	list, err := c.Queues(t.Context())
 	check(t, n.list, QueueList{Queues: list.Queues}, err)
 	if time.Since(list.Time) > time.Minute {
-		t.Errorf("the list is of %v", list.Time)
+		t.Errorf("the list has the time %v, want now", list.Time)
 	}
 
-	// A dry run says of which time it is, for the request that follows.
+	// A dry run returns the time to use as Before in the real request.
 	start := time.Now()
 	dry, err := c.MoveQueue(t.Context(), QueueChange{Queue: "c@c1", DryRun: true})
 	if err != nil || dry.Files != 3 || dry.Left != 1 || dry.Time.Before(start) || !got.Before.Equal(dry.Time) || !got.DryRun {
 		t.Errorf("dry run: %+v, %v; the node got %+v", dry, err, got)
 	}
 	if log.Len() > 0 {
-		t.Errorf("a dry run is no change: %s", log.String())
+		t.Errorf("a dry run was logged as a change: %s", log.String())
 	}
 	change := QueueChange{Spool: "o1", Queue: "images@", To: "c@c2", Before: dry.Time}
 	done, err := c.MoveQueue(t.Context(), change)
@@ -88,7 +88,7 @@ func TestClientChangesQueues(t *testing.T) {
 	if what != "move" || !strings.Contains(log.String(), `queue=images@ to=c@c2 files=3 left=1`) {
 		t.Errorf("%s; log: %s", what, log.String())
 	}
-	// A clock that is ahead reaches no files that are yet to come.
+	// A Before in the future is capped, so that it does not select files that arrive later.
 	change = QueueChange{Queue: "c@c1", Before: time.Now().Add(time.Hour)}
 	if _, err := c.DropQueue(t.Context(), change); err != nil || what != "drop" || got.Before.After(time.Now()) {
 		t.Errorf("%s of files before %v: %v", what, got.Before, err)
@@ -122,6 +122,6 @@ func TestInvalidQueueChanges(t *testing.T) {
 	}
 	resp := request(h, "POST", "/v1/queues/drop", "localhost", map[string]string{"Sec-Fetch-Site": "cross-site"})
 	if resp.StatusCode != http.StatusForbidden {
-		t.Errorf("a page of another site: got %d, want 403", resp.StatusCode)
+		t.Errorf("cross-origin request: got %d, want 403", resp.StatusCode)
 	}
 }

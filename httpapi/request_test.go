@@ -11,7 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// A slip of the pen in a parameter must not change anything: the fakes fail the test when called.
+// A mistyped parameter must not change anything. The fakes fail the test if they are called.
 func TestChangesRejectUnknownParameters(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
@@ -28,17 +28,17 @@ func TestChangesRejectUnknownParameters(t *testing.T) {
 		for _, query := range []string{"?unod=true", "?dry_run", "?undo=false&force=false&x=", "?%zz"} {
 			resp := requestWithBody(h, r.method, path+query, "{}", nil)
 			if strings.HasPrefix(path, "/v1/tokens") || strings.HasSuffix(path, "/tokens") {
-				continue // there are none here
+				continue // this node has no token routes
 			}
 			if p := wantRejection(t, r.method+" "+path+query, resp, 400, "bad-query"); p.Detail == "" {
-				t.Error("no words")
+				t.Error("the problem has no detail")
 			}
 		}
 	}
 	if changes < 15 {
 		t.Errorf("only %d routes change something", changes)
 	}
-	// What only reads goes on without them: a browser or a proxy may add some.
+	// Read requests ignore unknown parameters, because a browser or a proxy may add some.
 	for _, path := range []string{"/v1/status?_=17", "/v1/clusters?pretty", "/readyz?x=1", "/clusters?t=5"} {
 		if resp := request(newTestAdmin(newFakeNode()), "GET", path, "localhost", nil); resp.StatusCode != 200 {
 			t.Errorf("%s: %d", path, resp.StatusCode)
@@ -46,7 +46,6 @@ func TestChangesRejectUnknownParameters(t *testing.T) {
 	}
 }
 
-// What GET gives for a cluster or a collector may be sent back as it is.
 func TestPutAcceptsTheResultOfGet(t *testing.T) {
 	t.Parallel()
 	f := newFakeNode()
@@ -83,13 +82,13 @@ func TestPutAcceptsTheResultOfGet(t *testing.T) {
 		}
 	}
 	put("/v1/clusters/c", document, "c {Mode:one Key: FailoverAfter:30s}")
-	table.Clusters["c"].Collectors[0].AbsentSince = time.Time{} // it was heard of meanwhile
+	table.Clusters["c"].Collectors[0].AbsentSince = time.Time{} // a heartbeat arrived after the GET
 	put("/v1/clusters/c", document, "c {Mode:one Key: FailoverAfter:30s}")
 	for i, want := range []string{"c/absent  h:1 24h0m0s", "c/drains id1 127.0.0.1:2 "} {
 		one, _ := json.Marshal(c.Collectors[i])
 		put("/v1/clusters/c/collectors/"+c.Collectors[i].ID, string(one), want)
 	}
-	// What this request can't change is not passed over in silence when it says something else.
+	// A read-only field that differs from the table is rejected, not ignored.
 	for path, body := range map[string]string{
 		"/v1/clusters/c?":                  `{"mode":"one","collectors":[]}`,
 		"/v1/clusters/c":                   strings.Replace(document, `"port":2`, `"port":3`, 1),
@@ -104,7 +103,8 @@ func TestPutAcceptsTheResultOfGet(t *testing.T) {
 	}
 }
 
-// A change of the table says from which index on the table has it, also where another node made it.
+// The response to a change has the index of the first table that includes it, even if the request
+// was forwarded to the leader.
 func TestChangesReturnTheIndex(t *testing.T) {
 	t.Parallel()
 	setIndex42 := func(ctx context.Context) error { TellIndex(ctx, 42); return nil }
@@ -145,11 +145,11 @@ func TestProblemDetailsOmitRepetitionAndGoTypes(t *testing.T) {
 			return fmt.Errorf("%w: %w: there is none", ErrNotFound, ErrNotFound)
 		},
 	})
-	if p := wantRejection(t, "stammer", requestWithBody(h, "DELETE", "/v1/clusters/c", "", nil), 404, "not-found"); p.Detail != "there is none" {
+	if p := wantRejection(t, "repeated sentinel", requestWithBody(h, "DELETE", "/v1/clusters/c", "", nil), 404, "not-found"); p.Detail != "there is none" {
 		t.Errorf("detail %q", p.Detail)
 	}
 	if body := mustRead(t, requestWithBody(h, "POST", "/v1/queues/drop", `{"queue":"x"}`, nil)); !strings.Contains(body, "want <cluster>@<collector>") {
-		t.Errorf("hard to read: %s", body)
+		t.Errorf("the detail is HTML-escaped or missing: %s", body)
 	}
 	const col = "PUT /v1/clusters/c/collectors/i "
 	for call, want := range map[string]string{

@@ -12,7 +12,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// newRestrictedAdmin is asked by client node "me", whose token is for collecting in cluster a.
+// newRestrictedAdmin returns an admin API whose caller is the client node "me", with a token for
+// collecting in cluster a.
 func newRestrictedAdmin(t *testing.T, n *fakeNetwork) http.Handler {
 	n.t = t
 	n.confirm = func(context.Context) error { return nil }
@@ -45,7 +46,8 @@ func TestThreatTokenSeesOnlyItsClusters(t *testing.T) {
 	wantRejection(t, "another cluster", request(h, "GET", "/v1/clusters/b", "localhost", nil), 403, "forbidden")
 }
 
-// A token ends while its holder waits for a change. An empty table would take his files off their way.
+// A token expires during a long poll. The response must be an error, because an empty table would
+// leave the caller's files without a destination.
 func TestThreatTokenExpiredDuringPollGetsNoTable(t *testing.T) {
 	t.Parallel()
 	node, expired := newFakeNode(), false
@@ -65,7 +67,7 @@ func TestThreatTokenExpiredDuringPollGetsNoTable(t *testing.T) {
 	}
 }
 
-// What a node passes on for others is done as it says.
+// A node trusts forwarded requests, so only members may send them.
 func TestThreatOnlyMembersForwardRequests(t *testing.T) {
 	t.Parallel()
 	h := NewAdmin(AdminConfig{Node: newFakeNode(), Network: &fakeNetwork{t: t}, Authorize: func(_ *http.Request, right Right, _ string) error {
@@ -124,7 +126,7 @@ func TestThreatClientNodeChangesOnlyItsOwnCollectors(t *testing.T) {
 	}
 }
 
-// Each route asks for the right that the table gives it, and does nothing without.
+// Each route checks the expected right, and responds 403 if the caller lacks it.
 func TestThreatEachRouteChecksItsRight(t *testing.T) {
 	t.Parallel()
 	special := map[string]Right{
@@ -154,10 +156,10 @@ func TestThreatEachRouteChecksItsRight(t *testing.T) {
 		checked, cluster = "", ""
 		resp := request(h, r.method, path, "localhost", nil)
 		if checked != want || (resp.StatusCode == http.StatusForbidden) != (want != RightNone) {
-			t.Errorf("%s %s needs %q, want %q; refused it is answered %d", r.method, r.path, checked, want, resp.StatusCode)
+			t.Errorf("%s %s needs %q, want %q; got status %d without the right", r.method, r.path, checked, want, resp.StatusCode)
 		}
 		if strings.Contains(r.path, "{name}") && cluster != "orders" {
-			t.Errorf("%s %s is asked for cluster %q", r.method, r.path, cluster)
+			t.Errorf("%s %s checks the right for cluster %q, want orders", r.method, r.path, cluster)
 		}
 	}
 }

@@ -17,7 +17,7 @@ var openAPIDocument []byte
 
 func openAPI(w http.ResponseWriter, _ *http.Request) error {
 	w.Header().Set("Content-Type", "application/yaml")
-	_, _ = w.Write(openAPIDocument) // the peer may be gone
+	_, _ = w.Write(openAPIDocument) // the client may have disconnected
 	return nil
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// The manual has every request that a node answers, with its right, and no other.
+// The manual lists exactly the routes that a node serves, each with its right.
 func TestTheManualHasEveryRequest(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../deploy/manual/http.md")
@@ -32,6 +32,6 @@ func TestTheManualHasEveryRequest(t *testing.T) {
 		delete(documented, request)
 	}
 	for request := range documented {
-		t.Errorf("the manual has %s, and the node has not", request)
+		t.Errorf("the manual lists %s, which is not a route", request)
 	}
 }

@@ -23,7 +23,7 @@ func mustRandom(t *testing.T, n int) []byte {
 
 func TestSnapshotRoundTrip(t *testing.T) {
 	t.Parallel()
-	state := mustRandom(t, 5<<20+1) // beyond the bound of other bodies
+	state := mustRandom(t, 5<<20+1) // exceeds maxAdminBody
 	var restored []byte
 	var forced bool
 	c := newTestClient(t, newNetworkAdmin(t, newFakeNode(), &fakeNetwork{
@@ -42,14 +42,14 @@ func TestSnapshotRoundTrip(t *testing.T) {
 		if err := c.SaveSnapshot(t.Context(), &saved); err != nil || !bytes.Equal(saved.Bytes(), state) {
 			t.Fatalf("saved %d bytes of %d, %v", saved.Len(), len(state), err)
 		}
-		// Neither reader tells its length.
+		// The length of this reader is unknown, so the upload is chunked.
 		if err := c.RestoreSnapshot(t.Context(), iotest.DataErrReader(&saved), force); err != nil || !bytes.Equal(restored, state) || forced != force {
 			t.Fatalf("restored %d bytes of %d, force %t, %v", len(restored), len(state), forced, err)
 		}
 	}
 }
 
-// The first bytes leave before the last are made: nothing is kept whole.
+// The first bytes arrive before the last are written, so the snapshot is not buffered as a whole.
 func TestSnapshotIsStreamed(t *testing.T) {
 	t.Parallel()
 	arrived := make(chan struct{})
@@ -83,7 +83,7 @@ type writerFunc func(p []byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// A part is never taken for the whole; what fails early is told in words.
+// The client always detects a truncated snapshot. After an early failure it also gets the cause.
 func TestFailedSnapshotIsDetected(t *testing.T) {
 	t.Parallel()
 	for _, written := range []int{0, 1, snapshotBuffer, snapshotBuffer + 1, 1 << 20} {
@@ -91,11 +91,11 @@ func TestFailedSnapshotIsDetected(t *testing.T) {
 			if _, err := w.Write(make([]byte, written)); err != nil {
 				return err
 			}
-			return fmt.Errorf("%w: the leader went", ErrNoLeader)
+			return fmt.Errorf("%w: leadership lost", ErrNoLeader)
 		}}))
 		err := c.SaveSnapshot(t.Context(), io.Discard)
 		if err == nil {
-			t.Errorf("after %d bytes: taken for the whole", written)
+			t.Errorf("after %d bytes: the truncation was not detected", written)
 		}
 		if written <= snapshotBuffer && !errors.Is(err, ErrNoLeader) {
 			t.Errorf("after %d bytes: got %v, want the reason", written, err)
@@ -120,7 +120,7 @@ func TestSnapshotNeedsChunks(t *testing.T) {
 	h.ServeHTTP(w, r)
 	wantRejection(t, "HTTP/1.0", w.Result(), 422, "invalid")
 	if resp := request(h, "HEAD", pathSnapshot, "localhost", nil); resp.StatusCode != 405 {
-		t.Errorf("HEAD: %d, want 405: the network was not asked", resp.StatusCode)
+		t.Errorf("HEAD: %d, want 405", resp.StatusCode)
 	}
 }
 
@@ -133,7 +133,7 @@ func TestRejectedRestore(t *testing.T) {
 	body := &readCounter{r: bytes.NewReader(make([]byte, 4<<20))}
 	err := c.RestoreSnapshot(t.Context(), body, false)
 	if !errors.Is(err, ErrWrongNetwork) || !strings.Contains(err.Error(), "of 1234") || body.n != 0 {
-		t.Errorf("refused before the body: %v, %d bytes were sent", err, body.n)
+		t.Errorf("rejected before the body: %v, %d bytes were sent", err, body.n)
 	}
 
 	n.load = func(_ context.Context, r io.Reader, _ bool) error {
@@ -141,7 +141,7 @@ func TestRejectedRestore(t *testing.T) {
 		return ErrBadSnapshot
 	}
 	if err := c.RestoreSnapshot(t.Context(), bytes.NewReader(make([]byte, 4<<20)), false); !errors.Is(err, ErrBadSnapshot) {
-		t.Errorf("refused after its first bytes: %v, want ErrBadSnapshot", err)
+		t.Errorf("rejected after the first bytes: %v, want ErrBadSnapshot", err)
 	}
 
 	n.load = func(_ context.Context, r io.Reader, _ bool) error {
@@ -150,7 +150,7 @@ func TestRejectedRestore(t *testing.T) {
 	}
 	cut := io.MultiReader(strings.NewReader("half"), iotest.ErrReader(errors.New("disk")))
 	if err := c.RestoreSnapshot(t.Context(), cut, false); err == nil {
-		t.Error("a body that was cut was restored")
+		t.Error("a truncated snapshot was restored")
 	}
 }
 

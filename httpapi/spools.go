@@ -141,7 +141,8 @@ type Unread struct {
 type EachCounts struct {
 	Dead int `json:"dead"` // dead letters that the command could not process
 	Left int `json:"left"` // waiting for a retry while no 'each' runs
-	// Leftovers counts the directories with files that commands left beside their input, up to 10,000.
+	// Leftovers counts the directories with files that commands left beside their input, up to
+	// 10,000.
 	Leftovers int `json:"leftovers,omitempty"`
 	// Blocked explains why the running 'each' makes no progress. It is usually empty.
 	Blocked string `json:"blocked,omitempty"`
@@ -170,8 +171,8 @@ func (a *admin) spools(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, all)
 }
 
-// withoutNilSlices returns a copy of spools with empty slices instead of nil, so that the JSON has no null
-// lists.
+// withoutNilSlices returns a copy of spools with empty slices instead of nil, so that the JSON has
+// no null lists.
 func withoutNilSlices(spools []Spool) []Spool {
 	out := append([]Spool{}, spools...)
 	for i := range out {

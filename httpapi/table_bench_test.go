@@ -9,8 +9,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// manyCollectors is a table as a large network has it: ids and addresses differ,
-// nodes have UUIDs.
+// manyCollectors returns a realistic large table, with distinct ids and addresses and with UUIDs as
+// node ids.
 func manyCollectors(n int) fsm.Table {
 	t := fsm.Table{Index: 1, Clusters: map[fsm.ClusterName]fsm.Cluster{}}
 	for i := range n {
@@ -27,7 +27,7 @@ func manyCollectors(n int) fsm.Table {
 	return t
 }
 
-// BenchmarkTableResponse tells what one answer of GET /v1/clusters costs.
+// BenchmarkTableResponse measures the cost of one response to GET /v1/clusters.
 func BenchmarkTableResponse(b *testing.B) {
 	for _, n := range []int{100, 1000, 10_000} {
 		table := manyCollectors(n)

@@ -16,7 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// sameTable compares tables; expressions are the same when their texts are.
+// sameTable compares regular expressions by their source text.
 var sameTable = cmp.Comparer(func(a, b *regexp.Regexp) bool {
 	return a == b || a != nil && b != nil && a.String() == b.String()
 })
@@ -117,8 +117,8 @@ func TestInvalidTables(t *testing.T) {
 	}
 }
 
-// FuzzTable: whatever a server answers, a table comes out whose every part obeys
-// the rules, and which goes over the wire again as it is; or an error.
+// FuzzTable checks that any response yields either an error or a valid table that survives a round
+// trip.
 func FuzzTable(f *testing.F) {
 	f.Add([]byte(`{"index":7,"clusters":{"c":{"mode":"key","key":"^(a)","failover_after":"1m","collectors":[` +
 		`{"id":"i","node":"n","address":"::1","port":1,"state":"draining","alive":true,"external":true},{"id":"h","address":"x","port":2}]}}}`))
@@ -169,7 +169,7 @@ func TestHosts(t *testing.T) {
 			t.Errorf("%q: %v, want valid %t", host, err, hosts[host])
 		}
 		if err == nil && !isHost(host) {
-			t.Errorf("%q may be registered, and no table may have it", host)
+			t.Errorf("%q passes checkHost but not isHost", host)
 		}
 	}
 }

@@ -80,7 +80,7 @@ func caCertificates(t Tokens, w http.ResponseWriter, _ *http.Request) error {
 		return err
 	}
 	w.Header().Set("Content-Type", typePEM)
-	_, _ = w.Write(ca) // the peer may be gone
+	_, _ = w.Write(ca) // the client may have disconnected
 	return nil
 }
 
@@ -126,8 +126,8 @@ func (a *admin) revokeToken(t Tokens, w http.ResponseWriter, r *http.Request) er
 	return a.changed(w, r, "token revoked", r.PathValue("id"))
 }
 
-// logRejectedToken logs why a token was rejected, with the same reason that the client gets. It logs at
-// most once per tokenWarningInterval.
+// logRejectedToken logs why a token was rejected, with the same reason that the client gets. It
+// logs at most once per tokenWarningInterval.
 func (a *admin) logRejectedToken(r *http.Request, p Problem) {
 	if !errors.Is(&p, ErrNoToken) && !errors.Is(&p, ErrForbidden) || r.Header.Get("Authorization") == "" {
 		return

@@ -79,7 +79,8 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 	b.WantClean(addr)
 }
 
-// A change uses the filter of the displayed list. To remove many files, the user must type their number.
+// A change uses the filter of the displayed list. To remove many files, the user must type their
+// number.
 func TestPageChangesDeadLetters(t *testing.T) {
 	b, s := pagetest.Open(t), newFakeNetwork()
 	addr := s.serve(t, nil)

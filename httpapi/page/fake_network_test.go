@@ -13,8 +13,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// fakeNetwork simulates ten nodes with a hundred collectors. One node serves the requests for all of them
-// and records the changes.
+// fakeNetwork simulates ten nodes with a hundred collectors. One node serves the requests for all
+// of them and records the changes.
 type fakeNetwork struct {
 	httpapi.Node // nil; the page does not call the other methods
 	httpapi.Network

@@ -103,8 +103,8 @@ func testSurveysAndRowsAreLimited(t *testing.T) {
 	}
 }
 
-// A node that does not respond is listed first. A node that cannot be queried is listed last and is not
-// counted as stuck.
+// A node that does not respond is listed first. A node that cannot be queried is listed last and is
+// not counted as stuck.
 func TestUnreachableNodes(t *testing.T) {
 	t.Parallel()
 	s := newFakeNetwork()

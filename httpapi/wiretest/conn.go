@@ -1,5 +1,6 @@
-// Package wiretest speaks HTTP to the servers of tests byte by byte, as no client would, and compares
-// what they serve with an OpenAPI document.
+// Package wiretest helps to test HTTP servers. [Conn] sends raw requests that an HTTP client would
+// not send. [API] validates responses against an OpenAPI document, and [GenerateSchemas] generates
+// that document's schemas from Go types.
 package wiretest
 
 import (
@@ -12,15 +13,15 @@ import (
 	"time"
 )
 
-// Conn is a connection to a server. What goes wrong fails the test, and so does what takes
-// longer than a minute.
+// Conn is a raw connection to a server. Any error fails the test, and the connection times out
+// after a minute.
 type Conn struct {
 	*net.TCPConn
-	In *bufio.Reader // what comes from the server
+	In *bufio.Reader // reads from the server
 	t  testing.TB
 }
 
-// Dial connects to a server until the test ends.
+// Dial connects to a server. The connection is closed when the test ends.
 func Dial(t testing.TB, addr string) *Conn {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
@@ -34,7 +35,7 @@ func Dial(t testing.TB, addr string) *Conn {
 	return &Conn{conn.(*net.TCPConn), bufio.NewReader(conn), t}
 }
 
-// Send writes lines, each with CRLF, and then body.
+// Send writes the lines as a request header, if there are any, and then the body.
 func (c *Conn) Send(body string, lines ...string) {
 	c.t.Helper()
 	head := ""
@@ -46,12 +47,12 @@ func (c *Conn) Send(body string, lines ...string) {
 	}
 }
 
-// Answer reads one answer, which may be an interim one.
+// Answer reads one response, which may be an interim (1xx) response.
 func (c *Conn) Answer() (*http.Response, []byte) {
 	c.t.Helper()
 	resp, err := http.ReadResponse(c.In, nil)
 	if err != nil {
-		c.t.Fatalf("no answer: %v", err)
+		c.t.Fatalf("read response: %v", err)
 	}
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
@@ -60,7 +61,7 @@ func (c *Conn) Answer() (*http.Response, []byte) {
 	return resp, body
 }
 
-// CloseWrite says that nothing more is sent.
+// CloseWrite shuts down the sending side of the connection.
 func (c *Conn) CloseWrite() {
 	c.t.Helper()
 	if err := c.TCPConn.CloseWrite(); err != nil {

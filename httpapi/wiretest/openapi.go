@@ -16,17 +16,16 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// API is an OpenAPI document, as far as tests compare it with what is served. It knows the keywords
-// that httpapi/openapi.yaml uses.
+// API is a parsed OpenAPI document. It supports only the keywords that httpapi/openapi.yaml uses.
 type API struct {
 	doc map[string]any
-	// Operations are by method and path, as "GET /v1/status". Those of the paths with servers of their
-	// own are not among them, or they alone are.
+	// Operations holds the operations that LoadAPI selected, with keys such as "GET /v1/status".
 	Operations map[string]map[string]any
 }
 
-// LoadAPI reads a document. With own it is about the paths that have servers of their own.
-func LoadAPI(file string, own bool) (*API, error) {
+// LoadAPI reads a document. If collectorPort is set, it selects the paths that have their own
+// servers entry, and otherwise all other paths.
+func LoadAPI(file string, collectorPort bool) (*API, error) {
 	raw, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err
@@ -38,7 +37,7 @@ func LoadAPI(file string, own bool) (*API, error) {
 	for path, item := range object(a.doc["paths"]) {
 		_, has := object(item)["servers"]
 		for method, op := range object(item) {
-			if method != "servers" && has == own {
+			if method != "servers" && has == collectorPort {
 				a.Operations[strings.ToUpper(method)+" "+path] = object(op)
 			}
 		}
@@ -49,7 +48,7 @@ func LoadAPI(file string, own bool) (*API, error) {
 func object(v any) map[string]any { o, _ := v.(map[string]any); return o }
 func list(v any) []any            { l, _ := v.([]any); return l }
 
-// Schemas returns those of the components by name.
+// Schemas returns components/schemas by name.
 func (a *API) Schemas() map[string]any { return object(object(a.doc["components"])["schemas"]) }
 
 // resolve follows a reference within the document.
@@ -64,12 +63,13 @@ func (a *API) resolve(v any) map[string]any {
 		at = object(at)[part]
 	}
 	if at == nil {
-		panic("openapi: nothing is at " + ref)
+		panic("openapi: unresolved reference " + ref)
 	}
 	return a.resolve(at)
 }
 
-// Parameters returns the names of an operation's parameters of a place: query, path or header.
+// Parameters returns the sorted names of an operation's parameters in one location: query, path or
+// header.
 func (a *API) Parameters(op map[string]any, in string) []string {
 	names := []string{}
 	for _, p := range list(op["parameters"]) {
@@ -81,7 +81,7 @@ func (a *API) Parameters(op map[string]any, in string) []string {
 	return names
 }
 
-// Walk calls visit for every object of the document, with its place.
+// Walk calls visit for every object in the document, with the object's path.
 func (a *API) Walk(visit func(at string, o map[string]any)) { walk("", a.doc, visit) }
 
 func walk(at string, v any, visit func(string, map[string]any)) {
@@ -96,13 +96,14 @@ func walk(at string, v any, visit func(string, map[string]any)) {
 	}
 }
 
-// CheckAnswer compares an answer with what the document says of it. An unknown path may only be refused.
+// CheckAnswer validates a response against the document. A path that is not in the document must
+// respond with a problem document.
 func (a *API) CheckAnswer(method, path string, status int, h http.Header, body []byte) error {
 	op := a.find(method, path)
 	responses := object(op["responses"])
 	response, known := responses[strconv.Itoa(status)]
 	if !known && status < 400 {
-		return fmt.Errorf("%s %s: the document has no answer %d", method, path, status)
+		return fmt.Errorf("%s %s: the document has no response %d", method, path, status)
 	}
 	if !known {
 		response = map[string]any{"$ref": "#/components/responses/Problem"}
@@ -114,7 +115,7 @@ func (a *API) CheckAnswer(method, path string, status int, h http.Header, body [
 	kind, _, _ := strings.Cut(h.Get("Content-Type"), ";")
 	media, known := content[kind]
 	if !known {
-		return fmt.Errorf("%s %s: %d has the type %q, which the document does not", method, path, status, kind)
+		return fmt.Errorf("%s %s: response %d has the undocumented content type %q", method, path, status, kind)
 	}
 	if !strings.HasSuffix(kind, "json") || strings.HasSuffix(kind, "ndjson") {
 		return nil
@@ -129,7 +130,7 @@ func (a *API) CheckAnswer(method, path string, status int, h http.Header, body [
 	return nil
 }
 
-// find returns the operation of a request, or nil. A path without variables comes first.
+// find returns the operation for a request, or nil. An exact path takes precedence over a template.
 func (a *API) find(method, path string) map[string]any {
 	path, _, _ = strings.Cut(path, "?")
 	if op := a.Operations[method+" "+path]; op != nil {
@@ -137,8 +138,8 @@ func (a *API) find(method, path string) map[string]any {
 	}
 	want := strings.Split(path, "/")
 	for name, op := range a.Operations {
-		of, template, _ := strings.Cut(name, " ")
-		if of == method && slices.EqualFunc(strings.Split(template, "/"), want, func(x, y string) bool {
+		opMethod, template, _ := strings.Cut(name, " ")
+		if opMethod == method && slices.EqualFunc(strings.Split(template, "/"), want, func(x, y string) bool {
 			return x == y || strings.HasPrefix(x, "{") && y != ""
 		}) {
 			return op
@@ -150,45 +151,46 @@ func (a *API) find(method, path string) map[string]any {
 	return nil
 }
 
-// check judges a value of JSON. What the schema does not name is a mistake here, though clients pass over it.
+// check validates a JSON value against a schema. It rejects undeclared properties, although clients
+// ignore them.
 func (a *API) check(schema, v any) error {
 	s := a.resolve(schema)
 	if v == nil && s["nullable"] == true {
 		return nil
 	}
 	if allowed := list(s["enum"]); allowed != nil && !slices.Contains(allowed, v) {
-		return fmt.Errorf("%v is none of %v", v, allowed)
+		return fmt.Errorf("%v is not one of %v", v, allowed)
 	}
-	right := false
+	matches := false
 	switch s["type"] {
 	case "string":
-		_, right = v.(string)
+		_, matches = v.(string)
 	case "boolean":
-		_, right = v.(bool)
+		_, matches = v.(bool)
 	case "integer", "number":
-		_, right = v.(float64)
+		_, matches = v.(float64)
 	case "array":
 		var all []any
-		all, right = v.([]any)
+		all, matches = v.([]any)
 		for i, one := range all {
 			if err := a.check(s["items"], one); err != nil {
 				return fmt.Errorf("%d: %w", i, err)
 			}
 		}
 	case "object":
-		if _, right = v.(map[string]any); right {
+		if _, matches = v.(map[string]any); matches {
 			return a.checkObject(s, object(v))
 		}
 	}
-	if !right {
-		return fmt.Errorf("%v is no %v", v, s["type"])
+	if !matches {
+		return fmt.Errorf("%v is not of type %v", v, s["type"])
 	}
 	return nil
 }
 
 func (a *API) checkObject(s, v map[string]any) error {
 	for _, name := range list(s["required"]) {
-		if _, there := v[fmt.Sprint(name)]; !there {
+		if _, present := v[fmt.Sprint(name)]; !present {
 			return fmt.Errorf("%v is missing", name)
 		}
 	}
@@ -207,41 +209,42 @@ func (a *API) checkObject(s, v map[string]any) error {
 	return nil
 }
 
-// CompareType compares a schema with the struct that is encoded by it: names, types, and unless it is that of a
-// request, which fields are always there.
-func (a *API) CompareType(name string, of reflect.Type, request bool) error {
+// CompareType compares a hand-written schema with its Go struct: the names and types of the fields,
+// and which fields are required. In the schema of a request, a field that Go always sends may be
+// optional.
+func (a *API) CompareType(name string, t reflect.Type, request bool) error {
 	schema := object(a.Schemas()[name])
 	if schema == nil {
 		return fmt.Errorf("there is no schema %s", name)
 	}
 	var errs []error
 	properties, required, fields := object(schema["properties"]), list(schema["required"]), 0
-	for _, f := range reflect.VisibleFields(of) {
+	for _, f := range reflect.VisibleFields(t) {
 		field, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 		if f.Anonymous || field == "" || field == "-" {
 			continue
 		}
 		fields++
 		p, known := properties[field]
-		always := options == ""
+		alwaysSent := options == ""
 		switch {
 		case !known:
 			errs = append(errs, fmt.Errorf("%s lacks %s", name, field))
 		case !a.fits(p, f.Type):
-			errs = append(errs, fmt.Errorf("%s.%s is of another type: %v is %v", name, field, f.Type, a.resolve(p)))
-		case slices.Contains(required, any(field)) != always && (!request || !always):
-			errs = append(errs, fmt.Errorf("%s.%s: required must be %t", name, field, always))
-		case f.Type.Kind() == reflect.Pointer && always != (a.resolve(p)["nullable"] == true):
-			errs = append(errs, fmt.Errorf("%s.%s: nullable must be %t", name, field, always))
+			errs = append(errs, fmt.Errorf("%s.%s has the Go type %v but the schema %v", name, field, f.Type, a.resolve(p)))
+		case slices.Contains(required, any(field)) != alwaysSent && (!request || !alwaysSent):
+			errs = append(errs, fmt.Errorf("%s.%s: required must be %t", name, field, alwaysSent))
+		case f.Type.Kind() == reflect.Pointer && alwaysSent != (a.resolve(p)["nullable"] == true):
+			errs = append(errs, fmt.Errorf("%s.%s: nullable must be %t", name, field, alwaysSent))
 		}
 	}
 	if fields != len(properties) {
-		errs = append(errs, fmt.Errorf("%s has %d fields, and its type %d", name, len(properties), fields))
+		errs = append(errs, fmt.Errorf("%s has %d properties, but its Go type has %d fields", name, len(properties), fields))
 	}
 	return errors.Join(errs...)
 }
 
-// fits reports whether values of a type are encoded as a schema says.
+// fits reports whether a schema describes the JSON encoding of t.
 func (a *API) fits(schema any, t reflect.Type) bool {
 	s := a.resolve(schema)
 	if t.Kind() == reflect.Pointer {
