@@ -18,7 +18,7 @@ const module = "github.com/bucket-relay/bucket-relay"
 // exist; a new arrow is a design decision. A folder within a room that is listed has
 // arrows of its own.
 var arrows = map[string][]string{
-	"cmd":        {"node", "httpapi", "spool/bucket", "spool/each"},
+	"cmd":        {"node", "httpapi", "=spool", "spool/bucket", "spool/each"},
 	"node":       {"httpapi", "membership", "spool", "fsm"},
 	"httpapi":    {"fsm", "=spool"},
 	"membership": {},
@@ -32,7 +32,6 @@ var arrows = map[string][]string{
 	"node/nodetest": {},
 	"node/routing":  {"spool", "fsm"},
 	"node/delivery": {"node/history", "node/routing", "httpapi", "spool", "fsm"},
-	"node/original": {"node/config", "node/routing", "spool", "fsm"},
 	"node/network":  {"node/keyring", "node/config", "node/consensus", "node/datadir", "node/nodetest", "httpapi", "membership", "fsm"},
 	"node/direct":   {"node/config", "node/delivery", "node/routing", "httpapi", "=spool", "fsm"},
 
@@ -45,7 +44,9 @@ var arrows = map[string][]string{
 	"spool/outbox/intake":   {"=spool", "spool/disk"},
 	"spool/outbox/version1": {"=spool", "spool/disk"},
 
-	"cmd/bucket-relay/console": {},
+	"cmd/bucket-relay/console":  {},
+	"cmd/bucket-relay/bench":    {"=node", "node/keyring", "spool/disk", "spool/outbox/intake"},
+	"cmd/bucket-relay/importer": {"node/config", "node/routing", "=spool", "fsm"},
 
 	"httpapi/transfer": {"httpapi", "=spool", "fsm"},
 	"httpapi/wiretest": {},
@@ -66,7 +67,7 @@ var reserved = map[string][]string{
 	"github.com/goccy/go-yaml":         {"node/config", "httpapi/wiretest"},
 	"github.com/golang-jwt/jwt":        {"node/keyring"},
 	"go.etcd.io/bbolt":                 {"spool", "node"},
-	"github.com/prometheus":            {"httpapi", "node"},
+	"github.com/prometheus":            {"httpapi", "node", "cmd/bucket-relay/bench"},
 	"net/http":                         {"httpapi", "node", "cmd"},
 	"log/slog":                         {"httpapi", "node", "cmd", "spool", "membership"}, // fsm does not log
 }
@@ -108,7 +109,7 @@ func besidesDiskSeam(file string) bool {
 	demo := strings.HasPrefix(file, "cmd/bucket-demo/") // services, which use files as any service does
 	// The durable copy that a relay is measured against, and the producer, are by
 	// what they are for not of the spool.
-	limit := matches("node/bench/limit*.go", file)
+	limit := matches("cmd/bucket-relay/bench/limit*.go", file)
 	return !supportsTests(file) && !seam && !dataDir && !demo && !limit
 }
 

@@ -13,7 +13,7 @@ func TestCheckFindsOffenders(t *testing.T) {
 		"an arrow that skips a room": {"cmd/bucket-relay/a.go",
 			`package main; import _ "github.com/bucket-relay/bucket-relay/fsm"`, "cmd may not import fsm"},
 		"an arrow to a whole room where one package is meant": {"cmd/bucket-relay/a.go",
-			`package main; import _ "github.com/bucket-relay/bucket-relay/spool"`, "cmd may not import spool"},
+			`package main; import _ "github.com/bucket-relay/bucket-relay/spool/inbox"`, "cmd may not import spool/inbox"},
 		"an arrow to another package of that room": {"cmd/bucket-relay/a.go",
 			`package main; import _ "github.com/bucket-relay/bucket-relay/spool/bucketful"`, "cmd may not import spool/bucketful"},
 		"an arrow from a test": {"spool/a_test.go",
@@ -42,7 +42,7 @@ func TestCheckFindsOffenders(t *testing.T) {
 			`package bucket; import "os"; func f() { _ = os.Rename("a", "b") }`, "os.Rename"},
 		"a seam where there is none": {"cmd/bucket-relay/disk.go",
 			`package main; import "os"; func f() { _ = os.Rename("a", "b") }`, "os.Rename"},
-		"a rename in the benchmark, beside the limit": {"node/bench/relay.go",
+		"a rename in the benchmark, beside the limit": {"cmd/bucket-relay/bench/relay.go",
 			`package bench; import "os"; var f = os.Rename`, "os.Rename"},
 		"a raw rename": {"spool/outbox.go",
 			`package spool; import "golang.org/x/sys/unix"; var f = unix.Renameat2`, "unix.Renameat2"},
@@ -65,18 +65,18 @@ func TestCheckFindsOffenders(t *testing.T) {
 
 func TestCheckLetsTheRightThingsPass(t *testing.T) {
 	tree := fstest.MapFS{
-		"spool/disk/dir_linux.go":    {Data: []byte(`package disk; import "golang.org/x/sys/unix"; var f = unix.Renameat2`)},
-		"spool/disk/disktest/dir.go": {Data: []byte(`package disktest; import "os"; var f = os.Link`)},
-		"cmd/x/bucket.go":            {Data: []byte(`package main; import _ "github.com/bucket-relay/bucket-relay/spool/bucket"`)},
-		"spool/bucket/a.go":          {Data: []byte(`package bucket; import _ "github.com/bucket-relay/bucket-relay/spool"`)},
-		"spool/inbox/a.go":           {Data: []byte(`package inbox; import _ "github.com/bucket-relay/bucket-relay/spool"`)},
-		"spool/a_test.go":            {Data: []byte(`package spool; import "os"; var f = os.WriteFile`)},
-		"cmd/x/main.go":              {Data: []byte(`package main; import "os"; import _ "github.com/bucket-relay/bucket-relay/node"; var f = os.Exit`)},
-		"node/a.go":                  {Data: []byte(`package node; import "time"; import _ "github.com/bucket-relay/bucket-relay/spool"; var f = time.Sleep`)},
-		"spool/b_test.go":            {Data: []byte(`package spool; import ("testing/synctest"; "time"); var f, g = synctest.Test, time.Sleep`)},
-		"spool/testdata/x.go":        {Data: []byte(`not go at all`)},
-		".ci/x.go":                   {Data: []byte(`not go at all`)},
-		"node/bench/limit.go":        {Data: []byte(`package bench; import "golang.org/x/sys/unix"; var f = unix.Rename`)},
+		"spool/disk/dir_linux.go":         {Data: []byte(`package disk; import "golang.org/x/sys/unix"; var f = unix.Renameat2`)},
+		"spool/disk/disktest/dir.go":      {Data: []byte(`package disktest; import "os"; var f = os.Link`)},
+		"cmd/x/bucket.go":                 {Data: []byte(`package main; import _ "github.com/bucket-relay/bucket-relay/spool/bucket"`)},
+		"spool/bucket/a.go":               {Data: []byte(`package bucket; import _ "github.com/bucket-relay/bucket-relay/spool"`)},
+		"spool/inbox/a.go":                {Data: []byte(`package inbox; import _ "github.com/bucket-relay/bucket-relay/spool"`)},
+		"spool/a_test.go":                 {Data: []byte(`package spool; import "os"; var f = os.WriteFile`)},
+		"cmd/x/main.go":                   {Data: []byte(`package main; import "os"; import _ "github.com/bucket-relay/bucket-relay/node"; var f = os.Exit`)},
+		"node/a.go":                       {Data: []byte(`package node; import "time"; import _ "github.com/bucket-relay/bucket-relay/spool"; var f = time.Sleep`)},
+		"spool/b_test.go":                 {Data: []byte(`package spool; import ("testing/synctest"; "time"); var f, g = synctest.Test, time.Sleep`)},
+		"spool/testdata/x.go":             {Data: []byte(`not go at all`)},
+		".ci/x.go":                        {Data: []byte(`not go at all`)},
+		"cmd/bucket-relay/bench/limit.go": {Data: []byte(`package bench; import "golang.org/x/sys/unix"; var f = unix.Rename`)},
 	}
 	got, err := check(tree)
 	if err != nil || len(got) > 0 {

@@ -244,7 +244,7 @@ func TestBucketEndsSoonAfterASignal(t *testing.T) {
 	}
 	written := buckets(t, dir)
 	lines := strings.Count(written, "\n")
-	if want := fmt.Sprintf("after line %d is not written", lines); code != 1 || !strings.Contains(p.output(), want) {
+	if want := fmt.Sprintf("after line %d were not written", lines); code != 1 || !strings.Contains(p.output(), want) {
 		t.Errorf("exit code %d, want 1 and %q\n%s", code, want, p.tail())
 	}
 	if !strings.HasSuffix(written, "more\n") {

@@ -482,7 +482,7 @@ func TestClientsOfALegacyNetworkServer(t *testing.T) {
 		return !present, fmt.Sprintf("%+v, %s\n%s", up.table(), up.status().Reason, server.observed())
 	})
 	up.stop()
-	if !strings.Contains(up.output(), "speaks the original's protocol") {
+	if !strings.Contains(up.output(), "uses the protocol of bucket-relay for Node.js") {
 		t.Error(filepath.Base(up.log), "does not mention the legacy protocol")
 	}
 }
@@ -520,7 +520,7 @@ func TestClientsBehindABalancer(t *testing.T) {
 	})
 	mustRelay(t, out, []*inbox{in}, 20)
 	for _, n := range []*node{up, down} {
-		if strings.Contains(n.output(), "speaks the original's protocol") {
+		if strings.Contains(n.output(), "uses the protocol of bucket-relay for Node.js") {
 			t.Errorf("%s mistakes the balancer for a Node.js network server", n.name)
 		}
 	}

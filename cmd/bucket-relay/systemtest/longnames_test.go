@@ -33,7 +33,7 @@ func TestLongNamesAreDelivered(t *testing.T) {
 	nodetest.Within(t, waitLimit, "the long path in a queue", func() (bool, string) {
 		got := string(up.command("trace", longestPath))
 		_, err := os.Stat(filepath.Join(out.dir, longestPath))
-		return os.IsNotExist(err) && strings.Contains(got, "waits"), got
+		return os.IsNotExist(err) && strings.Contains(got, "is waiting"), got
 	})
 	up.stop()
 	up.startReady()

@@ -174,15 +174,15 @@ func TestFormingNetworkReportsWhyItIsNotReady(t *testing.T) {
 	a, b, c := w.member("n1"), w.member("n2"), w.member("n3")
 	bootstrapTogether(a, b, c)
 	a.start()
-	awaitUnready(t, a, "forming: 1 of 3")
+	awaitUnready(t, a, "forming the network: found 1 of 3")
 	b.net.expect = 5
 	b.start()
-	awaitUnready(t, a, "expect mismatch with n2")
-	awaitUnready(t, b, "expect mismatch with n1")
+	awaitUnready(t, a, "bootstrap_expect differs: n2 has")
+	awaitUnready(t, b, "bootstrap_expect differs: n1 has")
 	b.kill()
 	b.net.expect = 3
 	b.start()
-	awaitUnready(t, a, "forming: 2 of 3")
+	awaitUnready(t, a, "forming the network: found 2 of 3")
 	c.start()
 	for _, n := range []*node{a, b, c} {
 		n.awaitReady()
@@ -237,7 +237,7 @@ func TestNetworkRejectsADuplicateName(t *testing.T) {
 	}
 	w.writeFile(config, strings.Replace(string(raw), "name: other", "name: twin", 1))
 	b.process = startProcess(t, filepath.Join(w.dir, "second.log"), relayBinary(t), nil, "start", "--config", config)
-	awaitUnready(t, b, "is that of node")
+	awaitUnready(t, b, "is already used by the node at")
 	if st := a.status(); st.Role != "leader" {
 		t.Errorf("%+v", st)
 	}

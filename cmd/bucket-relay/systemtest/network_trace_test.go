@@ -59,7 +59,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 		at + `n1 .* was delivered to collector mid_1 on n2`,
 	}
 	p.rename(name, []byte("hello"))
-	if errText := n3.awaitTrace(name, append(hop, `now +n2 .* is in the inbox of collector mid_1 since .*: nobody has taken it yet`, ` +remedy: .*`)...); errText != "" {
+	if errText := n3.awaitTrace(name, append(hop, `now +n2 .* is in the inbox of collector mid_1 since .*: no consumer has taken it yet`, ` +remedy: .*`)...); errText != "" {
 		t.Errorf("unexpected warning for a complete trace: %s", errText)
 	}
 
@@ -92,16 +92,16 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	errText := n1.awaitTrace("late.json", append(hop, at+`n2 .* was taken from outbox second`,
-		`now +n2 .* waits in outbox second for collector end_1 since .*: .*; .*tr.*`, ` +remedy: .*end_1.*`)...)
-	if !strings.HasPrefix(errText, "n3 does not tell all: ") {
+		`now +n2 .* is waiting in outbox second for collector end_1 since .*: .*; .*tr.*`, ` +remedy: .*end_1.*`)...)
+	if !strings.HasPrefix(errText, "n3 returned incomplete results: ") {
 		t.Errorf("warning for a dead node: %q", errText)
 	}
 	code, out, errText := n1.runCommand("trace", "nobody's.json")
-	if code != 1 || out != "" || !regexp.MustCompile(`(?s)^no node .* nobody's.json\nn1 remembers what .*\nn2 remembers .*\nn3 does not tell all`).MatchString(errText) {
+	if code != 1 || out != "" || !regexp.MustCompile(`(?s)^no responding node .* nobody's.json\nn1 has history since .*\nn2 has (history since .*|no history)\nn3 returned incomplete results`).MatchString(errText) {
 		t.Errorf("%d %q %s", code, out, errText)
 	}
 	code, out, errText = n1.runCommand("spools", "--all")
-	if code != 0 || errText != "" || !regexp.MustCompile(`(?s)\nnode n1\noutbox first .*\nnode n2\n.*\ninbox mid_1 .*\nnode n3 +not known: `).MatchString(out) {
+	if code != 0 || errText != "" || !regexp.MustCompile(`(?s)\nnode n1\noutbox first .*\nnode n2\n.*\ninbox mid_1 .*\nnode n3 +unknown: `).MatchString(out) {
 		t.Errorf("%d %s%s", code, out, errText)
 	}
 

@@ -59,7 +59,7 @@ func TestReleasedNodeBlocksTokensUntilUpgraded(t *testing.T) {
 	nodetest.Within(t, waitLimit, "the leader to say why n4 is outside of raft", func() (bool, string) {
 		leader := awaitLeader(t, nodes...)
 		text, _ := leader.cli("members")
-		return strings.Contains(text, "n4: follows the table: its version is too old"), text
+		return strings.Contains(text, "n4: follows the table without raft: its version is too old"), text
 	})
 	nodes[0].mustChange("token", "revoke", id)
 	nodes[1].mustSetCluster("later", "one")

@@ -115,7 +115,7 @@ func TestThreatTokenIsLimitedToItsCluster(t *testing.T) {
 	nodetest.Within(t, waitLimit, "both sides to report the rejected token", func() (bool, string) {
 		member := false
 		for _, n := range nodes {
-			member = member || strings.Contains(n.output(), "token refused") && strings.Contains(n.output(), "collect:d")
+			member = member || strings.Contains(n.output(), "token rejected") && strings.Contains(n.output(), "collect:d")
 		}
 		st := far.status()
 		return member && strings.Contains(st.Reason, "collect:d") && st.Status == "stuck" && strings.Contains(st.Remedy, "token_file"),
@@ -137,7 +137,7 @@ func TestThreatTokenIsLimitedToItsCluster(t *testing.T) {
 		if err == nil {
 			t.Fatalf("a token removes the collector of another node:\n%s", text)
 		}
-		return strings.Contains(text, "which alone may change it"), text
+		return strings.Contains(text, "only that node may change it"), text
 	})
 }
 
@@ -161,7 +161,7 @@ func TestClientNodeReloadsItsToken(t *testing.T) {
 			return strings.Contains(st.Reason, fragment) && st.Status == "stuck", fmt.Sprintf("%+v", st)
 		})
 	}
-	awaitStuck("another network key")
+	awaitStuck("a different network key")
 	w.writeToken(token, key, time.Now().Add(-time.Hour), "collect:c")
 	far.sighup("configuration reloaded")
 	awaitStuck("has expired")
@@ -207,7 +207,7 @@ func TestThreatImpostorAtAClientNodesAddress(t *testing.T) {
 	newProducer(t, out.dir, s).drop(5)
 	nodetest.Within(t, waitLimit, "the sender sees another node there", func() (bool, string) {
 		text, _ := nodes[0].cli("spools")
-		return strings.Contains(text, "another node has this address now"), text
+		return strings.Contains(text, "the address now belongs to another node"), text
 	})
 	impostor.kill()
 	if got := slices.DeleteFunc(listFiles(t, stolen.dir), func(f string) bool { return strings.HasPrefix(f, ".") }); len(got) > 0 {
@@ -247,7 +247,7 @@ func TestThreatRevokedCollectTokenReceivesNoFiles(t *testing.T) {
 	readInbox(t, ins[0].dir, takeAll).await(waitLimit, s.made())
 	nodetest.Within(t, waitLimit, "the remedy", func() (bool, string) {
 		text, _ := nodes[0].cli("spools")
-		return strings.Contains(text, "its token was revoked") && strings.Contains(text, "bucket-relay token new --collect c"), text
+		return strings.Contains(text, "token was revoked") && strings.Contains(text, "bucket-relay token new --collect c"), text
 	})
 	file := filepath.Join(w.dir, "by-hand")
 	w.writeFile(file, "by hand")

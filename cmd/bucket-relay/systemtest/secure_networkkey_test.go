@@ -76,7 +76,7 @@ func TestThreatNetworkKeyRejectsUnauthenticatedPeers(t *testing.T) {
 	if text, err := nodes[1].cli("members"); err != nil || strings.Count(text, "alive") != 3 {
 		t.Errorf("members with the node's own token: %v\n%s", err, text)
 	}
-	if text, _ := nodes[1].cli("trace", "nobody's"); strings.Count(text, " remembers ") != 3 {
+	if text, _ := nodes[1].cli("trace", "nobody's"); strings.Count(text, " has history since ")+strings.Count(text, " has no history") != 3 {
 		t.Errorf("the trace does not cover all members:\n%s", text)
 	}
 	if status, body := nodes[0].httpGet("/v1/status"); status != http.StatusUnauthorized || !strings.Contains(body, "https://") {
@@ -93,7 +93,7 @@ func TestThreatNetworkKeyRejectsUnauthenticatedPeers(t *testing.T) {
 	withKey(w.networkKey("other-key"), outsider)
 	outsider.start()
 	nodetest.Within(t, waitLimit, "both sides to report different network keys", func() (bool, string) {
-		return strings.Contains(outsider.output(), "another network key") && strings.Contains(nodes[0].output(), "another network key"), outsider.tail()
+		return strings.Contains(outsider.output(), "a different network key") && strings.Contains(nodes[0].output(), "a different network key"), outsider.tail()
 	})
 	if text, _ := nodes[0].cli("members"); strings.Contains(text, "outsider") {
 		t.Errorf("a node with another network key is a member:\n%s", text)

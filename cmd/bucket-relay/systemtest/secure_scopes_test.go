@@ -38,7 +38,7 @@ func TestNarrowedTokenStopsTheFilesOfTheDroppedCluster(t *testing.T) {
 			}
 		}
 		text, _ := home.cli("spools")
-		return strings.Contains(text, "does not include this cluster") && strings.Contains(text, "token new --collect a --collect b`") &&
+		return strings.Contains(text, "does not allow collecting for this cluster") && strings.Contains(text, "token new --collect a --collect b`") &&
 			strings.Contains(text, "other scopes"), text
 	})
 	if text, _ := home.cli("queue", "ls", "--json"); !strings.Contains(text, "token new --collect a --collect b`") {
