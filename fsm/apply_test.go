@@ -202,12 +202,12 @@ func TestHeartbeats(t *testing.T) {
 	if _, err := r.run(Command{ReqID: "early", Time: noon, Body: Heartbeat{IDs: []CollectorID{"e"}}}); err != nil {
 		t.Error(err)
 	}
-	checkBeats() // time does not go back
+	checkBeats() // an earlier heartbeat is ignored
 	if got := r.View().Table; got.Index != table.Index {
 		t.Errorf("the table went from %d to %d", table.Index, got.Index)
 	}
 	r.Beats()["e"] = Beat{}
-	checkBeats() // what is handed out is a copy
+	checkBeats() // Beats returns a copy
 }
 
 func TestNodes(t *testing.T) {
@@ -252,12 +252,12 @@ func TestNodeDeleteTakesItsCollectorsAlong(t *testing.T) {
 		t.Errorf("%+v", res)
 	}
 	r.must(NodePut{Node{ID: "n", Name: "n1"}})
-	if res := r.must(NodeDelete{ID: "n"}); !res.Changed || res.Index == r.index { // no collectors: the table is as it was
+	if res := r.must(NodeDelete{ID: "n"}); !res.Changed || res.Index == r.index { // the node has no collectors, so the table is unchanged
 		t.Errorf("%+v", res)
 	}
 }
 
-// What people send can be long and is quoted in errors, which are remembered.
+// Errors quote untrusted input, which can be long, and are stored in the state.
 func TestWordsOfFailuresAreBounded(t *testing.T) {
 	long := strings.Repeat("\u2028\x01", 20000)
 	for _, b := range []Body{
@@ -277,7 +277,7 @@ func TestWordsOfFailuresAreBounded(t *testing.T) {
 	}
 }
 
-// The words may not depend on the release of Go that built a replica.
+// The message must not depend on the Go release that built a replica.
 func TestComplaintsAboutKeysAreOfTheExportedConstants(t *testing.T) {
 	r := newReplica(t)
 	_, err := r.do(ClusterPut{Name: "c", Mode: ModeKey, Key: "a(b"})

@@ -11,16 +11,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// layout says how the collectors of a benchmark lie over clusters and hosts.
+// layout describes how the collectors of a benchmark are distributed over clusters and hosts.
 type layout struct{ clusters, hosts int }
 
-// layouts are a usual network and the corners: all in one cluster, each in one
-// of its own, all at one address.
+// layouts lists a typical network and three extremes: one cluster, one cluster per collector, and
+// one host.
 var layouts = []layout{{100, 250}, {1, 250}, {10000, 250}, {100, 1}}
 
 func (s layout) String() string { return fmt.Sprintf("clusters=%d/hosts=%d", s.clusters, s.hosts) }
 
-// put is the registration of the i-th collector.
+// put returns the registration of the i-th collector.
 func (s layout) put(i int) CollectorPut {
 	host := i % s.hosts
 	return CollectorPut{
@@ -53,7 +53,8 @@ func mustFill(tb testing.TB, s layout) (*FSM, uint64) {
 	return f, index
 }
 
-// bodies are commands that meet what mustFill has filled in, the i-th of its log.
+// bodies returns generators of commands that affect the collectors from mustFill. i is the log
+// index.
 func (s layout) bodies() map[string]func(i int) Body {
 	return map[string]func(i int) Body{
 		"again": func(i int) Body { return s.put(i % 10000) },
@@ -71,7 +72,7 @@ func (s layout) bodies() map[string]func(i int) Body {
 	}
 }
 
-// entries makes n log entries after an index, which may grow from run to run.
+// entries creates n log entries after *index and advances it.
 func entries(tb testing.TB, index *uint64, n int, body func(i int) Body) []*raft.Log {
 	tb.Helper()
 	logs := make([]*raft.Log, 0, n)
@@ -103,10 +104,10 @@ func BenchmarkApply(b *testing.B) {
 	}
 }
 
-// A time would depend on the machine. What a command allocates does not, and
-// tells whether it copies or parses all there is: 10,000 collectors are 1 MB.
+// Allocations, unlike time, do not depend on the machine. They reveal a command that copies or
+// parses the whole table, because 10,000 collectors take 1 MB.
 func TestACommandDoesNotPayForTheSizeOfTheTable(t *testing.T) {
-	const most = 32 << 10 // bytes a command
+	const most = 32 << 10 // bytes per command
 	for _, s := range layouts {
 		f, index := mustFill(t, s)
 		f.View()
@@ -127,8 +128,8 @@ func TestACommandDoesNotPayForTheSizeOfTheTable(t *testing.T) {
 	}
 }
 
-// BenchmarkView looks after every command, which is the worst case for a view.
-// What it costs is the difference to the same command of BenchmarkApply.
+// BenchmarkView takes a view after every command, which is the worst case. Subtract the same
+// command's time in BenchmarkApply to get the cost of the view.
 func BenchmarkView(b *testing.B) {
 	for _, s := range layouts {
 		f, index := mustFill(b, s)

@@ -36,8 +36,8 @@ func sampleCommand(b Body) Command {
 	return Command{ReqID: "4f5a2f4e-33b6-4cf1-b8d0-7a9a9f1c0002", Time: noon.Add(7 * time.Millisecond), Actor: "n1", Body: b}
 }
 
-// The files stand for logs that exist. A difference calls for a new version with
-// a file of its own, not for -update.
+// The golden files represent existing logs. A difference requires a new version with its own file;
+// do not use -update.
 func TestCommandsHaveTheBytesOfTheirVersion(t *testing.T) {
 	for name, body := range samples {
 		t.Run(name, func(t *testing.T) {
@@ -54,7 +54,7 @@ func TestCommandsHaveTheBytesOfTheirVersion(t *testing.T) {
 	}
 }
 
-// Whoever adds a kind has to add a sample, and so a golden file, and Apply.
+// A new kind needs a sample, which gives it a golden file and a test of Apply.
 func TestEveryKindHasASample(t *testing.T) {
 	sampled := map[Kind]bool{}
 	for _, b := range samples {
@@ -77,7 +77,7 @@ func TestEveryKindIsApplied(t *testing.T) {
 	}
 }
 
-// sign makes a log entry with the right checksum around any payload.
+// sign returns a log entry with the given payload and a valid checksum.
 func sign(kind Kind, version byte, payload string) []byte {
 	out := append([]byte{byte(kind), version, 0, 0, 0, 0}, payload...)
 	binary.BigEndian.PutUint32(out[2:], commandSum(out))
@@ -146,7 +146,7 @@ type bodyWithExtraField struct {
 	More int `json:"more"`
 }
 
-// An entry that only Decode refuses would stop every node.
+// An entry that Encode accepts and Decode rejects would stop every node.
 func TestEncodeRefusesWhatDecodeWouldNotTake(t *testing.T) {
 	big := strings.Repeat("x", maxPayload)
 	for name, c := range map[string]Command{
@@ -195,8 +195,8 @@ func TestTimesAreKeptToTheMillisecondInUTC(t *testing.T) {
 	}
 }
 
-// FuzzDecode looks for bytes that Decode takes and Encode, Apply or a snapshot
-// after them stumbles over. Half of its inputs get the right checksum.
+// FuzzDecode searches for input that Decode accepts but that then breaks Encode, Apply or a
+// snapshot. Half of the inputs get a valid checksum.
 func FuzzDecode(f *testing.F) {
 	for _, body := range samples {
 		b, err := sampleCommand(body).Encode()
@@ -238,7 +238,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// sameCommand takes an empty list for one that is not there.
+// sameCommand compares two commands, treating an empty list as equal to a missing one.
 func sameCommand(a, b Command) bool {
 	one, err1 := a.Encode()
 	two, err2 := b.Encode()

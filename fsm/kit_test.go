@@ -18,7 +18,7 @@ var updateGolden = flag.Bool("update", false, "write golden files anew")
 
 var noon = time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
 
-// replica is an FSM with a log that grows by one entry a command.
+// replica is an FSM with a log index that advances with each command.
 type replica struct {
 	*FSM
 	tb    testing.TB
@@ -27,7 +27,7 @@ type replica struct {
 
 func newReplica(tb testing.TB) *replica { return &replica{FSM: New(), tb: tb} }
 
-// entry makes a log entry, without applying it.
+// entry creates a log entry without applying it.
 func (r *replica) entry(c Command) *raft.Log {
 	r.tb.Helper()
 	data, err := c.Encode()
@@ -46,7 +46,7 @@ func (r *replica) run(c Command) (Result, error) {
 	return out.Result, out.Err
 }
 
-// do applies a body under a request id of its own, at noon and a second for each index.
+// do applies a body with a new request id. Its time is noon plus one second per log index.
 func (r *replica) do(b Body) (Result, error) {
 	r.tb.Helper()
 	return r.run(Command{ReqID: fmt.Sprintf("req-%d", r.index+1), Time: noon.Add(time.Duration(r.index+1) * time.Second), Actor: "n1", Body: b})
@@ -64,7 +64,7 @@ func (r *replica) must(bodies ...Body) Result {
 	return res
 }
 
-// mustFail applies a body that is to end with an error and to change nothing.
+// mustFail applies a body and checks that it fails without changing the state.
 func (r *replica) mustFail(want error, b Body) {
 	r.tb.Helper()
 	before := r.encodeWithoutRequests()
@@ -77,7 +77,8 @@ func (r *replica) mustFail(want error, b Body) {
 	}
 }
 
-// encodeWithoutRequests renders the state without what every command changes.
+// encodeWithoutRequests encodes the state without the applied index and the request outcomes, which
+// every command changes.
 func (r *replica) encodeWithoutRequests() []byte {
 	z := r.s.freeze()
 	z.Applied, z.requests = 1<<60, nil
@@ -119,7 +120,7 @@ func restored(tb testing.TB, snapshot []byte, index uint64) *replica {
 	return r
 }
 
-// collector is the state of one collector, which has to be there.
+// mustCollector returns a collector from the table, or fails the test.
 func (r *replica) mustCollector(id CollectorID) Collector {
 	r.tb.Helper()
 	c, ok := r.View().Table.Collector(id)
@@ -129,7 +130,7 @@ func (r *replica) mustCollector(id CollectorID) Collector {
 	return c
 }
 
-// memorySink is a raft.SnapshotSink in memory. It fails after room bytes, unless that is 0.
+// memorySink is an in-memory raft.SnapshotSink. It fails after limit bytes, unless limit is 0.
 type memorySink struct {
 	bytes.Buffer
 	limit             int
@@ -149,7 +150,7 @@ func (s *memorySink) ID() string    { return "memory" }
 func (s *memorySink) Close() error  { s.closed = true; return nil }
 func (s *memorySink) Cancel() error { s.cancelled = true; return nil }
 
-// golden compares bytes with a file of testdata, or writes it with -update.
+// golden compares got with a file in testdata, or writes the file with -update.
 func golden(t *testing.T, name string, got []byte) []byte {
 	t.Helper()
 	path := filepath.Join("testdata", name)
@@ -171,7 +172,7 @@ func golden(t *testing.T, name string, got []byte) []byte {
 	return want
 }
 
-// nodePut is a registration by a node, ext one by somebody outside.
+// nodePut returns a registration by a node, and externalPut returns one by an external service.
 func nodePut(id CollectorID, node string, port int) CollectorPut {
 	return CollectorPut{ID: id, Cluster: "c", Node: node, Address: "10.0.0.1", Port: port}
 }

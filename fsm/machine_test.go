@@ -97,7 +97,7 @@ func TestChanged(t *testing.T) {
 			r := newReplica(t)
 			r.must(nodePut("i", "n", 1), externalPut("e", 3))
 			changed := r.Changed()
-			_, _ = r.do(tc.body) // the error case is meant
+			_, _ = r.do(tc.body) // one case fails on purpose
 			if isClosed(changed) != tc.closed {
 				t.Errorf("closed %v", isClosed(changed))
 			}
@@ -115,8 +115,7 @@ func TestChanged(t *testing.T) {
 	})
 }
 
-// A view that was taken before is the same after any command, to the last byte,
-// and so is one taken of the same index later.
+// No command may modify a view that was taken earlier.
 func TestViewsNeverChange(t *testing.T) {
 	type kept struct {
 		view View
@@ -163,8 +162,8 @@ func TestAViewAfterNothingCopiesNothing(t *testing.T) {
 	}
 }
 
-// One command removes the two collectors of a node, or moves one that must
-// always be there from cluster to cluster. A reader must see whole steps.
+// One command removes both collectors of a node, and another moves a collector between clusters. A
+// reader must see each command completely or not at all.
 func TestReadersSeeNoHalfChange(t *testing.T) {
 	r := newReplica(t)
 	mover := func(i int) Body {

@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// reg is a registration of node n without an id.
+// reg returns a registration of node n without an id.
 func reg(newID CollectorID, address string, port int) CollectorPut {
 	return CollectorPut{NewID: newID, Cluster: "c", Node: "n", Address: address, Port: port}
 }
 
-// with changes a registration.
+// with returns a modified copy of a registration.
 func with(b CollectorPut, change func(*CollectorPut)) CollectorPut {
 	change(&b)
 	return b
@@ -152,14 +152,14 @@ func TestARepeatedRegistrationIsAHeartbeat(t *testing.T) {
 	if got, want := r.Beats()["e"], (Beat{Last: noon.Add(2 * time.Second), Every: 2 * time.Second}); got != want {
 		t.Errorf("%v, want %v", got, want)
 	}
-	// Of another cluster, it is the same collector and keeps its heartbeats.
+	// A collector that moves to another cluster keeps its heartbeats.
 	res, err := r.run(Command{ReqID: "early", Time: noon, Body: with(put, func(b *CollectorPut) { b.Cluster = "d" })})
 	if err != nil || !res.Changed || r.Beats()["e"].Last != noon.Add(2*time.Second) {
 		t.Errorf("%+v, %v, %v", res, err, r.Beats())
 	}
 }
 
-// A node may follow the network as a client first, and be a member later.
+// A node may be a client node first and become a member later.
 func TestANodesCollectorMayBecomeExternalAndBack(t *testing.T) {
 	r := newReplica(t)
 	client := with(nodePut("i", "n", 1), func(b *CollectorPut) { b.External = true })

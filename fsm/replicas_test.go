@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Few names, so that commands meet.
+// The generators use few names, so that commands affect the same objects.
 var (
 	anyCluster  = rapid.SampledFrom([]ClusterName{"c", "d", "keyed", "bad name"})
 	anyID       = rapid.SampledFrom([]CollectorID{"a", "b", "c", "d", "e", "f", "-"})
@@ -63,7 +63,7 @@ var anyBody = rapid.Custom(func(t *rapid.T) Body {
 	return b
 })
 
-// Some request ids come again.
+// anyCommand repeats some request ids.
 var anyCommand = rapid.Custom(func(t *rapid.T) Command {
 	return Command{
 		ReqID: fmt.Sprint(rapid.IntRange(0, 400).Draw(t, "request")),
@@ -73,9 +73,9 @@ var anyCommand = rapid.Custom(func(t *rapid.T) Command {
 	}
 })
 
-// Three replicas get the same log. One never restarts; the others are now and
-// then replaced by what a snapshot – their own or another's – makes of them.
-// One of them is looked at all the time, which must make no difference.
+// Three replicas apply the same log. One never restarts. The other two are restored at random times
+// from a snapshot of any replica. A view of the last one is taken after every command, which must
+// not affect its state.
 func TestReplicasAgree(t *testing.T) {
 	busy := newReplica(t) // has a nearly full table of requests
 	for range maxRequests - 20 {
@@ -116,7 +116,7 @@ func TestReplicasAgree(t *testing.T) {
 	})
 }
 
-// checkInvariants checks what holds after every command.
+// checkInvariants checks the invariants that must hold after every command.
 func checkInvariants(t *rapid.T, r *replica) {
 	at, externals := map[string]CollectorID{}, 0
 	beats := r.Beats()

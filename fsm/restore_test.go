@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// closeRecorder tells whether it was closed.
+// closeRecorder records whether it was closed.
 type closeRecorder struct {
 	io.Reader
 	closed bool
@@ -19,7 +19,7 @@ type closeRecorder struct {
 
 func (c *closeRecorder) Close() error { c.closed = true; return nil }
 
-// mustReject restores something bad over a replica, which has to stay as it was.
+// mustReject checks that Restore rejects a snapshot and leaves the replica unchanged.
 func mustReject(t *testing.T, r *replica, name string, snapshot []byte) {
 	t.Helper()
 	_, before := r.Hash()
@@ -69,7 +69,7 @@ func TestRestoreSeesAllDamage(t *testing.T) {
 	mustReject(t, r, "twice", append(bytes.Clone(good), good...))
 }
 
-// records makes a snapshot with the right lengths, count and digest of any records.
+// records builds a snapshot with valid lengths and a valid digest from arbitrary records.
 type records []struct {
 	kind byte
 	text string
@@ -100,15 +100,14 @@ const (
 	requestText   = `{"req_id":"r","index":1}`
 )
 
-// A digest that is right proves nothing of what a program of another kind, or
-// somebody, has written before it.
+// A valid digest does not prove that the records are valid.
 func TestRestoreTakesNothingOnTrust(t *testing.T) {
 	good := records{{1, headText}, {2, clusterText}, {3, externalText}, {3, collectorText}, {4, nodeText}, {5, beatText}, {6, requestText}, {255, `{"records":7}`}}
 	if err := New().Restore(io.NopCloser(bytes.NewReader(good.file()))); err != nil {
 		t.Fatal(err)
 	}
 	r := populatedReplica(t)
-	// Each case replaces the text of one record, or its kind too.
+	// Each case replaces the kind and text of one record.
 	for _, tc := range []struct {
 		name string
 		at   int
@@ -190,7 +189,7 @@ func TestRestoreRefusesNewerFormatsAndSaysSo(t *testing.T) {
 	}
 }
 
-// endlessReader is a snapshot that never ends, of one byte again and again.
+// endlessReader returns the same byte forever.
 type endlessReader struct{ read int }
 
 func (e *endlessReader) Read(b []byte) (int, error) {
@@ -215,8 +214,8 @@ func TestRestoreBelievesNoLength(t *testing.T) {
 	}
 }
 
-// FuzzRestore looks for snapshots that Restore takes and that then have no
-// stable form of their own. Half of its inputs get the right digest.
+// FuzzRestore searches for snapshots that Restore accepts but that do not survive another round
+// trip. Half of the inputs get a valid digest.
 func FuzzRestore(f *testing.F) {
 	f.Add(populatedReplica(f).snapshot(), false)
 	f.Add(populatedReplica(f).snapshot(), true)
@@ -236,7 +235,7 @@ func FuzzRestore(f *testing.F) {
 		}
 		checkReplica(t, r)
 		r.index = r.View().Applied
-		_, _ = r.do(nodePut("fuzz", "n", 0)) // may be taken; must not panic
+		_, _ = r.do(nodePut("fuzz", "n", 0)) // may fail, but must not panic
 		checkReplica(t, r)
 	})
 }

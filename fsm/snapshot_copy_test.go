@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// copySink takes a snapshot in memory.
+// copySink is an in-memory raft.SnapshotSink.
 type copySink struct{ bytes.Buffer }
 
 func (*copySink) ID() string    { return "memory" }
@@ -51,8 +51,8 @@ func TestDamagedSnapshotIsNotCopied(t *testing.T) {
 	}
 }
 
-// TestCopiedSnapshotKeepsTheCollectorsThatAreThere pins that nothing is forgiven
-// that is pending for a collector which the snapshot does not know, or knew elsewhere.
+// Collectors that the snapshot lacks, or lists at another address, must stay in the table.
+// Otherwise their pending deliveries would be dropped.
 func TestCopiedSnapshotKeepsTheCollectorsThatAreThere(t *testing.T) {
 	was := newReplica(t)
 	was.must(nodePut("stays", "n1", 1))
@@ -68,7 +68,7 @@ func TestCopiedSnapshotKeepsTheCollectorsThatAreThere(t *testing.T) {
 	}
 	is := newReplica(t)
 	is.must(nodePut("moved", "n1", 7))
-	is.must(nodePut("new", "n3", 3)) // at the address of gone
+	is.must(nodePut("new", "n3", 3)) // the address of collector "gone"
 	is.must(CollectorState{ID: "new", State: StateDraining})
 	is.must(externalPut("theirs", 9))
 	var kept []Collector

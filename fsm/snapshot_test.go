@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// populatedReplica returns a replica that has something of everything.
+// populatedReplica returns a replica with clusters, collectors, nodes, heartbeats and every kind of
+// stored error.
 func populatedReplica(tb testing.TB) *replica {
 	r := newReplica(tb)
 	r.must(
@@ -31,7 +32,7 @@ func populatedReplica(tb testing.TB) *replica {
 	return r
 }
 
-// checkReplica checks that a replica is what its own snapshot makes of it.
+// checkReplica checks that restoring a replica's snapshot yields an equal replica.
 func checkReplica(tb testing.TB, r *replica) {
 	tb.Helper()
 	snapshot := r.snapshot()
@@ -52,8 +53,8 @@ func checkReplica(tb testing.TB, r *replica) {
 	}
 }
 
-// The file stands for snapshots that exist. A difference calls for a new format
-// with a file of its own, not for -update.
+// The golden file represents existing snapshots. A difference requires a new format with its own
+// file; do not use -update.
 func TestASnapshotHasTheBytesOfItsFormat(t *testing.T) {
 	r := populatedReplica(t)
 	file := golden(t, "snapshot-v1.bin", r.snapshot())

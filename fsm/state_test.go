@@ -19,7 +19,7 @@ func TestARepeatedRequestIsAnsweredAndNotApplied(t *testing.T) {
 	if !errors.Is(wrong, ErrInUse) {
 		t.Fatal(wrong)
 	}
-	r.must(CollectorDelete{ID: "i"}) // both would now end in another way
+	r.must(CollectorDelete{ID: "i"}) // both commands would now have a different outcome
 
 	check := func(r *replica) {
 		t.Helper()
@@ -30,7 +30,7 @@ func TestARepeatedRequestIsAnsweredAndNotApplied(t *testing.T) {
 		if got, err := r.run(refused); !errors.Is(err, ErrInUse) || err.Error() != wrong.Error() || got.Changed {
 			t.Errorf("%+v, %v, want %v", got, err, wrong)
 		}
-		// The id is what counts.
+		// Only the request id is compared, not the body.
 		if got, err := r.run(Command{ReqID: "put", Time: noon, Body: NetworkInit{NetworkID: "x"}}); err != nil || got != first {
 			t.Errorf("%+v, %v", got, err)
 		}
@@ -66,7 +66,7 @@ func TestOldRequestsAreForgottenInOrder(t *testing.T) {
 			t.Errorf("request %d was not remembered: %+v", i, res)
 		}
 	}
-	send(maxRequests) // pushes out 0
+	send(maxRequests) // evicts request 0
 	r = restored(t, r.snapshot(), r.index)
 	if n := len(r.s.requests.outcomes); n != maxRequests || len(r.s.requests.ring) != n {
 		t.Errorf("%d are remembered", n)
@@ -74,7 +74,7 @@ func TestOldRequestsAreForgottenInOrder(t *testing.T) {
 	if res := send(1); res.Index != 2 {
 		t.Errorf("request 1 was not remembered: %+v", res)
 	}
-	if res := send(0); res.Index != r.index { // pushes out 1
+	if res := send(0); res.Index != r.index { // evicts request 1
 		t.Errorf("request 0 was still remembered: %+v", res)
 	}
 	if res := send(2); res.Index != 3 {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// The table refuses by this rule, so it must stay the same in every version.
+// Apply validates names by this rule, so it must be the same in every version.
 func TestCheckIdentForEveryByte(t *testing.T) {
 	rule := regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:-]{0,99}$`)
 	for i := range 1 << 16 {

@@ -14,8 +14,8 @@ import (
 
 func tableText(t Table) string { return viewText(View{Table: t}) }
 
-// The file stands for tables that lie on disks. A difference calls for a new
-// version with a file of its own, not for -update.
+// The golden file represents tables on existing disks. A difference requires a new version with its
+// own file; do not use -update.
 func TestATableHasTheBytesOfItsVersion(t *testing.T) {
 	want := populatedReplica(t).View().Table
 	b, err := EncodeTable(want)
@@ -82,21 +82,21 @@ func TestDecodeTableSeesAllDamage(t *testing.T) {
 	}
 	for i := range good {
 		bad := bytes.Clone(good)
-		bad[i] ^= 1 << (i % 5) // and not the bit that makes small letters of capitals
+		bad[i] ^= 1 << (i % 5) // avoid the case bit, because JSON field names ignore case
 		if got, err := DecodeTable(bad); !errors.Is(err, ErrBadTable) || got.Clusters != nil {
 			if i != len(good)-1 {
 				t.Errorf("byte %d, %q for %q: %v", i, bad[i], good[i], err)
 			}
 		}
 	}
-	for n := range len(good) - 1 { // the line feed is not missed
+	for n := range len(good) - 1 { // the final newline is optional
 		if _, err := DecodeTable(good[:n]); !errors.Is(err, ErrBadTable) {
 			t.Errorf("cut at %d: %v", n, err)
 		}
 	}
 }
 
-// signTable makes a file with the right digest around any content.
+// signTable returns a table file with the given content and a valid digest.
 func signTable(version int, content string) []byte {
 	var compact bytes.Buffer
 	if err := json.Compact(&compact, []byte(content)); err != nil {
@@ -139,7 +139,7 @@ func TestDecodedCollectorsAreSorted(t *testing.T) {
 	}
 }
 
-// FuzzDecodeTable looks for tables that are read and cannot be written again.
+// FuzzDecodeTable searches for tables that can be decoded but not encoded again.
 func FuzzDecodeTable(f *testing.F) {
 	b, err := EncodeTable(populatedReplica(f).View().Table)
 	if err != nil {
@@ -149,7 +149,7 @@ func FuzzDecodeTable(f *testing.F) {
 	f.Add(signTable(1, `{"index":1,"clusters":{}}`))
 	f.Add([]byte(`{"version":1,"sha256":"","table":{}}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		// Almost no input has the right digest, so it is also taken as the content.
+		// Almost no input has a valid digest, so the input is also used as the content.
 		for _, in := range [][]byte{b, signTable(1, string(b))} {
 			got, err := DecodeTable(in)
 			if err != nil {

@@ -43,7 +43,8 @@ func TestARevokedTokenIsInEveryTable(t *testing.T) {
 	}
 }
 
-// Whoever revokes a token is told of them. Without a record older programs may have to read the state.
+// The operator who revokes a token sees its collectors. An unknown token is not recorded, because
+// older releases may still have to read the state.
 func TestACollectorKnowsTheTokenThatItWasRegisteredWith(t *testing.T) {
 	r := newReplica(t)
 	put := func(token string, want string, changed bool) {
@@ -114,8 +115,8 @@ func TestRecordsThatAreLongOverGoWithTheNextToken(t *testing.T) {
 	checkReplica(t, r)
 }
 
-// The file stands for snapshots that exist, as snapshot-v1.bin does for those without tokens,
-// which older programs read.
+// The golden file represents existing snapshots with tokens. snapshot-v1.bin represents those
+// without tokens, which older releases can read.
 func TestTokensStandInSnapshots(t *testing.T) {
 	r := populatedReplica(t)
 	if r.View().Level() != 0 {
@@ -129,14 +130,14 @@ func TestTokensStandInSnapshots(t *testing.T) {
 	checkReplica(t, again)
 }
 
-// An older snapshot that takes the place of the state must not let a revoked token in again.
+// Restoring an older snapshot must not make a revoked token valid again.
 func TestACopiedSnapshotKeepsWhatIsRevoked(t *testing.T) {
 	r := newReplica(t)
 	r.must(token("b", time.Hour), token("c", time.Hour), TokenRevoke{"c"})
 	old := r.snapshot()
 	r.must(token("a", time.Hour), TokenRevoke{"a"}, TokenRevoke{"b"})
 	now := r.View().Tokens
-	now[2].Revoked = false // as if only the snapshot knew
+	now[2].Revoked = false // only the snapshot has this revocation
 	var to bytes.Buffer
 	if err := CopySnapshot(&to, bytes.NewReader(old), Target{Index: 100, Tokens: now}); err != nil {
 		t.Fatal(err)
@@ -147,8 +148,8 @@ func TestACopiedSnapshotKeepsWhatIsRevoked(t *testing.T) {
 	}
 }
 
-// Programs that know tokens, and not yet those of collectors, stop at both. They may get the log for
-// as long as it has the command.
+// A release that supports tokens but not collector tokens stops at both the command and the state.
+// It could receive the command for as long as the log has it, so the level must not fall.
 func TestACollectorsTokenNeedsALaterLevelForGood(t *testing.T) {
 	r := newReplica(t)
 	put := CollectorPut{ID: "c", Cluster: "orders", Node: "far", Address: "10.0.0.1", Port: 1, External: true}

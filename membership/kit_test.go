@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// nodeID is the id of the i-th node of a test.
+// nodeID returns the id of the i-th node of a test.
 func nodeID(i int) string { return fmt.Sprintf("00000000-0000-4000-8000-%012d", i) }
 
 const (
@@ -25,10 +25,10 @@ func testMeta(i int) Meta {
 	return Meta{NodeID: nodeID(i), Name: fmt.Sprintf("n%d", i), Generation: 1, HTTPPort: 10088, RaftPort: 10089, Level: 1}
 }
 
-// address is where the i-th node of a test is at first.
+// address returns the initial address of the i-th node of a test.
 func address(i int) string { return fmt.Sprintf("10.%d.%d.1:10090", i/256, i%256) }
 
-// testNetwork is nodes on a network in memory, in a bubble.
+// testNetwork runs pools on an in-memory network inside a synctest bubble.
 type testNetwork struct {
 	t     *testing.T
 	net   *fakeNetwork
@@ -37,13 +37,13 @@ type testNetwork struct {
 }
 
 func newTestNetwork(t *testing.T, seeds ...string) *testNetwork {
-	// The pools are closed before this: the library's last probes end by time, and
-	// time stands still once a bubble's test is over.
+	// This cleanup runs after the pools are closed. memberlist's last probes end only by timeout,
+	// and the bubble's clock stops when the test ends.
 	t.Cleanup(func() { time.Sleep(10 * time.Second) })
 	return &testNetwork{t: t, net: newFakeNetwork(), seeds: seeds, log: &logBuffer{}}
 }
 
-// open starts the i-th node, changed by change, at an address.
+// open starts the i-th node at an address. change may modify its configuration.
 func (l *testNetwork) open(i int, at string, change func(*Config)) *Pool {
 	l.t.Helper()
 	c := Config{Meta: testMeta(i), Seeds: l.seeds, transport: l.net.transport(at), Logger: l.log.logger(fmt.Sprintf("n%d", i))}
@@ -73,8 +73,8 @@ func (l *testNetwork) form(n int) []*Pool {
 	return pools
 }
 
-// formQuiet is form, and waits until nobody passes on any more that a node has come:
-// that would end a suspicion.
+// formQuiet is like form, but also waits until the join messages are no longer retransmitted,
+// because they would clear a suspicion.
 func (l *testNetwork) formQuiet(n int) []*Pool {
 	l.t.Helper()
 	pools := l.form(n)
@@ -82,8 +82,8 @@ func (l *testNetwork) formQuiet(n int) []*Pool {
 	return pools
 }
 
-// within waits until cond is true and returns how long that took. It fails the
-// test with the log when it takes longer than limit.
+// within waits until cond is true and returns the time that this took. After limit, it fails the
+// test and prints the log.
 func (l *testNetwork) within(limit time.Duration, what string, cond func() bool) time.Duration {
 	l.t.Helper()
 	began := time.Now()
@@ -100,9 +100,9 @@ func (l *testNetwork) within(limit time.Duration, what string, cond func() bool)
 	}
 }
 
-// propagationLimit is when all of a larger network know of a change. That takes up to 400 ms, but
-// gossip is chance: in one of some thousand trials somebody hears nothing, and has it from
-// the next full exchange of states.
+// propagationLimit is the time within which all nodes of a larger network learn of a change. That
+// usually takes up to 400 ms. Gossip is random, though: in one of several thousand trials, a node
+// learns of the change only from the next full state exchange.
 const propagationLimit = pushPullInterval + time.Second
 
 // allSee reports whether each of the pools sees n members, all alive.
@@ -110,7 +110,7 @@ func allSee(pools []*Pool, n int) bool {
 	return !slices.ContainsFunc(pools, func(p *Pool) bool { return alive(p) != n })
 }
 
-// alive counts the members that are there, p's own node included.
+// alive counts the reachable members, including p's own node.
 func alive(p *Pool) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -121,7 +121,7 @@ func alive(p *Pool) int {
 	return n
 }
 
-// member is the i-th node as p sees it; its state is empty if p does not.
+// member returns the i-th node as seen by p, or the zero Member if p does not know it.
 func member(p *Pool, i int) Member {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -135,10 +135,10 @@ func member(p *Pool, i int) Member {
 	return all[slices.IndexFunc(all, func(m Member) bool { return m.NodeID == nodeID(i) })]
 }
 
-// state is the state of the i-th node as p sees it.
+// state returns the state of the i-th node as seen by p.
 func state(p *Pool, i int) State { return member(p, i).State }
 
-// reasonOf is why p refuses the i-th node, empty if it does not.
+// reasonOf returns why p rejects the i-th node, or "" if it does not.
 func reasonOf(p *Pool, i int) string {
 	for _, r := range p.Refusals() {
 		if r.NodeID == nodeID(i) {
@@ -148,7 +148,7 @@ func reasonOf(p *Pool, i int) string {
 	return ""
 }
 
-// logBuffer keeps what was logged.
+// logBuffer collects log output.
 type logBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer

@@ -25,7 +25,7 @@ func TestCloseIsAStopAndLeaveIsForGood(t *testing.T) {
 		}
 		rest := pools[:5]
 		l.within(propagationLimit, "all know", func() bool { return allSee(rest, 5) })
-		// Gossip may find out that a node is gone before it hears why.
+		// Gossip may detect that a node is gone before it receives the node's intent.
 		informed := slices.DeleteFunc(slices.Clone(rest), func(p *Pool) bool {
 			stopped, gone := member(p, 7), member(p, 6)
 			return stopped.State != StateLeft || stopped.Intent != IntentStop || gone.State != StateLeft || gone.Intent != IntentLeave
@@ -37,7 +37,7 @@ func TestCloseIsAStopAndLeaveIsForGood(t *testing.T) {
 		if s := member(pools[5], 6); s.State != StateLeft || s.Intent != IntentLeave {
 			t.Errorf("it sees itself as %s, %q", s.State, s.Intent)
 		}
-		time.Sleep(2 * time.Minute) // nothing brings it back: not the join loop, here or there
+		time.Sleep(2 * time.Minute) // no join loop may bring the node back
 		if !allSee(rest, 5) || alive(pools[5]) != 5 {
 			t.Error("the one that left is back, or blind")
 		}
@@ -56,7 +56,7 @@ func TestCloseIsAStopAndLeaveIsForGood(t *testing.T) {
 	})
 }
 
-// The update must not take the place of the intent.
+// A pending update must not replace the intent.
 func TestAStopRightAfterAnUpdateIsSeenAsAStop(t *testing.T) {
 	for range 30 {
 		synctest.Test(t, func(t *testing.T) {
@@ -119,7 +119,7 @@ func TestAnIntentToLeaveOutlivesClose(t *testing.T) {
 	})
 }
 
-// Close does not wait for others that are not there, nor for a dial under way.
+// Close waits neither for unreachable nodes nor for a dial in progress.
 func TestCloseIsBoundedWhenNobodyAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t, address(1))

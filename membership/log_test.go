@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// drain writes what is queued.
+// drain writes the queued records.
 func (q *logQueue) drain() {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -36,7 +36,7 @@ func TestLinesOfTheLibraryAreForDebugging(t *testing.T) {
 	}
 }
 
-// A key that is also slog's own breaks those who read the log by key.
+// An attribute named like one of slog's own would break tools that read the log by attribute name.
 func TestNoAttributeHasAKeyOfSlog(t *testing.T) {
 	var out bytes.Buffer
 	b := newLogQueue(slog.New(slog.NewJSONHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug})))
@@ -56,12 +56,12 @@ func TestNoAttributeHasAKeyOfSlog(t *testing.T) {
 	}
 }
 
-// The library logs with its locks held: a log that hangs must not hold it up.
+// memberlist logs while it holds its locks, so a blocked logger must not block it.
 func TestALogThatHangsHoldsUpNobody(t *testing.T) {
 	var out bytes.Buffer
 	b := newLogQueue(slog.New(slog.NewTextHandler(&out, nil)))
 	for i := range maxLines + 10 {
-		b.add(slog.LevelInfo, "member is alive", slog.Int("i", i)) // nobody reads
+		b.add(slog.LevelInfo, "member is alive", slog.Int("i", i)) // the queue is not being drained
 	}
 	b.drain()
 	if n := strings.Count(out.String(), "member is alive"); n != maxLines {

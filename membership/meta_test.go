@@ -23,7 +23,7 @@ func fullMeta() Meta {
 	}
 }
 
-// The bytes are read by the other versions of this program.
+// Other releases read these bytes.
 func TestEncodedMetaIsGolden(t *testing.T) {
 	const file = "testdata/meta-1.hex"
 	got, err := fullMeta().encode()
@@ -136,14 +136,14 @@ func TestDecodeMetaRefuses(t *testing.T) {
 	}
 }
 
-// A later revision may append fields and use numbers we do not know.
+// A later revision may append fields and use unknown codes.
 func TestDecodeMetaReadsALaterRevision(t *testing.T) {
 	b, err := fullMeta().encode()
 	if err != nil {
 		t.Fatal(err)
 	}
 	b[1], b[50], b[51], b[52] = 3, 0xff, 200, 200
-	got, err := decodeMeta(append(b, 0, 2, 3)) // no keys, and something new
+	got, err := decodeMeta(append(b, 0, 2, 3)) // no network keys, and a new field
 	want := fullMeta()
 	want.Role, want.Intent = RoleNone, IntentNone
 	if diff := cmp.Diff(want, got); err != nil || diff != "" {
@@ -151,7 +151,7 @@ func TestDecodeMetaReadsALaterRevision(t *testing.T) {
 	}
 }
 
-// Whatever is decoded is valid, and of our revision comes back byte for byte.
+// Decoded metadata must be valid. In the current revision, it must encode to the same bytes.
 func FuzzDecodeMeta(f *testing.F) {
 	full, _ := fullMeta().encode()
 	bare, _ := Meta{NodeID: nodeID(1), Name: "n"}.encode()
@@ -173,7 +173,7 @@ func FuzzDecodeMeta(f *testing.F) {
 	})
 }
 
-// Keys came with revision 1, and without any a node still writes 0.
+// Revision 1 added network key IDs. A node without network keys still writes revision 0.
 func TestMetaTellsWhichKeysANodeHas(t *testing.T) {
 	m := fullMeta()
 	m.Keys = "key1key2"

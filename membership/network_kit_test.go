@@ -15,11 +15,11 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// fakeNetwork carries the gossip of many pools in memory, for tests: packets and
-// streams that can be cut, delayed and lost, and names. It works under
-// testing/synctest: make it and its transports in the bubble. Let some seconds
-// pass in the bubble after the last Close, for the library's last probe ends by
-// time alone. Safe for concurrent use.
+// fakeNetwork is an in-memory network for pools. It resolves names and carries packets and streams,
+// which can be cut, delayed and dropped. It is safe for concurrent use.
+//
+// Under testing/synctest, create it and its transports inside the bubble. Let a few seconds pass
+// after the last Close, because memberlist's last probe ends only by timeout.
 type fakeNetwork struct {
 	mu      sync.Mutex
 	ends    map[netip.AddrPort]*endpoint
@@ -30,22 +30,21 @@ type fakeNetwork struct {
 	traffic Traffic
 }
 
-// Traffic counts what a fakeNetwork has carried, or had to lose.
+// Traffic counts what was sent over a fakeNetwork, including dropped packets.
 type Traffic struct {
-	Packets, PacketBytes uint64 // without the headers of UDP and IP
+	Packets, PacketBytes uint64 // excludes UDP and IP headers
 	Streams, StreamBytes uint64
 }
 
-// newFakeNetwork returns a network without nodes, cuts, delay and loss.
+// newFakeNetwork returns an empty network without faults.
 func newFakeNetwork() *fakeNetwork {
 	return &fakeNetwork{
 		ends: make(map[netip.AddrPort]*endpoint), names: make(map[string][]netip.Addr), cuts: make(map[[2]string]bool),
 	}
 }
 
-// transport returns a transport at ip:port, for one pool. An address is free
-// again when its pool is closed or killed; a pool at one that is taken, or is no
-// address, does not open.
+// transport returns a transport at ip:port for one pool. The address is released when the pool is
+// closed or killed. A pool with an invalid or used address fails to open.
 func (n *fakeNetwork) transport(addr string) transport {
 	e := &endpoint{
 		net: n, packets: make(chan *memberlist.Packet, 1024), streams: make(chan net.Conn, 256), conns: make(map[*conn]bool),
@@ -66,8 +65,7 @@ func (n *fakeNetwork) transport(addr string) transport {
 	return e
 }
 
-// SetName makes a name resolve to the given IP addresses; with none it is not
-// resolved any more.
+// SetName makes a name resolve to the given IP addresses. Without addresses, it removes the name.
 func (n *fakeNetwork) SetName(name string, ips ...string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -77,17 +75,16 @@ func (n *fakeNetwork) SetName(name string, ips ...string) {
 	}
 }
 
-// Cut drops from now on what is sent from one address to another, and not the
-// other way. Each is a host:port, or a host for all ports of it. What is lost on
-// a stream is lost for good: its reader waits for its deadline.
+// Cut drops traffic from one address to another, in that direction only. An address is a host:port,
+// or a host for all its ports. Data dropped from a stream is never retransmitted, so its reader
+// waits until its deadline.
 func (n *fakeNetwork) Cut(from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cuts[[2]string{from, to}] = true
 }
 
-// Partition cuts both ways between every address of one group and every one of the
-// other.
+// Partition cuts both directions between two groups of addresses.
 func (n *fakeNetwork) Partition(group, others []string) {
 	for _, a := range group {
 		for _, b := range others {
@@ -104,22 +101,22 @@ func (n *fakeNetwork) Heal() {
 	clear(n.cuts)
 }
 
-// SetDelay makes everything arrive that much later.
+// SetDelay delays all traffic by d.
 func (n *fakeNetwork) SetDelay(d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.delay = d
 }
 
-// SetLoss loses packets with the given probability, 0 to 1. Streams lose nothing.
+// SetLoss drops packets with the given probability, from 0 to 1. It does not affect streams.
 func (n *fakeNetwork) SetLoss(probability float64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.loss = probability
 }
 
-// Kill ends what is at an address as kill -9 does: its streams are cut, nobody
-// is told, and the address is free. Its pool is to be closed all the same.
+// Kill simulates kill -9 at an address: it closes the streams without notice and releases the
+// address. The pool must still be closed.
 func (n *fakeNetwork) Kill(addr string) {
 	n.mu.Lock()
 	at, _ := netip.ParseAddrPort(addr)
@@ -130,14 +127,14 @@ func (n *fakeNetwork) Kill(addr string) {
 	}
 }
 
-// Traffic returns what was carried since the network was made.
+// Traffic returns the totals since the network was created.
 func (n *fakeNetwork) Traffic() Traffic {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.traffic
 }
 
-// cutLocked reports whether what is sent from one address to another is dropped.
+// cutLocked reports whether traffic from one address to another is dropped.
 func (n *fakeNetwork) cutLocked(from, to netip.AddrPort) bool {
 	if len(n.cuts) == 0 {
 		return false
@@ -156,10 +153,10 @@ func (n *fakeNetwork) cutLocked(from, to netip.AddrPort) bool {
 type endpoint struct {
 	net     *fakeNetwork
 	at      netip.AddrPort
-	broken  error // why it cannot be used
+	broken  error // why the endpoint cannot be used
 	packets chan *memberlist.Packet
 	streams chan net.Conn
-	conns   map[*conn]bool // guarded by net.mu; open ones of this side
+	conns   map[*conn]bool // open connections; guarded by net.mu
 }
 
 var errRefused = errors.New("connection refused")
@@ -192,8 +189,7 @@ func (e *endpoint) externalAddress(_ context.Context, _ string, ips []netip.Addr
 
 func (e *endpoint) portAdvice(string) string { return "" }
 
-// WriteTo implements memberlist.Transport. Like UDP it says nothing of what is
-// lost.
+// WriteTo implements memberlist.Transport. Like UDP, it does not report lost packets.
 func (e *endpoint) WriteTo(b []byte, addr string) (time.Time, error) {
 	to, err := netip.ParseAddrPort(addr)
 	if err != nil {
@@ -219,7 +215,7 @@ func (e *endpoint) WriteTo(b []byte, addr string) (time.Time, error) {
 	return now, nil
 }
 
-// deliver hands a packet over, unless nobody is there or its queue is full.
+// deliver queues a packet, or drops it if there is no receiver or the queue is full.
 func (n *fakeNetwork) deliver(to netip.AddrPort, p *memberlist.Packet) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -243,8 +239,8 @@ func (e *endpoint) PacketCh() <-chan *memberlist.Packet { return e.packets }
 // StreamCh implements memberlist.Transport.
 func (e *endpoint) StreamCh() <-chan net.Conn { return e.streams }
 
-// DialTimeout implements memberlist.Transport. Where a cut lies on the way, one
-// way or the other, it waits for the timeout; where nobody listens it is refused.
+// DialTimeout implements memberlist.Transport. It times out if either direction is cut, and is
+// refused if there is no listener.
 func (e *endpoint) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	fail := func(err error) error { return &net.OpError{Op: "dial", Net: "tcp", Err: err} }
 	to, err := netip.ParseAddrPort(addr)
@@ -254,7 +250,7 @@ func (e *endpoint) DialTimeout(addr string, timeout time.Duration) (net.Conn, er
 	n := e.net
 	n.mu.Lock()
 	cut := n.cutLocked(e.at, to) || n.cutLocked(to, e.at)
-	delay := 2 * n.delay // there and back
+	delay := 2 * n.delay // round trip
 	n.mu.Unlock()
 	if cut || delay > timeout {
 		<-time.After(timeout)
@@ -269,7 +265,7 @@ func (e *endpoint) DialTimeout(addr string, timeout time.Duration) (net.Conn, er
 	}
 	n.traffic.Streams++
 	mine, theirs := newStream(e, other)
-	other.streams <- theirs // there is room, and only mu's holder fills it
+	other.streams <- theirs // cannot block: the queue is not full, and senders hold mu
 	return mine, nil
 }
 

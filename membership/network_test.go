@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// pair is two transports, and a stream from the first to the second.
+// pair returns two transports and a stream from the first to the second.
 func pair(t *testing.T, n *fakeNetwork) (a, b transport, mine, theirs net.Conn) {
 	t.Helper()
 	a, b = n.transport(address(1)), n.transport(address(2))
@@ -81,7 +81,7 @@ func TestNetworkCutsOneWay(t *testing.T) {
 			t.Error(err)
 		}
 		n.Heal()
-		if _, err := mine.Write([]byte("late")); err != nil { // it cannot arrive without what was before it
+		if _, err := mine.Write([]byte("late")); err != nil { // cannot arrive, because earlier data was lost
 			t.Error(err)
 		}
 		if err := theirs.SetDeadline(time.Now().Add(time.Second)); err != nil {

@@ -14,8 +14,8 @@ func addresses(from, to int) (out []string) {
 	return out
 }
 
-// A network that was cut in two for so long that the library forgot the other
-// half is whole again by the join loop, without a seed in it.
+// The join loop heals a partition that lasted until memberlist forgot the other half, even without
+// a seed.
 func TestALongPartitionHeals(t *testing.T) {
 	for _, cut := range []time.Duration{10 * time.Second, 10 * time.Minute} {
 		t.Run(cut.String(), func(t *testing.T) {
@@ -37,8 +37,7 @@ func TestALongPartitionHeals(t *testing.T) {
 	}
 }
 
-// Two nodes that cannot send to each other in one direction stay members, since
-// others carry the probes between them.
+// Two nodes with a one-way cut between them stay members, because other nodes relay their probes.
 func TestACutBetweenTwoIsBridgedByOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t, address(1))

@@ -67,8 +67,8 @@ func TestANodeWithoutSeedsIsContent(t *testing.T) {
 	})
 }
 
-// A dead node is dead to all within 1.5 s as a rule, on fake time: nothing else
-// keeps the processor busy.
+// All nodes usually detect a dead node within 1.5 s. The test uses fake time, so machine load has
+// no effect.
 func TestDetectionTime(t *testing.T) {
 	for _, n := range []int{3, 5} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
@@ -78,7 +78,7 @@ func TestDetectionTime(t *testing.T) {
 					l := newTestNetwork(t, address(1), address(2))
 					var pools []*Pool
 					for i := 1; i <= n; i++ {
-						time.Sleep(rand.N(200 * time.Millisecond)) // or all would probe at the same instants
+						time.Sleep(rand.N(200 * time.Millisecond)) // otherwise all nodes would probe at the same instants
 						pools = append(pools, l.open(i, address(i), nil))
 					}
 					time.Sleep(5*time.Second + rand.N(time.Second))
@@ -104,8 +104,8 @@ func TestDetectionTime(t *testing.T) {
 	}
 }
 
-// A node shows whom it suspects by its own probes. With a third one, whose word may come
-// in the same moment, it may have failed by then.
+// A node reports suspects based on its own probes. The test uses two nodes, because a third node's
+// report could mark the member as failed at the same moment.
 func TestASuspectIsShownBeforeItFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t, address(1))
@@ -148,7 +148,7 @@ func TestARestartAtANewAddressIsSeenWithinASecond(t *testing.T) {
 			return member(pools[0], 3).Generation == 2 && member(pools[1], 3).Generation == 2 && alive(again) == 3
 		})
 		t.Logf("seen after %v", took)
-		time.Sleep(10 * time.Second) // the old start is found dead meanwhile
+		time.Sleep(10 * time.Second) // meanwhile, the old generation is declared failed
 		for _, p := range append(pools[:2:2], again) {
 			if m := member(p, 3); m.State != StateAlive || m.Address != address(33) || len(p.Members()) != 3 {
 				t.Errorf("%+v among %d", m, len(p.Members()))
@@ -180,7 +180,7 @@ func TestAllRestartedAtNewAddressesMeetAgainByName(t *testing.T) {
 		if allSee(again, 2) {
 			t.Fatal("they met although no name leads anywhere")
 		}
-		l.net.SetName("all", "10.0.99.1", "10.0.101.1", "10.0.102.1", "10.0.103.1") // as a service of containers
+		l.net.SetName("all", "10.0.99.1", "10.0.101.1", "10.0.102.1", "10.0.103.1") // like the DNS name of a container service
 		took := l.within(20*time.Second, "all meet", func() bool { return allSee(again, 3) })
 		t.Logf("met %v after the name led there", took)
 	})
@@ -237,7 +237,7 @@ func TestChangedIsClosedAtEachChange(t *testing.T) {
 		<-changed
 		l.within(time.Second, "two", func() bool { return alive(p) == 2 })
 		changed = p.Changed()
-		p.Update(func(*Meta) {}) // nothing
+		p.Update(func(*Meta) {}) // no change
 		time.Sleep(20 * time.Second)
 		select {
 		case <-changed:

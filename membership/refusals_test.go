@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// networkOf opens the pools of a network with nodes from..to, seeded by the first.
+// networkOf opens the nodes from..to of one network, with the first as the seed.
 func networkOf(l *testNetwork, id string, from, to int) []*Pool {
 	l.t.Helper()
 	var pools []*Pool
@@ -19,7 +19,7 @@ func networkOf(l *testNetwork, id string, from, to int) []*Pool {
 			c.Meta.NetworkID = id
 			c.Seeds = []string{address(from)}
 			if i == from {
-				c.Seeds = []string{"other:10090"} // leads nowhere, until a test says so
+				c.Seeds = []string{"other:10090"} // does not resolve until a test sets the name
 			}
 		}))
 	}
@@ -38,7 +38,7 @@ func TestAnotherNetworkIsRefusedByBothSides(t *testing.T) {
 				t.Errorf("reason %q does not name both networks", reason)
 			}
 		}
-		time.Sleep(5 * time.Minute) // it is tried again and again
+		time.Sleep(5 * time.Minute) // the join is retried many times
 		if !allSee(x, 3) || !allSee(y, 3) {
 			t.Error("the networks were glued together")
 		}
@@ -56,8 +56,8 @@ func TestAnotherNetworkIsRefusedByBothSides(t *testing.T) {
 	})
 }
 
-// A lone node of another network gets no further than a whole one, by a join or
-// by what others tell.
+// A single node of another network is rejected too, whether it joins directly or is learned through
+// gossip.
 func TestANewNodeOfAnotherNetworkIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t)
@@ -74,7 +74,7 @@ func TestANewNodeOfAnotherNetworkIsRefused(t *testing.T) {
 	})
 }
 
-// A node without a network hears of two, decides for one, and is lost to the other.
+// A node without a network id sees two networks. Once it adopts one, the other rejects it.
 func TestANodeThatFindsItsNetworkForgetsTheOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t)
@@ -107,7 +107,7 @@ func TestTwoNodesOfOneNameClashOnAllSides(t *testing.T) {
 		pools := l.form(2)
 		pools[0].Update(func(m *Meta) { m.HasState = true })
 		pools[1].Update(func(m *Meta) { m.HasState = true })
-		newer := l.open(0, address(3), func(c *Config) { c.Meta.Name = "N1" }) // the lower id does not help it
+		newer := l.open(0, address(3), func(c *Config) { c.Meta.Name = "N1" }) // the lower id gives it no priority
 		pools = append(pools, newer)
 		l.within(time.Second, "all say so", func() bool {
 			for _, p := range pools {
@@ -162,7 +162,7 @@ func TestACopyOfANodeIsToldSo(t *testing.T) {
 	})
 }
 
-// gossipRawMeta makes a pool tell bytes of itself that it would never encode.
+// gossipRawMeta makes a pool gossip metadata bytes that it would never encode.
 func (p *Pool) gossipRawMeta(meta []byte) {
 	p.mu.Lock()
 	p.meta = meta
@@ -171,7 +171,7 @@ func (p *Pool) gossipRawMeta(meta []byte) {
 	synctest.Wait()
 }
 
-// What cannot be read is kept out and said.
+// A node with undecodable metadata is rejected, and the reason is reported.
 func TestUnreadableMetadataIsRefusedWithTheReason(t *testing.T) {
 	for name, meta := range map[string][]byte{
 		"a newer program": {2, 0, 1, 2, 3}, "bytes": []byte("hello"), "empty": {},
@@ -197,7 +197,7 @@ func TestUnreadableMetadataIsRefusedWithTheReason(t *testing.T) {
 	}
 }
 
-// Whoever sends rubbish in a node's name must not make it call itself not ready.
+// Invalid metadata sent under a node's id must not make that node unready.
 func TestRubbishInOnesOwnNameIsNotFatal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newTestNetwork(t).open(1, address(1), nil)

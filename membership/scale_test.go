@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// Many nodes: how fast a change is everywhere, and what the gossip costs at rest.
-// DESIGN.md has the numbers of 200, which BUCKET_RELAY_FULL=1 has.
+// TestManyNodes measures the propagation time and the idle traffic of many nodes. The figures in
+// DESIGN.md are for 200 nodes, which BUCKET_RELAY_FULL=1 selects.
 func TestManyNodes(t *testing.T) {
 	n := 50
 	if os.Getenv("BUCKET_RELAY_FULL") == "1" {
@@ -28,8 +28,8 @@ func TestManyNodes(t *testing.T) {
 		l.within(30*time.Second, "all see all", func() bool { return allSee(pools, n) })
 		t.Logf("%d nodes that start together see each other after %v", n, time.Since(began))
 
-		time.Sleep(10 * time.Second)         // nobody passes on any more who has come
-		perNode := l.rate(n, 48*time.Second) // one full exchange a node
+		time.Sleep(10 * time.Second)         // until the join messages are no longer retransmitted
+		perNode := l.rate(n, 48*time.Second) // one full exchange per node
 		t.Logf("at rest: %.0f bytes/s and %.1f packets/s a node, %.0f bytes for a full exchange", perNode.bytes, perNode.packets, perNode.perStream)
 
 		pools[0].Update(func(m *Meta) { m.Role, m.Expect = RoleLeader, 3 })
@@ -46,7 +46,7 @@ func TestManyNodes(t *testing.T) {
 	})
 }
 
-// What gossip costs three nodes at rest.
+// TestTrafficOfThree measures the idle traffic of three nodes.
 func TestTrafficOfThree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t, address(1))
@@ -60,11 +60,11 @@ func TestTrafficOfThree(t *testing.T) {
 	})
 }
 
-// rate is what a node sends in a second.
+// rate is a node's outgoing traffic per second.
 type rate struct{ bytes, packets, perStream float64 }
 
-// rate measures what n nodes send, with 28 bytes of headers for a packet and,
-// roughly, 400 for a stream.
+// rate measures the traffic of n nodes. It adds 28 bytes of headers per packet and about 400 per
+// stream.
 func (l *testNetwork) rate(n int, during time.Duration) rate {
 	before := l.net.Traffic()
 	time.Sleep(during)
@@ -77,9 +77,9 @@ func (l *testNetwork) rate(n int, during time.Duration) rate {
 	return rate{bytes / per, packets / per, float64(after.StreamBytes-before.StreamBytes) / streams}
 }
 
-// closeAll closes many pools at the same time.
+// closeAll closes many pools quickly.
 func closeAll(t *testing.T, pools []*Pool) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond) // told to nobody
+	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond) // do not wait for the announcements
 	defer cancel()
 	for _, p := range pools {
 		if err := p.Close(ctx); err != nil {

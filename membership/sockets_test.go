@@ -35,7 +35,7 @@ func openOnSockets(t *testing.T, i int, listen string, change func(*Config)) *Po
 	return p
 }
 
-// awaitChange waits until cond is true, on real time.
+// awaitChange waits until cond is true, in real time. It checks cond after each change of p.
 func awaitChange(t *testing.T, p *Pool, what string, cond func() bool) time.Duration {
 	t.Helper()
 	began := time.Now()
@@ -53,14 +53,14 @@ func awaitChange(t *testing.T, p *Pool, what string, cond func() bool) time.Dura
 	}
 }
 
-// noLeaks checks at the end that no goroutine is left; register it first.
+// noLeaks checks for leaked goroutines when the test ends. Call it first.
 func noLeaks(t *testing.T) {
 	t.Helper()
 	ignore := goleak.IgnoreCurrent()
 	t.Cleanup(func() {
 		var err error
 		for limit := time.Now().Add(10 * time.Second); time.Now().Before(limit); {
-			if err = goleak.Find(ignore); err == nil { // waits half a second; the library's last probe may take two
+			if err = goleak.Find(ignore); err == nil { // waits half a second, but memberlist's last probe may take two
 				return
 			}
 		}
@@ -95,17 +95,16 @@ func TestARestartOnSocketsIsSeen(t *testing.T) {
 	a := openOnSockets(t, 1, "127.0.2.1:0", nil)
 	b := openOnSockets(t, 2, "127.0.2.2:0", func(c *Config) { c.Seeds = []string{a.Addr()} })
 	awaitChange(t, a, "two", func() bool { return state(a, 2) == StateAlive })
-	if err := b.transport.Shutdown(); err != nil { // as kill -9: without a word
+	if err := b.transport.Shutdown(); err != nil { // like kill -9, without an announcement
 		t.Fatal(err)
 	}
 	began := time.Now()
 	openOnSockets(t, 2, "127.0.2.3:0", func(c *Config) { c.Meta.Generation, c.Seeds = 2, []string{a.Addr()} })
 	awaitChange(t, a, "the new start", func() bool { return member(a, 2).Generation == 2 })
-	t.Logf("seen %v after it was started", time.Since(began)) // held to a second without sockets
+	t.Logf("seen %v after it was started", time.Since(began)) // the in-memory test enforces the limit of one second
 }
 
-// A peer that takes the stream and says nothing holds up neither the pool nor
-// its end.
+// A peer that accepts a stream and never responds must not block Close.
 func TestCloseCutsAStreamThatHangs(t *testing.T) {
 	noLeaks(t)
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
@@ -125,7 +124,7 @@ func TestCloseCutsAStreamThatHangs(t *testing.T) {
 	}()
 	p := openOnSockets(t, 1, "127.0.0.1:0", func(c *Config) { c.Seeds = []string{silent.Addr().String()} })
 	conn := <-taken
-	if _, err := io.ReadFull(conn, make([]byte, 16)); err != nil { // it is in the exchange
+	if _, err := io.ReadFull(conn, make([]byte, 16)); err != nil { // the state exchange has begun
 		t.Error(err)
 	}
 	began := time.Now()
@@ -180,7 +179,7 @@ func TestOpenRefusesWhatCannotWork(t *testing.T) {
 	})
 }
 
-// The own address among the seeds is skipped in each of its forms.
+// A seed that is the node's own address is skipped, whatever its form.
 func TestTheOwnAddressIsNoSeed(t *testing.T) {
 	noLeaks(t)
 	p := openOnSockets(t, 1, "127.0.3.1:0", func(c *Config) { c.Advertise = "127.0.3.2" }) // as behind a NAT
@@ -224,7 +223,7 @@ func TestASeedThatIsNoGossipPortIsToldFromOneThatIsDown(t *testing.T) {
 	noLeaks(t)
 	hangsUp := func(conn net.Conn) { _, _ = conn.Read(make([]byte, 1)) } // as raft does
 	for what, c := range map[string]struct {
-		answer func(net.Conn) // nil: nobody listens
+		answer func(net.Conn) // nil: no listener
 		want   bool
 	}{
 		"nobody":                {nil, false},
@@ -262,7 +261,7 @@ func TestASeedThatIsNoGossipPortIsToldFromOneThatIsDown(t *testing.T) {
 	}
 }
 
-// openTransport listens at a free port of an address.
+// openTransport listens on a free port of an address.
 func openTransport(t *testing.T, ip string) *sockets {
 	t.Helper()
 	s, err := openSockets(t.Context(), net.JoinHostPort(ip, "0"), nil, newLogQueue(nil).library())
@@ -291,7 +290,7 @@ func TestPacketsArriveAsTheyWereSent(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			var kept []*memberlist.Packet // all of them: one must not be written over by the next
+			var kept []*memberlist.Packet // keep all packets, to detect a reused buffer
 			for range sent {
 				select {
 				case p := <-b.PacketCh():
@@ -338,13 +337,13 @@ func TestShutdownDoesNotWaitForWhoTakesPackets(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	<-s.PacketCh() // and of the rest none is taken
+	<-s.PacketCh() // the remaining packets are never read
 	if err := s.Shutdown(); err != nil {
 		t.Error(err)
 	}
 }
 
-// sealedBy is a Security whose seal is a byte in front.
+// sealedBy is a fake Security that seals a packet by prepending one byte.
 type sealedBy byte
 
 func (sealedBy) ListenMembers(ln net.Listener) net.Listener { return ln }

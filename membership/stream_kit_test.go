@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// conn is one side of a stream in a fakeNetwork. Each direction is a queue without
-// bound, since what is exchanged is small.
+// conn is one side of a stream in a fakeNetwork. Each direction is an unbounded queue, because the
+// messages are small.
 type conn struct {
 	end     *endpoint
 	peer    netip.AddrPort
@@ -22,18 +22,18 @@ type queue struct {
 	mu       sync.Mutex
 	chunks   []chunk
 	closed   bool // by either side
-	broken   bool // something was lost on the way, so nothing later may arrive
+	broken   bool // data was lost, so later data must not arrive
 	deadline time.Time
 	changed  chan struct{} // closed and replaced at each change
 }
 
-// chunk is what one Write wrote, and when it arrives.
+// chunk is the data of one Write and its arrival time.
 type chunk struct {
 	at   time.Time
 	data []byte
 }
 
-// newStream connects two endpoints. Their network's lock is held.
+// newStream connects two endpoints. The caller must hold the network's lock.
 func newStream(a, b *endpoint) (mine, theirs *conn) {
 	live, back := newQueue(), newQueue()
 	mine = &conn{end: a, peer: b.at, in: back, out: live}
@@ -64,8 +64,8 @@ func (c *conn) Read(p []byte) (int, error) {
 	}
 }
 
-// read reads what has arrived. If that is nothing yet it returns what to wait
-// for: a change, and the time next unless that is zero.
+// read copies the data that has arrived. If there is none, the caller must wait for changed or,
+// unless it is zero, for the time next.
 func (q *queue) read(p []byte) (n int, changed <-chan struct{}, next time.Time, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -113,8 +113,8 @@ func (c *conn) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Close implements net.Conn. The other side reads what has been written, and then
-// the end, unless something was lost: then it waits for its deadline.
+// Close implements net.Conn. The other side reads the remaining data and then EOF. If data was
+// lost, it waits for its deadline instead.
 func (c *conn) Close() error {
 	n := c.end.net
 	n.mu.Lock()
@@ -126,7 +126,7 @@ func (c *conn) Close() error {
 		q.closed = true
 		q.broken = q.broken || q == c.out && cut
 		if q == c.in {
-			q.chunks, q.broken = nil, false // nobody reads any more: whoever waits gets the end
+			q.chunks, q.broken = nil, false // a blocked reader gets EOF
 		}
 		q.changedLocked()
 		q.mu.Unlock()
@@ -134,7 +134,7 @@ func (c *conn) Close() error {
 	return nil
 }
 
-// SetDeadline implements net.Conn. Writes need none.
+// SetDeadline implements net.Conn. It affects only reads, because writes never block.
 func (c *conn) SetDeadline(t time.Time) error {
 	c.in.mu.Lock()
 	defer c.in.mu.Unlock()

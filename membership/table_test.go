@@ -11,7 +11,7 @@ func memberAt(i int, generation uint64) Member {
 	return m
 }
 
-// Messages about an older start come late, in any order; they change nothing.
+// Messages about an older generation can arrive late and in any order. They must change nothing.
 func TestAnOlderStartDoesNotTouchTheNewer(t *testing.T) {
 	now := time.Now()
 	tab := newTable(memberAt(1, 1))

@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft puts what it is asked in its lines also when it has shut down, and answers no more:
-// whoever waits for that is left behind, and the bubble of this test would not end.
+// Raft queues calls even after it has shut down, and never completes them. A goroutine that waited
+// for one would leak, and this test's bubble would not end.
 func TestClosedPeerLeavesNobodyWaiting(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
@@ -49,7 +49,7 @@ func TestAsksAreAnsweredBeforeTheyAreClosed(t *testing.T) {
 		if err := a.await(t.Context(), func() raft.Future { return doneFuture{nil} }); !errors.Is(err, raft.ErrRaftShutdown) {
 			t.Errorf("asked after close: %v", err)
 		}
-		a.close(time.Minute) // again
+		a.close(time.Minute) // close is idempotent
 	})
 }
 

@@ -14,19 +14,18 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 )
 
-// cluster is a network of whole peers on an in-memory transport. What a node
-// does around its peer is done here: it tells gossip what its peer has become,
-// and passes questions on.
+// cluster is a network of peers on an in-memory transport. It does the work of package network: it
+// publishes each peer's status by gossip and forwards bootstrap queries.
 type cluster struct {
 	*nodes
-	names  map[string]string // id → name where it is not the usual one
-	serves sync.Map          // id → *Peer, for questions, which come from other goroutines
+	names  map[string]string // id → name, for nodes without the default name
+	serves sync.Map          // id → *Peer, for bootstrap queries from other goroutines
 }
 
 func inCluster(t *testing.T, test func(t *testing.T, c *cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{nodes: newNodes(t, NewMemoryNetwork()), names: make(map[string]string)}
-		useFaultyDisks(c.nodes) // which is in memory
+		useFaultyDisks(c.nodes) // keeps the stores in memory
 		test(t, c)
 		for id := range c.by {
 			c.stop(id)
@@ -57,7 +56,7 @@ func (c *cluster) start(id string, expect int) *Peer {
 	return p
 }
 
-// publishStatus keeps what gossip says of a node's state up to date until its peer closes.
+// publishStatus copies a peer's status to gossip until the peer closes.
 func (c *cluster) publishStatus(id string, p *Peer) {
 	for {
 		changed := p.Changed()
@@ -71,7 +70,7 @@ func (c *cluster) publishStatus(id string, p *Peer) {
 	}
 }
 
-// updateGossip changes what gossip says of a node, if anything changes.
+// updateGossip modifies a node's gossip entry. It signals only a real change.
 func (c *cluster) updateGossip(id string, update func(*voters.Member)) {
 	for _, m := range c.gossip.Members() {
 		if m.ID != id {
@@ -96,17 +95,17 @@ func (c *cluster) ask(_ context.Context, http string, q voters.Query) (voters.An
 	return p.(*Peer).Answer(q), nil
 }
 
-// kill ends a node at once; gossip takes a second to notice.
+// kill stops a node at once. Gossip notices a second later.
 func (c *cluster) kill(id string) {
 	var was voters.Member
 	c.updateGossip(id, func(m *voters.Member) { was = *m })
-	c.stop(id) // which also has gossip see it
+	c.stop(id) // also updates gossip, which the next line undoes
 	c.gossip.set(was)
 	time.Sleep(time.Second)
 	c.updateGossip(id, func(m *voters.Member) { m.Alive = false })
 }
 
-// leave has a node say that it leaves, and go when it is out.
+// leave announces that a node is leaving, and stops the node once it is removed.
 func (c *cluster) leave(id string) {
 	c.t.Helper()
 	c.updateGossip(id, func(m *voters.Member) { m.Leaving = true })
@@ -117,7 +116,7 @@ func (c *cluster) leave(id string) {
 	c.updateGossip(id, func(m *voters.Member) { m.Leaving = true })
 }
 
-// leader is who leads; nil when nobody does.
+// leader returns the current leader, or nil.
 func (c *cluster) leader() *Peer {
 	for _, p := range c.by {
 		if p.Status().Role == RoleLeader {
@@ -127,8 +126,7 @@ func (c *cluster) leader() *Peer {
 	return nil
 }
 
-// shape is the leader's configuration, such as "n1 n2 n3 (n4)"; nonvoters are
-// in parentheses.
+// shape returns the leader's configuration, such as "n1 n2 n3 (n4)". Nonvoters are in parentheses.
 func (c *cluster) shape() string {
 	p := c.leader()
 	if p == nil {
@@ -185,7 +183,7 @@ func (c *cluster) awaitShape(limit time.Duration, want string) {
 	c.until(limit, "shape "+want, func() bool { return c.shape() == want })
 }
 
-// keepsShape makes sure that a shape holds.
+// keepsShape checks that the shape does not change for d.
 func (c *cluster) keepsShape(d time.Duration, want string) {
 	c.t.Helper()
 	for range 20 {

@@ -78,8 +78,8 @@ func TestClusterForms(t *testing.T) {
 	})
 }
 
-// A dead voter loses its vote to a spare, learns of it when it is back, and is
-// the spare from then on.
+// A spare voter replaces a dead voter. When the dead voter returns, it learns of its demotion and
+// becomes the spare.
 func TestClusterSwapsAVoter(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *cluster) {
 		c.begin("n1", "n2", "n3", "n4")
@@ -93,7 +93,7 @@ func TestClusterSwapsAVoter(t *testing.T) {
 	})
 }
 
-// begin forms a network of three and lets the others join.
+// begin forms a network of three nodes and lets the other nodes join.
 func (c *cluster) begin(ids ...string) {
 	c.t.Helper()
 	for _, id := range ids {
@@ -110,8 +110,8 @@ func (c *cluster) begin(ids ...string) {
 	})
 }
 
-// One that was swapped out of a full network learns, when it is back, that it
-// is no server any more, and follows the table.
+// A voter that was replaced in a full network learns on its return that it is no longer a raft
+// server, and follows the table.
 func TestClusterLetsASwappedVoterKnow(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *cluster) {
 		c.begin("n1", "n2", "n3", "n4", "n5")
@@ -131,7 +131,7 @@ func TestClusterLetsASwappedVoterKnow(t *testing.T) {
 	})
 }
 
-// The leader dies when the network has grown half way, to four voters.
+// The leader dies halfway through the growth from three voters to five.
 func TestClusterLeaderKilledAtPromotion(t *testing.T) {
 	for _, joined := range []string{"n4", "n5"} {
 		inCluster(t, func(t *testing.T, c *cluster) {
@@ -151,7 +151,7 @@ func TestClusterLeaderKilledAtPromotion(t *testing.T) {
 	}
 }
 
-// Everything stops and comes back elsewhere.
+// All nodes stop and restart at new addresses.
 func TestClusterMovesAsAWhole(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *cluster) {
 		c.begin("n1", "n2", "n3")

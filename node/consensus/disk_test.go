@@ -15,11 +15,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/store"
 )
 
-// faultyDisk is a store in memory, whose writes hang or fail as told. Safe for concurrent use.
+// faultyDisk is an in-memory store whose writes can be made to hang or fail. Safe for concurrent
+// use.
 type faultyDisk struct {
 	*raft.InmemStore
 	mu   sync.Mutex
-	hold chan struct{} // writes wait until it is closed; nil: they do not
+	hold chan struct{} // if not nil, writes block until it is closed
 	err  error
 }
 
@@ -29,7 +30,7 @@ func (f *faultyDisk) Close() error { return nil }
 
 func (f *faultyDisk) Probe() error { return f.before() }
 
-// hang has every write wait until the returned function is called.
+// hang blocks every write until the returned function is called.
 func (f *faultyDisk) hang() (resume func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -82,7 +83,7 @@ func (f *faultyDisk) Set(key, v []byte) error {
 	return f.InmemStore.Set(key, v)
 }
 
-// useFaultyDisks gives every node a faulty store, whose probe fails and hangs with it.
+// useFaultyDisks gives every node a faultyDisk. Its probe fails and hangs like its writes.
 func useFaultyDisks(n *nodes) map[string]*faultyDisk {
 	stores := make(map[string]*faultyDisk)
 	n.change = func(c *Config) {
@@ -112,7 +113,7 @@ func TestLeaderWhoseDiskHangsIsReplacedAndComesBack(t *testing.T) {
 			}
 			return false, ""
 		})
-		// At most the wait for a probe, the bound, and an election.
+		// The limit covers the probe interval, the hang threshold and an election.
 		if took := time.Since(start); took > 5500*time.Millisecond {
 			t.Errorf("another one led after %s", took)
 		}
@@ -174,7 +175,7 @@ func TestFailedWritePoisonsTheStoreAndStopsTheNode(t *testing.T) {
 		case <-time.After(10 * time.Second):
 			t.Fatal("the node was not told to stop")
 		}
-		stores[id].fail(nil) // an fsync after one that failed succeeds, and proves nothing
+		stores[id].fail(nil) // a successful fsync after a failed one proves nothing
 		pause(t.Context(), 10*time.Second)
 		if s := leader.Status(); s.Role == RoleLeader || s.Reason == "" {
 			t.Errorf("the node with the poisoned store says %+v", s)
@@ -196,7 +197,7 @@ func TestFailedTermWriteDoesNotPanic(t *testing.T) {
 		stores := useFaultyDisks(n)
 		p := n.mustForm("n1")
 		stores["n1"].fail(errors.New("input/output error"))
-		_ = propose(t.Context(), p, "lost") // the leader of one steps down and stands again: a new term
+		_ = propose(t.Context(), p, "lost") // the only voter steps down and starts an election, which writes a new term
 		pause(t.Context(), 5*time.Second)
 		if err := p.Confirm(t.Context()); err == nil {
 			t.Error("a server without a disk confirms reads")
@@ -237,7 +238,8 @@ func TestCloseDoesNotWaitForAProbeThatHangs(t *testing.T) {
 	})
 }
 
-// Raft writes its term before it runs. On a full disk that waits for room, and for no longer than whoever starts the node.
+// Raft writes its term at startup. On a full disk, Open waits for free space until its context
+// ends.
 func TestAStartWithoutRoomCanBeEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// isolate cuts every way between a node and the others.
+// isolate cuts all routes between a node and the others.
 func isolate(net *MemoryNetwork, id string) {
 	for _, o := range []string{"n1", "n2", "n3"} {
 		if o != id {
@@ -19,11 +19,10 @@ func isolate(net *MemoryNetwork, id string) {
 	}
 }
 
-// loseLeader takes the leader from the others and returns how long it takes until
-// a write commits.
+// loseLeader isolates the leader and returns the time until the next write commits.
 func loseLeader(t *testing.T, n *nodes, i int) time.Duration {
 	leader := n.mustLead()
-	pause(t.Context(), time.Second+time.Duration(i)*7*time.Millisecond) // at any phase of the timers
+	pause(t.Context(), time.Second+time.Duration(i)*7*time.Millisecond) // vary the phase of the timers
 	isolate(n.net, leader.cfg.NodeID)
 	start := time.Now()
 	n.eventually("write", func() (bool, string) {
@@ -42,7 +41,7 @@ func loseLeader(t *testing.T, n *nodes, i int) time.Duration {
 func TestLeaderLostNextWriteCommitsInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())
-		useFaultyDisks(n) // which is in memory
+		useFaultyDisks(n) // keeps the stores in memory
 		n.mustForm("n1", "n2", "n3")
 		var took []time.Duration
 		for i := range shortOrFull(100, 200) {
@@ -66,12 +65,12 @@ func TestLeaderLostNextWriteCommitsInTime(t *testing.T) {
 func TestHealedFollowerCatchesUpAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())
-		useFaultyDisks(n) // which is in memory
+		useFaultyDisks(n) // keeps the stores in memory
 		n.mustForm("n1", "n2", "n3")
 		leader := n.mustLead()
 		follower := other(n, leader)
 		isolate(n.net, follower.cfg.NodeID)
-		for i := range 300 { // five minutes: raft's pauses have reached their most
+		for i := range 300 { // five minutes, so that raft's backoff reaches its maximum
 			mustPropose(t, leader, fmt.Sprintf("c%d", i))
 			pause(context.Background(), time.Second)
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/wire"
 )
 
-// gossip is what all nodes of a test see of each other. Safe for concurrent use.
+// gossip is a member list that all nodes of a test share. Safe for concurrent use.
 type gossip struct {
 	mu      sync.Mutex
 	members []voters.Member
@@ -37,7 +37,7 @@ func (g *gossip) Changed() <-chan struct{} {
 	return g.changed
 }
 
-// set puts a member in, or changes it.
+// set adds or updates a member.
 func (g *gossip) set(m voters.Member) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -96,7 +96,7 @@ func (n *nodes) config(id string) Config {
 	return cfg
 }
 
-// mustOpen starts a node, with the state of its directory, and has gossip see it.
+// mustOpen starts a node from the state in its directory, and adds it to gossip.
 func (n *nodes) mustOpen(id string) *Peer {
 	n.t.Helper()
 	p, err := Open(n.t.Context(), n.config(id))
@@ -109,7 +109,7 @@ func (n *nodes) mustOpen(id string) *Peer {
 	return p
 }
 
-// stop closes a node, if it runs, without handing over a leadership.
+// stop closes a running node without a leadership transfer.
 func (n *nodes) stop(id string) {
 	p := n.by[id]
 	if p == nil {
@@ -118,14 +118,14 @@ func (n *nodes) stop(id string) {
 	delete(n.by, id)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	p.lead.setWithdrawn(true) // as killed: nothing is handed over
+	p.lead.setWithdrawn(true) // prevents the transfer, as if the node were killed
 	if err := p.Close(ctx); err != nil {
 		n.t.Errorf("close %s: %v", id, err)
 	}
 	n.gossip.set(voters.Member{ID: id, Name: "name-" + id, Raft: p.Addr()})
 }
 
-// mustForm opens nodes of these ids and bootstraps them.
+// mustForm opens the nodes with these ids and bootstraps them.
 func (n *nodes) mustForm(ids ...string) *Peer {
 	n.t.Helper()
 	var servers []voters.Server
@@ -138,14 +138,14 @@ func (n *nodes) mustForm(ids ...string) *Peer {
 	return n.mustLead()
 }
 
-// mustHaveNetworkID waits until the leader has named the network, and returns the name.
+// mustHaveNetworkID waits until the leader has set the network id, and returns it.
 func (n *nodes) mustHaveNetworkID(p *Peer) string {
 	n.t.Helper()
 	n.eventually("network id", func() (bool, string) { return p.FSM().View().NetworkID != "", "" })
 	return p.FSM().View().NetworkID
 }
 
-// mustLead waits until one of the nodes leads, and says so by committing.
+// mustLead waits until a node is the leader and a quorum confirms that.
 func (n *nodes) mustLead() *Peer {
 	n.t.Helper()
 	var leader *Peer
@@ -164,7 +164,7 @@ func (n *nodes) mustLead() *Peer {
 	return leader
 }
 
-// eventually waits for a condition; its text is printed when it does not come.
+// eventually waits for a condition. On failure it prints the condition's last state.
 func (n *nodes) eventually(what string, ok func() (bool, string)) {
 	n.t.Helper()
 	deadline := time.Now().Add(time.Minute)
@@ -180,7 +180,7 @@ func (n *nodes) eventually(what string, ok func() (bool, string)) {
 	}
 }
 
-// mustPropose has a cluster of that name made.
+// mustPropose creates a cluster with the given name.
 func mustPropose(t testing.TB, p *Peer, name string) {
 	t.Helper()
 	if err := propose(t.Context(), p, name); err != nil {

@@ -18,7 +18,7 @@ func putToken(id string) fsm.Command {
 	}}}
 }
 
-// A server that does not know a command stops at it, for good.
+// A server stops permanently at a command that it does not know.
 func TestNothingNewIsSentBeforeAllServersUnderstandIt(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
@@ -51,7 +51,7 @@ func TestNothingNewIsSentBeforeAllServersUnderstandIt(t *testing.T) {
 		if err := load(); err != nil {
 			t.Fatal(err)
 		}
-		// Whoever is a server now understands it, also when gossip has forgotten that.
+		// All current servers support the level, even if gossip no longer says so.
 		for _, m := range n.gossip.Members() {
 			m.Level = 0
 			n.gossip.set(m)
@@ -62,7 +62,7 @@ func TestNothingNewIsSentBeforeAllServersUnderstandIt(t *testing.T) {
 	})
 }
 
-// Who knows tokens need not know those of collectors.
+// A server that supports tokens may not support collector tokens.
 func TestACollectorsTokenWaitsForServersThatUnderstandIt(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()

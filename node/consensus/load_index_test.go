@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Whoever waits for a change of the table waits for a higher index.
+// Callers that wait for a table change wait for a higher index.
 func TestTheIndexOfTheTableNeverGoesBack(t *testing.T) {
 	n := newNodes(t, nil)
 	leader := n.mustForm("n1")
@@ -31,7 +31,7 @@ func TestTheIndexOfTheTableNeverGoesBack(t *testing.T) {
 	}
 }
 
-// hookedReader is a reader that does something before it ends.
+// hookedReader calls a function when it reaches the end of its input.
 type hookedReader struct {
 	io.Reader
 	last func()

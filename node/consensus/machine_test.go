@@ -79,7 +79,7 @@ func TestEntriesOfRaftsOwnAreNotWaitedFor(t *testing.T) {
 	})
 }
 
-// A snapshot may end with a configuration, of which the restored machine does not know.
+// A snapshot may end with a configuration entry, whose index the restored machine does not know.
 func TestReadIsConfirmedAfterARestartFromASnapshot(t *testing.T) {
 	n := newNodes(t, nil)
 	n.change = func(c *Config) { c.lead = func(ctx context.Context) { <-ctx.Done() } }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// memoryConn is one end of a connection in memory.
+// memoryConn is one end of an in-memory connection.
 type memoryConn struct {
 	in, out       *pipe
 	local, remote address
@@ -20,7 +20,7 @@ type memoryConn struct {
 	closed   bool
 }
 
-// newMemoryConns makes both ends of a connection from host to an address.
+// newMemoryConns returns both ends of a connection from host to an address.
 func newMemoryConns(n *MemoryNetwork, there route, host, to string) (ours, theirs *memoryConn) {
 	out := newPipe(there)
 	in := newPipe(route{there.to, there.from})
@@ -54,7 +54,7 @@ func (c *memoryConn) Read(b []byte) (int, error) {
 	}
 }
 
-// wait returns when a channel is closed or the earlier of the times has come.
+// wait returns when a channel is closed or the earliest non-zero time is reached.
 func wait(a, b, c <-chan struct{}, times ...time.Time) {
 	var soonest time.Time
 	for _, t := range times {
@@ -76,7 +76,7 @@ func wait(a, b, c <-chan struct{}, times ...time.Time) {
 	}
 }
 
-// Write implements net.Conn. It never waits: raft has few requests under way.
+// Write implements net.Conn. It never blocks, because raft has few requests in flight.
 func (c *memoryConn) Write(b []byte) (int, error) {
 	c.mu.Lock()
 	closed := c.closed
@@ -88,7 +88,7 @@ func (c *memoryConn) Write(b []byte) (int, error) {
 	return c.out.put(b, time.Now().Add(delay))
 }
 
-// Close implements net.Conn. The other end reads what is on its way, and then the end.
+// Close implements net.Conn. The other end reads the data in flight and then EOF.
 func (c *memoryConn) Close() error {
 	c.mu.Lock()
 	if c.closed {
@@ -135,10 +135,10 @@ type pipe struct {
 	mu     sync.Mutex
 	parts  []part
 	ended  bool
-	signal chan struct{} // closed when something was put or the end has come
+	signal chan struct{} // closed when data is written or the pipe ends
 }
 
-// part is what was written at once, and when it arrives.
+// part is the data of one Write and its arrival time.
 type part struct {
 	b  []byte
 	at time.Time
@@ -172,8 +172,8 @@ func (p *pipe) waiting() <-chan struct{} {
 	return p.signal
 }
 
-// read reads what has arrived. With nothing it tells when the next part will
-// arrive, zero when there is none, and is closed when there is one.
+// read copies the data that has arrived. If there is none, it returns the arrival time of the next
+// part, or zero, and a channel that is closed at the next write.
 func (p *pipe) read(b []byte) (n int, next time.Time, more <-chan struct{}, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -11,24 +11,22 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/wire"
 )
 
-// MemoryNetwork is a network in memory, for tests: every part of it waits on
-// channels and timers only, so that it runs under testing/synctest. It behaves
-// as TCP does: what is written on a cut way is held back, not lost, until the
-// way is healed or the connection closed; and what is dialled across a cut waits.
-// Safe for concurrent use.
+// MemoryNetwork is an in-memory network for tests. It blocks only on channels and timers, so it
+// works under testing/synctest. As with TCP, data on a cut route is held until the route is healed
+// or the connection is closed, and a dial across a cut blocks. Safe for concurrent use.
 type MemoryNetwork struct {
 	mu        sync.Mutex
 	listeners map[string]*memoryListener // by host:port
 	cuts      map[route]bool
 	delays    map[route]time.Duration
-	changed   chan struct{} // closed at every change of the ways
-	port      int           // the last one that was given out
+	changed   chan struct{} // closed whenever a route changes
+	port      int           // last assigned port
 }
 
-// route is from one host to another.
+// route is one direction between two hosts.
 type route struct{ from, to string }
 
-// NewMemoryNetwork makes a network without hosts.
+// NewMemoryNetwork returns an empty network.
 func NewMemoryNetwork() *MemoryNetwork {
 	return &MemoryNetwork{
 		listeners: make(map[string]*memoryListener),
@@ -39,21 +37,20 @@ func NewMemoryNetwork() *MemoryNetwork {
 	}
 }
 
-// Host is the network as the host of that name sees it. It listens at addresses
-// of that host only.
+// Host returns the network as seen by the named host, which can listen only on its own addresses.
 func (n *MemoryNetwork) Host(name string) wire.Network { return memoryHost{n, name} }
 
-// Cut cuts the way from one host to another; the way back stays.
+// Cut blocks the route from one host to another. The reverse route stays open.
 func (n *MemoryNetwork) Cut(from, to string) {
 	n.change(func() { n.cuts[route{from, to}] = true })
 }
 
-// Heal mends every way.
+// Heal removes all cuts.
 func (n *MemoryNetwork) Heal() {
 	n.change(func() { clear(n.cuts) })
 }
 
-// Delay has everything from one host to another take so long, from now on.
+// Delay sets the latency from one host to another.
 func (n *MemoryNetwork) Delay(from, to string, d time.Duration) {
 	n.change(func() { n.delays[route{from, to}] = d })
 }
@@ -66,7 +63,7 @@ func (n *MemoryNetwork) change(do func()) {
 	n.changed = make(chan struct{})
 }
 
-// routeState tells how a way is, and is closed when that changes.
+// routeState returns the state of a route, and a channel that is closed when it changes.
 func (n *MemoryNetwork) routeState(w route) (cut bool, delay time.Duration, changed <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -102,7 +99,7 @@ func (h memoryHost) Listen(_ context.Context, at string) (net.Listener, error) {
 	return l, nil
 }
 
-// Dial implements Network. It takes both ways, and is refused when nobody listens.
+// Dial implements wire.Network. It needs a round trip, and is refused if there is no listener.
 func (h memoryHost) Dial(ctx context.Context, to string) (net.Conn, error) {
 	host, _, err := net.SplitHostPort(to)
 	if err != nil {
@@ -133,7 +130,7 @@ func (h memoryHost) Dial(ctx context.Context, to string) (net.Conn, error) {
 
 var errRefused = errors.New("connection refused")
 
-// pass waits until one packet has gone that way.
+// pass waits until one packet has travelled the route.
 func (n *MemoryNetwork) pass(ctx context.Context, w route) error {
 	for {
 		cut, delay, changed := n.routeState(w)
@@ -151,7 +148,7 @@ func (n *MemoryNetwork) pass(ctx context.Context, w route) error {
 	}
 }
 
-// memoryListener is one host:port that is listened at.
+// memoryListener listens on one host:port.
 type memoryListener struct {
 	net    *MemoryNetwork
 	at     string

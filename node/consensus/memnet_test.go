@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// memoryLink is a connection from host a to host b.
+// memoryLink returns both ends of a connection from host a to host b.
 func memoryLink(t *testing.T, n *MemoryNetwork) (a, b net.Conn) {
 	t.Helper()
 	l, err := n.Host("b").Listen(t.Context(), "b:0")
@@ -112,7 +112,7 @@ func TestDialAcrossACutWaitsAndWithoutAListenerDoesNot(t *testing.T) {
 		if _, err := n.Host("a").Dial(t.Context(), "b:1"); !errors.Is(err, errRefused) {
 			t.Errorf("nobody listens: %v", err)
 		}
-		n.Cut("b", "a") // the answer is lost
+		n.Cut("b", "a") // drops the response
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := n.Host("a").Dial(ctx, "b:1"); !errors.Is(err, context.DeadlineExceeded) {
@@ -141,8 +141,8 @@ func TestHostListensAtItsOwnFreePortsOnly(t *testing.T) {
 	}
 }
 
-// A follower that hears nothing of its leader, but is heard by everybody, must
-// not depose it, and has everything soon after the way is mended.
+// A follower that can send to all nodes but receives nothing from the leader must not depose the
+// leader. It must catch up soon after the route is healed.
 func TestFollowerThatIsHeardButHearsNothingDeposesNobody(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()

@@ -22,7 +22,7 @@ func TestSingleNodeKeepsWhatItCommittedAcrossARestart(t *testing.T) {
 	mustPropose(t, p, "c2")
 }
 
-// Raft writes the term, and then the first entry, in two commits.
+// Raft writes the term and the first entry in two separate commits.
 func TestANodeWithATermButNoLogCanFoundANetwork(t *testing.T) {
 	for what, written := range map[string]map[string]uint64{
 		"a crash while it was bootstrapped":          {store.KeyTerm: 1},
@@ -41,7 +41,7 @@ func TestANodeWithATermButNoLogCanFoundANetwork(t *testing.T) {
 				}
 				memory := n.change
 				n.change = func(c *Config) { memory(c); c.Expect = 1 }
-				p := n.mustOpen("n1") // forms it by itself
+				p := n.mustOpen("n1") // bootstraps alone
 				n.mustLead()
 				mustPropose(t, p, "c1")
 				n.stop("n1")

@@ -10,8 +10,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 )
 
-// A server keeps its log, and not how much of it is committed. A leader that goes on
-// thinking that it knows leaves it with an old table.
+// A server stores its log but not its commit index. If the leader assumed that a restarted server
+// knew the index, that server would keep an old table.
 func TestRestartedFollowerHasItsTableAtOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
@@ -31,8 +31,8 @@ func TestRestartedFollowerHasItsTableAtOnce(t *testing.T) {
 	})
 }
 
-// Where a leader that has lost its quorum reaches one voter still, and the majority needs
-// that one, it must not keep it from voting for long.
+// A leader that has lost its quorum may still reach one voter that the new majority needs. It must
+// not keep that voter from voting for long.
 func TestDeposedLeaderLetsAPeerVoteForTheNext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())
@@ -43,9 +43,9 @@ func TestDeposedLeaderLetsAPeerVoteForTheNext(t *testing.T) {
 		var took []time.Duration
 		for i := range 10 {
 			leader := n.mustLead()
-			pause(t.Context(), 12*time.Second+time.Duration(i)*37*time.Millisecond) // all is quiet, at any phase
+			pause(t.Context(), 12*time.Second+time.Duration(i)*37*time.Millisecond) // let the network become idle, and vary the phase of the timers
 			others := without(sortedKeys(n.by), leader.cfg.NodeID)
-			for _, id := range others[1:] { // but not from the first of them
+			for _, id := range others[1:] { // the leader still reaches the first one
 				n.net.Cut(leader.cfg.NodeID, id)
 				n.net.Cut(id, leader.cfg.NodeID)
 			}

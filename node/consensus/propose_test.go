@@ -14,12 +14,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// inBubble runs a test with three formed nodes in memory. Their leader changes
-// nothing by itself.
+// inBubble runs a test with three bootstrapped in-memory nodes. The leader's reconcile loop is
+// disabled.
 func inBubble(t *testing.T, test func(*testing.T, *nodes)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())
-		useFaultyDisks(n) // which is in memory
+		useFaultyDisks(n) // keeps the stores in memory
 		stores := n.change
 		n.change = func(c *Config) {
 			stores(c)
@@ -98,7 +98,7 @@ func TestCutOffLeaderNeverConfirms(t *testing.T) {
 				t.Fatal(err)
 			}
 			isolate(n.net, leader.cfg.NodeID)
-			pause(t.Context(), time.Millisecond) // vouched for at this very moment is no lie
+			pause(t.Context(), time.Millisecond) // a confirmation at the instant of the cut would still be valid
 			if err := leader.Confirm(t.Context()); err == nil {
 				t.Error("confirmed without a quorum")
 			}
@@ -123,9 +123,9 @@ func TestAnswerToAQuestionFromBeforeConfirmsNothing(t *testing.T) {
 			t.Fatalf("answers take long, and it does not confirm: %v", err)
 		}
 		for o := range n.by {
-			n.net.Cut(id, o) // nothing is asked of the others from now on
+			n.net.Cut(id, o) // no new request reaches the others
 		}
-		pause(t.Context(), time.Millisecond) // so that "before" is before
+		pause(t.Context(), time.Millisecond) // make the earlier requests strictly older
 		if err := leader.Confirm(t.Context()); err == nil {
 			t.Error("confirmed by answers to what was asked before")
 		}
@@ -226,7 +226,7 @@ func TestTimesOfCommandsGrowAlsoWhenTheClockDoesNot(t *testing.T) {
 		}
 		last = next
 	}
-	m.advance(9, noon.Add(time.Hour)) // what a leader with a fast clock left
+	m.advance(9, noon.Add(time.Hour)) // an entry from a leader with a fast clock
 	if next := m.stamp(noon); !next.After(noon.Add(time.Hour)) {
 		t.Errorf("%s is before what was applied", next)
 	}
@@ -275,7 +275,7 @@ func TestUnknownCommandStopsTheNode(t *testing.T) {
 	})
 }
 
-// stuckFuture is a future that is never answered.
+// stuckFuture is a future that blocks until its channel is closed.
 type stuckFuture struct{ asked chan struct{} }
 
 func (s stuckFuture) Error() error { <-s.asked; return nil }

@@ -9,10 +9,11 @@ import (
 	"time"
 )
 
-// A voter that lost its majority looks for a leader twice a second, for as long as it takes.
+// A voter without a majority starts an election twice a second indefinitely, which must not fill
+// the log.
 func TestAVoterWithoutAMajorityIsQuiet(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *cluster) {
-		var log bytes.Buffer // written to by the loops of n1, which take turns on the fake clock
+		var log bytes.Buffer // n1's loops write to it one at a time on the fake clock
 		memory := c.change
 		c.change = func(cfg *Config) {
 			memory(cfg)

@@ -44,7 +44,7 @@ func TestTransferRefuses(t *testing.T) {
 		}
 		for id, p := range n.by {
 			if p != leader {
-				n.gossip.set(voters.Member{ID: id}) // dead, by gossip's account
+				n.gossip.set(voters.Member{ID: id}) // gossip reports it dead
 			}
 		}
 		if err := leader.Transfer(t.Context(), ""); !errors.Is(err, ErrQuorum) {
@@ -72,7 +72,7 @@ func TestClosingLeaderHandsOver(t *testing.T) {
 func TestLeaderStuckInATransferGivesUp(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
-		// As in hashicorp/raft#696: commands are refused, and nothing else is wrong.
+		// Simulate hashicorp/raft#696, in which raft rejects commands but otherwise works.
 		_ = leader.translateError(t.Context(), raft.ErrLeadershipTransferInProgress)
 		pause(t.Context(), 40*time.Second)
 		select {
@@ -273,7 +273,7 @@ func TestLeaderLoopRunsWhileLeadingOnly(t *testing.T) {
 		l.setElected(true)
 		expect(1)
 		l.setElected(false)
-		l.setElected(true) // at once: another leadership, after the first has stopped
+		l.setElected(true) // a new term, whose work starts only after the first has stopped
 		expect(1)
 		pause(ctx, 2*time.Second)
 		expect(1)
@@ -293,7 +293,7 @@ func TestRemovedServerLearnsOfItAlsoWhileARequestIsUnderWay(t *testing.T) {
 		leader := n.mustLead()
 		p := other(n, leader)
 		s, _ := leader.server(p.cfg.NodeID)
-		n.net.Delay(p.cfg.NodeID, leader.cfg.NodeID, 200*time.Millisecond) // one nearly always is
+		n.net.Delay(p.cfg.NodeID, leader.cfg.NodeID, 200*time.Millisecond) // keeps a request in flight almost all the time
 		pause(t.Context(), time.Second)
 		if err := leader.changeConfig(t.Context(), voters.Remove, s, 0); err != nil {
 			t.Fatal(err)
@@ -305,8 +305,8 @@ func TestRemovedServerLearnsOfItAlsoWhileARequestIsUnderWay(t *testing.T) {
 	})
 }
 
-// The entry of an address waits for a request to the peer that moves, also when there
-// is nothing to tell it, and whether one waits, is under way or is about to be made.
+// An address change waits for a request to the moving peer. That wait must be short even when the
+// leader is idle, and whether the request is waiting, in flight or about to be sent.
 func TestAddressChangesAtOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
@@ -325,7 +325,7 @@ func TestAddressChangesAtOnce(t *testing.T) {
 	})
 }
 
-// With the race detector this shows that raft is not read and written at once.
+// With the race detector, this shows that raft does not read an address while it is being changed.
 func TestAddressChangesWhileEntriesFlow(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
@@ -356,7 +356,7 @@ func TestChangeThatIsGivenUpHoldsNothingBack(t *testing.T) {
 		leader := n.mustLead()
 		follower := other(n, leader)
 		moving := voters.Server{ID: follower.cfg.NodeID, Address: "nowhere.invalid:1", Voter: true}
-		isolate(n.net, follower.cfg.NodeID) // so that no request comes that is to be held back
+		isolate(n.net, follower.cfg.NodeID) // no request reaches the gate, so the change has to wait
 		pause(t.Context(), 2*time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()

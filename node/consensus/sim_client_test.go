@@ -8,9 +8,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// A client of a sim asks one node, which passes on to the leader what it cannot do
-// itself, as package node does: see member_write.go there. It gives up after
-// simBudget, and tries again every simPause until then.
+// A simulated client calls one node, which forwards the request to the leader, as leader.go in
+// package network does. The node retries every simPause and gives up after simBudget.
 const (
 	simBudget = 700 * time.Millisecond
 	simPause  = 25 * time.Millisecond
@@ -21,15 +20,15 @@ var (
 	errDown     = errors.New("the node is down")
 )
 
-// write has the node at bring a command to the leader. An error that is not the
-// state machine's leaves open whether it was done.
+// write submits a command through the node at. After an error that is not from the state machine,
+// the outcome is unknown.
 func (s *sim) write(ctx context.Context, at, reqID string, body fsm.Body) (fsm.Result, error) {
 	return atLeader(ctx, s, at, func(p *Peer) (fsm.Result, error) {
 		return p.Propose(context.Background(), fsm.Command{ReqID: reqID, Actor: at, Body: body})
 	})
 }
 
-// read has the node at get a linearizable view of the leader.
+// read gets a linearizable view from the leader through the node at.
 func (s *sim) read(ctx context.Context, at string) (fsm.View, error) {
 	return atLeader(ctx, s, at, func(p *Peer) (fsm.View, error) {
 		if err := p.Confirm(context.Background()); err != nil {
@@ -53,8 +52,8 @@ func atLeader[T any](ctx context.Context, s *sim, at string, do func(p *Peer) (T
 	}
 }
 
-// tryLeader does it here when this node leads, else at the one that it thinks does.
-// What was passed on is not passed on again.
+// tryLeader runs do locally if the node is the leader, and otherwise on the node that it considers
+// the leader. A forwarded request is not forwarded again.
 func tryLeader[T any](ctx context.Context, s *sim, at string, do func(p *Peer) (T, error)) (T, error) {
 	var none T
 	p := s.peer(at)
@@ -76,8 +75,8 @@ func tryLeader[T any](ctx context.Context, s *sim, at string, do func(p *Peer) (
 	})
 }
 
-// call is a request from one node to another, and the answer, over the network.
-// After ctx the other one may still be busy with it.
+// call simulates a request from one node to another. The other node may still be handling it after
+// ctx ends.
 func call[T any](ctx context.Context, s *sim, from, to string, do func(p *Peer) (T, error)) (T, error) {
 	type answer struct {
 		got T
@@ -111,20 +110,19 @@ func exchange[T any](ctx context.Context, s *sim, from, to string, do func(p *Pe
 		return got, err
 	}
 	if s.peer(to) != p {
-		return got, errRefused // reset, when the process ended
+		return got, errRefused // the process ended, so the connection was reset
 	}
 	return answer, result
 }
 
-// isRetryable reports whether an error may be gone in a moment.
+// isRetryable reports whether an error is transient.
 func isRetryable(err error) bool {
 	_, notLeader := errors.AsType[*NotLeaderError](err)
 	return notLeader || errors.Is(err, errNoLeader) || errors.Is(err, ErrUnavailable) || errors.Is(err, ErrClosed) ||
 		errors.Is(err, errRefused) || errors.Is(err, context.DeadlineExceeded)
 }
 
-// put makes a cluster of that name by way of a node, and notes it when it is
-// acknowledged.
+// put creates a cluster through a node, and records the write if it is acknowledged.
 func (s *sim) put(ctx context.Context, at string, name fsm.ClusterName) error {
 	_, err := s.write(ctx, at, "put-"+string(name), fsm.ClusterPut{Name: name})
 	if err == nil {

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Partitions. All of them stay until net.Heal.
+// The partitions below last until net.Heal is called.
 
-// split cuts all ways between the nodes of one group and all others.
+// split cuts all routes between a group of nodes and the other nodes.
 func (s *sim) split(group ...string) {
 	for id := range s.disks {
 		for _, other := range group {
@@ -20,7 +20,7 @@ func (s *sim) split(group ...string) {
 	}
 }
 
-// ring leaves each node the ways to its two neighbours only.
+// ring leaves each node connected only to its two neighbours.
 func (s *sim) ring(order ...string) {
 	for i, a := range order {
 		for j, b := range order {
@@ -31,7 +31,7 @@ func (s *sim) ring(order ...string) {
 	}
 }
 
-// mute cuts all ways from a node, and deafen all ways to it.
+// mute cuts all routes from a node. deafen cuts all routes to it.
 func (s *sim) mute(id string) {
 	for other := range s.disks {
 		if other != id {
@@ -48,7 +48,7 @@ func (s *sim) deafen(id string) {
 	}
 }
 
-// mustHeal undoes every fault: all ways are open and quick, and all nodes run.
+// mustHeal undoes every fault: it removes all cuts and delays, and restarts crashed nodes.
 func (s *sim) mustHeal() {
 	s.t.Helper()
 	s.net.Heal()
@@ -60,8 +60,8 @@ func (s *sim) mustHeal() {
 	}
 }
 
-// mustInjectFault does something random to the network, to a node, or to the leader. At
-// most two nodes are down at a time. It returns what it did.
+// mustInjectFault applies a random fault to the network, a node or the leader, and describes it. At
+// most two nodes are down at a time.
 func (s *sim) mustInjectFault(rng *rand.Rand) string {
 	s.t.Helper()
 	all := sortedKeys(s.disks)
@@ -101,9 +101,8 @@ func (s *sim) mustInjectFault(rng *rand.Rand) string {
 	}
 }
 
-// strand has the leader be heard by nobody any more, while answers to what it said
-// before still come in: it takes longer to notice than the others take to elect
-// another.
+// strand cuts the leader's outgoing routes while delayed responses to its earlier requests still
+// arrive. The other nodes then elect a new leader before the old one notices.
 func (s *sim) strand() string {
 	leader := s.leader()
 	if leader == nil {
@@ -120,7 +119,7 @@ func (s *sim) strand() string {
 	return "strand " + id
 }
 
-// mustToggle crashes a node, or starts one when two are down.
+// mustToggle crashes a node, or restarts one if two are already down.
 func (s *sim) mustToggle(id string) string {
 	s.t.Helper()
 	if s.by[id] != nil && len(s.by) > len(s.disks)-2 {
@@ -139,7 +138,7 @@ func (s *sim) mustToggle(id string) string {
 	return "start " + id
 }
 
-// handOver has the leader give its leadership away.
+// handOver makes the leader transfer its leadership.
 func (s *sim) handOver() string {
 	leader := s.leader()
 	if leader == nil {

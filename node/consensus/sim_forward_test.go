@@ -12,8 +12,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// writeOnce asks until it has an answer of the state machine, always under the same
-// request id. It may be called by any goroutine.
+// writeOnce retries with the same request id until the state machine returns a result. Any
+// goroutine may call it.
 func (s *sim) writeOnce(at, reqID string, body fsm.Body) (res fsm.Result, tries int) {
 	s.t.Helper()
 	var err error
@@ -31,7 +31,7 @@ func (s *sim) writeOnce(at, reqID string, body fsm.Body) (res fsm.Result, tries 
 	return res, tries
 }
 
-// mustCount is how often a request is in a node's log.
+// mustCount returns how often a request occurs in a node's log.
 func (s *sim) mustCount(p *Peer, reqID string) (n int) {
 	s.t.Helper()
 	logs := p.engine.logs
@@ -62,11 +62,10 @@ var leaderFailures = []struct {
 	{"crashed", (*sim).crash},
 }
 
-// A write is passed on to a leader that is lost at any moment of it: before it has
-// the request, before the others have it, before it knows that they have, before
-// its answer is back. The request is repeated until it is answered, and is done
-// once: a second deletion would find nothing to delete, or delete what was made
-// again since.
+// The leader fails at every stage of a forwarded write: before it receives the request, before
+// replication, before the commit, and before the response arrives. The client retries until it gets
+// a response, and the write must be applied once. A second deletion would fail, or would delete the
+// cluster that has been created again since.
 func TestSimLeaderLostInAForwardedWrite(t *testing.T) {
 	t.Parallel()
 	inSim(t, 1, func(t *testing.T, s *sim) {
@@ -93,9 +92,8 @@ func TestSimLeaderLostInAForwardedWrite(t *testing.T) {
 	})
 }
 
-// mustLoseLeader has a cluster deleted by way of a follower, and the leader lost after
-// that time. It returns how often the follower was asked, and how often the deletion is
-// in the log.
+// mustLoseLeader deletes a cluster through a follower and fails the leader after the given delay.
+// It returns the number of attempts and the number of log entries for the deletion.
 func (s *sim) mustLoseLeader(name fsm.ClusterName, after time.Duration, lose func(id string)) (tries, entries int) {
 	s.t.Helper()
 	var leader *Peer
@@ -131,8 +129,8 @@ func (s *sim) mustLoseLeader(name fsm.ClusterName, after time.Duration, lose fun
 	return tries, s.mustCount(s.leader(), "delete-"+string(name))
 }
 
-// Whoever leads when a request comes again, and at however many nodes it comes at
-// the same time, the answer is the first one.
+// A repeated request gets its first result, whichever node is the leader and however many nodes
+// receive it at once.
 func TestSimRequestIsAnsweredAlikeByEveryLeader(t *testing.T) {
 	t.Parallel()
 	inSim(t, 1, func(t *testing.T, s *sim) {
@@ -167,7 +165,7 @@ func TestSimRequestIsAnsweredAlikeByEveryLeader(t *testing.T) {
 	})
 }
 
-// writeEverywhere makes one request at all nodes at the same time.
+// writeEverywhere submits the same request to all nodes concurrently.
 func (s *sim) writeEverywhere(reqID string, body fsm.Body) fsm.Result {
 	s.t.Helper()
 	var all sync.WaitGroup

@@ -8,19 +8,19 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 )
 
-// simGossip is gossip as each node has it: a node sees those that it is connected
-// with, both ways, directly or by way of others. What changes in the network is
-// noticed within spreadEvery. Safe for concurrent use.
+// simGossip simulates gossip with a separate view for each node. A node sees the nodes to which it
+// has a two-way connection, directly or through other nodes. It notices a network change within
+// spreadEvery. Safe for concurrent use.
 type simGossip struct {
 	net *MemoryNetwork
 
 	mu    sync.Mutex
-	held  bool // nothing spreads
+	held  bool // propagation is paused
 	truth map[string]voters.Member
 	views map[string]*simView
 }
 
-// simView is what one node sees. simGossip guards it.
+// simView is one node's view. simGossip.mu guards it.
 type simView struct {
 	all     *simGossip
 	members map[string]voters.Member
@@ -34,7 +34,7 @@ func newSimGossip(net *MemoryNetwork) *simGossip {
 	return &simGossip{net: net, truth: make(map[string]voters.Member), views: make(map[string]*simView)}
 }
 
-// join makes the eyes of a node that starts: they have seen nothing yet.
+// join creates an empty view for a starting node.
 func (g *simGossip) join(id string) *simView {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -43,7 +43,7 @@ func (g *simGossip) join(id string) *simView {
 	return o
 }
 
-// of is what the node of that id, which has joined, sees.
+// of returns the view of a node that has joined.
 func (g *simGossip) of(id string) *simView {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -75,7 +75,7 @@ func (o *simView) sees(id string) bool {
 	return o.members[id].Alive
 }
 
-// announce puts a node in that has just started. Those connected with it see it at once.
+// announce adds a node that has just started. Connected nodes see it at once.
 func (g *simGossip) announce(m voters.Member) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -84,7 +84,7 @@ func (g *simGossip) announce(m voters.Member) {
 	g.spreadLocked()
 }
 
-// amend changes what a node says of itself. Those that see it learn it at once.
+// amend changes a node's metadata. Nodes that see the node get the change at once.
 func (g *simGossip) amend(id string, update func(*voters.Member)) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -92,7 +92,7 @@ func (g *simGossip) amend(id string, update func(*voters.Member)) {
 	update(&m)
 	g.truth[id] = m
 	if !m.Alive {
-		return // it says nothing any more
+		return // a dead node sends no updates
 	}
 	for _, o := range g.views {
 		if known := o.members[id]; known.Alive && known.Generation == m.Generation {
@@ -101,7 +101,7 @@ func (g *simGossip) amend(id string, update func(*voters.Member)) {
 	}
 }
 
-// hold has nobody notice anything for a while, so that many can start at once.
+// hold pauses or resumes propagation, so that many nodes can start at once.
 func (g *simGossip) hold(held bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -109,7 +109,7 @@ func (g *simGossip) hold(held bool) {
 	g.spreadLocked()
 }
 
-// spreadLoop has everybody notice what has changed in the network.
+// spreadLoop periodically updates all views from the state of the network.
 func (g *simGossip) spreadLoop(ctx context.Context) {
 	for pause(ctx, spreadEvery) {
 		g.mu.Lock()
@@ -144,7 +144,7 @@ func (g *simGossip) spreadLocked() {
 	}
 }
 
-// record notes a member, if anything is new.
+// record stores a member and signals the change, if there is one.
 func (o *simView) record(m voters.Member) {
 	known, ok := o.members[m.ID]
 	m.Since = known.Since
@@ -159,7 +159,7 @@ func (o *simView) record(m voters.Member) {
 	o.changed = make(chan struct{})
 }
 
-// livingLocked are the nodes that run.
+// livingLocked returns the running nodes.
 func (g *simGossip) livingLocked() map[string]bool {
 	living := make(map[string]bool)
 	for id, m := range g.truth {
@@ -170,7 +170,7 @@ func (g *simGossip) livingLocked() map[string]bool {
 	return living
 }
 
-// connectedLocked are the nodes that run and that a node is connected with, and itself.
+// connectedLocked returns a node and the running nodes that are connected to it.
 func (g *simGossip) connectedLocked(id string) map[string]bool {
 	near := map[string]bool{id: true}
 	for found := []string{id}; len(found) > 0; found = found[1:] {
@@ -184,14 +184,14 @@ func (g *simGossip) connectedLocked(id string) map[string]bool {
 	return near
 }
 
-// isFullyConnected reports whether all ways are open.
+// isFullyConnected reports whether no route is cut.
 func (n *MemoryNetwork) isFullyConnected() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return len(n.cuts) == 0
 }
 
-// isConnected reports whether both ways between two hosts are open.
+// isConnected reports whether both routes between two hosts are open.
 func (n *MemoryNetwork) isConnected(a, b string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

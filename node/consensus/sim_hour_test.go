@@ -6,12 +6,10 @@ import (
 	"time"
 )
 
-// Seven nodes, five voters among them, live through everything that can
-// happen to them; more than half of the time something is wrong. In between, and at
-// the end, all have the same, and nothing that was acknowledged is lost.
+// Seven nodes, five of them voters, suffer every kind of fault for more than half of the time.
+// Between faults and at the end, all nodes must have the same state and every acknowledged write.
 //
-// The short run has raft's multiplier at 5, as a network of slow disks has: its
-// timers fire less often.
+// The short run sets raft's multiplier to 5, so that its timers fire less often.
 func TestSimHoursOfFaults(t *testing.T) {
 	t.Parallel()
 	rng := mustSeed(t)
@@ -39,8 +37,8 @@ func TestSimHoursOfFaults(t *testing.T) {
 	})
 }
 
-// mustInjectFaults adds one fault to the other, up to five, and lets them last. It returns
-// how many there were.
+// mustInjectFaults applies up to five overlapping faults, with pauses between them, and returns
+// their number.
 func (s *sim) mustInjectFaults(rng *rand.Rand) int {
 	s.t.Helper()
 	n := 1 + rng.IntN(5)

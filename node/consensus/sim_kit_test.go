@@ -19,18 +19,17 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 )
 
-// sim is a network of whole peers, each of which sees of the others what the
-// network between them lets through: raft, gossip, and the requests that nodes
-// pass on for their clients. Its nodes crash and come back with their disks.
+// sim is a network of peers whose raft traffic, gossip and forwarded requests are all subject to
+// the same network faults. Its nodes can crash and restart with their disks.
 //
-// The methods of a client (see sim_client_test.go) may be called at any time; the
-// others are for the goroutine of the test.
+// The client methods in sim_client_test.go are safe for concurrent use. Only the test's goroutine
+// may call the others.
 type sim struct {
 	*cluster
 	gossip  *simGossip
 	disks   map[string]*faultyDisk
-	latency time.Duration       // how far a node is from another while nothing is wrong
-	seen    map[uint64][32]byte // what the state was, at the indexes that were looked at
+	latency time.Duration       // between two nodes when there is no fault
+	seen    map[uint64][32]byte // state hash at each index that was checked
 
 	mu    sync.Mutex
 	up    map[string]*Peer
@@ -62,10 +61,10 @@ func inSim(t *testing.T, multiplier int, test func(t *testing.T, s *sim)) {
 	})
 }
 
-// full reports whether the long forms of the tests are to run.
+// full reports whether to run the long forms of the tests.
 func full() bool { return os.Getenv("BUCKET_RELAY_FULL") == "1" }
 
-// shortOrFull is the first in a short run and the second in a full one.
+// shortOrFull returns short in a normal run and long in a full run.
 func shortOrFull[T any](short, long T) T {
 	if full() {
 		return long
@@ -73,9 +72,9 @@ func shortOrFull[T any](short, long T) T {
 	return short
 }
 
-// mustSeed returns what BUCKET_RELAY_SEED says, or a new seed, and prints it. The same
-// seed has the same faults and requests at the same times; how the goroutines
-// take turns, and raft's own dice, it does not fix.
+// mustSeed returns a generator seeded from BUCKET_RELAY_SEED or at random, and logs the seed. The
+// seed fixes the faults, the requests and their times. It does not fix goroutine scheduling or
+// raft's own randomness.
 func mustSeed(t *testing.T) *rand.Rand {
 	t.Helper()
 	seed := rand.Uint64()
@@ -89,8 +88,8 @@ func mustSeed(t *testing.T) *rand.Rand {
 	return rand.New(rand.NewPCG(seed, 1))
 }
 
-// mustStart starts a node, with the disk that it had before. Expect 0 means that
-// it only joins.
+// mustStart starts a node with its previous disk, if it has one. With expect 0, the node only
+// joins.
 func (s *sim) mustStart(id string, expect int) *Peer {
 	s.t.Helper()
 	cfg := s.config(id)
@@ -114,8 +113,8 @@ func (s *sim) mustStart(id string, expect int) *Peer {
 	return p
 }
 
-// statusLoop has gossip know what a node has become, until its peer closes. That one gives up
-// is a failure: nothing that happens here is beyond mending.
+// statusLoop copies a peer's status to gossip until the peer closes. A fatal error of the peer
+// fails the test, because all simulated faults are recoverable.
 func (s *sim) statusLoop(id string, p *Peer) {
 	for {
 		changed := p.Changed()
@@ -131,7 +130,7 @@ func (s *sim) statusLoop(id string, p *Peer) {
 	}
 }
 
-// crash ends a node at once. Gossip notices a moment later.
+// crash stops a node at once. Gossip notices a moment later.
 func (s *sim) crash(id string) {
 	s.mu.Lock()
 	delete(s.up, id)
@@ -140,8 +139,7 @@ func (s *sim) crash(id string) {
 	s.gossip.amend(id, func(m *voters.Member) { m.Alive = false })
 }
 
-// mustBegin forms a network of as many voters as there are ids, of which it returns
-// the leader.
+// mustBegin forms a network with one voter per id, and returns its leader.
 func (s *sim) mustBegin(ids ...string) *Peer {
 	s.t.Helper()
 	for _, id := range ids {
@@ -154,8 +152,7 @@ func (s *sim) mustBegin(ids ...string) *Peer {
 // running lists the nodes that are up, sorted.
 func (s *sim) running() []string { return sortedKeys(s.by) }
 
-// resetLatency has everything between a node and all others take as long as it does when
-// nothing is wrong.
+// resetLatency restores the normal latency between a node and all others.
 func (s *sim) resetLatency(id string) {
 	s.net.change(func() {
 		for other := range s.disks {
@@ -164,21 +161,20 @@ func (s *sim) resetLatency(id string) {
 	})
 }
 
-// setDelay has everything between two nodes take so long, each way.
+// setDelay sets the latency between two nodes in both directions.
 func (s *sim) setDelay(a, b string, d time.Duration) {
 	s.net.Delay(a, b, d)
 	s.net.Delay(b, a, d)
 }
 
-// recordAck notes what was acknowledged.
+// recordAck records an acknowledged write.
 func (s *sim) recordAck(name fsm.ClusterName) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.acked[name] = true
 }
 
-// mustAgree looks at the state of every node as it is now. Two that have got equally
-// far have the same.
+// mustAgree checks that nodes at the same index have the same state, now and at all earlier checks.
 func (s *sim) mustAgree() {
 	s.t.Helper()
 	for _, id := range s.running() {
@@ -190,8 +186,8 @@ func (s *sim) mustAgree() {
 	}
 }
 
-// mustSettle waits until all servers have got equally far, and makes sure that they
-// have the same state, and all that was acknowledged.
+// mustSettle waits until all servers reach the same index. It then checks that they have the same
+// state and every acknowledged write.
 func (s *sim) mustSettle(limit time.Duration) {
 	s.t.Helper()
 	var leader *Peer
@@ -217,7 +213,7 @@ func (s *sim) mustSettle(limit time.Duration) {
 	}
 }
 
-// mustHaveAll makes sure that a node has all that was acknowledged.
+// mustHaveAll checks that a node has every acknowledged write.
 func (s *sim) mustHaveAll(id string) {
 	s.t.Helper()
 	s.mu.Lock()
@@ -230,14 +226,14 @@ func (s *sim) mustHaveAll(id string) {
 	}
 }
 
-// askFrom puts the bootstrapper's questions to other nodes.
+// askFrom returns the function with which a node sends bootstrap queries.
 func (s *sim) askFrom(from string) func(context.Context, string, voters.Query) (voters.Answer, error) {
 	return func(ctx context.Context, to string, q voters.Query) (voters.Answer, error) {
 		return call(ctx, s, from, to, func(p *Peer) (voters.Answer, error) { return p.Answer(q), nil })
 	}
 }
 
-// peer is a node's peer; nil while the node is down.
+// peer returns a node's peer, or nil while the node is down.
 func (s *sim) peer(id string) *Peer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -252,10 +248,10 @@ func numbered(prefix string, i int) fsm.ClusterName {
 
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
-// times stretches a time as the multiplier does raft's.
+// times scales a duration by raft's multiplier.
 func (n *nodes) times(d time.Duration) time.Duration { return d * time.Duration(n.multiplier) }
 
-// without is ids less one of them.
+// without returns a copy of ids that lacks id.
 func without(ids []string, id string) []string {
 	return slices.DeleteFunc(slices.Clone(ids), func(other string) bool { return other == id })
 }

@@ -16,15 +16,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// register is one request to a register: a cluster, whose value is its failover_after
-// in milliseconds, 0 when there is none. No value is written twice.
+// register is one operation on a register. A register is a cluster, and its value is the cluster's
+// failover_after in milliseconds, or 0 if the cluster does not exist. No value is written twice.
 type register struct {
 	key   fsm.ClusterName
-	write int64 // 0: it is read
+	write int64 // 0 for a read
 }
 
-// registers is the model that a history is checked against: a read yields what was
-// written last.
+// registers is the model for checking a history: a read returns the last written value.
 var registers = porcupine.Model{
 	Partition: func(history []porcupine.Operation) (parts [][]porcupine.Operation) {
 		by := make(map[fsm.ClusterName][]porcupine.Operation)
@@ -47,15 +46,14 @@ var registers = porcupine.Model{
 	DescribeOperation: func(input, output any) string { return fmt.Sprintf("%+v → %v", input, output) },
 }
 
-// history is what clients asked and were told, in the order in which it happened.
-// Safe for concurrent use.
+// history records the clients' operations and results in order. Safe for concurrent use.
 type history struct {
 	clock  atomic.Int64
-	values atomic.Int64 // the last one written
+	values atomic.Int64 // last written value
 
 	mu   sync.Mutex
 	ops  []porcupine.Operation
-	open int // writes of which nobody knows whether they were done
+	open int // writes with an unknown outcome
 }
 
 func (h *history) add(op porcupine.Operation, known bool) {
@@ -63,13 +61,13 @@ func (h *history) add(op porcupine.Operation, known bool) {
 	defer h.mu.Unlock()
 	op.Return = h.clock.Add(1)
 	if !known {
-		op.Return = math.MaxInt64 // it may be done at any time from its call on
+		op.Return = math.MaxInt64 // the write may take effect at any time after its call
 		h.open++
 	}
 	h.ops = append(h.ops, op)
 }
 
-// mustCheck checks the history.
+// mustCheck checks whether the history is linearizable.
 func (h *history) mustCheck(t *testing.T) porcupine.CheckResult {
 	t.Helper()
 	h.mu.Lock()
@@ -91,10 +89,10 @@ func (h *history) mustCheck(t *testing.T) porcupine.CheckResult {
 	return result
 }
 
-// reader gets a view by way of a node.
+// reader gets a view through a node.
 type reader func(s *sim, ctx context.Context, at string) (fsm.View, error)
 
-// reads has a client read registers by way of random nodes, until ctx ends.
+// reads runs a client that reads registers through random nodes until ctx ends.
 func (s *sim) reads(ctx context.Context, h *history, id int, rng *rand.Rand, read reader) {
 	for pause(ctx, time.Duration(rng.IntN(20))*time.Millisecond) {
 		key := numbered("register", rng.IntN(3))
@@ -106,8 +104,7 @@ func (s *sim) reads(ctx context.Context, h *history, id int, rng *rand.Rand, rea
 	}
 }
 
-// writes has a client write registers. What is not answered is repeated, as it is, at
-// another node.
+// writes runs a client that writes registers. It retries a failed write unchanged at a random node.
 func (s *sim) writes(ctx context.Context, h *history, id int, rng *rand.Rand) {
 	for pause(ctx, time.Duration(rng.IntN(50))*time.Millisecond) {
 		key, value := numbered("register", rng.IntN(3)), h.values.Add(1)
@@ -122,14 +119,13 @@ func (s *sim) writes(ctx context.Context, h *history, id int, rng *rand.Rand) {
 	}
 }
 
-// mustRecord has clients at work for that long while the network suffers, and returns
-// what they saw.
+// mustRecord runs clients for the given time while injecting faults, and returns their history.
 func mustRecord(t *testing.T, long time.Duration, read reader) *history {
 	t.Helper()
 	h := &history{}
 	rng := mustSeed(t)
 	inSim(t, 1, func(t *testing.T, s *sim) {
-		s.latency = 5 * time.Millisecond // so that much is under way at any time
+		s.latency = 5 * time.Millisecond // keeps many requests in flight
 		s.mustBegin(ids5()...)
 		ctx, cancel := context.WithCancel(t.Context())
 		var clients sync.WaitGroup
@@ -174,8 +170,8 @@ func TestSimReadsAndWritesAreLinearizable(t *testing.T) {
 	}
 }
 
-// The check finds what it is to find: the same clients that read what their node has,
-// whether a leader confirms it or not, see what is over.
+// This is the negative control for the checker: clients that read local state without the leader's
+// confirmation see stale values.
 func TestSimReadsOfAnyNodeAreNotLinearizable(t *testing.T) {
 	t.Parallel()
 	h := mustRecord(t, 30*time.Second, func(s *sim, _ context.Context, at string) (fsm.View, error) {
@@ -190,8 +186,8 @@ func TestSimReadsOfAnyNodeAreNotLinearizable(t *testing.T) {
 	}
 }
 
-// A history of one stale read among others is found out, and so is one of a write
-// that was done twice; a write in the dark may have been done or not.
+// The checker detects a single stale read and a write that was applied twice. A write with an
+// unknown outcome may or may not have been applied.
 func TestSimCheckFindsWhatIsNotLinearizable(t *testing.T) {
 	put := func(v, from, to int64) porcupine.Operation {
 		return porcupine.Operation{Input: register{"r", v}, Call: from, Return: to}

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// writers has a client at each of these nodes make clusters, one after the other,
-// until stop is called. It counts by node what was acknowledged.
+// writers runs a client at each of the given nodes, which creates clusters until stop is called.
+// stop returns the number of acknowledged writes per node.
 func (s *sim) writers(name string, at ...string) (stop func() map[string]int) {
 	return s.writersEvery(50*time.Millisecond, name, at...)
 }
@@ -37,8 +37,8 @@ func (s *sim) writersEvery(every time.Duration, name string, at ...string) (stop
 	}
 }
 
-// partitions are the ways in which the network of five falls apart, seen from who
-// leads, and the nodes at which writes must go on and those at which none can.
+// partitions lists ways to partition a network of five, relative to its leader. Each case names the
+// nodes that must still accept writes and the nodes that must not.
 var partitions = []struct {
 	name string
 	cut  func(s *sim, leader string, others []string)
@@ -117,8 +117,8 @@ var partitions = []struct {
 	},
 }
 
-// Whoever reaches a majority goes on, whoever does not acknowledges nothing, and
-// what both were told is true for all once the network is healed.
+// Nodes that reach a majority keep accepting writes, and the others acknowledge none. After the
+// network is healed, all nodes have every acknowledged write.
 func TestSimPartitionsHeal(t *testing.T) {
 	t.Parallel()
 	for _, p := range partitions {
@@ -129,7 +129,7 @@ func TestSimPartitionsHeal(t *testing.T) {
 				writable, silent := p.on(leader, others)
 				stop := s.writers("before", ids5()...)
 				pause(t.Context(), time.Second)
-				p.cut(s, leader, others) // in the middle of what goes on
+				p.cut(s, leader, others) // while writes are in flight
 				pause(t.Context(), 2*time.Second)
 				stop()
 
@@ -162,7 +162,7 @@ func TestSimPartitionsHeal(t *testing.T) {
 	}
 }
 
-// A follower that was away has what it missed within two seconds.
+// A reconnected follower catches up within two seconds.
 func TestSimCutOffFollowerHasWhatItMissed(t *testing.T) {
 	t.Parallel()
 	for _, cut := range []string{"split", "mute", "deafen"} {
@@ -193,8 +193,8 @@ func TestSimCutOffFollowerHasWhatItMissed(t *testing.T) {
 	}
 }
 
-// A follower far away slows nobody down. One that is not too far for Timing.Dial
-// keeps up but for the way; one that is has it all once it has come nearer.
+// A follower with high latency does not slow down writes. If a connection fits into the dial
+// timeout, the follower lags only by its latency. Otherwise it catches up once the latency falls.
 func TestSimSlowFollowerSlowsNobody(t *testing.T) {
 	t.Parallel()
 	for _, far := range []time.Duration{100 * time.Millisecond, 600 * time.Millisecond} {
@@ -212,7 +212,7 @@ func TestSimSlowFollowerSlowsNobody(t *testing.T) {
 				if during > before+time.Millisecond {
 					t.Errorf("a write takes %s, and took %s before", during, before)
 				}
-				if 2*far > 500*time.Millisecond { // no connection comes about
+				if 2*far > 500*time.Millisecond { // the dial times out
 					s.mustHeal()
 					far = time.Second / 10
 				}
@@ -227,7 +227,7 @@ func TestSimSlowFollowerSlowsNobody(t *testing.T) {
 	}
 }
 
-// mustTime writes by way of the leader and returns how long 99 % of it took at most.
+// mustTime writes through the leader and returns the 99th percentile of the latency.
 func (s *sim) mustTime(name string, leader *Peer, n int) time.Duration {
 	s.t.Helper()
 	took := make([]time.Duration, n)

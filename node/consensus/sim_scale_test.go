@@ -14,7 +14,7 @@ import (
 // meter is a network that counts what a node sends and receives.
 type meter struct {
 	wire.Network
-	sent, received, writes atomic.Int64 // bytes, bytes, calls of Write: one for each request or answer
+	sent, received, writes atomic.Int64 // writes counts calls of Write, one per request or response
 }
 
 func (m *meter) Listen(ctx context.Context, at string) (net.Listener, error) {
@@ -55,14 +55,14 @@ func (c metered) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// traffic is what a leader has to do with a number of nodes.
+// traffic is a leader's raft load for some network size.
 type traffic struct {
 	sent, received, writes float64       // per second
-	others                 int64         // bytes of all nodes that are no servers
+	others                 int64         // raft bytes of all nodes that are not servers
 	slowest                time.Duration // from a write's acknowledgement until all voters have it
 }
 
-// mustMeasure has a network of so many nodes, five of them voters, and one write a second.
+// mustMeasure measures a network of the given size, with five voters and one write per second.
 func mustMeasure(t *testing.T, size int, long time.Duration) (got traffic) {
 	t.Helper()
 	inSim(t, 1, func(t *testing.T, s *sim) {
@@ -78,7 +78,7 @@ func mustMeasure(t *testing.T, size int, long time.Duration) (got traffic) {
 		}
 		s.gossip.hold(false)
 		s.until(time.Minute, "catalogue of all", func() bool { return len(s.catalogue()) == size })
-		pause(t.Context(), 15*time.Second) // whoever could become a voter would be one
+		pause(t.Context(), 15*time.Second) // long enough for any promotion
 		if shape := s.shape(); shape != "n1 n2 n3 n4 n5" {
 			t.Errorf("the servers are %s", shape)
 		}
@@ -122,8 +122,8 @@ func (s *sim) mustReachVoters(i int) time.Duration {
 	return time.Since(begin)
 }
 
-// Followers of the table are none of raft's business: with many nodes its leader sends and
-// receives what it does with ten.
+// Nodes that only follow the table cause no raft traffic, so the leader's load with many nodes
+// equals its load with ten.
 func TestSimRaftDoesNotFeelTheNumberOfNodes(t *testing.T) {
 	t.Parallel()
 	long := shortOrFull(15*time.Second, 5*time.Minute)

@@ -15,7 +15,7 @@ import (
 )
 
 func TestThreeNodesOverTCPSurviveTheLossOfTheirLeader(t *testing.T) {
-	t.Parallel() // it waits, for the most part; what an election takes is measured in memory
+	t.Parallel() // the test mostly waits; the in-memory tests measure election times
 	n := newNodes(t, nil)
 	n.mustForm("n1", "n2", "n3")
 	const losses = 5
@@ -23,7 +23,7 @@ func TestThreeNodesOverTCPSurviveTheLossOfTheirLeader(t *testing.T) {
 	for i := range losses {
 		leader := n.mustLead()
 		id, name := leader.cfg.NodeID, fmt.Sprintf("c%d", i)
-		pause(t.Context(), time.Duration(50+i*17)*time.Millisecond) // at any phase of the timers
+		pause(t.Context(), time.Duration(50+i*17)*time.Millisecond) // vary the phase of the timers
 		start := time.Now()
 		n.kill(id)
 		n.eventually("write", func() (bool, string) {
@@ -59,7 +59,7 @@ func (n *nodes) mustAgree() {
 	})
 }
 
-// kill closes a node's connections at once, as its death would, and then the node.
+// kill closes a node's connections at once, as a crash would, and then closes the node.
 func (n *nodes) kill(id string) {
 	n.by[id].engine.trans.Withdraw(true)
 	n.stop(id)
@@ -77,7 +77,7 @@ func TestAllNodesRestartedAtNewAddressesFindEachOther(t *testing.T) {
 		n.stop(id)
 	}
 	for _, id := range ids {
-		n.mustOpen(id) // port 0: another one
+		n.mustOpen(id) // port 0 selects a new port
 	}
 	leader := n.mustLead()
 	mustPropose(t, leader, "c2")

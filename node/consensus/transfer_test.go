@@ -10,9 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A voter that is cut off is not handed anything, however often that is asked for. The
-// leader that lost its leadership meanwhile takes commands when it leads again: raft
-// would refuse them for ever (hashicorp/raft#696).
+// No transfer to an isolated voter may start, however often it is requested. Otherwise a leader
+// that lost and regained its leadership would reject commands forever (hashicorp/raft#696).
 func TestTransferToOneThatDoesNotFollowBlocksNobody(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
@@ -64,7 +63,7 @@ func TestStuckIsARefusalThatLasts(t *testing.T) {
 		}
 		w.recordRejection()
 		pause(t.Context(), 20*time.Second)
-		answer = raft.ErrNotLeader // deposed: whoever leads next is another matter
+		answer = raft.ErrNotLeader // losing leadership resets the watchdog
 		if err := w.check(t.Context()); err != nil {
 			t.Error(err)
 		}

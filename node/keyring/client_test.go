@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// The id of a client node follows from its key: nothing else keeps others from passing for it.
+// A client node's id is derived from its key pair. Nothing else prevents impersonation.
 func TestThreatAClientNodeIsItsKey(t *testing.T) {
 	key := NewClientKey()
 	again, err := ParseClientKey(key.Secret())
@@ -35,7 +35,7 @@ func TestThreatAClientNodeIsItsKey(t *testing.T) {
 	}
 }
 
-// A certificate that nobody takes any more must not keep its node from asking for a new one.
+// A certificate that is no longer accepted must not keep its node from requesting a new one.
 func TestAClientNodeGetsInWithoutItsOldCertificate(t *testing.T) {
 	old, next := NewRing(fixedKey(1)), NewRing(fixedKey(2))
 	token := Token{Scopes: []string{"collect:c1"}, Expires: time.Now().Add(time.Hour)}
@@ -65,7 +65,7 @@ func TestAClientNodeGetsInWithoutItsOldCertificate(t *testing.T) {
 	}
 }
 
-// A client node shows others where it may send, and nothing else of its token.
+// A client node's certificate grants only its token's send scopes.
 func TestThreatACertificateSaysWhereItsNodeMaySend(t *testing.T) {
 	now := time.Date(2026, 7, 1, 12, 0, 0, 0, time.UTC)
 	for name, c := range map[string]struct {
@@ -95,7 +95,8 @@ func TestThreatACertificateSaysWhereItsNodeMaySend(t *testing.T) {
 	}
 }
 
-// A member told the client node which keys there are, and whoever stole one may have passed for him.
+// A client node learns the list of network keys from a member, which may be an impostor with a
+// stolen network key.
 func TestThreatAStolenKeyIsOfNoUseWithClientNodesThatHaveANewToken(t *testing.T) {
 	stolen, next := newKey(), newKey()
 	both := NewRing(stolen, next)

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// scriptedConn is a connection on which the other side says one thing and goes.
+// scriptedConn is a connection whose peer sends fixed bytes and then closes.
 type scriptedConn struct {
 	net.Conn
 	*bytes.Reader
@@ -26,14 +26,14 @@ func (s *scriptedConn) SetWriteDeadline(time.Time) error { return nil }
 func (s *scriptedConn) RemoteAddr() net.Addr             { return hostAddr("10.0.0.1:1") }
 func (s *scriptedConn) LocalAddr() net.Addr              { return hostAddr("10.0.0.2:1") }
 
-// hello is what a TLS client begins with.
+// hello returns the first message of a TLS client.
 func hello(name string) []byte {
 	silent := &scriptedConn{Reader: bytes.NewReader(nil)}
-	_ = tls.Client(silent, &tls.Config{ServerName: name}).Handshake() // nobody answers
+	_ = tls.Client(silent, &tls.Config{ServerName: name}).Handshake() // fails, because there is no server
 	return silent.written.Bytes()
 }
 
-// Whatever a stranger begins with, he is no member. What he says in plain to the API arrives as he said it.
+// No input may authenticate an outsider as a member. Plaintext for the API must arrive unchanged.
 func FuzzAccept(f *testing.F) {
 	first := hello(memberName)
 	for _, input := range [][]byte{
@@ -68,7 +68,7 @@ func FuzzOpen(f *testing.F) {
 		f.Add(packet)
 	}
 	f.Fuzz(func(t *testing.T, packet []byte) {
-		// No fuzzer seals anything, so what is opened is one of the seeds.
+		// A fuzzer cannot seal a packet, so any packet that opens must be a seed.
 		if plain, err := ring.Open(bytes.Clone(packet)); err == nil && len(plain) > 0 && string(plain) != "alive n1" {
 			t.Errorf("opened %q", plain)
 		}
@@ -89,11 +89,11 @@ func FuzzToken(f *testing.F) {
 	}
 	node := NewMember(ring, Hosts{})
 	f.Fuzz(func(t *testing.T, text string) {
-		// No fuzzer signs anything, so what is taken has the scopes of the one that was signed.
+		// A fuzzer cannot sign a token, so any accepted token must have the seed's scopes.
 		if got, err := node.CheckToken(text, now); err == nil && !slices.Equal(got.Scopes, token.Scopes) {
 			t.Errorf("taken as %+v", got)
 		}
-		if _, got, err := FromToken(text); err == nil && got.Expires.IsZero() { // as its holder reads it, from a file
+		if _, got, err := FromToken(text); err == nil && got.Expires.IsZero() { // as its holder would read it from a file
 			t.Errorf("a token without an end: %+v", got)
 		}
 	})

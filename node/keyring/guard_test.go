@@ -18,14 +18,15 @@ import (
 	"time"
 )
 
-// Whoever had no key yet was spoken to in plain. That ends with the rule, not with the connection.
+// A peer without a network key gets plaintext connections. They must be closed as soon as the rule
+// that allows them is removed.
 func TestThreatPlainConnectionsEndWithTheirRule(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = ln.Close() }()
-	go func() { // knows no TLS; ends with the listener
+	go func() { // a server without TLS; ends with the listener
 		for {
 			conn, err := ln.Accept()
 			if err != nil {
@@ -62,7 +63,7 @@ func TestThreatPlainConnectionsEndWithTheirRule(t *testing.T) {
 	}
 }
 
-// listenAs has a node take connections at an address of its own, until the end of the test.
+// listenAs accepts connections for an identity on a new address until the test ends.
 func listenAs(t *testing.T, i *Identity) (address string) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -83,7 +84,7 @@ func listenAs(t *testing.T, i *Identity) (address string) {
 	return ln.Addr().String()
 }
 
-// Its certificate would be good for a month.
+// The client node's certificate would otherwise stay valid for up to a month.
 func TestThreatAClientNodeGetsNothingAfterItsTokenIsRevoked(t *testing.T) {
 	ring := NewRing(newKey())
 	client, id := newClient(t, ring)
@@ -177,7 +178,8 @@ func TestThreatAMembersConnectionEndsWithItsKey(t *testing.T) {
 	}
 }
 
-// Each connection may bring other words: names in a certificate, versions, protocols.
+// Each connection can produce a different error text, through certificate names, versions or
+// protocols.
 func TestThreatAStrangerFillsNeitherTheLogNorMemory(t *testing.T) {
 	var log bytes.Buffer
 	g := NewGuard(NewMember(NewRing(newKey()), Hosts{}), Rules{}, nil, slog.New(slog.NewTextHandler(&log, nil)))
@@ -188,7 +190,7 @@ func TestThreatAStrangerFillsNeitherTheLogNorMemory(t *testing.T) {
 	if len(g.logged) > maxLogged || log.Len() > 2*maxLogged*maxReason {
 		t.Errorf("%d refusals are remembered, %d bytes are in the log", len(g.logged), log.Len())
 	}
-	for refusal := range g.logged { // later
+	for refusal := range g.logged { // simulate the passing of the interval
 		g.logged[refusal] = time.Now().Add(-logRepeatInterval)
 	}
 	if g.logRejection(from, ErrPlain); !strings.Contains(log.String(), ErrPlain.Error()) {
@@ -200,7 +202,8 @@ func TestThreatAStrangerFillsNeitherTheLogNorMemory(t *testing.T) {
 	}
 }
 
-// corruptingConn sends all but the first message with a wrong last byte, as the alerts of OpenSSL come in.
+// corruptingConn corrupts the last byte of every message but the first. The server then fails as it
+// does on OpenSSL's unencrypted alerts.
 type corruptingConn struct {
 	net.Conn
 	sent bool
@@ -215,7 +218,7 @@ func (d *corruptingConn) Write(p []byte) (int, error) {
 	return d.Conn.Write(p)
 }
 
-// Browsers and curl tell their user what is wrong. The node's operator has to find it in the log.
+// Browsers and curl show the problem to their user. The node's operator needs it in the log.
 func TestWhoDoesNotBelieveACertificateIsTold(t *testing.T) {
 	node := NewMember(NewRing(newKey()), Hosts{Names: []string{"n1"}})
 	for name, wrap := range map[string]func(net.Conn) net.Conn{
@@ -223,7 +226,7 @@ func TestWhoDoesNotBelieveACertificateIsTold(t *testing.T) {
 		"OpenSSL": func(conn net.Conn) net.Conn { return &corruptingConn{Conn: conn} },
 	} {
 		left, right := connected(t)
-		go func() { // its error is not what counts
+		go func() { // only the server's error matters
 			_ = tls.Client(wrap(left), &tls.Config{ServerName: "n1", RootCAs: x509.NewCertPool()}).HandshakeContext(t.Context())
 		}()
 		if _, err := node.Accept(right, false, false); !errors.Is(err, ErrNotBelieved) {
@@ -232,7 +235,7 @@ func TestWhoDoesNotBelieveACertificateIsTold(t *testing.T) {
 	}
 }
 
-// curl closes the connection without a word when the name is wrong.
+// curl closes the connection without an alert if the name does not match.
 func TestTheLogTellsByWhichNameANodeIsCalledInVain(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -248,7 +251,7 @@ func TestTheLogTellsByWhichNameANodeIsCalledInVain(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = left.Close() })
-		go func() { // names are looked at later, as by curl
+		go func() { // like curl, do not check the name during the handshake
 			_ = tls.Client(left, &tls.Config{ServerName: name, InsecureSkipVerify: true}).HandshakeContext(t.Context())
 		}()
 		if _, err := public.Accept(); err != nil {
@@ -260,7 +263,7 @@ func TestTheLogTellsByWhichNameANodeIsCalledInVain(t *testing.T) {
 	}
 }
 
-// Whoever has copied the wrong file is told so on either machine.
+// An operator who copied the wrong key file sees the remedy on both machines.
 func TestBothSidesSayWhatToDoAboutAnotherKey(t *testing.T) {
 	one, other := NewMember(NewRing(newKey()), Hosts{}), NewMember(NewRing(newKey()), Hosts{})
 	_, dialled, accepted := exchange(t, one, other, memberName, true, false)

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// A stranger chooses the name that he asks for, and the machine's name may be any.
+// Clients can request any name, and the machine's own name can be arbitrary too.
 func TestANameThatNoCertificateCanHaveStopsNoNode(t *testing.T) {
 	r := NewRing(newKey())
 	node := NewMember(r, Hosts{Names: []string{"büro", "localhost"}, Addresses: []net.IP{net.IPv4(127, 0, 0, 1)}})
@@ -18,30 +18,30 @@ func TestANameThatNoCertificateCanHaveStopsNoNode(t *testing.T) {
 		left, right := connected(t)
 		go func() {
 			_ = tls.Client(left, &tls.Config{ServerName: name, RootCAs: r.roots()}).HandshakeContext(t.Context())
-		}() // that fails
-		_, _ = node.Accept(right, false, false) // so does this: what counts is that it returns
+		}() // expected to fail
+		_, _ = node.Accept(right, false, false) // fails too, but must return without a panic
 	}
 	left, right := connected(t)
-	go func() { _, _ = node.Accept(right, false, false) }() // its error is the client's, too
+	go func() { _, _ = node.Accept(right, false, false) }() // the client sees any error
 	if err := tls.Client(left, &tls.Config{ServerName: "localhost", RootCAs: r.roots()}).HandshakeContext(t.Context()); err != nil {
 		t.Errorf("under a name that is good: %v", err)
 	}
 }
 
-// Who calls the node by a name in the operator's certificate sees that, all others the network's own: members,
-// and those who know the node by 'bucket-relay key ca'.
+// Only clients that request a name in the operator's certificate get that certificate. Members and
+// clients that trust 'bucket-relay key ca' get the network's certificate.
 func TestTheOperatorsCertificateIsForItsNamesAlone(t *testing.T) {
 	r := NewRing(newKey())
 	node := NewMember(r, Hosts{Names: []string{"n1", "localhost"}, Addresses: []net.IP{net.IPv4(127, 0, 0, 1)}})
 	public := NewRing(newKey())
 	certificate := func(names []string, addresses ...net.IP) *tls.Certificate {
 		cert := public.issue(leaf{names: names, addresses: addresses, from: validFrom, until: validUntil})
-		cert.Leaf, _ = x509.ParseCertificate(cert.Certificate[0]) // it was just made
+		cert.Leaf, _ = x509.ParseCertificate(cert.Certificate[0]) // cannot fail for a new certificate
 		return cert
 	}
 	shown := func(name string, roots *Ring) error {
 		left, right := connected(t)
-		go func() { _, _ = node.Accept(right, false, false) }() // its error is the client's, too
+		go func() { _, _ = node.Accept(right, false, false) }() // the client sees any error
 		return tls.Client(left, &tls.Config{ServerName: name, RootCAs: roots.roots()}).HandshakeContext(t.Context())
 	}
 	node.UseCertificate(certificate([]string{"relay.example.com", "*.relay.internal"}))
@@ -60,7 +60,7 @@ func TestTheOperatorsCertificateIsForItsNamesAlone(t *testing.T) {
 	}
 }
 
-// A browser remembers a certificate that a person has accepted by its bytes.
+// A browser remembers a manually accepted certificate by its bytes.
 func TestThreatStrangersTakeNoNameItsCertificate(t *testing.T) {
 	s := NewMember(NewRing(newKey()), Hosts{}).state.Load()
 	hosts, now := Hosts{Names: []string{"n1", "Relay.example.com"}}, time.Now()

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// fixedKey is a key whose derivations are pinned: nodes of all versions must agree on them.
+// fixedKey returns a deterministic network key. All versions must derive the same values from it.
 func fixedKey(b byte) Key {
 	k := Key{created: 1_800_000_000 + int64(b)}
 	for i := range k.secret {
@@ -24,7 +24,7 @@ func fixedKey(b byte) Key {
 	return k
 }
 
-// newKey makes a key that is newer than those before it.
+// newKey returns a network key that is newer than all earlier ones.
 func newKey() Key { return NewKey(time.Unix(1_800_000_000+made.Add(1), 0)) }
 
 var made atomic.Int64
@@ -141,23 +141,24 @@ func TestThreatPackets(t *testing.T) {
 	}
 }
 
-// exchange has from dial to, with members only or not, and returns what each side says of it.
+// exchange makes from dial to and send one byte. It returns the peer that to identified, and the
+// error of each side.
 func exchange(t *testing.T, from, to *Identity, name string, members, plain bool) (peer Peer, dialled, accepted error) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = ln.Close() }() // again, it does nothing
+	defer func() { _ = ln.Close() }() // a second Close is harmless
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
-		for range 2 { // the second is the one that falls back to plain
+		for range 2 { // the second connection is the fallback to plaintext
 			conn, err := ln.Accept()
 			if err != nil {
 				return
 			}
-			if to == nil { // an old version: knows no TLS
+			if to == nil { // an old version without TLS
 				first := make([]byte, 1)
 				if _, err = io.ReadFull(conn, first); err == nil && first[0] != tlsHandshake {
 					_, accepted = conn.Write(first)
@@ -217,7 +218,7 @@ func TestThreatWhoMeetsWhom(t *testing.T) {
 		from, to       *Identity
 		name           string
 		members, plain bool
-		dialled        error // nil: all is well
+		dialled        error // nil: success
 		accepted       error
 		peer           Peer
 	}{
@@ -282,14 +283,14 @@ func newClient(t *testing.T, r *Ring) (*Identity, string) {
 	return i, key.ID()
 }
 
-// Who stole a key has what nodes showed him, too: certificates that other keys signed.
+// An attacker with a stolen network key also has the cross-certificates that nodes have presented.
 func TestThreatAStolenKeyIsOfNoUseAfterItsRotation(t *testing.T) {
 	stolen, next := newKey(), newKey()
 	for _, both := range []*Ring{NewRing(stolen, next), NewRing(next, stolen)} {
 		thief := NewMember(NewRing(stolen), Hosts{})
 		s := thief.state.Load()
 		s.own.Certificate = append(s.own.Certificate, both.chain()...)
-		for _, m := range both.keys { // he does not mind whom he meets
+		for _, m := range both.keys { // the attacker trusts every CA
 			s.roots.AddCert(m.ca.cert)
 		}
 		peer, _, accepted := exchange(t, thief, NewMember(NewRing(next), Hosts{}), memberName, true, false)
@@ -304,7 +305,7 @@ func TestThreatARemovedKeyIsNotBelievedAnyMore(t *testing.T) {
 	old := NewMember(NewRing(a), Hosts{})
 	node := NewMember(NewRing(a, b), Hosts{})
 	left, right := connected(t)
-	go func() { // an end of a pipe, closed below
+	go func() { // ends when the connection is closed
 		config := &tls.Config{ServerName: memberName, RootCAs: old.state.Load().roots, Certificates: []tls.Certificate{*old.state.Load().own}}
 		_ = tls.Client(left, config).HandshakeContext(t.Context())
 	}()
@@ -381,7 +382,7 @@ func TestBrowsersAndCurl(t *testing.T) {
 	node := NewMember(r, Hosts{Names: []string{"n1", "localhost"}, Addresses: []net.IP{net.IPv4(127, 0, 0, 1)}})
 	for name, ok := range map[string]bool{"n1": true, "N1.example.com": true, "127.0.0.1": true, "localhost": true, "n2": false, "n10": false} {
 		left, right := connected(t)
-		go func() { _, _ = node.Accept(right, false, false) }() // its error is the client's, too
+		go func() { _, _ = node.Accept(right, false, false) }() // the client sees any error
 		client := tls.Client(left, &tls.Config{ServerName: name, RootCAs: r.roots()})
 		if err := client.HandshakeContext(t.Context()); (err == nil) != ok {
 			t.Errorf("a browser that calls the node %s: %v", name, err)
@@ -394,14 +395,14 @@ func TestBrowsersAndCurl(t *testing.T) {
 	}
 }
 
-// connected returns both ends of a connection, which the end of the test closes.
+// connected returns both ends of a connection that is closed when the test ends.
 func connected(t *testing.T) (dialled, accepted net.Conn) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = ln.Close() }() // again, it does nothing
+	defer func() { _ = ln.Close() }() // accepted connections stay open
 	if dialled, err = net.Dial("tcp", ln.Addr().String()); err != nil {
 		t.Fatal(err)
 	}
@@ -448,7 +449,7 @@ func TestThreatASilentStrangerHoldsUpNobody(t *testing.T) {
 	}
 }
 
-// Thousands may do it at the same time.
+// Thousands of handshakes can be pending at the same time.
 func TestThreatAStrangerProvesHimselfInFewBytes(t *testing.T) {
 	node := NewMember(NewRing(newKey()), Hosts{})
 	outsider := NewRing(newKey()).issue(leaf{names: []string{memberName}, from: validFrom, until: validUntil})
@@ -459,7 +460,7 @@ func TestThreatAStrangerProvesHimselfInFewBytes(t *testing.T) {
 		left, right := connected(t)
 		config := &tls.Config{ServerName: memberName, InsecureSkipVerify: true}
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return outsider, nil }
-		go func() { _ = tls.Client(left, config).HandshakeContext(t.Context()) }() // refused by the other side
+		go func() { _ = tls.Client(left, config).HandshakeContext(t.Context()) }() // the server rejects it
 		if _, err := node.Accept(right, members, false); !errors.Is(err, errHandshakeTooLarge) {
 			t.Errorf("members alone %v: %v", members, err)
 		}
@@ -481,7 +482,7 @@ func TestThreatOneAddressCannotFillAListener(t *testing.T) {
 	}
 }
 
-// fromHost is a connection of which only the address is asked for.
+// fromHost is a connection that implements only its addresses.
 type fromHost struct {
 	net.Conn
 	host string

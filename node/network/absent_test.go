@@ -13,7 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// watchFixture is a heartbeatWatch and the heartbeats that it sees, on a clock of its own.
+// watchFixture is a heartbeatWatch with its heartbeats and a manual clock.
 type watchFixture struct {
 	t     *testing.T
 	w     heartbeatWatch
@@ -21,15 +21,15 @@ type watchFixture struct {
 	beats map[fsm.CollectorID]fsm.Beat
 }
 
-// beat has collectors send a heartbeat, which is due every second. Their time is the
-// leader's, whose clock is skewed.
+// beat records a heartbeat with an interval of one second for each collector. The time comes from
+// the leader's clock, which is off by skew.
 func (w *watchFixture) beat(skew time.Duration, ids ...fsm.CollectorID) {
 	for _, id := range ids {
 		w.beats[id] = fsm.Beat{Last: w.now.Add(skew), Every: time.Second}
 	}
 }
 
-// after lets time go by and checks who is absent then.
+// after advances the clock and checks which collectors are absent.
 func (w *watchFixture) after(d time.Duration, term uint64, want ...fsm.CollectorID) {
 	w.t.Helper()
 	w.now = w.now.Add(d)
@@ -54,13 +54,13 @@ func TestCollectorIsAbsentAfterThreeHeartbeats(t *testing.T) {
 		}
 		w.beat(skew, "a")
 		w.after(0, 1, "b")
-		delete(w.beats, "b") // a person removed it
+		delete(w.beats, "b") // an operator removed it
 		w.after(time.Second, 1)
 	}
 }
 
-// Without a leader nobody's heartbeats get through, and the next one gives everybody
-// the full time; who was absent before still is.
+// Heartbeats cannot be committed without a leader, so a new leader restarts all timeouts. A
+// collector that was already absent stays absent.
 func TestNobodyIsAbsentForWantOfALeader(t *testing.T) {
 	w := &watchFixture{t: t, now: time.Now(), beats: map[fsm.CollectorID]fsm.Beat{}}
 	w.beat(0, "a", "gone")
@@ -77,7 +77,7 @@ func TestNobodyIsAbsentForWantOfALeader(t *testing.T) {
 	w.after(time.Second, 4, "gone")
 }
 
-// A collector of the original need not send heartbeats, and tells nobody how often it does.
+// A legacy collector's heartbeats are optional, and it does not announce their interval.
 func TestIntervalIsMeasured(t *testing.T) {
 	now := time.Now()
 	beat := fsm.Beat{Last: now, Every: noBeat}
@@ -93,7 +93,8 @@ func TestIntervalIsMeasured(t *testing.T) {
 	}
 }
 
-// Without an interval there is nothing to miss: only who does not answer for a day is absent.
+// A collector without an interval cannot miss a heartbeat. It is absent only after being
+// unreachable for a day.
 func TestCollectorWithoutHeartbeatsStays(t *testing.T) {
 	w := &watchFixture{t: t, now: time.Now(), beats: map[fsm.CollectorID]fsm.Beat{}}
 	for id, every := range map[fsm.CollectorID]time.Duration{"a": noBeat, "b": oneBeat} {
@@ -127,8 +128,8 @@ func TestWhoAnswersIsAsked(t *testing.T) {
 	}
 }
 
-// A collector that no member runs and that is silent stays in the table. Members and
-// those that follow them say so, and do not name it to the original's uploaders.
+// A silent external collector stays in the table. Members and client nodes report it as absent, and
+// omit it from the table for legacy uploaders.
 func TestSilentCollectorStaysInTheTable(t *testing.T) {
 	t.Parallel()
 	gossip := fmt.Sprintf("127.0.0.1:%d", freePort(t))
@@ -144,7 +145,7 @@ func TestSilentCollectorStaysInTheTable(t *testing.T) {
 		apis = append(apis, c)
 	}
 	register := func() (bool, string) {
-		for range 3 { // two heartbeats tell the interval
+		for range 3 { // two heartbeats determine the interval
 			_, err := apis[0].Register(t.Context(), httpapi.LegacyRegistration{Cluster: "c", ID: "guest", Address: "127.0.0.1", Port: 9})
 			if err != nil {
 				return false, fmt.Sprint(err)

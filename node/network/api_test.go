@@ -47,7 +47,7 @@ func (f *threeNodes) testRegistrations(t *testing.T) {
 			}
 		}
 	}
-	// Without a heartbeat none is waited for.
+	// A registration without a heartbeat interval expects no heartbeats.
 	if _, err := f.clients[f.follower()].PutCollector(ctx, "d", "quiet", httpapi.Registration{Address: "10.0.0.1", Port: 7, External: true}); err != nil {
 		t.Error(err)
 	}
@@ -58,7 +58,7 @@ func (f *threeNodes) testRegistrations(t *testing.T) {
 	if err := f.clients[0].DeleteCollector(ctx, "d", "quiet"); err != nil {
 		t.Error(err)
 	}
-	// What is refused is told once.
+	// A forwarded rejection has its prefix only once.
 	err := f.clients[f.follower()].SetCluster(ctx, "x", httpapi.ClusterSpec{Mode: "some"})
 	if want := `422 invalid: mode "some", want all, one or key`; err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
@@ -92,7 +92,7 @@ func (f *threeNodes) testIndexOfChanges(t *testing.T) {
 	}
 }
 
-// The words of an error that has a name in two rooms stand there once.
+// Mapping an internal error to an API error must not repeat its text.
 func TestErrorsOfTheWireKeepTheirWords(t *testing.T) {
 	t.Parallel()
 	inner := fmt.Errorf("%w: no cluster", fsm.ErrNotFound)

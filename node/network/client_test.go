@@ -22,7 +22,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
-// clientOf opens the client of a network at servers.
+// clientOf opens a client of the given servers.
 func clientOf(t *testing.T, servers ...*fakeServer) *client {
 	t.Helper()
 	dir := t.TempDir()
@@ -41,7 +41,7 @@ func clientOf(t *testing.T, servers ...*fakeServer) *client {
 	return c
 }
 
-// registrations makes a server take registrations. Each goes to got.
+// registrations returns a handler that accepts registrations and sends each request line to got.
 func registrations(got chan<- string) func(w http.ResponseWriter, r *http.Request) bool {
 	return func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method == http.MethodGet {
@@ -88,8 +88,8 @@ func TestClientFollowsAndRegistersAtAnotherServerWhenOneDies(t *testing.T) {
 	}
 }
 
-// A server that takes connections and is silent, as a stopped process does, may
-// not use up the time of the others.
+// A server that accepts connections but never responds, like a suspended process, must not use up
+// the time of the other servers.
 func TestClientRegistersBesideASilentServer(t *testing.T) {
 	t.Parallel()
 	silent, good := newFakeServer(t, "ours", 7), newFakeServer(t, "ours", 7)
@@ -146,7 +146,7 @@ func TestClientStaysInTheNetworkThatAnsweredFirst(t *testing.T) {
 	}
 }
 
-// legacyHandler answers as the original's network server does.
+// legacyHandler simulates the network server of bucket-relay for Node.js.
 func legacyHandler(got chan<- string, clusters string) func(w http.ResponseWriter, r *http.Request) bool {
 	return func(w http.ResponseWriter, r *http.Request) bool {
 		switch r.URL.Path {
@@ -193,8 +193,8 @@ func TestClientOfTheOriginalsServer(t *testing.T) {
 	awaitIndex(t, c.tables, 2)
 }
 
-// The original's server keeps its table in memory: after a restart it knows
-// nobody. Those that register again were never gone; the others are, later.
+// The legacy server keeps its table in memory, so it lists no collectors after a restart.
+// Collectors that register again never leave the client's table. The others leave it after a delay.
 func TestClientKeepsWhatTheOriginalForgot(t *testing.T) {
 	t.Parallel()
 	col := func(id string, port int) fsm.Collector {
@@ -229,8 +229,8 @@ func TestClientKeepsWhatTheOriginalForgot(t *testing.T) {
 	})
 }
 
-// A server of the network that is none any more, but answers: what else listens
-// there now, or a node in no network, has no say in where files go.
+// Another program, or a node without a network, may take over a server's address. Its table must
+// not decide where files go.
 func TestClientTakesNothingFromWhatIsNoNetwork(t *testing.T) {
 	t.Parallel()
 	for name, set := range map[string]func(f *fakeServer){
@@ -256,8 +256,8 @@ func TestClientTakesNothingFromWhatIsNoNetwork(t *testing.T) {
 	}
 }
 
-// The original's server is replaced by nodes of ours, whose tables begin at a
-// low index: they are followed at once, and registered at as ours.
+// Go nodes replace the legacy server. The client must follow them at once, although their table
+// index is lower, and must register through the new API.
 func TestClientSeesTheOriginalReplaced(t *testing.T) {
 	t.Parallel()
 	server := newFakeServer(t, "ours", 3)
@@ -340,7 +340,7 @@ collectors:
 	}
 }
 
-// A client node knows of a leader what its server says, and none while it hears from nobody.
+// A client node reports a leader if its server does, and no leader while no server responds.
 func TestAClientKnowsWhetherThereIsALeader(t *testing.T) {
 	t.Parallel()
 	server := newFakeServer(t, "ours", 7)

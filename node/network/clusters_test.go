@@ -12,7 +12,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// awaitClusters waits until a node's table has these clusters, and each with its collectors.
+// awaitClusters waits until a node's table has these clusters. Each value is the mode, the key
+// expression and the number of collectors.
 func awaitClusters(t *testing.T, n *testNode, want map[fsm.ClusterName]string) {
 	t.Helper()
 	eventually(t, "the clusters", func() (bool, string) {

@@ -15,8 +15,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// fakeServer is the admin API of another node, as far as a client of the
-// network asks it. What answer handles does not reach the rest.
+// fakeServer implements the part of a node's admin API that a client uses. If handler returns true,
+// it has handled the request.
 type fakeServer struct {
 	t   *testing.T
 	url string
@@ -45,7 +45,7 @@ func newFakeServer(t *testing.T, network string, index uint64) *fakeServer {
 	return f
 }
 
-// tableAt is a table of one cluster at an index.
+// tableAt returns a table with one cluster and the given index.
 func tableAt(index uint64, cs ...fsm.Collector) fsm.Table {
 	return fsm.Table{Index: index, Clusters: map[fsm.ClusterName]fsm.Cluster{
 		"c": {Name: "c", Mode: fsm.ModeAll, FailoverAfter: fsm.DefaultFailoverAfter, Collectors: cs},
@@ -70,10 +70,10 @@ func (f *fakeServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// clusters waits for another table as a node does.
+// clusters serves a long poll as a node does.
 func (f *fakeServer) clusters(w http.ResponseWriter, r *http.Request) {
 	index, _ := strconv.ParseUint(r.URL.Query().Get("index"), 10, 64)
-	wait, _ := time.ParseDuration(r.URL.Query().Get("wait")) // 0 without one
+	wait, _ := time.ParseDuration(r.URL.Query().Get("wait")) // 0 if missing
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	for waits := true; waits; {
@@ -86,7 +86,7 @@ func (f *fakeServer) clusters(w http.ResponseWriter, r *http.Request) {
 		select {
 		case <-r.Context().Done():
 			return
-		case <-f.done: // a client may have come again while the connections were closed
+		case <-f.done: // a client may have reconnected while the connections were being closed
 			return
 		case <-changed:
 		case <-timer.C:
@@ -108,7 +108,7 @@ func (f *fakeServer) set(change func(f *fakeServer)) {
 	f.changed = make(chan struct{})
 }
 
-// count is how many requests came that begin with these words.
+// count returns the number of requests with the given prefix.
 func (f *fakeServer) count(request string) (n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -120,7 +120,7 @@ func (f *fakeServer) count(request string) (n int) {
 	return n
 }
 
-// page answers everything with a page of HTML and a status.
+// page returns a handler that responds with an HTML page and the given status.
 func page(status int) func(w http.ResponseWriter, r *http.Request) bool {
 	return func(w http.ResponseWriter, _ *http.Request) bool {
 		w.Header().Set("Content-Type", "text/html")
@@ -130,9 +130,9 @@ func page(status int) func(w http.ResponseWriter, r *http.Request) bool {
 	}
 }
 
-// silence answers nothing until the caller gives up.
+// silence does not respond until the caller gives up.
 func silence(_ http.ResponseWriter, r *http.Request) bool {
-	_, _ = io.Copy(io.Discard, r.Body) // only then is its end seen
+	_, _ = io.Copy(io.Discard, r.Body) // the server notices a disconnect only after the body is read
 	<-r.Context().Done()
 	return true
 }

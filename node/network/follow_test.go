@@ -16,8 +16,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
-// startFollower runs a follower over servers until the test ends. It returns the
-// tables that it fills, and what it reported last.
+// startFollower runs a follower of the servers until the test ends. It returns the follower's table
+// store and a function that returns its status.
 func startFollower(t *testing.T, change func(f *follower), servers ...*fakeServer) (*tableStore, func() string) {
 	t.Helper()
 	var urls []string
@@ -39,7 +39,7 @@ func startFollower(t *testing.T, change func(f *follower), servers ...*fakeServe
 	return f.tables, f.status
 }
 
-// identityIn is that of a node in a network.
+// identityIn returns the identity of a node in the given network.
 func identityIn(t *testing.T, network string) *datadir.Keeper {
 	t.Helper()
 	id, err := datadir.OpenIdentity(t.TempDir(), "a")
@@ -68,7 +68,7 @@ func TestFollowerGoesOnToAServerThatHasTheTable(t *testing.T) {
 	tables, logged := startFollower(t, nil, gone, proxy, behind, foreign, good)
 	awaitIndex(t, tables, 9)
 	eventually(t, "no more complaint", func() (bool, string) { return logged() == "", logged() })
-	// It stays with the one that answers, until that dies.
+	// The follower stays with a working server until that server dies.
 	asked := behind.count("")
 	good.set(func(f *fakeServer) { f.table = tableAt(10) })
 	good.close()
@@ -91,8 +91,8 @@ func TestFollowerSaysWhatIsWrongWithTheOnlyServer(t *testing.T) {
 	eventually(t, "no server", func() (bool, string) { return logged() == "no reachable member has the table", logged() })
 }
 
-// A server whose table is empty, or as old as ours, is asked once and then
-// waited at; one that is behind or answers nonsense is asked with growing pauses.
+// A server with an empty or equal table gets one immediate request and then a long poll. A server
+// that is behind or sends an invalid response is polled with a growing backoff.
 func TestFollowerDoesNotSpin(t *testing.T) {
 	t.Parallel()
 	empty, behind, nonsense := newFakeServer(t, "", 0), newFakeServer(t, "ours", 1), newFakeServer(t, "ours", 9)
@@ -100,7 +100,7 @@ func TestFollowerDoesNotSpin(t *testing.T) {
 		_, _ = w.Write([]byte("[]"))
 		return true
 	}
-	began := time.Now() // a slow machine asks less often than the pauses have it, never more
+	began := time.Now() // a slow machine polls less often than the backoff allows, never more often
 	startFollower(t, func(f *follower) { f.tables, f.wait = newTableStore(tableAt(0)), time.Hour }, empty)
 	startFollower(t, nil, behind)
 	startFollower(t, nil, nonsense)
@@ -141,7 +141,7 @@ func TestFollowerTriesTheOriginalsProtocolOnlyWhereItMayBe(t *testing.T) {
 			t.Errorf("a page of status %d: tried %v, want %v (%s)", status, got, want, logged())
 		}
 	}
-	refusing := newFakeServer(t, "ours", 9) // one of ours, whatever it says
+	refusing := newFakeServer(t, "ours", 9) // a problem document identifies a Go node, whatever the status
 	refusing.handler = func(w http.ResponseWriter, _ *http.Request) bool {
 		w.Header().Set("Content-Type", "application/problem+json")
 		w.WriteHeader(http.StatusNotFound)
@@ -157,7 +157,7 @@ func TestFollowerTriesTheOriginalsProtocolOnlyWhereItMayBe(t *testing.T) {
 	eventually(t, "an answer", func() (bool, string) { return logged() != "nothing yet", logged() })
 }
 
-// Followers spread over the servers at first, and those of one that fails over the others.
+// Followers spread evenly over the servers, both at first and after a server fails.
 func TestFollowersSpreadOverTheServers(t *testing.T) {
 	t.Parallel()
 	servers := []string{"a", "b", "c"}
@@ -178,8 +178,8 @@ func TestFollowersSpreadOverTheServers(t *testing.T) {
 	}
 }
 
-// The pause doubles with each failure, so a follower that went to and fro between two dead servers
-// would be without news for many seconds beside one that lives.
+// The backoff doubles with each failure. A follower that alternated between two dead servers would
+// get no update for many seconds, although a third server is alive.
 func TestFollowerAsksEveryServerBeforeOneAgain(t *testing.T) {
 	t.Parallel()
 	for listed, want := range map[string]string{"a": "a", "ab": "ab", "abcde": "abcde", "abacb": "abc"} {
@@ -187,7 +187,7 @@ func TestFollowerAsksEveryServerBeforeOneAgain(t *testing.T) {
 		for range 20 {
 			var asked []string
 			for range want {
-				slices.Reverse(servers) // the order in which they are named may change
+				slices.Reverse(servers) // the order of the list may change
 				f.server = f.next(servers)
 				f.failed++
 				asked = append(asked, f.server)

@@ -13,8 +13,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-// A node that has lost its data directory has the ids that it had, for what waits for them
-// elsewhere. Its inboxes are told apart, and so are nodes.
+// A node that has lost its data directory derives the same collector ids again, so that it receives
+// the files queued for them. Different inboxes and nodes get different ids.
 func TestIDsOutliveTheDataDirectory(t *testing.T) {
 	idOf := func(name, spool string) fsm.CollectorID {
 		tables := newTableStore(fsm.Table{})
@@ -34,8 +34,8 @@ func TestIDsOutliveTheDataDirectory(t *testing.T) {
 	}
 }
 
-// An id may move to another inbox. The one that had it comes back as another collector, or one of the two would get
-// what both are to have.
+// An id may move to another inbox. The first inbox must then get a new id, or only one of the two
+// would receive the files that both should get.
 func TestAnIDThatMovedStaysAtItsInbox(t *testing.T) {
 	dir, tables := t.TempDir(), newTableStore(fsm.Table{})
 	begin := func(spool string, id fsm.CollectorID) fsm.CollectorID {
@@ -53,7 +53,7 @@ func TestAnIDThatMovedStaysAtItsInbox(t *testing.T) {
 	}
 }
 
-// The network gives an id to one node at a time: the collector asks until the one that had it is out.
+// Only one node can own an id, so the registrar retries until the previous owner is removed.
 func TestADeadNodesIDIsAskedForUntilItIsFree(t *testing.T) {
 	tables := newTableStore(fsm.Table{})
 	network := grantingRegistry(tables, 10100)
@@ -73,7 +73,7 @@ func TestADeadNodesIDIsAskedForUntilItIsFree(t *testing.T) {
 		t.Errorf("once it is free: %+v %v", r.effective, err)
 	}
 	named := registrarIn(t, t.TempDir(), 0, network, tables)
-	named.cfg.ID = "a" // by a person, who may have given it twice
+	named.cfg.ID = "a" // an operator may have configured this id twice
 	network.put, network.dropped = func(string, string, httpapi.Registration) (httpapi.Registered, error) {
 		return httpapi.Registered{}, httpapi.ErrConflict
 	}, nil
@@ -85,8 +85,8 @@ func TestADeadNodesIDIsAskedForUntilItIsFree(t *testing.T) {
 	}
 }
 
-// A node may have the name that another one had before: that one keeps its ids, and the new one gets others, the
-// same each time.
+// A node may take the former name of a renamed node. The renamed node keeps its ids, and the new
+// node derives other ids deterministically.
 func TestAnotherNodesIDIsLeftToIt(t *testing.T) {
 	for _, port := range []int{0, 10100} {
 		var ids []string
@@ -124,7 +124,8 @@ func TestAnotherNodesIDIsLeftToIt(t *testing.T) {
 	}
 }
 
-// Clients of one name on one machine are told apart by who listens.
+// Client nodes with the same name on one machine are distinguished by whether the holder's port is
+// in use.
 func TestANeighbourKeepsItsID(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -156,8 +157,8 @@ func TestANeighbourKeepsItsID(t *testing.T) {
 	}
 }
 
-// A server keeps collectors in the table that miss their heartbeats. The client that has the id
-// of one takes it out, and no others.
+// A server keeps absent collectors in the table. A client node removes an absent collector that has
+// its id, and no other collector.
 func TestClientDropsWhatIsSilent(t *testing.T) {
 	t.Parallel()
 	for _, alive := range []bool{true, false} {

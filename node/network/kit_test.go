@@ -28,8 +28,7 @@ var (
 	mustWrite  = nodetest.MustWrite
 )
 
-// testNode is a node as far as its network needs one: the admin API, and collectors that
-// nobody sends anything to.
+// testNode is a minimal Host. It serves the admin API, and its collectors do nothing.
 type testNode struct {
 	*Network
 	t      *testing.T
@@ -65,13 +64,13 @@ func (n *testNode) Status() httpapi.Status {
 	return st
 }
 
-// now is the table as the node has it.
+// now returns the node's current table.
 func (n *testNode) now() fsm.Table {
 	table, _ := n.Table()
 	return table
 }
 
-// onlyNetwork is a node of which the admin API is asked nothing but its network.
+// onlyNetwork is an httpapi.Node that implements only the status and the table.
 type onlyNetwork struct {
 	httpapi.Node
 	of interface {
@@ -85,7 +84,7 @@ func (o onlyNetwork) Clusters(ctx context.Context, index uint64, wait time.Durat
 	return o.of.Clusters(ctx, index, wait)
 }
 
-// records are those of a network's tokens; nobody makes one here.
+// records serves a network's token records. It cannot create tokens.
 type records struct{ *Network }
 
 func (records) CA() ([]byte, error) { return nil, httpapi.ErrNotFound }
@@ -93,7 +92,7 @@ func (records) NewToken(context.Context, httpapi.TokenRequest) (httpapi.Token, e
 	return httpapi.Token{}, httpapi.ErrNotFound
 }
 
-// mustOpen opens a node in a network, and closes it with the test.
+// mustOpen opens a node and closes it when the test ends.
 func mustOpen(t *testing.T, cfg config.Config, logs ...*slog.Logger) *testNode {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
@@ -163,7 +162,7 @@ func mustLoadFile(t *testing.T, file string) config.Config {
 	return cfg
 }
 
-// networkOf is a network without anything but registrars.
+// networkOf returns a Network that has only the given registrars.
 func networkOf(rs ...*registrar) *Network {
 	n := &Network{deps: deps{log: slog.New(slog.DiscardHandler), tables: newTableStore(fsm.Table{})}, gone: make(chan struct{}), registrars: rs}
 	n.lifetime, n.end = context.WithCancel(context.Background())

@@ -55,7 +55,7 @@ func newThreeNodes(t *testing.T) *threeNodes {
 	return f
 }
 
-// leader is the place of the node that leads, by its own word.
+// leader returns the index of the node that reports itself as the leader.
 func (f *threeNodes) leader() int {
 	f.t.Helper()
 	at := -1
@@ -70,7 +70,7 @@ func (f *threeNodes) leader() int {
 	return at
 }
 
-// follower is the place of one that does not.
+// follower returns the index of a node that is not the leader.
 func (f *threeNodes) follower() int { return (f.leader() + 1) % 3 }
 
 func TestNetworkOfThree(t *testing.T) {
@@ -95,7 +95,7 @@ func (f *threeNodes) testWrites(t *testing.T) {
 		if err := c.SetCluster(ctx, name, httpapi.ClusterSpec{Mode: fsm.ModeOne}); err != nil {
 			t.Fatalf("through node %d: %v", i, err)
 		}
-		for j, other := range f.clients { // at once, at whichever
+		for j, other := range f.clients { // every node must return the write at once
 			table, err := other.ClustersConsistent(ctx)
 			if err != nil || table.Clusters[name].Mode != fsm.ModeOne {
 				t.Errorf("written through %d, read through %d: %+v %v", i, j, table, err)
@@ -117,7 +117,7 @@ func (f *threeNodes) testWrites(t *testing.T) {
 	}
 }
 
-// Whoever registers can't say that it was by another token than he has shown.
+// A registration records the presented token, not a token that the request body claims.
 func (f *threeNodes) testTokens(t *testing.T) {
 	at := f.nodes[f.follower()]
 	for _, id := range []string{"others", "shown"} {
@@ -127,7 +127,7 @@ func (f *threeNodes) testTokens(t *testing.T) {
 		}
 	}
 	reg := httpapi.Registration{Node: "far", Address: "127.0.201.9", Port: 1, External: true, Heartbeat: "1h", Token: "others"}
-	eventually(t, "the token's collector", func() (bool, string) { // its record may not be here yet
+	eventually(t, "the token's collector", func() (bool, string) { // the token's record may not have arrived yet
 		if _, err := at.PutCollector(context.WithValue(t.Context(), shownKey{}, "shown"), "c", "far", reg); err != nil {
 			t.Fatal(err)
 		}
@@ -258,8 +258,8 @@ func (f *threeNodes) testRemoveAndLeave(t *testing.T) {
 		return err == nil && len(ms.Members) == 2, fmt.Sprintf("%+v %v", ms, err)
 	})
 	id := f.nodes[1].Status().NodeID
-	// It leads, and is the only voter by now: the other is one of two, which is none
-	// too many. It becomes one when it is known for long enough.
+	// With two nodes left, only one is a voter. If the voter leaves, the other node is promoted
+	// once it has been alive for long enough.
 	if err := f.clients[1].Leave(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -279,7 +279,7 @@ func (f *threeNodes) testRemoveAndLeave(t *testing.T) {
 		h, err := f.clients[0].Health(ctx)
 		ms, err2 := f.clients[0].Members(ctx)
 		ok := err == nil && err2 == nil && h.Healthy && len(h.Nodes) == 1 && len(h.Warnings) == 0
-		for _, one := range ms.Members { // it is remembered for a while
+		for _, one := range ms.Members { // gossip lists the departed node for a while
 			ok = ok && one.Reason == ""
 		}
 		return ok, fmt.Sprintf("%+v %v, %+v %v", h, err, ms, err2)
@@ -295,7 +295,7 @@ func (f *threeNodes) testRemoveAndLeave(t *testing.T) {
 	}
 }
 
-// openWithFakeLeader opens a node that sees, by gossip, a leader whose API is a fake.
+// openWithFakeLeader opens a node that learns by gossip of a leader with a fake API.
 func openWithFakeLeader(t *testing.T, leader *fakeServer) *testNode {
 	t.Helper()
 	port, err := portOf(strings.TrimPrefix(leader.url, "http://"))
@@ -322,7 +322,7 @@ func openWithFakeLeader(t *testing.T, leader *fakeServer) *testNode {
 	return n
 }
 
-// send sends a node one PUT of a cluster, as passed on by another when id is given.
+// send sends a PUT request for a cluster to a node. A non-empty id marks the request as forwarded.
 func send(t *testing.T, n *testNode, id string) (*http.Response, time.Duration) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+n.Addr()+"/v1/clusters/x", strings.NewReader(`{"mode":"all"}`))
@@ -343,17 +343,17 @@ func send(t *testing.T, n *testNode, id string) (*http.Response, time.Duration) 
 	return resp, time.Since(began)
 }
 
-// responseLimit is how long an answer may take that the node holds for less than a second. It
-// is less than the 30 s for which a client of the API would wait for a silent leader.
+// responseLimit is a generous limit for a response that the node delays for less than a second. It
+// is below the 30 s that an API client would wait for a silent leader.
 const responseLimit = 10 * time.Second
 
-// A write is brought to the leader under one id, however often that takes; one
-// that another node brought is not passed on.
+// A write is forwarded to the leader under the same request ID on every attempt. A write that was
+// already forwarded is not forwarded again.
 func TestWriteIsPassedOnUnderOneId(t *testing.T) {
 	t.Parallel()
 	leader := newFakeServer(t, "", 7)
 	var passedOn atomic.Int64
-	var seen sync.Map // ids
+	var seen sync.Map // request IDs
 	leader.handler = func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method != http.MethodPut {
 			return false
@@ -370,7 +370,7 @@ func TestWriteIsPassedOnUnderOneId(t *testing.T) {
 		return true
 	}
 	n := openWithFakeLeader(t, leader)
-	// On a busy machine the time for a write may be over after the first try.
+	// On a busy machine, the write budget may run out after the first attempt.
 	for writes := 1; ; writes++ {
 		resp, _ := send(t, n, "")
 		if resp.StatusCode/100 == 2 {

@@ -21,7 +21,7 @@ import (
 func TestDownAreCollectorsOfUnreachableNodes(t *testing.T) {
 	table := tableAt(1,
 		fsm.Collector{ID: "a", Node: "n1"}, fsm.Collector{ID: "b", Node: "n2"}, fsm.Collector{ID: "c"},
-		fsm.Collector{ID: "d", Node: "n1", External: true}, // repeats its heartbeat to anybody
+		fsm.Collector{ID: "d", Node: "n1", External: true}, // sends heartbeats to any member, so gossip does not apply
 	)
 	for _, out := range []map[string]bool{nil, {}, {"n3": true}, {"n2": false}} {
 		s := newTableStore(table)
@@ -38,8 +38,8 @@ func TestDownAreCollectorsOfUnreachableNodes(t *testing.T) {
 	}
 }
 
-// Registering begins once at a time: of loops that began twice one would never
-// end. It does not begin again when the node stops or has left.
+// StartRegistering must not start a second set of loops, which would never be stopped. It must do
+// nothing once the node is stopping or has left.
 func TestRegisteringBeginsOnceAndEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := &fakeRegistry{put: func(string, string, httpapi.Registration) (httpapi.Registered, error) {
@@ -56,7 +56,7 @@ func TestRegisteringBeginsOnceAndEnds(t *testing.T) {
 		if network.count() != 1 {
 			t.Errorf("%d registrations", network.count())
 		}
-		n.stopRegistrars() // a second loop would hold it up for ever
+		n.stopRegistrars() // would block forever if there were a second loop
 		for what, end := range map[string]func(n *Network){
 			"it stops": (*Network).StopRegistering, "it has left": func(n *Network) { _ = n.leave(func() error { return nil }) },
 		} {
@@ -71,8 +71,8 @@ func TestRegisteringBeginsOnceAndEnds(t *testing.T) {
 	})
 }
 
-// Of two requests to leave at the same time, one is refused: it would undo what
-// the other does.
+// The second of two concurrent leave requests is rejected, because it could undo the work of the
+// first.
 func TestOneLeavesAtATime(t *testing.T) {
 	n, failed := networkOf(), errors.New("refused")
 	err := n.leave(func() error {
@@ -131,8 +131,8 @@ func TestMembersThatStopOrLeaveAreNotReckonedWith(t *testing.T) {
 	}
 }
 
-// A table that the original's server told, or that of a start that knew no
-// network, has an index of nobody's: the network's own is taken, however low.
+// A table from a legacy server, or from a run without a network, has an index that did not come
+// from raft. The network's first table replaces it, however low its index is.
 func TestMemberTakesTheFirstTableOfItsNetwork(t *testing.T) {
 	t.Parallel()
 	file := memberFile(t, "n1", "127.0.0.1:0", "", "")

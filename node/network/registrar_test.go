@@ -21,16 +21,16 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
-// fakeRegistry is a network of a function.
+// fakeRegistry is a registry whose registrations are handled by a function.
 type fakeRegistry struct {
-	registry // for what no test asks
+	registry // nil; provides the methods that no test calls
 
 	mu  sync.Mutex
 	all []httpapi.Registration
 	put func(cluster, id string, reg httpapi.Registration) (httpapi.Registered, error)
 
 	dropped []fsm.CollectorID
-	kept    bool // the ids are other nodes'
+	kept    bool // result of freeID
 }
 
 func (f *fakeRegistry) freeID(_ context.Context, current config.Collector) (kept bool, err error) {
@@ -52,7 +52,8 @@ func (f *fakeRegistry) count() int {
 	return len(f.all)
 }
 
-// grantingRegistry answers every registration with a port, and puts it in the table.
+// grantingRegistry returns a registry that assigns a port to every registration and adds it to the
+// table.
 func grantingRegistry(tables *tableStore, ports ...int) *fakeRegistry {
 	f := &fakeRegistry{}
 	f.put = func(cluster, id string, reg httpapi.Registration) (httpapi.Registered, error) {
@@ -75,8 +76,8 @@ func grantingRegistry(tables *tableStore, ports ...int) *fakeRegistry {
 	return f
 }
 
-// registrarIn makes the registrar of a collector at port, 0 for one that the
-// network gives. taken are ports that cannot be listened on here.
+// registrarIn returns the registrar of a collector with the given port, or 0 to have one assigned.
+// taken lists ports on which listening fails.
 func registrarIn(t *testing.T, dir string, port int, network *fakeRegistry, tables *tableStore, taken ...int) *registrar {
 	t.Helper()
 	given, err := openAssignments(dir)
@@ -95,7 +96,7 @@ func registrarIn(t *testing.T, dir string, port int, network *fakeRegistry, tabl
 	}
 }
 
-// mustRun has a collector make itself known until stop is called.
+// mustRun runs a registrar's loop until stop is called.
 func mustRun(t *testing.T, r *registrar) (stop func()) {
 	t.Helper()
 	if err := r.begin(t.Context()); err != nil {
@@ -119,7 +120,7 @@ func TestRegistrarKeepsIdAndPort(t *testing.T) {
 	if err := r.close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	// Alone at the next start, it listens at once, as the same.
+	// After a restart without a network, the collector listens at once with the same id and port.
 	again := registrarIn(t, dir, 0, nil, tables)
 	if err := again.begin(t.Context()); err != nil || again.closeCollector == nil || again.effective.ID != r.effective.ID || again.effective.Port != 10100 {
 		t.Errorf("after a restart %+v %v, was %+v", again.effective, err, r.effective)
@@ -129,9 +130,9 @@ func TestRegistrarKeepsIdAndPort(t *testing.T) {
 	}
 }
 
-// Who changes the id in the configuration has the same inbox, and what is pending for it
-// under the old one still comes. An operator takes that out of the table when nothing
-// is pending for it any more; until then the new one can't have its place.
+// When the configured id changes, the inbox still accepts the files queued for the old id. An
+// operator removes the old id from the table once nothing is queued for it. Until then, the new id
+// cannot take its address.
 func TestRenamedCollectorTakesWhatWaitsForItsOldName(t *testing.T) {
 	dir, tables := t.TempDir(), newTableStore(fsm.Table{})
 	network := grantingRegistry(tables, 10100)
@@ -184,15 +185,14 @@ func TestRegistrarSkipsPortsThatAreTakenHere(t *testing.T) {
 	if want := []int{10100, 10101}; !slices.Equal(network.all[2].SkipPorts, want) {
 		t.Errorf("skipped %v, want %v", network.all[2].SkipPorts, want)
 	}
-	// A port of the configuration is not given back: the start fails.
+	// A configured port is never replaced, so the start fails.
 	fixed := registrarIn(t, t.TempDir(), 10100, network, tables, 10100)
 	if err := fixed.begin(t.Context()); !errors.Is(err, syscall.EADDRINUSE) {
 		t.Errorf("port of the configuration: %v", err)
 	}
 }
 
-// A collector that could not be opened, for whatever reason, is not registered
-// as if it were.
+// A collector that cannot be opened must not count as registered.
 func TestRegistrarOpensBeforeItIsRegistered(t *testing.T) {
 	dir, tables := t.TempDir(), newTableStore(fsm.Table{})
 	r := registrarIn(t, dir, 0, grantingRegistry(tables, 10100), tables)
@@ -209,7 +209,7 @@ func TestRegistrarOpensBeforeItIsRegistered(t *testing.T) {
 		}
 	}
 	r.open = open
-	// It is not registered until its port can be noted.
+	// The collector does not count as registered until its port is stored.
 	obstacle := filepath.Join(dir, datadir.CollectorsFile+".tmp")
 	if err := os.Mkdir(obstacle, 0o750); err != nil {
 		t.Fatal(err)
@@ -244,7 +244,7 @@ func TestRegistrarGivesUpAPortThatIsAnothers(t *testing.T) {
 		}
 		return httpapi.Registered{ID: id, Port: 10105, Index: 9}, nil
 	}
-	// As long as the table has nobody else there, it stays.
+	// The collector keeps its port while the table lists no other collector there.
 	if _, err := r.register(t.Context()); !errors.Is(err, httpapi.ErrConflict) || r.closeCollector == nil {
 		t.Errorf("%v", err)
 	}
@@ -279,7 +279,7 @@ func TestRegistrarRepeatsWhatTheTableLost(t *testing.T) {
 			if n := network.count(); n != want {
 				t.Errorf("in 55 s %d registrations, want %d", n, want)
 			}
-			// Whatever of it the table says otherwise, it is put right.
+			// Any difference in the table triggers another registration.
 			for _, lost := range []fsm.Table{tableAt(0), tableAt(0, fsm.Collector{ID: "c1", Cluster: "c", Node: "n", Address: "b", Port: 10100})} {
 				lost.Index = tables.index() + 1
 				tables.replace(lost)
@@ -297,13 +297,13 @@ func TestRegistrarRepeatsWhatTheTableLost(t *testing.T) {
 	}
 }
 
-// The original's server tells no index, and its table no nodes: the heartbeat
-// repeats the registration, and nothing else does.
+// The legacy server returns no index, and its table has no nodes. Only the heartbeat may repeat the
+// registration.
 func TestRegistrarCallsTheOriginalOnceAHeartbeat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tables, network := newTableStore(tableAt(3)), &fakeRegistry{}
 		network.put = func(_, id string, reg httpapi.Registration) (httpapi.Registered, error) {
-			time.Sleep(time.Millisecond) // else a loop without a pause would stop the clock
+			time.Sleep(time.Millisecond) // otherwise a busy loop would stop the fake clock
 			return httpapi.Registered{ID: id, Port: reg.Port}, nil
 		}
 		r := registrarIn(t, t.TempDir(), 10100, network, tables)
@@ -337,15 +337,14 @@ func TestRegistrarPausesLongerWhileItIsRefused(t *testing.T) {
 	})
 }
 
-// A network may never say of a collector what was registered: it is told again
-// and again, with growing pauses. One that knows no nodes, as the original's,
-// says all that it can.
+// The table may never match a registration, so the registrar retries with a growing backoff. A
+// table without nodes, like the legacy server's, counts as matching.
 func TestRegistrarDoesNotArgueWithoutEnd(t *testing.T) {
 	for _, c := range []struct {
 		says fsm.Collector
 		most int
 	}{
-		{fsm.Collector{ID: "c1", Cluster: "c", Address: "a", Port: 10100}, 6}, // of no node
+		{fsm.Collector{ID: "c1", Cluster: "c", Address: "a", Port: 10100}, 6}, // no node id
 		{fsm.Collector{ID: "c1", Cluster: "c", Address: "b", Port: 10100}, 20},
 	} {
 		synctest.Test(t, func(t *testing.T) {

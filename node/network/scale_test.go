@@ -16,9 +16,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
-// voterStub serves what a voter serves to those who follow its table.
+// voterStub serves the table to followers as a voter does.
 type voterStub struct {
-	*Network // of which there are the tables only
+	*Network // only its table store is set
 	server   *httptest.Server
 }
 
@@ -33,7 +33,8 @@ func newVoterStub(t *testing.T) voterStub {
 	return v
 }
 
-// largeTable has a collector on every one of 200 nodes. It is another one at each index.
+// largeTable returns a table with one collector on each of 200 nodes. Its content differs for each
+// index.
 func largeTable(index uint64) fsm.Table {
 	t := fsm.Table{Index: index, Clusters: map[fsm.ClusterName]fsm.Cluster{}}
 	for i := range 200 {
@@ -50,8 +51,8 @@ func largeTable(index uint64) fsm.Table {
 	return t
 }
 
-// mustSee waits until all followers have the table of that index, and returns how long
-// that took from since.
+// mustSee waits until all followers have the table with the given index, and returns the time
+// elapsed since since.
 func mustSee(t *testing.T, followers []*tableStore, index uint64, since time.Time) time.Duration {
 	t.Helper()
 	for i, f := range followers {
@@ -70,10 +71,10 @@ func mustSee(t *testing.T, followers []*tableStore, index uint64, since time.Tim
 	return time.Since(since)
 }
 
-// 195 nodes follow the table of five voters by long poll, and each sees every change. At full
-// length they are 995, have the machine to themselves, and each sees it within two seconds. When the
-// voter that a node asks dies at that very moment, the node asks another at once. How a change
-// reaches the voters, and that none of this concerns raft, is proved in package consensus.
+// 195 nodes follow the table of five voters by long poll, and each must see every change. A full
+// run has 995 nodes and an otherwise idle machine, and each node must see a change within two
+// seconds. If a node's voter dies at that moment, the node switches to another voter at once.
+// Package consensus tests how a change reaches the voters, and that followers add no raft traffic.
 func TestFollowersSeeAChangeWithinTwoSeconds(t *testing.T) {
 	const limit = 2 * time.Second
 	n, full := 195, os.Getenv("BUCKET_RELAY_FULL") == "1"
@@ -122,7 +123,7 @@ func TestFollowersSeeAChangeWithinTwoSeconds(t *testing.T) {
 		t.Errorf("one change took %s to reach everybody, more than %s", took[9], limit)
 	}
 	for _, v := range voters[:2] {
-		if err := v.server.Listener.Close(); err != nil { // first, or its followers would come back
+		if err := v.server.Listener.Close(); err != nil { // close it first, or its followers would reconnect
 			t.Error(err)
 		}
 		v.server.CloseClientConnections()

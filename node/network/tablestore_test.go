@@ -108,8 +108,8 @@ func TestGivenIdsThatMakeNoSenseAreAnError(t *testing.T) {
 	}
 }
 
-// The last table is on disk when the node stops, also one that came just before,
-// and one that could not be saved is saved later.
+// The last table is on disk when the node stops, even if it arrived just before. A failed save is
+// retried.
 func TestLastTableIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
@@ -144,7 +144,7 @@ func TestLastTableIsKept(t *testing.T) {
 	})
 }
 
-// The file may be written by two at the same time.
+// Two goroutines may save the table at the same time.
 func TestTableIsWrittenByOneAtATime(t *testing.T) {
 	a := openTableStore(t.TempDir(), slog.New(slog.DiscardHandler))
 	a.offer(tableAt(1))

@@ -29,7 +29,7 @@ func TestWriteThatNeverEndsPoisonsTheStore(t *testing.T) {
 	})
 }
 
-// However long a disk is full, the write is made when there is room.
+// A write to a full disk succeeds once there is free space, however long that takes.
 func TestAWriteWaitsForRoom(t *testing.T) {
 	full := &fs.PathError{Op: "write", Path: "raft.db", Err: syscall.ENOSPC}
 	synctest.Test(t, func(t *testing.T) {
@@ -58,7 +58,8 @@ func TestAWriteWaitsForRoom(t *testing.T) {
 	})
 }
 
-// What a sync has lost is not there at the next one, however much room there is.
+// A failed fsync may have lost data, and a later fsync cannot restore it even if there is free
+// space.
 func TestASyncWithoutRoomPoisonsTheStore(t *testing.T) {
 	for _, err := range []error{syscall.ENOSPC, &fs.PathError{Op: "sync", Path: "raft.db", Err: syscall.ENOSPC}} {
 		failures := 0
@@ -69,7 +70,7 @@ func TestASyncWithoutRoomPoisonsTheStore(t *testing.T) {
 	}
 }
 
-// A process that stood still finds one tick waiting, however long it did.
+// A suspended process receives only one tick when it resumes, however long the pause was.
 func TestTickOrTwoIsNoHangingDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := &guard{withdraw: func(bool) { t.Error("it withdrew") }}
@@ -79,7 +80,7 @@ func TestTickOrTwoIsNoHangingDisk(t *testing.T) {
 	})
 }
 
-// One write ends, and is about to say so, when another has hung for too long.
+// One write completes and is about to report that, just when another write starts to count as hung.
 func TestGuardStaysWithdrawnForTheWriteThatHangsLast(t *testing.T) {
 	withdrawn := false
 	back, again := make(chan struct{}), make(chan struct{}, 2)
@@ -88,7 +89,7 @@ func TestGuardStaysWithdrawnForTheWriteThatHangsLast(t *testing.T) {
 			again <- struct{}{}
 		} else {
 			close(back)
-			select { // long enough for the other to overtake this one, if it could
+			select { // gives the other write time to overtake this one, if it could
 			case <-again:
 			case <-time.After(20 * time.Millisecond):
 			}

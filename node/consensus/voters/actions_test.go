@@ -14,9 +14,9 @@ import (
 
 var testPolicy = Policy{MaxVoters: 5, DeadAfter: 72 * time.Hour}
 
-// scene reads a situation from words such as "1V 2V:dead=40s 3N:alive=3s 4F".
-// V is a voter, N a nonvoter, F outside the configuration. The first node leads.
-// All are alive, in contact and in the catalogue unless the marks say otherwise.
+// scene parses a situation such as "1V 2V:dead=40s 3N:alive=3s 4F". V is a voter, N a nonvoter, and
+// F a node outside the configuration. The first node is the leader. All nodes are alive, responsive
+// and in the catalogue, unless the options after the colon say otherwise.
 func scene(spec string) *situation {
 	now, self := time.Unix(1_000_000, 0), ""
 	var members []Member
@@ -55,7 +55,7 @@ func scene(spec string) *situation {
 				m.HTTP = value
 			case "net":
 				m.NetworkID = value
-			case "old": // and the state has what its program does not know
+			case "old": // the state needs a level that the node does not support
 				m.Level, state.Level = 1, 2
 			case "forgotten":
 				known = false
@@ -199,8 +199,7 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// A leadership may last for years: what is remembered of a node goes when the
-// node is known nowhere any more.
+// A leadership can last for years, so the memory must drop nodes that are no longer known anywhere.
 func TestMemoryForgets(t *testing.T) {
 	var m memory
 	s := scene("1V 2N:dead=10s 3N:silent=10s")

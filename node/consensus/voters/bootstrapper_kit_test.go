@@ -11,17 +11,17 @@ import (
 	"time"
 )
 
-// fakeNodes is a few nodes without raft: what they ask each other takes time and
-// may get lost, and what they bootstrap is written down.
+// fakeNodes simulates a few nodes without raft. Their queries have latency and can be lost, and
+// their bootstraps are recorded.
 type fakeNodes struct {
 	t    *testing.T
 	byID map[string]*fakeNode
 
-	mu            sync.Mutex                          // held to change anything, byID too, once a node has started
-	lost          func(from, to string) bool          // nil: nothing is
+	mu            sync.Mutex                          // guards all fields, including byID, once a node has started
+	lost          func(from, to string) bool          // nil: no query is lost
 	delay         func(from, to string) time.Duration // nil: 5 ms
-	ignoreContext bool                                // asking does not heed its context
-	adopted       time.Duration                       // after a bootstrap the others hear of it; 0: never
+	ignoreContext bool                                // queries ignore their context
+	adopted       time.Duration                       // delay until the other voters learn of a bootstrap; 0: never
 	bootstrapped  [][]string
 }
 
@@ -38,7 +38,7 @@ type fakeNode struct {
 
 func newFakeNodes(t *testing.T) *fakeNodes { return &fakeNodes{t: t, byID: make(map[string]*fakeNode)} }
 
-// start runs a node. Everybody sees it, and it sees everybody.
+// start runs a node that sees, and is seen by, all other nodes.
 func (v *fakeNodes) start(id string, expect int) *fakeNode {
 	n := &fakeNode{v: v, gossip: newGossip()}
 	m := member(id)
@@ -88,7 +88,7 @@ func (n *fakeNode) limitView(ids ...string) {
 	}
 }
 
-// joinNetwork makes a node part of a network, for itself and in the eyes of all.
+// joinNetwork gives a node raft state and a network id, and announces both by gossip.
 func (n *fakeNode) joinNetwork(network string) {
 	n.v.mu.Lock()
 	n.state, n.own = true, network
@@ -178,7 +178,7 @@ func (v *fakeNodes) networks() [][]string {
 	return slices.Clone(v.bootstrapped)
 }
 
-// pause waits, and reports whether it could before ctx ended.
+// pause sleeps for d. It returns false if ctx ends first.
 func pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):

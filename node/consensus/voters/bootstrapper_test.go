@@ -12,11 +12,11 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// formTime is until nodes that start together have formed: one that is asked before it sees
-// the others refuses, and is asked again after a second, which takes a moment.
+// formTime is how long nodes that start together need to form a network. A node that is queried
+// before it sees the others rejects the query, which is retried after a second.
 const formTime = 1500 * time.Millisecond
 
-// wantNetworks lets time pass and compares the networks that there are after it.
+// wantNetworks sleeps for d and then compares the bootstrapped networks with want.
 func wantNetworks(t *testing.T, v *fakeNodes, d time.Duration, want ...[]string) {
 	t.Helper()
 	time.Sleep(d)
@@ -153,7 +153,7 @@ func TestSlowAnswersAreNone(t *testing.T) {
 	})
 }
 
-// A yes that comes when the promise may be over is none.
+// An agreement does not count if it arrives after the promise may have expired.
 func TestLateAnswersAreNone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
@@ -163,11 +163,11 @@ func TestLateAnswersAreNone(t *testing.T) {
 		v.start("2", 2)
 		wantNetworks(t, v, 10*time.Minute)
 		wantReason(t, one, "the other nodes did not respond in time")
-		time.Sleep(time.Minute) // for what is still being asked
+		time.Sleep(time.Minute) // let the pending queries finish
 	})
 }
 
-// Gossip sees everybody, but one cannot be asked.
+// Gossip sees all nodes, but one of them cannot be queried.
 func TestHalfCutOffDoesNotForm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
@@ -180,7 +180,7 @@ func TestHalfCutOffDoesNotForm(t *testing.T) {
 	})
 }
 
-// The node that asks sees other nodes than one of those that it asks.
+// The initiator and one of the queried nodes see different sets of nodes.
 func TestTwoListsDoNotForm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
@@ -198,7 +198,7 @@ func TestTwoListsDoNotForm(t *testing.T) {
 	})
 }
 
-// The node that bootstrapped is lost with its disk before anybody heard of it.
+// The initiator is lost with its disk before any other node learns of the bootstrap.
 func TestBootstrapperWipedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
@@ -214,7 +214,7 @@ func TestBootstrapperWipedAtOnce(t *testing.T) {
 	})
 }
 
-// Wiped later, it sees the network that it founded and waits for it.
+// An initiator that is wiped later sees the network that it bootstrapped, and waits to be added.
 func TestBootstrapperWipedLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
@@ -231,8 +231,8 @@ func TestBootstrapperWipedLater(t *testing.T) {
 	})
 }
 
-// A node that knows its network but has no raft state follows it and never
-// founds another, also when nobody is there.
+// A node that knows its network but has no raft state never bootstraps another network, even if no
+// node of its own network is alive.
 func TestKnownNetworkIsNotFoundedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
@@ -282,7 +282,7 @@ func TestAnswer(t *testing.T) {
 		name string
 		q    Query
 		when func(*fakeNode)
-		want string // of the reason; empty: yes
+		want string // part of the reason; empty if the node agrees
 	}{
 		{"agrees", Query{From: "1", Expect: 3, Members: list}, nil, ""},
 		{"agrees in whatever order", Query{From: "1", Expect: 3, Members: []string{"3", "1", "2"}}, nil, ""},
@@ -326,8 +326,8 @@ func TestAnswer(t *testing.T) {
 	}
 }
 
-// A node that asks gives no promise to one with a higher id, and is bound to
-// one with a lower id from its promise on.
+// An initiator makes no promise to a node with a higher id. A promise to a node with a lower id
+// cancels its own attempt.
 func TestPromiseWhileAsking(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &Bootstrapper{Self: "2", Members: newGossip()}
@@ -354,9 +354,8 @@ func TestPromiseWhileAsking(t *testing.T) {
 	})
 }
 
-// Whatever the nodes see of each other and whatever gets lost, no node is ever
-// in the lists of two networks, as long as a promise is longer than a network
-// takes to make itself known to its voters.
+// No node may be a voter of two networks, whatever the nodes see and whichever queries are lost.
+// This holds as long as a promise lasts longer than a new network takes to reach its voters.
 func TestNoNodeIsBootstrappedTwice(t *testing.T) {
 	formed := 0
 	for seed := range uint64(150) {
@@ -371,7 +370,7 @@ func TestNoNodeIsBootstrappedTwice(t *testing.T) {
 
 func chaos(t *testing.T, seed uint64) int {
 	v := newFakeNodes(t)
-	r, wire := rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 2)) // wire: under v's lock
+	r, wire := rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 2)) // v.mu guards wire
 	loss := r.Float64() * 0.6
 	v.lost = func(string, string) bool { return wire.Float64() < loss }
 	v.delay = func(string, string) time.Duration { return time.Duration(wire.IntN(3000)) * time.Millisecond }

@@ -35,7 +35,7 @@ func (g *fakeGossip) Changed() <-chan struct{} {
 	return g.changed
 }
 
-// put enters a member or replaces it, dated now.
+// put adds or replaces a member and sets its Since to now.
 func (g *fakeGossip) put(m Member) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -46,7 +46,7 @@ func (g *fakeGossip) put(m Member) {
 	g.changed = make(chan struct{})
 }
 
-// forget takes a member out.
+// forget removes a member.
 func (g *fakeGossip) forget(id string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -69,17 +69,17 @@ func member(id string) Member {
 	return Member{ID: id, Name: "n" + id, Raft: "h" + id + ":1", HTTP: "h" + id + ":2", Alive: true}
 }
 
-// fakeRaft is raft and the catalogue as the loop sees them, on one node.
+// fakeRaft simulates raft and the catalogue for one node's Loop.
 type fakeRaft struct {
 	t    *testing.T
 	self string
 
 	mu        sync.Mutex
-	busy      bool // a change is under way
+	busy      bool // a change is in progress
 	state     State
 	silent    map[string]bool
 	done      []string
-	fail      map[string]error // by what done would say
+	fail      map[string]error // errors to return, by action description
 	atBarrier func() error
 }
 
@@ -111,7 +111,7 @@ func (f *fakeRaft) State() (State, error) {
 	return s, nil
 }
 
-// Do takes a while, and fails the test when another change is under way.
+// Do takes 10 ms, and fails the test if another change is in progress.
 func (f *fakeRaft) Do(ctx context.Context, a Action, index uint64) error {
 	what, how := f.change(a)
 	f.mu.Lock()
@@ -136,7 +136,7 @@ func (f *fakeRaft) Do(ctx context.Context, a Action, index uint64) error {
 	return nil
 }
 
-// change says what an action does, and how.
+// change returns an action's description and a function that applies it.
 func (f *fakeRaft) change(a Action) (what string, how func()) {
 	set := func() {
 		f.state.Index++
@@ -170,7 +170,7 @@ func (f *fakeRaft) change(a Action) (what string, how func()) {
 	return kind + a.Server.ID + " at " + a.Server.Address, set
 }
 
-// drainActions returns what was done since the last call.
+// drainActions returns the actions executed since the last call.
 func (f *fakeRaft) drainActions() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -186,8 +186,8 @@ func (f *fakeRaft) with(how func()) {
 	how()
 }
 
-// lead runs the loop until the test ends, or stop is called. The dead have three hours,
-// so that the tests need not go through days.
+// lead runs the loop until the test ends or stop is called. DeadAfter is three hours, so that the
+// tests need not simulate days.
 func lead(t *testing.T, f *fakeRaft, g *fakeGossip, logger *slog.Logger) (l *Loop, stop func()) {
 	t.Helper()
 	if logger == nil {

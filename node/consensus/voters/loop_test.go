@@ -32,7 +32,7 @@ func TestLoopGrowsANetwork(t *testing.T) {
 	})
 }
 
-// after lets time pass and compares what was done in it.
+// after sleeps for d and compares the actions executed meanwhile with want.
 func after(t *testing.T, f *fakeRaft, d time.Duration, want ...string) {
 	t.Helper()
 	time.Sleep(d)
@@ -42,7 +42,7 @@ func after(t *testing.T, f *fakeRaft, d time.Duration, want ...string) {
 	}
 }
 
-// healthyVoters is a fake of voters that are all in good order.
+// healthyVoters returns fakes in which the given nodes are healthy voters.
 func healthyVoters(t *testing.T, ids ...string) (*fakeRaft, *fakeGossip) {
 	f, c := newFakeRaft(t, ids[0], ids...), newGossip()
 	f.state.NetworkID = "net"
@@ -81,7 +81,7 @@ func revive(f *fakeRaft, c *fakeGossip, id string) {
 	c.change(id, func(m *Member) { m.Alive = true })
 }
 
-// A voter that gossip takes for dead, but that answers raft, keeps its vote.
+// A voter that gossip reports dead keeps its vote while it responds to raft.
 func TestLoopBelievesRaft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, c := healthyVoters(t, "1", "2", "3")
@@ -129,8 +129,8 @@ func TestLoopRetriesAndGoesOn(t *testing.T) {
 	})
 }
 
-// What has no effect, here a transfer after which the leader is the same, is not
-// done again and again without a pause.
+// An action without effect gets a backoff too. Here it is a transfer that leaves the leader
+// unchanged.
 func TestLoopDoesNotSpin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, c := healthyVoters(t, "1", "2", "3")
@@ -159,8 +159,8 @@ func TestLoopWaitsForTheBarrier(t *testing.T) {
 	})
 }
 
-// A nonvoter that gossip sees but raft does not reach keeps nobody from trying
-// for its place, and is left alone: it would not learn that it is out.
+// A nonvoter that gossip sees but raft cannot reach does not keep another node from taking its
+// place. It is not removed, because it would not learn of its removal.
 func TestLoopTriesAnotherNonvoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, c := healthyVoters(t, "1", "2", "3", "4")
@@ -184,7 +184,7 @@ func TestLoopTriesAnotherNonvoter(t *testing.T) {
 	})
 }
 
-// A server that gossip does not know is given its full time by every new leader.
+// Each new leader restarts the timer of a server that gossip does not know.
 func TestLoopBeginsAnew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, c := healthyVoters(t, "1", "2", "3")

@@ -11,15 +11,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// model is a network in which actions are done at once and at random moments
-// nodes come, die, return, leave, stop answering raft or are wiped.
+// model simulates a network in which actions take effect at once. At random moments, nodes join,
+// die, return, leave, stop responding to raft or are wiped.
 type model struct {
 	now     time.Time
 	self    string // the leader
 	members []Member
 	state   State
 	memory  memory
-	silent  map[string]bool // alive, but raft gets no answer
+	silent  map[string]bool // alive, but not responding to raft
 	count   int
 }
 
@@ -51,7 +51,7 @@ func (m *model) index(id string) int {
 	return slices.IndexFunc(m.members, func(o Member) bool { return o.ID == id })
 }
 
-// evaluate is the situation as it is now.
+// evaluate returns the current situation.
 func (m *model) evaluate() *situation {
 	m.state.Contacts = make(map[string]Contact)
 	for _, server := range m.state.Servers {
@@ -70,7 +70,7 @@ func (m *model) quorum() bool {
 	return p.safe(p.voters)
 }
 
-// do changes the model as raft and the FSM would, and fails for what they refuse.
+// do applies an action as raft and the FSM would, and fails the test if they would reject it.
 func (m *model) do(t *rapid.T, a Action) {
 	at := slices.IndexFunc(m.state.Servers, func(s Server) bool { return s.ID == a.Server.ID })
 	switch a.Step {
@@ -103,7 +103,7 @@ func (m *model) do(t *rapid.T, a Action) {
 	}
 }
 
-// settle acts until there is nothing left to do now, checking every step.
+// settle executes actions until none is due, and checks each step.
 func (m *model) settle(t *rapid.T) {
 	for round := 0; ; round++ {
 		p := m.evaluate()
@@ -123,7 +123,7 @@ func (m *model) settle(t *rapid.T) {
 	}
 }
 
-// check holds one step against what must always be.
+// check verifies the invariants after one action.
 func (m *model) check(t *rapid.T, before *situation, a Action) {
 	after := m.evaluate()
 	if before.safe(before.voters) && !after.safe(after.voters) {
@@ -143,7 +143,7 @@ func (m *model) check(t *rapid.T, before *situation, a Action) {
 	}
 }
 
-// randomEvent does something at random.
+// randomEvent advances the clock and applies a random event.
 func (m *model) randomEvent(t *rapid.T) {
 	m.now = m.now.Add(time.Duration(rapid.SampledFrom([]int{0, 1, 5, 11, 31, 3600, 73 * 3600}).Draw(t, "seconds")) * time.Second)
 	i := rapid.IntRange(0, len(m.members)-1).Draw(t, "member")
@@ -177,7 +177,7 @@ func (m *model) randomEvent(t *rapid.T) {
 		m.silent[member.ID] = false
 	case "wipe":
 		if !leader && member.Alive && !member.Leaving && m.kill(member.ID) {
-			name, at := member.Name, member.Raft // before join moves the slice
+			name, at := member.Name, member.Raft // copy them before join reallocates the slice
 			id := m.join(name)
 			m.members[m.index(id)].Raft = at
 		}
@@ -194,7 +194,8 @@ func (m *model) randomEvent(t *rapid.T) {
 	}
 }
 
-// kill spares the quorum: without one there is no leader, and nothing to decide.
+// kill marks a node as dead unless that would lose the quorum. Without a quorum, there is no leader
+// to test.
 func (m *model) kill(id string) bool {
 	member := &m.members[m.index(id)]
 	if !member.Alive {
@@ -217,8 +218,8 @@ func (m *model) taken(of Member) bool {
 	})
 }
 
-// TestModel lets things happen and checks after every step that the quorum is
-// kept, and that a network left alone comes to rest in good order.
+// TestModel applies random events and checks that every step keeps the quorum. It also checks that
+// an undisturbed network converges to the desired configuration.
 func TestModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := newModel(rapid.SampledFrom([]int{1, 3, 5}).Draw(t, "voters"))
@@ -232,7 +233,7 @@ func TestModel(t *testing.T) {
 	})
 }
 
-// heal makes everybody hear and gives them time; the dead stay dead.
+// heal makes all live nodes responsive and lets time pass. Dead nodes stay dead.
 func (m *model) heal(t *rapid.T) {
 	m.silent = make(map[string]bool)
 	for range 12 {
@@ -246,7 +247,7 @@ func (m *model) heal(t *rapid.T) {
 	}
 }
 
-// checkConverged says what a network at rest looks like.
+// checkConverged checks the configuration and the catalogue of a settled network.
 func (m *model) checkConverged(t *rapid.T) {
 	p := m.evaluate()
 	eligible := 0
@@ -259,7 +260,7 @@ func (m *model) checkConverged(t *rapid.T) {
 		}
 	}
 	if p.member[p.self].Leaving {
-		return // nobody could take over
+		return // no node could take over
 	}
 	want := min(eligible, testPolicy.MaxVoters)
 	if len(p.Servers) != want {

@@ -24,7 +24,7 @@ func TestHeldPeerIsSentNothing(t *testing.T) {
 		if got := <-passed; got != "n3" {
 			t.Errorf("%s passed", got)
 		}
-		again := g.hold(t.Context(), "n2", time.Second) // before the first change is over
+		again := g.hold(t.Context(), "n2", time.Second) // before the first hold is released
 		release()
 		time.Sleep(time.Minute)
 		if len(passed) > 0 {
@@ -34,7 +34,7 @@ func TestHeldPeerIsSentNothing(t *testing.T) {
 		if got := <-passed; got != "n2" {
 			t.Errorf("%s passed", got)
 		}
-		release = g.hold(t.Context(), "n2", time.Second) // nothing is to be sent
+		release = g.hold(t.Context(), "n2", time.Second) // no request arrives, so hold times out
 		go send("n2")
 		synctest.Wait()
 		close(closing)

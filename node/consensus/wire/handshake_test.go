@@ -80,7 +80,7 @@ func TestHandshakeIsAnswered(t *testing.T) {
 	}
 }
 
-// streams makes a listener for node n2 of network net, and a dialler n1.
+// streams returns a listener for node n2 of network "net", and a dialler for node n1.
 func streams(t *testing.T, theirNetwork string) (listener, dialler *stream) {
 	t.Helper()
 	open := func(id, network string) *stream {
@@ -95,7 +95,7 @@ func streams(t *testing.T, theirNetwork string) (listener, dialler *stream) {
 	return open("n2", "net"), open("n1", theirNetwork)
 }
 
-// echo answers the first byte of the first connection with its successor.
+// echo reads one byte from the first connection and responds with that byte plus one.
 func echo(s *stream) {
 	c, err := s.Accept()
 	if err != nil {
@@ -110,7 +110,7 @@ func echo(s *stream) {
 	_, _ = c.Write(b[:])
 }
 
-// ask dials to and sends 1, and returns what is answered.
+// ask dials to, sends the byte 1 and returns the response.
 func ask(s *stream, id, to string) (byte, error) {
 	c, err := s.Dial(target(id, to), time.Second)
 	if err != nil {

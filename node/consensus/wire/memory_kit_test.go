@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// memory is a network in memory, for bubbles: a write does not wait for its reader, as
-// over TCP. Safe for concurrent use.
+// memory is an in-memory network for synctest bubbles. As with TCP, a write does not wait for its
+// reader. Safe for concurrent use.
 type memory struct{ listeners sync.Map } // host:port → *memoryListener
 
 func (m *memory) Listen(_ context.Context, at string) (net.Listener, error) {
@@ -53,7 +53,7 @@ func (l *memoryListener) Accept() (net.Conn, error) {
 func (l *memoryListener) Addr() net.Addr { return l.at }
 func (l *memoryListener) Close() error   { l.once.Do(func() { close(l.closed) }); return nil }
 
-// buffered is an end of a pipe whose writes are done by a goroutine of their own.
+// buffered is one end of a pipe whose writes run in a separate goroutine.
 type buffered struct {
 	net.Conn
 	out    chan []byte

@@ -14,16 +14,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// link is two transports in memory, of which n2 answers every request with yes, or with no.
+// link is a pair of in-memory transports. n2 accepts or rejects every request.
 type link struct {
 	n1, n2 *Transport
 	to     raft.ServerAddress // of n2
-	rpc    chan raft.RPC      // what n2 was asked
+	rpc    chan raft.RPC      // requests that n2 received
 
-	rejects atomic.Bool // n2 says no
+	rejects atomic.Bool // n2 rejects requests
 }
 
-// neverLeads says that no node leads.
+// neverLeads is a Leads function for a node that is not the leader.
 func neverLeads(uint64, string) (bool, <-chan struct{}) { return false, nil }
 
 func newLink(t *testing.T) *link {
@@ -112,7 +112,7 @@ func TestTransportWatchesContactAndAcknowledgements(t *testing.T) {
 	})
 }
 
-// down lets n1 find out that n2 does not answer.
+// down disconnects n2 and lets n1 detect that.
 func (l *link) down(t *testing.T) {
 	l.n2.Withdraw(true)
 	if err := l.heartbeat(); err == nil {
@@ -184,8 +184,8 @@ func TestPeerIsDialledWhereGossipSeesIt(t *testing.T) {
 	}
 }
 
-// A refusal deposes a leader. One that comes when its term is over must not depose the
-// leader of the next, which may be the same node.
+// A rejection deposes a leader. A rejection from an earlier term must not depose the current
+// leader, which may be the same node.
 func TestLateRefusalDeposesNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLink(t)
@@ -200,7 +200,7 @@ func TestLateRefusalDeposesNobody(t *testing.T) {
 	})
 }
 
-// A node that was away for long is reachable again a moment before it answers.
+// Gossip sees a returning node shortly before that node responds to raft.
 func TestPeerThatComesBackIsNoFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
@@ -220,7 +220,7 @@ func TestReachablePeerThatDoesNotAnswerIsLoggedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		c := contacts{log: slog.New(slog.NewTextHandler(&out, nil)), name: Config{}.displayName}
-		for range 60 { // n3 is gone, n4 was asked once and n5 answers again, as after a restart
+		for range 60 { // n3 is dead, n4 fails one request, and n5 recovers as after a restart
 			c.record("n2", errors.New("refused"))
 			c.record("n3", errors.New("refused"))
 			c.warn(func(id string) bool { return id != "n3" })
