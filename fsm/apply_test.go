@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestTheFirstNetworkIDHolds(t *testing.T) {
+func TestFirstNetworkIDWins(t *testing.T) {
 	r := newReplica(t)
 	if res := r.must(NetworkInit{NetworkID: "one"}); !res.Changed {
 		t.Error("the first changed nothing")
@@ -67,7 +67,7 @@ func TestClusterPut(t *testing.T) {
 	}
 }
 
-func TestRefusals(t *testing.T) {
+func TestInvalidCommandsAreRejected(t *testing.T) {
 	long := strings.Repeat("x", 101)
 	key := ClusterPut{Name: "k", Mode: ModeKey, Key: "k"}
 	for _, tc := range []struct {
@@ -154,7 +154,7 @@ func TestCollectorDeleteLeavesTheCluster(t *testing.T) {
 	}
 }
 
-func TestTheSilentAreDeleted(t *testing.T) {
+func TestConditionalDeleteRemovesOnlySilentCollectors(t *testing.T) {
 	r := newReplica(t)
 	r.must(externalPut("e", 1), nodePut("i", "n", 2))
 	last := r.Beats()["e"].Last.UnixMilli()
@@ -230,7 +230,7 @@ func TestNodes(t *testing.T) {
 	}
 }
 
-func TestNodeDeleteTakesItsCollectorsAlong(t *testing.T) {
+func TestNodeDeleteRemovesItsCollectors(t *testing.T) {
 	r := newReplica(t)
 	client := externalPut("client", 4)
 	client.Node = "n"
@@ -258,7 +258,7 @@ func TestNodeDeleteTakesItsCollectorsAlong(t *testing.T) {
 }
 
 // Errors quote untrusted input, which can be long, and are stored in the state.
-func TestWordsOfFailuresAreBounded(t *testing.T) {
+func TestFailureMessagesAreBounded(t *testing.T) {
 	long := strings.Repeat("\u2028\x01", 20000)
 	for _, b := range []Body{
 		NetworkInit{NetworkID: long}, ClusterPut{Name: ClusterName(long)}, ClusterPut{Name: "c", Mode: Mode(long)},
@@ -278,7 +278,7 @@ func TestWordsOfFailuresAreBounded(t *testing.T) {
 }
 
 // The message must not depend on the Go release that built a replica.
-func TestComplaintsAboutKeysAreOfTheExportedConstants(t *testing.T) {
+func TestRegexpErrorTextIsStable(t *testing.T) {
 	r := newReplica(t)
 	_, err := r.do(ClusterPut{Name: "c", Mode: ModeKey, Key: "a(b"})
 	if want := `invalid: key "a(b": missing closing )`; err == nil || err.Error() != want {

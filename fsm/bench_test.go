@@ -106,7 +106,7 @@ func BenchmarkApply(b *testing.B) {
 
 // Allocations, unlike time, do not depend on the machine. They reveal a command that copies or
 // parses the whole table, because 10,000 collectors take 1 MB.
-func TestACommandDoesNotPayForTheSizeOfTheTable(t *testing.T) {
+func TestCommandCostIsIndependentOfTableSize(t *testing.T) {
 	const most = 32 << 10 // bytes per command
 	for _, s := range layouts {
 		f, index := mustFill(t, s)

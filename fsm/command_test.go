@@ -38,7 +38,7 @@ func sampleCommand(b Body) Command {
 
 // The golden files represent existing logs. A difference requires a new version with its own file;
 // do not use -update.
-func TestCommandsHaveTheBytesOfTheirVersion(t *testing.T) {
+func TestCommandEncodingMatchesGoldenFiles(t *testing.T) {
 	for name, body := range samples {
 		t.Run(name, func(t *testing.T) {
 			c := sampleCommand(body)
@@ -84,7 +84,7 @@ func sign(kind Kind, version byte, payload string) []byte {
 	return out
 }
 
-func TestDecodeTakesNothingThatItDoesNotKnow(t *testing.T) {
+func TestDecodeRejectsUnknownInput(t *testing.T) {
 	const good = `{"req_id":"r","time_ms":1,"actor":"n1","body":{"id":"n"}}`
 	if _, err := Decode(sign(KindNodeDelete, 1, good)); err != nil {
 		t.Fatal(err)
@@ -119,7 +119,7 @@ func TestDecodeTakesNothingThatItDoesNotKnow(t *testing.T) {
 	}
 }
 
-func TestDecodeSeesEveryBitThatIsWrong(t *testing.T) {
+func TestDecodeDetectsEveryFlippedBit(t *testing.T) {
 	good, err := sampleCommand(samples["04-collector-put"]).Encode()
 	if err != nil {
 		t.Fatal(err)
@@ -147,7 +147,7 @@ type bodyWithExtraField struct {
 }
 
 // An entry that Encode accepts and Decode rejects would stop every node.
-func TestEncodeRefusesWhatDecodeWouldNotTake(t *testing.T) {
+func TestEncodeRejectsUndecodableCommands(t *testing.T) {
 	big := strings.Repeat("x", maxPayload)
 	for name, c := range map[string]Command{
 		"no request id":          {Body: NodeDelete{ID: "n"}},
@@ -164,7 +164,7 @@ func TestEncodeRefusesWhatDecodeWouldNotTake(t *testing.T) {
 	}
 }
 
-func TestEncodeTakesWhatIsJustWithinBounds(t *testing.T) {
+func TestEncodeAcceptsMaximumSizes(t *testing.T) {
 	c := Command{ReqID: strings.Repeat("r", 64), Time: noon, Body: NodeDelete{}}
 	empty, err := c.Encode()
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestAnUnknownCommandStopsTheReplicaForGood(t *testing.T) {
+func TestUnknownCommandStopsTheReplicaPermanently(t *testing.T) {
 	for name, data := range map[string][]byte{
 		"a kind of the future": sign(200, 1, `{"req_id":"r","time_ms":1,"body":{}}`),
 		"damaged":              []byte("garbage"),
@@ -48,7 +48,7 @@ func TestAnUnknownCommandStopsTheReplicaForGood(t *testing.T) {
 	}
 }
 
-func TestAHealthyReplicaHasNotFailed(t *testing.T) {
+func TestRejectedCommandDoesNotStopTheReplica(t *testing.T) {
 	r := newReplica(t)
 	r.mustFail(ErrNotFound, NodeDelete{ID: "none"})
 	if err := r.Failed(); err != nil {
@@ -56,7 +56,7 @@ func TestAHealthyReplicaHasNotFailed(t *testing.T) {
 	}
 }
 
-func TestEntriesThatAreNoCommandsArePassedOver(t *testing.T) {
+func TestNonCommandEntriesAreIgnored(t *testing.T) {
 	r := newReplica(t)
 	r.must(nodePut("i", "n", 1))
 	index, sum := r.Hash()
@@ -153,7 +153,7 @@ func viewText(v View) string {
 	return text
 }
 
-func TestAViewAfterNothingCopiesNothing(t *testing.T) {
+func TestViewWithoutChangeDoesNotAllocate(t *testing.T) {
 	r := newReplica(t)
 	r.must(nodePut("i", "n", 1))
 	r.View()
@@ -164,7 +164,7 @@ func TestAViewAfterNothingCopiesNothing(t *testing.T) {
 
 // One command removes both collectors of a node, and another moves a collector between clusters. A
 // reader must see each command completely or not at all.
-func TestReadersSeeNoHalfChange(t *testing.T) {
+func TestReadersSeeNoPartialChange(t *testing.T) {
 	r := newReplica(t)
 	mover := func(i int) Body {
 		return with(nodePut("mover", "m", 1), func(b *CollectorPut) { b.Cluster = ClusterName(fmt.Sprint("m", i%3)) })
@@ -209,7 +209,7 @@ func checkConsistent(t *testing.T, v View) {
 	}
 }
 
-func TestAnOutcomeBelongsToTheCaller(t *testing.T) {
+func TestOutcomeBelongsToTheCaller(t *testing.T) {
 	r := newReplica(t)
 	entry := r.entry(Command{ReqID: "one", Time: noon, Body: nodePut("i", "n", 1)})
 	first := r.Apply(entry).(*Outcome)

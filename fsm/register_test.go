@@ -87,7 +87,7 @@ func TestCollectorPut(t *testing.T) {
 	}
 }
 
-func TestCollectorPutRefusals(t *testing.T) {
+func TestCollectorPutRejections(t *testing.T) {
 	change := func(f func(*CollectorPut)) CollectorPut { return with(nodePut("new", "n", 7), f) }
 	for _, tc := range []struct {
 		name string
@@ -130,7 +130,7 @@ func TestCollectorPutRefusals(t *testing.T) {
 	}
 }
 
-func TestARegistrationMakesItsCluster(t *testing.T) {
+func TestRegistrationCreatesItsCluster(t *testing.T) {
 	r := newReplica(t)
 	r.must(nodePut("i", "n", 1))
 	if c := r.View().Table.Clusters["c"]; c.Name != "c" || c.Mode != ModeAll || c.FailoverAfter != DefaultFailoverAfter {
@@ -142,7 +142,7 @@ func TestARegistrationMakesItsCluster(t *testing.T) {
 	}
 }
 
-func TestARepeatedRegistrationIsAHeartbeat(t *testing.T) {
+func TestRepeatedRegistrationIsAHeartbeat(t *testing.T) {
 	r := newReplica(t)
 	r.must(externalPut("e", 1))
 	put := with(externalPut("e", 1), func(b *CollectorPut) { b.EveryMS = 2000 })
@@ -160,7 +160,7 @@ func TestARepeatedRegistrationIsAHeartbeat(t *testing.T) {
 }
 
 // A node may be a client node first and become a member later.
-func TestANodesCollectorMayBecomeExternalAndBack(t *testing.T) {
+func TestCollectorMayBecomeExternalAndBack(t *testing.T) {
 	r := newReplica(t)
 	client := with(nodePut("i", "n", 1), func(b *CollectorPut) { b.External = true })
 	r.must(client)
@@ -212,7 +212,7 @@ func TestAddresses(t *testing.T) {
 	}
 }
 
-func TestHostsInOneForm(t *testing.T) {
+func TestNormalizeHost(t *testing.T) {
 	for host, want := range map[string]string{
 		"Host.Example.": "host.example", "host": "host", "10.0.0.1": "10.0.0.1", "::FFFF:10.0.0.1": "10.0.0.1",
 		"0:0:0:0:0:0:0:1": "::1", "FE80::1%eth0": "fe80::1%eth0",
@@ -223,7 +223,7 @@ func TestHostsInOneForm(t *testing.T) {
 	}
 }
 
-func TestErrorsNameWhoHasIt(t *testing.T) {
+func TestStoredErrorTextsNeverChange(t *testing.T) {
 	r := newReplica(t)
 	r.must(nodePut("i", "n", 1), externalPut("e", 2))
 	for want, put := range map[string]CollectorPut{

@@ -50,7 +50,7 @@ func TestRestoreReplacesEverything(t *testing.T) {
 	}
 }
 
-func TestRestoreSeesAllDamage(t *testing.T) {
+func TestRestoreDetectsAllCorruption(t *testing.T) {
 	r := populatedReplica(t)
 	good := r.snapshot()
 	for i := range good {
@@ -101,7 +101,7 @@ const (
 )
 
 // A valid digest does not prove that the records are valid.
-func TestRestoreTakesNothingOnTrust(t *testing.T) {
+func TestRestoreValidatesRecords(t *testing.T) {
 	good := records{{1, headText}, {2, clusterText}, {3, externalText}, {3, collectorText}, {4, nodeText}, {5, beatText}, {6, requestText}, {255, `{"records":7}`}}
 	if err := New().Restore(io.NopCloser(bytes.NewReader(good.file()))); err != nil {
 		t.Fatal(err)
@@ -168,7 +168,7 @@ func TestRestoreTakesNothingOnTrust(t *testing.T) {
 	mustReject(t, r, "node twice", nodes.file())
 }
 
-func TestRestoreRefusesTooManyRequests(t *testing.T) {
+func TestRestoreRejectsTooManyRequests(t *testing.T) {
 	f := New().s.freeze()
 	for i := range maxRequests + 1 {
 		f.requests = append(f.requests, storedRequest{fmt.Sprint("request ", i), &Outcome{}})
@@ -178,7 +178,7 @@ func TestRestoreRefusesTooManyRequests(t *testing.T) {
 	restored(t, mustWrite(t, f), 0)
 }
 
-func TestRestoreRefusesNewerFormatsAndSaysSo(t *testing.T) {
+func TestRestoreRejectsNewerFormat(t *testing.T) {
 	r := populatedReplica(t)
 	good := r.snapshot()
 	body := bytes.Clone(good[:len(good)-sha256.Size])
@@ -200,7 +200,7 @@ func (e *endlessReader) Read(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestRestoreBelievesNoLength(t *testing.T) {
+func TestRestoreRejectsHugeRecordLength(t *testing.T) {
 	head := []byte(snapshotMagic + "\x01")
 	for name, length := range map[string]uint32{"4 GiB": 1<<32 - 1, "a byte more than a record may have": maxRecord + 1} {
 		rest := &endlessReader{}

@@ -53,7 +53,7 @@ func TestDamagedSnapshotIsNotCopied(t *testing.T) {
 
 // Collectors that the snapshot lacks, or lists at another address, must stay in the table.
 // Otherwise their pending deliveries would be dropped.
-func TestCopiedSnapshotKeepsTheCollectorsThatAreThere(t *testing.T) {
+func TestCopiedSnapshotKeepsCurrentCollectors(t *testing.T) {
 	was := newReplica(t)
 	was.must(nodePut("stays", "n1", 1))
 	was.must(nodePut("moved", "n1", 2))

@@ -55,7 +55,7 @@ func checkReplica(tb testing.TB, r *replica) {
 
 // The golden file represents existing snapshots. A difference requires a new format with its own
 // file; do not use -update.
-func TestASnapshotHasTheBytesOfItsFormat(t *testing.T) {
+func TestSnapshotEncodingMatchesGoldenFile(t *testing.T) {
 	r := populatedReplica(t)
 	file := golden(t, "snapshot-v1.bin", r.snapshot())
 	again := restored(t, file, r.index)
@@ -80,7 +80,7 @@ func TestReadSnapshot(t *testing.T) {
 	}
 }
 
-func TestASnapshotIsOfTheMomentWhenItWasTaken(t *testing.T) {
+func TestSnapshotIgnoresLaterCommands(t *testing.T) {
 	r := populatedReplica(t)
 	want := r.snapshot()
 	snap, err := r.Snapshot()
@@ -94,7 +94,7 @@ func TestASnapshotIsOfTheMomentWhenItWasTaken(t *testing.T) {
 	}
 }
 
-func TestASnapshotThatCannotBeWrittenIsCancelled(t *testing.T) {
+func TestFailedSnapshotIsCancelled(t *testing.T) {
 	r := populatedReplica(t)
 	size := len(r.snapshot())
 	for _, limit := range []int{1, size / 2, size - 1} {
@@ -109,7 +109,7 @@ func TestASnapshotThatCannotBeWrittenIsCancelled(t *testing.T) {
 	}
 }
 
-func TestARecordThatCouldNotBeReadIsNotWritten(t *testing.T) {
+func TestOversizedRecordIsNotWritten(t *testing.T) {
 	f := New().s.freeze()
 	f.Nodes = []Node{{ID: "n", Name: "n", HTTP: strings.Repeat("x", maxRecord)}}
 	if _, err := f.write(io.Discard); err == nil {

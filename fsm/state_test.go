@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestARepeatedRequestIsAnsweredAndNotApplied(t *testing.T) {
+func TestRepeatedRequestReturnsFirstOutcome(t *testing.T) {
 	put := Command{ReqID: "put", Time: noon, Body: nodePut("i", "n", 0)}
 	refused := Command{ReqID: "refused", Time: noon, Body: ClusterDelete{Name: "c"}}
 	r := newReplica(t)

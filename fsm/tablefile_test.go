@@ -16,7 +16,7 @@ func tableText(t Table) string { return viewText(View{Table: t}) }
 
 // The golden file represents tables on existing disks. A difference requires a new version with its
 // own file; do not use -update.
-func TestATableHasTheBytesOfItsVersion(t *testing.T) {
+func TestTableEncodingMatchesGoldenFile(t *testing.T) {
 	want := populatedReplica(t).View().Table
 	b, err := EncodeTable(want)
 	if err != nil {
@@ -28,7 +28,7 @@ func TestATableHasTheBytesOfItsVersion(t *testing.T) {
 	}
 }
 
-func TestTablesOfOtherOriginsAreKeptToo(t *testing.T) {
+func TestEmptyAndStaticTablesRoundTrip(t *testing.T) {
 	for name, want := range map[string]Table{
 		"the zero value": {},
 		"of a static network: no node, no mode, no failover_after": {Index: 1, Clusters: map[ClusterName]Cluster{
@@ -52,7 +52,7 @@ func TestTablesOfOtherOriginsAreKeptToo(t *testing.T) {
 	}
 }
 
-func TestEncodeTableRefusesWhatCouldNotBeRead(t *testing.T) {
+func TestEncodeTableRejectsInvalidTables(t *testing.T) {
 	good := Collector{ID: "i", Cluster: "c", Address: "h", Port: 1, State: StateActive}
 	for name, c := range map[string]Cluster{
 		"name":                 {Name: "d"},
@@ -75,7 +75,7 @@ func TestEncodeTableRefusesWhatCouldNotBeRead(t *testing.T) {
 	}
 }
 
-func TestDecodeTableSeesAllDamage(t *testing.T) {
+func TestDecodeTableDetectsAllCorruption(t *testing.T) {
 	good, err := EncodeTable(populatedReplica(t).View().Table)
 	if err != nil {
 		t.Fatal(err)
@@ -107,7 +107,7 @@ func signTable(version int, content string) []byte {
 	return fmt.Appendf(nil, `{"version":%d,"sha256":"%x","table":%s}`, version, sum, compact.String())
 }
 
-func TestDecodeTableTakesNothingOnTrust(t *testing.T) {
+func TestDecodeTableValidatesContent(t *testing.T) {
 	const good = `{"index":1,"clusters":{"c":{"name":"c","mode":"all","failover_after_ms":1,"collectors":[{"id":"i","cluster":"c","address":"h","port":1,"state":"active"}]}}}`
 	if _, err := DecodeTable(signTable(1, good)); err != nil {
 		t.Fatal(err)

@@ -12,7 +12,7 @@ func token(id string, life time.Duration) TokenPut {
 	return TokenPut{Token{ID: id, Scopes: []string{"send:orders"}, MadeMS: noon.UnixMilli(), ExpiresMS: noon.Add(life).UnixMilli(), By: "n1"}}
 }
 
-func TestARevokedTokenIsInEveryTable(t *testing.T) {
+func TestRevokedTokenIsInEveryTable(t *testing.T) {
 	r := newReplica(t)
 	r.must(nodePut("i", "n", 1), token("b", time.Hour), token("a", time.Hour), token("c", time.Hour))
 	before := r.View()
@@ -45,7 +45,7 @@ func TestARevokedTokenIsInEveryTable(t *testing.T) {
 
 // The operator who revokes a token sees its collectors. An unknown token is not recorded, because
 // older releases may still have to read the state.
-func TestACollectorKnowsTheTokenThatItWasRegisteredWith(t *testing.T) {
+func TestCollectorRecordsItsToken(t *testing.T) {
 	r := newReplica(t)
 	put := func(token string, want string, changed bool) {
 		t.Helper()
@@ -75,7 +75,7 @@ func TestACollectorKnowsTheTokenThatItWasRegisteredWith(t *testing.T) {
 	}
 }
 
-func TestTokensThatMakeNoSenseAreRefused(t *testing.T) {
+func TestInvalidTokensAreRejected(t *testing.T) {
 	r := newReplica(t)
 	r.must(token("a", time.Hour))
 	for name, change := range map[string]func(*Token){
@@ -94,7 +94,7 @@ func TestTokensThatMakeNoSenseAreRefused(t *testing.T) {
 	}
 }
 
-func TestRecordsThatAreLongOverGoWithTheNextToken(t *testing.T) {
+func TestNewTokenDropsLongExpiredRecords(t *testing.T) {
 	r := newReplica(t)
 	r.must(token("old", time.Hour), token("older", time.Hour), TokenRevoke{"old"})
 	at := func(after time.Duration, b Body) {
@@ -117,7 +117,7 @@ func TestRecordsThatAreLongOverGoWithTheNextToken(t *testing.T) {
 
 // The golden file represents existing snapshots with tokens. snapshot-v1.bin represents those
 // without tokens, which older releases can read.
-func TestTokensStandInSnapshots(t *testing.T) {
+func TestSnapshotWithTokensMatchesGoldenFile(t *testing.T) {
 	r := populatedReplica(t)
 	if r.View().Level() != 0 {
 		t.Error("without tokens older programs understand the state")
@@ -131,7 +131,7 @@ func TestTokensStandInSnapshots(t *testing.T) {
 }
 
 // Restoring an older snapshot must not make a revoked token valid again.
-func TestACopiedSnapshotKeepsWhatIsRevoked(t *testing.T) {
+func TestCopiedSnapshotKeepsRevocations(t *testing.T) {
 	r := newReplica(t)
 	r.must(token("b", time.Hour), token("c", time.Hour), TokenRevoke{"c"})
 	old := r.snapshot()
@@ -150,7 +150,7 @@ func TestACopiedSnapshotKeepsWhatIsRevoked(t *testing.T) {
 
 // A release that supports tokens but not collector tokens stops at both the command and the state.
 // It could receive the command for as long as the log has it, so the level must not fall.
-func TestACollectorsTokenNeedsALaterLevelForGood(t *testing.T) {
+func TestCollectorTokenRaisesTheLevelPermanently(t *testing.T) {
 	r := newReplica(t)
 	put := CollectorPut{ID: "c", Cluster: "orders", Node: "far", Address: "10.0.0.1", Port: 1, External: true}
 	r.must(token("a", time.Hour), put)

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestCloseIsAStopAndLeaveIsForGood(t *testing.T) {
+func TestCloseIsTemporaryAndLeaveIsPermanent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t, address(1))
 		pools := l.form(7)
@@ -57,7 +57,7 @@ func TestCloseIsAStopAndLeaveIsForGood(t *testing.T) {
 }
 
 // A pending update must not replace the intent.
-func TestAStopRightAfterAnUpdateIsSeenAsAStop(t *testing.T) {
+func TestStopRightAfterUpdateIsSeenAsStop(t *testing.T) {
 	for range 30 {
 		synctest.Test(t, func(t *testing.T) {
 			l := newTestNetwork(t, address(1))
@@ -107,7 +107,7 @@ func TestLeaveAndCloseInAnyOrder(t *testing.T) {
 	})
 }
 
-func TestAnIntentToLeaveOutlivesClose(t *testing.T) {
+func TestIntentToLeaveOutlivesClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t, address(1))
 		pools := l.form(2)
@@ -120,7 +120,7 @@ func TestAnIntentToLeaveOutlivesClose(t *testing.T) {
 }
 
 // Close waits neither for unreachable nodes nor for a dial in progress.
-func TestCloseIsBoundedWhenNobodyAnswers(t *testing.T) {
+func TestCloseIsBoundedWithoutResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t, address(1))
 		pools := l.form(3)

@@ -17,7 +17,7 @@ func (q *logQueue) drain() {
 	q.writeLoop(ctx)
 }
 
-func TestLinesOfTheLibraryAreForDebugging(t *testing.T) {
+func TestLibraryLinesAreLoggedAtDebugLevel(t *testing.T) {
 	for in, want := range map[string]string{
 		"[WARN] memberlist: Refuting a suspect message": "Refuting a suspect message",
 		"[ERR] memberlist: Push/Pull with a failed: x":  "Push/Pull with a failed: x",
@@ -37,7 +37,7 @@ func TestLinesOfTheLibraryAreForDebugging(t *testing.T) {
 }
 
 // An attribute named like one of slog's own would break tools that read the log by attribute name.
-func TestNoAttributeHasAKeyOfSlog(t *testing.T) {
+func TestAttributesDoNotCollideWithSlog(t *testing.T) {
 	var out bytes.Buffer
 	b := newLogQueue(slog.New(slog.NewJSONHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug})))
 	b.library().Printf("[WARN] memberlist: time=1 level=2 msg=3 source=4")
@@ -57,7 +57,7 @@ func TestNoAttributeHasAKeyOfSlog(t *testing.T) {
 }
 
 // memberlist logs while it holds its locks, so a blocked logger must not block it.
-func TestALogThatHangsHoldsUpNobody(t *testing.T) {
+func TestBlockedLoggerDoesNotBlockGossip(t *testing.T) {
 	var out bytes.Buffer
 	b := newLogQueue(slog.New(slog.NewTextHandler(&out, nil)))
 	for i := range maxLines + 10 {
@@ -69,7 +69,7 @@ func TestALogThatHangsHoldsUpNobody(t *testing.T) {
 	}
 }
 
-func TestALongLineIsCut(t *testing.T) {
+func TestLongLineIsTruncated(t *testing.T) {
 	var out bytes.Buffer
 	b := newLogQueue(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug})))
 	b.library().Printf("[WARN] memberlist: %s", strings.Repeat("x", 10*maxLine))
@@ -79,7 +79,7 @@ func TestALongLineIsCut(t *testing.T) {
 	}
 }
 
-func TestErrorsOfTheLibraryBecomeOneLine(t *testing.T) {
+func TestLibraryErrorsBecomeOneLine(t *testing.T) {
 	err := fmt.Errorf("1 error occurred:\n\t* failed to join a: refused\n\n\n2 errors occurred:\n\t* b\n\t* c\n")
 	if got := errorLine(err); got != "failed to join a: refused; b; c" {
 		t.Errorf("got %q", got)

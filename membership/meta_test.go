@@ -52,7 +52,7 @@ func TestEncodedMetaIsGolden(t *testing.T) {
 	}
 }
 
-func TestMetaOfAnyKindComesBack(t *testing.T) {
+func TestMetaRoundTrips(t *testing.T) {
 	longest := fullMeta()
 	longest.Name, longest.Advertise = strings.Repeat("n", MaxNameBytes), strings.Repeat("a", MaxAdvertiseBytes)
 	for name, m := range map[string]Meta{"full": fullMeta(), "bare": {NodeID: nodeID(1), Name: "n"}, "longest": longest} {
@@ -69,7 +69,7 @@ func TestMetaOfAnyKindComesBack(t *testing.T) {
 	}
 }
 
-func TestMetaThatBreaksARuleIsNotEncoded(t *testing.T) {
+func TestInvalidMetaIsNotEncoded(t *testing.T) {
 	for name, change := range map[string]func(*Meta){
 		"no node id":       func(m *Meta) { m.NodeID = "" },
 		"zero node id":     func(m *Meta) { m.NodeID = zeroUUID },
@@ -99,7 +99,7 @@ func TestMetaThatBreaksARuleIsNotEncoded(t *testing.T) {
 	}
 }
 
-func TestDecodeMetaRefuses(t *testing.T) {
+func TestDecodeMetaRejectsInvalidInput(t *testing.T) {
 	good, err := fullMeta().encode()
 	if err != nil {
 		t.Fatal(err)
@@ -174,7 +174,7 @@ func FuzzDecodeMeta(f *testing.F) {
 }
 
 // Revision 1 added network key IDs. A node without network keys still writes revision 0.
-func TestMetaTellsWhichKeysANodeHas(t *testing.T) {
+func TestMetaCarriesNetworkKeyIDs(t *testing.T) {
 	m := fullMeta()
 	m.Keys = "key1key2"
 	b, err := m.encode()

@@ -16,7 +16,7 @@ func addresses(from, to int) (out []string) {
 
 // The join loop heals a partition that lasted until memberlist forgot the other half, even without
 // a seed.
-func TestALongPartitionHeals(t *testing.T) {
+func TestLongPartitionHeals(t *testing.T) {
 	for _, cut := range []time.Duration{10 * time.Second, 10 * time.Minute} {
 		t.Run(cut.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -38,7 +38,7 @@ func TestALongPartitionHeals(t *testing.T) {
 }
 
 // Two nodes with a one-way cut between them stay members, because other nodes relay their probes.
-func TestACutBetweenTwoIsBridgedByOthers(t *testing.T) {
+func TestCutBetweenTwoIsBridgedByOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t, address(1))
 		pools := l.form(5)
@@ -52,7 +52,7 @@ func TestACutBetweenTwoIsBridgedByOthers(t *testing.T) {
 	})
 }
 
-func TestWhereOnlyTCPGetsThroughTheReasonIsShown(t *testing.T) {
+func TestBlockedUDPIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t, address(1))
 		pools := l.form(2)
@@ -67,7 +67,7 @@ func TestWhereOnlyTCPGetsThroughTheReasonIsShown(t *testing.T) {
 	})
 }
 
-func TestGossipBearsLossAndDelay(t *testing.T) {
+func TestGossipToleratesLossAndDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t, address(1))
 		l.net.SetDelay(20 * time.Millisecond)

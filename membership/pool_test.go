@@ -38,7 +38,7 @@ func TestNodesWithTheSameSeedsFindEachOther(t *testing.T) {
 	}
 }
 
-func TestALonelyNodeSaysWhy(t *testing.T) {
+func TestIsolatedNodeReportsWhy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t, address(1), "gone:10090", address(9))
 		p := l.open(1, address(1), nil)
@@ -56,7 +56,7 @@ func TestALonelyNodeSaysWhy(t *testing.T) {
 	})
 }
 
-func TestANodeWithoutSeedsIsContent(t *testing.T) {
+func TestNodeWithoutSeedsReportsNoProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t)
 		p := l.open(1, address(1), nil)
@@ -106,7 +106,7 @@ func TestDetectionTime(t *testing.T) {
 
 // A node reports suspects based on its own probes. The test uses two nodes, because a third node's
 // report could mark the member as failed at the same moment.
-func TestASuspectIsShownBeforeItFails(t *testing.T) {
+func TestSuspectIsShownBeforeItFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t, address(1))
 		pools := l.formQuiet(2)
@@ -123,7 +123,7 @@ func TestASuspectIsShownBeforeItFails(t *testing.T) {
 	})
 }
 
-func TestASuspectThatAnswersIsAlive(t *testing.T) {
+func TestSuspectThatRespondsIsAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t, address(1))
 		pools := l.formQuiet(2)
@@ -138,7 +138,7 @@ func TestASuspectThatAnswersIsAlive(t *testing.T) {
 	})
 }
 
-func TestARestartAtANewAddressIsSeenWithinASecond(t *testing.T) {
+func TestRestartAtNewAddressIsSeenWithinASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t, address(1), address(2))
 		pools := l.form(3)
@@ -186,7 +186,7 @@ func TestAllRestartedAtNewAddressesMeetAgainByName(t *testing.T) {
 	})
 }
 
-func TestARestoredNodeIsLetInWithALowerGeneration(t *testing.T) {
+func TestRestoredNodeIsAdmittedWithLowerGeneration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t, address(1))
 		a := l.open(1, address(1), nil)
@@ -249,7 +249,7 @@ func TestChangedIsClosedAtEachChange(t *testing.T) {
 	})
 }
 
-func TestForgetRemovesOnlyWhoIsGone(t *testing.T) {
+func TestForgetRemovesOnlyDeadNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t, address(1))
 		pools := l.form(2)
@@ -269,7 +269,7 @@ func TestForgetRemovesOnlyWhoIsGone(t *testing.T) {
 }
 
 // A container's name may not be known to its name server yet.
-func TestAnUnknownAdvertisedNameKeepsNobodyDown(t *testing.T) {
+func TestUnresolvedAdvertisedNameDoesNotPreventStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t)
 		p := l.open(1, address(1), func(c *Config) { c.Advertise = "n1" })

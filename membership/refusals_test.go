@@ -27,7 +27,7 @@ func networkOf(l *testNetwork, id string, from, to int) []*Pool {
 	return pools
 }
 
-func TestAnotherNetworkIsRefusedByBothSides(t *testing.T) {
+func TestOtherNetworkIsRejectedByBothSides(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t)
 		x, y := networkOf(l, networkX, 1, 3), networkOf(l, networkY, 4, 6)
@@ -58,7 +58,7 @@ func TestAnotherNetworkIsRefusedByBothSides(t *testing.T) {
 
 // A single node of another network is rejected too, whether it joins directly or is learned through
 // gossip.
-func TestANewNodeOfAnotherNetworkIsRefused(t *testing.T) {
+func TestNewNodeOfOtherNetworkIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t)
 		x := networkOf(l, networkX, 1, 3)
@@ -75,7 +75,7 @@ func TestANewNodeOfAnotherNetworkIsRefused(t *testing.T) {
 }
 
 // A node without a network id sees two networks. Once it adopts one, the other rejects it.
-func TestANodeThatFindsItsNetworkForgetsTheOther(t *testing.T) {
+func TestNodeThatAdoptsANetworkForgetsTheOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t)
 		x, y := networkOf(l, networkX, 1, 2), networkOf(l, networkY, 4, 5)
@@ -132,7 +132,7 @@ func TestTwoNodesOfOneNameClashOnAllSides(t *testing.T) {
 	})
 }
 
-func TestACopyOfANodeIsToldSo(t *testing.T) {
+func TestCopiedNodeIsDetected(t *testing.T) {
 	t.Run("of the same generation", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			l := newTestNetwork(t, address(1))
@@ -172,7 +172,7 @@ func (p *Pool) gossipRawMeta(meta []byte) {
 }
 
 // A node with undecodable metadata is rejected, and the reason is reported.
-func TestUnreadableMetadataIsRefusedWithTheReason(t *testing.T) {
+func TestUndecodableMetadataIsRejected(t *testing.T) {
 	for name, meta := range map[string][]byte{
 		"a newer program": {2, 0, 1, 2, 3}, "bytes": []byte("hello"), "empty": {},
 	} {
@@ -198,7 +198,7 @@ func TestUnreadableMetadataIsRefusedWithTheReason(t *testing.T) {
 }
 
 // Invalid metadata sent under a node's id must not make that node unready.
-func TestRubbishInOnesOwnNameIsNotFatal(t *testing.T) {
+func TestInvalidMetadataWithOwnIDIsNotFatal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newTestNetwork(t).open(1, address(1), nil)
 		n := &memberlist.Node{Name: nodeID(1) + ".99", Addr: net.IPv4(10, 0, 9, 9), Meta: []byte("rubbish")}
@@ -211,7 +211,7 @@ func TestRubbishInOnesOwnNameIsNotFatal(t *testing.T) {
 	})
 }
 
-func TestMetadataOfALaterRevisionIsShown(t *testing.T) {
+func TestLaterMetadataRevisionIsAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t, address(1))
 		pools := l.form(2)

@@ -68,7 +68,7 @@ func noLeaks(t *testing.T) {
 	})
 }
 
-func TestNodesOnSocketsMeetAndPart(t *testing.T) {
+func TestNodesOnSocketsJoinAndStop(t *testing.T) {
 	noLeaks(t)
 	a := openOnSockets(t, 1, "127.0.1.1:0", nil)
 	b := openOnSockets(t, 2, "127.0.1.2:0", func(c *Config) { c.Seeds = []string{a.Addr()} })
@@ -141,7 +141,7 @@ func TestCloseCutsAStreamThatHangs(t *testing.T) {
 	}
 }
 
-func TestOpenRefusesWhatCannotWork(t *testing.T) {
+func TestOpenRejectsInvalidConfig(t *testing.T) {
 	noLeaks(t)
 	good := Config{Meta: testMeta(1), Listen: "127.0.0.1:0"}
 	for name, c := range map[string]struct {
@@ -180,7 +180,7 @@ func TestOpenRefusesWhatCannotWork(t *testing.T) {
 }
 
 // A seed that is the node's own address is skipped, whatever its form.
-func TestTheOwnAddressIsNoSeed(t *testing.T) {
+func TestOwnAddressIsSkippedAsSeed(t *testing.T) {
 	noLeaks(t)
 	p := openOnSockets(t, 1, "127.0.3.1:0", func(c *Config) { c.Advertise = "127.0.3.2" }) // as behind a NAT
 	_, port, _ := net.SplitHostPort(p.Addr())
@@ -190,7 +190,7 @@ func TestTheOwnAddressIsNoSeed(t *testing.T) {
 	}
 }
 
-func TestWhichAddressesAreOwn(t *testing.T) {
+func TestIsOwn(t *testing.T) {
 	bound := &sockets{listenAddr: netip.MustParseAddrPort("127.0.0.1:10090")}
 	every := &sockets{listenAddr: netip.MustParseAddrPort("0.0.0.0:10090")}
 	for addr, want := range map[string][2]bool{
@@ -219,7 +219,7 @@ func TestSplitPort(t *testing.T) {
 	}
 }
 
-func TestASeedThatIsNoGossipPortIsToldFromOneThatIsDown(t *testing.T) {
+func TestWrongSeedPortIsDistinguishedFromDownSeed(t *testing.T) {
 	noLeaks(t)
 	hangsUp := func(conn net.Conn) { _, _ = conn.Read(make([]byte, 1)) } // as raft does
 	for what, c := range map[string]struct {
@@ -330,7 +330,7 @@ func TestPacketThatCannotBeSentIsAnError(t *testing.T) {
 	}
 }
 
-func TestShutdownDoesNotWaitForWhoTakesPackets(t *testing.T) {
+func TestShutdownDoesNotWaitForPacketReader(t *testing.T) {
 	s := openTransport(t, "127.0.5.1")
 	for range 10 {
 		if _, err := s.WriteTo([]byte("x"), s.listenAddr.String()); err != nil {
@@ -360,7 +360,7 @@ func (s sealedBy) OpenFrom(packet []byte, _ netip.AddrPort) ([]byte, bool) {
 	return packet[1:], packet[0] == byte(s)
 }
 
-func TestThreatGossipTakesAndSendsSealedPacketsAlone(t *testing.T) {
+func TestThreatGossipAcceptsAndSendsOnlySealedPackets(t *testing.T) {
 	open := func(security Security) *sockets {
 		s, err := openSockets(t.Context(), "127.0.0.1:0", security, newLogQueue(nil).library())
 		if err != nil {

@@ -12,7 +12,7 @@ func memberAt(i int, generation uint64) Member {
 }
 
 // Messages about an older generation can arrive late and in any order. They must change nothing.
-func TestAnOlderStartDoesNotTouchTheNewer(t *testing.T) {
+func TestOlderGenerationDoesNotAffectNewer(t *testing.T) {
 	now := time.Now()
 	tab := newTable(memberAt(1, 1))
 	tab.setAlive(memberAt(2, 1), now)
@@ -66,7 +66,7 @@ func TestSinceMovesWhenANodeComesOrGoes(t *testing.T) {
 	}
 }
 
-func TestWhereToDialAMember(t *testing.T) {
+func TestMemberHTTPAndRaftAddresses(t *testing.T) {
 	m := Member{Meta: Meta{HTTPPort: 1, RaftPort: 2}, Address: "[fd00::1]:10090"}
 	if m.HTTP() != "[fd00::1]:1" || m.Raft() != "[fd00::1]:2" {
 		t.Errorf("%s, %s", m.HTTP(), m.Raft())
@@ -81,7 +81,7 @@ func TestWhereToDialAMember(t *testing.T) {
 	}
 }
 
-func TestTheOlderOfTwo(t *testing.T) {
+func TestHasPriority(t *testing.T) {
 	plain, state := memberAt(2, 5), memberAt(9, 1)
 	state.HasState = true
 	often := memberAt(3, 7)

@@ -12,7 +12,7 @@ import (
 
 // Raft queues calls even after it has shut down, and never completes them. A goroutine that waited
 // for one would leak, and this test's bubble would not end.
-func TestClosedPeerLeavesNobodyWaiting(t *testing.T) {
+func TestClosedPeerLeaksNoCalls(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		n.stop(leader.cfg.NodeID)
@@ -26,7 +26,7 @@ func TestClosedPeerLeavesNobodyWaiting(t *testing.T) {
 	})
 }
 
-func TestAsksAreAnsweredBeforeTheyAreClosed(t *testing.T) {
+func TestCallTrackerWaitsForPendingCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := new(callTracker)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -53,7 +53,7 @@ func TestAsksAreAnsweredBeforeTheyAreClosed(t *testing.T) {
 	})
 }
 
-func TestAsksAreClosedInTimeAlsoWhenRaftHangs(t *testing.T) {
+func TestCallTrackerCloseIsBoundedWhenRaftHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := new(callTracker)
 		hang := make(chan struct{})

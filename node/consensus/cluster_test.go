@@ -112,7 +112,7 @@ func (c *cluster) begin(ids ...string) {
 
 // A voter that was replaced in a full network learns on its return that it is no longer a raft
 // server, and follows the table.
-func TestClusterLetsASwappedVoterKnow(t *testing.T) {
+func TestClusterNotifiesAReplacedVoter(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *cluster) {
 		c.begin("n1", "n2", "n3", "n4", "n5")
 		c.start("n6", 0)

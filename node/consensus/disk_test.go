@@ -240,7 +240,7 @@ func TestCloseDoesNotWaitForAProbeThatHangs(t *testing.T) {
 
 // Raft writes its term at startup. On a full disk, Open waits for free space until its context
 // ends.
-func TestAStartWithoutRoomCanBeEnded(t *testing.T) {
+func TestOpenOnFullDiskCanBeCancelled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())
 		cfg, disk := n.config("n1"), newFaultyDisk()

@@ -19,7 +19,7 @@ func putToken(id string) fsm.Command {
 }
 
 // A server stops permanently at a command that it does not know.
-func TestNothingNewIsSentBeforeAllServersUnderstandIt(t *testing.T) {
+func TestNewCommandWaitsUntilAllServersSupportIt(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		other := fsm.New()
@@ -63,7 +63,7 @@ func TestNothingNewIsSentBeforeAllServersUnderstandIt(t *testing.T) {
 }
 
 // A server that supports tokens may not support collector tokens.
-func TestACollectorsTokenWaitsForServersThatUnderstandIt(t *testing.T) {
+func TestCollectorTokenWaitsUntilAllServersSupportIt(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		told := func(level int) {

@@ -7,7 +7,7 @@ import (
 )
 
 // Callers that wait for a table change wait for a higher index.
-func TestTheIndexOfTheTableNeverGoesBack(t *testing.T) {
+func TestTableIndexNeverDecreases(t *testing.T) {
 	n := newNodes(t, nil)
 	leader := n.mustForm("n1")
 	n.mustHaveNetworkID(leader)
@@ -45,7 +45,7 @@ func (s hookedReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func TestLoadedIndexIsBeyondWhatCameWhileTheSnapshotArrived(t *testing.T) {
+func TestLoadedIndexExceedsCommandsDuringUpload(t *testing.T) {
 	n := newNodes(t, nil)
 	leader := n.mustForm("n1")
 	n.mustHaveNetworkID(leader)

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func TestRaftsMessagesDoNotCollideWithSlogsKeys(t *testing.T) {
+func TestRaftAttributesDoNotCollideWithSlog(t *testing.T) {
 	var out bytes.Buffer
 	l := newRaftLogger(slog.New(slog.NewJSONHandler(&out, nil))).With("time", 1)
 	l.Warn("skipping application of old log", "level", 2, "msg", 3, "leader-address", "a:1",
@@ -34,7 +34,7 @@ func TestRaftsMessagesDoNotCollideWithSlogsKeys(t *testing.T) {
 	}
 }
 
-func TestWhatIsToldOtherwiseIsForDebugging(t *testing.T) {
+func TestRepetitiveRaftMessagesAreDemoted(t *testing.T) {
 	var out bytes.Buffer
 	l := newRaftLogger(slog.New(slog.NewTextHandler(&out, nil)))
 	l.Error("failed to heartbeat to", "peer", "n2")

@@ -14,7 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 )
 
-func TestWaitForWhatIsNotAppliedYet(t *testing.T) {
+func TestWaitBlocksUntilIndexIsApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMachine(fsm.New(), func(error) {})
 		done := make(chan error, 1)
@@ -38,7 +38,7 @@ func TestWaitForWhatIsNotAppliedYet(t *testing.T) {
 	})
 }
 
-func TestRestoredMachineDoesNotTrustTheIndexOfTheConfiguration(t *testing.T) {
+func TestRestoreResetsTheConfigurationIndex(t *testing.T) {
 	from := fsm.New()
 	s, err := from.Snapshot()
 	if err != nil {
@@ -61,7 +61,7 @@ func TestRestoredMachineDoesNotTrustTheIndexOfTheConfiguration(t *testing.T) {
 	}
 }
 
-func TestEntriesOfRaftsOwnAreNotWaitedFor(t *testing.T) {
+func TestRaftInternalEntriesAreNotAwaited(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		mustPropose(t, leader, "c1")

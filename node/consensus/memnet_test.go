@@ -76,7 +76,7 @@ func TestCutHoldsBackOneWayOnly(t *testing.T) {
 	})
 }
 
-func TestDelayOfAWay(t *testing.T) {
+func TestRouteDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewMemoryNetwork()
 		a, b := memoryLink(t, n)
@@ -88,7 +88,7 @@ func TestDelayOfAWay(t *testing.T) {
 	})
 }
 
-func TestClosedConnectionEndsAfterWhatWasSaid(t *testing.T) {
+func TestCloseDeliversPendingDataFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := memoryLink(t, NewMemoryNetwork())
 		if _, err := io.WriteString(a, "last"); err != nil {
@@ -106,7 +106,7 @@ func TestClosedConnectionEndsAfterWhatWasSaid(t *testing.T) {
 	})
 }
 
-func TestDialAcrossACutWaitsAndWithoutAListenerDoesNot(t *testing.T) {
+func TestDialBlocksAcrossCutAndFailsWithoutListener(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewMemoryNetwork()
 		if _, err := n.Host("a").Dial(t.Context(), "b:1"); !errors.Is(err, errRefused) {
@@ -143,7 +143,7 @@ func TestHostListensAtItsOwnFreePortsOnly(t *testing.T) {
 
 // A follower that can send to all nodes but receives nothing from the leader must not depose the
 // leader. It must catch up soon after the route is healed.
-func TestFollowerThatIsHeardButHearsNothingDeposesNobody(t *testing.T) {
+func TestFollowerWithOneWayCutDoesNotDeposeLeader(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		p := other(n, leader)

@@ -23,7 +23,7 @@ func TestSingleNodeKeepsWhatItCommittedAcrossARestart(t *testing.T) {
 }
 
 // Raft writes the term and the first entry in two separate commits.
-func TestANodeWithATermButNoLogCanFoundANetwork(t *testing.T) {
+func TestNodeWithTermButNoLogCanBootstrap(t *testing.T) {
 	for what, written := range map[string]map[string]uint64{
 		"a crash while it was bootstrapped":          {store.KeyTerm: 1},
 		"a vote for a server that was lost since":    {store.KeyTerm: 7, "LastVoteTerm": 7},

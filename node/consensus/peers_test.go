@@ -71,7 +71,7 @@ func TestDeposedLeaderLetsAPeerVoteForTheNext(t *testing.T) {
 	})
 }
 
-func TestAddressesAreThoseOfGossip(t *testing.T) {
+func TestAddressComesFromGossip(t *testing.T) {
 	g := newGossip()
 	p := &Peer{cfg: Config{Members: g}}
 	if got := p.address("n2"); got != "" {

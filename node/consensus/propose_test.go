@@ -33,7 +33,7 @@ func inBubble(t *testing.T, test func(*testing.T, *nodes)) {
 	})
 }
 
-func TestOnlyTheLeaderTakesCommandsAndNamesItself(t *testing.T) {
+func TestFollowerRejectsCommandsAndNamesTheLeader(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		p := other(n, leader)
@@ -54,7 +54,7 @@ func TestOnlyTheLeaderTakesCommandsAndNamesItself(t *testing.T) {
 	})
 }
 
-func TestErrorOfTheStateMachineComesBack(t *testing.T) {
+func TestStateMachineErrorIsReturned(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		_, err := leader.Propose(t.Context(), fsm.Command{Body: fsm.ClusterDelete{Name: "none"}})
@@ -111,7 +111,7 @@ func TestCutOffLeaderNeverConfirms(t *testing.T) {
 	})
 }
 
-func TestAnswerToAQuestionFromBeforeConfirmsNothing(t *testing.T) {
+func TestResponseToEarlierRequestConfirmsNothing(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		id := leader.cfg.NodeID
@@ -190,7 +190,7 @@ func TestConfirmedViewHasEveryWriteBefore(t *testing.T) {
 	})
 }
 
-func TestRetryOfTheSameRequestIsAnsweredNotRepeated(t *testing.T) {
+func TestRetriedRequestReturnsFirstResult(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		c := fsm.Command{ReqID: "once", Body: fsm.ClusterPut{Name: "c1"}}
 		leader := n.mustLead()
@@ -215,7 +215,7 @@ func TestRetryOfTheSameRequestIsAnsweredNotRepeated(t *testing.T) {
 	})
 }
 
-func TestTimesOfCommandsGrowAlsoWhenTheClockDoesNot(t *testing.T) {
+func TestTimestampsIncreaseWhenTheClockDoesNot(t *testing.T) {
 	m := newMachine(fsm.New(), func(error) {})
 	noon := time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
 	last := m.stamp(noon)
@@ -300,7 +300,7 @@ func TestAwaitDoesNotOutlastItsContext(t *testing.T) {
 	})
 }
 
-func TestClosedPeerSaysSo(t *testing.T) {
+func TestClosedPeerReturnsErrClosed(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		n.stop(leader.cfg.NodeID)
@@ -322,7 +322,7 @@ func TestClosedPeerSaysSo(t *testing.T) {
 	})
 }
 
-func TestCloseDoesNotWaitForPeersThatDoNotAnswer(t *testing.T) {
+func TestCloseDoesNotWaitForUnresponsivePeers(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		p := other(n, leader)
@@ -340,7 +340,7 @@ func TestCloseDoesNotWaitForPeersThatDoNotAnswer(t *testing.T) {
 	})
 }
 
-func TestCloseWithoutTimeStopsRaftBeforeItsStore(t *testing.T) {
+func TestCloseAfterDeadlineStopsRaftBeforeItsStore(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		delete(n.by, leader.cfg.NodeID)

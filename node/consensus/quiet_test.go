@@ -11,7 +11,7 @@ import (
 
 // A voter without a majority starts an election twice a second indefinitely, which must not fill
 // the log.
-func TestAVoterWithoutAMajorityIsQuiet(t *testing.T) {
+func TestVoterWithoutMajorityLogsLittle(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *cluster) {
 		var log bytes.Buffer // n1's loops write to it one at a time on the fake clock
 		memory := c.change

@@ -16,7 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 )
 
-func TestHandedOverLeadershipNeedsNoTimeout(t *testing.T) {
+func TestTransferNeedsNoElectionTimeout(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		p := other(n, leader)
@@ -33,7 +33,7 @@ func TestHandedOverLeadershipNeedsNoTimeout(t *testing.T) {
 	})
 }
 
-func TestTransferRefuses(t *testing.T) {
+func TestTransferRejectsInvalidTargets(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		if err := leader.Transfer(t.Context(), "nobody"); !errors.Is(err, ErrUnknownServer) {
@@ -69,7 +69,7 @@ func TestClosingLeaderHandsOver(t *testing.T) {
 	})
 }
 
-func TestLeaderStuckInATransferGivesUp(t *testing.T) {
+func TestLeaderStuckInATransferFails(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		// Simulate hashicorp/raft#696, in which raft rejects commands but otherwise works.
@@ -100,7 +100,7 @@ func TestLeaderStuckInATransferGivesUp(t *testing.T) {
 	})
 }
 
-func TestHealthTellsWhoAnswers(t *testing.T) {
+func TestHealthReportsContactAndLag(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		pause(t.Context(), time.Second)
@@ -231,7 +231,7 @@ func TestServersAreAddedPromotedDemotedAndRemoved(t *testing.T) {
 	})
 }
 
-func TestChangeOfAnotherConfigurationIsRefused(t *testing.T) {
+func TestChangeBasedOnStaleConfigurationIsRejected(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		_, index := leader.configuration()
@@ -288,7 +288,7 @@ func TestLeaderLoopRunsWhileLeadingOnly(t *testing.T) {
 	})
 }
 
-func TestRemovedServerLearnsOfItAlsoWhileARequestIsUnderWay(t *testing.T) {
+func TestRemovedServerIsNotifiedDespiteRequestInFlight(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		p := other(n, leader)
@@ -351,7 +351,7 @@ func TestAddressChangesWhileEntriesFlow(t *testing.T) {
 	})
 }
 
-func TestChangeThatIsGivenUpHoldsNothingBack(t *testing.T) {
+func TestCancelledChangeReleasesHeldEntries(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		follower := other(n, leader)

@@ -131,7 +131,7 @@ func (s *sim) mustLoseLeader(name fsm.ClusterName, after time.Duration, lose fun
 
 // A repeated request gets its first result, whichever node is the leader and however many nodes
 // receive it at once.
-func TestSimRequestIsAnsweredAlikeByEveryLeader(t *testing.T) {
+func TestSimEveryLeaderReturnsTheFirstResult(t *testing.T) {
 	t.Parallel()
 	inSim(t, 1, func(t *testing.T, s *sim) {
 		s.mustBegin("n1", "n2", "n3")

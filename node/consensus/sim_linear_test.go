@@ -188,7 +188,7 @@ func TestSimReadsOfAnyNodeAreNotLinearizable(t *testing.T) {
 
 // The checker detects a single stale read and a write that was applied twice. A write with an
 // unknown outcome may or may not have been applied.
-func TestSimCheckFindsWhatIsNotLinearizable(t *testing.T) {
+func TestSimCheckerDetectsViolations(t *testing.T) {
 	put := func(v, from, to int64) porcupine.Operation {
 		return porcupine.Operation{Input: register{"r", v}, Call: from, Return: to}
 	}

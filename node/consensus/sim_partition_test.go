@@ -163,7 +163,7 @@ func TestSimPartitionsHeal(t *testing.T) {
 }
 
 // A reconnected follower catches up within two seconds.
-func TestSimCutOffFollowerHasWhatItMissed(t *testing.T) {
+func TestSimReconnectedFollowerCatchesUp(t *testing.T) {
 	t.Parallel()
 	for _, cut := range []string{"split", "mute", "deafen"} {
 		t.Run(cut, func(t *testing.T) {
@@ -195,7 +195,7 @@ func TestSimCutOffFollowerHasWhatItMissed(t *testing.T) {
 
 // A follower with high latency does not slow down writes. If a connection fits into the dial
 // timeout, the follower lags only by its latency. Otherwise it catches up once the latency falls.
-func TestSimSlowFollowerSlowsNobody(t *testing.T) {
+func TestSimSlowFollowerDoesNotSlowWrites(t *testing.T) {
 	t.Parallel()
 	for _, far := range []time.Duration{100 * time.Millisecond, 600 * time.Millisecond} {
 		t.Run(far.String(), func(t *testing.T) {

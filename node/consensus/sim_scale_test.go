@@ -124,7 +124,7 @@ func (s *sim) mustReachVoters(i int) time.Duration {
 
 // Nodes that only follow the table cause no raft traffic, so the leader's load with many nodes
 // equals its load with ten.
-func TestSimRaftDoesNotFeelTheNumberOfNodes(t *testing.T) {
+func TestSimRaftTrafficIsIndependentOfNodeCount(t *testing.T) {
 	t.Parallel()
 	long := shortOrFull(15*time.Second, 5*time.Minute)
 	few, many := mustMeasure(t, 10, long), mustMeasure(t, shortOrFull(60, 1000), long)

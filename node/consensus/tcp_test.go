@@ -130,7 +130,7 @@ func TestFailedOpenLeavesNothingOpen(t *testing.T) {
 	n.mustForm("n1") // the store is not locked
 }
 
-func TestInspectTellsWhatTheDirectoryHolds(t *testing.T) {
+func TestInspectReportsTheStoredState(t *testing.T) {
 	n := newNodes(t, nil)
 	dir := filepath.Join(n.dir, "n1")
 	if _, err := Inspect(dir); !errors.Is(err, ErrNoState) {
@@ -153,7 +153,7 @@ func TestInspectTellsWhatTheDirectoryHolds(t *testing.T) {
 	}
 }
 
-func TestRecoverMakesTheOnlyVoterOfANodeThatLostItsQuorum(t *testing.T) {
+func TestRecoverMakesNodeTheOnlyVoter(t *testing.T) {
 	n := newNodes(t, nil)
 	leader := n.mustForm("n1", "n2", "n3")
 	network := n.mustHaveNetworkID(leader)
@@ -231,7 +231,7 @@ func TestSavedStateIsLoadedByTheWholeNetwork(t *testing.T) {
 	}
 }
 
-func TestLoadRefusesWhatIsDamagedOrOfAnotherNetwork(t *testing.T) {
+func TestLoadRejectsCorruptOrForeignSnapshot(t *testing.T) {
 	n := newNodes(t, nil)
 	p := n.mustForm("n1")
 	network := n.mustHaveNetworkID(p)
@@ -261,7 +261,7 @@ func TestLoadRefusesWhatIsDamagedOrOfAnotherNetwork(t *testing.T) {
 	}
 }
 
-func TestSaveWithoutStateSaysSo(t *testing.T) {
+func TestSaveWithoutStateReturnsErrNoState(t *testing.T) {
 	n := newNodes(t, nil)
 	if err := n.mustOpen("n1").Save(t.Context(), new(bytes.Buffer)); !errors.Is(err, ErrNoState) {
 		t.Errorf("save: %v", err)

@@ -12,7 +12,7 @@ import (
 
 // No transfer to an isolated voter may start, however often it is requested. Otherwise a leader
 // that lost and regained its leadership would reject commands forever (hashicorp/raft#696).
-func TestTransferToOneThatDoesNotFollowBlocksNobody(t *testing.T) {
+func TestTransferToIsolatedVoterDoesNotBlockCommands(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		next := other(n, leader)
@@ -47,7 +47,7 @@ func errText(err error) string {
 	return err.Error()
 }
 
-func TestStuckIsARefusalThatLasts(t *testing.T) {
+func TestWatchdogFailsOnlyAfterLastingRejections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		answer := raft.ErrLeadershipTransferInProgress
 		asked := 0

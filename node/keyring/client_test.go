@@ -10,7 +10,7 @@ import (
 )
 
 // A client node's id is derived from its key pair. Nothing else prevents impersonation.
-func TestThreatAClientNodeIsItsKey(t *testing.T) {
+func TestThreatClientIDIsBoundToKeyPair(t *testing.T) {
 	key := NewClientKey()
 	again, err := ParseClientKey(key.Secret())
 	if err != nil || again.ID() != key.ID() || !IsClient(key.ID()) {
@@ -36,7 +36,7 @@ func TestThreatAClientNodeIsItsKey(t *testing.T) {
 }
 
 // A certificate that is no longer accepted must not keep its node from requesting a new one.
-func TestAClientNodeGetsInWithoutItsOldCertificate(t *testing.T) {
+func TestClientNodeConnectsWithoutItsOldCertificate(t *testing.T) {
 	old, next := NewRing(fixedKey(1)), NewRing(fixedKey(2))
 	token := Token{Scopes: []string{"collect:c1"}, Expires: time.Now().Add(time.Hour)}
 	for name, c := range map[string]struct {
@@ -66,7 +66,7 @@ func TestAClientNodeGetsInWithoutItsOldCertificate(t *testing.T) {
 }
 
 // A client node's certificate grants only its token's send scopes.
-func TestThreatACertificateSaysWhereItsNodeMaySend(t *testing.T) {
+func TestThreatCertificateGrantsOnlySendScopes(t *testing.T) {
 	now := time.Date(2026, 7, 1, 12, 0, 0, 0, time.UTC)
 	for name, c := range map[string]struct {
 		token Token
@@ -97,7 +97,7 @@ func TestThreatACertificateSaysWhereItsNodeMaySend(t *testing.T) {
 
 // A client node learns the list of network keys from a member, which may be an impostor with a
 // stolen network key.
-func TestThreatAStolenKeyIsOfNoUseWithClientNodesThatHaveANewToken(t *testing.T) {
+func TestThreatClientWithNewTokenRejectsStolenKey(t *testing.T) {
 	stolen, next := newKey(), newKey()
 	both := NewRing(stolen, next)
 	client := func(by Key) (*Identity, string) {

@@ -85,7 +85,7 @@ func listenAs(t *testing.T, i *Identity) (address string) {
 }
 
 // The client node's certificate would otherwise stay valid for up to a month.
-func TestThreatAClientNodeGetsNothingAfterItsTokenIsRevoked(t *testing.T) {
+func TestThreatRevocationCutsConnectionsToClientNode(t *testing.T) {
 	ring := NewRing(newKey())
 	client, id := newClient(t, ring)
 	address := listenAs(t, client)
@@ -115,7 +115,7 @@ func TestThreatAClientNodeGetsNothingAfterItsTokenIsRevoked(t *testing.T) {
 	}
 }
 
-func TestThreatAClientNodeGetsNothingAfterItsTokenHasEnded(t *testing.T) {
+func TestThreatClientNodeWithExpiredTokenIsRejected(t *testing.T) {
 	ring, key, client := NewRing(newKey()), NewClientKey(), new(Identity)
 	token := Token{Scopes: []string{"collect:c"}, Expires: time.Now().Add(-time.Minute)}
 	c, err := ring.Issue(key.Public(), token, time.Now())
@@ -130,7 +130,7 @@ func TestThreatAClientNodeGetsNothingAfterItsTokenHasEnded(t *testing.T) {
 	}
 }
 
-func TestThreatAStrangersPacketIsDropped(t *testing.T) {
+func TestThreatOutsiderPacketIsDropped(t *testing.T) {
 	key, from := newKey(), netip.MustParseAddrPort("10.0.0.1:10090")
 	g := NewGuard(NewMember(NewRing(key), Hosts{}), Rules{From: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}, nil, slog.New(slog.DiscardHandler))
 	packet := []byte("alive n1")
@@ -153,7 +153,7 @@ func TestThreatAStrangersPacketIsDropped(t *testing.T) {
 }
 
 // Raft and gossip keep their connections for hours.
-func TestThreatAMembersConnectionEndsWithItsKey(t *testing.T) {
+func TestThreatRemovingKeyCutsMemberConnections(t *testing.T) {
 	old, next := newKey(), newKey()
 	g := NewGuard(NewMember(NewRing(old), Hosts{}), Rules{}, nil, slog.New(slog.DiscardHandler))
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -180,7 +180,7 @@ func TestThreatAMembersConnectionEndsWithItsKey(t *testing.T) {
 
 // Each connection can produce a different error text, through certificate names, versions or
 // protocols.
-func TestThreatAStrangerFillsNeitherTheLogNorMemory(t *testing.T) {
+func TestThreatOutsiderCannotFillLogOrMemory(t *testing.T) {
 	var log bytes.Buffer
 	g := NewGuard(NewMember(NewRing(newKey()), Hosts{}), Rules{}, nil, slog.New(slog.NewTextHandler(&log, nil)))
 	from := &fromHost{host: "10.0.0.1:1"}
@@ -219,7 +219,7 @@ func (d *corruptingConn) Write(p []byte) (int, error) {
 }
 
 // Browsers and curl show the problem to their user. The node's operator needs it in the log.
-func TestWhoDoesNotBelieveACertificateIsTold(t *testing.T) {
+func TestClientThatDistrustsCertificateIsReported(t *testing.T) {
 	node := NewMember(NewRing(newKey()), Hosts{Names: []string{"n1"}})
 	for name, wrap := range map[string]func(net.Conn) net.Conn{
 		"Go":      func(conn net.Conn) net.Conn { return conn },
@@ -236,7 +236,7 @@ func TestWhoDoesNotBelieveACertificateIsTold(t *testing.T) {
 }
 
 // curl closes the connection without an alert if the name does not match.
-func TestTheLogTellsByWhichNameANodeIsCalledInVain(t *testing.T) {
+func TestUnknownHostNameIsLogged(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -264,7 +264,7 @@ func TestTheLogTellsByWhichNameANodeIsCalledInVain(t *testing.T) {
 }
 
 // An operator who copied the wrong key file sees the remedy on both machines.
-func TestBothSidesSayWhatToDoAboutAnotherKey(t *testing.T) {
+func TestBothSidesReportDifferentNetworkKey(t *testing.T) {
 	one, other := NewMember(NewRing(newKey()), Hosts{}), NewMember(NewRing(newKey()), Hosts{})
 	_, dialled, accepted := exchange(t, one, other, memberName, true, false)
 	for _, err := range []error{dialled, accepted} {

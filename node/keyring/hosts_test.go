@@ -11,7 +11,7 @@ import (
 )
 
 // Clients can request any name, and the machine's own name can be arbitrary too.
-func TestANameThatNoCertificateCanHaveStopsNoNode(t *testing.T) {
+func TestInvalidHostNameDoesNotCrashNode(t *testing.T) {
 	r := NewRing(newKey())
 	node := NewMember(r, Hosts{Names: []string{"büro", "localhost"}, Addresses: []net.IP{net.IPv4(127, 0, 0, 1)}})
 	for _, name := range []string{"localhost.\xff", "localhost.ü", "localhost.a b", "localhost.\x00", "büro"} {
@@ -30,7 +30,7 @@ func TestANameThatNoCertificateCanHaveStopsNoNode(t *testing.T) {
 
 // Only clients that request a name in the operator's certificate get that certificate. Members and
 // clients that trust 'bucket-relay key ca' get the network's certificate.
-func TestTheOperatorsCertificateIsForItsNamesAlone(t *testing.T) {
+func TestOperatorCertificateIsUsedOnlyForItsNames(t *testing.T) {
 	r := NewRing(newKey())
 	node := NewMember(r, Hosts{Names: []string{"n1", "localhost"}, Addresses: []net.IP{net.IPv4(127, 0, 0, 1)}})
 	public := NewRing(newKey())
@@ -61,7 +61,7 @@ func TestTheOperatorsCertificateIsForItsNamesAlone(t *testing.T) {
 }
 
 // A browser remembers a manually accepted certificate by its bytes.
-func TestThreatStrangersTakeNoNameItsCertificate(t *testing.T) {
+func TestThreatOutsidersCannotEvictCachedCertificates(t *testing.T) {
 	s := NewMember(NewRing(newKey()), Hosts{}).state.Load()
 	hosts, now := Hosts{Names: []string{"n1", "Relay.example.com"}}, time.Now()
 	for i := range 2 * maxPublic {

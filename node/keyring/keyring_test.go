@@ -86,7 +86,7 @@ func TestOneWrongCharacterIsFound(t *testing.T) {
 	}
 }
 
-func TestThreatAKeyIsNotShown(t *testing.T) {
+func TestThreatFormattingDoesNotRevealKey(t *testing.T) {
 	k := newKey()
 	var log bytes.Buffer
 	slog.New(slog.NewJSONHandler(&log, nil)).Info("json", "key", k)
@@ -98,7 +98,7 @@ func TestThreatAKeyIsNotShown(t *testing.T) {
 	}
 }
 
-func TestThreatARingIsNotShown(t *testing.T) {
+func TestThreatFormattingDoesNotRevealRing(t *testing.T) {
 	r := NewRing(newKey())
 	if got, want := fmt.Sprintf("%v %+v %#v", r, r, r), r.String(); got != want+" "+want+" "+want || len(want) != len("[k:7f3a91c2]") {
 		t.Errorf("shown as %s", got)
@@ -204,7 +204,7 @@ func exchange(t *testing.T, from, to *Identity, name string, members, plain bool
 	return peer, err, accepted
 }
 
-func TestThreatWhoMeetsWhom(t *testing.T) {
+func TestThreatHandshakeOutcomes(t *testing.T) {
 	a, b := newKey(), newKey()
 	member := func(keys ...Key) *Identity { return NewMember(NewRing(keys...), Hosts{}) }
 	token := Token{Scopes: []string{"collect:c1"}, Expires: time.Now().Add(time.Hour)}
@@ -284,7 +284,7 @@ func newClient(t *testing.T, r *Ring) (*Identity, string) {
 }
 
 // An attacker with a stolen network key also has the cross-certificates that nodes have presented.
-func TestThreatAStolenKeyIsOfNoUseAfterItsRotation(t *testing.T) {
+func TestThreatStolenKeyIsUselessAfterRotation(t *testing.T) {
 	stolen, next := newKey(), newKey()
 	for _, both := range []*Ring{NewRing(stolen, next), NewRing(next, stolen)} {
 		thief := NewMember(NewRing(stolen), Hosts{})
@@ -300,7 +300,7 @@ func TestThreatAStolenKeyIsOfNoUseAfterItsRotation(t *testing.T) {
 	}
 }
 
-func TestThreatARemovedKeyIsNotBelievedAnyMore(t *testing.T) {
+func TestThreatRemovedKeyIsNoLongerTrusted(t *testing.T) {
 	a, b := newKey(), newKey()
 	old := NewMember(NewRing(a), Hosts{})
 	node := NewMember(NewRing(a, b), Hosts{})
@@ -413,7 +413,7 @@ func connected(t *testing.T) (dialled, accepted net.Conn) {
 	return dialled, accepted
 }
 
-func TestThreatASilentStrangerHoldsUpNobody(t *testing.T) {
+func TestThreatSilentOutsiderDoesNotBlockMembers(t *testing.T) {
 	r := NewRing(newKey())
 	node, refused := NewMember(r, Hosts{}), make(chan error, 10)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -450,7 +450,7 @@ func TestThreatASilentStrangerHoldsUpNobody(t *testing.T) {
 }
 
 // Thousands of handshakes can be pending at the same time.
-func TestThreatAStrangerProvesHimselfInFewBytes(t *testing.T) {
+func TestThreatHandshakeSizeIsLimited(t *testing.T) {
 	node := NewMember(NewRing(newKey()), Hosts{})
 	outsider := NewRing(newKey()).issue(leaf{names: []string{memberName}, from: validFrom, until: validUntil})
 	for range 300 {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestThreatARememberedTokenEndsAllTheSame(t *testing.T) {
+func TestThreatCachedTokenStillExpires(t *testing.T) {
 	now := time.Now()
 	ring := NewRing(fixedKey(1))
 	i := NewMember(ring, Hosts{})
@@ -33,7 +33,7 @@ func TestThreatARememberedTokenEndsAllTheSame(t *testing.T) {
 	}
 }
 
-func TestFewTokensAreRemembered(t *testing.T) {
+func TestTokenCacheIsBounded(t *testing.T) {
 	var c tokenCache
 	for n := range uint64(maxCachedTokens + 10) {
 		c.put(sha256.Sum256(binary.BigEndian.AppendUint64(nil, n)), Token{})

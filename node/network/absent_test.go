@@ -61,7 +61,7 @@ func TestCollectorIsAbsentAfterThreeHeartbeats(t *testing.T) {
 
 // Heartbeats cannot be committed without a leader, so a new leader restarts all timeouts. A
 // collector that was already absent stays absent.
-func TestNobodyIsAbsentForWantOfALeader(t *testing.T) {
+func TestMissingLeaderMakesNoCollectorAbsent(t *testing.T) {
 	w := &watchFixture{t: t, now: time.Now(), beats: map[fsm.CollectorID]fsm.Beat{}}
 	w.beat(0, "a", "gone")
 	w.after(0, 1)
@@ -110,7 +110,7 @@ func TestCollectorWithoutHeartbeatsStays(t *testing.T) {
 	w.after(time.Second, 3, "a")
 }
 
-func TestWhoAnswersIsAsked(t *testing.T) {
+func TestProbeReachable(t *testing.T) {
 	t.Parallel()
 	ln, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {

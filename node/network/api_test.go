@@ -93,7 +93,7 @@ func (f *threeNodes) testIndexOfChanges(t *testing.T) {
 }
 
 // Mapping an internal error to an API error must not repeat its text.
-func TestErrorsOfTheWireKeepTheirWords(t *testing.T) {
+func TestAPIErrorKeepsTheInternalMessage(t *testing.T) {
 	t.Parallel()
 	inner := fmt.Errorf("%w: no cluster", fsm.ErrNotFound)
 	if err := apiError(inner); err.Error() != inner.Error() || !errors.Is(err, httpapi.ErrNotFound) || !errors.Is(err, fsm.ErrNotFound) {

@@ -90,7 +90,7 @@ func TestClientFollowsAndRegistersAtAnotherServerWhenOneDies(t *testing.T) {
 
 // A server that accepts connections but never responds, like a suspended process, must not use up
 // the time of the other servers.
-func TestClientRegistersBesideASilentServer(t *testing.T) {
+func TestClientRegistersDespiteSilentServer(t *testing.T) {
 	t.Parallel()
 	silent, good := newFakeServer(t, "ours", 7), newFakeServer(t, "ours", 7)
 	got := make(chan string, 10)
@@ -103,7 +103,7 @@ func TestClientRegistersBesideASilentServer(t *testing.T) {
 	}
 }
 
-func TestClientEndsAtARefusal(t *testing.T) {
+func TestClientStopsAtFirstRejection(t *testing.T) {
 	t.Parallel()
 	a, b := newFakeServer(t, "ours", 7), newFakeServer(t, "ours", 7)
 	refuse := func(w http.ResponseWriter, r *http.Request) bool {
@@ -125,7 +125,7 @@ func TestClientEndsAtARefusal(t *testing.T) {
 	}
 }
 
-func TestClientStaysInTheNetworkThatAnsweredFirst(t *testing.T) {
+func TestClientStaysInItsFirstNetwork(t *testing.T) {
 	t.Parallel()
 	ours := newFakeServer(t, "ours", 7)
 	c := clientOf(t, ours)
@@ -165,7 +165,7 @@ func legacyHandler(got chan<- string, clusters string) func(w http.ResponseWrite
 	}
 }
 
-func TestClientOfTheOriginalsServer(t *testing.T) {
+func TestClientOfLegacyServer(t *testing.T) {
 	t.Parallel()
 	server := newFakeServer(t, "", 0)
 	got := make(chan string, 10)
@@ -195,7 +195,7 @@ func TestClientOfTheOriginalsServer(t *testing.T) {
 
 // The legacy server keeps its table in memory, so it lists no collectors after a restart.
 // Collectors that register again never leave the client's table. The others leave it after a delay.
-func TestClientKeepsWhatTheOriginalForgot(t *testing.T) {
+func TestClientKeepsCollectorsThatLegacyServerForgot(t *testing.T) {
 	t.Parallel()
 	col := func(id string, port int) fsm.Collector {
 		return fsm.Collector{ID: fsm.CollectorID(id), Cluster: "c", Address: "h", Port: port, State: fsm.StateActive, External: true}
@@ -231,7 +231,7 @@ func TestClientKeepsWhatTheOriginalForgot(t *testing.T) {
 
 // Another program, or a node without a network, may take over a server's address. Its table must
 // not decide where files go.
-func TestClientTakesNothingFromWhatIsNoNetwork(t *testing.T) {
+func TestClientRejectsTableFromOutsideItsNetwork(t *testing.T) {
 	t.Parallel()
 	for name, set := range map[string]func(f *fakeServer){
 		"the original's server": func(f *fakeServer) { f.handler = legacyHandler(nil, `{}`) },
@@ -258,7 +258,7 @@ func TestClientTakesNothingFromWhatIsNoNetwork(t *testing.T) {
 
 // Go nodes replace the legacy server. The client must follow them at once, although their table
 // index is lower, and must register through the new API.
-func TestClientSeesTheOriginalReplaced(t *testing.T) {
+func TestClientNoticesLegacyServerReplaced(t *testing.T) {
 	t.Parallel()
 	server := newFakeServer(t, "ours", 3)
 	got := make(chan string, 10)
@@ -295,7 +295,7 @@ func TestClientPoolKeepsConnections(t *testing.T) {
 	}
 }
 
-func TestLeaveOfAClientTakesItsCollectorsOut(t *testing.T) {
+func TestClientLeaveRemovesItsCollectors(t *testing.T) {
 	t.Parallel()
 	server := newFakeServer(t, "ours", 7)
 	got := make(chan string, 10)
@@ -341,7 +341,7 @@ collectors:
 }
 
 // A client node reports a leader if its server does, and no leader while no server responds.
-func TestAClientKnowsWhetherThereIsALeader(t *testing.T) {
+func TestClientKnowsWhetherThereIsALeader(t *testing.T) {
 	t.Parallel()
 	server := newFakeServer(t, "ours", 7)
 	var leads atomic.Bool

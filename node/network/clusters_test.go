@@ -41,7 +41,7 @@ func TestCompareClusterNamesTheSettingsAndTheCommand(t *testing.T) {
 	}
 }
 
-func TestClustersOfTheConfigurationAreMadeAndNeverChanged(t *testing.T) {
+func TestConfiguredClustersAreCreatedButNeverChanged(t *testing.T) {
 	t.Parallel()
 	file := memberFile(t, "n1", "127.0.0.1:0", "", `
 clusters: { orders: { mode: one }, events: { mode: key, key: '^(a)' } }

@@ -59,7 +59,7 @@ func awaitIndex(t *testing.T, tables *tableStore, want uint64) {
 	})
 }
 
-func TestFollowerGoesOnToAServerThatHasTheTable(t *testing.T) {
+func TestFollowerMovesToAServerThatHasTheTable(t *testing.T) {
 	t.Parallel()
 	gone := newFakeServer(t, "ours", 9)
 	gone.close()
@@ -78,7 +78,7 @@ func TestFollowerGoesOnToAServerThatHasTheTable(t *testing.T) {
 	})
 }
 
-func TestFollowerSaysWhatIsWrongWithTheOnlyServer(t *testing.T) {
+func TestFollowerReportsWhyItsOnlyServerFails(t *testing.T) {
 	t.Parallel()
 	for want, server := range map[string]*fakeServer{
 		"out of date (index 4, this node has 5)": newFakeServer(t, "ours", 4),
@@ -124,7 +124,7 @@ func TestFollowerDoesNotSpin(t *testing.T) {
 	}
 }
 
-func TestFollowerTriesTheOriginalsProtocolOnlyWhereItMayBe(t *testing.T) {
+func TestFollowerTriesLegacyProtocolOnlyWherePlausible(t *testing.T) {
 	t.Parallel()
 	for status, want := range map[int]bool{200: true, 404: true, 405: true, 501: true, 500: false, 502: false, 503: false, 504: false} {
 		server := newFakeServer(t, "ours", 9)
@@ -180,7 +180,7 @@ func TestFollowersSpreadOverTheServers(t *testing.T) {
 
 // The backoff doubles with each failure. A follower that alternated between two dead servers would
 // get no update for many seconds, although a third server is alive.
-func TestFollowerAsksEveryServerBeforeOneAgain(t *testing.T) {
+func TestFollowerTriesEveryServerBeforeRepeating(t *testing.T) {
 	t.Parallel()
 	for listed, want := range map[string]string{"a": "a", "ab": "ab", "abcde": "abcde", "abacb": "abc"} {
 		servers, f := strings.Split(listed, ""), newFollower(deps{}, nil, nil)
@@ -199,7 +199,7 @@ func TestFollowerAsksEveryServerBeforeOneAgain(t *testing.T) {
 	}
 }
 
-func TestFollowerGoesOnFromAServerThatIsNoLongerNamed(t *testing.T) {
+func TestFollowerMovesOnFromUnlistedServer(t *testing.T) {
 	t.Parallel()
 	for range 100 {
 		servers, f := []string{"a", "b", "c"}, newFollower(deps{}, nil, nil)

@@ -36,7 +36,7 @@ func TestIDsOutliveTheDataDirectory(t *testing.T) {
 
 // An id may move to another inbox. The first inbox must then get a new id, or only one of the two
 // would receive the files that both should get.
-func TestAnIDThatMovedStaysAtItsInbox(t *testing.T) {
+func TestMovedIDStaysWithItsNewInbox(t *testing.T) {
 	dir, tables := t.TempDir(), newTableStore(fsm.Table{})
 	begin := func(spool string, id fsm.CollectorID) fsm.CollectorID {
 		r := registrarIn(t, dir, 0, grantingRegistry(tables, 10100), tables)
@@ -54,7 +54,7 @@ func TestAnIDThatMovedStaysAtItsInbox(t *testing.T) {
 }
 
 // Only one node can own an id, so the registrar retries until the previous owner is removed.
-func TestADeadNodesIDIsAskedForUntilItIsFree(t *testing.T) {
+func TestRegistrarRetriesUntilDeadNodesIDIsFree(t *testing.T) {
 	tables := newTableStore(fsm.Table{})
 	network := grantingRegistry(tables, 10100)
 	answer := network.put
@@ -87,7 +87,7 @@ func TestADeadNodesIDIsAskedForUntilItIsFree(t *testing.T) {
 
 // A node may take the former name of a renamed node. The renamed node keeps its ids, and the new
 // node derives other ids deterministically.
-func TestAnotherNodesIDIsLeftToIt(t *testing.T) {
+func TestRegistrarLeavesLiveNodesIDAlone(t *testing.T) {
 	for _, port := range []int{0, 10100} {
 		var ids []string
 		for range 2 {
@@ -126,7 +126,7 @@ func TestAnotherNodesIDIsLeftToIt(t *testing.T) {
 
 // Client nodes with the same name on one machine are distinguished by whether the holder's port is
 // in use.
-func TestANeighbourKeepsItsID(t *testing.T) {
+func TestLocalNodeWithSameNameKeepsItsID(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -159,7 +159,7 @@ func TestANeighbourKeepsItsID(t *testing.T) {
 
 // A server keeps absent collectors in the table. A client node removes an absent collector that has
 // its id, and no other collector.
-func TestClientDropsWhatIsSilent(t *testing.T) {
+func TestClientRemovesAbsentHolderOfItsID(t *testing.T) {
 	t.Parallel()
 	for _, alive := range []bool{true, false} {
 		old := fsm.Collector{ID: "a", Cluster: "c", Node: "old", Address: "127.0.0.1", Port: 10100, State: fsm.StateActive, External: true}

@@ -349,7 +349,7 @@ const responseLimit = 10 * time.Second
 
 // A write is forwarded to the leader under the same request ID on every attempt. A write that was
 // already forwarded is not forwarded again.
-func TestWriteIsPassedOnUnderOneId(t *testing.T) {
+func TestWriteIsForwardedUnderOneID(t *testing.T) {
 	t.Parallel()
 	leader := newFakeServer(t, "", 7)
 	var passedOn atomic.Int64
@@ -390,7 +390,7 @@ func TestWriteIsPassedOnUnderOneId(t *testing.T) {
 	}
 }
 
-func TestWriteWithoutALeaderIsAnsweredSoon(t *testing.T) {
+func TestWriteWithoutALeaderFailsQuickly(t *testing.T) {
 	t.Parallel()
 	leader := newFakeServer(t, "", 7)
 	leader.handler = silence
@@ -409,7 +409,7 @@ func TestWriteWithoutALeaderIsAnsweredSoon(t *testing.T) {
 	}
 }
 
-func TestErrorsOfTheInnerRoomsHaveANameOnTheWire(t *testing.T) {
+func TestInternalErrorsMapToAPIErrors(t *testing.T) {
 	for _, c := range []struct{ inner, want error }{
 		{fsm.ErrInvalid, httpapi.ErrInvalid}, {fsm.ErrNotFound, httpapi.ErrNotFound}, {fsm.ErrTaken, httpapi.ErrConflict},
 		{fsm.ErrInUse, httpapi.ErrConflict}, {fsm.ErrNoPort, httpapi.ErrNoPort}, {fsm.ErrBadSnapshot, httpapi.ErrBadSnapshot},

@@ -18,7 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
-func TestDownAreCollectorsOfUnreachableNodes(t *testing.T) {
+func TestCollectorsOfUnreachableNodesAreDown(t *testing.T) {
 	table := tableAt(1,
 		fsm.Collector{ID: "a", Node: "n1"}, fsm.Collector{ID: "b", Node: "n2"}, fsm.Collector{ID: "c"},
 		fsm.Collector{ID: "d", Node: "n1", External: true}, // sends heartbeats to any member, so gossip does not apply
@@ -73,7 +73,7 @@ func TestRegisteringBeginsOnceAndEnds(t *testing.T) {
 
 // The second of two concurrent leave requests is rejected, because it could undo the work of the
 // first.
-func TestOneLeavesAtATime(t *testing.T) {
+func TestOnlyOneLeaveRunsAtATime(t *testing.T) {
 	n, failed := networkOf(), errors.New("refused")
 	err := n.leave(func() error {
 		if err := n.leave(func() error { return nil }); !errors.Is(err, httpapi.ErrConflict) {
@@ -111,7 +111,7 @@ func TestMembershipViewShowsThisNodeUntilThereIsGossip(t *testing.T) {
 	}
 }
 
-func TestMembersThatStopOrLeaveAreNotReckonedWith(t *testing.T) {
+func TestStoppingOrLeavingMembersDoNotCountAsAlive(t *testing.T) {
 	for _, c := range []struct {
 		state          membership.State
 		intent         membership.Intent
@@ -133,7 +133,7 @@ func TestMembersThatStopOrLeaveAreNotReckonedWith(t *testing.T) {
 
 // A table from a legacy server, or from a run without a network, has an index that did not come
 // from raft. The network's first table replaces it, however low its index is.
-func TestMemberTakesTheFirstTableOfItsNetwork(t *testing.T) {
+func TestMemberAcceptsTheFirstTableOfItsNetwork(t *testing.T) {
 	t.Parallel()
 	file := memberFile(t, "n1", "127.0.0.1:0", "", "")
 	data := filepath.Join(filepath.Dir(file), "data")

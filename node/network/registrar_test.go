@@ -108,7 +108,7 @@ func mustRun(t *testing.T, r *registrar) (stop func()) {
 	return func() { cancel(); wg.Wait() }
 }
 
-func TestRegistrarKeepsIdAndPort(t *testing.T) {
+func TestRegistrarKeepsIDAndPort(t *testing.T) {
 	dir, tables := t.TempDir(), newTableStore(fsm.Table{})
 	r := registrarIn(t, dir, 0, grantingRegistry(tables, 10100), tables)
 	if err := r.begin(t.Context()); err != nil || r.closeCollector != nil || r.effective.ID == "" {
@@ -133,7 +133,7 @@ func TestRegistrarKeepsIdAndPort(t *testing.T) {
 // When the configured id changes, the inbox still accepts the files queued for the old id. An
 // operator removes the old id from the table once nothing is queued for it. Until then, the new id
 // cannot take its address.
-func TestRenamedCollectorTakesWhatWaitsForItsOldName(t *testing.T) {
+func TestRenamedCollectorAcceptsFilesForItsFormerID(t *testing.T) {
 	dir, tables := t.TempDir(), newTableStore(fsm.Table{})
 	network := grantingRegistry(tables, 10100)
 	rename := func(id fsm.CollectorID) *registrar {
@@ -227,7 +227,7 @@ func TestRegistrarOpensBeforeItIsRegistered(t *testing.T) {
 	}
 }
 
-func TestRegistrarGivesUpAPortThatIsAnothers(t *testing.T) {
+func TestRegistrarGivesUpPortOfAnotherCollector(t *testing.T) {
 	dir, tables := t.TempDir(), newTableStore(fsm.Table{})
 	network := grantingRegistry(tables, 10100)
 	r := registrarIn(t, dir, 0, network, tables)
@@ -258,7 +258,7 @@ func TestRegistrarGivesUpAPortThatIsAnothers(t *testing.T) {
 	network.put = put
 }
 
-func TestRegistrarRepeatsWhatTheTableLost(t *testing.T) {
+func TestRegistrarRegistersAgainWhenTableDiffers(t *testing.T) {
 	for _, heartbeat := range []time.Duration{0, 10 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			tables := newTableStore(fsm.Table{})
@@ -299,7 +299,7 @@ func TestRegistrarRepeatsWhatTheTableLost(t *testing.T) {
 
 // The legacy server returns no index, and its table has no nodes. Only the heartbeat may repeat the
 // registration.
-func TestRegistrarCallsTheOriginalOnceAHeartbeat(t *testing.T) {
+func TestRegistrarCallsLegacyServerOncePerHeartbeat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tables, network := newTableStore(tableAt(3)), &fakeRegistry{}
 		network.put = func(_, id string, reg httpapi.Registration) (httpapi.Registered, error) {
@@ -319,7 +319,7 @@ func TestRegistrarCallsTheOriginalOnceAHeartbeat(t *testing.T) {
 	})
 }
 
-func TestRegistrarPausesLongerWhileItIsRefused(t *testing.T) {
+func TestRegistrarBacksOffWhileRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := &fakeRegistry{put: func(string, string, httpapi.Registration) (httpapi.Registered, error) {
 			return httpapi.Registered{}, httpapi.ErrNoLeader
@@ -339,7 +339,7 @@ func TestRegistrarPausesLongerWhileItIsRefused(t *testing.T) {
 
 // The table may never match a registration, so the registrar retries with a growing backoff. A
 // table without nodes, like the legacy server's, counts as matching.
-func TestRegistrarDoesNotArgueWithoutEnd(t *testing.T) {
+func TestRegistrarBacksOffWhenTableNeverMatches(t *testing.T) {
 	for _, c := range []struct {
 		says fsm.Collector
 		most int

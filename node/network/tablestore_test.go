@@ -15,7 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-func TestAssignmentsTakeWhatIsNewer(t *testing.T) {
+func TestTableStoreAcceptsOnlyNewerTables(t *testing.T) {
 	a := newTableStore(tableAt(5))
 	_, changed := a.get()
 	for _, index := range []uint64{0, 4, 5} {
@@ -42,7 +42,7 @@ func TestAssignmentsTakeWhatIsNewer(t *testing.T) {
 	}
 }
 
-func TestTableIsKeptForTheNextStart(t *testing.T) {
+func TestTableIsSavedForTheNextStart(t *testing.T) {
 	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
 	a := openTableStore(dir, log)
 	if table, _ := a.get(); table.Index != 0 || len(table.Clusters) != 0 {
@@ -64,7 +64,7 @@ func TestTableIsKeptForTheNextStart(t *testing.T) {
 	}
 }
 
-func TestDamagedTableIsLeftOutAndSaid(t *testing.T) {
+func TestCorruptTableIsIgnoredWithAWarning(t *testing.T) {
 	dir := t.TempDir()
 	for _, content := range []string{"", "null", "{}", `{"version":2}`, "\x00\x01", `{"version":1,"sha256":"00","table":{"index":9}}`} {
 		mustWrite(t, filepath.Join(dir, datadir.TableFile), content)
@@ -76,7 +76,7 @@ func TestDamagedTableIsLeftOutAndSaid(t *testing.T) {
 	}
 }
 
-func TestTableThatCannotBeKeptIsSaidOnce(t *testing.T) {
+func TestFailedTableSaveIsLoggedOnce(t *testing.T) {
 	var logged nodetest.Log
 	a := newTableStore(fsm.Table{})
 	a.path, a.log = filepath.Join(t.TempDir(), "gone", datadir.TableFile), slog.New(slog.NewTextHandler(&logged, nil))
@@ -95,7 +95,7 @@ func TestTableThatCannotBeKeptIsSaidOnce(t *testing.T) {
 	}
 }
 
-func TestGivenIdsThatMakeNoSenseAreAnError(t *testing.T) {
+func TestInvalidAssignmentsAreAnError(t *testing.T) {
 	dir := t.TempDir()
 	for _, content := range []string{
 		"", `{"version":1,"collectors":{"/in":{"id":"","port":1}}}`,
@@ -110,7 +110,7 @@ func TestGivenIdsThatMakeNoSenseAreAnError(t *testing.T) {
 
 // The last table is on disk when the node stops, even if it arrived just before. A failed save is
 // retried.
-func TestLastTableIsKept(t *testing.T) {
+func TestLastTableIsSaved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
 		a := openTableStore(dir, log)
@@ -145,7 +145,7 @@ func TestLastTableIsKept(t *testing.T) {
 }
 
 // Two goroutines may save the table at the same time.
-func TestTableIsWrittenByOneAtATime(t *testing.T) {
+func TestConcurrentSavesAreSerialized(t *testing.T) {
 	a := openTableStore(t.TempDir(), slog.New(slog.DiscardHandler))
 	a.offer(tableAt(1))
 	var wg sync.WaitGroup

@@ -30,7 +30,7 @@ func TestWriteThatNeverEndsPoisonsTheStore(t *testing.T) {
 }
 
 // A write to a full disk succeeds once there is free space, however long that takes.
-func TestAWriteWaitsForRoom(t *testing.T) {
+func TestWriteWaitsForFreeSpace(t *testing.T) {
 	full := &fs.PathError{Op: "write", Path: "raft.db", Err: syscall.ENOSPC}
 	synctest.Test(t, func(t *testing.T) {
 		var calls []bool
@@ -60,7 +60,7 @@ func TestAWriteWaitsForRoom(t *testing.T) {
 
 // A failed fsync may have lost data, and a later fsync cannot restore it even if there is free
 // space.
-func TestASyncWithoutRoomPoisonsTheStore(t *testing.T) {
+func TestSyncOnFullDiskPoisonsTheStore(t *testing.T) {
 	for _, err := range []error{syscall.ENOSPC, &fs.PathError{Op: "sync", Path: "raft.db", Err: syscall.ENOSPC}} {
 		failures := 0
 		s := New(nil, func(bool) {}, func(error) { failures++ })
@@ -71,7 +71,7 @@ func TestASyncWithoutRoomPoisonsTheStore(t *testing.T) {
 }
 
 // A suspended process receives only one tick when it resumes, however long the pause was.
-func TestTickOrTwoIsNoHangingDisk(t *testing.T) {
+func TestFewTicksDoNotCountAsAHang(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := &guard{withdraw: func(bool) { t.Error("it withdrew") }}
 		if err := g.do(t.Context(), "write", func() error { time.Sleep(2 * tick); return nil }); err != nil {

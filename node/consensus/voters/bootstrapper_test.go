@@ -60,7 +60,7 @@ func TestThreeFormANetwork(t *testing.T) {
 	})
 }
 
-func TestLowestOfManyForm(t *testing.T) {
+func TestLowestIDsFormTheNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
 		v.lost = func(string, string) bool { return true }
@@ -98,7 +98,7 @@ func TestJoinOnlyNeverForms(t *testing.T) {
 	})
 }
 
-func TestAForgottenExpectIsNamed(t *testing.T) {
+func TestNodeWithoutExpectIsNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
 		one, two := v.start("1", 3), v.start("2", 0)
@@ -122,7 +122,7 @@ func TestExpectMismatch(t *testing.T) {
 	})
 }
 
-func TestTwoOfOneNameDoNotForm(t *testing.T) {
+func TestNameClashPreventsBootstrap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
 		one := v.start("1", 2)
@@ -142,7 +142,7 @@ func TestUnknownRaftAddressWaits(t *testing.T) {
 	})
 }
 
-func TestSlowAnswersAreNone(t *testing.T) {
+func TestSlowResponsesPreventBootstrap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
 		v.delay = func(string, string) time.Duration { return queryTimeout + time.Second }
@@ -154,7 +154,7 @@ func TestSlowAnswersAreNone(t *testing.T) {
 }
 
 // An agreement does not count if it arrives after the promise may have expired.
-func TestLateAnswersAreNone(t *testing.T) {
+func TestLateResponsesPreventBootstrap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
 		v.ignoreContext = true
@@ -168,7 +168,7 @@ func TestLateAnswersAreNone(t *testing.T) {
 }
 
 // Gossip sees all nodes, but one of them cannot be queried.
-func TestHalfCutOffDoesNotForm(t *testing.T) {
+func TestUnreachableNodePreventsBootstrap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
 		v.lost = func(_, to string) bool { return to == "3" }
@@ -181,7 +181,7 @@ func TestHalfCutOffDoesNotForm(t *testing.T) {
 }
 
 // The initiator and one of the queried nodes see different sets of nodes.
-func TestTwoListsDoNotForm(t *testing.T) {
+func TestDifferentVoterListsPreventBootstrap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
 		v.lost = func(string, string) bool { return true }
@@ -233,7 +233,7 @@ func TestBootstrapperWipedLater(t *testing.T) {
 
 // A node that knows its network but has no raft state never bootstraps another network, even if no
 // node of its own network is alive.
-func TestKnownNetworkIsNotFoundedAgain(t *testing.T) {
+func TestKnownNetworkIsNotBootstrappedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
 		v.start("2", 3).joinNetwork("net")
@@ -251,7 +251,7 @@ func TestKnownNetworkIsNotFoundedAgain(t *testing.T) {
 	})
 }
 
-func TestKnownNetworkOfOneIsNotFoundedAgain(t *testing.T) {
+func TestKnownSingleNodeNetworkIsNotBootstrappedAgain(t *testing.T) {
 	v := newFakeNodes(t)
 	n := &fakeNode{v: v, gossip: newGossip(member("1")), own: "net"}
 	n.Bootstrapper = &Bootstrapper{Self: "1", Expect: 1, Members: n.gossip, Logger: slog.New(slog.DiscardHandler), NetworkID: n.network, Bootstrap: n.bootstrap}
@@ -263,7 +263,7 @@ func TestKnownNetworkOfOneIsNotFoundedAgain(t *testing.T) {
 	}
 }
 
-func TestStateOnDiskAsksNobody(t *testing.T) {
+func TestNodeWithStateSendsNoQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newFakeNodes(t)
 		v.start("2", 2).joinNetwork("")
@@ -328,7 +328,7 @@ func TestAnswer(t *testing.T) {
 
 // An initiator makes no promise to a node with a higher id. A promise to a node with a lower id
 // cancels its own attempt.
-func TestPromiseWhileAsking(t *testing.T) {
+func TestPromiseDuringOwnAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &Bootstrapper{Self: "2", Members: newGossip()}
 		if reason := b.begin(); reason != "" {
@@ -402,7 +402,7 @@ func chaos(t *testing.T, seed uint64) int {
 	return len(v.networks())
 }
 
-func TestPromisesOfLongAgoFoundNothing(t *testing.T) {
+func TestExpiredPromisesPreventBootstrap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &Bootstrapper{Self: "2", Members: newGossip()}
 		if reason := b.begin(); reason != "" {

@@ -82,7 +82,7 @@ func revive(f *fakeRaft, c *fakeGossip, id string) {
 }
 
 // A voter that gossip reports dead keeps its vote while it responds to raft.
-func TestLoopBelievesRaft(t *testing.T) {
+func TestLoopTrustsRaftOverGossip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, c := healthyVoters(t, "1", "2", "3")
 		c.put(member("4"))
@@ -96,7 +96,7 @@ func TestLoopBelievesRaft(t *testing.T) {
 	})
 }
 
-func TestLoopHeedsGossipAtOnce(t *testing.T) {
+func TestLoopReactsToGossipAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, c := healthyVoters(t, "1", "2", "3")
 		lead(t, f, c, nil)
@@ -106,7 +106,7 @@ func TestLoopHeedsGossipAtOnce(t *testing.T) {
 	})
 }
 
-func TestLoopRetriesAndGoesOn(t *testing.T) {
+func TestLoopRetriesFailedActionAndContinues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		f, c := healthyVoters(t, "1")
@@ -185,7 +185,7 @@ func TestLoopTriesAnotherNonvoter(t *testing.T) {
 }
 
 // Each new leader restarts the timer of a server that gossip does not know.
-func TestLoopBeginsAnew(t *testing.T) {
+func TestNewLeaderRestartsTimers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, c := healthyVoters(t, "1", "2", "3")
 		c.forget("3")

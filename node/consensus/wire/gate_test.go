@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestHeldPeerIsSentNothing(t *testing.T) {
+func TestGateHoldsRequestsToOnePeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var g gate
 		closing := make(chan struct{})

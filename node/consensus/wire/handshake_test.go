@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-func TestHandshakeIsReadAsItWasWritten(t *testing.T) {
+func TestHandshakeRoundTrips(t *testing.T) {
 	want := handshake{network: "net", to: "n2", from: "n1"}
 	r := bytes.NewReader(append(want.encode(), "rest"...))
 	got, err := readHandshake(r)
@@ -34,7 +34,7 @@ func TestHandshakeIsTheSameInEveryVersion(t *testing.T) {
 	}
 }
 
-func TestHandshakeRefuses(t *testing.T) {
+func TestReadHandshakeRejectsInvalidInput(t *testing.T) {
 	newer := handshake{to: "n2"}.encode()
 	newer[len(handshakeMagic)]++
 	for name, c := range map[string]struct {
@@ -62,7 +62,7 @@ func FuzzHandshake(f *testing.F) {
 	})
 }
 
-func TestHandshakeIsAnswered(t *testing.T) {
+func TestHandshakeReply(t *testing.T) {
 	for name, c := range map[string]struct {
 		h       handshake
 		network string
@@ -125,7 +125,7 @@ func ask(s *stream, id, to string) (byte, error) {
 	return b[0], err
 }
 
-func TestConnectionReachesTheNodeMeantOnly(t *testing.T) {
+func TestConnectionReachesOnlyTheIntendedNode(t *testing.T) {
 	for name, c := range map[string]struct {
 		id, network string
 		want        error
@@ -169,7 +169,7 @@ func TestWithdrawnStreamHasNoConnections(t *testing.T) {
 	}
 }
 
-func TestSilentDiallerIsHungUpOn(t *testing.T) {
+func TestSilentDiallerIsDisconnected(t *testing.T) {
 	listener, _ := streams(t, "net")
 	done := make(chan struct{})
 	go func() { defer close(done); echo(listener) }()

@@ -120,7 +120,7 @@ func (l *link) down(t *testing.T) {
 	}
 }
 
-func TestEntriesWaitForAPeerThatDoesNotAnswer(t *testing.T) {
+func TestEntriesWaitForUnresponsivePeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLink(t)
 		l.down(t)
@@ -148,7 +148,7 @@ func TestEntriesWaitForAPeerThatDoesNotAnswer(t *testing.T) {
 	})
 }
 
-func TestEntriesDoNotWaitInVain(t *testing.T) {
+func TestHeldEntriesAreReleased(t *testing.T) {
 	for name, end := range map[string]func(*Transport){
 		"the transport closes":    func(l *Transport) { _ = l.Close() },
 		"raft is about to close":  (*Transport).StopWaiting,
@@ -186,7 +186,7 @@ func TestPeerIsDialledWhereGossipSeesIt(t *testing.T) {
 
 // A rejection deposes a leader. A rejection from an earlier term must not depose the current
 // leader, which may be the same node.
-func TestLateRefusalDeposesNobody(t *testing.T) {
+func TestLateRejectionDoesNotDeposeLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLink(t)
 		l.rejects.Store(true)
@@ -201,7 +201,7 @@ func TestLateRefusalDeposesNobody(t *testing.T) {
 }
 
 // Gossip sees a returning node shortly before that node responds to raft.
-func TestPeerThatComesBackIsNoFailure(t *testing.T) {
+func TestReturningPeerCausesNoWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		c := contacts{log: slog.New(slog.NewTextHandler(&out, nil)), name: Config{}.displayName}
@@ -216,7 +216,7 @@ func TestPeerThatComesBackIsNoFailure(t *testing.T) {
 	})
 }
 
-func TestReachablePeerThatDoesNotAnswerIsLoggedOnce(t *testing.T) {
+func TestLiveUnresponsivePeerIsLoggedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		c := contacts{log: slog.New(slog.NewTextHandler(&out, nil)), name: Config{}.displayName}
