@@ -10,15 +10,15 @@ import (
 func TestFirstNetworkIDWins(t *testing.T) {
 	r := newReplica(t)
 	if res := r.must(NetworkInit{NetworkID: "one"}); !res.Changed {
-		t.Error("the first changed nothing")
+		t.Error("the first NetworkInit reported no change")
 	}
 	for _, id := range []string{"two", "one"} {
 		if res := r.must(NetworkInit{NetworkID: id}); res.Changed {
-			t.Errorf("%s changed something", id)
+			t.Errorf("NetworkInit(%s) reported a change", id)
 		}
 	}
 	if v := r.View(); v.NetworkID != "one" || v.Applied != 3 || v.Table.Index != 0 {
-		t.Errorf("%+v", v)
+		t.Errorf("unexpected result: %+v", v)
 	}
 }
 
@@ -31,17 +31,17 @@ func TestClusterPut(t *testing.T) {
 		key    string
 		same   bool
 	}{
-		{"a new one has defaults", nil, ClusterPut{Name: "c"}, Cluster{Mode: ModeAll, FailoverAfter: DefaultFailoverAfter}, "", false},
-		{"a new one with all", nil, ClusterPut{Name: "c", Mode: ModeKey, Key: "^(a)", FailoverAfterMS: 5}, Cluster{Mode: ModeKey, FailoverAfter: 5 * time.Millisecond}, "^(a)", false},
-		{"empty fields keep what there is", []Body{ClusterPut{Name: "c", Mode: ModeKey, Key: "k", FailoverAfterMS: 5}}, ClusterPut{Name: "c"},
+		{"new cluster with defaults", nil, ClusterPut{Name: "c"}, Cluster{Mode: ModeAll, FailoverAfter: DefaultFailoverAfter}, "", false},
+		{"new cluster with all settings", nil, ClusterPut{Name: "c", Mode: ModeKey, Key: "^(a)", FailoverAfterMS: 5}, Cluster{Mode: ModeKey, FailoverAfter: 5 * time.Millisecond}, "^(a)", false},
+		{"empty fields keep current values", []Body{ClusterPut{Name: "c", Mode: ModeKey, Key: "k", FailoverAfterMS: 5}}, ClusterPut{Name: "c"},
 			Cluster{Mode: ModeKey, FailoverAfter: 5 * time.Millisecond}, "k", true},
-		{"the same again", []Body{ClusterPut{Name: "c", Mode: ModeKey, Key: "k"}}, ClusterPut{Name: "c", Mode: ModeKey, Key: "k"},
+		{"repeated command", []Body{ClusterPut{Name: "c", Mode: ModeKey, Key: "k"}}, ClusterPut{Name: "c", Mode: ModeKey, Key: "k"},
 			Cluster{Mode: ModeKey, FailoverAfter: DefaultFailoverAfter}, "k", true},
-		{"another key", []Body{ClusterPut{Name: "c", Mode: ModeKey, Key: "k"}}, ClusterPut{Name: "c", Key: "l"},
+		{"new key expression", []Body{ClusterPut{Name: "c", Mode: ModeKey, Key: "k"}}, ClusterPut{Name: "c", Key: "l"},
 			Cluster{Mode: ModeKey, FailoverAfter: DefaultFailoverAfter}, "l", false},
-		{"another mode drops the key", []Body{ClusterPut{Name: "c", Mode: ModeKey, Key: "k"}}, ClusterPut{Name: "c", Mode: ModeOne},
+		{"new mode clears the key expression", []Body{ClusterPut{Name: "c", Mode: ModeKey, Key: "k"}}, ClusterPut{Name: "c", Mode: ModeOne},
 			Cluster{Mode: ModeOne, FailoverAfter: DefaultFailoverAfter}, "", false},
-		{"only the time", []Body{ClusterPut{Name: "c", Mode: ModeOne}}, ClusterPut{Name: "c", FailoverAfterMS: 7 * 24 * 3600 * 1000},
+		{"only failover_after", []Body{ClusterPut{Name: "c", Mode: ModeOne}}, ClusterPut{Name: "c", FailoverAfterMS: 7 * 24 * 3600 * 1000},
 			Cluster{Mode: ModeOne, FailoverAfter: 7 * 24 * time.Hour}, "", false},
 		{"collectors stay", []Body{nodePut("i", "n", 1)}, ClusterPut{Name: "c", Mode: ModeOne},
 			Cluster{Mode: ModeOne, FailoverAfter: DefaultFailoverAfter, Collectors: []Collector{{ID: "i"}}}, "", false},
@@ -52,13 +52,13 @@ func TestClusterPut(t *testing.T) {
 			res := r.must(tc.put)
 			got := r.View().Table.Clusters["c"]
 			if got.Name != "c" || got.Mode != tc.want.Mode || got.FailoverAfter != tc.want.FailoverAfter || keyText(got) != tc.key {
-				t.Errorf("%+v with key %q", got, keyText(got))
+				t.Errorf("got cluster %+v with key expression %q", got, keyText(got))
 			}
 			if len(got.Collectors) != len(tc.want.Collectors) {
-				t.Errorf("collectors %v", got.Collectors)
+				t.Errorf("unexpected collectors %v", got.Collectors)
 			}
 			if res.Changed == tc.same {
-				t.Errorf("changed %v", res.Changed)
+				t.Errorf("Changed = %v, want the opposite", res.Changed)
 			}
 			if want := r.index; res.Changed && res.Index != want {
 				t.Errorf("index %d, want %d", res.Index, want)
@@ -84,7 +84,7 @@ func TestInvalidCommandsAreRejected(t *testing.T) {
 		{"a key without mode key", ErrInvalid, ClusterPut{Name: "c", Key: "k"}},
 		{"a key with mode one", ErrInvalid, ClusterPut{Name: "c", Mode: ModeOne, Key: "k"}},
 		{"a key and another mode", ErrInvalid, ClusterPut{Name: "k", Mode: ModeAll, Key: "k"}},
-		{"key is no regexp", ErrInvalid, ClusterPut{Name: "c", Mode: ModeKey, Key: "("}},
+		{"key is not a regexp", ErrInvalid, ClusterPut{Name: "c", Mode: ModeKey, Key: "("}},
 		{"key too long", ErrInvalid, ClusterPut{Name: "c", Mode: ModeKey, Key: strings.Repeat("k", 1001)}},
 		{"failover below 0", ErrInvalid, ClusterPut{Name: "c", FailoverAfterMS: -1}},
 		{"failover beyond 7 days", ErrInvalid, ClusterPut{Name: "c", FailoverAfterMS: 7*24*3600*1000 + 1}},
@@ -100,7 +100,7 @@ func TestInvalidCommandsAreRejected(t *testing.T) {
 		{"node name", ErrInvalid, NodePut{Node: Node{ID: "n", Name: "a/b"}}},
 		{"node address", ErrInvalid, NodePut{Node: Node{ID: "n", Name: "n1", HTTP: strings.Repeat("x", 301)}}},
 		{"delete an unknown node", ErrNotFound, NodeDelete{ID: "none"}},
-		{"delete no node", ErrNotFound, NodeDelete{}},
+		{"delete without a node id", ErrNotFound, NodeDelete{}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			r := newReplica(t)
@@ -114,10 +114,10 @@ func TestClusterDelete(t *testing.T) {
 	r := newReplica(t)
 	r.must(ClusterPut{Name: "c"}, ClusterPut{Name: "d"})
 	if res := r.must(ClusterDelete{Name: "c"}); !res.Changed || res.Index != 3 {
-		t.Errorf("%+v", res)
+		t.Errorf("unexpected result: %+v", res)
 	}
 	if names := r.View().Table.Names(); !slices.Equal(names, []ClusterName{"d"}) {
-		t.Errorf("left: %v", names)
+		t.Errorf("remaining clusters are %v, want only d", names)
 	}
 }
 
@@ -144,13 +144,13 @@ func TestCollectorDeleteLeavesTheCluster(t *testing.T) {
 	r := newReplica(t)
 	r.must(nodePut("i", "n", 1))
 	if res := r.must(CollectorDelete{ID: "i"}); !res.Changed || res.Collector.ID != "i" {
-		t.Errorf("%+v", res)
+		t.Errorf("unexpected result: %+v", res)
 	}
 	if c, ok := r.View().Table.Clusters["c"]; !ok || len(c.Collectors) != 0 {
-		t.Errorf("%+v, %v", c, ok)
+		t.Errorf("unexpected result: %+v, %v", c, ok)
 	}
 	if res := r.must(nodePut("j", "m", 1)); res.Collector.Port != 1 {
-		t.Errorf("the address is not free again: %+v", res)
+		t.Errorf("the address was not released: %+v", res)
 	}
 }
 
@@ -163,18 +163,18 @@ func TestConditionalDeleteRemovesOnlySilentCollectors(t *testing.T) {
 		body    CollectorDelete
 		deleted bool
 	}{
-		{"heard of since", CollectorDelete{ID: "e", IfSilentSinceMS: last - 1}, false},
+		{"later heartbeat", CollectorDelete{ID: "e", IfSilentSinceMS: last - 1}, false},
 		{"not external", CollectorDelete{ID: "i", IfSilentSinceMS: last + 1e9}, false},
-		{"silent since that very moment", CollectorDelete{ID: "e", IfSilentSinceMS: last}, true},
+		{"silent since exactly that time", CollectorDelete{ID: "e", IfSilentSinceMS: last}, true},
 	} {
 		res := r.must(tc.body)
 		_, atHost := r.View().Table.Collector(tc.body.ID)
 		if res.Changed != tc.deleted || atHost == tc.deleted {
-			t.Errorf("%s: %+v, still there %v", tc.name, res, atHost)
+			t.Errorf("%s: result %+v, still in the table: %v", tc.name, res, atHost)
 		}
 	}
 	if beats := r.Beats(); len(beats) != 0 {
-		t.Errorf("heartbeats of nobody: %v", beats)
+		t.Errorf("heartbeats of deleted collectors remain: %v", beats)
 	}
 }
 
@@ -186,7 +186,7 @@ func TestHeartbeats(t *testing.T) {
 	table := r.View().Table
 	res, err := r.run(Command{ReqID: "late", Time: noon.Add(time.Hour), Body: Heartbeat{IDs: []CollectorID{"none", "e", "i", "e"}}})
 	if err != nil || res.Changed {
-		t.Errorf("%+v, %v", res, err)
+		t.Errorf("unexpected result: %+v, %v", res, err)
 	}
 	want := map[CollectorID]Beat{
 		"e": {Last: noon.Add(time.Hour), Every: 5 * time.Second},
@@ -204,7 +204,7 @@ func TestHeartbeats(t *testing.T) {
 	}
 	checkBeats() // an earlier heartbeat is ignored
 	if got := r.View().Table; got.Index != table.Index {
-		t.Errorf("the table went from %d to %d", table.Index, got.Index)
+		t.Errorf("a heartbeat changed the table index from %d to %d", table.Index, got.Index)
 	}
 	r.Beats()["e"] = Beat{}
 	checkBeats() // Beats returns a copy
@@ -215,18 +215,18 @@ func TestNodes(t *testing.T) {
 	b, a := Node{ID: "b", Name: "n2", HTTP: "h:2"}, Node{ID: "a", Name: "n1", HTTP: "h:1"}
 	r.must(NodePut{b}, NodePut{a})
 	if res := r.must(NodePut{a}); res.Changed {
-		t.Error("the same again changed something")
+		t.Error("a repeated NodePut reported a change")
 	}
 	before := r.View()
 	a.HTTP = "h:3"
 	if res := r.must(NodePut{a}); !res.Changed || res.Index != 0 {
-		t.Errorf("%+v", res)
+		t.Errorf("unexpected result: %+v", res)
 	}
 	if got := r.View().Nodes; !slices.Equal(got, []Node{a, b}) {
-		t.Errorf("%v", got)
+		t.Errorf("unexpected result: %v", got)
 	}
 	if before.Nodes[0].HTTP != "h:1" {
-		t.Error("a view changed")
+		t.Error("an earlier view was modified")
 	}
 }
 
@@ -239,21 +239,21 @@ func TestNodeDeleteRemovesItsCollectors(t *testing.T) {
 	r.must(NodePut{Node{ID: "n", Name: "n1"}}, nodePut("i", "n", 1), other, nodePut("k", "m", 3), client)
 	view := r.View()
 	if res := r.must(NodeDelete{ID: "n"}); !res.Changed || res.Index != r.index {
-		t.Errorf("%+v", res)
+		t.Errorf("unexpected result: %+v", res)
 	}
 	after := r.View()
 	if len(after.Nodes) != 0 || len(after.Table.Clusters["d"].Collectors) != 0 || len(after.Table.Clusters["c"].Collectors) != 1 || len(r.Beats()) != 0 {
-		t.Errorf("left: %+v %v", after, r.Beats())
+		t.Errorf("unexpected state after the deletion: %+v %v", after, r.Beats())
 	}
 	if len(view.Nodes) != 1 || len(view.Table.Clusters["c"].Collectors) != 3 {
-		t.Errorf("a view changed: %+v", view)
+		t.Errorf("an earlier view was modified: %+v", view)
 	}
 	if res := r.must(NodeDelete{ID: "m"}); !res.Changed { // not in the catalogue, but has a collector
-		t.Errorf("%+v", res)
+		t.Errorf("unexpected result: %+v", res)
 	}
 	r.must(NodePut{Node{ID: "n", Name: "n1"}})
 	if res := r.must(NodeDelete{ID: "n"}); !res.Changed || res.Index == r.index { // the node has no collectors, so the table is unchanged
-		t.Errorf("%+v", res)
+		t.Errorf("unexpected result: %+v", res)
 	}
 }
 
@@ -271,7 +271,7 @@ func TestFailureMessagesAreBounded(t *testing.T) {
 		r := newReplica(t)
 		_, err := r.do(b)
 		if err == nil || len(err.Error()) > maxFailureBytes {
-			t.Errorf("%T: %d bytes", b, len(err.Error()))
+			t.Errorf("%T: the error has %d bytes", b, len(err.Error()))
 		}
 		restored(t, r.snapshot(), r.index)
 	}

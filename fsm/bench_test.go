@@ -122,7 +122,7 @@ func TestCommandCostIsIndependentOfTableSize(t *testing.T) {
 			}
 			runtime.ReadMemStats(&after)
 			if each := (after.TotalAlloc - before.TotalAlloc) / uint64(len(logs)); each > most {
-				t.Errorf("%s at %s: %d bytes a command, want at most %d", name, s, each, most)
+				t.Errorf("%s at %s: %d bytes per command, want at most %d", name, s, each, most)
 			}
 		}
 	}

@@ -92,15 +92,15 @@ func TestDecodeRejectsUnknownInput(t *testing.T) {
 	huge := `{"req_id":"r","time_ms":1,"actor":"` + strings.Repeat("x", maxPayload) + `","body":{"id":"n"}}`
 	for name, b := range map[string][]byte{
 		"nothing":                   nil,
-		"less than a header":        sign(KindNodeDelete, 1, "")[:5],
+		"truncated header":          sign(KindNodeDelete, 1, "")[:5],
 		"no payload":                sign(KindNodeDelete, 1, ""),
 		"kind 0":                    sign(0, 1, good),
-		"a kind of the future":      sign(KindCollectorReplace+1, 1, good),
+		"newer kind":                sign(KindCollectorReplace+1, 1, good),
 		"version 0":                 sign(KindNodeDelete, 0, good),
-		"a version of the future":   sign(KindNodeDelete, 2, good),
-		"data after the end":        sign(KindNodeDelete, 1, good+"{}"),
-		"a byte after the end":      sign(KindNodeDelete, 1, good+"x"),
-		"no JSON":                   sign(KindNodeDelete, 1, "hello"),
+		"newer version":             sign(KindNodeDelete, 2, good),
+		"trailing JSON":             sign(KindNodeDelete, 1, good+"{}"),
+		"trailing byte":             sign(KindNodeDelete, 1, good+"x"),
+		"not JSON":                  sign(KindNodeDelete, 1, "hello"),
 		"null":                      sign(KindNodeDelete, 1, "null"),
 		"an array":                  sign(KindNodeDelete, 1, "[]"),
 		"unknown field":             sign(KindNodeDelete, 1, `{"req_id":"r","time_ms":1,"more":1,"body":{"id":"n"}}`),
@@ -150,13 +150,13 @@ type bodyWithExtraField struct {
 func TestEncodeRejectsUndecodableCommands(t *testing.T) {
 	big := strings.Repeat("x", maxPayload)
 	for name, c := range map[string]Command{
-		"no request id":          {Body: NodeDelete{ID: "n"}},
-		"request id of 65 bytes": {ReqID: strings.Repeat("r", 65), Body: NodeDelete{ID: "n"}},
-		"request id not UTF-8":   {ReqID: "\xff", Body: NodeDelete{ID: "n"}},
-		"no body":                {ReqID: "r"},
-		"a body of another make": {ReqID: "r", Body: bodyWithExtraField{NodeDelete{ID: "n"}, 1}},
-		"body larger than 1 MiB": {ReqID: "r", Body: NodeDelete{ID: big}},
-		"actor of 1 MiB":         {ReqID: "r", Actor: big, Body: NodeDelete{ID: "n"}},
+		"no request id":              {Body: NodeDelete{ID: "n"}},
+		"request id of 65 bytes":     {ReqID: strings.Repeat("r", 65), Body: NodeDelete{ID: "n"}},
+		"request id not UTF-8":       {ReqID: "\xff", Body: NodeDelete{ID: "n"}},
+		"no body":                    {ReqID: "r"},
+		"body with an unknown field": {ReqID: "r", Body: bodyWithExtraField{NodeDelete{ID: "n"}, 1}},
+		"body larger than 1 MiB":     {ReqID: "r", Body: NodeDelete{ID: big}},
+		"actor of 1 MiB":             {ReqID: "r", Actor: big, Body: NodeDelete{ID: "n"}},
 	} {
 		if b, err := c.Encode(); !errors.Is(err, ErrInvalid) || b != nil {
 			t.Errorf("%s: %d bytes, %v", name, len(b), err)
@@ -180,7 +180,7 @@ func TestEncodeAcceptsMaximumSizes(t *testing.T) {
 	}
 	c.Body = NodeDelete{ID: c.Body.(NodeDelete).ID + "x"}
 	if _, err := c.Encode(); !errors.Is(err, ErrInvalid) {
-		t.Errorf("one byte more: %v", err)
+		t.Errorf("one byte over the limit: got %v, want ErrInvalid", err)
 	}
 }
 
@@ -191,7 +191,7 @@ func TestTimesAreKeptToTheMillisecondInUTC(t *testing.T) {
 		t.Fatal(err)
 	}
 	if c, err := Decode(b); err != nil || c.Time != at.Truncate(time.Millisecond).UTC() {
-		t.Errorf("%v, %v", c.Time, err)
+		t.Errorf("unexpected result: %v, %v", c.Time, err)
 	}
 }
 

@@ -73,7 +73,7 @@ func (r *replica) mustFail(want error, b Body) {
 		r.tb.Errorf("%#v: %+v, %v, want %v", b, res, err, want)
 	}
 	if after := r.encodeWithoutRequests(); !bytes.Equal(before, after) {
-		r.tb.Errorf("%#v: ended with %v and changed\n%s\nto\n%s", b, err, before, after)
+		r.tb.Errorf("%#v: failed with %v but changed the state from\n%s\nto\n%s", b, err, before, after)
 	}
 }
 

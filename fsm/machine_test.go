@@ -15,9 +15,9 @@ import (
 
 func TestUnknownCommandStopsTheReplicaPermanently(t *testing.T) {
 	for name, data := range map[string][]byte{
-		"a kind of the future": sign(200, 1, `{"req_id":"r","time_ms":1,"body":{}}`),
-		"damaged":              []byte("garbage"),
-		"empty":                nil,
+		"newer kind": sign(200, 1, `{"req_id":"r","time_ms":1,"body":{}}`),
+		"damaged":    []byte("garbage"),
+		"empty":      nil,
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newReplica(t)
@@ -25,15 +25,15 @@ func TestUnknownCommandStopsTheReplicaPermanently(t *testing.T) {
 			snapshot, before, changed := r.snapshot(), r.View(), r.Changed()
 			out := r.Apply(&raft.Log{Index: 2, Data: data}).(*Outcome)
 			if !errors.Is(out.Err, ErrUnknownCommand) || !errors.Is(r.Failed(), ErrUnknownCommand) || !strings.Contains(out.Err.Error(), "log entry 2") {
-				t.Fatalf("%v, failed %v", out.Err, r.Failed())
+				t.Fatalf("Apply returned %v and Failed returned %v", out.Err, r.Failed())
 			}
 			refuses := func() {
 				t.Helper()
 				if _, err := r.do(nodePut("j", "n", 2)); !errors.Is(err, ErrUnknownCommand) {
-					t.Errorf("a command after it: %v", err)
+					t.Errorf("later command: got %v, want ErrUnknownCommand", err)
 				}
 				if _, err := r.Snapshot(); !errors.Is(err, ErrUnknownCommand) {
-					t.Errorf("a snapshot after it: %v", err)
+					t.Errorf("later snapshot: got %v, want ErrUnknownCommand", err)
 				}
 			}
 			refuses()
@@ -88,9 +88,9 @@ func TestChanged(t *testing.T) {
 		{"table", nodePut("j", "n", 2), true},
 		{"node", NodePut{Node{ID: "m", Name: "m"}}, true},
 		{"network", NetworkInit{NetworkID: "net"}, true},
-		{"nothing new", nodePut("i", "n", 1), false},
+		{"no change", nodePut("i", "n", 1), false},
 		{"heartbeat", Heartbeat{IDs: []CollectorID{"e"}}, false},
-		{"a registration that is a heartbeat", externalPut("e", 3), false},
+		{"repeated external registration", externalPut("e", 3), false},
 		{"error", CollectorDelete{ID: "none"}, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -99,7 +99,7 @@ func TestChanged(t *testing.T) {
 			changed := r.Changed()
 			_, _ = r.do(tc.body) // one case fails on purpose
 			if isClosed(changed) != tc.closed {
-				t.Errorf("closed %v", isClosed(changed))
+				t.Errorf("channel closed = %v, want the opposite", isClosed(changed))
 			}
 			if tc.closed && isClosed(r.Changed()) {
 				t.Error("the next channel is closed as well")
@@ -158,7 +158,7 @@ func TestViewWithoutChangeDoesNotAllocate(t *testing.T) {
 	r.must(nodePut("i", "n", 1))
 	r.View()
 	if n := testing.AllocsPerRun(100, func() { r.View() }); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("View made %v allocations, want 0", n)
 	}
 }
 
@@ -195,7 +195,7 @@ func checkConsistent(t *testing.T, v View) {
 	for name, c := range v.Table.Clusters {
 		for _, m := range c.Collectors {
 			if m.Cluster != name {
-				t.Errorf("%s lies in %s", m.ID, name)
+				t.Errorf("collector %s is listed under the wrong cluster %s", m.ID, name)
 			}
 			if m.ID == "mover" {
 				movers++
@@ -231,7 +231,7 @@ func TestHashCoversEverything(t *testing.T) {
 	note := func(what string, r *replica) {
 		index, sum := r.Hash()
 		if index != r.index {
-			t.Errorf("%s: hash of %d at %d", what, index, r.index)
+			t.Errorf("%s: Hash returned index %d, want %d", what, index, r.index)
 		}
 		if other, ok := seen[sum]; ok {
 			t.Errorf("%s and %s have the same hash", what, other)
@@ -250,6 +250,6 @@ func TestHashCoversEverything(t *testing.T) {
 	var file bytes.Buffer
 	sum, err := r.s.freeze().write(&file)
 	if _, h := r.Hash(); err != nil || h != sum || !bytes.HasSuffix(file.Bytes(), sum[:]) {
-		t.Error("it is not the digest at the end of a snapshot")
+		t.Error("Hash differs from the digest at the end of the snapshot")
 	}
 }

@@ -34,7 +34,7 @@ func TestCollectorPut(t *testing.T) {
 		{"with an id, another port", []Body{nodePut("i", "n", 7)}, nodePut("i", "n", 8), "i", 8, true},
 		{"with an id, back to the first port", []Body{nodePut("i", "n", 7), nodePut("i", "n", 8)}, nodePut("i", "n", 7), "i", 7, true},
 		{"with an id, another cluster", []Body{nodePut("i", "n", 7)}, with(nodePut("i", "n", 7), otherCluster), "i", 7, true},
-		{"with an id, another address in the same form", []Body{nodePut("i", "n", 7)}, with(nodePut("i", "n", 7), at("::ffff:10.0.0.1")), "i", 7, true},
+		{"with an id, same address in another form", []Body{nodePut("i", "n", 7)}, with(nodePut("i", "n", 7), at("::ffff:10.0.0.1")), "i", 7, true},
 		{"with an id and a new id", nil, with(nodePut("i", "n", 7), func(b *CollectorPut) { b.NewID = "a b" }), "i", 7, true},
 		{"draining stays draining", []Body{nodePut("i", "n", 7), draining}, nodePut("i", "n", 8), "i", 8, true},
 		{"without an id", nil, reg("x", "h", 7), "x", 7, true},
@@ -44,34 +44,34 @@ func TestCollectorPut(t *testing.T) {
 		{"without an id, another cluster", []Body{reg("x", "h", 7)}, with(reg("y", "h", 8), otherCluster), "y", 8, true},
 		{"without an id and port", []Body{reg("x", "h", 7)}, reg("y", "h", 0), "x", 7, false},
 		{"without an id and port, IPv6", []Body{reg("x", "::1", 7)}, reg("y", "0:0::0001", 0), "x", 7, true},
-		{"without an id and port, of several the lowest", []Body{reg("x", "h", 9), reg("b", "h", 12), reg("c", "h", 7)}, reg("y", "h", 0), "b", 12, false},
-		{"without an id, that of one with an id", []Body{nodePut("i", "n", 7)}, reg("y", "10.0.0.1", 7), "i", 7, false},
+		{"without an id and port, lowest of several matches", []Body{reg("x", "h", 9), reg("b", "h", 12), reg("c", "h", 7)}, reg("y", "h", 0), "b", 12, false},
+		{"without an id, matches a collector with an id", []Body{nodePut("i", "n", 7)}, reg("y", "10.0.0.1", 7), "i", 7, false},
 		{"without an id and port, of another node", []Body{nodePut("i", "m", 7)}, reg("y", "10.0.0.1", 0), "y", DefaultPortStart, true},
-		{"without a port, the first", nil, nodePut("i", "n", 0), "i", DefaultPortStart, true},
+		{"without a port, first port", nil, nodePut("i", "n", 0), "i", DefaultPortStart, true},
 		{"without a port, from 5", nil, with(nodePut("i", "n", 0), func(b *CollectorPut) { b.PortStart = 5 }), "i", 5, true},
-		{"without a port, the last there is", nil, with(nodePut("i", "n", 0), func(b *CollectorPut) { b.PortStart = 65535 }), "i", 65535, true},
+		{"without a port, last port", nil, with(nodePut("i", "n", 0), func(b *CollectorPut) { b.PortStart = 65535 }), "i", 65535, true},
 		{"without a port, taken at the address", []Body{nodePut("a", "m", 10100), nodePut("b", "m", 10102)}, nodePut("i", "n", 0), "i", 10101, true},
 		{"without a port, taken at the address in another form", []Body{with(nodePut("a", "m", 10100), at("::ffff:10.0.0.1"))}, nodePut("i", "n", 0), "i", 10101, true},
 		{"without a port, taken at the host in capitals", []Body{with(nodePut("a", "m", 10100), at("Host."))}, with(nodePut("i", "n", 0), at("hOST")), "i", 10101, true},
 		{"without a port, taken on the node", []Body{with(nodePut("a", "n", 10100), at("10.0.0.2"))}, nodePut("i", "n", 0), "i", 10101, true},
 		{"without a port, taken elsewhere", []Body{with(nodePut("a", "m", 10100), at("10.0.0.2"))}, nodePut("i", "n", 0), "i", 10100, true},
-		{"without a port, taken elsewhere by an outsider", []Body{externalPut("a", 10100)}, with(externalPut("i", 0), at("10.0.0.2")), "i", 10100, true},
+		{"without a port, taken elsewhere by an external collector", []Body{externalPut("a", 10100)}, with(externalPut("i", 0), at("10.0.0.2")), "i", 10100, true},
 		{"without a port, some to skip", []Body{nodePut("a", "m", 10101)}, with(nodePut("i", "n", 0), func(b *CollectorPut) { b.SkipPorts = []int{10102, 10100, 7} }), "i", 10103, true},
 		{"without a port, known", []Body{nodePut("i", "n", 7)}, nodePut("i", "n", 0), "i", 7, false},
 		{"without a port, known and to skip", []Body{nodePut("i", "n", 10100)}, with(nodePut("i", "n", 0), func(b *CollectorPut) { b.SkipPorts = []int{10100} }), "i", 10101, true},
 		{"without a port, moved to another address", []Body{nodePut("i", "n", 7)}, with(nodePut("i", "n", 0), at("h")), "i", 7, true},
 		{"without a port, moved to where it is taken", []Body{nodePut("i", "n", 7), with(nodePut("a", "m", 7), at("h"))}, with(nodePut("i", "n", 0), at("h")), "i", DefaultPortStart, true},
-		{"asked for, on the node at another address", []Body{nodePut("i", "n", 7)}, with(nodePut("j", "n", 7), at("10.0.0.2")), "j", 7, true},
+		{"requested port that the node uses at another address", []Body{nodePut("i", "n", 7)}, with(nodePut("j", "n", 7), at("10.0.0.2")), "j", 7, true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			r := newReplica(t)
 			r.must(tc.before...)
 			res := r.must(tc.put)
 			if res.Collector.ID != tc.id || res.Collector.Port != tc.port || res.Changed != tc.changed {
-				t.Errorf("%+v", res)
+				t.Errorf("unexpected result: %+v", res)
 			}
 			if got := r.mustCollector(tc.id); got != res.Collector || got.Cluster != tc.put.Cluster || got.Address != tc.put.Address && tc.changed {
-				t.Errorf("in the table: %+v", got)
+				t.Errorf("the table has %+v", got)
 			}
 			wantState := StateActive
 			for _, b := range tc.before {
@@ -80,7 +80,7 @@ func TestCollectorPut(t *testing.T) {
 				}
 			}
 			if res.Collector.State != wantState {
-				t.Errorf("state %s", res.Collector.State)
+				t.Errorf("unexpected state %s", res.Collector.State)
 			}
 			checkReplica(t, r)
 		})
@@ -95,12 +95,12 @@ func TestCollectorPutRejections(t *testing.T) {
 		put  CollectorPut
 	}{
 		{"id of another node", ErrTaken, nodePut("theirs", "n", 7)},
-		{"id of an outsider", ErrTaken, nodePut("outside", "n", 7)},
-		{"a node's id, by an outsider", ErrTaken, externalPut("theirs", 7)},
-		{"address of another", ErrTaken, nodePut("new", "n", 1)},
-		{"address of another in another form", ErrTaken, change(func(b *CollectorPut) { b.Address, b.Port = "::ffff:a00:1", 1 })},
-		{"address of another of the same node", ErrTaken, nodePut("mine", "n", 3)},
-		{"address of another in another cluster", ErrTaken, change(func(b *CollectorPut) { b.Cluster, b.Port = "d", 1 })},
+		{"id of an external collector", ErrTaken, nodePut("outside", "n", 7)},
+		{"a node's id, claimed by an external collector", ErrTaken, externalPut("theirs", 7)},
+		{"address in use", ErrTaken, nodePut("new", "n", 1)},
+		{"address in use, in another form", ErrTaken, change(func(b *CollectorPut) { b.Address, b.Port = "::ffff:a00:1", 1 })},
+		{"address in use by the same node", ErrTaken, nodePut("mine", "n", 3)},
+		{"address in use in another cluster", ErrTaken, change(func(b *CollectorPut) { b.Cluster, b.Port = "d", 1 })},
 		{"new id in use", ErrTaken, reg("theirs", "h", 7)},
 		{"new id in use by the same node", ErrTaken, reg("mine", "h", 7)},
 		{"without an id, address of another node", ErrTaken, reg("new", "10.0.0.1", 1)},
@@ -119,7 +119,7 @@ func TestCollectorPutRejections(t *testing.T) {
 		{"too many to skip", ErrInvalid, change(func(b *CollectorPut) { b.SkipPorts = make([]int, 1001) })},
 		{"heartbeat below 0", ErrInvalid, change(func(b *CollectorPut) { b.EveryMS = -1 })},
 		{"heartbeat too often", ErrInvalid, change(func(b *CollectorPut) { b.EveryMS = 999 })},
-		{"heartbeat too seldom", ErrInvalid, change(func(b *CollectorPut) { b.EveryMS = 24*3600*1000 + 1 })},
+		{"heartbeat too rare", ErrInvalid, change(func(b *CollectorPut) { b.EveryMS = 24*3600*1000 + 1 })},
 		{"no port left", ErrNoPort, change(func(b *CollectorPut) { b.Port, b.PortStart, b.SkipPorts = 0, 65534, []int{65534} })},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -134,11 +134,11 @@ func TestRegistrationCreatesItsCluster(t *testing.T) {
 	r := newReplica(t)
 	r.must(nodePut("i", "n", 1))
 	if c := r.View().Table.Clusters["c"]; c.Name != "c" || c.Mode != ModeAll || c.FailoverAfter != DefaultFailoverAfter {
-		t.Errorf("%+v", c)
+		t.Errorf("unexpected result: %+v", c)
 	}
 	r.must(ClusterPut{Name: "d", Mode: ModeOne}, with(nodePut("j", "n", 2), func(b *CollectorPut) { b.Cluster = "d" }))
 	if c := r.View().Table.Clusters["d"]; c.Mode != ModeOne || len(c.Collectors) != 1 {
-		t.Errorf("%+v", c)
+		t.Errorf("unexpected result: %+v", c)
 	}
 }
 
@@ -147,7 +147,7 @@ func TestRepeatedRegistrationIsAHeartbeat(t *testing.T) {
 	r.must(externalPut("e", 1))
 	put := with(externalPut("e", 1), func(b *CollectorPut) { b.EveryMS = 2000 })
 	if res := r.must(put); res.Changed {
-		t.Errorf("%+v", res)
+		t.Errorf("unexpected result: %+v", res)
 	}
 	if got, want := r.Beats()["e"], (Beat{Last: noon.Add(2 * time.Second), Every: 2 * time.Second}); got != want {
 		t.Errorf("%v, want %v", got, want)
@@ -155,7 +155,7 @@ func TestRepeatedRegistrationIsAHeartbeat(t *testing.T) {
 	// A collector that moves to another cluster keeps its heartbeats.
 	res, err := r.run(Command{ReqID: "early", Time: noon, Body: with(put, func(b *CollectorPut) { b.Cluster = "d" })})
 	if err != nil || !res.Changed || r.Beats()["e"].Last != noon.Add(2*time.Second) {
-		t.Errorf("%+v, %v, %v", res, err, r.Beats())
+		t.Errorf("unexpected result: %+v, %v, %v", res, err, r.Beats())
 	}
 }
 
@@ -165,13 +165,13 @@ func TestCollectorMayBecomeExternalAndBack(t *testing.T) {
 	client := with(nodePut("i", "n", 1), func(b *CollectorPut) { b.External = true })
 	r.must(client)
 	if len(r.Beats()) != 1 || !r.mustCollector("i").External {
-		t.Errorf("%v", r.Beats())
+		t.Errorf("unexpected result: %v", r.Beats())
 	}
 	if res := r.must(nodePut("i", "n", 1)); !res.Changed || res.Collector.External || len(r.Beats()) != 0 {
-		t.Errorf("%+v %v", res, r.Beats())
+		t.Errorf("unexpected result: %+v %v", res, r.Beats())
 	}
 	if res := r.must(client); !res.Changed || len(r.Beats()) != 1 {
-		t.Errorf("%+v %v", res, r.Beats())
+		t.Errorf("unexpected result: %+v %v", res, r.Beats())
 	}
 	checkReplica(t, r)
 }
@@ -186,7 +186,7 @@ func TestPortsRunOutAtAnAddress(t *testing.T) {
 	r.mustFail(ErrNoPort, put("d"))
 	r.must(CollectorDelete{ID: "b"})
 	if res := r.must(put("d")); res.Collector.Port != start+1 {
-		t.Errorf("%+v", res)
+		t.Errorf("unexpected result: %+v", res)
 	}
 }
 
@@ -198,7 +198,7 @@ func TestAddresses(t *testing.T) {
 			t.Errorf("%q: %v", good, err)
 		}
 		if !addressForm.MatchString(good) {
-			t.Errorf("a snapshot with %q would not be read", good)
+			t.Errorf("a snapshot with address %q would be rejected", good)
 		}
 	}
 	for _, bad := range []string{
@@ -207,7 +207,7 @@ func TestAddresses(t *testing.T) {
 		"1234567890123456789012345678901234567890123456789012345678901234.example." + string(make([]byte, 253)),
 	} {
 		if err := CheckAddress(bad); err == nil {
-			t.Errorf("%q passes", bad)
+			t.Errorf("invalid address %q was accepted", bad)
 		}
 	}
 }

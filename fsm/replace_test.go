@@ -30,7 +30,7 @@ func TestCollectorReplace(t *testing.T) {
 }
 
 // A server that joins later replays the log, so even a rejected command raises the level.
-func TestCollectorReplaceRaisesTheLevelForGood(t *testing.T) {
+func TestCollectorReplaceRaisesTheLevelPermanently(t *testing.T) {
 	r := newReplica(t)
 	before := r.snapshot()
 	if _, err := r.do(CollectorReplace{ID: "a", Node: "old", Successor: nodePut("a", "new", 0)}); err == nil {

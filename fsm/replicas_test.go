@@ -96,7 +96,7 @@ func TestReplicasAgree(t *testing.T) {
 				if got := (Outcome{res, err}); i == 0 {
 					first = got
 				} else if got.Result != first.Result || fmt.Sprint(got.Err) != fmt.Sprint(first.Err) {
-					rt.Fatalf("%#v: %+v on one, %+v on %d", c, first, got, i)
+					rt.Fatalf("%#v: outcome %+v on replica 0, but %+v on replica %d", c, first, got, i)
 				}
 			}
 			replicas[2].View()

@@ -29,7 +29,7 @@ func mustReject(t *testing.T, r *replica, name string, snapshot []byte) {
 		t.Errorf("%s: %v, closed %v", name, err, in.closed)
 	}
 	if _, after := r.Hash(); before != after || isClosed(changed) {
-		t.Errorf("%s: changed the state", name)
+		t.Errorf("%s: the rejected snapshot changed the state", name)
 	}
 }
 
@@ -46,7 +46,7 @@ func TestRestoreReplacesEverything(t *testing.T) {
 		t.Errorf("restored as %s", viewText(other.View()))
 	}
 	if _, err := other.do(nodePut("x2", "y", 1)); err != nil {
-		t.Errorf("an address of before is still taken: %v", err)
+		t.Errorf("an address from before the restore is still taken: %v", err)
 	}
 }
 
@@ -116,13 +116,13 @@ func TestRestoreValidatesRecords(t *testing.T) {
 	}{
 		{"no header", 0, 2, clusterText},
 		{"header twice", 1, 1, headText},
-		{"header of the future", 0, 1, `{"applied":9,"network_id":"net","table_index":5,"more":1}`},
+		{"header with an unknown field", 0, 1, `{"applied":9,"network_id":"net","table_index":5,"more":1}`},
 		{"network id", 0, 1, `{"applied":9,"network_id":"a b","table_index":5}`},
-		{"table younger than the state", 0, 1, `{"applied":4,"network_id":"net","table_index":5}`},
+		{"table index above applied index", 0, 1, `{"applied":4,"network_id":"net","table_index":5}`},
 		{"unknown type", 6, 7, requestText},
 		{"type 0", 0, 0, headText},
 		{"wrong order", 6, 4, nodeText},
-		{"no JSON", 1, 2, `x`},
+		{"not JSON", 1, 2, `x`},
 		{"null", 1, 2, `null`},
 		{"trailing data", 1, 2, clusterText + "{}"},
 		{"cluster name", 1, 2, `{"name":"a/b","mode":"all","failover_after_ms":30000}`},
@@ -144,13 +144,13 @@ func TestRestoreValidatesRecords(t *testing.T) {
 		{"node id", 4, 4, `{"id":"","name":"n1","http":""}`},
 		{"node name", 4, 4, `{"id":"n","name":"n 1","http":""}`},
 		{"node address", 4, 4, `{"id":"n","name":"n1","http":"` + strings.Repeat("x", 301) + `"}`},
-		{"heartbeat of nobody", 5, 5, strings.Replace(beatText, `"e"`, `"z"`, 1)},
-		{"heartbeat of one that is not external", 5, 5, strings.Replace(beatText, `"e"`, `"i"`, 1)},
+		{"heartbeat of an unknown collector", 5, 5, strings.Replace(beatText, `"e"`, `"z"`, 1)},
+		{"heartbeat of a member's collector", 5, 5, strings.Replace(beatText, `"e"`, `"i"`, 1)},
 		{"heartbeat never due", 5, 5, strings.Replace(beatText, `10000`, `0`, 1)},
 		{"heartbeat due in a year", 5, 5, strings.Replace(beatText, `10000`, `31536000000`, 1)},
 		{"request without an id", 6, 6, `{"req_id":"","index":1}`},
 		{"request with a long id", 6, 6, `{"req_id":"` + strings.Repeat("r", 65) + `","index":1}`},
-		{"failure of the future", 6, 6, `{"req_id":"r","index":1,"failure":{"code":"new","text":"x"}}`},
+		{"unknown failure code", 6, 6, `{"req_id":"r","index":1,"failure":{"code":"new","text":"x"}}`},
 		{"failure too long", 6, 6, `{"req_id":"r","index":1,"failure":{"code":"taken","text":"` + strings.Repeat("x", 501) + `"}}`},
 		{"a record too few", 7, 255, `{"records":8}`},
 		{"a record too many", 7, 255, `{"records":6}`},

@@ -39,7 +39,7 @@ func TestCopiedSnapshotDiffersInItsNetworkOnly(t *testing.T) {
 	}
 	v, _, err := ReadSnapshot(bytes.NewReader(to.Bytes()))
 	if err != nil || v.NetworkID != "new" || v.Applied != 9 || v.Table.Index != 9 || len(v.Table.Clusters) != 1 {
-		t.Errorf("%+v, %v", v, err)
+		t.Errorf("unexpected result: %+v, %v", v, err)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestCopiedSnapshotKeepsCurrentCollectors(t *testing.T) {
 		}
 	}
 	if c, ok := v.Table.Collector("gone"); ok {
-		t.Errorf("%+v is at the address of another", c)
+		t.Errorf("%+v is still listed, although another collector has its address", c)
 	}
 	if want := is.Beats()["theirs"]; beats["theirs"] != want {
 		t.Errorf("heartbeats %+v, want %+v", beats["theirs"], want)

@@ -38,7 +38,7 @@ func checkReplica(tb testing.TB, r *replica) {
 	snapshot := r.snapshot()
 	again := restored(tb, snapshot, r.index)
 	if !bytes.Equal(again.snapshot(), snapshot) {
-		tb.Fatalf("the snapshot of a restored one differs:\n%q\nwant\n%q", again.snapshot(), snapshot)
+		tb.Fatalf("the restored replica has a different snapshot:\n%q\nwant\n%q", again.snapshot(), snapshot)
 	}
 	if !reflect.DeepEqual(again.s.index, r.s.index) {
 		tb.Fatalf("the index is %+v, want %+v", r.s.index, again.s.index)
@@ -70,10 +70,10 @@ func TestReadSnapshot(t *testing.T) {
 	r := populatedReplica(t)
 	v, beats, err := ReadSnapshot(bytes.NewReader(r.snapshot()))
 	if err != nil || viewText(v) != viewText(r.View()) || !maps.Equal(beats, r.Beats()) || len(beats) != 2 {
-		t.Errorf("%+v %v, %v", v, beats, err)
+		t.Errorf("unexpected result: %+v %v, %v", v, beats, err)
 	}
 	if want := (Beat{Last: noon.Add(11 * time.Second), Every: DefaultHeartbeat}); beats["e"] != want {
-		t.Errorf("%+v", beats["e"])
+		t.Errorf("unexpected result: %+v", beats["e"])
 	}
 	if _, _, err := ReadSnapshot(strings.NewReader("")); !errors.Is(err, ErrBadSnapshot) {
 		t.Error(err)
@@ -90,7 +90,7 @@ func TestSnapshotIgnoresLaterCommands(t *testing.T) {
 	r.must(nodePut("i", "n", 9), CollectorDelete{ID: "e"}, NodeDelete{ID: "m"}, ClusterDelete{Name: "empty"}, Heartbeat{IDs: []CollectorID{"client"}})
 	var sink memorySink
 	if err := snap.Persist(&sink); err != nil || !bytes.Equal(sink.Bytes(), want) {
-		t.Errorf("it has changed: %v", err)
+		t.Errorf("later commands changed the snapshot: %v", err)
 	}
 }
 
@@ -104,7 +104,7 @@ func TestFailedSnapshotIsCancelled(t *testing.T) {
 		}
 		sink := memorySink{limit: limit}
 		if err := snap.Persist(&sink); !errors.Is(err, errSinkFull) || !sink.cancelled || sink.closed {
-			t.Errorf("room for %d: %v, cancelled %v, closed %v", limit, err, sink.cancelled, sink.closed)
+			t.Errorf("limit of %d bytes: %v, cancelled %v, closed %v", limit, err, sink.cancelled, sink.closed)
 		}
 	}
 }
@@ -113,6 +113,6 @@ func TestOversizedRecordIsNotWritten(t *testing.T) {
 	f := New().s.freeze()
 	f.Nodes = []Node{{ID: "n", Name: "n", HTTP: strings.Repeat("x", maxRecord)}}
 	if _, err := f.write(io.Discard); err == nil {
-		t.Error("it was")
+		t.Error("an oversized record was written")
 	}
 }

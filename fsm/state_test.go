@@ -13,7 +13,7 @@ func TestRepeatedRequestReturnsFirstOutcome(t *testing.T) {
 	r := newReplica(t)
 	first, err := r.run(put)
 	if err != nil || !first.Changed || first.Index != 1 {
-		t.Fatalf("%+v, %v", first, err)
+		t.Fatalf("unexpected result: %+v, %v", first, err)
 	}
 	_, wrong := r.run(refused)
 	if !errors.Is(wrong, ErrInUse) {
@@ -32,11 +32,11 @@ func TestRepeatedRequestReturnsFirstOutcome(t *testing.T) {
 		}
 		// Only the request id is compared, not the body.
 		if got, err := r.run(Command{ReqID: "put", Time: noon, Body: NetworkInit{NetworkID: "x"}}); err != nil || got != first {
-			t.Errorf("%+v, %v", got, err)
+			t.Errorf("unexpected result: %+v, %v", got, err)
 		}
 		v := r.View()
 		if len(v.Table.Clusters["c"].Collectors) != 0 || v.NetworkID != "" || isClosed(changed) {
-			t.Errorf("it was applied: %+v", v)
+			t.Errorf("a repeated request was applied: %+v", v)
 		}
 		if v.Applied != r.index {
 			t.Errorf("applied %d, want %d", v.Applied, r.index)
@@ -69,7 +69,7 @@ func TestOldRequestsAreForgottenInOrder(t *testing.T) {
 	send(maxRequests) // evicts request 0
 	r = restored(t, r.snapshot(), r.index)
 	if n := len(r.s.requests.outcomes); n != maxRequests || len(r.s.requests.ring) != n {
-		t.Errorf("%d are remembered", n)
+		t.Errorf("%d outcomes are stored, want maxRequests", n)
 	}
 	if res := send(1); res.Index != 2 {
 		t.Errorf("request 1 was not remembered: %+v", res)
@@ -97,6 +97,6 @@ func TestRequestsAreListedOldestFirst(t *testing.T) {
 		got = append(got, a.reqID)
 	}
 	if !reflect.DeepEqual(got, want[maxRequests/2:]) {
-		t.Errorf("%d from %s to %s", len(got), got[0], got[len(got)-1])
+		t.Errorf("got %d requests from %s to %s", len(got), got[0], got[len(got)-1])
 	}
 }

@@ -25,7 +25,7 @@ func TestCheckIdent(t *testing.T) {
 	}
 	for _, bad := range []string{"", ".", "..", "-a", "_a", "a/b", "a b", "a\n", "ä", "a,b", "@a", strings.Repeat("x", 101)} {
 		if err := CheckIdent(bad); err == nil {
-			t.Errorf("%q passes", bad)
+			t.Errorf("invalid name %q was accepted", bad)
 		}
 	}
 }
@@ -38,13 +38,13 @@ func TestTableFindsCollectors(t *testing.T) {
 	}
 	table := Table{Clusters: map[ClusterName]Cluster{"z": {Name: "z"}, "c": {Name: "c", Collectors: cs}}}
 	if names := table.Names(); len(names) != 2 || names[0] != "c" {
-		t.Errorf("names %v", names)
+		t.Errorf("unexpected cluster names %v", names)
 	}
 	got, ok := table.Collector("b")
 	if !ok || got.HostPort() != "[::1]:2" {
 		t.Errorf("collector b: %v %v", got, ok)
 	}
 	if _, ok := table.Collector("none"); ok {
-		t.Error("found a collector that is not there")
+		t.Error("found a collector that does not exist")
 	}
 }

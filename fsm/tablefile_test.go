@@ -55,16 +55,16 @@ func TestEmptyAndStaticTablesRoundTrip(t *testing.T) {
 func TestEncodeTableRejectsInvalidTables(t *testing.T) {
 	good := Collector{ID: "i", Cluster: "c", Address: "h", Port: 1, State: StateActive}
 	for name, c := range map[string]Cluster{
-		"name":                 {Name: "d"},
-		"mode":                 {Name: "c", Mode: "some"},
-		"a key without mode":   {Name: "c", Key: regexp.MustCompile("k")},
-		"failover_after":       {Name: "c", FailoverAfter: 30 * 24 * time.Hour},
-		"collector elsewhere":  {Name: "c", Collectors: []Collector{{ID: "i", Cluster: "d", Address: "h", Port: 1, State: StateActive}}},
-		"collector twice":      {Name: "c", Collectors: []Collector{good, good}},
-		"collector's state":    {Name: "c", Collectors: []Collector{{ID: "i", Cluster: "c", Address: "h", Port: 1}}},
-		"collector's port":     {Name: "c", Collectors: []Collector{{ID: "i", Cluster: "c", Address: "h", State: StateActive}}},
-		"collector's address":  {Name: "c", Collectors: []Collector{{ID: "i", Cluster: "c", Address: "a b", Port: 1, State: StateActive}}},
-		"collector without id": {Name: "c", Collectors: []Collector{{Cluster: "c", Address: "h", Port: 1, State: StateActive}}},
+		"name":                           {Name: "d"},
+		"mode":                           {Name: "c", Mode: "some"},
+		"a key without mode":             {Name: "c", Key: regexp.MustCompile("k")},
+		"failover_after":                 {Name: "c", FailoverAfter: 30 * 24 * time.Hour},
+		"collector in the wrong cluster": {Name: "c", Collectors: []Collector{{ID: "i", Cluster: "d", Address: "h", Port: 1, State: StateActive}}},
+		"collector twice":                {Name: "c", Collectors: []Collector{good, good}},
+		"collector's state":              {Name: "c", Collectors: []Collector{{ID: "i", Cluster: "c", Address: "h", Port: 1}}},
+		"collector's port":               {Name: "c", Collectors: []Collector{{ID: "i", Cluster: "c", Address: "h", State: StateActive}}},
+		"collector's address":            {Name: "c", Collectors: []Collector{{ID: "i", Cluster: "c", Address: "a b", Port: 1, State: StateActive}}},
+		"collector without id":           {Name: "c", Collectors: []Collector{{Cluster: "c", Address: "h", Port: 1, State: StateActive}}},
 	} {
 		if b, err := EncodeTable(Table{Clusters: map[ClusterName]Cluster{"c": c}}); !errors.Is(err, ErrBadTable) {
 			t.Errorf("%s: %s, %v", name, b, err)
@@ -119,7 +119,7 @@ func TestDecodeTableValidatesContent(t *testing.T) {
 		"null table":            signTable(1, "null"),
 		"unknown field":         signTable(1, strings.Replace(good, `"index":1`, `"index":1,"more":1`, 1)),
 		"unknown field outside": bytes.Replace(signTable(1, good), []byte(`{"version"`), []byte(`{"more":1,"version"`), 1),
-		"data after the end":    append(signTable(1, good), "{}"...),
+		"trailing data":         append(signTable(1, good), "{}"...),
 		"another name":          signTable(1, strings.Replace(good, `"name":"c"`, `"name":"d"`, 1)),
 		"port":                  signTable(1, strings.Replace(good, `"port":1`, `"port":70000`, 1)),
 		"index below 0":         signTable(1, strings.Replace(good, `"index":1`, `"index":-1`, 1)),
@@ -135,7 +135,7 @@ func TestDecodedCollectorsAreSorted(t *testing.T) {
 	got, err := DecodeTable(signTable(1, `{"index":1,"clusters":{"c":{"name":"c","mode":"all","failover_after_ms":1,"collectors":[`+
 		fmt.Sprintf(one, "b")+`,`+fmt.Sprintf(one, "a")+`]}}}`))
 	if err != nil || got.Clusters["c"].Collectors[0].ID != "a" {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("unexpected result: %+v, %v", got, err)
 	}
 }
 

@@ -25,10 +25,10 @@ func TestRevokedTokenIsInEveryTable(t *testing.T) {
 		t.Errorf("revoked %q at %d, want %q at %d", now.Table.Revoked, now.Table.Index, want, r.index)
 	}
 	if before.Tokens[0].Revoked {
-		t.Error("a view has changed")
+		t.Error("an earlier view was modified")
 	}
 	if res := r.must(TokenRevoke{"a"}); res.Changed {
-		t.Error("revoked again: it was a change")
+		t.Error("a repeated revocation reported a change")
 	}
 	r.mustFail(ErrNotFound, TokenRevoke{"d"})
 	r.mustFail(ErrTaken, token("a", time.Hour))
@@ -71,7 +71,7 @@ func TestCollectorRecordsItsToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	if v, _, err := ReadSnapshot(&to); err != nil || v.Table.Clusters["orders"].Collectors[0].Token != "b" {
-		t.Errorf("kept by a restore: %+v, %v", v.Table.Clusters, err)
+		t.Errorf("the restore lost the collector's token: %+v, %v", v.Table.Clusters, err)
 	}
 }
 
@@ -79,12 +79,12 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 	r := newReplica(t)
 	r.must(token("a", time.Hour))
 	for name, change := range map[string]func(*Token){
-		"over already":    func(b *Token) { b.ExpiresMS = noon.UnixMilli() },
-		"no id":           func(b *Token) { b.ID = "" },
-		"no scope":        func(b *Token) { b.Scopes = nil },
-		"too many scopes": func(b *Token) { b.Scopes = slices.Repeat(b.Scopes, maxScopes+1) },
-		"a scope of two":  func(b *Token) { b.Scopes = []string{"read admin"} },
-		"a long maker":    func(b *Token) { b.By = string(bytes.Repeat([]byte("x"), maxCreatorBytes+1)) },
+		"already expired":    func(b *Token) { b.ExpiresMS = noon.UnixMilli() },
+		"no id":              func(b *Token) { b.ID = "" },
+		"no scope":           func(b *Token) { b.Scopes = nil },
+		"too many scopes":    func(b *Token) { b.Scopes = slices.Repeat(b.Scopes, maxScopes+1) },
+		"scope with a space": func(b *Token) { b.Scopes = []string{"read admin"} },
+		"creator too long":   func(b *Token) { b.By = string(bytes.Repeat([]byte("x"), maxCreatorBytes+1)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := token("b", time.Hour)
@@ -105,7 +105,7 @@ func TestNewTokenDropsLongExpiredRecords(t *testing.T) {
 	}
 	at(tokenRetention+time.Hour, token("late", 2*tokenRetention))
 	if n := len(r.View().Tokens); n != 3 {
-		t.Errorf("%d records 30 days after the end, want all 3", n)
+		t.Errorf("%d records 30 days after the expiry, want all 3", n)
 	}
 	at(tokenRetention+time.Hour+time.Second, token("later", 2*tokenRetention))
 	v := r.View()
@@ -120,7 +120,7 @@ func TestNewTokenDropsLongExpiredRecords(t *testing.T) {
 func TestSnapshotWithTokensMatchesGoldenFile(t *testing.T) {
 	r := populatedReplica(t)
 	if r.View().Level() != 0 {
-		t.Error("without tokens older programs understand the state")
+		t.Error("a state without tokens must have level 0")
 	}
 	r.must(token("b", time.Hour), token("a", time.Hour), TokenRevoke{"b"})
 	again := restored(t, golden(t, "snapshot-tokens-v1.bin", r.snapshot()), r.index)

@@ -17,18 +17,18 @@ func TestLoopbackNameIsNotAdvertised(t *testing.T) {
 		lost                bool // the machine has no other address
 		want, problem       string
 	}{
-		"the address that leads to the peers":   {":", "n1", "n1 n2 n3", false, route, "n1 resolves to the loopback address 127.0.1.1 on this machine"},
-		"peers whose names are not known yet":   {":", "n1", "n1 n8 n9", false, own, "n1 resolves to the loopback address 127.0.1.1"},
-		"the first node, which joins nobody":    {":", "n1", "", false, own, "n1 resolves to the loopback address 127.0.1.1"},
-		"the first node, which joins itself":    {":", "n1", "n1", false, own, "n1 resolves to the loopback address 127.0.1.1"},
+		"route to the seeds":                    {":", "n1", "n1 n2 n3", false, route, "n1 resolves to the loopback address 127.0.1.1 on this machine"},
+		"seeds do not resolve yet":              {":", "n1", "n1 n8 n9", false, own, "n1 resolves to the loopback address 127.0.1.1"},
+		"first node without seeds":              {":", "n1", "", false, own, "n1 resolves to the loopback address 127.0.1.1"},
+		"first node with itself as seed":        {":", "n1", "n1", false, own, "n1 resolves to the loopback address 127.0.1.1"},
 		"a listener on one address":             {"10.0.0.7", "n1", "n2", false, "10.0.0.7", "n1 resolves to the loopback address 127.0.1.1"},
 		"a name with another address":           {":", "both", "n2", false, "10.9.9.9", ""},
 		"a name that others can use":            {":", "dns", "n2", false, "10.0.0.1", ""},
-		"an IP address is taken as it is":       {":", "127.0.0.1", "n2", false, "127.0.0.1", ""},
+		"IP address is used unchanged":          {":", "127.0.0.1", "n2", false, "127.0.0.1", ""},
 		"a network on loopback":                 {":", "n1", "n1 here:1 127.0.0.1:2", false, "127.0.1.1", ""},
 		"a listener on loopback":                {"127.0.0.1", "n1", "n2", false, "127.0.1.1", ""},
 		"no other address, and peers elsewhere": {":", "n1", "n2", true, "", "set advertise to the IP address"},
-		"no other address, and nobody to call":  {":", "n1", "", true, "127.0.1.1", ""},
+		"no other address and no seeds":         {":", "n1", "", true, "127.0.1.1", ""},
 	} {
 		t.Run(what, func(t *testing.T) {
 			s := &sockets{listenAddr: netip.MustParseAddrPort(strings.Replace(tc.listen, ":", "0.0.0.0", 1) + ":10090")}

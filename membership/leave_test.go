@@ -24,7 +24,7 @@ func TestCloseIsTemporaryAndLeaveIsPermanent(t *testing.T) {
 			t.Fatal(err)
 		}
 		rest := pools[:5]
-		l.within(propagationLimit, "all know", func() bool { return allSee(rest, 5) })
+		l.within(propagationLimit, "all nodes see the departures", func() bool { return allSee(rest, 5) })
 		// Gossip may detect that a node is gone before it receives the node's intent.
 		informed := slices.DeleteFunc(slices.Clone(rest), func(p *Pool) bool {
 			stopped, gone := member(p, 7), member(p, 6)
@@ -35,23 +35,23 @@ func TestCloseIsTemporaryAndLeaveIsPermanent(t *testing.T) {
 		}
 		witness := informed[0]
 		if s := member(pools[5], 6); s.State != StateLeft || s.Intent != IntentLeave {
-			t.Errorf("it sees itself as %s, %q", s.State, s.Intent)
+			t.Errorf("the node that left sees itself as %s with intent %q", s.State, s.Intent)
 		}
 		time.Sleep(2 * time.Minute) // no join loop may bring the node back
 		if !allSee(rest, 5) || alive(pools[5]) != 5 {
-			t.Error("the one that left is back, or blind")
+			t.Error("the node that left has rejoined, or no longer sees the others")
 		}
 		if err := pools[5].Close(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		witness.expire(time.Now().Add(leftRetention))
 		if state(witness, 6) != "" || state(witness, 7) != StateLeft {
-			t.Error("after an hour the one that left is to be gone, the one that stopped is not")
+			t.Error("after an hour, the node that left must be forgotten and the stopped node must be listed")
 		}
 		again := l.open(7, address(7), func(c *Config) { c.Meta.Generation = 2 })
-		l.within(propagationLimit, "back after a stop", func() bool { return allSee(append(rest, again), 6) })
+		l.within(propagationLimit, "the stopped node rejoins", func() bool { return allSee(append(rest, again), 6) })
 		if m := member(witness, 7); m.Intent != IntentNone {
-			t.Errorf("it still intends to %s", m.Intent)
+			t.Errorf("the restarted node still has the intent %s", m.Intent)
 		}
 	})
 }
@@ -64,12 +64,12 @@ func TestStopRightAfterUpdateIsSeenAsStop(t *testing.T) {
 			pools := l.form(3)
 			time.Sleep(time.Second)
 			pools[2].Update(func(m *Meta) { m.Role = RoleVoter })
-			l.within(time.Second, "the update", func() bool { return member(pools[0], 3).Role == RoleVoter })
+			l.within(time.Second, "the update arrives", func() bool { return member(pools[0], 3).Role == RoleVoter })
 			pools[2].Update(func(m *Meta) { m.Role = RoleNonvoter })
 			if err := pools[2].Close(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			l.within(time.Second, "the end", func() bool { return allSee(pools[:2], 2) })
+			l.within(time.Second, "the stop is seen", func() bool { return allSee(pools[:2], 2) })
 			for _, p := range pools[:2] {
 				if m := member(p, 3); m.Intent != IntentStop || m.State != StateLeft || m.Role != RoleNonvoter {
 					t.Errorf("seen as %s, %q, %q", m.State, m.Intent, m.Role)
@@ -99,10 +99,10 @@ func TestLeaveAndCloseInAnyOrder(t *testing.T) {
 		pools[1].Update(func(m *Meta) { m.Expect = 3 })
 		pools[1].Forget(nodeID(1))
 		if m := member(pools[0], 2); m.State != StateLeft || m.Intent != IntentLeave {
-			t.Errorf("Close made of leave %s, %q", m.State, m.Intent)
+			t.Errorf("Close changed the leave to state %s with intent %q", m.State, m.Intent)
 		}
 		if len(pools[1].Members()) != 2 {
-			t.Error("what was known last is gone")
+			t.Error("Members lost the last known state after Close")
 		}
 	})
 }
@@ -115,7 +115,7 @@ func TestIntentToLeaveOutlivesClose(t *testing.T) {
 		if err := pools[1].Close(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		l.within(time.Second, "it left", func() bool { return member(pools[0], 2).Intent == IntentLeave && state(pools[0], 2) == StateLeft })
+		l.within(time.Second, "the node is seen as left", func() bool { return member(pools[0], 2).Intent == IntentLeave && state(pools[0], 2) == StateLeft })
 	})
 }
 
@@ -155,7 +155,7 @@ func TestStoppedAndFailedAreKeptForThreeDays(t *testing.T) {
 			return len(tab.others)
 		}
 		if shown(time.Hour) != 3 || shown(time.Hour+1) != 2 || shown(72*time.Hour) != 2 || shown(72*time.Hour+1) != 0 {
-			t.Error("kept too long or not long enough")
+			t.Error("members expired too early or too late")
 		}
 	})
 }

@@ -31,7 +31,7 @@ func TestLibraryLinesAreLoggedAtDebugLevel(t *testing.T) {
 		b.onLibraryLine = func(text string) { heard = text }
 		b.library().Print(in)
 		if b.drain(); heard != want || out.Len() > 0 {
-			t.Errorf("%q: heard %q, logged %q", in, heard, &out)
+			t.Errorf("%q: callback got %q, log got %q", in, heard, &out)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func TestBlockedLoggerDoesNotBlockGossip(t *testing.T) {
 	}
 	b.drain()
 	if n := strings.Count(out.String(), "member is alive"); n != maxLines {
-		t.Errorf("%d lines are left", n)
+		t.Errorf("%d lines were written, want maxLines", n)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestLongLineIsTruncated(t *testing.T) {
 	b.library().Printf("[WARN] memberlist: %s", strings.Repeat("x", 10*maxLine))
 	b.drain()
 	if out.Len() < maxLine || out.Len() > maxLine+200 {
-		t.Errorf("%d bytes", out.Len())
+		t.Errorf("the line has %d bytes", out.Len())
 	}
 }
 
@@ -89,6 +89,6 @@ func TestLibraryErrorsBecomeOneLine(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	if got := errorLine(fmt.Errorf("%s", strings.Repeat("ü", 1000))); len(got) > 410 {
-		t.Errorf("%d bytes", len(got))
+		t.Errorf("the line has %d bytes", len(got))
 	}
 }

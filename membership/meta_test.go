@@ -48,7 +48,7 @@ func TestEncodedMetaIsGolden(t *testing.T) {
 	}
 	decoded, err := decodeMeta(want)
 	if diff := cmp.Diff(fullMeta(), decoded); err != nil || diff != "" {
-		t.Errorf("%v %s", err, diff)
+		t.Errorf("unexpected result: %v %s", err, diff)
 	}
 }
 
@@ -63,7 +63,7 @@ func TestMetaRoundTrips(t *testing.T) {
 			}
 			got, err := decodeMeta(b)
 			if diff := cmp.Diff(m, got); err != nil || diff != "" {
-				t.Errorf("%v %s", err, diff)
+				t.Errorf("unexpected result: %v %s", err, diff)
 			}
 		})
 	}
@@ -114,19 +114,19 @@ func TestDecodeMetaRejectsInvalidInput(t *testing.T) {
 		b    []byte
 		want error
 	}{
-		"another format":    {with(0, 2), ErrFormat},
-		"nothing":           {nil, ErrMeta},
-		"half":              {good[:len(good)/2], ErrMeta},
-		"a byte short":      {good[:len(good)-1], ErrMeta},
-		"a byte more":       {append(bytes.Clone(good), 0), ErrMeta},
-		"too much":          {append(bytes.Clone(good), make([]byte, maxMetaBytes)...), ErrMeta},
-		"unknown flag":      {with(50, 0x81), ErrMeta},
-		"unknown role":      {with(51, 99), ErrMeta},
-		"unknown intent":    {with(52, 99), ErrMeta},
-		"name runs out":     {with(nameAt, 255), ErrMeta},
-		"control in name":   {with(nameAt+1, '\n'), ErrMeta},
-		"no node id":        {append(append(bytes.Clone(good[:2]), make([]byte, 16)...), good[18:]...), ErrMeta},
-		"slash in the host": {with(len(good)-1, '/'), ErrMeta},
+		"another format":           {with(0, 2), ErrFormat},
+		"nothing":                  {nil, ErrMeta},
+		"half":                     {good[:len(good)/2], ErrMeta},
+		"a byte short":             {good[:len(good)-1], ErrMeta},
+		"a byte more":              {append(bytes.Clone(good), 0), ErrMeta},
+		"too long":                 {append(bytes.Clone(good), make([]byte, maxMetaBytes)...), ErrMeta},
+		"unknown flag":             {with(50, 0x81), ErrMeta},
+		"unknown role":             {with(51, 99), ErrMeta},
+		"unknown intent":           {with(52, 99), ErrMeta},
+		"name length past the end": {with(nameAt, 255), ErrMeta},
+		"control in name":          {with(nameAt+1, '\n'), ErrMeta},
+		"no node id":               {append(append(bytes.Clone(good[:2]), make([]byte, 16)...), good[18:]...), ErrMeta},
+		"slash in the host":        {with(len(good)-1, '/'), ErrMeta},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if m, err := decodeMeta(c.b); !errors.Is(err, c.want) {
@@ -147,7 +147,7 @@ func TestDecodeMetaReadsALaterRevision(t *testing.T) {
 	want := fullMeta()
 	want.Role, want.Intent = RoleNone, IntentNone
 	if diff := cmp.Diff(want, got); err != nil || diff != "" {
-		t.Errorf("%v %s", err, diff)
+		t.Errorf("unexpected result: %v %s", err, diff)
 	}
 }
 
@@ -186,6 +186,6 @@ func TestMetaCarriesNetworkKeyIDs(t *testing.T) {
 	}
 	m.Keys = "key"
 	if _, err := m.encode(); err == nil {
-		t.Error("half a name of a key was taken")
+		t.Error("a truncated network key ID was accepted")
 	}
 }

@@ -28,7 +28,7 @@ func TestNetworkCarriesPacketsAndStreams(t *testing.T) {
 		began := time.Now()
 		a, b, mine, theirs := pair(t, n)
 		if took := time.Since(began); took != 20*time.Millisecond {
-			t.Errorf("dialled in %v, want there and back", took)
+			t.Errorf("dial took %v, want one round trip", took)
 		}
 		if _, err := a.WriteTo([]byte("ping"), address(2)); err != nil {
 			t.Fatal(err)
@@ -45,13 +45,13 @@ func TestNetworkCarriesPacketsAndStreams(t *testing.T) {
 		}
 		got, err := io.ReadAll(theirs)
 		if string(got) != "hello" || err != nil {
-			t.Errorf("%q, %v", got, err)
+			t.Errorf("unexpected result: %q, %v", got, err)
 		}
 		if tr := n.Traffic(); tr != (Traffic{Packets: 1, PacketBytes: 4, Streams: 1, StreamBytes: 5}) {
-			t.Errorf("%+v", tr)
+			t.Errorf("unexpected result: %+v", tr)
 		}
 		if _, err := theirs.Write([]byte("x")); err == nil {
-			t.Error("written to a closed stream")
+			t.Error("a write to a closed stream succeeded")
 		}
 	})
 }
@@ -71,7 +71,7 @@ func TestNetworkCutsOneWay(t *testing.T) {
 		}
 		synctest.Wait()
 		if len(b.PacketCh()) != 0 || len(a.PacketCh()) != 1 {
-			t.Error("the wrong way is cut")
+			t.Error("the wrong direction is cut")
 		}
 		began := time.Now()
 		if _, err := b.DialTimeout(address(1), time.Second); err == nil || time.Since(began) != time.Second {
@@ -94,7 +94,7 @@ func TestNetworkCutsOneWay(t *testing.T) {
 			t.Error(err)
 		}
 		if got, err := mine.Read(make([]byte, 9)); got != 4 || err != nil {
-			t.Errorf("the other way: %d bytes, %v", got, err)
+			t.Errorf("reverse direction: %d bytes, %v", got, err)
 		}
 	})
 }
@@ -105,7 +105,7 @@ func TestNetworkKillFreesTheAddress(t *testing.T) {
 		a, _, mine, _ := pair(t, n)
 		taken := n.transport(address(2))
 		if _, _, err := taken.FinalAdvertiseAddr("", 0); err == nil {
-			t.Error("an address was given twice")
+			t.Error("an address was assigned twice")
 		}
 		n.Kill(address(2))
 		if _, err := mine.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
@@ -118,7 +118,7 @@ func TestNetworkKillFreesTheAddress(t *testing.T) {
 			t.Errorf("the address is not free: %v", err)
 		}
 		if _, _, err := n.transport("nowhere").FinalAdvertiseAddr("", 0); err == nil {
-			t.Error("a transport at no address")
+			t.Error("a transport with an invalid address works")
 		}
 	})
 }

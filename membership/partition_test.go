@@ -30,8 +30,8 @@ func TestLongPartitionHeals(t *testing.T) {
 					t.Fatal("the halves still see each other")
 				}
 				l.net.Heal()
-				took := l.within(maxRejoin, "whole again", func() bool { return allSee(pools, 7) })
-				t.Logf("whole %v after the heal", took)
+				took := l.within(maxRejoin, "the partition heals", func() bool { return allSee(pools, 7) })
+				t.Logf("rejoined %v after the heal", took)
 			})
 		})
 	}
@@ -57,13 +57,13 @@ func TestBlockedUDPIsReported(t *testing.T) {
 		l := newTestNetwork(t, address(1))
 		pools := l.form(2)
 		l.net.SetLoss(1) // packets only
-		l.within(5*time.Second, "a reason", func() bool { return strings.Contains(member(pools[0], 2).Reason, "UDP") })
+		l.within(5*time.Second, "a reason that mentions UDP", func() bool { return strings.Contains(member(pools[0], 2).Reason, "UDP") })
 		time.Sleep(time.Minute)
 		if !allSee(pools, 2) {
 			t.Error("TCP did not keep them alive")
 		}
 		l.net.SetLoss(0)
-		l.within(5*time.Second, "no reason", func() bool { return member(pools[0], 2).Reason == "" })
+		l.within(5*time.Second, "the reason is cleared", func() bool { return member(pools[0], 2).Reason == "" })
 	})
 }
 

@@ -49,10 +49,10 @@ func TestIsolatedNodeReportsWhy(t *testing.T) {
 			}
 		}
 		if strings.Contains(p.Reason(), address(1)) {
-			t.Errorf("the own address is no problem: %q", p.Reason())
+			t.Errorf("the reason mentions the node's own address: %q", p.Reason())
 		}
 		l.open(9, address(9), nil)
-		l.within(20*time.Second, "no reason any more", func() bool { return p.Reason() == "" && alive(p) == 2 })
+		l.within(20*time.Second, "the reason is cleared", func() bool { return p.Reason() == "" && alive(p) == 2 })
 	})
 }
 
@@ -86,8 +86,8 @@ func TestDetectionTime(t *testing.T) {
 					l.net.Kill(address(victim))
 					gone := func(p *Pool) bool { return state(p, victim) == StateFailed }
 					others := pools[:n-1]
-					soon := l.within(3*time.Second, "someone sees it", func() bool { return slices.ContainsFunc(others, gone) })
-					late := l.within(3*time.Second, "all see it", func() bool {
+					soon := l.within(3*time.Second, "one node detects the failure", func() bool { return slices.ContainsFunc(others, gone) })
+					late := l.within(3*time.Second, "all nodes detect the failure", func() bool {
 						return !slices.ContainsFunc(others, func(p *Pool) bool { return !gone(p) })
 					})
 					first, all = append(first, soon), append(all, soon+late)
@@ -114,7 +114,7 @@ func TestSuspectIsShownBeforeItFails(t *testing.T) {
 		l.net.Kill(address(2))
 		l.within(time.Second, "suspect", func() bool { return state(pools[0], 2) == StateSuspect })
 		if got := member(pools[0], 2).Since; !got.Equal(since) {
-			t.Errorf("suspicion moved since from %v to %v", since, got)
+			t.Errorf("the suspicion changed Since from %v to %v", since, got)
 		}
 		l.within(2*time.Second, "failed", func() bool { return state(pools[0], 2) == StateFailed })
 		if got := member(pools[0], 2).Since; !got.After(since) {
@@ -133,7 +133,7 @@ func TestSuspectThatRespondsIsAlive(t *testing.T) {
 		l.within(time.Second, "alive", func() bool { return state(pools[0], 2) == StateAlive })
 		time.Sleep(5 * time.Second)
 		if !allSee(pools, 2) {
-			t.Errorf("the node was lost after all\n%s", l.log.tail(20))
+			t.Errorf("the node was declared failed\n%s", l.log.tail(20))
 		}
 	})
 }
@@ -144,17 +144,17 @@ func TestRestartAtNewAddressIsSeenWithinASecond(t *testing.T) {
 		pools := l.form(3)
 		l.net.Kill(address(3))
 		again := l.open(3, address(33), func(c *Config) { c.Meta.Generation = 2 })
-		took := l.within(time.Second, "the new start", func() bool {
+		took := l.within(time.Second, "the new generation", func() bool {
 			return member(pools[0], 3).Generation == 2 && member(pools[1], 3).Generation == 2 && alive(again) == 3
 		})
 		t.Logf("seen after %v", took)
 		time.Sleep(10 * time.Second) // meanwhile, the old generation is declared failed
 		for _, p := range append(pools[:2:2], again) {
 			if m := member(p, 3); m.State != StateAlive || m.Address != address(33) || len(p.Members()) != 3 {
-				t.Errorf("%+v among %d", m, len(p.Members()))
+				t.Errorf("got %+v among %d members", m, len(p.Members()))
 			}
 			if r := p.Refusals(); len(r) > 0 {
-				t.Errorf("a restart is no reason to refuse: %+v", r)
+				t.Errorf("a restart caused rejections: %+v", r)
 			}
 		}
 	})
@@ -178,11 +178,11 @@ func TestAllRestartedAtNewAddressesMeetAgainByName(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		if allSee(again, 2) {
-			t.Fatal("they met although no name leads anywhere")
+			t.Fatal("the nodes joined although no seed resolves")
 		}
 		l.net.SetName("all", "10.0.99.1", "10.0.101.1", "10.0.102.1", "10.0.103.1") // like the DNS name of a container service
-		took := l.within(20*time.Second, "all meet", func() bool { return allSee(again, 3) })
-		t.Logf("met %v after the name led there", took)
+		took := l.within(20*time.Second, "all nodes join", func() bool { return allSee(again, 3) })
+		t.Logf("joined %v after the name resolved", took)
 	})
 }
 
@@ -191,7 +191,7 @@ func TestRestoredNodeIsAdmittedWithLowerGeneration(t *testing.T) {
 		l := newTestNetwork(t, address(1))
 		a := l.open(1, address(1), nil)
 		b := l.open(2, address(2), func(c *Config) { c.Meta.Generation = 9 })
-		l.within(time.Minute, "both there", func() bool { return allSee([]*Pool{a, b}, 2) })
+		l.within(time.Minute, "both nodes are alive", func() bool { return allSee([]*Pool{a, b}, 2) })
 		l.net.Kill(address(2))
 		l.within(3*time.Second, "failed", func() bool { return state(a, 2) == StateFailed })
 		l.open(2, address(2), func(c *Config) { c.Meta.Generation = 5 })
@@ -211,19 +211,19 @@ func TestUpdatesSpreadAndAreCoalesced(t *testing.T) {
 			seen[member(pools[6], 1).Expect] = true
 		}
 		if len(seen) > 15 {
-			t.Errorf("100 changes in a second were told %d times", len(seen))
+			t.Errorf("100 changes in a second were broadcast %d times", len(seen))
 		}
-		took := l.within(propagationLimit, "all know", func() bool {
+		took := l.within(propagationLimit, "all nodes have the update", func() bool {
 			return !slices.ContainsFunc(pools, func(p *Pool) bool { m := member(p, 1); return m.Expect != 99 || m.Role != RoleVoter })
 		})
-		t.Logf("known to 7 after %v", took)
+		t.Logf("7 nodes had the update after %v", took)
 		m := member(pools[6], 1)
 		if m.Generation != 1 || !m.Since.Equal(since) {
-			t.Errorf("an update changed who it is, or since when: %+v, was since %v", m, since)
+			t.Errorf("an update changed the identity or Since: %+v, Since was %v", m, since)
 		}
 		pools[0].Update(func(m *Meta) { m.Name = strings.Repeat("x", MaxNameBytes+1) })
 		if got := member(pools[0], 1).Name; got != "n1" {
-			t.Errorf("a name that is too long was taken: %q", got)
+			t.Errorf("an overlong name was accepted: %q", got)
 		}
 	})
 }
@@ -241,7 +241,7 @@ func TestChangedIsClosedAtEachChange(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		select {
 		case <-changed:
-			t.Error("nothing changed")
+			t.Error("the channel was closed without a change")
 		default:
 		}
 		l.net.Kill(address(2))
@@ -257,14 +257,14 @@ func TestForgetRemovesOnlyDeadNodes(t *testing.T) {
 		l.within(3*time.Second, "failed", func() bool { return state(pools[0], 2) == StateFailed })
 		pools[0].Forget(nodeID(1))
 		if state(pools[0], 1) != StateAlive {
-			t.Error("a node that is there was forgotten")
+			t.Error("a live node was forgotten")
 		}
 		pools[0].Forget(nodeID(2))
 		if state(pools[0], 2) != "" {
 			t.Error("a node that failed was not forgotten")
 		}
 		l.open(2, address(2), func(c *Config) { c.Meta.Generation = 2 })
-		l.within(time.Second, "it may come back", func() bool { return alive(pools[0]) == 2 })
+		l.within(time.Second, "the forgotten node rejoins", func() bool { return alive(pools[0]) == 2 })
 	})
 }
 
@@ -275,7 +275,7 @@ func TestUnresolvedAdvertisedNameDoesNotPreventStart(t *testing.T) {
 		p := l.open(1, address(1), func(c *Config) { c.Advertise = "n1" })
 		synctest.Wait()
 		if p.Addr() != address(1) || !strings.Contains(l.log.String(), "cannot use the advertised name") {
-			t.Errorf("at %s\n%s", p.Addr(), l.log.tail(10))
+			t.Errorf("unexpected address %s, or no warning in the log:\n%s", p.Addr(), l.log.tail(10))
 		}
 	})
 }

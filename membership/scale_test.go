@@ -30,17 +30,17 @@ func TestManyNodes(t *testing.T) {
 
 		time.Sleep(10 * time.Second)         // until the join messages are no longer retransmitted
 		perNode := l.rate(n, 48*time.Second) // one full exchange per node
-		t.Logf("at rest: %.0f bytes/s and %.1f packets/s a node, %.0f bytes for a full exchange", perNode.bytes, perNode.packets, perNode.perStream)
+		t.Logf("idle: %.0f bytes/s and %.1f packets/s per node, %.0f bytes for a full exchange", perNode.bytes, perNode.packets, perNode.perStream)
 
 		pools[0].Update(func(m *Meta) { m.Role, m.Expect = RoleLeader, 3 })
 		knows := func(p *Pool) bool { return member(p, 1).Expect == 3 }
-		took := l.within(2*time.Second, "all know", func() bool {
+		took := l.within(2*time.Second, "all nodes have the update", func() bool {
 			return !slices.ContainsFunc(pools, func(p *Pool) bool { return !knows(p) })
 		})
 		t.Logf("a change is known to all after %v", took)
 
 		l.net.Kill(address(n))
-		took = l.within(5*time.Second, "all see it fail", func() bool { return allSee(pools[:n-1], n-1) })
+		took = l.within(5*time.Second, "all nodes detect the failure", func() bool { return allSee(pools[:n-1], n-1) })
 		t.Logf("a dead node is known to all after %v", took)
 		closeAll(t, pools)
 	})
@@ -53,9 +53,9 @@ func TestTrafficOfThree(t *testing.T) {
 		l.form(3)
 		time.Sleep(5 * time.Second)
 		r := l.rate(3, 10*time.Minute)
-		t.Logf("at rest: %.0f bytes/s and %.1f packets/s a node, %.0f bytes for a full exchange", r.bytes, r.packets, r.perStream)
+		t.Logf("idle: %.0f bytes/s and %.1f packets/s per node, %.0f bytes for a full exchange", r.bytes, r.packets, r.perStream)
 		if r.bytes > 4096 {
-			t.Errorf("%.0f bytes/s a node", r.bytes)
+			t.Errorf("%.0f bytes/s per node, want at most 4096", r.bytes)
 		}
 	})
 }

@@ -48,7 +48,7 @@ func awaitChange(t *testing.T, p *Pool, what string, cond func() bool) time.Dura
 		select {
 		case <-changed:
 		case <-limit:
-			t.Fatalf("not within 30 s: %s; members %+v, refusals %+v, reason %q", what, p.Members(), p.Refusals(), p.Reason())
+			t.Fatalf("not within a minute: %s; members %+v, refusals %+v, reason %q", what, p.Members(), p.Refusals(), p.Reason())
 		}
 	}
 }
@@ -86,7 +86,7 @@ func TestNodesOnSocketsJoinAndStop(t *testing.T) {
 	}
 	awaitChange(t, a, "the stop", func() bool { return state(a, 2) == StateLeft && member(a, 2).Intent == IntentStop })
 	if _, err := Open(t.Context(), Config{Meta: testMeta(4), Listen: a.Addr()}); err == nil {
-		t.Error("two pools on one port")
+		t.Error("two pools opened the same port")
 	}
 }
 
@@ -100,7 +100,7 @@ func TestARestartOnSocketsIsSeen(t *testing.T) {
 	}
 	began := time.Now()
 	openOnSockets(t, 2, "127.0.2.3:0", func(c *Config) { c.Meta.Generation, c.Seeds = 2, []string{a.Addr()} })
-	awaitChange(t, a, "the new start", func() bool { return member(a, 2).Generation == 2 })
+	awaitChange(t, a, "the new generation", func() bool { return member(a, 2).Generation == 2 })
 	t.Logf("seen %v after it was started", time.Since(began)) // the in-memory test enforces the limit of one second
 }
 
@@ -148,14 +148,14 @@ func TestOpenRejectsInvalidConfig(t *testing.T) {
 		change func(*Config)
 		want   string
 	}{
-		"no node id":                {func(c *Config) { c.Meta.NodeID = "" }, "node id"},
-		"no listen address":         {func(c *Config) { c.Listen = "" }, "listen address"},
-		"a port out of range":       {func(c *Config) { c.Listen = "127.0.0.1:99999" }, "port"},
-		"a seed that is none":       {func(c *Config) { c.Seeds = []string{"a:b:c:"} }, "seed"},
-		"an empty seed":             {func(c *Config) { c.Seeds = []string{""} }, "seed"},
-		"an address for all":        {func(c *Config) { c.Advertise = "0.0.0.0" }, "advertise"},
-		"every IPv6 address":        {func(c *Config) { c.Listen = "[::]:0" }, "advertise"},
-		"an interface that is none": {func(c *Config) { c.Listen = "[fe80::1%none]:0" }, "listen on"},
+		"no node id":                    {func(c *Config) { c.Meta.NodeID = "" }, "node id"},
+		"no listen address":             {func(c *Config) { c.Listen = "" }, "listen address"},
+		"a port out of range":           {func(c *Config) { c.Listen = "127.0.0.1:99999" }, "port"},
+		"malformed seed":                {func(c *Config) { c.Seeds = []string{"a:b:c:"} }, "seed"},
+		"an empty seed":                 {func(c *Config) { c.Seeds = []string{""} }, "seed"},
+		"unspecified advertise address": {func(c *Config) { c.Advertise = "0.0.0.0" }, "advertise"},
+		"every IPv6 address":            {func(c *Config) { c.Listen = "[::]:0" }, "advertise"},
+		"unknown interface":             {func(c *Config) { c.Listen = "[fe80::1%none]:0" }, "listen on"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			config := good
@@ -169,7 +169,7 @@ func TestOpenRejectsInvalidConfig(t *testing.T) {
 			}
 		})
 	}
-	t.Run("everything at once", func(t *testing.T) {
+	t.Run("all problems at once", func(t *testing.T) {
 		_, err := Open(t.Context(), Config{Advertise: "::", Seeds: []string{""}})
 		for _, want := range []error{ErrMeta, ErrAdvertise} {
 			if !errors.Is(err, want) {
@@ -252,10 +252,10 @@ func TestWrongSeedPortIsDistinguishedFromDownSeed(t *testing.T) {
 			p := openOnSockets(t, 1, "127.0.0.1:0", func(c *Config) { c.Seeds = []string{ln.Addr().String()} })
 			awaitChange(t, p, "a reason", func() bool { return p.Reason() != "" })
 			if got := strings.Contains(p.Reason(), "gossip port, 10090 by default"); got != c.want {
-				t.Errorf("says %q", p.Reason())
+				t.Errorf("unexpected port advice in %q", p.Reason())
 			}
 			if got := strings.Contains(p.Reason(), "see network.key_file"); got != strings.Contains(what, "closed") {
-				t.Errorf("of the network key it says %q", p.Reason())
+				t.Errorf("unexpected network key advice in %q", p.Reason())
 			}
 		})
 	}
@@ -274,12 +274,12 @@ func openTransport(t *testing.T, ip string) *sockets {
 
 func TestPacketsArriveAsTheyWereSent(t *testing.T) {
 	for name, c := range map[string]struct{ from, listen, to, seen string }{
-		"IPv4":             {"127.0.5.1", "127.0.5.2", "127.0.5.2", "127.0.5.1"},
-		"IPv6":             {"::1", "::1", "::1", "::1"},
-		"to every address": {"127.0.5.1", "0.0.0.0", "127.0.5.3", "127.0.5.1"},
-		"from every one":   {"0.0.0.0", "127.0.5.2", "127.0.5.2", "127.0.0.1"},
-		"mapped":           {"127.0.5.1", "127.0.5.2", "::ffff:127.0.5.2", "127.0.5.1"},
-		"by name":          {"127.0.5.1", "127.0.0.1", "localhost", "127.0.5.1"},
+		"IPv4":               {"127.0.5.1", "127.0.5.2", "127.0.5.2", "127.0.5.1"},
+		"IPv6":               {"::1", "::1", "::1", "::1"},
+		"to every address":   {"127.0.5.1", "0.0.0.0", "127.0.5.3", "127.0.5.1"},
+		"from every address": {"0.0.0.0", "127.0.5.2", "127.0.5.2", "127.0.0.1"},
+		"mapped":             {"127.0.5.1", "127.0.5.2", "::ffff:127.0.5.2", "127.0.5.1"},
+		"by name":            {"127.0.5.1", "127.0.0.1", "localhost", "127.0.5.1"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, b := openTransport(t, c.from), openTransport(t, c.listen)
@@ -296,7 +296,7 @@ func TestPacketsArriveAsTheyWereSent(t *testing.T) {
 				case p := <-b.PacketCh():
 					kept = append(kept, p)
 				case <-time.After(time.Minute):
-					t.Fatal("nothing came")
+					t.Fatal("no packet arrived")
 				}
 			}
 			want := net.JoinHostPort(c.seen, strconv.Itoa(int(a.listenAddr.Port())))
@@ -382,6 +382,6 @@ func TestThreatGossipAcceptsAndSendsOnlySealedPackets(t *testing.T) {
 		t.Fatal(err)
 	}
 	if p := <-outsider.PacketCh(); string(p.Buf) != "malive" {
-		t.Errorf("others read %q", p.Buf)
+		t.Errorf("an outsider received %q, want a sealed packet", p.Buf)
 	}
 }

@@ -18,21 +18,21 @@ func TestOlderGenerationDoesNotAffectNewer(t *testing.T) {
 	tab.setAlive(memberAt(2, 1), now)
 	tab.setAlive(memberAt(2, 2), now.Add(time.Second))
 	if !tab.isSuperseded(memberAt(2, 1).Meta) || tab.isSuperseded(memberAt(2, 2).Meta) || tab.isSuperseded(memberAt(2, 3).Meta) {
-		t.Error("which start is newer is judged wrong")
+		t.Error("isSuperseded compares generations incorrectly")
 	}
 	old := memberAt(2, 1).gossipName()
 	if _, gone := tab.setGone(old, now); gone {
-		t.Error("the older start took the newer with it")
+		t.Error("the older generation's failure marked the newer one as gone")
 	}
 	if tab.setSuspect(old) || tab.setResponsive(old, true) || tab.setTCPOnly(old) || tab.drop(old) {
-		t.Error("the older start changed the newer")
+		t.Error("a message about the older generation changed the newer one")
 	}
 	if e := tab.others[nodeID(2)]; e == nil || e.Generation != 2 || e.State != StateAlive {
-		t.Errorf("%+v", e)
+		t.Errorf("unexpected result: %+v", e)
 	}
 	for _, name := range []string{"", ".", nodeID(2), nodeID(2) + ".x", "rubbish"} {
 		if tab.find(name) != nil {
-			t.Errorf("%q was found", name)
+			t.Errorf("the invalid gossip name %q was found", name)
 		}
 	}
 }
@@ -44,40 +44,40 @@ func TestSinceMovesWhenANodeComesOrGoes(t *testing.T) {
 	since := func() time.Time { return tab.others[nodeID(2)].Since }
 	name := memberAt(2, 1).gossipName()
 	if joined := tab.setAlive(memberAt(2, 1), at(1)); !joined || !since().Equal(at(1)) {
-		t.Error("came")
+		t.Error("a join must set Since")
 	}
 	if joined := tab.setAlive(memberAt(2, 1), at(2)); joined || !since().Equal(at(1)) {
-		t.Error("said something new")
+		t.Error("a metadata update must not change Since")
 	}
 	if tab.setSuspect(name); !since().Equal(at(1)) {
-		t.Error("is suspected")
+		t.Error("a suspicion must not change Since")
 	}
 	if tab.setGone(name, at(3)); !since().Equal(at(3)) {
-		t.Error("failed")
+		t.Error("a failure must set Since")
 	}
 	if tab.setGone(name, at(4)); !since().Equal(at(3)) {
-		t.Error("is still gone")
+		t.Error("a repeated failure must not change Since")
 	}
 	if joined := tab.setAlive(memberAt(2, 1), at(5)); !joined || !since().Equal(at(5)) {
-		t.Error("is back")
+		t.Error("a return must set Since")
 	}
 	if joined := tab.setAlive(memberAt(2, 2), at(6)); !joined || !since().Equal(at(6)) {
-		t.Error("was started again")
+		t.Error("a restart must set Since")
 	}
 }
 
 func TestMemberHTTPAndRaftAddresses(t *testing.T) {
 	m := Member{Meta: Meta{HTTPPort: 1, RaftPort: 2}, Address: "[fd00::1]:10090"}
 	if m.HTTP() != "[fd00::1]:1" || m.Raft() != "[fd00::1]:2" {
-		t.Errorf("%s, %s", m.HTTP(), m.Raft())
+		t.Errorf("unexpected result: %s, %s", m.HTTP(), m.Raft())
 	}
 	m.Advertise = "n1.example.org"
 	if m.HTTP() != "n1.example.org:1" || m.Raft() != "n1.example.org:2" {
-		t.Errorf("%s, %s", m.HTTP(), m.Raft())
+		t.Errorf("unexpected result: %s, %s", m.HTTP(), m.Raft())
 	}
 	m.RaftPort = 0
 	if m.Raft() != "" || (Member{}).HTTP() != "" {
-		t.Error("an address without a port")
+		t.Error("a member without a port has an address")
 	}
 }
 
@@ -87,7 +87,7 @@ func TestHasPriority(t *testing.T) {
 	often := memberAt(3, 7)
 	for _, c := range []struct{ a, b Member }{{state, plain}, {often, plain}, {state, often}, {memberAt(1, 1), memberAt(2, 1)}} {
 		if !hasPriority(c.a, c.b) || hasPriority(c.b, c.a) {
-			t.Errorf("%s of start %d is to be the older of %s", c.a.NodeID, c.a.Generation, c.b.NodeID)
+			t.Errorf("%s with generation %d must have priority over %s", c.a.NodeID, c.a.Generation, c.b.NodeID)
 		}
 	}
 }
@@ -99,10 +99,10 @@ func TestRefusalsAreBounded(t *testing.T) {
 		rs.record(Refusal{NodeID: nodeID(i), Reason: "x", At: now})
 	}
 	if len(rs) != maxRefusals {
-		t.Errorf("%d are kept", len(rs))
+		t.Errorf("%d refusals are stored, want maxRefusals", len(rs))
 	}
 	if rs.record(Refusal{NodeID: nodeID(0), Reason: "x", At: now.Add(time.Second)}) {
-		t.Error("a repetition is new")
+		t.Error("a repeated refusal was reported as new")
 	}
 	if rs.expire(now.Add(refusalRetention + time.Millisecond)); len(rs) != 1 {
 		t.Errorf("%d are left, want the one that was repeated", len(rs))

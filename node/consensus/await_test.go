@@ -38,16 +38,16 @@ func TestCallTrackerWaitsForPendingCalls(t *testing.T) {
 			return doneFuture{nil}
 		})
 		if !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("an answer that takes longer than its context: %v", err)
+			t.Errorf("call that outlasts its context: %v", err)
 		}
 		<-asked
 		start := time.Now()
 		a.close(time.Minute)
 		if took := time.Since(start); took != 2*time.Second {
-			t.Errorf("closed after %s, not when the last was answered", took)
+			t.Errorf("close returned after %s, want when the last call completed", took)
 		}
 		if err := a.await(t.Context(), func() raft.Future { return doneFuture{nil} }); !errors.Is(err, raft.ErrRaftShutdown) {
-			t.Errorf("asked after close: %v", err)
+			t.Errorf("call after close: %v", err)
 		}
 		a.close(time.Minute) // close is idempotent
 	})
@@ -65,7 +65,7 @@ func TestCallTrackerCloseIsBoundedWhenRaftHangs(t *testing.T) {
 		start := time.Now()
 		a.close(time.Second)
 		if took := time.Since(start); took != time.Second {
-			t.Errorf("closed after %s", took)
+			t.Errorf("close returned after %s, want 1s", took)
 		}
 	})
 }

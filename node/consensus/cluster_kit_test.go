@@ -109,7 +109,7 @@ func (c *cluster) kill(id string) {
 func (c *cluster) leave(id string) {
 	c.t.Helper()
 	c.updateGossip(id, func(m *voters.Member) { m.Leaving = true })
-	c.until(10*time.Second, id+" to be out", func() bool {
+	c.until(10*time.Second, id+" to be removed", func() bool {
 		return c.leader() != nil && !strings.Contains(c.shape(), id) && !slices.Contains(c.catalogue(), id)
 	})
 	c.stop(id)

@@ -32,7 +32,7 @@ func TestClusterGrowsAndShrinks(t *testing.T) {
 		}
 		for _, id := range []string{"n6", "n7"} {
 			if s := c.by[id].Status(); s.Role != RoleFollower || s.HasState {
-				t.Errorf("%s is beyond the voters and has %+v", id, s)
+				t.Errorf("%s should be outside raft, but has the status %+v", id, s)
 			}
 		}
 		c.leave("n7")
@@ -68,7 +68,7 @@ func TestClusterForms(t *testing.T) {
 			return id != "" && c.by["n2"].Status().NetworkID == id && c.by["n3"].Status().NetworkID == id
 		})
 		if got := c.catalogue(); len(got) != 3 {
-			t.Errorf("catalogue %v", got)
+			t.Errorf("the catalogue is %v, want three nodes", got)
 		}
 		for id, p := range c.by {
 			if s := p.Status(); s.Reason != "" || s.LeaderID == "" {
@@ -88,7 +88,7 @@ func TestClusterSwapsAVoter(t *testing.T) {
 		c.keepsShape(28*time.Second, "n1 n2 n3 (n4)")
 		c.until(5*time.Second, "swap", func() bool { return strings.HasSuffix(c.shape(), "n4 ("+dead+")") })
 		c.start(dead, 3)
-		c.until(5*time.Second, "the dead to learn of it", func() bool { return c.by[dead].Status().Role == RoleNonvoter })
+		c.until(5*time.Second, "the returned node to become a nonvoter", func() bool { return c.by[dead].Status().Role == RoleNonvoter })
 		c.keepsShape(time.Minute, c.shape())
 	})
 }
@@ -121,12 +121,12 @@ func TestClusterNotifiesAReplacedVoter(t *testing.T) {
 		c.kill(dead)
 		c.until(50*time.Second, "swap", func() bool { return strings.HasSuffix(c.shape(), "n4 n5 n6 ("+dead+")") })
 		c.start(dead, 3)
-		c.until(5*time.Second, "the dead to be out", func() bool { return len(strings.Fields(c.shape())) == 5 })
-		c.until(5*time.Second, "the dead to learn of it", func() bool { return c.by[dead].Status().Role == RoleFollower })
+		c.until(5*time.Second, "the returned node to be removed", func() bool { return len(strings.Fields(c.shape())) == 5 })
+		c.until(5*time.Second, "the returned node to become a follower", func() bool { return c.by[dead].Status().Role == RoleFollower })
 		leader := c.leader()
 		c.keepsShape(time.Minute, c.shape())
 		if c.leader() != leader {
-			t.Error("the one that is out has deposed the leader")
+			t.Error("the removed node has deposed the leader")
 		}
 	})
 }
@@ -184,7 +184,7 @@ func TestClusterReplacesAWipedNode(t *testing.T) {
 		c.kill(wiped)
 		c.names["n4"] = "name-" + wiped
 		c.start("n4", 3)
-		c.until(15*time.Second, "new one in the place of the old", func() bool {
+		c.until(15*time.Second, "the new node to replace the old one", func() bool {
 			shape := c.shape()
 			return !strings.Contains(shape, wiped) && !strings.Contains(shape, "(") && strings.HasSuffix(shape, "n4") &&
 				!slices.Contains(c.catalogue(), wiped)

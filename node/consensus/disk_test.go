@@ -115,10 +115,10 @@ func TestLeaderWhoseDiskHangsIsReplacedAndComesBack(t *testing.T) {
 		})
 		// The limit covers the probe interval, the hang threshold and an election.
 		if took := time.Since(start); took > 5500*time.Millisecond {
-			t.Errorf("another one led after %s", took)
+			t.Errorf("another node became leader after %s", took)
 		}
 		if s := leader.Status(); s.Role == RoleLeader || s.LeaderID != "" || s.Reason == "" {
-			t.Errorf("the node whose disk hangs says %+v", s)
+			t.Errorf("the node with the hung disk has the status %+v", s)
 		}
 		if err := leader.Confirm(t.Context()); err == nil {
 			t.Error("the node whose disk hangs confirms reads")
@@ -126,11 +126,11 @@ func TestLeaderWhoseDiskHangsIsReplacedAndComesBack(t *testing.T) {
 		resume()
 		n.mustHave(leader, "while-it-hangs")
 		if s := leader.Status(); s.Reason != "" {
-			t.Errorf("the node is back and says %q", s.Reason)
+			t.Errorf("the recovered node still reports %q", s.Reason)
 		}
 		select {
 		case err := <-leader.Failed():
-			t.Errorf("the node gave up: %v", err)
+			t.Errorf("the node failed: %v", err)
 		default:
 		}
 		for id := range n.by {
@@ -147,7 +147,7 @@ func TestSingleLeaderLeadsAgainAfterItsDiskHung(t *testing.T) {
 		resume := stores["n1"].hang()
 		pause(t.Context(), 10*time.Second)
 		if s := p.Status(); s.Role == RoleLeader {
-			t.Errorf("a hanging disk, and it says %+v", s)
+			t.Errorf("the node with the hung disk has the status %+v", s)
 		}
 		resume()
 		n.mustLead()
@@ -173,12 +173,12 @@ func TestFailedWritePoisonsTheStoreAndStopsTheNode(t *testing.T) {
 				t.Errorf("failed with %v", err)
 			}
 		case <-time.After(10 * time.Second):
-			t.Fatal("the node was not told to stop")
+			t.Fatal("Failed delivered no error")
 		}
 		stores[id].fail(nil) // a successful fsync after a failed one proves nothing
 		pause(t.Context(), 10*time.Second)
 		if s := leader.Status(); s.Role == RoleLeader || s.Reason == "" {
-			t.Errorf("the node with the poisoned store says %+v", s)
+			t.Errorf("the node with the poisoned store has the status %+v", s)
 		}
 		mustPropose(t, n.mustLead(), "after")
 		pause(t.Context(), time.Second)
@@ -226,13 +226,13 @@ func TestCloseDoesNotWaitForAProbeThatHangs(t *testing.T) {
 		start := time.Now()
 		n.stop("n1")
 		if took := time.Since(start); took > time.Second {
-			t.Errorf("it took %s", took)
+			t.Errorf("Close took %s", took)
 		}
 		resume()
 		synctest.Wait()
 		select {
 		case err := <-p.Failed():
-			t.Errorf("it failed with %v", err)
+			t.Errorf("the peer failed with %v", err)
 		default:
 		}
 	})

@@ -78,7 +78,7 @@ func TestCollectorTokenWaitsUntilAllServersSupportIt(t *testing.T) {
 		}
 		put := fsm.Command{Body: fsm.CollectorPut{ID: "c", Cluster: "orders", Node: "far", Address: "10.0.0.1", Port: 1, External: true, Token: "a"}}
 		if _, err := leader.Propose(t.Context(), put); !errors.Is(err, ErrOutdated) {
-			t.Errorf("beside servers that know tokens alone: %v", err)
+			t.Errorf("servers support only LevelTokens: got %v, want ErrOutdated", err)
 		}
 		told(fsm.LevelCollectorTokens)
 		if _, err := leader.Propose(t.Context(), put); err != nil {
@@ -86,7 +86,7 @@ func TestCollectorTokenWaitsUntilAllServersSupportIt(t *testing.T) {
 		}
 		told(0)
 		if old := leader.Outdated(fsm.LevelCollectorTokens); old != nil {
-			t.Errorf("%q can't be old: they have the state", old)
+			t.Errorf("%q are reported as outdated although they have the state", old)
 		}
 	})
 }

@@ -27,7 +27,7 @@ func TestTableIndexNeverDecreases(t *testing.T) {
 	}
 	mustPropose(t, leader, "after")
 	if after := leader.FSM().View().Table.Index; after <= loaded {
-		t.Errorf("a change of the table of index %d has index %d", loaded, after)
+		t.Errorf("a change after index %d has index %d", loaded, after)
 	}
 }
 
@@ -62,6 +62,6 @@ func TestLoadedIndexExceedsCommandsDuringUpload(t *testing.T) {
 		t.Fatal(err)
 	}
 	if loaded := leader.FSM().View().Table.Index; loaded <= last+loadGap {
-		t.Errorf("loaded at index %d, and the log went up to %d when all had arrived", loaded, last)
+		t.Errorf("loaded at index %d, but the log had reached %d when the upload ended", loaded, last)
 	}
 }

@@ -23,7 +23,7 @@ func TestRaftAttributesDoNotCollideWithSlog(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got.Level != "WARN" || got.Msg != "raft" || got.Event != "skipping application of old log" {
-		t.Errorf("%+v", got)
+		t.Errorf("unexpected result: %+v", got)
 	}
 	for key, want := range map[string]any{
 		"time": 1.0, "level": 2.0, "msg": 3.0, "leader_address": "a:1", "error": "why", "servers": "1 of 2", "extra": "alone",
@@ -44,6 +44,6 @@ func TestRepetitiveRaftMessagesAreDemoted(t *testing.T) {
 	}
 	l.Error("failed to commit logs")
 	if out.Len() == 0 {
-		t.Error("an error of raft's was not logged")
+		t.Error("a raft error was not logged")
 	}
 }

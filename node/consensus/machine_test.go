@@ -23,7 +23,7 @@ func TestWaitBlocksUntilIndexIsApplied(t *testing.T) {
 			m.advance(index, time.Time{})
 			synctest.Wait()
 			if len(done) > 0 {
-				t.Fatalf("it did not wait beyond %d", index)
+				t.Fatalf("wait returned at index %d", index)
 			}
 		}
 		m.advance(7, time.Time{})
@@ -33,7 +33,7 @@ func TestWaitBlocksUntilIndexIsApplied(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := m.wait(ctx, 8); err == nil {
-			t.Error("it waited for nothing")
+			t.Error("wait returned nil for an index that was never applied")
 		}
 	})
 }
@@ -51,13 +51,13 @@ func TestRestoreResetsTheConfigurationIndex(t *testing.T) {
 	m := newMachine(fsm.New(), func(error) {})
 	m.StoreConfiguration(5, raft.Configuration{})
 	if got := m.configIndex(); got != 5 {
-		t.Errorf("the index is %d", got)
+		t.Errorf("the configuration index is %d, want 5", got)
 	}
 	if err := m.Restore(io.NopCloser(&b)); err != nil {
 		t.Fatal(err)
 	}
 	if got := m.configIndex(); got != 0 {
-		t.Errorf("after a restore the index is %d: the snapshot's may be newer", got)
+		t.Errorf("the configuration index is %d after a restore, want 0", got)
 	}
 }
 
@@ -71,10 +71,10 @@ func TestRaftInternalEntriesAreNotAwaited(t *testing.T) {
 		}
 		last := leader.engine.raft.LastIndex()
 		if last == command {
-			t.Fatal("the barrier is no entry")
+			t.Fatal("the barrier added no log entry")
 		}
 		if got := leader.lastCommandIndex(last); got != command {
-			t.Errorf("of %d entries the last for the state machine is %d, not %d", last, got, command)
+			t.Errorf("lastCommandIndex(%d) = %d, want %d", last, got, command)
 		}
 	})
 }
@@ -95,6 +95,6 @@ func TestReadIsConfirmedAfterARestartFromASnapshot(t *testing.T) {
 	p = n.mustOpen("n1")
 	n.mustLead()
 	if !has(p, "c1") {
-		t.Error("it has not what was confirmed")
+		t.Error("a confirmed write is missing")
 	}
 }

@@ -64,14 +64,14 @@ func TestCutHoldsBackOneWayOnly(t *testing.T) {
 		a, b := memoryLink(t, n)
 		n.Cut("a", "b")
 		if carries(t, a, b, "held") {
-			t.Error("it crossed the cut")
+			t.Error("data crossed the cut")
 		}
 		if !carries(t, b, a, "back") {
-			t.Error("the other way is cut too")
+			t.Error("the reverse direction is cut too")
 		}
 		n.Heal()
 		if !receives(t, b, "held") {
-			t.Error("what was held back is lost")
+			t.Error("the held data was lost")
 		}
 	})
 }
@@ -83,7 +83,7 @@ func TestRouteDelay(t *testing.T) {
 		n.Delay("a", "b", 300*time.Millisecond)
 		start := time.Now()
 		if !carries(t, a, b, "slow") || time.Since(start) != 300*time.Millisecond {
-			t.Errorf("it took %s", time.Since(start))
+			t.Errorf("delivery took %s, want 300ms", time.Since(start))
 		}
 	})
 }
@@ -101,7 +101,7 @@ func TestCloseDeliversPendingDataFirst(t *testing.T) {
 			t.Errorf("read %q, %v", got, err)
 		}
 		if _, err := a.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("the closed end reads: %v", err)
+			t.Errorf("read on the closed end: %v", err)
 		}
 	})
 }
@@ -110,7 +110,7 @@ func TestDialBlocksAcrossCutAndFailsWithoutListener(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewMemoryNetwork()
 		if _, err := n.Host("a").Dial(t.Context(), "b:1"); !errors.Is(err, errRefused) {
-			t.Errorf("nobody listens: %v", err)
+			t.Errorf("dial without a listener: %v", err)
 		}
 		n.Cut("b", "a") // drops the response
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -124,20 +124,20 @@ func TestDialBlocksAcrossCutAndFailsWithoutListener(t *testing.T) {
 func TestHostListensAtItsOwnFreePortsOnly(t *testing.T) {
 	n := NewMemoryNetwork()
 	if _, err := n.Host("a").Listen(t.Context(), "b:1"); err == nil {
-		t.Error("a listens as b")
+		t.Error("host a listened on an address of host b")
 	}
 	l, err := n.Host("a").Listen(t.Context(), "a:1")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := n.Host("a").Listen(t.Context(), "a:1"); err == nil {
-		t.Error("two listen at one port")
+		t.Error("two listeners opened the same port")
 	}
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := n.Host("a").Listen(t.Context(), "a:1"); err != nil {
-		t.Errorf("the port is free again: %v", err)
+		t.Errorf("the port was not released: %v", err)
 	}
 }
 
@@ -157,7 +157,7 @@ func TestFollowerWithOneWayCutDoesNotDeposeLeader(t *testing.T) {
 		start := time.Now()
 		n.mustHave(p, "c29")
 		if took := time.Since(start); took > 2*time.Second {
-			t.Errorf("it took %s to catch up", took)
+			t.Errorf("catching up took %s", took)
 		}
 		if got := leader.Status(); got.Role != RoleLeader || got.Term != term {
 			t.Errorf("the leader is now %+v", got)

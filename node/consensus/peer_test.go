@@ -25,9 +25,9 @@ func TestSingleNodeKeepsWhatItCommittedAcrossARestart(t *testing.T) {
 // Raft writes the term and the first entry in two separate commits.
 func TestNodeWithTermButNoLogCanBootstrap(t *testing.T) {
 	for what, written := range map[string]map[string]uint64{
-		"a crash while it was bootstrapped":          {store.KeyTerm: 1},
-		"a vote for a server that was lost since":    {store.KeyTerm: 7, "LastVoteTerm": 7},
-		"a term that it heard of, and then lost all": {store.KeyTerm: 3},
+		"crash during bootstrap":               {store.KeyTerm: 1},
+		"vote for a server that was then lost": {store.KeyTerm: 7, "LastVoteTerm": 7},
+		"term learned without any entry":       {store.KeyTerm: 3},
 	} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

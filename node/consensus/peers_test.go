@@ -25,7 +25,7 @@ func TestRestartedFollowerHasItsTableAtOnce(t *testing.T) {
 			start := time.Now()
 			n.mustHave(p, name)
 			if took := time.Since(start); took > time.Second {
-				t.Errorf("after restart %d it took %s", i, took)
+				t.Errorf("restart %d: catching up took %s", i, took)
 			}
 		}
 	})
@@ -61,7 +61,7 @@ func TestDeposedLeaderLetsAPeerVoteForTheNext(t *testing.T) {
 			took = append(took, time.Since(start))
 			n.net.Heal()
 		}
-		t.Logf("the next write after %s", took)
+		t.Logf("times until the next write: %s", took)
 		if most := slices.Max(took); most > 1500*time.Millisecond {
 			t.Errorf("the next write committed after %s", most)
 		}
@@ -75,12 +75,12 @@ func TestAddressComesFromGossip(t *testing.T) {
 	g := newGossip()
 	p := &Peer{cfg: Config{Members: g}}
 	if got := p.address("n2"); got != "" {
-		t.Errorf("unknown to gossip: %q", got)
+		t.Errorf("address of a node unknown to gossip: %q", got)
 	}
 	for _, at := range []string{"new:1", "newer:1"} {
 		g.set(voters.Member{ID: "n2", Raft: at})
 		if got := p.address("n2"); got != at {
-			t.Errorf("gossip says %s, and it %q", at, got)
+			t.Errorf("gossip has %s, but address returned %q", at, got)
 		}
 	}
 }

@@ -59,7 +59,7 @@ func TestStateMachineErrorIsReturned(t *testing.T) {
 		leader := n.mustLead()
 		_, err := leader.Propose(t.Context(), fsm.Command{Body: fsm.ClusterDelete{Name: "none"}})
 		if !errors.Is(err, fsm.ErrNotFound) {
-			t.Errorf("deleting no cluster: %v", err)
+			t.Errorf("deleting an unknown cluster: %v", err)
 		}
 	})
 }
@@ -76,7 +76,7 @@ func TestWithoutAQuorumAWriteIsUnavailableInTime(t *testing.T) {
 				t.Errorf("propose without a quorum: %v", err)
 			}
 			if took := time.Since(start); took > 750*time.Millisecond {
-				t.Errorf("it took %s", took)
+				t.Errorf("Propose took %s", took)
 			}
 			pause(t.Context(), 20*time.Millisecond)
 		}
@@ -84,7 +84,7 @@ func TestWithoutAQuorumAWriteIsUnavailableInTime(t *testing.T) {
 			t.Error("a leader without a quorum confirms reads")
 		}
 		if r := leader.Status().Reason; r == "" {
-			t.Error("no reason is given")
+			t.Error("the status has no reason")
 		}
 		n.net.Heal()
 	})
@@ -120,14 +120,14 @@ func TestResponseToEarlierRequestConfirmsNothing(t *testing.T) {
 		}
 		pause(t.Context(), time.Second)
 		if err := leader.Confirm(t.Context()); err != nil {
-			t.Fatalf("answers take long, and it does not confirm: %v", err)
+			t.Fatalf("Confirm failed with slow responses: %v", err)
 		}
 		for o := range n.by {
 			n.net.Cut(id, o) // no new request reaches the others
 		}
 		pause(t.Context(), time.Millisecond) // make the earlier requests strictly older
 		if err := leader.Confirm(t.Context()); err == nil {
-			t.Error("confirmed by answers to what was asked before")
+			t.Error("Confirm accepted responses to earlier requests")
 		}
 		n.net.Heal()
 	})
@@ -156,9 +156,9 @@ func TestNewLeaderConfirmsNothingBeforeItKnowsWhatIsCommitted(t *testing.T) {
 				}
 			}
 			if err := next.Confirm(t.Context()); err != nil {
-				t.Errorf("the new leader: %v", err)
+				t.Errorf("Confirm on the new leader: %v", err)
 			} else if !has(next, name) {
-				t.Error("confirmed, and a write from before is missing")
+				t.Error("an earlier write is missing after Confirm")
 			}
 			n.net.Heal()
 		}
@@ -184,7 +184,7 @@ func TestConfirmedViewHasEveryWriteBefore(t *testing.T) {
 				t.Fatal(err)
 			}
 			if !has(leader, name) {
-				t.Fatalf("confirmed, and %s is missing", name)
+				t.Fatalf("%s is missing after Confirm", name)
 			}
 		}
 	})
@@ -199,12 +199,12 @@ func TestRetriedRequestReturnsFirstResult(t *testing.T) {
 			t.Fatal(err)
 		}
 		isolate(n.net, leader.cfg.NodeID)
-		n.eventually("the same answer from the next leader", func() (bool, string) {
+		n.eventually("the same result from the next leader", func() (bool, string) {
 			for _, p := range n.by {
 				again, err := p.Propose(t.Context(), c)
 				if p != leader && err == nil {
 					if again != first {
-						t.Errorf("%+v, and before %+v", again, first)
+						t.Errorf("the retry returned %+v, want %+v", again, first)
 					}
 					return true, ""
 				}
@@ -222,13 +222,13 @@ func TestTimestampsIncreaseWhenTheClockDoesNot(t *testing.T) {
 	for _, now := range []time.Time{noon, noon.Add(-time.Hour), noon.Add(time.Microsecond)} {
 		next := m.stamp(now)
 		if !next.After(last) {
-			t.Errorf("%s after %s", next, last)
+			t.Errorf("timestamp %s is not after %s", next, last)
 		}
 		last = next
 	}
 	m.advance(9, noon.Add(time.Hour)) // an entry from a leader with a fast clock
 	if next := m.stamp(noon); !next.After(noon.Add(time.Hour)) {
-		t.Errorf("%s is before what was applied", next)
+		t.Errorf("timestamp %s is before that of an applied entry", next)
 	}
 }
 
@@ -269,7 +269,7 @@ func TestUnknownCommandStopsTheNode(t *testing.T) {
 					t.Errorf("%s: %v", id, err)
 				}
 			case <-time.After(5 * time.Second):
-				t.Errorf("%s goes on", id)
+				t.Errorf("%s kept running", id)
 			}
 		}
 	})
@@ -286,8 +286,8 @@ func TestAwaitDoesNotOutlastItsContext(t *testing.T) {
 		defer cancel()
 		end := make(chan struct{})
 		for name, ask := range map[string]func() raft.Future{
-			"a future that is never answered": func() raft.Future { return stuckFuture{end} },
-			"a question that is never taken":  func() raft.Future { <-end; return doneFuture{} },
+			"future that never completes": func() raft.Future { return stuckFuture{end} },
+			"call that never returns":     func() raft.Future { <-end; return doneFuture{} },
 		} {
 			if err := await(ctx, ask); !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("%s: %v", name, err)
@@ -334,7 +334,7 @@ func TestCloseDoesNotWaitForUnresponsivePeers(t *testing.T) {
 		start := time.Now()
 		n.stop(leader.cfg.NodeID)
 		if took := time.Since(start); took > time.Second {
-			t.Errorf("it took %s", took)
+			t.Errorf("Close took %s", took)
 		}
 		n.net.Heal()
 	})
@@ -354,7 +354,7 @@ func TestCloseAfterDeadlineStopsRaftBeforeItsStore(t *testing.T) {
 		}
 		select {
 		case err := <-leader.Failed():
-			t.Errorf("it failed with %v", err)
+			t.Errorf("the peer failed with %v", err)
 		default:
 		}
 	})

@@ -25,10 +25,10 @@ func TestTransferNeedsNoElectionTimeout(t *testing.T) {
 		}
 		start := time.Now()
 		if got := n.mustLead(); got != p {
-			t.Errorf("%s leads, not %s", got.cfg.NodeID, p.cfg.NodeID)
+			t.Errorf("the leader is %s, want %s", got.cfg.NodeID, p.cfg.NodeID)
 		}
 		if took := time.Since(start); took > 300*time.Millisecond {
-			t.Errorf("it took %s", took)
+			t.Errorf("the transfer took %s", took)
 		}
 	})
 }
@@ -37,10 +37,10 @@ func TestTransferRejectsInvalidTargets(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		if err := leader.Transfer(t.Context(), "nobody"); !errors.Is(err, ErrUnknownServer) {
-			t.Errorf("to nobody: %v", err)
+			t.Errorf("transfer to an unknown node: %v", err)
 		}
 		if err := leader.Transfer(t.Context(), leader.cfg.NodeID); err != nil {
-			t.Errorf("to itself: %v", err)
+			t.Errorf("transfer to itself: %v", err)
 		}
 		for id, p := range n.by {
 			if p != leader {
@@ -48,7 +48,7 @@ func TestTransferRejectsInvalidTargets(t *testing.T) {
 			}
 		}
 		if err := leader.Transfer(t.Context(), ""); !errors.Is(err, ErrQuorum) {
-			t.Errorf("to the dead: %v", err)
+			t.Errorf("transfer with only dead voters: %v", err)
 		}
 	})
 }
@@ -77,7 +77,7 @@ func TestLeaderStuckInATransferFails(t *testing.T) {
 		pause(t.Context(), 40*time.Second)
 		select {
 		case err := <-leader.Failed():
-			t.Errorf("it takes commands, and gave up: %v", err)
+			t.Errorf("the leader accepts commands but failed: %v", err)
 		default:
 		}
 		leader.watchdog.probe = func(context.Context) error { return raft.ErrLeadershipTransferInProgress }
@@ -85,7 +85,7 @@ func TestLeaderStuckInATransferFails(t *testing.T) {
 		pause(t.Context(), 29*time.Second)
 		select {
 		case err := <-leader.Failed():
-			t.Errorf("it gave up too soon: %v", err)
+			t.Errorf("the leader failed too early: %v", err)
 		default:
 		}
 		pause(t.Context(), 3*time.Second)
@@ -95,7 +95,7 @@ func TestLeaderStuckInATransferFails(t *testing.T) {
 				t.Errorf("failed with %v", err)
 			}
 		default:
-			t.Error("it goes on")
+			t.Error("the stuck leader kept running")
 		}
 	})
 }
@@ -106,11 +106,11 @@ func TestHealthReportsContactAndLag(t *testing.T) {
 		pause(t.Context(), time.Second)
 		h, err := leader.Health()
 		if err != nil || h.FailureTolerance != 1 || len(h.Servers) != 3 {
-			t.Fatalf("%+v, %v", h, err)
+			t.Fatalf("unexpected result: %+v, %v", h, err)
 		}
 		for _, s := range h.Servers {
 			if s.Lag != 0 || s.LastContact < 0 || s.LastContact > 300*time.Millisecond || !s.Alive {
-				t.Errorf("%+v", s)
+				t.Errorf("unexpected result: %+v", s)
 			}
 		}
 		p := other(n, leader)
@@ -121,11 +121,11 @@ func TestHealthReportsContactAndLag(t *testing.T) {
 		pause(t.Context(), 2*time.Second)
 		h, err = leader.Health()
 		if err != nil || h.FailureTolerance != 0 {
-			t.Errorf("%+v, %v", h, err)
+			t.Errorf("unexpected result: %+v, %v", h, err)
 		}
 		for _, s := range h.Servers {
 			if s.ID == p.cfg.NodeID && (s.Lag != 3 || s.LastContact < time.Second) {
-				t.Errorf("of the one that is cut off: %+v", s)
+				t.Errorf("health of the isolated server: %+v", s)
 			}
 		}
 		n.net.Heal()
@@ -140,25 +140,25 @@ func TestRemoveKeepsAHealthyMajority(t *testing.T) {
 		n.stop(p.cfg.NodeID)
 		pause(t.Context(), 2*time.Second)
 		if err := leader.Remove(t.Context(), third.cfg.NodeID); !errors.Is(err, ErrQuorum) {
-			t.Errorf("of three with one dead, the second healthy one was removed: %v", err)
+			t.Errorf("removing a healthy voter while another is dead: got %v, want ErrQuorum", err)
 		}
 		if err := leader.Remove(t.Context(), p.cfg.NodeID); err != nil {
-			t.Errorf("the dead one: %v", err)
+			t.Errorf("removing the dead voter: %v", err)
 		}
 		if err := leader.Remove(t.Context(), p.cfg.NodeID); !errors.Is(err, ErrUnknownServer) {
-			t.Errorf("the dead one again: %v", err)
+			t.Errorf("removing the dead voter again: %v", err)
 		}
 		if s := leader.Servers(); len(s) != 2 {
-			t.Errorf("left are %+v", s)
+			t.Errorf("the remaining servers are %+v", s)
 		}
 		if err := leader.Remove(t.Context(), third.cfg.NodeID); err != nil {
-			t.Errorf("of two healthy ones: %v", err)
+			t.Errorf("removing one of two healthy voters: %v", err)
 		}
 		if err := leader.Remove(t.Context(), leader.cfg.NodeID); !errors.Is(err, ErrQuorum) {
-			t.Errorf("the last one: %v", err)
+			t.Errorf("removing the last voter: %v", err)
 		}
 		if s := third.Status(); s.Role != RoleFollower && s.Role != RoleVoter {
-			t.Errorf("the one removed says %+v", s)
+			t.Errorf("the removed node has the status %+v", s)
 		}
 	})
 }
@@ -174,7 +174,7 @@ func TestRemovedLeaderHandsOverFirst(t *testing.T) {
 		}
 		next := n.mustLead()
 		if next == leader {
-			t.Fatal("it leads still")
+			t.Fatal("the node is still the leader")
 		}
 		pause(t.Context(), time.Second)
 		if err := next.Remove(t.Context(), leader.cfg.NodeID); err != nil {
@@ -193,7 +193,7 @@ func TestRemoveTakesANodeOutOfTheCatalogue(t *testing.T) {
 			t.Error(err)
 		}
 		if nodes := leader.FSM().View().Nodes; len(nodes) != 0 {
-			t.Errorf("left are %+v", nodes)
+			t.Errorf("the remaining nodes are %+v", nodes)
 		}
 	})
 }
@@ -218,15 +218,15 @@ func TestServersAreAddedPromotedDemotedAndRemoved(t *testing.T) {
 				t.Fatalf("%s: %v", step.step, err)
 			}
 			if got := roleOf(leader.Servers(), "n4"); got != step.want {
-				t.Errorf("after %s it is %s", step.step, got)
+				t.Errorf("after %s the leader lists the node as %s", step.step, got)
 			}
 			pause(t.Context(), time.Second)
 			if got := p.Status().Role; got != step.want && step.want != RoleFollower {
-				t.Errorf("after %s it says it is %s", step.step, got)
+				t.Errorf("after %s the node reports the role %s", step.step, got)
 			}
 		}
 		if !p.hasState() {
-			t.Error("the adopted node has no state")
+			t.Error("the added node has no raft state")
 		}
 	})
 }
@@ -242,7 +242,7 @@ func TestChangeBasedOnStaleConfigurationIsRejected(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := leader.changeConfig(t.Context(), voters.AddNonvoter, voters.Server{ID: "n5", Address: "n5:1"}, index); err == nil {
-			t.Error("a change of an old configuration was made")
+			t.Error("a change based on a stale configuration succeeded")
 		}
 	})
 }
@@ -300,7 +300,7 @@ func TestRemovedServerIsNotifiedDespiteRequestInFlight(t *testing.T) {
 		}
 		pause(t.Context(), 100*time.Millisecond)
 		if got := roleOf(p.Servers(), s.ID); got != RoleFollower {
-			t.Errorf("the removed one takes itself for a %s", got)
+			t.Errorf("the removed server still has the role %s", got)
 		}
 	})
 }
@@ -361,7 +361,7 @@ func TestCancelledChangeReleasesHeldEntries(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
 		if err := leader.changeConfig(ctx, voters.SetAddress, moving, 0); err == nil {
-			t.Error("the change was not given up")
+			t.Error("the change was not cancelled")
 		}
 		n.net.Heal()
 		mustPropose(t, leader, "after")

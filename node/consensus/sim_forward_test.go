@@ -87,7 +87,7 @@ func TestSimLeaderLostInAForwardedWrite(t *testing.T) {
 		}
 		t.Logf("%d writes, of which %d were sent again and %d were in the log more than once", begun, repeated, twice)
 		if repeated == 0 || twice == 0 || repeated == begun {
-			t.Error("the leader was not lost in the middle")
+			t.Error("the leader never failed in the middle of a write")
 		}
 	})
 }
@@ -120,7 +120,7 @@ func (s *sim) mustLoseLeader(name fsm.ClusterName, after time.Duration, lose fun
 	lose(id)
 	writing.Wait()
 	if !res.Changed {
-		s.t.Errorf("%s: the deletion is answered as one that changed nothing", name)
+		s.t.Errorf("%s: the deletion reported no change", name)
 	}
 	s.writeOnce(rest[1], "remake-"+string(name), fsm.ClusterPut{Name: name})
 	s.recordAck(name)
@@ -153,7 +153,7 @@ func TestSimEveryLeaderReturnsTheFirstResult(t *testing.T) {
 			s.mustHeal()
 			for reqID, want := range made {
 				if got := s.writeEverywhere(reqID, body); got != want {
-					t.Errorf("%s is answered with %+v, and was with %+v", reqID, got, want)
+					t.Errorf("%s returned %+v, want its first result %+v", reqID, got, want)
 				}
 			}
 			view, err := s.read(context.Background(), "n1")
@@ -176,7 +176,7 @@ func (s *sim) writeEverywhere(reqID string, body fsm.Body) fsm.Result {
 	all.Wait()
 	for _, res := range results {
 		if res != results[0] {
-			s.t.Errorf("%s is answered with %+v and %+v", reqID, res, results[0])
+			s.t.Errorf("%s returned both %+v and %+v", reqID, res, results[0])
 		}
 	}
 	return results[0]

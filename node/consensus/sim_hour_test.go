@@ -32,7 +32,7 @@ func TestSimHoursOfFaults(t *testing.T) {
 		s.mustSettle(time.Minute)
 		t.Logf("%d faults, %d writes acknowledged, %d terms, voters %s at the end", faults, writes, s.leader().Status().Term, s.shape())
 		if writes < 150 || faults < 35 {
-			t.Error("too little has happened to prove anything")
+			t.Error("too few writes or faults to prove anything")
 		}
 	})
 }

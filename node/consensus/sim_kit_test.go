@@ -123,7 +123,7 @@ func (s *sim) statusLoop(id string, p *Peer) {
 		select {
 		case <-changed:
 		case err := <-p.Failed():
-			s.t.Errorf("%s has given up: %v", id, err)
+			s.t.Errorf("%s failed: %v", id, err)
 		case <-p.ctx.Done():
 			return
 		}
@@ -180,7 +180,7 @@ func (s *sim) mustAgree() {
 	for _, id := range s.running() {
 		index, sum := s.by[id].FSM().Hash()
 		if before, known := s.seen[index]; known && before != sum {
-			s.t.Fatalf("%s has another state at index %d than a node before\n%s", id, index, s.state())
+			s.t.Fatalf("%s has a different state at index %d than another node had\n%s", id, index, s.state())
 		}
 		s.seen[index] = sum
 	}
@@ -203,7 +203,7 @@ func (s *sim) mustSettle(limit time.Duration) {
 				return false
 			}
 			if _, got := p.FSM().Hash(); got != sum {
-				s.t.Fatalf("%s has another state than the leader at index %d", server.ID, want)
+				s.t.Fatalf("%s has a different state than the leader at index %d", server.ID, want)
 			}
 		}
 		return true

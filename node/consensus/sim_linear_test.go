@@ -78,9 +78,9 @@ func (h *history) mustCheck(t *testing.T) porcupine.CheckResult {
 			reads++
 		}
 	}
-	t.Logf("%d reads, %d writes, of which %d ended in the dark", reads, len(h.ops)-reads, h.open)
+	t.Logf("%d reads, %d writes, of which %d have an unknown outcome", reads, len(h.ops)-reads, h.open)
 	if reads < 100 || len(h.ops)-reads < 100 {
-		t.Error("too little was done to prove anything")
+		t.Error("too few operations to prove anything")
 	}
 	result := porcupine.CheckOperationsTimeout(registers, h.ops, shortOrFull(time.Minute, 10*time.Minute))
 	if result == porcupine.Unknown {
@@ -182,7 +182,7 @@ func TestSimReadsOfAnyNodeAreNotLinearizable(t *testing.T) {
 		return p.FSM().View(), nil
 	})
 	if got := h.mustCheck(t); got != porcupine.Illegal {
-		t.Error("reads without a leader are taken for linearizable")
+		t.Error("unconfirmed reads passed as linearizable")
 	}
 }
 
@@ -207,9 +207,9 @@ func TestSimCheckerDetectsViolations(t *testing.T) {
 		{"a read back in time", []porcupine.Operation{put(1, 1, 10), get(1, 2, 3), get(0, 4, 5)}, false},
 		{"a write done twice", []porcupine.Operation{put(1, 1, 2), put(2, 3, 4), get(2, 5, 6), get(1, 7, 8)}, false},
 		{"a write lost", []porcupine.Operation{put(1, 1, 2), get(0, 3, 4)}, false},
-		{"a write in the dark, done", []porcupine.Operation{put(1, 1, unknown), get(0, 2, 3), get(1, 4, 5)}, true},
-		{"a write in the dark, not done", []porcupine.Operation{put(1, 1, unknown), get(0, 2, 3), get(0, 4, 5)}, true},
-		{"a write in the dark, undone", []porcupine.Operation{put(1, 1, unknown), get(1, 2, 3), get(0, 4, 5)}, false},
+		{"unknown write, applied", []porcupine.Operation{put(1, 1, unknown), get(0, 2, 3), get(1, 4, 5)}, true},
+		{"unknown write, not applied", []porcupine.Operation{put(1, 1, unknown), get(0, 2, 3), get(0, 4, 5)}, true},
+		{"unknown write, applied and then lost", []porcupine.Operation{put(1, 1, unknown), get(1, 2, 3), get(0, 4, 5)}, false},
 	} {
 		if got := porcupine.CheckOperations(registers, slices.Clone(c.ops)); got != c.want {
 			t.Errorf("%s: %t", c.name, got)

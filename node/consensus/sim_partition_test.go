@@ -64,24 +64,24 @@ var partitions = []struct {
 		func(leader string, others []string) ([]string, []string) { return others, []string{leader} },
 	},
 	{
-		"the leader is not heard",
+		"the leader cannot send",
 		func(s *sim, leader string, _ []string) { s.mute(leader) },
 		func(leader string, others []string) ([]string, []string) { return others, []string{leader} },
 	},
 	{
-		"the leader hears nothing",
+		"the leader cannot receive",
 		func(s *sim, leader string, _ []string) { s.deafen(leader) },
 		func(leader string, others []string) ([]string, []string) { return others, []string{leader} },
 	},
 	{
-		"a follower does not hear the leader",
+		"the leader cannot send to a follower",
 		func(s *sim, leader string, others []string) { s.net.Cut(leader, others[0]) },
 		func(leader string, others []string) ([]string, []string) {
 			return append(slices.Clone(others[1:]), leader), nil
 		},
 	},
 	{
-		"a follower is not heard by the leader",
+		"a follower cannot send to the leader",
 		func(s *sim, leader string, others []string) { s.net.Cut(others[0], leader) },
 		func(leader string, others []string) ([]string, []string) {
 			return append(slices.Clone(others[1:]), leader), nil
@@ -138,12 +138,12 @@ func TestSimPartitionsHeal(t *testing.T) {
 				count := stop()
 				for _, id := range writable {
 					if count[id] < 15 {
-						t.Errorf("%s has a majority, and acknowledged %d writes (%v)", id, count[id], count)
+						t.Errorf("%s has a majority but acknowledged only %d writes (%v)", id, count[id], count)
 					}
 				}
 				for _, id := range silent {
 					if count[id] > 0 {
-						t.Errorf("%s has no majority, and acknowledged %d writes", id, count[id])
+						t.Errorf("%s has no majority but acknowledged %d writes", id, count[id])
 					}
 				}
 				s.mustAgree()
@@ -153,7 +153,7 @@ func TestSimPartitionsHeal(t *testing.T) {
 				count = stop()
 				for _, id := range ids5() {
 					if count[id] == 0 {
-						t.Errorf("%s is back, and acknowledges nothing: %v", id, count)
+						t.Errorf("%s is reconnected but acknowledged no write: %v", id, count)
 					}
 				}
 				s.mustSettle(3 * time.Second)
@@ -208,7 +208,7 @@ func TestSimSlowFollowerDoesNotSlowWrites(t *testing.T) {
 				}
 				pause(t.Context(), 5*time.Second)
 				during := s.mustTime("during", leader, shortOrFull(400, 4000))
-				t.Logf("99 %% take at most %s with all near, %s with one far", before, during)
+				t.Logf("p99 is %s without and %s with a slow follower", before, during)
 				if during > before+time.Millisecond {
 					t.Errorf("a write takes %s, and took %s before", during, before)
 				}
@@ -218,9 +218,9 @@ func TestSimSlowFollowerDoesNotSlowWrites(t *testing.T) {
 				}
 				begin := time.Now()
 				s.mustSettle(10 * far)
-				t.Logf("the slow one had it all after %s", time.Since(begin))
+				t.Logf("the slow follower caught up after %s", time.Since(begin))
 				if s.leader() != leader {
-					t.Error("the slow one has deposed the leader")
+					t.Error("the slow follower has deposed the leader")
 				}
 			})
 		})

@@ -77,7 +77,7 @@ func mustMeasure(t *testing.T, size int, long time.Duration) (got traffic) {
 			s.mustStart(fmt.Sprintf("n%d", i), 0)
 		}
 		s.gossip.hold(false)
-		s.until(time.Minute, "catalogue of all", func() bool { return len(s.catalogue()) == size })
+		s.until(time.Minute, "all nodes in the catalogue", func() bool { return len(s.catalogue()) == size })
 		pause(t.Context(), 15*time.Second) // long enough for any promotion
 		if shape := s.shape(); shape != "n1 n2 n3 n4 n5" {
 			t.Errorf("the servers are %s", shape)
@@ -132,10 +132,10 @@ func TestSimRaftTrafficIsIndependentOfNodeCount(t *testing.T) {
 		t.Logf("the leader sends %.0f B/s and receives %.0f B/s, %.0f requests/s; all voters have a write after %s",
 			got.sent, got.received, got.writes, got.slowest)
 		if got.others != 0 {
-			t.Errorf("nodes that are no servers have %d bytes of raft's traffic", got.others)
+			t.Errorf("nodes that are not servers had %d bytes of raft traffic", got.others)
 		}
 		if got.slowest > 100*time.Millisecond {
-			t.Errorf("not all voters have a write after %s", got.slowest)
+			t.Errorf("a write took %s to reach all voters", got.slowest)
 		}
 	}
 	for name, ratio := range map[string]float64{
@@ -143,7 +143,7 @@ func TestSimRaftTrafficIsIndependentOfNodeCount(t *testing.T) {
 	} {
 		t.Logf("%s: %.2f", name, ratio)
 		if ratio > 1.2 {
-			t.Errorf("with %s nodes %.2f times as much as with ten: %s", shortOrFull("60", "1000"), ratio, name)
+			t.Errorf("with %s nodes, the traffic is %.2f times that with ten: %s", shortOrFull("60", "1000"), ratio, name)
 		}
 	}
 }

@@ -83,7 +83,7 @@ func TestAllNodesRestartedAtNewAddressesFindEachOther(t *testing.T) {
 	mustPropose(t, leader, "c2")
 	for _, s := range before {
 		if n.by[s.ID].Addr() == s.Address {
-			t.Fatalf("%s has its address from before: the test shows nothing", s.ID)
+			t.Fatalf("%s got its previous address, so the test proves nothing", s.ID)
 		}
 	}
 	n.eventually("configuration with the new addresses", func() (bool, string) {
@@ -97,7 +97,7 @@ func TestAllNodesRestartedAtNewAddressesFindEachOther(t *testing.T) {
 		return right == len(before), fmt.Sprint(servers)
 	})
 	if n.mustLead() != leader {
-		t.Error("putting the addresses right cost the leadership")
+		t.Error("updating the addresses changed the leader")
 	}
 }
 
@@ -125,7 +125,7 @@ func TestFailedOpenLeavesNothingOpen(t *testing.T) {
 	cfg := n.config("n1")
 	cfg.Listen = "192.0.2.1:1" // not an address of this host
 	if _, err := Open(t.Context(), cfg); err == nil {
-		t.Fatal("it listens at an address that is not there")
+		t.Fatal("Open succeeded on an address that this host does not have")
 	}
 	n.mustForm("n1") // the store is not locked
 }
@@ -149,7 +149,7 @@ func TestInspectReportsTheStoredState(t *testing.T) {
 	n.stop("n1")
 	in, err := Inspect(dir)
 	if err != nil || in.LastIndex != index || in.LastTerm != last.Term || len(in.Servers) != 3 || len(in.View.Table.Clusters) != 1 {
-		t.Errorf("%+v, %v; the node said %+v", in, err, last)
+		t.Errorf("%+v, %v; the running node reported %+v", in, err, last)
 	}
 }
 
@@ -165,7 +165,7 @@ func TestRecoverMakesNodeTheOnlyVoter(t *testing.T) {
 	dir := filepath.Join(n.dir, "n1")
 	was, err := Inspect(dir)
 	if err != nil || was.View.NetworkID != network || len(was.Servers) != 3 {
-		t.Fatalf("%+v, %v", was, err)
+		t.Fatalf("unexpected result: %+v, %v", was, err)
 	}
 	if err := Recover(dir, "n1", "127.0.0.1:1", nil); err != nil {
 		t.Fatal(err)
@@ -176,7 +176,7 @@ func TestRecoverMakesNodeTheOnlyVoter(t *testing.T) {
 		t.Errorf("the servers are %+v, the table %+v", s, p.FSM().View().Table)
 	}
 	if v := p.FSM().View(); v.Table.Index <= was.LastIndex {
-		t.Errorf("the table has index %d, and the lost ones may have known %d and more", v.Table.Index, was.LastIndex)
+		t.Errorf("the table has index %d, but the lost servers may have reached %d or more", v.Table.Index, was.LastIndex)
 	}
 	mustPropose(t, p, "c2")
 	before := p.FSM().View().Table.Index
@@ -195,7 +195,7 @@ func TestRecoverWithoutStateChangesNothing(t *testing.T) {
 		t.Errorf("recover: %v", err)
 	}
 	if _, err := os.Stat(dir); err == nil {
-		t.Error("a directory was made")
+		t.Error("a directory was created")
 	}
 }
 
@@ -245,19 +245,19 @@ func TestLoadRejectsCorruptOrForeignSnapshot(t *testing.T) {
 	}
 	mustPropose(t, p, "c2")
 	if err := p.Load(t.Context(), bytes.NewReader(saved.Bytes()[:saved.Len()-1]), true); !errors.Is(err, fsm.ErrBadSnapshot) {
-		t.Errorf("one cut short: %v", err)
+		t.Errorf("truncated snapshot: %v", err)
 	}
 	if err := p.Load(t.Context(), bytes.NewReader(foreign.Bytes()), false); !errors.Is(err, ErrWrongNetwork) {
-		t.Errorf("one of another network: %v", err)
+		t.Errorf("snapshot of another network: %v", err)
 	}
 	if !has(p, "c2") {
 		t.Error("the state was changed")
 	}
 	if err := p.Load(t.Context(), bytes.NewReader(foreign.Bytes()), true); err != nil {
-		t.Errorf("one of another network by force: %v", err)
+		t.Errorf("forced snapshot of another network: %v", err)
 	}
 	if v := p.FSM().View(); v.NetworkID != network || has(p, "c2") {
-		t.Errorf("after that the state is %+v", v)
+		t.Errorf("after the forced load, the state is %+v", v)
 	}
 }
 

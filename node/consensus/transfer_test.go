@@ -21,7 +21,7 @@ func TestTransferToIsolatedVoterDoesNotBlockCommands(t *testing.T) {
 		mustPropose(t, leader, "missed")
 		for range 3 {
 			if err := leader.Transfer(t.Context(), next.cfg.NodeID); !errors.Is(err, ErrUnavailable) {
-				t.Errorf("transfer to one that does not answer: %v", err)
+				t.Errorf("transfer to an unresponsive voter: %v", err)
 			}
 		}
 		mustPropose(t, leader, "led-on")
@@ -54,12 +54,12 @@ func TestWatchdogFailsOnlyAfterLastingRejections(t *testing.T) {
 		w := &watchdog{probe: func(context.Context) error { asked++; return answer }}
 		for range 60 {
 			if err := w.check(t.Context()); err != nil {
-				t.Fatalf("nobody was refused: %v", err)
+				t.Fatalf("check failed without a rejection: %v", err)
 			}
 			pause(t.Context(), time.Second)
 		}
 		if asked > 0 {
-			t.Errorf("raft was asked %d times without a reason", asked)
+			t.Errorf("raft was probed %d times without a rejection", asked)
 		}
 		w.recordRejection()
 		pause(t.Context(), 20*time.Second)
@@ -71,11 +71,11 @@ func TestWatchdogFailsOnlyAfterLastingRejections(t *testing.T) {
 		w.recordRejection()
 		pause(t.Context(), 20*time.Second)
 		if err := w.check(t.Context()); err != nil {
-			t.Errorf("refused for 20s only: %v", err)
+			t.Errorf("after 20s of rejections: %v", err)
 		}
 		pause(t.Context(), 11*time.Second)
 		if err := w.check(t.Context()); !errors.Is(err, ErrStuck) {
-			t.Errorf("refused for 31s: %v", err)
+			t.Errorf("after 31s of rejections: %v", err)
 		}
 	})
 }

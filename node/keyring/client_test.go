@@ -14,14 +14,14 @@ func TestThreatClientIDIsBoundToKeyPair(t *testing.T) {
 	key := NewClientKey()
 	again, err := ParseClientKey(key.Secret())
 	if err != nil || again.ID() != key.ID() || !IsClient(key.ID()) {
-		t.Errorf("%s is %s when it is read again: %v", key.ID(), again.ID(), err)
+		t.Errorf("id %s became %s after parsing: %v", key.ID(), again.ID(), err)
 	}
 	if text := fmt.Sprintf("%v %+v %#v %s", key, key, key, key); text != fmt.Sprintf("%[1]s %[1]s %[1]s %[1]s", key.ID()) {
-		t.Errorf("a key is shown: %s", text)
+		t.Errorf("formatting reveals more than the id: %s", text)
 	}
 	for _, id := range []string{"", "member", "7c9e6679-7425-40de-944b-e07fc1f90ae7", key.ID() + ".x"} {
 		if IsClient(id) || id != "" && NameOf(id) != "" {
-			t.Errorf("%q passes for a client node, as %q", id, NameOf(id))
+			t.Errorf("%q is treated as a client node with the name %q", id, NameOf(id))
 		}
 	}
 	r := NewRing(fixedKey(1))
@@ -31,7 +31,7 @@ func TestThreatClientIDIsBoundToKeyPair(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := new(Identity).UseToken(r.Sign(&token, KeyID{}), NewClientKey(), c); err == nil {
-		t.Error("the certificate of another key is taken")
+		t.Error("a certificate for another key pair was accepted")
 	}
 }
 
@@ -44,9 +44,9 @@ func TestClientNodeConnectsWithoutItsOldCertificate(t *testing.T) {
 		ends time.Time
 		peer bool
 	}{
-		"valid":         {next, time.Now().Add(time.Hour), true},
-		"expired":       {next, time.Now().Add(-time.Hour), false},
-		"a removed key": {old, time.Now().Add(time.Hour), false},
+		"valid":               {next, time.Now().Add(time.Hour), true},
+		"expired":             {next, time.Now().Add(-time.Hour), false},
+		"removed network key": {old, time.Now().Add(time.Hour), false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			key, client := NewClientKey(), new(Identity)
@@ -59,7 +59,7 @@ func TestClientNodeConnectsWithoutItsOldCertificate(t *testing.T) {
 			}
 			peer, dialled, accepted := exchange(t, client, NewMember(next, Hosts{}), memberName, false, false)
 			if dialled != nil || accepted != nil || (peer.Client == key.ID()) != c.peer {
-				t.Errorf("%v, %v, taken for %+v", dialled, accepted, peer)
+				t.Errorf("%v, %v, identified as %+v", dialled, accepted, peer)
 			}
 		})
 	}
@@ -73,8 +73,8 @@ func TestThreatCertificateGrantsOnlySendScopes(t *testing.T) {
 		ends  time.Time
 		want  string
 	}{
-		"a short token": {Token{ID: "0011223344556677", Scopes: []string{"send:a", "collect:b", "admin"}, Expires: now.Add(time.Hour)}, now.Add(time.Hour), "[send:a send:*]"},
-		"a long one":    {Token{ID: "0011223344556677", Scopes: []string{"collect:b"}, Expires: now.Add(10 * credentialsLifetime)}, now.Add(credentialsLifetime), "[]"},
+		"short-lived token": {Token{ID: "0011223344556677", Scopes: []string{"send:a", "collect:b", "admin"}, Expires: now.Add(time.Hour)}, now.Add(time.Hour), "[send:a send:*]"},
+		"long-lived token":  {Token{ID: "0011223344556677", Scopes: []string{"collect:b"}, Expires: now.Add(10 * credentialsLifetime)}, now.Add(credentialsLifetime), "[]"},
 	} {
 		issued, err := NewRing(fixedKey(1)).Issue(NewClientKey().Public(), c.token, now)
 		if err != nil {
@@ -90,7 +90,7 @@ func TestThreatCertificateGrantsOnlySendScopes(t *testing.T) {
 			t.Errorf("%s: %+v, %v", name, got, err)
 		}
 		if _, err := Granted(conn, c.ends.Add(time.Second)); !errors.Is(err, ErrTokenExpired) {
-			t.Errorf("%s: after its end: %v", name, err)
+			t.Errorf("%s: after the expiry: %v", name, err)
 		}
 	}
 }
@@ -117,17 +117,17 @@ func TestThreatClientWithNewTokenRejectsStolenKey(t *testing.T) {
 		member   *Ring
 		believed bool
 	}{
-		"while the key is replaced":   {stolen, both, true},
-		"a new token":                 {next, both, true},
-		"when the old key is gone":    {next, NewRing(next), true},
-		"the thief, with a new token": {next, NewRing(stolen), false},
+		"during the rotation":                  {stolen, both, true},
+		"a new token":                          {next, both, true},
+		"after the old network key is removed": {next, NewRing(next), true},
+		"stolen network key and a new token":   {next, NewRing(stolen), false},
 	} {
 		node, id := client(c.token)
 		if _, dialled, _ := exchange(t, node, NewMember(c.member, Hosts{}), memberName, false, false); (dialled == nil) != c.believed {
-			t.Errorf("%s: the client node asks him: %v", name, dialled)
+			t.Errorf("%s: the client node dials the member: %v", name, dialled)
 		}
 		if peer, _, _ := exchange(t, NewMember(c.member, Hosts{}), node, NameOf(id), false, false); peer.Member != c.believed {
-			t.Errorf("%s: he comes to it as %+v", name, peer)
+			t.Errorf("%s: the client node identifies the member as %+v", name, peer)
 		}
 	}
 }

@@ -45,7 +45,7 @@ func FuzzAccept(f *testing.F) {
 	node := NewMember(NewRing(fixedKey(1)), Hosts{Names: []string{"n1"}})
 	f.Fuzz(func(t *testing.T, input []byte) {
 		if conn, err := node.Accept(&scriptedConn{Reader: bytes.NewReader(input)}, true, false); err == nil {
-			t.Errorf("a member: %T", conn)
+			t.Errorf("accepted as a member: %T", conn)
 		}
 		conn, err := node.Accept(&scriptedConn{Reader: bytes.NewReader(input)}, false, false)
 		if plain := len(input) > 0 && input[0] != tlsHandshake; (err == nil) != plain {
@@ -55,7 +55,7 @@ func FuzzAccept(f *testing.F) {
 			return
 		}
 		if got, err := io.ReadAll(conn); err != nil || !bytes.Equal(got, input) {
-			t.Errorf("%q arrives, %v", got, err)
+			t.Errorf("received %q, %v", got, err)
 		}
 	})
 }
@@ -70,7 +70,7 @@ func FuzzOpen(f *testing.F) {
 	f.Fuzz(func(t *testing.T, packet []byte) {
 		// A fuzzer cannot seal a packet, so any packet that opens must be a seed.
 		if plain, err := ring.Open(bytes.Clone(packet)); err == nil && len(plain) > 0 && string(plain) != "alive n1" {
-			t.Errorf("opened %q", plain)
+			t.Errorf("a forged packet opened as %q", plain)
 		}
 	})
 }
@@ -91,10 +91,10 @@ func FuzzToken(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		// A fuzzer cannot sign a token, so any accepted token must have the seed's scopes.
 		if got, err := node.CheckToken(text, now); err == nil && !slices.Equal(got.Scopes, token.Scopes) {
-			t.Errorf("taken as %+v", got)
+			t.Errorf("a forged token was accepted as %+v", got)
 		}
 		if _, got, err := FromToken(text); err == nil && got.Expires.IsZero() { // as its holder would read it from a file
-			t.Errorf("a token without an end: %+v", got)
+			t.Errorf("accepted a token without an expiry: %+v", got)
 		}
 	})
 }

@@ -57,7 +57,7 @@ func TestThreatPlainConnectionsEndWithTheirRule(t *testing.T) {
 		}
 		g.SetRules(Rules{})
 		if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("to %s: %v", name, err)
+			t.Errorf("the connection to %s is still open: %v", name, err)
 		}
 		_ = conn.Close()
 	}
@@ -102,15 +102,15 @@ func TestThreatRevocationCutsConnectionsToClientNode(t *testing.T) {
 		}
 		g.Cut()
 		if err := conn.SetDeadline(time.Now().Add(time.Minute)); err != nil || !g.MayGoOn(conn) {
-			t.Errorf("%s: the connection is over before the token is revoked: %v", name, err)
+			t.Errorf("%s: the connection ended before the revocation: %v", name, err)
 		}
 		untrusted.Store(true)
 		g.Cut()
 		if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("%s: the connection goes on: %v", name, err)
+			t.Errorf("%s: the connection is still open: %v", name, err)
 		}
 		if _, err := g.DialNamed(t.Context(), address, NameOf(id), dial); !errors.Is(err, ErrRevoked) {
-			t.Errorf("%s: another connection: %v", name, err)
+			t.Errorf("%s: new connection: got %v, want ErrRevoked", name, err)
 		}
 	}
 }
@@ -126,7 +126,7 @@ func TestThreatClientNodeWithExpiredTokenIsRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, dialled, _ := exchange(t, NewMember(ring, Hosts{}), client, NameOf(key.ID()), false, false); !errors.Is(dialled, ErrEnded) {
-		t.Errorf("a member connects: %v", dialled)
+		t.Errorf("dial by a member: got %v, want ErrEnded", dialled)
 	}
 }
 
@@ -138,17 +138,17 @@ func TestThreatOutsiderPacketIsDropped(t *testing.T) {
 		packet []byte
 		ok     bool
 	}{
-		"a member's":           {NewRing(key).Seal(packet, KeyID{}), true},
-		"in plain":             {packet, false},
-		"sealed by a stranger": {NewRing(newKey()).Seal(packet, KeyID{}), false},
-		"empty":                {nil, false},
+		"sealed by a member":    {NewRing(key).Seal(packet, KeyID{}), true},
+		"not encrypted":         {packet, false},
+		"sealed by an outsider": {NewRing(newKey()).Seal(packet, KeyID{}), false},
+		"empty":                 {nil, false},
 	} {
 		if plain, ok := g.OpenFrom(c.packet, from); ok != c.ok || ok && !bytes.Equal(plain, packet) {
 			t.Errorf("%s: %q, %v", name, plain, ok)
 		}
 	}
 	if sealed := g.SealFor(packet, netip.MustParseAddrPort("10.0.0.2:10090")); bytes.Contains(sealed, []byte("n1")) {
-		t.Errorf("a packet for somebody new is sent in plain: %q", sealed)
+		t.Errorf("a packet to an unknown peer was not encrypted: %q", sealed)
 	}
 }
 
@@ -174,7 +174,7 @@ func TestThreatRemovingKeyCutsMemberConnections(t *testing.T) {
 	_ = conn.SetDeadline(time.Now().Add(time.Minute))
 	g.Use(NewRing(next))
 	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("it goes on: %v", err)
+		t.Errorf("the connection is still open: %v", err)
 	}
 }
 
@@ -188,17 +188,17 @@ func TestThreatOutsiderCannotFillLogOrMemory(t *testing.T) {
 		g.logRejection(from, fmt.Errorf("%d %s", i, strings.Repeat("x", 10_000)))
 	}
 	if len(g.logged) > maxLogged || log.Len() > 2*maxLogged*maxReason {
-		t.Errorf("%d refusals are remembered, %d bytes are in the log", len(g.logged), log.Len())
+		t.Errorf("%d rejections are stored, and the log has %d bytes", len(g.logged), log.Len())
 	}
 	for refusal := range g.logged { // simulate the passing of the interval
 		g.logged[refusal] = time.Now().Add(-logRepeatInterval)
 	}
 	if g.logRejection(from, ErrPlain); !strings.Contains(log.String(), ErrPlain.Error()) {
-		t.Error("the log never tells of a refusal again")
+		t.Error("rejections are no longer logged after the interval")
 	}
 	foreign := x509.UnknownAuthorityError{Cert: &x509.Certificate{Issuer: pkix.Name{CommonName: caPrefix + strings.Repeat("x", 10_000)}}}
 	if text := translateTLSError(foreign).Error(); len(text) > maxReason {
-		t.Errorf("an error repeats what a stranger has sent: %.300s", text)
+		t.Errorf("an error quotes an outsider's input: %.300s", text)
 	}
 }
 
@@ -258,7 +258,7 @@ func TestUnknownHostNameIsLogged(t *testing.T) {
 			t.Fatal(err)
 		}
 		if logged := strings.Contains(log.String(), "http_names"); logged != (name == "relay.example.com") {
-			t.Errorf("called %s: %s", name, log.String())
+			t.Errorf("requested name %s: unexpected log %s", name, log.String())
 		}
 	}
 }

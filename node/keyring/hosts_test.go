@@ -24,7 +24,7 @@ func TestInvalidHostNameDoesNotCrashNode(t *testing.T) {
 	left, right := connected(t)
 	go func() { _, _ = node.Accept(right, false, false) }() // the client sees any error
 	if err := tls.Client(left, &tls.Config{ServerName: "localhost", RootCAs: r.roots()}).HandshakeContext(t.Context()); err != nil {
-		t.Errorf("under a name that is good: %v", err)
+		t.Errorf("with a valid name: %v", err)
 	}
 }
 
@@ -47,7 +47,7 @@ func TestOperatorCertificateIsUsedOnlyForItsNames(t *testing.T) {
 	node.UseCertificate(certificate([]string{"relay.example.com", "*.relay.internal"}))
 	for name, roots := range map[string]*Ring{"relay.example.com": public, "n1": r, "127.0.0.1": r, memberName: r} {
 		if err := shown(name, roots); err != nil {
-			t.Errorf("called %s: %v", name, err)
+			t.Errorf("requested name %s: %v", name, err)
 		}
 	}
 	node.UseCertificate(certificate(nil, net.IPv4(127, 0, 0, 1)))
@@ -56,7 +56,7 @@ func TestOperatorCertificateIsUsedOnlyForItsNames(t *testing.T) {
 	}
 	node.UseCertificate(nil)
 	if err := shown("relay.example.com", public); err == nil {
-		t.Error("it is still shown after it was taken away")
+		t.Error("the removed certificate is still presented")
 	}
 }
 
@@ -69,10 +69,10 @@ func TestThreatOutsidersCannotEvictCachedCertificates(t *testing.T) {
 	}
 	for _, name := range []string{"", "n1", "relay.example.com"} {
 		if first := s.certificate(hosts, name, now); first != s.certificate(hosts, strings.ToUpper(name), now) {
-			t.Errorf("%q has another certificate each time", name)
+			t.Errorf("%q gets a new certificate each time", name)
 		}
 	}
 	if n := len(s.public.certs); n > maxPublic+3 {
-		t.Errorf("%d certificates are kept", n)
+		t.Errorf("%d certificates are cached", n)
 	}
 }

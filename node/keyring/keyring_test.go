@@ -51,13 +51,13 @@ func TestKeyFiles(t *testing.T) {
 		want []KeyID
 		err  error
 	}{
-		"one":                       {a.Secret() + "\n", []KeyID{a.ID()}, nil},
-		"two, comments, carriage":   {"# old\r\n" + a.Secret() + "\r\n\r\n  " + strings.ToUpper(b.Secret()) + "  ", []KeyID{b.ID(), a.ID()}, nil},
-		"the same twice":            {a.Secret() + "\n" + a.Secret(), []KeyID{a.ID()}, nil},
-		"empty":                     {"\n# nothing\n", nil, ErrNoKey},
-		"a word of somebody's own":  {"correct horse battery staple", nil, ErrNoKey},
-		"a letter is missing":       {a.Secret()[:68], nil, ErrMistyped},
-		"a letter that is not used": {strings.Replace(a.Secret(), "aeba", "ae1a", 1), nil, ErrMistyped},
+		"one":                              {a.Secret() + "\n", []KeyID{a.ID()}, nil},
+		"two keys with comments and CRLF":  {"# old\r\n" + a.Secret() + "\r\n\r\n  " + strings.ToUpper(b.Secret()) + "  ", []KeyID{b.ID(), a.ID()}, nil},
+		"duplicate key":                    {a.Secret() + "\n" + a.Secret(), []KeyID{a.ID()}, nil},
+		"empty":                            {"\n# nothing\n", nil, ErrNoKey},
+		"a passphrase":                     {"correct horse battery staple", nil, ErrNoKey},
+		"a letter is missing":              {a.Secret()[:68], nil, ErrMistyped},
+		"a character outside the alphabet": {strings.Replace(a.Secret(), "aeba", "ae1a", 1), nil, ErrMistyped},
 	} {
 		r, err := ParseRing(c.text)
 		if !errors.Is(err, c.err) || c.err != nil && (r != nil || strings.Contains(err.Error(), "horse")) {
@@ -82,7 +82,7 @@ func TestOneWrongCharacterIsFound(t *testing.T) {
 		}
 	}
 	if passed > 0 {
-		t.Errorf("%d of 1,984 wrong keys were taken", passed)
+		t.Errorf("%d of 1,984 mistyped network keys were accepted", passed)
 	}
 }
 
@@ -94,14 +94,14 @@ func TestThreatFormattingDoesNotRevealKey(t *testing.T) {
 	fmt.Fprintf(&log, "%v %+v %#v %s", k, k, k, struct{ K Key }{k})
 	if strings.Contains(log.String(), k.Secret()[5:20]) || strings.Contains(log.String(), fmt.Sprint(k.secret[:4])[1:]) ||
 		strings.Contains(log.String(), fmt.Sprintf("%#v", k.secret[:4])) {
-		t.Errorf("the key stands in %s", log.String())
+		t.Errorf("the output reveals the network key: %s", log.String())
 	}
 }
 
 func TestThreatFormattingDoesNotRevealRing(t *testing.T) {
 	r := NewRing(newKey())
 	if got, want := fmt.Sprintf("%v %+v %#v", r, r, r), r.String(); got != want+" "+want+" "+want || len(want) != len("[k:7f3a91c2]") {
-		t.Errorf("shown as %s", got)
+		t.Errorf("the ring is formatted as %s", got)
 	}
 }
 
@@ -120,7 +120,7 @@ func TestThreatPackets(t *testing.T) {
 		t.Errorf("sealed with the first key: %s", got)
 	}
 	if got := open(NewRing(b), both.Seal(packet, b.ID())); got != "alive n1" {
-		t.Errorf("sealed for one that has the second key only: %s", got)
+		t.Errorf("sealed for a peer with only the second network key: %s", got)
 	}
 	sealed := both.Seal(packet, KeyID{})
 	if len(sealed) != len(packet)+PacketOverhead || bytes.Contains(sealed, packet) {
@@ -222,33 +222,33 @@ func TestThreatHandshakeOutcomes(t *testing.T) {
 		accepted       error
 		peer           Peer
 	}{
-		"members of one key":               {member(a), member(a), memberName, true, false, nil, nil, Peer{Member: true}},
-		"the new key beside the old":       {member(a, b), member(b), memberName, true, false, nil, nil, Peer{Member: true}},
-		"the old key beside the new":       {member(a), member(b, a), memberName, true, false, nil, nil, Peer{Member: true}},
-		"two that were asked in turns":     {member(b, a), member(a, b), memberName, true, false, nil, nil, Peer{Member: true}},
-		"another key":                      {member(b), member(a), memberName, true, false, ErrOtherKey, ErrOtherKey, Peer{}},
-		"a token among members":            {holder, member(a), memberName, true, false, ErrOtherKey, errAny, Peer{}},
-		"a client node among members":      {client, member(a), memberName, true, false, ErrOtherKey, ErrNoKeyThere, Peer{}},
-		"a token at the API":               {holder, member(a), memberName, false, false, nil, nil, Peer{}},
-		"a client node at the API":         {client, member(a), memberName, false, false, nil, nil, Peer{Client: id}},
-		"a member at a client node":        {member(a), client, NameOf(id), false, false, nil, nil, Peer{Member: true}},
-		"a client node for another":        {member(a), client, NameOf(other), false, false, errAny, errAny, Peer{}},
-		"a client node for a member":       {member(a), client, memberName, false, false, errAny, errAny, Peer{}},
-		"a stranger's plain connection":    {nil, member(a), "", true, false, errAny, ErrPlain, Peer{}},
-		"plain, while it is allowed":       {nil, member(a), "", true, true, nil, nil, Peer{}},
-		"plain, to the API":                {nil, member(a), "", false, false, nil, nil, Peer{}},
-		"an old version":                   {member(a), nil, memberName, true, false, ErrPlain, nil, Peer{}},
-		"an old version, while allowed":    {member(a), nil, memberName, true, true, nil, nil, Peer{}},
-		"both with a key, while allowed":   {member(a), member(a), memberName, true, true, nil, nil, Peer{Member: true}},
-		"another key, plain being allowed": {member(a), member(b), memberName, true, true, ErrOtherKey, errAny, Peer{}},
+		"members of one key":                 {member(a), member(a), memberName, true, false, nil, nil, Peer{Member: true}},
+		"the new key beside the old":         {member(a, b), member(b), memberName, true, false, nil, nil, Peer{Member: true}},
+		"the old key beside the new":         {member(a), member(b, a), memberName, true, false, nil, nil, Peer{Member: true}},
+		"both keys in different order":       {member(b, a), member(a, b), memberName, true, false, nil, nil, Peer{Member: true}},
+		"another key":                        {member(b), member(a), memberName, true, false, ErrOtherKey, ErrOtherKey, Peer{}},
+		"a token among members":              {holder, member(a), memberName, true, false, ErrOtherKey, errAny, Peer{}},
+		"a client node among members":        {client, member(a), memberName, true, false, ErrOtherKey, ErrNoKeyThere, Peer{}},
+		"a token at the API":                 {holder, member(a), memberName, false, false, nil, nil, Peer{}},
+		"a client node at the API":           {client, member(a), memberName, false, false, nil, nil, Peer{Client: id}},
+		"a member at a client node":          {member(a), client, NameOf(id), false, false, nil, nil, Peer{Member: true}},
+		"a client node in place of another":  {member(a), client, NameOf(other), false, false, errAny, errAny, Peer{}},
+		"a client node in place of a member": {member(a), client, memberName, false, false, errAny, errAny, Peer{}},
+		"plaintext from an outsider":         {nil, member(a), "", true, false, errAny, ErrPlain, Peer{}},
+		"plain, while it is allowed":         {nil, member(a), "", true, true, nil, nil, Peer{}},
+		"plain, to the API":                  {nil, member(a), "", false, false, nil, nil, Peer{}},
+		"an old version":                     {member(a), nil, memberName, true, false, ErrPlain, nil, Peer{}},
+		"an old version, while allowed":      {member(a), nil, memberName, true, true, nil, nil, Peer{}},
+		"both with a key, while allowed":     {member(a), member(a), memberName, true, true, nil, nil, Peer{Member: true}},
+		"another key, plain being allowed":   {member(a), member(b), memberName, true, true, ErrOtherKey, errAny, Peer{}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			peer, dialled, accepted := exchange(t, c.from, c.to, c.name, c.members, c.plain)
 			if !matches(dialled, c.dialled) {
-				t.Errorf("who dials has error %v, want %v", dialled, c.dialled)
+				t.Errorf("the dialler got %v, want %v", dialled, c.dialled)
 			}
 			if !matches(accepted, c.accepted) {
-				t.Errorf("who accepts has error %v, want %v", accepted, c.accepted)
+				t.Errorf("the listener got %v, want %v", accepted, c.accepted)
 			}
 			if peer != c.peer {
 				t.Errorf("the peer is %+v, want %+v", peer, c.peer)
@@ -295,7 +295,7 @@ func TestThreatStolenKeyIsUselessAfterRotation(t *testing.T) {
 		}
 		peer, _, accepted := exchange(t, thief, NewMember(NewRing(next), Hosts{}), memberName, true, false)
 		if !errors.Is(accepted, ErrOtherKey) || peer.Member {
-			t.Errorf("let in with a key that was removed: %v, %+v", accepted, peer)
+			t.Errorf("a removed network key was accepted: %v, %+v", accepted, peer)
 		}
 	}
 }
@@ -315,7 +315,7 @@ func TestThreatRemovedKeyIsNoLongerTrusted(t *testing.T) {
 	}
 	state := conn.(*tlsConn).ConnectionState()
 	if !node.Who(&state).Member {
-		t.Fatal("a member is not known as one")
+		t.Fatal("a member is not identified as a member")
 	}
 	node.Use(NewRing(b))
 	if got := node.Who(&state); got != (Peer{}) {
@@ -339,17 +339,17 @@ func TestTokens(t *testing.T) {
 		}
 	}
 	if all := (Token{Scopes: []string{"send:*"}}); !all.May("send:orders") || all.May("collect:orders") || all.May("read") {
-		t.Error("send:* is not every cluster, and that alone")
+		t.Error("send:* must allow sending to every cluster and nothing else")
 	}
 	if _, err := node.CheckToken(text, now.Add(time.Hour+4*time.Minute)); err != nil {
-		t.Errorf("four minutes after its end, by a clock that may differ: %v", err)
+		t.Errorf("four minutes after the expiry, within the clock leeway: %v", err)
 	}
 	if _, err := node.CheckToken(text, now.Add(time.Hour+6*time.Minute)); !errors.Is(err, ErrTokenExpired) || !strings.Contains(err.Error(), "13:00:00Z") {
-		t.Errorf("after its end: %v", err)
+		t.Errorf("after the expiry: %v", err)
 	}
 	node.Use(NewRing(a))
 	if _, err := node.CheckToken(text, now); !errors.Is(err, ErrTokenKey) {
-		t.Errorf("without its key: %v", err)
+		t.Errorf("after its network key was removed: %v", err)
 	}
 }
 
@@ -368,12 +368,12 @@ func TestThreatForgedTokens(t *testing.T) {
 		"a changed scope":      parts[0] + "." + strings.Replace(parts[1], parts[1][10:12], "AA", 1) + "." + parts[2],
 	} {
 		if _, err := node.CheckToken(forged, time.Now()); err == nil {
-			t.Errorf("%s: taken", name)
+			t.Errorf("%s: the forged token was accepted", name)
 		}
 	}
 	endless := Token{Scopes: []string{"read"}}
 	if _, err := node.CheckToken(r.Sign(&endless, KeyID{}), time.Now()); err == nil {
-		t.Error("a token without an end was taken")
+		t.Error("a token without an expiry was accepted")
 	}
 }
 
@@ -385,11 +385,11 @@ func TestBrowsersAndCurl(t *testing.T) {
 		go func() { _, _ = node.Accept(right, false, false) }() // the client sees any error
 		client := tls.Client(left, &tls.Config{ServerName: name, RootCAs: r.roots()})
 		if err := client.HandshakeContext(t.Context()); (err == nil) != ok {
-			t.Errorf("a browser that calls the node %s: %v", name, err)
+			t.Errorf("a browser that requests the name %s: %v", name, err)
 		}
 		if ok {
 			if from := client.ConnectionState().PeerCertificates[0]; from.NotAfter.After(time.Now().Add(825 * 24 * time.Hour)) {
-				t.Errorf("valid until %s: browsers refuse that", from.NotAfter)
+				t.Errorf("valid until %s, which browsers reject", from.NotAfter)
 			}
 		}
 	}
@@ -436,13 +436,13 @@ func TestThreatSilentOutsiderDoesNotBlockMembers(t *testing.T) {
 	}
 	_ = conn.Close()
 	if len(refused) > 0 {
-		t.Error("the member was let in after the silent one was given up")
+		t.Error("the member was accepted only after the silent connection timed out")
 	}
 	if err := l.Close(); err != nil {
 		t.Errorf("close: %v", err)
 	}
 	if err := <-refused; err == nil {
-		t.Error("the silent one was refused without a reason")
+		t.Error("the silent connection was rejected without a reason")
 	}
 	if _, err := l.Accept(); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("Accept after Close: %v", err)
@@ -462,7 +462,7 @@ func TestThreatHandshakeSizeIsLimited(t *testing.T) {
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return outsider, nil }
 		go func() { _ = tls.Client(left, config).HandshakeContext(t.Context()) }() // the server rejects it
 		if _, err := node.Accept(right, members, false); !errors.Is(err, errHandshakeTooLarge) {
-			t.Errorf("members alone %v: %v", members, err)
+			t.Errorf("members only = %v: %v", members, err)
 		}
 	}
 }

@@ -15,17 +15,17 @@ func TestThreatCachedTokenStillExpires(t *testing.T) {
 	text := ring.Sign(&Token{Scopes: []string{ScopeRead}, Made: now, Expires: now.Add(time.Hour)}, KeyID{})
 	for range 2 {
 		if token, err := i.CheckToken(text, now); err != nil || !token.May(ScopeRead) {
-			t.Errorf("%+v, %v", token, err)
+			t.Errorf("unexpected result: %+v, %v", token, err)
 		}
 	}
 	if _, err := i.CheckToken(text, now.Add(time.Hour+clockLeeway-2*time.Second)); err != nil {
 		t.Errorf("within the leeway for clocks: %v", err)
 	}
 	if _, err := i.CheckToken(text, now.Add(time.Hour+clockLeeway)); !errors.Is(err, ErrTokenExpired) {
-		t.Errorf("after its end: %v", err)
+		t.Errorf("after the expiry: %v", err)
 	}
 	if _, err := i.CheckToken(text+"A", now); !errors.Is(err, ErrToken) {
-		t.Errorf("changed: %v", err)
+		t.Errorf("tampered token: %v", err)
 	}
 	i.Use(NewRing(fixedKey(2)))
 	if _, err := i.CheckToken(text, now); !errors.Is(err, ErrTokenKey) {
@@ -39,7 +39,7 @@ func TestTokenCacheIsBounded(t *testing.T) {
 		c.put(sha256.Sum256(binary.BigEndian.AppendUint64(nil, n)), Token{})
 	}
 	if len(c.by) > maxCachedTokens {
-		t.Errorf("%d of them, want at most %d", len(c.by), maxCachedTokens)
+		t.Errorf("%d tokens are cached, want at most %d", len(c.by), maxCachedTokens)
 	}
 }
 

@@ -35,7 +35,7 @@ func (w *watchFixture) after(d time.Duration, term uint64, want ...fsm.Collector
 	w.now = w.now.Add(d)
 	w.w.check(w.now, term, w.beats)
 	if got := slices.Sorted(maps.Keys(w.w.absent)); !slices.Equal(got, want) {
-		w.t.Errorf("absent are %v, want %v", got, want)
+		w.t.Errorf("the absent collectors are %v, want %v", got, want)
 	}
 }
 
@@ -124,7 +124,7 @@ func TestProbeReachable(t *testing.T) {
 	beats := map[fsm.CollectorID]fsm.Beat{"there": {Every: noBeat}, "gone": {Every: noBeat}, "beats": {Every: time.Second}}
 	answered := probeReachable(t.Context(), nil, tableAt(1, col("there", port), col("gone", freePort(t)), col("beats", port)), beats)
 	if got := slices.Sorted(maps.Keys(answered)); !slices.Equal(got, []fsm.CollectorID{"there"}) {
-		t.Errorf("answers from %v", got)
+		t.Errorf("the reachable collectors are %v", got)
 	}
 }
 

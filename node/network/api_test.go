@@ -82,7 +82,7 @@ func (f *threeNodes) testIndexOfChanges(t *testing.T) {
 				t.Fatalf("%s through node %d: %s, %v", method, i, resp.Status, err)
 			}
 			for _, other := range f.nodes {
-				eventually(t, "the change is there with its index", func() (bool, string) {
+				eventually(t, "the table has the change at the returned index", func() (bool, string) {
 					table := other.now()
 					_, present := table.Clusters["indexed"]
 					return table.Index >= index && present == (method == http.MethodPut), fmt.Sprintf("%+v, want index %d", table, index)

@@ -66,7 +66,7 @@ func TestClientFollowsAndRegistersAtAnotherServerWhenOneDies(t *testing.T) {
 	awaitIndex(t, c.tables, 7)
 	for range 2 {
 		if r, err := c.PutCollector(t.Context(), "c", "c1", httpapi.Registration{}); err != nil || r.Port != 10100 || r.Index != 9 {
-			t.Errorf("%+v %v", r, err)
+			t.Errorf("unexpected result: %+v %v", r, err)
 		}
 		if request := <-got; request != "PUT /v1/clusters/c/collectors/c1" {
 			t.Error(request)
@@ -81,7 +81,7 @@ func TestClientFollowsAndRegistersAtAnotherServerWhenOneDies(t *testing.T) {
 		}
 	}
 	if first := c.ordered()[0]; first != b.url {
-		t.Errorf("it would ask %s first, which is dead", first)
+		t.Errorf("the client would try the dead server %s first", first)
 	}
 	if err := c.unregister(t.Context(), []*registrar{{cfg: config.Collector{Cluster: "c"}, effective: config.Collector{ID: "c1"}}}); err != nil {
 		t.Error(err)
@@ -121,7 +121,7 @@ func TestClientStopsAtFirstRejection(t *testing.T) {
 		t.Error(err)
 	}
 	if n := a.count("PUT") + b.count("PUT"); n != 1 {
-		t.Errorf("refused %d times", n)
+		t.Errorf("the request was sent %d times, want 1", n)
 	}
 }
 
@@ -131,18 +131,18 @@ func TestClientStaysInItsFirstNetwork(t *testing.T) {
 	c := clientOf(t, ours)
 	awaitIndex(t, c.tables, 7)
 	if id := c.id.Get().NetworkID; id != "ours" {
-		t.Fatalf("it is in network %q", id)
+		t.Fatalf("the client is in network %q", id)
 	}
 	ours.set(func(f *fakeServer) { f.network, f.table = "theirs", tableAt(100) })
 	c.close()
 	again := openClient(c.deps)
 	defer again.close()
-	eventually(t, "it says so", func() (bool, string) {
+	eventually(t, "the client reports the other network", func() (bool, string) {
 		reason := again.follower.status()
 		return strings.Contains(reason, "of another network (theirs)") && strings.Contains(reason, datadir.IdentityFile), reason
 	})
 	if again.tables.index() != 7 {
-		t.Error("it took the table of another network")
+		t.Error("the client accepted the table of another network")
 	}
 }
 
@@ -173,21 +173,21 @@ func TestClientOfLegacyServer(t *testing.T) {
 	server.handler = legacyHandler(got, first)
 	c := clientOf(t, server)
 	awaitIndex(t, c.tables, 1)
-	eventually(t, "no complaint", func() (bool, string) { return c.follower.status() == "", c.follower.status() })
+	eventually(t, "the status is clear", func() (bool, string) { return c.follower.status() == "", c.follower.status() })
 	r, err := c.PutCollector(t.Context(), "c", "c1", httpapi.Registration{Address: "127.0.0.1", Port: 10101, Node: "n"})
 	if err != nil || r != (httpapi.Registered{ID: "c1", Port: 10101}) {
-		t.Errorf("%+v %v", r, err)
+		t.Errorf("unexpected result: %+v %v", r, err)
 	}
 	if err := c.unregister(t.Context(), []*registrar{{cfg: config.Collector{Cluster: "c"}, effective: config.Collector{ID: "c1"}}}); err != nil {
 		t.Error(err)
 	}
 	if a, b := <-got, <-got; a != "/register?address=127.0.0.1&cluster=c&id=c1&port=10101" || b != "/remove?id=c1" {
-		t.Errorf("it was asked %s and %s", a, b)
+		t.Errorf("the server received %s and %s", a, b)
 	}
 	polls := server.count("GET /clusters")
 	eventually(t, "another poll", func() (bool, string) { return server.count("GET /clusters") > polls, "" })
 	if c.tables.index() != 1 {
-		t.Error("a table that is the same counts as a new one")
+		t.Error("an unchanged table got a new index")
 	}
 	server.set(func(f *fakeServer) { f.handler = legacyHandler(got, `{"c":{}}`) })
 	awaitIndex(t, c.tables, 2)
@@ -234,8 +234,8 @@ func TestClientKeepsCollectorsThatLegacyServerForgot(t *testing.T) {
 func TestClientRejectsTableFromOutsideItsNetwork(t *testing.T) {
 	t.Parallel()
 	for name, set := range map[string]func(f *fakeServer){
-		"the original's server": func(f *fakeServer) { f.handler = legacyHandler(nil, `{}`) },
-		"a static node":         func(f *fakeServer) { f.network, f.table = "", tableAt(100) },
+		"a legacy server": func(f *fakeServer) { f.handler = legacyHandler(nil, `{}`) },
+		"a static node":   func(f *fakeServer) { f.network, f.table = "", tableAt(100) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -246,11 +246,11 @@ func TestClientRejectsTableFromOutsideItsNetwork(t *testing.T) {
 			server.set(set)
 			again := openClient(c.deps)
 			defer again.close()
-			eventually(t, "it says so", func() (bool, string) {
+			eventually(t, "the client reports the wrong server", func() (bool, string) {
 				return strings.Contains(again.follower.status(), "this node belongs to network ours"), again.follower.status()
 			})
 			if again.tables.index() != 7 {
-				t.Error("it took the table")
+				t.Error("the client accepted the table")
 			}
 		})
 	}
@@ -288,10 +288,10 @@ func TestClientPoolKeepsConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	if again, err := p.get("127.0.0.1:1"); err != nil || again != first {
-		t.Errorf("another client for the same address: %v", err)
+		t.Errorf("got a second client for the same address: %v", err)
 	}
 	if _, err := p.get("http://a/b?c"); err == nil || !strings.Contains(err.Error(), "http://a/b?c") {
-		t.Errorf("no address: %v", err)
+		t.Errorf("invalid address: %v", err)
 	}
 }
 
@@ -329,14 +329,14 @@ collectors:
 		requests = append(requests, <-got)
 	}
 	if i := slices.Index(requests, "DELETE /v1/clusters/c/collectors/c1"); i < 0 || i != len(requests)-1 {
-		t.Errorf("requests %q", requests)
+		t.Errorf("the deletion is not the last request: %q", requests)
 	}
 	<-n.Gone()
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if id, err := datadir.ReadIdentity(filepath.Join(dir, "data", datadir.IdentityFile)); err != nil || id.NodeID == was || id.NetworkID != "" {
-		t.Errorf("after leaving it is %+v, %v", id, err)
+		t.Errorf("the identity after leaving is %+v, %v", id, err)
 	}
 }
 

@@ -58,14 +58,14 @@ collectors: [ { cluster: orders, spool: DIR/in } ]
 
 	var log nodetest.Log
 	n = mustOpen(t, mustLoadFile(t, file), slog.New(slog.NewTextHandler(&log, nil)))
-	eventually(t, "a word on the other mode", func() (bool, string) { return log.Has("already exists with different settings"), "" })
+	eventually(t, "a warning about the different mode", func() (bool, string) { return log.Has("already exists with different settings"), "" })
 	awaitClusters(t, n, map[fsm.ClusterName]string{"orders": "all  1", "events": "key ^(a) 0"})
 
 	long := &clusterCreator{registry: n, log: n.log, want: []fsm.Cluster{
 		{Name: "long", Mode: fsm.ModeKey, Key: regexp.MustCompile(strings.Repeat("x", 2000))},
 	}}
 	if long.loop(t.Context()); !log.Has("rejected a configured cluster") {
-		t.Error("nothing is said of a cluster that cannot be made")
+		t.Error("the rejected cluster was not logged")
 	}
 
 	client := mustOpen(t, mustLoadFile(t, memberFile(t, "n2", "127.0.0.1:0", "servers: [ 'http://"+n.Addr()+"' ]", `

@@ -67,13 +67,13 @@ func TestFollowerMovesToAServerThatHasTheTable(t *testing.T) {
 	proxy.handler = page(http.StatusBadGateway)
 	tables, logged := startFollower(t, nil, gone, proxy, behind, foreign, good)
 	awaitIndex(t, tables, 9)
-	eventually(t, "no more complaint", func() (bool, string) { return logged() == "", logged() })
+	eventually(t, "the status is clear", func() (bool, string) { return logged() == "", logged() })
 	// The follower stays with a working server until that server dies.
 	asked := behind.count("")
 	good.set(func(f *fakeServer) { f.table = tableAt(10) })
 	good.close()
-	eventually(t, "the others are asked again", func() (bool, string) { return behind.count("") > asked, logged() })
-	eventually(t, "it says why no table comes", func() (bool, string) {
+	eventually(t, "the other servers are polled again", func() (bool, string) { return behind.count("") > asked, logged() })
+	eventually(t, "the follower reports the failure", func() (bool, string) {
 		return strings.HasPrefix(logged(), "cannot update the table: "), logged()
 	})
 }
@@ -115,12 +115,12 @@ func TestFollowerDoesNotSpin(t *testing.T) {
 			least += min(followPauseMin<<min(failed, 10), followPauseMax)
 		}
 		if took := time.Since(began); took < least {
-			t.Errorf("the server that is %s was asked %d times in %v, which takes %v at least", what, n, took, least)
+			t.Errorf("server %s was polled %d times in %v, but the backoff requires at least %v", what, n, took, least)
 		}
 	}
-	eventually(t, "a question that waits", func() (bool, string) { return empty.count("GET /v1/clusters") > 1, "" })
+	eventually(t, "a long poll", func() (bool, string) { return empty.count("GET /v1/clusters") > 1, "" })
 	if n := empty.count("GET /v1/clusters"); n != 2 {
-		t.Errorf("at an empty table %d questions, want one that is answered and one that waits", n)
+		t.Errorf("%d requests for an empty table, want one immediate request and one long poll", n)
 	}
 }
 
@@ -136,9 +136,9 @@ func TestFollowerTriesLegacyProtocolOnlyWherePlausible(t *testing.T) {
 				return errors.New("was tried")
 			}
 		}, server)
-		eventually(t, "an answer", func() (bool, string) { return logged() != "nothing yet", logged() })
+		eventually(t, "a response", func() (bool, string) { return logged() != "nothing yet", logged() })
 		if got := len(tried) > 0; got != want {
-			t.Errorf("a page of status %d: tried %v, want %v (%s)", status, got, want, logged())
+			t.Errorf("HTML page with status %d: tried the legacy protocol %v, want %v (%s)", status, got, want, logged())
 		}
 	}
 	refusing := newFakeServer(t, "ours", 9) // a problem document identifies a Go node, whatever the status
@@ -150,11 +150,11 @@ func TestFollowerTriesLegacyProtocolOnlyWherePlausible(t *testing.T) {
 	}
 	_, logged := startFollower(t, func(f *follower) {
 		f.onForeign = func(context.Context, *httpapi.Client) error {
-			t.Error("one of ours taken for the original")
+			t.Error("a Go node was treated as a legacy server")
 			return nil
 		}
 	}, refusing)
-	eventually(t, "an answer", func() (bool, string) { return logged() != "nothing yet", logged() })
+	eventually(t, "a response", func() (bool, string) { return logged() != "nothing yet", logged() })
 }
 
 // Followers spread evenly over the servers, both at first and after a server fails.
@@ -166,14 +166,14 @@ func TestFollowersSpreadOverTheServers(t *testing.T) {
 		f := newFollower(deps{}, nil, nil)
 		f.server = f.next(servers)
 		if got := f.next(servers); got != f.server {
-			t.Fatalf("%s answers, and %s is asked", f.server, got)
+			t.Fatalf("%s works, but the follower moved to %s", f.server, got)
 		}
 		f.failed++
 		ways[f.server+f.next(servers)]++
 	}
 	for _, way := range []string{"ab", "ac", "ba", "bc", "ca", "cb"} {
 		if ways[way] < 500 {
-			t.Errorf("of 6000 followers %d ask %c and then %c, want about 1000", ways[way], way[0], way[1])
+			t.Errorf("%d of 6000 followers use %c and then %c, want about 1000", ways[way], way[0], way[1])
 		}
 	}
 }
@@ -193,7 +193,7 @@ func TestFollowerTriesEveryServerBeforeRepeating(t *testing.T) {
 				asked = append(asked, f.server)
 			}
 			if strings.Join(slices.Sorted(slices.Values(asked)), "") != want {
-				t.Fatalf("of %v it asks %v, want each once", servers, asked)
+				t.Fatalf("for the servers %v the follower polled %v, want each once", servers, asked)
 			}
 		}
 	}
@@ -207,7 +207,7 @@ func TestFollowerMovesOnFromUnlistedServer(t *testing.T) {
 		f.server, f.failed = first, 1
 		f.server = f.next(servers)
 		if f.next(slices.DeleteFunc(servers, func(s string) bool { return s == f.server })) == first {
-			t.Fatalf("after %s and %s it asks %[1]s again", first, f.server)
+			t.Fatalf("after %s and %s, the follower polled %[1]s again", first, f.server)
 		}
 	}
 }

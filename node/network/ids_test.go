@@ -27,7 +27,7 @@ func TestIDsOutliveTheDataDirectory(t *testing.T) {
 	}
 	was := idOf("n2", "/in")
 	if again := idOf("N2", "/in"); again != was || fsm.CheckIdent(string(was)) != nil {
-		t.Errorf("it is %s, was %s", again, was)
+		t.Errorf("the id is %s, but was %s", again, was)
 	}
 	if idOf("n2", "/in2") == was || idOf("n3", "/in") == was {
 		t.Error("another inbox has the same id")
@@ -66,11 +66,11 @@ func TestRegistrarRetriesUntilDeadNodesIDIsFree(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := r.register(t.Context()); err == nil || !slices.Equal(network.dropped, []fsm.CollectorID{r.effective.ID}) {
-		t.Errorf("%v, made room for %v", err, network.dropped)
+		t.Errorf("%v, freeID was called for %v", err, network.dropped)
 	}
 	network.put = answer
 	if _, err := r.register(t.Context()); err != nil || r.effective.Port != 10100 {
-		t.Errorf("once it is free: %+v %v", r.effective, err)
+		t.Errorf("once the id is free: %+v %v", r.effective, err)
 	}
 	named := registrarIn(t, t.TempDir(), 0, network, tables)
 	named.cfg.ID = "a" // an operator may have configured this id twice
@@ -81,7 +81,7 @@ func TestRegistrarRetriesUntilDeadNodesIDIsFree(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := named.register(t.Context()); err == nil || network.dropped != nil {
-		t.Errorf("%v, made room for %v", err, network.dropped)
+		t.Errorf("%v, freeID was called for %v", err, network.dropped)
 	}
 }
 
@@ -104,7 +104,7 @@ func TestRegistrarLeavesLiveNodesIDAlone(t *testing.T) {
 			}
 			was := r.effective.ID
 			if _, err := r.register(t.Context()); err == nil || r.effective.ID == was || r.stored().ID != r.effective.ID {
-				t.Errorf("%v, it was %s and is %s", err, was, r.effective.ID)
+				t.Errorf("%v, the id was %s and is %s", err, was, r.effective.ID)
 			}
 			network.put = answer
 			if _, err := r.register(t.Context()); err != nil || r.closeCollector == nil {
@@ -115,11 +115,11 @@ func TestRegistrarLeavesLiveNodesIDAlone(t *testing.T) {
 				return httpapi.Registered{}, httpapi.ErrConflict
 			}
 			if _, err := r.register(t.Context()); err == nil || string(r.effective.ID) != ids[0] {
-				t.Errorf("%v, what was registered has another id", err)
+				t.Errorf("%v, the id of a registered collector changed", err)
 			}
 		}
 		if ids[0] != ids[1] {
-			t.Errorf("without its data directory it is %s, was %s", ids[1], ids[0])
+			t.Errorf("without the data directory the id is %s, but was %s", ids[1], ids[0])
 		}
 	}
 }
@@ -146,14 +146,14 @@ func TestLocalNodeWithSameNameKeepsItsID(t *testing.T) {
 	c := clientOf(t, s)
 	for _, own := range []int{0, port} {
 		if kept, err := c.freeID(t.Context(), config.Collector{ID: "a", Cluster: "c", Port: own}); err != nil || kept != (own == 0) {
-			t.Errorf("it listens at %d itself: kept %v, %v", own, kept, err)
+			t.Errorf("own port %d: kept %v, %v", own, kept, err)
 		}
 	}
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if kept, err := c.freeID(t.Context(), config.Collector{ID: "a", Cluster: "c"}); err != nil || kept {
-		t.Errorf("nobody listens there: kept %v, %v", kept, err)
+		t.Errorf("the holder's port is free: kept %v, %v", kept, err)
 	}
 }
 

@@ -76,16 +76,16 @@ func (f *threeNodes) follower() int { return (f.leader() + 1) % 3 }
 func TestNetworkOfThree(t *testing.T) {
 	t.Parallel()
 	f := newThreeNodes(t)
-	t.Run("takes writes anywhere", f.testWrites)
-	t.Run("takes registrations of whom it knows", f.testRegistrations)
-	t.Run("tells the index of a change", f.testIndexOfChanges)
-	t.Run("tells who is there", f.testReports)
+	t.Run("accepts writes on any node", f.testWrites)
+	t.Run("accepts registrations of known nodes", f.testRegistrations)
+	t.Run("returns the index of a change", f.testIndexOfChanges)
+	t.Run("reports members and health", f.testReports)
 	t.Run("drains", f.testDrain)
-	t.Run("hands leadership over", f.testTransfer)
-	t.Run("goes back to a snapshot", f.testSnapshot)
-	t.Run("knows whose token registered a collector", f.testTokens)
+	t.Run("transfers leadership", f.testTransfer)
+	t.Run("restores a snapshot", f.testSnapshot)
+	t.Run("records the token of a collector", f.testTokens)
 	t.Run("hands collectors over", f.testHandover)
-	t.Run("lets nodes go", f.testRemoveAndLeave)
+	t.Run("removes nodes", f.testRemoveAndLeave)
 }
 
 func (f *threeNodes) testWrites(t *testing.T) {
@@ -108,7 +108,7 @@ func (f *threeNodes) testWrites(t *testing.T) {
 			t.Errorf("removed twice: %v", err)
 		}
 		if err := c.DeleteCluster(ctx, "c"); !errors.Is(err, httpapi.ErrConflict) {
-			t.Errorf("one that has collectors: %v", err)
+			t.Errorf("deleting a cluster with collectors: %v", err)
 		}
 	}
 	err := f.clients[0].SetCluster(ctx, "x", httpapi.ClusterSpec{Mode: fsm.ModeOne, FailoverAfter: "soon"})
@@ -186,10 +186,10 @@ func (f *threeNodes) testDrain(t *testing.T) {
 	}
 	state("active")
 	if err := f.clients[at].Drain(t.Context(), "c9"); !errors.Is(err, httpapi.ErrNotFound) {
-		t.Errorf("one that is not there: %v", err)
+		t.Errorf("draining an unknown collector: %v", err)
 	}
 	if err := f.clients[at].DrainIn(t.Context(), "another", "c1", true); !errors.Is(err, httpapi.ErrNotFound) {
-		t.Errorf("one that is in another cluster: %v", err)
+		t.Errorf("draining in the wrong cluster: %v", err)
 	}
 }
 
@@ -206,7 +206,7 @@ func (f *threeNodes) testTransfer(t *testing.T) {
 		})
 	}
 	if err := f.clients[through].TransferLeadership(t.Context(), "nobody"); !errors.Is(err, httpapi.ErrNotFound) {
-		t.Errorf("to a node that is not there: %v", err)
+		t.Errorf("transfer to an unknown node: %v", err)
 	}
 }
 
@@ -237,23 +237,23 @@ func (f *threeNodes) testSnapshot(t *testing.T) {
 	damaged := bytes.Clone(saved.Bytes())
 	damaged[len(damaged)/2] ^= 1
 	if err := f.clients[at].RestoreSnapshot(ctx, bytes.NewReader(damaged), false); !errors.Is(err, httpapi.ErrBadSnapshot) {
-		t.Errorf("a damaged one: %v", err)
+		t.Errorf("corrupt snapshot: %v", err)
 	}
 }
 
 func (f *threeNodes) testRemoveAndLeave(t *testing.T) {
 	ctx := t.Context()
 	if err := f.clients[0].RemoveMember(ctx, "n3"); !errors.Is(err, httpapi.ErrConflict) {
-		t.Errorf("one that is alive: %v", err)
+		t.Errorf("removing a live node: %v", err)
 	}
 	if err := f.nodes[2].Close(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the dead one is removed", func() (bool, string) {
+	eventually(t, "the dead node is removed", func() (bool, string) {
 		err := f.clients[0].RemoveMember(ctx, "n3")
 		return err == nil, fmt.Sprint(err)
 	})
-	eventually(t, "it is gone", func() (bool, string) {
+	eventually(t, "the removed node is no longer listed", func() (bool, string) {
 		ms, err := f.clients[1].Members(ctx)
 		return err == nil && len(ms.Members) == 2, fmt.Sprintf("%+v %v", ms, err)
 	})
@@ -266,7 +266,7 @@ func (f *threeNodes) testRemoveAndLeave(t *testing.T) {
 	select {
 	case <-f.nodes[1].Gone():
 	case <-time.After(time.Minute):
-		t.Fatal("it left, and does not end")
+		t.Fatal("the node left but did not stop")
 	}
 	if err := f.nodes[1].Close(); err != nil {
 		t.Error(err)
@@ -275,7 +275,7 @@ func (f *threeNodes) testRemoveAndLeave(t *testing.T) {
 		_, present := f.nodes[0].now().Collector("c1")
 		return !present, fmt.Sprintf("%+v", f.nodes[0].now())
 	})
-	eventually(t, "nobody is missed", func() (bool, string) {
+	eventually(t, "the remaining node is healthy", func() (bool, string) {
 		h, err := f.clients[0].Health(ctx)
 		ms, err2 := f.clients[0].Members(ctx)
 		ok := err == nil && err2 == nil && h.Healthy && len(h.Nodes) == 1 && len(h.Warnings) == 0
@@ -285,13 +285,13 @@ func (f *threeNodes) testRemoveAndLeave(t *testing.T) {
 		return ok, fmt.Sprintf("%+v %v, %+v %v", h, err, ms, err2)
 	})
 	if now, err := datadir.ReadIdentity(filepath.Join(f.nodes[1].cfg.DataDir, datadir.IdentityFile)); err != nil || now.NodeID == id || now.NetworkID != "" {
-		t.Errorf("%+v %v", now, err)
+		t.Errorf("unexpected result: %+v %v", now, err)
 	}
 	if err := f.clients[0].Leave(ctx); !errors.Is(err, httpapi.ErrQuorumRisk) || !f.nodes[0].Status().Ready {
-		t.Errorf("the last one may not leave: %v, %+v", err, f.nodes[0].Status())
+		t.Errorf("the last node must not be able to leave: %v, %+v", err, f.nodes[0].Status())
 	}
 	if err := f.clients[0].SetCluster(ctx, "alone", httpapi.ClusterSpec{Mode: fsm.ModeAll}); err != nil {
-		t.Errorf("the last one: %v", err)
+		t.Errorf("write on the last node: %v", err)
 	}
 }
 
@@ -318,7 +318,7 @@ func openWithFakeLeader(t *testing.T, leader *fakeServer) *testNode {
 		}
 	})
 	n := mustOpen(t, mustLoadFile(t, memberFile(t, "n1", "127.0.0.1:0", "join: [ "+pool.Addr()+" ]", "")))
-	eventually(t, "the leader in sight", func() (bool, string) { st := n.Status(); return st.Leader == "leader", fmt.Sprintf("%+v", st) })
+	eventually(t, "the leader is known", func() (bool, string) { st := n.Status(); return st.Leader == "leader", fmt.Sprintf("%+v", st) })
 	return n
 }
 
@@ -377,16 +377,16 @@ func TestWriteIsForwardedUnderOneID(t *testing.T) {
 			break
 		}
 		if writes == 20 {
-			t.Fatalf("status %d: no id came twice in %d writes", resp.StatusCode, writes)
+			t.Fatalf("status %d: no request ID was repeated in %d writes", resp.StatusCode, writes)
 		}
 	}
 	before := passedOn.Load()
 	resp, took := send(t, n, "r-1")
 	if resp.StatusCode != http.StatusServiceUnavailable || resp.Header.Get("Retry-After") == "" || took > responseLimit {
-		t.Errorf("a request that meets no leader: %d after %v, Retry-After %q", resp.StatusCode, took, resp.Header.Get("Retry-After"))
+		t.Errorf("forwarded request to a follower: %d after %v, Retry-After %q", resp.StatusCode, took, resp.Header.Get("Retry-After"))
 	}
 	if passedOn.Load() > before {
-		t.Error("it was passed on a second time")
+		t.Error("the request was forwarded a second time")
 	}
 }
 
@@ -397,7 +397,7 @@ func TestWriteWithoutALeaderFailsQuickly(t *testing.T) {
 	n := openWithFakeLeader(t, leader)
 	resp, took := send(t, n, "")
 	if resp.StatusCode != http.StatusServiceUnavailable || took > responseLimit {
-		t.Errorf("a leader that is silent: %d after %v", resp.StatusCode, took)
+		t.Errorf("silent leader: %d after %v", resp.StatusCode, took)
 	}
 	alone := mustOpen(t, mustLoadFile(t, memberFile(t, "n1", "127.0.0.1:0", fmt.Sprintf("join: [ 127.0.0.1:%d ]", freePort(t)), "")))
 	if resp, took = send(t, alone, ""); resp.StatusCode != http.StatusServiceUnavailable || took > responseLimit {
@@ -405,7 +405,7 @@ func TestWriteWithoutALeaderFailsQuickly(t *testing.T) {
 	}
 	h, err := alone.Health(t.Context())
 	if err != nil || h.Healthy || len(h.Warnings) != 1 || len(h.Nodes) != 1 || h.Leader != "" {
-		t.Errorf("health alone: %+v %v", h, err)
+		t.Errorf("health of an isolated node: %+v %v", h, err)
 	}
 }
 
@@ -420,10 +420,10 @@ func TestInternalErrorsMapToAPIErrors(t *testing.T) {
 	} {
 		got := apiError(fmt.Errorf("deep: %w", c.inner))
 		if !errors.Is(got, c.want) || !strings.Contains(got.Error(), c.inner.Error()) {
-			t.Errorf("%v is told as %v, want %v", c.inner, got, c.want)
+			t.Errorf("%v is mapped to %v, want %v", c.inner, got, c.want)
 		}
 	}
 	if got := apiError(errors.New("x")); got.Error() != "x" || apiError(nil) != nil {
-		t.Errorf("what has no name is changed: %v", got)
+		t.Errorf("an unmapped error was changed to %v", got)
 	}
 }

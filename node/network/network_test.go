@@ -34,7 +34,7 @@ func TestCollectorsOfUnreachableNodesAreDown(t *testing.T) {
 	s.setUnreachable(map[string]bool{"n1": true})
 	s.setAbsent(map[fsm.CollectorID]time.Time{"c": time.Now()})
 	if got := slices.Sorted(maps.Keys(s.down())); !slices.Equal(got, []fsm.CollectorID{"a", "c"}) {
-		t.Errorf("down are %v", got)
+		t.Errorf("the down collectors are %v", got)
 	}
 }
 
@@ -54,7 +54,7 @@ func TestRegisteringBeginsOnceAndEnds(t *testing.T) {
 		n.StartRegistering()
 		synctest.Wait()
 		if network.count() != 1 {
-			t.Errorf("%d registrations", network.count())
+			t.Errorf("%d registrations, want 1", network.count())
 		}
 		n.stopRegistrars() // would block forever if there were a second loop
 		for what, end := range map[string]func(n *Network){
@@ -77,15 +77,15 @@ func TestOnlyOneLeaveRunsAtATime(t *testing.T) {
 	n, failed := networkOf(), errors.New("refused")
 	err := n.leave(func() error {
 		if err := n.leave(func() error { return nil }); !errors.Is(err, httpapi.ErrConflict) {
-			t.Errorf("the second: %v", err)
+			t.Errorf("second call: %v", err)
 		}
 		return failed
 	})
 	if !errors.Is(err, failed) || n.HasLeft() {
-		t.Errorf("the first: %v, left: %t", err, n.HasLeft())
+		t.Errorf("first call: %v, left: %t", err, n.HasLeft())
 	}
 	if err := n.leave(func() error { return nil }); err != nil || !n.HasLeft() {
-		t.Errorf("after the first has failed: %v, left: %t", err, n.HasLeft())
+		t.Errorf("after the first call failed: %v, left: %t", err, n.HasLeft())
 	}
 }
 
@@ -94,7 +94,7 @@ func TestMembershipViewShowsThisNodeUntilThereIsGossip(t *testing.T) {
 	s := newMembershipView(self)
 	changed := s.Changed()
 	if got := s.Members(); len(got) != 1 || got[0] != self {
-		t.Errorf("alone: %+v", got)
+		t.Errorf("before gossip is open: %+v", got)
 	}
 	pool, err := membership.Open(t.Context(), membership.Config{
 		Meta: membership.Meta{NodeID: datadir.NewID(), Name: "n", Generation: 3, HTTPPort: 1, RaftPort: 2, Level: commandLevel}, Listen: "127.0.0.1:0",
@@ -147,7 +147,7 @@ func TestMemberAcceptsTheFirstTableOfItsNetwork(t *testing.T) {
 	mustWrite(t, filepath.Join(data, datadir.TableFile), string(raw))
 	n := mustOpen(t, mustLoadFile(t, file))
 	if table := n.now(); len(table.Clusters) > 1 {
-		t.Errorf("it starts from %+v", table)
+		t.Errorf("unexpected initial table %+v", table)
 	}
 	eventually(t, "a leader", func() (bool, string) { return n.Status().Role == httpapi.RoleLeader, fmt.Sprintf("%+v", n.Status()) })
 	if err := n.PutCluster(t.Context(), "mine", httpapi.ClusterSpec{Mode: fsm.ModeOne}); err != nil {

@@ -112,10 +112,10 @@ func TestRegistrarKeepsIDAndPort(t *testing.T) {
 	dir, tables := t.TempDir(), newTableStore(fsm.Table{})
 	r := registrarIn(t, dir, 0, grantingRegistry(tables, 10100), tables)
 	if err := r.begin(t.Context()); err != nil || r.closeCollector != nil || r.effective.ID == "" {
-		t.Fatalf("%+v %v", r.effective, err)
+		t.Fatalf("unexpected result: %+v %v", r.effective, err)
 	}
 	if _, err := r.register(t.Context()); err != nil || r.closeCollector == nil || r.effective.Port != 10100 {
-		t.Fatalf("%+v %v", r.effective, err)
+		t.Fatalf("unexpected result: %+v %v", r.effective, err)
 	}
 	if err := r.close(t.Context()); err != nil {
 		t.Fatal(err)
@@ -126,7 +126,7 @@ func TestRegistrarKeepsIDAndPort(t *testing.T) {
 		t.Errorf("after a restart %+v %v, was %+v", again.effective, err, r.effective)
 	}
 	if again.status() == "" {
-		t.Error("it says that it is registered before it is")
+		t.Error("the status is clear before the registration")
 	}
 }
 
@@ -156,14 +156,14 @@ func TestRenamedCollectorAcceptsFilesForItsFormerID(t *testing.T) {
 	_ = rename("b").close(t.Context())
 	c := rename("c") // before b was ever registered
 	if _, err := c.register(t.Context()); !errors.Is(err, httpapi.ErrConflict) || !strings.Contains(err.Error(), "collectors rm a`") || c.closeCollector == nil || c.effective.Port != 10100 {
-		t.Errorf("it left its port: %+v %v", c.effective, err)
+		t.Errorf("the collector gave up its port, or the error lacks the remedy: %+v %v", c.effective, err)
 	}
 	if got := c.stored(); got != (assignment{ID: "c", Port: 10100, Former: "a"}) {
-		t.Errorf("%+v", got)
+		t.Errorf("unexpected result: %+v", got)
 	}
 	network.put = answer
 	if _, err := c.register(t.Context()); err != nil || c.stored().Former != "" {
-		t.Errorf("%+v %v", c.stored(), err)
+		t.Errorf("unexpected result: %+v %v", c.stored(), err)
 	}
 }
 
@@ -180,7 +180,7 @@ func TestRegistrarSkipsPortsThatAreTakenHere(t *testing.T) {
 		}
 	}
 	if _, err := r.register(t.Context()); err != nil || r.effective.Port != 10102 || r.closeCollector == nil {
-		t.Errorf("%+v %v", r.effective, err)
+		t.Errorf("unexpected result: %+v %v", r.effective, err)
 	}
 	if want := []int{10100, 10101}; !slices.Equal(network.all[2].SkipPorts, want) {
 		t.Errorf("skipped %v, want %v", network.all[2].SkipPorts, want)
@@ -188,7 +188,7 @@ func TestRegistrarSkipsPortsThatAreTakenHere(t *testing.T) {
 	// A configured port is never replaced, so the start fails.
 	fixed := registrarIn(t, t.TempDir(), 10100, network, tables, 10100)
 	if err := fixed.begin(t.Context()); !errors.Is(err, syscall.EADDRINUSE) {
-		t.Errorf("port of the configuration: %v", err)
+		t.Errorf("configured port in use: %v", err)
 	}
 }
 
@@ -205,7 +205,7 @@ func TestRegistrarOpensBeforeItIsRegistered(t *testing.T) {
 	}
 	for range 2 {
 		if _, err := r.register(t.Context()); err == nil || r.closeCollector != nil {
-			t.Errorf("registered although nobody listens: %v", err)
+			t.Errorf("registered although the collector is not open: %v", err)
 		}
 	}
 	r.open = open
@@ -216,14 +216,14 @@ func TestRegistrarOpensBeforeItIsRegistered(t *testing.T) {
 	}
 	for range 2 {
 		if _, err := r.register(t.Context()); err == nil || r.closeCollector == nil {
-			t.Errorf("registered although the port is not kept: %v", err)
+			t.Errorf("registered although the port is not stored: %v", err)
 		}
 	}
 	if err := os.Remove(obstacle); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := r.register(t.Context()); err != nil || r.stored().Port != 10100 {
-		t.Errorf("%+v %v", r.stored(), err)
+		t.Errorf("unexpected result: %+v %v", r.stored(), err)
 	}
 }
 
@@ -246,14 +246,14 @@ func TestRegistrarGivesUpPortOfAnotherCollector(t *testing.T) {
 	}
 	// The collector keeps its port while the table lists no other collector there.
 	if _, err := r.register(t.Context()); !errors.Is(err, httpapi.ErrConflict) || r.closeCollector == nil {
-		t.Errorf("%v", err)
+		t.Errorf("unexpected result: %v", err)
 	}
 	tables.replace(tableAt(8, fsm.Collector{ID: "other", Cluster: "c", Node: "m", Address: "127.0.0.1", Port: 10100, State: fsm.StateActive}))
 	if _, err := r.register(t.Context()); !errors.Is(err, httpapi.ErrConflict) || r.closeCollector != nil {
-		t.Errorf("%v", err)
+		t.Errorf("unexpected result: %v", err)
 	}
 	if _, err := r.register(t.Context()); err != nil || r.effective.Port != 10105 || r.stored().Port != 10105 {
-		t.Errorf("%+v %v", r.effective, err)
+		t.Errorf("unexpected result: %+v %v", r.effective, err)
 	}
 	network.put = put
 }
@@ -291,7 +291,7 @@ func TestRegistrarRegistersAgainWhenTableDiffers(t *testing.T) {
 				}
 			}
 			if last := network.all[want-1]; last.External != (heartbeat > 0) || last.External && last.Heartbeat != "10s" {
-				t.Errorf("%+v", last)
+				t.Errorf("unexpected result: %+v", last)
 			}
 		})
 	}

@@ -64,7 +64,7 @@ func mustSee(t *testing.T, followers []*tableStore, index uint64, since time.Tim
 			select {
 			case <-changed:
 			case <-time.After(time.Minute):
-				t.Fatalf("follower %d has the table at %d, not at %d", i, table.Index, index)
+				t.Fatalf("follower %d has table index %d, want %d", i, table.Index, index)
 			}
 		}
 	}
@@ -120,7 +120,7 @@ func TestFollowersSeeAChangeWithinTwoSeconds(t *testing.T) {
 	slices.Sort(took)
 	t.Logf("all have a change after %s, at the slowest %s", took[5], took[9])
 	if full && took[9] > limit {
-		t.Errorf("one change took %s to reach everybody, more than %s", took[9], limit)
+		t.Errorf("one change took %s to reach all nodes, more than %s", took[9], limit)
 	}
 	for _, v := range voters[:2] {
 		if err := v.server.Listener.Close(); err != nil { // close it first, or its followers would reconnect
@@ -128,9 +128,9 @@ func TestFollowersSeeAChangeWithinTwoSeconds(t *testing.T) {
 		}
 		v.server.CloseClientConnections()
 		took := mustSee(t, followers, index, change())
-		t.Logf("all have a change %s after one of those who tell it has died", took)
+		t.Logf("all nodes have a change %s after a voter died", took)
 		if full && took > limit*5/2 {
-			t.Errorf("a change took %s to reach everybody", took)
+			t.Errorf("a change took %s to reach all nodes", took)
 		}
 	}
 }

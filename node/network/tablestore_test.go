@@ -20,25 +20,25 @@ func TestTableStoreAcceptsOnlyNewerTables(t *testing.T) {
 	_, changed := a.get()
 	for _, index := range []uint64{0, 4, 5} {
 		if a.offer(tableAt(index)) || a.index() != 5 {
-			t.Errorf("a table at %d was taken over one at 5", index)
+			t.Errorf("a table with index %d replaced one with index 5", index)
 		}
 	}
 	select {
 	case <-changed:
-		t.Error("told of a change that was none")
+		t.Error("a change was signaled for an ignored table")
 	default:
 	}
 	if !a.offer(tableAt(6)) || a.index() != 6 {
-		t.Error("a newer table was not taken")
+		t.Error("a newer table was not accepted")
 	}
 	<-changed
 	a.replace(tableAt(2))
 	if a.index() != 2 {
-		t.Error("replace looks at the index")
+		t.Error("replace must ignore the index")
 	}
 	a.forgetIndex()
 	if table, _ := a.get(); table.Index != 0 || len(table.Clusters) != 1 || !a.offer(tableAt(1)) {
-		t.Errorf("after its index is forgotten: %+v", table)
+		t.Errorf("after forgetIndex: %+v", table)
 	}
 }
 
@@ -71,7 +71,7 @@ func TestCorruptTableIsIgnoredWithAWarning(t *testing.T) {
 		var logged strings.Builder
 		a := openTableStore(dir, slog.New(slog.NewTextHandler(&logged, nil)))
 		if table, _ := a.get(); table.Index != 0 || len(table.Clusters) != 0 || !strings.Contains(logged.String(), "cannot read the saved table") {
-			t.Errorf("%q: %+v, said %q", content, table, logged.String())
+			t.Errorf("%q: %+v, logged %q", content, table, logged.String())
 		}
 	}
 }
@@ -85,13 +85,13 @@ func TestFailedTableSaveIsLoggedOnce(t *testing.T) {
 	wg.Go(func() { a.saveLoop(stop) })
 	for i := range uint64(20) {
 		a.offer(tableAt(i + 1))
-		eventually(t, "the loop takes it", func() (bool, string) { return len(a.dirty) == 0, "" })
+		eventually(t, "the loop picks up the change", func() (bool, string) { return len(a.dirty) == 0, "" })
 	}
-	eventually(t, "it is said", func() (bool, string) { return logged.Count("cannot save the table") > 0, "" })
+	eventually(t, "the failure is logged", func() (bool, string) { return logged.Count("cannot save the table") > 0, "" })
 	close(stop)
 	wg.Wait()
 	if n := logged.Count("cannot save the table"); n != 1 {
-		t.Errorf("said %d times", n)
+		t.Errorf("logged %d times, want 1", n)
 	}
 }
 

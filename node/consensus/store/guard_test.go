@@ -22,7 +22,7 @@ func TestWriteThatNeverEndsPoisonsTheStore(t *testing.T) {
 		if !errors.Is(err, ErrDisk) || failures != 1 || withdrawn != 1 {
 			t.Errorf("%v, failed %d times, withdrew %d times", err, failures, withdrawn)
 		}
-		if err := g.do(t.Context(), "write", func() error { t.Error("written"); return nil }); !errors.Is(err, ErrDisk) {
+		if err := g.do(t.Context(), "write", func() error { t.Error("a poisoned store was written to"); return nil }); !errors.Is(err, ErrDisk) {
 			t.Errorf("the next write: %v", err)
 		}
 		end()
@@ -41,7 +41,7 @@ func TestWriteWaitsForFreeSpace(t *testing.T) {
 				return full
 			}
 			if !strings.Contains(s.Problem(), "no space left") {
-				t.Errorf("it says %q", s.Problem())
+				t.Errorf("Problem() = %q, want a full disk", s.Problem())
 			}
 			return nil
 		})
@@ -53,7 +53,7 @@ func TestWriteWaitsForFreeSpace(t *testing.T) {
 		s := New(nil, func(bool) {}, func(err error) { t.Error(err) })
 		time.AfterFunc(time.Hour, s.StopWaiting)
 		if err := s.guard.do(t.Context(), "write", func() error { return full }); !errors.Is(err, ErrDisk) || s.Problem() != "" {
-			t.Errorf("a node that stops: %v, %q", err, s.Problem())
+			t.Errorf("after StopWaiting: %v, %q", err, s.Problem())
 		}
 	})
 }
@@ -73,7 +73,7 @@ func TestSyncOnFullDiskPoisonsTheStore(t *testing.T) {
 // A suspended process receives only one tick when it resumes, however long the pause was.
 func TestFewTicksDoNotCountAsAHang(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := &guard{withdraw: func(bool) { t.Error("it withdrew") }}
+		g := &guard{withdraw: func(bool) { t.Error("the node withdrew from raft") }}
 		if err := g.do(t.Context(), "write", func() error { time.Sleep(2 * tick); return nil }); err != nil {
 			t.Error(err)
 		}
@@ -104,7 +104,7 @@ func TestGuardStaysWithdrawnForTheWriteThatHangsLast(t *testing.T) {
 	both.Go(func() { g.recordHang(time.Now()) })
 	both.Wait()
 	if !withdrawn || g.problem() == "" {
-		t.Error("it is back while a write hangs")
+		t.Error("the node rejoined raft while a write hangs")
 	}
 }
 

@@ -205,9 +205,9 @@ func TestMemoryForgets(t *testing.T) {
 	s := scene("1V 2N:dead=10s 3N:silent=10s")
 	m.remember(s)
 	if s.deadFor("2") == 0 || m["3"].silentSince.IsZero() {
-		t.Fatalf("%+v", m)
+		t.Fatalf("unexpected result: %+v", m)
 	}
 	if m.remember(scene("1V")); len(m) != 1 {
-		t.Errorf("left: %+v", m)
+		t.Errorf("the memory still has %+v", m)
 	}
 }

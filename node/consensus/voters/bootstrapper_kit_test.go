@@ -143,7 +143,7 @@ func (n *fakeNode) bootstrap(_ context.Context, servers []Server) error {
 	var list []string
 	for _, s := range servers {
 		if !s.Voter || s.Address != "h"+s.ID+":1" {
-			n.v.t.Errorf("bootstrap with %v", s)
+			n.v.t.Errorf("unexpected server in the bootstrap: %v", s)
 		}
 		list = append(list, s.ID)
 		if n.v.adopted > 0 {

@@ -30,7 +30,7 @@ func wantReason(t *testing.T, n *fakeNode, want string) {
 	t.Helper()
 	synctest.Wait()
 	if got := n.lastReason(); !strings.Contains(got, want) {
-		t.Errorf("node %s says %q, want %q", n.Self, got, want)
+		t.Errorf("node %s reports %q, want %q", n.Self, got, want)
 	}
 }
 
@@ -47,7 +47,7 @@ func TestThreeFormANetwork(t *testing.T) {
 		wantNetworks(t, v, formTime, []string{"1", "2", "3"})
 		wantReason(t, one, "")
 		if n := two.asked + three.asked; n != 0 {
-			t.Errorf("those who do not have the lowest id asked %d times", n)
+			t.Errorf("nodes without the lowest id sent %d queries", n)
 		}
 		one.joinNetwork("net")
 		wantNetworks(t, v, time.Minute, []string{"1", "2", "3"})
@@ -55,7 +55,7 @@ func TestThreeFormANetwork(t *testing.T) {
 		two.joinNetwork("net")
 		wantNetworks(t, v, time.Minute, []string{"1", "2", "3"})
 		if reason := two.lastReason(); reason != "" {
-			t.Errorf("a node with a network says %q", reason)
+			t.Errorf("a node with a network reports %q", reason)
 		}
 	})
 }
@@ -106,7 +106,7 @@ func TestNodeWithoutExpectIsNamed(t *testing.T) {
 		wantNetworks(t, v, time.Minute)
 		wantReason(t, one, "found 2 of 3 nodes (n1, n3); without bootstrap_expect: n2")
 		if reason := two.lastReason(); strings.Contains(reason, "bootstrap_expect") {
-			t.Errorf("one that joins those who form says %q", reason)
+			t.Errorf("a node that only joins reports %q", reason)
 		}
 	})
 }
@@ -256,10 +256,10 @@ func TestKnownSingleNodeNetworkIsNotBootstrappedAgain(t *testing.T) {
 	n := &fakeNode{v: v, gossip: newGossip(member("1")), own: "net"}
 	n.Bootstrapper = &Bootstrapper{Self: "1", Expect: 1, Members: n.gossip, Logger: slog.New(slog.DiscardHandler), NetworkID: n.network, Bootstrap: n.bootstrap}
 	if reason := n.try(t.Context()); reason != "waiting for a node of network net: none is reachable" {
-		t.Errorf("says %q", reason)
+		t.Errorf("unexpected reason %q", reason)
 	}
 	if len(v.networks()) > 0 {
-		t.Error("a second network was founded")
+		t.Error("a second network was bootstrapped")
 	}
 }
 
@@ -271,7 +271,7 @@ func TestNodeWithStateSendsNoQueries(t *testing.T) {
 		one.joinNetwork("")
 		wantNetworks(t, v, time.Hour)
 		if one.asked != 0 {
-			t.Errorf("asked %d times", one.asked)
+			t.Errorf("the node sent %d queries", one.asked)
 		}
 	})
 }
@@ -285,21 +285,21 @@ func TestAnswer(t *testing.T) {
 		want string // part of the reason; empty if the node agrees
 	}{
 		{"agrees", Query{From: "1", Expect: 3, Members: list}, nil, ""},
-		{"agrees in whatever order", Query{From: "1", Expect: 3, Members: []string{"3", "1", "2"}}, nil, ""},
+		{"agrees in any order", Query{From: "1", Expect: 3, Members: []string{"3", "1", "2"}}, nil, ""},
 		{"state", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.state = true }, "already belongs to a network"},
 		{"network", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.own = "net" }, "already belongs to a network"},
-		{"network in sight", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.gossip.put(Member{ID: "9", Name: "n9", Alive: true, HasState: true}) }, "existing network on n9"},
+		{"sees another network", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.gossip.put(Member{ID: "9", Name: "n9", Alive: true, HasState: true}) }, "existing network on n9"},
 		{"join only", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.Expect = 0 }, "only joins"},
 		{"expect", Query{From: "1", Expect: 4, Members: list}, nil, "bootstrap_expect is 3, not 4"},
 		{"other list", Query{From: "1", Expect: 3, Members: []string{"1", "2", "4"}}, nil, "found 3 of 3 nodes: n1, n2, n3"},
-		{"too few in sight", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.gossip.forget("3") }, "found 2 of 3 nodes: n1, n2"},
-		{"dead in sight", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.gossip.change("3", func(m *Member) { m.Alive = false }) }, "found 2 of 3 nodes: n1, n2"},
-		{"nobody asked for, nobody in sight", Query{From: "1", Expect: 3}, func(n *fakeNode) { n.gossip.forget("1"); n.gossip.forget("2"); n.gossip.forget("3") }, "found 0 of 3"},
-		{"leaving in sight", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.gossip.change("3", func(m *Member) { m.Leaving = true }) }, "found 2 of 3 nodes: n1, n2"},
+		{"sees too few nodes", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.gossip.forget("3") }, "found 2 of 3 nodes: n1, n2"},
+		{"a voter is dead", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.gossip.change("3", func(m *Member) { m.Alive = false }) }, "found 2 of 3 nodes: n1, n2"},
+		{"empty list and no members", Query{From: "1", Expect: 3}, func(n *fakeNode) { n.gossip.forget("1"); n.gossip.forget("2"); n.gossip.forget("3") }, "found 0 of 3"},
+		{"a voter is leaving", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.gossip.change("3", func(m *Member) { m.Leaving = true }) }, "found 2 of 3 nodes: n1, n2"},
 		{"not the lowest", Query{From: "3", Expect: 3, Members: list}, nil, "lowest id must start"},
 		{"promised", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.promise("0") }, "agreed to a bootstrap by node 0"},
 		{"promised to the same", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.promise("1") }, ""},
-		{"asks itself, but for less", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.begin() }, ""},
+		{"own attempt yields to a lower id", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.begin() }, ""},
 		{"founding", Query{From: "1", Expect: 3, Members: list}, func(n *fakeNode) { n.begin(); n.commit() }, "already bootstrapping"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -316,10 +316,10 @@ func TestAnswer(t *testing.T) {
 				}
 				a := n.Answer(test.q)
 				if a.OK != (test.want == "") || !strings.Contains(a.Reason, test.want) {
-					t.Errorf("answers %+v, want %q", a, test.want)
+					t.Errorf("got %+v, want the reason %q", a, test.want)
 				}
 				if a.Expect != n.Expect || a.HasState != n.state || a.NetworkID != n.own {
-					t.Errorf("says of itself %+v", a)
+					t.Errorf("the response misdescribes the node: %+v", a)
 				}
 			})
 		})
@@ -341,15 +341,15 @@ func TestPromiseDuringOwnAttempt(t *testing.T) {
 			t.Errorf("to a lower id: %q", reason)
 		}
 		if reason := b.commit(); reason != "forming the network: gave way to a bootstrap by node 1" {
-			t.Errorf("its own asking: %q", reason)
+			t.Errorf("commit of its own attempt: %q", reason)
 		}
 		b.release()
 		if reason := b.begin(); reason != "forming the network: agreed to a bootstrap by node 1" {
-			t.Errorf("again: %q", reason)
+			t.Errorf("second attempt: %q", reason)
 		}
 		time.Sleep(promiseLifetime)
 		if reason := b.begin(); reason != "" {
-			t.Errorf("when the promise is over: %q", reason)
+			t.Errorf("after the promise expired: %q", reason)
 		}
 	})
 }
@@ -410,10 +410,10 @@ func TestExpiredPromisesPreventBootstrap(t *testing.T) {
 		}
 		time.Sleep(promiseLifetime)
 		if reason := b.commit(); reason == "" {
-			t.Error("it founds a network with nodes that may be bound no more")
+			t.Error("commit succeeded although the promises may have expired")
 		}
 		if b.committed {
-			t.Error("it is founding")
+			t.Error("the bootstrapper is committed")
 		}
 	})
 }

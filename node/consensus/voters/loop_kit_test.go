@@ -116,7 +116,7 @@ func (f *fakeRaft) Do(ctx context.Context, a Action, index uint64) error {
 	what, how := f.change(a)
 	f.mu.Lock()
 	if f.busy {
-		f.t.Errorf("%s while another change is under way", what)
+		f.t.Errorf("%s while another change is in progress", what)
 	}
 	f.busy = true
 	f.mu.Unlock()

@@ -23,7 +23,7 @@ func TestLoopGrowsANetwork(t *testing.T) {
 		after(t, f, time.Second, "put n2", "nonvoter 2 at h2:1")
 		after(t, f, time.Hour)
 		if reason := r.Reasons()["2"]; !strings.HasPrefix(reason, "spare") {
-			t.Errorf("the reason why 2 is no voter is %q", reason)
+			t.Errorf("unexpected reason for node 2: %q", reason)
 		}
 		c.put(member("3"))
 		after(t, f, 9*time.Second, "put n3", "nonvoter 3 at h3:1")
@@ -171,10 +171,10 @@ func TestLoopTriesAnotherNonvoter(t *testing.T) {
 		r, _ := lead(t, f, c, nil)
 		after(t, f, time.Second, "put n5", "put n6", "nonvoter 5 at h5:1")
 		if reason := r.Reasons()["5"]; reason != "does not respond to the leader's raft requests" {
-			t.Errorf("the reason of 5 is %q", reason)
+			t.Errorf("unexpected reason for node 5: %q", reason)
 		}
 		if reason := r.Reasons()["6"]; !strings.HasPrefix(reason, "follows the table") {
-			t.Errorf("the reason of 6 is %q", reason)
+			t.Errorf("unexpected reason for node 6: %q", reason)
 		}
 		after(t, f, 58*time.Second)
 		after(t, f, 3*time.Second, "nonvoter 6 at h6:1", "voter 6 at h6:1")
@@ -194,7 +194,7 @@ func TestNewLeaderRestartsTimers(t *testing.T) {
 		after(t, f, 170*time.Minute)
 		stop()
 		if len(r.Reasons()) > 0 {
-			t.Error("reasons are left of a leadership that is over")
+			t.Error("reasons remain after the leadership has ended")
 		}
 		lead(t, f, c, nil)
 		after(t, f, 170*time.Minute)

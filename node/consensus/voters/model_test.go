@@ -76,7 +76,7 @@ func (m *model) do(t *rapid.T, a Action) {
 	switch a.Step {
 	case AddNonvoter:
 		if at >= 0 {
-			t.Fatalf("%v adds a server that is there", a)
+			t.Fatalf("%v adds an existing server", a)
 		}
 		m.state.Servers = append(m.state.Servers, a.Server)
 	case Promote, Demote, SetAddress:
@@ -92,7 +92,7 @@ func (m *model) do(t *rapid.T, a Action) {
 	case DeleteNode:
 		m.state.Nodes = slices.DeleteFunc(m.state.Nodes, func(n fsm.Node) bool { return n.ID == a.Node.ID })
 	default:
-		t.Fatalf("%v", a)
+		t.Fatalf("unexpected result: %v", a)
 	}
 	addresses := make(map[string]bool)
 	for _, server := range m.state.Servers {
@@ -112,7 +112,7 @@ func (m *model) settle(t *rapid.T) {
 			return
 		}
 		if round > 20*len(m.members)+50 {
-			t.Fatalf("no end of it: %v", steps(actions))
+			t.Fatalf("the actions do not converge: %v", steps(actions))
 		}
 		a := actions[rapid.IntRange(0, len(actions)-1).Draw(t, "one of the actions")]
 		if round > 5*len(m.members) {
@@ -127,19 +127,19 @@ func (m *model) settle(t *rapid.T) {
 func (m *model) check(t *rapid.T, before *situation, a Action) {
 	after := m.evaluate()
 	if before.safe(before.voters) && !after.safe(after.voters) {
-		t.Fatalf("%v costs the quorum: %v", a, m.state.Servers)
+		t.Fatalf("%v loses the quorum: %v", a, m.state.Servers)
 	}
 	if d := len(after.voters) - len(before.voters); d < -1 || d > 1 {
 		t.Fatalf("%v changes %d voters at once", a, d)
 	}
 	if v, in := after.server[after.self]; !in || !v.Voter {
-		t.Fatalf("%v takes the leader's own vote", a)
+		t.Fatalf("%v demotes the leader", a)
 	}
 	if n := len(after.staying()); n > testPolicy.MaxVoters+1 && n > len(before.staying()) {
-		t.Fatalf("%v makes %d voters that stay", a, n)
+		t.Fatalf("%v results in %d voters that are not leaving", a, n)
 	}
 	if a.Step == Demote && before.healthy(a.Server.ID) && len(before.voters)%2 == 1 && len(before.voters) <= testPolicy.MaxVoters {
-		t.Fatalf("%v takes the vote of a healthy server of %d", a, len(before.voters))
+		t.Fatalf("%v demotes a healthy voter out of %d", a, len(before.voters))
 	}
 }
 
@@ -277,7 +277,7 @@ func (m *model) checkConverged(t *rapid.T) {
 	}
 	for _, server := range p.Servers {
 		if server.Address != p.member[server.ID].Raft {
-			t.Fatalf("%s is at %s and not at %s", server.ID, server.Address, p.member[server.ID].Raft)
+			t.Fatalf("%s has the address %s, want %s", server.ID, server.Address, p.member[server.ID].Raft)
 		}
 	}
 }

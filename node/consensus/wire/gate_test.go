@@ -18,21 +18,21 @@ func TestGateHoldsRequestsToOnePeer(t *testing.T) {
 		start := time.Now()
 		release := g.hold(t.Context(), "n2", time.Second)
 		if took := time.Since(start); took != 50*time.Millisecond {
-			t.Errorf("it returned after %s, and the request came after 50ms", took)
+			t.Errorf("hold returned after %s, want 50ms", took)
 		}
 		send("n3")
 		if got := <-passed; got != "n3" {
-			t.Errorf("%s passed", got)
+			t.Errorf("a request to %s passed, want n3", got)
 		}
 		again := g.hold(t.Context(), "n2", time.Second) // before the first hold is released
 		release()
 		time.Sleep(time.Minute)
 		if len(passed) > 0 {
-			t.Error("the held one passed")
+			t.Error("a held request passed")
 		}
 		again()
 		if got := <-passed; got != "n2" {
-			t.Errorf("%s passed", got)
+			t.Errorf("a request to %s passed, want n2", got)
 		}
 		release = g.hold(t.Context(), "n2", time.Second) // no request arrives, so hold times out
 		go send("n2")

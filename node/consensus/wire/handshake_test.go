@@ -27,10 +27,10 @@ func TestHandshakeRoundTrips(t *testing.T) {
 func TestHandshakeIsTheSameInEveryVersion(t *testing.T) {
 	got := string(handshake{network: "net", to: "n2", from: "node1"}.encode())
 	if want := "BRraft\x01\x03net\x02n2\x05node1"; got != want {
-		t.Errorf("sent is %q, and older nodes expect %q", got, want)
+		t.Errorf("the handshake is %q, but older nodes expect %q", got, want)
 	}
 	if replies := []reply{accepted, otherNode, otherNetwork, otherVersion}; !slices.Equal(replies, []reply{0, 1, 2, 3}) {
-		t.Errorf("the replies are %v", replies)
+		t.Errorf("the reply codes changed to %v", replies)
 	}
 }
 
@@ -68,11 +68,11 @@ func TestHandshakeReply(t *testing.T) {
 		network string
 		want    reply
 	}{
-		"the node meant":                  {handshake{"net", "n2", "n1"}, "net", accepted},
-		"the network is not known here":   {handshake{"net", "n2", "n1"}, "", accepted},
-		"the network is not known there":  {handshake{"", "n2", "n1"}, "net", accepted},
-		"another node":                    {handshake{"net", "n3", "n1"}, "net", otherNode},
-		"the node meant, another network": {handshake{"old", "n2", "n1"}, "net", otherNetwork},
+		"intended node":                    {handshake{"net", "n2", "n1"}, "net", accepted},
+		"listener has no network id":       {handshake{"net", "n2", "n1"}, "", accepted},
+		"dialler has no network id":        {handshake{"", "n2", "n1"}, "net", accepted},
+		"another node":                     {handshake{"net", "n3", "n1"}, "net", otherNode},
+		"intended node in another network": {handshake{"old", "n2", "n1"}, "net", otherNetwork},
 	} {
 		if got := c.h.replyFor("n2", c.network); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
@@ -130,7 +130,7 @@ func TestConnectionReachesOnlyTheIntendedNode(t *testing.T) {
 		id, network string
 		want        error
 	}{
-		"the node meant":            {"n2", "net", nil},
+		"intended node":             {"n2", "net", nil},
 		"a network not known yet":   {"n2", "", nil},
 		"an address taken over":     {"n9", "net", errOtherNode},
 		"a node of another network": {"n2", "old", errOtherNetwork},
@@ -165,7 +165,7 @@ func TestWithdrawnStreamHasNoConnections(t *testing.T) {
 	dialler.withdraw(false)
 	go echo(listener)
 	if got, err := ask(dialler, "n2", listener.addr.String()); err != nil || got != 2 {
-		t.Errorf("after the disk was back: %d, %v", got, err)
+		t.Errorf("after the withdrawal ended: %d, %v", got, err)
 	}
 }
 
@@ -183,7 +183,7 @@ func TestSilentDiallerIsDisconnected(t *testing.T) {
 	select {
 	case <-done:
 	case <-ctx.Done():
-		t.Error("a connection that says nothing is kept")
+		t.Error("a silent connection was kept open")
 	}
 }
 

@@ -43,7 +43,7 @@ func newLink(t *testing.T) *link {
 	}
 	l.n1, l.n2 = open("n1"), open("n2")
 	l.to = l.n2.LocalAddr()
-	l.n2.SetHeartbeatHandler(func(r raft.RPC) { t.Error("a heartbeat went beside the main loop") })
+	l.n2.SetHeartbeatHandler(func(r raft.RPC) { t.Error("a heartbeat bypassed the main loop") })
 	done := make(chan struct{})
 	go func() {
 		for {
@@ -85,7 +85,7 @@ func TestHeartbeatsGoThroughTheMainLoop(t *testing.T) {
 			t.Fatal(err)
 		}
 		if len(l.rpc) != 1 {
-			t.Errorf("the main loop was asked %d times", len(l.rpc))
+			t.Errorf("the main loop received %d requests, want 1", len(l.rpc))
 		}
 	})
 }
@@ -94,7 +94,7 @@ func TestTransportWatchesContactAndAcknowledgements(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLink(t)
 		if c := l.n1.Contact("n2"); c != (Contact{}) {
-			t.Errorf("before any answer: %+v", c)
+			t.Errorf("before any response: %+v", c)
 		}
 		if err := l.entries(10, 3); err != nil {
 			t.Fatal(err)
@@ -116,7 +116,7 @@ func TestTransportWatchesContactAndAcknowledgements(t *testing.T) {
 func (l *link) down(t *testing.T) {
 	l.n2.Withdraw(true)
 	if err := l.heartbeat(); err == nil {
-		t.Fatal("a heartbeat was answered")
+		t.Fatal("a heartbeat to a disconnected peer succeeded")
 	}
 }
 
@@ -129,7 +129,7 @@ func TestEntriesWaitForUnresponsivePeer(t *testing.T) {
 		time.Sleep(time.Hour)
 		select {
 		case err := <-sent:
-			t.Fatalf("they did not wait: %v", err)
+			t.Fatalf("the entries were not held: %v", err)
 		default:
 		}
 		l.n2.Withdraw(false)
@@ -143,16 +143,16 @@ func TestEntriesWaitForUnresponsivePeer(t *testing.T) {
 				t.Error(err)
 			}
 		default:
-			t.Error("the peer is back, and they wait")
+			t.Error("the entries are still held after the peer recovered")
 		}
 	})
 }
 
 func TestHeldEntriesAreReleased(t *testing.T) {
 	for name, end := range map[string]func(*Transport){
-		"the transport closes":    func(l *Transport) { _ = l.Close() },
-		"raft is about to close":  (*Transport).StopWaiting,
-		"this node leads no more": func(l *Transport) { l.SetLeadsFunc(neverLeads) },
+		"the transport closes":       func(l *Transport) { _ = l.Close() },
+		"raft is about to close":     (*Transport).StopWaiting,
+		"this node loses leadership": func(l *Transport) { l.SetLeadsFunc(neverLeads) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -165,7 +165,7 @@ func TestHeldEntriesAreReleased(t *testing.T) {
 				start := time.Now()
 				<-done
 				if took := time.Since(start); took > time.Second {
-					t.Errorf("they waited for %s", took)
+					t.Errorf("the entries were held for another %s", took)
 				}
 			})
 		})
@@ -176,11 +176,11 @@ func TestPeerIsDialledWhereGossipSeesIt(t *testing.T) {
 	seen := ""
 	tr := &Transport{cfg: Config{Address: func(string) string { return seen }}}
 	if got := tr.target("n2", "old:1"); got != "n2@old:1" {
-		t.Errorf("unknown to gossip, dialled is %q", got)
+		t.Errorf("node unknown to gossip: the target is %q", got)
 	}
 	seen = "new:1"
 	if got := tr.target("n2", "old:1"); got != "n2@new:1" {
-		t.Errorf("gossip says %s, dialled is %q", seen, got)
+		t.Errorf("gossip has %s, but the target is %q", seen, got)
 	}
 }
 
@@ -191,11 +191,11 @@ func TestLateRejectionDoesNotDeposeLeader(t *testing.T) {
 		l := newLink(t)
 		l.rejects.Store(true)
 		if err := l.heartbeat(); err != nil {
-			t.Errorf("while it leads: %v", err)
+			t.Errorf("while n1 is the leader: %v", err)
 		}
 		l.n1.SetLeadsFunc(neverLeads)
 		if err := l.heartbeat(); !errors.Is(err, errOutdated) {
-			t.Errorf("afterwards: %v", err)
+			t.Errorf("after n1 lost leadership: %v", err)
 		}
 	})
 }
@@ -211,7 +211,7 @@ func TestReturningPeerCausesNoWarning(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		if c.record("n2", nil); out.Len() > 0 {
-			t.Errorf("says %s", out.String())
+			t.Errorf("unexpected log output: %s", out.String())
 		}
 	})
 }
