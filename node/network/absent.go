@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 )
 
@@ -143,7 +144,7 @@ func probeReachable(ctx context.Context, before map[fsm.CollectorID]time.Time, t
 		if at, answered := before[id]; answered {
 			now[id] = at
 		}
-		if connect(ctx, c, probeLoopTimeout) == nil {
+		if (dial.Dialer{Timeout: probeLoopTimeout}).Check(ctx, c.HostPort()) == nil {
 			now[id] = time.Now()
 		}
 	}

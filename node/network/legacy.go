@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"net"
 	"regexp"
 	"strings"
 	"sync"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
@@ -175,12 +175,13 @@ type hostProbe struct {
 	unreachable []fsm.Collector // any other error, such as a timeout
 }
 
-// probeHost connects to all collectors at once.
+// probeHost connects to all collectors at once. It sends nothing, because a legacy collector stores
+// every request as a file.
 func probeHost(ctx context.Context, collectors []fsm.Collector) (host hostProbe) {
 	errs := make([]error, len(collectors))
 	var wg sync.WaitGroup
 	for i, c := range collectors {
-		wg.Go(func() { errs[i] = connect(ctx, c, probeTime) })
+		wg.Go(func() { errs[i] = dial.Dialer{Timeout: probeTime}.Check(ctx, c.HostPort()) })
 	}
 	wg.Wait()
 	for i, c := range collectors {
@@ -194,15 +195,4 @@ func probeHost(ctx context.Context, collectors []fsm.Collector) (host hostProbe)
 		}
 	}
 	return host
-}
-
-// connect opens and closes a connection to a collector. It sends nothing, because a legacy
-// collector stores every request as a file.
-func connect(ctx context.Context, c fsm.Collector, timeout time.Duration) error {
-	conn, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, "tcp", c.HostPort())
-	if err != nil {
-		return err
-	}
-	_ = conn.Close() // nothing was written
-	return nil
 }

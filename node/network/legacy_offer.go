@@ -11,6 +11,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 )
 
 const (
@@ -131,7 +132,8 @@ func (m *member) reserveFreePort(ctx context.Context, put fsm.CollectorPut) (int
 		if _, listed := m.peer.FSM().CollectorAt(put.Address, port); listed || !m.offers.reserve(put.Address, port) {
 			continue
 		}
-		if connect(ctx, fsm.Collector{Address: put.Address, Port: port}, watchPace) != nil {
+		candidate := fsm.Collector{Address: put.Address, Port: port}
+		if (dial.Dialer{Timeout: watchPace}).Check(ctx, candidate.HostPort()) != nil {
 			return port, nil
 		}
 		m.offers.release(put.Address, port)
@@ -143,7 +145,7 @@ func (m *member) reserveFreePort(ctx context.Context, put fsm.CollectorPut) (int
 // watchOffer registers the collector of put if its port opens. Otherwise it records a heartbeat.
 func (m *member) watchOffer(ctx context.Context, put fsm.CollectorPut) error {
 	offered := fsm.Collector{Address: put.Address, Port: put.Port}
-	opened := func() bool { return connect(ctx, offered, probeTime) == nil }
+	opened := func() bool { return dial.Dialer{Timeout: probeTime}.Check(ctx, offered.HostPort()) == nil }
 	if !poll(ctx, listenTime, opened) {
 		err := m.recordHostBeat(ctx, put)
 		if !poll(ctx, watchTime-listenTime, opened) {

@@ -3,6 +3,8 @@ package network
 import (
 	"regexp"
 	"strings"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 )
 
 // rewordedError is an error with a clearer message. It still matches the errors that its cause does.
@@ -25,15 +27,10 @@ func reword(err error, edit func(string) string) error {
 	return err
 }
 
-// socketDetails matches the operation and addresses that package net puts before an error's cause.
-var socketDetails = regexp.MustCompile(`\b(dial|read|write) tcp[46]?( \S+)?: ((connect|connectex|read|write): )?`)
-
 // shorten removes socket details from the message of a failed request to another node, which names
 // the node already. It also puts joined errors on one line.
 func shorten(err error) error {
-	return reword(err, func(text string) string {
-		return strings.ReplaceAll(socketDetails.ReplaceAllString(text, ""), "\n", "; ")
-	})
+	return reword(err, func(string) string { return strings.ReplaceAll(dial.Cause(err), "\n", "; ") })
 }
 
 // storedMessages rewords unclear messages of package fsm for display. fsm cannot change them,

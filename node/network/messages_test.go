@@ -19,10 +19,10 @@ import (
 func TestShortenRemovesSocketDetails(t *testing.T) {
 	dial := &net.OpError{Op: "dial", Net: "tcp", Addr: &net.TCPAddr{IP: net.IPv6loopback, Port: 1}, Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
 	one := fmt.Errorf("%w at n1: %w", httpapi.ErrNoNode, dial)
-	got := shorten(errors.Join(one, one))
+	got := shorten(errors.Join(one, errors.New("second")))
 	want := fmt.Sprintf("%v at n1: %v", httpapi.ErrNoNode, syscall.ECONNREFUSED)
-	if got.Error() != want+"; "+want || !errors.Is(got, syscall.ECONNREFUSED) {
-		t.Errorf("got %q, want %q twice and the same cause", got, want)
+	if got.Error() != want+"; second" || !errors.Is(got, syscall.ECONNREFUSED) {
+		t.Errorf("got %q, want %q and the second error on one line", got, want)
 	}
 }
 
