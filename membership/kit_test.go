@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // nodeID returns the id of the i-th node of a test.
@@ -86,18 +88,12 @@ func (l *testNetwork) formQuiet(n int) []*Pool {
 // test and prints the log.
 func (l *testNetwork) within(limit time.Duration, what string, cond func() bool) time.Duration {
 	l.t.Helper()
-	began := time.Now()
-	for {
-		synctest.Wait()
-		took := time.Since(began)
-		if cond() {
-			return took
+	return nodetest.Within(l.t, limit, what, func() (bool, string) {
+		if synctest.Wait(); cond() {
+			return true, ""
 		}
-		if took > limit {
-			l.t.Fatalf("not within %v: %s\n%s", limit, what, l.log.tail(40))
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
+		return false, l.log.tail(40)
+	})
 }
 
 // propagationLimit is the time within which all nodes of a larger network learn of a change. That

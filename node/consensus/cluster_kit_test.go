@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // cluster is a network of peers on an in-memory transport. It does the work of package network: it
@@ -159,11 +160,12 @@ func (c *cluster) catalogue() []string {
 // until waits for a condition, on the fake clock.
 func (c *cluster) until(limit time.Duration, what string, ok func() bool) {
 	c.t.Helper()
-	for begin := time.Now(); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Since(begin) > limit {
-			c.t.Fatalf("no %s after %s: %s\n%s", what, limit, c.shape(), c.state())
+	nodetest.Within(c.t, limit, what, func() (bool, string) {
+		if ok() {
+			return true, ""
 		}
-	}
+		return false, c.shape() + "\n" + c.state()
+	})
 }
 
 func (c *cluster) state() string {

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/bucket-relay/bucket-relay/node/consensus/store"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // faultyDisk is an in-memory store whose writes can be made to hang or fail. Safe for concurrent
@@ -105,7 +106,7 @@ func TestLeaderWhoseDiskHangsIsReplacedAndComesBack(t *testing.T) {
 		leader := n.mustLead()
 		resume := stores[leader.cfg.NodeID].hang()
 		start := time.Now()
-		n.eventually("another leader", func() (bool, string) {
+		nodetest.Eventually(n.t, "another leader", func() (bool, string) {
 			for _, p := range n.by {
 				if p != leader && propose(t.Context(), p, "while-it-hangs") == nil {
 					return true, ""

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // isolate cuts all routes between a node and the others.
@@ -25,7 +27,7 @@ func loseLeader(t *testing.T, n *nodes, i int) time.Duration {
 	pause(t.Context(), time.Second+time.Duration(i)*7*time.Millisecond) // vary the phase of the timers
 	isolate(n.net, leader.cfg.NodeID)
 	start := time.Now()
-	n.eventually("write", func() (bool, string) {
+	nodetest.Eventually(n.t, "write", func() (bool, string) {
 		for _, p := range n.by {
 			if p != leader && propose(t.Context(), p, fmt.Sprintf("c%d", i)) == nil {
 				return true, ""

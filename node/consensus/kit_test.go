@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 	"github.com/bucket-relay/bucket-relay/node/consensus/wire"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // gossip is a member list that all nodes of a test share. Safe for concurrent use.
@@ -141,7 +142,7 @@ func (n *nodes) mustForm(ids ...string) *Peer {
 // mustHaveNetworkID waits until the leader has set the network id, and returns it.
 func (n *nodes) mustHaveNetworkID(p *Peer) string {
 	n.t.Helper()
-	n.eventually("network id", func() (bool, string) { return p.FSM().View().NetworkID != "", "" })
+	nodetest.Eventually(n.t, "network id", func() (bool, string) { return p.FSM().View().NetworkID != "", "" })
 	return p.FSM().View().NetworkID
 }
 
@@ -149,7 +150,7 @@ func (n *nodes) mustHaveNetworkID(p *Peer) string {
 func (n *nodes) mustLead() *Peer {
 	n.t.Helper()
 	var leader *Peer
-	n.eventually("a leader", func() (bool, string) {
+	nodetest.Eventually(n.t, "a leader", func() (bool, string) {
 		state := ""
 		for id, p := range n.by {
 			s := p.Status()
@@ -162,22 +163,6 @@ func (n *nodes) mustLead() *Peer {
 		return false, state
 	})
 	return leader
-}
-
-// eventually waits for a condition. On failure it prints the condition's last state.
-func (n *nodes) eventually(what string, ok func() (bool, string)) {
-	n.t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for {
-		done, state := ok()
-		if done {
-			return
-		}
-		if time.Now().After(deadline) {
-			n.t.Fatalf("no %s after 20s: %s", what, state)
-		}
-		pause(context.Background(), 5*time.Millisecond)
-	}
 }
 
 // mustPropose creates a cluster with the given name.
@@ -201,7 +186,7 @@ func has(p *Peer, name string) bool {
 
 func (n *nodes) mustHave(p *Peer, name string) {
 	n.t.Helper()
-	n.eventually("cluster "+name, func() (bool, string) {
+	nodetest.Eventually(n.t, "cluster "+name, func() (bool, string) {
 		return has(p, name), fmt.Sprintf("%+v", p.Status())
 	})
 }

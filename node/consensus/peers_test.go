@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // A server stores its log but not its commit index. If the leader assumed that a restarted server
@@ -50,7 +51,7 @@ func TestDeposedLeaderLetsAPeerVoteForTheNext(t *testing.T) {
 				n.net.Cut(id, leader.cfg.NodeID)
 			}
 			start := time.Now()
-			n.eventually("write", func() (bool, string) {
+			nodetest.Eventually(n.t, "write", func() (bool, string) {
 				for _, id := range others { // never at the old leader
 					if propose(t.Context(), n.by[id], fmt.Sprintf("c%d", i)) == nil {
 						return true, ""

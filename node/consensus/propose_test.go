@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // inBubble runs a test with three bootstrapped in-memory nodes. The leader's reconcile loop is
@@ -37,7 +38,7 @@ func TestFollowerRejectsCommandsAndNamesTheLeader(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *nodes) {
 		leader := n.mustLead()
 		p := other(n, leader)
-		n.eventually("known leader", func() (bool, string) { return p.Status().LeaderID != "", "" })
+		nodetest.Eventually(n.t, "known leader", func() (bool, string) { return p.Status().LeaderID != "", "" })
 		for what, err := range map[string]error{
 			"propose":  propose(t.Context(), p, "c1"),
 			"confirm":  p.Confirm(t.Context()),
@@ -103,7 +104,7 @@ func TestCutOffLeaderNeverConfirms(t *testing.T) {
 				t.Error("confirmed without a quorum")
 			}
 			p := other(n, leader)
-			n.eventually("write", func() (bool, string) {
+			nodetest.Eventually(n.t, "write", func() (bool, string) {
 				return propose(t.Context(), p, fmt.Sprint("c", i)) == nil || propose(t.Context(), otherOf(n, leader, p), fmt.Sprint("c", i)) == nil, ""
 			})
 			n.net.Heal()
@@ -199,7 +200,7 @@ func TestRetriedRequestReturnsFirstResult(t *testing.T) {
 			t.Fatal(err)
 		}
 		isolate(n.net, leader.cfg.NodeID)
-		n.eventually("the same result from the next leader", func() (bool, string) {
+		nodetest.Eventually(n.t, "the same result from the next leader", func() (bool, string) {
 			for _, p := range n.by {
 				again, err := p.Propose(t.Context(), c)
 				if p != leader && err == nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 func TestThreeNodesOverTCPSurviveTheLossOfTheirLeader(t *testing.T) {
@@ -26,7 +27,7 @@ func TestThreeNodesOverTCPSurviveTheLossOfTheirLeader(t *testing.T) {
 		pause(t.Context(), time.Duration(50+i*17)*time.Millisecond) // vary the phase of the timers
 		start := time.Now()
 		n.kill(id)
-		n.eventually("write", func() (bool, string) {
+		nodetest.Eventually(n.t, "write", func() (bool, string) {
 			for _, p := range n.by {
 				if propose(t.Context(), p, name) == nil {
 					return true, ""
@@ -48,7 +49,7 @@ func TestThreeNodesOverTCPSurviveTheLossOfTheirLeader(t *testing.T) {
 // mustAgree waits until all nodes have the same state.
 func (n *nodes) mustAgree() {
 	n.t.Helper()
-	n.eventually("agreement", func() (bool, string) {
+	nodetest.Eventually(n.t, "agreement", func() (bool, string) {
 		state, hashes := "", make(map[string]bool)
 		for id, p := range n.by {
 			index, sum := p.FSM().Hash()
@@ -86,7 +87,7 @@ func TestAllNodesRestartedAtNewAddressesFindEachOther(t *testing.T) {
 			t.Fatalf("%s got its previous address, so the test proves nothing", s.ID)
 		}
 	}
-	n.eventually("configuration with the new addresses", func() (bool, string) {
+	nodetest.Eventually(n.t, "configuration with the new addresses", func() (bool, string) {
 		servers := leader.Servers()
 		right := 0
 		for _, s := range servers {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // No transfer to an isolated voter may start, however often it is requested. Otherwise a leader
@@ -31,7 +33,7 @@ func TestTransferToIsolatedVoterDoesNotBlockCommands(t *testing.T) {
 		n.net.Heal()
 		other := n.mustLead()
 		if other != leader {
-			n.eventually("leadership handed back", func() (bool, string) {
+			nodetest.Eventually(n.t, "leadership handed back", func() (bool, string) {
 				err := other.Transfer(context.Background(), leader.cfg.NodeID)
 				return n.mustLead() == leader, errText(err)
 			})
