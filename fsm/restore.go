@@ -354,7 +354,8 @@ func CopySnapshot(w io.Writer, r io.Reader, to Target) error {
 	return err
 }
 
-// keepCollector adds a collector to the table, replacing any with the same id or the same address and port.
+// keepCollector adds a collector to the table, replacing any with the same id or the same address
+// and port.
 func (s *state) keepCollector(index uint64, c Collector, beat Beat) error {
 	if old, known := s.collector("", c.ID); known {
 		s.deleteCollector(index, old)

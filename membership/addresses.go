@@ -41,8 +41,8 @@ func advertise(ctx context.Context, t transport, name string, seeds []string) (i
 	return t.externalAddress(ctx, name, ips, seeds)
 }
 
-// externalAddress chooses the address to advertise for a name that may resolve to loopback. Debian maps the
-// host name to 127.0.1.1 in /etc/hosts, which would make other machines dial themselves.
+// externalAddress chooses the address to advertise for a name that may resolve to loopback. Debian
+// maps the host name to 127.0.1.1 in /etc/hosts, which would make other machines dial themselves.
 //
 // In order of preference, it returns another address of the name, a specific listen address, the
 // source address of the route to a seed, or the address of the default route. It keeps loopback

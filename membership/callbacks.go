@@ -130,7 +130,7 @@ func (c callbacks) NotifyUpdate(n *memberlist.Node) { c.memberAlive(n) }
 func (p *Pool) memberAlive(n *memberlist.Node) {
 	m, err := decodeMember(n)
 	if err != nil || n.Name == p.name {
-		return // this node, or one that NotifyAlive rejected
+		return // this node, or a node that NotifyAlive rejected
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

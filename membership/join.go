@@ -41,8 +41,8 @@ func (p *Pool) joinLoop() {
 	}
 }
 
-// awaitNextJoin waits until the next attempt is due. It returns false if the pool closes. Once a second, it
-// checks whether this node has become alone, which changes the delay.
+// awaitNextJoin waits until the next attempt is due. It returns false if the pool closes. Once a
+// second, it checks whether this node has become alone, which changes the delay.
 func (p *Pool) awaitNextJoin(last time.Time, tries int) bool {
 	wait := jitter(min(minJoinBackoff<<min(max(tries-1, 0), 10), maxJoinBackoff))
 	for {

@@ -221,8 +221,8 @@ func (p *Pool) updateLoop() {
 	}
 }
 
-// broadcastMeta broadcasts this node's metadata and then waits for updateInterval, so that further changes are
-// batched.
+// broadcastMeta broadcasts this node's metadata and then waits for updateInterval, so that further
+// changes are batched.
 func (p *Pool) broadcastMeta() {
 	_ = p.list.UpdateNode(time.Millisecond) // on timeout, the broadcast continues in the background
 	timer := time.NewTimer(updateInterval)

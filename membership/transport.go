@@ -294,8 +294,8 @@ func (s *sockets) portAdvice(addr string) string {
 	return text
 }
 
-// outgoingStream is an outgoing stream that reports on Close whether the peer spoke the gossip protocol. A
-// single goroutine must read and close it.
+// outgoingStream is an outgoing stream that reports on Close whether the peer spoke the gossip
+// protocol. A single goroutine must read and close it.
 type outgoingStream struct {
 	net.Conn
 	ended                  func(gossip, answered bool)

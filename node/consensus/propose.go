@@ -156,9 +156,9 @@ func (p *Peer) verify(ctx context.Context) error {
 	}
 }
 
-// lastCommandIndex returns the index of the last unapplied command at or before index. If there is none, it
-// returns an index that is already applied. Only commands change the view, and a restored machine
-// does not know the indexes of the other entries that its snapshot covers.
+// lastCommandIndex returns the index of the last unapplied command at or before index. If there is
+// none, it returns an index that is already applied. Only commands change the view, and a restored
+// machine does not know the indexes of the other entries that its snapshot covers.
 func (p *Peer) lastCommandIndex(index uint64) uint64 {
 	for applied := p.machine.appliedIndex(); index > applied; index-- {
 		var l raft.Log

@@ -262,8 +262,8 @@ func (p *Peer) serverHealth() []ServerHealth {
 	return all
 }
 
-// respondedRecently reports whether a server responded within two election timeouts. A leader contacts each
-// responsive server many times per election timeout.
+// respondedRecently reports whether a server responded within two election timeouts. A leader
+// contacts each responsive server many times per election timeout.
 func (p *Peer) respondedRecently(s ServerHealth) bool {
 	return s.LastContact >= 0 && s.LastContact <= p.cfg.scale(2*electionTimeout)
 }

@@ -202,8 +202,8 @@ func (i *Identity) Dial(ctx context.Context, address, name string, plain bool, d
 	return dial(ctx)
 }
 
-// clientCertificateFor returns the certificate to present when a server requests one. A client node omits a
-// certificate that would be rejected, so that it can still use its token to get a new one.
+// clientCertificateFor returns the certificate to present when a server requests one. A client node
+// omits a certificate that would be rejected, so that it can still use its token to get a new one.
 func (s *state) clientCertificateFor(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	if s.ring == nil && (time.Now().After(s.own.Leaf.NotAfter) || request.SupportsCertificate(s.own) != nil) {
 		return new(tls.Certificate), nil

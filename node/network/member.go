@@ -26,7 +26,7 @@ import (
 )
 
 // commandLevel is the highest version of the replicated commands that this program understands. It
-// is gossiped, so that later versions can tell when all members support a command.
+// is gossiped, so that later versions can detect when all members support a command.
 const commandLevel = fsm.LevelHandover
 
 // probeVersion is the version of the bootstrap probe. Nodes reject probes of other versions, so it

@@ -69,7 +69,7 @@ func reachable(m membership.Member) bool {
 }
 
 // alive returns a function that reports whether a collector's node is reachable. Collectors that no
-// member runs count as alive, because only their senders can tell.
+// member runs count as alive, because only their senders know whether they respond.
 func (m *member) alive() func(fsm.Collector) bool {
 	present := map[string]bool{}
 	for _, one := range m.pool.Members() {

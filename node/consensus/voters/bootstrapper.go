@@ -14,8 +14,9 @@ import (
 // Bootstrap timing.
 const (
 	bootstrapInterval = time.Second
-	// promiseLifetime is how long a node's agreement binds it, and queryTimeout is the timeout for querying
-	// the other nodes. queryTimeout is shorter, so that no node bootstraps on an expired promise.
+	// promiseLifetime is how long a node's agreement binds it, and queryTimeout is the timeout for
+	// querying the other nodes. queryTimeout is shorter, so that no node bootstraps on an expired
+	// promise.
 	promiseLifetime = 30 * time.Second
 	queryTimeout    = 5 * time.Second
 )

@@ -227,8 +227,8 @@ func (t *Transport) leadsFor(term uint64, id string) (leads bool, changed <-chan
 	return true, nil
 }
 
-// awaitResponsive blocks while node id is unresponsive. It returns early if the transport closes, this node
-// is no longer the leader in term, or id is no longer in the configuration.
+// awaitResponsive blocks while node id is unresponsive. It returns early if the transport closes,
+// this node is no longer the leader in term, or id is no longer in the configuration.
 func (t *Transport) awaitResponsive(id string, term uint64) {
 	for {
 		back := t.contacts.silent(id)
