@@ -104,11 +104,11 @@ func (b *batch) begun(read int64) int {
 func batchBoundary(contentType string) (string, error) {
 	kind, params, err := mime.ParseMediaType(contentType)
 	if err != nil || kind != batchType {
-		return "", fmt.Errorf("%w: Content-Type is not %s", httpapi.ErrBadHeader, batchType)
+		return "", fmt.Errorf("%w: Content-Type must be %s", httpapi.ErrBadHeader, batchType)
 	}
 	b := params["boundary"]
 	if b == "" || len(b) > maxBoundaryBytes || strings.ContainsFunc(b, notPrintable) {
-		return "", fmt.Errorf("%w: no boundary, or a bad one", httpapi.ErrBadHeader)
+		return "", fmt.Errorf("%w: Content-Type has a missing or invalid boundary", httpapi.ErrBadHeader)
 	}
 	return b, nil
 }
@@ -116,9 +116,9 @@ func batchBoundary(contentType string) (string, error) {
 var (
 	// errBatch is returned when the framing of a batch is broken, so that no further parts can be
 	// found.
-	errBatch = fmt.Errorf("%w: broken batch", httpapi.ErrBadHeader)
+	errBatch = fmt.Errorf("%w: malformed multipart body", httpapi.ErrBadHeader)
 	// errPart is returned when the headers of a part are malformed. Later parts are still readable.
-	errPart = fmt.Errorf("%w: part header out of form, or more than %d bytes", httpapi.ErrBadHeader, maxPartHeader)
+	errPart = fmt.Errorf("%w: the headers of a part are malformed or longer than %d bytes", httpapi.ErrBadHeader, maxPartHeader)
 )
 
 // batchReader splits a batch into parts. Call next to advance to a part, and Read until io.EOF for

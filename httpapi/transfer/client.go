@@ -31,20 +31,20 @@ const (
 func checkOffer(o link.Offer) error {
 	switch {
 	case o.Name == "":
-		return errors.New("no name")
+		return errors.New("the file has no name")
 	case o.Size < 0:
-		return fmt.Errorf("size %d", o.Size)
+		return fmt.Errorf("invalid size %d", o.Size)
 	case o.Size > 0 && o.Body == nil:
-		return errors.New("no body")
+		return errors.New("the file has no body")
 	case o.Unchanged == nil && o.Digest == nil:
-		return errors.New("no digest")
+		return errors.New("the file has no digest")
 	case o.Unchanged != nil && (o.Resume || o.Size <= expectAbove):
-		return errors.New("a file without a digest is sent whole, and is not a small one")
+		return fmt.Errorf("a file without a digest must be larger than %d bytes and cannot be resumed", expectAbove)
 	case o.Cluster != "" && fsm.CheckIdent(o.Cluster) != nil:
 		return fmt.Errorf("cluster %w", fsm.CheckIdent(o.Cluster))
 	}
 	if key, err := parseKey(o.Key); err != nil || key != o.Key {
-		return fmt.Errorf("id %.200q cannot travel in a header", o.Key)
+		return fmt.Errorf("invalid idempotency key %.200q", o.Key)
 	}
 	return nil
 }

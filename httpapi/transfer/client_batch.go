@@ -53,7 +53,7 @@ func (c *Client) PutBatch(ctx context.Context, to link.Endpoint, offers []link.O
 		return results, nil
 	}
 	if err == nil {
-		err = errors.New("no line for this file")
+		err = errors.New("the response has no result for this file")
 	}
 	err = badReceipt(http.StatusOK, err)
 	for len(results) < len(offers) {
@@ -65,14 +65,14 @@ func (c *Client) PutBatch(ctx context.Context, to link.Endpoint, offers []link.O
 // checkBatch returns an error if the offers cannot be sent as a batch.
 func checkBatch(offers []link.Offer) error {
 	if len(offers) > maxBatchParts {
-		return fmt.Errorf("%d files in a batch", len(offers))
+		return fmt.Errorf("%d files exceed the limit of %d", len(offers), maxBatchParts)
 	}
 	for _, o := range offers {
 		if err := checkOffer(o); err != nil {
 			return err
 		}
 		if o.Unchanged != nil || o.Size > maxBatchPartBytes {
-			return fmt.Errorf("a file of %d bytes in a batch, or one without a digest", o.Size)
+			return fmt.Errorf("%s has no digest or is larger than %d bytes", o.Name, maxBatchPartBytes)
 		}
 	}
 	return nil
@@ -101,7 +101,7 @@ func allFailed(offers []link.Offer, err error) ([]spool.Result, error) {
 func (b *batch) failed(x *exchange, err error) ([]spool.Result, error) {
 	e, ok := errors.AsType[*link.Error](err)
 	if ok && e.Code == link.CodeSource { // the next read will show which file failed
-		e.Outcome, e.Code = link.Refused, link.CodeCut
+		e.Outcome, e.Code, e.Detail = link.Refused, link.CodeCut, "cannot read a file of the batch: "+e.Detail
 		if x.exposed.Load() { // earlier files may have arrived
 			e.Outcome = link.Unknown
 		}
@@ -124,7 +124,7 @@ func (x *exchange) refusedBatch() error {
 		return nil
 	}
 	if status/100 == 2 {
-		e := badReceipt(status, errors.New("a success, but not the answer to a batch"))
+		e := badReceipt(status, errors.New("the response reports success but has no per-file results"))
 		e.Code = link.CodeNoBatch
 		return e
 	}

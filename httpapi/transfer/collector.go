@@ -194,11 +194,11 @@ func (c *Collector) checkTo(h http.Header) error {
 	case network == "":
 		return nil
 	case own == "":
-		return fmt.Errorf("%w: the node is in no network", httpapi.ErrUnavailable)
+		return fmt.Errorf("%w: the node has not joined a network yet", httpapi.ErrUnavailable)
 	case network != own:
-		return fmt.Errorf("%w: it is of another network", httpapi.ErrWrongCollector)
+		return fmt.Errorf("%w: this collector belongs to another network", httpapi.ErrWrongCollector)
 	case id != c.cfg.ID && (id != c.cfg.Former || id == ""):
-		return fmt.Errorf("%w: it is %s", httpapi.ErrWrongCollector, c.cfg.ID)
+		return fmt.Errorf("%w: this is collector %s", httpapi.ErrWrongCollector, c.cfg.ID)
 	}
 	return nil
 }
@@ -206,7 +206,7 @@ func (c *Collector) checkTo(h http.Header) error {
 // checkName rejects a name with a slash unless subdirectories are enabled.
 func (c *Collector) checkName(name string) error {
 	if !c.cfg.Subdirectories && strings.Contains(name, "/") {
-		return fmt.Errorf("%w: it has a slash, and this collector takes files into directories only with `subdirectories: true`", spool.ErrName)
+		return fmt.Errorf("%w: the name contains a slash, which this collector accepts only with `subdirectories: true`", spool.ErrName)
 	}
 	return nil
 }
@@ -215,10 +215,10 @@ func (c *Collector) checkName(name string) error {
 // watermarks to the inbox.
 func (c *Collector) check(o link.Offer) error {
 	if o.Cluster != "" && c.cfg.Cluster != "" && o.Cluster != c.cfg.Cluster {
-		return fmt.Errorf("%w: this one serves %s", httpapi.ErrWrongCluster, c.cfg.Cluster)
+		return fmt.Errorf("%w: this collector serves cluster %s", httpapi.ErrWrongCluster, c.cfg.Cluster)
 	}
 	if hops := strings.Count(o.Hops, ",") + 1; hops > maxHops {
-		return fmt.Errorf("%w: %d, more than %d", httpapi.ErrTooManyHops, hops, maxHops)
+		return fmt.Errorf("%w: the file has passed %d nodes, and the limit is %d", httpapi.ErrTooManyHops, hops, maxHops)
 	}
 	if len(o.Settled) > 0 {
 		if id, err := spool.ParseID(o.Key); err == nil { // only item ids have watermarks
@@ -268,5 +268,5 @@ func (c *Collector) logRefusal(p *httpapi.Problem, err error, attrs ...any) {
 	}
 	c.mu.Unlock()
 	attrs = append(attrs, "code", p.Code, "request_id", p.RequestID, "err", err)
-	c.cfg.Logger.Log(context.Background(), level, "delivery refused", attrs...)
+	c.cfg.Logger.Log(context.Background(), level, "delivery rejected", attrs...)
 }

@@ -33,7 +33,7 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (answerFunc, error) {
 		return nil, err
 	}
 	if r.ContentLength > maxBatchBytes {
-		return nil, fmt.Errorf("%w: batch of more than %d bytes", httpapi.ErrTooLarge, maxBatchBytes)
+		return nil, fmt.Errorf("%w: the batch exceeds %d bytes", httpapi.ErrTooLarge, maxBatchBytes)
 	}
 	if err := c.check(o.Offer); err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func (b *batchRun) readParts(parts *batchReader) {
 			return
 		}
 		if err == nil && len(b.results) == maxBatchParts {
-			err = fmt.Errorf("%w: more than %d parts", httpapi.ErrTooLarge, maxBatchParts)
+			err = fmt.Errorf("%w: the batch has more than %d parts", httpapi.ErrTooLarge, maxBatchParts)
 		}
 		b.results = append(b.results, spool.Result{})
 		part := &delivery{number: len(b.results) - 1, started: time.Now(), scope: b.scope}
@@ -124,9 +124,9 @@ func (b *batchRun) stage(part *delivery, body io.Reader) (err error) {
 	case err != nil:
 		return err
 	case n > maxBatchPartBytes:
-		return fmt.Errorf("%w: more than %d bytes", httpapi.ErrTooLarge, maxBatchPartBytes)
+		return fmt.Errorf("%w: the part exceeds %d bytes", httpapi.ErrTooLarge, maxBatchPartBytes)
 	case part.Size >= 0 && n != part.Size:
-		return fmt.Errorf("%w: %d bytes of %d", httpapi.ErrShort, n, part.Size)
+		return fmt.Errorf("%w: received %d bytes, but Content-Length is %d", httpapi.ErrShort, n, part.Size)
 	}
 	whole = true
 	b.waiting = append(b.waiting, part)
@@ -136,7 +136,7 @@ func (b *batchRun) stage(part *delivery, body io.Reader) (err error) {
 // readPart parses and checks the headers of a part.
 func (b *batchRun) readPart(h http.Header) (link.Offer, error) {
 	if len(h["Content-Location"]) != 1 {
-		return link.Offer{}, fmt.Errorf("%w: a part needs one Content-Location", httpapi.ErrBadHeader)
+		return link.Offer{}, fmt.Errorf("%w: a part needs exactly one Content-Location", httpapi.ErrBadHeader)
 	}
 	name, err := unescapeName(h.Get("Content-Location"))
 	if err == nil {
@@ -152,14 +152,14 @@ func (b *batchRun) readPart(h http.Header) (link.Offer, error) {
 		return link.Offer{}, err
 	}
 	if size > maxBatchPartBytes {
-		return link.Offer{}, fmt.Errorf("%w: part of %d bytes, more than %d", httpapi.ErrTooLarge, size, maxBatchPartBytes)
+		return link.Offer{}, fmt.Errorf("%w: the part has %d bytes, and the limit is %d", httpapi.ErrTooLarge, size, maxBatchPartBytes)
 	}
 	o, err := parseOffer(h)
 	if err != nil {
 		return link.Offer{}, err
 	}
 	if o.digestFollows {
-		return link.Offer{}, fmt.Errorf("%w: %s in a part, which has no trailer", httpapi.ErrBadHeader, headerDigestFollows)
+		return link.Offer{}, fmt.Errorf("%w: %s is not allowed in a part, which has no trailer", httpapi.ErrBadHeader, headerDigestFollows)
 	}
 	o.Name, o.Size = name, size
 	return o.Offer, b.check(o.Offer)

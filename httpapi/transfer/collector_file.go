@@ -46,10 +46,10 @@ func (c *Collector) put(r *http.Request, body io.Reader) (answerFunc, error) {
 		return nil, err
 	}
 	if r.Header.Get("Content-Range") != "" {
-		return nil, fmt.Errorf("%w: Content-Range is not for PUT (RFC 9110, 14.5)", httpapi.ErrBadHeader)
+		return nil, fmt.Errorf("%w: Content-Range is not allowed in a PUT (RFC 9110, 14.5)", httpapi.ErrBadHeader)
 	}
 	if d.offset > 0 {
-		return nil, fmt.Errorf("%w: %s is not for PUT", httpapi.ErrBadHeader, headerOffset)
+		return nil, fmt.Errorf("%w: %s must be 0 in a PUT; resume with PATCH", httpapi.ErrBadHeader, headerOffset)
 	}
 	if d.offset == 0 && d.Key != "" {
 		// Offset 0 is wrong if the inbox has a partial upload. A PUT without Upload-Offset starts
@@ -70,7 +70,7 @@ func (c *Collector) patch(r *http.Request, body io.Reader) (answerFunc, error) {
 	case err != nil:
 		return nil, err
 	case r.Header.Get("Content-Type") != partialType:
-		return nil, fmt.Errorf("%w: Content-Type is not %s", httpapi.ErrBadHeader, partialType)
+		return nil, fmt.Errorf("%w: Content-Type must be %s", httpapi.ErrBadHeader, partialType)
 	case d.Key == "":
 		return nil, fmt.Errorf("%w: PATCH needs %s", httpapi.ErrBadHeader, headerKey)
 	case d.offset < 0 || r.Header.Get(headerComplete) == "":
@@ -108,7 +108,7 @@ func (c *Collector) readDelivery(r *http.Request) (*delivery, error) {
 // store the file under another name. A "?" in a name must be escaped.
 func requestName(r *http.Request) (string, error) {
 	if r.URL.RawQuery != "" || r.URL.ForceQuery {
-		return "", fmt.Errorf("%w: has a query", spool.ErrName)
+		return "", fmt.Errorf("%w: the URL has a query; escape \"?\" in a name as %%3F", spool.ErrName)
 	}
 	return unescapeName(r.URL.EscapedPath())
 }
@@ -195,7 +195,7 @@ func (d *delivery) readTrailer(st spool.Staging) error {
 		return fmt.Errorf("%w: the trailer has no SHA-256", httpapi.ErrShort)
 	}
 	if d.Digest != nil && *d.Digest != *m.Digest {
-		return fmt.Errorf("%w: header and trailer have another %s", httpapi.ErrShort, headerDigest)
+		return fmt.Errorf("%w: %s differs between header and trailer", httpapi.ErrShort, headerDigest)
 	}
 	st.Announce(*m.Digest)
 	return nil

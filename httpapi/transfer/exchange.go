@@ -30,10 +30,10 @@ const (
 
 var (
 	// errSilent is the cancellation cause of a request whose response timed out.
-	errSilent = errors.New("no answer in time")
+	errSilent = errors.New("response timed out")
 	// errBegun prevents the transport from resending a partly sent body. The collector may have
 	// kept a part from which to resume.
-	errBegun = errors.New("the connection broke in the midst of the body")
+	errBegun = errors.New("connection closed while the body was being sent")
 )
 
 // exchange is one request that carries files, with its body, progress and timer. The transport's
@@ -248,7 +248,7 @@ func notLetIn(err error) string {
 func (x *exchange) answer() ([]byte, error) {
 	body, err := io.ReadAll(io.LimitReader(x.resp.Body, maxAnswerBytes+1))
 	if err == nil && len(body) > maxAnswerBytes {
-		err = fmt.Errorf("answer of more than %d bytes", maxAnswerBytes)
+		err = fmt.Errorf("the response exceeds %d bytes", maxAnswerBytes)
 	}
 	return body, err
 }
@@ -277,7 +277,7 @@ func (x *exchange) receipt(o link.Offer, hashed *hashedFile) (spool.Receipt, err
 	}
 	body, err := x.answer()
 	if err != nil {
-		return spool.Receipt{}, badReceipt(status, fmt.Errorf("half an answer: %w", err))
+		return spool.Receipt{}, badReceipt(status, fmt.Errorf("incomplete response: %w", err))
 	}
 	// Only the Node.js collector responds like this, after it has read the whole body.
 	if status == http.StatusOK && string(body) == originalAnswer && x.left.Load() == 0 {

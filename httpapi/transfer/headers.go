@@ -119,13 +119,13 @@ type headerParser struct {
 }
 
 // errForm reports a malformed header. It does not quote the value, which is untrusted.
-var errForm = errors.New("not in the form expected")
+var errForm = errors.New("malformed value")
 
 // forms describes the expected format of each header. The description replaces errForm in messages.
 var forms = map[string]string{
-	headerKey:    `1 to 128 printable characters in quotes, as "order-4711"`,
+	headerKey:    `1 to 128 printable characters in quotes, such as "order-4711"`,
 	headerDigest: "sha-256=:…:, with the base64 of the 32 bytes between the colons",
-	headerMTime:  "a time like 2026-07-01T12:00:00Z", headerSettled: "marks as an uploader sends them",
+	headerMTime:  "a time like 2026-07-01T12:00:00Z", headerSettled: "a comma-separated list of <epoch>=<sequence number>, with 16 hex digits and hex without leading zeros",
 	headerDigestFollows: "?1 or ?0", headerPossibleDuplicate: "?1 or ?0", headerComplete: "?1 or ?0",
 	headerOffset: "a number of bytes", headerLength: "a number of bytes", "Content-Length": "a number of bytes",
 }
@@ -139,7 +139,7 @@ func (p *headerParser) read(name string, parse func(string) error) {
 	}
 	list := name == headerHops || name == headerSettled || name == headerDigest
 	if len(lines) > 1 && !list {
-		p.err = fmt.Errorf("%w: %s is there %d times", httpapi.ErrBadHeader, name, len(lines))
+		p.err = fmt.Errorf("%w: %s appears %d times", httpapi.ErrBadHeader, name, len(lines))
 		return
 	}
 	err := parse(strings.Trim(strings.Join(lines, ","), " \t"))

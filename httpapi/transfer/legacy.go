@@ -37,9 +37,9 @@ func unescapeName(path string) (string, error) {
 		name, err := url.PathUnescape(segment)
 		switch {
 		case err != nil:
-			return "", fmt.Errorf("%w: broken escape", spool.ErrName)
+			return "", fmt.Errorf("%w: invalid percent-escape", spool.ErrName)
 		case name == "":
-			return "", fmt.Errorf("%w: empty", spool.ErrName)
+			return "", fmt.Errorf("%w: the name or one of its segments is empty", spool.ErrName)
 		case strings.Contains(name, "/"):
 			return "", fmt.Errorf("%w: contains an escaped slash", spool.ErrName)
 		}

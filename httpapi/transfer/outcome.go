@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
@@ -105,7 +106,7 @@ func refusedBy(p *httpapi.Problem, sent bool) *link.Error {
 		e.Detail = p.Title
 	}
 	if p.Status < 400 {
-		e.Code, e.Detail = link.CodeRedirect, fmt.Sprintf("answered %d; redirects are not followed", p.Status)
+		e.Code, e.Detail = link.CodeRedirect, fmt.Sprintf("the server responded %d, and redirects are not followed", p.Status)
 	}
 	return e
 }
@@ -114,7 +115,7 @@ func refusedBy(p *httpapi.Problem, sent bool) *link.Error {
 // have published the file and the response may have been corrupted, so the outcome is Unknown
 // however little was sent.
 func badReceipt(status int, err error) *link.Error {
-	return &link.Error{Outcome: link.Unknown, Status: status, Code: link.CodeBadReceipt, Detail: fmt.Sprintf("%.500s", err), Err: err}
+	return &link.Error{Outcome: link.Unknown, Status: status, Code: link.CodeBadReceipt, Detail: fmt.Sprintf("%.500s", dial.Cause(err)), Err: err}
 }
 
 // badOffer returns the error for an offer that no collector could accept.
@@ -160,10 +161,10 @@ func parseReceipt(status int, body []byte) (spool.Receipt, error) {
 // received validates a decoded receipt and sets Duplicate from the status.
 func received(r spool.Receipt, status int) (spool.Receipt, error) {
 	if status != http.StatusOK && status != http.StatusCreated {
-		return spool.Receipt{}, fmt.Errorf("no status of a delivery: %d", status)
+		return spool.Receipt{}, fmt.Errorf("unexpected status %d", status)
 	}
 	if r.ID == "" {
-		return spool.Receipt{}, errors.New("receipt: no id")
+		return spool.Receipt{}, errors.New("the receipt has no id")
 	}
 	r.Duplicate = status == http.StatusOK
 	return r, nil
@@ -174,13 +175,13 @@ func received(r spool.Receipt, status int) (spool.Receipt, error) {
 func matches(r spool.Receipt, o link.Offer) error {
 	switch {
 	case r.ID != o.Key:
-		return fmt.Errorf("receipt is of item %.200q", r.ID)
+		return fmt.Errorf("the receipt is for another file, %.200q", r.ID)
 	case r.Settled:
 		return nil
 	case r.Size != o.Size:
-		return fmt.Errorf("receipt says %d bytes, sent %d", r.Size, o.Size)
+		return fmt.Errorf("the receipt is for %d bytes, but %d were sent", r.Size, o.Size)
 	case r.SHA256 != *o.Digest:
-		return fmt.Errorf("receipt says digest %s, sent %s", r.SHA256, o.Digest)
+		return fmt.Errorf("the receipt has the digest %s, but %s was sent", r.SHA256, o.Digest)
 	}
 	return nil
 }
@@ -229,7 +230,7 @@ func decodeResults(r io.Reader, n int) ([]spool.Result, error) {
 			result, err = decodeResult(line)
 		}
 		if err != nil {
-			return results, fmt.Errorf("batch answer: line %d: %w", len(results)+1, err)
+			return results, fmt.Errorf("line %d of the batch response: %w", len(results)+1, err)
 		}
 		results = append(results, result)
 	}

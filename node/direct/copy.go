@@ -24,7 +24,7 @@ const (
 const fillTime = time.Second
 
 // errInterrupted is a file's error when the context ends.
-var errInterrupted = errors.New("interrupted before it was acknowledged")
+var errInterrupted = errors.New("interrupted before the collector acknowledged the file")
 
 // oneCopy delivers one copy of a file to one of its candidate collectors. It is used by a single
 // goroutine. A turn is a series of consecutive attempts at the same collector.
@@ -70,7 +70,7 @@ func (c *oneCopy) run(ctx context.Context) (Receipt, error) {
 			if c.duplicate || !c.unknown.IsZero() {
 				err = fmt.Errorf("%w; the file may have been published, so sending it again can duplicate it", err)
 			}
-			return receipt, fmt.Errorf("given up after %s: %w", since.Round(time.Second), err)
+			return receipt, fmt.Errorf("gave up after %s: %w", since.Round(time.Second), err)
 		}
 		pause := min(max(backoff(n), failed.RetryAfter), c.cfg.Timeout-since)
 		c.progress.Waits(c.file.Name(), string(c.to().ID), err, pause)

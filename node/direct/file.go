@@ -12,7 +12,7 @@ import (
 )
 
 // errChanged is the error for a file that is still being written.
-var errChanged = errors.New("it changed while it was being sent; send it when it is complete")
+var errChanged = errors.New("the file changed while it was being sent; send it again when it is complete")
 
 // file is an open file that is being sent. It is immutable after openFile, so all copies may use it
 // concurrently.
@@ -62,7 +62,7 @@ func statRegular(path string) (fs.FileInfo, error) {
 	case err != nil:
 		return nil, err
 	case stat.IsDir():
-		return nil, errors.New("not a regular file but a directory")
+		return nil, errors.New("a directory, not a regular file")
 	case !stat.Mode().IsRegular():
 		return nil, errors.New("not a regular file")
 	}

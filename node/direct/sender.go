@@ -239,7 +239,7 @@ func (s *Sender) recipients(ctx context.Context, name string, n int) ([][]fsm.Co
 	draining := func(c fsm.Collector) bool { return c.State == fsm.StateDraining }
 	active := slices.DeleteFunc(slices.Clone(s.cluster.Collectors), draining)
 	if len(active) == 0 {
-		return nil, fmt.Errorf("cluster %s has no collector that takes new files", s.cfg.Cluster)
+		return nil, fmt.Errorf("cluster %s has no collector that accepts new files", s.cfg.Cluster)
 	}
 	switch s.cluster.Mode {
 	case fsm.ModeOne: // round robin, with failing collectors last

@@ -128,7 +128,7 @@ func TestGivesACollectorUpOnce(t *testing.T) {
 	contents := slices.Repeat([]string{"x"}, 10)
 	start := time.Now()
 	for _, d := range sendTo(t, fsm.ModeAll, "", 2*time.Second, contents, a) {
-		if d.Arrived() || !strings.Contains(failure(d, "a"), "given up after") {
+		if d.Arrived() || !strings.Contains(failure(d, "a"), "gave up after") {
 			t.Errorf("%+v; want it given up", d)
 		}
 	}
