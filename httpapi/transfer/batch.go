@@ -28,7 +28,7 @@ const (
 
 const (
 	batchType   = "multipart/mixed"
-	answersType = "application/x-ndjson"
+	resultsType = "application/x-ndjson"
 )
 
 // batch is the body of a POST that delivers many small files:
@@ -89,8 +89,8 @@ func (b *batch) body() io.Reader {
 	return io.MultiReader(readers...)
 }
 
-// begun returns how many files have been at least partly read after read bytes of the body.
-func (b *batch) begun(read int64) int {
+// filesStarted returns how many files have been at least partly read after read bytes of the body.
+func (b *batch) filesStarted(read int64) int {
 	for i, o := range b.offers {
 		if read -= int64(b.ends[i]); read <= 0 {
 			return i

@@ -61,16 +61,16 @@ func TestBatchFrame(t *testing.T) {
 }
 
 // Of a file behind what was read nothing can have arrived.
-func TestBegunFilesOfABatch(t *testing.T) {
+func TestBatchCountsStartedFiles(t *testing.T) {
 	t.Parallel()
 	b := batchOf(parts(3)...)
 	all, _ := io.ReadAll(b.body())
 	for i, want := range []string{"", "content 0", "content 1", "content 2"} {
 		at := int64(bytes.Index(all, []byte(want)))
-		if got := b.begun(at); got != max(0, i-1) {
+		if got := b.filesStarted(at); got != max(0, i-1) {
 			t.Errorf("%d bytes read: %d files begun", at, got)
 		}
-		if got := b.begun(at + 1); i > 0 && got != i {
+		if got := b.filesStarted(at + 1); i > 0 && got != i {
 			t.Errorf("a byte more: %d files begun, want %d", got, i)
 		}
 	}
@@ -134,7 +134,7 @@ func TestPartWithoutEndOfHeader(t *testing.T) {
 	}
 }
 
-func TestBatchReaderSkipsWhatWasNotRead(t *testing.T) {
+func TestBatchReaderSkipsUnreadParts(t *testing.T) {
 	t.Parallel()
 	b := batchOf(parts(3)...)
 	br := newBatchReader(b.body(), b.boundary)
@@ -167,19 +167,19 @@ func TestBatchBoundary(t *testing.T) {
 	}
 }
 
-func TestAnswers(t *testing.T) {
+func TestBatchResultsRoundTrip(t *testing.T) {
 	t.Parallel()
-	answers := []spool.Result{
+	results := []spool.Result{
 		{Receipt: spool.Receipt{ID: "k", Name: "<a>", PublishedAs: "a~1", SHA256: spool.Digest{1}, Collector: "c", Durability: "group"}},
 		{Receipt: spool.Receipt{ID: "k2", Name: "b", Duplicate: true, Settled: true}},
 		{Err: httpapi.ProblemOf(spool.ErrFull)},
 	}
-	wire := encodeResults(answers)
+	wire := encodeResults(results)
 	got, err := decodeResults(bytes.NewReader(wire), 3)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(answers, got); diff != "" {
+	if diff := cmp.Diff(results, got); diff != "" {
 		t.Error(diff)
 	}
 	for name, tc := range map[string]struct {
@@ -262,19 +262,19 @@ func FuzzBatchRoundTrip(f *testing.F) {
 	})
 }
 
-func FuzzAnswers(f *testing.F) {
+func FuzzBatchResults(f *testing.F) {
 	f.Add(string(encodeResults([]spool.Result{{Receipt: spool.Receipt{ID: "k"}}, {Err: spool.ErrFull}})))
 	f.Add("{}\n")
 	f.Fuzz(func(t *testing.T, body string) {
-		answers, err := decodeResults(strings.NewReader(body), 3)
-		if len(answers) > 3 {
-			t.Fatalf("%d answers", len(answers))
+		results, err := decodeResults(strings.NewReader(body), 3)
+		if len(results) > 3 {
+			t.Fatalf("%d answers", len(results))
 		}
 		if err != nil {
 			return
 		}
-		again, err := decodeResults(bytes.NewReader(encodeResults(answers)), 3)
-		if err != nil || len(again) != len(answers) {
+		again, err := decodeResults(bytes.NewReader(encodeResults(results)), 3)
+		if err != nil || len(again) != len(results) {
 			t.Errorf("%d answers again, %v", len(again), err)
 		}
 	})

@@ -127,7 +127,7 @@ func (c *Client) PutLegacy(ctx context.Context, to link.Endpoint, o link.Offer) 
 	if err := checkOffer(o); err != nil {
 		return spool.Receipt{}, badOffer(err)
 	}
-	target, _ := plainTarget(o.Name)
+	target, _ := legacyTarget(o.Name)
 	return c.put(ctx, to, o, fromStart, target)
 }
 
@@ -145,7 +145,7 @@ func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset
 	req := c.newRequest(method, to, o.Name)
 	req.URL.Opaque = target
 	h := req.Header
-	offerHeaders{c.passing(o), o.Unchanged != nil}.each(h.Set)
+	offerHeaders{c.withHop(o), o.Unchanged != nil}.each(h.Set)
 	if offset != fromStart {
 		h.Set(headerOffset, formatCount(offset))
 	}
@@ -156,7 +156,7 @@ func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset
 	if offset > 0 || o.Unchanged != nil { // a chunked body has no Content-Length
 		h.Set(headerLength, formatCount(o.Size))
 	}
-	x := &exchange{body: io.NewSectionReader(o.Body, start, o.Size-start), size: o.Size - start, wait: c.timeouts.response(o.Size), access: c.access}
+	x := &exchange{body: io.NewSectionReader(o.Body, start, o.Size-start), size: o.Size - start, timeout: c.timeouts.response(o.Size), access: c.access}
 	var hashed *hashedFile
 	if o.Unchanged != nil {
 		hashed = newHashedFile(x.body, o)
@@ -176,8 +176,8 @@ func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset
 	return r, err
 }
 
-// passing returns the offer as it is sent, with this node appended to its hops.
-func (c *Client) passing(o link.Offer) link.Offer {
+// withHop returns the offer as it is sent, with this node appended to its hops.
+func (c *Client) withHop(o link.Offer) link.Offer {
 	if o.Hops == "" {
 		o.Hops = c.nodeID
 		return o

@@ -31,20 +31,20 @@ func (c *Client) PutBatch(ctx context.Context, to link.Endpoint, offers []link.O
 		return allFailed(offers, &link.Error{Outcome: link.Refused, Code: link.CodeNoBatch, Detail: err.Error(), Err: err})
 	}
 	req := c.newRequest(http.MethodPost, to, "")
-	b := newBatch(c.passingAll(offers))
+	b := newBatch(c.prepareParts(offers))
 	req.Header.Set("Content-Type", b.contentType())
-	x := &exchange{body: b.body(), size: b.size, wait: c.timeouts.response(b.size) + time.Duration(len(offers))*perPart, access: c.access}
+	x := &exchange{body: b.body(), size: b.size, timeout: c.timeouts.response(b.size) + time.Duration(len(offers))*perPart, access: c.access}
 	if err := x.send(ctx, c.pooled, req); err != nil {
 		return b.failed(x, err)
 	}
 	defer x.end()
-	if err := x.refusedBatch(); err != nil {
+	if err := x.checkBatchResponse(); err != nil {
 		return allFailed(offers, err)
 	}
 	results, err := decodeResults(x.resp.Body, len(offers))
 	for i, r := range results {
 		if p, ok := errors.AsType[*httpapi.Problem](r.Err); ok {
-			results[i].Err = x.ofAllTries(refusedBy(p, true))
+			results[i].Err = x.withEarlierTries(errorFromProblem(p, true))
 		} else if err := checkReceipt(r.Receipt, offers[i]); err != nil {
 			results[i] = spool.Result{Err: err}
 		}
@@ -78,12 +78,12 @@ func checkBatch(offers []link.Offer) error {
 	return nil
 }
 
-// passingAll applies passing to each offer of a batch. The files of an outbox have the same
+// prepareParts applies passing to each offer of a batch. The files of an outbox have the same
 // watermarks, so only the first file carries them.
-func (c *Client) passingAll(offers []link.Offer) []link.Offer {
+func (c *Client) prepareParts(offers []link.Offer) []link.Offer {
 	all := make([]link.Offer, len(offers))
 	for i, o := range offers {
-		all[i] = c.passing(o)
+		all[i] = c.withHop(o)
 		if i > 0 && slices.Equal(o.Settled, offers[i-1].Settled) {
 			all[i].Settled = nil
 		}
@@ -108,19 +108,19 @@ func (b *batch) failed(x *exchange, err error) ([]spool.Result, error) {
 	}
 	results, err := allFailed(b.offers, err)
 	if ok && e.Outcome == link.Unknown {
-		behind := *e
-		behind.Outcome = link.Refused
-		for i := b.begun(x.size - x.left.Load()); i < len(results); i++ {
-			results[i].Err = &behind
+		unsent := *e
+		unsent.Outcome = link.Refused
+		for i := b.filesStarted(x.size - x.left.Load()); i < len(results); i++ {
+			results[i].Err = &unsent
 		}
 	}
 	return results, err
 }
 
-// refusedBatch returns an error unless the response is a list of per-file results.
-func (x *exchange) refusedBatch() error {
+// checkBatchResponse returns an error unless the response is a list of per-file results.
+func (x *exchange) checkBatchResponse() error {
 	status := x.resp.StatusCode
-	if status == http.StatusOK && x.resp.Header.Get("Content-Type") == answersType {
+	if status == http.StatusOK && x.resp.Header.Get("Content-Type") == resultsType {
 		return nil
 	}
 	if status/100 == 2 {
@@ -128,10 +128,10 @@ func (x *exchange) refusedBatch() error {
 		e.Code = link.CodeNoBatch
 		return e
 	}
-	e := x.refusal()
+	e := x.rejection()
 	foreign := e.Code == httpapi.CodeNoProblem && e.Outcome == link.Transient && status != http.StatusRequestTimeout
 	if e.Outcome == link.Permanent || foreign {
 		e.Outcome, e.Code = link.Transient, link.CodeNoBatch
 	}
-	return x.ofAllTries(e)
+	return x.withEarlierTries(e)
 }

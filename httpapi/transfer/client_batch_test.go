@@ -29,10 +29,10 @@ func offers(n, size int) []link.Offer {
 	return all
 }
 
-// batchPeer answers a batch with a line for each part, which line makes.
-func batchPeer(t *testing.T, line func(i int, m link.Offer, name string, body []byte) spool.Result) link.Endpoint {
+// serveBatches answers a batch with a line for each part, which line makes.
+func serveBatches(t *testing.T, line func(i int, m link.Offer, name string, body []byte) spool.Result) link.Endpoint {
 	t.Helper()
-	return httpPeer(t, func(w http.ResponseWriter, r *http.Request) {
+	return serveFunc(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodPost || r.URL.Path != "/" {
 			t.Errorf("got %s %s, want POST /", r.Method, r.URL.Path)
 		}
@@ -41,7 +41,7 @@ func batchPeer(t *testing.T, line func(i int, m link.Offer, name string, body []
 			t.Error(err)
 		}
 		parts := newBatchReader(r.Body, boundary)
-		var answers []spool.Result
+		var results []spool.Result
 		for i := 0; ; i++ {
 			h, err := parts.next()
 			if errors.Is(err, io.EOF) {
@@ -62,15 +62,15 @@ func batchPeer(t *testing.T, line func(i int, m link.Offer, name string, body []
 			if err != nil {
 				return // likewise
 			}
-			answers = append(answers, line(i, m.Offer, name, body))
+			results = append(results, line(i, m.Offer, name, body))
 		}
-		w.Header().Set("Content-Type", answersType)
-		_, _ = w.Write(encodeResults(answers))
+		w.Header().Set("Content-Type", resultsType)
+		_, _ = w.Write(encodeResults(results))
 	})
 }
 
-// honest gives the receipt of what has arrived.
-func honest(_ int, m link.Offer, name string, body []byte) spool.Result {
+// validResult gives the receipt of what has arrived.
+func validResult(_ int, m link.Offer, name string, body []byte) spool.Result {
 	o := offerOf(name, body)
 	o.Key = m.Key
 	return spool.Result{Receipt: receiptOf(o)}
@@ -79,7 +79,7 @@ func honest(_ int, m link.Offer, name string, body []byte) spool.Result {
 func TestBatchDeliversEveryFile(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ n, size int }{{1, 0}, {3, 10}, {40, 1 << 10}, {300, 1 << 10}, {5, 1 << 20}} {
-		results, err := newTestClient(t).PutBatch(t.Context(), batchPeer(t, honest), offers(c.n, c.size))
+		results, err := newTestClient(t).PutBatch(t.Context(), serveBatches(t, validResult), offers(c.n, c.size))
 		if err != nil || len(results) != c.n {
 			t.Fatalf("%d × %d: %d results, %v", c.n, c.size, len(results), err)
 		}
@@ -91,7 +91,7 @@ func TestBatchDeliversEveryFile(t *testing.T) {
 	}
 }
 
-func TestBatchTellsTheMarksOfAnOutboxOnce(t *testing.T) {
+func TestBatchSendsRepeatedWatermarksOnce(t *testing.T) {
 	t.Parallel()
 	all := offers(4, 1)
 	for i := range all {
@@ -99,11 +99,11 @@ func TestBatchTellsTheMarksOfAnOutboxOnce(t *testing.T) {
 	}
 	all[2].Settled = []spool.Mark{{Epoch: 2, Seq: 6}}
 	var got []string
-	peer := batchPeer(t, func(i int, m link.Offer, name string, body []byte) spool.Result {
+	to := serveBatches(t, func(i int, m link.Offer, name string, body []byte) spool.Result {
 		got = append(got, formatMarks(m.Settled))
-		return honest(i, m, name, body)
+		return validResult(i, m, name, body)
 	})
-	if _, err := newTestClient(t).PutBatch(t.Context(), peer, all); err != nil {
+	if _, err := newTestClient(t).PutBatch(t.Context(), to, all); err != nil {
 		t.Fatal(err)
 	}
 	want := []string{"0000000000000001=5", "", "0000000000000002=6", "0000000000000001=5"}
@@ -112,11 +112,11 @@ func TestBatchTellsTheMarksOfAnOutboxOnce(t *testing.T) {
 	}
 }
 
-func TestBatchJudgesEachFileByItself(t *testing.T) {
+func TestBatchHasAnOutcomePerFile(t *testing.T) {
 	t.Parallel()
 	all := offers(6, 1)
-	peer := batchPeer(t, func(i int, m link.Offer, name string, body []byte) spool.Result {
-		a := honest(i, m, name, body)
+	to := serveBatches(t, func(i int, m link.Offer, name string, body []byte) spool.Result {
+		a := validResult(i, m, name, body)
 		switch i {
 		case 1:
 			return spool.Result{Err: httpapi.ProblemOf(spool.ErrNameTaken)}
@@ -129,7 +129,7 @@ func TestBatchJudgesEachFileByItself(t *testing.T) {
 		}
 		return a
 	})
-	results, err := newTestClient(t).PutBatch(t.Context(), peer, all)
+	results, err := newTestClient(t).PutBatch(t.Context(), to, all)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -138,15 +138,15 @@ func TestBatchJudgesEachFileByItself(t *testing.T) {
 			t.Errorf("file %d suffers from its neighbours: %v", i, results[i].Err)
 		}
 	}
-	wantSendError(t, results[1].Err, link.Permanent, "name-taken")
-	wantSendError(t, results[2].Err, link.Unknown, link.CodeBadReceipt)
-	if e := mustSendError(t, results[3].Err, link.Refused, "full"); e.RetryAfter == 0 {
+	wantLinkError(t, results[1].Err, link.Permanent, "name-taken")
+	wantLinkError(t, results[2].Err, link.Unknown, link.CodeBadReceipt)
+	if e := mustLinkError(t, results[3].Err, link.Refused, "full"); e.RetryAfter == 0 {
 		t.Error("the wish to wait was lost")
 	}
-	wantSendError(t, results[4].Err, link.Settled, link.CodeSettled)
+	wantLinkError(t, results[4].Err, link.Settled, link.CodeSettled)
 }
 
-func TestResultsThatStopOrLie(t *testing.T) {
+func TestTruncatedOrWrongBatchResults(t *testing.T) {
 	t.Parallel()
 	all := offers(3, 1)
 	var lines []string
@@ -169,10 +169,10 @@ func TestResultsThatStopOrLie(t *testing.T) {
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			peer := answering(t, 200, map[string]string{"Content-Type": answersType}, []byte(c.body))
-			results, err := newTestClient(t).PutBatch(t.Context(), peer, all)
+			to := respondingWith(t, 200, map[string]string{"Content-Type": resultsType}, []byte(c.body))
+			results, err := newTestClient(t).PutBatch(t.Context(), to, all)
 			if name != "another file's" {
-				wantSendError(t, err, link.Unknown, c.code)
+				wantLinkError(t, err, link.Unknown, c.code)
 			}
 			for i, r := range results {
 				if i < c.good {
@@ -182,14 +182,14 @@ func TestResultsThatStopOrLie(t *testing.T) {
 					continue
 				}
 				if name != "another file's" || i < 2 {
-					wantSendError(t, r.Err, link.Unknown, c.code)
+					wantLinkError(t, r.Err, link.Unknown, c.code)
 				}
 			}
 		})
 	}
 }
 
-func TestBatchRefusedAsAWhole(t *testing.T) {
+func TestWholeBatchIsRejected(t *testing.T) {
 	t.Parallel()
 	all := offers(3, 100)
 	cases := map[string]struct {
@@ -213,69 +213,69 @@ func TestBatchRefusedAsAWhole(t *testing.T) {
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			peer := answering(t, c.status, map[string]string{"Content-Type": c.typ}, c.body)
-			results, err := newTestClient(t).PutBatch(t.Context(), peer, all)
-			wantSendError(t, err, c.outcome, c.code)
+			to := respondingWith(t, c.status, map[string]string{"Content-Type": c.typ}, c.body)
+			results, err := newTestClient(t).PutBatch(t.Context(), to, all)
+			wantLinkError(t, err, c.outcome, c.code)
 			for _, r := range results {
-				wantSendError(t, r.Err, c.outcome, c.code)
+				wantLinkError(t, r.Err, c.outcome, c.code)
 			}
 		})
 	}
 }
 
-func TestBatchCutInItsMidst(t *testing.T) {
+func TestInterruptedBatchRefusesUnsentFiles(t *testing.T) {
 	t.Parallel()
 	all := offers(64, 1<<20)
-	w := newWire(t, func(c *wireConn) {
+	w := newRawServer(t, func(c *rawConn) {
 		_, _ = c.readHead()
-		c.say(100, nil)
+		c.respond(100, nil)
 		_, _ = io.CopyN(io.Discard, c.br, 3<<20)
 		c.reset()
 	})
 	within(t, time.Minute, func() {
-		results, err := newTestClient(t).PutBatch(t.Context(), w.peer(), all)
-		wantSendError(t, err, link.Unknown, link.CodeCut)
-		wantSendError(t, results[0].Err, link.Unknown, link.CodeCut)
-		wantSendError(t, results[2].Err, link.Unknown, link.CodeCut)
-		wantSendError(t, results[63].Err, link.Refused, link.CodeCut)
+		results, err := newTestClient(t).PutBatch(t.Context(), w.to(), all)
+		wantLinkError(t, err, link.Unknown, link.CodeCut)
+		wantLinkError(t, results[0].Err, link.Unknown, link.CodeCut)
+		wantLinkError(t, results[2].Err, link.Unknown, link.CodeCut)
+		wantLinkError(t, results[63].Err, link.Refused, link.CodeCut)
 	})
 }
 
-func TestBatchToNobody(t *testing.T) {
+func TestBatchToClosedPortIsRefused(t *testing.T) {
 	t.Parallel()
-	w := newWire(t, func(*wireConn) {})
-	peer := w.peer()
+	w := newRawServer(t, func(*rawConn) {})
+	to := w.to()
 	w.close()
-	results, err := newTestClient(t).PutBatch(t.Context(), peer, offers(2, 1))
-	wantSendError(t, err, link.Refused, link.CodeUnreachable)
-	wantSendError(t, results[1].Err, link.Refused, link.CodeUnreachable)
+	results, err := newTestClient(t).PutBatch(t.Context(), to, offers(2, 1))
+	wantLinkError(t, err, link.Refused, link.CodeUnreachable)
+	wantLinkError(t, results[1].Err, link.Refused, link.CodeUnreachable)
 }
 
-func TestBatchOnADeadConnectionIsFramedAnew(t *testing.T) {
+func TestBatchIsResentAfterADeadConnection(t *testing.T) {
 	t.Parallel()
 	all := offers(3, 1)
-	next := batchPeer(t, honest)
-	w := newWire(t, func(c *wireConn) {
+	next := serveBatches(t, validResult)
+	w := newRawServer(t, func(c *rawConn) {
 		serveOnce(t, c, all[0])
 		_ = c.readWhole()
-	}, func(c *wireConn) { proxyTo(c, next) })
+	}, func(c *rawConn) { proxyTo(c, next) })
 	s := newTestClient(t)
-	if _, err := s.Put(t.Context(), w.peer(), all[0]); err != nil {
+	if _, err := s.Put(t.Context(), w.to(), all[0]); err != nil {
 		t.Fatal(err)
 	}
-	results, err := s.PutBatch(t.Context(), w.peer(), all)
+	results, err := s.PutBatch(t.Context(), w.to(), all)
 	if err != nil || results[2].Err != nil {
 		t.Fatalf("got %+v, %v", results, err)
 	}
 }
 
 // proxyTo passes one request on and its answer back.
-func proxyTo(c *wireConn, peer link.Endpoint) {
+func proxyTo(c *rawConn, to link.Endpoint) {
 	r, err := c.readHead()
 	if err != nil {
 		return
 	}
-	req, err := http.NewRequest(r.Method, "http://"+peer.Address+r.URL.Path, r.Body)
+	req, err := http.NewRequest(r.Method, "http://"+to.Address+r.URL.Path, r.Body)
 	if err != nil {
 		return
 	}
@@ -289,14 +289,14 @@ func proxyTo(c *wireConn, peer link.Endpoint) {
 }
 
 // What a batch can't hold is told when it is offered alone.
-func TestBatchThatNoneCanHold(t *testing.T) {
+func TestInvalidBatchIsNotSent(t *testing.T) {
 	t.Parallel()
 	large, nameless := offerOf("a", nil), offerOf("", nil)
 	large.Size, large.Body = maxBatchPartBytes+1, zeros{}
 	for _, o := range []link.Offer{large, nameless, streamedOffer(bytesOf(expectAbove+1), nil)} {
 		results, err := newTestClient(t).PutBatch(t.Context(), closedEndpoint(t), append(offers(1, 1), o))
-		wantSendError(t, err, link.Refused, link.CodeNoBatch)
-		wantSendError(t, results[0].Err, link.Refused, link.CodeNoBatch)
+		wantLinkError(t, err, link.Refused, link.CodeNoBatch)
+		wantLinkError(t, results[0].Err, link.Refused, link.CodeNoBatch)
 	}
 }
 
@@ -307,12 +307,12 @@ func TestBatchWithAFileThatCannotBeRead(t *testing.T) {
 	for size, want := range map[int]link.Outcome{1: link.Refused, 1 << 20: link.Unknown} {
 		all := offers(3, size)
 		all[1].Body = failingReader{}
-		results, err := newTestClient(t).PutBatch(t.Context(), batchPeer(t, honest), all)
-		if e := mustSendError(t, err, want, link.CodeCut); !errors.Is(e, os.ErrPermission) {
+		results, err := newTestClient(t).PutBatch(t.Context(), serveBatches(t, validResult), all)
+		if e := mustLinkError(t, err, want, link.CodeCut); !errors.Is(e, os.ErrPermission) {
 			t.Errorf("cause %v, want the reader's", e.Err)
 		}
-		wantSendError(t, results[0].Err, want, link.CodeCut)
-		wantSendError(t, results[2].Err, link.Refused, link.CodeCut)
+		wantLinkError(t, results[0].Err, want, link.CodeCut)
+		wantLinkError(t, results[2].Err, link.Refused, link.CodeCut)
 	}
 }
 
@@ -327,7 +327,7 @@ func TestBatchCarriesAnyBytes(t *testing.T) {
 	for i, c := range contents {
 		all[i].Body, all[i].Size, all[i].Digest = bytes.NewReader(c), int64(len(c)), offerOf("", c).Digest
 	}
-	results, err := newTestClient(t).PutBatch(t.Context(), batchPeer(t, honest), all)
+	results, err := newTestClient(t).PutBatch(t.Context(), serveBatches(t, validResult), all)
 	if err != nil {
 		t.Fatal(err)
 	}

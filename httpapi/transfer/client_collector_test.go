@@ -16,17 +16,17 @@ import (
 
 // The tests of this file run the sender against the collector of this package.
 
-func TestSenderAndCollectorAgree(t *testing.T) {
+func TestClientDeliversToCollector(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
-	peer := link.Endpoint{Address: serveCollector(t, in, nil).addr}
+	to := link.Endpoint{Address: serveCollector(t, in, nil).addr}
 	s := newTestClient(t)
 	for i, size := range []int{0, 1, expectAbove, expectAbove + 1, 5 << 20} {
 		content := bytesOf(size)
 		o := offerOf(fmt.Sprintf("file %%%d ü.json", i), content)
 		o.Key, o.Cluster, o.MTime = fmt.Sprintf("%s%x", testID, i), "cluster1", time.Now()
 		for _, duplicate := range []bool{false, true} {
-			r, err := s.Put(t.Context(), peer, o)
+			r, err := s.Put(t.Context(), to, o)
 			if err != nil || r.Duplicate != duplicate {
 				t.Fatalf("%d bytes: got %+v, %v, want a receipt, duplicate %v", size, r, err, duplicate)
 			}
@@ -37,14 +37,14 @@ func TestSenderAndCollectorAgree(t *testing.T) {
 	}
 }
 
-func TestSenderAndCollectorAgreeOnBatches(t *testing.T) {
+func TestClientDeliversBatchesToCollector(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
-	peer := link.Endpoint{Address: serveCollector(t, in, nil).addr}
+	to := link.Endpoint{Address: serveCollector(t, in, nil).addr}
 	s := newTestClient(t)
 	all := offers(300, 1<<10)
 	for _, duplicate := range []bool{false, true} {
-		results, err := s.PutBatch(t.Context(), peer, all)
+		results, err := s.PutBatch(t.Context(), to, all)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -56,21 +56,21 @@ func TestSenderAndCollectorAgreeOnBatches(t *testing.T) {
 	}
 }
 
-func TestSenderResumesAtCollector(t *testing.T) {
+func TestClientResumesAtCollector(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
-	peer := link.Endpoint{Address: serveCollector(t, in, nil).addr}
+	to := link.Endpoint{Address: serveCollector(t, in, nil).addr}
 	content := bytesOf(8 << 20)
 	o := offerOf("big", content)
 	o.Body = failingReader{good: 5 << 20}
-	_, err := newTestClient(t).Put(t.Context(), peer, o)
-	wantSendError(t, err, link.Transient, link.CodeSource)
+	_, err := newTestClient(t).Put(t.Context(), to, o)
+	wantLinkError(t, err, link.Transient, link.CodeSource)
 
 	kept := waitForKept(t, in, o.Key)
 	reads := &countingReader{r: bytes.NewReader(content)}
 	o.Body, o.Resume = reads, true
 	o.Digest = offerOf("big", zeroTo(content, kept)).Digest
-	if _, err := newTestClient(t).Put(t.Context(), peer, o); err != nil {
+	if _, err := newTestClient(t).Put(t.Context(), to, o); err != nil {
 		t.Fatal(err)
 	}
 	if got, _ := in.file("big"); got != string(zeroTo(content, kept)) {
@@ -80,13 +80,13 @@ func TestSenderResumesAtCollector(t *testing.T) {
 	if n := reads.n.Load(); n > int64(len(content)-kept)+1<<20 {
 		t.Errorf("%d bytes were sent again, of which %d were missing", n, len(content)-kept)
 	}
-	if r, err := newTestClient(t).Put(t.Context(), peer, o); err != nil || !r.Duplicate {
+	if r, err := newTestClient(t).Put(t.Context(), to, o); err != nil || !r.Duplicate {
 		t.Errorf("resuming a published file: %+v, %v", r, err)
 	}
 	// Where nothing is kept it is an ordinary PUT.
 	o2 := offerOf("new", content)
 	o2.Key, o2.Resume = testID+"2", true
-	if _, err := newTestClient(t).Put(t.Context(), peer, o2); err != nil {
+	if _, err := newTestClient(t).Put(t.Context(), to, o2); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -120,7 +120,7 @@ func waitForKept(t *testing.T, in *fakeInbox, key string) int {
 	}
 }
 
-func TestRefusalsOfTheCollectorReachTheSender(t *testing.T) {
+func TestCollectorRejectionsReachTheClient(t *testing.T) {
 	t.Parallel()
 	cases := map[string]struct {
 		begin   error
@@ -146,14 +146,14 @@ func TestRefusalsOfTheCollectorReachTheSender(t *testing.T) {
 			if c.begin != nil {
 				in.begin = func(spool.Arrival) error { return c.begin }
 			}
-			peer := link.Endpoint{Address: serveCollector(t, in, nil).addr}
+			to := link.Endpoint{Address: serveCollector(t, in, nil).addr}
 			for _, size := range []int{10, 1 << 20} {
 				o := offerOf("a", bytesOf(size))
 				if c.change != nil {
 					c.change(&o)
 				}
-				_, err := newTestClient(t).Put(t.Context(), peer, o)
-				wantSendError(t, err, c.outcome, c.code)
+				_, err := newTestClient(t).Put(t.Context(), to, o)
+				wantLinkError(t, err, c.outcome, c.code)
 			}
 		})
 	}
@@ -161,7 +161,7 @@ func TestRefusalsOfTheCollectorReachTheSender(t *testing.T) {
 
 // A collector with too many connections answers before it reads the request,
 // and hangs up. That must never look as if it might have the file.
-func TestCollectorWithoutRoomRefuses(t *testing.T) {
+func TestConnectionLimitIsRefused(t *testing.T) {
 	t.Parallel()
 	ln, err := httpapi.Listen(t.Context(), "127.0.0.1:0", httpapi.Limits{ConnsPerPeer: 1})
 	if err != nil {
@@ -185,7 +185,7 @@ func TestCollectorWithoutRoomRefuses(t *testing.T) {
 	s := newTestClient(t)
 	for range 20 {
 		_, err := s.Put(t.Context(), link.Endpoint{Address: ln.Addr().String()}, offerOf("a", []byte("x")))
-		if e := asSendError(t, err); e.Outcome != link.Refused {
+		if e := asLinkError(t, err); e.Outcome != link.Refused {
 			t.Fatalf("got %v (%v), want refused", e, e.Outcome)
 		}
 	}

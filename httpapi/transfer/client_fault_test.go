@@ -18,7 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-func TestOutcomeOfEveryAnswer(t *testing.T) {
+func TestOutcomeOfEveryResponse(t *testing.T) {
 	t.Parallel()
 	problem := func(err error) *httpapi.Problem { return httpapi.ProblemOf(err) }
 	page := func(status int) *httpapi.Problem {
@@ -64,16 +64,16 @@ func TestOutcomeOfEveryAnswer(t *testing.T) {
 		"a gateway's JSON": {httpapi.ReadProblem(503, http.Header{}, []byte(`{"code":"unavailable"}`)), link.Refused, link.Unknown},
 	}
 	for name, c := range cases {
-		if got := judge(c.p, false); got != c.unsent {
+		if got := outcomeOf(c.p, false); got != c.unsent {
 			t.Errorf("%s, nothing sent: %v, want %v", name, got, c.unsent)
 		}
-		if got := judge(c.p, true); got != c.sent {
+		if got := outcomeOf(c.p, true); got != c.sent {
 			t.Errorf("%s, sent: %v, want %v", name, got, c.sent)
 		}
 	}
 }
 
-func TestAnswersOnTheWire(t *testing.T) {
+func TestErrorResponsesOnTheWire(t *testing.T) {
 	t.Parallel()
 	full := mustJSON(t, httpapi.ProblemOf(spool.ErrFull))
 	cases := map[string]struct {
@@ -95,9 +95,9 @@ func TestAnswersOnTheWire(t *testing.T) {
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			peer := answering(t, c.status, c.header, c.body)
-			_, err := newTestClient(t).Put(t.Context(), peer, offerOf("a", []byte("x")))
-			e := mustSendError(t, err, c.outcome, c.code)
+			to := respondingWith(t, c.status, c.header, c.body)
+			_, err := newTestClient(t).Put(t.Context(), to, offerOf("a", []byte("x")))
+			e := mustLinkError(t, err, c.outcome, c.code)
 			if e.Status != c.status || e.RetryAfter != c.retry || e.Detail == "" {
 				t.Errorf("got %+v, want status %d, retry after %v and words", e, c.status, c.retry)
 			}
@@ -105,77 +105,77 @@ func TestAnswersOnTheWire(t *testing.T) {
 	}
 }
 
-func TestFullCollectorIsToldApartBeforeTheBody(t *testing.T) {
+func TestFullCollectorRejectsBeforeTheBody(t *testing.T) {
 	t.Parallel()
-	peer := httpPeer(t, func(w http.ResponseWriter, r *http.Request) { _ = httpapi.WriteProblem(w, r, spool.ErrFull) })
+	to := serveFunc(t, func(w http.ResponseWriter, r *http.Request) { _ = httpapi.WriteProblem(w, r, spool.ErrFull) })
 	reads := &countingReader{r: zeros{}}
-	_, err := newTestClient(t).Put(t.Context(), peer, link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: reads})
-	wantSendError(t, err, link.Refused, "full")
+	_, err := newTestClient(t).Put(t.Context(), to, link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: reads})
+	wantLinkError(t, err, link.Refused, "full")
 	if n := reads.n.Load(); n != 0 {
 		t.Errorf("%d bytes of the body were sent", n)
 	}
 }
 
-func TestNobodyListening(t *testing.T) {
+func TestClosedPortIsRefused(t *testing.T) {
 	t.Parallel()
-	w := newWire(t, func(*wireConn) {})
-	peer := w.peer()
+	w := newRawServer(t, func(*rawConn) {})
+	to := w.to()
 	w.close()
 	for _, size := range []int{0, 10, 1 << 20} {
-		_, err := newTestClient(t).Put(t.Context(), peer, offerOf("a", bytesOf(size)))
-		wantSendError(t, err, link.Refused, link.CodeUnreachable)
+		_, err := newTestClient(t).Put(t.Context(), to, offerOf("a", bytesOf(size)))
+		wantLinkError(t, err, link.Refused, link.CodeUnreachable)
 	}
 	_, err := newTestClient(t).Put(t.Context(), link.Endpoint{Address: "127.0.0.1:99999"}, offerOf("a", nil))
-	wantSendError(t, err, link.Refused, link.CodeUnreachable)
+	wantLinkError(t, err, link.Refused, link.CodeUnreachable)
 }
 
-func TestCuts(t *testing.T) {
+func TestBrokenConnections(t *testing.T) {
 	t.Parallel()
 	big := offerOf("a", bytesOf(4<<20))
 	small := offerOf("a", []byte("content"))
 	halfReceipt := string(mustJSON(t, receiptOf(small))[:50])
 	cases := map[string]struct {
 		offer   link.Offer
-		script  func(c *wireConn)
+		script  func(c *rawConn)
 		outcome link.Outcome
 		code    string
 	}{
-		"reset within the headers": {big, func(c *wireConn) {
+		"reset within the headers": {big, func(c *rawConn) {
 			_, _ = c.br.ReadByte()
 			c.reset()
 		}, link.Refused, link.CodeCut},
-		"reset after the headers, body not begun": {big, func(c *wireConn) {
+		"reset after the headers, body not begun": {big, func(c *rawConn) {
 			_, _ = c.readHead()
 			c.reset()
 		}, link.Refused, link.CodeCut},
-		"reset after half of the body": {big, func(c *wireConn) {
+		"reset after half of the body": {big, func(c *rawConn) {
 			_, _ = c.readHead()
-			c.say(100, nil)
+			c.respond(100, nil)
 			_, _ = io.CopyN(io.Discard, c.br, 2<<20)
 			c.reset()
 		}, link.Unknown, link.CodeCut},
-		"reset after the whole body": {small, func(c *wireConn) {
+		"reset after the whole body": {small, func(c *rawConn) {
 			_ = c.readWhole()
 			c.reset()
 		}, link.Unknown, link.CodeCut},
-		"closed after an empty file": {offerOf("a", nil), func(c *wireConn) { _ = c.readWhole() }, link.Unknown, link.CodeCut},
-		"half an answer": {small, func(c *wireConn) {
+		"closed after an empty file": {offerOf("a", nil), func(c *rawConn) { _ = c.readWhole() }, link.Unknown, link.CodeCut},
+		"half an answer": {small, func(c *rawConn) {
 			_ = c.readWhole()
 			_, _ = io.WriteString(c, "HTTP/1.1 201 Created\r\nContent-Length: 500\r\n\r\n"+halfReceipt)
 		}, link.Unknown, link.CodeBadReceipt},
-		"half a status line": {small, func(c *wireConn) {
+		"half a status line": {small, func(c *rawConn) {
 			_ = c.readWhole()
 			_, _ = io.WriteString(c, "HTTP/1.1 20")
 		}, link.Unknown, link.CodeCut},
-		"no HTTP": {small, func(c *wireConn) {
+		"no HTTP": {small, func(c *rawConn) {
 			_ = c.readWhole()
 			_, _ = io.WriteString(c, "220 mail.example ESMTP\r\n")
 		}, link.Unknown, link.CodeCut},
-		"endless headers": {small, func(c *wireConn) {
+		"endless headers": {small, func(c *rawConn) {
 			_ = c.readWhole()
 			_, _ = io.WriteString(c, "HTTP/1.1 201 Created\r\nX: "+strings.Repeat("x", 64<<10+1))
 		}, link.Unknown, link.CodeCut},
-		"half a refusal": {small, func(c *wireConn) {
+		"half a refusal": {small, func(c *rawConn) {
 			_ = c.readWhole()
 			_, _ = io.WriteString(c, "HTTP/1.1 507 Full\r\nContent-Length: 500\r\n\r\n{")
 		}, link.Unknown, httpapi.CodeNoProblem},
@@ -183,10 +183,10 @@ func TestCuts(t *testing.T) {
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := newWire(t, c.script)
+			w := newRawServer(t, c.script)
 			within(t, time.Minute, func() {
-				_, err := newTestClient(t).Put(t.Context(), w.peer(), c.offer)
-				wantSendError(t, err, c.outcome, c.code)
+				_, err := newTestClient(t).Put(t.Context(), w.to(), c.offer)
+				wantLinkError(t, err, c.outcome, c.code)
 			})
 			if n := w.accepted(); n != 1 {
 				t.Errorf("%d connections: an attempt on a new connection is not repeated", n)
@@ -195,10 +195,10 @@ func TestCuts(t *testing.T) {
 	}
 }
 
-func TestSilences(t *testing.T) {
+func TestResponseTimeouts(t *testing.T) {
 	t.Parallel()
 	o := offerOf("a", []byte("content"))
-	cases := map[string]struct{ answer, code string }{
+	cases := map[string]struct{ response, code string }{
 		"no answer":            {"", link.CodeNoAnswer},
 		"only interim answers": {"HTTP/1.1 102 Processing\r\n\r\n", link.CodeNoAnswer},
 		"half an answer":       {"HTTP/1.1 201 Created\r\nContent-Length: 500\r\n\r\n{", link.CodeBadReceipt},
@@ -207,32 +207,32 @@ func TestSilences(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				s := newPipedClient(t, nil, func(conn *wireConn) {
+				s := newPipedClient(t, nil, func(conn *rawConn) {
 					_ = conn.readWhole()
-					_, _ = io.WriteString(conn, c.answer)
+					_, _ = io.WriteString(conn, c.response)
 					conn.untilClosed()
 				})
 				_, err := s.Put(t.Context(), piped, o)
-				wantSendError(t, err, link.Unknown, c.code)
+				wantLinkError(t, err, link.Unknown, c.code)
 			})
 		})
 	}
 }
 
-func TestPeerThatTakesNothingIsCut(t *testing.T) {
+func TestCollectorThatStopsReadingTimesOut(t *testing.T) {
 	t.Parallel()
 	over := make(chan struct{})
-	w := newWire(t, func(c *wireConn) {
+	w := newRawServer(t, func(c *rawConn) {
 		if _, err := c.readHead(); err == nil {
-			c.say(100, nil)
+			c.respond(100, nil)
 			<-over
 		}
 	})
 	t.Cleanup(func() { close(over) }) // before the wire waits for its script
 	within(t, time.Minute, func() {
 		s := newTestClient(t, func(p *timeouts) { p.stall = 100 * time.Millisecond })
-		_, err := s.Put(t.Context(), w.peer(), link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: zeros{}})
-		wantSendError(t, err, link.Unknown, link.CodeStalled)
+		_, err := s.Put(t.Context(), w.to(), link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: zeros{}})
+		wantLinkError(t, err, link.Unknown, link.CodeStalled)
 	})
 }
 
@@ -241,14 +241,14 @@ type endless struct{}
 
 func (endless) Read(p []byte) (int, error) { clear(p); return len(p), nil }
 
-// pausing waits at the beginning of a read in the midst of a file, as a disk
+// slowReader waits at the beginning of a read in the midst of a file, as a disk
 // may. It notes whether a read is under way.
-type pausing struct {
+type slowReader struct {
 	pause   time.Duration
 	reading atomic.Int32
 }
 
-func (r *pausing) ReadAt(p []byte, off int64) (int, error) {
+func (r *slowReader) ReadAt(p []byte, off int64) (int, error) {
 	r.reading.Add(1)
 	defer r.reading.Add(-1)
 	if off > 0 {
@@ -258,13 +258,13 @@ func (r *pausing) ReadAt(p []byte, off int64) (int, error) {
 	return len(p), nil
 }
 
-func TestSlowDiskIsNoSilenceOfTheCollector(t *testing.T) {
+func TestSlowLocalDiskDoesNotTimeOut(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o := offerOf("a", make([]byte, expectAbove+64<<10*2))
-		o.Body = &pausing{pause: 600 * time.Millisecond}
+		o.Body = &slowReader{pause: 600 * time.Millisecond}
 		s := newPipedClient(t, func(p *timeouts) { p.firstByte, p.diskRate = 500*time.Millisecond, 1<<40 },
-			func(c *wireConn) { serveOnce(t, c, o) })
+			func(c *rawConn) { serveOnce(t, c, o) })
 		if _, err := s.Put(t.Context(), piped, o); err != nil {
 			t.Error(err)
 		}
@@ -274,21 +274,21 @@ func TestSlowDiskIsNoSilenceOfTheCollector(t *testing.T) {
 // The end of a file is read some time before a slow way has taken it. The time for the answer
 // counts from then on, whenever the clock looks in between, and also for a request that is
 // repeated because its first connection was closed.
-func TestSlowWayIsNoSilenceOfTheCollector(t *testing.T) {
+func TestSlowNetworkDoesNotTimeOut(t *testing.T) {
 	t.Parallel()
 	for size := 2 * expectAbove; size <= 4*expectAbove; size += 8 << 10 {
 		for _, repeated := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
 				first, o := offerOf("a", bytesOf(1)), offerOf("b", bytesOf(size))
-				slow := func(c *wireConn) {
+				slow := func(c *rawConn) {
 					head, err := c.readHead()
-					c.say(100, nil)
+					c.respond(100, nil)
 					for ; err == nil; _, err = io.CopyN(io.Discard, head.Body, 16<<10) {
 						<-time.After(900 * time.Millisecond)
 					}
-					c.say(201, mustJSON(t, receiptOf(o)))
+					c.respond(201, mustJSON(t, receiptOf(o)))
 				}
-				s := newPipedClient(t, func(p *timeouts) { p.firstByte, p.diskRate = 5*time.Second, 1<<40 }, func(c *wireConn) {
+				s := newPipedClient(t, func(p *timeouts) { p.firstByte, p.diskRate = 5*time.Second, 1<<40 }, func(c *rawConn) {
 					if serveOnce(t, c, first); repeated {
 						_, _ = c.readHead()
 						return
@@ -308,63 +308,63 @@ func TestSlowWayIsNoSilenceOfTheCollector(t *testing.T) {
 
 func TestPutWaitsForItsLastRead(t *testing.T) {
 	t.Parallel()
-	w := newWire(t, func(c *wireConn) {
+	w := newRawServer(t, func(c *rawConn) {
 		if _, err := c.readHead(); err != nil {
 			return
 		}
-		c.say(100, nil)
+		c.respond(100, nil)
 		if _, err := io.CopyN(io.Discard, c.br, 64<<10); err == nil {
-			c.say(507, nil) // while the sender waits for its disk
+			c.respond(507, nil) // while the sender waits for its disk
 			c.untilClosed()
 		}
 	})
-	file := &pausing{pause: 100 * time.Millisecond}
-	_, err := newTestClient(t).Put(t.Context(), w.peer(), link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: file})
+	file := &slowReader{pause: 100 * time.Millisecond}
+	_, err := newTestClient(t).Put(t.Context(), w.to(), link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: file})
 	if n := file.reading.Load(); n != 0 {
 		t.Error("the file was being read when Put returned")
 	}
-	wantSendError(t, err, link.Unknown, httpapi.CodeNoProblem)
+	wantLinkError(t, err, link.Unknown, httpapi.CodeNoProblem)
 }
 
-func TestAnswerThatStopsWhileTheBodyRuns(t *testing.T) {
+func TestStalledResponseDuringTheBodyTimesOut(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := newPipedClient(t, func(p *timeouts) { p.diskRate = 1 << 60 }, func(c *wireConn) {
+		s := newPipedClient(t, func(p *timeouts) { p.diskRate = 1 << 60 }, func(c *rawConn) {
 			if _, err := c.readHead(); err != nil {
 				return
 			}
 			_, _ = io.WriteString(c, "HTTP/1.1 100 X\r\n\r\nHTTP/1.1 507 X\r\nContent-Length: 10\r\n\r\n")
 			c.untilClosed()
 		})
-		body := &pausing{pause: 100 * time.Millisecond} // else no time would pass
+		body := &slowReader{pause: 100 * time.Millisecond} // else no time would pass
 		within(t, time.Minute, func() {
 			_, err := s.Put(t.Context(), piped, link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 50, Digest: &spool.Digest{}}, Body: body})
-			wantSendError(t, err, link.Unknown, httpapi.CodeNoProblem)
+			wantLinkError(t, err, link.Unknown, httpapi.CodeNoProblem)
 		})
 	})
 }
 
-func TestEndlessAnswerIsNotRead(t *testing.T) {
+func TestEndlessResponseIsNotRead(t *testing.T) {
 	t.Parallel()
 	const plenty = 64 << 20
 	written := make(chan int64, 1)
-	w := newWire(t, func(c *wireConn) {
+	w := newRawServer(t, func(c *rawConn) {
 		_ = c.readWhole()
 		_, _ = io.WriteString(c, "HTTP/1.1 201 Created\r\n\r\n")
 		n, _ := io.CopyN(c, endless{}, plenty)
 		written <- n
 	})
-	_, err := newTestClient(t).Put(t.Context(), w.peer(), offerOf("a", []byte("x")))
-	wantSendError(t, err, link.Unknown, link.CodeBadReceipt)
+	_, err := newTestClient(t).Put(t.Context(), w.to(), offerOf("a", []byte("x")))
+	wantLinkError(t, err, link.Unknown, link.CodeBadReceipt)
 	if n := <-written; n == plenty {
 		t.Errorf("all of %d bytes were taken", n)
 	}
 }
 
-func TestCallerWhoGivesUp(t *testing.T) {
+func TestCanceledContext(t *testing.T) {
 	t.Parallel()
 	arrived := make(chan struct{})
-	w := newWire(t, func(c *wireConn) {
+	w := newRawServer(t, func(c *rawConn) {
 		_ = c.readWhole()
 		close(arrived)
 		c.untilClosed()
@@ -374,42 +374,42 @@ func TestCallerWhoGivesUp(t *testing.T) {
 		<-arrived
 		cancel()
 	}()
-	_, err := newTestClient(t).Put(ctx, w.peer(), offerOf("a", []byte("x")))
-	wantSendError(t, err, link.Unknown, link.CodeCanceled)
-	_, err = newTestClient(t).Put(ctx, w.peer(), offerOf("a", []byte("x")))
-	wantSendError(t, err, link.Refused, link.CodeCanceled)
+	_, err := newTestClient(t).Put(ctx, w.to(), offerOf("a", []byte("x")))
+	wantLinkError(t, err, link.Unknown, link.CodeCanceled)
+	_, err = newTestClient(t).Put(ctx, w.to(), offerOf("a", []byte("x")))
+	wantLinkError(t, err, link.Refused, link.CodeCanceled)
 }
 
 // serveOnce answers one request properly and keeps the connection.
-func serveOnce(t *testing.T, c *wireConn, o link.Offer) {
+func serveOnce(t *testing.T, c *rawConn, o link.Offer) {
 	if err := c.readWhole(); err == nil {
-		c.say(201, mustJSON(t, receiptOf(o)))
+		c.respond(201, mustJSON(t, receiptOf(o)))
 	}
 }
 
-func TestDeadIdleConnectionIsNoFailure(t *testing.T) {
+func TestDeadIdleConnectionIsRetried(t *testing.T) {
 	t.Parallel()
 	for name, size := range map[string]int{"empty": 0, "small": 100, "announced": 4 << 20} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			first, second := offerOf("a", []byte("x")), offerOf("b", bytesOf(size))
-			w := newWire(t, func(c *wireConn) {
+			w := newRawServer(t, func(c *rawConn) {
 				serveOnce(t, c, first)
 				_, _ = c.br.Peek(1) // the second request is on its way
-			}, func(c *wireConn) {
+			}, func(c *rawConn) {
 				head, err := c.readHead()
 				if err != nil {
 					return
 				}
 				if head.Header.Get("Expect") != "" {
-					c.say(100, nil)
+					c.respond(100, nil)
 				}
 				_, _ = io.Copy(io.Discard, head.Body)
-				c.say(201, mustJSON(t, receiptOf(second)))
+				c.respond(201, mustJSON(t, receiptOf(second)))
 			})
 			s := newTestClient(t)
 			for _, o := range []link.Offer{first, second} {
-				if _, err := s.Put(t.Context(), w.peer(), o); err != nil {
+				if _, err := s.Put(t.Context(), w.to(), o); err != nil {
 					t.Fatalf("%s: %v", o.Name, err)
 				}
 			}
@@ -420,48 +420,48 @@ func TestDeadIdleConnectionIsNoFailure(t *testing.T) {
 	}
 }
 
-func TestRepeatThatFindsNobodyStaysUnknown(t *testing.T) {
+func TestRetryToAClosedPortStaysUnknown(t *testing.T) {
 	t.Parallel()
 	o := offerOf("a", []byte("x"))
-	var w *wire
-	w = newWire(t, func(c *wireConn) {
+	var w *rawServer
+	w = newRawServer(t, func(c *rawConn) {
 		serveOnce(t, c, o)
 		_ = c.readWhole() // published, for all that anyone knows
 		_ = w.ln.Close()
 	})
 	s := newTestClient(t)
-	if _, err := s.Put(t.Context(), w.peer(), o); err != nil {
+	if _, err := s.Put(t.Context(), w.to(), o); err != nil {
 		t.Fatal(err)
 	}
-	_, err := s.Put(t.Context(), w.peer(), o)
-	wantSendError(t, err, link.Unknown, link.CodeUnreachable)
+	_, err := s.Put(t.Context(), w.to(), o)
+	wantLinkError(t, err, link.Unknown, link.CodeUnreachable)
 }
 
-func TestLargeBodyIsNotRepeatedUnasked(t *testing.T) {
+func TestLargeBodyIsNotResentAutomatically(t *testing.T) {
 	t.Parallel()
 	first, big := offerOf("a", []byte("x")), offerOf("b", bytesOf(8<<20))
-	w := newWire(t, func(c *wireConn) {
+	w := newRawServer(t, func(c *rawConn) {
 		serveOnce(t, c, first)
 		if _, err := c.readHead(); err == nil { // no go-ahead, so not a byte of an answer
 			_, _ = io.CopyN(io.Discard, c.br, 1<<20)
 			c.reset()
 		}
-	}, func(c *wireConn) {
+	}, func(c *rawConn) {
 		t.Error("the body was sent again from its beginning, where it should have been resumed")
 	})
 	s := newTestClient(t)
-	if _, err := s.Put(t.Context(), w.peer(), first); err != nil {
+	if _, err := s.Put(t.Context(), w.to(), first); err != nil {
 		t.Fatal(err)
 	}
-	_, err := s.Put(t.Context(), w.peer(), big)
-	wantSendError(t, err, link.Unknown, link.CodeCut)
+	_, err := s.Put(t.Context(), w.to(), big)
+	wantLinkError(t, err, link.Unknown, link.CodeCut)
 }
 
-func TestOnePeerInTroubleHoldsUpNoOther(t *testing.T) {
+func TestHungCollectorDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
-	silent := newWire(t, func(c *wireConn) { c.untilClosed() })
+	silent := newRawServer(t, func(c *rawConn) { c.untilClosed() })
 	o := offerOf("a", []byte("x"))
-	healthy := answering(t, 201, nil, mustJSON(t, receiptOf(o)))
+	healthy := respondingWith(t, 201, nil, mustJSON(t, receiptOf(o)))
 	s := newTestClient(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var stuck atomic.Int32
@@ -469,7 +469,7 @@ func TestOnePeerInTroubleHoldsUpNoOther(t *testing.T) {
 	for range 40 {
 		stuck.Add(1)
 		go func() {
-			_, _ = s.Put(ctx, silent.peer(), o)
+			_, _ = s.Put(ctx, silent.to(), o)
 			if stuck.Add(-1) == 0 {
 				close(done)
 			}
@@ -489,7 +489,7 @@ func TestOnePeerInTroubleHoldsUpNoOther(t *testing.T) {
 	<-done
 }
 
-func TestNoProxyIsAsked(t *testing.T) {
+func TestTransportUsesNoProxy(t *testing.T) {
 	t.Parallel()
 	// net/http never asks one for loopback, so a request would show nothing.
 	if httpapi.NewTransport(httpapi.DialConfig{}).Proxy != nil {
@@ -499,7 +499,7 @@ func TestNoProxyIsAsked(t *testing.T) {
 
 // The collector may have published the file before it died. Its successor rejects the second try, and
 // another collector must not get the file as if nobody had it.
-func TestRefusalOfARepeatedRequestTellsNothingOfTheFirst(t *testing.T) {
+func TestRejectionOfARetriedRequestIsUnknown(t *testing.T) {
 	t.Parallel()
 	o := offerOf("a", []byte("text"))
 	put := func(s *Client, to link.Endpoint) error {
@@ -510,32 +510,32 @@ func TestRefusalOfARepeatedRequestTellsNothingOfTheFirst(t *testing.T) {
 		results, _ := s.PutBatch(t.Context(), to, []link.Offer{o})
 		return results[0].Err
 	}
-	busy := func(c *wireConn) {
-		c.say(http.StatusServiceUnavailable, mustJSON(t, httpapi.ProblemOf(httpapi.ErrBusy)))
+	busy := func(c *rawConn) {
+		c.respond(http.StatusServiceUnavailable, mustJSON(t, httpapi.ProblemOf(httpapi.ErrBusy)))
 	}
 	for name, c := range map[string]struct {
-		send   func(*Client, link.Endpoint) error
-		answer func(*wireConn)
+		send     func(*Client, link.Endpoint) error
+		response func(*rawConn)
 	}{
 		"503":           {put, busy},
-		"404":           {put, func(c *wireConn) { c.say(http.StatusNotFound, nil) }},
+		"404":           {put, func(c *rawConn) { c.respond(http.StatusNotFound, nil) }},
 		"503 for batch": {putBatch, busy},
-		"503 in a line": {putBatch, func(c *wireConn) {
+		"503 in a line": {putBatch, func(c *rawConn) {
 			line := encodeResults([]spool.Result{{Err: spool.ErrUnavailable}})
-			_, _ = fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n%s", answersType, len(line), line)
+			_, _ = fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n%s", resultsType, len(line), line)
 		}},
 	} {
-		w := newWire(t, func(conn *wireConn) {
+		w := newRawServer(t, func(conn *rawConn) {
 			_ = conn.readWhole()
-			c.answer(conn)
+			c.response(conn)
 			_ = conn.readWhole()
-		}, func(conn *wireConn) {
+		}, func(conn *rawConn) {
 			_ = conn.readWhole()
-			c.answer(conn)
+			c.response(conn)
 		})
 		s := newTestClient(t)
 		for try := range 2 {
-			e, _ := errors.AsType[*link.Error](c.send(s, w.peer()))
+			e, _ := errors.AsType[*link.Error](c.send(s, w.to()))
 			if repeated := w.accepted() == 2; e == nil || (e.Outcome == link.Unknown) != repeated {
 				t.Errorf("%s, request %d, repeated %v: %+v", name, try, repeated, e)
 			}

@@ -44,10 +44,10 @@ func blackHole(t *testing.T) link.Endpoint {
 
 func TestBlackHoleCostsTheDialTimeout(t *testing.T) {
 	t.Parallel()
-	peer := blackHole(t)
+	to := blackHole(t)
 	s := newTestClient(t, func(p *timeouts) { p.dial = 100 * time.Millisecond })
 	within(t, time.Minute, func() {
-		_, err := s.Put(t.Context(), peer, offerOf("a", []byte("x")))
-		wantSendError(t, err, link.Refused, link.CodeUnreachable)
+		_, err := s.Put(t.Context(), to, offerOf("a", []byte("x")))
+		wantLinkError(t, err, link.Refused, link.CodeUnreachable)
 	})
 }

@@ -46,7 +46,7 @@ func (c *Client) Identify(ctx context.Context, to link.Endpoint) (Identity, erro
 func (c *Client) Ping(ctx context.Context, to link.Endpoint) error {
 	resp, body, err := c.query(ctx, http.MethodGet, to, pingTimeout)
 	if err == nil && resp.StatusCode >= 400 {
-		return refusedBy(httpapi.ReadProblem(resp.StatusCode, resp.Header, body), false)
+		return errorFromProblem(httpapi.ReadProblem(resp.StatusCode, resp.Header, body), false)
 	}
 	return err
 }
@@ -89,7 +89,7 @@ func (c *Client) query(ctx context.Context, method string, to link.Endpoint, tim
 	var body []byte
 	resp, err := c.oneShot.RoundTrip(c.newRequest(method, to, "").WithContext(limited))
 	if err == nil {
-		body, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
+		body, err = io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 		_ = resp.Body.Close()
 	}
 	if err == nil {
@@ -104,7 +104,7 @@ func (c *Client) query(ctx context.Context, method string, to link.Endpoint, tim
 
 // unreachable returns the error for a request without a file that got no response.
 func unreachable(ctx context.Context, to link.Endpoint, err error) *link.Error {
-	e := &link.Error{Outcome: link.Refused, Code: cmp.Or(notLetIn(err), link.CodeUnreachable), Detail: dial.Cause(err), Address: to.Address, Err: err}
+	e := &link.Error{Outcome: link.Refused, Code: cmp.Or(accessErrorCode(err), link.CodeUnreachable), Detail: dial.Cause(err), Address: to.Address, Err: err}
 	if ctx.Err() != nil {
 		e.Code = link.CodeCanceled
 	}

@@ -16,24 +16,24 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// halfway is a collector that holds the beginning of one file.
-type halfway struct {
-	standing
+// resumingCollector is a collector that holds the beginning of one file.
+type resumingCollector struct {
+	uploadState
 	t     *testing.T
 	offer link.Offer
 	mu    sync.Mutex
 	calls []string // method, and offset if there is one
 }
 
-// standing is what a collector knows of the file, and what it says of that.
-type standing struct {
-	have     []byte
-	complete bool
-	lie      int64 // added to the offset that a PUT is told
-	forgets  bool  // what it has, after the first request
+// uploadState is what a collector knows of the file, and what it says of that.
+type uploadState struct {
+	have        []byte
+	complete    bool
+	offsetError int64 // added to the offset that a PUT is told
+	forgets     bool  // what it has, after the first request
 }
 
-func (h *halfway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (h *resumingCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	call, offset := r.Method, r.Header.Get(headerOffset)
@@ -47,24 +47,24 @@ func (h *halfway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodPatch && h.have == nil:
 		_ = httpapi.WriteProblem(w, r, spool.ErrUnknown)
 	case r.Method == http.MethodPatch:
-		h.goOn(w, r)
+		h.resume(w, r)
 	case offset != "" && len(h.have) > 0:
-		h.mismatch(w, r, int64(len(h.have))+h.lie)
+		h.mismatch(w, r, int64(len(h.have))+h.offsetError)
 		if h.forgets {
 			h.have = nil
 		}
 	default:
 		h.have = nil
-		h.take(w, r)
+		h.store(w, r)
 	}
 }
 
-func (h *halfway) mismatch(w http.ResponseWriter, r *http.Request, have int64) {
+func (h *resumingCollector) mismatch(w http.ResponseWriter, r *http.Request, have int64) {
 	w.Header().Set(headerOffset, strconv.FormatInt(have, 10))
 	_ = httpapi.WriteProblem(w, r, &spool.OffsetError{Have: have})
 }
 
-func (h *halfway) goOn(w http.ResponseWriter, r *http.Request) {
+func (h *resumingCollector) resume(w http.ResponseWriter, r *http.Request) {
 	var up delivery
 	if err := up.readUpload(r.Header, r.ContentLength); err != nil || r.Header.Get(headerComplete) != "?1" ||
 		r.Header.Get(headerLength) != formatCount(h.offer.Size) || r.Header.Get("Content-Type") != partialType {
@@ -77,10 +77,10 @@ func (h *halfway) goOn(w http.ResponseWriter, r *http.Request) {
 		h.mismatch(w, r, int64(len(h.have)))
 		return
 	}
-	h.take(w, r)
+	h.store(w, r)
 }
 
-func (h *halfway) take(w http.ResponseWriter, r *http.Request) {
+func (h *resumingCollector) store(w http.ResponseWriter, r *http.Request) {
 	rest, err := io.ReadAll(r.Body)
 	if err != nil {
 		h.t.Error(err)
@@ -101,24 +101,24 @@ func TestResume(t *testing.T) {
 	offer.Resume = true
 	const mid = 1 << 20
 	cases := map[string]struct {
-		h     standing
+		h     uploadState
 		calls []string
 	}{
-		"nothing known":            {standing{}, []string{"PUT 0"}},
-		"some of it":               {standing{have: content[:mid]}, []string{"PUT 0", "PATCH 1048576"}},
-		"all of it, not published": {standing{have: content}, []string{"PUT 0", "PATCH 3145728"}},
-		"published":                {standing{have: content, complete: true}, []string{"PUT 0"}},
-		"another offset by then":   {standing{have: content[:mid], lie: 7}, []string{"PUT 0", "PATCH 1048583", "PATCH 1048576"}},
-		"too much by then":         {standing{have: append(bytes.Clone(content), 'x'), lie: -2}, []string{"PUT 0", "PATCH 3145727", "PUT"}},
-		"more than there is":       {standing{have: content, lie: 1}, []string{"PUT 0", "PUT"}},
-		"forgotten by then":        {standing{have: content[:mid], forgets: true}, []string{"PUT 0", "PATCH 1048576", "PUT 0"}},
+		"nothing known":            {uploadState{}, []string{"PUT 0"}},
+		"some of it":               {uploadState{have: content[:mid]}, []string{"PUT 0", "PATCH 1048576"}},
+		"all of it, not published": {uploadState{have: content}, []string{"PUT 0", "PATCH 3145728"}},
+		"published":                {uploadState{have: content, complete: true}, []string{"PUT 0"}},
+		"another offset by then":   {uploadState{have: content[:mid], offsetError: 7}, []string{"PUT 0", "PATCH 1048583", "PATCH 1048576"}},
+		"too much by then":         {uploadState{have: append(bytes.Clone(content), 'x'), offsetError: -2}, []string{"PUT 0", "PATCH 3145727", "PUT"}},
+		"more than there is":       {uploadState{have: content, offsetError: 1}, []string{"PUT 0", "PUT"}},
+		"forgotten by then":        {uploadState{have: content[:mid], forgets: true}, []string{"PUT 0", "PATCH 1048576", "PUT 0"}},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			h := &halfway{t: t, offer: offer, standing: c.h}
+			h := &resumingCollector{t: t, offer: offer, uploadState: c.h}
 			h.have = bytes.Clone(c.h.have)
-			r, err := newTestClient(t).Put(t.Context(), httpPeer(t, h.ServeHTTP), offer)
+			r, err := newTestClient(t).Put(t.Context(), serveFunc(t, h.ServeHTTP), offer)
 			if err != nil || r.Duplicate != c.h.complete {
 				t.Fatalf("got %+v, %v", r, err)
 			}
@@ -129,34 +129,34 @@ func TestResume(t *testing.T) {
 	}
 }
 
-// tenBytes answers a PUT that begins at 0: that much of the file is there.
-const tenBytes = "HTTP/1.1 409 X\r\nUpload-Offset: 10\r\nContent-Length: 26\r\n\r\n" + `{"code":"offset-mismatch"}`
+// offsetTenResponse answers a PUT that begins at 0: that much of the file is there.
+const offsetTenResponse = "HTTP/1.1 409 X\r\nUpload-Offset: 10\r\nContent-Length: 26\r\n\r\n" + `{"code":"offset-mismatch"}`
 
 func TestResumeOutcomes(t *testing.T) {
 	t.Parallel()
 	offer := offerOf("big", bytesOf(1<<20))
 	offer.Resume = true
-	put := func(answer string) func(c *wireConn) {
-		return func(c *wireConn) {
+	put := func(response string) func(c *rawConn) {
+		return func(c *rawConn) {
 			_, _ = c.readHead()
-			_, _ = io.WriteString(c, answer)
+			_, _ = io.WriteString(c, response)
 			c.untilClosed()
 		}
 	}
 	cases := map[string]struct {
-		scripts []func(c *wireConn)
+		scripts []func(c *rawConn)
 		outcome link.Outcome
 		code    string
 	}{
-		"under way": {[]func(c *wireConn){
+		"under way": {[]func(c *rawConn){
 			put("HTTP/1.1 409 X\r\nContent-Length: 20\r\n\r\n" + `{"code":"under-way"}`),
 		}, link.Unknown, "under-way"},
-		"503 before the body": {[]func(c *wireConn){put("HTTP/1.1 503 X\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")}, link.Refused, httpapi.CodeNoProblem},
-		"cut in the rest": {[]func(c *wireConn){
-			put(tenBytes),
-			func(c *wireConn) {
+		"503 before the body": {[]func(c *rawConn){put("HTTP/1.1 503 X\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")}, link.Refused, httpapi.CodeNoProblem},
+		"cut in the rest": {[]func(c *rawConn){
+			put(offsetTenResponse),
+			func(c *rawConn) {
 				_, _ = c.readHead()
-				c.say(100, nil)
+				c.respond(100, nil)
 				_, _ = io.CopyN(io.Discard, c.br, 1000)
 				c.reset()
 			},
@@ -165,46 +165,46 @@ func TestResumeOutcomes(t *testing.T) {
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := newWire(t, c.scripts...)
+			w := newRawServer(t, c.scripts...)
 			within(t, time.Minute, func() {
-				_, err := newTestClient(t).Put(t.Context(), w.peer(), offer)
-				wantSendError(t, err, c.outcome, c.code)
+				_, err := newTestClient(t).Put(t.Context(), w.to(), offer)
+				wantLinkError(t, err, c.outcome, c.code)
 			})
 		})
 	}
 }
 
-func TestResumeAtAPeerThatNeverAsksForTheRest(t *testing.T) {
+func TestResumeTimesOutWithout100Continue(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		offer := offerOf("big", bytesOf(1<<20))
 		offer.Resume = true
 		s := newPipedClient(t, nil,
-			func(c *wireConn) {
+			func(c *rawConn) {
 				_, _ = c.readHead()
-				_, _ = io.WriteString(c, tenBytes)
+				_, _ = io.WriteString(c, offsetTenResponse)
 				c.untilClosed()
 			},
-			func(c *wireConn) { c.untilClosed() })
+			func(c *rawConn) { c.untilClosed() })
 		_, err := s.Put(t.Context(), piped, offer)
-		wantSendError(t, err, link.Refused, link.CodeNoAnswer)
+		wantLinkError(t, err, link.Refused, link.CodeNoAnswer)
 	})
 }
 
 // A collector that reads again what it has needs time in proportion before it
 // asks for the rest; meanwhile it takes nothing, which is no stall.
-func TestResumeWaitsForTheGoAheadOfTheRest(t *testing.T) {
+func TestResumeWaitsFor100Continue(t *testing.T) {
 	t.Parallel()
 	offer := offerOf("big", bytesOf(8<<20))
 	offer.Resume = true
 	asked := make(chan struct{})
-	w := newWire(t,
-		func(c *wireConn) {
+	w := newRawServer(t,
+		func(c *rawConn) {
 			_, _ = c.readHead()
-			_, _ = io.WriteString(c, tenBytes)
+			_, _ = io.WriteString(c, offsetTenResponse)
 			c.untilClosed()
 		},
-		func(c *wireConn) {
+		func(c *rawConn) {
 			r, err := c.readHead()
 			if err != nil {
 				return
@@ -216,12 +216,12 @@ func TestResumeWaitsForTheGoAheadOfTheRest(t *testing.T) {
 			}
 			_ = c.SetReadDeadline(time.Time{})
 			close(asked)
-			c.say(100, nil)
+			c.respond(100, nil)
 			_, _ = io.Copy(io.Discard, r.Body)
-			c.say(201, mustJSON(t, receiptOf(offer)))
+			c.respond(201, mustJSON(t, receiptOf(offer)))
 		})
 	within(t, time.Minute, func() {
-		if _, err := newTestClient(t).Put(t.Context(), w.peer(), offer); err != nil {
+		if _, err := newTestClient(t).Put(t.Context(), w.to(), offer); err != nil {
 			t.Error(err)
 		}
 		<-asked

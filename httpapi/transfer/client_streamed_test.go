@@ -26,12 +26,12 @@ func TestStreamedFileIsReadOnceAndItsDigestChecked(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
 	s := newTestClient(t)
-	peer := link.Endpoint{Address: serveCollector(t, in, nil).addr}
+	to := link.Endpoint{Address: serveCollector(t, in, nil).addr}
 	content := bytesOf(5<<20 + 3)
 	o := streamedOffer(content, nil)
 	reads := &countingReader{r: bytes.NewReader(content)}
 	o.Body = reads
-	r, err := s.Put(t.Context(), peer, o)
+	r, err := s.Put(t.Context(), to, o)
 	if err != nil || r.Duplicate {
 		t.Fatalf("%+v, %v", r, err)
 	}
@@ -49,12 +49,12 @@ func TestStreamedFileIsReadOnceAndItsDigestChecked(t *testing.T) {
 		t.Errorf("the inbox was to check %x, want %x", *in.stagings[0].a.Digest, want)
 	}
 	// A duplicate costs no body, but its receipt is checked like any other.
-	if r, err := s.Put(t.Context(), peer, o); err != nil || !r.Duplicate {
+	if r, err := s.Put(t.Context(), to, o); err != nil || !r.Duplicate {
 		t.Errorf("the same again: %+v, %v", r, err)
 	}
 	o.Body = bytes.NewReader(append([]byte("x"), content[1:]...))
-	_, err = s.Put(t.Context(), peer, o)
-	wantSendError(t, err, link.Unknown, link.CodeBadReceipt)
+	_, err = s.Put(t.Context(), to, o)
+	wantLinkError(t, err, link.Unknown, link.CodeBadReceipt)
 }
 
 // Bytes that were not those of one state of the file get no digest and no end,
@@ -62,11 +62,11 @@ func TestStreamedFileIsReadOnceAndItsDigestChecked(t *testing.T) {
 func TestStreamedFileThatChangedIsNotPublished(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
-	peer := link.Endpoint{Address: serveCollector(t, in, nil).addr}
+	to := link.Endpoint{Address: serveCollector(t, in, nil).addr}
 	changed := errors.New("changed")
 	o := streamedOffer(bytesOf(1<<20), changed)
-	_, err := newTestClient(t).Put(t.Context(), peer, o)
-	wantSendError(t, err, link.Transient, link.CodeSource)
+	_, err := newTestClient(t).Put(t.Context(), to, o)
+	wantLinkError(t, err, link.Transient, link.CodeSource)
 	if !errors.Is(err, changed) {
 		t.Errorf("%v does not wrap the cause", err)
 	}
@@ -82,14 +82,14 @@ func TestStreamedFileOnADeadConnection(t *testing.T) {
 	t.Parallel()
 	o := streamedOffer(bytesOf(1<<20), nil)
 	var got spool.Digest
-	w := newWire(t, func(c *wireConn) {
+	w := newRawServer(t, func(c *rawConn) {
 		if c.readWhole() == nil { // of a first file
 			small := offerOf("small", []byte("x"))
-			c.say(http.StatusCreated, mustJSON(t, receiptOf(small)))
+			c.respond(http.StatusCreated, mustJSON(t, receiptOf(small)))
 			_, _ = c.readHead()
 			c.reset()
 		}
-	}, func(c *wireConn) {
+	}, func(c *rawConn) {
 		r, err := c.readHead()
 		if err != nil {
 			return
@@ -101,13 +101,13 @@ func TestStreamedFileOnADeadConnection(t *testing.T) {
 		if err == nil {
 			got = *d
 		}
-		c.say(http.StatusCreated, mustJSON(t, receiptOf(whole)))
+		c.respond(http.StatusCreated, mustJSON(t, receiptOf(whole)))
 	})
 	s := newTestClient(t)
-	if _, err := s.Put(t.Context(), w.peer(), offerOf("small", []byte("x"))); err != nil {
+	if _, err := s.Put(t.Context(), w.to(), offerOf("small", []byte("x"))); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Put(t.Context(), w.peer(), o); err != nil {
+	if _, err := s.Put(t.Context(), w.to(), o); err != nil {
 		t.Fatal(err)
 	}
 	if want := *offerOf("", bytesOf(1<<20)).Digest; got != want {
@@ -170,27 +170,27 @@ func TestTrailers(t *testing.T) {
 func TestStreamedFileThroughAProxyWithoutTrailers(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
-	to, err := url.Parse(serveCollector(t, in, nil).url)
+	target, err := url.Parse(serveCollector(t, in, nil).url)
 	if err != nil {
 		t.Fatal(err)
 	}
 	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
-		r.SetURL(to)
+		r.SetURL(target)
 		r.Out.Trailer = nil
 	}}
-	peer := httpPeer(t, proxy.ServeHTTP)
+	to := serveFunc(t, proxy.ServeHTTP)
 	s := newTestClient(t)
 	content := bytesOf(1 << 20)
 	o := streamedOffer(content, nil)
-	_, err = s.Put(t.Context(), peer, o)
-	wantSendError(t, err, link.Transient, "short-body")
+	_, err = s.Put(t.Context(), to, o)
+	wantLinkError(t, err, link.Transient, "short-body")
 	if got, ok := in.file("big"); ok {
 		t.Fatalf("published without its digest, %d bytes", len(got))
 	}
 	again := offerOf("big", content)
 	reads := &countingReader{r: again.Body}
 	again.Resume, again.Body = true, reads
-	if r, err := s.Put(t.Context(), peer, again); err != nil || r.Duplicate {
+	if r, err := s.Put(t.Context(), to, again); err != nil || r.Duplicate {
 		t.Fatalf("again: %+v, %v", r, err)
 	}
 	if got, _ := in.file("big"); got != string(content) {

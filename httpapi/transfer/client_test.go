@@ -48,7 +48,7 @@ func checkPutOnWire(t *testing.T, name string, content []byte) {
 	o.MTime = time.Date(2026, 7, 1, 12, 0, 0, 123, time.UTC)
 	o.Cluster, o.Hops, o.PossibleDuplicate = "cluster1", "n1, n2", true
 	o.Settled = []spool.Mark{{Epoch: 0xc0ffee, Seq: 40}}
-	peer := httpPeer(t, func(w http.ResponseWriter, r *http.Request) {
+	to := serveFunc(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == methodWho {
 			_ = httpapi.WriteProblem(w, r, httpapi.ErrMethod)
 			return
@@ -62,7 +62,7 @@ func checkPutOnWire(t *testing.T, name string, content []byte) {
 			Arrival: spool.Arrival{Key: testID, Digest: o.Digest, MTime: o.MTime, Hops: "n1, n2, n3", PossibleDuplicate: true},
 			Cluster: "cluster1", Settled: o.Settled,
 		}
-		if diff := cmp.Diff(offerHeaders{Offer: want}, m, sameMeta...); diff != "" || err != nil {
+		if diff := cmp.Diff(offerHeaders{Offer: want}, m, compareHeaders...); diff != "" || err != nil {
 			t.Errorf("headers (-want +got):\n%s%v", diff, err)
 		}
 		if announced := r.Header.Get("Expect") != ""; announced != (len(content) > expectAbove) {
@@ -77,17 +77,17 @@ func checkPutOnWire(t *testing.T, name string, content []byte) {
 	})
 	s := newTestClient(t)
 	s.nodeID = "n3"
-	got, err := s.Put(t.Context(), peer, o)
+	got, err := s.Put(t.Context(), to, o)
 	if diff := cmp.Diff(receiptOf(o), got); diff != "" || err != nil {
 		t.Errorf("receipt (-want +got):\n%s%v", diff, err)
 	}
 }
 
-func TestHopsThatCannotBeReadDoNotStopAFile(t *testing.T) {
+func TestMalformedHopsAreReplaced(t *testing.T) {
 	t.Parallel()
 	o := offerOf("a", []byte("x"))
 	o.Hops = "what\r\nEvil: 1"
-	peer := httpPeer(t, func(w http.ResponseWriter, r *http.Request) {
+	to := serveFunc(t, func(w http.ResponseWriter, r *http.Request) {
 		if got := r.Header.Get(headerHops); got != "n3" || r.Header.Get("Evil") != "" {
 			t.Errorf("got hops %q, Evil %q", got, r.Header.Get("Evil"))
 		}
@@ -95,20 +95,20 @@ func TestHopsThatCannotBeReadDoNotStopAFile(t *testing.T) {
 	})
 	s := newTestClient(t)
 	s.nodeID = "n3"
-	if _, err := s.Put(t.Context(), peer, o); err != nil {
+	if _, err := s.Put(t.Context(), to, o); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func TestReceiptOfAnEarlierDeliveryCostsNoBody(t *testing.T) {
+func TestBodyOfADuplicateIsNotSent(t *testing.T) {
 	t.Parallel()
 	o := offerOf("big", bytesOf(8<<20))
-	peer := httpPeer(t, func(w http.ResponseWriter, _ *http.Request) {
+	to := serveFunc(t, func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = w.Write(mustJSON(t, receiptOf(o))) // 200, body unread
 	})
 	reads := &countingReader{r: bytes.NewReader(bytesOf(8 << 20))}
 	o.Body = reads
-	r, err := newTestClient(t).Put(t.Context(), peer, o)
+	r, err := newTestClient(t).Put(t.Context(), to, o)
 	if err != nil || !r.Duplicate {
 		t.Fatalf("got %+v, %v, want a receipt of a duplicate", r, err)
 	}
@@ -117,7 +117,7 @@ func TestReceiptOfAnEarlierDeliveryCostsNoBody(t *testing.T) {
 	}
 }
 
-func TestOnlyTheReceiptOfThisFileCounts(t *testing.T) {
+func TestMismatchedReceiptIsUnknown(t *testing.T) {
 	t.Parallel()
 	o := offerOf("a.json", []byte("content"))
 	change := func(f func(r *spool.Receipt)) []byte {
@@ -148,71 +148,71 @@ func TestOnlyTheReceiptOfThisFileCounts(t *testing.T) {
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			_, err := newTestClient(t).Put(t.Context(), answering(t, c.status, nil, c.body), o)
-			if e := mustSendError(t, err, link.Unknown, link.CodeBadReceipt); e.Status != c.status {
+			_, err := newTestClient(t).Put(t.Context(), respondingWith(t, c.status, nil, c.body), o)
+			if e := mustLinkError(t, err, link.Unknown, link.CodeBadReceipt); e.Status != c.status {
 				t.Errorf("got status %d, want %d", e.Status, c.status)
 			}
 		})
 	}
 }
 
-func TestOriginalCollectorIsKnownByItsWord(t *testing.T) {
+func TestLegacyCollectorIsRecognizedByItsResponse(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{0, 7, 1 << 20} {
 		o := offerOf("a.json", bytesOf(size))
-		r, err := newTestClient(t).Put(t.Context(), answering(t, 200, nil, []byte("success")), o)
+		r, err := newTestClient(t).Put(t.Context(), respondingWith(t, 200, nil, []byte("success")), o)
 		if err != nil || !r.Original || r.ID != o.Key {
 			t.Fatalf("%d bytes: got %+v, %v, want the original's receipt", size, r, err)
 		}
 	}
 }
 
-func TestSuccessBeforeTheBodyWasTakenIsNone(t *testing.T) {
+func TestSuccessBeforeTheBodyIsUnknown(t *testing.T) {
 	t.Parallel()
-	w := newWire(t, func(c *wireConn) {
+	w := newRawServer(t, func(c *rawConn) {
 		if _, err := c.readHead(); err == nil {
-			c.say(200, []byte("success"))
+			c.respond(200, []byte("success"))
 			c.untilClosed()
 		}
 	})
 	// Larger than what sockets buffer, so that it cannot have left.
 	o := link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: zeros{}}
 	within(t, time.Minute, func() {
-		_, err := newTestClient(t).Put(t.Context(), w.peer(), o)
-		wantSendError(t, err, link.Unknown, link.CodeBadReceipt)
+		_, err := newTestClient(t).Put(t.Context(), w.to(), o)
+		wantLinkError(t, err, link.Unknown, link.CodeBadReceipt)
 	})
 }
 
-func TestSettledIsToldApart(t *testing.T) {
+func TestSettledReceiptHasItsOwnOutcome(t *testing.T) {
 	t.Parallel()
 	o := offerOf("a.json", []byte("content"))
 	settled := mustJSON(t, spool.Receipt{ID: testID, Name: "a.json", Collector: "c1", Durability: DurabilityGroup, Settled: true})
-	_, err := newTestClient(t).Put(t.Context(), answering(t, 200, nil, settled), o)
-	wantSendError(t, err, link.Settled, link.CodeSettled)
+	_, err := newTestClient(t).Put(t.Context(), respondingWith(t, 200, nil, settled), o)
+	wantLinkError(t, err, link.Settled, link.CodeSettled)
 	o.Key = "another.id"
-	_, err = newTestClient(t).Put(t.Context(), answering(t, 200, nil, settled), o)
-	wantSendError(t, err, link.Unknown, link.CodeBadReceipt)
+	_, err = newTestClient(t).Put(t.Context(), respondingWith(t, 200, nil, settled), o)
+	wantLinkError(t, err, link.Unknown, link.CodeBadReceipt)
 }
 
-func TestPutAfterAnAnswerReadsTheFileNoMore(t *testing.T) {
+func TestBodyIsNotReadAfterPutReturns(t *testing.T) {
 	t.Parallel()
 	o := offerOf("a.json", nil)
-	w := newWire(t, func(c *wireConn) {
+	w := newRawServer(t, func(c *rawConn) {
 		if _, err := c.readHead(); err != nil {
 			return
 		}
-		c.say(100, nil)
+		c.respond(100, nil)
 		if _, err := io.CopyN(io.Discard, c.br, 1<<20); err == nil {
-			c.say(507, nil)
+			c.respond(507, nil)
 			c.untilClosed()
 		}
 	})
 	file := &closableReader{r: zeros{}}
 	o.Size, o.Body = 1<<30, file
 	within(t, time.Minute, func() {
-		_, err := newTestClient(t).Put(t.Context(), w.peer(), o)
+		_, err := newTestClient(t).Put(t.Context(), w.to(), o)
 		file.closed.Store(true)
-		wantSendError(t, err, link.Unknown, httpapi.CodeNoProblem)
+		wantLinkError(t, err, link.Unknown, httpapi.CodeNoProblem)
 	})
 	w.close()
 	if file.late.Load() {
@@ -220,24 +220,24 @@ func TestPutAfterAnAnswerReadsTheFileNoMore(t *testing.T) {
 	}
 }
 
-func TestSourceThatCannotBeReadIsNotTheCollectorsFault(t *testing.T) {
+func TestUnreadableSourceIsALocalError(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int64{10, expectAbove + 10, 4 << 20} {
-		peer := answering(t, 201, nil, []byte("{}"))
+		to := respondingWith(t, 201, nil, []byte("{}"))
 		broken := offerOf("a", bytesOf(int(size)))
 		broken.Body = failingReader{good: size / 2}
-		_, err := newTestClient(t).Put(t.Context(), peer, broken)
-		if e := mustSendError(t, err, link.Transient, link.CodeSource); !errors.Is(e, os.ErrPermission) {
+		_, err := newTestClient(t).Put(t.Context(), to, broken)
+		if e := mustLinkError(t, err, link.Transient, link.CodeSource); !errors.Is(e, os.ErrPermission) {
 			t.Errorf("%d bytes: cause %v, want the reader's", size, e.Err)
 		}
 		short := offerOf("a", bytesOf(int(size)))
 		short.Body = bytes.NewReader(bytesOf(int(size) - 1))
-		_, err = newTestClient(t).Put(t.Context(), peer, short)
-		wantSendError(t, err, link.Transient, link.CodeSource)
+		_, err = newTestClient(t).Put(t.Context(), to, short)
+		wantLinkError(t, err, link.Transient, link.CodeSource)
 	}
 }
 
-func TestOffersThatNobodyCanTake(t *testing.T) {
+func TestInvalidOffersArePermanent(t *testing.T) {
 	t.Parallel()
 	good := offerOf("a", []byte("x"))
 	for name, change := range map[string]func(o *link.Offer){
@@ -257,7 +257,7 @@ func TestOffersThatNobodyCanTake(t *testing.T) {
 	}
 }
 
-func TestManyPutsAtOnceLeaveNothingBehind(t *testing.T) {
+func TestConcurrentPutsLeakNoGoroutines(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)

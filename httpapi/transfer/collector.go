@@ -22,8 +22,8 @@ const (
 	// which is therefore also the longest allowed stall.
 	minRate    = 16 << 10
 	rateWindow = 10 * time.Second
-	// answerTime is the timeout for writing a response.
-	answerTime = 30 * time.Second
+	// responseTimeout is the timeout for writing a response.
+	responseTimeout = 30 * time.Second
 )
 
 // Inbox stores the files that a [Collector] receives. *inbox.Inbox implements it and documents the
@@ -113,12 +113,12 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method == methodWho {
 		w.Header().Set(headerExtendedNames, formatBool(true))
 	}
-	answer, err := c.dispatch(r, body)
+	respond, err := c.dispatch(r, body)
 	// Limit the time for draining the body and for writing the response.
 	body.GiveUp()
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(answerTime)) // net/http clears it afterwards
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(responseTimeout)) // net/http clears it afterwards
 	if err == nil {
-		answer(w)
+		respond(w)
 		return
 	}
 	if off, ok := errors.AsType[*spool.OffsetError](err); ok {
@@ -132,14 +132,14 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Allow", allowed)
 	}
 	p := httpapi.WriteProblem(w, r, err)
-	c.logRefusal(&p, err, "peer", r.RemoteAddr, "method", r.Method, "path", r.URL.Path)
+	c.logRejection(&p, err, "peer", r.RemoteAddr, "method", r.Method, "path", r.URL.Path)
 }
 
-// answerFunc writes a successful response.
-type answerFunc func(w http.ResponseWriter)
+// responseFunc writes a successful response.
+type responseFunc func(w http.ResponseWriter)
 
 // dispatch checks a request and calls the handler for its method.
-func (c *Collector) dispatch(r *http.Request, body *httpapi.PacedBody) (answerFunc, error) {
+func (c *Collector) dispatch(r *http.Request, body *httpapi.PacedBody) (responseFunc, error) {
 	if err := c.cfg.Authorize.Check(r, httpapi.RightDeliver, c.cfg.Cluster); err != nil {
 		return nil, err
 	}
@@ -160,7 +160,7 @@ func (c *Collector) dispatch(r *http.Request, body *httpapi.PacedBody) (answerFu
 	case r.Method == http.MethodPost && root:
 		return c.batch(r, body)
 	case (r.Method == http.MethodGet || r.Method == http.MethodHead) && root:
-		return c.hello, nil
+		return c.describe, nil
 	}
 	return nil, httpapi.ErrMethod
 }
@@ -173,8 +173,8 @@ func (c *Collector) keyScope(r *http.Request) string {
 	return c.cfg.KeyScope(r)
 }
 
-// hello writes a one-line description for a person who opens the port.
-func (c *Collector) hello(w http.ResponseWriter) {
+// describe writes a one-line description for a person who opens the port.
+func (c *Collector) describe(w http.ResponseWriter) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	_, _ = fmt.Fprintf(w, "bucket-relay collector %s of cluster %q on node %s: PUT /<name> delivers a file\n",
 		c.cfg.ID, c.cfg.Cluster, c.cfg.NodeID) // the peer may be gone
@@ -231,11 +231,11 @@ func (c *Collector) check(o link.Offer) error {
 // receipt completes the inbox's result for a file. A file that was already delivered or settled
 // counts as a success.
 func (c *Collector) receipt(r spool.Receipt, err error, name string) (spool.Receipt, error) {
-	if had, ok := errors.AsType[*spool.DeliveredError](err); ok {
-		r, r.Duplicate, err = had.Receipt, true, nil
+	if delivered, ok := errors.AsType[*spool.DeliveredError](err); ok {
+		r, r.Duplicate, err = delivered.Receipt, true, nil
 	}
-	if over, ok := errors.AsType[*spool.SettledError](err); ok {
-		r, err = spool.Receipt{ID: over.ID, Name: name, Duplicate: true, Settled: true}, nil
+	if settled, ok := errors.AsType[*spool.SettledError](err); ok {
+		r, err = spool.Receipt{ID: settled.ID, Name: name, Duplicate: true, Settled: true}, nil
 	}
 	r.Collector, r.Durability = c.cfg.ID, DurabilityGroup
 	return r, err
@@ -252,18 +252,18 @@ func (c *Collector) logDelivery(r spool.Receipt, started time.Time) {
 // warningPause is the minimum interval between warnings with the same code.
 const warningPause = time.Minute
 
-// quiet holds the codes of rejections that need no operator action.
-var quiet = map[string]bool{
+// routineCodes holds the codes of rejections that need no operator action.
+var routineCodes = map[string]bool{
 	"bad-header": true, "under-way": true, "too-slow": true, "short-body": true, "unknown-upload": true, "method": true,
 	httpapi.CodeOffset: true,
 }
 
-// logRefusal logs a rejection. It logs a warning if an operator may have to act, at most once per
+// logRejection logs a rejection. It logs a warning if an operator may have to act, at most once per
 // warningPause and code. Other rejections are logged at debug level.
-func (c *Collector) logRefusal(p *httpapi.Problem, err error, attrs ...any) {
+func (c *Collector) logRejection(p *httpapi.Problem, err error, attrs ...any) {
 	level := slog.LevelDebug
 	c.mu.Lock()
-	if now := time.Now(); !quiet[p.Code] && now.Sub(c.warned[p.Code]) >= warningPause {
+	if now := time.Now(); !routineCodes[p.Code] && now.Sub(c.warned[p.Code]) >= warningPause {
 		level, c.warned[p.Code] = slog.LevelWarn, now
 	}
 	c.mu.Unlock()

@@ -23,7 +23,7 @@ const (
 // they arrive and then published together, so that they share syncs and one group commit. Once the
 // first part is read, the status is 200 regardless of the results. A bad part does not affect the
 // others, and a broken connection loses only the incomplete parts.
-func (c *Collector) batch(r *http.Request, body io.Reader) (answerFunc, error) {
+func (c *Collector) batch(r *http.Request, body io.Reader) (responseFunc, error) {
 	boundary, err := batchBoundary(r.Header.Get("Content-Type"))
 	if err != nil {
 		return nil, err
@@ -46,7 +46,7 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (answerFunc, error) {
 	// the response and resend published files.
 	_, _ = io.Copy(io.Discard, io.LimitReader(body, maxBatchBytes))
 	return func(w http.ResponseWriter) {
-		w.Header().Set("Content-Type", answersType)
+		w.Header().Set("Content-Type", resultsType)
 		_, _ = w.Write(encodeResults(b.results)) // the peer may have disconnected
 	}, nil
 }
@@ -74,7 +74,7 @@ func (b *batchRun) readParts(parts *batchReader) {
 		b.results = append(b.results, spool.Result{})
 		part := &delivery{number: len(b.results) - 1, started: time.Now(), scope: b.scope}
 		if err != nil {
-			b.conclude(part, spool.Receipt{}, err)
+			b.setResult(part, spool.Receipt{}, err)
 			if errors.Is(err, errPart) {
 				continue
 			}
@@ -84,7 +84,7 @@ func (b *batchRun) readParts(parts *batchReader) {
 			err = b.stage(part, parts)
 		}
 		if err != nil {
-			b.conclude(part, spool.Receipt{}, err)
+			b.setResult(part, spool.Receipt{}, err)
 		}
 		if _, err := io.Copy(io.Discard, parts); err != nil {
 			return // parts after a truncated part get no result
@@ -148,7 +148,7 @@ func (b *batchRun) readPart(h http.Header) (link.Offer, error) {
 	size := int64(-1)
 	p := headerParser{h: h}
 	p.read("Content-Length", func(s string) (err error) { size, err = parseCount(s); return })
-	if err := errors.Join(p.err, plainTransfer(h)); err != nil {
+	if err := errors.Join(p.err, checkTransferEncoding(h)); err != nil {
 		return link.Offer{}, err
 	}
 	if size > maxBatchPartBytes {
@@ -165,8 +165,8 @@ func (b *batchRun) readPart(h http.Header) (link.Offer, error) {
 	return o.Offer, b.check(o.Offer)
 }
 
-// plainTransfer rejects MIME transfer encodings, because base64 text would be stored undecoded.
-func plainTransfer(h http.Header) error {
+// checkTransferEncoding rejects MIME transfer encodings, because base64 text would be stored undecoded.
+func checkTransferEncoding(h http.Header) error {
 	switch h.Get("Content-Transfer-Encoding") {
 	case "", "binary", "8bit", "7bit":
 		return nil
@@ -182,7 +182,7 @@ func (b *batchRun) publish() {
 	}
 	if len(files) > 0 {
 		for i, p := range b.cfg.Inbox().PublishAll(files) {
-			b.conclude(b.waiting[i], p.Receipt, p.Err)
+			b.setResult(b.waiting[i], p.Receipt, p.Err)
 		}
 	}
 	b.drop()
@@ -197,13 +197,13 @@ func (b *batchRun) drop() {
 	b.waiting = nil
 }
 
-// conclude records the result of a part: a receipt or an error.
-func (b *batchRun) conclude(part *delivery, r spool.Receipt, err error) {
+// setResult records the result of a part: a receipt or an error.
+func (b *batchRun) setResult(part *delivery, r spool.Receipt, err error) {
 	receipt, err := b.receipt(r, err, part.Name)
 	if err != nil {
 		p := httpapi.ProblemOf(err)
 		b.results[part.number].Err = p
-		b.logRefusal(p, err, "peer", b.peer, "item", part.Key, "name", part.Name)
+		b.logRejection(p, err, "peer", b.peer, "item", part.Key, "name", part.Name)
 		return
 	}
 	b.results[part.number].Receipt = receipt

@@ -47,15 +47,15 @@ func (s *collectorServer) postParts(ps ...link.Offer) []spool.Result {
 // post sends the batch and returns the answers.
 func (s *collectorServer) post(contentType string, body io.Reader, n int) []spool.Result {
 	s.t.Helper()
-	status, h, answer := s.do("POST", "/", body, "Content-Type", contentType)
-	if status != 200 || h.Get("Content-Type") != answersType {
-		s.t.Fatalf("%d %s: %s", status, h.Get("Content-Type"), answer)
+	status, h, response := s.do("POST", "/", body, "Content-Type", contentType)
+	if status != 200 || h.Get("Content-Type") != resultsType {
+		s.t.Fatalf("%d %s: %s", status, h.Get("Content-Type"), response)
 	}
-	answers, err := decodeResults(bytes.NewReader(answer), n)
+	results, err := decodeResults(bytes.NewReader(response), n)
 	if err != nil {
-		s.t.Fatalf("%v: %s", err, answer)
+		s.t.Fatalf("%v: %s", err, response)
 	}
-	return answers
+	return results
 }
 
 // outcome is an answer in a word: the status of a receipt, or a code.
@@ -66,9 +66,9 @@ func outcome(a spool.Result) string {
 	return fmt.Sprint(statusOf(a.Receipt))
 }
 
-func outcomes(answers []spool.Result) []string {
+func outcomes(results []spool.Result) []string {
 	var words []string
-	for _, a := range answers {
+	for _, a := range results {
 		words = append(words, outcome(a))
 	}
 	return words
@@ -82,8 +82,8 @@ func TestBatch(t *testing.T) {
 	mtime := time.Date(1999, 12, 31, 23, 59, 59, 1, time.UTC)
 	ps[0].MTime, ps[0].Hops, ps[0].Cluster = mtime, "n7", "cluster1"
 	ps[0].Settled = []spool.Mark{{Epoch: 1, Seq: 2}}
-	answers := s.postParts(ps...)
-	if diff := cmp.Diff([]string{"201", "201", "201"}, outcomes(answers)); diff != "" {
+	results := s.postParts(ps...)
+	if diff := cmp.Diff([]string{"201", "201", "201"}, outcomes(results)); diff != "" {
 		t.Fatal(diff)
 	}
 	for name, want := range map[string]string{"a": "one", "ü b": "", "plain": "x\r\n--y\r\n"} {
@@ -97,7 +97,7 @@ func TestBatch(t *testing.T) {
 	if id, _ := spool.ParseID(testID); len(in.marks[id.Spool]) != 1 {
 		t.Error("marks not passed on")
 	}
-	if r := answers[1].Receipt; r.ID != "k1" || r.Name != "ü b" || r.Collector != "c1" || r.Durability != DurabilityGroup {
+	if r := results[1].Receipt; r.ID != "k1" || r.Name != "ü b" || r.Collector != "c1" || r.Durability != DurabilityGroup {
 		t.Errorf("receipt %+v", r)
 	}
 	if diff := cmp.Diff([]string{"200", "201"}, outcomes(s.postParts(part(testID, "a", "one"), part("k2", "c", "new")))); diff != "" {
@@ -119,7 +119,7 @@ func rawBatch(parts ...string) string {
 
 const rawType = "multipart/mixed; boundary=b"
 
-func TestBadPartsKeepToThemselves(t *testing.T) {
+func TestBadPartDoesNotAffectOthers(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
 	in.begin = func(a spool.Arrival) error {
@@ -154,8 +154,8 @@ func TestBadPartsKeepToThemselves(t *testing.T) {
 		{"wrong-cluster", "Content-Location: /a\r\nRelay-Cluster: cluster2\r\n\r\nx"},
 		{"too-many-hops", "Content-Location: /a\r\nRelay-Hops: " + strings.Repeat("n,", 16) + "n\r\n\r\nx"},
 	} {
-		answers := s.post(rawType, strings.NewReader(rawBatch(good, tc.part, good)), 3)
-		if diff := cmp.Diff([]string{"201", tc.want, "201"}, outcomes(answers)); diff != "" {
+		results := s.post(rawType, strings.NewReader(rawBatch(good, tc.part, good)), 3)
+		if diff := cmp.Diff([]string{"201", tc.want, "201"}, outcomes(results)); diff != "" {
 			t.Errorf("%.60q: %s", tc.part, diff)
 		}
 	}
@@ -177,8 +177,8 @@ func TestBrokenTailOfABatch(t *testing.T) {
 			t.Parallel()
 			in := newFakeInbox(t)
 			s := serveCollector(t, in, nil)
-			answers := s.post(rawType, strings.NewReader(whole+tc.tail), 3)
-			if diff := cmp.Diff(tc.want, outcomes(answers)); diff != "" {
+			results := s.post(rawType, strings.NewReader(whole+tc.tail), 3)
+			if diff := cmp.Diff(tc.want, outcomes(results)); diff != "" {
 				t.Error(diff)
 			}
 			if got, _ := in.file("a"); got != "one" {
@@ -190,13 +190,13 @@ func TestBrokenTailOfABatch(t *testing.T) {
 	if diff := cmp.Diff([]string{"bad-header"}, outcomes(s.post(rawType, strings.NewReader("preamble"), 1))); diff != "" {
 		t.Error(diff)
 	}
-	if answers := s.post(rawType, strings.NewReader("--b--\r\n"), 0); len(answers) != 0 {
-		t.Errorf("empty batch: %v", outcomes(answers))
+	if results := s.post(rawType, strings.NewReader("--b--\r\n"), 0); len(results) != 0 {
+		t.Errorf("empty batch: %v", outcomes(results))
 	}
 }
 
 // The sender of a batch is cut off: what was whole is published.
-func TestBatchCutByTheSender(t *testing.T) {
+func TestInterruptedBatchPublishesCompleteParts(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
 	s := serveCollector(t, in, nil)
@@ -205,16 +205,16 @@ func TestBatchCutByTheSender(t *testing.T) {
 		"POST / HTTP/1.1", "Host: x", "Content-Type: "+rawType, "Content-Length: 1000")
 	c.CloseWrite()
 	resp, body := c.Answer()
-	answers, err := decodeResults(bytes.NewReader(body), 2)
+	results, err := decodeResults(bytes.NewReader(body), 2)
 	if err != nil || resp.StatusCode != 200 {
 		t.Fatalf("%d %v", resp.StatusCode, err)
 	}
-	if diff := cmp.Diff([]string{"201", "short-body"}, outcomes(answers)); diff != "" {
+	if diff := cmp.Diff([]string{"201", "short-body"}, outcomes(results)); diff != "" {
 		t.Error(diff)
 	}
 }
 
-func TestSlowBatchIsCut(t *testing.T) {
+func TestSlowBatchTimesOut(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
 	s := serveCollector(t, in, func(c *Collector) { c.window = 50 * time.Millisecond })
@@ -222,11 +222,11 @@ func TestSlowBatchIsCut(t *testing.T) {
 	c.Send("--b\r\nContent-Location: /a\r\n\r\none\r\n--b\r\nContent-Location: /b\r\n\r\ntw",
 		"POST / HTTP/1.1", "Host: x", "Content-Type: "+rawType, "Content-Length: 1000")
 	_, body := c.Answer() // though we say no more
-	answers, err := decodeResults(bytes.NewReader(body), 2)
+	results, err := decodeResults(bytes.NewReader(body), 2)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff([]string{"201", "too-slow"}, outcomes(answers)); diff != "" {
+	if diff := cmp.Diff([]string{"201", "too-slow"}, outcomes(results)); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -297,11 +297,11 @@ func TestBatchOfTooManyParts(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
 	s := serveCollector(t, in, nil)
-	answers := s.postParts(parts(maxBatchParts + 2)...)
-	if len(answers) != maxBatchParts+1 {
-		t.Fatalf("%d answers", len(answers))
+	results := s.postParts(parts(maxBatchParts + 2)...)
+	if len(results) != maxBatchParts+1 {
+		t.Fatalf("%d answers", len(results))
 	}
-	for i, a := range answers {
+	for i, a := range results {
 		want := "201"
 		if i == maxBatchParts {
 			want = "too-large"
@@ -313,7 +313,7 @@ func TestBatchOfTooManyParts(t *testing.T) {
 }
 
 // What follows is more than all buffers on the way hold, so that it has to be read.
-func TestABatchThatIsReadInPartHasItsAnswer(t *testing.T) {
+func TestPartlyProcessedBatchGetsItsResponse(t *testing.T) {
 	t.Parallel()
 	rest := strings.Repeat("x", 16<<20)
 	one := "Content-Location: /f\r\n\r\n1"
@@ -328,16 +328,16 @@ func TestABatchThatIsReadInPartHasItsAnswer(t *testing.T) {
 		conn := wiretest.Dial(t, s.addr)
 		conn.Send(tc.batch, "POST / HTTP/1.1", "Host: "+s.addr, "Content-Type: "+rawType, // most clients read nothing before all is written
 			fmt.Sprint("Content-Length: ", len(tc.batch)))
-		_, answer := conn.Answer()
-		answers, err := decodeResults(bytes.NewReader(answer), tc.lines)
-		if err != nil || len(answers) != tc.lines || outcome(answers[0]) != "201" {
-			t.Errorf("%s: %d answers, %v", what, len(answers), err)
+		_, response := conn.Answer()
+		results, err := decodeResults(bytes.NewReader(response), tc.lines)
+		if err != nil || len(results) != tc.lines || outcome(results[0]) != "201" {
+			t.Errorf("%s: %d answers, %v", what, len(results), err)
 		}
 	}
 }
 
 // With fewer places than parts, batches publish what they hold and go on.
-func TestBatchesShareTheirPlaces(t *testing.T) {
+func TestBatchWithFewerSlotsThanParts(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
 	c := newTestCollector(in)
@@ -371,7 +371,7 @@ func TestPanicWhilePublishing(t *testing.T) {
 	}
 }
 
-func TestPanicInABatchLeavesNothing(t *testing.T) {
+func TestPanicInABatchReleasesStagedFiles(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t) // checks that every staging ended
 	in.write = func(p []byte) error {

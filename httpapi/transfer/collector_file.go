@@ -40,7 +40,7 @@ func (d *delivery) arrival() spool.Arrival {
 }
 
 // put receives a whole file or, with "Upload-Complete: ?0", its beginning.
-func (c *Collector) put(r *http.Request, body io.Reader) (answerFunc, error) {
+func (c *Collector) put(r *http.Request, body io.Reader) (responseFunc, error) {
 	d, err := c.readDelivery(r)
 	if err != nil {
 		return nil, err
@@ -64,7 +64,7 @@ func (c *Collector) put(r *http.Request, body io.Reader) (answerFunc, error) {
 }
 
 // patch receives the rest of a file, or its next piece.
-func (c *Collector) patch(r *http.Request, body io.Reader) (answerFunc, error) {
+func (c *Collector) patch(r *http.Request, body io.Reader) (responseFunc, error) {
 	d, err := c.readDelivery(r)
 	switch {
 	case err != nil:
@@ -135,10 +135,10 @@ func (d *delivery) readUpload(h http.Header, contentLength int64) error {
 }
 
 // finish completes a delivery, given the result of Begin or Resume, and returns the response.
-func (c *Collector) finish(d *delivery, st spool.Staging, err error, body io.Reader) (answerFunc, error) {
+func (c *Collector) finish(d *delivery, st spool.Staging, err error, body io.Reader) (responseFunc, error) {
 	var published spool.Receipt
 	if err == nil {
-		published, err = c.take(d, st, body)
+		published, err = c.store(d, st, body)
 	}
 	receipt, err := c.receipt(published, err, d.Name)
 	if err != nil {
@@ -151,22 +151,22 @@ func (c *Collector) finish(d *delivery, st spool.Staging, err error, body io.Rea
 		if errors.Is(err, spool.ErrUnknown) {
 			p, err = spool.Progress{Size: -1}, nil
 		}
-		return tellProgress(p), err
+		return progressResponse(p), err
 	}
 	c.logDelivery(receipt, d.started)
 	return func(w http.ResponseWriter) {
-		answer, _ := json.Marshal(receipt) // strings and numbers always marshal
+		body, _ := json.Marshal(receipt) // strings and numbers always marshal
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(statusOf(receipt))
-		_, _ = w.Write(append(answer, '\n')) // the peer may have disconnected
+		_, _ = w.Write(append(body, '\n')) // the peer may have disconnected
 	}, nil
 }
 
-// take reads the body and then publishes, keeps or drops st.
-func (c *Collector) take(d *delivery, st spool.Staging, body io.Reader) (spool.Receipt, error) {
+// store reads the body and then publishes, keeps or drops st.
+func (c *Collector) store(d *delivery, st spool.Staging, body io.Reader) (spool.Receipt, error) {
 	defer func() { _ = st.Drop() }() // does nothing after Publish and Keep
 	if _, err := c.receive(st, body, d.offset, d.Size); err != nil {
-		if d.Key != "" && isCut(err) {
+		if d.Key != "" && isInterrupted(err) {
 			err = errors.Join(err, st.Keep())
 		}
 		return spool.Receipt{}, err
@@ -202,7 +202,7 @@ func (d *delivery) readTrailer(st spool.Staging) error {
 }
 
 // head responds with the progress of an upload.
-func (c *Collector) head(r *http.Request) (answerFunc, error) {
+func (c *Collector) head(r *http.Request) (responseFunc, error) {
 	if _, err := requestName(r); err != nil {
 		return nil, err
 	}
@@ -217,11 +217,11 @@ func (c *Collector) head(r *http.Request) (answerFunc, error) {
 		return nil, err
 	}
 	p, err := c.cfg.Inbox().Progress(spool.ScopedKey(c.keyScope(r), m.Key))
-	return tellProgress(p), err
+	return progressResponse(p), err
 }
 
-// tellProgress responds 200 if the file is published, and 204 otherwise.
-func tellProgress(p spool.Progress) answerFunc {
+// progressResponse responds 200 if the file is published, and 204 otherwise.
+func progressResponse(p spool.Progress) responseFunc {
 	return func(w http.ResponseWriter) {
 		h, done := w.Header(), p.Settled || p.Receipt != nil
 		h.Set(headerComplete, formatBool(done))
@@ -293,7 +293,7 @@ func fill(w io.Writer, r io.Reader, buf, other []byte) (total int64, err error) 
 		}
 		total += int64(n)
 		if readErr == nil && other != nil {
-			written = writeBeside(w, buf)
+			written = writeAsync(w, buf)
 			buf, other = other, buf[:cap(buf)]
 			continue
 		}
@@ -314,9 +314,9 @@ func fill(w io.Writer, r io.Reader, buf, other []byte) (total int64, err error) 
 	}
 }
 
-// writeBeside writes p in a goroutine and returns a function that waits for the write. That
+// writeAsync writes p in a goroutine and returns a function that waits for the write. That
 // function re-raises any panic in the caller's goroutine, where net/http recovers it.
-func writeBeside(w io.Writer, p []byte) (wait func() error) {
+func writeAsync(w io.Writer, p []byte) (wait func() error) {
 	done := make(chan struct{})
 	var err error
 	var panicked any
@@ -348,8 +348,8 @@ func readFull(r io.Reader, buf []byte) (int, error) {
 	return n, nil
 }
 
-// isCut reports whether err comes from the connection rather than the file, so that the bytes
+// isInterrupted reports whether err comes from the connection rather than the file, so that the bytes
 // received so far are valid.
-func isCut(err error) bool {
+func isInterrupted(err error) bool {
 	return errors.Is(err, spool.ErrShort) || errors.Is(err, httpapi.ErrTooSlow)
 }

@@ -26,7 +26,7 @@ func startHeldPut(t *testing.T, content []byte, viaProxy bool) (*fakeInbox, *wir
 	if viaProxy {
 		proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: addr})
 		proxy.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
-		addr = httpPeer(t, proxy.ServeHTTP).Address
+		addr = serveFunc(t, proxy.ServeHTTP).Address
 	}
 	c := wiretest.Dial(t, addr)
 	c.Send(fmt.Sprintf("%x\r\n%s\r\n", len(content), content),

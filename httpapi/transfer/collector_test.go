@@ -61,10 +61,10 @@ func TestPlainPut(t *testing.T) {
 			t.Parallel()
 			in := newFakeInbox(t)
 			s := serveCollector(t, in, nil)
-			status, _, answer := s.do("PUT", "/known%20size", strings.NewReader(body))
-			wantReceipt(t, status, answer, 201, "plain", "known size", body)
-			status, _, answer = s.do("PUT", "/chunked", io.MultiReader(strings.NewReader(body))) // of unknown size
-			wantReceipt(t, status, answer, 201, "plain", "chunked", body)
+			status, _, response := s.do("PUT", "/known%20size", strings.NewReader(body))
+			wantReceipt(t, status, response, 201, "plain", "known size", body)
+			status, _, response = s.do("PUT", "/chunked", io.MultiReader(strings.NewReader(body))) // of unknown size
+			wantReceipt(t, status, response, 201, "plain", "chunked", body)
 			if got, _ := in.file("chunked"); got != body {
 				t.Errorf("%d bytes published, want %d", len(got), len(body))
 			}
@@ -76,7 +76,7 @@ func TestPlainPut(t *testing.T) {
 }
 
 // The original's uploader closes the connection without a look at the answer.
-func TestOriginalsUploader(t *testing.T) {
+func TestLegacyUploaderDisconnectsBeforeTheResponse(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
 	done := make(chan struct{})
@@ -94,7 +94,7 @@ func TestOriginalsUploader(t *testing.T) {
 	}
 }
 
-func TestRefusals(t *testing.T) {
+func TestRejectedRequests(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		method, path string
@@ -147,8 +147,8 @@ func TestRefusals(t *testing.T) {
 			if len(tc.headers) > 0 && tc.headers[0] == "X-Fill" {
 				body = "0123456789+"
 			}
-			status, h, answer := s.do(tc.method, tc.path, strings.NewReader(body), tc.headers...)
-			wantProblem(t, status, answer, tc.status, tc.code)
+			status, h, response := s.do(tc.method, tc.path, strings.NewReader(body), tc.headers...)
+			wantProblem(t, status, response, tc.status, tc.code)
 			if got := h.Get("Content-Type"); got != "application/problem+json" {
 				t.Errorf("Content-Type %q", got)
 			}
@@ -162,7 +162,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-func TestErrorsOfTheInbox(t *testing.T) {
+func TestInboxErrorsBecomeProblems(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		err    error
@@ -208,22 +208,22 @@ func TestErrorsOfTheInbox(t *testing.T) {
 				if got := h.Get("Retry-After") != ""; got != tc.retry {
 					t.Errorf("%s: Retry-After %q", where, h.Get("Retry-After"))
 				}
-				if p.Detail != "" && !saysDetail(tc.err) {
+				if p.Detail != "" && !revealsDetail(tc.err) {
 					t.Errorf("%s: tells %q", where, p.Detail)
 				}
 			}
-			if diff := cmp.Diff([]string{"drop", "publish"}, in.endings()); diff != "" && !isCut(tc.err) {
+			if diff := cmp.Diff([]string{"drop", "publish"}, in.endings()); diff != "" && !isInterrupted(tc.err) {
 				t.Error(diff)
 			}
 		})
 	}
 }
 
-func saysDetail(err error) bool {
+func revealsDetail(err error) bool {
 	return errors.Is(err, spool.ErrName) || errors.Is(err, httpapi.ErrTooLarge)
 }
 
-func TestMethodsThatAreAllowedAreNamed(t *testing.T) {
+func TestAllowHeaderListsTheMethods(t *testing.T) {
 	t.Parallel()
 	s := serveCollector(t, newFakeInbox(t), nil)
 	for path, want := range map[string]string{"/": "GET, HEAD, POST", "/a": "HEAD, PATCH, PUT"} {
@@ -233,7 +233,7 @@ func TestMethodsThatAreAllowedAreNamed(t *testing.T) {
 	}
 }
 
-func TestRootSaysWhatThisIs(t *testing.T) {
+func TestRootDescribesTheCollector(t *testing.T) {
 	t.Parallel()
 	s := serveCollector(t, newFakeInbox(t), nil)
 	status, _, body := s.do("GET", "/", nil)
@@ -257,7 +257,7 @@ func TestSettledDuplicate(t *testing.T) {
 	if err != nil || status != 200 || !r.Settled || r.ID != testID || r.Name != "a" || r.Collector != "c1" {
 		t.Errorf("%d %+v %v", status, r, err)
 	}
-	if err := matches(r, link.Offer{Arrival: spool.Arrival{Key: testID, Size: 1}}); err != nil {
+	if err := matchReceipt(r, link.Offer{Arrival: spool.Arrival{Key: testID, Size: 1}}); err != nil {
 		t.Error(err)
 	}
 }
@@ -274,7 +274,7 @@ func TestTooLargeWithoutDeclaredSize(t *testing.T) {
 	}
 }
 
-func TestPanicLeavesNothing(t *testing.T) {
+func TestPanicReleasesTheStagedFile(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t) // checks that the staging ended
 	in.write = func([]byte) error { panic("write") }
@@ -316,7 +316,7 @@ func TestWarningsAreRareAndNameTheRequest(t *testing.T) {
 	}
 }
 
-func TestSizesThatContradict(t *testing.T) {
+func TestContradictorySizes(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		offset, length int64
@@ -351,7 +351,7 @@ func TestSizesThatContradict(t *testing.T) {
 	}
 }
 
-func TestThreatACollectorDoesNothingForAStranger(t *testing.T) {
+func TestThreatUnauthorizedRequestHasNoEffect(t *testing.T) {
 	c := NewCollector(CollectorConfig{
 		ID: "invoicing", Cluster: "orders", Network: func() string { return "" }, Logger: slog.New(slog.DiscardHandler),
 		Inbox: func() Inbox { t.Error("the inbox is asked"); return newFakeInbox(t) },
@@ -373,14 +373,14 @@ func TestThreatACollectorDoesNothingForAStranger(t *testing.T) {
 	}
 }
 
-func TestRefusedHeadersSayWhatTheyShouldBe(t *testing.T) {
+func TestHeaderErrorsDescribeTheExpectedFormat(t *testing.T) {
 	t.Parallel()
 	s := serveCollector(t, newFakeInbox(t), nil)
 	for _, name := range []string{
 		headerKey, headerDigest, headerMTime, headerSettled, headerDigestFollows, headerPossibleDuplicate, headerOffset, headerLength, headerComplete,
 	} {
 		status, _, body := s.do("PUT", "/a", nil, name, "a b")
-		if p := wantProblem(t, status, body, 400, "bad-header"); forms[name] == "" || p.Detail != name+": want "+forms[name] {
+		if p := wantProblem(t, status, body, 400, "bad-header"); headerFormats[name] == "" || p.Detail != name+": want "+headerFormats[name] {
 			t.Errorf("%s: %s", name, p.Detail)
 		}
 	}
@@ -388,9 +388,9 @@ func TestRefusedHeadersSayWhatTheyShouldBe(t *testing.T) {
 
 func TestSlashInNameIsRejectedWithARemedy(t *testing.T) {
 	t.Parallel()
-	status, h, answer := serveCollector(t, newFakeInbox(t), nil).do("PUT", "/sub/a.json", strings.NewReader("x"))
-	wantProblem(t, status, answer, 422, "bad-name")
-	if !strings.Contains(string(answer), "subdirectories: true") || h.Get(headerSubdirectories) != "" {
-		t.Errorf("got %s with the headers %v, want the remedy and no %s", answer, h, headerSubdirectories)
+	status, h, response := serveCollector(t, newFakeInbox(t), nil).do("PUT", "/sub/a.json", strings.NewReader("x"))
+	wantProblem(t, status, response, 422, "bad-name")
+	if !strings.Contains(string(response), "subdirectories: true") || h.Get(headerSubdirectories) != "" {
+		t.Errorf("got %s with the headers %v, want the remedy and no %s", response, h, headerSubdirectories)
 	}
 }

@@ -54,7 +54,7 @@ func TestContinueComesAfterTheDecision(t *testing.T) {
 	}
 }
 
-func TestCutBody(t *testing.T) {
+func TestTruncatedBody(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		header string
@@ -76,8 +76,8 @@ func TestCutBody(t *testing.T) {
 			}
 			c.Send(body, "PUT /a HTTP/1.1", "Host: x", tc.header)
 			c.CloseWrite()
-			resp, answer := c.Answer()
-			wantProblem(t, resp.StatusCode, answer, 400, "short-body")
+			resp, response := c.Answer()
+			wantProblem(t, resp.StatusCode, response, 400, "short-body")
 			if diff := cmp.Diff([]string{tc.ending}, in.endings()); diff != "" {
 				t.Error(diff)
 			}
@@ -91,24 +91,24 @@ func TestCutBody(t *testing.T) {
 	}
 }
 
-// cancelled passes requests on and tells when the context of the last ended.
-type cancelled struct {
+// contextRecorder passes requests on and tells when the context of the last ended.
+type contextRecorder struct {
 	next http.Handler
 	ctx  chan context.Context
 }
 
-func (h cancelled) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (h contextRecorder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.ctx <- r.Context()
 	h.next.ServeHTTP(w, r)
 }
 
 // The sender is gone when its file is whole: it is published all the same, and
 // a resend finds the receipt.
-func TestSenderGoneAfterTheBody(t *testing.T) {
+func TestFileIsPublishedAfterTheSenderDisconnects(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
 	requests := make(chan context.Context, 1)
-	s := serveHandler(t, cancelled{newTestCollector(in), requests})
+	s := serveHandler(t, contextRecorder{newTestCollector(in), requests})
 	seen := make(chan struct{})
 	in.publish = func(spool.Arrival) error {
 		<-(<-requests).Done() // net/http has noticed
@@ -127,7 +127,7 @@ func TestSenderGoneAfterTheBody(t *testing.T) {
 	}
 }
 
-func TestSlowBodyIsCut(t *testing.T) {
+func TestSlowBodyTimesOut(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
 	s := serveCollector(t, in, func(c *Collector) { c.window = 50 * time.Millisecond })
@@ -142,7 +142,7 @@ func TestSlowBodyIsCut(t *testing.T) {
 
 // A refusal is answered even when the body that was announced never comes:
 // net/http wants to read it first.
-func TestRefusalDoesNotWaitForTheBody(t *testing.T) {
+func TestRejectionDoesNotWaitForTheBody(t *testing.T) {
 	t.Parallel()
 	s := serveCollector(t, newFakeInbox(t), func(c *Collector) { c.window = 50 * time.Millisecond })
 	for _, line := range []string{"PUT /a%2fb HTTP/1.1", "HEAD /a HTTP/1.1", "GET / HTTP/1.1", "DELETE /a HTTP/1.1"} {
@@ -163,7 +163,7 @@ func TestSlowPublishKeepsTheConnection(t *testing.T) {
 	requests := make(chan context.Context, 2)
 	slow := newTestCollector(in)
 	slow.window = window
-	s := serveHandler(t, cancelled{slow, requests})
+	s := serveHandler(t, contextRecorder{slow, requests})
 	in.publish = func(spool.Arrival) error {
 		select {
 		case <-(<-requests).Done():
@@ -181,7 +181,7 @@ func TestSlowPublishKeepsTheConnection(t *testing.T) {
 	}
 }
 
-func TestRestOfAnUpload(t *testing.T) {
+func TestUploadInPieces(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
 	s := serveCollector(t, in, nil)
@@ -222,19 +222,19 @@ func TestRestOfAnUpload(t *testing.T) {
 }
 
 // A piece that the inbox finds not worth keeping is not counted.
-func TestOffsetIsTheInboxsWord(t *testing.T) {
+func TestOffsetComesFromTheInbox(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
-	s := serveCollector(t, forgetful{in}, nil)
+	s := serveCollector(t, inboxWithoutProgress{in}, nil)
 	status, h, _ := s.do("PUT", "/a", strings.NewReader("hel"), "Idempotency-Key", "k", headerComplete, "?0")
 	if status != 204 || h.Get(headerOffset) != "0" {
 		t.Errorf("%d, offset %q", status, h.Get(headerOffset))
 	}
 }
 
-type forgetful struct{ *fakeInbox }
+type inboxWithoutProgress struct{ *fakeInbox }
 
-func (forgetful) Progress(string) (spool.Progress, error) {
+func (inboxWithoutProgress) Progress(string) (spool.Progress, error) {
 	return spool.Progress{}, spool.ErrUnknown
 }
 

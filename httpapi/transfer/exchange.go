@@ -22,18 +22,18 @@ import (
 )
 
 const (
-	// maxAnswerBytes limits the size of a receipt or problem document that a sender reads.
-	maxAnswerBytes = 64 << 10
-	// originalAnswer is the response body that identifies the Node.js collector.
-	originalAnswer = "success"
+	// maxResponseBytes limits the size of a receipt or problem document that a sender reads.
+	maxResponseBytes = 64 << 10
+	// legacySuccess is the response body that identifies the Node.js collector.
+	legacySuccess = "success"
 )
 
 var (
-	// errSilent is the cancellation cause of a request whose response timed out.
-	errSilent = errors.New("response timed out")
-	// errBegun prevents the transport from resending a partly sent body. The collector may have
+	// errResponseTimeout is the cancellation cause of a request whose response timed out.
+	errResponseTimeout = errors.New("response timed out")
+	// errBodyStarted prevents the transport from resending a partly sent body. The collector may have
 	// kept a part from which to resume.
-	errBegun = errors.New("connection closed while the body was being sent")
+	errBodyStarted = errors.New("connection closed while the body was being sent")
 )
 
 // exchange is one request that carries files, with its body, progress and timer. The transport's
@@ -42,22 +42,22 @@ type exchange struct {
 	body    io.Reader
 	size    int64         // of body
 	trailer http.Header   // sent after the body, with its content at that time; nil for none
-	wait    time.Duration // response timeout, counted from the end of the request
+	timeout time.Duration // response timeout, counted from the end of the request
 	access  httpapi.Access
 
 	caller context.Context
-	ctx    context.Context // of the request; canceled by caller, clock or end
+	ctx    context.Context // of the request; canceled by caller, timer or end
 	cancel context.CancelCauseFunc
-	clock  *time.Timer
+	timer  *time.Timer
 
-	exposed  atomic.Bool    // the peer may have part of the body, or all of an empty one
-	left     atomic.Int64   // body bytes that the transport has not read yet
-	written  atomic.Bool    // the whole request is written to the connection; may be long after left is 0
-	repeated atomic.Bool    // the body was exposed on an earlier connection, which gave no response
-	answered atomic.Bool    // resp is set
-	reading  sync.WaitGroup // done when the transport has stopped reading the body
-	readErr  error          // error from reading the local file; valid after reading is done
-	resp     *http.Response
+	exposed   atomic.Bool    // the peer may have part of the body, or all of an empty one
+	left      atomic.Int64   // body bytes that the transport has not read yet
+	written   atomic.Bool    // the whole request is written to the connection; may be long after left is 0
+	repeated  atomic.Bool    // the body was exposed on an earlier connection, which gave no response
+	responded atomic.Bool    // resp is set
+	reading   sync.WaitGroup // done when the transport has stopped reading the body
+	readErr   error          // error from reading the local file; valid after reading is done
+	resp      *http.Response
 }
 
 // send sends a request and returns when the response headers have arrived. The caller must then
@@ -68,8 +68,8 @@ type exchange struct {
 func (x *exchange) send(ctx context.Context, via *http.Transport, req *http.Request) error {
 	x.caller = ctx
 	x.ctx, x.cancel = context.WithCancelCause(ctx)
-	x.clock = time.AfterFunc(time.Hour, x.late)
-	x.clock.Stop()
+	x.timer = time.AfterFunc(time.Hour, x.onTimeout)
+	x.timer.Stop()
 	err := x.setBody(req)
 	if err == nil {
 		x.resp, err = via.RoundTrip(req.WithContext(httptrace.WithClientTrace(x.ctx, x.trace())))
@@ -77,8 +77,8 @@ func (x *exchange) send(ctx context.Context, via *http.Transport, req *http.Requ
 	if err != nil {
 		return x.failed(req.Host, err)
 	}
-	x.answered.Store(true)
-	x.clock.Reset(x.wait)
+	x.responded.Store(true)
+	x.timer.Reset(x.timeout)
 	return nil
 }
 
@@ -116,7 +116,7 @@ func (x *exchange) setBody(req *http.Request) error {
 // open returns the body for the transport. It fails if any of the body has been read before.
 func (x *exchange) open() (io.ReadCloser, error) {
 	if x.exposed.Load() {
-		return nil, errBegun
+		return nil, errBodyStarted
 	}
 	x.reading.Add(1)
 	return openBody{x, sync.OnceFunc(x.reading.Done)}, nil
@@ -169,32 +169,32 @@ func (x *exchange) trace() *httptrace.ClientTrace {
 				x.exposed.Store(true)
 			}
 		},
-		Wait100Continue: func() { x.clock.Reset(x.wait) },
+		Wait100Continue: func() { x.timer.Reset(x.timeout) },
 		WroteRequest: func(w httptrace.WroteRequestInfo) {
 			if w.Err == nil {
-				x.clock.Reset(x.wait)
+				x.timer.Reset(x.timeout)
 				x.written.Store(true)
 			}
 		},
 	}
 }
 
-// late runs when the timer fires and cancels the request, unless the body is still being sent. A
+// onTimeout runs when the timer fires and cancels the request, unless the body is still being sent. A
 // slow local disk is not the collector's fault, and the connection's write deadline handles a
 // stalled collector.
-func (x *exchange) late() {
+func (x *exchange) onTimeout() {
 	sending := x.left.Load() > 0 || !x.written.Load()
-	if x.exposed.Load() && sending && !x.answered.Load() && x.ctx.Err() == nil {
-		x.clock.Reset(x.wait)
+	if x.exposed.Load() && sending && !x.responded.Load() && x.ctx.Err() == nil {
+		x.timer.Reset(x.timeout)
 		return
 	}
-	x.cancel(errSilent)
+	x.cancel(errResponseTimeout)
 }
 
 // end cancels the exchange and waits until nothing reads the body any more. It is idempotent.
 func (x *exchange) end() {
 	x.cancel(context.Canceled)
-	x.clock.Stop()
+	x.timer.Stop()
 	if x.resp != nil {
 		_ = x.resp.Body.Close()
 	}
@@ -214,13 +214,13 @@ func (x *exchange) failed(address string, err error) *link.Error {
 	case x.readErr != nil:
 		// Fewer bytes were sent than announced, so no collector publishes the file.
 		return &link.Error{Outcome: link.Transient, Code: link.CodeSource, Detail: x.readErr.Error(), Err: x.readErr}
-	case errors.Is(context.Cause(x.ctx), errSilent):
-		e.Code, e.Err = link.CodeNoAnswer, errSilent
-		e.Detail = fmt.Sprintf("no response for %v", x.wait.Round(100*time.Millisecond))
+	case errors.Is(context.Cause(x.ctx), errResponseTimeout):
+		e.Code, e.Err = link.CodeNoAnswer, errResponseTimeout
+		e.Detail = fmt.Sprintf("no response for %v", x.timeout.Round(100*time.Millisecond))
 	case x.caller.Err() != nil:
 		e.Code = link.CodeCanceled
-	case notLetIn(err) != "":
-		e.Code = notLetIn(err)
+	case accessErrorCode(err) != "":
+		e.Code = accessErrorCode(err)
 	case op != nil && op.Op == "dial":
 		e.Code = link.CodeUnreachable
 	case timeout != nil && timeout.Timeout():
@@ -232,9 +232,9 @@ func (x *exchange) failed(address string, err error) *link.Error {
 	return e
 }
 
-// notLetIn returns the code for an error that forbids sending to a reachable collector, or "" for
+// accessErrorCode returns the code for an error that forbids sending to a reachable collector, or "" for
 // any other error.
-func notLetIn(err error) string {
+func accessErrorCode(err error) string {
 	switch {
 	case errors.Is(err, httpapi.ErrPlainOnly):
 		return link.CodePlainOnly
@@ -244,24 +244,24 @@ func notLetIn(err error) string {
 	return ""
 }
 
-// answer reads the response body, which may have at most 64 KiB.
-func (x *exchange) answer() ([]byte, error) {
-	body, err := io.ReadAll(io.LimitReader(x.resp.Body, maxAnswerBytes+1))
-	if err == nil && len(body) > maxAnswerBytes {
-		err = fmt.Errorf("the response exceeds %d bytes", maxAnswerBytes)
+// readResponse reads the response body, which may have at most 64 KiB.
+func (x *exchange) readResponse() ([]byte, error) {
+	body, err := io.ReadAll(io.LimitReader(x.resp.Body, maxResponseBytes+1))
+	if err == nil && len(body) > maxResponseBytes {
+		err = fmt.Errorf("the response exceeds %d bytes", maxResponseBytes)
 	}
 	return body, err
 }
 
-// refusal returns the error for an unsuccessful response.
-func (x *exchange) refusal() *link.Error {
-	body, _ := x.answer() // a truncated response still has its status
-	return refusedBy(httpapi.ReadProblem(x.resp.StatusCode, x.resp.Header, body), x.exposed.Load())
+// rejection returns the error for an unsuccessful response.
+func (x *exchange) rejection() *link.Error {
+	body, _ := x.readResponse() // a truncated response still has its status
+	return errorFromProblem(httpapi.ReadProblem(x.resp.StatusCode, x.resp.Header, body), x.exposed.Load())
 }
 
-// ofAllTries changes the outcome of a rejection to Unknown if the transport had already sent the
+// withEarlierTries changes the outcome of a rejection to Unknown if the transport had already sent the
 // body on another connection. The response describes only the last try.
-func (x *exchange) ofAllTries(e *link.Error) *link.Error {
+func (x *exchange) withEarlierTries(e *link.Error) *link.Error {
 	if x.repeated.Load() && (e.Outcome == link.Refused || e.Outcome == link.Transient) {
 		e.Outcome = link.Unknown
 	}
@@ -273,14 +273,14 @@ func (x *exchange) ofAllTries(e *link.Error) *link.Error {
 func (x *exchange) receipt(o link.Offer, hashed *hashedFile) (spool.Receipt, error) {
 	status := x.resp.StatusCode
 	if status/100 != 2 {
-		return spool.Receipt{}, x.ofAllTries(x.refusal())
+		return spool.Receipt{}, x.withEarlierTries(x.rejection())
 	}
-	body, err := x.answer()
+	body, err := x.readResponse()
 	if err != nil {
 		return spool.Receipt{}, badReceipt(status, fmt.Errorf("incomplete response: %w", err))
 	}
 	// Only the Node.js collector responds like this, after it has read the whole body.
-	if status == http.StatusOK && string(body) == originalAnswer && x.left.Load() == 0 {
+	if status == http.StatusOK && string(body) == legacySuccess && x.left.Load() == 0 {
 		return spool.Receipt{ID: o.Key, Name: o.Name, Size: o.Size, Original: true}, nil
 	}
 	r, err := parseReceipt(status, body)

@@ -38,7 +38,7 @@ const (
 const (
 	maxKeyBytes = 128
 	maxCount    = 1e18 - 1 // so that no sum of two overflows
-	mtimeForm   = "2006-01-02T15:04:05.000000000Z"
+	mtimeLayout = "2006-01-02T15:04:05.000000000Z"
 )
 
 // offerHeaders is an offer as its headers represent it.
@@ -65,7 +65,7 @@ func (o offerHeaders) each(add func(name, value string)) {
 		add(headerHops, o.Hops)
 	}
 	if y := o.MTime.UTC().Year(); !o.MTime.IsZero() && y >= 0 && y <= 9999 {
-		add(headerMTime, o.MTime.UTC().Format(mtimeForm))
+		add(headerMTime, o.MTime.UTC().Format(mtimeLayout))
 	}
 	if o.PossibleDuplicate {
 		add(headerPossibleDuplicate, formatBool(true))
@@ -84,7 +84,7 @@ func (o offerHeaders) each(add func(name, value string)) {
 // the header, or wraps [httpapi.ErrEncodedBody].
 func parseOffer(h http.Header) (offerHeaders, error) {
 	var o offerHeaders
-	if err := plainBody(h); err != nil {
+	if err := checkContentEncoding(h); err != nil {
 		return o, err
 	}
 	p := headerParser{h: h}
@@ -102,8 +102,8 @@ func parseOffer(h http.Header) (offerHeaders, error) {
 	return o, p.err
 }
 
-// plainBody rejects content encodings, because the body is stored byte for byte.
-func plainBody(h http.Header) error {
+// checkContentEncoding rejects content encodings, because the body is stored byte for byte.
+func checkContentEncoding(h http.Header) error {
 	for _, v := range h["Content-Encoding"] {
 		if v != "" && v != "identity" {
 			return fmt.Errorf("%w: Content-Encoding", httpapi.ErrEncodedBody)
@@ -118,11 +118,11 @@ type headerParser struct {
 	err error
 }
 
-// errForm reports a malformed header. It does not quote the value, which is untrusted.
-var errForm = errors.New("malformed value")
+// errMalformed reports a malformed header. It does not quote the value, which is untrusted.
+var errMalformed = errors.New("malformed value")
 
-// forms describes the expected format of each header. The description replaces errForm in messages.
-var forms = map[string]string{
+// headerFormats describes the expected format of each header. The description replaces errMalformed in messages.
+var headerFormats = map[string]string{
 	headerKey:    `1 to 128 printable characters in quotes, such as "order-4711"`,
 	headerDigest: "sha-256=:…:, with the base64 of the 32 bytes between the colons",
 	headerMTime:  "a time like 2026-07-01T12:00:00Z", headerSettled: "a comma-separated list of <epoch>=<sequence number>, with 16 hex digits and hex without leading zeros",
@@ -144,8 +144,8 @@ func (p *headerParser) read(name string, parse func(string) error) {
 	}
 	err := parse(strings.Trim(strings.Join(lines, ","), " \t"))
 	switch {
-	case errors.Is(err, errForm):
-		p.err = fmt.Errorf("%w: %s: want %s", httpapi.ErrBadHeader, name, forms[name])
+	case errors.Is(err, errMalformed):
+		p.err = fmt.Errorf("%w: %s: want %s", httpapi.ErrBadHeader, name, headerFormats[name])
 	case err != nil:
 		p.err = fmt.Errorf("%w: %s: %w", httpapi.ErrBadHeader, name, err)
 	}
@@ -169,14 +169,14 @@ func parseKey(s string) (string, error) {
 		if formatKey(key) != s { // something is escaped
 			var err error
 			if key, err = strconv.Unquote(s); err != nil || formatKey(key) != s {
-				return "", errForm
+				return "", errMalformed
 			}
 		}
 	} else if strings.ContainsAny(s, "\",;\\ ") {
-		return "", errForm
+		return "", errMalformed
 	}
 	if key == "" || len(key) > maxKeyBytes || strings.ContainsFunc(key, notPrintable) {
-		return "", errForm
+		return "", errMalformed
 	}
 	return key, nil
 }
@@ -195,14 +195,14 @@ func parseDigest(s string) (*spool.Digest, error) {
 	for field := range strings.SplitSeq(s, ",") {
 		algorithm, value, _ := strings.Cut(strings.Trim(field, " \t"), "=")
 		if algorithm == "" || len(value) < 2 || value[0] != ':' || value[len(value)-1] != ':' {
-			return nil, errForm
+			return nil, errMalformed
 		}
 		if algorithm != "sha-256" {
 			continue
 		}
 		raw, err := base64.StdEncoding.Strict().DecodeString(value[1 : len(value)-1])
 		if err != nil || len(raw) != len(found) || found != nil {
-			return nil, errForm
+			return nil, errMalformed
 		}
 		d := spool.Digest(raw)
 		found = &d
@@ -213,7 +213,7 @@ func parseDigest(s string) (*spool.Digest, error) {
 func parseMTime(s string) (time.Time, error) {
 	t, err := time.Parse(time.RFC3339Nano, s)
 	if err != nil {
-		return time.Time{}, errForm
+		return time.Time{}, errMalformed
 	}
 	return t.UTC(), nil
 }
@@ -264,7 +264,7 @@ func parseMarks(s string) ([]spool.Mark, error) {
 		field = strings.Trim(field, " \t")
 		var m spool.Mark
 		if _, err := fmt.Sscanf(field, "%x=%x", &m.Epoch, &m.Seq); err != nil || formatMarks([]spool.Mark{m}) != field {
-			return nil, errForm
+			return nil, errMalformed
 		}
 		marks = append(marks, m)
 	}
@@ -281,7 +281,7 @@ func formatBool(b bool) string {
 
 func parseBool(s string) (bool, error) {
 	if s != "?1" && s != "?0" {
-		return false, errForm
+		return false, errMalformed
 	}
 	return s == "?1", nil
 }
@@ -293,7 +293,7 @@ func formatCount(n int64) string { return strconv.FormatInt(n, 10) }
 func parseCount(s string) (int64, error) {
 	n, err := strconv.ParseUint(s, 10, 64)
 	if err != nil || n > maxCount {
-		return 0, errForm
+		return 0, errMalformed
 	}
 	return int64(n), nil
 }

@@ -18,10 +18,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// sameMeta compares what headers say.
-var sameMeta = []cmp.Option{cmp.AllowUnexported(offerHeaders{}), cmp.Comparer(time.Time.Equal)}
+// compareHeaders compares what headers say.
+var compareHeaders = []cmp.Option{cmp.AllowUnexported(offerHeaders{}), cmp.Comparer(time.Time.Equal)}
 
-func TestMetaOnTheWire(t *testing.T) {
+func TestOfferHeadersOnTheWire(t *testing.T) {
 	t.Parallel()
 	digest := spool.Digest(sha256.Sum256(nil))
 	m := offerHeaders{digestFollows: true, Offer: link.Offer{
@@ -51,10 +51,10 @@ func TestMetaOnTheWire(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(m, got, sameMeta...); diff != "" {
+	if diff := cmp.Diff(m, got, compareHeaders...); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
-	if got, err := parseOffer(http.Header{}); err != nil || !cmp.Equal(got, offerHeaders{}, sameMeta...) {
+	if got, err := parseOffer(http.Header{}); err != nil || !cmp.Equal(got, offerHeaders{}, compareHeaders...) {
 		t.Errorf("no headers: %+v, %v", got, err)
 	}
 	h = http.Header{}
@@ -64,7 +64,7 @@ func TestMetaOnTheWire(t *testing.T) {
 	}
 }
 
-func TestMetaTaken(t *testing.T) {
+func TestValidOfferHeaders(t *testing.T) {
 	t.Parallel()
 	digest := formatDigest(sha256.Sum256([]byte("x")))
 	for name, tc := range map[string]struct {
@@ -88,7 +88,7 @@ func TestMetaTaken(t *testing.T) {
 	}
 }
 
-func TestMetaRefused(t *testing.T) {
+func TestMalformedOfferHeaders(t *testing.T) {
 	t.Parallel()
 	digest := formatDigest(sha256.Sum256([]byte("x")))
 	for name, bad := range map[string][]string{
@@ -147,8 +147,8 @@ func TestUploadHeaders(t *testing.T) {
 	}
 }
 
-// FuzzMeta: what is read of strangers' headers can be written and read again.
-func FuzzMeta(f *testing.F) {
+// FuzzOfferHeaders: what is read of strangers' headers can be written and read again.
+func FuzzOfferHeaders(f *testing.F) {
 	f.Add(testID, "sha-256=:47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=:", "2026-07-01T12:00:00.5Z", "c1", "a, b", "0000000000000001=f", "?1", "?1")
 	f.Add(`"a\"b"`, "md5=:A:", "2026-07-01T12:00:00-23:59", "", ",", "=", "?0", "?0")
 	f.Fuzz(func(t *testing.T, key, digest, mtime, cluster, hops, settled, duplicate, follows string) {
@@ -178,7 +178,7 @@ func FuzzMeta(f *testing.F) {
 		if m.MTime.IsZero() || m.MTime.Year() < 0 || m.MTime.Year() > 9999 {
 			m.MTime = got.MTime
 		}
-		if diff := cmp.Diff(m, got, sameMeta...); diff != "" {
+		if diff := cmp.Diff(m, got, compareHeaders...); diff != "" {
 			t.Errorf("(-first +second):\n%s", diff)
 		}
 	})
@@ -217,14 +217,14 @@ func TestReceiptOnTheWire(t *testing.T) {
 		}
 	}
 	for _, other := range []spool.Receipt{{ID: "x", SHA256: r.SHA256}, {ID: "k", Size: 1, SHA256: r.SHA256}, {ID: "k"}, {}} {
-		if matches(other, link.Offer{Arrival: spool.Arrival{Key: "k", Digest: &r.SHA256}}) == nil {
+		if matchReceipt(other, link.Offer{Arrival: spool.Arrival{Key: "k", Digest: &r.SHA256}}) == nil {
 			t.Errorf("matches: %+v", other)
 		}
 	}
 }
 
 // Whoever may deliver can write what he likes there, and it is remembered before anybody has looked at it.
-func TestSenderOfTakesIDsAlone(t *testing.T) {
+func TestSenderOfAcceptsOnlyValidIDs(t *testing.T) {
 	for hops, want := range map[string]string{"": "", "n1": "n1", "n1, n2": "n2", "n1,": "", "n1, a b": "", strings.Repeat("x", 60<<10): ""} {
 		if got := SenderOf(http.Header{headerHops: {hops}}); got != want {
 			t.Errorf("%.20q: got %.20q, want %q", hops, got, want)
@@ -233,7 +233,7 @@ func TestSenderOfTakesIDsAlone(t *testing.T) {
 }
 
 // Otherwise an id of two letters would hold all of the header that it came in.
-func TestSenderOfHoldsNoHeader(t *testing.T) {
+func TestSenderOfDoesNotRetainTheHeader(t *testing.T) {
 	hops := strings.Repeat("x", 60<<10) + ", n1"
 	got := SenderOf(http.Header{headerHops: {hops}})
 	if unsafe.StringData(got) == unsafe.StringData(hops[len(hops)-len(got):]) {

@@ -8,7 +8,7 @@ import (
 )
 
 // Only what the original's uploader sends is rewritten, however it is cut into packets.
-func TestNamesOfTheOriginalAreEscaped(t *testing.T) {
+func TestNamesFromLegacyUploaderAreEscaped(t *testing.T) {
 	t.Parallel()
 	const rest = "\r\nHost: h:1\r\nConnection: keep-alive\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n"
 	closing := strings.Replace(rest, "keep-alive", "close", 1)
@@ -20,7 +20,7 @@ func TestNamesOfTheOriginalAreEscaped(t *testing.T) {
 		"PUT /sub/x%20y HTTP/1.1" + rest:                                                    "PUT /sub/x%2520y HTTP/1.1" + closing,
 		"POST /a%20b HTTP/1.1" + rest:                                                       "",
 		"PUT /a%20b HTTP/1.1\r\nHost: h":                                                    "",
-		"PUT /" + strings.Repeat("x%20", maxOriginalHead) + " HTTP/1.1" + rest:              "",
+		"PUT /" + strings.Repeat("x%20", maxLegacyHead) + " HTTP/1.1" + rest:                "",
 		"PU": "",
 		"":   "",
 	} {
@@ -30,7 +30,7 @@ func TestNamesOfTheOriginalAreEscaped(t *testing.T) {
 		for how, from := range map[string]io.Reader{
 			"whole": strings.NewReader(request), "byte by byte": iotest.OneByteReader(strings.NewReader(request)),
 		} {
-			got, err := io.ReadAll(&nameReader{Reader: from})
+			got, err := io.ReadAll(&legacyReader{Reader: from})
 			if err != nil || string(got) != want {
 				t.Errorf("%.60q %s: got %.200q, %v", request, how, got, err)
 			}

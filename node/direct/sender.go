@@ -87,12 +87,12 @@ type Sender struct {
 	cfg  Config
 	pool *httplink.Pool
 
-	mu      sync.Mutex // guards the fields below; held during requests to the source
-	cluster fsm.Cluster
-	network string                        // network id; empty in a static network
-	asked   time.Time                     // when the cluster was last fetched
-	failing map[fsm.CollectorID]time.Time // start of each collector's failures without progress
-	links   map[link.Endpoint]link.Link
+	mu           sync.Mutex // guards the fields below; held during requests to the source
+	cluster      fsm.Cluster
+	network      string                        // network id; empty in a static network
+	fetchedAt    time.Time                     // when the cluster was last fetched
+	failingSince map[fsm.CollectorID]time.Time // start of each collector's failures without progress
+	links        map[link.Endpoint]link.Link
 }
 
 // Open returns a Sender for the configured cluster. It looks the cluster up first, so that a wrong
@@ -101,8 +101,8 @@ type Sender struct {
 // Open returns the source's error or, if the cluster does not exist, an error that lists the known
 // clusters.
 func Open(ctx context.Context, cfg Config) (*Sender, error) {
-	s := &Sender{cfg: cfg, failing: make(map[fsm.CollectorID]time.Time), links: make(map[link.Endpoint]link.Link)}
-	if err := s.lookLocked(ctx); err != nil {
+	s := &Sender{cfg: cfg, failingSince: make(map[fsm.CollectorID]time.Time), links: make(map[link.Endpoint]link.Link)}
+	if err := s.refreshLocked(ctx); err != nil {
 		return nil, err
 	}
 	s.pool = httplink.NewPool(httplink.Config{Access: cfg.Access})
@@ -147,11 +147,11 @@ func (s *Sender) sendFile(ctx context.Context, path string, n int, id string, pr
 	start := time.Now()
 	r := Result{File: path, Cluster: s.cfg.Cluster, Receipts: []Receipt{}, Errors: make(map[string]string)}
 	var mu sync.Mutex // guards r
-	fail := func(who fsm.CollectorID, err error) {
+	fail := func(collector fsm.CollectorID, err error) {
 		if ctx.Err() != nil {
 			err = errInterrupted
 		}
-		r.Errors[string(who)] = err.Error()
+		r.Errors[string(collector)] = err.Error()
 	}
 	f, err := openFile(ctx, path, progress)
 	if err != nil {
@@ -172,9 +172,9 @@ func (s *Sender) sendFile(ctx context.Context, path string, n int, id string, pr
 		fail("", err)
 	}
 	var wg sync.WaitGroup
-	for _, choice := range copies {
+	for _, candidates := range copies {
 		wg.Go(func() {
-			c := oneCopy{Sender: s, file: f, id: id, progress: progress, choice: choice}
+			c := transmission{Sender: s, file: f, id: id, progress: progress, candidates: candidates}
 			receipt, err := c.run(ctx)
 			mu.Lock()
 			defer mu.Unlock()
@@ -203,21 +203,21 @@ func (s *Sender) linkTo(c fsm.Collector) link.Link {
 	return s.links[to]
 }
 
-// tableFresh is how long a sender caches the table.
-const tableFresh = time.Second
+// tableTTL is how long a sender caches the table.
+const tableTTL = time.Second
 
-// lookLocked fetches the cluster from the source, unless the cached copy is still fresh.
-func (s *Sender) lookLocked(ctx context.Context) error {
-	if time.Since(s.asked) < tableFresh {
+// refreshLocked fetches the cluster from the source, unless the cached copy is still fresh.
+func (s *Sender) refreshLocked(ctx context.Context) error {
+	if time.Since(s.fetchedAt) < tableTTL {
 		return nil
 	}
-	answer, err := s.cfg.Source.Clusters(ctx, 0, 0)
+	response, err := s.cfg.Source.Clusters(ctx, 0, 0)
 	if err != nil {
 		return err
 	}
-	cluster, ok := answer.Clusters[s.cfg.Cluster]
+	cluster, ok := response.Clusters[s.cfg.Cluster]
 	if !ok {
-		known := cmp.Or(strings.Join(slices.Sorted(maps.Keys(answer.Clusters)), ", "), "none")
+		known := cmp.Or(strings.Join(slices.Sorted(maps.Keys(response.Clusters)), ", "), "none")
 		return fmt.Errorf("no such cluster: %s; the node at %s knows %s", s.cfg.Cluster, s.cfg.Source.Addr(), known)
 	}
 	// Convert only this cluster. A newer node may describe others in ways that this release
@@ -226,7 +226,7 @@ func (s *Sender) lookLocked(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.cluster, s.network, s.asked = table.Clusters[fsm.ClusterName(s.cfg.Cluster)], answer.NetworkID, time.Now()
+	s.cluster, s.network, s.fetchedAt = table.Clusters[fsm.ClusterName(s.cfg.Cluster)], response.NetworkID, time.Now()
 	return nil
 }
 
@@ -235,7 +235,7 @@ func (s *Sender) lookLocked(ctx context.Context) error {
 func (s *Sender) recipients(ctx context.Context, name string, n int) ([][]fsm.Collector, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_ = s.lookLocked(ctx) // on error, use the cached cluster
+	_ = s.refreshLocked(ctx) // on error, use the cached cluster
 	draining := func(c fsm.Collector) bool { return c.State == fsm.StateDraining }
 	active := slices.DeleteFunc(slices.Clone(s.cluster.Collectors), draining)
 	if len(active) == 0 {
@@ -245,7 +245,7 @@ func (s *Sender) recipients(ctx context.Context, name string, n int) ([][]fsm.Co
 	case fsm.ModeOne: // round robin, with failing collectors last
 		first := n % len(active)
 		active = slices.Concat(active[first:], active[:first])
-		slices.SortStableFunc(active, func(a, b fsm.Collector) int { return s.failing[a.ID].Compare(s.failing[b.ID]) })
+		slices.SortStableFunc(active, func(a, b fsm.Collector) int { return s.failingSince[a.ID].Compare(s.failingSince[b.ID]) })
 	case fsm.ModeKey:
 		prefer := routing.Prefer(routing.KeyOf(s.cluster, name))
 		slices.SortFunc(active, func(a, b fsm.Collector) int { return prefer(a.ID, b.ID) })

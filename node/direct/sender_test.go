@@ -22,7 +22,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/routing"
 )
 
-func TestGoesToEveryCollectorOfAnAllCluster(t *testing.T) {
+func TestModeAllSendsToEveryCollector(t *testing.T) {
 	a, b, c := newFakeCollector(t, "a", nil), newFakeCollector(t, "b", nil), newFakeCollector(t, "c", full)
 	got := sendTo(t, fsm.ModeAll, "", 0, []string{"x", ""}, a, b, c)
 	for _, d := range got {
@@ -38,7 +38,7 @@ func TestGoesToEveryCollectorOfAnAllCluster(t *testing.T) {
 }
 
 // By then the address may be another collector's, which must not take the file.
-func TestSaysWhomAFileIsFor(t *testing.T) {
+func TestRequestNamesTheIntendedCollector(t *testing.T) {
 	a := newFakeCollector(t, "a", nil)
 	if d := sendTo(t, fsm.ModeAll, "", 0, []string{"x"}, a)[0]; !d.Arrived() {
 		t.Fatalf("%+v", d)
@@ -48,7 +48,7 @@ func TestSaysWhomAFileIsFor(t *testing.T) {
 	}
 }
 
-func TestGoesToAnotherCollectorWhenOneRefuses(t *testing.T) {
+func TestRefusedFileIsSentToAnotherCollector(t *testing.T) {
 	for _, mode := range []fsm.Mode{fsm.ModeOne, fsm.ModeKey} {
 		a, b := newFakeCollector(t, "a", full), newFakeCollector(t, "b", nil)
 		start := time.Now()
@@ -65,8 +65,8 @@ func TestGoesToAnotherCollectorWhenOneRefuses(t *testing.T) {
 	}
 }
 
-func TestAsksTheSameCollectorAgainWhenTheOutcomeIsUnknown(t *testing.T) {
-	a, b := newFakeCollector(t, "a", cutOnce), newFakeCollector(t, "b", cutOnce)
+func TestUnknownOutcomeIsRetriedAtTheSameCollector(t *testing.T) {
+	a, b := newFakeCollector(t, "a", disconnectOnce), newFakeCollector(t, "b", disconnectOnce)
 	d := sendTo(t, fsm.ModeOne, "1h", time.Minute, []string{"x"}, a, b)[0]
 	if !d.Arrived() {
 		t.Fatalf("%+v; want a receipt", d)
@@ -79,7 +79,7 @@ func TestAsksTheSameCollectorAgainWhenTheOutcomeIsUnknown(t *testing.T) {
 }
 
 func TestMarksAPossibleDuplicateAfterFailover(t *testing.T) {
-	a, b := newFakeCollector(t, "a", cut), newFakeCollector(t, "b", nil)
+	a, b := newFakeCollector(t, "a", disconnect), newFakeCollector(t, "b", nil)
 	d := sendTo(t, fsm.ModeOne, "1ms", time.Minute, []string{"x"}, a, b)[0]
 	if !d.Arrived() || d.Receipts[0].Collector != "b" || !d.PossibleDuplicate {
 		t.Fatalf("%+v; want a receipt of b for a possible duplicate", d)
@@ -104,14 +104,14 @@ func TestProxyErrorAfterTheBodyKeepsTheCollector(t *testing.T) {
 }
 
 func TestFailoverNeverGivesUpOnAFileInDoubt(t *testing.T) {
-	a, b := newFakeCollector(t, "a", cut), newFakeCollector(t, "b", nil)
+	a, b := newFakeCollector(t, "a", disconnect), newFakeCollector(t, "b", nil)
 	d := sendTo(t, fsm.ModeOne, fsm.FailoverNever.String(), 0, []string{"x"}, a, b)[0]
 	if keys, _ := b.seen(); len(keys) > 0 || !strings.Contains(failure(d, "a"), "may have been published") {
 		t.Errorf("got %+v, and %d requests at b", d, len(keys))
 	}
 }
 
-func TestSaysWhoFailedLast(t *testing.T) {
+func TestErrorNamesTheLastCollectorTried(t *testing.T) {
 	busy := func(_ int, w http.ResponseWriter, _ *http.Request) bool {
 		http.Error(w, "busy", http.StatusServiceUnavailable)
 		return true
@@ -123,7 +123,7 @@ func TestSaysWhoFailedLast(t *testing.T) {
 }
 
 // Ten files for a collector that is down must not take ten times the timeout.
-func TestGivesACollectorUpOnce(t *testing.T) {
+func TestTimeoutIsSharedByAllFiles(t *testing.T) {
 	a := newFakeCollector(t, "a", full)
 	contents := slices.Repeat([]string{"x"}, 10)
 	start := time.Now()
@@ -138,19 +138,19 @@ func TestGivesACollectorUpOnce(t *testing.T) {
 }
 
 // One that gets further each time, or another file that does, has not failed for long.
-func TestGivesNobodyUpWhoGetsFurther(t *testing.T) {
+func TestProgressRestartsTheTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		to := []fsm.Collector{{ID: "a"}}
-		s := &Sender{failing: map[fsm.CollectorID]time.Time{}}
-		first, second := &oneCopy{Sender: s, choice: to}, &oneCopy{Sender: s, choice: to}
+		s := &Sender{failingSince: map[fsm.CollectorID]time.Time{}}
+		first, second := &transmission{Sender: s, candidates: to}, &transmission{Sender: s, candidates: to}
 		for i := range 5 {
 			first.sent = int64(i)
-			if since, _ := first.note(&link.Error{}); since != 0 {
+			if since, _ := first.recordFailure(&link.Error{}); since != 0 {
 				t.Errorf("at %d bytes it has failed for %s", i, since)
 			}
 			time.Sleep(time.Minute)
 		}
-		if since, _ := second.note(&link.Error{}); since != time.Minute {
+		if since, _ := second.recordFailure(&link.Error{}); since != time.Minute {
 			t.Errorf("the next file fails since %s, want as long as the collector", since)
 		}
 	})
@@ -158,23 +158,23 @@ func TestGivesNobodyUpWhoGetsFurther(t *testing.T) {
 
 // A collector that took a file for a while has got further, however long ago it failed for another
 // one. What only fills the buffers on the way does not count, nor does what the one before took.
-func TestAFirstAttemptMayGetFurther(t *testing.T) {
+func TestLongFirstAttemptCountsAsProgress(t *testing.T) {
 	for flows, want := range map[time.Duration]time.Duration{0: time.Hour, time.Minute: 0} {
 		synctest.Test(t, func(t *testing.T) {
 			long := time.Now().Add(-time.Hour)
-			s := &Sender{failing: map[fsm.CollectorID]time.Time{"a": long, "b": long}}
-			c := &oneCopy{Sender: s, progress: &sums{}, choice: []fsm.Collector{{ID: "a"}, {ID: "b"}}}
+			s := &Sender{failingSince: map[fsm.CollectorID]time.Time{"a": long, "b": long}}
+			c := &transmission{Sender: s, progress: &byteCounter{}, candidates: []fsm.Collector{{ID: "a"}, {ID: "b"}}}
 			c.read(100)
 			time.Sleep(flows)
 			c.read(900)
-			since, next := c.note(&link.Error{Outcome: link.Unknown})
+			since, next := c.recordFailure(&link.Error{Outcome: link.Unknown})
 			if since != want {
 				t.Errorf("read for %s: fails since %s, want %s", flows, since, want)
 			}
-			c.turnTo(next)
+			c.switchTo(next)
 			time.Sleep(time.Minute)
 			c.read(100)
-			if since, _ := c.note(&link.Error{Outcome: link.Unknown}); since != want+time.Minute {
+			if since, _ := c.recordFailure(&link.Error{Outcome: link.Unknown}); since != want+time.Minute {
 				t.Errorf("read for %s: with the next it fails since %s, want %s", flows, since, want+time.Minute)
 			}
 		})
@@ -182,10 +182,10 @@ func TestAFirstAttemptMayGetFurther(t *testing.T) {
 }
 
 // A collector that stands in begins with the first byte, wherever the one before has stopped.
-func TestJudgesEachCollectorByHowFarItGot(t *testing.T) {
+func TestProgressIsTrackedPerCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &Sender{failing: map[fsm.CollectorID]time.Time{}}
-		c := &oneCopy{Sender: s, progress: &sums{}, choice: []fsm.Collector{{ID: "a"}, {ID: "b"}}}
+		s := &Sender{failingSince: map[fsm.CollectorID]time.Time{}}
+		c := &transmission{Sender: s, progress: &byteCounter{}, candidates: []fsm.Collector{{ID: "a"}, {ID: "b"}}}
 		for i, step := range []struct {
 			sent int64
 			want time.Duration
@@ -193,8 +193,8 @@ func TestJudgesEachCollectorByHowFarItGot(t *testing.T) {
 			if step.sent > 0 { // else it fails before anything is read
 				c.moved(step.sent)
 			}
-			since, next := c.note(&link.Error{Outcome: link.Unknown})
-			c.turnTo(next)
+			since, next := c.recordFailure(&link.Error{Outcome: link.Unknown})
+			c.switchTo(next)
 			if since != step.want {
 				t.Errorf("attempt %d: fails since %s, want %s", i+1, since, step.want)
 			}
@@ -205,40 +205,40 @@ func TestJudgesEachCollectorByHowFarItGot(t *testing.T) {
 
 // A collector that stands in for a dead one has the whole timeout, and only once: also where other
 // files get through to it in between.
-func TestGivesEachCollectorItsOwnTime(t *testing.T) {
+func TestEachCollectorGetsTheWholeTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &Sender{failing: map[fsm.CollectorID]time.Time{"a": time.Now().Add(-time.Hour)}}
-		c := &oneCopy{Sender: s, choice: []fsm.Collector{{ID: "a"}, {ID: "b"}}}
+		s := &Sender{failingSince: map[fsm.CollectorID]time.Time{"a": time.Now().Add(-time.Hour)}}
+		c := &transmission{Sender: s, candidates: []fsm.Collector{{ID: "a"}, {ID: "b"}}}
 		for i, want := range []time.Duration{time.Hour, 0, time.Second, 2 * time.Second} {
 			var since time.Duration
-			if since, c.at = c.note(&link.Error{Outcome: link.Refused}); since != want {
+			if since, c.current = c.recordFailure(&link.Error{Outcome: link.Refused}); since != want {
 				t.Errorf("attempt %d: fails since %s, want %s", i+1, since, want)
 			}
-			delete(s.failing, "b")
+			delete(s.failingSince, "b")
 			time.Sleep(time.Second)
 		}
 	})
 }
 
 // A file that a dead collector may have is not given up shortly before another one would take it.
-func TestWaitsForAStandInThatWorks(t *testing.T) {
+func TestFileInDoubtWaitsForFailoverToAHealthyCollector(t *testing.T) {
 	for _, c := range []struct {
 		failover time.Duration
 		standIn  time.Time // fails since
 		givenUp  bool
 	}{{30 * time.Second, time.Time{}, false}, {30 * time.Second, time.Now(), true}, {time.Hour, time.Time{}, true}} {
-		s := &Sender{failing: map[fsm.CollectorID]time.Time{"a": time.Now().Add(-time.Hour), "b": c.standIn}}
+		s := &Sender{failingSince: map[fsm.CollectorID]time.Time{"a": time.Now().Add(-time.Hour), "b": c.standIn}}
 		s.cfg.Timeout, s.cluster.FailoverAfter = time.Minute, c.failover
-		one := &oneCopy{Sender: s, choice: []fsm.Collector{{ID: "a"}, {ID: "b"}}}
-		if since, next := one.note(&link.Error{Outcome: link.Unknown}); next != 0 || (since >= s.cfg.Timeout) != c.givenUp {
+		one := &transmission{Sender: s, candidates: []fsm.Collector{{ID: "a"}, {ID: "b"}}}
+		if since, next := one.recordFailure(&link.Error{Outcome: link.Unknown}); next != 0 || (since >= s.cfg.Timeout) != c.givenUp {
 			t.Errorf("%+v: fails since %s, and it is the turn of %d", c, since, next)
 		}
 	}
 }
 
 func TestWaitsForEachCollectorThatMayHaveTheFile(t *testing.T) {
-	a, b := newFakeCollector(t, "a", cut), newFakeCollector(t, "b", full)
-	c, d := newFakeCollector(t, "c", cutOnce), newFakeCollector(t, "d", nil)
+	a, b := newFakeCollector(t, "a", disconnect), newFakeCollector(t, "b", full)
+	c, d := newFakeCollector(t, "c", disconnectOnce), newFakeCollector(t, "d", nil)
 	got := sendTo(t, fsm.ModeOne, "1ms", time.Minute, []string{"x"}, a, b, c, d)[0]
 	if !got.Arrived() || got.Receipts[0].Collector != "c" {
 		t.Fatalf("%+v; want a receipt of c, which lost one answer", got)
@@ -248,7 +248,7 @@ func TestWaitsForEachCollectorThatMayHaveTheFile(t *testing.T) {
 	}
 }
 
-func TestRefusesWhatIsNotForGood(t *testing.T) {
+func TestPermanentRejectionIsNotRetried(t *testing.T) {
 	tooLarge := func(_ int, w http.ResponseWriter, r *http.Request) bool {
 		httpapi.WriteProblem(w, r, httpapi.ErrTooLarge)
 		return true
@@ -265,7 +265,7 @@ func TestNoticesThatTheFileChanged(t *testing.T) {
 	if err := os.WriteFile(path, bytes.Repeat([]byte("x"), 1000), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p, err := openFile(t.Context(), path, &sums{})
+	p, err := openFile(t.Context(), path, &byteCounter{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -320,7 +320,7 @@ func TestPrefersTheCollectorThatAnUploaderPrefers(t *testing.T) {
 	}
 }
 
-func TestNamesTheClustersThereAre(t *testing.T) {
+func TestUnknownClusterErrorListsTheKnownClusters(t *testing.T) {
 	_, err := Open(t.Context(), Config{Source: sourceOf{}, Cluster: "x"})
 	if err == nil || !strings.Contains(err.Error(), "x; the node at here knows c") {
 		t.Errorf("%v; want the address and the names", err)
@@ -329,18 +329,18 @@ func TestNamesTheClustersThereAre(t *testing.T) {
 
 // What the source said once is good enough when it is gone, but not for the
 // first question.
-func TestGoesOnWithoutItsSource(t *testing.T) {
+func TestCachedClusterIsUsedWhenTheSourceFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		source := &fadingSource{sourceOf: sourceOf{Collectors: []httpapi.ClusterCollector{{ID: "a", Address: "::1", Port: 1}}}}
+		source := &failingSource{sourceOf: sourceOf{Collectors: []httpapi.ClusterCollector{{ID: "a", Address: "::1", Port: 1}}}}
 		s, err := Open(t.Context(), Config{Source: source, Cluster: "c"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer s.Close()
 		source.gone = true
-		time.Sleep(2 * tableFresh)
-		if copies, err := s.recipients(t.Context(), "f", 0); err != nil || len(copies) != 1 || source.asked != 2 {
-			t.Errorf("%v, %v after %d questions; want the cluster as it was, after 2", copies, err, source.asked)
+		time.Sleep(2 * tableTTL)
+		if copies, err := s.recipients(t.Context(), "f", 0); err != nil || len(copies) != 1 || source.calls != 2 {
+			t.Errorf("%v, %v after %d questions; want the cluster as it was, after 2", copies, err, source.calls)
 		}
 		if _, err := Open(t.Context(), Config{Source: source, Cluster: "c"}); !errors.Is(err, httpapi.ErrNoNode) {
 			t.Errorf("open without a source: %v, want ErrNoNode", err)
@@ -349,7 +349,7 @@ func TestGoesOnWithoutItsSource(t *testing.T) {
 }
 
 // An interrupt ends what is under way, and what has not begun does not begin.
-func TestEndsWithItsContext(t *testing.T) {
+func TestSendStopsWhenItsContextEnds(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	a := newFakeCollector(t, "a", func(_ int, w http.ResponseWriter, r *http.Request) bool {
 		_, _ = io.Copy(io.Discard, r.Body) // a server notices a hang-up only behind the body
@@ -360,7 +360,7 @@ func TestEndsWithItsContext(t *testing.T) {
 	paths := writeFiles(t, "x", "y")
 	c := mustOpen(t, httpapi.Cluster{Mode: fsm.ModeAll, Collectors: []httpapi.ClusterCollector{a.member()}}, time.Hour)
 	var all []Result
-	if c.Send(ctx, paths, &sums{}, func(d Result) { all = append(all, d) }) || len(all) != 2 {
+	if c.Send(ctx, paths, &byteCounter{}, func(d Result) { all = append(all, d) }) || len(all) != 2 {
 		t.Fatalf("%+v; want two files that did not arrive", all)
 	}
 	if all[0].Errors["a"] != errInterrupted.Error() || all[1].Errors[""] != errInterrupted.Error() {
@@ -371,7 +371,7 @@ func TestEndsWithItsContext(t *testing.T) {
 	}
 }
 
-func TestOfAClusterWithoutAMode(t *testing.T) {
+func TestClusterWithoutAModeSendsToAll(t *testing.T) {
 	a, b := newFakeCollector(t, "a", nil), newFakeCollector(t, "b", nil)
 	if d := sendTo(t, "", "", 0, []string{"x"}, a, b)[0]; len(d.Receipts) != 2 {
 		t.Errorf("receipts %v, errors %v; want those of a and b", d.Receipts, d.Errors)

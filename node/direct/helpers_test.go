@@ -29,16 +29,16 @@ import (
 // with its number, from 1 on, and returns false to let it succeed.
 type fakeCollector struct {
 	*httptest.Server
-	id     string
-	answer func(n int, w http.ResponseWriter, r *http.Request) bool
+	id      string
+	respond func(n int, w http.ResponseWriter, r *http.Request) bool
 
 	mu   sync.Mutex
 	keys []string // of the deliveries so far; guarded by mu
 	last http.Header
 }
 
-func newFakeCollector(t *testing.T, id string, answer func(int, http.ResponseWriter, *http.Request) bool) *fakeCollector {
-	f := &fakeCollector{id: id, answer: answer}
+func newFakeCollector(t *testing.T, id string, respond func(int, http.ResponseWriter, *http.Request) bool) *fakeCollector {
+	f := &fakeCollector{id: id, respond: respond}
 	f.Server = httptest.NewServer(f)
 	t.Cleanup(f.Close)
 	return f
@@ -50,7 +50,7 @@ func (f *fakeCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.keys, f.last = append(f.keys, key), r.Header.Clone()
 	n := len(f.keys)
 	f.mu.Unlock()
-	if f.answer != nil && f.answer(n, w, r) {
+	if f.respond != nil && f.respond(n, w, r) {
 		return
 	}
 	body, _ := io.ReadAll(r.Body)
@@ -78,13 +78,15 @@ func full(_ int, w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
-// cut takes the body and ends the connection without an answer.
-func cut(_ int, w http.ResponseWriter, r *http.Request) bool {
+// disconnect takes the body and ends the connection without an answer.
+func disconnect(_ int, w http.ResponseWriter, r *http.Request) bool {
 	_, _ = io.Copy(io.Discard, r.Body)
 	panic(http.ErrAbortHandler)
 }
 
-func cutOnce(n int, w http.ResponseWriter, r *http.Request) bool { return n == 1 && cut(n, w, r) }
+func disconnectOnce(n int, w http.ResponseWriter, r *http.Request) bool {
+	return n == 1 && disconnect(n, w, r)
+}
 
 // sourceOf is a Source that knows one cluster, named c.
 type sourceOf httpapi.Cluster
@@ -130,7 +132,7 @@ func sendTo(t *testing.T, mode fsm.Mode, failover string, timeout time.Duration,
 	}
 	paths := writeFiles(t, contents...)
 	var all []Result // one after the other: Parallel is 1
-	progress := &sums{}
+	progress := &byteCounter{}
 	arrived := mustOpen(t, cluster, timeout).Send(t.Context(), paths, progress, func(d Result) { all = append(all, d) })
 	if want := !slices.ContainsFunc(all, func(d Result) bool { return !d.Arrived() }); arrived != want {
 		t.Errorf("Send returned %t for %+v", arrived, all)
@@ -144,23 +146,23 @@ func sendTo(t *testing.T, mode fsm.Mode, failover string, timeout time.Duration,
 // failure words why a collector does not have a file.
 func failure(d Result, id string) string { return d.Errors[id] }
 
-// sums is a Progress that adds up what it is told.
-type sums struct{ expected, moved atomic.Int64 }
+// byteCounter is a Progress that adds up what it is told.
+type byteCounter struct{ expected, moved atomic.Int64 }
 
-func (s *sums) Expect(n int64)                           { s.expected.Add(n) }
-func (s *sums) Moved(n int64)                            { s.moved.Add(n) }
-func (*sums) Reading(string, int64, int64)               {}
-func (*sums) Waits(string, string, error, time.Duration) {}
+func (s *byteCounter) Expect(n int64)                           { s.expected.Add(n) }
+func (s *byteCounter) Moved(n int64)                            { s.moved.Add(n) }
+func (*byteCounter) Reading(string, int64, int64)               {}
+func (*byteCounter) Waits(string, string, error, time.Duration) {}
 
-// fadingSource is a source that does not answer once it is gone.
-type fadingSource struct {
+// failingSource is a source that does not answer once it is gone.
+type failingSource struct {
 	sourceOf
 	gone  bool
-	asked int
+	calls int
 }
 
-func (s *fadingSource) Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error) {
-	s.asked++
+func (s *failingSource) Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error) {
+	s.calls++
 	if s.gone {
 		return httpapi.Clusters{}, httpapi.ErrNoNode
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-func TestBodyIsWrittenInItsOrder(t *testing.T) {
+func TestBodyIsWrittenInOrder(t *testing.T) {
 	const piece = 1 << 10
 	content := bytesOf(5*piece + 17)
 	whole := func() io.Reader { return bytes.NewReader(content) }
@@ -25,7 +25,7 @@ func TestBodyIsWrittenInItsOrder(t *testing.T) {
 	for _, tc := range []struct {
 		name string
 		r    func() io.Reader
-		room int
+		free int
 		want []byte
 		err  error
 	}{
@@ -39,7 +39,7 @@ func TestBodyIsWrittenInItsOrder(t *testing.T) {
 	} {
 		for how, other := range map[string][]byte{"one buffer": nil, "two buffers": make([]byte, piece)} {
 			t.Run(tc.name+", "+how, func(t *testing.T) {
-				disk := &smallDisk{room: tc.room}
+				disk := &smallDisk{free: tc.free}
 				if _, err := fill(disk, tc.r(), make([]byte, piece), other); !errors.Is(err, tc.err) || !bytes.Equal(disk.Bytes(), tc.want) {
 					t.Errorf("%d bytes of %d, %v", disk.Len(), len(tc.want), err)
 				}
@@ -51,11 +51,11 @@ func TestBodyIsWrittenInItsOrder(t *testing.T) {
 // smallDisk has room for some bytes.
 type smallDisk struct {
 	bytes.Buffer
-	room int
+	free int
 }
 
 func (d *smallDisk) Write(p []byte) (int, error) {
-	if d.Len()+len(p) > d.room {
+	if d.Len()+len(p) > d.free {
 		return 0, spool.ErrFull
 	}
 	return d.Buffer.Write(p)
@@ -63,7 +63,7 @@ func (d *smallDisk) Write(p []byte) (int, error) {
 
 // More large bodies than are read ahead arrive all the same, and each of the
 // connections then serves another request.
-func TestLargeBodiesArriveSideBySide(t *testing.T) {
+func TestConcurrentLargeBodiesArrive(t *testing.T) {
 	in := newFakeInbox(t)
 	s := serveCollector(t, in, nil)
 	content := string(bytesOf(largeFrom + 5))
@@ -89,7 +89,7 @@ func TestLargeBodiesArriveSideBySide(t *testing.T) {
 }
 
 // An inbox can write whole pages past the system's memory, also of an upload that goes on.
-func TestPiecesOfALargeBodyEndAtTheSamePlaces(t *testing.T) {
+func TestWritesOfALargeBodyAreAligned(t *testing.T) {
 	c := NewCollector(CollectorConfig{})
 	for _, offset := range []int64{0, 1, largeBuffer - 1, largeBuffer, 3*largeBuffer + 5} {
 		size := offset + largeFrom + 7

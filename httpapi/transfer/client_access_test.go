@@ -29,7 +29,7 @@ func TestThreatConnectionsAreKeptByNode(t *testing.T) {
 			t.Errorf("the peer is called %q", r.Host)
 		}
 		_, _ = io.Copy(io.Discard, r.Body)
-		_, _ = io.WriteString(w, originalAnswer)
+		_, _ = io.WriteString(w, legacySuccess)
 	}))
 	t.Cleanup(server.Close)
 	var dialled []string

@@ -70,13 +70,13 @@ func newTestClient(t *testing.T, changes ...func(p *timeouts)) *Client {
 // newPipedClient makes a sender for a synctest bubble, where time passes only while
 // everybody waits: a busy machine can't make a peer look silent there. Whatever peer it
 // is told, its connections are pipes to the scripts, one to each; more are an error.
-func newPipedClient(t *testing.T, change func(p *timeouts), scripts ...func(c *wireConn)) *Client {
+func newPipedClient(t *testing.T, change func(p *timeouts), scripts ...func(c *rawConn)) *Client {
 	t.Helper()
 	if change == nil {
 		change = func(*timeouts) {}
 	}
 	s := newTestClient(t, change)
-	next := make(chan func(c *wireConn), len(scripts))
+	next := make(chan func(c *rawConn), len(scripts))
 	for _, script := range scripts {
 		next <- script
 	}
@@ -86,7 +86,7 @@ func newPipedClient(t *testing.T, change func(p *timeouts), scripts ...func(c *w
 		case script := <-next:
 			go func() {
 				defer func() { _ = far.Close() }()
-				script(&wireConn{far, bufio.NewReader(far)})
+				script(&rawConn{far, bufio.NewReader(far)})
 			}()
 		default:
 			t.Errorf("more than %d connections", len(scripts))
@@ -103,18 +103,18 @@ func newPipedClient(t *testing.T, change func(p *timeouts), scripts ...func(c *w
 // piped is the peer of a piped sender.
 var piped = link.Endpoint{Address: "peer"}
 
-// httpPeer is a collector made of a handler.
-func httpPeer(t *testing.T, h http.HandlerFunc) link.Endpoint {
+// serveFunc is a collector made of a handler.
+func serveFunc(t *testing.T, h http.HandlerFunc) link.Endpoint {
 	t.Helper()
 	srv := httptest.NewServer(h)
 	t.Cleanup(srv.Close)
 	return link.Endpoint{Address: srv.Listener.Addr().String()}
 }
 
-// answering is a collector that takes the whole body and says one thing.
-func answering(t *testing.T, status int, header map[string]string, body []byte) link.Endpoint {
+// respondingWith is a collector that takes the whole body and says one thing.
+func respondingWith(t *testing.T, status int, header map[string]string, body []byte) link.Endpoint {
 	t.Helper()
-	return httpPeer(t, func(w http.ResponseWriter, r *http.Request) {
+	return serveFunc(t, func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		for k, v := range header {
 			w.Header().Set(k, v)
@@ -124,38 +124,38 @@ func answering(t *testing.T, status int, header map[string]string, body []byte) 
 	})
 }
 
-// wire is a peer below HTTP: each accepted connection is given to the next of
+// rawServer is a peer below HTTP: each accepted connection is given to the next of
 // its scripts, the last of which serves all that follow. A connection is closed
 // when its script returns.
-type wire struct {
+type rawServer struct {
 	ln      net.Listener
 	wg      sync.WaitGroup
 	mu      sync.Mutex
 	conns   []net.Conn
-	scripts []func(c *wireConn)
+	scripts []func(c *rawConn)
 }
 
-// wireConn is one connection with a buffered reader over it.
-type wireConn struct {
+// rawConn is one connection with a buffered reader over it.
+type rawConn struct {
 	net.Conn
 	br *bufio.Reader
 }
 
-func newWire(t *testing.T, scripts ...func(c *wireConn)) *wire {
+func newRawServer(t *testing.T, scripts ...func(c *rawConn)) *rawServer {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &wire{ln: ln, scripts: scripts}
+	w := &rawServer{ln: ln, scripts: scripts}
 	w.wg.Go(w.acceptLoop)
 	t.Cleanup(w.close)
 	return w
 }
 
-func (w *wire) peer() link.Endpoint { return link.Endpoint{Address: w.ln.Addr().String()} }
+func (w *rawServer) to() link.Endpoint { return link.Endpoint{Address: w.ln.Addr().String()} }
 
-func (w *wire) acceptLoop() {
+func (w *rawServer) acceptLoop() {
 	for {
 		conn, err := w.ln.Accept()
 		if err != nil {
@@ -167,19 +167,19 @@ func (w *wire) acceptLoop() {
 		w.mu.Unlock()
 		w.wg.Go(func() {
 			defer func() { _ = conn.Close() }()
-			script(&wireConn{conn, bufio.NewReader(conn)})
+			script(&rawConn{conn, bufio.NewReader(conn)})
 		})
 	}
 }
 
 // accepted is how many connections there were.
-func (w *wire) accepted() int {
+func (w *rawServer) accepted() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.conns)
 }
 
-func (w *wire) close() {
+func (w *rawServer) close() {
 	_ = w.ln.Close()
 	w.mu.Lock()
 	for _, c := range w.conns {
@@ -190,10 +190,10 @@ func (w *wire) close() {
 }
 
 // readHead reads the headers of a request and returns it; its body is unread.
-func (c *wireConn) readHead() (*http.Request, error) { return http.ReadRequest(c.br) }
+func (c *rawConn) readHead() (*http.Request, error) { return http.ReadRequest(c.br) }
 
 // readWhole reads a request with its body.
-func (c *wireConn) readWhole() error {
+func (c *rawConn) readWhole() error {
 	r, err := c.readHead()
 	if err != nil {
 		return err
@@ -202,37 +202,37 @@ func (c *wireConn) readWhole() error {
 	return err
 }
 
-// say answers with a body of exactly that text.
-func (c *wireConn) say(status int, body []byte) {
+// respond answers with a body of exactly that text.
+func (c *rawConn) respond(status int, body []byte) {
 	_, _ = fmt.Fprintf(c, "HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s", status, len(body), body)
 }
 
 // untilClosed waits for the other end to give up.
-func (c *wireConn) untilClosed() { _, _ = io.Copy(io.Discard, c.br) }
+func (c *rawConn) untilClosed() { _, _ = io.Copy(io.Discard, c.br) }
 
 // reset drops the connection without a goodbye.
-func (c *wireConn) reset() {
+func (c *rawConn) reset() {
 	_ = c.Conn.(*net.TCPConn).SetLinger(0)
 	_ = c.Close()
 }
 
-// wantSendError checks what an attempt ended with.
-func wantSendError(t *testing.T, err error, outcome link.Outcome, code string) {
+// wantLinkError checks what an attempt ended with.
+func wantLinkError(t *testing.T, err error, outcome link.Outcome, code string) {
 	t.Helper()
-	_ = mustSendError(t, err, outcome, code)
+	_ = mustLinkError(t, err, outcome, code)
 }
 
-// mustSendError does so too, and returns it for a closer look.
-func mustSendError(t *testing.T, err error, outcome link.Outcome, code string) *link.Error {
+// mustLinkError does so too, and returns it for a closer look.
+func mustLinkError(t *testing.T, err error, outcome link.Outcome, code string) *link.Error {
 	t.Helper()
-	e := asSendError(t, err)
+	e := asLinkError(t, err)
 	if e.Outcome != outcome || e.Code != code {
 		t.Fatalf("got outcome %v, code %q (%v), want %v, %q", e.Outcome, e.Code, e, outcome, code)
 	}
 	return e
 }
 
-func asSendError(t *testing.T, err error) *link.Error {
+func asLinkError(t *testing.T, err error) *link.Error {
 	t.Helper()
 	e, ok := errors.AsType[*link.Error](err)
 	if !ok {
@@ -259,7 +259,7 @@ func within(t *testing.T, d time.Duration, f func()) {
 // closedEndpoint returns the address of a listener that has just been closed.
 func closedEndpoint(t *testing.T) link.Endpoint {
 	t.Helper()
-	w := newWire(t, func(*wireConn) {})
+	w := newRawServer(t, func(*rawConn) {})
 	w.close()
-	return w.peer()
+	return w.to()
 }

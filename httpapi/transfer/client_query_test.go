@@ -13,13 +13,13 @@ import (
 
 // Whoever asks whether a collector is there learns whether it is the one that he means,
 // and leaves nothing in its inbox.
-func TestReachFindsTheOneMeant(t *testing.T) {
+func TestPingChecksTheCollectorsIdentity(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
 	srv := serveCollector(t, in, func(c *Collector) { c.cfg.Network = func() string { return "net" } })
 	s := newTestClient(t)
 	for name, c := range map[string]struct {
-		peer link.Endpoint
+		to   link.Endpoint
 		code string // "" for the one that is meant
 	}{
 		"the one":           {link.Endpoint{Address: srv.addr, Network: "net", Collector: "c1"}, ""},
@@ -27,12 +27,12 @@ func TestReachFindsTheOneMeant(t *testing.T) {
 		"another collector": {link.Endpoint{Address: srv.addr, Network: "net", Collector: "c2"}, "wrong-collector"},
 		"nobody":            {closedEndpoint(t), link.CodeUnreachable},
 	} {
-		err := s.Ping(t.Context(), c.peer)
+		err := s.Ping(t.Context(), c.to)
 		if c.code == "" && err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 		if c.code != "" {
-			wantSendError(t, err, link.Refused, c.code)
+			wantLinkError(t, err, link.Refused, c.code)
 		}
 	}
 	in.mu.Lock()
@@ -43,7 +43,7 @@ func TestReachFindsTheOneMeant(t *testing.T) {
 }
 
 // One of the original's takes any request for a file.
-func TestReachSendsAStrangerNothing(t *testing.T) {
+func TestConnectSendsNoRequest(t *testing.T) {
 	t.Parallel()
 	var requests atomic.Int32
 	srv := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { requests.Add(1) }))
@@ -56,15 +56,15 @@ func TestReachSendsAStrangerNothing(t *testing.T) {
 		t.Errorf("%d requests", n)
 	}
 	srv.Close()
-	wantSendError(t, s.Connect(t.Context(), link.Endpoint{Address: srv.Listener.Addr().String()}), link.Refused, link.CodeUnreachable)
+	wantLinkError(t, s.Connect(t.Context(), link.Endpoint{Address: srv.Listener.Addr().String()}), link.Refused, link.CodeUnreachable)
 }
 
 // A process that hangs takes connections and answers nobody.
-func TestReachGivesUpOnAHungCollector(t *testing.T) {
+func TestPingTimesOutOnAHungCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newPipedClient(t, nil, func(c *wireConn) { _, _ = c.Read(make([]byte, 1<<10)); <-t.Context().Done() })
+		s := newPipedClient(t, nil, func(c *rawConn) { _, _ = c.Read(make([]byte, 1<<10)); <-t.Context().Done() })
 		began := time.Now()
-		wantSendError(t, s.Ping(t.Context(), link.Endpoint{Address: "c:1"}), link.Refused, link.CodeUnreachable)
+		wantLinkError(t, s.Ping(t.Context(), link.Endpoint{Address: "c:1"}), link.Refused, link.CodeUnreachable)
 		if took := time.Since(began); took > 2*time.Second {
 			t.Errorf("it took %s", took)
 		}

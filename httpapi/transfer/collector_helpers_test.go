@@ -274,14 +274,14 @@ func (s *collectorServer) do(method, path string, body io.Reader, headers ...str
 		s.t.Fatal(err)
 	}
 	defer func() { _ = resp.Body.Close() }()
-	answer, err := io.ReadAll(resp.Body)
+	response, err := io.ReadAll(resp.Body)
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	if err := document().CheckAnswer(method, path, resp.StatusCode, resp.Header, answer); err != nil {
+	if err := document().CheckAnswer(method, path, resp.StatusCode, resp.Header, response); err != nil {
 		s.t.Error(err)
 	}
-	return resp.StatusCode, resp.Header, answer
+	return resp.StatusCode, resp.Header, response
 }
 
 // wantProblem checks status and code of an answer.
@@ -309,7 +309,7 @@ func wantReceipt(t testing.TB, status int, body []byte, wantStatus int, key, nam
 	}
 	o := offerOf(name, []byte(content))
 	o.Key = key
-	if err := matches(r, o); err != nil {
+	if err := matchReceipt(r, o); err != nil {
 		t.Error(err)
 	}
 	if r.Name != name || r.Collector != "c1" || r.Durability != DurabilityGroup || r.Duplicate != (wantStatus == 200) {

@@ -9,7 +9,7 @@ import (
 // Whoever has the address of a collector by now must not take its files: another
 // collector of the network would make the sender believe that the first has them,
 // and one of another network would take them away.
-func TestOnlyTheOneMeantTakesAFile(t *testing.T) {
+func TestOnlyTheIntendedCollectorAcceptsAFile(t *testing.T) {
 	t.Parallel()
 	cases := map[string]struct {
 		own, network, collector string
@@ -27,11 +27,11 @@ func TestOnlyTheOneMeantTakesAFile(t *testing.T) {
 			t.Parallel()
 			in := newFakeInbox(t)
 			srv := serveCollector(t, in, func(col *Collector) { col.cfg.Network, col.cfg.Former = func() string { return c.own }, "c0" })
-			peer, s := link.Endpoint{Address: srv.addr, Network: c.network, Collector: c.collector}, newTestClient(t)
+			to, s := link.Endpoint{Address: srv.addr, Network: c.network, Collector: c.collector}, newTestClient(t)
 			check := func(err error) {
 				t.Helper()
 				if c.code != "" {
-					wantSendError(t, err, link.Refused, c.code)
+					wantLinkError(t, err, link.Refused, c.code)
 				} else if err != nil {
 					t.Error(err)
 				}
@@ -39,11 +39,11 @@ func TestOnlyTheOneMeantTakesAFile(t *testing.T) {
 			small, large, again := offerOf("a", bytesOf(10)), offerOf("b", bytesOf(1<<20)), offerOf("c", bytesOf(1<<20))
 			small.Key, large.Key, again.Key, again.Resume = "1", "2", "3", true
 			for _, o := range []link.Offer{small, large, again} {
-				_, err := s.Put(t.Context(), peer, o)
+				_, err := s.Put(t.Context(), to, o)
 				check(err)
 			}
 			small.Key, large.Key = "4", "5"
-			results, err := s.PutBatch(t.Context(), peer, []link.Offer{small, large})
+			results, err := s.PutBatch(t.Context(), to, []link.Offer{small, large})
 			if c.code != "" {
 				check(err)
 			}
@@ -59,7 +59,7 @@ func TestOnlyTheOneMeantTakesAFile(t *testing.T) {
 	}
 }
 
-func TestToOutOfForm(t *testing.T) {
+func TestMalformedRelayToIsRejected(t *testing.T) {
 	t.Parallel()
 	for _, s := range []string{"net", "net/", "/c", "net/a/b", "net/ä", " /c"} {
 		if _, _, err := parseTo(s); err == nil {

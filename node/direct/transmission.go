@@ -26,32 +26,32 @@ const fillTime = time.Second
 // errInterrupted is a file's error when the context ends.
 var errInterrupted = errors.New("interrupted before the collector acknowledged the file")
 
-// oneCopy delivers one copy of a file to one of its candidate collectors. It is used by a single
+// transmission delivers one copy of a file to one of its candidate collectors. It is used by a single
 // goroutine. A turn is a series of consecutive attempts at the same collector.
-type oneCopy struct {
+type transmission struct {
 	*Sender
-	file     *file
-	id       string
-	progress Progress
-	choice   []fsm.Collector // candidates in order of preference; at least one
-	at       int             // index of the current collector in choice
+	file       *file
+	id         string
+	progress   Progress
+	candidates []fsm.Collector // candidates in order of preference; at least one
+	current    int             // index of the current collector in choice
 
-	unknown   time.Time // time of this turn's first attempt with an unknown outcome; zero if none
-	resume    bool      // the collector may hold part of the file
-	duplicate bool      // another collector may have the file
-	failing   time.Time // start of the failures without progress; zero before the first failure
-	sent      int64     // offset that the current attempt has read to
-	furthest  []int64   // highest offset read for each candidate that has failed
-	firstRead time.Time // time of this turn's first read; zero if none
-	flowed    bool      // this turn's reads continued for longer than fillTime
+	inDoubtSince time.Time // time of this turn's first attempt with an unknown outcome; zero if none
+	resume       bool      // the collector may hold part of the file
+	duplicate    bool      // another collector may have the file
+	failingSince time.Time // start of the failures without progress; zero before the first failure
+	sent         int64     // offset that the current attempt has read to
+	furthest     []int64   // highest offset read for each candidate that has failed
+	firstRead    time.Time // time of this turn's first read; zero if none
+	flowed       bool      // this turn's reads continued for longer than fillTime
 }
 
 // to returns the current collector.
-func (c *oneCopy) to() fsm.Collector { return c.choice[c.at] }
+func (c *transmission) to() fsm.Collector { return c.candidates[c.current] }
 
 // run retries until a collector acknowledges the file, rejects it permanently, or has failed for
 // longer than the sender's timeout.
-func (c *oneCopy) run(ctx context.Context) (Receipt, error) {
+func (c *transmission) run(ctx context.Context) (Receipt, error) {
 	for n := 1; ; n++ {
 		receipt, err := c.attempt(ctx)
 		failed, ok := errors.AsType[*link.Error](err)
@@ -61,13 +61,13 @@ func (c *oneCopy) run(ctx context.Context) (Receipt, error) {
 		if changed := c.file.unchanged(); changed != nil {
 			return receipt, changed
 		}
-		since, next := c.note(failed)
-		if next > c.at {
-			c.turnTo(next)
+		since, next := c.recordFailure(failed)
+		if next > c.current {
+			c.switchTo(next)
 			continue
 		}
 		if since >= c.cfg.Timeout {
-			if c.duplicate || !c.unknown.IsZero() {
+			if c.duplicate || !c.inDoubtSince.IsZero() {
 				err = fmt.Errorf("%w; the file may have been published, so sending it again can duplicate it", err)
 			}
 			return receipt, fmt.Errorf("gave up after %s: %w", since.Round(time.Second), err)
@@ -78,7 +78,7 @@ func (c *oneCopy) run(ctx context.Context) (Receipt, error) {
 		case <-ctx.Done():
 			return receipt, ctx.Err()
 		case <-time.After(pause):
-			c.turnTo(next)
+			c.switchTo(next)
 		}
 	}
 }
@@ -90,16 +90,16 @@ func backoff(n int) time.Duration {
 	return limit/2 + rand.N(limit/2+1)
 }
 
-// turnTo switches to another candidate and resets the progress, which is per collector.
-func (c *oneCopy) turnTo(next int) {
-	if next != c.at {
-		c.at, c.firstRead, c.flowed = next, time.Time{}, false
+// switchTo switches to another candidate and resets the progress, which is per collector.
+func (c *transmission) switchTo(next int) {
+	if next != c.current {
+		c.current, c.firstRead, c.flowed = next, time.Time{}, false
 		c.moved(0)
 	}
 }
 
 // read records that an attempt has read the file up to an offset.
-func (c *oneCopy) read(upTo int64) {
+func (c *transmission) read(upTo int64) {
 	if c.firstRead.IsZero() {
 		c.firstRead = time.Now()
 	}
@@ -108,13 +108,13 @@ func (c *oneCopy) read(upTo int64) {
 }
 
 // moved reports the new offset to the Progress.
-func (c *oneCopy) moved(upTo int64) {
+func (c *transmission) moved(upTo int64) {
 	c.progress.Moved(upTo - c.sent)
 	c.sent = upTo
 }
 
 // attempt makes one attempt to send the file.
-func (c *oneCopy) attempt(ctx context.Context) (Receipt, error) {
+func (c *transmission) attempt(ctx context.Context) (Receipt, error) {
 	o := link.Offer{Cluster: c.cfg.Cluster, Resume: c.resume, Body: progressReader{c.file, c.read}}
 	o.Key, o.Name, o.Size, o.MTime = c.id, c.file.stat.Name(), c.file.stat.Size(), c.file.stat.ModTime().UTC()
 	o.Digest, o.PossibleDuplicate = &c.file.digest, c.duplicate
@@ -126,55 +126,55 @@ func (c *oneCopy) attempt(ctx context.Context) (Receipt, error) {
 	c.moved(c.file.stat.Size()) // a duplicate or resumed file skips some or all of the body
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.Sender.failing, c.to().ID)
+	delete(c.Sender.failingSince, c.to().ID)
 	if receipt.Collector == "" {
 		receipt.Collector = string(c.to().ID) // legacy collectors do not identify themselves
 	}
 	return receipt, nil
 }
 
-// note records a failure. It returns how long delivery has been failing and the index of the next
+// recordFailure records a failure. It returns how long delivery has been failing and the index of the next
 // collector to try.
 //
 // The duration is measured from the collector that started failing most recently. If all are down,
 // each file after the first therefore makes only one attempt per collector. A file in doubt stays
 // with its collector, because only that collector knows the outcome. After the cluster's
 // failover_after, the file goes to another collector, flagged as a possible duplicate.
-func (c *oneCopy) note(e *link.Error) (since time.Duration, next int) {
+func (c *transmission) recordFailure(e *link.Error) (since time.Duration, next int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	now, all := time.Now(), c.Sender.failing
-	first := c.at == len(c.furthest)
+	now, all := time.Now(), c.Sender.failingSince
+	first := c.current == len(c.furthest)
 	if first {
 		c.furthest = append(c.furthest, c.sent)
 	}
-	further := c.sent > c.furthest[c.at] || first && c.flowed
-	if further || all[c.to().ID].IsZero() {
+	progressed := c.sent > c.furthest[c.current] || first && c.flowed
+	if progressed || all[c.to().ID].IsZero() {
 		all[c.to().ID] = now
 	}
-	if began := all[c.to().ID]; (further || first) && began.After(c.failing) {
-		c.failing = began
+	if began := all[c.to().ID]; (progressed || first) && began.After(c.failingSince) {
+		c.failingSince = began
 	}
-	c.furthest[c.at] = max(c.furthest[c.at], c.sent)
-	if e.Outcome == link.Unknown && c.unknown.IsZero() {
-		c.unknown = now
+	c.furthest[c.current] = max(c.furthest[c.current], c.sent)
+	if e.Outcome == link.Unknown && c.inDoubtSince.IsZero() {
+		c.inDoubtSince = now
 	}
 	c.resume = c.resume || e.Outcome != link.Refused
 	never := c.cluster.FailoverAfter == fsm.FailoverNever
-	if len(c.choice) == 1 || !c.unknown.IsZero() && (never || now.Sub(c.unknown) < c.cluster.FailoverAfter) {
-		if !never && c.standInComesLocked() {
-			return now.Sub(c.unknown), c.at
+	if len(c.candidates) == 1 || !c.inDoubtSince.IsZero() && (never || now.Sub(c.inDoubtSince) < c.cluster.FailoverAfter) {
+		if !never && c.failoverAheadLocked() {
+			return now.Sub(c.inDoubtSince), c.current
 		}
-		return now.Sub(c.failing), c.at
+		return now.Sub(c.failingSince), c.current
 	}
-	c.duplicate = c.duplicate || !c.unknown.IsZero()
-	c.resume, c.unknown = false, time.Time{}
-	return now.Sub(c.failing), (c.at + 1) % len(c.choice)
+	c.duplicate = c.duplicate || !c.inDoubtSince.IsZero()
+	c.resume, c.inDoubtSince = false, time.Time{}
+	return now.Sub(c.failingSince), (c.current + 1) % len(c.candidates)
 }
 
-// standInComesLocked reports whether the file will fail over within the timeout to a collector that
+// failoverAheadLocked reports whether the file will fail over within the timeout to a collector that
 // has not failed.
-func (c *oneCopy) standInComesLocked() bool {
-	works := func(to fsm.Collector) bool { return c.Sender.failing[to.ID].IsZero() }
-	return c.cluster.FailoverAfter < c.cfg.Timeout && slices.ContainsFunc(c.choice[c.at+1:], works)
+func (c *transmission) failoverAheadLocked() bool {
+	healthy := func(to fsm.Collector) bool { return c.Sender.failingSince[to.ID].IsZero() }
+	return c.cluster.FailoverAfter < c.cfg.Timeout && slices.ContainsFunc(c.candidates[c.current+1:], healthy)
 }

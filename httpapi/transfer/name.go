@@ -1,0 +1,44 @@
+package transfer
+
+import (
+	"fmt"
+	"net/url"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// escapeName returns the URL path for a file name: a slash and the escaped name, with its own
+// slashes kept. unescapeName is the inverse. Characters that are legal in a path stay unescaped,
+// because the Node.js collector does not decode escapes.
+func escapeName(name string) string { return "/" + plainInPath.Replace(url.PathEscape(name)) }
+
+// plainInPath reverts the unnecessary escapes of url.PathEscape.
+var plainInPath = strings.NewReplacer(
+	"%2F", "/", "%21", "!", "%27", "'", "%28", "(", "%29", ")", "%2A", "*", "%2C", ",", "%3B", ";", "%5B", "[", "%5D", "]")
+
+// unescapeName returns the file name for an escaped path. It decodes exactly once, so "/%252e" is
+// the file "%2e". It rejects escaped slashes and empty segments, and leaves all other validation to
+// the inbox.
+//
+// Errors wrap [spool.ErrName] and do not quote the path.
+func unescapeName(path string) (string, error) {
+	rest, ok := strings.CutPrefix(path, "/")
+	if !ok {
+		return "", fmt.Errorf("%w: path has no leading slash", spool.ErrName)
+	}
+	names := strings.Split(rest, "/")
+	for i, segment := range names {
+		name, err := url.PathUnescape(segment)
+		switch {
+		case err != nil:
+			return "", fmt.Errorf("%w: invalid percent-escape", spool.ErrName)
+		case name == "":
+			return "", fmt.Errorf("%w: the name or one of its segments is empty", spool.ErrName)
+		case strings.Contains(name, "/"):
+			return "", fmt.Errorf("%w: contains an escaped slash", spool.ErrName)
+		}
+		names[i] = name
+	}
+	return strings.Join(names, "/"), nil
+}
