@@ -24,7 +24,7 @@ func TestBatchSizeIsKnown(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{0, 1, 3} {
 		b := batchOf(parts(n)...)
-		for range 2 { // a batch can be read again
+		for range 2 { // body returns a new reader each time
 			body, err := io.ReadAll(b.body())
 			if err != nil || int64(len(body)) != b.size {
 				t.Errorf("%d parts: %d bytes, said %d: %v", n, len(body), b.size, err)
@@ -33,7 +33,7 @@ func TestBatchSizeIsKnown(t *testing.T) {
 	}
 }
 
-// The frame of a part is that of mime/multipart.
+// newBatch must produce the same bytes as mime/multipart.
 func TestBatchFrame(t *testing.T) {
 	t.Parallel()
 	ps := parts(3)
@@ -60,7 +60,7 @@ func TestBatchFrame(t *testing.T) {
 	}
 }
 
-// Of a file behind what was read nothing can have arrived.
+// A file that lies beyond the bytes read so far cannot have arrived.
 func TestBatchCountsStartedFiles(t *testing.T) {
 	t.Parallel()
 	b := batchOf(parts(3)...)
@@ -117,8 +117,8 @@ func TestTextThatLooksLikeABoundary(t *testing.T) {
 	}
 }
 
-// A part that lacks its empty line must not take the next one's for it, even
-// where the boundary could be a header.
+// A part without an empty line must not use the empty line of the next part, even if the boundary
+// looks like a header.
 func TestPartWithoutEndOfHeader(t *testing.T) {
 	t.Parallel()
 	br := newBatchReader(strings.NewReader("--b:c\r\nA: 1\r\n--b:c\r\nA: 2\r\n\r\nbody\r\n--b:c--"), "b:c")
@@ -202,7 +202,8 @@ func TestBatchResultsRoundTrip(t *testing.T) {
 	}
 }
 
-// FuzzBatchRead feeds strangers' bytes to the reader: it ends, within bounds.
+// FuzzBatchRead checks that the reader terminates on arbitrary input and returns no more bytes than
+// it read.
 func FuzzBatchRead(f *testing.F) {
 	for _, s := range []string{
 		rawBatch("Content-Location: /a\r\n\r\nx", "\r\n"), "--b--", "--b", "--b\r\n\r\n\r\n--b--", "--b\r\nx\r\n--b--\r\n",
@@ -226,8 +227,7 @@ func FuzzBatchRead(f *testing.F) {
 	})
 }
 
-// FuzzBatchRoundTrip packs two files and unpacks them twice: with our reader
-// and with the one of the standard library.
+// FuzzBatchRoundTrip encodes two files and decodes them with both batchReader and mime/multipart.
 func FuzzBatchRoundTrip(f *testing.F) {
 	f.Add("a", "x", "b", "\r\n--")
 	f.Add("ü ?%/", "", "\r\n", strings.Repeat("\r\n--", 20_000))

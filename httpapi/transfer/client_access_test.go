@@ -15,8 +15,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/link"
 )
 
-// Two client nodes may have one address, one after the other. What is for the second must not go
-// through a connection that the first has proved itself on.
+// Two client nodes may use the same address one after the other. A request for the second node must
+// not use a connection on which the first node authenticated.
 func TestThreatConnectionsAreKeptByNode(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex

@@ -20,7 +20,7 @@ var ErrInvalidBatch = errors.New("invalid batch")
 // PutBatch delivers up to 1,024 files of at most 8 MiB each in one request. It always returns one
 // result per offer, in the same order.
 //
-// The error is nil if the collector responded for each file. Otherwise it is the *link.Error of
+// The error is nil if the collector responded for each file. Otherwise it is the [*link.Error] of
 // the whole request, and also the error of each file without its own result. As an exception, a
 // file of which nothing was sent is Refused rather than Unknown. A whole batch never fails as
 // Permanent: a peer that rejects batches (CodeNoBatch), such as the Node.js collector, may still
@@ -78,7 +78,7 @@ func checkBatch(offers []link.Offer) error {
 	return nil
 }
 
-// prepareParts applies passing to each offer of a batch. The files of an outbox have the same
+// prepareParts applies withHop to each offer of a batch. The files of an outbox have the same
 // watermarks, so only the first file carries them.
 func (c *Client) prepareParts(offers []link.Offer) []link.Offer {
 	all := make([]link.Offer, len(offers))

@@ -17,7 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// offers makes n files of the given size with ids of one outbox.
+// offers returns n offers of the given size, with ids of the same outbox.
 func offers(n, size int) []link.Offer {
 	all := make([]link.Offer, n)
 	file := offerOf("", bytesOf(size))
@@ -29,7 +29,8 @@ func offers(n, size int) []link.Offer {
 	return all
 }
 
-// serveBatches answers a batch with a line for each part, which line makes.
+// serveBatches starts a collector that responds to a batch with the result that line returns for
+// each part.
 func serveBatches(t *testing.T, line func(i int, m link.Offer, name string, body []byte) spool.Result) link.Endpoint {
 	t.Helper()
 	return serveFunc(t, func(w http.ResponseWriter, r *http.Request) {
@@ -48,7 +49,7 @@ func serveBatches(t *testing.T, line func(i int, m link.Offer, name string, body
 				break
 			}
 			if err != nil {
-				return // the sender gave up
+				return // the client disconnected
 			}
 			m, err := parseOffer(h)
 			if err != nil {
@@ -60,7 +61,7 @@ func serveBatches(t *testing.T, line func(i int, m link.Offer, name string, body
 			}
 			body, err := io.ReadAll(parts)
 			if err != nil {
-				return // likewise
+				return // the client disconnected
 			}
 			results = append(results, line(i, m.Offer, name, body))
 		}
@@ -69,7 +70,7 @@ func serveBatches(t *testing.T, line func(i int, m link.Offer, name string, body
 	})
 }
 
-// validResult gives the receipt of what has arrived.
+// validResult returns the correct receipt for a part.
 func validResult(_ int, m link.Offer, name string, body []byte) spool.Result {
 	o := offerOf(name, body)
 	o.Key = m.Key
@@ -269,7 +270,7 @@ func TestBatchIsResentAfterADeadConnection(t *testing.T) {
 	}
 }
 
-// proxyTo passes one request on and its answer back.
+// proxyTo forwards one request and its response.
 func proxyTo(c *rawConn, to link.Endpoint) {
 	r, err := c.readHead()
 	if err != nil {
@@ -288,7 +289,7 @@ func proxyTo(c *rawConn, to link.Endpoint) {
 	_ = resp.Write(c)
 }
 
-// What a batch can't hold is told when it is offered alone.
+// The caller then sends the files individually, which reveals the file at fault.
 func TestInvalidBatchIsNotSent(t *testing.T) {
 	t.Parallel()
 	large, nameless := offerOf("a", nil), offerOf("", nil)
@@ -300,8 +301,8 @@ func TestInvalidBatchIsNotSent(t *testing.T) {
 	}
 }
 
-// A file that can't be read ends the request. Those before it may have arrived; the next
-// attempt finds out which file it is.
+// An unreadable file aborts the request. The files before it may have arrived. The next attempt
+// finds out which file is unreadable.
 func TestBatchWithAFileThatCannotBeRead(t *testing.T) {
 	t.Parallel()
 	for size, want := range map[int]link.Outcome{1: link.Refused, 1 << 20: link.Unknown} {
@@ -316,8 +317,7 @@ func TestBatchWithAFileThatCannotBeRead(t *testing.T) {
 	}
 }
 
-// The sender's batches and the collector's reader of batches must agree on the
-// bytes, whatever the files hold.
+// A file's content must survive the multipart framing, even if it resembles a delimiter.
 func TestBatchCarriesAnyBytes(t *testing.T) {
 	t.Parallel()
 	contents := [][]byte{

@@ -14,7 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// The tests of this file run the sender against the collector of this package.
+// The tests in this file run a Client against a Collector.
 
 func TestClientDeliversToCollector(t *testing.T) {
 	t.Parallel()
@@ -76,14 +76,14 @@ func TestClientResumesAtCollector(t *testing.T) {
 	if got, _ := in.file("big"); got != string(zeroTo(content, kept)) {
 		t.Error("the file arrived with other bytes")
 	}
-	// A go-ahead that does not come in time would cost some bytes of the PUT.
+	// If 100 Continue times out, the first PUT sends some bytes too.
 	if n := reads.n.Load(); n > int64(len(content)-kept)+1<<20 {
 		t.Errorf("%d bytes were sent again, of which %d were missing", n, len(content)-kept)
 	}
 	if r, err := newTestClient(t).Put(t.Context(), to, o); err != nil || !r.Duplicate {
 		t.Errorf("resuming a published file: %+v, %v", r, err)
 	}
-	// Where nothing is kept it is an ordinary PUT.
+	// Without a partial upload, a resumed offer is an ordinary PUT.
 	o2 := offerOf("new", content)
 	o2.Key, o2.Resume = testID+"2", true
 	if _, err := newTestClient(t).Put(t.Context(), to, o2); err != nil {
@@ -91,15 +91,14 @@ func TestClientResumesAtCollector(t *testing.T) {
 	}
 }
 
-// zeroTo gives content as failingReader makes it: its beginning is zeros.
+// zeroTo returns a copy of content whose first n bytes are zero, as failingReader sent them.
 func zeroTo(content []byte, n int) []byte {
 	c := bytes.Clone(content)
 	clear(c[:n])
 	return c
 }
 
-// waitForKept waits until the collector has noticed the cut, and returns how
-// many bytes it kept.
+// waitForKept waits until the collector has kept an interrupted upload, and returns its size.
 func waitForKept(t *testing.T, in *fakeInbox, key string) int {
 	t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
@@ -159,8 +158,8 @@ func TestCollectorRejectionsReachTheClient(t *testing.T) {
 	}
 }
 
-// A collector with too many connections answers before it reads the request,
-// and hangs up. That must never look as if it might have the file.
+// A collector at its connection limit responds and disconnects before it reads the request. The
+// outcome must never be Unknown.
 func TestConnectionLimitIsRefused(t *testing.T) {
 	t.Parallel()
 	ln, err := httpapi.Listen(t.Context(), "127.0.0.1:0", httpapi.Limits{ConnsPerPeer: 1})
@@ -177,7 +176,7 @@ func TestConnectionLimitIsRefused(t *testing.T) {
 		_ = srv.Close()
 		<-done
 	})
-	conn, err := net.Dial("tcp", ln.Addr().String()) // takes the only place
+	conn, err := net.Dial("tcp", ln.Addr().String()) // occupies the only allowed connection
 	if err != nil {
 		t.Fatal(err)
 	}

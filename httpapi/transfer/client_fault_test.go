@@ -228,7 +228,7 @@ func TestCollectorThatStopsReadingTimesOut(t *testing.T) {
 			<-over
 		}
 	})
-	t.Cleanup(func() { close(over) }) // before the wire waits for its script
+	t.Cleanup(func() { close(over) }) // runs before the server's cleanup waits for the script
 	within(t, time.Minute, func() {
 		s := newTestClient(t, func(p *timeouts) { p.stall = 100 * time.Millisecond })
 		_, err := s.Put(t.Context(), w.to(), link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: zeros{}})
@@ -236,13 +236,13 @@ func TestCollectorThatStopsReadingTimesOut(t *testing.T) {
 	})
 }
 
-// endless gives zeros for ever.
+// endless is an infinite stream of zeros.
 type endless struct{}
 
 func (endless) Read(p []byte) (int, error) { clear(p); return len(p), nil }
 
-// slowReader waits at the beginning of a read in the midst of a file, as a disk
-// may. It notes whether a read is under way.
+// slowReader pauses before every read but the first, like a slow disk. It counts the reads in
+// progress.
 type slowReader struct {
 	pause   time.Duration
 	reading atomic.Int32
@@ -271,9 +271,9 @@ func TestSlowLocalDiskDoesNotTimeOut(t *testing.T) {
 	})
 }
 
-// The end of a file is read some time before a slow way has taken it. The time for the answer
-// counts from then on, whenever the clock looks in between, and also for a request that is
-// repeated because its first connection was closed.
+// On a slow network, the last bytes are written long after they were read. The response timeout must
+// start only then, regardless of when the timer fires. That also holds for a request that is retried
+// because its first connection was closed.
 func TestSlowNetworkDoesNotTimeOut(t *testing.T) {
 	t.Parallel()
 	for size := 2 * expectAbove; size <= 4*expectAbove; size += 8 << 10 {
@@ -299,7 +299,7 @@ func TestSlowNetworkDoesNotTimeOut(t *testing.T) {
 					if _, err := s.Put(t.Context(), piped, o); err != nil {
 						t.Errorf("%d bytes, repeated %v: %v", o.Size, repeated, err)
 					}
-					<-time.After(time.Second) // until the collector is done
+					<-time.After(time.Second) // let the collector's script finish
 				}
 			})
 		}
@@ -314,7 +314,7 @@ func TestPutWaitsForItsLastRead(t *testing.T) {
 		}
 		c.respond(100, nil)
 		if _, err := io.CopyN(io.Discard, c.br, 64<<10); err == nil {
-			c.respond(507, nil) // while the sender waits for its disk
+			c.respond(507, nil) // while the client waits for its disk
 			c.untilClosed()
 		}
 	})
@@ -336,7 +336,7 @@ func TestStalledResponseDuringTheBodyTimesOut(t *testing.T) {
 			_, _ = io.WriteString(c, "HTTP/1.1 100 X\r\n\r\nHTTP/1.1 507 X\r\nContent-Length: 10\r\n\r\n")
 			c.untilClosed()
 		})
-		body := &slowReader{pause: 100 * time.Millisecond} // else no time would pass
+		body := &slowReader{pause: 100 * time.Millisecond} // otherwise the fake clock would never advance
 		within(t, time.Minute, func() {
 			_, err := s.Put(t.Context(), piped, link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 50, Digest: &spool.Digest{}}, Body: body})
 			wantLinkError(t, err, link.Unknown, httpapi.CodeNoProblem)
@@ -380,7 +380,7 @@ func TestCanceledContext(t *testing.T) {
 	wantLinkError(t, err, link.Refused, link.CodeCanceled)
 }
 
-// serveOnce answers one request properly and keeps the connection.
+// serveOnce responds to one request with a receipt and leaves the connection open.
 func serveOnce(t *testing.T, c *rawConn, o link.Offer) {
 	if err := c.readWhole(); err == nil {
 		c.respond(201, mustJSON(t, receiptOf(o)))
@@ -395,7 +395,7 @@ func TestDeadIdleConnectionIsRetried(t *testing.T) {
 			first, second := offerOf("a", []byte("x")), offerOf("b", bytesOf(size))
 			w := newRawServer(t, func(c *rawConn) {
 				serveOnce(t, c, first)
-				_, _ = c.br.Peek(1) // the second request is on its way
+				_, _ = c.br.Peek(1) // wait for the start of the second request
 			}, func(c *rawConn) {
 				head, err := c.readHead()
 				if err != nil {
@@ -426,7 +426,7 @@ func TestRetryToAClosedPortStaysUnknown(t *testing.T) {
 	var w *rawServer
 	w = newRawServer(t, func(c *rawConn) {
 		serveOnce(t, c, o)
-		_ = c.readWhole() // published, for all that anyone knows
+		_ = c.readWhole() // the client must assume that the file was published
 		_ = w.ln.Close()
 	})
 	s := newTestClient(t)
@@ -442,7 +442,7 @@ func TestLargeBodyIsNotResentAutomatically(t *testing.T) {
 	first, big := offerOf("a", []byte("x")), offerOf("b", bytesOf(8<<20))
 	w := newRawServer(t, func(c *rawConn) {
 		serveOnce(t, c, first)
-		if _, err := c.readHead(); err == nil { // no go-ahead, so not a byte of an answer
+		if _, err := c.readHead(); err == nil { // send no 100 Continue, so that the client sees no response at all
 			_, _ = io.CopyN(io.Discard, c.br, 1<<20)
 			c.reset()
 		}
@@ -491,14 +491,14 @@ func TestHungCollectorDoesNotBlockOthers(t *testing.T) {
 
 func TestTransportUsesNoProxy(t *testing.T) {
 	t.Parallel()
-	// net/http never asks one for loopback, so a request would show nothing.
+	// net/http never uses a proxy for loopback addresses, so a request would prove nothing.
 	if httpapi.NewTransport(httpapi.DialConfig{}).Proxy != nil {
 		t.Error("the transport asks for a proxy")
 	}
 }
 
-// The collector may have published the file before it died. Its successor rejects the second try, and
-// another collector must not get the file as if nobody had it.
+// The collector may have published the file before it crashed. If it rejects the retry after its
+// restart, the file must not go to another collector as if it had never arrived.
 func TestRejectionOfARetriedRequestIsUnknown(t *testing.T) {
 	t.Parallel()
 	o := offerOf("a", []byte("text"))

@@ -22,13 +22,13 @@ import (
 
 const testID = "3f0c8a52-0a1b-4c3d-8e4f-5a6b7c8d9e0f.00c0ffee00c0ffee.2a"
 
-// offerOf offers content under a name.
+// offerOf returns an offer of content under name.
 func offerOf(name string, content []byte) link.Offer {
 	digest := spool.Digest(sha256.Sum256(content))
 	return link.Offer{Arrival: spool.Arrival{Key: testID, Name: name, Size: int64(len(content)), Digest: &digest}, Body: bytes.NewReader(content)}
 }
 
-// bytesOf gives n bytes that are not all the same.
+// bytesOf returns n bytes that are not all the same.
 func bytesOf(n int) []byte {
 	b := make([]byte, n)
 	for i := range b {
@@ -37,7 +37,7 @@ func bytesOf(n int) []byte {
 	return b
 }
 
-// receiptOf is what an honest collector says of an offer.
+// receiptOf returns the correct receipt for an offer.
 func receiptOf(o link.Offer) spool.Receipt {
 	return spool.Receipt{
 		ID: o.Key, Name: o.Name, PublishedAs: o.Name, Size: o.Size, SHA256: *o.Digest, Collector: "c1", Durability: DurabilityGroup,
@@ -53,8 +53,8 @@ func mustJSON(t *testing.T, v any) []byte {
 	return b
 }
 
-// newTestClient makes a sender that is closed with the test, with the timeouts of a real
-// one but for its changes. A busy machine has ten seconds for a connection.
+// newTestClient returns a client that is closed when the test ends. It has the default timeouts,
+// modified by changes, except that a dial may take ten seconds on a busy machine.
 func newTestClient(t *testing.T, changes ...func(p *timeouts)) *Client {
 	t.Helper()
 	p := defaultTimeouts
@@ -67,9 +67,9 @@ func newTestClient(t *testing.T, changes ...func(p *timeouts)) *Client {
 	return s
 }
 
-// newPipedClient makes a sender for a synctest bubble, where time passes only while
-// everybody waits: a busy machine can't make a peer look silent there. Whatever peer it
-// is told, its connections are pipes to the scripts, one to each; more are an error.
+// newPipedClient returns a client for a synctest bubble, where a busy machine cannot cause a
+// timeout. Each connection is a pipe to the next script, regardless of the endpoint. A further
+// connection fails the test.
 func newPipedClient(t *testing.T, change func(p *timeouts), scripts ...func(c *rawConn)) *Client {
 	t.Helper()
 	if change == nil {
@@ -100,10 +100,10 @@ func newPipedClient(t *testing.T, change func(p *timeouts), scripts ...func(c *r
 	return s
 }
 
-// piped is the peer of a piped sender.
+// piped is the endpoint to use with newPipedClient. It is never dialed.
 var piped = link.Endpoint{Address: "peer"}
 
-// serveFunc is a collector made of a handler.
+// serveFunc starts a server with the handler h.
 func serveFunc(t *testing.T, h http.HandlerFunc) link.Endpoint {
 	t.Helper()
 	srv := httptest.NewServer(h)
@@ -111,7 +111,7 @@ func serveFunc(t *testing.T, h http.HandlerFunc) link.Endpoint {
 	return link.Endpoint{Address: srv.Listener.Addr().String()}
 }
 
-// respondingWith is a collector that takes the whole body and says one thing.
+// respondingWith starts a server that reads the whole body and sends a fixed response.
 func respondingWith(t *testing.T, status int, header map[string]string, body []byte) link.Endpoint {
 	t.Helper()
 	return serveFunc(t, func(w http.ResponseWriter, r *http.Request) {
@@ -124,9 +124,8 @@ func respondingWith(t *testing.T, status int, header map[string]string, body []b
 	})
 }
 
-// rawServer is a peer below HTTP: each accepted connection is given to the next of
-// its scripts, the last of which serves all that follow. A connection is closed
-// when its script returns.
+// rawServer is a TCP server that passes each connection to the next of its scripts. The last script
+// serves all further connections. A connection is closed when its script returns.
 type rawServer struct {
 	ln      net.Listener
 	wg      sync.WaitGroup
@@ -135,7 +134,7 @@ type rawServer struct {
 	scripts []func(c *rawConn)
 }
 
-// rawConn is one connection with a buffered reader over it.
+// rawConn is a connection with a buffered reader.
 type rawConn struct {
 	net.Conn
 	br *bufio.Reader
@@ -172,7 +171,7 @@ func (w *rawServer) acceptLoop() {
 	}
 }
 
-// accepted is how many connections there were.
+// accepted returns the number of connections so far.
 func (w *rawServer) accepted() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -189,7 +188,7 @@ func (w *rawServer) close() {
 	w.wg.Wait()
 }
 
-// readHead reads the headers of a request and returns it; its body is unread.
+// readHead reads a request up to its body.
 func (c *rawConn) readHead() (*http.Request, error) { return http.ReadRequest(c.br) }
 
 // readWhole reads a request with its body.
@@ -202,27 +201,27 @@ func (c *rawConn) readWhole() error {
 	return err
 }
 
-// respond answers with a body of exactly that text.
+// respond writes a response with the status and body.
 func (c *rawConn) respond(status int, body []byte) {
 	_, _ = fmt.Fprintf(c, "HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s", status, len(body), body)
 }
 
-// untilClosed waits for the other end to give up.
+// untilClosed discards input until the client closes the connection.
 func (c *rawConn) untilClosed() { _, _ = io.Copy(io.Discard, c.br) }
 
-// reset drops the connection without a goodbye.
+// reset closes the connection with a TCP reset.
 func (c *rawConn) reset() {
 	_ = c.Conn.(*net.TCPConn).SetLinger(0)
 	_ = c.Close()
 }
 
-// wantLinkError checks what an attempt ended with.
+// wantLinkError checks the outcome and code of an error.
 func wantLinkError(t *testing.T, err error, outcome link.Outcome, code string) {
 	t.Helper()
 	_ = mustLinkError(t, err, outcome, code)
 }
 
-// mustLinkError does so too, and returns it for a closer look.
+// mustLinkError is like wantLinkError and also returns the error.
 func mustLinkError(t *testing.T, err error, outcome link.Outcome, code string) *link.Error {
 	t.Helper()
 	e := asLinkError(t, err)
@@ -241,7 +240,7 @@ func asLinkError(t *testing.T, err error) *link.Error {
 	return e
 }
 
-// within fails a test that a missing protection would leave hanging.
+// within fails the test if f does not return within d.
 func within(t *testing.T, d time.Duration, f func()) {
 	t.Helper()
 	done := make(chan struct{})

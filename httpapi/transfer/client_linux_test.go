@@ -11,8 +11,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/link"
 )
 
-// blackHole listens on a port whose queue of connections is full: the kernel
-// then drops every SYN, as a host without power or a firewall would.
+// blackHole listens on a port whose accept queue is full. The kernel then drops every SYN, as a
+// firewall or a host without power would.
 func blackHole(t *testing.T) link.Endpoint {
 	t.Helper()
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)

@@ -11,8 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/link"
 )
 
-// Whoever asks whether a collector is there learns whether it is the one that he means,
-// and leaves nothing in its inbox.
+// Ping reports whether the intended collector is at the address, and stores nothing in its inbox.
 func TestPingChecksTheCollectorsIdentity(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
@@ -20,7 +19,7 @@ func TestPingChecksTheCollectorsIdentity(t *testing.T) {
 	s := newTestClient(t)
 	for name, c := range map[string]struct {
 		to   link.Endpoint
-		code string // "" for the one that is meant
+		code string // "" for success
 	}{
 		"the one":           {link.Endpoint{Address: srv.addr, Network: "net", Collector: "c1"}, ""},
 		"in any network":    {link.Endpoint{Address: srv.addr}, ""},
@@ -42,7 +41,7 @@ func TestPingChecksTheCollectorsIdentity(t *testing.T) {
 	}
 }
 
-// One of the original's takes any request for a file.
+// The Node.js collector stores every request as a file.
 func TestConnectSendsNoRequest(t *testing.T) {
 	t.Parallel()
 	var requests atomic.Int32
@@ -59,7 +58,7 @@ func TestConnectSendsNoRequest(t *testing.T) {
 	wantLinkError(t, s.Connect(t.Context(), link.Endpoint{Address: srv.Listener.Addr().String()}), link.Refused, link.CodeUnreachable)
 }
 
-// A process that hangs takes connections and answers nobody.
+// A hung process still accepts connections but never responds.
 func TestPingTimesOutOnAHungCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newPipedClient(t, nil, func(c *rawConn) { _, _ = c.Read(make([]byte, 1<<10)); <-t.Context().Done() })

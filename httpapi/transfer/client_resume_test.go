@@ -16,21 +16,21 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// resumingCollector is a collector that holds the beginning of one file.
+// resumingCollector is a collector with a partial upload of one file.
 type resumingCollector struct {
 	uploadState
 	t     *testing.T
 	offer link.Offer
 	mu    sync.Mutex
-	calls []string // method, and offset if there is one
+	calls []string // the method of each request, and its offset if it has one
 }
 
-// uploadState is what a collector knows of the file, and what it says of that.
+// uploadState describes the partial upload and how the collector reports it.
 type uploadState struct {
 	have        []byte
 	complete    bool
-	offsetError int64 // added to the offset that a PUT is told
-	forgets     bool  // what it has, after the first request
+	offsetError int64 // added to the offset in the response to a PUT
+	forgets     bool  // the partial upload is discarded after the first request
 }
 
 func (h *resumingCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -129,7 +129,7 @@ func TestResume(t *testing.T) {
 	}
 }
 
-// offsetTenResponse answers a PUT that begins at 0: that much of the file is there.
+// offsetTenResponse responds to a PUT at offset 0 that the collector already has ten bytes.
 const offsetTenResponse = "HTTP/1.1 409 X\r\nUpload-Offset: 10\r\nContent-Length: 26\r\n\r\n" + `{"code":"offset-mismatch"}`
 
 func TestResumeOutcomes(t *testing.T) {
@@ -191,8 +191,8 @@ func TestResumeTimesOutWithout100Continue(t *testing.T) {
 	})
 }
 
-// A collector that reads again what it has needs time in proportion before it
-// asks for the rest; meanwhile it takes nothing, which is no stall.
+// A collector rereads its partial upload before it asks for the rest, which takes longer for a
+// larger file. That must not count as a stall.
 func TestResumeWaitsFor100Continue(t *testing.T) {
 	t.Parallel()
 	offer := offerOf("big", bytesOf(8<<20))
@@ -209,7 +209,7 @@ func TestResumeWaitsFor100Continue(t *testing.T) {
 			if err != nil {
 				return
 			}
-			// Longer than an unannounced PUT would wait. Nothing may come meanwhile.
+			// Wait longer than an ordinary PUT would. No body may arrive in that time.
 			_ = c.SetReadDeadline(time.Now().Add(continueTimeout + 200*time.Millisecond))
 			if _, err := c.br.Peek(1); err == nil {
 				t.Error("the rest was sent before it was asked for")

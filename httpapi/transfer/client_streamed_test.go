@@ -15,7 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// streamedOffer is an offer without its digest. Unchanged says err.
+// streamedOffer returns an offer without a digest, whose Unchanged returns err.
 func streamedOffer(content []byte, err error) link.Offer {
 	o := offerOf("big", content)
 	o.Digest, o.Unchanged = nil, func() error { return err }
@@ -48,7 +48,7 @@ func TestStreamedFileIsReadOnceAndItsDigestChecked(t *testing.T) {
 	if want := *offerOf("", content).Digest; *in.stagings[0].a.Digest != want {
 		t.Errorf("the inbox was to check %x, want %x", *in.stagings[0].a.Digest, want)
 	}
-	// A duplicate costs no body, but its receipt is checked like any other.
+	// The body of a duplicate is not sent, but its receipt is still verified.
 	if r, err := s.Put(t.Context(), to, o); err != nil || !r.Duplicate {
 		t.Errorf("the same again: %+v, %v", r, err)
 	}
@@ -57,8 +57,8 @@ func TestStreamedFileIsReadOnceAndItsDigestChecked(t *testing.T) {
 	wantLinkError(t, err, link.Unknown, link.CodeBadReceipt)
 }
 
-// Bytes that were not those of one state of the file get no digest and no end,
-// so no collector publishes them.
+// If the file changed while it was read, the body gets no trailer and no terminating chunk, so no
+// collector publishes it.
 func TestStreamedFileThatChangedIsNotPublished(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
@@ -76,14 +76,14 @@ func TestStreamedFileThatChangedIsNotPublished(t *testing.T) {
 	}
 }
 
-// A peer that closes an idle connection costs a second request, which begins
-// with the first byte, and with a fresh digest.
+// If the collector has closed an idle connection, the retry starts at the first byte with a new
+// hash.
 func TestStreamedFileOnADeadConnection(t *testing.T) {
 	t.Parallel()
 	o := streamedOffer(bytesOf(1<<20), nil)
 	var got spool.Digest
 	w := newRawServer(t, func(c *rawConn) {
-		if c.readWhole() == nil { // of a first file
+		if c.readWhole() == nil { // the first, small file
 			small := offerOf("small", []byte("x"))
 			c.respond(http.StatusCreated, mustJSON(t, receiptOf(small)))
 			_, _ = c.readHead()
@@ -122,7 +122,7 @@ func TestTrailers(t *testing.T) {
 	wrong := formatDigest(spool.Digest{1})
 	for _, tc := range []struct {
 		name, header, trailer string
-		follows               string // in place of Trailer; "" for Trailer
+		follows               string // the value of Relay-Digest-Follows, sent instead of the Trailer header; "" sends Trailer
 		status                int
 		code                  string
 	}{
@@ -164,9 +164,8 @@ func TestTrailers(t *testing.T) {
 	}
 }
 
-// A proxy that drops trailers, and the header that announces them, must not
-// take the check of the digest along. The file comes again, with its digest in
-// front, and costs no second body.
+// A proxy that drops the trailer and the Trailer header must not disable the digest check. The next
+// attempt has the digest in a header and does not resend the body.
 func TestStreamedFileThroughAProxyWithoutTrailers(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)

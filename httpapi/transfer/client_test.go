@@ -104,7 +104,7 @@ func TestBodyOfADuplicateIsNotSent(t *testing.T) {
 	t.Parallel()
 	o := offerOf("big", bytesOf(8<<20))
 	to := serveFunc(t, func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = w.Write(mustJSON(t, receiptOf(o))) // 200, body unread
+		_, _ = w.Write(mustJSON(t, receiptOf(o))) // 200 without reading the body
 	})
 	reads := &countingReader{r: bytes.NewReader(bytesOf(8 << 20))}
 	o.Body = reads
@@ -175,7 +175,7 @@ func TestSuccessBeforeTheBodyIsUnknown(t *testing.T) {
 			c.untilClosed()
 		}
 	})
-	// Larger than what sockets buffer, so that it cannot have left.
+	// The file is larger than the socket buffers, so it cannot have been sent.
 	o := link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: zeros{}}
 	within(t, time.Minute, func() {
 		_, err := newTestClient(t).Put(t.Context(), w.to(), o)
@@ -288,7 +288,7 @@ func TestConcurrentPutsLeakNoGoroutines(t *testing.T) {
 	wg.Wait()
 }
 
-// countingReader counts what is read of it.
+// countingReader counts the bytes that are read.
 type countingReader struct {
 	r io.ReaderAt
 	n atomic.Int64
@@ -300,7 +300,7 @@ func (c *countingReader) ReadAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// zeros is a file of any size.
+// zeros is a file of any size that contains only zeros.
 type zeros struct{}
 
 func (zeros) ReadAt(p []byte, _ int64) (int, error) {
@@ -308,7 +308,7 @@ func (zeros) ReadAt(p []byte, _ int64) (int, error) {
 	return len(p), nil
 }
 
-// closableReader notes reads after it was closed.
+// closableReader records whether it was read after closed was set.
 type closableReader struct {
 	r            io.ReaderAt
 	closed, late atomic.Bool
@@ -321,7 +321,7 @@ func (c *closableReader) ReadAt(p []byte, off int64) (int, error) {
 	return c.r.ReadAt(p, off)
 }
 
-// failingReader gives good zeros and then an error.
+// failingReader returns zeros up to the offset good, and then an error.
 type failingReader struct{ good int64 }
 
 func (f failingReader) ReadAt(p []byte, off int64) (int, error) {

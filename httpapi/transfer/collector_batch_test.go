@@ -18,7 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// part makes a part of a batch with its digest.
+// part returns an offer with its digest.
 func part(key, name, content string) link.Offer {
 	digest := spool.Digest(sha256.Sum256([]byte(content)))
 	return link.Offer{
@@ -26,7 +26,7 @@ func part(key, name, content string) link.Offer {
 	}
 }
 
-// parts makes n parts named f0, f1, ….
+// parts returns n offers named f0, f1, ….
 func parts(n int) []link.Offer {
 	ps := make([]link.Offer, n)
 	for i := range ps {
@@ -37,14 +37,14 @@ func parts(n int) []link.Offer {
 
 func batchOf(ps ...link.Offer) *batch { return newBatch(ps) }
 
-// postParts sends a batch and returns the answers.
+// postParts sends the offers as a batch and returns the results.
 func (s *collectorServer) postParts(ps ...link.Offer) []spool.Result {
 	s.t.Helper()
 	b := batchOf(ps...)
 	return s.post(b.contentType(), b.body(), len(ps))
 }
 
-// post sends the batch and returns the answers.
+// post sends an encoded batch of n parts and returns the results.
 func (s *collectorServer) post(contentType string, body io.Reader, n int) []spool.Result {
 	s.t.Helper()
 	status, h, response := s.do("POST", "/", body, "Content-Type", contentType)
@@ -58,7 +58,7 @@ func (s *collectorServer) post(contentType string, body io.Reader, n int) []spoo
 	return results
 }
 
-// outcome is an answer in a word: the status of a receipt, or a code.
+// outcome returns the status of a receipt or the code of a problem.
 func outcome(a spool.Result) string {
 	if p, ok := errors.AsType[*httpapi.Problem](a.Err); ok {
 		return p.Code
@@ -195,7 +195,7 @@ func TestBrokenTailOfABatch(t *testing.T) {
 	}
 }
 
-// The sender of a batch is cut off: what was whole is published.
+// If the sender's connection breaks, the complete parts are still published.
 func TestInterruptedBatchPublishesCompleteParts(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
@@ -221,7 +221,7 @@ func TestSlowBatchTimesOut(t *testing.T) {
 	c := wiretest.Dial(t, s.addr)
 	c.Send("--b\r\nContent-Location: /a\r\n\r\none\r\n--b\r\nContent-Location: /b\r\n\r\ntw",
 		"POST / HTTP/1.1", "Host: x", "Content-Type: "+rawType, "Content-Length: 1000")
-	_, body := c.Answer() // though we say no more
+	_, body := c.Answer() // send nothing more
 	results, err := decodeResults(bytes.NewReader(body), 2)
 	if err != nil {
 		t.Fatal(err)
@@ -231,8 +231,7 @@ func TestSlowBatchTimesOut(t *testing.T) {
 	}
 }
 
-// All parts must wait in Publish at the same time: that is what makes them one
-// group.
+// All parts must be in Publish at the same time, so that they share one group commit.
 func TestPartsArePublishedTogether(t *testing.T) {
 	t.Parallel()
 	const n = publishWindow
@@ -261,8 +260,8 @@ func TestPartsArePublishedTogether(t *testing.T) {
 	}
 }
 
-// A window is published while the rest of the batch is still read, so that a
-// batch has a bounded number of files open, and leaves slots to others.
+// A window of parts is published before the rest of the batch is read. That limits the open files of
+// a batch and leaves slots for other batches.
 func TestWindowIsPublishedBeforeTheRest(t *testing.T) {
 	t.Parallel()
 	for window, slots := range map[int]struct{ all, taken int }{publishWindow: {maxStagedParts, 0}, 64: {256, 0}, 32: {256, 192}} {
@@ -312,7 +311,8 @@ func TestBatchOfTooManyParts(t *testing.T) {
 	}
 }
 
-// What follows is more than all buffers on the way hold, so that it has to be read.
+// The rest of the body exceeds the socket buffers, so the collector must drain it before the client
+// reads the response.
 func TestPartlyProcessedBatchGetsItsResponse(t *testing.T) {
 	t.Parallel()
 	rest := strings.Repeat("x", 16<<20)
@@ -326,7 +326,7 @@ func TestPartlyProcessedBatchGetsItsResponse(t *testing.T) {
 	} {
 		s := serveCollector(t, newFakeInbox(t), nil)
 		conn := wiretest.Dial(t, s.addr)
-		conn.Send(tc.batch, "POST / HTTP/1.1", "Host: "+s.addr, "Content-Type: "+rawType, // most clients read nothing before all is written
+		conn.Send(tc.batch, "POST / HTTP/1.1", "Host: "+s.addr, "Content-Type: "+rawType, // most clients write the whole request before they read
 			fmt.Sprint("Content-Length: ", len(tc.batch)))
 		_, response := conn.Answer()
 		results, err := decodeResults(bytes.NewReader(response), tc.lines)
@@ -336,7 +336,7 @@ func TestPartlyProcessedBatchGetsItsResponse(t *testing.T) {
 	}
 }
 
-// With fewer places than parts, batches publish what they hold and go on.
+// A batch that runs out of slots publishes its staged parts and continues.
 func TestBatchWithFewerSlotsThanParts(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
@@ -353,7 +353,7 @@ func TestBatchWithFewerSlotsThanParts(t *testing.T) {
 	}
 }
 
-// A panic of the inbox while it publishes costs the sender the answer, and not the process.
+// A panic in the inbox aborts the request but does not crash the process.
 func TestPanicWhilePublishing(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)

@@ -48,7 +48,7 @@ func TestBodyIsWrittenInOrder(t *testing.T) {
 	}
 }
 
-// smallDisk has room for some bytes.
+// smallDisk is a writer that fails with ErrFull when its free bytes are used up.
 type smallDisk struct {
 	bytes.Buffer
 	free int
@@ -61,8 +61,8 @@ func (d *smallDisk) Write(p []byte) (int, error) {
 	return d.Buffer.Write(p)
 }
 
-// More large bodies than are read ahead arrive all the same, and each of the
-// connections then serves another request.
+// Large bodies arrive even if there are more than maxLarge of them, and each connection can then
+// serve another request.
 func TestConcurrentLargeBodiesArrive(t *testing.T) {
 	in := newFakeInbox(t)
 	s := serveCollector(t, in, nil)
@@ -88,7 +88,7 @@ func TestConcurrentLargeBodiesArrive(t *testing.T) {
 	}
 }
 
-// An inbox can write whole pages past the system's memory, also of an upload that goes on.
+// Aligned writes let the inbox bypass the page cache, also for a resumed upload.
 func TestWritesOfALargeBodyAreAligned(t *testing.T) {
 	c := NewCollector(CollectorConfig{})
 	for _, offset := range []int64{0, 1, largeBuffer - 1, largeBuffer, 3*largeBuffer + 5} {

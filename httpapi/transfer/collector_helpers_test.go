@@ -17,22 +17,22 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// fakeInbox is an inbox in memory. It keeps partial files of any size, and
-// fails the test when a staging does not end exactly once.
+// fakeInbox is an in-memory inbox. It keeps partial files of any size, and fails the test if a
+// staged file is never published, kept or dropped.
 type fakeInbox struct {
 	t testing.TB
 
-	begin   func(spool.Arrival) error   // nil: take all
-	write   func([]byte) error          // nil: take all
-	publish func(a spool.Arrival) error // nil: publish
-	limit   int64                       // bytes of a file; 0: any number
-	// published is called at the end of PublishAll; nil: nothing.
+	begin   func(spool.Arrival) error   // nil accepts everything
+	write   func([]byte) error          // nil accepts everything
+	publish func(a spool.Arrival) error // nil publishes every file
+	limit   int64                       // maximum file size in bytes; 0 for no limit
+	// published, if not nil, is called at the end of PublishAll.
 	published func()
 
 	mu       sync.Mutex
 	files    map[string][]byte // published, by name
 	receipts map[string]spool.Receipt
-	kept     map[string][]byte // partial, by key
+	kept     map[string][]byte // partial uploads, by idempotency key
 	marks    map[spool.SpoolID][]spool.Mark
 	arrivals []spool.Arrival
 	stagings []*fakeStaging
@@ -46,8 +46,8 @@ func newFakeInbox(t testing.TB) *fakeInbox {
 	return in
 }
 
-// checkEndings says which staging did not end exactly once. Servers are closed
-// before, since they were made later.
+// checkEndings reports every staged file that has not ended. The servers are closed by then, because
+// their cleanups were registered later.
 func (in *fakeInbox) checkEndings() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -168,7 +168,7 @@ func (s *fakeStaging) Write(p []byte) (int, error) {
 
 func (s *fakeStaging) Announce(d spool.Digest) { s.a.Digest = &d }
 
-// end notes the first way in which it ended; those after it do nothing.
+// end records how the staging ended. It reports false if the staging had ended before.
 func (s *fakeStaging) end(how string) bool {
 	s.in.mu.Lock()
 	defer s.in.mu.Unlock()
@@ -229,8 +229,8 @@ type collectorServer struct {
 	http *http.Client
 }
 
-// newTestCollector is a collector over in. A body may stall for a minute, which a
-// busy machine does not take to go on with it; tests of stalls set less.
+// newTestCollector returns a collector for in. A body may stall for a minute, to allow for a busy
+// machine. Tests of stalls set a shorter window.
 func newTestCollector(in Inbox) *Collector {
 	c := NewCollector(CollectorConfig{
 		ID: "c1", Cluster: "cluster1", NodeID: "n1", Inbox: func() Inbox { return in },
@@ -240,7 +240,7 @@ func newTestCollector(in Inbox) *Collector {
 	return c
 }
 
-// serveCollector runs a collector over in, after a change if it is not nil.
+// serveCollector starts a collector for in, after it has applied change unless that is nil.
 func serveCollector(t testing.TB, in Inbox, change func(*Collector)) *collectorServer {
 	t.Helper()
 	c := newTestCollector(in)
@@ -259,7 +259,8 @@ func serveHandler(t testing.TB, h http.Handler) *collectorServer {
 	return &collectorServer{t, srv.Listener.Addr().String(), srv.URL, srv.Client()}
 }
 
-// do sends a request and returns status, headers and body of the answer.
+// do sends a request, checks the response against openapi.yaml, and returns its status, headers and
+// body.
 func (s *collectorServer) do(method, path string, body io.Reader, headers ...string) (int, http.Header, []byte) {
 	s.t.Helper()
 	req, err := http.NewRequestWithContext(s.t.Context(), method, s.url+path, body)
@@ -284,7 +285,7 @@ func (s *collectorServer) do(method, path string, body io.Reader, headers ...str
 	return resp.StatusCode, resp.Header, response
 }
 
-// wantProblem checks status and code of an answer.
+// wantProblem checks the status and code of a problem document.
 func wantProblem(t testing.TB, status int, body []byte, wantStatus int, wantCode string) httpapi.Problem {
 	t.Helper()
 	var p httpapi.Problem
@@ -297,7 +298,7 @@ func wantProblem(t testing.TB, status int, body []byte, wantStatus int, wantCode
 	return p
 }
 
-// wantReceipt checks an answer that is a receipt of content under name.
+// wantReceipt checks that a response is the receipt for content under name.
 func wantReceipt(t testing.TB, status int, body []byte, wantStatus int, key, name, content string) {
 	t.Helper()
 	if status != wantStatus {

@@ -6,14 +6,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/link"
 )
 
-// Whoever has the address of a collector by now must not take its files: another
-// collector of the network would make the sender believe that the first has them,
-// and one of another network would take them away.
+// A collector that has taken over an address must reject the files for the previous collector.
+// Otherwise the sender would record them as delivered to the wrong collector, or they would leave
+// the network.
 func TestOnlyTheIntendedCollectorAcceptsAFile(t *testing.T) {
 	t.Parallel()
 	cases := map[string]struct {
 		own, network, collector string
-		code                    string // "" when it takes the file
+		code                    string // "" if the file is accepted
 	}{
 		"the one":                    {"net", "net", "c1", ""},
 		"another collector":          {"net", "net", "c2", "wrong-collector"},

@@ -75,7 +75,7 @@ func TestPlainPut(t *testing.T) {
 	}
 }
 
-// The original's uploader closes the connection without a look at the answer.
+// The Node.js uploader closes the connection without reading the response.
 func TestLegacyUploaderDisconnectsBeforeTheResponse(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)

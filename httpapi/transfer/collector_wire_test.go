@@ -14,7 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// No byte of a body may be asked for before the inbox has decided.
+// The collector must not ask for the body before the inbox has accepted the file.
 func TestContinueComesAfterTheDecision(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
@@ -91,7 +91,7 @@ func TestTruncatedBody(t *testing.T) {
 	}
 }
 
-// contextRecorder passes requests on and tells when the context of the last ended.
+// contextRecorder sends the context of each request to ctx and then calls next.
 type contextRecorder struct {
 	next http.Handler
 	ctx  chan context.Context
@@ -102,8 +102,8 @@ func (h contextRecorder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.next.ServeHTTP(w, r)
 }
 
-// The sender is gone when its file is whole: it is published all the same, and
-// a resend finds the receipt.
+// A complete file is published even if its sender has disconnected, so that a retry gets the
+// receipt.
 func TestFileIsPublishedAfterTheSenderDisconnects(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
@@ -111,7 +111,7 @@ func TestFileIsPublishedAfterTheSenderDisconnects(t *testing.T) {
 	s := serveHandler(t, contextRecorder{newTestCollector(in), requests})
 	seen := make(chan struct{})
 	in.publish = func(spool.Arrival) error {
-		<-(<-requests).Done() // net/http has noticed
+		<-(<-requests).Done() // net/http has detected the disconnect
 		close(seen)
 		return nil
 	}
@@ -133,15 +133,15 @@ func TestSlowBodyTimesOut(t *testing.T) {
 	s := serveCollector(t, in, func(c *Collector) { c.window = 50 * time.Millisecond })
 	c := wiretest.Dial(t, s.addr)
 	c.Send("hello", "PUT /a HTTP/1.1", "Host: x", "Idempotency-Key: k", "Content-Length: 10")
-	resp, body := c.Answer() // though we say no more
+	resp, body := c.Answer() // send nothing more
 	wantProblem(t, resp.StatusCode, body, 408, "too-slow")
 	if string(in.kept["k"]) != "hello" {
 		t.Errorf("kept %q", in.kept["k"])
 	}
 }
 
-// A refusal is answered even when the body that was announced never comes:
-// net/http wants to read it first.
+// A rejection is sent even if the announced body never arrives, although net/http tries to read the
+// body first.
 func TestRejectionDoesNotWaitForTheBody(t *testing.T) {
 	t.Parallel()
 	s := serveCollector(t, newFakeInbox(t), func(c *Collector) { c.window = 50 * time.Millisecond })
@@ -154,8 +154,8 @@ func TestRejectionDoesNotWaitForTheBody(t *testing.T) {
 	}
 }
 
-// The deadlines of the body must not outlive it: publishing may take longer,
-// and net/http would take the connection for broken.
+// The body's read deadline must be cleared at its end. Publishing may take longer, and net/http
+// would then treat the connection as broken.
 func TestSlowPublishKeepsTheConnection(t *testing.T) {
 	t.Parallel()
 	const window = 50 * time.Millisecond
@@ -221,7 +221,7 @@ func TestUploadInPieces(t *testing.T) {
 	}
 }
 
-// A piece that the inbox finds not worth keeping is not counted.
+// If the inbox discards a small piece, the offset does not include it.
 func TestOffsetComesFromTheInbox(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)

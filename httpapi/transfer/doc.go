@@ -1,6 +1,9 @@
-// Package transfer delivers files from one node to another over HTTP. [Sender] sends them, and
+// Package transfer delivers files from one node to another over HTTP. [Client] sends them, and
 // [Collector] receives them and passes them to an [Inbox]. Both ends of the protocol are in this
 // package, so that each header and body has exactly one encoder and one parser.
+//
+// A Client only makes requests. Uploaders use it through [link.Link], which chooses the requests that
+// a collector supports.
 //
 // # A delivery
 //

@@ -61,7 +61,7 @@ type exchange struct {
 }
 
 // send sends a request and returns when the response headers have arrived. The caller must then
-// call end. An error is a *SendError and means that the exchange has already ended.
+// call end. An error is a *link.Error and means that the exchange has already ended.
 //
 // A collector may close an idle connection just as the transport reuses it. The transport then
 // retries on another connection if the body is small or has not been started.
@@ -87,7 +87,7 @@ func (x *exchange) send(ctx context.Context, via *http.Transport, req *http.Requ
 func (x *exchange) setBody(req *http.Request) error {
 	req.ContentLength = x.size
 	if _, has := req.Header[headerKey]; !has {
-		req.Header[headerKey] = nil // not sent; tells the transport that it may retry the request
+		req.Header[headerKey] = nil // not sent, but allows the transport to retry the request
 	}
 	if x.size > expectAbove {
 		req.Header.Set("Expect", "100-continue")

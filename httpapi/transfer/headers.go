@@ -15,7 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// The headers of a delivery. Those that begin with Upload- come from the IETF draft "Resumable
+// The headers of a delivery. The Upload- headers come from the IETF draft "Resumable
 // Uploads for HTTP" (draft-ietf-httpbis-resumable-upload).
 const (
 	headerKey               = "Idempotency-Key"

@@ -18,7 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// compareHeaders compares what headers say.
+// compareHeaders holds the options for comparing offerHeaders.
 var compareHeaders = []cmp.Option{cmp.AllowUnexported(offerHeaders{}), cmp.Comparer(time.Time.Equal)}
 
 func TestOfferHeadersOnTheWire(t *testing.T) {
@@ -99,7 +99,7 @@ func TestMalformedOfferHeaders(t *testing.T) {
 		headerDigest: {
 			"", "sha-256", "sha-256=", "sha-256=::", "sha-256=:x:", "sha-256=:AA==:", digest + "," + digest,
 			strings.TrimSuffix(digest, ":"), "sha-256=" + strings.Repeat("A", 44),
-			"sha-256=:LXEWQrcmsEQBYnyp++5QXNUhCVaqW1YfgTlVcUVEe6H=:", // the same bytes, other trailing bits
+			"sha-256=:LXEWQrcmsEQBYnyp++5QXNUhCVaqW1YfgTlVcUVEe6H=:", // the same bytes with different padding bits
 		},
 		headerMTime:             {"", "now", "2026-07-01", "2026-07-01T12:00:00", "2026-13-01T12:00:00Z", strings.Repeat("1", 99)},
 		headerCluster:           {"", ".x", "a b", "ü", strings.Repeat("c", 101)},
@@ -118,9 +118,9 @@ func TestMalformedOfferHeaders(t *testing.T) {
 	}
 	for _, h := range []http.Header{
 		{headerKey: {"a", "a"}},
-		{headerKey: {`"a`, `b"`}}, // would join to one
+		{headerKey: {`"a`, `b"`}}, // valid if the lines were joined
 		{headerMTime: {"2026-07-01T12:00:00Z", "2026-07-01T12:00:00Z"}},
-		{headerSettled: {"0000000000000001=1"}}, // of which outbox?
+		{headerSettled: {"0000000000000001=1"}}, // without an idempotency key, the outbox is unknown
 	} {
 		if _, err := parseOffer(h); !errors.Is(err, httpapi.ErrBadHeader) {
 			t.Errorf("%v: %v", h, err)
@@ -147,7 +147,8 @@ func TestUploadHeaders(t *testing.T) {
 	}
 }
 
-// FuzzOfferHeaders: what is read of strangers' headers can be written and read again.
+// FuzzOfferHeaders checks that any headers that parse can be formatted and parsed again with the
+// same result.
 func FuzzOfferHeaders(f *testing.F) {
 	f.Add(testID, "sha-256=:47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=:", "2026-07-01T12:00:00.5Z", "c1", "a, b", "0000000000000001=f", "?1", "?1")
 	f.Add(`"a\"b"`, "md5=:A:", "2026-07-01T12:00:00-23:59", "", ",", "=", "?0", "?0")
@@ -223,7 +224,8 @@ func TestReceiptOnTheWire(t *testing.T) {
 	}
 }
 
-// Whoever may deliver can write what he likes there, and it is remembered before anybody has looked at it.
+// Any authorized sender controls this header, and the node stores the result before the request is
+// validated.
 func TestSenderOfAcceptsOnlyValidIDs(t *testing.T) {
 	for hops, want := range map[string]string{"": "", "n1": "n1", "n1, n2": "n2", "n1,": "", "n1, a b": "", strings.Repeat("x", 60<<10): ""} {
 		if got := SenderOf(http.Header{headerHops: {hops}}); got != want {
@@ -232,7 +234,7 @@ func TestSenderOfAcceptsOnlyValidIDs(t *testing.T) {
 	}
 }
 
-// Otherwise an id of two letters would hold all of the header that it came in.
+// A substring would keep the whole header in memory for as long as the id is stored.
 func TestSenderOfDoesNotRetainTheHeader(t *testing.T) {
 	hops := strings.Repeat("x", 60<<10) + ", n1"
 	got := SenderOf(http.Header{headerHops: {hops}})

@@ -7,7 +7,8 @@ import (
 	"testing/iotest"
 )
 
-// Only what the original's uploader sends is rewritten, however it is cut into packets.
+// Only requests from the Node.js uploader are rewritten, regardless of how they are split into
+// packets.
 func TestNamesFromLegacyUploaderAreEscaped(t *testing.T) {
 	t.Parallel()
 	const rest = "\r\nHost: h:1\r\nConnection: keep-alive\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n"

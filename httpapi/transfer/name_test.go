@@ -19,15 +19,15 @@ func TestUnescapeName(t *testing.T) {
 		"/a+b":              "a+b",
 		"/%C3%BC":           "ü",
 		"/ü":                "ü",
-		"/%252e%252e%252f":  "%2e%2e%2f", // decoded once, and only once
-		"/..":               "..",        // for the inbox to refuse, as those below
+		"/%252e%252e%252f":  "%2e%2e%2f", // decoded exactly once
+		"/..":               "..",        // the inbox rejects this and the next names
 		"/%00":              "\x00",
 		"/%0a":              "\n",
 		"/.relay":           ".relay",
 		"/%ff":              "\xff",
 		"/a%5cb":            `a\b`,
 		"/sub/a%25b":        "sub/a%b",
-		"/../a":             "../a", // likewise
+		"/../a":             "../a", // the inbox rejects this too
 		"/;a=b@c:d,e&f$g!h": ";a=b@c:d,e&f$g!h",
 	} {
 		if got, err := unescapeName(path); err != nil || got != want {
@@ -41,7 +41,7 @@ func TestUnescapeName(t *testing.T) {
 	}
 }
 
-// The path goes through net/http, which decodes and encodes as it likes.
+// The name must survive the decoding and re-encoding of the path by net/http.
 func TestNameThroughTheServer(t *testing.T) {
 	t.Parallel()
 	for _, target := range []string{"/a%252fb", "/a%25%22", `/a"b`, "/%61", "/a%2Bb", "/a%3Fb", "/a%23b", "/a^b", "/%e2%80%ae"} {
@@ -59,7 +59,7 @@ func TestNameThroughTheServer(t *testing.T) {
 	}
 }
 
-// FuzzName: what can be escaped comes back, and no name in a path is empty.
+// FuzzName checks that escaping round-trips and that no decoded name has an empty segment.
 func FuzzName(f *testing.F) {
 	for _, s := range []string{"a", "ü b", "..", "%2e", "a%", "\x00", "\xff", "a/b", "", `"<>|`, "?x#y", "\u202e", strings.Repeat("x", 300)} {
 		f.Add(s)

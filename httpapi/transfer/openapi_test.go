@@ -13,7 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// document is what openapi.yaml says of the port of a collector.
+// document returns the operations of openapi.yaml for a collector's port.
 var document = sync.OnceValue(func() *wiretest.API {
 	api, err := wiretest.LoadAPI("../openapi.yaml", true)
 	if err != nil {
@@ -22,8 +22,8 @@ var document = sync.OnceValue(func() *wiretest.API {
 	return api
 })
 
-// A collector takes what the document says, and nothing else. That its answers are those of the
-// document is seen in all tests that use collectorServer.do.
+// A collector serves exactly the documented operations. collectorServer.do checks the responses in
+// all other tests.
 func TestOpenAPIHasThePortOfACollector(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
@@ -32,7 +32,7 @@ func TestOpenAPIHasThePortOfACollector(t *testing.T) {
 	for _, path := range []string{"/", "/{name}"} {
 		for _, method := range []string{"GET", "HEAD", "PUT", "POST", "PATCH", "DELETE", "OPTIONS"} {
 			status, _, _ := s.do(method, strings.Trim(path, "{}"), nil)
-			named := path == "/" && (method == "PUT" || method == "HEAD") // a file without a name, and GET without a body
+			named := path == "/" && (method == "PUT" || method == "HEAD") // PUT / is a file without a name, and HEAD / is implied by GET /
 			if status != http.StatusMethodNotAllowed && !named {
 				served = append(served, method+" "+path)
 			}
@@ -47,7 +47,7 @@ func TestOpenAPIHasThePortOfACollector(t *testing.T) {
 	}
 }
 
-// Every header that a sender uses is described, and every one that is described is read.
+// openapi.yaml documents exactly the headers that the collector reads.
 func TestOpenAPIHasTheHeadersOfADelivery(t *testing.T) {
 	t.Parallel()
 	want := []string{

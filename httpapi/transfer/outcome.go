@@ -52,12 +52,12 @@ func mayFollowForwarding(status int) bool {
 // is not a collector's problem document, the outcome is Unknown for every status that
 // mayFollowForwarding accepts. Otherwise outcomeOfCode applies, and then this table:
 //
-//	1xx 3xx               Passing    the peer is not a collector
-//	400                   Permanent  with a problem document; otherwise Passing: some other server
+//	1xx 3xx               Transient  the peer is not a collector
+//	400                   Permanent  with a problem document; otherwise Transient: another server
 //	413 415 422 508       Permanent
 //	429 503 507           Refused    rejected before the file was accepted
 //	409                   Unknown
-//	other 4xx, 501, 505   Passing    for example 401 or 404: the configuration may be corrected
+//	other 4xx, 501, 505   Transient  for example 401 or 404: the configuration may be corrected
 //	other 5xx             Unknown    if sent, otherwise Refused
 func outcomeOf(p *httpapi.Problem, sent bool) link.Outcome {
 	if sent && !strings.HasPrefix(p.Type, problemURN) && mayFollowForwarding(p.Status) {

@@ -14,7 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// checkReceipt verifies that a receipt matches an offer. An error is a *SendError.
+// checkReceipt verifies that a receipt matches an offer. An error is a *link.Error.
 func checkReceipt(r spool.Receipt, o link.Offer) error {
 	if err := matchReceipt(r, o); err != nil {
 		return badReceipt(statusOf(r), err)

@@ -25,15 +25,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// fakeCollector answers deliveries as it is told: answer is called for each
-// with its number, from 1 on, and returns false to let it succeed.
+// fakeCollector accepts every file unless respond returns true. respond gets the number of the
+// request, starting at 1.
 type fakeCollector struct {
 	*httptest.Server
 	id      string
 	respond func(n int, w http.ResponseWriter, r *http.Request) bool
 
 	mu   sync.Mutex
-	keys []string // of the deliveries so far; guarded by mu
+	keys []string // idempotency keys of the requests so far; guarded by mu
 	last http.Header
 }
 
@@ -78,7 +78,7 @@ func full(_ int, w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
-// disconnect takes the body and ends the connection without an answer.
+// disconnect reads the body and closes the connection without a response.
 func disconnect(_ int, w http.ResponseWriter, r *http.Request) bool {
 	_, _ = io.Copy(io.Discard, r.Body)
 	panic(http.ErrAbortHandler)
@@ -108,7 +108,7 @@ func mustOpen(t *testing.T, cluster httpapi.Cluster, timeout time.Duration) *Sen
 	return c
 }
 
-// writeFiles makes a file of each content and returns their paths.
+// writeFiles writes one file per content and returns the paths.
 func writeFiles(t *testing.T, contents ...string) (paths []string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -121,9 +121,8 @@ func writeFiles(t *testing.T, contents ...string) (paths []string) {
 	return paths
 }
 
-// sendTo sends files of the given content to a cluster of the collectors and
-// returns what became of them, in their order. If they all arrived, as much was sent
-// as was to be expected.
+// sendTo sends files with the given contents to a cluster of the collectors and returns the results
+// in order. If all files arrived, it checks that the progress reports add up to the expected bytes.
 func sendTo(t *testing.T, mode fsm.Mode, failover string, timeout time.Duration, contents []string, to ...*fakeCollector) []Result {
 	t.Helper()
 	cluster := httpapi.Cluster{Mode: mode, Key: ".*", FailoverAfter: failover}
@@ -131,7 +130,7 @@ func sendTo(t *testing.T, mode fsm.Mode, failover string, timeout time.Duration,
 		cluster.Collectors = append(cluster.Collectors, f.member())
 	}
 	paths := writeFiles(t, contents...)
-	var all []Result // one after the other: Parallel is 1
+	var all []Result // in order, because Parallel is 1
 	progress := &byteCounter{}
 	arrived := mustOpen(t, cluster, timeout).Send(t.Context(), paths, progress, func(d Result) { all = append(all, d) })
 	if want := !slices.ContainsFunc(all, func(d Result) bool { return !d.Arrived() }); arrived != want {
@@ -143,10 +142,10 @@ func sendTo(t *testing.T, mode fsm.Mode, failover string, timeout time.Duration,
 	return all
 }
 
-// failure words why a collector does not have a file.
+// failure returns the error text for a collector.
 func failure(d Result, id string) string { return d.Errors[id] }
 
-// byteCounter is a Progress that adds up what it is told.
+// byteCounter is a Progress that sums the reported bytes.
 type byteCounter struct{ expected, moved atomic.Int64 }
 
 func (s *byteCounter) Expect(n int64)                           { s.expected.Add(n) }
@@ -154,7 +153,7 @@ func (s *byteCounter) Moved(n int64)                            { s.moved.Add(n)
 func (*byteCounter) Reading(string, int64, int64)               {}
 func (*byteCounter) Waits(string, string, error, time.Duration) {}
 
-// failingSource is a source that does not answer once it is gone.
+// failingSource is a Source that fails once gone is set.
 type failingSource struct {
 	sourceOf
 	gone  bool

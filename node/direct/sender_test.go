@@ -37,7 +37,7 @@ func TestModeAllSendsToEveryCollector(t *testing.T) {
 	}
 }
 
-// By then the address may be another collector's, which must not take the file.
+// Another collector may have taken over the address, and it must be able to reject the file.
 func TestRequestNamesTheIntendedCollector(t *testing.T) {
 	a := newFakeCollector(t, "a", nil)
 	if d := sendTo(t, fsm.ModeAll, "", 0, []string{"x"}, a)[0]; !d.Arrived() {
@@ -56,7 +56,7 @@ func TestRefusedFileIsSentToAnotherCollector(t *testing.T) {
 		if !d.Arrived() || d.Receipts[0].Collector != "b" {
 			t.Fatalf("mode %s: %+v; want a receipt of b", mode, d)
 		}
-		if took := time.Since(start); took > 30*time.Second { // half of what it might
+		if took := time.Since(start); took > 30*time.Second { // half of the timeout
 			t.Errorf("mode %s: took %s", mode, took)
 		}
 		if _, h := b.seen(); h.Get("Relay-Possible-Duplicate") != "" {
@@ -137,7 +137,7 @@ func TestTimeoutIsSharedByAllFiles(t *testing.T) {
 	}
 }
 
-// One that gets further each time, or another file that does, has not failed for long.
+// A collector's timeout restarts whenever any file makes progress at it.
 func TestProgressRestartsTheTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		to := []fsm.Collector{{ID: "a"}}
@@ -156,8 +156,9 @@ func TestProgressRestartsTheTimeout(t *testing.T) {
 	})
 }
 
-// A collector that took a file for a while has got further, however long ago it failed for another
-// one. What only fills the buffers on the way does not count, nor does what the one before took.
+// A first attempt that sent data for a while counts as progress, even if the collector failed for
+// another file long ago. Bytes that only filled the socket buffers do not count, and neither do
+// bytes sent to the previous collector.
 func TestLongFirstAttemptCountsAsProgress(t *testing.T) {
 	for flows, want := range map[time.Duration]time.Duration{0: time.Hour, time.Minute: 0} {
 		synctest.Test(t, func(t *testing.T) {
@@ -181,7 +182,8 @@ func TestLongFirstAttemptCountsAsProgress(t *testing.T) {
 	}
 }
 
-// A collector that stands in begins with the first byte, wherever the one before has stopped.
+// After a failover, progress is measured from the first byte, regardless of how much the previous
+// collector received.
 func TestProgressIsTrackedPerCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Sender{failingSince: map[fsm.CollectorID]time.Time{}}
@@ -190,7 +192,7 @@ func TestProgressIsTrackedPerCollector(t *testing.T) {
 			sent int64
 			want time.Duration
 		}{{900, 0}, {0, 0}, {900, time.Second}, {200, 0}, {900, time.Second}, {200, 2 * time.Second}} {
-			if step.sent > 0 { // else it fails before anything is read
+			if step.sent > 0 { // otherwise the attempt fails before the first read
 				c.moved(step.sent)
 			}
 			since, next := c.recordFailure(&link.Error{Outcome: link.Unknown})
@@ -203,8 +205,8 @@ func TestProgressIsTrackedPerCollector(t *testing.T) {
 	})
 }
 
-// A collector that stands in for a dead one has the whole timeout, and only once: also where other
-// files get through to it in between.
+// A collector that takes over from a dead one gets the whole timeout. It gets it only once, even if
+// other files reach it in the meantime.
 func TestEachCollectorGetsTheWholeTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Sender{failingSince: map[fsm.CollectorID]time.Time{"a": time.Now().Add(-time.Hour)}}
@@ -220,11 +222,11 @@ func TestEachCollectorGetsTheWholeTimeout(t *testing.T) {
 	})
 }
 
-// A file that a dead collector may have is not given up shortly before another one would take it.
+// A file in doubt does not time out shortly before it would fail over to a healthy collector.
 func TestFileInDoubtWaitsForFailoverToAHealthyCollector(t *testing.T) {
 	for _, c := range []struct {
 		failover time.Duration
-		standIn  time.Time // fails since
+		standIn  time.Time // when the second collector started failing
 		givenUp  bool
 	}{{30 * time.Second, time.Time{}, false}, {30 * time.Second, time.Now(), true}, {time.Hour, time.Time{}, true}} {
 		s := &Sender{failingSince: map[fsm.CollectorID]time.Time{"a": time.Now().Add(-time.Hour), "b": c.standIn}}
@@ -281,7 +283,7 @@ func TestNoticesThatTheFileChanged(t *testing.T) {
 	}
 }
 
-// A key must lead to the same collector from an outbox and from send.
+// A routing key must select the same collector for an outbox and for send.
 func TestPrefersTheCollectorThatAnUploaderPrefers(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) {
@@ -327,8 +329,7 @@ func TestUnknownClusterErrorListsTheKnownClusters(t *testing.T) {
 	}
 }
 
-// What the source said once is good enough when it is gone, but not for the
-// first question.
+// If the source fails, a sender keeps using the cached cluster. Open has no cache and fails.
 func TestCachedClusterIsUsedWhenTheSourceFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		source := &failingSource{sourceOf: sourceOf{Collectors: []httpapi.ClusterCollector{{ID: "a", Address: "::1", Port: 1}}}}
@@ -348,13 +349,13 @@ func TestCachedClusterIsUsedWhenTheSourceFails(t *testing.T) {
 	})
 }
 
-// An interrupt ends what is under way, and what has not begun does not begin.
+// An interrupt aborts the file in flight, and no further file is sent.
 func TestSendStopsWhenItsContextEnds(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	a := newFakeCollector(t, "a", func(_ int, w http.ResponseWriter, r *http.Request) bool {
-		_, _ = io.Copy(io.Discard, r.Body) // a server notices a hang-up only behind the body
+		_, _ = io.Copy(io.Discard, r.Body) // the server detects a disconnect only after the body is read
 		cancel()
-		<-r.Context().Done() // no answer, ever
+		<-r.Context().Done() // never respond
 		return true
 	})
 	paths := writeFiles(t, "x", "y")

@@ -33,8 +33,8 @@ type transmission struct {
 	file       *file
 	id         string
 	progress   Progress
-	candidates []fsm.Collector // candidates in order of preference; at least one
-	current    int             // index of the current collector in choice
+	candidates []fsm.Collector // in order of preference; at least one
+	current    int             // index of the current collector in candidates
 
 	inDoubtSince time.Time // time of this turn's first attempt with an unknown outcome; zero if none
 	resume       bool      // the collector may hold part of the file

@@ -28,7 +28,8 @@ var nodeMethods = []string{"GET", "HEAD", "PUT", "POST", "PATCH", "DELETE", "OPT
 //   - An unknown method gets an empty 400 response from the Node.js runtime.
 //
 // A request without a name would crash that collector, and fails the test here. The one difference
-// is that the file is renamed before the response instead of shortly after it.
+// is that the file is renamed before the response. The Node.js collector renames it shortly
+// afterwards, and crashes if the same name arrives again in that moment.
 func StartLegacyCollector(t *testing.T) *Collector {
 	t.Helper()
 	c := newCollector(t)
