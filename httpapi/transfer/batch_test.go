@@ -27,7 +27,7 @@ func TestBatchSizeIsKnown(t *testing.T) {
 		for range 2 { // body returns a new reader each time
 			body, err := io.ReadAll(b.body())
 			if err != nil || int64(len(body)) != b.size {
-				t.Errorf("%d parts: %d bytes, said %d: %v", n, len(body), b.size, err)
+				t.Errorf("%d parts: %d bytes, but size is %d: %v", n, len(body), b.size, err)
 			}
 		}
 	}
@@ -68,10 +68,10 @@ func TestBatchCountsStartedFiles(t *testing.T) {
 	for i, want := range []string{"", "content 0", "content 1", "content 2"} {
 		at := int64(bytes.Index(all, []byte(want)))
 		if got := b.filesStarted(at); got != max(0, i-1) {
-			t.Errorf("%d bytes read: %d files begun", at, got)
+			t.Errorf("%d bytes read: %d files started", at, got)
 		}
 		if got := b.filesStarted(at + 1); i > 0 && got != i {
-			t.Errorf("a byte more: %d files begun, want %d", got, i)
+			t.Errorf("one byte later: %d files started, want %d", got, i)
 		}
 	}
 }
@@ -190,14 +190,14 @@ func TestBatchResultsRoundTrip(t *testing.T) {
 		"fewer lines":   {string(wire), 5, 3},
 		"more lines":    {string(wire), 2, 2},
 		"cut":           {string(wire[:len(wire)-1]), 3, 2},
-		"a proxy":       {"<html>\n", 1, 0},
+		"proxy page":    {"<html>\n", 1, 0},
 		"other status":  {`{"status":204,"id":"k"}` + "\n", 1, 0},
 		"no id":         {`{"status":201}` + "\n", 1, 0},
-		"a line of MiB": {strings.Repeat(" ", 1<<20) + "\n", 1, 0},
+		"line of 1 MiB": {strings.Repeat(" ", 1<<20) + "\n", 1, 0},
 	} {
 		got, err := decodeResults(strings.NewReader(tc.body), tc.n)
 		if len(got) != tc.want || (err == nil) != (name == "fewer lines") {
-			t.Errorf("%s: %d answers, %v", name, len(got), err)
+			t.Errorf("%s: %d results, %v", name, len(got), err)
 		}
 	}
 }
@@ -268,14 +268,14 @@ func FuzzBatchResults(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body string) {
 		results, err := decodeResults(strings.NewReader(body), 3)
 		if len(results) > 3 {
-			t.Fatalf("%d answers", len(results))
+			t.Fatalf("%d results", len(results))
 		}
 		if err != nil {
 			return
 		}
 		again, err := decodeResults(bytes.NewReader(encodeResults(results)), 3)
 		if err != nil || len(again) != len(results) {
-			t.Errorf("%d answers again, %v", len(again), err)
+			t.Errorf("%d results again, %v", len(again), err)
 		}
 	})
 }

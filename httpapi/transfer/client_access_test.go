@@ -26,7 +26,7 @@ func TestThreatConnectionsAreKeptByNode(t *testing.T) {
 		defer mu.Unlock()
 		tokens = append(tokens, r.Header.Get("Authorization"))
 		if strings.Contains(r.Host, "+") {
-			t.Errorf("the peer is called %q", r.Host)
+			t.Errorf("Host is %q, want it without the node id", r.Host)
 		}
 		_, _ = io.Copy(io.Discard, r.Body)
 		_, _ = io.WriteString(w, legacySuccess)
@@ -59,6 +59,6 @@ func TestThreatConnectionsAreKeptByNode(t *testing.T) {
 		t.Errorf("connections to %q, want %q", dialled, want)
 	}
 	if want := []string{"Bearer t", "", "", "", "Bearer t", ""}; !slices.Equal(tokens, want) {
-		t.Errorf("shown %q, want %q", tokens, want)
+		t.Errorf("got the tokens %q, want %q", tokens, want)
 	}
 }

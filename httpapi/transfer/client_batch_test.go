@@ -136,13 +136,13 @@ func TestBatchHasAnOutcomePerFile(t *testing.T) {
 	}
 	for _, i := range []int{0, 5} {
 		if results[i].Err != nil {
-			t.Errorf("file %d suffers from its neighbours: %v", i, results[i].Err)
+			t.Errorf("file %d failed because of another file: %v", i, results[i].Err)
 		}
 	}
 	wantLinkError(t, results[1].Err, link.Permanent, "name-taken")
 	wantLinkError(t, results[2].Err, link.Unknown, link.CodeBadReceipt)
 	if e := mustLinkError(t, results[3].Err, link.Refused, "full"); e.RetryAfter == 0 {
-		t.Error("the wish to wait was lost")
+		t.Error("RetryAfter is not set")
 	}
 	wantLinkError(t, results[4].Err, link.Settled, link.CodeSettled)
 }
@@ -159,20 +159,20 @@ func TestTruncatedOrWrongBatchResults(t *testing.T) {
 		good int // files with a receipt
 		code string
 	}{
-		"two lines of three":     {lines[0] + lines[1], 2, link.CodeBadReceipt},
-		"half a line":            {lines[0] + lines[1][:20], 1, link.CodeBadReceipt},
-		"garbage":                {lines[0] + "ok\n" + lines[2], 1, link.CodeBadReceipt},
-		"nothing":                {"", 0, link.CodeBadReceipt},
-		"another file's":         {lines[1] + lines[0] + lines[2], 0, link.CodeBadReceipt},
-		"a line of 1 MiB":        {lines[0] + strings.Repeat(" ", 1<<20) + "\n", 1, link.CodeBadReceipt},
-		"a status like no other": {lines[0] + `{"status":302}` + "\n", 1, link.CodeBadReceipt},
+		"two lines of three": {lines[0] + lines[1], 2, link.CodeBadReceipt},
+		"half a line":        {lines[0] + lines[1][:20], 1, link.CodeBadReceipt},
+		"garbage":            {lines[0] + "ok\n" + lines[2], 1, link.CodeBadReceipt},
+		"nothing":            {"", 0, link.CodeBadReceipt},
+		"wrong order":        {lines[1] + lines[0] + lines[2], 0, link.CodeBadReceipt},
+		"a line of 1 MiB":    {lines[0] + strings.Repeat(" ", 1<<20) + "\n", 1, link.CodeBadReceipt},
+		"unexpected status":  {lines[0] + `{"status":302}` + "\n", 1, link.CodeBadReceipt},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			to := respondingWith(t, 200, map[string]string{"Content-Type": resultsType}, []byte(c.body))
 			results, err := newTestClient(t).PutBatch(t.Context(), to, all)
-			if name != "another file's" {
+			if name != "wrong order" {
 				wantLinkError(t, err, link.Unknown, c.code)
 			}
 			for i, r := range results {
@@ -182,7 +182,7 @@ func TestTruncatedOrWrongBatchResults(t *testing.T) {
 					}
 					continue
 				}
-				if name != "another file's" || i < 2 {
+				if name != "wrong order" || i < 2 {
 					wantLinkError(t, r.Err, link.Unknown, c.code)
 				}
 			}
@@ -200,16 +200,16 @@ func TestWholeBatchIsRejected(t *testing.T) {
 		outcome link.Outcome
 		code    string
 	}{
-		"busy":         {503, "application/problem+json", mustJSON(t, httpapi.ProblemOf(httpapi.ErrBusy)), link.Refused, "busy"},
-		"bad framing":  {400, "application/problem+json", mustJSON(t, httpapi.ProblemOf(httpapi.ErrBadHeader)), link.Transient, link.CodeNoBatch},
-		"too large":    {413, "application/problem+json", mustJSON(t, httpapi.ProblemOf(httpapi.ErrTooLarge)), link.Transient, link.CodeNoBatch},
-		"no such path": {404, "text/html", []byte("<html>"), link.Transient, link.CodeNoBatch},
-		"no POST":      {405, "", nil, link.Transient, link.CodeNoBatch},
-		"not made":     {501, "", nil, link.Transient, link.CodeNoBatch},
-		"the original": {200, "", []byte("success"), link.Unknown, link.CodeNoBatch},
-		"gateway":      {502, "", nil, link.Unknown, httpapi.CodeNoProblem},
-		"elsewhere":    {302, "", nil, link.Unknown, link.CodeRedirect},
-		"proxy":        {503, "text/plain", nil, link.Unknown, httpapi.CodeNoProblem},
+		"busy":              {503, "application/problem+json", mustJSON(t, httpapi.ProblemOf(httpapi.ErrBusy)), link.Refused, "busy"},
+		"bad framing":       {400, "application/problem+json", mustJSON(t, httpapi.ProblemOf(httpapi.ErrBadHeader)), link.Transient, link.CodeNoBatch},
+		"too large":         {413, "application/problem+json", mustJSON(t, httpapi.ProblemOf(httpapi.ErrTooLarge)), link.Transient, link.CodeNoBatch},
+		"no such path":      {404, "text/html", []byte("<html>"), link.Transient, link.CodeNoBatch},
+		"no POST":           {405, "", nil, link.Transient, link.CodeNoBatch},
+		"not implemented":   {501, "", nil, link.Transient, link.CodeNoBatch},
+		"Node.js collector": {200, "", []byte("success"), link.Unknown, link.CodeNoBatch},
+		"gateway":           {502, "", nil, link.Unknown, httpapi.CodeNoProblem},
+		"redirect":          {302, "", nil, link.Unknown, link.CodeRedirect},
+		"proxy":             {503, "text/plain", nil, link.Unknown, httpapi.CodeNoProblem},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {

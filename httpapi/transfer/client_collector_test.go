@@ -11,6 +11,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -74,7 +75,7 @@ func TestClientResumesAtCollector(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, _ := in.file("big"); got != string(zeroTo(content, kept)) {
-		t.Error("the file arrived with other bytes")
+		t.Error("the file arrived with different content")
 	}
 	// If 100 Continue times out, the first PUT sends some bytes too.
 	if n := reads.n.Load(); n > int64(len(content)-kept)+1<<20 {
@@ -101,22 +102,14 @@ func zeroTo(content []byte, n int) []byte {
 // waitForKept waits until the collector has kept an interrupted upload, and returns its size.
 func waitForKept(t *testing.T, in *fakeInbox, key string) int {
 	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	deadline := time.After(time.Minute)
-	for {
+	var kept []byte
+	nodetest.Eventually(t, "the collector to keep the interrupted upload", func() (ok bool, state string) {
 		in.mu.Lock()
-		kept, ok := in.kept[key]
-		in.mu.Unlock()
-		if ok {
-			return len(kept)
-		}
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatal("the collector kept nothing of a cut upload")
-		}
-	}
+		defer in.mu.Unlock()
+		kept, ok = in.kept[key]
+		return ok, fmt.Sprintf("%d other uploads are kept", len(in.kept))
+	})
+	return len(kept)
 }
 
 func TestCollectorRejectionsReachTheClient(t *testing.T) {

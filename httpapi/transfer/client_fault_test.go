@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"runtime"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -87,8 +89,8 @@ func TestErrorResponsesOnTheWire(t *testing.T) {
 		"full":             {507, map[string]string{"Retry-After": "7"}, full, link.Refused, "full", 7 * time.Second},
 		"page of a proxy":  {502, nil, []byte("<html>"), link.Unknown, "http", 0},
 		"redirect":         {307, map[string]string{"Location": "http://127.0.0.1:1/"}, nil, link.Unknown, link.CodeRedirect, 0},
-		"date to come":     {503, map[string]string{"Retry-After": "Fri, 31 Dec 2199 23:59:59 GMT"}, nil, link.Unknown, "http", 0},
-		"year to wait":     {503, map[string]string{"Retry-After": "31536000"}, nil, link.Unknown, "http", time.Hour},
+		"future date":      {503, map[string]string{"Retry-After": "Fri, 31 Dec 2199 23:59:59 GMT"}, nil, link.Unknown, "http", 0},
+		"wait of a year":   {503, map[string]string{"Retry-After": "31536000"}, nil, link.Unknown, "http", time.Hour},
 		"conflict":         {422, nil, mustJSON(t, httpapi.ProblemOf(spool.ErrDigestConflict)), link.Permanent, "digest-conflict", 0},
 		"endless document": {500, nil, bytes.Repeat([]byte("x"), 1<<20), link.Unknown, "http", 0},
 	}
@@ -99,7 +101,7 @@ func TestErrorResponsesOnTheWire(t *testing.T) {
 			_, err := newTestClient(t).Put(t.Context(), to, offerOf("a", []byte("x")))
 			e := mustLinkError(t, err, c.outcome, c.code)
 			if e.Status != c.status || e.RetryAfter != c.retry || e.Detail == "" {
-				t.Errorf("got %+v, want status %d, retry after %v and words", e, c.status, c.retry)
+				t.Errorf("got %+v, want status %d, retry after %v and a detail", e, c.status, c.retry)
 			}
 		})
 	}
@@ -123,7 +125,10 @@ func TestClosedPortIsRefused(t *testing.T) {
 	w.close()
 	for _, size := range []int{0, 10, 1 << 20} {
 		_, err := newTestClient(t).Put(t.Context(), to, offerOf("a", bytesOf(size)))
-		wantLinkError(t, err, link.Refused, link.CodeUnreachable)
+		e := mustLinkError(t, err, link.Refused, link.CodeUnreachable)
+		if want := "unreachable: " + syscall.ECONNREFUSED.Error() + " (" + to.Address + ")"; runtime.GOOS != "windows" && e.Error() != want {
+			t.Errorf("got the text %q, want %q", e, want)
+		}
 	}
 	_, err := newTestClient(t).Put(t.Context(), link.Endpoint{Address: "127.0.0.1:99999"}, offerOf("a", nil))
 	wantLinkError(t, err, link.Refused, link.CodeUnreachable)
@@ -159,7 +164,7 @@ func TestBrokenConnections(t *testing.T) {
 			c.reset()
 		}, link.Unknown, link.CodeCut},
 		"closed after an empty file": {offerOf("a", nil), func(c *rawConn) { _ = c.readWhole() }, link.Unknown, link.CodeCut},
-		"half an answer": {small, func(c *rawConn) {
+		"truncated response": {small, func(c *rawConn) {
 			_ = c.readWhole()
 			_, _ = io.WriteString(c, "HTTP/1.1 201 Created\r\nContent-Length: 500\r\n\r\n"+halfReceipt)
 		}, link.Unknown, link.CodeBadReceipt},
@@ -175,7 +180,7 @@ func TestBrokenConnections(t *testing.T) {
 			_ = c.readWhole()
 			_, _ = io.WriteString(c, "HTTP/1.1 201 Created\r\nX: "+strings.Repeat("x", 64<<10+1))
 		}, link.Unknown, link.CodeCut},
-		"half a refusal": {small, func(c *rawConn) {
+		"truncated rejection": {small, func(c *rawConn) {
 			_ = c.readWhole()
 			_, _ = io.WriteString(c, "HTTP/1.1 507 Full\r\nContent-Length: 500\r\n\r\n{")
 		}, link.Unknown, httpapi.CodeNoProblem},
@@ -189,7 +194,7 @@ func TestBrokenConnections(t *testing.T) {
 				wantLinkError(t, err, c.outcome, c.code)
 			})
 			if n := w.accepted(); n != 1 {
-				t.Errorf("%d connections: an attempt on a new connection is not repeated", n)
+				t.Errorf("%d connections: want 1, because a request on a new connection is not retried", n)
 			}
 		})
 	}
@@ -199,9 +204,9 @@ func TestResponseTimeouts(t *testing.T) {
 	t.Parallel()
 	o := offerOf("a", []byte("content"))
 	cases := map[string]struct{ response, code string }{
-		"no answer":            {"", link.CodeNoAnswer},
-		"only interim answers": {"HTTP/1.1 102 Processing\r\n\r\n", link.CodeNoAnswer},
-		"half an answer":       {"HTTP/1.1 201 Created\r\nContent-Length: 500\r\n\r\n{", link.CodeBadReceipt},
+		"no response":            {"", link.CodeNoAnswer},
+		"only interim responses": {"HTTP/1.1 102 Processing\r\n\r\n", link.CodeNoAnswer},
+		"truncated response":     {"HTTP/1.1 201 Created\r\nContent-Length: 500\r\n\r\n{", link.CodeBadReceipt},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -213,7 +218,10 @@ func TestResponseTimeouts(t *testing.T) {
 					conn.untilClosed()
 				})
 				_, err := s.Put(t.Context(), piped, o)
-				wantLinkError(t, err, link.Unknown, c.code)
+				e := mustLinkError(t, err, link.Unknown, c.code)
+				if want := "no-answer: no response for 5s (peer)"; c.code == link.CodeNoAnswer && e.Error() != want {
+					t.Errorf("got the text %q, want %q", e, want)
+				}
 			})
 		})
 	}
@@ -357,7 +365,7 @@ func TestEndlessResponseIsNotRead(t *testing.T) {
 	_, err := newTestClient(t).Put(t.Context(), w.to(), offerOf("a", []byte("x")))
 	wantLinkError(t, err, link.Unknown, link.CodeBadReceipt)
 	if n := <-written; n == plenty {
-		t.Errorf("all of %d bytes were taken", n)
+		t.Errorf("the client read all %d bytes of the response", n)
 	}
 }
 
@@ -483,7 +491,7 @@ func TestHungCollectorDoesNotBlockOthers(t *testing.T) {
 		}
 	})
 	if stuck.Load() == 0 {
-		t.Error("nobody was stuck: the test shows nothing")
+		t.Error("no request was still blocked, so the test proves nothing")
 	}
 	cancel()
 	<-done
@@ -493,7 +501,7 @@ func TestTransportUsesNoProxy(t *testing.T) {
 	t.Parallel()
 	// net/http never uses a proxy for loopback addresses, so a request would prove nothing.
 	if httpapi.NewTransport(httpapi.DialConfig{}).Proxy != nil {
-		t.Error("the transport asks for a proxy")
+		t.Error("the transport has a Proxy function")
 	}
 }
 

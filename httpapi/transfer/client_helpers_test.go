@@ -235,7 +235,7 @@ func asLinkError(t *testing.T, err error) *link.Error {
 	t.Helper()
 	e, ok := errors.AsType[*link.Error](err)
 	if !ok {
-		t.Fatalf("got error %v (%T), want a SendError", err, err)
+		t.Fatalf("got error %v (%T), want a *link.Error", err, err)
 	}
 	return e
 }
@@ -251,7 +251,7 @@ func within(t *testing.T, d time.Duration, f func()) {
 	select {
 	case <-done:
 	case <-time.After(d):
-		t.Fatalf("still under way after %v", d)
+		t.Fatalf("still running after %v", d)
 	}
 }
 

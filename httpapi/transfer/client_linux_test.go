@@ -38,7 +38,7 @@ func blackHole(t *testing.T) link.Endpoint {
 		}
 		t.Cleanup(func() { _ = conn.Close() })
 	}
-	t.Skip("the kernel goes on accepting with a full queue")
+	t.Skip("the kernel accepts connections although the queue is full")
 	return link.Endpoint{}
 }
 

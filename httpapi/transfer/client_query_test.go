@@ -21,10 +21,10 @@ func TestPingChecksTheCollectorsIdentity(t *testing.T) {
 		to   link.Endpoint
 		code string // "" for success
 	}{
-		"the one":           {link.Endpoint{Address: srv.addr, Network: "net", Collector: "c1"}, ""},
-		"in any network":    {link.Endpoint{Address: srv.addr}, ""},
-		"another collector": {link.Endpoint{Address: srv.addr, Network: "net", Collector: "c2"}, "wrong-collector"},
-		"nobody":            {closedEndpoint(t), link.CodeUnreachable},
+		"intended collector":   {link.Endpoint{Address: srv.addr, Network: "net", Collector: "c1"}, ""},
+		"endpoint without ids": {link.Endpoint{Address: srv.addr}, ""},
+		"another collector":    {link.Endpoint{Address: srv.addr, Network: "net", Collector: "c2"}, "wrong-collector"},
+		"closed port":          {closedEndpoint(t), link.CodeUnreachable},
 	} {
 		err := s.Ping(t.Context(), c.to)
 		if c.code == "" && err != nil {
@@ -37,7 +37,7 @@ func TestPingChecksTheCollectorsIdentity(t *testing.T) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if n := len(in.stagings); n > 0 {
-		t.Errorf("%d files came", n)
+		t.Errorf("%d files were staged, want none", n)
 	}
 }
 
@@ -52,7 +52,7 @@ func TestConnectSendsNoRequest(t *testing.T) {
 		t.Error(err)
 	}
 	if n := requests.Load(); n > 0 {
-		t.Errorf("%d requests", n)
+		t.Errorf("the server got %d requests, want none", n)
 	}
 	srv.Close()
 	wantLinkError(t, s.Connect(t.Context(), link.Endpoint{Address: srv.Listener.Addr().String()}), link.Refused, link.CodeUnreachable)
@@ -65,7 +65,7 @@ func TestPingTimesOutOnAHungCollector(t *testing.T) {
 		began := time.Now()
 		wantLinkError(t, s.Ping(t.Context(), link.Endpoint{Address: "c:1"}), link.Refused, link.CodeUnreachable)
 		if took := time.Since(began); took > 2*time.Second {
-			t.Errorf("it took %s", took)
+			t.Errorf("Ping took %s, want at most 2s", took)
 		}
 	})
 }

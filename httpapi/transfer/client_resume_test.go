@@ -71,7 +71,7 @@ func (h *resumingCollector) resume(w http.ResponseWriter, r *http.Request) {
 		h.t.Errorf("PATCH %+v, %v, Content-Length %d", r.Header, err, r.ContentLength)
 	}
 	if m, err := parseOffer(r.Header); err != nil || m.Key != h.offer.Key || *m.Digest != *h.offer.Digest {
-		h.t.Errorf("PATCH lacks what PUT tells: %+v, %v", m, err)
+		h.t.Errorf("PATCH lacks the headers of the offer: %+v, %v", m, err)
 	}
 	if up.offset != int64(len(h.have)) {
 		h.mismatch(w, r, int64(len(h.have)))
@@ -88,7 +88,7 @@ func (h *resumingCollector) store(w http.ResponseWriter, r *http.Request) {
 	h.have = append(h.have, rest...)
 	want := make([]byte, h.offer.Size)
 	if _, err := h.offer.Body.ReadAt(want, 0); err != nil || !bytes.Equal(h.have, want) {
-		h.t.Errorf("the file did not arrive as it is (%v)", err)
+		h.t.Errorf("the file arrived with different content (%v)", err)
 	}
 	w.WriteHeader(http.StatusCreated)
 	_, _ = w.Write(mustJSON(h.t, receiptOf(h.offer)))
@@ -104,14 +104,14 @@ func TestResume(t *testing.T) {
 		h     uploadState
 		calls []string
 	}{
-		"nothing known":            {uploadState{}, []string{"PUT 0"}},
-		"some of it":               {uploadState{have: content[:mid]}, []string{"PUT 0", "PATCH 1048576"}},
-		"all of it, not published": {uploadState{have: content}, []string{"PUT 0", "PATCH 3145728"}},
-		"published":                {uploadState{have: content, complete: true}, []string{"PUT 0"}},
-		"another offset by then":   {uploadState{have: content[:mid], offsetError: 7}, []string{"PUT 0", "PATCH 1048583", "PATCH 1048576"}},
-		"too much by then":         {uploadState{have: append(bytes.Clone(content), 'x'), offsetError: -2}, []string{"PUT 0", "PATCH 3145727", "PUT"}},
-		"more than there is":       {uploadState{have: content, offsetError: 1}, []string{"PUT 0", "PUT"}},
-		"forgotten by then":        {uploadState{have: content[:mid], forgets: true}, []string{"PUT 0", "PATCH 1048576", "PUT 0"}},
+		"no partial upload":           {uploadState{}, []string{"PUT 0"}},
+		"partial upload":              {uploadState{have: content[:mid]}, []string{"PUT 0", "PATCH 1048576"}},
+		"complete but not published":  {uploadState{have: content}, []string{"PUT 0", "PATCH 3145728"}},
+		"published":                   {uploadState{have: content, complete: true}, []string{"PUT 0"}},
+		"offset changed meanwhile":    {uploadState{have: content[:mid], offsetError: 7}, []string{"PUT 0", "PATCH 1048583", "PATCH 1048576"}},
+		"upload grew beyond the size": {uploadState{have: append(bytes.Clone(content), 'x'), offsetError: -2}, []string{"PUT 0", "PATCH 3145727", "PUT"}},
+		"offset beyond the size":      {uploadState{have: content, offsetError: 1}, []string{"PUT 0", "PUT"}},
+		"upload discarded meanwhile":  {uploadState{have: content[:mid], forgets: true}, []string{"PUT 0", "PATCH 1048576", "PUT 0"}},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -152,7 +152,7 @@ func TestResumeOutcomes(t *testing.T) {
 			put("HTTP/1.1 409 X\r\nContent-Length: 20\r\n\r\n" + `{"code":"under-way"}`),
 		}, link.Unknown, "under-way"},
 		"503 before the body": {[]func(c *rawConn){put("HTTP/1.1 503 X\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")}, link.Refused, httpapi.CodeNoProblem},
-		"cut in the rest": {[]func(c *rawConn){
+		"reset during the PATCH": {[]func(c *rawConn){
 			put(offsetTenResponse),
 			func(c *rawConn) {
 				_, _ = c.readHead()
@@ -212,7 +212,7 @@ func TestResumeWaitsFor100Continue(t *testing.T) {
 			// Wait longer than an ordinary PUT would. No body may arrive in that time.
 			_ = c.SetReadDeadline(time.Now().Add(continueTimeout + 200*time.Millisecond))
 			if _, err := c.br.Peek(1); err == nil {
-				t.Error("the rest was sent before it was asked for")
+				t.Error("the body was sent before 100 Continue")
 			}
 			_ = c.SetReadDeadline(time.Time{})
 			close(asked)

@@ -36,21 +36,21 @@ func TestStreamedFileIsReadOnceAndItsDigestChecked(t *testing.T) {
 		t.Fatalf("%+v, %v", r, err)
 	}
 	if got, _ := in.file("big"); got != string(content) {
-		t.Error("the file arrived with other bytes")
+		t.Error("the file arrived with different content")
 	}
 	if n := reads.n.Load(); n != o.Size {
 		t.Errorf("%d bytes were read of %d", n, o.Size)
 	}
 	a := in.arrivals[0]
 	if a.Digest != nil || a.Size != o.Size {
-		t.Errorf("announced as %+v, want the size before the body and the digest behind it", a)
+		t.Errorf("announced as %+v, want the size before the body and the digest after it", a)
 	}
 	if want := *offerOf("", content).Digest; *in.stagings[0].a.Digest != want {
-		t.Errorf("the inbox was to check %x, want %x", *in.stagings[0].a.Digest, want)
+		t.Errorf("the inbox got the digest %x, want %x", *in.stagings[0].a.Digest, want)
 	}
 	// The body of a duplicate is not sent, but its receipt is still verified.
 	if r, err := s.Put(t.Context(), to, o); err != nil || !r.Duplicate {
-		t.Errorf("the same again: %+v, %v", r, err)
+		t.Errorf("duplicate: %+v, %v", r, err)
 	}
 	o.Body = bytes.NewReader(append([]byte("x"), content[1:]...))
 	_, err = s.Put(t.Context(), to, o)
@@ -128,9 +128,9 @@ func TestTrailers(t *testing.T) {
 	}{
 		{"right", "", headerDigest + ": " + right, "", 201, ""},
 		{"wrong", "", headerDigest + ": " + wrong, "", 422, "digest-mismatch"},
-		{"lost on the way", "", "X: y", "", 400, "short-body"},
+		{"dropped in transit", "", "X: y", "", 400, "short-body"},
 		{"unreadable", "", headerDigest + ": x", "", 400, "bad-header"},
-		{"of another kind", "", headerDigest + ": md5=:AAAAAAAAAAAAAAAAAAAAAA==:", "", 400, "short-body"},
+		{"other algorithm", "", headerDigest + ": md5=:AAAAAAAAAAAAAAAAAAAAAA==:", "", 400, "short-body"},
 		{"as in the header", headerDigest + ": " + right, headerDigest + ": " + right, "", 201, ""},
 		{"not as in the header", headerDigest + ": " + right, headerDigest + ": " + wrong, "", 400, "short-body"},
 		{"promised without a trailer", "", "X: y", "?1", 400, "short-body"},
@@ -155,7 +155,7 @@ func TestTrailers(t *testing.T) {
 			if tc.code != "" {
 				wantProblem(t, resp.StatusCode, body, tc.status, tc.code)
 				if _, ok := in.file("a"); ok {
-					t.Error("published")
+					t.Error("the file was published")
 				}
 				return
 			}
@@ -193,7 +193,7 @@ func TestStreamedFileThroughAProxyWithoutTrailers(t *testing.T) {
 		t.Fatalf("again: %+v, %v", r, err)
 	}
 	if got, _ := in.file("big"); got != string(content) {
-		t.Error("the file arrived with other bytes")
+		t.Error("the file arrived with different content")
 	}
 	if n := reads.n.Load(); n != 0 {
 		t.Errorf("%d bytes were sent twice", n)

@@ -162,7 +162,7 @@ func TestLegacyCollectorIsRecognizedByItsResponse(t *testing.T) {
 		o := offerOf("a.json", bytesOf(size))
 		r, err := newTestClient(t).Put(t.Context(), respondingWith(t, 200, nil, []byte("success")), o)
 		if err != nil || !r.Original || r.ID != o.Key {
-			t.Fatalf("%d bytes: got %+v, %v, want the original's receipt", size, r, err)
+			t.Fatalf("%d bytes: got %+v, %v, want a legacy receipt", size, r, err)
 		}
 	}
 }
@@ -241,12 +241,12 @@ func TestInvalidOffersArePermanent(t *testing.T) {
 	t.Parallel()
 	good := offerOf("a", []byte("x"))
 	for name, change := range map[string]func(o *link.Offer){
-		"no id":       func(o *link.Offer) { o.Key = "" },
-		"long id":     func(o *link.Offer) { o.Key = strings.Repeat("i", 129) },
-		"id in lines": func(o *link.Offer) { o.Key = "a\r\nb" },
-		"no name":     func(o *link.Offer) { o.Name = "" },
-		"no body":     func(o *link.Offer) { o.Body = nil },
-		"size":        func(o *link.Offer) { o.Size = -1 },
+		"no id":                func(o *link.Offer) { o.Key = "" },
+		"long id":              func(o *link.Offer) { o.Key = strings.Repeat("i", 129) },
+		"id with a line break": func(o *link.Offer) { o.Key = "a\r\nb" },
+		"no name":              func(o *link.Offer) { o.Name = "" },
+		"no body":              func(o *link.Offer) { o.Body = nil },
+		"size":                 func(o *link.Offer) { o.Size = -1 },
 	} {
 		o := good
 		change(&o)

@@ -95,7 +95,7 @@ func TestBatch(t *testing.T) {
 		t.Errorf("arrival %+v", a)
 	}
 	if id, _ := spool.ParseID(testID); len(in.marks[id.Spool]) != 1 {
-		t.Error("marks not passed on")
+		t.Error("the watermarks did not reach the inbox")
 	}
 	if r := results[1].Receipt; r.ID != "k1" || r.Name != "ü b" || r.Collector != "c1" || r.Durability != DurabilityGroup {
 		t.Errorf("receipt %+v", r)
@@ -168,10 +168,10 @@ func TestBrokenTailOfABatch(t *testing.T) {
 		tail string
 		want []string
 	}{
-		"cut in a part":         {"", []string{"201", "short-body"}},
-		"cut in a header":       {"\r\n--b\r\nContent-Loc", []string{"201", "201", "short-body"}},
-		"cut behind a boundary": {"\r\n--b\r\n", []string{"201", "201", "short-body"}},
-		"no boundary":           {"\r\n--bx", []string{"201", "short-body"}},
+		"cut in a part":        {"", []string{"201", "short-body"}},
+		"cut in a header":      {"\r\n--b\r\nContent-Loc", []string{"201", "201", "short-body"}},
+		"cut after a boundary": {"\r\n--b\r\n", []string{"201", "201", "short-body"}},
+		"no boundary":          {"\r\n--bx", []string{"201", "short-body"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -182,7 +182,7 @@ func TestBrokenTailOfABatch(t *testing.T) {
 				t.Error(diff)
 			}
 			if got, _ := in.file("a"); got != "one" {
-				t.Errorf("the part that was whole: %q", got)
+				t.Errorf("the complete part has the content %q", got)
 			}
 		})
 	}
@@ -243,7 +243,7 @@ func TestPartsArePublishedTogether(t *testing.T) {
 		case <-all:
 			return nil
 		case <-time.After(time.Minute):
-			return errors.New("published apart")
+			return errors.New("the parts were not published together")
 		}
 	}
 	go func() {
@@ -273,7 +273,7 @@ func TestWindowIsPublishedBeforeTheRest(t *testing.T) {
 				select {
 				case <-published:
 				case <-time.After(time.Minute):
-					return errors.New("nothing published before")
+					return errors.New("the first window was not published")
 				}
 			}
 			return nil
@@ -298,7 +298,7 @@ func TestBatchOfTooManyParts(t *testing.T) {
 	s := serveCollector(t, in, nil)
 	results := s.postParts(parts(maxBatchParts + 2)...)
 	if len(results) != maxBatchParts+1 {
-		t.Fatalf("%d answers", len(results))
+		t.Fatalf("%d results", len(results))
 	}
 	for i, a := range results {
 		want := "201"
@@ -331,7 +331,7 @@ func TestPartlyProcessedBatchGetsItsResponse(t *testing.T) {
 		_, response := conn.Answer()
 		results, err := decodeResults(bytes.NewReader(response), tc.lines)
 		if err != nil || len(results) != tc.lines || outcome(results[0]) != "201" {
-			t.Errorf("%s: %d answers, %v", what, len(results), err)
+			t.Errorf("%s: %d results, %v", what, len(results), err)
 		}
 	}
 }
@@ -349,7 +349,7 @@ func TestBatchWithFewerSlotsThanParts(t *testing.T) {
 		}
 	}
 	if len(c.slots) != 0 {
-		t.Errorf("%d places not given back", len(c.slots))
+		t.Errorf("%d slots were not released", len(c.slots))
 	}
 }
 
@@ -364,10 +364,10 @@ func TestPanicWhilePublishing(t *testing.T) {
 	body := rawBatch("Content-Location: /a\r\n\r\nx", "Content-Location: /b\r\n\r\nx")
 	raw.Send(body, "POST / HTTP/1.1", "Host: x", "Content-Type: "+rawType, fmt.Sprint("Content-Length: ", len(body)))
 	if _, err := raw.In.ReadByte(); err == nil {
-		t.Error("answered")
+		t.Error("got a response, want a closed connection")
 	}
 	if len(c.slots) != 0 {
-		t.Errorf("%d places not given back", len(c.slots))
+		t.Errorf("%d slots were not released", len(c.slots))
 	}
 }
 
@@ -390,10 +390,10 @@ func TestPanicInABatchReleasesStagedFiles(t *testing.T) {
 	raw := wiretest.Dial(t, s.addr)
 	raw.Send(string(body), "POST / HTTP/1.1", "Host: x", "Content-Type: "+b.contentType(), fmt.Sprint("Content-Length: ", len(body)))
 	if _, err := raw.In.ReadByte(); err == nil {
-		t.Error("answered")
+		t.Error("got a response, want a closed connection")
 	}
 	if len(c.slots) != 0 {
-		t.Errorf("%d places not given back", len(c.slots))
+		t.Errorf("%d slots were not released", len(c.slots))
 	}
 }
 

@@ -30,7 +30,7 @@ func TestBodyIsWrittenInOrder(t *testing.T) {
 		err  error
 	}{
 		{"whole", whole, 1 << 20, content, nil},
-		{"in crumbs", func() io.Reader { return iotest.HalfReader(whole()) }, 1 << 20, content, nil},
+		{"short reads", func() io.Reader { return iotest.HalfReader(whole()) }, 1 << 20, content, nil},
 		{"error with the last bytes", func() io.Reader { return iotest.DataErrReader(whole()) }, 1 << 20, content, nil},
 		{"empty", func() io.Reader { return strings.NewReader("") }, 1 << 20, nil, nil},
 		{"cut", cut(piece+3, io.ErrUnexpectedEOF), 1 << 20, content[:piece+3], spool.ErrShort},

@@ -290,7 +290,7 @@ func wantProblem(t testing.TB, status int, body []byte, wantStatus int, wantCode
 	t.Helper()
 	var p httpapi.Problem
 	if err := json.Unmarshal(body, &p); err != nil {
-		t.Fatalf("no problem document: %v: %s", err, body)
+		t.Fatalf("the body is not a problem document: %v: %s", err, body)
 	}
 	if status != wantStatus || p.Status != wantStatus || p.Code != wantCode {
 		t.Errorf("answer %d with %d %s, want %d %s: %s", status, p.Status, p.Code, wantStatus, wantCode, body)

@@ -15,12 +15,12 @@ func TestOnlyTheIntendedCollectorAcceptsAFile(t *testing.T) {
 		own, network, collector string
 		code                    string // "" if the file is accepted
 	}{
-		"the one":                    {"net", "net", "c1", ""},
-		"another collector":          {"net", "net", "c2", "wrong-collector"},
-		"the one by its former id":   {"net", "net", "c0", ""},
-		"another network":            {"net", "net2", "c1", "wrong-collector"},
-		"a sender that does not say": {"net", "", "", ""},
-		"a node without a network":   {"", "net", "c1", "unavailable"},
+		"intended collector":       {"net", "net", "c1", ""},
+		"another collector":        {"net", "net", "c2", "wrong-collector"},
+		"former id":                {"net", "net", "c0", ""},
+		"another network":          {"net", "net2", "c1", "wrong-collector"},
+		"sender without ids":       {"net", "", "", ""},
+		"a node without a network": {"", "net", "c1", "unavailable"},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -53,7 +53,7 @@ func TestOnlyTheIntendedCollectorAcceptsAFile(t *testing.T) {
 			in.mu.Lock()
 			defer in.mu.Unlock()
 			if n := len(in.stagings); (n > 0) != (c.code == "") {
-				t.Errorf("%d files begun", n)
+				t.Errorf("%d files started", n)
 			}
 		})
 	}
@@ -63,7 +63,7 @@ func TestMalformedRelayToIsRejected(t *testing.T) {
 	t.Parallel()
 	for _, s := range []string{"net", "net/", "/c", "net/a/b", "net/ä", " /c"} {
 		if _, _, err := parseTo(s); err == nil {
-			t.Errorf("%q was read", s)
+			t.Errorf("%q was accepted", s)
 		}
 	}
 	network, collector, err := parseTo("5b7e/c1")

@@ -90,7 +90,7 @@ func TestLegacyUploaderDisconnectsBeforeTheResponse(t *testing.T) {
 	select {
 	case <-done:
 	case <-time.After(time.Minute):
-		t.Fatal("not published")
+		t.Fatal("the file was not published")
 	}
 }
 
@@ -124,16 +124,16 @@ func TestRejectedRequests(t *testing.T) {
 		"patch without type":   {"PATCH", "/a", nil, 400, "bad-header", false},
 		"patch without key":    {"PATCH", "/a", []string{"Content-Type", partialType}, 400, "bad-header", false},
 		"patch without offset": {"PATCH", "/a", []string{"Content-Type", partialType, "Idempotency-Key", "k"}, 400, "bad-header", false},
-		"patch of nothing": {"PATCH", "/a", []string{
+		"patch of an unknown upload": {"PATCH", "/a", []string{
 			"Content-Type", partialType, "Idempotency-Key", "k", "Upload-Offset", "3", "Upload-Complete", "?1",
 		}, 404, "unknown-upload", false},
-		"get a file":       {"GET", "/a", nil, 405, "method", false},
-		"delete":           {"DELETE", "/a", nil, 405, "method", false},
-		"post to a file":   {"POST", "/a", nil, 405, "method", false},
-		"patch the root":   {"PATCH", "/", nil, 405, "method", false},
-		"post, no batch":   {"POST", "/", nil, 400, "bad-header", false},
-		"batch, encoded":   {"POST", "/", []string{"Content-Type", "multipart/mixed; boundary=b", "Content-Encoding", "br"}, 415, "encoded-body", false},
-		"batch, no bounds": {"POST", "/", []string{"Content-Type", "multipart/mixed"}, 400, "bad-header", false},
+		"get a file":               {"GET", "/a", nil, 405, "method", false},
+		"delete":                   {"DELETE", "/a", nil, 405, "method", false},
+		"post to a file":           {"POST", "/a", nil, 405, "method", false},
+		"patch the root":           {"PATCH", "/", nil, 405, "method", false},
+		"post, no batch":           {"POST", "/", nil, 400, "bad-header", false},
+		"batch, encoded":           {"POST", "/", []string{"Content-Type", "multipart/mixed; boundary=b", "Content-Encoding", "br"}, 415, "encoded-body", false},
+		"batch without a boundary": {"POST", "/", []string{"Content-Type", "multipart/mixed"}, 400, "bad-header", false},
 		"batch, wrong cluster": {"POST", "/", []string{
 			"Content-Type", "multipart/mixed; boundary=b", "Relay-Cluster", "cluster2",
 		}, 409, "wrong-cluster", true},
@@ -156,7 +156,7 @@ func TestRejectedRequests(t *testing.T) {
 				t.Errorf("Retry-After %q", h.Get("Retry-After"))
 			}
 			if len(in.stagings) > 0 {
-				t.Error("the inbox was asked to take it")
+				t.Error("the inbox staged the file")
 			}
 		})
 	}
@@ -209,7 +209,7 @@ func TestInboxErrorsBecomeProblems(t *testing.T) {
 					t.Errorf("%s: Retry-After %q", where, h.Get("Retry-After"))
 				}
 				if p.Detail != "" && !revealsDetail(tc.err) {
-					t.Errorf("%s: tells %q", where, p.Detail)
+					t.Errorf("%s: the response reveals %q", where, p.Detail)
 				}
 			}
 			if diff := cmp.Diff([]string{"drop", "publish"}, in.endings()); diff != "" && !isInterrupted(tc.err) {
@@ -282,11 +282,11 @@ func TestPanicReleasesTheStagedFile(t *testing.T) {
 	c := wiretest.Dial(t, s.addr)
 	c.Send("hello", "PUT /a HTTP/1.1", "Host: x", "Content-Length: 5")
 	if _, err := c.In.ReadByte(); err == nil {
-		t.Error("answered")
+		t.Error("got a response, want a closed connection")
 	}
 	status, _, body := s.do("GET", "/", nil)
 	if status != 200 {
-		t.Errorf("the server is gone: %d %s", status, body)
+		t.Errorf("the server failed after the panic: %d %s", status, body)
 	}
 }
 
@@ -354,10 +354,10 @@ func TestContradictorySizes(t *testing.T) {
 func TestThreatUnauthorizedRequestHasNoEffect(t *testing.T) {
 	c := NewCollector(CollectorConfig{
 		ID: "invoicing", Cluster: "orders", Network: func() string { return "" }, Logger: slog.New(slog.DiscardHandler),
-		Inbox: func() Inbox { t.Error("the inbox is asked"); return newFakeInbox(t) },
+		Inbox: func() Inbox { t.Error("the inbox was accessed"); return newFakeInbox(t) },
 		Authorize: func(_ *http.Request, right httpapi.Right, cluster string) error {
 			if right != httpapi.RightDeliver || cluster != "orders" {
-				t.Errorf("asked for the right to %s in %q", right, cluster)
+				t.Errorf("Authorize got the right %s for cluster %q", right, cluster)
 			}
 			return httpapi.ErrNoToken
 		},

@@ -85,7 +85,7 @@ func TestTruncatedBody(t *testing.T) {
 				t.Errorf("kept %q", in.kept["k"])
 			}
 			if _, ok := in.file("a"); ok {
-				t.Error("published")
+				t.Error("the file was published")
 			}
 		})
 	}
@@ -123,7 +123,7 @@ func TestFileIsPublishedAfterTheSenderDisconnects(t *testing.T) {
 	select {
 	case <-seen:
 	case <-time.After(time.Minute):
-		t.Fatal("not published")
+		t.Fatal("the file was not published")
 	}
 }
 
@@ -194,7 +194,7 @@ func TestUploadInPieces(t *testing.T) {
 	}
 
 	if status, _, _ := s.do("HEAD", "/a", nil, key...); status != 404 {
-		t.Errorf("HEAD of nothing: %d", status)
+		t.Errorf("HEAD of an unknown upload: %d", status)
 	}
 	status, h, _ := piece("PUT", "hel", "0", "?0")
 	if status != 204 || h.Get(headerOffset) != "3" {

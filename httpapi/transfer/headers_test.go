@@ -60,7 +60,7 @@ func TestOfferHeadersOnTheWire(t *testing.T) {
 	h = http.Header{}
 	offerHeaders{Offer: link.Offer{Arrival: spool.Arrival{MTime: time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)}}}.each(h.Set)
 	if len(h) > 0 {
-		t.Errorf("a time that RFC 3339 cannot say: %v", h)
+		t.Errorf("a time outside the range of RFC 3339 was sent: %v", h)
 	}
 }
 
@@ -219,7 +219,7 @@ func TestReceiptOnTheWire(t *testing.T) {
 	}
 	for _, other := range []spool.Receipt{{ID: "x", SHA256: r.SHA256}, {ID: "k", Size: 1, SHA256: r.SHA256}, {ID: "k"}, {}} {
 		if matchReceipt(other, link.Offer{Arrival: spool.Arrival{Key: "k", Digest: &r.SHA256}}) == nil {
-			t.Errorf("matches: %+v", other)
+			t.Errorf("%+v matches the offer, want a mismatch", other)
 		}
 	}
 }
@@ -239,6 +239,6 @@ func TestSenderOfDoesNotRetainTheHeader(t *testing.T) {
 	hops := strings.Repeat("x", 60<<10) + ", n1"
 	got := SenderOf(http.Header{headerHops: {hops}})
 	if unsafe.StringData(got) == unsafe.StringData(hops[len(hops)-len(got):]) {
-		t.Errorf("%q is a part of the header", got)
+		t.Errorf("%q shares memory with the header", got)
 	}
 }

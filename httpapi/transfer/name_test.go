@@ -74,7 +74,7 @@ func FuzzName(f *testing.F) {
 			t.Errorf("/%s: %q, %v", s, got, err)
 		}
 		if u, err := url.ParseRequestURI(escapeName(s)); err != nil {
-			t.Errorf("%q is no request target: %v", escapeName(s), err)
+			t.Errorf("%q is not a valid request target: %v", escapeName(s), err)
 		} else if got, err := requestName(&http.Request{URL: u}); legal != (err == nil) || legal && got != s {
 			t.Errorf("%q came over the wire as %q, %v", s, got, err)
 		}

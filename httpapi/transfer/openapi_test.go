@@ -40,7 +40,7 @@ func TestOpenAPIHasThePortOfACollector(t *testing.T) {
 	}
 	slices.Sort(served)
 	if described := slices.Sorted(maps.Keys(document().Operations)); !slices.Equal(served, described) {
-		t.Errorf("served are %v, described %v", served, described)
+		t.Errorf("the collector serves %v, but openapi.yaml describes %v", served, described)
 	}
 	if err := document().CompareType("Receipt", reflect.TypeFor[spool.Receipt](), false); err != nil {
 		t.Error(err)

@@ -137,7 +137,7 @@ func sendTo(t *testing.T, mode fsm.Mode, failover string, timeout time.Duration,
 		t.Errorf("Send returned %t for %+v", arrived, all)
 	}
 	if e, m := progress.expected.Load(), progress.moved.Load(); arrived && e != m {
-		t.Errorf("%d bytes expected, %d moved", e, m)
+		t.Errorf("Expect reported %d bytes, but Moved reported %d", e, m)
 	}
 	return all
 }

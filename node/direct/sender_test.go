@@ -27,7 +27,7 @@ func TestModeAllSendsToEveryCollector(t *testing.T) {
 	got := sendTo(t, fsm.ModeAll, "", 0, []string{"x", ""}, a, b, c)
 	for _, d := range got {
 		if d.Arrived() || len(d.Receipts) != 2 || !strings.Contains(failure(d, "c"), "507") {
-			t.Errorf("%s: receipts %v, errors %v; want those of a and b, and c full", d.File, d.Receipts, d.Errors)
+			t.Errorf("%s: receipts %v, errors %v; want receipts from a and b, and c full", d.File, d.Receipts, d.Errors)
 		}
 	}
 	ka, _ := a.seen()
@@ -54,13 +54,13 @@ func TestRefusedFileIsSentToAnotherCollector(t *testing.T) {
 		start := time.Now()
 		d := sendTo(t, mode, "", time.Minute, []string{"x"}, a, b)[0]
 		if !d.Arrived() || d.Receipts[0].Collector != "b" {
-			t.Fatalf("mode %s: %+v; want a receipt of b", mode, d)
+			t.Fatalf("mode %s: %+v; want a receipt from b", mode, d)
 		}
 		if took := time.Since(start); took > 30*time.Second { // half of the timeout
 			t.Errorf("mode %s: took %s", mode, took)
 		}
 		if _, h := b.seen(); h.Get("Relay-Possible-Duplicate") != "" {
-			t.Errorf("mode %s: marked as a possible duplicate, though a surely does not have it", mode)
+			t.Errorf("mode %s: marked as a possible duplicate, although a refused the file", mode)
 		}
 	}
 }
@@ -82,7 +82,7 @@ func TestMarksAPossibleDuplicateAfterFailover(t *testing.T) {
 	a, b := newFakeCollector(t, "a", disconnect), newFakeCollector(t, "b", nil)
 	d := sendTo(t, fsm.ModeOne, "1ms", time.Minute, []string{"x"}, a, b)[0]
 	if !d.Arrived() || d.Receipts[0].Collector != "b" || !d.PossibleDuplicate {
-		t.Fatalf("%+v; want a receipt of b for a possible duplicate", d)
+		t.Fatalf("%+v; want a receipt from b for a possible duplicate", d)
 	}
 	if _, h := b.seen(); h.Get("Relay-Possible-Duplicate") != "?1" {
 		t.Errorf("Relay-Possible-Duplicate is %q", h.Get("Relay-Possible-Duplicate"))
@@ -118,7 +118,7 @@ func TestErrorNamesTheLastCollectorTried(t *testing.T) {
 	}
 	a, b := newFakeCollector(t, "a", full), newFakeCollector(t, "b", busy)
 	if d := sendTo(t, fsm.ModeOne, "", 0, []string{"x"}, a, b)[0]; len(d.Errors) != 1 || !strings.Contains(failure(d, "b"), "503") {
-		t.Errorf("errors %v, want that b is busy", d.Errors)
+		t.Errorf("errors %v, want only the 503 from b", d.Errors)
 	}
 }
 
@@ -129,7 +129,7 @@ func TestTimeoutIsSharedByAllFiles(t *testing.T) {
 	start := time.Now()
 	for _, d := range sendTo(t, fsm.ModeAll, "", 2*time.Second, contents, a) {
 		if d.Arrived() || !strings.Contains(failure(d, "a"), "gave up after") {
-			t.Errorf("%+v; want it given up", d)
+			t.Errorf("%+v; want a timeout", d)
 		}
 	}
 	if took := time.Since(start); took > 15*time.Second {
@@ -146,12 +146,12 @@ func TestProgressRestartsTheTimeout(t *testing.T) {
 		for i := range 5 {
 			first.sent = int64(i)
 			if since, _ := first.recordFailure(&link.Error{}); since != 0 {
-				t.Errorf("at %d bytes it has failed for %s", i, since)
+				t.Errorf("at %d bytes the failure has lasted %s, want 0", i, since)
 			}
 			time.Sleep(time.Minute)
 		}
 		if since, _ := second.recordFailure(&link.Error{}); since != time.Minute {
-			t.Errorf("the next file fails since %s, want as long as the collector", since)
+			t.Errorf("the next file has failed for %s, want the collector's 1m", since)
 		}
 	})
 }
@@ -170,13 +170,13 @@ func TestLongFirstAttemptCountsAsProgress(t *testing.T) {
 			c.read(900)
 			since, next := c.recordFailure(&link.Error{Outcome: link.Unknown})
 			if since != want {
-				t.Errorf("read for %s: fails since %s, want %s", flows, since, want)
+				t.Errorf("read for %s: failing for %s, want %s", flows, since, want)
 			}
 			c.switchTo(next)
 			time.Sleep(time.Minute)
 			c.read(100)
 			if since, _ := c.recordFailure(&link.Error{Outcome: link.Unknown}); since != want+time.Minute {
-				t.Errorf("read for %s: with the next it fails since %s, want %s", flows, since, want+time.Minute)
+				t.Errorf("read for %s: at the next collector, failing for %s, want %s", flows, since, want+time.Minute)
 			}
 		})
 	}
@@ -198,7 +198,7 @@ func TestProgressIsTrackedPerCollector(t *testing.T) {
 			since, next := c.recordFailure(&link.Error{Outcome: link.Unknown})
 			c.switchTo(next)
 			if since != step.want {
-				t.Errorf("attempt %d: fails since %s, want %s", i+1, since, step.want)
+				t.Errorf("attempt %d: failing for %s, want %s", i+1, since, step.want)
 			}
 			time.Sleep(time.Second)
 		}
@@ -214,7 +214,7 @@ func TestEachCollectorGetsTheWholeTimeout(t *testing.T) {
 		for i, want := range []time.Duration{time.Hour, 0, time.Second, 2 * time.Second} {
 			var since time.Duration
 			if since, c.current = c.recordFailure(&link.Error{Outcome: link.Refused}); since != want {
-				t.Errorf("attempt %d: fails since %s, want %s", i+1, since, want)
+				t.Errorf("attempt %d: failing for %s, want %s", i+1, since, want)
 			}
 			delete(s.failingSince, "b")
 			time.Sleep(time.Second)
@@ -233,7 +233,7 @@ func TestFileInDoubtWaitsForFailoverToAHealthyCollector(t *testing.T) {
 		s.cfg.Timeout, s.cluster.FailoverAfter = time.Minute, c.failover
 		one := &transmission{Sender: s, candidates: []fsm.Collector{{ID: "a"}, {ID: "b"}}}
 		if since, next := one.recordFailure(&link.Error{Outcome: link.Unknown}); next != 0 || (since >= s.cfg.Timeout) != c.givenUp {
-			t.Errorf("%+v: fails since %s, and it is the turn of %d", c, since, next)
+			t.Errorf("%+v: failing for %s, and the next collector is %d", c, since, next)
 		}
 	}
 }
@@ -243,7 +243,7 @@ func TestWaitsForEachCollectorThatMayHaveTheFile(t *testing.T) {
 	c, d := newFakeCollector(t, "c", disconnectOnce), newFakeCollector(t, "d", nil)
 	got := sendTo(t, fsm.ModeOne, "1ms", time.Minute, []string{"x"}, a, b, c, d)[0]
 	if !got.Arrived() || got.Receipts[0].Collector != "c" {
-		t.Fatalf("%+v; want a receipt of c, which lost one answer", got)
+		t.Fatalf("%+v; want a receipt from c, which lost one response", got)
 	}
 	if _, h := c.seen(); h.Get("Relay-Possible-Duplicate") != "?1" {
 		t.Error("not marked as a possible duplicate, though a may have it")
@@ -258,7 +258,7 @@ func TestPermanentRejectionIsNotRetried(t *testing.T) {
 	a, b := newFakeCollector(t, "a", tooLarge), newFakeCollector(t, "b", nil)
 	d := sendTo(t, fsm.ModeOne, "", time.Minute, []string{"x"}, a, b)[0]
 	if keys, _ := b.seen(); d.Arrived() || !strings.Contains(failure(d, "a"), "too-large") || len(keys) != 0 {
-		t.Errorf("%+v, b asked for %q; want it refused by a alone", d, keys)
+		t.Errorf("%+v, and b got %q; want a rejection by a and no request at b", d, keys)
 	}
 }
 
@@ -273,13 +273,13 @@ func TestNoticesThatTheFileChanged(t *testing.T) {
 	}
 	defer func() { _ = p.Close() }()
 	if err := p.unchanged(); err != nil {
-		t.Errorf("before: %v", err)
+		t.Errorf("unchanged before the write: %v", err)
 	}
 	if err := os.WriteFile(path, []byte("y"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := p.unchanged(); err == nil {
-		t.Error("after: want an error")
+		t.Error("unchanged returned nil after the write")
 	}
 }
 
@@ -341,7 +341,7 @@ func TestCachedClusterIsUsedWhenTheSourceFails(t *testing.T) {
 		source.gone = true
 		time.Sleep(2 * tableTTL)
 		if copies, err := s.recipients(t.Context(), "f", 0); err != nil || len(copies) != 1 || source.calls != 2 {
-			t.Errorf("%v, %v after %d questions; want the cluster as it was, after 2", copies, err, source.calls)
+			t.Errorf("%v, %v after %d calls; want the cached cluster after 2", copies, err, source.calls)
 		}
 		if _, err := Open(t.Context(), Config{Source: source, Cluster: "c"}); !errors.Is(err, httpapi.ErrNoNode) {
 			t.Errorf("open without a source: %v, want ErrNoNode", err)
@@ -375,6 +375,6 @@ func TestSendStopsWhenItsContextEnds(t *testing.T) {
 func TestClusterWithoutAModeSendsToAll(t *testing.T) {
 	a, b := newFakeCollector(t, "a", nil), newFakeCollector(t, "b", nil)
 	if d := sendTo(t, "", "", 0, []string{"x"}, a, b)[0]; len(d.Receipts) != 2 {
-		t.Errorf("receipts %v, errors %v; want those of a and b", d.Receipts, d.Errors)
+		t.Errorf("receipts %v, errors %v; want receipts from a and b", d.Receipts, d.Errors)
 	}
 }
