@@ -16,7 +16,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
-	"github.com/bucket-relay/bucket-relay/node/routing"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -52,7 +51,10 @@ func (h halfway) ReadAt(p []byte, off int64) (int, error) {
 // with the new one drops it.
 func TestPartOfAFileThatChangedIsDroppedByItsCollector(t *testing.T) {
 	t.Parallel()
-	c, in := openTestCollector(t)
+	cfg := relayConfig(t, t.TempDir(), `'"c"'`)
+	cfg.Uploaders = nil
+	receiver := mustOpen(t, cfg)
+	c, _ := receiver.Table().Collector("c1")
 	dir := t.TempDir()
 	content := make([]byte, 17<<20) // large enough to be hashed while it is sent
 	if err := os.WriteFile(filepath.Join(dir, "big"), content, 0o644); err != nil {
@@ -74,13 +76,9 @@ func TestPartOfAFileThatChangedIsDroppedByItsCollector(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rules, err := routing.ParseRules(`"c"`)
-	if err != nil {
-		t.Fatal(err)
-	}
 	table := fsm.Table{Index: 1, Clusters: map[fsm.ClusterName]fsm.Cluster{"c": {Name: "c", Mode: fsm.ModeAll, Collectors: []fsm.Collector{c}}}}
 	up := delivery.Open(delivery.Config{MaxConn: 8, Window: 4096, Network: func() string { return "" }, Logger: slog.New(slog.DiscardHandler)},
-		ob, send, delivery.Routes{Rules: outboxRules{rules, "out"}, Table: table})
+		ob, send, delivery.Routes{Rules: toClusterC{}, Table: table})
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
@@ -90,19 +88,16 @@ func TestPartOfAFileThatChangedIsDroppedByItsCollector(t *testing.T) {
 	})
 	want := int64(len(content) + len("more"))
 	eventually(t, "the file as it is now is there, and no part of it as it was", func() (bool, string) {
-		st, err := os.Stat(filepath.Join(in.cfg.Spool, "big"))
-		s := in.inbox.Load().Stats()
+		st, err := os.Stat(filepath.Join(cfg.Collectors[0].Spool, "big"))
+		s := receiver.inboxes.Statuses()[0].Stats
 		delivered := err == nil && st.Size() == want
-		return delivered && s.Published == 1 && s.Partials == 0, fmt.Sprintf("%v, %+v, %+v", err, s, up.Queues("out"))
+		return delivered && s.Published == 1 && s.Partials == 0, fmt.Sprintf("%v, %+v, %+v", err, s, up.Status())
 	})
 }
 
-// openTestCollector opens a node with a collector of cluster c.
-func openTestCollector(t *testing.T) (fsm.Collector, *collectorRole) {
-	t.Helper()
-	cfg := relayConfig(t, t.TempDir(), `'"c"'`)
-	cfg.Uploaders = nil
-	n := mustOpen(t, cfg)
-	c, _ := n.Table().Collector("c1")
-	return c, n.inboxes.all()[0]
-}
+// toClusterC routes every file to cluster c.
+type toClusterC struct{}
+
+func (toClusterC) Named() []fsm.ClusterName { return []fsm.ClusterName{"c"} }
+
+func (r toClusterC) Clusters(string, int64) ([]fsm.ClusterName, string) { return r.Named(), "" }

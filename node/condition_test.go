@@ -7,6 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/volume"
 )
 
 // A node that was to load a configuration with mistakes says so until it has loaded another.
@@ -39,7 +40,7 @@ func TestAConfigurationThatWasNotReloadedShows(t *testing.T) {
 func TestEachDiskIsShown(t *testing.T) {
 	t.Parallel()
 	n := mustOpen(t, relayConfig(t, t.TempDir(), "[ { match: '', cluster: c } ]"))
-	if roomAt(t.TempDir()).disk == nil {
+	if volume.SpaceAt(t.TempDir()).SizeBytes == 0 {
 		t.Skip("it is not known here")
 	}
 	eventually(t, "the disk of the data directory", func() (bool, string) { return n.Status().Disk != nil, "" })

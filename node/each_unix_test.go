@@ -35,7 +35,7 @@ func TestFilesThatACommandSetAsideAreTheNodes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n.inboxes.follow(t.Context()) // which is soon
+		n.inboxes.Check(t.Context()) // which is soon
 	}
 	mustWrite(t, filepath.Join(in, "a.json"), "1")
 	mustWrite(t, filepath.Join(in, "b.json"), "2")
@@ -83,7 +83,7 @@ func TestFilesThatACommandSetAsideAreTheNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = lock.Close() }()
-	n.inboxes.follow(t.Context())
+	n.inboxes.Check(t.Context())
 	if s := mustTrace(t, n, name, "retried", "tried").Steps[1]; s.Next == nil || s.Remedy != "" {
 		t.Errorf("%+v", s)
 	}
@@ -101,7 +101,7 @@ func TestLeftoversOfACommandAreReported(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	n.inboxes.follow(t.Context())
+	n.inboxes.Check(t.Context())
 	wantStands(t, n, httpapi.KindInbox, "stuck", "left files beside their input", in+"/.relay/each/leftovers")
 }
 
@@ -116,7 +116,7 @@ func TestBlockedEachIsStuck(t *testing.T) {
 		Inbox: in, Command: []string{"sh", "-c", "exit 127"}, Parallel: 1, Tries: 1,
 		Complain: func(error) { // runs on this goroutine, while Run holds the journal
 			defer stop()
-			n.inboxes.follow(t.Context())
+			n.inboxes.Check(t.Context())
 			wantStands(t, n, httpapi.KindInbox, "stuck", "cannot process files: the command exits with 127", "install the missing program")
 		},
 	}); err != nil {
@@ -132,7 +132,7 @@ func TestUnreadableEachIsSaid(t *testing.T) {
 	if err := errors.Join(os.Mkdir(ours, 0o750), os.WriteFile(filepath.Join(ours, "id"), []byte("bucket-relay each 9 x\n"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	n.inboxes.follow(t.Context())
+	n.inboxes.Check(t.Context())
 	wantStands(t, n, httpapi.KindInbox, "stuck", "is not of this version", "")
 	if list, err := n.ListDead(t.Context(), httpapi.DeadFilter{}, "", 10); err != nil || len(list.Dead) != 0 {
 		t.Errorf("%+v, %v", list, err)

@@ -26,14 +26,16 @@ func TestMissingFormerOutboxIsReported(t *testing.T) {
 			if err := errors.Join(os.Rename(out, old), os.Mkdir(out, 0o750)); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, "the former outbox is recorded", func() (bool, string) { return len(n.outboxes.noted.All()) == 1, "" })
+			eventually(t, "the former outbox is recorded", func() (bool, string) {
+				return len(mustIndex[any](t, cfg.DataDir, datadir.FormersFile, "outboxes").All()) == 1, ""
+			})
 			// Another directory takes its path, as after a mount.
 			if err := errors.Join(n.Close(), os.Rename(old, hidden), os.Mkdir(old, 0o750)); err != nil {
 				t.Fatal(err)
 			}
 			for range 2 { // the report survives a further restart
 				n = mustOpen(t, relayConfigAgain(t, dir, rules))
-				n.outboxes.follow()
+				n.outboxes.Check()
 				s := n.Spools().Spools[0]
 				if s.Status != httpapi.StatusStuck || !strings.Contains(s.Reason, "cannot be found") || !strings.Contains(s.Remedy, datadir.FormersFile) {
 					t.Fatalf("%+v", s)
@@ -52,7 +54,7 @@ func TestMissingFormerOutboxIsReported(t *testing.T) {
 				t.Fatal(err)
 			}
 			n = mustOpen(t, relayConfigAgain(t, dir, rules))
-			n.outboxes.follow()
+			n.outboxes.Check()
 			if remedy == "restore" {
 				arrives(t, n, filepath.Join(dir, "in", "a"), "1")
 			}
@@ -61,16 +63,5 @@ func TestMissingFormerOutboxIsReported(t *testing.T) {
 				return s.Status == httpapi.StatusOK, fmt.Sprintf("%+v", s)
 			})
 		})
-	}
-}
-
-func TestFormerOutboxesWithOnePathAreAllRecorded(t *testing.T) {
-	t.Parallel()
-	entries := map[string]formerPlace{}
-	for _, id := range []string{"a", "b", "a", "b"} {
-		addFormer(entries, "/out", formerPlace{ID: id})
-	}
-	if len(entries) != 2 || entries["/out"].ID != "a" || entries["/out#b"].Path != "/out" {
-		t.Errorf("%+v", entries)
 	}
 }

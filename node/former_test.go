@@ -11,10 +11,8 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
-	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/node/sending"
 )
 
 // As a log is rotated: each directory has a file that can't go yet, more of them than are emptied
@@ -28,7 +26,7 @@ func TestAnOutboxThatIsMovedOftenLosesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	out := filepath.Join(dir, "out")
-	const times = mostFormer + 3
+	const times = sending.MaxFormer + 3
 	for i := range times {
 		mustWrite(t, filepath.Join(out, fmt.Sprint("goes", i)), "1")
 		mustWrite(t, filepath.Join(out, fmt.Sprint("stays", i)), "2")
@@ -39,7 +37,7 @@ func TestAnOutboxThatIsMovedOftenLosesNothing(t *testing.T) {
 	}
 	eventually(t, "those that are too many are told of", func() (bool, string) {
 		s := n.Spools().Spools
-		return len(s) == mostFormer+2 && s[0].Status == httpapi.StatusWaiting && len(n.outboxes.formers()) == times-mostFormer, fmt.Sprintf("%+v", s)
+		return len(s) == sending.MaxFormer+2 && s[0].Status == httpapi.StatusWaiting && postponed(n) == times-sending.MaxFormer, fmt.Sprintf("%+v", s)
 	})
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
@@ -136,35 +134,12 @@ func TestOnlyFilesThatWereRemovedAreToldAsThat(t *testing.T) {
 	})
 }
 
-// Whoever removes an outbox with much in it is not held up by new directories.
-func TestNothingIsMadeInAnOutboxThatIsBeingRemoved(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	cfg := relayConfig(t, dir, "[ { match: '', cluster: c } ]")
-	c := cfg.Uploaders[0]
-	cfg.Uploaders = nil
-	n := mustOpen(t, cfg)
-	r, err := n.outboxes.open(t.Context(), c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = r.Close(t.Context()) }()
-	if err := os.RemoveAll(c.Spool + "/.relay/done"); err != nil {
-		t.Fatal(err)
-	}
-	n.outboxes.followOne(r)
-	if err := r.outbox.InPlace(); !errors.Is(err, outbox.ErrRemoved) {
-		t.Errorf("it was opened again: %v", err)
-	}
-}
-
-func TestADamagedListOfFormerOutboxesIsAnError(t *testing.T) {
-	t.Parallel()
-	for _, text := range []string{"{", `{"version":2}`} {
-		dir := t.TempDir()
-		mustWrite(t, filepath.Join(dir, datadir.FormersFile), text)
-		if _, err := newOutboxes(t.Context(), config.Config{DataDir: dir}, "n", nil, nil, httpapi.Access{}, nil, nil); err == nil || !strings.Contains(err.Error(), "remove it") {
-			t.Errorf("%s: %v", text, err)
+// postponed counts the former outboxes of the node's first outbox that wait to be opened.
+func postponed(n *Node) (count int) {
+	for _, issue := range n.outboxes.Statuses()[0].Issues {
+		if strings.Contains(issue.Reason, "which was the outbox") {
+			count++
 		}
 	}
+	return count
 }

@@ -8,10 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
 // Each of two collectors of a cluster gets every file. If their directories change places while the
@@ -73,30 +71,14 @@ func TestInboxesThatChangedPlacesMissNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 			eventually(t, "both inboxes are open", func() (bool, string) {
-				n.inboxes.follow(t.Context())
+				n.inboxes.Check(t.Context())
 				return n.Status().Ready, n.Status().Reason
 			})
-			st, _ := n.report()
+			st := n.Status()
 			if says := strings.Contains(strings.Join(st.Warnings, "\n"), "published again"); says != (remedy == "new ledgers") {
 				t.Errorf("warnings: %q", st.Warnings)
 			}
 			arrives(t, n, filepath.Join(b, "f"), "1")
 		})
-	}
-}
-
-func TestAnInboxWithoutItsReaderWaits(t *testing.T) {
-	t.Parallel()
-	now := time.Date(2026, 5, 4, 10, 0, 0, 0, time.UTC)
-	u := inbox.Unread{Files: 12, Oldest: now.Add(-2 * time.Hour), KeptUp: now.Add(-2 * time.Hour)}
-	if !u.Behind(now) {
-		t.Errorf("%+v is not behind", u)
-	}
-	got := readerTrouble(httpapi.Spool{Name: "c1", Path: "/srv/in"}, u, now)
-	if want := "inbox c1: 12 files wait for their reader, the oldest since 2026-05-04 08:00 UTC"; got.nodeWords() != want || got.status != httpapi.StatusWaiting {
-		t.Errorf("%s: %s; want %s", got.status, got.nodeWords(), want)
-	}
-	if !strings.Contains(got.remedy, "/srv/in") || got.oldest != 2*time.Hour {
-		t.Errorf("%+v", got)
 	}
 }

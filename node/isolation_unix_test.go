@@ -12,6 +12,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/volume"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
@@ -115,8 +116,8 @@ func TestKnownDirectoryThatIsMissingAtTheStartIsAwaited(t *testing.T) {
 			r.relays("b", "1")
 			r.reloadFails(1)
 			r.must(os.Rename(r.path("away"), r.path(name)))
-			r.inboxes.follow(t.Context())
-			r.outboxes.follow()
+			r.inboxes.Check(t.Context())
+			r.outboxes.Check()
 			r.relays("a", "2")
 		})
 	}
@@ -132,7 +133,8 @@ func TestEmptyMountPointIsNotUsed(t *testing.T) {
 			r.must(r.Close())
 			resolved, err := filepath.EvalSymlinks(r.path(name))
 			r.must(err)
-			r.must(r.mounts.saved.Put(map[string]datadir.Directory{r.path(name): {Mount: resolved, ID: r.mounts.saved.Get(r.path(name)).ID}}))
+			saved := mustIndex[datadir.Directory](t, r.path("data"), datadir.DirectoriesFile, "directories")
+			r.must(saved.Put(map[string]datadir.Directory{r.path(name): {Mount: resolved, ID: saved.Get(r.path(name)).ID}}))
 			r.must(os.Rename(r.path(name), r.path("away")))
 			r.must(os.Mkdir(r.path(name), 0o750))
 			for range 2 { // a restart does not forget the mount
@@ -148,26 +150,19 @@ func TestEmptyMountPointIsNotUsed(t *testing.T) {
 	}
 }
 
-func TestMissingMountIsStuckAfterTheBoot(t *testing.T) {
-	t.Parallel()
-	if got := spoolTrouble(httpapi.Spool{}, errNotMounted, time.Now().Add(-mountTime)); got.status != httpapi.StatusStuck {
-		t.Errorf("%+v", got)
-	}
-}
-
 // stall runs a monitored operation that appears to have begun long ago, until release is called.
 func stall(m *disk.Monitor) (release func()) {
 	running, released := make(chan struct{}), make(chan struct{})
-	done := background(func() { _ = m.Run(func() error { close(running); <-released; return nil }) })
+	done := volume.Background(func() { _ = m.Run(func() error { close(running); <-released; return nil }) })
 	<-running
-	m.Stalled(time.Now().Add(-stallTime))
+	m.Stalled(time.Now().Add(-volume.StallTime))
 	return func() { close(released); <-done }
 }
 
 func TestHungDiskStopsOnlyItsSpool(t *testing.T) {
 	t.Parallel()
 	r := newTwoRelays(t)
-	for name, m := range map[string]*disk.Monitor{"a-in": &r.inboxes.all()[0].monitor, "a-out": r.outboxes.all()[0].monitor} {
+	for name, m := range map[string]*disk.Monitor{"a-in": r.inboxes.Monitor(r.path("a-in")), "a-out": r.outboxes.Monitor(r.path("a-out"))} {
 		release := stall(m)
 		r.reports(name, httpapi.StatusStuck, "the disk does not respond", "kernel log")
 		if why := r.Blocked(); !strings.Contains(why, name) {
@@ -182,7 +177,7 @@ func TestHungDiskStopsOnlyItsSpool(t *testing.T) {
 func TestHungInboxRejectsNewUploads(t *testing.T) {
 	t.Parallel()
 	r := newTwoRelays(t)
-	release := stall(&r.inboxes.all()[0].monitor)
+	release := stall(r.inboxes.Monitor(r.path("a-in")))
 	r.reports("a-in", httpapi.StatusStuck, "the disk does not respond", "")
 	mustWrite(t, r.path("a-out/file"), "text")
 	eventually(t, "the upload is rejected", func() (bool, string) {
@@ -191,17 +186,6 @@ func TestHungInboxRejectsNewUploads(t *testing.T) {
 	})
 	release()
 	arrives(t, r.Node, r.path("a-in/file"), "text")
-}
-
-func TestHungInboxDoesNotDelayTheChecksOfOthers(t *testing.T) {
-	t.Parallel()
-	r := newTwoRelays(t)
-	hung := r.inboxes.all()[0]
-	hung.following.Lock() // as if its check were blocked in a system call
-	defer hung.following.Unlock()
-	r.must(os.Rename(r.path("b-in"), r.path("away")))
-	r.inboxes.follow(t.Context())
-	r.reports("b-in", httpapi.StatusStuck, "not at its path", "")
 }
 
 // A member opens a new inbox only after the network has assigned its port.

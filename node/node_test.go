@@ -217,3 +217,13 @@ func TestAdminAnswersToTheNamesOfTheConfiguration(t *testing.T) {
 		}
 	}
 }
+
+// mustIndex reads a state file of a node.
+func mustIndex[E comparable](t *testing.T, dataDir, file, field string) *datadir.Index[E] {
+	t.Helper()
+	index, err := datadir.OpenIndex[E](filepath.Join(dataDir, file), field)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return index
+}

@@ -2,13 +2,10 @@ package node
 
 import (
 	"errors"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -48,13 +45,6 @@ func TestAPauseOutlastsARestart(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(dir, "in", "a")); err == nil {
 		t.Error("it was sent all the same")
 	}
-	was := n.outboxes.configuration()
-	n.outboxes.change(func() { n.outboxes.cfg = nil }) // as a reload does before it closes an outbox
-	n.outboxes.route()
-	if s := n.Spools().Spools[0]; s.Targets[0].State != httpapi.TargetPaused {
-		t.Errorf("not paused while it is closed: %+v", s)
-	}
-	n.outboxes.change(func() { n.outboxes.cfg = was })
 	if err := n.Resume(t.Context(), httpapi.PauseOutbox, "out"); err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +72,7 @@ func TestAPauseFollowsItsOutbox(t *testing.T) {
 	next := cfg
 	next.Uploaders = slices.Clone(cfg.Uploaders)
 	next.Uploaders[0].Name, next.Uploaders[1].Name = "other", "out"
-	if _, err := n.takeOver(next); err != nil {
+	if _, err := n.apply(next); err != nil {
 		t.Fatal(err)
 	}
 	for _, s := range n.Spools().Spools[:2] {
@@ -114,38 +104,4 @@ func TestAPauseEndsByItself(t *testing.T) {
 		raw, err := os.ReadFile(filepath.Join(dir, "data", datadir.PausesFile))
 		return err == nil && !strings.Contains(string(raw), "c1"), string(raw)
 	})
-}
-
-// A pause that begins while others end is not forgotten with them.
-func TestAPauseBeginsWhileOthersEnd(t *testing.T) {
-	t.Parallel()
-	p, err := openPauses(t.TempDir(), slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var adding, ending sync.WaitGroup
-	for i := range 20 {
-		adding.Go(func() {
-			if err := p.add(httpapi.Pause{Kind: httpapi.PauseCollector, Name: strconv.Itoa(i)}); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	over := make(chan struct{})
-	ending.Go(func() {
-		for {
-			select {
-			case <-over:
-				return
-			default:
-				p.dropEnded()
-			}
-		}
-	})
-	adding.Wait()
-	close(over)
-	ending.Wait()
-	if all := p.all(); len(all) != 20 {
-		t.Errorf("%d of 20 pauses are left", len(all))
-	}
 }

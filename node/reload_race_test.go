@@ -61,7 +61,7 @@ func TestTheNewestConfigurationHolds(t *testing.T) {
 	soon(second)
 	close(goOn)
 	both.Wait()
-	if u, _ := n.outboxes.configured(filepath.Join(dir, "out")); !strings.Contains(u.Nexthop.String(), "newest") {
+	if u := n.outboxes.Configuration()[0]; !strings.Contains(u.Nexthop.String(), "newest") {
 		t.Errorf("the older rules hold: %s", u.Nexthop)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/volume"
 )
 
 // An inbox with other settings, at another path, and none, in a static network and in one that gives ids and ports.
@@ -35,7 +36,7 @@ func TestReloadTakesOtherInboxes(t *testing.T) {
 			next := cfg
 			next.Collectors = slices.Clone(cfg.Collectors)
 			next.Collectors[0].FileMode = 0o600
-			if done, err := n.takeOver(next); err != nil || len(done.Restart) > 0 || len(done.Changed) != 1 || !strings.HasSuffix(done.Changed[0], "in: file_mode") {
+			if done, err := n.apply(next); err != nil || len(done.Restart) > 0 || len(done.Changed) != 1 || !strings.HasSuffix(done.Changed[0], "in: file_mode") {
 				t.Fatalf("other settings: %+v, %v", done, err)
 			}
 			sends("b", "in")
@@ -43,11 +44,11 @@ func TestReloadTakesOtherInboxes(t *testing.T) {
 				t.Errorf("%v, %v", info, err)
 			}
 			next.Collectors = nil
-			if done, err := n.takeOver(next); err != nil || len(done.Restart) > 0 || len(done.Changed) != map[string]int{"static": 1, "member": 2}[network] || len(n.inboxes.all()) > 0 {
+			if done, err := n.apply(next); err != nil || len(done.Restart) > 0 || len(done.Changed) != map[string]int{"static": 1, "member": 2}[network] || len(n.inboxes.Listening()) > 0 {
 				t.Fatalf("none: %+v, %v", done, err)
 			}
 			mustWrite(t, filepath.Join(dir, "out", "c"), "c")
-			if done, err := n.takeOver(cfg); err != nil || len(done.Restart) > 0 || len(done.Changed) != 1 {
+			if done, err := n.apply(cfg); err != nil || len(done.Restart) > 0 || len(done.Changed) != 1 {
 				t.Fatalf("again: %+v, %v", done, err)
 			}
 			arrives(t, n, filepath.Join(dir, "in", "c"), "c")
@@ -67,7 +68,7 @@ func TestReloadTakesOtherOutboxes(t *testing.T) {
 		next := cfg
 		next.Uploaders = slices.Clone(cfg.Uploaders)
 		change(&next)
-		done, err := n.takeOver(next)
+		done, err := n.apply(next)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -126,7 +127,7 @@ func TestAnOutboxBecomesAnInbox(t *testing.T) {
 	other.Uploaders, other.Collectors = slices.Clone(cfg.Uploaders), slices.Clone(cfg.Collectors)
 	other.Uploaders[0].Spool, other.Collectors[0].Spool = cfg.Collectors[0].Spool, cfg.Uploaders[0].Spool
 	for i, next := range []config.Config{other, cfg, other} {
-		if done, err := n.takeOver(next); err != nil || len(done.Failed) > 0 || len(done.Restart) > 0 {
+		if done, err := n.apply(next); err != nil || len(done.Failed) > 0 || len(done.Restart) > 0 {
 			t.Fatalf("%+v, %v", done, err)
 		}
 		name := fmt.Sprint(i)
@@ -149,7 +150,7 @@ func TestAReloadNamesWhatDoesNotRun(t *testing.T) {
 	next.Uploaders[0].Archive = filepath.Join(dir, "sent")
 	next.Collectors = append(next.Collectors, next.Collectors[0])
 	next.Collectors[1].ID, next.Collectors[1].Spool = "c2", filepath.Join(dir, "in2")
-	done, err := n.takeOver(next)
+	done, err := n.apply(next)
 	if err != nil || len(done.Restart) > 0 || len(done.Failed) != 2 || !strings.Contains(done.Failed[0], "in2") || !strings.Contains(done.Failed[1], "sent") {
 		t.Fatalf("%+v, %v", done, err)
 	}
@@ -159,7 +160,7 @@ func TestAReloadNamesWhatDoesNotRun(t *testing.T) {
 		}
 	}
 	next.Collectors[1].Port = 0
-	if done, err := n.takeOver(next); err != nil || len(done.Restart) > 0 || len(done.Failed) > 0 {
+	if done, err := n.apply(next); err != nil || len(done.Restart) > 0 || len(done.Failed) > 0 {
 		t.Fatalf("%+v, %v", done, err)
 	}
 	mustWrite(t, filepath.Join(dir, "out", "a"), "1")
@@ -171,8 +172,8 @@ func TestAReserveHoldsFilesBack(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '', cluster: c } ]")
-	room := roomAt(dir).disk
-	if room == nil {
+	room := volume.SpaceAt(dir)
+	if room.SizeBytes == 0 {
 		t.Skip("it is not known here")
 	}
 	next := cfg
@@ -185,17 +186,8 @@ func TestAReserveHoldsFilesBack(t *testing.T) {
 		return s[1].Status == httpapi.StatusStuck && s[1].Disk.ReserveBytes == room.SizeBytes && strings.Contains(s[1].Reason, "held in reserve") &&
 			strings.Contains(s[1].Remedy, "`reserve`") && s[0].Targets[0].State == httpapi.TargetBackoff, fmt.Sprintf("%+v", s)
 	})
-	if done, err := n.takeOver(cfg); err != nil || len(done.Changed) != 1 || !strings.HasSuffix(done.Changed[0], "in: reserve") {
+	if done, err := n.apply(cfg); err != nil || len(done.Changed) != 1 || !strings.HasSuffix(done.Changed[0], "in: reserve") {
 		t.Fatalf("%+v, %v", done, err)
 	}
 	arrives(t, n, filepath.Join(dir, "in", "a"), "1")
-}
-
-// Where notes of an older version give two inboxes one id, the configuration says whose it is.
-func TestCollectorsWithAnIDComeFirst(t *testing.T) {
-	all := []config.Collector{{Spool: "/a"}, {Spool: "/b", ID: "x"}, {Spool: "/c"}}
-	got := namedFirst(all)
-	if len(got) != 3 || got[0].ID != "x" || got[1].Spool != "/a" || all[0].Spool != "/a" {
-		t.Errorf("%+v", got)
-	}
 }

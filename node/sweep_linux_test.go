@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/trace"
 )
 
 func TestOldFilesLeaveTheArchive(t *testing.T) {
@@ -21,22 +22,22 @@ func TestOldFilesLeaveTheArchive(t *testing.T) {
 	mustDrop(t, dir, "a", "hello")
 	arrives(t, n, filepath.Join(archive, "a"), "hello")
 	swept := func() uint64 { return n.Spools().Spools[0].Outbox.Swept }
-	eventually(t, "it is old", func() (bool, string) { return n.outboxes.sweep() && swept() == 1, "" })
-	if isThere(archive, "a") {
+	eventually(t, "it is old", func() (bool, string) { return n.outboxes.Sweep() && swept() == 1, "" })
+	if trace.FileExists(archive, "a") {
 		t.Error("it is still there")
 	}
 
 	if err := os.Rename(archive, aside); err != nil {
 		t.Fatal(err)
 	}
-	if n.outboxes.sweep() {
+	if n.outboxes.Sweep() {
 		t.Error("an archive that is gone is well")
 	}
 	wantStands(t, n, httpapi.KindOutbox, "stuck", "old files can't be removed from its archive", "may remove files from "+archive)
 	if err := os.Rename(aside, archive); err != nil {
 		t.Fatal(err)
 	}
-	if !n.outboxes.sweep() {
+	if !n.outboxes.Sweep() {
 		t.Error("the archive is back, and not well")
 	}
 	wantStands(t, n, httpapi.KindOutbox, "ok", "", "")

@@ -15,7 +15,7 @@ func TestTraceInAStaticNetworkNamesNoUninvolvedNode(t *testing.T) {
 	n := mustOpen(t, mustLoadFile(t, cfg.File))
 	mustDrop(t, dir, "a.json", "hello")
 	mustTrace(t, n, "a.json", "taken", "received", "delivered", "waiting", "unread")
-	found := overview{n}.Trace(t.Context(), "a.json", false)
+	found := n.overview.Trace(t.Context(), "a.json", false)
 	for _, s := range found.Steps {
 		if s.Peer != "" && s.Peer != n.cfg.Name {
 			t.Errorf("step %s names %q", s.Step, s.Peer)

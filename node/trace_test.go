@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/trace"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -25,7 +26,7 @@ func mustDrop(t *testing.T, dir, name, content string) {
 func mustTrace(t *testing.T, n *Node, name string, want ...string) (found httpapi.Trace) {
 	t.Helper()
 	eventually(t, "trace of "+name, func() (bool, string) {
-		found = overview{n}.Trace(t.Context(), name, false)
+		found = n.overview.Trace(t.Context(), name, false)
 		var got []string
 		for _, s := range found.Steps {
 			got = append(got, s.Step)
@@ -90,7 +91,7 @@ func TestTraceTellsWhyAFileWaits(t *testing.T) {
 	if !s.Now || s.Queue != "away@a1" || s.Remedy == "" || s.Next == nil || s.At == nil {
 		t.Errorf("%+v", s)
 	}
-	nodes := overview{n}.Trace(t.Context(), "a.json", false).Nodes
+	nodes := n.overview.Trace(t.Context(), "a.json", false).Nodes
 	if len(nodes) != 2 || nodes[1].Name != "node of a1" || nodes[1].Error == "" {
 		t.Errorf("who was not asked: %+v", nodes)
 	}
@@ -137,7 +138,7 @@ func TestTraceTellsOfEachRecipient(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !isThere(cfg.Collectors[0].Spool, "a.json") {
+		if !trace.FileExists(cfg.Collectors[0].Spool, "a.json") {
 			mustDrop(t, dir, "a.json", "hello")
 		}
 		found := mustTrace(t, n, "a.json", "taken", "received", "delivered", "waiting", "unread")

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
 // wantStands waits until a spool, and the node with it, stands as wanted, for a reason.
@@ -51,19 +50,12 @@ func TestAMissingArchiveIsStuck(t *testing.T) {
 	wantStands(t, n, httpapi.KindOutbox, "ok", "", "")
 }
 
-// An inbox without room says so on its own node, also when nobody sends.
+// A full inbox is reported even if no node sends to it.
 func TestAFullInboxIsStuckOnItsOwnNode(t *testing.T) {
 	t.Parallel()
-	n := mustOpen(t, relayConfig(t, t.TempDir(), "[ { match: '', cluster: c } ]"))
-	full, err := inbox.Open(t.Context(), inbox.Config{Dir: t.TempDir(), ReserveBytes: 1 << 60})
-	if err != nil {
-		t.Fatal(err)
-	}
-	cols := n.inboxes.all()
-	was := cols[0].inbox.Swap(full)
-	t.Cleanup(func() { _ = was.Close() })
-	n.inboxes.follow(t.Context())
-	wantStands(t, n, httpapi.KindInbox, "stuck", "disk is full", "make room")
+	cfg := relayConfig(t, t.TempDir(), "[ { match: '', cluster: c } ]")
+	cfg.Collectors[0].ReserveBytes = 1 << 60
+	wantStands(t, mustOpen(t, cfg), httpapi.KindInbox, "stuck", "disk is full", "make room")
 }
 
 // An inbox that is gone says so, also when nobody sends.

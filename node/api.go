@@ -1,0 +1,63 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// The methods in this file implement httpapi.Node by calling the part that does the work.
+
+// Status implements httpapi.Reporter.
+func (n *Node) Status() httpapi.Status { return n.reporter.Status() }
+
+// Spools implements httpapi.Reporter.
+func (n *Node) Spools() httpapi.Spools { return n.reporter.Spools() }
+
+// Blocked implements httpapi.Reporter.
+func (n *Node) Blocked() string { return n.reporter.Blocked() }
+
+// Clusters implements httpapi.Reporter.
+func (n *Node) Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error) {
+	return n.network.Clusters(ctx, index, wait)
+}
+
+// NetworkNumbers implements httpapi.Reporter.
+func (n *Node) NetworkNumbers() (httpapi.NetworkNumbers, bool) { return n.network.NetworkNumbers() }
+
+// Queues implements httpapi.Queues.
+func (n *Node) Queues(context.Context) (httpapi.QueueList, error) { return n.reporter.Queues(), nil }
+
+// MoveQueue implements httpapi.Queues.
+func (n *Node) MoveQueue(ctx context.Context, c httpapi.QueueChange) (httpapi.QueueChanged, error) {
+	return n.outboxes.MoveQueue(ctx, c)
+}
+
+// DropQueue implements httpapi.Queues.
+func (n *Node) DropQueue(ctx context.Context, c httpapi.QueueChange) (httpapi.QueueChanged, error) {
+	return n.outboxes.DropQueue(ctx, c)
+}
+
+// Pause implements httpapi.Pauses.
+func (n *Node) Pause(ctx context.Context, p httpapi.Pause) error { return n.outboxes.Pause(ctx, p) }
+
+// Resume implements httpapi.Pauses.
+func (n *Node) Resume(ctx context.Context, kind, name string) error {
+	return n.outboxes.Resume(ctx, kind, name)
+}
+
+// ListDead implements httpapi.DeadLetters.
+func (n *Node) ListDead(ctx context.Context, f httpapi.DeadFilter, after string, limit int) (httpapi.DeadList, error) {
+	return n.dead.List(ctx, f, after, limit)
+}
+
+// RetryDeadAll implements httpapi.DeadLetters.
+func (n *Node) RetryDeadAll(ctx context.Context, f httpapi.DeadFilter) (httpapi.DeadChanged, error) {
+	return n.dead.Retry(ctx, f)
+}
+
+// RemoveDeadAll implements httpapi.DeadLetters.
+func (n *Node) RemoveDeadAll(ctx context.Context, f httpapi.DeadFilter) (httpapi.DeadChanged, error) {
+	return n.dead.Remove(ctx, f)
+}

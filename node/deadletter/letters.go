@@ -1,0 +1,152 @@
+package deadletter
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// Store gives access to selected dead letters of one outbox or inbox.
+type Store struct {
+	Name string // of the outbox, or of the inbox's collector
+	// Each visits the dead letters in any order, and stops at the first error.
+	Each func(context.Context, func(spool.ID, httpapi.DeadFile) error) error
+	// Retry and Remove change the dead letters for which their argument returns true.
+	Retry, Remove func(context.Context, func(httpapi.DeadFile) bool) error
+}
+
+// Source is a set of outboxes or inboxes.
+type Source interface {
+	// DeadLetters returns one Store for each of them. A Store reads only the dead letters whose
+	// directory entries pass selects.
+	DeadLetters(selects outbox.DeadSelector) []Store
+}
+
+// Config configures Letters.
+type Config struct {
+	Sources []Source
+	History *history.Log // records retries and removals; may be nil
+}
+
+// Letters is the dead letters of a node. Safe for concurrent use.
+type Letters struct{ cfg Config }
+
+// New returns the dead letters of the configured sources.
+func New(cfg Config) *Letters { return &Letters{cfg} }
+
+// Retry retries the dead letters that match a filter.
+func (l *Letters) Retry(ctx context.Context, f httpapi.DeadFilter) (httpapi.DeadChanged, error) {
+	return l.change(ctx, f, history.Retried, func(store Store, match func(httpapi.DeadFile) bool) error { return store.Retry(ctx, match) })
+}
+
+// Remove removes the dead letters that match a filter.
+func (l *Letters) Remove(ctx context.Context, f httpapi.DeadFilter) (httpapi.DeadChanged, error) {
+	return l.change(ctx, f, history.Removed, func(store Store, match func(httpapi.DeadFile) bool) error { return store.Remove(ctx, match) })
+}
+
+// change calls apply for the dead letters that match a filter, in one call per spool, and
+// returns the result for each.
+func (l *Letters) change(ctx context.Context, f httpapi.DeadFilter, kind history.Kind, apply func(Store, func(httpapi.DeadFile) bool) error) (httpapi.DeadChanged, error) {
+	var done httpapi.DeadChanged
+	picks, flush := recording(l.cfg.History, kind, f.Matcher())
+	defer flush()
+	picked := map[string]bool{} // true if the dead letter still exists
+	for _, store := range l.stores(f.Spool, selectorOf(f)) {
+		var selected []string
+		err := apply(store, func(file httpapi.DeadFile) bool {
+			if !picks(file) {
+				return false
+			}
+			selected = append(selected, file.ID)
+			return true
+		})
+		for _, id := range selected {
+			picked[id] = false
+		}
+		if err == nil {
+			continue
+		}
+		if ctx.Err() != nil {
+			return done, ctx.Err()
+		}
+		// After a partial failure, the dead letters that remain are the failed ones.
+		if listErr := store.Each(ctx, func(_ spool.ID, file httpapi.DeadFile) error {
+			if _, ours := picked[file.ID]; ours {
+				picked[file.ID] = true
+				done.Fail(file.ID, err)
+			}
+			return nil
+		}); listErr != nil {
+			return done, errors.Join(err, listErr)
+		}
+	}
+	for id, left := range picked {
+		if !left {
+			done.Done(id)
+		}
+	}
+	for _, id := range f.IDs {
+		if _, known := picked[id]; !known {
+			done.Fail(id, httpapi.ErrNotFound)
+		}
+	}
+	return done, nil
+}
+
+// stores returns the selected dead letters of the named spool, or of all spools if the name is "".
+func (l *Letters) stores(spoolName string, selects outbox.DeadSelector) (stores []Store) {
+	for _, source := range l.cfg.Sources {
+		stores = append(stores, source.DeadLetters(selects)...)
+	}
+	return slices.DeleteFunc(stores, func(s Store) bool { return spoolName != "" && spoolName != s.Name })
+}
+
+// selectorOf returns the part of a filter that needs only the directory entry. An entry without
+// a name or a queue passes the corresponding test.
+func selectorOf(f httpapi.DeadFilter) outbox.DeadSelector {
+	if f.IDs != nil {
+		ids := map[spool.ID]bool{}
+		for _, text := range f.IDs {
+			if id, err := spool.ParseID(text); err == nil {
+				ids[id] = true
+			}
+		}
+		return func(e outbox.DeadEntry) bool { return ids[e.ID] }
+	}
+	hasName := httpapi.DeadFilter{Name: f.Name}.Matcher()
+	inQueue := httpapi.DeadFilter{Cluster: f.Cluster, Collector: f.Collector}.Matcher()
+	return func(e outbox.DeadEntry) bool {
+		cluster, collector, _ := strings.Cut(e.Queue, "@")
+		return (e.Name == "" || hasName(httpapi.DeadFile{Name: e.Name})) &&
+			(e.Queue == "" || inQueue(httpapi.DeadFile{Cluster: cluster, Collector: collector}))
+	}
+}
+
+// recording wraps picks so that it records a history event for each selected dead letter, before the
+// change is made. The caller must call end to flush the last events.
+func recording(log *history.Log, kind history.Kind, picks func(httpapi.DeadFile) bool) (_ func(httpapi.DeadFile) bool, end func()) {
+	var events []history.Event
+	flush := func() {
+		log.Add(events)
+		events = nil
+	}
+	return func(d httpapi.DeadFile) bool {
+		if !picks(d) {
+			return false
+		}
+		events = append(events, history.Event{
+			At: time.Now(), Kind: kind, Name: d.Name, ID: d.ID, Size: d.Size, Spool: d.Spool, Queue: outbox.QueueName(d.Cluster, d.Collector),
+		})
+		if len(events) == 256 {
+			flush()
+		}
+		return true
+	}, flush
+}

@@ -1,0 +1,56 @@
+package node
+
+import (
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/volume"
+)
+
+const (
+	// checkInterval is the interval between checks of the node's directories.
+	checkInterval = 5 * time.Second
+	// movedInterval is the interval after a watched outbox was moved. It doubles with each check, up to
+	// checkInterval.
+	movedInterval = 10 * time.Millisecond
+)
+
+// directoryLoop has the inboxes and outboxes check their directories, and samples the free space of
+// the data directory.
+func (n *Node) directoryLoop() {
+	interval := checkInterval
+	timer := time.NewTimer(interval)
+	defer timer.Stop()
+	for {
+		n.state.SetSpace(volume.SpaceAt(n.cfg.DataDir))
+		select {
+		case <-n.life.Done():
+			return
+		case <-n.outboxes.Moved():
+			interval = movedInterval
+		case <-timer.C:
+			n.inboxes.Check(n.life)
+			n.outboxes.Check()
+			n.saveMounts()
+			interval = min(2*interval, checkInterval)
+		}
+		timer.Reset(interval)
+	}
+}
+
+// saveMounts records the file systems of the configured directories for the next start.
+func (n *Node) saveMounts() {
+	var paths []string
+	cfg := n.state.Config()
+	for _, c := range cfg.Collectors {
+		paths = append(paths, c.Spool)
+	}
+	for _, c := range cfg.Uploaders {
+		paths = append(paths, c.Spool, c.Archive)
+	}
+	if len(paths) == 0 { // also after a failed start, which must not erase the records
+		return
+	}
+	if err := n.mounts.Save(paths); err != nil { // the next call retries
+		n.log.Debug("cannot record the file systems of the directories", "err", err)
+	}
+}

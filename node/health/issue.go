@@ -1,0 +1,78 @@
+package health
+
+import (
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// Kind is the kind of a Subject. Its values appear in the log and in the metric relay_status.
+type Kind string
+
+// The kinds of subjects.
+const (
+	KindNode   Kind = "node"
+	KindOutbox Kind = "outbox"
+	KindInbox  Kind = "inbox"
+	KindQueue  Kind = "queue"
+)
+
+// Subject is the part of a node that an Issue affects.
+type Subject struct {
+	Kind Kind
+	Name string
+}
+
+// Issue returns an issue of the subject. cause distinguishes it from the subject's other issues.
+func (s Subject) Issue(cause string, c spool.Condition) Issue {
+	return Issue{Subject: s, Condition: c, Cause: string(s.Kind) + " " + s.Name + ": " + cause}
+}
+
+// Issue is one problem that delays or stops work.
+type Issue struct {
+	Subject
+	spool.Condition
+	// Cause identifies the issue over time. It stays constant even if numbers in Reason change, and is
+	// the same for all affected queues.
+	Cause  string
+	Files  int           // number of affected files; 0 if unknown
+	Oldest time.Duration // age of the oldest affected file; 0 if unknown
+}
+
+// Affecting returns the issue with Files and Oldest set. A zero oldest means that the age is unknown.
+func (i Issue) Affecting(files int, oldest time.Time) Issue {
+	i.Files = files
+	if !oldest.IsZero() {
+		i.Oldest = max(0, time.Since(oldest))
+	}
+	return i
+}
+
+// ForSpool returns the issue as the condition of its outbox or inbox. The reason names the queue if
+// the subject is one.
+func (i Issue) ForSpool() spool.Condition {
+	if i.Kind == KindQueue {
+		i.Reason = i.Name + ": " + i.Reason
+	}
+	return i.Condition
+}
+
+// ForNode returns the issue as the condition of the node. The reason names the subject unless that
+// is the node.
+func (i Issue) ForNode() spool.Condition {
+	if i.Kind != KindNode && !i.OK() {
+		i.Reason = string(i.Kind) + " " + i.Name + ": " + i.Reason
+	}
+	return i.Condition
+}
+
+// Worst returns the first of the most severe issues. If there are none, the result has status ok.
+func Worst(issues []Issue) Issue {
+	worst := Issue{Condition: spool.Condition{Status: spool.StatusOK}}
+	for _, i := range issues {
+		if i.Status.WorseThan(worst.Status) {
+			worst = i
+		}
+	}
+	return worst
+}

@@ -1,0 +1,93 @@
+package health
+
+import (
+	"context"
+	"log/slog"
+	"regexp"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// toldOf has a troubleLog look at what found returns for a time, and returns its log, less the times.
+func toldOf(t *testing.T, d time.Duration, found func(since time.Duration) []Issue) []string {
+	t.Helper()
+	var log strings.Builder
+	synctest.Test(t, func(t *testing.T) {
+		one := NewLog(slog.New(slog.NewTextHandler(&log, nil)))
+		ctx, cancel := context.WithTimeout(t.Context(), d)
+		defer cancel()
+		begun := time.Now()
+		one.Loop(ctx, func() []Issue { return found(time.Since(begun)) })
+	})
+	lines := strings.Split(strings.TrimSpace(regexp.MustCompile(`(?m)^time=\S+ `).ReplaceAllString(log.String(), "")), "\n")
+	if lines[0] == "" {
+		return nil
+	}
+	return lines
+}
+
+// What waits in two outboxes for a collector that is gone is one line, then one every hour with
+// the numbers of then, and one when it is over.
+func TestTheLogTellsOfACauseOnceThenHourly(t *testing.T) {
+	t.Parallel()
+	got := toldOf(t, 4*time.Hour, func(since time.Duration) []Issue {
+		if since > 150*time.Minute {
+			return nil
+		}
+		one := Issue{Subject: Subject{KindQueue, "c@a"}, Cause: "a", Condition: spool.Stuck("gone", "start it"), Files: 2, Oldest: since}
+		return []Issue{one, one}
+	})
+	want := []string{
+		`level=WARN msg="held up" kind=queue name=c@a status=stuck reason=gone remedy="start it" files=4 oldest=10s`,
+		`level=WARN msg="held up" kind=queue name=c@a status=stuck reason=gone remedy="start it" files=4 oldest=1h0m10s`,
+		`level=WARN msg="held up" kind=queue name=c@a status=stuck reason=gone remedy="start it" files=4 oldest=2h0m10s`,
+		`level=INFO msg="no longer held up" kind=queue name=c@a reason=gone after=2h30m0s`,
+	}
+	if strings.Join(got, "\n") != strings.Join(want, "\n") {
+		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+	}
+}
+
+func TestTheLogPassesOverWhatIsSoonOver(t *testing.T) {
+	t.Parallel()
+	got := toldOf(t, time.Hour, func(since time.Duration) []Issue {
+		if since%(5*time.Minute) >= pollInterval {
+			return nil
+		}
+		return []Issue{{Cause: "a", Condition: spool.Waiting("", "")}}
+	})
+	if got != nil {
+		t.Errorf("got %q", got)
+	}
+}
+
+// A file that fails is tried again and again, and has no trouble while it is.
+func TestTheLogTellsOnceOfWhatComesAndGoes(t *testing.T) {
+	t.Parallel()
+	got := toldOf(t, 50*time.Minute, func(since time.Duration) []Issue {
+		if int(since/pollInterval)%3 == 2 {
+			return nil
+		}
+		return []Issue{{Cause: "a", Condition: spool.Waiting("", "")}}
+	})
+	if len(got) != 1 {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestLogReportsOnceThatWaitingBecameStuck(t *testing.T) {
+	t.Parallel()
+	var out strings.Builder
+	log, now := NewLog(slog.New(slog.NewTextHandler(&out, nil))), time.Now()
+	for _, status := range []spool.Status{"waiting", "waiting", "waiting", "stuck", "stuck", "waiting", "stuck"} {
+		log.Observe(now, []Issue{{Cause: "a", Condition: spool.Condition{Status: status}}})
+		now = now.Add(pollInterval)
+	}
+	if strings.Count(out.String(), "status=waiting") != 1 || strings.Count(out.String(), "status=stuck") != 1 {
+		t.Errorf("log:\n%s", &out)
+	}
+}

@@ -1,0 +1,121 @@
+package overview
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/page"
+	"github.com/bucket-relay/bucket-relay/node/network"
+)
+
+// Network knows the other nodes and the table.
+type Network interface {
+	// Others returns the other nodes, and whether each of them can respond for all.
+	Others() (others []network.Other, oneIsEnough bool)
+	Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error)
+}
+
+// Reporter reports on this node.
+type Reporter interface {
+	Status() httpapi.Status
+	Spools() httpapi.Spools
+	Queues() httpapi.QueueList
+}
+
+// Tracer traces files on this node.
+type Tracer interface {
+	Trace(ctx context.Context, name string) httpapi.Trace
+}
+
+// Config configures an Overview.
+type Config struct {
+	Name, NodeID string // of this node
+	IsClient     bool   // this node is a client node
+	Network      Network
+	Reporter     Reporter
+	Tracer       Tracer
+	// AuthorizeForward decides whether the change that the request of ctx asks for may be forwarded.
+	AuthorizeForward func(ctx context.Context, node string) error
+}
+
+// Overview implements [httpapi.Overview] and [page.Network]. Safe for concurrent use.
+type Overview struct{ cfg Config }
+
+// New returns an Overview.
+func New(cfg Config) *Overview { return &Overview{cfg} }
+
+// Clusters implements page.Network.
+func (o *Overview) Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error) {
+	return o.cfg.Network.Clusters(ctx, index, wait)
+}
+
+// SpoolsOfAll implements httpapi.Overview.
+func (o *Overview) SpoolsOfAll(ctx context.Context) []httpapi.NodeSpools {
+	own := httpapi.NodeSpools{Name: o.cfg.Name, NodeID: o.cfg.NodeID, Spools: o.cfg.Reporter.Spools().Spools}
+	all := []httpapi.NodeSpools{own}
+	responses, coversAll := queryOthers(ctx, o.cfg.Network, func(ctx context.Context, c *httpapi.Client) (httpapi.Spools, error) {
+		if o.cfg.IsClient {
+			return c.SpoolsOfAll(ctx)
+		}
+		return c.Spools(ctx)
+	})
+	for _, a := range responses {
+		if coversAll && len(a.value.Nodes) > 0 {
+			all = append(all, a.value.Nodes...)
+			continue
+		}
+		all = append(all, httpapi.NodeSpools{Name: a.Name, NodeID: a.NodeID, Error: a.failure(), Spools: append([]httpapi.Spool{}, a.value.Spools...)})
+	}
+	return sortByName(all, func(n httpapi.NodeSpools) (name, id string) { return n.Name, n.NodeID })
+}
+
+// Survey implements page.Network. A client node reports itself and one of its servers.
+func (o *Overview) Survey(ctx context.Context) []page.Seen {
+	queues := o.cfg.Reporter.Queues()
+	all := []page.Seen{{Name: o.cfg.Name, NodeID: o.cfg.NodeID, Status: o.cfg.Reporter.Status(), Spools: o.cfg.Reporter.Spools().Spools, Queues: queues.Queues}}
+	responses, _ := queryOthers(ctx, o.cfg.Network, func(ctx context.Context, c *httpapi.Client) (value page.Seen, err error) {
+		var spools httpapi.Spools
+		var queues httpapi.QueueList
+		var statusErr, spoolsErr, queuesErr error
+		var wg sync.WaitGroup
+		wg.Go(func() { value.Status, statusErr = c.Status(ctx) })
+		wg.Go(func() { spools, spoolsErr = c.Spools(ctx) })
+		wg.Go(func() { queues, queuesErr = c.Queues(ctx) })
+		wg.Wait()
+		value.Spools, value.Queues = spools.Spools, queues.Queues
+		return value, cmp.Or(statusErr, spoolsErr, queuesErr)
+	})
+	for _, a := range responses {
+		a.value.Name, a.value.NodeID = cmp.Or(a.value.Status.Name, a.Name), cmp.Or(a.NodeID, a.value.Status.NodeID)
+		a.value.Error, a.value.Unasked = a.failure(), a.Client == nil
+		all = append(all, a.value)
+	}
+	return all
+}
+
+// At implements httpapi.Overview.
+func (o *Overview) At(ctx context.Context, node string, change bool) (*httpapi.Client, error) {
+	if node == o.cfg.Name || node == o.cfg.NodeID {
+		return nil, nil
+	}
+	if change {
+		if err := o.cfg.AuthorizeForward(ctx, node); err != nil {
+			return nil, err
+		}
+	}
+	others, _ := o.cfg.Network.Others()
+	for _, other := range others {
+		if node != other.Name && node != other.NodeID {
+			continue
+		}
+		if other.Client == nil {
+			return nil, fmt.Errorf("%w: node %s: %s", httpapi.ErrUnavailable, node, other.Why)
+		}
+		return other.Client, nil
+	}
+	return nil, fmt.Errorf("%w: node %s", httpapi.ErrNotFound, node)
+}

@@ -1,0 +1,97 @@
+package overview
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/network"
+)
+
+const (
+	// queryTimeout is the timeout for querying all nodes.
+	queryTimeout = 4 * time.Second
+	// lostTimeout is the timeout for a node that gossip cannot reach.
+	lostTimeout = time.Second
+)
+
+// response is another node's response or error.
+type response[T any] struct {
+	network.Other
+	value T
+	err   error
+}
+
+// queryOthers queries the other nodes concurrently. If one response is enough, it queries them in turn
+// until one responds.
+func queryOthers[T any](ctx context.Context, n Network, query func(context.Context, *httpapi.Client) (T, error)) (responses []response[T], coversAll bool) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	others, oneIsEnough := n.Others()
+	responses = make([]response[T], len(others))
+	if oneIsEnough {
+		for i, o := range others {
+			if responses[i] = queryOne(ctx, o, query); responses[i].err == nil {
+				return responses[i : i+1], true
+			}
+		}
+		return responses, true
+	}
+	var wg sync.WaitGroup
+	for i, o := range others {
+		wg.Go(func() { responses[i] = queryOne(ctx, o, query) })
+	}
+	wg.Wait()
+	return responses, false
+}
+
+func queryOne[T any](ctx context.Context, o network.Other, query func(context.Context, *httpapi.Client) (T, error)) response[T] {
+	a := response[T]{Other: o, err: errors.New(o.Why)}
+	if o.Client == nil {
+		return a
+	}
+	if o.Lost {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, lostTimeout)
+		defer cancel()
+	}
+	a.value, a.err = query(ctx, o.Client)
+	return a
+}
+
+// failure returns why a node did not respond, or "" if it did.
+func (a response[T]) failure() string {
+	rejected, _ := errors.AsType[*httpapi.Problem](a.err)
+	switch {
+	case a.err == nil:
+		return ""
+	case errors.Is(a.err, httpapi.ErrNotFound), errors.Is(a.err, httpapi.ErrMethod):
+		return "it is of an older version, which can't tell"
+	case rejected != nil:
+		return "it refuses: " + cmp.Or(rejected.Detail, rejected.Title)
+	case errors.Is(a.err, context.DeadlineExceeded):
+		return "it does not answer in time"
+	}
+	return a.err.Error()
+}
+
+// sortByName sorts per-node results by name. all[0] is this node, and other nodes' entries for it are
+// removed.
+func sortByName[T any](all []T, of func(T) (name, id string)) []T {
+	_, own := of(all[0])
+	rest := slices.DeleteFunc(all[1:], func(one T) bool {
+		_, id := of(one)
+		return id == own
+	})
+	all = all[:1+len(rest)]
+	slices.SortFunc(all, func(a, b T) int {
+		aName, aID := of(a)
+		bName, bID := of(b)
+		return cmp.Or(httpapi.CompareNames(aName, bName), cmp.Compare(aID, bID))
+	})
+	return all
+}

@@ -1,0 +1,86 @@
+package overview
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/node/trace"
+)
+
+// Trace implements httpapi.Overview.
+func (o *Overview) Trace(ctx context.Context, name string, local bool) httpapi.Trace {
+	out := o.cfg.Tracer.Trace(ctx, name)
+	if local {
+		return out
+	}
+	responses, coversAll := queryOthers(ctx, o.cfg.Network, func(ctx context.Context, c *httpapi.Client) (httpapi.Trace, error) {
+		return c.Trace(ctx, name, !o.cfg.IsClient)
+	})
+	for _, a := range responses {
+		out.Steps = append(out.Steps, a.value.Steps...)
+		switch {
+		case a.err == nil && (coversAll || len(a.value.Nodes) > 0):
+			out.Nodes = append(out.Nodes, a.value.Nodes...)
+		default:
+			out.Nodes = append(out.Nodes, httpapi.TracedNode{Name: a.Name, NodeID: a.NodeID, Error: a.failure()})
+		}
+	}
+	out.Nodes = sortByName(uniqueNodes(out.Nodes), func(n httpapi.TracedNode) (name, id string) { return n.Name, n.NodeID })
+	out.Nodes = involvedNodes(out)
+	namePeers(out)
+	trace.SortSteps(out.Steps)
+	if name == "" {
+		out.Steps = out.Steps[max(0, len(out.Steps)-trace.LatestSteps):]
+	}
+	return out
+}
+
+// uniqueNodes removes duplicate nodes and prefers an entry without an error. A node that others report
+// as unreachable may have responded itself.
+func uniqueNodes(all []httpapi.TracedNode) (nodes []httpapi.TracedNode) {
+	for _, n := range all {
+		i := slices.IndexFunc(nodes, func(one httpapi.TracedNode) bool { return one.NodeID == n.NodeID && n.NodeID != "" })
+		if i < 0 {
+			nodes = append(nodes, n)
+		} else if i > 0 && n.Error == "" { // the first is this node
+			nodes[i] = n
+		}
+	}
+	return nodes
+}
+
+// namePeers replaces peer ids with the names that other nodes reported.
+func namePeers(t httpapi.Trace) {
+	names := map[string]string{}
+	for _, n := range t.Nodes {
+		if n.NodeID != "" { // a static table has no node ids
+			names[n.NodeID] = n.Name
+		}
+	}
+	for i, s := range t.Steps {
+		t.Steps[i].Peer = cmp.Or(names[s.Peer], s.Peer)
+	}
+}
+
+// involvedNodes returns the nodes of a trace. It omits a node that cannot be queried and is known only
+// by a collector that no step mentions. A static network lists such a node for every collector.
+func involvedNodes(t httpapi.Trace) []httpapi.TracedNode {
+	if len(t.Steps) == 0 {
+		return t.Nodes // the file may be on any of them
+	}
+	mentioned := map[string]bool{}
+	for _, s := range t.Steps {
+		for _, queue := range []string{s.Queue, s.To} {
+			_, collector, _ := httpapi.CutQueueName(queue)
+			mentioned[collector] = true
+		}
+	}
+	return slices.DeleteFunc(t.Nodes, func(n httpapi.TracedNode) bool {
+		collector, unnamed := strings.CutPrefix(n.Name, network.NodeOfPrefix)
+		return unnamed && n.NodeID == "" && !mentioned[collector]
+	})
+}

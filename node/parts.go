@@ -1,0 +1,160 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/page"
+	"github.com/bucket-relay/bucket-relay/node/access"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/deadletter"
+	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/node/overview"
+	"github.com/bucket-relay/bucket-relay/node/receiving"
+	"github.com/bucket-relay/bucket-relay/node/report"
+	"github.com/bucket-relay/bucket-relay/node/sending"
+	"github.com/bucket-relay/bucket-relay/node/trace"
+	"github.com/bucket-relay/bucket-relay/node/volume"
+)
+
+// openParts creates and locks the data directory and increments the start count. It then constructs
+// each part with the state that an earlier run saved. The outboxes come last; see closeAll.
+func (n *Node) openParts() (err error) {
+	dir := n.cfg.DataDir
+	if err := os.MkdirAll(dir, 0o750); err != nil {
+		return fmt.Errorf("data_dir: %w", err)
+	}
+	if n.lock, err = datadir.Lock(filepath.Join(dir, datadir.LockFile)); err != nil {
+		return fmt.Errorf("data_dir %s: %w", dir, err)
+	}
+	if n.id, err = datadir.OpenIdentity(dir, n.cfg.Name); err != nil {
+		return err
+	}
+	if n.access, err = access.Open(n.accessConfig()); err != nil {
+		return err
+	}
+	nodeID := n.id.Get().NodeID // only now, because access.Open sets the id of a client node
+	if n.network, err = network.New(n.cfg, n.id, host{n}, n.log, n.access.Guard(), n.access.Outgoing()); err != nil {
+		return err
+	}
+	n.access.Attach(n.network)
+	spare := func() int64 { return volume.SpaceAt(dir).SpareBytes() }
+	if n.history, err = history.Open(filepath.Join(dir, datadir.HistoryDir), n.cfg.Log.HistoryBytes, spare, n.log); err != nil {
+		n.log.Warn("no history of files is kept, so 'trace' knows only where they are", "err", err)
+	}
+	if n.mounts, err = volume.OpenMounts(dir); err != nil {
+		return err
+	}
+	if n.inboxes, err = receiving.New(n.life, receiving.Config{
+		DataDir: dir, NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize,
+		Mounts: n.mounts, History: n.history, Fail: n.fail, Logger: n.log,
+	}); err != nil {
+		return err
+	}
+	n.outboxes, err = sending.New(n.life, sending.Config{
+		Outboxes: n.cfg.Uploaders, DataDir: dir, NodeID: nodeID, Network: n.network, NodeNames: n.nodeNames, Access: n.access.Outgoing(),
+		Mounts: n.mounts, History: n.history, Logger: n.log,
+	})
+	return err
+}
+
+// connectReporting constructs the parts that only use other parts and need no closing.
+func (n *Node) connectReporting() {
+	name, nodeID, isClient := n.cfg.Name, n.id.Get().NodeID, n.cfg.Kind() == config.KindClient
+	n.dead = deadletter.New(deadletter.Config{Sources: []deadletter.Source{n.outboxes, n.inboxes}, History: n.history})
+	n.reporter = report.New(report.Config{
+		Name: name, NodeID: nodeID, DataDir: n.cfg.DataDir, IsClient: isClient, UsesToken: n.access.UsesToken(), State: n.state,
+		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, History: n.history, Logger: n.log,
+	})
+	tracer := trace.New(trace.Config{
+		Name: name, NodeID: nodeID, History: n.history, Locators: []trace.Locator{n.outboxes, n.inboxes},
+		NodeNames: n.nodeNames, SenderAddress: n.inboxes.SenderAddress,
+	})
+	n.overview = overview.New(overview.Config{
+		Name: name, NodeID: nodeID, IsClient: isClient, Network: n.network, Reporter: n.reporter, Tracer: tracer,
+		AuthorizeForward: n.access.AuthorizeForward,
+	})
+}
+
+// openAdmin starts the admin API.
+func (n *Node) openAdmin(ctx context.Context) error {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+		httpapi.NewMetrics(n))
+	ln, err := httpapi.Listen(ctx, n.cfg.HTTP, httpapi.DefaultLimits())
+	if err != nil {
+		return fmt.Errorf("http: %w", err)
+	}
+	hosts := slices.Clone(n.cfg.HTTPNames)
+	if n.cfg.Advertise != "" {
+		hosts = append(hosts, n.cfg.Advertise)
+	}
+	guard, authorize := n.access.Admin()
+	n.admin = access.NewServer(n.life, httpapi.NewAdmin(httpapi.AdminConfig{
+		Node: n, Network: n.network.API(), Overview: n.overview, Page: page.New(n.overview, authorize), Tokens: n.access.Tokens(n.network), Registry: registry, Hosts: hosts, Authorize: authorize, Certify: n.access.Certifier(),
+		Logger: n.log.With("component", "admin"),
+	}), n.log)
+	n.admin.Start(guard.ListenAll(ln), func(err error) { n.fail(fmt.Errorf("admin API stopped: %w", err)) })
+	return nil
+}
+
+func (n *Node) accessConfig() access.Config {
+	c := n.cfg
+	names := append([]string{c.Name, c.Advertise}, c.HTTPNames...)
+	if host, _, err := net.SplitHostPort(c.HTTP); err == nil {
+		names = append(names, host) // no interface lists all of 127.0.0.0/8
+	}
+	return access.Config{
+		Name: c.Name, DataDir: c.DataDir, HostNames: names, Static: c.Kind() == config.KindStatic, Servers: c.Network.Servers,
+		Identity: n.id, Settings: accessSettings(c), Logger: n.log,
+	}
+}
+
+func accessSettings(c config.Config) access.Settings {
+	return access.Settings{Security: c.Security, Insecure: c.Insecure}
+}
+
+// nodeNames returns the names of the known nodes by id.
+func (n *Node) nodeNames() map[string]string {
+	names := map[string]string{n.id.Get().NodeID: n.cfg.Name}
+	all, _ := n.network.Members() // there are none in a static network
+	for _, m := range all.Members {
+		names[m.NodeID] = cmp.Or(m.Name, m.NodeID)
+	}
+	return names
+}
+
+// host adapts a Node to network.Host.
+type host struct{ *Node }
+
+// OpenCollector implements network.Host. An inbox that another process has locked fails only the start.
+func (h host) OpenCollector(ctx context.Context, c config.Collector, former fsm.CollectorID) (func(context.Context) error, error) {
+	return h.inboxes.Open(ctx, c, former, h.state.Phase() == report.Starting)
+}
+
+// Flowing implements network.Host.
+func (h host) Flowing() []string { return h.reporter.WithoutLeader() }
+
+// DownChanged implements network.Host.
+func (h host) DownChanged() { h.outboxes.SetDown() }
+
+// Fail implements network.Host.
+func (h host) Fail(err error) { h.fail(err) }
+
+// Unproved implements network.Host.
+func (h host) Unproved() error { return h.access.CertificateErr() }
+
+// ShownToken implements network.Host.
+func (h host) ShownToken(ctx context.Context) string { return access.TokenID(ctx) }

@@ -1,0 +1,136 @@
+package receiving
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/access"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
+)
+
+// role receives files for one cluster. It consists of an inbox and its HTTP endpoint.
+//
+// A collector whose inbox cannot be opened still listens and registers. Senders therefore queue
+// its files.
+type role struct {
+	cfg      config.Collector
+	started  time.Time
+	inbox    atomic.Pointer[inbox.Inbox]   // inbox.Unavailable until the inbox is open
+	ledger   atomic.Pointer[spool.SpoolID] // the id of its ledger; nil until the inbox is open
+	server   *access.Server
+	listener *httpapi.Listener
+	monitor  disk.Monitor
+	stalled  atomic.Bool // the result of the last isStalled
+	check    volume.Task // runs checkLocked
+
+	checking sync.Mutex                   // held while the inbox may be replaced or closed
+	open     func() (*inbox.Inbox, error) // nil after it has succeeded; guarded by following
+	closed   bool                         // guarded by following
+	each     eachWatcher
+}
+
+// openInbox opens the inbox of a collector, which includes crash recovery.
+func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
+	c := r.cfg
+	if err := in.cfg.Mounts.CheckSpool(c.Spool, inbox.LedgerIDAt); err != nil {
+		return nil, err
+	}
+	if err := in.checkLedger(c); err != nil {
+		return nil, err
+	}
+	return inbox.Open(in.life, inbox.Config{
+		Dir: c.Spool, OnConflict: inbox.Conflict(c.OnConflict), Subdirectories: c.Subdirectories,
+		FileMode: c.FileMode, Group: c.FileGroup, MaxFileBytes: c.MaxFileBytes, ReserveBytes: c.ReserveBytes, Logger: log,
+		Published: historyRecorder(in.cfg.History, string(c.ID), httpapi.QueueName(string(c.Cluster), string(c.ID))),
+		Monitor:   &r.monitor,
+	})
+}
+
+// endpoint returns the inbox that handles a request.
+func (r *role) endpoint() transfer.Inbox {
+	if r.stalled.Load() {
+		return stalledInbox{r.inbox.Load()}
+	}
+	return r.inbox.Load()
+}
+
+// stalledInbox rejects new uploads while the disk hangs. Each would block a thread, and its sender
+// would wait for a timeout before it tries another collector.
+type stalledInbox struct{ *inbox.Inbox }
+
+var errInboxStalled = fmt.Errorf("%w: %w", spool.ErrUnavailable, volume.ErrStalled)
+
+func (stalledInbox) Begin(spool.Arrival) (spool.Staging, error) { return nil, errInboxStalled }
+
+func (stalledInbox) Resume(spool.Arrival, int64) (spool.Staging, error) { return nil, errInboxStalled }
+
+func (stalledInbox) Progress(string) (spool.Progress, error) {
+	return spool.Progress{}, errInboxStalled
+}
+
+// checkOne checks one inbox and waits at most timeout for the result.
+func (in *Inboxes) checkOne(r *role, timeout time.Duration) {
+	r.check.Run(timeout, func() {
+		r.checking.Lock()
+		defer r.checking.Unlock()
+		if !r.closed {
+			_ = r.monitor.Run(func() error { return in.checkLocked(r) }) // the inbox reports the error
+		}
+	})
+}
+
+func (in *Inboxes) checkLocked(r *role) error {
+	defer r.each.refresh()
+	var box *inbox.Inbox
+	var err error
+	if r.open == nil {
+		box, err = r.inbox.Load().Follow(in.life)
+	} else if box, err = r.open(); err == nil {
+		r.open = nil
+	} else {
+		box = inbox.Unavailable(err)
+	}
+	if box != nil {
+		r.inbox.Store(box)
+	}
+	if err != nil || box.Err() != nil {
+		return err
+	}
+	id, err := box.LedgerID()
+	if was := r.ledger.Load(); err == nil && (was == nil || *was != id) {
+		r.ledger.Store(&id)
+		in.cfg.Mounts.Record(r.cfg.Spool, id.String())
+	}
+	return err
+}
+
+// Close stops listening, lets running requests finish until ctx ends, aborts the others, and closes
+// the inbox. Senders retry the files that were not acknowledged.
+func (r *role) Close(ctx context.Context) error {
+	return errors.Join(r.server.Close(ctx), r.closeInbox())
+}
+
+// closeInbox closes the inbox. If its disk is hung, closing continues in the background.
+func (r *role) closeInbox() error {
+	err := volume.UnlessStalled(&r.monitor, func() error {
+		r.checking.Lock()
+		defer r.checking.Unlock()
+		r.closed = true
+		return r.inbox.Load().Close()
+	})
+	if err != nil {
+		return fmt.Errorf("close inbox %s: %w", r.cfg.Spool, err)
+	}
+	return nil
+}

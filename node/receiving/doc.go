@@ -1,0 +1,13 @@
+// Package receiving is the receiving role of a node. It runs the collectors, each of which is an
+// inbox behind an HTTP endpoint.
+//
+// [Inboxes] is the only entry point. The network calls [Inboxes.Open] when a collector has its id and
+// port. A collector whose inbox cannot be opened still listens and registers, so senders queue its
+// files, and [Inboxes.Check] keeps trying to open the inbox. <data_dir>/ledgers.json records which
+// ledger belongs to which collector.
+//
+// [Inboxes.Statuses] reports the state as values, which package report converts to JSON. The status
+// includes that of `bucket-relay each`, a separate process that works in an inbox.
+//
+// Package httpapi/transfer implements the protocol, and package spool/inbox keeps the files on disk.
+package receiving

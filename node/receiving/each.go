@@ -1,0 +1,107 @@
+package receiving
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/deadletter"
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/each"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// EachStatus is the state of `bucket-relay each` in one inbox.
+type EachStatus struct {
+	each.Counts
+	Err error // why the node cannot read the journal of `bucket-relay each`
+}
+
+// eachWatcher holds the node's view of `bucket-relay each`, a separate process, in one inbox.
+type eachWatcher struct {
+	watch  each.Watch // not safe for concurrent use
+	status atomic.Pointer[EachStatus]
+}
+
+func (l *eachWatcher) refresh() {
+	counts, err := l.watch.Look()
+	l.status.Store(&EachStatus{counts, err})
+}
+
+// issues returns the issues of `bucket-relay each` in the inbox at path. The inbox still receives files.
+func (s EachStatus) issues(subject health.Subject, path string) (all []health.Issue) {
+	add := func(cause string, files int, reason, remedy string) {
+		all = append(all, subject.Issue(cause, spool.Stuck(reason, remedy)).Affecting(files, time.Time{}))
+	}
+	if s.Err != nil {
+		add("each-unreadable", 0, "what `bucket-relay each` has set aside can't be read: "+s.Err.Error(), "run it as the user of the node")
+	}
+	if s.Blocker.Reason != "" {
+		add("each-blocked", 0, "`bucket-relay each` cannot process files: "+s.Blocker.Reason, s.Blocker.Remedy)
+	}
+	if s.Left > 0 {
+		add("each-left", s.Left, "files wait for `bucket-relay each`, which does not run",
+			fmt.Sprintf("start it again for %s, or put them back: they lie in .relay/each/try and .relay/each/later there", path))
+	}
+	if s.Leftovers > 0 {
+		add("each-leftovers", s.Leftovers, "commands of `bucket-relay each` left files beside their input",
+			fmt.Sprintf("move or delete the directories in %s/.relay/each/leftovers, and make the command write elsewhere, for example to standard output with --out", path))
+	}
+	if s.Dead > 0 {
+		add("each-dead", s.Dead, "files were set aside by `bucket-relay each`",
+			"`bucket-relay dead ls` says why; `dead retry` puts them back into the inbox, `dead rm` removes them")
+	}
+	return all
+}
+
+// DeadLetters implements deadletter.Source.
+func (in *Inboxes) DeadLetters(selects outbox.DeadSelector) (stores []deadletter.Store) {
+	for _, r := range in.all() {
+		stores = append(stores, r.deadLetters(selects))
+	}
+	return stores
+}
+
+// deadLetters returns the selected dead letters of an inbox: files that a command could not process.
+func (r *role) deadLetters(selects outbox.DeadSelector) deadletter.Store {
+	aside, name := each.Selection{Aside: each.Aside{Inbox: r.cfg.Spool}}, string(r.cfg.ID)
+	aside.Select = func(id spool.ID, name string) bool { return selects(outbox.DeadEntry{ID: id, Name: name}) }
+	file := func(d each.Dead) httpapi.DeadFile {
+		return httpapi.DeadFile{
+			ID: d.ID.String(), Spool: name, Name: d.Name, Size: d.Size, Code: d.Code, Reason: d.Reason,
+			Attempts: d.Tries, At: d.At, Output: d.Output,
+		}
+	}
+	matching := func(match func(httpapi.DeadFile) bool) func(each.Dead) bool {
+		return func(d each.Dead) bool { return match(file(d)) }
+	}
+	return deadletter.Store{
+		Name: name,
+		Each: func(ctx context.Context, visit func(spool.ID, httpapi.DeadFile) error) error {
+			if r.each.status.Load().Err != nil { // the inbox's status reports this; still list the other spools
+				return nil
+			}
+			return aside.Each(ctx, func(d each.Dead) error { return visit(d.ID, file(d)) })
+		},
+		Retry: func(ctx context.Context, match func(httpapi.DeadFile) bool) error {
+			defer r.refreshEach()
+			return aside.Retry(ctx, matching(match))
+		},
+		Remove: func(ctx context.Context, match func(httpapi.DeadFile) bool) error {
+			defer r.refreshEach()
+			return aside.Remove(ctx, matching(match))
+		},
+	}
+}
+
+// refreshEach refreshes the counts, so that the next status request sees a change.
+func (r *role) refreshEach() {
+	r.checking.Lock()
+	defer r.checking.Unlock()
+	if !r.closed {
+		r.each.refresh()
+	}
+}

@@ -1,0 +1,184 @@
+package receiving
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/access"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/each"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
+)
+
+// Network is the part of the node's network that assigns ids and ports to collectors.
+type Network interface {
+	// ID returns the id of the network, or "".
+	ID() string
+	// AddLater adds a collector to a running node. The network calls Inboxes.Open when it has a port.
+	AddLater(ctx context.Context, c config.Collector) error
+	// DropCollector stops the registration of the collector whose inbox is at path.
+	DropCollector(ctx context.Context, path string) error
+	Registrations() []network.Registration
+}
+
+// Config configures Inboxes. All fields but Guard and History are required.
+type Config struct {
+	DataDir   string
+	NodeID    string
+	Network   Network
+	Guard     *keyring.Guard // authenticates connections; nil in an open network
+	Authorize httpapi.Authorize
+	Mounts    *volume.Mounts
+	History   *history.Log
+	Fail      func(error) // called when a collector stops listening, so that the node cannot continue
+	Logger    *slog.Logger
+}
+
+// Inboxes holds the collectors of a node. Safe for concurrent use.
+type Inboxes struct {
+	cfg     Config
+	life    context.Context // ends when the node closes
+	log     *slog.Logger
+	ledgers *datadir.Index[fsm.CollectorID] // the owner of each ledger, by ledger id
+	senders senders
+
+	mu      sync.Mutex       // guards the fields below; never held during I/O
+	roles   []*role          // copy-on-write
+	added   chan struct{}    // closed and replaced when a role is added
+	unbound map[string]error // why a collector cannot listen, by inbox
+}
+
+// New loads the saved state from the data directory. It opens no inbox. life must end when the node
+// begins to close.
+func New(life context.Context, cfg Config) (*Inboxes, error) {
+	ledgers, err := datadir.OpenIndex[fsm.CollectorID](filepath.Join(cfg.DataDir, datadir.LedgersFile), "ledgers")
+	if err != nil {
+		return nil, fmt.Errorf("%w; remove it if no inbox was moved since the node ran last", err)
+	}
+	return &Inboxes{cfg: cfg, life: life, log: cfg.Logger, ledgers: ledgers, added: make(chan struct{}), unbound: map[string]error{}}, nil
+}
+
+// Open opens the inbox of a collector and starts to listen. former is a previous id of the
+// collector, or "". The only inbox error that Open returns is spool.ErrLocked, and only with
+// exclusive. After any other error the inbox is reported as stuck, and Check retries.
+func (in *Inboxes) Open(ctx context.Context, c config.Collector, former fsm.CollectorID, exclusive bool) (closeCollector func(context.Context) error, _ error) {
+	log := in.log.With("component", "collector", "collector", c.ID, "cluster", c.Cluster)
+	r := &role{cfg: c, started: time.Now(), each: eachWatcher{watch: each.Watch{Inbox: c.Spool}}}
+	r.open = func() (*inbox.Inbox, error) { return in.openInbox(r, log) }
+	r.inbox.Store(inbox.Unavailable(volume.ErrOpening))
+	r.each.status.Store(&EachStatus{})
+	in.checkOne(r, volume.OpenWait)
+	if err := r.inbox.Load().Err(); exclusive && errors.Is(err, spool.ErrLocked) {
+		return nil, errors.Join(fmt.Errorf("collector %s: %w", c.ID, err), r.closeInbox())
+	}
+	ln, err := in.listen(context.WithoutCancel(ctx), c) // the inbox may have used up the caller's time
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("collector %s: %w", c.ID, err), r.closeInbox())
+	}
+	r.listener = ln
+	r.server = access.NewServer(context.Background(), transfer.NewCollector(transfer.CollectorConfig{
+		ID: string(c.ID), Former: string(former), Cluster: string(c.Cluster), NodeID: in.cfg.NodeID, Network: in.cfg.Network.ID, MaxOpenFiles: disk.MaxOpenFiles(),
+		Inbox: r.endpoint, Subdirectories: c.Subdirectories, Authorize: in.senders.recording(in.cfg.Authorize), KeyScope: keyScope, Logger: log,
+	}), log)
+	r.server.Start(transfer.Listener{Listener: in.cfg.Guard.ListenAll(ln)}, func(err error) {
+		in.cfg.Fail(fmt.Errorf("collector %s stopped listening: %w", c.ID, err))
+	})
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.roles = append(slices.Clone(in.roles), r)
+	close(in.added)
+	in.added = make(chan struct{})
+	log.Info("collecting", "address", ln.Addr().String(), "inbox", c.Spool)
+	return func(ctx context.Context) error { return in.remove(ctx, r) }, nil
+}
+
+// Check checks every inbox. It opens an inbox that is not open yet, and switches to the directory
+// that is now at an inbox's path. A hung inbox delays the others once, by volume.CheckWait.
+func (in *Inboxes) Check(ctx context.Context) {
+	for _, r := range in.all() {
+		if ctx.Err() != nil {
+			return
+		}
+		in.checkOne(r, volume.CheckWait)
+	}
+	in.SaveLedgers()
+}
+
+// Close closes all collectors concurrently. Requests in flight may finish until ctx ends. An inbox
+// whose disk hangs results in volume.ErrStalled.
+func (in *Inboxes) Close(ctx context.Context) error { return volume.CloseAll(ctx, in.all()) }
+
+// Monitor returns the disk monitor of the inbox at path, or nil. Tests use it to simulate a hung disk.
+func (in *Inboxes) Monitor(path string) *disk.Monitor {
+	for _, r := range in.all() {
+		if r.cfg.Spool == path {
+			return &r.monitor
+		}
+	}
+	return nil
+}
+
+// ListenErr returns why the collector of the inbox at path cannot listen, or nil.
+func (in *Inboxes) ListenErr(path string) error {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.unbound[path]
+}
+
+// all returns the running collectors.
+func (in *Inboxes) all() []*role {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.roles
+}
+
+// listen opens the port of a collector and records a failure for ListenErr. A port that is in use
+// is not recorded, because the registrar then asks for another one.
+func (in *Inboxes) listen(ctx context.Context, c config.Collector) (*httpapi.Listener, error) {
+	ln, err := httpapi.Listen(ctx, net.JoinHostPort(c.Address, strconv.Itoa(c.Port)), httpapi.DefaultLimits())
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if delete(in.unbound, c.Spool); err != nil && !errors.Is(err, syscall.EADDRINUSE) {
+		in.unbound[c.Spool] = err
+	}
+	return ln, err
+}
+
+// remove closes a collector, for example to reopen it with another port or id.
+func (in *Inboxes) remove(ctx context.Context, r *role) error {
+	in.mu.Lock()
+	in.roles = slices.DeleteFunc(slices.Clone(in.roles), func(one *role) bool { return one == r })
+	in.mu.Unlock()
+	return r.Close(ctx)
+}
+
+// keyScope returns the scope of the idempotency keys in an authorized request: the id of its
+// token, or "" if it has none.
+func keyScope(r *http.Request) string { return access.TokenID(r.Context()) }
+
+// NamedFirst sorts collectors with a configured id first, so that no other collector resumes such an
+// id from an earlier run.
+func NamedFirst(all []config.Collector) []config.Collector {
+	named := slices.DeleteFunc(slices.Clone(all), func(c config.Collector) bool { return c.ID == "" })
+	return append(named, slices.DeleteFunc(slices.Clone(all), func(c config.Collector) bool { return c.ID != "" })...)
+}

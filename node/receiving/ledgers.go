@@ -1,0 +1,46 @@
+package receiving
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
+)
+
+// checkLedger rejects an inbox that belongs to another collector of this node. The collectors of a
+// cluster receive the same files under the same ids, so a collector with another's ledger would
+// acknowledge files that it never received. A collector without a known ledger may have been
+// renamed, and is accepted.
+func (in *Inboxes) checkLedger(c config.Collector) error {
+	id, err := inbox.LedgerIDAt(c.Spool)
+	if err != nil {
+		return nil // inbox.Open creates the ledger or reports the error
+	}
+	owners := in.ledgers.All()
+	owner := owners[id.String()]
+	if owner == "" || owner == c.ID || !slices.Contains(slices.Collect(maps.Values(owners)), c.ID) {
+		return nil
+	}
+	return &spool.RemedyError{
+		Err: fmt.Errorf("%s was the inbox of collector %s", c.Spool, owner),
+		Remedy: fmt.Sprintf("put back the directory, or the id, that was there, or remove %s/.relay/ledger* "+
+			"to start a new ledger: files that were delivered before may then be published again", c.Spool),
+	}
+}
+
+// SaveLedgers records the owner of each ledger for the next start.
+func (in *Inboxes) SaveLedgers() {
+	owners := map[string]fsm.CollectorID{}
+	for _, r := range in.all() {
+		if id := r.ledger.Load(); id != nil {
+			owners[id.String()] = r.cfg.ID
+		}
+	}
+	if err := in.ledgers.Put(owners); err != nil {
+		in.log.Debug("the ledgers of the inboxes can't be noted", "err", err)
+	}
+}

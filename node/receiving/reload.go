@@ -1,0 +1,121 @@
+package receiving
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/volume"
+)
+
+// CloseRemoved closes the inboxes that were removed or changed. It returns the remaining inboxes, the
+// collectors that no longer have an inbox, and descriptions of the failures.
+func (in *Inboxes) CloseRemoved(ctx context.Context, was, next []config.Collector) (stay []config.Collector, orphans []fsm.CollectorID, failed []string) {
+	for _, c := range was {
+		if slices.Contains(next, c) {
+			stay = append(stay, c)
+			continue
+		}
+		id, err := in.drop(ctx, c)
+		if err != nil {
+			stay = append(stay, c)
+			failed = append(failed, in.logFailure(c, "closed", err))
+		} else if id != "" && !slices.ContainsFunc(next, func(one config.Collector) bool { return one.Spool == c.Spool || one.ID == id }) {
+			orphans = append(orphans, id)
+		}
+	}
+	return stay, orphans, failed
+}
+
+// OpenAdded opens the new and changed inboxes. It returns them appended to current, and descriptions of
+// the failures.
+func (in *Inboxes) OpenAdded(ctx context.Context, current, next []config.Collector) (_ []config.Collector, failed []string) {
+	for _, c := range next {
+		if slices.ContainsFunc(current, func(one config.Collector) bool { return one.Spool == c.Spool }) {
+			continue
+		}
+		if err := in.cfg.Network.AddLater(ctx, c); err != nil {
+			failed = append(failed, in.logFailure(c, "opened", err))
+			continue
+		}
+		current = append(current, c)
+	}
+	return current, failed
+}
+
+// RetryUnopened retries the inboxes that are not open and describes the remaining failures. A new
+// collector opens its inbox when the network has assigned its port, so unopened waits for that.
+func (in *Inboxes) RetryUnopened(want []config.Collector) (lines []string) {
+	deadline := time.Now().Add(volume.ReloadWait)
+	for _, c := range want {
+		r := in.awaitRole(c.Spool, deadline)
+		if r == nil {
+			lines = append(lines, fmt.Sprintf("inbox %s is not open yet: %s", c.Spool, in.notListeningReason(c.Spool)))
+			continue
+		}
+		if r.stopReason() != "" {
+			in.checkOne(r, volume.CheckWait)
+		}
+		if r.stopReason() == "" {
+			continue
+		}
+		if issues := r.blockers(); len(issues) > 0 {
+			lines = append(lines, fmt.Sprintf("inbox %s can't be opened: %s; %s", c.Spool, issues[0].Reason, issues[0].Remedy))
+		}
+	}
+	return lines
+}
+
+// awaitRole returns the collector of the inbox at path, or nil if it is not listening by the deadline.
+func (in *Inboxes) awaitRole(path string, deadline time.Time) *role {
+	for {
+		in.mu.Lock()
+		roles, added := in.roles, in.added
+		in.mu.Unlock()
+		if i := slices.IndexFunc(roles, func(r *role) bool { return r.cfg.Spool == path }); i >= 0 {
+			return roles[i]
+		}
+		if !volume.ClosedBy(added, deadline) {
+			return nil
+		}
+	}
+}
+
+// notListeningReason returns why the collector of the inbox at path is not listening.
+func (in *Inboxes) notListeningReason(path string) string {
+	for _, r := range in.cfg.Network.Registrations() {
+		if r.Spool == path && r.Why != "" {
+			return r.Why
+		}
+	}
+	return volume.ErrOpening.Error()
+}
+
+// drop closes an inbox and returns the id of its collector, or "" if it was not open. Requests in
+// flight get volume.ReloadWait to finish.
+func (in *Inboxes) drop(ctx context.Context, c config.Collector) (id fsm.CollectorID, err error) {
+	ctx, cancel := context.WithTimeout(ctx, volume.ReloadWait)
+	defer cancel()
+	if err := in.cfg.Network.DropCollector(ctx, c.Spool); err != nil {
+		return "", err
+	}
+	for _, r := range in.all() {
+		if r.cfg.Spool != c.Spool {
+			continue
+		}
+		if err := in.remove(ctx, r); err != nil { // the inbox is closed anyway, and senders retry aborted requests
+			in.log.Warn("inbox is not closed well", "path", c.Spool, "err", err)
+		}
+		id = r.cfg.ID
+		in.log.Info("inbox is closed; what others have for its collector waits there", "path", c.Spool, "collector", r.cfg.ID)
+	}
+	return id, nil
+}
+
+func (in *Inboxes) logFailure(c config.Collector, wanted string, err error) string {
+	in.log.Error("an inbox is not as the configuration has it", "path", c.Spool, "wanted", wanted, "err", err)
+	return fmt.Sprintf("inbox %s can't be %s: %v", c.Spool, wanted, err)
+}

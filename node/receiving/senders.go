@@ -1,0 +1,57 @@
+package receiving
+
+import (
+	"net"
+	"net/http"
+	"sync"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+)
+
+// maxSenders limits how many senders are remembered.
+const maxSenders = 4096
+
+// senders maps node ids to the IP addresses from which they have sent files since this node started.
+// It is the only record of the address of a sender that is not a member. The zero value is ready to
+// use. Safe for concurrent use.
+type senders struct {
+	mu sync.RWMutex
+	at map[string]string
+}
+
+// recording wraps allow and records the address of each authorized sender.
+func (s *senders) recording(allow httpapi.Authorize) httpapi.Authorize {
+	return func(r *http.Request, right httpapi.Right, cluster string) error {
+		err := allow.Check(r, right, cluster)
+		if id := transfer.SenderOf(r.Header); err == nil && id != "" {
+			s.record(id, r.RemoteAddr)
+		}
+		return err
+	}
+}
+
+func (s *senders) record(id, address string) {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil || s.of(id) == host { // the common case: the address is unchanged
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.at == nil {
+		s.at = map[string]string{}
+	}
+	if _, known := s.at[id]; known || len(s.at) < maxSenders {
+		s.at[id] = host
+	}
+}
+
+// of returns the address of a node, or "" if none is recorded.
+func (s *senders) of(id string) string {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.at[id]
+}
+
+// SenderAddress returns the IP address from which a node has sent files since this node started, or "".
+func (in *Inboxes) SenderAddress(nodeID string) string { return in.senders.of(nodeID) }

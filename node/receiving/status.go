@@ -1,0 +1,124 @@
+package receiving
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
+)
+
+// Status is a snapshot of one collector and its inbox.
+type Status struct {
+	Collector    config.Collector
+	Address      string         // host:port of the listener
+	Stopped      string         // why the inbox has stopped; "" if it runs, even if it is full or unwritable
+	Issues       []health.Issue // the most specific first
+	Warnings     []string
+	Stats        inbox.Stats
+	RefusedConns uint64
+	Each         EachStatus
+}
+
+// Statuses returns the status of every collector that listens. It never waits for a disk.
+func (in *Inboxes) Statuses() (all []Status) {
+	for _, r := range in.all() {
+		box := r.inbox.Load()
+		s := Status{
+			Collector: r.cfg, Address: r.listener.Addr().String(), Stopped: r.stopReason(), Warnings: box.Warnings(),
+			Stats: box.Stats(), RefusedConns: r.listener.Refused(), Each: *r.each.status.Load(),
+		}
+		s.Issues = append(r.issues(), s.Each.issues(r.subject(), r.cfg.Spool)...)
+		all = append(all, s)
+	}
+	return all
+}
+
+// Blocked returns why one of the inboxes accepts no files, or "" if all accept files.
+func (in *Inboxes) Blocked() string {
+	for _, r := range in.all() {
+		if issues := r.blockers(); len(issues) > 0 {
+			return issues[0].ForNode().Reason
+		}
+	}
+	return ""
+}
+
+// Listening returns the inbox paths of the collectors that listen.
+func (in *Inboxes) Listening() (paths []string) {
+	for _, r := range in.all() {
+		paths = append(paths, r.cfg.Spool)
+	}
+	return paths
+}
+
+func (r *role) subject() health.Subject {
+	return health.Subject{Kind: health.KindInbox, Name: string(r.cfg.ID)}
+}
+
+// isStalled reports whether the disk of the inbox hangs, and updates the flag that rejects uploads.
+// The node's status loop causes a call every few seconds.
+func (r *role) isStalled() bool {
+	stalled := volume.IsStalled(&r.monitor)
+	r.stalled.Store(stalled)
+	return stalled
+}
+
+// stopReason returns why the inbox has stopped, or "". A full or unwritable inbox keeps running.
+func (r *role) stopReason() string {
+	if r.isStalled() {
+		return volume.ErrStalled.Error()
+	}
+	if err := r.inbox.Load().Err(); err != nil {
+		return volume.Explain(r.cfg.Spool, err).Reason
+	}
+	return ""
+}
+
+// issues returns the issues of an inbox. Entries in its dead/ directory are not an issue: they were
+// never acknowledged, so their senders send them again.
+func (r *role) issues() []health.Issue {
+	box, all := r.inbox.Load(), r.blockers()
+	if err := box.UploadErr(); err != nil {
+		all = append(all, r.subject().Issue("uploads", volume.Explain(r.cfg.Spool, fmt.Errorf("uploads fail repeatedly: %w", err))))
+	}
+	if st, now := box.Stats(), time.Now(); st.Behind(now) {
+		all = append(all, readerIssue(r.subject(), r.cfg.Spool, st.Unread, now))
+	}
+	return all
+}
+
+// blockers returns the issues under which an inbox accepts no file at all, the most specific first.
+func (r *role) blockers() (all []health.Issue) {
+	subject, path := r.subject(), r.cfg.Spool
+	if r.isStalled() {
+		return []health.Issue{volume.StallIssue(subject, path)}
+	}
+	box := r.inbox.Load()
+	if err := box.Err(); err != nil {
+		all = append(all, volume.ErrorIssue(subject, path, err, r.started))
+	}
+	if full := box.Stats().Full; full != "" {
+		all = append(all, subject.Issue("full", spool.Stuck(full, fmt.Sprintf("make room on the disk of %s, or lower `reserve` of this inbox and reload", path))))
+	}
+	if err := box.AccessErr(); err != nil {
+		all = append(all, subject.Issue("access", volume.Explain(path, err)))
+	}
+	return all
+}
+
+// readerIssue describes an inbox whose reader used to keep up, but has taken no file for an hour.
+// The status is waiting, because the reader may be a scheduled job. The alert RelayInboxNotRead relies on it.
+func readerIssue(subject health.Subject, path string, u inbox.Unread, now time.Time) health.Issue {
+	since := u.Oldest.UTC().Format("2006-01-02 15:04 UTC")
+	reason := fmt.Sprintf("%d files wait for their reader, the oldest since %s", u.Files, since)
+	if u.Files == 1 {
+		reason = "a file has waited for its reader since " + since
+	}
+	issue := subject.Issue("reader", spool.Waiting(reason, fmt.Sprintf("if it lasts, start or repair the program that takes files from %s", path)))
+	issue.Since, issue.Files, issue.Oldest = u.Oldest, u.Files, now.Sub(u.Oldest)
+	return issue
+}

@@ -1,0 +1,27 @@
+package receiving
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
+)
+
+func TestAnInboxWithoutItsReaderWaits(t *testing.T) {
+	t.Parallel()
+	now := time.Date(2026, 5, 4, 10, 0, 0, 0, time.UTC)
+	u := inbox.Unread{Files: 12, Oldest: now.Add(-2 * time.Hour), KeptUp: now.Add(-2 * time.Hour)}
+	if !u.Behind(now) {
+		t.Errorf("%+v is not behind", u)
+	}
+	got := readerIssue(health.Subject{Kind: health.KindInbox, Name: "c1"}, "/srv/in", u, now)
+	if want := "inbox c1: 12 files wait for their reader, the oldest since 2026-05-04 08:00 UTC"; got.ForNode().Reason != want || got.Status != spool.StatusWaiting {
+		t.Errorf("%s: %s; want %s", got.Status, got.ForNode().Reason, want)
+	}
+	if !strings.Contains(got.Remedy, "/srv/in") || got.Oldest != 2*time.Hour {
+		t.Errorf("%+v", got)
+	}
+}

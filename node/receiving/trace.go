@@ -1,0 +1,95 @@
+package receiving
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/node/trace"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/each"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// Locate implements trace.Locator.
+func (in *Inboxes) Locate(ctx context.Context, search *trace.Search) error {
+	var errs []error
+	for _, r := range in.all() {
+		errs = append(errs, r.locate(ctx, search))
+	}
+	return errors.Join(errs...)
+}
+
+// locate searches an inbox for a file under each name that it was published as, and among the
+// dead letters of `bucket-relay each`.
+func (r *role) locate(ctx context.Context, search *trace.Search) error {
+	last := map[string]history.Event{search.Wanted.Name: {}}
+	for _, e := range search.Events {
+		if e.Kind == history.Received && e.Spool == string(r.cfg.ID) {
+			last[cmp.Or(e.As, e.Name)] = e
+		}
+	}
+	queue := outbox.QueueName(string(r.cfg.Cluster), string(r.cfg.ID))
+	for name, e := range last {
+		if trace.FileExists(r.cfg.Spool, name) {
+			search.Add(httpapi.Step{
+				Step: httpapi.StepUnread, Now: true, At: trace.Time(e.At), Name: name, ID: e.ID, Spool: string(r.cfg.ID),
+				Queue: queue, Remedy: "if it lasts, see to the program that takes files from " + r.cfg.Spool,
+			})
+		}
+		if err := r.locateAttempts(search, httpapi.Step{Name: name, ID: e.ID, Spool: string(r.cfg.ID), Queue: queue}); err != nil {
+			return err
+		}
+	}
+	return r.deadLetters(func(e outbox.DeadEntry) bool { return e.Name == "" || search.Wanted.Is(e.ID, e.Name) }).Each(ctx, func(id spool.ID, d httpapi.DeadFile) error {
+		if search.Wanted.Is(id, d.Name) {
+			search.AddDead(d, "")
+		}
+		return nil
+	})
+}
+
+// locateAttempts adds trace steps for a file that `bucket-relay each` has taken but not finished.
+func (r *role) locateAttempts(search *trace.Search, s httpapi.Step) error {
+	status := r.each.status.Load()
+	if status.Err != nil { // the inbox's status reports this
+		return nil
+	}
+	found, err := each.Find(r.cfg.Spool, s.Name)
+	s.Step, s.Now = httpapi.StepTried, true
+	for _, one := range found {
+		s.Attempts, s.Next, s.Reason = one.Tries, trace.Time(one.Next), "its command runs"
+		switch {
+		case status.Left > 0:
+			s.Next, s.Reason, s.Remedy = nil, "that does not run", "start it again for "+r.cfg.Spool
+		case s.Next != nil:
+			s.Reason = "its command has not done it yet"
+		}
+		search.Add(s)
+	}
+	return err
+}
+
+// historyRecorder returns a callback that records an inbox's published files in the history.
+func historyRecorder(log *history.Log, collector, queue string) func([]inbox.Publication) {
+	if !log.Keeps() {
+		return nil
+	}
+	return func(all []inbox.Publication) {
+		events := make([]history.Event, len(all))
+		for i, p := range all {
+			events[i] = history.Event{
+				At: p.At, Kind: history.Received, Name: p.Name, ID: p.ID, Size: p.Size, SHA: p.SHA256, Spool: collector, Queue: queue,
+				Peer: strings.TrimSpace(p.Hops[strings.LastIndexByte(p.Hops, ',')+1:]), PossibleDuplicate: p.PossibleDuplicate,
+			}
+			if p.PublishedAs != p.Name {
+				events[i].As = p.PublishedAs
+			}
+		}
+		log.Add(events)
+	}
+}

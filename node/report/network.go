@@ -1,0 +1,119 @@
+package report
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/node/receiving"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// Network is the part of the node's network that a Reporter reads. See [network.Network].
+type Network interface {
+	Status(st *httpapi.Status) (reason, remedy string)
+	Fault() (network.Fault, bool)
+	Registrations() []network.Registration
+	Loopback() network.LoopbackCheck
+	Table() (fsm.Table, <-chan struct{})
+	Leaving() bool
+	HasLeft() bool
+}
+
+// settleTime is how long a member may be without a working network, or a collector without its
+// registration, before the node is stuck. Elections and restarts of other nodes take far less.
+const settleTime = 2 * time.Minute
+
+const remedyPeers = "if it lasts, check that the other nodes run and are reachable; `bucket-relay health` on a member lists them"
+
+// networkIssue describes a node whose network does not work. remedy comes from package network, or is "".
+//
+// A client node is stuck only if its token is rejected. A lost link is normal for a remote site, and
+// the client reconnects by itself.
+func (r *Reporter) networkIssue(reason, remedy string) health.Issue {
+	issue := r.node.Issue("network", spool.Waiting(reason, cmp.Or(remedy, remedyPeers)))
+	switch {
+	case r.cfg.UsesToken && remedy != "":
+		issue.Condition = spool.Stuck(reason, remedy)
+	case !r.cfg.IsClient && r.hasLasted(issue):
+		issue.Condition = spool.Stuck(reason, cmp.Or(remedy, "correct the cause in the reason; `bucket-relay members` shows which nodes this one reaches"))
+	}
+	return issue
+}
+
+// withNetworkFault adds the network's lasting fault to the issues. It replaces the issue that says
+// that the node is waiting for its network.
+func (r *Reporter) withNetworkFault(all []health.Issue) []health.Issue {
+	fault, found := r.cfg.Network.Fault()
+	if !found {
+		return all
+	}
+	issue := r.networkIssue(fault.Reason, fault.Remedy)
+	issue.Status = spool.StatusStuck
+	return append(slices.DeleteFunc(all, func(other health.Issue) bool { return other.Cause == issue.Cause }), issue)
+}
+
+// registrationIssue describes a collector that is not registered. connected reports that the node's
+// network works, so that other nodes are not the cause.
+func (r *Reporter) registrationIssue(reg network.Registration, connected bool) health.Issue {
+	collector := "collector " + string(reg.ID)
+	reason := collector + ": " + reg.Why
+	issue := r.node.Issue(collector+": network", spool.Waiting(reason, remedyPeers))
+	switch {
+	case r.cfg.Inboxes.ListenErr(reg.Spool) != nil:
+		issue.Condition = spool.Stuck(reason, "set the collector's `address` to an address of this machine, and reload")
+	case reg.Remedy != "":
+		issue.Condition = spool.Stuck(reason, reg.Remedy)
+	case connected:
+		issue = r.node.Issue(collector+": rejected", spool.Waiting(reason,
+			"if it lasts, correct the cause in the reason; `bucket-relay clusters` shows the ids and ports that are in use"))
+		if r.hasLasted(issue) {
+			issue.Status = spool.StatusStuck
+		}
+	}
+	return issue
+}
+
+// unregisteredInboxes returns, by inbox path, the issues of collectors whose registration needs an
+// operator. The node's status lists them as issues of the node.
+func (r *Reporter) unregisteredInboxes() map[string]health.Issue {
+	found := map[string]health.Issue{}
+	connected := sync.OnceValue(func() bool {
+		reason, _ := r.cfg.Network.Status(&httpapi.Status{})
+		return reason == ""
+	})
+	for _, reg := range r.cfg.Network.Registrations() {
+		if reg.Why == "" {
+			continue
+		}
+		if issue := r.registrationIssue(reg, connected()); issue.Status == spool.StatusStuck {
+			issue.Reason = reg.Why
+			found[reg.Spool] = issue
+		}
+	}
+	return found
+}
+
+// inboxStatuses returns the status of every inbox. An inbox is also stuck if its collector is
+// registered at a loopback address that other hosts cannot reach.
+func (r *Reporter) inboxStatuses() []receiving.Status {
+	all, loopback := r.cfg.Inboxes.Statuses(), r.cfg.Network.Loopback()
+	for i, s := range all {
+		if fault, found := loopback.Own(s.Collector.Cluster, s.Collector.ID); found {
+			subject := health.Subject{Kind: health.KindInbox, Name: string(s.Collector.ID)}
+			all[i].Issues = append(s.Issues, subject.Issue("loopback", spool.Stuck(fault.Reason, fault.Remedy)))
+		}
+	}
+	return all
+}
+
+// hasLasted reports whether an issue has been present for settleTime.
+func (r *Reporter) hasLasted(issue health.Issue) bool {
+	since := r.log.WithSince(issue).Since
+	return !since.IsZero() && time.Since(since) >= settleTime
+}

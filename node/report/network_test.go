@@ -1,0 +1,34 @@
+package report
+
+import (
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/node/receiving"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+func TestLastingNetworkConditionsBecomeStuck(t *testing.T) {
+	t.Parallel()
+	conflict := network.Registration{ID: "c1", Why: "not registered: the id belongs to another node"}
+	for name, c := range map[string]struct {
+		isClient bool
+		describe func(*Reporter) health.Issue
+		later    spool.Status
+	}{
+		"member without a leader": {false, func(r *Reporter) health.Issue { return r.networkIssue("no leader", "") }, spool.StatusStuck},
+		"client that is offline":  {true, func(r *Reporter) health.Issue { return r.networkIssue("timeout", "") }, spool.StatusWaiting},
+		"rejected registration":   {false, func(r *Reporter) health.Issue { return r.registrationIssue(conflict, true) }, spool.StatusStuck},
+		"registration offline":    {false, func(r *Reporter) health.Issue { return r.registrationIssue(conflict, false) }, spool.StatusWaiting},
+	} {
+		r := New(Config{IsClient: c.isClient, Inboxes: &receiving.Inboxes{}})
+		first := c.describe(r)
+		r.log.Observe(time.Now().Add(-settleTime), []health.Issue{first})
+		later := c.describe(r)
+		if first.Status != spool.StatusWaiting || later.Status != c.later || later.Status == spool.StatusStuck && later.Remedy == remedyPeers {
+			t.Errorf("%s: first %+v, later %+v", name, first, later)
+		}
+	}
+}

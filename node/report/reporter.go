@@ -1,0 +1,207 @@
+package report
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/receiving"
+	"github.com/bucket-relay/bucket-relay/node/sending"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// Outboxes is the sending role. See [sending.Outboxes].
+type Outboxes interface {
+	Statuses() []sending.Status
+	Blocked() string
+	Pauses() []httpapi.Pause
+	Configuration() []config.Uploader
+}
+
+// Inboxes is the receiving role. See [receiving.Inboxes].
+type Inboxes interface {
+	Statuses() []receiving.Status
+	Blocked() string
+	Listening() (paths []string)
+	ListenErr(path string) error
+}
+
+// Access is the node's access control. See access.Control.
+type Access interface {
+	InsecureWarning() string
+	Guard() *keyring.Guard
+}
+
+// Config configures a Reporter. All fields but History are required.
+type Config struct {
+	Name, NodeID string
+	DataDir      string
+	IsClient     bool // the node is a client node
+	UsesToken    bool // the node has a token instead of the network key
+	State        *State
+	Network      Network
+	Access       Access
+	Outboxes     Outboxes
+	Inboxes      Inboxes
+	History      *history.Log
+	Logger       *slog.Logger
+}
+
+// Reporter reports the status of a node. Safe for concurrent use.
+type Reporter struct {
+	cfg  Config
+	node health.Subject
+	log  *health.Log
+}
+
+// New returns a Reporter.
+func New(cfg Config) *Reporter {
+	return &Reporter{cfg: cfg, node: health.Subject{Kind: health.KindNode, Name: cfg.Name}, log: health.NewLog(cfg.Logger)}
+}
+
+// LogLoop logs the node's issues until ctx ends. Its polls also detect hung disks.
+func (r *Reporter) LogLoop(ctx context.Context) {
+	r.log.Loop(ctx, func() []health.Issue {
+		_, issues := r.status()
+		return issues
+	})
+}
+
+// Status returns the response to GET /v1/status.
+func (r *Reporter) Status() httpapi.Status {
+	st, _ := r.status()
+	return st
+}
+
+// Spools returns the response to GET /v1/spools: the outboxes, then the inboxes.
+func (r *Reporter) Spools() httpapi.Spools {
+	spools := []httpapi.Spool{}
+	for _, s := range r.cfg.Outboxes.Statuses() {
+		spools = append(spools, outboxSpool(s, r.worst(s.Issues).ForSpool()))
+	}
+	unregistered := r.unregisteredInboxes()
+	for _, s := range r.inboxStatuses() {
+		if issue, found := unregistered[s.Collector.Spool]; found {
+			s.Issues = append(s.Issues, issue)
+		}
+		spools = append(spools, inboxSpool(s, r.worst(s.Issues).ForSpool()))
+	}
+	return httpapi.Spools{Spools: spools}
+}
+
+// Queues returns the response to GET /v1/queues.
+func (r *Reporter) Queues() httpapi.QueueList {
+	list := httpapi.QueueList{Queues: []httpapi.Queue{}}
+	for _, s := range r.cfg.Outboxes.Statuses() {
+		list.Queues = append(list.Queues, queuesOf(s)...)
+	}
+	return list
+}
+
+// Blocked returns why the node cannot receive or send files, or "" if it can do both. Neither a stale
+// table nor a failing remote collector makes the node blocked.
+func (r *Reporter) Blocked() string {
+	if phase := r.cfg.State.Phase(); phase != Running {
+		return string(phase)
+	}
+	if r.cfg.Network.Leaving() || r.cfg.Network.HasLeft() {
+		return "leaving the network"
+	}
+	if reason := cmp.Or(r.cfg.Inboxes.Blocked(), r.cfg.Outboxes.Blocked()); reason != "" {
+		return reason
+	}
+	listening := r.cfg.Inboxes.Listening()
+	for _, reg := range r.cfg.Network.Registrations() {
+		if !slices.Contains(listening, reg.Spool) { // it has no port yet
+			return fmt.Sprintf("collector %s: %s", reg.ID, cmp.Or(reg.Why, "not listening yet"))
+		}
+	}
+	if table, _ := r.cfg.Network.Table(); len(table.Clusters) == 0 && len(r.cfg.Outboxes.Configuration()) > 0 {
+		if st := r.Status(); !st.Ready {
+			return "no table yet: " + st.Reason
+		}
+	}
+	return ""
+}
+
+// WithoutLeader describes what the node still does while its network has no leader. It returns nil
+// for a node without outboxes and inboxes.
+func (r *Reporter) WithoutLeader() []string {
+	if len(r.cfg.Outboxes.Configuration())+len(r.cfg.Inboxes.Listening()) == 0 {
+		return nil
+	}
+	if reason := r.Blocked(); reason != "" {
+		return []string{"this node moves no files: " + reason}
+	}
+	return []string{"this node goes on taking files and sending them, by the last table"}
+}
+
+// status returns the status and all issues of the node and its spools. The order of the issues
+// decides which of several equally severe ones the status shows.
+func (r *Reporter) status() (httpapi.Status, []health.Issue) {
+	outboxes, inboxes := r.cfg.Outboxes.Statuses(), r.inboxStatuses()
+	st := r.basicStatus()
+	networkReason, networkRemedy := r.cfg.Network.Status(&st)
+	phase := r.cfg.State.Phase()
+	st.Reason = cmp.Or(string(phase), networkReason)
+
+	var issues []health.Issue
+	for _, s := range outboxes {
+		issues = append(issues, s.Issues...)
+	}
+	for _, s := range inboxes {
+		issues = append(issues, s.Issues...)
+		prefix := fmt.Sprintf("collector %s: ", s.Collector.ID)
+		if s.Stopped != "" {
+			st.Reason = cmp.Or(st.Reason, prefix+s.Stopped)
+		}
+		for _, warning := range s.Warnings {
+			st.Warnings = append(st.Warnings, prefix+warning)
+		}
+	}
+	if i := slices.IndexFunc(outboxes, func(s sending.Status) bool { return s.Pending }); i >= 0 {
+		st.Reason = cmp.Or(st.Reason, outboxes[i].Issues[0].ForNode().Reason)
+	}
+	if phase != Running {
+		issues = append(issues, r.node.Issue(string(phase), spool.Waiting(string(phase), "wait; if it lasts, the log shows the last completed step")))
+	} else if networkReason != "" {
+		issues = append(issues, r.networkIssue(networkReason, networkRemedy))
+	}
+	for _, reg := range r.cfg.Network.Registrations() {
+		if reg.Why != "" {
+			issue := r.registrationIssue(reg, networkReason == "")
+			st.Reason, issues = cmp.Or(st.Reason, issue.Reason), append(issues, issue)
+		}
+	}
+	issues = append(r.withNetworkFault(issues), r.cfg.State.issues(r.node, r.cfg.DataDir)...)
+	st.Ready = st.Reason == ""
+	st.SetCondition(r.worst(issues).ForNode())
+	return st, issues
+}
+
+// basicStatus returns the fields of the status that depend neither on the network nor on a spool.
+func (r *Reporter) basicStatus() httpapi.Status {
+	st := httpapi.Status{NodeID: r.cfg.NodeID, Name: r.cfg.Name, Pauses: r.cfg.Outboxes.Pauses(), MissedEvents: r.cfg.History.Missed()}
+	r.cfg.State.fill(&st)
+	if warning := r.cfg.Access.InsecureWarning(); warning != "" {
+		st.Insecure, st.Warnings = true, append(st.Warnings, warning)
+	}
+	if reason := r.cfg.History.Fault(); reason != "" {
+		st.Warnings = append(st.Warnings, "the history of files can't be written, so 'trace' misses events: "+reason)
+	}
+	if guard := r.cfg.Access.Guard(); guard != nil {
+		setListeners(&st, guard)
+	}
+	return st
+}
+
+func (r *Reporter) worst(issues []health.Issue) health.Issue {
+	return r.log.WithSince(health.Worst(issues))
+}

@@ -1,0 +1,178 @@
+package report
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// Phase is the lifecycle phase of a node. A phase other than Running is the reason why the node is not ready.
+type Phase string
+
+// The phases, in order.
+const (
+	Starting Phase = "starting"
+	Running  Phase = ""
+	Stopping Phase = "stopping"
+)
+
+// State is the part of a node's status that is independent of its network and spools. The node
+// updates it, and a Reporter reads it. Safe for concurrent use.
+type State struct {
+	log     *slog.Logger
+	version string
+	started time.Time
+
+	configuring sync.Mutex // held while cfg is replaced, even on a hung disk; acquired before mu
+
+	mu       sync.Mutex // guards the fields below
+	phase    Phase
+	space    volume.Space  // of the data directory
+	cfg      config.Config // the last applied configuration, with its logged warnings
+	loaded   time.Time     // when a configuration was last applied
+	loadErr  string        // why the last reload failed; empty if it succeeded
+	restart  []string      // changes that need a restart
+	failures []string      // outboxes and inboxes that the last reload could not open or close
+}
+
+// NewState returns the state of a node that is starting now.
+func NewState(version string, log *slog.Logger) *State {
+	now := time.Now()
+	return &State{log: log, version: version, started: now, loaded: now, phase: Starting}
+}
+
+// Phase returns the node's phase.
+func (s *State) Phase() Phase {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.phase
+}
+
+// SetPhase records the node's phase.
+func (s *State) SetPhase(p Phase) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.phase = p
+}
+
+// SetSpace records the free space of the data directory.
+func (s *State) SetSpace(space volume.Space) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.space = space
+}
+
+// Reloaded records a successful reload, with the changes that need a restart and those that failed.
+func (s *State) Reloaded(restart, failures []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.loaded, s.loadErr, s.restart, s.failures = time.Now(), "", restart, failures
+}
+
+// NotReloaded records why a configuration could not be loaded. A nil err clears the record.
+func (s *State) NotReloaded(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err == nil {
+		s.loaded, s.loadErr = time.Now(), ""
+		return
+	}
+	first, more, _ := strings.Cut(err.Error(), "\n")
+	s.loadErr = first
+	if n := strings.Count(more, "\n") + 1; n > 1 {
+		s.loadErr += fmt.Sprintf(" (and %d more mistakes)", n)
+	} else if more != "" {
+		s.loadErr += " (and another mistake)"
+	}
+}
+
+// Config returns the last argument of SetConfig, or the zero Config.
+func (s *State) Config() config.Config {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.cfg
+}
+
+// SetConfig records a new configuration and logs its new warnings. It examines the configured
+// directories, so it blocks if one of their disks hangs.
+func (s *State) SetConfig(next config.Config) {
+	s.configuring.Lock()
+	defer s.configuring.Unlock()
+	s.setConfigLocked(next)
+}
+
+// WarningLoop refreshes the warnings daily until ctx ends, because some depend on the time, such as
+// that of an expiring certificate.
+func (s *State) WarningLoop(ctx context.Context) {
+	tick := time.NewTicker(24 * time.Hour)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			s.configuring.Lock()
+			s.setConfigLocked(s.Config())
+			s.configuring.Unlock()
+		}
+	}
+}
+
+// LogWarnings logs configuration warnings.
+func (s *State) LogWarnings(all config.Problems) {
+	for _, w := range all {
+		s.log.Warn("configuration", "file", w.File, "line", w.Line, "warning", w.Message, "remedy", w.Remedy)
+	}
+}
+
+// setConfigLocked is called with configuring held.
+func (s *State) setConfigLocked(next config.Config) {
+	known := s.Config().Warnings
+	next.Warnings = next.FindWarnings() // without mu: it examines directories, whose disks may hang
+	s.mu.Lock()
+	s.cfg = next
+	s.mu.Unlock()
+	s.LogWarnings(slices.DeleteFunc(slices.Clone(next.Warnings), func(w config.Problem) bool {
+		return slices.ContainsFunc(known, func(k config.Problem) bool { return k.Message == w.Message })
+	}))
+}
+
+// fill sets the fields of a status response that the State holds.
+func (s *State) fill(st *httpapi.Status) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	st.Version, st.UptimeS, st.Disk = s.version, time.Since(s.started).Seconds(), diskOf(s.space)
+	st.Loading = httpapi.Loading{Loaded: s.loaded.UTC(), NotReloaded: s.loadErr, NeedsRestart: s.restart}
+	for _, w := range s.cfg.Warnings {
+		st.Warnings = append(st.Warnings, w.String())
+	}
+}
+
+// issues reports a full data directory and the failures of the last reload.
+func (s *State) issues(node health.Subject, dataDir string) (all []health.Issue) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.space.Shortage != "" {
+		all = append(all, node.Issue("data_dir", spool.Stuck("the disk of data_dir is full: "+s.space.Shortage,
+			fmt.Sprintf("make room on the disk of %s; files go on meanwhile, but changes of the network and the history of files may have to wait or be left out", dataDir))))
+	}
+	if s.loadErr != "" {
+		all = append(all, node.Issue("configuration", spool.Stuck("the configuration was not reloaded, the old one holds: "+s.loadErr,
+			"correct the file until `bucket-relay check` finds nothing, and reload")))
+	}
+	for _, reason := range s.failures {
+		all = append(all, node.Issue("reload: "+reason, spool.Stuck(reason,
+			"correct the cause in the reason, then run `bucket-relay reload`; no restart is needed")))
+	}
+	return all
+}

@@ -1,0 +1,45 @@
+package report
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
+)
+
+// Nobody reloads a node for months, and its certificate comes near its end.
+func TestWhatComesWithTimeIsToldOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var log nodetest.Log
+		s := NewState("test", slog.New(slog.NewTextHandler(&log, nil)))
+		cert := &x509.Certificate{DNSNames: []string{"relay.example.com"}, NotBefore: time.Now(), NotAfter: time.Now().Add(90 * 24 * time.Hour)}
+		s.SetConfig(config.Config{Security: config.Security{HTTPS: config.HTTPS{Certificate: &tls.Certificate{Leaf: cert}}}})
+		go s.WarningLoop(t.Context())
+		for day := range 92 {
+			want := 0
+			if day > 76 {
+				want = 1 // that it will end
+			}
+			if day > 90 {
+				want = 2 // and that it has
+			}
+			if told := log.Count("relay.example.com"); told != want {
+				t.Fatalf("on day %d the log has told of it %d times, want %d", day, told, want)
+			}
+			time.Sleep(24 * time.Hour)
+			synctest.Wait()
+		}
+		var st httpapi.Status
+		if s.fill(&st); !strings.Contains(strings.Join(st.Warnings, "\n"), "ended on ") {
+			t.Errorf("the status warns of %q", st.Warnings)
+		}
+	})
+}

@@ -1,0 +1,159 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/receiving"
+	"github.com/bucket-relay/bucket-relay/node/sending"
+	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// outboxSpool returns an outbox's entry in GET /v1/spools. worst is its overall condition.
+func outboxSpool(s sending.Status, worst spool.Condition) httpapi.Spool {
+	out := httpapi.Spool{
+		Name: s.Name, Kind: httpapi.KindOutbox, Path: s.Path, State: s.Stopped,
+		Queued: s.Queued, InFlight: s.InFlight, Dead: s.Stats.Dead, OldestS: secondsSince(s.Stats.Oldest),
+		Targets: targetsOf(s), Waiting: waitingOf(s.Waiting), Rejected: waitingOf(s.Rejected),
+		Notes: s.Stats.Fallbacks, Disk: diskOf(s.Space),
+	}
+	out.SetCondition(worst)
+	if s.Pending {
+		return out
+	}
+	out.Outbox = &httpapi.OutboxCounts{
+		SetAside: s.Totals.DeadLetters, Failures: s.Totals.Failures, PossibleDuplicates: s.Totals.PossibleDuplicates,
+		HeldByRate: s.ThrottledTo > 0, Swept: s.Swept, Times: httpapi.DeliveryTimesOf(s.Totals.Times.Counts, s.Totals.Times.Sum),
+	}
+	if s.ThrottledTo > 0 {
+		out.Notes = append(slices.Clone(out.Notes), fmt.Sprintf("held by rate: %g MB/s, all that the outbox sends together", float64(s.ThrottledTo)/1e6))
+	}
+	return out
+}
+
+// targetsOf lists the collectors that the rules can select or that have queued files. The result is
+// never nil.
+func targetsOf(s sending.Status) []httpapi.Target {
+	targets := []httpapi.Target{}
+	for _, q := range s.Queues {
+		hasFiles := q.Depth.Files > 0 || q.InFlight > 0
+		if q.Collector != "" && (hasFiles || q.Routed && q.State != delivery.StateGone) {
+			targets = append(targets, targetOf(q))
+		}
+	}
+	slices.SortFunc(targets, func(a, b httpapi.Target) int {
+		return cmp.Or(httpapi.CompareNames(a.Collector, b.Collector), cmp.Compare(a.Cluster, b.Cluster))
+	})
+	return targets
+}
+
+func targetOf(q delivery.QueueStatus) httpapi.Target {
+	t := httpapi.Target{
+		Collector: string(q.Collector), Cluster: string(q.Cluster), State: string(q.State),
+		Queued: max(0, q.Depth.Files-q.InFlight), InFlight: q.InFlight, OldestS: secondsSince(q.Depth.Oldest),
+		Delivered: q.Totals.Delivered, DeliveredBytes: q.Totals.DeliveredBytes, Limit: q.Limit, AtLeastOnce: q.AtLeastOnce,
+	}
+	t.SetCondition(q.Condition)
+	switch wait := time.Until(q.NextAttempt); {
+	case q.State == delivery.StateBackoff && wait > 0:
+		t.Reason += fmt.Sprintf(" (next try in %s)", wait.Round(100*time.Millisecond))
+	case q.State == delivery.StateDraining:
+		t.Reason = "takes nothing new"
+	}
+	return t
+}
+
+// queuesOf returns an outbox's entries in GET /v1/queues, sorted by name.
+func queuesOf(s sending.Status) (queues []httpapi.Queue) {
+	for _, q := range s.Queues {
+		if !sending.Exists(q) {
+			continue
+		}
+		out := httpapi.Queue{
+			Spool: s.Name, Queue: q.Name, Cluster: string(q.Cluster), Collector: string(q.Collector),
+			Files: q.Depth.Files, AtLeast: q.Depth.AtLeast, OldestS: secondsSince(q.Depth.Oldest),
+		}
+		out.SetCondition(q.Condition)
+		queues = append(queues, out)
+	}
+	slices.SortFunc(queues, func(a, b httpapi.Queue) int { return httpapi.CompareNames(a.Queue, b.Queue) })
+	return queues
+}
+
+func waitingOf(all []sending.Unclaimed) (waiting []httpapi.Waiting) {
+	for _, u := range all {
+		w := httpapi.Waiting{Files: u.Files, Sample: u.Sample}
+		w.SetCondition(u.Condition)
+		waiting = append(waiting, w)
+	}
+	return waiting
+}
+
+// inboxSpool returns an inbox's entry in GET /v1/spools. worst is its overall condition.
+func inboxSpool(s receiving.Status, worst spool.Condition) httpapi.Spool {
+	c, st := s.Collector, s.Stats
+	out := httpapi.Spool{
+		Name: string(c.ID), Kind: httpapi.KindInbox, Path: c.Spool, State: s.Stopped,
+		Queued: st.Partials, InFlight: st.UnderWay, Dead: st.Dead, Targets: []httpapi.Target{}, Notes: s.Warnings,
+		Disk: diskOf(volume.Space{FreeBytes: st.FreeBytes, SizeBytes: st.SizeBytes, ReserveBytes: st.ReserveBytes}),
+		Inbox: &httpapi.InboxCounts{
+			Collector: string(c.ID), Cluster: string(c.Cluster), Address: s.Address, LastFile: timeOf(st.Last),
+			Published: uint64(st.Published), Renamed: uint64(st.Renamed), Duplicates: uint64(st.Duplicates),
+			SyncFailures: uint64(st.SyncFailures), RefusedConns: s.RefusedConns,
+		},
+		Each: &httpapi.EachCounts{
+			Dead: s.Each.Dead, Left: s.Each.Left, Leftovers: s.Each.Leftovers, Blocked: s.Each.Blocker.Reason, Remedy: s.Each.Blocker.Remedy,
+		},
+	}
+	out.SetCondition(worst)
+	if st.Unread.Files >= 0 {
+		out.Inbox.Unread = &httpapi.Unread{Files: st.Unread.Files, Oldest: timeOf(st.Oldest)}
+	}
+	if s.Each.Err != nil {
+		out.Each.Unreadable = s.Each.Err.Error()
+	}
+	return out
+}
+
+// setListeners adds the unencrypted requests and the HTTPS certificate to a node's status.
+func setListeners(st *httpapi.Status, guard *keyring.Guard) {
+	total, clients := guard.Plain()
+	st.PlainRequests = &total
+	for _, c := range clients {
+		st.PlainClients = append(st.PlainClients, httpapi.PlainClient{Address: c.Address, Requests: c.Requests, Last: c.Last.UTC()})
+	}
+	if own := guard.Certificate(); own != nil {
+		st.HTTPS = &httpapi.Certificate{Names: config.NamesOf(own.Leaf), Expires: own.Leaf.NotAfter.UTC()}
+	}
+}
+
+// diskOf returns nil if the space is unknown.
+func diskOf(s volume.Space) *httpapi.Disk {
+	if s.SizeBytes <= 0 {
+		return nil
+	}
+	return &httpapi.Disk{FreeBytes: s.FreeBytes, SizeBytes: s.SizeBytes, ReserveBytes: s.ReserveBytes}
+}
+
+// secondsSince returns 0 for a time that is zero or in the future.
+func secondsSince(t time.Time) float64 {
+	if t.IsZero() {
+		return 0
+	}
+	return max(0, time.Since(t).Seconds())
+}
+
+// timeOf returns t in UTC, or nil if it is zero.
+func timeOf(t time.Time) *time.Time {
+	if t.IsZero() {
+		return nil
+	}
+	return new(t.UTC())
+}

@@ -1,0 +1,47 @@
+package sending
+
+import (
+	"context"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/deadletter"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// DeadLetters implements deadletter.Source.
+func (o *Outboxes) DeadLetters(selects outbox.DeadSelector) (stores []deadletter.Store) {
+	for _, r := range o.all() {
+		stores = append(stores, r.deadLetters(selects))
+	}
+	return stores
+}
+
+// deadLetters returns the selected dead letters of an outbox.
+func (r *role) deadLetters(selects outbox.DeadSelector) deadletter.Store {
+	matching := func(match func(httpapi.DeadFile) bool) func(outbox.Dead) bool {
+		return func(d outbox.Dead) bool { return match(deadFile(r, d)) }
+	}
+	return deadletter.Store{
+		Name: r.name,
+		Each: func(ctx context.Context, visit func(spool.ID, httpapi.DeadFile) error) error {
+			return r.outbox.EachSelectedDead(ctx, selects, func(d outbox.Dead) error { return visit(d.ID, deadFile(r, d)) })
+		},
+		Retry: func(ctx context.Context, match func(httpapi.DeadFile) bool) error {
+			_, err := r.uploader.RetrySelected(ctx, selects, matching(match))
+			return err
+		},
+		Remove: func(ctx context.Context, match func(httpapi.DeadFile) bool) error {
+			_, err := r.outbox.RemoveSelectedDead(ctx, selects, matching(match))
+			return err
+		},
+	}
+}
+
+func deadFile(r *role, d outbox.Dead) httpapi.DeadFile {
+	return httpapi.DeadFile{
+		ID: d.ID.String(), Spool: r.name, Name: d.Name, Size: d.Size,
+		Code: d.Reason.Code, Reason: d.Reason.Reason, Collector: d.Reason.Collector, Cluster: d.Reason.Cluster,
+		Delivered: d.Reason.Delivered, Owed: d.Reason.Pending, Attempts: d.Reason.Attempts, At: d.Reason.At,
+	}
+}

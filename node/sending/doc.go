@@ -1,0 +1,17 @@
+// Package sending is the sending role of a node. It keeps the configured outboxes open and runs one
+// uploader for each.
+//
+// [Outboxes] is the only entry point. An outbox is in one of three states:
+//
+//   - pending: it is configured but not open, for example because its disk is not mounted. The node
+//     reports it and keeps trying to open it.
+//   - open: its uploader claims and sends files.
+//   - former: another directory has taken its path. The node drains the previous directory, then
+//     closes it. <data_dir>/former-outboxes.json records it across restarts.
+//
+// The package also applies the operator's commands: pauses (<data_dir>/pauses.json), moving and
+// dropping queues, and reloads. [Outboxes.Statuses] reports the state as values, which package report
+// converts to JSON.
+//
+// Package delivery decides what to send, and package spool/outbox keeps the files on disk.
+package sending

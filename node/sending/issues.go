@@ -1,0 +1,173 @@
+package sending
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/node/routing"
+	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+func (s Status) subject() health.Subject {
+	return health.Subject{Kind: health.KindOutbox, Name: s.Name}
+}
+
+// issues returns the issues that follow from a snapshot. claims is the result of claimCondition.
+func (s Status) issues(claims spool.Condition) (all []health.Issue) {
+	subject := s.subject()
+	if !claims.OK() {
+		all = append(all, subject.Issue("claim", claims).Affecting(s.Queued, s.Stats.Oldest))
+	}
+	if s.Stats.Full {
+		all = append(all, subject.Issue("reserve", spool.Stuck("the disk is full, and so is what was kept for the first files to leave it",
+			"make room on the disk of "+s.Path)).Affecting(s.Queued, s.Stats.Oldest))
+	}
+	for _, u := range slices.Concat(s.Rejected, s.Waiting) {
+		if u.Condition.OK() {
+			continue
+		}
+		issue := subject.Issue(u.Condition.Reason, u.Condition).Affecting(u.Files, u.Condition.Since)
+		if u.Sample != "" {
+			issue.Reason += ", e.g. " + u.Sample
+		}
+		all = append(all, issue)
+	}
+	all = append(all, queueIssues(s.Queues)...)
+	if s.Stats.Dead > 0 { // dead letters are undelivered and are not retried automatically
+		all = append(all, subject.Issue("dead letters", spool.Stuck("files were set aside",
+			"`bucket-relay dead ls` says why; `dead retry` sends them again, `dead rm` gives them up")).Affecting(s.Stats.Dead, time.Time{}))
+	}
+	if s.Space.Shortage != "" {
+		all = append(all, subject.Issue("space", spool.Waiting("its disk is full, so programs may fail to write files there: "+s.Space.Shortage,
+			"files still leave it; if that does not help, make room on the disk of "+s.Path)))
+	}
+	return all
+}
+
+// queueIssues returns the issues of the queues that hold files, sorted by queue. Queues with the same
+// remedy share a cause, so the log has one line for a collector that several outboxes wait for.
+func queueIssues(queues []delivery.QueueStatus) (all []health.Issue) {
+	for _, q := range queues {
+		if Exists(q) && !q.Condition.OK() && (q.Depth.Files > 0 || q.Depth.AtLeast) {
+			issue := health.Issue{Subject: health.Subject{Kind: health.KindQueue, Name: q.Name}, Condition: q.Condition, Cause: q.Condition.Remedy}
+			all = append(all, issue.Affecting(q.Depth.Files, q.Depth.Oldest))
+		}
+	}
+	slices.SortFunc(all, func(a, b health.Issue) int { return httpapi.CompareNames(a.Name, b.Name) })
+	return all
+}
+
+// pauseIssues reports an outbox that is paused as a whole, even if it has no files. The issue has
+// the same cause as those of its queues.
+func (o *Outboxes) pauseIssues(subject health.Subject) (all []health.Issue) {
+	for _, p := range o.pauses.all() {
+		if p.Kind == httpapi.PauseOutbox && p.Name == subject.Name {
+			c := spool.Condition{Status: spool.StatusWaiting, Reason: p.String(), Remedy: resumeRemedy(p), Since: p.Since}
+			all = append(all, health.Issue{Subject: subject, Condition: c, Cause: c.Remedy})
+		}
+	}
+	return all
+}
+
+// formerIssues reports the former directories of an outbox that are waiting to be opened.
+func (o *Outboxes) formerIssues(cfg config.Uploader) (all []health.Issue) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, key := range slices.Sorted(maps.Keys(o.waiting)) {
+		if o.waiting[key].Spool != cfg.Spool {
+			continue
+		}
+		path := cmp.Or(o.waiting[key].Path, key)
+		c := spool.Waiting(fmt.Sprintf("files wait in %s, which was the outbox", path), "if it lasts, see to the collectors that the others wait for")
+		if err := o.waitingErr[key]; err != nil {
+			failure := volume.Explain(path, err)
+			c = spool.Stuck(c.Reason+": "+failure.Reason, failure.Remedy)
+		}
+		all = append(all, health.Subject{Kind: health.KindOutbox, Name: cfg.Name}.Issue(key, c))
+	}
+	return all
+}
+
+// claimCondition reports whether files can be claimed from the outbox.
+func (r *role) claimCondition() spool.Condition {
+	if reason := r.awayReason.Load(); reason != nil {
+		return spool.Stuck(*reason, fmt.Sprintf("see that %s is there, that its disk works and has room, and that the node's user may write there", r.path()))
+	}
+	return r.uploader.Condition()
+}
+
+// queueCondition completes the condition of a queue with facts that its uploader does not know.
+func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spool.Condition {
+	c := q.Condition
+	if c.OK() {
+		return c
+	}
+	if fault, found := loopback.Remote(q.Cluster, q.Collector); found {
+		c.Status, c.Reason, c.Remedy = spool.StatusStuck, fault.Reason, fault.Remedy
+	} else if q.State == delivery.StateBackoff && q.Code == transfer.CodeTokenOver {
+		c.Remedy = cmp.Or(tokenRemedy(loopback.Table(), q.Collector), c.Remedy)
+	}
+	return c
+}
+
+// tokenRemedy returns the remedy for a collector whose node's token is rejected, or "" if the table
+// does not list the collector. It names every cluster that the node collects for, because a new token
+// replaces all scopes.
+func tokenRemedy(table fsm.Table, id fsm.CollectorID) string {
+	failing, listed := table.Collector(id)
+	if !listed {
+		return ""
+	}
+	var flags []string
+	for name, cluster := range table.Clusters {
+		if slices.ContainsFunc(cluster.Collectors, func(c fsm.Collector) bool { return c.Node == failing.Node }) {
+			flags = append(flags, "--collect "+string(name))
+		}
+	}
+	slices.Sort(flags)
+	return fmt.Sprintf("to keep the collector, give its node a token from `bucket-relay token new %s`, and add the other scopes of its current token, such as --send; "+
+		"otherwise run `bucket-relay collectors rm %s`. Its queued files are kept", strings.Join(flags, " "), id)
+}
+
+// unclaimedCondition returns the condition of the files that stay in an outbox for one reason. oldest
+// is the earliest time at which one of them last changed.
+func unclaimedCondition(reason string, oldest time.Time, rejected bool) spool.Condition {
+	c := spool.Condition{Status: spool.StatusOK, Reason: reason, Since: oldest}
+	remedy := intake.Remedy(reason, rejected)
+	switch {
+	case slices.Contains(intendedReasons, reason), reason == intake.Scheduled:
+	case remedy != "":
+		c.Status, c.Remedy = spool.StatusStuck, remedy
+	case !oldest.IsZero() && time.Since(oldest) >= writingTime:
+		c.Status, c.Remedy = spool.StatusWaiting, "if this lasts, check the program that writes them"
+	}
+	return c
+}
+
+// writingTime is how long a file may rest unfinished before it counts as waiting.
+const writingTime = time.Minute
+
+// intendedReasons are the reasons of files that the configuration leaves in the outbox on purpose.
+var intendedReasons = []string{delivery.ReasonFilter, routing.ReasonNoCluster, intake.Ignored}
+
+// countIntended counts the files that have one of the intendedReasons.
+func countIntended(st outbox.Stats) (n int) {
+	for _, reason := range intendedReasons {
+		n += st.Waiting[reason].N
+	}
+	return n
+}

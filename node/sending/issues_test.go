@@ -1,0 +1,66 @@
+package sending
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+func TestOutboxHasTheStatusOfItsWorstIssue(t *testing.T) {
+	t.Parallel()
+	queue := func(name string, files int, c spool.Condition) delivery.QueueStatus {
+		return delivery.QueueStatus{Name: name, HasDirectory: true, Depth: outbox.Depth{Files: files}, Condition: c}
+	}
+	unreachable := spool.Waiting("is unreachable", "start a")
+	idle, waiting, stuck := queue("c@a", 0, unreachable), queue("c@a", 1, unreachable), queue("c@b", 1, spool.Stuck("is gone", "start b"))
+	for name, c := range map[string]struct {
+		snapshot Status
+		claims   spool.Condition
+		status   spool.Status
+		reason   string
+	}{
+		"empty":                    {status: "ok"},
+		"idle queue":               {snapshot: Status{Queues: []delivery.QueueStatus{idle}}, status: "ok"},
+		"waiting queue":            {snapshot: Status{Queues: []delivery.QueueStatus{waiting}}, status: "waiting", reason: "c@a: is unreachable"},
+		"waiting and stuck queues": {snapshot: Status{Queues: []delivery.QueueStatus{waiting, stuck}}, status: "stuck", reason: "c@b: is gone"},
+		"claims fail":              {claims: spool.Stuck("outbox is gone", "restore it"), status: "stuck", reason: "outbox is gone"},
+		"full disk":                {snapshot: Status{Stats: outbox.Stats{Full: true}}, status: "stuck", reason: "disk is full"},
+		"dead letters":             {snapshot: Status{Stats: outbox.Stats{Dead: 1}}, status: "stuck", reason: "set aside"},
+		"files being written":      {snapshot: Status{Waiting: []Unclaimed{{Condition: spool.Condition{Reason: "changed"}}}}, status: "ok"},
+		"files without a rule":     {snapshot: Status{Waiting: []Unclaimed{{Condition: spool.Stuck("no rule", "add one")}}}, status: "stuck", reason: "no rule"},
+		"rejected entry":           {snapshot: Status{Rejected: []Unclaimed{{Condition: spool.Stuck("is a FIFO", "move it")}}}, status: "stuck", reason: "is a FIFO"},
+	} {
+		got := health.Worst(c.snapshot.issues(c.claims)).ForSpool()
+		if got.Status != c.status || !strings.Contains(got.Reason, c.reason) || (got.Remedy == "") != got.OK() {
+			t.Errorf("%s: got %+v, want %s (%s)", name, got, c.status, c.reason)
+		}
+	}
+}
+
+func TestFilesThatStayAreJudgedByTheirReason(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	for _, c := range []struct {
+		reason   string
+		at       time.Time
+		rejected bool
+		status   spool.Status
+	}{
+		{"name does not pass the filter", now.Add(-time.Hour), false, "ok"},
+		{"not ready: open for writing", now, false, "ok"},
+		{"not ready: open for writing", now.Add(-time.Hour), false, "waiting"},
+		{"no rule matches", now, false, "stuck"},
+		{"can't be claimed: no space left on device", now, false, "stuck"},
+		{"can't be read: permission denied", now, true, "stuck"},
+		{"is a FIFO", time.Time{}, true, "stuck"},
+	} {
+		if w := unclaimedCondition(c.reason, c.at, c.rejected); w.Status != c.status || (w.Remedy == "") != (c.status == "ok") {
+			t.Errorf("%s: %s (%s), want %s", c.reason, w.Status, w.Remedy, c.status)
+		}
+	}
+}

@@ -1,0 +1,120 @@
+package sending
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// role sends the files of one outbox: the outbox, the uploader, and
+// the connections to collectors.
+type role struct {
+	cfg        config.Uploader
+	name       string // display name; the configured name, with a suffix for a former outbox
+	outbox     *outbox.Outbox
+	uploader   *delivery.Uploader
+	sender     *transfer.Sender
+	rated      *delivery.Rated // nil without a rate limit
+	log        *slog.Logger
+	monitor    *disk.Monitor
+	check      volume.Task
+	removed    time.Time                    // when its directories were first found missing; guarded by Outboxes.changing
+	moved      time.Time                    // when it became a former outbox
+	former     bool                         // another directory is at the path, and this one is being drained
+	awayReason atomic.Pointer[string]       // why the outbox is not at its path; nil while it is
+	space      atomic.Pointer[volume.Space] // free space of its disk; nil before the first sample
+	swept      atomic.Uint64                // files that were removed from the archive
+	sweepErr   atomic.Pointer[string]       // why the last sweep failed; nil if it succeeded
+}
+
+// open opens an outbox and starts to empty it.
+func (o *Outboxes) open(ctx context.Context, c config.Uploader) (*role, error) {
+	log := o.log.With("component", "uploader", "outbox", c.Name)
+	monitor := new(disk.Monitor)
+	ob, err := outbox.Open(ctx, outbox.Config{
+		OpenDir: monitor.Wrap(disk.Open),
+		Dir:     c.Spool, Archive: c.Archive, MaxAge: c.MaxAge, Logger: log,
+		Config: intake.Config{
+			Ready: intake.Readiness(c.Ready), Settle: c.Settle, SettleUnseen: c.SettleUnseen(),
+			Subdirectories: c.Subdirectories, Ignore: c.Ignore, Watch: c.Watch, Scheduled: !c.Watch, Moved: o.signal,
+		},
+	})
+	if err != nil {
+		return nil, fmt.Errorf("uploader %s: %w", c.Name, err)
+	}
+	s := transfer.NewSender(o.nodeID, c.MaxConn, o.access)
+	var rated *delivery.Rated
+	send, maxConn := delivery.Sender(s), c.MaxConn
+	if c.Rate > 0 {
+		rated = delivery.NewRated(s, c.Rate)
+		send, maxConn = rated, delivery.RatedConns(c.Rate, c.MaxConn)
+	}
+	table, _ := o.network.Table()
+	own := o.common
+	own.MaxConn, own.Window, own.MaxAge, own.Spool, own.Logger = maxConn, c.Window, c.MaxAge, c.Name, log
+	u := delivery.Open(own, ob, send, o.routesOf(c, table))
+	r := &role{cfg: c, name: c.Name, outbox: ob, uploader: u, sender: s, rated: rated, log: log, monitor: monitor}
+	o.recordMounts(r)
+	r.sampleSpace()
+	return r, nil
+}
+
+// setAway records why the outbox is not at its path and logs any change. A nil err clears the state.
+func (r *role) setAway(err error) {
+	switch was := r.awayReason.Load(); {
+	case err == nil && was != nil:
+		r.awayReason.Store(nil)
+		r.log.Debug("outbox is at its path again")
+	case err != nil && (was == nil || *was != err.Error()):
+		why := err.Error()
+		r.awayReason.Store(&why)
+		r.log.Debug("no files are taken from the outbox", "err", err)
+	}
+}
+
+// Close stops sending and closes the outbox. Claimed files stay queued for the next start. It logs
+// an error if queued files were removed together with their queues.
+func (r *role) Close(ctx context.Context) error {
+	return volume.UnlessStalled(r.monitor, func() error { return r.close(ctx) })
+}
+
+func (r *role) close(ctx context.Context) error {
+	err := r.uploader.Close(ctx)
+	r.sender.Close()
+	if n := r.outbox.Removed(); n > 0 {
+		r.log.Error("files that waited were removed with their queues", "deliveries", n)
+	}
+	return errors.Join(err, r.outbox.Close())
+}
+
+// path returns the current location of the outbox.
+func (r *role) path() string {
+	if r.former {
+		return cmp.Or(r.outbox.Where(), r.cfg.Spool)
+	}
+	return r.cfg.Spool
+}
+
+// responds updates the free space of an outbox and reports whether its disk responded in time.
+func (r *role) responds() bool {
+	return r.check.Run(volume.CheckWait, func() {
+		_ = r.monitor.Run(func() error { // the caller repeats InPlace and handles the error
+			r.sampleSpace()
+			return r.outbox.InPlace()
+		})
+	})
+}
+
+func (r *role) sampleSpace() { r.space.Store(new(volume.SpaceAt(r.path()))) }

@@ -1,0 +1,198 @@
+package sending
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/robfig/cron/v3"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// Network is the part of the node's network that the outboxes use.
+type Network interface {
+	// ID returns the id of the network, or "".
+	ID() string
+	// Table returns the table, and a channel that is closed when it changes.
+	Table() (fsm.Table, <-chan struct{})
+	// Down returns the collectors that uploaders should choose last.
+	Down() map[fsm.CollectorID]bool
+	// Loopback returns a check for collectors that other hosts cannot reach.
+	Loopback() network.LoopbackCheck
+}
+
+// Config configures Outboxes. All fields but History are required.
+type Config struct {
+	Outboxes  []config.Uploader
+	DataDir   string
+	NodeID    string
+	Network   Network
+	NodeNames func() map[string]string // returns the names of the known nodes by id
+	Access    httpapi.Access           // credentials for requests to collectors
+	Mounts    *volume.Mounts
+	History   *history.Log
+	Logger    *slog.Logger
+}
+
+// Outboxes holds the configured outboxes and the former outboxes that are not empty yet. Each open
+// one has a role that drains it. Safe for concurrent use.
+//
+// The lock order is changing, routing, mu. Only changing is held while an outbox is opened or closed,
+// so a hung disk cannot block a status report.
+type Outboxes struct {
+	life    context.Context // ends when the node closes
+	log     *slog.Logger
+	nodeID  string
+	network Network
+	names   nameCache
+	access  httpapi.Access
+	common  delivery.Config // settings that all uploaders share
+	pauses  *pauses
+	saved   *datadir.Index[formerRecord] // former outboxes, saved for the next start
+	moved   chan struct{}                // capacity 1: an outbox may have been replaced
+	rescans *cron.Cron
+	mounts  *volume.Mounts
+
+	changing sync.Mutex              // held while roles are opened or closed
+	scans    map[string]cron.EntryID // scheduled rescans, by path; guarded by changing
+
+	routing sync.Mutex // held while routes are given to the uploaders, so that the newest win
+
+	mu         sync.Mutex                // guards the fields below
+	cfg        []config.Uploader         // with the rules as last loaded
+	roles      []*role                   // copy-on-write
+	pending    map[string]*pendingOutbox // configured outboxes that are not open, by path
+	waiting    map[string]formerRecord   // former outboxes that are not open, by path
+	waitingErr map[string]error          // why each of them could not be opened
+}
+
+// New loads the saved state from the data directory. It opens no outbox. life must end when the node
+// begins to close.
+func New(life context.Context, cfg Config) (*Outboxes, error) {
+	saved, err := datadir.OpenIndex[formerRecord](filepath.Join(cfg.DataDir, datadir.FormersFile), "outboxes")
+	if err != nil {
+		return nil, fmt.Errorf("%w; it names directories with files that wait: see to them, and remove it", err)
+	}
+	paused, err := openPauses(cfg.DataDir, cfg.Logger)
+	if err != nil {
+		return nil, err
+	}
+	o := &Outboxes{
+		life: life, log: cfg.Logger, nodeID: cfg.NodeID, network: cfg.Network, access: cfg.Access, mounts: cfg.Mounts,
+		names: nameCache{load: cfg.NodeNames}, pauses: paused, saved: saved, moved: make(chan struct{}, 1),
+		rescans: cron.New(cron.WithLocation(time.UTC), cron.WithLogger(cron.DiscardLogger),
+			cron.WithChain(cron.SkipIfStillRunning(cron.DiscardLogger), cron.Recover(cron.DiscardLogger))),
+		scans: map[string]cron.EntryID{}, cfg: slices.Clone(cfg.Outboxes), waiting: map[string]formerRecord{}, waitingErr: map[string]error{},
+		pending: map[string]*pendingOutbox{},
+	}
+	o.common = delivery.Config{
+		Network: cfg.Network.ID, NodeName: o.names.of, History: cfg.History, OpenFiles: delivery.NewOpenFiles(disk.MaxOpenFiles()),
+	}
+	maps.Copy(o.waiting, saved.All())
+	return o, nil
+}
+
+// Start opens the configured outboxes and starts their schedules. An outbox that cannot be opened
+// stays pending. Only an outbox that another process has locked fails the start.
+func (o *Outboxes) Start(ctx context.Context) error {
+	o.changing.Lock()
+	defer o.changing.Unlock()
+	if err := o.openPending(volume.OpenWait); errors.Is(err, spool.ErrLocked) {
+		return err
+	}
+	o.rescans.Start()
+	return ctx.Err()
+}
+
+// Close closes all outboxes concurrently. Requests in flight may finish until ctx ends. An outbox
+// whose disk hangs results in volume.ErrStalled. The loops, Check and Reload must have returned.
+func (o *Outboxes) Close(ctx context.Context) error {
+	err := o.closePending(ctx)
+	<-o.rescans.Stop().Done()
+	return errors.Join(err, volume.CloseAll(ctx, o.all()))
+}
+
+// Monitor returns the disk monitor of the open outbox at path, or nil. Tests use it to simulate a
+// hung disk.
+func (o *Outboxes) Monitor(path string) *disk.Monitor {
+	if r := o.at(path); r != nil {
+		return r.monitor
+	}
+	return nil
+}
+
+func (o *Outboxes) locked(do func()) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	do()
+}
+
+// all returns the open outboxes, including former ones.
+func (o *Outboxes) all() []*role {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.roles
+}
+
+// schedule registers the rescan schedule of an outbox, replacing any previous one.
+func (o *Outboxes) schedule(c config.Uploader) error {
+	schedule, err := config.ParseCron(c.CronTime)
+	if err != nil {
+		return err
+	}
+	o.rescans.Remove(o.scans[c.Spool]) // no entry has the id 0
+	o.scans[c.Spool] = o.rescans.Schedule(schedule, cron.FuncJob(func() { o.rescan(c.Spool) }))
+	return nil
+}
+
+func (o *Outboxes) rescan(path string) {
+	for _, r := range o.all() {
+		if r.cfg.Spool == path {
+			r.outbox.ScanOnSchedule()
+		}
+	}
+}
+
+// configured returns the configuration of the outbox at a path, with the rules as last loaded.
+func (o *Outboxes) configured(spool string) (config.Uploader, bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	i := slices.IndexFunc(o.cfg, func(u config.Uploader) bool { return u.Spool == spool })
+	if i < 0 {
+		return config.Uploader{}, false
+	}
+	return o.cfg[i], true
+}
+
+// Configuration returns the current configuration of all outboxes.
+func (o *Outboxes) Configuration() []config.Uploader {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.Clone(o.cfg)
+}
+
+// at returns the role of the outbox at path, or nil.
+func (o *Outboxes) at(path string) *role {
+	for _, r := range o.all() {
+		if !r.former && r.cfg.Spool == path {
+			return r
+		}
+	}
+	return nil
+}

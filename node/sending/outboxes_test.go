@@ -1,0 +1,76 @@
+package sending
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"go.uber.org/goleak"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// staticNetwork is a Network with one collector, c1 of cluster c. Tests must not send it any file.
+type staticNetwork struct{}
+
+func (staticNetwork) ID() string                      { return "" }
+func (staticNetwork) Down() map[fsm.CollectorID]bool  { return nil }
+func (staticNetwork) Loopback() network.LoopbackCheck { return network.LoopbackCheck{} }
+
+func (staticNetwork) Table() (fsm.Table, <-chan struct{}) {
+	c1 := fsm.Collector{ID: "c1", Cluster: "c", Address: "127.0.0.1", Port: 1, State: fsm.StateActive}
+	return fsm.Table{Index: 1, Clusters: map[fsm.ClusterName]fsm.Cluster{"c": {Name: "c", Mode: fsm.ModeAll, Collectors: []fsm.Collector{c1}}}}, nil
+}
+
+// mustStart opens one empty outbox named "out". None of the loops run.
+func mustStart(t *testing.T) (*Outboxes, *role) {
+	t.Helper()
+	dir := t.TempDir()
+	if err := errors.Join(os.Mkdir(filepath.Join(dir, "out"), 0o750), os.Mkdir(filepath.Join(dir, "data"), 0o750)); err != nil {
+		t.Fatal(err)
+	}
+	nodetest.MustWrite(t, filepath.Join(dir, "relay.yaml"), `{ data_dir: data, uploaders: [ { spool: out, name: out, nexthop: '"c"' } ] }`)
+	cfg, err := config.Load(filepath.Join(dir, "relay.yaml"), func(string) string { return "" }, config.Overrides{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	mounts, err := volume.OpenMounts(cfg.DataDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	o, err := New(t.Context(), Config{
+		Outboxes: cfg.Uploaders, DataDir: cfg.DataDir, Network: staticNetwork{}, NodeNames: func() map[string]string { return nil },
+		Mounts: mounts, Logger: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = o.Close(context.Background()) }) // fails if the test has damaged the outbox
+	if err := o.Start(t.Context()); err != nil || len(o.all()) != 1 {
+		t.Fatalf("start: %v, %+v", err, o.Statuses())
+	}
+	return o, o.all()[0]
+}
+
+// New directories would make the recursive removal of a large outbox fail.
+func TestOutboxIsNotRecreatedDuringItsRemoval(t *testing.T) {
+	t.Parallel()
+	o, r := mustStart(t)
+	if err := os.RemoveAll(r.cfg.Spool + "/.relay/done"); err != nil {
+		t.Fatal(err)
+	}
+	o.checkOne(r)
+	if err := r.outbox.InPlace(); !errors.Is(err, outbox.ErrRemoved) {
+		t.Errorf("the outbox was reopened: %v", err)
+	}
+}

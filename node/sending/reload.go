@@ -1,0 +1,128 @@
+package sending
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/volume"
+)
+
+// Reloaded describes what a reload could not do.
+type Reloaded struct {
+	Left    []string // files that stay in removed outboxes
+	Failed  []string // failures that need an operator
+	Retried []string // outboxes that are not open, which Check retries
+}
+
+// Reload applies a new list of outboxes. New rules and filters apply in place. An outbox with other
+// changed settings is closed and reopened. A new outbox that cannot be opened stays pending.
+//
+// between is called after all removed or changed outboxes are closed and before any is opened.
+func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded) {
+	o.changing.Lock()
+	defer o.changing.Unlock()
+	was := o.Configuration()
+	isOld := func(c config.Uploader) bool { return indexOf(was, c.Spool) >= 0 }
+	o.routing.Lock() // route must not see the new names without their pauses
+	if err := o.pauses.rename(newNames(was, next)); err != nil {
+		done.Failed = append(done.Failed, fmt.Sprintf("outboxes with new names do not stay paused, pause them again: %v", err))
+	}
+	o.locked(func() {
+		o.cfg = slices.DeleteFunc(slices.Clone(next), func(c config.Uploader) bool { return !isOld(c) })
+	})
+	o.routing.Unlock()
+	for _, r := range o.all() {
+		if indexOf(next, r.cfg.Spool) < 0 {
+			done.Left = append(done.Left, o.drop(r)...)
+		}
+	}
+	changed := slices.DeleteFunc(slices.Clone(next), func(c config.Uploader) bool {
+		i := indexOf(was, c.Spool)
+		return i < 0 || c.SameButRules(was[i])
+	})
+	for _, c := range changed {
+		o.closeChanged(c)
+	}
+	between()
+	o.locked(func() { o.cfg = slices.Clone(next) })
+	_ = o.openPending(volume.ReloadWait) // Statuses reports the errors
+	for _, c := range changed {
+		done.Retried = append(done.Retried, o.reopen(c)...)
+	}
+	o.route()
+	for _, s := range o.pendingStatuses() {
+		done.Retried = append(done.Retried, fmt.Sprintf("outbox %s can't be opened: %s; %s", s.Path, s.Issues[0].Reason, s.Issues[0].Remedy))
+	}
+	return done
+}
+
+func indexOf(all []config.Uploader, spool string) int {
+	return slices.IndexFunc(all, func(c config.Uploader) bool { return c.Spool == spool })
+}
+
+// newNames maps the old names of renamed outboxes to their new names.
+func newNames(was, next []config.Uploader) map[string]string {
+	names := map[string]string{}
+	for _, c := range next {
+		if i := indexOf(was, c.Spool); i >= 0 && was[i].Name != c.Name {
+			names[was[i].Name] = c.Name
+		}
+	}
+	return names
+}
+
+// drop closes an outbox that was removed from the configuration, and describes any files left in it.
+func (o *Outboxes) drop(r *role) []string {
+	o.rescans.Remove(o.scans[r.cfg.Spool])
+	delete(o.scans, r.cfg.Spool)
+	path := r.path()
+	ctx, cancel := context.WithTimeout(o.life, volume.ReloadWait)
+	defer cancel()
+	if err := r.uploader.Close(ctx); err != nil {
+		r.log.Warn("outbox is not closed well", "err", err)
+	}
+	st := r.outbox.Stats()
+	if r.former {
+		o.postpone(r)
+	} else {
+		o.closeAndRemove(r)
+	}
+	files := st.Ahead + st.Claimed + st.Dead - countIntended(st)
+	if files <= 0 {
+		return nil
+	}
+	r.log.Warn("outbox is not in the configuration any more, and files wait there", "path", path, "files", files)
+	return []string{fmt.Sprintf("files that wait in %s stay there, and nobody sends them until it is an outbox again: %d", path, files)}
+}
+
+// closeChanged closes an outbox whose settings have changed.
+func (o *Outboxes) closeChanged(c config.Uploader) {
+	r := o.at(c.Spool)
+	if r == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(o.life, volume.ReloadWait)
+	defer cancel()
+	if err := errors.Join(r.Close(ctx), o.schedule(c)); err != nil {
+		r.log.Warn("outbox is not closed well", "err", err)
+	}
+}
+
+// reopen opens an outbox that closeChanged has closed. It returns a description of any failure, and
+// Check retries.
+func (o *Outboxes) reopen(c config.Uploader) (failed []string) {
+	r := o.at(c.Spool)
+	if r == nil {
+		return nil
+	}
+	next, err := o.openMounted(c)
+	if err != nil {
+		r.setAway(fmt.Errorf("it can't be opened with its new settings: %w", err))
+		return []string{fmt.Sprintf("outbox %s can't be opened with its new settings, and is tried again by itself: %v", c.Spool, err)}
+	}
+	o.replace(r, next, nil)
+	return nil
+}

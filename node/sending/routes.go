@@ -1,0 +1,67 @@
+package sending
+
+import (
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/routing"
+)
+
+// RouteLoop gives the uploaders every new table until the node closes.
+func (o *Outboxes) RouteLoop() {
+	for {
+		_, changed := o.network.Table()
+		o.route()
+		select {
+		case <-o.life.Done():
+			return
+		case <-changed:
+		}
+	}
+}
+
+// route gives the uploaders the current table, rules and set of failed collectors.
+func (o *Outboxes) route() {
+	o.routing.Lock()
+	defer o.routing.Unlock()
+	table, _ := o.network.Table()
+	down := o.network.Down()
+	for _, r := range o.all() {
+		rules, known := o.configured(r.cfg.Spool)
+		if !known {
+			continue // a reload is about to close it; new routes would drop its pause
+		}
+		r.uploader.SetRoutes(o.routesOf(rules, table))
+		r.uploader.SetDown(down)
+	}
+}
+
+// SetDown gives the uploaders the current set of failed collectors.
+func (o *Outboxes) SetDown() {
+	o.routing.Lock()
+	defer o.routing.Unlock()
+	down := o.network.Down()
+	for _, r := range o.all() {
+		r.uploader.SetDown(down)
+	}
+}
+
+// routesOf builds the routes of an outbox.
+func (o *Outboxes) routesOf(c config.Uploader, table fsm.Table) delivery.Routes {
+	return delivery.Routes{Rules: outboxRules{c.Nexthop, c.Name}, Filter: c.Filter, Final: c.FinalNames, Table: table, Paused: o.pauses.of(c.Name)}
+}
+
+// outboxRules binds the routing rules to one outbox.
+type outboxRules struct {
+	rules  routing.Rules
+	outbox string
+}
+
+// Clusters implements delivery.Rules.
+func (r outboxRules) Clusters(name string, size int64) ([]fsm.ClusterName, string) {
+	d := r.rules.Route(routing.FileFacts{Name: name, Size: size, Outbox: r.outbox})
+	return d.Clusters, d.Reason
+}
+
+// Named implements delivery.Rules.
+func (r outboxRules) Named() []fsm.ClusterName { return r.rules.Clusters() }

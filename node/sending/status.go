@@ -1,0 +1,166 @@
+package sending
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// Status is a snapshot of one outbox. A pending outbox has only Name, Path, Stopped and one issue.
+type Status struct {
+	Name, Path string
+	Pending    bool
+	Stopped    string         // why no files are claimed; "" if they are
+	Issues     []health.Issue // of the outbox and its queues, the most specific first
+
+	Stats    outbox.Stats
+	InFlight int         // files being sent, each counted once
+	Queued   int         // claimed and unclaimed files that are not in flight
+	Waiting  []Unclaimed // files that may be claimed later, sorted by reason
+	Rejected []Unclaimed // entries that cannot be claimed as they are, sorted by reason
+	Queues   []delivery.QueueStatus
+	Totals   delivery.Totals
+	Swept    uint64 // files that were removed from the archive
+	// ThrottledTo is the configured rate in bytes per second while that rate slows deliveries, else 0.
+	ThrottledTo int64
+	Space       volume.Space
+}
+
+// Unclaimed describes the files that stay in an outbox for one reason.
+type Unclaimed struct {
+	Condition spool.Condition // has a Reason even if it is ok
+	Files     int
+	Sample    string // the name of one file
+}
+
+// Statuses returns the status of the open outboxes, including former ones, and then of the pending
+// outboxes. It never waits for a disk.
+func (o *Outboxes) Statuses() (all []Status) {
+	for i, r := range o.all() {
+		if i == 0 {
+			o.names.refresh()
+		}
+		all = append(all, o.statusOf(r))
+	}
+	return append(all, o.pendingStatuses()...)
+}
+
+// Blocked returns why one of the outboxes cannot claim files, or "" if all can.
+func (o *Outboxes) Blocked() string {
+	if pending := o.pendingStatuses(); len(pending) > 0 {
+		return pending[0].Issues[0].ForNode().Reason
+	}
+	for _, r := range o.all() {
+		if volume.IsStalled(r.monitor) {
+			return fmt.Sprintf("outbox %s: %v", r.name, volume.ErrStalled)
+		}
+		if c := r.claimCondition(); !c.OK() {
+			return fmt.Sprintf("outbox %s: %s", r.name, c.Reason)
+		}
+		if r.outbox.Stats().Full {
+			return fmt.Sprintf("outbox %s: the disk is full", r.name)
+		}
+	}
+	return ""
+}
+
+// Exists reports whether an operator should see a queue: it has a directory, and it has files or its
+// collector is in the table.
+func Exists(q delivery.QueueStatus) bool {
+	return q.HasDirectory && (q.State != delivery.StateGone || q.Depth.Files > 0)
+}
+
+func (o *Outboxes) statusOf(r *role) Status {
+	claims := r.claimCondition()
+	s := Status{
+		Name: r.name, Path: r.path(), Stopped: claims.Reason,
+		Stats: r.outbox.Stats(), Queues: r.uploader.Status(), Totals: r.uploader.Totals(), Swept: r.swept.Load(),
+	}
+	s.InFlight = min(inFlight(s.Queues), s.Stats.Claimed) // one file may be in flight to several collectors
+	s.Queued = s.Stats.Ahead + max(0, s.Stats.Claimed-s.InFlight)
+	s.Waiting, s.Rejected = unclaimed(s.Stats.Waiting, false), unclaimed(s.Stats.Rejected, true)
+	if r.rated != nil && r.rated.Holds() {
+		s.ThrottledTo = int64(r.cfg.Rate)
+	}
+	if space := r.space.Load(); space != nil {
+		s.Space = *space
+	}
+	loopback := o.network.Loopback()
+	for i, q := range s.Queues {
+		s.Queues[i].Condition = queueCondition(q, loopback)
+	}
+
+	s.Issues = s.issues(claims)
+	if reason := r.sweepErr.Load(); reason != nil {
+		s.Issues = append(s.Issues, s.subject().Issue("archive", spool.Stuck("old files can't be removed from its archive: "+*reason,
+			fmt.Sprintf("mend what the reason says, or see that the node's user may remove files from %s and that its disk works", r.cfg.Archive))))
+	}
+	if volume.IsStalled(r.monitor) {
+		s.Issues = slices.Insert(s.Issues, 0, volume.StallIssue(s.subject(), outboxDirs(r.cfg)))
+	}
+	if !r.former {
+		s.Issues = slices.Concat(o.pauseIssues(s.subject()), s.Issues, o.formerIssues(r.cfg))
+	}
+	return s
+}
+
+// pendingStatuses reports the configured outboxes that are not open.
+func (o *Outboxes) pendingStatuses() (all []Status) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, c := range o.cfg {
+		p := o.pending[c.Spool]
+		if p == nil {
+			continue
+		}
+		s := Status{Name: c.Name, Path: c.Spool, Pending: true}
+		issue := volume.ErrorIssue(s.subject(), s.Path, p.cause, p.since)
+		if volume.IsStalled(&p.monitor) {
+			issue = volume.StallIssue(s.subject(), outboxDirs(c))
+		}
+		s.Stopped, s.Issues = issue.Reason, []health.Issue{issue}
+		all = append(all, s)
+	}
+	return all
+}
+
+// inFlight counts a file once for each collector that it is being sent to.
+func inFlight(queues []delivery.QueueStatus) (files int) {
+	for _, q := range queues {
+		files += q.InFlight
+	}
+	return files
+}
+
+func unclaimed(byReason map[string]intake.Count, rejected bool) (all []Unclaimed) {
+	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
+		c := byReason[reason]
+		all = append(all, Unclaimed{unclaimedCondition(reason, c.Oldest, rejected), c.N, c.Sample})
+	}
+	return all
+}
+
+// nameCache holds the names of the known nodes. An uploader needs them while it holds its lock, when
+// it must not call the network. Statuses refreshes the cache.
+type nameCache struct {
+	load func() map[string]string
+	byID atomic.Pointer[map[string]string]
+}
+
+func (c *nameCache) refresh() { c.byID.Store(new(c.load())) }
+
+// of returns the name of a node, or "" if it is unknown.
+func (c *nameCache) of(nodeID string) string {
+	if byID := c.byID.Load(); byID != nil {
+		return (*byID)[nodeID]
+	}
+	return ""
+}

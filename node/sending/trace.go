@@ -1,0 +1,54 @@
+package sending
+
+import (
+	"context"
+	"errors"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/trace"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// Locate implements trace.Locator. It searches every outbox, its queues and its dead letters.
+func (o *Outboxes) Locate(ctx context.Context, search *trace.Search) error {
+	var errs []error
+	for _, r := range o.all() {
+		r.locateUnclaimed(search)
+		errs = append(errs, r.locateQueued(ctx, search), r.outbox.FindDead(ctx, search.Wanted, func(d outbox.Dead) error {
+			search.AddDead(deadFile(r, d), d.Queue)
+			return search.CheckLimit()
+		}))
+	}
+	return errors.Join(errs...)
+}
+
+// locateUnclaimed adds a step that explains why a file in the outbox is not claimed.
+func (r *role) locateUnclaimed(search *trace.Search) {
+	name := search.Wanted.Name
+	reason, rejected, since := r.outbox.Why(name)
+	if reason == "" && !trace.FileExists(r.path(), name) {
+		return
+	}
+	step := httpapi.Step{Step: httpapi.StepNotTaken, Now: true, At: trace.Time(since), Name: name, Spool: r.name, Reason: "nobody has looked at it yet"}
+	if reason != "" {
+		step.SetCondition(unclaimedCondition(reason, since, rejected))
+	}
+	search.Add(step)
+}
+
+func (r *role) locateQueued(ctx context.Context, search *trace.Search) error {
+	return r.outbox.Find(ctx, search.Wanted, func(p outbox.Place) error {
+		file := r.uploader.FileStatus(p.Queue, p.ID)
+		if !file.Claimed.IsZero() {
+			p.Since = file.Claimed // includes the time in earlier queues
+		}
+		step := httpapi.Step{
+			Step: httpapi.StepWaiting, Now: true, At: trace.Time(p.Since), Name: p.Name, ID: p.ID.String(), Spool: r.name, Queue: p.Queue,
+			Attempts: file.Attempts, Next: trace.Time(file.NextAttempt),
+		}
+		step.SetCondition(file.Condition)
+		search.AddClaim(step, p.Since)
+		search.Add(step)
+		return search.CheckLimit()
+	})
+}

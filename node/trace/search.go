@@ -1,0 +1,135 @@
+package trace
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// Search collects the steps of one trace. It is not safe for concurrent use.
+type Search struct {
+	Wanted outbox.Wanted   // the name or id to search for
+	Events []history.Event // the matching events of the history
+
+	node  string            // this node's name
+	names map[string]string // node names by id
+	steps []httpapi.Step
+}
+
+// Add adds a step on this node.
+func (s *Search) Add(step httpapi.Step) {
+	step.Node = s.node
+	s.steps = append(s.steps, step)
+}
+
+// has reports whether a matching step has been added.
+func (s *Search) has(is func(httpapi.Step) bool) bool { return slices.ContainsFunc(s.steps, is) }
+
+// AddClaim adds one step for the claim of a file, however many recipients it has.
+func (s *Search) AddClaim(step httpapi.Step, at time.Time) {
+	at = at.UTC().Truncate(time.Microsecond) // the precision of the history
+	if at.IsZero() || s.has(func(o httpapi.Step) bool {
+		return o.Step == httpapi.StepTaken && o.Spool == step.Spool && o.Name == step.Name && (o.ID == step.ID || o.At.Equal(at))
+	}) {
+		return
+	}
+	s.Add(httpapi.Step{Step: httpapi.StepTaken, At: &at, Name: step.Name, ID: step.ID, Size: step.Size, Spool: step.Spool})
+}
+
+// addEvents adds the steps from the history.
+func (s *Search) addEvents() {
+	for _, e := range s.Events {
+		step := s.stepOf(e)
+		s.AddClaim(step, e.Taken)
+		if !s.has(func(o httpapi.Step) bool { return o.ID == step.ID && o.Spool == step.Spool && overrides(o, e.Kind) }) {
+			s.Add(step)
+		}
+	}
+}
+
+// stepOf converts a history event to a step.
+func (s *Search) stepOf(e history.Event) httpapi.Step {
+	step := httpapi.Step{
+		At: Time(e.At), Step: string(e.Kind), Name: e.Name, PublishedAs: e.As, ID: e.ID, Size: &e.Size, Spool: e.Spool, Queue: e.Queue,
+		To: e.To, Peer: cmp.Or(s.names[e.Peer], e.Peer), Attempts: e.Attempts, Reason: e.Reason, PossibleDuplicate: e.PossibleDuplicate,
+	}
+	if e.SHA != (spool.Digest{}) {
+		step.SHA256 = e.SHA.String()
+	}
+	return step
+}
+
+// overrides reports whether a step makes an event of the given kind redundant or false. An existing
+// dead letter has its own step, and shows that a recorded retry or removal failed. After a crash, an
+// inbox may record the same file twice.
+func overrides(step httpapi.Step, kind history.Kind) bool {
+	if kind == history.Received {
+		return step.Step == httpapi.StepReceived
+	}
+	return step.Step == httpapi.StepSetAside && step.Now && (kind == history.SetAside || kind == history.Retried || kind == history.Removed)
+}
+
+// errTooMany ends a search that has too many results.
+var errTooMany = fmt.Errorf("there are more than %d files of that name", maxSteps)
+
+// CheckLimit returns an error if the search has too many steps. The Locator must then stop.
+func (s *Search) CheckLimit() error {
+	if len(s.steps) >= maxSteps {
+		return errTooMany
+	}
+	return nil
+}
+
+// AddDead adds a step for a dead letter of an outbox, or of an inbox if queue is empty.
+func (s *Search) AddDead(d httpapi.DeadFile, queue string) {
+	remedy := "`bucket-relay dead retry %s` sends it again, `dead rm` gives it up"
+	if queue == "" {
+		remedy = "`bucket-relay dead retry %s` puts it back into the inbox, `dead rm` removes it"
+	}
+	s.Add(httpapi.Step{
+		Step: httpapi.StepSetAside, Now: true, At: Time(d.At), Name: d.Name, ID: d.ID, Size: &d.Size, Spool: d.Spool, Queue: queue,
+		Attempts: d.Attempts, Reason: d.WithoutOutput().Reason, // omit the output: a trace needs only the read scope
+		Remedy: fmt.Sprintf(remedy, d.ID),
+	})
+}
+
+// SortSteps sorts past events by time, followed by the file's current locations.
+func SortSteps(steps []httpapi.Step) {
+	at := func(step httpapi.Step) time.Time {
+		if step.At == nil {
+			return time.Time{}
+		}
+		return *step.At
+	}
+	slices.SortStableFunc(steps, func(a, b httpapi.Step) int {
+		if a.Now != b.Now {
+			return map[bool]int{true: 1, false: -1}[a.Now]
+		}
+		return at(a).Compare(at(b))
+	})
+}
+
+// FileExists reports whether name is a valid name and a regular file in dir.
+func FileExists(dir, name string) bool {
+	if spool.CheckPath(name) != nil {
+		return false
+	}
+	info, err := os.Lstat(filepath.Join(dir, name))
+	return err == nil && info.Mode().IsRegular()
+}
+
+// Time converts a time for a step: to UTC, or to nil if it is zero.
+func Time(t time.Time) *time.Time {
+	if t.IsZero() {
+		return nil
+	}
+	return new(t.UTC())
+}

@@ -1,0 +1,108 @@
+package trace
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// maxSteps limits the steps that a node reports for one name. The latest are kept.
+const maxSteps = 500
+
+// LatestSteps is the number of steps in a trace without a file name.
+const LatestSteps = 50
+
+// searchTimeout limits the search of the node's own disk, which may hold a million files.
+const searchTimeout = 3 * time.Second
+
+// Locator finds the current locations of a file.
+type Locator interface {
+	// Locate adds a step for each location to s. After an error, the steps so far are still reported.
+	Locate(ctx context.Context, s *Search) error
+}
+
+// Config configures a Tracer.
+type Config struct {
+	Name, NodeID string       // of this node
+	History      *history.Log // may be nil
+	Locators     []Locator
+	// NodeNames returns the names of the known nodes by id.
+	NodeNames func() map[string]string
+	// SenderAddress returns the IP address from which a node has sent files, or "".
+	SenderAddress func(nodeID string) string
+}
+
+// Tracer traces files on one node. Safe for concurrent use.
+type Tracer struct{ cfg Config }
+
+// New returns a Tracer.
+func New(cfg Config) *Tracer { return &Tracer{cfg} }
+
+// Trace returns the steps of the files with the given name or id. If name is empty, it returns the
+// latest events of all files. The first node of the result is this node, with any error.
+func (t *Tracer) Trace(ctx context.Context, name string) httpapi.Trace {
+	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
+	defer cancel()
+	s := &Search{node: t.cfg.Name, names: t.cfg.NodeNames()}
+	if name == "" {
+		return t.latest(ctx, s)
+	}
+	found, err := t.searchHistory(ctx, name)
+	s.Wanted, s.Events = outbox.Want(name), found.Events
+	errs := []error{err}
+	for _, l := range t.cfg.Locators {
+		errs = append(errs, l.Locate(ctx, s))
+	}
+	s.addEvents()
+	SortSteps(s.steps)
+	self := httpapi.TracedNode{Name: t.cfg.Name, NodeID: t.cfg.NodeID, Since: Time(found.Since), Missed: found.Missed, More: found.More}
+	if err := errors.Join(errs...); errors.Is(err, context.DeadlineExceeded) {
+		self.Error = "it has too much to look through all of it in time"
+	} else if err != nil {
+		self.Error = strings.ReplaceAll(err.Error(), "\n", "; ")
+	}
+	return httpapi.Trace{Steps: s.steps, Nodes: append([]httpapi.TracedNode{self}, t.unknownSenders(s)...)}
+}
+
+// latest returns this node's latest events for all files.
+func (t *Tracer) latest(ctx context.Context, s *Search) httpapi.Trace {
+	self := httpapi.TracedNode{Name: t.cfg.Name, NodeID: t.cfg.NodeID}
+	events, err := t.cfg.History.Latest(ctx, LatestSteps)
+	if err != nil {
+		self.Error = strings.ReplaceAll(err.Error(), "\n", "; ")
+	}
+	for _, e := range events {
+		s.Add(s.stepOf(e))
+	}
+	return httpapi.Trace{Steps: s.steps, Nodes: []httpapi.TracedNode{self}}
+}
+
+// searchHistory uses at most half of searchTimeout, so that a hung disk leaves time for the queues.
+func (t *Tracer) searchHistory(ctx context.Context, name string) (history.Found, error) {
+	ctx, cancel := context.WithTimeout(ctx, searchTimeout/2)
+	defer cancel()
+	return t.cfg.History.Find(ctx, name, maxSteps)
+}
+
+// unknownSenders returns the senders of the file that cannot be queried from here: clients and nodes of a
+// static network.
+func (t *Tracer) unknownSenders(s *Search) (all []httpapi.TracedNode) {
+	known := map[string]bool{"": true}
+	for _, e := range s.Events {
+		if e.Kind != history.Received || s.names[e.Peer] != "" || known[e.Peer] {
+			continue
+		}
+		known[e.Peer] = true
+		where := "on its machine"
+		if host := t.cfg.SenderAddress(e.Peer); host != "" {
+			where += ", " + host
+		}
+		all = append(all, httpapi.TracedNode{Name: e.Peer, NodeID: e.Peer, Error: "it sent the file and can't be asked from here; run `bucket-relay trace` " + where})
+	}
+	return all
+}

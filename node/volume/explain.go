@@ -1,0 +1,85 @@
+package volume
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/user"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// ErrOpening is the state of an outbox or inbox until the first attempt to open it has ended.
+var ErrOpening = errors.New("it is still being opened")
+
+// ErrorIssue describes an error that stops the outbox or inbox at path. started is when the node
+// first tried to open it.
+func ErrorIssue(s health.Subject, path string, err error, started time.Time) health.Issue {
+	c := Explain(path, err)
+	if errors.Is(err, ErrOpening) || errors.Is(err, errNotMounted) && time.Since(started) < mountTime {
+		return s.Issue("opening", spool.Waiting(c.Reason, c.Remedy))
+	}
+	return s.Issue("state", c)
+}
+
+// StallIssue describes an outbox or inbox whose disk does not respond. dirs names its directories.
+func StallIssue(s health.Subject, dirs string) health.Issue {
+	return s.Issue("stall", spool.Stuck(
+		fmt.Sprintf("the disk does not respond: an operation on %s has been running for more than %s", dirs, StallTime),
+		"check the kernel log for a failing device, a frozen file system or a lost mount; work continues when the disk responds"))
+}
+
+// Explain returns the stuck condition for an error of the outbox or inbox at path.
+func Explain(path string, err error) spool.Condition {
+	reason := strings.ReplaceAll(err.Error(), "\n", "; ")
+	if known, ok := errors.AsType[*spool.RemedyError](err); ok {
+		return spool.Stuck(strings.Replace(reason, "; "+known.Remedy, "", 1), known.Remedy)
+	}
+	return spool.Stuck(reason, remedyFor(path, err))
+}
+
+func remedyFor(path string, err error) string {
+	switch {
+	case errors.Is(err, ErrOpening):
+		return "wait; recovery takes longer with a large backlog or ledger"
+	case errors.Is(err, spool.ErrLocked):
+		return fmt.Sprintf("stop the other process that uses %s, or configure another directory and reload", path)
+	case errors.Is(err, disk.ErrLink):
+		return "put back the directory, or restart the node to follow the link"
+	case errors.Is(err, syscall.EROFS):
+		return "remount the file system read-write; under systemd, also list the directory in ReadWritePaths and restart the service"
+	case errors.Is(err, fs.ErrPermission):
+		return fmt.Sprintf("give user %s read and write access to the path in the reason; for %s, that includes everything in .relay", userName(), path)
+	case errors.Is(err, syscall.EDQUOT):
+		return fmt.Sprintf("raise the disk quota that applies to user %s in %s, or remove files", userName(), path)
+	case disk.IsFull(err):
+		return "make room on the disk of " + path
+	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
+		return "raise the limit on open files (LimitNOFILE under systemd) and restart the node"
+	case errors.Is(err, fs.ErrNotExist):
+		return fmt.Sprintf("mount, restore or create the missing directory; %s is then used without a restart", path)
+	case errors.Is(err, syscall.EIO):
+		return "check the kernel log and the disk of " + path
+	}
+	return fmt.Sprintf("correct the cause in the reason; the node retries %s every few seconds", path)
+}
+
+// userName returns the name of the user that runs the node, or else the user id.
+var userName = sync.OnceValue(func() string {
+	id := strconv.Itoa(os.Geteuid())
+	if u, err := user.LookupId(id); err == nil {
+		return u.Username
+	}
+	if u, err := user.Current(); err == nil && id == "-1" { // Windows
+		return u.Username
+	}
+	return id
+})

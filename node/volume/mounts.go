@@ -1,0 +1,127 @@
+package volume
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// mountTime is how long after the start a file system may still be about to be mounted.
+const mountTime = 2 * time.Minute
+
+var errNotMounted = errors.New("is not mounted")
+
+// Mounts remembers the file system of each directory that the node has opened. The node then
+// waits for a file system that is not mounted, instead of using its empty mount point.
+// Safe for concurrent use.
+type Mounts struct {
+	file  string
+	saved *datadir.Index[datadir.Directory]
+
+	mu     sync.Mutex
+	opened map[string]datadir.Directory // by path, since the start
+}
+
+// OpenMounts loads the records from the data directory.
+func OpenMounts(dataDir string) (*Mounts, error) {
+	file := filepath.Join(dataDir, datadir.DirectoriesFile)
+	saved, err := datadir.OpenIndex[datadir.Directory](file, "directories")
+	if err != nil {
+		return nil, fmt.Errorf("%w; mount all outboxes, inboxes and archives, then remove the file", err)
+	}
+	return &Mounts{file: file, saved: saved, opened: map[string]datadir.Directory{}}, nil
+}
+
+// Record notes that the directory at path is open. For id see datadir.Directory.
+func (m *Mounts) Record(path, id string) {
+	mount, err := datadir.MountOf(path)
+	if err != nil {
+		return // the directory has vanished, and the previous record stays
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.opened[path] = datadir.Directory{Mount: mount, ID: id}
+}
+
+// Save writes the records of the given paths if they have changed, and forgets all others.
+func (m *Mounts) Save(paths []string) error {
+	m.mu.Lock()
+	opened := maps.Clone(m.opened)
+	m.mu.Unlock()
+	next := map[string]datadir.Directory{}
+	for _, known := range []map[string]datadir.Directory{m.saved.All(), opened} {
+		for _, path := range paths {
+			if d, ok := known[path]; ok {
+				next[path] = d
+			}
+		}
+	}
+	return m.saved.Replace(next)
+}
+
+// last returns the newest record of a directory, which may not be saved yet.
+func (m *Mounts) last(path string) datadir.Directory {
+	m.mu.Lock()
+	d, ok := m.opened[path]
+	m.mu.Unlock()
+	if ok {
+		return d
+	}
+	return m.saved.Get(path)
+}
+
+// CheckSpool returns an error if the file system of a known outbox or inbox is not mounted.
+// A directory that was moved to another file system is recognized by its id, which idAt reads.
+func (m *Mounts) CheckSpool(path string, idAt func(string) (spool.SpoolID, error)) error {
+	if id, err := idAt(path); err == nil && id.String() == m.last(path).ID {
+		return nil
+	}
+	return m.check(path)
+}
+
+// CheckArchive is CheckSpool for an archive, which has no id. An archive with files is accepted.
+func (m *Mounts) CheckArchive(path string) error {
+	if dir, err := os.Open(path); err == nil {
+		names, _ := dir.Readdirnames(1) // an unreadable archive counts as empty
+		if _ = dir.Close(); len(names) > 0 {
+			return nil
+		}
+	}
+	return m.check(path)
+}
+
+func (m *Mounts) check(path string) error {
+	was := m.last(path).Mount
+	if was == "" {
+		return nil
+	}
+	if now, err := datadir.MountOf(was); now == was || err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	// A file system that is now mounted deeper, or that a link now leads to, replaces the old one.
+	if now, err := datadir.MountOf(path); err == nil && !slices.Contains(parentsOf(was), now) {
+		return nil
+	}
+	return &spool.RemedyError{
+		Err: fmt.Errorf("the file system of %s %w at %s", path, errNotMounted, was),
+		Remedy: fmt.Sprintf("mount it, and the node continues by itself; if that file system is gone for good, "+
+			"stop the node, remove %s and start it again", m.file),
+	}
+}
+
+// parentsOf returns the directories above path.
+func parentsOf(path string) (parents []string) {
+	for ; filepath.Dir(path) != path; path = filepath.Dir(path) {
+		parents = append(parents, filepath.Dir(path))
+	}
+	return parents
+}

@@ -1,0 +1,31 @@
+package volume
+
+import (
+	"math"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// Space is a sample of a disk's free space. The zero value means that the space is unknown.
+type Space struct {
+	FreeBytes, SizeBytes, ReserveBytes int64
+	// Shortage describes the resource that is below its reserve, or is "" if none is.
+	Shortage string
+}
+
+// SpaceAt samples the disk of path. It blocks if that disk hangs.
+func SpaceAt(path string) Space {
+	sp, err := disk.SpaceAt(path)
+	if err != nil || sp.TotalBytes == 0 {
+		return Space{}
+	}
+	return Space{FreeBytes: sp.FreeBytes, SizeBytes: sp.TotalBytes, ReserveBytes: sp.Reserve(), Shortage: sp.Lack(sp.Reserve(), 0)}
+}
+
+// SpareBytes returns the free bytes beyond the reserve, or math.MaxInt64 if the space is unknown.
+func (s Space) SpareBytes() int64 {
+	if s.SizeBytes == 0 {
+		return math.MaxInt64
+	}
+	return s.FreeBytes - s.ReserveBytes
+}
