@@ -234,7 +234,7 @@ func TestInterruptedBatchRefusesUnsentFiles(t *testing.T) {
 		c.reset()
 	})
 	within(t, time.Minute, func() {
-		results, err := newTestClient(t).PutBatch(t.Context(), w.to(), all)
+		results, err := newTestClient(t).PutBatch(t.Context(), w.endpoint(), all)
 		wantLinkError(t, err, link.Unknown, link.CodeCut)
 		wantLinkError(t, results[0].Err, link.Unknown, link.CodeCut)
 		wantLinkError(t, results[2].Err, link.Unknown, link.CodeCut)
@@ -245,7 +245,7 @@ func TestInterruptedBatchRefusesUnsentFiles(t *testing.T) {
 func TestBatchToClosedPortIsRefused(t *testing.T) {
 	t.Parallel()
 	w := newRawServer(t, func(*rawConn) {})
-	to := w.to()
+	to := w.endpoint()
 	w.close()
 	results, err := newTestClient(t).PutBatch(t.Context(), to, offers(2, 1))
 	wantLinkError(t, err, link.Refused, link.CodeUnreachable)
@@ -261,10 +261,10 @@ func TestBatchIsResentAfterADeadConnection(t *testing.T) {
 		_ = c.readWhole()
 	}, func(c *rawConn) { proxyTo(c, next) })
 	s := newTestClient(t)
-	if _, err := s.Put(t.Context(), w.to(), all[0]); err != nil {
+	if _, err := s.Put(t.Context(), w.endpoint(), all[0]); err != nil {
 		t.Fatal(err)
 	}
-	results, err := s.PutBatch(t.Context(), w.to(), all)
+	results, err := s.PutBatch(t.Context(), w.endpoint(), all)
 	if err != nil || results[2].Err != nil {
 		t.Fatalf("got %+v, %v", results, err)
 	}

@@ -121,7 +121,7 @@ func TestFullCollectorRejectsBeforeTheBody(t *testing.T) {
 func TestClosedPortIsRefused(t *testing.T) {
 	t.Parallel()
 	w := newRawServer(t, func(*rawConn) {})
-	to := w.to()
+	to := w.endpoint()
 	w.close()
 	for _, size := range []int{0, 10, 1 << 20} {
 		_, err := newTestClient(t).Put(t.Context(), to, offerOf("a", bytesOf(size)))
@@ -190,7 +190,7 @@ func TestBrokenConnections(t *testing.T) {
 			t.Parallel()
 			w := newRawServer(t, c.script)
 			within(t, time.Minute, func() {
-				_, err := newTestClient(t).Put(t.Context(), w.to(), c.offer)
+				_, err := newTestClient(t).Put(t.Context(), w.endpoint(), c.offer)
 				wantLinkError(t, err, c.outcome, c.code)
 			})
 			if n := w.accepted(); n != 1 {
@@ -239,7 +239,7 @@ func TestCollectorThatStopsReadingTimesOut(t *testing.T) {
 	t.Cleanup(func() { close(over) }) // runs before the server's cleanup waits for the script
 	within(t, time.Minute, func() {
 		s := newTestClient(t, func(p *timeouts) { p.stall = 100 * time.Millisecond })
-		_, err := s.Put(t.Context(), w.to(), link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: zeros{}})
+		_, err := s.Put(t.Context(), w.endpoint(), link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: zeros{}})
 		wantLinkError(t, err, link.Unknown, link.CodeStalled)
 	})
 }
@@ -327,7 +327,7 @@ func TestPutWaitsForItsLastRead(t *testing.T) {
 		}
 	})
 	file := &slowReader{pause: 100 * time.Millisecond}
-	_, err := newTestClient(t).Put(t.Context(), w.to(), link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: file})
+	_, err := newTestClient(t).Put(t.Context(), w.endpoint(), link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: file})
 	if n := file.reading.Load(); n != 0 {
 		t.Error("the file was being read when Put returned")
 	}
@@ -362,7 +362,7 @@ func TestEndlessResponseIsNotRead(t *testing.T) {
 		n, _ := io.CopyN(c, endless{}, plenty)
 		written <- n
 	})
-	_, err := newTestClient(t).Put(t.Context(), w.to(), offerOf("a", []byte("x")))
+	_, err := newTestClient(t).Put(t.Context(), w.endpoint(), offerOf("a", []byte("x")))
 	wantLinkError(t, err, link.Unknown, link.CodeBadReceipt)
 	if n := <-written; n == plenty {
 		t.Errorf("the client read all %d bytes of the response", n)
@@ -382,9 +382,9 @@ func TestCanceledContext(t *testing.T) {
 		<-arrived
 		cancel()
 	}()
-	_, err := newTestClient(t).Put(ctx, w.to(), offerOf("a", []byte("x")))
+	_, err := newTestClient(t).Put(ctx, w.endpoint(), offerOf("a", []byte("x")))
 	wantLinkError(t, err, link.Unknown, link.CodeCanceled)
-	_, err = newTestClient(t).Put(ctx, w.to(), offerOf("a", []byte("x")))
+	_, err = newTestClient(t).Put(ctx, w.endpoint(), offerOf("a", []byte("x")))
 	wantLinkError(t, err, link.Refused, link.CodeCanceled)
 }
 
@@ -417,7 +417,7 @@ func TestDeadIdleConnectionIsRetried(t *testing.T) {
 			})
 			s := newTestClient(t)
 			for _, o := range []link.Offer{first, second} {
-				if _, err := s.Put(t.Context(), w.to(), o); err != nil {
+				if _, err := s.Put(t.Context(), w.endpoint(), o); err != nil {
 					t.Fatalf("%s: %v", o.Name, err)
 				}
 			}
@@ -438,10 +438,10 @@ func TestRetryToAClosedPortStaysUnknown(t *testing.T) {
 		_ = w.ln.Close()
 	})
 	s := newTestClient(t)
-	if _, err := s.Put(t.Context(), w.to(), o); err != nil {
+	if _, err := s.Put(t.Context(), w.endpoint(), o); err != nil {
 		t.Fatal(err)
 	}
-	_, err := s.Put(t.Context(), w.to(), o)
+	_, err := s.Put(t.Context(), w.endpoint(), o)
 	wantLinkError(t, err, link.Unknown, link.CodeUnreachable)
 }
 
@@ -458,10 +458,10 @@ func TestLargeBodyIsNotResentAutomatically(t *testing.T) {
 		t.Error("the body was sent again from its beginning, where it should have been resumed")
 	})
 	s := newTestClient(t)
-	if _, err := s.Put(t.Context(), w.to(), first); err != nil {
+	if _, err := s.Put(t.Context(), w.endpoint(), first); err != nil {
 		t.Fatal(err)
 	}
-	_, err := s.Put(t.Context(), w.to(), big)
+	_, err := s.Put(t.Context(), w.endpoint(), big)
 	wantLinkError(t, err, link.Unknown, link.CodeCut)
 }
 
@@ -477,7 +477,7 @@ func TestHungCollectorDoesNotBlockOthers(t *testing.T) {
 	for range 40 {
 		stuck.Add(1)
 		go func() {
-			_, _ = s.Put(ctx, silent.to(), o)
+			_, _ = s.Put(ctx, silent.endpoint(), o)
 			if stuck.Add(-1) == 0 {
 				close(done)
 			}
@@ -543,7 +543,7 @@ func TestRejectionOfARetriedRequestIsUnknown(t *testing.T) {
 		})
 		s := newTestClient(t)
 		for try := range 2 {
-			e, _ := errors.AsType[*link.Error](c.send(s, w.to()))
+			e, _ := errors.AsType[*link.Error](c.send(s, w.endpoint()))
 			if repeated := w.accepted() == 2; e == nil || (e.Outcome == link.Unknown) != repeated {
 				t.Errorf("%s, request %d, repeated %v: %+v", name, try, repeated, e)
 			}

@@ -152,7 +152,7 @@ func newRawServer(t *testing.T, scripts ...func(c *rawConn)) *rawServer {
 	return w
 }
 
-func (w *rawServer) to() link.Endpoint { return link.Endpoint{Address: w.ln.Addr().String()} }
+func (w *rawServer) endpoint() link.Endpoint { return link.Endpoint{Address: w.ln.Addr().String()} }
 
 func (w *rawServer) acceptLoop() {
 	for {
@@ -260,5 +260,5 @@ func closedEndpoint(t *testing.T) link.Endpoint {
 	t.Helper()
 	w := newRawServer(t, func(*rawConn) {})
 	w.close()
-	return w.to()
+	return w.endpoint()
 }

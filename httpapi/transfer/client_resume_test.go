@@ -167,7 +167,7 @@ func TestResumeOutcomes(t *testing.T) {
 			t.Parallel()
 			w := newRawServer(t, c.scripts...)
 			within(t, time.Minute, func() {
-				_, err := newTestClient(t).Put(t.Context(), w.to(), offer)
+				_, err := newTestClient(t).Put(t.Context(), w.endpoint(), offer)
 				wantLinkError(t, err, c.outcome, c.code)
 			})
 		})
@@ -221,7 +221,7 @@ func TestResumeWaitsFor100Continue(t *testing.T) {
 			c.respond(201, mustJSON(t, receiptOf(offer)))
 		})
 	within(t, time.Minute, func() {
-		if _, err := newTestClient(t).Put(t.Context(), w.to(), offer); err != nil {
+		if _, err := newTestClient(t).Put(t.Context(), w.endpoint(), offer); err != nil {
 			t.Error(err)
 		}
 		<-asked

@@ -104,10 +104,10 @@ func TestStreamedFileOnADeadConnection(t *testing.T) {
 		c.respond(http.StatusCreated, mustJSON(t, receiptOf(whole)))
 	})
 	s := newTestClient(t)
-	if _, err := s.Put(t.Context(), w.to(), offerOf("small", []byte("x"))); err != nil {
+	if _, err := s.Put(t.Context(), w.endpoint(), offerOf("small", []byte("x"))); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Put(t.Context(), w.to(), o); err != nil {
+	if _, err := s.Put(t.Context(), w.endpoint(), o); err != nil {
 		t.Fatal(err)
 	}
 	if want := *offerOf("", bytesOf(1<<20)).Digest; got != want {

@@ -178,7 +178,7 @@ func TestSuccessBeforeTheBodyIsUnknown(t *testing.T) {
 	// The file is larger than the socket buffers, so it cannot have been sent.
 	o := link.Offer{Arrival: spool.Arrival{Key: testID, Name: "a", Size: 1 << 30, Digest: &spool.Digest{}}, Body: zeros{}}
 	within(t, time.Minute, func() {
-		_, err := newTestClient(t).Put(t.Context(), w.to(), o)
+		_, err := newTestClient(t).Put(t.Context(), w.endpoint(), o)
 		wantLinkError(t, err, link.Unknown, link.CodeBadReceipt)
 	})
 }
@@ -210,7 +210,7 @@ func TestBodyIsNotReadAfterPutReturns(t *testing.T) {
 	file := &closableReader{r: zeros{}}
 	o.Size, o.Body = 1<<30, file
 	within(t, time.Minute, func() {
-		_, err := newTestClient(t).Put(t.Context(), w.to(), o)
+		_, err := newTestClient(t).Put(t.Context(), w.endpoint(), o)
 		file.closed.Store(true)
 		wantLinkError(t, err, link.Unknown, httpapi.CodeNoProblem)
 	})

@@ -53,7 +53,7 @@ func TestOnlyTheIntendedCollectorAcceptsAFile(t *testing.T) {
 			in.mu.Lock()
 			defer in.mu.Unlock()
 			if n := len(in.stagings); (n > 0) != (c.code == "") {
-				t.Errorf("%d files started", n)
+				t.Errorf("%d files were staged", n)
 			}
 		})
 	}
