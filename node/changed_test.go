@@ -13,24 +13,24 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/node/link/httplink"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// whileSending is a sender of ours that calls middle once, when half of the
-// first file was read.
+// whileSending is a link that calls middle after half of a file has been read.
 type whileSending struct {
-	*transfer.Sender
+	link.Link
 	middle func()
-	once   sync.Once
 }
 
-func (w *whileSending) Put(ctx context.Context, to transfer.Peer, o transfer.Offer) (transfer.Receipt, error) {
-	o.Body = halfway{o.Body, o.Size / 2, func() { w.once.Do(w.middle) }}
-	return w.Sender.Put(ctx, to, o)
+func (w whileSending) Send(ctx context.Context, offers []link.Offer) []spool.Result {
+	o := offers[0] // the test has one file
+	o.Body = halfway{o.Body, o.Size / 2, w.middle}
+	return w.Link.Send(ctx, []link.Offer{o})
 }
 
 type halfway struct {
@@ -64,13 +64,15 @@ func TestPartOfAFileThatChangedIsDroppedByItsCollector(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	send := &whileSending{Sender: transfer.NewSender("", 0, httpapi.Access{}), middle: func() {
+	appendOnce := sync.OnceFunc(func() {
 		if _, err := f.WriteString("more"); err != nil {
 			t.Error(err)
 		}
 		_ = f.Close()
-	}}
-	t.Cleanup(send.Close)
+	})
+	links := httplink.NewPool(httplink.Config{})
+	t.Cleanup(links.Close)
+	open := func(to link.Endpoint) link.Link { return whileSending{links.Open(to), appendOnce} }
 	// Its writer's word counts, and is broken here.
 	ob, err := outbox.Open(t.Context(), outbox.Config{Dir: dir, Config: intake.Config{Ready: intake.Rename}})
 	if err != nil {
@@ -78,7 +80,7 @@ func TestPartOfAFileThatChangedIsDroppedByItsCollector(t *testing.T) {
 	}
 	table := fsm.Table{Index: 1, Clusters: map[fsm.ClusterName]fsm.Cluster{"c": {Name: "c", Mode: fsm.ModeAll, Collectors: []fsm.Collector{c}}}}
 	up := delivery.Open(delivery.Config{MaxConn: 8, Window: 4096, Network: func() string { return "" }, Logger: slog.New(slog.DiscardHandler)},
-		ob, send, delivery.Routes{Rules: toClusterC{}, Table: table})
+		ob, open, delivery.Routes{Rules: toClusterC{}, Table: table})
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()

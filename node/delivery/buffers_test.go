@@ -2,11 +2,13 @@ package delivery
 
 import (
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
 )
 
 func TestBuffersAreLargeEnoughAndComeBack(t *testing.T) {
 	var b buffers
-	for _, n := range []int64{0, 1, 1023, 1024, 1025, 100 << 10, smallFile - 1, smallFile} {
+	for _, n := range []int64{0, 1, 1023, 1024, 1025, 100 << 10, schedule.MaxSmallSize - 1, schedule.MaxSmallSize} {
 		p := b.get(n)
 		if int64(len(*p)) != n || int64(cap(*p)) < n {
 			t.Errorf("asked for %d, got %d of %d", n, len(*p), cap(*p))

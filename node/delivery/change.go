@@ -9,17 +9,10 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/routing"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
-)
-
-// Errors of the methods that change queues.
-var (
-	// ErrNoQueue is returned when there is no queue of that name.
-	ErrNoQueue = errors.New("no such queue")
-	// ErrTarget is returned when the destination of a move is invalid.
-	ErrTarget = errors.New("files can't go there")
 )
 
 // Changed is the result of a move or a drop. Files counts the affected files, and Left those that
@@ -64,11 +57,11 @@ func (u *Uploader) find(name string) (handle, error) {
 	cluster, _, _ := outbox.CutQueueName(name)
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if p := u.pools[fsm.ClusterName(cluster)]; p != nil && p.files.Name() == name {
+	if p := u.router.pools[fsm.ClusterName(cluster)]; p != nil && p.files.Name() == name {
 		return handle{p.files, &p.turn, p.wake, nil}, nil
 	}
-	if q := u.queues[name]; q != nil && q.hasBegun() {
-		return handle{q.files, &q.turn, q.wake, q}, nil
+	if q := u.queues[name]; q != nil && q.attached() {
+		return handle{q.dir.files, &q.turn, q.wake, q}, nil
 	}
 	return handle{}, fmt.Errorf("%w: %s", ErrNoQueue, name)
 }
@@ -78,10 +71,10 @@ func (u *Uploader) find(name string) (handle, error) {
 // other queues, which stay. Move first waits for requests in flight.
 func (u *Uploader) Move(ctx context.Context, name, to string, before time.Time) (Changed, error) {
 	var target *outbox.Queue
-	copies := false
+	fixed := false
 	if to != "" {
 		var err error
-		if copies, err = u.checkTarget(name, to); err != nil {
+		if fixed, err = u.checkTarget(name, to); err != nil {
 			return Changed{}, err
 		}
 		if target, err = u.outbox.Queue(to); err != nil {
@@ -91,44 +84,43 @@ func (u *Uploader) Move(ctx context.Context, name, to string, before time.Time) 
 	c, err := u.eachWaiting(ctx, name, before, func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
 		passed := slices.Clone(items)
 		for i, it := range items {
-			h := newDelivery(it, time.Now()).passedOn()
-			h.duplicate = h.duplicate || it.Earlier
-			passed[i].Note = h
+			next := newFile(it, time.Now()).forNextQueue()
+			next.duplicate = next.duplicate || it.Earlier
+			passed[i].Note = next
 		}
 		if target == nil {
 			n, left, err := u.outbox.Reroute(ctx, from, passed, u.admit)
-			return n, originals(items, left), err
+			return n, unmoved(items, left), err
 		}
 		for i := range passed {
-			passed[i].Fixed = copies
+			passed[i].Fixed = fixed
 		}
 		moved, left, err := from.Move(ctx, passed, target)
-		u.noteMoved(from.Name(), to, moved, "somebody moved the queue")
+		u.events.moved(from.Name(), to, moved, "somebody moved the queue")
 		target.Return(moved...)
-		return len(moved), originals(items, left), err
+		return len(moved), unmoved(items, left), err
 	})
-	u.pickEnded()
+	u.endClaim()
 	return c, err
 }
 
-// originals returns the items that have the ids of left. A file that could not be moved must
-// keep its note, which says whether it is in doubt.
-func originals(items, left []outbox.Item) []outbox.Item {
-	return slices.DeleteFunc(slices.Clone(items), func(it outbox.Item) bool {
-		return !slices.ContainsFunc(left, func(l outbox.Item) bool { return l.ID == it.ID })
-	})
+// unmoved returns the items that have the ids of left. A file that could not be moved must keep its
+// previous note, which says whether it is in doubt.
+func unmoved(items, left []outbox.Item) []outbox.Item {
+	isLeft := idsOf(left)
+	return slices.DeleteFunc(slices.Clone(items), func(it outbox.Item) bool { return !isLeft[it.ID] })
 }
 
 // checkTarget verifies that the table has a destination for the queue named to. It reports whether
 // files in that queue are copies that no other collector may take.
-func (u *Uploader) checkTarget(from, to string) (copies bool, err error) {
+func (u *Uploader) checkTarget(from, to string) (fixed bool, err error) {
 	if to == from {
 		return false, fmt.Errorf("%w: it is the same queue", ErrTarget)
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	cluster, collector, ok := outbox.CutQueueName(to)
-	cl, known := u.routes.Table.Clusters[fsm.ClusterName(cluster)]
+	cl, known := u.router.Table.Clusters[fsm.ClusterName(cluster)]
 	switch {
 	case !ok || !known:
 		return false, fmt.Errorf("%w: cluster %s is not in the table", ErrTarget, cluster)
@@ -144,15 +136,15 @@ func (u *Uploader) checkTarget(from, to string) (copies bool, err error) {
 func (u *Uploader) Drop(ctx context.Context, name string, before time.Time) (Changed, error) {
 	return u.eachWaiting(ctx, name, before, func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
 		errs, err := from.Drop(ctx, items)
-		var left, gone []outbox.Item
+		var left, dropped []outbox.Item
 		for i, it := range items {
 			if err != nil || errs[i] != nil {
 				left = append(left, it)
 			} else {
-				gone = append(gone, it)
+				dropped = append(dropped, it)
 			}
 		}
-		u.note(history.Removed, name, gone, func(_ int, e *history.Event) { e.Reason = "somebody dropped the queue" })
+		u.events.record(history.Removed, name, dropped, func(_ int, e *history.Event) { e.Reason = "somebody dropped the queue" })
 		return len(items) - len(left), left, errors.Join(append(errs, err)...)
 	})
 }
@@ -168,7 +160,7 @@ func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Tim
 	h.turn.Lock()
 	defer func() { h.turn.Unlock(); signal(h.wake) }()
 	if h.queue != nil {
-		if err := h.queue.giveBack(ctx); err != nil {
+		if err := h.queue.unload(ctx); err != nil {
 			return Changed{}, err
 		}
 	}
@@ -176,7 +168,7 @@ func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Tim
 	var stay []outbox.Item
 	for err == nil {
 		var items, old []outbox.Item
-		if items, err = h.files.Take(ctx, batchFiles); len(items) == 0 {
+		if items, err = h.files.Take(ctx, schedule.MaxBatchFiles); len(items) == 0 {
 			break
 		}
 		for _, it := range items {
@@ -198,37 +190,15 @@ func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Tim
 	return c, err
 }
 
-// giveBack returns the files in memory to the outbox queue, waiting for requests in flight. The
-// caller must have suspended the loop.
-func (q *queue) giveBack(ctx context.Context) error {
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		q.mu.Lock()
-		ds := q.cull(func(*delivery, bool) bool { return true })
-		for _, d := range ds {
-			d.item.Note = d
-		}
-		q.total -= len(ds)
-		busy := q.total > 0
-		q.mu.Unlock()
-		q.files.Return(itemsOf(ds)...)
-		q.finishAgain()
-		if !busy {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("requests of the queue are still under way: %w", ctx.Err())
-		case <-tick.C:
-		}
-	}
-}
-
 // Retry requeues the matching dead letters and returns their number. Each goes to the collector
 // whose queue it came from.
 func (u *Uploader) Retry(ctx context.Context, match func(outbox.Dead) bool) (int, error) {
-	n, err := u.outbox.Retry(ctx, match, u.admit)
-	u.pickEnded()
-	return n, err
+	defer u.endClaim()
+	return u.outbox.Retry(ctx, match, u.admit)
+}
+
+// RetrySelected is Retry for the selected dead letters. It does not read the others.
+func (u *Uploader) RetrySelected(ctx context.Context, selects outbox.DeadSelector, match func(outbox.Dead) bool) (int, error) {
+	defer u.endClaim()
+	return u.outbox.RetrySelected(ctx, selects, match, u.admit)
 }

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
@@ -33,20 +33,20 @@ func TestEverythingArrivesAfterAnyChange(t *testing.T) {
 			b.dir, b.cfg.Window = disktest.MemDir(t), 1
 			var mu sync.Mutex
 			mood := map[string]int{}
-			b.net.set(func(to string, o transfer.Offer, _ bool) error {
+			b.net.set(func(to string, o link.Offer, _ bool) error {
 				mu.Lock()
 				defer mu.Unlock()
 				switch mood[to] {
 				case 1:
-					return failWith(transfer.Refused, transfer.CodeUnreachable)
+					return failWith(link.Refused, link.CodeUnreachable)
 				case 2:
-					return failWith(transfer.Unknown, transfer.CodeCut)
+					return failWith(link.Unknown, link.CodeCut)
 				case 3:
 					if len(o.Name)%2 == 0 {
-						return failWith(transfer.Refused, "full")
+						return failWith(link.Refused, "full")
 					}
 				case 4:
-					return &transfer.SendError{Outcome: transfer.Refused, Status: 503, Code: "unavailable"}
+					return &link.Error{Outcome: link.Refused, Status: 503, Code: "unavailable"}
 				}
 				return nil
 			})

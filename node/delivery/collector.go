@@ -1,277 +1,193 @@
 package delivery
 
 import (
-	"math/rand/v2"
+	"log/slog"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/node/routing"
 )
 
-// tableEntry holds the table's data about a collector.
+// tableEntry is what the table says about a collector and its cluster.
 type tableEntry struct {
-	mode     fsm.Mode      // of the cluster
-	failover time.Duration // how long a file in doubt waits before it fails over
-	peer     transfer.Peer
-	node     string // id of the node that runs the collector
-	listed   bool   // in the table
-	draining bool
+	listed        bool // the collector is in the table; if not, the other fields are the last known ones
+	draining      bool
+	node          string // id or name of the node that runs the collector
+	endpoint      link.Endpoint
+	mode          fsm.Mode
+	failoverAfter time.Duration // how long a file in doubt waits before it fails over
 }
 
-// seen holds what the queue has learned from the collector's responses.
-type seen struct {
-	kind    peerKind
-	noBatch bool // the collector rejects batch requests
-	breaker breaker
-	limit   limiter // limits the requests in flight
-	pace    int     // files that the collector accepts in about a second
-	totals
-	code, why string // the last failure; empty after a success
-	asking    bool   // a probe is in flight
-	// toldEarlier is set once the collector has the final watermarks of earlier epochs.
-	toldEarlier bool
+// collector is what a queue knows about its collector, from the table, from gossip and from
+// responses. The queue's mutex guards it.
+type collector struct {
+	id       fsm.CollectorID
+	log      *slog.Logger
+	schedule *schedule.Schedule[*file] // the queue's; gets the collector's health and capabilities
+
+	tableEntry
+	unlistedSince time.Time
+
+	link link.Link // to endpoint; nil until the collector has been in the table
+	// generation counts the changes of link. A response from an earlier generation says nothing
+	// about the collector's health or capabilities.
+	generation int
+	legacy     bool        // the collector runs bucket-relay for Node.js
+	failure    *link.Error // the last failure; nil after a success
+	// hasEarlierMarks is set once the collector has the final watermarks of earlier epochs.
+	hasEarlierMarks bool
 }
 
-// peerKind identifies the software at a collector's address.
-type peerKind int
+// codeGossip is the failure code for a collector whose node gossip considers failed.
+const codeGossip = "unseen"
 
-const (
-	peerUnknown  peerKind = iota // no response yet: single PUTs, at most one small and one large
-	peerRelay                    // returns receipts and supports all features
-	peerOriginal                 // Node.js collector, responds "success": plain PUTs, at-least-once
-)
-
-// The backoff of a collector or a file doubles from backoffMin to backoffMax. Each delay is drawn
-// from the upper half of its range, so that senders do not retry in step.
-const (
-	backoffMin = 250 * time.Millisecond
-	backoffMax = 30 * time.Second
-
-	// soonMin and soonMax bound the delay for a collector that is unreachable or not ready yet.
-	// Probes are cheap, and queued files should arrive within a second of its return. The delay
-	// grows with the length of the outage.
-	soonMin = 150 * time.Millisecond
-	soonMax = 900 * time.Millisecond
-)
-
-// Backoff returns the delay after the n-th consecutive failure. n must be at least 1.
-func Backoff(n int) time.Duration {
-	d := backoffMax
-	if n < 8 {
-		d = min(backoffMax, backoffMin<<(n-1))
+// setEntry applies the collector's entry in the table.
+func (c *collector) setEntry(e tableEntry, open link.Opener, now time.Time) {
+	if c.link == nil || e.endpoint != c.endpoint {
+		c.link = open(e.endpoint)
+		c.generation++
+		c.learnCapabilities()
 	}
-	return d/2 + rand.N(d/2+1)
+	if e.endpoint.Address != c.endpoint.Address || e.endpoint.Node != c.endpoint.Node { // another process
+		c.schedule.Breaker.Reset()
+		c.hasEarlierMarks = false
+	}
+	if !c.listed { // the collector has returned to the table
+		c.schedule.Breaker.EndBackoff(now)
+	}
+	c.tableEntry = e
 }
 
-// state is a collector's health. Any response that is not a collector failure resets it to works.
-type state uint8
-
-const (
-	works  state = iota
-	fails        // tried with one file after each backoff
-	silent       // unreachable, or gossip has lost its node: probed without a file
-)
-
-// breaker is a circuit breaker that limits requests to a failing collector. Its owner's mutex guards
-// it.
-type breaker struct {
-	state    state
-	failures int
-	since    time.Time // time of the first consecutive failure
-	until    time.Time // no request starts before this time
-}
-
-// open reports whether the collector gets only probes and trial requests.
-func (b *breaker) open() bool { return b.state != works }
-
-// due reports whether an open breaker lets the next try through.
-func (b *breaker) due(now time.Time) bool { return b.open() && !now.Before(b.until) }
-
-// fail records a failure. wish is the collector's Retry-After, which applies, up to backoffMax, if
-// it exceeds the backoff. Failures during a backoff are ignored, so concurrent requests count as one
-// failure. soon selects the short delay for a collector that may return at any time.
-func (b *breaker) fail(now time.Time, to state, wish time.Duration, soon bool) {
-	if b.open() && now.Before(b.until) {
-		return
-	}
-	if !b.open() {
-		b.since = now
-	}
-	b.state = to
-	b.failures++
-	pause := Backoff(b.failures)
-	if soon {
-		pause = min(max(now.Sub(b.since)/20, soonMin), soonMax)
-		pause -= rand.N(pause / 3)
-	}
-	b.until = now.Add(max(pause, min(wish, backoffMax)))
-}
-
-// tryNow ends the current backoff.
-func (b *breaker) tryNow(now time.Time) { b.failures, b.until = min(b.failures, 1), now }
-
-// isInTable applies the collector's table entry.
-func (q *queue) isInTable(s tableEntry, now time.Time) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.peer.Base != s.peer.Base || q.peer.Node != s.peer.Node { // new peer: reset the learned state
-		q.kind, q.noBatch, q.breaker, q.toldEarlier = peerUnknown, false, breaker{}, false
-	}
-	if !q.listed { // the collector has returned to the table
-		q.breaker.tryNow(now)
-	}
-	q.tableEntry = s
-	q.watchLocked()
-	signal(q.wake)
-}
-
-// leftTable records that the collector has left the table or changed its cluster. Its queue remains,
-// and other collectors of the cluster take the files that may be reassigned.
-func (q *queue) leftTable(cl fsm.Cluster, now time.Time) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.listed {
-		q.listed, q.offSince = false, now
+// unlist records that the collector has left the table or the cluster cl. cl is zero if the
+// cluster has left the table too.
+func (c *collector) unlist(cl fsm.Cluster, now time.Time) {
+	if c.listed {
+		c.listed, c.unlistedSince = false, now
 	}
 	if cl.Name != "" {
-		q.mode, q.failover = routing.ModeOf(cl.Mode), failoverOf(cl)
+		c.mode, c.failoverAfter = routing.ModeOf(cl.Mode), failoverAfterOf(cl)
 	}
-	signal(q.wake)
 }
 
-// seenByGossip records whether gossip sees the collector's node. If the node is lost, the collector
-// is probed at once. If the node has returned, the backoff ends.
-func (q *queue) seenByGossip(is bool, now time.Time) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
+// setGossip records whether gossip considers the collector's node failed. If so, the collector is
+// probed at once. If the node has returned, the backoff ends.
+func (c *collector) setGossip(down bool, now time.Time) {
+	breaker := &c.schedule.Breaker
 	switch {
-	case !is && !q.breaker.open():
-		q.breaker = breaker{state: silent, failures: 1, since: now, until: now}
-		q.code, q.why = codeUnseen, "gossip does not reach its node"
-	case !is:
-		q.breaker.state = silent
-	case q.code == codeUnseen: // gossip was the only evidence of a failure
-		q.worksLocked()
+	case down:
+		if !breaker.Open() {
+			c.failure = &link.Error{Code: codeGossip, Detail: "gossip does not reach its node"}
+		}
+		breaker.Suspect(now)
+	case c.failureCode() == codeGossip: // gossip was the only evidence of a failure
+		c.markHealthy()
 	default:
-		q.breaker.tryNow(now)
-	}
-	q.watchLocked()
-	signal(q.wake)
-}
-
-// codeUnseen is the failure code for a collector whose node gossip has lost.
-const codeUnseen = "unseen"
-
-// worksLocked marks the collector as healthy.
-func (q *queue) worksLocked() {
-	if q.breaker.open() {
-		q.u.cfg.Logger.Debug("collector works again", "collector", q.id)
-	}
-	q.breaker, q.code, q.why = breaker{}, "", ""
-}
-
-// watchLocked starts the loop if a silent collector needs probing.
-func (q *queue) watchLocked() {
-	if q.breaker.state == silent && q.wantedLocked() {
-		q.runLocked()
+		breaker.EndBackoff(now)
 	}
 }
 
-// wantedLocked reports whether the collector's return matters: files are queued for it, or other
-// collectors are taking its share.
-func (q *queue) wantedLocked() bool { return q.listed && (q.total > 0 || !routing.IsAll(q.mode)) }
-
-// ask probes a silent collector if a probe is due. The probe carries no file, so it can be frequent
-// without reading a file or sending one to a hung collector.
-func (q *queue) ask() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.breaker.state != silent || !q.breaker.due(time.Now()) || q.asking || q.requests() > 0 || q.u.closing.Load() || !q.wantedLocked() {
+// recordResponse updates the collector's health from the results of a request. One receipt or
+// file-specific rejection marks it as healthy. Otherwise a failure opens the breaker, unless the
+// uploader is stopping. Local failures are ignored.
+func (c *collector) recordResponse(r *request, now time.Time, stopping bool) {
+	if r.generation != c.generation {
 		return
 	}
-	q.asking = true
-	nameless := q.peer.Collector == "" && (q.peer.Node == "" || q.peer.Node == httpapi.Unnamed)
-	peer, stranger := q.peer, q.kind == peerOriginal || q.kind == peerUnknown && nameless
-	q.u.wg.Go(func() { q.heard(peer, q.u.send.Reach(q.u.ctx, peer, stranger)) })
+	c.learnCapabilities()
+	var failure *link.Error
+	for i := range r.results {
+		err := r.results[i].Err
+		if err == nil {
+			c.hasEarlierMarks = c.hasEarlierMarks || r.closesEarlier
+			c.markHealthy()
+			return
+		}
+		switch e := link.ErrorOf(err); {
+		case e.Local():
+		case e.FileSpecific():
+			c.markHealthy()
+			return
+		default:
+			failure = e
+		}
+	}
+	if failure == nil || stopping {
+		return
+	}
+	if !c.schedule.Breaker.Open() || failure.Code != c.failureCode() {
+		c.log.Debug("collector fails, backing off", "collector", c.id, "code", failure.Code, "err", failure)
+	}
+	c.failure = failure
+	c.schedule.Breaker.Fail(now, schedule.Failure{
+		Unreachable: failure.Code == link.CodeUnreachable, NotReady: failure.Unavailable(), RetryAfter: failure.RetryAfter,
+	})
 }
 
-// heard records the result of a probe.
-func (q *queue) heard(peer transfer.Peer, err error) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.asking = false
-	signal(q.wake) // the probe blocked all requests, even to a new address
+// recordProbe updates the collector's health from the result of a probe.
+func (c *collector) recordProbe(generation int, err error, now time.Time) {
 	switch {
-	case peer != q.peer:
+	case generation != c.generation:
 	case err == nil:
-		q.worksLocked()
-	case q.breaker.open():
-		q.breaker.fail(time.Now(), silent, 0, true)
-		se := sendError(err)
-		q.code, q.why = se.Code, se.Error()
+		c.markHealthy()
+	case c.schedule.Breaker.Open():
+		c.failure = link.ErrorOf(err)
+		c.schedule.Breaker.Fail(now, schedule.Failure{Unreachable: true})
 	}
 }
 
-// works reports whether the collector may be chosen for a file that others could also take. That is
-// the case if it is healthy or due for a trial with one file.
-func (q *queue) works(now time.Time) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.mayTakeLocked(now, false)
+func (c *collector) markHealthy() {
+	if c.schedule.Breaker.Open() {
+		c.log.Debug("collector works again", "collector", c.id)
+	}
+	c.schedule.Breaker.Reset()
+	c.failure = nil
 }
 
-// mayTakeLocked implements works. A failing collector is not tried until its requests have ended,
-// and until then a file would bounce between it and the healthy collectors. alone means that no
-// collector is healthy.
-func (q *queue) mayTakeLocked(now time.Time, alone bool) bool {
+// learnCapabilities passes what the link has learned to the schedule.
+func (c *collector) learnCapabilities() {
+	can := c.link.Capabilities()
+	if can.Legacy && !c.legacy {
+		c.log.Warn("collector knows no receipts, deliveries to it are at-least-once", "collector", c.id)
+	}
+	c.legacy = can.Legacy
 	switch {
-	case !q.listed || q.draining || q.paused.holds():
-		return false
-	case q.breaker.state == fails:
-		return q.breaker.due(now) && !q.hasProbeLocked() && (alone || q.requests() == 0)
+	case can.Batches:
+		c.schedule.SetBatching(schedule.BatchingSupported)
+	case can.Known:
+		c.schedule.SetBatching(schedule.BatchingUnsupported)
+	default:
+		c.schedule.SetBatching(schedule.BatchingUnknown)
 	}
-	return q.breaker.state == works
 }
 
-// hasProbeLocked reports whether the queue holds a file that is suitable for a trial request.
-func (q *queue) hasProbeLocked() bool {
-	return q.depthLocked() > q.total || q.small.blameless() >= 0 || q.large.blameless() >= 0
-}
+// healthy reports whether the collector is in the table and not failing.
+func (c *collector) healthy() bool { return c.listed && !c.schedule.Breaker.Open() }
 
-// takes returns how many more files the collector can accept and how full its queue is, from 0 to 1.
-// It returns 0 and 1 if the collector is unavailable, or if bulk is set and less than a quarter of
-// its capacity is free. alone means that no other collector is healthy.
-func (q *queue) takes(now time.Time, bulk, alone bool) (n int, full float64) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	switch {
-	case !q.mayTakeLocked(now, alone):
-		return 0, 1
-	case q.breaker.open():
-		return 1, 0
+// failureCode returns the code of the last failure, or "" if there is none.
+func (c *collector) failureCode() string {
+	if c.failure == nil {
+		return ""
 	}
-	n = max(0, q.spareLocked())
-	if bulk && n*4 < q.pace { // each move costs two syncs
-		return 0, 1
+	return c.failure.Code
+}
+
+// failureText describes the last failure, or returns "" if there is none.
+func (c *collector) failureText() string {
+	switch c.failureCode() {
+	case "":
+		return ""
+	case codeGossip:
+		return c.failure.Detail
 	}
-	return n, 1 - float64(n)/float64(q.pace)
+	return c.failure.Error()
 }
 
-// depthLocked returns the number of files queued for or promised to the collector.
-func (q *queue) depthLocked() int {
-	if q.files == nil {
-		return q.promised
+// failoverAfterOf returns how long a file in doubt waits before it fails over.
+func failoverAfterOf(cl fsm.Cluster) time.Duration {
+	if cl.FailoverAfter > 0 {
+		return cl.FailoverAfter
 	}
-	return q.promised + q.files.Len()
+	return fsm.DefaultFailoverAfter
 }
-
-// spareLocked returns how many more files the collector may be given, at most its pace. Files that
-// are in their own backoff or await removal do not use up capacity.
-func (q *queue) spareLocked() int {
-	return min(q.pace, q.pace-q.depthLocked()+len(q.pauses)+len(q.unfinished))
-}
-
-// unhealthyLocked reports whether the collector is failing or has left the table.
-func (q *queue) unhealthyLocked() bool { return !q.listed || q.breaker.open() }

@@ -10,11 +10,12 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
 func TestFileThatIsCorruptedWhileItWaitsBecomesADeadLetter(t *testing.T) {
-	for _, size := range []int{10, heldFile + 1, smallFile + 1, streamed} {
+	for _, size := range []int{10, schedule.MaxBufferedSize + 1, schedule.MaxSmallSize + 1, minStreamedSize} {
 		synctest.Test(t, func(t *testing.T) {
 			b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "x"))
 			b.r.Paused = func(fsm.ClusterName, fsm.CollectorID) Pause { return Pause{Reason: "paused"} }

@@ -19,7 +19,7 @@ func BenchmarkThousandCollectors(b *testing.B) {
 		}
 		r := Routes{Rules: to("c"), Table: tableOf(cluster("c", mode, numbered("a", 1000)...))}
 		cfg := Config{MaxConn: 8, Window: 4096, Network: func() string { return "" }, Logger: slog.New(slog.DiscardHandler)}
-		up := Open(cfg, ob, &fakeNet{}, r)
+		up := Open(cfg, ob, (&fakeNet{}).open, r)
 		b.Run(string(mode)+"/file", func(b *testing.B) {
 			for b.Loop() {
 				up.admit(intake.File{Name: "f"})

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
@@ -68,9 +68,9 @@ func TestFailingDiskIsReported(t *testing.T) {
 				b, d := newFaultyBench(t, to("c"), cluster("c", fsm.ModeAll, "a"))
 				var log strings.Builder
 				b.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
-				b.net.set(func(_ string, o transfer.Offer, _ bool) error {
+				b.net.set(func(_ string, o link.Offer, _ bool) error {
 					if o.Name == "bad" {
-						return failWith(transfer.Permanent, "too-large")
+						return failWith(link.Permanent, "too-large")
 					}
 					return nil
 				})
@@ -88,13 +88,13 @@ func TestFailingDiskIsReported(t *testing.T) {
 				if strings.Contains(log.String(), name) {
 					t.Errorf("the log tells of it:\n%.2000s", log.String())
 				}
-				if st := b.target("a"); st.Status != httpapi.StatusStuck || !strings.Contains(st.Reason, name) || !strings.Contains(st.Remedy, b.dir) {
-					t.Errorf("reported as %q (%s; %s)", st.Status, st.Reason, st.Remedy)
+				if st := b.target("a"); st.Condition.Status != spool.StatusStuck || !strings.Contains(st.Condition.Reason, name) || !strings.Contains(st.Condition.Remedy, b.dir) {
+					t.Errorf("reported as %q (%s; %s)", st.Condition.Status, st.Condition.Reason, st.Condition.Remedy)
 				}
 				d.FailWhen(nil)
 				b.pass(time.Minute)
-				if st := b.target("a"); st.Status != httpapi.StatusOK {
-					t.Errorf("after it works again reported as %q (%s)", st.Status, st.Reason)
+				if st := b.target("a"); st.Condition.Status != spool.StatusOK {
+					t.Errorf("after it works again reported as %q (%s)", st.Condition.Status, st.Condition.Reason)
 				}
 				b.stop()
 			})
@@ -120,8 +120,8 @@ func TestAClusterQueueThatCannotHandOnIsReported(t *testing.T) {
 		})
 		dead.Store(false)
 		b.pass(time.Hour)
-		pool := func() httpapi.Queue { return b.up.Queues("out")[0] }
-		if q := pool(); q.Queue != "c@" || q.Status != httpapi.StatusStuck || !strings.Contains(q.Reason, "handed on") || !strings.Contains(q.Remedy, b.dir) {
+		pool := func() QueueStatus { return b.queues()[0] }
+		if q := pool(); q.Name != "c@" || q.Condition.Status != spool.StatusStuck || !strings.Contains(q.Condition.Reason, "handed on") || !strings.Contains(q.Condition.Remedy, b.dir) {
 			t.Errorf("reported as %+v", q)
 		}
 		if n := strings.Count(log.String(), "\n"); n > 5 {
@@ -129,7 +129,7 @@ func TestAClusterQueueThatCannotHandOnIsReported(t *testing.T) {
 		}
 		d.FailWhen(nil)
 		b.pass(time.Minute)
-		if q := pool(); q.Status != httpapi.StatusOK {
+		if q := pool(); q.Condition.Status != spool.StatusOK {
 			t.Errorf("after it works again reported as %+v", q)
 		}
 		b.wantEmpty()
@@ -144,7 +144,7 @@ func TestLogTellsOnlyOfFilesThatWereSetAside(t *testing.T) {
 		b.cfg.MaxAge = time.Hour
 		var log strings.Builder
 		b.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
-		b.net.set(func(string, transfer.Offer, bool) error { return failWith(transfer.Refused, transfer.CodeUnreachable) })
+		b.net.set(func(string, link.Offer, bool) error { return failWith(link.Refused, link.CodeUnreachable) })
 		b.start()
 		b.drop(numbered("f", 20)...)
 		d.FailWhen(func(op disktest.Op) error {
@@ -167,7 +167,7 @@ func TestFilesThatVanishDoNotFillTheLog(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a"))
 		var log strings.Builder
 		b.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
-		b.net.set(func(string, transfer.Offer, bool) error { return failWith(transfer.Refused, transfer.CodeUnreachable) })
+		b.net.set(func(string, link.Offer, bool) error { return failWith(link.Refused, link.CodeUnreachable) })
 		b.start()
 		b.drop(numbered("f", 300)...)
 		b.pass(time.Second)

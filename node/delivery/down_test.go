@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // down names the collectors whose nodes gossip does not reach.
@@ -49,13 +49,13 @@ func TestDownCollectorGetsNothingBeforeItAnswers(t *testing.T) {
 func TestDownCollectorThatRefusesIsThere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a"))
-		b.net.set(func(string, transfer.Offer, bool) error { return failWith(transfer.Permanent, "too-large") })
+		b.net.set(func(string, link.Offer, bool) error { return failWith(link.Permanent, "too-large") })
 		b.start()
 		b.up.SetDown(down("a"))
 		b.drop("one")
 		b.pass(time.Second)
-		if st := b.target("a"); st.State != httpapi.TargetOK {
-			t.Errorf("a answers and is %s (%s)", st.State, st.Reason)
+		if st := b.target("a"); st.State != StateOK {
+			t.Errorf("a answers and is %s (%s)", st.State, st.Condition.Reason)
 		}
 		b.stop()
 	})
@@ -70,8 +70,8 @@ func TestDownIsCopied(t *testing.T) {
 		b.up.SetDown(ids)
 		delete(ids, "a")
 		b.up.SetDown(ids)
-		if st := b.target("a"); st.State != httpapi.TargetOK {
-			t.Errorf("a is %s (%s) after it was taken out of the set", st.State, st.Reason)
+		if st := b.target("a"); st.State != StateOK {
+			t.Errorf("a is %s (%s) after it was taken out of the set", st.State, st.Condition.Reason)
 		}
 		b.stop()
 	})
@@ -103,7 +103,7 @@ func TestBoundFilesLeaveADownCollector(t *testing.T) {
 		files := numbered("f", 100)
 		b.drop(files...)
 		b.pass(100 * time.Millisecond)
-		if n := b.target("a").Queued; n < 10 {
+		if n := b.target("a").Depth.Files - b.target("a").InFlight; n < 10 {
 			t.Fatalf("%d files wait for a, want some", n)
 		}
 		b.up.SetDown(down("a"))
@@ -163,8 +163,8 @@ func TestDownCollectorThatAnswersIsUsed(t *testing.T) {
 				if n := len(b.net.got("a")) - before; n < 100 {
 					t.Fatalf("a answers and got %d of 400 files\n%s", n, b.state())
 				}
-				if st := b.target("a"); st.State != httpapi.TargetOK {
-					t.Errorf("a answers and is %s (%s)", st.State, st.Reason)
+				if st := b.target("a"); st.State != StateOK {
+					t.Errorf("a answers and is %s (%s)", st.State, st.Condition.Reason)
 				}
 				b.wantEmpty()
 				b.stop()
@@ -213,13 +213,13 @@ func TestReportOfADownCollector(t *testing.T) {
 		b.unreachable("a")
 		b.start()
 		b.up.SetDown(down("a"))
-		if st := b.target("a"); st.State != httpapi.TargetBackoff || !strings.Contains(st.Reason, "gossip does not reach") {
-			t.Errorf("before a try: %s (%s)", st.State, st.Reason)
+		if st := b.target("a"); st.State != StateBackoff || !strings.Contains(st.Condition.Reason, "gossip does not reach") {
+			t.Errorf("before a try: %s (%s)", st.State, st.Condition.Reason)
 		}
 		b.drop("one")
 		b.pass(time.Second)
-		if st := b.target("a"); st.State != httpapi.TargetBackoff || !strings.Contains(st.Reason, "made up by the test") {
-			t.Errorf("after a failure: %s (%s), want what failed", st.State, st.Reason)
+		if st := b.target("a"); st.State != StateBackoff || !strings.Contains(st.Condition.Reason, "made up by the test") {
+			t.Errorf("after a failure: %s (%s), want what failed", st.State, st.Condition.Reason)
 		}
 		b.stop()
 	})
@@ -241,9 +241,9 @@ func TestACollectorThatReturnsAfterRestartsGetsAll(t *testing.T) {
 		}
 		b.pass(5 * time.Second)
 		waiting := 0
-		for _, q := range b.up.Queues("out") {
-			waiting += q.Files
-			if q.Files > 0 && q.Status != httpapi.StatusWaiting {
+		for _, q := range b.queues() {
+			waiting += q.Depth.Files
+			if q.Depth.Files > 0 && q.Condition.Status != spool.StatusWaiting {
 				t.Errorf("%+v", q)
 			}
 		}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/node/routing"
 )
 
@@ -30,13 +30,13 @@ func TestOneUsesEachCollectorAndEachFileOnce(t *testing.T) {
 }
 
 func TestOneRefusedGoesToAnotherAtOnce(t *testing.T) {
-	for _, code := range []string{transfer.CodeUnreachable, "unavailable", "full"} {
+	for _, code := range []string{link.CodeUnreachable, "unavailable", "full"} {
 		t.Run(code, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := newBench(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
-				b.net.set(func(to string, _ transfer.Offer, _ bool) error {
+				b.net.set(func(to string, _ link.Offer, _ bool) error {
 					if to == "a" {
-						return failWith(transfer.Refused, code)
+						return failWith(link.Refused, code)
 					}
 					return nil
 				})
@@ -62,9 +62,9 @@ func TestOneRefusedGoesToAnotherAtOnce(t *testing.T) {
 func TestOneRefusesASingleFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
-		b.net.set(func(to string, o transfer.Offer, _ bool) error {
+		b.net.set(func(to string, o link.Offer, _ bool) error {
 			if to == "a" && strings.HasSuffix(o.Name, "7") {
-				return failWith(transfer.Refused, "full")
+				return failWith(link.Refused, "full")
 			}
 			return nil
 		})
@@ -84,9 +84,9 @@ func TestOneRefusesASingleFile(t *testing.T) {
 func TestRefusedFileTriesEachCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeKey, "a", "b", "d"))
-		b.net.set(func(to string, o transfer.Offer, _ bool) error {
+		b.net.set(func(to string, o link.Offer, _ bool) error {
 			if to != "d" && strings.HasPrefix(o.Name, "big") {
-				return failWith(transfer.Refused, "full")
+				return failWith(link.Refused, "full")
 			}
 			return nil
 		})
@@ -105,9 +105,9 @@ func TestFileThatAllRefuseBacksOff(t *testing.T) {
 	for _, mode := range []fsm.Mode{fsm.ModeOne, fsm.ModeKey} {
 		synctest.Test(t, func(t *testing.T) {
 			b := newBench(t, to("c"), cluster("c", mode, "a", "b", "d"))
-			b.net.set(func(_ string, o transfer.Offer, _ bool) error {
+			b.net.set(func(_ string, o link.Offer, _ bool) error {
 				if o.Name == "big" {
-					return failWith(transfer.Refused, "full")
+					return failWith(link.Refused, "full")
 				}
 				return nil
 			})
@@ -139,12 +139,12 @@ func TestOneUnknownOutcomeStays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
 		var first string
-		b.net.set(func(to string, _ transfer.Offer, _ bool) error {
+		b.net.set(func(to string, _ link.Offer, _ bool) error {
 			if first == "" {
 				first = to
 			}
 			if to == first {
-				return failWith(transfer.Unknown, transfer.CodeCut)
+				return failWith(link.Unknown, link.CodeCut)
 			}
 			return nil
 		})
@@ -158,9 +158,9 @@ func TestOneUnknownOutcomeStays(t *testing.T) {
 		b.stop()
 		// After the restart the collector is down, which says nothing about what
 		// became of the item in the run before.
-		b.net.set(func(to string, _ transfer.Offer, _ bool) error {
+		b.net.set(func(to string, _ link.Offer, _ bool) error {
 			if to == first {
-				return failWith(transfer.Refused, transfer.CodeUnreachable)
+				return failWith(link.Refused, link.CodeUnreachable)
 			}
 			return nil
 		})
@@ -232,7 +232,7 @@ func TestKeyMovesOnlyWithItsCollector(t *testing.T) {
 func TestOneWithAllDownWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
-		b.net.set(func(string, transfer.Offer, bool) error { return failWith(transfer.Refused, transfer.CodeUnreachable) })
+		b.net.set(func(string, link.Offer, bool) error { return failWith(link.Refused, link.CodeUnreachable) })
 		b.start()
 		files := numbered("f", 600)
 		b.drop(files...)
@@ -248,14 +248,4 @@ func TestOneWithAllDownWaits(t *testing.T) {
 		b.wantEmpty()
 		b.stop()
 	})
-}
-
-func TestBackoffDoublesToItsLimit(t *testing.T) {
-	for n, want := range map[int]time.Duration{1: 250 * time.Millisecond, 2: 500 * time.Millisecond, 7: 16 * time.Second, 8: 30 * time.Second, 1000: 30 * time.Second} {
-		for range 50 {
-			if d := Backoff(n); d < want/2 || d > want {
-				t.Fatalf("backoff(%d) = %s, want %s to %s", n, d, want/2, want)
-			}
-		}
-	}
 }

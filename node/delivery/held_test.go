@@ -10,14 +10,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// Of what is under way only files up to heldFile are in memory. Larger ones are
+// Of what is under way only files up to schedule.MaxBufferedSize are in memory. Larger ones are
 // hashed, and then read again by whoever sends them.
 func TestLargerFilesOfABatchStayOnDisk(t *testing.T) {
-	for size, held := range map[int64]bool{0: true, 1: true, heldFile: true, heldFile + 1: false, smallFile: false} {
+	for size, held := range map[int64]bool{0: true, 1: true, schedule.MaxBufferedSize: true, schedule.MaxBufferedSize + 1: false, schedule.MaxSmallSize: false} {
 		dir, content := t.TempDir(), make([]byte, size)
 		for i := range content {
 			content[i] = byte(rand.Uint32())
@@ -43,10 +44,8 @@ func TestLargerFilesOfABatchStayOnDisk(t *testing.T) {
 		if err != nil || len(items) != 1 {
 			t.Fatal(items, err)
 		}
-		u := &Uploader{outbox: ob}
-		q := newQueue(u, "c", "a")
-		q.files = files
-		o, release, err := q.open(newDelivery(items[0], time.Now()), false)
+		var r reader
+		o, release, err := r.open(t.Context(), files, newFile(items[0], time.Now()), false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -54,7 +53,7 @@ func TestLargerFilesOfABatchStayOnDisk(t *testing.T) {
 			t.Errorf("%d bytes: in memory %v, want %v", size, inMemory, held)
 		}
 		// The buffer that it was hashed in may be another file's by now.
-		lent := u.buffers.get(max(size, 1))
+		lent := r.buffers.get(max(size, 1))
 		if !held {
 			clear(*lent)
 		}

@@ -1,75 +1,96 @@
 package delivery
 
 import (
+	"log/slog"
+	"sync/atomic"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/history"
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// note records one history event per file. If more is not nil, it completes each event.
-func (u *Uploader) note(kind history.Kind, queue string, items []outbox.Item, more func(i int, e *history.Event)) {
-	if !u.cfg.History.Keeps() || len(items) == 0 {
+// maxLoggedDeadLetters is how many dead letters of one batch are logged individually.
+const maxLoggedDeadLetters = 5
+
+// recorder writes what happens to an outbox's files to the history and the log. It is safe for
+// concurrent use.
+type recorder struct {
+	outbox  string       // name of the outbox
+	history *history.Log // may be nil
+	log     *slog.Logger
+	dead    atomic.Uint64 // dead letters created
+}
+
+// record adds one history event per file. If complete is not nil, it is called for each event.
+func (r *recorder) record(kind history.Kind, queue string, items []outbox.Item, complete func(i int, e *history.Event)) {
+	if !r.history.Keeps() || len(items) == 0 {
 		return
 	}
 	now := time.Now()
 	events := make([]history.Event, len(items))
 	for i, it := range items {
 		events[i] = history.Event{
-			At: now, Kind: kind, Name: it.Name, ID: it.ID.String(), Size: it.Size, Spool: u.cfg.Spool, Queue: queue, Taken: it.Since,
+			At: now, Kind: kind, Name: it.Name, ID: it.ID.String(), Size: it.Size, Spool: r.outbox, Queue: queue, Taken: it.Since,
 		}
-		if more != nil {
-			more(i, &events[i])
+		if complete != nil {
+			complete(i, &events[i])
 		}
 	}
-	u.cfg.History.Add(events)
+	r.history.Add(events)
 }
 
-// noteDelivered records the files of a request that were delivered.
-func (q *queue) noteDelivered(r *request, results []transfer.Result) {
-	if !q.u.cfg.History.Keeps() {
+// delivered records the files of a finished request that have a receipt.
+func (r *recorder) delivered(req *request) {
+	if !r.history.Keeps() {
 		return
 	}
-	now, name := time.Now(), q.name()
-	events := make([]history.Event, 0, len(r.batch))
-	for i, d := range r.batch {
-		if results[i].Err != nil {
+	now := time.Now()
+	events := make([]history.Event, 0, len(req.Files))
+	for i, f := range req.Files {
+		if req.results[i].Err != nil {
 			continue
 		}
+		receipt := &req.results[i].Receipt
 		e := history.Event{
-			At: now, Kind: history.Delivered, Name: d.item.Name, ID: results[i].Receipt.ID, Size: d.item.Size, SHA: results[i].Receipt.SHA256,
-			Spool: q.u.cfg.Spool, Queue: name, Peer: r.node, Taken: d.item.Since, Attempts: d.attempts, Reason: d.why,
-			PossibleDuplicate: d.flagged,
+			At: now, Kind: history.Delivered, Name: f.item.Name, ID: receipt.ID, Size: f.item.Size, SHA: receipt.SHA256,
+			Spool: r.outbox, Queue: req.to.name, Peer: req.node, Taken: f.item.Since, Attempts: f.attempts, Reason: f.reason,
+			PossibleDuplicate: f.flagged,
 		}
-		if as := results[i].Receipt.PublishedAs; as != e.Name {
-			e.As = as
+		if receipt.PublishedAs != e.Name {
+			e.As = receipt.PublishedAs
 		}
-		if e.ID == "" { // the Node.js collector returns no receipt
-			e.ID = d.item.ID.String()
+		if e.ID == "" { // a Node.js collector returns no receipt
+			e.ID = f.item.ID.String()
 		}
 		events = append(events, e)
 	}
-	q.u.cfg.History.Add(events)
+	r.history.Add(events)
 }
 
-// noteMoved records files that moved to another queue.
-func (u *Uploader) noteMoved(from, to string, moved []outbox.Item, why string) {
-	u.note(history.Moved, from, moved, func(_ int, e *history.Event) { e.To, e.Reason = to, why })
+// moved records files that have moved to another queue.
+func (r *recorder) moved(from, to string, items []outbox.Item, reason string) {
+	r.record(history.Moved, from, items, func(_ int, e *history.Event) { e.To, e.Reason = to, reason })
 }
 
-// noteAside records the files that became dead letters: all items that are not in left.
-func (u *Uploader) noteAside(queue string, items []outbox.Item, whys []outbox.Reason, left map[spool.ID]outbox.Item) {
-	if !u.cfg.History.Keeps() {
-		return
-	}
-	var gone []outbox.Item
-	var reasons []outbox.Reason
+// deadLetters records the result of [outbox.Queue.SetAside]: all items that are not in left have
+// become dead letters. It logs the first few and the number of the rest.
+func (r *recorder) deadLetters(queue string, items []outbox.Item, reasons []outbox.Reason, left []outbox.Item) {
+	isLeft := idsOf(left)
+	var dead []outbox.Item
+	var causes []outbox.Reason
 	for i, it := range items {
-		if _, is := left[it.ID]; !is {
-			gone, reasons = append(gone, it), append(reasons, whys[i])
+		if !isLeft[it.ID] {
+			dead, causes = append(dead, it), append(causes, reasons[i])
 		}
 	}
-	u.note(history.SetAside, queue, gone, func(i int, e *history.Event) { e.Reason, e.Attempts = reasons[i].Reason, reasons[i].Attempts })
+	r.dead.Add(uint64(len(dead)))
+	r.record(history.SetAside, queue, dead, func(i int, e *history.Event) { e.Reason, e.Attempts = causes[i].Reason, causes[i].Attempts })
+	for i, it := range dead {
+		if i == maxLoggedDeadLetters {
+			r.log.Error("more files set aside in dead/", "files", len(dead)-i, "code", causes[i].Code)
+			return
+		}
+		r.log.Error("file set aside in dead/", "item", it.ID, "name", it.Name,
+			"code", causes[i].Code, "collector", causes[i].Collector, "reason", causes[i].Reason)
+	}
 }

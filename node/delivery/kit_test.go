@@ -18,8 +18,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
@@ -32,11 +31,11 @@ type fakeNet struct {
 	mu     sync.Mutex
 	has    map[string]map[string]string // collector → id → content
 	offers []offered
-	answer func(to string, o transfer.Offer, batch bool) error // nil: accept
-	bare   map[string]bool                                     // the original's collectors
-	hang   map[string]bool                                     // never answers, until the request is given up
-	delay  time.Duration                                       // of every request; not changed while the net is in use
-	asked  int                                                 // how often somebody asked whether a collector is there
+	answer func(to string, o link.Offer, batch bool) error // nil: accept
+	bare   map[string]bool                                 // the original's collectors
+	hang   map[string]bool                                 // never answers, until the request is given up
+	delay  time.Duration                                   // of every request; not changed while the net is in use
+	marks  map[string][]spool.Mark                         // by collector: the watermarks that were sent without a file
 }
 
 type offered struct {
@@ -45,71 +44,96 @@ type offered struct {
 	settled      []spool.Mark
 }
 
-func (f *fakeNet) Put(ctx context.Context, to transfer.Peer, o transfer.Offer) (transfer.Receipt, error) {
-	time.Sleep(f.delay)
-	return f.take(ctx, to, o, false)
+// open is a link.Opener. The host of the endpoint names the collector.
+func (f *fakeNet) open(to link.Endpoint) link.Link {
+	return &fakeLink{net: f, id: strings.TrimSuffix(to.Address, ":1")}
 }
 
-func (f *fakeNet) PutBatch(ctx context.Context, to transfer.Peer, os []transfer.Offer) ([]transfer.Result, error) {
-	time.Sleep(f.delay)
-	out := make([]transfer.Result, len(os))
-	for i, o := range os {
-		out[i].Receipt, out[i].Err = f.take(ctx, to, o, true)
+// fakeLink leads to one collector of a fakeNet. Like a real link, it learns the collector's
+// capabilities from the first receipt.
+type fakeLink struct {
+	net  *fakeNet
+	id   string
+	caps link.Capabilities // guarded by net.mu
+}
+
+func (l *fakeLink) Send(ctx context.Context, offers []link.Offer) []spool.Result {
+	time.Sleep(l.net.delay)
+	results := make([]spool.Result, len(offers))
+	for i, o := range offers {
+		r := &results[i]
+		if r.Receipt, r.Err = l.net.receive(ctx, l.id, o, len(offers) > 1); r.Err == nil {
+			l.net.mu.Lock()
+			l.caps = link.Capabilities{Known: true, Legacy: r.Receipt.Original, Batches: !r.Receipt.Original}
+			l.net.mu.Unlock()
+		}
 	}
-	return out, nil
+	return results
 }
 
-func (f *fakeNet) take(ctx context.Context, to transfer.Peer, o transfer.Offer, batch bool) (transfer.Receipt, error) {
-	id := strings.TrimSuffix(strings.TrimPrefix(to.Base, "http://"), ":1")
+// Probe fails if the collector hangs, or if a file would find it unreachable.
+func (l *fakeLink) Probe(context.Context) error {
+	f := l.net
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.hang[l.id] {
+		return failWith(link.Refused, link.CodeUnreachable)
+	}
+	if f.answer == nil {
+		return nil
+	}
+	if e, ok := errors.AsType[*link.Error](f.answer(l.id, link.Offer{}, false)); ok && e.Code == link.CodeUnreachable {
+		return e
+	}
+	return nil
+}
+
+func (l *fakeLink) Settle(_ context.Context, _ spool.SpoolID, marks []spool.Mark) error {
+	l.net.mu.Lock()
+	defer l.net.mu.Unlock()
+	if l.caps.Receipts() {
+		l.net.marks[l.id] = append(l.net.marks[l.id], marks...)
+	}
+	return nil
+}
+
+func (l *fakeLink) Capabilities() link.Capabilities {
+	l.net.mu.Lock()
+	defer l.net.mu.Unlock()
+	return l.caps
+}
+
+func (f *fakeNet) receive(ctx context.Context, id string, o link.Offer, batch bool) (spool.Receipt, error) {
 	if f.hangs(id) {
 		<-ctx.Done()
-		return transfer.Receipt{}, failWith(transfer.Unknown, transfer.CodeCanceled)
+		return spool.Receipt{}, failWith(link.Unknown, link.CodeCanceled)
 	}
 	body, err := io.ReadAll(io.NewSectionReader(o.Body, 0, o.Size))
 	if err != nil {
-		return transfer.Receipt{}, &transfer.SendError{Outcome: transfer.Refused, Code: transfer.CodeSource, Err: err}
+		return spool.Receipt{}, &link.Error{Outcome: link.Refused, Code: link.CodeSource, Err: err}
 	}
 	if sha256.Sum256(body) != *o.Digest {
-		return transfer.Receipt{}, &transfer.SendError{Outcome: transfer.Passing, Status: 422, Code: codeDigestMismatch}
+		return spool.Receipt{}, &link.Error{Outcome: link.Transient, Status: 422, Code: link.CodeDigestMismatch}
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.offers = append(f.offers, offered{id, o.Key, o.Name, batch, o.PossibleDuplicate, o.Settled})
 	if f.answer != nil {
 		if err := f.answer(id, o, batch); err != nil {
-			return transfer.Receipt{}, err
+			return spool.Receipt{}, err
 		}
 	}
 	if f.has[id] == nil {
 		f.has[id] = map[string]string{}
 	}
 	f.has[id][o.Key] = o.Name + "=" + string(body)
-	return transfer.Receipt{ID: o.Key, Size: o.Size, Original: f.bare[id]}, nil
+	return spool.Receipt{ID: o.Key, Size: o.Size, Original: f.bare[id]}, nil
 }
 
 func (f *fakeNet) hangs(id string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.hang[id]
-}
-
-// Reach answers as the collector would answer a file: one that can't be reached, or hangs,
-// is not there.
-func (f *fakeNet) Reach(ctx context.Context, to transfer.Peer, _ bool) error {
-	id := strings.TrimSuffix(strings.TrimPrefix(to.Base, "http://"), ":1")
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.asked++
-	if f.hang[id] {
-		return failWith(transfer.Refused, transfer.CodeUnreachable)
-	}
-	if f.answer == nil {
-		return nil
-	}
-	if se, ok := errors.AsType[*transfer.SendError](f.answer(id, transfer.Offer{}, false)); ok && se.Code == transfer.CodeUnreachable {
-		return se
-	}
-	return nil
 }
 
 // got returns what a collector has, sorted.
@@ -135,14 +159,14 @@ func (f *fakeNet) offersTo(collector string) (out []offered) {
 	return out
 }
 
-func (f *fakeNet) set(answer func(to string, o transfer.Offer, batch bool) error) {
+func (f *fakeNet) set(answer func(to string, o link.Offer, batch bool) error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.answer = answer
 }
 
-func failWith(o transfer.Outcome, code string) error {
-	return &transfer.SendError{Outcome: o, Code: code, Detail: "made up by the test"}
+func failWith(o link.Outcome, code string) error {
+	return &link.Error{Outcome: o, Code: code, Detail: "made up by the test"}
 }
 
 // bench is one uploader over a real outbox and a fake network. Tests with it
@@ -215,7 +239,7 @@ func newBench(t *testing.T, rules ruleset, cs ...fsm.Cluster) *bench {
 	b := &bench{
 		t: t, dir: t.TempDir(),
 		// An answer takes time, or who is free first is up to the scheduler.
-		net: &fakeNet{has: map[string]map[string]string{}, delay: time.Millisecond},
+		net: &fakeNet{has: map[string]map[string]string{}, marks: map[string][]spool.Mark{}, delay: time.Millisecond},
 		cfg: Config{MaxConn: 8, Window: 4096, Network: func() string { return "" }, Logger: slog.New(slog.DiscardHandler)},
 		r:   Routes{Rules: rules, Table: tableOf(cs...)},
 	}
@@ -225,28 +249,18 @@ func newBench(t *testing.T, rules ruleset, cs ...fsm.Cluster) *bench {
 
 func (b *bench) start() {
 	b.t.Helper()
-	b.startOver(b.net, 0)
+	b.startWith(b.net.open)
 }
 
-// startOver starts the uploader with other collectors than the fake ones, and a
-// number of requests that is fixed unless it is 0.
-func (b *bench) startOver(net Sender, fixed int) {
+// startWith starts the uploader with the given links.
+func (b *bench) startWith(open link.Opener) {
 	b.t.Helper()
 	ob, err := outbox.Open(context.Background(), outbox.Config{Dir: b.dir, Config: intake.Config{Ready: b.ready, Grace: 50 * time.Millisecond}, MaxAge: b.cfg.MaxAge, OpenDir: b.openDir})
 	if err != nil {
 		b.t.Fatal(err)
 	}
 	b.ob = ob
-	b.up = Open(b.cfg, ob, net, b.r)
-	if fixed > 0 {
-		b.up.mu.Lock()
-		for _, q := range b.up.queues {
-			q.mu.Lock()
-			q.limit = limiter{few: fixed, many: fixed, limit: fixed}
-			q.mu.Unlock()
-		}
-		b.up.mu.Unlock()
-	}
+	b.up = Open(b.cfg, ob, open, b.r)
 }
 
 // routes replaces rules and table.
@@ -330,22 +344,32 @@ func (b *bench) left() (out []string) {
 }
 
 func (b *bench) state() string {
-	targets, _ := b.up.Report()
-	raw, _ := json.MarshalIndent(map[string]any{"targets": targets, "outbox": b.ob.Stats(), "queues": b.up.Queues("out"), "left": b.left()}, "", " ")
+	raw, _ := json.MarshalIndent(map[string]any{"outbox": b.ob.Stats(), "queues": b.up.Status(), "left": b.left()}, "", " ")
 	return string(raw)
 }
 
-// target is what the report says of one collector.
-func (b *bench) target(id string) httpapi.Target {
+// target returns the status of a collector's queue.
+func (b *bench) target(id fsm.CollectorID) QueueStatus {
 	b.t.Helper()
-	targets, _ := b.up.Report()
-	for _, target := range targets {
-		if target.Collector == id {
-			return target
+	for _, s := range b.up.Status() {
+		if s.Collector == id {
+			return s
 		}
 	}
-	b.t.Fatalf("the report has no collector %s", id)
-	return httpapi.Target{}
+	b.t.Fatalf("collector %s has no queue", id)
+	return QueueStatus{}
+}
+
+// queues returns the status of the queues that an operator sees.
+func (b *bench) queues() []QueueStatus {
+	return slices.DeleteFunc(b.up.Status(), func(s QueueStatus) bool { return !s.HasDirectory || s.State == StateGone && s.Depth.Files == 0 })
+}
+
+// newIdleQueue returns a queue for a healthy collector, whose loop does not run.
+func newIdleQueue() *queue {
+	q := newQueue(&Uploader{cfg: Config{MaxConn: 8}, outbox: &outbox.Outbox{}}, "c", "a")
+	q.collector.listed = true
+	return q
 }
 
 // dead lists the dead letters.

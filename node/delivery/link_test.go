@@ -3,6 +3,7 @@ package delivery
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"sync"
@@ -11,13 +12,15 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // link is a way to a collector. A request takes a round trip, and the longer of the
 // times that its bytes take on a connection of its own and on the way that all
 // share.
-type link struct {
+type profile struct {
 	roundTrip time.Duration
 	perConn   float64 // bytes per second; 0: no bound
 	shared    float64 // bytes per second, of all requests together
@@ -26,7 +29,7 @@ type link struct {
 
 // linkNet stands for a collector at the end of a link, in a bubble's time.
 type linkNet struct {
-	link
+	profile
 
 	mu       sync.Mutex
 	free     time.Time // when the link is through with what was given to it
@@ -38,30 +41,33 @@ type linkNet struct {
 // perFile is what a file costs on the link beside its content.
 const perFile = 300
 
-func (n *linkNet) Put(ctx context.Context, _ transfer.Peer, o transfer.Offer) (transfer.Receipt, error) {
-	if err := n.carry(ctx, 1, o.Size+perFile); err != nil {
-		return transfer.Receipt{}, err
-	}
-	return transfer.Receipt{ID: o.Key, Size: o.Size, Original: n.original}, nil
-}
+func (n *linkNet) open(link.Endpoint) link.Link { return n }
 
-func (n *linkNet) PutBatch(ctx context.Context, _ transfer.Peer, os []transfer.Offer) ([]transfer.Result, error) {
+func (n *linkNet) Send(ctx context.Context, offers []link.Offer) []spool.Result {
 	var bytes int64
-	for _, o := range os {
+	for _, o := range offers {
 		bytes += o.Size + perFile
 	}
-	if err := n.carry(ctx, len(os), bytes); err != nil {
-		return nil, err
+	err := n.carry(ctx, len(offers), bytes)
+	results := make([]spool.Result, len(offers))
+	for i, o := range offers {
+		results[i] = spool.Result{Receipt: spool.Receipt{ID: o.Key, Size: o.Size, Original: n.original}, Err: err}
 	}
-	out := make([]transfer.Result, len(os))
-	for i, o := range os {
-		out[i].Receipt = transfer.Receipt{ID: o.Key, Size: o.Size}
-	}
-	return out, nil
+	return results
 }
 
-// Reach is not asked: the collector never fails.
-func (n *linkNet) Reach(context.Context, transfer.Peer, bool) error { return nil }
+func (n *linkNet) Probe(context.Context) error { return nil }
+
+func (n *linkNet) Settle(context.Context, spool.SpoolID, []spool.Mark) error { return nil }
+
+func (n *linkNet) Capabilities() link.Capabilities {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if len(n.arrivals) == 0 {
+		return link.Capabilities{}
+	}
+	return link.Capabilities{Known: true, Legacy: n.original, Batches: !n.original}
+}
 
 // carry returns when the files have arrived and the answer is back.
 func (n *linkNet) carry(ctx context.Context, files int, bytes int64) error {
@@ -90,7 +96,7 @@ func (n *linkNet) carry(ctx context.Context, files int, bytes int64) error {
 	}()
 	select {
 	case <-ctx.Done():
-		return failWith(transfer.Unknown, transfer.CodeCanceled)
+		return failWith(link.Unknown, link.CodeCanceled)
 	case <-timer.C:
 	}
 	n.mu.Lock()
@@ -121,7 +127,13 @@ func overLink(t *testing.T, net *linkNet, files, fixed int) {
 				t.Fatal(err)
 			}
 		}
-		b.startOver(net, fixed)
+		table := b.r.Table
+		b.r.Table = fsm.Table{} // no file is claimed before the schedule is replaced
+		b.startWith(net.open)
+		b.up.mu.Lock()
+		*b.up.queueLocked("c", "a").schedule = *schedule.New[*file](schedule.Config{MaxRequests: 30, BaseRequests: fixed, Rand: rand.New(rand.NewPCG(1, 2))})
+		b.up.mu.Unlock()
+		b.routes(to("c"), table.Clusters["c"])
 		for len(b.left()) > 0 {
 			b.pass(10 * time.Second)
 		}
@@ -133,20 +145,20 @@ func overLink(t *testing.T, net *linkNet, files, fixed int) {
 }
 
 var links = []struct {
-	name  string
-	link  link
-	files int
+	name    string
+	profile profile
+	files   int
 	// best is what the best number of requests up to 30 gives, in files per second.
 	// TestUploaderFillsTheLinkLikeTheBestFixedNumber measures it.
 	best  float64
 	quick bool // few enough files for every run of the tests
 }{
-	{"loopback", link{roundTrip: 2 * time.Millisecond, shared: 12 << 20}, 12_000, 9500, false},
-	{"20 ms", link{roundTrip: 20 * time.Millisecond, shared: 20 << 20}, 12_000, 15_900, false},
-	{"200 ms", link{roundTrip: 200 * time.Millisecond, shared: 8 << 20}, 20_000, 6350, false},
-	{"200 ms, slow connections", link{roundTrip: 200 * time.Millisecond, perConn: 89e3, shared: 4 << 20}, 40_000, 1650, false},
-	{"20 ms, the original", link{roundTrip: 20 * time.Millisecond, shared: 4 << 20, original: true}, 1_000, 1470, true},
-	{"200 ms, the original", link{roundTrip: 200 * time.Millisecond, shared: 4 << 20, original: true}, 1_000, 150, true},
+	{"loopback", profile{roundTrip: 2 * time.Millisecond, shared: 12 << 20}, 12_000, 9500, false},
+	{"20 ms", profile{roundTrip: 20 * time.Millisecond, shared: 20 << 20}, 12_000, 15_900, false},
+	{"200 ms", profile{roundTrip: 200 * time.Millisecond, shared: 8 << 20}, 20_000, 6350, false},
+	{"200 ms, slow connections", profile{roundTrip: 200 * time.Millisecond, perConn: 89e3, shared: 4 << 20}, 40_000, 1650, false},
+	{"20 ms, the original", profile{roundTrip: 20 * time.Millisecond, shared: 4 << 20, original: true}, 1_000, 1470, true},
+	{"200 ms, the original", profile{roundTrip: 200 * time.Millisecond, shared: 4 << 20, original: true}, 1_000, 150, true},
 }
 
 // Once it is found, the number of requests gives at least eight tenths of what the
@@ -158,7 +170,7 @@ func TestUploaderFillsTheLink(t *testing.T) {
 				t.Skip("many files: set BUCKET_RELAY_FULL=1")
 			}
 			t.Parallel()
-			net := &linkNet{link: c.link}
+			net := &linkNet{profile: c.profile}
 			overLink(t, net, c.files, 0)
 			g := net.goodput(0.5, 0.95)
 			t.Logf("%.0f files/s, %.0f over all, at most %d requests", g, net.goodput(0, 1), net.most)
@@ -178,7 +190,7 @@ func TestUploaderFillsTheLinkLikeTheBestFixedNumber(t *testing.T) {
 				t.Skip("many files: set BUCKET_RELAY_FULL=1")
 			}
 			t.Parallel()
-			net := &linkNet{link: c.link}
+			net := &linkNet{profile: c.profile}
 			overLink(t, net, c.files, 30)
 			best := net.goodput(0.5, 0.95)
 			t.Logf("%.0f files/s, %.0f over all", best, net.goodput(0, 1))

@@ -14,7 +14,7 @@ func TestAPausedCollectorGetsNothing(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			b := newBench(t, to("c"), cluster("c", mode, "a", "b"))
 			b.start()
-			paused := b.up.routes
+			paused := b.r
 			paused.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) Pause {
 				if id == "a" {
 					return Pause{Reason: "paused"}
@@ -46,13 +46,13 @@ func TestAPausedClusterKeepsItsFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeOne, "a"))
 		b.start()
-		paused := b.up.routes
+		paused := b.r
 		paused.Paused = func(fsm.ClusterName, fsm.CollectorID) Pause { return Pause{Reason: "paused"} }
 		b.up.SetRoutes(paused)
 		files := numbered("f", 50)
 		b.drop(files...)
 		b.pass(time.Minute)
-		if n, qs := len(b.net.offersTo("a")), b.up.Queues(""); n > 0 || len(qs) == 0 || qs[0].Files != len(files) || qs[0].Reason != "paused" {
+		if n, qs := len(b.net.offersTo("a")), b.queues(); n > 0 || len(qs) == 0 || qs[0].Depth.Files != len(files) || qs[0].Condition.Reason != "paused" {
 			t.Errorf("%d offers; %+v", n, qs)
 		}
 		paused.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) Pause {

@@ -2,13 +2,15 @@ package delivery
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // gateNet is a fakeNet whose collector "a" answers only once the gate is open.
@@ -20,16 +22,26 @@ type gateNet struct {
 
 func newGateNet(n *fakeNet) *gateNet { return &gateNet{fakeNet: n, gate: make(chan struct{})} }
 
-func (g *gateNet) Put(ctx context.Context, to transfer.Peer, o transfer.Offer) (transfer.Receipt, error) {
-	if to.Base == "http://a:1" {
-		select {
-		case <-g.gate:
-		case <-ctx.Done():
-			g.cut.Add(1)
-			return transfer.Receipt{}, failWith(transfer.Unknown, transfer.CodeCanceled)
-		}
+func (g *gateNet) open(to link.Endpoint) link.Link {
+	if to.Address != "a:1" {
+		return g.fakeNet.open(to)
 	}
-	return g.fakeNet.Put(ctx, to, o)
+	return gateLink{g.fakeNet.open(to), g}
+}
+
+type gateLink struct {
+	link.Link
+	net *gateNet
+}
+
+func (l gateLink) Send(ctx context.Context, offers []link.Offer) []spool.Result {
+	select {
+	case <-l.net.gate:
+		return l.Link.Send(ctx, offers)
+	case <-ctx.Done():
+		l.net.cut.Add(1)
+		return slices.Repeat([]spool.Result{{Err: failWith(link.Unknown, link.CodeCanceled)}}, len(offers))
+	}
 }
 
 // An answer from an address that the collector left says nothing about what is at
@@ -38,7 +50,7 @@ func TestAnswerFromAnOldAddressProvesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a"))
 		net := newGateNet(b.net)
-		b.startOver(net, 0)
+		b.startWith(net.open)
 		b.drop("f")
 		b.pass(time.Second)
 		moved := cluster("c", fsm.ModeAll, "a")
@@ -48,14 +60,11 @@ func TestAnswerFromAnOldAddressProvesNothing(t *testing.T) {
 		b.pass(time.Second)
 		b.wantHas("a", "f")
 		b.wantEmpty()
-		b.up.mu.Lock()
-		a := b.up.queueLocked("c", "a")
-		b.up.mu.Unlock()
-		a.mu.Lock()
-		if a.kind != peerUnknown {
-			t.Errorf("kind %v", a.kind)
+		b.drop(numbered("g", 10)...)
+		b.pass(time.Second)
+		if first := b.net.offersTo("elsewhere")[0]; first.batch {
+			t.Error("the first request to the new address is a batch")
 		}
-		a.mu.Unlock()
 		b.stop()
 	})
 }
@@ -66,7 +75,7 @@ func TestCloseWaitsForACollectorThatLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a"))
 		net := newGateNet(b.net)
-		b.startOver(net, 0)
+		b.startWith(net.open)
 		b.drop("f")
 		b.pass(time.Second)
 		b.up.SetRoutes(Routes{Rules: b.r.Rules, Table: tableOf(cluster("c", fsm.ModeAll, "b"))})
@@ -88,9 +97,9 @@ func TestWhatMovesOnIsSentAtOnce(t *testing.T) {
 		b.drop("first")
 		b.pass(time.Second)
 		b.wantHas("x", "first")
-		b.net.set(func(to string, _ transfer.Offer, _ bool) error {
+		b.net.set(func(to string, _ link.Offer, _ bool) error {
 			if to == "x" {
-				return failWith(transfer.Unknown, transfer.CodeCut)
+				return failWith(link.Unknown, link.CodeCut)
 			}
 			return nil
 		})

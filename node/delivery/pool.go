@@ -2,12 +2,12 @@ package delivery
 
 import (
 	"errors"
-	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -23,12 +23,12 @@ type pool struct {
 	fault   error         // last error moving files or making dead letters; guarded by Uploader.mu
 }
 
-// loop empties the pool until the uploader ends.
+// loop empties the pool until the uploader stops.
 func (p *pool) loop() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	// Scan once, so that files from an earlier run are counted even if no collector takes files.
-	first, _ := p.files.Take(p.u.ctx, 1) // a lasting error recurs in handOut
+	first, _ := p.files.Take(p.u.ctx, 1) // a lasting error recurs in distribute
 	p.files.Return(first...)
 	for {
 		wake, files := p.wake, p.files.Wake()
@@ -45,7 +45,7 @@ func (p *pool) loop() {
 		if !p.turn.TryLock() {
 			continue
 		}
-		err := errors.Join(p.expire(), p.handOut())
+		err := errors.Join(p.expire(), p.distribute())
 		p.turn.Unlock()
 		p.u.mu.Lock()
 		p.fault = err
@@ -53,21 +53,21 @@ func (p *pool) loop() {
 		timer.Stop()
 		switch {
 		case err != nil:
-			timer.Reset(loadPause)
+			timer.Reset(diskRetryDelay)
 		case p.u.cfg.MaxAge > 0 && p.files.Len() > 0:
-			timer.Reset(max(time.Second, p.u.cfg.MaxAge/8))
+			timer.Reset(expiryInterval(p.u.cfg.MaxAge))
 		}
 	}
 }
 
-// handOut moves files to collectors until it runs out of files or capacity. If no collector has
+// distribute moves files to collectors until it runs out of files or capacity. If no collector has
 // capacity, it still checks for files, because a queue wakes only a pool that is not empty. Any
 // error is a disk error.
-func (p *pool) handOut() error {
+func (p *pool) distribute() error {
 	for p.u.ctx.Err() == nil && !p.u.closing.Load() {
 		p.u.mu.Lock()
-		q, n := p.u.leastFullLocked(p.u.members[p.cluster], true)
-		if p.u.routes.pausedAt(p.cluster, "").holds() {
+		q, n := leastFull(p.u.router.members[p.cluster], true)
+		if p.u.router.pauseOf(p.cluster, "").active() {
 			q = nil
 		}
 		p.u.mu.Unlock()
@@ -77,12 +77,12 @@ func (p *pool) handOut() error {
 			}
 			n = 1
 		}
-		items, err := p.files.Take(p.u.ctx, min(n, batchFiles))
+		items, err := p.files.Take(p.u.ctx, min(n, schedule.MaxBatchFiles))
 		if err == nil && len(items) == 0 {
 			return nil
 		}
 		if err == nil && q != nil {
-			err = p.give(items, q)
+			err = p.moveTo(items, q)
 		} else {
 			p.files.Return(items...)
 		}
@@ -93,9 +93,9 @@ func (p *pool) handOut() error {
 	return nil
 }
 
-// give moves files to the queue of a collector.
-func (p *pool) give(items []outbox.Item, to *queue) error {
-	files, err := p.u.outbox.Queue(to.name())
+// moveTo moves files to the queue of a collector.
+func (p *pool) moveTo(items []outbox.Item, to *queue) error {
+	files, err := p.u.outbox.Queue(to.name)
 	if err != nil {
 		p.files.Return(items...)
 		return err
@@ -109,20 +109,21 @@ func (p *pool) give(items []outbox.Item, to *queue) error {
 
 // expire turns files older than MaxAge into dead letters. Any error is a disk error.
 func (p *pool) expire() error {
-	most := p.u.cfg.MaxAge
-	for most > 0 && p.u.ctx.Err() == nil {
-		if oldest := p.files.Depth().Oldest; oldest.IsZero() || time.Since(oldest) < most {
+	maxAge := p.u.cfg.MaxAge
+	for maxAge > 0 && p.u.ctx.Err() == nil {
+		if oldest := p.files.Depth().Oldest; oldest.IsZero() || time.Since(oldest) < maxAge {
 			return nil
 		}
-		items, err := p.files.Take(p.u.ctx, batchFiles)
-		isOld := func(it outbox.Item) bool { return time.Since(it.Since) >= most }
+		items, err := p.files.Take(p.u.ctx, schedule.MaxBatchFiles)
+		isOld := func(it outbox.Item) bool { return time.Since(it.Since) >= maxAge }
 		old := slices.DeleteFunc(slices.Clone(items), func(it outbox.Item) bool { return !isOld(it) })
 		p.files.Return(slices.DeleteFunc(items, isOld)...)
-		whys := slices.Repeat([]outbox.Reason{{Code: codeMaxAge, Cluster: string(p.cluster),
-			Reason: "older than max_age (" + most.String() + "); no collector of the cluster took it"}}, len(old))
-		left, asideErr := p.u.setAside(p.files, old, whys)
-		p.files.Return(slices.Collect(maps.Values(left))...)
-		if err = errors.Join(err, asideErr); err != nil || len(old) == 0 {
+		reasons := slices.Repeat([]outbox.Reason{{Code: codeMaxAge, Cluster: string(p.cluster),
+			Reason: "older than max_age (" + maxAge.String() + "); no collector of the cluster took it"}}, len(old))
+		left, deadErr := p.files.SetAside(p.u.ctx, old, reasons)
+		p.u.events.deadLetters(p.files.Name(), old, reasons, left)
+		p.files.Return(left...)
+		if err = errors.Join(err, deadErr); err != nil || len(old) == 0 {
 			return err
 		}
 	}

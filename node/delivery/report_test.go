@@ -8,8 +8,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/link"
 )
 
 // Each collector's deliveries are counted apart, and a failed attempt is none.
@@ -20,15 +19,15 @@ func TestReportCountsDeliveries(t *testing.T) {
 		b.start()
 		b.drop(numbered("f", 3)...)
 		b.pass(time.Second)
-		if at, want := b.target("a").Delivered, uint64(3); at != want {
+		if at, want := b.target("a").Totals.Delivered, uint64(3); at != want {
 			t.Errorf("delivered to a: %d, want %d", at, want)
 		}
-		if at := b.target("b").Delivered; at != 0 {
+		if at := b.target("b").Totals.Delivered; at != 0 {
 			t.Errorf("delivered to b, which refuses: %d, want 0", at)
 		}
 		dead.Store(false)
 		b.pass(2 * time.Minute)
-		if at := b.target("b").Delivered; at != 3 {
+		if at := b.target("b").Totals.Delivered; at != 3 {
 			t.Errorf("delivered to b after it came back: %d, want 3", at)
 		}
 		b.stop()
@@ -41,28 +40,28 @@ func TestCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
 		b.net.delay = 0
-		b.net.set(func(to string, o transfer.Offer, _ bool) error {
+		b.net.set(func(to string, o link.Offer, _ bool) error {
 			switch {
 			case to == "b" && o.Name == "f1":
-				return failWith(transfer.Permanent, "too-large")
+				return failWith(link.Permanent, "too-large")
 			case to == "b" && o.Name == "f2":
-				return failWith(transfer.Permanent, "What a\ncode")
+				return failWith(link.Permanent, "What a\ncode")
 			}
 			return nil
 		})
 		b.start()
 		b.drop("f1", "f2", "f3")
 		b.pass(time.Minute)
-		got := b.up.Counts()
-		if want := map[string]uint64{"too-large": 1, codeOther: 1}; !maps.Equal(got.Failures, want) || got.SetAside != 2 {
-			t.Errorf("failures %v, %d set aside; want %v and 2", got.Failures, got.SetAside, want)
+		got := b.up.Totals()
+		if want := map[string]uint64{"too-large": 1, codeOther: 1}; !maps.Equal(got.Failures, want) || got.DeadLetters != 2 {
+			t.Errorf("failures %v, %d set aside; want %v and 2", got.Failures, got.DeadLetters, want)
 		}
-		if x, y := b.target("a"), b.target("b"); x.Delivered != 3 || y.Delivered != 1 || y.DeliveredBytes == 0 || x.DeliveredBytes != 3*y.DeliveredBytes {
+		if x, y := b.target("a"), b.target("b"); x.Totals.Delivered != 3 || y.Totals.Delivered != 1 || y.Totals.DeliveredBytes == 0 || x.Totals.DeliveredBytes != 3*y.Totals.DeliveredBytes {
 			t.Errorf("delivered: %+v, %+v", x, y)
 		}
-		var want httpapi.DeliveryTimes
+		var want Histogram
 		for range 4 {
-			want.Add(0)
+			want.add(0)
 		}
 		if got.Times != want {
 			t.Errorf("times: %v, want %v", got.Times, want)
@@ -73,12 +72,12 @@ func TestCounts(t *testing.T) {
 
 // Codes are made up by whoever answers.
 func TestCodesAreBounded(t *testing.T) {
-	var a totals
+	var a Totals
 	for i := range 1000 {
-		a.countFailure(fmt.Sprintf("code-%d", i))
+		a.countFailure(fmt.Sprintf("code-%d", i), 1)
 	}
-	a.countFailure(transfer.CodeCanceled)
-	if len(a.failures) != mostCodes+1 || a.failures[codeOther] != 1000-mostCodes {
-		t.Errorf("%d codes, %d others", len(a.failures), a.failures[codeOther])
+	a.countFailure(link.CodeCanceled, 1)
+	if len(a.Failures) != maxCodes+1 || a.Failures[codeOther] != 1000-maxCodes {
+		t.Errorf("%d codes, %d others", len(a.Failures), a.Failures[codeOther])
 	}
 }

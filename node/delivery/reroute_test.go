@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/link"
 )
 
 // unreachable makes one collector unreachable while the result is true.
@@ -19,10 +19,10 @@ func (b *bench) unreachable(collector string) *atomic.Bool {
 }
 
 // refusesAt makes one collector unreachable while down is true.
-func refusesAt(collector string, down *atomic.Bool) func(string, transfer.Offer, bool) error {
-	return func(to string, _ transfer.Offer, _ bool) error {
+func refusesAt(collector string, down *atomic.Bool) func(string, link.Offer, bool) error {
+	return func(to string, _ link.Offer, _ bool) error {
 		if to == collector && down.Load() {
-			return failWith(transfer.Refused, transfer.CodeUnreachable)
+			return failWith(link.Refused, link.CodeUnreachable)
 		}
 		return nil
 	}
@@ -81,9 +81,9 @@ func TestFilesStayInTheirCluster(t *testing.T) {
 func TestReloadLeavesARetryToItsCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
-		b.net.set(func(to string, _ transfer.Offer, _ bool) error {
+		b.net.set(func(to string, _ link.Offer, _ bool) error {
 			if to == "a" {
-				return failWith(transfer.Permanent, "too-large")
+				return failWith(link.Permanent, "too-large")
 			}
 			return nil
 		})

@@ -10,18 +10,19 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 var (
-	errLost        = failWith(transfer.Unknown, transfer.CodeCut)
-	errUnreachable = failWith(transfer.Refused, transfer.CodeUnreachable)
+	errLost        = failWith(link.Unknown, link.CodeCut)
+	errUnreachable = failWith(link.Refused, link.CodeUnreachable)
 )
 
 // failing makes each listed collector fail every request with its error.
 func (b *bench) failing(errs map[string]error) {
-	b.net.set(func(to string, _ transfer.Offer, _ bool) error { return errs[to] })
+	b.net.set(func(to string, _ link.Offer, _ bool) error { return errs[to] })
 }
 
 // startInDoubt starts the uploader and leaves files in doubt at collector a, before the other
@@ -84,7 +85,7 @@ func TestFileKeepsItsIDAtEachCollector(t *testing.T) {
 						b.stop()
 						b.start()
 					}
-					b.net.set(func(to string, _ transfer.Offer, _ bool) error {
+					b.net.set(func(to string, _ link.Offer, _ bool) error {
 						if to == c.back {
 							return nil
 						}
@@ -114,7 +115,7 @@ func TestBacklogInDoubtFailsOver(t *testing.T) {
 		b.failing(map[string]error{"a": errUnreachable})
 		files := numbered("f", 300)
 		b.drop(files...)
-		if err := os.WriteFile(filepath.Join(b.dir, "large"), make([]byte, 2*smallFile), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(b.dir, "large"), make([]byte, 2*schedule.MaxSmallSize), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		b.start()
@@ -146,7 +147,7 @@ func TestStandInInDoubtGetsFailoverAfterToo(t *testing.T) {
 		b := newBench(t, to("c"))
 		b.startInDoubt(cluster("c", fsm.ModeOne, "a", "b", "d"), "f")
 		first := ""
-		b.net.set(func(to string, _ transfer.Offer, _ bool) error {
+		b.net.set(func(to string, _ link.Offer, _ bool) error {
 			if first == "" && to != "a" {
 				first = to
 			}
@@ -168,7 +169,7 @@ func TestPermanentRejectionByAStandIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"))
 		b.startInDoubt(cluster("c", fsm.ModeOne, "a", "b"), "f")
-		b.failing(map[string]error{"a": errLost, "b": failWith(transfer.Permanent, "too-large")})
+		b.failing(map[string]error{"a": errLost, "b": failWith(link.Permanent, "too-large")})
 		b.pass(time.Minute)
 		if dead := b.dead(); len(dead) != 1 || !strings.Contains(dead[0].Reason.Reason, "at collector b: too-large") {
 			t.Errorf("dead letters: %+v", dead)
@@ -183,12 +184,12 @@ func TestFailoverNever(t *testing.T) {
 		cl := cluster("c", fsm.ModeOne, "a", "b")
 		cl.FailoverAfter = fsm.FailoverNever
 		b.startInDoubt(cl, "doubt")
-		b.failing(map[string]error{"a": failWith(transfer.Refused, "full")})
+		b.failing(map[string]error{"a": failWith(link.Refused, "full")})
 		others := numbered("f", 20)
 		b.drop(others...)
 		b.pass(time.Minute)
-		if got := b.target("a"); !strings.Contains(got.Reason, "failover_after: never") || !strings.Contains(got.Remedy, "queue move c@a") {
-			t.Errorf("reason %q, remedy %q", got.Reason, got.Remedy)
+		if got := b.target("a"); !strings.Contains(got.Condition.Reason, "failover_after: never") || !strings.Contains(got.Condition.Remedy, "queue move c@a") {
+			t.Errorf("reason %q, remedy %q", got.Condition.Reason, got.Condition.Remedy)
 		}
 		b.routes(to("c"), fsm.Cluster{Name: "c", Mode: cl.Mode, FailoverAfter: cl.FailoverAfter, Collectors: cl.Collectors[1:]})
 		b.pass(8 * 24 * time.Hour)
@@ -210,7 +211,7 @@ func TestPossibleDuplicatesAreCounted(t *testing.T) {
 		b.drop("certain")
 		b.pass(time.Minute)
 		b.wantEmpty()
-		if n := b.up.Counts().PossibleDuplicates; n != 1 {
+		if n := b.up.Totals().PossibleDuplicates; n != 1 {
 			t.Errorf("%d possible duplicates, want 1", n)
 		}
 		b.stop()
@@ -250,8 +251,7 @@ func TestOperatorCommandsFlagAFileInDoubt(t *testing.T) {
 
 // Collectors store ids of this epoch, so a change would publish files twice after an upgrade.
 func TestStandInEpochIsStable(t *testing.T) {
-	q := &queue{cluster: "c", id: "a"}
-	if got, want := q.standInEpoch(7), uint64(0xc5732ddb0d0a8cbc); got != want {
+	if got, want := standInEpoch("c@a", 7), uint64(0xc5732ddb0d0a8cbc); got != want {
 		t.Errorf("got %#x, want %#x", got, want)
 	}
 }

@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -49,16 +50,16 @@ const (
 func (u *Uploader) Status() []QueueStatus {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	named := u.routes.Rules.Named()
-	all := make([]QueueStatus, 0, len(u.queues)+len(u.pools))
+	named := u.router.Rules.Named()
+	all := make([]QueueStatus, 0, len(u.queues)+len(u.router.pools))
 	for _, q := range u.queues {
 		s := q.status()
 		s.Routed = len(named) == 0 || slices.Contains(named, q.cluster)
 		all = append(all, s)
 	}
-	for _, p := range u.pools {
-		v := p.viewLocked()
-		all = append(all, QueueStatus{Name: p.files.Name(), Cluster: p.cluster, Depth: v.Depth, Condition: v.condition(), HasDirectory: true})
+	for _, p := range u.router.pools {
+		depth := p.files.Depth()
+		all = append(all, QueueStatus{Name: p.files.Name(), Cluster: p.cluster, Depth: depth, Condition: poolCondition(p, depth), HasDirectory: true})
 	}
 	slices.SortFunc(all, func(a, b QueueStatus) int { return cmp.Compare(a.Name, b.Name) })
 	return all
@@ -67,27 +68,27 @@ func (u *Uploader) Status() []QueueStatus {
 func (q *queue) status() QueueStatus {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	v := q.viewLocked()
+	c := &q.collector
 	s := QueueStatus{
-		Name: q.name(), Cluster: q.cluster, Collector: q.id, Depth: v.Depth, Condition: v.condition(), HasDirectory: q.files != nil,
-		State: StateOK, Code: q.code, InFlight: q.itemsSending, Limit: q.limitLocked(), AtLeastOnce: q.kind == peerOriginal,
-		Totals: q.totals.export(),
+		Name: q.name, Cluster: q.cluster, Collector: q.id, State: StateOK, Code: c.failureCode(),
+		InFlight: q.schedule.FilesInFlight(), Limit: q.schedule.Limit(), AtLeastOnce: c.legacy, Totals: q.totals,
 	}
+	s.Totals.Failures = maps.Clone(s.Totals.Failures)
+	if q.dir != nil {
+		s.HasDirectory, s.Depth = true, q.dir.files.Depth()
+	}
+	s.Condition = diagnosis{q, s.Depth.Files}.condition()
 	switch {
-	case !q.listed:
+	case !c.listed:
 		s.State = StateGone
-	case q.paused.holds():
+	case q.pause.active():
 		s.State = StatePaused
-	case q.breaker.open():
-		s.State, s.NextAttempt = StateBackoff, q.breaker.until
-	case q.draining:
+	case q.schedule.Breaker.Open():
+		s.State, s.NextAttempt = StateBackoff, q.schedule.Breaker.Until()
+	case c.draining:
 		s.State = StateDraining
 	}
 	return s
-}
-
-func (v view) condition() spool.Condition {
-	return spool.Condition{Status: spool.Status(v.status), Reason: v.reason, Remedy: v.remedy, Since: v.since}
 }
 
 // FileStatus says why a file is still in its queue.
@@ -100,14 +101,46 @@ type FileStatus struct {
 
 // FileStatus returns the status of the file id in the named queue.
 func (u *Uploader) FileStatus(queue string, id spool.ID) FileStatus {
-	w := u.WaitOf(queue, id)
-	return FileStatus{spool.Condition{Status: spool.Status(w.Status), Reason: w.Reason, Remedy: w.Remedy}, w.Next, w.Attempts, w.Since}
+	cluster, _, _ := outbox.CutQueueName(queue)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if q := u.queues[queue]; q != nil {
+		return q.fileStatus(id)
+	}
+	if p := u.router.pools[fsm.ClusterName(cluster)]; p != nil {
+		return FileStatus{Condition: poolCondition(p, p.files.Depth())}
+	}
+	return FileStatus{Condition: healthy}
+}
+
+func (q *queue) fileStatus(id spool.ID) FileStatus {
+	s := FileStatus{Condition: q.status().Condition}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for f := range q.schedule.Waiting() {
+		if f.item.ID == id {
+			s.Attempts, s.Claimed = f.attempts, f.item.Since
+		}
+	}
+	if q.collector.listed && q.schedule.Breaker.Open() {
+		s.NextAttempt = q.schedule.Breaker.Until()
+		return s
+	}
+	if q.collector.listed && (q.dir == nil || q.dir.fault() == "") {
+		s.Condition = healthy // the backoff of other files does not affect this one
+	}
+	for f, until := range q.schedule.Delayed() {
+		if f.item.ID == id {
+			s.Condition.Status, s.Condition.Reason, s.NextAttempt = spool.StatusWaiting, f.reason, until
+		}
+	}
+	return s
 }
 
 // Condition reports whether files can be claimed from the outbox.
 func (u *Uploader) Condition() spool.Condition {
-	if reason := u.Trouble(); reason != "" {
-		return spool.Stuck(reason, u.diskRemedy())
+	if err := u.claimErr.Load(); err != nil {
+		return spool.Stuck("files can't be taken: "+(*err).Error(), diskRemedy(u.outbox))
 	}
-	return spool.Condition{Status: spool.StatusOK}
+	return healthy
 }

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
 // While one collector of an all cluster is dead, the others are told marks that keep up with
@@ -84,9 +84,9 @@ func TestMoveTellsOfPossibleDuplicates(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a"), cluster("d", fsm.ModeAll, "x"))
-			b.net.set(func(to string, _ transfer.Offer, _ bool) error {
+			b.net.set(func(to string, _ link.Offer, _ bool) error {
 				if to == "a" {
-					return failWith(transfer.Unknown, transfer.CodeCut)
+					return failWith(link.Unknown, link.CodeCut)
 				}
 				return nil
 			})
@@ -132,9 +132,9 @@ func TestCloseWaitsForSetDown(t *testing.T) {
 func TestReportTellsOfAFileThatFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a"))
-		b.net.set(func(_ string, o transfer.Offer, _ bool) error {
+		b.net.set(func(_ string, o link.Offer, _ bool) error {
 			if o.Name == "bad" {
-				return failWith(transfer.Refused, "full")
+				return failWith(link.Refused, "full")
 			}
 			return nil
 		})
@@ -144,8 +144,8 @@ func TestReportTellsOfAFileThatFails(t *testing.T) {
 			b.drop(f)
 			b.pass(time.Second)
 		}
-		if st := b.target("a"); st.Status != httpapi.StatusWaiting || st.Reason == "" {
-			t.Errorf("reported as %q (%s)", st.Status, st.Reason)
+		if st := b.target("a"); st.Condition.Status != spool.StatusWaiting || st.Condition.Reason == "" {
+			t.Errorf("reported as %q (%s)", st.Condition.Status, st.Condition.Reason)
 		}
 		b.stop()
 	})
@@ -153,12 +153,10 @@ func TestReportTellsOfAFileThatFails(t *testing.T) {
 
 // A file that can't be read waits for a person, also while its collector takes others.
 func TestReportTellsOfAnUnreadableFile(t *testing.T) {
-	q := newTestQueue(8).queue
-	q.listed = true
-	d := smallDelivery()
-	d.item.Name, d.code, d.why = "secret", codeUnreadable, "permission denied"
-	q.pause(d, time.Now())
-	if v := q.viewLocked(); v.status != httpapi.StatusStuck || !strings.Contains(v.reason, "secret") || v.remedy == "" {
-		t.Errorf("reported as %q (%s; %s)", v.status, v.reason, v.remedy)
+	q := newIdleQueue()
+	q.dir = &directory{}
+	q.schedule.Delay(&file{item: outbox.Item{Name: "secret"}, code: codeUnreadable, reason: "permission denied"}, time.Now())
+	if c := (diagnosis{q, 1}).condition(); c.Status != spool.StatusStuck || !strings.Contains(c.Reason, "secret") || c.Remedy == "" {
+		t.Errorf("reported as %+v", c)
 	}
 }

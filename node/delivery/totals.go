@@ -1,82 +1,12 @@
 package delivery
 
 import (
-	"maps"
 	"regexp"
 	"slices"
-	"sync/atomic"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/link"
 )
-
-// totals holds a queue's counters since the uploader was opened.
-type totals struct {
-	delivered, bytes uint64 // files with a receipt
-	duplicates       uint64 // delivered files that were flagged as possible duplicates
-	times            httpapi.DeliveryTimes
-	histogram        Histogram
-	failures         map[string]uint64 // failed attempts by code
-}
-
-// numbers holds an uploader's atomic counters.
-type numbers struct {
-	sending atomic.Int64  // requests in flight
-	aside   atomic.Uint64 // dead letters created
-}
-
-func (t *totals) countReceipt(d *delivery, now time.Time) {
-	t.delivered++
-	if d.flagged {
-		t.duplicates++
-	}
-	t.bytes += uint64(d.item.Size)
-	t.times.Add(now.Sub(d.item.Since))
-	t.histogram.add(now.Sub(d.item.Since))
-}
-
-const (
-	// mostCodes limits the distinct failure codes of a queue, because a third-party collector can
-	// return arbitrary codes.
-	mostCodes = 32
-	codeOther = "other"
-)
-
-var codeForm = regexp.MustCompile(`^[a-z][a-z0-9-]{0,39}$`)
-
-func (t *totals) countFailure(code string) {
-	if code == transfer.CodeCanceled { // canceled locally
-		return
-	}
-	if t.failures == nil {
-		t.failures = map[string]uint64{}
-	}
-	if _, known := t.failures[code]; !known && (len(t.failures) >= mostCodes || !codeForm.MatchString(code)) {
-		code = codeOther
-	}
-	t.failures[code]++
-}
-
-// Counts returns the counters since the uploader was opened.
-func (u *Uploader) Counts() httpapi.OutboxCounts {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	out := httpapi.OutboxCounts{SetAside: u.aside.Load(), Failures: map[string]uint64{}}
-	for _, q := range u.queues {
-		q.mu.Lock()
-		out.Times.Join(q.times)
-		out.PossibleDuplicates += q.duplicates
-		for code, n := range q.failures {
-			if _, known := out.Failures[code]; !known && len(out.Failures) >= mostCodes {
-				code = codeOther
-			}
-			out.Failures[code] += n
-		}
-		q.mu.Unlock()
-	}
-	return out
-}
 
 // Totals are the counters of a queue or an uploader since the uploader was opened.
 type Totals struct {
@@ -88,20 +18,59 @@ type Totals struct {
 	Times              Histogram         // from a file's claim to its receipt
 }
 
-func (t *totals) export() Totals {
-	return Totals{Delivered: t.delivered, DeliveredBytes: t.bytes, PossibleDuplicates: t.duplicates, Failures: maps.Clone(t.failures), Times: t.histogram}
-}
-
 // Totals returns the sum of the counters of all queues.
 func (u *Uploader) Totals() Totals {
-	c := u.Counts()
-	sum := Totals{DeadLetters: c.SetAside, Failures: c.Failures, PossibleDuplicates: c.PossibleDuplicates}
-	for _, s := range u.Status() {
-		sum.Delivered += s.Totals.Delivered
-		sum.DeliveredBytes += s.Totals.DeliveredBytes
-		sum.Times.merge(s.Totals.Times)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	sum := Totals{DeadLetters: u.events.dead.Load(), Failures: map[string]uint64{}}
+	for _, q := range u.queues {
+		q.mu.Lock()
+		sum.merge(&q.totals)
+		q.mu.Unlock()
 	}
 	return sum
+}
+
+func (t *Totals) countDelivery(f *file, now time.Time) {
+	t.Delivered++
+	t.DeliveredBytes += uint64(f.item.Size)
+	if f.flagged {
+		t.PossibleDuplicates++
+	}
+	t.Times.add(now.Sub(f.item.Since))
+}
+
+// A third-party collector can return arbitrary codes, and each code becomes a metric label. Codes
+// beyond maxCodes and malformed codes are therefore counted as codeOther.
+const (
+	maxCodes  = 32
+	codeOther = "other"
+)
+
+var validCode = regexp.MustCompile(`^[a-z][a-z0-9-]{0,39}$`)
+
+// countFailure counts n failed attempts. An attempt that the uploader canceled is not a failure.
+func (t *Totals) countFailure(code string, n uint64) {
+	if code == link.CodeCanceled {
+		return
+	}
+	if t.Failures == nil {
+		t.Failures = map[string]uint64{}
+	}
+	if _, known := t.Failures[code]; !known && (len(t.Failures) >= maxCodes || !validCode.MatchString(code)) {
+		code = codeOther
+	}
+	t.Failures[code] += n
+}
+
+func (t *Totals) merge(other *Totals) {
+	t.Delivered += other.Delivered
+	t.DeliveredBytes += other.DeliveredBytes
+	t.PossibleDuplicates += other.PossibleDuplicates
+	t.Times.merge(other.Times)
+	for code, n := range other.Failures {
+		t.countFailure(code, n)
+	}
 }
 
 // HistogramBounds returns the inclusive upper bounds of a Histogram's buckets, in seconds.

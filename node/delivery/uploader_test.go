@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -37,9 +37,9 @@ func TestDeadCollectorHoldsUpOnlyItsOwn(t *testing.T) {
 		b := newBench(t, byPrefix("other", "c"),
 			cluster("c", fsm.ModeAll, "a", "b"), cluster("other", fsm.ModeAll, "o"))
 		b.cfg.Window = 1 // the least: one batch per collector
-		b.net.set(func(to string, _ transfer.Offer, _ bool) error {
+		b.net.set(func(to string, _ link.Offer, _ bool) error {
 			if to == "b" {
-				return failWith(transfer.Refused, transfer.CodeUnreachable)
+				return failWith(link.Refused, link.CodeUnreachable)
 			}
 			return nil
 		})
@@ -50,8 +50,8 @@ func TestDeadCollectorHoldsUpOnlyItsOwn(t *testing.T) {
 		b.pass(20 * time.Second)
 		b.wantHas("a", files...)
 		b.wantHas("o", others...)
-		if held := b.up.held("b"); held > 2*batchFiles {
-			t.Errorf("%d items in memory for the dead collector, want at most %d", held, 2*batchFiles)
+		if held := b.up.held("b"); held > 2*schedule.MaxBatchFiles {
+			t.Errorf("%d items in memory for the dead collector, want at most %d", held, 2*schedule.MaxBatchFiles)
 		}
 		b.net.set(nil)
 		b.pass(time.Minute)
@@ -71,7 +71,7 @@ func (u *Uploader) held(id fsm.CollectorID) int {
 	q := u.queueLocked("c", id)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.total
+	return q.loaded
 }
 
 // A collector that takes files but hardly gets on holds up neither the files of
@@ -88,8 +88,8 @@ func TestSlowCollectorHoldsUpOnlyItsOwn(t *testing.T) {
 		b.start()
 		b.pass(3 * time.Second)
 		b.wantHas("o", others...)
-		if held := b.up.held("slow"); held > 2*batchFiles {
-			t.Errorf("%d items in memory for the slow collector, want at most %d", held, 2*batchFiles)
+		if held := b.up.held("slow"); held > 2*schedule.MaxBatchFiles {
+			t.Errorf("%d items in memory for the slow collector, want at most %d", held, 2*schedule.MaxBatchFiles)
 		}
 		b.stop()
 	})
@@ -98,7 +98,7 @@ func TestSlowCollectorHoldsUpOnlyItsOwn(t *testing.T) {
 func TestRestartKeepsIDs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a"))
-		b.net.set(func(string, transfer.Offer, bool) error { return failWith(transfer.Unknown, transfer.CodeCut) })
+		b.net.set(func(string, link.Offer, bool) error { return failWith(link.Unknown, link.CodeCut) })
 		b.start()
 		b.drop("one", "two")
 		b.pass(time.Minute)
@@ -188,12 +188,12 @@ func TestFilesWaitForACollectorThatLeft(t *testing.T) {
 			b.pass(time.Hour)
 			b.wantHas("a", append(files, "new")...)
 			b.wantHas("b")
-			qs := b.up.Queues("out")
-			i := slices.IndexFunc(qs, func(q httpapi.Queue) bool { return q.Collector == "b" })
-			if i < 0 || qs[i].Status != httpapi.StatusStuck || qs[i].Files != len(files) || qs[i].Remedy == "" || qs[i].Since == nil {
+			qs := b.queues()
+			i := slices.IndexFunc(qs, func(q QueueStatus) bool { return q.Collector == "b" })
+			if i < 0 || qs[i].Condition.Status != spool.StatusStuck || qs[i].Depth.Files != len(files) || qs[i].Condition.Remedy == "" || qs[i].Condition.Since.IsZero() {
 				t.Fatalf("queues %+v, want that of b with %d files, stuck", qs, len(files))
 			}
-			if age := qs[i].OldestS; age < 3600 || age > 7200 {
+			if age := time.Since(qs[i].Depth.Oldest).Seconds(); age < 3600 || age > 7200 {
 				t.Errorf("the oldest waits for %f s", age)
 			}
 			dead.Store(false)
@@ -214,9 +214,9 @@ func TestFileOutlivesTheOnlyCollectorOfItsCluster(t *testing.T) {
 			return tableOf(cluster("c1", fsm.ModeAll, "a"), cluster("c2", fsm.ModeOne, ids...))
 		}
 		b := newBench(t, to("c1", "c2"), cluster("c1", fsm.ModeAll, "a"), cluster("c2", fsm.ModeOne, "x"))
-		b.net.set(func(to string, _ transfer.Offer, _ bool) error {
+		b.net.set(func(to string, _ link.Offer, _ bool) error {
 			if to == "x" {
-				return failWith(transfer.Refused, transfer.CodeUnreachable)
+				return failWith(link.Refused, link.CodeUnreachable)
 			}
 			return nil
 		})
@@ -228,7 +228,7 @@ func TestFileOutlivesTheOnlyCollectorOfItsCluster(t *testing.T) {
 		if left := b.left(); len(left) != 3 {
 			t.Fatalf("%d claims left, want 3: nobody of c2 has them", len(left))
 		}
-		if s := b.state(); !strings.Contains(s, httpapi.StatusStuck) {
+		if s := b.state(); !strings.Contains(s, string(spool.StatusStuck)) {
 			t.Errorf("not told:\n%s", s)
 		}
 		b.up.SetRoutes(Routes{Rules: b.r.Rules, Table: one("y")})
@@ -246,9 +246,9 @@ func TestReloadKeepsWhatIsOnDiskOnly(t *testing.T) {
 		b := newBench(t, to("c1", "c2"), cluster("c1", fsm.ModeAll, "a"), cluster("c2", fsm.ModeAll, "b"))
 		b.cfg.Window = 1
 		taken := 1 << 20
-		b.net.set(func(to string, _ transfer.Offer, _ bool) error {
+		b.net.set(func(to string, _ link.Offer, _ bool) error {
 			if taken--; to == "b" && (taken > 1<<19 || taken < 0) {
-				return failWith(transfer.Refused, transfer.CodeUnreachable)
+				return failWith(link.Refused, link.CodeUnreachable)
 			}
 			return nil
 		})
@@ -279,9 +279,9 @@ func TestTwoCollectorsDieInTurn(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
 		b.cfg.Window = 1
 		down := map[string]bool{"b": true}
-		b.net.set(func(to string, _ transfer.Offer, _ bool) error {
+		b.net.set(func(to string, _ link.Offer, _ bool) error {
 			if down[to] {
-				return failWith(transfer.Refused, transfer.CodeUnreachable)
+				return failWith(link.Refused, link.CodeUnreachable)
 			}
 			return nil
 		})
@@ -314,9 +314,9 @@ func TestTwoCollectorsDieInTurn(t *testing.T) {
 func TestPermanentRefusalGoesToDeadWithReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
-		b.net.set(func(to string, o transfer.Offer, _ bool) error {
+		b.net.set(func(to string, o link.Offer, _ bool) error {
 			if to == "b" && o.Name == "bad" {
-				return failWith(transfer.Permanent, "too-large")
+				return failWith(link.Permanent, "too-large")
 			}
 			return nil
 		})
@@ -346,9 +346,9 @@ func TestPermanentRefusalGoesToDeadWithReason(t *testing.T) {
 func TestDigestMismatchIsTriedAgainThenDead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a"))
-		b.net.set(func(_ string, o transfer.Offer, _ bool) error {
+		b.net.set(func(_ string, o link.Offer, _ bool) error {
 			if o.Name == "flipped" {
-				return failWith(transfer.Passing, codeDigestMismatch)
+				return failWith(link.Transient, link.CodeDigestMismatch)
 			}
 			return nil
 		})
@@ -369,7 +369,7 @@ func TestDigestMismatchIsTriedAgainThenDead(t *testing.T) {
 func TestSettledForAHeldFileIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a"))
-		b.net.set(func(string, transfer.Offer, bool) error { return failWith(transfer.Settled, transfer.CodeSettled) })
+		b.net.set(func(string, link.Offer, bool) error { return failWith(link.Settled, link.CodeSettled) })
 		b.start()
 		b.drop("held")
 		b.pass(time.Minute)
@@ -385,9 +385,9 @@ func TestSettledForAHeldFileIsKept(t *testing.T) {
 func TestPoisonedFileHoldsUpNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a"))
-		b.net.set(func(_ string, o transfer.Offer, _ bool) error {
+		b.net.set(func(_ string, o link.Offer, _ bool) error {
 			if o.Name == "poison" {
-				return failWith(transfer.Unknown, transfer.CodeCut)
+				return failWith(link.Unknown, link.CodeCut)
 			}
 			return nil
 		})
@@ -424,7 +424,7 @@ func TestOriginalCollectorGetsSinglePUTs(t *testing.T) {
 		if offers[0].batch || !slices.ContainsFunc(offers, func(o offered) bool { return o.batch }) {
 			t.Errorf("first offer in a batch: %v; want one PUT, then batches", offers[0].batch)
 		}
-		if s := b.state(); !strings.Contains(s, `"at_least_once": true`) {
+		if s := b.state(); !b.target("old").AtLeastOnce || b.target("new").AtLeastOnce {
 			t.Errorf("not said:\n%s", s)
 		}
 		b.stop()
@@ -435,7 +435,7 @@ func TestMaxAgeSetsAside(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a"))
 		b.cfg.MaxAge = time.Hour
-		b.net.set(func(string, transfer.Offer, bool) error { return failWith(transfer.Refused, "full") })
+		b.net.set(func(string, link.Offer, bool) error { return failWith(link.Refused, "full") })
 		b.start()
 		b.drop("late")
 		b.pass(50 * time.Minute)
@@ -458,7 +458,7 @@ func TestFileChangedAfterDeliveryIsSentAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a"))
 		var f *os.File
-		b.net.set(func(_ string, o transfer.Offer, _ bool) error {
+		b.net.set(func(_ string, o link.Offer, _ bool) error {
 			if f != nil {
 				_, err := f.WriteString(" and more")
 				_ = f.Close()
@@ -492,9 +492,9 @@ func TestFileChangedAfterDeliveryIsSentAgain(t *testing.T) {
 func TestMarksFollowWhatIsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a"))
-		b.net.set(func(_ string, o transfer.Offer, _ bool) error {
+		b.net.set(func(_ string, o link.Offer, _ bool) error {
 			if o.Name == "stuck" {
-				return failWith(transfer.Unknown, transfer.CodeCut)
+				return failWith(link.Unknown, link.CodeCut)
 			}
 			return nil
 		})

@@ -11,23 +11,20 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// slowReach answers the question whether a collector is there when the test lets it.
-type slowReach struct {
-	*fakeNet
-	asked, answer chan struct{}
+// slowProbe is a link whose probes block until release is closed.
+type slowProbe struct {
+	link.Link
+	release chan struct{}
 }
 
-func (s *slowReach) Reach(ctx context.Context, to transfer.Peer, stranger bool) error {
-	select {
-	case s.asked <- struct{}{}:
-		<-s.answer
-	default:
-	}
-	return s.fakeNet.Reach(ctx, to, stranger)
+func (s slowProbe) Probe(ctx context.Context) error {
+	<-s.release
+	return s.Link.Probe(ctx)
 }
 
 // A collector moves while its old address is asked whether it is there. The answer says
@@ -36,15 +33,15 @@ func TestFilesGoOnWhenTheOldAddressAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a"))
 		b.unreachable("a")
-		net := &slowReach{b.net, make(chan struct{}, 1), make(chan struct{})}
-		b.startOver(net, 0)
+		release := make(chan struct{})
+		b.startWith(func(to link.Endpoint) link.Link { return slowProbe{b.net.open(to), release} })
 		b.drop("f")
 		b.pass(10 * time.Second)
 		moved := cluster("c", fsm.ModeAll, "a")
 		moved.Collectors[0].Address = "a2"
 		b.routes(to("c"), moved)
 		b.pass(time.Second)
-		close(net.answer)
+		close(release)
 		b.pass(time.Minute)
 		b.wantHas("a2", "f")
 		b.stop()
@@ -56,13 +53,13 @@ func TestNothingDueIsSleptOver(t *testing.T) {
 	begun := time.Now()
 	meanwhile := begun.Add(time.Microsecond)
 	for name, set := range map[string]func(q *queue){
-		"the end of a pause":   func(q *queue) { q.breaker = breaker{state: silent, until: meanwhile} },
+		"the end of a pause":   func(q *queue) { q.schedule.Breaker.Suspect(meanwhile) },
 		"another look at disk": func(q *queue) { q.loadAt = meanwhile },
 	} {
-		q := newTestQueue(8).queue
-		q.listed, q.total = true, 1
+		q := newIdleQueue()
+		q.loaded = 1
 		set(q)
-		if q.next(begun) == 0 {
+		if q.sleepTime(begun) == 0 {
 			t.Errorf("%s: the loop sleeps for ever", name)
 		}
 	}
@@ -71,16 +68,16 @@ func TestNothingDueIsSleptOver(t *testing.T) {
 // A failing collector is tried with one file, but not before the requests to it have ended.
 // Otherwise that file would go to and fro between it and the others.
 func TestFailingCollectorWithRequestsTakesNoFile(t *testing.T) {
-	q := newTestQueue(8).queue
-	q.listed, q.breaker = true, breaker{state: fails, until: time.Now()}
-	if n, _ := q.takes(time.Now(), false, false); n != 1 {
+	q := newIdleQueue()
+	q.schedule.Breaker.Fail(time.Now().Add(-time.Minute), schedule.Failure{})
+	if n, _ := q.capacity(time.Now(), false, false); n != 1 {
 		t.Errorf("takes %d files, want one to try", n)
 	}
-	q.smallSending = 1
-	if n, _ := q.takes(time.Now(), false, false); n != 0 {
+	q.schedule.Borrow([]*file{{}}, 0)
+	if n, _ := q.capacity(time.Now(), false, false); n != 0 {
 		t.Errorf("takes %d files while a request is under way and others work", n)
 	}
-	if n, _ := q.takes(time.Now(), false, true); n != 1 {
+	if n, _ := q.capacity(time.Now(), false, true); n != 1 {
 		t.Errorf("takes %d files although nobody else works", n)
 	}
 }
@@ -152,7 +149,7 @@ func TestFilesOfAClusterOutliveARestart(t *testing.T) {
 func TestFilesOfAnEmptyClusterAreToldAfterARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeOne, "a"))
-		b.net.set(func(string, transfer.Offer, bool) error { return failWith(transfer.Refused, transfer.CodeUnreachable) })
+		b.net.set(func(string, link.Offer, bool) error { return failWith(link.Refused, link.CodeUnreachable) })
 		b.start()
 		b.drop(numbered("f", 100)...)
 		b.pass(time.Minute)
@@ -160,8 +157,8 @@ func TestFilesOfAnEmptyClusterAreToldAfterARestart(t *testing.T) {
 		b.r.Table = tableOf(cluster("c", fsm.ModeOne))
 		b.start()
 		b.pass(time.Minute)
-		for _, q := range b.up.Queues("out") {
-			if q.Status != httpapi.StatusStuck || q.Files == 0 || q.Remedy == "" {
+		for _, q := range b.queues() {
+			if q.Condition.Status != spool.StatusStuck || q.Depth.Files == 0 || q.Condition.Remedy == "" {
 				t.Errorf("queue %+v, want it stuck", q)
 			}
 		}
@@ -196,9 +193,9 @@ func TestUndeliverableFilesLeaveRoomForOthers(t *testing.T) {
 
 func undeliverable(t *testing.T, n int) {
 	b := newBench(t, to("c"), cluster("c", fsm.ModeOne, "a"))
-	b.net.set(func(_ string, o transfer.Offer, _ bool) error {
+	b.net.set(func(_ string, o link.Offer, _ bool) error {
 		if strings.HasPrefix(o.Name, "bad") {
-			return failWith(transfer.Unknown, transfer.CodeCut)
+			return failWith(link.Unknown, link.CodeCut)
 		}
 		return nil
 	})
@@ -250,16 +247,16 @@ func TestOrderOutlivesAFailure(t *testing.T) {
 		b.drop("first")
 		b.pass(time.Second)
 		killed := false
-		b.net.set(func(_ string, _ transfer.Offer, batch bool) error {
+		b.net.set(func(_ string, _ link.Offer, batch bool) error {
 			if killed = killed || batch; killed && !batch {
-				return failWith(transfer.Refused, transfer.CodeUnreachable)
+				return failWith(link.Refused, link.CodeUnreachable)
 			}
-			return failWith(transfer.Unknown, transfer.CodeCut)
+			return failWith(link.Unknown, link.CodeCut)
 		})
 		b.drop(numbered("f", 100)...)
 		b.pass(10 * time.Second)
 		var order []string
-		b.net.set(func(_ string, o transfer.Offer, _ bool) error {
+		b.net.set(func(_ string, o link.Offer, _ bool) error {
 			order = append(order, o.Key)
 			return nil
 		})
@@ -272,34 +269,14 @@ func TestOrderOutlivesAFailure(t *testing.T) {
 	})
 }
 
-// Requests that fail one after the other put their files back in the order of their claims.
-func TestFailedRequestsKeepTheOrder(t *testing.T) {
-	var ds []*delivery
-	for i := range 9 {
-		d := smallDelivery()
-		d.item.ID.Seq = uint64(i)
-		ds = append(ds, d)
-	}
-	var l line
-	l.push(ds[6])
-	l.push(ds[7])
-	l.push(ds[8])
-	l.putBack(ds[0:2])
-	l.putBack(ds[4:6])
-	l.putBack(ds[2:4])
-	if !slices.Equal(l.ds, ds) {
-		t.Error("the order changed")
-	}
-}
-
 // More files than fit into memory can't be delivered. Those behind them are all the same.
 func TestManyUndeliverableFilesHoldUpNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a"))
 		b.cfg.Window = 1
-		b.net.set(func(_ string, o transfer.Offer, _ bool) error {
+		b.net.set(func(_ string, o link.Offer, _ bool) error {
 			if strings.HasPrefix(o.Name, "bad") {
-				return failWith(transfer.Passing, codeUnderWay)
+				return failWith(link.Transient, link.CodeUnderWay)
 			}
 			return nil
 		})

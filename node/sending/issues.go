@@ -10,10 +10,10 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/routing"
 	"github.com/bucket-relay/bucket-relay/node/volume"
@@ -118,7 +118,7 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 	}
 	if fault, found := loopback.Remote(q.Cluster, q.Collector); found {
 		c.Status, c.Reason, c.Remedy = spool.StatusStuck, fault.Reason, fault.Remedy
-	} else if q.State == delivery.StateBackoff && q.Code == transfer.CodeTokenOver {
+	} else if q.State == delivery.StateBackoff && q.Code == link.CodeTokenOver {
 		c.Remedy = cmp.Or(tokenRemedy(loopback.Table(), q.Collector), c.Remedy)
 	}
 	return c

@@ -9,9 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/node/link/httplink"
 	"github.com/bucket-relay/bucket-relay/node/volume"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
@@ -25,8 +26,8 @@ type role struct {
 	name       string // display name; the configured name, with a suffix for a former outbox
 	outbox     *outbox.Outbox
 	uploader   *delivery.Uploader
-	sender     *transfer.Sender
-	rated      *delivery.Rated // nil without a rate limit
+	links      *httplink.Pool
+	rate       *link.RateLimit // nil without a rate limit
 	log        *slog.Logger
 	monitor    *disk.Monitor
 	check      volume.Task
@@ -54,18 +55,18 @@ func (o *Outboxes) open(ctx context.Context, c config.Uploader) (*role, error) {
 	if err != nil {
 		return nil, fmt.Errorf("uploader %s: %w", c.Name, err)
 	}
-	s := transfer.NewSender(o.nodeID, c.MaxConn, o.access)
-	var rated *delivery.Rated
-	send, maxConn := delivery.Sender(s), c.MaxConn
+	links := httplink.NewPool(httplink.Config{NodeID: o.nodeID, MaxIdle: c.MaxConn, Access: o.access})
+	var rate *link.RateLimit
+	open, maxConn := link.Opener(links.Open), c.MaxConn
 	if c.Rate > 0 {
-		rated = delivery.NewRated(s, c.Rate)
-		send, maxConn = rated, delivery.RatedConns(c.Rate, c.MaxConn)
+		rate = link.NewRateLimit(c.Rate)
+		open, maxConn = rate.Wrap(open), rate.MaxRequests(c.MaxConn)
 	}
 	table, _ := o.network.Table()
 	own := o.common
 	own.MaxConn, own.Window, own.MaxAge, own.Spool, own.Logger = maxConn, c.Window, c.MaxAge, c.Name, log
-	u := delivery.Open(own, ob, send, o.routesOf(c, table))
-	r := &role{cfg: c, name: c.Name, outbox: ob, uploader: u, sender: s, rated: rated, log: log, monitor: monitor}
+	u := delivery.Open(own, ob, open, o.routesOf(c, table))
+	r := &role{cfg: c, name: c.Name, outbox: ob, uploader: u, links: links, rate: rate, log: log, monitor: monitor}
 	o.recordMounts(r)
 	r.sampleSpace()
 	return r, nil
@@ -92,7 +93,7 @@ func (r *role) Close(ctx context.Context) error {
 
 func (r *role) close(ctx context.Context) error {
 	err := r.uploader.Close(ctx)
-	r.sender.Close()
+	r.links.Close()
 	if n := r.outbox.Removed(); n > 0 {
 		r.log.Error("files that waited were removed with their queues", "deliveries", n)
 	}

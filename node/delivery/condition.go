@@ -1,0 +1,183 @@
+package delivery
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+var healthy = spool.Condition{Status: spool.StatusOK}
+
+// diagnosis explains the state of a queue to an operator. Its methods only read the queue, and the
+// caller must hold the queue's mutex.
+type diagnosis struct {
+	q     *queue
+	files int // in the queue
+}
+
+// condition returns the queue's most important problem.
+func (d diagnosis) condition() spool.Condition {
+	c := d.sending()
+	if c.Status == spool.StatusWaiting && c.Remedy == "" {
+		c.Remedy = fmt.Sprintf("if it lasts, see to collector %s and its node", d.q.id)
+	}
+	if d.holdsFilesInDoubt() {
+		c.Reason += "; files that it may have published do not fail over (failover_after: never)"
+		if c.Status == spool.StatusWaiting {
+			c.Remedy = fmt.Sprintf("restore collector %s, or accept possible duplicates and run `bucket-relay queue move %s --to COLLECTOR`", d.q.id, d.q.name)
+		}
+	}
+	if c.Status == spool.StatusStuck {
+		return c
+	}
+	if stuck := d.stuckFiles(); !stuck.OK() {
+		stuck.Since = c.Since
+		return stuck
+	}
+	return c
+}
+
+// sending returns the reason why the queue sends nothing, or why some files wait.
+func (d diagnosis) sending() spool.Condition {
+	q := d.q
+	switch {
+	case !q.collector.listed:
+		return d.unlisted()
+	case q.pause.active():
+		return pauseCondition(q.pause)
+	case q.schedule.Breaker.Open():
+		return d.failing()
+	case q.dir == nil:
+		return healthy
+	}
+	if n, _ := q.dir.pendingRemovals(); n > 0 {
+		return spool.Waiting("delivered files can't be removed yet: a process has them open for writing",
+			fmt.Sprintf("if it lasts, end the process that has them open, in %s", q.u.outbox))
+	}
+	if f, _, ok := q.schedule.FirstDelayed(); ok {
+		return spool.Waiting(fmt.Sprintf("%d files are tried again later: %s", q.schedule.NumDelayed(), f.reason), "")
+	}
+	return healthy
+}
+
+// unlisted describes a collector that is not in the table.
+func (d diagnosis) unlisted() spool.Condition {
+	q := d.q
+	if d.files == 0 {
+		return spool.Condition{Status: spool.StatusOK, Reason: "not in the table"}
+	}
+	c := spool.Stuck(fmt.Sprintf("collector %s is not in the table as one of cluster %s", q.id, q.cluster),
+		fmt.Sprintf("start its node again, hand the files to a collector that lacks them with `bucket-relay queue move %[1]s --to COLLECTOR`, "+
+			"or give them up with `bucket-relay queue drop %[1]s`", q.name))
+	c.Since = q.collector.unlistedSince
+	return c
+}
+
+// failing describes a collector whose breaker is open. Queued files are stuck if the collector is
+// not authorized to receive them.
+func (d diagnosis) failing() spool.Condition {
+	q := d.q
+	c := spool.Condition{Status: spool.StatusWaiting, Reason: q.collector.failureText(), Since: q.schedule.Breaker.Since()}
+	switch q.collector.failureCode() {
+	case link.CodePlainOnly:
+		c.Remedy = fmt.Sprintf("give the node of collector %s a token; if it is one of the original's, add its address to plain_from and reload", q.id)
+	case link.CodeTokenOver:
+		c.Remedy = fmt.Sprintf("give its node a new token that has `--collect %s` and all its other scopes (`bucket-relay token new`), "+
+			"or remove the collector with `bucket-relay collectors rm %s`; its queued files are kept", q.cluster, q.id)
+	}
+	if c.Remedy != "" && d.files > 0 {
+		c.Status = spool.StatusStuck
+	}
+	return c
+}
+
+// holdsFilesInDoubt reports whether files wait for a failing collector only because the cluster
+// never fails over.
+func (d diagnosis) holdsFilesInDoubt() bool {
+	if d.q.collector.failoverAfter != fsm.FailoverNever || !d.q.failover.activeLocked() {
+		return false
+	}
+	for f := range d.q.schedule.Waiting() {
+		if f.inDoubt() && !f.item.Fixed {
+			return true
+		}
+	}
+	return false
+}
+
+// stuckFiles returns a problem that needs an operator even if the collector is healthy: a disk
+// error, an unreadable file, or a name that the collector does not support.
+func (d diagnosis) stuckFiles() spool.Condition {
+	q := d.q
+	if q.dir != nil {
+		if fault := q.dir.fault(); fault != "" {
+			return spool.Stuck(fault, diskRemedy(q.u.outbox))
+		}
+	}
+	for f := range q.schedule.Delayed() {
+		if c := d.stuckFile(f); !c.OK() {
+			return c
+		}
+	}
+	return healthy
+}
+
+func (d diagnosis) stuckFile(f *file) spool.Condition {
+	q := d.q
+	switch f.code {
+	case codeUnreadable:
+		remedy := fmt.Sprintf("give the node's user the right to read it; it lies in .relay of %s", q.u.outbox)
+		if strings.Contains(f.reason, syscall.EMFILE.Error()) {
+			remedy = intake.MoreOpenFiles
+		}
+		return spool.Stuck(fmt.Sprintf("%s can't be read: %s", f.item.Name, f.reason), remedy)
+	case link.CodeNoExtendedNames:
+		return spool.Stuck(fmt.Sprintf("cannot send %s to collector %s: %s", f.item.Name, q.id, f.reason),
+			"upgrade the node of that collector; the files are then delivered within a minute")
+	case link.CodeLegacyName:
+		return spool.Stuck(fmt.Sprintf("cannot send %s to collector %s: %s", f.item.Name, q.id, f.reason),
+			"replace that collector with a bucket-relay node, or stop this node, run `bucket-relay queue unpack` and give the files shorter names")
+	case link.CodeNoSubdirectories:
+		return spool.Stuck(fmt.Sprintf("collector %s takes no files into directories, e.g. %s", q.id, f.item.Name),
+			"write `subdirectories: true` at that collector and reload its node; an older version has to be upgraded first, "+
+				"and the original's collector can't do it")
+	}
+	return healthy
+}
+
+// poolCondition explains why files wait in a pool. The caller must hold the uploader's mutex.
+func poolCondition(p *pool, depth outbox.Depth) spool.Condition {
+	r, now := &p.u.router, time.Now()
+	switch {
+	case p.fault != nil:
+		return spool.Stuck("files can't be handed on: "+p.fault.Error(), diskRemedy(p.u.outbox))
+	case depth.Files == 0:
+		return healthy
+	case r.pauseOf(p.cluster, "").active():
+		return pauseCondition(r.pauseOf(p.cluster, ""))
+	case len(r.members[p.cluster]) == 0:
+		return spool.Stuck(fmt.Sprintf("cluster %s has no members", p.cluster),
+			fmt.Sprintf("start a collector for it, or hand the files to another cluster with `bucket-relay queue move %s --to CLUSTER@`", p.files.Name()))
+	case !slices.ContainsFunc(r.members[p.cluster], func(q *queue) bool { return q.available(now) }):
+		return spool.Waiting(fmt.Sprintf("no collector of cluster %s takes files at the moment", p.cluster),
+			fmt.Sprintf("if it lasts, see to the collectors of cluster %s and their nodes", p.cluster))
+	}
+	return healthy
+}
+
+func pauseCondition(p Pause) spool.Condition {
+	return spool.Condition{Status: spool.StatusWaiting, Reason: p.Reason, Remedy: p.Remedy, Since: p.Since}
+}
+
+// diskRemedy returns the remedy for files that cannot be claimed, moved or removed.
+func diskRemedy(ob *outbox.Outbox) string {
+	return fmt.Sprintf("look at the disk of %s: is it there, with room, and may the node's user write to it", ob)
+}

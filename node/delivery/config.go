@@ -1,0 +1,62 @@
+package delivery
+
+import (
+	"log/slog"
+	"regexp"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/history"
+)
+
+// Config configures an Uploader.
+type Config struct {
+	MaxConn int           // maximum concurrent requests per collector; at least 1
+	Window  int           // files in memory, shared by the collectors
+	MaxAge  time.Duration // older files become dead letters; 0 means no limit
+	Network func() string // returns the id of the table's network, or ""
+	// NodeName returns the name of the node that the table calls node, or "" if it is unknown. It
+	// must not block or call the Uploader. If it is nil, messages name only the collector.
+	NodeName func(node string) string
+	Spool    string       // name of the outbox
+	History  *history.Log // records file events; may be nil
+	Logger   *slog.Logger // required
+	// OpenFiles is shared by the uploaders of a process; nil for no limit.
+	OpenFiles *OpenFiles
+}
+
+// Rules selects the clusters for a file.
+type Rules interface {
+	// Clusters returns the clusters for a file. If there are none, reason says why.
+	Clusters(name string, size int64) (clusters []fsm.ClusterName, reason string)
+	// Named lists the clusters that the rules can select. It returns none if they are not known in
+	// advance.
+	Named() []fsm.ClusterName
+}
+
+// Routes holds everything that determines where a file goes. It is replaced as a whole.
+type Routes struct {
+	Rules  Rules
+	Filter *regexp.Regexp // nil lets every name pass
+	Final  *regexp.Regexp // names that are final although they look temporary; may be nil
+	Table  fsm.Table
+	// Paused returns the pause of a collector's queue, or of the cluster's pool if collector is
+	// empty. The zero Pause means not paused. A nil function pauses nothing.
+	Paused func(cluster fsm.ClusterName, collector fsm.CollectorID) Pause
+}
+
+// Pause describes why an operator has suspended sending from a queue. A paused queue still receives
+// files.
+type Pause struct {
+	Reason, Remedy string // human-readable text
+	Since          time.Time
+}
+
+func (p Pause) active() bool { return p.Reason != "" }
+
+func (r Routes) pauseOf(cluster fsm.ClusterName, collector fsm.CollectorID) Pause {
+	if r.Paused == nil {
+		return Pause{}
+	}
+	return r.Paused(cluster, collector)
+}

@@ -1,0 +1,206 @@
+package delivery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+const (
+	// diskRetryDelay is the delay before a failed disk operation is retried.
+	diskRetryDelay = time.Second
+	// vanishedLogDelay is how long vanished files are counted before one log line reports them.
+	// Thousands may vanish at once.
+	vanishedLogDelay = time.Second
+)
+
+// The disk operations of a queue, as they appear in a reason when they fail.
+const (
+	opRead         = "queue can't be read"
+	opRemove       = "delivered files can't be removed"
+	opDropVanished = "what is left of vanished files can't be removed"
+	opDeadLetter   = "files can't be set aside"
+	opRenew        = "changed files can't be renamed"
+	opMove         = "files can't be given to another collector"
+)
+
+// directory performs the disk operations of one queue and remembers which of them fail. It is safe
+// for concurrent use with different files. The caller must not hold a lock during an operation.
+type directory struct {
+	files     *outbox.Queue
+	cluster   fsm.ClusterName
+	collector fsm.CollectorID
+	events    *recorder
+	stopped   func(error) bool // reports whether an error only means that the uploader has stopped
+
+	mu             sync.Mutex       // guards the fields below; acquired after queue.mu
+	faults         map[string]error // the last error of each operation that is failing
+	unremoved      []*file          // delivered files whose removal has failed
+	removeAt       time.Time        // when to retry their removal
+	vanished       int              // vanished files that are not logged yet
+	vanishedSample string           // the name of one of them
+}
+
+// take dequeues up to n files. It may return files together with an error.
+func (d *directory) take(ctx context.Context, n int) ([]outbox.Item, error) {
+	items, err := d.files.Take(ctx, n)
+	d.setFault(opRead, err)
+	return items, err
+}
+
+// removeDelivered removes delivered files. It returns their number, and the files that stay because
+// they have changed since they were sent. The directory keeps any other file for takeDueRemovals,
+// so it is never sent to another collector.
+func (d *directory) removeDelivered(ctx context.Context, files []*file) (removed int, changed []*file) {
+	errs, err := d.files.Finish(ctx, itemsOf(files))
+	var failed []*file
+	for i, f := range files {
+		switch {
+		case errors.Is(errs[i], outbox.ErrChanged):
+			d.events.log.Warn("file changed after it was delivered, sending it again as a new one", "item", f.item.ID, "name", f.item.Name)
+			changed = append(changed, f)
+		case err != nil || errs[i] != nil:
+			failed = append(failed, f)
+			if err == nil && !errors.Is(errs[i], outbox.ErrBusy) {
+				err = errs[i]
+			}
+		}
+	}
+	d.mu.Lock()
+	if len(failed) > 0 && len(d.unremoved) == 0 {
+		d.removeAt = time.Now().Add(diskRetryDelay)
+	}
+	d.unremoved = append(d.unremoved, failed...)
+	allRemoved := len(d.unremoved) == 0
+	d.mu.Unlock()
+	if err != nil || allRemoved {
+		d.setFault(opRemove, err)
+	}
+	return len(files) - len(failed) - len(changed), changed
+}
+
+// pendingRemovals returns the number of delivered files that could not be removed, and the time of
+// the next attempt. Either a process has them open for writing, or the disk has failed.
+func (d *directory) pendingRemovals() (n int, retryAt time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return len(d.unremoved), d.removeAt
+}
+
+// takeDueRemovals returns the files that could not be removed, if the next attempt is due.
+func (d *directory) takeDueRemovals() (files []*file) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.unremoved) > 0 && !time.Now().Before(d.removeAt) {
+		files, d.unremoved = d.unremoved, nil
+	}
+	return files
+}
+
+// dropVanished removes the remaining queue entries of files that another program has deleted.
+func (d *directory) dropVanished(ctx context.Context, files []*file) {
+	if len(files) == 0 {
+		return
+	}
+	items := itemsOf(files)
+	_, err := d.files.Drop(ctx, items)
+	d.events.record(history.Vanished, d.files.Name(), items, nil)
+	d.setFault(opDropVanished, err)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.vanished == 0 {
+		d.vanishedSample = items[0].Name
+		time.AfterFunc(vanishedLogDelay, d.logVanished)
+	}
+	d.vanished += len(files)
+}
+
+func (d *directory) logVanished() {
+	d.mu.Lock()
+	n, sample := d.vanished, d.vanishedSample
+	d.vanished = 0
+	d.mu.Unlock()
+	d.events.log.Error("files vanished from their queue", "collector", d.collector, "files", n, "sample", sample)
+}
+
+// deadLetter turns files into dead letters, each with its last failure as the reason. It returns
+// the files that are still in the queue because of a disk error.
+func (d *directory) deadLetter(ctx context.Context, files []*file) (kept []*file) {
+	if len(files) == 0 {
+		return nil
+	}
+	reasons := make([]outbox.Reason, len(files))
+	for i, f := range files {
+		reasons[i] = outbox.Reason{
+			Code: f.code, Reason: f.reason, Cluster: string(d.cluster), Collector: string(d.collector),
+			Pending: []string{string(d.collector)}, Attempts: f.attempts,
+			InDoubt: f.duplicate || f.inDoubt() || f.item.Earlier && f.code == codeMaxAge,
+		}
+		if reasons[i].InDoubt {
+			reasons[i].Reason += "; a collector may have published it, so a retry can duplicate it"
+		}
+	}
+	items := itemsOf(files)
+	left, err := d.files.SetAside(ctx, items, reasons)
+	d.events.deadLetters(d.files.Name(), items, reasons, left)
+	d.setFault(opDeadLetter, err)
+	isLeft := idsOf(left)
+	return slices.DeleteFunc(slices.Clone(files), func(f *file) bool { return !isLeft[f.item.ID] })
+}
+
+// renew assigns new ids to files that have changed after they were offered, because an id
+// identifies exactly one content. The results are those of [outbox.Queue.Move].
+func (d *directory) renew(ctx context.Context, files []*file) (renewed, failed []outbox.Item) {
+	items := itemsOf(files)
+	for i, f := range files {
+		items[i].Note = &file{attempts: f.attempts}
+	}
+	renewed, failed, err := d.files.Move(ctx, items, d.files)
+	d.setFault(opRenew, err)
+	return renewed, failed
+}
+
+// setFault records the failure of a disk operation. A nil err clears it.
+func (d *directory) setFault(op string, err error) {
+	if d.stopped(err) {
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err == nil {
+		delete(d.faults, op)
+		return
+	}
+	if d.faults == nil {
+		d.faults = map[string]error{}
+	}
+	d.faults[op] = err
+}
+
+// fault describes one disk operation that is failing, or returns "" if there is none.
+func (d *directory) fault() string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.faults) == 0 {
+		return ""
+	}
+	op := slices.Min(slices.Collect(maps.Keys(d.faults)))
+	return fmt.Sprintf("%s: %v", op, d.faults[op])
+}
+
+func idsOf(items []outbox.Item) map[spool.ID]bool {
+	ids := make(map[spool.ID]bool, len(items))
+	for _, it := range items {
+		ids[it.ID] = true
+	}
+	return ids
+}

@@ -1,0 +1,97 @@
+package delivery
+
+import (
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// file is the in-memory state of one file in one queue. It does not survive a restart.
+//
+// While the schedule holds the file, the queue's mutex guards it. Otherwise it belongs to one
+// goroutine, which sends, moves or removes it.
+type file struct {
+	item   outbox.Item
+	digest *spool.Digest // cached digest of a large file
+
+	attempts     int
+	blamed       int               // failed attempts that the file itself may have caused
+	mismatches   int               // digest mismatches that collectors reported
+	code, reason string            // the last failure
+	tried        []fsm.CollectorID // collectors that rejected the file in this round
+	resume       bool              // the collector may have a partial upload
+
+	doubtSince time.Time // when the file came into doubt; zero if it is not in doubt
+	duplicate  bool      // another collector may have it already
+	flagged    bool      // its last offer was flagged as a possible duplicate, here or by an earlier hop
+	standIn    standInState
+}
+
+// newFile returns the state of a file, starting from the note that its last owner left.
+// A file that an earlier run claimed is in doubt, because that run may have sent it.
+func newFile(it outbox.Item, now time.Time) *file {
+	f := &file{resume: it.Earlier}
+	switch note := it.Note.(type) {
+	case *file:
+		*f = *note // several queues may hold the same note
+	case outbox.Reason: // a retried dead letter
+		f.duplicate = note.InDoubt
+	default:
+		if it.Earlier && !it.Fixed {
+			f.doubtSince = now
+		}
+	}
+	f.item = it
+	return f
+}
+
+// Size implements schedule.File.
+func (f *file) Size() int64 { return f.item.Size }
+
+// Position implements schedule.File.
+func (f *file) Position() schedule.Position {
+	return schedule.Position{Earlier: f.item.Earlier, Seq: f.item.ID.Seq}
+}
+
+// Suspect implements schedule.File.
+func (f *file) Suspect() bool { return f.blamed >= 2 }
+
+// inDoubt reports whether the queue's collector may have published the file.
+func (f *file) inDoubt() bool { return !f.doubtSince.IsZero() }
+
+// forNextQueue returns the state that follows the file to another queue.
+func (f *file) forNextQueue() *file {
+	return &file{
+		attempts: f.attempts, blamed: f.blamed, mismatches: f.mismatches, code: f.code, reason: f.reason,
+		duplicate: f.duplicate || f.inDoubt(),
+	}
+}
+
+// movableAt returns when the file may go to another collector: at once if it is not in doubt,
+// otherwise after failoverAfter. ok is false if it never may.
+func (f *file) movableAt(failoverAfter time.Duration) (at time.Time, ok bool) {
+	if !f.inDoubt() {
+		return at, !f.item.Fixed
+	}
+	if at = f.doubtSince.Add(failoverAfter); at.Before(f.standIn.retryAt) {
+		at = f.standIn.retryAt
+	}
+	return at, !f.item.Fixed && failoverAfter != fsm.FailoverNever
+}
+
+// untried returns the collectors among ids that have not rejected the file in this round.
+func (f *file) untried(ids []fsm.CollectorID) []fsm.CollectorID {
+	return slices.DeleteFunc(slices.Clone(ids), func(id fsm.CollectorID) bool { return slices.Contains(f.tried, id) })
+}
+
+func itemsOf(files []*file) []outbox.Item {
+	items := make([]outbox.Item, len(files))
+	for i, f := range files {
+		items[i] = f.item
+	}
+	return items
+}

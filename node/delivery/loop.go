@@ -1,0 +1,242 @@
+package delivery
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/node/routing"
+)
+
+// loop keeps the queue moving until the uploader stops. It sleeps while nothing is due.
+func (q *queue) loop() {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		var arrivals <-chan struct{}
+		if q.attached() {
+			arrivals = q.dir.files.Wake()
+		}
+		select {
+		case <-q.u.ctx.Done():
+			return
+		case <-q.wake:
+		case <-arrivals:
+		case <-timer.C:
+		}
+		timer.Stop()
+		if sleep := q.work(); sleep > 0 {
+			timer.Reset(sleep)
+		}
+	}
+}
+
+// work does everything that is due. It returns the time until more work is due, or 0 if none is
+// scheduled.
+func (q *queue) work() time.Duration {
+	if !q.turn.TryLock() {
+		return 0 // suspended; the holder of turn wakes the loop
+	}
+	defer q.turn.Unlock()
+	began := time.Now()
+	q.startProbe()
+	if q.attached() {
+		q.retryRemovals()
+		q.expire()
+		q.load()
+		q.startRequests() // before reassign: one file may show that the collector has recovered
+		for q.failover.reassign() && q.u.ctx.Err() == nil {
+			q.load()
+		}
+		q.failover.startStandIn()
+	}
+	q.wakePool()
+	return q.sleepTime(began)
+}
+
+// startProbe probes an unreachable collector if a probe is due. The probe carries no file, so it
+// can be frequent without reading a file or sending one to a hung collector.
+func (q *queue) startProbe() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.u.closing.Load() || !q.neededLocked() || !q.schedule.StartProbe(time.Now()) {
+		return
+	}
+	target, generation := q.collector.link, q.collector.generation
+	q.u.wg.Go(func() {
+		err := target.Probe(q.u.ctx)
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.schedule.EndProbe()
+		q.collector.recordProbe(generation, err, time.Now())
+		signal(q.wake) // the probe blocked all requests, even to a new address
+	})
+}
+
+// retryRemovals removes delivered files whose removal failed earlier, if the retry is due.
+func (q *queue) retryRemovals() { q.removeDelivered(q.u.ctx, q.dir.takeDueRemovals()) }
+
+// codeMaxAge is the code of dead letters that exceeded Config.MaxAge.
+const codeMaxAge = "max-age"
+
+// expire turns files older than Config.MaxAge into dead letters.
+func (q *queue) expire() {
+	maxAge := q.u.cfg.MaxAge
+	if maxAge <= 0 {
+		return
+	}
+	now := time.Now()
+	q.mu.Lock()
+	expired := q.schedule.Remove(func(f *file, isDelayed bool) bool {
+		// A file that could not be made a dead letter waits for its delay to end.
+		return now.Sub(f.item.Since) >= maxAge && (!isDelayed || f.code != codeMaxAge)
+	})
+	q.mu.Unlock()
+	for _, f := range expired {
+		if f.code != codeMaxAge {
+			f.code, f.reason = codeMaxAge, expiredReason(maxAge, f.reason)
+		}
+	}
+	q.release(len(expired), q.dir.deadLetter(q.u.ctx, expired))
+}
+
+func expiredReason(maxAge time.Duration, lastFailure string) string {
+	return "older than max_age (" + maxAge.String() + "); last: " + cmp.Or(lastFailure, "not tried")
+}
+
+// expiryInterval returns how often files are checked against maxAge.
+func expiryInterval(maxAge time.Duration) time.Duration { return max(time.Second, maxAge/8) }
+
+// load reads as many files into memory as the schedule asks for.
+func (q *queue) load() {
+	now := time.Now()
+	q.mu.Lock()
+	n, fixed := q.schedule.ToLoad(q.loaded), routing.IsAll(q.collector.mode)
+	q.mu.Unlock()
+	if n == 0 || q.u.closing.Load() || now.Before(q.loadAt) {
+		return
+	}
+	items, err := q.dir.take(q.u.ctx, n)
+	if err != nil {
+		q.loadAt = now.Add(diskRetryDelay)
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.loaded += len(items)
+	for _, it := range items {
+		if it.Old() {
+			it.Fixed = fixed
+		}
+		q.schedule.Add(newFile(it, now))
+	}
+}
+
+// startRequests starts as many requests as the schedule allows.
+func (q *queue) startRequests() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	now := time.Now()
+	q.schedule.Advance(now)
+	if !q.collector.listed || q.pause.active() || q.u.closing.Load() {
+		return
+	}
+	for {
+		scheduled, ok := q.u.cfg.OpenFiles.reserve(func(free int) (schedule.Request[*file], bool) { return q.schedule.Next(now, free) })
+		if !ok {
+			return
+		}
+		newRequestLocked(scheduled, q, q).start()
+	}
+}
+
+// wakePool wakes the cluster's pool if this queue may have capacity.
+func (q *queue) wakePool() {
+	q.mu.Lock()
+	mayHaveCapacity := q.collector.listed && (q.schedule.Breaker.Open() || q.spareLocked() > 0)
+	q.mu.Unlock()
+	if !mayHaveCapacity {
+		return
+	}
+	q.u.mu.Lock()
+	defer q.u.mu.Unlock()
+	if p := q.u.router.pools[q.cluster]; p != nil && !p.files.Empty() {
+		signal(p.wake)
+	}
+}
+
+// sleepTime returns the time until more work is due, or 0 if none is scheduled. Deadlines after
+// began count even if they have passed, because work may have checked them too early.
+func (q *queue) sleepTime(began time.Time) time.Duration {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.u.closing.Load() {
+		return 0
+	}
+	now := time.Now()
+	var first time.Time
+	consider := func(at time.Time, applies bool) {
+		if applies && (first.IsZero() || at.Before(first)) {
+			first = at
+		}
+	}
+	_, until, ok := q.schedule.FirstDelayed()
+	consider(until, ok)
+	retryAt, ok := q.schedule.RetryAt()
+	consider(retryAt, ok && retryAt.After(began) && q.neededLocked())
+	consider(q.loadAt, q.loadAt.After(began))
+	consider(q.failover.deadlineLocked(now))
+	consider(now.Add(expiryInterval(q.u.cfg.MaxAge)), q.u.cfg.MaxAge > 0 && q.loaded > 0)
+	if q.dir != nil {
+		n, at := q.dir.pendingRemovals()
+		consider(at, n > 0)
+	}
+	if first.IsZero() {
+		return 0
+	}
+	return max(first.Sub(now), time.Millisecond)
+}
+
+// dispose updates the directory for the files of a finished request that do not stay in the
+// schedule. Receipts are recorded even while the uploader stops.
+func (q *queue) dispose(t *triage) {
+	ctx := context.WithoutCancel(q.u.ctx)
+	q.removeDelivered(ctx, t.delivered)
+	q.dir.dropVanished(ctx, t.vanished)
+	q.release(len(t.vanished), nil)
+	q.release(len(t.dead), q.dir.deadLetter(q.u.ctx, t.dead))
+	q.renew(ctx, t.changed)
+	q.failover.passOn(t.refused)
+}
+
+// removeDelivered removes delivered files. A file that has changed since it was sent is sent again
+// under a new id.
+func (q *queue) removeDelivered(ctx context.Context, files []*file) {
+	if len(files) == 0 {
+		return
+	}
+	removed, changed := q.dir.removeDelivered(ctx, files)
+	q.release(removed, nil)
+	signal(q.wake) // also if none was removed, so that the loop schedules the retry
+	q.renew(ctx, changed)
+}
+
+// renew gives changed files new ids and schedules them again.
+func (q *queue) renew(ctx context.Context, files []*file) {
+	if len(files) == 0 {
+		return
+	}
+	renewed, failed := q.dir.renew(ctx, files)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	now := time.Now()
+	q.loaded -= len(files) - len(renewed) - len(failed) // the outbox offers the rest again later
+	for _, it := range renewed {
+		q.schedule.Add(newFile(it, now))
+	}
+	for _, it := range failed {
+		f := newFile(it, now)
+		q.schedule.Delay(f, now.Add(q.schedule.Backoff(f.attempts)))
+	}
+	signal(q.wake)
+}

@@ -1,0 +1,145 @@
+package delivery
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"math/bits"
+	"sync"
+
+	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// reader opens queued files and turns them into offers. It is safe for concurrent use, and the zero
+// value is ready.
+type reader struct {
+	buffers buffers
+}
+
+// open opens a file of a queue and builds its offer.
+//
+// A small file is hashed in memory and stays there if its size is at most schedule.MaxBufferedSize.
+// Otherwise it is read again from the page cache when it is sent, and the collector's digest check
+// detects any change. A large file stays open. It is hashed while it is sent if stream is set, and
+// otherwise once beforehand.
+//
+// If release is not nil, the caller must call it when the offer is no longer in use, even after an
+// error.
+func (r *reader) open(ctx context.Context, from *outbox.Queue, f *file, stream bool) (o link.Offer, release func(), err error) {
+	src, err := from.Open(f.item)
+	if err != nil {
+		return o, nil, err
+	}
+	tag := src.Tag()
+	o.Arrival = spool.Arrival{
+		Key: f.item.ID.String(), Name: f.item.Name, Size: src.Size(), MTime: f.item.MTime, Hops: spool.HopsOf(tag),
+		PossibleDuplicate: f.duplicate || spool.PossibleDuplicate(tag),
+	}
+	if !schedule.IsLarge(src.Size()) {
+		release, err = r.readSmall(&o, src)
+		return o, release, err
+	}
+	o.Body = src
+	if stream && !src.Sealed() { // a sealed file is verified before it is sent
+		o.Unchanged, err = src.Unchanged, src.Unchanged()
+	} else if o.Digest, err = hashLarge(ctx, f, src); err == nil {
+		err = src.Verify(*o.Digest)
+	}
+	return o, func() { _ = src.Close() }, err
+}
+
+// readSmall sets the digest and the body of a small file's offer. It takes ownership of src.
+func (r *reader) readSmall(o *link.Offer, src *outbox.File) (release func(), err error) {
+	if content, ok := src.InMemory(); ok {
+		sum := spool.Digest(sha256.Sum256(content))
+		o.Digest, o.Body = &sum, bytes.NewReader(content)
+		return nil, errors.Join(src.Verify(sum), src.Close())
+	}
+	buf := r.buffers.get(src.Size())
+	if _, err = io.ReadFull(src, *buf); err == nil {
+		err = src.Unchanged()
+	}
+	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
+		err = fmt.Errorf("%w: it became shorter", outbox.ErrChanged)
+	}
+	sum := spool.Digest(sha256.Sum256(*buf))
+	o.Digest = &sum
+	if err == nil {
+		err = src.Verify(sum)
+	}
+	if src.Size() > schedule.MaxBufferedSize {
+		r.buffers.put(buf)
+		o.Body = src
+		return func() { _ = src.Close() }, err
+	}
+	_ = src.Close()
+	o.Body = bytes.NewReader(*buf)
+	return func() { r.buffers.put(buf) }, err
+}
+
+// hashLarge returns the digest of a large file. It is cached for as long as the file is unchanged.
+func hashLarge(ctx context.Context, f *file, src *outbox.File) (*spool.Digest, error) {
+	if err := src.Unchanged(); err != nil {
+		return nil, err
+	}
+	if f.digest != nil {
+		return f.digest, nil
+	}
+	h := sha256.New()
+	if _, err := io.CopyBuffer(h, contextReader{ctx, src}, make([]byte, 256<<10)); err != nil {
+		return nil, err
+	}
+	if err := src.Unchanged(); err != nil {
+		return nil, err
+	}
+	sum := spool.Digest(h.Sum(nil))
+	f.digest = &sum
+	return f.digest, nil
+}
+
+// contextReader is a reader that fails once its context has ended.
+type contextReader struct {
+	ctx context.Context
+	r   io.Reader
+}
+
+func (c contextReader) Read(p []byte) (int, error) {
+	if err := c.ctx.Err(); err != nil {
+		return 0, err
+	}
+	return c.r.Read(p)
+}
+
+// buffers pools the memory for small files in flight, to reduce garbage. Buffers are not cleared
+// between uses. It is safe for concurrent use, and the zero value is ready.
+type buffers struct {
+	classes [classCount]sync.Pool // of *[]byte, each class twice as large as the one before
+}
+
+const (
+	smallestClass = 10 // 1 KiB, as a power of two
+	classCount    = 9  // up to schedule.MaxSmallSize
+)
+
+// classOf returns the class that n bytes fit into.
+func classOf(n int64) int { return max(0, bits.Len64(uint64(max(0, n-1)))-smallestClass) }
+
+// get returns a buffer of n bytes. n must not exceed schedule.MaxSmallSize.
+func (b *buffers) get(n int64) *[]byte {
+	class := classOf(n)
+	if p, ok := b.classes[class].Get().(*[]byte); ok {
+		*p = (*p)[:n]
+		return p
+	}
+	buf := make([]byte, n, 1<<(class+smallestClass))
+	return &buf
+}
+
+// put returns a buffer to the pool. The caller must not use it afterwards.
+func (b *buffers) put(p *[]byte) { b.classes[classOf(int64(cap(*p)))].Put(p) }

@@ -1,0 +1,170 @@
+package delivery
+
+import (
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+const (
+	minResumedSize  = 1 << 20  // smallest file whose upload is resumed
+	minStreamedSize = 16 << 20 // smallest file hashed while it is sent; hashing it first costs 10 ms
+)
+
+// request reads the files that a schedule has chosen, sends them and processes the results. It runs
+// in its own goroutine.
+type request struct {
+	schedule.Request[*file]
+	from *queue // owns the files
+	to   *queue // the queue of the receiving collector; not from if that is a stand-in
+
+	// The receiving collector when the request started:
+	link            link.Link
+	generation      int
+	node            string
+	legacy          bool
+	hasEarlierMarks bool
+
+	// Set by send:
+	closesEarlier bool           // the request carried the final watermarks of all earlier epochs
+	results       []spool.Result // one per file
+	took          time.Duration
+}
+
+// newRequestLocked returns a request that the schedule of to has started. The caller holds to.mu.
+func newRequestLocked(scheduled schedule.Request[*file], from, to *queue) *request {
+	c := &to.collector
+	return &request{
+		Request: scheduled, from: from, to: to,
+		link: c.link, generation: c.generation, node: c.node, legacy: c.legacy, hasEarlierMarks: c.hasEarlierMarks,
+	}
+}
+
+func (r *request) toStandIn() bool { return r.to != r.from }
+
+func (r *request) start() {
+	r.from.u.requests.Add(1)
+	r.from.u.wg.Go(func() {
+		r.send()
+		r.finish()
+	})
+}
+
+// send opens the files and sends those that are readable. It closes them before it returns, so that
+// their resources are free when the next request starts.
+func (r *request) send() {
+	began, u := time.Now(), r.from.u
+	marks := r.watermarks()
+	r.results = make([]spool.Result, len(r.Files))
+	offers := make([]link.Offer, 0, len(r.Files))
+	var releases []func()
+	for i, f := range r.Files {
+		o, release, err := u.reader.open(u.ctx, r.from.dir.files, f, !r.legacy && mayStream(f))
+		if release != nil {
+			releases = append(releases, release)
+		}
+		if err != nil {
+			r.results[i].Err = &link.Error{Outcome: link.Refused, Code: link.CodeSource, Err: err}
+			continue
+		}
+		o.Cluster, o.Settled = string(r.from.cluster), marks
+		o.Resume = !r.legacy && f.resume && o.Size >= minResumedSize
+		if r.toStandIn() {
+			o.Key, o.PossibleDuplicate = standInKey(r.from.name, f.item.ID), true
+		}
+		f.flagged = o.PossibleDuplicate
+		offers = append(offers, o)
+	}
+	if len(offers) > 0 {
+		sent := r.link.Send(u.ctx, offers)
+		for i := range r.results {
+			if r.results[i].Err == nil {
+				r.results[i], sent = sent[0], sent[1:]
+			}
+		}
+	}
+	for _, release := range releases {
+		release()
+	}
+	r.took = time.Since(began)
+}
+
+// watermarks returns the watermarks for the receiving collector. Once it has the final ones of
+// earlier epochs, it gets only the watermark of the current epoch.
+func (r *request) watermarks() (marks []spool.Mark) {
+	if r.toStandIn() {
+		return standInMarks(r.from.dir.files)
+	}
+	marks, r.closesEarlier = r.from.dir.files.Marks(!r.hasEarlierMarks)
+	return marks
+}
+
+// mayStream reports whether a file is hashed while it is sent instead of beforehand. A resumed
+// upload needs the digest in advance.
+func mayStream(f *file) bool {
+	return f.item.Size >= minStreamedSize && f.attempts == 0 && !f.resume && f.digest == nil
+}
+
+// finish records the results and acts on the result of each file.
+func (r *request) finish() {
+	q, u := r.from, r.from.u
+	t := &triage{schedule: q.schedule, now: time.Now(), stopping: u.ctx.Err() != nil}
+	if r.toStandIn() {
+		r.to.mu.Lock()
+		r.recordLocked(t.now, t.stopping)
+		r.to.mu.Unlock()
+		q.mu.Lock()
+		t.sortStandIn(r)
+		q.mu.Unlock()
+	} else {
+		q.mu.Lock() // one critical section, so that no request overtakes the requeued files
+		r.recordLocked(t.now, t.stopping)
+		t.sort(r)
+		q.mu.Unlock()
+	}
+	u.requests.Add(-1)
+	u.events.delivered(r)
+	q.dispose(t)
+	if r.toStandIn() {
+		q.failover.endStandIn(r.to, len(t.delivered) > 0)
+	}
+}
+
+// recordLocked updates the schedule, the health and the totals of the receiving collector, and wakes
+// its queue, so that the next request starts during the disk updates. The caller holds r.to.mu.
+func (r *request) recordLocked(now time.Time, stopping bool) {
+	q := r.to
+	var summary schedule.Result
+	if !stopping {
+		summary = r.summarize()
+	}
+	q.schedule.Finish(now, r.Request, summary)
+	q.u.cfg.OpenFiles.release(r.Descriptors)
+	q.collector.recordResponse(r, now, stopping)
+	for i, f := range r.Files {
+		if err := r.results[i].Err; err != nil {
+			q.totals.countFailure(link.ErrorOf(err).Code, 1)
+		} else {
+			q.totals.countDelivery(f, now)
+		}
+	}
+	q.wakeLocked()
+}
+
+// summarize returns what the schedule needs to measure throughput. Local failures are ignored.
+func (r *request) summarize() schedule.Result {
+	summary := schedule.Result{Took: r.took}
+	failed, responded := false, false
+	for i, f := range r.Files {
+		if err := r.results[i].Err; err == nil {
+			summary.Files++
+			summary.Bytes += f.item.Size
+		} else if e := link.ErrorOf(err); !e.Local() {
+			failed, responded = true, responded || e.FileSpecific()
+		}
+	}
+	summary.Failed = failed && !responded
+	return summary
+}

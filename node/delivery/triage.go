@@ -1,0 +1,171 @@
+package delivery
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// codeUnreadable is the failure code for a file that cannot be read.
+const codeUnreadable = "unreadable"
+
+// maxMismatches is the number of digest mismatches after which a file becomes a dead letter.
+// Corruption in transit is unlikely to happen three times.
+const maxMismatches = 3
+
+// triage decides what becomes of each file of a finished request. A file that is retried in the
+// same queue returns to the schedule, so the caller must hold that queue's mutex. Every other file
+// goes into one of the lists, for [queue.dispose].
+type triage struct {
+	schedule *schedule.Schedule[*file]
+	now      time.Time
+	stopping bool // the uploader has canceled its requests
+
+	delivered []*file // the collector has the file
+	vanished  []*file // the file is no longer on disk
+	dead      []*file // the collector will never accept the file
+	changed   []*file // the file has changed since it was claimed
+	refused   []*file // another collector should be tried at once
+}
+
+// sort handles the results of a request to the queue's own collector.
+func (t *triage) sort(r *request) {
+	t.each(r, func(f *file, e *link.Error) bool { return t.failed(f, e, len(r.Files) == 1) })
+}
+
+// sortStandIn handles the results of a request to a stand-in.
+func (t *triage) sortStandIn(r *request) {
+	t.each(r, func(f *file, e *link.Error) bool { return t.failedAtStandIn(f, e, r.to.id) })
+}
+
+// each counts an attempt for each file and calls failed for those without a receipt. If failed
+// returns true, the file returns to its position in the schedule.
+func (t *triage) each(r *request, failed func(*file, *link.Error) (requeue bool)) {
+	var requeued []*file
+	for i, f := range r.Files {
+		f.attempts++
+		if err := r.results[i].Err; err == nil {
+			t.delivered = append(t.delivered, f)
+		} else if failed(f, link.ErrorOf(err)) {
+			requeued = append(requeued, f)
+		}
+	}
+	t.schedule.Requeue(requeued)
+}
+
+// failed handles a failure at the queue's own collector. alone means that the file was the only one
+// in its request.
+//
+// If the collector as a whole fails, the file keeps its position, because the breaker already
+// delays it. A file that is blamed repeatedly, or that failed at a healthy collector, moves behind
+// the rest, so that a poison file blocks no others.
+func (t *triage) failed(f *file, e *link.Error, alone bool) (requeue bool) {
+	if e.Code == link.CodeSource {
+		t.unreadable(f, e.Err)
+		return false
+	}
+	f.code, f.reason = e.Code, e.Error()
+	if t.final(f, e) {
+		return false
+	}
+	collectorFails, unrelatedToFile := t.schedule.Breaker.Open(), e.Unavailable() || e.Throttled()
+	switch {
+	case e.Code == link.CodeDigestMismatch:
+		t.delay(f, 0)
+		return false
+	case e.Outcome == link.Refused && !f.item.Fixed && !f.inDoubt() && (!collectorFails || alone && !unrelatedToFile):
+		f.blamed++ // the rejection is specific to this file
+		t.refused = append(t.refused, f)
+		return false
+	case e.Outcome != link.Refused:
+		f.resume = true
+		if !f.inDoubt() && e.Outcome == link.Unknown && e.Code != link.CodeCanceled {
+			f.doubtSince = t.now
+		}
+	}
+	if !unrelatedToFile {
+		f.blamed++
+	}
+	if collectorFails && (unrelatedToFile || f.blamed == 1) {
+		return true
+	}
+	t.delay(f, e.RetryAfter)
+	return false
+}
+
+// failedAtStandIn handles a failure at the stand-in id.
+func (t *triage) failedAtStandIn(f *file, e *link.Error, id fsm.CollectorID) (requeue bool) {
+	retryAt := t.now.Add(t.schedule.Backoff(f.attempts))
+	if e.Code == link.CodeSource {
+		f.standIn.retryAt = retryAt
+		t.unreadable(f, e.Err)
+		return false
+	}
+	f.code, f.reason = e.Code, fmt.Sprintf("at collector %s: %v", id, e)
+	if t.final(f, e) {
+		return false
+	}
+	if e.Outcome == link.Unknown && f.standIn.id != id {
+		f.standIn.id, f.standIn.since, f.duplicate = id, t.now, true
+	}
+	if f.standIn.id == id {
+		f.standIn.retryAt = retryAt
+	}
+	if !slices.Contains(f.tried, id) {
+		f.tried = append(f.tried, id)
+	}
+	return true
+}
+
+// final reports whether a failure rules out another attempt under the file's id, and if so adds the
+// file to a list. It also counts digest mismatches.
+func (t *triage) final(f *file, e *link.Error) bool {
+	switch {
+	case e.Code == link.CodeDigestMismatch:
+		f.digest = nil
+		if f.mismatches++; f.mismatches < maxMismatches {
+			return false
+		}
+	case e.Outcome == link.Settled:
+		f.reason = "the collector has already settled this file: the outbox was restored from an older copy, or copied while it ran; retry the file to send it again"
+	case e.Outcome != link.Permanent:
+		return false
+	case e.Code == link.CodeDigestConflict && f.item.Earlier: // it changed after an earlier run sent it
+		t.changed = append(t.changed, f)
+		return true
+	}
+	t.dead = append(t.dead, f)
+	return true
+}
+
+// unreadable handles a file that could not be read because it has vanished, has changed or is
+// corrupt, or because the disk has failed.
+func (t *triage) unreadable(f *file, err error) {
+	f.digest = nil
+	switch {
+	case t.stopping:
+		t.schedule.Delay(f, t.now)
+	case errors.Is(err, fs.ErrNotExist):
+		t.vanished = append(t.vanished, f)
+	case errors.Is(err, outbox.ErrChanged):
+		t.changed = append(t.changed, f)
+	case errors.Is(err, outbox.ErrCorrupt):
+		f.code, f.reason = outbox.CodeCorrupt, err.Error()
+		t.dead = append(t.dead, f)
+	default:
+		f.code, f.reason = codeUnreadable, err.Error()
+		t.delay(f, 0)
+	}
+}
+
+// delay retries a file after its own backoff, or after the collector's retryAfter if that is longer.
+func (t *triage) delay(f *file, retryAfter time.Duration) {
+	t.schedule.Delay(f, t.now.Add(max(t.schedule.Backoff(f.attempts), min(retryAfter, schedule.MaxBackoff))))
+}
