@@ -96,7 +96,7 @@ func (u *Uploader) Move(ctx context.Context, name, to string, before time.Time) 
 			passed[i].Fixed = fixed
 		}
 		moved, left, err := from.Move(ctx, passed, target)
-		u.events.moved(from.Name(), to, moved, "somebody moved the queue")
+		u.events.moved(from.Name(), to, moved, "moved by an operator")
 		target.Return(moved...)
 		return len(moved), unmoved(items, left), err
 	})
@@ -115,7 +115,7 @@ func unmoved(items, left []outbox.Item) []outbox.Item {
 // files in that queue are copies that no other collector may take.
 func (u *Uploader) checkTarget(from, to string) (fixed bool, err error) {
 	if to == from {
-		return false, fmt.Errorf("%w: it is the same queue", ErrTarget)
+		return false, fmt.Errorf("%w: the source and the destination are the same queue", ErrTarget)
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -144,7 +144,7 @@ func (u *Uploader) Drop(ctx context.Context, name string, before time.Time) (Cha
 				dropped = append(dropped, it)
 			}
 		}
-		u.events.record(history.Removed, name, dropped, func(_ int, e *history.Event) { e.Reason = "somebody dropped the queue" })
+		u.events.record(history.Removed, name, dropped, func(_ int, e *history.Event) { e.Reason = "dropped by an operator" })
 		return len(items) - len(left), left, errors.Join(append(errs, err)...)
 	})
 }

@@ -35,7 +35,7 @@ type collector struct {
 	// about the collector's health or capabilities.
 	generation int
 	legacy     bool        // the collector runs bucket-relay for Node.js
-	failure    *link.Error // the last failure; nil after a success
+	failure    *link.Error // the last failure; nil after a success, and never nil while the breaker is open
 	// hasEarlierMarks is set once the collector has the final watermarks of earlier epochs.
 	hasEarlierMarks bool
 }
@@ -78,7 +78,7 @@ func (c *collector) setGossip(down bool, now time.Time) {
 	switch {
 	case down:
 		if !breaker.Open() {
-			c.failure = &link.Error{Code: codeGossip, Detail: "gossip does not reach its node"}
+			c.failure = &link.Error{Code: codeGossip, Detail: "gossip reports its node as failed"}
 		}
 		breaker.Suspect(now)
 	case c.failureCode() == codeGossip: // gossip was the only evidence of a failure
@@ -117,7 +117,7 @@ func (c *collector) recordResponse(r *request, now time.Time, stopping bool) {
 		return
 	}
 	if !c.schedule.Breaker.Open() || failure.Code != c.failureCode() {
-		c.log.Debug("collector fails, backing off", "collector", c.id, "code", failure.Code, "err", failure)
+		c.log.Debug("collector is failing; backing off", "collector", c.id, "code", failure.Code, "err", failure)
 	}
 	c.failure = failure
 	c.schedule.Breaker.Fail(now, schedule.Failure{
@@ -139,7 +139,7 @@ func (c *collector) recordProbe(generation int, err error, now time.Time) {
 
 func (c *collector) markHealthy() {
 	if c.schedule.Breaker.Open() {
-		c.log.Debug("collector works again", "collector", c.id)
+		c.log.Debug("collector has recovered", "collector", c.id)
 	}
 	c.schedule.Breaker.Reset()
 	c.failure = nil
@@ -149,7 +149,7 @@ func (c *collector) markHealthy() {
 func (c *collector) learnCapabilities() {
 	can := c.link.Capabilities()
 	if can.Legacy && !c.legacy {
-		c.log.Warn("collector knows no receipts, deliveries to it are at-least-once", "collector", c.id)
+		c.log.Warn("collector runs bucket-relay for Node.js; delivery to it is at-least-once", "collector", c.id)
 	}
 	c.legacy = can.Legacy
 	switch {

@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -27,12 +28,12 @@ type diagnosis struct {
 func (d diagnosis) condition() spool.Condition {
 	c := d.sending()
 	if c.Status == spool.StatusWaiting && c.Remedy == "" {
-		c.Remedy = fmt.Sprintf("if it lasts, see to collector %s and its node", d.q.id)
+		c.Remedy = fmt.Sprintf("if this persists, check %s and the network path to it", d.collector())
 	}
 	if d.holdsFilesInDoubt() {
-		c.Reason += "; files that it may have published do not fail over (failover_after: never)"
+		c.Reason += "; files that the collector may have published do not fail over (failover_after: never)"
 		if c.Status == spool.StatusWaiting {
-			c.Remedy = fmt.Sprintf("restore collector %s, or accept possible duplicates and run `bucket-relay queue move %s --to COLLECTOR`", d.q.id, d.q.name)
+			c.Remedy = fmt.Sprintf("restore %s, or accept possible duplicates and run `bucket-relay queue move %s --to COLLECTOR`", d.collector(), d.q.name)
 		}
 	}
 	if c.Status == spool.StatusStuck {
@@ -59,11 +60,15 @@ func (d diagnosis) sending() spool.Condition {
 		return healthy
 	}
 	if n, _ := q.dir.pendingRemovals(); n > 0 {
-		return spool.Waiting("delivered files can't be removed yet: a process has them open for writing",
-			fmt.Sprintf("if it lasts, end the process that has them open, in %s", q.u.outbox))
+		return spool.Waiting("cannot remove delivered files yet, because a process has them open for writing",
+			fmt.Sprintf("if this persists, stop the process that has files open in %s", q.u.outbox))
 	}
 	if f, _, ok := q.schedule.FirstDelayed(); ok {
-		return spool.Waiting(fmt.Sprintf("%d files are tried again later: %s", q.schedule.NumDelayed(), f.reason), "")
+		files := "1 file"
+		if n := q.schedule.NumDelayed(); n > 1 {
+			files = fmt.Sprintf("%d files", n)
+		}
+		return spool.Waiting(fmt.Sprintf("%s will be retried at %s (%s)", files, d.collector(), cmp.Or(f.reason, "disk error")), "")
 	}
 	return healthy
 }
@@ -72,11 +77,11 @@ func (d diagnosis) sending() spool.Condition {
 func (d diagnosis) unlisted() spool.Condition {
 	q := d.q
 	if d.files == 0 {
-		return spool.Condition{Status: spool.StatusOK, Reason: "not in the table"}
+		return spool.Condition{Status: spool.StatusOK, Reason: "the collector is no longer registered"}
 	}
-	c := spool.Stuck(fmt.Sprintf("collector %s is not in the table as one of cluster %s", q.id, q.cluster),
-		fmt.Sprintf("start its node again, hand the files to a collector that lacks them with `bucket-relay queue move %[1]s --to COLLECTOR`, "+
-			"or give them up with `bucket-relay queue drop %[1]s`", q.name))
+	c := spool.Stuck(fmt.Sprintf("%s is not registered in cluster %s", d.collector(), q.cluster),
+		fmt.Sprintf("start its node again, move the files to a collector that does not have them with `bucket-relay queue move %[1]s --to COLLECTOR`, "+
+			"or delete them with `bucket-relay queue drop %[1]s`", q.name))
 	c.Since = q.collector.unlistedSince
 	return c
 }
@@ -85,18 +90,41 @@ func (d diagnosis) unlisted() spool.Condition {
 // not authorized to receive them.
 func (d diagnosis) failing() spool.Condition {
 	q := d.q
-	c := spool.Condition{Status: spool.StatusWaiting, Reason: q.collector.failureText(), Since: q.schedule.Breaker.Since()}
+	c := spool.Condition{Status: spool.StatusWaiting, Reason: d.failure(), Since: q.schedule.Breaker.Since()}
 	switch q.collector.failureCode() {
 	case link.CodePlainOnly:
-		c.Remedy = fmt.Sprintf("give the node of collector %s a token; if it is one of the original's, add its address to plain_from and reload", q.id)
+		c.Remedy = fmt.Sprintf("configure a token on the node of collector %s; for a Node.js collector, add its address to plain_from on this node and reload", q.id)
 	case link.CodeTokenOver:
-		c.Remedy = fmt.Sprintf("give its node a new token that has `--collect %s` and all its other scopes (`bucket-relay token new`), "+
+		c.Remedy = fmt.Sprintf("give the collector's node a token from `bucket-relay token new --collect %s` that also has the other scopes of its current token, "+
 			"or remove the collector with `bucket-relay collectors rm %s`; its queued files are kept", q.cluster, q.id)
 	}
 	if c.Remedy != "" && d.files > 0 {
 		c.Status = spool.StatusStuck
 	}
 	return c
+}
+
+// failure describes the collector's last failure.
+func (d diagnosis) failure() string {
+	switch e := d.q.collector.failure; {
+	case e.Code != link.CodeUnreachable && e.Code != codeGossip:
+		return fmt.Sprintf("delivery to %s failed (%v)", d.collector(), e)
+	case e.Address != "":
+		return fmt.Sprintf("%s is unreachable at %s (%s)", d.collector(), e.Address, e.Detail)
+	default:
+		return fmt.Sprintf("%s is unreachable (%s)", d.collector(), e.Detail)
+	}
+}
+
+// collector names the queue's collector, and its node if the name is known.
+func (d diagnosis) collector() string {
+	text := "collector " + string(d.q.id)
+	if nameOf, node := d.q.u.cfg.NodeName, d.q.collector.node; nameOf != nil && node != "" {
+		if name := nameOf(node); name != "" {
+			text += " on " + name
+		}
+	}
+	return text
 }
 
 // holdsFilesInDoubt reports whether files wait for a failing collector only because the cluster
@@ -134,21 +162,21 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 	q := d.q
 	switch f.code {
 	case codeUnreadable:
-		remedy := fmt.Sprintf("give the node's user the right to read it; it lies in .relay of %s", q.u.outbox)
+		remedy := fmt.Sprintf("give the node's user read access to the file, which is in the .relay directory of %s", q.u.outbox)
 		if strings.Contains(f.reason, syscall.EMFILE.Error()) {
 			remedy = intake.MoreOpenFiles
 		}
-		return spool.Stuck(fmt.Sprintf("%s can't be read: %s", f.item.Name, f.reason), remedy)
+		return spool.Stuck(fmt.Sprintf("file %s cannot be read: %s", f.item.Name, f.reason), remedy)
 	case link.CodeNoExtendedNames:
-		return spool.Stuck(fmt.Sprintf("cannot send %s to collector %s: %s", f.item.Name, q.id, f.reason),
+		return spool.Stuck(fmt.Sprintf("cannot send %s to %s: %s", f.item.Name, d.collector(), f.reason),
 			"upgrade the node of that collector; the files are then delivered within a minute")
 	case link.CodeLegacyName:
-		return spool.Stuck(fmt.Sprintf("cannot send %s to collector %s: %s", f.item.Name, q.id, f.reason),
+		return spool.Stuck(fmt.Sprintf("cannot send %s to %s: %s", f.item.Name, d.collector(), f.reason),
 			"replace that collector with a bucket-relay node, or stop this node, run `bucket-relay queue unpack` and give the files shorter names")
 	case link.CodeNoSubdirectories:
-		return spool.Stuck(fmt.Sprintf("collector %s takes no files into directories, e.g. %s", q.id, f.item.Name),
-			"write `subdirectories: true` at that collector and reload its node; an older version has to be upgraded first, "+
-				"and the original's collector can't do it")
+		return spool.Stuck(fmt.Sprintf("cannot send %s, because %s does not accept files in subdirectories", f.item.Name, d.collector()),
+			"set `subdirectories: true` for that collector and reload its node; an older version must be upgraded first, "+
+				"and a Node.js collector does not support subdirectories")
 	}
 	return healthy
 }
@@ -158,17 +186,17 @@ func poolCondition(p *pool, depth outbox.Depth) spool.Condition {
 	r, now := &p.u.router, time.Now()
 	switch {
 	case p.fault != nil:
-		return spool.Stuck("files can't be handed on: "+p.fault.Error(), diskRemedy(p.u.outbox))
+		return spool.Stuck("cannot distribute files to the collectors: "+p.fault.Error(), diskRemedy(p.u.outbox))
 	case depth.Files == 0:
 		return healthy
 	case r.pauseOf(p.cluster, "").active():
 		return pauseCondition(r.pauseOf(p.cluster, ""))
 	case len(r.members[p.cluster]) == 0:
-		return spool.Stuck(fmt.Sprintf("cluster %s has no members", p.cluster),
-			fmt.Sprintf("start a collector for it, or hand the files to another cluster with `bucket-relay queue move %s --to CLUSTER@`", p.files.Name()))
+		return spool.Stuck(fmt.Sprintf("cluster %s has no collectors", p.cluster),
+			fmt.Sprintf("start a collector in that cluster, or move the files to another cluster with `bucket-relay queue move %s --to CLUSTER@`", p.files.Name()))
 	case !slices.ContainsFunc(r.members[p.cluster], func(q *queue) bool { return q.available(now) }):
-		return spool.Waiting(fmt.Sprintf("no collector of cluster %s takes files at the moment", p.cluster),
-			fmt.Sprintf("if it lasts, see to the collectors of cluster %s and their nodes", p.cluster))
+		return spool.Waiting(fmt.Sprintf("no collector of cluster %s is accepting files", p.cluster),
+			fmt.Sprintf("if this persists, check the collectors of cluster %s and their nodes", p.cluster))
 	}
 	return healthy
 }
@@ -179,5 +207,5 @@ func pauseCondition(p Pause) spool.Condition {
 
 // diskRemedy returns the remedy for files that cannot be claimed, moved or removed.
 func diskRemedy(ob *outbox.Outbox) string {
-	return fmt.Sprintf("look at the disk of %s: is it there, with room, and may the node's user write to it", ob)
+	return fmt.Sprintf("check that the disk of %s is mounted, has free space and is writable by the node's user", ob)
 }

@@ -25,12 +25,12 @@ const (
 
 // The disk operations of a queue, as they appear in a reason when they fail.
 const (
-	opRead         = "queue can't be read"
-	opRemove       = "delivered files can't be removed"
-	opDropVanished = "what is left of vanished files can't be removed"
-	opDeadLetter   = "files can't be set aside"
-	opRenew        = "changed files can't be renamed"
-	opMove         = "files can't be given to another collector"
+	opRead         = "cannot read the queue"
+	opRemove       = "cannot remove delivered files"
+	opDropVanished = "cannot remove the queue entries of vanished files"
+	opDeadLetter   = "cannot store dead letters"
+	opRenew        = "cannot requeue changed files"
+	opMove         = "cannot move files to another collector"
 )
 
 // directory performs the disk operations of one queue and remembers which of them fail. It is safe
@@ -66,7 +66,7 @@ func (d *directory) removeDelivered(ctx context.Context, files []*file) (removed
 	for i, f := range files {
 		switch {
 		case errors.Is(errs[i], outbox.ErrChanged):
-			d.events.log.Warn("file changed after it was delivered, sending it again as a new one", "item", f.item.ID, "name", f.item.Name)
+			d.events.log.Warn("file changed after it was delivered; sending it again as a new file", "item", f.item.ID, "name", f.item.Name)
 			changed = append(changed, f)
 		case err != nil || errs[i] != nil:
 			failed = append(failed, f)

@@ -60,8 +60,8 @@ func TestFilesAreSentAfterAMoveThatFailed(t *testing.T) {
 // for whoever reads that.
 func TestFailingDiskIsReported(t *testing.T) {
 	for name, fails := range map[string]func(op disktest.Op) bool{
-		"delivered files can't be removed": func(op disktest.Op) bool { return op.Kind == "remove" && strings.HasSuffix(op.Dir, "queues/c@a") },
-		"files can't be set aside":         func(op disktest.Op) bool { return op.Kind == "create" && strings.HasSuffix(op.Dir, "dead/c@a") },
+		"cannot remove delivered files": func(op disktest.Op) bool { return op.Kind == "remove" && strings.HasSuffix(op.Dir, "queues/c@a") },
+		"cannot store dead letters":     func(op disktest.Op) bool { return op.Kind == "create" && strings.HasSuffix(op.Dir, "dead/c@a") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -121,7 +121,7 @@ func TestAClusterQueueThatCannotHandOnIsReported(t *testing.T) {
 		dead.Store(false)
 		b.pass(time.Hour)
 		pool := func() QueueStatus { return b.queues()[0] }
-		if q := pool(); q.Name != "c@" || q.Condition.Status != spool.StatusStuck || !strings.Contains(q.Condition.Reason, "handed on") || !strings.Contains(q.Condition.Remedy, b.dir) {
+		if q := pool(); q.Name != "c@" || q.Condition.Status != spool.StatusStuck || !strings.Contains(q.Condition.Reason, "cannot distribute") || !strings.Contains(q.Condition.Remedy, b.dir) {
 			t.Errorf("reported as %+v", q)
 		}
 		if n := strings.Count(log.String(), "\n"); n > 5 {
@@ -154,7 +154,7 @@ func TestLogTellsOnlyOfFilesThatWereSetAside(t *testing.T) {
 			return nil
 		})
 		b.pass(time.Hour + 10*time.Minute)
-		if strings.Contains(log.String(), "set aside in dead") {
+		if strings.Contains(log.String(), "dead letter") {
 			t.Errorf("the log tells of files that still wait:\n%.1000s", log.String())
 		}
 		b.stop()

@@ -213,7 +213,7 @@ func TestReportOfADownCollector(t *testing.T) {
 		b.unreachable("a")
 		b.start()
 		b.up.SetDown(down("a"))
-		if st := b.target("a"); st.State != StateBackoff || !strings.Contains(st.Condition.Reason, "gossip does not reach") {
+		if st := b.target("a"); st.State != StateBackoff || !strings.Contains(st.Condition.Reason, "gossip reports its node as failed") {
 			t.Errorf("before a try: %s (%s)", st.State, st.Condition.Reason)
 		}
 		b.drop("one")

@@ -9,5 +9,5 @@ var (
 	// ErrNoQueue is returned when there is no queue of that name.
 	ErrNoQueue = errors.New("no such queue")
 	// ErrTarget is returned when the destination of a move is invalid.
-	ErrTarget = errors.New("files can't go there")
+	ErrTarget = errors.New("invalid destination")
 )

@@ -87,10 +87,10 @@ func (r *recorder) deadLetters(queue string, items []outbox.Item, reasons []outb
 	r.record(history.SetAside, queue, dead, func(i int, e *history.Event) { e.Reason, e.Attempts = causes[i].Reason, causes[i].Attempts })
 	for i, it := range dead {
 		if i == maxLoggedDeadLetters {
-			r.log.Error("more files set aside in dead/", "files", len(dead)-i, "code", causes[i].Code)
+			r.log.Error("more files became dead letters", "files", len(dead)-i, "code", causes[i].Code)
 			return
 		}
-		r.log.Error("file set aside in dead/", "item", it.ID, "name", it.Name,
+		r.log.Error("file became a dead letter", "item", it.ID, "name", it.Name,
 			"code", causes[i].Code, "collector", causes[i].Collector, "reason", causes[i].Reason)
 	}
 }

@@ -1,8 +1,8 @@
 package delivery
 
 import (
-	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
@@ -102,7 +102,10 @@ func (q *queue) expire() {
 }
 
 func expiredReason(maxAge time.Duration, lastFailure string) string {
-	return "older than max_age (" + maxAge.String() + "); last: " + cmp.Or(lastFailure, "not tried")
+	if lastFailure == "" {
+		return fmt.Sprintf("older than max_age (%s); no attempt was made since the node started", maxAge)
+	}
+	return fmt.Sprintf("older than max_age (%s); last error: %s", maxAge, lastFailure)
 }
 
 // expiryInterval returns how often files are checked against maxAge.

@@ -213,7 +213,7 @@ func (q *queue) unload(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("requests of the queue are still under way: %w", ctx.Err())
+			return fmt.Errorf("the queue still has files in flight: %w", ctx.Err())
 		case <-tick.C:
 		}
 	}

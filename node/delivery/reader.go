@@ -66,7 +66,7 @@ func (r *reader) readSmall(o *link.Offer, src *outbox.File) (release func(), err
 		err = src.Unchanged()
 	}
 	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
-		err = fmt.Errorf("%w: it became shorter", outbox.ErrChanged)
+		err = fmt.Errorf("%w: the file was truncated", outbox.ErrChanged)
 	}
 	sum := spool.Digest(sha256.Sum256(*buf))
 	o.Digest = &sum

@@ -81,3 +81,31 @@ func TestCodesAreBounded(t *testing.T) {
 		t.Errorf("%d codes, %d others", len(a.Failures), a.Failures[codeOther])
 	}
 }
+
+func TestReasonNamesTheCollectorAndItsNode(t *testing.T) {
+	refused := &link.Error{Outcome: link.Refused, Code: link.CodeUnreachable, Detail: "connection refused", Address: "10.0.0.7:10089"}
+	for _, c := range []struct {
+		node string
+		err  error
+		want string
+	}{
+		{"id-1", refused, "collector invoices on depot-lyon is unreachable at 10.0.0.7:10089 (connection refused)"},
+		{"id-2", refused, "collector invoices is unreachable at 10.0.0.7:10089 (connection refused)"},
+		{"id-1", &link.Error{Outcome: link.Refused, Status: 507, Code: "full", Detail: "the disk is full"},
+			"delivery to collector invoices on depot-lyon failed (507 full: the disk is full)"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			cl := cluster("c", fsm.ModeAll, "invoices")
+			cl.Collectors[0].Node = c.node
+			b := newBench(t, to("c"), cl)
+			b.cfg.NodeName = func(id string) string { return map[string]string{"id-1": "depot-lyon"}[id] }
+			b.failing(map[string]error{"invoices": c.err})
+			b.start()
+			b.drop("f")
+			b.pass(time.Second)
+			if got := b.target("invoices").Condition.Reason; got != c.want {
+				t.Errorf("got %q, want %q", got, c.want)
+			}
+		})
+	}
+}

@@ -73,7 +73,7 @@ func (r *router) recipients(f intake.File) ([]intake.Recipient, string) {
 // its id only while it stays in one queue.
 func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.Recipient, string) {
 	if len(cl.Collectors) == 0 {
-		return nil, "cluster " + string(cl.Name) + " has no members"
+		return nil, "cluster " + string(cl.Name) + " has no collectors"
 	}
 	var members []*queue
 	for i, q := range r.members[cl.Name] {
@@ -82,7 +82,7 @@ func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.R
 		}
 	}
 	if len(members) == 0 {
-		return nil, "every collector of cluster " + string(cl.Name) + " drains"
+		return nil, "all collectors of cluster " + string(cl.Name) + " are draining"
 	}
 	if routing.IsAll(cl.Mode) {
 		to := make([]intake.Recipient, len(members))

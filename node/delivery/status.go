@@ -140,7 +140,7 @@ func (q *queue) fileStatus(id spool.ID) FileStatus {
 // Condition reports whether files can be claimed from the outbox.
 func (u *Uploader) Condition() spool.Condition {
 	if err := u.claimErr.Load(); err != nil {
-		return spool.Stuck("files can't be taken: "+(*err).Error(), diskRemedy(u.outbox))
+		return spool.Stuck("cannot claim files from the outbox: "+(*err).Error(), diskRemedy(u.outbox))
 	}
 	return healthy
 }

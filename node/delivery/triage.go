@@ -134,7 +134,8 @@ func (t *triage) final(f *file, e *link.Error) bool {
 			return false
 		}
 	case e.Outcome == link.Settled:
-		f.reason = "the collector has already settled this file: the outbox was restored from an older copy, or copied while it ran; retry the file to send it again"
+		f.reason = "the collector has already received a file with this id, because the outbox was restored from an older copy or was copied while in use; " +
+			"retry the dead letter to send it under a new id"
 	case e.Outcome != link.Permanent:
 		return false
 	case e.Code == link.CodeDigestConflict && f.item.Earlier: // it changed after an earlier run sent it

@@ -131,7 +131,7 @@ func TestUnknownClusterStaysUntilItIsThere(t *testing.T) {
 		b.drop("1.a", "2.b", "3.n", "4.x")
 		b.pass(time.Second)
 		b.wantHas("a", "4.x")
-		for _, reason := range []string{"cluster none is unknown", "cluster empty has no members"} {
+		for _, reason := range []string{"cluster none is unknown", "cluster empty has no collectors"} {
 			if s := b.state(); !strings.Contains(s, reason) {
 				t.Errorf("%q is not told:\n%s", reason, s)
 			}

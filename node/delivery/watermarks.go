@@ -53,6 +53,6 @@ func sendWatermarks(ctx context.Context, to *queue, marks []spool.Mark) {
 		return
 	}
 	if err := target.Settle(ctx, to.u.outbox.SpoolID(), marks); err != nil {
-		to.u.cfg.Logger.Debug("final watermarks were not sent", "collector", to.id, "err", err)
+		to.u.cfg.Logger.Debug("cannot send the final watermarks", "collector", to.id, "err", err)
 	}
 }
