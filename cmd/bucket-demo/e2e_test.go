@@ -103,11 +103,12 @@ func TestUpSaysWhichPortIsTaken(t *testing.T) {
 // demo is a demo that runs.
 type demo struct {
 	layout
-	t      *testing.T
-	tmp    string // where it makes temporary directories
-	cmd    *exec.Cmd
-	client *manager.Client
-	ended  chan error
+	t        *testing.T
+	tmp      string        // where it makes temporary directories
+	terminal *lockedBuffer // stdout and stderr
+	cmd      *exec.Cmd
+	client   *manager.Client
+	ended    chan error
 }
 
 // shifts are tried one after the other, by all tests of this run: between the look
@@ -144,7 +145,7 @@ func startDemo(t *testing.T, static bool, flags ...string) *demo {
 	d.cmd = exec.Command(os.Args[0], append(args, flags...)...)
 	d.cmd.Env = append(os.Environ(), asDemo+"=1", "TMPDIR="+d.tmp)
 	log := &lockedBuffer{}
-	d.cmd.Stderr = log
+	d.terminal, d.cmd.Stderr = log, log
 	stdout, err := d.cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -224,7 +225,7 @@ func (d *demo) kill(name string) {
 func (d *demo) awaitNode(i int) {
 	d.t.Helper()
 	await(d.t, time.Minute, func(ctx context.Context) error {
-		if why := nodeWaits(ctx, d.url(d.nodePort(i))); why != "" {
+		if why := nodeNotReadyReason(ctx, d.url(d.nodePort(i))); why != "" {
 			return fmt.Errorf("%s: %s", d.nodeName(i), why)
 		}
 		return nil

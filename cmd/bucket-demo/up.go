@@ -19,22 +19,25 @@ import (
 
 func newUp() *cobra.Command {
 	l := layout{nodes: 3}
-	var quiet bool
+	var quiet, verbose bool
 	cmd := &cobra.Command{
 		Use:   "up",
 		Short: "Run three nodes and four services on this machine",
-		Long: `Run the whole demo on this machine, until Ctrl-C: three nodes that form a network,
-and the four services. All listens on 127.0.0.1 alone:
+		Long: `Run the demo on this machine until Ctrl-C: a network of three nodes, and four
+services. All processes listen only on 127.0.0.1:
 
-  10088 10188 10288   admin API of n1, n2, n3 (with raft and gossip behind each)
-  10091               the gateway: POST /report
-  10092               the page, to be opened in a browser
-  10093               the process list, for 'bucket-demo status' and the like
-  10100 and up        the collectors
+  10088 10188 10288   admin API of n1, n2 and n3; raft and gossip use the next two ports
+  10091               gateway (POST /report)
+  10092               demo page
+  10093               process manager, used by 'bucket-demo status' and related commands
+  10100 and up        collectors
 
-It needs Linux or macOS: elsewhere the sensor finds no load average to report.
-What crashes is started again after three seconds. Everything lies in a temporary
-directory that is gone at the end, unless --dir names one.`,
+The command prints the URL of the demo page, and then reports only when a process
+dies, stops or restarts. A crashed process restarts after three seconds. To see the
+output of the processes, use 'bucket-demo logs NAME' or --verbose.
+
+All files are in a temporary directory that is removed on exit, unless you set --dir.
+The demo needs Linux or macOS, because the sensor reads the load average.`,
 		Example: `  bucket-demo up
   bucket-demo up --static             without raft and gossip: the table is in a file
   bucket-demo up --dir /tmp/demo      keep nodes, files and warehouse for the next time`,
@@ -44,7 +47,9 @@ directory that is gone at the end, unless --dir names one.`,
 	cmd.Flags().StringVar(&l.dir, "dir", "", "keep everything in this directory; default: a temporary one")
 	cmd.Flags().StringVar(&l.relay, "relay", "", "the binary bucket-relay; default: beside this one, or in PATH")
 	cmd.Flags().IntVar(&l.shift, "shift", 0, "add this to every port")
-	cmd.Flags().BoolVar(&quiet, "quiet", false, "do not show what the processes print; 'bucket-demo logs' does")
+	cmd.Flags().BoolVar(&verbose, "verbose", false, "show the output of all processes")
+	cmd.Flags().BoolVar(&quiet, "quiet", true, "hide the output of the processes")
+	cmd.Flags().Lookup("quiet").Hidden = true // the default; kept for existing scripts
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		if l.shift < -9000 || l.shift > 50000 {
 			return usageError{fmt.Errorf("--shift %d: want -9000 to 50000", l.shift)}
@@ -61,7 +66,7 @@ directory that is gone at the end, unless --dir names one.`,
 		}
 		defer func() { err = errors.Join(err, remove()) }()
 		logs := cmd.ErrOrStderr()
-		if quiet {
+		if quiet && !verbose {
 			logs = io.Discard
 		}
 		return up(cmd.Context(), l, cmd.OutOrStdout(), logs, isTerminal(logs))
@@ -130,14 +135,15 @@ func up(ctx context.Context, l layout, stdout, logs io.Writer, color bool) (err 
 		cancel() // after the manager: who follows a log gets the last words, too
 		err = errors.Join(err, <-served)
 	}()
-	if err := l.awaitReady(ctx, m, stdout); err != nil {
+	mon := newMonitor(m, l, stdout)
+	if err := l.awaitReady(ctx, mon, readyLimit); err != nil {
 		if ctx.Err() != nil {
 			return nil // told to stop before it was ready
 		}
 		return err
 	}
-	l.sayReady(stdout, time.Since(begin))
-	<-ctx.Done()
+	l.printReady(stdout, time.Since(begin))
+	every(ctx, monitorInterval, func() { mon.report(m.List()) })
 	return nil
 }
 

@@ -12,39 +12,53 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// readyLimit is how long the demo may take to be ready. It takes about three seconds.
+// readyLimit is how long the demo may take to start. It usually takes about three seconds.
 const readyLimit = time.Minute
 
-// awaitReady waits until every node is ready and the first report has come through
-// all of the chain. While it waits it says what for, whenever that changes.
-func (l layout) awaitReady(ctx context.Context, m *manager.Manager, stdout io.Writer) error {
-	ctx, cancel := context.WithTimeout(ctx, readyLimit)
-	defer cancel()
-	tick := time.NewTicker(100 * time.Millisecond)
+// awaitReady waits until every node is ready and the first report has reached the warehouse.
+// It fails if that takes longer than limit or if a process keeps crashing. The error includes
+// the relevant output, because 'bucket-demo logs' stops working when the demo exits.
+func (l layout) awaitReady(ctx context.Context, mon *monitor, limit time.Duration) error {
+	timeout := time.After(limit)
+	tick := time.NewTicker(monitorInterval)
 	defer tick.Stop()
-	last, before := "", l.stored()
-	for {
-		waits := l.waitsFor(ctx, before)
-		if waits == "" {
+	for before := l.warehouseBytes(); ; {
+		reason := l.notReadyReason(ctx, before)
+		if reason == "" {
 			return nil
 		}
-		if waits != last {
-			fmt.Fprintln(stdout, "  "+waits)
-			last = waits
+		processes := mon.manager.List()
+		if name := crashLooping(processes); name != "" {
+			return startError(name+" keeps crashing:\n"+lastOutput(mon.manager.LastRunLog(name)), processes)
 		}
-		if name := crashing(m.List()); name != "" {
-			return fmt.Errorf("%s does not stay up:\n%sthe processes:\n%s", name, lastWords(m, name), processText(m.List()))
-		}
+		mon.report(processes)
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("not ready: %s; the processes:\n%s", waits, processText(m.List()))
+			return ctx.Err()
+		case <-timeout:
+			cause := fmt.Sprintf("the demo is not ready after %s: %s\n", limit, reason)
+			for _, p := range processes {
+				if output := lastOutput(mon.manager.LastRunLog(p.Name)); output != "" {
+					cause += "Last output of " + p.Name + ":\n" + output
+				}
+			}
+			return startError(cause, processes)
 		case <-tick.C:
 		}
 	}
 }
 
-// crashing names a process that was started in vain three times.
-func crashing(processes []manager.Process) string {
+// startError appends the process list and a remedy to cause, which ends with a newline.
+func startError(cause string, processes []manager.Process) error {
+	var list strings.Builder
+	for _, p := range processes {
+		fmt.Fprintln(&list, strings.TrimRight(fmt.Sprintf("  %-10s %-8s %s", p.Name, p.State, p.Exit), " "))
+	}
+	return fmt.Errorf("%sProcesses:\n%sRun 'bucket-demo up --verbose' to see all output", cause, &list)
+}
+
+// crashLooping returns the name of a process that has crashed three times, or "".
+func crashLooping(processes []manager.Process) string {
 	for _, p := range processes {
 		if p.State == manager.Waiting && p.Restarts >= 2 {
 			return p.Name
@@ -53,29 +67,24 @@ func crashing(processes []manager.Process) string {
 	return ""
 }
 
-// lastWords are the last lines that a process printed.
-func lastWords(m *manager.Manager, name string) string {
-	lines := strings.SplitAfter(strings.TrimRight(m.Log(name), "\n"), "\n")
-	return "  " + strings.Join(lines[max(0, len(lines)-5):], "  ") + "\n"
-}
-
-// waitsFor says what the demo still waits for, "" when it is ready.
-func (l layout) waitsFor(ctx context.Context, before int64) string {
+// notReadyReason returns why the demo is not ready, or "" if it is. before is the size of the
+// warehouse at startup, which is not 0 if --dir names the directory of an earlier demo.
+func (l layout) notReadyReason(ctx context.Context, before int64) string {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	for i := range l.nodes {
-		if why := nodeWaits(ctx, l.url(l.nodePort(i))); why != "" {
-			return l.nodeName(i) + ": " + why
+		if reason := nodeNotReadyReason(ctx, l.url(l.nodePort(i))); reason != "" {
+			return l.nodeName(i) + ": " + reason
 		}
 	}
-	if l.stored() == before {
-		return "the first report is on its way to the warehouse"
+	if l.warehouseBytes() == before {
+		return "no report has reached the warehouse"
 	}
 	return ""
 }
 
-// nodeWaits says why a node is not ready.
-func nodeWaits(ctx context.Context, addr string) string {
+// nodeNotReadyReason returns why the node at addr is not ready, or "" if it is.
+func nodeNotReadyReason(ctx context.Context, addr string) string {
 	client, err := httpapi.NewClient(addr)
 	if err != nil {
 		return err.Error()
@@ -84,44 +93,59 @@ func nodeWaits(ctx context.Context, addr string) string {
 	status, err := client.Status(ctx)
 	switch {
 	case err != nil:
-		return "starting"
+		return err.Error()
 	case !status.Ready:
 		return status.Reason
 	}
 	return ""
 }
 
-// sayReady says what there is to see.
-func (l layout) sayReady(w io.Writer, took time.Duration) {
+// printReady prints the demo's URLs and some commands to try.
+func (l layout) printReady(w io.Writer, took time.Duration) {
 	var nodes []string
 	for i := range l.nodes {
 		nodes = append(nodes, l.url(l.nodePort(i)))
 	}
-	addr := ""
-	if l.shift != 0 {
-		addr = " --addr " + l.url(portManager)
-	}
-	fmt.Fprintf(w, `
-ready after %.1[1]f s
+	fmt.Fprintf(w, `ready after %.1f s
 
-  the page     %[2]s/
-  the nodes    %[3]s (each has a page of the whole network)
-  the files    %[4]s
+  Demo page   %s/
+  Node pages  %s
+  Warehouse   %s
 
-In another terminal:
+Try these in another terminal:
 
-  %[5]s status%[7]s            what runs
-  %[5]s kill n2%[7]s           and look at the page: the files go another way
-  %[6]s spools --addr %[8]s
-  tail -f %[4]s/warehouse/*
+  %s  # list the processes
+  %s  # crash a node; files take another route
+  %s  # show the output of a process
+  %s spools --addr %s
 
-Ctrl-C stops everything.
+Press Ctrl-C to stop the demo.
 
-`, took.Seconds(), l.url(portPage), strings.Join(nodes, " "), l.dir, l.demo, l.relay, addr, l.url(portNode))
+`, took.Seconds(), l.url(portPage), strings.Join(nodes, " "), l.warehouse(),
+		l.command("status "), l.command("kill n2"), l.command("logs n2"), shortPath(l.relay), l.url(portNode))
 }
 
-// stored is how many bytes are in the warehouse.
-func (l layout) stored() int64 {
+// command returns the command line that runs a bucket-demo command against this demo.
+func (l layout) command(args string) string {
+	if l.shift != 0 {
+		args += " --addr " + l.url(portManager)
+	}
+	return shortPath(l.demo) + " " + args
+}
+
+// shortPath makes the path of a program relative if it is below the working directory.
+func shortPath(path string) string {
+	const separator = string(os.PathSeparator)
+	dir, err := os.Getwd()
+	// A shell would search PATH for a name without a directory.
+	if rest, ok := strings.CutPrefix(path, dir+separator); err == nil && ok && strings.Contains(rest, separator) {
+		return rest
+	}
+	return path
+}
+
+// warehouseBytes returns the total size of the daily files.
+func (l layout) warehouseBytes() int64 {
 	days, err := os.ReadDir(l.warehouse())
 	if err != nil {
 		return 0
@@ -133,13 +157,4 @@ func (l layout) stored() int64 {
 		}
 	}
 	return sum
-}
-
-// processText lists processes, a line each.
-func processText(processes []manager.Process) string {
-	var text strings.Builder
-	for _, p := range processes {
-		fmt.Fprintf(&text, "  %-10s %-8s %s\n", p.Name, p.State, p.Exit)
-	}
-	return text.String()
 }

@@ -70,7 +70,7 @@ func TestUpSaysWhyANodeDoesNotStayUp(t *testing.T) {
 	var stderr bytes.Buffer
 	begin := time.Now()
 	code := run(t.Context(), []string{"up", "--relay", failing, "--shift", fmt.Sprint(l.shift), "--dir", t.TempDir()}, io.Discard, &stderr)
-	said := regexp.MustCompile(`(?m)^bucket-demo up: n[123] does not stay up:\n(?s:.*)no such luck(?s:.*)^  n[123] +waiting +exit status 3$`)
+	said := regexp.MustCompile(`(?m)^bucket-demo up: n[123] keeps crashing:\n(?s:.*)no such luck(?s:.*)^  n[123] +waiting +exit status 3$`)
 	if code != 1 || !said.MatchString(stderr.String()) || time.Since(begin) > 40*time.Second {
 		t.Errorf("exit code %d after %s, said %q", code, time.Since(begin), &stderr)
 	}

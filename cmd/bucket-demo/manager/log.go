@@ -26,6 +26,7 @@ type processLog struct {
 	mu    sync.Mutex
 	lines []line
 	first int           // number of lines that were before lines[0]
+	run   int           // number of the first line of the latest run
 	bytes int           // of lines
 	more  chan struct{} // closed with the next line
 }
@@ -43,6 +44,22 @@ func (l *processLog) add(stream, text string) {
 	}
 	close(l.more)
 	l.more = make(chan struct{})
+}
+
+// beginRun marks the next line as the first line of a new run.
+func (l *processLog) beginRun() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.run = l.first + len(l.lines)
+}
+
+// lastRun returns the retained lines of the latest run.
+func (l *processLog) lastRun() string {
+	l.mu.Lock()
+	run := l.run
+	l.mu.Unlock()
+	text, _, _ := l.since(run, bothStreams)
+	return text
 }
 
 // since returns the lines of a stream from the one of a number on, as far as they

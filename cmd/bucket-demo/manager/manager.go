@@ -132,6 +132,15 @@ func (m *Manager) Log(name string) string {
 	return text
 }
 
+// LastRunLog is like Log, but returns only the output since the process was last started.
+func (m *Manager) LastRunLog(name string) string {
+	p, err := m.find(name)
+	if err != nil {
+		return ""
+	}
+	return p.log.lastRun()
+}
+
 // Close stops all processes, the last first, and waits until nothing is left of
 // them and the merged log is written, or Output has had two seconds for it.
 func (m *Manager) Close() {

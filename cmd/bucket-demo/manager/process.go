@@ -124,22 +124,27 @@ func (p *process) keepLoop(ctx context.Context) {
 	// threads as it likes (golang/go#27505): this one is kept until the process is gone.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	for {
-		exit := p.run(ctx)
-		p.become(func(v *Process) { v.State, v.PID, v.Exit = Waiting, 0, exit })
+	for restarts := p.snapshot().Restarts; ; {
+		exit := p.run(ctx, restarts)
+		if ctx.Err() != nil { // skip Waiting, which would look like a crash
+			p.become(func(v *Process) { v.State, v.PID, v.Exit = Stopped, 0, exit })
+			return
+		}
+		p.become(func(v *Process) { v.State, v.PID, v.Exit, v.Restarts = Waiting, 0, exit, restarts })
 		select {
 		case <-ctx.Done():
 			p.become(func(v *Process) { v.State = Stopped })
 			return
 		case <-time.After(p.restartDelay):
-			p.become(func(v *Process) { v.Restarts++ })
+			restarts++
 		}
 	}
 }
 
 // run runs the process once and returns how it ended: "exit status 1", "killed",
 // "terminated". When ctx ends it asks the process to end.
-func (p *process) run(ctx context.Context) string {
+func (p *process) run(ctx context.Context, restarts int) string {
+	p.log.beginRun()
 	stdout, stderr := &lineWriter{log: p.log, stream: "stdout"}, &lineWriter{log: p.log, stream: "stderr"}
 	defer stdout.flush()
 	defer stderr.flush()
@@ -159,7 +164,7 @@ func (p *process) run(ctx context.Context) string {
 	if err := cmd.Start(); err != nil {
 		return err.Error()
 	}
-	p.become(func(v *Process) { v.State, v.PID = Running, cmd.Process.Pid })
+	p.become(func(v *Process) { v.State, v.PID, v.Restarts = Running, cmd.Process.Pid, restarts })
 	err := cmd.Wait()
 	// What is left of the group may hold the ports. The pid is free if nothing is,
 	// but systems give pids out in turn: it is nobody else's so soon.
