@@ -61,7 +61,7 @@ func lookupAccount(name string, gid int) (*Account, error) {
 	}
 	switch {
 	case err != nil && (notNumeric != nil || uid < 0):
-		return nil, fmt.Errorf("user %s is unknown on this machine", quote(name))
+		return nil, fmt.Errorf("user %s does not exist on this machine", quote(name))
 	case err != nil && gid < 0:
 		return &Account{Name: name, UID: uid, GID: uid}, nil
 	case err != nil:

@@ -34,14 +34,14 @@ func isEveryInterface(host string) bool {
 func splitAddress(s string) (host string, port int, err error) {
 	host, text, err := net.SplitHostPort(s)
 	if err != nil {
-		return "", 0, errors.New("want host:port")
+		return "", 0, errors.New("expected host:port")
 	}
 	n, err := strconv.ParseUint(text, 10, 16)
 	if err != nil {
 		return "", 0, fmt.Errorf("port %s is not a number from 0 to 65535", quote(text))
 	}
 	if host != "" && !isHost(host) {
-		return "", 0, fmt.Errorf("host %s is neither an IP address nor a name", quote(host))
+		return "", 0, fmt.Errorf("host %s is not an IP address or host name", quote(host))
 	}
 	return host, int(n), nil
 }

@@ -10,8 +10,8 @@ import (
 
 // Remedies that several checks share.
 const (
-	remedyIdent = "write 1-100 letters, digits, '.', '_', ':' or '-', beginning with a letter or digit"
-	remedyLevel = "write debug, info, warn or error"
+	remedyIdent = "use 1-100 letters, digits, '.', '_', ':' or '-', starting with a letter or digit"
+	remedyLevel = "use debug, info, warn or error"
 )
 
 // check validates the settings, individually and against each other. It inspects directories but
@@ -39,7 +39,7 @@ func (c Config) check() Problems {
 func (c Config) FindWarnings() Problems {
 	ps := &Problems{}
 	if len(c.Uploaders) == 0 && len(c.Collectors) == 0 {
-		ps.add(position{file: c.File}, "write uploaders: or collectors:", "nothing to do: there are no uploaders and no collectors")
+		ps.add(position{file: c.File}, "add an uploaders or collectors section to relay files", "no uploaders or collectors are configured")
 	}
 	c.pathWarnings(ps)
 	c.networkWarnings(ps)
@@ -95,7 +95,7 @@ func (k checker) missing(key, remedy string) {
 // legal records a problem if value is not a valid identifier.
 func (k checker) legal(key, value string) {
 	if fsm.CheckIdent(value) != nil {
-		k.problem(key, remedyIdent, "%s %s is no legal name", key, quote(value))
+		k.problem(key, remedyIdent, "%s %s is not a valid name", key, quote(value))
 	}
 }
 
@@ -103,13 +103,13 @@ func (k checker) legal(key, value string) {
 func (k checker) oneOf(key, value string, options ...string) {
 	if !slices.Contains(options, value) {
 		n := len(options) - 1
-		k.problem(key, "write "+strings.Join(options[:n], ", ")+" or "+options[n], "%s %s is unknown", key, quote(value))
+		k.problem(key, "use "+strings.Join(options[:n], ", ")+" or "+options[n], "%s: unknown value %s", key, quote(value))
 	}
 }
 
 // within records a problem if value is out of range.
 func (k checker) within(key string, value, low, high int) {
 	if value < low || value > high {
-		k.problem(key, fmt.Sprintf("write a number from %d to %d", low, high), "%s is %d", key, value)
+		k.problem(key, fmt.Sprintf("use a number from %d to %d", low, high), "%s %d is out of range", key, value)
 	}
 }

@@ -28,7 +28,7 @@ func (r *reader) eachCluster(n ast.Node, path string, each func(c fsm.Cluster, n
 
 func (r *reader) clusterName(n ast.Node, name string) (fsm.ClusterName, bool) {
 	if fsm.CheckIdent(name) != nil {
-		r.problems.add(r.at(n), remedyIdent, "cluster %s is no legal name", quote(name))
+		r.problems.add(r.at(n), remedyIdent, "cluster %s is not a valid name", quote(name))
 		return "", false
 	}
 	return fsm.ClusterName(name), true
@@ -66,9 +66,9 @@ func (r *reader) cluster(c *fsm.Cluster, n ast.Node, path string, more ...field)
 	}, more...)...)
 	switch {
 	case isMapping && c.Mode == fsm.ModeKey && !keyed:
-		r.problems.add(r.at(n), `write key: '^([^_]*)_'; its first group is the key`, "cluster %s has mode key but no key", c.Name)
+		r.problems.add(r.at(n), `add a pattern whose first group is the routing key, such as key: '^([^_]*)_'`, "key is missing from cluster %s, which has mode key", c.Name)
 	case isMapping && c.Mode != fsm.ModeKey && keyed:
-		r.problems.add(r.at(n), "write mode: key, or leave the key out", "cluster %s has a key but mode %s", c.Name, c.Mode)
+		r.problems.add(r.at(n), "set mode: key, or remove the key setting", "cluster %s sets key, which mode %s does not use", c.Name, c.Mode)
 	}
 	return isMapping
 }
@@ -83,7 +83,7 @@ func (r *reader) mode(to *fsm.Mode) take {
 		case fsm.ModeAll, fsm.ModeOne, fsm.ModeKey:
 			*to = m
 		default:
-			r.problems.add(r.at(n), "write all, one or key", "mode %s is unknown", quote(text))
+			r.problems.add(r.at(n), "use all, one or key", "mode: unknown value %s", quote(text))
 		}
 	}
 }
@@ -96,7 +96,7 @@ func (r *reader) failover(to *time.Duration) take {
 		}
 		r.duration(to)(n, path)
 		if *to <= 0 {
-			r.problems.add(r.at(n), "write a time span such as 30s", "failover_after is %s", *to)
+			r.problems.add(r.at(n), "use a positive duration such as 30s, or never", "failover_after %s is too short", *to)
 		}
 	}
 }

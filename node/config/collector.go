@@ -119,15 +119,15 @@ func (c *Config) entryOf(col Collector, named map[fsm.CollectorID]bool) (found f
 func (c Config) checkCollector(ps *Problems, i int) {
 	col, k := c.Collectors[i], c.checker(ps, fmt.Sprintf("collectors[%d]", i))
 	if col.Cluster == "" {
-		k.missing("cluster", "write cluster: NAME, the target that rules name")
+		k.missing("cluster", "set it to the cluster whose files this collector receives")
 	} else {
 		k.legal("cluster", string(col.Cluster))
 	}
 	if col.Spool == "" {
-		k.missing("spool", "write spool: DIR, the inbox")
+		k.missing("spool", "set it to the inbox directory")
 	}
 	if !isHost(col.Address) {
-		k.problem("address", "write an IP address or a name of this machine, without a port", "address %s is neither an IP address nor a name", quote(col.Address))
+		k.problem("address", "use an IP address or host name of this machine, without a port", "address %s is not an IP address or host name", quote(col.Address))
 	}
 	if col.Port != 0 || k.given("port") {
 		k.within("port", col.Port, 1, 65535)
@@ -137,17 +137,17 @@ func (c Config) checkCollector(ps *Problems, i int) {
 		for j, other := range c.Collectors[:i] {
 			if col.ID == other.ID {
 				path := fmt.Sprintf("collectors[%d]", j)
-				k.problem("id", "give each collector an id of its own", "id %s is taken%s", quote(string(col.ID)), onLine(c.at(path+".id", path)))
+				k.problem("id", "give each collector a unique id", "id %s is already used by another collector%s", quote(string(col.ID)), onLine(c.at(path+".id", path)))
 			}
 		}
 	}
 	c.checkListing(k, col)
 	k.oneOf("on_conflict", col.OnConflict, "suffix", "reject", "replace")
 	if col.FileMode&0o400 == 0 {
-		k.problem("file_mode", `write permission bits with read for the owner: "0640"`, "file_mode is %#o", col.FileMode)
+		k.problem("file_mode", `include read permission for the owner, as in "0640"`, "file_mode %#o does not let the owner read the files", col.FileMode)
 	}
 	if !groupExists(col.FileGroup) {
-		k.problem("file_group", "groupadd "+col.FileGroup+", or write the group's number", "file_group %s is unknown on this machine", quote(col.FileGroup))
+		k.problem("file_group", "create it with 'groupadd "+col.FileGroup+"', or use a numeric group id", "file_group %s does not exist on this machine", quote(col.FileGroup))
 	}
 }
 
@@ -162,21 +162,21 @@ func (c Config) checkListing(k checker, col Collector) {
 	}
 	if col.ID == "" {
 		if !k.given("id") {
-			k.problem("", "write id: NAME as the static file has it",
-				"id is missing, and %s does not have just one collector of cluster %s like this one", c.Network.Static, col.Cluster)
+			k.problem("", "set id to the collector's id in the static file",
+				"id is missing, and %s does not list exactly one matching collector in cluster %s", c.Network.Static, col.Cluster)
 		}
 		return
 	}
 	listed, ok := c.Table.Collector(col.ID)
 	switch {
 	case !ok:
-		k.problem("id", fmt.Sprintf("add it there: %s: [ { id: %s, address: %s, port: %d } ]", col.Cluster, col.ID, col.Address, max(col.Port, 10100)),
+		k.problem("id", fmt.Sprintf("add it to that file: %s: [ { id: %s, address: %s, port: %d } ]", col.Cluster, col.ID, col.Address, max(col.Port, 10100)),
 			"%s does not list collector %s", c.Network.Static, quote(string(col.ID)))
 	case listed.Cluster != col.Cluster:
-		k.problem("cluster", "write the same cluster in both", "%s has collector %s in cluster %s, not in %s", c.Network.Static, col.ID, listed.Cluster, col.Cluster)
+		k.problem("cluster", "use the same cluster in both files", "%s lists collector %s in cluster %s, not in %s", c.Network.Static, col.ID, listed.Cluster, col.Cluster)
 	case listed.Port != col.Port:
-		k.problem("port", "write the same port in both, or leave it out here",
-			"%s has collector %s at port %d, not at %d", c.Network.Static, col.ID, listed.Port, col.Port)
+		k.problem("port", "use the same port in both files, or remove port here",
+			"%s lists collector %s with port %d, not %d", c.Network.Static, col.ID, listed.Port, col.Port)
 	}
 }
 

@@ -159,26 +159,26 @@ func (c Config) checkNode(ps *Problems) {
 	k := c.checker(ps, "")
 	k.legal("name", c.Name)
 	if c.DataDir == "" {
-		k.problem("data_dir", "write data_dir: /var/lib/bucket-relay", "data_dir is missing")
+		k.problem("data_dir", "add data_dir: /var/lib/bucket-relay", "data_dir is missing")
 	}
 	for _, a := range []struct{ key, value, example string }{
 		{"http", c.HTTP, DefaultHTTP}, {"raft", c.Raft, DefaultRaft}, {"gossip", c.Gossip, DefaultGossip},
 	} {
 		if _, _, err := splitAddress(a.value); err != nil {
-			k.problem(a.key, "write it like "+a.example, "%s: %s: %v", a.key, quote(a.value), err)
+			k.problem(a.key, "use an address such as "+a.example, "%s: %s: %v", a.key, quote(a.value), err)
 		}
 	}
 	if c.Advertise != "" && (!isHost(c.Advertise) || isEveryInterface(c.Advertise)) {
-		k.problem("advertise", "write an IP address or a DNS name, without a port", "advertise: %s is no address that others can call", quote(c.Advertise))
+		k.problem("advertise", "use an IP address or a DNS name, without a port", "advertise: %s is not an address that other nodes can connect to", quote(c.Advertise))
 	}
 	for i, name := range c.HTTPNames {
 		if !isHost(name) {
-			ps.add(c.at(fmt.Sprintf("http_names[%d]", i), "http_names"), "write a DNS name, without http:// and port: relay.example.com",
-				"http_names: %s is no name", quote(name))
+			ps.add(c.at(fmt.Sprintf("http_names[%d]", i), "http_names"), "use a DNS name without a scheme or port, such as relay.example.com",
+				"http_names: %s is not a valid host name", quote(name))
 		}
 	}
 	k.oneOf("log_format", c.Log.Format, "text", "json")
 	if n := c.Log.HistoryBytes; n != 0 && n < minHistory {
-		k.problem("history_size", "write at least 1MB, or 0 to keep none", "history_size is %d bytes", n)
+		k.problem("history_size", "use at least 1MB, or 0 to turn the history off", "history_size is too small (%d bytes)", n)
 	}
 }

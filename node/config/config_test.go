@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/routing"
 )
 
@@ -67,20 +68,20 @@ func TestFlagsAndEnvironmentAreNamedInProblems(t *testing.T) {
 	flags := Overrides{&bad, nil, &bad, &bad, &bad, &bad, nil, &bad, nil, nil, nil, nil, &bad, &bad}
 	_, err := Load("", noEnv, flags)
 	want := []string{
-		`--advertise: advertise: "?" is no address that others can call; write an IP address or a DNS name, without a port`,
-		`--bootstrap-expect: "?" is not a whole number; write a whole number`,
-		`--gossip: gossip: "?": want host:port; write it like 127.0.0.1:10090`,
-		`--http: http: "?": want host:port; write it like 127.0.0.1:10088`,
-		`--log-format: log_format "?" is unknown; write text or json`,
-		`--log-level: "?" is no log level; write debug, info, warn or error`,
-		`--name: name "?" is no legal name; ` + remedyIdent,
-		`--raft: raft: "?": want host:port; write it like 127.0.0.1:10089`,
+		`--advertise: advertise: "?" is not an address that other nodes can connect to; use an IP address or a DNS name, without a port`,
+		`--bootstrap-expect: "?" is not an integer; use an integer`,
+		`--gossip: gossip: "?": expected host:port; use an address such as 127.0.0.1:10090`,
+		`--http: http: "?": expected host:port; use an address such as 127.0.0.1:10088`,
+		`--log-format: log_format: unknown value "?"; use text or json`,
+		`--log-level: "?" is not a log level; use debug, info, warn or error`,
+		`--name: name "?" is not a valid name; ` + remedyIdent,
+		`--raft: raft: "?": expected host:port; use an address such as 127.0.0.1:10089`,
 	}
 	if diff := cmp.Diff(want, problemLines(t, "none", err)); diff != "" {
 		t.Errorf("flags (-want +got):\n%s", diff)
 	}
 	_, err = Load("", envOf(map[string]string{"BUCKET_RELAY_JOIN": "a:1, b", "HOME": "/"}), Overrides{})
-	if got := problemLines(t, "none", err); len(got) != 1 || !strings.HasPrefix(got[0], `BUCKET_RELAY_JOIN: join: "b": want host:port`) {
+	if got := problemLines(t, "none", err); len(got) != 1 || !strings.HasPrefix(got[0], `BUCKET_RELAY_JOIN: join: "b": expected host:port`) {
 		t.Errorf("environment: %q", got)
 	}
 }
@@ -102,7 +103,7 @@ func TestLoadWithoutAFileHasNothingToDo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0].Message, "nothing to do") {
+	if len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0].Message, "no uploaders or collectors") {
 		t.Errorf("Warnings = %v", c.Warnings)
 	}
 }
@@ -174,14 +175,14 @@ func TestUnknownClustersAndUnreachableRulesAreWarnings(t *testing.T) {
 	dir := configDir(t)
 	c := mustLoad(t, dir, "network: { static: static.yaml }\nuploaders:\n  - spool: out\n    nexthop:\n"+
 		"      - { match: '', cluster: c9 }\n      - { match: x, cluster: c1 }\n")
-	want := "DIR/c.yaml:5:31: cluster c9 is unknown: the static file does not have it; its files wait in the outbox until it exists\n" +
-		"DIR/c.yaml:6:9: rule 2 is never reached: rule 1 matches every name; put it before that one"
+	want := "DIR/c.yaml:5:31: cluster c9 is not in the static file; add the cluster there, or its files will wait in the outbox\n" +
+		"DIR/c.yaml:6:9: rule 2 is never reached: rule 1 matches every name; move it before rule 1"
 	if got := strings.ReplaceAll(c.Warnings.Error(), dir, "DIR"); filepath.ToSlash(got) != want {
 		t.Errorf("Warnings:\n%s\nwant:\n%s", got, want)
 	}
 }
 
-// The samples name directories below /srv, which are moved to a place of the test.
+// The samples' paths under /srv and /etc/bucket-relay are redirected to a temporary directory.
 func TestSampleConfigurationsAreValidAndTheirTestsHold(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("paths of Unix")
@@ -195,21 +196,24 @@ func TestSampleConfigurationsAreValidAndTheirTestsHold(t *testing.T) {
 	for _, d := range []string{"gateway/out", "gateway/sent", "json-consumer/in", "log-consumer/in", "visualize/in", "visualize/out", "archive/in"} {
 		mustMkdir(t, filepath.Join(dir, "srv", d))
 	}
+	mustWrite(t, filepath.Join(dir, "network.key"), keyring.NewKey(time.Now()).Secret())
+	mustChmod(t, filepath.Join(dir, "network.key"), 0o600)
+	relocate := strings.NewReplacer("/srv/", dir+"/srv/", "/etc/bucket-relay/", dir+"/")
 	for _, s := range samples {
 		text, err := os.ReadFile(s)
 		if err != nil {
 			t.Fatal(err)
 		}
-		mustWrite(t, filepath.Join(dir, filepath.Base(s)), strings.ReplaceAll(string(text), "/srv/", dir+"/srv/"))
+		mustWrite(t, filepath.Join(dir, filepath.Base(s)), relocate.Replace(string(text)))
 	}
-	page, err := os.ReadFile(filepath.Join("..", "..", "deploy", "manual", "original.md"))
+	page, err := os.ReadFile(filepath.Join("..", "..", "deploy", "manual", "nodejs.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, text, _ := strings.Cut(string(page), "```yaml\n")
 	text, _, _ = strings.Cut(text, "```")
-	mustWrite(t, filepath.Join(dir, "original.yaml"), strings.ReplaceAll(text, "/srv/", dir+"/srv/"))
-	for _, s := range append(samples, "original.yaml") {
+	mustWrite(t, filepath.Join(dir, "nodejs.yaml"), relocate.Replace(text))
+	for _, s := range append(samples, "nodejs.yaml") {
 		file := filepath.Join(dir, filepath.Base(s))
 		if filepath.Base(s) == "static.yaml" {
 			if _, ps := loadStatic(file); ps != nil {

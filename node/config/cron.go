@@ -27,7 +27,7 @@ var cronEpoch = time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
 func ParseCron(spec string) (schedule cron.Schedule, err error) {
 	defer func() {
 		if r := recover(); r != nil {
-			schedule, err = nil, errors.New("not a schedule")
+			schedule, err = nil, errors.New("invalid schedule")
 		}
 	}()
 	spec = strings.TrimSpace(spec)
@@ -46,11 +46,11 @@ func ParseCron(spec string) (schedule cron.Schedule, err error) {
 	fields.Location = time.UTC
 	for _, bits := range []uint64{fields.Second, fields.Minute, fields.Hour, fields.Dom, fields.Month, fields.Dow} {
 		if bits == 0 {
-			return nil, errors.New("a field names no value")
+			return nil, errors.New("a field has no value")
 		}
 	}
 	if schedule.Next(cronEpoch).IsZero() {
-		return nil, errors.New("never fires: there is no such date")
+		return nil, errors.New("the schedule never runs because the date does not exist")
 	}
 	return schedule, nil
 }
@@ -60,11 +60,11 @@ func checkCronText(spec string) error {
 	const maxBytes = 256
 	switch {
 	case spec == "":
-		return errors.New("empty")
+		return errors.New("the schedule is empty")
 	case len(spec) > maxBytes:
 		return fmt.Errorf("longer than %d bytes", maxBytes)
 	case strings.HasPrefix(spec, "TZ="), strings.HasPrefix(spec, "CRON_TZ="):
-		return errors.New("has a time zone; schedules are in UTC")
+		return errors.New("time zones are not supported")
 	}
 	every, ok := strings.CutPrefix(spec, "@every")
 	if !ok {
@@ -75,9 +75,9 @@ func checkCronText(spec string) error {
 	case err != nil:
 		return fmt.Errorf("%s is not a duration", quote(strings.TrimSpace(every)))
 	case d < time.Second:
-		return errors.New("an interval of less than 1s")
+		return errors.New("the interval is less than 1s")
 	case d%time.Second != 0:
-		return errors.New("an interval of not whole seconds")
+		return errors.New("the interval must be in whole seconds")
 	}
 	return nil
 }

@@ -40,10 +40,10 @@ func TestParseCronRefusesWhatTheLibraryMisreads(t *testing.T) {
 		"@every 1500ms":                         "whole seconds",
 		"@every soon":                           "not a duration",
 		"@every":                                "not a duration",
-		"0 0 31 2 *":                            "never fires",
-		"0 0 0 30 2 *":                          "never fires",
-		", * * * * *":                           "names no value", // the library looks at every second of five years
-		"* , * * * *":                           "names no value",
+		"0 0 31 2 *":                            "never runs",
+		"0 0 0 30 2 *":                          "never runs",
+		", * * * * *":                           "has no value", // the library looks at every second of five years
+		"* , * * * *":                           "has no value",
 		"* * * *":                               "expected 5 to 6 fields",
 		"61 * * * * *":                          "above maximum",
 		"*/0 * * * * *":                         "positive number",

@@ -66,16 +66,16 @@ func (c Config) checkDirectories(ps *Problems) {
 		if u.what != "data_dir" {
 			checkExists(ps, u, known[u.path])
 		} else if info, err := os.Stat(u.path); err == nil && !info.IsDir() {
-			ps.add(u.at, "name a directory", "data_dir %s is not a directory", u.path)
+			ps.add(u.at, "use the path of a directory", "data_dir %s is not a directory", u.path)
 		}
 		if u.what == "the inbox" {
 			checkInboxFileSystem(ps, u)
 		}
 		if slices.Contains(strings.Split(filepath.ToSlash(u.real), "/"), relayDir) {
-			ps.add(u.at, "use another directory", "%s %s lies in a %s, which belongs to another spool", u.what, u.path, relayDir)
+			ps.add(u.at, "use another directory", "%s %s is inside a %s directory, which is reserved for an outbox's or inbox's own state", u.what, u.path, relayDir)
 		}
 		if _, err := os.Lstat(filepath.Join(u.real, relayDir)); err == nil && u.keep != 0 {
-			ps.add(u.at, "archive to a directory of its own", "the archive %s has a %s: it is an outbox or inbox, maybe of another node, and keep would remove its files", u.path, relayDir)
+			ps.add(u.at, "use a dedicated directory for the archive", "the archive %s contains %s, so it is an outbox or inbox, possibly of another node, and keep would delete its files", u.path, relayDir)
 			continue
 		}
 		for _, v := range uses[:i] {
@@ -147,11 +147,11 @@ func checkExists(ps *Problems, u use, known bool) {
 	switch {
 	case err != nil && known:
 	case errors.Is(err, fs.ErrNotExist):
-		ps.add(u.at, "mkdir -p "+u.path, "%s %s does not exist", u.what, u.path)
+		ps.add(u.at, "create it with: mkdir -p "+u.path, "%s %s does not exist", u.what, u.path)
 	case err != nil:
 		ps.add(u.at, "make it readable for the user that runs the node", "%s %s: %v", u.what, u.path, cause(err))
 	case !info.IsDir():
-		ps.add(u.at, "name a directory", "%s %s is not a directory", u.what, u.path)
+		ps.add(u.at, "use the path of a directory", "%s %s is not a directory", u.what, u.path)
 	}
 }
 
@@ -159,30 +159,30 @@ func checkExists(ps *Problems, u use, known bool) {
 func collision(u, v use) (message, remedy string) {
 	if u.what == "the archive" && v.what == "the archive" {
 		if u.keep != v.keep && (v.has(u) || u.has(v)) {
-			return fmt.Sprintf("the archive %s is also that of another outbox, which keeps files for another time", u.path), "give both the same keep, or use two directories"
+			return fmt.Sprintf("the archive %s is shared with another outbox that has a different keep value", u.path), "set the same keep for both outboxes, or use separate directories"
 		}
 		return "", "" // two outboxes may share an archive
 	}
 	if u.keep != 0 && v.what == "data_dir" && within(u, v) {
-		return fmt.Sprintf("the archive %s is data_dir or lies in it, and keep would remove the node's own files", u.path), "archive to a directory of its own"
+		return fmt.Sprintf("the archive %s is data_dir or is inside it, and keep would delete the node's own files", u.path), "use a dedicated directory for the archive"
 	}
 	if u.what == "the archive" && v.what != "data_dir" && within(u, v) {
 		// In the same directory, archived files would be relayed again or mistaken for new files.
 		// In a subdirectory, a consumer that scans recursively would find them.
-		return fmt.Sprintf("the archive %s is %s or lies in it", u.path, v.what), "archive to a directory outside of all spools"
+		return fmt.Sprintf("the archive %s is %s or is inside it", u.path, v.what), "use a directory outside all outboxes and inboxes"
 	}
 	if !sameDir(u, v) {
 		for _, p := range [][2]use{{u, v}, {v, u}} {
 			if in, out := p[0], p[1]; out.has(in) {
-				return fmt.Sprintf("%s %s lies in %s %s, which has subdirectories of its own", in.what, in.path, out.what, out.path), "use a directory outside of it"
+				return fmt.Sprintf("%s %s is inside %s %s, which includes its subdirectories", in.what, in.path, out.what, out.path), "use a directory outside it"
 			}
 		}
 		return "", ""
 	}
 	if u.what == "the inbox" && v.what == "the outbox" {
-		return fmt.Sprintf("the inbox %s is also an outbox: files would go round for ever", u.path), "use two directories"
+		return fmt.Sprintf("the inbox %s is also an outbox, so files would be relayed in an endless loop", u.path), "use separate directories"
 	}
-	return fmt.Sprintf("%s %s is also %s", u.what, u.path, v.what), "use two directories"
+	return fmt.Sprintf("%s %s is already used as %s", u.what, u.path, v.what), "use separate directories"
 }
 
 // has reports whether the files in v also belong to u.
@@ -202,7 +202,7 @@ func (c Config) checkOwnFiles(ps *Problems, uses []use) {
 		dir := locate(filepath.Dir(resolve(absolute("", file))))
 		for _, u := range uses {
 			if u.keep != 0 && u.has(dir) {
-				ps.add(u.at, "archive to a directory of its own", "%s lies in the archive, and keep would remove it", file)
+				ps.add(u.at, "use a dedicated directory for the archive", "%s is in the archive, and keep would delete it", file)
 			}
 		}
 	}
@@ -213,7 +213,7 @@ func (c Config) checkOwnFiles(ps *Problems, uses []use) {
 		dir := locate(resolve(filepath.Dir(absolute("", file))))
 		for _, u := range uses {
 			if u.what == "the outbox" && u.has(dir) {
-				ps.add(u.at, "keep it elsewhere", "%s lies in the outbox and would be sent away", file)
+				ps.add(u.at, "move the file out of the outbox", "%s is in the outbox and would be sent like any other file", file)
 			}
 		}
 	}
@@ -237,7 +237,7 @@ var homeNames = []string{"~", "$HOME", "${HOME}"}
 // shellOnly matches the parts of a path that a shell would expand.
 var shellOnly = regexp.MustCompile(`^~|\$[A-Za-z_{]`)
 
-const remedyPath = "write the path out; only ~ and $HOME are known, at its start"
+const remedyPath = "use the full path; only a leading ~ or $HOME is expanded"
 
 // absolute makes a configured path absolute. A relative path is resolved against base, the
 // directory of the configuration file, so that its meaning does not depend on the working
@@ -272,12 +272,12 @@ func (c *Config) path(base, path string) (string, error) {
 		switch {
 		case !ok || rest != "" && !os.IsPathSeparator(rest[0]):
 		case c.source.home == "":
-			return "", fmt.Errorf("%s: there is no home directory, $HOME is not set", quote(path))
+			return "", fmt.Errorf("cannot expand %s because $HOME is not set", quote(path))
 		default:
 			return absolute("", c.source.home+rest), nil
 		}
 	}
-	return "", fmt.Errorf("%s has what only a shell replaces", quote(path))
+	return "", fmt.Errorf("%s contains shell syntax that the node does not expand", quote(path))
 }
 
 // path reads the path of a file or directory, relative to the configuration file's directory.
@@ -304,8 +304,8 @@ func (c Config) pathWarnings(ps *Problems) {
 	for _, u := range c.directories() {
 		for part := range strings.SplitSeq(filepath.ToSlash(u.path), "/") {
 			if slices.Contains(homeNames, part) {
-				ps.add(u.at, "stop the node, move the directory, and write where it is",
-					"%s is %s, in a directory that is really named %s", u.what, u.path, part)
+				ps.add(u.at, "stop the node, move the directory, and set its new path",
+					"%s is %s, inside a directory that is literally named %s", u.what, u.path, part)
 			}
 		}
 	}

@@ -32,7 +32,7 @@ func TestOutboxAndInboxMayNotBeOneDirectoryUnderAnyName(t *testing.T) {
 	if err := os.Symlink(filepath.Join(dir, "out"), link); err != nil {
 		t.Skip("no symbolic links here: ", err)
 	}
-	const want = "is also an outbox: files would go round for ever (line 2); use two directories"
+	const want = "is also an outbox, so files would be relayed in an endless loop (line 2); use separate directories"
 	for _, in := range []string{"out", "out/", "in/../out", link, "link/.", filepath.Join(dir, "link", "..", "out")} {
 		t.Run(in, func(t *testing.T) { oneProblem(t, dir, relay("out", in, "delete"), want) })
 	}
@@ -55,7 +55,7 @@ func TestNothingLiesInAnotherSpool(t *testing.T) {
 	dir := configDir(t)
 	mustMkdir(t, filepath.Join(dir, "in", ".relay", "stage"))
 	mustMkdir(t, filepath.Join(dir, "elsewhere", ".relay"))
-	const want = "lies in a .relay, which belongs to another spool; use another directory"
+	const want = "is inside a .relay directory, which is reserved for an outbox's or inbox's own state; use another directory"
 	oneProblem(t, dir, relay("in/.relay/stage", "in", "delete"), want)
 	oneProblem(t, dir, relay("elsewhere/.relay", "in", "delete"), want)
 	oneProblem(t, dir, "data_dir: in/.relay/mine\n"+relay("out", "in", "delete"), want)
@@ -71,7 +71,7 @@ func TestNothingLiesInASpoolWithSubdirectories(t *testing.T) {
 		return fmt.Sprintf("uploaders: [ { spool: %s, subdirectories: %s, nexthop: '\"c1\"' } ]\n"+
 			"collectors: [ { id: one, cluster: c1, port: 10100, spool: %s, subdirectories: %s } ]\n", out, outDeep, in, inDeep)
 	}
-	const want = ", which has subdirectories of its own"
+	const want = ", which includes its subdirectories"
 	oneProblem(t, dir, text("out", "true", "out/sub/in", "false"), want)
 	oneProblem(t, dir, text("in/sub/out", "false", "in", "true"), want)
 	oneProblem(t, dir, "data_dir: out/sub/data\n"+text("out", "true", "in", "false"), want)
@@ -81,7 +81,7 @@ func TestNothingLiesInASpoolWithSubdirectories(t *testing.T) {
 		const outbox = "{ spool: %s, subdirectories: true, nexthop: '\"c1\"', after: { archive: %s, keep: %s } }"
 		oneProblem(t, dir, "uploaders: [ "+fmt.Sprintf(outbox, "out", "sent", "30d")+" ]\n"+
 			"collectors: [ { id: one, cluster: c1, port: 10100, spool: sent/in } ]\n", want)
-		oneProblem(t, dir, "uploaders: [ "+fmt.Sprintf(outbox, "out", "sent", "30d")+", "+fmt.Sprintf(outbox, "out2", "sent/other", "60d")+" ]\n", "give both the same keep")
+		oneProblem(t, dir, "uploaders: [ "+fmt.Sprintf(outbox, "out", "sent", "30d")+", "+fmt.Sprintf(outbox, "out2", "sent/other", "60d")+" ]\n", "set the same keep for both")
 	}
 	mustLoad(t, dir, text("out", "false", "out/sub/in", "true"))
 	mustLoad(t, dir, text("in/sub/out", "true", "in", "false"))
@@ -93,14 +93,14 @@ func TestArchiveLiesOutsideOfAllSpools(t *testing.T) {
 		mustMkdir(t, filepath.Join(dir, sub))
 	}
 	for archive, want := range map[string]string{
-		"out":          "is the outbox or lies in it (line 2)",
-		"out/sent":     "is the outbox or lies in it (line 2)",
-		"in":           "is the inbox or lies in it (line 4)",
-		"in/sent/deep": "is the inbox or lies in it (line 4)",
-		"sent/../out":  "is the outbox or lies in it (line 2)",
+		"out":          "is the outbox or is inside it (line 2)",
+		"out/sent":     "is the outbox or is inside it (line 2)",
+		"in":           "is the inbox or is inside it (line 4)",
+		"in/sent/deep": "is the inbox or is inside it (line 4)",
+		"sent/../out":  "is the outbox or is inside it (line 2)",
 	} {
 		t.Run(archive, func(t *testing.T) {
-			oneProblem(t, dir, relay("out", "in", "archive: "+archive), want+"; archive to a directory outside of all spools")
+			oneProblem(t, dir, relay("out", "in", "archive: "+archive), want+"; use a directory outside all outboxes and inboxes")
 		})
 	}
 	c := mustLoad(t, dir, relay("out", "in", "archive:"+filepath.Join(dir, "sent")))
@@ -141,24 +141,24 @@ func TestAnArchiveThatIsSweptHasNothingElse(t *testing.T) {
 		t.Errorf("keep: %s", got)
 	}
 	for archive, want := range map[string]string{
-		".":            "c.yaml lies in the archive, and keep would remove it; archive to a directory of its own",
-		"out":          "is the outbox or lies in it",
-		"in":           "is the inbox or lies in it",
-		"data":         "is data_dir or lies in it",
-		"data/history": "is data_dir or lies in it",
+		".":            "c.yaml is in the archive, and keep would delete it; use a dedicated directory for the archive",
+		"out":          "is the outbox or is inside it",
+		"in":           "is the inbox or is inside it",
+		"data":         "is data_dir or is inside it",
+		"data/history": "is data_dir or is inside it",
 	} {
 		t.Run(archive, func(t *testing.T) {
 			oneProblem(t, dir, "data_dir: data\n"+after("{ archive: "+archive+", keep: 30d }"), want)
 		})
 	}
 	mustMkdir(t, filepath.Join(dir, "another", ".relay"))
-	oneProblem(t, dir, after("{ archive: another, keep: 30d }"), "it is an outbox or inbox, maybe of another node")
+	oneProblem(t, dir, after("{ archive: another, keep: 30d }"), "it is an outbox or inbox, possibly of another node")
 	mustLoad(t, dir, "data_dir: data\n"+after("{ archive: data/history }")) // as it always was
 	oneProblem(t, dir, "uploaders:\n"+
 		"  - { spool: out, nexthop: '\"c1\"', after: { archive: sent, keep: 30d } }\n"+
-		"  - { spool: out2, nexthop: '\"c1\"', after: { archive: sent } }\n", "give both the same keep")
-	oneProblem(t, dir, after("{ archive: sent, keep: 59m }"), "keep is 59m0s; write at least 1h")
-	oneProblem(t, dir, after("{ keep: 2h }"), "after does not say what to do")
+		"  - { spool: out2, nexthop: '\"c1\"', after: { archive: sent } }\n", "set the same keep for both")
+	oneProblem(t, dir, after("{ archive: sent, keep: 59m }"), "keep 59m0s is too short; use at least 1h")
+	oneProblem(t, dir, after("{ keep: 2h }"), "after.archive is missing")
 }
 
 func TestDataDirNeedNotExistAndIsNotCreated(t *testing.T) {
@@ -170,5 +170,5 @@ func TestDataDirNeedNotExistAndIsNotCreated(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(dir, "new")); !os.IsNotExist(err) {
 		t.Errorf("Load made it: %v", err)
 	}
-	oneProblem(t, dir, "data_dir: static.yaml\n", "is not a directory; name a directory")
+	oneProblem(t, dir, "data_dir: static.yaml\n", "is not a directory; use the path of a directory")
 }

@@ -82,12 +82,12 @@ func TestHomeInAPathIsFoundAndTheRestOfAShellRefused(t *testing.T) {
 		if c.DataDir != tc[2] || c.Uploaders[0].Spool != tc[3] || c.Uploaders[0].Archive != filepath.Join(home, "sent") {
 			t.Errorf("%q: data_dir %s, outbox %s, archive %s", tc[:2], c.DataDir, c.Uploaders[0].Spool, c.Uploaders[0].Archive)
 		}
-		if warned := len(c.Warnings) == 1 && strings.Contains(c.Warnings[0].Message, "really named ~"); warned != (tc[0] == "~/old") {
+		if warned := len(c.Warnings) == 1 && strings.Contains(c.Warnings[0].Message, "literally named ~"); warned != (tc[0] == "~/old") {
 			t.Errorf("%q: warnings %v", tc[:2], c.Warnings)
 		}
 	}
 	for _, bad := range []string{"~somebody/data", "$DATA/data", "/srv/${DATA}"} {
-		if _, err := load("'"+bad+"'", "out"); err == nil || !strings.Contains(err.Error(), "only a shell replaces; "+remedyPath) {
+		if _, err := load("'"+bad+"'", "out"); err == nil || !strings.Contains(err.Error(), "shell syntax that the node does not expand; "+remedyPath) {
 			t.Errorf("%s: %v", bad, err)
 		}
 	}

@@ -25,7 +25,7 @@ type HTTPS struct {
 
 func (f fileReader) https(n ast.Node, path string) {
 	if _, isText := n.(*ast.StringNode); isText {
-		f.problems.add(f.at(n), "write https: { cert: FILE, key: FILE }; the port is that of http, which speaks both", "https is a text and names no certificate")
+		f.problems.add(f.at(n), "use https: { cert: FILE, key: FILE }; the http port serves both HTTP and HTTPS", "https cannot be a string")
 		return
 	}
 	to := &f.c.Security.HTTPS
@@ -33,8 +33,8 @@ func (f fileReader) https(n ast.Node, path string) {
 }
 
 const (
-	remedyCert = "name a file with the certificate and those of its issuers in PEM, such as certbot's fullchain.pem"
-	remedyPair = "name the private key that the certificate was made for; certbot has it as privkey.pem beside the fullchain.pem"
+	remedyCert = "use a PEM file with the full certificate chain, such as certbot's fullchain.pem"
+	remedyPair = "set https.key to the certificate's private key, such as certbot's privkey.pem"
 )
 
 // loadCertificate reads the operator's certificate.
@@ -53,25 +53,25 @@ func (c *Config) loadCertificate() (ps Problems) {
 	key, ps := c.readSecret("https.key", h.KeyFile, remedyPair)
 	chain, err := os.ReadFile(h.CertFile)
 	if err != nil {
-		ps.add(c.at("https.cert"), remedyRead(err, remedyCert), "https.cert: %s can't be read: %v", h.CertFile, cause(err))
+		ps.add(c.at("https.cert"), remedyRead(err, remedyCert), "https.cert: %s cannot be read: %v", h.CertFile, cause(err))
 	}
 	if len(ps) > 0 {
 		return ps
 	}
 	chain = plainText(chain)
 	if !hasCertificates(chain) {
-		ps.add(c.at("https.cert"), remedyCert, "https.cert: %s has no certificate, or a damaged one", h.CertFile)
+		ps.add(c.at("https.cert"), remedyCert, "https.cert: %s contains no certificate or an invalid certificate", h.CertFile)
 		return ps
 	}
 	pair, err := tls.X509KeyPair(chain, key)
 	switch {
 	case err != nil && bytes.Contains(key, []byte("ENCRYPTED")):
-		ps.add(c.at("https.key"), "write it anew without one: openssl pkey -in OLD -out NEW", "https.key: %s asks for a passphrase", h.KeyFile)
+		ps.add(c.at("https.key"), "remove the passphrase with: openssl pkey -in OLD -out NEW", "https.key: %s is encrypted with a passphrase", h.KeyFile)
 	case err != nil:
-		ps.add(c.at("https.key"), remedyPair, "https.key: %s is not the key of the first certificate in %s: %s",
+		ps.add(c.at("https.key"), remedyPair, "https.key: %s is not the private key of the first certificate in %s: %s",
 			h.KeyFile, h.CertFile, strings.TrimPrefix(err.Error(), "tls: "))
 	case len(NamesOf(pair.Leaf)) == 0:
-		ps.add(c.at("https.cert"), "ask for one with the node's names as subjectAltName", "https.cert: the certificate in %s has no names, so nobody believes it", h.CertFile)
+		ps.add(c.at("https.cert"), "request a certificate that lists the node's names in subjectAltName", "https.cert: the certificate in %s has no DNS names or IP addresses, so clients reject it", h.CertFile)
 	default:
 		h.Certificate = &pair
 	}
@@ -112,25 +112,25 @@ func (c Config) certificateWarnings(ps *Problems) {
 	if cert == nil {
 		return
 	}
-	const renew = "renew it and reload; if the file is a new one already, reload"
+	const renew = "renew it if you have not already, then run 'bucket-relay reload'"
 	leaf, now, at := cert.Leaf, time.Now(), c.at("https.cert")
 	names, ends := strings.Join(NamesOf(leaf), ", "), leaf.NotAfter.Format(time.DateOnly)
 	switch soon := min(certificateSoon, leaf.NotAfter.Sub(leaf.NotBefore)/6); {
 	case now.After(leaf.NotAfter):
-		ps.add(at, renew, "the certificate for %s ended on %s: browsers and curl refuse it", names, ends)
+		ps.add(at, renew, "the certificate for %s expired on %s, so browsers and curl reject it", names, ends)
 	case now.Add(soon).After(leaf.NotAfter):
-		ps.add(at, renew, "the certificate for %s ends on %s", names, ends)
+		ps.add(at, renew, "the certificate for %s expires on %s", names, ends)
 	case now.Before(leaf.NotBefore):
-		ps.add(at, "see whether the clock of this machine is right", "the certificate for %s begins on %s only: browsers and curl refuse it till then",
+		ps.add(at, "check this machine's clock", "the certificate for %s is not valid until %s, so browsers and curl reject it",
 			names, leaf.NotBefore.Format(time.DateOnly))
 	}
 	if len(cert.Certificate) == 1 && len(leaf.IssuingCertificateURL) > 0 {
-		ps.add(at, remedyCert, "https.cert: %s has the certificate for %s without that of its issuer: curl refuses it", c.Security.HTTPS.CertFile, names)
+		ps.add(at, remedyCert, "https.cert: %s contains the certificate for %s but not its issuer's certificate, so curl rejects it", c.Security.HTTPS.CertFile, names)
 	}
 	for _, name := range c.HTTPNames {
 		if strings.Contains(name, ".") && leaf.VerifyHostname(name) != nil { // no authority signs a name without a dot
-			ps.add(at, "get one that has both, or give 'bucket-relay key ca' to those who call the node so",
-				"the certificate for %s lacks %s, which http_names has: there the network's own is shown", names, name)
+			ps.add(at, "get a certificate that includes this name, or give the output of 'bucket-relay key ca' to the clients that use the name",
+				"the certificate for %s does not cover %s from http_names, so the node presents the network's certificate for that name", names, name)
 		}
 	}
 }

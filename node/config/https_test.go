@@ -145,17 +145,17 @@ func TestEveryMistakeInACertificateIsOneLineWithARemedy(t *testing.T) {
 	good := secret(leaf.key)
 
 	for name, m := range map[string]struct{ cert, key, text, want string }{
-		"another key":        {leaf.pem(), secret(other), "", "key.pem is not the key of the first certificate in |; name the private key that"},
-		"the issuer first":   {ca.pem() + leaf.pem(), good, "", "key.pem is not the key of the first certificate in |"},
-		"swapped":            {good, leaf.pem(), "", "cert.pem has no certificate, or a damaged one; name a file with the certificate and those of its issuers in PEM, such as certbot's fullchain.pem"},
-		"cut":                {leaf.pem() + inPEM("CERTIFICATE", ca.cert.Raw[:99]), good, "", "or a damaged one; "},
-		"a passphrase":       {leaf.pem(), inPEM("ENCRYPTED PRIVATE KEY", []byte("x")), "", "asks for a passphrase; write it anew without one: openssl pkey -in OLD -out NEW"},
-		"no names":           {certify(t, ca, leaf.key, nameless).pem(), good, "", "has no names, so nobody believes it; ask for one with"},
-		"no such file":       {leaf.pem(), good, "https: { cert: nope.pem, key: key.pem }", "https.cert: |nope.pem can't be read: |; name a file with"},
-		"the key of all":     {leaf.pem(), good, "https: { cert: cert.pem, key: static.yaml }", "other users of this machine may read |static.yaml|; run: chmod 600 "},
-		"the key is missing": {leaf.pem(), good, "https: { cert: cert.pem }", "https.key is missing; name the private key"},
-		"no certificate":     {leaf.pem(), good, "https: { key: key.pem }", "https.cert is missing; name a file with"},
-		"an address":         {leaf.pem(), good, "https: :10443", "https is a text and names no certificate; write https: { cert: FILE, key: FILE }"},
+		"another key":        {leaf.pem(), secret(other), "", "key.pem is not the private key of the first certificate in |; set https.key to the certificate's private key"},
+		"the issuer first":   {ca.pem() + leaf.pem(), good, "", "key.pem is not the private key of the first certificate in |"},
+		"swapped":            {good, leaf.pem(), "", "cert.pem contains no certificate or an invalid certificate; use a PEM file with the full certificate chain, such as certbot's fullchain.pem"},
+		"cut":                {leaf.pem() + inPEM("CERTIFICATE", ca.cert.Raw[:99]), good, "", "or an invalid certificate; "},
+		"a passphrase":       {leaf.pem(), inPEM("ENCRYPTED PRIVATE KEY", []byte("x")), "", "is encrypted with a passphrase; remove the passphrase with: openssl pkey -in OLD -out NEW"},
+		"no names":           {certify(t, ca, leaf.key, nameless).pem(), good, "", "has no DNS names or IP addresses, so clients reject it; request a certificate"},
+		"no such file":       {leaf.pem(), good, "https: { cert: nope.pem, key: key.pem }", "https.cert: |nope.pem cannot be read: |; use a PEM file with"},
+		"the key of all":     {leaf.pem(), good, "https: { cert: cert.pem, key: static.yaml }", "static.yaml is accessible to other users of this machine|; run: chmod 600 "},
+		"the key is missing": {leaf.pem(), good, "https: { cert: cert.pem }", "https.key is missing; set https.key"},
+		"no certificate":     {leaf.pem(), good, "https: { key: key.pem }", "https.cert is missing; use a PEM file with"},
+		"an address":         {leaf.pem(), good, "https: :10443", "https cannot be a string; use https: { cert: FILE, key: FILE }"},
 	} {
 		text := own(t, dir, m.cert, m.key)
 		if m.text != "" {
@@ -175,8 +175,8 @@ func TestEveryMistakeInACertificateIsOneLineWithARemedy(t *testing.T) {
 
 	own(t, dir, leaf.pem(), good)
 	for network, want := range map[string]string{
-		"{ static: static.yaml }":          "https needs a network key: |; make a key with 'bucket-relay key new'",
-		"{ servers: [ http://n1:10088 ] }": "a client node has its certificate from them; leave it out here",
+		"{ static: static.yaml }":          "https needs a network key: |; create a network key with 'bucket-relay key new'",
+		"{ servers: [ http://n1:10088 ] }": "a client node, which gets its certificate from the members; remove https here",
 	} {
 		_, err := loadText(t, dir, "https: { cert: cert.pem, key: key.pem }\nnetwork: "+network+"\n")
 		for part := range strings.SplitSeq(want, "|") {
@@ -200,12 +200,12 @@ func TestACertificateThatBrowsersRefuseIsAWarning(t *testing.T) {
 	}{
 		"new":             {lasting(-1, 90), ca.pem(), "", ""},
 		"renewed by time": {lasting(-60, 30), ca.pem(), "", ""},
-		"soon":            {lasting(-77, 13), ca.pem(), "", "the certificate for relay.example.com, *.eu.example.com, 192.0.2.7 ends on |; renew it and reload"},
+		"soon":            {lasting(-77, 13), ca.pem(), "", "the certificate for relay.example.com, *.eu.example.com, 192.0.2.7 expires on |; renew it|reload"},
 		"of six days":     {lasting(-4, 2), ca.pem(), "", ""},
-		"over":            {lasting(-90, -1), ca.pem(), "", "ended on |browsers and curl refuse it; renew it and reload"},
-		"not yet":         {lasting(1, 90), ca.pem(), "", "begins on |; see whether the clock"},
-		"alone":           {alone, "", "", "without that of its issuer: curl refuses it; name a file with"},
-		"other names":     {lasting(-1, 90), ca.pem(), "http_names: [relay.example.com, a.eu.example.com, n1, www.example.com]\n", "192.0.2.7 lacks www.example.com, which http_names has"},
+		"over":            {lasting(-90, -1), ca.pem(), "", "expired on |browsers and curl reject it; renew it|reload"},
+		"not yet":         {lasting(1, 90), ca.pem(), "", "is not valid until |; check this machine's clock"},
+		"alone":           {alone, "", "", "but not its issuer's certificate, so curl rejects it; use a PEM file with"},
+		"other names":     {lasting(-1, 90), ca.pem(), "http_names: [relay.example.com, a.eu.example.com, n1, www.example.com]\n", "192.0.2.7 does not cover www.example.com from http_names"},
 	} {
 		c := mustLoad(t, dir, own(t, dir, certify(t, ca, key, m.cert).pem()+m.chain, inPEM("PRIVATE KEY", raw))+m.more)
 		if warned := len(c.Warnings) > 0; warned != (m.want != "") || len(c.Warnings) > 1 {

@@ -62,11 +62,11 @@ func (c Config) checkListeners(ps *Problems) {
 	ls := c.listeners()
 	for i, l := range ls {
 		if j := slices.IndexFunc(ls[:i], l.clashes); j >= 0 {
-			ps.add(l.at, "give each a port of its own", "port %d is taken by %s%s", l.port, ls[j].what, onLine(ls[j].at))
+			ps.add(l.at, "give each listener its own port", "port %d is already used by %s%s", l.port, ls[j].what, onLine(ls[j].at))
 		}
 		if !c.Insecure && !c.isSecured(l) && !IsLoopback(l.host) {
-			ps.add(l.at, c.howToSecure()+"write insecure: true if only machines that you trust reach it, or listen on 127.0.0.1",
-				"%s listens on %s, which others can reach, and nothing is secured", l.what, l)
+			ps.add(l.at, c.howToSecure()+"listen on 127.0.0.1, or set insecure: true if only trusted machines can reach the port",
+				"%s listens on %s without authentication, and other machines can reach it", l.what, l)
 		}
 	}
 }
@@ -80,8 +80,8 @@ func (c Config) checkReachable(ps *Problems) {
 	}
 	for _, l := range c.listeners() {
 		if isEveryInterface(l.host) && (l.what != "http" || c.hasPeers()) {
-			ps.add(l.at, "write advertise: and the IP address or DNS name by which others reach this machine",
-				"%s listens on every interface, and without advertise the others are not told on which address", l.what)
+			ps.add(l.at, "set advertise to the IP address or DNS name that other nodes use to reach this machine",
+				"%s listens on every interface and advertise is not set, so the node has no address to announce", l.what)
 		}
 	}
 }
@@ -89,12 +89,12 @@ func (c Config) checkReachable(ps *Problems) {
 // loopbackWarnings warns about loopback addresses that would be announced to other machines.
 func (c Config) loopbackWarnings(ps *Problems) {
 	if IsLoopback(c.Advertise) {
-		ps.add(c.at("advertise"), "write the IP address or DNS name by which others reach this machine",
-			"advertise is %s, where other machines reach themselves", c.Advertise)
+		ps.add(c.at("advertise"), "use the IP address or DNS name that other nodes use to reach this machine",
+			"advertise is %s, a loopback address that other machines cannot reach", c.Advertise)
 	}
 	for _, l := range c.listeners() {
 		if IsLoopback(l.host) && (l.what != "http" || c.Kind() == KindMember) {
-			ps.add(l.at, "listen on an address of this machine that others reach", "%s listens on %s, which no other machine of the network reaches", l.what, l)
+			ps.add(l.at, "listen on an address other than loopback", "%s listens on %s, which other machines in the network cannot reach", l.what, l)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func (c Config) HiddenListeners(lookup func(host string) ([]string, error)) (ps 
 		ips, err := lookup(l.host)
 		if err == nil && !slices.ContainsFunc(ips, func(ip string) bool { return !IsLoopback(ip) }) {
 			ps.add(l.at, "listen on an IP address, or on every interface",
-				"%s listens on %s, a name that is a loopback address on this machine: no other machine reaches it", l.what, l)
+				"%s listens on %s, which resolves to a loopback address on this machine, so other machines cannot reach it", l.what, l)
 		}
 	}
 	return ps
@@ -128,13 +128,13 @@ func (c Config) busyListeners(ctx context.Context) Problems {
 		err := l.try(ctx)
 		switch {
 		case errors.Is(err, syscall.EADDRINUSE):
-			ps.add(l.at, "stop the program that has it, or write another port", "%s: port %d is in use", l.what, l.port)
+			ps.add(l.at, "stop the program that uses it, or choose another port", "%s: port %d is in use", l.what, l.port)
 		case errors.Is(err, syscall.EADDRNOTAVAIL):
-			ps.add(l.at, "write an address of this machine, or leave the host out for all of them", "%s: %s is no address of this machine", l.what, l.host)
+			ps.add(l.at, "use an address of this machine, or 0.0.0.0 for every interface", "%s: %s is not an address of this machine", l.what, l.host)
 		case errors.Is(err, syscall.EACCES):
-			ps.add(l.at, "write a port from 1024 on", "%s: this user may not listen on port %d", l.what, l.port)
+			ps.add(l.at, "use port 1024 or higher", "%s: this user is not permitted to listen on port %d", l.what, l.port)
 		case err != nil:
-			ps.add(l.at, "write an address of this machine", "%s: cannot listen on %s: %v", l.what, l, err)
+			ps.add(l.at, "use an address of this machine", "%s: cannot listen on %s: %v", l.what, l, err)
 		}
 	}
 	return ps

@@ -93,7 +93,7 @@ func (c *Config) override(env func(string) string, flags Overrides) (ps Problems
 		case *int:
 			n, err := strconv.Atoi(text)
 			if err != nil {
-				ps.add(at, "write a whole number", "%s is not a whole number", quote(text))
+				ps.add(at, "use an integer", "%s is not an integer", quote(text))
 				continue
 			}
 			*to = n
@@ -156,11 +156,11 @@ func Load(path string, env func(string) string, flags Overrides) (Config, error)
 func (c *Config) readFile(r *reader) {
 	data, err := os.ReadFile(c.File)
 	if err != nil {
-		r.problems.add(position{file: c.File}, "name an existing file with --config", "cannot be read: %v", cause(err))
+		r.problems.add(position{file: c.File}, "pass the path of a readable file to --config", "cannot be read: %v", cause(err))
 		return
 	}
 	if isProgram(c.File) {
-		r.problems.add(position{file: c.File}, remedyProgram(c.File), "is a configuration of the original, in JavaScript")
+		r.problems.add(position{file: c.File}, remedyProgram(c.File), "is a JavaScript configuration of bucket-relay for Node.js")
 		return
 	}
 	fileReader{reader: r, base: filepath.Dir(c.File), c: c}.read(r.document(data))
@@ -181,9 +181,9 @@ func isProgram(path string) bool { return strings.EqualFold(filepath.Ext(path), 
 // remedyProgram returns a remedy with the command that imports a JavaScript configuration.
 func remedyProgram(path string) string {
 	if plainPath.MatchString(path) {
-		return "run: bucket-relay import " + path
+		return "convert it with: bucket-relay import " + path
 	}
-	return "run: bucket-relay import '" + strings.ReplaceAll(path, "'", `'\''`) + "'"
+	return "convert it with: bucket-relay import '" + strings.ReplaceAll(path, "'", `'\''`) + "'"
 }
 
 // plainPath matches a path that needs no quoting in a shell.

@@ -57,7 +57,7 @@ func nested(path, value string) string {
 // keysBelow finds all keys that a reader knows at a path and below, of those that have none below themselves.
 func keysBelow(t *testing.T, static bool, path string) (keys []string) {
 	for _, p := range readAs(t, static, nested(join(path, nobodysKey), "1")).problems {
-		known, ok := strings.CutPrefix(p.Remedy, "known here: ")
+		known, ok := strings.CutPrefix(p.Remedy, "valid settings here: ")
 		if !ok || !strings.Contains(p.Message, nobodysKey) {
 			continue
 		}
@@ -109,7 +109,7 @@ func TestTheManualHasEveryKey(t *testing.T) {
 }
 
 // incomplete are problems of a mapping that has one key alone.
-var incomplete = regexp.MustCompile(`lacks|has a key but mode|after does not say`)
+var incomplete = regexp.MustCompile(`is missing|sets key, which mode`)
 
 func TestTheManualTellsTheTruthAboutEachKey(t *testing.T) {
 	_, rows := manualPage(t)
@@ -148,12 +148,12 @@ func TestTheManualTellsTheTruthAboutEachKey(t *testing.T) {
 func (row manualKey) checkKind(t *testing.T, static bool) {
 	t.Helper()
 	asked := map[string]string{
-		"true or false": "true or false", "number": "a whole number", "time span": "a time span such as 30s",
+		"true or false": "true or false", "integer": "an integer", "duration": "a duration such as 30s",
 		"size": "a size such as 2GiB", "mode": `an octal mode such as "0640"`,
 	}
 	for _, p := range readAs(t, static, nested(row.path, "{ a: b }")).problems {
 		for kind, words := range asked {
-			if got := p.Remedy == "write "+words; got != (kind == row.kind) && strings.HasSuffix(p.Message, "is a mapping") {
+			if got := p.Remedy == "use "+words; got != (kind == row.kind) && strings.HasSuffix(p.Message, "cannot be a mapping") {
 				t.Errorf("%s is %s in the manual, and the node asks to %s", row.path, row.kind, p.Remedy)
 			}
 		}

@@ -107,26 +107,26 @@ const (
 func (c Config) checkNetwork(ps *Problems) {
 	n, k := c.Network, c.checker(ps, "network")
 	if n.Heartbeat < time.Second {
-		k.problem("heartbeat", "write at least 1s", "heartbeat is %s", n.Heartbeat)
+		k.problem("heartbeat", "use at least 1s", "heartbeat %s is too short", n.Heartbeat)
 	}
 	if n.DeadAfter < time.Minute {
-		k.problem("dead_after", "write at least 1m; a node that is only being restarted must not be removed", "dead_after is %s", n.DeadAfter)
+		k.problem("dead_after", "use at least 1m, so that a node is not removed while it restarts", "dead_after %s is too short", n.DeadAfter)
 	}
 	k.within("collector_port_start", n.PortStart, 1, 65535)
 	k.within("raft_multiplier", n.RaftMultiplier, 1, 10)
 	if n.MaxVoters < 1 || n.MaxVoters > 9 || n.MaxVoters%2 == 0 {
-		k.problem("max_voters", "write 1, 3, 5, 7 or 9: an even number survives no more failures than the odd one below it",
-			"max_voters is %d", n.MaxVoters)
+		k.problem("max_voters", "use 1, 3, 5, 7 or 9; an even number tolerates no more failures than the next lower odd number",
+			"max_voters cannot be %d", n.MaxVoters)
 	}
 	k.within("bootstrap_expect", n.BootstrapExpect, 0, maxExpect)
 	c.checkKind(k)
 	if c.Kind() == KindStatic && len(c.Clusters) > 0 {
-		ps.add(c.at("clusters"), "write the modes there", "clusters are made by a network; here they stand in %s", n.Static)
+		ps.add(c.at("clusters"), "define the clusters and their modes in "+n.Static, "clusters cannot be combined with network.static")
 	}
 	c.checkJoin(ps)
 	c.checkServers(ps)
 	if c.Kind() == KindMember && len(c.Name) > maxMemberName {
-		ps.add(c.at("name"), fmt.Sprintf("write at most %d bytes", maxMemberName), "name has %d bytes, too many for gossip", len(c.Name))
+		ps.add(c.at("name"), fmt.Sprintf("use at most %d bytes", maxMemberName), "name is too long for gossip (%d bytes)", len(c.Name))
 	}
 	c.checkReachable(ps)
 }
@@ -144,7 +144,7 @@ func (c Config) checkKind(k checker) {
 		}
 		for _, other := range keys[i+1:] {
 			if other.set {
-				k.problem(other.name, "remove one of the two", "network.%s cannot stand beside network.%s", other.name, first.name)
+				k.problem(other.name, "remove one of the two", "network.%s cannot be combined with network.%s", other.name, first.name)
 			}
 		}
 		return
@@ -158,12 +158,12 @@ func (c Config) checkJoin(ps *Problems) {
 		host, port, err := splitAddress(address)
 		switch {
 		case err != nil:
-			ps.add(at, "write the gossip address of a node: n1:10090", "join: %s: %v", quote(address), err)
+			ps.add(at, "use the gossip address of a member, such as n1:10090", "join: %s: %v", quote(address), err)
 		case port == 0 || isEveryInterface(host):
-			ps.add(at, "write the gossip address of a node: n1:10090", "join: %s is no address that can be called", quote(address))
+			ps.add(at, "use the gossip address of a member, such as n1:10090", "join: %s needs a specific host and a port other than 0", quote(address))
 		case c.Network.BootstrapExpect == 1 && !c.isSelf(host, port):
-			ps.add(at, "leave bootstrap_expect out to join that network, or join to form one alone; nodes that form one together all write how many they are",
-				"bootstrap_expect is 1, a network of this node alone, but join names another node, %s", quote(address))
+			ps.add(at, "remove bootstrap_expect to join that node's network, or remove join to run alone; to form a new network together, set bootstrap_expect to the number of nodes on each of them",
+				"bootstrap_expect is 1, which forms a single-node network, but join lists another node, %s", quote(address))
 		}
 	}
 }
@@ -172,7 +172,7 @@ func (c Config) checkJoin(ps *Problems) {
 func (c Config) checkServers(ps *Problems) {
 	for i, server := range c.Network.Servers {
 		at := c.at(fmt.Sprintf("network.servers[%d]", i), "network.servers")
-		const remedy = "write the admin API of a node: http://n1:10088"
+		const remedy = "use the URL of a member's admin API, such as http://n1:10088"
 		u, err := url.Parse(server)
 		var wrong, instead string
 		if err == nil {
@@ -180,15 +180,15 @@ func (c Config) checkServers(ps *Problems) {
 		}
 		switch {
 		case err != nil:
-			ps.add(at, remedy, "servers: %s is no URL", quote(server))
+			ps.add(at, remedy, "servers: %s is not a valid URL", quote(server))
 		case wrong != "":
 			ps.add(at, instead, "%s", wrong)
 		case u.Scheme != "http" && u.Scheme != "https" || u.Host == "":
-			ps.add(at, remedy, "servers: %s does not begin with http:// and a host", quote(server))
+			ps.add(at, remedy, "servers: %s does not start with http:// or https:// and a host", quote(server))
 		case u.User != nil || u.RawQuery != "" || u.Fragment != "" || strings.Trim(u.Path, "/") != "":
-			ps.add(at, remedy, "servers: %s has more than a host and a port", quote(server))
+			ps.add(at, remedy, "servers: %s must not contain a user, path, query or fragment", quote(server))
 		case !isHost(u.Hostname()) || !isPort(u.Port()):
-			ps.add(at, remedy, "servers: %s has no legal host and port", quote(server))
+			ps.add(at, remedy, "servers: %s has an invalid host or port", quote(server))
 		}
 	}
 }
@@ -246,20 +246,20 @@ func (c Config) callsAway() bool {
 func (c Config) networkWarnings(ps *Problems) {
 	n, k, alone := c.Network, c.checker(ps, "network"), len(c.joins()) == 0
 	if n.BootstrapExpect > 0 && n.BootstrapExpect%2 == 0 {
-		k.problem("bootstrap_expect", "write an odd number",
-			"bootstrap_expect is %d: that many voters survive no more failures than %d", n.BootstrapExpect, n.BootstrapExpect-1)
+		k.problem("bootstrap_expect", "use an odd number",
+			"bootstrap_expect is %d: that many voters tolerate no more failures than %d voters", n.BootstrapExpect, n.BootstrapExpect-1)
 	}
 	if n.BootstrapExpect > 9 {
 		k.problem("bootstrap_expect", "form the network with 3 or 5 nodes and let the others join",
-			"bootstrap_expect is %d: every change waits for more than half of them", n.BootstrapExpect)
+			"bootstrap_expect is %d: every change must wait for a majority of that many nodes", n.BootstrapExpect)
 	}
 	if n.BootstrapExpect > 1 && alone {
-		k.problem("bootstrap_expect", "write join: with the gossip addresses of the others",
-			"bootstrap_expect is %d but join names nobody else: the network is formed only when the others join this node", n.BootstrapExpect)
+		k.problem("bootstrap_expect", "list the gossip addresses of the other nodes in join",
+			"bootstrap_expect is %d but join lists no other node, so the network forms only when the other nodes join this node", n.BootstrapExpect)
 	}
 	if n.BootstrapExpect == 0 && len(n.Join) > 0 && alone {
-		k.problem("join", "name another node, or leave join out for a network of this node alone",
-			"join names nobody else: until another node joins this one, it waits")
+		k.problem("join", "add another node to join, or remove join to form a single-node network",
+			"join lists no other node, so this node waits until another node contacts it")
 	}
 	if c.callsAway() {
 		c.loopbackWarnings(ps)

@@ -123,11 +123,11 @@ func TestNetworkWarnings(t *testing.T) {
 		"": nil,
 		listeners + "network: { join: [n2:10090], bootstrap_expect: 3 }\n":                          nil,
 		"network: { join: ['127.0.0.2:10090'], bootstrap_expect: 3 }\n":                             nil,
-		listeners + "network: { join: [n2:10090], bootstrap_expect: 4 }\n":                          {"bootstrap_expect is 4: that many voters survive no more failures than 3"},
-		listeners + "network: { join: [n2:10090], bootstrap_expect: 11 }\n":                         {"bootstrap_expect is 11: every change waits"},
-		listeners + "network: { bootstrap_expect: 3 }\n":                                            {"join names nobody else"},
-		listeners + "network: { bootstrap_expect: 3, join: ['10.0.0.1:10090'] }\n":                  {"join names nobody else"},
-		listeners + "network: { join: ['10.0.0.1:10090'] }\n":                                       {"join names nobody else"},
+		listeners + "network: { join: [n2:10090], bootstrap_expect: 4 }\n":                          {"bootstrap_expect is 4: that many voters tolerate no more failures than 3"},
+		listeners + "network: { join: [n2:10090], bootstrap_expect: 11 }\n":                         {"bootstrap_expect is 11: every change must wait"},
+		listeners + "network: { bootstrap_expect: 3 }\n":                                            {"join lists no other node"},
+		listeners + "network: { bootstrap_expect: 3, join: ['10.0.0.1:10090'] }\n":                  {"join lists no other node"},
+		listeners + "network: { join: ['10.0.0.1:10090'] }\n":                                       {"join lists no other node"},
 		listeners + "network: { join: [n2:10090] }\nadvertise: localhost\n":                         {"advertise is localhost"},
 		listeners + "network: { join: [n2:10090] }\ncollectors: [ { cluster: c, spool: in } ]\n":    {"the collector listens on 127.0.0.1:0"},
 		"network: { join: [n2:10090] }\n":                                                           {"http listens on 127.0.0.1:10088", "raft listens", "gossip listens"},
@@ -164,7 +164,7 @@ func TestListenersOnANameThatIsLoopbackHereAreFound(t *testing.T) {
 func TestExplainInANetwork(t *testing.T) {
 	dir := configDir(t)
 	c := mustLoad(t, dir, "uploaders: [ { spool: out, nexthop: '\"c9\"' } ]\ntests: [ { name: a, cluster: c9 } ]\n")
-	want := fmt.Sprintf("a in %s: goes by the expression\n  c9: the network knows who collects for it", filepath.Join(dir, "out"))
+	want := fmt.Sprintf("a in %s: routed by the expression\n  c9: its collectors are known only to the running network", filepath.Join(dir, "out"))
 	if routes := Explain(c, routing.FileFacts{Name: "a"}); len(routes) != 1 || routes[0].String() != want {
 		t.Errorf("got %v, want %s", routes, want)
 	}

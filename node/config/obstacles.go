@@ -22,7 +22,7 @@ func (c Config) ObstaclesFor(ctx context.Context, as *Account, running func() bo
 	if as == nil {
 		c.checkAccess(ps, "this user", "if the node runs as another user, check with --user")
 	} else if err := as.run(func() {
-		c.checkAccess(ps, "user "+as.Name, "under systemd, SupplementaryGroups adds it to a group")
+		c.checkAccess(ps, "user "+as.Name, "under systemd, add the user to a group with SupplementaryGroups")
 		c.checkFiles(ps, "user "+as.Name)
 	}); err != nil {
 		ps.add(position{file: c.File}, "run the check as that user", "the permissions of user %s were not tested: %v", as.Name, err)
@@ -43,7 +43,7 @@ func (c Config) checkAccess(ps *Problems, who, hint string) {
 		}
 		for _, path := range ownPaths(u) {
 			if err := mayChange(path); err != nil {
-				ps.add(u.at, "give the user access; "+hint, "%s: %s may not read and write %s: %v", u.what, who, path, cause(err))
+				ps.add(u.at, "give the user access; "+hint, "%s: %s cannot read and write %s: %v", u.what, who, path, cause(err))
 				break // the other paths most likely have the same cause
 			}
 		}
@@ -54,7 +54,7 @@ func (c Config) checkAccess(ps *Problems, who, hint string) {
 func (c Config) checkFiles(ps *Problems, who string) {
 	for _, path := range c.ownFiles() {
 		if errors.Is(mayRead(path), os.ErrPermission) {
-			ps.add(position{file: c.File}, "let the user or its group read the file", "%s may not read %s", who, path)
+			ps.add(position{file: c.File}, "let the user or its group read the file", "%s cannot read %s", who, path)
 		}
 	}
 }

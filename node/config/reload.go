@@ -143,14 +143,14 @@ func roleDifferences(what string, was, is []role) (all []string) {
 	for _, r := range was {
 		i := find(is, r.path)
 		if i < 0 {
-			all = append(all, fmt.Sprintf("%s %s is gone", what, r.path))
+			all = append(all, fmt.Sprintf("%s %s was removed", what, r.path))
 		} else if keys := differing(r.values, is[i].values); len(keys) > 0 {
 			all = append(all, fmt.Sprintf("%s %s: %s", what, r.path, strings.Join(keys, ", ")))
 		}
 	}
 	for _, r := range is {
 		if find(was, r.path) < 0 {
-			all = append(all, fmt.Sprintf("%s %s is new", what, r.path))
+			all = append(all, fmt.Sprintf("%s %s was added", what, r.path))
 		}
 	}
 	return all

@@ -46,18 +46,18 @@ func (c Config) checkTests(ps *Problems) {
 	for i, t := range c.Tests {
 		k := c.checker(ps, fmt.Sprintf("tests[%d]", i))
 		if !k.given("name") {
-			k.problem("", "write { name: a.json, cluster: NAME }", "the test lacks name")
+			k.problem("", "use the form { name: a.json, cluster: NAME }", "name is missing from the test")
 		}
 		if !k.given("cluster") {
-			k.problem("", "write { name: a.json, cluster: NAME }; cluster: null is a file that stays", "the test lacks cluster")
+			k.problem("", "set it to the expected cluster, or to null if the file should stay in the outbox", "cluster is missing from the test")
 		}
 		switch {
 		case len(c.Uploaders) == 0:
-			k.problem("", "write uploaders:, or remove the test", "there is no outbox for the test to be about")
+			k.problem("", "add an uploader or remove the test", "the test needs an outbox, but no uploaders are configured")
 		case t.Outbox == "" && len(c.Uploaders) > 1:
-			k.problem("", "write outbox: NAME, the name or the spool of an uploader", "the test does not say which of %d outboxes", len(c.Uploaders))
+			k.problem("", "set it to the name or spool path of an uploader", "outbox is missing from the test, and there are %d outboxes", len(c.Uploaders))
 		case t.Outbox != "" && c.outbox(t.Outbox) < 0:
-			k.problem("outbox", "write the name or the spool of an uploader", "there is no outbox %s", quote(t.Outbox))
+			k.problem("outbox", "use the name or spool path of an uploader", "unknown outbox %s", quote(t.Outbox))
 		}
 	}
 }
@@ -143,7 +143,7 @@ func notTaken(u Uploader, name string) string {
 		return fmt.Sprintf("the filter '%s' does not match the name", u.Filter)
 	}
 	if dir := routing.TempDir(name, u.Filter, u.FinalNames); dir != "" && u.Ready != string(intake.DoneFile) {
-		return fmt.Sprintf("the directory %s has a temporary name, so its files wait until it is renamed; final_names allows the name", quote(dir))
+		return fmt.Sprintf("the directory %s has a temporary name, so its files wait until it is renamed; set final_names to allow the name", quote(dir))
 	}
 	return ""
 }
@@ -163,8 +163,8 @@ func awaitsRename(u Uploader, name string) string {
 		!routing.AwaitsRename(name, u.Filter, u.FinalNames) {
 		return ""
 	}
-	return fmt.Sprintf("names that end in %s are those of unfinished uploads, and wait to be renamed unless the file was renamed in; "+
-		"final_names allows them", spool.UnfinishedEnding(name))
+	return fmt.Sprintf("the suffix %s marks an unfinished upload, so a file written in place waits to be renamed; "+
+		"set final_names to send such files", spool.UnfinishedEnding(name))
 }
 
 // choice returns the collectors of a cluster that could receive a file.
@@ -172,9 +172,9 @@ func choice(t fsm.Table, name fsm.ClusterName, f routing.FileFacts) RouteChoice 
 	c := RouteChoice{Cluster: name}
 	cl, ok := t.Clusters[name]
 	if !ok {
-		c.Note = "the cluster is unknown: the file waits"
+		c.Note = "unknown cluster, so the file waits"
 		if t.Index == 0 { // no static table, and Explain does not query the network
-			c.Note = "the network knows who collects for it"
+			c.Note = "its collectors are known only to the running network"
 		}
 		return c
 	}
@@ -185,18 +185,18 @@ func choice(t fsm.Table, name fsm.ClusterName, f routing.FileFacts) RouteChoice 
 		}
 	}
 	if len(c.Collectors) == 0 {
-		c.Note = "no collector takes new files: the file waits"
+		c.Note = "no collector accepts new files, so the file waits"
 		return c
 	}
 	switch c.Mode {
 	case fsm.ModeAll:
-		c.Note = "a copy to each of them"
+		c.Note = "each collector gets a copy"
 	case fsm.ModeOne:
-		c.Note = "to one of them, the least busy"
+		c.Note = "the least busy collector gets the file"
 	case fsm.ModeKey:
 		c.Key = routing.KeyOf(cl, f.Name)
 		slices.SortStableFunc(c.Collectors, routing.Prefer(c.Key))
-		c.Note = fmt.Sprintf("to the first of them that is there, by key %s", quote(c.Key))
+		c.Note = fmt.Sprintf("the first available collector gets the file (routing key %s)", quote(c.Key))
 	}
 	return c
 }
@@ -207,11 +207,11 @@ func (r Route) String() string {
 	fmt.Fprintf(&b, "%s in %s", r.Name, r.Outbox)
 	switch {
 	case r.Reason != "" && r.Rule != "":
-		fmt.Fprintf(&b, ": stays, by %s: %s", r.Rule, r.Reason)
+		fmt.Fprintf(&b, ": not sent, according to %s: %s", r.Rule, r.Reason)
 	case r.Reason != "":
-		fmt.Fprintf(&b, ": stays: %s", r.Reason)
+		fmt.Fprintf(&b, ": not sent: %s", r.Reason)
 	default:
-		fmt.Fprintf(&b, ": goes by %s", r.Rule)
+		fmt.Fprintf(&b, ": routed by %s", r.Rule)
 	}
 	for _, t := range r.Targets {
 		fmt.Fprintf(&b, "\n  %s", t)
@@ -250,8 +250,8 @@ func RunTests(c Config) Problems {
 		if r.Reason != "" {
 			why = r.Reason
 		}
-		ps.add(c.at(fmt.Sprintf("tests[%d]", i)), "mend the rules or the test",
-			"test failed: %s goes to %s (%s), want %s", quote(test.Name), nameList(got), why, nameList(test.Want))
+		ps.add(c.at(fmt.Sprintf("tests[%d]", i)), "correct the rules or the test",
+			"test failed: %s goes to %s (%s), expected %s", quote(test.Name), nameList(got), why, nameList(test.Want))
 	}
 	return ps
 }

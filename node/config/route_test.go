@@ -46,15 +46,15 @@ func routedConfig(t *testing.T, tests string) Config {
 func TestExplainSaysWhichRuleAndWhoGetsIt(t *testing.T) {
 	c := routedConfig(t, "")
 	for name, want := range map[string]string{
-		"a.json": "a.json in gateway: goes by rule 1 (match '\\.json$')\n  every (all): a, b: a copy to each of them",
-		"a.lost": "a.lost in gateway: goes by rule 3 (match '\\.lost$')\n  nowhere: the cluster is unknown: the file waits",
-		"a.idle": "a.idle in gateway: goes by rule 4 (match '\\.idle$')\n  drained: no collector takes new files: the file waits",
-		"a.txt":  "a.txt in gateway: stays: no rule matches the name",
-		"_a.log": "_a.log in gateway: stays: the filter '^[^_]' does not match the name",
-		"a.tmp":  "a.tmp in gateway: stays: names that end in .tmp are those of unfinished uploads",
-		"a.PART": "names that end in .part are those of unfinished uploads",
-		"_a.tmp": "_a.tmp in gateway: stays: the filter '^[^_]' does not match the name",
-		".a":     "stays: bad name: begins with a dot",
+		"a.json": "a.json in gateway: routed by rule 1 (match '\\.json$')\n  every (all): a, b: each collector gets a copy",
+		"a.lost": "a.lost in gateway: routed by rule 3 (match '\\.lost$')\n  nowhere: unknown cluster, so the file waits",
+		"a.idle": "a.idle in gateway: routed by rule 4 (match '\\.idle$')\n  drained: no collector accepts new files, so the file waits",
+		"a.txt":  "a.txt in gateway: not sent: no rule matches the name",
+		"_a.log": "_a.log in gateway: not sent: the filter '^[^_]' does not match the name",
+		"a.tmp":  "a.tmp in gateway: not sent: the suffix .tmp marks an unfinished upload",
+		"a.PART": "the suffix .part marks an unfinished upload",
+		"_a.tmp": "_a.tmp in gateway: not sent: the filter '^[^_]' does not match the name",
+		".a":     "not sent: bad name: begins with a dot",
 		"a/b":    "contains a slash",
 	} {
 		routes := Explain(c, routing.FileFacts{Name: name, Outbox: "gateway"})
@@ -122,9 +122,9 @@ func TestRunTestsNamesTheLineOfEachFailure(t *testing.T) {
 		got = append(got, strings.TrimPrefix(p.String(), c.File))
 	}
 	want := []string{
-		`:17:5: test failed: "a.json" goes to every (rule 1 (match '\.json$')), want single; mend the rules or the test`,
-		`:20:5: test failed: "b" goes to no cluster (the expression gives no cluster), want every; mend the rules or the test`,
-		`:22:5: test failed: "a.json" goes to every (rule 1 (match '\.json$')), want no cluster; mend the rules or the test`,
+		`:17:5: test failed: "a.json" goes to every (rule 1 (match '\.json$')), expected single; correct the rules or the test`,
+		`:20:5: test failed: "b" goes to no cluster (the expression returns no cluster), expected every; correct the rules or the test`,
+		`:22:5: test failed: "a.json" goes to every (rule 1 (match '\.json$')), expected no cluster; correct the rules or the test`,
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("RunTests (-want +got):\n%s", diff)

@@ -41,13 +41,13 @@ func (c *Config) loadKeys() (ps Problems) {
 	if path == "" {
 		return nil
 	}
-	text, ps := c.readSecret("network.key_file", path, "make a key with 'bucket-relay key new', once, and copy it to all nodes")
+	text, ps := c.readSecret("network.key_file", path, "create one network key with 'bucket-relay key new' and copy it to all members")
 	if len(ps) > 0 {
 		return ps
 	}
 	var err error
 	if c.Security.Keys, err = keyring.ParseRing(string(text)); err != nil {
-		ps.add(c.at("network.key_file"), "copy the file of another node, or make a first one with 'bucket-relay key new'", "network.key_file: %s: %v", path, withoutRemedy(err))
+		ps.add(c.at("network.key_file"), "copy the file from another member, or create the first network key with 'bucket-relay key new'", "network.key_file: %s: %v", path, withoutRemedy(err))
 	}
 	return ps
 }
@@ -83,7 +83,7 @@ func (r *reader) prefixes(to *[]netip.Prefix) take {
 				prefix, err = netip.PrefixFrom(ip, ip.BitLen()), nil
 			}
 			if err != nil {
-				r.problems.add(r.at(n), "write IP addresses or networks: [127.0.0.1, 10.0.5.0/24]", "%s: %s is neither an IP address nor a network", last(path), quote(text))
+				r.problems.add(r.at(n), "use IP addresses or CIDR ranges, such as [127.0.0.1, 10.0.5.0/24]", "%s: %s is not an IP address or CIDR range", last(path), quote(text))
 				continue
 			}
 			*to = append(*to, prefix.Masked())
@@ -94,15 +94,15 @@ func (r *reader) prefixes(to *[]netip.Prefix) take {
 // checkSecurity rejects inconsistent security settings.
 func (c Config) checkSecurity(ps *Problems) {
 	if len(c.Security.PlainFrom) > 0 && c.Security.KeyFile == "" && c.Security.TokenFile == "" {
-		ps.add(c.at("plain_from"), "write network.key_file, or leave plain_from out", "plain_from lets some in without a key, and there is none: everybody is")
+		ps.add(c.at("plain_from"), "set network.key_file or remove plain_from", "plain_from has no effect without a network key or token, because all clients are accepted")
 	}
 	if at := c.at("https"); c.Security.HTTPS != (HTTPS{}) && c.Kind() == KindClient {
-		ps.add(at, "leave it out here, and give it to the members", "https is for nodes with a network key; a client node has its certificate from them")
+		ps.add(at, "remove https here and set it on the members", "https cannot be set on a client node, which gets its certificate from the members")
 	} else if c.Security.HTTPS != (HTTPS{}) && c.Security.KeyFile == "" {
-		ps.add(at, "make a key with 'bucket-relay key new', and name it in network.key_file",
-			"https needs a network key: without one whoever reaches the node may read, send and change everything, encrypted or not")
+		ps.add(at, "create a network key with 'bucket-relay key new' and set network.key_file",
+			"https needs a network key: without it, anyone who can reach the node has full access, even over TLS")
 	}
 	if c.Security.KeyFile != "" && c.Kind() == KindClient {
-		ps.add(c.at("network.key_file"), "write network.token_file instead, with what 'bucket-relay token new' prints", "a client node never has the network key")
+		ps.add(c.at("network.key_file"), "set network.token_file instead, with a token from 'bucket-relay token new'", "network.key_file cannot be set on a client node")
 	}
 }

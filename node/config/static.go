@@ -8,7 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-const remedyStatic = "write clusters: and below it NAME: [ { id: ID, address: HOST, port: 10100 } ]"
+const remedyStatic = "use the form clusters: { NAME: [ { id: ID, address: HOST, port: 10100 } ] }"
 
 // staticReader reads a static file.
 type staticReader struct {
@@ -40,11 +40,11 @@ func loadStatic(path string) (fsm.Table, Problems) {
 	}
 	data, err := os.ReadFile(path)
 	if err != nil {
-		s.problems.add(position{file: path}, "create the file, or mend network.static", "cannot be read: %v", cause(err))
+		s.problems.add(position{file: path}, "create the file or correct network.static", "cannot be read: %v", cause(err))
 		return s.table, s.problems
 	}
 	if isProgram(path) {
-		s.problems.add(position{file: path}, remedyProgram(path), "is a static network of the original, in JavaScript")
+		s.problems.add(position{file: path}, remedyProgram(path), "is a JavaScript static network file of bucket-relay for Node.js")
 		return s.table, s.problems
 	}
 	doc := s.document(data)
@@ -53,7 +53,7 @@ func loadStatic(path string) (fsm.Table, Problems) {
 	}
 	s.mapping(doc, "", field{"clusters", s.clusters})
 	if m, ok := doc.(*ast.MappingNode); ok && !s.places.given("clusters") {
-		s.problems.add(s.at(m), remedyStatic, "lacks clusters")
+		s.problems.add(s.at(m), remedyStatic, "clusters is missing")
 	}
 	return s.table, s.problems.sorted(path)
 }
@@ -74,7 +74,7 @@ func (s staticReader) clusters(n ast.Node, path string) {
 		case *ast.MappingNode:
 			s.cluster(&c, n, path, field{"collectors", collectors})
 			if !listed {
-				s.problems.add(s.at(n), "write collectors: [], if it has none", "cluster %s lacks collectors", c.Name)
+				s.problems.add(s.at(n), "list them, or use collectors: [] for an empty cluster", "collectors is missing from cluster %s", c.Name)
 			}
 		case *ast.SequenceNode, *ast.NullNode:
 			collectors(n, path)
@@ -103,38 +103,38 @@ func (s staticReader) collector(cluster fsm.ClusterName, n ast.Node, path string
 		return c, false
 	}
 	if line, ok := s.ids[c.ID]; ok {
-		s.problems.add(at, "give each collector an id of its own", "id %s is taken by the collector of line %d", quote(string(c.ID)), line)
+		s.problems.add(at, "give each collector a unique id", "id %s is already used by the collector on line %d", quote(string(c.ID)), line)
 	}
 	if line, ok := s.addrs[c.HostPort()]; ok {
-		s.problems.add(at, "give each collector a port of its own", "%s is taken by the collector of line %d", c.HostPort(), line)
+		s.problems.add(at, "give each collector its own port", "%s is already used by the collector on line %d", c.HostPort(), line)
 	}
 	s.ids[c.ID], s.addrs[c.HostPort()] = at.line, at.line
 	return c, len(s.problems) == before
 }
 
 func (s staticReader) checkCollector(c fsm.Collector, at position) {
-	const all = "write { id: ID, address: HOST, port: 10100 }"
+	const all = "use the form { id: ID, address: HOST, port: 10100 }"
 	switch {
 	case c.ID == "":
-		s.problems.add(at, all, "the collector lacks id")
+		s.problems.add(at, all, "id is missing from the collector")
 	case fsm.CheckIdent(string(c.ID)) != nil:
-		s.problems.add(at, remedyIdent, "id %s is no legal name", quote(string(c.ID)))
+		s.problems.add(at, remedyIdent, "id %s is not a valid name", quote(string(c.ID)))
 	}
 	switch {
 	case c.Address == "":
-		s.problems.add(at, all, "the collector lacks address")
+		s.problems.add(at, all, "address is missing from the collector")
 	case !isHost(c.Address):
-		s.problems.add(at, "write an IP address or a DNS name, without a port", "address %s is neither an IP address nor a name", quote(c.Address))
+		s.problems.add(at, "use an IP address or a DNS name, without a port", "address %s is not an IP address or host name", quote(c.Address))
 	case isEveryInterface(c.Address):
-		s.problems.add(at, "write the address that uploaders reach it by", "address %s cannot be called", c.Address)
+		s.problems.add(at, "use an address of the collector's machine", "uploaders cannot connect to address %s", c.Address)
 	}
 	switch {
 	case c.Port == 0:
-		s.problems.add(at, all, "the collector lacks port")
+		s.problems.add(at, all, "port is missing from the collector")
 	case c.Port < 1 || c.Port > 65535:
-		s.problems.add(at, "write a number from 1 to 65535", "port %d is out of range", c.Port)
+		s.problems.add(at, "use a number from 1 to 65535", "port %d is out of range", c.Port)
 	}
 	if c.State != fsm.StateActive && c.State != fsm.StateDraining {
-		s.problems.add(at, "write active or draining", "state %s is unknown", quote(string(c.State)))
+		s.problems.add(at, "use active or draining", "state: unknown value %s", quote(string(c.State)))
 	}
 }

@@ -28,14 +28,14 @@ func (s Secret) MarshalText() ([]byte, error) { return []byte("secret"), nil }
 func (c *Config) readSecret(key, path, remedy string) (text []byte, ps Problems) {
 	info, err := os.Stat(path)
 	if err == nil && !isSecret(path, info) {
-		ps.add(c.at(key), fmt.Sprintf(remedyKeyMode, path), "%s: other users of this machine may read %s", key, path)
+		ps.add(c.at(key), fmt.Sprintf(remedyKeyMode, path), "%s: %s is accessible to other users of this machine", key, path)
 		return nil, ps
 	}
 	if err == nil {
 		text, err = os.ReadFile(path)
 	}
 	if err != nil {
-		ps.add(c.at(key), remedyRead(err, remedy), "%s: %s can't be read: %v", key, path, cause(err))
+		ps.add(c.at(key), remedyRead(err, remedy), "%s: %s cannot be read: %v", key, path, cause(err))
 	}
 	return plainText(text), ps
 }
@@ -43,12 +43,12 @@ func (c *Config) readSecret(key, path, remedy string) (text []byte, ps Problems)
 // remedyRead returns the remedy for a permission error, or otherwise for any other read error.
 func remedyRead(err error, otherwise string) string {
 	if errors.Is(err, fs.ErrPermission) {
-		return "let the user that runs the node read it, and the directories above it, or give him a copy"
+		return "give the node's user access to the file and its parent directories, or use a copy that this user owns"
 	}
 	return otherwise
 }
 
-const remedyToken = "write there what 'bucket-relay token new' prints on a member"
+const remedyToken = "run 'bucket-relay token new' on a member and save the token in this file"
 
 // loadToken reads the token of a client node. Other kinds of node ignore BUCKET_RELAY_TOKEN_FILE,
 // because it may be set for command-line use on the same machine.
@@ -60,7 +60,7 @@ func (c *Config) loadToken() (ps Problems) {
 	}
 	if c.Kind() != KindClient {
 		if at := c.at(key); at.file != "BUCKET_RELAY_TOKEN_FILE" {
-			ps.add(at, "leave it out, or name the members in network.servers", "%s is for client nodes, and this is none", key)
+			ps.add(at, "remove it, or set network.servers to make this a client node", "%s applies only to client nodes", key)
 		}
 		c.Security.TokenFile = ""
 		return ps
@@ -71,7 +71,7 @@ func (c *Config) loadToken() (ps Problems) {
 	}
 	token := strings.TrimSpace(string(text))
 	if _, _, err := keyring.FromToken(token); err != nil {
-		ps.add(c.at(key), remedyToken, "%s: %s has no token", key, path)
+		ps.add(c.at(key), remedyToken, "%s: %s does not contain a valid token", key, path)
 		return ps
 	}
 	c.Security.Token = Secret(token)
@@ -85,7 +85,7 @@ func (c Config) tokenWarnings(ps *Problems) {
 		return
 	}
 	if _, token, err := keyring.FromToken(string(c.Security.Token)); err == nil && time.Now().After(token.Expires) {
-		ps.add(c.at("network.token_file"), remedyToken+", and reload", "the token %s ended on %s: members refuse this node",
+		ps.add(c.at("network.token_file"), remedyToken+", then reload", "token %s expired on %s, so members reject this node",
 			token.ID, token.Expires.Format(time.DateOnly))
 	}
 }
@@ -94,10 +94,10 @@ func (c Config) tokenWarnings(ps *Problems) {
 func (c Config) checkScheme(scheme, server string) (problem, remedy string) {
 	switch closed := c.Security.TokenFile != ""; {
 	case closed && scheme == "http":
-		return fmt.Sprintf("servers: %s would show the token to everybody on the way", quote(server)), "write " + strings.Replace(server, "http://", "https://", 1)
+		return fmt.Sprintf("servers: %s would send the token unencrypted", quote(server)), "use " + strings.Replace(server, "http://", "https://", 1)
 	case !closed && scheme == "https":
-		return fmt.Sprintf("servers: %s asks for a token, and there is none", quote(server)),
-			"name a file with one in network.token_file; 'bucket-relay token new' makes it. Members without a network key are http://"
+		return fmt.Sprintf("servers: %s needs a token, but network.token_file is not set", quote(server)),
+			"set it to a file with a token from 'bucket-relay token new', or use http:// if the members have no network key"
 	}
 	return "", ""
 }
@@ -112,9 +112,9 @@ func (c Config) isSecured(l listener) bool {
 func (c Config) howToSecure() string {
 	switch {
 	case c.Kind() != KindClient:
-		return "give the nodes a network.key_file, "
+		return "set network.key_file on all nodes, "
 	case c.Security.TokenFile == "":
-		return "give the node a network.token_file, "
+		return "set network.token_file, "
 	}
 	return ""
 }

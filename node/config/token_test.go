@@ -43,13 +43,13 @@ func TestTokensOfClientNodes(t *testing.T) {
 
 	for name, m := range map[string]struct{ text, want string }{
 		"all of them at once": {"network: { servers: [http://n1:10088], token_file: token, key_file: k }\n",
-			"would show the token|; write https://n1:10088|key_file: |never has the network key"},
+			"would send the token unencrypted|; use https://n1:10088|key_file: |key_file cannot be set on a client node"},
 		"the admin API": {"network: { servers: [https://n1:10088], token_file: token }\nhttp: n9:10088\n", "http listens on n9:10088"},
-		"no token":      {"network: { servers: [https://n1:10088] }\n", "asks for a token, and there is none"},
-		"no such file":  {"network: { servers: [https://n1:10088], token_file: none }\n", "none can't be read"},
+		"no token":      {"network: { servers: [https://n1:10088] }\n", "needs a token, but network.token_file is not set"},
+		"no such file":  {"network: { servers: [https://n1:10088], token_file: none }\n", "none cannot be read"},
 		"another file":  {"network: { servers: [https://n1:10088], token_file: static.yaml }\n", "other users"},
-		"a member's":    {"network: { join: [n1:10090], token_file: token }\n", "this is none; leave it out"},
-		"a public port": {"network: { servers: [http://n1:10088] }\n" + off, "give the node a network.token_file"},
+		"a member's":    {"network: { join: [n1:10090], token_file: token }\n", "applies only to client nodes; remove it"},
+		"a public port": {"network: { servers: [http://n1:10088] }\n" + off, "set network.token_file"},
 	} {
 		_, err := loadText(t, dir, m.text)
 		for want := range strings.SplitSeq(m.want, "|") {
@@ -60,11 +60,11 @@ func TestTokensOfClientNodes(t *testing.T) {
 	}
 
 	mustWrite(t, filepath.Join(dir, "token"), "secret word")
-	if _, err := loadText(t, dir, "network: { servers: [https://n1:10088], token_file: token }\n"); err == nil || !strings.Contains(err.Error(), "has no token") || strings.Contains(err.Error(), "secret word") {
+	if _, err := loadText(t, dir, "network: { servers: [https://n1:10088], token_file: token }\n"); err == nil || !strings.Contains(err.Error(), "does not contain a valid token") || strings.Contains(err.Error(), "secret word") {
 		t.Errorf("a file without a token: %v", err)
 	}
 	writeToken(t, dir, time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC))
-	if c := mustLoad(t, dir, "network: { servers: [https://n1:10088], token_file: token }\n"); !strings.Contains(fmt.Sprint(c.Warnings), "ended on 2026-01-02") {
+	if c := mustLoad(t, dir, "network: { servers: [https://n1:10088], token_file: token }\n"); !strings.Contains(fmt.Sprint(c.Warnings), "expired on 2026-01-02") {
 		t.Errorf("warnings of an old token: %v", c.Warnings)
 	}
 }

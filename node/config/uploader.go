@@ -128,42 +128,42 @@ func (f fileReader) uploaders(n ast.Node, path string) {
 func (c Config) checkUploader(ps *Problems, i int) {
 	u, k := c.Uploaders[i], c.checker(ps, fmt.Sprintf("uploaders[%d]", i))
 	if u.Spool == "" {
-		k.missing("spool", "write spool: DIR, the outbox")
+		k.missing("spool", "set it to the outbox directory")
 	}
 	if u.Nexthop.None() {
-		k.missing("nexthop", "write nexthop: and below it - { match: '', cluster: NAME }")
+		k.missing("nexthop", "add a routing rule, such as nexthop: [ { match: '', cluster: NAME } ]")
 	}
 	if u.Name != u.Spool { // the default name is the path, which need not be an identifier
 		k.legal("name", u.Name)
 		for j, other := range c.Uploaders[:i] {
 			if u.Name == other.Name {
-				k.problem("name", "give each uploader a name of its own", "name %s is taken%s", quote(u.Name), onLine(c.at(fmt.Sprintf("uploaders[%d].name", j))))
+				k.problem("name", "give each uploader a unique name", "name %s is already used by another uploader%s", quote(u.Name), onLine(c.at(fmt.Sprintf("uploaders[%d].name", j))))
 			}
 		}
 	}
 	if _, err := ParseCron(u.CronTime); err != nil {
-		k.problem("cron_time", `write six fields, second first, in UTC: "*/10 * * * * *"`, "cron_time %s: %v", quote(u.CronTime), err)
+		k.problem("cron_time", `use six fields (second, minute, hour, day, month, weekday) in UTC, such as "*/10 * * * * *"`, "cron_time %s: %v", quote(u.CronTime), err)
 	}
 	if u.Ignore != nil && u.Ignore.String() == "" {
-		k.problem("ignore", "write a pattern, or leave it out", "ignore is empty, which matches every file")
+		k.problem("ignore", "set a pattern or remove the setting", "ignore is empty, which matches every file")
 	}
 	k.oneOf("ready", u.Ready, "auto", "done-file", "quiet", "rename")
 	k.within("max_conn", u.MaxConn, 1, 1000)
 	k.within("window", u.Window, 1, 1_000_000)
 	if u.Settle <= 0 || u.Settle > time.Hour {
-		k.problem("settle", "write more than 0 and at most 1h", "settle is %s", u.Settle)
+		k.problem("settle", "use more than 0s and at most 1h", "settle %s is out of range", u.Settle)
 	}
 	if u.Rate != 0 && u.Rate < minRate {
-		k.problem("rate", "write at least 100KB/s, or leave it out", "rate is %d bytes in a second", u.Rate)
+		k.problem("rate", "use at least 100KB/s, or remove the setting for no limit", "rate is too low (%d bytes per second)", u.Rate)
 	}
 	if u.Keep != 0 && u.Keep < minKeep {
-		k.problem("after.keep", "write at least 1h, such as 30d, or leave it out to keep all", "keep is %s", u.Keep)
+		k.problem("after.keep", "use at least 1h, such as 30d, or remove the setting to keep all files", "keep %s is too short", u.Keep)
 	}
 	if u.Keep != 0 && runtime.GOOS != "linux" {
-		k.problem("after.keep", "leave it out, and remove old files yourself", "keep needs Linux, which tells since when a file lies in the archive")
+		k.problem("after.keep", "remove the setting and delete old files with another tool", "keep is supported only on Linux, where the node can determine when a file was archived")
 	}
 	if u.MaxAge != 0 && u.MaxAge < time.Second {
-		k.problem("max_age", "write at least 1s, or 0 to try for ever", "max_age is %s", u.MaxAge)
+		k.problem("max_age", "use at least 1s, or 0 to retry indefinitely", "max_age %s is too short", u.MaxAge)
 	}
 }
 
@@ -188,10 +188,10 @@ func (f fileReader) expression(n ast.Node, text string) routing.Rules {
 	if err == nil {
 		return rules
 	}
-	remedy := "it sees name, size, ext and outbox and gives a cluster, a list of clusters or nil: " +
+	remedy := "an expression can use name, size, ext and outbox, and must return a cluster, a list of clusters or nil, as in " +
 		`'ext == ".json" ? "cluster1" : nil'`
 	if fsm.CheckIdent(text) == nil {
-		remedy = `a cluster's name goes in quotes of its own: '"` + text + `"'`
+		remedy = `a cluster name in an expression needs its own quotes: '"` + text + `"'`
 	}
 	f.problems.add(f.at(n), remedy, "nexthop: %v", err)
 	return routing.Rules{}
@@ -208,8 +208,8 @@ func (f fileReader) rules(n ast.Node, path string) routing.Rules {
 		)
 		for _, key := range []string{"match", "cluster"} {
 			if _, ok := n.(*ast.MappingNode); ok && !f.places.given(join(path, key)) {
-				f.problems.add(f.at(n), `write { match: '\.json$', cluster: NAME }; match: '' is every name`,
-					"the rule lacks %s", key)
+				f.problems.add(f.at(n), `use the form { match: '\.json$', cluster: NAME }; match: '' matches every file`,
+					"%s is missing from the rule", key)
 			}
 		}
 		list = append(list, r)
@@ -219,7 +219,7 @@ func (f fileReader) rules(n ast.Node, path string) routing.Rules {
 		return routing.Rules{} // each incomplete rule has been reported
 	}
 	if len(list) == 0 {
-		f.problems.add(f.at(n), `write at least one: - { match: '', cluster: NAME }`, "nexthop has no rules")
+		f.problems.add(f.at(n), `add at least one, such as { match: '', cluster: NAME }`, "nexthop has no rules")
 	}
 	rules, err := routing.NewRules(list...)
 	if err != nil {
@@ -228,7 +228,7 @@ func (f fileReader) rules(n ast.Node, path string) routing.Rules {
 	return rules
 }
 
-const remedyAfter = `write delete, or archive and a directory: "archive: DIR"`
+const remedyAfter = `use delete or { archive: DIR }`
 
 // after reads the setting that deletes or archives delivered files.
 func (f fileReader) after(u *Uploader) take {
@@ -236,7 +236,7 @@ func (f fileReader) after(u *Uploader) take {
 		if _, ok := n.(*ast.MappingNode); ok {
 			f.mapping(n, path, field{"archive", f.path(&u.Archive)}, field{"keep", f.duration(&u.Keep)})
 			if !f.places.given(join(path, "archive")) {
-				f.problems.add(f.at(n), remedyAfter, "after does not say what to do")
+				f.problems.add(f.at(n), remedyAfter, "after.archive is missing")
 			}
 			return
 		}
@@ -246,7 +246,7 @@ func (f fileReader) after(u *Uploader) take {
 		}
 		dir, ok := strings.CutPrefix(text, "archive:")
 		if dir = strings.TrimSpace(dir); !ok || dir == "" {
-			f.problems.add(f.at(n), remedyAfter, "after: %s is unknown", quote(text))
+			f.problems.add(f.at(n), remedyAfter, "after: unknown value %s", quote(text))
 			return
 		}
 		f.setPath(&u.Archive, n, path, dir)
@@ -260,14 +260,14 @@ func (c Config) ruleWarnings(ps *Problems) {
 		for j, r := range u.Nexthop.List() {
 			path := fmt.Sprintf("uploaders[%d].nexthop[%d]", i, j)
 			if matchesAll > 0 {
-				ps.add(c.at(path), "put it before that one", "rule %d is never reached: rule %d matches every name", j+1, matchesAll)
+				ps.add(c.at(path), fmt.Sprintf("move it before rule %d", matchesAll), "rule %d is never reached: rule %d matches every name", j+1, matchesAll)
 			} else if r.Match.String() == "" {
 				matchesAll = j + 1
 			}
 			for _, name := range r.Clusters {
 				// Only a static network's clusters are known at this point.
 				if _, ok := c.Table.Clusters[name]; !ok && c.Kind() == KindStatic {
-					ps.add(c.at(path+".cluster"), "its files wait in the outbox until it exists", "cluster %s is unknown: the static file does not have it", name)
+					ps.add(c.at(path+".cluster"), "add the cluster there, or its files will wait in the outbox", "cluster %s is not in the static file", name)
 				}
 			}
 		}

@@ -2,7 +2,6 @@ package config
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
@@ -29,18 +28,18 @@ func (r *reader) str(n ast.Node, path string) (string, bool) {
 		s = strings.TrimRight(v.Value.Value, "\n")
 	case *ast.IntegerNode, *ast.FloatNode, *ast.BoolNode:
 		r.problems.add(r.at(n), fmt.Sprintf("put it in quotes: '%s'", n.GetToken().Value),
-			"%s is %s, not a text", last(path), kind(n))
+			"%s must be a string, not %s", last(path), kind(n))
 		return "", false
 	default:
-		r.wrongType(n, path, "a text")
+		r.wrongType(n, path, "a string")
 		return "", false
 	}
 	if s == "" {
-		r.problems.add(r.at(n), "give it a value or leave the key out", "%s is empty", last(path))
+		r.problems.add(r.at(n), "give it a value or remove the setting", "%s is empty", last(path))
 		return "", false
 	}
 	if why, ok := strings.CutPrefix(s, Untranslated); ok {
-		r.problems.add(r.at(n), "write it here yourself", "%s is not translated: %s", last(path), why)
+		r.problems.add(r.at(n), "replace the placeholder with a value", "%s could not be imported: %s", last(path), why)
 		return "", false
 	}
 	return s, true
@@ -75,7 +74,7 @@ func (r *reader) whole(to *int) take {
 				return
 			}
 		}
-		r.wrongType(n, path, "a whole number")
+		r.wrongType(n, path, "an integer")
 	}
 }
 
@@ -105,7 +104,7 @@ func parsed[T any](r *reader, to *T, want, remedy string, parse func(string) (T,
 
 // duration reads a duration such as 30s or 30d.
 func (r *reader) duration(to *time.Duration) take {
-	return parsed(r, to, "a time span such as 30s", "write a number with a unit: 500ms, 30s, 5m, 72h or 30d", func(s string) (time.Duration, error) {
+	return parsed(r, to, "a duration such as 30s", "use a number with a unit, such as 500ms, 30s, 5m, 72h or 30d", func(s string) (time.Duration, error) {
 		if days, ok := strings.CutSuffix(s, "d"); ok {
 			if n, err := strconv.ParseUint(days, 10, 16); err == nil { // 16 bits of days cannot overflow a Duration
 				return time.Duration(n) * 24 * time.Hour, nil
@@ -113,7 +112,7 @@ func (r *reader) duration(to *time.Duration) take {
 		}
 		d, err := time.ParseDuration(s)
 		if err != nil {
-			err = fmt.Errorf("%s is not a time span", quote(s))
+			err = fmt.Errorf("%s is not a duration", quote(s))
 		}
 		return d, err
 	})
@@ -121,15 +120,15 @@ func (r *reader) duration(to *time.Duration) take {
 
 // size reads a number of bytes.
 func (r *reader) size(to *int64) take {
-	return parsed(r, to, "a size such as 2GiB", "write a whole number of bytes, or with a unit: 500KB, 64MiB or 2GiB", parseSize)
+	return parsed(r, to, "a size such as 2GiB", "use an integer with an optional unit, such as 500KB, 64MiB or 2GiB", parseSize)
 }
 
 // rate reads a number of bytes per second.
 func (r *reader) rate(to *int64) take {
-	return parsed(r, to, "a rate such as 10MB/s", "write bytes in a second: 10MB/s, which is 80 Mbit/s", func(s string) (int64, error) {
+	return parsed(r, to, "a rate such as 10MB/s", "use bytes per second, such as 10MB/s (80 Mbit/s)", func(s string) (int64, error) {
 		size, ok := strings.CutSuffix(s, "/s")
 		if !ok && s != "0" {
-			return 0, fmt.Errorf("%s lacks /s", quote(s))
+			return 0, fmt.Errorf("%s does not end in /s", quote(s))
 		}
 		return parseSize(strings.TrimSpace(size))
 	})
@@ -137,16 +136,16 @@ func (r *reader) rate(to *int64) take {
 
 // fileMode reads permission bits in octal, quoted or not.
 func (r *reader) fileMode(to *fs.FileMode) take {
-	return parsed(r, to, `an octal mode such as "0640"`, `write it as chmod takes it: "0640"`, parseFileMode)
+	return parsed(r, to, `an octal mode such as "0640"`, `use octal permissions as for chmod, such as "0640"`, parseFileMode)
 }
 
 // group reads a group's name or number.
 func (r *reader) group(to *string) take {
-	return parsed(r, to, "a group's name or number", "", func(s string) (string, error) { return s, nil })
+	return parsed(r, to, "a group name or number", "", func(s string) (string, error) { return s, nil })
 }
 
 func (r *reader) logLevel(to *slog.Level) take {
-	return parsed(r, to, "a text", remedyLevel, parseLevel)
+	return parsed(r, to, "a string", remedyLevel, parseLevel)
 }
 
 // texts reads a list of strings, or one comma-separated string as in a flag.
@@ -199,8 +198,8 @@ func (r *reader) regexp(to **regexp.Regexp) take {
 		}
 		re, err := regexp.Compile(text)
 		if err != nil {
-			r.problems.add(r.at(n), "the syntax is that of Go and RE2 (golang.org/s/re2syntax)",
-				"%s: bad regular expression: %s", last(path), strings.TrimPrefix(err.Error(), "error parsing regexp: "))
+			r.problems.add(r.at(n), "use Go's RE2 syntax (https://golang.org/s/re2syntax)",
+				"%s: invalid regular expression: %s", last(path), strings.TrimPrefix(err.Error(), "error parsing regexp: "))
 			return
 		}
 		*to = re
@@ -220,12 +219,12 @@ func (r *reader) match(to **regexp.Regexp) take {
 
 // wrongType records that a setting has a value of the wrong type.
 func (r *reader) wrongType(n ast.Node, path, want string) {
-	remedy := "write " + want
+	remedy := "use " + want
 	switch n.(type) {
 	case *ast.AnchorNode, *ast.AliasNode, *ast.TagNode:
-		remedy = "write the value out; anchors, aliases and tags are not supported"
+		remedy = "use a literal value; YAML anchors, aliases and tags are not supported"
 	}
-	r.problems.add(r.at(n), remedy, "%s is %s", cmp.Or(last(path), "the file"), kind(n))
+	r.problems.add(r.at(n), remedy, "%s cannot be %s", cmp.Or(last(path), "the file"), kind(n))
 }
 
 // kind describes a YAML node for a message.
@@ -234,9 +233,9 @@ func kind(n ast.Node) string {
 	case nil, *ast.NullNode:
 		return "empty"
 	case *ast.StringNode:
-		return "the text " + quote(v.Value)
+		return "the string " + quote(v.Value)
 	case *ast.LiteralNode:
-		return "a text"
+		return "a string"
 	case *ast.IntegerNode, *ast.FloatNode, *ast.InfinityNode, *ast.NanNode:
 		return "the number " + n.GetToken().Value
 	case *ast.BoolNode:
@@ -252,7 +251,7 @@ func kind(n ast.Node) string {
 	case *ast.TagNode:
 		return "a tagged value"
 	}
-	return "something else"
+	return "this kind of YAML value"
 }
 
 var (
@@ -274,7 +273,7 @@ func parseSize(s string) (int64, error) {
 	}
 	unit, ok := sizeUnits[strings.ToLower(m[2])]
 	if !ok {
-		return 0, fmt.Errorf("%s has no known unit", quote(s))
+		return 0, fmt.Errorf("%s has an unknown unit", quote(s))
 	}
 	n, err := strconv.ParseInt(m[1], 10, 64)
 	if err != nil || n > math.MaxInt64/unit {
@@ -291,7 +290,7 @@ func parseFileMode(s string) (fs.FileMode, error) {
 		return 0, fmt.Errorf("%s is not an octal mode", quote(s))
 	}
 	if n > 0o777 {
-		return 0, errors.New("has more than the permission bits 0777")
+		return 0, fmt.Errorf("%s has bits outside 0777", quote(s))
 	}
 	return fs.FileMode(n), nil
 }
@@ -302,7 +301,7 @@ func parseLevel(s string) (level slog.Level, err error) {
 	case "debug", "info", "warn", "error":
 		return level, level.UnmarshalText([]byte(s))
 	}
-	return level, fmt.Errorf("%s is no log level", quote(s))
+	return level, fmt.Errorf("%s is not a log level", quote(s))
 }
 
 // splitList splits a comma-separated list. It trims spaces and drops empty items.

@@ -141,7 +141,7 @@ func TestNestingIsBoundedInEveryForm(t *testing.T) {
 		"lists of mappings":         staircase("- a:"),
 	} {
 		r := newReader("c.yaml")
-		if r.document([]byte(text)) != nil || !strings.Contains(r.problems.Error(), "more than 200 levels deep; nest less") {
+		if r.document([]byte(text)) != nil || !strings.Contains(r.problems.Error(), "more than 200 levels deep; reduce the nesting") {
 			t.Errorf("%s: %v", what, r.problems)
 		}
 	}
@@ -165,10 +165,10 @@ func TestALongFileIsNotADeepOne(t *testing.T) {
 
 func TestFilesThatWouldCostTheParserTooMuchAreRefused(t *testing.T) {
 	for text, want := range map[string]string{
-		strings.Repeat("---\na: 1\n", 300): "c.yaml:401:1: more than 200 documents; keep one",
-		strings.Repeat("a: 1\n", 900_000):  "c.yaml: more than 4194304 bytes; split it up",
-		"name: a\nhttp: \"\xff\"\n":        "c.yaml:2:1: not text; save the file as UTF-8 text",
-		"name: \x00\n":                     "c.yaml:1:1: not text; save the file as UTF-8 text",
+		strings.Repeat("---\na: 1\n", 300): "c.yaml:401:1: the file contains more than 200 YAML documents; keep only one document",
+		strings.Repeat("a: 1\n", 900_000):  "c.yaml: is larger than 4194304 bytes; make the file smaller",
+		"name: a\nhttp: \"\xff\"\n":        "c.yaml:2:1: the line contains invalid UTF-8 or a NUL byte; save the file as UTF-8 text",
+		"name: \x00\n":                     "c.yaml:1:1: the line contains invalid UTF-8 or a NUL byte; save the file as UTF-8 text",
 	} {
 		r := newReader("c.yaml")
 		if r.document([]byte(text)) != nil || r.problems.Error() != want {

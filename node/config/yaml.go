@@ -69,7 +69,7 @@ func (r *reader) document(data []byte) (body ast.Node) {
 		switch {
 		case d.Body == nil || d.Body.Type() == ast.DirectiveType || d.Body.Type() == ast.CommentType:
 		case body != nil:
-			r.problems.add(r.at(d.Body), "keep one document and remove the other", "a second YAML document")
+			r.problems.add(r.at(d.Body), "merge the documents or remove one", "the file contains a second YAML document")
 		default:
 			body = d.Body
 		}
@@ -80,12 +80,12 @@ func (r *reader) document(data []byte) (body ast.Node) {
 // plausible rejects a file that is too large or is not UTF-8 text.
 func (r *reader) plausible(data []byte) bool {
 	if len(data) > maxFileBytes {
-		r.problems.add(position{file: r.file}, "split it up", "more than %d bytes", maxFileBytes)
+		r.problems.add(position{file: r.file}, "make the file smaller", "is larger than %d bytes", maxFileBytes)
 		return false
 	}
 	for i, line := range bytes.Split(data, []byte("\n")) {
 		if !utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0 {
-			r.problems.add(position{file: r.file, line: i + 1, col: 1}, "save the file as UTF-8 text", "not text")
+			r.problems.add(position{file: r.file, line: i + 1, col: 1}, "save the file as UTF-8 text", "the line contains invalid UTF-8 or a NUL byte")
 			return false
 		}
 	}
@@ -122,11 +122,11 @@ func (r *reader) shallow(tokens token.Tokens) bool {
 		}
 		at := position{file: r.file, line: t.Position.Line, col: t.Position.Column}
 		if brackets+prefixes+column > maxNesting {
-			r.problems.add(at, "nest less", "more than %d levels deep", maxNesting)
+			r.problems.add(at, "reduce the nesting", "the YAML is nested more than %d levels deep", maxNesting)
 			return false
 		}
 		if documents > maxNesting {
-			r.problems.add(at, "keep one", "more than %d documents", maxNesting)
+			r.problems.add(at, "keep only one document", "the file contains more than %d YAML documents", maxNesting)
 			return false
 		}
 	}
@@ -144,18 +144,18 @@ func (r *reader) syntaxError(err error) {
 			at.line, at.col = t.Position.Line, t.Position.Column
 		}
 	}
-	r.problems.add(at, syntaxRemedy(message)+"; the rest of the file is not checked", "not YAML: %s", message)
+	r.problems.add(at, syntaxRemedy(message)+"; the rest of the file was not checked", "invalid YAML: %s", message)
 }
 
 // syntaxRemedy returns advice for the common causes of a parser error.
 func syntaxRemedy(message string) string {
 	switch {
 	case strings.Contains(message, "unknown escape"):
-		return `use single quotes, in which a backslash is plain: '\.json$'`
+		return `use single quotes, which keep backslashes as written: '\.json$'`
 	case strings.Contains(message, "mapping value is not allowed"):
-		return `put a value that has ": " in it in quotes, and indent the keys of one mapping alike`
+		return `quote values that contain ": ", and indent all settings of a section equally`
 	case strings.Contains(message, "pre-defined"), strings.Contains(message, "reserved"), strings.Contains(message, "alias"):
-		return `put a value that begins with *, &, !, %, @ or a quote in quotes: "*/10 * * * * *"`
+		return `quote values that start with *, &, !, %, @ or a quotation mark, as in "*/10 * * * * *"`
 	case strings.Contains(message, "cannot start any token"):
 		return "indent with spaces, not with tabs"
 	}
@@ -191,11 +191,11 @@ func (r *reader) mapping(n ast.Node, path string, fields ...field) bool {
 				return
 			}
 		}
-		remedy := "known here: " + strings.Join(known, ", ")
+		remedy := "valid settings here: " + strings.Join(known, ", ")
 		if near := nearest(key, known); near != "" {
 			remedy = fmt.Sprintf("did you mean %q?", near)
 		}
-		r.problems.add(r.at(keyNode), remedy, "unknown key %s", quote(key))
+		r.problems.add(r.at(keyNode), remedy, "unknown setting %s", quote(key))
 	})
 }
 
@@ -207,7 +207,7 @@ func (r *reader) entries(n ast.Node, path string, each func(key string, keyNode,
 	}
 	m, ok := n.(*ast.MappingNode)
 	if !ok {
-		r.wrongType(n, path, "a mapping, that is key: value")
+		r.wrongType(n, path, "a mapping (name: value)")
 		return false
 	}
 	r.places[path] = r.at(n)
@@ -218,7 +218,7 @@ func (r *reader) entries(n ast.Node, path string, each func(key string, keyNode,
 			continue
 		}
 		if line, ok := first[key]; ok {
-			r.problems.add(r.at(v.Key), "keep one of them", "%s is given twice, first on line %d", quote(key), line)
+			r.problems.add(r.at(v.Key), "remove one of them", "%s is already defined on line %d", quote(key), line)
 			continue
 		}
 		first[key] = r.at(v.Key).line
@@ -234,7 +234,7 @@ func (r *reader) key(n ast.Node) (string, bool) {
 	case *ast.StringNode, *ast.IntegerNode, *ast.FloatNode, *ast.BoolNode, *ast.NullNode:
 		return n.GetToken().Value, true
 	}
-	r.problems.add(r.at(n), "write a plain key; merge keys, tags and anchors are not supported", "not a plain key")
+	r.problems.add(r.at(n), "use a plain name; YAML merge keys, tags and anchors are not supported", "invalid setting name")
 	return "", false
 }
 
@@ -245,7 +245,7 @@ func (r *reader) list(n ast.Node, path string, each take) bool {
 	}
 	s, ok := n.(*ast.SequenceNode)
 	if !ok {
-		r.wrongType(n, path, `a list: lines that begin with "-", or [a, b]`)
+		r.wrongType(n, path, `a list (lines that start with "-", or [a, b])`)
 		return false
 	}
 	for i, item := range s.Values {

@@ -46,7 +46,7 @@ var exprFunctions = map[string]bool{
 func compileExpression(text string) (_ *expression, err error) {
 	defer func() {
 		if r := recover(); r != nil { // a panic in the expr library must not stop the node
-			err = errors.New("not an expression")
+			err = errors.New("invalid expression")
 		}
 	}()
 	if len(text) > MaxExpressionBytes {
@@ -129,7 +129,7 @@ func checkResult(t reflect.Type) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("gives %s, want a text, a list of texts, or nil", t)
+	return fmt.Errorf("the expression returns %s instead of a string, a list of strings or nil", t)
 }
 
 // exprError reduces an error from the expr library to one line.

@@ -55,7 +55,7 @@ func NewRules(list ...Rule) (Rules, error) {
 	var rules Rules
 	for i, r := range list {
 		if r.Match == nil || len(r.Clusters) == 0 {
-			return Rules{}, fmt.Errorf("rule %d: lacks match or cluster", i+1)
+			return Rules{}, fmt.Errorf("rule %d: match or cluster is missing", i+1)
 		}
 		for _, c := range r.Clusters {
 			if err := fsm.CheckIdent(string(c)); err != nil {
@@ -145,7 +145,7 @@ func (e *expression) route(f FileFacts) Decision {
 	clusters, err := e.eval(f)
 	switch {
 	case err != nil:
-		d.Reason = "the expression fails: " + err.Error()
+		d.Reason = "the expression failed: " + err.Error()
 	case len(clusters) == 0:
 		d.Reason = ReasonNoCluster
 	}
@@ -169,16 +169,16 @@ func clustersOf(value any) ([]fsm.ClusterName, error) {
 		for _, item := range v {
 			s, ok := item.(string)
 			if !ok {
-				return nil, errors.New("the list has something that is not a text")
+				return nil, errors.New("the list contains a value that is not a string")
 			}
 			names = append(names, fsm.ClusterName(s))
 		}
 	default:
-		return nil, fmt.Errorf("the value is a %T, want a text, a list of texts, or nil", value)
+		return nil, fmt.Errorf("the result has type %T instead of a string, a list of strings or nil", value)
 	}
 	for _, name := range names {
 		if err := fsm.CheckIdent(string(name)); err != nil {
-			return nil, fmt.Errorf("%.80q is no legal cluster name", name)
+			return nil, fmt.Errorf("%.80q is not a valid cluster name", name)
 		}
 	}
 	return unique(names), nil

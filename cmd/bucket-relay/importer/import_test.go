@@ -87,7 +87,7 @@ func mustLoadExceptPlaceholders(t *testing.T, path string, result Result) {
 	mustWrite(t, path, string(result.Config))
 	c, err := config.Load(path, func(string) string { return "" }, config.Overrides{})
 	problems, _ := errors.AsType[config.Problems](err)
-	if len(problems) != result.Placeholders || result.Placeholders > 0 && !strings.Contains(problems[0].Message, "nexthop is not translated: x.js: ") {
+	if len(problems) != result.Placeholders || result.Placeholders > 0 && !strings.Contains(problems[0].Message, "nexthop could not be imported: x.js: ") {
 		t.Errorf("%d placeholders, but config.Load returned: %v\n%s", result.Placeholders, err, result.Config)
 	}
 	if failed := config.RunTests(c); failed != nil {
