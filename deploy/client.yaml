@@ -1,6 +1,6 @@
-# A node that follows a network over HTTP only, without being a part of it: no
-# raft, no gossip, one port out. Its outbox follows what the servers agree on; its
-# collector registers there and repeats that as its heartbeat.
+# A client node. It uses a network over HTTP and runs neither raft nor gossip. It
+# fetches the table of collectors from the members, registers its own collector with
+# them, and repeats the registration as a heartbeat.
 #
 #   mkdir -p /srv/gateway/out /srv/json-consumer/in
 #   bucket-relay start --config client.yaml
@@ -8,14 +8,15 @@ name: client
 data_dir: /var/lib/bucket-relay/client
 http: 127.0.0.1:10088
 
-# Any nodes of the network; the next one is asked when one does not answer. With
-# none of them files keep going where the last table said.
+# List any members of the network. If a member does not respond, the node tries the
+# next. If none responds, it keeps sending files using the last table that it received.
 network:
   servers: [http://10.0.0.1:10088, http://10.0.0.2:10088, http://10.0.0.3:10088]
-  heartbeat: 10s   # a collector that missed three is absent
+  heartbeat: 10s   # the collector becomes absent after three missed heartbeats
 
-# The collector listens off loopback, where uploaders of the network reach it. Where the members
-# have a network key, leave this out: the servers are https:// then, and the node has a token:
+# The collector listens on an address other than loopback, so that uploaders can reach
+# it. That needs this setting or a token. If the members have a network key, as in
+# network.yaml, remove this setting and use https:// and a token:
 #   network: { servers: [https://10.0.0.1:10088], token_file: /etc/bucket-relay/token }
 insecure: true
 

@@ -1,15 +1,16 @@
-# A node that only receives, for the two clusters of static.yaml. See
-# gateway.yaml for the other end.
+# A node that only receives. It has a collector for each cluster in static.yaml.
+# gateway.yaml configures the sending node.
 #
 #   mkdir -p /srv/json-consumer/in /srv/log-consumer/in
 #   bucket-relay start --config consumer.yaml
 name: consumer
 data_dir: /var/lib/bucket-relay/consumer
-http: 127.0.0.1:10098  # not the gateway's, which may run on the same machine
+http: 127.0.0.1:10098  # a different port, in case the gateway runs on the same machine
 network: { static: static.yaml }
 
-# Collectors listen at their address. To take files from other machines write
-# address: 0.0.0.0 below and say that this is meant:
+# Each collector listens on its address in static.yaml. To receive files from other
+# machines, add address: 0.0.0.0 to the collectors. Then either set network.key_file on
+# both nodes, or allow unauthenticated access:
 # insecure: true
 
 collectors:

@@ -1,6 +1,6 @@
-# A node that only sends. Together with consumer.yaml, the second process, it
-# relays from /srv/gateway/out to the two inboxes named there. For two machines
-# put the consumer's address into static.yaml.
+# A node that only sends. It relays files from /srv/gateway/out to the two inboxes
+# of a second node, which runs consumer.yaml. If that node is on another machine,
+# put its address in static.yaml.
 #
 #   mkdir -p /srv/gateway/out /srv/gateway/sent
 #   bucket-relay start --config gateway.yaml
@@ -12,15 +12,15 @@ network: { static: static.yaml }
 uploaders:
   - spool: /srv/gateway/out
     name: gateway
-    # Instead of a list of rules: one expression (expr-lang.org) over name, size
-    # in bytes, ext (".json") and outbox. It gives a cluster, a list of clusters,
-    # or nil, which leaves the file in the outbox. A text in YAML that has quotes
-    # or ": " in it is best written as a block like this one.
+    # nexthop can be one expression (expr-lang.org) instead of a list of rules. It can
+    # use name, size (in bytes), ext (such as ".json") and outbox. It returns a cluster,
+    # a list of clusters, or nil to leave the file in the outbox. A YAML block like this
+    # one needs no extra quoting for quotation marks or ": ".
     nexthop: |
       ext == ".json" ? "cluster1" :
       ext == ".log" && size < 100_000_000 ? ["cluster1", "cluster2"] :
       nil
-    after: { archive: /srv/gateway/sent }  # keep what was delivered
+    after: { archive: /srv/gateway/sent }  # keep delivered files here
 
 tests:
   - { name: a.json, cluster: cluster1 }

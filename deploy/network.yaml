@@ -1,37 +1,45 @@
-# One of three nodes that form a network together, with no single point of
-# failure: each knows who collects for which cluster, and any of them may fail.
-# The other two have the same file with another name and another advertise.
+# One member of a three-node network. Every member holds the table of collectors,
+# and the network keeps working if any one member fails. On the other two nodes,
+# change name, advertise, and the ids and addresses of the collectors.
+#
+# Create the network key once, and copy the file to the other nodes. Only the
+# user that runs the node should be able to read it.
+#
+#   (umask 077; bucket-relay key new > /etc/bucket-relay/network.key)
+#
+# Then, on each node:
 #
 #   mkdir -p /srv/gateway/out /srv/json-consumer/in /srv/log-consumer/in
 #   bucket-relay start --config network.yaml
-#   bucket-relay members                     who is there, and what it waits for
-#   bucket-relay health                      what the network can still lose
+#
+# `bucket-relay members` lists the members, and `bucket-relay health` shows how
+# many failures the network can tolerate.
 name: n1
-data_dir: /var/lib/bucket-relay            # who the node is: a wiped one is a new node
+data_dir: /var/lib/bucket-relay   # the node's identity and state; erasing it creates a new node
 
-# Where it listens: the admin API, its peers, gossip (tcp and udp). An empty host
-# is every interface.
+# Listen addresses for the admin API, raft and gossip (TCP and UDP). An empty host
+# means every interface.
 http: :10088
 raft: :10089
 gossip: :10090
-advertise: 10.0.0.1                        # IP or DNS name that the others reach it by
-# The admin API answers to IP addresses, localhost and advertise. Name here by what
-# else it is called: through a load balancer, by a service's name, by a scraper.
+advertise: 10.0.0.1               # the IP address or DNS name that other nodes connect to
+# The admin API accepts requests for IP addresses, localhost and advertise. List any
+# other host names here, such as that of a load balancer or a metrics scraper's target.
 #http_names: [relay.example.com]
-# With a network key: a certificate that browsers and curl believe. See manual/security.md.
+# Your own certificate for browsers and curl. See manual/security.md.
 #https: { cert: /etc/bucket-relay/fullchain.pem, key: /etc/bucket-relay/privkey.pem }
 
-# Without a key whoever can reach the ports can read, send and administer. Better
-# make one (bucket-relay key new > network.key), copy it to all nodes, name it below
-# in network as key_file, and leave this line out. See manual/security.md.
-insecure: true
-
-# The same on all three. The node's own address is skipped, and names are looked
-# up again at every try. A fourth node joins with join alone. Once the network is
-# formed, bootstrap_expect makes no difference.
+# This section is the same on all three nodes. A node skips its own address in join,
+# and resolves host names again for every attempt. bootstrap_expect is ignored after
+# the network has formed, and nodes that join later can omit it.
 network:
   join: [10.0.0.1:10090, 10.0.0.2:10090, 10.0.0.3:10090]
   bootstrap_expect: 3
+  key_file: /etc/bucket-relay/network.key
+
+# To run without a network key, remove key_file and uncomment this line. Anyone who
+# can reach the ports then has full access. See manual/security.md.
+#insecure: true
 
 uploaders:
   - spool: /srv/gateway/out
@@ -40,15 +48,15 @@ uploaders:
       - { match: '\.json$', cluster: cluster1 }
       - { match: '', cluster: cluster2 }
 
-# How the collectors of a cluster share its files: one of them gets each file. In a
-# cluster that is not named here each of them gets a copy. The network makes these if
-# it does not have them; from then on 'bucket-relay cluster set' changes them.
+# In mode one, each file goes to one collector of the cluster. The default is mode
+# all, in which every collector gets a copy. The node creates these clusters if they
+# do not exist. To change an existing cluster, use `bucket-relay cluster set`.
 clusters:
   cluster1: { mode: one }
   cluster2: { mode: one }
 
-# Collectors make themselves known to the network when they are ready. One
-# without id or port would be given them; uploaders follow.
+# Collectors register with the network when they are ready, and uploaders then find
+# them. If you omit id or port, it is assigned automatically.
 collectors:
   - { id: json_n1, cluster: cluster1, address: 10.0.0.1, port: 10100, spool: /srv/json-consumer/in }
   - { id: log_n1, cluster: cluster2, address: 10.0.0.1, port: 10101, spool: /srv/log-consumer/in }

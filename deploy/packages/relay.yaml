@@ -1,25 +1,28 @@
-# The node of this machine. Take the # from what you need, and give the directories to its user:
+# Configuration of this machine's node. Uncomment the settings that you need. Then create
+# the directories, check the file and start the service:
 #
 #   install -d -o bucket-relay -g bucket-relay /srv/relay/out /srv/relay/in
 #   bucket-relay check --config /etc/bucket-relay/relay.yaml
 #   systemctl enable --now bucket-relay
 #
-# All keys: /usr/share/doc/bucket-relay/manual/configuration.md. More samples lie beside it.
+# All settings: /usr/share/doc/bucket-relay/manual/configuration.md
+# More samples: /usr/share/doc/bucket-relay/
 
-# What people call the node; the host name if left out.
+# The node's name. The default is the host name.
 #name: n1
 
-# What a service puts into an outbox goes to the collectors of a cluster, by the first rule that matches its name.
+# An uploader sends the files in an outbox. The first rule that matches a file name selects the cluster.
 #uploaders:
 #  - spool: /srv/relay/out
 #    nexthop:
 #      - { match: '', cluster: consumer }
 
-# What is sent to a cluster arrives in the inboxes of its collectors.
+# A collector receives the files that are sent to its cluster and puts them in an inbox.
 #collectors:
 #  - { cluster: consumer, spool: /srv/relay/in }
 
-# A network of several nodes: the same on all, but for name and advertise. Make the key once, with 'bucket-relay key new'.
+# For a network of several nodes, use these settings on every node, each with its own name and advertise.
+# Create the network key once with 'bucket-relay key new', and copy the file to every node.
 #network: { join: [n1:10090, n2:10090, n3:10090], bootstrap_expect: 3, key_file: /etc/bucket-relay/network.key }
 #http: :10088
 #raft: :10089
