@@ -21,7 +21,7 @@ func TestAConfigurationThatWasNotReloadedShows(t *testing.T) {
 	}
 	n.NotReloaded(config.Problems{{File: "relay.yaml", Line: 3, Message: "no such thing", Remedy: "remove it"}, {Message: "a"}, {Message: "b"}})
 	st := n.Status()
-	if st.Status != httpapi.StatusStuck || !strings.Contains(st.Why, "relay.yaml:3:1: no such thing; remove it (and 2 more mistakes)") || st.Remedy == "" {
+	if st.Status != httpapi.StatusStuck || !strings.Contains(st.Why, "relay.yaml:3:1: no such thing; remove it (and 2 more errors)") || st.Remedy == "" {
 		t.Errorf("status %s: %q; %q", st.Status, st.Why, st.Remedy)
 	}
 	if !st.Ready || n.Blocked() != "" || st.Loaded != before.Loaded {

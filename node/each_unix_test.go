@@ -40,7 +40,7 @@ func TestFilesThatACommandSetAsideAreTheNodes(t *testing.T) {
 	mustWrite(t, filepath.Join(in, "a.json"), "1")
 	mustWrite(t, filepath.Join(in, "b.json"), "2")
 	run("echo no such customer; exit 65", 2)
-	wantStands(t, n, httpapi.KindInbox, "stuck", "set aside by `bucket-relay each`", "dead ls")
+	wantStands(t, n, httpapi.KindInbox, "stuck", "`bucket-relay each` has dead letters", "dead ls")
 	if why := n.Blocked(); why != "" {
 		t.Errorf("blocked: %s", why)
 	}
@@ -71,9 +71,9 @@ func TestFilesThatACommandSetAsideAreTheNodes(t *testing.T) {
 		t.Fatalf("%+v, %v", done, err)
 	}
 	run("exit 1", 1) // and waits for its next try
-	wantStands(t, n, httpapi.KindInbox, "stuck", "which does not run", "start it again for "+in)
+	wantStands(t, n, httpapi.KindInbox, "stuck", "which is not running", "start `bucket-relay each` for "+in)
 	name := list.Dead[0].Name
-	if s := mustTrace(t, n, name, "retried", "tried").Steps[1]; !s.Now || s.Attempts != 1 || s.Next != nil || s.Queue != "c@c1" || s.Remedy != "start it again for "+in {
+	if s := mustTrace(t, n, name, "retried", "tried").Steps[1]; !s.Now || s.Attempts != 1 || s.Next != nil || s.Queue != "c@c1" || s.Remedy != "start `bucket-relay each` for "+in {
 		t.Errorf("%+v", s)
 	}
 
@@ -133,7 +133,7 @@ func TestUnreadableEachIsSaid(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.inboxes.Check(t.Context())
-	wantStands(t, n, httpapi.KindInbox, "stuck", "is not of this version", "")
+	wantStands(t, n, httpapi.KindInbox, "stuck", "has a format that this version", "")
 	if list, err := n.ListDead(t.Context(), httpapi.DeadFilter{}, "", 10); err != nil || len(list.Dead) != 0 {
 		t.Errorf("%+v, %v", list, err)
 	}

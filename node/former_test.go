@@ -123,21 +123,21 @@ func TestOnlyFilesThatWereRemovedAreToldAsThat(t *testing.T) {
 	}
 	eventually(t, "the node goes on", func() (bool, string) { return log.Has("outbox was replaced"), "" })
 	eventually(t, "it still waits", waits)
-	if log.Has("files that waited were removed") {
+	if log.Has("queued files are lost") {
 		t.Error("told of files that are there")
 	}
 	if err := errors.Join(os.RemoveAll(out), os.Mkdir(out, 0o750)); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "a word on the file", func() (bool, string) {
-		return log.Has("files that waited were removed") || log.Has("files vanished from their queue"), ""
+		return log.Has("queued files are lost") || log.Has("files vanished from their queue"), ""
 	})
 }
 
 // postponed counts the former outboxes of the node's first outbox that wait to be opened.
 func postponed(n *Node) (count int) {
 	for _, issue := range n.outboxes.Statuses()[0].Issues {
-		if strings.Contains(issue.Reason, "which was the outbox") {
+		if strings.Contains(issue.Reason, "in the former outbox") {
 			count++
 		}
 	}

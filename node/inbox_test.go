@@ -64,7 +64,7 @@ func TestInboxesThatChangedPlacesMissNothing(t *testing.T) {
 			}
 			defer func() { _ = n.Close() }()
 			if st := n.Status(); st.Status != httpapi.StatusStuck || !strings.Contains(st.Why, "was the inbox of collector b") ||
-				!strings.HasPrefix(st.Remedy, "put back the directory,") {
+				!strings.HasPrefix(st.Remedy, "restore the previous directory") {
 				t.Errorf("after the start: %+v", st)
 			}
 			if err := do(); err != nil {

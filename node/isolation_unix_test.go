@@ -200,5 +200,5 @@ func TestReloadOfAMemberReportsAnInboxThatDoesNotOpen(t *testing.T) {
 	r.must(os.Chmod(r.path("in/.relay"), 0o777))
 	mustWrite(t, r.path("relay.yaml"), member+"collectors: [ { spool: in, id: in, cluster: c } ]\n")
 	r.reloadFails(1)
-	r.reports("in", httpapi.StatusStuck, "everybody may write", "chmod o-w")
+	r.reports("in", httpapi.StatusStuck, "is world-writable", "chmod o-w")
 }

@@ -52,7 +52,7 @@ func (n *Node) openParts() (err error) {
 	n.access.Attach(n.network)
 	spare := func() int64 { return volume.SpaceAt(dir).SpareBytes() }
 	if n.history, err = history.Open(filepath.Join(dir, datadir.HistoryDir), n.cfg.Log.HistoryBytes, spare, n.log); err != nil {
-		n.log.Warn("no history of files is kept, so 'trace' knows only where they are", "err", err)
+		n.log.Warn("cannot open the file history; trace shows only the current locations of files", "err", err)
 	}
 	if n.mounts, err = volume.OpenMounts(dir); err != nil {
 		return err

@@ -23,7 +23,7 @@ func TestARateHoldsFilesBack(t *testing.T) {
 	}
 	eventually(t, "it says that it holds back", func() (bool, string) {
 		s := n.Spools().Spools[0]
-		return s.Outbox.HeldByRate && strings.HasPrefix(strings.Join(s.Notes, "\n"), "held by rate: 2 MB/s"), strings.Join(s.Notes, "\n")
+		return s.Outbox.HeldByRate && strings.HasPrefix(strings.Join(s.Notes, "\n"), "limited by rate: 2 MB/s"), strings.Join(s.Notes, "\n")
 	})
 	arrives(t, n, filepath.Join(dir, "in", "a"), content)
 	if took := time.Since(began); took < 800*time.Millisecond {

@@ -36,7 +36,7 @@ func (n *Node) ReloadFile(ctx context.Context) (httpapi.Reloaded, error) {
 	case o := <-ended:
 		return o.done, o.err
 	case <-ctx.Done():
-		return httpapi.Reloaded{}, fmt.Errorf("%w: the node has not finished yet; its log and `bucket-relay status` will say what came of it", httpapi.ErrUnavailable)
+		return httpapi.Reloaded{}, fmt.Errorf("%w: the reload is still running; see the log or `bucket-relay status` for its result", httpapi.ErrUnavailable)
 	}
 }
 
@@ -50,15 +50,15 @@ func (n *Node) reloadFile() (httpapi.Reloaded, error) {
 	n.NotReloaded(err)
 	problems, ok := errors.AsType[config.Problems](err)
 	if !ok {
-		n.log.Error("configuration not reloaded, the old one stays", "err", err)
+		n.log.Error("configuration not reloaded; the previous one stays in effect", "err", err)
 		return httpapi.Reloaded{}, httpapi.Mistaken(err.Error())
 	}
 	var messages []string
 	for _, p := range problems {
-		n.log.Error("configuration has a mistake", "at", p.Place(), "problem", p.Message, "remedy", p.Remedy)
+		n.log.Error("error in the configuration", "at", p.Place(), "problem", p.Message, "remedy", p.Remedy)
 		messages = append(messages, p.String())
 	}
-	n.log.Error("configuration not reloaded, the old one stays", "mistakes", len(problems))
+	n.log.Error("configuration not reloaded; the previous one stays in effect", "mistakes", len(problems))
 	return httpapi.Reloaded{}, httpapi.Mistaken(messages...)
 }
 
@@ -77,7 +77,7 @@ func (n *Node) apply(next config.Config) (httpapi.Reloaded, error) {
 	n.reloading.Lock()
 	defer n.reloading.Unlock()
 	if n.life.Err() != nil {
-		return httpapi.Reloaded{}, fmt.Errorf("%w: the node stops", httpapi.ErrUnavailable)
+		return httpapi.Reloaded{}, fmt.Errorf("%w: the node is stopping", httpapi.ErrUnavailable)
 	}
 	was := n.inForce
 	n.inForce = config.InForce(was, next)
@@ -116,7 +116,7 @@ func (n *Node) reloadRoles(was, next config.Config) sending.Reloaded {
 	n.saveMounts()
 	if n.cfg.Kind() != config.KindStatic {
 		for _, id := range orphans {
-			done.Left = append(done.Left, fmt.Sprintf("collector %s stays in the network, and others keep files for it, until `bucket-relay collectors rm %[1]s`", id))
+			done.Left = append(done.Left, fmt.Sprintf("collector %s stays in the table, and senders queue files for it until you run `bucket-relay collectors rm %[1]s`", id))
 		}
 	}
 	return done

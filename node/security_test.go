@@ -109,7 +109,7 @@ func TestThreatATokenIsForItsRequestAlone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if resp, body := fetch(t, proxy, http.MethodPost, url+"/v1/certificate", "", string(body)); resp.StatusCode == http.StatusOK || !strings.Contains(body, "shows a token") {
+	if resp, body := fetch(t, proxy, http.MethodPost, url+"/v1/certificate", "", string(body)); resp.StatusCode == http.StatusOK || !strings.Contains(body, "requires a token") {
 		t.Errorf("a certificate for the token of the request before: %d %s", resp.StatusCode, body)
 	}
 }

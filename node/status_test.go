@@ -50,6 +50,6 @@ func TestANodeWithoutATableIsBlocked(t *testing.T) {
 	n := mustOpen(t, mustLoadFile(t, file))
 	eventually(t, "the reason", func() (bool, string) {
 		why := n.Blocked()
-		return strings.HasPrefix(why, "no table yet: forming: 1 of 2"), why
+		return strings.HasPrefix(why, "no table yet: forming the network: found 1 of 2"), why
 	})
 }

@@ -33,7 +33,7 @@ func TestOldFilesLeaveTheArchive(t *testing.T) {
 	if n.outboxes.Sweep() {
 		t.Error("an archive that is gone is well")
 	}
-	wantStands(t, n, httpapi.KindOutbox, "stuck", "old files can't be removed from its archive", "may remove files from "+archive)
+	wantStands(t, n, httpapi.KindOutbox, "stuck", "cannot remove expired files from the archive", "can remove files from "+archive)
 	if err := os.Rename(aside, archive); err != nil {
 		t.Fatal(err)
 	}

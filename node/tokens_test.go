@@ -91,14 +91,14 @@ func TestATokenIsThePasswordOfALogin(t *testing.T) {
 			t.Errorf("%s: %d %s", how, resp.StatusCode, body)
 		}
 	}
-	if log.Has("token refused") {
+	if log.Has("token rejected") {
 		t.Error("the log tells of a refused token, and there was none")
 	}
 
 	// The words and the log tell both times, by which a clock that is off shows.
 	made := time.Now().Add(-2 * time.Hour)
 	resp, body := fetch(t, by, http.MethodGet, url, ":"+n.sign(made, keyring.ScopeRead), "")
-	words := "the token has expired: it ended at " + made.Add(time.Hour).UTC().Format(time.RFC3339) + ", and the clock of the node that was asked says "
+	words := "the token has expired: it was valid until " + made.Add(time.Hour).UTC().Format(time.RFC3339) + ", and the clock of the node that checked it shows "
 	if resp.StatusCode != http.StatusUnauthorized || !strings.Contains(body, words) || !log.Has(words) {
 		t.Errorf("an expired token: %d %s\nwant %q there and in the log", resp.StatusCode, body, words)
 	}

@@ -55,7 +55,7 @@ func TestAFullInboxIsStuckOnItsOwnNode(t *testing.T) {
 	t.Parallel()
 	cfg := relayConfig(t, t.TempDir(), "[ { match: '', cluster: c } ]")
 	cfg.Collectors[0].ReserveBytes = 1 << 60
-	wantStands(t, mustOpen(t, cfg), httpapi.KindInbox, "stuck", "disk is full", "make room")
+	wantStands(t, mustOpen(t, cfg), httpapi.KindInbox, "stuck", "disk is full", "free space")
 }
 
 // An inbox that is gone says so, also when nobody sends.
@@ -66,5 +66,5 @@ func TestAnInboxThatIsGoneIsStuck(t *testing.T) {
 	if err := os.Rename(filepath.Join(dir, "in"), filepath.Join(dir, "away")); err != nil {
 		t.Fatal(err)
 	}
-	wantStands(t, n, httpapi.KindInbox, "stuck", "not at its path", filepath.Join(dir, "in"))
+	wantStands(t, n, httpapi.KindInbox, "stuck", "no longer at its path", filepath.Join(dir, "in"))
 }

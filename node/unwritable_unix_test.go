@@ -33,7 +33,7 @@ func TestUnclaimableFilesFailNoProbe(t *testing.T) {
 	}
 	eventually(t, "the outbox is stuck and the node is not blocked", func() (bool, string) {
 		s, blocked := n.Spools().Spools[0], n.Blocked()
-		return s.Status == httpapi.StatusStuck && strings.Contains(s.Reason, "can't be claimed: permission denied") && blocked == "",
+		return s.Status == httpapi.StatusStuck && strings.Contains(s.Reason, "cannot be claimed: permission denied") && blocked == "",
 			fmt.Sprintf("%+v %s", s, blocked)
 	})
 }

@@ -44,7 +44,7 @@ func (c *Control) authorizeCaller(r *http.Request, right httpapi.Right, cluster 
 		return c.authorizePlain(r, right)
 	}
 	if c.isTokenExposed(r) {
-		return fmt.Errorf("%w: the token came without encryption, and others may have read it: revoke it, and use https://", httpapi.ErrNoToken)
+		return fmt.Errorf("%w: the token was sent unencrypted and may have been intercepted; revoke it and use https://", httpapi.ErrNoToken)
 	}
 	token, err := c.callerToken(r, text)
 	if err == nil {
@@ -58,7 +58,7 @@ func (c *Control) authorizeCaller(r *http.Request, right httpapi.Right, cluster 
 		return nil
 	}
 	if !slices.ContainsFunc(scopesFor(right, cluster), token.May) && (cluster != "" || right != httpapi.RightFollow) {
-		return fmt.Errorf("%w: token %s has %s, which does not include it", httpapi.ErrForbidden, token.ID, strings.Join(token.Scopes, ", "))
+		return fmt.Errorf("%w: the scopes of token %s (%s) do not permit this request", httpapi.ErrForbidden, token.ID, strings.Join(token.Scopes, ", "))
 	}
 	return nil
 }
@@ -93,12 +93,12 @@ func (c *Control) authorizePlain(r *http.Request, right httpapi.Right) error {
 			c.countPlain(r)
 			return nil
 		}
-		return fmt.Errorf("%w: plain_from lets your address in, but not for this", httpapi.ErrForbidden)
+		return fmt.Errorf("%w: your address is in plain_from, but this request needs a token", httpapi.ErrForbidden)
 	}
 	if r.TLS == nil {
-		return fmt.Errorf("%w: this node is closed: use https:// and a token, which 'bucket-relay token new' makes", httpapi.ErrNoToken)
+		return fmt.Errorf("%w: this node requires https:// and a token; create one with `bucket-relay token new`", httpapi.ErrNoToken)
 	}
-	return fmt.Errorf("%w: 'bucket-relay token new' makes one", httpapi.ErrNoToken)
+	return fmt.Errorf("%w: create one with `bucket-relay token new`", httpapi.ErrNoToken)
 }
 
 // countPlain counts a request once, however many rights it needs.
@@ -173,10 +173,10 @@ func (c *Control) usesRemovedKey(r *http.Request, _ string) bool {
 // because the other members may already require authentication.
 func (c *Control) AuthorizeForward(ctx context.Context, node string) error {
 	if c.client != nil {
-		return fmt.Errorf("%w: it changes no other by its token; ask node %s itself", httpapi.ErrClientOnly, node)
+		return fmt.Errorf("%w: a client node does not forward changes; send the request to node %s directly", httpapi.ErrClientOnly, node)
 	}
 	if c.guard != nil && peerOf(ctx).caller == "" {
-		return fmt.Errorf("%w: without one this node lets you change only itself: show one that 'bucket-relay token new' made, or ask node %s itself",
+		return fmt.Errorf("%w: this node forwards changes only for callers with a token; create one with `bucket-relay token new`, or send the request to node %s directly",
 			httpapi.ErrNoToken, node)
 	}
 	return nil

@@ -117,10 +117,10 @@ func (c *Control) CertificateErr() error {
 func (c *Control) InsecureWarning() string {
 	switch {
 	case c.guard == nil && c.cfg.Settings.Insecure:
-		return "insecure: whoever can reach the listeners can read, send and administer"
+		return "insecure: any client that can reach this node can read its status, send files and administer it"
 	case c.guard != nil && c.guard.Rules().Plain:
-		return "insecure: there is a network key, and who has none is let in all the same; remove 'insecure: true' and reload " +
-			"when all members have the key and nobody comes in plain any more"
+		return "insecure: clients without the network key are still accepted; remove `insecure: true` and reload " +
+			"when all members have the network key and no more unencrypted requests arrive"
 	}
 	return ""
 }
@@ -196,7 +196,7 @@ func (c *Control) writeLocalToken() error {
 
 func (c *Control) renewLocalToken() {
 	if err := c.writeLocalToken(); err != nil {
-		c.log.Warn("the token for the commands of this machine can't be written", "err", err)
+		c.log.Warn("cannot write the token for local commands", "err", err)
 	}
 }
 

@@ -70,7 +70,7 @@ type clientFile struct {
 func openClientCredentials(c Config) (*clientCredentials, error) {
 	cc := &clientCredentials{
 		Identity: new(keyring.Identity), file: filepath.Join(c.DataDir, datadir.ClientFile), log: c.Logger.With("component", "security"),
-		token: string(c.Settings.Security.Token), tokenChanged: make(chan struct{}, 1), renewErr: errors.New("no member has answered yet"),
+		token: string(c.Settings.Security.Token), tokenChanged: make(chan struct{}, 1), renewErr: errors.New("no member has responded yet"),
 	}
 	raw, err := os.ReadFile(cc.file)
 	var saved clientFile
@@ -87,7 +87,7 @@ func openClientCredentials(c Config) (*clientCredentials, error) {
 		err = cc.install(cc.token, saved.Credentials)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w; restore it, or remove it to be another node, whose collectors have to be removed from the network first", cc.file, err)
+		return nil, fmt.Errorf("%s: %w; restore the file, or remove this node's collectors from the network and delete the file to start as a new node", cc.file, err)
 	}
 	cc.issued = saved.Credentials
 	return cc, c.Identity.Become(cc.key.ID())
@@ -106,7 +106,7 @@ func (cc *clientCredentials) setToken(token string) {
 	cc.mu.Lock()
 	defer cc.mu.Unlock()
 	if err := cc.install(token, cc.issued); err != nil {
-		cc.log.Error("the new token is of no use, the old one stays", "err", err)
+		cc.log.Error("cannot use the new token; the previous one stays in effect", "err", err)
 		return
 	}
 	cc.token = token
@@ -152,7 +152,7 @@ func (cc *clientCredentials) renew(ctx context.Context, server *httpapi.Client) 
 	server.Close() // its connections do not use the new certificate
 	cc.issued = issued
 	if err := cc.save(); err != nil {
-		cc.log.Warn("the certificate can't be kept for the next start", "err", err)
+		cc.log.Warn("cannot save the certificate for the next start", "err", err)
 	}
 	return nil
 }

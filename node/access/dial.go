@@ -77,5 +77,5 @@ func (c *Control) checkReceiver(conn net.Conn, node, hostPort string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("the table no longer lists a collector of node %s at %s", node, hostPort)
+	return fmt.Errorf("the table no longer lists the collector at %s", hostPort)
 }

@@ -35,7 +35,7 @@ func (c *Control) Tokens(records Records) Tokens {
 	return Tokens{guard: c.guard, records: records, static: c.cfg.Static, servers: c.cfg.Servers}
 }
 
-var errNoKey = fmt.Errorf("%w: this node has no network key, and so no tokens; 'bucket-relay key --help' tells how it gets one", httpapi.ErrNotFound)
+var errNoKey = fmt.Errorf("%w: this node has no network key, which tokens require; see `bucket-relay key --help`", httpapi.ErrNotFound)
 
 // ring returns the network keys that sign tokens.
 func (t Tokens) ring() (*keyring.Ring, error) {
@@ -43,7 +43,7 @@ func (t Tokens) ring() (*keyring.Ring, error) {
 	case t.guard == nil:
 		return nil, errNoKey
 	case t.guard.Ring() == nil:
-		return nil, fmt.Errorf("%w: ask one of its servers: %s", httpapi.ErrClientOnly, strings.Join(t.servers, ", "))
+		return nil, fmt.Errorf("%w: send the request to one of this node's servers: %s", httpapi.ErrClientOnly, strings.Join(t.servers, ", "))
 	}
 	return t.guard.Ring(), nil
 }
@@ -74,12 +74,12 @@ func (t Tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out htt
 	}
 	caller := peerOf(ctx).caller
 	if caller == "" {
-		return out, fmt.Errorf("%w: only who has a token can make another: run the command on a node's machine, as a user who may read its data directory",
+		return out, fmt.Errorf("%w: creating a token requires a token; run the command on a node's machine, as a user who can read its data directory",
 			httpapi.ErrNoToken)
 	}
 	valid, err := time.ParseDuration(req.Valid)
 	if err != nil || valid < minValidity || valid > maxValidity {
-		return out, fmt.Errorf("%w: valid %.40q: want a time span from %v to %v", httpapi.ErrInvalid, req.Valid, minValidity, maxValidity)
+		return out, fmt.Errorf("%w: valid %.40q: want a duration from %v to %v", httpapi.ErrInvalid, req.Valid, minValidity, maxValidity)
 	}
 	for _, scope := range req.Scopes {
 		if err := checkScope(scope); err != nil {
@@ -134,8 +134,8 @@ func (t Tokens) requireRecords() error {
 		if t.guard == nil {
 			return errNoKey
 		}
-		return fmt.Errorf("%w: nobody keeps records of tokens here. To lock one out, replace the network key on all nodes, "+
-			"which ends all tokens that it signed, and make new ones", httpapi.ErrStaticNetwork)
+		return fmt.Errorf("%w: tokens are not recorded; to revoke one, replace the network key on all nodes, "+
+			"which invalidates all tokens that it signed, and create new tokens", httpapi.ErrStaticNetwork)
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ func (c *Control) Certifier() func(ctx context.Context, key []byte) (any, error)
 	return func(ctx context.Context, key []byte) (any, error) {
 		token := peerOf(ctx).token
 		if token.ID == "" {
-			return nil, errors.New("only who shows a token gets a certificate")
+			return nil, errors.New("a certificate request requires a token")
 		}
 		return c.guard.Ring().Issue(key, token, time.Now())
 	}

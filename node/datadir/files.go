@@ -52,7 +52,7 @@ const (
 // It replaces only regular files, never a device or pipe.
 func SaveFile(path string, write func(io.Writer) error) error {
 	if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
-		return fmt.Errorf("%s is there and no regular file", path)
+		return fmt.Errorf("%s exists and is not a regular file", path)
 	}
 	return replace(path, path+"."+NewID()+".partial", 0o640, write) // a unique name cannot clobber another file
 }

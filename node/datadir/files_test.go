@@ -58,7 +58,7 @@ func TestSaveFileReplacesOnlyRegularFiles(t *testing.T) {
 	}
 	for _, path := range paths {
 		err := SaveFile(path, func(io.Writer) error { t.Error("asked for content"); return nil })
-		if err == nil || !strings.Contains(err.Error(), "no regular file") {
+		if err == nil || !strings.Contains(err.Error(), "not a regular file") {
 			t.Errorf("%s: %v", path, err)
 		}
 	}

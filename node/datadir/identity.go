@@ -109,7 +109,7 @@ func (k *Keeper) change(do func(*Identity)) error {
 	next := k.id
 	do(&next)
 	if err := WriteJSON(filepath.Join(k.dir, IdentityFile), next); err != nil {
-		return fmt.Errorf("note who the node is: %w", err)
+		return fmt.Errorf("save the node's identity: %w", err)
 	}
 	k.id = next
 	return nil
@@ -122,7 +122,7 @@ func (k *Keeper) Belongs(networkID string) error {
 	if own == "" || networkID == "" || own == networkID {
 		return nil
 	}
-	return fmt.Errorf("it is of another network (%s) than this node (%s)", networkID, own)
+	return fmt.Errorf("it is part of another network (%s) than this node (%s)", networkID, own)
 }
 
 // Forget resets the directory to that of a new node without a network. A node does this after
@@ -132,7 +132,7 @@ func Forget(dir, name string) error {
 	err := errors.Join(os.RemoveAll(filepath.Join(dir, RaftDir)), os.RemoveAll(filepath.Join(dir, TableFile)),
 		os.RemoveAll(filepath.Join(dir, ClientFile)), syncDir(dir))
 	if err != nil {
-		return fmt.Errorf("forget the network: %w", err)
+		return fmt.Errorf("remove the state of the previous network: %w", err)
 	}
 	return WriteJSON(filepath.Join(dir, IdentityFile), Identity{NodeID: NewID(), Name: name})
 }

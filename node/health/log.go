@@ -74,12 +74,12 @@ func (l *Log) Observe(now time.Time, issues []Issue) {
 		case now.Sub(e.lastSeen) >= debounce:
 			delete(l.known, cause)
 			if !e.logged.IsZero() {
-				l.log.Info("no longer held up", "kind", string(e.Kind), "name", e.Name, "reason", e.Reason,
+				l.log.Info("problem resolved", "kind", string(e.Kind), "name", e.Name, "reason", e.Reason,
 					"after", e.lastSeen.Sub(e.firstSeen).Round(time.Second).String())
 			}
 		case e.lastSeen.Equal(now) && now.Sub(e.firstSeen) >= debounce && (now.Sub(e.logged) >= repeatInterval || stuck && !e.loggedStuck):
 			e.logged, e.loggedStuck = now, e.loggedStuck || stuck
-			l.log.Warn("held up", "kind", string(e.Kind), "name", e.Name, "status", string(e.Status), "reason", e.Reason, "remedy", e.Remedy,
+			l.log.Warn("problem persists", "kind", string(e.Kind), "name", e.Name, "status", string(e.Status), "reason", e.Reason, "remedy", e.Remedy,
 				"files", e.Files, "oldest", e.Oldest.Round(time.Second).String())
 		}
 	}

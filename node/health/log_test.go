@@ -42,10 +42,10 @@ func TestTheLogTellsOfACauseOnceThenHourly(t *testing.T) {
 		return []Issue{one, one}
 	})
 	want := []string{
-		`level=WARN msg="held up" kind=queue name=c@a status=stuck reason=gone remedy="start it" files=4 oldest=10s`,
-		`level=WARN msg="held up" kind=queue name=c@a status=stuck reason=gone remedy="start it" files=4 oldest=1h0m10s`,
-		`level=WARN msg="held up" kind=queue name=c@a status=stuck reason=gone remedy="start it" files=4 oldest=2h0m10s`,
-		`level=INFO msg="no longer held up" kind=queue name=c@a reason=gone after=2h30m0s`,
+		`level=WARN msg="problem persists" kind=queue name=c@a status=stuck reason=gone remedy="start it" files=4 oldest=10s`,
+		`level=WARN msg="problem persists" kind=queue name=c@a status=stuck reason=gone remedy="start it" files=4 oldest=1h0m10s`,
+		`level=WARN msg="problem persists" kind=queue name=c@a status=stuck reason=gone remedy="start it" files=4 oldest=2h0m10s`,
+		`level=INFO msg="problem resolved" kind=queue name=c@a reason=gone after=2h30m0s`,
 	}
 	if strings.Join(got, "\n") != strings.Join(want, "\n") {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))

@@ -128,7 +128,7 @@ func readSegment(path string, buf []byte) ([]byte, error) {
 	if len(buf) == 0 { // truncated within the header
 		return buf, nil
 	}
-	return buf[:0], fmt.Errorf("%s is no history of a version that is known here", path)
+	return buf[:0], fmt.Errorf("%s has an unsupported history format", path)
 }
 
 // eventsOf returns up to most of the last events in text that match name, oldest first.

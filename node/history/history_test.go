@@ -226,7 +226,7 @@ func TestWhatCantBeWrittenIsMissed(t *testing.T) {
 	if got := mustFind(t, l, "a"); got.Missed != 6 || l.Fault() == "" {
 		t.Errorf("%+v, fault %q", got, l.Fault())
 	}
-	if n := said.Count("can't be written"); n != 1 {
+	if n := said.Count("cannot write"); n != 1 {
 		t.Errorf("told %d times", n)
 	}
 	if err := os.Remove(dir); err != nil {

@@ -181,14 +181,14 @@ func (l *Log) put(lines []byte, old, events int64) {
 	switch had := l.fault.Load() != nil; {
 	case err == nil && had:
 		l.fault.Store(nil)
-		l.log.Info("the history of files is written again")
+		l.log.Info("writing the file history has resumed")
 	case err != nil:
 		l.missed.Add(old + events)
 		l.lost.Add(events)
 		why := err.Error()
 		l.fault.Store(&why)
 		if !had {
-			l.log.Warn("the history of files can't be written, so 'trace' misses events; files go on. See to the disk of data_dir", "err", err)
+			l.log.Warn("cannot write the file history, so trace will miss events; files are still relayed; check the disk of data_dir", "err", err)
 		}
 	}
 }

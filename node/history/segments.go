@@ -94,7 +94,7 @@ func removeAll(dir string) error {
 		errs = append(errs, os.Remove(s.path(one.number)))
 	}
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("history: it is turned off, but what is there can't be removed: %w", err)
+		return fmt.Errorf("remove the disabled history: %w", err)
 	}
 	_ = os.Remove(dir) // fails if the directory holds other files
 	return nil

@@ -20,7 +20,7 @@ import (
 // ErrOthersAnswer is returned by Recover when another server of the network is still running. If the
 // running servers are a majority, no recovery is needed. Otherwise stop them first, because they
 // must not continue with their old state.
-var ErrOthersAnswer = errors.New("other nodes of the network still run")
+var ErrOthersAnswer = errors.New("other nodes of the network are still running")
 
 // recoverAsk limits how long Recover waits for the other nodes to respond.
 const recoverAsk = 3 * time.Second
@@ -64,14 +64,14 @@ type RecoveryServer struct {
 func Recover(ctx context.Context, cfg RecoverConfig) (r Recovery, err error) {
 	id, err := datadir.ReadIdentity(filepath.Join(cfg.DataDir, datadir.IdentityFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return r, fmt.Errorf("%s is no node's data directory: it has no %s", cfg.DataDir, datadir.IdentityFile)
+		return r, fmt.Errorf("%s is not a node's data directory: it has no %s", cfg.DataDir, datadir.IdentityFile)
 	}
 	if err != nil {
 		return r, err
 	}
 	lock, err := datadir.Lock(filepath.Join(cfg.DataDir, datadir.LockFile))
 	if errors.Is(err, datadir.ErrLocked) {
-		return r, fmt.Errorf("node %s runs in %s: stop it first", id.Name, cfg.DataDir)
+		return r, fmt.Errorf("node %s is running in %s; stop it first", id.Name, cfg.DataDir)
 	}
 	if err != nil {
 		return r, err
@@ -84,7 +84,7 @@ func Recover(ctx context.Context, cfg RecoverConfig) (r Recovery, err error) {
 	}
 	r, address := recoveryOf(id, found)
 	if address == "" {
-		return r, fmt.Errorf("node %s is no server of its network, only a follower: recover one that is", id.Name)
+		return r, fmt.Errorf("node %s is neither a voter nor a nonvoter in its network's raft configuration; recover a node that is", id.Name)
 	}
 	askServers(ctx, r.Servers)
 	if running := r.running(); len(running) > 0 && !cfg.Force {

@@ -171,8 +171,8 @@ func TestRecoverRefusesWhatIsNoStoppedMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	for dir, want := range map[string]string{
-		running: "node n1 runs in", stranger: "node n9 is no server of its network",
-		alone: "no raft state", filepath.Join(alone, "missing"): "is no node's data directory",
+		running: "node n1 is running in", stranger: "node n9 is neither a voter nor a nonvoter",
+		alone: "no raft state", filepath.Join(alone, "missing"): "is not a node's data directory",
 	} {
 		r, err := Recover(t.Context(), RecoverConfig{DataDir: dir})
 		if err == nil || !strings.Contains(err.Error(), want) || r.Done {

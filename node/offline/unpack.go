@@ -27,14 +27,14 @@ func UnpackOutbox(ctx context.Context, dir string) (Unpacked, error) {
 	// Unpack would turn any directory into an outbox, even an inbox.
 	_, err := os.Stat(filepath.Join(dir, ".relay", "spool-id"))
 	if errors.Is(err, fs.ErrNotExist) {
-		return Unpacked{}, fmt.Errorf("%s is no outbox: it has no .relay/spool-id", dir)
+		return Unpacked{}, fmt.Errorf("%s is not an outbox: it has no .relay/spool-id", dir)
 	}
 	if err != nil {
 		return Unpacked{}, err
 	}
 	done, err := outbox.Unpack(ctx, outbox.Config{Dir: dir})
 	if errors.Is(err, spool.ErrLocked) {
-		return Unpacked{}, fmt.Errorf("a node has the outbox %s open: stop it first", dir)
+		return Unpacked{}, fmt.Errorf("outbox %s is in use by a node; stop that node first", dir)
 	}
 	return Unpacked(done), err
 }

@@ -70,11 +70,11 @@ func (a response[T]) failure() string {
 	case a.err == nil:
 		return ""
 	case errors.Is(a.err, httpapi.ErrNotFound), errors.Is(a.err, httpapi.ErrMethod):
-		return "it is of an older version, which can't tell"
+		return "runs an older version that does not support this request"
 	case rejected != nil:
-		return "it refuses: " + cmp.Or(rejected.Detail, rejected.Title)
+		return "rejected the request: " + cmp.Or(rejected.Detail, rejected.Title)
 	case errors.Is(a.err, context.DeadlineExceeded):
-		return "it does not answer in time"
+		return "did not respond in time"
 	}
 	return a.err.Error()
 }

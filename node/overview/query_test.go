@@ -31,7 +31,7 @@ func TestAnOverviewNamesThoseThatDontAnswer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	for name, want := range map[string]string{"old": "older version", "refused": "it refuses: ", "silent": "not answer in time"} {
+	for name, want := range map[string]string{"old": "older version", "refused": "rejected the request: ", "silent": "not respond in time"} {
 		a := queryOne(t.Context(), network.Other{Client: c, Lost: true}, func(ctx context.Context, c *httpapi.Client) (httpapi.Trace, error) {
 			return c.Trace(ctx, name, true)
 		})

@@ -37,22 +37,22 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 		all = append(all, subject.Issue(cause, spool.Stuck(reason, remedy)).Affecting(files, time.Time{}))
 	}
 	if s.Err != nil {
-		add("each-unreadable", 0, "what `bucket-relay each` has set aside can't be read: "+s.Err.Error(), "run it as the user of the node")
+		add("each-unreadable", 0, "cannot read the state of `bucket-relay each`: "+s.Err.Error(), "run `bucket-relay each` as the same user as the node")
 	}
 	if s.Blocker.Reason != "" {
 		add("each-blocked", 0, "`bucket-relay each` cannot process files: "+s.Blocker.Reason, s.Blocker.Remedy)
 	}
 	if s.Left > 0 {
-		add("each-left", s.Left, "files wait for `bucket-relay each`, which does not run",
-			fmt.Sprintf("start it again for %s, or put them back: they lie in .relay/each/try and .relay/each/later there", path))
+		add("each-left", s.Left, "files are waiting for `bucket-relay each`, which is not running",
+			fmt.Sprintf("start `bucket-relay each` for %s, or move the files back from .relay/each/try and .relay/each/later in that inbox", path))
 	}
 	if s.Leftovers > 0 {
 		add("each-leftovers", s.Leftovers, "commands of `bucket-relay each` left files beside their input",
 			fmt.Sprintf("move or delete the directories in %s/.relay/each/leftovers, and make the command write elsewhere, for example to standard output with --out", path))
 	}
 	if s.Dead > 0 {
-		add("each-dead", s.Dead, "files were set aside by `bucket-relay each`",
-			"`bucket-relay dead ls` says why; `dead retry` puts them back into the inbox, `dead rm` removes them")
+		add("each-dead", s.Dead, "`bucket-relay each` has dead letters",
+			"`bucket-relay dead ls` shows the reasons; `dead retry` returns the files to the inbox, and `dead rm` deletes them")
 	}
 	return all
 }

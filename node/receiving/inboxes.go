@@ -73,7 +73,7 @@ type Inboxes struct {
 func New(life context.Context, cfg Config) (*Inboxes, error) {
 	ledgers, err := datadir.OpenIndex[fsm.CollectorID](filepath.Join(cfg.DataDir, datadir.LedgersFile), "ledgers")
 	if err != nil {
-		return nil, fmt.Errorf("%w; remove it if no inbox was moved since the node ran last", err)
+		return nil, fmt.Errorf("%w; remove it if no inbox was moved since the node last ran", err)
 	}
 	return &Inboxes{cfg: cfg, life: life, log: cfg.Logger, ledgers: ledgers, added: make(chan struct{}), unbound: map[string]error{}}, nil
 }

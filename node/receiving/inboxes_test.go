@@ -74,7 +74,7 @@ func TestHungInboxDoesNotDelayTheChecksOfOthers(t *testing.T) {
 	in.Check(t.Context())
 	nodetest.Eventually(t, "inbox b is stuck", func() (bool, string) {
 		worst := health.Worst(in.Statuses()[1].Issues)
-		return worst.Status == spool.StatusStuck && strings.Contains(worst.Reason, "not at its path"), fmt.Sprintf("%+v", worst)
+		return worst.Status == spool.StatusStuck && strings.Contains(worst.Reason, "no longer at its path"), fmt.Sprintf("%+v", worst)
 	})
 }
 

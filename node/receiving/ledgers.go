@@ -27,7 +27,7 @@ func (in *Inboxes) checkLedger(c config.Collector) error {
 	}
 	return &spool.RemedyError{
 		Err: fmt.Errorf("%s was the inbox of collector %s", c.Spool, owner),
-		Remedy: fmt.Sprintf("put back the directory, or the id, that was there, or remove %s/.relay/ledger* "+
+		Remedy: fmt.Sprintf("restore the previous directory or collector id, or remove %s/.relay/ledger* "+
 			"to start a new ledger: files that were delivered before may then be published again", c.Spool),
 	}
 }
@@ -41,6 +41,6 @@ func (in *Inboxes) SaveLedgers() {
 		}
 	}
 	if err := in.ledgers.Put(owners); err != nil {
-		in.log.Debug("the ledgers of the inboxes can't be noted", "err", err)
+		in.log.Debug("cannot record the ledgers of the inboxes", "err", err)
 	}
 }

@@ -63,7 +63,7 @@ func (in *Inboxes) RetryUnopened(want []config.Collector) (lines []string) {
 			continue
 		}
 		if issues := r.blockers(); len(issues) > 0 {
-			lines = append(lines, fmt.Sprintf("inbox %s can't be opened: %s; %s", c.Spool, issues[0].Reason, issues[0].Remedy))
+			lines = append(lines, fmt.Sprintf("cannot open inbox %s: %s; %s", c.Spool, issues[0].Reason, issues[0].Remedy))
 		}
 	}
 	return lines
@@ -107,15 +107,15 @@ func (in *Inboxes) drop(ctx context.Context, c config.Collector) (id fsm.Collect
 			continue
 		}
 		if err := in.remove(ctx, r); err != nil { // the inbox is closed anyway, and senders retry aborted requests
-			in.log.Warn("inbox is not closed well", "path", c.Spool, "err", err)
+			in.log.Warn("cannot close the inbox cleanly", "path", c.Spool, "err", err)
 		}
 		id = r.cfg.ID
-		in.log.Info("inbox is closed; what others have for its collector waits there", "path", c.Spool, "collector", r.cfg.ID)
+		in.log.Info("inbox closed; senders keep the files for its collector queued", "path", c.Spool, "collector", r.cfg.ID)
 	}
 	return id, nil
 }
 
 func (in *Inboxes) logFailure(c config.Collector, wanted string, err error) string {
-	in.log.Error("an inbox is not as the configuration has it", "path", c.Spool, "wanted", wanted, "err", err)
-	return fmt.Sprintf("inbox %s can't be %s: %v", c.Spool, wanted, err)
+	in.log.Error("cannot apply the configuration to an inbox", "path", c.Spool, "wanted", wanted, "err", err)
+	return fmt.Sprintf("inbox %s cannot be %s: %v", c.Spool, wanted, err)
 }

@@ -102,7 +102,7 @@ func (r *role) blockers() (all []health.Issue) {
 		all = append(all, volume.ErrorIssue(subject, path, err, r.started))
 	}
 	if full := box.Stats().Full; full != "" {
-		all = append(all, subject.Issue("full", spool.Stuck(full, fmt.Sprintf("make room on the disk of %s, or lower `reserve` of this inbox and reload", path))))
+		all = append(all, subject.Issue("full", spool.Stuck(full, fmt.Sprintf("free space on the disk of %s, or lower `reserve` of this inbox and reload", path))))
 	}
 	if err := box.AccessErr(); err != nil {
 		all = append(all, subject.Issue("access", volume.Explain(path, err)))
@@ -114,11 +114,11 @@ func (r *role) blockers() (all []health.Issue) {
 // The status is waiting, because the reader may be a scheduled job. The alert RelayInboxNotRead relies on it.
 func readerIssue(subject health.Subject, path string, u inbox.Unread, now time.Time) health.Issue {
 	since := u.Oldest.UTC().Format("2006-01-02 15:04 UTC")
-	reason := fmt.Sprintf("%d files wait for their reader, the oldest since %s", u.Files, since)
+	reason := fmt.Sprintf("%d files are unread, the oldest since %s", u.Files, since)
 	if u.Files == 1 {
-		reason = "a file has waited for its reader since " + since
+		reason = "1 file has been unread since " + since
 	}
-	issue := subject.Issue("reader", spool.Waiting(reason, fmt.Sprintf("if it lasts, start or repair the program that takes files from %s", path)))
+	issue := subject.Issue("reader", spool.Waiting(reason, fmt.Sprintf("if this persists, start or repair the program that reads %s", path)))
 	issue.Since, issue.Files, issue.Oldest = u.Oldest, u.Files, now.Sub(u.Oldest)
 	return issue
 }

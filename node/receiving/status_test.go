@@ -18,7 +18,7 @@ func TestAnInboxWithoutItsReaderWaits(t *testing.T) {
 		t.Errorf("%+v is not behind", u)
 	}
 	got := readerIssue(health.Subject{Kind: health.KindInbox, Name: "c1"}, "/srv/in", u, now)
-	if want := "inbox c1: 12 files wait for their reader, the oldest since 2026-05-04 08:00 UTC"; got.ForNode().Reason != want || got.Status != spool.StatusWaiting {
+	if want := "inbox c1: 12 files are unread, the oldest since 2026-05-04 08:00 UTC"; got.ForNode().Reason != want || got.Status != spool.StatusWaiting {
 		t.Errorf("%s: %s; want %s", got.Status, got.ForNode().Reason, want)
 	}
 	if !strings.Contains(got.Remedy, "/srv/in") || got.Oldest != 2*time.Hour {

@@ -38,7 +38,7 @@ func (r *role) locate(ctx context.Context, search *trace.Search) error {
 		if trace.FileExists(r.cfg.Spool, name) {
 			search.Add(httpapi.Step{
 				Step: httpapi.StepUnread, Now: true, At: trace.Time(e.At), Name: name, ID: e.ID, Spool: string(r.cfg.ID),
-				Queue: queue, Remedy: "if it lasts, see to the program that takes files from " + r.cfg.Spool,
+				Queue: queue, Remedy: "if this persists, check the program that reads " + r.cfg.Spool,
 			})
 		}
 		if err := r.locateAttempts(search, httpapi.Step{Name: name, ID: e.ID, Spool: string(r.cfg.ID), Queue: queue}); err != nil {
@@ -62,12 +62,12 @@ func (r *role) locateAttempts(search *trace.Search, s httpapi.Step) error {
 	found, err := each.Find(r.cfg.Spool, s.Name)
 	s.Step, s.Now = httpapi.StepTried, true
 	for _, one := range found {
-		s.Attempts, s.Next, s.Reason = one.Tries, trace.Time(one.Next), "its command runs"
+		s.Attempts, s.Next, s.Reason = one.Tries, trace.Time(one.Next), "the command is running"
 		switch {
 		case status.Left > 0:
-			s.Next, s.Reason, s.Remedy = nil, "that does not run", "start it again for "+r.cfg.Spool
+			s.Next, s.Reason, s.Remedy = nil, "`bucket-relay each` is not running", "start `bucket-relay each` for "+r.cfg.Spool
 		case s.Next != nil:
-			s.Reason = "its command has not done it yet"
+			s.Reason = "the command failed and will be retried"
 		}
 		search.Add(s)
 	}

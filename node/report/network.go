@@ -29,7 +29,7 @@ type Network interface {
 // registration, before the node is stuck. Elections and restarts of other nodes take far less.
 const settleTime = 2 * time.Minute
 
-const remedyPeers = "if it lasts, check that the other nodes run and are reachable; `bucket-relay health` on a member lists them"
+const remedyPeers = "if this persists, check that the other nodes are running and reachable; `bucket-relay health` on a member lists them"
 
 // networkIssue describes a node whose network does not work. remedy comes from package network, or is "".
 //
@@ -71,7 +71,7 @@ func (r *Reporter) registrationIssue(reg network.Registration, connected bool) h
 		issue.Condition = spool.Stuck(reason, reg.Remedy)
 	case connected:
 		issue = r.node.Issue(collector+": rejected", spool.Waiting(reason,
-			"if it lasts, correct the cause in the reason; `bucket-relay clusters` shows the ids and ports that are in use"))
+			"if this persists, correct the cause in the reason; `bucket-relay clusters` shows the ids and ports that are in use"))
 		if r.hasLasted(issue) {
 			issue.Status = spool.StatusStuck
 		}

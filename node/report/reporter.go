@@ -138,9 +138,9 @@ func (r *Reporter) WithoutLeader() []string {
 		return nil
 	}
 	if reason := r.Blocked(); reason != "" {
-		return []string{"this node moves no files: " + reason}
+		return []string{"this node cannot relay files: " + reason}
 	}
-	return []string{"this node goes on taking files and sending them, by the last table"}
+	return []string{"this node continues to receive and send files, using the last known table"}
 }
 
 // status returns the status and all issues of the node and its spools. The order of the issues
@@ -170,7 +170,7 @@ func (r *Reporter) status() (httpapi.Status, []health.Issue) {
 		st.Reason = cmp.Or(st.Reason, outboxes[i].Issues[0].ForNode().Reason)
 	}
 	if phase != Running {
-		issues = append(issues, r.node.Issue(string(phase), spool.Waiting(string(phase), "wait; if it lasts, the log shows the last completed step")))
+		issues = append(issues, r.node.Issue(string(phase), spool.Waiting(string(phase), "wait; if this persists, the log shows the last completed step")))
 	} else if networkReason != "" {
 		issues = append(issues, r.networkIssue(networkReason, networkRemedy))
 	}
@@ -194,7 +194,7 @@ func (r *Reporter) basicStatus() httpapi.Status {
 		st.Insecure, st.Warnings = true, append(st.Warnings, warning)
 	}
 	if reason := r.cfg.History.Fault(); reason != "" {
-		st.Warnings = append(st.Warnings, "the history of files can't be written, so 'trace' misses events: "+reason)
+		st.Warnings = append(st.Warnings, "cannot write the file history, so `bucket-relay trace` will miss events: "+reason)
 	}
 	if guard := r.cfg.Access.Guard(); guard != nil {
 		setListeners(&st, guard)

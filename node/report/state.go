@@ -90,9 +90,9 @@ func (s *State) NotReloaded(err error) {
 	first, more, _ := strings.Cut(err.Error(), "\n")
 	s.loadErr = first
 	if n := strings.Count(more, "\n") + 1; n > 1 {
-		s.loadErr += fmt.Sprintf(" (and %d more mistakes)", n)
+		s.loadErr += fmt.Sprintf(" (and %d more errors)", n)
 	} else if more != "" {
-		s.loadErr += " (and another mistake)"
+		s.loadErr += " (and 1 more error)"
 	}
 }
 
@@ -164,11 +164,11 @@ func (s *State) issues(node health.Subject, dataDir string) (all []health.Issue)
 	defer s.mu.Unlock()
 	if s.space.Shortage != "" {
 		all = append(all, node.Issue("data_dir", spool.Stuck("the disk of data_dir is full: "+s.space.Shortage,
-			fmt.Sprintf("make room on the disk of %s; files go on meanwhile, but changes of the network and the history of files may have to wait or be left out", dataDir))))
+			fmt.Sprintf("free space on the disk of %s; files are still relayed, but changes to the network may be delayed and the file history may lose events", dataDir))))
 	}
 	if s.loadErr != "" {
-		all = append(all, node.Issue("configuration", spool.Stuck("the configuration was not reloaded, the old one holds: "+s.loadErr,
-			"correct the file until `bucket-relay check` finds nothing, and reload")))
+		all = append(all, node.Issue("configuration", spool.Stuck("the configuration was not reloaded, so the previous one stays in effect: "+s.loadErr,
+			"correct the file until `bucket-relay check` reports no errors, then reload")))
 	}
 	for _, reason := range s.failures {
 		all = append(all, node.Issue("reload: "+reason, spool.Stuck(reason,

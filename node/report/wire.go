@@ -33,7 +33,7 @@ func outboxSpool(s sending.Status, worst spool.Condition) httpapi.Spool {
 		HeldByRate: s.ThrottledTo > 0, Swept: s.Swept, Times: httpapi.DeliveryTimesOf(s.Totals.Times.Counts, s.Totals.Times.Sum),
 	}
 	if s.ThrottledTo > 0 {
-		out.Notes = append(slices.Clone(out.Notes), fmt.Sprintf("held by rate: %g MB/s, all that the outbox sends together", float64(s.ThrottledTo)/1e6))
+		out.Notes = append(slices.Clone(out.Notes), fmt.Sprintf("limited by rate: %g MB/s for the whole outbox", float64(s.ThrottledTo)/1e6))
 	}
 	return out
 }
@@ -63,9 +63,9 @@ func targetOf(q delivery.QueueStatus) httpapi.Target {
 	t.SetCondition(q.Condition)
 	switch wait := time.Until(q.NextAttempt); {
 	case q.State == delivery.StateBackoff && wait > 0:
-		t.Reason += fmt.Sprintf(" (next try in %s)", wait.Round(100*time.Millisecond))
+		t.Reason += fmt.Sprintf(" (retry in %s)", wait.Round(100*time.Millisecond))
 	case q.State == delivery.StateDraining:
-		t.Reason = "takes nothing new"
+		t.Reason = "receives no new files"
 	}
 	return t
 }

@@ -104,7 +104,7 @@ func (o *Outboxes) missingFormer(key string, p formerRecord) error {
 	return &spool.RemedyError{
 		Err: errors.New("that directory cannot be found: a mount hides it, or it was unmounted, moved or removed"),
 		Remedy: fmt.Sprintf("make it visible at %s again until its files are sent, for example by unmounting the file system that hides it; "+
-			"to give up the files, stop the node, delete the entry %q from %s and start the node", cmp.Or(p.Path, key), key, o.saved.File()),
+			"to abandon the files, stop the node, delete the entry %q from %s and start the node", cmp.Or(p.Path, key), key, o.saved.File()),
 	}
 }
 
@@ -117,7 +117,7 @@ func (o *Outboxes) saveFormers() {
 		}
 	}
 	if err := o.saved.Replace(now); err != nil {
-		o.log.Debug("directories that were outboxes can't be noted", "err", err)
+		o.log.Debug("cannot record the former outboxes", "err", err)
 	}
 }
 
@@ -194,6 +194,6 @@ func (o *Outboxes) closeAndRemove(r *role) {
 
 func (o *Outboxes) closeOrWarn(r *role) {
 	if err := o.closeSoon(r); err != nil {
-		r.log.Warn("the directory that was the outbox is not closed well", "err", err)
+		r.log.Warn("cannot close the former outbox cleanly", "err", err)
 	}
 }

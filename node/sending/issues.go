@@ -33,8 +33,8 @@ func (s Status) issues(claims spool.Condition) (all []health.Issue) {
 		all = append(all, subject.Issue("claim", claims).Affecting(s.Queued, s.Stats.Oldest))
 	}
 	if s.Stats.Full {
-		all = append(all, subject.Issue("reserve", spool.Stuck("the disk is full, and so is what was kept for the first files to leave it",
-			"make room on the disk of "+s.Path)).Affecting(s.Queued, s.Stats.Oldest))
+		all = append(all, subject.Issue("reserve", spool.Stuck("the disk is full and the outbox's reserve is used up",
+			"free space on the disk of "+s.Path)).Affecting(s.Queued, s.Stats.Oldest))
 	}
 	for _, u := range slices.Concat(s.Rejected, s.Waiting) {
 		if u.Condition.OK() {
@@ -48,12 +48,12 @@ func (s Status) issues(claims spool.Condition) (all []health.Issue) {
 	}
 	all = append(all, queueIssues(s.Queues)...)
 	if s.Stats.Dead > 0 { // dead letters are undelivered and are not retried automatically
-		all = append(all, subject.Issue("dead letters", spool.Stuck("files were set aside",
-			"`bucket-relay dead ls` says why; `dead retry` sends them again, `dead rm` gives them up")).Affecting(s.Stats.Dead, time.Time{}))
+		all = append(all, subject.Issue("dead letters", spool.Stuck("the outbox has dead letters",
+			"`bucket-relay dead ls` shows the reasons; `dead retry` sends the files again, and `dead rm` deletes them")).Affecting(s.Stats.Dead, time.Time{}))
 	}
 	if s.Space.Shortage != "" {
 		all = append(all, subject.Issue("space", spool.Waiting("its disk is full, so programs may fail to write files there: "+s.Space.Shortage,
-			"files still leave it; if that does not help, make room on the disk of "+s.Path)))
+			"the node still sends its files; if that frees too little, free space on the disk of "+s.Path)))
 	}
 	return all
 }
@@ -92,7 +92,7 @@ func (o *Outboxes) formerIssues(cfg config.Uploader) (all []health.Issue) {
 			continue
 		}
 		path := cmp.Or(o.waiting[key].Path, key)
-		c := spool.Waiting(fmt.Sprintf("files wait in %s, which was the outbox", path), "if it lasts, see to the collectors that the others wait for")
+		c := spool.Waiting(fmt.Sprintf("files are waiting in the former outbox %s", path), "if this persists, check the collectors that the other former outboxes are waiting for")
 		if err := o.waitingErr[key]; err != nil {
 			failure := volume.Explain(path, err)
 			c = spool.Stuck(c.Reason+": "+failure.Reason, failure.Remedy)
@@ -105,7 +105,7 @@ func (o *Outboxes) formerIssues(cfg config.Uploader) (all []health.Issue) {
 // claimCondition reports whether files can be claimed from the outbox.
 func (r *role) claimCondition() spool.Condition {
 	if reason := r.awayReason.Load(); reason != nil {
-		return spool.Stuck(*reason, fmt.Sprintf("see that %s is there, that its disk works and has room, and that the node's user may write there", r.path()))
+		return spool.Stuck(*reason, fmt.Sprintf("check that %s exists, that its disk works and has free space, and that the node's user can write to it", r.path()))
 	}
 	return r.uploader.Condition()
 }
@@ -153,7 +153,7 @@ func unclaimedCondition(reason string, oldest time.Time, rejected bool) spool.Co
 	case remedy != "":
 		c.Status, c.Remedy = spool.StatusStuck, remedy
 	case !oldest.IsZero() && time.Since(oldest) >= writingTime:
-		c.Status, c.Remedy = spool.StatusWaiting, "if this lasts, check the program that writes them"
+		c.Status, c.Remedy = spool.StatusWaiting, "if this persists, check the program that writes these files"
 	}
 	return c
 }

@@ -30,7 +30,7 @@ func TestOutboxHasTheStatusOfItsWorstIssue(t *testing.T) {
 		"waiting and stuck queues": {snapshot: Status{Queues: []delivery.QueueStatus{waiting, stuck}}, status: "stuck", reason: "c@b: is gone"},
 		"claims fail":              {claims: spool.Stuck("outbox is gone", "restore it"), status: "stuck", reason: "outbox is gone"},
 		"full disk":                {snapshot: Status{Stats: outbox.Stats{Full: true}}, status: "stuck", reason: "disk is full"},
-		"dead letters":             {snapshot: Status{Stats: outbox.Stats{Dead: 1}}, status: "stuck", reason: "set aside"},
+		"dead letters":             {snapshot: Status{Stats: outbox.Stats{Dead: 1}}, status: "stuck", reason: "dead letters"},
 		"files being written":      {snapshot: Status{Waiting: []Unclaimed{{Condition: spool.Condition{Reason: "changed"}}}}, status: "ok"},
 		"files without a rule":     {snapshot: Status{Waiting: []Unclaimed{{Condition: spool.Stuck("no rule", "add one")}}}, status: "stuck", reason: "no rule"},
 		"rejected entry":           {snapshot: Status{Rejected: []Unclaimed{{Condition: spool.Stuck("is a FIFO", "move it")}}}, status: "stuck", reason: "is a FIFO"},
@@ -55,8 +55,8 @@ func TestFilesThatStayAreJudgedByTheirReason(t *testing.T) {
 		{"not ready: open for writing", now, false, "ok"},
 		{"not ready: open for writing", now.Add(-time.Hour), false, "waiting"},
 		{"no rule matches", now, false, "stuck"},
-		{"can't be claimed: no space left on device", now, false, "stuck"},
-		{"can't be read: permission denied", now, true, "stuck"},
+		{"cannot be claimed: no space left on device", now, false, "stuck"},
+		{"cannot be read: permission denied", now, true, "stuck"},
 		{"is a FIFO", time.Time{}, true, "stuck"},
 	} {
 		if w := unclaimedCondition(c.reason, c.at, c.rejected); w.Status != c.status || (w.Remedy == "") != (c.status == "ok") {

@@ -81,7 +81,7 @@ func (r *role) setAway(err error) {
 	case err != nil && (was == nil || *was != err.Error()):
 		why := err.Error()
 		r.awayReason.Store(&why)
-		r.log.Debug("no files are taken from the outbox", "err", err)
+		r.log.Debug("cannot claim files from the outbox", "err", err)
 	}
 }
 
@@ -95,7 +95,7 @@ func (r *role) close(ctx context.Context) error {
 	err := r.uploader.Close(ctx)
 	r.links.Close()
 	if n := r.outbox.Removed(); n > 0 {
-		r.log.Error("files that waited were removed with their queues", "deliveries", n)
+		r.log.Error("queued files are lost because another program removed their queue directories", "deliveries", n)
 	}
 	return errors.Join(err, r.outbox.Close())
 }

@@ -87,7 +87,7 @@ type Outboxes struct {
 func New(life context.Context, cfg Config) (*Outboxes, error) {
 	saved, err := datadir.OpenIndex[formerRecord](filepath.Join(cfg.DataDir, datadir.FormersFile), "outboxes")
 	if err != nil {
-		return nil, fmt.Errorf("%w; it names directories with files that wait: see to them, and remove it", err)
+		return nil, fmt.Errorf("%w; the file lists former outboxes with unsent files: move those files to an outbox, then remove it", err)
 	}
 	paused, err := openPauses(cfg.DataDir, cfg.Logger)
 	if err != nil {

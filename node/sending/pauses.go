@@ -28,7 +28,7 @@ type pauses struct {
 func openPauses(dir string, log *slog.Logger) (*pauses, error) {
 	saved, err := datadir.OpenIndex[httpapi.Pause](filepath.Join(dir, datadir.PausesFile), "pauses")
 	if err != nil {
-		return nil, fmt.Errorf("%w; remove it, and pause again what is to be", err)
+		return nil, fmt.Errorf("%w; remove it, start the node and set the pauses again", err)
 	}
 	return &pauses{log: log, saved: saved, changed: make(chan struct{}, 1)}, nil
 }
@@ -64,7 +64,7 @@ func (p *pauses) of(outbox string) func(fsm.ClusterName, fsm.CollectorID) delive
 }
 
 func resumeRemedy(p httpapi.Pause) string {
-	return fmt.Sprintf("`bucket-relay resume %s %s` ends it; new files are taken into the queues meanwhile", p.Kind, p.Name)
+	return fmt.Sprintf("`bucket-relay resume %s %s` ends the pause; until then, new files are queued", p.Kind, p.Name)
 }
 
 // loop calls apply after each change and when a pause expires, until stop is closed.
@@ -99,11 +99,11 @@ func (p *pauses) removeExpired() (next time.Time) {
 	}
 	for key, one := range p.saved.All() {
 		if _, lasts := left[key]; !lasts {
-			p.log.Info("pause is over", "kind", one.Kind, "name", one.Name)
+			p.log.Info("pause expired", "kind", one.Kind, "name", one.Name)
 		}
 	}
 	if err := p.saved.Replace(left); err != nil { // an expired pause has no effect, and the next change removes it
-		p.log.Debug("pauses that are over can't be dropped", "err", err)
+		p.log.Debug("cannot remove expired pauses", "err", err)
 	}
 	return next
 }

@@ -132,7 +132,7 @@ func (o *Outboxes) adopt(r *role) {
 		delete(o.pending, r.cfg.Spool)
 	})
 	if err := o.schedule(r.cfg); err != nil { // Load has checked the schedule
-		r.log.Error("outbox has no schedule", "err", err)
+		r.log.Error("cannot schedule the rescans of the outbox", "err", err)
 	}
 	o.route()
 }

@@ -53,7 +53,7 @@ func (o *Outboxes) outboxOf(c httpapi.QueueChange) (*role, error) {
 		}
 	}
 	if c.Spool == "" {
-		return nil, fmt.Errorf("%w: the node has %d outboxes: say which", httpapi.ErrInvalid, len(roles))
+		return nil, fmt.Errorf("%w: the node has %d outboxes; specify one", httpapi.ErrInvalid, len(roles))
 	}
 	return nil, fmt.Errorf("%w: outbox %s", httpapi.ErrNotFound, c.Spool)
 }

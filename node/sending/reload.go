@@ -28,7 +28,7 @@ func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded
 	isOld := func(c config.Uploader) bool { return indexOf(was, c.Spool) >= 0 }
 	o.routing.Lock() // route must not see the new names without their pauses
 	if err := o.pauses.rename(newNames(was, next)); err != nil {
-		done.Failed = append(done.Failed, fmt.Sprintf("outboxes with new names do not stay paused, pause them again: %v", err))
+		done.Failed = append(done.Failed, fmt.Sprintf("cannot keep the pauses of renamed outboxes (%v); pause them again", err))
 	}
 	o.locked(func() {
 		o.cfg = slices.DeleteFunc(slices.Clone(next), func(c config.Uploader) bool { return !isOld(c) })
@@ -54,7 +54,7 @@ func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded
 	}
 	o.route()
 	for _, s := range o.pendingStatuses() {
-		done.Retried = append(done.Retried, fmt.Sprintf("outbox %s can't be opened: %s; %s", s.Path, s.Issues[0].Reason, s.Issues[0].Remedy))
+		done.Retried = append(done.Retried, fmt.Sprintf("cannot open outbox %s: %s; %s", s.Path, s.Issues[0].Reason, s.Issues[0].Remedy))
 	}
 	return done
 }
@@ -82,7 +82,7 @@ func (o *Outboxes) drop(r *role) []string {
 	ctx, cancel := context.WithTimeout(o.life, volume.ReloadWait)
 	defer cancel()
 	if err := r.uploader.Close(ctx); err != nil {
-		r.log.Warn("outbox is not closed well", "err", err)
+		r.log.Warn("cannot close the outbox cleanly", "err", err)
 	}
 	st := r.outbox.Stats()
 	if r.former {
@@ -94,8 +94,8 @@ func (o *Outboxes) drop(r *role) []string {
 	if files <= 0 {
 		return nil
 	}
-	r.log.Warn("outbox is not in the configuration any more, and files wait there", "path", path, "files", files)
-	return []string{fmt.Sprintf("files that wait in %s stay there, and nobody sends them until it is an outbox again: %d", path, files)}
+	r.log.Warn("outbox was removed from the configuration but still has unsent files", "path", path, "files", files)
+	return []string{fmt.Sprintf("unsent files that stay in %s until it is configured as an outbox again: %d", path, files)}
 }
 
 // closeChanged closes an outbox whose settings have changed.
@@ -107,7 +107,7 @@ func (o *Outboxes) closeChanged(c config.Uploader) {
 	ctx, cancel := context.WithTimeout(o.life, volume.ReloadWait)
 	defer cancel()
 	if err := errors.Join(r.Close(ctx), o.schedule(c)); err != nil {
-		r.log.Warn("outbox is not closed well", "err", err)
+		r.log.Warn("cannot close the outbox cleanly", "err", err)
 	}
 }
 
@@ -120,8 +120,8 @@ func (o *Outboxes) reopen(c config.Uploader) (failed []string) {
 	}
 	next, err := o.openMounted(c)
 	if err != nil {
-		r.setAway(fmt.Errorf("it can't be opened with its new settings: %w", err))
-		return []string{fmt.Sprintf("outbox %s can't be opened with its new settings, and is tried again by itself: %v", c.Spool, err)}
+		r.setAway(fmt.Errorf("cannot open the outbox with its new settings: %w", err))
+		return []string{fmt.Sprintf("cannot open outbox %s with its new settings: %v; the node keeps retrying", c.Spool, err)}
 	}
 	o.replace(r, next, nil)
 	return nil

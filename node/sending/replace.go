@@ -91,10 +91,10 @@ func (o *Outboxes) openInPlace(r *role, why error) *role {
 	cfg, _ := o.configured(r.cfg.Spool)
 	next, err := o.open(o.life, cfg)
 	if err != nil {
-		r.setAway(fmt.Errorf("what is at its path now can't be used: %w", err))
+		r.setAway(fmt.Errorf("cannot use the directory that is now at the outbox's path: %w", err))
 		return nil
 	}
-	r.log.Info("outbox was replaced, going on with what is at its path now", "why", why)
+	r.log.Info("outbox was replaced; switched to the new directory", "why", why)
 	return next
 }
 

@@ -100,8 +100,8 @@ func (o *Outboxes) statusOf(r *role) Status {
 
 	s.Issues = s.issues(claims)
 	if reason := r.sweepErr.Load(); reason != nil {
-		s.Issues = append(s.Issues, s.subject().Issue("archive", spool.Stuck("old files can't be removed from its archive: "+*reason,
-			fmt.Sprintf("mend what the reason says, or see that the node's user may remove files from %s and that its disk works", r.cfg.Archive))))
+		s.Issues = append(s.Issues, s.subject().Issue("archive", spool.Stuck("cannot remove expired files from the archive: "+*reason,
+			fmt.Sprintf("correct the cause in the reason; check that the node's user can remove files from %s and that its disk works", r.cfg.Archive))))
 	}
 	if volume.IsStalled(r.monitor) {
 		s.Issues = slices.Insert(s.Issues, 0, volume.StallIssue(s.subject(), outboxDirs(r.cfg)))

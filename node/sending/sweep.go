@@ -57,7 +57,7 @@ func (r *role) sweep(ctx context.Context) bool {
 	files, err := r.outbox.SweepArchive(ctx, time.Now().Add(-r.cfg.Keep))
 	r.swept.Add(uint64(files))
 	if files > 0 {
-		r.log.Info("old files were removed from the archive", "path", r.cfg.Archive, "files", files)
+		r.log.Info("removed expired files from the archive", "path", r.cfg.Archive, "files", files)
 	}
 	if err == nil {
 		r.sweepErr.Store(nil)

@@ -29,7 +29,7 @@ func (r *role) locateUnclaimed(search *trace.Search) {
 	if reason == "" && !trace.FileExists(r.path(), name) {
 		return
 	}
-	step := httpapi.Step{Step: httpapi.StepNotTaken, Now: true, At: trace.Time(since), Name: name, Spool: r.name, Reason: "nobody has looked at it yet"}
+	step := httpapi.Step{Step: httpapi.StepNotTaken, Now: true, At: trace.Time(since), Name: name, Spool: r.name, Reason: "the node has not scanned it yet"}
 	if reason != "" {
 		step.SetCondition(unclaimedCondition(reason, since, rejected))
 	}

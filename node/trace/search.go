@@ -78,7 +78,7 @@ func overrides(step httpapi.Step, kind history.Kind) bool {
 }
 
 // errTooMany ends a search that has too many results.
-var errTooMany = fmt.Errorf("there are more than %d files of that name", maxSteps)
+var errTooMany = fmt.Errorf("more than %d files have that name; the trace is incomplete", maxSteps)
 
 // CheckLimit returns an error if the search has too many steps. The Locator must then stop.
 func (s *Search) CheckLimit() error {
@@ -90,9 +90,9 @@ func (s *Search) CheckLimit() error {
 
 // AddDead adds a step for a dead letter of an outbox, or of an inbox if queue is empty.
 func (s *Search) AddDead(d httpapi.DeadFile, queue string) {
-	remedy := "`bucket-relay dead retry %s` sends it again, `dead rm` gives it up"
+	remedy := "`bucket-relay dead retry %s` sends it again, and `dead rm` deletes it"
 	if queue == "" {
-		remedy = "`bucket-relay dead retry %s` puts it back into the inbox, `dead rm` removes it"
+		remedy = "`bucket-relay dead retry %s` returns it to the inbox, and `dead rm` deletes it"
 	}
 	s.Add(httpapi.Step{
 		Step: httpapi.StepSetAside, Now: true, At: Time(d.At), Name: d.Name, ID: d.ID, Size: &d.Size, Spool: d.Spool, Queue: queue,

@@ -62,7 +62,7 @@ func (t *Tracer) Trace(ctx context.Context, name string) httpapi.Trace {
 	SortSteps(s.steps)
 	self := httpapi.TracedNode{Name: t.cfg.Name, NodeID: t.cfg.NodeID, Since: Time(found.Since), Missed: found.Missed, More: found.More}
 	if err := errors.Join(errs...); errors.Is(err, context.DeadlineExceeded) {
-		self.Error = "it has too much to look through all of it in time"
+		self.Error = "the search timed out because the node holds too many files; the trace may be incomplete"
 	} else if err != nil {
 		self.Error = strings.ReplaceAll(err.Error(), "\n", "; ")
 	}
@@ -102,7 +102,7 @@ func (t *Tracer) unknownSenders(s *Search) (all []httpapi.TracedNode) {
 		if host := t.cfg.SenderAddress(e.Peer); host != "" {
 			where += ", " + host
 		}
-		all = append(all, httpapi.TracedNode{Name: e.Peer, NodeID: e.Peer, Error: "it sent the file and can't be asked from here; run `bucket-relay trace` " + where})
+		all = append(all, httpapi.TracedNode{Name: e.Peer, NodeID: e.Peer, Error: "sent the file but cannot be queried from this node; run `bucket-relay trace` " + where})
 	}
 	return all
 }

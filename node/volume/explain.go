@@ -53,7 +53,7 @@ func remedyFor(path string, err error) string {
 	case errors.Is(err, spool.ErrLocked):
 		return fmt.Sprintf("stop the other process that uses %s, or configure another directory and reload", path)
 	case errors.Is(err, disk.ErrLink):
-		return "put back the directory, or restart the node to follow the link"
+		return "restore the directory, or restart the node to follow the symbolic link"
 	case errors.Is(err, syscall.EROFS):
 		return "remount the file system read-write; under systemd, also list the directory in ReadWritePaths and restart the service"
 	case errors.Is(err, fs.ErrPermission):
@@ -61,7 +61,7 @@ func remedyFor(path string, err error) string {
 	case errors.Is(err, syscall.EDQUOT):
 		return fmt.Sprintf("raise the disk quota that applies to user %s in %s, or remove files", userName(), path)
 	case disk.IsFull(err):
-		return "make room on the disk of " + path
+		return "free space on the disk of " + path
 	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
 		return "raise the limit on open files (LimitNOFILE under systemd) and restart the node"
 	case errors.Is(err, fs.ErrNotExist):

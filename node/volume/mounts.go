@@ -113,7 +113,7 @@ func (m *Mounts) check(path string) error {
 	}
 	return &spool.RemedyError{
 		Err: fmt.Errorf("the file system of %s %w at %s", path, errNotMounted, was),
-		Remedy: fmt.Sprintf("mount it, and the node continues by itself; if that file system is gone for good, "+
+		Remedy: fmt.Sprintf("mount it, and the node continues automatically; if that file system was removed permanently, "+
 			"stop the node, remove %s and start it again", m.file),
 	}
 }
