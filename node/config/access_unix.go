@@ -18,9 +18,9 @@ func ownedByRoot(info fs.FileInfo) bool {
 	return ok && owner.Uid == 0
 }
 
-// mayChange returns an error if the calling thread may not read and write a file, or create files
+// checkWritable returns an error if the calling thread may not read and write a file, or create files
 // in a directory. It returns nil if the path does not exist.
-func mayChange(path string) error {
+func checkWritable(path string) error {
 	info, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -44,7 +44,7 @@ func ownerOf(path string) (uid, gid int) {
 	return int(st.Uid), int(st.Gid)
 }
 
-// mayRead returns why this thread may not read a file, or nil.
-func mayRead(path string) error {
+// checkReadable returns an error if the calling thread may not read a file.
+func checkReadable(path string) error {
 	return unix.Faccessat(unix.AT_FDCWD, path, unix.R_OK, unix.AT_EACCESS)
 }

@@ -5,11 +5,11 @@ import "io/fs"
 // ownedByRoot returns false: Windows has no root user.
 func ownedByRoot(fs.FileInfo) bool { return false }
 
-// mayChange returns nil: on Windows, permission errors appear only when the path is used.
-func mayChange(string) error { return nil }
+// checkWritable returns nil: on Windows, permission errors appear only when the path is used.
+func checkWritable(string) error { return nil }
 
 // ownerOf returns -1: files have no numeric owner.
 func ownerOf(string) (uid, gid int) { return -1, -1 }
 
-// mayRead returns nil: Load has read the file as the only user that can be tested.
-func mayRead(string) error { return nil }
+// checkReadable returns nil: Load has read the file as the only user that can be tested.
+func checkReadable(string) error { return nil }

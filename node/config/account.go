@@ -54,13 +54,13 @@ func (c Config) ServiceAccount(ctx context.Context, name string) (*Account, erro
 // lookupAccount finds a user by name or id. An id without an entry in the user database, as in a
 // container, gets the group gid, or the group with the same id if gid is negative.
 func lookupAccount(name string, gid int) (*Account, error) {
-	uid, notNumeric := strconv.Atoi(name)
+	uid, atoiErr := strconv.Atoi(name)
 	u, err := user.Lookup(name)
-	if notNumeric == nil {
+	if atoiErr == nil {
 		u, err = user.LookupId(name)
 	}
 	switch {
-	case err != nil && (notNumeric != nil || uid < 0):
+	case err != nil && (atoiErr != nil || uid < 0):
 		return nil, fmt.Errorf("user %s does not exist on this machine", quote(name))
 	case err != nil && gid < 0:
 		return &Account{Name: name, UID: uid, GID: uid}, nil

@@ -10,7 +10,7 @@ import (
 // checkArchives rejects archives on network or FUSE file systems that cannot hold them.
 func (c Config) checkArchives(ps *Problems) {
 	for _, u := range c.directories() {
-		if u.what != "the archive" {
+		if u.role != roleArchive {
 			continue
 		}
 		if err, ok := errors.AsType[*spool.RemedyError](outbox.CheckArchive(u.path)); ok {

@@ -49,11 +49,11 @@ func (c Config) FindWarnings() Problems {
 	return ps.sorted(c.File)
 }
 
-// places maps the path of each setting, such as "uploaders[0].spool", to its position.
-type places map[string]position
+// positions maps the path of each setting, such as "uploaders[0].spool", to its position.
+type positions map[string]position
 
 // given reports whether a setting is present, even with an invalid value.
-func (p places) given(path string) bool {
+func (p positions) given(path string) bool {
 	_, ok := p[path]
 	return ok
 }
@@ -61,7 +61,7 @@ func (p places) given(path string) bool {
 // at returns the position of the first of the paths that is present, or else the file as a whole.
 func (c Config) at(path ...string) position {
 	for _, p := range path {
-		if at, ok := c.source.places[p]; ok {
+		if at, ok := c.source.positions[p]; ok {
 			return at
 		}
 	}
@@ -77,7 +77,7 @@ type checker struct {
 
 func (c Config) checker(ps *Problems, path string) checker { return checker{c, ps, path} }
 
-func (k checker) given(key string) bool { return k.c.source.places.given(join(k.path, key)) }
+func (k checker) given(key string) bool { return k.c.source.positions.given(join(k.path, key)) }
 
 // problem records a problem with a setting, or with the mapping if key is empty.
 func (k checker) problem(key, remedy, format string, args ...any) {
@@ -92,8 +92,8 @@ func (k checker) missing(key, remedy string) {
 	}
 }
 
-// legal records a problem if value is not a valid identifier.
-func (k checker) legal(key, value string) {
+// identifier records a problem if value is not a valid identifier.
+func (k checker) identifier(key, value string) {
 	if fsm.CheckIdent(value) != nil {
 		k.problem(key, remedyIdent, "%s %s is not a valid name", key, quote(value))
 	}
@@ -107,8 +107,8 @@ func (k checker) oneOf(key, value string, options ...string) {
 	}
 }
 
-// within records a problem if value is out of range.
-func (k checker) within(key string, value, low, high int) {
+// inRange records a problem if value is out of range.
+func (k checker) inRange(key string, value, low, high int) {
 	if value < low || value > high {
 		k.problem(key, fmt.Sprintf("use a number from %d to %d", low, high), "%s %d is out of range", key, value)
 	}

@@ -35,7 +35,7 @@ func (r *reader) clusterName(n ast.Node, name string) (fsm.ClusterName, bool) {
 }
 
 // clusterNames reads a cluster name or a list of cluster names.
-func (r *reader) clusterNames(to *[]fsm.ClusterName) take {
+func (r *reader) clusterNames(to *[]fsm.ClusterName) decodeFunc {
 	one := func(n ast.Node, path string) {
 		if text, ok := r.str(n, path); ok {
 			if name, ok := r.clusterName(n, text); ok {
@@ -73,7 +73,7 @@ func (r *reader) cluster(c *fsm.Cluster, n ast.Node, path string, more ...field)
 	return isMapping
 }
 
-func (r *reader) mode(to *fsm.Mode) take {
+func (r *reader) mode(to *fsm.Mode) decodeFunc {
 	return func(n ast.Node, path string) {
 		text, ok := r.str(n, path)
 		if !ok {
@@ -88,7 +88,7 @@ func (r *reader) mode(to *fsm.Mode) take {
 	}
 }
 
-func (r *reader) failover(to *time.Duration) take {
+func (r *reader) failover(to *time.Duration) decodeFunc {
 	return func(n ast.Node, path string) {
 		if text, ok := n.(*ast.StringNode); ok && text.Value == fsm.NeverText {
 			*to = fsm.FailoverNever

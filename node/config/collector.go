@@ -57,7 +57,7 @@ func (f fileReader) collectors(n ast.Node, path string) {
 			field{"id", f.text((*string)(&c.ID))},
 			field{"cluster", f.text((*string)(&c.Cluster))},
 			field{"address", f.text(&c.Address)},
-			field{"port", f.whole(&c.Port)},
+			field{"port", f.integer(&c.Port)},
 			field{"spool", f.path(&c.Spool)},
 			field{"on_conflict", f.text(&c.OnConflict)},
 			field{"subdirectories", f.boolean(&c.Subdirectories)},
@@ -81,7 +81,7 @@ func (c *Config) completeCollectors() {
 	}
 	for i := range c.Collectors {
 		col := &c.Collectors[i]
-		if entry, ok := c.entryOf(*col, named); ok {
+		if entry, ok := c.staticEntry(*col, named); ok {
 			named[entry.ID] = true
 			col.ID = entry.ID
 			if col.Port == 0 {
@@ -97,9 +97,9 @@ func (c *Config) completeCollectors() {
 	}
 }
 
-// entryOf finds a collector in the table. For a collector without an id, exactly one entry of its
+// staticEntry finds a collector in the table. For a collector without an id, exactly one entry of its
 // cluster must match its address and port, not counting the entries in named.
-func (c *Config) entryOf(col Collector, named map[fsm.CollectorID]bool) (found fsm.Collector, ok bool) {
+func (c *Config) staticEntry(col Collector, named map[fsm.CollectorID]bool) (found fsm.Collector, ok bool) {
 	if col.ID != "" {
 		return c.Table.Collector(col.ID)
 	}
@@ -121,7 +121,7 @@ func (c Config) checkCollector(ps *Problems, i int) {
 	if col.Cluster == "" {
 		k.missing("cluster", "set it to the cluster whose files this collector receives")
 	} else {
-		k.legal("cluster", string(col.Cluster))
+		k.identifier("cluster", string(col.Cluster))
 	}
 	if col.Spool == "" {
 		k.missing("spool", "set it to the inbox directory")
@@ -130,10 +130,10 @@ func (c Config) checkCollector(ps *Problems, i int) {
 		k.problem("address", "use an IP address or host name of this machine, without a port", "address %s is not an IP address or host name", quote(col.Address))
 	}
 	if col.Port != 0 || k.given("port") {
-		k.within("port", col.Port, 1, 65535)
+		k.inRange("port", col.Port, 1, 65535)
 	}
 	if col.ID != "" {
-		k.legal("id", string(col.ID))
+		k.identifier("id", string(col.ID))
 		for j, other := range c.Collectors[:i] {
 			if col.ID == other.ID {
 				path := fmt.Sprintf("collectors[%d]", j)

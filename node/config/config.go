@@ -70,9 +70,9 @@ type Config struct {
 
 // source records where the values of a configuration came from.
 type source struct {
-	home   string // the home directory; may be empty
-	places places
-	again  func() (Config, error) // see Again
+	home      string // the home directory; may be empty
+	positions positions
+	reload    func() (Config, error) // see Again
 }
 
 // Log configures the log, which goes to standard error, and the file history.
@@ -157,7 +157,7 @@ const minHistory = 1e6
 // checkNode validates the top-level settings.
 func (c Config) checkNode(ps *Problems) {
 	k := c.checker(ps, "")
-	k.legal("name", c.Name)
+	k.identifier("name", c.Name)
 	if c.DataDir == "" {
 		k.problem("data_dir", "add data_dir: /var/lib/bucket-relay", "data_dir is missing")
 	}

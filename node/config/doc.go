@@ -1,11 +1,11 @@
 // Package config builds a validated [Config] from a file, the environment and flags.
 //
-// [Load] reports all mistakes at once as [Problems], each with its position and a remedy. [Explain]
+// [Load] reports all problems at once as [Problems], each with its position and a remedy. [Explain]
 // and [RunTests] evaluate the routing rules without sending files. [InForce] determines which
 // changes a running node can apply.
 //
 // Each section of the configuration has its own Go file, with its type, settings, defaults and
-// validation: network.go, uploader.go, collector.go, clusters.go, and route.go for the tests
+// validation: network.go, uploader.go, collector.go, clusters.go, and routetests.go for the tests
 // section. config.go has the top-level settings, and static.go reads the table of a static network.
 //
 // The package starts no part of a node and writes no files.

@@ -33,8 +33,8 @@ func (f fileReader) https(n ast.Node, path string) {
 }
 
 const (
-	remedyCert = "use a PEM file with the full certificate chain, such as certbot's fullchain.pem"
-	remedyPair = "set https.key to the certificate's private key, such as certbot's privkey.pem"
+	remedyCert       = "use a PEM file with the full certificate chain, such as certbot's fullchain.pem"
+	remedyPrivateKey = "set https.key to the certificate's private key, such as certbot's privkey.pem"
 )
 
 // loadCertificate reads the operator's certificate.
@@ -47,10 +47,10 @@ func (c *Config) loadCertificate() (ps Problems) {
 		ps.add(c.at("https.key"), remedyCert, "https.cert is missing")
 		return ps
 	case h.KeyFile == "":
-		ps.add(c.at("https.cert"), remedyPair, "https.key is missing")
+		ps.add(c.at("https.cert"), remedyPrivateKey, "https.key is missing")
 		return ps
 	}
-	key, ps := c.readSecret("https.key", h.KeyFile, remedyPair)
+	key, ps := c.readSecret("https.key", h.KeyFile, remedyPrivateKey)
 	chain, err := os.ReadFile(h.CertFile)
 	if err != nil {
 		ps.add(c.at("https.cert"), remedyRead(err, remedyCert), "https.cert: %s cannot be read: %v", h.CertFile, cause(err))
@@ -58,7 +58,7 @@ func (c *Config) loadCertificate() (ps Problems) {
 	if len(ps) > 0 {
 		return ps
 	}
-	chain = plainText(chain)
+	chain = decodeBOM(chain)
 	if !hasCertificates(chain) {
 		ps.add(c.at("https.cert"), remedyCert, "https.cert: %s contains no certificate or an invalid certificate", h.CertFile)
 		return ps
@@ -68,7 +68,7 @@ func (c *Config) loadCertificate() (ps Problems) {
 	case err != nil && bytes.Contains(key, []byte("ENCRYPTED")):
 		ps.add(c.at("https.key"), "remove the passphrase with: openssl pkey -in OLD -out NEW", "https.key: %s is encrypted with a passphrase", h.KeyFile)
 	case err != nil:
-		ps.add(c.at("https.key"), remedyPair, "https.key: %s is not the private key of the first certificate in %s: %s",
+		ps.add(c.at("https.key"), remedyPrivateKey, "https.key: %s is not the private key of the first certificate in %s: %s",
 			h.KeyFile, h.CertFile, strings.TrimPrefix(err.Error(), "tls: "))
 	case len(NamesOf(pair.Leaf)) == 0:
 		ps.add(c.at("https.cert"), "request a certificate that lists the node's names in subjectAltName", "https.cert: the certificate in %s has no DNS names or IP addresses, so clients reject it", h.CertFile)
@@ -102,9 +102,9 @@ func NamesOf(cert *x509.Certificate) []string {
 	return names
 }
 
-// certificateSoon is how long before a certificate expires the warning begins. A sixth of the
+// expiryWarningPeriod is how long before a certificate expires the warning begins. A sixth of the
 // certificate's lifetime is used if that is shorter. certbot renews earlier than either.
-const certificateSoon = 14 * 24 * time.Hour
+const expiryWarningPeriod = 14 * 24 * time.Hour
 
 // certificateWarnings warns about a certificate that browsers and curl reject or will soon reject.
 func (c Config) certificateWarnings(ps *Problems) {
@@ -114,12 +114,12 @@ func (c Config) certificateWarnings(ps *Problems) {
 	}
 	const renew = "renew it if you have not already, then run 'bucket-relay reload'"
 	leaf, now, at := cert.Leaf, time.Now(), c.at("https.cert")
-	names, ends := strings.Join(NamesOf(leaf), ", "), leaf.NotAfter.Format(time.DateOnly)
-	switch soon := min(certificateSoon, leaf.NotAfter.Sub(leaf.NotBefore)/6); {
+	names, expiry := strings.Join(NamesOf(leaf), ", "), leaf.NotAfter.Format(time.DateOnly)
+	switch soon := min(expiryWarningPeriod, leaf.NotAfter.Sub(leaf.NotBefore)/6); {
 	case now.After(leaf.NotAfter):
-		ps.add(at, renew, "the certificate for %s expired on %s, so browsers and curl reject it", names, ends)
+		ps.add(at, renew, "the certificate for %s expired on %s, so browsers and curl reject it", names, expiry)
 	case now.Add(soon).After(leaf.NotAfter):
-		ps.add(at, renew, "the certificate for %s expires on %s", names, ends)
+		ps.add(at, renew, "the certificate for %s expires on %s", names, expiry)
 	case now.Before(leaf.NotBefore):
 		ps.add(at, "check this machine's clock", "the certificate for %s is not valid until %s, so browsers and curl reject it",
 			names, leaf.NotBefore.Format(time.DateOnly))

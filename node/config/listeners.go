@@ -13,7 +13,7 @@ import (
 
 // listener is a listen address of the node and its purpose.
 type listener struct {
-	what string
+	role string
 	host string
 	port int
 	at   position
@@ -22,8 +22,8 @@ type listener struct {
 // String returns host:port.
 func (l listener) String() string { return net.JoinHostPort(l.host, strconv.Itoa(l.port)) }
 
-// clashes reports whether two listeners conflict over a port.
-func (l listener) clashes(m listener) bool {
+// conflicts reports whether two listeners conflict over a port.
+func (l listener) conflicts(m listener) bool {
 	if l.port != m.port || l.port == 0 {
 		return false
 	}
@@ -38,9 +38,9 @@ func (l listener) clashes(m listener) bool {
 // report.
 func (c Config) listeners() []listener {
 	var ls []listener
-	add := func(what, address string) {
+	add := func(role, address string) {
 		if host, port, err := splitAddress(address); err == nil {
-			ls = append(ls, listener{what: what, host: host, port: port, at: c.at(what)})
+			ls = append(ls, listener{role: role, host: host, port: port, at: c.at(role)})
 		}
 	}
 	add("http", c.HTTP)
@@ -61,12 +61,12 @@ func (c Config) listeners() []listener {
 func (c Config) checkListeners(ps *Problems) {
 	ls := c.listeners()
 	for i, l := range ls {
-		if j := slices.IndexFunc(ls[:i], l.clashes); j >= 0 {
-			ps.add(l.at, "give each listener its own port", "port %d is already used by %s%s", l.port, ls[j].what, onLine(ls[j].at))
+		if j := slices.IndexFunc(ls[:i], l.conflicts); j >= 0 {
+			ps.add(l.at, "give each listener its own port", "port %d is already used by %s%s", l.port, ls[j].role, onLine(ls[j].at))
 		}
 		if !c.Insecure && !c.isSecured(l) && !IsLoopback(l.host) {
-			ps.add(l.at, c.howToSecure()+"listen on 127.0.0.1, or set insecure: true if only trusted machines can reach the port",
-				"%s listens on %s without authentication, and other machines can reach it", l.what, l)
+			ps.add(l.at, c.authRemedy()+"listen on 127.0.0.1, or set insecure: true if only trusted machines can reach the port",
+				"%s listens on %s without authentication, and other machines can reach it", l.role, l)
 		}
 	}
 }
@@ -79,9 +79,9 @@ func (c Config) checkReachable(ps *Problems) {
 		return
 	}
 	for _, l := range c.listeners() {
-		if isEveryInterface(l.host) && (l.what != "http" || c.hasPeers()) {
+		if isEveryInterface(l.host) && (l.role != "http" || c.hasPeers()) {
 			ps.add(l.at, "set advertise to the IP address or DNS name that other nodes use to reach this machine",
-				"%s listens on every interface and advertise is not set, so the node has no address to announce", l.what)
+				"%s listens on every interface and advertise is not set, so the node has no address to announce", l.role)
 		}
 	}
 }
@@ -93,8 +93,8 @@ func (c Config) loopbackWarnings(ps *Problems) {
 			"advertise is %s, a loopback address that other machines cannot reach", c.Advertise)
 	}
 	for _, l := range c.listeners() {
-		if IsLoopback(l.host) && (l.what != "http" || c.Kind() == KindMember) {
-			ps.add(l.at, "listen on an address other than loopback", "%s listens on %s, which other machines in the network cannot reach", l.what, l)
+		if IsLoopback(l.host) && (l.role != "http" || c.Kind() == KindMember) {
+			ps.add(l.at, "listen on an address other than loopback", "%s listens on %s, which other machines in the network cannot reach", l.role, l)
 		}
 	}
 }
@@ -102,7 +102,7 @@ func (c Config) loopbackWarnings(ps *Problems) {
 // HiddenListeners warns about listeners that other machines must reach but whose host name resolves
 // only to loopback addresses. Debian resolves the machine's own name that way.
 func (c Config) HiddenListeners(lookup func(host string) ([]string, error)) (ps Problems) {
-	if !c.callsAway() {
+	if !c.hasRemotePeers() {
 		return nil
 	}
 	for _, l := range c.listeners() {
@@ -112,47 +112,47 @@ func (c Config) HiddenListeners(lookup func(host string) ([]string, error)) (ps 
 		ips, err := lookup(l.host)
 		if err == nil && !slices.ContainsFunc(ips, func(ip string) bool { return !IsLoopback(ip) }) {
 			ps.add(l.at, "listen on an IP address, or on every interface",
-				"%s listens on %s, which resolves to a loopback address on this machine, so other machines cannot reach it", l.what, l)
+				"%s listens on %s, which resolves to a loopback address on this machine, so other machines cannot reach it", l.role, l)
 		}
 	}
 	return ps
 }
 
-// busyListeners reports the addresses that the node cannot listen on, with the reasons.
-func (c Config) busyListeners(ctx context.Context) Problems {
+// checkBindable reports the addresses that the node cannot listen on, with the reasons.
+func (c Config) checkBindable(ctx context.Context) Problems {
 	var ps Problems
 	for _, l := range c.listeners() {
 		if l.port == 0 {
 			continue // any free port will do
 		}
-		err := l.try(ctx)
+		err := l.probe(ctx)
 		switch {
 		case errors.Is(err, syscall.EADDRINUSE):
-			ps.add(l.at, "stop the program that uses it, or choose another port", "%s: port %d is in use", l.what, l.port)
+			ps.add(l.at, "stop the program that uses it, or choose another port", "%s: port %d is in use", l.role, l.port)
 		case errors.Is(err, syscall.EADDRNOTAVAIL):
-			ps.add(l.at, "use an address of this machine, or 0.0.0.0 for every interface", "%s: %s is not an address of this machine", l.what, l.host)
+			ps.add(l.at, "use an address of this machine, or 0.0.0.0 for every interface", "%s: %s is not an address of this machine", l.role, l.host)
 		case errors.Is(err, syscall.EACCES):
-			ps.add(l.at, "use port 1024 or higher", "%s: this user is not permitted to listen on port %d", l.what, l.port)
+			ps.add(l.at, "use port 1024 or higher", "%s: this user is not permitted to listen on port %d", l.role, l.port)
 		case err != nil:
-			ps.add(l.at, "use an address of this machine", "%s: cannot listen on %s: %v", l.what, l, err)
+			ps.add(l.at, "use an address of this machine", "%s: cannot listen on %s: %v", l.role, l, err)
 		}
 	}
 	return ps
 }
 
-// try binds the address briefly. For gossip it tests both TCP and UDP.
-func (l listener) try(ctx context.Context) error {
+// probe binds the address briefly. For gossip it tests both TCP and UDP.
+func (l listener) probe(ctx context.Context) error {
 	var lc net.ListenConfig
-	streams, err := lc.Listen(ctx, "tcp", l.String())
+	tcp, err := lc.Listen(ctx, "tcp", l.String())
 	if err != nil {
 		return err
 	}
-	if err := streams.Close(); err != nil || l.what != "gossip" {
+	if err := tcp.Close(); err != nil || l.role != "gossip" {
 		return err
 	}
-	packets, err := lc.ListenPacket(ctx, "udp", l.String())
+	udp, err := lc.ListenPacket(ctx, "udp", l.String())
 	if err != nil {
 		return err
 	}
-	return packets.Close()
+	return udp.Close()
 }

@@ -83,8 +83,8 @@ func (c *Config) override(env func(string) string, flags Overrides) (ps Problems
 		if text == "" {
 			continue
 		}
-		maps.DeleteFunc(c.source.places, func(path string, _ position) bool { return strings.HasPrefix(path, s.path+"[") }) // items of the file's list
-		c.source.places[s.path] = at
+		maps.DeleteFunc(c.source.positions, func(path string, _ position) bool { return strings.HasPrefix(path, s.path+"[") }) // items of the file's list
+		c.source.positions[s.path] = at
 		switch to := s.value.(type) {
 		case *string:
 			*to = text
@@ -121,7 +121,7 @@ func (c *Config) override(env func(string) string, flags Overrides) (ps Problems
 // any. A relative path in a file is resolved against that file's directory. An empty environment
 // variable counts as unset.
 //
-// The error has type [Problems] and lists all mistakes. The Config is unusable after an error. Load
+// The error has type [Problems] and lists all problems. The Config is unusable after an error. Load
 // reads files and inspects directories, but does not create, open for writing or change anything. A
 // reload calls [Config.Again] and applies the result of [InForce].
 func Load(path string, env func(string) string, flags Overrides) (Config, error) {
@@ -129,12 +129,12 @@ func Load(path string, env func(string) string, flags Overrides) (Config, error)
 		path = env("BUCKET_RELAY_CONFIG")
 	}
 	c := defaultConfig(env)
-	if expanded, err := c.path("", path); err == nil && shellOnly.MatchString(path) {
+	if expanded, err := c.path("", path); err == nil && shellSyntax.MatchString(path) {
 		path = expanded
 	}
 	c.File = path
 	r := newReader(path)
-	c.source.places = r.places
+	c.source.positions = r.positions
 	if path != "" {
 		c.readFile(r)
 	}
@@ -148,7 +148,7 @@ func Load(path string, env func(string) string, flags Overrides) (Config, error)
 		return Config{}, r.problems.sorted(path)
 	}
 	c.Warnings = c.FindWarnings()
-	c.source.again = func() (Config, error) { return Load(path, env, flags) }
+	c.source.reload = func() (Config, error) { return Load(path, env, flags) }
 	return c, nil
 }
 
@@ -159,8 +159,8 @@ func (c *Config) readFile(r *reader) {
 		r.problems.add(position{file: c.File}, "pass the path of a readable file to --config", "cannot be read: %v", cause(err))
 		return
 	}
-	if isProgram(c.File) {
-		r.problems.add(position{file: c.File}, remedyProgram(c.File), "is a JavaScript configuration of bucket-relay for Node.js")
+	if isJavaScript(c.File) {
+		r.problems.add(position{file: c.File}, remedyImport(c.File), "is a JavaScript configuration of bucket-relay for Node.js")
 		return
 	}
 	fileReader{reader: r, base: filepath.Dir(c.File), c: c}.read(r.document(data))
@@ -174,12 +174,12 @@ func cause(err error) error {
 	return err
 }
 
-// isProgram reports whether a file is JavaScript, the configuration format of bucket-relay for
+// isJavaScript reports whether a file is JavaScript, the configuration format of bucket-relay for
 // Node.js.
-func isProgram(path string) bool { return strings.EqualFold(filepath.Ext(path), ".js") }
+func isJavaScript(path string) bool { return strings.EqualFold(filepath.Ext(path), ".js") }
 
-// remedyProgram returns a remedy with the command that imports a JavaScript configuration.
-func remedyProgram(path string) string {
+// remedyImport returns a remedy with the command that imports a JavaScript configuration.
+func remedyImport(path string) string {
 	if plainPath.MatchString(path) {
 		return "convert it with: bucket-relay import " + path
 	}

@@ -60,13 +60,13 @@ func (f fileReader) network(n ast.Node, path string) {
 		field{"join", f.texts(&net.Join)},
 		field{"key_file", f.path(&f.c.Security.KeyFile)},
 		field{"token_file", f.path(&f.c.Security.TokenFile)},
-		field{"bootstrap_expect", f.whole(&net.BootstrapExpect)},
+		field{"bootstrap_expect", f.integer(&net.BootstrapExpect)},
 		field{"servers", f.texts(&net.Servers)},
 		field{"heartbeat", f.duration(&net.Heartbeat)},
 		field{"static", f.path(&net.Static)},
-		field{"collector_port_start", f.whole(&net.PortStart)},
-		field{"raft_multiplier", f.whole(&net.RaftMultiplier)},
-		field{"max_voters", f.whole(&net.MaxVoters)},
+		field{"collector_port_start", f.integer(&net.PortStart)},
+		field{"raft_multiplier", f.integer(&net.RaftMultiplier)},
+		field{"max_voters", f.integer(&net.MaxVoters)},
 		field{"dead_after", f.duration(&net.DeadAfter)},
 	)
 }
@@ -112,13 +112,13 @@ func (c Config) checkNetwork(ps *Problems) {
 	if n.DeadAfter < time.Minute {
 		k.problem("dead_after", "use at least 1m, so that a node is not removed while it restarts", "dead_after %s is too short", n.DeadAfter)
 	}
-	k.within("collector_port_start", n.PortStart, 1, 65535)
-	k.within("raft_multiplier", n.RaftMultiplier, 1, 10)
+	k.inRange("collector_port_start", n.PortStart, 1, 65535)
+	k.inRange("raft_multiplier", n.RaftMultiplier, 1, 10)
 	if n.MaxVoters < 1 || n.MaxVoters > 9 || n.MaxVoters%2 == 0 {
 		k.problem("max_voters", "use 1, 3, 5, 7 or 9; an even number tolerates no more failures than the next lower odd number",
 			"max_voters cannot be %d", n.MaxVoters)
 	}
-	k.within("bootstrap_expect", n.BootstrapExpect, 0, maxExpect)
+	k.inRange("bootstrap_expect", n.BootstrapExpect, 0, maxExpect)
 	c.checkKind(k)
 	if c.Kind() == KindStatic && len(c.Clusters) > 0 {
 		ps.add(c.at("clusters"), "define the clusters and their modes in "+n.Static, "clusters cannot be combined with network.static")
@@ -174,15 +174,15 @@ func (c Config) checkServers(ps *Problems) {
 		at := c.at(fmt.Sprintf("network.servers[%d]", i), "network.servers")
 		const remedy = "use the URL of a member's admin API, such as http://n1:10088"
 		u, err := url.Parse(server)
-		var wrong, instead string
+		var problem, correction string
 		if err == nil {
-			wrong, instead = c.checkScheme(u.Scheme, server)
+			problem, correction = c.checkScheme(u.Scheme, server)
 		}
 		switch {
 		case err != nil:
 			ps.add(at, remedy, "servers: %s is not a valid URL", quote(server))
-		case wrong != "":
-			ps.add(at, instead, "%s", wrong)
+		case problem != "":
+			ps.add(at, correction, "%s", problem)
 		case u.Scheme != "http" && u.Scheme != "https" || u.Host == "":
 			ps.add(at, remedy, "servers: %s does not start with http:// or https:// and a host", quote(server))
 		case u.User != nil || u.RawQuery != "" || u.Fragment != "" || strings.Trim(u.Path, "/") != "":
@@ -215,8 +215,8 @@ func (c Config) isSelf(host string, port int) bool {
 	return IsLoopback(host) && (isEveryInterface(own) || IsLoopback(own) && (strings.EqualFold(host, "localhost") || strings.EqualFold(own, "localhost")))
 }
 
-// joins returns the hosts of the seeds other than this node.
-func (c Config) joins() (hosts []string) {
+// seedHosts returns the hosts of the seeds other than this node.
+func (c Config) seedHosts() (hosts []string) {
 	for _, address := range c.Network.Join {
 		if host, port, err := splitAddress(address); err == nil && !c.isSelf(host, port) {
 			hosts = append(hosts, host)
@@ -228,12 +228,12 @@ func (c Config) joins() (hosts []string) {
 // hasPeers reports whether this node is a member that joins other nodes or bootstraps a network
 // with them.
 func (c Config) hasPeers() bool {
-	return c.Kind() == KindMember && (c.Network.BootstrapExpect > 1 || len(c.joins()) > 0)
+	return c.Kind() == KindMember && (c.Network.BootstrapExpect > 1 || len(c.seedHosts()) > 0)
 }
 
-// callsAway reports whether a seed or server is on another machine.
-func (c Config) callsAway() bool {
-	hosts := c.joins()
+// hasRemotePeers reports whether a seed or server is on another machine.
+func (c Config) hasRemotePeers() bool {
+	hosts := c.seedHosts()
 	for _, server := range c.Network.Servers {
 		if u, err := url.Parse(server); err == nil {
 			hosts = append(hosts, u.Hostname())
@@ -244,7 +244,7 @@ func (c Config) callsAway() bool {
 
 // networkWarnings warns about network settings that are unusual but may be intended.
 func (c Config) networkWarnings(ps *Problems) {
-	n, k, alone := c.Network, c.checker(ps, "network"), len(c.joins()) == 0
+	n, k, alone := c.Network, c.checker(ps, "network"), len(c.seedHosts()) == 0
 	if n.BootstrapExpect > 0 && n.BootstrapExpect%2 == 0 {
 		k.problem("bootstrap_expect", "use an odd number",
 			"bootstrap_expect is %d: that many voters tolerate no more failures than %d voters", n.BootstrapExpect, n.BootstrapExpect-1)
@@ -261,7 +261,7 @@ func (c Config) networkWarnings(ps *Problems) {
 		k.problem("join", "add another node to join, or remove join to form a single-node network",
 			"join lists no other node, so this node waits until another node contacts it")
 	}
-	if c.callsAway() {
+	if c.hasRemotePeers() {
 		c.loopbackWarnings(ps)
 	}
 }

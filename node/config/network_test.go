@@ -118,7 +118,7 @@ func TestOwnAddressIsKnown(t *testing.T) {
 func TestNetworkWarnings(t *testing.T) {
 	dir := configDir(t)
 	const listeners = "http: 10.0.0.1:10088\nraft: 10.0.0.1:10089\ngossip: 10.0.0.1:10090\ninsecure: true\n"
-	const role = "uploaders: [ { spool: out, nexthop: [ { match: '', cluster: nowhere } ] } ]\n"
+	const spoolSettings = "uploaders: [ { spool: out, nexthop: [ { match: '', cluster: nowhere } ] } ]\n"
 	for text, want := range map[string][]string{
 		"": nil,
 		listeners + "network: { join: [n2:10090], bootstrap_expect: 3 }\n":                          nil,
@@ -134,7 +134,7 @@ func TestNetworkWarnings(t *testing.T) {
 		"network: { servers: [http://n2] }\ncollectors: [ { cluster: c, spool: in } ]\n":            {"the collector listens on 127.0.0.1:0"},
 		"network: { servers: ['http://127.0.0.1:1'] }\ncollectors: [ { cluster: c, spool: in } ]\n": nil,
 	} {
-		c := mustLoad(t, dir, text+role)
+		c := mustLoad(t, dir, text+spoolSettings)
 		ok := len(c.Warnings) == len(want)
 		for i, w := range c.Warnings {
 			ok = ok && strings.Contains(w.Message, want[i]) && w.Remedy != ""

@@ -17,33 +17,33 @@ func (c Config) Obstacles(ctx context.Context, running func() bool) Problems {
 // now: missing directories, files that the account may not use, and unavailable addresses. A nil
 // account is the caller's own. If an address is in use, running is called to ask whether the node
 // itself has it. ObstaclesFor changes nothing, but binds each port for a moment.
-func (c Config) ObstaclesFor(ctx context.Context, as *Account, running func() bool) Problems {
+func (c Config) ObstaclesFor(ctx context.Context, account *Account, running func() bool) Problems {
 	ps := &Problems{}
-	if as == nil {
+	if account == nil {
 		c.checkAccess(ps, "this user", "if the node runs as another user, check with --user")
-	} else if err := as.run(func() {
-		c.checkAccess(ps, "user "+as.Name, "under systemd, add the user to a group with SupplementaryGroups")
-		c.checkFiles(ps, "user "+as.Name)
+	} else if err := account.run(func() {
+		c.checkAccess(ps, "user "+account.Name, "under systemd, add the user to a group with SupplementaryGroups")
+		c.checkFiles(ps, "user "+account.Name)
 	}); err != nil {
-		ps.add(position{file: c.File}, "run the check as that user", "the permissions of user %s were not tested: %v", as.Name, err)
+		ps.add(position{file: c.File}, "run the check as that user", "the permissions of user %s were not tested: %v", account.Name, err)
 	}
-	if busy := c.busyListeners(ctx); len(busy) > 0 && !running() {
+	if busy := c.checkBindable(ctx); len(busy) > 0 && !running() {
 		*ps = append(*ps, busy...)
 	}
 	return ps.sorted(c.File)
 }
 
-// checkAccess tests the calling thread's access to every configured directory. who names
+// checkAccess tests the calling thread's access to every configured directory. subject names
 // the user, and hint completes the remedy.
-func (c Config) checkAccess(ps *Problems, who, hint string) {
+func (c Config) checkAccess(ps *Problems, subject, hint string) {
 	for _, u := range c.directories() {
-		if _, err := os.Stat(u.path); errors.Is(err, os.ErrNotExist) && u.what != "data_dir" {
-			ps.add(u.at, "mount, restore or create it; the node waits for it", "%s %s does not exist", u.what, u.path)
+		if _, err := os.Stat(u.path); errors.Is(err, os.ErrNotExist) && u.role != roleDataDir {
+			ps.add(u.at, "mount, restore or create it; the node waits for it", "%s %s does not exist", u.role, u.path)
 			continue
 		}
-		for _, path := range ownPaths(u) {
-			if err := mayChange(path); err != nil {
-				ps.add(u.at, "give the user access; "+hint, "%s: %s cannot read and write %s: %v", u.what, who, path, cause(err))
+		for _, path := range managedPaths(u) {
+			if err := checkWritable(path); err != nil {
+				ps.add(u.at, "give the user access; "+hint, "%s: %s cannot read and write %s: %v", u.role, subject, path, cause(err))
 				break // the other paths most likely have the same cause
 			}
 		}
@@ -51,25 +51,25 @@ func (c Config) checkAccess(ps *Problems, who, hint string) {
 }
 
 // checkFiles tests whether the calling thread may read the files that Load has read.
-func (c Config) checkFiles(ps *Problems, who string) {
-	for _, path := range c.ownFiles() {
-		if errors.Is(mayRead(path), os.ErrPermission) {
-			ps.add(position{file: c.File}, "let the user or its group read the file", "%s cannot read %s", who, path)
+func (c Config) checkFiles(ps *Problems, subject string) {
+	for _, path := range c.configFiles() {
+		if errors.Is(checkReadable(path), os.ErrPermission) {
+			ps.add(position{file: c.File}, "let the user or its group read the file", "%s cannot read %s", subject, path)
 		}
 	}
 }
 
-// ownFiles returns the files that the node reads at the start.
-func (c Config) ownFiles() []string {
+// configFiles returns the files that the node reads at the start.
+func (c Config) configFiles() []string {
 	files := []string{c.File, c.Network.Static, c.Security.KeyFile, c.Security.TokenFile, c.Security.HTTPS.CertFile, c.Security.HTTPS.KeyFile}
 	return slices.DeleteFunc(files, func(path string) bool { return path == "" })
 }
 
-// ownPaths returns a directory and the existing paths that the node created in it: two levels of
+// managedPaths returns a directory and the existing paths that the node created in it: two levels of
 // data_dir, or the direct entries of a spool's .relay. It does not list queued files. For a missing
 // data_dir it returns the nearest existing ancestor, in which the node would create it.
-func ownPaths(u use) []string {
-	if u.what != "data_dir" {
+func managedPaths(u directory) []string {
+	if u.role != roleDataDir {
 		return append([]string{u.path}, withEntries(filepath.Join(u.path, relayDir))...)
 	}
 	top := u.path

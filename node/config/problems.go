@@ -8,15 +8,15 @@ import (
 	"unicode/utf8"
 )
 
-// Problem is one mistake in a configuration and what to do about it.
+// Problem is one error or warning in a configuration, with its remedy.
 type Problem struct {
-	// File is the file, flag ("--http") or environment variable that contains the mistake.
+	// File is the file, flag ("--http") or environment variable that contains the problem.
 	File string
 	// Line and Col count from 1. They are 0 if there is no position.
 	Line, Col int
 	// Message says what is wrong, in lower case and without a full stop.
 	Message string
-	// Remedy says what to write or to run instead. It is never empty.
+	// Remedy says how to correct the problem. It is never empty.
 	Remedy string
 }
 
@@ -37,7 +37,7 @@ func (p Problem) Place() string {
 	return fmt.Sprintf("%s:%d:%d", p.File, p.Line, max(p.Col, 1))
 }
 
-// Problems lists all mistakes in a configuration. The configuration file comes first, and the
+// Problems lists all problems in a configuration. The configuration file comes first, and the
 // problems of each file are sorted by line. An error of this type is never empty.
 type Problems []Problem
 
@@ -108,9 +108,9 @@ func quote(s string) string {
 	return fmt.Sprintf("%q", s)
 }
 
-// nearest returns the candidate of which s is most likely a misspelling, or "". It ignores case,
+// closestMatch returns the candidate of which s is most likely a misspelling, or "". It ignores case,
 // hyphens and underscores.
-func nearest(s string, candidates []string) string {
+func closestMatch(s string, candidates []string) string {
 	fold := strings.NewReplacer("-", "", "_", "").Replace
 	s = fold(strings.ToLower(s))
 	best, least := "", 3

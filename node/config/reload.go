@@ -17,7 +17,7 @@ func InForce(running, next Config) Config {
 	c.HTTP, c.Raft, c.Gossip = running.HTTP, running.Raft, running.Gossip
 	c.Log.Format, c.Log.HistoryBytes = running.Log.Format, running.Log.HistoryBytes
 	c.Network, c.Clusters = running.Network, running.Clusters
-	if !running.isClosed() {
+	if !running.hasCredentials() {
 		c.Insecure = running.Insecure
 	}
 	if (c.Security.Keys == nil) != (running.Security.Keys == nil) {
@@ -34,31 +34,31 @@ func InForce(running, next Config) Config {
 
 // Again reloads the configuration from the same file, flags and environment. See [Load].
 func (c Config) Again() (Config, error) {
-	if c.source.again == nil {
+	if c.source.reload == nil {
 		return Config{}, errors.New("the configuration did not come from a file")
 	}
-	return c.source.again()
+	return c.source.reload()
 }
 
 // Differences lists the settings that differ between two configurations, by their names in the file
 // and in a fixed order. Outboxes and inboxes are matched by path, so their order does not matter.
-func Differences(was, is Config) []string {
-	if !reflect.DeepEqual(was.Network, is.Network) {
-		was.Table = is.Table // a table change is part of the network change
+func Differences(before, after Config) []string {
+	if !reflect.DeepEqual(before.Network, after.Network) {
+		before.Table = after.Table // a table change is part of the network change
 	}
-	all := differing(was.values(), is.values())
-	all = append(all, roleDifferences("outbox", was.outboxes(), is.outboxes())...)
-	return append(all, roleDifferences("inbox", was.inboxes(), is.inboxes())...)
+	all := changedSettings(before.values(), after.values())
+	all = append(all, spoolDifferences("outbox", before.outboxes(), after.outboxes())...)
+	return append(all, spoolDifferences("inbox", before.inboxes(), after.inboxes())...)
 }
 
-// value is the name and value of a setting.
-type value struct {
-	key string
-	is  any
+// namedValue is the name and value of a setting.
+type namedValue struct {
+	name  string
+	value any
 }
 
-func (c Config) values() []value {
-	return []value{
+func (c Config) values() []namedValue {
+	return []namedValue{
 		{"name", c.Name}, {"data_dir", c.DataDir}, {"http", c.HTTP}, {"raft", c.Raft}, {"gossip", c.Gossip},
 		{"advertise", c.Advertise}, {"http_names", c.HTTPNames}, {"insecure", c.Insecure},
 		{"plain_from", c.Security.PlainFrom}, {"https", c.Security.HTTPS.chain()},
@@ -80,36 +80,36 @@ func (h HTTPS) chain() [][]byte {
 // SameButRules reports whether two outboxes differ only in nexthop, filter and final_names. A reload
 // applies those at once. Any other change closes the outbox and opens it again.
 func (u Uploader) SameButRules(v Uploader) bool {
-	if expression(u.Ignore) != expression(v.Ignore) {
+	if patternText(u.Ignore) != patternText(v.Ignore) {
 		return false
 	}
 	u.Nexthop, u.Filter, u.FinalNames, u.Ignore = v.Nexthop, v.Filter, v.FinalNames, v.Ignore
 	return reflect.DeepEqual(u, v)
 }
 
-// isClosed reports whether the node has a network key or a token. Only then can a reload change the
+// hasCredentials reports whether the node has a network key or a token. Only then can a reload change the
 // insecure setting.
-func (c Config) isClosed() bool { return c.Security.Keys != nil || c.Security.Token != "" }
+func (c Config) hasCredentials() bool { return c.Security.Keys != nil || c.Security.Token != "" }
 
-func differing(was, is []value) (keys []string) {
-	for i, v := range was {
-		if !reflect.DeepEqual(v.is, is[i].is) {
-			keys = append(keys, v.key)
+func changedSettings(before, after []namedValue) (keys []string) {
+	for i, v := range before {
+		if !reflect.DeepEqual(v.value, after[i].value) {
+			keys = append(keys, v.name)
 		}
 	}
 	return keys
 }
 
-// role is an outbox or an inbox with its settings.
-type role struct {
+// spoolSettings is an outbox or an inbox with its settings.
+type spoolSettings struct {
 	path   string
-	values []value
+	values []namedValue
 }
 
-func (c Config) outboxes() (all []role) {
+func (c Config) outboxes() (all []spoolSettings) {
 	for _, u := range c.Uploaders {
-		all = append(all, role{u.Spool, []value{
-			{"name", u.Name}, {"nexthop", u.Nexthop.String()}, {"filter", expression(u.Filter)}, {"ignore", expression(u.Ignore)}, {"final_names", expression(u.FinalNames)},
+		all = append(all, spoolSettings{u.Spool, []namedValue{
+			{"name", u.Name}, {"nexthop", u.Nexthop.String()}, {"filter", patternText(u.Filter)}, {"ignore", patternText(u.Ignore)}, {"final_names", patternText(u.FinalNames)},
 			{"ready", u.Ready}, {"settle", u.Settle}, {"after", u.Archive}, {"keep", u.Keep}, {"max_age", u.MaxAge}, {"rate", u.Rate},
 			{"subdirectories", u.Subdirectories}, {"watch", u.Watch}, {"cron_time", u.CronTime}, {"max_conn", u.MaxConn}, {"window", u.Window},
 		}})
@@ -117,9 +117,9 @@ func (c Config) outboxes() (all []role) {
 	return all
 }
 
-func (c Config) inboxes() (all []role) {
+func (c Config) inboxes() (all []spoolSettings) {
 	for _, col := range c.Collectors {
-		all = append(all, role{col.Spool, []value{
+		all = append(all, spoolSettings{col.Spool, []namedValue{
 			{"cluster", col.Cluster}, {"id", col.ID}, {"address", col.Address}, {"port", col.Port}, {"on_conflict", col.OnConflict},
 			{"subdirectories", col.Subdirectories}, {"file_mode", col.FileMode}, {"file_group", col.FileGroup}, {"max_file_size", col.MaxFileBytes}, {"reserve", col.ReserveBytes},
 		}})
@@ -127,30 +127,30 @@ func (c Config) inboxes() (all []role) {
 	return all
 }
 
-// expression returns the source text of e, or nil if e is nil.
-func expression(e *regexp.Regexp) any {
+// patternText returns the source text of e, or nil if e is nil.
+func patternText(e *regexp.Regexp) any {
 	if e == nil {
 		return nil
 	}
 	return e.String()
 }
 
-// roleDifferences lists removed, changed and new roles, matched by path.
-func roleDifferences(what string, was, is []role) (all []string) {
-	find := func(in []role, path string) int {
-		return slices.IndexFunc(in, func(r role) bool { return r.path == path })
+// spoolDifferences lists removed, changed and new outboxes or inboxes, matched by path.
+func spoolDifferences(kind string, before, after []spoolSettings) (all []string) {
+	find := func(in []spoolSettings, path string) int {
+		return slices.IndexFunc(in, func(r spoolSettings) bool { return r.path == path })
 	}
-	for _, r := range was {
-		i := find(is, r.path)
+	for _, r := range before {
+		i := find(after, r.path)
 		if i < 0 {
-			all = append(all, fmt.Sprintf("%s %s was removed", what, r.path))
-		} else if keys := differing(r.values, is[i].values); len(keys) > 0 {
-			all = append(all, fmt.Sprintf("%s %s: %s", what, r.path, strings.Join(keys, ", ")))
+			all = append(all, fmt.Sprintf("%s %s was removed", kind, r.path))
+		} else if keys := changedSettings(r.values, after[i].values); len(keys) > 0 {
+			all = append(all, fmt.Sprintf("%s %s: %s", kind, r.path, strings.Join(keys, ", ")))
 		}
 	}
-	for _, r := range is {
-		if find(was, r.path) < 0 {
-			all = append(all, fmt.Sprintf("%s %s was added", what, r.path))
+	for _, r := range after {
+		if find(before, r.path) < 0 {
+			all = append(all, fmt.Sprintf("%s %s was added", kind, r.path))
 		}
 	}
 	return all

@@ -54,36 +54,36 @@ func (c *Config) loadKeys() (ps Problems) {
 
 // withoutRemedy strips the advice from an error message, for a problem that has its own remedy.
 func withoutRemedy(err error) error {
-	what, _, _ := strings.Cut(err.Error(), "; ")
-	return errors.New(what)
+	message, _, _ := strings.Cut(err.Error(), "; ")
+	return errors.New(message)
 }
 
-// isSecret reports whether only its owner can access a file. Group access is allowed if root owns
+// hasPrivateMode reports whether only its owner can access a file. Group access is allowed if root owns
 // the file. Any mode is allowed for secrets that systemd, Docker or Kubernetes provide, because
 // only one service can see them.
-func isSecret(path string, info fs.FileInfo) bool {
+func hasPrivateMode(path string, info fs.FileInfo) bool {
 	const group, others = 0o070, 0o007
 	mode := info.Mode().Perm()
 	if runtime.GOOS == "windows" || mode&(group|others) == 0 || mode&others == 0 && ownedByRoot(info) {
 		return true
 	}
 	dir := filepath.Dir(path)
-	_, notKubernetes := os.Lstat(filepath.Join(dir, "..data"))
-	return dir == os.Getenv("CREDENTIALS_DIRECTORY") || dir == "/run/secrets" || notKubernetes == nil
+	_, statErr := os.Lstat(filepath.Join(dir, "..data"))
+	return dir == os.Getenv("CREDENTIALS_DIRECTORY") || dir == "/run/secrets" || statErr == nil
 }
 
 // prefixes reads IP addresses and CIDR prefixes.
-func (r *reader) prefixes(to *[]netip.Prefix) take {
+func (r *reader) prefixes(to *[]netip.Prefix) decodeFunc {
 	return func(n ast.Node, path string) {
 		var texts []string
 		r.texts(&texts)(n, path)
 		for _, text := range texts {
 			prefix, err := netip.ParsePrefix(text)
-			if ip, notIP := netip.ParseAddr(text); notIP == nil {
+			if ip, addrErr := netip.ParseAddr(text); addrErr == nil {
 				prefix, err = netip.PrefixFrom(ip, ip.BitLen()), nil
 			}
 			if err != nil {
-				r.problems.add(r.at(n), "use IP addresses or CIDR ranges, such as [127.0.0.1, 10.0.5.0/24]", "%s: %s is not an IP address or CIDR range", last(path), quote(text))
+				r.problems.add(r.at(n), "use IP addresses or CIDR ranges, such as [127.0.0.1, 10.0.5.0/24]", "%s: %s is not an IP address or CIDR range", settingName(path), quote(text))
 				continue
 			}
 			*to = append(*to, prefix.Masked())

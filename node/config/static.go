@@ -43,8 +43,8 @@ func loadStatic(path string) (fsm.Table, Problems) {
 		s.problems.add(position{file: path}, "create the file or correct network.static", "cannot be read: %v", cause(err))
 		return s.table, s.problems
 	}
-	if isProgram(path) {
-		s.problems.add(position{file: path}, remedyProgram(path), "is a JavaScript static network file of bucket-relay for Node.js")
+	if isJavaScript(path) {
+		s.problems.add(position{file: path}, remedyImport(path), "is a JavaScript static network file of bucket-relay for Node.js")
 		return s.table, s.problems
 	}
 	doc := s.document(data)
@@ -52,7 +52,7 @@ func loadStatic(path string) (fsm.Table, Problems) {
 		s.problems.add(position{file: path, line: 1, col: 1}, remedyStatic, "the file is empty")
 	}
 	s.mapping(doc, "", field{"clusters", s.clusters})
-	if m, ok := doc.(*ast.MappingNode); ok && !s.places.given("clusters") {
+	if m, ok := doc.(*ast.MappingNode); ok && !s.positions.given("clusters") {
 		s.problems.add(s.at(m), remedyStatic, "clusters is missing")
 	}
 	return s.table, s.problems.sorted(path)
@@ -93,7 +93,7 @@ func (s staticReader) collector(cluster fsm.ClusterName, n ast.Node, path string
 	s.mapping(n, path,
 		field{"id", s.text((*string)(&c.ID))},
 		field{"address", s.text(&c.Address)},
-		field{"port", s.whole(&c.Port)},
+		field{"port", s.integer(&c.Port)},
 		field{"state", s.text((*string)(&c.State))},
 	)
 	if len(s.problems) == before {
@@ -113,16 +113,16 @@ func (s staticReader) collector(cluster fsm.ClusterName, n ast.Node, path string
 }
 
 func (s staticReader) checkCollector(c fsm.Collector, at position) {
-	const all = "use the form { id: ID, address: HOST, port: 10100 }"
+	const remedy = "use the form { id: ID, address: HOST, port: 10100 }"
 	switch {
 	case c.ID == "":
-		s.problems.add(at, all, "id is missing from the collector")
+		s.problems.add(at, remedy, "id is missing from the collector")
 	case fsm.CheckIdent(string(c.ID)) != nil:
 		s.problems.add(at, remedyIdent, "id %s is not a valid name", quote(string(c.ID)))
 	}
 	switch {
 	case c.Address == "":
-		s.problems.add(at, all, "address is missing from the collector")
+		s.problems.add(at, remedy, "address is missing from the collector")
 	case !isHost(c.Address):
 		s.problems.add(at, "use an IP address or a DNS name, without a port", "address %s is not an IP address or host name", quote(c.Address))
 	case isEveryInterface(c.Address):
@@ -130,7 +130,7 @@ func (s staticReader) checkCollector(c fsm.Collector, at position) {
 	}
 	switch {
 	case c.Port == 0:
-		s.problems.add(at, all, "port is missing from the collector")
+		s.problems.add(at, remedy, "port is missing from the collector")
 	case c.Port < 1 || c.Port > 65535:
 		s.problems.add(at, "use a number from 1 to 65535", "port %d is out of range", c.Port)
 	}

@@ -27,7 +27,7 @@ func (s Secret) MarshalText() ([]byte, error) { return []byte("secret"), nil }
 // can read. remedy is the advice for a missing file.
 func (c *Config) readSecret(key, path, remedy string) (text []byte, ps Problems) {
 	info, err := os.Stat(path)
-	if err == nil && !isSecret(path, info) {
+	if err == nil && !hasPrivateMode(path, info) {
 		ps.add(c.at(key), fmt.Sprintf(remedyKeyMode, path), "%s: %s is accessible to other users of this machine", key, path)
 		return nil, ps
 	}
@@ -37,15 +37,15 @@ func (c *Config) readSecret(key, path, remedy string) (text []byte, ps Problems)
 	if err != nil {
 		ps.add(c.at(key), remedyRead(err, remedy), "%s: %s cannot be read: %v", key, path, cause(err))
 	}
-	return plainText(text), ps
+	return decodeBOM(text), ps
 }
 
 // remedyRead returns the remedy for a permission error, or otherwise for any other read error.
-func remedyRead(err error, otherwise string) string {
+func remedyRead(err error, fallback string) string {
 	if errors.Is(err, fs.ErrPermission) {
 		return "give the node's user access to the file and its parent directories, or use a copy that this user owns"
 	}
-	return otherwise
+	return fallback
 }
 
 const remedyToken = "run 'bucket-relay token new' on a member and save the token in this file"
@@ -92,10 +92,10 @@ func (c Config) tokenWarnings(ps *Problems) {
 
 // checkScheme requires https for a client node with a token, and http for one without.
 func (c Config) checkScheme(scheme, server string) (problem, remedy string) {
-	switch closed := c.Security.TokenFile != ""; {
-	case closed && scheme == "http":
+	switch hasToken := c.Security.TokenFile != ""; {
+	case hasToken && scheme == "http":
 		return fmt.Sprintf("servers: %s would send the token unencrypted", quote(server)), "use " + strings.Replace(server, "http://", "https://", 1)
-	case !closed && scheme == "https":
+	case !hasToken && scheme == "https":
 		return fmt.Sprintf("servers: %s needs a token, but network.token_file is not set", quote(server)),
 			"set it to a file with a token from 'bucket-relay token new', or use http:// if the members have no network key"
 	}
@@ -105,11 +105,11 @@ func (c Config) checkScheme(scheme, server string) (problem, remedy string) {
 // isSecured reports whether a listener authenticates its clients. The admin API of a client node
 // does not.
 func (c Config) isSecured(l listener) bool {
-	return c.Security.KeyFile != "" || c.Security.TokenFile != "" && l.what != "http"
+	return c.Security.KeyFile != "" || c.Security.TokenFile != "" && l.role != "http"
 }
 
-// howToSecure returns the first part of the remedy for an unsecured listener.
-func (c Config) howToSecure() string {
+// authRemedy returns the first part of the remedy for an unsecured listener.
+func (c Config) authRemedy() string {
 	switch {
 	case c.Kind() != KindClient:
 		return "set network.key_file on all nodes, "

@@ -103,7 +103,7 @@ func (f fileReader) uploaders(n ast.Node, path string) {
 			field{"subdirectories", f.boolean(&u.Subdirectories)},
 			field{"cron_time", f.text(&u.CronTime)},
 			field{"watch", f.boolean(&u.Watch)},
-			field{"max_conn", f.whole(&u.MaxConn)},
+			field{"max_conn", f.integer(&u.MaxConn)},
 			field{"filter", f.regexp(&u.Filter)},
 			field{"ignore", f.regexp(&u.Ignore)},
 			field{"final_names", f.regexp(&u.FinalNames)},
@@ -111,7 +111,7 @@ func (f fileReader) uploaders(n ast.Node, path string) {
 			field{"after", f.after(&u)},
 			field{"ready", f.text(&u.Ready)},
 			field{"settle", f.duration(&u.Settle)},
-			field{"window", f.whole(&u.Window)},
+			field{"window", f.integer(&u.Window)},
 			field{"max_age", f.duration(&u.MaxAge)},
 			field{"rate", f.rate(&u.Rate)},
 		)
@@ -134,7 +134,7 @@ func (c Config) checkUploader(ps *Problems, i int) {
 		k.missing("nexthop", "add a routing rule, such as nexthop: [ { match: '', cluster: NAME } ]")
 	}
 	if u.Name != u.Spool { // the default name is the path, which need not be an identifier
-		k.legal("name", u.Name)
+		k.identifier("name", u.Name)
 		for j, other := range c.Uploaders[:i] {
 			if u.Name == other.Name {
 				k.problem("name", "give each uploader a unique name", "name %s is already used by another uploader%s", quote(u.Name), onLine(c.at(fmt.Sprintf("uploaders[%d].name", j))))
@@ -148,8 +148,8 @@ func (c Config) checkUploader(ps *Problems, i int) {
 		k.problem("ignore", "set a pattern or remove the setting", "ignore is empty, which matches every file")
 	}
 	k.oneOf("ready", u.Ready, "auto", "done-file", "quiet", "rename")
-	k.within("max_conn", u.MaxConn, 1, 1000)
-	k.within("window", u.Window, 1, 1_000_000)
+	k.inRange("max_conn", u.MaxConn, 1, 1000)
+	k.inRange("window", u.Window, 1, 1_000_000)
 	if u.Settle <= 0 || u.Settle > time.Hour {
 		k.problem("settle", "use more than 0s and at most 1h", "settle %s is out of range", u.Settle)
 	}
@@ -168,7 +168,7 @@ func (c Config) checkUploader(ps *Problems, i int) {
 }
 
 // nexthop reads a list of rules or one expression.
-func (f fileReader) nexthop(to *routing.Rules) take {
+func (f fileReader) nexthop(to *routing.Rules) decodeFunc {
 	return func(n ast.Node, path string) {
 		switch n.(type) {
 		case *ast.SequenceNode:
@@ -207,7 +207,7 @@ func (f fileReader) rules(n ast.Node, path string) routing.Rules {
 			field{"cluster", f.clusterNames(&r.Clusters)},
 		)
 		for _, key := range []string{"match", "cluster"} {
-			if _, ok := n.(*ast.MappingNode); ok && !f.places.given(join(path, key)) {
+			if _, ok := n.(*ast.MappingNode); ok && !f.positions.given(join(path, key)) {
 				f.problems.add(f.at(n), `use the form { match: '\.json$', cluster: NAME }; match: '' matches every file`,
 					"%s is missing from the rule", key)
 			}
@@ -231,11 +231,11 @@ func (f fileReader) rules(n ast.Node, path string) routing.Rules {
 const remedyAfter = `use delete or { archive: DIR }`
 
 // after reads the setting that deletes or archives delivered files.
-func (f fileReader) after(u *Uploader) take {
+func (f fileReader) after(u *Uploader) decodeFunc {
 	return func(n ast.Node, path string) {
 		if _, ok := n.(*ast.MappingNode); ok {
 			f.mapping(n, path, field{"archive", f.path(&u.Archive)}, field{"keep", f.duration(&u.Keep)})
-			if !f.places.given(join(path, "archive")) {
+			if !f.positions.given(join(path, "archive")) {
 				f.problems.add(f.at(n), remedyAfter, "after.archive is missing")
 			}
 			return

@@ -28,25 +28,25 @@ func (r *reader) str(n ast.Node, path string) (string, bool) {
 		s = strings.TrimRight(v.Value.Value, "\n")
 	case *ast.IntegerNode, *ast.FloatNode, *ast.BoolNode:
 		r.problems.add(r.at(n), fmt.Sprintf("put it in quotes: '%s'", n.GetToken().Value),
-			"%s must be a string, not %s", last(path), kind(n))
+			"%s must be a string, not %s", settingName(path), describe(n))
 		return "", false
 	default:
 		r.wrongType(n, path, "a string")
 		return "", false
 	}
 	if s == "" {
-		r.problems.add(r.at(n), "give it a value or remove the setting", "%s is empty", last(path))
+		r.problems.add(r.at(n), "give it a value or remove the setting", "%s is empty", settingName(path))
 		return "", false
 	}
-	if why, ok := strings.CutPrefix(s, Untranslated); ok {
-		r.problems.add(r.at(n), "replace the placeholder with a value", "%s could not be imported: %s", last(path), why)
+	if reason, ok := strings.CutPrefix(s, Untranslated); ok {
+		r.problems.add(r.at(n), "replace the placeholder with a value", "%s could not be imported: %s", settingName(path), reason)
 		return "", false
 	}
 	return s, true
 }
 
 // text reads a non-empty string.
-func (r *reader) text(to *string) take {
+func (r *reader) text(to *string) decodeFunc {
 	return func(n ast.Node, path string) {
 		if s, ok := r.str(n, path); ok {
 			*to = s
@@ -55,7 +55,7 @@ func (r *reader) text(to *string) take {
 }
 
 // boolean reads true or false.
-func (r *reader) boolean(to *bool) take {
+func (r *reader) boolean(to *bool) decodeFunc {
 	return func(n ast.Node, path string) {
 		if b, ok := n.(*ast.BoolNode); ok {
 			*to = b.Value
@@ -65,8 +65,8 @@ func (r *reader) boolean(to *bool) take {
 	}
 }
 
-// whole reads a decimal integer.
-func (r *reader) whole(to *int) take {
+// integer reads a decimal integer.
+func (r *reader) integer(to *int) decodeFunc {
 	return func(n ast.Node, path string) {
 		if _, ok := n.(*ast.IntegerNode); ok {
 			if i, err := strconv.Atoi(n.GetToken().Value); err == nil {
@@ -79,7 +79,7 @@ func (r *reader) whole(to *int) take {
 }
 
 // parsed reads a string or an integer, and passes its literal text to parse.
-func parsed[T any](r *reader, to *T, want, remedy string, parse func(string) (T, error)) take {
+func parsed[T any](r *reader, to *T, want, remedy string, parse func(string) (T, error)) decodeFunc {
 	return func(n ast.Node, path string) {
 		text, ok := "", false
 		switch n.(type) {
@@ -95,7 +95,7 @@ func parsed[T any](r *reader, to *T, want, remedy string, parse func(string) (T,
 		}
 		v, err := parse(text)
 		if err != nil {
-			r.problems.add(r.at(n), remedy, "%s: %v", last(path), err)
+			r.problems.add(r.at(n), remedy, "%s: %v", settingName(path), err)
 			return
 		}
 		*to = v
@@ -103,7 +103,7 @@ func parsed[T any](r *reader, to *T, want, remedy string, parse func(string) (T,
 }
 
 // duration reads a duration such as 30s or 30d.
-func (r *reader) duration(to *time.Duration) take {
+func (r *reader) duration(to *time.Duration) decodeFunc {
 	return parsed(r, to, "a duration such as 30s", "use a number with a unit, such as 500ms, 30s, 5m, 72h or 30d", func(s string) (time.Duration, error) {
 		if days, ok := strings.CutSuffix(s, "d"); ok {
 			if n, err := strconv.ParseUint(days, 10, 16); err == nil { // 16 bits of days cannot overflow a Duration
@@ -119,12 +119,12 @@ func (r *reader) duration(to *time.Duration) take {
 }
 
 // size reads a number of bytes.
-func (r *reader) size(to *int64) take {
+func (r *reader) size(to *int64) decodeFunc {
 	return parsed(r, to, "a size such as 2GiB", "use an integer with an optional unit, such as 500KB, 64MiB or 2GiB", parseSize)
 }
 
 // rate reads a number of bytes per second.
-func (r *reader) rate(to *int64) take {
+func (r *reader) rate(to *int64) decodeFunc {
 	return parsed(r, to, "a rate such as 10MB/s", "use bytes per second, such as 10MB/s (80 Mbit/s)", func(s string) (int64, error) {
 		size, ok := strings.CutSuffix(s, "/s")
 		if !ok && s != "0" {
@@ -135,21 +135,21 @@ func (r *reader) rate(to *int64) take {
 }
 
 // fileMode reads permission bits in octal, quoted or not.
-func (r *reader) fileMode(to *fs.FileMode) take {
+func (r *reader) fileMode(to *fs.FileMode) decodeFunc {
 	return parsed(r, to, `an octal mode such as "0640"`, `use octal permissions as for chmod, such as "0640"`, parseFileMode)
 }
 
 // group reads a group's name or number.
-func (r *reader) group(to *string) take {
+func (r *reader) group(to *string) decodeFunc {
 	return parsed(r, to, "a group name or number", "", func(s string) (string, error) { return s, nil })
 }
 
-func (r *reader) logLevel(to *slog.Level) take {
+func (r *reader) logLevel(to *slog.Level) decodeFunc {
 	return parsed(r, to, "a string", remedyLevel, parseLevel)
 }
 
 // texts reads a list of strings, or one comma-separated string as in a flag.
-func (r *reader) texts(to *[]string) take {
+func (r *reader) texts(to *[]string) decodeFunc {
 	return func(n ast.Node, path string) {
 		if _, ok := n.(*ast.StringNode); ok {
 			if text, ok := r.str(n, path); ok {
@@ -161,7 +161,7 @@ func (r *reader) texts(to *[]string) take {
 		r.list(n, path, func(n ast.Node, path string) {
 			text, ok := "", false
 			if n.Type() == ast.MappingType {
-				text, ok = r.glued(n)
+				text, ok = r.joinSplitScalar(n)
 			}
 			if !ok {
 				text, ok = r.str(n, path)
@@ -173,9 +173,9 @@ func (r *reader) texts(to *[]string) take {
 	}
 }
 
-// glued reassembles a scalar that the parser has split. In a list inside braces, the parser reads
+// joinSplitScalar reassembles a scalar that the parser has split. In a list inside braces, the parser reads
 // n1:10090 as a mapping, although no space follows the colon.
-func (r *reader) glued(n ast.Node) (string, bool) {
+func (r *reader) joinSplitScalar(n ast.Node) (string, bool) {
 	m, ok := n.(*ast.MappingNode)
 	if !ok {
 		return n.GetToken().Value, n.Type() == ast.StringType || n.Type() == ast.IntegerType
@@ -184,13 +184,13 @@ func (r *reader) glued(n ast.Node) (string, bool) {
 		return "", false
 	}
 	v := m.Values[0]
-	tail, ok := r.glued(v.Value)
-	behind := r.at(v.Value).col == v.GetToken().Position.Column+1
-	return v.Key.GetToken().Value + ":" + tail, ok && behind
+	tail, ok := r.joinSplitScalar(v.Value)
+	adjacent := r.at(v.Value).col == v.GetToken().Position.Column+1
+	return v.Key.GetToken().Value + ":" + tail, ok && adjacent
 }
 
 // regexp reads a regular expression.
-func (r *reader) regexp(to **regexp.Regexp) take {
+func (r *reader) regexp(to **regexp.Regexp) decodeFunc {
 	return func(n ast.Node, path string) {
 		text, ok := r.str(n, path)
 		if !ok {
@@ -199,7 +199,7 @@ func (r *reader) regexp(to **regexp.Regexp) take {
 		re, err := regexp.Compile(text)
 		if err != nil {
 			r.problems.add(r.at(n), "use Go's RE2 syntax (https://golang.org/s/re2syntax)",
-				"%s: invalid regular expression: %s", last(path), strings.TrimPrefix(err.Error(), "error parsing regexp: "))
+				"%s: invalid regular expression: %s", settingName(path), strings.TrimPrefix(err.Error(), "error parsing regexp: "))
 			return
 		}
 		*to = re
@@ -207,7 +207,7 @@ func (r *reader) regexp(to **regexp.Regexp) take {
 }
 
 // match reads a regular expression that may be empty. An empty expression matches every name.
-func (r *reader) match(to **regexp.Regexp) take {
+func (r *reader) match(to **regexp.Regexp) decodeFunc {
 	return func(n ast.Node, path string) {
 		if s, ok := n.(*ast.StringNode); ok && s.Value == "" {
 			*to = regexp.MustCompile("")
@@ -224,11 +224,11 @@ func (r *reader) wrongType(n ast.Node, path, want string) {
 	case *ast.AnchorNode, *ast.AliasNode, *ast.TagNode:
 		remedy = "use a literal value; YAML anchors, aliases and tags are not supported"
 	}
-	r.problems.add(r.at(n), remedy, "%s cannot be %s", cmp.Or(last(path), "the file"), kind(n))
+	r.problems.add(r.at(n), remedy, "%s cannot be %s", cmp.Or(settingName(path), "the file"), describe(n))
 }
 
-// kind describes a YAML node for a message.
-func kind(n ast.Node) string {
+// describe describes a YAML node for a message.
+func describe(n ast.Node) string {
 	switch v := n.(type) {
 	case nil, *ast.NullNode:
 		return "empty"

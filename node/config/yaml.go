@@ -2,12 +2,9 @@ package config
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/goccy/go-yaml"
@@ -24,40 +21,40 @@ const (
 	maxNesting   = 200 // also limits the number of documents; only one may have content
 )
 
-// reader decodes a YAML file into Go values. After a mistake it records the problem, leaves the
+// reader decodes a YAML file into Go values. After an error it records the problem, leaves the
 // value unchanged and continues.
 type reader struct {
-	file     string
-	problems Problems
-	places   places
+	file      string
+	problems  Problems
+	positions positions
 }
 
-func newReader(file string) *reader { return &reader{file: file, places: places{}} }
+func newReader(file string) *reader { return &reader{file: file, positions: positions{}} }
 
-// take decodes the YAML node of the setting at path.
-type take func(n ast.Node, path string)
+// decodeFunc decodes the YAML node of the setting at path.
+type decodeFunc func(n ast.Node, path string)
 
 // field is the name of a setting in a mapping and the function that decodes its value.
 type field struct {
-	key  string
-	take take
+	key    string
+	decode decodeFunc
 }
 
 // document parses a file and returns its one document, or nil when it is empty
 // or not YAML.
 func (r *reader) document(data []byte) (body ast.Node) {
 	defer func() {
-		if p := recover(); p != nil { // report a parser panic as a mistake in the file
+		if p := recover(); p != nil { // report a parser panic as an error in the file
 			r.problems.add(position{file: r.file}, "check the quotes and the indentation", "cannot be parsed as YAML")
 			body = nil
 		}
 	}()
-	data = bytes.ReplaceAll(plainText(data), []byte("\r\n"), []byte("\n")) // the parser miscounts lines that end in CRLF
-	if !r.plausible(data) {
+	data = bytes.ReplaceAll(decodeBOM(data), []byte("\r\n"), []byte("\n")) // the parser miscounts lines that end in CRLF
+	if !r.checkSizeAndEncoding(data) {
 		return nil
 	}
 	tokens := lexer.Tokenize(string(data))
-	if !r.shallow(tokens) {
+	if !r.checkNesting(tokens) {
 		return nil
 	}
 	f, err := parser.Parse(tokens, 0, parser.AllowDuplicateMapKey())
@@ -77,8 +74,8 @@ func (r *reader) document(data []byte) (body ast.Node) {
 	return body
 }
 
-// plausible rejects a file that is too large or is not UTF-8 text.
-func (r *reader) plausible(data []byte) bool {
+// checkSizeAndEncoding rejects a file that is too large or is not UTF-8 text.
+func (r *reader) checkSizeAndEncoding(data []byte) bool {
 	if len(data) > maxFileBytes {
 		r.problems.add(position{file: r.file}, "make the file smaller", "is larger than %d bytes", maxFileBytes)
 		return false
@@ -92,8 +89,8 @@ func (r *reader) plausible(data []byte) bool {
 	return true
 }
 
-// shallow rejects excessive nesting, in block or flow style, and too many documents.
-func (r *reader) shallow(tokens token.Tokens) bool {
+// checkNesting rejects excessive nesting, in block or flow style, and too many documents.
+func (r *reader) checkNesting(tokens token.Tokens) bool {
 	documents, brackets := 0, 0 // documents seen, and brackets still open
 	prefixes := 0               // consecutive entry, key, tag and anchor tokens inside brackets
 	for _, t := range tokens {
@@ -187,12 +184,12 @@ func (r *reader) mapping(n ast.Node, path string, fields ...field) bool {
 	return r.entries(n, path, func(key string, keyNode, value ast.Node) {
 		for _, f := range fields {
 			if f.key == key {
-				f.take(value, join(path, key))
+				f.decode(value, join(path, key))
 				return
 			}
 		}
 		remedy := "valid settings here: " + strings.Join(known, ", ")
-		if near := nearest(key, known); near != "" {
+		if near := closestMatch(key, known); near != "" {
 			remedy = fmt.Sprintf("did you mean %q?", near)
 		}
 		r.problems.add(r.at(keyNode), remedy, "unknown setting %s", quote(key))
@@ -210,7 +207,7 @@ func (r *reader) entries(n ast.Node, path string, each func(key string, keyNode,
 		r.wrongType(n, path, "a mapping (name: value)")
 		return false
 	}
-	r.places[path] = r.at(n)
+	r.positions[path] = r.at(n)
 	first := map[string]int{}
 	for _, v := range m.Values {
 		key, ok := r.key(v.Key)
@@ -222,7 +219,7 @@ func (r *reader) entries(n ast.Node, path string, each func(key string, keyNode,
 			continue
 		}
 		first[key] = r.at(v.Key).line
-		r.places[join(path, key)] = r.at(v.Value)
+		r.positions[join(path, key)] = r.at(v.Value)
 		each(key, v.Key, v.Value)
 	}
 	return true
@@ -239,7 +236,7 @@ func (r *reader) key(n ast.Node) (string, bool) {
 }
 
 // list reads a list. Null counts as an empty list. It reports whether n is a list or null.
-func (r *reader) list(n ast.Node, path string, each take) bool {
+func (r *reader) list(n ast.Node, path string, each decodeFunc) bool {
 	if n == nil || n.Type() == ast.NullType {
 		return true
 	}
@@ -250,7 +247,7 @@ func (r *reader) list(n ast.Node, path string, each take) bool {
 	}
 	for i, item := range s.Values {
 		at := fmt.Sprintf("%s[%d]", path, i)
-		r.places[at] = r.at(item)
+		r.positions[at] = r.at(item)
 		each(item, at)
 	}
 	return true
@@ -264,9 +261,9 @@ func join(path, key string) string {
 	return path + "." + key
 }
 
-// last returns the name of a setting for a message: the last element of its path, or "an item of"
+// settingName returns the name of a setting for a message: the last element of its path, or "an item of"
 // and the name of its list.
-func last(path string) string {
+func settingName(path string) string {
 	path = path[strings.LastIndexByte(path, '.')+1:]
 	if list, _, ok := strings.Cut(path, "["); ok {
 		return "an item of " + list
@@ -277,49 +274,4 @@ func last(path string) string {
 func firstLine(s string) string {
 	line, _, _ := strings.Cut(s, "\n")
 	return line
-}
-
-// encodings lists the byte order marks that editors and PowerShell write. The UTF-32 marks come
-// first, because a UTF-16 mark is a prefix of one of them.
-var encodings = []struct {
-	mark  string
-	width int // bytes per code unit
-	order binary.ByteOrder
-}{
-	{"\xff\xfe\x00\x00", 4, binary.LittleEndian},
-	{"\x00\x00\xfe\xff", 4, binary.BigEndian},
-	{"\xff\xfe", 2, binary.LittleEndian},
-	{"\xfe\xff", 2, binary.BigEndian},
-	{"\xef\xbb\xbf", 1, nil},
-}
-
-// plainText converts text with a byte order mark to UTF-8 without a mark. It returns text without a
-// mark unchanged, and also damaged text, which the caller then rejects.
-func plainText(data []byte) []byte {
-	for _, e := range encodings {
-		body, ok := bytes.CutPrefix(data, []byte(e.mark))
-		switch {
-		case !ok:
-			continue
-		case e.width == 1:
-			return body
-		case len(body)%e.width != 0:
-			return data
-		}
-		var runes []rune
-		var pairs []uint16
-		for unit := range slices.Chunk(body, e.width) {
-			if e.width == 4 {
-				runes = append(runes, rune(e.order.Uint32(unit)))
-			} else {
-				pairs = append(pairs, e.order.Uint16(unit))
-			}
-		}
-		text := string(append(runes, utf16.Decode(pairs)...))
-		if strings.ContainsRune(text, utf8.RuneError) { // marks an invalid code point
-			return data
-		}
-		return []byte(text)
-	}
-	return data
 }

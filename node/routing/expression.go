@@ -56,7 +56,7 @@ func compileExpression(text string) (_ *expression, err error) {
 	if err != nil {
 		return nil, exprError(err)
 	}
-	var limit boundary
+	var limit boundsChecker
 	ast.Walk(&tree.Node, &limit)
 	if limit.err != nil {
 		return nil, limit.err
@@ -87,11 +87,11 @@ func (e *expression) eval(f FileFacts) (clusters []fsm.ClusterName, err error) {
 	return clustersOf(value)
 }
 
-// boundary is an AST visitor that records the first construct whose evaluation could be unbounded.
-type boundary struct{ err error }
+// boundsChecker is an AST visitor that records the first construct whose evaluation could be unbounded.
+type boundsChecker struct{ err error }
 
 // Visit implements ast.Visitor.
-func (b *boundary) Visit(node *ast.Node) {
+func (b *boundsChecker) Visit(node *ast.Node) {
 	if b.err == nil {
 		b.err = unbounded(*node)
 	}

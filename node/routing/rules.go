@@ -28,6 +28,10 @@ type Decision struct {
 	Reason string
 }
 
+// ReasonNoCluster is the Reason of a Decision when the expression returns nil or an empty list.
+// The operator intends such a file to stay.
+const ReasonNoCluster = "the expression returns no cluster"
+
 // Rule routes files with matching names to clusters.
 type Rule struct {
 	Match    *regexp.Regexp    // matched against the name, unanchored
@@ -44,9 +48,9 @@ type Rules struct {
 
 // rule is a Rule with its results precomputed, because it is applied to every file.
 type rule struct {
-	match    *regexp.Regexp
-	clusters []fsm.ClusterName
-	words    string
+	match       *regexp.Regexp
+	clusters    []fsm.ClusterName
+	description string
 }
 
 // NewRules returns a list of rules in which the first match wins. It returns an error if a rule has
@@ -63,9 +67,9 @@ func NewRules(list ...Rule) (Rules, error) {
 			}
 		}
 		rules.list = append(rules.list, rule{
-			match:    r.Match,
-			clusters: unique(r.Clusters),
-			words:    fmt.Sprintf("rule %d (match '%s')", i+1, r.Match),
+			match:       r.Match,
+			clusters:    unique(r.Clusters),
+			description: fmt.Sprintf("rule %d (match '%s')", i+1, r.Match),
 		})
 	}
 	return rules, nil
@@ -98,7 +102,7 @@ func (r Rules) String() string {
 	}
 	var text strings.Builder
 	for _, one := range r.list {
-		fmt.Fprintf(&text, "%s: %s\n", one.words, one.clusters)
+		fmt.Fprintf(&text, "%s: %s\n", one.description, one.clusters)
 	}
 	return text.String()
 }
@@ -133,7 +137,7 @@ func (r Rules) Route(f FileFacts) Decision {
 	}
 	for _, rule := range r.list {
 		if rule.match.MatchString(f.Name) {
-			return Decision{Clusters: rule.clusters, Rule: rule.words}
+			return Decision{Clusters: rule.clusters, Rule: rule.description}
 		}
 	}
 	return Decision{Reason: "no rule matches the name"}

@@ -14,7 +14,7 @@ import (
 var updateGolden = flag.Bool("update", false, "write golden files anew")
 
 func TestEveryMistakeHasItsLineAndRemedy(t *testing.T) {
-	eachMistake(t, "mistakes.txtar", func(t *testing.T, text string) []string {
+	eachMistake(t, "problems.txtar", func(t *testing.T, text string) []string {
 		dir := configDir(t)
 		_, err := loadText(t, dir, text)
 		// Whatever is wrong, nothing was created.
@@ -26,7 +26,7 @@ func TestEveryMistakeHasItsLineAndRemedy(t *testing.T) {
 }
 
 func TestEveryMistakeInAStaticFileHasItsLineAndRemedy(t *testing.T) {
-	eachMistake(t, "static_mistakes.txtar", func(t *testing.T, text string) []string {
+	eachMistake(t, "static_problems.txtar", func(t *testing.T, text string) []string {
 		dir := t.TempDir()
 		file := filepath.Join(dir, "static.yaml")
 		mustWrite(t, file, text)

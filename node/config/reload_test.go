@@ -1,0 +1,55 @@
+package config
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestAReloadNamesWhatNeedsARestart(t *testing.T) {
+	dir := configDir(t)
+	const text = "name: a\nuploaders:\n  - { spool: out, nexthop: '\"c1\"', filter: x }\ncollectors:\n  - { id: i, cluster: c, port: 1, spool: in }\n"
+	mustWrite(t, dir+"/one.yaml", "clusters: { c: [ { id: i, address: 127.0.0.1, port: 1 } ] }\n")
+	running := mustLoad(t, dir, text)
+	for change, want := range map[string]string{
+		"":                       "",
+		"filter: x=>filter: y":   "",
+		`"c1"=>name`:             "",
+		"name: a\n=>\nname: a\n": "", // another line, the same setting
+		"name: a=>name: b":       "name",
+		"name: a\n=>http: 127.0.0.1:2\nname: a\ninsecure: true\nlog_level: debug\n": "http, insecure",
+		"name: a\n=>name: a\nnetwork: { heartbeat: 3s }\n":                          "network",
+		"name: a\n=>name: a\nnetwork: { join: [n2:1] }\n":                           "network",
+		"name: a\n=>name: a\nnetwork: { bootstrap_expect: 3 }\n":                    "network",
+		"name: a\n=>name: a\nnetwork: { servers: [http://n2] }\n":                   "network",
+		"name: a\n=>name: a\nnetwork: { static: one.yaml }\n":                       "network",
+		"name: a\n=>name: a\nnetwork: { collector_port_start: 1 }\n":                "network",
+		"name: a\n=>name: a\nnetwork: { raft_multiplier: 2 }\n":                     "network",
+		"name: a\n=>name: a\nnetwork: { max_voters: 3 }\n":                          "network",
+		"name: a\n=>name: a\nnetwork: { dead_after: 1h }\n":                         "network",
+		"filter: x=>filter: x, max_conn: 3":                                         "",
+		"spool: out=>spool: out2":                                                   "",
+		"port: 1=>port: 2":                                                          "",
+		"spool: in =>spool: in2 ":                                                   "",
+	} {
+		from, to, _ := strings.Cut(change, "=>")
+		next := mustLoad(t, dir, strings.Replace(text, from, to, 1))
+		got := strings.ReplaceAll(strings.Join(needsRestart(running, next), ", "), dir, "DIR")
+		if strings.ReplaceAll(got, `\`, "/") != want {
+			t.Errorf("%q: %q, want %q", change, got, want)
+		}
+	}
+}
+
+func TestClustersThatAreTheSameNeedNoRestart(t *testing.T) {
+	dir := configDir(t)
+	with := func(key string) Config { return mustLoad(t, dir, "clusters: { k: { mode: key, key: '"+key+"' } }\n") }
+	if got := needsRestart(with("^(a+)b"), with("^(a+)b")); got != nil {
+		t.Errorf("the same: %q", got)
+	}
+	if got := needsRestart(with("x"), with("y")); len(got) != 1 || got[0] != "clusters" {
+		t.Errorf("another key: %q", got)
+	}
+}
+
+// needsRestart names what differs in a new configuration and cannot change while a node runs.
+func needsRestart(running, next Config) []string { return Differences(InForce(running, next), next) }
