@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAccountGetsTheGroupsOfItsUnitOnly(t *testing.T) {
+func TestApplyUnitIgnoresUnitsOfOtherUsers(t *testing.T) {
 	a := Account{Name: "relay", UID: 900, GID: 900}
 	a.applyUnit("User=other\nGroup=70001\nSupplementaryGroups=70002\n")
 	a.applyUnit("User=relay\nGroup=\nSupplementaryGroups=70003 no-such-group 70004\n")

@@ -19,7 +19,7 @@ import (
 
 func TestDefaultDataDir(t *testing.T) {
 	if runtime.GOOS == "windows" {
-		t.Skip("paths of Unix")
+		t.Skip("uses Unix paths")
 	}
 	for _, tc := range []struct {
 		env  map[string]string
@@ -36,7 +36,7 @@ func TestDefaultDataDir(t *testing.T) {
 	}
 }
 
-func TestLaterSourcesWin(t *testing.T) {
+func TestFlagsOverrideEnvironmentAndFile(t *testing.T) {
 	dir := configDir(t)
 	file := filepath.Join(dir, "c.yaml")
 	mustWrite(t, file, "name: file\nhttp: 127.0.0.1:1\nraft: 127.0.0.1:2\nlog_level: warn\n")
@@ -62,7 +62,7 @@ func TestLaterSourcesWin(t *testing.T) {
 	}
 }
 
-// Every flag must reach its setting, and a bad value must be blamed on it.
+// Every flag must be applied to its setting, and the problem for an invalid value must name the flag.
 func TestFlagsAndEnvironmentAreNamedInProblems(t *testing.T) {
 	bad := "?"
 	flags := Overrides{&bad, nil, &bad, &bad, &bad, &bad, nil, &bad, nil, nil, nil, nil, &bad, &bad}
@@ -86,8 +86,8 @@ func TestFlagsAndEnvironmentAreNamedInProblems(t *testing.T) {
 	}
 }
 
-// What the file had in place of a flag is not blamed for what the flag gives.
-func TestFlagTakesThePlaceOfAList(t *testing.T) {
+// A problem with a flag's value must not be reported at the position of the list that it overrides.
+func TestFlagReplacesAListFromTheFile(t *testing.T) {
 	dir := configDir(t)
 	file := filepath.Join(dir, "c.yaml")
 	mustWrite(t, file, "network: { join: [a:1] }\n")
@@ -98,7 +98,7 @@ func TestFlagTakesThePlaceOfAList(t *testing.T) {
 	}
 }
 
-func TestLoadWithoutAFileHasNothingToDo(t *testing.T) {
+func TestLoadWithoutAFileWarns(t *testing.T) {
 	c, err := Load("", noEnv, Overrides{})
 	if err != nil {
 		t.Fatal(err)
@@ -108,7 +108,7 @@ func TestLoadWithoutAFileHasNothingToDo(t *testing.T) {
 	}
 }
 
-func TestLoadOfAFileThatIsNotThere(t *testing.T) {
+func TestLoadReportsAMissingFile(t *testing.T) {
 	_, err := Load(filepath.Join(t.TempDir(), "nope.yaml"), noEnv, Overrides{})
 	var ps Problems
 	if !errors.As(err, &ps) || len(ps) != 1 || ps[0].Line != 0 || !strings.Contains(ps[0].Message, "cannot be read") {
@@ -116,7 +116,7 @@ func TestLoadOfAFileThatIsNotThere(t *testing.T) {
 	}
 }
 
-func TestLoadReadsEveryKey(t *testing.T) {
+func TestLoadReadsEverySetting(t *testing.T) {
 	dir := configDir(t)
 	c := mustLoad(t, dir, `
 name: n1
@@ -183,9 +183,9 @@ func TestUnknownClustersAndUnreachableRulesAreWarnings(t *testing.T) {
 }
 
 // The samples' paths under /srv and /etc/bucket-relay are redirected to a temporary directory.
-func TestSampleConfigurationsAreValidAndTheirTestsHold(t *testing.T) {
+func TestSampleConfigurationsAreValid(t *testing.T) {
 	if runtime.GOOS == "windows" {
-		t.Skip("paths of Unix")
+		t.Skip("uses Unix paths")
 	}
 	samples, err := filepath.Glob(filepath.Join("..", "..", "deploy", "*.yaml"))
 	if err != nil || len(samples) < 4 {

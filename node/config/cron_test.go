@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestParseCronFiresInUTC(t *testing.T) {
+func TestParseCronUsesUTC(t *testing.T) {
 	from := time.Date(2026, 3, 1, 12, 0, 5, 0, time.FixedZone("east", 5*3600+1800))
 	for spec, want := range map[string]string{
 		"*/10 * * * * *": "2026-03-01T06:30:10Z",
@@ -28,7 +28,7 @@ func TestParseCronFiresInUTC(t *testing.T) {
 	}
 }
 
-func TestParseCronRefusesWhatTheLibraryMisreads(t *testing.T) {
+func TestParseCronRejectsInvalidSchedules(t *testing.T) {
 	for spec, want := range map[string]string{
 		"":                                      "empty",
 		"TZ=UTC":                                "time zone", // panics in the library
@@ -42,7 +42,7 @@ func TestParseCronRefusesWhatTheLibraryMisreads(t *testing.T) {
 		"@every":                                "not a duration",
 		"0 0 31 2 *":                            "never runs",
 		"0 0 0 30 2 *":                          "never runs",
-		", * * * * *":                           "has no value", // the library looks at every second of five years
+		", * * * * *":                           "has no value", // the library would search every second of five years
 		"* , * * * *":                           "has no value",
 		"* * * *":                               "expected 5 to 6 fields",
 		"61 * * * * *":                          "above maximum",
@@ -63,7 +63,7 @@ func FuzzParseCron(f *testing.F) {
 	f.Fuzz(func(t *testing.T, spec string) {
 		s, err := ParseCron(spec)
 		if err == nil && s.Next(cronEpoch).IsZero() {
-			t.Errorf("%q is taken but never fires", spec)
+			t.Errorf("%q is accepted but never runs", spec)
 		}
 	})
 }

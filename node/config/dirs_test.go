@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// oneProblem loads a configuration that has just one thing wrong with it.
-func oneProblem(t *testing.T, dir, text, want string) {
+// checkOneProblem loads a configuration and expects exactly one problem, which must contain want.
+func checkOneProblem(t *testing.T, dir, text, want string) {
 	t.Helper()
 	_, err := loadText(t, dir, text)
 	lines := problemLines(t, dir, err)
@@ -20,49 +20,49 @@ func oneProblem(t *testing.T, dir, text, want string) {
 	}
 }
 
-// relay is a configuration with one outbox and one inbox.
-func relay(out, in, after string) string {
+// relayConfig returns a configuration with one outbox and one inbox.
+func relayConfig(out, in, after string) string {
 	return fmt.Sprintf("uploaders:\n  - { spool: %q, nexthop: '\"c1\"', after: %q }\n"+
 		"collectors:\n  - { id: one, cluster: c1, port: 10100, spool: %q }\n", out, after, in)
 }
 
-func TestOutboxAndInboxMayNotBeOneDirectoryUnderAnyName(t *testing.T) {
+func TestOutboxAndInboxCannotShareADirectory(t *testing.T) {
 	dir := configDir(t)
 	link := filepath.Join(dir, "link")
 	if err := os.Symlink(filepath.Join(dir, "out"), link); err != nil {
-		t.Skip("no symbolic links here: ", err)
+		t.Skip("cannot create a symbolic link: ", err)
 	}
 	const want = "is also an outbox, so files would be relayed in an endless loop (line 2); use separate directories"
 	for _, in := range []string{"out", "out/", "in/../out", link, "link/.", filepath.Join(dir, "link", "..", "out")} {
-		t.Run(in, func(t *testing.T) { oneProblem(t, dir, relay("out", in, "delete"), want) })
+		t.Run(in, func(t *testing.T) { checkOneProblem(t, dir, relayConfig("out", in, "delete"), want) })
 	}
 }
 
-func TestDirectoriesThatMeetWithoutSharingAPath(t *testing.T) {
+func TestSharedDirectoryIsDetectedThroughALinkedParent(t *testing.T) {
 	if runtime.GOOS == "windows" {
-		t.Skip("no symbolic links without a privilege")
+		t.Skip("creating symbolic links needs a privilege")
 	}
 	dir := configDir(t)
-	// The parent is a link, so no element of the two paths is alike.
+	// The parent is a symbolic link, so the two paths differ although neither directory is a link.
 	mustMkdir(t, filepath.Join(dir, "real", "box"))
 	if err := os.Symlink(filepath.Join(dir, "real"), filepath.Join(dir, "alias")); err != nil {
 		t.Fatal(err)
 	}
-	oneProblem(t, dir, relay("real/box", "alias/box", "delete"), "is also an outbox")
+	checkOneProblem(t, dir, relayConfig("real/box", "alias/box", "delete"), "is also an outbox")
 }
 
-func TestNothingLiesInAnotherSpool(t *testing.T) {
+func TestDirectoryInsideRelayDirIsRejected(t *testing.T) {
 	dir := configDir(t)
 	mustMkdir(t, filepath.Join(dir, "in", ".relay", "stage"))
 	mustMkdir(t, filepath.Join(dir, "elsewhere", ".relay"))
 	const want = "is inside a .relay directory, which is reserved for an outbox's or inbox's own state; use another directory"
-	oneProblem(t, dir, relay("in/.relay/stage", "in", "delete"), want)
-	oneProblem(t, dir, relay("elsewhere/.relay", "in", "delete"), want)
-	oneProblem(t, dir, "data_dir: in/.relay/mine\n"+relay("out", "in", "delete"), want)
+	checkOneProblem(t, dir, relayConfig("in/.relay/stage", "in", "delete"), want)
+	checkOneProblem(t, dir, relayConfig("elsewhere/.relay", "in", "delete"), want)
+	checkOneProblem(t, dir, "data_dir: in/.relay/mine\n"+relayConfig("out", "in", "delete"), want)
 }
 
-// What lies in an outbox with subdirectories would be sent away, and in such an inbox anybody may put files.
-func TestNothingLiesInASpoolWithSubdirectories(t *testing.T) {
+// With subdirectories, an outbox would send the nested directory's files, and an inbox would let any sender write there.
+func TestDirectoryInsideARecursiveSpoolIsRejected(t *testing.T) {
 	dir := configDir(t)
 	for _, sub := range []string{"out/sub/in", "in/sub/out"} {
 		mustMkdir(t, filepath.Join(dir, sub))
@@ -72,22 +72,22 @@ func TestNothingLiesInASpoolWithSubdirectories(t *testing.T) {
 			"collectors: [ { id: one, cluster: c1, port: 10100, spool: %s, subdirectories: %s } ]\n", out, outDeep, in, inDeep)
 	}
 	const want = ", which includes its subdirectories"
-	oneProblem(t, dir, text("out", "true", "out/sub/in", "false"), want)
-	oneProblem(t, dir, text("in/sub/out", "false", "in", "true"), want)
-	oneProblem(t, dir, "data_dir: out/sub/data\n"+text("out", "true", "in", "false"), want)
-	if runtime.GOOS == "linux" { // keep needs it
+	checkOneProblem(t, dir, text("out", "true", "out/sub/in", "false"), want)
+	checkOneProblem(t, dir, text("in/sub/out", "false", "in", "true"), want)
+	checkOneProblem(t, dir, "data_dir: out/sub/data\n"+text("out", "true", "in", "false"), want)
+	if runtime.GOOS == "linux" { // keep needs Linux
 		mustMkdir(t, filepath.Join(dir, "sent", "in"))
 		mustMkdir(t, filepath.Join(dir, "sent", "other"))
 		const outbox = "{ spool: %s, subdirectories: true, nexthop: '\"c1\"', after: { archive: %s, keep: %s } }"
-		oneProblem(t, dir, "uploaders: [ "+fmt.Sprintf(outbox, "out", "sent", "30d")+" ]\n"+
+		checkOneProblem(t, dir, "uploaders: [ "+fmt.Sprintf(outbox, "out", "sent", "30d")+" ]\n"+
 			"collectors: [ { id: one, cluster: c1, port: 10100, spool: sent/in } ]\n", want)
-		oneProblem(t, dir, "uploaders: [ "+fmt.Sprintf(outbox, "out", "sent", "30d")+", "+fmt.Sprintf(outbox, "out2", "sent/other", "60d")+" ]\n", "set the same keep for both")
+		checkOneProblem(t, dir, "uploaders: [ "+fmt.Sprintf(outbox, "out", "sent", "30d")+", "+fmt.Sprintf(outbox, "out2", "sent/other", "60d")+" ]\n", "set the same keep for both")
 	}
 	mustLoad(t, dir, text("out", "false", "out/sub/in", "true"))
 	mustLoad(t, dir, text("in/sub/out", "true", "in", "false"))
 }
 
-func TestArchiveLiesOutsideOfAllSpools(t *testing.T) {
+func TestArchiveMustBeOutsideAllSpools(t *testing.T) {
 	dir := configDir(t)
 	for _, sub := range []string{"out/sent", "in/sent/deep"} {
 		mustMkdir(t, filepath.Join(dir, sub))
@@ -100,16 +100,16 @@ func TestArchiveLiesOutsideOfAllSpools(t *testing.T) {
 		"sent/../out":  "is the outbox or is inside it (line 2)",
 	} {
 		t.Run(archive, func(t *testing.T) {
-			oneProblem(t, dir, relay("out", "in", "archive: "+archive), want+"; use a directory outside all outboxes and inboxes")
+			checkOneProblem(t, dir, relayConfig("out", "in", "archive: "+archive), want+"; use a directory outside all outboxes and inboxes")
 		})
 	}
-	c := mustLoad(t, dir, relay("out", "in", "archive:"+filepath.Join(dir, "sent")))
+	c := mustLoad(t, dir, relayConfig("out", "in", "archive:"+filepath.Join(dir, "sent")))
 	if want := filepath.Join(dir, "sent"); c.Uploaders[0].Archive != want {
 		t.Errorf("Archive = %q, want %q", c.Uploaders[0].Archive, want)
 	}
 }
 
-func TestAfterTakesBothSpellings(t *testing.T) {
+func TestAfterAcceptsStringAndMapping(t *testing.T) {
 	dir := configDir(t)
 	for _, after := range []string{`"archive: sent"`, `{ archive: sent }`, "\n      archive: sent"} {
 		c := mustLoad(t, dir, "uploaders:\n  - spool: out\n    nexthop: '\"c1\"'\n    after: "+after+"\n")
@@ -129,13 +129,13 @@ func TestOutboxesMayShareAnArchive(t *testing.T) {
 		"  - { spool: out2, nexthop: '\"c1\"', after: { archive: sent } }\n")
 }
 
-func TestAnArchiveThatIsSweptHasNothingElse(t *testing.T) {
+func TestArchiveWithKeepNeedsADedicatedDirectory(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("keep needs Linux")
 	}
 	dir := configDir(t)
 	mustMkdir(t, filepath.Join(dir, "data", "history"))
-	after := func(text string) string { return strings.Replace(relay("out", "in", "?"), `"?"`, text, 1) }
+	after := func(text string) string { return strings.Replace(relayConfig("out", "in", "?"), `"?"`, text, 1) }
 	c := mustLoad(t, dir, after("{ archive: sent, keep: 30d }"))
 	if got := c.Uploaders[0].Keep; got != 30*24*time.Hour {
 		t.Errorf("keep: %s", got)
@@ -148,17 +148,17 @@ func TestAnArchiveThatIsSweptHasNothingElse(t *testing.T) {
 		"data/history": "is data_dir or is inside it",
 	} {
 		t.Run(archive, func(t *testing.T) {
-			oneProblem(t, dir, "data_dir: data\n"+after("{ archive: "+archive+", keep: 30d }"), want)
+			checkOneProblem(t, dir, "data_dir: data\n"+after("{ archive: "+archive+", keep: 30d }"), want)
 		})
 	}
 	mustMkdir(t, filepath.Join(dir, "another", ".relay"))
-	oneProblem(t, dir, after("{ archive: another, keep: 30d }"), "it is an outbox or inbox, possibly of another node")
-	mustLoad(t, dir, "data_dir: data\n"+after("{ archive: data/history }")) // as it always was
-	oneProblem(t, dir, "uploaders:\n"+
+	checkOneProblem(t, dir, after("{ archive: another, keep: 30d }"), "it is an outbox or inbox, possibly of another node")
+	mustLoad(t, dir, "data_dir: data\n"+after("{ archive: data/history }")) // allowed without keep, as in earlier releases
+	checkOneProblem(t, dir, "uploaders:\n"+
 		"  - { spool: out, nexthop: '\"c1\"', after: { archive: sent, keep: 30d } }\n"+
 		"  - { spool: out2, nexthop: '\"c1\"', after: { archive: sent } }\n", "set the same keep for both")
-	oneProblem(t, dir, after("{ archive: sent, keep: 59m }"), "keep 59m0s is too short; use at least 1h")
-	oneProblem(t, dir, after("{ keep: 2h }"), "after.archive is missing")
+	checkOneProblem(t, dir, after("{ archive: sent, keep: 59m }"), "keep 59m0s is too short; use at least 1h")
+	checkOneProblem(t, dir, after("{ keep: 2h }"), "after.archive is missing")
 }
 
 func TestDataDirNeedNotExistAndIsNotCreated(t *testing.T) {
@@ -168,9 +168,9 @@ func TestDataDirNeedNotExistAndIsNotCreated(t *testing.T) {
 		t.Errorf("DataDir = %q, want %q", c.DataDir, want)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "new")); !os.IsNotExist(err) {
-		t.Errorf("Load made it: %v", err)
+		t.Errorf("Load created the directory: %v", err)
 	}
-	oneProblem(t, dir, "data_dir: static.yaml\n", "is not a directory; use the path of a directory")
+	checkOneProblem(t, dir, "data_dir: static.yaml\n", "is not a directory; use the path of a directory")
 }
 
 // Every stat allocates, so the allocations show whether directories are read once or once per pair.

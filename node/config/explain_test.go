@@ -11,8 +11,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/routing"
 )
 
-// routed is a configuration with three modes and a filter.
-const routed = `
+// routingYAML is a configuration with three modes and a filter.
+const routingYAML = `
 network: { static: modes.yaml }
 uploaders:
   - spool: out
@@ -40,10 +40,10 @@ func routedConfig(t *testing.T, tests string) Config {
     collectors: [ { id: k1, address: h, port: 5 }, { id: k2, address: h, port: 6 }, { id: k3, address: h, port: 7 } ]
   drained: [ { id: d, address: h, port: 8, state: draining } ]
 `)
-	return mustLoad(t, dir, routed+tests)
+	return mustLoad(t, dir, routingYAML+tests)
 }
 
-func TestExplainSaysWhichRuleAndWhoGetsIt(t *testing.T) {
+func TestExplainShowsRuleAndCollectors(t *testing.T) {
 	c := routedConfig(t, "")
 	for name, want := range map[string]string{
 		"a.json": "a.json in gateway: routed by rule 1 (match '\\.json$')\n  every (all): a, b: each collector gets a copy",
@@ -75,7 +75,7 @@ func TestFinalNamesAreRoutedLikeOthers(t *testing.T) {
 	}
 }
 
-func TestATestOfAnUnfinishedNameMayMeanEither(t *testing.T) {
+func TestRunTestsAcceptsBothResultsForATemporaryName(t *testing.T) {
 	c := routedConfig(t, "  - { name: a.json.tmp, outbox: gateway, cluster: null }\n  - { name: b.PART, outbox: gateway, cluster: every }\n")
 	c.Uploaders[0].Nexthop, _ = routing.ParseRules(`"every"`)
 	if ps := RunTests(c); ps != nil {
@@ -83,7 +83,7 @@ func TestATestOfAnUnfinishedNameMayMeanEither(t *testing.T) {
 	}
 }
 
-func TestExplainNamesThePreferredCollectorOfAKey(t *testing.T) {
+func TestExplainOrdersCollectorsByRoutingKey(t *testing.T) {
 	c := routedConfig(t, "")
 	first := func(name string) RouteChoice {
 		return Explain(c, routing.FileFacts{Name: name, Outbox: "gateway"})[0].Targets[1]
@@ -93,11 +93,11 @@ func TestExplainNamesThePreferredCollectorOfAKey(t *testing.T) {
 		t.Errorf("choice = %+v", a)
 	}
 	if diff := cmp.Diff(a, b); diff != "" {
-		t.Errorf("files with one key go apart (-one +other):\n%s", diff)
+		t.Errorf("files with the same routing key have different collectors (-first +second):\n%s", diff)
 	}
 }
 
-func TestExplainAsksEveryOutboxUnlessOneIsNamed(t *testing.T) {
+func TestExplainCoversEveryOutboxByDefault(t *testing.T) {
 	c := routedConfig(t, "")
 	if routes := Explain(c, routing.FileFacts{Name: "a.json", Size: 11}); len(routes) != 2 || len(routes[1].Targets) != 1 {
 		t.Errorf("got %v", routes)

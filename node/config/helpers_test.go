@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// configDir makes a directory with what most test configurations name: out,
+// configDir creates a directory with the paths that most test configurations use: out,
 // out2, in, in2, sent and a static file with two clusters.
 func configDir(t *testing.T) string {
 	t.Helper()
@@ -37,7 +37,7 @@ func mustWrite(t *testing.T, file, content string) {
 	}
 }
 
-// noEnv is an environment with nothing in it but a home.
+// noEnv is an environment that has only HOME.
 func noEnv(key string) string {
 	if key == "HOME" {
 		return "/home/someone"
@@ -45,12 +45,12 @@ func noEnv(key string) string {
 	return ""
 }
 
-// envOf is an environment of its own.
+// envOf returns an environment with the given variables.
 func envOf(vars map[string]string) func(string) string {
 	return func(key string) string { return vars[key] }
 }
 
-// loadText loads a configuration that lies in dir.
+// loadText writes a configuration to dir and loads it.
 func loadText(t *testing.T, dir, text string) (Config, error) {
 	t.Helper()
 	file := filepath.Join(dir, "c.yaml")
@@ -67,8 +67,7 @@ func mustLoad(t *testing.T, dir, text string) Config {
 	return c
 }
 
-// problemLines gives the error of Load a line per problem, with DIR for the
-// directory of the test.
+// problemLines splits an error from Load into one line per problem, and replaces dir with DIR.
 func problemLines(t *testing.T, dir string, err error) []string {
 	t.Helper()
 	if err == nil {

@@ -10,16 +10,16 @@ import (
 	"testing"
 )
 
-// nobodysKey is one that no mapping has. The reader answers it with all that are known there.
-const nobodysKey = "qqqqqqqqqqqq"
+// unknownSetting is not valid in any mapping, so the reader's remedy lists all valid settings.
+const unknownSetting = "qqqqqqqqqqqq"
 
-// manualKey is a row of the manual's tables of keys.
-type manualKey struct {
-	path                         string // uploaders[].settle
-	kind, fallback, example, now string // fallback is the default; now is "yes" when a reload takes the key over
+// manualRow is a row of the manual's tables of settings.
+type manualRow struct {
+	path                                    string // uploaders[].settle
+	kind, defaultValue, example, reloadable string // reloadable is "yes" if a reload applies the setting
 }
 
-// result is a configuration as it was read, without the places of its values.
+// result is a configuration as it was read, without the positions of its settings.
 type result struct {
 	config   Config
 	problems Problems
@@ -44,36 +44,36 @@ func readAs(t *testing.T, static bool, text string) result {
 
 // nested writes a value at a path: { uploaders: [ { settle: 1s } ] }.
 func nested(path, value string) string {
-	keys := strings.Split(path, ".")
-	for _, key := range slices.Backward(keys) {
-		if name, isList := strings.CutSuffix(key, "[]"); isList {
-			key, value = name, "[ "+value+" ]"
+	settings := strings.Split(path, ".")
+	for _, setting := range slices.Backward(settings) {
+		if name, isList := strings.CutSuffix(setting, "[]"); isList {
+			setting, value = name, "[ "+value+" ]"
 		}
-		value = "{ " + key + ": " + value + " }"
+		value = "{ " + setting + ": " + value + " }"
 	}
 	return value
 }
 
-// keysBelow finds all keys that a reader knows at a path and below, of those that have none below themselves.
-func keysBelow(t *testing.T, static bool, path string) (keys []string) {
-	for _, p := range readAs(t, static, nested(join(path, nobodysKey), "1")).problems {
+// settingsUnder returns the paths of all leaf settings that the reader accepts under path.
+func settingsUnder(t *testing.T, static bool, path string) (settings []string) {
+	for _, p := range readAs(t, static, nested(join(path, unknownSetting), "1")).problems {
 		known, ok := strings.CutPrefix(p.Remedy, "valid settings here: ")
-		if !ok || !strings.Contains(p.Message, nobodysKey) {
+		if !ok || !strings.Contains(p.Message, unknownSetting) {
 			continue
 		}
-		for key := range strings.SplitSeq(known, ", ") {
-			key = join(path, key)
-			below := slices.Concat(keysBelow(t, static, key), keysBelow(t, static, key+"[]"), keysBelow(t, static, key+".NAME"))
+		for setting := range strings.SplitSeq(known, ", ") {
+			setting = join(path, setting)
+			below := slices.Concat(settingsUnder(t, static, setting), settingsUnder(t, static, setting+"[]"), settingsUnder(t, static, setting+".NAME"))
 			if len(below) == 0 {
-				below = []string{key}
+				below = []string{setting}
 			}
-			keys = append(keys, below...)
+			settings = append(settings, below...)
 		}
 	}
-	return keys
+	return settings
 }
 
-func manualPage(t *testing.T) (page string, rows []manualKey) {
+func manualPage(t *testing.T) (page string, rows []manualRow) {
 	t.Helper()
 	text, err := os.ReadFile("../../deploy/manual/configuration.md")
 	if err != nil {
@@ -85,33 +85,33 @@ func manualPage(t *testing.T) (page string, rows []manualKey) {
 		}
 		cells := strings.Split(line, "|")
 		if len(cells) != 8 {
-			t.Fatalf("a row of %d cells: %s", len(cells)-2, line)
+			t.Fatalf("table row has %d cells, want 6: %s", len(cells)-2, line)
 		}
 		for i := range cells {
 			cells[i] = strings.TrimSpace(cells[i])
 		}
-		rows = append(rows, manualKey{strings.Trim(cells[1], "`"), cells[2], cells[3], strings.Trim(cells[4], "`"), cells[5]})
+		rows = append(rows, manualRow{strings.Trim(cells[1], "`"), cells[2], cells[3], strings.Trim(cells[4], "`"), cells[5]})
 	}
 	return string(text), rows
 }
 
-func TestTheManualHasEveryKey(t *testing.T) {
+func TestManualListsEverySetting(t *testing.T) {
 	_, rows := manualPage(t)
-	known := slices.Concat(keysBelow(t, false, ""), keysBelow(t, true, ""))
+	known := slices.Concat(settingsUnder(t, false, ""), settingsUnder(t, true, ""))
 	if len(known) < 50 {
-		t.Fatalf("found %d keys only: %v", len(known), known)
+		t.Fatalf("found only %d settings: %v", len(known), known)
 	}
-	for _, key := range known {
-		if !slices.ContainsFunc(rows, func(row manualKey) bool { return row.path == key }) {
-			t.Errorf("the manual lacks %s", key)
+	for _, setting := range known {
+		if !slices.ContainsFunc(rows, func(row manualRow) bool { return row.path == setting }) {
+			t.Errorf("the manual does not list %s", setting)
 		}
 	}
 }
 
-// incomplete are problems of a mapping that has one key alone.
+// incomplete matches the problems that are expected when a mapping has only one of its settings.
 var incomplete = regexp.MustCompile(`is missing|sets key, which mode`)
 
-func TestTheManualTellsTheTruthAboutEachKey(t *testing.T) {
+func TestManualDescribesEachSettingCorrectly(t *testing.T) {
 	_, rows := manualPage(t)
 	for _, row := range rows {
 		static := strings.Contains(row.path, ".collectors[]")
@@ -121,9 +121,9 @@ func TestTheManualTellsTheTruthAboutEachKey(t *testing.T) {
 				t.Errorf("%s: %s: %v", row.path, row.example, p)
 			}
 		}
-		row.checkKind(t, static)
+		row.checkType(t, static)
 		if static {
-			continue // a reload reads it anew as a whole
+			continue // a reload reads the whole static file again
 		}
 		without := readAs(t, false, nested(row.path[:max(0, strings.LastIndex(row.path, "."))], "{}"))
 		if !strings.Contains(row.path, ".") {
@@ -132,11 +132,11 @@ func TestTheManualTellsTheTruthAboutEachKey(t *testing.T) {
 		if len(with.problems) == 0 && reflect.DeepEqual(with.config, without.config) {
 			t.Errorf("%s: %s changes nothing", row.path, row.example)
 		}
-		if reloads := len(needsRestart(without.config, with.config)) == 0; reloads != (row.now == "yes") {
-			t.Errorf("%s: taken over by a reload: %v, the manual says %q", row.path, reloads, row.now)
+		if reloads := len(needsRestart(without.config, with.config)) == 0; reloads != (row.reloadable == "yes") {
+			t.Errorf("%s: applied by a reload: %v, the manual says %q", row.path, reloads, row.reloadable)
 		}
-		value, isValue := strings.CutPrefix(row.fallback, "`")
-		if value, closed := strings.CutSuffix(value, "`"); isValue && closed {
+		value, isValue := strings.CutPrefix(row.defaultValue, "`")
+		if value, quoted := strings.CutSuffix(value, "`"); isValue && quoted {
 			if same := readAs(t, false, nested(row.path, value)); !reflect.DeepEqual(same, without) {
 				t.Errorf("%s: %s is not the default", row.path, value)
 			}
@@ -144,27 +144,27 @@ func TestTheManualTellsTheTruthAboutEachKey(t *testing.T) {
 	}
 }
 
-// checkKind compares the type with what the reader asks for when it gets a mapping instead.
-func (row manualKey) checkKind(t *testing.T, static bool) {
+// checkType compares the documented type with the type that the reader's remedy names when the value is a mapping.
+func (row manualRow) checkType(t *testing.T, static bool) {
 	t.Helper()
-	asked := map[string]string{
+	expected := map[string]string{
 		"true or false": "true or false", "integer": "an integer", "duration": "a duration such as 30s",
 		"size": "a size such as 2GiB", "mode": `an octal mode such as "0640"`,
 	}
 	for _, p := range readAs(t, static, nested(row.path, "{ a: b }")).problems {
-		for kind, words := range asked {
-			if got := p.Remedy == "use "+words; got != (kind == row.kind) && strings.HasSuffix(p.Message, "cannot be a mapping") {
-				t.Errorf("%s is %s in the manual, and the node asks to %s", row.path, row.kind, p.Remedy)
+		for kind, description := range expected {
+			if got := p.Remedy == "use "+description; got != (kind == row.kind) && strings.HasSuffix(p.Message, "cannot be a mapping") {
+				t.Errorf("%s has type %s in the manual, but the remedy is %q", row.path, row.kind, p.Remedy)
 			}
 		}
 	}
 }
 
-func TestTheManualsSamplesAreRight(t *testing.T) {
+func TestManualSamplesAreValid(t *testing.T) {
 	page, _ := manualPage(t)
 	samples := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(page, -1)
 	if len(samples) != 2 {
-		t.Fatalf("%d samples", len(samples))
+		t.Fatalf("got %d samples, want 2", len(samples))
 	}
 	rules, static := readAs(t, false, samples[0][1]), readAs(t, true, samples[1][1])
 	if problems := slices.Concat(rules.problems, static.problems, RunTests(rules.config)); len(problems) > 0 {
@@ -172,17 +172,17 @@ func TestTheManualsSamplesAreRight(t *testing.T) {
 	}
 }
 
-func TestTheManualHasEveryFlag(t *testing.T) {
+func TestManualListsEveryFlag(t *testing.T) {
 	page, _ := manualPage(t)
 	_, page, _ = strings.Cut(page, "## Flags and environment")
-	told := regexp.MustCompile("`--[a-z-]+`").FindAllString(page, -1)
+	documented := regexp.MustCompile("`--[a-z-]+`").FindAllString(page, -1)
 	var flags []string
 	for _, s := range new(Config).settings(Overrides{}) {
 		flags = append(flags, "`"+s.flag+"`")
 	}
-	slices.Sort(told)
+	slices.Sort(documented)
 	slices.Sort(flags)
-	if told = slices.Compact(told); !slices.Equal(told, flags) {
-		t.Errorf("the manual has %v, the node %v", told, flags)
+	if documented = slices.Compact(documented); !slices.Equal(documented, flags) {
+		t.Errorf("the manual lists %v, want %v", documented, flags)
 	}
 }

@@ -32,7 +32,7 @@ func TestKindOfNetwork(t *testing.T) {
 	}
 }
 
-func TestLoadReadsEveryKeyOfANetwork(t *testing.T) {
+func TestLoadReadsEveryNetworkSetting(t *testing.T) {
 	dir := configDir(t)
 	c := mustLoad(t, dir, `
 name: n1
@@ -64,9 +64,9 @@ collectors:
 	}
 }
 
-// A static network and a client open neither raft nor gossip, so these bother
-// nobody there; nor does a member without peers have to say where it is.
-func TestNetworksThatAreLegal(t *testing.T) {
+// A static network and a client listen on neither raft nor gossip, so those addresses
+// cannot conflict. A member without peers does not need advertise.
+func TestValidNetworkSettings(t *testing.T) {
 	dir := configDir(t)
 	for _, text := range []string{
 		"network: { static: static.yaml }\nraft: :10088\ngossip: :10100\ncollectors: [ { id: one, cluster: c1, spool: in } ]\n",
@@ -85,7 +85,7 @@ func TestNetworksThatAreLegal(t *testing.T) {
 	}
 }
 
-func TestOwnAddressIsKnown(t *testing.T) {
+func TestIsSelf(t *testing.T) {
 	for _, tc := range []struct {
 		gossip, join string
 		want         bool
@@ -118,7 +118,7 @@ func TestOwnAddressIsKnown(t *testing.T) {
 func TestNetworkWarnings(t *testing.T) {
 	dir := configDir(t)
 	const listeners = "http: 10.0.0.1:10088\nraft: 10.0.0.1:10089\ngossip: 10.0.0.1:10090\ninsecure: true\n"
-	const spoolSettings = "uploaders: [ { spool: out, nexthop: [ { match: '', cluster: nowhere } ] } ]\n"
+	const uploader = "uploaders: [ { spool: out, nexthop: [ { match: '', cluster: nowhere } ] } ]\n"
 	for text, want := range map[string][]string{
 		"": nil,
 		listeners + "network: { join: [n2:10090], bootstrap_expect: 3 }\n":                          nil,
@@ -134,7 +134,7 @@ func TestNetworkWarnings(t *testing.T) {
 		"network: { servers: [http://n2] }\ncollectors: [ { cluster: c, spool: in } ]\n":            {"the collector listens on 127.0.0.1:0"},
 		"network: { servers: ['http://127.0.0.1:1'] }\ncollectors: [ { cluster: c, spool: in } ]\n": nil,
 	} {
-		c := mustLoad(t, dir, text+spoolSettings)
+		c := mustLoad(t, dir, text+uploader)
 		ok := len(c.Warnings) == len(want)
 		for i, w := range c.Warnings {
 			ok = ok && strings.Contains(w.Message, want[i]) && w.Remedy != ""
@@ -146,7 +146,7 @@ func TestNetworkWarnings(t *testing.T) {
 }
 
 // Debian writes the host's own name into /etc/hosts as 127.0.1.1.
-func TestListenersOnANameThatIsLoopbackHereAreFound(t *testing.T) {
+func TestHiddenListenersFindsNamesThatResolveToLoopback(t *testing.T) {
 	lookup := func(host string) ([]string, error) {
 		return map[string][]string{"n1": {"127.0.1.1"}, "dns": {"10.0.0.1"}}[host], nil
 	}
@@ -156,12 +156,12 @@ func TestListenersOnANameThatIsLoopbackHereAreFound(t *testing.T) {
 		t.Errorf("found %v, want http", got)
 	}
 	if got := mustLoad(t, dir, text+"network: { join: ['127.0.0.1:10091'] }\n").HiddenListeners(lookup); len(got) > 0 {
-		t.Errorf("on loopback alone: found %v", got)
+		t.Errorf("with only loopback peers: found %v, want none", got)
 	}
 }
 
-// Nobody is asked, so it can't be said that a network lacks a cluster.
-func TestExplainInANetwork(t *testing.T) {
+// Explain does not query the network, so it must not report a cluster as unknown.
+func TestExplainWithoutAStaticFile(t *testing.T) {
 	dir := configDir(t)
 	c := mustLoad(t, dir, "uploaders: [ { spool: out, nexthop: '\"c9\"' } ]\ntests: [ { name: a, cluster: c9 } ]\n")
 	want := fmt.Sprintf("a in %s: routed by the expression\n  c9: its collectors are known only to the running network", filepath.Join(dir, "out"))
@@ -173,14 +173,14 @@ func TestExplainInANetwork(t *testing.T) {
 	}
 }
 
-func TestReachIsWhatOthersDial(t *testing.T) {
+func TestReach(t *testing.T) {
 	for _, c := range []struct{ address, advertise, want string }{
 		{"10.0.0.1", "", "10.0.0.1"}, {"10.0.0.1", "n1.example", "10.0.0.1"},
 		{"0.0.0.0", "n1.example", "n1.example"}, {"::", "10.0.0.5", "10.0.0.5"},
 	} {
 		cfg := Config{Advertise: c.advertise}
 		if got := cfg.Reach(Collector{Address: c.address}); got != c.want {
-			t.Errorf("%s, advertised as %q, is reached at %s", c.address, c.advertise, got)
+			t.Errorf("address %s, advertise %q: Reach = %s, want %s", c.address, c.advertise, got, c.want)
 		}
 	}
 }

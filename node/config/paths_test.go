@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestHomeInAPathIsFoundAndTheRestOfAShellRefused(t *testing.T) {
+func TestPathsExpandHomeAndRejectOtherShellSyntax(t *testing.T) {
 	dir, home := configDir(t), t.TempDir()
 	file := filepath.Join(dir, "c.yaml")
 	mustMkdir(t, filepath.Join(home, "out"))
@@ -25,7 +25,7 @@ func TestHomeInAPathIsFoundAndTheRestOfAShellRefused(t *testing.T) {
 		{"$HOME/data", "$HOME/out", filepath.Join(home, "data"), filepath.Join(home, "out")},
 		{"'${HOME}/data'", "${HOME}/out", filepath.Join(home, "data"), filepath.Join(home, "out")},
 		{"data~1", "$in", filepath.Join(dir, "data~1"), filepath.Join(dir, "$in")},
-		{"~/old", "out", filepath.Join(dir, "~", "old"), filepath.Join(dir, "out")}, // made by an earlier version
+		{"~/old", "out", filepath.Join(dir, "~", "old"), filepath.Join(dir, "out")}, // created by an earlier version
 	} {
 		c, err := load(tc[0], tc[1])
 		if err != nil {
@@ -51,6 +51,6 @@ func TestHomeInAPathIsFoundAndTheRestOfAShellRefused(t *testing.T) {
 		}
 	}
 	if left, err := os.ReadDir(home); err != nil || len(left) != 2 {
-		t.Errorf("something was made: %v, %v", left, err)
+		t.Errorf("Load changed the home directory: %v, %v", left, err)
 	}
 }

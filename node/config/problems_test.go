@@ -11,22 +11,22 @@ import (
 	"github.com/rogpeppe/go-internal/txtar"
 )
 
-var updateGolden = flag.Bool("update", false, "write golden files anew")
+var updateGolden = flag.Bool("update", false, "rewrite the golden files")
 
-func TestEveryMistakeHasItsLineAndRemedy(t *testing.T) {
-	eachMistake(t, "problems.txtar", func(t *testing.T, text string) []string {
+func TestEveryProblemHasAPositionAndRemedy(t *testing.T) {
+	runGolden(t, "problems.txtar", func(t *testing.T, text string) []string {
 		dir := configDir(t)
 		_, err := loadText(t, dir, text)
-		// Whatever is wrong, nothing was created.
+		// Load must not create any file.
 		if left, err := os.ReadDir(dir); err != nil || len(left) != 7 {
-			t.Errorf("the directory has %d entries, want the 7 it had: %v", len(left), err)
+			t.Errorf("the directory has %d entries, want the original 7: %v", len(left), err)
 		}
 		return problemLines(t, dir, err)
 	})
 }
 
-func TestEveryMistakeInAStaticFileHasItsLineAndRemedy(t *testing.T) {
-	eachMistake(t, "static_problems.txtar", func(t *testing.T, text string) []string {
+func TestEveryStaticFileProblemHasAPositionAndRemedy(t *testing.T) {
+	runGolden(t, "static_problems.txtar", func(t *testing.T, text string) []string {
 		dir := t.TempDir()
 		file := filepath.Join(dir, "static.yaml")
 		mustWrite(t, file, text)
@@ -37,9 +37,9 @@ func TestEveryMistakeInAStaticFileHasItsLineAndRemedy(t *testing.T) {
 	})
 }
 
-// eachMistake runs a golden file: pairs of a file with mistakes and what is
-// said of them, which problems must give.
-func eachMistake(t *testing.T, name string, problems func(t *testing.T, text string) []string) {
+// runGolden runs the cases in a golden file. Each case is an invalid NAME.yaml followed by
+// NAME.want, the lines that problems must return for it.
+func runGolden(t *testing.T, name string, problems func(t *testing.T, text string) []string) {
 	t.Helper()
 	file := filepath.Join("testdata", name)
 	golden, err := txtar.ParseFile(file)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAReloadNamesWhatNeedsARestart(t *testing.T) {
+func TestReloadListsSettingsThatNeedARestart(t *testing.T) {
 	dir := configDir(t)
 	const text = "name: a\nuploaders:\n  - { spool: out, nexthop: '\"c1\"', filter: x }\ncollectors:\n  - { id: i, cluster: c, port: 1, spool: in }\n"
 	mustWrite(t, dir+"/one.yaml", "clusters: { c: [ { id: i, address: 127.0.0.1, port: 1 } ] }\n")
@@ -14,7 +14,7 @@ func TestAReloadNamesWhatNeedsARestart(t *testing.T) {
 		"":                       "",
 		"filter: x=>filter: y":   "",
 		`"c1"=>name`:             "",
-		"name: a\n=>\nname: a\n": "", // another line, the same setting
+		"name: a\n=>\nname: a\n": "", // the setting only moves to another line
 		"name: a=>name: b":       "name",
 		"name: a\n=>http: 127.0.0.1:2\nname: a\ninsecure: true\nlog_level: debug\n": "http, insecure",
 		"name: a\n=>name: a\nnetwork: { heartbeat: 3s }\n":                          "network",
@@ -40,16 +40,16 @@ func TestAReloadNamesWhatNeedsARestart(t *testing.T) {
 	}
 }
 
-func TestClustersThatAreTheSameNeedNoRestart(t *testing.T) {
+func TestUnchangedClustersNeedNoRestart(t *testing.T) {
 	dir := configDir(t)
 	with := func(key string) Config { return mustLoad(t, dir, "clusters: { k: { mode: key, key: '"+key+"' } }\n") }
 	if got := needsRestart(with("^(a+)b"), with("^(a+)b")); got != nil {
-		t.Errorf("the same: %q", got)
+		t.Errorf("unchanged clusters need a restart for %q", got)
 	}
 	if got := needsRestart(with("x"), with("y")); len(got) != 1 || got[0] != "clusters" {
-		t.Errorf("another key: %q", got)
+		t.Errorf("changed key pattern: got %q, want clusters", got)
 	}
 }
 
-// needsRestart names what differs in a new configuration and cannot change while a node runs.
+// needsRestart lists the changed settings that a reload cannot apply.
 func needsRestart(running, next Config) []string { return Differences(InForce(running, next), next) }

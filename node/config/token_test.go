@@ -12,10 +12,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-// writeToken puts a token that ends at a time into a file.
-func writeToken(t *testing.T, dir string, ends time.Time) (text string) {
+// writeToken writes a token with the given expiry to dir/token, and returns it.
+func writeToken(t *testing.T, dir string, expires time.Time) (text string) {
 	t.Helper()
-	token := keyring.Token{Scopes: []string{"collect:c"}, Expires: ends}
+	token := keyring.Token{Scopes: []string{"collect:c"}, Expires: expires}
 	text = keyring.NewRing(keyring.NewKey(time.Now())).Sign(&token, keyring.KeyID{})
 	mustWrite(t, filepath.Join(dir, "token"), text+"\n")
 	mustChmod(t, filepath.Join(dir, "token"), 0o600)
@@ -29,27 +29,27 @@ func mustChmod(t *testing.T, file string, mode os.FileMode) {
 	}
 }
 
-func TestTokensOfClientNodes(t *testing.T) {
+func TestClientNodeTokens(t *testing.T) {
 	dir := configDir(t)
 	text := writeToken(t, dir, time.Now().Add(time.Hour))
-	const off = "advertise: n9\ncollectors: [ { cluster: c, address: 0.0.0.0, spool: in } ]\n"
-	c := mustLoad(t, dir, "network: { servers: [https://n1:10088], token_file: token }\n"+off)
+	const publicCollector = "advertise: n9\ncollectors: [ { cluster: c, address: 0.0.0.0, spool: in } ]\n"
+	c := mustLoad(t, dir, "network: { servers: [https://n1:10088], token_file: token }\n"+publicCollector)
 	if string(c.Security.Token) != text || len(c.Warnings) > 0 {
 		t.Errorf("the token is %q, with warnings %v", string(c.Security.Token), c.Warnings)
 	}
 	if raw, err := json.Marshal(c.Security.Token); err != nil || strings.Contains(fmt.Sprintf("%v %+v %#v %s", c, c, c, raw), text) {
-		t.Errorf("the token is shown: %v", err)
+		t.Errorf("the token appears in formatted output, or marshaling failed: %v", err)
 	}
 
 	for name, m := range map[string]struct{ text, want string }{
-		"all of them at once": {"network: { servers: [http://n1:10088], token_file: token, key_file: k }\n",
+		"several problems": {"network: { servers: [http://n1:10088], token_file: token, key_file: k }\n",
 			"would send the token unencrypted|; use https://n1:10088|key_file: |key_file cannot be set on a client node"},
-		"the admin API": {"network: { servers: [https://n1:10088], token_file: token }\nhttp: n9:10088\n", "http listens on n9:10088"},
-		"no token":      {"network: { servers: [https://n1:10088] }\n", "needs a token, but network.token_file is not set"},
-		"no such file":  {"network: { servers: [https://n1:10088], token_file: none }\n", "none cannot be read"},
-		"another file":  {"network: { servers: [https://n1:10088], token_file: static.yaml }\n", "other users"},
-		"a member's":    {"network: { join: [n1:10090], token_file: token }\n", "applies only to client nodes; remove it"},
-		"a public port": {"network: { servers: [http://n1:10088] }\n" + off, "set network.token_file"},
+		"the admin API":      {"network: { servers: [https://n1:10088], token_file: token }\nhttp: n9:10088\n", "http listens on n9:10088"},
+		"no token":           {"network: { servers: [https://n1:10088] }\n", "needs a token, but network.token_file is not set"},
+		"no such file":       {"network: { servers: [https://n1:10088], token_file: none }\n", "none cannot be read"},
+		"readable by others": {"network: { servers: [https://n1:10088], token_file: static.yaml }\n", "other users"},
+		"token on a member":  {"network: { join: [n1:10090], token_file: token }\n", "applies only to client nodes; remove it"},
+		"a public port":      {"network: { servers: [http://n1:10088] }\n" + publicCollector, "set network.token_file"},
 	} {
 		_, err := loadText(t, dir, m.text)
 		for want := range strings.SplitSeq(m.want, "|") {
@@ -65,12 +65,12 @@ func TestTokensOfClientNodes(t *testing.T) {
 	}
 	writeToken(t, dir, time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC))
 	if c := mustLoad(t, dir, "network: { servers: [https://n1:10088], token_file: token }\n"); !strings.Contains(fmt.Sprint(c.Warnings), "expired on 2026-01-02") {
-		t.Errorf("warnings of an old token: %v", c.Warnings)
+		t.Errorf("warnings for an expired token: %v", c.Warnings)
 	}
 }
 
-// The environment names a token for the commands of a machine, whatever its node is.
-func TestATokenInTheEnvironmentIsNothingToAMember(t *testing.T) {
+// BUCKET_RELAY_TOKEN_FILE may be set for command-line use on a machine that also runs a member.
+func TestMemberIgnoresTokenFileVariable(t *testing.T) {
 	c, err := Load("", func(key string) string {
 		return map[string]string{"HOME": t.TempDir(), "BUCKET_RELAY_TOKEN_FILE": "/nowhere"}[key]
 	}, Overrides{})

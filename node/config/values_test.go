@@ -61,7 +61,7 @@ func TestHosts(t *testing.T) {
 	}
 }
 
-func TestListenersClash(t *testing.T) {
+func TestListenerConflicts(t *testing.T) {
 	for _, tc := range []struct {
 		a, b  listener
 		clash bool
@@ -79,7 +79,7 @@ func TestListenersClash(t *testing.T) {
 	}
 }
 
-func TestNearest(t *testing.T) {
+func TestClosestMatch(t *testing.T) {
 	keys := []string{"name", "max_conn", "cron_time", "spool", "nexthop", "after", "ready"}
 	for text, want := range map[string]string{
 		"nmae": "name", "maxConn": "max_conn", "cron-time": "cron_time", "next_hop": "nexthop", "spol": "spool",
@@ -91,7 +91,7 @@ func TestNearest(t *testing.T) {
 	}
 }
 
-func TestQuoteCutsAndEscapes(t *testing.T) {
+func TestQuoteTruncatesAndEscapes(t *testing.T) {
 	if got := quote("a\nb\x1b[31m"); got != `"a\nb\x1b[31m"` {
 		t.Errorf("quote = %s", got)
 	}
@@ -100,7 +100,7 @@ func TestQuoteCutsAndEscapes(t *testing.T) {
 	}
 }
 
-func TestTheManualHasTheLimits(t *testing.T) {
+func TestManualListsTheLimits(t *testing.T) {
 	page, err := os.ReadFile("../../deploy/manual/limits.md")
 	if err != nil {
 		t.Fatal(err)
@@ -114,7 +114,7 @@ func TestTheManualHasTheLimits(t *testing.T) {
 		fmt.Sprintf("| Directories in a path | %d |", spool.MaxDepth),
 	} {
 		if !strings.Contains(string(page), row) {
-			t.Errorf("the manual lacks %s", row)
+			t.Errorf("the manual does not list %s", row)
 		}
 	}
 }

@@ -13,7 +13,7 @@ func TestNestingIsBoundedInEveryForm(t *testing.T) {
 		}
 		return b.String()
 	}
-	for role, text := range map[string]string{
+	for name, text := range map[string]string{
 		"lists on a line":           strings.Repeat("- ", 30_000) + "a",
 		"lists within brackets":     "[" + strings.Repeat("- ", 30_000) + "a]",
 		"brackets":                  strings.Repeat("[", 300),
@@ -28,28 +28,28 @@ func TestNestingIsBoundedInEveryForm(t *testing.T) {
 	} {
 		r := newReader("c.yaml")
 		if r.document([]byte(text)) != nil || !strings.Contains(r.problems.Error(), "more than 200 levels deep; reduce the nesting") {
-			t.Errorf("%s: %v", role, r.problems)
+			t.Errorf("%s: %v", name, r.problems)
 		}
 	}
 }
 
-func TestALongFileIsNotADeepOne(t *testing.T) {
-	for role, text := range map[string]string{
+func TestLongFilesPassTheNestingLimit(t *testing.T) {
+	for name, text := range map[string]string{
 		"rules":               "a:\n" + strings.Repeat("  - { match: '^\\[{', cluster: [a, b] } # [\n", 1000),
 		"a list in one line":  "a: [" + strings.Repeat("{ b: c }, ", 1000) + "d]",
 		"a mapping in a line": "a: {" + strings.Repeat("b: c, ", 1000) + "d: e}",
 		"tests":               "a:\n" + strings.Repeat("- b: 1\n  c:\n  - d\n", 1000),
 		"JSON in one line":    `{"a": [` + strings.Repeat(`{"match": "^abc", "cluster": "c"}, `, 5000) + "1]}",
-		"a text":              "a: |\n" + strings.Repeat("  - - - [[[\n", 1000),
+		"a block scalar":      "a: |\n" + strings.Repeat("  - - - [[[\n", 1000),
 	} {
 		r := newReader("c.yaml")
 		if r.document([]byte(text)) == nil || len(r.problems) > 0 {
-			t.Errorf("%s: %v", role, r.problems)
+			t.Errorf("%s: %v", name, r.problems)
 		}
 	}
 }
 
-func TestFilesThatWouldCostTheParserTooMuchAreRefused(t *testing.T) {
+func TestOversizedAndBinaryFilesAreRejected(t *testing.T) {
 	for text, want := range map[string]string{
 		strings.Repeat("---\na: 1\n", 300): "c.yaml:401:1: the file contains more than 200 YAML documents; keep only one document",
 		strings.Repeat("a: 1\n", 900_000):  "c.yaml: is larger than 4194304 bytes; make the file smaller",

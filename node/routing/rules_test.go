@@ -43,28 +43,28 @@ func TestFirstMatchingRuleWins(t *testing.T) {
 	}
 }
 
-func TestZeroRulesLeaveEveryFile(t *testing.T) {
+func TestZeroRulesRouteNoFile(t *testing.T) {
 	if d := (Rules{}).Route(FileFacts{Name: "a"}); d.Reason == "" || d.Clusters != nil {
 		t.Errorf("Route = %+v, want a reason", d)
 	}
 }
 
-func TestNewRulesRefusesGapsAndIllegalNames(t *testing.T) {
+func TestNewRulesRejectsIncompleteRulesAndInvalidNames(t *testing.T) {
 	all := regexp.MustCompile("")
 	for _, r := range []Rule{
 		{Clusters: []fsm.ClusterName{"c"}}, {Match: all}, {Match: all, Clusters: []fsm.ClusterName{"a/b"}},
 	} {
 		if _, err := NewRules(r); err == nil {
-			t.Errorf("NewRules(%v) takes it", r)
+			t.Errorf("NewRules(%v) succeeded, want an error", r)
 		}
 	}
 }
 
-func TestExpressionGivesClusters(t *testing.T) {
+func TestExpressionResults(t *testing.T) {
 	file := FileFacts{Name: "log_2026.tar.GZ", Size: 5000, Outbox: "gateway"}
 	for text, want := range map[string]string{
 		`name endsWith ".json" ? "cluster1" : "cluster2"`: "cluster2",
-		`ext`: "", // ".GZ" is no legal name
+		`ext`: "", // ".GZ" is not a valid cluster name
 		`lower(ext) == ".gz" ? ["a", "b", "a"] : nil`:                            "a,b",
 		`size > 4096 ? "big" : "small"`:                                          "big",
 		`name in ["` + strings.Repeat(`customer", "`, 4000) + `"] ? "a" : "big"`: "big",
@@ -85,18 +85,17 @@ func TestExpressionGivesClusters(t *testing.T) {
 		`size % (size - 5000) > 0 ? "a" : "b"`:                                   "", // divided by zero
 	} {
 		d := mustRules(t, text).Route(file)
-		if got := joined(d.Clusters); got != want {
-			t.Errorf("%s gives %s (%s), want %q", text, got, d.Reason, want)
+		if got := joinNames(d.Clusters); got != want {
+			t.Errorf("%s returned %s (%s), want %q", text, got, d.Reason, want)
 		}
 		if (d.Reason == "") != (len(d.Clusters) > 0) || strings.Contains(d.Reason, "\n") {
-			t.Errorf("%s gives %d clusters and the reason %q", text, len(d.Clusters), d.Reason)
+			t.Errorf("%s returned %d clusters and the reason %q", text, len(d.Clusters), d.Reason)
 		}
 	}
 }
 
-// Each of these runs for long, fills the memory or gives something that is no
-// cluster, were it taken.
-func TestExpressionsThatAreNotBoundedAreRefused(t *testing.T) {
+// If accepted, these expressions would run too long, exhaust memory or not return a cluster.
+func TestUnboundedAndInvalidExpressionsAreRejected(t *testing.T) {
 	for text, want := range map[string]string{
 		`let a = name + name; let b = a + a; b`:      "let",
 		`map(1..1000000, # * 2)[0] > 1 ? "a" : "b"`:  "not available",
@@ -124,24 +123,24 @@ func TestExpressionsThatAreNotBoundedAreRefused(t *testing.T) {
 	} {
 		r, err := ParseRules(text)
 		switch {
-		case want == "": // bounded: it may be taken, and then gives a decision
+		case want == "": // bounded, so it may be accepted, but Route must not panic
 			r.Route(FileFacts{Name: "a"})
 		case err == nil:
-			t.Errorf("%.60q is taken", text)
+			t.Errorf("%.60q was accepted, want an error", text)
 		case !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n"):
 			t.Errorf("%.60q: %v; want %q", text, err, want)
 		}
 	}
 }
 
-func TestRulesServeManyAtOnce(t *testing.T) {
+func TestRulesAreSafeForConcurrentUse(t *testing.T) {
 	rules := mustRules(t, `name matches "^f[0-9]+$" ? ["c" + split(name, "f")[1]] : nil`)
 	var wg sync.WaitGroup
 	for i := range 8 {
 		wg.Go(func() {
 			for range 200 {
 				want := fmt.Sprintf("c%d", i)
-				if d := rules.Route(FileFacts{Name: fmt.Sprintf("f%d", i)}); joined(d.Clusters) != want {
+				if d := rules.Route(FileFacts{Name: fmt.Sprintf("f%d", i)}); joinNames(d.Clusters) != want {
 					t.Errorf("got %v, want %s", d, want)
 				}
 			}
@@ -161,7 +160,7 @@ func FuzzExpression(f *testing.F) {
 		}
 		d := rules.Route(FileFacts{Name: name, Size: size})
 		if (d.Reason == "") != (len(d.Clusters) > 0) {
-			t.Errorf("%q gives %v and the reason %q", text, d.Clusters, d.Reason)
+			t.Errorf("%q returned %v and the reason %q", text, d.Clusters, d.Reason)
 		}
 		for _, c := range d.Clusters {
 			if err := fsm.CheckIdent(string(c)); err != nil {
@@ -171,10 +170,10 @@ func FuzzExpression(f *testing.F) {
 	})
 }
 
-func joined(names []fsm.ClusterName) string {
-	var words []string
+func joinNames(names []fsm.ClusterName) string {
+	var parts []string
 	for _, n := range names {
-		words = append(words, string(n))
+		parts = append(parts, string(n))
 	}
-	return strings.Join(words, ",")
+	return strings.Join(parts, ",")
 }
