@@ -2,8 +2,8 @@
 # and the network keeps working if any one member fails. On the other two nodes,
 # change name, advertise, and the ids and addresses of the collectors.
 #
-# Create the network key once, and copy the file to the other nodes. Only the
-# user that runs the node should be able to read it.
+# Create the network key once, and copy the file to the other nodes. The user that
+# runs the node must be able to read the file, and other users must not.
 #
 #   (umask 077; bucket-relay key new > /etc/bucket-relay/network.key)
 #
@@ -24,7 +24,7 @@ raft: :10089
 gossip: :10090
 advertise: 10.0.0.1               # the IP address or DNS name that other nodes connect to
 # The admin API accepts requests for IP addresses, localhost and advertise. List any
-# other host names here, such as that of a load balancer or a metrics scraper's target.
+# other host names here, such as a load balancer's name or a Prometheus target.
 #http_names: [relay.example.com]
 # Your own certificate for browsers and curl. See manual/security.md.
 #https: { cert: /etc/bucket-relay/fullchain.pem, key: /etc/bucket-relay/privkey.pem }
