@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
@@ -36,7 +37,7 @@ func nodeWithDeadLetters(t *testing.T, files int, collectors ...string) *Node {
 			}
 		}
 	}
-	mustWrite(t, filepath.Join(relay, "spool-id"), spool.NewSpoolID().String()+"\n")
+	nodetest.MustWrite(t, filepath.Join(relay, "spool-id"), spool.NewSpoolID().String()+"\n")
 	return mustOpen(t, cfg)
 }
 

@@ -11,12 +11,13 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/each"
 )
 
 // A node lists, retries and removes what a command could not handle in its inbox, also while none runs.
-func TestFilesThatACommandSetAsideAreTheNodes(t *testing.T) {
+func TestNodeManagesTheDeadLettersOfEach(t *testing.T) {
 	dir := t.TempDir()
 	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
 	in := filepath.Join(dir, "in")
@@ -37,10 +38,10 @@ func TestFilesThatACommandSetAsideAreTheNodes(t *testing.T) {
 		}
 		n.inboxes.Check(t.Context()) // which is soon
 	}
-	mustWrite(t, filepath.Join(in, "a.json"), "1")
-	mustWrite(t, filepath.Join(in, "b.json"), "2")
+	nodetest.MustWrite(t, filepath.Join(in, "a.json"), "1")
+	nodetest.MustWrite(t, filepath.Join(in, "b.json"), "2")
 	run("echo no such customer; exit 65", 2)
-	wantStands(t, n, httpapi.KindInbox, "stuck", "`bucket-relay each` has dead letters", "dead ls")
+	awaitCondition(t, n, httpapi.KindInbox, "stuck", "`bucket-relay each` has dead letters", "dead ls")
 	if why := n.Blocked(); why != "" {
 		t.Errorf("blocked: %s", why)
 	}
@@ -71,7 +72,7 @@ func TestFilesThatACommandSetAsideAreTheNodes(t *testing.T) {
 		t.Fatalf("%+v, %v", done, err)
 	}
 	run("exit 1", 1) // and waits for its next try
-	wantStands(t, n, httpapi.KindInbox, "stuck", "which is not running", "start `bucket-relay each` for "+in)
+	awaitCondition(t, n, httpapi.KindInbox, "stuck", "which is not running", "start `bucket-relay each` for "+in)
 	name := list.Dead[0].Name
 	if s := mustTrace(t, n, name, "retried", "tried").Steps[1]; !s.Now || s.Attempts != 1 || s.Next != nil || s.Queue != "c@c1" || s.Remedy != "start `bucket-relay each` for "+in {
 		t.Errorf("%+v", s)
@@ -93,7 +94,7 @@ func TestLeftoversOfACommandAreReported(t *testing.T) {
 	dir := t.TempDir()
 	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
 	in := filepath.Join(dir, "in")
-	mustWrite(t, filepath.Join(in, "a.json"), "1")
+	nodetest.MustWrite(t, filepath.Join(in, "a.json"), "1")
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	if err := each.Run(ctx, t.Context(), each.Config{
@@ -102,14 +103,14 @@ func TestLeftoversOfACommandAreReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.inboxes.Check(t.Context())
-	wantStands(t, n, httpapi.KindInbox, "stuck", "left files beside their input", in+"/.relay/each/leftovers")
+	awaitCondition(t, n, httpapi.KindInbox, "stuck", "left files beside their input", in+"/.relay/each/leftovers")
 }
 
 func TestBlockedEachIsStuck(t *testing.T) {
 	dir := t.TempDir()
 	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
 	in := filepath.Join(dir, "in")
-	mustWrite(t, filepath.Join(in, "a.json"), "1")
+	nodetest.MustWrite(t, filepath.Join(in, "a.json"), "1")
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	if err := each.Run(ctx, t.Context(), each.Config{
@@ -117,7 +118,7 @@ func TestBlockedEachIsStuck(t *testing.T) {
 		Complain: func(error) { // runs on this goroutine, while Run holds the journal
 			defer stop()
 			n.inboxes.Check(t.Context())
-			wantStands(t, n, httpapi.KindInbox, "stuck", "cannot process files: the command exits with 127", "install the missing program")
+			awaitCondition(t, n, httpapi.KindInbox, "stuck", "cannot process files: the command exits with 127", "install the missing program")
 		},
 	}); err != nil {
 		t.Fatal(err)
@@ -125,7 +126,7 @@ func TestBlockedEachIsStuck(t *testing.T) {
 }
 
 // What one inbox does not let the node read hides nothing of the others.
-func TestUnreadableEachIsSaid(t *testing.T) {
+func TestUnreadableJournalOfEachIsReported(t *testing.T) {
 	dir := t.TempDir()
 	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
 	ours := filepath.Join(dir, "in", ".relay", "each")
@@ -133,7 +134,7 @@ func TestUnreadableEachIsSaid(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.inboxes.Check(t.Context())
-	wantStands(t, n, httpapi.KindInbox, "stuck", "has a format that this version", "")
+	awaitCondition(t, n, httpapi.KindInbox, "stuck", "has a format that this version", "")
 	if list, err := n.ListDead(t.Context(), httpapi.DeadFilter{}, "", 10); err != nil || len(list.Dead) != 0 {
 		t.Errorf("%+v, %v", list, err)
 	}

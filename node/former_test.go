@@ -11,13 +11,14 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/sending"
 )
 
 // As a log is rotated: each directory has a file that can't go yet, more of them than are emptied
 // at a time. All are told of, and go after a restart.
-func TestAnOutboxThatIsMovedOftenLosesNothing(t *testing.T) {
+func TestFrequentlyMovedOutboxLosesNoFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '^stays', cluster: nobody }, { match: '', cluster: c } ]")
@@ -28,32 +29,32 @@ func TestAnOutboxThatIsMovedOftenLosesNothing(t *testing.T) {
 	out := filepath.Join(dir, "out")
 	const times = sending.MaxFormer + 3
 	for i := range times {
-		mustWrite(t, filepath.Join(out, fmt.Sprint("goes", i)), "1")
-		mustWrite(t, filepath.Join(out, fmt.Sprint("stays", i)), "2")
-		arrives(t, n, filepath.Join(dir, "in", fmt.Sprint("goes", i)), "1")
+		nodetest.MustWrite(t, filepath.Join(out, fmt.Sprint("goes", i)), "1")
+		nodetest.MustWrite(t, filepath.Join(out, fmt.Sprint("stays", i)), "2")
+		awaitFile(t, n, filepath.Join(dir, "in", fmt.Sprint("goes", i)), "1")
 		if err := errors.Join(os.Rename(out, fmt.Sprint(out, i)), os.Mkdir(out, 0o750)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "those that are too many are told of", func() (bool, string) {
+	nodetest.Eventually(t, "those that are too many are told of", func() (bool, string) {
 		s := n.Spools().Spools
 		return len(s) == sending.MaxFormer+2 && s[0].Status == httpapi.StatusWaiting && postponed(n) == times-sending.MaxFormer, fmt.Sprintf("%+v", s)
 	})
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
-	n = mustOpen(t, relayConfigAgain(t, dir, "[ { match: '', cluster: c } ]"))
+	n = mustOpen(t, withRules(t, dir, "[ { match: '', cluster: c } ]"))
 	for i := range times {
-		arrives(t, n, filepath.Join(dir, "in", fmt.Sprint("stays", i)), "2")
+		awaitFile(t, n, filepath.Join(dir, "in", fmt.Sprint("stays", i)), "2")
 	}
-	eventually(t, "nothing is left to do", func() (bool, string) {
+	nodetest.Eventually(t, "nothing is left to do", func() (bool, string) {
 		s := n.Spools().Spools
 		return len(s) == 2 && s[0].Status == httpapi.StatusOK, fmt.Sprintf("%+v", s)
 	})
 }
 
 // What was moved away may come back, and go where another outbox was.
-func TestOutboxesThatChangePlacesGoOn(t *testing.T) {
+func TestOutboxesCanSwapDirectories(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '^stays', cluster: nobody }, { match: '', cluster: c } ]")
@@ -65,11 +66,11 @@ func TestOutboxesThatChangePlacesGoOn(t *testing.T) {
 	second.Spool, second.Name = b, "out2"
 	cfg.Uploaders = append(cfg.Uploaders, second)
 	n := mustOpen(t, cfg)
-	mustWrite(t, filepath.Join(a, "stays-a"), "1")
-	mustWrite(t, filepath.Join(b, "stays-b"), "2")
+	nodetest.MustWrite(t, filepath.Join(a, "stays-a"), "1")
+	nodetest.MustWrite(t, filepath.Join(b, "stays-b"), "2")
 	has := func(name, file string) {
 		t.Helper()
-		eventually(t, name+" has "+file, func() (bool, string) {
+		nodetest.Eventually(t, name+" has "+file, func() (bool, string) {
 			all := n.Spools().Spools
 			i := slices.IndexFunc(all, func(s httpapi.Spool) bool { return s.Name == name })
 			return i >= 0 && all[i].State == "" && len(all[i].Waiting) == 1 && all[i].Waiting[0].Sample == file, fmt.Sprintf("%+v", all)
@@ -86,7 +87,7 @@ func TestOutboxesThatChangePlacesGoOn(t *testing.T) {
 		t.Fatal(err)
 	}
 	has("out (replaced)", "stays-b")
-	eventually(t, "the new one is removed", func() (bool, string) { // in which the node may just have made something
+	nodetest.Eventually(t, "the new one is removed", func() (bool, string) { // in which the node may just have made something
 		err := os.RemoveAll(a)
 		return err == nil, fmt.Sprint(err)
 	})
@@ -94,13 +95,13 @@ func TestOutboxesThatChangePlacesGoOn(t *testing.T) {
 		t.Fatal(err)
 	}
 	has("out", "stays-b")
-	eventually(t, "none is left over", func() (bool, string) {
+	nodetest.Eventually(t, "none is left over", func() (bool, string) {
 		s := n.Spools().Spools
 		return len(s) == 3, fmt.Sprintf("%+v", s)
 	})
 }
 
-func TestOnlyFilesThatWereRemovedAreToldAsThat(t *testing.T) {
+func TestOnlyRemovedFilesAreLoggedAsLost(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '', cluster: c } ]")
@@ -112,24 +113,24 @@ func TestOnlyFilesThatWereRemovedAreToldAsThat(t *testing.T) {
 	}
 	defer func() { _ = n.Close() }()
 	out := filepath.Join(dir, "out")
-	mustWrite(t, filepath.Join(out, "a"), "1")
+	nodetest.MustWrite(t, filepath.Join(out, "a"), "1")
 	waits := func() (bool, string) {
 		q, _ := n.Queues(t.Context())
 		return len(q.Queues) == 1 && q.Queues[0].Files == 1, fmt.Sprintf("%+v", q)
 	}
-	eventually(t, "it waits", waits)
+	nodetest.Eventually(t, "it waits", waits)
 	if err := dropEmpty(out); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the node goes on", func() (bool, string) { return log.Has("outbox was replaced"), "" })
-	eventually(t, "it still waits", waits)
+	nodetest.Eventually(t, "the node goes on", func() (bool, string) { return log.Has("outbox was replaced"), "" })
+	nodetest.Eventually(t, "it still waits", waits)
 	if log.Has("queued files are lost") {
 		t.Error("told of files that are there")
 	}
 	if err := errors.Join(os.RemoveAll(out), os.Mkdir(out, 0o750)); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "a word on the file", func() (bool, string) {
+	nodetest.Eventually(t, "a word on the file", func() (bool, string) {
 		return log.Has("queued files are lost") || log.Has("files vanished from their queue"), ""
 	})
 }
@@ -142,4 +143,58 @@ func postponed(n *Node) (count int) {
 		}
 	}
 	return count
+}
+
+func TestMissingFormerOutboxIsReported(t *testing.T) {
+	t.Parallel()
+	for _, remedy := range []string{"restore", "dismiss"} {
+		t.Run(remedy, func(t *testing.T) {
+			t.Parallel()
+			const rules = "[ { match: '', cluster: c } ]"
+			dir := t.TempDir()
+			cfg := relayConfig(t, dir, "[ { match: '', cluster: nobody } ]")
+			out, old, hidden := filepath.Join(dir, "out"), filepath.Join(dir, "old"), filepath.Join(dir, "hidden")
+			n := mustOpen(t, cfg)
+			nodetest.MustWrite(t, filepath.Join(out, "a"), "1")
+			if err := errors.Join(os.Rename(out, old), os.Mkdir(out, 0o750)); err != nil {
+				t.Fatal(err)
+			}
+			nodetest.Eventually(t, "the former outbox is recorded", func() (bool, string) {
+				return len(mustIndex[any](t, cfg.DataDir, datadir.FormersFile, "outboxes").All()) == 1, ""
+			})
+			// Another directory takes its path, as after a mount.
+			if err := errors.Join(n.Close(), os.Rename(old, hidden), os.Mkdir(old, 0o750)); err != nil {
+				t.Fatal(err)
+			}
+			for range 2 { // the report survives a further restart
+				n = mustOpen(t, withRules(t, dir, rules))
+				n.outboxes.Check()
+				s := n.Spools().Spools[0]
+				if s.Status != httpapi.StatusStuck || !strings.Contains(s.Reason, "cannot be found") || !strings.Contains(s.Remedy, datadir.FormersFile) {
+					t.Fatalf("%+v", s)
+				}
+				if err := n.Close(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			var err error
+			if remedy == "restore" {
+				err = errors.Join(os.Remove(old), os.Rename(hidden, old))
+			} else {
+				err = os.Remove(filepath.Join(cfg.DataDir, datadir.FormersFile))
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			n = mustOpen(t, withRules(t, dir, rules))
+			n.outboxes.Check()
+			if remedy == "restore" {
+				awaitFile(t, n, filepath.Join(dir, "in", "a"), "1")
+			}
+			nodetest.Eventually(t, "the outbox is ok", func() (bool, string) {
+				s := n.Spools().Spools[0]
+				return s.Status == httpapi.StatusOK, fmt.Sprintf("%+v", s)
+			})
+		})
+	}
 }

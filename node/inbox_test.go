@@ -10,11 +10,12 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // Each of two collectors of a cluster gets every file. If their directories change places while the
 // node is stopped, one finds the other's ledger, which says that it has what it never got.
-func TestInboxesThatChangedPlacesMissNothing(t *testing.T) {
+func TestSwappedInboxesMissNoFile(t *testing.T) {
 	dir, a, b := "", "", ""
 	swap := func() error {
 		return errors.Join(os.Rename(a, dir+"/aside"), os.Rename(b, a), os.Rename(dir+"/aside", b))
@@ -29,14 +30,14 @@ func TestInboxesThatChangedPlacesMissNothing(t *testing.T) {
 			if err := errors.Join(os.Mkdir(dir+"/out", 0o750), os.Mkdir(a, 0o750), os.Mkdir(b, 0o750)); err != nil {
 				t.Fatal(err)
 			}
-			mustWrite(t, dir+"/static.yaml", fmt.Sprintf("clusters: { c: [ { id: a, address: 127.0.0.1, port: %d }, { id: b, address: 127.0.0.1, port: %d } ] }\n",
-				freePort(t), freePort(t)))
+			nodetest.MustWrite(t, dir+"/static.yaml", fmt.Sprintf("clusters: { c: [ { id: a, address: 127.0.0.1, port: %d }, { id: b, address: 127.0.0.1, port: %d } ] }\n",
+				nodetest.FreePort(t), nodetest.FreePort(t)))
 			start := func(collectors ...string) (*Node, error) {
 				text := "name: n\ndata_dir: data\nhttp: 127.0.0.1:0\nnetwork: { static: static.yaml }\nuploaders: [ { spool: out, nexthop: '\"c\"' } ]\ncollectors:\n"
 				for _, id := range collectors {
 					text += fmt.Sprintf("  - { cluster: c, id: %s, spool: %[1]s }\n", id)
 				}
-				mustWrite(t, dir+"/relay.yaml", text)
+				nodetest.MustWrite(t, dir+"/relay.yaml", text)
 				return Open(t.Context(), mustLoadFile(t, dir+"/relay.yaml"), "test", nil)
 			}
 			for _, ids := range [][]string{{"a", "b"}, {"a"}} {
@@ -45,8 +46,8 @@ func TestInboxesThatChangedPlacesMissNothing(t *testing.T) {
 					t.Fatal(err)
 				}
 				if len(ids) == 1 { // only a gets it, and its reader takes it
-					mustWrite(t, dir+"/out/f", "1")
-					arrives(t, n, a+"/f", "1")
+					nodetest.MustWrite(t, dir+"/out/f", "1")
+					awaitFile(t, n, a+"/f", "1")
 					if err := os.Remove(a + "/f"); err != nil {
 						t.Fatal(err)
 					}
@@ -70,15 +71,15 @@ func TestInboxesThatChangedPlacesMissNothing(t *testing.T) {
 			if err := do(); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, "both inboxes are open", func() (bool, string) {
+			nodetest.Eventually(t, "both inboxes are open", func() (bool, string) {
 				n.inboxes.Check(t.Context())
 				return n.Status().Ready, n.Status().Reason
 			})
 			st := n.Status()
-			if says := strings.Contains(strings.Join(st.Warnings, "\n"), "published again"); says != (remedy == "new ledgers") {
+			if warns := strings.Contains(strings.Join(st.Warnings, "\n"), "published again"); warns != (remedy == "new ledgers") {
 				t.Errorf("warnings: %q", st.Warnings)
 			}
-			arrives(t, n, filepath.Join(b, "f"), "1")
+			awaitFile(t, n, filepath.Join(b, "f"), "1")
 		})
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/volume"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
@@ -29,9 +30,9 @@ func newTwoRelays(t *testing.T) *twoRelays {
 	for _, name := range []string{"a-out", "a-in", "b-out", "b-in"} {
 		r.must(os.Mkdir(r.path(name), 0o750))
 	}
-	mustWrite(t, r.path("static.yaml"), fmt.Sprintf("clusters: { a: [ { id: a-in, address: 127.0.0.1, port: %d } ], b: [ { id: b-in, address: 127.0.0.1, port: %d } ] }\n",
-		freePort(t), freePort(t)))
-	mustWrite(t, r.path("relay.yaml"), `
+	nodetest.MustWrite(t, r.path("static.yaml"), fmt.Sprintf("clusters: { a: [ { id: a-in, address: 127.0.0.1, port: %d } ], b: [ { id: b-in, address: 127.0.0.1, port: %d } ] }\n",
+		nodetest.FreePort(t), nodetest.FreePort(t)))
+	nodetest.MustWrite(t, r.path("relay.yaml"), `
 data_dir: data
 http: 127.0.0.1:0
 network: { static: static.yaml }
@@ -56,15 +57,15 @@ func (r *twoRelays) must(err error) {
 // relays sends a file through the relay "a" or "b".
 func (r *twoRelays) relays(which, name string) {
 	r.t.Helper()
-	mustWrite(r.t, r.path(name), name)
+	nodetest.MustWrite(r.t, r.path(name), name)
 	r.must(os.Rename(r.path(name), r.path(which+"-out/"+name)))
-	arrives(r.t, r.Node, r.path(which+"-in/"+name), name)
+	awaitFile(r.t, r.Node, r.path(which+"-in/"+name), name)
 }
 
 // reports waits until a spool has the status, and its reason and remedy contain the given texts.
 func (r *twoRelays) reports(name, status, reason, remedy string) {
 	r.t.Helper()
-	eventually(r.t, name+" is "+status, func() (bool, string) {
+	nodetest.Eventually(r.t, name+" is "+status, func() (bool, string) {
 		spools := r.Spools().Spools
 		for _, s := range spools {
 			if s.Name == name && s.Status == status && strings.Contains(s.Reason, reason) && strings.Contains(s.Remedy, remedy) {
@@ -179,13 +180,13 @@ func TestHungInboxRejectsNewUploads(t *testing.T) {
 	r := newTwoRelays(t)
 	release := stall(r.inboxes.Monitor(r.path("a-in")))
 	r.reports("a-in", httpapi.StatusStuck, "the disk does not respond", "")
-	mustWrite(t, r.path("a-out/file"), "text")
-	eventually(t, "the upload is rejected", func() (bool, string) {
+	nodetest.MustWrite(t, r.path("a-out/file"), "text")
+	nodetest.Eventually(t, "the upload is rejected", func() (bool, string) {
 		reason := r.Spools().Spools[0].Reason
 		return strings.Contains(reason, "503"), reason
 	})
 	release()
-	arrives(t, r.Node, r.path("a-in/file"), "text")
+	awaitFile(t, r.Node, r.path("a-in/file"), "text")
 }
 
 // A member opens a new inbox only after the network has assigned its port.
@@ -193,12 +194,12 @@ func TestReloadOfAMemberReportsAnInboxThatDoesNotOpen(t *testing.T) {
 	t.Parallel()
 	r := &twoRelays{t: t, dir: t.TempDir()}
 	const member = "name: n1\ndata_dir: data\nhttp: 127.0.0.1:0\nraft: 127.0.0.1:0\ngossip: 127.0.0.1:0\n"
-	mustWrite(t, r.path("relay.yaml"), member)
+	nodetest.MustWrite(t, r.path("relay.yaml"), member)
 	r.start()
-	eventually(t, "the node is ready", func() (bool, string) { return r.Status().Ready, r.Status().Reason })
+	nodetest.Eventually(t, "the node is ready", func() (bool, string) { return r.Status().Ready, r.Status().Reason })
 	r.must(os.MkdirAll(r.path("in/.relay"), 0o750))
 	r.must(os.Chmod(r.path("in/.relay"), 0o777))
-	mustWrite(t, r.path("relay.yaml"), member+"collectors: [ { spool: in, id: in, cluster: c } ]\n")
+	nodetest.MustWrite(t, r.path("relay.yaml"), member+"collectors: [ { spool: in, id: in, cluster: c } ]\n")
 	r.reloadFails(1)
 	r.reports("in", httpapi.StatusStuck, "is world-writable", "chmod o-w")
 }

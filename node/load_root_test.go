@@ -12,14 +12,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // Root may write everywhere, so the test becomes somebody else.
-func TestObstaclesAreDirectoriesThatTheUserMayNotWriteTo(t *testing.T) {
+func TestObstaclesIncludeUnwritableDirectories(t *testing.T) {
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, `'"c"'`)
 	mustMkdir(t, cfg.DataDir)
-	mustWrite(t, filepath.Join(cfg.DataDir, datadir.IdentityFile), "{}")
+	nodetest.MustWrite(t, filepath.Join(cfg.DataDir, datadir.IdentityFile), "{}")
 	for path := dir; path != os.TempDir() && path != "/"; path = filepath.Dir(path) {
 		if err := os.Chmod(path, 0o755); err != nil {
 			t.Fatal(err)
@@ -37,7 +38,7 @@ func TestObstaclesAreDirectoriesThatTheUserMayNotWriteTo(t *testing.T) {
 		}()
 		return <-found
 	}
-	says := func(want ...string) {
+	expect := func(want ...string) {
 		t.Helper()
 		ps := ask()
 		ok := len(ps) == len(want)
@@ -48,17 +49,17 @@ func TestObstaclesAreDirectoriesThatTheUserMayNotWriteTo(t *testing.T) {
 			t.Errorf("got %v, want %q", ps, want)
 		}
 	}
-	says("data_dir", "the outbox", "the inbox")
+	expect("data_dir", "the outbox", "the inbox")
 	for _, path := range []string{cfg.DataDir, filepath.Join(dir, "out"), filepath.Join(dir, "in")} {
 		if err := os.Chown(path, user, user); err != nil {
 			t.Fatal(err)
 		}
 	}
-	says("data_dir: this user may not read and write " + filepath.Join(cfg.DataDir, datadir.IdentityFile))
+	expect("data_dir: this user may not read and write " + filepath.Join(cfg.DataDir, datadir.IdentityFile))
 	if err := os.Chown(filepath.Join(cfg.DataDir, datadir.IdentityFile), user, user); err != nil {
 		t.Fatal(err)
 	}
-	says()
+	expect()
 }
 
 func mustMkdir(t *testing.T, dir string) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestObstaclesArePortsThatOthersHave(t *testing.T) {
+func TestObstaclesIncludeUnavailableAddresses(t *testing.T) {
 	t.Parallel()
 	cfg := relayConfig(t, t.TempDir(), `'"c"'`)
 	if ps := Obstacles(t.Context(), cfg); len(ps) > 0 {

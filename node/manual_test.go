@@ -12,10 +12,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// forgetful passes connections on to a server, and loses the answer of the first one.
-func forgetful(t *testing.T, server string) (addr string, lost *atomic.Bool) {
+// lossyProxy passes connections on to a server, and loses the answer of the first one.
+func lossyProxy(t *testing.T, server string) (addr string, lost *atomic.Bool) {
 	t.Helper()
 	ln, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -72,8 +74,8 @@ func TestCurlLinesOfTheManual(t *testing.T) {
 	dir, home := t.TempDir(), t.TempDir()
 	cfg := relayConfig(t, dir, "nil")
 	mustOpen(t, cfg)
-	to, lost := forgetful(t, fmt.Sprintf("127.0.0.1:%d", cfg.Collectors[0].Port))
-	mustWrite(t, filepath.Join(home, ".curlrc"), fmt.Sprintf("connect-to = \"n1:10100:%s\"\nnoproxy = \"*\"\nretry-delay = 1\n", to))
+	to, lost := lossyProxy(t, fmt.Sprintf("127.0.0.1:%d", cfg.Collectors[0].Port))
+	nodetest.MustWrite(t, filepath.Join(home, ".curlrc"), fmt.Sprintf("connect-to = \"n1:10100:%s\"\nnoproxy = \"*\"\nretry-delay = 1\n", to))
 	run := func(script string) string {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), "sh", "-c", script)
@@ -96,7 +98,7 @@ func TestCurlLinesOfTheManual(t *testing.T) {
 		return string(content)
 	}
 
-	mustWrite(t, filepath.Join(home, "order.json"), `{"order":4711}`)
+	nodetest.MustWrite(t, filepath.Join(home, "order.json"), `{"order":4711}`)
 	if out := run(string(once[1])); !strings.Contains(out, `"published_as":"order.json"`) || !lost.Load() {
 		t.Errorf("the answer is %s", out)
 	}
@@ -112,7 +114,7 @@ func TestCurlLinesOfTheManual(t *testing.T) {
 	}
 
 	disk := strings.Repeat("0123456789abcdef", 1<<17)
-	mustWrite(t, filepath.Join(home, "disk.img"), disk)
+	nodetest.MustWrite(t, filepath.Join(home, "disk.img"), disk)
 	run(`head -c 1500000 disk.img | curl --fail-with-body -T - http://n1:10100/disk.img -H 'Idempotency-Key: "disk-7"' -H 'Upload-Complete: ?0'`)
 	if out := run(string(rest[1])); !strings.Contains(out, `"size":2097152`) || published("disk.img") != disk {
 		t.Errorf("the answer is %s", out)

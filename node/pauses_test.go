@@ -12,10 +12,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // What is paused stays so across a restart, says so everywhere, and takes new files in.
-func TestAPauseOutlastsARestart(t *testing.T) {
+func TestPauseSurvivesARestart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '', cluster: c } ]")
@@ -33,8 +34,8 @@ func TestAPauseOutlastsARestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	n = mustOpen(t, cfg)
-	mustWrite(t, filepath.Join(dir, "out", "a"), "1")
-	eventually(t, "the file waits in its queue", func() (bool, string) {
+	nodetest.MustWrite(t, filepath.Join(dir, "out", "a"), "1")
+	nodetest.Eventually(t, "the file waits in its queue", func() (bool, string) {
 		list, err := n.Queues(t.Context())
 		q := append(list.Queues, httpapi.Queue{})[0]
 		return err == nil && q.Files == 1 && q.Status == httpapi.StatusWaiting && q.Reason == "paused by ops: new disk" && strings.Contains(q.Remedy, "resume outbox out"), q.Reason
@@ -48,14 +49,14 @@ func TestAPauseOutlastsARestart(t *testing.T) {
 	if err := n.Resume(t.Context(), httpapi.PauseOutbox, "out"); err != nil {
 		t.Fatal(err)
 	}
-	arrives(t, n, filepath.Join(dir, "in", "a"), "1")
+	awaitFile(t, n, filepath.Join(dir, "in", "a"), "1")
 	if err := n.Resume(t.Context(), httpapi.PauseOutbox, "out"); !errors.Is(err, httpapi.ErrNotFound) || len(n.Status().Pauses) > 0 {
 		t.Errorf("twice: %v", err)
 	}
 }
 
 // Outboxes that change their names in a reload keep their pauses.
-func TestAPauseFollowsItsOutbox(t *testing.T) {
+func TestRenamedOutboxKeepsItsPause(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '', cluster: c } ]")
@@ -85,7 +86,7 @@ func TestAPauseFollowsItsOutbox(t *testing.T) {
 	}
 }
 
-func TestAPauseEndsByItself(t *testing.T) {
+func TestPauseExpires(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
@@ -95,12 +96,12 @@ func TestAPauseEndsByItself(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	mustWrite(t, filepath.Join(dir, "out", "a"), "1")
-	arrives(t, n, filepath.Join(dir, "in", "a"), "1")
+	nodetest.MustWrite(t, filepath.Join(dir, "out", "a"), "1")
+	awaitFile(t, n, filepath.Join(dir, "in", "a"), "1")
 	if took := time.Since(now); took < 300*time.Millisecond {
 		t.Errorf("sent after %s", took)
 	}
-	eventually(t, "it is forgotten", func() (bool, string) {
+	nodetest.Eventually(t, "it is forgotten", func() (bool, string) {
 		raw, err := os.ReadFile(filepath.Join(dir, "data", datadir.PausesFile))
 		return err == nil && !strings.Contains(string(raw), "c1"), string(raw)
 	})

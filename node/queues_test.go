@@ -9,21 +9,22 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // What a person is asked about is what is done, also for files that others have already.
-func TestDryRunOfAQueueSaysWhatHappens(t *testing.T) {
+func TestDryRunPredictsAQueueChange(t *testing.T) {
 	dir := t.TempDir()
 	relayConfig(t, dir, "[ { match: '', cluster: c } ]")
 	table, err := os.ReadFile(filepath.Join(dir, "static.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	mustWrite(t, filepath.Join(dir, "static.yaml"),
-		strings.Replace(string(table), "c: [", fmt.Sprintf("c: [ { id: down, address: 127.0.0.1, port: %d },", freePort(t)), 1))
+	nodetest.MustWrite(t, filepath.Join(dir, "static.yaml"),
+		strings.Replace(string(table), "c: [", fmt.Sprintf("c: [ { id: down, address: 127.0.0.1, port: %d },", nodetest.FreePort(t)), 1))
 	n := mustOpen(t, mustLoadFile(t, filepath.Join(dir, "relay.yaml")))
-	mustWrite(t, filepath.Join(dir, "out", "a"), "hello")
-	arrives(t, n, filepath.Join(dir, "in", "a"), "hello")
+	nodetest.MustWrite(t, filepath.Join(dir, "out", "a"), "hello")
+	awaitFile(t, n, filepath.Join(dir, "in", "a"), "hello")
 
 	change := httpapi.QueueChange{Spool: "out", Queue: "c@down", DryRun: true}
 	if got, err := n.DropQueue(t.Context(), change); err != nil || got.Files != 1 {

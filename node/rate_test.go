@@ -6,10 +6,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // A rate holds back what really goes over the wire, and the outbox says so.
-func TestARateHoldsFilesBack(t *testing.T) {
+func TestRateLimitSlowsDeliveryAndIsReported(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '', cluster: c } ]")
@@ -17,15 +19,15 @@ func TestARateHoldsFilesBack(t *testing.T) {
 	n := mustOpen(t, cfg)
 	began := time.Now()
 	content := strings.Repeat("0123456789", 200_000)
-	mustWrite(t, filepath.Join(dir, "new"), content)
+	nodetest.MustWrite(t, filepath.Join(dir, "new"), content)
 	if err := os.Rename(filepath.Join(dir, "new"), filepath.Join(dir, "out", "a")); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it says that it holds back", func() (bool, string) {
+	nodetest.Eventually(t, "it says that it holds back", func() (bool, string) {
 		s := n.Spools().Spools[0]
 		return s.Outbox.HeldByRate && strings.HasPrefix(strings.Join(s.Notes, "\n"), "limited by rate: 2 MB/s"), strings.Join(s.Notes, "\n")
 	})
-	arrives(t, n, filepath.Join(dir, "in", "a"), content)
+	awaitFile(t, n, filepath.Join(dir, "in", "a"), content)
 	if took := time.Since(began); took < 800*time.Millisecond {
 		t.Errorf("2 MB at 2 MB/s took %s", took)
 	}

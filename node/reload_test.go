@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,11 +11,12 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/volume"
 )
 
 // An inbox with other settings, at another path, and none, in a static network and in one that gives ids and ports.
-func TestReloadTakesOtherInboxes(t *testing.T) {
+func TestReloadChangesInboxes(t *testing.T) {
 	t.Parallel()
 	for _, network := range []string{"static", "member"} {
 		t.Run(network, func(t *testing.T) {
@@ -22,15 +24,15 @@ func TestReloadTakesOtherInboxes(t *testing.T) {
 			dir := t.TempDir()
 			cfg := relayConfig(t, dir, "[ { match: '', cluster: c } ]")
 			if network == "member" {
-				mustWrite(t, filepath.Join(dir, "member.yaml"), fmt.Sprintf("name: n1\ndata_dir: %[1]s/data\nhttp: 127.0.0.1:0\nraft: 127.0.0.1:0\ngossip: 127.0.0.1:0\n"+
+				nodetest.MustWrite(t, filepath.Join(dir, "member.yaml"), fmt.Sprintf("name: n1\ndata_dir: %[1]s/data\nhttp: 127.0.0.1:0\nraft: 127.0.0.1:0\ngossip: 127.0.0.1:0\n"+
 					"uploaders: [ { spool: %[1]s/out, name: out, nexthop: '\"c\"' } ]\ncollectors: [ { cluster: c, spool: %[1]s/in } ]\n", dir))
 				cfg = mustLoadFile(t, filepath.Join(dir, "member.yaml"))
 			}
 			n := mustOpen(t, cfg)
 			sends := func(name, inbox string) {
 				t.Helper()
-				mustWrite(t, filepath.Join(dir, "out", name), name)
-				arrives(t, n, filepath.Join(dir, inbox, name), name)
+				nodetest.MustWrite(t, filepath.Join(dir, "out", name), name)
+				awaitFile(t, n, filepath.Join(dir, inbox, name), name)
 			}
 			sends("a", "in")
 			next := cfg
@@ -47,17 +49,17 @@ func TestReloadTakesOtherInboxes(t *testing.T) {
 			if done, err := n.apply(next); err != nil || len(done.Restart) > 0 || len(done.Changed) != map[string]int{"static": 1, "member": 2}[network] || len(n.inboxes.Listening()) > 0 {
 				t.Fatalf("none: %+v, %v", done, err)
 			}
-			mustWrite(t, filepath.Join(dir, "out", "c"), "c")
+			nodetest.MustWrite(t, filepath.Join(dir, "out", "c"), "c")
 			if done, err := n.apply(cfg); err != nil || len(done.Restart) > 0 || len(done.Changed) != 1 {
 				t.Fatalf("again: %+v, %v", done, err)
 			}
-			arrives(t, n, filepath.Join(dir, "in", "c"), "c")
+			awaitFile(t, n, filepath.Join(dir, "in", "c"), "c")
 		})
 	}
 }
 
 // An outbox more, one less, and one with other settings, while files flow.
-func TestReloadTakesOtherOutboxes(t *testing.T) {
+func TestReloadChangesOutboxes(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '^stays', cluster: nobody }, { match: '', cluster: c } ]")
@@ -84,8 +86,8 @@ func TestReloadTakesOtherOutboxes(t *testing.T) {
 	if len(done.Restart) > 0 || len(done.Changed) != 1 || !strings.HasSuffix(done.Changed[0], "out: max_conn") {
 		t.Errorf("other settings: %+v", done)
 	}
-	mustWrite(t, filepath.Join(out, "a"), "1")
-	arrives(t, n, filepath.Join(dir, "in", "a"), "1")
+	nodetest.MustWrite(t, filepath.Join(out, "a"), "1")
+	awaitFile(t, n, filepath.Join(dir, "in", "a"), "1")
 
 	two := func(c *config.Config) { c.Uploaders = []config.Uploader{with(out, 3), with(other, 3)} }
 	if done := reload(two); len(done.Changed) != 1 || len(done.Restart) > 0 || len(done.Failed) != 1 || len(n.Status().NeedsRestart) > 0 {
@@ -100,11 +102,11 @@ func TestReloadTakesOtherOutboxes(t *testing.T) {
 	if done := reload(two); len(done.Changed) > 0 || len(done.Restart) > 0 || len(done.Failed) > 0 || n.Status().Status == httpapi.StatusStuck {
 		t.Errorf("a new one: %+v", done)
 	}
-	mustWrite(t, filepath.Join(other, "b"), "2")
-	arrives(t, n, filepath.Join(dir, "in", "b"), "2")
+	nodetest.MustWrite(t, filepath.Join(other, "b"), "2")
+	awaitFile(t, n, filepath.Join(dir, "in", "b"), "2")
 
-	mustWrite(t, filepath.Join(out, "stays"), "3")
-	eventually(t, "the file waits", func() (bool, string) {
+	nodetest.MustWrite(t, filepath.Join(out, "stays"), "3")
+	nodetest.Eventually(t, "the file waits", func() (bool, string) {
 		s := n.Spools().Spools[0]
 		return s.Queued == 1 && s.InFlight == 0 && len(s.Waiting) == 1 && s.Waiting[0].Sample == "stays", fmt.Sprintf("%+v", s)
 	})
@@ -118,7 +120,7 @@ func TestReloadTakesOtherOutboxes(t *testing.T) {
 }
 
 // An outbox and an inbox change places by one reload, and back.
-func TestAnOutboxBecomesAnInbox(t *testing.T) {
+func TestReloadSwapsAnOutboxAndAnInbox(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '', cluster: c } ]")
@@ -131,8 +133,8 @@ func TestAnOutboxBecomesAnInbox(t *testing.T) {
 			t.Fatalf("%+v, %v", done, err)
 		}
 		name := fmt.Sprint(i)
-		mustWrite(t, filepath.Join(next.Uploaders[0].Spool, name), name)
-		arrives(t, n, filepath.Join(next.Collectors[0].Spool, name), name)
+		nodetest.MustWrite(t, filepath.Join(next.Uploaders[0].Spool, name), name)
+		awaitFile(t, n, filepath.Join(next.Collectors[0].Spool, name), name)
 		if err := os.Remove(filepath.Join(next.Collectors[0].Spool, name)); err != nil {
 			t.Fatal(err)
 		}
@@ -140,7 +142,7 @@ func TestAnOutboxBecomesAnInbox(t *testing.T) {
 }
 
 // What can't be opened needs no restart, and keeps nothing else from running.
-func TestAReloadNamesWhatDoesNotRun(t *testing.T) {
+func TestReloadReportsSpoolsThatCannotBeOpened(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '', cluster: c } ]")
@@ -163,12 +165,12 @@ func TestAReloadNamesWhatDoesNotRun(t *testing.T) {
 	if done, err := n.apply(next); err != nil || len(done.Restart) > 0 || len(done.Failed) > 0 {
 		t.Fatalf("%+v, %v", done, err)
 	}
-	mustWrite(t, filepath.Join(dir, "out", "a"), "1")
-	arrives(t, n, filepath.Join(dir, "sent", "a"), "1")
+	nodetest.MustWrite(t, filepath.Join(dir, "out", "a"), "1")
+	awaitFile(t, n, filepath.Join(dir, "sent", "a"), "1")
 }
 
 // An inbox takes no file that would need the reserve of its disk, and names the key.
-func TestAReserveHoldsFilesBack(t *testing.T) {
+func TestInboxRejectsFilesThatNeedItsReserve(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '', cluster: c } ]")
@@ -180,8 +182,8 @@ func TestAReserveHoldsFilesBack(t *testing.T) {
 	next.Collectors = slices.Clone(cfg.Collectors)
 	next.Collectors[0].ReserveBytes = room.SizeBytes
 	n := mustOpen(t, next)
-	mustWrite(t, filepath.Join(dir, "out", "a"), "1")
-	eventually(t, "the inbox says that it is full", func() (bool, string) {
+	nodetest.MustWrite(t, filepath.Join(dir, "out", "a"), "1")
+	nodetest.Eventually(t, "the inbox says that it is full", func() (bool, string) {
 		s := n.Spools().Spools
 		return s[1].Status == httpapi.StatusStuck && s[1].Disk.ReserveBytes == room.SizeBytes && strings.Contains(s[1].Reason, "held in reserve") &&
 			strings.Contains(s[1].Remedy, "`reserve`") && s[0].Targets[0].State == httpapi.TargetBackoff, fmt.Sprintf("%+v", s)
@@ -189,5 +191,32 @@ func TestAReserveHoldsFilesBack(t *testing.T) {
 	if done, err := n.apply(cfg); err != nil || len(done.Changed) != 1 || !strings.HasSuffix(done.Changed[0], "in: reserve") {
 		t.Fatalf("%+v, %v", done, err)
 	}
-	arrives(t, n, filepath.Join(dir, "in", "a"), "1")
+	awaitFile(t, n, filepath.Join(dir, "in", "a"), "1")
+}
+
+// A node that was to load a configuration with mistakes says so until it has loaded another.
+func TestFailedReloadIsReportedUntilOneSucceeds(t *testing.T) {
+	t.Parallel()
+	cfg := relayConfig(t, t.TempDir(), "[ { match: '', cluster: c } ]")
+	n := mustOpen(t, cfg)
+	before := n.Status()
+	if before.Loaded.IsZero() || before.Status != httpapi.StatusOK {
+		t.Errorf("after its start: %+v", before)
+	}
+	n.NotReloaded(config.Problems{{File: "relay.yaml", Line: 3, Message: "no such thing", Remedy: "remove it"}, {Message: "a"}, {Message: "b"}})
+	st := n.Status()
+	if st.Status != httpapi.StatusStuck || !strings.Contains(st.Why, "relay.yaml:3:1: no such thing; remove it (and 2 more errors)") || st.Remedy == "" {
+		t.Errorf("status %s: %q; %q", st.Status, st.Why, st.Remedy)
+	}
+	if !st.Ready || n.Blocked() != "" || st.Loaded != before.Loaded {
+		t.Errorf("it goes on by the old one, but ready is %t, blocked %q, loaded %v", st.Ready, n.Blocked(), st.Loaded)
+	}
+	n.NotReloaded(errors.New("gone"))
+	if why := n.Status().NotReloaded; why != "gone" {
+		t.Errorf("not reloaded: %q", why)
+	}
+	n.Reload(cfg)
+	if st := n.Status(); st.Status != httpapi.StatusOK || st.NotReloaded != "" || !st.Loaded.After(before.Loaded) {
+		t.Errorf("after a reload: %+v", st)
+	}
 }

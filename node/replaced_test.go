@@ -10,10 +10,13 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// anew moves a directory away and makes another one in its place.
-func anew(dir string) error { return errors.Join(os.Rename(dir, dir+".old"), os.Mkdir(dir, 0o750)) }
+// replaceDir moves a directory away and makes another one in its place.
+func replaceDir(dir string) error {
+	return errors.Join(os.Rename(dir, dir+".old"), os.Mkdir(dir, 0o750))
+}
 
 // dropEmpty removes every empty directory below one, as cleaning jobs do.
 func dropEmpty(dir string) error {
@@ -32,28 +35,28 @@ func dropEmpty(dir string) error {
 }
 
 // Whatever is done to the directories of a running node, files go on.
-func TestANodeGoesOnWithReplacedDirectories(t *testing.T) {
+func TestDeliveryContinuesAfterDirectoriesAreReplaced(t *testing.T) {
 	for name, change := range map[string]func(dir string) error{
-		"outbox moved":         func(dir string) error { return anew(dir + "/out") },
+		"outbox moved":         func(dir string) error { return replaceDir(dir + "/out") },
 		"outbox made again":    func(dir string) error { return errors.Join(os.RemoveAll(dir+"/out"), os.Mkdir(dir+"/out", 0o750)) },
 		"outbox cleaned":       func(dir string) error { return dropEmpty(dir + "/out") },
 		"outbox without relay": func(dir string) error { return os.RemoveAll(dir + "/out/.relay") },
-		"inbox moved":          func(dir string) error { return anew(dir + "/in") },
+		"inbox moved":          func(dir string) error { return replaceDir(dir + "/in") },
 		"inbox cleaned":        func(dir string) error { return dropEmpty(dir + "/in") },
-		"both moved":           func(dir string) error { return errors.Join(anew(dir+"/out"), anew(dir+"/in")) },
+		"both moved":           func(dir string) error { return errors.Join(replaceDir(dir+"/out"), replaceDir(dir+"/in")) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
 			n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
-			mustWrite(t, filepath.Join(dir, "out", "before"), "1")
-			arrives(t, n, filepath.Join(dir, "in", "before"), "1")
+			nodetest.MustWrite(t, filepath.Join(dir, "out", "before"), "1")
+			awaitFile(t, n, filepath.Join(dir, "in", "before"), "1")
 			if err := change(dir); err != nil {
 				t.Fatal(err)
 			}
-			mustWrite(t, filepath.Join(dir, "out", "after"), "2")
-			arrives(t, n, filepath.Join(dir, "in", "after"), "2")
-			eventually(t, "all is well again", func() (bool, string) {
+			nodetest.MustWrite(t, filepath.Join(dir, "out", "after"), "2")
+			awaitFile(t, n, filepath.Join(dir, "in", "after"), "2")
+			nodetest.Eventually(t, "all is well again", func() (bool, string) {
 				s := n.Spools().Spools
 				return len(s) == 2 && s[0].State == "" && s[1].State == "" && s[0].Queued+s[0].InFlight == 0, fmt.Sprintf("%+v", s)
 			})
@@ -67,15 +70,15 @@ func TestFilesInAReplacedOutboxAreSent(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	n := mustOpen(t, relayConfig(t, dir, "[ { match: '^stays', cluster: nobody }, { match: '', cluster: c } ]"))
-	if err := anew(dir + "/out"); err != nil {
+	if err := replaceDir(dir + "/out"); err != nil {
 		t.Fatal(err)
 	}
 	old := filepath.Join(dir, "out.old")
-	mustWrite(t, filepath.Join(old, "late"), "1")
-	mustWrite(t, filepath.Join(old, "stays"), "2")
-	arrives(t, n, filepath.Join(dir, "in", "late"), "1")
-	mustWrite(t, filepath.Join(dir, "out", "new"), "3")
-	arrives(t, n, filepath.Join(dir, "in", "new"), "3")
+	nodetest.MustWrite(t, filepath.Join(old, "late"), "1")
+	nodetest.MustWrite(t, filepath.Join(old, "stays"), "2")
+	awaitFile(t, n, filepath.Join(dir, "in", "late"), "1")
+	nodetest.MustWrite(t, filepath.Join(dir, "out", "new"), "3")
+	awaitFile(t, n, filepath.Join(dir, "in", "new"), "3")
 	former := func() (s httpapi.Spool, found bool) {
 		i := slices.IndexFunc(n.Spools().Spools, func(s httpapi.Spool) bool { return s.Name == "out (replaced)" })
 		if i < 0 {
@@ -83,20 +86,20 @@ func TestFilesInAReplacedOutboxAreSent(t *testing.T) {
 		}
 		return n.Spools().Spools[i], true
 	}
-	eventually(t, "what is left is shown", func() (bool, string) {
+	nodetest.Eventually(t, "what is left is shown", func() (bool, string) {
 		s, found := former()
 		return found && s.Queued == 1 && len(s.Waiting) == 1, fmt.Sprintf("%+v", s)
 	})
 	if err := os.Remove(filepath.Join(old, "stays")); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "an empty one is closed", func() (bool, string) {
+	nodetest.Eventually(t, "an empty one is closed", func() (bool, string) {
 		s, found := former()
 		return !found, fmt.Sprintf("%+v", s)
 	})
 }
 
-func TestAMissingOutboxIsShown(t *testing.T) {
+func TestMissingOutboxIsReported(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
@@ -104,11 +107,11 @@ func TestAMissingOutboxIsShown(t *testing.T) {
 		t.Fatal(err)
 	}
 	state := func() string { return n.Spools().Spools[0].State }
-	eventually(t, "it is shown", func() (bool, string) { return state() != "", "" })
+	nodetest.Eventually(t, "it is shown", func() (bool, string) { return state() != "", "" })
 	if err := os.Rename(filepath.Join(dir, "gone"), filepath.Join(dir, "out")); err != nil {
 		t.Fatal(err)
 	}
-	mustWrite(t, filepath.Join(dir, "out", "a"), "1")
-	arrives(t, n, filepath.Join(dir, "in", "a"), "1")
-	eventually(t, "it is over", func() (bool, string) { return state() == "", state() })
+	nodetest.MustWrite(t, filepath.Join(dir, "out", "a"), "1")
+	awaitFile(t, n, filepath.Join(dir, "in", "a"), "1")
+	nodetest.Eventually(t, "it is over", func() (bool, string) { return state() == "", state() })
 }

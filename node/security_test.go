@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"path/filepath"
 	"strconv"
@@ -16,13 +17,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// memberOf speaks HTTP as a member with these keys.
-func memberOf(t *testing.T, ring *keyring.Ring) (*http.Client, *keyring.Identity) {
+// memberClient speaks HTTP as a member with these keys.
+func memberClient(t *testing.T, ring *keyring.Ring) (*http.Client, *keyring.Identity) {
 	t.Helper()
 	i := keyring.NewMember(ring, keyring.Hosts{})
 	transport := &http.Transport{DialTLSContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
@@ -42,11 +44,11 @@ func (n *Node) withKeys(keys ...keyring.Key) {
 }
 
 // A connection that the old key proved is of no use after its removal, though its member has the new one.
-func TestMembersGoOnWhenTheKeyOfTheirConnectionIsRemoved(t *testing.T) {
+func TestMembersReconnectWhenTheirNetworkKeyIsRemoved(t *testing.T) {
 	t.Parallel()
 	first, second := keyring.NewKey(time.Now()), keyring.NewKey(time.Now().Add(time.Second))
 	n, _ := closedNode(t, func(c *config.Config) { c.Security.Keys = keyring.NewRing(first) })
-	by, identity := memberOf(t, keyring.NewRing(first))
+	client, identity := memberClient(t, keyring.NewRing(first))
 	url := "https://" + n.Addr() + "/v1/status"
 	for _, step := range []func(){
 		func() {},
@@ -54,26 +56,26 @@ func TestMembersGoOnWhenTheKeyOfTheirConnectionIsRemoved(t *testing.T) {
 		func() { n.withKeys(second) },
 	} {
 		step()
-		if resp, body := fetch(t, by, http.MethodGet, url, "", ""); resp.StatusCode != http.StatusOK {
+		if resp, body := fetch(t, client, http.MethodGet, url, "", ""); resp.StatusCode != http.StatusOK {
 			t.Errorf("%d %s", resp.StatusCode, body)
 		}
 	}
 }
 
-func TestThreatWhatIsUnderWayEndsWithItsKey(t *testing.T) {
+func TestThreatRemovingANetworkKeyAbortsItsRequests(t *testing.T) {
 	t.Parallel()
 	first, second := keyring.NewKey(time.Now()), keyring.NewKey(time.Now().Add(time.Second))
 	n, _ := closedNode(t, func(c *config.Config) { c.Security.Keys = keyring.NewRing(first) })
-	member, _ := memberOf(t, keyring.NewRing(first))
+	member, _ := memberClient(t, keyring.NewRing(first))
 	ended := make(chan error, 2)
-	for by, authorization := range map[*http.Client]string{member: "", browser(t, n): "Bearer " + n.sign(time.Now(), keyring.ScopeRead)} {
+	for client, authorization := range map[*http.Client]string{member: "", browser(t, n): "Bearer " + n.sign(time.Now(), keyring.ScopeRead)} {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+n.Addr()+"/v1/clusters?index=1&wait=5m", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		req.Header.Set("Authorization", authorization)
 		go func() { // ends with the test at the latest
-			resp, err := by.Do(req)
+			resp, err := client.Do(req)
 			if err == nil {
 				_ = resp.Body.Close()
 			}
@@ -98,7 +100,7 @@ func TestThreatWhatIsUnderWayEndsWithItsKey(t *testing.T) {
 }
 
 // A proxy sends the requests of many over one connection.
-func TestThreatATokenIsForItsRequestAlone(t *testing.T) {
+func TestThreatTokenAuthorizesOnlyItsOwnRequest(t *testing.T) {
 	t.Parallel()
 	n, _ := closedNode(t, func(c *config.Config) { c.Security.PlainFrom = []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")} })
 	proxy, url := browser(t, n), "http://"+n.Addr()
@@ -114,20 +116,20 @@ func TestThreatATokenIsForItsRequestAlone(t *testing.T) {
 	}
 }
 
-// heard passes on what it is sent to an address, and keeps it.
-func heard(t *testing.T, to string) (address netip.AddrPort, all func() string) {
+// recordingProxy passes on what it is sent to an address, and keeps it.
+func recordingProxy(t *testing.T, to string) (address netip.AddrPort, all func() string) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var mu sync.Mutex
-	var said bytes.Buffer
+	var recorded bytes.Buffer
 	pass := func(from, to net.Conn) {
 		_, _ = io.Copy(to, io.TeeReader(from, writerFunc(func(p []byte) (int, error) {
 			mu.Lock()
 			defer mu.Unlock()
-			return said.Write(p)
+			return recorded.Write(p)
 		})))
 		_, _ = from.Close(), to.Close()
 	}
@@ -154,7 +156,7 @@ func heard(t *testing.T, to string) (address netip.AddrPort, all func() string) 
 	return netip.MustParseAddrPort(ln.Addr().String()), func() string {
 		mu.Lock()
 		defer mu.Unlock()
-		return said.String()
+		return recorded.String()
 	}
 }
 
@@ -164,17 +166,73 @@ func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
 func TestThreatAnEavesdropperReadsNoFile(t *testing.T) {
 	t.Parallel()
-	var said func() string
+	var recorded func() string
 	n, _ := closedNode(t, func(c *config.Config) {
 		own := c.Collectors[0]
-		at, all := heard(t, net.JoinHostPort("127.0.0.1", strconv.Itoa(own.Port)))
-		c.Table.Clusters["c"].Collectors[0].Port, said = int(at.Port()), all
+		at, all := recordingProxy(t, net.JoinHostPort("127.0.0.1", strconv.Itoa(own.Port)))
+		c.Table.Clusters["c"].Collectors[0].Port, recorded = int(at.Port()), all
 	})
-	mustWrite(t, filepath.Join(n.cfg.Uploaders[0].Spool, "salaries.csv"), "content")
-	arrives(t, n, filepath.Join(n.cfg.Collectors[0].Spool, "salaries.csv"), "content")
+	nodetest.MustWrite(t, filepath.Join(n.cfg.Uploaders[0].Spool, "salaries.csv"), "content")
+	awaitFile(t, n, filepath.Join(n.cfg.Collectors[0].Spool, "salaries.csv"), "content")
 	for _, word := range []string{"salaries", "content", "HTTP", "cluster"} {
-		if got := said(); len(got) < 1000 || strings.Contains(got, word) {
+		if got := recorded(); len(got) < 1000 || strings.Contains(got, word) {
 			t.Errorf("%q can be read in %d bytes", word, len(got))
 		}
 	}
+}
+
+// legacyCollector takes files in plain, as the original's does. Each waits for a value of proceed.
+func legacyCollector(t *testing.T) (address netip.AddrPort, began chan string, proceed chan struct{}) {
+	began, proceed = make(chan string), make(chan struct{})
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		select {
+		case began <- r.URL.Path:
+			<-proceed
+			_, _ = io.WriteString(w, "success")
+		case <-t.Context().Done():
+		}
+	}))
+	t.Cleanup(server.Close)
+	return netip.MustParseAddrPort(server.Listener.Addr().String()), began, proceed
+}
+
+// A static table does not say whose its collectors are, and plain_from is all that lets files go there.
+func TestThreatUnencryptedDeliveryStopsWhenPlainFromIsRemoved(t *testing.T) {
+	t.Parallel()
+	address, began, proceed := legacyCollector(t)
+	respond := sync.OnceFunc(func() { close(proceed) })
+	t.Cleanup(respond)
+	n, _ := closedNode(t, func(c *config.Config) {
+		c.Security.PlainFrom = []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}
+		c.Uploaders[0].MaxConn = 1
+		c.Table.Clusters["c"] = fsm.Cluster{Name: "c", Collectors: []fsm.Collector{
+			{ID: "theirs", Cluster: "c", Address: address.Addr().String(), Port: int(address.Port()), State: fsm.StateActive},
+		}}
+	})
+	out := n.cfg.Uploaders[0].Spool
+	nodetest.MustWrite(t, filepath.Join(out, "a"), "a")
+	nodetest.Eventually(t, "a to come", func() (bool, string) {
+		select {
+		case got := <-began:
+			return got == "/a", got
+		default:
+			return false, fmt.Sprintf("%+v", n.Spools())
+		}
+	})
+	nodetest.MustWrite(t, filepath.Join(out, "b"), "b")
+	next := n.cfg
+	next.Security.PlainFrom = nil
+	n.Reload(next)
+	respond()
+	nodetest.Eventually(t, "b to wait for plain_from, and a to be delivered", func() (bool, string) {
+		select {
+		case name := <-began:
+			t.Fatalf("%s was sent in plain after the reload", name)
+		default:
+		}
+		s := n.Spools().Spools[0]
+		text := fmt.Sprintf("%+v", s)
+		return strings.Contains(text, "add its address to plain_from") && s.Queued+s.InFlight == 1 && s.Targets[0].Delivered == 1, text
+	})
 }

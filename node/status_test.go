@@ -6,9 +6,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/volume"
 )
 
-func TestANodeWhoseInboxTakesNothingIsBlocked(t *testing.T) {
+func TestNodeWithAStoppedInboxIsBlocked(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
@@ -19,16 +22,16 @@ func TestANodeWhoseInboxTakesNothingIsBlocked(t *testing.T) {
 	if err := os.Rename(in, in+".old"); err != nil {
 		t.Fatal(err)
 	}
-	mustWrite(t, filepath.Join(dir, "out", "f"), "waits")
-	eventually(t, "blocked", func() (bool, string) {
+	nodetest.MustWrite(t, filepath.Join(dir, "out", "f"), "waits")
+	nodetest.Eventually(t, "blocked", func() (bool, string) {
 		why := n.Blocked()
 		return strings.HasPrefix(why, "inbox c1: "), why
 	})
 	if err := os.Rename(in+".old", in); err != nil {
 		t.Fatal(err)
 	}
-	arrives(t, n, filepath.Join(in, "f"), "waits")
-	eventually(t, "not blocked", func() (bool, string) { return n.Blocked() == "", n.Blocked() })
+	awaitFile(t, n, filepath.Join(in, "f"), "waits")
+	nodetest.Eventually(t, "not blocked", func() (bool, string) { return n.Blocked() == "", n.Blocked() })
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -38,18 +41,32 @@ func TestANodeWhoseInboxTakesNothingIsBlocked(t *testing.T) {
 }
 
 // A node that is in no network yet takes files and can't send them anywhere.
-func TestANodeWithoutATableIsBlocked(t *testing.T) {
+func TestNodeWithoutATableIsBlocked(t *testing.T) {
 	t.Parallel()
-	dir, gossip := t.TempDir(), fmt.Sprintf("127.0.202.1:%d", freePort(t))
+	dir, gossip := t.TempDir(), fmt.Sprintf("127.0.202.1:%d", nodetest.FreePort(t))
 	file := filepath.Join(dir, "relay.yaml")
 	if err := os.Mkdir(filepath.Join(dir, "out"), 0o750); err != nil {
 		t.Fatal(err)
 	}
-	mustWrite(t, file, fmt.Sprintf("name: n1\ndata_dir: data\nhttp: 127.0.202.1:0\nraft: 127.0.202.1:0\ngossip: %[1]s\n"+
+	nodetest.MustWrite(t, file, fmt.Sprintf("name: n1\ndata_dir: data\nhttp: 127.0.202.1:0\nraft: 127.0.202.1:0\ngossip: %[1]s\n"+
 		"network: { bootstrap_expect: 2, join: [ %[1]s ] }\nuploaders: [ { spool: out, nexthop: '\"c\"' } ]\n", gossip))
 	n := mustOpen(t, mustLoadFile(t, file))
-	eventually(t, "the reason", func() (bool, string) {
+	nodetest.Eventually(t, "the reason", func() (bool, string) {
 		why := n.Blocked()
 		return strings.HasPrefix(why, "no table yet: forming the network: found 1 of 2"), why
 	})
+}
+
+func TestFreeSpaceOfEveryDiskIsReported(t *testing.T) {
+	t.Parallel()
+	n := mustOpen(t, relayConfig(t, t.TempDir(), "[ { match: '', cluster: c } ]"))
+	if volume.SpaceAt(t.TempDir()).SizeBytes == 0 {
+		t.Skip("it is not known here")
+	}
+	nodetest.Eventually(t, "the disk of the data directory", func() (bool, string) { return n.Status().Disk != nil, "" })
+	for _, s := range n.Spools().Spools {
+		if s.Disk == nil || s.Disk.FreeBytes <= 0 || s.Disk.SizeBytes < s.Disk.FreeBytes || s.Disk.ReserveBytes <= 0 {
+			t.Errorf("%s %s: %+v", s.Kind, s.Name, s.Disk)
+		}
+	}
 }

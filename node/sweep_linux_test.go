@@ -6,10 +6,11 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/trace"
 )
 
-func TestOldFilesLeaveTheArchive(t *testing.T) {
+func TestSweepRemovesExpiredFilesFromTheArchive(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '', cluster: c } ]")
@@ -20,9 +21,9 @@ func TestOldFilesLeaveTheArchive(t *testing.T) {
 	cfg.Uploaders[0].Archive, cfg.Uploaders[0].Keep = archive, 1
 	n := mustOpen(t, cfg)
 	mustDrop(t, dir, "a", "hello")
-	arrives(t, n, filepath.Join(archive, "a"), "hello")
+	awaitFile(t, n, filepath.Join(archive, "a"), "hello")
 	swept := func() uint64 { return n.Spools().Spools[0].Outbox.Swept }
-	eventually(t, "it is old", func() (bool, string) { return n.outboxes.Sweep() && swept() == 1, "" })
+	nodetest.Eventually(t, "it is old", func() (bool, string) { return n.outboxes.Sweep() && swept() == 1, "" })
 	if trace.FileExists(archive, "a") {
 		t.Error("it is still there")
 	}
@@ -33,12 +34,12 @@ func TestOldFilesLeaveTheArchive(t *testing.T) {
 	if n.outboxes.Sweep() {
 		t.Error("an archive that is gone is well")
 	}
-	wantStands(t, n, httpapi.KindOutbox, "stuck", "cannot remove expired files from the archive", "can remove files from "+archive)
+	awaitCondition(t, n, httpapi.KindOutbox, "stuck", "cannot remove expired files from the archive", "can remove files from "+archive)
 	if err := os.Rename(aside, archive); err != nil {
 		t.Fatal(err)
 	}
 	if !n.outboxes.Sweep() {
 		t.Error("the archive is back, and not well")
 	}
-	wantStands(t, n, httpapi.KindOutbox, "ok", "", "")
+	awaitCondition(t, n, httpapi.KindOutbox, "ok", "", "")
 }

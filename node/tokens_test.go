@@ -54,7 +54,7 @@ func browser(t *testing.T, n *Node) *http.Client {
 	return &http.Client{Transport: transport}
 }
 
-func fetch(t *testing.T, by *http.Client, method, url, authorization, body string) (*http.Response, string) {
+func fetch(t *testing.T, client *http.Client, method, url, authorization, body string) (*http.Response, string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
 	if err != nil {
@@ -65,7 +65,7 @@ func fetch(t *testing.T, by *http.Client, method, url, authorization, body strin
 	} else if authorization != "" {
 		req.Header.Set("Authorization", authorization)
 	}
-	resp, err := by.Do(req)
+	resp, err := client.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,17 +77,17 @@ func fetch(t *testing.T, by *http.Client, method, url, authorization, body strin
 	return resp, string(text)
 }
 
-func TestATokenIsThePasswordOfALogin(t *testing.T) {
+func TestTokenWorksAsBasicPasswordAndBearer(t *testing.T) {
 	t.Parallel()
 	n, log := closedNode(t, func(*config.Config) {})
-	by, url := browser(t, n), "https://"+n.Addr()+"/v1/status"
-	resp, _ := fetch(t, by, http.MethodGet, url, "", "")
+	client, url := browser(t, n), "https://"+n.Addr()+"/v1/status"
+	resp, _ := fetch(t, client, http.MethodGet, url, "", "")
 	if resp.StatusCode != http.StatusUnauthorized || !strings.HasPrefix(resp.Header.Get("WWW-Authenticate"), "Basic ") {
 		t.Errorf("without a token: %d, %q makes no browser ask for a password", resp.StatusCode, resp.Header.Get("WWW-Authenticate"))
 	}
 	good := n.sign(time.Now(), keyring.ScopeRead)
 	for how, authorization := range map[string]string{"curl -u :TOKEN": ":" + good, "a browser's login": "me:" + good, "Bearer": "bearer " + good} {
-		if resp, body := fetch(t, by, http.MethodGet, url, authorization, ""); resp.StatusCode != http.StatusOK {
+		if resp, body := fetch(t, client, http.MethodGet, url, authorization, ""); resp.StatusCode != http.StatusOK {
 			t.Errorf("%s: %d %s", how, resp.StatusCode, body)
 		}
 	}
@@ -97,10 +97,10 @@ func TestATokenIsThePasswordOfALogin(t *testing.T) {
 
 	// The words and the log tell both times, by which a clock that is off shows.
 	made := time.Now().Add(-2 * time.Hour)
-	resp, body := fetch(t, by, http.MethodGet, url, ":"+n.sign(made, keyring.ScopeRead), "")
-	words := "the token has expired: it was valid until " + made.Add(time.Hour).UTC().Format(time.RFC3339) + ", and the clock of the node that checked it shows "
-	if resp.StatusCode != http.StatusUnauthorized || !strings.Contains(body, words) || !log.Has(words) {
-		t.Errorf("an expired token: %d %s\nwant %q there and in the log", resp.StatusCode, body, words)
+	resp, body := fetch(t, client, http.MethodGet, url, ":"+n.sign(made, keyring.ScopeRead), "")
+	want := "the token has expired: it was valid until " + made.Add(time.Hour).UTC().Format(time.RFC3339) + ", and the clock of the node that checked it shows "
+	if resp.StatusCode != http.StatusUnauthorized || !strings.Contains(body, want) || !log.Has(want) {
+		t.Errorf("an expired token: %d %s\nwant %q there and in the log", resp.StatusCode, body, want)
 	}
 }
 
@@ -108,19 +108,19 @@ func TestATokenIsThePasswordOfALogin(t *testing.T) {
 func TestTokensOfAStaticNetwork(t *testing.T) {
 	t.Parallel()
 	n, _ := closedNode(t, func(*config.Config) {})
-	by, url, admin := browser(t, n), "https://"+n.Addr(), ":"+n.sign(time.Now(), keyring.ScopeAdmin)
-	resp, body := fetch(t, by, http.MethodPost, url+"/v1/tokens", admin, `{"scopes":["read"],"valid":"1h"}`)
+	client, url, admin := browser(t, n), "https://"+n.Addr(), ":"+n.sign(time.Now(), keyring.ScopeAdmin)
+	resp, body := fetch(t, client, http.MethodPost, url+"/v1/tokens", admin, `{"scopes":["read"],"valid":"1h"}`)
 	_, made, _ := strings.Cut(body, `"token":"`)
 	made, _, _ = strings.Cut(made, `"`)
 	if resp.StatusCode != http.StatusOK || made == "" {
 		t.Fatalf("a new token: %d %s", resp.StatusCode, body)
 	}
-	if resp, body := fetch(t, by, http.MethodGet, url+"/v1/status", ":"+made, ""); resp.StatusCode != http.StatusOK {
+	if resp, body := fetch(t, client, http.MethodGet, url+"/v1/status", ":"+made, ""); resp.StatusCode != http.StatusOK {
 		t.Errorf("it is refused: %d %s", resp.StatusCode, body)
 	}
 	for _, call := range []string{"GET /v1/tokens", "DELETE /v1/tokens/0011223344556677"} {
 		method, path, _ := strings.Cut(call, " ")
-		if resp, body := fetch(t, by, method, url+path, admin, ""); resp.StatusCode != http.StatusNotImplemented || !strings.Contains(body, "replace the network key") {
+		if resp, body := fetch(t, client, method, url+path, admin, ""); resp.StatusCode != http.StatusNotImplemented || !strings.Contains(body, "replace the network key") {
 			t.Errorf("%s: %d %s", call, resp.StatusCode, body)
 		}
 	}
@@ -129,7 +129,7 @@ func TestTokensOfAStaticNetwork(t *testing.T) {
 		`{"scopes":["send:"],"valid":"1h"}`, `{"scopes":["send:a b"],"valid":"1h"}`, `{"scopes":["member"],"valid":"1h"}`, `{"scopes":["read admin"],"valid":"1h"}`,
 		`{"scopes":["read"` + strings.Repeat(`,"read"`, access.MaxScopes) + `],"valid":"1h"}`,
 	} {
-		if resp, body := fetch(t, by, http.MethodPost, url+"/v1/tokens", admin, wrong); resp.StatusCode != http.StatusUnprocessableEntity {
+		if resp, body := fetch(t, client, http.MethodPost, url+"/v1/tokens", admin, wrong); resp.StatusCode != http.StatusUnprocessableEntity {
 			t.Errorf("%s: %d %s", wrong, resp.StatusCode, body)
 		}
 	}
@@ -137,49 +137,49 @@ func TestTokensOfAStaticNetwork(t *testing.T) {
 
 // While the key is being copied everybody may do everything, but nobody takes a token along that
 // would still hold when the network is closed.
-func TestThreatOnlyWhoIsKnownGetsATokenWhileTheNetworkIsOpen(t *testing.T) {
+func TestThreatInsecureNodeIssuesTokensOnlyToAuthenticatedCallers(t *testing.T) {
 	t.Parallel()
 	n, _ := closedNode(t, func(c *config.Config) { c.Insecure = true })
-	by, body := browser(t, n), `{"scopes":["admin"],"valid":"1h"}`
-	if resp, text := fetch(t, by, http.MethodGet, "http://"+n.Addr()+"/v1/status", "", ""); resp.StatusCode != http.StatusOK {
+	client, body := browser(t, n), `{"scopes":["admin"],"valid":"1h"}`
+	if resp, text := fetch(t, client, http.MethodGet, "http://"+n.Addr()+"/v1/status", "", ""); resp.StatusCode != http.StatusOK {
 		t.Fatalf("a plain request: %d %s", resp.StatusCode, text)
 	}
-	if resp, text := fetch(t, by, http.MethodPost, "http://"+n.Addr()+"/v1/tokens", "", body); resp.StatusCode != http.StatusUnauthorized {
+	if resp, text := fetch(t, client, http.MethodPost, "http://"+n.Addr()+"/v1/tokens", "", body); resp.StatusCode != http.StatusUnauthorized {
 		t.Errorf("a stranger is given a token: %d %s", resp.StatusCode, text)
 	}
-	if resp, text := fetch(t, by, http.MethodPost, "https://"+n.Addr()+"/v1/tokens", ":"+n.sign(time.Now(), keyring.ScopeAdmin), body); resp.StatusCode != http.StatusOK {
+	if resp, text := fetch(t, client, http.MethodPost, "https://"+n.Addr()+"/v1/tokens", ":"+n.sign(time.Now(), keyring.ScopeAdmin), body); resp.StatusCode != http.StatusOK {
 		t.Errorf("an admin is given none: %d %s", resp.StatusCode, text)
 	}
 }
 
 // Another node may be closed already, and would take a change by this one for a member's.
-func TestThreatAnInsecureNodeLendsItsNameToNoStranger(t *testing.T) {
+func TestThreatInsecureNodeForwardsOnlyAuthenticatedChanges(t *testing.T) {
 	t.Parallel()
 	n, _ := closedNode(t, func(c *config.Config) { c.Insecure = true })
-	by, admin := browser(t, n), ":"+n.sign(time.Now(), keyring.ScopeAdmin)
+	client, admin := browser(t, n), ":"+n.sign(time.Now(), keyring.ScopeAdmin)
 	for _, c := range []struct {
 		node, login string
 		want        int
 	}{
 		{"n1", "", http.StatusOK}, {"n2", "", http.StatusUnauthorized}, {"n2", admin, http.StatusNotFound}, {"n2", "", http.StatusUnauthorized},
 	} {
-		resp, text := fetch(t, by, http.MethodPost, "http://"+n.Addr()+"/v1/pause?node="+c.node, c.login, `{"kind":"outbox","name":"out"}`)
+		resp, text := fetch(t, client, http.MethodPost, "http://"+n.Addr()+"/v1/pause?node="+c.node, c.login, `{"kind":"outbox","name":"out"}`)
 		if resp.StatusCode != c.want || c.want == http.StatusUnauthorized && !strings.Contains(text, "bucket-relay token new") {
 			t.Errorf("a change of %s by login %t: %d %s, want %d", c.node, c.login != "", resp.StatusCode, text, c.want)
 		}
 	}
-	if resp, text := fetch(t, by, http.MethodGet, "http://"+n.Addr()+"/v1/queues?node=n2", "", ""); resp.StatusCode != http.StatusNotFound {
+	if resp, text := fetch(t, client, http.MethodGet, "http://"+n.Addr()+"/v1/queues?node=n2", "", ""); resp.StatusCode != http.StatusNotFound {
 		t.Errorf("a look at another: %d %s", resp.StatusCode, text)
 	}
 }
 
-func TestANodeWithoutAKeyHasNoTokens(t *testing.T) {
+func TestNodeWithoutANetworkKeyHasNoTokens(t *testing.T) {
 	t.Parallel()
 	n := mustOpen(t, relayConfig(t, t.TempDir(), "[ { match: '', cluster: c } ]"))
-	by := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	for _, call := range []string{"GET /v1/ca", "GET /v1/tokens", "POST /v1/tokens"} {
 		method, path, _ := strings.Cut(call, " ")
-		resp, body := fetch(t, by, method, fmt.Sprintf("http://%s%s", n.Addr(), path), "", `{"scopes":["read"],"valid":"1h"}`)
+		resp, body := fetch(t, client, method, fmt.Sprintf("http://%s%s", n.Addr(), path), "", `{"scopes":["read"],"valid":"1h"}`)
 		if resp.StatusCode != http.StatusNotFound || !strings.Contains(body, "no network key") {
 			t.Errorf("%s: %d %s", call, resp.StatusCode, body)
 		}

@@ -4,37 +4,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/trace"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
-
-// mustDrop renames a file into an outbox, as a service does.
-func mustDrop(t *testing.T, dir, name, content string) {
-	t.Helper()
-	mustWrite(t, filepath.Join(dir, "x"), content)
-	if err := os.Rename(filepath.Join(dir, "x"), filepath.Join(dir, "out", name)); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// mustTrace waits until the node tells these steps of a file.
-func mustTrace(t *testing.T, n *Node, name string, want ...string) (found httpapi.Trace) {
-	t.Helper()
-	eventually(t, "trace of "+name, func() (bool, string) {
-		found = n.overview.Trace(t.Context(), name, false)
-		var got []string
-		for _, s := range found.Steps {
-			got = append(got, s.Step)
-		}
-		return slices.Equal(got, want), fmt.Sprintf("got %q, want %q: %+v", got, want, found)
-	})
-	return found
-}
 
 func TestTraceFollowsAFileThroughItsNode(t *testing.T) {
 	dir := t.TempDir()
@@ -45,7 +22,7 @@ func TestTraceFollowsAFileThroughItsNode(t *testing.T) {
 	}
 	names := []string{"a.json", `"quoted", "event":"missed".json`, "<b onclick=x>&amp;.html", "ü\\n.txt"}
 	for _, name := range names {
-		mustWrite(t, filepath.Join(dir, "in", name), "was there")
+		nodetest.MustWrite(t, filepath.Join(dir, "in", name), "was there")
 		mustDrop(t, dir, name, "hello")
 	}
 	all := []string{"taken", "received", "delivered", "unread", "unread"}
@@ -76,15 +53,15 @@ func TestTraceFollowsAFileThroughItsNode(t *testing.T) {
 	mustTrace(t, n, "a.json", all[:4]...)
 }
 
-func TestTraceTellsWhyAFileWaits(t *testing.T) {
+func TestTraceExplainsWhyAFileWaits(t *testing.T) {
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '', cluster: away } ]")
-	mustWrite(t, filepath.Join(dir, "static.yaml"), fmt.Sprintf(`clusters: { c: [ { id: c1, address: 127.0.0.1, port: %d } ], away: [ { id: a1, address: 127.0.0.1, port: %d } ] }`,
-		freePort(t), freePort(t)))
+	nodetest.MustWrite(t, filepath.Join(dir, "static.yaml"), fmt.Sprintf(`clusters: { c: [ { id: c1, address: 127.0.0.1, port: %d } ], away: [ { id: a1, address: 127.0.0.1, port: %d } ] }`,
+		nodetest.FreePort(t), nodetest.FreePort(t)))
 	n := mustOpen(t, mustLoadFile(t, cfg.File))
 	mustDrop(t, dir, "a.json", "hello")
 	var s httpapi.Step
-	eventually(t, "a reason", func() (bool, string) {
+	nodetest.Eventually(t, "a reason", func() (bool, string) {
 		s = mustTrace(t, n, "a.json", "taken", "waiting").Steps[1]
 		return s.Reason != "", fmt.Sprintf("%+v", s)
 	})
@@ -104,7 +81,7 @@ func TestTraceTellsWhyAFileWaits(t *testing.T) {
 }
 
 // A file is set aside, retried, set aside again and removed.
-func TestTraceTellsOfFilesThatWereSetAside(t *testing.T) {
+func TestTraceFollowsADeadLetter(t *testing.T) {
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '', cluster: c } ]")
 	cfg.Collectors[0].MaxFileBytes = 3
@@ -127,11 +104,11 @@ func TestTraceTellsOfFilesThatWereSetAside(t *testing.T) {
 }
 
 // A file for several is taken once, whoever has it already, and whenever that was.
-func TestTraceTellsOfEachRecipient(t *testing.T) {
+func TestTraceListsEachRecipient(t *testing.T) {
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '', cluster: c } ]")
-	mustWrite(t, filepath.Join(dir, "static.yaml"), fmt.Sprintf(`clusters: { c: [ { id: c1, address: 127.0.0.1, port: %d }, { id: c2, address: 127.0.0.1, port: %d } ] }`,
-		freePort(t), freePort(t)))
+	nodetest.MustWrite(t, filepath.Join(dir, "static.yaml"), fmt.Sprintf(`clusters: { c: [ { id: c1, address: 127.0.0.1, port: %d }, { id: c2, address: 127.0.0.1, port: %d } ] }`,
+		nodetest.FreePort(t), nodetest.FreePort(t)))
 	cfg = mustLoadFile(t, cfg.File)
 	for range 2 {
 		n, err := Open(t.Context(), cfg, "test", nil)
@@ -148,5 +125,25 @@ func TestTraceTellsOfEachRecipient(t *testing.T) {
 		if err := n.Close(); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+func TestTraceInAStaticNetworkNamesNoUninvolvedNode(t *testing.T) {
+	dir := t.TempDir()
+	cfg := relayConfig(t, dir, "[ { match: '', cluster: c } ]")
+	nodetest.MustWrite(t, filepath.Join(dir, "static.yaml"), fmt.Sprintf(
+		`clusters: { c: [ { id: c1, address: 127.0.0.1, port: %d }, { id: c2, address: 127.0.0.1, port: %d } ], other: [ { id: z1, address: 127.0.0.1, port: %d } ] }`,
+		nodetest.FreePort(t), nodetest.FreePort(t), nodetest.FreePort(t)))
+	n := mustOpen(t, mustLoadFile(t, cfg.File))
+	mustDrop(t, dir, "a.json", "hello")
+	mustTrace(t, n, "a.json", "taken", "received", "delivered", "waiting", "unread")
+	found := n.overview.Trace(t.Context(), "a.json", false)
+	for _, s := range found.Steps {
+		if s.Peer != "" && s.Peer != n.cfg.Name {
+			t.Errorf("step %s names %q", s.Step, s.Peer)
+		}
+	}
+	if len(found.Nodes) != 2 || found.Nodes[0].Name != "node of c2" && found.Nodes[1].Name != "node of c2" {
+		t.Errorf("want this node and the node of c2, got %+v", found.Nodes)
 	}
 }

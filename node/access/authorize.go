@@ -75,7 +75,7 @@ func scopesFor(right httpapi.Right, cluster string) []string {
 		return []string{keyring.ScopeAdmin, keyring.ScopeRead, send, collect}
 	case httpapi.RightRead:
 		return []string{keyring.ScopeAdmin, keyring.ScopeRead}
-	case httpapi.RightOperate, httpapi.RightOriginal:
+	case httpapi.RightOperate, httpapi.RightLegacy:
 		return []string{keyring.ScopeAdmin}
 	}
 	return nil // no token grants a node's own rights
@@ -89,7 +89,7 @@ func (c *Control) authorizePlain(r *http.Request, right httpapi.Right) error {
 	}
 	if r.TLS == nil && c.guard.IsPlainFrom(r.RemoteAddr) {
 		switch right {
-		case httpapi.RightDeliver, httpapi.RightFollow, httpapi.RightRead, httpapi.RightOriginal:
+		case httpapi.RightDeliver, httpapi.RightFollow, httpapi.RightRead, httpapi.RightLegacy:
 			c.countPlain(r)
 			return nil
 		}

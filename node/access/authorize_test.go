@@ -52,7 +52,7 @@ func sign(c *Control, scopes ...string) string {
 	return c.guard.Ring().Sign(&keyring.Token{Scopes: scopes, Made: now, Expires: now.Add(time.Hour)}, keyring.KeyID{})
 }
 
-func TestThreatWhatEachScopeAllows(t *testing.T) {
+func TestThreatScopesGrantOnlyTheirRights(t *testing.T) {
 	t.Parallel()
 	c := mustOpenMember(t)
 	all := []string{
@@ -86,7 +86,7 @@ func TestThreatWhatEachScopeAllows(t *testing.T) {
 	}
 }
 
-func TestThreatATokenThatOthersMayHaveReadIsRefused(t *testing.T) {
+func TestThreatUnencryptedTokenIsRejected(t *testing.T) {
 	t.Parallel()
 	c := mustOpenMember(t, netip.MustParsePrefix("10.0.5.0/24"))
 	for from, ok := range map[string]bool{"192.0.2.1:1234": false, "127.0.0.1:1234": true, "[::1]:1234": true, "10.0.5.7:1234": true} {
@@ -103,14 +103,14 @@ func TestThreatATokenThatOthersMayHaveReadIsRefused(t *testing.T) {
 func TestThreatWithoutATokenNothingIsAllowed(t *testing.T) {
 	t.Parallel()
 	c := mustOpenMember(t, netip.MustParsePrefix("10.0.5.0/24"))
-	forOriginal := []httpapi.Right{httpapi.RightDeliver, httpapi.RightFollow, httpapi.RightRead, httpapi.RightOriginal}
-	for _, right := range append(forOriginal, httpapi.RightCollect, httpapi.RightOperate, httpapi.RightMember, httpapi.RightNode) {
+	forLegacy := []httpapi.Right{httpapi.RightDeliver, httpapi.RightFollow, httpapi.RightRead, httpapi.RightLegacy}
+	for _, right := range append(forLegacy, httpapi.RightCollect, httpapi.RightOperate, httpapi.RightMember, httpapi.RightNode) {
 		for from, secured := range map[string]bool{"127.0.0.1:1": false, "[::1]:1": true, "192.0.2.1:1": false, "10.0.5.1:1": true, "10.0.5.2:1": false} {
 			r := httptest.NewRequest(http.MethodGet, "/", nil)
 			if r.RemoteAddr = from; secured {
 				r.TLS = &tls.ConnectionState{}
 			}
-			want := from == "10.0.5.2:1" && slices.Contains(forOriginal, right)
+			want := from == "10.0.5.2:1" && slices.Contains(forLegacy, right)
 			if err := c.Authorize(r, right, "orders"); (err == nil) != want {
 				t.Errorf("%s from %s, encrypted %v: %v", right, from, secured, err)
 			}
@@ -131,7 +131,7 @@ func TestThreatClientNodeForwardsNoChange(t *testing.T) {
 }
 
 // Another client node could pass for this one by its token.
-func TestThreatAClientNodeLearnsNoToken(t *testing.T) {
+func TestThreatTokenIsSentOnlyToMembers(t *testing.T) {
 	cc := &clientCredentials{token: "secret"}
 	for address, want := range map[string]string{
 		"10.0.0.1:10088": "secret",

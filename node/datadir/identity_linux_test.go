@@ -7,7 +7,7 @@ import (
 )
 
 // A node that can't write its number of starts would never make room on the disk.
-func TestANodeStartsOnAFullDisk(t *testing.T) {
+func TestIdentityOpensOnAFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	first := mustOpen(t, dir, "a-long-name").Get()
 	for _, name := range []string{"a-long-name", "short", "a-long-name"} {

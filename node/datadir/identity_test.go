@@ -62,7 +62,7 @@ func TestForgetMakesANewNode(t *testing.T) {
 
 // A node that was killed while it left comes back as another one, whether or not
 // it was let go: its old id may be gone from the network.
-func TestKilledWhileLeavingItIsANewNode(t *testing.T) {
+func TestNodeKilledWhileLeavingGetsANewIdentity(t *testing.T) {
 	dir := t.TempDir()
 	k := mustOpen(t, dir, "a")
 	if err := errors.Join(k.Joined("x"), os.MkdirAll(filepath.Join(dir, RaftDir), 0o750), k.SetLeaving(true), k.SetLeaving(false)); err != nil {

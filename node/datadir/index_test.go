@@ -23,7 +23,7 @@ func mustOpenIndex(t *testing.T, file string) *Index[entry] {
 	return x
 }
 
-func TestIndexIsKeptAsVersionsBeforeWroteIt(t *testing.T) {
+func TestIndexKeepsItsReleasedFormat(t *testing.T) {
 	file := filepath.Join(t.TempDir(), CollectorsFile)
 	x, want := mustOpenIndex(t, file), entry{"c-1", 10100}
 	if x.Get("/in") != (entry{}) {
@@ -50,7 +50,7 @@ func TestIndexIsKeptAsVersionsBeforeWroteIt(t *testing.T) {
 	}
 }
 
-func TestADamagedIndexIsAnError(t *testing.T) {
+func TestDamagedIndexIsAnError(t *testing.T) {
 	file := filepath.Join(t.TempDir(), CollectorsFile)
 	for _, content := range []string{"", "null", "{}", "[]", `{"version":2}`, `{"version":1,"collectors":1}`, `{"version":1,"collectors":{"/in":`} {
 		mustWrite(t, file, content)
@@ -61,7 +61,7 @@ func TestADamagedIndexIsAnError(t *testing.T) {
 }
 
 // What could not be written is not taken for written the next time.
-func TestIndexRetriesWhatItCouldNotWrite(t *testing.T) {
+func TestIndexRetriesAFailedWrite(t *testing.T) {
 	file := filepath.Join(t.TempDir(), CollectorsFile)
 	x, want := mustOpenIndex(t, file), map[string]entry{"/in": {"c-1", 10100}}
 	obstacle := file + ".tmp"
@@ -81,7 +81,7 @@ func TestIndexRetriesWhatItCouldNotWrite(t *testing.T) {
 	}
 }
 
-func TestWhatSeveralPutIsAllThere(t *testing.T) {
+func TestConcurrentPutsAreAllStored(t *testing.T) {
 	file := filepath.Join(t.TempDir(), CollectorsFile)
 	x := mustOpenIndex(t, file)
 	var wg sync.WaitGroup

@@ -12,8 +12,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// toldOf has a troubleLog look at what found returns for a time, and returns its log, less the times.
-func toldOf(t *testing.T, d time.Duration, found func(since time.Duration) []Issue) []string {
+// logOf has a troubleLog look at what found returns for a time, and returns its log, less the times.
+func logOf(t *testing.T, d time.Duration, poll func(since time.Duration) []Issue) []string {
 	t.Helper()
 	var log strings.Builder
 	synctest.Test(t, func(t *testing.T) {
@@ -21,7 +21,7 @@ func toldOf(t *testing.T, d time.Duration, found func(since time.Duration) []Iss
 		ctx, cancel := context.WithTimeout(t.Context(), d)
 		defer cancel()
 		begun := time.Now()
-		one.Loop(ctx, func() []Issue { return found(time.Since(begun)) })
+		one.Loop(ctx, func() []Issue { return poll(time.Since(begun)) })
 	})
 	lines := strings.Split(strings.TrimSpace(regexp.MustCompile(`(?m)^time=\S+ `).ReplaceAllString(log.String(), "")), "\n")
 	if lines[0] == "" {
@@ -32,9 +32,9 @@ func toldOf(t *testing.T, d time.Duration, found func(since time.Duration) []Iss
 
 // What waits in two outboxes for a collector that is gone is one line, then one every hour with
 // the numbers of then, and one when it is over.
-func TestTheLogTellsOfACauseOnceThenHourly(t *testing.T) {
+func TestLogReportsACauseOnceThenHourly(t *testing.T) {
 	t.Parallel()
-	got := toldOf(t, 4*time.Hour, func(since time.Duration) []Issue {
+	got := logOf(t, 4*time.Hour, func(since time.Duration) []Issue {
 		if since > 150*time.Minute {
 			return nil
 		}
@@ -52,9 +52,9 @@ func TestTheLogTellsOfACauseOnceThenHourly(t *testing.T) {
 	}
 }
 
-func TestTheLogPassesOverWhatIsSoonOver(t *testing.T) {
+func TestLogIgnoresBriefIssues(t *testing.T) {
 	t.Parallel()
-	got := toldOf(t, time.Hour, func(since time.Duration) []Issue {
+	got := logOf(t, time.Hour, func(since time.Duration) []Issue {
 		if since%(5*time.Minute) >= pollInterval {
 			return nil
 		}
@@ -66,9 +66,9 @@ func TestTheLogPassesOverWhatIsSoonOver(t *testing.T) {
 }
 
 // A file that fails is tried again and again, and has no trouble while it is.
-func TestTheLogTellsOnceOfWhatComesAndGoes(t *testing.T) {
+func TestLogReportsAnIntermittentIssueOnce(t *testing.T) {
 	t.Parallel()
-	got := toldOf(t, 50*time.Minute, func(since time.Duration) []Issue {
+	got := logOf(t, 50*time.Minute, func(since time.Duration) []Issue {
 		if int(since/pollInterval)%3 == 2 {
 			return nil
 		}

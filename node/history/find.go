@@ -21,9 +21,9 @@ type Found struct {
 	Missed int64     // events of any file that were dropped since then
 }
 
-// Find returns up to most of the latest events whose Name, As or ID equals name. It sees all events
+// Find returns up to limit of the latest events whose Name, As or ID equals name. It sees all events
 // added before the call. It may return partial results together with an error.
-func (l *Log) Find(ctx context.Context, name string, most int) (out Found, err error) {
+func (l *Log) Find(ctx context.Context, name string, limit int) (out Found, err error) {
 	if l == nil {
 		return out, nil
 	}
@@ -48,17 +48,17 @@ func (l *Log) Find(ctx context.Context, name string, most int) (out Found, err e
 		}
 		errs = append(errs, err)
 		out.Missed += missedIn(text)
-		out.add(eventsOf(text, name, most+1-len(out.Events)), most)
+		out.add(eventsOf(text, name, limit+1-len(out.Events)), limit)
 		if i == 0 || out.Since.IsZero() {
-			out.Since = first(text, out.Since)
+			out.Since = firstTime(text, out.Since)
 		}
 	}
 	return out, errors.Join(errs...)
 }
 
-// Latest returns up to most of the latest events of all files, oldest first. It reads only as many
+// Latest returns up to limit of the latest events of all files, oldest first. It reads only as many
 // segments as it needs.
-func (l *Log) Latest(ctx context.Context, most int) (events []Event, err error) {
+func (l *Log) Latest(ctx context.Context, limit int) (events []Event, err error) {
 	if l == nil {
 		return nil, nil
 	}
@@ -71,21 +71,21 @@ func (l *Log) Latest(ctx context.Context, most int) (events []Event, err error) 
 	errs := []error{l.flush(ctx)}
 	var text []byte
 	for _, number := range slices.Backward(l.files.all()) {
-		if len(events) >= most || ctx.Err() != nil {
+		if len(events) >= limit || ctx.Err() != nil {
 			break
 		}
 		text, err = readSegment(l.files.path(number), text)
 		if !errors.Is(err, fs.ErrNotExist) { // the oldest segment may be removed concurrently
 			errs = append(errs, err)
 		}
-		events = append(lastOf(text, most-len(events)), events...)
+		events = append(lastOf(text, limit-len(events)), events...)
 	}
 	return events, errors.Join(errs...)
 }
 
-// lastOf returns up to most of the last events in text, oldest first.
-func lastOf(text []byte, most int) (events []Event) {
-	for len(text) > 0 && len(events) < most {
+// lastOf returns up to limit of the last events in text, oldest first.
+func lastOf(text []byte, limit int) (events []Event) {
+	for len(text) > 0 && len(events) < limit {
 		start := bytes.LastIndexByte(text[:len(text)-1], '\n') + 1
 		var e Event
 		if json.Unmarshal(text[start:], &e) == nil && e.Name != "" {
@@ -97,10 +97,10 @@ func lastOf(text []byte, most int) (events []Event) {
 	return events
 }
 
-// add prepends older events and keeps only the newest most events.
-func (f *Found) add(older []Event, most int) {
+// add prepends older events and keeps only the newest limit events.
+func (f *Found) add(older []Event, limit int) {
 	f.Events = append(older, f.Events...)
-	if n := len(f.Events) - most; n > 0 {
+	if n := len(f.Events) - limit; n > 0 {
 		f.Events, f.More = f.Events[n:], true
 	}
 }
@@ -131,12 +131,12 @@ func readSegment(path string, buf []byte) ([]byte, error) {
 	return buf[:0], fmt.Errorf("%s has an unsupported history format", path)
 }
 
-// eventsOf returns up to most of the last events in text that match name, oldest first.
-func eventsOf(text []byte, name string, most int) (events []Event) {
+// eventsOf returns up to limit of the last events in text that match name, oldest first.
+func eventsOf(text []byte, name string, limit int) (events []Event) {
 	lines := linesWith(text, appendQuoted([]byte{':'}, name)) // the colon excludes JSON field names
 	for _, line := range slices.Backward(lines) {
 		var e Event
-		if len(events) >= most {
+		if len(events) >= limit {
 			break
 		}
 		if json.Unmarshal(line, &e) == nil && (e.Name == name || e.As == name || e.ID == name) {
@@ -174,8 +174,8 @@ func linesWith(text, part []byte) (lines [][]byte) {
 // lineEnd returns the offset just past the line that contains the offset at.
 func lineEnd(text []byte, at int) int { return at + bytes.IndexByte(text[at:], '\n') + 1 }
 
-// first returns the time of the first event in text, or the given default if there is none.
-func first(text []byte, or time.Time) time.Time {
+// firstTime returns the time of the first event in text, or the given default if there is none.
+func firstTime(text []byte, fallback time.Time) time.Time {
 	for len(text) > 0 {
 		end := lineEnd(text, 0)
 		var e Event
@@ -184,5 +184,5 @@ func first(text []byte, or time.Time) time.Time {
 		}
 		text = text[end:]
 	}
-	return or
+	return fallback
 }

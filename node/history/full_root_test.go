@@ -12,7 +12,7 @@ import (
 )
 
 // However full the disk is, the latest events are there, and each once.
-func TestOnAFullDiskTheOldestGo(t *testing.T) {
+func TestFullDiskDropsTheOldestEvents(t *testing.T) {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=1m"); err != nil {
 		t.Skip("needs root: ", err)

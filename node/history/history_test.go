@@ -20,13 +20,13 @@ import (
 
 func mustOpen(t testing.TB, dir string, limit int64) (*Log, *nodetest.Log) {
 	t.Helper()
-	said := &nodetest.Log{}
-	l, err := Open(dir, limit, func() int64 { return math.MaxInt64 }, slog.New(slog.NewTextHandler(said, nil)))
+	logged := &nodetest.Log{}
+	l, err := Open(dir, limit, func() int64 { return math.MaxInt64 }, slog.New(slog.NewTextHandler(logged, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { mustClose(t, l) })
-	return l, said
+	return l, logged
 }
 
 func mustClose(t testing.TB, l *Log) {
@@ -49,7 +49,7 @@ var noon = time.Date(2026, 7, 1, 12, 0, 0, 1000, time.UTC)
 
 func event(name string) Event { return Event{At: noon, Kind: Delivered, Name: name, Size: 1} }
 
-func TestEventsAreFoundAsTheyWere(t *testing.T) {
+func TestFindReturnsEventsUnchanged(t *testing.T) {
 	dir := t.TempDir()
 	l, _ := mustOpen(t, dir, 1<<20)
 	whole := Event{
@@ -74,7 +74,7 @@ func TestEventsAreFoundAsTheyWere(t *testing.T) {
 }
 
 // Whatever a name has in it is text, in one line.
-func TestHostileNamesStayText(t *testing.T) {
+func TestSpecialCharactersInNamesAreEscaped(t *testing.T) {
 	l, _ := mustOpen(t, t.TempDir(), 1<<20)
 	names := []string{
 		"a\nb", "a\",\"event\":\"missed\",\"size\":7,\"x\":\"", `back\slash`, "<script>alert(1)</script>&amp;", "ünï", "\u2028", "a\x00b", "\x7f", "{}",
@@ -104,7 +104,7 @@ func count(t *testing.T, l *Log) (lines int) {
 	return lines
 }
 
-func TestARestartKeepsTheHistoryAndSkipsACutLine(t *testing.T) {
+func TestRestartKeepsTheHistoryAndSkipsATruncatedLine(t *testing.T) {
 	dir := t.TempDir()
 	l, _ := mustOpen(t, dir, 1<<20)
 	l.Add([]Event{event("a"), event("b")})
@@ -128,7 +128,7 @@ func TestARestartKeepsTheHistoryAndSkipsACutLine(t *testing.T) {
 }
 
 // The bound is one of bytes: however long nothing happens, nothing is forgotten, and the writer wakes.
-func TestALongSilenceChangesNothing(t *testing.T) {
+func TestEventsDoNotExpire(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		l, _ := mustOpen(t, dir, 1<<20)
@@ -143,7 +143,7 @@ func TestALongSilenceChangesNothing(t *testing.T) {
 	})
 }
 
-func TestTheOldestSegmentsGoAtTheBound(t *testing.T) {
+func TestOldestSegmentsAreRemovedAtTheLimit(t *testing.T) {
 	const limit = 64 << 10
 	dir := t.TempDir()
 	l, _ := mustOpen(t, dir, limit)
@@ -212,9 +212,9 @@ func TestOnlyTheLatestOfManyAreReturned(t *testing.T) {
 
 // Nobody waits for a disk that takes nothing: events are dropped and counted, the log says so once,
 // and whoever asks is told, also after the disk works again.
-func TestWhatCantBeWrittenIsMissed(t *testing.T) {
+func TestUnwritableEventsAreCountedAsMissed(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "history")
-	l, said := mustOpen(t, dir, 1<<20)
+	l, logged := mustOpen(t, dir, 1<<20)
 	if err := os.Remove(dir); err != nil {
 		t.Fatal(err)
 	}
@@ -226,7 +226,7 @@ func TestWhatCantBeWrittenIsMissed(t *testing.T) {
 	if got := mustFind(t, l, "a"); got.Missed != 6 || l.Fault() == "" {
 		t.Errorf("%+v, fault %q", got, l.Fault())
 	}
-	if n := said.Count("cannot write"); n != 1 {
+	if n := logged.Count("cannot write"); n != 1 {
 		t.Errorf("told %d times", n)
 	}
 	if err := os.Remove(dir); err != nil {
@@ -294,18 +294,18 @@ func BenchmarkFind(b *testing.B) {
 	}
 }
 
-func TestTheLatestEventsAreThoseOfAllSegments(t *testing.T) {
+func TestLatestSpansSegments(t *testing.T) {
 	l, _ := mustOpen(t, t.TempDir(), 1<<16)
 	for i := range 300 {
 		l.Add([]Event{event(fmt.Sprintf("f%03d", i))})
 	}
-	for _, most := range []int{0, 1, 100} {
-		got, err := l.Latest(t.Context(), most)
-		if err != nil || len(got) != most {
-			t.Fatalf("%d events (%v), want %d", len(got), err, most)
+	for _, limit := range []int{0, 1, 100} {
+		got, err := l.Latest(t.Context(), limit)
+		if err != nil || len(got) != limit {
+			t.Fatalf("%d events (%v), want %d", len(got), err, limit)
 		}
 		for i, e := range got {
-			if want := fmt.Sprintf("f%03d", 300-most+i); e.Name != want {
+			if want := fmt.Sprintf("f%03d", 300-limit+i); e.Name != want {
 				t.Errorf("%d: %s, want %s", i, e.Name, want)
 			}
 		}
@@ -313,7 +313,7 @@ func TestTheLatestEventsAreThoseOfAllSegments(t *testing.T) {
 }
 
 // On a disk that can't spare room the latest events take the place of the oldest.
-func TestWithoutRoomAHistoryDoesNotGrow(t *testing.T) {
+func TestHistoryDoesNotGrowWithoutFreeSpace(t *testing.T) {
 	dir, spare := t.TempDir(), int64(1<<30)
 	l, err := Open(dir, 1<<20, func() int64 { return spare }, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -329,7 +329,7 @@ func TestWithoutRoomAHistoryDoesNotGrow(t *testing.T) {
 	}
 	full := fill("a")
 	spare = 1
-	if got := fill("b"); got > full+l.files.most {
+	if got := fill("b"); got > full+l.files.segmentLimit {
 		t.Errorf("it has grown from %d to %d bytes", full, got)
 	}
 	if got := mustFind(t, l, "b"); len(got.Events) != 100 || got.Missed != 0 || l.Missed() != 0 {

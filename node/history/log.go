@@ -13,11 +13,11 @@ const (
 	// maxWaiting and maxBatches limit the events and batches that are queued for writing.
 	maxWaiting = 1 << 16
 	maxBatches = 1 << 12
-	// gather is how long the writer waits for more events after the first.
-	gather = 100 * time.Millisecond
-	// tryPause is how long the writer waits after a failure before it retries recording the missed
+	// gatherTime is how long the writer waits for more events after the first.
+	gatherTime = 100 * time.Millisecond
+	// retryInterval is how long the writer waits after a failure before it retries recording the missed
 	// count.
-	tryPause = 10 * time.Second
+	retryInterval = 10 * time.Second
 	// chunk is the approximate size of each write, in bytes.
 	chunk = 64 << 10
 )
@@ -31,7 +31,7 @@ type Log struct {
 	batches chan []Event
 	waiting atomic.Int64 // events in batches
 	missed  atomic.Int64 // dropped events not yet recorded on disk
-	lost    atomic.Int64 // all dropped events
+	dropped atomic.Int64 // all dropped events
 	flushes chan chan struct{}
 	finding chan struct{} // semaphore that allows one read buffer at a time
 	fault   atomic.Pointer[string]
@@ -42,13 +42,13 @@ type Log struct {
 }
 
 // Open opens the history in dir, creating the directory if necessary, and keeps at most limit
-// bytes. If limit is 0, Open removes any existing history and returns a nil Log. room returns the
+// bytes. If limit is 0, Open removes any existing history and returns a nil Log. freeBytes returns the
 // free space available, in bytes. The history stops growing when that is too low.
-func Open(dir string, limit int64, room func() int64, log *slog.Logger) (*Log, error) {
+func Open(dir string, limit int64, freeBytes func() int64, log *slog.Logger) (*Log, error) {
 	if limit <= 0 {
 		return nil, removeAll(dir)
 	}
-	files, err := openSegments(dir, limit, room)
+	files, err := openSegments(dir, limit, freeBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func (l *Log) Add(events []Event) {
 	}
 	l.waiting.Add(-n)
 	l.missed.Add(n)
-	l.lost.Add(n)
+	l.dropped.Add(n)
 }
 
 // Keeps reports whether the Log records events.
@@ -87,8 +87,8 @@ func (l *Log) Fault() string {
 	if l == nil {
 		return ""
 	}
-	if why := l.fault.Load(); why != nil {
-		return *why
+	if reason := l.fault.Load(); reason != nil {
+		return *reason
 	}
 	return ""
 }
@@ -98,7 +98,7 @@ func (l *Log) Missed() uint64 {
 	if l == nil {
 		return 0
 	}
-	return uint64(l.lost.Load())
+	return uint64(l.dropped.Load())
 }
 
 // Close writes the queued events and stops the writer.
@@ -111,25 +111,25 @@ func (l *Log) Close() error {
 	return l.files.close()
 }
 
-// writeLoop writes queued events. After the first event it waits for gather, so that later calls to
+// writeLoop writes queued events. After the first event it waits for gatherTime, so that later calls to
 // Add do not have to wake it.
 func (l *Log) writeLoop() {
-	timer := time.NewTimer(gather)
+	timer := time.NewTimer(gatherTime)
 	defer timer.Stop()
 	for {
 		var first []Event
 		var flushed chan struct{}
-		var again <-chan time.Time
+		var retry <-chan time.Time
 		if l.fault.Load() != nil {
-			again = time.After(tryPause)
+			retry = time.After(retryInterval)
 		}
 		select {
-		case <-again:
+		case <-retry:
 		case <-l.ctx.Done():
 			l.write(nil)
 			return
 		case first = <-l.batches:
-			timer.Reset(gather)
+			timer.Reset(gatherTime)
 			select {
 			case <-timer.C:
 			case <-l.ctx.Done():
@@ -184,9 +184,9 @@ func (l *Log) put(lines []byte, old, events int64) {
 		l.log.Info("writing the file history has resumed")
 	case err != nil:
 		l.missed.Add(old + events)
-		l.lost.Add(events)
-		why := err.Error()
-		l.fault.Store(&why)
+		l.dropped.Add(events)
+		reason := err.Error()
+		l.fault.Store(&reason)
 		if !had {
 			l.log.Warn("cannot write the file history, so trace will miss events; files are still relayed; check the disk of data_dir", "err", err)
 		}

@@ -17,25 +17,25 @@ import (
 const (
 	// header is the first line of a segment.
 	header = `{"history":1}` + "\n"
-	// ending is the suffix of segment file names.
-	ending = ".log"
-	// parts is the minimum number of segments into which the size limit is divided. A segment is
-	// read into memory whole, so its size is also limited to mostSegment bytes.
-	parts       = 16
-	mostSegment = 8 << 20
+	// suffix is the suffix of segment file names.
+	suffix = ".log"
+	// minSegments is the minimum number of segments into which the size limit is divided. A segment is
+	// read into memory whole, so its size is also limited to maxSegment bytes.
+	minSegments = 16
+	maxSegment  = 8 << 20
 )
 
 // segments are the files of a history. One goroutine writes; any may read.
 type segments struct {
-	dir         string
-	limit, most int64        // size limits in bytes: total, and per segment
-	room        func() int64 // returns the free space available, in bytes
-	bound       int64        // effective total limit; lowered when free space runs short
-	last        *os.File     // nil until something is written
-	torn        bool         // the last segment may end in a partial line
+	dir                 string
+	limit, segmentLimit int64        // size limits in bytes: total, and per segment
+	freeBytes           func() int64 // returns the free space available, in bytes
+	bound               int64        // effective total limit; lowered when free space runs short
+	last                *os.File     // nil until something is written
+	torn                bool         // the last segment may end in a partial line
 
-	mu   *sync.Mutex
-	each []segment // guarded by mu: oldest first
+	mu     *sync.Mutex
+	sorted []segment // guarded by mu: oldest first
 }
 
 type segment struct {
@@ -44,17 +44,17 @@ type segment struct {
 }
 
 func (s *segments) path(number uint64) string {
-	return filepath.Join(s.dir, fmt.Sprintf("%08d%s", number, ending))
+	return filepath.Join(s.dir, fmt.Sprintf("%08d%s", number, suffix))
 }
 
 // openSegments finds the segments in dir, creating the directory if necessary.
-func openSegments(dir string, limit int64, room func() int64) (segments, error) {
-	s := segments{dir: dir, limit: limit, most: min(limit/parts, mostSegment), room: room, bound: limit, torn: true, mu: new(sync.Mutex)}
+func openSegments(dir string, limit int64, freeBytes func() int64) (segments, error) {
+	s := segments{dir: dir, limit: limit, segmentLimit: min(limit/minSegments, maxSegment), freeBytes: freeBytes, bound: limit, torn: true, mu: new(sync.Mutex)}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return s, fmt.Errorf("history: %w", err)
 	}
 	var err error
-	if s.each, err = list(dir); err != nil {
+	if s.sorted, err = list(dir); err != nil {
 		return s, fmt.Errorf("history: %w", err)
 	}
 	return s, s.trim(0, limit)
@@ -67,7 +67,7 @@ func list(dir string) (all []segment, err error) {
 		return nil, err
 	}
 	for _, e := range entries {
-		digits, ours := strings.CutSuffix(e.Name(), ending)
+		digits, ours := strings.CutSuffix(e.Name(), suffix)
 		number, err := strconv.ParseUint(digits, 10, 63)
 		if !ours || err != nil || !e.Type().IsRegular() {
 			continue
@@ -114,7 +114,7 @@ func (s *segments) write(lines []byte) error {
 // append appends whole lines, to a new segment if the last one is full.
 func (s *segments) append(lines []byte) error {
 	s.mu.Lock()
-	fresh := len(s.each) == 0 || s.each[len(s.each)-1].size+int64(len(lines)) > s.most
+	fresh := len(s.sorted) == 0 || s.sorted[len(s.sorted)-1].size+int64(len(lines)) > s.segmentLimit
 	s.mu.Unlock()
 	if fresh {
 		if err := s.begin(int64(len(lines))); err != nil {
@@ -122,7 +122,7 @@ func (s *segments) append(lines []byte) error {
 		}
 	}
 	if s.last == nil {
-		f, err := os.OpenFile(s.path(s.each[len(s.each)-1].number), os.O_WRONLY|os.O_APPEND, 0)
+		f, err := os.OpenFile(s.path(s.sorted[len(s.sorted)-1].number), os.O_WRONLY|os.O_APPEND, 0)
 		if err != nil {
 			return err
 		}
@@ -146,7 +146,7 @@ func (s *segments) put(text []byte) error {
 	n, err := s.last.Write(text)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	last := &s.each[len(s.each)-1]
+	last := &s.sorted[len(s.sorted)-1]
 	if err != nil && n > 0 && s.last.Truncate(last.size) == nil {
 		n = 0
 	}
@@ -158,8 +158,8 @@ func (s *segments) put(text []byte) error {
 // stay within the limit. If free space is short, it lowers the limit so that new segments replace
 // old ones.
 func (s *segments) begin(first int64) error {
-	need := max(s.most, first+int64(len(header)))
-	if s.room() >= need {
+	need := max(s.segmentLimit, first+int64(len(header)))
+	if s.freeBytes() >= need {
 		s.bound = s.limit
 	} else if s.bound == s.limit {
 		s.bound = min(s.limit, s.total()+need)
@@ -174,8 +174,8 @@ func (s *segments) begin(first int64) error {
 		return err
 	}
 	number := uint64(1)
-	if n := len(s.each); n > 0 {
-		number = s.each[n-1].number + 1
+	if n := len(s.sorted); n > 0 {
+		number = s.sorted[n-1].number + 1
 	}
 	f, err := os.OpenFile(s.path(number), os.O_WRONLY|os.O_APPEND|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -187,37 +187,37 @@ func (s *segments) begin(first int64) error {
 	s.last, s.torn = f, false
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.each = append(s.each, segment{number, int64(len(header))})
+	s.sorted = append(s.sorted, segment{number, int64(len(header))})
 	return nil
 }
 
 func (s *segments) count() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.each)
+	return len(s.sorted)
 }
 
 // total returns the size of all segments in bytes.
 func (s *segments) total() (n int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, one := range s.each {
+	for _, one := range s.sorted {
 		n += one.size
 	}
 	return n
 }
 
-// trim removes the oldest segments until room more bytes fit within limit.
-func (s *segments) trim(room, limit int64) error {
-	total := room + s.total()
+// trim removes the oldest segments until extra more bytes fit within limit.
+func (s *segments) trim(extra, limit int64) error {
+	total := extra + s.total()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for total > limit && len(s.each) > 0 {
-		if err := os.Remove(s.path(s.each[0].number)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	for total > limit && len(s.sorted) > 0 {
+		if err := os.Remove(s.path(s.sorted[0].number)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		total -= s.each[0].size
-		s.each = slices.Delete(s.each, 0, 1)
+		total -= s.sorted[0].size
+		s.sorted = slices.Delete(s.sorted, 0, 1)
 	}
 	return nil
 }
@@ -235,7 +235,7 @@ func (s *segments) close() error {
 func (s *segments) all() (numbers []uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, one := range s.each {
+	for _, one := range s.sorted {
 		numbers = append(numbers, one.number)
 	}
 	return numbers

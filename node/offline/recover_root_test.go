@@ -16,7 +16,7 @@ import (
 // recover leaves there.
 func TestRecoverByRootLeavesTheFilesToTheOwner(t *testing.T) {
 	const user, group = 12345, 12346
-	dir := mustLeaveBehind(t, "127.0.0.1:1")
+	dir := mustStoppedMember(t, "127.0.0.1:1")
 	foreign := filepath.Join(dir, "elsewhere", "file")
 	if err := os.Mkdir(filepath.Dir(foreign), 0o755); err != nil {
 		t.Fatal(err)

@@ -40,8 +40,8 @@ func (s *gossip) Changed() <-chan struct{} {
 	return s.changed
 }
 
-// see has gossip see these nodes from now on.
-func (s *gossip) see(members ...voters.Member) {
+// setMembers has gossip see these nodes from now on.
+func (s *gossip) setMembers(members ...voters.Member) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.members = members
@@ -49,9 +49,9 @@ func (s *gossip) see(members ...voters.Member) {
 	s.changed = make(chan struct{})
 }
 
-// mustLeaveBehind makes the data directory of a node n1 that has stopped. Its
+// mustStoppedMember makes the data directory of a node n1 that has stopped. Its
 // network had another server n2, whose admin API is at that address.
-func mustLeaveBehind(t *testing.T, http string) (dataDir string) {
+func mustStoppedMember(t *testing.T, http string) (dataDir string) {
 	t.Helper()
 	dataDir = t.TempDir()
 	if err := datadir.WriteJSON(filepath.Join(dataDir, datadir.IdentityFile), datadir.Identity{NodeID: "id-1", Name: "n1", NetworkID: "net-1"}); err != nil {
@@ -62,7 +62,7 @@ func mustLeaveBehind(t *testing.T, http string) (dataDir string) {
 		view := peer.FSM().View()
 		return len(peer.Servers()) == 2 && len(view.Nodes) == 2, view.NetworkID + " " + peer.Status().Reason
 	})
-	mustCloseP(t, peer)
+	mustClosePeer(t, peer)
 	return dataDir
 }
 
@@ -78,13 +78,13 @@ func mustPeer(t *testing.T, dataDir string, others ...voters.Member) *consensus.
 	if err != nil {
 		t.Fatal(err)
 	}
-	seen.see(append(others, voters.Member{
+	seen.setMembers(append(others, voters.Member{
 		ID: "id-1", Name: "n1", Expect: 1, Alive: true, Raft: peer.Addr(), HTTP: "127.0.0.1:2",
 	})...)
 	return peer
 }
 
-func mustCloseP(t *testing.T, peer *consensus.Peer) {
+func mustClosePeer(t *testing.T, peer *consensus.Peer) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -93,8 +93,8 @@ func mustCloseP(t *testing.T, peer *consensus.Peer) {
 	}
 }
 
-// answering is the host:port of a node of this id.
-func answering(t *testing.T, id string) string {
+// fakeNode is the host:port of a node of this id.
+func fakeNode(t *testing.T, id string) string {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = w.Write([]byte(`{"node_id":"` + id + `"}`))
@@ -103,15 +103,15 @@ func answering(t *testing.T, id string) string {
 	return strings.TrimPrefix(server.URL, "http://")
 }
 
-func TestRecoverLooksFirstAndThenMakesTheOnlyVoter(t *testing.T) {
-	dir := mustLeaveBehind(t, "127.0.0.1:1")
-	look, err := Recover(t.Context(), RecoverConfig{DataDir: dir, DryRun: true})
+func TestRecoverMakesTheNodeTheOnlyVoter(t *testing.T) {
+	dir := mustStoppedMember(t, "127.0.0.1:1")
+	inspected, err := Recover(t.Context(), RecoverConfig{DataDir: dir, DryRun: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if look.Name != "n1" || look.LastIndex == 0 || look.LastTerm == 0 || look.Done || look.NetworkID == "" ||
-		len(look.Servers) != 1 || look.Servers[0].Name != "n2" || look.Servers[0].Answers {
-		t.Errorf("seen: %+v", look)
+	if inspected.Name != "n1" || inspected.LastIndex == 0 || inspected.LastTerm == 0 || inspected.Done || inspected.NetworkID == "" ||
+		len(inspected.Servers) != 1 || inspected.Servers[0].Name != "n2" || inspected.Servers[0].Answers {
+		t.Errorf("seen: %+v", inspected)
 	}
 	if again, err := Recover(t.Context(), RecoverConfig{DataDir: dir, DryRun: true}); err != nil || len(again.Servers) != 1 {
 		t.Errorf("looking has changed it: %+v, %v", again, err)
@@ -121,7 +121,7 @@ func TestRecoverLooksFirstAndThenMakesTheOnlyVoter(t *testing.T) {
 		t.Fatalf("%+v, %v", done, err)
 	}
 	peer := mustPeer(t, dir)
-	defer mustCloseP(t, peer)
+	defer mustClosePeer(t, peer)
 	nodetest.Eventually(t, "a leader", func() (bool, string) {
 		_, err := peer.Propose(t.Context(), fsm.Command{Body: fsm.ClusterPut{Name: "c1"}})
 		return err == nil, peer.Status().Reason
@@ -129,13 +129,13 @@ func TestRecoverLooksFirstAndThenMakesTheOnlyVoter(t *testing.T) {
 	if s := peer.Servers(); len(s) != 1 || s[0].ID != "id-1" || !s[0].Voter {
 		t.Errorf("servers: %+v", s)
 	}
-	if got := peer.Status().NetworkID; got != look.NetworkID {
-		t.Errorf("network %q, was %q", got, look.NetworkID)
+	if got := peer.Status().NetworkID; got != inspected.NetworkID {
+		t.Errorf("network %q, was %q", got, inspected.NetworkID)
 	}
 }
 
-func TestRecoverRefusesWhileOthersAnswer(t *testing.T) {
-	dir := mustLeaveBehind(t, answering(t, "id-2"))
+func TestRecoverFailsWhileOtherNodesRun(t *testing.T) {
+	dir := mustStoppedMember(t, fakeNode(t, "id-2"))
 	for _, dry := range []bool{true, false} {
 		r, err := Recover(t.Context(), RecoverConfig{DataDir: dir, DryRun: dry})
 		if !errors.Is(err, ErrOthersAnswer) || !strings.Contains(err.Error(), "n2 at 127.0.0.1") || r.LastIndex == 0 || r.Done {
@@ -148,22 +148,22 @@ func TestRecoverRefusesWhileOthersAnswer(t *testing.T) {
 }
 
 // At the address of a server that was wiped another node answers.
-func TestRecoverKnowsAnotherNodeAtTheSameAddress(t *testing.T) {
-	dir := mustLeaveBehind(t, answering(t, "id-3"))
+func TestRecoverIgnoresADifferentNodeAtTheSameAddress(t *testing.T) {
+	dir := mustStoppedMember(t, fakeNode(t, "id-3"))
 	if r, err := Recover(t.Context(), RecoverConfig{DataDir: dir}); err != nil || !r.Done {
 		t.Errorf("%+v, %v", r, err)
 	}
 }
 
-func TestRecoverRefusesWhatIsNoStoppedMember(t *testing.T) {
-	running := mustLeaveBehind(t, "127.0.0.1:1")
+func TestRecoverRequiresAStoppedServer(t *testing.T) {
+	running := mustStoppedMember(t, "127.0.0.1:1")
 	lock, err := datadir.Lock(filepath.Join(running, "lock"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = lock.Close() }()
-	stranger := mustLeaveBehind(t, "127.0.0.1:1")
-	if err := datadir.WriteJSON(filepath.Join(stranger, datadir.IdentityFile), datadir.Identity{NodeID: "id-9", Name: "n9"}); err != nil {
+	outsider := mustStoppedMember(t, "127.0.0.1:1")
+	if err := datadir.WriteJSON(filepath.Join(outsider, datadir.IdentityFile), datadir.Identity{NodeID: "id-9", Name: "n9"}); err != nil {
 		t.Fatal(err)
 	}
 	alone := t.TempDir()
@@ -171,7 +171,7 @@ func TestRecoverRefusesWhatIsNoStoppedMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	for dir, want := range map[string]string{
-		running: "node n1 is running in", stranger: "node n9 is neither a voter nor a nonvoter",
+		running: "node n1 is running in", outsider: "node n9 is neither a voter nor a nonvoter",
 		alone: "no raft state", filepath.Join(alone, "missing"): "is not a node's data directory",
 	} {
 		r, err := Recover(t.Context(), RecoverConfig{DataDir: dir})

@@ -62,7 +62,7 @@ func (*bufferSink) Close() error  { return nil }
 func (*bufferSink) Cancel() error { return nil }
 func (*bufferSink) ID() string    { return "test" }
 
-func TestInspectSnapshotTellsWhatItHolds(t *testing.T) {
+func TestInspectSnapshotListsItsContent(t *testing.T) {
 	snap := savedSnapshot(t)
 	golden := filepath.Join("..", "testdata", "network.snap")
 	if *updateGolden {
@@ -99,7 +99,7 @@ func TestInspectSnapshotTellsWhatItHolds(t *testing.T) {
 	}
 }
 
-func TestInspectSnapshotRefusesWhatIsNotWhole(t *testing.T) {
+func TestInspectSnapshotRejectsDamage(t *testing.T) {
 	snap := savedSnapshot(t)
 	flipped := bytes.Clone(snap)
 	flipped[len(flipped)/2] ^= 1

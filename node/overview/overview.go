@@ -63,12 +63,12 @@ func (o *Overview) SpoolsOfAll(ctx context.Context) []httpapi.NodeSpools {
 		}
 		return c.Spools(ctx)
 	})
-	for _, a := range responses {
-		if coversAll && len(a.value.Nodes) > 0 {
-			all = append(all, a.value.Nodes...)
+	for _, resp := range responses {
+		if coversAll && len(resp.value.Nodes) > 0 {
+			all = append(all, resp.value.Nodes...)
 			continue
 		}
-		all = append(all, httpapi.NodeSpools{Name: a.Name, NodeID: a.NodeID, Error: a.failure(), Spools: append([]httpapi.Spool{}, a.value.Spools...)})
+		all = append(all, httpapi.NodeSpools{Name: resp.Name, NodeID: resp.NodeID, Error: resp.failure(), Spools: append([]httpapi.Spool{}, resp.value.Spools...)})
 	}
 	return sortByName(all, func(n httpapi.NodeSpools) (name, id string) { return n.Name, n.NodeID })
 }
@@ -89,10 +89,10 @@ func (o *Overview) Survey(ctx context.Context) []page.Seen {
 		value.Spools, value.Queues = spools.Spools, queues.Queues
 		return value, cmp.Or(statusErr, spoolsErr, queuesErr)
 	})
-	for _, a := range responses {
-		a.value.Name, a.value.NodeID = cmp.Or(a.value.Status.Name, a.Name), cmp.Or(a.NodeID, a.value.Status.NodeID)
-		a.value.Error, a.value.Unasked = a.failure(), a.Client == nil
-		all = append(all, a.value)
+	for _, resp := range responses {
+		resp.value.Name, resp.value.NodeID = cmp.Or(resp.value.Status.Name, resp.Name), cmp.Or(resp.NodeID, resp.value.Status.NodeID)
+		resp.value.Error, resp.value.Unasked = resp.failure(), resp.Client == nil
+		all = append(all, resp.value)
 	}
 	return all
 }

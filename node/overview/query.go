@@ -50,33 +50,33 @@ func queryOthers[T any](ctx context.Context, n Network, query func(context.Conte
 }
 
 func queryOne[T any](ctx context.Context, o network.Other, query func(context.Context, *httpapi.Client) (T, error)) response[T] {
-	a := response[T]{Other: o, err: errors.New(o.Why)}
+	resp := response[T]{Other: o, err: errors.New(o.Why)}
 	if o.Client == nil {
-		return a
+		return resp
 	}
 	if o.Lost {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, lostTimeout)
 		defer cancel()
 	}
-	a.value, a.err = query(ctx, o.Client)
-	return a
+	resp.value, resp.err = query(ctx, o.Client)
+	return resp
 }
 
 // failure returns why a node did not respond, or "" if it did.
-func (a response[T]) failure() string {
-	rejected, _ := errors.AsType[*httpapi.Problem](a.err)
+func (resp response[T]) failure() string {
+	rejected, _ := errors.AsType[*httpapi.Problem](resp.err)
 	switch {
-	case a.err == nil:
+	case resp.err == nil:
 		return ""
-	case errors.Is(a.err, httpapi.ErrNotFound), errors.Is(a.err, httpapi.ErrMethod):
+	case errors.Is(resp.err, httpapi.ErrNotFound), errors.Is(resp.err, httpapi.ErrMethod):
 		return "runs an older version that does not support this request"
 	case rejected != nil:
 		return "rejected the request: " + cmp.Or(rejected.Detail, rejected.Title)
-	case errors.Is(a.err, context.DeadlineExceeded):
+	case errors.Is(resp.err, context.DeadlineExceeded):
 		return "did not respond in time"
 	}
-	return a.err.Error()
+	return resp.err.Error()
 }
 
 // sortByName sorts per-node results by name. all[0] is this node, and other nodes' entries for it are

@@ -14,7 +14,7 @@ import (
 )
 
 // Whoever does not answer is told of, in words, and never fails the others.
-func TestAnOverviewNamesThoseThatDontAnswer(t *testing.T) {
+func TestFailedQueriesAreExplained(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Query().Get("name") {
 		case "silent":
@@ -45,7 +45,7 @@ func TestAnOverviewNamesThoseThatDontAnswer(t *testing.T) {
 }
 
 // People count: n2 is before n10, and this node is where its name has it.
-func TestNodesAreInTheOrderOfPeople(t *testing.T) {
+func TestNodesAreSortedInNaturalOrder(t *testing.T) {
 	t.Parallel()
 	all := []httpapi.NodeSpools{{Name: "n10", NodeID: "a"}, {Name: "n2", NodeID: "b"}, {Name: "n10", NodeID: "a"}, {Name: "n1", NodeID: "c"}}
 	var got []string

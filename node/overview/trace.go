@@ -20,13 +20,13 @@ func (o *Overview) Trace(ctx context.Context, name string, local bool) httpapi.T
 	responses, coversAll := queryOthers(ctx, o.cfg.Network, func(ctx context.Context, c *httpapi.Client) (httpapi.Trace, error) {
 		return c.Trace(ctx, name, !o.cfg.IsClient)
 	})
-	for _, a := range responses {
-		out.Steps = append(out.Steps, a.value.Steps...)
+	for _, resp := range responses {
+		out.Steps = append(out.Steps, resp.value.Steps...)
 		switch {
-		case a.err == nil && (coversAll || len(a.value.Nodes) > 0):
-			out.Nodes = append(out.Nodes, a.value.Nodes...)
+		case resp.err == nil && (coversAll || len(resp.value.Nodes) > 0):
+			out.Nodes = append(out.Nodes, resp.value.Nodes...)
 		default:
-			out.Nodes = append(out.Nodes, httpapi.TracedNode{Name: a.Name, NodeID: a.NodeID, Error: a.failure()})
+			out.Nodes = append(out.Nodes, httpapi.TracedNode{Name: resp.Name, NodeID: resp.NodeID, Error: resp.failure()})
 		}
 	}
 	out.Nodes = sortByName(uniqueNodes(out.Nodes), func(n httpapi.TracedNode) (name, id string) { return n.Name, n.NodeID })

@@ -10,7 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
-func TestAnInboxWithoutItsReaderWaits(t *testing.T) {
+func TestUnreadInboxIsWaiting(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 5, 4, 10, 0, 0, 0, time.UTC)
 	u := inbox.Unread{Files: 12, Oldest: now.Add(-2 * time.Hour), KeptUp: now.Add(-2 * time.Hour)}

@@ -15,7 +15,7 @@ import (
 )
 
 // Nobody reloads a node for months, and its certificate comes near its end.
-func TestWhatComesWithTimeIsToldOnce(t *testing.T) {
+func TestExpiringCertificateIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var log nodetest.Log
@@ -31,8 +31,8 @@ func TestWhatComesWithTimeIsToldOnce(t *testing.T) {
 			if day > 90 {
 				want = 2 // and that it has
 			}
-			if told := log.Count("relay.example.com"); told != want {
-				t.Fatalf("on day %d the log has told of it %d times, want %d", day, told, want)
+			if logged := log.Count("relay.example.com"); logged != want {
+				t.Fatalf("on day %d the log has told of it %d times, want %d", day, logged, want)
 			}
 			time.Sleep(24 * time.Hour)
 			synctest.Wait()

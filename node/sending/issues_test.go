@@ -42,7 +42,7 @@ func TestOutboxHasTheStatusOfItsWorstIssue(t *testing.T) {
 	}
 }
 
-func TestFilesThatStayAreJudgedByTheirReason(t *testing.T) {
+func TestStatusOfUnclaimedFilesDependsOnTheirReason(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	for _, c := range []struct {

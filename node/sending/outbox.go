@@ -79,8 +79,8 @@ func (r *role) setAway(err error) {
 		r.awayReason.Store(nil)
 		r.log.Debug("outbox is at its path again")
 	case err != nil && (was == nil || *was != err.Error()):
-		why := err.Error()
-		r.awayReason.Store(&why)
+		reason := err.Error()
+		r.awayReason.Store(&reason)
 		r.log.Debug("cannot claim files from the outbox", "err", err)
 	}
 }

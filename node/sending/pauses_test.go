@@ -13,7 +13,7 @@ import (
 )
 
 // A pause that begins while others end is not forgotten with them.
-func TestAPauseBeginsWhileOthersEnd(t *testing.T) {
+func TestRemovingExpiredPausesKeepsConcurrentOnes(t *testing.T) {
 	t.Parallel()
 	p, err := openPauses(t.TempDir(), slog.New(slog.DiscardHandler))
 	if err != nil {

@@ -86,7 +86,7 @@ func (o *Outboxes) checkOne(r *role) {
 }
 
 // openInPlace opens the directory now at an outbox's path. It returns nil if that is not usable yet.
-func (o *Outboxes) openInPlace(r *role, why error) *role {
+func (o *Outboxes) openInPlace(r *role, cause error) *role {
 	o.releasePath(r)
 	cfg, _ := o.configured(r.cfg.Spool)
 	next, err := o.open(o.life, cfg)
@@ -94,7 +94,7 @@ func (o *Outboxes) openInPlace(r *role, why error) *role {
 		r.setAway(fmt.Errorf("cannot use the directory that is now at the outbox's path: %w", err))
 		return nil
 	}
-	r.log.Info("outbox was replaced; switched to the new directory", "why", why)
+	r.log.Info("outbox was replaced; switched to the new directory", "why", cause)
 	return next
 }
 
@@ -123,12 +123,12 @@ func (o *Outboxes) closeSoon(r *role) error {
 
 // replace replaces the role was with is, and adds former, which drains the previous directory. Both
 // is and former may be nil.
-func (o *Outboxes) replace(was, is, former *role) {
+func (o *Outboxes) replace(old, replacement, former *role) {
 	o.locked(func() {
 		roles := slices.Clone(o.roles)
-		at := slices.Index(roles, was)
-		if is != nil {
-			roles[at] = is
+		at := slices.Index(roles, old)
+		if replacement != nil {
+			roles[at] = replacement
 		} else {
 			roles = slices.Delete(roles, at, at+1)
 		}

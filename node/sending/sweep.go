@@ -62,8 +62,8 @@ func (r *role) sweep(ctx context.Context) bool {
 	if err == nil {
 		r.sweepErr.Store(nil)
 	} else if ctx.Err() == nil && !errors.Is(err, spool.ErrClosed) { // otherwise the outbox was closed, reconfigured or removed
-		why := strings.ReplaceAll(err.Error(), "\n", "; ")
-		r.sweepErr.Store(&why)
+		reason := strings.ReplaceAll(err.Error(), "\n", "; ")
+		r.sweepErr.Store(&reason)
 	}
 	return err == nil
 }

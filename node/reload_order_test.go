@@ -13,29 +13,30 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// soon gives something the time to go wrong that must not happen.
-func soon(over <-chan struct{}) {
+// waitBriefly gives something the time to go wrong that must not happen.
+func waitBriefly(finished <-chan struct{}) {
 	select {
-	case <-over:
+	case <-finished:
 	case <-time.After(200 * time.Millisecond):
 	}
 }
 
 // Of two reloads at once the one that has read the newer file takes over last.
-func TestTheNewestConfigurationHolds(t *testing.T) {
+func TestConcurrentReloadsApplyTheNewestFileLast(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	relayConfig(t, dir, "[ { match: '', cluster: c } ]")
 	file := filepath.Join(dir, "relay.yaml")
 	var held atomic.Bool
-	reads, goOn := make(chan struct{}), make(chan struct{})
+	reads, proceed := make(chan struct{}), make(chan struct{})
 	opened := false
 	cfg, err := Load(file, func(variable string) string {
 		if opened && variable == "BUCKET_RELAY_HTTP" && held.CompareAndSwap(false, true) { // the file is read then
 			close(reads)
-			<-goOn
+			<-proceed
 		}
 		return ""
 	}, config.Overrides{})
@@ -45,9 +46,9 @@ func TestTheNewestConfigurationHolds(t *testing.T) {
 	n := mustOpen(t, cfg)
 	opened = true
 	var both sync.WaitGroup
-	reload := func(over chan struct{}) {
+	reload := func(finished chan struct{}) {
 		both.Go(func() {
-			defer close(over)
+			defer close(finished)
 			if _, err := n.reloadFile(); err != nil {
 				t.Error(err)
 			}
@@ -55,11 +56,11 @@ func TestTheNewestConfigurationHolds(t *testing.T) {
 	}
 	reload(make(chan struct{}))
 	<-reads
-	relayConfigAgain(t, dir, "[ { match: '', cluster: newest } ]")
+	withRules(t, dir, "[ { match: '', cluster: newest } ]")
 	second := make(chan struct{})
 	reload(second)
-	soon(second)
-	close(goOn)
+	waitBriefly(second)
+	close(proceed)
 	both.Wait()
 	if u := n.outboxes.Configuration()[0]; !strings.Contains(u.Nexthop.String(), "newest") {
 		t.Errorf("the older rules hold: %s", u.Nexthop)
@@ -80,10 +81,10 @@ func (h onMessage) Handle(_ context.Context, r slog.Record) error {
 }
 
 // A reload that is asked for while the node opens waits until all is open.
-func TestAReloadWaitsForTheStart(t *testing.T) {
+func TestReloadWaitsForTheStart(t *testing.T) {
 	t.Parallel()
 	cfg := relayConfig(t, t.TempDir(), "[ { match: '', cluster: c } ]")
-	cfg.HTTP = fmt.Sprintf("127.0.0.1:%d", freePort(t))
+	cfg.HTTP = fmt.Sprintf("127.0.0.1:%d", nodetest.FreePort(t))
 	var mu sync.Mutex
 	var order []string
 	reloaded := make(chan struct{})
@@ -104,7 +105,7 @@ func TestAReloadWaitsForTheStart(t *testing.T) {
 					t.Error(err)
 				}
 			}()
-			soon(reloaded)
+			waitBriefly(reloaded)
 		}
 	}}))
 	if err != nil {

@@ -16,18 +16,19 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/node/link/httplink"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// whileSending is a link that calls middle after half of a file has been read.
-type whileSending struct {
+// interceptingSender is a link that calls middle after half of a file has been read.
+type interceptingSender struct {
 	link.Link
 	middle func()
 }
 
-func (w whileSending) Send(ctx context.Context, offers []link.Offer) []spool.Result {
+func (w interceptingSender) Send(ctx context.Context, offers []link.Offer) []spool.Result {
 	o := offers[0] // the test has one file
 	o.Body = halfway{o.Body, o.Size / 2, w.middle}
 	return w.Link.Send(ctx, []link.Offer{o})
@@ -49,7 +50,7 @@ func (h halfway) ReadAt(p []byte, off int64) (int, error) {
 // A large file that is written to while it is sent goes on under a new id. What
 // its collector has of the old one nobody will ever ask for: the mark that comes
 // with the new one drops it.
-func TestPartOfAFileThatChangedIsDroppedByItsCollector(t *testing.T) {
+func TestCollectorDropsThePartialUploadOfAChangedFile(t *testing.T) {
 	t.Parallel()
 	cfg := relayConfig(t, t.TempDir(), `'"c"'`)
 	cfg.Uploaders = nil
@@ -72,7 +73,7 @@ func TestPartOfAFileThatChangedIsDroppedByItsCollector(t *testing.T) {
 	})
 	links := httplink.NewPool(httplink.Config{})
 	t.Cleanup(links.Close)
-	open := func(to link.Endpoint) link.Link { return whileSending{links.Open(to), appendOnce} }
+	open := func(to link.Endpoint) link.Link { return interceptingSender{links.Open(to), appendOnce} }
 	// Its writer's word counts, and is broken here.
 	ob, err := outbox.Open(t.Context(), outbox.Config{Dir: dir, Config: intake.Config{Ready: intake.Rename}})
 	if err != nil {
@@ -89,7 +90,7 @@ func TestPartOfAFileThatChangedIsDroppedByItsCollector(t *testing.T) {
 		}
 	})
 	want := int64(len(content) + len("more"))
-	eventually(t, "the file as it is now is there, and no part of it as it was", func() (bool, string) {
+	nodetest.Eventually(t, "the file as it is now is there, and no part of it as it was", func() (bool, string) {
 		st, err := os.Stat(filepath.Join(cfg.Collectors[0].Spool, "big"))
 		s := receiver.inboxes.Statuses()[0].Stats
 		delivered := err == nil && st.Size() == want

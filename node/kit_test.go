@@ -1,0 +1,150 @@
+package node
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"go.uber.org/goleak"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// relayConfig writes the configuration of a node that relays to itself, and
+// loads it.
+func relayConfig(t *testing.T, dir, rules string) config.Config {
+	t.Helper()
+	for _, d := range []string{"out", "in"} {
+		if err := os.MkdirAll(filepath.Join(dir, d), 0o750); err != nil {
+			t.Fatal(err)
+		}
+	}
+	file := filepath.Join(dir, "relay.yaml")
+	port := nodetest.FreePort(t)
+	text := fmt.Sprintf(`
+name: n1
+data_dir: %[1]s/data
+http: 127.0.0.1:0
+network: { static: static.yaml }
+uploaders:
+  - { spool: %[1]s/out, name: out, nexthop: %[2]s }
+collectors:
+  - { cluster: c, id: c1, spool: %[1]s/in }
+`, dir, rules)
+	static := fmt.Sprintf("clusters: { c: [ { id: c1, address: 127.0.0.1, port: %d } ] }\n", port)
+	nodetest.MustWrite(t, file, text)
+	nodetest.MustWrite(t, filepath.Join(dir, "static.yaml"), static)
+	return mustLoadFile(t, file)
+}
+
+// withRules changes the rules of a configuration and keeps its ports.
+func withRules(t *testing.T, dir, rules string) config.Config {
+	t.Helper()
+	static, err := os.ReadFile(filepath.Join(dir, "static.yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	relayConfig(t, dir, rules)
+	nodetest.MustWrite(t, filepath.Join(dir, "static.yaml"), string(static))
+	return mustLoadFile(t, filepath.Join(dir, "relay.yaml"))
+}
+
+func mustLoadFile(t *testing.T, file string) config.Config {
+	t.Helper()
+	cfg, err := Load(file, func(string) string { return "" }, config.Overrides{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return cfg
+}
+
+func mustOpen(t *testing.T, cfg config.Config) *Node {
+	t.Helper()
+	n, err := Open(t.Context(), cfg, "test", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := n.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return n
+}
+
+func awaitFile(t *testing.T, n *Node, path, content string) {
+	t.Helper()
+	nodetest.Eventually(t, path, func() (bool, string) {
+		got, err := os.ReadFile(path)
+		if err == nil && string(got) != content {
+			t.Fatalf("%s has %q, want %q", path, got, content)
+		}
+		return err == nil, fmt.Sprintf("%+v", n.Spools())
+	})
+}
+
+// mustIndex reads a state file of a node.
+func mustIndex[E comparable](t *testing.T, dataDir, file, field string) *datadir.Index[E] {
+	t.Helper()
+	index, err := datadir.OpenIndex[E](filepath.Join(dataDir, file), field)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return index
+}
+
+// mustDrop renames a file into an outbox, as a service does.
+func mustDrop(t *testing.T, dir, name, content string) {
+	t.Helper()
+	nodetest.MustWrite(t, filepath.Join(dir, "x"), content)
+	if err := os.Rename(filepath.Join(dir, "x"), filepath.Join(dir, "out", name)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// mustTrace waits until the node tells these steps of a file.
+func mustTrace(t *testing.T, n *Node, name string, want ...string) (found httpapi.Trace) {
+	t.Helper()
+	nodetest.Eventually(t, "trace of "+name, func() (bool, string) {
+		found = n.overview.Trace(t.Context(), name, false)
+		var got []string
+		for _, s := range found.Steps {
+			got = append(got, s.Step)
+		}
+		return slices.Equal(got, want), fmt.Sprintf("got %q, want %q: %+v", got, want, found)
+	})
+	return found
+}
+
+// putWithKey delivers a file under an idempotency key, with a token unless that is empty.
+func putWithKey(t *testing.T, client *http.Client, url, token, key, content string) (status int, body string) {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, url, strings.NewReader(content))
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.Header.Set("Idempotency-Key", key)
+	if token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
+	resp, err := client.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return resp.StatusCode, string(text)
+}
