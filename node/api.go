@@ -7,7 +7,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// The methods in this file implement httpapi.Node by calling the part that does the work.
+var _ httpapi.Node = (*Node)(nil) // each method calls the part that does the work
 
 // Status implements httpapi.Reporter.
 func (n *Node) Status() httpapi.Status { return n.reporter.Status() }

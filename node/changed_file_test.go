@@ -22,7 +22,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// interceptingSender is a link that calls middle after half of a file has been read.
+// interceptingSender calls middle once, when half of the first file has been read.
 type interceptingSender struct {
 	link.Link
 	middle func()
@@ -47,9 +47,8 @@ func (h halfway) ReadAt(p []byte, off int64) (int, error) {
 	return h.ReaderAt.ReadAt(p, off)
 }
 
-// A large file that is written to while it is sent goes on under a new id. What
-// its collector has of the old one nobody will ever ask for: the mark that comes
-// with the new one drops it.
+// A large file that changes while it is sent is sent again under a new id. The partial upload of the
+// old id is never resumed, and the watermark in the new request makes the collector drop it.
 func TestCollectorDropsThePartialUploadOfAChangedFile(t *testing.T) {
 	t.Parallel()
 	cfg := relayConfig(t, t.TempDir(), `'"c"'`)
@@ -74,7 +73,7 @@ func TestCollectorDropsThePartialUploadOfAChangedFile(t *testing.T) {
 	links := httplink.NewPool(httplink.Config{})
 	t.Cleanup(links.Close)
 	open := func(to link.Endpoint) link.Link { return interceptingSender{links.Open(to), appendOnce} }
-	// Its writer's word counts, and is broken here.
+	// With intake.Rename the outbox trusts the producer not to write any more, which this test violates.
 	ob, err := outbox.Open(t.Context(), outbox.Config{Dir: dir, Config: intake.Config{Ready: intake.Rename}})
 	if err != nil {
 		t.Fatal(err)
@@ -90,7 +89,7 @@ func TestCollectorDropsThePartialUploadOfAChangedFile(t *testing.T) {
 		}
 	})
 	want := int64(len(content) + len("more"))
-	nodetest.Eventually(t, "the file as it is now is there, and no part of it as it was", func() (bool, string) {
+	nodetest.Eventually(t, "the changed file is published and no partial upload remains", func() (bool, string) {
 		st, err := os.Stat(filepath.Join(cfg.Collectors[0].Spool, "big"))
 		s := receiver.inboxes.Statuses()[0].Stats
 		delivered := err == nil && st.Size() == want

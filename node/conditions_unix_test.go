@@ -13,7 +13,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// awaitCondition waits until a spool, and the node with it, stands as wanted, for a reason.
+// awaitCondition waits until a spool of the given kind and the node both have the status, and the
+// reason and remedy contain the given texts.
 func awaitCondition(t *testing.T, n *Node, kind httpapi.Kind, status, reason, remedy string) {
 	t.Helper()
 	nodetest.Eventually(t, string(kind)+" is "+status, func() (bool, string) {
@@ -28,7 +29,7 @@ func awaitCondition(t *testing.T, n *Node, kind httpapi.Kind, status, reason, re
 	})
 }
 
-// Files that were delivered wait for their archive. That it is missing is said, and where.
+// Delivered files wait for the archive, and the remedy names its path.
 func TestOutboxWithAMissingArchiveIsStuck(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -59,7 +60,7 @@ func TestFullInboxIsStuck(t *testing.T) {
 	awaitCondition(t, mustOpen(t, cfg), httpapi.KindInbox, "stuck", "disk is full", "free space")
 }
 
-// An inbox that is gone says so, also when nobody sends.
+// A missing inbox is reported even if no node sends to it.
 func TestMissingInboxIsStuck(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

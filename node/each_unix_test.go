@@ -16,7 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/each"
 )
 
-// A node lists, retries and removes what a command could not handle in its inbox, also while none runs.
+// The node lists, retries and removes the dead letters even while `bucket-relay each` is not running.
 func TestNodeManagesTheDeadLettersOfEach(t *testing.T) {
 	dir := t.TempDir()
 	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
@@ -36,7 +36,7 @@ func TestNodeManagesTheDeadLettersOfEach(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n.inboxes.Check(t.Context()) // which is soon
+		n.inboxes.Check(t.Context()) // instead of waiting for the periodic check
 	}
 	nodetest.MustWrite(t, filepath.Join(in, "a.json"), "1")
 	nodetest.MustWrite(t, filepath.Join(in, "b.json"), "2")
@@ -71,14 +71,14 @@ func TestNodeManagesTheDeadLettersOfEach(t *testing.T) {
 	if err != nil || !slices.Equal(done.IDs, []string{next.Dead[0].ID}) {
 		t.Fatalf("%+v, %v", done, err)
 	}
-	run("exit 1", 1) // and waits for its next try
+	run("exit 1", 1) // the file now waits for a retry
 	awaitCondition(t, n, httpapi.KindInbox, "stuck", "which is not running", "start `bucket-relay each` for "+in)
 	name := list.Dead[0].Name
 	if s := mustTrace(t, n, name, "retried", "tried").Steps[1]; !s.Now || s.Attempts != 1 || s.Next != nil || s.Queue != "c@c1" || s.Remedy != "start `bucket-relay each` for "+in {
 		t.Errorf("%+v", s)
 	}
 
-	// Another process has it.
+	// Simulate a running `bucket-relay each` by holding its lock.
 	lock, err := disk.LockFile(filepath.Join(in, ".relay", "each"), "lock")
 	if err != nil {
 		t.Fatal(err)
@@ -125,7 +125,7 @@ func TestBlockedEachIsStuck(t *testing.T) {
 	}
 }
 
-// What one inbox does not let the node read hides nothing of the others.
+// An unreadable journal in one inbox does not fail the list of dead letters.
 func TestUnreadableJournalOfEachIsReported(t *testing.T) {
 	dir := t.TempDir()
 	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))

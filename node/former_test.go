@@ -16,8 +16,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/sending"
 )
 
-// As a log is rotated: each directory has a file that can't go yet, more of them than are emptied
-// at a time. All are told of, and go after a restart.
+// The outbox is rotated like a log, more often than sending.MaxFormer. Each directory keeps an
+// undeliverable file. The node reports all directories and delivers their files after a restart.
 func TestFrequentlyMovedOutboxLosesNoFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -36,7 +36,7 @@ func TestFrequentlyMovedOutboxLosesNoFile(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	nodetest.Eventually(t, "those that are too many are told of", func() (bool, string) {
+	nodetest.Eventually(t, "the former outboxes beyond the limit are reported", func() (bool, string) {
 		s := n.Spools().Spools
 		return len(s) == sending.MaxFormer+2 && s[0].Status == httpapi.StatusWaiting && postponed(n) == times-sending.MaxFormer, fmt.Sprintf("%+v", s)
 	})
@@ -47,13 +47,13 @@ func TestFrequentlyMovedOutboxLosesNoFile(t *testing.T) {
 	for i := range times {
 		awaitFile(t, n, filepath.Join(dir, "in", fmt.Sprint("stays", i)), "2")
 	}
-	nodetest.Eventually(t, "nothing is left to do", func() (bool, string) {
+	nodetest.Eventually(t, "all former outboxes are closed", func() (bool, string) {
 		s := n.Spools().Spools
 		return len(s) == 2 && s[0].Status == httpapi.StatusOK, fmt.Sprintf("%+v", s)
 	})
 }
 
-// What was moved away may come back, and go where another outbox was.
+// A moved directory may return to its path, or take the path of another outbox.
 func TestOutboxesCanSwapDirectories(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -87,7 +87,7 @@ func TestOutboxesCanSwapDirectories(t *testing.T) {
 		t.Fatal(err)
 	}
 	has("out (replaced)", "stays-b")
-	nodetest.Eventually(t, "the new one is removed", func() (bool, string) { // in which the node may just have made something
+	nodetest.Eventually(t, "the new directory is removed", func() (bool, string) { // the node may be creating files in it
 		err := os.RemoveAll(a)
 		return err == nil, fmt.Sprint(err)
 	})
@@ -95,7 +95,7 @@ func TestOutboxesCanSwapDirectories(t *testing.T) {
 		t.Fatal(err)
 	}
 	has("out", "stays-b")
-	nodetest.Eventually(t, "none is left over", func() (bool, string) {
+	nodetest.Eventually(t, "no former outbox remains", func() (bool, string) {
 		s := n.Spools().Spools
 		return len(s) == 3, fmt.Sprintf("%+v", s)
 	})
@@ -105,7 +105,7 @@ func TestOnlyRemovedFilesAreLoggedAsLost(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '', cluster: c } ]")
-	cfg.Collectors = nil // nobody takes the files
+	cfg.Collectors = nil // files stay queued
 	var log nodetest.Log
 	n, err := Open(t.Context(), cfg, "test", slog.New(slog.NewTextHandler(&log, nil)))
 	if err != nil {
@@ -118,19 +118,19 @@ func TestOnlyRemovedFilesAreLoggedAsLost(t *testing.T) {
 		q, _ := n.Queues(t.Context())
 		return len(q.Queues) == 1 && q.Queues[0].Files == 1, fmt.Sprintf("%+v", q)
 	}
-	nodetest.Eventually(t, "it waits", waits)
+	nodetest.Eventually(t, "the file is queued", waits)
 	if err := dropEmpty(out); err != nil {
 		t.Fatal(err)
 	}
-	nodetest.Eventually(t, "the node goes on", func() (bool, string) { return log.Has("outbox was replaced"), "" })
-	nodetest.Eventually(t, "it still waits", waits)
+	nodetest.Eventually(t, "the outbox is reopened", func() (bool, string) { return log.Has("outbox was replaced"), "" })
+	nodetest.Eventually(t, "the file is still queued", waits)
 	if log.Has("queued files are lost") {
-		t.Error("told of files that are there")
+		t.Error("the log reports existing files as lost")
 	}
 	if err := errors.Join(os.RemoveAll(out), os.Mkdir(out, 0o750)); err != nil {
 		t.Fatal(err)
 	}
-	nodetest.Eventually(t, "a word on the file", func() (bool, string) {
+	nodetest.Eventually(t, "the lost file is logged", func() (bool, string) {
 		return log.Has("queued files are lost") || log.Has("files vanished from their queue"), ""
 	})
 }

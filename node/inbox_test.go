@@ -13,8 +13,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// Each of two collectors of a cluster gets every file. If their directories change places while the
-// node is stopped, one finds the other's ledger, which says that it has what it never got.
+// Both collectors of the cluster get every file. If their directories are swapped while the node is
+// stopped, one finds the other's ledger, which lists files that it never received.
 func TestSwappedInboxesMissNoFile(t *testing.T) {
 	dir, a, b := "", "", ""
 	swap := func() error {
@@ -45,7 +45,7 @@ func TestSwappedInboxesMissNoFile(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if len(ids) == 1 { // only a gets it, and its reader takes it
+				if len(ids) == 1 { // only a receives the file, and its consumer removes it
 					nodetest.MustWrite(t, dir+"/out/f", "1")
 					awaitFile(t, n, a+"/f", "1")
 					if err := os.Remove(a + "/f"); err != nil {

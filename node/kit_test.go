@@ -47,7 +47,7 @@ collectors:
 	return mustLoadFile(t, file)
 }
 
-// withRules changes the rules of a configuration and keeps its ports.
+// withRules loads the configuration of relayConfig with other rules and the same ports.
 func withRules(t *testing.T, dir, rules string) config.Config {
 	t.Helper()
 	static, err := os.ReadFile(filepath.Join(dir, "static.yaml"))
@@ -103,7 +103,7 @@ func mustIndex[E comparable](t *testing.T, dataDir, file, field string) *datadir
 	return index
 }
 
-// mustDrop renames a file into an outbox, as a service does.
+// mustDrop renames a file into the outbox dir/out, as a producer does.
 func mustDrop(t *testing.T, dir, name, content string) {
 	t.Helper()
 	nodetest.MustWrite(t, filepath.Join(dir, "x"), content)
@@ -112,7 +112,7 @@ func mustDrop(t *testing.T, dir, name, content string) {
 	}
 }
 
-// mustTrace waits until the node tells these steps of a file.
+// mustTrace waits until the trace of a file has exactly the wanted steps.
 func mustTrace(t *testing.T, n *Node, name string, want ...string) (found httpapi.Trace) {
 	t.Helper()
 	nodetest.Eventually(t, "trace of "+name, func() (bool, string) {

@@ -15,7 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// Root may write everywhere, so the test becomes somebody else.
+// Root can write everywhere, so the test checks as another user.
 func TestObstaclesIncludeUnwritableDirectories(t *testing.T) {
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, `'"c"'`)

@@ -12,10 +12,10 @@ func TestObstaclesIncludeUnavailableAddresses(t *testing.T) {
 	t.Parallel()
 	cfg := relayConfig(t, t.TempDir(), `'"c"'`)
 	if ps := Obstacles(t.Context(), cfg); len(ps) > 0 {
-		t.Fatalf("nothing is in the way, but: %v", ps)
+		t.Fatalf("want no obstacles, got %v", ps)
 	}
 	if left, err := os.ReadDir(filepath.Dir(cfg.File)); err != nil || len(left) != 4 {
-		t.Errorf("something was made: %v, %v", left, err)
+		t.Errorf("Obstacles created files: %v, %v", left, err)
 	}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -25,13 +25,13 @@ func TestObstaclesIncludeUnavailableAddresses(t *testing.T) {
 	taken := cfg
 	taken.HTTP = ln.Addr().String()
 	if ps := Obstacles(t.Context(), taken); len(ps) != 1 || !strings.Contains(ps[0].Message, "http: port") || !strings.Contains(ps[0].Message, "in use") {
-		t.Errorf("a port that another has: %v", ps)
+		t.Errorf("port in use: %v", ps)
 	}
-	taken.HTTP = "192.0.2.77:10088" // for documentation, RFC 5737: no machine has it
+	taken.HTTP = "192.0.2.77:10088" // reserved for documentation (RFC 5737)
 	if ps := Obstacles(t.Context(), taken); len(ps) != 1 || !strings.Contains(ps[0].Message, "192.0.2.77 is no address of this machine") {
 		t.Errorf("an address of another machine: %v", ps)
 	}
-	n := mustOpen(t, cfg) // its collector has its port
+	n := mustOpen(t, cfg) // the node now uses both ports
 	cfg.HTTP = n.Addr()
 	if ps := Obstacles(t.Context(), cfg); len(ps) > 0 {
 		t.Errorf("the ports of the node itself: %v", ps)

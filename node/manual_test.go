@@ -16,7 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// lossyProxy passes connections on to a server, and loses the answer of the first one.
+// lossyProxy forwards connections to a server and drops the response on the first connection.
 func lossyProxy(t *testing.T, server string) (addr string, lost *atomic.Bool) {
 	t.Helper()
 	ln, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
@@ -29,7 +29,7 @@ func lossyProxy(t *testing.T, server string) (addr string, lost *atomic.Bool) {
 		defer func() { _ = client.Close() }()
 		there, err := (&net.Dialer{}).DialContext(t.Context(), "tcp", server)
 		if err != nil {
-			return // the test is over
+			return // the test has ended
 		}
 		go func() {
 			_, _ = io.Copy(there, client)
@@ -53,8 +53,8 @@ func lossyProxy(t *testing.T, server string) (addr string, lost *atomic.Bool) {
 	return ln.Addr().String(), lost
 }
 
-// The commands of the page on the HTTP API for those who send files are tried as they stand there. Only
-// the address n1:10100 leads to a node of the test, by a file that curl reads.
+// The test runs the upload commands of http.md unchanged. A .curlrc redirects n1:10100 to the test's
+// node.
 func TestCurlLinesOfTheManual(t *testing.T) {
 	t.Parallel()
 	for _, tool := range []string{"sh", "curl", "openssl", "base64"} {
@@ -100,12 +100,12 @@ func TestCurlLinesOfTheManual(t *testing.T) {
 
 	nodetest.MustWrite(t, filepath.Join(home, "order.json"), `{"order":4711}`)
 	if out := run(string(once[1])); !strings.Contains(out, `"published_as":"order.json"`) || !lost.Load() {
-		t.Errorf("the answer is %s", out)
+		t.Errorf("unexpected response %s", out)
 	}
 	if got := published("order.json"); got != `{"order":4711}` {
-		t.Errorf("published is %q", got)
+		t.Errorf("published content is %q", got)
 	}
-	if err := os.Remove(in("order.json")); err != nil { // by its reader
+	if err := os.Remove(in("order.json")); err != nil { // as a consumer does
 		t.Fatal(err)
 	}
 	run(string(once[1]))
@@ -117,6 +117,6 @@ func TestCurlLinesOfTheManual(t *testing.T) {
 	nodetest.MustWrite(t, filepath.Join(home, "disk.img"), disk)
 	run(`head -c 1500000 disk.img | curl --fail-with-body -T - http://n1:10100/disk.img -H 'Idempotency-Key: "disk-7"' -H 'Upload-Complete: ?0'`)
 	if out := run(string(rest[1])); !strings.Contains(out, `"size":2097152`) || published("disk.img") != disk {
-		t.Errorf("the answer is %s", out)
+		t.Errorf("unexpected response %s", out)
 	}
 }

@@ -172,7 +172,7 @@ func (n *Node) closeAll() error {
 	n.state.SetPhase(report.Stopping)
 	n.stop()
 	n.reloading.Lock()
-	//lint:ignore SA2001 the one that runs has ended now, and none begins after it
+	//lint:ignore SA2001 waits for a running reload; later reloads see that life has ended
 	n.reloading.Unlock()
 	n.loops.Wait()
 	var errs []error

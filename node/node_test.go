@@ -80,9 +80,9 @@ func TestReloadAppliesNewRulesAndEndsLongPolls(t *testing.T) {
 	}
 	awaitFile(t, n, filepath.Join(dir, "in", "f"), "waits")
 	if index := <-waited; index != cfg.Table.Index+1 {
-		t.Errorf("waiter was told index %d", index)
+		t.Errorf("the long poll returned index %d", index)
 	}
-	next.Network.Static, next.Table = "", fsm.Table{} // which needs a restart, and until then the old table
+	next.Network.Static, next.Table = "", fsm.Table{} // needs a restart; the old table stays until then
 	if fixed := n.Reload(next); len(fixed) != 2 || len(n.Table().Clusters) == 0 {
 		t.Errorf("needs a restart for %q, and sends by %+v", fixed, n.Table())
 	}
@@ -103,7 +103,7 @@ func TestFailedOpenLeavesNothingLocked(t *testing.T) {
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
-	// What failed left nothing locked.
+	// The failed calls must have released their locks.
 	again, err := Open(t.Context(), other, "test", nil)
 	if err != nil {
 		t.Fatal(err)

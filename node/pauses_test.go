@@ -15,7 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// What is paused stays so across a restart, says so everywhere, and takes new files in.
+// A paused outbox still claims new files, and every status reports the pause.
 func TestPauseSurvivesARestart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -44,18 +44,17 @@ func TestPauseSurvivesARestart(t *testing.T) {
 		t.Errorf("spool %+v, status %+v", s, st)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "in", "a")); err == nil {
-		t.Error("it was sent all the same")
+		t.Error("the file was sent despite the pause")
 	}
 	if err := n.Resume(t.Context(), httpapi.PauseOutbox, "out"); err != nil {
 		t.Fatal(err)
 	}
 	awaitFile(t, n, filepath.Join(dir, "in", "a"), "1")
 	if err := n.Resume(t.Context(), httpapi.PauseOutbox, "out"); !errors.Is(err, httpapi.ErrNotFound) || len(n.Status().Pauses) > 0 {
-		t.Errorf("twice: %v", err)
+		t.Errorf("second resume: %v", err)
 	}
 }
 
-// Outboxes that change their names in a reload keep their pauses.
 func TestRenamedOutboxKeepsItsPause(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -101,7 +100,7 @@ func TestPauseExpires(t *testing.T) {
 	if took := time.Since(now); took < 300*time.Millisecond {
 		t.Errorf("sent after %s", took)
 	}
-	nodetest.Eventually(t, "it is forgotten", func() (bool, string) {
+	nodetest.Eventually(t, "the expired pauses are removed", func() (bool, string) {
 		raw, err := os.ReadFile(filepath.Join(dir, "data", datadir.PausesFile))
 		return err == nil && !strings.Contains(string(raw), "c1"), string(raw)
 	})

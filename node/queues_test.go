@@ -12,7 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// What a person is asked about is what is done, also for files that others have already.
+// The count must also be right for a file that another collector already has.
 func TestDryRunPredictsAQueueChange(t *testing.T) {
 	dir := t.TempDir()
 	relayConfig(t, dir, "[ { match: '', cluster: c } ]")

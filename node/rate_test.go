@@ -10,7 +10,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// A rate holds back what really goes over the wire, and the outbox says so.
 func TestRateLimitSlowsDeliveryAndIsReported(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -23,7 +22,7 @@ func TestRateLimitSlowsDeliveryAndIsReported(t *testing.T) {
 	if err := os.Rename(filepath.Join(dir, "new"), filepath.Join(dir, "out", "a")); err != nil {
 		t.Fatal(err)
 	}
-	nodetest.Eventually(t, "it says that it holds back", func() (bool, string) {
+	nodetest.Eventually(t, "the rate limit is reported", func() (bool, string) {
 		s := n.Spools().Spools[0]
 		return s.Outbox.HeldByRate && strings.HasPrefix(strings.Join(s.Notes, "\n"), "limited by rate: 2 MB/s"), strings.Join(s.Notes, "\n")
 	})

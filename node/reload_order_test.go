@@ -16,7 +16,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// waitBriefly gives something the time to go wrong that must not happen.
+// waitBriefly waits until finished is closed or 200 ms have passed. It gives an operation that should
+// be blocked the time to finish wrongly.
 func waitBriefly(finished <-chan struct{}) {
 	select {
 	case <-finished:
@@ -24,7 +25,6 @@ func waitBriefly(finished <-chan struct{}) {
 	}
 }
 
-// Of two reloads at once the one that has read the newer file takes over last.
 func TestConcurrentReloadsApplyTheNewestFileLast(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -34,7 +34,7 @@ func TestConcurrentReloadsApplyTheNewestFileLast(t *testing.T) {
 	reads, proceed := make(chan struct{}), make(chan struct{})
 	opened := false
 	cfg, err := Load(file, func(variable string) string {
-		if opened && variable == "BUCKET_RELAY_HTTP" && held.CompareAndSwap(false, true) { // the file is read then
+		if opened && variable == "BUCKET_RELAY_HTTP" && held.CompareAndSwap(false, true) { // Load has read the file by now
 			close(reads)
 			<-proceed
 		}
@@ -63,7 +63,7 @@ func TestConcurrentReloadsApplyTheNewestFileLast(t *testing.T) {
 	close(proceed)
 	both.Wait()
 	if u := n.outboxes.Configuration()[0]; !strings.Contains(u.Nexthop.String(), "newest") {
-		t.Errorf("the older rules hold: %s", u.Nexthop)
+		t.Errorf("the older rules are in effect: %s", u.Nexthop)
 	}
 }
 
@@ -80,7 +80,6 @@ func (h onMessage) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// A reload that is asked for while the node opens waits until all is open.
 func TestReloadWaitsForTheStart(t *testing.T) {
 	t.Parallel()
 	cfg := relayConfig(t, t.TempDir(), "[ { match: '', cluster: c } ]")

@@ -15,7 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/volume"
 )
 
-// An inbox with other settings, at another path, and none, in a static network and in one that gives ids and ports.
+// The inbox is reconfigured, removed and added again, in a static network and on a member.
 func TestReloadChangesInboxes(t *testing.T) {
 	t.Parallel()
 	for _, network := range []string{"static", "member"} {
@@ -58,7 +58,7 @@ func TestReloadChangesInboxes(t *testing.T) {
 	}
 }
 
-// An outbox more, one less, and one with other settings, while files flow.
+// Outboxes are reconfigured, added and removed while files are delivered.
 func TestReloadChangesOutboxes(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -91,16 +91,16 @@ func TestReloadChangesOutboxes(t *testing.T) {
 
 	two := func(c *config.Config) { c.Uploaders = []config.Uploader{with(out, 3), with(other, 3)} }
 	if done := reload(two); len(done.Changed) != 1 || len(done.Restart) > 0 || len(done.Failed) != 1 || len(n.Status().NeedsRestart) > 0 {
-		t.Errorf("an outbox that is not there: %+v", done)
+		t.Errorf("missing outbox: %+v", done)
 	}
 	if st := n.Status(); st.Status != httpapi.StatusStuck || !strings.HasPrefix(st.Why, "outbox other: ") {
-		t.Errorf("an outbox that is not there: %s: %s", st.Status, st.Why)
+		t.Errorf("missing outbox: %s: %s", st.Status, st.Why)
 	}
 	if err := os.Mkdir(other, 0o750); err != nil {
 		t.Fatal(err)
 	}
 	if done := reload(two); len(done.Changed) > 0 || len(done.Restart) > 0 || len(done.Failed) > 0 || n.Status().Status == httpapi.StatusStuck {
-		t.Errorf("a new one: %+v", done)
+		t.Errorf("new outbox: %+v", done)
 	}
 	nodetest.MustWrite(t, filepath.Join(other, "b"), "2")
 	awaitFile(t, n, filepath.Join(dir, "in", "b"), "2")
@@ -112,14 +112,13 @@ func TestReloadChangesOutboxes(t *testing.T) {
 	})
 	done = reload(func(c *config.Config) { c.Uploaders = []config.Uploader{with(other, 3)} })
 	if len(done.Changed) != 2 || !strings.HasSuffix(done.Changed[0], "out is gone") || !strings.HasSuffix(done.Changed[1], "again: 1") {
-		t.Errorf("one that is gone: %+v", done)
+		t.Errorf("removed outbox: %+v", done)
 	}
 	if _, err := os.Stat(filepath.Join(out, "stays")); err != nil || len(n.Spools().Spools) != 2 {
-		t.Errorf("what waited there: %v; spools %+v", err, n.Spools().Spools)
+		t.Errorf("file in the removed outbox: %v; spools %+v", err, n.Spools().Spools)
 	}
 }
 
-// An outbox and an inbox change places by one reload, and back.
 func TestReloadSwapsAnOutboxAndAnInbox(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -141,7 +140,7 @@ func TestReloadSwapsAnOutboxAndAnInbox(t *testing.T) {
 	}
 }
 
-// What can't be opened needs no restart, and keeps nothing else from running.
+// A spool that cannot be opened needs no restart and does not stop the others.
 func TestReloadReportsSpoolsThatCannotBeOpened(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -169,21 +168,21 @@ func TestReloadReportsSpoolsThatCannotBeOpened(t *testing.T) {
 	awaitFile(t, n, filepath.Join(dir, "sent", "a"), "1")
 }
 
-// An inbox takes no file that would need the reserve of its disk, and names the key.
+// The remedy names the setting.
 func TestInboxRejectsFilesThatNeedItsReserve(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '', cluster: c } ]")
 	room := volume.SpaceAt(dir)
 	if room.SizeBytes == 0 {
-		t.Skip("it is not known here")
+		t.Skip("free space is unknown on this system")
 	}
 	next := cfg
 	next.Collectors = slices.Clone(cfg.Collectors)
 	next.Collectors[0].ReserveBytes = room.SizeBytes
 	n := mustOpen(t, next)
 	nodetest.MustWrite(t, filepath.Join(dir, "out", "a"), "1")
-	nodetest.Eventually(t, "the inbox says that it is full", func() (bool, string) {
+	nodetest.Eventually(t, "the inbox is reported as full", func() (bool, string) {
 		s := n.Spools().Spools
 		return s[1].Status == httpapi.StatusStuck && s[1].Disk.ReserveBytes == room.SizeBytes && strings.Contains(s[1].Reason, "held in reserve") &&
 			strings.Contains(s[1].Remedy, "`reserve`") && s[0].Targets[0].State == httpapi.TargetBackoff, fmt.Sprintf("%+v", s)
@@ -194,14 +193,13 @@ func TestInboxRejectsFilesThatNeedItsReserve(t *testing.T) {
 	awaitFile(t, n, filepath.Join(dir, "in", "a"), "1")
 }
 
-// A node that was to load a configuration with mistakes says so until it has loaded another.
 func TestFailedReloadIsReportedUntilOneSucceeds(t *testing.T) {
 	t.Parallel()
 	cfg := relayConfig(t, t.TempDir(), "[ { match: '', cluster: c } ]")
 	n := mustOpen(t, cfg)
 	before := n.Status()
 	if before.Loaded.IsZero() || before.Status != httpapi.StatusOK {
-		t.Errorf("after its start: %+v", before)
+		t.Errorf("after the start: %+v", before)
 	}
 	n.NotReloaded(config.Problems{{File: "relay.yaml", Line: 3, Message: "no such thing", Remedy: "remove it"}, {Message: "a"}, {Message: "b"}})
 	st := n.Status()
@@ -209,7 +207,7 @@ func TestFailedReloadIsReportedUntilOneSucceeds(t *testing.T) {
 		t.Errorf("status %s: %q; %q", st.Status, st.Why, st.Remedy)
 	}
 	if !st.Ready || n.Blocked() != "" || st.Loaded != before.Loaded {
-		t.Errorf("it goes on by the old one, but ready is %t, blocked %q, loaded %v", st.Ready, n.Blocked(), st.Loaded)
+		t.Errorf("with the previous configuration: ready %t, blocked %q, loaded %v", st.Ready, n.Blocked(), st.Loaded)
 	}
 	n.NotReloaded(errors.New("gone"))
 	if why := n.Status().NotReloaded; why != "gone" {

@@ -13,12 +13,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// replaceDir moves a directory away and makes another one in its place.
+// replaceDir moves a directory away and creates an empty one at its path.
 func replaceDir(dir string) error {
 	return errors.Join(os.Rename(dir, dir+".old"), os.Mkdir(dir, 0o750))
 }
 
-// dropEmpty removes every empty directory below one, as cleaning jobs do.
+// dropEmpty removes every empty directory below dir, as cleanup jobs do.
 func dropEmpty(dir string) error {
 	var dirs []string
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
@@ -29,12 +29,11 @@ func dropEmpty(dir string) error {
 	})
 	slices.Reverse(dirs)
 	for _, d := range dirs {
-		_ = os.Remove(d) // one that has something in it stays
+		_ = os.Remove(d) // fails unless the directory is empty
 	}
 	return err
 }
 
-// Whatever is done to the directories of a running node, files go on.
 func TestDeliveryContinuesAfterDirectoriesAreReplaced(t *testing.T) {
 	for name, change := range map[string]func(dir string) error{
 		"outbox moved":         func(dir string) error { return replaceDir(dir + "/out") },
@@ -56,7 +55,7 @@ func TestDeliveryContinuesAfterDirectoriesAreReplaced(t *testing.T) {
 			}
 			nodetest.MustWrite(t, filepath.Join(dir, "out", "after"), "2")
 			awaitFile(t, n, filepath.Join(dir, "in", "after"), "2")
-			nodetest.Eventually(t, "all is well again", func() (bool, string) {
+			nodetest.Eventually(t, "both spools run and the outbox is empty", func() (bool, string) {
 				s := n.Spools().Spools
 				return len(s) == 2 && s[0].State == "" && s[1].State == "" && s[0].Queued+s[0].InFlight == 0, fmt.Sprintf("%+v", s)
 			})
@@ -64,8 +63,7 @@ func TestDeliveryContinuesAfterDirectoriesAreReplaced(t *testing.T) {
 	}
 }
 
-// A service that still has the old directory open loses nothing, and what can't be sent
-// from there is shown.
+// A producer may still have the old directory open. Files that cannot be sent from there are reported.
 func TestFilesInAReplacedOutboxAreSent(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -86,14 +84,14 @@ func TestFilesInAReplacedOutboxAreSent(t *testing.T) {
 		}
 		return n.Spools().Spools[i], true
 	}
-	nodetest.Eventually(t, "what is left is shown", func() (bool, string) {
+	nodetest.Eventually(t, "the remaining file is reported", func() (bool, string) {
 		s, found := former()
 		return found && s.Queued == 1 && len(s.Waiting) == 1, fmt.Sprintf("%+v", s)
 	})
 	if err := os.Remove(filepath.Join(old, "stays")); err != nil {
 		t.Fatal(err)
 	}
-	nodetest.Eventually(t, "an empty one is closed", func() (bool, string) {
+	nodetest.Eventually(t, "the empty former outbox is closed", func() (bool, string) {
 		s, found := former()
 		return !found, fmt.Sprintf("%+v", s)
 	})
@@ -107,11 +105,11 @@ func TestMissingOutboxIsReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	state := func() string { return n.Spools().Spools[0].State }
-	nodetest.Eventually(t, "it is shown", func() (bool, string) { return state() != "", "" })
+	nodetest.Eventually(t, "the missing outbox is reported", func() (bool, string) { return state() != "", "" })
 	if err := os.Rename(filepath.Join(dir, "gone"), filepath.Join(dir, "out")); err != nil {
 		t.Fatal(err)
 	}
 	nodetest.MustWrite(t, filepath.Join(dir, "out", "a"), "1")
 	awaitFile(t, n, filepath.Join(dir, "in", "a"), "1")
-	nodetest.Eventually(t, "it is over", func() (bool, string) { return state() == "", state() })
+	nodetest.Eventually(t, "the outbox runs again", func() (bool, string) { return state() == "", state() })
 }

@@ -23,7 +23,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// memberClient speaks HTTP as a member with these keys.
+// memberClient returns an HTTP client that authenticates as a member with the given network keys.
 func memberClient(t *testing.T, ring *keyring.Ring) (*http.Client, *keyring.Identity) {
 	t.Helper()
 	i := keyring.NewMember(ring, keyring.Hosts{})
@@ -36,14 +36,15 @@ func memberClient(t *testing.T, ring *keyring.Ring) (*http.Client, *keyring.Iden
 	return &http.Client{Transport: transport}, i
 }
 
-// withKeys reloads a node with other keys.
+// withKeys replaces the network keys of a running node.
 func (n *Node) withKeys(keys ...keyring.Key) {
 	next := n.cfg
 	next.Security.Keys = keyring.NewRing(keys...)
 	n.access.Reload(accessSettings(next))
 }
 
-// A connection that the old key proved is of no use after its removal, though its member has the new one.
+// A connection that the old network key authenticated is closed when that key is removed. The member
+// then reconnects with the new one.
 func TestMembersReconnectWhenTheirNetworkKeyIsRemoved(t *testing.T) {
 	t.Parallel()
 	first, second := keyring.NewKey(time.Now()), keyring.NewKey(time.Now().Add(time.Second))
@@ -82,24 +83,24 @@ func TestThreatRemovingANetworkKeyAbortsItsRequests(t *testing.T) {
 			ended <- err
 		}()
 	}
-	nodetest.Eventually(t, "both wait", func() (bool, string) {
+	nodetest.Eventually(t, "both long polls are in flight", func() (bool, string) {
 		return n.access.OpenRequests() == 2, fmt.Sprint(n.access.OpenRequests())
 	})
 	n.withKeys(first, second)
 	select {
 	case err := <-ended:
-		t.Fatalf("ended while its key is there: %v", err)
+		t.Fatalf("request aborted although its network key is still valid: %v", err)
 	default:
 	}
 	n.withKeys(second)
 	for range 2 {
 		if err := <-ended; err == nil {
-			t.Error("answered after its key was removed")
+			t.Error("request succeeded after its network key was removed")
 		}
 	}
 }
 
-// A proxy sends the requests of many over one connection.
+// A proxy sends the requests of many clients over one connection.
 func TestThreatTokenAuthorizesOnlyItsOwnRequest(t *testing.T) {
 	t.Parallel()
 	n, _ := closedNode(t, func(c *config.Config) { c.Security.PlainFrom = []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")} })
@@ -112,11 +113,11 @@ func TestThreatTokenAuthorizesOnlyItsOwnRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	if resp, body := fetch(t, proxy, http.MethodPost, url+"/v1/certificate", "", string(body)); resp.StatusCode == http.StatusOK || !strings.Contains(body, "requires a token") {
-		t.Errorf("a certificate for the token of the request before: %d %s", resp.StatusCode, body)
+		t.Errorf("certificate issued for the token of the previous request: %d %s", resp.StatusCode, body)
 	}
 }
 
-// recordingProxy passes on what it is sent to an address, and keeps it.
+// recordingProxy forwards connections to an address. all returns the bytes of both directions.
 func recordingProxy(t *testing.T, to string) (address netip.AddrPort, all func() string) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -181,7 +182,8 @@ func TestThreatAnEavesdropperReadsNoFile(t *testing.T) {
 	}
 }
 
-// legacyCollector takes files in plain, as the original's does. Each waits for a value of proceed.
+// legacyCollector accepts unencrypted uploads like a Node.js collector. It sends each path to began,
+// and responds after a receive from proceed.
 func legacyCollector(t *testing.T) (address netip.AddrPort, began chan string, proceed chan struct{}) {
 	began, proceed = make(chan string), make(chan struct{})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -197,7 +199,7 @@ func legacyCollector(t *testing.T) (address netip.AddrPort, began chan string, p
 	return netip.MustParseAddrPort(server.Listener.Addr().String()), began, proceed
 }
 
-// A static table does not say whose its collectors are, and plain_from is all that lets files go there.
+// A static table does not mark Node.js collectors, so only plain_from permits unencrypted delivery.
 func TestThreatUnencryptedDeliveryStopsWhenPlainFromIsRemoved(t *testing.T) {
 	t.Parallel()
 	address, began, proceed := legacyCollector(t)
@@ -212,7 +214,7 @@ func TestThreatUnencryptedDeliveryStopsWhenPlainFromIsRemoved(t *testing.T) {
 	})
 	out := n.cfg.Uploaders[0].Spool
 	nodetest.MustWrite(t, filepath.Join(out, "a"), "a")
-	nodetest.Eventually(t, "a to come", func() (bool, string) {
+	nodetest.Eventually(t, "the upload of a", func() (bool, string) {
 		select {
 		case got := <-began:
 			return got == "/a", got
@@ -228,7 +230,7 @@ func TestThreatUnencryptedDeliveryStopsWhenPlainFromIsRemoved(t *testing.T) {
 	nodetest.Eventually(t, "b to wait for plain_from, and a to be delivered", func() (bool, string) {
 		select {
 		case name := <-began:
-			t.Fatalf("%s was sent in plain after the reload", name)
+			t.Fatalf("%s was sent unencrypted after the reload", name)
 		default:
 		}
 		s := n.Spools().Spools[0]

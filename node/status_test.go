@@ -36,11 +36,11 @@ func TestNodeWithAStoppedInboxIsBlocked(t *testing.T) {
 		t.Fatal(err)
 	}
 	if why := n.Blocked(); why != "stopping" {
-		t.Errorf("after its end it is blocked by %q", why)
+		t.Errorf("after Close, Blocked returns %q", why)
 	}
 }
 
-// A node that is in no network yet takes files and can't send them anywhere.
+// A node that has not joined a network yet can claim files but cannot send them.
 func TestNodeWithoutATableIsBlocked(t *testing.T) {
 	t.Parallel()
 	dir, gossip := t.TempDir(), fmt.Sprintf("127.0.202.1:%d", nodetest.FreePort(t))
@@ -61,7 +61,7 @@ func TestFreeSpaceOfEveryDiskIsReported(t *testing.T) {
 	t.Parallel()
 	n := mustOpen(t, relayConfig(t, t.TempDir(), "[ { match: '', cluster: c } ]"))
 	if volume.SpaceAt(t.TempDir()).SizeBytes == 0 {
-		t.Skip("it is not known here")
+		t.Skip("free space is unknown on this system")
 	}
 	nodetest.Eventually(t, "the disk of the data directory", func() (bool, string) { return n.Status().Disk != nil, "" })
 	for _, s := range n.Spools().Spools {

@@ -23,23 +23,23 @@ func TestSweepRemovesExpiredFilesFromTheArchive(t *testing.T) {
 	mustDrop(t, dir, "a", "hello")
 	awaitFile(t, n, filepath.Join(archive, "a"), "hello")
 	swept := func() uint64 { return n.Spools().Spools[0].Outbox.Swept }
-	nodetest.Eventually(t, "it is old", func() (bool, string) { return n.outboxes.Sweep() && swept() == 1, "" })
+	nodetest.Eventually(t, "the file is swept", func() (bool, string) { return n.outboxes.Sweep() && swept() == 1, "" })
 	if trace.FileExists(archive, "a") {
-		t.Error("it is still there")
+		t.Error("the expired file is still in the archive")
 	}
 
 	if err := os.Rename(archive, aside); err != nil {
 		t.Fatal(err)
 	}
 	if n.outboxes.Sweep() {
-		t.Error("an archive that is gone is well")
+		t.Error("sweeping a missing archive succeeded")
 	}
 	awaitCondition(t, n, httpapi.KindOutbox, "stuck", "cannot remove expired files from the archive", "can remove files from "+archive)
 	if err := os.Rename(aside, archive); err != nil {
 		t.Fatal(err)
 	}
 	if !n.outboxes.Sweep() {
-		t.Error("the archive is back, and not well")
+		t.Error("sweeping the restored archive failed")
 	}
 	awaitCondition(t, n, httpapi.KindOutbox, "ok", "", "")
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// closedNode opens a node of a static network with a key.
+// closedNode opens a node of a static network with a network key.
 func closedNode(t *testing.T, change func(*config.Config)) (*Node, *nodetest.Log) {
 	t.Helper()
 	cfg := relayConfig(t, t.TempDir(), "[ { match: '', cluster: c } ]")
@@ -44,7 +44,7 @@ func (n *Node) sign(from time.Time, scopes ...string) string {
 	return n.access.Guard().Ring().Sign(&keyring.Token{Scopes: scopes, Made: from, Expires: from.Add(time.Hour)}, keyring.KeyID{})
 }
 
-// browser knows the network's certificate and has no token of its own.
+// browser returns a client that trusts the network's CA and has no credentials.
 func browser(t *testing.T, n *Node) *http.Client {
 	t.Helper()
 	roots := x509.NewCertPool()
@@ -83,7 +83,7 @@ func TestTokenWorksAsBasicPasswordAndBearer(t *testing.T) {
 	client, url := browser(t, n), "https://"+n.Addr()+"/v1/status"
 	resp, _ := fetch(t, client, http.MethodGet, url, "", "")
 	if resp.StatusCode != http.StatusUnauthorized || !strings.HasPrefix(resp.Header.Get("WWW-Authenticate"), "Basic ") {
-		t.Errorf("without a token: %d, %q makes no browser ask for a password", resp.StatusCode, resp.Header.Get("WWW-Authenticate"))
+		t.Errorf("without a token: %d, challenge %q; want 401 with a Basic challenge", resp.StatusCode, resp.Header.Get("WWW-Authenticate"))
 	}
 	good := n.sign(time.Now(), keyring.ScopeRead)
 	for how, authorization := range map[string]string{"curl -u :TOKEN": ":" + good, "a browser's login": "me:" + good, "Bearer": "bearer " + good} {
@@ -92,10 +92,10 @@ func TestTokenWorksAsBasicPasswordAndBearer(t *testing.T) {
 		}
 	}
 	if log.Has("token rejected") {
-		t.Error("the log tells of a refused token, and there was none")
+		t.Error("the log reports a rejected token, but none was rejected")
 	}
 
-	// The words and the log tell both times, by which a clock that is off shows.
+	// The response and the log name both times, so that an operator can notice a wrong clock.
 	made := time.Now().Add(-2 * time.Hour)
 	resp, body := fetch(t, client, http.MethodGet, url, ":"+n.sign(made, keyring.ScopeRead), "")
 	want := "the token has expired: it was valid until " + made.Add(time.Hour).UTC().Format(time.RFC3339) + ", and the clock of the node that checked it shows "
@@ -104,7 +104,7 @@ func TestTokenWorksAsBasicPasswordAndBearer(t *testing.T) {
 	}
 }
 
-// Nobody keeps records in a static network.
+// A static network keeps no token records.
 func TestTokensOfAStaticNetwork(t *testing.T) {
 	t.Parallel()
 	n, _ := closedNode(t, func(*config.Config) {})
@@ -116,7 +116,7 @@ func TestTokensOfAStaticNetwork(t *testing.T) {
 		t.Fatalf("a new token: %d %s", resp.StatusCode, body)
 	}
 	if resp, body := fetch(t, client, http.MethodGet, url+"/v1/status", ":"+made, ""); resp.StatusCode != http.StatusOK {
-		t.Errorf("it is refused: %d %s", resp.StatusCode, body)
+		t.Errorf("the new token is rejected: %d %s", resp.StatusCode, body)
 	}
 	for _, call := range []string{"GET /v1/tokens", "DELETE /v1/tokens/0011223344556677"} {
 		method, path, _ := strings.Cut(call, " ")
@@ -135,8 +135,8 @@ func TestTokensOfAStaticNetwork(t *testing.T) {
 	}
 }
 
-// While the key is being copied everybody may do everything, but nobody takes a token along that
-// would still hold when the network is closed.
+// While the network key is rolled out, every client has every right. A token would stay valid after
+// the network is closed.
 func TestThreatInsecureNodeIssuesTokensOnlyToAuthenticatedCallers(t *testing.T) {
 	t.Parallel()
 	n, _ := closedNode(t, func(c *config.Config) { c.Insecure = true })
@@ -145,14 +145,15 @@ func TestThreatInsecureNodeIssuesTokensOnlyToAuthenticatedCallers(t *testing.T) 
 		t.Fatalf("a plain request: %d %s", resp.StatusCode, text)
 	}
 	if resp, text := fetch(t, client, http.MethodPost, "http://"+n.Addr()+"/v1/tokens", "", body); resp.StatusCode != http.StatusUnauthorized {
-		t.Errorf("a stranger is given a token: %d %s", resp.StatusCode, text)
+		t.Errorf("an unauthenticated caller got a token: %d %s", resp.StatusCode, text)
 	}
 	if resp, text := fetch(t, client, http.MethodPost, "https://"+n.Addr()+"/v1/tokens", ":"+n.sign(time.Now(), keyring.ScopeAdmin), body); resp.StatusCode != http.StatusOK {
-		t.Errorf("an admin is given none: %d %s", resp.StatusCode, text)
+		t.Errorf("an admin got no token: %d %s", resp.StatusCode, text)
 	}
 }
 
-// Another node may be closed already, and would take a change by this one for a member's.
+// The other node may already require authentication, and would treat the forwarded change as a
+// member's.
 func TestThreatInsecureNodeForwardsOnlyAuthenticatedChanges(t *testing.T) {
 	t.Parallel()
 	n, _ := closedNode(t, func(c *config.Config) { c.Insecure = true })
@@ -169,7 +170,7 @@ func TestThreatInsecureNodeForwardsOnlyAuthenticatedChanges(t *testing.T) {
 		}
 	}
 	if resp, text := fetch(t, client, http.MethodGet, "http://"+n.Addr()+"/v1/queues?node=n2", "", ""); resp.StatusCode != http.StatusNotFound {
-		t.Errorf("a look at another: %d %s", resp.StatusCode, text)
+		t.Errorf("reading another node: %d %s", resp.StatusCode, text)
 	}
 }
 

@@ -45,7 +45,7 @@ func TestTraceFollowsAFileThroughItsNode(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// A restart forgets nothing, and what was taken from the inbox is not there any more.
+	// The history survives a restart. A file that was removed from the inbox is no longer unread.
 	if err := os.Remove(filepath.Join(dir, "in", "a.json")); err != nil {
 		t.Fatal(err)
 	}
@@ -70,17 +70,17 @@ func TestTraceExplainsWhyAFileWaits(t *testing.T) {
 	}
 	nodes := n.overview.Trace(t.Context(), "a.json", false).Nodes
 	if len(nodes) != 2 || nodes[1].Name != "node of a1" || nodes[1].Error == "" {
-		t.Errorf("who was not asked: %+v", nodes)
+		t.Errorf("unqueried nodes: %+v", nodes)
 	}
 
-	// Somebody gives it up.
+	// An operator drops the queue.
 	if _, err := n.DropQueue(t.Context(), httpapi.QueueChange{Queue: "away@a1", Before: s.At.AddDate(1, 0, 0)}); err != nil {
 		t.Fatal(err)
 	}
 	mustTrace(t, n, "a.json", "taken", "removed")
 }
 
-// A file is set aside, retried, set aside again and removed.
+// A file becomes a dead letter, is retried, becomes a dead letter again and is removed.
 func TestTraceFollowsADeadLetter(t *testing.T) {
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '', cluster: c } ]")
@@ -103,7 +103,7 @@ func TestTraceFollowsADeadLetter(t *testing.T) {
 	mustTrace(t, n, "large.json", "taken", "set-aside", "retried", "taken", "set-aside", "removed")
 }
 
-// A file for several is taken once, whoever has it already, and whenever that was.
+// A file with several recipients has one claim step, also after a restart.
 func TestTraceListsEachRecipient(t *testing.T) {
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '', cluster: c } ]")

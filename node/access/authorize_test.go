@@ -68,7 +68,7 @@ func TestThreatScopesGrantOnlyTheirRights(t *testing.T) {
 		"read":                       {"follow orders", "follow invoices", "follow *", "read"},
 		"send:orders collect:orders": {"deliver orders", "follow orders", "collect orders"},
 		"admin":                      all[:len(all)-2],
-		"send:":                      nil, // an empty name is no cluster, and not all of them
+		"send:":                      nil, // an empty name matches no cluster
 		"send":                       nil,
 		"member":                     nil,
 	} {
@@ -99,7 +99,7 @@ func TestThreatUnencryptedTokenIsRejected(t *testing.T) {
 	}
 }
 
-// Behind a proxy on the same machine the whole world comes from loopback, and so do all its users.
+// Loopback grants no rights: every local user, and every client of a local proxy, connects from there.
 func TestThreatWithoutATokenNothingIsAllowed(t *testing.T) {
 	t.Parallel()
 	c := mustOpenMember(t, netip.MustParsePrefix("10.0.5.0/24"))
@@ -118,7 +118,7 @@ func TestThreatWithoutATokenNothingIsAllowed(t *testing.T) {
 	}
 	info, err := os.Stat(filepath.Join(c.cfg.DataDir, datadir.TokenFile))
 	if err != nil || runtime.GOOS != "windows" && info.Mode().Perm() != 0o600 {
-		t.Errorf("the token for the commands is for %v, %v", info.Mode(), err)
+		t.Errorf("the local token has mode %v, %v", info.Mode(), err)
 	}
 }
 
@@ -130,7 +130,7 @@ func TestThreatClientNodeForwardsNoChange(t *testing.T) {
 	}
 }
 
-// Another client node could pass for this one by its token.
+// Another client node could use the token to impersonate this node.
 func TestThreatTokenIsSentOnlyToMembers(t *testing.T) {
 	cc := &clientCredentials{token: "secret"}
 	for address, want := range map[string]string{
@@ -139,7 +139,7 @@ func TestThreatTokenIsSentOnlyToMembers(t *testing.T) {
 		httpapi.AddressOf(httpapi.Unnamed, "10.0.0.1:10100"):             "",
 	} {
 		if got := cc.tokenFor(address); got != want {
-			t.Errorf("%s is shown %q, want %q", address, got, want)
+			t.Errorf("%s gets token %q, want %q", address, got, want)
 		}
 	}
 }

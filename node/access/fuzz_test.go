@@ -27,13 +27,13 @@ func FuzzAuthorization(f *testing.F) {
 			r := httptest.NewRequest(http.MethodGet, "/", nil)
 			r.TLS, r.Header = encrypted, http.Header{"Authorization": {header}}
 			if err := c.Authorize(r, httpapi.RightFollow, ""); !errors.Is(err, httpapi.ErrNoToken) {
-				t.Errorf("let in, encrypted %v: %v", encrypted != nil, err)
+				t.Errorf("request accepted, encrypted %v: %v", encrypted != nil, err)
 			}
 		}
 	})
 }
 
-// A client node's first call has its public key.
+// The body is the first request of a client node and holds its public key.
 func FuzzCertificateRequest(f *testing.F) {
 	ring := keyring.NewRing(keyring.NewKey(time.Now()))
 	token := keyring.Token{ID: "0011223344556677", Scopes: []string{"collect:c"}, Expires: time.Now().Add(time.Hour)}
@@ -54,7 +54,7 @@ func FuzzCertificateRequest(f *testing.F) {
 		switch {
 		case w.Code/100 == 4:
 		case w.Code != http.StatusOK || json.Unmarshal(w.Body.Bytes(), &got) != nil || len(got.Certificate) == 0:
-			t.Errorf("answered %d %s", w.Code, w.Body)
+			t.Errorf("got %d %s", w.Code, w.Body)
 		}
 	})
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // peer is an open HTTP connection. Only the goroutine that handles the current request uses token,
-// by and plain.
+// caller and plain.
 type peer struct {
 	net.Conn
 	opened time.Time
@@ -72,7 +72,7 @@ func (s *openRequests) add(r *http.Request, id string) {
 	})
 }
 
-// abort aborts the requests for which over returns true.
+// abort aborts the requests for which match returns true.
 func (s *openRequests) abort(match func(r *http.Request, id string) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -32,7 +32,7 @@ func TestSaveFileIsAllOrNothing(t *testing.T) {
 	onlyFile(t, file, "two")
 }
 
-// onlyFile checks that a file has the content and its directory nothing else.
+// onlyFile checks that a file has the wanted content and is the only entry of its directory.
 func onlyFile(t *testing.T, file, want string) {
 	t.Helper()
 	got, err := os.ReadFile(file)
@@ -45,7 +45,7 @@ func onlyFile(t *testing.T, file, want string) {
 	}
 }
 
-// Nobody who runs it as root shall lose /dev/null.
+// Root must not replace /dev/null by accident.
 func TestSaveFileReplacesOnlyRegularFiles(t *testing.T) {
 	dir := t.TempDir()
 	paths := []string{dir}
@@ -57,7 +57,7 @@ func TestSaveFileReplacesOnlyRegularFiles(t *testing.T) {
 		paths = append(paths, link)
 	}
 	for _, path := range paths {
-		err := SaveFile(path, func(io.Writer) error { t.Error("asked for content"); return nil })
+		err := SaveFile(path, func(io.Writer) error { t.Error("write was called"); return nil })
 		if err == nil || !strings.Contains(err.Error(), "not a regular file") {
 			t.Errorf("%s: %v", path, err)
 		}

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// A node that can't write its number of starts would never make room on the disk.
+// A node that failed to start on a full disk could never free space by delivering files.
 func TestIdentityOpensOnAFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	first := mustOpen(t, dir, "a-long-name").Get()
@@ -24,13 +24,14 @@ func TestIdentityOpensOnAFullDisk(t *testing.T) {
 	if err := os.Symlink("/dev/full", filepath.Join(dir, IdentityFile+".tmp")); err != nil {
 		t.Fatal(err)
 	}
-	// A longer text is not written over a shorter one, which a crash can tear, and some disks take no other either.
+	// Longer content is not written in place, because a crash could tear it. The node starts anyway, as it
+	// must on disks that reject every write.
 	k, err := OpenIdentity(dir, "a-name-that-needs-more-room")
 	if err != nil || k.Get().NodeID != first.NodeID || k.Get().Generation != first.Generation+1 {
 		t.Errorf("the node does not start: %v", err)
 	}
 	if stored, err := ReadIdentity(filepath.Join(dir, IdentityFile)); err != nil || stored != first {
-		t.Errorf("what was there became %+v, %v", stored, err)
+		t.Errorf("the stored identity changed to %+v, %v", stored, err)
 	}
 	if err := os.Remove(filepath.Join(dir, IdentityFile)); err != nil {
 		t.Fatal(err)
@@ -39,6 +40,6 @@ func TestIdentityOpensOnAFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := OpenIdentity(dir, "a"); err == nil {
-		t.Error("a new node runs by an id that is nowhere noted")
+		t.Error("a new node started without storing its id")
 	}
 }

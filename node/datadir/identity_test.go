@@ -21,7 +21,7 @@ func TestIdentityBelongsToOneNetwork(t *testing.T) {
 		t.Fatal(err)
 	}
 	if k.Belongs("") != nil || k.Belongs("x") != nil {
-		t.Error("its own network is refused")
+		t.Error("the node's own network is rejected")
 	}
 	if err := k.Belongs("y"); err == nil || !strings.Contains(err.Error(), "of another network (y)") {
 		t.Errorf("another network: %v", err)
@@ -31,7 +31,7 @@ func TestIdentityBelongsToOneNetwork(t *testing.T) {
 	}
 	k.dir = filepath.Join(dir, "gone")
 	if err := k.Joined("y"); err == nil || k.Get().NetworkID != "x" {
-		t.Errorf("a network that could not be noted counts: %+v %v", k.Get(), err)
+		t.Errorf("a network id that could not be stored took effect: %+v %v", k.Get(), err)
 	}
 }
 
@@ -60,8 +60,7 @@ func TestForgetMakesANewNode(t *testing.T) {
 	}
 }
 
-// A node that was killed while it left comes back as another one, whether or not
-// it was let go: its old id may be gone from the network.
+// The network may already have removed the old id.
 func TestNodeKilledWhileLeavingGetsANewIdentity(t *testing.T) {
 	dir := t.TempDir()
 	k := mustOpen(t, dir, "a")
@@ -70,13 +69,13 @@ func TestNodeKilledWhileLeavingGetsANewIdentity(t *testing.T) {
 	}
 	id := k.Get()
 	if same := mustOpen(t, dir, "a").Get(); same.NodeID != id.NodeID {
-		t.Errorf("not let go it is %+v, was %+v", same, id)
+		t.Errorf("after a failed leave the identity is %+v, was %+v", same, id)
 	}
 	if err := k.SetLeaving(true); err != nil {
 		t.Fatal(err)
 	}
 	if again := mustOpen(t, dir, "a").Get(); again.NodeID == id.NodeID || again.NetworkID != "" || again.Leaving {
-		t.Errorf("it is %+v, was %+v", again, id)
+		t.Errorf("the identity is %+v, was %+v", again, id)
 	}
 	if _, err := os.Lstat(filepath.Join(dir, RaftDir)); !os.IsNotExist(err) {
 		t.Errorf("raft's state is still there: %v", err)

@@ -60,7 +60,7 @@ func TestDamagedIndexIsAnError(t *testing.T) {
 	}
 }
 
-// What could not be written is not taken for written the next time.
+// After a failed write, the Index must not treat the same entries as already stored.
 func TestIndexRetriesAFailedWrite(t *testing.T) {
 	file := filepath.Join(t.TempDir(), CollectorsFile)
 	x, want := mustOpenIndex(t, file), map[string]entry{"/in": {"c-1", 10100}}
@@ -70,7 +70,7 @@ func TestIndexRetriesAFailedWrite(t *testing.T) {
 	}
 	for range 2 {
 		if err := x.Put(want); err == nil {
-			t.Fatal("written where nothing can be written")
+			t.Fatal("Put succeeded although the file cannot be written")
 		}
 	}
 	if err := errors.Join(os.Remove(obstacle), x.Put(want)); err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// logOf has a troubleLog look at what found returns for a time, and returns its log, less the times.
+// logOf runs a Log for the duration d and returns its lines without timestamps.
 func logOf(t *testing.T, d time.Duration, poll func(since time.Duration) []Issue) []string {
 	t.Helper()
 	var log strings.Builder
@@ -30,8 +30,8 @@ func logOf(t *testing.T, d time.Duration, poll func(since time.Duration) []Issue
 	return lines
 }
 
-// What waits in two outboxes for a collector that is gone is one line, then one every hour with
-// the numbers of then, and one when it is over.
+// Two outboxes wait for the same collector. The log has one line for both, one more every hour with
+// current numbers, and one when the issue ends.
 func TestLogReportsACauseOnceThenHourly(t *testing.T) {
 	t.Parallel()
 	got := logOf(t, 4*time.Hour, func(since time.Duration) []Issue {
@@ -65,7 +65,7 @@ func TestLogIgnoresBriefIssues(t *testing.T) {
 	}
 }
 
-// A file that fails is tried again and again, and has no trouble while it is.
+// A failing file has no issue during each of its retries.
 func TestLogReportsAnIntermittentIssueOnce(t *testing.T) {
 	t.Parallel()
 	got := logOf(t, 50*time.Minute, func(since time.Duration) []Issue {

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// However full the disk is, the latest events are there, and each once.
+// The latest events are kept, each once.
 func TestFullDiskDropsTheOldestEvents(t *testing.T) {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=1m"); err != nil {

@@ -73,7 +73,7 @@ func TestFindReturnsEventsUnchanged(t *testing.T) {
 	}
 }
 
-// Whatever a name has in it is text, in one line.
+// Every event stays on one line, whatever its name contains.
 func TestSpecialCharactersInNamesAreEscaped(t *testing.T) {
 	l, _ := mustOpen(t, t.TempDir(), 1<<20)
 	names := []string{
@@ -127,7 +127,7 @@ func TestRestartKeepsTheHistoryAndSkipsATruncatedLine(t *testing.T) {
 	}
 }
 
-// The bound is one of bytes: however long nothing happens, nothing is forgotten, and the writer wakes.
+// The history is limited by size, not by age, and the writer still wakes after a long idle period.
 func TestEventsDoNotExpire(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -152,7 +152,7 @@ func TestOldestSegmentsAreRemovedAtTheLimit(t *testing.T) {
 		e.At = noon.Add(time.Duration(i) * time.Second)
 		l.Add([]Event{e})
 		if i%10 == 0 {
-			mustFind(t, l, "") // has it written
+			mustFind(t, l, "") // flushes the events
 		}
 	}
 	if got := mustFind(t, l, "2999"); len(got.Events) != 1 || !got.Since.After(noon) {
@@ -167,14 +167,14 @@ func TestOldestSegmentsAreRemovedAtTheLimit(t *testing.T) {
 	mustClose(t, l)
 	l, _ = mustOpen(t, dir, limit/4)
 	if size := sizeOf(t, dir); size > limit/4 {
-		t.Errorf("%d bytes after a start with a bound of %d", size, limit/4)
+		t.Errorf("%d bytes after a start with a limit of %d", size, limit/4)
 	}
 	mustClose(t, l)
 	if l, err := Open(dir, 0, nil, nil); l != nil || err != nil {
 		t.Errorf("%v, %v", l, err)
 	}
 	if _, err := os.Stat(dir); err == nil {
-		t.Error("a history that is turned off is still there")
+		t.Error("the disabled history was not removed")
 	}
 }
 
@@ -210,8 +210,8 @@ func TestOnlyTheLatestOfManyAreReturned(t *testing.T) {
 	}
 }
 
-// Nobody waits for a disk that takes nothing: events are dropped and counted, the log says so once,
-// and whoever asks is told, also after the disk works again.
+// While the disk is unwritable, events are dropped and counted, and the failure is logged once. Find
+// reports the count even after the disk works again.
 func TestUnwritableEventsAreCountedAsMissed(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "history")
 	l, logged := mustOpen(t, dir, 1<<20)
@@ -227,7 +227,7 @@ func TestUnwritableEventsAreCountedAsMissed(t *testing.T) {
 		t.Errorf("%+v, fault %q", got, l.Fault())
 	}
 	if n := logged.Count("cannot write"); n != 1 {
-		t.Errorf("told %d times", n)
+		t.Errorf("logged %d times", n)
 	}
 	if err := os.Remove(dir); err != nil {
 		t.Fatal(err)
@@ -242,7 +242,7 @@ func TestUnwritableEventsAreCountedAsMissed(t *testing.T) {
 	}
 }
 
-// A writer that is stuck stops nobody.
+// A blocked writer does not block Add.
 func TestAddNeverWaits(t *testing.T) {
 	l := &Log{batches: make(chan []Event, 2)}
 	for range 5 {
@@ -263,7 +263,7 @@ func TestAddNeverWaits(t *testing.T) {
 	}
 }
 
-// BenchmarkAdd is what an event costs those who move files, and the writer.
+// BenchmarkAdd measures the cost of an event to the caller and the writer.
 func BenchmarkAdd(b *testing.B) {
 	l, _ := mustOpen(b, b.TempDir(), 64<<20)
 	b.ReportAllocs()
@@ -276,7 +276,7 @@ func BenchmarkAdd(b *testing.B) {
 	}
 }
 
-// BenchmarkFind looks through a history of the default size.
+// BenchmarkFind searches a history of the default size.
 func BenchmarkFind(b *testing.B) {
 	l, _ := mustOpen(b, b.TempDir(), 64<<20)
 	for i := range 220_000 {
@@ -312,7 +312,7 @@ func TestLatestSpansSegments(t *testing.T) {
 	}
 }
 
-// On a disk that can't spare room the latest events take the place of the oldest.
+// New events replace the oldest ones.
 func TestHistoryDoesNotGrowWithoutFreeSpace(t *testing.T) {
 	dir, spare := t.TempDir(), int64(1<<30)
 	l, err := Open(dir, 1<<20, func() int64 { return spare }, slog.New(slog.DiscardHandler))
@@ -330,7 +330,7 @@ func TestHistoryDoesNotGrowWithoutFreeSpace(t *testing.T) {
 	full := fill("a")
 	spare = 1
 	if got := fill("b"); got > full+l.files.segmentLimit {
-		t.Errorf("it has grown from %d to %d bytes", full, got)
+		t.Errorf("the history grew from %d to %d bytes", full, got)
 	}
 	if got := mustFind(t, l, "b"); len(got.Events) != 100 || got.Missed != 0 || l.Missed() != 0 {
 		t.Errorf("%d events, missed %d", len(got.Events), got.Missed)

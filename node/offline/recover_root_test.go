@@ -12,8 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// The service that owns the directory must be able to read and replace what
-// recover leaves there.
+// The service that owns the directory must be able to read and replace the files that Recover writes.
 func TestRecoverByRootLeavesTheFilesToTheOwner(t *testing.T) {
 	const user, group = 12345, 12346
 	dir := mustStoppedMember(t, "127.0.0.1:1")

@@ -21,7 +21,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// gossip shows raft who is there. It is empty until see is called.
+// gossip is a fake member list for raft. It is empty until setMembers is called.
 type gossip struct {
 	mu      sync.Mutex
 	members []voters.Member
@@ -40,7 +40,6 @@ func (s *gossip) Changed() <-chan struct{} {
 	return s.changed
 }
 
-// setMembers has gossip see these nodes from now on.
 func (s *gossip) setMembers(members ...voters.Member) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -49,8 +48,8 @@ func (s *gossip) setMembers(members ...voters.Member) {
 	s.changed = make(chan struct{})
 }
 
-// mustStoppedMember makes the data directory of a node n1 that has stopped. Its
-// network had another server n2, whose admin API is at that address.
+// mustStoppedMember creates the data directory of a stopped node n1. Its network has a second server
+// n2, whose admin API is at the address http.
 func mustStoppedMember(t *testing.T, http string) (dataDir string) {
 	t.Helper()
 	dataDir = t.TempDir()
@@ -66,7 +65,7 @@ func mustStoppedMember(t *testing.T, http string) (dataDir string) {
 	return dataDir
 }
 
-// mustPeer starts n1 in its directory. Gossip sees it and the others.
+// mustPeer starts n1 in dataDir. Gossip lists n1 and the other members.
 func mustPeer(t *testing.T, dataDir string, others ...voters.Member) *consensus.Peer {
 	t.Helper()
 	seen := &gossip{changed: make(chan struct{})}
@@ -93,7 +92,7 @@ func mustClosePeer(t *testing.T, peer *consensus.Peer) {
 	}
 }
 
-// fakeNode is the host:port of a node of this id.
+// fakeNode starts an admin API that reports the given node id, and returns its host:port.
 func fakeNode(t *testing.T, id string) string {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -111,10 +110,10 @@ func TestRecoverMakesTheNodeTheOnlyVoter(t *testing.T) {
 	}
 	if inspected.Name != "n1" || inspected.LastIndex == 0 || inspected.LastTerm == 0 || inspected.Done || inspected.NetworkID == "" ||
 		len(inspected.Servers) != 1 || inspected.Servers[0].Name != "n2" || inspected.Servers[0].Answers {
-		t.Errorf("seen: %+v", inspected)
+		t.Errorf("dry run: %+v", inspected)
 	}
 	if again, err := Recover(t.Context(), RecoverConfig{DataDir: dir, DryRun: true}); err != nil || len(again.Servers) != 1 {
-		t.Errorf("looking has changed it: %+v, %v", again, err)
+		t.Errorf("the dry run changed the state: %+v, %v", again, err)
 	}
 	done, err := Recover(t.Context(), RecoverConfig{DataDir: dir})
 	if err != nil || !done.Done {
@@ -147,7 +146,7 @@ func TestRecoverFailsWhileOtherNodesRun(t *testing.T) {
 	}
 }
 
-// At the address of a server that was wiped another node answers.
+// A server that was wiped responds with another node id.
 func TestRecoverIgnoresADifferentNodeAtTheSameAddress(t *testing.T) {
 	dir := mustStoppedMember(t, fakeNode(t, "id-3"))
 	if r, err := Recover(t.Context(), RecoverConfig{DataDir: dir}); err != nil || !r.Done {

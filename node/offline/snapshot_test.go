@@ -15,10 +15,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-var updateGolden = flag.Bool("update", false, "write golden files anew")
+var updateGolden = flag.Bool("update", false, "rewrite the golden files")
 
-// savedSnapshot is what a network of these commands saves. The tests of the
-// commands read it from testdata/network.snap.
+// savedSnapshot returns the snapshot of a small network. The tests of the CLI read the same bytes from
+// node/testdata/network.snap.
 func savedSnapshot(t *testing.T) []byte {
 	t.Helper()
 	machine := fsm.New()
@@ -71,7 +71,7 @@ func TestInspectSnapshotListsItsContent(t *testing.T) {
 		}
 	}
 	if kept, err := os.ReadFile(golden); err != nil || !bytes.Equal(kept, snap) {
-		t.Errorf("%s is no longer what is saved (%v): run with -update", golden, err)
+		t.Errorf("%s differs from the current snapshot format (%v): run with -update", golden, err)
 	}
 	got, err := InspectSnapshot(bytes.NewReader(snap))
 	if err != nil {

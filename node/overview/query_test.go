@@ -13,7 +13,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/network"
 )
 
-// Whoever does not answer is told of, in words, and never fails the others.
 func TestFailedQueriesAreExplained(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Query().Get("name") {
@@ -21,7 +20,7 @@ func TestFailedQueriesAreExplained(t *testing.T) {
 			<-r.Context().Done()
 		case "refused":
 			httpapi.WriteProblem(w, r, httpapi.ErrForbidden)
-		default: // as a version that knows no such path
+		default: // like an older version without this route
 			httpapi.WriteProblem(w, r, httpapi.ErrNotFound)
 		}
 	}))
@@ -44,7 +43,7 @@ func TestFailedQueriesAreExplained(t *testing.T) {
 	}
 }
 
-// People count: n2 is before n10, and this node is where its name has it.
+// n2 sorts before n10. This node is sorted like the others and is listed once.
 func TestNodesAreSortedInNaturalOrder(t *testing.T) {
 	t.Parallel()
 	all := []httpapi.NodeSpools{{Name: "n10", NodeID: "a"}, {Name: "n2", NodeID: "b"}, {Name: "n10", NodeID: "a"}, {Name: "n1", NodeID: "c"}}

@@ -35,8 +35,8 @@ type role struct {
 	check    volume.Task // runs checkLocked
 
 	checking sync.Mutex                   // held while the inbox may be replaced or closed
-	open     func() (*inbox.Inbox, error) // nil after it has succeeded; guarded by following
-	closed   bool                         // guarded by following
+	open     func() (*inbox.Inbox, error) // nil after it has succeeded; guarded by checking
+	closed   bool                         // guarded by checking
 	each     eachWatcher
 }
 

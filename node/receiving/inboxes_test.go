@@ -78,7 +78,7 @@ func TestHungInboxDoesNotDelayTheChecksOfOthers(t *testing.T) {
 	})
 }
 
-// Where notes of an older version give two inboxes one id, the configuration says whose it is.
+// The records of an older version may give two inboxes the same id. The configuration then decides.
 func TestCollectorsWithAnIDComeFirst(t *testing.T) {
 	all := []config.Collector{{Spool: "/a"}, {Spool: "/b", ID: "x"}, {Spool: "/c"}}
 	got := NamedFirst(all)

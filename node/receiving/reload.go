@@ -47,7 +47,7 @@ func (in *Inboxes) OpenAdded(ctx context.Context, current, next []config.Collect
 }
 
 // RetryUnopened retries the inboxes that are not open and describes the remaining failures. A new
-// collector opens its inbox when the network has assigned its port, so unopened waits for that.
+// collector opens its inbox when the network has assigned its port, so the call waits for that.
 func (in *Inboxes) RetryUnopened(want []config.Collector) (lines []string) {
 	deadline := time.Now().Add(volume.ReloadWait)
 	for _, c := range want {

@@ -14,7 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// Nobody reloads a node for months, and its certificate comes near its end.
+// The certificate expires while the node runs for months without a reload.
 func TestExpiringCertificateIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -26,13 +26,13 @@ func TestExpiringCertificateIsLoggedOnce(t *testing.T) {
 		for day := range 92 {
 			want := 0
 			if day > 76 {
-				want = 1 // that it will end
+				want = 1 // the warning that it will expire
 			}
 			if day > 90 {
-				want = 2 // and that it has
+				want = 2 // and the warning that it has expired
 			}
 			if logged := log.Count("relay.example.com"); logged != want {
-				t.Fatalf("on day %d the log has told of it %d times, want %d", day, logged, want)
+				t.Fatalf("on day %d the log mentions the certificate %d times, want %d", day, logged, want)
 			}
 			time.Sleep(24 * time.Hour)
 			synctest.Wait()

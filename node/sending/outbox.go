@@ -19,8 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// role sends the files of one outbox: the outbox, the uploader, and
-// the connections to collectors.
+// role is one open outbox with its uploader and its connections to collectors.
 type role struct {
 	cfg        config.Uploader
 	name       string // display name; the configured name, with a suffix for a former outbox

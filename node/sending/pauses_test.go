@@ -12,7 +12,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 )
 
-// A pause that begins while others end is not forgotten with them.
 func TestRemovingExpiredPausesKeepsConcurrentOnes(t *testing.T) {
 	t.Parallel()
 	p, err := openPauses(t.TempDir(), slog.New(slog.DiscardHandler))

@@ -158,7 +158,7 @@ func outboxDirs(c config.Uploader) string {
 	return strings.TrimSuffix(c.Spool+" or "+c.Archive, " or ")
 }
 
-// recordMounts notes the file systems of an outbox that has just been opened. A former outbox may be
+// recordMounts records the file systems of an outbox that has just been opened. A former outbox may be
 // opened in a bare mount point, and must not replace the record of the missing file system.
 func (o *Outboxes) recordMounts(r *role) {
 	if o.checkMounts(r.cfg) != nil {

@@ -121,8 +121,8 @@ func (o *Outboxes) closeSoon(r *role) error {
 	return r.Close(ctx)
 }
 
-// replace replaces the role was with is, and adds former, which drains the previous directory. Both
-// is and former may be nil.
+// replace swaps the role old for replacement, and adds former, which drains the previous directory.
+// Both replacement and former may be nil.
 func (o *Outboxes) replace(old, replacement, former *role) {
 	o.locked(func() {
 		roles := slices.Clone(o.roles)

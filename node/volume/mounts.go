@@ -41,7 +41,7 @@ func OpenMounts(dataDir string) (*Mounts, error) {
 	return &Mounts{file: file, saved: saved, opened: map[string]datadir.Directory{}}, nil
 }
 
-// Record notes that the directory at path is open. For id see datadir.Directory.
+// Record remembers that the directory at path is open. For id see datadir.Directory.
 func (m *Mounts) Record(path, id string) {
 	mount, err := datadir.MountOf(path)
 	if err != nil {
