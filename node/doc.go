@@ -2,8 +2,8 @@
 // of the parts.
 //
 // [Load] reads the configuration (see package config), and [Open] starts a [Node] from it. A node
-// runs collectors and uploaders. A collector is an inbox behind an HTTP endpoint. An uploader sends
-// the files of an outbox to collectors (see packages delivery and routing).
+// runs collectors and uploaders. A collector is an inbox behind an HTTP endpoint (package
+// receiving). An uploader sends the files of an outbox to collectors (package sending).
 //
 // The table lists the collectors of each cluster. A node obtains it in one of three ways:
 //
@@ -22,8 +22,10 @@
 //	<data_dir>/former-outboxes.json  former outboxes that still hold files
 //	<data_dir>/client.json           private key and certificate of a client node; secret
 //	<data_dir>/token                 token for local commands, if a network key is set; secret
+//	<data_dir>/history/              recent file events for trace
 //	<data_dir>/raft/                 a member's raft log and snapshots
 //	<data_dir>/lock                  excludes other processes
 //
-// The package contains no HTTP handlers, file formats or rules of the replicated state.
+// This package only constructs, starts, reloads and closes the parts; DESIGN.md has their map and
+// order. It contains no HTTP handlers, file formats or rules of the replicated state.
 package node

@@ -24,7 +24,7 @@ import (
 type Config struct {
 	Name    string // the node's name, recorded as the holder of its local token
 	DataDir string // holds the local token or the client credentials
-	// HostNames are the names and addresses for the node's certificate, in addition to those of the machine.
+	// HostNames are the names and addresses for the node's certificate, besides the machine's own.
 	HostNames []string
 	Static    bool            // the network is static, so it keeps no token records
 	Servers   []string        // a client node's servers, for messages

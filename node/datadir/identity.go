@@ -125,7 +125,7 @@ func (k *Keeper) Belongs(networkID string) error {
 	return fmt.Errorf("it is part of another network (%s) than this node (%s)", networkID, own)
 }
 
-// Forget resets the directory to that of a new node without a network. A node does this after
+// Forget gives the directory a new identity without a network. A node does this after
 // leaving, because its id cannot be reused. The table and raft state are removed first, so that a
 // crash can leave the old identity without state, but never a new identity with old state.
 func Forget(dir, name string) error {

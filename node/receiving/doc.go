@@ -7,7 +7,7 @@
 // ledger belongs to which collector.
 //
 // [Inboxes.Statuses] reports the state as values, which package report converts to JSON. The status
-// includes that of `bucket-relay each`, a separate process that works in an inbox.
+// also covers `bucket-relay each`, a separate process that works in an inbox.
 //
 // Package httpapi/transfer implements the protocol, and package spool/inbox keeps the files on disk.
 package receiving

@@ -72,7 +72,7 @@ func (s *State) SetSpace(space volume.Space) {
 	s.space = space
 }
 
-// Reloaded records a successful reload, with the changes that need a restart and those that failed.
+// Reloaded records a successful reload, with the changes that need a restart and the failures.
 func (s *State) Reloaded(restart, failures []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -112,7 +112,7 @@ func (s *State) SetConfig(next config.Config) {
 }
 
 // WarningLoop refreshes the warnings daily until ctx ends, because some depend on the time, such as
-// that of an expiring certificate.
+// the warning about an expiring certificate.
 func (s *State) WarningLoop(ctx context.Context) {
 	tick := time.NewTicker(24 * time.Hour)
 	defer tick.Stop()

@@ -126,7 +126,7 @@ func (o *Outboxes) formerRoles() []*role {
 }
 
 // formerRole returns a role that drains the previous directory of an outbox. If MaxFormer are open
-// already, it closes the first empty one, or else the one that has been open longest.
+// already, it closes the first empty former outbox, or else the oldest.
 func (o *Outboxes) formerRole(c config.Uploader, r *role) *role {
 	former := &role{cfg: c, outbox: r.outbox, uploader: r.uploader, links: r.links, rate: r.rate, monitor: r.monitor, log: r.log, former: true, moved: time.Now()}
 	if others := o.formerRoles(); len(others) >= MaxFormer {

@@ -72,7 +72,7 @@ func queueIssues(queues []delivery.QueueStatus) (all []health.Issue) {
 }
 
 // pauseIssues reports an outbox that is paused as a whole, even if it has no files. The issue has
-// the same cause as those of its queues.
+// the same cause as its queues' issues.
 func (o *Outboxes) pauseIssues(subject health.Subject) (all []health.Issue) {
 	for _, p := range o.pauses.all() {
 		if p.Kind == httpapi.PauseOutbox && p.Name == subject.Name {

@@ -1,0 +1,43 @@
+package report
+
+import (
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/sending"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+func TestQueuesAppearInTheRightLists(t *testing.T) {
+	t.Parallel()
+	oneFile := outbox.Depth{Files: 1}
+	for name, c := range map[string]struct {
+		queue             delivery.QueueStatus
+		isTarget, isQueue bool
+	}{
+		"unused collector":               {delivery.QueueStatus{Collector: "a", Routed: true}, true, false},
+		"used collector":                 {delivery.QueueStatus{Collector: "a", Routed: true, HasDirectory: true}, true, true},
+		"collector that no rule selects": {delivery.QueueStatus{Collector: "a"}, false, false},
+		"removed collector":              {delivery.QueueStatus{Collector: "a", Routed: true, HasDirectory: true, State: delivery.StateGone}, false, false},
+		"removed collector with files":   {delivery.QueueStatus{Collector: "a", HasDirectory: true, State: delivery.StateGone, Depth: oneFile}, true, true},
+		"pool":                           {delivery.QueueStatus{HasDirectory: true, Depth: oneFile}, false, true},
+	} {
+		s := sending.Status{Queues: []delivery.QueueStatus{c.queue}}
+		targets, queues := targetsOf(s), queuesOf(s)
+		if targets == nil || (len(targets) == 1) != c.isTarget || (len(queues) == 1) != c.isQueue {
+			t.Errorf("%s: got targets %+v and queues %+v", name, targets, queues)
+		}
+	}
+}
+
+func TestTargetAndQueueHaveTheSameCondition(t *testing.T) {
+	t.Parallel()
+	want := spool.Stuck("reason", "remedy")
+	want.Since = time.Date(2026, 5, 4, 10, 0, 0, 0, time.UTC)
+	s := sending.Status{Queues: []delivery.QueueStatus{{Collector: "a", Routed: true, HasDirectory: true, Condition: want}}}
+	if target, queue := targetsOf(s)[0].Condition(), queuesOf(s)[0].Condition(); target != want || queue != want {
+		t.Errorf("got target %+v and queue %+v, want %+v", target, queue, want)
+	}
+}
