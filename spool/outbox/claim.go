@@ -60,7 +60,7 @@ func (o *Outbox) claim(ready []*intake.File) error {
 	}
 	c := &claims{ids: o.ids.begin()}
 	for _, file := range ready {
-		c.files = append(c.files, &claim{File: file, id: o.ids.next(false), from: o.root, at: file.Name})
+		c.files = append(c.files, &claim{File: file, id: o.ids.next(false), from: o.dirs.root, at: file.Name})
 	}
 	if err := o.takeDoneFiles(c); err != nil {
 		o.ids.end(c.ids)
@@ -88,7 +88,7 @@ func (c *claims) add(from disk.Dir, it Item, id spool.ID, to []intake.Recipient)
 	c.files = append(c.files, &claim{File: &intake.File{Name: it.Name, Stat: it.stat, To: to}, id: id, from: from, at: it.fileName(), was: it})
 }
 
-// enqueue moves a batch into its queues. The caller must hold picking, and no earlier batch may be
+// enqueue moves a batch into its queues. The caller must hold claiming.mu, and no earlier batch may be
 // unfinished.
 func (o *Outbox) enqueue(c *claims) error {
 	if !c.again {
@@ -98,13 +98,13 @@ func (o *Outbox) enqueue(c *claims) error {
 	if len(c.files) > 0 {
 		disk.Crash(disk.PointClaimRenamed)
 	}
-	o.unfinished = c
+	o.claiming.unfinished = c
 	return o.finishClaims()
 }
 
 // finishClaims completes the unfinished batch, if there is one.
 func (o *Outbox) finishClaims() error {
-	c := o.unfinished
+	c := o.claiming.unfinished
 	if c == nil {
 		return nil
 	}
@@ -112,7 +112,7 @@ func (o *Outbox) finishClaims() error {
 		o.signalLater()
 		return fmt.Errorf("claim: %w", err)
 	}
-	o.unfinished = nil
+	o.claiming.unfinished = nil
 	for _, f := range c.files {
 		for _, it := range f.copies {
 			if f.writing {
@@ -164,13 +164,13 @@ func (o *Outbox) leaveOutbox(c *claims) error {
 	if len(c.back) == 0 {
 		return nil
 	}
-	if err := o.root.Sync(); err != nil {
+	if err := o.dirs.root.Sync(); err != nil {
 		return err
 	}
 	for _, f := range c.back {
 		o.leaveQueues(f)
 	}
-	if err := errors.Join(syncQueues(c.queues), o.shared.Sync()); err != nil {
+	if err := errors.Join(syncQueues(c.queues), o.dirs.shared.Sync()); err != nil {
 		return err
 	}
 	c.back = nil
@@ -219,11 +219,11 @@ func (o *Outbox) enterEach(c *claims, f *claim) error {
 	err := o.enterAll(c, f)
 	if errors.Is(err, errNoMarkers) {
 		o.leaveQueues(f)
-		o.needsCopies = true
+		o.claiming.needsCopies = true
 		o.finder.NoteFallback("links", err.Error()+": a file for several collectors is copied for each collector")
 		err = o.enterAll(c, f)
 	}
-	if err == nil && o.needsCopies && len(f.copies) > 1 {
+	if err == nil && o.claiming.needsCopies && len(f.copies) > 1 {
 		err = o.writePlan(f)
 	}
 	return err
@@ -244,7 +244,7 @@ func (o *Outbox) enterAll(c *claims, f *claim) error {
 		}
 		it := newItem(f, q, to.Fixed, body)
 		q.expect(it)
-		if body != "" && !o.needsCopies {
+		if body != "" && !o.claiming.needsCopies {
 			if err := o.mark(f, it); err != nil {
 				q.unexpect(it)
 				return err
@@ -275,20 +275,20 @@ func (c *claims) enter(f *claim, it Item) {
 // leaveQueues removes the markers or the copy plan of an abandoned claim.
 func (o *Outbox) leaveQueues(f *claim) {
 	for _, it := range f.copies {
-		if it.Shared() && !o.needsCopies {
+		if it.Shared() && !o.claiming.needsCopies {
 			_ = disk.RemoveIfThere(it.queue.dir, it.fileName()) // a marker without a body is harmless
 		}
 		it.queue.unexpect(it)
 	}
-	if o.needsCopies && len(f.copies) > 1 {
-		_ = disk.RemoveIfThere(o.shared, planName(f.id)) // a plan without a body is harmless
+	if o.claiming.needsCopies && len(f.copies) > 1 {
+		_ = disk.RemoveIfThere(o.dirs.shared, planName(f.id)) // a plan without a body is harmless
 	}
 	f.copies = nil
 }
 
 // moveBodies performs K3 and K4.
 func (o *Outbox) moveBodies(c *claims) error {
-	if o.needsCopies {
+	if o.claiming.needsCopies {
 		if err := o.syncPlans(c); err != nil {
 			return err
 		}
@@ -296,7 +296,7 @@ func (o *Outbox) moveBodies(c *claims) error {
 	moved := 0
 	c.files = slices.DeleteFunc(c.files, func(f *claim) bool {
 		if body := f.copies[0].body; body != "" && !f.moved {
-			if err := f.from.Rename(f.at, o.shared.Dir, body); err != nil {
+			if err := f.from.Rename(f.at, o.dirs.shared.Dir, body); err != nil {
 				o.giveUp(c, f, err)
 				return true
 			}
@@ -312,7 +312,7 @@ func (o *Outbox) moveBodies(c *claims) error {
 		return nil
 	}
 	disk.Crash(disk.PointBodyMoved)
-	return o.shared.Sync()
+	return o.dirs.shared.Sync()
 }
 
 // lookAtClaims performs K5. It runs after the sync, which gives a concurrent open of the old name
@@ -366,7 +366,7 @@ func (o *Outbox) checkClaim(f *claim) (why string, err error) {
 func (o *Outbox) giveBack(f *claim, why string, err error) bool {
 	first := f.copies[0]
 	d, at := first.queue.place(first)
-	if o.root.Put(d, at, f.Name, false) != nil {
+	if o.dirs.root.Put(d, at, f.Name, false) != nil {
 		f.writing = err == nil
 		return false
 	}

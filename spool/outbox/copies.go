@@ -64,7 +64,7 @@ func isBody(name string) bool {
 
 // writePlan performs C1, except for the sync of shared/.
 func (o *Outbox) writePlan(f *claim) error {
-	if sp, err := o.shared.Space(); err == nil && sp.FreeBytes < f.Stat.Size*int64(len(f.copies)-1) {
+	if sp, err := o.dirs.shared.Space(); err == nil && sp.FreeBytes < f.Stat.Size*int64(len(f.copies)-1) {
 		return errNoRoom
 	}
 	p := copyPlan{Format: 1, ID: f.id.String(), Name: f.Name}
@@ -75,14 +75,14 @@ func (o *Outbox) writePlan(f *claim) error {
 	if err != nil {
 		return err
 	}
-	return writeWhole(o.shared, planName(f.id), append(text, '\n'))
+	return writeWhole(o.dirs.shared, planName(f.id), append(text, '\n'))
 }
 
 // syncPlans completes C1.
 func (o *Outbox) syncPlans(c *claims) error {
 	for _, f := range c.files {
 		if len(f.copies) > 1 && !f.moved {
-			return o.shared.Sync()
+			return o.dirs.shared.Sync()
 		}
 	}
 	return nil
@@ -92,7 +92,7 @@ func (o *Outbox) syncPlans(c *claims) error {
 func (o *Outbox) spreadCopies(c *claims) error {
 	var spread []*claim
 	for _, f := range c.files {
-		if o.needsCopies && len(f.copies) > 1 {
+		if o.claiming.needsCopies && len(f.copies) > 1 {
 			spread = append(spread, f)
 		}
 	}
@@ -110,7 +110,7 @@ func (o *Outbox) spreadCopies(c *claims) error {
 		}
 	}
 	for _, f := range spread {
-		if err := disk.RemoveIfThere(o.shared, planName(f.id)); err != nil {
+		if err := disk.RemoveIfThere(o.dirs.shared, planName(f.id)); err != nil {
 			return err
 		}
 	}
@@ -136,7 +136,7 @@ func (o *Outbox) copyToOthers(f *claim) error {
 func (o *Outbox) moveToLast(f *claim) error {
 	it := &f.copies[len(f.copies)-1]
 	return o.placeCopy(it, func(name string) error {
-		err := o.shared.Rename(it.body, it.queue.dir.Dir, name)
+		err := o.dirs.shared.Rename(it.body, it.queue.dir.Dir, name)
 		if err == nil {
 			o.counts.shared.Add(-1)
 		}
@@ -172,7 +172,7 @@ func (o *Outbox) checkWriter(f *claim) error {
 	if it := f.copies[0]; !o.cfg.Ready.ChecksWriters() || !it.Shared() || it.alone {
 		return nil
 	}
-	busy, err := intake.IsWritten(o.shared, f.copies[0].body)
+	busy, err := intake.IsWritten(o.dirs.shared, f.copies[0].body)
 	if busy {
 		return ErrBusy
 	}
@@ -184,26 +184,26 @@ func (o *Outbox) checkWriter(f *claim) error {
 
 // copyInto copies a body into a queue. The copy is complete and durable before it gets its name.
 func (o *Outbox) copyInto(q *Queue, body, name string) error {
-	src, err := o.shared.Open(body)
+	src, err := o.dirs.shared.Open(body)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = src.Close() }()
 	part := body + partSuffix
-	if err := disk.RemoveIfThere(o.shared, part); err != nil {
+	if err := disk.RemoveIfThere(o.dirs.shared, part); err != nil {
 		return err
 	}
-	if err := copyFile(src, o.shared, part); err != nil {
-		return errors.Join(err, disk.RemoveIfThere(o.shared, part))
+	if err := copyFile(src, o.dirs.shared, part); err != nil {
+		return errors.Join(err, disk.RemoveIfThere(o.dirs.shared, part))
 	}
-	return o.shared.Rename(part, q.dir.Dir, name)
+	return o.dirs.shared.Rename(part, q.dir.Dir, name)
 }
 
 // restoreCopies loads the copy plans of an earlier run. The next Pick executes them. Until then,
 // the queues withhold the copies that already exist.
 func (o *Outbox) restoreCopies() error {
 	var plans, parts []string
-	err := disk.Each(o.shared.Dir, func(e disk.Entry) error {
+	err := disk.Each(o.dirs.shared.Dir, func(e disk.Entry) error {
 		if body, is := strings.CutSuffix(e.Name, planSuffix); is && isBody(body) {
 			plans = append(plans, body)
 		} else if body, is := strings.CutSuffix(e.Name, partSuffix); is && isBody(body) {
@@ -212,7 +212,7 @@ func (o *Outbox) restoreCopies() error {
 		return nil
 	})
 	for _, name := range parts {
-		err = errors.Join(err, disk.RemoveIfThere(o.shared, name))
+		err = errors.Join(err, disk.RemoveIfThere(o.dirs.shared, name))
 	}
 	if err != nil || len(plans) == 0 {
 		return err
@@ -224,19 +224,19 @@ func (o *Outbox) restoreCopies() error {
 		}
 	}
 	if len(c.files) > 0 {
-		o.needsCopies = true
+		o.claiming.needsCopies = true
 	}
-	o.unfinished = c
+	o.claiming.unfinished = c
 	return nil
 }
 
 func (o *Outbox) restorePlan(c *claims, body string) error {
-	if _, err := o.shared.Stat(body); errors.Is(err, fs.ErrNotExist) {
-		return disk.RemoveIfThere(o.shared, body+planSuffix)
+	if _, err := o.dirs.shared.Stat(body); errors.Is(err, fs.ErrNotExist) {
+		return disk.RemoveIfThere(o.dirs.shared, body+planSuffix)
 	} else if err != nil {
 		return err
 	}
-	text, err := disk.ReadSmall(o.shared, body+planSuffix, 1<<20)
+	text, err := disk.ReadSmall(o.dirs.shared, body+planSuffix, 1<<20)
 	if err != nil {
 		return err
 	}
@@ -246,7 +246,7 @@ func (o *Outbox) restorePlan(c *claims, body string) error {
 	if err != nil || idErr != nil || p.Format != 1 || bodyName(id) != body || len(p.To) < 2 {
 		return fmt.Errorf("copy plan %s%s is damaged", body, planSuffix)
 	}
-	f := &claim{File: &intake.File{Name: p.Name}, from: o.shared, at: body, id: id, moved: true}
+	f := &claim{File: &intake.File{Name: p.Name}, from: o.dirs.shared, at: body, id: id, moved: true}
 	for _, to := range p.To {
 		q, err := o.queue(to.Queue)
 		if err != nil {

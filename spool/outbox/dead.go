@@ -149,22 +149,22 @@ func writeWhole(d disk.Dir, name string, text []byte) error {
 // markers in the same format. Without create, it returns fs.ErrNotExist if the directory is
 // missing.
 func (o *Outbox) deadQueue(queue string, create bool) (*Queue, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if q := o.deads[queue]; q != nil {
+	o.registry.mu.Lock()
+	defer o.registry.mu.Unlock()
+	if q := o.registry.deads[queue]; q != nil {
 		return q, nil
 	}
-	d, err := o.dead.Sub(queue, create)
+	d, err := o.dirs.dead.Sub(queue, create)
 	if err != nil {
 		return nil, err
 	}
 	if create {
-		if err := o.dead.Sync(); err != nil {
+		if err := o.dirs.dead.Sync(); err != nil {
 			return nil, errors.Join(err, d.Close())
 		}
 	}
 	q := o.newQueue(queue, d, deadLetters)
-	o.deads[queue] = q
+	o.registry.deads[queue] = q
 	return q, nil
 }
 
@@ -175,14 +175,6 @@ func (q *Queue) dropReasons(items []Item) {
 		if err := disk.RemoveIfThere(q.dir, reasonName(it.ID, it.Name)); err != nil {
 			q.o.log.Warn("cannot remove the reason file of a former dead letter", "item", it.ID, "name", it.Name, "err", err)
 		}
-	}
-}
-
-func (o *Outbox) countDead(queue string, n int) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.deadCount[queue] += n; o.deadCount[queue] <= 0 {
-		delete(o.deadCount, queue)
 	}
 }
 
@@ -219,7 +211,7 @@ func (o *Outbox) eachDeadOf(ctx context.Context, selects DeadSelector, visit fun
 		return err
 	}
 	defer o.leave()
-	for _, queue := range o.deadQueues() {
+	for _, queue := range o.registry.deadQueues() {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
@@ -228,17 +220,6 @@ func (o *Outbox) eachDeadOf(ctx context.Context, selects DeadSelector, visit fun
 		}
 	}
 	return nil
-}
-
-// deadQueues returns the names of the queues that have dead letters. "" stands for version 1.
-func (o *Outbox) deadQueues() []string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	var names []string
-	for name := range o.deadCount {
-		names = append(names, name)
-	}
-	return names
 }
 
 func (o *Outbox) eachDeadIn(ctx context.Context, queue string, selects DeadSelector, visit func(Dead) error) error {
@@ -262,7 +243,7 @@ func (o *Outbox) eachDeadIn(ctx context.Context, queue string, selects DeadSelec
 		if !there {
 			if unseen = append(unseen, err); err == nil { // only a stale marker was left
 				dq.dropReasons([]Item{it})
-				o.countDead(queue, -1)
+				o.registry.countDead(queue, -1)
 			}
 			return ctx.Err()
 		}
@@ -338,7 +319,7 @@ func (o *Outbox) RemoveSelectedDead(ctx context.Context, selects DeadSelector, m
 				gone = append(gone, it)
 			}
 		}
-		o.countDead(queue, -len(gone))
+		o.registry.countDead(queue, -len(gone))
 		dq.dropReasons(gone)
 		return len(gone), errors.Join(append(errs, err)...)
 	})
@@ -354,7 +335,7 @@ func (o *Outbox) eachDeadBatch(ctx context.Context, selects DeadSelector, match 
 	defer o.retries.Unlock()
 	total := 0
 	var errs []error
-	for _, queue := range o.deadQueues() {
+	for _, queue := range o.registry.deadQueues() {
 		var ds []Dead // collected first: a directory that changes during a scan may return an entry twice
 		err := o.eachDeadIn(ctx, queue, selects, func(d Dead) error {
 			if match(d) {

@@ -11,7 +11,6 @@ import (
 	"hash/maphash"
 	"io"
 	"io/fs"
-	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -110,12 +109,12 @@ func (s digestStore) announce(id digestID) {
 
 // with calls do with the open directory. Without create, it returns fs.ErrNotExist if there is none.
 func (s digestStore) with(create bool, do func(disk.Dir) error) error {
-	d, err := s.o.relay.Sub(digestsName, false)
+	d, err := s.o.dirs.relay.Sub(digestsName, false)
 	if create && errors.Is(err, fs.ErrNotExist) {
-		if d, err = s.o.relay.Sub(digestsName, true); err != nil {
+		if d, err = s.o.dirs.relay.Sub(digestsName, true); err != nil {
 			return err
 		}
-		if err = s.o.relay.Sync(); err != nil {
+		if err = s.o.dirs.relay.Sync(); err != nil {
 			return errors.Join(err, d.Close())
 		}
 	}
@@ -252,11 +251,11 @@ func (s digestStore) removeOrphans(ctx context.Context) error {
 // because a file keeps its id when it is dead-lettered.
 func (s digestStore) usedNames(ctx context.Context) (*nameFilter, error) {
 	used := &nameFilter{seed: maphash.MakeSeed()}
-	err := disk.Each(s.o.shared, func(e disk.Entry) error {
+	err := disk.Each(s.o.dirs.shared, func(e disk.Entry) error {
 		used.add(e.Name)
 		return ctx.Err()
 	})
-	for _, list := range []func() []*Queue{s.o.Queues, s.o.openDeadQueues} {
+	for _, list := range []func() []*Queue{s.o.Queues, s.o.registry.openDeadQueues} {
 		for _, q := range list() {
 			err = errors.Join(err, disk.Each(q.dir, func(e disk.Entry) error {
 				if w, ok := waitingOf(e); ok && !w.shared {
@@ -267,13 +266,6 @@ func (s digestStore) usedNames(ctx context.Context) (*nameFilter, error) {
 		}
 	}
 	return used, err
-}
-
-// openDeadQueues returns the directories of dead letters. All that are not empty are open.
-func (o *Outbox) openDeadQueues() []*Queue {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return slices.Collect(maps.Values(o.deads))
 }
 
 // nameFilter is a Bloom filter of 1 MiB with one hash function.
@@ -314,7 +306,7 @@ func (f *File) Verify(sum spool.Digest) error {
 	if f.recorded == nil || *f.recorded == sum {
 		return nil
 	}
-	path := filepath.Join(f.item.queue.o.dead.Path(), f.item.queue.name, f.item.fileName())
+	path := filepath.Join(f.item.queue.o.dirs.dead.Path(), f.item.queue.name, f.item.fileName())
 	return fmt.Errorf("%w: its SHA-256 was %s and is now %s; check the disk, then restore the content of %s and retry it "+
 		"(to send the file unchanged, run touch on it before the retry)", ErrCorrupt, f.recorded, sum, path)
 }

@@ -12,11 +12,28 @@ import (
 
 // dirs holds the open directories of an outbox; see the package comment.
 type dirs struct {
-	lock                         *os.File
-	root                         *disk.Tree // the outbox itself
-	relay, queuesDir, dead, done disk.Dir
-	shared                       syncedDir // the bodies of shared files
-	wasLink                      bool      // the path of root was a symbolic link when it was opened
+	lock                      *os.File
+	root                      *disk.Tree // the outbox itself
+	relay, queues, dead, done disk.Dir
+	shared                    syncedDir // the bodies of shared files
+	wasLink                   bool      // the path of root was a symbolic link when it was opened
+}
+
+// close closes the directories that are open, and releases the lock last.
+func (ds *dirs) close() error {
+	var errs []error
+	for _, d := range []disk.Dir{ds.shared.Dir, ds.queues, ds.done, ds.dead, ds.relay} {
+		if d != nil {
+			errs = append(errs, d.Close())
+		}
+	}
+	if ds.root != nil {
+		errs = append(errs, ds.root.Close())
+	}
+	if ds.lock != nil {
+		errs = append(errs, ds.lock.Close())
+	}
+	return errors.Join(errs...)
 }
 
 // syncedDir is a directory that coalesces syncs. All callers that arrive during a sync share the

@@ -34,14 +34,14 @@ func (o *Outbox) takeDoneFiles(c *claims) error {
 	}
 	var taken []*claim
 	for _, f := range c.files {
-		if err := o.root.Rename(f.Name+intake.DoneSuffix, o.done, f.recordName()); err != nil {
+		if err := o.dirs.root.Rename(f.Name+intake.DoneSuffix, o.dirs.done, f.recordName()); err != nil {
 			o.finder.NotTaken(f.File, err)
 			continue
 		}
 		taken = append(taken, f)
 	}
 	c.files = taken
-	err := errors.Join(o.done.Sync(), o.root.Sync())
+	err := errors.Join(o.dirs.done.Sync(), o.dirs.root.Sync())
 	if err != nil {
 		for _, f := range taken {
 			o.returnDoneFile(f)
@@ -59,9 +59,9 @@ func (o *Outbox) dropRecords(claimed []*claim) error {
 	disk.Crash(disk.PointDoneMarker)
 	var errs []error
 	for _, f := range claimed {
-		errs = append(errs, disk.RemoveIfThere(o.done, f.recordName()))
+		errs = append(errs, disk.RemoveIfThere(o.dirs.done, f.recordName()))
 	}
-	return errors.Join(append(errs, o.done.Sync())...)
+	return errors.Join(append(errs, o.dirs.done.Sync())...)
 }
 
 // returnDoneFile undoes takeDoneFiles for one file, or leaves that to the next Pick.
@@ -71,7 +71,7 @@ func (o *Outbox) returnDoneFile(f *claim) {
 	}
 	if err := o.undoRecord(f.Name, f.recordName()); err != nil {
 		o.log.Warn("cannot restore a .done file, will retry; its file stays in the outbox until then", "item", f.Name, "err", err)
-		o.recordsLeft = true
+		o.claiming.recordsLeft = true
 	}
 }
 
@@ -79,12 +79,12 @@ func (o *Outbox) returnDoneFile(f *claim) {
 // record: either the producer has created an equivalent .done file, or the file's directory is
 // gone.
 func (o *Outbox) undoRecord(name, record string) error {
-	err := o.root.Put(o.done, record, name+intake.DoneSuffix, false)
+	err := o.dirs.root.Put(o.dirs.done, record, name+intake.DoneSuffix, false)
 	if lacksRenameNew(err) {
-		err = o.root.Put(o.done, record, name+intake.DoneSuffix, true)
+		err = o.dirs.root.Put(o.dirs.done, record, name+intake.DoneSuffix, true)
 	}
 	if isTaken(err) {
-		err = o.done.Remove(record)
+		err = o.dirs.done.Remove(record)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -94,7 +94,7 @@ func (o *Outbox) undoRecord(name, record string) error {
 
 // restoreRecords recovers from a crash or failure between D1 and D4.
 func (o *Outbox) restoreRecords(ctx context.Context) error {
-	err := disk.Each(o.done, func(e disk.Entry) error {
+	err := disk.Each(o.dirs.done, func(e disk.Entry) error {
 		epoch, seq, name, ok := spool.CutFileName(e.Name)
 		if !ok {
 			return nil
@@ -103,13 +103,13 @@ func (o *Outbox) restoreRecords(ctx context.Context) error {
 		switch {
 		case err != nil:
 		case claimed:
-			err = o.done.Remove(e.Name)
+			err = o.dirs.done.Remove(e.Name)
 		default:
 			err = o.undoRecord(name, e.Name)
 		}
 		return errors.Join(err, ctx.Err())
 	})
-	return errors.Join(err, o.root.Sync(), o.done.Sync())
+	return errors.Join(err, o.dirs.root.Sync(), o.dirs.done.Sync())
 }
 
 // isUnderWay reports whether a file was claimed, that is, whether its content is in shared/ or in a
@@ -122,12 +122,12 @@ func (o *Outbox) isUnderWay(id spool.ID, name string) (bool, error) {
 		}
 		return err == nil && st.Mode.IsRegular(), err // a marker alone is not a claim
 	}
-	if is, err := isFile(o.shared, bodyName(id)); is || err != nil {
+	if is, err := isFile(o.dirs.shared, bodyName(id)); is || err != nil {
 		return is, err
 	}
 	fixed := id
 	fixed.Seq |= fixedBit
-	for _, q := range append(o.Queues(), o.olds...) {
+	for _, q := range append(o.Queues(), o.claiming.olds...) {
 		for _, id := range []spool.ID{id, fixed} {
 			if is, err := isFile(q.dir, id.FileName(name)); is || err != nil {
 				return is, err
@@ -137,16 +137,16 @@ func (o *Outbox) isUnderWay(id spool.ID, name string) (bool, error) {
 	return false, nil
 }
 
-// finishRecords recovers the records that an earlier Pick left. The caller holds picking, so no
+// finishRecords recovers the records that an earlier Pick left. The caller holds claiming.mu, so no
 // record belongs to a claim in progress.
 func (o *Outbox) finishRecords(ctx context.Context) error {
-	if !o.recordsLeft {
+	if !o.claiming.recordsLeft {
 		return nil
 	}
 	if err := o.restoreRecords(ctx); err != nil {
 		return err
 	}
-	o.recordsLeft = false
+	o.claiming.recordsLeft = false
 	o.Rescan() // the restored .done files make their files ready
 	return nil
 }

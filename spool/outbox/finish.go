@@ -132,7 +132,7 @@ func (o *Outbox) removeLast(q *Queue, items []Item, last []bool, errs []error, d
 		to = nil
 	}
 	if to != nil {
-		if err := to.hold(o.shared.Dir); err != nil {
+		if err := to.hold(o.dirs.shared.Dir); err != nil {
 			return err
 		}
 		defer to.using.RUnlock()
@@ -170,7 +170,7 @@ func (o *Outbox) removeLast(q *Queue, items []Item, last []bool, errs []error, d
 	if shared == 0 {
 		return nil
 	}
-	if err := o.shared.Sync(); err != nil {
+	if err := o.dirs.shared.Sync(); err != nil {
 		return err
 	}
 	disk.Crash(disk.PointBodyRemoved)

@@ -171,9 +171,9 @@ func (q *Queue) Marks(earlier bool) (marks []spool.Mark, closed bool) {
 // earlierMarks returns the watermarks of earlier runs for a queue whose lowest seq from those runs
 // is oldest. If oldest is 0, the queue has no such files, and all earlier runs are closed.
 func (o *Outbox) earlierMarks(oldest uint64) (marks []spool.Mark, closed bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.oldLeft || oldest == 1 {
+	o.registry.mu.Lock()
+	defer o.registry.mu.Unlock()
+	if o.registry.oldLeft || oldest == 1 {
 		return nil, false
 	}
 	last := uint64(spool.Closed)

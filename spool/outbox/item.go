@@ -85,7 +85,7 @@ func (it Item) isStill(st disk.Stat) error {
 // place returns the directory and the name of the item's content.
 func (q *Queue) place(it Item) (disk.Dir, string) {
 	if it.body != "" {
-		return q.o.shared.Dir, it.body
+		return q.o.dirs.shared.Dir, it.body
 	}
 	return q.dir.Dir, it.fileName()
 }

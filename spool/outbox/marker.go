@@ -47,7 +47,7 @@ func (o *Outbox) mark(f *claim, it Item) error {
 	if err != nil {
 		return noMarkers(err)
 	}
-	if o.countsLinks {
+	if o.claiming.countsLinks {
 		return nil
 	}
 	st, err := first.queue.dir.Stat(first.fileName())
@@ -57,7 +57,7 @@ func (o *Outbox) mark(f *claim, it Item) error {
 	if err != nil {
 		return errors.Join(err, disk.RemoveIfThere(q.dir, it.fileName()))
 	}
-	o.countsLinks = true
+	o.claiming.countsLinks = true
 	return nil
 }
 
@@ -93,7 +93,7 @@ func (q *Queue) dropMarker(it Item) error {
 	if q.expects(it.key()) {
 		return nil
 	}
-	if _, err := q.o.shared.Stat(it.body); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := q.o.dirs.shared.Stat(it.body); !errors.Is(err, fs.ErrNotExist) {
 		return err // the claim has completed in the meantime and adds the file
 	}
 	return disk.RemoveIfThere(q.dir, it.fileName())

@@ -109,9 +109,7 @@ func (o *Outbox) sync(m *move) error {
 		err = m.source.dir.Sync()
 	}
 	if err != nil {
-		o.mu.Lock()
-		defer o.mu.Unlock()
-		o.unsynced = append(o.unsynced, m)
+		o.registry.addUnsynced(m)
 		o.signalLater()
 		return fmt.Errorf("move files to %s: %w", m.to.name, err)
 	}
@@ -121,10 +119,10 @@ func (o *Outbox) sync(m *move) error {
 		o.ids.end(m.ids)
 	}
 	if m.to.kind == deadLetters {
-		o.countDead(m.to.name, len(m.is))
+		o.registry.countDead(m.to.name, len(m.is))
 	}
 	if m.source.kind == deadLetters {
-		o.countDead(m.source.name, -len(m.was))
+		o.registry.countDead(m.source.name, -len(m.was))
 		m.source.dropReasons(m.was)
 	}
 	return nil
@@ -151,8 +149,8 @@ func (o *Outbox) Reroute(ctx context.Context, q *Queue, items []Item, admit func
 		return 0, items, err
 	}
 	defer o.leave()
-	o.picking.Lock()
-	defer o.picking.Unlock()
+	o.claiming.mu.Lock()
+	defer o.claiming.mu.Unlock()
 	if err := o.finishClaims(); err != nil {
 		return 0, items, err
 	}
@@ -194,7 +192,7 @@ func (o *Outbox) carryToRecipients(it Item, id spool.ID, to []intake.Recipient) 
 	if sum == nil {
 		return err
 	}
-	if len(to) > 1 && !o.needsCopies {
+	if len(to) > 1 && !o.claiming.needsCopies {
 		to = []intake.Recipient{{}} // one record for the shared file
 	}
 	for _, r := range to {
@@ -205,12 +203,8 @@ func (o *Outbox) carryToRecipients(it Item, id spool.ID, to []intake.Recipient) 
 
 // syncMoves retries the moves whose sync failed.
 func (o *Outbox) syncMoves() error {
-	o.mu.Lock()
-	ms := o.unsynced
-	o.unsynced = nil
-	o.mu.Unlock()
 	var errs []error
-	for _, m := range ms {
+	for _, m := range o.registry.takeUnsynced() {
 		err := o.sync(m)
 		if err == nil && m.to.kind != deadLetters {
 			m.to.Return(m.is...)

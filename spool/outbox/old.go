@@ -18,15 +18,15 @@ import (
 
 // openOld opens the directories of version 1 claims as queues, which return the files in order.
 func (o *Outbox) openOld() error {
-	old, full, err := version1.Open(o.relay, o.dead)
+	old, full, err := version1.Open(o.dirs.relay, o.dirs.dead)
 	if full {
-		o.log.Warn("cannot create the file that locks older versions out of this outbox: the disk is full", "dir", o.relay.Path())
+		o.log.Warn("cannot create the file that locks older versions out of this outbox: the disk is full", "dir", o.dirs.relay.Path())
 	}
 	if old == nil || err != nil {
 		return err
 	}
-	o.oldLeft = true
-	o.olds = append(o.olds, o.newQueue("", old, oldClaims))
+	o.registry.oldLeft = true
+	o.claiming.olds = append(o.claiming.olds, o.newQueue("", old, oldClaims))
 	return disk.Each(old, func(e disk.Entry) error {
 		if !e.Type.IsDir() || e.Name[0] != '@' || !ident.MatchString(e.Name[1:]) {
 			return nil
@@ -34,7 +34,7 @@ func (o *Outbox) openOld() error {
 		d, err := old.Sub(e.Name, false)
 		if err == nil {
 			err = d.Sync() // the renames of a killed process may not be durable yet
-			o.olds = append(o.olds, o.newQueue(e.Name, d, oldClaims))
+			o.claiming.olds = append(o.claiming.olds, o.newQueue(e.Name, d, oldClaims))
 		}
 		return err
 	})
@@ -47,23 +47,23 @@ func (o *Outbox) Adopt(ctx context.Context, afresh bool, admit func(intake.File)
 		return false, err
 	}
 	defer o.leave()
-	o.picking.Lock()
-	defer o.picking.Unlock()
-	if len(o.olds) == 0 {
+	o.claiming.mu.Lock()
+	defer o.claiming.mu.Unlock()
+	if len(o.claiming.olds) == 0 {
 		return false, nil
 	}
 	if err := o.finishClaims(); err != nil {
 		return false, err
 	}
 	if afresh {
-		o.mu.Lock()
-		clear(o.oldClaims)
-		o.mu.Unlock()
-		for _, q := range o.olds {
+		o.registry.mu.Lock()
+		clear(o.registry.oldClaims)
+		o.registry.mu.Unlock()
+		for _, q := range o.claiming.olds {
 			q.readAfresh()
 		}
 	}
-	for _, q := range o.olds {
+	for _, q := range o.claiming.olds {
 		items, err := q.Take(ctx, deadBatch)
 		if len(items) > 0 {
 			return true, errors.Join(err, o.adopt(q, items, admit))
@@ -85,7 +85,7 @@ func (o *Outbox) adopt(q *Queue, items []Item, admit func(intake.File) intake.Fi
 		if r := admit(candidate); len(r.To) > 0 {
 			c.add(q.dir.Dir, it, it.ID, r.To)
 		} else {
-			o.noteOldClaim(r.Reason, it.Name)
+			o.registry.noteOldClaim(r.Reason, it.Name)
 		}
 	}
 	if err := o.enqueue(c); err != nil {
@@ -108,18 +108,18 @@ func (q *Queue) readAfresh() {
 
 // closeOld removes the directories of version 1 once they are empty.
 func (o *Outbox) closeOld() error {
-	for _, q := range o.olds {
+	for _, q := range o.claiming.olds {
 		if q.Len() > 0 {
 			return nil
 		}
 	}
 	var errs []error
-	for i := len(o.olds) - 1; i >= 0; i-- { // index 0 is old/ itself
+	for i := len(o.claiming.olds) - 1; i >= 0; i-- { // index 0 is old/ itself
 		var err error
-		if q := o.olds[i]; i > 0 {
-			err = o.olds[0].dir.RemoveSub(q.name)
+		if q := o.claiming.olds[i]; i > 0 {
+			err = o.claiming.olds[0].dir.RemoveSub(q.name)
 		} else {
-			err = o.relay.RemoveSub(version1.OldName)
+			err = o.dirs.relay.RemoveSub(version1.OldName)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			if !errors.Is(err, fs.ErrExist) { // ErrExist means that it contains an unknown entry
@@ -127,23 +127,23 @@ func (o *Outbox) closeOld() error {
 			}
 			return errors.Join(errs...)
 		}
-		errs = append(errs, o.olds[i].dir.Close())
-		o.olds = o.olds[:i]
+		errs = append(errs, o.claiming.olds[i].dir.Close())
+		o.claiming.olds = o.claiming.olds[:i]
 	}
-	o.mu.Lock()
-	o.oldLeft = false
-	o.mu.Unlock()
-	return errors.Join(append(errs, o.relay.Sync())...)
+	o.registry.mu.Lock()
+	o.registry.oldLeft = false
+	o.registry.mu.Unlock()
+	return errors.Join(append(errs, o.dirs.relay.Sync())...)
 }
 
 func (o *Outbox) eachOldDead(ctx context.Context, selects DeadSelector, visit func(Dead) error) error {
-	return disk.Each(o.dead, func(e disk.Entry) error {
+	return disk.Each(o.dirs.dead, func(e disk.Entry) error {
 		epoch, seq, name, ok := spool.CutFileName(e.Name)
-		if !ok || !e.Type.IsRegular() || version1.IsReason(o.dead, e.Name) ||
+		if !ok || !e.Type.IsRegular() || version1.IsReason(o.dirs.dead, e.Name) ||
 			!selects(DeadEntry{ID: spool.ID{Spool: o.id, Epoch: epoch, Seq: seq}, Name: name}) {
 			return ctx.Err()
 		}
-		st, err := o.dead.Stat(e.Name)
+		st, err := o.dirs.dead.Stat(e.Name)
 		if errors.Is(err, fs.ErrNotExist) {
 			return ctx.Err()
 		}
@@ -152,7 +152,7 @@ func (o *Outbox) eachOldDead(ctx context.Context, selects DeadSelector, visit fu
 		}
 		it := Item{ID: spool.ID{Spool: o.id, Epoch: epoch, Seq: seq}, Name: name}.with(st)
 		d := Dead{ID: it.ID, Name: name, Size: st.Size, MTime: st.MTime, item: it}
-		if err := version1.ReadReason(o.dead, e.Name, &d.Reason); err != nil {
+		if err := version1.ReadReason(o.dirs.dead, e.Name, &d.Reason); err != nil {
 			d.Reason = Reason{Reason: err.Error()}
 		}
 		return errors.Join(visit(d), ctx.Err())
@@ -162,8 +162,8 @@ func (o *Outbox) eachOldDead(ctx context.Context, selects DeadSelector, visit fu
 // retryOld puts dead letters of version 1 into queues. A file that no collector has is routed by
 // the rules. Any other file goes to the collectors that still lack it.
 func (o *Outbox) retryOld(ctx context.Context, ds []Dead, admit func(intake.File) intake.File) (int, error) {
-	o.picking.Lock()
-	defer o.picking.Unlock()
+	o.claiming.mu.Lock()
+	defer o.claiming.mu.Unlock()
 	if err := o.finishClaims(); err != nil {
 		return 0, err
 	}
@@ -175,7 +175,7 @@ func (o *Outbox) retryOld(ctx context.Context, ds []Dead, admit func(intake.File
 			errs = append(errs, fmt.Errorf("%s: %w", d.Name, err))
 			continue
 		}
-		c.add(o.dead, d.item, o.ids.next(false), to)
+		c.add(o.dirs.dead, d.item, o.ids.next(false), to)
 	}
 	err := o.enqueue(c)
 	return len(c.files), errors.Join(append(errs, err, ctx.Err())...)
@@ -201,16 +201,16 @@ func oldRecipients(d Dead, admit func(intake.File) intake.File) ([]intake.Recipi
 
 // endOldRetry removes the reasons of dead letters that are now durably in queues.
 func (o *Outbox) endOldRetry(files []*claim) error {
-	if err := o.dead.Sync(); err != nil {
+	if err := o.dirs.dead.Sync(); err != nil {
 		return err
 	}
 	for _, f := range files {
-		if err := disk.RemoveIfThere(o.dead, version1.ReasonName(f.at)); err != nil {
+		if err := disk.RemoveIfThere(o.dirs.dead, version1.ReasonName(f.at)); err != nil {
 			return err
 		}
 	}
-	o.countDead("", -len(files))
-	return o.dead.Sync()
+	o.registry.countDead("", -len(files))
+	return o.dirs.dead.Sync()
 }
 
 func (o *Outbox) removeOldDead(ds []Dead) (int, error) {
@@ -219,13 +219,13 @@ func (o *Outbox) removeOldDead(ds []Dead) (int, error) {
 	for _, d := range ds {
 		// Remove the file first, because only its reason records which collectors have it.
 		name := d.item.fileName()
-		err := disk.RemoveIfThere(o.dead, name)
+		err := disk.RemoveIfThere(o.dirs.dead, name)
 		if err == nil {
-			err = disk.RemoveIfThere(o.dead, version1.ReasonName(name))
+			err = disk.RemoveIfThere(o.dirs.dead, version1.ReasonName(name))
 			done++
 		}
 		errs = append(errs, err)
 	}
-	o.countDead("", -done)
-	return done, errors.Join(append(errs, o.dead.Sync())...)
+	o.registry.countDead("", -done)
+	return done, errors.Join(append(errs, o.dirs.dead.Sync())...)
 }

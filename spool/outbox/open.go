@@ -44,7 +44,7 @@ func Open(ctx context.Context, cfg Config) (*Outbox, error) {
 	}
 	o := &Outbox{cfg: cfg.withDefaults(), removers: semaphore.NewWeighted(removers - 1)}
 	o.log = o.cfg.Logger
-	o.queueTable = queueTable{queues: map[string]*Queue{}, deads: map[string]*Queue{}, deadCount: map[string]int{},
+	o.registry = registry{queues: map[string]*Queue{}, deads: map[string]*Queue{}, deadCount: map[string]int{},
 		foreign: map[string]struct{}{}, oldClaims: map[string]intake.Count{}}
 	if err := o.open(ctx); err != nil {
 		return nil, fmt.Errorf("open outbox %s: %w", cfg.Dir, errors.Join(err, o.release()))
@@ -84,25 +84,25 @@ func (o *Outbox) open(ctx context.Context) error {
 }
 
 func (o *Outbox) openRelay() error {
-	o.wasLink = disk.IsLink(o.cfg.Dir)
+	o.dirs.wasLink = disk.IsLink(o.cfg.Dir)
 	root, err := o.cfg.OpenDir(o.cfg.Dir)
 	if err != nil {
 		return err
 	}
 	on, err := disk.FileSystemOf(o.cfg.Dir)
-	o.root = disk.NewTree(disk.GuardLeases(root, on))
+	o.dirs.root = disk.NewTree(disk.GuardLeases(root, on))
 	if err != nil {
 		return err
 	}
-	o.finder = intake.New(o.cfg.Config, o.root, o.log)
+	o.finder = intake.New(o.cfg.Config, o.dirs.root, o.log)
 	if !on.IsLocal() && o.cfg.Ready.ChecksWriters() {
 		o.finder.NoteLeases(disk.ErrNoLease)
 	}
-	if o.relay, err = o.root.Sub(relayName, true); err != nil {
+	if o.dirs.relay, err = o.dirs.root.Sub(relayName, true); err != nil {
 		return err
 	}
-	o.relay = disk.WithLongNames(o.relay) // an id and a path do not always fit into one entry
-	o.reserve.relay = o.relay
+	o.dirs.relay = disk.WithLongNames(o.dirs.relay) // an id and a path do not always fit into one entry
+	o.reserve.relay = o.dirs.relay
 	if o.cfg.Archive == "" {
 		return nil
 	}
@@ -112,12 +112,12 @@ func (o *Outbox) openRelay() error {
 
 func (o *Outbox) takeLock() error {
 	var err error
-	o.lock, err = disk.LockFile(o.relay.Path(), lockName)
+	o.dirs.lock, err = disk.LockFile(o.dirs.relay.Path(), lockName)
 	return err
 }
 
 func (o *Outbox) openDirs() error {
-	root, err := o.root.Self()
+	root, err := o.dirs.root.Self()
 	if err != nil {
 		return err
 	}
@@ -125,12 +125,12 @@ func (o *Outbox) openDirs() error {
 	for _, sub := range []struct {
 		name string
 		d    *disk.Dir
-	}{{queuesName, &o.queuesDir}, {sharedName, &shared}, {deadName, &o.dead}, {doneName, &o.done}} {
-		if *sub.d, err = o.relay.Sub(sub.name, true); err != nil {
+	}{{queuesName, &o.dirs.queues}, {sharedName, &shared}, {deadName, &o.dirs.dead}, {doneName, &o.dirs.done}} {
+		if *sub.d, err = o.dirs.relay.Sub(sub.name, true); err != nil {
 			return err
 		}
 		if sub.name == sharedName {
-			o.shared = newSyncedDir(shared)
+			o.dirs.shared = newSyncedDir(shared)
 		}
 		st, err := (*sub.d).Self()
 		if err != nil {
@@ -140,7 +140,7 @@ func (o *Outbox) openDirs() error {
 			return fmt.Errorf("%w: %s is on a different file system than the outbox, so files cannot be moved there", spool.ErrUnsafe, (*sub.d).Path())
 		}
 	}
-	ds := []disk.Dir{o.shared.Dir, o.dead, o.done, o.queuesDir, o.relay, o.root}
+	ds := []disk.Dir{o.dirs.shared.Dir, o.dirs.dead, o.dirs.done, o.dirs.queues, o.dirs.relay, o.dirs.root}
 	if o.archive != nil {
 		ds = append(ds, o.archive.dir)
 	}
@@ -155,9 +155,9 @@ func (o *Outbox) openDirs() error {
 // probe moves an empty file in the same way as a claim. Comparing device numbers is not sufficient,
 // because a rename also fails across a bind mount or a btrfs subvolume.
 func (o *Outbox) probe() error {
-	err := disk.ProbeMove(o.root, o.shared.Dir)
+	err := disk.ProbeMove(o.dirs.root, o.dirs.shared.Dir)
 	if disk.IsCrossDevice(err) {
-		return fmt.Errorf("%w: cannot move files to %s: %w", spool.ErrUnsafe, o.shared.Path(), err)
+		return fmt.Errorf("%w: cannot move files to %s: %w", spool.ErrUnsafe, o.dirs.shared.Path(), err)
 	}
 	if disk.IsFull(err) {
 		err = nil // a full outbox must be able to send, because that frees space
@@ -165,12 +165,12 @@ func (o *Outbox) probe() error {
 	if err != nil || o.archive == nil {
 		return err
 	}
-	o.archive.elsewhere, err = isElsewhere(o.shared.Dir, o.archive.dir)
+	o.archive.elsewhere, err = isElsewhere(o.dirs.shared.Dir, o.archive.dir)
 	return err
 }
 
 func (o *Outbox) loadID() error {
-	id, err := readID(o.relay)
+	id, err := readID(o.dirs.relay)
 	if err == nil {
 		o.id = id
 		return nil
@@ -180,19 +180,19 @@ func (o *Outbox) loadID() error {
 	}
 	// Claimed files can be sent again under their ids only with the original spool id. Without such
 	// files, a new spool id is safe.
-	some, listErr := anyUnderWay(o.relay, 3)
+	some, listErr := anyUnderWay(o.dirs.relay, 3)
 	if listErr != nil {
 		return listErr
 	}
 	if some {
-		return fmt.Errorf("%w, but %s contains undelivered files that need it: %w", ErrSpoolID, o.relay.Path(), err)
+		return fmt.Errorf("%w, but %s contains undelivered files that need it: %w", ErrSpoolID, o.dirs.relay.Path(), err)
 	}
 	o.id = spool.NewSpoolID()
 	return o.writeID()
 }
 
 func (o *Outbox) writeID() error {
-	return disk.ReplaceFile(o.relay, spoolIDName, []byte(o.id.String()+"\n"), 0o640)
+	return disk.ReplaceFile(o.dirs.relay, spoolIDName, []byte(o.id.String()+"\n"), 0o640)
 }
 
 func readID(relay disk.Dir) (id spool.SpoolID, err error) {
@@ -203,7 +203,7 @@ func readID(relay disk.Dir) (id spool.SpoolID, err error) {
 	return spool.ParseSpoolID(strings.TrimSuffix(string(text), "\n"))
 }
 
-func (o *Outbox) initIDs() error { return o.ids.init(o.id, o.relay, o.cfg.MaxAge) }
+func (o *Outbox) initIDs() error { return o.ids.init(o.id, o.dirs.relay, o.cfg.MaxAge) }
 
 // anyUnderWay reports whether d, or a directory up to depth levels below it, has an entry that is
 // named after an id.
@@ -237,9 +237,9 @@ func anyUnderWay(d disk.Dir, depth int) (bool, error) {
 // may no longer exist.
 func (o *Outbox) openQueues() error {
 	var names []string
-	err := disk.Each(o.queuesDir, func(e disk.Entry) error {
+	err := disk.Each(o.dirs.queues, func(e disk.Entry) error {
 		if _, _, ok := CutQueueName(e.Name); !ok {
-			o.noteForeign(o.queuesDir.Path(), e.Name)
+			o.noteForeign(o.dirs.queues.Path(), e.Name)
 			return nil
 		}
 		names = append(names, e.Name)
@@ -249,10 +249,10 @@ func (o *Outbox) openQueues() error {
 		return err
 	}
 	for _, name := range names {
-		if o.queuesDir.RemoveSub(name) == nil {
+		if o.dirs.queues.RemoveSub(name) == nil {
 			continue
 		}
-		d, err := o.queuesDir.Sub(name, false)
+		d, err := o.dirs.queues.Sub(name, false)
 		if err != nil {
 			return err
 		}
@@ -260,11 +260,11 @@ func (o *Outbox) openQueues() error {
 			return err
 		}
 	}
-	return o.queuesDir.Sync()
+	return o.dirs.queues.Sync()
 }
 
 func (o *Outbox) countShared() error {
-	return disk.Each(o.shared.Dir, func(e disk.Entry) error {
+	return disk.Each(o.dirs.shared.Dir, func(e disk.Entry) error {
 		if isBody(e.Name) {
 			o.counts.shared.Add(1)
 		}
@@ -274,14 +274,14 @@ func (o *Outbox) countShared() error {
 
 // countDeadLetters counts the dead letters and cleans up after a crash.
 func (o *Outbox) countDeadLetters() error {
-	return disk.Each(o.dead, func(e disk.Entry) error {
+	return disk.Each(o.dirs.dead, func(e disk.Entry) error {
 		_, _, _, isFile := spool.CutFileName(e.Name)
 		_, _, isQueue := CutQueueName(e.Name)
 		switch {
-		case isFile && !version1.IsReason(o.dead, e.Name):
-			o.deadCount[""]++
+		case isFile && !version1.IsReason(o.dirs.dead, e.Name):
+			o.registry.deadCount[""]++
 		case isFile:
-			return version1.DropOrphan(o.dead, e.Name)
+			return version1.DropOrphan(o.dirs.dead, e.Name)
 		case e.Type.IsDir() && isQueue:
 			return o.countDeadIn(e.Name)
 		}
@@ -292,7 +292,7 @@ func (o *Outbox) countDeadLetters() error {
 // countDeadIn counts the dead letters of one queue. It removes the stale markers and orphaned
 // reasons that a crash left, and removes the directory if it is empty.
 func (o *Outbox) countDeadIn(queue string) error {
-	if o.dead.RemoveSub(queue) == nil {
+	if o.dirs.dead.RemoveSub(queue) == nil {
 		return nil
 	}
 	dq, err := o.deadQueue(queue, false)
@@ -322,7 +322,7 @@ func (o *Outbox) countDeadIn(queue string) error {
 		}
 	}
 	if len(files) > 0 {
-		o.deadCount[queue] = len(files)
+		o.registry.deadCount[queue] = len(files)
 	}
 	return err
 }

@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -20,19 +19,19 @@ import (
 // All methods are safe for concurrent use. Calls of Pick are serialized. After Close, methods
 // return spool.ErrClosed.
 type Outbox struct {
-	cfg Config
-	log *slog.Logger
-	id  spool.SpoolID
-	dirs
-	archive *archive // nil if delivered files are removed
-	reserve reserve
-	finder  *intake.Finder // guarded by picking, except for its concurrency-safe methods
-	ids     ids
-	claiming
-	queueTable
-	writers writers
-	sealing sealing
-	counts  struct {
+	cfg      Config
+	log      *slog.Logger
+	id       spool.SpoolID
+	dirs     dirs
+	archive  *archive // nil if delivered files are removed
+	reserve  reserve
+	finder   *intake.Finder // guarded by claiming.mu, except for its concurrency-safe methods
+	ids      ids
+	claiming claiming
+	registry registry
+	writers  writers
+	sealing  sealing
+	counts   struct {
 		queues  atomic.Int64
 		shared  atomic.Int64 // files in shared/
 		claims  atomic.Int64 // files that are being claimed from the outbox
@@ -47,19 +46,6 @@ type Outbox struct {
 	// directory that is in use.
 	calls  sync.RWMutex
 	closed bool // guarded by calls
-}
-
-// queueTable holds the queues of an outbox and related counts.
-type queueTable struct {
-	mu        sync.Mutex
-	queues    map[string]*Queue       // guarded by mu, like all fields below
-	deads     map[string]*Queue       // dead letter directories, opened on demand
-	deadCount map[string]int          // dead letters by queue; "" is version 1
-	unsynced  []*move                 // moves whose sync failed
-	foreign   map[string]struct{}     // unknown entries below .relay
-	oldClaims map[string]intake.Count // waiting claims of version 1, by reason
-	orphans   intake.Count            // shared files without a marker; set by Open
-	oldLeft   bool                    // claims of version 1 may remain
 }
 
 // String describes the outbox and its archive for use in messages.
@@ -115,25 +101,14 @@ func (o *Outbox) release() error {
 	if o.finder != nil {
 		errs = append(errs, o.finder.Close())
 	}
-	for _, q := range append(o.Queues(), o.olds...) {
+	for _, q := range append(o.Queues(), o.claiming.olds...) {
 		errs = append(errs, q.close())
 	}
-	for _, q := range o.deads {
+	for _, q := range o.registry.deads {
 		errs = append(errs, q.close())
 	}
 	if o.archive != nil {
 		errs = append(errs, o.archive.dir.Close())
 	}
-	for _, d := range []disk.Dir{o.shared.Dir, o.queuesDir, o.done, o.dead, o.relay} {
-		if d != nil {
-			errs = append(errs, d.Close())
-		}
-	}
-	if o.root != nil {
-		errs = append(errs, o.root.Close())
-	}
-	if o.lock != nil {
-		errs = append(errs, o.lock.Close())
-	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, o.dirs.close())...)
 }

@@ -194,9 +194,9 @@ func (m *owner) isEmpty() bool {
 }
 
 func (m *owner) oldLeft() bool {
-	m.o.mu.Lock()
-	defer m.o.mu.Unlock()
-	return m.o.oldLeft
+	m.o.registry.mu.Lock()
+	defer m.o.registry.mu.Unlock()
+	return m.o.registry.oldLeft
 }
 
 // disturb lets a producer write to a file at the moment when it is claimed.

@@ -12,7 +12,7 @@ import (
 
 // claiming is the state that persists between batches of claims.
 type claiming struct {
-	picking sync.Mutex // held throughout Pick, Adopt and Reroute; guards all fields below
+	mu sync.Mutex // held throughout Pick, Adopt and Reroute; guards all fields below
 	// unfinished is a batch that failed partway. It must complete before another batch starts.
 	unfinished *claims
 	// recordsLeft reports that done/ holds records that must be recovered first.
@@ -33,8 +33,8 @@ func (o *Outbox) Pick(ctx context.Context, max int, admit func(intake.File) inta
 		return false, err
 	}
 	defer o.leave()
-	o.picking.Lock()
-	defer o.picking.Unlock()
+	o.claiming.mu.Lock()
+	defer o.claiming.mu.Unlock()
 	if err := ctx.Err(); err != nil {
 		return false, err
 	}
@@ -61,8 +61,8 @@ func (o *Outbox) ScanOnSchedule() { o.finder.ScanOnSchedule() }
 
 // Quiet reports whether every unclaimed file has been checked since its last change.
 func (o *Outbox) Quiet() bool {
-	o.picking.Lock()
-	defer o.picking.Unlock()
+	o.claiming.mu.Lock()
+	defer o.claiming.mu.Unlock()
 	return o.finder.Quiet()
 }
 

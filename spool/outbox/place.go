@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
-	"slices"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -19,9 +17,9 @@ func (o *Outbox) InPlace() error {
 		return err
 	}
 	defer o.leave()
-	err := disk.AtPath(o.cfg.OpenDir, o.root, o.wasLink)
+	err := disk.AtPath(o.cfg.OpenDir, o.dirs.root, o.dirs.wasLink)
 	if errors.Is(err, disk.ErrReplaced) {
-		if st, selfErr := o.root.Self(); selfErr == nil && st.Links > 0 {
+		if st, selfErr := o.dirs.root.Self(); selfErr == nil && st.Links > 0 {
 			return fmt.Errorf("outbox %s: %w", o.cfg.Dir, ErrMoved)
 		}
 	} else if err != nil {
@@ -40,7 +38,7 @@ func (o *Outbox) InPlace() error {
 // keepID restores the spool-id file if it was removed, for example by a job that deletes old files.
 // Without it, the next Open would fail if files are queued.
 func (o *Outbox) keepID() {
-	if _, err := o.relay.Stat(spoolIDName); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := o.dirs.relay.Stat(spoolIDName); !errors.Is(err, fs.ErrNotExist) {
 		return
 	}
 	if err := o.writeID(); err != nil { // the next check retries
@@ -55,7 +53,7 @@ func (o *Outbox) Whole() error {
 		return err
 	}
 	defer o.leave()
-	if st, err := o.root.Self(); err == nil && st.Links == 0 {
+	if st, err := o.dirs.root.Self(); err == nil && st.Links == 0 {
 		return ErrGone
 	}
 	o.keepID()
@@ -83,29 +81,26 @@ func IDAt(path string) (id spool.SpoolID, err error) {
 
 // hasDirs returns an error if .relay or a directory in it was removed or replaced.
 func (o *Outbox) hasDirs() error {
-	if err := disk.Within(o.root, relayName, o.relay); err != nil {
+	if err := disk.Within(o.dirs.root, relayName, o.dirs.relay); err != nil {
 		return err
 	}
-	for name, d := range map[string]disk.Dir{queuesName: o.queuesDir, sharedName: o.shared.Dir, deadName: o.dead, doneName: o.done} {
-		if err := disk.Within(o.relay, name, d); err != nil {
+	for name, d := range map[string]disk.Dir{queuesName: o.dirs.queues, sharedName: o.dirs.shared.Dir, deadName: o.dirs.dead, doneName: o.dirs.done} {
+		if err := disk.Within(o.dirs.relay, name, d); err != nil {
 			return err
 		}
 	}
 	if o.reserve.had {
-		if _, err := o.relay.Stat(reserveName); err != nil {
+		if _, err := o.dirs.relay.Stat(reserveName); err != nil {
 			return err
 		}
 	}
 	for _, q := range o.Queues() {
-		if err := disk.Within(o.queuesDir, q.name, q.dir); err != nil {
+		if err := disk.Within(o.dirs.queues, q.name, q.dir); err != nil {
 			return err
 		}
 	}
-	o.mu.Lock()
-	deads := slices.Collect(maps.Values(o.deads))
-	o.mu.Unlock()
-	for _, q := range deads {
-		if err := disk.Within(o.dead, q.name, q.dir); err != nil {
+	for _, q := range o.registry.openDeadQueues() {
+		if err := disk.Within(o.dirs.dead, q.name, q.dir); err != nil {
 			return err
 		}
 	}
@@ -118,7 +113,7 @@ func (o *Outbox) IsAt(path string) bool {
 		return false
 	}
 	defer o.leave()
-	return disk.LeadsTo(o.cfg.OpenDir, path, o.root) == nil
+	return disk.LeadsTo(o.cfg.OpenDir, path, o.dirs.root) == nil
 }
 
 // Removed returns the number of known entries in queues whose directories were removed.
@@ -141,5 +136,5 @@ func (o *Outbox) Where() string {
 		return ""
 	}
 	defer o.leave()
-	return disk.Where(o.root)
+	return disk.Where(o.dirs.root)
 }

@@ -128,19 +128,19 @@ func (o *Outbox) Queue(name string) (*Queue, error) {
 
 // Queues returns all queues in unspecified order.
 func (o *Outbox) Queues() []*Queue {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	qs := make([]*Queue, 0, len(o.queues))
-	for _, q := range o.queues {
+	o.registry.mu.Lock()
+	defer o.registry.mu.Unlock()
+	qs := make([]*Queue, 0, len(o.registry.queues))
+	for _, q := range o.registry.queues {
 		qs = append(qs, q)
 	}
 	return qs
 }
 
 func (o *Outbox) queue(name string) (*Queue, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if q := o.queues[name]; q != nil {
+	o.registry.mu.Lock()
+	defer o.registry.mu.Unlock()
+	if q := o.registry.queues[name]; q != nil {
 		return q, nil
 	}
 	if _, _, ok := CutQueueName(name); !ok {
@@ -148,14 +148,14 @@ func (o *Outbox) queue(name string) (*Queue, error) {
 	}
 	var d disk.Dir
 	err := o.reserve.with(func() (err error) {
-		d, err = o.queuesDir.Sub(name, true)
+		d, err = o.dirs.queues.Sub(name, true)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
 	// Otherwise a power cut could lose the directory together with its files.
-	if err := o.queuesDir.Sync(); err != nil {
+	if err := o.dirs.queues.Sync(); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
 	q := o.addQueueLocked(name, d)
@@ -165,8 +165,8 @@ func (o *Outbox) queue(name string) (*Queue, error) {
 
 func (o *Outbox) addQueueLocked(name string, d disk.Dir) *Queue {
 	q := o.newQueue(name, d, live)
-	o.queues[name] = q
-	o.counts.queues.Store(int64(len(o.queues)))
+	o.registry.queues[name] = q
+	o.counts.queues.Store(int64(len(o.registry.queues)))
 	return q
 }
 

@@ -45,7 +45,7 @@ func (o *Outbox) checkMarkers() error {
 }
 
 func (o *Outbox) hasWitness() bool {
-	d, err := o.relay.Sub(linksName, false)
+	d, err := o.dirs.relay.Sub(linksName, false)
 	if err != nil {
 		return false
 	}
@@ -66,14 +66,14 @@ func (o *Outbox) removeWitness() error {
 	if err := o.clearDir(linksName); err != nil {
 		return err
 	}
-	return o.relay.Sync()
+	return o.dirs.relay.Sync()
 }
 
 // writeWitness replaces the witness. Its names change with every run, so that a copy onto an older
 // state of the outbox cannot leave the old witness in place unnoticed. It needs no sync: losing it
 // only causes a check.
 func (o *Outbox) writeWitness() error {
-	d, err := o.relay.Sub(linksName, true)
+	d, err := o.dirs.relay.Sub(linksName, true)
 	if err != nil {
 		return err
 	}
@@ -97,7 +97,7 @@ func (o *Outbox) repairMarkers() (orphans int, err error) {
 	if correct, err := o.linkCountsAreCorrect(); correct || err != nil {
 		return 0, err
 	}
-	d, err := o.relay.Sub(relinkName, true)
+	d, err := o.dirs.relay.Sub(relinkName, true)
 	if err != nil {
 		return 0, err
 	}
@@ -186,25 +186,25 @@ func (o *Outbox) reportOrphans(d disk.Dir) (orphans int, err error) {
 		_, err := d.Stat(body)
 		if errors.Is(err, fs.ErrNotExist) {
 			orphans++
-			o.orphans.N, o.orphans.Sample = orphans, relayName+"/"+sharedName+"/"+body
+			o.registry.orphans.N, o.registry.orphans.Sample = orphans, relayName+"/"+sharedName+"/"+body
 		}
 		return ignoreNotExist(err)
 	})
 	if orphans > 0 {
 		o.log.Error("shared files are in no queue, probably because the outbox was copied without its symbolic links",
-			"dir", o.shared.Path(), "files", orphans, "remedy", intake.Remedy(intake.Orphaned, true))
+			"dir", o.dirs.shared.Path(), "files", orphans, "remedy", intake.Remedy(intake.Orphaned, true))
 	}
 	return orphans, err
 }
 
 // eachMarkedBody visits the files in shared/ that need a marker. A file with a copy plan needs none.
 func (o *Outbox) eachMarkedBody(visit func(body string) error) error {
-	return disk.Each(o.shared, func(e disk.Entry) error {
+	return disk.Each(o.dirs.shared, func(e disk.Entry) error {
 		if !isBody(e.Name) {
 			return nil
 		}
-		if o.needsCopies {
-			if _, err := o.shared.Stat(e.Name + planSuffix); !errors.Is(err, fs.ErrNotExist) {
+		if o.claiming.needsCopies {
+			if _, err := o.dirs.shared.Stat(e.Name + planSuffix); !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}
 		}
@@ -213,7 +213,7 @@ func (o *Outbox) eachMarkedBody(visit func(body string) error) error {
 }
 
 // markerQueues returns the queues and the directories of dead letters.
-func (o *Outbox) markerQueues() []*Queue { return append(o.Queues(), o.openDeadQueues()...) }
+func (o *Outbox) markerQueues() []*Queue { return append(o.Queues(), o.registry.openDeadQueues()...) }
 
 // eachMarker visits the markers whose files exist.
 func (o *Outbox) eachMarker(visit func(q *Queue, name, body string) error) error {
@@ -224,7 +224,7 @@ func (o *Outbox) eachMarker(visit func(q *Queue, name, body string) error) error
 			}
 			body, err := q.bodyOf(e.Name)
 			if err == nil {
-				_, err = o.shared.Stat(body)
+				_, err = o.dirs.shared.Stat(body)
 			}
 			if err == nil {
 				return visit(q, e.Name, body)
@@ -243,14 +243,14 @@ func (o *Outbox) eachMarker(visit func(q *Queue, name, body string) error) error
 
 // clearDir removes a directory in .relay with its entries, if it exists.
 func (o *Outbox) clearDir(name string) error {
-	d, err := o.relay.Sub(name, false)
+	d, err := o.dirs.relay.Sub(name, false)
 	if err != nil {
 		return ignoreNotExist(err)
 	}
 	if err := errors.Join(removeEntries(d), d.Close()); err != nil {
 		return err
 	}
-	return o.relay.RemoveSub(name)
+	return o.dirs.relay.RemoveSub(name)
 }
 
 func removeEntries(d disk.Dir) error {

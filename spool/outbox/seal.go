@@ -98,7 +98,7 @@ type sealJob struct {
 
 func (j sealJob) place() (disk.Dir, string) {
 	if j.body != "" {
-		return j.queue.o.shared.Dir, j.body
+		return j.queue.o.dirs.shared.Dir, j.body
 	}
 	return j.queue.dir.Dir, j.name
 }
@@ -120,7 +120,7 @@ func (s *sealer) step(ctx context.Context, now time.Time) (more, pending bool) {
 		return false, false
 	}
 	defer s.o.leave()
-	for _, q := range append(s.o.Queues(), s.o.openDeadQueues()...) {
+	for _, q := range append(s.o.Queues(), s.o.registry.openDeadQueues()...) {
 		if s.syncDraining(q, now) {
 			if s.isScanning(q) { // restart the scan later, so that other queues can have theirs
 				q.requestScan(s.scan.scanRequest)

@@ -87,7 +87,7 @@ func TestDigestFollowsItsFile(t *testing.T) {
 			d := newOutboxDir(t)
 			d.moveIn("a", strings.Repeat("x", c.size))
 			o := d.mustOpen()
-			o.needsCopies = c.copies
+			o.claiming.needsCopies = c.copies
 			items := mustPickWith(t, o, len(c.queues), func(intake.File) intake.File { return send(c.queues...) })
 			sealAt(t, o, time.Minute)
 			for _, it := range items {

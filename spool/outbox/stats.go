@@ -27,21 +27,21 @@ func (o *Outbox) Stats() Stats {
 	if why := o.sealing.failure.Load(); why != nil {
 		s.Fallbacks = append(s.Fallbacks, "some waiting files are not synced or have no recorded digest ("+*why+"); check the disk and its free space")
 	}
-	o.mu.Lock()
-	for _, n := range o.deadCount {
+	o.registry.mu.Lock()
+	for _, n := range o.registry.deadCount {
 		s.Dead += n
 	}
-	for reason, c := range o.oldClaims {
+	for reason, c := range o.registry.oldClaims {
 		s.Waiting[reason+" (claimed)"] = c
 		s.Claimed += c.N
 	}
-	if o.orphans.N > 0 {
-		s.Rejected[intake.Orphaned] = o.orphans
+	if o.registry.orphans.N > 0 {
+		s.Rejected[intake.Orphaned] = o.registry.orphans
 	}
-	if len(o.foreign) > 0 {
-		s.Rejected[intake.Foreign] = intake.Count{N: len(o.foreign), Sample: slices.Min(slices.Collect(maps.Keys(o.foreign)))}
+	if len(o.registry.foreign) > 0 {
+		s.Rejected[intake.Foreign] = intake.Count{N: len(o.registry.foreign), Sample: slices.Min(slices.Collect(maps.Keys(o.registry.foreign)))}
 	}
-	o.mu.Unlock()
+	o.registry.mu.Unlock()
 	markers, known := 0, true
 	for _, q := range o.Queues() {
 		d := q.Depth()
@@ -64,20 +64,13 @@ func (o *Outbox) noteForeign(dir, name string) {
 	if strings.HasPrefix(name, ".nfs") || strings.HasPrefix(name, ".fuse_hidden") {
 		return // NFS and FUSE keep a removed file under such a name until it is closed
 	}
-	o.mu.Lock()
-	_, known := o.foreign[name]
-	if !known && len(o.foreign) < maxForeign {
-		o.foreign[name] = struct{}{}
+	o.registry.mu.Lock()
+	_, known := o.registry.foreign[name]
+	if !known && len(o.registry.foreign) < maxForeign {
+		o.registry.foreign[name] = struct{}{}
 	}
-	o.mu.Unlock()
+	o.registry.mu.Unlock()
 	if !known {
 		o.log.Debug("ignoring an unknown file in .relay", "dir", dir, "name", name)
 	}
-}
-
-// noteOldClaim counts a claim of version 1 that cannot be adopted yet.
-func (o *Outbox) noteOldClaim(reason, name string) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.oldClaims[reason] = intake.Count{N: o.oldClaims[reason].N + 1, Sample: name}
 }

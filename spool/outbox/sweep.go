@@ -100,7 +100,7 @@ func (o *Outbox) holdArchive() (disk.Dir, error) {
 		return nil, err
 	}
 	defer o.leave()
-	if err := o.archive.hold(o.shared.Dir); err != nil {
+	if err := o.archive.hold(o.dirs.shared.Dir); err != nil {
 		return nil, err
 	}
 	defer o.archive.using.RUnlock()

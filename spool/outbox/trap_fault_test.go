@@ -242,7 +242,7 @@ func TestMarksWaitForIDsThatAreOnTheirWay(t *testing.T) {
 	}
 	m.o.ids.end(p)
 	for range 3 { // those above the slow one can be read later, not lost
-		if marks := marksOf(a, true); len(marks) > 0 && marks[len(marks)-1].Seq >= m.o.unfinished.files[0].id.Seq {
+		if marks := marksOf(a, true); len(marks) > 0 && marks[len(marks)-1].Seq >= m.o.claiming.unfinished.files[0].id.Seq {
 			t.Errorf("marks %+v have passed an id on its way", marks)
 		}
 		items, _ := m.take(queueA, 5)

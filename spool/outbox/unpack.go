@@ -58,14 +58,14 @@ type unpacker struct {
 
 // claims completes the unfinished claims of an earlier run.
 func (u *unpacker) claims() error {
-	u.o.picking.Lock()
-	defer u.o.picking.Unlock()
+	u.o.claiming.mu.Lock()
+	defer u.o.claiming.mu.Unlock()
 	return u.o.finishClaims()
 }
 
 // files returns the queued files to the outbox, oldest first.
 func (u *unpacker) files() error {
-	for _, q := range append(u.o.Queues(), u.o.olds...) {
+	for _, q := range append(u.o.Queues(), u.o.claiming.olds...) {
 		for {
 			items, err := q.Take(u.ctx, deadBatch)
 			if err != nil {
@@ -81,7 +81,7 @@ func (u *unpacker) files() error {
 			}
 		}
 	}
-	return u.o.root.Sync()
+	return u.o.dirs.root.Sync()
 }
 
 // putBackIntact puts a file back unless it is corrupt. A corrupt file becomes a dead letter, because
@@ -115,7 +115,7 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 			err = u.finished(name)
 		}
 		if err == nil {
-			err = putNew(u.o.root, d, at, name)
+			err = putNew(u.o.dirs.root, d, at, name)
 		}
 		// The directory has become a file, or the path is too long for a number: use the top directory.
 		if errors.Is(err, spool.ErrUnsafe) || errors.Is(err, spool.ErrName) && own != path.Base(own) {
@@ -123,11 +123,11 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 			continue
 		}
 		if errors.Is(err, fs.ErrExist) {
-			if it.Shared() && isSameInode(u.o.root, name, d, at) { // putNew was interrupted
+			if it.Shared() && isSameInode(u.o.dirs.root, name, d, at) { // putNew was interrupted
 				u.done.Again++
 				return errors.Join(d.Remove(at), disk.RemoveIfThere(q.dir, it.fileName()))
 			}
-			if !it.Shared() && isSame(u.o.root, name, d, at, it) { // an identical copy was already returned
+			if !it.Shared() && isSame(u.o.dirs.root, name, d, at, it) { // an identical copy was already returned
 				u.done.Again++
 				return disk.RemoveIfThere(d, at)
 			}
@@ -155,10 +155,10 @@ func (u *unpacker) finished(name string) error {
 	if !u.doneFiles {
 		return nil
 	}
-	if _, err := u.o.root.Stat(name); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := u.o.dirs.root.Stat(name); !errors.Is(err, fs.ErrNotExist) {
 		return cmp.Or(err, fs.ErrExist)
 	}
-	return writeWhole(u.o.root, name+intake.DoneSuffix, nil)
+	return writeWhole(u.o.dirs.root, name+intake.DoneSuffix, nil)
 }
 
 // numbered returns the n-th candidate for a name. The first is the name itself.
@@ -216,15 +216,15 @@ func (u *unpacker) putDead(d Dead, pending []string) error {
 		if err != nil {
 			return err
 		}
-		if err := disk.ReplaceFile(u.o.dead, version1.ReasonName(name), append(text, '\n'), 0o640); err != nil {
+		if err := disk.ReplaceFile(u.o.dirs.dead, version1.ReasonName(name), append(text, '\n'), 0o640); err != nil {
 			return err
 		}
-		if err := from.Rename(at, u.o.dead, name); err != nil {
+		if err := from.Rename(at, u.o.dirs.dead, name); err != nil {
 			return err
 		}
 		u.done.Dead++
 	}
-	return errors.Join(u.o.dead.Sync(), disk.RemoveIfThere(dq.dir, name), disk.RemoveIfThere(dq.dir, reasonName(d.ID, d.Name)))
+	return errors.Join(u.o.dirs.dead.Sync(), disk.RemoveIfThere(dq.dir, name), disk.RemoveIfThere(dq.dir, reasonName(d.ID, d.Name)))
 }
 
 // leftovers removes the file that locks out version 1, provided that the queues are empty. It must
@@ -235,13 +235,13 @@ func (u *unpacker) leftovers() error {
 			return err
 		}
 	}
-	if err := errors.Join(u.o.root.Sync(), u.o.shared.Sync(), u.o.queuesDir.Sync()); err != nil {
+	if err := errors.Join(u.o.dirs.root.Sync(), u.o.dirs.shared.Sync(), u.o.dirs.queues.Sync()); err != nil {
 		return err
 	}
-	if some, err := anyUnderWay(u.o.queuesDir, 1); some || err != nil {
+	if some, err := anyUnderWay(u.o.dirs.queues, 1); some || err != nil {
 		return errors.Join(errLeftInQueues, err)
 	}
-	return errors.Join(disk.RemoveIfThere(u.o.relay, version1.ClaimedName), u.o.relay.Sync())
+	return errors.Join(disk.RemoveIfThere(u.o.dirs.relay, version1.ClaimedName), u.o.dirs.relay.Sync())
 }
 
 // errLeftInQueues is returned by Unpack when some file could not be put back.

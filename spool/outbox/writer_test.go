@@ -76,14 +76,14 @@ func TestAFileWithAWriterIsGivenBack(t *testing.T) {
 		f := d.openFor("a", os.O_CREATE)
 		o := d.mustOpen()
 		// As if the writer had come between the check and the claim.
-		st, err := o.root.Stat("a")
+		st, err := o.dirs.root.Stat("a")
 		if err != nil {
 			t.Fatal(err)
 		}
 		claim := func() []Item {
 			t.Helper()
-			o.picking.Lock()
-			defer o.picking.Unlock()
+			o.claiming.mu.Lock()
+			defer o.claiming.mu.Unlock()
 			if err := o.claim([]*intake.File{{Name: "a", Stat: st, To: send(queues...).To}}); err != nil {
 				t.Fatal(err)
 			}
