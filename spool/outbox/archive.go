@@ -23,10 +23,10 @@ type archive struct {
 	openDir func(path string) (disk.Dir, error)
 	wasLink bool // the path was a symbolic link when it was opened
 
-	// using is read-locked while files are put into the archive; see hold.
-	using     sync.RWMutex
-	dir       *disk.Tree // guarded by using
-	elsewhere bool       // guarded by using: files are copied; see isElsewhere
+	// mu is read-locked while files are put into the archive; see acquire.
+	mu        sync.RWMutex
+	dir       *disk.Tree // guarded by mu
+	needsCopy bool       // guarded by mu: files are copied; see archiveNeedsCopy
 }
 
 func openArchive(path string, openDir func(string) (disk.Dir, error)) (*archive, error) {
@@ -39,9 +39,9 @@ func openArchive(path string, openDir func(string) (disk.Dir, error)) (*archive,
 	return a, nil
 }
 
-// isElsewhere reports whether files must be copied to an archive. That is the case on another file
+// archiveNeedsCopy reports whether files must be copied to an archive. That is the case on another file
 // system. It is also the case without RenameNew, because the node may not link files of other users.
-func isElsewhere(shared, archive disk.Dir) (bool, error) {
+func archiveNeedsCopy(shared, archive disk.Dir) (bool, error) {
 	err := disk.ProbeMove(shared, archive)
 	crossDevice := disk.IsCrossDevice(err)
 	if err != nil && !crossDevice && !disk.IsFull(err) {
@@ -60,17 +60,17 @@ func isElsewhere(shared, archive disk.Dir) (bool, error) {
 	return crossDevice || !renames, nil
 }
 
-// hold read-locks using and makes sure that dir is the directory now at the path. The directory may
+// acquire read-locks mu and makes sure that dir is the directory now at the path. The directory may
 // have been recreated or mounted since it was opened. After a nil error, the caller must release
 // the read lock.
-func (a *archive) hold(shared disk.Dir) error {
+func (a *archive) acquire(shared disk.Dir) error {
 	for {
-		a.using.RLock()
+		a.mu.RLock()
 		err := disk.AtPath(a.openDir, a.dir, a.wasLink)
 		if err == nil {
 			return nil
 		}
-		a.using.RUnlock()
+		a.mu.RUnlock()
 		if errors.Is(err, disk.ErrReplaced) {
 			err = a.replace(shared)
 		}
@@ -86,14 +86,14 @@ func (a *archive) replace(shared disk.Dir) error {
 	if err != nil {
 		return err
 	}
-	elsewhere, err := isElsewhere(shared, d)
+	needsCopy, err := archiveNeedsCopy(shared, d)
 	if err != nil {
 		return errors.Join(err, d.Close())
 	}
-	a.using.Lock()
-	defer a.using.Unlock()
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	was := a.dir
-	a.dir, a.elsewhere = disk.NewTree(d), elsewhere
+	a.dir, a.needsCopy = disk.NewTree(d), needsCopy
 	return was.Close()
 }
 
@@ -115,8 +115,10 @@ func archiveNames(it Item) []string {
 	return slices.DeleteFunc(names, func(name string) bool { return spool.CheckPath(name) != nil })
 }
 
-// isTaken reports whether err means that an existing entry blocks a name.
-func isTaken(err error) bool { return errors.Is(err, fs.ErrExist) || errors.Is(err, spool.ErrUnsafe) }
+// isNameTaken reports whether err means that an existing entry blocks a name.
+func isNameTaken(err error) bool {
+	return errors.Is(err, fs.ErrExist) || errors.Is(err, spool.ErrUnsafe)
+}
 
 // move renames a file into the archive under a free name. If the process is killed before the
 // following syncs, the file stays in the archive. A power cut leaves it in the archive or in its
@@ -125,19 +127,19 @@ func (a *archive) move(from disk.Dir, at string, it Item) error {
 	var err error
 	for _, name := range archiveNames(it) {
 		err = putNew(a.dir, from, at, name)
-		if !isTaken(err) {
+		if !isNameTaken(err) {
 			return err
 		}
-		if isSame(a.dir, name, from, at, it) {
+		if isLinkOrCopy(a.dir, name, from, at, it) {
 			return from.Remove(at)
 		}
 	}
 	return err
 }
 
-// isSame reports whether the file name in d is a link to the item or a copy of it. Version 1
+// isLinkOrCopy reports whether the file name in d is a link to the item or a copy of it. Version 1
 // created links when it retried a dead letter, and without markers each queue has a copy.
-func isSame(d disk.Dir, name string, from disk.Dir, at string, it Item) bool {
+func isLinkOrCopy(d disk.Dir, name string, from disk.Dir, at string, it Item) bool {
 	st, err := d.Stat(name)
 	if err != nil || !st.Mode.IsRegular() {
 		return false
@@ -169,7 +171,7 @@ func (a *archive) sync() error {
 func (a *archive) copyAll(q *Queue, items []Item, last []bool, errs []error) error {
 	copied := false
 	for i, it := range items {
-		if a.elsewhere && last[i] && errs[i] == nil {
+		if a.needsCopy && last[i] && errs[i] == nil {
 			errs[i], copied = a.copy(q, it), true
 		}
 	}
@@ -203,15 +205,15 @@ func (a *archive) copy(q *Queue, it Item) error {
 		}
 	}
 	if sp, err := a.dir.Space(); err == nil { // leave the reserve for other users of the disk
-		if why := sp.Lack(sp.Reserve(), it.Size); why != "" {
-			return fmt.Errorf("%w: the disk of archive %s: %s", spool.ErrFull, a.path, why)
+		if reason := sp.Lack(sp.Reserve(), it.Size); reason != "" {
+			return fmt.Errorf("%w: the disk of archive %s: %s", spool.ErrFull, a.path, reason)
 		}
 	}
 	if err = copyFile(src, a.dir, part); err != nil {
 		return errors.Join(err, disk.RemoveIfThere(a.dir, part))
 	}
 	for _, name := range archiveNames(it) {
-		if err = putNew(a.dir, a.dir.Dir, part, name); !isTaken(err) {
+		if err = putNew(a.dir, a.dir.Dir, part, name); !isNameTaken(err) {
 			break
 		}
 	}
@@ -285,9 +287,9 @@ func sameBytes(a, b io.Reader) bool {
 			return false
 		}
 		if errA != nil || errB != nil {
-			return isEnd(errA) && isEnd(errB)
+			return isEOF(errA) && isEOF(errB)
 		}
 	}
 }
 
-func isEnd(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }
+func isEOF(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }

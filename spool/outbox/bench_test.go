@@ -31,7 +31,7 @@ func BenchmarkPickAndFinish(b *testing.B) {
 
 func pickAndFinish(b *testing.B, o *Outbox, files int, queues []string) {
 	for left := files * len(queues); left > 0; {
-		more, err := o.Pick(b.Context(), 256, func(intake.File) intake.File { return send(queues...) })
+		more, err := o.Pick(b.Context(), 256, func(intake.File) intake.File { return routeTo(queues...) })
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -61,8 +61,8 @@ func BenchmarkOpenWithManyFiles(b *testing.B) {
 	if err := o.Close(); err != nil {
 		b.Fatal(err)
 	}
-	d.mkdir(".relay", "queues", theQueue)
-	in := outboxDir{b, d.at(".relay", "queues", theQueue)}
+	d.mkdir(".relay", "queues", testQueue)
+	in := outboxDir{b, d.join(".relay", "queues", testQueue)}
 	for range files {
 		in.write(id.FileName("file.json"), "")
 		id.Seq += 2
@@ -72,7 +72,7 @@ func BenchmarkOpenWithManyFiles(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		items, err := mustQueue(b, o, theQueue).Take(b.Context(), 1)
+		items, err := mustQueue(b, o, testQueue).Take(b.Context(), 1)
 		if err != nil || len(items) != 1 {
 			b.Fatal(items, err)
 		}

@@ -28,10 +28,10 @@ import (
 // errNoMarkers is returned when the file system does not support markers.
 var errNoMarkers = errors.New("the file system lacks symbolic links, hard links or link counts")
 
-var errNoRoom = errors.New("not enough free space to copy the file for each collector")
+var errNoSpaceForCopies = errors.New("not enough free space to copy the file for each collector")
 
-// noMarkers wraps err in errNoMarkers if it means that links are unsupported.
-func noMarkers(err error) error {
+// wrapNoMarkers wraps err in errNoMarkers if it means that links are unsupported.
+func wrapNoMarkers(err error) error {
 	if disk.IsUnsupported(err) {
 		return fmt.Errorf("%w: %w", errNoMarkers, err)
 	}
@@ -64,35 +64,35 @@ func isBody(name string) bool {
 
 // writePlan performs C1, except for the sync of shared/.
 func (o *Outbox) writePlan(f *claim) error {
-	if sp, err := o.dirs.shared.Space(); err == nil && sp.FreeBytes < f.Stat.Size*int64(len(f.copies)-1) {
-		return errNoRoom
+	if sp, err := o.dirs.shared.Space(); err == nil && sp.FreeBytes < f.Stat.Size*int64(len(f.items)-1) {
+		return errNoSpaceForCopies
 	}
 	p := copyPlan{Format: 1, ID: f.id.String(), Name: f.Name}
-	for _, it := range f.copies {
+	for _, it := range f.items {
 		p.To = append(p.To, intake.Recipient{Queue: it.queue.name, Fixed: it.Fixed})
 	}
 	text, err := json.Marshal(p)
 	if err != nil {
 		return err
 	}
-	return writeWhole(o.dirs.shared, planName(f.id), append(text, '\n'))
+	return writeSyncedFile(o.dirs.shared, planName(f.id), append(text, '\n'))
 }
 
 // syncPlans completes C1.
-func (o *Outbox) syncPlans(c *claims) error {
+func (o *Outbox) syncPlans(c *claimBatch) error {
 	for _, f := range c.files {
-		if len(f.copies) > 1 && !f.moved {
+		if len(f.items) > 1 && !f.bodyMoved {
 			return o.dirs.shared.Sync()
 		}
 	}
 	return nil
 }
 
-// spreadCopies performs C3 to C5. When it is retried after a failure, it skips existing copies.
-func (o *Outbox) spreadCopies(c *claims) error {
+// distributeCopies performs C3 to C5. When it is retried after a failure, it skips existing copies.
+func (o *Outbox) distributeCopies(c *claimBatch) error {
 	var spread []*claim
 	for _, f := range c.files {
-		if o.claiming.needsCopies && len(f.copies) > 1 {
+		if o.claiming.needsCopies && len(f.items) > 1 {
 			spread = append(spread, f)
 		}
 	}
@@ -122,8 +122,8 @@ func (o *Outbox) copyToOthers(f *claim) error {
 	if err := o.checkWriter(f); err != nil {
 		return err
 	}
-	for i := range f.copies[:len(f.copies)-1] {
-		it := &f.copies[i]
+	for i := range f.items[:len(f.items)-1] {
+		it := &f.items[i]
 		err := o.placeCopy(it, func(name string) error { return o.copyInto(it.queue, it.body, name) })
 		if err != nil {
 			return err
@@ -134,7 +134,7 @@ func (o *Outbox) copyToOthers(f *claim) error {
 
 // moveToLast performs C4 for one file, except for the sync.
 func (o *Outbox) moveToLast(f *claim) error {
-	it := &f.copies[len(f.copies)-1]
+	it := &f.items[len(f.items)-1]
 	return o.placeCopy(it, func(name string) error {
 		err := o.dirs.shared.Rename(it.body, it.queue.dir.Dir, name)
 		if err == nil {
@@ -160,19 +160,19 @@ func (o *Outbox) placeCopy(it *Item, put func(name string) error) error {
 	if err != nil {
 		return err
 	}
-	alone, ahead := it.alone, it.preread // both also apply to the copy
-	*it = it.with(st)
-	it.body, it.alone, it.preread = "", alone, ahead
+	exclusive, ahead := it.exclusive, it.preread // both also apply to the copy
+	*it = it.withStat(st)
+	it.body, it.exclusive, it.preread = "", exclusive, ahead
 	return nil
 }
 
 // checkWriter returns ErrBusy while a file that could not be put back has a writer, because its
 // copies would be incomplete. Other claims wait until the writer is done.
 func (o *Outbox) checkWriter(f *claim) error {
-	if it := f.copies[0]; !o.cfg.Ready.ChecksWriters() || !it.Shared() || it.alone {
+	if it := f.items[0]; !o.cfg.Ready.ChecksWriters() || !it.Shared() || it.exclusive {
 		return nil
 	}
-	busy, err := intake.IsWritten(o.dirs.shared, f.copies[0].body)
+	busy, err := intake.IsOpenForWriting(o.dirs.shared, f.items[0].body)
 	if busy {
 		return ErrBusy
 	}
@@ -217,7 +217,7 @@ func (o *Outbox) restoreCopies() error {
 	if err != nil || len(plans) == 0 {
 		return err
 	}
-	c := &claims{ids: o.ids.begin(), again: true, looked: true}
+	c := &claimBatch{alloc: o.ids.begin(), requeued: true, checked: true}
 	for _, body := range plans {
 		if err := o.restorePlan(c, body); err != nil {
 			return fmt.Errorf("resume copying files into their queues: %w", err)
@@ -230,7 +230,7 @@ func (o *Outbox) restoreCopies() error {
 	return nil
 }
 
-func (o *Outbox) restorePlan(c *claims, body string) error {
+func (o *Outbox) restorePlan(c *claimBatch, body string) error {
 	if _, err := o.dirs.shared.Stat(body); errors.Is(err, fs.ErrNotExist) {
 		return disk.RemoveIfThere(o.dirs.shared, body+planSuffix)
 	} else if err != nil {
@@ -246,7 +246,7 @@ func (o *Outbox) restorePlan(c *claims, body string) error {
 	if err != nil || idErr != nil || p.Format != 1 || bodyName(id) != body || len(p.To) < 2 {
 		return fmt.Errorf("copy plan %s%s is damaged", body, planSuffix)
 	}
-	f := &claim{File: &intake.File{Name: p.Name}, from: o.dirs.shared, at: body, id: id, moved: true}
+	f := &claim{File: &intake.File{Name: p.Name}, from: o.dirs.shared, fromName: body, id: id, bodyMoved: true}
 	for _, to := range p.To {
 		q, err := o.queue(to.Queue)
 		if err != nil {
@@ -254,7 +254,7 @@ func (o *Outbox) restorePlan(c *claims, body string) error {
 		}
 		it := newItem(f, q, to.Fixed, body)
 		q.expect(it)
-		c.enter(f, it)
+		c.addItem(f, it)
 	}
 	c.files = append(c.files, f)
 	return nil

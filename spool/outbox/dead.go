@@ -17,7 +17,7 @@ import (
 
 // A dead letter is stored in dead/<queue>/ under the name that it had in its queue. Its reason is
 // stored beside it as <epoch>.<seq>-why.<name>, which cannot be the name of a queued file. Dead
-// letters of version 1 are directly in dead/; see old.go.
+// letters of version 1 are directly in dead/; see adopt.go.
 
 // Reason records why a file became a dead letter. It is stored beside the file as JSON.
 type Reason struct {
@@ -26,7 +26,7 @@ type Reason struct {
 	Reason    string `json:"reason"`
 	Cluster   string `json:"cluster,omitempty"`
 	Collector string `json:"collector,omitempty"` // the collector that reported the failure
-	// Delivered lists the collectors that have the file, and Pending those that a retry is for.
+	// Delivered lists the collectors that have the file, and Pending the collectors that a retry is for.
 	// Version 1 stored both. A file in a collector's queue is for that collector only.
 	Delivered []string  `json:"delivered,omitempty"`
 	Pending   []string  `json:"owed,omitempty"`
@@ -58,11 +58,11 @@ type Dead struct {
 //
 // A reason without a time gets the current time. The caller still owns the returned items. If B3
 // fails, the files are dead letters nevertheless, and the outbox retries the sync.
-func (q *Queue) SetAside(ctx context.Context, items []Item, whys []Reason) ([]Item, error) {
-	if err := q.o.enter(); err != nil {
+func (q *Queue) SetAside(ctx context.Context, items []Item, reasons []Reason) ([]Item, error) {
+	if err := q.o.beginCall(); err != nil {
 		return items, err
 	}
-	defer q.o.leave()
+	defer q.o.endCall()
 	if err := ctx.Err(); err != nil {
 		return items, err
 	}
@@ -70,25 +70,25 @@ func (q *Queue) SetAside(ctx context.Context, items []Item, whys []Reason) ([]It
 	if err != nil {
 		return items, fmt.Errorf("open dead letter directory: %w", err)
 	}
-	q.o.asides.RLock()
-	defer q.o.asides.RUnlock()
-	for i := range whys {
-		if whys[i].At.IsZero() {
-			whys[i].At = time.Now()
+	q.o.setAsideMu.RLock()
+	defer q.o.setAsideMu.RUnlock()
+	for i := range reasons {
+		if reasons[i].At.IsZero() {
+			reasons[i].At = time.Now()
 		}
 	}
-	if err := writeReasons(to.dir, items, whys); err != nil {
+	if err := writeReasons(to.dir, items, reasons); err != nil {
 		return items, fmt.Errorf("write dead letter reasons: %w", err)
 	}
 	disk.Crash(disk.PointDeadReason)
-	m := &move{source: q, to: to}
+	m := &move{source: q, target: to}
 	var left []Item
 	var errs []error
 	for _, it := range items {
 		err := q.dir.Rename(it.fileName(), to.dir.Dir, it.fileName())
 		switch {
 		case err == nil:
-			m.was, m.is = append(m.was, it), append(m.is, it)
+			m.before, m.after = append(m.before, it), append(m.after, it)
 		case errors.Is(err, fs.ErrNotExist):
 			q.forget(it)
 			errs = append(errs, disk.RemoveIfThere(to.dir, reasonName(it.ID, it.Name)))
@@ -97,30 +97,30 @@ func (q *Queue) SetAside(ctx context.Context, items []Item, whys []Reason) ([]It
 		}
 	}
 	disk.Crash(disk.PointDeadMoved)
-	return left, errors.Join(append(errs, q.o.sync(m))...)
+	return left, errors.Join(append(errs, q.o.syncMove(m))...)
 }
 
 // reasonName is the name of the reason beside a dead letter.
 func reasonName(id spool.ID, name string) string {
-	return strings.TrimSuffix(id.FileName(""), ".") + reasonMark + spool.FlatName(name)
+	return strings.TrimSuffix(id.FileName(""), ".") + reasonInfix + spool.FlatName(name)
 }
 
-const reasonMark = "-why."
+const reasonInfix = "-why."
 
 // writeReasons writes the reasons concurrently, because each needs a sync.
-func writeReasons(d disk.Dir, items []Item, whys []Reason) error {
+func writeReasons(d disk.Dir, items []Item, reasons []Reason) error {
 	errs := make([]error, len(items))
 	slots := make(chan struct{}, 32)
 	var wg sync.WaitGroup
 	for i, it := range items {
-		whys[i].At = whys[i].At.UTC()
-		text, err := json.MarshalIndent(whys[i], "", "  ")
+		reasons[i].At = reasons[i].At.UTC()
+		text, err := json.MarshalIndent(reasons[i], "", "  ")
 		if err != nil {
 			return err
 		}
 		slots <- struct{}{}
 		wg.Go(func() {
-			errs[i] = writeWhole(d, reasonName(it.ID, it.Name), append(text, '\n'))
+			errs[i] = writeSyncedFile(d, reasonName(it.ID, it.Name), append(text, '\n'))
 			<-slots
 		})
 	}
@@ -128,9 +128,9 @@ func writeReasons(d disk.Dir, items []Item, whys []Reason) error {
 	return errors.Join(errs...)
 }
 
-// writeWhole writes a small file and syncs its content. The name is durable after the next sync of
+// writeSyncedFile writes a small file and syncs its content. The name is durable after the next sync of
 // the directory.
-func writeWhole(d disk.Dir, name string, text []byte) error {
+func writeSyncedFile(d disk.Dir, name string, text []byte) error {
 	if err := disk.RemoveIfThere(d, name); err != nil {
 		return err
 	}
@@ -151,7 +151,7 @@ func writeWhole(d disk.Dir, name string, text []byte) error {
 func (o *Outbox) deadQueue(queue string, create bool) (*Queue, error) {
 	o.registry.mu.Lock()
 	defer o.registry.mu.Unlock()
-	if q := o.registry.deads[queue]; q != nil {
+	if q := o.registry.deadDirs[queue]; q != nil {
 		return q, nil
 	}
 	d, err := o.dirs.dead.Sub(queue, create)
@@ -164,13 +164,13 @@ func (o *Outbox) deadQueue(queue string, create bool) (*Queue, error) {
 		}
 	}
 	q := o.newQueue(queue, d, deadLetters)
-	o.registry.deads[queue] = q
+	o.registry.deadDirs[queue] = q
 	return q, nil
 }
 
-// dropReasons removes the reasons of former dead letters. Their move or removal must be durable
+// removeReasons removes the reasons of former dead letters. Their move or removal must be durable
 // first, so that no dead letter loses its reason. The next Open removes any reason that remains.
-func (q *Queue) dropReasons(items []Item) {
+func (q *Queue) removeReasons(items []Item) {
 	for _, it := range items {
 		if err := disk.RemoveIfThere(q.dir, reasonName(it.ID, it.Name)); err != nil {
 			q.o.log.Warn("cannot remove the reason file of a former dead letter", "item", it.ID, "name", it.Name, "err", err)
@@ -199,19 +199,19 @@ func (o *Outbox) EachDead(ctx context.Context, visit func(Dead) error) error {
 
 // EachSelectedDead is EachDead for the selected dead letters.
 func (o *Outbox) EachSelectedDead(ctx context.Context, selects DeadSelector, visit func(Dead) error) error {
-	o.asides.Lock()
-	//lint:ignore SA2001 what was set aside before the call is there now
-	o.asides.Unlock()
-	return o.eachDeadOf(ctx, selects, visit)
+	o.setAsideMu.Lock()
+	//lint:ignore SA2001 waits until earlier calls of SetAside have stored their dead letters
+	o.setAsideMu.Unlock()
+	return o.eachDeadNoWait(ctx, selects, visit)
 }
 
-// eachDeadOf is EachSelectedDead without the wait for calls of SetAside.
-func (o *Outbox) eachDeadOf(ctx context.Context, selects DeadSelector, visit func(Dead) error) error {
-	if err := o.enter(); err != nil {
+// eachDeadNoWait is EachSelectedDead without the wait for calls of SetAside.
+func (o *Outbox) eachDeadNoWait(ctx context.Context, selects DeadSelector, visit func(Dead) error) error {
+	if err := o.beginCall(); err != nil {
 		return err
 	}
-	defer o.leave()
-	for _, queue := range o.registry.deadQueues() {
+	defer o.endCall()
+	for _, queue := range o.registry.deadQueueNames() {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
@@ -224,7 +224,7 @@ func (o *Outbox) eachDeadOf(ctx context.Context, selects DeadSelector, visit fun
 
 func (o *Outbox) eachDeadIn(ctx context.Context, queue string, selects DeadSelector, visit func(Dead) error) error {
 	if queue == "" {
-		return o.eachOldDead(ctx, selects, visit)
+		return o.eachV1Dead(ctx, selects, visit)
 	}
 	dq, err := o.deadQueue(queue, false)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -233,17 +233,17 @@ func (o *Outbox) eachDeadIn(ctx context.Context, queue string, selects DeadSelec
 	if err != nil {
 		return err
 	}
-	var unseen []error // errors that do not stop the listing
+	var failed []error // errors that do not stop the listing
 	err = disk.Each(dq.dir, func(e disk.Entry) error {
 		epoch, seq, name, ok := spool.CutFileName(e.Name)
 		if !ok || !isMarker(e) && !e.Type.IsRegular() || !selects(DeadEntry{spool.ID{Spool: o.id, Epoch: epoch, Seq: seq}, name, queue}) {
 			return ctx.Err()
 		}
-		it, there, err := dq.look(waiting{key: keyOf(epoch, seq), name: e.Name, shared: isMarker(e)})
-		if !there {
-			if unseen = append(unseen, err); err == nil { // only a stale marker was left
-				dq.dropReasons([]Item{it})
-				o.registry.countDead(queue, -1)
+		it, exists, err := dq.loadItem(queueEntry{fileKey: keyOf(epoch, seq), name: e.Name, shared: isMarker(e)})
+		if !exists {
+			if failed = append(failed, err); err == nil { // only a stale marker was left
+				dq.removeReasons([]Item{it})
+				o.registry.addDeadCount(queue, -1)
 			}
 			return ctx.Err()
 		}
@@ -257,7 +257,7 @@ func (o *Outbox) eachDeadIn(ctx context.Context, queue string, selects DeadSelec
 		}
 		return errors.Join(visit(dead), ctx.Err())
 	})
-	return errors.Join(append(unseen, err)...)
+	return errors.Join(append(failed, err)...)
 }
 
 // deadBatch is how many dead letters are retried or removed together.
@@ -273,7 +273,7 @@ func (o *Outbox) Retry(ctx context.Context, match func(Dead) bool, admit func(in
 func (o *Outbox) RetrySelected(ctx context.Context, selects DeadSelector, match func(Dead) bool, admit func(intake.File) intake.File) (int, error) {
 	return o.eachDeadBatch(ctx, selects, match, func(queue string, ds []Dead) (int, error) {
 		if queue == "" {
-			return o.retryOld(ctx, ds, admit)
+			return o.retryV1Dead(ctx, ds, admit)
 		}
 		to, err := o.queue(queue)
 		if err != nil {
@@ -285,7 +285,7 @@ func (o *Outbox) RetrySelected(ctx context.Context, selects DeadSelector, match 
 		}
 		items := itemsOf(ds)
 		for i := range items {
-			items[i].Note = ds[i].Reason // tells the next owner whether the file is in doubt
+			items[i].Note = ds[i].Reason // shows the next owner whether the file is in doubt
 		}
 		moved, _, err := dq.Move(ctx, items, to)
 		for i := range moved {
@@ -305,7 +305,7 @@ func (o *Outbox) RemoveDead(ctx context.Context, match func(Dead) bool) (int, er
 func (o *Outbox) RemoveSelectedDead(ctx context.Context, selects DeadSelector, match func(Dead) bool) (int, error) {
 	return o.eachDeadBatch(ctx, selects, match, func(queue string, ds []Dead) (int, error) {
 		if queue == "" {
-			return o.removeOldDead(ds)
+			return o.removeV1Dead(ds)
 		}
 		dq, err := o.deadQueue(queue, false)
 		if err != nil {
@@ -319,23 +319,23 @@ func (o *Outbox) RemoveSelectedDead(ctx context.Context, selects DeadSelector, m
 				gone = append(gone, it)
 			}
 		}
-		o.registry.countDead(queue, -len(gone))
-		dq.dropReasons(gone)
+		o.registry.addDeadCount(queue, -len(gone))
+		dq.removeReasons(gone)
 		return len(gone), errors.Join(append(errs, err)...)
 	})
 }
 
 // eachDeadBatch reads the selected dead letters once and passes the matching ones to do, in batches.
 func (o *Outbox) eachDeadBatch(ctx context.Context, selects DeadSelector, match func(Dead) bool, do func(queue string, ds []Dead) (int, error)) (int, error) {
-	if err := o.enter(); err != nil {
+	if err := o.beginCall(); err != nil {
 		return 0, err
 	}
-	defer o.leave()
-	o.retries.Lock()
-	defer o.retries.Unlock()
+	defer o.endCall()
+	o.deadMu.Lock()
+	defer o.deadMu.Unlock()
 	total := 0
 	var errs []error
-	for _, queue := range o.registry.deadQueues() {
+	for _, queue := range o.registry.deadQueueNames() {
 		var ds []Dead // collected first: a directory that changes during a scan may return an entry twice
 		err := o.eachDeadIn(ctx, queue, selects, func(d Dead) error {
 			if match(d) {

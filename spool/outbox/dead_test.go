@@ -15,20 +15,20 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// withDead makes an outbox with one dead letter.
-func withDead(t *testing.T, name string, why Reason) (outboxDir, *Outbox, Item) {
+// outboxWithDeadLetter makes an outbox with one dead letter.
+func outboxWithDeadLetter(t *testing.T, name string, reason Reason) (outboxDir, *Outbox, Item) {
 	t.Helper()
 	d := newOutboxDir(t)
 	d.write(name, "text")
 	o := d.mustOpen()
 	it := mustPick(t, o, 1)[0]
-	mustSetAside(t, mustQueue(t, o, theQueue), why, it)
+	mustSetAside(t, mustQueue(t, o, testQueue), reason, it)
 	return d, o, it
 }
 
-func mustSetAside(t *testing.T, q *Queue, why Reason, items ...Item) {
+func mustSetAside(t *testing.T, q *Queue, reason Reason, items ...Item) {
 	t.Helper()
-	left, err := q.SetAside(t.Context(), items, slices.Repeat([]Reason{why}, len(items)))
+	left, err := q.SetAside(t.Context(), items, slices.Repeat([]Reason{reason}, len(items)))
 	if err != nil || len(left) > 0 {
 		t.Fatalf("left %v: %v", itemNames(left), err)
 	}
@@ -55,9 +55,9 @@ func mustRetry(t *testing.T, o *Outbox, n int) {
 func TestDeadLettersKeepTheirReason(t *testing.T) {
 	for _, name := range []string{"a", "a.json", "a-why.b", "-why.a", strings.Repeat("n", 195) + ".json"} {
 		t.Run(name[:min(20, len(name))], func(t *testing.T) {
-			why := Reason{Code: "bad-name", Reason: "no such luck", Cluster: "c", Collector: "x", Attempts: 3, At: time.Unix(5, 0).UTC()}
-			d, o, it := withDead(t, name, why)
-			all := []Dead{{ID: it.ID, Name: name, Queue: theQueue, Size: 4, MTime: it.MTime, Reason: why}}
+			reason := Reason{Code: "bad-name", Reason: "no such luck", Cluster: "c", Collector: "x", Attempts: 3, At: time.Unix(5, 0).UTC()}
+			d, o, it := outboxWithDeadLetter(t, name, reason)
+			all := []Dead{{ID: it.ID, Name: name, Queue: testQueue, Size: 4, MTime: it.MTime, Reason: reason}}
 			for range 2 {
 				if diff := cmp.Diff(all, mustListDead(t, o), cmpopts.IgnoreUnexported(Dead{})); diff != "" {
 					t.Error(diff)
@@ -68,7 +68,7 @@ func TestDeadLettersKeepTheirReason(t *testing.T) {
 				mustClose(t, o)
 				o = d.mustOpen()
 			}
-			if !isOver(mustQueue(t, o, theQueue), it) {
+			if !isSettled(mustQueue(t, o, testQueue), it) {
 				t.Error("its collector must remember it for ever")
 			}
 			for _, n := range []int{1, 0} {
@@ -77,7 +77,7 @@ func TestDeadLettersKeepTheirReason(t *testing.T) {
 				}
 			}
 			want(t, "dead", o.Stats().Dead, 0)
-			want(t, "left", d.names(".relay", "dead", theQueue), []string(nil))
+			want(t, "left", d.names(".relay", "dead", testQueue), []string(nil))
 			mustClose(t, o)
 			d.mustOpen()
 			want(t, "directories of dead letters", d.names(".relay", "dead"), []string(nil))
@@ -87,11 +87,11 @@ func TestDeadLettersKeepTheirReason(t *testing.T) {
 
 // Whoever removes the dead letters from before a list removes none that the list could not have.
 func TestAListWaitsForDeadLettersWithAnEarlierTime(t *testing.T) {
-	_, o, _ := withDead(t, "a", Reason{})
+	_, o, _ := outboxWithDeadLetter(t, "a", Reason{})
 	if at := mustListDead(t, o)[0].Reason.At; at.IsZero() {
 		t.Error("it has no time")
 	}
-	o.asides.RLock() // as while another is set aside
+	o.setAsideMu.RLock() // as while another is set aside
 	listed := make(chan error)
 	go func() { listed <- o.EachDead(t.Context(), func(Dead) error { return nil }) }()
 	select {
@@ -99,7 +99,7 @@ func TestAListWaitsForDeadLettersWithAnEarlierTime(t *testing.T) {
 		t.Fatalf("the list did not wait: %v", err)
 	case <-time.After(50 * time.Millisecond):
 	}
-	o.asides.RUnlock()
+	o.setAsideMu.RUnlock()
 	if err := <-listed; err != nil {
 		t.Error(err)
 	}
@@ -111,7 +111,7 @@ func TestDeadLettersOfSharedFilesDoNotWait(t *testing.T) {
 	d.write("a", "a")
 	d.write("b", "b")
 	o := d.mustOpen(mode(intake.Rename)) // both are ready at once
-	items := mustPickWith(t, o, 4, func(intake.File) intake.File { return send("c@x", "c@y") })[:2]
+	items := mustPickWith(t, o, 4, func(intake.File) intake.File { return routeTo("c@x", "c@y") })[:2]
 	mustFinishIn(t, mustQueue(t, o, "c@x"), items...)
 	mustSetAside(t, mustQueue(t, o, "c@y"), Reason{Code: "too-large"}, items[0])
 	if s := o.Stats(); s.Dead != 1 || s.Claimed != 1 {
@@ -127,7 +127,7 @@ func TestNothingIsSetAsideAfterTheContextEnded(t *testing.T) {
 	items := mustPick(t, o, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	left, err := mustQueue(t, o, theQueue).SetAside(ctx, items, []Reason{{Code: "x"}})
+	left, err := mustQueue(t, o, testQueue).SetAside(ctx, items, []Reason{{Code: "x"}})
 	if !errors.Is(err, context.Canceled) || len(left) != 1 {
 		t.Errorf("left %v: %v", itemNames(left), err)
 	}
@@ -142,7 +142,7 @@ func TestAWalkOverDeadLettersEndsWithItsVisitor(t *testing.T) {
 		d.write(name, name)
 	}
 	o := d.mustOpen()
-	mustSetAside(t, mustQueue(t, o, theQueue), Reason{Code: "x"}, mustPick(t, o, 3)...)
+	mustSetAside(t, mustQueue(t, o, testQueue), Reason{Code: "x"}, mustPick(t, o, 3)...)
 	errEnough, seen := errors.New("enough"), 0
 	err := o.EachDead(t.Context(), func(Dead) error {
 		if seen++; seen == 2 {
@@ -156,7 +156,7 @@ func TestAWalkOverDeadLettersEndsWithItsVisitor(t *testing.T) {
 }
 
 func TestARetriedFileIsBackInItsQueue(t *testing.T) {
-	d, o, it := withDead(t, "a", Reason{Code: "max-age"})
+	d, o, it := outboxWithDeadLetter(t, "a", Reason{Code: "max-age"})
 	mustRetry(t, o, 1)
 	again := mustPick(t, o, 1)[0]
 	if again.ID.Seq <= it.ID.Seq || mustRead(t, o, again) != "text" {
@@ -165,7 +165,7 @@ func TestARetriedFileIsBackInItsQueue(t *testing.T) {
 	if again.Since.Before(it.Since) {
 		t.Error("it would be given up for its age at once")
 	}
-	want(t, "dead after the retry", d.names(".relay", "dead", theQueue), []string(nil))
+	want(t, "dead after the retry", d.names(".relay", "dead", testQueue), []string(nil))
 	want(t, "dead", o.Stats().Dead, 0)
 	mustRetry(t, o, 0)
 	mustFinish(t, o, again)
@@ -176,7 +176,7 @@ func TestARetryIsForThoseWhoLackTheFile(t *testing.T) {
 	d.write("a", "text")
 	o := d.mustOpen(func(c *Config) { c.Archive = archive.path })
 	queues := []*Queue{mustQueue(t, o, "c@x"), mustQueue(t, o, "c@y"), mustQueue(t, o, "c@z")}
-	items := mustPickWith(t, o, 3, func(intake.File) intake.File { return send("c@x", "c@y", "c@z") })
+	items := mustPickWith(t, o, 3, func(intake.File) intake.File { return routeTo("c@x", "c@y", "c@z") })
 	mustFinishIn(t, queues[0], items[0])
 	mustSetAside(t, queues[1], Reason{Code: "x"}, items[0])
 	mustSetAside(t, queues[2], Reason{Code: "x"}, items[0])
@@ -202,8 +202,8 @@ func TestARetryIsForThoseWhoLackTheFile(t *testing.T) {
 }
 
 func TestADeadLetterWithoutItsReasonSaysSo(t *testing.T) {
-	d, o, it := withDead(t, "a", Reason{Code: "x"})
-	d.remove(".relay", "dead", theQueue, reasonName(it.ID, "a"))
+	d, o, it := outboxWithDeadLetter(t, "a", Reason{Code: "x"})
+	d.remove(".relay", "dead", testQueue, reasonName(it.ID, "a"))
 	if ds := mustListDead(t, o); len(ds) != 1 || ds[0].Reason.Reason == "" {
 		t.Errorf("listed as %+v", ds)
 	}
@@ -211,13 +211,13 @@ func TestADeadLetterWithoutItsReasonSaysSo(t *testing.T) {
 }
 
 func TestAReasonWithoutItsFileIsRemovedAtOpen(t *testing.T) {
-	d, o, it := withDead(t, "a.json", Reason{Code: "x"})
+	d, o, it := outboxWithDeadLetter(t, "a.json", Reason{Code: "x"})
 	mustClose(t, o)
 	// As a crash between B1 and B2 leaves it.
-	d.mkdir(".relay", "queues", theQueue)
-	d.rename(filepath.Join(".relay", "dead", theQueue, it.fileName()), filepath.Join(".relay", "queues", theQueue, it.fileName()))
+	d.mkdir(".relay", "queues", testQueue)
+	d.rename(filepath.Join(".relay", "dead", testQueue, it.fileName()), filepath.Join(".relay", "queues", testQueue, it.fileName()))
 	o = d.mustOpen()
-	want(t, "dead", d.names(".relay", "dead", theQueue), []string(nil))
+	want(t, "dead", d.names(".relay", "dead", testQueue), []string(nil))
 	want(t, "dead", o.Stats().Dead, 0)
 	if items := mustTake(t, o); len(items) != 1 || items[0].ID != it.ID {
 		t.Errorf("in the queue: %v", items)

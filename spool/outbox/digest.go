@@ -61,17 +61,17 @@ func parseDigestRecord(text string) (r digestRecord, ok bool) {
 // digestID identifies the record of a file. A shared file has one record for all its queues.
 // Other records also name the queue, because the copies of one file have the same id.
 type digestID struct {
-	key
+	fileKey
 	queue string // "" for a shared file
 }
 
 // digestIDOf returns the record id of a queue entry. body is "" unless the entry is a marker.
-func digestIDOf(queue string, k key, body string) digestID {
+func digestIDOf(queue string, k fileKey, body string) digestID {
 	if body == "" {
 		return digestID{k, queue}
 	}
 	epoch, seq, _, _ := spool.CutFileName(body + ".x")
-	return digestID{key: keyOf(epoch, seq)}
+	return digestID{fileKey: keyOf(epoch, seq)}
 }
 
 func (it Item) digestID() digestID { return digestIDOf(it.queue.name, it.key(), it.body) }
@@ -98,8 +98,8 @@ func (s digestStore) mayHave(id digestID) bool {
 	return id.epoch != s.o.ids.epoch || id.seq <= s.o.sealing.watermark.Load()
 }
 
-// announce raises the watermark. It must be called before the record is created.
-func (s digestStore) announce(id digestID) {
+// raiseWatermark raises the watermark. It must be called before the record is created.
+func (s digestStore) raiseWatermark(id digestID) {
 	for w := &s.o.sealing.watermark; id.epoch == s.o.ids.epoch; {
 		if old := w.Load(); old >= id.seq || w.CompareAndSwap(old, id.seq) {
 			return
@@ -107,8 +107,8 @@ func (s digestStore) announce(id digestID) {
 	}
 }
 
-// with calls do with the open directory. Without create, it returns fs.ErrNotExist if there is none.
-func (s digestStore) with(create bool, do func(disk.Dir) error) error {
+// withDir calls do with the open directory. Without create, it returns fs.ErrNotExist if there is none.
+func (s digestStore) withDir(create bool, do func(disk.Dir) error) error {
 	d, err := s.o.dirs.relay.Sub(digestsName, false)
 	if create && errors.Is(err, fs.ErrNotExist) {
 		if d, err = s.o.dirs.relay.Sub(digestsName, true); err != nil {
@@ -131,7 +131,7 @@ func (s digestStore) lookup(id digestID, mtime time.Time) (*spool.Digest, error)
 		return nil, nil
 	}
 	var text string
-	err := s.with(false, func(d disk.Dir) (err error) {
+	err := s.withDir(false, func(d disk.Dir) (err error) {
 		text, err = readDigestRecord(d, id.name())
 		return err
 	})
@@ -167,8 +167,8 @@ const spareInodes = 1024
 
 // put creates or replaces a record. The record is durable after the next sync.
 func (s digestStore) put(id digestID, r digestRecord) error {
-	s.announce(id)
-	return s.with(true, func(d disk.Dir) error {
+	s.raiseWatermark(id)
+	return s.withDir(true, func(d disk.Dir) error {
 		if sp, err := d.Space(); err == nil && sp.FreeInodes < min(spareInodes, sp.TotalInodes/4) {
 			return fmt.Errorf("too few free inodes: %w", syscall.ENOSPC)
 		}
@@ -180,7 +180,7 @@ func (s digestStore) put(id digestID, r digestRecord) error {
 			}
 		}
 		if disk.IsUnsupported(err) {
-			err = writeWhole(d, name, []byte(text))
+			err = writeSyncedFile(d, name, []byte(text))
 		}
 		return err
 	})
@@ -192,11 +192,11 @@ func (s digestStore) carry(from, to digestID) (carried bool, err error) {
 	if from == to || !s.mayHave(from) {
 		return false, nil
 	}
-	err = s.with(false, func(d disk.Dir) error {
+	err = s.withDir(false, func(d disk.Dir) error {
 		if _, err := d.Stat(from.name()); err != nil {
 			return err
 		}
-		s.announce(to)
+		s.raiseWatermark(to)
 		if d.Link(from.name(), d, to.name()) == nil {
 			return nil
 		}
@@ -205,7 +205,7 @@ func (s digestStore) carry(from, to digestID) (carried bool, err error) {
 	return err == nil, ignoreNotExist(err)
 }
 
-func (s digestStore) sync() error { return ignoreNotExist(s.with(false, disk.Dir.Sync)) }
+func (s digestStore) sync() error { return ignoreNotExist(s.withDir(false, disk.Dir.Sync)) }
 
 // remove removes the records of files that no longer exist under these ids. It ignores errors,
 // because removeOrphans cleans up after the next start.
@@ -213,7 +213,7 @@ func (s digestStore) remove(ids ...digestID) {
 	if !slices.ContainsFunc(ids, s.mayHave) {
 		return
 	}
-	_ = s.with(false, func(d disk.Dir) error {
+	_ = s.withDir(false, func(d disk.Dir) error {
 		for _, id := range ids {
 			if s.mayHave(id) {
 				_ = d.Remove(id.name())
@@ -226,11 +226,11 @@ func (s digestStore) remove(ids ...digestID) {
 // removeOrphans removes records of earlier runs that have no file. A crash, an older release or
 // an operator can leave such records.
 func (s digestStore) removeOrphans(ctx context.Context) error {
-	if err := s.o.enter(); err != nil {
+	if err := s.o.beginCall(); err != nil {
 		return err
 	}
-	defer s.o.leave()
-	return ignoreNotExist(s.with(false, func(d disk.Dir) error {
+	defer s.o.endCall()
+	return ignoreNotExist(s.withDir(false, func(d disk.Dir) error {
 		used, err := s.usedNames(ctx)
 		if err != nil {
 			return err
@@ -258,8 +258,8 @@ func (s digestStore) usedNames(ctx context.Context) (*nameFilter, error) {
 	for _, list := range []func() []*Queue{s.o.Queues, s.o.registry.openDeadQueues} {
 		for _, q := range list() {
 			err = errors.Join(err, disk.Each(q.dir, func(e disk.Entry) error {
-				if w, ok := waitingOf(e); ok && !w.shared {
-					used.add(digestIDOf(q.name, w.key, "").name())
+				if w, ok := parseEntry(e); ok && !w.shared {
+					used.add(digestIDOf(q.name, w.fileKey, "").name())
 				}
 				return ctx.Err()
 			}))

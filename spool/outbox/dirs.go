@@ -2,10 +2,8 @@ package outbox
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"sync"
-	"sync/atomic"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
@@ -49,7 +47,7 @@ func newSyncedDir(d disk.Dir) syncedDir { return syncedDir{d, &syncGroup{}} }
 func (d syncedDir) Unwrap() disk.Dir { return d.Dir }
 
 type syncGroup struct {
-	turn sync.Mutex // held while a sync runs
+	running sync.Mutex // held while a sync runs
 
 	mu   sync.Mutex
 	next *sharedSync // guarded by mu: the sync that has not started yet
@@ -73,8 +71,8 @@ func (d syncedDir) Sync() error {
 	g.next = s
 	g.mu.Unlock()
 
-	g.turn.Lock()
-	defer g.turn.Unlock()
+	g.running.Lock()
+	defer g.running.Unlock()
 	g.mu.Lock()
 	g.next = nil // this sync may miss the changes of later callers
 	g.mu.Unlock()
@@ -96,58 +94,4 @@ func syncQueues(qs []*Queue) error {
 	}
 	wg.Wait()
 	return errors.Join(errs...)
-}
-
-// reserveName is a directory of empty directories. On a full disk, removing one frees space for the
-// queue or marker that a claim needs. Without claims, no file could leave and free more space.
-const (
-	reserveName = "reserve"
-	reserved    = 8
-)
-
-type reserve struct {
-	relay disk.Dir
-	had   bool        // the reserve existed when the outbox was opened
-	used  atomic.Bool // part of the reserve was used or could not be created
-}
-
-// fill replenishes the reserve as far as free space allows, and reports whether the reserve
-// directory exists.
-func (r *reserve) fill() bool {
-	r.used.Store(false)
-	d, err := r.relay.Sub(reserveName, true)
-	is := err == nil
-	for i := 0; i < reserved && err == nil; i++ {
-		var spare disk.Dir
-		if spare, err = d.Sub(fmt.Sprint(i), true); err == nil {
-			_ = spare.Close() // nothing was written to it
-		}
-	}
-	if is {
-		_ = d.Close()
-	}
-	if disk.IsFull(err) {
-		r.used.Store(true) // the next Pick tries again
-	}
-	return is
-}
-
-// with calls do. If the disk is full, it frees parts of the reserve and retries.
-func (r *reserve) with(do func() error) error {
-	err := do()
-	if !disk.IsFull(err) {
-		return err
-	}
-	d, openErr := r.relay.Sub(reserveName, false)
-	if openErr != nil {
-		return err
-	}
-	defer func() { _ = d.Close() }()
-	for i := 0; i < reserved && disk.IsFull(err); i++ {
-		if d.RemoveSub(fmt.Sprint(i)) == nil {
-			r.used.Store(true)
-			err = do()
-		}
-	}
-	return err
 }

@@ -55,13 +55,13 @@ func (q *Queue) hasUnsealedSince(t time.Time) bool {
 	return false
 }
 
-// syncDraining syncs the waiting files of a draining queue, at most once per sealAnyway. It reports
+// syncDraining syncs the waiting files of a draining queue, at most once per sealDelayMoving. It reports
 // whether that replaces sealing, which is false for other queues and where a file system cannot be synced.
 func (s *sealer) syncDraining(q *Queue, now time.Time) bool {
 	if s.noSyncAll || !q.isDraining(now) {
 		return false
 	}
-	due := now.Add(-sealAnyway)
+	due := now.Add(-sealDelayMoving)
 	if s.syncedAt.After(due) || !s.isScanning(q) && !q.hasUnsealedSince(due) {
 		return true
 	}

@@ -10,16 +10,16 @@ import (
 
 func TestEpochsOfEarlierOpensAreKept(t *testing.T) {
 	d := newOutboxDir(t)
-	var drawn []uint64
+	var epochs []uint64
 	for i := range 6 {
 		o := d.mustOpen(mode(intake.Rename))
-		if !slices.Equal(o.ids.earlier, drawn) {
-			t.Fatalf("file says %x, want %x", o.ids.earlier, drawn)
+		if !slices.Equal(o.ids.earlier, epochs) {
+			t.Fatalf("file says %x, want %x", o.ids.earlier, epochs)
 		}
 		if i%2 == 0 { // a run that claims nothing leaves nothing to remember
 			d.write("a", "1")
 			mustPick(t, o, 1)
-			drawn = append(drawn, o.ids.epoch)
+			epochs = append(epochs, o.ids.epoch)
 		}
 		mustClose(t, o)
 	}

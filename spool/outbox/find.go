@@ -12,28 +12,28 @@ import (
 
 // Wanted is a query for a file by name or by id. For an id, Name holds the text of the id.
 type Wanted struct {
-	Name string
-	end  string // suffix of the matching queue entries; "" in a query by id
-	head string // prefix of the matching queue entries; "" in a query by name
-	id   spool.ID
+	Name   string
+	suffix string // suffix of the matching queue entries; "" in a query by id
+	prefix string // prefix of the matching queue entries; "" in a query by name
+	id     spool.ID
 }
 
 // Want parses a query. Text that is a valid id is treated as an id, even if a file has that name.
 func Want(text string) Wanted {
 	if id, err := spool.ParseID(text); err == nil {
-		return Wanted{Name: text, head: id.FileName(""), id: id}
+		return Wanted{Name: text, prefix: id.FileName(""), id: id}
 	}
-	return Wanted{Name: text, end: "." + spool.FlatName(text)}
+	return Wanted{Name: text, suffix: "." + spool.FlatName(text)}
 }
 
 // Is reports whether a file matches the query.
 func (w Wanted) Is(id spool.ID, name string) bool {
-	return w.head != "" && id == w.id || w.end != "" && name == w.Name
+	return w.prefix != "" && id == w.id || w.suffix != "" && name == w.Name
 }
 
-// may is a cheap pre-filter on the name of a directory entry.
-func (w Wanted) may(name string) bool {
-	return strings.HasPrefix(name, w.head) && strings.HasSuffix(name, w.end)
+// mayMatch is a cheap pre-filter on the name of a directory entry.
+func (w Wanted) mayMatch(name string) bool {
+	return strings.HasPrefix(name, w.prefix) && strings.HasSuffix(name, w.suffix)
 }
 
 // Place is the location of a queued file.
@@ -47,16 +47,16 @@ type Place struct {
 // Find calls visit for each queue entry that matches want, and stops if visit returns an error. It
 // scans all queues without blocking Take, so it may miss a file that is moved during the call.
 func (o *Outbox) Find(ctx context.Context, want Wanted, visit func(Place) error) error {
-	if err := o.enter(); err != nil {
+	if err := o.beginCall(); err != nil {
 		return err
 	}
-	defer o.leave()
+	defer o.endCall()
 	for _, q := range o.Queues() {
 		if q.Empty() {
 			continue
 		}
 		err := disk.Each(q.dir, func(e disk.Entry) error {
-			if !want.may(e.Name) {
+			if !want.mayMatch(e.Name) {
 				return ctx.Err()
 			}
 			epoch, seq, name, ok := spool.CutFileName(e.Name)
@@ -75,7 +75,7 @@ func (o *Outbox) Find(ctx context.Context, want Wanted, visit func(Place) error)
 
 // FindDead calls visit for each dead letter that matches want.
 func (o *Outbox) FindDead(ctx context.Context, want Wanted, visit func(Dead) error) error {
-	return o.eachDeadOf(ctx, func(e DeadEntry) bool { return want.Is(e.ID, e.Name) }, visit)
+	return o.eachDeadNoWait(ctx, func(e DeadEntry) bool { return want.Is(e.ID, e.Name) }, visit)
 }
 
 // Why returns the reason why a file in the outbox has not been claimed. See [intake.Finder.Why].

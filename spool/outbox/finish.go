@@ -20,8 +20,8 @@ import (
 // a failed sync. No item is settled then, and the same call with the same items resumes the work.
 //
 // After a crash before the removal, the file is sent again and gets the same receipt. A crash
-// between the removal and the sync may or may not leave the file. No collector is told that an id
-// is settled before the sync. The body of a shared file is durably removed before its last marker,
+// between the removal and the sync may or may not leave the file. No watermark passes an id
+// before the sync. The body of a shared file is durably removed before its last marker,
 // so a crash never leaves a body without a marker.
 func (q *Queue) Finish(ctx context.Context, items []Item) ([]error, error) {
 	return q.remove(ctx, items, true)
@@ -36,10 +36,10 @@ func (q *Queue) Drop(ctx context.Context, items []Item) ([]error, error) {
 func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]error, error) {
 	errs := make([]error, len(items))
 	o := q.o
-	if err := o.enter(); err != nil {
+	if err := o.beginCall(); err != nil {
 		return errs, err
 	}
-	defer o.leave()
+	defer o.endCall()
 	disk.Crash(disk.PointBeforeRemove)
 	last := make([]bool, len(items)) // this queue removes the content
 	for i, it := range items {
@@ -47,7 +47,7 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 			errs[i] = q.checkSent(it)
 		}
 		if errs[i] == nil {
-			last[i], errs[i] = q.leave(it)
+			last[i], errs[i] = q.releaseMarker(it)
 		}
 	}
 	if err := o.removeLast(q, items, last, errs, delivered); err != nil {
@@ -72,10 +72,10 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 }
 
 // checkSent verifies that the file is still the one that was sent. A missing file was removed by an
-// earlier call. If Item.alone is set, a stat is sufficient.
+// earlier call. If Item.exclusive is set, a stat is sufficient.
 func (q *Queue) checkSent(it Item) error {
-	if it.alone {
-		d, name := q.place(it)
+	if it.exclusive {
+		d, name := q.locate(it)
 		st, err := d.Stat(name)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
@@ -83,7 +83,7 @@ func (q *Queue) checkSent(it Item) error {
 		if err != nil {
 			return err
 		}
-		return it.isStill(st)
+		return it.checkUnchanged(st)
 	}
 	f, st, err := q.open(it)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -93,7 +93,7 @@ func (q *Queue) checkSent(it Item) error {
 		return err
 	}
 	defer func() { _ = f.Close() }()
-	if err := it.isStill(st); err != nil {
+	if err := it.checkUnchanged(st); err != nil {
 		return err
 	}
 	busy, err := f.Writer()
@@ -106,15 +106,15 @@ func (q *Queue) checkSent(it Item) error {
 	return err
 }
 
-// leave removes the item's marker unless it is the last one. It reports whether this queue must
+// releaseMarker removes the item's marker unless it is the last one. It reports whether this queue must
 // remove the file's content.
-func (q *Queue) leave(it Item) (last bool, err error) {
+func (q *Queue) releaseMarker(it Item) (last bool, err error) {
 	if !it.Shared() {
 		return true, nil
 	}
 	// Without the lock, two queues could each see the other's marker and leak the body.
-	q.o.removing.Lock()
-	defer q.o.removing.Unlock()
+	q.o.markerMu.Lock()
+	defer q.o.markerMu.Unlock()
 	st, err := q.dir.Stat(it.fileName())
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil // removed by an earlier call
@@ -132,25 +132,25 @@ func (o *Outbox) removeLast(q *Queue, items []Item, last []bool, errs []error, d
 		to = nil
 	}
 	if to != nil {
-		if err := to.hold(o.dirs.shared.Dir); err != nil {
+		if err := to.acquire(o.dirs.shared.Dir); err != nil {
 			return err
 		}
-		defer to.using.RUnlock()
+		defer to.mu.RUnlock()
 		if err := to.copyAll(q, items, last, errs); err != nil {
 			return err
 		}
 	}
 	remove := func(i int) {
 		if last[i] && errs[i] == nil {
-			errs[i] = o.removeBytes(q, items[i], to)
+			errs[i] = o.removeContent(q, items[i], to)
 		}
 	}
-	if to != nil && !to.elsewhere { // sequential, so that the first file with a name keeps it
+	if to != nil && !to.needsCopy { // sequential, so that the first file with a name keeps it
 		for i := range items {
 			remove(i)
 		}
 	} else {
-		o.sideBySide(len(items), remove)
+		o.forEachConcurrently(len(items), remove)
 	}
 	removed, shared := 0, 0
 	for i, it := range items {
@@ -182,18 +182,18 @@ func (o *Outbox) removeLast(q *Queue, items []Item, last []bool, errs []error, d
 	return nil
 }
 
-// removeBytes removes a file's content or renames it into the archive. If the archive needs copies,
+// removeContent removes a file's content or renames it into the archive. If the archive needs copies,
 // the copy already exists.
-func (o *Outbox) removeBytes(q *Queue, it Item, to *archive) error {
-	d, name := q.place(it)
+func (o *Outbox) removeContent(q *Queue, it Item, to *archive) error {
+	d, name := q.locate(it)
 	var err error
-	if to != nil && !to.elsewhere {
+	if to != nil && !to.needsCopy {
 		err = to.move(d, name, it)
 	} else {
 		err = d.Remove(name)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		if _, there := d.Stat(name); there == nil {
+		if _, exists := d.Stat(name); exists == nil {
 			return fmt.Errorf("archive: %w", err) // the archive was just removed
 		}
 		return nil
@@ -204,15 +204,15 @@ func (o *Outbox) removeBytes(q *Queue, it Item, to *archive) error {
 	return err
 }
 
-// removers is the number of files that a single call removes concurrently. A removal blocks on a
+// maxRemovers is the number of files that a single call removes concurrently. A removal blocks on a
 // network file system, and where freed blocks are discarded synchronously (the mount option discard
 // without a journal).
-const removers = 16
+const maxRemovers = 16
 
-// sideBySide concurrently calls do for each i in [0, n). All calls share one limit on extra
+// forEachConcurrently concurrently calls do for each i in [0, n). All calls share one limit on extra
 // goroutines, because each occupies a thread while the disk stalls, and every request to every
 // collector can cause a call.
-func (o *Outbox) sideBySide(n int, do func(i int)) {
+func (o *Outbox) forEachConcurrently(n int, do func(i int)) {
 	var next atomic.Int64
 	work := func() {
 		for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {

@@ -24,19 +24,19 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-var errFire = errors.New("disk on fire")
+var errInjected = errors.New("disk on fire")
 
-// on has an outbox work on a disk that can fail.
-func on(fd *disktest.Disk) func(*Config) { return func(c *Config) { c.OpenDir = fd.Open } }
+// withDisk has an outbox work on a disk that can fail.
+func withDisk(sim *disktest.Disk) func(*Config) { return func(c *Config) { c.OpenDir = sim.Open } }
 
 func TestFinishRefusesAChangedFile(t *testing.T) {
 	needLinux(t)
 	d := newOutboxDir(t)
-	f := d.openFor("a", os.O_CREATE)
+	f := d.openForWriting("a", os.O_CREATE)
 	appendTo(t, f, "1")
 	d.write("b", "1")
 	o := d.mustOpen(mode(intake.Rename))
-	q := mustQueue(t, o, theQueue)
+	q := mustQueue(t, o, testQueue)
 	items := mustPick(t, o, 2)
 	slices.SortFunc(items, func(x, y Item) int { return cmp.Compare(x.Name, y.Name) })
 	if errs, err := q.Finish(t.Context(), items); !errors.Is(errs[0], ErrBusy) || errs[1] != nil || err != nil {
@@ -64,27 +64,27 @@ func TestFinishRefusesAChangedFile(t *testing.T) {
 
 func TestManyFilesCostOneSyncOfEachDirectory(t *testing.T) {
 	d := newOutboxDir(t)
-	fd := disktest.New(t)
+	sim := disktest.New(t)
 	for i := range 256 {
 		d.write(string(rune('A'+i/16))+string(rune('a'+i%16)), "x")
 	}
-	o := d.mustOpen(mode(intake.Rename), on(fd))
-	q, other := mustQueue(t, o, theQueue), mustQueue(t, o, "c@y")
+	o := d.mustOpen(mode(intake.Rename), withDisk(sim))
+	q, other := mustQueue(t, o, testQueue), mustQueue(t, o, "c@y")
 	o.ids.end(o.ids.begin()) // the first one is noted
-	fd.Reset()
+	sim.Reset()
 	items := mustPick(t, o, 256)
-	want(t, "syncs for a claim of 256", syncsOf(fd), []string{theQueue})
+	want(t, "syncs for a claim of 256", syncsOf(sim), []string{testQueue})
 	moved := mustMove(t, q, other, items[:100]...)
-	fd.Reset()
+	sim.Reset()
 	mustFinishIn(t, q, items[100:]...)
 	mustFinishIn(t, other, moved...)
-	want(t, "syncs for two queues", syncsOf(fd), []string{theQueue, "c@y"})
+	want(t, "syncs for two queues", syncsOf(sim), []string{testQueue, "c@y"})
 }
 
 // syncsOf names the directories and files that were synced.
-func syncsOf(fd *disktest.Disk) []string {
+func syncsOf(sim *disktest.Disk) []string {
 	var names []string
-	for _, op := range fd.Ops() {
+	for _, op := range sim.Ops() {
 		if strings.HasSuffix(op.Kind, "sync") {
 			names = append(names, strings.TrimSuffix(filepath.Base(op.Dir)+"/"+op.Name, "/"))
 		}
@@ -94,59 +94,59 @@ func syncsOf(fd *disktest.Disk) []string {
 
 func TestFinishGoesOnAfterAFailedSync(t *testing.T) {
 	d := newOutboxDir(t)
-	fd := disktest.New(t)
+	sim := disktest.New(t)
 	d.write("a", "1")
-	o := d.mustOpen(on(fd))
+	o := d.mustOpen(withDisk(sim))
 	it := mustPick(t, o, 1)[0]
-	q := mustQueue(t, o, theQueue)
-	fd.FailWhen(func(op disktest.Op) error {
+	q := mustQueue(t, o, testQueue)
+	sim.FailWhen(func(op disktest.Op) error {
 		if op.Kind == "dirsync" {
-			return errFire
+			return errInjected
 		}
 		return nil
 	})
-	if _, err := q.Finish(t.Context(), []Item{it}); !errors.Is(err, errFire) {
+	if _, err := q.Finish(t.Context(), []Item{it}); !errors.Is(err, errInjected) {
 		t.Errorf("got %v", err)
 	}
-	if isOver(q, it) {
+	if isSettled(q, it) {
 		t.Errorf("marks passed a removal that is not durable: %v", marksOf(q, true))
 	}
-	fd.FailWhen(nil)
+	sim.FailWhen(nil)
 	mustFinish(t, o, it)
-	if !isOver(q, it) {
+	if !isSettled(q, it) {
 		t.Errorf("marks %v", marksOf(q, true))
 	}
 }
 
 func TestFinishedFilesGoToTheArchive(t *testing.T) {
-	for _, queues := range [][]string{{theQueue}, {theQueue, "c@y"}} {
-		for _, elsewhere := range []bool{false, true} {
+	for _, queues := range [][]string{{testQueue}, {testQueue, "c@y"}} {
+		for _, needsCopy := range []bool{false, true} {
 			name := "on the same file system"
-			if elsewhere {
+			if needsCopy {
 				name = "on another file system"
 			}
-			t.Run(name+" from "+strings.Join(queues, " and "), func(t *testing.T) { archiveThree(t, queues, elsewhere) })
+			t.Run(name+" from "+strings.Join(queues, " and "), func(t *testing.T) { archiveThree(t, queues, needsCopy) })
 		}
 	}
 }
 
-func archiveThree(t *testing.T, queues []string, elsewhere bool) {
+func archiveThree(t *testing.T, queues []string, needsCopy bool) {
 	d, archive := newOutboxDir(t), newOutboxDir(t)
-	fd := disktest.New(t)
-	if elsewhere {
-		fd.FailWhen(crossDevice)
+	sim := disktest.New(t)
+	if needsCopy {
+		sim.FailWhen(crossDevice)
 	}
-	o := d.mustOpen(mode(intake.Rename), on(fd), func(c *Config) { c.Archive = archive.path })
-	want(t, "archive elsewhere", o.archive.elsewhere, elsewhere)
+	o := d.mustOpen(mode(intake.Rename), withDisk(sim), func(c *Config) { c.Archive = archive.path })
+	want(t, "archive elsewhere", o.archive.needsCopy, needsCopy)
 	mtime := time.Date(2001, 2, 3, 4, 5, 6, 7000, time.UTC)
 	texts := map[string]string{}
 	for i, text := range []string{"first", "second", "third"} {
 		d.write("a", text)
-		if err := os.Chtimes(d.at("a"), time.Time{}, mtime); err != nil {
+		if err := os.Chtimes(d.join("a"), time.Time{}, mtime); err != nil {
 			t.Fatal(err)
 		}
 		o.Rescan()
-		it := mustPickWith(t, o, len(queues), func(intake.File) intake.File { return send(queues...) })[0]
+		it := mustPickWith(t, o, len(queues), func(intake.File) intake.File { return routeTo(queues...) })[0]
 		texts[archiveNames(it)[min(i, 1)]] = text
 		for n, name := range queues {
 			want(t, "files in the archive", len(archive.names()), i)
@@ -158,11 +158,11 @@ func archiveThree(t *testing.T, queues []string, elsewhere bool) {
 	}
 	want(t, "files in the archive", len(archive.names()), 3)
 	for name, text := range texts {
-		got, err := os.ReadFile(archive.at(name))
+		got, err := os.ReadFile(archive.join(name))
 		if err != nil || string(got) != text {
 			t.Errorf("%s: %q, %v; archive %v", name, got, err, archive.names())
 		}
-		if fi, err := os.Stat(archive.at(name)); err != nil || !fi.ModTime().Equal(mtime) {
+		if fi, err := os.Stat(archive.join(name)); err != nil || !fi.ModTime().Equal(mtime) {
 			t.Errorf("%s: %v, %v", name, fi, err)
 		}
 	}
@@ -181,7 +181,7 @@ func TestAnArchiveThatIsMadeAgainIsUsed(t *testing.T) {
 	if err := os.RemoveAll(archive.path); err != nil {
 		t.Fatal(err)
 	}
-	q := mustQueue(t, o, theQueue)
+	q := mustQueue(t, o, testQueue)
 	if _, err := q.Finish(t.Context(), []Item{it}); !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "archive") {
 		t.Errorf("got %v without an archive", err)
 	}
@@ -191,7 +191,7 @@ func TestAnArchiveThatIsMadeAgainIsUsed(t *testing.T) {
 	if _, err := q.Finish(t.Context(), []Item{it}); !errors.Is(err, disk.ErrLink) {
 		t.Errorf("got %v with a link in its place", err)
 	}
-	if isOver(q, it) {
+	if isSettled(q, it) {
 		t.Error("a file that is not in the archive counts as removed")
 	}
 	if err := errors.Join(os.Remove(archive.path), os.Mkdir(archive.path, 0o750)); err != nil {
@@ -199,7 +199,7 @@ func TestAnArchiveThatIsMadeAgainIsUsed(t *testing.T) {
 	}
 	mustFinish(t, o, it)
 	want(t, "archive", archive.names(), []string{"a"})
-	want(t, "queue", d.names(".relay", "queues", theQueue), []string(nil))
+	want(t, "queue", d.names(".relay", "queues", testQueue), []string(nil))
 }
 
 // crossDevice fails the move into the archive that open tries, as those between file
@@ -213,19 +213,19 @@ func crossDevice(op disktest.Op) error {
 
 func TestACopyInTheArchiveIsNotMadeTwice(t *testing.T) {
 	d, archive := newOutboxDir(t), newOutboxDir(t)
-	fd := disktest.New(t)
-	fd.FailWhen(crossDevice)
+	sim := disktest.New(t)
+	sim.FailWhen(crossDevice)
 	d.write("a", "text")
-	o := d.mustOpen(on(fd), func(c *Config) { c.Archive = archive.path })
+	o := d.mustOpen(withDisk(sim), func(c *Config) { c.Archive = archive.path })
 	it := mustPick(t, o, 1)[0]
-	fd.FailWhen(func(op disktest.Op) error {
+	sim.FailWhen(func(op disktest.Op) error {
 		if op.Kind == "remove" && op.Name == it.fileName() {
-			return errFire
+			return errInjected
 		}
 		return nil
 	})
-	mustNotFinish(t, o, it, errFire)
-	fd.FailWhen(nil)
+	mustNotFinish(t, o, it, errInjected)
+	sim.FailWhen(nil)
 	mustFinish(t, o, it)
 	want(t, "archive", archive.names(), []string{"a"})
 }
@@ -236,23 +236,23 @@ func TestACopyInTheArchiveIsNotMadeTwice(t *testing.T) {
 // its writer is done.
 func TestWriterThatWasOpeningTheFileWhenItWasClaimed(t *testing.T) {
 	needLinux(t)
-	d, fd := newOutboxDir(t), disktest.New(t)
-	o := d.mustOpen(watched, on(fd))
+	d, sim := newOutboxDir(t), disktest.New(t)
+	o := d.mustOpen(watched, withDisk(sim))
 	mustPickNothing(t, o)
 	var late *os.File
-	fd.FailWhen(func(op disktest.Op) error {
-		if op.Kind == "dirsync" && filepath.Base(op.Dir) == theQueue && late == nil {
-			late = d.openFor(filepath.Join(".relay", "queues", theQueue, d.names(".relay", "queues", theQueue)[0]), os.O_APPEND)
+	sim.FailWhen(func(op disktest.Op) error {
+		if op.Kind == "dirsync" && filepath.Base(op.Dir) == testQueue && late == nil {
+			late = d.openForWriting(filepath.Join(".relay", "queues", testQueue, d.names(".relay", "queues", testQueue)[0]), os.O_APPEND)
 		}
 		return nil
 	})
 	d.moveIn("a", "1")
 	mustStay(t, o, "a", intake.HasWriter)
-	first := claimsDrawn(o)
+	first := seqsAllocated(o)
 	appendTo(t, late, "2")
 	_ = late.Close()
 	it := mustPick(t, o, 1)[0]
-	if got := mustRead(t, o, it); got != "12" || claimsDrawn(o) == first {
+	if got := mustRead(t, o, it); got != "12" || seqsAllocated(o) == first {
 		t.Errorf("%s has %q", it.ID, got)
 	}
 	mustFinish(t, o, it)
@@ -264,14 +264,14 @@ func TestAClaimThatCantGoBackWaitsForItsWriter(t *testing.T) {
 	for _, c := range []struct {
 		queues []string
 		moved  string // where the file is when this directory is synced
-	}{{[]string{theQueue}, theQueue}, {[]string{theQueue, "c@y"}, sharedName}} {
-		d, fd := newOutboxDir(t), disktest.New(t)
-		o := d.mustOpen(watched, on(fd))
+	}{{[]string{testQueue}, testQueue}, {[]string{testQueue, "c@y"}, sharedName}} {
+		d, sim := newOutboxDir(t), disktest.New(t)
+		o := d.mustOpen(watched, withDisk(sim))
 		mustPickNothing(t, o)
 		d.write(".making", "early")
-		f := d.openFor(".making", os.O_APPEND)
+		f := d.openForWriting(".making", os.O_APPEND)
 		newer := false
-		fd.FailWhen(func(op disktest.Op) error {
+		sim.FailWhen(func(op disktest.Op) error {
 			if op.Kind == "dirsync" && filepath.Base(op.Dir) == c.moved && !newer {
 				newer = true
 				d.write("a", "newer")
@@ -279,7 +279,7 @@ func TestAClaimThatCantGoBackWaitsForItsWriter(t *testing.T) {
 			return nil
 		})
 		d.rename(".making", "a")
-		admit := func(intake.File) intake.File { return send(c.queues...) }
+		admit := func(intake.File) intake.File { return routeTo(c.queues...) }
 		for _, it := range mustPickWith(t, o, len(c.queues), admit) {
 			if got := mustRead(t, o, it); got != "newer" {
 				t.Fatalf("%q was handed out under its writer", got)
@@ -297,37 +297,37 @@ func TestAClaimThatCantGoBackWaitsForItsWriter(t *testing.T) {
 
 // outboxWithWriter opens an outbox on a faulty disk, and moves file a into it that
 // f still writes to.
-func outboxWithWriter(t *testing.T) (d outboxDir, fd *disktest.Disk, o *Outbox, f *os.File) {
+func outboxWithWriter(t *testing.T) (d outboxDir, sim *disktest.Disk, o *Outbox, f *os.File) {
 	t.Helper()
 	needLinux(t)
-	d, fd = newOutboxDir(t), disktest.New(t)
-	o = d.mustOpen(watched, on(fd))
+	d, sim = newOutboxDir(t), disktest.New(t)
+	o = d.mustOpen(watched, withDisk(sim))
 	mustPickNothing(t, o)
 	d.write(".making", "1")
-	f = d.openFor(".making", os.O_APPEND)
+	f = d.openForWriting(".making", os.O_APPEND)
 	d.rename(".making", "a")
-	return d, fd, o, f
+	return d, sim, o, f
 }
 
 // The id of a claim that went back is over. So a power cut must not bring the
 // claim back.
 func TestClaimThatWentBackStaysAway(t *testing.T) {
-	d, fd, o, f := outboxWithWriter(t)
+	d, sim, o, f := outboxWithWriter(t)
 	mustStay(t, o, "a", intake.HasWriter)
-	fd.CutPower()
+	sim.CutPower()
 	_ = o.Close()
-	fd.Restore(nil, d.path)
+	sim.Restore(nil, d.path)
 	_ = f.Close()
-	want(t, "claims", d.names(".relay", "queues", theQueue), []string(nil))
+	want(t, "claims", d.names(".relay", "queues", testQueue), []string(nil))
 	want(t, "outbox", d.names(), []string{"a"})
 }
 
 // When the sync of the outbox fails, the next Pick makes up for it before it syncs
 // the claims.
 func TestClaimThatWentBackIsSyncedInOrder(t *testing.T) {
-	d, fd, o, f := outboxWithWriter(t)
+	d, sim, o, f := outboxWithWriter(t)
 	failed := false
-	fd.FailWhen(func(op disktest.Op) error {
+	sim.FailWhen(func(op disktest.Op) error {
 		if failed || op.Kind != "dirsync" || op.Dir != d.path {
 			return nil
 		}
@@ -338,10 +338,10 @@ func TestClaimThatWentBackIsSyncedInOrder(t *testing.T) {
 		_, err := o.Pick(t.Context(), 256, admitAll)
 		return err, err != nil
 	})
-	fd.Reset()
+	sim.Reset()
 	mustStay(t, o, "a", intake.HasWriter)
-	synced := syncsOf(fd)
-	want(t, "synced", synced[:min(2, len(synced))], []string{filepath.Base(d.path), theQueue})
+	synced := syncsOf(sim)
+	want(t, "synced", synced[:min(2, len(synced))], []string{filepath.Base(d.path), testQueue})
 	_ = f.Close()
 }
 
@@ -353,35 +353,35 @@ func TestTheArchiveKeepsTheEndingsOfATakenName(t *testing.T) {
 // A copy takes no room that others on the disk of the archive may need. The file stays where it is, and is over for nobody.
 func TestAnArchiveLeavesRoomOnItsDisk(t *testing.T) {
 	d, archive := newOutboxDir(t), newOutboxDir(t)
-	fd := disktest.New(t)
-	fd.FailWhen(crossDevice)
-	o := d.mustOpen(mode(intake.Rename), on(fd), func(c *Config) { c.Archive = archive.path })
+	sim := disktest.New(t)
+	sim.FailWhen(crossDevice)
+	o := d.mustOpen(mode(intake.Rename), withDisk(sim), func(c *Config) { c.Archive = archive.path })
 	d.write("a", "12345")
 	it := mustPick(t, o, 1)[0]
-	fd.SetSpace(func(disk.Space) disk.Space { return disk.Space{FreeBytes: 14, TotalBytes: 1000} })
-	q := mustQueue(t, o, theQueue)
-	if errs, err := q.Finish(t.Context(), []Item{it}); err != nil || !errors.Is(errs[0], spool.ErrFull) || isOver(q, it) {
-		t.Errorf("got %v, %v, over %v", errs, err, isOver(q, it))
+	sim.SetSpace(func(disk.Space) disk.Space { return disk.Space{FreeBytes: 14, TotalBytes: 1000} })
+	q := mustQueue(t, o, testQueue)
+	if errs, err := q.Finish(t.Context(), []Item{it}); err != nil || !errors.Is(errs[0], spool.ErrFull) || isSettled(q, it) {
+		t.Errorf("got %v, %v, over %v", errs, err, isSettled(q, it))
 	}
-	fd.SetSpace(func(disk.Space) disk.Space { return disk.Space{FreeBytes: 15, TotalBytes: 1000} })
+	sim.SetSpace(func(disk.Space) disk.Space { return disk.Space{FreeBytes: 15, TotalBytes: 1000} })
 	mustFinish(t, o, it)
 	want(t, "archive", archive.names(), []string{"a"})
 }
 
-// slowDir is a directory whose files are removed only once several are being removed.
-type slowDir struct {
+// barrierDir is a directory whose files are removed only once several are being removed.
+type barrierDir struct {
 	disk.Dir
 	removing *sync.WaitGroup
 }
 
-func (d slowDir) Unwrap() disk.Dir { return d.Dir }
+func (d barrierDir) Unwrap() disk.Dir { return d.Dir }
 
-func (d slowDir) Sub(name string, create bool) (disk.Dir, error) {
+func (d barrierDir) Sub(name string, create bool) (disk.Dir, error) {
 	sub, err := d.Dir.Sub(name, create)
-	return slowDir{sub, d.removing}, err
+	return barrierDir{sub, d.removing}, err
 }
 
-func (d slowDir) Remove(name string) error {
+func (d barrierDir) Remove(name string) error {
 	if _, _, _, isFile := spool.CutFileName(name); isFile {
 		d.removing.Done()
 		d.removing.Wait()
@@ -393,38 +393,38 @@ func (d slowDir) Remove(name string) error {
 func TestFilesAreRemovedSideBySide(t *testing.T) {
 	d := newOutboxDir(t)
 	var removing sync.WaitGroup
-	removing.Add(removers)
-	for i := range removers {
+	removing.Add(maxRemovers)
+	for i := range maxRemovers {
 		d.write(fmt.Sprint(i), "text")
 	}
 	o := d.mustOpen(func(c *Config) {
 		c.OpenDir = func(path string) (disk.Dir, error) {
 			dir, err := disk.Open(path)
-			return slowDir{dir, &removing}, err
+			return barrierDir{dir, &removing}, err
 		}
 	})
-	mustFinish(t, o, mustPick(t, o, removers)...)
-	want(t, "queue", d.names(".relay", "queues", theQueue), []string(nil))
+	mustFinish(t, o, mustPick(t, o, maxRemovers)...)
+	want(t, "queue", d.names(".relay", "queues", testQueue), []string(nil))
 }
 
 // stuckDir is a directory that removes nothing until it is let go on.
 type stuckDir struct {
 	disk.Dir
 	removing *atomic.Int32
-	goOn     chan struct{}
+	release  chan struct{}
 }
 
 func (d stuckDir) Unwrap() disk.Dir { return d.Dir }
 
 func (d stuckDir) Sub(name string, create bool) (disk.Dir, error) {
 	sub, err := d.Dir.Sub(name, create)
-	return stuckDir{sub, d.removing, d.goOn}, err
+	return stuckDir{sub, d.removing, d.release}, err
 }
 
 func (d stuckDir) Remove(name string) error {
 	if _, _, _, isFile := spool.CutFileName(name); isFile {
 		d.removing.Add(1)
-		<-d.goOn
+		<-d.release
 	}
 	return d.Dir.Remove(name)
 }
@@ -434,27 +434,27 @@ func (d stuckDir) Remove(name string) error {
 func TestRemovalsHoldFewThreads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const calls = 8
-		d, removing, goOn := newOutboxDir(t), new(atomic.Int32), make(chan struct{})
-		for i := range calls * removers {
+		d, removing, release := newOutboxDir(t), new(atomic.Int32), make(chan struct{})
+		for i := range calls * maxRemovers {
 			d.write(fmt.Sprint(i), "text")
 		}
 		o := d.mustOpen(mode(intake.Rename), func(c *Config) {
 			c.OpenDir = func(path string) (disk.Dir, error) {
 				dir, err := disk.Open(path)
-				return stuckDir{dir, removing, goOn}, err
+				return stuckDir{dir, removing, release}, err
 			}
 		})
 		var wg sync.WaitGroup
-		for items := range slices.Chunk(mustPick(t, o, calls*removers), removers) {
+		for items := range slices.Chunk(mustPick(t, o, calls*maxRemovers), maxRemovers) {
 			wg.Go(func() { mustFinish(t, o, items...) })
 		}
 		synctest.Wait()
-		if n := removing.Load(); n < calls || n >= calls+removers {
+		if n := removing.Load(); n < calls || n >= calls+maxRemovers {
 			t.Errorf("%d calls remove %d files at a time", calls, n)
 		}
-		close(goOn)
+		close(release)
 		wg.Wait()
-		want(t, "queue", d.names(".relay", "queues", theQueue), []string(nil))
+		want(t, "queue", d.names(".relay", "queues", testQueue), []string(nil))
 		_ = o.Close()
 	})
 }
@@ -464,14 +464,14 @@ func TestTheFirstFileKeepsItsNameInTheArchive(t *testing.T) {
 	d, archive := newOutboxDir(t), newOutboxDir(t)
 	o := d.mustOpen(mode(intake.Rename), func(c *Config) { c.Archive = archive.path })
 	var items []Item
-	for i := range removers {
+	for i := range maxRemovers {
 		d.write("a", fmt.Sprint(i))
 		o.Rescan()
 		items = append(items, mustPick(t, o, 1)...)
 	}
 	mustFinish(t, o, items...)
 	for i, it := range items {
-		text, err := os.ReadFile(archive.at(archiveNames(it)[min(i, 1)]))
+		text, err := os.ReadFile(archive.join(archiveNames(it)[min(i, 1)]))
 		if err != nil || string(text) != fmt.Sprint(i) {
 			t.Errorf("file %d: %q, %v", i, text, err)
 		}

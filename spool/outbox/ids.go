@@ -30,19 +30,19 @@ const firstSeq = 1 << 41
 // mode all.
 const fixedBit = 1
 
-// key identifies a file within an outbox. It is the id without fixedBit.
-type key struct{ epoch, seq uint64 }
+// fileKey identifies a file within an outbox. It is the id without fixedBit.
+type fileKey struct{ epoch, seq uint64 }
 
-func keyOf(epoch, seq uint64) key {
+func keyOf(epoch, seq uint64) fileKey {
 	if seq >= firstSeq {
 		seq &^= fixedBit
 	}
-	return key{epoch, seq}
+	return fileKey{epoch, seq}
 }
 
-// ids allocates the ids of one run. It tracks the pending ids, which are allocated but not yet in
+// idAllocator allocates the ids of one run. It tracks the pending ids, which are allocated but not yet in
 // all their queues. It is safe for concurrent use.
-type ids struct {
+type idAllocator struct {
 	spool   spool.SpoolID
 	epoch   uint64
 	earlier []uint64 // epochs of earlier runs, oldest first
@@ -51,46 +51,46 @@ type ids struct {
 	now     func() time.Time // the wall clock, which may jump
 	relay   disk.Dir         // holds the epochs file
 
-	noting sync.Mutex
-	noted  bool // guarded by noting: the epoch has been recorded
+	epochMu       sync.Mutex
+	epochRecorded bool // guarded by epochMu: the epoch has been recorded
 
-	mu    sync.Mutex
-	last  uint64 // the last allocated seq; always even
-	draws map[*draw]struct{}
+	mu      sync.Mutex
+	last    uint64 // the last allocated seq; always even
+	pending map[*allocation]struct{}
 }
 
-// draw is an operation that allocates ids and puts files into queues under them.
-type draw struct{ first uint64 } // lower bound of its seqs
+// allocation is an operation that allocates ids and puts files into queues under them.
+type allocation struct{ first uint64 } // lower bound of its seqs
 
-func (s *ids) init(id spool.SpoolID, relay disk.Dir, maxAge time.Duration) (err error) {
+func (s *idAllocator) init(id spool.SpoolID, relay disk.Dir, maxAge time.Duration) (err error) {
 	var raw [8]byte
 	_, _ = rand.Read(raw[:]) // never fails, see crypto/rand
 	s.spool, s.epoch, s.maxAge = id, binary.BigEndian.Uint64(raw[:]), maxAge
 	s.now, s.opened, s.relay = time.Now, time.Now(), relay
-	s.last, s.draws = firstSeq-2, map[*draw]struct{}{}
+	s.last, s.pending = firstSeq-2, map[*allocation]struct{}{}
 	s.earlier, err = readEpochs(relay)
 	return err
 }
 
 // begin starts an allocation. No watermark passes its ids until end is called.
-func (s *ids) begin() *draw {
-	s.noteEpoch()
+func (s *idAllocator) begin() *allocation {
+	s.recordEpoch()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	d := &draw{first: s.last + 2}
-	s.draws[d] = struct{}{}
+	d := &allocation{first: s.last + 2}
+	s.pending[d] = struct{}{}
 	return d
 }
 
 // end declares that each id of d is in all its queues or will never be used.
-func (s *ids) end(d *draw) {
+func (s *idAllocator) end(d *allocation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.draws, d)
+	delete(s.pending, d)
 }
 
 // next allocates an id. It must be called between begin and end.
-func (s *ids) next(fixed bool) spool.ID {
+func (s *idAllocator) next(fixed bool) spool.ID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := uint64(max(0, s.now().UnixMicro())) * 2
@@ -102,12 +102,12 @@ func (s *ids) next(fixed bool) spool.ID {
 	return spool.ID{Spool: s.spool, Epoch: s.epoch, Seq: seq}
 }
 
-// settled returns the highest seq up to which no id is pending.
-func (s *ids) settled() uint64 {
+// watermark returns the highest seq up to which no id is pending.
+func (s *idAllocator) watermark() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	low := s.last + 2
-	for d := range s.draws {
+	for d := range s.pending {
 		low = min(low, d.first)
 	}
 	return low - 1
@@ -115,7 +115,7 @@ func (s *ids) settled() uint64 {
 
 // before reports whether a has waited longer than b. Files of earlier runs come first, regardless
 // of their timestamps.
-func (s *ids) before(a, b key) bool {
+func (s *idAllocator) before(a, b fileKey) bool {
 	if aNow, bNow := a.epoch == s.epoch, b.epoch == s.epoch; aNow != bNow {
 		return bNow
 	}
@@ -125,23 +125,23 @@ func (s *ids) before(a, b key) bool {
 	return a.epoch < b.epoch
 }
 
-// believable is the amount by which a file's age may plausibly exceed Config.MaxAge. A greater age
+// maxExtraAge is the amount by which a file's age may plausibly exceed Config.MaxAge. A greater age
 // means that the clock was wrong when the file was claimed.
-const believable = 365 * 24 * time.Hour
+const maxExtraAge = 365 * 24 * time.Hour
 
 // claimedAt estimates from an id when its file was claimed. A file of this run cannot be older than
 // the run, measured on the monotonic clock. A file of an earlier run counts from the start of this
 // run if its time is in the future or implausibly old.
-func (s *ids) claimedAt(epoch, seq uint64) time.Time {
+func (s *idAllocator) claimedAt(epoch, seq uint64) time.Time {
 	age, run := s.now().Sub(time.UnixMicro(int64(min(seq/2, math.MaxInt64)))), time.Since(s.opened)
-	most := s.maxAge + believable
+	limit := s.maxAge + maxExtraAge
 	if s.maxAge == 0 {
-		most = 10 * believable
+		limit = 10 * maxExtraAge
 	}
 	switch {
 	case epoch == s.epoch:
 		age = min(max(age, 0), run)
-	case seq < firstSeq || age < 0 || age > most:
+	case seq < firstSeq || age < 0 || age > limit:
 		age = run
 	}
 	return time.Now().Add(-age)
@@ -151,11 +151,11 @@ func (s *ids) claimedAt(epoch, seq uint64) time.Time {
 // files up to a watermark are settled for that collector: they were delivered and durably removed,
 // or moved elsewhere. Files that enter the queue later have higher ids.
 //
-// The watermark of this run comes last. Those of earlier runs are included only if earlier is set.
+// The watermark of this run comes last. Watermarks of earlier runs are included only if earlier is set.
 // closed reports that the watermarks permanently close all earlier runs.
 func (q *Queue) Marks(earlier bool) (marks []spool.Mark, closed bool) {
-	settled := q.o.ids.settled() // read before the queue, so that later files have higher ids
-	oldest, newest := q.lowest()
+	settled := q.o.ids.watermark() // read before the queue, so that later files have higher ids
+	oldest, newest := q.lowestSeqs()
 	if earlier {
 		marks, closed = q.o.earlierMarks(oldest)
 	}
@@ -173,7 +173,7 @@ func (q *Queue) Marks(earlier bool) (marks []spool.Mark, closed bool) {
 func (o *Outbox) earlierMarks(oldest uint64) (marks []spool.Mark, closed bool) {
 	o.registry.mu.Lock()
 	defer o.registry.mu.Unlock()
-	if o.registry.oldLeft || oldest == 1 {
+	if o.registry.v1Remaining || oldest == 1 {
 		return nil, false
 	}
 	last := uint64(spool.Closed)
@@ -187,39 +187,39 @@ func (o *Outbox) earlierMarks(oldest uint64) (marks []spool.Mark, closed bool) {
 	return marks, oldest == 0
 }
 
-// lowest returns the queue's lowest seq from earlier runs and from this run, or 0 where there is
+// lowestSeqs returns the queue's lowest seq from earlier runs and from this run, or 0 where there is
 // none. Until the directory has been scanned completely, old is 1.
-func (q *Queue) lowest() (old, now uint64) {
+func (q *Queue) lowestSeqs() (old, now uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	held := q.left
-	if !q.known {
-		held.old = 1
+	held := q.onDisk
+	if !q.scanned {
+		held.earlierSeq = 1
 	}
-	count := func(k key) { held.add(k, false, k.epoch == q.o.ids.epoch) }
-	for k := range q.out {
+	count := func(k fileKey) { held.add(k, false, k.epoch == q.o.ids.epoch) }
+	for k := range q.dequeued {
 		count(k)
 	}
-	for k := range q.coming {
+	for k := range q.incoming {
 		count(k)
 	}
-	if len(q.next) > 0 { // sorted, with earlier runs first
-		count(q.next[0].key)
-		i, _ := slices.BinarySearchFunc(q.next, q.o.ids.epoch, func(w waiting, epoch uint64) int {
+	if len(q.loaded) > 0 { // sorted, with earlier runs first
+		count(q.loaded[0].fileKey)
+		i, _ := slices.BinarySearchFunc(q.loaded, q.o.ids.epoch, func(w queueEntry, epoch uint64) int {
 			if w.epoch == epoch {
 				return 1
 			}
 			return -1
 		})
-		if i < len(q.next) {
-			count(q.next[i].key)
+		if i < len(q.loaded) {
+			count(q.loaded[i].fileKey)
 		}
 	}
-	return held.old, held.now
+	return held.earlierSeq, held.currentSeq
 }
 
-// epochsName is the file in .relay that lists the epochs of earlier runs, so that collectors can be
-// told when those runs are closed. It has up to keptEpochs lines, oldest first:
+// epochsName is the file in .relay that lists the epochs of earlier runs, so that watermarks can
+// close those runs at the collectors. It has up to keptEpochs lines, oldest first:
 //
 //	1 <epoch, 16 hex digits> <CRC-32C of the two fields before it, 8 hex digits>
 //
@@ -232,14 +232,14 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// noteEpoch records the epoch of this run before its first id is allocated. A run without ids needs
+// recordEpoch records the epoch of this run before its first id is allocated. A run without ids needs
 // no record. A failure does not stop deliveries; collectors only keep their ledger entries longer
 // than necessary.
-func (s *ids) noteEpoch() {
-	s.noting.Lock()
-	defer s.noting.Unlock()
-	if !s.noted {
-		s.noted = disk.ReplaceFile(s.relay, epochsName, formatEpochs(lastEpochs(append(slices.Clone(s.earlier), s.epoch))), 0o640) == nil
+func (s *idAllocator) recordEpoch() {
+	s.epochMu.Lock()
+	defer s.epochMu.Unlock()
+	if !s.epochRecorded {
+		s.epochRecorded = disk.ReplaceFile(s.relay, epochsName, formatEpochs(lastEpochs(append(slices.Clone(s.earlier), s.epoch))), 0o640) == nil
 	}
 }
 

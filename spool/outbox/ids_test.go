@@ -10,7 +10,7 @@ import (
 func TestAgesAreBelievedOnlyWhenTheyCanBeTrue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		opened := time.Now()
-		s := ids{epoch: 7, maxAge: time.Hour, now: time.Now, opened: opened}
+		s := idAllocator{epoch: 7, maxAge: time.Hour, now: time.Now, opened: opened}
 		time.Sleep(time.Minute)
 		seqAt := func(at time.Time) uint64 { return uint64(at.UnixMicro()) * 2 }
 		for _, c := range []struct {

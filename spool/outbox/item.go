@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"runtime"
-	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -36,7 +34,7 @@ type Item struct {
 	queue *Queue // the queue that contains the item
 	body  string // the name in shared/, or "" if the file is not shared
 	stat  disk.Stat
-	// alone reports that the file had one link and no writer after its claim was synced. Its old
+	// exclusive reports that the file had one link and no writer after its claim was synced. Its old
 	// name can no longer be opened.
 	//
 	// Two kinds of writer can still appear. First, open(2) counts a process as a writer shortly
@@ -45,16 +43,16 @@ type Item struct {
 	// for reading or with O_PATH can reopen it for writing through /proc/self/fd. It can also do
 	// that after the removal, so no earlier check would help. Finish detects what such writers have
 	// written so far. Later writes are lost with the file.
-	alone   bool
-	preread *preread // nil unless the file is small and alone is set
+	exclusive bool
+	preread   *preread // nil unless the file is small and exclusive is set
 }
 
-func (it Item) key() key { return keyOf(it.ID.Epoch, it.ID.Seq) }
+func (it Item) key() fileKey { return keyOf(it.ID.Epoch, it.ID.Seq) }
 
 func (it Item) fileName() string { return it.ID.FileName(it.Name) }
 
-func (it Item) waiting() waiting {
-	return waiting{key: it.key(), name: it.fileName(), shared: it.Shared(), item: &it, note: it.Note}
+func (it Item) entry() queueEntry {
+	return queueEntry{fileKey: it.key(), name: it.fileName(), shared: it.Shared(), item: &it, note: it.Note}
 }
 
 // Old reports whether version 1 claimed the file. If so, Fixed is unknown, and the caller must set
@@ -64,17 +62,17 @@ func (it Item) Old() bool { return it.ID.Seq < firstSeq }
 // Shared reports whether other queues have or had the same file.
 func (it Item) Shared() bool { return it.body != "" }
 
-// with returns the item updated with the metadata in st.
-func (it Item) with(st disk.Stat) Item {
+// withStat returns the item updated with the metadata in st.
+func (it Item) withStat(st disk.Stat) Item {
 	it.stat, it.Size, it.MTime = st, st.Size, st.MTime
-	it.alone, it.preread = false, nil // not established for this metadata
+	it.exclusive, it.preread = false, nil // not established for this metadata
 	return it
 }
 
-// isStill returns ErrChanged unless st describes the same content as the item. It ignores the
+// checkUnchanged returns ErrChanged unless st describes the same content as the item. It ignores the
 // ctime, which also changes with the outbox's own renames, a chmod or the removal of another link.
 // A false positive would send the file again under a new id.
-func (it Item) isStill(st disk.Stat) error {
+func (it Item) checkUnchanged(st disk.Stat) error {
 	was := it.stat
 	if was.Ino == st.Ino && was.Dev == st.Dev && was.Size == st.Size && was.MTime.Equal(st.MTime) {
 		return nil
@@ -82,8 +80,8 @@ func (it Item) isStill(st disk.Stat) error {
 	return fmt.Errorf("%s: %w", it.Name, ErrChanged)
 }
 
-// place returns the directory and the name of the item's content.
-func (q *Queue) place(it Item) (disk.Dir, string) {
+// locate returns the directory and the name of the item's content.
+func (q *Queue) locate(it Item) (disk.Dir, string) {
 	if it.body != "" {
 		return q.o.dirs.shared.Dir, it.body
 	}
@@ -92,7 +90,7 @@ func (q *Queue) place(it Item) (disk.Dir, string) {
 
 // open opens the item's content and returns its metadata.
 func (q *Queue) open(it Item) (disk.File, disk.Stat, error) {
-	d, name := q.place(it)
+	d, name := q.locate(it)
 	f, err := d.Open(name)
 	if err != nil {
 		return nil, disk.Stat{}, err
@@ -104,12 +102,12 @@ func (q *Queue) open(it Item) (disk.File, disk.Stat, error) {
 // concurrently. The other methods are safe for concurrent use.
 type File struct {
 	*io.SectionReader
-	item Item
-	file disk.File // nil if the file was read ahead into text
-	text []byte
+	item    Item
+	file    disk.File // nil if the file was read ahead into content
+	content []byte
 	// recorded is the digest that was recorded while the file waited, or nil.
-	recorded *spool.Digest
-	long     bool // the file is counted in the transfers of its queue
+	recorded       *spool.Digest
+	isLongTransfer bool // the file is counted in the transfers of its queue
 }
 
 // Open opens an item's file for reading. It follows no symbolic links other than markers. The
@@ -118,10 +116,10 @@ type File struct {
 // Open returns ErrChanged if the file no longer matches the item, fs.ErrNotExist if it is gone, and
 // spool.ErrNotRegular if it is not a regular file.
 func (q *Queue) Open(it Item) (*File, error) {
-	if err := q.o.enter(); err != nil {
+	if err := q.o.beginCall(); err != nil {
 		return nil, err
 	}
-	defer q.o.leave()
+	defer q.o.endCall()
 	recorded, err := q.o.digests().lookup(digestIDOf(q.name, it.key(), it.body), it.MTime)
 	if err != nil {
 		return nil, fmt.Errorf("read digest record: %w", err)
@@ -129,41 +127,41 @@ func (q *Queue) Open(it Item) (*File, error) {
 	if text, ok := it.preread.take(); ok {
 		// The content was read between the item's stat and this one. Without this check, a file
 		// that was modified in between would arrive twice, first as a partial file.
-		d, name := q.place(it)
+		d, name := q.locate(it)
 		st, err := d.Stat(name)
 		if err == nil {
-			err = it.isStill(st)
+			err = it.checkUnchanged(st)
 		}
 		if err != nil {
 			return nil, err
 		}
-		return &File{SectionReader: io.NewSectionReader(bytes.NewReader(text), 0, it.Size), item: it, text: text, recorded: recorded}, nil
+		return &File{SectionReader: io.NewSectionReader(bytes.NewReader(text), 0, it.Size), item: it, content: text, recorded: recorded}, nil
 	}
 	f, st, err := q.open(it)
 	if err != nil {
 		return nil, err
 	}
-	if err := it.isStill(st); err != nil {
+	if err := it.checkUnchanged(st); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	long := it.Size >= longTransfer
 	if long {
 		q.unsealed.transfers.Add(1)
 	}
-	return &File{SectionReader: io.NewSectionReader(f, 0, it.Size), item: it, file: f, recorded: recorded, long: long}, nil
+	return &File{SectionReader: io.NewSectionReader(f, 0, it.Size), item: it, file: f, recorded: recorded, isLongTransfer: long}, nil
 }
 
 // InMemory returns the content of a file that was read ahead. The slice stays valid after Close. It
 // must not be modified, because other queues share it.
-func (f *File) InMemory() (text []byte, is bool) { return f.text, f.file == nil }
+func (f *File) InMemory() (text []byte, is bool) { return f.content, f.file == nil }
 
 // Close closes the file.
 func (f *File) Close() error {
 	if f.file == nil {
 		return nil
 	}
-	if f.long {
-		f.long = false
+	if f.isLongTransfer {
+		f.isLongTransfer = false
 		f.item.queue.unsealed.transfers.Add(-1)
 	}
 	return f.file.Close()
@@ -177,6 +175,14 @@ func (f *File) Hops() string {
 	return spool.HopsOf(f.file.Tag())
 }
 
+// Tag returns the tag that an inbox set on the file, or "". Package spool has the functions that read it.
+func (f *File) Tag() string {
+	if f.file == nil {
+		return f.item.preread.tag
+	}
+	return f.file.Tag()
+}
+
 // Unchanged returns ErrChanged if the file was modified since it was opened or claimed. A nil
 // result means that all data read so far belongs to one version of the file.
 func (f *File) Unchanged() error {
@@ -187,13 +193,13 @@ func (f *File) Unchanged() error {
 	if err != nil {
 		return err
 	}
-	return f.item.isStill(st)
+	return f.item.checkUnchanged(st)
 }
 
-// look builds the item for a queue entry and reports whether it is available. A missing file was
+// loadItem builds the item for a queue entry and reports whether it is available. A missing file was
 // delivered after its name was read. An invalid marker still yields an item, so that opening it
 // reports the error.
-func (q *Queue) look(w waiting) (it Item, there bool, err error) {
+func (q *Queue) loadItem(w queueEntry) (it Item, exists bool, err error) {
 	if w.item != nil {
 		return *w.item, true, nil
 	}
@@ -210,13 +216,13 @@ func (q *Queue) look(w waiting) (it Item, there bool, err error) {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if it.body != "" {
-			if err := q.dropMarker(it); err != nil {
+			if err := q.removeStaleMarker(it); err != nil {
 				return it, false, err
 			}
 		}
 		q.forget(it)
 		return it, false, nil
-	case errors.Is(err, errMarker):
+	case errors.Is(err, errInvalidMarker):
 		return it, true, nil
 	case err != nil:
 		return it, false, err
@@ -237,82 +243,24 @@ func (q *Queue) inspect(it Item) (_ Item, busy bool, err error) {
 		f, st, err := q.open(it)
 		if err == nil {
 			defer func() { _ = f.Close() }()
-			return q.o.findWriter(f, it.with(st), 1)
+			return q.o.findWriter(f, it.withStat(st), 1)
 		}
 	}
-	d, at := q.place(it) // a file that cannot be opened still counts; the sender reports the error
+	d, at := q.locate(it) // a file that cannot be opened still counts; the sender reports the error
 	st, err := d.Stat(at)
-	return it.with(st), false, err
+	return it.withStat(st), false, err
 }
 
 // findWriter reports whether a process has a claimed file open for writing. If none has, no writer
-// can appear except as described at Item.alone, and a small file is read ahead for its queues.
+// can appear except as described at Item.exclusive, and a small file is read ahead for its queues.
 func (o *Outbox) findWriter(f disk.File, it Item, queues int) (_ Item, busy bool, err error) {
 	busy, err = f.Writer()
 	if errors.Is(err, disk.ErrNoLease) {
-		o.finder.NoteLeases(err)
+		o.finder.ReportNoLease(err)
 		return it, false, nil
 	}
 	if err == nil && !busy && it.stat.Links == 1 {
-		it.alone, it.preread = true, o.readAhead(f, it.Size, queues)
+		it.exclusive, it.preread = true, o.readAhead(f, it.Size, queues)
 	}
 	return it, busy, err
-}
-
-const (
-	// prereadMost is the size in bytes up to which a file is read ahead when its claim is checked.
-	prereadMost = 4 << 10
-	// prereadBytes limits the read-ahead data of one outbox. With garbage collection overhead, the
-	// process uses twice that amount.
-	prereadBytes = 3 << 20
-)
-
-// preread is the content of a small file at the time its claim was checked. Sending the file then
-// needs only a stat instead of another open. Each of the file's queues gets the content once. Later
-// attempts read the file.
-type preread struct {
-	text atomic.Pointer[[]byte] // nil once all queues have taken it
-	tag  string                 // the file's tag
-	left atomic.Int32           // queues that have not taken it yet
-	// kept counts the bytes of all prereads of the outbox. This preread's share is subtracted when
-	// all queues have taken it or when it is garbage collected.
-	kept      *atomic.Int64
-	forgotten runtime.Cleanup
-}
-
-// readAhead reads a small file from the page cache. It never waits for the disk, because Pick
-// checks files sequentially, whereas senders read concurrently. It returns nil if the file is not
-// cached, exceeds a limit or cannot be read.
-func (o *Outbox) readAhead(f disk.File, size int64, queues int) *preread {
-	if size > prereadMost || o.counts.preread.Load()+size > prereadBytes {
-		return nil
-	}
-	text := make([]byte, size)
-	if size > 0 && !f.ReadCached(text) {
-		return nil
-	}
-	kept := &o.counts.preread
-	p := &preread{tag: f.Tag(), kept: kept}
-	p.text.Store(&text)
-	p.left.Store(int32(queues))
-	kept.Add(size)
-	p.forgotten = runtime.AddCleanup(p, func(n int64) { kept.Add(-n) }, size)
-	return p
-}
-
-// take returns the content for one queue.
-func (p *preread) take() ([]byte, bool) {
-	if p == nil {
-		return nil, false
-	}
-	text, left := p.text.Load(), p.left.Add(-1)
-	if text == nil || left < 0 {
-		return nil, false
-	}
-	if left == 0 {
-		p.text.Store(nil)
-		p.forgotten.Stop()
-		p.kept.Add(-int64(len(*text)))
-	}
-	return *text, true
 }

@@ -27,14 +27,14 @@ func newOutboxDir(t testing.TB) outboxDir {
 	return outboxDir{t, disktest.MemDir(t)}
 }
 
-func (d outboxDir) at(elem ...string) string {
+func (d outboxDir) join(elem ...string) string {
 	return filepath.Join(append([]string{d.path}, elem...)...)
 }
 
 // write makes a file in place, as a careless producer does.
 func (d outboxDir) write(name, text string) {
 	d.t.Helper()
-	if err := os.WriteFile(d.at(name), []byte(text), 0o640); err != nil {
+	if err := os.WriteFile(d.join(name), []byte(text), 0o640); err != nil {
 		d.t.Fatal(err)
 	}
 }
@@ -48,29 +48,29 @@ func (d outboxDir) moveIn(name, text string) {
 
 func (d outboxDir) rename(from, to string) {
 	d.t.Helper()
-	if err := os.Rename(d.at(from), d.at(to)); err != nil {
+	if err := os.Rename(d.join(from), d.join(to)); err != nil {
 		d.t.Fatal(err)
 	}
 }
 
 func (d outboxDir) remove(elem ...string) {
 	d.t.Helper()
-	if err := os.Remove(d.at(elem...)); err != nil {
+	if err := os.Remove(d.join(elem...)); err != nil {
 		d.t.Fatal(err)
 	}
 }
 
 func (d outboxDir) mkdir(elem ...string) {
 	d.t.Helper()
-	if err := os.MkdirAll(d.at(elem...), 0o750); err != nil {
+	if err := os.MkdirAll(d.join(elem...), 0o750); err != nil {
 		d.t.Fatal(err)
 	}
 }
 
-// openFor opens a file as a writer that takes its time.
-func (d outboxDir) openFor(name string, flag int) *os.File {
+// openForWriting opens a file as a writer that takes its time.
+func (d outboxDir) openForWriting(name string, flag int) *os.File {
 	d.t.Helper()
-	f, err := os.OpenFile(d.at(name), flag|os.O_WRONLY, 0o640)
+	f, err := os.OpenFile(d.join(name), flag|os.O_WRONLY, 0o640)
 	if err != nil {
 		d.t.Fatal(err)
 	}
@@ -88,7 +88,7 @@ func appendTo(t testing.TB, f *os.File, text string) {
 // names lists a directory below, without dotfiles; none when it is not there.
 func (d outboxDir) names(elem ...string) []string {
 	d.t.Helper()
-	des, err := os.ReadDir(d.at(elem...))
+	des, err := os.ReadDir(d.join(elem...))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		d.t.Fatal(err)
 	}
@@ -133,11 +133,11 @@ func mustClose(t testing.TB, o *Outbox) {
 	}
 }
 
-// theQueue is where most tests send their files.
-const theQueue = "c@x"
+// testQueue is where most tests send their files.
+const testQueue = "c@x"
 
-// send is a intake.File for these queues.
-func send(queues ...string) intake.File {
+// routeTo is a intake.File for these queues.
+func routeTo(queues ...string) intake.File {
 	var v intake.File
 	for _, name := range queues {
 		v.To = append(v.To, intake.Recipient{Queue: name})
@@ -145,7 +145,7 @@ func send(queues ...string) intake.File {
 	return v
 }
 
-func admitAll(intake.File) intake.File { return send(theQueue) }
+func admitAll(intake.File) intake.File { return routeTo(testQueue) }
 
 func mustQueue(t testing.TB, o *Outbox, name string) *Queue {
 	t.Helper()
@@ -156,7 +156,7 @@ func mustQueue(t testing.TB, o *Outbox, name string) *Queue {
 	return q
 }
 
-// mustPick calls Pick and waits for signals until theQueue has handed out n files.
+// mustPick calls Pick and waits for signals until testQueue has handed out n files.
 func mustPick(t testing.TB, o *Outbox, n int) []Item {
 	t.Helper()
 	return mustPickWith(t, o, n, admitAll)
@@ -179,7 +179,7 @@ func mustPickWith(t testing.TB, o *Outbox, n int, admit func(intake.File) intake
 			continue
 		}
 		var queue <-chan struct{}
-		if i := slices.IndexFunc(o.Queues(), func(q *Queue) bool { return q.Name() == theQueue }); i >= 0 {
+		if i := slices.IndexFunc(o.Queues(), func(q *Queue) bool { return q.Name() == testQueue }); i >= 0 {
 			queue = o.Queues()[i].Wake()
 		}
 		select {
@@ -263,7 +263,7 @@ func itemNames(items []Item) []string {
 
 func mustFinish(t testing.TB, o *Outbox, items ...Item) {
 	t.Helper()
-	mustFinishIn(t, mustQueue(t, o, theQueue), items...)
+	mustFinishIn(t, mustQueue(t, o, testQueue), items...)
 }
 
 func mustFinishIn(t testing.TB, q *Queue, items ...Item) {
@@ -285,7 +285,7 @@ func mustMove(t testing.TB, from, to *Queue, items ...Item) []Item {
 
 func mustRead(t testing.TB, o *Outbox, it Item) string {
 	t.Helper()
-	return mustReadIn(t, mustQueue(t, o, theQueue), it)
+	return mustReadIn(t, mustQueue(t, o, testQueue), it)
 }
 
 func mustReadIn(t testing.TB, q *Queue, it Item) string {

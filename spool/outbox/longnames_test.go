@@ -27,15 +27,15 @@ func TestLongNameSurvivesRestartMoveAndDeadLetter(t *testing.T) {
 			d.write(name, "text")
 			archive := t.TempDir()
 			open := func() *Outbox {
-				return d.mustOpen(deep, mode(intake.Rename), func(c *Config) { c.Archive = archive })
+				return d.mustOpen(withSubdirectories, mode(intake.Rename), func(c *Config) { c.Archive = archive })
 			}
 			o := open()
-			mustPickWith(t, o, 2, func(intake.File) intake.File { return send(theQueue, "c@y") })
+			mustPickWith(t, o, 2, func(intake.File) intake.File { return routeTo(testQueue, "c@y") })
 			mustClose(t, o)
 
 			o = open()
 			for _, it := range mustTake(t, o) {
-				if it.queue.name == theQueue {
+				if it.queue.name == testQueue {
 					mustSetAside(t, it.queue, Reason{Code: "test"}, it)
 					continue
 				}
@@ -57,7 +57,7 @@ func TestLongNameSurvivesRestartMoveAndDeadLetter(t *testing.T) {
 			if err != nil || string(text) != "text" {
 				t.Errorf("archive: %q, %v", text, err)
 			}
-			for _, queue := range []string{theQueue, "c@y", "c@z"} {
+			for _, queue := range []string{testQueue, "c@y", "c@z"} {
 				want(t, queue, d.names(relayName, queuesName, queue), []string(nil))
 			}
 		})
@@ -71,13 +71,13 @@ func TestUnpackRestoresLongNames(t *testing.T) {
 			d := newOutboxDir(t)
 			d.mkdir(filepath.Dir(name))
 			d.write(name, "text")
-			o := d.mustOpen(deep, mode(intake.Rename))
+			o := d.mustOpen(withSubdirectories, mode(intake.Rename))
 			mustPick(t, o, 1)
 			mustClose(t, o)
 			if done, err := Unpack(t.Context(), Config{Dir: d.path}); err != nil || done.Files != 1 {
 				t.Fatalf("%+v, %v", done, err)
 			}
-			if _, err := os.Stat(d.at(name)); err != nil {
+			if _, err := os.Stat(d.join(name)); err != nil {
 				t.Error(err)
 			}
 		})

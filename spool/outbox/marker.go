@@ -25,27 +25,27 @@ func (q *Queue) bodyOf(marker string) (string, error) {
 	}
 	body, ok := strings.CutPrefix(target, bodyPrefix)
 	if _, _, rest, isID := spool.CutFileName(body + ".x"); !ok || !isID || rest != "x" {
-		return "", fmt.Errorf("%s: %w", marker, errMarker)
+		return "", fmt.Errorf("%s: %w", marker, errInvalidMarker)
 	}
 	return body, nil
 }
 
-// errMarker is returned for a marker with an invalid target. Some versions of btrfs leave such
+// errInvalidMarker is returned for a marker with an invalid target. Some versions of btrfs leave such
 // markers after a power cut.
-var errMarker = errors.New("symbolic link does not point to a file in .relay/shared")
+var errInvalidMarker = errors.New("symbolic link does not point to a file in .relay/shared")
 
-// mark creates a file's marker in a queue. The first marker is a symbolic link, and the others are
+// createMarker creates a file's marker in a queue. The first marker is a symbolic link, and the others are
 // hard links to it. The node owns the symbolic link, so it is always permitted to link it. The link
 // count is the number of queues that still have the file.
-func (o *Outbox) mark(f *claim, it Item) error {
+func (o *Outbox) createMarker(f *claim, it Item) error {
 	q := it.queue
-	if len(f.copies) == 0 {
-		return noMarkers(o.reserve.with(func() error { return q.dir.Symlink(bodyPrefix+it.body, it.fileName()) }))
+	if len(f.items) == 0 {
+		return wrapNoMarkers(o.reserve.retryIfFull(func() error { return q.dir.Symlink(bodyPrefix+it.body, it.fileName()) }))
 	}
-	first := f.copies[0]
-	err := o.reserve.with(func() error { return first.queue.dir.Link(first.fileName(), q.dir.Dir, it.fileName()) })
+	first := f.items[0]
+	err := o.reserve.retryIfFull(func() error { return first.queue.dir.Link(first.fileName(), q.dir.Dir, it.fileName()) })
 	if err != nil {
-		return noMarkers(err)
+		return wrapNoMarkers(err)
 	}
 	if o.claiming.countsLinks {
 		return nil
@@ -61,9 +61,9 @@ func (o *Outbox) mark(f *claim, it Item) error {
 	return nil
 }
 
-// dropStale removes the markers of an earlier attempt to claim a file of version 1, which keeps its
+// removeV1Markers removes the markers of an earlier attempt to claim a file of version 1, which keeps its
 // id. They would distort the link count, and the table may have named other collectors then.
-func (o *Outbox) dropStale(c *claims, f *claim) error {
+func (o *Outbox) removeV1Markers(c *claimBatch, f *claim) error {
 	if f.id.Seq >= firstSeq {
 		return nil
 	}
@@ -85,11 +85,11 @@ func (o *Outbox) dropStale(c *claims, f *claim) error {
 	return nil
 }
 
-// dropMarker removes a marker without a body, unless its claim is in progress. Such a marker is
+// removeStaleMarker removes a marker without a body, unless its claim is in progress. Such a marker is
 // stale: its claim never completed, or the file is settled.
-func (q *Queue) dropMarker(it Item) error {
-	q.o.removing.Lock()
-	defer q.o.removing.Unlock()
+func (q *Queue) removeStaleMarker(it Item) error {
+	q.o.markerMu.Lock()
+	defer q.o.markerMu.Unlock()
 	if q.expects(it.key()) {
 		return nil
 	}

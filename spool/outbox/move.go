@@ -18,11 +18,11 @@ import (
 // move is a batch of files that is being moved between two queues. Either queue may be a dead
 // letter directory.
 type move struct {
-	ids     *draw // nil if the files keep their ids
-	source  *Queue
-	to      *Queue
-	was, is []Item
-	carried bool // digest records were given new ids
+	alloc         *allocation // nil if the files keep their ids
+	source        *Queue
+	target        *Queue
+	before, after []Item
+	carried       bool // digest records were given new ids
 }
 
 // Move moves items that the caller owns to another queue under new ids. A move within one queue
@@ -32,11 +32,11 @@ type move struct {
 // cause. If the sync fails, the renamed items are in neither result. The outbox then retries the
 // sync and makes them available later.
 func (q *Queue) Move(ctx context.Context, items []Item, to *Queue) (moved, left []Item, err error) {
-	if err := q.o.enter(); err != nil {
+	if err := q.o.beginCall(); err != nil {
 		return nil, items, err
 	}
-	defer q.o.leave()
-	m := &move{ids: q.o.ids.begin(), source: q, to: to}
+	defer q.o.endCall()
+	m := &move{alloc: q.o.ids.begin(), source: q, target: to}
 	var errs []error
 	for _, it := range items {
 		if err := ctx.Err(); err != nil {
@@ -47,7 +47,7 @@ func (q *Queue) Move(ctx context.Context, items []Item, to *Queue) (moved, left 
 		is, err := q.o.renameTo(m, it)
 		switch {
 		case err == nil:
-			m.was, m.is = append(m.was, it), append(m.is, is)
+			m.before, m.after = append(m.before, it), append(m.after, is)
 		case errors.Is(err, fs.ErrNotExist):
 			q.forget(it)
 		default:
@@ -56,21 +56,21 @@ func (q *Queue) Move(ctx context.Context, items []Item, to *Queue) (moved, left 
 		}
 	}
 	disk.Crash(disk.PointMoved)
-	if err := q.o.sync(m); err != nil {
+	if err := q.o.syncMove(m); err != nil {
 		return nil, left, errors.Join(append(errs, err)...)
 	}
-	return m.is, left, errors.Join(errs...)
+	return m.after, left, errors.Join(errs...)
 }
 
 // renameTo renames one file into the target's directory under a new id.
 func (o *Outbox) renameTo(m *move, it Item) (Item, error) {
 	is := it
-	is.ID, is.Earlier, is.queue = o.ids.next(it.Fixed), false, m.to
+	is.ID, is.Earlier, is.queue = o.ids.next(it.Fixed), false, m.target
 	carried, err := o.digests().carry(it.digestID(), is.digestID())
 	if err != nil {
 		return it, err
 	}
-	if err := m.source.dir.Rename(it.fileName(), m.to.dir.Dir, is.fileName()); err != nil {
+	if err := m.source.dir.Rename(it.fileName(), m.target.dir.Dir, is.fileName()); err != nil {
 		if carried { // the file keeps its old id
 			_, _ = o.digests().carry(is.digestID(), it.digestID())
 			o.digests().remove(is.digestID())
@@ -78,52 +78,52 @@ func (o *Outbox) renameTo(m *move, it Item) (Item, error) {
 		return it, err
 	}
 	m.carried = m.carried || carried
-	if m.source != m.to {
+	if m.source != m.target {
 		return is, nil
 	}
-	d, at := m.to.place(is)
+	d, at := m.target.locate(is)
 	st, err := d.Stat(at)
 	if err != nil {
 		return is, nil // opening the item reports the error
 	}
-	return is.with(st), nil
+	return is.withStat(st), nil
 }
 
-// sync makes a move durable. It syncs the target first: a file that a power cut leaves in both
+// syncMove makes a move durable. It syncs the target first: a file that a power cut leaves in both
 // directories is sent under one id, but a file in neither would be lost. After an error, later
 // calls of Pick retry the sync. Until then both queues hold the files, so that no watermark passes
 // them.
-func (o *Outbox) sync(m *move) error {
-	for _, it := range m.is {
-		if m.to.kind != deadLetters {
-			m.to.hold(it)
+func (o *Outbox) syncMove(m *move) error {
+	for _, it := range m.after {
+		if m.target.kind != deadLetters {
+			m.target.hold(it)
 		} else {
-			m.to.track(it.unsealed())
+			m.target.track(it.unsealed())
 		}
 	}
-	err := m.to.dir.Sync()
+	err := m.target.dir.Sync()
 	if err == nil && m.carried {
 		err = o.digests().sync()
 	}
-	if err == nil && m.source != m.to {
+	if err == nil && m.source != m.target {
 		err = m.source.dir.Sync()
 	}
 	if err != nil {
 		o.registry.addUnsynced(m)
 		o.signalLater()
-		return fmt.Errorf("move files to %s: %w", m.to.name, err)
+		return fmt.Errorf("move files to %s: %w", m.target.name, err)
 	}
-	m.source.forget(m.was...)
-	if m.ids != nil {
-		o.removeOldDigests(m.was)
-		o.ids.end(m.ids)
+	m.source.forget(m.before...)
+	if m.alloc != nil {
+		o.removeOldDigests(m.before)
+		o.ids.end(m.alloc)
 	}
-	if m.to.kind == deadLetters {
-		o.registry.countDead(m.to.name, len(m.is))
+	if m.target.kind == deadLetters {
+		o.registry.addDeadCount(m.target.name, len(m.after))
 	}
 	if m.source.kind == deadLetters {
-		o.registry.countDead(m.source.name, -len(m.was))
-		m.source.dropReasons(m.was)
+		o.registry.addDeadCount(m.source.name, -len(m.before))
+		m.source.removeReasons(m.before)
 	}
 	return nil
 }
@@ -142,19 +142,19 @@ func (o *Outbox) removeOldDigests(items []Item) {
 
 // Reroute routes items of q that the caller owns as if they were new files. It returns the number
 // of rerouted files and the items that the caller still owns. Those include items without a
-// recipient, and shared items, for which no rule can tell which collectors lack them. A file whose
+// recipient, and shared items, because the rules do not show which collectors lack them. A file whose
 // claim fails returns to q after a delay.
 func (o *Outbox) Reroute(ctx context.Context, q *Queue, items []Item, admit func(intake.File) intake.File) (int, []Item, error) {
-	if err := o.enter(); err != nil {
+	if err := o.beginCall(); err != nil {
 		return 0, items, err
 	}
-	defer o.leave()
+	defer o.endCall()
 	o.claiming.mu.Lock()
 	defer o.claiming.mu.Unlock()
 	if err := o.finishClaims(); err != nil {
 		return 0, items, err
 	}
-	c := o.claimAgain(q)
+	c := o.newRequeueBatch(q)
 	var left []Item
 	var errs []error
 	for _, it := range items {
@@ -170,14 +170,14 @@ func (o *Outbox) Reroute(ctx context.Context, q *Queue, items []Item, admit func
 		}
 		c.add(q.dir.Dir, it, id, r.To)
 	}
-	taken := c.taken
-	c.taken = func(files []*claim) error {
+	taken := c.onQueued
+	c.onQueued = func(files []*claim) error {
 		if err := errors.Join(o.digests().sync(), taken(files)); err != nil {
 			return err
 		}
 		was := make([]Item, len(files))
 		for i, f := range files {
-			was[i] = f.was
+			was[i] = f.sourceItem
 		}
 		o.removeOldDigests(was)
 		return nil
@@ -201,13 +201,13 @@ func (o *Outbox) carryToRecipients(it Item, id spool.ID, to []intake.Recipient) 
 	return err
 }
 
-// syncMoves retries the moves whose sync failed.
-func (o *Outbox) syncMoves() error {
+// retryUnsyncedMoves retries the moves whose sync failed.
+func (o *Outbox) retryUnsyncedMoves() error {
 	var errs []error
 	for _, m := range o.registry.takeUnsynced() {
-		err := o.sync(m)
-		if err == nil && m.to.kind != deadLetters {
-			m.to.Return(m.is...)
+		err := o.syncMove(m)
+		if err == nil && m.target.kind != deadLetters {
+			m.target.Return(m.after...)
 		}
 		errs = append(errs, err)
 	}

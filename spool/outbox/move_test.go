@@ -13,7 +13,7 @@ func TestMovedFilesHaveHigherIDs(t *testing.T) {
 	d.write("a", "1")
 	o := d.mustOpen()
 	it := mustPick(t, o, 1)[0]
-	q := mustQueue(t, o, theQueue)
+	q := mustQueue(t, o, testQueue)
 	for _, name := range []string{"c@node-1:x", "other@", "c@x", "c@x"} {
 		to := mustQueue(t, o, name)
 		was := it
@@ -21,7 +21,7 @@ func TestMovedFilesHaveHigherIDs(t *testing.T) {
 		if it.ID.Seq <= was.ID.Seq || it.Name != "a" {
 			t.Fatalf("moved to %s: %+v, was %+v", name, it, was)
 		}
-		if !isOver(q, was) || isOver(to, it) {
+		if !isSettled(q, was) || isSettled(to, it) {
 			t.Errorf("marks %v and %v", marksOf(q, true), marksOf(to, true))
 		}
 		if _, err := q.Open(was); !errors.Is(err, fs.ErrNotExist) {
@@ -64,7 +64,7 @@ func TestReturnedFilesKeepTheirPlaces(t *testing.T) {
 			}
 		}
 	}
-	q := mustQueue(t, o, theQueue)
+	q := mustQueue(t, o, testQueue)
 	items, err := q.Take(t.Context(), 2)
 	if err != nil {
 		t.Fatal(err)
@@ -82,7 +82,7 @@ func TestUnpackGivesTheNamesBack(t *testing.T) {
 	d := newOutboxDir(t)
 	d.write("a.tar.gz", "1")
 	o := d.mustOpen()
-	mustPickWith(t, o, 2, func(intake.File) intake.File { return send("c@x", "c@y") })
+	mustPickWith(t, o, 2, func(intake.File) intake.File { return routeTo("c@x", "c@y") })
 	d.write("a.tar.gz", "newer")
 	mustClose(t, o)
 	done, err := Unpack(t.Context(), Config{Dir: d.path})

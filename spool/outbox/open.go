@@ -42,10 +42,10 @@ func Open(ctx context.Context, cfg Config) (*Outbox, error) {
 	default:
 		return nil, fmt.Errorf("open outbox %s: unknown readiness mode %q", cfg.Dir, cfg.Ready)
 	}
-	o := &Outbox{cfg: cfg.withDefaults(), removers: semaphore.NewWeighted(removers - 1)}
+	o := &Outbox{cfg: cfg.withDefaults(), removers: semaphore.NewWeighted(maxRemovers - 1)}
 	o.log = o.cfg.Logger
-	o.registry = registry{queues: map[string]*Queue{}, deads: map[string]*Queue{}, deadCount: map[string]int{},
-		foreign: map[string]struct{}{}, oldClaims: map[string]intake.Count{}}
+	o.registry = registry{queues: map[string]*Queue{}, deadDirs: map[string]*Queue{}, deadCount: map[string]int{},
+		foreign: map[string]struct{}{}, v1Waiting: map[string]intake.Count{}}
 	if err := o.open(ctx); err != nil {
 		return nil, fmt.Errorf("open outbox %s: %w", cfg.Dir, errors.Join(err, o.release()))
 	}
@@ -62,10 +62,10 @@ func (o *Outbox) open(ctx context.Context) error {
 		o.probe,         // checks that files can be moved
 		o.loadID,        // ids contain the spool id
 		o.initIDs,       // chooses the epoch of this run
-		o.openOld,       // needs dead/
+		o.openV1Claims,  // needs dead/
 		o.openQueues,    // the queues are durable from here on
-		o.restoreCopies, // restoreRecords needs these claims
-		func() error { return o.restoreRecords(ctx) },
+		o.restoreCopies, // recoverDoneRecords needs these claims
+		func() error { return o.recoverDoneRecords(ctx) },
 		o.countShared,
 		o.countDeadLetters,
 		o.checkMarkers, // needs all queues and dead letters
@@ -78,7 +78,7 @@ func (o *Outbox) open(ctx context.Context) error {
 			return err
 		}
 	}
-	o.reserve.had = o.reserve.fill()
+	o.reserve.existed = o.reserve.fill()
 	o.finder.Watch() // last, because events are needed only from the first pass on
 	return nil
 }
@@ -96,7 +96,7 @@ func (o *Outbox) openRelay() error {
 	}
 	o.finder = intake.New(o.cfg.Config, o.dirs.root, o.log)
 	if !on.IsLocal() && o.cfg.Ready.ChecksWriters() {
-		o.finder.NoteLeases(disk.ErrNoLease)
+		o.finder.ReportNoLease(disk.ErrNoLease)
 	}
 	if o.dirs.relay, err = o.dirs.root.Sub(relayName, true); err != nil {
 		return err
@@ -165,7 +165,7 @@ func (o *Outbox) probe() error {
 	if err != nil || o.archive == nil {
 		return err
 	}
-	o.archive.elsewhere, err = isElsewhere(o.dirs.shared.Dir, o.archive.dir)
+	o.archive.needsCopy, err = archiveNeedsCopy(o.dirs.shared.Dir, o.archive.dir)
 	return err
 }
 
@@ -180,7 +180,7 @@ func (o *Outbox) loadID() error {
 	}
 	// Claimed files can be sent again under their ids only with the original spool id. Without such
 	// files, a new spool id is safe.
-	some, listErr := anyUnderWay(o.dirs.relay, 3)
+	some, listErr := hasClaimedFiles(o.dirs.relay, 3)
 	if listErr != nil {
 		return listErr
 	}
@@ -205,9 +205,9 @@ func readID(relay disk.Dir) (id spool.SpoolID, err error) {
 
 func (o *Outbox) initIDs() error { return o.ids.init(o.id, o.dirs.relay, o.cfg.MaxAge) }
 
-// anyUnderWay reports whether d, or a directory up to depth levels below it, has an entry that is
+// hasClaimedFiles reports whether d, or a directory up to depth levels below it, has an entry that is
 // named after an id.
-func anyUnderWay(d disk.Dir, depth int) (bool, error) {
+func hasClaimedFiles(d disk.Dir, depth int) (bool, error) {
 	errFound := errors.New("found")
 	err := disk.Each(d, func(e disk.Entry) error {
 		if _, _, _, ok := spool.CutFileName(e.Name); ok {
@@ -221,7 +221,7 @@ func anyUnderWay(d disk.Dir, depth int) (bool, error) {
 			return err
 		}
 		defer func() { _ = below.Close() }()
-		some, err := anyUnderWay(below, depth-1)
+		some, err := hasClaimedFiles(below, depth-1)
 		if some {
 			return errFound
 		}
@@ -239,7 +239,7 @@ func (o *Outbox) openQueues() error {
 	var names []string
 	err := disk.Each(o.dirs.queues, func(e disk.Entry) error {
 		if _, _, ok := CutQueueName(e.Name); !ok {
-			o.noteForeign(o.dirs.queues.Path(), e.Name)
+			o.recordForeign(o.dirs.queues.Path(), e.Name)
 			return nil
 		}
 		names = append(names, e.Name)
@@ -304,20 +304,20 @@ func (o *Outbox) countDeadIn(queue string) error {
 	}
 	files, reasons := map[string]struct{}{}, []string{}
 	err = disk.Each(dq.dir, func(e disk.Entry) error {
-		w, isFile := waitingOf(e)
+		w, isFile := parseEntry(e)
 		switch {
 		case isFile:
-			_, there, err := dq.look(w)
-			if there || err != nil { // an unreadable dead letter still counts
+			_, exists, err := dq.loadItem(w)
+			if exists || err != nil { // an unreadable dead letter still counts
 				files[e.Name] = struct{}{}
 			}
-		case strings.Contains(e.Name, reasonMark):
+		case strings.Contains(e.Name, reasonInfix):
 			reasons = append(reasons, e.Name)
 		}
 		return nil
 	})
 	for _, name := range reasons {
-		if _, there := files[strings.Replace(name, reasonMark, ".", 1)]; !there && err == nil {
+		if _, exists := files[strings.Replace(name, reasonInfix, ".", 1)]; !exists && err == nil {
 			err = disk.RemoveIfThere(dq.dir, name)
 		}
 	}

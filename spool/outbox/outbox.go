@@ -26,7 +26,7 @@ type Outbox struct {
 	archive  *archive // nil if delivered files are removed
 	reserve  reserve
 	finder   *intake.Finder // guarded by claiming.mu, except for its concurrency-safe methods
-	ids      ids
+	ids      idAllocator
 	claiming claiming
 	registry registry
 	writers  writers
@@ -37,10 +37,10 @@ type Outbox struct {
 		claims  atomic.Int64 // files that are being claimed from the outbox
 		preread atomic.Int64 // bytes that were read ahead
 	}
-	retries  sync.Mutex          // serializes retries and removals of dead letters
-	asides   sync.RWMutex        // read-locked from a dead letter's timestamp until it is stored
-	removers *semaphore.Weighted // limits the extra goroutines of sideBySide
-	removing sync.Mutex          // held while a queue checks and removes a marker
+	deadMu     sync.Mutex          // serializes retries and removals of dead letters
+	setAsideMu sync.RWMutex        // read-locked from a dead letter's timestamp until it is stored
+	removers   *semaphore.Weighted // limits the extra goroutines of forEachConcurrently
+	markerMu   sync.Mutex          // held while a queue checks and removes a marker
 
 	// calls is read-locked by every method and write-locked by Close, so that Close never closes a
 	// directory that is in use.
@@ -70,9 +70,9 @@ func (o *Outbox) Rescan() { o.finder.Rescan() }
 // signalLater signals Wake after a delay, so that Pick retries a failed step.
 func (o *Outbox) signalLater() { time.AfterFunc(o.cfg.Settle, o.finder.Signal) }
 
-// enter registers a call, or returns spool.ErrClosed. After a nil error, the caller must call
-// leave.
-func (o *Outbox) enter() error {
+// beginCall registers a call, or returns spool.ErrClosed. After a nil error, the caller must call
+// endCall.
+func (o *Outbox) beginCall() error {
 	o.calls.RLock()
 	if o.closed {
 		o.calls.RUnlock()
@@ -81,7 +81,7 @@ func (o *Outbox) enter() error {
 	return nil
 }
 
-func (o *Outbox) leave() { o.calls.RUnlock() }
+func (o *Outbox) endCall() { o.calls.RUnlock() }
 
 // Close waits for calls in progress, stops watching and unlocks the outbox. Queued files stay on
 // disk. Files returned by Queue.Open stay open.
@@ -101,10 +101,10 @@ func (o *Outbox) release() error {
 	if o.finder != nil {
 		errs = append(errs, o.finder.Close())
 	}
-	for _, q := range append(o.Queues(), o.claiming.olds...) {
+	for _, q := range append(o.Queues(), o.claiming.v1Queues...) {
 		errs = append(errs, q.close())
 	}
-	for _, q := range o.registry.deads {
+	for _, q := range o.registry.deadDirs {
 		errs = append(errs, q.close())
 	}
 	if o.archive != nil {

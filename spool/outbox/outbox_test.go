@@ -23,13 +23,13 @@ func TestAFileGoesFromOutboxToFinished(t *testing.T) {
 		t.Errorf("item %+v", it)
 	}
 	want(t, "outbox", d.names(), []string(nil))
-	want(t, "queue", d.names(".relay", "queues", theQueue), []string{it.ID.FileName("a.json")})
+	want(t, "queue", d.names(".relay", "queues", testQueue), []string{it.ID.FileName("a.json")})
 	want(t, "text", mustRead(t, o, it), "hello")
 	if s := o.Stats(); s.Claimed != 1 || s.Ahead != 0 || s.Oldest.IsZero() {
 		t.Errorf("stats %+v", s)
 	}
 	mustFinish(t, o, it)
-	want(t, "queue after Finish", d.names(".relay", "queues", theQueue), []string(nil))
+	want(t, "queue after Finish", d.names(".relay", "queues", testQueue), []string(nil))
 	if s := o.Stats(); s.Claimed != 0 || !s.Oldest.IsZero() {
 		t.Errorf("stats %+v", s)
 	}
@@ -113,7 +113,7 @@ func TestOpenRefuses(t *testing.T) {
 	link := func(elem ...string) setUp {
 		return func(t *testing.T, d outboxDir) {
 			d.mkdir(elem[:len(elem)-1]...)
-			if err := os.Symlink(elsewhere, d.at(elem...)); err != nil {
+			if err := os.Symlink(elsewhere, d.join(elem...)); err != nil {
 				t.Skip(err)
 			}
 		}
@@ -136,11 +136,11 @@ func TestOpenRefuses(t *testing.T) {
 		{"shared files behind a link", link(".relay", "shared"), spool.ErrUnsafe},
 		{"dead letters behind a link", link(".relay", "dead"), spool.ErrUnsafe},
 		{"files of version 1 behind a link", link(".relay", "old"), spool.ErrUnsafe},
-		{"a queue without a spool-id", fileIn(".relay", "queues", theQueue), ErrSpoolID},
+		{"a queue without a spool-id", fileIn(".relay", "queues", testQueue), ErrSpoolID},
 		{"claims of version 1 without a spool-id", fileIn(".relay", "claimed"), ErrSpoolID},
-		{"dead letters without a spool-id", fileIn(".relay", "dead", theQueue), ErrSpoolID},
+		{"dead letters without a spool-id", fileIn(".relay", "dead", testQueue), ErrSpoolID},
 		{"a queue with a damaged spool-id", func(t *testing.T, d outboxDir) {
-			fileIn(".relay", "queues", theQueue)(t, d)
+			fileIn(".relay", "queues", testQueue)(t, d)
 			d.write(filepath.Join(".relay", "spool-id"), "not an id\n")
 		}, ErrSpoolID},
 		{"an outbox that is not there", func(t *testing.T, d outboxDir) { _ = os.Remove(d.path) }, os.ErrNotExist},
@@ -166,7 +166,7 @@ func TestOpenRefuses(t *testing.T) {
 func TestALinkIsNoQueue(t *testing.T) {
 	d, elsewhere := newOutboxDir(t), t.TempDir()
 	d.mkdir(".relay", "queues")
-	if err := os.Symlink(elsewhere, d.at(".relay", "queues", theQueue)); err != nil {
+	if err := os.Symlink(elsewhere, d.join(".relay", "queues", testQueue)); err != nil {
 		t.Skip(err)
 	}
 	if _, err := d.open(); !errors.Is(err, spool.ErrUnsafe) {
@@ -189,7 +189,7 @@ func TestADamagedSpoolIDWithoutFilesIsReplaced(t *testing.T) {
 func TestOpenMakesItsDirectoriesForTheOwnerAndGroup(t *testing.T) {
 	d := newOutboxDir(t)
 	d.mustOpen()
-	fi, err := os.Stat(d.at(".relay"))
+	fi, err := os.Stat(d.join(".relay"))
 	if err != nil || fi.Mode().Perm()&0o027 != 0 {
 		t.Errorf(".relay is %v, %v; others must not read it", fi.Mode(), err)
 	}
@@ -206,7 +206,7 @@ func TestForeignFilesAreCountedAndLeft(t *testing.T) {
 	mustClose(t, o)
 	foreign := []string{
 		filepath.Join(".relay", "queues", "stray"),
-		filepath.Join(".relay", "queues", theQueue, "another"),
+		filepath.Join(".relay", "queues", testQueue, "another"),
 		filepath.Join(".relay", "dead", "third"),
 		filepath.Join(".relay", "done", "fourth"),
 	}
@@ -219,7 +219,7 @@ func TestForeignFilesAreCountedAndLeft(t *testing.T) {
 		t.Errorf("stats %+v", s)
 	}
 	for _, name := range foreign {
-		if _, err := os.Stat(d.at(name)); err != nil {
+		if _, err := os.Stat(d.join(name)); err != nil {
 			t.Errorf("a file that is not ours: %v", err)
 		}
 	}
@@ -234,9 +234,9 @@ func TestStatsAfterAReopen(t *testing.T) {
 	i := 0
 	mustPickWith(t, o, 60, func(intake.File) intake.File {
 		if i++; i <= 10 {
-			return send("c@x", "c@y") // ten files are in two queues
+			return routeTo("c@x", "c@y") // ten files are in two queues
 		}
-		return send([]string{"c@x", "c@y"}[i%2])
+		return routeTo([]string{"c@x", "c@y"}[i%2])
 	})
 	want(t, "claimed", o.Stats().Claimed, 50)
 	mustClose(t, o)
@@ -251,7 +251,7 @@ func TestCloseEndsEverything(t *testing.T) {
 	d.write("a", "1")
 	o := d.mustOpen(watched)
 	it := mustPick(t, o, 1)[0]
-	q := mustQueue(t, o, theQueue)
+	q := mustQueue(t, o, testQueue)
 	f, err := q.Open(it)
 	if err != nil {
 		t.Fatal(err)

@@ -37,7 +37,7 @@ func TestALongQueueIsPickedInChunks(t *testing.T) {
 	const files = 20_000
 	d := newOutboxDir(t)
 	for i := range files {
-		f, err := os.Create(d.at(fmt.Sprintf("f%05d", i)))
+		f, err := os.Create(d.join(fmt.Sprintf("f%05d", i)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -79,7 +79,7 @@ func TestAPassLeavesNewFilesToTheirEvents(t *testing.T) {
 		if f.Name == "a" { // found by its event, before the pass begins
 			d.moveIn("b", "2")
 		}
-		return send(theQueue)
+		return routeTo(testQueue)
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -24,14 +24,14 @@ func TestOpenRefusesAnOutboxThatFilesCantLeave(t *testing.T) {
 			t.Errorf("%s on another device: %v, want ErrUnsafe", name, err)
 		}
 	}
-	d, fd := newOutboxDir(t), disktest.New(t)
-	fd.FailWhen(func(op disktest.Op) error { // as a bind mount does
+	d, sim := newOutboxDir(t), disktest.New(t)
+	sim.FailWhen(func(op disktest.Op) error { // as a bind mount does
 		if op.Kind == "rename" && op.Name == disk.ProbeName {
 			return syscall.EXDEV
 		}
 		return nil
 	})
-	if _, err := d.open(on(fd)); !errors.Is(err, spool.ErrUnsafe) {
+	if _, err := d.open(withDisk(sim)); !errors.Is(err, spool.ErrUnsafe) {
 		t.Errorf("renames fail: %v, want ErrUnsafe", err)
 	}
 	if des, _ := os.ReadDir(d.path); len(des) != 1 {
@@ -44,29 +44,29 @@ func TestAFileThatCantBeMovedStopsNoOther(t *testing.T) {
 		err      error
 		rejected bool
 	}{{syscall.EPERM, true}, {syscall.EACCES, true}, {syscall.ENOSPC, false}, {syscall.EIO, false}} {
-		for _, queues := range [][]string{{theQueue}, {theQueue, "c@y"}} {
+		for _, queues := range [][]string{{testQueue}, {testQueue, "c@y"}} {
 			t.Run(fmt.Sprint(c.err, " ", len(queues)), func(t *testing.T) {
-				d, fd := newOutboxDir(t), disktest.New(t)
+				d, sim := newOutboxDir(t), disktest.New(t)
 				for _, name := range []string{"a", "b", "stuck"} {
 					d.write(name, name)
 				}
-				o := d.mustOpen(mode(intake.Rename), on(fd))
-				fd.FailWhen(func(op disktest.Op) error {
+				o := d.mustOpen(mode(intake.Rename), withDisk(sim))
+				sim.FailWhen(func(op disktest.Op) error {
 					if op.Kind == "rename" && op.Name == "stuck" {
 						return c.err
 					}
 					return nil
 				})
-				admit := func(intake.File) intake.File { return send(queues...) }
+				admit := func(intake.File) intake.File { return routeTo(queues...) }
 				items := mustPickWith(t, o, 2*len(queues), admit)
 				want(t, "left", d.names(), []string{"stuck"})
-				want(t, "queue", len(d.names(".relay", "queues", theQueue)), 2)
+				want(t, "queue", len(d.names(".relay", "queues", testQueue)), 2)
 				s := o.Stats()
 				in := s.Waiting
 				if c.rejected {
 					in = s.Rejected
 				}
-				reason := intake.Unclaimed + c.err.Error()
+				reason := intake.ClaimFailed + c.err.Error()
 				want(t, "reason", in[reason].Sample, "stuck")
 				if intake.Remedy(reason, c.rejected) == "" {
 					t.Errorf("nobody is told what to do about %q", reason)
@@ -74,10 +74,10 @@ func TestAFileThatCantBeMovedStopsNoOther(t *testing.T) {
 				for _, name := range queues {
 					mustFinishIn(t, mustQueue(t, o, name), items...)
 				}
-				if !isOver(mustQueue(t, o, theQueue), items[0]) {
+				if !isSettled(mustQueue(t, o, testQueue), items[0]) {
 					t.Error("marks wait for an id that no file has")
 				}
-				fd.FailWhen(nil)
+				sim.FailWhen(nil)
 				if c.rejected {
 					o.Rescan()
 				}
@@ -90,7 +90,7 @@ func TestAFileThatCantBeMovedStopsNoOther(t *testing.T) {
 // Wherever a crash comes, the file that is done is sent, and the next file of its
 // name waits for a .done file of its own.
 func TestDoneFilesSurviveACrashAtEveryStep(t *testing.T) {
-	for _, queues := range [][]string{{theQueue}, {theQueue, "c@y"}} {
+	for _, queues := range [][]string{{testQueue}, {testQueue, "c@y"}} {
 		for _, cut := range []bool{false, true} {
 			for step := 1; ; step++ {
 				crashed := false
@@ -110,24 +110,24 @@ func TestDoneFilesSurviveACrashAtEveryStep(t *testing.T) {
 
 // crashWithDoneFile reports false when the claim was over before the step.
 func crashWithDoneFile(t *testing.T, queues []string, cut bool, step int) (crashed bool) {
-	d, fd := newOutboxDir(t), disktest.New(t)
-	admit := func(intake.File) intake.File { return send(queues...) }
+	d, sim := newOutboxDir(t), disktest.New(t)
+	admit := func(intake.File) intake.File { return routeTo(queues...) }
 	d.write("a", "first")
 	d.write("a.done", "")
-	fd.FailAt(step, disktest.ErrPowerCut)
-	o, err := d.open(mode(intake.DoneFile), on(fd))
+	sim.FailAt(step, disktest.ErrPowerCut)
+	o, err := d.open(mode(intake.DoneFile), withDisk(sim))
 	if err == nil {
 		_, err = o.Pick(t.Context(), 8, admit)
 		_ = o.Close()
 	}
-	if fd.Revive(); cut {
-		fd.Restore(nil, d.path)
+	if sim.Revive(); cut {
+		sim.Restore(nil, d.path)
 	}
 	over := len(d.names()) == 0
 	if over {
 		d.write("a", "next, half-writ")
 	}
-	o = d.mustOpen(mode(intake.DoneFile), on(fd))
+	o = d.mustOpen(mode(intake.DoneFile), withDisk(sim))
 	items := mustPickWith(t, o, len(queues), admit)
 	for _, it := range items {
 		want(t, "text", mustRead(t, o, it), "first")
@@ -139,7 +139,7 @@ func crashWithDoneFile(t *testing.T, queues []string, cut bool, step int) (crash
 		d.write("a", "next, half-writ")
 	}
 	o.Rescan()
-	mustStay(t, o, "a", intake.NotDone)
+	mustStay(t, o, "a", intake.AwaitsDoneFile)
 	d.write("a.done", "")
 	o.Rescan()
 	for _, it := range mustPickWith(t, o, len(queues), admit) {
@@ -153,16 +153,16 @@ func crashWithDoneFile(t *testing.T, queues []string, cut bool, step int) (crash
 
 // A step that fails once costs time, but neither the file nor its .done file.
 func TestDoneFilesSurviveAFailureOfEachStep(t *testing.T) {
-	for _, queues := range [][]string{{theQueue}, {theQueue, "c@y"}} {
+	for _, queues := range [][]string{{testQueue}, {testQueue, "c@y"}} {
 		for step, failed := 1, true; failed && !t.Failed(); step++ {
-			d, fd := newOutboxDir(t), disktest.New(t)
-			o := d.mustOpen(mode(intake.DoneFile), on(fd))
+			d, sim := newOutboxDir(t), disktest.New(t)
+			o := d.mustOpen(mode(intake.DoneFile), withDisk(sim))
 			d.write("a", "first")
 			d.write("a.done", "")
-			fd.FailAt(step, syscall.EIO)
-			admit := func(intake.File) intake.File { return send(queues...) }
+			sim.FailAt(step, syscall.EIO)
+			admit := func(intake.File) intake.File { return routeTo(queues...) }
 			_, err := o.Pick(t.Context(), 8, admit)
-			failed = len(fd.Ops()) >= step
+			failed = len(sim.Ops()) >= step
 			items := mustTake(t, o)
 			if len(items) == 0 {
 				items = mustPickWith(t, o, len(queues), admit)

@@ -11,10 +11,10 @@ import (
 func TestOnlyWhatIsCachedIsReadWithItsClaim(t *testing.T) {
 	d := outboxDir{t, t.TempDir()} // on a disk, for the most part
 	d.write("cold", "text")
-	if !isCached(t, d.at("cold")) {
+	if !isCached(t, d.join("cold")) {
 		t.Skip("this file system can't read without waiting for the disk")
 	}
-	dropFromCache(t, d.at("cold"))
+	dropFromCache(t, d.join("cold"))
 	o := d.mustOpen()
 	it := mustPick(t, o, 1)[0]
 	if got := mustRead(t, o, it); got != "text" {
@@ -23,7 +23,7 @@ func TestOnlyWhatIsCachedIsReadWithItsClaim(t *testing.T) {
 	if it.preread == nil {
 		return
 	}
-	claim := d.at(".relay", "queues", theQueue, it.fileName())
+	claim := d.join(".relay", "queues", testQueue, it.fileName())
 	dropFromCache(t, claim)
 	if isCached(t, claim) {
 		t.Skip("this file system keeps all files in memory")

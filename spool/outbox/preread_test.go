@@ -12,14 +12,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// withPreread returns an outbox with a small file that was read with its claim.
-func withPreread(t *testing.T, queues ...string) (outboxDir, *Outbox, Item) {
+// outboxWithPreread returns an outbox with a small file that was read with its claim.
+func outboxWithPreread(t *testing.T, queues ...string) (outboxDir, *Outbox, Item) {
 	t.Helper()
 	d := newOutboxDir(t)
 	d.write("a", "text")
 	o := d.mustOpen()
-	it := mustPickWith(t, o, len(queues), func(intake.File) intake.File { return send(queues...) })[0]
-	if !it.alone {
+	it := mustPickWith(t, o, len(queues), func(intake.File) intake.File { return routeTo(queues...) })[0]
+	if !it.exclusive {
 		t.Skip("no leases here: nobody can tell that a file has no writer")
 	}
 	if it.preread == nil {
@@ -30,40 +30,40 @@ func withPreread(t *testing.T, queues ...string) (outboxDir, *Outbox, Item) {
 
 // It is given from memory, but only as long as it lies there as it was.
 func TestASmallFileIsReadWithItsClaim(t *testing.T) {
-	d, o, it := withPreread(t, theQueue)
-	(*it.preread.text.Load())[0] = 'n' // which tells it from the file
+	d, o, it := outboxWithPreread(t, testQueue)
+	(*it.preread.content.Load())[0] = 'n' // which tells it from the file
 	want(t, "first", mustRead(t, o, it), "next")
 	want(t, "then", mustRead(t, o, it), "text")
-	file := d.at(".relay", "queues", theQueue, it.fileName())
+	file := d.join(".relay", "queues", testQueue, it.fileName())
 	if err := os.WriteFile(file, []byte("another text"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	q := mustQueue(t, o, theQueue)
+	q := mustQueue(t, o, testQueue)
 	if _, err := q.Open(it); !errors.Is(err, ErrChanged) {
 		t.Errorf("changed: %v", err)
 	}
 	it = mustMove(t, q, q, it)[0]
 	want(t, "moved", mustRead(t, o, it), "another text")
-	d.remove(".relay", "queues", theQueue, it.fileName())
+	d.remove(".relay", "queues", testQueue, it.fileName())
 	if _, err := q.Open(it); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("removed: %v", err)
 	}
 }
 
 func TestAPrereadOfAChangedFileIsNotGivenOut(t *testing.T) {
-	d, o, it := withPreread(t, theQueue)
-	file := d.at(".relay", "queues", theQueue, it.fileName())
+	d, o, it := outboxWithPreread(t, testQueue)
+	file := d.join(".relay", "queues", testQueue, it.fileName())
 	if err := os.WriteFile(file, []byte("another text"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := mustQueue(t, o, theQueue).Open(it); !errors.Is(err, ErrChanged) {
+	if _, err := mustQueue(t, o, testQueue).Open(it); !errors.Is(err, ErrChanged) {
 		t.Errorf("changed: %v", err)
 	}
 }
 
 func TestEachQueueGetsTheSmallFileFromMemoryOnce(t *testing.T) {
-	_, o, it := withPreread(t, "c@x", "c@y")
-	(*it.preread.text.Load())[0] = 'n'
+	_, o, it := outboxWithPreread(t, "c@x", "c@y")
+	(*it.preread.content.Load())[0] = 'n'
 	for _, name := range []string{"c@x", "c@y"} {
 		want(t, name, mustReadIn(t, mustQueue(t, o, name), it), "next")
 	}
@@ -72,13 +72,13 @@ func TestEachQueueGetsTheSmallFileFromMemoryOnce(t *testing.T) {
 }
 
 func TestOnlyAFewSmallFilesAreReadWithTheirClaims(t *testing.T) {
-	d, o, _ := withPreread(t, theQueue)
-	d.write("b", strings.Repeat("b", prereadMost+1))
+	d, o, _ := outboxWithPreread(t, testQueue)
+	d.write("b", strings.Repeat("b", maxPrereadSize+1))
 	o.Rescan()
 	if it := mustPick(t, o, 1)[0]; it.preread != nil {
 		t.Errorf("%d bytes are kept in memory", it.Size)
 	}
-	o.counts.preread.Add(prereadBytes)
+	o.counts.preread.Add(maxPrereadTotal)
 	d.write("c", "text")
 	o.Rescan()
 	if it := mustPick(t, o, 1)[0]; it.preread != nil {
@@ -99,8 +99,8 @@ func TestRoomOfSmallFilesIsGivenBack(t *testing.T) {
 		"moved": func(t *testing.T, q *Queue, it Item) { mustMove(t, q, q, it) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, o, it := withPreread(t, theQueue)
-			leave(t, mustQueue(t, o, theQueue), it)
+			_, o, it := outboxWithPreread(t, testQueue)
+			leave(t, mustQueue(t, o, testQueue), it)
 			disktest.WaitFor(t, "room for others", func() (any, bool) {
 				runtime.GC()
 				n := o.counts.preread.Load()

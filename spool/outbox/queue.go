@@ -28,26 +28,26 @@ type Queue struct {
 	kind queueKind
 	wake chan struct{}
 
-	// reads is held while the directory is scanned or files are dequeued, so that files leave in
-	// order. Lock order: reads before mu.
-	reads   sync.Mutex
-	reading *reading // guarded by reads; nil between scans
+	// scanMu is held while the directory is scanned or files are dequeued, so that files leave in
+	// order. Lock order: scanMu before mu.
+	scanMu sync.Mutex
+	scan   *loadScan // guarded by scanMu; nil between scans
 
-	mu   sync.Mutex
-	next []waiting    // guarded by mu, like all fields below; oldest first
-	out  map[key]bool // dequeued or waiting for a writer; the value is true if shared
-	// coming holds the ids of earlier runs under which files are being added. A scan skips them.
+	mu       sync.Mutex
+	loaded   []queueEntry     // guarded by mu, like all fields below; oldest first
+	dequeued map[fileKey]bool // dequeued or waiting for a writer; the value is true if shared
+	// incoming holds the ids of earlier runs under which files are being added. A scan skips them.
 	// Pending ids of this run are recognized by their seq instead.
-	coming map[key]struct{}
-	// left counts the files that are only on disk. The count may be too high but is never too low.
+	incoming map[fileKey]struct{}
+	// onDisk counts the files that are only on disk. The count may be too high but is never too low.
 	// The next scan corrects it.
-	left left
-	// above lists the files in left whose ids may be higher than a pending id. A scan skips such
+	onDisk diskBacklog
+	// aboveWatermark lists the files in onDisk whose ids may be higher than a pending id. A scan skips such
 	// ids, so it needs this list to count them.
-	above []key
-	newer *left // counts files added since the current scan began; nil between scans
-	// known reports that the directory has been scanned completely at least once.
-	known    bool
+	aboveWatermark []fileKey
+	addedSinceScan *diskBacklog // counts files added since the current scan began; nil between scans
+	// scanned reports that the directory has been scanned completely at least once.
+	scanned  bool
 	unsealed unsealedFiles
 }
 
@@ -55,41 +55,41 @@ type Queue struct {
 type queueKind uint8
 
 const (
-	live        queueKind = iota
-	deadLetters           // never sent
-	oldClaims             // claims of version 1 that wait for Adopt
+	deliveryQueue queueKind = iota
+	deadLetters             // never sent
+	v1Claims                // claims of version 1 that wait for Adopt
 )
 
-// waiting is an in-memory queue entry without an owner.
-type waiting struct {
-	key
+// queueEntry is an in-memory queue entry without an owner.
+type queueEntry struct {
+	fileKey
 	name   string // of the directory entry
 	shared bool
 	item   *Item // cached since the claim; nil if the file must be examined again
 	note   any   // the item's Note, which survives when item is dropped
 }
 
-// waitingOf parses a directory entry of a queue. It returns false for an unknown entry.
-func waitingOf(e disk.Entry) (waiting, bool) {
+// parseEntry parses a directory entry of a queue. It returns false for an unknown entry.
+func parseEntry(e disk.Entry) (queueEntry, bool) {
 	epoch, seq, _, ok := spool.CutFileName(e.Name)
-	return waiting{key: keyOf(epoch, seq), name: e.Name, shared: isMarker(e)}, ok && (isMarker(e) || e.Type.IsRegular())
+	return queueEntry{fileKey: keyOf(epoch, seq), name: e.Name, shared: isMarker(e)}, ok && (isMarker(e) || e.Type.IsRegular())
 }
 
-// left summarizes the files of a queue that are only on disk.
-type left struct {
-	files, shared int
-	old, now      uint64 // lower bounds of the seqs of earlier runs and of this run; 0 if none
+// diskBacklog summarizes the files of a queue that are only on disk.
+type diskBacklog struct {
+	files, shared          int
+	earlierSeq, currentSeq uint64 // lower bounds of the seqs of earlier runs and of this run; 0 if none
 }
 
 // add counts one more file.
-func (l *left) add(k key, shared, now bool) {
+func (l *diskBacklog) add(k fileKey, shared, now bool) {
 	l.files++
 	if shared {
 		l.shared++
 	}
-	low := &l.old
+	low := &l.earlierSeq
 	if now {
-		low = &l.now
+		low = &l.currentSeq
 	}
 	if *low == 0 || k.seq < *low {
 		*low = k.seq
@@ -97,15 +97,15 @@ func (l *left) add(k key, shared, now bool) {
 }
 
 // before reports whether any of the files may have waited longer than k.
-func (l *left) before(k key, now bool) bool {
+func (l *diskBacklog) before(k fileKey, now bool) bool {
 	if now {
-		return l.old > 0 || l.now > 0 && l.now < k.seq
+		return l.earlierSeq > 0 || l.currentSeq > 0 && l.currentSeq < k.seq
 	}
-	return l.old > 0 && l.old < k.seq
+	return l.earlierSeq > 0 && l.earlierSeq < k.seq
 }
 
-// ident matches valid collector ids and cluster names, which become part of directory names.
-var ident = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:-]{0,99}$`)
+// validName matches valid collector ids and cluster names, which become part of directory names.
+var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:-]{0,99}$`)
 
 // QueueName returns the name of the queue for a collector of a cluster. With an empty collector, it
 // names the queue that any collector of the cluster may serve.
@@ -114,15 +114,15 @@ func QueueName(cluster, collector string) string { return cluster + "@" + collec
 // CutQueueName splits a queue name into its parts and reports whether it is valid.
 func CutQueueName(name string) (cluster, collector string, ok bool) {
 	cluster, collector, ok = strings.Cut(name, "@")
-	return cluster, collector, ok && ident.MatchString(cluster) && (collector == "" || ident.MatchString(collector))
+	return cluster, collector, ok && validName.MatchString(cluster) && (collector == "" || validName.MatchString(collector))
 }
 
 // Queue returns the named queue and creates it if necessary. Its directory is durable.
 func (o *Outbox) Queue(name string) (*Queue, error) {
-	if err := o.enter(); err != nil {
+	if err := o.beginCall(); err != nil {
 		return nil, err
 	}
-	defer o.leave()
+	defer o.endCall()
 	return o.queue(name)
 }
 
@@ -147,7 +147,7 @@ func (o *Outbox) queue(name string) (*Queue, error) {
 		return nil, fmt.Errorf("%w: %q", ErrQueueName, name)
 	}
 	var d disk.Dir
-	err := o.reserve.with(func() (err error) {
+	err := o.reserve.retryIfFull(func() (err error) {
 		d, err = o.dirs.queues.Sub(name, true)
 		return err
 	})
@@ -159,33 +159,33 @@ func (o *Outbox) queue(name string) (*Queue, error) {
 		return nil, errors.Join(err, d.Close())
 	}
 	q := o.addQueueLocked(name, d)
-	q.known, q.unsealed.scan = true, nil // a new directory is empty
+	q.scanned, q.unsealed.scan = true, nil // a new directory is empty
 	return q, nil
 }
 
 func (o *Outbox) addQueueLocked(name string, d disk.Dir) *Queue {
-	q := o.newQueue(name, d, live)
+	q := o.newQueue(name, d, deliveryQueue)
 	o.registry.queues[name] = q
 	o.counts.queues.Store(int64(len(o.registry.queues)))
 	return q
 }
 
 func (o *Outbox) newQueue(name string, d disk.Dir, kind queueKind) *Queue {
-	q := &Queue{o: o, name: name, dir: newSyncedDir(d), kind: kind, wake: make(chan struct{}, 1), out: map[key]bool{}}
+	q := &Queue{o: o, name: name, dir: newSyncedDir(d), kind: kind, wake: make(chan struct{}, 1), dequeued: map[fileKey]bool{}}
 	q.unsealed.scan = &scanRequest{since: time.Now()} // an earlier run may have left unsealed files
 	return q
 }
 
 func (q *Queue) close() error {
-	if q.reading != nil {
-		return errors.Join(q.reading.list.Close(), q.dir.Close())
+	if q.scan != nil {
+		return errors.Join(q.scan.list.Close(), q.dir.Close())
 	}
 	return q.dir.Close()
 }
 
-// share returns one queue's share of a limit. The limit is divided among the queues, but each gets
+// perQueue returns one queue's share of a limit. The limit is divided among the queues, but each gets
 // at least an eighth.
-func (o *Outbox) share(limit int) int {
+func (o *Outbox) perQueue(limit int) int {
 	return max(1, limit/int(min(8, max(1, o.counts.queues.Load()))))
 }
 
@@ -207,14 +207,14 @@ func (q *Queue) signal() {
 func (q *Queue) add(it Item, seen bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	delete(q.coming, it.key())
-	delete(q.out, it.key()) // a remnant of an earlier attempt may have been dequeued
-	w := it.waiting()
+	delete(q.incoming, it.key())
+	delete(q.dequeued, it.key()) // a remnant of an earlier attempt may have been dequeued
+	w := it.entry()
 	if !seen {
 		w.item = nil
 	}
-	q.placeLocked(w)
-	q.trackLocked(unsealedFile{w.key, w.name, it.body, it.Since})
+	q.addLocked(w)
+	q.trackLocked(unsealedFile{w.fileKey, w.name, it.body, it.Since})
 	q.signal()
 }
 
@@ -223,86 +223,86 @@ func (q *Queue) expect(it Item) {
 	if it.ID.Epoch == q.o.ids.epoch {
 		return
 	}
-	q.o.removing.Lock() // keeps dropMarker from removing the new marker as stale
-	defer q.o.removing.Unlock()
+	q.o.markerMu.Lock() // keeps removeStaleMarker from removing the new marker as stale
+	defer q.o.markerMu.Unlock()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.coming == nil {
-		q.coming = map[key]struct{}{}
+	if q.incoming == nil {
+		q.incoming = map[fileKey]struct{}{}
 	}
-	q.coming[it.key()] = struct{}{}
+	q.incoming[it.key()] = struct{}{}
 }
 
 // unexpect undoes expect.
 func (q *Queue) unexpect(it Item) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	delete(q.coming, it.key())
+	delete(q.incoming, it.key())
 }
 
-func (q *Queue) expects(k key) bool {
+func (q *Queue) expects(k fileKey) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	_, is := q.coming[k]
+	_, is := q.incoming[k]
 	return is
 }
 
-// placeLocked inserts a file into memory in order, unless it is already there. The file stays only
+// addLocked inserts a file into memory in order, unless it is already there. The file stays only
 // on disk if older files may be waiting there. If memory is full, the newest file is evicted.
-func (q *Queue) placeLocked(w waiting) {
+func (q *Queue) addLocked(w queueEntry) {
 	now := w.epoch == q.o.ids.epoch
-	if !q.known && now || q.left.before(w.key, now) {
-		q.leaveLocked(w.key, w.shared)
+	if !q.scanned && now || q.onDisk.before(w.fileKey, now) {
+		q.leaveOnDiskLocked(w.fileKey, w.shared)
 		return
 	}
 	q.insertLocked(w)
-	if last := len(q.next) - 1; last >= q.o.share(q.o.cfg.Limits.Names) {
-		q.leaveLocked(q.next[last].key, q.next[last].shared)
-		q.next[last] = waiting{}
-		q.next = q.next[:last]
+	if last := len(q.loaded) - 1; last >= q.o.perQueue(q.o.cfg.Limits.Names) {
+		q.leaveOnDiskLocked(q.loaded[last].fileKey, q.loaded[last].shared)
+		q.loaded[last] = queueEntry{}
+		q.loaded = q.loaded[:last]
 	}
 }
 
-func (q *Queue) insertLocked(w waiting) {
-	i := len(q.next)
-	for i > 0 && q.o.ids.before(w.key, q.next[i-1].key) {
+func (q *Queue) insertLocked(w queueEntry) {
+	i := len(q.loaded)
+	for i > 0 && q.o.ids.before(w.fileKey, q.loaded[i-1].fileKey) {
 		i--
 	}
-	if i > 0 && q.next[i-1].key == w.key {
+	if i > 0 && q.loaded[i-1].fileKey == w.fileKey {
 		return
 	}
-	if len(q.next) >= q.o.share(q.o.cfg.Limits.Items) {
+	if len(q.loaded) >= q.o.perQueue(q.o.cfg.Limits.Items) {
 		w.item = nil // examined again when it is dequeued
 	}
-	q.next = slices.Insert(q.next, i, w)
+	q.loaded = slices.Insert(q.loaded, i, w)
 }
 
-// leaveLocked leaves a file on disk for the next scan.
-func (q *Queue) leaveLocked(k key, shared bool) {
+// leaveOnDiskLocked leaves a file on disk for the next scan.
+func (q *Queue) leaveOnDiskLocked(k fileKey, shared bool) {
 	now := k.epoch == q.o.ids.epoch
-	q.left.add(k, shared, now)
-	if q.newer != nil {
-		q.newer.add(k, shared, now)
+	q.onDisk.add(k, shared, now)
+	if q.addedSinceScan != nil {
+		q.addedSinceScan.add(k, shared, now)
 	}
 	if !now {
 		return
 	}
-	if len(q.above) == cap(q.above) { // prune before the slice grows
-		q.above = q.aboveLocked(q.o.ids.settled())
+	if len(q.aboveWatermark) == cap(q.aboveWatermark) { // prune before the slice grows
+		q.aboveWatermark = q.aboveLocked(q.o.ids.watermark())
 	}
-	q.above = append(q.above, k)
+	q.aboveWatermark = append(q.aboveWatermark, k)
 }
 
-// aboveLocked returns the entries of q.above whose seq is higher than upTo.
-func (q *Queue) aboveLocked(upTo uint64) []key {
-	return slices.DeleteFunc(q.above, func(k key) bool { return k.seq <= upTo })
+// aboveLocked returns the entries of q.aboveWatermark whose seq is higher than upTo.
+func (q *Queue) aboveLocked(upTo uint64) []fileKey {
+	return slices.DeleteFunc(q.aboveWatermark, func(k fileKey) bool { return k.seq <= upTo })
 }
 
 // hold records a file that is in the directory but not yet available to Take.
 func (q *Queue) hold(it Item) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.out[it.key()] = it.Shared()
+	q.dequeued[it.key()] = it.Shared()
 	q.trackLocked(it.unsealed())
 }
 
@@ -311,7 +311,7 @@ func (q *Queue) forget(items ...Item) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, it := range items {
-		delete(q.out, it.key())
+		delete(q.dequeued, it.key())
 		delete(q.unsealed.files, it.key())
 	}
 	if len(items) > 0 {
@@ -323,21 +323,21 @@ func (q *Queue) forget(items ...Item) {
 // Return gives back items that were not sent or not accepted. They keep their positions in the
 // queue.
 func (q *Queue) Return(items ...Item) {
-	ws := make([]waiting, len(items))
+	ws := make([]queueEntry, len(items))
 	for i, it := range items {
-		ws[i] = it.waiting()
+		ws[i] = it.entry()
 	}
 	q.putBack(ws)
 	q.signal()
 }
 
-func (q *Queue) putBack(ws []waiting) {
+func (q *Queue) putBack(ws []queueEntry) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, w := range ws {
-		if _, isOut := q.out[w.key]; isOut {
-			delete(q.out, w.key)
-			q.placeLocked(w)
+		if _, isDequeued := q.dequeued[w.fileKey]; isDequeued {
+			delete(q.dequeued, w.fileKey)
+			q.addLocked(w)
 		}
 	}
 }
@@ -346,14 +346,14 @@ func (q *Queue) putBack(ws []waiting) {
 // items together with a disk error, and the caller then owns those items. Files that could not be
 // examined keep their positions.
 func (q *Queue) Take(ctx context.Context, n int) (items []Item, err error) {
-	if err := q.o.enter(); err != nil {
+	if err := q.o.beginCall(); err != nil {
 		return nil, err
 	}
-	defer q.o.leave()
-	q.reads.Lock()
-	defer q.reads.Unlock()
-	var unseen []waiting
-	defer func() { q.putBack(unseen) }()
+	defer q.o.endCall()
+	q.scanMu.Lock()
+	defer q.scanMu.Unlock()
+	var failed []queueEntry
+	defer func() { q.putBack(failed) }()
 	var errs []error
 	for len(items) < n {
 		if err := ctx.Err(); err != nil {
@@ -361,7 +361,7 @@ func (q *Queue) Take(ctx context.Context, n int) (items []Item, err error) {
 		}
 		ws := q.pop(n - len(items))
 		if len(ws) == 0 {
-			more, err := q.readOn(ctx)
+			more, err := q.continueScan(ctx)
 			if err != nil || !more {
 				return items, errors.Join(append(errs, err)...)
 			}
@@ -369,11 +369,11 @@ func (q *Queue) Take(ctx context.Context, n int) (items []Item, err error) {
 		}
 		items = slices.Grow(items, len(ws))
 		for _, w := range ws {
-			it, there, err := q.look(w)
+			it, exists, err := q.loadItem(w)
 			switch {
 			case err != nil:
-				unseen, errs = append(unseen, w), append(errs, err)
-			case there:
+				failed, errs = append(failed, w), append(errs, err)
+			case exists:
 				items = append(items, it)
 			}
 		}
@@ -382,17 +382,17 @@ func (q *Queue) Take(ctx context.Context, n int) (items []Item, err error) {
 }
 
 // pop dequeues up to n entries from memory.
-func (q *Queue) pop(n int) []waiting {
+func (q *Queue) pop(n int) []queueEntry {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	n = min(n, len(q.next))
-	ws := slices.Clone(q.next[:n])
-	clear(q.next[:n])
-	if q.next = q.next[n:]; len(q.next) == 0 {
-		q.next = nil // releases the backing array
+	n = min(n, len(q.loaded))
+	ws := slices.Clone(q.loaded[:n])
+	clear(q.loaded[:n])
+	if q.loaded = q.loaded[n:]; len(q.loaded) == 0 {
+		q.loaded = nil // releases the backing array
 	}
 	for _, w := range ws {
-		q.out[w.key] = w.shared
+		q.dequeued[w.fileKey] = w.shared
 	}
 	return ws
 }
@@ -411,9 +411,9 @@ type Depth struct {
 func (q *Queue) Depth() Depth {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	d := Depth{Files: q.lenLocked(), AtLeast: !q.known, Shared: q.left.shared}
-	first, any := key{}, false
-	count := func(k key, shared bool) {
+	d := Depth{Files: q.lenLocked(), AtLeast: !q.scanned, Shared: q.onDisk.shared}
+	first, any := fileKey{}, false
+	count := func(k fileKey, shared bool) {
 		if shared {
 			d.Shared++
 		}
@@ -421,11 +421,11 @@ func (q *Queue) Depth() Depth {
 			first, any = k, true
 		}
 	}
-	for k, shared := range q.out {
+	for k, shared := range q.dequeued {
 		count(k, shared)
 	}
-	for _, w := range q.next {
-		count(w.key, w.shared)
+	for _, w := range q.loaded {
+		count(w.fileKey, w.shared)
 	}
 	if any {
 		d.Oldest = q.o.ids.claimedAt(first.epoch, first.seq)
@@ -436,14 +436,14 @@ func (q *Queue) Depth() Depth {
 // Count is like Depth, but first completes the initial scan of the directory. It blocks Take during
 // the scan, so the caller should keep it from running long.
 func (q *Queue) Count(ctx context.Context) (Depth, error) {
-	if err := q.o.enter(); err != nil {
+	if err := q.o.beginCall(); err != nil {
 		return Depth{}, err
 	}
-	defer q.o.leave()
-	q.reads.Lock()
-	defer q.reads.Unlock()
+	defer q.o.endCall()
+	q.scanMu.Lock()
+	defer q.scanMu.Unlock()
 	for q.Depth().AtLeast {
-		if _, err := q.readOn(ctx); err != nil {
+		if _, err := q.continueScan(ctx); err != nil {
 			return q.Depth(), err
 		}
 	}
@@ -454,7 +454,7 @@ func (q *Queue) Count(ctx context.Context) (Depth, error) {
 func (q *Queue) Empty() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.known && q.lenLocked() == 0
+	return q.scanned && q.lenLocked() == 0
 }
 
 // Len returns the number of known files in the queue.
@@ -464,4 +464,4 @@ func (q *Queue) Len() int {
 	return q.lenLocked()
 }
 
-func (q *Queue) lenLocked() int { return len(q.out) + len(q.next) + q.left.files }
+func (q *Queue) lenLocked() int { return len(q.dequeued) + len(q.loaded) + q.onDisk.files }

@@ -30,7 +30,7 @@ func TestALongQueueIsHandedOutInOrder(t *testing.T) {
 			mustClose(t, o)
 			o = d.mustOpen(small)
 		}
-		q := mustQueue(t, o, theQueue)
+		q := mustQueue(t, o, testQueue)
 		var last Item
 		seen := map[string]bool{}
 		for len(seen) < files {
@@ -44,7 +44,7 @@ func TestALongQueueIsHandedOutInOrder(t *testing.T) {
 				}
 				seen[it.Name], last = true, it
 			}
-			if n := len(q.next); n > 2*limits.Names {
+			if n := len(q.loaded); n > 2*limits.Names {
 				t.Errorf("%d names in memory", n)
 			}
 		}
@@ -57,7 +57,7 @@ func TestALongQueueIsHandedOutInOrder(t *testing.T) {
 func TestAWaitingFileSignalsItsQueue(t *testing.T) {
 	d := newOutboxDir(t)
 	o := d.mustOpen(mode(intake.Rename))
-	q := mustQueue(t, o, theQueue)
+	q := mustQueue(t, o, testQueue)
 	select {
 	case <-q.Wake():
 		t.Error("signalled without a file")

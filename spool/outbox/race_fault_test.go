@@ -16,9 +16,9 @@ import (
 // queues, and some files are moved on. Each must be handed out once.
 func TestQueuesAreEmptiedWhileFilesAreClaimed(t *testing.T) {
 	for seed := range 2 {
-		m := newOwner(t, seed)
+		m := newSimulation(t, seed)
 		m.ready = intake.Rename
-		m.putOld()
+		m.writeV1Outbox()
 		for i := range 300 {
 			m.write(fmt.Sprintf("n%03d", i), "all")
 		}
@@ -64,7 +64,7 @@ func TestQueuesAreEmptiedWhileFilesAreClaimed(t *testing.T) {
 				}
 			}
 		}
-		for _, id := range members["all"] {
+		for _, id := range clusterMembers["all"] {
 			q, err := m.o.Queue(QueueName("all", id))
 			m.must(err)
 			wg.Go(func() {
@@ -92,7 +92,7 @@ func TestQueuesAreEmptiedWhileFilesAreClaimed(t *testing.T) {
 				break
 			}
 			if time.Now().After(deadline) {
-				t.Errorf("%d of %d copies came, left: %v", n, copies, m.left())
+				t.Errorf("%d of %d copies came, left: %v", n, copies, m.leftovers())
 				break
 			}
 		}

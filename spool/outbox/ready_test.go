@@ -17,7 +17,7 @@ func TestQuietWaitsOnItsOwnClock(t *testing.T) {
 		d := newOutboxDir(t)
 		d.write("a", "1")
 		// A time far away, in either direction, must not matter.
-		if err := os.Chtimes(d.at("a"), time.Time{}, time.Unix(1, 0)); err != nil {
+		if err := os.Chtimes(d.join("a"), time.Time{}, time.Unix(1, 0)); err != nil {
 			t.Fatal(err)
 		}
 		o := d.mustOpen(mode(intake.Quiet), func(c *Config) { c.Settle = 5 * time.Second })
@@ -50,7 +50,7 @@ func TestAnIdleOutboxHasNoTimer(t *testing.T) {
 		case <-o.Wake():
 		default:
 		}
-		q := mustQueue(t, o, theQueue)
+		q := mustQueue(t, o, testQueue)
 		select {
 		case <-q.Wake():
 		default:
@@ -96,7 +96,7 @@ func TestAutoStartsAgainWhenTheFileGrows(t *testing.T) {
 		mustPickNothing(t, o)
 		<-o.Wake()
 		<-o.Wake()
-		f := d.openFor("a", os.O_APPEND)
+		f := d.openForWriting("a", os.O_APPEND)
 		appendTo(t, f, "2")
 		_ = f.Close()
 		if it := mustPick(t, o, 1)[0]; it.Size != 2 || time.Since(begin) != 10*time.Second {
@@ -120,16 +120,16 @@ func TestHardLinkedFileIsDeliveredAndItsOtherNameStays(t *testing.T) {
 	for _, ready := range []intake.Readiness{intake.Auto, intake.Quiet, intake.Rename} {
 		d := newOutboxDir(t)
 		d.write(".kept", "text")
-		if err := os.Link(d.at(".kept"), d.at("a")); err != nil {
+		if err := os.Link(d.join(".kept"), d.join("a")); err != nil {
 			t.Fatal(err)
 		}
 		o := d.mustOpen(mode(ready))
-		for _, it := range mustPickWith(t, o, 2, func(intake.File) intake.File { return send(theQueue, "c@y") }) {
+		for _, it := range mustPickWith(t, o, 2, func(intake.File) intake.File { return routeTo(testQueue, "c@y") }) {
 			want(t, "content", mustReadIn(t, it.queue, it), "text")
 			mustFinishIn(t, it.queue, it)
 		}
 		want(t, "shared files", d.names(".relay", "shared"), []string(nil))
-		if got, err := os.ReadFile(d.at(".kept")); err != nil || string(got) != "text" {
+		if got, err := os.ReadFile(d.join(".kept")); err != nil || string(got) != "text" {
 			t.Errorf("%s: the producer's file has %q, %v", ready, got, err)
 		}
 	}
@@ -139,7 +139,7 @@ func TestAutoLeavesAClosedFileForTheSettleTime(t *testing.T) {
 	needLinux(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := newOutboxDir(t)
-		f := d.openFor("a", os.O_CREATE)
+		f := d.openForWriting("a", os.O_CREATE)
 		appendTo(t, f, "1")
 		o := d.mustOpen(func(c *Config) { c.Grace, c.Settle = 0, 5*time.Second })
 		mustStay(t, o, "a", intake.HasWriter) // unchanged for the settle time, but open
@@ -164,12 +164,12 @@ func TestAutoWaitsAWhileAfterTheLastWrite(t *testing.T) {
 
 func TestRenameModeTakesWhatItSees(t *testing.T) {
 	d := newOutboxDir(t)
-	f := d.openFor("a", os.O_CREATE)
+	f := d.openForWriting("a", os.O_CREATE)
 	appendTo(t, f, "1")
 	o := d.mustOpen(mode(intake.Rename))
 	it := mustPick(t, o, 1)[0]
 	appendTo(t, f, "2") // in spite of the producer's word
-	if _, err := mustQueue(t, o, theQueue).Open(it); !errors.Is(err, ErrChanged) {
+	if _, err := mustQueue(t, o, testQueue).Open(it); !errors.Is(err, ErrChanged) {
 		t.Errorf("open: %v, want ErrChanged", err)
 	}
 }
@@ -181,14 +181,14 @@ func TestWhatAWriterThatDiedLeftIsNeverTaken(t *testing.T) {
 	}{{intake.DoneFile, "a"}, {intake.Rename, ".a"}, {intake.Auto, "a.tmp"}, {intake.Quiet, "a.part"}} {
 		d := newOutboxDir(t)
 		o := d.mustOpen(mode(c.mode), func(c *Config) { c.Grace, c.Settle = 1, 1 })
-		f := d.openFor(c.name, os.O_CREATE)
+		f := d.openForWriting(c.name, os.O_CREATE)
 		appendTo(t, f, "half")
 		_ = f.Close() // what a kill does
 		for range 3 {
 			o.Rescan()
 			mustPickNothing(t, o)
 		}
-		if got, err := os.ReadFile(d.at(c.name)); err != nil || string(got) != "half" {
+		if got, err := os.ReadFile(d.join(c.name)); err != nil || string(got) != "half" {
 			t.Errorf("%s: %q, %v", c.mode, got, err)
 		}
 	}

@@ -10,19 +10,19 @@ import (
 
 // registry holds the queues of an outbox and related counts.
 type registry struct {
-	mu        sync.Mutex
-	queues    map[string]*Queue       // guarded by mu, like all fields below
-	deads     map[string]*Queue       // dead letter directories, opened on demand
-	deadCount map[string]int          // dead letters by queue; "" is version 1
-	unsynced  []*move                 // moves whose sync failed
-	foreign   map[string]struct{}     // unknown entries below .relay
-	oldClaims map[string]intake.Count // waiting claims of version 1, by reason
-	orphans   intake.Count            // shared files without a marker; set by Open
-	oldLeft   bool                    // claims of version 1 may remain
+	mu          sync.Mutex
+	queues      map[string]*Queue       // guarded by mu, like all fields below
+	deadDirs    map[string]*Queue       // dead letter directories, opened on demand
+	deadCount   map[string]int          // dead letters by queue; "" is version 1
+	unsynced    []*move                 // moves whose sync failed
+	foreign     map[string]struct{}     // unknown entries below .relay
+	v1Waiting   map[string]intake.Count // waiting claims of version 1, by reason
+	orphans     intake.Count            // shared files without a marker; set by Open
+	v1Remaining bool                    // claims of version 1 may remain
 }
 
-// countDead adds n, which may be negative, to the number of dead letters of a queue.
-func (r *registry) countDead(queue string, n int) {
+// addDeadCount adds n, which may be negative, to the number of dead letters of a queue.
+func (r *registry) addDeadCount(queue string, n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.deadCount[queue] += n; r.deadCount[queue] <= 0 {
@@ -30,8 +30,8 @@ func (r *registry) countDead(queue string, n int) {
 	}
 }
 
-// deadQueues returns the names of the queues that have dead letters. "" stands for version 1.
-func (r *registry) deadQueues() []string {
+// deadQueueNames returns the names of the queues that have dead letters. "" stands for version 1.
+func (r *registry) deadQueueNames() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var names []string
@@ -45,14 +45,14 @@ func (r *registry) deadQueues() []string {
 func (r *registry) openDeadQueues() []*Queue {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.Collect(maps.Values(r.deads))
+	return slices.Collect(maps.Values(r.deadDirs))
 }
 
-// noteOldClaim counts a claim of version 1 that cannot be adopted yet.
-func (r *registry) noteOldClaim(reason, name string) {
+// addV1Waiting counts a claim of version 1 that cannot be adopted yet.
+func (r *registry) addV1Waiting(reason, name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.oldClaims[reason] = intake.Count{N: r.oldClaims[reason].N + 1, Sample: name}
+	r.v1Waiting[reason] = intake.Count{N: r.v1Waiting[reason].N + 1, Sample: name}
 }
 
 // addUnsynced records a move whose sync failed.

@@ -219,7 +219,7 @@ func (o *Outbox) markerQueues() []*Queue { return append(o.Queues(), o.registry.
 func (o *Outbox) eachMarker(visit func(q *Queue, name, body string) error) error {
 	for _, q := range o.markerQueues() {
 		err := disk.Each(q.dir, func(e disk.Entry) error {
-			if w, ok := waitingOf(e); !ok || !w.shared {
+			if w, ok := parseEntry(e); !ok || !w.shared {
 				return nil
 			}
 			body, err := q.bodyOf(e.Name)
@@ -229,7 +229,7 @@ func (o *Outbox) eachMarker(visit func(q *Queue, name, body string) error) error
 			if err == nil {
 				return visit(q, e.Name, body)
 			}
-			if errors.Is(err, errMarker) {
+			if errors.Is(err, errInvalidMarker) {
 				return nil // its delivery reports the error
 			}
 			return ignoreNotExist(err)

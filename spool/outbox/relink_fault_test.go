@@ -23,7 +23,7 @@ func outboxWithMarkers(t *testing.T) outboxDir {
 	d.moveIn("a", "a")
 	d.moveIn("b", "b")
 	o := d.mustOpen()
-	for _, it := range mustPickWith(t, o, 6, func(intake.File) intake.File { return send(theQueue, "c@y", "c@z") }) {
+	for _, it := range mustPickWith(t, o, 6, func(intake.File) intake.File { return routeTo(testQueue, "c@y", "c@z") }) {
 		switch it.queue.name + it.Name {
 		case "c@za":
 			mustMove(t, it.queue, mustQueue(t, o, "c@moved"), it)
@@ -93,7 +93,7 @@ func TestCopiedOutboxLosesNoFiles(t *testing.T) {
 	})
 	t.Run("written by a release without a witness", func(t *testing.T) {
 		d := copyOutbox(t, outboxWithMarkers(t), separateLink)
-		want(t, "remove", os.RemoveAll(d.at(relayName, linksName)), nil)
+		want(t, "remove", os.RemoveAll(d.join(relayName, linksName)), nil)
 		wantAllDelivered(t, d)
 	})
 	t.Run("linked to the source, as by cp -al", func(t *testing.T) {
@@ -137,11 +137,11 @@ func TestIntactMarkersAreNotTouched(t *testing.T) {
 	for _, witness := range []bool{true, false} {
 		d, sim := outboxWithMarkers(t), disktest.New(t)
 		if !witness {
-			want(t, "remove", os.RemoveAll(d.at(relayName, linksName)), nil)
+			want(t, "remove", os.RemoveAll(d.join(relayName, linksName)), nil)
 		}
 		d.mustOpen(func(c *Config) { c.OpenDir = sim.Open })
 		for _, op := range sim.Ops() {
-			if filepath.Base(op.Dir) == relinkName || witness && op.Kind == "readlink" && filepath.Base(op.Dir) == theQueue {
+			if filepath.Base(op.Dir) == relinkName || witness && op.Kind == "readlink" && filepath.Base(op.Dir) == testQueue {
 				t.Errorf("witness %v: %v", witness, op)
 			}
 		}

@@ -81,7 +81,7 @@ func (o *Outbox) SealLoop(ctx context.Context) {
 // sealer is the state of SealLoop.
 type sealer struct {
 	o     *Outbox
-	scan  *queueScan   // the scan in progress, or nil
+	scan  *sealScan    // the scan in progress, or nil
 	large chan sealJob // synced files for largeLoop; a later scan finds files that do not fit
 
 	syncedAt  time.Time // the time of the last sync for a draining queue
@@ -96,18 +96,18 @@ type sealJob struct {
 	queue *Queue
 }
 
-func (j sealJob) place() (disk.Dir, string) {
+func (j sealJob) locate() (disk.Dir, string) {
 	if j.body != "" {
 		return j.queue.o.dirs.shared.Dir, j.body
 	}
 	return j.queue.dir.Dir, j.name
 }
 
-func (j sealJob) digestID() digestID { return digestIDOf(j.queue.name, j.key, j.body) }
+func (j sealJob) digestID() digestID { return digestIDOf(j.queue.name, j.fileKey, j.body) }
 
-// queueScan is a scan of a queue's directory. It advances by one batch per step, so that it does
+// sealScan is a scan of a queue's directory. It advances by one batch per step, so that it does
 // not delay new files.
-type queueScan struct {
+type sealScan struct {
 	scanRequest
 	queue *Queue
 	list  disk.Lister
@@ -116,10 +116,10 @@ type queueScan struct {
 // step seals one batch of each queue. more reports that files are due now, and pending that files
 // will be due later.
 func (s *sealer) step(ctx context.Context, now time.Time) (more, pending bool) {
-	if s.o.enter() != nil {
+	if s.o.beginCall() != nil {
 		return false, false
 	}
-	defer s.o.leave()
+	defer s.o.endCall()
 	for _, q := range append(s.o.Queues(), s.o.registry.openDeadQueues()...) {
 		if s.syncDraining(q, now) {
 			if s.isScanning(q) { // restart the scan later, so that other queues can have theirs
@@ -154,7 +154,7 @@ func (s *sealer) beginScan(q *Queue, now time.Time) {
 		s.fail(q, err)
 		return
 	}
-	s.scan = &queueScan{*r, q, list}
+	s.scan = &sealScan{*r, q, list}
 }
 
 // continueScan returns the next files of the scan, and ends the scan after the last of them.
@@ -168,11 +168,11 @@ func (s *sealer) continueScan(now time.Time) (files []unsealedFile) {
 		s.fail(q, err)
 	}
 	for _, e := range entries {
-		w, ok := waitingOf(e)
+		w, ok := parseEntry(e)
 		if !ok || from > 0 && (w.epoch != s.o.ids.epoch || w.seq < from) {
 			continue
 		}
-		f := unsealedFile{key: w.key, name: w.name, since: now}
+		f := unsealedFile{fileKey: w.fileKey, name: w.name, since: now}
 		if w.shared {
 			if f.body, err = q.bodyOf(w.name); err != nil {
 				continue // the marker is gone, or its delivery reports the error
@@ -222,7 +222,7 @@ func (s *sealer) sealAll(ctx context.Context, q *Queue, files []unsealedFile, no
 
 // needsSeal reports whether a file may still exist and has no current record.
 func (s *sealer) needsSeal(j sealJob) bool {
-	d, name := j.place()
+	d, name := j.locate()
 	st, err := d.Stat(name)
 	if err != nil {
 		return !errors.Is(err, fs.ErrNotExist)
@@ -234,7 +234,7 @@ func (s *sealer) needsSeal(j sealJob) bool {
 // open opens the file of a job. It returns nil for a file that is gone, and for a file that the
 // node may not read, which the delivery reports.
 func (j sealJob) open() (disk.File, error) {
-	d, name := j.place()
+	d, name := j.locate()
 	f, err := d.Open(name)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, spool.ErrNotRegular) {
 		return nil, nil
@@ -269,7 +269,7 @@ func (j sealJob) sync(f disk.File) error {
 	if !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
-	d, name := j.place() // Windows syncs only files that are open for writing
+	d, name := j.locate() // Windows syncs only files that are open for writing
 	w, openErr := d.Append(name)
 	if openErr != nil {
 		return err
@@ -300,7 +300,7 @@ func (s *sealer) record(ctx context.Context, j sealJob, f disk.File, now time.Ti
 
 // unchanged returns ErrChanged if the file was modified, and fs.ErrNotExist if it left its queue.
 func (j sealJob) unchanged(before disk.Stat) error {
-	d, name := j.place()
+	d, name := j.locate()
 	st, err := d.Stat(name)
 	if err == nil && (st.Size != before.Size || !st.MTime.Equal(before.MTime)) {
 		return ErrChanged
@@ -333,7 +333,7 @@ func hashWhile(f disk.File, check func() error) (spool.Digest, error) {
 
 // largeLoop hashes large files. Soon after the start it also removes orphaned records.
 func (s *sealer) largeLoop(ctx context.Context) {
-	cleanup := time.NewTimer(sealAnyway)
+	cleanup := time.NewTimer(sealDelayMoving)
 	defer cleanup.Stop()
 	for {
 		select {
@@ -350,10 +350,10 @@ func (s *sealer) largeLoop(ctx context.Context) {
 }
 
 func (s *sealer) recordLarge(ctx context.Context, j sealJob, now time.Time) {
-	if s.o.enter() != nil {
+	if s.o.beginCall() != nil {
 		return
 	}
-	defer s.o.leave()
+	defer s.o.endCall()
 	if !s.needsSeal(j) {
 		return
 	}

@@ -26,7 +26,7 @@ func sealAt(t *testing.T, o *Outbox, after time.Duration) {
 }
 
 func itemPath(it Item) string {
-	d, name := it.queue.place(it)
+	d, name := it.queue.locate(it)
 	return filepath.Join(d.Path(), name)
 }
 
@@ -78,17 +78,17 @@ func TestDigestFollowsItsFile(t *testing.T) {
 		copies bool
 		size   int
 	}{
-		"one queue": {[]string{theQueue}, false, 10},
-		"large":     {[]string{theQueue}, false, largeFile + 10},
-		"markers":   {[]string{theQueue, "c@y"}, false, 10},
-		"copies":    {[]string{theQueue, "c@y"}, true, 10},
+		"one queue": {[]string{testQueue}, false, 10},
+		"large":     {[]string{testQueue}, false, largeFile + 10},
+		"markers":   {[]string{testQueue, "c@y"}, false, 10},
+		"copies":    {[]string{testQueue, "c@y"}, true, 10},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := newOutboxDir(t)
 			d.moveIn("a", strings.Repeat("x", c.size))
 			o := d.mustOpen()
 			o.claiming.needsCopies = c.copies
-			items := mustPickWith(t, o, len(c.queues), func(intake.File) intake.File { return send(c.queues...) })
+			items := mustPickWith(t, o, len(c.queues), func(intake.File) intake.File { return routeTo(c.queues...) })
 			sealAt(t, o, time.Minute)
 			for _, it := range items {
 				want(t, "intact file", it.queue.verify(it), nil)
@@ -120,7 +120,7 @@ func TestDigestFollowsItsFile(t *testing.T) {
 			wantCorrupt(t, "after a retry", items...)
 
 			if !items[0].Shared() {
-				if _, _, err := o.Reroute(t.Context(), items[0].queue, items, func(intake.File) intake.File { return send("d@x", "d@y") }); err != nil {
+				if _, _, err := o.Reroute(t.Context(), items[0].queue, items, func(intake.File) intake.File { return routeTo("d@x", "d@y") }); err != nil {
 					t.Fatal(err)
 				}
 				items = mustTake(t, o)
@@ -164,11 +164,11 @@ func TestOnlyWaitingFilesAreSealed(t *testing.T) {
 		transferring int32
 		due          int
 	}{
-		{"new file", sealStalled / 2, time.Hour, 0, 0},
-		{"stalled queue", sealStalled, sealStalled, 0, 1},
-		{"moving queue", sealAnyway / 2, 0, 0, 0},
-		{"long transfer", sealAnyway / 2, time.Hour, 1, 0},
-		{"backlog of a moving queue", sealAnyway, 0, 1, 1},
+		{"new file", sealDelayStalled / 2, time.Hour, 0, 0},
+		{"stalled queue", sealDelayStalled, sealDelayStalled, 0, 1},
+		{"moving queue", sealDelayMoving / 2, 0, 0, 0},
+		{"long transfer", sealDelayMoving / 2, time.Hour, 1, 0},
+		{"backlog of a moving queue", sealDelayMoving, 0, 1, 1},
 	} {
 		q.track(it.unsealed())
 		now := it.Since.Add(c.age)

@@ -24,14 +24,14 @@ const maxForeign = 16384
 func (o *Outbox) Stats() Stats {
 	s := Stats{Stats: o.finder.Stats(), Full: o.reserve.used.Load()} // read in the order in which files move, to miss none
 	s.Ahead += int(o.counts.claims.Load())
-	if why := o.sealing.failure.Load(); why != nil {
-		s.Fallbacks = append(s.Fallbacks, "some waiting files are not synced or have no recorded digest ("+*why+"); check the disk and its free space")
+	if reason := o.sealing.failure.Load(); reason != nil {
+		s.Fallbacks = append(s.Fallbacks, "some waiting files are not synced or have no recorded digest ("+*reason+"); check the disk and its free space")
 	}
 	o.registry.mu.Lock()
 	for _, n := range o.registry.deadCount {
 		s.Dead += n
 	}
-	for reason, c := range o.registry.oldClaims {
+	for reason, c := range o.registry.v1Waiting {
 		s.Waiting[reason+" (claimed)"] = c
 		s.Claimed += c.N
 	}
@@ -59,8 +59,8 @@ func (o *Outbox) Stats() Stats {
 	return s
 }
 
-// noteForeign records an entry in .relay that the node did not create. The entry stays there.
-func (o *Outbox) noteForeign(dir, name string) {
+// recordForeign records an entry in .relay that the node did not create. The entry stays there.
+func (o *Outbox) recordForeign(dir, name string) {
 	if strings.HasPrefix(name, ".nfs") || strings.HasPrefix(name, ".fuse_hidden") {
 		return // NFS and FUSE keep a removed file under such a name until it is closed
 	}

@@ -13,21 +13,21 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// A sweep pauses for sweepRest after every sweepNames entries, so that a very large archive does
+// A sweep pauses for sweepPause after every sweepNames entries, so that a very large archive does
 // not delay deliveries.
 const (
 	sweepNames = 256
-	sweepRest  = 20 * time.Millisecond
+	sweepPause = 20 * time.Millisecond
 )
 
-// errNoTimes is returned on file systems where a rename does not update the ctime, such as FAT and
+// errNoRenameTime is returned on file systems where a rename does not update the ctime, such as FAT and
 // some FUSE file systems. A newly archived file may look old there, so nothing is removed.
-var errNoTimes = errors.New("the archive's file system does not record when a file was renamed, so the age of archived files is unknown: " +
+var errNoRenameTime = errors.New("the archive's file system does not record when a file was renamed, so the age of archived files is unknown: " +
 	"remove `keep` and reload, or move the archive to another file system")
 
-// errInUse is returned when a rename or mount has turned the archive into an outbox or inbox,
+// errArchiveIsSpool is returned when a rename or mount has turned the archive into an outbox or inbox,
 // possibly of another node. Such a directory is not swept.
-var errInUse = errors.New("the directory contains " + relayName + ", so it is an outbox or inbox: use a separate directory for the archive")
+var errArchiveIsSpool = errors.New("the directory contains " + relayName + ", so it is an outbox or inbox: use a separate directory for the archive")
 
 // SweepArchive removes the regular files that were archived before the given time, and returns
 // their number. With Subdirectories it also removes files in subdirectories, but not the
@@ -38,17 +38,17 @@ var errInUse = errors.New("the directory contains " + relayName + ", so it is an
 // spool.ErrClosed when the outbox is closed. Only one sweep may run per directory, even across
 // outboxes, because a new file may take the name of a file that another sweep has removed.
 func (o *Outbox) SweepArchive(ctx context.Context, before time.Time) (removed int, err error) {
-	top, err := o.holdArchive()
+	top, err := o.openArchiveHandle()
 	if err != nil {
 		return 0, err
 	}
 	d := disk.NewTree(top)
 	s := sweep{dir: d, before: before}
 	var failed error
-	looked := 0
+	visited := 0
 	err = o.eachArchived(d, func(e disk.Entry) error {
-		if looked++; looked%sweepNames == 0 {
-			if err := o.restSweep(ctx); err != nil {
+		if visited++; visited%sweepNames == 0 {
+			if err := o.pauseSweep(ctx); err != nil {
 				return err
 			}
 		}
@@ -56,7 +56,7 @@ func (o *Outbox) SweepArchive(ctx context.Context, before time.Time) (removed in
 		if gone {
 			removed++
 		}
-		if errors.Is(err, errNoTimes) {
+		if errors.Is(err, errNoRenameTime) {
 			return err
 		}
 		if failed == nil {
@@ -89,46 +89,46 @@ func (o *Outbox) eachArchived(d *disk.Tree, visit func(disk.Entry) error) error 
 		return visit(e)
 	})
 	if len(spools) > 0 {
-		err = errors.Join(err, fmt.Errorf("skipped subdirectory %s: %w", spools[0], errInUse))
+		err = errors.Join(err, fmt.Errorf("skipped subdirectory %s: %w", spools[0], errArchiveIsSpool))
 	}
 	return err
 }
 
-// holdArchive opens a separate handle for the current archive directory.
-func (o *Outbox) holdArchive() (disk.Dir, error) {
-	if err := o.enter(); err != nil {
+// openArchiveHandle opens a separate handle for the current archive directory.
+func (o *Outbox) openArchiveHandle() (disk.Dir, error) {
+	if err := o.beginCall(); err != nil {
 		return nil, err
 	}
-	defer o.leave()
-	if err := o.archive.hold(o.dirs.shared.Dir); err != nil {
+	defer o.endCall()
+	if err := o.archive.acquire(o.dirs.shared.Dir); err != nil {
 		return nil, err
 	}
-	defer o.archive.using.RUnlock()
+	defer o.archive.mu.RUnlock()
 	if _, err := o.archive.dir.Stat(relayName); !errors.Is(err, fs.ErrNotExist) {
-		return nil, cmp.Or(err, errInUse)
+		return nil, cmp.Or(err, errArchiveIsSpool)
 	}
 	return o.archive.dir.Sub(".", false)
 }
 
-func (o *Outbox) restSweep(ctx context.Context) error {
+func (o *Outbox) pauseSweep(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-time.After(sweepRest):
+	case <-time.After(sweepPause):
 	}
-	if err := o.enter(); err != nil {
+	if err := o.beginCall(); err != nil {
 		return err
 	}
-	o.leave()
+	o.endCall()
 	return nil
 }
 
 // sweep removes files by their ctime, which a rename updates and which cannot be set back. A file
 // that is restored from a backup therefore counts from the restore, regardless of its other times.
 type sweep struct {
-	dir    *disk.Tree
-	before time.Time
-	proved bool // a rename is known to update the ctime on this file system
+	dir           *disk.Tree
+	before        time.Time
+	ctimeVerified bool // a rename is known to update the ctime on this file system
 }
 
 func (s *sweep) removeOld(e disk.Entry) (gone bool, err error) {
@@ -138,7 +138,7 @@ func (s *sweep) removeOld(e disk.Entry) (gone bool, err error) {
 	st, err := s.dir.Stat(e.Name)
 	switch {
 	case err != nil || !st.Mode.IsRegular() || st.CTime.IsZero() || !st.CTime.Before(s.before):
-	case s.proved:
+	case s.ctimeVerified:
 		err = s.dir.Remove(e.Name)
 		gone = err == nil
 	default:
@@ -163,12 +163,12 @@ func (s *sweep) removeFirst(name string, was disk.Stat) (gone bool, err error) {
 	st, err := s.dir.Stat(hidden)
 	isSame := err == nil && st.Ino == was.Ino
 	if isSame && st.CTime.After(was.CTime) {
-		s.proved = true
+		s.ctimeVerified = true
 		err = s.dir.Remove(hidden)
 		return err == nil, err
 	}
 	if isSame { // otherwise another file has taken the name in the meantime
-		err = errNoTimes
+		err = errNoRenameTime
 	}
 	return false, errors.Join(err, putNew(s.dir, s.dir.Dir, hidden, name))
 }

@@ -21,40 +21,40 @@ func newArchive(t *testing.T, old ...string) (o *Outbox, sent outboxDir) {
 	for _, name := range old {
 		sent.write(name, "old")
 	}
-	return d.mustOpen(func(c *Config) { c.Archive, c.OpenDir = sent.path, openStubborn }), sent
+	return d.mustOpen(func(c *Config) { c.Archive, c.OpenDir = sent.path, openUnremovable }), sent
 }
 
-// openStubborn opens directories in which nobody can remove a file called stubborn.
-func openStubborn(path string) (disk.Dir, error) {
+// openUnremovable opens directories in which nobody can remove a file called stubborn.
+func openUnremovable(path string) (disk.Dir, error) {
 	d, err := disk.Open(path)
-	return stubbornDir{d}, err
+	return unremovableDir{d}, err
 }
 
-type stubbornDir struct{ disk.Dir }
+type unremovableDir struct{ disk.Dir }
 
-func (d stubbornDir) Unwrap() disk.Dir { return d.Dir }
+func (d unremovableDir) Unwrap() disk.Dir { return d.Dir }
 
-func (d stubbornDir) Sub(name string, create bool) (disk.Dir, error) {
+func (d unremovableDir) Sub(name string, create bool) (disk.Dir, error) {
 	sub, err := d.Dir.Sub(name, create)
-	return stubbornDir{sub}, err
+	return unremovableDir{sub}, err
 }
 
-func (d stubbornDir) Remove(name string) error {
+func (d unremovableDir) Remove(name string) error {
 	if name == "stubborn" {
 		return os.ErrPermission
 	}
 	return d.Dir.Remove(name)
 }
 
-func (d stubbornDir) RenameNew(name string, to disk.Dir, newName string) error {
+func (d unremovableDir) RenameNew(name string, to disk.Dir, newName string) error {
 	if name == "stubborn" {
 		return os.ErrPermission
 	}
 	return d.Dir.RenameNew(name, to, newName)
 }
 
-// later returns when a new file came, which is after all that are there.
-func (d outboxDir) later(name string) (came time.Time) {
+// addNewerFile returns when a new file came, which is after all that are there.
+func (d outboxDir) addNewerFile(name string) (ctime time.Time) {
 	d.t.Helper()
 	dir, err := disk.Open(d.path)
 	if err != nil {
@@ -65,22 +65,22 @@ func (d outboxDir) later(name string) (came time.Time) {
 	disktest.WaitFor(d.t, "the clock of the disk", func() (any, bool) {
 		d.moveIn(name, "new")
 		st, err := dir.Stat(name)
-		if came = st.CTime; first.IsZero() {
-			first = came
+		if ctime = st.CTime; first.IsZero() {
+			first = ctime
 		}
-		return err, came.After(first)
+		return err, ctime.After(first)
 	})
-	return came
+	return ctime
 }
 
 func TestAnArchiveLosesWhatCameLongAgo(t *testing.T) {
 	o, sent := newArchive(t, "a", "b", ".hidden", "stubborn")
 	sent.mkdir("dir", "a")
-	if err := os.Symlink("b", sent.at("link")); err != nil {
+	if err := os.Symlink("b", sent.join("link")); err != nil {
 		t.Fatal(err)
 	}
-	before := sent.later("new")
-	if err := os.Chtimes(sent.at("new"), time.Unix(1, 0), time.Unix(1, 0)); err != nil { // as its producer or a backup may have
+	before := sent.addNewerFile("new")
+	if err := os.Chtimes(sent.join("new"), time.Unix(1, 0), time.Unix(1, 0)); err != nil { // as its producer or a backup may have
 		t.Fatal(err)
 	}
 	for _, files := range []int{2, 0} {
@@ -89,7 +89,7 @@ func TestAnArchiveLosesWhatCameLongAgo(t *testing.T) {
 		}
 	}
 	want(t, "left", sent.names(), []string{"dir", "link", "new", "stubborn"})
-	if _, err := os.Stat(sent.at(".hidden")); err != nil {
+	if _, err := os.Stat(sent.join(".hidden")); err != nil {
 		t.Error(err)
 	}
 }
@@ -103,9 +103,9 @@ func TestASweepGoesThroughDirectories(t *testing.T) {
 	for _, name := range []string{"2026/12/old", "2026/old", "old", "spool/sub/undelivered", ".git/config"} {
 		sent.write(name, "old")
 	}
-	before := sent.later("2026/12/new")
-	o := d.mustOpen(deep, func(c *Config) { c.Archive = sent.path })
-	if n, err := o.SweepArchive(t.Context(), before); n != 3 || !errors.Is(err, errInUse) {
+	before := sent.addNewerFile("2026/12/new")
+	o := d.mustOpen(withSubdirectories, func(c *Config) { c.Archive = sent.path })
+	if n, err := o.SweepArchive(t.Context(), before); n != 3 || !errors.Is(err, errArchiveIsSpool) {
 		t.Errorf("removed %d, %v", n, err)
 	}
 	want(t, "left", sent.tree(), []string{".git/config", "2026/12/new", "spool/sub/undelivered"})
@@ -116,7 +116,7 @@ func TestASweepEndsWithItsOutbox(t *testing.T) {
 	for i := range 2 * sweepNames {
 		sent.write(fmt.Sprint(i), "")
 	}
-	before := sent.later("new")
+	before := sent.addNewerFile("new")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if n, err := o.SweepArchive(ctx, before); n >= sweepNames || !errors.Is(err, context.Canceled) {
@@ -130,24 +130,24 @@ func TestASweepEndsWithItsOutbox(t *testing.T) {
 
 func TestNoSpoolIsSwept(t *testing.T) {
 	o, sent := newArchive(t, "undelivered")
-	before := sent.later("new")
+	before := sent.addNewerFile("new")
 	sent.mkdir(".relay")
-	if n, err := o.SweepArchive(t.Context(), before); n != 0 || !errors.Is(err, errInUse) {
+	if n, err := o.SweepArchive(t.Context(), before); n != 0 || !errors.Is(err, errArchiveIsSpool) {
 		t.Errorf("removed %d, %v", n, err)
 	}
 }
 
-// timelessDir is one of a file system on which the ctime is when a file was made, as on FAT.
-type timelessDir struct{ disk.Dir }
+// fixedCTimeDir is one of a file system on which the ctime is when a file was made, as on FAT.
+type fixedCTimeDir struct{ disk.Dir }
 
-func (d timelessDir) Unwrap() disk.Dir { return d.Dir }
+func (d fixedCTimeDir) Unwrap() disk.Dir { return d.Dir }
 
-func (d timelessDir) Sub(name string, create bool) (disk.Dir, error) {
+func (d fixedCTimeDir) Sub(name string, create bool) (disk.Dir, error) {
 	sub, err := d.Dir.Sub(name, create)
-	return timelessDir{sub}, err
+	return fixedCTimeDir{sub}, err
 }
 
-func (d timelessDir) Stat(name string) (disk.Stat, error) {
+func (d fixedCTimeDir) Stat(name string) (disk.Stat, error) {
 	st, err := d.Dir.Stat(name)
 	st.CTime = time.Unix(1, 0)
 	return st, err
@@ -159,10 +159,10 @@ func TestNothingIsRemovedWhereRenamesAreNotNoted(t *testing.T) {
 	o := d.mustOpen(func(c *Config) {
 		c.Archive, c.OpenDir = sent.path, func(path string) (disk.Dir, error) {
 			d, err := disk.Open(path)
-			return timelessDir{d}, err
+			return fixedCTimeDir{d}, err
 		}
 	})
-	if n, err := o.SweepArchive(t.Context(), time.Now().Add(-time.Hour)); n != 0 || !errors.Is(err, errNoTimes) {
+	if n, err := o.SweepArchive(t.Context(), time.Now().Add(-time.Hour)); n != 0 || !errors.Is(err, errNoRenameTime) {
 		t.Errorf("removed %d, %v", n, err)
 	}
 	want(t, "left", sent.tree(), []string{"a"})
@@ -173,7 +173,7 @@ func TestThreatASweepFollowsNoNewLink(t *testing.T) {
 	o, sent := newArchive(t)
 	other := newOutboxDir(t)
 	other.write("precious", "")
-	before := other.later("new")
+	before := other.addNewerFile("new")
 	if err := errors.Join(os.Remove(sent.path), os.Symlink(other.path, sent.path)); err != nil {
 		t.Fatal(err)
 	}

@@ -40,32 +40,32 @@ func Unpack(ctx context.Context, cfg Config) (Unpacked, error) {
 		return Unpacked{}, err
 	}
 	u := unpacker{o: o, ctx: ctx, doneFiles: done}
-	for _, step := range []func() error{u.claims, u.files, u.dead, u.leftovers} {
+	for _, step := range []func() error{u.finishClaims, u.returnFiles, u.convertDeadLetters, u.removeLockout} {
 		if err = step(); err != nil {
 			break
 		}
 	}
-	return u.done, errors.Join(err, o.Close())
+	return u.result, errors.Join(err, o.Close())
 }
 
 type unpacker struct {
-	o    *Outbox
-	ctx  context.Context
-	done Unpacked
+	o      *Outbox
+	ctx    context.Context
+	result Unpacked
 	// doneFiles reports that a file needs a .done file to be claimed again.
 	doneFiles bool
 }
 
-// claims completes the unfinished claims of an earlier run.
-func (u *unpacker) claims() error {
+// finishClaims completes the unfinished claims of an earlier run.
+func (u *unpacker) finishClaims() error {
 	u.o.claiming.mu.Lock()
 	defer u.o.claiming.mu.Unlock()
 	return u.o.finishClaims()
 }
 
-// files returns the queued files to the outbox, oldest first.
-func (u *unpacker) files() error {
-	for _, q := range append(u.o.Queues(), u.o.claiming.olds...) {
+// returnFiles returns the queued files to the outbox, oldest first.
+func (u *unpacker) returnFiles() error {
+	for _, q := range append(u.o.Queues(), u.o.claiming.v1Queues...) {
 		for {
 			items, err := q.Take(u.ctx, deadBatch)
 			if err != nil {
@@ -96,7 +96,7 @@ func (u *unpacker) putBackIntact(q *Queue, it Item) error {
 }
 
 func (u *unpacker) putBack(q *Queue, it Item) error {
-	d, at := q.place(it)
+	d, at := q.locate(it)
 	st, err := d.Stat(at)
 	if errors.Is(err, fs.ErrNotExist) {
 		return disk.RemoveIfThere(q.dir, it.fileName()) // the marker's file was already returned
@@ -112,7 +112,7 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 		name := numbered(own, n)
 		err := spool.CheckPath(name)
 		if err == nil {
-			err = u.finished(name)
+			err = u.createDoneFile(name)
 		}
 		if err == nil {
 			err = putNew(u.o.dirs.root, d, at, name)
@@ -124,11 +124,11 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 		}
 		if errors.Is(err, fs.ErrExist) {
 			if it.Shared() && isSameInode(u.o.dirs.root, name, d, at) { // putNew was interrupted
-				u.done.Again++
+				u.result.Again++
 				return errors.Join(d.Remove(at), disk.RemoveIfThere(q.dir, it.fileName()))
 			}
-			if !it.Shared() && isSame(u.o.dirs.root, name, d, at, it) { // an identical copy was already returned
-				u.done.Again++
+			if !it.Shared() && isLinkOrCopy(u.o.dirs.root, name, d, at, it) { // an identical copy was already returned
+				u.result.Again++
 				return disk.RemoveIfThere(d, at)
 			}
 			continue
@@ -136,29 +136,29 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 		if err != nil {
 			return err
 		}
-		u.done.Files++
+		u.result.Files++
 		if name != it.Name {
-			u.done.Renamed++
+			u.result.Renamed++
 		}
 		break
 	}
 	if it.Shared() {
-		u.done.Again++
+		u.result.Again++
 		return disk.RemoveIfThere(q.dir, it.fileName())
 	}
 	return nil
 }
 
-// finished creates the .done file for a file that is about to be returned, if it needs one. In that
+// createDoneFile creates the .done file for a file that is about to be returned, if it needs one. In that
 // case it returns fs.ErrExist if the file's name is taken.
-func (u *unpacker) finished(name string) error {
+func (u *unpacker) createDoneFile(name string) error {
 	if !u.doneFiles {
 		return nil
 	}
 	if _, err := u.o.dirs.root.Stat(name); !errors.Is(err, fs.ErrNotExist) {
 		return cmp.Or(err, fs.ErrExist)
 	}
-	return writeWhole(u.o.dirs.root, name+intake.DoneSuffix, nil)
+	return writeSyncedFile(u.o.dirs.root, name+intake.DoneSuffix, nil)
 }
 
 // numbered returns the n-th candidate for a name. The first is the name itself.
@@ -169,9 +169,9 @@ func numbered(name string, n int) string {
 	return spool.SuffixedName(name, strconv.Itoa(n))
 }
 
-// dead converts dead letters to the format of version 1: one per file, with a reason that lists the
+// convertDeadLetters converts dead letters to the format of version 1: one per file, with a reason that lists the
 // collectors that still lack the file.
-func (u *unpacker) dead() error {
+func (u *unpacker) convertDeadLetters() error {
 	var all []Dead
 	pending := map[string][]string{} // by body name
 	err := u.o.EachDead(u.ctx, func(d Dead) error {
@@ -186,33 +186,33 @@ func (u *unpacker) dead() error {
 	})
 	for _, d := range all {
 		if err == nil {
-			err = u.putDead(d, pending[d.item.body])
+			err = u.convertDeadLetter(d, pending[d.item.body])
 		}
 	}
 	return err
 }
 
-func (u *unpacker) putDead(d Dead, pending []string) error {
+func (u *unpacker) convertDeadLetter(d Dead, pending []string) error {
 	dq, err := u.o.deadQueue(d.Queue, false)
 	if err != nil {
 		return err
 	}
-	why := struct {
+	reason := struct {
 		version1.Header
 		Reason
 	}{version1.Header{Format: 1, ID: d.ID.String(), Name: d.Name}, d.Reason}
 	if _, collector, _ := CutQueueName(d.Queue); len(pending) > 0 {
-		why.Pending = pending
-	} else if len(why.Pending) == 0 && collector != "" {
-		why.Pending = []string{collector}
+		reason.Pending = pending
+	} else if len(reason.Pending) == 0 && collector != "" {
+		reason.Pending = []string{collector}
 	}
-	if d.item.Shared() && len(why.Delivered) == 0 {
-		why.Delivered = []string{"the others"} // limits a retry to the pending collectors
+	if d.item.Shared() && len(reason.Delivered) == 0 {
+		reason.Delivered = []string{"the others"} // limits a retry to the pending collectors
 	}
 	name := d.item.fileName()
-	from, at := dq.place(d.item)
+	from, at := dq.locate(d.item)
 	if _, err := from.Stat(at); err == nil { // otherwise it was already moved for another queue
-		text, err := json.MarshalIndent(why, "", "  ")
+		text, err := json.MarshalIndent(reason, "", "  ")
 		if err != nil {
 			return err
 		}
@@ -222,14 +222,14 @@ func (u *unpacker) putDead(d Dead, pending []string) error {
 		if err := from.Rename(at, u.o.dirs.dead, name); err != nil {
 			return err
 		}
-		u.done.Dead++
+		u.result.Dead++
 	}
 	return errors.Join(u.o.dirs.dead.Sync(), disk.RemoveIfThere(dq.dir, name), disk.RemoveIfThere(dq.dir, reasonName(d.ID, d.Name)))
 }
 
-// leftovers removes the file that locks out version 1, provided that the queues are empty. It must
+// removeLockout removes the file that locks out version 1, provided that the queues are empty. It must
 // be the last step.
-func (u *unpacker) leftovers() error {
+func (u *unpacker) removeLockout() error {
 	for _, q := range u.o.Queues() {
 		if err := q.dir.Sync(); err != nil {
 			return err
@@ -238,7 +238,7 @@ func (u *unpacker) leftovers() error {
 	if err := errors.Join(u.o.dirs.root.Sync(), u.o.dirs.shared.Sync(), u.o.dirs.queues.Sync()); err != nil {
 		return err
 	}
-	if some, err := anyUnderWay(u.o.dirs.queues, 1); some || err != nil {
+	if some, err := hasClaimedFiles(u.o.dirs.queues, 1); some || err != nil {
 		return errors.Join(errLeftInQueues, err)
 	}
 	return errors.Join(disk.RemoveIfThere(u.o.dirs.relay, version1.ClaimedName), u.o.dirs.relay.Sync())

@@ -22,7 +22,7 @@ func TestAnUnreadableFileStaysWithAReason(t *testing.T) {
 		o := d.mustOpen(mode(m), watched)
 		d.write(".a", "1")
 		d.write("a.done", "")
-		if err := os.Chmod(d.at(".a"), 0); err != nil {
+		if err := os.Chmod(d.join(".a"), 0); err != nil {
 			t.Fatal(err)
 		}
 		d.rename(".a", "a")

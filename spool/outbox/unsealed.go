@@ -7,10 +7,10 @@ import (
 
 // These delays decide when a file counts as waiting, and is therefore sealed.
 const (
-	// sealStalled applies when no file has left the queue for the same time.
-	sealStalled = 300 * time.Millisecond
-	// sealAnyway applies when the queue is moving. A burst that drains sooner is never sealed.
-	sealAnyway = 5 * time.Second
+	// sealDelayStalled applies when no file has left the queue for the same time.
+	sealDelayStalled = 300 * time.Millisecond
+	// sealDelayMoving applies when the queue is moving. A burst that drains sooner is never sealed.
+	sealDelayMoving = 5 * time.Second
 	// longTransfer is the size in bytes from which an open file counts as progress of its queue.
 	longTransfer = 1 << 20
 )
@@ -18,7 +18,7 @@ const (
 // unsealedFiles tracks the files of one queue that may have to be sealed. Its memory is bounded:
 // files that do not fit are found by a scan of the directory. Queue.mu guards all fields but transfers.
 type unsealedFiles struct {
-	files     map[key]unsealedFile
+	files     map[fileKey]unsealedFile
 	oldest    time.Time    // no entry of files has waited longer
 	scan      *scanRequest // nil if files is complete
 	progress  time.Time    // when a file last left the queue
@@ -27,7 +27,7 @@ type unsealedFiles struct {
 }
 
 type unsealedFile struct {
-	key
+	fileKey
 	name  string // of the queue entry
 	body  string // "" unless the entry is a marker
 	since time.Time
@@ -43,16 +43,16 @@ type scanRequest struct {
 func (q *Queue) trackLocked(f unsealedFile) {
 	u := &q.unsealed
 	switch {
-	case q.kind == oldClaims:
+	case q.kind == v1Claims:
 		return
-	case len(u.files) < q.o.share(q.o.cfg.Limits.Names):
+	case len(u.files) < q.o.perQueue(q.o.cfg.Limits.Names):
 		if u.files == nil {
-			u.files = map[key]unsealedFile{}
+			u.files = map[fileKey]unsealedFile{}
 		}
 		if len(u.files) == 0 || f.since.Before(u.oldest) {
 			u.oldest = f.since
 		}
-		u.files[f.key] = f
+		u.files[f.fileKey] = f
 	case f.epoch == q.o.ids.epoch:
 		q.requestScanLocked(scanRequest{f.seq, f.since})
 	default:
@@ -97,10 +97,10 @@ func (q *Queue) sealCutoffLocked(now time.Time) time.Time {
 	switch u := &q.unsealed; {
 	case q.kind == deadLetters:
 		return now
-	case u.transfers.Load() == 0 && now.Sub(u.progress) >= sealStalled:
-		return now.Add(-sealStalled)
+	case u.transfers.Load() == 0 && now.Sub(u.progress) >= sealDelayStalled:
+		return now.Add(-sealDelayStalled)
 	}
-	return now.Add(-sealAnyway)
+	return now.Add(-sealDelayMoving)
 }
 
 // takeUnsealed removes and returns up to n tracked files that are due. It also reports whether

@@ -22,11 +22,11 @@ func TestAutoWaitsForTheWriter(t *testing.T) {
 		t.Run(change.name, func(t *testing.T) {
 			d := newOutboxDir(t)
 			o := d.mustOpen(change.do)
-			f := d.openFor("a", os.O_CREATE)
+			f := d.openForWriting("a", os.O_CREATE)
 			appendTo(t, f, "half")
 			o.Rescan()
 			mustStay(t, o, "a", intake.HasWriter)
-			if claims := claimsDrawn(o); claims > 0 {
+			if claims := seqsAllocated(o); claims > 0 {
 				t.Error("the file was taken from its writer, if only for a moment")
 			}
 			appendTo(t, f, " and half")
@@ -44,8 +44,8 @@ func TestAutoWaitsForTheWriter(t *testing.T) {
 	}
 }
 
-// claimsDrawn rises with each id that this run draws, from 0 on.
-func claimsDrawn(o *Outbox) uint64 {
+// seqsAllocated rises with each id that this run draws, from 0 on.
+func seqsAllocated(o *Outbox) uint64 {
 	o.ids.mu.Lock()
 	defer o.ids.mu.Unlock()
 	return o.ids.last - (firstSeq - 2)
@@ -56,7 +56,7 @@ func TestAutoWaitsForTheWriterOfARenamedFile(t *testing.T) {
 	d := newOutboxDir(t)
 	o := d.mustOpen(watched)
 	mustPickNothing(t, o)
-	f := d.openFor(".log", os.O_CREATE)
+	f := d.openForWriting(".log", os.O_CREATE)
 	appendTo(t, f, "half")
 	d.rename(".log", "a.log")
 	mustStay(t, o, "a.log", intake.HasWriter)
@@ -71,9 +71,9 @@ func TestAutoWaitsForTheWriterOfARenamedFile(t *testing.T) {
 
 func TestAFileWithAWriterIsGivenBack(t *testing.T) {
 	needLinux(t)
-	for _, queues := range [][]string{{theQueue}, {theQueue, "c@y"}} {
+	for _, queues := range [][]string{{testQueue}, {testQueue, "c@y"}} {
 		d := newOutboxDir(t)
-		f := d.openFor("a", os.O_CREATE)
+		f := d.openForWriting("a", os.O_CREATE)
 		o := d.mustOpen()
 		// As if the writer had come between the check and the claim.
 		st, err := o.dirs.root.Stat("a")
@@ -84,7 +84,7 @@ func TestAFileWithAWriterIsGivenBack(t *testing.T) {
 			t.Helper()
 			o.claiming.mu.Lock()
 			defer o.claiming.mu.Unlock()
-			if err := o.claim([]*intake.File{{Name: "a", Stat: st, To: send(queues...).To}}); err != nil {
+			if err := o.claim([]*intake.File{{Name: "a", Stat: st, To: routeTo(queues...).To}}); err != nil {
 				t.Fatal(err)
 			}
 			return mustTake(t, o)
@@ -116,15 +116,15 @@ func TestAFileThatIsGivenBackIsNotClaimedForThatEvent(t *testing.T) {
 	d := newOutboxDir(t)
 	o := d.mustOpen(watched, func(c *Config) { c.Grace, c.Settle = time.Hour, time.Hour })
 	mustPickNothing(t, o)
-	f := d.openFor(".log", os.O_CREATE)
+	f := d.openForWriting(".log", os.O_CREATE)
 	appendTo(t, f, "half")
 	d.rename(".log", "a.log")
 	mustStay(t, o, "a.log", intake.HasWriter)
-	first := claimsDrawn(o)
+	first := seqsAllocated(o)
 	for range 10 {
 		mustPickNothing(t, o)
 	}
-	if claimsDrawn(o) != first {
+	if seqsAllocated(o) != first {
 		t.Error("claimed more than once")
 	}
 }
@@ -133,12 +133,12 @@ func TestAFileThatIsGivenBackIsNotClaimedForThatEvent(t *testing.T) {
 // into the outbox still has a writer.
 func TestAfterARestartAClaimWaitsForItsWriter(t *testing.T) {
 	needLinux(t)
-	for _, queues := range [][]string{{theQueue}, {theQueue, "c@y"}} {
+	for _, queues := range [][]string{{testQueue}, {testQueue, "c@y"}} {
 		d := newOutboxDir(t)
-		f := d.openFor("a", os.O_CREATE)
+		f := d.openForWriting("a", os.O_CREATE)
 		appendTo(t, f, "half")
 		o := d.mustOpen(mode(intake.Rename)) // which does not look
-		was := mustPickWith(t, o, len(queues), func(intake.File) intake.File { return send(queues...) })
+		was := mustPickWith(t, o, len(queues), func(intake.File) intake.File { return routeTo(queues...) })
 		mustClose(t, o)
 		o = d.mustOpen()
 		if got := mustTake(t, o); len(got) > 0 {
@@ -155,8 +155,8 @@ func TestAfterARestartAClaimWaitsForItsWriter(t *testing.T) {
 	}
 }
 
-// pickAlone takes one file that was renamed in, and skips without leases.
-func pickAlone(t *testing.T, d outboxDir, admit func(intake.File) intake.File) (*Outbox, Item) {
+// pickExclusive takes one file that was renamed in, and skips without leases.
+func pickExclusive(t *testing.T, d outboxDir, admit func(intake.File) intake.File) (*Outbox, Item) {
 	t.Helper()
 	needLinux(t)
 	o := d.mustOpen(watched)
@@ -172,7 +172,7 @@ func pickAlone(t *testing.T, d outboxDir, admit func(intake.File) intake.File) (
 // mustNotFinish checks that Finish leaves a file, with that error.
 func mustNotFinish(t *testing.T, o *Outbox, it Item, want error) {
 	t.Helper()
-	errs, err := mustQueue(t, o, theQueue).Finish(t.Context(), []Item{it})
+	errs, err := mustQueue(t, o, testQueue).Finish(t.Context(), []Item{it})
 	if !errors.Is(errs[0], want) || err != nil {
 		t.Fatalf("finished %s: %v, %v, want %v", it.Name, errs[0], err, want)
 	}
@@ -180,17 +180,17 @@ func mustNotFinish(t *testing.T, o *Outbox, it Item, want error) {
 
 func TestFinishOfAFileThatWasAloneNoticesAChange(t *testing.T) {
 	d := newOutboxDir(t)
-	o, it := pickAlone(t, d, admitAll)
-	if !it.alone {
+	o, it := pickExclusive(t, d, admitAll)
+	if !it.exclusive {
 		t.Fatal("it was not alone")
 	}
-	f := d.openFor(filepath.Join(".relay", "queues", theQueue, it.fileName()), os.O_APPEND) // no producer does that
+	f := d.openForWriting(filepath.Join(".relay", "queues", testQueue, it.fileName()), os.O_APPEND) // no producer does that
 	appendTo(t, f, "2")
 	mustNotFinish(t, o, it, ErrChanged)
 	_ = f.Close()
-	q := mustQueue(t, o, theQueue)
+	q := mustQueue(t, o, testQueue)
 	fresh := mustMove(t, q, q, it)[0]
-	if fresh.alone || fresh.Size != 2 || fresh.ID == it.ID {
+	if fresh.exclusive || fresh.Size != 2 || fresh.ID == it.ID {
 		t.Fatalf("moved to %+v", fresh)
 	}
 	mustFinish(t, o, fresh)
@@ -201,14 +201,14 @@ func TestFinishOfAFileThatWasAloneNoticesAChange(t *testing.T) {
 // at any time, so the lease is asked for again.
 func TestFinishOfAFileWithAnotherNameLooksForAWriter(t *testing.T) {
 	d := newOutboxDir(t)
-	other := d.at(".other")
-	o, it := pickAlone(t, d, func(c intake.File) intake.File {
-		if err := os.Link(d.at(c.Name), other); err != nil && !errors.Is(err, os.ErrExist) {
+	other := d.join(".other")
+	o, it := pickExclusive(t, d, func(c intake.File) intake.File {
+		if err := os.Link(d.join(c.Name), other); err != nil && !errors.Is(err, os.ErrExist) {
 			t.Error(err)
 		}
 		return admitAll(c)
 	})
-	f := d.openFor(".other", os.O_APPEND)
+	f := d.openForWriting(".other", os.O_APPEND)
 	mustNotFinish(t, o, it, ErrBusy)
 	_ = f.Close()
 	mustFinish(t, o, it)
@@ -218,11 +218,11 @@ func TestFinishOfAFileWithAnotherNameLooksForAWriter(t *testing.T) {
 // then, nobody will by the name that it had in the outbox.
 func TestAFileOfAnEarlierRunIsAloneToo(t *testing.T) {
 	d := newOutboxDir(t)
-	o, _ := pickAlone(t, d, admitAll)
+	o, _ := pickExclusive(t, d, admitAll)
 	mustClose(t, o)
 	o = d.mustOpen()
 	it := mustTake(t, o)[0]
-	if !it.alone {
+	if !it.exclusive {
 		t.Fatalf("%+v is not alone", it)
 	}
 	mustFinish(t, o, it)

@@ -61,18 +61,18 @@ type Config struct {
 
 // Bounds limits the memory of a Finder and the work of one Find.
 type Bounds struct {
-	Looks   int // entries examined in one Find
+	Checks  int // entries examined in one Find
 	Chunk   int // names read from the directory at a time
 	Observe int // files observed until they are ready
 	Events  int // names with a pending event
-	Notes   int // names with a recorded reason for not being taken
+	Reasons int // names with a recorded reason for not being taken
 	Count   int // entries counted ahead of a pass in one Find
 	Dirs    int // directories read per Rescan; the next Rescan resumes
 	Watched int // subdirectories that are watched
 }
 
 // DefaultBounds are the production limits.
-var DefaultBounds = Bounds{Looks: 8192, Chunk: 1024, Observe: 4096, Events: 16384, Notes: 16384, Count: 16384, Dirs: 5000, Watched: 8000}
+var DefaultBounds = Bounds{Checks: 8192, Chunk: 1024, Observe: 4096, Events: 16384, Reasons: 16384, Count: 16384, Dirs: 5000, Watched: 8000}
 
 // Defaults returns the configuration with defaults in all unset fields.
 func (c Config) Defaults() Config {

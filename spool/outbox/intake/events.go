@@ -14,7 +14,7 @@ type eventQueue struct {
 
 // add records an event and reports whether the Finder should be woken.
 func (q *eventQueue) add(name string, movedIn bool) bool {
-	if silentName(name) {
+	if isHidden(name) {
 		return false
 	}
 	q.mu.Lock()

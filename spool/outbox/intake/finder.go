@@ -41,8 +41,8 @@ type File struct {
 	// credit is how long the file had been unchanged before since, according to its ctime.
 	credit  time.Duration
 	wasOpen bool // the last check found a writer
-	retried bool // its note is kept until the claim succeeds
-	looks   int  // checks since the last event
+	retried bool // its reason is kept until the claim succeeds
+	checks  int  // checks since the last event
 }
 
 // Recipient is a destination queue of a file. Copy plans store this struct on disk.
@@ -54,18 +54,18 @@ type Recipient struct {
 // Finder finds the complete files in one directory. Find, Arm, Quiet, Rests, PutBack and NotTaken
 // must be called by one goroutine at a time. The other methods are safe for concurrent use.
 type Finder struct {
-	cfg      Config
-	dir      *disk.Tree
-	log      *slog.Logger
-	wake     chan struct{}
-	wantPass atomic.Bool
-	wantTake atomic.Bool // the next pass is a scheduled one
-	events   eventQueue
-	notes    notes
-	watch    *watcher // nil without events
-	fs       disk.FileSystem
-	opens    *openFiles // nil where leases work for every file, and without events
-	clock    fileClock
+	cfg           Config
+	dir           *disk.Tree
+	log           *slog.Logger
+	wake          chan struct{}
+	wantPass      atomic.Bool
+	wantScheduled atomic.Bool // the next pass is a scheduled one
+	events        eventQueue
+	records       reasonRecords
+	watch         *watcher // nil without events
+	fs            disk.FileSystem
+	opens         *openFiles // nil where leases work for every file, and without events
+	clock         fileClock
 
 	pass      *pass     // nil between passes
 	recountAt time.Time // of a Scheduled directory; zero when no count is planned
@@ -85,7 +85,7 @@ func New(cfg Config, dir disk.Dir, log *slog.Logger) *Finder {
 	}
 	return &Finder{
 		cfg: cfg, fs: on, dir: disk.NewTree(disk.GuardLeases(dir, on)), log: log, wake: make(chan struct{}, 1),
-		events: eventQueue{max: cfg.Bounds.Events, moved: map[string]bool{}}, notes: newNotes(cfg.Bounds.Notes),
+		events: eventQueue{max: cfg.Bounds.Events, moved: map[string]bool{}}, records: newReasonRecords(cfg.Bounds.Reasons),
 		observed: observedSet{max: cfg.Bounds.Observe, files: map[string]*File{}}, returned: map[string]uint64{},
 	}
 }
@@ -121,39 +121,41 @@ func (f *Finder) Rescan() {
 }
 
 // Stats returns the numbers of waiting files and their reasons. It never waits for the disk.
-func (f *Finder) Stats() Stats { return f.notes.stats(time.Now()) }
+func (f *Finder) Stats() Stats { return f.records.stats(time.Now()) }
 
 // Why returns the reason why a file is not taken, in the form that [Remedy] accepts, and the time
 // since which it applies. The reason is "" if the file was taken, has not been checked yet, or
-// exceeds Bounds.Notes.
-func (f *Finder) Why(name string) (words string, rejected bool, since time.Time) {
+// exceeds Bounds.Reasons.
+func (f *Finder) Why(name string) (text string, rejected bool, since time.Time) {
 	if filepath.IsLocal(name) && f.ignores(name, false) {
 		if _, err := os.Lstat(filepath.Join(f.dir.Path(), name)); err == nil {
 			return Ignored, false, time.Time{}
 		}
 	}
-	why, since := f.notes.of(name)
-	return why.words, why.rejected, since
+	why, since := f.records.lookup(name)
+	return why.text, why.rejected, since
 }
 
 // Quiet reports whether every file in the directory has been checked since its last change.
 func (f *Finder) Quiet() bool { return f.pass == nil && !f.wantPass.Load() && f.events.len() == 0 }
 
 // Rests reports whether a pass has reached Bounds.Dirs and is paused until the next Rescan.
-func (f *Finder) Rests() bool { return f.pass != nil && f.pass.rests }
+func (f *Finder) Rests() bool { return f.pass != nil && f.pass.paused }
 
-// round is the state of one Find call.
-type round struct {
-	ctx    context.Context
-	admit  func(File) File
-	room   int // maximum number of ready files
-	looks  int // entries that may still be examined
-	ready  []*File
-	names  map[string]struct{} // the names in ready; an event and the pass may find the same file
-	inPass bool                // the current entry comes from the pass
+// findState is the state of one Find call.
+type findState struct {
+	ctx        context.Context
+	admit      func(File) File
+	maxReady   int // maximum number of ready files
+	checksLeft int // entries that may still be examined
+	ready      []*File
+	names      map[string]struct{} // the names in ready; an event and the pass may find the same file
+	inPass     bool                // the current entry comes from the pass
 }
 
-func (r *round) over() bool { return len(r.ready) >= r.room || r.looks <= 0 || r.ctx.Err() != nil }
+func (r *findState) done() bool {
+	return len(r.ready) >= r.maxReady || r.checksLeft <= 0 || r.ctx.Err() != nil
+}
 
 // Find returns up to max files that are ready. It processes events first and then continues the
 // pass over the directory. It examines a bounded number of entries and does not wait for files to
@@ -166,25 +168,25 @@ func (r *round) over() bool { return len(r.ready) >= r.room || r.looks <= 0 || r
 // from reading the directory and may be returned together with files. A file that cannot be taken
 // causes no error. It is counted in Stats with its reason.
 func (f *Finder) Find(ctx context.Context, max int, admit func(File) File) (ready []*File, more bool, err error) {
-	r := &round{ctx: ctx, admit: admit, room: max, looks: f.cfg.Bounds.Looks, names: map[string]struct{}{}}
+	r := &findState{ctx: ctx, admit: admit, maxReady: max, checksLeft: f.cfg.Bounds.Checks, names: map[string]struct{}{}}
 	if f.watch != nil {
 		f.watch.drain()
 	}
 	if f.events.takeLost() {
 		f.wantPass.Store(true)
-		f.observed.distrust()
+		f.observed.clearMovedIn()
 	}
 	f.followSchedule()
 	// Reserve a quarter for the pass, so that a busy producer does not starve older files.
 	if f.pass != nil || f.wantPass.Load() {
-		r.room -= r.room / 4
+		r.maxReady -= r.maxReady / 4
 	}
-	f.lookAtDue(r)
-	f.lookAtEvents(r)
-	r.room = max
-	err = f.lookAtPass(r)
-	f.lookAtDue(r) // use any capacity that the pass left, because each batch costs a sync
-	f.lookAtEvents(r)
+	f.checkDue(r)
+	f.checkEvents(r)
+	r.maxReady = max
+	err = f.continuePass(r)
+	f.checkDue(r) // use any capacity that the pass left, because each batch costs a sync
+	f.checkEvents(r)
 	return r.ready, f.more(), err
 }
 
@@ -193,7 +195,7 @@ func (f *Finder) more() bool {
 	if at := f.observed.next(); !at.IsZero() && !at.After(time.Now()) {
 		return true
 	}
-	return f.events.len() > 0 || ((f.pass != nil && !f.pass.rests || f.wantPass.Load()) && !f.observed.full())
+	return f.events.len() > 0 || ((f.pass != nil && !f.pass.paused || f.wantPass.Load()) && !f.observed.full())
 }
 
 // Arm schedules a signal on Wake for the next due check, or for other if that is earlier and not
@@ -211,52 +213,52 @@ func (f *Finder) Arm(other time.Time) {
 	}
 }
 
-// lookAtDue checks the observed files that are due.
-func (f *Finder) lookAtDue(r *round) {
-	for _, ob := range f.observed.due(time.Now()) {
-		if r.over() {
+// checkDue checks the observed files that are due.
+func (f *Finder) checkDue(r *findState) {
+	for _, file := range f.observed.due(time.Now()) {
+		if r.done() {
 			return
 		}
-		r.looks--
-		ob.looks++
-		f.look(r, ob.Name, ob.movedIn)
+		r.checksLeft--
+		file.checks++
+		f.checkName(r, file.Name, file.movedIn)
 	}
 }
 
-// lookAtEvents checks the names that have pending events.
-func (f *Finder) lookAtEvents(r *round) {
-	for !r.over() {
-		told, movedIn, ok := f.events.next()
+// checkEvents checks the names that have pending events.
+func (f *Finder) checkEvents(r *findState) {
+	for !r.done() {
+		eventName, movedIn, ok := f.events.next()
 		if !ok {
 			return
 		}
-		if dir, is := strings.CutSuffix(told, "/"); is {
-			f.lookInto(r, dir)
+		if dir, is := strings.CutSuffix(eventName, "/"); is {
+			f.addNewDir(r, dir)
 			continue
 		}
-		name, _ := f.subject(told)
-		if ob := f.observed.files[name]; ob != nil {
-			ob.looks, ob.wasOpen = 0, false
-			ob.restart(time.Now()) // the settle time counts from the close, not from the last write
+		name, _ := f.fileFor(eventName)
+		if file := f.observed.files[name]; file != nil {
+			file.checks, file.wasOpen = 0, false
+			file.restart(time.Now()) // the settle time counts from the close, not from the last write
 		}
-		r.looks--
-		f.look(r, name, movedIn)
+		r.checksLeft--
+		f.checkName(r, name, movedIn)
 	}
 }
 
-// subject returns the name of the file that an entry refers to. In DoneFile mode, a .done file
+// fileFor returns the name of the file that an entry refers to. In DoneFile mode, a .done file
 // refers to the file that it declares complete.
-func (f *Finder) subject(name string) (subject string, isDone bool) {
+func (f *Finder) fileFor(name string) (subject string, isDone bool) {
 	if f.cfg.Ready != DoneFile {
 		return name, false
 	}
 	return strings.CutSuffix(name, DoneSuffix)
 }
 
-// look checks one name. The file becomes ready, is observed for another check, or is left with a
+// checkName checks one name. The file becomes ready, is observed for another check, or is left with a
 // reason.
-func (f *Finder) look(r *round, name string, movedIn bool) {
-	if _, twice := r.names[name]; twice || silentName(name) || f.ignores(name, false) {
+func (f *Finder) checkName(r *findState, name string, movedIn bool) {
+	if _, twice := r.names[name]; twice || isHidden(name) || f.ignores(name, false) {
 		return
 	}
 	st, err := f.dir.Stat(name)
@@ -264,8 +266,8 @@ func (f *Finder) look(r *round, name string, movedIn bool) {
 		f.forget(name)
 		return
 	}
-	if why := f.refuse(name, st, err); why.words != "" {
-		f.leave(r, name, st, why)
+	if why := f.rejectReason(name, st, err); why.text != "" {
+		f.leaveInPlace(r, name, st, why)
 		return
 	}
 	if ino, back := f.returned[name]; back && movedIn {
@@ -279,16 +281,16 @@ func (f *Finder) look(r *round, name string, movedIn bool) {
 	awaitsRename := !movedIn && !to.Final && f.cfg.Ready != DoneFile && spool.UnfinishedEnding(name) != ""
 	switch {
 	case to.InTempDir && f.cfg.Ready != DoneFile:
-		f.leave(r, name, st, reason{words: AwaitsDirRename})
+		f.leaveInPlace(r, name, st, reason{text: AwaitsDirRename})
 		return
 	case awaitsRename && r.inPass:
-		f.leave(r, name, st, reason{words: AwaitsRename})
+		f.leaveInPlace(r, name, st, reason{text: AwaitsRename})
 		return
 	case len(to.To) == 0 && !awaitsRename:
-		f.leave(r, name, st, reason{words: cmp.Or(to.Reason, Unwanted)})
+		f.leaveInPlace(r, name, st, reason{text: cmp.Or(to.Reason, NoRule)})
 		return
 	case f.awaitsSchedule(r, name):
-		f.leave(r, name, st, reason{words: Scheduled})
+		f.leaveInPlace(r, name, st, reason{text: Scheduled})
 		return
 	}
 	file := f.observed.files[name]
@@ -302,12 +304,12 @@ func (f *Finder) look(r *round, name string, movedIn bool) {
 	if awaitsRename {
 		// Observe the file for a few seconds, so that its old name soon leaves Stats after the
 		// rename.
-		why, after := f.later(file, reason{words: AwaitsRename})
-		f.wait(r, file, st, why, after)
+		why, after := f.backoff(file, reason{text: AwaitsRename})
+		f.observe(r, file, st, why, after)
 		return
 	}
-	if why, after := f.isReady(file, st); why.words != "" {
-		f.wait(r, file, st, why, after)
+	if why, after := f.checkReady(file, st); why.text != "" {
+		f.observe(r, file, st, why, after)
 		return
 	}
 	r.names[name] = struct{}{}
@@ -315,9 +317,9 @@ func (f *Finder) look(r *round, name string, movedIn bool) {
 	f.observed.drop(name)
 }
 
-// refuse returns the reason why an entry cannot be sent, if there is one. It checks the name
+// rejectReason returns the reason why an entry cannot be sent, if there is one. It checks the name
 // before the error of Stat, because Stat fails below a directory whose name is not UTF-8.
-func (f *Finder) refuse(name string, st disk.Stat, err error) reason {
+func (f *Finder) rejectReason(name string, st disk.Stat, err error) reason {
 	check := spool.CheckName
 	if f.cfg.Subdirectories {
 		check = spool.CheckPath
@@ -331,41 +333,41 @@ func (f *Finder) refuse(name string, st disk.Stat, err error) reason {
 	return reason{disk.TypeWords(st.Mode), true}
 }
 
-// wait records why a file is not ready, and observes the file if it needs another check.
-func (f *Finder) wait(r *round, file *File, now disk.Stat, why reason, after time.Duration) {
-	if after == 0 || file.looks >= maxLooks && f.observed.full() { // files that never settle must not block the pass
-		f.leave(r, file.Name, now, why)
+// observe records why a file is not ready, and observes the file if it needs another check.
+func (f *Finder) observe(r *findState, file *File, now disk.Stat, why reason, after time.Duration) {
+	if after == 0 || file.checks >= maxChecks && f.observed.full() { // files that never settle must not block the pass
+		f.leaveInPlace(r, file.Name, now, why)
 		return
 	}
-	file.due, file.Reason = time.Now().Add(after), why.words
+	file.due, file.Reason = time.Now().Add(after), why.text
 	if !f.observed.put(file) {
 		f.wantPass.Store(true) // the set is full; a later pass finds the file again
 	}
-	f.notes.put(file.Name, reason{words: why.words}, now.Changed(), r.inPass)
+	f.records.put(file.Name, reason{text: why.text}, now.Changed(), r.inPass)
 }
 
-// leave records why a file stays in place. The next event or pass checks it again.
-func (f *Finder) leave(r *round, name string, st disk.Stat, why reason) {
+// leaveInPlace records why a file stays in place. The next event or pass checks it again.
+func (f *Finder) leaveInPlace(r *findState, name string, st disk.Stat, why reason) {
 	f.observed.drop(name)
-	f.notes.put(name, why, st.Changed(), r.inPass)
+	f.records.put(name, why, st.Changed(), r.inPass)
 }
 
 func (f *Finder) forget(name string) {
 	f.observed.drop(name)
-	f.notes.forget(name)
+	f.records.forget(name)
 }
 
 // Taken removes a file from Stats after the caller has renamed it away.
-func (f *Finder) Taken(file *File) { f.notes.forget(file.Name) }
+func (f *Finder) Taken(file *File) { f.records.forget(file.Name) }
 
-// Claiming is Taken for a claim that may still be undone. It is followed by Kept, PutBack or
+// ClaimStarted is Taken for a claim that may still be undone. It is followed by ClaimSucceeded, PutBack or
 // NotTaken. A file whose last claim failed keeps its reason meanwhile, so its status does not flap.
-func (f *Finder) Claiming(file *File) { file.retried = f.notes.forgetUnlessFailed(file.Name) }
+func (f *Finder) ClaimStarted(file *File) { file.retried = f.records.forgetUnlessFailed(file.Name) }
 
-// Kept records that a claim succeeded.
-func (f *Finder) Kept(file *File) {
+// ClaimSucceeded records that a claim succeeded.
+func (f *Finder) ClaimSucceeded(file *File) {
 	if file.retried {
-		f.notes.forget(file.Name)
+		f.records.forget(file.Name)
 	}
 }
 
@@ -373,15 +375,15 @@ func (f *Finder) Kept(file *File) {
 // disk, the file is retried automatically. Otherwise the next event or pass retries it.
 func (f *Finder) NotTaken(file *File, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
-		f.notes.forget(file.Name)
+		f.records.forget(file.Name)
 		return
 	}
-	why, after := reason{words: Unclaimed + disk.ErrWords(err)}, f.cfg.Settle
+	why, after := reason{text: ClaimFailed + disk.ErrWords(err)}, f.cfg.Settle
 	if disk.IsNotPermitted(err) || disk.IsCrossDevice(err) {
 		why.rejected, after = true, 0
 	}
-	file.looks = 0
-	f.wait(&round{}, file, file.Stat, why, after)
+	file.checks = 0
+	f.observe(&findState{}, file, file.Stat, why, after)
 }
 
 // PutBack resumes observing a file that was claimed too early and has been returned to its name.
@@ -393,17 +395,17 @@ func (f *Finder) PutBack(file *File, seen disk.Stat, why string, err error) {
 		clear(f.returned)
 	}
 	f.returned[file.Name] = file.Stat.Ino // from before the claim, because the file may be unreadable
-	because, after, now := reason{words: why}, f.shortPause(), file.Stat
+	cause, after, now := reason{text: why}, f.shortPause(), file.Stat
 	if err != nil {
-		because, after = unreadable(err), 0
+		cause, after = unreadable(err), 0
 		if st, err := f.dir.Stat(file.Name); err == nil {
 			now = st // the two renames have changed the ctime
 		}
 	}
-	file.Stat, file.movedIn, file.looks = seen, false, 0
+	file.Stat, file.movedIn, file.checks = seen, false, 0
 	file.restart(time.Now())
-	f.wait(&round{}, file, now, because, after)
-	if err == nil && f.notes.putBack(file.Name) >= maxPutBacks {
+	f.observe(&findState{}, file, now, cause, after)
+	if err == nil && f.records.countPutBack(file.Name) >= maxPutBacks {
 		file.due = time.Now().Add(reclaimPause * f.cfg.Grace)
 	}
 }

@@ -14,15 +14,15 @@ func TestAFindIsFullThoughThePassFindsNothing(t *testing.T) {
 	for i := range 16 {
 		names = append(names, fmt.Sprint("f", i))
 	}
-	f, _ := finderOf(t, Config{Ready: Quiet, Settle: time.Hour}, names...)
+	f, _ := newFinder(t, Config{Ready: Quiet, Settle: time.Hour}, names...)
 	if got := find(t, f); len(got) > 0 {
 		t.Fatalf("found %v", got)
 	}
-	for _, ob := range f.observed.files {
-		ob.due, ob.since = time.Now(), time.Now().Add(-time.Hour)
+	for _, file := range f.observed.files {
+		file.due, file.since = time.Now(), time.Now().Add(-time.Hour)
 	}
 	f.Rescan() // which keeps a quarter of the Find for the pass
-	if ready, _, err := f.Find(t.Context(), 8, wanted); len(ready) != 8 || err != nil {
+	if ready, _, err := f.Find(t.Context(), 8, admitAll); len(ready) != 8 || err != nil {
 		t.Errorf("found %d files, %v, want 8", len(ready), err)
 	}
 }
@@ -30,13 +30,13 @@ func TestAFindIsFullThoughThePassFindsNothing(t *testing.T) {
 func TestAFileThatNeverRestsIsLeftForLater(t *testing.T) {
 	bounds := DefaultBounds
 	bounds.Observe = 1
-	f, _ := finderOf(t, Config{Ready: Quiet, Settle: time.Hour, Bounds: bounds}, "a", "b")
-	if _, more, err := f.Find(t.Context(), 8, wanted); err != nil || more {
+	f, _ := newFinder(t, Config{Ready: Quiet, Settle: time.Hour, Bounds: bounds}, "a", "b")
+	if _, more, err := f.Find(t.Context(), 8, admitAll); err != nil || more {
 		t.Fatalf("more %v, %v: the pass must wait for room", more, err)
 	}
 	var first string
-	for name, ob := range f.observed.files {
-		first, ob.looks, ob.due = name, maxLooks, time.Now()
+	for name, file := range f.observed.files {
+		first, file.checks, file.due = name, maxChecks, time.Now()
 	}
 	find(t, f)
 	if f.observed.files[first] != nil || len(f.observed.files) != 1 {
@@ -45,29 +45,29 @@ func TestAFileThatNeverRestsIsLeftForLater(t *testing.T) {
 }
 
 func TestAFileThatIsNotRenamedIsStuckAfterTenMinutes(t *testing.T) {
-	f, _ := finderOf(t, Config{}, "a.part")
+	f, _ := newFinder(t, Config{}, "a.part")
 	find(t, f)
 	changed := f.Stats().Oldest
-	if s := f.notes.stats(changed.Add(10*time.Minute - 1)); s.Waiting[AwaitsRename].N != 1 || len(s.Rejected) != 0 {
+	if s := f.records.stats(changed.Add(10*time.Minute - 1)); s.Waiting[AwaitsRename].N != 1 || len(s.Rejected) != 0 {
 		t.Errorf("before: %+v", s)
 	}
-	if s := f.notes.stats(changed.Add(10 * time.Minute)); s.Rejected[NotRenamed] != (Count{1, "a.part", changed}) || len(s.Waiting) != 0 {
+	if s := f.records.stats(changed.Add(10 * time.Minute)); s.Rejected[NotRenamed] != (Count{1, "a.part", changed}) || len(s.Waiting) != 0 {
 		t.Errorf("after: %+v", s)
 	}
 }
 
 func TestAReasonOutlivesTheNextPass(t *testing.T) {
-	ns := newNotes(8)
+	rs := newReasonRecords(8)
 	at := time.Now()
-	ns.put("a", reason{Unreadable, true}, at, false)
-	ns.passBegins()
-	ns.put("a", reason{words: Settling}, at, true) // a pass begins anew with it
-	ns.passEnds()
-	if s := ns.stats(at); s.Rejected[Unreadable].N != 1 {
+	rs.put("a", reason{Unreadable, true}, at, false)
+	rs.beginPass()
+	rs.put("a", reason{text: Settling}, at, true) // a pass begins anew with it
+	rs.endPass()
+	if s := rs.stats(at); s.Rejected[Unreadable].N != 1 {
 		t.Errorf("%+v", s)
 	}
-	ns.put("a", reason{words: Settling}, at.Add(1), true)
-	if s := ns.stats(at); s.Waiting[Settling].N != 1 {
+	rs.put("a", reason{text: Settling}, at.Add(1), true)
+	if s := rs.stats(at); s.Waiting[Settling].N != 1 {
 		t.Errorf("it changed: %+v", s)
 	}
 }
@@ -105,18 +105,18 @@ func TestTheQueueOfEventsKeepsTheLastOneAndTheOrder(t *testing.T) {
 // A file that was renamed in may have been written to since, which a lost event would have told.
 func TestWhatEventsToldIsNotBelievedAfterSomeWereLost(t *testing.T) {
 	needLinux(t)
-	f, dir := finderOf(t, Config{Watch: true, Grace: time.Hour})
+	f, dir := newFinder(t, Config{Watch: true, Grace: time.Hour})
 	find(t, f)
 	write(t, dir, ".making")
 	rename(t, dir, ".making", "a")
-	ready, _, err := f.Find(t.Context(), 1, wanted)
+	ready, _, err := f.Find(t.Context(), 1, admitAll)
 	if len(ready) != 1 || err != nil {
 		t.Fatalf("%d files, %v", len(ready), err)
 	}
 	f.NotTaken(ready[0], errors.New("disk full")) // so it is observed
 	f.events.overflow()
-	for _, ob := range f.observed.files {
-		ob.due = time.Now()
+	for _, file := range f.observed.files {
+		file.due = time.Now()
 	}
 	if got := find(t, f); len(got) > 0 || f.Stats().Ahead != 1 {
 		t.Errorf("found %v, %+v", got, f.Stats())
@@ -127,7 +127,7 @@ func TestEventsOverflowingOurQueueLeadToAPass(t *testing.T) {
 	needLinux(t)
 	bounds := DefaultBounds
 	bounds.Events = 4
-	f, dir := finderOf(t, Config{Watch: true, Bounds: bounds})
+	f, dir := newFinder(t, Config{Watch: true, Bounds: bounds})
 	find(t, f)
 	for i := range 50 {
 		write(t, dir, ".making")
@@ -139,8 +139,8 @@ func TestEventsOverflowingOurQueueLeadToAPass(t *testing.T) {
 	if n := len(f.events.moved); n > 4 {
 		t.Errorf("%d names kept", n)
 	}
-	if find(t, f); f.notes.pass != 2 {
-		t.Errorf("%d passes, want a second one", f.notes.pass)
+	if find(t, f); f.records.pass != 2 {
+		t.Errorf("%d passes, want a second one", f.records.pass)
 	}
 }
 
@@ -149,7 +149,7 @@ func TestAPassFindsAFileThatWasPutBackWhenThereWasNoRoom(t *testing.T) {
 	needLinux(t)
 	bounds := DefaultBounds
 	bounds.Observe = 1
-	f, dir := finderOf(t, Config{Watch: true, Grace: time.Hour, Bounds: bounds})
+	f, dir := newFinder(t, Config{Watch: true, Grace: time.Hour, Bounds: bounds})
 	find(t, f)
 	write(t, dir, "a")
 	find(t, f) // and observes it
@@ -168,7 +168,7 @@ func TestAPassFindsAFileThatWasPutBackWhenThereWasNoRoom(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.observed.files["a"].due = time.Now()
-	if ready, _, err := f.Find(t.Context(), 4, wanted); len(ready) != 3 || err != nil { // and no room for more events
+	if ready, _, err := f.Find(t.Context(), 4, admitAll); len(ready) != 3 || err != nil { // and no room for more events
 		t.Fatalf("%d files, %v", len(ready), err)
 	}
 	find(t, f)

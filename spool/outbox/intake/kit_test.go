@@ -12,8 +12,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// finderOf opens a directory, which has some files, and finds those that are ready in it.
-func finderOf(t *testing.T, cfg Config, files ...string) (*Finder, string) {
+// newFinder opens a directory, which has some files, and finds those that are ready in it.
+func newFinder(t *testing.T, cfg Config, files ...string) (*Finder, string) {
 	t.Helper()
 	dir := disktest.MemDir(t)
 	for _, name := range files {
@@ -44,7 +44,7 @@ func rename(t *testing.T, dir, from, to string) {
 	}
 }
 
-func wanted(File) File { return File{To: []Recipient{{Queue: "c@x"}}} }
+func admitAll(File) File { return File{To: []Recipient{{Queue: "c@x"}}} }
 
 // find calls Find until nothing is left to look at, and returns the names that are ready.
 func find(t *testing.T, f *Finder) (names []string) {
@@ -52,7 +52,7 @@ func find(t *testing.T, f *Finder) (names []string) {
 	for more := true; more; {
 		var ready []*File
 		var err error
-		if ready, more, err = f.Find(t.Context(), 256, wanted); err != nil {
+		if ready, more, err = f.Find(t.Context(), 256, admitAll); err != nil {
 			t.Fatal(err)
 		}
 		for _, file := range ready {

@@ -18,31 +18,31 @@ type pass struct {
 	counted int
 	ended   bool // the counter has reached the end
 	// These fields apply to a tree. walk is list as a disk.Walk, dirs is the number of directories
-	// read when the pass last resumed, and rests reports that the pass waits for the next Rescan.
-	walk  *disk.Walk
-	dirs  int
-	rests bool
-	takes bool // a scheduled scan; see Config.Scheduled
+	// read when the pass last resumed, and paused reports that the pass waits for the next Rescan.
+	walk      *disk.Walk
+	dirs      int
+	paused    bool
+	scheduled bool // a scheduled scan; see Config.Scheduled
 }
 
-// lookAtPass continues the pass or starts a requested one. It makes no progress while the observed
+// continuePass continues the pass or starts a requested one. It makes no progress while the observed
 // set is full.
-func (f *Finder) lookAtPass(r *round) error {
+func (f *Finder) continuePass(r *findState) error {
 	r.inPass = true
 	defer func() { r.inPass = false }()
 	switch {
-	case f.pass != nil && !f.pass.rests:
-	case !f.wantPass.Load() || r.over():
+	case f.pass != nil && !f.pass.paused:
+	case !f.wantPass.Load() || r.done():
 		return nil
 	case f.pass != nil:
 		f.wantPass.Store(false)
-		f.pass.rests, f.pass.dirs = false, f.pass.walk.Dirs
+		f.pass.paused, f.pass.dirs = false, f.pass.walk.Dirs
 	default:
 		if err := f.beginPass(); err != nil {
 			return err
 		}
 	}
-	for !r.over() && !f.observed.full() {
+	for !r.done() && !f.observed.full() {
 		reads := len(f.pass.chunk) == 0
 		e, err := f.pass.next(f.cfg.Bounds.Chunk)
 		if reads && f.watch != nil {
@@ -51,19 +51,19 @@ func (f *Finder) lookAtPass(r *round) error {
 		if errors.Is(err, io.EOF) {
 			f.planRecount()
 			f.endPass()
-			f.notes.passEnds()
+			f.records.endPass()
 			return nil
 		}
 		if err != nil {
-			f.wantTake.CompareAndSwap(false, f.pass.takes)
+			f.wantScheduled.CompareAndSwap(false, f.pass.scheduled)
 			f.endPass()
 			f.wantPass.Store(true)
 			return err
 		}
-		f.lookAtEntry(r, e)
+		f.checkEntry(r, e)
 		if f.pass.walk != nil && len(f.pass.chunk) == 0 && f.pass.walk.Dirs-f.pass.dirs >= f.cfg.Bounds.Dirs {
 			f.planRecount()
-			f.pass.rests = true
+			f.pass.paused = true
 			return nil
 		}
 	}
@@ -73,13 +73,13 @@ func (f *Finder) lookAtPass(r *round) error {
 func (f *Finder) beginPass() error {
 	p := &pass{}
 	var err error
-	if p.list, p.walk, err = f.list(f.watchBelow); err != nil {
+	if p.list, p.walk, err = f.list(f.watchSubdir); err != nil {
 		return err
 	}
 	f.wantPass.Store(false)
-	p.takes = f.wantTake.Swap(false)
+	p.scheduled = f.wantScheduled.Swap(false)
 	f.pass = p
-	f.notes.passBegins()
+	f.records.beginPass()
 	return nil
 }
 
@@ -125,38 +125,38 @@ func (p *pass) next(chunk int) (disk.Entry, error) {
 }
 
 // countedEntry reports whether an entry counts as a waiting file.
-func countedEntry(e disk.Entry) bool { return e.Type.IsRegular() && !silentName(e.Name) }
+func countedEntry(e disk.Entry) bool { return e.Type.IsRegular() && !isHidden(e.Name) }
 
-// lookAtEntry checks one directory entry.
-func (f *Finder) lookAtEntry(r *round, e disk.Entry) {
-	r.looks--
-	if silentName(e.Name) || f.ignores(e.Name, e.Type.IsDir()) {
+// checkEntry checks one directory entry.
+func (f *Finder) checkEntry(r *findState, e disk.Entry) {
+	r.checksLeft--
+	if isHidden(e.Name) || f.ignores(e.Name, e.Type.IsDir()) {
 		return
 	}
-	f.notes.seen(e.Name)
+	f.records.markSeen(e.Name)
 	if _, back := f.returned[e.Name]; !back && f.events.has(e.Name) { // the event shows how the file arrived, and causes its own check
 		return
 	}
 	if f.cfg.Subdirectories && e.Type.IsDir() {
-		f.leave(r, e.Name, disk.Stat{}, reason{UnreadDir, true})
+		f.leaveInPlace(r, e.Name, disk.Stat{}, reason{UnreadableDir, true})
 		return
 	}
-	if words := disk.TypeWords(e.Type); words != "" {
-		f.leave(r, e.Name, disk.Stat{}, reason{words, true})
+	if text := disk.TypeWords(e.Type); text != "" {
+		f.leaveInPlace(r, e.Name, disk.Stat{}, reason{text, true})
 		return
 	}
-	name, isDone := f.subject(e.Name)
+	name, isDone := f.fileFor(e.Name)
 	if isDone { // the file is checked under its own entry, if it exists
 		if _, err := f.dir.Stat(name); err != nil {
-			f.leave(r, e.Name, disk.Stat{}, reason{words: NoFile})
+			f.leaveInPlace(r, e.Name, disk.Stat{}, reason{text: OrphanedDoneFile})
 		}
 		return
 	}
-	if ob := f.observed.files[name]; ob != nil {
-		f.notes.put(name, reason{words: ob.Reason}, ob.Stat.Changed(), true)
+	if file := f.observed.files[name]; file != nil {
+		f.records.put(name, reason{text: file.Reason}, file.Stat.Changed(), true)
 		return
 	}
-	f.look(r, name, false)
+	f.checkName(r, name, false)
 }
 
 // countAhead counts more of the entries that the pass has not reached, so that Stats shows the
@@ -186,6 +186,6 @@ func (f *Finder) countAhead() error {
 			return err
 		}
 	}
-	f.notes.setAhead(max(0, p.counted-p.seen))
+	f.records.setAhead(max(0, p.counted-p.seen))
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 
 func TestNameThatIsNotUTF8GetsItsRemedy(t *testing.T) {
 	for _, name := range []string{"M\xfcller.csv", "M\xfcller/a.csv", "M\xfcller/sub/a.csv"} {
-		f, dir := finderOf(t, Config{Subdirectories: true})
+		f, dir := newFinder(t, Config{Subdirectories: true})
 		if err := os.MkdirAll(filepath.Join(dir, filepath.Dir(name)), 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -34,13 +34,13 @@ func TestEntriesInRelayHaveTheirOwnRemedies(t *testing.T) {
 }
 
 func TestFallbackIsLoggedWithItsRemedy(t *testing.T) {
-	for what, want := range map[string]string{"lease": "CAP_LEASE", "links": "supports links", "watch": "fs.inotify"} {
+	for feature, want := range map[string]string{"lease": "CAP_LEASE", "links": "supports links", "watch": "fs.inotify"} {
 		var log strings.Builder
-		f, _ := finderOf(t, Config{})
+		f, _ := newFinder(t, Config{})
 		f.log = slog.New(slog.NewTextHandler(&log, nil))
-		f.NoteFallback(what, "unavailable")
+		f.ReportFallback(feature, "unavailable")
 		if !strings.Contains(log.String(), want) {
-			t.Errorf("%s: logged %q, want %q in it", what, log.String(), want)
+			t.Errorf("%s: logged %q, want %q in it", feature, log.String(), want)
 		}
 	}
 }

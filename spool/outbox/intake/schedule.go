@@ -11,7 +11,7 @@ const (
 // ScanOnSchedule is Rescan at a scheduled time. Only this pass takes files from a Scheduled
 // directory. A file that the pass finds still settling is taken when it is ready.
 func (f *Finder) ScanOnSchedule() {
-	f.wantTake.Store(f.cfg.Scheduled)
+	f.wantScheduled.Store(f.cfg.Scheduled)
 	f.Rescan()
 }
 
@@ -20,17 +20,17 @@ func (f *Finder) followSchedule() {
 	if !f.cfg.Scheduled {
 		return
 	}
-	if f.wantTake.Load() && f.pass != nil && !f.pass.takes {
+	if f.wantScheduled.Load() && f.pass != nil && !f.pass.scheduled {
 		f.endPass() // it has already skipped files
 	}
 	recount := !f.recountAt.IsZero() && !time.Now().Before(f.recountAt)
-	if recount || f.wantTake.Load() && f.pass == nil {
+	if recount || f.wantScheduled.Load() && f.pass == nil {
 		f.recountAt = time.Time{}
 		f.wantPass.Store(true)
 	}
 }
 
-// planRecount is called when the current pass ends or rests.
+// planRecount is called when the current pass ends or pauses.
 func (f *Finder) planRecount() {
 	if f.cfg.Scheduled {
 		f.recountAt = time.Now().Add(recountPause + time.Duration(f.pass.seen)*recountPausePerFile)
@@ -38,6 +38,6 @@ func (f *Finder) planRecount() {
 }
 
 // awaitsSchedule reports whether a file must stay until the next scheduled scan.
-func (f *Finder) awaitsSchedule(r *round, name string) bool {
-	return f.cfg.Scheduled && f.observed.files[name] == nil && !(r.inPass && f.pass.takes)
+func (f *Finder) awaitsSchedule(r *findState, name string) bool {
+	return f.cfg.Scheduled && f.observed.files[name] == nil && !(r.inPass && f.pass.scheduled)
 }

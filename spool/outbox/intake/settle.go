@@ -9,14 +9,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// isSettled is isReady for a file that must be closed and unchanged for settle. If there is no
+// checkSettled is checkReady for a file that must be closed and unchanged for settle. If there is no
 // evidence about its writers, the file must be unchanged for SettleUnseen instead.
-func (f *Finder) isSettled(file *File, settle time.Duration, now time.Time) (why reason, after time.Duration) {
+func (f *Finder) checkSettled(file *File, settle time.Duration, now time.Time) (why reason, after time.Duration) {
 	if left := file.remaining(settle, now); left > 0 {
 		if f.opens.state(file.Name) == writing {
-			return reason{words: HasWriter}, left
+			return reason{text: HasWriter}, left
 		}
-		return reason{words: Settling}, left
+		return reason{text: Settling}, left
 	}
 	state, err := f.writerOf(file)
 	switch {
@@ -24,11 +24,11 @@ func (f *Finder) isSettled(file *File, settle time.Duration, now time.Time) (why
 		return unreadable(err), 0
 	case state == writing:
 		file.wasOpen = true
-		return f.later(file, reason{words: HasWriter})
+		return f.backoff(file, reason{text: HasWriter})
 	case file.wasOpen: // closed since the last check, and no event said when
 		file.wasOpen = false
 		file.restart(now)
-		return reason{words: Settling}, settle
+		return reason{text: Settling}, settle
 	case state == closed:
 		return reason{}, 0
 	}
@@ -37,23 +37,23 @@ func (f *Finder) isSettled(file *File, settle time.Duration, now time.Time) (why
 		return reason{}, 0
 	}
 	if state == uncertain { // a reader may have the file open, and its close does not wake the Finder
-		left = min(left, longestLook)
+		left = min(left, maxCheckPause)
 	}
-	return reason{words: Unconfirmed}, left
+	return reason{text: Unconfirmed}, left
 }
 
 // writerOf asks for a lease, and falls back to events where a lease is unavailable or meaningless.
 // Events can show that a file is open, but only a lease or a rename shows that it is closed.
 func (f *Finder) writerOf(file *File) (writerState, error) {
 	byEvents := f.opens.state(file.Name) // before the open below adds events of its own
-	busy, err := IsWritten(f.dir, file.Name)
+	busy, err := IsOpenForWriting(f.dir, file.Name)
 	switch {
 	case busy:
 		return writing, nil
 	case !errors.Is(err, disk.ErrNoLease):
 		return closed, err
 	}
-	f.NoteLeases(err)
+	f.ReportNoLease(err)
 	switch {
 	case byEvents == writing:
 		return writing, nil
@@ -65,9 +65,9 @@ func (f *Finder) writerOf(file *File) (writerState, error) {
 	return byEvents, nil
 }
 
-// NoteLeases reports in Stats, and once in the log, that a lease did not show the writers of a
+// ReportNoLease reports in Stats, and once in the log, that a lease did not show the writers of a
 // file and which rule applies instead. err wraps disk.ErrNoLease.
-func (f *Finder) NoteLeases(err error) {
+func (f *Finder) ReportNoLease(err error) {
 	cause, files := "", "a file"
 	pathErr := (*fs.PathError)(nil)
 	switch {
@@ -81,18 +81,18 @@ func (f *Finder) NoteLeases(err error) {
 	if f.cfg.Watch {
 		files = "a file that was not renamed into the directory on this host"
 	}
-	f.NoteFallback("lease", fmt.Sprintf("%v%s: %s counts as complete after it has been unchanged for %v", disk.ErrNoLease, cause, files, f.cfg.SettleUnseen))
+	f.ReportFallback("lease", fmt.Sprintf("%v%s: %s counts as complete after it has been unchanged for %v", disk.ErrNoLease, cause, files, f.cfg.SettleUnseen))
 }
 
 // shortPause is the first pause before a file that is not ready is checked again.
-func (f *Finder) shortPause() time.Duration { return min(f.cfg.Grace, shortestLook) }
+func (f *Finder) shortPause() time.Duration { return min(f.cfg.Grace, minCheckPause) }
 
 // restart begins the file's settle time again.
 func (file *File) restart(now time.Time) { file.since, file.credit = now, 0 }
 
 // remaining returns how much longer the file must stay unchanged to reach settle.
 func (file *File) remaining(settle time.Duration, now time.Time) time.Duration {
-	return max(settle-file.credit, min(settle, shortestLook)) - now.Sub(file.since)
+	return max(settle-file.credit, min(settle, minCheckPause)) - now.Sub(file.since)
 }
 
 // fileClock estimates how long a file was unchanged before a pass found it. Without that

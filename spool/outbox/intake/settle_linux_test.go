@@ -41,8 +41,8 @@ func findAfter(t *testing.T, f *Finder, pause time.Duration) []string {
 	t.Helper()
 	names := find(t, f)
 	for range 2 { // the first check records a change that caused no event
-		for _, ob := range f.observed.files {
-			ob.due, ob.since = time.Now(), time.Now().Add(-pause)
+		for _, file := range f.observed.files {
+			file.due, file.since = time.Now(), time.Now().Add(-pause)
 		}
 		names = append(names, find(t, f)...)
 	}
@@ -182,7 +182,7 @@ func TestLeasesAreTrustedOnlyWhereTheyAreMeaningful(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if busy, err := IsWritten(sub, c.name); busy != c.busy || errors.Is(err, disk.ErrNoLease) != c.unknown {
+		if busy, err := IsOpenForWriting(sub, c.name); busy != c.busy || errors.Is(err, disk.ErrNoLease) != c.unknown {
 			t.Errorf("%+v: %v, %v", c, busy, err)
 		}
 		_ = sub.Close()
@@ -207,7 +207,7 @@ func TestBacklogAgeDistrustsAServerClockThatIsBehind(t *testing.T) {
 }
 
 func TestFileInATemporaryDirectoryWaitsEvenAfterItsOwnRename(t *testing.T) {
-	f, dir := finderOf(t, Config{Watch: true, Subdirectories: true})
+	f, dir := newFinder(t, Config{Watch: true, Subdirectories: true})
 	if err := os.Mkdir(filepath.Join(dir, "batch.tmp"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -215,14 +215,14 @@ func TestFileInATemporaryDirectoryWaitsEvenAfterItsOwnRename(t *testing.T) {
 	write(t, dir, ".making")
 	rename(t, dir, ".making", "batch.tmp/a")
 	ready, _, err := f.Find(t.Context(), 8, func(file File) File {
-		file = wanted(file)
+		file = admitAll(file)
 		file.InTempDir = true
 		return file
 	})
 	if s := f.Stats(); len(ready) > 0 || err != nil || s.Waiting[AwaitsDirRename].N != 1 {
 		t.Errorf("found %d files, %v; %+v", len(ready), err, s)
 	}
-	if s := f.notes.stats(time.Now().Add(dirRenamePatience)); s.Rejected[DirNotRenamed].N != 1 {
+	if s := f.records.stats(time.Now().Add(dirRenameTimeout)); s.Rejected[DirNotRenamed].N != 1 {
 		t.Errorf("a day later: %+v", s)
 	}
 }

@@ -7,21 +7,21 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// lookInto watches a new directory and queues an event for each entry, because files may have
+// addNewDir watches a new directory and queues an event for each entry, because files may have
 // arrived before the watch existed. Subdirectories are queued in the same way.
-func (f *Finder) lookInto(r *round, dir string) {
+func (f *Finder) addNewDir(r *findState, dir string) {
 	if f.ignores(dir, true) {
 		return
 	}
-	f.watchBelow(dir)
-	r.looks--
+	f.watchSubdir(dir)
+	r.checksLeft--
 	d, err := f.dir.OpenDir(dir)
 	if err != nil {
 		return // the directory is gone, or a pass will report the error
 	}
 	defer func() { _ = d.Close() }()
 	_ = disk.Each(d, func(e disk.Entry) error { // a pass will report any error
-		if r.looks--; r.looks < 0 {
+		if r.checksLeft--; r.checksLeft < 0 {
 			f.wantPass.Store(true) // the pass finds the remaining entries
 			return io.EOF
 		}
@@ -34,12 +34,12 @@ func (f *Finder) lookInto(r *round, dir string) {
 	})
 }
 
-// watchBelow watches a subdirectory, up to the limit of Bounds.Watched.
-func (f *Finder) watchBelow(dir string) {
+// watchSubdir watches a subdirectory, up to the limit of Bounds.Watched.
+func (f *Finder) watchSubdir(dir string) {
 	if f.watch == nil {
 		return
 	}
 	if err := f.watch.add(dir); err != nil {
-		f.NoteFallback("watch below", fmt.Sprintf("cannot watch all subdirectories (%v): only scheduled scans find files in the unwatched ones", err))
+		f.ReportFallback("watch below", fmt.Sprintf("cannot watch all subdirectories (%v): only scheduled scans find files in the unwatched ones", err))
 	}
 }

@@ -35,7 +35,7 @@ func await(t *testing.T, f *Finder, n int) (names []string) {
 }
 
 func TestFilesAreFoundBelow(t *testing.T) {
-	f, dir := finderOf(t, Config{Subdirectories: true, Ready: Rename}, "top")
+	f, dir := newFinder(t, Config{Subdirectories: true, Ready: Rename}, "top")
 	mkdir(t, dir, "2026", "12")
 	mkdir(t, dir, "2026", ".hidden")
 	mkdir(t, dir, ".relay")
@@ -53,7 +53,7 @@ func TestFilesAreFoundBelow(t *testing.T) {
 // Events tell of files in directories that are new, were there, or were moved in with all that is in them.
 func TestNewDirectoriesAreWatched(t *testing.T) {
 	needLinux(t)
-	f, dir := finderOf(t, Config{Subdirectories: true, Watch: true, Grace: time.Millisecond})
+	f, dir := newFinder(t, Config{Subdirectories: true, Watch: true, Grace: time.Millisecond})
 	mkdir(t, dir, "old")
 	find(t, f)
 	mkdir(t, dir, "new", "deep")
@@ -82,8 +82,8 @@ func TestNewDirectoriesAreWatched(t *testing.T) {
 	if got := await(t, f, 1); !slices.Equal(got, []string{"old/moved/deep/4"}) {
 		t.Errorf("found %s", got)
 	}
-	if f.notes.pass != 1 {
-		t.Errorf("%d passes, want the first alone", f.notes.pass)
+	if f.records.pass != 1 {
+		t.Errorf("%d passes, want the first alone", f.records.pass)
 	}
 }
 
@@ -91,7 +91,7 @@ func TestNewDirectoriesAreWatched(t *testing.T) {
 func TestAScanOfManyDirectoriesIsBounded(t *testing.T) {
 	bounds := DefaultBounds
 	bounds.Dirs, bounds.Watched = 10, 5
-	f, dir := finderOf(t, Config{Subdirectories: true, Watch: true, Ready: Rename, Bounds: bounds})
+	f, dir := newFinder(t, Config{Subdirectories: true, Watch: true, Ready: Rename, Bounds: bounds})
 	const dirs = 35
 	for i := range dirs {
 		mkdir(t, dir, strconv.Itoa(i))
@@ -100,8 +100,8 @@ func TestAScanOfManyDirectoriesIsBounded(t *testing.T) {
 	if f.watch != nil {
 		f.watch.drain()
 	}
-	for told := true; told; { // only the scans are to find them
-		_, _, told = f.events.next()
+	for eventName := true; eventName; { // only the scans are to find them
+		_, _, eventName = f.events.next()
 	}
 	var all []string
 	for scan := 1; len(all) < dirs; scan++ {
@@ -126,9 +126,9 @@ func TestTheManualHasTheBoundsOfTrees(t *testing.T) {
 		t.Fatal(err)
 	}
 	thousands := func(n int) string { return strconv.Itoa(n/1000) + ",000" }
-	for _, words := range []string{"watches up to " + thousands(DefaultBounds.Watched), "reads " + thousands(DefaultBounds.Dirs)} {
-		if !strings.Contains(string(page), words) {
-			t.Errorf("the manual lacks %q", words)
+	for _, text := range []string{"watches up to " + thousands(DefaultBounds.Watched), "reads " + thousands(DefaultBounds.Dirs)} {
+		if !strings.Contains(string(page), text) {
+			t.Errorf("the manual lacks %q", text)
 		}
 	}
 }

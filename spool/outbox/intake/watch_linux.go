@@ -33,9 +33,9 @@ type watcher struct {
 
 	mu  sync.Mutex // serializes reads of the inotify queue, so that events stay in order
 	buf []byte     // guarded by mu
-	// below maps watch descriptors to subdirectory paths with a trailing slash. "" marks a watch
+	// subdirs maps watch descriptors to subdirectory paths with a trailing slash. "" marks a watch
 	// that is being removed.
-	below map[uint32]string // guarded by mu
+	subdirs map[uint32]string // guarded by mu
 }
 
 // Watch starts watching the directory if Config.Watch is set. If that fails, only scheduled scans
@@ -48,12 +48,12 @@ func (f *Finder) watchWith(trackOpens bool) {
 		return
 	}
 	if trackOpens {
-		f.opens = &openFiles{max: f.cfg.Bounds.Notes, files: map[string]openFile{}}
+		f.opens = &openFiles{max: f.cfg.Bounds.Reasons, files: map[string]openFile{}}
 	}
 	w, err := newWatcher(f)
 	if err != nil {
 		f.opens = nil
-		f.noteUnwatched(err)
+		f.reportUnwatched(err)
 		return
 	}
 	f.watch = w
@@ -71,8 +71,8 @@ func canLeaseAnyFile() bool {
 	return sets[0].Effective&(1<<unix.CAP_LEASE) != 0 && err == nil && bytes.Contains(ids, []byte("4294967295"))
 }
 
-func (f *Finder) noteUnwatched(err error) {
-	f.NoteFallback("watch", fmt.Sprintf("cannot watch the directory (%v): only scheduled scans find new files", err))
+func (f *Finder) reportUnwatched(err error) {
+	f.ReportFallback("watch", fmt.Sprintf("cannot watch the directory (%v): only scheduled scans find new files", err))
 }
 
 func newWatcher(f *Finder) (*watcher, error) {
@@ -92,7 +92,7 @@ func newWatcher(f *Finder) (*watcher, error) {
 	if err != nil {
 		return nil, errors.Join(err, events.Close())
 	}
-	return &watcher{f: f, events: events, conn: conn, mask: mask, buf: make([]byte, 64<<10), below: map[uint32]string{}}, nil
+	return &watcher{f: f, events: events, conn: conn, mask: mask, buf: make([]byte, 64<<10), subdirs: map[uint32]string{}}, nil
 }
 
 // add watches a subdirectory. If it is already watched, add updates its path.
@@ -106,13 +106,13 @@ func (w *watcher) add(dir string) error {
 		if watch, err = unix.InotifyAddWatch(int(fd), filepath.Join(w.f.dir.Path(), dir), mask); err != nil {
 			return
 		}
-		if _, known := w.below[uint32(watch)]; !known && len(w.below) >= w.f.cfg.Bounds.Watched {
-			w.below[uint32(watch)] = ""
+		if _, known := w.subdirs[uint32(watch)]; !known && len(w.subdirs) >= w.f.cfg.Bounds.Watched {
+			w.subdirs[uint32(watch)] = ""
 			_, err = unix.InotifyRmWatch(int(fd), uint32(watch))
 			err = errors.Join(err, fmt.Errorf("more than %d subdirectories", w.f.cfg.Bounds.Watched))
 			return
 		}
-		w.below[uint32(watch)] = dir + "/"
+		w.subdirs[uint32(watch)] = dir + "/"
 	})
 	switch {
 	case errors.Is(err, unix.ENOENT), errors.Is(err, unix.ENOTDIR), errors.Is(err, unix.EACCES):
@@ -121,16 +121,16 @@ func (w *watcher) add(dir string) error {
 	return err
 }
 
-// swarmPause is how long watchLoop pauses after it signals Wake. Otherwise a busy producer would
+// wakePause is how long watchLoop pauses after it signals Wake. Otherwise a busy producer would
 // wake the loop for every file, which costs more than checking the file. Find drains the inotify
 // queue itself before it checks files.
-const swarmPause = time.Millisecond
+const wakePause = time.Millisecond
 
 // watchLoop reads events until close is called. It holds no thread between events.
 func (w *watcher) watchLoop() {
 	var woke time.Time
 	_ = w.conn.Read(func(fd uintptr) bool { // ends only with close
-		if pause := swarmPause - time.Since(woke); pause > 0 {
+		if pause := wakePause - time.Since(woke); pause > 0 {
 			time.Sleep(pause)
 		}
 		if w.readAll(int(fd)) {
@@ -173,7 +173,7 @@ func (w *watcher) apply(buf []byte) (wake bool) {
 		name := string(bytes.TrimRight(buf[unix.SizeofInotifyEvent:end], "\x00"))
 		cookie := binary.NativeEndian.Uint32(buf[8:])
 		buf = buf[end:]
-		dir, isBelow := w.below[watch]
+		dir, isSubdir := w.subdirs[watch]
 		if name = dir + name; w.f.cfg.Subdirectories && mask&unix.IN_ISDIR != 0 {
 			name += "/"
 		}
@@ -184,10 +184,10 @@ func (w *watcher) apply(buf []byte) (wake bool) {
 		case mask&unix.IN_Q_OVERFLOW != 0:
 			w.f.events.overflow()
 			wake = true
-		case mask&unix.IN_IGNORED != 0 && isBelow:
-			delete(w.below, watch)
+		case mask&unix.IN_IGNORED != 0 && isSubdir:
+			delete(w.subdirs, watch)
 		case mask&unix.IN_IGNORED != 0:
-			w.f.noteUnwatched(unix.ENOENT) // the directory is gone; the next pass reports details
+			w.f.reportUnwatched(unix.ENOENT) // the directory is gone; the next pass reports details
 			wake = true
 		case mask&unix.IN_MOVE_SELF != 0:
 			if w.f.cfg.Moved != nil {

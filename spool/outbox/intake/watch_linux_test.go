@@ -17,7 +17,7 @@ func rawEvent(mask uint32, name string) []byte {
 }
 
 func TestAnOverflowOfTheSystemsQueueLeadsToAPass(t *testing.T) {
-	f, _ := finderOf(t, Config{Watch: true})
+	f, _ := newFinder(t, Config{Watch: true})
 	find(t, f)
 	buf := append(rawEvent(unix.IN_MOVED_TO, "before"), rawEvent(unix.IN_Q_OVERFLOW, "")...)
 	buf = append(buf, rawEvent(unix.IN_CREATE, "after")...)
@@ -27,13 +27,13 @@ func TestAnOverflowOfTheSystemsQueueLeadsToAPass(t *testing.T) {
 	if name, movedIn, _ := f.events.next(); name != "after" || movedIn {
 		t.Errorf("kept %s", name)
 	}
-	if find(t, f); f.notes.pass != 2 {
-		t.Errorf("%d passes, want a second one", f.notes.pass)
+	if find(t, f); f.records.pass != 2 {
+		t.Errorf("%d passes, want a second one", f.records.pass)
 	}
 }
 
 func TestALostWatchIsSaid(t *testing.T) {
-	f, _ := finderOf(t, Config{Watch: true})
+	f, _ := newFinder(t, Config{Watch: true})
 	f.watch.apply(rawEvent(unix.IN_IGNORED, ""))
 	if fb := f.Stats().Fallbacks; len(fb) != 1 {
 		t.Errorf("fallbacks %q", fb)
@@ -41,8 +41,8 @@ func TestALostWatchIsSaid(t *testing.T) {
 }
 
 func TestWithoutAWatchStatsSaySo(t *testing.T) {
-	f, _ := finderOf(t, Config{})
-	f.noteUnwatched(errors.New("no more watches"))
+	f, _ := newFinder(t, Config{})
+	f.reportUnwatched(errors.New("no more watches"))
 	if fb := f.Stats().Fallbacks; len(fb) != 1 {
 		t.Errorf("fallbacks %q", fb)
 	}

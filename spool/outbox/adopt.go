@@ -16,8 +16,8 @@ import (
 // has a file responds with its earlier receipt. Dead letters of version 1 stay in place until they
 // are retried or removed.
 
-// openOld opens the directories of version 1 claims as queues, which return the files in order.
-func (o *Outbox) openOld() error {
+// openV1Claims opens the directories of version 1 claims as queues, which return the files in order.
+func (o *Outbox) openV1Claims() error {
 	old, full, err := version1.Open(o.dirs.relay, o.dirs.dead)
 	if full {
 		o.log.Warn("cannot create the file that locks older versions out of this outbox: the disk is full", "dir", o.dirs.relay.Path())
@@ -25,45 +25,45 @@ func (o *Outbox) openOld() error {
 	if old == nil || err != nil {
 		return err
 	}
-	o.registry.oldLeft = true
-	o.claiming.olds = append(o.claiming.olds, o.newQueue("", old, oldClaims))
+	o.registry.v1Remaining = true
+	o.claiming.v1Queues = append(o.claiming.v1Queues, o.newQueue("", old, v1Claims))
 	return disk.Each(old, func(e disk.Entry) error {
-		if !e.Type.IsDir() || e.Name[0] != '@' || !ident.MatchString(e.Name[1:]) {
+		if !e.Type.IsDir() || e.Name[0] != '@' || !validName.MatchString(e.Name[1:]) {
 			return nil
 		}
 		d, err := old.Sub(e.Name, false)
 		if err == nil {
 			err = d.Sync() // the renames of a killed process may not be durable yet
-			o.claiming.olds = append(o.claiming.olds, o.newQueue(e.Name, d, oldClaims))
+			o.claiming.v1Queues = append(o.claiming.v1Queues, o.newQueue(e.Name, d, v1Claims))
 		}
 		return err
 	})
 }
 
 // Adopt puts claims of version 1 into queues. Files for which admit returns no recipient wait until
-// a call with afresh set. Adopt processes at most one batch and reports whether more work is ready.
-func (o *Outbox) Adopt(ctx context.Context, afresh bool, admit func(intake.File) intake.File) (more bool, err error) {
-	if err := o.enter(); err != nil {
+// a call with restart set. Adopt processes at most one batch and reports whether more work is ready.
+func (o *Outbox) Adopt(ctx context.Context, restart bool, admit func(intake.File) intake.File) (more bool, err error) {
+	if err := o.beginCall(); err != nil {
 		return false, err
 	}
-	defer o.leave()
+	defer o.endCall()
 	o.claiming.mu.Lock()
 	defer o.claiming.mu.Unlock()
-	if len(o.claiming.olds) == 0 {
+	if len(o.claiming.v1Queues) == 0 {
 		return false, nil
 	}
 	if err := o.finishClaims(); err != nil {
 		return false, err
 	}
-	if afresh {
+	if restart {
 		o.registry.mu.Lock()
-		clear(o.registry.oldClaims)
+		clear(o.registry.v1Waiting)
 		o.registry.mu.Unlock()
-		for _, q := range o.claiming.olds {
-			q.readAfresh()
+		for _, q := range o.claiming.v1Queues {
+			q.reset()
 		}
 	}
-	for _, q := range o.claiming.olds {
+	for _, q := range o.claiming.v1Queues {
 		items, err := q.Take(ctx, deadBatch)
 		if len(items) > 0 {
 			return true, errors.Join(err, o.adopt(q, items, admit))
@@ -72,11 +72,11 @@ func (o *Outbox) Adopt(ctx context.Context, afresh bool, admit func(intake.File)
 			return false, err
 		}
 	}
-	return false, o.closeOld()
+	return false, o.removeV1Dirs()
 }
 
 func (o *Outbox) adopt(q *Queue, items []Item, admit func(intake.File) intake.File) error {
-	c := o.claimAgain(q)
+	c := o.newRequeueBatch(q)
 	for _, it := range items {
 		candidate := intake.File{Name: it.Name, Stat: it.stat, Old: true}
 		if q.name != "" {
@@ -85,7 +85,7 @@ func (o *Outbox) adopt(q *Queue, items []Item, admit func(intake.File) intake.Fi
 		if r := admit(candidate); len(r.To) > 0 {
 			c.add(q.dir.Dir, it, it.ID, r.To)
 		} else {
-			o.registry.noteOldClaim(r.Reason, it.Name)
+			o.registry.addV1Waiting(r.Reason, it.Name)
 		}
 	}
 	if err := o.enqueue(c); err != nil {
@@ -94,30 +94,30 @@ func (o *Outbox) adopt(q *Queue, items []Item, admit func(intake.File) intake.Fi
 	return nil
 }
 
-// readAfresh resets the queue's in-memory state, so that Take returns every file again.
-func (q *Queue) readAfresh() {
-	q.reads.Lock()
-	defer q.reads.Unlock()
-	if q.reading != nil {
-		q.dropReading()
+// reset clears the queue's in-memory state, so that Take returns every file again.
+func (q *Queue) reset() {
+	q.scanMu.Lock()
+	defer q.scanMu.Unlock()
+	if q.scan != nil {
+		q.abandonScan()
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.next, q.out, q.left, q.known = nil, map[key]bool{}, left{}, false
+	q.loaded, q.dequeued, q.onDisk, q.scanned = nil, map[fileKey]bool{}, diskBacklog{}, false
 }
 
-// closeOld removes the directories of version 1 once they are empty.
-func (o *Outbox) closeOld() error {
-	for _, q := range o.claiming.olds {
+// removeV1Dirs removes the directories of version 1 once they are empty.
+func (o *Outbox) removeV1Dirs() error {
+	for _, q := range o.claiming.v1Queues {
 		if q.Len() > 0 {
 			return nil
 		}
 	}
 	var errs []error
-	for i := len(o.claiming.olds) - 1; i >= 0; i-- { // index 0 is old/ itself
+	for i := len(o.claiming.v1Queues) - 1; i >= 0; i-- { // index 0 is old/ itself
 		var err error
-		if q := o.claiming.olds[i]; i > 0 {
-			err = o.claiming.olds[0].dir.RemoveSub(q.name)
+		if q := o.claiming.v1Queues[i]; i > 0 {
+			err = o.claiming.v1Queues[0].dir.RemoveSub(q.name)
 		} else {
 			err = o.dirs.relay.RemoveSub(version1.OldName)
 		}
@@ -127,16 +127,16 @@ func (o *Outbox) closeOld() error {
 			}
 			return errors.Join(errs...)
 		}
-		errs = append(errs, o.claiming.olds[i].dir.Close())
-		o.claiming.olds = o.claiming.olds[:i]
+		errs = append(errs, o.claiming.v1Queues[i].dir.Close())
+		o.claiming.v1Queues = o.claiming.v1Queues[:i]
 	}
 	o.registry.mu.Lock()
-	o.registry.oldLeft = false
+	o.registry.v1Remaining = false
 	o.registry.mu.Unlock()
 	return errors.Join(append(errs, o.dirs.relay.Sync())...)
 }
 
-func (o *Outbox) eachOldDead(ctx context.Context, selects DeadSelector, visit func(Dead) error) error {
+func (o *Outbox) eachV1Dead(ctx context.Context, selects DeadSelector, visit func(Dead) error) error {
 	return disk.Each(o.dirs.dead, func(e disk.Entry) error {
 		epoch, seq, name, ok := spool.CutFileName(e.Name)
 		if !ok || !e.Type.IsRegular() || version1.IsReason(o.dirs.dead, e.Name) ||
@@ -150,7 +150,7 @@ func (o *Outbox) eachOldDead(ctx context.Context, selects DeadSelector, visit fu
 		if err != nil {
 			return err
 		}
-		it := Item{ID: spool.ID{Spool: o.id, Epoch: epoch, Seq: seq}, Name: name}.with(st)
+		it := Item{ID: spool.ID{Spool: o.id, Epoch: epoch, Seq: seq}, Name: name}.withStat(st)
 		d := Dead{ID: it.ID, Name: name, Size: st.Size, MTime: st.MTime, item: it}
 		if err := version1.ReadReason(o.dirs.dead, e.Name, &d.Reason); err != nil {
 			d.Reason = Reason{Reason: err.Error()}
@@ -159,18 +159,18 @@ func (o *Outbox) eachOldDead(ctx context.Context, selects DeadSelector, visit fu
 	})
 }
 
-// retryOld puts dead letters of version 1 into queues. A file that no collector has is routed by
+// retryV1Dead puts dead letters of version 1 into queues. A file that no collector has is routed by
 // the rules. Any other file goes to the collectors that still lack it.
-func (o *Outbox) retryOld(ctx context.Context, ds []Dead, admit func(intake.File) intake.File) (int, error) {
+func (o *Outbox) retryV1Dead(ctx context.Context, ds []Dead, admit func(intake.File) intake.File) (int, error) {
 	o.claiming.mu.Lock()
 	defer o.claiming.mu.Unlock()
 	if err := o.finishClaims(); err != nil {
 		return 0, err
 	}
-	c := &claims{ids: o.ids.begin(), again: true, looked: true, taken: o.endOldRetry}
+	c := &claimBatch{alloc: o.ids.begin(), requeued: true, checked: true, onQueued: o.finishV1Retry}
 	var errs []error
 	for _, d := range ds {
-		to, err := oldRecipients(d, admit)
+		to, err := v1Recipients(d, admit)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", d.Name, err))
 			continue
@@ -181,7 +181,7 @@ func (o *Outbox) retryOld(ctx context.Context, ds []Dead, admit func(intake.File
 	return len(c.files), errors.Join(append(errs, err, ctx.Err())...)
 }
 
-func oldRecipients(d Dead, admit func(intake.File) intake.File) ([]intake.Recipient, error) {
+func v1Recipients(d Dead, admit func(intake.File) intake.File) ([]intake.Recipient, error) {
 	c := intake.File{Name: d.Name, Stat: d.item.stat}
 	if len(d.Reason.Delivered) > 0 {
 		c.Only = d.Reason.Pending
@@ -199,21 +199,21 @@ func oldRecipients(d Dead, admit func(intake.File) intake.File) ([]intake.Recipi
 	return r.To, nil
 }
 
-// endOldRetry removes the reasons of dead letters that are now durably in queues.
-func (o *Outbox) endOldRetry(files []*claim) error {
+// finishV1Retry removes the reasons of dead letters that are now durably in queues.
+func (o *Outbox) finishV1Retry(files []*claim) error {
 	if err := o.dirs.dead.Sync(); err != nil {
 		return err
 	}
 	for _, f := range files {
-		if err := disk.RemoveIfThere(o.dirs.dead, version1.ReasonName(f.at)); err != nil {
+		if err := disk.RemoveIfThere(o.dirs.dead, version1.ReasonName(f.fromName)); err != nil {
 			return err
 		}
 	}
-	o.registry.countDead("", -len(files))
+	o.registry.addDeadCount("", -len(files))
 	return o.dirs.dead.Sync()
 }
 
-func (o *Outbox) removeOldDead(ds []Dead) (int, error) {
+func (o *Outbox) removeV1Dead(ds []Dead) (int, error) {
 	done := 0
 	var errs []error
 	for _, d := range ds {
@@ -226,6 +226,6 @@ func (o *Outbox) removeOldDead(ds []Dead) (int, error) {
 		}
 		errs = append(errs, err)
 	}
-	o.registry.countDead("", -done)
+	o.registry.addDeadCount("", -done)
 	return done, errors.Join(append(errs, o.dirs.dead.Sync())...)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-func deep(c *Config) { c.Subdirectories = true }
+func withSubdirectories(c *Config) { c.Subdirectories = true }
 
 // tree lists the files of the outbox and of directories in it.
 func (d outboxDir) tree() (files []string) {
@@ -38,20 +38,20 @@ func TestAFileFromBelowKeepsItsPathInItsQueue(t *testing.T) {
 	d := newOutboxDir(t)
 	d.mkdir("2026", "12")
 	d.write("2026/12/100%.json", "text")
-	o := d.mustOpen(deep)
+	o := d.mustOpen(withSubdirectories)
 	items := mustPick(t, o, 1)
 	if items[0].Name != "2026/12/100%.json" {
 		t.Fatalf("got %q", items[0].Name)
 	}
-	lies := d.names(relayName, queuesName, theQueue)
-	if len(lies) != 1 || !strings.HasSuffix(lies[0], "..2026%12%100%..json") {
-		t.Errorf("in the queue lies %s", lies)
+	entries := d.names(relayName, queuesName, testQueue)
+	if len(entries) != 1 || !strings.HasSuffix(entries[0], "..2026%12%100%..json") {
+		t.Errorf("in the queue lies %s", entries)
 	}
 	mustClose(t, o)
 
-	o = d.mustOpen(deep) // a restart reads the names from the disk
+	o = d.mustOpen(withSubdirectories) // a restart reads the names from the disk
 	items = mustPick(t, o, 1)
-	q := mustQueue(t, o, theQueue)
+	q := mustQueue(t, o, testQueue)
 	f, err := q.Open(items[0])
 	if err != nil || items[0].Name != "2026/12/100%.json" {
 		t.Fatalf("after a restart: %q, %v", items[0].Name, err)
@@ -71,13 +71,13 @@ func TestFilesFromBelowAreSetAsideAndRetried(t *testing.T) {
 	d := newOutboxDir(t)
 	d.mkdir("sub")
 	d.write("sub/a.json", "text")
-	o := d.mustOpen(deep)
-	q := mustQueue(t, o, theQueue)
+	o := d.mustOpen(withSubdirectories)
+	q := mustQueue(t, o, testQueue)
 	if left, err := q.SetAside(t.Context(), mustPick(t, o, 1), []Reason{{Code: "test", Reason: "why"}}); err != nil || len(left) > 0 {
 		t.Fatal(left, err)
 	}
 	mustClose(t, o)
-	o = d.mustOpen(deep)
+	o = d.mustOpen(withSubdirectories)
 	var dead []Dead
 	if err := o.FindDead(t.Context(), Want("sub/a.json"), func(one Dead) error {
 		dead = append(dead, one)
@@ -104,7 +104,7 @@ func TestUnpackPutsFilesBackIntoTheirDirectories(t *testing.T) {
 			d.write(name, name)
 			d.write(name+".done", "")
 		}
-		o := d.mustOpen(deep, mode(intake.DoneFile))
+		o := d.mustOpen(withSubdirectories, mode(intake.DoneFile))
 		mustPick(t, o, len(names))
 		mustClose(t, o)
 		d.remove("a", "b")
@@ -129,11 +129,11 @@ func TestAFileThatIsWrittenToGoesBackIntoItsDirectory(t *testing.T) {
 	needLinux(t)
 	t.Parallel()
 	d := newOutboxDir(t)
-	o := d.mustOpen(deep, watched)
+	o := d.mustOpen(withSubdirectories, watched)
 	d.mkdir("sub")
 	mustPickNothing(t, o)
 	d.write(".making", "half")
-	f := d.openFor(".making", os.O_APPEND)
+	f := d.openForWriting(".making", os.O_APPEND)
 	d.rename(".making", "sub/a.json")
 	mustStay(t, o, "sub/a.json", intake.HasWriter)
 	appendTo(t, f, ", whole")
@@ -153,9 +153,9 @@ func TestTheArchiveHasTheDirectories(t *testing.T) {
 	d.write("sub/a.json", "one")
 	d.write("file/b.json", "two")
 	archive.write("file", "has the name of a directory")
-	o := d.mustOpen(deep, func(c *Config) { c.Archive = archive.path })
+	o := d.mustOpen(withSubdirectories, func(c *Config) { c.Archive = archive.path })
 	items := mustPick(t, o, 2)
-	q := mustQueue(t, o, theQueue)
+	q := mustQueue(t, o, testQueue)
 	errs, err := q.Finish(t.Context(), items)
 	if err != nil || errs[0] != nil || errs[1] != nil {
 		t.Fatal(errs, err)
@@ -170,10 +170,10 @@ func TestTheArchiveHasTheDirectories(t *testing.T) {
 func TestADoneFileOfADirectoryThatIsNoneHoldsUpNothing(t *testing.T) {
 	t.Parallel()
 	d := newOutboxDir(t)
-	mustClose(t, d.mustOpen(mode(intake.DoneFile), deep))
+	mustClose(t, d.mustOpen(mode(intake.DoneFile), withSubdirectories))
 	d.write("a", "a file")
 	d.write(filepath.Join(relayName, "done", spool.ID{Epoch: 1, Seq: 1}.FileName("a/b")), "")
-	o := d.mustOpen(mode(intake.DoneFile), deep)
+	o := d.mustOpen(mode(intake.DoneFile), withSubdirectories)
 	want(t, "records", d.names(relayName, "done"), []string(nil))
-	mustStay(t, o, "a", intake.NotDone)
+	mustStay(t, o, "a", intake.AwaitsDoneFile)
 }

@@ -13,8 +13,8 @@ func TestAFileWaitsForItsDoneFile(t *testing.T) {
 	d.write("a", "1")
 	d.write("lonely.done", "")
 	o.Rescan()
-	mustStay(t, o, "a", intake.NotDone)
-	mustStay(t, o, "lonely.done", intake.NoFile)
+	mustStay(t, o, "a", intake.AwaitsDoneFile)
+	mustStay(t, o, "lonely.done", intake.OrphanedDoneFile)
 	d.write("a.done", "")
 	o.Rescan()
 	want(t, "picked", itemNames(mustPick(t, o, 1)), []string{"a"})
@@ -28,7 +28,7 @@ func TestADoneFileIsFoundByItsEvent(t *testing.T) {
 	o := d.mustOpen(mode(intake.DoneFile), watched)
 	mustPickNothing(t, o)
 	d.write("a", "1")
-	mustStay(t, o, "a", intake.NotDone)
+	mustStay(t, o, "a", intake.AwaitsDoneFile)
 	d.write("a.done", "")
 	mustPick(t, o, 1)
 }
@@ -36,12 +36,12 @@ func TestADoneFileIsFoundByItsEvent(t *testing.T) {
 // A crash between the claim and the removal of its .done file must neither let the
 // next file of that name go out half-written nor hold it back for ever.
 func TestDoneFilesAfterACrash(t *testing.T) {
-	for _, queues := range [][]string{{theQueue}, {theQueue, "c@y"}} {
+	for _, queues := range [][]string{{testQueue}, {testQueue, "c@y"}} {
 		d := newOutboxDir(t)
 		o := d.mustOpen(mode(intake.DoneFile))
 		d.write("a", "1")
 		d.write("a.done", "")
-		it := mustPickWith(t, o, len(queues), func(intake.File) intake.File { return send(queues...) })[0]
+		it := mustPickWith(t, o, len(queues), func(intake.File) intake.File { return routeTo(queues...) })[0]
 		mustClose(t, o)
 		record := filepath.Join(".relay", "done", it.fileName())
 		d.write(record, "")
@@ -56,7 +56,7 @@ func TestDoneFilesAfterACrash(t *testing.T) {
 			}
 			mustFinishIn(t, q, items...)
 		}
-		mustStay(t, o, "a", intake.NotDone)
+		mustStay(t, o, "a", intake.AwaitsDoneFile)
 		mustClose(t, o)
 
 		d.write(record, "") // the .done file was taken, the claim not made
@@ -72,7 +72,7 @@ func TestDoneFileOfAFixedFileAfterACrash(t *testing.T) {
 	d.write("a", "1")
 	d.write("a.done", "")
 	it := mustPickWith(t, o, 1, func(intake.File) intake.File {
-		return intake.File{To: []intake.Recipient{{Queue: theQueue, Fixed: true}}}
+		return intake.File{To: []intake.Recipient{{Queue: testQueue, Fixed: true}}}
 	})[0]
 	mustClose(t, o)
 	it.ID.Seq &^= fixedBit

@@ -2,4 +2,4 @@
 
 package outbox
 
-const slower = 1
+const strideFactor = 1

@@ -21,20 +21,20 @@ func TestAnOutboxThatWasReplacedIsTold(t *testing.T) {
 			return errors.Join(os.Rename(d.path, d.path+".old"), os.Symlink(t.TempDir(), d.path))
 		}, disk.ErrLink},
 		"gone":            {func(d outboxDir) error { return os.Rename(d.path, d.path+".old") }, os.ErrNotExist},
-		"without .relay":  {func(d outboxDir) error { return os.RemoveAll(d.at(relayName)) }, ErrRemoved},
-		"without queues":  {func(d outboxDir) error { return os.RemoveAll(d.at(relayName, queuesName)) }, ErrRemoved},
-		"without a queue": {func(d outboxDir) error { return os.Remove(d.at(relayName, queuesName, theQueue)) }, ErrRemoved},
-		"without shared":  {func(d outboxDir) error { return os.Remove(d.at(relayName, sharedName)) }, ErrRemoved},
-		"without dead":    {func(d outboxDir) error { return os.Remove(d.at(relayName, deadName)) }, ErrRemoved},
-		"without done":    {func(d outboxDir) error { return os.Remove(d.at(relayName, doneName)) }, ErrRemoved},
-		"without reserve": {func(d outboxDir) error { return os.RemoveAll(d.at(relayName, reserveName)) }, ErrRemoved},
+		"without .relay":  {func(d outboxDir) error { return os.RemoveAll(d.join(relayName)) }, ErrRemoved},
+		"without queues":  {func(d outboxDir) error { return os.RemoveAll(d.join(relayName, queuesName)) }, ErrRemoved},
+		"without a queue": {func(d outboxDir) error { return os.Remove(d.join(relayName, queuesName, testQueue)) }, ErrRemoved},
+		"without shared":  {func(d outboxDir) error { return os.Remove(d.join(relayName, sharedName)) }, ErrRemoved},
+		"without dead":    {func(d outboxDir) error { return os.Remove(d.join(relayName, deadName)) }, ErrRemoved},
+		"without done":    {func(d outboxDir) error { return os.Remove(d.join(relayName, doneName)) }, ErrRemoved},
+		"without reserve": {func(d outboxDir) error { return os.RemoveAll(d.join(relayName, reserveName)) }, ErrRemoved},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := newOutboxDir(t)
 			d.mkdir("out")
-			d.path = d.at("out")
+			d.path = d.join("out")
 			o := d.mustOpen()
-			mustQueue(t, o, theQueue)
+			mustQueue(t, o, testQueue)
 			if err := o.InPlace(); err != nil {
 				t.Fatal(err)
 			}
@@ -45,8 +45,8 @@ func TestAnOutboxThatWasReplacedIsTold(t *testing.T) {
 				t.Errorf("got %v, want %v", err, c.want)
 			}
 			whole := map[string]error{"moved": nil, "a link": nil, "gone": nil, "made again": ErrGone}
-			want, told := whole[name]
-			if !told {
+			want, reported := whole[name]
+			if !reported {
 				want = ErrRemoved
 			}
 			if err := o.Whole(); !errors.Is(err, want) {
@@ -65,8 +65,8 @@ func TestTheLinkToAnOutboxMayBeSwitched(t *testing.T) {
 	d := newOutboxDir(t)
 	d.mkdir("1")
 	d.mkdir("2")
-	first, second := d.at("1"), d.at("2")
-	d.path = d.at("out")
+	first, second := d.join("1"), d.join("2")
+	d.path = d.join("out")
 	if err := os.Symlink(first, d.path); err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +83,7 @@ func TestAnOutboxIsKnownWhereverItIs(t *testing.T) {
 	needLinux(t)
 	d := newOutboxDir(t)
 	d.mkdir("out")
-	d.path = d.at("out")
+	d.path = d.join("out")
 	moved := make(chan struct{}, 1)
 	o := d.mustOpen(watched, func(c *Config) { c.Moved = func() { moved <- struct{}{} } })
 	if err := os.Rename(d.path, d.path+".1"); err != nil {
@@ -111,7 +111,7 @@ func TestFilesInRemovedQueuesAreCounted(t *testing.T) {
 	if n := o.Removed(); n != 0 {
 		t.Errorf("%d of files that are there", n)
 	}
-	if err := os.RemoveAll(d.at(relayName)); err != nil {
+	if err := os.RemoveAll(d.join(relayName)); err != nil {
 		t.Fatal(err)
 	}
 	if n := o.Removed(); n != 2 {
@@ -126,8 +126,8 @@ func TestTheIDOfAnOutboxIsPutBack(t *testing.T) {
 	o := d.mustOpen()
 	d.write("a", "1")
 	mustPick(t, o, 1)
-	for _, look := range []func() error{o.Whole, o.InPlace} {
-		if err := errors.Join(os.Remove(d.at(relayName, spoolIDName)), look()); err != nil {
+	for _, check := range []func() error{o.Whole, o.InPlace} {
+		if err := errors.Join(os.Remove(d.join(relayName, spoolIDName)), check()); err != nil {
 			t.Fatal(err)
 		}
 		if id, err := IDAt(d.path); err != nil || id != o.SpoolID() {

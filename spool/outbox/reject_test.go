@@ -28,9 +28,9 @@ func TestRefusedFilesStayWithAReason(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	must(os.Symlink("good", d.at("symlink")))
-	must(os.Mkdir(d.at("directory"), 0o750))
-	must(mkfifo(d.at("fifo")))
+	must(os.Symlink("good", d.join("symlink")))
+	must(os.Mkdir(d.join("directory"), 0o750))
+	must(mkfifo(d.join("fifo")))
 	before, err := os.ReadDir(d.path)
 	must(err)
 	for _, watch := range []bool{false, true} {
@@ -86,7 +86,7 @@ func TestAReasonGoesWithItsFile(t *testing.T) {
 	if s := o.Stats(); s.Waiting["no cluster"].N != 1 || s.Oldest.IsZero() {
 		t.Errorf("stats %+v", s)
 	}
-	if err := os.Remove(d.at("a")); err != nil {
+	if err := os.Remove(d.join("a")); err != nil {
 		t.Fatal(err)
 	}
 	o.Rescan()
@@ -102,7 +102,7 @@ func TestAPassOverRefusedFilesGoesOnBitByBit(t *testing.T) {
 		d.write("f"+string(rune('A'+i%26))+strings.Repeat("x", i/26), "")
 	}
 	bounds := intake.DefaultBounds
-	bounds.Looks, bounds.Chunk, bounds.Notes, bounds.Count = 50, 16, 20, 64
+	bounds.Checks, bounds.Chunk, bounds.Reasons, bounds.Count = 50, 16, 20, 64
 	o := d.mustOpen(mode(intake.Rename), func(c *Config) { c.Bounds = bounds })
 	refuse := func(intake.File) intake.File { return intake.File{Reason: "no cluster"} }
 	picks := 0

@@ -13,10 +13,10 @@ import (
 // missing spool-id file. It returns ErrMoved, ErrRemoved, or another error if nothing is at the
 // path.
 func (o *Outbox) InPlace() error {
-	if err := o.enter(); err != nil {
+	if err := o.beginCall(); err != nil {
 		return err
 	}
-	defer o.leave()
+	defer o.endCall()
 	err := disk.AtPath(o.cfg.OpenDir, o.dirs.root, o.dirs.wasLink)
 	if errors.Is(err, disk.ErrReplaced) {
 		if st, selfErr := o.dirs.root.Self(); selfErr == nil && st.Links > 0 {
@@ -26,8 +26,8 @@ func (o *Outbox) InPlace() error {
 		return fmt.Errorf("outbox is not at its path: %w", err)
 	}
 	if err == nil {
-		o.keepID()
-		err = o.hasDirs()
+		o.restoreIDFile()
+		err = o.checkDirs()
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrRemoved, err)
@@ -35,9 +35,9 @@ func (o *Outbox) InPlace() error {
 	return nil
 }
 
-// keepID restores the spool-id file if it was removed, for example by a job that deletes old files.
+// restoreIDFile restores the spool-id file if it was removed, for example by a job that deletes old files.
 // Without it, the next Open would fail if files are queued.
-func (o *Outbox) keepID() {
+func (o *Outbox) restoreIDFile() {
 	if _, err := o.dirs.relay.Stat(spoolIDName); !errors.Is(err, fs.ErrNotExist) {
 		return
 	}
@@ -49,15 +49,15 @@ func (o *Outbox) keepID() {
 // Whole returns nil if the outbox has all its directories, even if it was moved. Otherwise it
 // returns ErrGone or ErrRemoved.
 func (o *Outbox) Whole() error {
-	if err := o.enter(); err != nil {
+	if err := o.beginCall(); err != nil {
 		return err
 	}
-	defer o.leave()
+	defer o.endCall()
 	if st, err := o.dirs.root.Self(); err == nil && st.Links == 0 {
 		return ErrGone
 	}
-	o.keepID()
-	if err := o.hasDirs(); err != nil {
+	o.restoreIDFile()
+	if err := o.checkDirs(); err != nil {
 		return fmt.Errorf("%w: %w", ErrRemoved, err)
 	}
 	return nil
@@ -79,8 +79,8 @@ func IDAt(path string) (id spool.SpoolID, err error) {
 	return readID(relay)
 }
 
-// hasDirs returns an error if .relay or a directory in it was removed or replaced.
-func (o *Outbox) hasDirs() error {
+// checkDirs returns an error if .relay or a directory in it was removed or replaced.
+func (o *Outbox) checkDirs() error {
 	if err := disk.Within(o.dirs.root, relayName, o.dirs.relay); err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (o *Outbox) hasDirs() error {
 			return err
 		}
 	}
-	if o.reserve.had {
+	if o.reserve.existed {
 		if _, err := o.dirs.relay.Stat(reserveName); err != nil {
 			return err
 		}
@@ -109,19 +109,19 @@ func (o *Outbox) hasDirs() error {
 
 // IsAt reports whether a path leads to the directory of the outbox.
 func (o *Outbox) IsAt(path string) bool {
-	if o.enter() != nil {
+	if o.beginCall() != nil {
 		return false
 	}
-	defer o.leave()
+	defer o.endCall()
 	return disk.LeadsTo(o.cfg.OpenDir, path, o.dirs.root) == nil
 }
 
 // Removed returns the number of known entries in queues whose directories were removed.
 func (o *Outbox) Removed() (deliveries int) {
-	if o.enter() != nil {
+	if o.beginCall() != nil {
 		return 0
 	}
-	defer o.leave()
+	defer o.endCall()
 	for _, q := range o.Queues() {
 		if st, err := q.dir.Self(); err == nil && st.Links == 0 {
 			deliveries += q.Len()
@@ -132,9 +132,9 @@ func (o *Outbox) Removed() (deliveries int) {
 
 // Where returns the current path of the outbox directory, or "" if it is unknown.
 func (o *Outbox) Where() string {
-	if o.enter() != nil {
+	if o.beginCall() != nil {
 		return ""
 	}
-	defer o.leave()
+	defer o.endCall()
 	return disk.Where(o.dirs.root)
 }

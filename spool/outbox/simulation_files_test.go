@@ -12,8 +12,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// put writes 16 files into the outbox.
-func (m *owner) put() {
+// writeFiles writes 16 files into the outbox.
+func (m *simulation) writeFiles() {
 	for i := range 16 {
 		to := []string{"all"}
 		switch {
@@ -28,19 +28,19 @@ func (m *owner) put() {
 	}
 }
 
-// putWritten writes files of which some are written to while they are claimed.
-func (m *owner) putWritten() {
-	m.ready, m.change = intake.Quiet, ""
+// writeBusyFiles writes files of which some are written to while they are claimed.
+func (m *simulation) writeBusyFiles() {
+	m.ready, m.modifyAfterSend = intake.Quiet, ""
 	m.write("f00", "all")
 	m.write("f01", "key")
 	m.write("f02", "all", "key")
 	m.write("f05", "one")
-	m.writes = map[string]bool{"f00": true, "f01": true}
+	m.writeDuringClaim = map[string]bool{"f00": true, "f01": true}
 }
 
-// putOld gives the outbox the layout of version 1, as it was when that was killed: claims,
+// writeV1Outbox gives the outbox the layout of version 1, as it was when that was killed: claims,
 // some of them bound to a collector, dead letters, and a retry that had begun.
-func (m *owner) putOld() {
+func (m *simulation) writeV1Outbox() {
 	m.t.Helper()
 	relay := filepath.Join(m.dir, relayName)
 	for _, dir := range []string{"claimed/@a1", "claimed/@o1", "claimed/@k1", "dead"} {
@@ -54,13 +54,13 @@ func (m *owner) putOld() {
 	put := func(dir, name string, to ...string) spool.ID {
 		seq++
 		id := spool.ID{Spool: sp, Epoch: epoch, Seq: seq}
-		m.files[name], m.text[name] = to, "text of "+name
-		m.must(os.WriteFile(filepath.Join(relay, dir, id.FileName(name)), []byte(m.text[name]), 0o640))
+		m.files[name], m.content[name] = to, "text of "+name
+		m.must(os.WriteFile(filepath.Join(relay, dir, id.FileName(name)), []byte(m.content[name]), 0o640))
 		return id
 	}
 	has := func(queue string, id spool.ID, name string) { // and the receipt was lost with the process
-		m.peers[queue].receipts[id] = name + "=" + m.text[name]
-		m.peers[queue].got[name+"="+m.text[name]]++
+		m.collectors[queue].receipts[id] = name + "=" + m.content[name]
+		m.collectors[queue].published[name+"="+m.content[name]]++
 	}
 	has("all@a2", put("claimed", "c1", "all"), "c1")
 	put("claimed", "c2", "all", "key")
@@ -70,12 +70,12 @@ func (m *owner) putOld() {
 	put("claimed/@k1", "b2", "key")
 	for _, other := range []string{"all@a2", "all@a3"} {
 		has(other, put("claimed/@a1", "b3"+other[5:], "all"), "b3"+other[5:])
-		m.peers["all@a2"].got["b3"+other[5:]+"="+m.text["b3"+other[5:]]] = 1
-		m.peers["all@a3"].got["b3"+other[5:]+"="+m.text["b3"+other[5:]]] = 1
+		m.collectors["all@a2"].published["b3"+other[5:]+"="+m.content["b3"+other[5:]]] = 1
+		m.collectors["all@a3"].published["b3"+other[5:]+"="+m.content["b3"+other[5:]]] = 1
 	}
 	setAside := func(name string, r Reason, to ...string) spool.ID {
 		id := put("dead", name, to...)
-		m.json(filepath.Join(relay, "dead", id.FileName(name)+".json"), oldReason(id, name, r))
+		m.writeJSON(filepath.Join(relay, "dead", id.FileName(name)+".json"), v1Reason(id, name, r))
 		return id
 	}
 	setAside("d1", Reason{Code: "x", Pending: []string{"a1", "a2", "a3"}}, "all")
@@ -86,7 +86,7 @@ func (m *owner) putOld() {
 			first, second := spool.ID{Spool: sp, Epoch: epoch, Seq: 100}, spool.ID{Spool: sp, Epoch: epoch, Seq: 101}
 			m.must(os.MkdirAll(filepath.Join(relay, "claimed/@a2"), 0o750))
 			m.must(os.Link(filepath.Join(relay, "dead", id.FileName(name)), filepath.Join(relay, "claimed/@a2", first.FileName(name))))
-			m.json(filepath.Join(relay, "dead", ".retry."+id.FileName(name)), map[string]any{
+			m.writeJSON(filepath.Join(relay, "dead", ".retry."+id.FileName(name)), map[string]any{
 				"format": 1, "dead": id.FileName(name), "name": name,
 				"claims": []map[string]string{{"id": first.String(), "collector": "a2"}, {"id": second.String(), "collector": "a3"}},
 			})
@@ -94,17 +94,17 @@ func (m *owner) putOld() {
 	}
 }
 
-func (m *owner) json(path string, v any) {
+func (m *simulation) writeJSON(path string, v any) {
 	m.t.Helper()
 	text, err := json.Marshal(v)
 	m.must(err)
 	m.must(os.WriteFile(path, text, 0o640))
 }
 
-func (m *owner) write(name string, to ...string) {
+func (m *simulation) write(name string, to ...string) {
 	m.t.Helper()
-	m.files[name], m.text[name] = to, "text of "+name
-	m.must(os.WriteFile(filepath.Join(m.dir, name), []byte(m.text[name]), 0o640))
+	m.files[name], m.content[name] = to, "text of "+name
+	m.must(os.WriteFile(filepath.Join(m.dir, name), []byte(m.content[name]), 0o640))
 	if m.ready == intake.DoneFile {
 		m.must(os.WriteFile(filepath.Join(m.dir, name+intake.DoneSuffix), nil, 0o640))
 	}

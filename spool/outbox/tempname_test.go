@@ -28,7 +28,7 @@ func TestTheNameOfAnUnfinishedUploadWaitsForTheRename(t *testing.T) {
 }
 
 func TestARealNameThatLooksUnfinishedIsTaken(t *testing.T) {
-	final := func(intake.File) intake.File { v := send(theQueue); v.Final = true; return v }
+	final := func(intake.File) intake.File { v := routeTo(testQueue); v.Final = true; return v }
 	d := newOutboxDir(t)
 	o := d.mustOpen()
 	d.write("allowed.part", "1")

@@ -72,7 +72,7 @@ func TestArchiveOnAShareHasEachFileOnceAfterAnyCrash(t *testing.T) {
 				mustFinish(t, o, mustTake(t, o)...)
 				var contents []string
 				for _, name := range archive.names() {
-					text, _ := os.ReadFile(archive.at(name))
+					text, _ := os.ReadFile(archive.join(name))
 					contents = append(contents, string(text))
 				}
 				want(t, "archive", len(contents), 2)
@@ -89,8 +89,8 @@ func TestArchiveOnAShareIsSwept(t *testing.T) {
 	archive.write("a", "old")
 	disktest.WaitFor(t, "the clock of the disk", func() (any, bool) {
 		archive.write(".clock", "x")
-		a, _ := os.Stat(archive.at("a"))
-		clock, _ := os.Stat(archive.at(".clock"))
+		a, _ := os.Stat(archive.join("a"))
+		clock, _ := os.Stat(archive.join(".clock"))
 		return clock.ModTime(), clock.ModTime().After(a.ModTime())
 	})
 	removed, err := d.mustOpen(onShare(disk.Open, archive.path)).SweepArchive(t.Context(), time.Now().Add(time.Hour))

@@ -32,7 +32,7 @@ func toBoth(intake.File) intake.File {
 }
 
 // pickAll claims everything that lies in the outbox.
-func (m *owner) pickAll(admit func(intake.File) intake.File) {
+func (m *simulation) pickAll(admit func(intake.File) intake.File) {
 	m.t.Helper()
 	m.o.Rescan()
 	for more := true; more; {
@@ -43,7 +43,7 @@ func (m *owner) pickAll(admit func(intake.File) intake.File) {
 }
 
 // take takes files from a queue and returns their names, too.
-func (m *owner) take(queue string, n int) ([]Item, []string) {
+func (m *simulation) take(queue string, n int) ([]Item, []string) {
 	m.t.Helper()
 	q, err := m.o.Queue(queue)
 	m.must(err)
@@ -56,14 +56,14 @@ func (m *owner) take(queue string, n int) ([]Item, []string) {
 	return items, names
 }
 
-func (m *owner) wantNames(what string, got []string, want ...string) {
+func (m *simulation) wantNames(what string, got []string, want ...string) {
 	m.t.Helper()
 	if !slices.Equal(got, want) {
 		m.t.Errorf("%s: %v, want %v", what, got, want)
 	}
 }
 
-func (m *owner) finishAll(queue string, items []Item) {
+func (m *simulation) finishAll(queue string, items []Item) {
 	m.t.Helper()
 	q, err := m.o.Queue(queue)
 	m.must(err)
@@ -73,9 +73,9 @@ func (m *owner) finishAll(queue string, items []Item) {
 
 // The clock of a small machine says 1970 until it has asked somebody, and may go back.
 func TestAClockThatJumpsChangesNeitherOrderNorMarks(t *testing.T) {
-	m := newOwner(t, 0)
+	m := newSimulation(t, 0)
 	today := time.Now()
-	var told []spool.Mark
+	var reported []spool.Mark
 	var all []string
 	for run, clock := range []time.Time{time.Unix(5, 0), today, time.Unix(9, 0), today.Add(-time.Hour)} {
 		m.must(m.open())
@@ -95,7 +95,7 @@ func TestAClockThatJumpsChangesNeitherOrderNorMarks(t *testing.T) {
 			if age := time.Since(it.Since); !it.Earlier && (age < -time.Second || age > time.Minute) {
 				t.Errorf("%s is %v old", it.Name, age)
 			}
-			for _, mark := range told {
+			for _, mark := range reported {
 				if mark.Epoch == it.ID.Epoch && it.ID.Seq <= mark.Seq {
 					t.Errorf("run %d: mark %+v has passed %s", run, mark, it.Name)
 				}
@@ -106,18 +106,18 @@ func TestAClockThatJumpsChangesNeitherOrderNorMarks(t *testing.T) {
 			t.Errorf("run %d: %v", run, names)
 		}
 		q, _ := m.o.Queue(queueA)
-		told = append(told, marksOf(q, true)...)
+		reported = append(reported, marksOf(q, true)...)
 		first := slices.IndexFunc(items, func(it Item) bool { return it.Name == all[0] })
 		m.finishAll(queueA, items[first:first+1])
 		all = slices.DeleteFunc(all, func(name string) bool { return name == all[0] })
-		told = append(told, marksOf(q, true)...)
+		reported = append(reported, marksOf(q, true)...)
 		m.close()
 	}
 }
 
 // While a reading counts anew, files come and go. None may be forgotten, and no mark pass one.
 func TestAReadingCountsWhatComesAndGoesMeanwhile(t *testing.T) {
-	m := newOwner(t, 1) // two names in memory, readings of three
+	m := newSimulation(t, 1) // two names in memory, readings of three
 	m.must(m.open())
 	left := map[string]bool{}
 	n := 0
@@ -172,7 +172,7 @@ func TestAReadingCountsWhatComesAndGoesMeanwhile(t *testing.T) {
 
 func TestManyWaitingFilesOpenAtOnceAndKeepTheirOrder(t *testing.T) {
 	const files = 50000
-	m := newOwner(t, 0)
+	m := newSimulation(t, 0)
 	m.openDir = disk.Open
 	m.must(m.open())
 	q, err := m.o.Queue(queueA)
@@ -219,7 +219,7 @@ func TestManyWaitingFilesOpenAtOnceAndKeepTheirOrder(t *testing.T) {
 // A claim that can't be made durable keeps its ids on their way. Meanwhile others go on, and
 // nobody is told that these ids are over.
 func TestMarksWaitForIDsThatAreOnTheirWay(t *testing.T) {
-	m := newOwner(t, 1)
+	m := newSimulation(t, 1)
 	m.must(m.open())
 	m.write("slow", "one")
 	m.disk.FailWhen(func(op disktest.Op) error {
@@ -261,7 +261,7 @@ func TestMarksWaitForIDsThatAreOnTheirWay(t *testing.T) {
 			t.Errorf("%s still has %+v", queue, q.Depth())
 		}
 	}
-	if left := m.left(); len(left) > 0 {
+	if left := m.leftovers(); len(left) > 0 {
 		t.Errorf("left over: %v", left)
 	}
 	m.close()
@@ -269,7 +269,7 @@ func TestMarksWaitForIDsThatAreOnTheirWay(t *testing.T) {
 
 // A rename that is durable where the file came from, and not where it went, loses it.
 func TestAMoveIsDurableInItsTargetFirst(t *testing.T) {
-	m := newOwner(t, 0)
+	m := newSimulation(t, 0)
 	m.must(m.open())
 	m.write("f", "one")
 	m.pickAll(toA)
@@ -301,36 +301,36 @@ func TestAMoveIsDurableInItsTargetFirst(t *testing.T) {
 	m.close()
 }
 
-// noCount is a file system that does not count links.
-type noCount struct{ disk.Dir }
+// noLinkCountDir is a file system that does not count links.
+type noLinkCountDir struct{ disk.Dir }
 
-func (d noCount) Unwrap() disk.Dir { return d.Dir }
+func (d noLinkCountDir) Unwrap() disk.Dir { return d.Dir }
 
-func (d noCount) Stat(name string) (disk.Stat, error) {
+func (d noLinkCountDir) Stat(name string) (disk.Stat, error) {
 	st, err := d.Dir.Stat(name)
 	st.Links = min(st.Links, 1)
 	return st, err
 }
 
-func (d noCount) Sub(name string, create bool) (disk.Dir, error) {
+func (d noLinkCountDir) Sub(name string, create bool) (disk.Dir, error) {
 	sub, err := d.Dir.Sub(name, create)
 	if err != nil {
 		return nil, err
 	}
-	return noCount{sub}, nil
+	return noLinkCountDir{sub}, nil
 }
 
 func TestCopiesKeepWhatIsKnownOfAFile(t *testing.T) {
 	for name, wrap := range map[string]func(disk.Dir) disk.Dir{
-		"no symbolic links": func(d disk.Dir) disk.Dir { return noLinks{d} },
-		"no link counts":    func(d disk.Dir) disk.Dir { return noCount{d} },
+		"no symbolic links": func(d disk.Dir) disk.Dir { return noSymlinkDir{d} },
+		"no link counts":    func(d disk.Dir) disk.Dir { return noLinkCountDir{d} },
 	} {
 		t.Run(name, func(t *testing.T) { testCopies(t, wrap) })
 	}
 }
 
 func testCopies(t *testing.T, wrap func(disk.Dir) disk.Dir) {
-	m := newOwner(t, 0)
+	m := newSimulation(t, 0)
 	m.openDir = func(path string) (disk.Dir, error) {
 		d, err := disk.Open(path)
 		return wrap(d), err
@@ -368,7 +368,7 @@ func testCopies(t *testing.T, wrap func(disk.Dir) disk.Dir) {
 		}
 		m.finishAll(queue, items)
 	}
-	if left := m.left(); len(left) > 0 {
+	if left := m.leftovers(); len(left) > 0 {
 		t.Errorf("left over: %v", left)
 	}
 	m.close()
@@ -378,7 +378,7 @@ func testCopies(t *testing.T, wrap func(disk.Dir) disk.Dir) {
 func TestUnpackedFilesAreAllThereWhateverStepOfTheDiskFails(t *testing.T) {
 	for _, f := range faults {
 		for at := 1; ; at++ {
-			m := newOwner(t, 2*(at%2)) // with and without .done files
+			m := newSimulation(t, 2*(at%2)) // with and without .done files
 			m.write("a", "one")
 			m.must(m.open())
 			m.pickAll(toA)
@@ -395,7 +395,7 @@ func TestUnpackedFilesAreAllThereWhateverStepOfTheDiskFails(t *testing.T) {
 			}
 			m.close()
 			m.write("both", "one") // its name is taken again
-			m.strike(f, at)
+			m.injectFault(f, at)
 			_, err := Unpack(context.Background(), m.config())
 			ended := len(m.disk.Ops()) < at
 			m.restart(f, at)
@@ -438,8 +438,8 @@ func TestUnpackedFilesAreAllThereWhateverStepOfTheDiskFails(t *testing.T) {
 // A killed process leaves changes that a power cut can still take back. An open makes them
 // durable before anybody relies on them.
 func TestWhatAKilledProcessLeftIsDurableOnceTheOutboxIsOpen(t *testing.T) {
-	kill := func(m *owner, kind, dir string, do func()) {
-		m.strike(fault{}, math.MaxInt)
+	kill := func(m *simulation, kind, dir string, do func()) {
+		m.injectFault(fault{}, math.MaxInt)
 		m.disk.FailWhen(func(op disktest.Op) error {
 			if m.stopped.Load() || op.Kind == kind && filepath.Base(op.Dir) == dir {
 				m.stopped.Store(true)
@@ -452,7 +452,7 @@ func TestWhatAKilledProcessLeftIsDurableOnceTheOutboxIsOpen(t *testing.T) {
 		m.disk.Revive()
 		m.must(m.open())
 	}
-	cut := func(m *owner) {
+	cut := func(m *simulation) {
 		m.disk.CutPower()
 		m.close()
 		m.disk.Restore(nil, m.dir)
@@ -463,7 +463,7 @@ func TestWhatAKilledProcessLeftIsDurableOnceTheOutboxIsOpen(t *testing.T) {
 		dir   string // whose sync the process did not come to
 	}{"one queue": {toA, queueA}, "several": {toBoth, sharedName}} {
 		t.Run("claim for "+name, func(t *testing.T) {
-			m := newOwner(t, 0)
+			m := newSimulation(t, 0)
 			m.must(m.open())
 			m.write("f", "one")
 			kill(m, "dirsync", c.dir, func() { _, _ = m.o.Pick(t.Context(), 10, c.admit) })
@@ -478,7 +478,7 @@ func TestWhatAKilledProcessLeftIsDurableOnceTheOutboxIsOpen(t *testing.T) {
 		})
 	}
 	t.Run("archive", func(t *testing.T) {
-		m := newOwner(t, 1)
+		m := newSimulation(t, 1)
 		m.must(m.open())
 		m.write("f", "one")
 		m.pickAll(toBoth)
@@ -500,7 +500,7 @@ func TestWhatAKilledProcessLeftIsDurableOnceTheOutboxIsOpen(t *testing.T) {
 		_, _, err = a.Move(t.Context(), items, b) // which syncs the queue, and no archive
 		m.must(err)
 		cut(m)
-		if left := m.left(); len(left) != 1 || !strings.HasSuffix(left[0], ".g") {
+		if left := m.leftovers(); len(left) != 1 || !strings.HasSuffix(left[0], ".g") {
 			t.Errorf("left over: %v", left)
 		}
 		m.close()
@@ -510,7 +510,7 @@ func TestWhatAKilledProcessLeftIsDurableOnceTheOutboxIsOpen(t *testing.T) {
 // A claim of version 1 keeps its id, which a reading can't tell from one that waits: while
 // its markers have no body yet, they must not look like leftovers.
 func TestMarkersOfAnOldClaimAreNotTakenForLeftovers(t *testing.T) {
-	m := newOwner(t, 0)
+	m := newSimulation(t, 0)
 	m.must(m.open())
 	m.write("new", "one")
 	m.pickAll(toBoth)
@@ -547,10 +547,10 @@ func TestMarkersOfAnOldClaimAreNotTakenForLeftovers(t *testing.T) {
 }
 
 func TestOneOfSeveralCopiesIsUnpacked(t *testing.T) {
-	m := newOwner(t, 0)
+	m := newSimulation(t, 0)
 	m.openDir = func(path string) (disk.Dir, error) {
 		d, err := disk.Open(path)
-		return noLinks{d}, err
+		return noSymlinkDir{d}, err
 	}
 	m.must(m.open())
 	m.write("f", "one")
@@ -561,15 +561,15 @@ func TestOneOfSeveralCopiesIsUnpacked(t *testing.T) {
 	if want := (Unpacked{Files: 1, Again: 1}); done != want {
 		t.Errorf("%+v, want %+v", done, want)
 	}
-	m.wantNames("below .relay", m.left(), "f")
+	m.wantNames("below .relay", m.leftovers(), "f")
 }
 
 // A file in shared/ that no plan and no marker names would be lost.
 func TestAPlanIsDurableBeforeItsFileIsClaimed(t *testing.T) {
-	m := newOwner(t, 0)
+	m := newSimulation(t, 0)
 	m.openDir = func(path string) (disk.Dir, error) {
 		d, err := m.disk.Open(path)
-		return noLinks{d}, err
+		return noSymlinkDir{d}, err
 	}
 	m.must(m.open())
 	m.write("f", "one")

@@ -8,8 +8,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// isOver reports whether the queue's collector is told that a file is over.
-func isOver(q *Queue, it Item) bool {
+// isSettled reports whether the queue's collector is told that a file is over.
+func isSettled(q *Queue, it Item) bool {
 	return slices.ContainsFunc(marksOf(q, true), func(m spool.Mark) bool {
 		return m.Epoch == it.ID.Epoch && m.Seq >= it.ID.Seq
 	})
@@ -23,13 +23,13 @@ func TestMarksNeverPassAPendingFile(t *testing.T) {
 	for _, name := range []string{"a", "b", "c", "d"} {
 		d.write(name, name)
 		o.Rescan()
-		files[name] = mustPickWith(t, o, 1, func(c intake.File) intake.File { return send(queues[c.Name]) })[0]
+		files[name] = mustPickWith(t, o, 1, func(c intake.File) intake.File { return routeTo(queues[c.Name]) })[0]
 	}
 	check := func(when, over string) {
 		t.Helper()
 		got := ""
 		for _, name := range []string{"a", "b", "c", "d"} {
-			if isOver(mustQueue(t, o, queues[name]), files[name]) {
+			if isSettled(mustQueue(t, o, queues[name]), files[name]) {
 				got += name
 			}
 		}
@@ -64,8 +64,8 @@ func TestAnEpochThatTheFileForgotHasNoMark(t *testing.T) {
 	o = d.mustOpen()
 	items := mustTake(t, o)
 	mustFinish(t, o, items[0])
-	q := mustQueue(t, o, theQueue)
-	if isOver(q, items[1]) {
+	q := mustQueue(t, o, testQueue)
+	if isSettled(q, items[1]) {
 		t.Errorf("marks pass a pending file: %v", marksOf(q, true))
 	}
 	mustFinish(t, o, items[1])
@@ -81,10 +81,10 @@ func TestEarlierMarksAreToldOnlyWhenAsked(t *testing.T) {
 	d.write("a", "1")
 	o := d.mustOpen()
 	mustFinish(t, o, mustPick(t, o, 1)...)
-	want(t, "marks", len(marksOf(mustQueue(t, o, theQueue), false)), 1)
+	want(t, "marks", len(marksOf(mustQueue(t, o, testQueue), false)), 1)
 	mustClose(t, o)
 	o = d.mustOpen()
-	q := mustQueue(t, o, theQueue)
+	q := mustQueue(t, o, testQueue)
 	want(t, "marks of earlier runs", len(marksOf(q, true))-len(marksOf(q, false)), 1)
 }
 

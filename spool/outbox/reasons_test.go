@@ -32,8 +32,8 @@ func TestIgnoredEntriesAreNeitherTakenNorReported(t *testing.T) {
 			}
 			o.Rescan()
 		}
-		why, _, _ := o.Why("old.bak")
-		want(t, "reason", why, intake.Ignored)
+		reason, _, _ := o.Why("old.bak")
+		want(t, "reason", reason, intake.Ignored)
 		d.write("@eaDir.txt", "1")
 		want(t, "taken", itemNames(mustPick(t, o, 1)), []string{"@eaDir.txt"})
 	}
@@ -63,7 +63,7 @@ func TestScheduledScanRestartsAPassThatOnlyCounts(t *testing.T) {
 	}
 	o := d.mustOpen(func(c *Config) {
 		c.Scheduled, c.Bounds = true, intake.DefaultBounds
-		c.Bounds.Looks = 1
+		c.Bounds.Checks = 1
 	})
 	if more, err := o.Pick(t.Context(), 8, admitAll); !more || err != nil {
 		t.Fatalf("more %v, %v", more, err)
@@ -89,8 +89,8 @@ func (d renameHookDir) Rename(name string, to disk.Dir, newName string) error {
 
 func TestFileWhoseClaimsKeepFailingStaysStuck(t *testing.T) {
 	for reason, fail := range map[string]func(outboxDir, int) error{
-		intake.Reclaimed:                       func(d outboxDir, n int) error { d.write("a", string(make([]byte, n))); return nil },
-		intake.Unclaimed + syscall.EIO.Error(): func(outboxDir, int) error { return syscall.EIO },
+		intake.Reclaimed:                         func(d outboxDir, n int) error { d.write("a", string(make([]byte, n))); return nil },
+		intake.ClaimFailed + syscall.EIO.Error(): func(outboxDir, int) error { return syscall.EIO },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			d := newOutboxDir(t)
@@ -123,7 +123,7 @@ func TestFileWhoseClaimsKeepFailingStaysStuck(t *testing.T) {
 				mustPickNothing(t, o)
 				mustBeStuck()
 			}
-			mustPickWith(t, o, 2, func(intake.File) intake.File { return send(theQueue, "c@y") })
+			mustPickWith(t, o, 2, func(intake.File) intake.File { return routeTo(testQueue, "c@y") })
 			if s := o.Stats(); len(s.Rejected)+len(s.Waiting) > 0 {
 				t.Errorf("after a claim that succeeded: %+v", s)
 			}

@@ -14,8 +14,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/version1"
 )
 
-// oldOutbox is an outbox that version 1 left, without any file yet.
-func oldOutbox(t *testing.T) (outboxDir, spool.SpoolID) {
+// newV1Outbox is an outbox that version 1 left, without any file yet.
+func newV1Outbox(t *testing.T) (outboxDir, spool.SpoolID) {
 	t.Helper()
 	d, id := newOutboxDir(t), spool.NewSpoolID()
 	d.mkdir(".relay", "claimed")
@@ -24,31 +24,31 @@ func oldOutbox(t *testing.T) (outboxDir, spool.SpoolID) {
 	return d, id
 }
 
-// setAside writes a dead letter as version 1 did, and returns its path.
-func (d outboxDir) setAside(id spool.ID, name, text string, why Reason) string {
+// writeV1Dead writes a dead letter as version 1 did, and returns its path.
+func (d outboxDir) writeV1Dead(id spool.ID, name, text string, reason Reason) string {
 	d.t.Helper()
 	path := filepath.Join(".relay", "dead", id.FileName(name))
 	d.write(path, text)
-	reason, err := json.Marshal(oldReason(id, name, why))
+	encoded, err := json.Marshal(v1Reason(id, name, reason))
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	d.write(path+".json", string(reason))
+	d.write(path+".json", string(encoded))
 	return path
 }
 
-// oldReason is what the reason file of version 1 says.
-func oldReason(id spool.ID, name string, why Reason) any {
+// v1Reason is what the reason file of version 1 says.
+func v1Reason(id spool.ID, name string, reason Reason) any {
 	return struct {
 		version1.Header
 		Reason
-	}{version1.Header{Format: 1, ID: id.String(), Name: name}, why}
+	}{version1.Header{Format: 1, ID: id.String(), Name: name}, reason}
 }
 
 // toPending says where a dead letter of version 1 goes.
 func toPending(c intake.File) intake.File {
 	if len(c.Only) == 0 {
-		return send(theQueue)
+		return routeTo(testQueue)
 	}
 	var r intake.File
 	for _, id := range c.Only {
@@ -60,9 +60,9 @@ func toPending(c intake.File) intake.File {
 func TestOldDeadLettersKeepTheirReason(t *testing.T) {
 	for _, name := range []string{"a", "a.json", "a.json.json", strings.Repeat("n", 195) + ".json"} {
 		t.Run(name[:min(20, len(name))], func(t *testing.T) {
-			d, spoolID := oldOutbox(t)
+			d, spoolID := newV1Outbox(t)
 			id := spool.ID{Spool: spoolID, Epoch: 7, Seq: 1}
-			d.setAside(id, name, "text", Reason{Code: "bad-name", Pending: []string{"x"}})
+			d.writeV1Dead(id, name, "text", Reason{Code: "bad-name", Pending: []string{"x"}})
 			for range 2 {
 				o := d.mustOpen()
 				ds := mustListDead(t, o)
@@ -85,9 +85,9 @@ func TestOldDeadLettersKeepTheirReason(t *testing.T) {
 }
 
 func TestARetryOfWhatNobodyHasGoesByTheRules(t *testing.T) {
-	d, spoolID := oldOutbox(t)
+	d, spoolID := newV1Outbox(t)
 	id := spool.ID{Spool: spoolID, Epoch: 7, Seq: 1}
-	d.setAside(id, "a", "text", Reason{Code: "max-age", Cluster: "c", Pending: []string{"x"}})
+	d.writeV1Dead(id, "a", "text", Reason{Code: "max-age", Cluster: "c", Pending: []string{"x"}})
 	o := d.mustOpen()
 	mustRetry(t, o, 1)
 	it := mustPick(t, o, 1)[0]
@@ -101,10 +101,10 @@ func TestARetryOfWhatNobodyHasGoesByTheRules(t *testing.T) {
 }
 
 func TestARetryOfWhatSomeHaveGoesToTheOthers(t *testing.T) {
-	d, spoolID := oldOutbox(t)
+	d, spoolID := newV1Outbox(t)
 	archive := newOutboxDir(t)
 	id := spool.ID{Spool: spoolID, Epoch: 7, Seq: 1}
-	d.setAside(id, "a", "text", Reason{Code: "x", Cluster: "c", Delivered: []string{"x"}, Pending: []string{"y", "z"}})
+	d.writeV1Dead(id, "a", "text", Reason{Code: "x", Cluster: "c", Delivered: []string{"x"}, Pending: []string{"y", "z"}})
 	o := d.mustOpen(func(c *Config) { c.Archive = archive.path })
 	mustRetry(t, o, 1)
 	for _, name := range []string{"c@y", "c@z"} {
@@ -122,8 +122,8 @@ func TestARetryOfWhatSomeHaveGoesToTheOthers(t *testing.T) {
 }
 
 func TestARetryWithoutAReasonIsRefused(t *testing.T) {
-	d, spoolID := oldOutbox(t)
-	path := d.setAside(spool.ID{Spool: spoolID, Epoch: 7, Seq: 1}, "a", "text", Reason{Code: "x", Delivered: []string{"x"}})
+	d, spoolID := newV1Outbox(t)
+	path := d.writeV1Dead(spool.ID{Spool: spoolID, Epoch: 7, Seq: 1}, "a", "text", Reason{Code: "x", Delivered: []string{"x"}})
 	o := d.mustOpen()
 	if n, err := o.Retry(t.Context(), anyDead, toPending); n != 0 || err == nil {
 		t.Error("retried though everybody has it")
@@ -138,9 +138,9 @@ func TestARetryWithoutAReasonIsRefused(t *testing.T) {
 }
 
 func TestAnOldReasonWithoutItsFileIsRemovedAtOpen(t *testing.T) {
-	d, spoolID := oldOutbox(t)
+	d, spoolID := newV1Outbox(t)
 	id := spool.ID{Spool: spoolID, Epoch: 7, Seq: 1}
-	path := d.setAside(id, "a.json", "text", Reason{Code: "x"})
+	path := d.writeV1Dead(id, "a.json", "text", Reason{Code: "x"})
 	d.rename(path, filepath.Join(".relay", "claimed", id.FileName("a.json"))) // a crash came before it was set aside
 	o := d.mustOpen()
 	want(t, "dead", d.names(".relay", "dead"), []string(nil))
@@ -148,9 +148,9 @@ func TestAnOldReasonWithoutItsFileIsRemovedAtOpen(t *testing.T) {
 }
 
 func TestAnOldReasonIsKnownByWhatLiesBesideIt(t *testing.T) {
-	d, spoolID := oldOutbox(t)
+	d, spoolID := newV1Outbox(t)
 	id := spool.ID{Spool: spoolID, Epoch: 7, Seq: 1}
-	path := d.setAside(id, "a.json", "text", Reason{Code: "x"})
+	path := d.writeV1Dead(id, "a.json", "text", Reason{Code: "x"})
 	o := d.mustOpen()
 	check := func(when string) {
 		t.Helper()
@@ -166,14 +166,14 @@ func TestAnOldReasonIsKnownByWhatLiesBesideIt(t *testing.T) {
 	mustClose(t, o)
 	o = d.mustOpen()
 	check("after a reopen")
-	if _, err := os.Stat(d.at(path + ".json")); err != nil {
+	if _, err := os.Stat(d.join(path + ".json")); err != nil {
 		t.Errorf("the damaged reason is gone: %v", err)
 	}
 }
 
 // Collectors that have one of them answer to its old id with the old receipt.
 func TestOldClaimsComeUnderTheirOldIDs(t *testing.T) {
-	d, spoolID := oldOutbox(t)
+	d, spoolID := newV1Outbox(t)
 	d.mkdir(".relay", "claimed", "@x")
 	files := []spool.ID{{Spool: spoolID, Epoch: 7, Seq: 1}, {Spool: spoolID, Epoch: 7, Seq: 2}, {Spool: spoolID, Epoch: 7, Seq: 3}}
 	d.write(filepath.Join(".relay", "claimed", files[0].FileName("all")), "1")
@@ -184,18 +184,18 @@ func TestOldClaimsComeUnderTheirOldIDs(t *testing.T) {
 	admit := func(c intake.File) intake.File {
 		switch c.Name {
 		case "all":
-			return send("c@x", "c@y")
+			return routeTo("c@x", "c@y")
 		case "bound":
 			bound = c.Only[0]
-			return send(QueueName("c", bound))
+			return routeTo(QueueName("c", bound))
 		}
 		return intake.File{Reason: "no cluster"}
 	}
-	adopt := func(afresh bool) {
+	adopt := func(restart bool) {
 		t.Helper()
-		for more := true; more; afresh = false {
+		for more := true; more; restart = false {
 			var err error
-			if more, err = o.Adopt(t.Context(), afresh, admit); err != nil {
+			if more, err = o.Adopt(t.Context(), restart, admit); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -218,7 +218,7 @@ func TestOldClaimsComeUnderTheirOldIDs(t *testing.T) {
 		if !slices.Equal(got, ids) {
 			t.Errorf("%s has %v, want %v", q.Name(), got, ids)
 		}
-		if isOver(q, items[0]) {
+		if isSettled(q, items[0]) {
 			t.Errorf("marks %v pass a pending file", marksOf(q, true))
 		}
 		mustFinishIn(t, q, items...)
@@ -226,7 +226,7 @@ func TestOldClaimsComeUnderTheirOldIDs(t *testing.T) {
 	if s := o.Stats(); s.Claimed != 1 || s.Waiting["no cluster (claimed)"].N != 1 {
 		t.Errorf("stats %+v", s)
 	}
-	admit = func(intake.File) intake.File { return send("c@y") }
+	admit = func(intake.File) intake.File { return routeTo("c@y") }
 	adopt(false)
 	if got, err := y.Take(t.Context(), 8); err != nil || len(got) > 0 {
 		t.Errorf("asked again without need: %v, %v", itemNames(got), err)
@@ -238,7 +238,7 @@ func TestOldClaimsComeUnderTheirOldIDs(t *testing.T) {
 	}
 	mustFinishIn(t, y, items...)
 	want(t, "claimed", o.Stats().Claimed, 0)
-	if _, err := os.Stat(d.at(".relay", "old")); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(d.join(".relay", "old")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("what version 1 left is still there: %v", err)
 	}
 }

@@ -22,11 +22,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// owner plays the owner of an outbox, as package delivery does: it decides who a file is
+// simulation plays the owner of an outbox, as package delivery does: it decides who a file is
 // for, sends it to models of collectors, and tells them what is over. It remembers what
 // each collector published, through all restarts of the outbox, so that a test can say at
 // the end whether each file reached everybody once.
-type owner struct {
+type simulation struct {
 	t            *testing.T
 	dir, archive string
 	disk         *disktest.Disk
@@ -37,36 +37,36 @@ type owner struct {
 	o            *Outbox
 	stopped      atomic.Bool // the process is killed or has no power: nobody is told anything
 
-	files map[string][]string // the clusters that a file is for
-	text  map[string]string   // what a file holds now
-	peers map[string]*peer    // by the names of their queues
-	gone  map[string]bool     // their queues are handed to others
-	maybe map[string]bool     // <cluster>/<file>: may be there twice, and it was said so
-	again map[string]bool     // to be set aside once, or changed once: it was
+	files      map[string][]string       // the clusters that a file is for
+	content    map[string]string         // what a file holds now
+	collectors map[string]*fakeCollector // by the names of their queues
+	removed    map[string]bool           // their queues are handed to others
+	inDoubt    map[string]bool           // <cluster>/<file>: may be there twice, and it was said so
+	happened   map[string]bool           // to be set aside once, or changed once: it was
 
-	writes map[string]bool // files that their producers write to while they are claimed
+	writeDuringClaim map[string]bool // files that their producers write to while they are claimed
 
 	// What a restart forgets.
-	tries  map[string]int
-	asleep map[string]bool   // queues that had nothing, and "" for the outbox: until they wake
-	sent   map[string][]Item // by queue: delivered, and not removed yet
-	change string            // a file that is changed after it was sent for the first time
+	attempts        map[string]int
+	idle            map[string]bool   // queues that had nothing, and "" for the outbox: until they wake
+	sent            map[string][]Item // by queue: delivered, and not removed yet
+	modifyAfterSend string            // a file that is changed after it was sent for the first time
 }
 
 // The members of the clusters: an all cluster, one that shares files, and one by key.
-var members = map[string][]string{"all": {"a1", "a2", "a3"}, "one": {"o1", "o2", "o3"}, "key": {"k1", "k2"}}
+var clusterMembers = map[string][]string{"all": {"a1", "a2", "a3"}, "one": {"o1", "o2", "o3"}, "key": {"k1", "k2"}}
 
-// restLimit is how long an undisturbed owner may need.
-const restLimit = 2 * time.Second
+// drainLimit is how long an undisturbed owner may need.
+const drainLimit = 2 * time.Second
 
 var errStopped = errors.New("the process has ended")
 
-func newOwner(t *testing.T, seed int) *owner {
+func newSimulation(t *testing.T, seed int) *simulation {
 	t.Helper()
-	m := &owner{
+	m := &simulation{
 		t: t, dir: disktest.MemDir(t), disk: disktest.New(t), seed: seed, ready: intake.Rename, limits: defaultLimits,
-		files: map[string][]string{}, text: map[string]string{}, peers: map[string]*peer{}, gone: map[string]bool{},
-		maybe: map[string]bool{}, again: map[string]bool{}, change: "f04",
+		files: map[string][]string{}, content: map[string]string{}, collectors: map[string]*fakeCollector{}, removed: map[string]bool{},
+		inDoubt: map[string]bool{}, happened: map[string]bool{}, modifyAfterSend: "f04",
 	}
 	m.openDir = m.disk.Open
 	if seed%2 == 1 { // many readings, and an archive
@@ -76,34 +76,34 @@ func newOwner(t *testing.T, seed int) *owner {
 	if seed%4 >= 2 {
 		m.ready = intake.DoneFile
 	}
-	for cluster, ids := range members {
+	for cluster, ids := range clusterMembers {
 		for _, id := range ids {
-			m.peers[QueueName(cluster, id)] = &peer{marks: map[uint64]uint64{}, receipts: map[spool.ID]string{}, got: map[string]int{}}
+			m.collectors[QueueName(cluster, id)] = &fakeCollector{watermarks: map[uint64]uint64{}, receipts: map[spool.ID]string{}, published: map[string]int{}}
 		}
 	}
-	m.gone[[]string{"one@o2", "key@k2"}[seed%2]] = true
+	m.removed[[]string{"one@o2", "key@k2"}[seed%2]] = true
 	return m
 }
 
-func (m *owner) must(err error) {
+func (m *simulation) must(err error) {
 	m.t.Helper()
 	if err != nil {
 		m.t.Fatal(err)
 	}
 }
 
-func (m *owner) config() Config {
+func (m *simulation) config() Config {
 	return Config{Dir: m.dir, Config: intake.Config{Ready: m.ready, Settle: time.Millisecond}, Archive: m.archive, OpenDir: m.openDir, Limits: m.limits}
 }
 
-func (m *owner) open() error {
-	m.tries, m.sent, m.asleep = map[string]int{}, map[string][]Item{}, map[string]bool{}
+func (m *simulation) open() error {
+	m.attempts, m.sent, m.idle = map[string]int{}, map[string][]Item{}, map[string]bool{}
 	var err error
 	m.o, err = Open(context.Background(), m.config())
 	return err
 }
 
-func (m *owner) close() {
+func (m *simulation) close() {
 	if m.o != nil {
 		_ = m.o.Close()
 		m.o = nil
@@ -111,20 +111,20 @@ func (m *owner) close() {
 }
 
 // hash decides what happens, the same way in each run of a seed.
-func (m *owner) hash(parts ...any) int {
+func (m *simulation) hash(parts ...any) int {
 	h := fnv.New32a()
 	_, _ = fmt.Fprint(h, m.seed, parts)
 	return int(h.Sum32() >> 8)
 }
 
 // admit says who a file is for.
-func (m *owner) admit(c intake.File) intake.File {
+func (m *simulation) admit(c intake.File) intake.File {
 	to := m.recipients(m.files[c.Name], c.Name)
 	if len(c.Only) > 0 {
 		to = nil
 	}
 	for _, id := range c.Only {
-		for cluster, ids := range members {
+		for cluster, ids := range clusterMembers {
 			if slices.Contains(ids, id) {
 				to = append(to, intake.Recipient{Queue: QueueName(cluster, id), Fixed: cluster == "all"})
 			}
@@ -133,10 +133,10 @@ func (m *owner) admit(c intake.File) intake.File {
 	return intake.File{To: to, Reason: "nobody wants it"}
 }
 
-func (m *owner) recipients(clusters []string, name string) []intake.Recipient {
+func (m *simulation) recipients(clusters []string, name string) []intake.Recipient {
 	var to []intake.Recipient
 	for _, cluster := range clusters {
-		ids := members[cluster]
+		ids := clusterMembers[cluster]
 		switch {
 		case cluster == "all":
 			for _, id := range ids {
@@ -152,13 +152,13 @@ func (m *owner) recipients(clusters []string, name string) []intake.Recipient {
 }
 
 // run works until nothing is left to do. It returns errStopped when the process ended.
-func (m *owner) run() error {
+func (m *simulation) run() error {
 	for tries := 0; m.o == nil; tries++ {
 		if err := m.open(); err != nil && (tries > 5 || m.stopped.Load()) {
 			return errors.Join(errStopped, err)
 		}
 	}
-	deadline := time.Now().Add(restLimit)
+	deadline := time.Now().Add(drainLimit)
 	for !m.stopped.Load() {
 		busy, err := m.round()
 		if m.stopped.Load() {
@@ -172,7 +172,7 @@ func (m *owner) run() error {
 			continue
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("does not come to rest: %v, %+v, left: %v", err, m.o.Stats(), m.left())
+			return fmt.Errorf("does not come to rest: %v, %+v, left: %v", err, m.o.Stats(), m.leftovers())
 		}
 		if !busy {
 			<-time.After(time.Millisecond) // many channels could wake it
@@ -182,7 +182,7 @@ func (m *owner) run() error {
 }
 
 // isEmpty reports whether nothing waits that the owner knows of.
-func (m *owner) isEmpty() bool {
+func (m *simulation) isEmpty() bool {
 	for _, q := range m.o.Queues() {
 		if q.Len() > 0 || q.Depth().AtLeast {
 			return false
@@ -190,29 +190,29 @@ func (m *owner) isEmpty() bool {
 	}
 	des, err := os.ReadDir(m.dir)
 	m.must(err)
-	return !m.oldLeft() && !slices.ContainsFunc(des, func(de fs.DirEntry) bool { return de.Name()[0] != '.' })
+	return !m.v1Remaining() && !slices.ContainsFunc(des, func(de fs.DirEntry) bool { return de.Name()[0] != '.' })
 }
 
-func (m *owner) oldLeft() bool {
+func (m *simulation) v1Remaining() bool {
 	m.o.registry.mu.Lock()
 	defer m.o.registry.mu.Unlock()
-	return m.o.registry.oldLeft
+	return m.o.registry.v1Remaining
 }
 
-// disturb lets a producer write to a file at the moment when it is claimed.
-func (m *owner) disturb(op disktest.Op) {
-	if op.Kind == "rename" && op.Dir == m.dir && m.writes[op.Name] {
-		delete(m.writes, op.Name)
-		m.text[op.Name] += ", and more"
-		_ = os.WriteFile(filepath.Join(m.dir, op.Name), []byte(m.text[op.Name]), 0o640)
+// writeOnClaim lets a producer write to a file at the moment when it is claimed.
+func (m *simulation) writeOnClaim(op disktest.Op) {
+	if op.Kind == "rename" && op.Dir == m.dir && m.writeDuringClaim[op.Name] {
+		delete(m.writeDuringClaim, op.Name)
+		m.content[op.Name] += ", and more"
+		_ = os.WriteFile(filepath.Join(m.dir, op.Name), []byte(m.content[op.Name]), 0o640)
 	}
 }
 
 // round takes files from the outbox and gives each collector some.
-func (m *owner) round() (busy bool, err error) {
-	if !m.sleeps("", m.o.Wake()) {
+func (m *simulation) round() (busy bool, err error) {
+	if !m.isIdle("", m.o.Wake()) {
 		busy, err = m.pick()
-		m.asleep[""] = !busy && err == nil
+		m.idle[""] = !busy && err == nil
 	}
 	qs := m.o.Queues()
 	slices.SortFunc(qs, func(a, b *Queue) int { return strings.Compare(a.name, b.name) })
@@ -220,56 +220,56 @@ func (m *owner) round() (busy bool, err error) {
 		if m.stopped.Load() {
 			return false, errStopped
 		}
-		if m.sleeps(q.name, q.Wake()) {
+		if m.isIdle(q.name, q.Wake()) {
 			continue
 		}
 		var some bool
 		var qErr error
-		if _, collector, _ := CutQueueName(q.name); collector == "" || m.gone[q.name] {
-			some, qErr = m.moveOn(q)
+		if _, collector, _ := CutQueueName(q.name); collector == "" || m.removed[q.name] {
+			some, qErr = m.failOver(q)
 		} else {
 			some, qErr = m.serve(q)
 		}
-		m.asleep[q.name] = !some && qErr == nil && len(m.sent[q.name]) == 0
+		m.idle[q.name] = !some && qErr == nil && len(m.sent[q.name]) == 0
 		busy, err = busy || some, errors.Join(err, qErr)
 	}
 	return busy, err
 }
 
-// sleeps reports whether there was nothing to do, and nobody has said otherwise since.
-func (m *owner) sleeps(what string, wake <-chan struct{}) bool {
+// isIdle reports whether there was nothing to do, and nobody has said otherwise since.
+func (m *simulation) isIdle(what string, wake <-chan struct{}) bool {
 	select {
 	case <-wake:
 		return false
 	default:
-		return m.asleep[what]
+		return m.idle[what]
 	}
 }
 
-func (m *owner) pick() (busy bool, err error) {
+func (m *simulation) pick() (busy bool, err error) {
 	old, err := m.o.Adopt(context.Background(), false, m.admit)
 	more, pickErr := m.o.Pick(context.Background(), 7, m.admit)
 	return old || more, errors.Join(err, pickErr)
 }
 
-// moveOn gives what is in a queue to other members of its cluster.
-func (m *owner) moveOn(q *Queue) (bool, error) {
+// failOver gives what is in a queue to other members of its cluster.
+func (m *simulation) failOver(q *Queue) (bool, error) {
 	ctx := context.Background()
 	items, err := q.Take(ctx, 4)
 	if len(items) == 0 {
 		return false, err
 	}
-	if m.seed%3 == 0 && m.gone[q.name] { // as if they were new
+	if m.seed%3 == 0 && m.removed[q.name] { // as if they were new
 		_, left, rerouteErr := m.o.Reroute(ctx, q, items, func(c intake.File) intake.File {
 			cluster, _, _ := CutQueueName(q.name)
-			return send(m.other(q, c.Name, cluster))
+			return routeTo(m.otherQueue(q, c.Name, cluster))
 		})
 		if items = left; len(items) == 0 {
 			return true, errors.Join(err, rerouteErr)
 		}
 	}
 	cluster, _, _ := CutQueueName(q.name)
-	to, openErr := m.o.Queue(m.other(q, items[0].Name, cluster))
+	to, openErr := m.o.Queue(m.otherQueue(q, items[0].Name, cluster))
 	if openErr != nil {
 		q.Return(items...)
 		return true, errors.Join(err, openErr)
@@ -277,17 +277,17 @@ func (m *owner) moveOn(q *Queue) (bool, error) {
 	return true, errors.Join(err, m.move(q, items, to))
 }
 
-// other returns another member of a queue's cluster that works.
-func (m *owner) other(q *Queue, name, cluster string) string {
-	ids := members[cluster]
+// otherQueue returns another member of a queue's cluster that works.
+func (m *simulation) otherQueue(q *Queue, name, cluster string) string {
+	ids := clusterMembers[cluster]
 	for i := m.hash(name); ; i++ {
-		if to := QueueName(cluster, ids[i%len(ids)]); !m.gone[to] && (to != q.name || len(ids) == 2 && m.gone[QueueName(cluster, ids[(i+1)%2])]) {
+		if to := QueueName(cluster, ids[i%len(ids)]); !m.removed[to] && (to != q.name || len(ids) == 2 && m.removed[QueueName(cluster, ids[(i+1)%2])]) {
 			return to
 		}
 	}
 }
 
-func (m *owner) move(q *Queue, items []Item, to *Queue) error {
+func (m *simulation) move(q *Queue, items []Item, to *Queue) error {
 	moved, left, err := q.Move(context.Background(), items, to)
 	to.Return(moved...)
 	q.Return(left...)
@@ -295,9 +295,9 @@ func (m *owner) move(q *Queue, items []Item, to *Queue) error {
 }
 
 // serve gives a collector some of what waits for it.
-func (m *owner) serve(q *Queue) (bool, error) {
+func (m *simulation) serve(q *Queue) (bool, error) {
 	ctx := context.Background()
-	p := m.peers[q.name]
+	p := m.collectors[q.name]
 	sent := m.sent[q.name]
 	delete(m.sent, q.name)
 	err := m.finish(q, sent)
@@ -322,23 +322,23 @@ func (m *owner) serve(q *Queue) (bool, error) {
 			it.Fixed = strings.HasPrefix(q.name, "all@")
 		}
 		switch what, sendErr := m.send(q, p, it); what {
-		case answerHas:
+		case resultDelivered:
 			done = append(done, it)
-		case answerChanged:
+		case resultChanged:
 			changed = append(changed, it)
-		case answerRefused:
-			to, openErr := m.o.Queue(m.other(q, it.Name, strings.SplitN(q.name, "@", 2)[0]))
+		case resultRejected:
+			to, openErr := m.o.Queue(m.otherQueue(q, it.Name, strings.SplitN(q.name, "@", 2)[0]))
 			if openErr != nil || to == q {
 				q.Return(it)
 				continue
 			}
 			err = errors.Join(err, m.move(q, []Item{it}, to))
-		case answerNever:
-			left, buryErr := q.SetAside(ctx, []Item{it}, []Reason{{Code: "never", Collector: q.name}})
+		case resultDead:
+			left, setAsideErr := q.SetAside(ctx, []Item{it}, []Reason{{Code: "never", Collector: q.name}})
 			q.Return(left...)
-			m.again["dead "+it.Name] = len(left) == 0
-			err = errors.Join(err, buryErr)
-		case answerGone:
+			m.happened["dead "+it.Name] = len(left) == 0
+			err = errors.Join(err, setAsideErr)
+		case resultGone:
 			_, dropErr := q.Drop(ctx, []Item{it})
 			err = errors.Join(err, dropErr)
 		default:
@@ -353,7 +353,7 @@ func (m *owner) serve(q *Queue) (bool, error) {
 }
 
 // finish removes delivered files; those that can't be removed never go to anybody else.
-func (m *owner) finish(q *Queue, items []Item) error {
+func (m *simulation) finish(q *Queue, items []Item) error {
 	if len(items) == 0 {
 		return nil
 	}

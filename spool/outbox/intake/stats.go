@@ -1,0 +1,235 @@
+package intake
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Count is a number of files and the name of one of them.
+type Count struct {
+	N      int
+	Sample string
+	Oldest time.Time // the earliest last-change time of these files; zero if unknown
+}
+
+// Stats describes the files in the directory. It is derived from the directory's contents, so the
+// next pass corrects any drift.
+type Stats struct {
+	// Ahead is the number of files that wait in the directory. Files that have not been checked
+	// since the last pass count as that pass found them.
+	Ahead int
+	// Oldest is the time since which the oldest file has been waiting, or zero if there is none.
+	Oldest time.Time
+	// Waiting counts the files that are not taken yet. Rejected counts the entries that will never
+	// be taken and stay in place. Both are indexed by the text of the reason.
+	Waiting, Rejected map[string]Count
+	// Fallbacks describes the features that are unavailable and what is done instead.
+	Fallbacks []string
+}
+
+// reason explains why a file is not taken. rejected reports that the cause is permanent.
+type reason struct {
+	text     string
+	rejected bool
+}
+
+// maxReasons limits the number of distinct reasons in Stats.
+const maxReasons = 64
+
+const otherReasons = "other reasons"
+
+// reasonRecord records why one name was not taken.
+type reasonRecord struct {
+	reason
+	at   time.Time // when the file entered this state
+	pass uint64    // the last pass that saw the file
+	// putBacks counts the consecutive claims that ended with the file back under its name.
+	putBacks int
+}
+
+// claimFailed reports whether an earlier attempt to claim the file failed.
+func (n reasonRecord) claimFailed() bool {
+	return n.rejected || n.putBacks > 0 || strings.HasPrefix(n.text, ClaimFailed)
+}
+
+// isPending reports whether a reason only delays the next attempt to claim a file.
+func (r reason) isPending() bool {
+	return r.text == Settling || r.text == Unconfirmed || r.text == Scheduled
+}
+
+// asOf returns the reason that applies at the given time. A file that waits too long for its rename
+// becomes stuck. The wall clock affects only the reported reason.
+func (n reasonRecord) asOf(now time.Time) reason {
+	if n.text == AwaitsRename && !n.at.IsZero() && now.Sub(n.at) >= renameTimeout {
+		return reason{NotRenamed, true}
+	}
+	if n.text == AwaitsDirRename && !n.at.IsZero() && now.Sub(n.at) >= dirRenameTimeout {
+		return reason{DirNotRenamed, true}
+	}
+	if n.putBacks >= maxPutBacks && (n.isPending() || n.text == HasWriter) {
+		return reason{Reclaimed, true}
+	}
+	return n.reason
+}
+
+// reasonRecords records why files are not taken. It keeps up to max names, and for further files only the
+// counts of the last pass. It is safe for concurrent use.
+type reasonRecords struct {
+	mu        sync.Mutex
+	max       int
+	pass      uint64 // the current or last pass
+	files     map[string]reasonRecord
+	extra     map[reason]int // files beyond max in the last pass
+	extraNext map[reason]int // files beyond max in the current pass
+	ahead     int            // entries that the pass has not reached
+	fallbacks map[string]string
+}
+
+func newReasonRecords(max int) reasonRecords {
+	return reasonRecords{max: max, files: map[string]reasonRecord{}, extraNext: map[reason]int{}, fallbacks: map[string]string{}}
+}
+
+// put records why a name is not taken. inPass reports that the pass found the name.
+func (rs *reasonRecords) put(name string, why reason, at time.Time, inPass bool) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	was, known := rs.files[name]
+	if was.claimFailed() && !was.isPending() && was.text != HasWriter && why.isPending() && at.Equal(was.at) {
+		why = was.reason // the file has not changed, so the cause holds until the next attempt
+	}
+	if was.putBacks >= maxPutBacks {
+		at = was.at // every claim changes the ctime
+	}
+	n := reasonRecord{why, at, rs.pass, was.putBacks}
+	if known || len(rs.files) < rs.max {
+		rs.files[name] = n
+	} else if inPass {
+		rs.extraNext[n.asOf(time.Now())]++
+	}
+}
+
+// markSeen keeps the record of a name, if it has one, beyond the end of the current pass.
+func (rs *reasonRecords) markSeen(name string) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if n, known := rs.files[name]; known {
+		n.pass = rs.pass
+		rs.files[name] = n
+	}
+}
+
+// countPutBack counts a claim that was undone and returns the number of consecutive ones.
+func (rs *reasonRecords) countPutBack(name string) int {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	n, known := rs.files[name]
+	if known {
+		n.putBacks++
+		rs.files[name] = n
+	}
+	return n.putBacks
+}
+
+// forgetUnlessFailed is forget, but keeps the record of a file whose last claim failed.
+func (rs *reasonRecords) forgetUnlessFailed(name string) (kept bool) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if kept = rs.files[name].claimFailed(); !kept {
+		delete(rs.files, name)
+	}
+	return kept
+}
+
+// forget drops a name that was taken or is gone.
+func (rs *reasonRecords) forget(name string) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	delete(rs.files, name)
+}
+
+// beginPass and endPass bracket a pass. endPass drops the records of names that the pass did not
+// see.
+func (rs *reasonRecords) beginPass() {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	rs.pass++
+	rs.extraNext = map[reason]int{}
+}
+
+func (rs *reasonRecords) endPass() {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	rs.ahead = 0
+	rs.extra, rs.extraNext = rs.extraNext, map[reason]int{}
+	maps.DeleteFunc(rs.files, func(_ string, n reasonRecord) bool { return n.pass != rs.pass })
+}
+
+// lookup returns the current reason for a name. The reason is empty if there is no record.
+func (rs *reasonRecords) lookup(name string) (why reason, since time.Time) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	n := rs.files[name]
+	return n.asOf(time.Now()), n.at
+}
+
+func (rs *reasonRecords) setAhead(n int) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	rs.ahead = n
+}
+
+// setFallback records an unavailable feature and reports whether its description changed.
+func (rs *reasonRecords) setFallback(feature, text string) bool {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	changed := rs.fallbacks[feature] != text
+	rs.fallbacks[feature] = text
+	return changed
+}
+
+func (rs *reasonRecords) stats(now time.Time) Stats {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	s := Stats{Ahead: rs.ahead, Waiting: map[string]Count{}, Rejected: map[string]Count{}, Fallbacks: slices.Sorted(maps.Values(rs.fallbacks))}
+	for name, n := range rs.files {
+		why := n.asOf(now)
+		s.add(why, Count{1, name, n.at})
+		if !why.rejected {
+			s.Oldest = earlier(s.Oldest, n.at)
+		}
+	}
+	for why, n := range rs.extra {
+		s.add(why, Count{N: n})
+	}
+	for _, c := range s.Waiting {
+		s.Ahead += c.N
+	}
+	return s
+}
+
+// add counts files that stay for the same reason.
+func (s *Stats) add(why reason, c Count) {
+	to := s.Waiting
+	if why.rejected {
+		to = s.Rejected
+	}
+	if _, ok := to[why.text]; !ok && len(to) >= maxReasons {
+		why.text = otherReasons
+	}
+	was := to[why.text]
+	if c.Sample == "" || was.Sample != "" && was.Sample < c.Sample {
+		c.Sample = was.Sample
+	}
+	to[why.text] = Count{was.N + c.N, c.Sample, earlier(was.Oldest, c.Oldest)}
+}
+
+// earlier returns the earlier of two times, ignoring a zero time.
+func earlier(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}

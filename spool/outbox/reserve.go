@@ -1,0 +1,62 @@
+package outbox
+
+import (
+	"fmt"
+	"sync/atomic"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// reserveName is a directory of empty directories. On a full disk, removing one frees space for the
+// queue or marker that a claim needs. Without claims, no file could leave and free more space.
+const (
+	reserveName  = "reserve"
+	reserveSlots = 8
+)
+
+type reserve struct {
+	relay   disk.Dir
+	existed bool        // the reserve existed when the outbox was opened
+	used    atomic.Bool // part of the reserve was used or could not be created
+}
+
+// fill replenishes the reserve as far as free space allows, and reports whether the reserve
+// directory exists.
+func (r *reserve) fill() bool {
+	r.used.Store(false)
+	d, err := r.relay.Sub(reserveName, true)
+	is := err == nil
+	for i := 0; i < reserveSlots && err == nil; i++ {
+		var spare disk.Dir
+		if spare, err = d.Sub(fmt.Sprint(i), true); err == nil {
+			_ = spare.Close() // nothing was written to it
+		}
+	}
+	if is {
+		_ = d.Close()
+	}
+	if disk.IsFull(err) {
+		r.used.Store(true) // the next Pick tries again
+	}
+	return is
+}
+
+// retryIfFull calls do. If the disk is full, it frees parts of the reserve and retries.
+func (r *reserve) retryIfFull(do func() error) error {
+	err := do()
+	if !disk.IsFull(err) {
+		return err
+	}
+	d, openErr := r.relay.Sub(reserveName, false)
+	if openErr != nil {
+		return err
+	}
+	defer func() { _ = d.Close() }()
+	for i := 0; i < reserveSlots && disk.IsFull(err); i++ {
+		if d.RemoveSub(fmt.Sprint(i)) == nil {
+			r.used.Store(true)
+			err = do()
+		}
+	}
+	return err
+}

@@ -1,0 +1,190 @@
+package outbox
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// loadScan is one scan of a queue's directory. It keeps only the oldest files, so its memory does
+// not grow with the directory.
+type loadScan struct {
+	list disk.Lister
+	// upTo is the highest seq of this run that was not pending when the scan began. Files with a
+	// higher seq are counted when they are added.
+	upTo     uint64
+	names    int
+	found    []queueEntry
+	deferred diskBacklog // files that were found but are left for a later scan
+}
+
+// noProgressPause is the delay after a scan that found nothing although files remain. Their ids are
+// higher than an id that is still pending.
+const noProgressPause = 50 * time.Millisecond
+
+// continueScan starts or continues a scan until files are available in memory, and reports whether there
+// are any. The caller must hold scanMu.
+func (q *Queue) continueScan(ctx context.Context) (more bool, err error) {
+	if q.scan == nil {
+		if begun, err := q.beginScan(); !begun {
+			return false, err
+		}
+	}
+	r := q.scan
+	for {
+		if err := ctx.Err(); err != nil {
+			return false, err
+		}
+		es, err := r.list.Next(q.o.cfg.Limits.Chunk)
+		if errors.Is(err, io.EOF) {
+			return q.endScan(), nil
+		}
+		if err != nil {
+			q.abandonScan()
+			return false, err
+		}
+		q.collect(r, es)
+		if r.names += len(es); r.names >= q.o.cfg.Limits.Read && len(r.found) > 0 {
+			q.loadFound(r) // do not delay deliveries until a huge directory is fully scanned
+			return true, nil
+		}
+	}
+}
+
+func (q *Queue) beginScan() (bool, error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.scanned && q.onDisk.files == 0 {
+		return false, nil
+	}
+	r := &loadScan{upTo: q.o.ids.watermark()}
+	q.aboveWatermark = q.aboveLocked(r.upTo)
+	q.addedSinceScan = &diskBacklog{}
+	for _, k := range q.aboveWatermark {
+		q.addedSinceScan.add(k, false, true)
+	}
+	var err error
+	if r.list, err = q.dir.List(); err != nil {
+		q.addedSinceScan = nil
+		return false, err
+	}
+	q.scan = r
+	return true, nil
+}
+
+// collect adds the entries that are only on disk to the scan, and trims the result to the oldest
+// files.
+func (q *Queue) collect(r *loadScan, es []disk.Entry) {
+	var foreign []string
+	q.mu.Lock()
+	for _, e := range es {
+		w, ok := parseEntry(e)
+		if !ok && (q.kind != v1Claims || !e.Type.IsDir()) { // version 1 had directories beside its files
+			foreign = append(foreign, e.Name)
+		}
+		if !ok || !q.isOnDiskLocked(w.fileKey) || w.epoch == q.o.ids.epoch && w.seq > r.upTo {
+			continue
+		}
+		r.found = append(r.found, w)
+	}
+	q.mu.Unlock()
+	for _, name := range foreign {
+		q.o.recordForeign(q.dir.Path(), name)
+	}
+	if limit := q.o.perQueue(q.o.cfg.Limits.Names); len(r.found) > 2*limit {
+		q.trimFound(r, limit)
+	}
+}
+
+// isOnDiskLocked reports whether a file is only on disk: it is not dequeued, not in memory and not
+// being added.
+func (q *Queue) isOnDiskLocked(k fileKey) bool {
+	_, isDequeued := q.dequeued[k]
+	_, isIncoming := q.incoming[k]
+	_, isLoaded := slices.BinarySearchFunc(q.loaded, k, q.compare)
+	return !isDequeued && !isIncoming && !isLoaded
+}
+
+func (q *Queue) compare(w queueEntry, k fileKey) int {
+	switch {
+	case w.fileKey == k:
+		return 0
+	case q.o.ids.before(w.fileKey, k):
+		return -1
+	}
+	return 1
+}
+
+// trimFound sorts the files found and leaves all but the oldest limit files on disk.
+func (q *Queue) trimFound(r *loadScan, limit int) {
+	slices.SortFunc(r.found, func(a, b queueEntry) int { return q.compare(a, b.fileKey) })
+	if len(r.found) <= limit {
+		return
+	}
+	for _, w := range r.found[limit:] {
+		r.deferred.add(w.fileKey, w.shared, w.epoch == q.o.ids.epoch)
+	}
+	clear(r.found[limit:])
+	r.found = r.found[:limit]
+}
+
+// loadFound makes the files found so far available in memory.
+func (q *Queue) loadFound(r *loadScan) {
+	q.trimFound(r, q.o.perQueue(q.o.cfg.Limits.Names))
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	// A file whose claim an earlier run left unfinished may have been claimed again since it was
+	// found.
+	r.found = slices.DeleteFunc(r.found, func(w queueEntry) bool { return !q.isOnDiskLocked(w.fileKey) })
+	if len(q.loaded) == 0 {
+		q.loaded = r.found
+	} else {
+		for _, w := range r.found {
+			q.insertLocked(w)
+		}
+	}
+	r.found = nil
+}
+
+// endScan applies the result of a complete scan and reports whether it found any files.
+func (q *Queue) endScan() bool {
+	r := q.scan
+	found := len(r.found) > 0
+	q.loadFound(r)
+	_ = r.list.Close() // it was only read
+	q.scan = nil
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.onDisk = r.deferred
+	q.onDisk.merge(*q.addedSinceScan)
+	q.addedSinceScan, q.scanned = nil, true
+	if !found && q.onDisk.files > 0 {
+		time.AfterFunc(noProgressPause, q.signal)
+	}
+	return found
+}
+
+// abandonScan abandons a scan. The next scan starts from the beginning.
+func (q *Queue) abandonScan() {
+	r := q.scan
+	_ = r.list.Close()
+	q.scan = nil
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.addedSinceScan = nil
+}
+
+// merge adds the counts of m to l.
+func (l *diskBacklog) merge(m diskBacklog) {
+	l.files += m.files
+	l.shared += m.shared
+	for _, pair := range [][2]*uint64{{&l.earlierSeq, &m.earlierSeq}, {&l.currentSeq, &m.currentSeq}} {
+		if low, other := pair[0], *pair[1]; *low == 0 || other != 0 && other < *low {
+			*low = other
+		}
+	}
+}
