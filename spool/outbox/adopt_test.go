@@ -57,7 +57,7 @@ func toPending(c intake.File) intake.File {
 	return r
 }
 
-func TestOldDeadLettersKeepTheirReason(t *testing.T) {
+func TestV1DeadLettersKeepTheirReason(t *testing.T) {
 	for _, name := range []string{"a", "a.json", "a.json.json", strings.Repeat("n", 195) + ".json"} {
 		t.Run(name[:min(20, len(name))], func(t *testing.T) {
 			d, spoolID := newV1Outbox(t)
@@ -84,7 +84,7 @@ func TestOldDeadLettersKeepTheirReason(t *testing.T) {
 	}
 }
 
-func TestARetryOfWhatNobodyHasGoesByTheRules(t *testing.T) {
+func TestV1RetryOfUndeliveredFileFollowsRules(t *testing.T) {
 	d, spoolID := newV1Outbox(t)
 	id := spool.ID{Spool: spoolID, Epoch: 7, Seq: 1}
 	d.writeV1Dead(id, "a", "text", Reason{Code: "max-age", Cluster: "c", Pending: []string{"x"}})
@@ -100,7 +100,7 @@ func TestARetryOfWhatNobodyHasGoesByTheRules(t *testing.T) {
 	mustFinish(t, o, it)
 }
 
-func TestARetryOfWhatSomeHaveGoesToTheOthers(t *testing.T) {
+func TestV1RetryGoesToPendingCollectors(t *testing.T) {
 	d, spoolID := newV1Outbox(t)
 	archive := newOutboxDir(t)
 	id := spool.ID{Spool: spoolID, Epoch: 7, Seq: 1}
@@ -121,7 +121,7 @@ func TestARetryOfWhatSomeHaveGoesToTheOthers(t *testing.T) {
 	want(t, "dead after the retry", d.names(".relay", "dead"), []string(nil))
 }
 
-func TestARetryWithoutAReasonIsRefused(t *testing.T) {
+func TestV1RetryWithoutKnownRecipientsFails(t *testing.T) {
 	d, spoolID := newV1Outbox(t)
 	path := d.writeV1Dead(spool.ID{Spool: spoolID, Epoch: 7, Seq: 1}, "a", "text", Reason{Code: "x", Delivered: []string{"x"}})
 	o := d.mustOpen()
@@ -137,7 +137,7 @@ func TestARetryWithoutAReasonIsRefused(t *testing.T) {
 	}
 }
 
-func TestAnOldReasonWithoutItsFileIsRemovedAtOpen(t *testing.T) {
+func TestOpenRemovesOrphanedV1Reason(t *testing.T) {
 	d, spoolID := newV1Outbox(t)
 	id := spool.ID{Spool: spoolID, Epoch: 7, Seq: 1}
 	path := d.writeV1Dead(id, "a.json", "text", Reason{Code: "x"})
@@ -147,7 +147,7 @@ func TestAnOldReasonWithoutItsFileIsRemovedAtOpen(t *testing.T) {
 	want(t, "dead", o.Stats().Dead, 0)
 }
 
-func TestAnOldReasonIsKnownByWhatLiesBesideIt(t *testing.T) {
+func TestV1ReasonIsDistinguishedFromJSONDeadLetter(t *testing.T) {
 	d, spoolID := newV1Outbox(t)
 	id := spool.ID{Spool: spoolID, Epoch: 7, Seq: 1}
 	path := d.writeV1Dead(id, "a.json", "text", Reason{Code: "x"})
@@ -172,7 +172,7 @@ func TestAnOldReasonIsKnownByWhatLiesBesideIt(t *testing.T) {
 }
 
 // Collectors that have one of them answer to its old id with the old receipt.
-func TestOldClaimsComeUnderTheirOldIDs(t *testing.T) {
+func TestV1ClaimsKeepTheirIDs(t *testing.T) {
 	d, spoolID := newV1Outbox(t)
 	d.mkdir(".relay", "claimed", "@x")
 	files := []spool.ID{{Spool: spoolID, Epoch: 7, Seq: 1}, {Spool: spoolID, Epoch: 7, Seq: 2}, {Spool: spoolID, Epoch: 7, Seq: 3}}

@@ -86,7 +86,7 @@ func TestDeadLettersKeepTheirReason(t *testing.T) {
 }
 
 // Whoever removes the dead letters from before a list removes none that the list could not have.
-func TestAListWaitsForDeadLettersWithAnEarlierTime(t *testing.T) {
+func TestListingWaitsForConcurrentSetAside(t *testing.T) {
 	_, o, _ := outboxWithDeadLetter(t, "a", Reason{})
 	if at := mustListDead(t, o)[0].Reason.At; at.IsZero() {
 		t.Error("it has no time")
@@ -106,7 +106,7 @@ func TestAListWaitsForDeadLettersWithAnEarlierTime(t *testing.T) {
 }
 
 // A dead letter that others have is not counted among the files that wait.
-func TestDeadLettersOfSharedFilesDoNotWait(t *testing.T) {
+func TestSharedDeadLetterIsNotCountedAsClaimed(t *testing.T) {
 	d := newOutboxDir(t)
 	d.write("a", "a")
 	d.write("b", "b")
@@ -120,7 +120,7 @@ func TestDeadLettersOfSharedFilesDoNotWait(t *testing.T) {
 }
 
 // Whoever is told that nothing was done for want of time still holds the file.
-func TestNothingIsSetAsideAfterTheContextEnded(t *testing.T) {
+func TestSetAsideWithCanceledContextReturnsItems(t *testing.T) {
 	d := newOutboxDir(t)
 	d.write("a", "a")
 	o := d.mustOpen()
@@ -136,7 +136,7 @@ func TestNothingIsSetAsideAfterTheContextEnded(t *testing.T) {
 	}
 }
 
-func TestAWalkOverDeadLettersEndsWithItsVisitor(t *testing.T) {
+func TestEachDeadStopsAtVisitorError(t *testing.T) {
 	d := newOutboxDir(t)
 	for _, name := range []string{"a", "b", "c"} {
 		d.write(name, name)
@@ -155,7 +155,7 @@ func TestAWalkOverDeadLettersEndsWithItsVisitor(t *testing.T) {
 	}
 }
 
-func TestARetriedFileIsBackInItsQueue(t *testing.T) {
+func TestRetryReturnsFileToItsQueue(t *testing.T) {
 	d, o, it := outboxWithDeadLetter(t, "a", Reason{Code: "max-age"})
 	mustRetry(t, o, 1)
 	again := mustPick(t, o, 1)[0]
@@ -171,7 +171,7 @@ func TestARetriedFileIsBackInItsQueue(t *testing.T) {
 	mustFinish(t, o, again)
 }
 
-func TestARetryIsForThoseWhoLackTheFile(t *testing.T) {
+func TestRetrySkipsCollectorsThatHaveTheFile(t *testing.T) {
 	d, archive := newOutboxDir(t), newOutboxDir(t)
 	d.write("a", "text")
 	o := d.mustOpen(func(c *Config) { c.Archive = archive.path })
@@ -201,7 +201,7 @@ func TestARetryIsForThoseWhoLackTheFile(t *testing.T) {
 	want(t, "shared files", d.names(".relay", "shared"), []string(nil))
 }
 
-func TestADeadLetterWithoutItsReasonSaysSo(t *testing.T) {
+func TestMissingReasonFileIsReported(t *testing.T) {
 	d, o, it := outboxWithDeadLetter(t, "a", Reason{Code: "x"})
 	d.remove(".relay", "dead", testQueue, reasonName(it.ID, "a"))
 	if ds := mustListDead(t, o); len(ds) != 1 || ds[0].Reason.Reason == "" {
@@ -210,7 +210,7 @@ func TestADeadLetterWithoutItsReasonSaysSo(t *testing.T) {
 	mustRetry(t, o, 1) // the queue says whom it is for
 }
 
-func TestAReasonWithoutItsFileIsRemovedAtOpen(t *testing.T) {
+func TestOpenRemovesOrphanedReason(t *testing.T) {
 	d, o, it := outboxWithDeadLetter(t, "a.json", Reason{Code: "x"})
 	mustClose(t, o)
 	// As a crash between B1 and B2 leaves it.

@@ -7,7 +7,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-func TestAFileWaitsForItsDoneFile(t *testing.T) {
+func TestFileWaitsForItsDoneFile(t *testing.T) {
 	d := newOutboxDir(t)
 	o := d.mustOpen(mode(intake.DoneFile))
 	d.write("a", "1")
@@ -22,7 +22,7 @@ func TestAFileWaitsForItsDoneFile(t *testing.T) {
 	want(t, "records", d.names(".relay", "done"), []string(nil))
 }
 
-func TestADoneFileIsFoundByItsEvent(t *testing.T) {
+func TestDoneFileIsFoundByEvent(t *testing.T) {
 	needLinux(t)
 	d := newOutboxDir(t)
 	o := d.mustOpen(mode(intake.DoneFile), watched)

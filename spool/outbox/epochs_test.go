@@ -8,7 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-func TestEpochsOfEarlierOpensAreKept(t *testing.T) {
+func TestEpochsOfEarlierRunsAreKept(t *testing.T) {
 	d := newOutboxDir(t)
 	var epochs []uint64
 	for i := range 6 {
@@ -25,7 +25,7 @@ func TestEpochsOfEarlierOpensAreKept(t *testing.T) {
 	}
 }
 
-func TestEpochLines(t *testing.T) {
+func TestEpochsFileFormat(t *testing.T) {
 	good := string(formatEpochs([]uint64{1, 0xfedcba9876543210}))
 	if good != "1 0000000000000001 74fd0dd6\n1 fedcba9876543210 6b565844\n" {
 		t.Errorf("format changed: %q", good)

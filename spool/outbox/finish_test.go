@@ -29,7 +29,7 @@ var errInjected = errors.New("disk on fire")
 // withDisk has an outbox work on a disk that can fail.
 func withDisk(sim *disktest.Disk) func(*Config) { return func(c *Config) { c.OpenDir = sim.Open } }
 
-func TestFinishRefusesAChangedFile(t *testing.T) {
+func TestFinishRejectsChangedFile(t *testing.T) {
 	needLinux(t)
 	d := newOutboxDir(t)
 	f := d.openForWriting("a", os.O_CREATE)
@@ -62,7 +62,7 @@ func TestFinishRefusesAChangedFile(t *testing.T) {
 	want(t, "claimed", o.Stats().Claimed, 0)
 }
 
-func TestManyFilesCostOneSyncOfEachDirectory(t *testing.T) {
+func TestBatchSyncsEachDirectoryOnce(t *testing.T) {
 	d := newOutboxDir(t)
 	sim := disktest.New(t)
 	for i := range 256 {
@@ -92,7 +92,7 @@ func syncsOf(sim *disktest.Disk) []string {
 	return names
 }
 
-func TestFinishGoesOnAfterAFailedSync(t *testing.T) {
+func TestFinishResumesAfterFailedSync(t *testing.T) {
 	d := newOutboxDir(t)
 	sim := disktest.New(t)
 	d.write("a", "1")
@@ -118,7 +118,7 @@ func TestFinishGoesOnAfterAFailedSync(t *testing.T) {
 	}
 }
 
-func TestFinishedFilesGoToTheArchive(t *testing.T) {
+func TestFinishedFilesAreArchived(t *testing.T) {
 	for _, queues := range [][]string{{testQueue}, {testQueue, "c@y"}} {
 		for _, needsCopy := range []bool{false, true} {
 			name := "on the same file system"
@@ -173,7 +173,7 @@ func archiveThree(t *testing.T, queues []string, needsCopy bool) {
 }
 
 // An archive that a cleaning job removed is no reason to forget a file: it waits until there is one.
-func TestAnArchiveThatIsMadeAgainIsUsed(t *testing.T) {
+func TestRecreatedArchiveIsUsed(t *testing.T) {
 	d, archive := newOutboxDir(t), newOutboxDir(t)
 	o := d.mustOpen(mode(intake.Rename), func(c *Config) { c.Archive = archive.path })
 	d.write("a", "first")
@@ -211,7 +211,7 @@ func crossDevice(op disktest.Op) error {
 	return nil
 }
 
-func TestACopyInTheArchiveIsNotMadeTwice(t *testing.T) {
+func TestRepeatedFinishArchivesOneCopy(t *testing.T) {
 	d, archive := newOutboxDir(t), newOutboxDir(t)
 	sim := disktest.New(t)
 	sim.FailWhen(crossDevice)
@@ -234,7 +234,7 @@ func TestACopyInTheArchiveIsNotMadeTwice(t *testing.T) {
 // it open by the time the claim is durable, and is seen then. Here it opens it
 // while that sync runs. The file goes back and is claimed under another id when
 // its writer is done.
-func TestWriterThatWasOpeningTheFileWhenItWasClaimed(t *testing.T) {
+func TestWriterThatOpensDuringClaimIsDetected(t *testing.T) {
 	needLinux(t)
 	d, sim := newOutboxDir(t), disktest.New(t)
 	o := d.mustOpen(watched, withDisk(sim))
@@ -259,7 +259,7 @@ func TestWriterThatWasOpeningTheFileWhenItWasClaimed(t *testing.T) {
 }
 
 // A newer file has the name: then the claim can't go back, and waits in its queue.
-func TestAClaimThatCantGoBackWaitsForItsWriter(t *testing.T) {
+func TestClaimThatCannotBePutBackWaitsForWriter(t *testing.T) {
 	needLinux(t)
 	for _, c := range []struct {
 		queues []string
@@ -311,7 +311,7 @@ func outboxWithWriter(t *testing.T) (d outboxDir, sim *disktest.Disk, o *Outbox,
 
 // The id of a claim that went back is over. So a power cut must not bring the
 // claim back.
-func TestClaimThatWentBackStaysAway(t *testing.T) {
+func TestPutBackSurvivesPowerCut(t *testing.T) {
 	d, sim, o, f := outboxWithWriter(t)
 	mustStay(t, o, "a", intake.HasWriter)
 	sim.CutPower()
@@ -324,7 +324,7 @@ func TestClaimThatWentBackStaysAway(t *testing.T) {
 
 // When the sync of the outbox fails, the next Pick makes up for it before it syncs
 // the claims.
-func TestClaimThatWentBackIsSyncedInOrder(t *testing.T) {
+func TestPutBackSyncsOutboxBeforeQueue(t *testing.T) {
 	d, sim, o, f := outboxWithWriter(t)
 	failed := false
 	sim.FailWhen(func(op disktest.Op) error {
@@ -345,13 +345,13 @@ func TestClaimThatWentBackIsSyncedInOrder(t *testing.T) {
 	_ = f.Close()
 }
 
-func TestTheArchiveKeepsTheEndingsOfATakenName(t *testing.T) {
+func TestAlternativeArchiveNamesKeepExtensions(t *testing.T) {
 	names := archiveNames(Item{ID: spool.ID{Epoch: 1, Seq: 0x2f}, Name: "a.tar.gz"})
 	want(t, "names", names, []string{"a.tar.gz", "a~2f.tar.gz", "a~0000000000000001-2f.tar.gz"})
 }
 
 // A copy takes no room that others on the disk of the archive may need. The file stays where it is, and is over for nobody.
-func TestAnArchiveLeavesRoomOnItsDisk(t *testing.T) {
+func TestArchiveCopyRespectsFreeSpaceReserve(t *testing.T) {
 	d, archive := newOutboxDir(t), newOutboxDir(t)
 	sim := disktest.New(t)
 	sim.FailWhen(crossDevice)
@@ -390,7 +390,7 @@ func (d barrierDir) Remove(name string) error {
 }
 
 // A disk may take long for each removal, but takes many at a time.
-func TestFilesAreRemovedSideBySide(t *testing.T) {
+func TestFilesAreRemovedConcurrently(t *testing.T) {
 	d := newOutboxDir(t)
 	var removing sync.WaitGroup
 	removing.Add(maxRemovers)
@@ -431,7 +431,7 @@ func (d stuckDir) Remove(name string) error {
 
 // Each removal that waits for the disk holds a thread, of which a process has not many thousands: a
 // disk that stands still, for a snapshot say, must not end the node.
-func TestRemovalsHoldFewThreads(t *testing.T) {
+func TestConcurrentRemovalsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const calls = 8
 		d, removing, release := newOutboxDir(t), new(atomic.Int32), make(chan struct{})

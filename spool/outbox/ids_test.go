@@ -7,7 +7,7 @@ import (
 )
 
 // Ages decide when a file is given up, so a clock that was wrong must not make one old.
-func TestAgesAreBelievedOnlyWhenTheyCanBeTrue(t *testing.T) {
+func TestImplausibleClaimTimesAreClamped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		opened := time.Now()
 		s := idAllocator{epoch: 7, maxAge: time.Hour, now: time.Now, opened: opened}

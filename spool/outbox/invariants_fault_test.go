@@ -72,7 +72,7 @@ func (m *simulation) finishAll(queue string, items []Item) {
 }
 
 // The clock of a small machine says 1970 until it has asked somebody, and may go back.
-func TestAClockThatJumpsChangesNeitherOrderNorMarks(t *testing.T) {
+func TestClockJumpAffectsNeitherOrderNorWatermarks(t *testing.T) {
 	m := newSimulation(t, 0)
 	today := time.Now()
 	var reported []spool.Mark
@@ -116,7 +116,7 @@ func TestAClockThatJumpsChangesNeitherOrderNorMarks(t *testing.T) {
 }
 
 // While a reading counts anew, files come and go. None may be forgotten, and no mark pass one.
-func TestAReadingCountsWhatComesAndGoesMeanwhile(t *testing.T) {
+func TestScanAccountsForConcurrentChanges(t *testing.T) {
 	m := newSimulation(t, 1) // two names in memory, readings of three
 	m.must(m.open())
 	left := map[string]bool{}
@@ -170,7 +170,7 @@ func TestAReadingCountsWhatComesAndGoesMeanwhile(t *testing.T) {
 	}
 }
 
-func TestManyWaitingFilesOpenAtOnceAndKeepTheirOrder(t *testing.T) {
+func TestLargeQueueOpensQuicklyAndKeepsOrder(t *testing.T) {
 	const files = 50000
 	m := newSimulation(t, 0)
 	m.openDir = disk.Open
@@ -218,7 +218,7 @@ func TestManyWaitingFilesOpenAtOnceAndKeepTheirOrder(t *testing.T) {
 
 // A claim that can't be made durable keeps its ids on their way. Meanwhile others go on, and
 // nobody is told that these ids are over.
-func TestMarksWaitForIDsThatAreOnTheirWay(t *testing.T) {
+func TestWatermarksWaitForPendingIDs(t *testing.T) {
 	m := newSimulation(t, 1)
 	m.must(m.open())
 	m.write("slow", "one")
@@ -268,7 +268,7 @@ func TestMarksWaitForIDsThatAreOnTheirWay(t *testing.T) {
 }
 
 // A rename that is durable where the file came from, and not where it went, loses it.
-func TestAMoveIsDurableInItsTargetFirst(t *testing.T) {
+func TestMoveSyncsTargetFirst(t *testing.T) {
 	m := newSimulation(t, 0)
 	m.must(m.open())
 	m.write("f", "one")
@@ -320,7 +320,7 @@ func (d noLinkCountDir) Sub(name string, create bool) (disk.Dir, error) {
 	return noLinkCountDir{sub}, nil
 }
 
-func TestCopiesKeepWhatIsKnownOfAFile(t *testing.T) {
+func TestCopiesKeepFileMetadata(t *testing.T) {
 	for name, wrap := range map[string]func(disk.Dir) disk.Dir{
 		"no symbolic links": func(d disk.Dir) disk.Dir { return noSymlinkDir{d} },
 		"no link counts":    func(d disk.Dir) disk.Dir { return noLinkCountDir{d} },
@@ -375,7 +375,7 @@ func testCopies(t *testing.T, wrap func(disk.Dir) disk.Dir) {
 }
 
 // Unpack puts everything back, whatever fails, and the next open finds it there.
-func TestUnpackedFilesAreAllThereWhateverStepOfTheDiskFails(t *testing.T) {
+func TestUnpackLosesNoFileAfterAnyDiskFault(t *testing.T) {
 	for _, f := range faults {
 		for at := 1; ; at++ {
 			m := newSimulation(t, 2*(at%2)) // with and without .done files
@@ -437,7 +437,7 @@ func TestUnpackedFilesAreAllThereWhateverStepOfTheDiskFails(t *testing.T) {
 
 // A killed process leaves changes that a power cut can still take back. An open makes them
 // durable before anybody relies on them.
-func TestWhatAKilledProcessLeftIsDurableOnceTheOutboxIsOpen(t *testing.T) {
+func TestOpenSyncsChangesOfKilledProcess(t *testing.T) {
 	kill := func(m *simulation, kind, dir string, do func()) {
 		m.injectFault(fault{}, math.MaxInt)
 		m.disk.FailWhen(func(op disktest.Op) error {
@@ -509,7 +509,7 @@ func TestWhatAKilledProcessLeftIsDurableOnceTheOutboxIsOpen(t *testing.T) {
 
 // A claim of version 1 keeps its id, which a reading can't tell from one that waits: while
 // its markers have no body yet, they must not look like leftovers.
-func TestMarkersOfAnOldClaimAreNotTakenForLeftovers(t *testing.T) {
+func TestMarkersOfUnfinishedV1ClaimAreNotStale(t *testing.T) {
 	m := newSimulation(t, 0)
 	m.must(m.open())
 	m.write("new", "one")
@@ -565,7 +565,7 @@ func TestOneOfSeveralCopiesIsUnpacked(t *testing.T) {
 }
 
 // A file in shared/ that no plan and no marker names would be lost.
-func TestAPlanIsDurableBeforeItsFileIsClaimed(t *testing.T) {
+func TestCopyPlanIsDurableBeforeClaim(t *testing.T) {
 	m := newSimulation(t, 0)
 	m.openDir = func(path string) (disk.Dir, error) {
 		d, err := m.disk.Open(path)

@@ -9,7 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-func TestAnOutboxThatWasReplacedIsTold(t *testing.T) {
+func TestReplacedOutboxIsDetected(t *testing.T) {
 	needLinux(t)
 	for name, c := range map[string]struct {
 		change func(d outboxDir) error
@@ -60,7 +60,7 @@ func TestAnOutboxThatWasReplacedIsTold(t *testing.T) {
 	}
 }
 
-func TestTheLinkToAnOutboxMayBeSwitched(t *testing.T) {
+func TestRetargetedSymlinkCountsAsMove(t *testing.T) {
 	needLinux(t)
 	d := newOutboxDir(t)
 	d.mkdir("1")
@@ -79,7 +79,7 @@ func TestTheLinkToAnOutboxMayBeSwitched(t *testing.T) {
 	}
 }
 
-func TestAnOutboxIsKnownWhereverItIs(t *testing.T) {
+func TestMovedOutboxIsRecognized(t *testing.T) {
 	needLinux(t)
 	d := newOutboxDir(t)
 	d.mkdir("out")
@@ -121,7 +121,7 @@ func TestFilesInRemovedQueuesAreCounted(t *testing.T) {
 
 // A job that removes old files takes the id of an outbox for one. Files that wait are still known
 // after a restart.
-func TestTheIDOfAnOutboxIsPutBack(t *testing.T) {
+func TestRemovedSpoolIDFileIsRestored(t *testing.T) {
 	d := newOutboxDir(t)
 	o := d.mustOpen()
 	d.write("a", "1")

@@ -42,7 +42,7 @@ func TestMovedFilesHaveHigherIDs(t *testing.T) {
 	want(t, "queues that nobody needs", d.names(".relay", "queues"), []string(nil))
 }
 
-func TestQueuesHaveTheNamesOfClustersAndCollectors(t *testing.T) {
+func TestInvalidQueueNamesAreRejected(t *testing.T) {
 	o := newOutboxDir(t).mustOpen()
 	for _, name := range []string{"", "x", "@x", "..", "../c@x", "c@a/b", "c@.x", "c@ü", "c@a b", "c@x@y"} {
 		if _, err := o.Queue(name); !errors.Is(err, ErrQueueName) {
@@ -51,7 +51,7 @@ func TestQueuesHaveTheNamesOfClustersAndCollectors(t *testing.T) {
 	}
 }
 
-func TestReturnedFilesKeepTheirPlaces(t *testing.T) {
+func TestReturnedFilesKeepTheirPositions(t *testing.T) {
 	d := newOutboxDir(t)
 	o := d.mustOpen(mode(intake.Rename))
 	for _, name := range []string{"a", "b", "c"} {
@@ -78,7 +78,7 @@ func TestReturnedFilesKeepTheirPlaces(t *testing.T) {
 	want(t, "order", order, "abc")
 }
 
-func TestUnpackGivesTheNamesBack(t *testing.T) {
+func TestUnpackRestoresNames(t *testing.T) {
 	d := newOutboxDir(t)
 	d.write("a.tar.gz", "1")
 	o := d.mustOpen()

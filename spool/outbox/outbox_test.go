@@ -14,7 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-func TestAFileGoesFromOutboxToFinished(t *testing.T) {
+func TestFileIsClaimedReadAndFinished(t *testing.T) {
 	d := newOutboxDir(t)
 	d.write("a.json", "hello")
 	o := d.mustOpen()
@@ -35,7 +35,7 @@ func TestAFileGoesFromOutboxToFinished(t *testing.T) {
 	}
 }
 
-func TestNamesAndBytesArriveAsTheyWere(t *testing.T) {
+func TestNamesAndContentArePreserved(t *testing.T) {
 	d := newOutboxDir(t)
 	names := []string{"with space", `quo"te's`, "ünïcode-Ω-文", "trailing.", "-dash", "a;b|c&d", "percent%2f", "empty", strings.Repeat("n", 200)}
 	texts := map[string]string{}
@@ -55,7 +55,7 @@ func TestNamesAndBytesArriveAsTheyWere(t *testing.T) {
 	}
 }
 
-func TestSpoolIDStaysAndEpochsDoNot(t *testing.T) {
+func TestReopenKeepsSpoolIDAndChangesEpoch(t *testing.T) {
 	d := newOutboxDir(t)
 	d.write("a", "1")
 	o := d.mustOpen()
@@ -76,7 +76,7 @@ func TestSpoolIDStaysAndEpochsDoNot(t *testing.T) {
 	}
 }
 
-func TestAClonedOutboxDrawsNewIDs(t *testing.T) {
+func TestClonedOutboxAllocatesDifferentIDs(t *testing.T) {
 	d := newOutboxDir(t)
 	d.write("a", "1")
 	o := d.mustOpen()
@@ -107,7 +107,7 @@ func TestOneProcessPerOutbox(t *testing.T) {
 	d.mustOpen()
 }
 
-func TestOpenRefuses(t *testing.T) {
+func TestOpenRejectsUnusableOutbox(t *testing.T) {
 	elsewhere := t.TempDir()
 	type setUp func(*testing.T, outboxDir)
 	link := func(elem ...string) setUp {
@@ -163,7 +163,7 @@ func TestOpenRefuses(t *testing.T) {
 }
 
 // Whoever can write to .relay could otherwise have our files moved elsewhere.
-func TestALinkIsNoQueue(t *testing.T) {
+func TestOpenRejectsSymlinkAsQueue(t *testing.T) {
 	d, elsewhere := newOutboxDir(t), t.TempDir()
 	d.mkdir(".relay", "queues")
 	if err := os.Symlink(elsewhere, d.join(".relay", "queues", testQueue)); err != nil {
@@ -177,7 +177,7 @@ func TestALinkIsNoQueue(t *testing.T) {
 	}
 }
 
-func TestADamagedSpoolIDWithoutFilesIsReplaced(t *testing.T) {
+func TestDamagedSpoolIDOfEmptyOutboxIsReplaced(t *testing.T) {
 	d := newOutboxDir(t)
 	d.mkdir(".relay")
 	d.write(filepath.Join(".relay", "spool-id"), "")
@@ -186,7 +186,7 @@ func TestADamagedSpoolIDWithoutFilesIsReplaced(t *testing.T) {
 	}
 }
 
-func TestOpenMakesItsDirectoriesForTheOwnerAndGroup(t *testing.T) {
+func TestRelayDirectoryIsNotWorldAccessible(t *testing.T) {
 	d := newOutboxDir(t)
 	d.mustOpen()
 	fi, err := os.Stat(d.join(".relay"))
@@ -245,7 +245,7 @@ func TestStatsAfterAReopen(t *testing.T) {
 	want(t, "claimed after a reopen", o.Stats().Claimed, 50)
 }
 
-func TestCloseEndsEverything(t *testing.T) {
+func TestCloseStopsGoroutinesAndRejectsCalls(t *testing.T) {
 	before := goleak.IgnoreCurrent()
 	d := newOutboxDir(t)
 	d.write("a", "1")

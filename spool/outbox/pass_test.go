@@ -10,7 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-func TestABusyProducerDoesNotStarveWhatLiesThere(t *testing.T) {
+func TestBusyProducerDoesNotStarveOlderFiles(t *testing.T) {
 	needLinux(t)
 	d := newOutboxDir(t)
 	for i := range 40 {
@@ -33,7 +33,7 @@ func TestABusyProducerDoesNotStarveWhatLiesThere(t *testing.T) {
 	}
 }
 
-func TestALongQueueIsPickedInChunks(t *testing.T) {
+func TestLargeBacklogIsPickedInBatches(t *testing.T) {
 	const files = 20_000
 	d := newOutboxDir(t)
 	for i := range files {
@@ -70,7 +70,7 @@ func TestALongQueueIsPickedInChunks(t *testing.T) {
 }
 
 // A pass comes upon files that were renamed in while it reads. They need not come to rest.
-func TestAPassLeavesNewFilesToTheirEvents(t *testing.T) {
+func TestPassSkipsFilesWithPendingEvents(t *testing.T) {
 	needLinux(t)
 	d := newOutboxDir(t)
 	o := d.mustOpen(watched, func(c *Config) { c.Grace = time.Hour })

@@ -17,7 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-func TestOpenRefusesAnOutboxThatFilesCantLeave(t *testing.T) {
+func TestOpenRejectsCrossDeviceRelayDirectory(t *testing.T) {
 	for _, name := range []string{queuesName, sharedName, deadName, doneName} {
 		d := newOutboxDir(t)
 		if _, err := d.open(func(c *Config) { c.OpenDir = disktest.WithMounts(name) }); !errors.Is(err, spool.ErrUnsafe) {
@@ -39,7 +39,7 @@ func TestOpenRefusesAnOutboxThatFilesCantLeave(t *testing.T) {
 	}
 }
 
-func TestAFileThatCantBeMovedStopsNoOther(t *testing.T) {
+func TestUnmovableFileDoesNotBlockOthers(t *testing.T) {
 	for _, c := range []struct {
 		err      error
 		rejected bool
@@ -178,7 +178,7 @@ func TestDoneFilesSurviveAFailureOfEachStep(t *testing.T) {
 	}
 }
 
-func TestTooManyOpenFilesAreNoMatterOfRights(t *testing.T) {
+func TestDescriptorExhaustionHasItsOwnRemedy(t *testing.T) {
 	reason := intake.Unreadable + disk.ErrWords(&os.PathError{Op: "open", Path: "a", Err: syscall.EMFILE})
 	if got := intake.Remedy(reason, true); got != intake.MoreOpenFiles {
 		t.Errorf("%s: %s", reason, got)

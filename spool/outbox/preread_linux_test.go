@@ -8,7 +8,7 @@ import (
 )
 
 // Pick must not wait for the disk: it looks at one file after the other.
-func TestOnlyWhatIsCachedIsReadWithItsClaim(t *testing.T) {
+func TestOnlyCachedFilesAreReadAhead(t *testing.T) {
 	d := outboxDir{t, t.TempDir()} // on a disk, for the most part
 	d.write("cold", "text")
 	if !isCached(t, d.join("cold")) {

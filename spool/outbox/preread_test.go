@@ -29,7 +29,7 @@ func outboxWithPreread(t *testing.T, queues ...string) (outboxDir, *Outbox, Item
 }
 
 // It is given from memory, but only as long as it lies there as it was.
-func TestASmallFileIsReadWithItsClaim(t *testing.T) {
+func TestSmallFileIsReadAhead(t *testing.T) {
 	d, o, it := outboxWithPreread(t, testQueue)
 	(*it.preread.content.Load())[0] = 'n' // which tells it from the file
 	want(t, "first", mustRead(t, o, it), "next")
@@ -50,7 +50,7 @@ func TestASmallFileIsReadWithItsClaim(t *testing.T) {
 	}
 }
 
-func TestAPrereadOfAChangedFileIsNotGivenOut(t *testing.T) {
+func TestPrereadOfChangedFileIsNotUsed(t *testing.T) {
 	d, o, it := outboxWithPreread(t, testQueue)
 	file := d.join(".relay", "queues", testQueue, it.fileName())
 	if err := os.WriteFile(file, []byte("another text"), 0o600); err != nil {
@@ -61,7 +61,7 @@ func TestAPrereadOfAChangedFileIsNotGivenOut(t *testing.T) {
 	}
 }
 
-func TestEachQueueGetsTheSmallFileFromMemoryOnce(t *testing.T) {
+func TestEachQueueUsesPrereadOnce(t *testing.T) {
 	_, o, it := outboxWithPreread(t, "c@x", "c@y")
 	(*it.preread.content.Load())[0] = 'n'
 	for _, name := range []string{"c@x", "c@y"} {
@@ -71,7 +71,7 @@ func TestEachQueueGetsTheSmallFileFromMemoryOnce(t *testing.T) {
 	want(t, "once more", mustReadIn(t, mustQueue(t, o, "c@x"), it), "text")
 }
 
-func TestOnlyAFewSmallFilesAreReadWithTheirClaims(t *testing.T) {
+func TestReadAheadIsBounded(t *testing.T) {
 	d, o, _ := outboxWithPreread(t, testQueue)
 	d.write("b", strings.Repeat("b", maxPrereadSize+1))
 	o.Rescan()
@@ -87,7 +87,7 @@ func TestOnlyAFewSmallFilesAreReadWithTheirClaims(t *testing.T) {
 }
 
 // What is kept is given up with the file, so that there is room for others.
-func TestRoomOfSmallFilesIsGivenBack(t *testing.T) {
+func TestPrereadMemoryIsReleased(t *testing.T) {
 	for name, leave := range map[string]func(t *testing.T, q *Queue, it Item){
 		"finished":  func(t *testing.T, q *Queue, it Item) { mustFinishIn(t, q, it) },
 		"set aside": func(t *testing.T, q *Queue, it Item) { mustSetAside(t, q, Reason{Code: "x"}, it) },

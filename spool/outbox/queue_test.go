@@ -9,7 +9,7 @@ import (
 
 // Most of a long queue is on disk alone. Each file comes once, and before a restart
 // as after it they come in the order of their claims.
-func TestALongQueueIsHandedOutInOrder(t *testing.T) {
+func TestLongQueueIsDequeuedInOrder(t *testing.T) {
 	const files = 300
 	limits := defaultLimits
 	limits.Names, limits.Items, limits.Chunk = 16, 4, 8
@@ -54,7 +54,7 @@ func TestALongQueueIsHandedOutInOrder(t *testing.T) {
 	}
 }
 
-func TestAWaitingFileSignalsItsQueue(t *testing.T) {
+func TestClaimedFileWakesItsQueue(t *testing.T) {
 	d := newOutboxDir(t)
 	o := d.mustOpen(mode(intake.Rename))
 	q := mustQueue(t, o, testQueue)

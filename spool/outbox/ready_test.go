@@ -12,7 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-func TestQuietWaitsOnItsOwnClock(t *testing.T) {
+func TestQuietSettleTimeIgnoresFileTimes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newOutboxDir(t)
 		d.write("a", "1")
@@ -40,7 +40,7 @@ func TestQuietWaitsOnItsOwnClock(t *testing.T) {
 	})
 }
 
-func TestAnIdleOutboxHasNoTimer(t *testing.T) {
+func TestIdleOutboxHasNoTimer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newOutboxDir(t)
 		d.write("a", "1")
@@ -67,7 +67,7 @@ func TestAnIdleOutboxHasNoTimer(t *testing.T) {
 	})
 }
 
-func TestWithoutLeasesAutoWaitsForQuietAndSaysSo(t *testing.T) {
+func TestWithoutLeasesAutoWaitsLongerAndReportsFallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newOutboxDir(t)
 		d.write("a", "1")
@@ -87,7 +87,7 @@ func TestWithoutLeasesAutoWaitsForQuietAndSaysSo(t *testing.T) {
 	})
 }
 
-func TestAutoStartsAgainWhenTheFileGrows(t *testing.T) {
+func TestAutoRestartsSettleTimeWhenFileGrows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newOutboxDir(t)
 		d.write("a", "1")
@@ -135,7 +135,7 @@ func TestHardLinkedFileIsDeliveredAndItsOtherNameStays(t *testing.T) {
 	}
 }
 
-func TestAutoLeavesAClosedFileForTheSettleTime(t *testing.T) {
+func TestAutoWaitsForSettleTimeAfterClose(t *testing.T) {
 	needLinux(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := newOutboxDir(t)
@@ -153,7 +153,7 @@ func TestAutoLeavesAClosedFileForTheSettleTime(t *testing.T) {
 	})
 }
 
-func TestAutoWaitsAWhileAfterTheLastWrite(t *testing.T) {
+func TestAutoWaitsAfterLastWrite(t *testing.T) {
 	needLinux(t)
 	d := newOutboxDir(t)
 	o := d.mustOpen(watched, func(c *Config) { c.Grace, c.Settle = time.Hour, time.Hour })
@@ -162,7 +162,7 @@ func TestAutoWaitsAWhileAfterTheLastWrite(t *testing.T) {
 	mustStay(t, o, "a", intake.Settling)
 }
 
-func TestRenameModeTakesWhatItSees(t *testing.T) {
+func TestRenameModeDoesNotWaitForWriter(t *testing.T) {
 	d := newOutboxDir(t)
 	f := d.openForWriting("a", os.O_CREATE)
 	appendTo(t, f, "1")
@@ -174,7 +174,7 @@ func TestRenameModeTakesWhatItSees(t *testing.T) {
 	}
 }
 
-func TestWhatAWriterThatDiedLeftIsNeverTaken(t *testing.T) {
+func TestPartialFileOfDeadWriterIsNotClaimed(t *testing.T) {
 	for _, c := range []struct {
 		mode intake.Readiness
 		name string
@@ -194,7 +194,7 @@ func TestWhatAWriterThatDiedLeftIsNeverTaken(t *testing.T) {
 	}
 }
 
-func TestAWatchedFileIsFoundWithoutAPass(t *testing.T) {
+func TestEventsFindFilesWithoutPass(t *testing.T) {
 	needLinux(t)
 	d := newOutboxDir(t)
 	o := d.mustOpen(watched)

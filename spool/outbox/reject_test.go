@@ -8,7 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-func TestRefusedFilesStayWithAReason(t *testing.T) {
+func TestRejectedFilesStayWithReason(t *testing.T) {
 	needLinux(t)
 	d := newOutboxDir(t)
 	d.write("good", "1")
@@ -75,7 +75,7 @@ func TestRefusedFilesStayWithAReason(t *testing.T) {
 	}
 }
 
-func TestAReasonGoesWithItsFile(t *testing.T) {
+func TestReasonIsDroppedWhenFileIsRemoved(t *testing.T) {
 	d := newOutboxDir(t)
 	d.write("a", "1")
 	o := d.mustOpen(mode(intake.Rename))
@@ -96,7 +96,7 @@ func TestAReasonGoesWithItsFile(t *testing.T) {
 	}
 }
 
-func TestAPassOverRefusedFilesGoesOnBitByBit(t *testing.T) {
+func TestPassOverUnroutedFilesIsIncremental(t *testing.T) {
 	d := newOutboxDir(t)
 	for i := range 300 {
 		d.write("f"+string(rune('A'+i%26))+strings.Repeat("x", i/26), "")

@@ -13,7 +13,7 @@ import (
 
 // A disk that was full before the first claim: what a claim makes takes the room of what was
 // removed before, and there is nothing to remove but the reserve.
-func TestTheFirstClaimsOfAFullDiskTakeTheReserve(t *testing.T) {
+func TestFirstClaimsOnFullDiskUseReserve(t *testing.T) {
 	d, sim := newOutboxDir(t), disktest.New(t)
 	o := d.mustOpen(mode(intake.Rename), withDisk(sim))
 	free := 0

@@ -147,7 +147,7 @@ func forEachFault(t *testing.T, stride int, setUp func(t *testing.T) *simulation
 	}
 }
 
-func TestEveryFileArrivesOnceWhateverStepOfTheDiskFails(t *testing.T) {
+func TestFilesArriveOnceAfterAnyDiskFault(t *testing.T) {
 	for seed := range 4 {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			forEachFault(t, defaultStride, func(t *testing.T) *simulation {
@@ -160,7 +160,7 @@ func TestEveryFileArrivesOnceWhateverStepOfTheDiskFails(t *testing.T) {
 }
 
 // A file that somebody writes to at the moment of its claim goes back under its name.
-func TestFilesThatAreWrittenToArriveOnceWhateverStepOfTheDiskFails(t *testing.T) {
+func TestFilesWrittenDuringClaimArriveOnceAfterAnyDiskFault(t *testing.T) {
 	forEachFault(t, 1, func(t *testing.T) *simulation {
 		m := newSimulation(t, 0)
 		m.writeBusyFiles()
@@ -168,7 +168,7 @@ func TestFilesThatAreWrittenToArriveOnceWhateverStepOfTheDiskFails(t *testing.T)
 	})
 }
 
-func TestClaimsOfVersion1ArriveOnceWhateverStepOfTheDiskFails(t *testing.T) {
+func TestV1ClaimsArriveOnceAfterAnyDiskFault(t *testing.T) {
 	for seed := range 2 {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			forEachFault(t, defaultStride, func(t *testing.T) *simulation {
@@ -198,7 +198,7 @@ func (d noSymlinkDir) Sub(name string, create bool) (disk.Dir, error) {
 	return noSymlinkDir{sub}, nil
 }
 
-func TestWithoutSymbolicLinksEveryFileArrivesOnceWhateverStepOfTheDiskFails(t *testing.T) {
+func TestFilesArriveOnceWithoutSymlinksAfterAnyDiskFault(t *testing.T) {
 	for seed := range 2 {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			forEachFault(t, defaultStride, func(t *testing.T) *simulation {
@@ -216,7 +216,7 @@ func TestWithoutSymbolicLinksEveryFileArrivesOnceWhateverStepOfTheDiskFails(t *t
 }
 
 // A second fault strikes while the first one is being got over.
-func TestEveryFileArrivesOnceWhenAFaultFollowsAnother(t *testing.T) {
+func TestFilesArriveOnceAfterConsecutiveFaults(t *testing.T) {
 	runs := 250 / strideFactor
 	if isFullRun() {
 		runs = 20000

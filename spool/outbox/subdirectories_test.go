@@ -33,7 +33,7 @@ func (d outboxDir) tree() (files []string) {
 	return files
 }
 
-func TestAFileFromBelowKeepsItsPathInItsQueue(t *testing.T) {
+func TestQueuedFileKeepsItsSubdirectoryPath(t *testing.T) {
 	t.Parallel()
 	d := newOutboxDir(t)
 	d.mkdir("2026", "12")
@@ -66,7 +66,7 @@ func TestAFileFromBelowKeepsItsPathInItsQueue(t *testing.T) {
 	}
 }
 
-func TestFilesFromBelowAreSetAsideAndRetried(t *testing.T) {
+func TestSubdirectoryFileIsDeadLetteredAndRetried(t *testing.T) {
 	t.Parallel()
 	d := newOutboxDir(t)
 	d.mkdir("sub")
@@ -125,7 +125,7 @@ func TestUnpackPutsFilesBackIntoTheirDirectories(t *testing.T) {
 	}
 }
 
-func TestAFileThatIsWrittenToGoesBackIntoItsDirectory(t *testing.T) {
+func TestFileWithWriterIsPutBackInItsSubdirectory(t *testing.T) {
 	needLinux(t)
 	t.Parallel()
 	d := newOutboxDir(t)
@@ -145,7 +145,7 @@ func TestAFileThatIsWrittenToGoesBackIntoItsDirectory(t *testing.T) {
 	}
 }
 
-func TestTheArchiveHasTheDirectories(t *testing.T) {
+func TestArchiveKeepsSubdirectories(t *testing.T) {
 	t.Parallel()
 	d, archive := newOutboxDir(t), outboxDir{t, disktest.MemDir(t)}
 	d.mkdir("sub")
@@ -167,7 +167,7 @@ func TestTheArchiveHasTheDirectories(t *testing.T) {
 }
 
 // After a crash, the directory of a file whose .done file was taken may be a file.
-func TestADoneFileOfADirectoryThatIsNoneHoldsUpNothing(t *testing.T) {
+func TestDoneRecordIsDroppedIfItsDirectoryBecameAFile(t *testing.T) {
 	t.Parallel()
 	d := newOutboxDir(t)
 	mustClose(t, d.mustOpen(mode(intake.DoneFile), withSubdirectories))

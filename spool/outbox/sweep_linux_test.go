@@ -73,7 +73,7 @@ func (d outboxDir) addNewerFile(name string) (ctime time.Time) {
 	return ctime
 }
 
-func TestAnArchiveLosesWhatCameLongAgo(t *testing.T) {
+func TestSweepRemovesOldArchivedFiles(t *testing.T) {
 	o, sent := newArchive(t, "a", "b", ".hidden", "stubborn")
 	sent.mkdir("dir", "a")
 	if err := os.Symlink("b", sent.join("link")); err != nil {
@@ -95,7 +95,7 @@ func TestAnArchiveLosesWhatCameLongAgo(t *testing.T) {
 }
 
 // With subdirectories the archive has them, too. One that became a spool keeps what it has.
-func TestASweepGoesThroughDirectories(t *testing.T) {
+func TestSweepCoversSubdirectories(t *testing.T) {
 	d, sent := newOutboxDir(t), newOutboxDir(t)
 	for _, dir := range []string{"2026/12", "spool/.relay", "spool/sub", ".git"} {
 		sent.mkdir(dir)
@@ -111,7 +111,7 @@ func TestASweepGoesThroughDirectories(t *testing.T) {
 	want(t, "left", sent.tree(), []string{".git/config", "2026/12/new", "spool/sub/undelivered"})
 }
 
-func TestASweepEndsWithItsOutbox(t *testing.T) {
+func TestSweepStopsOnCancelAndClose(t *testing.T) {
 	o, sent := newArchive(t)
 	for i := range 2 * sweepNames {
 		sent.write(fmt.Sprint(i), "")
@@ -128,7 +128,7 @@ func TestASweepEndsWithItsOutbox(t *testing.T) {
 	}
 }
 
-func TestNoSpoolIsSwept(t *testing.T) {
+func TestSweepSkipsOutboxOrInbox(t *testing.T) {
 	o, sent := newArchive(t, "undelivered")
 	before := sent.addNewerFile("new")
 	sent.mkdir(".relay")
@@ -153,7 +153,7 @@ func (d fixedCTimeDir) Stat(name string) (disk.Stat, error) {
 	return st, err
 }
 
-func TestNothingIsRemovedWhereRenamesAreNotNoted(t *testing.T) {
+func TestSweepRemovesNothingIfRenameKeepsCTime(t *testing.T) {
 	d, sent := newOutboxDir(t), newOutboxDir(t)
 	sent.write("a", "it came a moment ago")
 	o := d.mustOpen(func(c *Config) {
@@ -169,7 +169,7 @@ func TestNothingIsRemovedWhereRenamesAreNotNoted(t *testing.T) {
 }
 
 // Whoever may write beside an archive can't have the node remove files elsewhere.
-func TestThreatASweepFollowsNoNewLink(t *testing.T) {
+func TestThreatSweepDoesNotFollowNewSymlink(t *testing.T) {
 	o, sent := newArchive(t)
 	other := newOutboxDir(t)
 	other.write("precious", "")

@@ -7,7 +7,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-func TestTheNameOfAnUnfinishedUploadWaitsForTheRename(t *testing.T) {
+func TestTemporaryNameWaitsForRename(t *testing.T) {
 	for _, ending := range []string{"~", ".tmp", ".TMP", ".part", ".Partial", ".filepart", ".crdownload", "._COPYING_", ".lftp"} {
 		for _, m := range []intake.Readiness{intake.Auto, intake.Quiet, intake.Rename} {
 			d := newOutboxDir(t)
@@ -27,7 +27,7 @@ func TestTheNameOfAnUnfinishedUploadWaitsForTheRename(t *testing.T) {
 	}
 }
 
-func TestARealNameThatLooksUnfinishedIsTaken(t *testing.T) {
+func TestFinalNameThatLooksTemporaryIsClaimed(t *testing.T) {
 	final := func(intake.File) intake.File { v := routeTo(testQueue); v.Final = true; return v }
 	d := newOutboxDir(t)
 	o := d.mustOpen()
@@ -50,7 +50,7 @@ func TestARealNameThatLooksUnfinishedIsTaken(t *testing.T) {
 	mustPick(t, o, 1)
 }
 
-func TestANameThatWasRenamedIsSoonNotCountedAnyMore(t *testing.T) {
+func TestTemporaryNameLeavesStatsAfterRename(t *testing.T) {
 	needLinux(t)
 	d := newOutboxDir(t)
 	o := d.mustOpen(watched)

@@ -15,7 +15,7 @@ func isSettled(q *Queue, it Item) bool {
 	})
 }
 
-func TestMarksNeverPassAPendingFile(t *testing.T) {
+func TestWatermarksNeverPassPendingFile(t *testing.T) {
 	d := newOutboxDir(t)
 	o := d.mustOpen(mode(intake.Rename))
 	queues := map[string]string{"a": "c@x", "b": "c@x", "c": "c@x", "d": "c@y"}
@@ -53,7 +53,7 @@ func TestMarksNeverPassAPendingFile(t *testing.T) {
 }
 
 // What is over stays unsaid then: the receiver remembers longer.
-func TestAnEpochThatTheFileForgotHasNoMark(t *testing.T) {
+func TestUnrecordedEpochHasNoWatermark(t *testing.T) {
 	d := newOutboxDir(t)
 	d.write("a", "1")
 	d.write("b", "1")
@@ -76,7 +76,7 @@ func TestAnEpochThatTheFileForgotHasNoMark(t *testing.T) {
 	}
 }
 
-func TestEarlierMarksAreToldOnlyWhenAsked(t *testing.T) {
+func TestEarlierWatermarksAreReturnedOnlyOnRequest(t *testing.T) {
 	d := newOutboxDir(t)
 	d.write("a", "1")
 	o := d.mustOpen()

@@ -69,7 +69,7 @@ func TestAutoWaitsForTheWriterOfARenamedFile(t *testing.T) {
 	want(t, "claimed", o.Stats().Claimed, 1)
 }
 
-func TestAFileWithAWriterIsGivenBack(t *testing.T) {
+func TestFileWithWriterIsPutBack(t *testing.T) {
 	needLinux(t)
 	for _, queues := range [][]string{{testQueue}, {testQueue, "c@y"}} {
 		d := newOutboxDir(t)
@@ -111,7 +111,7 @@ func TestAFileWithAWriterIsGivenBack(t *testing.T) {
 	}
 }
 
-func TestAFileThatIsGivenBackIsNotClaimedForThatEvent(t *testing.T) {
+func TestPutBackEventDoesNotCauseAnotherClaim(t *testing.T) {
 	needLinux(t)
 	d := newOutboxDir(t)
 	o := d.mustOpen(watched, func(c *Config) { c.Grace, c.Settle = time.Hour, time.Hour })
@@ -178,7 +178,7 @@ func mustNotFinish(t *testing.T, o *Outbox, it Item, want error) {
 	}
 }
 
-func TestFinishOfAFileThatWasAloneNoticesAChange(t *testing.T) {
+func TestFinishDetectsChangeOfExclusiveFile(t *testing.T) {
 	d := newOutboxDir(t)
 	o, it := pickExclusive(t, d, admitAll)
 	if !it.exclusive {
@@ -199,7 +199,7 @@ func TestFinishOfAFileThatWasAloneNoticesAChange(t *testing.T) {
 
 // A second name that was made just before the claim can be opened for writing
 // at any time, so the lease is asked for again.
-func TestFinishOfAFileWithAnotherNameLooksForAWriter(t *testing.T) {
+func TestFinishChecksHardLinkedFileForWriter(t *testing.T) {
 	d := newOutboxDir(t)
 	other := d.join(".other")
 	o, it := pickExclusive(t, d, func(c intake.File) intake.File {
@@ -216,7 +216,7 @@ func TestFinishOfAFileWithAnotherNameLooksForAWriter(t *testing.T) {
 
 // What an earlier run left in a queue is looked at like a new claim: if nobody writes to it
 // then, nobody will by the name that it had in the outbox.
-func TestAFileOfAnEarlierRunIsAloneToo(t *testing.T) {
+func TestFileOfEarlierRunIsExclusive(t *testing.T) {
 	d := newOutboxDir(t)
 	o, _ := pickExclusive(t, d, admitAll)
 	mustClose(t, o)

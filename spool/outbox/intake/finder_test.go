@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestAFindIsFullThoughThePassFindsNothing(t *testing.T) {
+func TestFindUsesCapacityThatThePassLeaves(t *testing.T) {
 	var names []string
 	for i := range 16 {
 		names = append(names, fmt.Sprint("f", i))
@@ -27,7 +27,7 @@ func TestAFindIsFullThoughThePassFindsNothing(t *testing.T) {
 	}
 }
 
-func TestAFileThatNeverRestsIsLeftForLater(t *testing.T) {
+func TestFileThatNeverSettlesDoesNotBlockThePass(t *testing.T) {
 	bounds := DefaultBounds
 	bounds.Observe = 1
 	f, _ := newFinder(t, Config{Ready: Quiet, Settle: time.Hour, Bounds: bounds}, "a", "b")
@@ -44,7 +44,7 @@ func TestAFileThatNeverRestsIsLeftForLater(t *testing.T) {
 	}
 }
 
-func TestAFileThatIsNotRenamedIsStuckAfterTenMinutes(t *testing.T) {
+func TestTemporaryNameIsStuckAfterTenMinutes(t *testing.T) {
 	f, _ := newFinder(t, Config{}, "a.part")
 	find(t, f)
 	changed := f.Stats().Oldest
@@ -56,7 +56,7 @@ func TestAFileThatIsNotRenamedIsStuckAfterTenMinutes(t *testing.T) {
 	}
 }
 
-func TestAReasonOutlivesTheNextPass(t *testing.T) {
+func TestReasonOfUnchangedFileSurvivesNextPass(t *testing.T) {
 	rs := newReasonRecords(8)
 	at := time.Now()
 	rs.put("a", reason{Unreadable, true}, at, false)
@@ -72,7 +72,7 @@ func TestAReasonOutlivesTheNextPass(t *testing.T) {
 	}
 }
 
-func TestTheQueueOfEventsKeepsTheLastOneAndTheOrder(t *testing.T) {
+func TestEventQueueKeepsOrderAndLastEventPerName(t *testing.T) {
 	q := eventQueue{max: 3, moved: map[string]bool{}}
 	for _, e := range []struct {
 		name          string
@@ -103,7 +103,7 @@ func TestTheQueueOfEventsKeepsTheLastOneAndTheOrder(t *testing.T) {
 }
 
 // A file that was renamed in may have been written to since, which a lost event would have told.
-func TestWhatEventsToldIsNotBelievedAfterSomeWereLost(t *testing.T) {
+func TestRenameEventsAreDistrustedAfterOverflow(t *testing.T) {
 	needLinux(t)
 	f, dir := newFinder(t, Config{Watch: true, Grace: time.Hour})
 	find(t, f)
@@ -123,7 +123,7 @@ func TestWhatEventsToldIsNotBelievedAfterSomeWereLost(t *testing.T) {
 	}
 }
 
-func TestEventsOverflowingOurQueueLeadToAPass(t *testing.T) {
+func TestEventQueueOverflowStartsPass(t *testing.T) {
 	needLinux(t)
 	bounds := DefaultBounds
 	bounds.Events = 4
@@ -145,7 +145,7 @@ func TestEventsOverflowingOurQueueLeadToAPass(t *testing.T) {
 }
 
 // The event of a file that was put back is no news, so a pass may not leave the file to it.
-func TestAPassFindsAFileThatWasPutBackWhenThereWasNoRoom(t *testing.T) {
+func TestPassFindsFilePutBackWhileObservedSetWasFull(t *testing.T) {
 	needLinux(t)
 	bounds := DefaultBounds
 	bounds.Observe = 1

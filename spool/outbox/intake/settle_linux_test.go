@@ -95,7 +95,7 @@ func TestWithoutLeasesAFileWaitsForItsCloseEvent(t *testing.T) {
 	}
 }
 
-func TestWithoutEvidenceAFileWaitsMuchLonger(t *testing.T) {
+func TestFileWithUnknownWritersWaitsForSettleUnseen(t *testing.T) {
 	for name, begin := range map[string]func(t *testing.T) *Finder{
 		"older than the watch": func(t *testing.T) *Finder {
 			f, _ := leaselessFinder(t, disk.FileSystem{}, "a")
@@ -151,7 +151,7 @@ func TestWithoutEvidenceAFileWaitsMuchLonger(t *testing.T) {
 	}
 }
 
-func TestWithoutLeasesARenamedFileLeavesAtOnce(t *testing.T) {
+func TestWithoutLeasesRenamedFileIsReadyAtOnce(t *testing.T) {
 	f, dir := leaselessFinder(t, disk.FileSystem{})
 	write(t, dir, ".making")
 	rename(t, dir, ".making", "renamed")

@@ -34,7 +34,7 @@ func await(t *testing.T, f *Finder, n int) (names []string) {
 	}
 }
 
-func TestFilesAreFoundBelow(t *testing.T) {
+func TestFilesAreFoundInSubdirectories(t *testing.T) {
 	f, dir := newFinder(t, Config{Subdirectories: true, Ready: Rename}, "top")
 	mkdir(t, dir, "2026", "12")
 	mkdir(t, dir, "2026", ".hidden")
@@ -88,7 +88,7 @@ func TestNewDirectoriesAreWatched(t *testing.T) {
 }
 
 // Of very many directories each scan reads some, and the next one goes on.
-func TestAScanOfManyDirectoriesIsBounded(t *testing.T) {
+func TestScanOfManyDirectoriesIsBounded(t *testing.T) {
 	bounds := DefaultBounds
 	bounds.Dirs, bounds.Watched = 10, 5
 	f, dir := newFinder(t, Config{Subdirectories: true, Watch: true, Ready: Rename, Bounds: bounds})
@@ -120,7 +120,7 @@ func TestAScanOfManyDirectoriesIsBounded(t *testing.T) {
 	}
 }
 
-func TestTheManualHasTheBoundsOfTrees(t *testing.T) {
+func TestManualStatesSubdirectoryLimits(t *testing.T) {
 	page, err := os.ReadFile("../../../deploy/manual/services.md")
 	if err != nil {
 		t.Fatal(err)

@@ -16,7 +16,7 @@ func rawEvent(mask uint32, name string) []byte {
 	return buf
 }
 
-func TestAnOverflowOfTheSystemsQueueLeadsToAPass(t *testing.T) {
+func TestInotifyOverflowStartsPass(t *testing.T) {
 	f, _ := newFinder(t, Config{Watch: true})
 	find(t, f)
 	buf := append(rawEvent(unix.IN_MOVED_TO, "before"), rawEvent(unix.IN_Q_OVERFLOW, "")...)
@@ -32,7 +32,7 @@ func TestAnOverflowOfTheSystemsQueueLeadsToAPass(t *testing.T) {
 	}
 }
 
-func TestALostWatchIsSaid(t *testing.T) {
+func TestLostWatchIsReported(t *testing.T) {
 	f, _ := newFinder(t, Config{Watch: true})
 	f.watch.apply(rawEvent(unix.IN_IGNORED, ""))
 	if fb := f.Stats().Fallbacks; len(fb) != 1 {
@@ -40,7 +40,7 @@ func TestALostWatchIsSaid(t *testing.T) {
 	}
 }
 
-func TestWithoutAWatchStatsSaySo(t *testing.T) {
+func TestFailedWatchIsReported(t *testing.T) {
 	f, _ := newFinder(t, Config{})
 	f.reportUnwatched(errors.New("no more watches"))
 	if fb := f.Stats().Fallbacks; len(fb) != 1 {
