@@ -18,6 +18,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
@@ -334,9 +335,9 @@ func TestPutBackSyncsOutboxBeforeQueue(t *testing.T) {
 		failed = true
 		return syscall.EIO
 	})
-	disktest.WaitFor(t, "a failed sync", func() (any, bool) {
+	nodetest.Eventually(t, "a failed sync", func() (bool, string) {
 		_, err := o.Pick(t.Context(), 256, admitAll)
-		return err, err != nil
+		return err != nil, "Pick succeeded"
 	})
 	sim.Reset()
 	mustStay(t, o, "a", intake.HasWriter)

@@ -2,13 +2,14 @@ package outbox
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"runtime"
 	"strings"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -101,10 +102,10 @@ func TestPrereadMemoryIsReleased(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			_, o, it := outboxWithPreread(t, testQueue)
 			leave(t, mustQueue(t, o, testQueue), it)
-			disktest.WaitFor(t, "room for others", func() (any, bool) {
+			nodetest.Eventually(t, "the read-ahead memory to be released", func() (bool, string) {
 				runtime.GC()
 				n := o.counts.preread.Load()
-				return n, n == 0
+				return n == 0, fmt.Sprint(n, " bytes")
 			})
 		})
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
@@ -87,11 +88,11 @@ func TestArchiveOnAShareHasEachFileOnceAfterAnyCrash(t *testing.T) {
 func TestArchiveOnAShareIsSwept(t *testing.T) {
 	d, archive := newOutboxDir(t), newOutboxDir(t)
 	archive.write("a", "old")
-	disktest.WaitFor(t, "the clock of the disk", func() (any, bool) {
+	nodetest.Eventually(t, "the file system clock to advance", func() (bool, string) {
 		archive.write(".clock", "x")
 		a, _ := os.Stat(archive.join("a"))
 		clock, _ := os.Stat(archive.join(".clock"))
-		return clock.ModTime(), clock.ModTime().After(a.ModTime())
+		return clock.ModTime().After(a.ModTime()), clock.ModTime().String()
 	})
 	removed, err := d.mustOpen(onShare(disk.Open, archive.path)).SweepArchive(t.Context(), time.Now().Add(time.Hour))
 	want(t, "sweep", fmt.Sprint(removed, err), "1 <nil>")

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
 // newArchive is an outbox with an archive that has old files.
@@ -62,13 +62,13 @@ func (d outboxDir) addNewerFile(name string) (ctime time.Time) {
 	}
 	defer func() { _ = dir.Close() }()
 	var first time.Time // not before those that are there
-	disktest.WaitFor(d.t, "the clock of the disk", func() (any, bool) {
+	nodetest.Eventually(d.t, "the file system clock to advance", func() (bool, string) {
 		d.moveIn(name, "new")
 		st, err := dir.Stat(name)
 		if ctime = st.CTime; first.IsZero() {
 			first = ctime
 		}
-		return err, ctime.After(first)
+		return ctime.After(first), fmt.Sprintf("ctime %v, error %v", ctime, err)
 	})
 	return ctime
 }
