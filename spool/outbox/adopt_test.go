@@ -14,7 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/version1"
 )
 
-// newV1Outbox is an outbox that version 1 left, without any file yet.
+// newV1Outbox creates an empty outbox in the format of version 1.
 func newV1Outbox(t *testing.T) (outboxDir, spool.SpoolID) {
 	t.Helper()
 	d, id := newOutboxDir(t), spool.NewSpoolID()
@@ -37,7 +37,7 @@ func (d outboxDir) writeV1Dead(id spool.ID, name, text string, reason Reason) st
 	return path
 }
 
-// v1Reason is what the reason file of version 1 says.
+// v1Reason returns the content of a reason file of version 1.
 func v1Reason(id spool.ID, name string, reason Reason) any {
 	return struct {
 		version1.Header
@@ -45,7 +45,7 @@ func v1Reason(id spool.ID, name string, reason Reason) any {
 	}{version1.Header{Format: 1, ID: id.String(), Name: name}, reason}
 }
 
-// toPending says where a dead letter of version 1 goes.
+// toPending routes a dead letter of version 1 to the collectors that lack it, or else to testQueue.
 func toPending(c intake.File) intake.File {
 	if len(c.Only) == 0 {
 		return routeTo(testQueue)
@@ -126,11 +126,11 @@ func TestV1RetryWithoutKnownRecipientsFails(t *testing.T) {
 	path := d.writeV1Dead(spool.ID{Spool: spoolID, Epoch: 7, Seq: 1}, "a", "text", Reason{Code: "x", Delivered: []string{"x"}})
 	o := d.mustOpen()
 	if n, err := o.Retry(t.Context(), anyDead, toPending); n != 0 || err == nil {
-		t.Error("retried though everybody has it")
+		t.Error("retried although all collectors have the file")
 	}
 	d.remove(path + ".json")
 	if n, err := o.Retry(t.Context(), anyDead, toPending); n != 0 || !errors.Is(err, version1.ErrReason) {
-		t.Errorf("%d retried, %v, want ErrObituary", n, err)
+		t.Errorf("%d retried, %v, want ErrReason", n, err)
 	}
 	if ds := mustListDead(t, o); len(ds) != 1 || ds[0].Reason.Reason == "" {
 		t.Errorf("listed as %+v", ds)
@@ -141,7 +141,7 @@ func TestOpenRemovesOrphanedV1Reason(t *testing.T) {
 	d, spoolID := newV1Outbox(t)
 	id := spool.ID{Spool: spoolID, Epoch: 7, Seq: 1}
 	path := d.writeV1Dead(id, "a.json", "text", Reason{Code: "x"})
-	d.rename(path, filepath.Join(".relay", "claimed", id.FileName("a.json"))) // a crash came before it was set aside
+	d.rename(path, filepath.Join(".relay", "claimed", id.FileName("a.json"))) // simulates a crash before the rename into dead/
 	o := d.mustOpen()
 	want(t, "dead", d.names(".relay", "dead"), []string(nil))
 	want(t, "dead", o.Stats().Dead, 0)
@@ -158,7 +158,7 @@ func TestV1ReasonIsDistinguishedFromJSONDeadLetter(t *testing.T) {
 			t.Errorf("%s: %+v", when, ds)
 		}
 	}
-	// A payload that poses as the reason of another file with its own id.
+	// A payload that looks like the reason of another file with the same id.
 	d.write(path, `{"format":1,"id":"`+id.String()+`","name":"a"}`)
 	check("a payload that looks like a reason")
 	d.write(path+".json", "{")
@@ -171,7 +171,7 @@ func TestV1ReasonIsDistinguishedFromJSONDeadLetter(t *testing.T) {
 	}
 }
 
-// Collectors that have one of them answer to its old id with the old receipt.
+// A collector that already has such a file recognizes its id and responds with the earlier receipt.
 func TestV1ClaimsKeepTheirIDs(t *testing.T) {
 	d, spoolID := newV1Outbox(t)
 	d.mkdir(".relay", "claimed", "@x")
@@ -212,14 +212,14 @@ func TestV1ClaimsKeepTheirIDs(t *testing.T) {
 		for _, it := range items {
 			got = append(got, it.ID)
 			if !it.Old() || !it.Earlier {
-				t.Errorf("%+v does not say that version 1 may have sent it", it)
+				t.Errorf("%+v is not flagged as a claim of version 1 from an earlier run", it)
 			}
 		}
 		if !slices.Equal(got, ids) {
 			t.Errorf("%s has %v, want %v", q.Name(), got, ids)
 		}
 		if isSettled(q, items[0]) {
-			t.Errorf("marks %v pass a pending file", marksOf(q, true))
+			t.Errorf("the watermarks %v pass a pending file", marksOf(q, true))
 		}
 		mustFinishIn(t, q, items...)
 	}
@@ -229,7 +229,7 @@ func TestV1ClaimsKeepTheirIDs(t *testing.T) {
 	admit = func(intake.File) intake.File { return routeTo("c@y") }
 	adopt(false)
 	if got, err := y.Take(t.Context(), 8); err != nil || len(got) > 0 {
-		t.Errorf("asked again without need: %v, %v", itemNames(got), err)
+		t.Errorf("a waiting claim was routed again without restart: %v, %v", itemNames(got), err)
 	}
 	adopt(true)
 	items, err := y.Take(t.Context(), 8)
@@ -239,6 +239,6 @@ func TestV1ClaimsKeepTheirIDs(t *testing.T) {
 	mustFinishIn(t, y, items...)
 	want(t, "claimed", o.Stats().Claimed, 0)
 	if _, err := os.Stat(d.join(".relay", "old")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("what version 1 left is still there: %v", err)
+		t.Errorf(".relay/old was not removed: %v", err)
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// BenchmarkPickAndFinish takes files of 1 KiB that were renamed in from claim to
-// removal, 256 at a time, for one collector and for several.
+// BenchmarkPickAndFinish measures the claim and removal of 1 KiB files that were renamed into the
+// outbox, in batches of 256, for one to three collectors.
 func BenchmarkPickAndFinish(b *testing.B) {
 	for _, queues := range [][]string{{"c@x"}, {"c@x", "c@y"}, {"c@x", "c@y", "c@z"}} {
 		b.Run(fmt.Sprint("queues=", len(queues)), func(b *testing.B) {
@@ -52,7 +52,7 @@ func pickAndFinish(b *testing.B, o *Outbox, files int, queues []string) {
 }
 
 // BenchmarkOpenWithManyFiles opens an outbox in which 10,000 files wait for a
-// collector, and hands out the first.
+// collector, and dequeues the first file.
 func BenchmarkOpenWithManyFiles(b *testing.B) {
 	const files = 10_000
 	d := outboxDir{b, b.TempDir()}

@@ -15,7 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// outboxWithDeadLetter makes an outbox with one dead letter.
+// outboxWithDeadLetter creates an outbox with one dead letter.
 func outboxWithDeadLetter(t *testing.T, name string, reason Reason) (outboxDir, *Outbox, Item) {
 	t.Helper()
 	d := newOutboxDir(t)
@@ -69,7 +69,7 @@ func TestDeadLettersKeepTheirReason(t *testing.T) {
 				o = d.mustOpen()
 			}
 			if !isSettled(mustQueue(t, o, testQueue), it) {
-				t.Error("its collector must remember it for ever")
+				t.Error("the watermark has not passed the dead letter")
 			}
 			for _, n := range []int{1, 0} {
 				if done, err := o.RemoveDead(t.Context(), anyDead); done != n || err != nil {
@@ -85,18 +85,19 @@ func TestDeadLettersKeepTheirReason(t *testing.T) {
 	}
 }
 
-// Whoever removes the dead letters from before a list removes none that the list could not have.
+// A listing contains every dead letter whose timestamp precedes it. Removing the dead letters up to
+// the time of a listing therefore removes only listed ones.
 func TestListingWaitsForConcurrentSetAside(t *testing.T) {
 	_, o, _ := outboxWithDeadLetter(t, "a", Reason{})
 	if at := mustListDead(t, o)[0].Reason.At; at.IsZero() {
-		t.Error("it has no time")
+		t.Error("the dead letter has no timestamp")
 	}
-	o.setAsideMu.RLock() // as while another is set aside
+	o.setAsideMu.RLock() // simulates a SetAside in progress
 	listed := make(chan error)
 	go func() { listed <- o.EachDead(t.Context(), func(Dead) error { return nil }) }()
 	select {
 	case err := <-listed:
-		t.Fatalf("the list did not wait: %v", err)
+		t.Fatalf("the listing did not wait for SetAside: %v", err)
 	case <-time.After(50 * time.Millisecond):
 	}
 	o.setAsideMu.RUnlock()
@@ -105,7 +106,7 @@ func TestListingWaitsForConcurrentSetAside(t *testing.T) {
 	}
 }
 
-// A dead letter that others have is not counted among the files that wait.
+// A shared file that remains only as a dead letter does not count as claimed.
 func TestSharedDeadLetterIsNotCountedAsClaimed(t *testing.T) {
 	d := newOutboxDir(t)
 	d.write("a", "a")
@@ -119,7 +120,6 @@ func TestSharedDeadLetterIsNotCountedAsClaimed(t *testing.T) {
 	}
 }
 
-// Whoever is told that nothing was done for want of time still holds the file.
 func TestSetAsideWithCanceledContextReturnsItems(t *testing.T) {
 	d := newOutboxDir(t)
 	d.write("a", "a")
@@ -163,7 +163,7 @@ func TestRetryReturnsFileToItsQueue(t *testing.T) {
 		t.Errorf("retried as %+v", again)
 	}
 	if again.Since.Before(it.Since) {
-		t.Error("it would be given up for its age at once")
+		t.Error("the retry did not reset the file's age, so it would be dead-lettered again")
 	}
 	want(t, "dead after the retry", d.names(".relay", "dead", testQueue), []string(nil))
 	want(t, "dead", o.Stats().Dead, 0)
@@ -207,13 +207,13 @@ func TestMissingReasonFileIsReported(t *testing.T) {
 	if ds := mustListDead(t, o); len(ds) != 1 || ds[0].Reason.Reason == "" {
 		t.Errorf("listed as %+v", ds)
 	}
-	mustRetry(t, o, 1) // the queue says whom it is for
+	mustRetry(t, o, 1) // the directory identifies the recipient
 }
 
 func TestOpenRemovesOrphanedReason(t *testing.T) {
 	d, o, it := outboxWithDeadLetter(t, "a.json", Reason{Code: "x"})
 	mustClose(t, o)
-	// As a crash between B1 and B2 leaves it.
+	// Simulate a crash between B1 and B2.
 	d.mkdir(".relay", "queues", testQueue)
 	d.rename(filepath.Join(".relay", "dead", testQueue, it.fileName()), filepath.Join(".relay", "queues", testQueue, it.fileName()))
 	o = d.mustOpen()

@@ -33,8 +33,8 @@ func TestDoneFileIsFoundByEvent(t *testing.T) {
 	mustPick(t, o, 1)
 }
 
-// A crash between the claim and the removal of its .done file must neither let the
-// next file of that name go out half-written nor hold it back for ever.
+// A crash between the claim and the removal of its .done file must not cause the next file of
+// that name to be sent half-written or to wait forever.
 func TestDoneFilesAfterACrash(t *testing.T) {
 	for _, queues := range [][]string{{testQueue}, {testQueue, "c@y"}} {
 		d := newOutboxDir(t)
@@ -47,7 +47,7 @@ func TestDoneFilesAfterACrash(t *testing.T) {
 		d.write(record, "")
 		d.write("a", "next, half-writ")
 		o = d.mustOpen(mode(intake.DoneFile))
-		want(t, "records of claims that were made", d.names(".relay", "done"), []string(nil))
+		want(t, "records of completed claims", d.names(".relay", "done"), []string(nil))
 		for _, name := range queues {
 			q := mustQueue(t, o, name)
 			items, err := q.Take(t.Context(), 2)
@@ -59,13 +59,13 @@ func TestDoneFilesAfterACrash(t *testing.T) {
 		mustStay(t, o, "a", intake.AwaitsDoneFile)
 		mustClose(t, o)
 
-		d.write(record, "") // the .done file was taken, the claim not made
+		d.write(record, "") // simulates a crash after D1 and before the claim
 		o = d.mustOpen(mode(intake.DoneFile))
 		want(t, "picked", itemNames(mustPick(t, o, 1)), []string{"a"})
 	}
 }
 
-// The id of a file that is for one collector alone differs from that of its record.
+// The id of a fixed file has fixedBit set, but the id in the name of its record does not.
 func TestDoneFileOfAFixedFileAfterACrash(t *testing.T) {
 	d := newOutboxDir(t)
 	o := d.mustOpen(mode(intake.DoneFile))

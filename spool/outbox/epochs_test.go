@@ -14,9 +14,9 @@ func TestEpochsOfEarlierRunsAreKept(t *testing.T) {
 	for i := range 6 {
 		o := d.mustOpen(mode(intake.Rename))
 		if !slices.Equal(o.ids.earlier, epochs) {
-			t.Fatalf("file says %x, want %x", o.ids.earlier, epochs)
+			t.Fatalf("recorded epochs %x, want %x", o.ids.earlier, epochs)
 		}
-		if i%2 == 0 { // a run that claims nothing leaves nothing to remember
+		if i%2 == 0 { // a run without claims does not record its epoch
 			d.write("a", "1")
 			mustPick(t, o, 1)
 			epochs = append(epochs, o.ids.epoch)
@@ -51,6 +51,6 @@ func TestEpochsFileFormat(t *testing.T) {
 		many = append(many, i)
 	}
 	if got := parseEpochs(string(formatEpochs(many))); !slices.Equal(got, many[36:]) {
-		t.Errorf("kept %d, the first %d", len(got), got[0])
+		t.Errorf("kept %d epochs starting at %d, want the last 64", len(got), got[0])
 	}
 }

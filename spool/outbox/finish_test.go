@@ -25,9 +25,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-var errInjected = errors.New("disk on fire")
+var errInjected = errors.New("injected disk error")
 
-// withDisk has an outbox work on a disk that can fail.
+// withDisk makes an outbox use a simulated disk.
 func withDisk(sim *disktest.Disk) func(*Config) { return func(c *Config) { c.OpenDir = sim.Open } }
 
 func TestFinishRejectsChangedFile(t *testing.T) {
@@ -71,7 +71,7 @@ func TestBatchSyncsEachDirectoryOnce(t *testing.T) {
 	}
 	o := d.mustOpen(mode(intake.Rename), withDisk(sim))
 	q, other := mustQueue(t, o, testQueue), mustQueue(t, o, "c@y")
-	o.ids.end(o.ids.begin()) // the first one is noted
+	o.ids.end(o.ids.begin()) // the first allocation records the epoch
 	sim.Reset()
 	items := mustPick(t, o, 256)
 	want(t, "syncs for a claim of 256", syncsOf(sim), []string{testQueue})
@@ -82,7 +82,7 @@ func TestBatchSyncsEachDirectoryOnce(t *testing.T) {
 	want(t, "syncs for two queues", syncsOf(sim), []string{testQueue, "c@y"})
 }
 
-// syncsOf names the directories and files that were synced.
+// syncsOf returns the names of the directories and files that were synced.
 func syncsOf(sim *disktest.Disk) []string {
 	var names []string
 	for _, op := range sim.Ops() {
@@ -110,12 +110,12 @@ func TestFinishResumesAfterFailedSync(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	if isSettled(q, it) {
-		t.Errorf("marks passed a removal that is not durable: %v", marksOf(q, true))
+		t.Errorf("the watermarks passed a removal that is not durable: %v", marksOf(q, true))
 	}
 	sim.FailWhen(nil)
 	mustFinish(t, o, it)
 	if !isSettled(q, it) {
-		t.Errorf("marks %v", marksOf(q, true))
+		t.Errorf("the watermarks %v have not passed the finished file", marksOf(q, true))
 	}
 }
 
@@ -138,7 +138,7 @@ func archiveThree(t *testing.T, queues []string, needsCopy bool) {
 		sim.FailWhen(crossDevice)
 	}
 	o := d.mustOpen(mode(intake.Rename), withDisk(sim), func(c *Config) { c.Archive = archive.path })
-	want(t, "archive elsewhere", o.archive.needsCopy, needsCopy)
+	want(t, "archive needs copies", o.archive.needsCopy, needsCopy)
 	mtime := time.Date(2001, 2, 3, 4, 5, 6, 7000, time.UTC)
 	texts := map[string]string{}
 	for i, text := range []string{"first", "second", "third"} {
@@ -173,7 +173,7 @@ func archiveThree(t *testing.T, queues []string, needsCopy bool) {
 	want(t, "shared files", d.names(".relay", "shared"), []string(nil))
 }
 
-// An archive that a cleaning job removed is no reason to forget a file: it waits until there is one.
+// If a cleanup job removes the archive, delivered files stay queued until the archive exists again.
 func TestRecreatedArchiveIsUsed(t *testing.T) {
 	d, archive := newOutboxDir(t), newOutboxDir(t)
 	o := d.mustOpen(mode(intake.Rename), func(c *Config) { c.Archive = archive.path })
@@ -190,7 +190,7 @@ func TestRecreatedArchiveIsUsed(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := q.Finish(t.Context(), []Item{it}); !errors.Is(err, disk.ErrLink) {
-		t.Errorf("got %v with a link in its place", err)
+		t.Errorf("got %v with a symbolic link at the archive's path", err)
 	}
 	if isSettled(q, it) {
 		t.Error("a file that is not in the archive counts as removed")
@@ -203,8 +203,7 @@ func TestRecreatedArchiveIsUsed(t *testing.T) {
 	want(t, "queue", d.names(".relay", "queues", testQueue), []string(nil))
 }
 
-// crossDevice fails the move into the archive that open tries, as those between file
-// systems fail.
+// crossDevice makes Open's test move into the archive fail as a move between file systems does.
 func crossDevice(op disktest.Op) error {
 	if op.Kind == "rename" && op.Name == disk.ProbeName && filepath.Base(op.Dir) == sharedName {
 		return syscall.EXDEV
@@ -231,10 +230,9 @@ func TestRepeatedFinishArchivesOneCopy(t *testing.T) {
 	want(t, "archive", archive.names(), []string{"a"})
 }
 
-// A process that was opening the file by its old name when it was claimed has
-// it open by the time the claim is durable, and is seen then. Here it opens it
-// while that sync runs. The file goes back and is claimed under another id when
-// its writer is done.
+// A process that was opening the file under its old name during the claim has it open once the
+// claim is durable, and is detected then. This test opens the file during that sync. The file is put
+// back, and is claimed under a new id when its writer is done.
 func TestWriterThatOpensDuringClaimIsDetected(t *testing.T) {
 	needLinux(t)
 	d, sim := newOutboxDir(t), disktest.New(t)
@@ -259,12 +257,12 @@ func TestWriterThatOpensDuringClaimIsDetected(t *testing.T) {
 	mustFinish(t, o, it)
 }
 
-// A newer file has the name: then the claim can't go back, and waits in its queue.
+// If a newer file has taken the name, the claimed file cannot be put back and waits in its queue.
 func TestClaimThatCannotBePutBackWaitsForWriter(t *testing.T) {
 	needLinux(t)
 	for _, c := range []struct {
 		queues []string
-		moved  string // where the file is when this directory is synced
+		moved  string // the directory whose sync follows the rename of the file
 	}{{[]string{testQueue}, testQueue}, {[]string{testQueue, "c@y"}, sharedName}} {
 		d, sim := newOutboxDir(t), disktest.New(t)
 		o := d.mustOpen(watched, withDisk(sim))
@@ -283,7 +281,7 @@ func TestClaimThatCannotBePutBackWaitsForWriter(t *testing.T) {
 		admit := func(intake.File) intake.File { return routeTo(c.queues...) }
 		for _, it := range mustPickWith(t, o, len(c.queues), admit) {
 			if got := mustRead(t, o, it); got != "newer" {
-				t.Fatalf("%q was handed out under its writer", got)
+				t.Fatalf("%q was dequeued while it had a writer", got)
 			}
 		}
 		appendTo(t, f, " and late")
@@ -296,8 +294,8 @@ func TestClaimThatCannotBePutBackWaitsForWriter(t *testing.T) {
 	}
 }
 
-// outboxWithWriter opens an outbox on a faulty disk, and moves file a into it that
-// f still writes to.
+// outboxWithWriter opens an outbox on a simulated disk and renames the file a into it. The
+// file is still open for writing as f.
 func outboxWithWriter(t *testing.T) (d outboxDir, sim *disktest.Disk, o *Outbox, f *os.File) {
 	t.Helper()
 	needLinux(t)
@@ -310,8 +308,7 @@ func outboxWithWriter(t *testing.T) (d outboxDir, sim *disktest.Disk, o *Outbox,
 	return d, sim, o, f
 }
 
-// The id of a claim that went back is over. So a power cut must not bring the
-// claim back.
+// Watermarks pass the id of a claim that was put back, so a power cut must not restore that claim.
 func TestPutBackSurvivesPowerCut(t *testing.T) {
 	d, sim, o, f := outboxWithWriter(t)
 	mustStay(t, o, "a", intake.HasWriter)
@@ -323,8 +320,7 @@ func TestPutBackSurvivesPowerCut(t *testing.T) {
 	want(t, "outbox", d.names(), []string{"a"})
 }
 
-// When the sync of the outbox fails, the next Pick makes up for it before it syncs
-// the claims.
+// When the sync of the outbox fails, the next Pick repeats it before it syncs the queues.
 func TestPutBackSyncsOutboxBeforeQueue(t *testing.T) {
 	d, sim, o, f := outboxWithWriter(t)
 	failed := false
@@ -351,7 +347,8 @@ func TestAlternativeArchiveNamesKeepExtensions(t *testing.T) {
 	want(t, "names", names, []string{"a.tar.gz", "a~2f.tar.gz", "a~0000000000000001-2f.tar.gz"})
 }
 
-// A copy takes no room that others on the disk of the archive may need. The file stays where it is, and is over for nobody.
+// A copy must not use the free space that is reserved for other users of the archive's disk. The file
+// stays in its queue, and no watermark passes it.
 func TestArchiveCopyRespectsFreeSpaceReserve(t *testing.T) {
 	d, archive := newOutboxDir(t), newOutboxDir(t)
 	sim := disktest.New(t)
@@ -362,14 +359,14 @@ func TestArchiveCopyRespectsFreeSpaceReserve(t *testing.T) {
 	sim.SetSpace(func(disk.Space) disk.Space { return disk.Space{FreeBytes: 14, TotalBytes: 1000} })
 	q := mustQueue(t, o, testQueue)
 	if errs, err := q.Finish(t.Context(), []Item{it}); err != nil || !errors.Is(errs[0], spool.ErrFull) || isSettled(q, it) {
-		t.Errorf("got %v, %v, over %v", errs, err, isSettled(q, it))
+		t.Errorf("got %v, %v, settled %v", errs, err, isSettled(q, it))
 	}
 	sim.SetSpace(func(disk.Space) disk.Space { return disk.Space{FreeBytes: 15, TotalBytes: 1000} })
 	mustFinish(t, o, it)
 	want(t, "archive", archive.names(), []string{"a"})
 }
 
-// barrierDir is a directory whose files are removed only once several are being removed.
+// barrierDir is a directory in which a removal blocks until all expected removals have started.
 type barrierDir struct {
 	disk.Dir
 	removing *sync.WaitGroup
@@ -390,7 +387,7 @@ func (d barrierDir) Remove(name string) error {
 	return d.Dir.Remove(name)
 }
 
-// A disk may take long for each removal, but takes many at a time.
+// A disk may be slow for each removal but handle many of them concurrently.
 func TestFilesAreRemovedConcurrently(t *testing.T) {
 	d := newOutboxDir(t)
 	var removing sync.WaitGroup
@@ -408,7 +405,7 @@ func TestFilesAreRemovedConcurrently(t *testing.T) {
 	want(t, "queue", d.names(".relay", "queues", testQueue), []string(nil))
 }
 
-// stuckDir is a directory that removes nothing until it is let go on.
+// stuckDir is a directory in which removals block until release is closed.
 type stuckDir struct {
 	disk.Dir
 	removing *atomic.Int32
@@ -430,8 +427,8 @@ func (d stuckDir) Remove(name string) error {
 	return d.Dir.Remove(name)
 }
 
-// Each removal that waits for the disk holds a thread, of which a process has not many thousands: a
-// disk that stands still, for a snapshot say, must not end the node.
+// Each removal that waits for the disk occupies a thread, and a process can have only a few thousand.
+// A disk that stalls, for example during a snapshot, must not crash the node.
 func TestConcurrentRemovalsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const calls = 8
@@ -460,7 +457,7 @@ func TestConcurrentRemovalsAreBounded(t *testing.T) {
 	})
 }
 
-// Files that had one name in the outbox keep their order in the archive.
+// Files that had the same name in the outbox keep their order in the archive.
 func TestTheFirstFileKeepsItsNameInTheArchive(t *testing.T) {
 	d, archive := newOutboxDir(t), newOutboxDir(t)
 	o := d.mustOpen(mode(intake.Rename), func(c *Config) { c.Archive = archive.path })

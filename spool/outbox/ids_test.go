@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Ages decide when a file is given up, so a clock that was wrong must not make one old.
+// A file is dead-lettered for its age, so a wrong clock must not make it look old.
 func TestImplausibleClaimTimesAreClamped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		opened := time.Now()
@@ -26,7 +26,7 @@ func TestImplausibleClaimTimesAreClamped(t *testing.T) {
 			{"an earlier run, in the future", 6, seqAt(opened.Add(time.Hour)), 0},
 			{"an earlier run, in 1970", 6, firstSeq, 0},
 			{"version 1", 6, 3, 0},
-			{"no time at all", 6, 1<<64 - 1, 0},
+			{"a seq beyond any time", 6, 1<<64 - 1, 0},
 		} {
 			if got := s.claimedAt(c.epoch, c.seq).Sub(opened); got != c.want {
 				t.Errorf("%s: claimed %v after the open, want %v", c.name, got, c.want)

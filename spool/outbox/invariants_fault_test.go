@@ -31,7 +31,7 @@ func toBoth(intake.File) intake.File {
 	return intake.File{To: []intake.Recipient{{Queue: queueA, Fixed: true}, {Queue: queueB, Fixed: true}}}
 }
 
-// pickAll claims everything that lies in the outbox.
+// pickAll claims all files in the outbox.
 func (m *simulation) pickAll(admit func(intake.File) intake.File) {
 	m.t.Helper()
 	m.o.Rescan()
@@ -42,7 +42,7 @@ func (m *simulation) pickAll(admit func(intake.File) intake.File) {
 	}
 }
 
-// take takes files from a queue and returns their names, too.
+// take dequeues up to n files and also returns their names.
 func (m *simulation) take(queue string, n int) ([]Item, []string) {
 	m.t.Helper()
 	q, err := m.o.Queue(queue)
@@ -71,7 +71,7 @@ func (m *simulation) finishAll(queue string, items []Item) {
 	m.must(errors.Join(append(errs, err)...))
 }
 
-// The clock of a small machine says 1970 until it has asked somebody, and may go back.
+// A machine without a hardware clock starts in 1970 until it is synchronized. A clock can also go back.
 func TestClockJumpAffectsNeitherOrderNorWatermarks(t *testing.T) {
 	m := newSimulation(t, 0)
 	today := time.Now()
@@ -97,11 +97,11 @@ func TestClockJumpAffectsNeitherOrderNorWatermarks(t *testing.T) {
 			}
 			for _, mark := range reported {
 				if mark.Epoch == it.ID.Epoch && it.ID.Seq <= mark.Seq {
-					t.Errorf("run %d: mark %+v has passed %s", run, mark, it.Name)
+					t.Errorf("run %d: watermark %+v has passed %s", run, mark, it.Name)
 				}
 			}
 		}
-		// Those of this run come last, whatever the clock said before.
+		// The files of this run come last, regardless of the clock in earlier runs.
 		if n := len(names); run > 0 && !slices.Equal(names[n-3:], all[len(all)-3:]) {
 			t.Errorf("run %d: %v", run, names)
 		}
@@ -115,9 +115,9 @@ func TestClockJumpAffectsNeitherOrderNorWatermarks(t *testing.T) {
 	}
 }
 
-// While a reading counts anew, files come and go. None may be forgotten, and no mark pass one.
+// Files enter and leave a queue during a scan. No file may be forgotten or passed by a watermark.
 func TestScanAccountsForConcurrentChanges(t *testing.T) {
-	m := newSimulation(t, 1) // two names in memory, readings of three
+	m := newSimulation(t, 1) // two names in memory, and scans pause after three
 	m.must(m.open())
 	left := map[string]bool{}
 	n := 0
@@ -138,7 +138,7 @@ func TestScanAccountsForConcurrentChanges(t *testing.T) {
 			add()
 		}
 		if round > 1000 {
-			t.Fatalf("%d files are left, the queue says %+v", len(left), q.Depth())
+			t.Fatalf("%d files are left, the queue reports %+v", len(left), q.Depth())
 		}
 		if got := q.Len(); got < len(left) {
 			t.Fatalf("the queue counts %d files, there are %d", got, len(left))
@@ -149,11 +149,11 @@ func TestScanAccountsForConcurrentChanges(t *testing.T) {
 			m.must(err)
 			for _, de := range des {
 				if epoch, seq, name, _ := spool.CutFileName(de.Name()); epoch == mark.Epoch && seq <= mark.Seq {
-					t.Fatalf("mark %+v has passed %s", mark, name)
+					t.Fatalf("watermark %+v has passed %s", mark, name)
 				}
 			}
 		}
-		if len(items) > 1 { // one is not taken, one changes, the rest is delivered
+		if len(items) > 1 { // return one file, move one, and deliver the rest
 			q.Return(items[0])
 			moved, _, err := q.Move(t.Context(), items[1:2], q)
 			m.must(err)
@@ -163,7 +163,7 @@ func TestScanAccountsForConcurrentChanges(t *testing.T) {
 		m.finishAll(queueA, items)
 		for _, it := range items {
 			if !left[it.Name] {
-				t.Fatalf("%s was handed out after it was removed", it.Name)
+				t.Fatalf("%s was dequeued after it was removed", it.Name)
 			}
 			delete(left, it.Name)
 		}
@@ -202,12 +202,12 @@ func TestLargeQueueOpensQuicklyAndKeepsOrder(t *testing.T) {
 		}
 		for _, it := range more {
 			if it.Name != fmt.Sprint(next) {
-				t.Fatalf("%s comes in the place of %d", it.Name, next)
+				t.Fatalf("dequeued %s, want %d", it.Name, next)
 			}
 			next++
 		}
 		items = append(items, more...)
-		if q, _ := m.o.Queue(queueA); len(items) > 4096 { // they leave no gap behind
+		if q, _ := m.o.Queue(queueA); len(items) > 4096 { // removals must not make a scan skip files
 			_, err := q.Drop(t.Context(), items)
 			m.must(err)
 			items = nil
@@ -216,8 +216,8 @@ func TestLargeQueueOpensQuicklyAndKeepsOrder(t *testing.T) {
 	m.close()
 }
 
-// A claim that can't be made durable keeps its ids on their way. Meanwhile others go on, and
-// nobody is told that these ids are over.
+// The ids of a claim whose sync fails stay pending. Other files are delivered in the meantime, but no
+// watermark passes the pending ids.
 func TestWatermarksWaitForPendingIDs(t *testing.T) {
 	m := newSimulation(t, 1)
 	m.must(m.open())
@@ -232,7 +232,7 @@ func TestWatermarksWaitForPendingIDs(t *testing.T) {
 	if _, err := m.o.Pick(t.Context(), 10, toBoth); err == nil {
 		t.Fatal("claimed without a sync")
 	}
-	p := m.o.ids.begin() // something else that draws ids beside it, such as a move
+	p := m.o.ids.begin() // a concurrent allocation, such as a move
 	a, err := m.o.Queue(queueA)
 	m.must(err)
 	for range 20 {
@@ -241,9 +241,9 @@ func TestWatermarksWaitForPendingIDs(t *testing.T) {
 		a.add(it, false)
 	}
 	m.o.ids.end(p)
-	for range 3 { // those above the slow one can be read later, not lost
+	for range 3 { // files above the pending id may be delayed but not lost
 		if marks := marksOf(a, true); len(marks) > 0 && marks[len(marks)-1].Seq >= m.o.claiming.unfinished.files[0].id.Seq {
-			t.Errorf("marks %+v have passed an id on its way", marks)
+			t.Errorf("the watermarks %+v have passed a pending id", marks)
 		}
 		items, _ := m.take(queueA, 5)
 		m.finishAll(queueA, items)
@@ -267,7 +267,7 @@ func TestWatermarksWaitForPendingIDs(t *testing.T) {
 	m.close()
 }
 
-// A rename that is durable where the file came from, and not where it went, loses it.
+// A file is lost if its rename is durable in the source directory but not in the target.
 func TestMoveSyncsTargetFirst(t *testing.T) {
 	m := newSimulation(t, 0)
 	m.must(m.open())
@@ -362,7 +362,7 @@ func testCopies(t *testing.T, wrap func(disk.Dir) disk.Dir) {
 			f, err := q.Open(it)
 			m.must(err)
 			if f.Hops() != "node-1" {
-				t.Errorf("%s came through %q", queue, f.Hops())
+				t.Errorf("%s has hops %q, want node-1", queue, f.Hops())
 			}
 			m.must(f.Close())
 		}
@@ -374,7 +374,7 @@ func testCopies(t *testing.T, wrap func(disk.Dir) disk.Dir) {
 	m.close()
 }
 
-// Unpack puts everything back, whatever fails, and the next open finds it there.
+// After any fault, a second Unpack returns all files, and the next Open finds the dead letters.
 func TestUnpackLosesNoFileAfterAnyDiskFault(t *testing.T) {
 	for _, f := range faults {
 		for at := 1; ; at++ {
@@ -416,7 +416,7 @@ func TestUnpackLosesNoFileAfterAnyDiskFault(t *testing.T) {
 			}
 			m.wantNames("back in the outbox", names, "a", "both", "both~2")
 			if _, err := os.Lstat(filepath.Join(m.dir, relayName, version1.ClaimedName)); !errors.Is(err, fs.ErrNotExist) {
-				t.Errorf("version 1 is still kept away: %v", err)
+				t.Errorf("version 1 is still locked out: %v", err)
 			}
 			m.must(m.open())
 			var dead []Dead
@@ -435,8 +435,8 @@ func TestUnpackLosesNoFileAfterAnyDiskFault(t *testing.T) {
 	}
 }
 
-// A killed process leaves changes that a power cut can still take back. An open makes them
-// durable before anybody relies on them.
+// A killed process leaves changes that a power cut can still undo. Open makes them
+// durable before any file is sent.
 func TestOpenSyncsChangesOfKilledProcess(t *testing.T) {
 	kill := func(m *simulation, kind, dir string, do func()) {
 		m.injectFault(fault{}, math.MaxInt)
@@ -460,7 +460,7 @@ func TestOpenSyncsChangesOfKilledProcess(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		admit func(intake.File) intake.File
-		dir   string // whose sync the process did not come to
+		dir   string // the process is killed at the sync of this directory
 	}{"one queue": {toA, queueA}, "several": {toBoth, sharedName}} {
 		t.Run("claim for "+name, func(t *testing.T) {
 			m := newSimulation(t, 0)
@@ -497,7 +497,7 @@ func TestOpenSyncsChangesOfKilledProcess(t *testing.T) {
 		m.wantNames("left", names, "g")
 		a, _ := m.o.Queue(queueA)
 		b, _ = m.o.Queue(queueB)
-		_, _, err = a.Move(t.Context(), items, b) // which syncs the queue, and no archive
+		_, _, err = a.Move(t.Context(), items, b) // syncs the queues but not the archive
 		m.must(err)
 		cut(m)
 		if left := m.leftovers(); len(left) != 1 || !strings.HasSuffix(left[0], ".g") {
@@ -507,8 +507,8 @@ func TestOpenSyncsChangesOfKilledProcess(t *testing.T) {
 	})
 }
 
-// A claim of version 1 keeps its id, which a reading can't tell from one that waits: while
-// its markers have no body yet, they must not look like leftovers.
+// A claim of version 1 keeps its id, so a scan cannot recognize it as pending by its seq. Its markers
+// must not be removed as stale while they have no body yet.
 func TestMarkersOfUnfinishedV1ClaimAreNotStale(t *testing.T) {
 	m := newSimulation(t, 0)
 	m.must(m.open())
@@ -541,7 +541,7 @@ func TestMarkersOfUnfinishedV1ClaimAreNotStale(t *testing.T) {
 	}
 	for _, queue := range []string{queueA, queueB} {
 		_, names := m.take(queue, 10)
-		m.wantNames("after it", names, "old")
+		m.wantNames("after the claim is durable", names, "old")
 	}
 	m.close()
 }
@@ -564,7 +564,7 @@ func TestOneOfSeveralCopiesIsUnpacked(t *testing.T) {
 	m.wantNames("below .relay", m.leftovers(), "f")
 }
 
-// A file in shared/ that no plan and no marker names would be lost.
+// A file in shared/ without a plan or a marker would be lost.
 func TestCopyPlanIsDurableBeforeClaim(t *testing.T) {
 	m := newSimulation(t, 0)
 	m.openDir = func(path string) (disk.Dir, error) {

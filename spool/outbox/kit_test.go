@@ -16,7 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// outboxDir is an outbox's directory, from the side of the service that sends.
+// outboxDir is an outbox directory as the producer sees it.
 type outboxDir struct {
 	t    testing.TB
 	path string
@@ -31,7 +31,7 @@ func (d outboxDir) join(elem ...string) string {
 	return filepath.Join(append([]string{d.path}, elem...)...)
 }
 
-// write makes a file in place, as a careless producer does.
+// write creates a file directly under its final name.
 func (d outboxDir) write(name, text string) {
 	d.t.Helper()
 	if err := os.WriteFile(d.join(name), []byte(text), 0o640); err != nil {
@@ -39,7 +39,7 @@ func (d outboxDir) write(name, text string) {
 	}
 }
 
-// moveIn makes a file elsewhere and renames it in.
+// moveIn writes a file under a hidden name and renames it.
 func (d outboxDir) moveIn(name, text string) {
 	d.t.Helper()
 	d.write(".making", text)
@@ -67,7 +67,7 @@ func (d outboxDir) mkdir(elem ...string) {
 	}
 }
 
-// openForWriting opens a file as a writer that takes its time.
+// openForWriting opens a file for writing until the caller closes it or the test ends.
 func (d outboxDir) openForWriting(name string, flag int) *os.File {
 	d.t.Helper()
 	f, err := os.OpenFile(d.join(name), flag|os.O_WRONLY, 0o640)
@@ -85,7 +85,7 @@ func appendTo(t testing.TB, f *os.File, text string) {
 	}
 }
 
-// names lists a directory below, without dotfiles; none when it is not there.
+// names lists a directory in the outbox, without hidden files. It returns nil for a missing directory.
 func (d outboxDir) names(elem ...string) []string {
 	d.t.Helper()
 	des, err := os.ReadDir(d.join(elem...))
@@ -101,7 +101,7 @@ func (d outboxDir) names(elem ...string) []string {
 	return out
 }
 
-// mustOpen opens the outbox and closes it with the test.
+// mustOpen opens the outbox and closes it when the test ends.
 func (d outboxDir) mustOpen(change ...func(*Config)) *Outbox {
 	d.t.Helper()
 	o, err := d.open(change...)
@@ -133,10 +133,10 @@ func mustClose(t testing.TB, o *Outbox) {
 	}
 }
 
-// testQueue is where most tests send their files.
+// testQueue is the queue that most tests use.
 const testQueue = "c@x"
 
-// routeTo is a intake.File for these queues.
+// routeTo returns a result of admit that has the given queues as recipients.
 func routeTo(queues ...string) intake.File {
 	var v intake.File
 	for _, name := range queues {
@@ -156,7 +156,7 @@ func mustQueue(t testing.TB, o *Outbox, name string) *Queue {
 	return q
 }
 
-// mustPick calls Pick and waits for signals until testQueue has handed out n files.
+// mustPick calls Pick and waits for signals until it has dequeued n files from testQueue.
 func mustPick(t testing.TB, o *Outbox, n int) []Item {
 	t.Helper()
 	return mustPickWith(t, o, n, admitAll)
@@ -191,7 +191,7 @@ func mustPickWith(t testing.TB, o *Outbox, n int, admit func(intake.File) intake
 	}
 }
 
-// mustTake takes all that the queues hand out now. It makes no queue.
+// mustTake dequeues all available files from all existing queues.
 func mustTake(t testing.TB, o *Outbox) []Item {
 	t.Helper()
 	var items []Item
@@ -205,7 +205,7 @@ func mustTake(t testing.TB, o *Outbox) []Item {
 	return items
 }
 
-// mustPickNothing calls Pick until there is nothing left to look at.
+// mustPickNothing calls Pick until it has no more work, and fails if any file is claimed.
 func mustPickNothing(t testing.TB, o *Outbox) {
 	t.Helper()
 	for {
@@ -222,8 +222,8 @@ func mustPickNothing(t testing.TB, o *Outbox) {
 	}
 }
 
-// mustStay picks until the outbox is at rest and checks that the file is still
-// there, for that reason.
+// mustStay calls Pick until Stats shows the file with the given reason, and fails if any file is
+// claimed.
 func mustStay(t testing.TB, o *Outbox, name, reason string) {
 	t.Helper()
 	deadline := time.After(time.Minute)
@@ -247,7 +247,7 @@ func mustStay(t testing.TB, o *Outbox, name, reason string) {
 		select {
 		case <-o.Wake():
 		case <-deadline:
-			t.Fatalf("%s does not wait for %q; stats %+v", name, reason, s)
+			t.Fatalf("%s is not reported with the reason %q; stats %+v", name, reason, s)
 		}
 	}
 }
@@ -312,6 +312,6 @@ func want(t testing.TB, what string, got, want any) {
 func needLinux(t *testing.T) {
 	t.Helper()
 	if runtime.GOOS != "linux" {
-		t.Skip("events and leases are for Linux")
+		t.Skip("events and leases require Linux")
 	}
 }

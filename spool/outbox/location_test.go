@@ -15,8 +15,8 @@ func TestReplacedOutboxIsDetected(t *testing.T) {
 		change func(d outboxDir) error
 		want   error
 	}{
-		"moved":      {func(d outboxDir) error { return errors.Join(os.Rename(d.path, d.path+".old"), os.Mkdir(d.path, 0o750)) }, ErrMoved},
-		"made again": {func(d outboxDir) error { return errors.Join(os.RemoveAll(d.path), os.Mkdir(d.path, 0o750)) }, ErrRemoved},
+		"moved":     {func(d outboxDir) error { return errors.Join(os.Rename(d.path, d.path+".old"), os.Mkdir(d.path, 0o750)) }, ErrMoved},
+		"recreated": {func(d outboxDir) error { return errors.Join(os.RemoveAll(d.path), os.Mkdir(d.path, 0o750)) }, ErrRemoved},
 		"a link": {func(d outboxDir) error {
 			return errors.Join(os.Rename(d.path, d.path+".old"), os.Symlink(t.TempDir(), d.path))
 		}, disk.ErrLink},
@@ -44,13 +44,13 @@ func TestReplacedOutboxIsDetected(t *testing.T) {
 			if err := o.InPlace(); !errors.Is(err, c.want) {
 				t.Errorf("got %v, want %v", err, c.want)
 			}
-			whole := map[string]error{"moved": nil, "a link": nil, "gone": nil, "made again": ErrGone}
-			want, reported := whole[name]
-			if !reported {
+			whole := map[string]error{"moved": nil, "a link": nil, "gone": nil, "recreated": ErrGone}
+			want, listed := whole[name]
+			if !listed {
 				want = ErrRemoved
 			}
 			if err := o.Whole(); !errors.Is(err, want) {
-				t.Errorf("wherever it is: got %v, want %v", err, want)
+				t.Errorf("Whole: got %v, want %v", err, want)
 			}
 			mustClose(t, o)
 			if err := o.InPlace(); !errors.Is(err, spool.ErrClosed) {
@@ -91,13 +91,13 @@ func TestMovedOutboxIsRecognized(t *testing.T) {
 	}
 	<-moved
 	if o.IsAt(d.path) || !o.IsAt(d.path+".1") {
-		t.Error("it is not where it was moved to")
+		t.Error("IsAt does not report the new path")
 	}
 	if id, err := IDAt(d.path + ".1"); err != nil || id != o.SpoolID() {
 		t.Errorf("id %s, %v", id, err)
 	}
 	if _, err := IDAt(d.path); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("id of nothing: %v", err)
+		t.Errorf("IDAt of a missing outbox: %v, want ErrNotExist", err)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestFilesInRemovedQueuesAreCounted(t *testing.T) {
 	d.write("b", "1")
 	mustPick(t, o, 2)
 	if n := o.Removed(); n != 0 {
-		t.Errorf("%d of files that are there", n)
+		t.Errorf("Removed is %d before the removal, want 0", n)
 	}
 	if err := os.RemoveAll(d.join(relayName)); err != nil {
 		t.Fatal(err)
@@ -119,7 +119,7 @@ func TestFilesInRemovedQueuesAreCounted(t *testing.T) {
 	}
 }
 
-// A job that removes old files takes the id of an outbox for one. Files that wait are still known
+// A cleanup job that removes old files also removes spool-id. The queued files must keep their ids
 // after a restart.
 func TestRemovedSpoolIDFileIsRestored(t *testing.T) {
 	d := newOutboxDir(t)
@@ -136,6 +136,6 @@ func TestRemovedSpoolIDFileIsRestored(t *testing.T) {
 	}
 	mustClose(t, o)
 	if again := d.mustOpen(); again.SpoolID() != o.SpoolID() {
-		t.Errorf("its id is %s, and was %s", again.SpoolID(), o.SpoolID())
+		t.Errorf("spool id %s after a reopen, want %s", again.SpoolID(), o.SpoolID())
 	}
 }

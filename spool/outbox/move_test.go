@@ -22,7 +22,7 @@ func TestMovedFilesHaveHigherIDs(t *testing.T) {
 			t.Fatalf("moved to %s: %+v, was %+v", name, it, was)
 		}
 		if !isSettled(q, was) || isSettled(to, it) {
-			t.Errorf("marks %v and %v", marksOf(q, true), marksOf(to, true))
+			t.Errorf("watermarks %v at the source and %v at the target", marksOf(q, true), marksOf(to, true))
 		}
 		if _, err := q.Open(was); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("the old id is still there: %v", err)
@@ -39,14 +39,14 @@ func TestMovedFilesHaveHigherIDs(t *testing.T) {
 	mustFinish(t, o, items...)
 	mustClose(t, o)
 	d.mustOpen()
-	want(t, "queues that nobody needs", d.names(".relay", "queues"), []string(nil))
+	want(t, "empty queues after a reopen", d.names(".relay", "queues"), []string(nil))
 }
 
 func TestInvalidQueueNamesAreRejected(t *testing.T) {
 	o := newOutboxDir(t).mustOpen()
 	for _, name := range []string{"", "x", "@x", "..", "../c@x", "c@a/b", "c@.x", "c@ü", "c@a b", "c@x@y"} {
 		if _, err := o.Queue(name); !errors.Is(err, ErrQueueName) {
-			t.Errorf("%q: %v, want ErrCollectorID", name, err)
+			t.Errorf("%q: %v, want ErrQueueName", name, err)
 		}
 	}
 }
@@ -70,7 +70,7 @@ func TestReturnedFilesKeepTheirPositions(t *testing.T) {
 		t.Fatal(err)
 	}
 	q.Return(items[1], items[0])
-	q.Return(items[0]) // which he holds no more
+	q.Return(items[0]) // a second Return has no effect
 	order := ""
 	for _, it := range mustTake(t, o) {
 		order += it.Name

@@ -72,7 +72,7 @@ func TestReopenKeepsSpoolIDAndChangesEpoch(t *testing.T) {
 		t.Error("spool id changed with a reopen")
 	}
 	if items[1].ID.Epoch == first.ID.Epoch {
-		t.Error("two opens drew the same epoch")
+		t.Error("two runs have the same epoch")
 	}
 }
 
@@ -91,7 +91,7 @@ func TestClonedOutboxAllocatesDifferentIDs(t *testing.T) {
 		side.write("new", "same name on both sides")
 		it := mustPick(t, side.mustOpen(), 1)[0]
 		if seen[it.ID] {
-			t.Errorf("id %s was drawn twice", it.ID)
+			t.Errorf("id %s was allocated twice", it.ID)
 		}
 		seen[it.ID] = true
 	}
@@ -143,7 +143,7 @@ func TestOpenRejectsUnusableOutbox(t *testing.T) {
 			fileIn(".relay", "queues", testQueue)(t, d)
 			d.write(filepath.Join(".relay", "spool-id"), "not an id\n")
 		}, ErrSpoolID},
-		{"an outbox that is not there", func(t *testing.T, d outboxDir) { _ = os.Remove(d.path) }, os.ErrNotExist},
+		{"a missing outbox", func(t *testing.T, d outboxDir) { _ = os.Remove(d.path) }, os.ErrNotExist},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
@@ -153,7 +153,7 @@ func TestOpenRejectsUnusableOutbox(t *testing.T) {
 				t.Errorf("got %v, want %v", err, c.want)
 			}
 			if des, _ := os.ReadDir(elsewhere); len(des) > 0 {
-				t.Errorf("something was made behind the link: %v", des)
+				t.Errorf("entries were created in the link's target: %v", des)
 			}
 		})
 	}
@@ -162,7 +162,7 @@ func TestOpenRejectsUnusableOutbox(t *testing.T) {
 	}
 }
 
-// Whoever can write to .relay could otherwise have our files moved elsewhere.
+// Otherwise a user who can write to .relay could make the node move files to any directory.
 func TestOpenRejectsSymlinkAsQueue(t *testing.T) {
 	d, elsewhere := newOutboxDir(t), t.TempDir()
 	d.mkdir(".relay", "queues")
@@ -173,7 +173,7 @@ func TestOpenRejectsSymlinkAsQueue(t *testing.T) {
 		t.Errorf("got %v, want %v", err, spool.ErrUnsafe)
 	}
 	if des, _ := os.ReadDir(elsewhere); len(des) > 0 {
-		t.Errorf("something was put behind the link: %v", des)
+		t.Errorf("entries were created in the link's target: %v", des)
 	}
 }
 
@@ -195,7 +195,6 @@ func TestRelayDirectoryIsNotWorldAccessible(t *testing.T) {
 	}
 }
 
-// They are left where they are, and do no harm.
 func TestForeignFilesAreCountedAndLeft(t *testing.T) {
 	d := newOutboxDir(t)
 	for _, name := range []string{"a", "b"} {
@@ -220,7 +219,7 @@ func TestForeignFilesAreCountedAndLeft(t *testing.T) {
 	}
 	for _, name := range foreign {
 		if _, err := os.Stat(d.join(name)); err != nil {
-			t.Errorf("a file that is not ours: %v", err)
+			t.Errorf("a foreign file was removed: %v", err)
 		}
 	}
 }
@@ -241,7 +240,7 @@ func TestStatsAfterAReopen(t *testing.T) {
 	want(t, "claimed", o.Stats().Claimed, 50)
 	mustClose(t, o)
 	o = d.mustOpen(mode(intake.Rename))
-	want(t, "handed out after a reopen", len(mustTake(t, o)), 60)
+	want(t, "dequeued after a reopen", len(mustTake(t, o)), 60)
 	want(t, "claimed after a reopen", o.Stats().Claimed, 50)
 }
 
@@ -261,7 +260,7 @@ func TestCloseStopsGoroutinesAndRejectsCalls(t *testing.T) {
 	}
 	goleak.VerifyNone(t, before)
 	if text, err := io.ReadAll(f); err != nil || string(text) != "1" {
-		t.Errorf("an open file ended with the outbox: %q, %v", text, err)
+		t.Errorf("an open file is unreadable after Close: %q, %v", text, err)
 	}
 	if err := f.Close(); err != nil {
 		t.Error(err)

@@ -29,7 +29,7 @@ func TestBusyProducerDoesNotStarveOlderFiles(t *testing.T) {
 	}
 	names := strings.Join(itemNames(mustTake(t, o)), " ")
 	if old, fresh := strings.Count(names, "old"), strings.Count(names, "new"); old != 4 || fresh != 12 {
-		t.Errorf("%d old ones and %d new ones", old, fresh)
+		t.Errorf("claimed %d old and %d new files, want 4 and 12", old, fresh)
 	}
 }
 
@@ -69,7 +69,7 @@ func TestLargeBacklogIsPickedInBatches(t *testing.T) {
 	want(t, "claimed", o.Stats().Claimed, files)
 }
 
-// A pass comes upon files that were renamed in while it reads. They need not come to rest.
+// A pass also sees files that were renamed in while it runs. They must not wait for the settle time.
 func TestPassSkipsFilesWithPendingEvents(t *testing.T) {
 	needLinux(t)
 	d := newOutboxDir(t)

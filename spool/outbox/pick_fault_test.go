@@ -69,26 +69,26 @@ func TestUnmovableFileDoesNotBlockOthers(t *testing.T) {
 				reason := intake.ClaimFailed + c.err.Error()
 				want(t, "reason", in[reason].Sample, "stuck")
 				if intake.Remedy(reason, c.rejected) == "" {
-					t.Errorf("nobody is told what to do about %q", reason)
+					t.Errorf("no remedy for %q", reason)
 				}
 				for _, name := range queues {
 					mustFinishIn(t, mustQueue(t, o, name), items...)
 				}
 				if !isSettled(mustQueue(t, o, testQueue), items[0]) {
-					t.Error("marks wait for an id that no file has")
+					t.Error("the watermark is held back by an unused id")
 				}
 				sim.FailWhen(nil)
 				if c.rejected {
 					o.Rescan()
 				}
-				mustPickWith(t, o, len(queues), admit) // what time heals is tried again by itself
+				mustPickWith(t, o, len(queues), admit) // a transient error is retried without a Rescan
 			})
 		}
 	}
 }
 
-// Wherever a crash comes, the file that is done is sent, and the next file of its
-// name waits for a .done file of its own.
+// After a crash at any step, the complete file is sent, and the next file with the same name waits
+// for its own .done file.
 func TestDoneFilesSurviveACrashAtEveryStep(t *testing.T) {
 	for _, queues := range [][]string{{testQueue}, {testQueue, "c@y"}} {
 		for _, cut := range []bool{false, true} {
@@ -108,7 +108,7 @@ func TestDoneFilesSurviveACrashAtEveryStep(t *testing.T) {
 	}
 }
 
-// crashWithDoneFile reports false when the claim was over before the step.
+// crashWithDoneFile returns false if the claim completed before the given step.
 func crashWithDoneFile(t *testing.T, queues []string, cut bool, step int) (crashed bool) {
 	d, sim := newOutboxDir(t), disktest.New(t)
 	admit := func(intake.File) intake.File { return routeTo(queues...) }
@@ -123,8 +123,8 @@ func crashWithDoneFile(t *testing.T, queues []string, cut bool, step int) (crash
 	if sim.Revive(); cut {
 		sim.Restore(nil, d.path)
 	}
-	over := len(d.names()) == 0
-	if over {
+	claimed := len(d.names()) == 0
+	if claimed {
 		d.write("a", "next, half-writ")
 	}
 	o = d.mustOpen(mode(intake.DoneFile), withDisk(sim))
@@ -135,7 +135,7 @@ func crashWithDoneFile(t *testing.T, queues []string, cut bool, step int) (crash
 	for _, name := range queues {
 		mustFinishIn(t, mustQueue(t, o, name), items...)
 	}
-	if !over {
+	if !claimed {
 		d.write("a", "next, half-writ")
 	}
 	o.Rescan()
@@ -151,7 +151,7 @@ func crashWithDoneFile(t *testing.T, queues []string, cut bool, step int) (crash
 	return err != nil
 }
 
-// A step that fails once costs time, but neither the file nor its .done file.
+// A step that fails once delays the claim, but loses neither the file nor its .done file.
 func TestDoneFilesSurviveAFailureOfEachStep(t *testing.T) {
 	for _, queues := range [][]string{{testQueue}, {testQueue, "c@y"}} {
 		for step, failed := 1, true; failed && !t.Failed(); step++ {

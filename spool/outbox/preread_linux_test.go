@@ -7,12 +7,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Pick must not wait for the disk: it looks at one file after the other.
+// Pick must not wait for the disk, because it checks files sequentially.
 func TestOnlyCachedFilesAreReadAhead(t *testing.T) {
-	d := outboxDir{t, t.TempDir()} // on a disk, for the most part
+	d := outboxDir{t, t.TempDir()} // usually on a real disk
 	d.write("cold", "text")
 	if !isCached(t, d.join("cold")) {
-		t.Skip("this file system can't read without waiting for the disk")
+		t.Skip("this file system cannot read without waiting for the disk")
 	}
 	dropFromCache(t, d.join("cold"))
 	o := d.mustOpen()
@@ -28,7 +28,7 @@ func TestOnlyCachedFilesAreReadAhead(t *testing.T) {
 	if isCached(t, claim) {
 		t.Skip("this file system keeps all files in memory")
 	}
-	t.Error("a file that was only on the disk was read with its claim")
+	t.Error("a file that was not in the page cache was read ahead")
 }
 
 // isCached reports whether the beginning of a file can be read without waiting.
@@ -43,7 +43,7 @@ func isCached(t *testing.T, path string) bool {
 	return err == nil && n == 4
 }
 
-// dropFromCache has the system forget the bytes of a file, which are on the disk.
+// dropFromCache syncs a file and evicts it from the page cache.
 func dropFromCache(t *testing.T, path string) {
 	t.Helper()
 	f, err := os.Open(path)

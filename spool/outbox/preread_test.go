@@ -13,7 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// outboxWithPreread returns an outbox with a small file that was read with its claim.
+// outboxWithPreread returns an outbox with a small file that was read ahead.
 func outboxWithPreread(t *testing.T, queues ...string) (outboxDir, *Outbox, Item) {
 	t.Helper()
 	d := newOutboxDir(t)
@@ -21,18 +21,18 @@ func outboxWithPreread(t *testing.T, queues ...string) (outboxDir, *Outbox, Item
 	o := d.mustOpen()
 	it := mustPickWith(t, o, len(queues), func(intake.File) intake.File { return routeTo(queues...) })[0]
 	if !it.exclusive {
-		t.Skip("no leases here: nobody can tell that a file has no writer")
+		t.Skip("file leases are not available")
 	}
 	if it.preread == nil {
-		t.Fatal("a small file that is in memory was not read with its claim")
+		t.Fatal("a small file in the page cache was not read ahead")
 	}
 	return d, o, it
 }
 
-// It is given from memory, but only as long as it lies there as it was.
+// The content is served from memory, but only while the file on disk is unchanged.
 func TestSmallFileIsReadAhead(t *testing.T) {
 	d, o, it := outboxWithPreread(t, testQueue)
-	(*it.preread.content.Load())[0] = 'n' // which tells it from the file
+	(*it.preread.content.Load())[0] = 'n' // distinguishes the preread from the file
 	want(t, "first", mustRead(t, o, it), "next")
 	want(t, "then", mustRead(t, o, it), "text")
 	file := d.join(".relay", "queues", testQueue, it.fileName())
@@ -87,7 +87,7 @@ func TestReadAheadIsBounded(t *testing.T) {
 	}
 }
 
-// What is kept is given up with the file, so that there is room for others.
+// The memory of a preread becomes available to other files when its file leaves the queue.
 func TestPrereadMemoryIsReleased(t *testing.T) {
 	for name, leave := range map[string]func(t *testing.T, q *Queue, it Item){
 		"finished":  func(t *testing.T, q *Queue, it Item) { mustFinishIn(t, q, it) },

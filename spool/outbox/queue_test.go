@@ -7,8 +7,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// Most of a long queue is on disk alone. Each file comes once, and before a restart
-// as after it they come in the order of their claims.
+// Most files of a long queue are only on disk. Each file is dequeued once, in the order of the claims,
+// with or without a restart.
 func TestLongQueueIsDequeuedInOrder(t *testing.T) {
 	const files = 300
 	limits := defaultLimits

@@ -13,7 +13,7 @@ import (
 )
 
 // All queues are emptied while files are claimed, claims of version 1 are put into the same
-// queues, and some files are moved on. Each must be handed out once.
+// queues, and some files are moved. Each file must be delivered once.
 func TestQueuesAreEmptiedWhileFilesAreClaimed(t *testing.T) {
 	for seed := range 2 {
 		m := newSimulation(t, seed)
@@ -73,7 +73,7 @@ func TestQueuesAreEmptiedWhileFilesAreClaimed(t *testing.T) {
 				}
 			})
 		}
-		const copies = 3 * 304 // of the new files, and of four claims of version 1 that are bound to nobody
+		const copies = 3 * 304 // the new files and the four unbound claims of version 1, in three queues
 		toAll := func() []intake.Recipient { return m.recipients([]string{"all"}, "") }
 		for deadline := time.Now().Add(time.Minute); ; {
 			_, err := m.o.Adopt(t.Context(), false, func(c intake.File) intake.File {
@@ -92,7 +92,7 @@ func TestQueuesAreEmptiedWhileFilesAreClaimed(t *testing.T) {
 				break
 			}
 			if time.Now().After(deadline) {
-				t.Errorf("%d of %d copies came, left: %v", n, copies, m.leftovers())
+				t.Errorf("%d of %d copies were delivered, left: %v", n, copies, m.leftovers())
 				break
 			}
 		}
@@ -100,7 +100,7 @@ func TestQueuesAreEmptiedWhileFilesAreClaimed(t *testing.T) {
 		wg.Wait()
 		for what, n := range got {
 			if n != 1 {
-				t.Errorf("%s was handed out %d times", what, n)
+				t.Errorf("%s was delivered %d times", what, n)
 			}
 		}
 		m.close()

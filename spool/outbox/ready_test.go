@@ -16,14 +16,14 @@ func TestQuietSettleTimeIgnoresFileTimes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newOutboxDir(t)
 		d.write("a", "1")
-		// A time far away, in either direction, must not matter.
+		// A modification time far in the past or future must not matter.
 		if err := os.Chtimes(d.join("a"), time.Time{}, time.Unix(1, 0)); err != nil {
 			t.Fatal(err)
 		}
 		o := d.mustOpen(mode(intake.Quiet), func(c *Config) { c.Settle = 5 * time.Second })
 		begin := time.Now()
 		mustPickNothing(t, o)
-		<-o.Wake() // that of the open
+		<-o.Wake() // the signal from Open
 		if got := time.Since(begin); got != 0 {
 			t.Errorf("the first wake came after %v", got)
 		}
@@ -58,9 +58,9 @@ func TestIdleOutboxHasNoTimer(t *testing.T) {
 		mustPickNothing(t, o)
 		select {
 		case <-o.Wake():
-			t.Error("woken with nothing to do")
+			t.Error("the idle outbox signaled Wake")
 		case <-q.Wake():
-			t.Error("the queue has a signal, and no file")
+			t.Error("the empty queue signaled Wake")
 		case <-time.After(24 * time.Hour):
 		}
 		_ = o.Close()
@@ -109,7 +109,7 @@ func TestAutoRestartsSettleTimeWhenFileGrows(t *testing.T) {
 func TestAutoTakesARenamedFileAtOnce(t *testing.T) {
 	needLinux(t)
 	d := newOutboxDir(t)
-	// No grace and no settle time will ever pass.
+	// The settle time never passes during this test.
 	o := d.mustOpen(watched, func(c *Config) { c.Grace, c.Settle = time.Hour, time.Hour })
 	mustPickNothing(t, o)
 	d.moveIn("a", "1")
@@ -158,7 +158,7 @@ func TestAutoWaitsAfterLastWrite(t *testing.T) {
 	d := newOutboxDir(t)
 	o := d.mustOpen(watched, func(c *Config) { c.Grace, c.Settle = time.Hour, time.Hour })
 	mustPickNothing(t, o)
-	d.write("a", "1") // created, written, closed: no writer, but just now
+	d.write("a", "1") // closed, but modified a moment ago
 	mustStay(t, o, "a", intake.Settling)
 }
 
@@ -168,7 +168,7 @@ func TestRenameModeDoesNotWaitForWriter(t *testing.T) {
 	appendTo(t, f, "1")
 	o := d.mustOpen(mode(intake.Rename))
 	it := mustPick(t, o, 1)[0]
-	appendTo(t, f, "2") // in spite of the producer's word
+	appendTo(t, f, "2") // violates the contract of Rename mode
 	if _, err := mustQueue(t, o, testQueue).Open(it); !errors.Is(err, ErrChanged) {
 		t.Errorf("open: %v, want ErrChanged", err)
 	}
@@ -183,7 +183,7 @@ func TestPartialFileOfDeadWriterIsNotClaimed(t *testing.T) {
 		o := d.mustOpen(mode(c.mode), func(c *Config) { c.Grace, c.Settle = 1, 1 })
 		f := d.openForWriting(c.name, os.O_CREATE)
 		appendTo(t, f, "half")
-		_ = f.Close() // what a kill does
+		_ = f.Close() // as when the writer is killed
 		for range 3 {
 			o.Rescan()
 			mustPickNothing(t, o)
@@ -200,7 +200,7 @@ func TestEventsFindFilesWithoutPass(t *testing.T) {
 	o := d.mustOpen(watched)
 	mustPickNothing(t, o)
 	if !o.Quiet() {
-		t.Fatal("a pass is still wanted")
+		t.Fatal("a pass is still pending")
 	}
 	d.write("written", "1")
 	d.moveIn("moved", "1")

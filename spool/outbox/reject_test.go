@@ -92,7 +92,7 @@ func TestReasonIsDroppedWhenFileIsRemoved(t *testing.T) {
 	o.Rescan()
 	mustPickNothing(t, o)
 	if s := o.Stats(); len(s.Waiting) != 0 || s.Ahead != 0 || !s.Oldest.IsZero() {
-		t.Errorf("stats after it is gone: %+v", s)
+		t.Errorf("stats after the file was removed: %+v", s)
 	}
 }
 
@@ -116,7 +116,7 @@ func TestPassOverUnroutedFilesIsIncremental(t *testing.T) {
 		}
 	}
 	if picks < 6 || picks > 12 {
-		t.Errorf("%d picks for 300 files, 50 looks each", picks)
+		t.Errorf("%d picks for 300 files, 50 checks each", picks)
 	}
 	if s := o.Stats(); s.Waiting["no cluster"].N != 300 || s.Ahead != 300 || s.Claimed != 0 {
 		t.Errorf("stats %+v", s)

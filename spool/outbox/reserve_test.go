@@ -11,8 +11,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// A disk that was full before the first claim: what a claim makes takes the room of what was
-// removed before, and there is nothing to remove but the reserve.
+// The disk is full before the first claim. Each entry that the claim creates needs the space of a
+// removed entry, and only the reserve can be removed.
 func TestFirstClaimsOnFullDiskUseReserve(t *testing.T) {
 	d, sim := newOutboxDir(t), disktest.New(t)
 	o := d.mustOpen(mode(intake.Rename), withDisk(sim))
@@ -37,13 +37,13 @@ func TestFirstClaimsOnFullDiskUseReserve(t *testing.T) {
 	if left := len(d.names(".relay", reserveName)); left == reserveSlots {
 		t.Error("the disk was not full")
 	}
-	want(t, "says that it is full", o.Stats().Full, true)
+	want(t, "Full", o.Stats().Full, true)
 	sim.FailWhen(nil)
 	for _, queue := range []string{"c@x", "c@y"} {
 		mustFinishIn(t, mustQueue(t, o, queue), it)
 	}
 	o.Rescan()
 	mustPickWith(t, o, 0, func(intake.File) intake.File { return routeTo("c@x") })
-	want(t, "reserve once there is room", len(d.names(".relay", reserveName)), reserveSlots)
-	want(t, "says that it is full once there is room", o.Stats().Full, false)
+	want(t, "reserve after space was freed", len(d.names(".relay", reserveName)), reserveSlots)
+	want(t, "Full after space was freed", o.Stats().Full, false)
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// fakeCollector is a model of a collector. It answers as an inbox does: with the receipt it gave
-// before, or that the sender said that an id is over.
+// fakeCollector models a collector. Like an inbox, it responds to a known id with the earlier
+// receipt. It fails the test if it gets an id that a watermark has passed.
 type fakeCollector struct {
 	watermarks map[uint64]uint64 // by epoch
 	receipts   map[spool.ID]string
@@ -26,15 +26,15 @@ type fakeCollector struct {
 type sendResult int
 
 const (
-	resultRetry     sendResult = iota // it has not got it, or it is not known whether it has
-	resultDelivered                   // here is the receipt
-	resultRejected                    // another one may have it
+	resultRetry     sendResult = iota // the file was not published, or the outcome is unknown
+	resultDelivered                   // the collector returned a receipt
+	resultRejected                    // the file may go to another collector
 	resultDead
 	resultChanged // the file is not what was offered
 	resultGone
 )
 
-// send offers a file to a collector, which may refuse it, fail, or lose its answer.
+// send offers a file to a collector, which may reject it, fail, or lose its response.
 func (m *simulation) send(q *Queue, p *fakeCollector, it Item) (sendResult, error) {
 	text, err := read(q, it)
 	switch {
@@ -54,7 +54,7 @@ func (m *simulation) send(q *Queue, p *fakeCollector, it Item) (sendResult, erro
 		roll = 7
 	}
 	cluster, _, _ := CutQueueName(q.name)
-	n, _ := it.Note.(int) // how often it is not known whether a collector got it
+	n, _ := it.Note.(int) // the number of attempts with an unknown outcome
 	switch {
 	case it.Name == "f03" && q.name == "all@a2" && !m.happened["dead f03"], it.Name == "f15" && q.name == "all@a3" && !m.happened["dead f15"]:
 		return resultDead, nil
@@ -97,13 +97,13 @@ func (p *fakeCollector) settle(marks []spool.Mark) {
 	}
 }
 
-// publish reports whether the collector has the file now; if not, it knows the id with
-// another content.
+// publish reports whether the collector has the file now. It returns false if the collector knows
+// the id with different content.
 func (p *fakeCollector) publish(t *testing.T, name string, it Item, text string) bool {
 	t.Helper()
 	key := it.Name + "=" + text
 	if mark, known := p.watermarks[it.ID.Epoch]; known && it.ID.Seq <= mark {
-		t.Errorf("%s was told that %x.%x is over, and gets %s under that id", name, it.ID.Epoch, it.ID.Seq, it.Name)
+		t.Errorf("%s has a watermark at or above %x.%x, but received %s under that id", name, it.ID.Epoch, it.ID.Seq, it.Name)
 	}
 	if was, known := p.receipts[it.ID]; known {
 		return was == key

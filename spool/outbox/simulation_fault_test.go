@@ -16,14 +16,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// fault is what goes wrong at one step of the disk.
+// fault describes the failure of one disk operation.
 type fault struct {
 	name     string
-	err      error // of that step, and of more after it
-	repeats  int
-	kills    bool // the process ends there
-	powerCut bool // and what was not synced may be gone
-	random   bool // a random part of it
+	err      error // returned by that operation
+	repeats  int   // how many further operations fail
+	kills    bool  // the process ends at that operation
+	powerCut bool  // unsynced changes are lost
+	random   bool  // only a random subset of them is lost
 }
 
 var errKilled = errors.New("killed")
@@ -36,7 +36,7 @@ var faults = []fault{
 	{name: "random cut", err: disktest.ErrPowerCut, kills: true, powerCut: true, random: true},
 }
 
-// injectFault makes the n-th step from now on fail.
+// injectFault makes the n-th disk operation from now fail.
 func (m *simulation) injectFault(f fault, n int) {
 	m.disk.Reset()
 	m.disk.FailWhen(func(op disktest.Op) error {
@@ -51,7 +51,7 @@ func (m *simulation) injectFault(f fault, n int) {
 	})
 }
 
-// restart brings the disk back after a fault.
+// restart makes the disk work again after a fault, and closes the outbox if the process ended.
 func (m *simulation) restart(f fault, seed int) {
 	if !f.kills {
 		m.disk.FailWhen(nil)
@@ -74,7 +74,7 @@ func (m *simulation) restart(f fault, seed int) {
 	m.stopped.Store(false)
 }
 
-// drainAndCheck works with a healthy disk until nothing is left to do, opens once more, and checks.
+// drainAndCheck delivers all files on a healthy disk, reopens the outbox and checks the result.
 func (m *simulation) drainAndCheck() {
 	m.t.Helper()
 	for range 2 {
@@ -90,13 +90,13 @@ func (m *simulation) drainAndCheck() {
 
 func isFullRun() bool { return os.Getenv("BUCKET_RELAY_FULL") == "1" }
 
-// inBubble runs a story on a clock that does not wait.
+// inBubble runs a subtest with the fake clock of synctest.
 func inBubble(t *testing.T, name string, scenario func(t *testing.T)) bool {
 	t.Helper()
 	return t.Run(name, func(t *testing.T) { synctest.Test(t, scenario) })
 }
 
-// countDiskOps counts the steps of a run without faults.
+// countDiskOps counts the disk operations of a run without faults.
 func countDiskOps(t *testing.T, setUp func(t *testing.T) *simulation) int {
 	t.Helper()
 	n := 0
@@ -112,10 +112,10 @@ func countDiskOps(t *testing.T, setUp func(t *testing.T) *simulation) int {
 	return n
 }
 
-// defaultStride is the stride with which each step is struck by one of the faults.
+// defaultStride equals the number of faults, so that each operation fails with one of them.
 const defaultStride = 5
 
-// forEachFault runs a story once for each fault at every stride-th step.
+// forEachFault runs the simulation once for each fault at every stride-th disk operation.
 func forEachFault(t *testing.T, stride int, setUp func(t *testing.T) *simulation) {
 	t.Helper()
 	n := countDiskOps(t, setUp)
@@ -159,7 +159,7 @@ func TestFilesArriveOnceAfterAnyDiskFault(t *testing.T) {
 	}
 }
 
-// A file that somebody writes to at the moment of its claim goes back under its name.
+// A file that is modified during its claim is put back under its name.
 func TestFilesWrittenDuringClaimArriveOnceAfterAnyDiskFault(t *testing.T) {
 	forEachFault(t, 1, func(t *testing.T) *simulation {
 		m := newSimulation(t, 0)
@@ -215,7 +215,7 @@ func TestFilesArriveOnceWithoutSymlinksAfterAnyDiskFault(t *testing.T) {
 	}
 }
 
-// A second fault strikes while the first one is being got over.
+// Further faults occur during the recovery from the first.
 func TestFilesArriveOnceAfterConsecutiveFaults(t *testing.T) {
 	runs := 250 / strideFactor
 	if isFullRun() {

@@ -28,7 +28,7 @@ func (m *simulation) writeFiles() {
 	}
 }
 
-// writeBusyFiles writes files of which some are written to while they are claimed.
+// writeBusyFiles writes files of which some are modified during their claims.
 func (m *simulation) writeBusyFiles() {
 	m.ready, m.modifyAfterSend = intake.Quiet, ""
 	m.write("f00", "all")
@@ -38,8 +38,8 @@ func (m *simulation) writeBusyFiles() {
 	m.writeDuringClaim = map[string]bool{"f00": true, "f01": true}
 }
 
-// writeV1Outbox gives the outbox the layout of version 1, as it was when that was killed: claims,
-// some of them bound to a collector, dead letters, and a retry that had begun.
+// writeV1Outbox creates the state that a killed process of version 1 leaves: claims, some of them
+// bound to a collector, dead letters, and an interrupted retry.
 func (m *simulation) writeV1Outbox() {
 	m.t.Helper()
 	relay := filepath.Join(m.dir, relayName)
@@ -58,7 +58,7 @@ func (m *simulation) writeV1Outbox() {
 		m.must(os.WriteFile(filepath.Join(relay, dir, id.FileName(name)), []byte(m.content[name]), 0o640))
 		return id
 	}
-	has := func(queue string, id spool.ID, name string) { // and the receipt was lost with the process
+	has := func(queue string, id spool.ID, name string) { // delivered, but the process lost the receipt
 		m.collectors[queue].receipts[id] = name + "=" + m.content[name]
 		m.collectors[queue].published[name+"="+m.content[name]]++
 	}
@@ -82,7 +82,7 @@ func (m *simulation) writeV1Outbox() {
 	for _, name := range []string{"d2", "d3"} {
 		id := setAside(name, Reason{Code: "x", Delivered: []string{"a1"}, Pending: []string{"a2", "a3"}}, "all")
 		has("all@a1", id, name)
-		if name == "d3" { // its retry was cut short after the first of two claims
+		if name == "d3" { // its retry was interrupted after the first of two claims
 			first, second := spool.ID{Spool: sp, Epoch: epoch, Seq: 100}, spool.ID{Spool: sp, Epoch: epoch, Seq: 101}
 			m.must(os.MkdirAll(filepath.Join(relay, "claimed/@a2"), 0o750))
 			m.must(os.Link(filepath.Join(relay, "dead", id.FileName(name)), filepath.Join(relay, "claimed/@a2", first.FileName(name))))

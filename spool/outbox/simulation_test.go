@@ -22,10 +22,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// simulation plays the owner of an outbox, as package delivery does: it decides who a file is
-// for, sends it to models of collectors, and tells them what is over. It remembers what
-// each collector published, through all restarts of the outbox, so that a test can say at
-// the end whether each file reached everybody once.
+// simulation drives an outbox as package delivery does: it routes files, and sends them and the
+// watermarks to fake collectors. It records the published files across restarts of the outbox, so
+// that a test can check that each file reached each recipient once.
 type simulation struct {
 	t            *testing.T
 	dir, archive string
@@ -35,28 +34,28 @@ type simulation struct {
 	ready        intake.Readiness
 	seed         int
 	o            *Outbox
-	stopped      atomic.Bool // the process is killed or has no power: nobody is told anything
+	stopped      atomic.Bool // the process was killed or lost power, so nothing is sent
 
-	files      map[string][]string       // the clusters that a file is for
-	content    map[string]string         // what a file holds now
-	collectors map[string]*fakeCollector // by the names of their queues
-	removed    map[string]bool           // their queues are handed to others
-	inDoubt    map[string]bool           // <cluster>/<file>: may be there twice, and it was said so
-	happened   map[string]bool           // to be set aside once, or changed once: it was
+	files      map[string][]string       // the target clusters of each file
+	content    map[string]string         // the current content of each file
+	collectors map[string]*fakeCollector // by queue name
+	removed    map[string]bool           // queues whose files fail over to other collectors
+	inDoubt    map[string]bool           // <cluster>/<file>: moved while in doubt, so it may arrive twice
+	happened   map[string]bool           // the one-time dead-letterings and modifications so far
 
-	writeDuringClaim map[string]bool // files that their producers write to while they are claimed
+	writeDuringClaim map[string]bool // files that are modified during their claims
 
-	// What a restart forgets.
+	// A restart resets these fields, except for modifyAfterSend.
 	attempts        map[string]int
-	idle            map[string]bool   // queues that had nothing, and "" for the outbox: until they wake
-	sent            map[string][]Item // by queue: delivered, and not removed yet
+	idle            map[string]bool   // queues that wait for Wake; "" is the outbox
+	sent            map[string][]Item // by queue: delivered but not yet removed
 	modifyAfterSend string            // a file that is changed after it was sent for the first time
 }
 
-// The members of the clusters: an all cluster, one that shares files, and one by key.
+// clusterMembers lists the collectors of three clusters. Each cluster is named after its mode.
 var clusterMembers = map[string][]string{"all": {"a1", "a2", "a3"}, "one": {"o1", "o2", "o3"}, "key": {"k1", "k2"}}
 
-// drainLimit is how long an undisturbed owner may need.
+// drainLimit is how long run may take to deliver all files.
 const drainLimit = 2 * time.Second
 
 var errStopped = errors.New("the process has ended")
@@ -69,7 +68,7 @@ func newSimulation(t *testing.T, seed int) *simulation {
 		inDoubt: map[string]bool{}, happened: map[string]bool{}, modifyAfterSend: "f04",
 	}
 	m.openDir = m.disk.Open
-	if seed%2 == 1 { // many readings, and an archive
+	if seed%2 == 1 { // frequent scans and an archive
 		m.limits.Names, m.limits.Items, m.limits.Read, m.limits.Chunk = 2, 1, 3, 2
 		m.archive = disktest.MemDir(t)
 	}
@@ -110,14 +109,14 @@ func (m *simulation) close() {
 	}
 }
 
-// hash decides what happens, the same way in each run of a seed.
+// hash is the source of pseudo-random decisions, which are the same in each run of a seed.
 func (m *simulation) hash(parts ...any) int {
 	h := fnv.New32a()
 	_, _ = fmt.Fprint(h, m.seed, parts)
 	return int(h.Sum32() >> 8)
 }
 
-// admit says who a file is for.
+// admit returns the recipients of a file.
 func (m *simulation) admit(c intake.File) intake.File {
 	to := m.recipients(m.files[c.Name], c.Name)
 	if len(c.Only) > 0 {
@@ -130,7 +129,7 @@ func (m *simulation) admit(c intake.File) intake.File {
 			}
 		}
 	}
-	return intake.File{To: to, Reason: "nobody wants it"}
+	return intake.File{To: to, Reason: "no recipient"}
 }
 
 func (m *simulation) recipients(clusters []string, name string) []intake.Recipient {
@@ -151,7 +150,7 @@ func (m *simulation) recipients(clusters []string, name string) []intake.Recipie
 	return to
 }
 
-// run works until nothing is left to do. It returns errStopped when the process ended.
+// run works until all files are delivered. It returns errStopped if the process ended.
 func (m *simulation) run() error {
 	for tries := 0; m.o == nil; tries++ {
 		if err := m.open(); err != nil && (tries > 5 || m.stopped.Load()) {
@@ -172,16 +171,16 @@ func (m *simulation) run() error {
 			continue
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("does not come to rest: %v, %+v, left: %v", err, m.o.Stats(), m.leftovers())
+			return fmt.Errorf("the outbox does not drain: %v, %+v, left: %v", err, m.o.Stats(), m.leftovers())
 		}
 		if !busy {
-			<-time.After(time.Millisecond) // many channels could wake it
+			<-time.After(time.Millisecond) // simpler than a select on all Wake channels
 		}
 	}
 	return errStopped
 }
 
-// isEmpty reports whether nothing waits that the owner knows of.
+// isEmpty reports whether the outbox and its queues are known to be empty.
 func (m *simulation) isEmpty() bool {
 	for _, q := range m.o.Queues() {
 		if q.Len() > 0 || q.Depth().AtLeast {
@@ -208,7 +207,7 @@ func (m *simulation) writeOnClaim(op disktest.Op) {
 	}
 }
 
-// round takes files from the outbox and gives each collector some.
+// round claims one batch of files and serves each queue once.
 func (m *simulation) round() (busy bool, err error) {
 	if !m.isIdle("", m.o.Wake()) {
 		busy, err = m.pick()
@@ -236,7 +235,7 @@ func (m *simulation) round() (busy bool, err error) {
 	return busy, err
 }
 
-// isIdle reports whether there was nothing to do, and nobody has said otherwise since.
+// isIdle reports whether a queue or the outbox had no work and has not signaled Wake since.
 func (m *simulation) isIdle(what string, wake <-chan struct{}) bool {
 	select {
 	case <-wake:
@@ -252,7 +251,7 @@ func (m *simulation) pick() (busy bool, err error) {
 	return old || more, errors.Join(err, pickErr)
 }
 
-// failOver gives what is in a queue to other members of its cluster.
+// failOver moves files from a queue to other collectors of its cluster.
 func (m *simulation) failOver(q *Queue) (bool, error) {
 	ctx := context.Background()
 	items, err := q.Take(ctx, 4)
@@ -277,7 +276,7 @@ func (m *simulation) failOver(q *Queue) (bool, error) {
 	return true, errors.Join(err, m.move(q, items, to))
 }
 
-// otherQueue returns another member of a queue's cluster that works.
+// otherQueue returns the queue of another working collector in the same cluster.
 func (m *simulation) otherQueue(q *Queue, name, cluster string) string {
 	ids := clusterMembers[cluster]
 	for i := m.hash(name); ; i++ {
@@ -294,7 +293,7 @@ func (m *simulation) move(q *Queue, items []Item, to *Queue) error {
 	return err
 }
 
-// serve gives a collector some of what waits for it.
+// serve sends a few files from a queue to its collector.
 func (m *simulation) serve(q *Queue) (bool, error) {
 	ctx := context.Background()
 	p := m.collectors[q.name]
@@ -310,7 +309,7 @@ func (m *simulation) serve(q *Queue) (bool, error) {
 	err = errors.Join(err, takeErr)
 	var done, changed []Item
 	for _, it := range items {
-		if it.Name == "f02" && q.name == "all@a3" { // a person says that it is not to have it
+		if it.Name == "f02" && q.name == "all@a3" { // an operator drops the file for this collector
 			errs, dropErr := q.Drop(ctx, []Item{it})
 			if dropErr = errors.Join(errs[0], dropErr); dropErr != nil {
 				q.Return(it)
@@ -352,7 +351,7 @@ func (m *simulation) serve(q *Queue) (bool, error) {
 	return len(items) > 0 || len(sent) > 0, errors.Join(err, m.finish(q, done))
 }
 
-// finish removes delivered files; those that can't be removed never go to anybody else.
+// finish removes delivered files. A failed removal is retried, and the file is never sent elsewhere.
 func (m *simulation) finish(q *Queue, items []Item) error {
 	if len(items) == 0 {
 		return nil

@@ -2,5 +2,5 @@
 
 package outbox
 
-// strideFactor is how many times fewer steps of the disk the tests fail: the race detector takes its time.
+// strideFactor reduces the number of injected faults, because the race detector slows the tests down.
 const strideFactor = 6

@@ -14,7 +14,7 @@ import (
 
 func withSubdirectories(c *Config) { c.Subdirectories = true }
 
-// tree lists the files of the outbox and of directories in it.
+// tree lists the files of the outbox recursively, except for .relay.
 func (d outboxDir) tree() (files []string) {
 	d.t.Helper()
 	err := filepath.WalkDir(d.path, func(path string, de os.DirEntry, err error) error {
@@ -45,7 +45,7 @@ func TestQueuedFileKeepsItsSubdirectoryPath(t *testing.T) {
 	}
 	entries := d.names(relayName, queuesName, testQueue)
 	if len(entries) != 1 || !strings.HasSuffix(entries[0], "..2026%12%100%..json") {
-		t.Errorf("in the queue lies %s", entries)
+		t.Errorf("the queue contains %s", entries)
 	}
 	mustClose(t, o)
 
@@ -62,7 +62,7 @@ func TestQueuedFileKeepsItsSubdirectoryPath(t *testing.T) {
 		found = append(found, p.Name)
 		return nil
 	}); err != nil || len(found) != 1 {
-		t.Errorf("looked for by its name: %s, %v", found, err)
+		t.Errorf("Find by name: %s, %v", found, err)
 	}
 }
 
@@ -93,7 +93,7 @@ func TestSubdirectoryFileIsDeadLetteredAndRetried(t *testing.T) {
 	}
 }
 
-// What waits goes back to its directory, which is made again if it is gone.
+// A queued file returns to its directory, which is recreated if necessary.
 func TestUnpackPutsFilesBackIntoTheirDirectories(t *testing.T) {
 	t.Parallel()
 	for _, ready := range []intake.Readiness{intake.Auto, intake.DoneFile} {
@@ -141,7 +141,7 @@ func TestFileWithWriterIsPutBackInItsSubdirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if items := mustPick(t, o, 1); items[0].Size != int64(len("half, whole")) {
-		t.Errorf("%+v", items[0])
+		t.Errorf("unexpected result: %+v", items[0])
 	}
 }
 
@@ -166,7 +166,7 @@ func TestArchiveKeepsSubdirectories(t *testing.T) {
 	}
 }
 
-// After a crash, the directory of a file whose .done file was taken may be a file.
+// After a crash, a regular file may have replaced the directory of a claimed .done file.
 func TestDoneRecordIsDroppedIfItsDirectoryBecameAFile(t *testing.T) {
 	t.Parallel()
 	d := newOutboxDir(t)

@@ -13,7 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// newArchive is an outbox with an archive that has old files.
+// newArchive opens an outbox whose archive contains the given files.
 func newArchive(t *testing.T, old ...string) (o *Outbox, sent outboxDir) {
 	t.Helper()
 	d := newOutboxDir(t)
@@ -24,7 +24,7 @@ func newArchive(t *testing.T, old ...string) (o *Outbox, sent outboxDir) {
 	return d.mustOpen(func(c *Config) { c.Archive, c.OpenDir = sent.path, openUnremovable }), sent
 }
 
-// openUnremovable opens directories in which nobody can remove a file called stubborn.
+// openUnremovable opens directories in which a file named stubborn cannot be removed.
 func openUnremovable(path string) (disk.Dir, error) {
 	d, err := disk.Open(path)
 	return unremovableDir{d}, err
@@ -53,7 +53,7 @@ func (d unremovableDir) RenameNew(name string, to disk.Dir, newName string) erro
 	return d.Dir.RenameNew(name, to, newName)
 }
 
-// addNewerFile returns when a new file came, which is after all that are there.
+// addNewerFile adds a file whose ctime is later than that of all existing files, and returns the ctime.
 func (d outboxDir) addNewerFile(name string) (ctime time.Time) {
 	d.t.Helper()
 	dir, err := disk.Open(d.path)
@@ -61,7 +61,7 @@ func (d outboxDir) addNewerFile(name string) (ctime time.Time) {
 		d.t.Fatal(err)
 	}
 	defer func() { _ = dir.Close() }()
-	var first time.Time // not before those that are there
+	var first time.Time // not earlier than the ctime of any existing file
 	nodetest.Eventually(d.t, "the file system clock to advance", func() (bool, string) {
 		d.moveIn(name, "new")
 		st, err := dir.Stat(name)
@@ -80,12 +80,12 @@ func TestSweepRemovesOldArchivedFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := sent.addNewerFile("new")
-	if err := os.Chtimes(sent.join("new"), time.Unix(1, 0), time.Unix(1, 0)); err != nil { // as its producer or a backup may have
+	if err := os.Chtimes(sent.join("new"), time.Unix(1, 0), time.Unix(1, 0)); err != nil { // a producer or a backup tool may set old times
 		t.Fatal(err)
 	}
 	for _, files := range []int{2, 0} {
 		if n, err := o.SweepArchive(t.Context(), before); n != files || !errors.Is(err, os.ErrPermission) {
-			t.Errorf("removed %d, %v; want %d, and to hear of the stubborn one", n, err, files)
+			t.Errorf("removed %d, %v; want %d and ErrPermission for the unremovable file", n, err, files)
 		}
 	}
 	want(t, "left", sent.names(), []string{"dir", "link", "new", "stubborn"})
@@ -94,7 +94,7 @@ func TestSweepRemovesOldArchivedFiles(t *testing.T) {
 	}
 }
 
-// With subdirectories the archive has them, too. One that became a spool keeps what it has.
+// With Subdirectories, a sweep descends into the archive but skips outboxes and inboxes in it.
 func TestSweepCoversSubdirectories(t *testing.T) {
 	d, sent := newOutboxDir(t), newOutboxDir(t)
 	for _, dir := range []string{"2026/12", "spool/.relay", "spool/sub", ".git"} {
@@ -120,11 +120,11 @@ func TestSweepStopsOnCancelAndClose(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if n, err := o.SweepArchive(ctx, before); n >= sweepNames || !errors.Is(err, context.Canceled) {
-		t.Errorf("without time: removed %d, %v", n, err)
+		t.Errorf("canceled: removed %d, %v", n, err)
 	}
 	mustClose(t, o)
 	if n, err := o.SweepArchive(t.Context(), before); n != 0 || !errors.Is(err, spool.ErrClosed) {
-		t.Errorf("after the end: removed %d, %v", n, err)
+		t.Errorf("after Close: removed %d, %v", n, err)
 	}
 }
 
@@ -137,7 +137,7 @@ func TestSweepSkipsOutboxOrInbox(t *testing.T) {
 	}
 }
 
-// fixedCTimeDir is one of a file system on which the ctime is when a file was made, as on FAT.
+// fixedCTimeDir simulates a file system such as FAT, on which the ctime is the creation time.
 type fixedCTimeDir struct{ disk.Dir }
 
 func (d fixedCTimeDir) Unwrap() disk.Dir { return d.Dir }
@@ -168,7 +168,7 @@ func TestSweepRemovesNothingIfRenameKeepsCTime(t *testing.T) {
 	want(t, "left", sent.tree(), []string{"a"})
 }
 
-// Whoever may write beside an archive can't have the node remove files elsewhere.
+// A user who can write to the archive's parent must not be able to make the node remove other files.
 func TestThreatSweepDoesNotFollowNewSymlink(t *testing.T) {
 	o, sent := newArchive(t)
 	other := newOutboxDir(t)

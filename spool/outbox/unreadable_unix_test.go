@@ -15,7 +15,7 @@ import (
 
 func TestAnUnreadableFileStaysWithAReason(t *testing.T) {
 	if unix.Getuid() == 0 {
-		t.Skip("root reads everything")
+		t.Skip("root can read every file")
 	}
 	for _, m := range []intake.Readiness{intake.Auto, intake.Rename, intake.Quiet, intake.DoneFile} {
 		d := newOutboxDir(t)
@@ -30,18 +30,18 @@ func TestAnUnreadableFileStaysWithAReason(t *testing.T) {
 			d.remove("a.done")
 		}
 		mustStay(t, o, "a", intake.Unreadable+unix.EACCES.Error())
-		woken, over := 0, time.After(300*time.Millisecond)
-		for waiting := true; waiting; { // its way there and back is no news
+		woken, timeout := 0, time.After(300*time.Millisecond)
+		for waiting := true; waiting; { // the events of the claim and the put-back must not cause a loop
 			select {
 			case <-o.Wake():
 				woken++
 				mustPickNothing(t, o)
-			case <-over:
+			case <-timeout:
 				waiting = false
 			}
 		}
 		if woken > 5 {
-			t.Errorf("%s: looked at %d times", m, woken)
+			t.Errorf("%s: woken %d times, want at most 5", m, woken)
 		}
 		if names := d.names(); !slices.Contains(names, "a") || o.Stats().Claimed != 0 {
 			t.Errorf("%s: left %v, stats %+v", m, names, o.Stats())

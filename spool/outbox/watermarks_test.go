@@ -8,7 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// isSettled reports whether the queue's collector is told that a file is over.
+// isSettled reports whether a watermark of the queue has passed the item.
 func isSettled(q *Queue, it Item) bool {
 	return slices.ContainsFunc(marksOf(q, true), func(m spool.Mark) bool {
 		return m.Epoch == it.ID.Epoch && m.Seq >= it.ID.Seq
@@ -25,7 +25,7 @@ func TestWatermarksNeverPassPendingFile(t *testing.T) {
 		o.Rescan()
 		files[name] = mustPickWith(t, o, 1, func(c intake.File) intake.File { return routeTo(queues[c.Name]) })[0]
 	}
-	check := func(when, over string) {
+	check := func(when, settled string) {
 		t.Helper()
 		got := ""
 		for _, name := range []string{"a", "b", "c", "d"} {
@@ -33,7 +33,7 @@ func TestWatermarksNeverPassPendingFile(t *testing.T) {
 				got += name
 			}
 		}
-		want(t, when, got, over)
+		want(t, when, got, settled)
 	}
 	finish := func(name string) { t.Helper(); mustFinishIn(t, mustQueue(t, o, queues[name]), files[name]) }
 	check("all pending", "")
@@ -52,7 +52,7 @@ func TestWatermarksNeverPassPendingFile(t *testing.T) {
 	check("nothing is pending", "abcd")
 }
 
-// What is over stays unsaid then: the receiver remembers longer.
+// Without the epochs file, an earlier run is never closed, and collectors keep its ledger entries longer.
 func TestUnrecordedEpochHasNoWatermark(t *testing.T) {
 	d := newOutboxDir(t)
 	d.write("a", "1")
@@ -66,12 +66,12 @@ func TestUnrecordedEpochHasNoWatermark(t *testing.T) {
 	mustFinish(t, o, items[0])
 	q := mustQueue(t, o, testQueue)
 	if isSettled(q, items[1]) {
-		t.Errorf("marks pass a pending file: %v", marksOf(q, true))
+		t.Errorf("the watermarks pass a pending file: %v", marksOf(q, true))
 	}
 	mustFinish(t, o, items[1])
 	for _, m := range marksOf(q, true) {
 		if m.Epoch == items[0].ID.Epoch {
-			t.Errorf("marks %v", marksOf(q, true))
+			t.Errorf("the watermarks %v include the unrecorded epoch", marksOf(q, true))
 		}
 	}
 }
@@ -88,7 +88,7 @@ func TestEarlierWatermarksAreReturnedOnlyOnRequest(t *testing.T) {
 	want(t, "marks of earlier runs", len(marksOf(q, true))-len(marksOf(q, false)), 1)
 }
 
-// marksOf returns the marks of a queue, without whether they close every earlier run.
+// marksOf returns the first result of Marks.
 func marksOf(q *Queue, earlier bool) []spool.Mark {
 	marks, _ := q.Marks(earlier)
 	return marks

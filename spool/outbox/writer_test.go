@@ -10,8 +10,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// The promises to producers that write slowly: nobody gets half of a file, and
-// nobody takes a file from its writer.
+// These tests cover the guarantees for slow producers: no collector gets a partial file, and a file
+// is not claimed while it has a writer.
 
 func TestAutoWaitsForTheWriter(t *testing.T) {
 	needLinux(t)
@@ -27,7 +27,7 @@ func TestAutoWaitsForTheWriter(t *testing.T) {
 			o.Rescan()
 			mustStay(t, o, "a", intake.HasWriter)
 			if claims := seqsAllocated(o); claims > 0 {
-				t.Error("the file was taken from its writer, if only for a moment")
+				t.Error("the file was temporarily claimed while it had a writer")
 			}
 			appendTo(t, f, " and half")
 			if err := f.Close(); err != nil {
@@ -44,7 +44,7 @@ func TestAutoWaitsForTheWriter(t *testing.T) {
 	}
 }
 
-// seqsAllocated rises with each id that this run draws, from 0 on.
+// seqsAllocated starts at 0 and increases with each id that this run allocates.
 func seqsAllocated(o *Outbox) uint64 {
 	o.ids.mu.Lock()
 	defer o.ids.mu.Unlock()
@@ -75,7 +75,7 @@ func TestFileWithWriterIsPutBack(t *testing.T) {
 		d := newOutboxDir(t)
 		f := d.openForWriting("a", os.O_CREATE)
 		o := d.mustOpen()
-		// As if the writer had come between the check and the claim.
+		// Simulate a writer that appears between the check and the claim.
 		st, err := o.dirs.root.Stat("a")
 		if err != nil {
 			t.Fatal(err)
@@ -90,7 +90,7 @@ func TestFileWithWriterIsPutBack(t *testing.T) {
 			return mustTake(t, o)
 		}
 		if items := claim(); len(items) != 0 {
-			t.Fatalf("claimed under its writer: %v", items)
+			t.Fatalf("claimed while it had a writer: %v", items)
 		}
 		want(t, "outbox", d.names(), []string{"a"})
 		if s := o.Stats(); s.Claimed != 0 || s.Waiting[intake.HasWriter].N != 1 {
@@ -99,7 +99,7 @@ func TestFileWithWriterIsPutBack(t *testing.T) {
 		appendTo(t, f, "text")
 		_ = f.Close()
 		if got := claim(); len(got) != 0 {
-			t.Fatal("claimed though it changed since it was found ready")
+			t.Fatal("claimed although it changed since it was found ready")
 		}
 		for _, q := range queues {
 			want(t, "files in "+q, d.names(".relay", "queues", q), []string(nil))
@@ -129,7 +129,7 @@ func TestPutBackEventDoesNotCauseAnotherClaim(t *testing.T) {
 	}
 }
 
-// An earlier run may have been killed before it looked whether a file that was renamed
+// An earlier run may have been killed before it checked whether a file that was renamed
 // into the outbox still has a writer.
 func TestAfterARestartAClaimWaitsForItsWriter(t *testing.T) {
 	needLinux(t)
@@ -137,12 +137,12 @@ func TestAfterARestartAClaimWaitsForItsWriter(t *testing.T) {
 		d := newOutboxDir(t)
 		f := d.openForWriting("a", os.O_CREATE)
 		appendTo(t, f, "half")
-		o := d.mustOpen(mode(intake.Rename)) // which does not look
+		o := d.mustOpen(mode(intake.Rename)) // does not check for writers
 		was := mustPickWith(t, o, len(queues), func(intake.File) intake.File { return routeTo(queues...) })
 		mustClose(t, o)
 		o = d.mustOpen()
 		if got := mustTake(t, o); len(got) > 0 {
-			t.Fatalf("handed out under its writer: %v", itemNames(got))
+			t.Fatalf("dequeued while it had a writer: %v", itemNames(got))
 		}
 		mustPickNothing(t, o)
 		appendTo(t, f, " and half")
@@ -155,7 +155,7 @@ func TestAfterARestartAClaimWaitsForItsWriter(t *testing.T) {
 	}
 }
 
-// pickExclusive takes one file that was renamed in, and skips without leases.
+// pickExclusive claims one file that was renamed in. It skips the test if leases are unavailable.
 func pickExclusive(t *testing.T, d outboxDir, admit func(intake.File) intake.File) (*Outbox, Item) {
 	t.Helper()
 	needLinux(t)
@@ -164,12 +164,12 @@ func pickExclusive(t *testing.T, d outboxDir, admit func(intake.File) intake.Fil
 	d.moveIn("a", "1")
 	it := mustPickWith(t, o, 1, admit)[0]
 	if len(o.Stats().Fallbacks) > 0 {
-		t.Skip("no leases here")
+		t.Skip("file leases are not available")
 	}
 	return o, it
 }
 
-// mustNotFinish checks that Finish leaves a file, with that error.
+// mustNotFinish checks that Finish keeps a file and returns the given error for it.
 func mustNotFinish(t *testing.T, o *Outbox, it Item, want error) {
 	t.Helper()
 	errs, err := mustQueue(t, o, testQueue).Finish(t.Context(), []Item{it})
@@ -182,9 +182,9 @@ func TestFinishDetectsChangeOfExclusiveFile(t *testing.T) {
 	d := newOutboxDir(t)
 	o, it := pickExclusive(t, d, admitAll)
 	if !it.exclusive {
-		t.Fatal("it was not alone")
+		t.Fatal("the item is not exclusive")
 	}
-	f := d.openForWriting(filepath.Join(".relay", "queues", testQueue, it.fileName()), os.O_APPEND) // no producer does that
+	f := d.openForWriting(filepath.Join(".relay", "queues", testQueue, it.fileName()), os.O_APPEND) // producers must not write below .relay
 	appendTo(t, f, "2")
 	mustNotFinish(t, o, it, ErrChanged)
 	_ = f.Close()
@@ -197,8 +197,8 @@ func TestFinishDetectsChangeOfExclusiveFile(t *testing.T) {
 	mustFinish(t, o, fresh, it) // once more, as after an error
 }
 
-// A second name that was made just before the claim can be opened for writing
-// at any time, so the lease is asked for again.
+// A hard link that was created just before the claim can be opened for writing at any time, so Finish
+// requests the lease again.
 func TestFinishChecksHardLinkedFileForWriter(t *testing.T) {
 	d := newOutboxDir(t)
 	other := d.join(".other")
@@ -214,8 +214,8 @@ func TestFinishChecksHardLinkedFileForWriter(t *testing.T) {
 	mustFinish(t, o, it)
 }
 
-// What an earlier run left in a queue is looked at like a new claim: if nobody writes to it
-// then, nobody will by the name that it had in the outbox.
+// A file that an earlier run queued is checked like a new claim. If it has no writer then, it cannot
+// get one through its former name in the outbox.
 func TestFileOfEarlierRunIsExclusive(t *testing.T) {
 	d := newOutboxDir(t)
 	o, _ := pickExclusive(t, d, admitAll)
@@ -223,7 +223,7 @@ func TestFileOfEarlierRunIsExclusive(t *testing.T) {
 	o = d.mustOpen()
 	it := mustTake(t, o)[0]
 	if !it.exclusive {
-		t.Fatalf("%+v is not alone", it)
+		t.Fatalf("%+v is not exclusive", it)
 	}
 	mustFinish(t, o, it)
 }

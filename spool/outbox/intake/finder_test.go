@@ -21,7 +21,7 @@ func TestFindUsesCapacityThatThePassLeaves(t *testing.T) {
 	for _, file := range f.observed.files {
 		file.due, file.since = time.Now(), time.Now().Add(-time.Hour)
 	}
-	f.Rescan() // which keeps a quarter of the Find for the pass
+	f.Rescan() // reserves a quarter of the Find for the pass
 	if ready, _, err := f.Find(t.Context(), 8, admitAll); len(ready) != 8 || err != nil {
 		t.Errorf("found %d files, %v, want 8", len(ready), err)
 	}
@@ -32,7 +32,7 @@ func TestFileThatNeverSettlesDoesNotBlockThePass(t *testing.T) {
 	bounds.Observe = 1
 	f, _ := newFinder(t, Config{Ready: Quiet, Settle: time.Hour, Bounds: bounds}, "a", "b")
 	if _, more, err := f.Find(t.Context(), 8, admitAll); err != nil || more {
-		t.Fatalf("more %v, %v: the pass must wait for room", more, err)
+		t.Fatalf("more %v, %v: the pass must wait while the observed set is full", more, err)
 	}
 	var first string
 	for name, file := range f.observed.files {
@@ -40,7 +40,7 @@ func TestFileThatNeverSettlesDoesNotBlockThePass(t *testing.T) {
 	}
 	find(t, f)
 	if f.observed.files[first] != nil || len(f.observed.files) != 1 {
-		t.Errorf("observing %v, still", f.observed.files)
+		t.Errorf("observing %v, want only the other file", f.observed.files)
 	}
 }
 
@@ -61,14 +61,14 @@ func TestReasonOfUnchangedFileSurvivesNextPass(t *testing.T) {
 	at := time.Now()
 	rs.put("a", reason{Unreadable, true}, at, false)
 	rs.beginPass()
-	rs.put("a", reason{text: Settling}, at, true) // a pass begins anew with it
+	rs.put("a", reason{text: Settling}, at, true) // the pass restarts the settle time
 	rs.endPass()
 	if s := rs.stats(at); s.Rejected[Unreadable].N != 1 {
-		t.Errorf("%+v", s)
+		t.Errorf("unexpected result: %+v", s)
 	}
 	rs.put("a", reason{text: Settling}, at.Add(1), true)
 	if s := rs.stats(at); s.Waiting[Settling].N != 1 {
-		t.Errorf("it changed: %+v", s)
+		t.Errorf("after the file changed: %+v", s)
 	}
 }
 
@@ -92,17 +92,17 @@ func TestEventQueueKeepsOrderAndLastEventPerName(t *testing.T) {
 		q.add(name, true)
 	}
 	if _, _, ok := q.next(); ok {
-		t.Error("names were kept after an overflow; what is known of them may be wrong")
+		t.Error("names were kept after an overflow, although their events are unreliable")
 	}
 	if q.len() == 0 {
-		t.Error("nothing is left to look at, though names were dropped")
+		t.Error("the queue is empty, although names were dropped")
 	}
 	if !q.takeLost() || q.takeLost() {
-		t.Error("an overflow is reported once")
+		t.Error("the overflow was not reported exactly once")
 	}
 }
 
-// A file that was renamed in may have been written to since, which a lost event would have told.
+// A file that was renamed in may have been modified since, and that event may be among the lost ones.
 func TestRenameEventsAreDistrustedAfterOverflow(t *testing.T) {
 	needLinux(t)
 	f, dir := newFinder(t, Config{Watch: true, Grace: time.Hour})
@@ -113,7 +113,7 @@ func TestRenameEventsAreDistrustedAfterOverflow(t *testing.T) {
 	if len(ready) != 1 || err != nil {
 		t.Fatalf("%d files, %v", len(ready), err)
 	}
-	f.NotTaken(ready[0], errors.New("disk full")) // so it is observed
+	f.NotTaken(ready[0], errors.New("disk full")) // makes the Finder observe the file
 	f.events.overflow()
 	for _, file := range f.observed.files {
 		file.due = time.Now()
@@ -144,7 +144,7 @@ func TestEventQueueOverflowStartsPass(t *testing.T) {
 	}
 }
 
-// The event of a file that was put back is no news, so a pass may not leave the file to it.
+// The event of a file that was put back is ignored, so a pass must not skip the file for that event.
 func TestPassFindsFilePutBackWhileObservedSetWasFull(t *testing.T) {
 	needLinux(t)
 	bounds := DefaultBounds
@@ -152,7 +152,7 @@ func TestPassFindsFilePutBackWhileObservedSetWasFull(t *testing.T) {
 	f, dir := newFinder(t, Config{Watch: true, Grace: time.Hour, Bounds: bounds})
 	find(t, f)
 	write(t, dir, "a")
-	find(t, f) // and observes it
+	find(t, f) // fills the observed set
 	for _, name := range []string{"b", "c", "d", "back"} {
 		write(t, dir, ".making")
 		if err := os.Rename(filepath.Join(dir, ".making"), filepath.Join(dir, name)); err != nil {
@@ -168,11 +168,11 @@ func TestPassFindsFilePutBackWhileObservedSetWasFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.observed.files["a"].due = time.Now()
-	if ready, _, err := f.Find(t.Context(), 4, admitAll); len(ready) != 3 || err != nil { // and no room for more events
+	if ready, _, err := f.Find(t.Context(), 4, admitAll); len(ready) != 3 || err != nil { // the event of back stays pending
 		t.Fatalf("%d files, %v", len(ready), err)
 	}
 	find(t, f)
 	if f.observed.files["back"] == nil {
-		t.Errorf("nobody looks at the file again: %+v", f.Stats())
+		t.Errorf("the file is not observed again: %+v", f.Stats())
 	}
 }

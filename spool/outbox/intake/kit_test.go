@@ -12,7 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// newFinder opens a directory, which has some files, and finds those that are ready in it.
+// newFinder creates a directory with the given files and returns a Finder for it and its path.
 func newFinder(t *testing.T, cfg Config, files ...string) (*Finder, string) {
 	t.Helper()
 	dir := disktest.MemDir(t)
@@ -46,7 +46,7 @@ func rename(t *testing.T, dir, from, to string) {
 
 func admitAll(File) File { return File{To: []Recipient{{Queue: "c@x"}}} }
 
-// find calls Find until nothing is left to look at, and returns the names that are ready.
+// find calls Find until it has no more work, and returns the names that are ready.
 func find(t *testing.T, f *Finder) (names []string) {
 	t.Helper()
 	for more := true; more; {
@@ -66,6 +66,6 @@ func find(t *testing.T, f *Finder) (names []string) {
 func needLinux(t *testing.T) {
 	t.Helper()
 	if runtime.GOOS != "linux" {
-		t.Skip("events and leases are for Linux")
+		t.Skip("events and leases require Linux")
 	}
 }

@@ -17,7 +17,7 @@ func mkdir(t *testing.T, elem ...string) {
 	}
 }
 
-// await calls Find on every signal until some files were found, and returns their names, sorted.
+// await calls Find on every signal until n files are found, and returns their names, sorted.
 func await(t *testing.T, f *Finder, n int) (names []string) {
 	t.Helper()
 	deadline := time.After(time.Minute)
@@ -46,11 +46,11 @@ func TestFilesAreFoundInSubdirectories(t *testing.T) {
 		t.Errorf("found %s, want %s", got, want)
 	}
 	if s := f.Stats(); len(s.Rejected) > 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("unexpected result: %+v", s)
 	}
 }
 
-// Events tell of files in directories that are new, were there, or were moved in with all that is in them.
+// Events report files in new directories, in existing directories and in directories that were renamed.
 func TestNewDirectoriesAreWatched(t *testing.T) {
 	needLinux(t)
 	f, dir := newFinder(t, Config{Subdirectories: true, Watch: true, Grace: time.Millisecond})
@@ -62,7 +62,7 @@ func TestNewDirectoriesAreWatched(t *testing.T) {
 	if got := await(t, f, 2); !slices.Equal(got, []string{"new/deep/1", "old/2"}) {
 		t.Errorf("found %s", got)
 	}
-	for _, name := range []string{"new/deep/1", "old/2"} { // as whoever takes them does
+	for _, name := range []string{"new/deep/1", "old/2"} { // simulates their claims
 		if err := os.Remove(filepath.Join(dir, name)); err != nil {
 			t.Fatal(err)
 		}
@@ -83,11 +83,11 @@ func TestNewDirectoriesAreWatched(t *testing.T) {
 		t.Errorf("found %s", got)
 	}
 	if f.records.pass != 1 {
-		t.Errorf("%d passes, want the first alone", f.records.pass)
+		t.Errorf("%d passes, want only the initial pass", f.records.pass)
 	}
 }
 
-// Of very many directories each scan reads some, and the next one goes on.
+// Each scan reads a bounded number of directories, and the next scan resumes from there.
 func TestScanOfManyDirectoriesIsBounded(t *testing.T) {
 	bounds := DefaultBounds
 	bounds.Dirs, bounds.Watched = 10, 5
@@ -100,8 +100,8 @@ func TestScanOfManyDirectoriesIsBounded(t *testing.T) {
 	if f.watch != nil {
 		f.watch.drain()
 	}
-	for eventName := true; eventName; { // only the scans are to find them
-		_, _, eventName = f.events.next()
+	for pending := true; pending; { // discard the events, so that only scans find the files
+		_, _, pending = f.events.next()
 	}
 	var all []string
 	for scan := 1; len(all) < dirs; scan++ {

@@ -22,7 +22,7 @@ func TestInotifyOverflowStartsPass(t *testing.T) {
 	buf := append(rawEvent(unix.IN_MOVED_TO, "before"), rawEvent(unix.IN_Q_OVERFLOW, "")...)
 	buf = append(buf, rawEvent(unix.IN_CREATE, "after")...)
 	if !f.watch.apply(buf) {
-		t.Error("nobody is woken")
+		t.Error("the overflow does not wake the Finder")
 	}
 	if name, movedIn, _ := f.events.next(); name != "after" || movedIn {
 		t.Errorf("kept %s", name)
