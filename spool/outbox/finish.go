@@ -28,7 +28,7 @@ func (q *Queue) Finish(ctx context.Context, items []Item) ([]error, error) {
 }
 
 // Drop removes files from the queue without checking for changes and without archiving them. Its
-// results are the same as those of Finish.
+// results have the same meaning as in Finish.
 func (q *Queue) Drop(ctx context.Context, items []Item) ([]error, error) {
 	return q.remove(ctx, items, false)
 }
@@ -71,7 +71,7 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 	return errs, nil
 }
 
-// checkSent verifies that the file is still the one that was sent. A missing file was removed by an
+// checkSent verifies that the file has not changed since it was sent. A missing file was removed by an
 // earlier call. If Item.exclusive is set, a stat is sufficient.
 func (q *Queue) checkSent(it Item) error {
 	if it.exclusive {

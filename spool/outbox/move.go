@@ -28,7 +28,7 @@ type move struct {
 // Move moves items that the caller owns to another queue under new ids. A move within one queue
 // also refreshes their metadata.
 //
-// The caller owns the items in moved and in left. Those in left are unchanged, and err gives the
+// The caller owns the items in moved and in left. The items in left are unchanged, and err gives the
 // cause. If the sync fails, the renamed items are in neither result. The outbox then retries the
 // sync and makes them available later.
 func (q *Queue) Move(ctx context.Context, items []Item, to *Queue) (moved, left []Item, err error) {

@@ -68,7 +68,7 @@ func (o *Outbox) SweepArchive(ctx context.Context, before time.Time) (removed in
 }
 
 // eachArchived visits the entries of the archive. With Subdirectories it also visits
-// subdirectories, except those that have become outboxes or inboxes.
+// subdirectories, unless they have become outboxes or inboxes.
 func (o *Outbox) eachArchived(d *disk.Tree, visit func(disk.Entry) error) error {
 	if !o.cfg.Subdirectories {
 		return disk.Each(d, visit)

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Readiness selects how a complete file is distinguished from one that is still being written.
+// Readiness selects how a complete file is distinguished from a file that is still being written.
 type Readiness string
 
 // The readiness modes.

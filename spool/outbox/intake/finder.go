@@ -30,7 +30,7 @@ type File struct {
 	// To is empty, the file stays, and Reason explains why.
 	To     []Recipient
 	Reason string
-	// Final reports that the name is final although it looks like that of an unfinished upload.
+	// Final reports that the name is final although it looks like a temporary name.
 	Final bool
 	// InTempDir reports that a directory in the file's path has a temporary name.
 	InTempDir bool
