@@ -21,10 +21,10 @@ import (
 )
 
 // newFaultyBench is newBench on a disk that can be made to fail.
-func newFaultyBench(t *testing.T, rules ruleset, cs ...fsm.Cluster) (*bench, *disktest.Disk) {
+func newFaultyFixture(t *testing.T, rules ruleset, cs ...fsm.Cluster) (*fixture, *disktest.Disk) {
 	t.Helper()
 	d := disktest.New(t)
-	b := newBench(t, rules, cs...)
+	b := newFixture(t, rules, cs...)
 	b.dir, b.openDir = disktest.MemDir(t), d.Open
 	return b, d
 }
@@ -33,11 +33,11 @@ func newFaultyBench(t *testing.T, rules ruleset, cs ...fsm.Cluster) (*bench, *di
 // durable. They are sent from there once it works.
 func TestFilesAreSentAfterAMoveThatFailed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, d := newFaultyBench(t, to("c"), cluster("c", fsm.ModeKey, "a"))
+		b, d := newFaultyFixture(t, to("c"), cluster("c", fsm.ModeKey, "a"))
 		b.unreachable("a")
 		b.start()
 		b.drop("f")
-		b.pass(10 * time.Second)
+		b.advance(10 * time.Second)
 		var fails atomic.Int32
 		d.FailWhen(func(op disktest.Op) error {
 			if op.Kind == "dirsync" && filepath.Base(op.Dir) == "c@b" && fails.Add(1) == 1 {
@@ -46,7 +46,7 @@ func TestFilesAreSentAfterAMoveThatFailed(t *testing.T) {
 			return nil
 		})
 		b.routes(to("c"), cluster("c", fsm.ModeKey, "a", "b"))
-		b.pass(time.Minute)
+		b.advance(time.Minute)
 		if fails.Load() == 0 {
 			t.Fatal("the disk never failed")
 		}
@@ -65,10 +65,10 @@ func TestFailingDiskIsReported(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b, d := newFaultyBench(t, to("c"), cluster("c", fsm.ModeAll, "a"))
+				b, d := newFaultyFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
 				var log strings.Builder
 				b.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
-				b.net.set(func(_ string, o link.Offer, _ bool) error {
+				b.net.setResponder(func(_ string, o link.Offer, _ bool) error {
 					if o.Name == "bad" {
 						return failWith(link.Permanent, "too-large")
 					}
@@ -76,7 +76,7 @@ func TestFailingDiskIsReported(t *testing.T) {
 				})
 				b.start()
 				b.drop("first")
-				b.pass(time.Second)
+				b.advance(time.Second)
 				d.FailWhen(func(op disktest.Op) error {
 					if fails(op) {
 						return syscall.EIO
@@ -84,16 +84,16 @@ func TestFailingDiskIsReported(t *testing.T) {
 					return nil
 				})
 				b.drop("good", "bad")
-				b.pass(time.Hour)
+				b.advance(time.Hour)
 				if strings.Contains(log.String(), name) {
 					t.Errorf("the log tells of it:\n%.2000s", log.String())
 				}
-				if st := b.target("a"); st.Condition.Status != spool.StatusStuck || !strings.Contains(st.Condition.Reason, name) || !strings.Contains(st.Condition.Remedy, b.dir) {
+				if st := b.status("a"); st.Condition.Status != spool.StatusStuck || !strings.Contains(st.Condition.Reason, name) || !strings.Contains(st.Condition.Remedy, b.dir) {
 					t.Errorf("reported as %q (%s; %s)", st.Condition.Status, st.Condition.Reason, st.Condition.Remedy)
 				}
 				d.FailWhen(nil)
-				b.pass(time.Minute)
-				if st := b.target("a"); st.Condition.Status != spool.StatusOK {
+				b.advance(time.Minute)
+				if st := b.status("a"); st.Condition.Status != spool.StatusOK {
 					t.Errorf("after it works again reported as %q (%s)", st.Condition.Status, st.Condition.Reason)
 				}
 				b.stop()
@@ -103,15 +103,15 @@ func TestFailingDiskIsReported(t *testing.T) {
 }
 
 // What any collector of a cluster may take can't be handed to the one that has room.
-func TestAClusterQueueThatCannotHandOnIsReported(t *testing.T) {
+func TestPoolThatCannotMoveFilesIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, d := newFaultyBench(t, to("c"), cluster("c", fsm.ModeOne, "a"))
+		b, d := newFaultyFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
 		var log strings.Builder
 		b.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		dead := b.unreachable("a")
 		b.start()
 		b.drop(numbered("f", 40)...)
-		b.pass(time.Minute)
+		b.advance(time.Minute)
 		d.FailWhen(func(op disktest.Op) error {
 			if op.Kind == "rename" && strings.HasSuffix(op.Dir, "queues/c@") {
 				return syscall.EIO
@@ -119,7 +119,7 @@ func TestAClusterQueueThatCannotHandOnIsReported(t *testing.T) {
 			return nil
 		})
 		dead.Store(false)
-		b.pass(time.Hour)
+		b.advance(time.Hour)
 		pool := func() QueueStatus { return b.queues()[0] }
 		if q := pool(); q.Name != "c@" || q.Condition.Status != spool.StatusStuck || !strings.Contains(q.Condition.Reason, "cannot distribute") || !strings.Contains(q.Condition.Remedy, b.dir) {
 			t.Errorf("reported as %+v", q)
@@ -128,7 +128,7 @@ func TestAClusterQueueThatCannotHandOnIsReported(t *testing.T) {
 			t.Errorf("%d lines in the log:\n%.2000s", n, log.String())
 		}
 		d.FailWhen(nil)
-		b.pass(time.Minute)
+		b.advance(time.Minute)
 		if q := pool(); q.Condition.Status != spool.StatusOK {
 			t.Errorf("after it works again reported as %+v", q)
 		}
@@ -138,13 +138,13 @@ func TestAClusterQueueThatCannotHandOnIsReported(t *testing.T) {
 }
 
 // Files that no collector took in time can't be set aside. The log does not say that they were.
-func TestLogTellsOnlyOfFilesThatWereSetAside(t *testing.T) {
+func TestDeadLetterIsLoggedOnlyAfterItIsStored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, d := newFaultyBench(t, to("c"), cluster("c", fsm.ModeOne, "a"))
+		b, d := newFaultyFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
 		b.cfg.MaxAge = time.Hour
 		var log strings.Builder
 		b.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
-		b.net.set(func(string, link.Offer, bool) error { return failWith(link.Refused, link.CodeUnreachable) })
+		b.net.setResponder(func(string, link.Offer, bool) error { return failWith(link.Refused, link.CodeUnreachable) })
 		b.start()
 		b.drop(numbered("f", 20)...)
 		d.FailWhen(func(op disktest.Op) error {
@@ -153,7 +153,7 @@ func TestLogTellsOnlyOfFilesThatWereSetAside(t *testing.T) {
 			}
 			return nil
 		})
-		b.pass(time.Hour + 10*time.Minute)
+		b.advance(time.Hour + 10*time.Minute)
 		if strings.Contains(log.String(), "dead letter") {
 			t.Errorf("the log tells of files that still wait:\n%.1000s", log.String())
 		}
@@ -162,21 +162,21 @@ func TestLogTellsOnlyOfFilesThatWereSetAside(t *testing.T) {
 }
 
 // Somebody has removed many files from a queue. That is told in a few lines.
-func TestFilesThatVanishDoNotFillTheLog(t *testing.T) {
+func TestVanishedFilesAreLoggedInOneLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a"))
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
 		var log strings.Builder
 		b.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
-		b.net.set(func(string, link.Offer, bool) error { return failWith(link.Refused, link.CodeUnreachable) })
+		b.net.setResponder(func(string, link.Offer, bool) error { return failWith(link.Refused, link.CodeUnreachable) })
 		b.start()
 		b.drop(numbered("f", 300)...)
-		b.pass(time.Second)
+		b.advance(time.Second)
 		queue := filepath.Join(b.dir, ".relay", "queues", "c@a")
 		if err := errors.Join(os.RemoveAll(queue), os.Mkdir(queue, 0o750)); err != nil {
 			t.Fatal(err)
 		}
-		b.net.set(nil)
-		b.pass(time.Minute)
+		b.net.setResponder(nil)
+		b.advance(time.Minute)
 		if n := strings.Count(log.String(), "vanished"); n != 1 || !strings.Contains(log.String(), "files=300") {
 			t.Errorf("%d lines for 300 files:\n%.1000s", n, log.String())
 		}

@@ -22,19 +22,19 @@ func draining(cl fsm.Cluster, ids ...fsm.CollectorID) fsm.Cluster {
 
 // What was claimed before a collector began to drain is delivered to it, also after a
 // restart; what comes later is not.
-func TestDrainingCollectorGetsWhatWaited(t *testing.T) {
+func TestDrainingCollectorGetsOnlyEarlierFiles(t *testing.T) {
 	for _, after := range []string{"the drain alone", "another member", "a restart", "a restart without a table"} {
 		t.Run(after, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
+				b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
 				b.cfg.Window = 1
 				dead := b.unreachable("a")
 				b.start()
 				old := numbered("f", 400)
 				b.drop(old...)
-				b.pass(10 * time.Second)
+				b.advance(10 * time.Second)
 				b.routes(to("c"), draining(cluster("c", fsm.ModeAll, "a", "b"), "a"))
-				b.pass(time.Second)
+				b.advance(time.Second)
 				switch after {
 				case "another member":
 					b.routes(to("c"), draining(cluster("c", fsm.ModeAll, "a", "b", "d"), "a"))
@@ -46,15 +46,15 @@ func TestDrainingCollectorGetsWhatWaited(t *testing.T) {
 					b.stop()
 					b.r.Table = fsm.Table{}
 					b.start()
-					b.pass(time.Second)
+					b.advance(time.Second)
 					b.r.Table = table
 					b.up.SetRoutes(b.r)
 				}
 				fresh := numbered("new", 50)
 				b.drop(fresh...)
-				b.pass(10 * time.Second)
+				b.advance(10 * time.Second)
 				dead.Store(false)
-				b.pass(time.Minute)
+				b.advance(time.Minute)
 				b.wantHas("a", old...)
 				b.wantHas("b", append(slices.Clone(old), fresh...)...)
 				b.wantEmpty()
@@ -66,18 +66,18 @@ func TestDrainingCollectorGetsWhatWaited(t *testing.T) {
 
 // What is bound to a collector of a one or key cluster goes there even when all
 // of them drain, while a new file waits where it is.
-func TestDrainingCollectorGetsWhatIsBoundToIt(t *testing.T) {
+func TestDrainingCollectorEmptiesItsQueue(t *testing.T) {
 	for _, mode := range []fsm.Mode{fsm.ModeOne, fsm.ModeKey} {
 		for _, after := range []string{"the drain alone", "a reload", "a restart"} {
 			t.Run(string(mode)+" "+after, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					b := newBench(t, to("c"), cluster("c", mode, "a"))
+					b := newFixture(t, to("c"), cluster("c", mode, "a"))
 					dead := b.unreachable("a")
 					b.start()
 					b.drop("old")
-					b.pass(10 * time.Second)
+					b.advance(10 * time.Second)
 					b.routes(to("c"), draining(cluster("c", mode, "a"), "a"))
-					b.pass(10 * time.Second)
+					b.advance(10 * time.Second)
 					switch after {
 					case "a reload":
 						b.up.SetRoutes(Routes{Rules: to("c"), Table: b.r.Table})
@@ -86,11 +86,11 @@ func TestDrainingCollectorGetsWhatIsBoundToIt(t *testing.T) {
 						b.start()
 					}
 					b.drop("new")
-					b.pass(10 * time.Second)
+					b.advance(10 * time.Second)
 					dead.Store(false)
-					b.pass(time.Minute)
+					b.advance(time.Minute)
 					b.wantHas("a", "old")
-					if left := b.left(); !slices.Equal(left, []string{"new"}) {
+					if left := b.remaining(); !slices.Equal(left, []string{"new"}) {
 						t.Errorf("left in the outbox: %v, want the new file", left)
 					}
 					b.stop()
@@ -101,17 +101,33 @@ func TestDrainingCollectorGetsWhatIsBoundToIt(t *testing.T) {
 }
 
 // A file that another collector refuses is something new for one that drains.
-func TestRefusedFileIsNotHandedToADrainingCollector(t *testing.T) {
+func TestRefusedFileDoesNotMoveToADrainingCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, to("c"), draining(cluster("c", fsm.ModeOne, "a", "b"), "a"))
+		b := newFixture(t, to("c"), draining(cluster("c", fsm.ModeOne, "a", "b"), "a"))
 		dead := b.unreachable("b")
 		b.start()
 		b.drop(numbered("f", 20)...)
-		b.pass(time.Minute)
+		b.advance(time.Minute)
 		dead.Store(false)
-		b.pass(time.Minute)
+		b.advance(time.Minute)
 		b.wantHas("a")
 		b.wantHas("b", numbered("f", 20)...)
+		b.stop()
+	})
+}
+
+// Files that wait because every collector drains go on when one takes files again.
+func TestFilesWaitForTheEndOfDraining(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), draining(cluster("c", fsm.ModeOne, "a"), "a"))
+		b.start()
+		b.drop("new")
+		b.advance(time.Minute)
+		b.wantHas("a")
+		b.routes(to("c"), cluster("c", fsm.ModeOne, "a"))
+		b.advance(time.Second)
+		b.wantHas("a", "new")
+		b.wantEmpty()
 		b.stop()
 	})
 }

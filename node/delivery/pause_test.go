@@ -9,10 +9,10 @@ import (
 )
 
 // Files for a paused collector are kept for it; where others may take new ones, they do.
-func TestAPausedCollectorGetsNothing(t *testing.T) {
+func TestPausedCollectorGetsNothing(t *testing.T) {
 	for _, mode := range []fsm.Mode{fsm.ModeAll, fsm.ModeOne, fsm.ModeKey} {
 		synctest.Test(t, func(t *testing.T) {
-			b := newBench(t, to("c"), cluster("c", mode, "a", "b"))
+			b := newFixture(t, to("c"), cluster("c", mode, "a", "b"))
 			b.start()
 			paused := b.r
 			paused.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) Pause {
@@ -24,14 +24,14 @@ func TestAPausedCollectorGetsNothing(t *testing.T) {
 			b.up.SetRoutes(paused)
 			files := numbered("f", 50)
 			b.drop(files...)
-			b.pass(time.Minute)
+			b.advance(time.Minute)
 			if n := len(b.net.offersTo("a")); n > 0 {
 				t.Errorf("%s: the paused collector was offered %d files", mode, n)
 			}
 			b.wantHas("b", files...)
 			paused.Paused = nil
 			b.up.SetRoutes(paused)
-			b.pass(time.Minute)
+			b.advance(time.Minute)
 			if mode == fsm.ModeAll {
 				b.wantHas("a", files...)
 			}
@@ -42,16 +42,16 @@ func TestAPausedCollectorGetsNothing(t *testing.T) {
 }
 
 // With all of a cluster paused its files wait for whoever goes on first.
-func TestAPausedClusterKeepsItsFiles(t *testing.T) {
+func TestPausedClusterKeepsItsFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, to("c"), cluster("c", fsm.ModeOne, "a"))
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
 		b.start()
 		paused := b.r
 		paused.Paused = func(fsm.ClusterName, fsm.CollectorID) Pause { return Pause{Reason: "paused"} }
 		b.up.SetRoutes(paused)
 		files := numbered("f", 50)
 		b.drop(files...)
-		b.pass(time.Minute)
+		b.advance(time.Minute)
 		if n, qs := len(b.net.offersTo("a")), b.queues(); n > 0 || len(qs) == 0 || qs[0].Depth.Files != len(files) || qs[0].Condition.Reason != "paused" {
 			t.Errorf("%d offers; %+v", n, qs)
 		}
@@ -62,13 +62,13 @@ func TestAPausedClusterKeepsItsFiles(t *testing.T) {
 			return Pause{}
 		}
 		b.up.SetRoutes(paused)
-		b.pass(time.Minute)
+		b.advance(time.Minute)
 		if n := len(b.net.offersTo("a")); n > 0 {
 			t.Errorf("%d offers from the paused queue of the cluster", n)
 		}
 		paused.Paused = nil
 		b.up.SetRoutes(paused)
-		b.pass(time.Minute)
+		b.advance(time.Minute)
 		b.wantHas("a", files...)
 		b.wantEmpty()
 		b.stop()

@@ -21,26 +21,26 @@ var (
 )
 
 // failing makes each listed collector fail every request with its error.
-func (b *bench) failing(errs map[string]error) {
-	b.net.set(func(to string, _ link.Offer, _ bool) error { return errs[to] })
+func (b *fixture) failing(errs map[string]error) {
+	b.net.setResponder(func(to string, _ link.Offer, _ bool) error { return errs[to] })
 }
 
 // startInDoubt starts the uploader and leaves files in doubt at collector a, before the other
 // collectors of the cluster join.
-func (b *bench) startInDoubt(cl fsm.Cluster, names ...string) {
+func (b *fixture) startInDoubt(cl fsm.Cluster, names ...string) {
 	alone := cl
 	alone.Collectors = cl.Collectors[:1]
 	b.r.Table = tableOf(alone)
 	b.failing(map[string]error{"a": errLost})
 	b.drop(names...)
 	b.start()
-	b.pass(time.Second)
+	b.advance(time.Second)
 	b.routes(to("c"), cl)
 }
 
 // wantOneID checks that a collector was offered each file under one id only, and that no
 // watermark had passed that id.
-func (b *bench) wantOneID(collector string) {
+func (b *fixture) wantOneID(collector string) {
 	b.t.Helper()
 	ids, marks := map[string]string{}, map[uint64]uint64{}
 	for _, o := range b.net.offersTo(collector) {
@@ -73,11 +73,11 @@ func TestFileKeepsItsIDAtEachCollector(t *testing.T) {
 		for _, mode := range []fsm.Mode{fsm.ModeOne, fsm.ModeKey} {
 			t.Run(name+"/"+string(mode), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					b := newBench(t, to("c"))
+					b := newFixture(t, to("c"))
 					b.startInDoubt(cluster("c", mode, "a", "b"), "f")
 					errs := map[string]error{"a": errLost, "b": c.standIn}
 					b.failing(errs)
-					b.pass(2 * time.Minute)
+					b.advance(2 * time.Minute)
 					if len(b.net.offersTo("b")) == 0 {
 						t.Fatal("the file did not fail over")
 					}
@@ -85,13 +85,13 @@ func TestFileKeepsItsIDAtEachCollector(t *testing.T) {
 						b.stop()
 						b.start()
 					}
-					b.net.set(func(to string, _ link.Offer, _ bool) error {
+					b.net.setResponder(func(to string, _ link.Offer, _ bool) error {
 						if to == c.back {
 							return nil
 						}
 						return errs[to]
 					})
-					b.pass(2 * time.Minute)
+					b.advance(2 * time.Minute)
 					b.wantHas(c.back, "f")
 					b.wantEmpty()
 					b.wantOneID("a")
@@ -109,7 +109,7 @@ func TestFileKeepsItsIDAtEachCollector(t *testing.T) {
 // After a restart every queued file is in doubt. The backlog must still fail over in batches.
 func TestBacklogInDoubtFailsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, to("c"))
+		b := newFixture(t, to("c"))
 		cl := cluster("c", fsm.ModeKey, "a", "b", "d")
 		b.r.Table = tableOf(cluster("c", fsm.ModeKey, "a"))
 		b.failing(map[string]error{"a": errUnreachable})
@@ -119,11 +119,11 @@ func TestBacklogInDoubtFailsOver(t *testing.T) {
 			t.Fatal(err)
 		}
 		b.start()
-		b.pass(time.Second)
+		b.advance(time.Second)
 		b.stop()
 		b.r.Table = tableOf(cl)
 		b.start()
-		b.pass(fsm.DefaultFailoverAfter + 2*time.Second)
+		b.advance(fsm.DefaultFailoverAfter + 2*time.Second)
 		b.wantEmpty()
 		offers := slices.Concat(b.net.offersTo("b"), b.net.offersTo("d"))
 		singles := 0
@@ -144,10 +144,10 @@ func TestBacklogInDoubtFailsOver(t *testing.T) {
 
 func TestStandInInDoubtGetsFailoverAfterToo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, to("c"))
+		b := newFixture(t, to("c"))
 		b.startInDoubt(cluster("c", fsm.ModeOne, "a", "b", "d"), "f")
 		first := ""
-		b.net.set(func(to string, _ link.Offer, _ bool) error {
+		b.net.setResponder(func(to string, _ link.Offer, _ bool) error {
 			if first == "" && to != "a" {
 				first = to
 			}
@@ -156,10 +156,10 @@ func TestStandInInDoubtGetsFailoverAfterToo(t *testing.T) {
 			}
 			return nil
 		})
-		b.pass(55 * time.Second)
+		b.advance(55 * time.Second)
 		second := map[string]string{"b": "d", "d": "b"}[first]
 		b.wantHas(second)
-		b.pass(time.Minute)
+		b.advance(time.Minute)
 		b.wantHas(second, "f")
 		b.stop()
 	})
@@ -167,10 +167,10 @@ func TestStandInInDoubtGetsFailoverAfterToo(t *testing.T) {
 
 func TestPermanentRejectionByAStandIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, to("c"))
+		b := newFixture(t, to("c"))
 		b.startInDoubt(cluster("c", fsm.ModeOne, "a", "b"), "f")
 		b.failing(map[string]error{"a": errLost, "b": failWith(link.Permanent, "too-large")})
-		b.pass(time.Minute)
+		b.advance(time.Minute)
 		if dead := b.dead(); len(dead) != 1 || !strings.Contains(dead[0].Reason.Reason, "at collector b: too-large") {
 			t.Errorf("dead letters: %+v", dead)
 		}
@@ -180,23 +180,23 @@ func TestPermanentRejectionByAStandIn(t *testing.T) {
 
 func TestFailoverNever(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, to("c"))
+		b := newFixture(t, to("c"))
 		cl := cluster("c", fsm.ModeOne, "a", "b")
 		cl.FailoverAfter = fsm.FailoverNever
 		b.startInDoubt(cl, "doubt")
 		b.failing(map[string]error{"a": failWith(link.Refused, "full")})
 		others := numbered("f", 20)
 		b.drop(others...)
-		b.pass(time.Minute)
-		if got := b.target("a"); !strings.Contains(got.Condition.Reason, "failover_after: never") || !strings.Contains(got.Condition.Remedy, "queue move c@a") {
+		b.advance(time.Minute)
+		if got := b.status("a"); !strings.Contains(got.Condition.Reason, "failover_after: never") || !strings.Contains(got.Condition.Remedy, "queue move c@a") {
 			t.Errorf("reason %q, remedy %q", got.Condition.Reason, got.Condition.Remedy)
 		}
 		b.routes(to("c"), fsm.Cluster{Name: "c", Mode: cl.Mode, FailoverAfter: cl.FailoverAfter, Collectors: cl.Collectors[1:]})
-		b.pass(8 * 24 * time.Hour)
+		b.advance(8 * 24 * time.Hour)
 		b.wantHas("b", others...)
 		b.failing(nil)
 		b.routes(to("c"), cl)
-		b.pass(time.Minute)
+		b.advance(time.Minute)
 		b.wantHas("a", "doubt")
 		b.stop()
 	})
@@ -204,12 +204,12 @@ func TestFailoverNever(t *testing.T) {
 
 func TestPossibleDuplicatesAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, to("c"))
+		b := newFixture(t, to("c"))
 		b.startInDoubt(cluster("c", fsm.ModeOne, "a", "b"), "doubt")
-		b.pass(time.Minute)
+		b.advance(time.Minute)
 		b.failing(nil)
 		b.drop("certain")
-		b.pass(time.Minute)
+		b.advance(time.Minute)
 		b.wantEmpty()
 		if n := b.up.Totals().PossibleDuplicates; n != 1 {
 			t.Errorf("%d possible duplicates, want 1", n)
@@ -220,12 +220,12 @@ func TestPossibleDuplicatesAreCounted(t *testing.T) {
 
 // An operator's command gives a file a new id, so even its own collector cannot recognize it.
 func TestOperatorCommandsFlagAFileInDoubt(t *testing.T) {
-	for name, command := range map[string]func(*bench){
-		"dead retry": func(b *bench) {
-			b.pass(2 * time.Minute)
+	for name, command := range map[string]func(*fixture){
+		"dead retry": func(b *fixture) {
+			b.advance(2 * time.Minute)
 			b.retry()
 		},
-		"queue move by the rules": func(b *bench) {
+		"queue move by the rules": func(b *fixture) {
 			if _, err := b.up.Move(b.t.Context(), "c@a", "", time.Now()); err != nil {
 				b.t.Fatal(err)
 			}
@@ -233,12 +233,12 @@ func TestOperatorCommandsFlagAFileInDoubt(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBench(t, to("c"))
+				b := newFixture(t, to("c"))
 				b.cfg.MaxAge = time.Minute
 				b.startInDoubt(cluster("c", fsm.ModeOne, "a"), "f")
 				command(b)
 				b.failing(nil)
-				b.pass(40 * time.Second)
+				b.advance(40 * time.Second)
 				b.wantHas("a", "f")
 				if offers := b.net.offersTo("a"); !offers[len(offers)-1].dup {
 					t.Error("the file is not flagged as a possible duplicate")

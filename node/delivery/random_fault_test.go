@@ -29,14 +29,14 @@ func TestEverythingArrivesAfterAnyChange(t *testing.T) {
 			modes := []fsm.Mode{fsm.ModeAll, fsm.ModeOne, fsm.ModeKey}
 			ids := []string{"a", "b", "d"}
 			mode := modes[seed%3]
-			b := newBench(t, to("c"), cluster("c", mode, ids...))
+			b := newFixture(t, to("c"), cluster("c", mode, ids...))
 			b.dir, b.cfg.Window = disktest.MemDir(t), 1
 			var mu sync.Mutex
-			mood := map[string]int{}
-			b.net.set(func(to string, o link.Offer, _ bool) error {
+			fault := map[string]int{}
+			b.net.setResponder(func(to string, o link.Offer, _ bool) error {
 				mu.Lock()
 				defer mu.Unlock()
-				switch mood[to] {
+				switch fault[to] {
 				case 1:
 					return failWith(link.Refused, link.CodeUnreachable)
 				case 2:
@@ -60,7 +60,7 @@ func TestEverythingArrivesAfterAnyChange(t *testing.T) {
 					b.drop(some...)
 				case 2, 3:
 					mu.Lock()
-					mood[ids[rng.IntN(3)]] = rng.IntN(5)
+					fault[ids[rng.IntN(3)]] = rng.IntN(5)
 					mu.Unlock()
 				case 4:
 					b.up.SetDown(down(fsm.CollectorID(ids[rng.IntN(3)])))
@@ -78,17 +78,17 @@ func TestEverythingArrivesAfterAnyChange(t *testing.T) {
 						b.routes(to("c"), draining(cluster("c", mode, ids...), fsm.CollectorID(ids[rng.IntN(3)])))
 					}
 				}
-				b.pass(time.Duration(rng.IntN(5000)) * time.Millisecond)
+				b.advance(time.Duration(rng.IntN(5000)) * time.Millisecond)
 			}
 			mu.Lock()
-			clear(mood)
+			clear(fault)
 			mu.Unlock()
 			b.up.SetDown(nil)
 			b.routes(to("c"), cluster("c", mode, ids...))
-			b.pass(3 * time.Minute)
+			b.advance(3 * time.Minute)
 			have := map[string]bool{}
 			for _, id := range ids {
-				got := b.net.got(id)
+				got := b.net.received(id)
 				for _, f := range got {
 					have[f] = true
 				}

@@ -2,17 +2,14 @@ package delivery
 
 import (
 	"context"
-	"crypto/sha256"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,153 +22,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// fakeNet stands for all collectors. Each remembers what it published, as a
-// real one's ledger does; answer decides what goes wrong.
-type fakeNet struct {
-	mu     sync.Mutex
-	has    map[string]map[string]string // collector → id → content
-	offers []offered
-	answer func(to string, o link.Offer, batch bool) error // nil: accept
-	bare   map[string]bool                                 // the original's collectors
-	hang   map[string]bool                                 // never answers, until the request is given up
-	delay  time.Duration                                   // of every request; not changed while the net is in use
-	marks  map[string][]spool.Mark                         // by collector: the watermarks that were sent without a file
-}
-
-type offered struct {
-	to, id, name string
-	batch, dup   bool
-	settled      []spool.Mark
-}
-
-// open is a link.Opener. The host of the endpoint names the collector.
-func (f *fakeNet) open(to link.Endpoint) link.Link {
-	return &fakeLink{net: f, id: strings.TrimSuffix(to.Address, ":1")}
-}
-
-// fakeLink leads to one collector of a fakeNet. Like a real link, it learns the collector's
-// capabilities from the first receipt.
-type fakeLink struct {
-	net  *fakeNet
-	id   string
-	caps link.Capabilities // guarded by net.mu
-}
-
-func (l *fakeLink) Send(ctx context.Context, offers []link.Offer) []spool.Result {
-	time.Sleep(l.net.delay)
-	results := make([]spool.Result, len(offers))
-	for i, o := range offers {
-		r := &results[i]
-		if r.Receipt, r.Err = l.net.receive(ctx, l.id, o, len(offers) > 1); r.Err == nil {
-			l.net.mu.Lock()
-			l.caps = link.Capabilities{Known: true, Legacy: r.Receipt.Original, Batches: !r.Receipt.Original}
-			l.net.mu.Unlock()
-		}
-	}
-	return results
-}
-
-// Probe fails if the collector hangs, or if a file would find it unreachable.
-func (l *fakeLink) Probe(context.Context) error {
-	f := l.net
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.hang[l.id] {
-		return failWith(link.Refused, link.CodeUnreachable)
-	}
-	if f.answer == nil {
-		return nil
-	}
-	if e, ok := errors.AsType[*link.Error](f.answer(l.id, link.Offer{}, false)); ok && e.Code == link.CodeUnreachable {
-		return e
-	}
-	return nil
-}
-
-func (l *fakeLink) Settle(_ context.Context, _ spool.SpoolID, marks []spool.Mark) error {
-	l.net.mu.Lock()
-	defer l.net.mu.Unlock()
-	if l.caps.Receipts() {
-		l.net.marks[l.id] = append(l.net.marks[l.id], marks...)
-	}
-	return nil
-}
-
-func (l *fakeLink) Capabilities() link.Capabilities {
-	l.net.mu.Lock()
-	defer l.net.mu.Unlock()
-	return l.caps
-}
-
-func (f *fakeNet) receive(ctx context.Context, id string, o link.Offer, batch bool) (spool.Receipt, error) {
-	if f.hangs(id) {
-		<-ctx.Done()
-		return spool.Receipt{}, failWith(link.Unknown, link.CodeCanceled)
-	}
-	body, err := io.ReadAll(io.NewSectionReader(o.Body, 0, o.Size))
-	if err != nil {
-		return spool.Receipt{}, &link.Error{Outcome: link.Refused, Code: link.CodeSource, Err: err}
-	}
-	if sha256.Sum256(body) != *o.Digest {
-		return spool.Receipt{}, &link.Error{Outcome: link.Transient, Status: 422, Code: link.CodeDigestMismatch}
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.offers = append(f.offers, offered{id, o.Key, o.Name, batch, o.PossibleDuplicate, o.Settled})
-	if f.answer != nil {
-		if err := f.answer(id, o, batch); err != nil {
-			return spool.Receipt{}, err
-		}
-	}
-	if f.has[id] == nil {
-		f.has[id] = map[string]string{}
-	}
-	f.has[id][o.Key] = o.Name + "=" + string(body)
-	return spool.Receipt{ID: o.Key, Size: o.Size, Original: f.bare[id]}, nil
-}
-
-func (f *fakeNet) hangs(id string) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.hang[id]
-}
-
-// got returns what a collector has, sorted.
-func (f *fakeNet) got(collector string) []string {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	var out []string
-	for _, c := range f.has[collector] {
-		out = append(out, c)
-	}
-	slices.Sort(out)
-	return out
-}
-
-func (f *fakeNet) offersTo(collector string) (out []offered) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for _, o := range f.offers {
-		if o.to == collector {
-			out = append(out, o)
-		}
-	}
-	return out
-}
-
-func (f *fakeNet) set(answer func(to string, o link.Offer, batch bool) error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.answer = answer
-}
-
-func failWith(o link.Outcome, code string) error {
-	return &link.Error{Outcome: o, Code: code, Detail: "made up by the test"}
-}
-
 // bench is one uploader over a real outbox and a fake network. Tests with it
 // run in a synctest bubble, so hours of back-off pass at once.
-type bench struct {
+type fixture struct {
 	t   *testing.T
 	dir string
 	net *fakeNet
@@ -234,12 +87,12 @@ func tableOf(cs ...fsm.Cluster) fsm.Table {
 }
 
 // newBench opens an uploader with rules over the clusters.
-func newBench(t *testing.T, rules ruleset, cs ...fsm.Cluster) *bench {
+func newFixture(t *testing.T, rules ruleset, cs ...fsm.Cluster) *fixture {
 	t.Helper()
-	b := &bench{
+	b := &fixture{
 		t: t, dir: t.TempDir(),
 		// An answer takes time, or who is free first is up to the scheduler.
-		net: &fakeNet{has: map[string]map[string]string{}, marks: map[string][]spool.Mark{}, delay: time.Millisecond},
+		net: &fakeNet{published: map[string]map[string]string{}, marks: map[string][]spool.Mark{}, delay: time.Millisecond},
 		cfg: Config{MaxConn: 8, Window: 4096, Network: func() string { return "" }, Logger: slog.New(slog.DiscardHandler)},
 		r:   Routes{Rules: rules, Table: tableOf(cs...)},
 	}
@@ -247,13 +100,13 @@ func newBench(t *testing.T, rules ruleset, cs ...fsm.Cluster) *bench {
 	return b
 }
 
-func (b *bench) start() {
+func (b *fixture) start() {
 	b.t.Helper()
 	b.startWith(b.net.open)
 }
 
 // startWith starts the uploader with the given links.
-func (b *bench) startWith(open link.Opener) {
+func (b *fixture) startWith(open link.Opener) {
 	b.t.Helper()
 	ob, err := outbox.Open(context.Background(), outbox.Config{Dir: b.dir, Config: intake.Config{Ready: b.ready, Grace: 50 * time.Millisecond}, MaxAge: b.cfg.MaxAge, OpenDir: b.openDir})
 	if err != nil {
@@ -264,12 +117,12 @@ func (b *bench) startWith(open link.Opener) {
 }
 
 // routes replaces rules and table.
-func (b *bench) routes(rules ruleset, cs ...fsm.Cluster) {
+func (b *fixture) routes(rules ruleset, cs ...fsm.Cluster) {
 	b.r = Routes{Rules: rules, Table: tableOf(cs...)}
 	b.up.SetRoutes(b.r)
 }
 
-func (b *bench) stop() {
+func (b *fixture) stop() {
 	if b.up == nil {
 		return
 	}
@@ -285,7 +138,7 @@ func (b *bench) stop() {
 }
 
 // drop puts files into the outbox and has it scanned.
-func (b *bench) drop(names ...string) {
+func (b *fixture) drop(names ...string) {
 	b.t.Helper()
 	for _, n := range names {
 		if err := os.WriteFile(filepath.Join(b.dir, n), []byte("content of "+n), 0o644); err != nil {
@@ -298,34 +151,34 @@ func (b *bench) drop(names ...string) {
 }
 
 // pass lets time go by, in the bubble's clock.
-func (b *bench) pass(d time.Duration) {
+func (b *fixture) advance(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
 }
 
-func (b *bench) wantHas(collector string, names ...string) {
+func (b *fixture) wantHas(collector string, names ...string) {
 	b.t.Helper()
 	var want []string
 	for _, n := range names {
 		want = append(want, n+"=content of "+n)
 	}
 	slices.Sort(want)
-	if got := b.net.got(collector); !slices.Equal(got, want) {
-		b.t.Fatalf("collector %s has %d items %.300v, want %d %.300v\n%s", collector, len(got), got, len(want), want, b.state())
+	if got := b.net.received(collector); !slices.Equal(got, want) {
+		b.t.Fatalf("collector %s has %d items %.300v, want %d %.300v\n%s", collector, len(got), got, len(want), want, b.dump())
 	}
 }
 
 // wantEmpty checks that nothing is left on the outbox side.
-func (b *bench) wantEmpty() {
+func (b *fixture) wantEmpty() {
 	b.t.Helper()
-	if left := b.left(); len(left) > 0 {
-		b.t.Fatalf("left in the outbox: %.500v\n%s", left, b.state())
+	if left := b.remaining(); len(left) > 0 {
+		b.t.Fatalf("left in the outbox: %.500v\n%s", left, b.dump())
 	}
 }
 
 // left lists the files in the outbox, in its queues and those that were set aside; one with
 // markers counts once.
-func (b *bench) left() (out []string) {
+func (b *fixture) remaining() (out []string) {
 	err := filepath.WalkDir(b.dir, func(path string, d os.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return err
@@ -343,13 +196,13 @@ func (b *bench) left() (out []string) {
 	return out
 }
 
-func (b *bench) state() string {
-	raw, _ := json.MarshalIndent(map[string]any{"outbox": b.ob.Stats(), "queues": b.up.Status(), "left": b.left()}, "", " ")
+func (b *fixture) dump() string {
+	raw, _ := json.MarshalIndent(map[string]any{"outbox": b.ob.Stats(), "queues": b.up.Status(), "left": b.remaining()}, "", " ")
 	return string(raw)
 }
 
 // target returns the status of a collector's queue.
-func (b *bench) target(id fsm.CollectorID) QueueStatus {
+func (b *fixture) status(id fsm.CollectorID) QueueStatus {
 	b.t.Helper()
 	for _, s := range b.up.Status() {
 		if s.Collector == id {
@@ -361,7 +214,7 @@ func (b *bench) target(id fsm.CollectorID) QueueStatus {
 }
 
 // queues returns the status of the queues that an operator sees.
-func (b *bench) queues() []QueueStatus {
+func (b *fixture) queues() []QueueStatus {
 	return slices.DeleteFunc(b.up.Status(), func(s QueueStatus) bool { return !s.HasDirectory || s.State == StateGone && s.Depth.Files == 0 })
 }
 
@@ -373,7 +226,7 @@ func newIdleQueue() *queue {
 }
 
 // dead lists the dead letters.
-func (b *bench) dead() (out []outbox.Dead) {
+func (b *fixture) dead() (out []outbox.Dead) {
 	b.t.Helper()
 	err := b.ob.EachDead(b.t.Context(), func(d outbox.Dead) error {
 		out = append(out, d)
@@ -386,7 +239,7 @@ func (b *bench) dead() (out []outbox.Dead) {
 }
 
 // retry sends all dead letters again.
-func (b *bench) retry() {
+func (b *fixture) retry() {
 	b.t.Helper()
 	if _, err := b.up.Retry(b.t.Context(), func(outbox.Dead) bool { return true }); err != nil {
 		b.t.Fatal(err)
@@ -398,4 +251,22 @@ func numbered(prefix string, n int) (out []string) {
 		out = append(out, fmt.Sprintf("%s%04d", prefix, i))
 	}
 	return out
+}
+
+// unreachable makes one collector unreachable while the result is true.
+func (b *fixture) unreachable(collector string) *atomic.Bool {
+	var dead atomic.Bool
+	dead.Store(true)
+	b.net.setResponder(refusesAt(collector, &dead))
+	return &dead
+}
+
+// refusesAt makes one collector unreachable while down is true.
+func refusesAt(collector string, down *atomic.Bool) func(string, link.Offer, bool) error {
+	return func(to string, _ link.Offer, _ bool) error {
+		if to == collector && down.Load() {
+			return failWith(link.Refused, link.CodeUnreachable)
+		}
+		return nil
+	}
 }

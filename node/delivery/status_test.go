@@ -3,31 +3,34 @@ package delivery
 import (
 	"fmt"
 	"maps"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
 // Each collector's deliveries are counted apart, and a failed attempt is none.
-func TestReportCountsDeliveries(t *testing.T) {
+func TestDeliveriesAreCountedPerCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
 		dead := b.unreachable("b")
 		b.start()
 		b.drop(numbered("f", 3)...)
-		b.pass(time.Second)
-		if at, want := b.target("a").Totals.Delivered, uint64(3); at != want {
+		b.advance(time.Second)
+		if at, want := b.status("a").Totals.Delivered, uint64(3); at != want {
 			t.Errorf("delivered to a: %d, want %d", at, want)
 		}
-		if at := b.target("b").Totals.Delivered; at != 0 {
+		if at := b.status("b").Totals.Delivered; at != 0 {
 			t.Errorf("delivered to b, which refuses: %d, want 0", at)
 		}
 		dead.Store(false)
-		b.pass(2 * time.Minute)
-		if at := b.target("b").Totals.Delivered; at != 3 {
+		b.advance(2 * time.Minute)
+		if at := b.status("b").Totals.Delivered; at != 3 {
 			t.Errorf("delivered to b after it came back: %d, want 3", at)
 		}
 		b.stop()
@@ -36,11 +39,11 @@ func TestReportCountsDeliveries(t *testing.T) {
 
 // What is counted of an outbox: files and bytes of each queue, how long they took, why attempts
 // failed, and what was set aside.
-func TestCounts(t *testing.T) {
+func TestTotals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
 		b.net.delay = 0
-		b.net.set(func(to string, o link.Offer, _ bool) error {
+		b.net.setResponder(func(to string, o link.Offer, _ bool) error {
 			switch {
 			case to == "b" && o.Name == "f1":
 				return failWith(link.Permanent, "too-large")
@@ -51,12 +54,12 @@ func TestCounts(t *testing.T) {
 		})
 		b.start()
 		b.drop("f1", "f2", "f3")
-		b.pass(time.Minute)
+		b.advance(time.Minute)
 		got := b.up.Totals()
 		if want := map[string]uint64{"too-large": 1, codeOther: 1}; !maps.Equal(got.Failures, want) || got.DeadLetters != 2 {
 			t.Errorf("failures %v, %d set aside; want %v and 2", got.Failures, got.DeadLetters, want)
 		}
-		if x, y := b.target("a"), b.target("b"); x.Totals.Delivered != 3 || y.Totals.Delivered != 1 || y.Totals.DeliveredBytes == 0 || x.Totals.DeliveredBytes != 3*y.Totals.DeliveredBytes {
+		if x, y := b.status("a"), b.status("b"); x.Totals.Delivered != 3 || y.Totals.Delivered != 1 || y.Totals.DeliveredBytes == 0 || x.Totals.DeliveredBytes != 3*y.Totals.DeliveredBytes {
 			t.Errorf("delivered: %+v, %+v", x, y)
 		}
 		var want Histogram
@@ -71,7 +74,7 @@ func TestCounts(t *testing.T) {
 }
 
 // Codes are made up by whoever answers.
-func TestCodesAreBounded(t *testing.T) {
+func TestFailureCodesAreBounded(t *testing.T) {
 	var a Totals
 	for i := range 1000 {
 		a.countFailure(fmt.Sprintf("code-%d", i), 1)
@@ -97,15 +100,48 @@ func TestReasonNamesTheCollectorAndItsNode(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			cl := cluster("c", fsm.ModeAll, "invoices")
 			cl.Collectors[0].Node = c.node
-			b := newBench(t, to("c"), cl)
+			b := newFixture(t, to("c"), cl)
 			b.cfg.NodeName = func(id string) string { return map[string]string{"id-1": "depot-lyon"}[id] }
 			b.failing(map[string]error{"invoices": c.err})
 			b.start()
 			b.drop("f")
-			b.pass(time.Second)
-			if got := b.target("invoices").Condition.Reason; got != c.want {
+			b.advance(time.Second)
+			if got := b.status("invoices").Condition.Reason; got != c.want {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
 		})
+	}
+}
+
+// A file that waits for a reason of its own is told, although its collector works.
+func TestStatusReportsAFailingFileAtAHealthyCollector(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
+		b.net.setResponder(func(_ string, o link.Offer, _ bool) error {
+			if o.Name == "bad" {
+				return failWith(link.Refused, "full")
+			}
+			return nil
+		})
+		b.start()
+		b.drop("bad")
+		for _, f := range numbered("f", 60) {
+			b.drop(f)
+			b.advance(time.Second)
+		}
+		if st := b.status("a"); st.Condition.Status != spool.StatusWaiting || st.Condition.Reason == "" {
+			t.Errorf("reported as %q (%s)", st.Condition.Status, st.Condition.Reason)
+		}
+		b.stop()
+	})
+}
+
+// A file that can't be read waits for a person, also while its collector takes others.
+func TestStatusReportsAnUnreadableFile(t *testing.T) {
+	q := newIdleQueue()
+	q.dir = &directory{}
+	q.schedule.Delay(&file{item: outbox.Item{Name: "secret"}, code: codeUnreadable, reason: "permission denied"}, time.Now())
+	if c := (diagnosis{q, 1}).condition(); c.Status != spool.StatusStuck || !strings.Contains(c.Reason, "secret") || c.Remedy == "" {
+		t.Errorf("reported as %+v", c)
 	}
 }

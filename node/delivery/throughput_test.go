@@ -24,7 +24,7 @@ type profile struct {
 	roundTrip time.Duration
 	perConn   float64 // bytes per second; 0: no bound
 	shared    float64 // bytes per second, of all requests together
-	original  bool    // knows no batches
+	legacy    bool    // knows no batches
 }
 
 // linkNet stands for a collector at the end of a link, in a bubble's time.
@@ -34,8 +34,8 @@ type linkNet struct {
 	mu       sync.Mutex
 	free     time.Time // when the link is through with what was given to it
 	arrivals []time.Time
-	most     int // requests under way
-	underWay int
+	peak     int // requests under way
+	inFlight int
 }
 
 // perFile is what a file costs on the link beside its content.
@@ -51,7 +51,7 @@ func (n *linkNet) Send(ctx context.Context, offers []link.Offer) []spool.Result 
 	err := n.carry(ctx, len(offers), bytes)
 	results := make([]spool.Result, len(offers))
 	for i, o := range offers {
-		results[i] = spool.Result{Receipt: spool.Receipt{ID: o.Key, Size: o.Size, Original: n.original}, Err: err}
+		results[i] = spool.Result{Receipt: spool.Receipt{ID: o.Key, Size: o.Size, Original: n.legacy}, Err: err}
 	}
 	return results
 }
@@ -66,15 +66,15 @@ func (n *linkNet) Capabilities() link.Capabilities {
 	if len(n.arrivals) == 0 {
 		return link.Capabilities{}
 	}
-	return link.Capabilities{Known: true, Legacy: n.original, Batches: !n.original}
+	return link.Capabilities{Known: true, Legacy: n.legacy, Batches: !n.legacy}
 }
 
 // carry returns when the files have arrived and the answer is back.
 func (n *linkNet) carry(ctx context.Context, files int, bytes int64) error {
 	n.mu.Lock()
 	now := time.Now()
-	if n.underWay++; n.underWay > n.most {
-		n.most = n.underWay
+	if n.inFlight++; n.inFlight > n.peak {
+		n.peak = n.inFlight
 	}
 	if n.free.Before(now) {
 		n.free = now
@@ -92,7 +92,7 @@ func (n *linkNet) carry(ctx context.Context, files int, bytes int64) error {
 	defer func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		n.underWay--
+		n.inFlight--
 	}()
 	select {
 	case <-ctx.Done():
@@ -119,7 +119,7 @@ func (n *linkNet) goodput(from, to float64) float64 {
 func overLink(t *testing.T, net *linkNet, files, fixed int) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a"))
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
 		b.cfg.MaxConn = 30
 		content := make([]byte, 1<<10)
 		for i := range files {
@@ -134,8 +134,8 @@ func overLink(t *testing.T, net *linkNet, files, fixed int) {
 		*b.up.queueLocked("c", "a").schedule = *schedule.New[*file](schedule.Config{MaxRequests: 30, BaseRequests: fixed, Rand: rand.New(rand.NewPCG(1, 2))})
 		b.up.mu.Unlock()
 		b.routes(to("c"), table.Clusters["c"])
-		for len(b.left()) > 0 {
-			b.pass(10 * time.Second)
+		for len(b.remaining()) > 0 {
+			b.advance(10 * time.Second)
 		}
 		b.stop()
 	})
@@ -157,8 +157,8 @@ var links = []struct {
 	{"20 ms", profile{roundTrip: 20 * time.Millisecond, shared: 20 << 20}, 12_000, 15_900, false},
 	{"200 ms", profile{roundTrip: 200 * time.Millisecond, shared: 8 << 20}, 20_000, 6350, false},
 	{"200 ms, slow connections", profile{roundTrip: 200 * time.Millisecond, perConn: 89e3, shared: 4 << 20}, 40_000, 1650, false},
-	{"20 ms, the original", profile{roundTrip: 20 * time.Millisecond, shared: 4 << 20, original: true}, 1_000, 1470, true},
-	{"200 ms, the original", profile{roundTrip: 200 * time.Millisecond, shared: 4 << 20, original: true}, 1_000, 150, true},
+	{"20 ms, the original", profile{roundTrip: 20 * time.Millisecond, shared: 4 << 20, legacy: true}, 1_000, 1470, true},
+	{"200 ms, the original", profile{roundTrip: 200 * time.Millisecond, shared: 4 << 20, legacy: true}, 1_000, 150, true},
 }
 
 // Once it is found, the number of requests gives at least eight tenths of what the
@@ -173,7 +173,7 @@ func TestUploaderFillsTheLink(t *testing.T) {
 			net := &linkNet{profile: c.profile}
 			overLink(t, net, c.files, 0)
 			g := net.goodput(0.5, 0.95)
-			t.Logf("%.0f files/s, %.0f over all, at most %d requests", g, net.goodput(0, 1), net.most)
+			t.Logf("%.0f files/s, %.0f over all, at most %d requests", g, net.goodput(0, 1), net.peak)
 			if g < 0.8*c.best {
 				t.Errorf("%.0f files a second, want 0.8 of %.0f", g, c.best)
 			}

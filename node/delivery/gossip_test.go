@@ -9,7 +9,6 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/link"
-	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // down names the collectors whose nodes gossip does not reach.
@@ -21,18 +20,18 @@ func down(ids ...fsm.CollectorID) map[fsm.CollectorID]bool {
 	return out
 }
 
-func TestDownCollectorGetsNothingBeforeItAnswers(t *testing.T) {
+func TestDownCollectorGetsNothingUntilItResponds(t *testing.T) {
 	for _, mode := range []fsm.Mode{fsm.ModeOne, fsm.ModeKey} {
 		t.Run(string(mode), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBench(t, to("c"), cluster("c", mode, "a", "b"))
+				b := newFixture(t, to("c"), cluster("c", mode, "a", "b"))
 				b.unreachable("a")
 				b.start()
 				b.up.SetDown(down("a"))
 				files := numbered("f", 200)
 				for some := range slices.Chunk(files, 25) {
 					b.drop(some...)
-					b.pass(time.Second)
+					b.advance(time.Second)
 				}
 				b.wantHas("b", files...)
 				if n := len(b.net.offersTo("a")); n != 0 {
@@ -46,15 +45,15 @@ func TestDownCollectorGetsNothingBeforeItAnswers(t *testing.T) {
 }
 
 // A refusal for good is an answer too.
-func TestDownCollectorThatRefusesIsThere(t *testing.T) {
+func TestDownCollectorThatRejectsAFileIsHealthy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a"))
-		b.net.set(func(string, link.Offer, bool) error { return failWith(link.Permanent, "too-large") })
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
+		b.net.setResponder(func(string, link.Offer, bool) error { return failWith(link.Permanent, "too-large") })
 		b.start()
 		b.up.SetDown(down("a"))
 		b.drop("one")
-		b.pass(time.Second)
-		if st := b.target("a"); st.State != StateOK {
+		b.advance(time.Second)
+		if st := b.status("a"); st.State != StateOK {
 			t.Errorf("a answers and is %s (%s)", st.State, st.Condition.Reason)
 		}
 		b.stop()
@@ -62,15 +61,15 @@ func TestDownCollectorThatRefusesIsThere(t *testing.T) {
 }
 
 // The set that was passed belongs to the caller, who goes on with it.
-func TestDownIsCopied(t *testing.T) {
+func TestSetDownCopiesItsArgument(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
 		b.start()
 		ids := down("a")
 		b.up.SetDown(ids)
 		delete(ids, "a")
 		b.up.SetDown(ids)
-		if st := b.target("a"); st.State != StateOK {
+		if st := b.status("a"); st.State != StateOK {
 			t.Errorf("a is %s (%s) after it was taken out of the set", st.State, st.Condition.Reason)
 		}
 		b.stop()
@@ -78,16 +77,16 @@ func TestDownIsCopied(t *testing.T) {
 }
 
 // A collector that comes into the table while gossip does not reach its node has to answer, too.
-func TestDownCollectorThatIsNew(t *testing.T) {
+func TestNewCollectorThatIsDownGetsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, to("c"), cluster("c", fsm.ModeOne, "b"))
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "b"))
 		b.unreachable("a")
 		b.start()
 		b.up.SetDown(down("a"))
 		b.up.SetRoutes(Routes{Rules: b.r.Rules, Table: tableOf(cluster("c", fsm.ModeOne, "a", "b"))})
 		files := numbered("f", 200)
 		b.drop(files...)
-		b.pass(time.Second)
+		b.advance(time.Second)
 		b.wantHas("b", files...)
 		b.stop()
 	})
@@ -95,21 +94,21 @@ func TestDownCollectorThatIsNew(t *testing.T) {
 
 // What was surely not offered moves on at once and is no duplicate; what is
 // under way stays with the collector that may have it.
-func TestBoundFilesLeaveADownCollector(t *testing.T) {
+func TestQueuedFilesLeaveADownCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
 		b.net.hang = map[string]bool{"a": true}
 		b.start()
 		files := numbered("f", 100)
 		b.drop(files...)
-		b.pass(100 * time.Millisecond)
-		if n := b.target("a").Depth.Files - b.target("a").InFlight; n < 10 {
+		b.advance(100 * time.Millisecond)
+		if n := b.status("a").Depth.Files - b.status("a").InFlight; n < 10 {
 			t.Fatalf("%d files wait for a, want some", n)
 		}
 		b.up.SetDown(down("a"))
-		b.pass(100 * time.Millisecond)
-		if n := len(b.net.got("b")); n != len(files)-1 {
-			t.Fatalf("b has %d files, want all but the one that a is being sent\n%s", n, b.state())
+		b.advance(100 * time.Millisecond)
+		if n := len(b.net.received("b")); n != len(files)-1 {
+			t.Fatalf("b has %d files, want all but the one that a is being sent\n%s", n, b.dump())
 		}
 		for _, o := range b.net.offersTo("b") {
 			if o.dup {
@@ -122,20 +121,20 @@ func TestBoundFilesLeaveADownCollector(t *testing.T) {
 
 // An all cluster keeps what waits for a collector, serves the others, and goes on when the
 // node is back: at once, although the collector failed for long.
-func TestFilesWaitForADownCollectorOfAll(t *testing.T) {
+func TestFilesWaitForADownCollectorInModeAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
 		dead := b.unreachable("a")
 		b.start()
 		b.up.SetDown(down("a"))
 		files := numbered("f", 50)
 		b.drop(files...)
-		b.pass(10 * time.Minute)
+		b.advance(10 * time.Minute)
 		b.wantHas("b", files...)
 		b.wantHas("a")
 		dead.Store(false)
 		b.up.SetDown(nil)
-		b.pass(50 * time.Millisecond)
+		b.advance(50 * time.Millisecond)
 		b.wantHas("a", files...)
 		b.wantEmpty()
 		b.stop()
@@ -144,26 +143,26 @@ func TestFilesWaitForADownCollectorOfAll(t *testing.T) {
 
 // Gossip can be wrong: the collector is asked all the same, and when it answers it gets its
 // share.
-func TestDownCollectorThatAnswersIsUsed(t *testing.T) {
+func TestDownCollectorThatRespondsIsUsed(t *testing.T) {
 	for _, mode := range []fsm.Mode{fsm.ModeOne, fsm.ModeKey} {
 		t.Run(string(mode), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBench(t, to("c"), cluster("c", mode, "a", "b"))
+				b := newFixture(t, to("c"), cluster("c", mode, "a", "b"))
 				b.start()
 				b.up.SetDown(down("a"))
 				for range 20 { // in a key cluster the probe is a file whose key is at home there
-					b.pass(time.Second)
+					b.advance(time.Second)
 					b.drop(numbered("probe"+time.Now().Format("0405")+"-", 4)...)
 				}
 				b.up.SetDown(down("a")) // the same again is no news
-				b.pass(time.Second)
-				before := len(b.net.got("a"))
+				b.advance(time.Second)
+				before := len(b.net.received("a"))
 				b.drop(numbered("f", 400)...)
-				b.pass(time.Second)
-				if n := len(b.net.got("a")) - before; n < 100 {
-					t.Fatalf("a answers and got %d of 400 files\n%s", n, b.state())
+				b.advance(time.Second)
+				if n := len(b.net.received("a")) - before; n < 100 {
+					t.Fatalf("a answers and got %d of 400 files\n%s", n, b.dump())
 				}
-				if st := b.target("a"); st.State != StateOK {
+				if st := b.status("a"); st.State != StateOK {
 					t.Errorf("a answers and is %s (%s)", st.State, st.Condition.Reason)
 				}
 				b.wantEmpty()
@@ -174,15 +173,15 @@ func TestDownCollectorThatAnswersIsUsed(t *testing.T) {
 }
 
 // A node that sees nobody, since its gossip is cut off, delivers as ever.
-func TestAllDownByGossipStillDelivers(t *testing.T) {
+func TestDeliveryContinuesWhenGossipIsCutOff(t *testing.T) {
 	for _, mode := range []fsm.Mode{fsm.ModeAll, fsm.ModeOne, fsm.ModeKey} {
 		t.Run(string(mode), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBench(t, to("c"), cluster("c", mode, "a", "b"))
+				b := newFixture(t, to("c"), cluster("c", mode, "a", "b"))
 				b.start()
 				b.up.SetDown(down("a", "b"))
 				b.drop(numbered("f", 300)...)
-				b.pass(time.Second)
+				b.advance(time.Second)
 				b.wantEmpty()
 				b.stop()
 			})
@@ -194,66 +193,51 @@ func TestAllDownByGossipStillDelivers(t *testing.T) {
 // lost, also when no new file comes.
 func TestWaitingFilesProbeADownCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
 		b.unreachable("b")
 		b.start()
 		b.up.SetDown(down("a"))
 		files := numbered("f", 100)
 		b.drop(files...)
-		b.pass(2 * time.Minute)
+		b.advance(2 * time.Minute)
 		b.wantHas("a", files...)
 		b.wantEmpty()
 		b.stop()
 	})
 }
 
-func TestReportOfADownCollector(t *testing.T) {
+// Gossip has never seen the node of a new collector, but it works: it gets its share.
+func TestNewCollectorThatGossipNeverSawIsProbed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "b"))
+		b.start()
+		b.up.SetDown(down("a"))
+		b.routes(to("c"), cluster("c", fsm.ModeOne, "a", "b"))
+		b.up.SetDown(down("a"))
+		b.advance(10 * time.Second)
+		b.drop(numbered("f", 400)...)
+		b.advance(time.Second)
+		if n := len(b.net.received("a")); n < 100 {
+			t.Errorf("a has %d of 400 files", n)
+		}
+		b.stop()
+	})
+}
+
+func TestStatusOfADownCollector(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
 		b.unreachable("a")
 		b.start()
 		b.up.SetDown(down("a"))
-		if st := b.target("a"); st.State != StateBackoff || !strings.Contains(st.Condition.Reason, "gossip reports its node as failed") {
+		if st := b.status("a"); st.State != StateBackoff || !strings.Contains(st.Condition.Reason, "gossip reports its node as failed") {
 			t.Errorf("before a try: %s (%s)", st.State, st.Condition.Reason)
 		}
 		b.drop("one")
-		b.pass(time.Second)
-		if st := b.target("a"); st.State != StateBackoff || !strings.Contains(st.Condition.Reason, "made up by the test") {
+		b.advance(time.Second)
+		if st := b.status("a"); st.State != StateBackoff || !strings.Contains(st.Condition.Reason, "made up by the test") {
 			t.Errorf("after a failure: %s (%s), want what failed", st.State, st.Condition.Reason)
 		}
-		b.stop()
-	})
-}
-
-// After a restart so much may wait for a collector already that nothing is taken out of the
-// queue of its cluster. What is in there has to be known all the same.
-func TestACollectorThatReturnsAfterRestartsGetsAll(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, to("c"), cluster("c", fsm.ModeOne, "a"))
-		dead := b.unreachable("a")
-		b.start()
-		files := numbered("f", 500)
-		b.drop(files...)
-		for range 8 {
-			b.pass(5 * time.Second)
-			b.stop()
-			b.start()
-		}
-		b.pass(5 * time.Second)
-		waiting := 0
-		for _, q := range b.queues() {
-			waiting += q.Depth.Files
-			if q.Depth.Files > 0 && q.Condition.Status != spool.StatusWaiting {
-				t.Errorf("%+v", q)
-			}
-		}
-		if waiting != len(files) {
-			t.Errorf("%d files wait, want %d\n%s", waiting, len(files), b.state())
-		}
-		dead.Store(false)
-		b.pass(30 * time.Second)
-		b.wantHas("a", files...)
-		b.wantEmpty()
 		b.stop()
 	})
 }

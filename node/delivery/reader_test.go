@@ -7,10 +7,15 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -71,4 +76,59 @@ func TestLargerFilesOfABatchStayOnDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+}
+
+func TestOnlyAFirstAttemptIsHashedWhileItIsSent(t *testing.T) {
+	for _, tc := range []struct {
+		name   string
+		change func(*file)
+		want   bool
+	}{
+		{"first attempt", func(*file) {}, true},
+		{"small enough to hash before", func(d *file) { d.item.Size-- }, false},
+		{"second attempt", func(d *file) { d.attempts = 1 }, false},
+		{"to be resumed", func(d *file) { d.resume = true }, false},
+		{"digest known", func(d *file) { d.digest = &spool.Digest{} }, false},
+	} {
+		d := &file{item: outbox.Item{Size: minStreamedSize}}
+		tc.change(d)
+		if got := mayStream(d); got != tc.want {
+			t.Errorf("%s: %v, want %v", tc.name, got, tc.want)
+		}
+	}
+}
+
+func TestBuffersHaveTheRequestedSizeAndKeepTheirClass(t *testing.T) {
+	var b buffers
+	for _, n := range []int64{0, 1, 1023, 1024, 1025, 100 << 10, schedule.MaxSmallSize - 1, schedule.MaxSmallSize} {
+		p := b.get(n)
+		if int64(len(*p)) != n || int64(cap(*p)) < n {
+			t.Errorf("asked for %d, got %d of %d", n, len(*p), cap(*p))
+		}
+		if c := classOf(int64(cap(*p))); c != classOf(n) || c >= classCount {
+			t.Errorf("lent from class %d, put back into %d", classOf(n), c)
+		}
+		b.put(p)
+	}
+}
+
+func TestRequestsReleaseTheirDescriptors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
+		b.cfg.OpenFiles = NewOpenFiles(80)
+		for i := range 50 {
+			if err := os.WriteFile(filepath.Join(b.dir, strconv.Itoa(i)), make([]byte, schedule.MaxBufferedSize+1), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		b.net.setResponder(func(string, link.Offer, bool) error { return failWith(link.Refused, link.CodeUnreachable) })
+		b.start()
+		b.advance(time.Minute)
+		b.net.setResponder(nil)
+		b.advance(time.Hour)
+		b.stop()
+		if got, free := len(b.net.received("a")), b.cfg.OpenFiles.free; got != 50 || free != 20 {
+			t.Errorf("%d of 50 files have arrived, and %d of 20 may be opened", got, free)
+		}
+	})
 }

@@ -1,0 +1,296 @@
+package delivery
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/node/link"
+)
+
+// A dead collector of an all cluster holds up only what is for it, however
+// much that is: beyond the window it is on disk only, and all of it arrives once the
+// collector is back.
+func TestDeadCollectorDelaysOnlyItsOwnFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, byPrefix("other", "c"),
+			cluster("c", fsm.ModeAll, "a", "b"), cluster("other", fsm.ModeAll, "o"))
+		b.cfg.Window = 1 // the least: one batch per collector
+		b.net.setResponder(func(to string, _ link.Offer, _ bool) error {
+			if to == "b" {
+				return failWith(link.Refused, link.CodeUnreachable)
+			}
+			return nil
+		})
+		b.start()
+		files, others := numbered("f", 2000), numbered("x", 100)
+		b.drop(files...)
+		b.drop(others...)
+		b.advance(20 * time.Second)
+		b.wantHas("a", files...)
+		b.wantHas("o", others...)
+		if held := b.up.loaded("b"); held > 2*schedule.MaxBatchFiles {
+			t.Errorf("%d items in memory for the dead collector, want at most %d", held, 2*schedule.MaxBatchFiles)
+		}
+		b.net.setResponder(nil)
+		b.advance(time.Minute)
+		b.wantHas("b", files...)
+		b.wantEmpty()
+		if n := len(b.net.offersTo("a")); n != len(files) {
+			t.Errorf("the healthy collector was offered %d items, want %d", n, len(files))
+		}
+		b.stop()
+	})
+}
+
+// held counts the files in memory for a collector of cluster c.
+func (u *Uploader) loaded(id fsm.CollectorID) int {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	q := u.queueLocked("c", id)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.loaded
+}
+
+// A collector that takes files but hardly gets on holds up neither the files of
+// other clusters behind its own in the directory, nor the memory.
+func TestSlowCollectorDelaysOnlyItsOwnFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, byPrefix("other", "c"),
+			cluster("c", fsm.ModeAll, "slow"), cluster("other", fsm.ModeAll, "o"))
+		b.cfg.Window = 1 // the least: one batch per collector
+		b.net.hang = map[string]bool{"slow": true}
+		others := numbered("x", 700)
+		b.drop(numbered("f", 2000)...)
+		b.drop(others...)
+		b.start()
+		b.advance(3 * time.Second)
+		b.wantHas("o", others...)
+		if held := b.up.loaded("slow"); held > 2*schedule.MaxBatchFiles {
+			t.Errorf("%d items in memory for the slow collector, want at most %d", held, 2*schedule.MaxBatchFiles)
+		}
+		b.stop()
+	})
+}
+
+// Files that are in memory for one dead collector and on disk only for another: when
+// the second is back it gets them at once, and none of them is forgotten.
+func TestTwoCollectorsDieInTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
+		b.cfg.Window = 1
+		down := map[string]bool{"b": true}
+		b.net.setResponder(func(to string, _ link.Offer, _ bool) error {
+			if down[to] {
+				return failWith(link.Refused, link.CodeUnreachable)
+			}
+			return nil
+		})
+		turn := func(id string, is bool) {
+			b.net.mu.Lock()
+			down[id] = is
+			b.net.mu.Unlock()
+		}
+		b.start()
+		first, second := numbered("f", 1200), numbered("g", 800)
+		b.drop(first...)
+		b.advance(20 * time.Second)
+		b.wantHas("a", first...)
+		turn("a", true)
+		b.drop(second...)
+		b.advance(20 * time.Second)
+		turn("b", false)
+		b.advance(2 * time.Minute)
+		b.ob.Rescan()
+		b.advance(2 * time.Minute)
+		b.wantHas("b", append(first, second...)...)
+		turn("a", false)
+		b.advance(2 * time.Minute)
+		b.wantHas("a", append(first, second...)...)
+		b.wantEmpty()
+		b.stop()
+	})
+}
+
+func TestRestartKeepsIDs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
+		b.net.setResponder(func(string, link.Offer, bool) error { return failWith(link.Unknown, link.CodeCut) })
+		b.start()
+		b.drop("one", "two")
+		b.advance(time.Minute)
+		ids := map[string]string{}
+		for _, o := range b.net.offersTo("a") {
+			ids[o.name] = o.id
+		}
+		b.stop()
+		b.net.setResponder(nil)
+		b.start()
+		b.advance(time.Minute)
+		b.wantHas("a", "one", "two")
+		b.wantEmpty()
+		for _, o := range b.net.offersTo("a") {
+			if ids[o.name] != o.id {
+				t.Errorf("%s was offered as %s and as %s", o.name, ids[o.name], o.id)
+			}
+		}
+		b.stop()
+	})
+}
+
+// The original's collector gets bare PUTs, never a batch, and counts as
+// at-least-once; a collector that was not spoken to yet gets one PUT first.
+func TestLegacyCollectorGetsSingleFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c", "d"), cluster("c", fsm.ModeAll, "old"), cluster("d", fsm.ModeAll, "new"))
+		b.net.legacy = map[string]bool{"old": true}
+		b.start()
+		files := numbered("f", 200)
+		b.drop(files...)
+		b.advance(time.Second)
+		b.wantHas("old", files...)
+		b.wantHas("new", files...)
+		b.wantEmpty()
+		for _, o := range b.net.offersTo("old") {
+			if o.batch {
+				t.Fatalf("%s went to the original's collector in a batch", o.name)
+			}
+		}
+		offers := b.net.offersTo("new")
+		if offers[0].batch || !slices.ContainsFunc(offers, func(o offered) bool { return o.batch }) {
+			t.Errorf("first offer in a batch: %v; want one PUT, then batches", offers[0].batch)
+		}
+		if s := b.dump(); !b.status("old").AtLeastOnce || b.status("new").AtLeastOnce {
+			t.Errorf("not said:\n%s", s)
+		}
+		b.stop()
+	})
+}
+
+func TestMaxAgeCreatesDeadLetters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
+		b.cfg.MaxAge = time.Hour
+		b.net.setResponder(func(string, link.Offer, bool) error { return failWith(link.Refused, "full") })
+		b.start()
+		b.drop("late")
+		b.advance(50 * time.Minute)
+		if dead := b.dead(); len(dead) != 0 {
+			t.Fatalf("set aside too early: %+v", dead)
+		}
+		b.advance(20 * time.Minute)
+		dead := b.dead()
+		if len(dead) != 1 || dead[0].Reason.Code != "max-age" || !strings.Contains(dead[0].Reason.Reason, "full") {
+			t.Fatalf("dead: %+v", dead)
+		}
+		b.stop()
+	})
+}
+
+// A collector is killed in the middle of a batch. Once it is back it gets the files in the
+// order in which they were claimed.
+func TestOrderSurvivesAFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
+		b.start()
+		b.drop("first")
+		b.advance(time.Second)
+		killed := false
+		b.net.setResponder(func(_ string, _ link.Offer, batch bool) error {
+			if killed = killed || batch; killed && !batch {
+				return failWith(link.Refused, link.CodeUnreachable)
+			}
+			return failWith(link.Unknown, link.CodeCut)
+		})
+		b.drop(numbered("f", 100)...)
+		b.advance(10 * time.Second)
+		var order []string
+		b.net.setResponder(func(_ string, o link.Offer, _ bool) error {
+			order = append(order, o.Key)
+			return nil
+		})
+		b.advance(time.Minute)
+		b.wantEmpty()
+		if !slices.IsSorted(order) {
+			t.Errorf("sent in the order %v", order)
+		}
+		b.stop()
+	})
+}
+
+// What becomes due while the loop is at work is due when it goes to sleep.
+func TestLoopWakesForADeadlineThatPassedDuringWork(t *testing.T) {
+	begun := time.Now()
+	meanwhile := begun.Add(time.Microsecond)
+	for name, set := range map[string]func(q *queue){
+		"the end of a pause":   func(q *queue) { q.schedule.Breaker.Suspect(meanwhile) },
+		"another look at disk": func(q *queue) { q.loadAt = meanwhile },
+	} {
+		q := newIdleQueue()
+		q.loaded = 1
+		set(q)
+		if q.sleepTime(begun) == 0 {
+			t.Errorf("%s: the loop sleeps for ever", name)
+		}
+	}
+}
+
+// A failing collector is tried with one file, but not before the requests to it have ended.
+// Otherwise that file would go to and fro between it and the others.
+func TestFailingCollectorWithRequestsInFlightGetsNoFile(t *testing.T) {
+	q := newIdleQueue()
+	q.schedule.Breaker.Fail(time.Now().Add(-time.Minute), schedule.Failure{})
+	if n, _ := q.capacity(time.Now(), false, false); n != 1 {
+		t.Errorf("takes %d files, want one to try", n)
+	}
+	q.schedule.Borrow([]*file{{}}, 0)
+	if n, _ := q.capacity(time.Now(), false, false); n != 0 {
+		t.Errorf("takes %d files while a request is under way and others work", n)
+	}
+	if n, _ := q.capacity(time.Now(), false, true); n != 1 {
+		t.Errorf("takes %d files although nobody else works", n)
+	}
+}
+
+// Close waits for a request to a collector that has left the table as well: cut
+// off, the file might be there and be sent to another after the next start.
+func TestCloseWaitsForACollectorThatLeft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
+		net := newGateNet(b.net)
+		b.startWith(net.open)
+		b.drop("f")
+		b.advance(time.Second)
+		b.up.SetRoutes(Routes{Rules: b.r.Rules, Table: tableOf(cluster("c", fsm.ModeAll, "b"))})
+		b.advance(time.Second)
+		time.AfterFunc(500*time.Millisecond, func() { close(net.gate) })
+		b.stop() // waits for a second
+		if n := net.canceled.Load(); n != 0 {
+			t.Errorf("%d requests were cut", n)
+		}
+	})
+}
+
+// SetDown may start the loop of a queue. Close waits for it, so that none outlives it.
+func TestCloseWaitsForSetDown(t *testing.T) {
+	b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
+	b.start()
+	closed := make(chan error, 1)
+	b.up.mu.Lock() // as SetDown does
+	go func() { closed <- b.up.Close(t.Context()) }()
+	select {
+	case err := <-closed:
+		t.Error("Close returned while SetDown was at work", err)
+		closed <- nil
+	case <-time.After(100 * time.Millisecond):
+	}
+	b.up.mu.Unlock()
+	if err := <-closed; err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,271 @@
+package delivery
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// No change of the table has a collector offered again what it has.
+func TestTableChangesDoNotResendFiles(t *testing.T) {
+	moved, slowFailover := cluster("c", fsm.ModeAll, "a", "b"), cluster("c", fsm.ModeAll, "a", "b")
+	moved.Collectors[0].Address = "a2"
+	slowFailover.FailoverAfter = time.Hour
+	for name, other := range map[string]fsm.Cluster{
+		"address": moved, "failover": slowFailover, "spelling": cluster("c", "", "a", "b"),
+		"draining":       draining(cluster("c", fsm.ModeAll, "a", "b"), "b"),
+		"another member": cluster("c", fsm.ModeAll, "a", "b", "d"),
+		"none left":      cluster("c", fsm.ModeAll),
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				home := cluster("c", fsm.ModeAll, "a", "b")
+				b := newFixture(t, to("c"), home)
+				b.cfg.Window = 1
+				dead := b.unreachable("a")
+				b.start()
+				b.drop(numbered("f", 600)...)
+				b.advance(10 * time.Second)
+				for range 5 {
+					b.routes(to("c"), other)
+					b.advance(10 * time.Second)
+					b.routes(to("c"), home)
+					b.advance(10 * time.Second)
+				}
+				if n := len(b.net.offersTo("b")); n != 600 {
+					t.Errorf("b was offered %d files, want each once", n)
+				}
+				dead.Store(false)
+				b.advance(time.Minute)
+				b.wantEmpty()
+				b.stop()
+			})
+		})
+	}
+}
+
+// What waits goes to the address that its collector has now, within a second.
+func TestQueuedFilesFollowAnAddressChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
+		b.unreachable("a")
+		b.start()
+		files := numbered("f", 456)
+		b.drop(files...)
+		b.advance(time.Minute)
+		c := cluster("c", fsm.ModeAll, "a")
+		c.Collectors[0].Address = "a2"
+		b.routes(to("c"), c)
+		b.advance(time.Second)
+		b.wantHas("a2", files...)
+		b.wantEmpty()
+		b.stop()
+	})
+}
+
+// A table without a cluster, or without anybody in it, forgives nothing: what was
+// to go to others than those who have it already still does when the table is back.
+func TestEmptyTableDiscardsNothing(t *testing.T) {
+	for name, lost := range map[string]fsm.Table{
+		"no table":   {},
+		"no cluster": tableOf(cluster("o", fsm.ModeAll, "x")),
+		"no member":  tableOf(cluster("c", fsm.ModeAll)),
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
+				dead := b.unreachable("a")
+				b.start()
+				b.drop("f")
+				b.advance(10 * time.Second)
+				b.wantHas("b", "f")
+				b.up.SetRoutes(Routes{Rules: b.r.Rules, Table: lost})
+				b.advance(time.Minute)
+				dead.Store(false)
+				b.up.SetRoutes(b.r)
+				b.advance(time.Second)
+				b.wantHas("a", "f")
+				b.wantEmpty()
+				b.stop()
+			})
+		})
+	}
+}
+
+// What waits for a collector that left the table stays, is shown, and is delivered when it
+// returns, also after a restart. The others go on.
+func TestFilesWaitForACollectorThatLeft(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
+			b.cfg.Window = 1
+			dead := b.unreachable("b")
+			b.start()
+			files := numbered("f", 700)
+			b.drop(files...)
+			b.advance(5 * time.Second)
+			b.routes(to("c"), cluster("c", fsm.ModeAll, "a"))
+			if restart {
+				b.stop()
+				b.start()
+			}
+			b.drop("new")
+			b.advance(time.Hour)
+			b.wantHas("a", append(files, "new")...)
+			b.wantHas("b")
+			qs := b.queues()
+			i := slices.IndexFunc(qs, func(q QueueStatus) bool { return q.Collector == "b" })
+			if i < 0 || qs[i].Condition.Status != spool.StatusStuck || qs[i].Depth.Files != len(files) || qs[i].Condition.Remedy == "" || qs[i].Condition.Since.IsZero() {
+				t.Fatalf("queues %+v, want that of b with %d files, stuck", qs, len(files))
+			}
+			if age := time.Since(qs[i].Depth.Oldest).Seconds(); age < 3600 || age > 7200 {
+				t.Errorf("the oldest waits for %f s", age)
+			}
+			dead.Store(false)
+			b.routes(to("c"), cluster("c", fsm.ModeAll, "a", "b"))
+			b.advance(time.Second)
+			b.wantHas("b", files...)
+			b.wantEmpty()
+			b.stop()
+		})
+	}
+}
+
+// The collector of a one cluster leaves and there is no other: the file waits,
+// although another cluster has it already, and goes to the next that comes.
+func TestFileOutlivesTheOnlyCollectorOfItsCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		one := func(ids ...string) fsm.Table {
+			return tableOf(cluster("c1", fsm.ModeAll, "a"), cluster("c2", fsm.ModeOne, ids...))
+		}
+		b := newFixture(t, to("c1", "c2"), cluster("c1", fsm.ModeAll, "a"), cluster("c2", fsm.ModeOne, "x"))
+		b.net.setResponder(func(to string, _ link.Offer, _ bool) error {
+			if to == "x" {
+				return failWith(link.Refused, link.CodeUnreachable)
+			}
+			return nil
+		})
+		b.start()
+		b.drop("f1", "f2", "f3")
+		b.advance(5 * time.Second)
+		b.up.SetRoutes(Routes{Rules: b.r.Rules, Table: one()})
+		b.advance(time.Minute)
+		if left := b.remaining(); len(left) != 3 {
+			t.Fatalf("%d claims left, want 3: nobody of c2 has them", len(left))
+		}
+		if s := b.dump(); !strings.Contains(s, string(spool.StatusStuck)) {
+			t.Errorf("not told:\n%s", s)
+		}
+		b.up.SetRoutes(Routes{Rules: b.r.Rules, Table: one("y")})
+		b.advance(time.Minute)
+		b.wantHas("y", "f1", "f2", "f3")
+		b.wantHas("a", "f1", "f2", "f3")
+		b.wantEmpty()
+		b.stop()
+	})
+}
+
+// A collector that moves to another cluster takes nothing of its old one along.
+func TestFilesStayInTheirCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"), cluster("o", fsm.ModeOne, "x"))
+		dead := b.unreachable("a")
+		b.start()
+		files := numbered("f", 300)
+		b.drop(files...)
+		b.advance(time.Minute)
+		b.routes(to("c"), cluster("c", fsm.ModeOne, "x"), cluster("o", fsm.ModeOne, "a"))
+		b.advance(time.Minute)
+		dead.Store(false)
+		b.advance(time.Minute)
+		b.wantHas("x", files...)
+		b.wantHas("a")
+		b.wantEmpty()
+		b.stop()
+	})
+}
+
+// The collector left when no other worked. Its files go to the first that does again.
+func TestFilesOfARemovedCollectorGoToTheFirstThatRecovers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
+		dead := b.unreachable("b")
+		b.net.hang = map[string]bool{"a": true}
+		b.start()
+		files := numbered("f", 10)
+		b.drop(files...)
+		b.advance(10 * time.Second)
+		b.routes(to("c"), cluster("c", fsm.ModeOne, "b"))
+		b.advance(time.Minute)
+		dead.Store(false)
+		b.advance(time.Minute)
+		if n := len(b.net.received("b")); n != len(files)-1 {
+			t.Errorf("b has %d files, want all but the one that a is being sent", n)
+		}
+		b.stop()
+	})
+}
+
+// A collector moves while its old address is asked whether it is there. The answer says
+// nothing about the new address, but the files have waited for it.
+func TestSendingResumesAfterAProbeOfTheOldAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
+		b.unreachable("a")
+		release := make(chan struct{})
+		b.startWith(func(to link.Endpoint) link.Link { return slowProbe{b.net.open(to), release} })
+		b.drop("f")
+		b.advance(10 * time.Second)
+		moved := cluster("c", fsm.ModeAll, "a")
+		moved.Collectors[0].Address = "a2"
+		b.routes(to("c"), moved)
+		b.advance(time.Second)
+		close(release)
+		b.advance(time.Minute)
+		b.wantHas("a2", "f")
+		b.stop()
+	})
+}
+
+// An answer from an address that the collector left says nothing about what is at
+// the new one. That may be one of the original's, which must not be asked.
+func TestResponseFromAnOldAddressIsNotAppliedToTheNewOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
+		net := newGateNet(b.net)
+		b.startWith(net.open)
+		b.drop("f")
+		b.advance(time.Second)
+		moved := cluster("c", fsm.ModeAll, "a")
+		moved.Collectors[0].Address = "elsewhere"
+		b.up.SetRoutes(Routes{Rules: b.r.Rules, Table: tableOf(moved)})
+		close(net.gate)
+		b.advance(time.Second)
+		b.wantHas("a", "f")
+		b.wantEmpty()
+		b.drop(numbered("g", 10)...)
+		b.advance(time.Second)
+		if first := b.net.offersTo("elsewhere")[0]; first.batch {
+			t.Error("the first request to the new address is a batch")
+		}
+		b.stop()
+	})
+}
+
+// slowProbe is a link whose probes block until release is closed.
+type slowProbe struct {
+	link.Link
+	release chan struct{}
+}
+
+func (s slowProbe) Probe(ctx context.Context) error {
+	<-s.release
+	return s.Link.Probe(ctx)
+}
