@@ -12,8 +12,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/link"
 )
 
-// The sole collector of an all cluster leaves and another comes. Nobody has the files, but
-// nobody says that the new one is to have them: they wait for a person.
+// The only collector of a cluster in mode all is replaced. Its files wait until an operator moves
+// them.
 func TestMoveDeliversTheFilesOfARemovedCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
@@ -40,8 +40,6 @@ func TestMoveDeliversTheFilesOfARemovedCollector(t *testing.T) {
 	})
 }
 
-// A person moves files of which nobody knows whether their collector took them. The next one
-// is told that they may be duplicates.
 func TestMoveFlagsFilesInDoubt(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -71,8 +69,8 @@ func TestMoveFlagsFilesInDoubt(t *testing.T) {
 	}
 }
 
-// A delivered file that a process has open can't be removed yet. It does not keep a person
-// from moving the queue once the process is done.
+// A delivered file cannot be removed while a process has it open for writing. Drop succeeds once the
+// process has closed it.
 func TestDropWaitsForARemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
@@ -100,8 +98,7 @@ func TestDropWaitsForARemoval(t *testing.T) {
 	})
 }
 
-// A retried dead letter is for the collector that lacks it, whatever is reloaded
-// meanwhile: the others published it under its old id.
+// The other collectors have published the file under its old id and must not get it again.
 func TestRetriedDeadLetterStaysWithItsCollectorAfterAReload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))

@@ -20,7 +20,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// newFaultyBench is newBench on a disk that can be made to fail.
+// newFaultyFixture is newFixture on a disk that can be made to fail.
 func newFaultyFixture(t *testing.T, rules ruleset, cs ...fsm.Cluster) (*fixture, *disktest.Disk) {
 	t.Helper()
 	d := disktest.New(t)
@@ -29,8 +29,8 @@ func newFaultyFixture(t *testing.T, rules ruleset, cs ...fsm.Cluster) (*fixture,
 	return b, d
 }
 
-// Files move to a queue that nobody has used yet, and the disk fails when that is to be made
-// durable. They are sent from there once it works.
+// Files move to a new queue, and the sync of the move fails. They are sent from that queue once the
+// disk works.
 func TestFilesAreSentAfterAMoveThatFailed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, d := newFaultyFixture(t, to("c"), cluster("c", fsm.ModeKey, "a"))
@@ -56,8 +56,8 @@ func TestFilesAreSentAfterAMoveThatFailed(t *testing.T) {
 	})
 }
 
-// A disk that fails for an hour is told by the report, for as long as it fails. The log is
-// for whoever reads that.
+// The status reports a failing disk for as long as it fails. Logging it is left to the reader of the
+// status.
 func TestFailingDiskIsReported(t *testing.T) {
 	for name, fails := range map[string]func(op disktest.Op) bool{
 		"cannot remove delivered files": func(op disktest.Op) bool { return op.Kind == "remove" && strings.HasSuffix(op.Dir, "queues/c@a") },
@@ -102,7 +102,6 @@ func TestFailingDiskIsReported(t *testing.T) {
 	}
 }
 
-// What any collector of a cluster may take can't be handed to the one that has room.
 func TestPoolThatCannotMoveFilesIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, d := newFaultyFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
@@ -137,7 +136,6 @@ func TestPoolThatCannotMoveFilesIsReported(t *testing.T) {
 	})
 }
 
-// Files that no collector took in time can't be set aside. The log does not say that they were.
 func TestDeadLetterIsLoggedOnlyAfterItIsStored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, d := newFaultyFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
@@ -161,7 +159,6 @@ func TestDeadLetterIsLoggedOnlyAfterItIsStored(t *testing.T) {
 	})
 }
 
-// Somebody has removed many files from a queue. That is told in a few lines.
 func TestVanishedFilesAreLoggedInOneLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))

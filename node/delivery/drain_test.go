@@ -9,7 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// draining has some collectors of a cluster drain.
+// draining returns cl with the given collectors in the draining state.
 func draining(cl fsm.Cluster, ids ...fsm.CollectorID) fsm.Cluster {
 	cl.Collectors = slices.Clone(cl.Collectors)
 	for i, c := range cl.Collectors {
@@ -20,8 +20,7 @@ func draining(cl fsm.Cluster, ids ...fsm.CollectorID) fsm.Cluster {
 	return cl
 }
 
-// What was claimed before a collector began to drain is delivered to it, also after a
-// restart; what comes later is not.
+// A draining collector gets the files that were claimed before the drain, also after a restart.
 func TestDrainingCollectorGetsOnlyEarlierFiles(t *testing.T) {
 	for _, after := range []string{"the drain alone", "another member", "a restart", "a restart without a table"} {
 		t.Run(after, func(t *testing.T) {
@@ -64,8 +63,8 @@ func TestDrainingCollectorGetsOnlyEarlierFiles(t *testing.T) {
 	}
 }
 
-// What is bound to a collector of a one or key cluster goes there even when all
-// of them drain, while a new file waits where it is.
+// In modes one and key, queued files are delivered even if all collectors are draining. A new file
+// stays in the outbox.
 func TestDrainingCollectorEmptiesItsQueue(t *testing.T) {
 	for _, mode := range []fsm.Mode{fsm.ModeOne, fsm.ModeKey} {
 		for _, after := range []string{"the drain alone", "a reload", "a restart"} {
@@ -100,7 +99,6 @@ func TestDrainingCollectorEmptiesItsQueue(t *testing.T) {
 	}
 }
 
-// A file that another collector refuses is something new for one that drains.
 func TestRefusedFileDoesNotMoveToADrainingCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), draining(cluster("c", fsm.ModeOne, "a", "b"), "a"))
@@ -116,7 +114,6 @@ func TestRefusedFileDoesNotMoveToADrainingCollector(t *testing.T) {
 	})
 }
 
-// Files that wait because every collector drains go on when one takes files again.
 func TestFilesWaitForTheEndOfDraining(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), draining(cluster("c", fsm.ModeOne, "a"), "a"))

@@ -39,8 +39,8 @@ func TestRefusedFilesMoveAtOnce(t *testing.T) {
 	}
 }
 
-// A collector that takes other files but refuses this one for the moment keeps
-// its good name; the file goes to another all the same.
+// A collector that temporarily refuses one file stays healthy, but that file goes to another
+// collector.
 func TestIndividuallyRefusedFileMovesAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
@@ -61,8 +61,7 @@ func TestIndividuallyRefusedFileMovesAtOnce(t *testing.T) {
 	})
 }
 
-// Of three collectors only the last takes some files. They get there at once, although the
-// other two take all others.
+// Only the last of three healthy collectors accepts certain files. They reach it at once.
 func TestRefusedFileTriesEachCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeKey, "a", "b", "d"))
@@ -82,7 +81,6 @@ func TestRefusedFileTriesEachCollector(t *testing.T) {
 	})
 }
 
-// A file that every collector refuses for the moment is offered less and less often.
 func TestFileThatAllRefuseBacksOff(t *testing.T) {
 	for _, mode := range []fsm.Mode{fsm.ModeOne, fsm.ModeKey} {
 		synctest.Test(t, func(t *testing.T) {
@@ -95,7 +93,7 @@ func TestFileThatAllRefuseBacksOff(t *testing.T) {
 			})
 			b.start()
 			b.drop("big")
-			for range 100 { // the collectors take others all the time
+			for range 100 { // other files keep the collectors healthy
 				b.drop(numbered("f", 20)...)
 				b.advance(time.Second)
 			}
@@ -115,8 +113,8 @@ func TestFileThatAllRefuseBacksOff(t *testing.T) {
 	}
 }
 
-// Unknown outcome: the same collector again, also after a restart; another only
-// after failover_after, and then marked.
+// After an unknown outcome, the file is retried at the same collector, also after a restart. It goes
+// to another collector only after failover_after, flagged as a possible duplicate.
 func TestFileInDoubtWaitsForFailoverAfter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
@@ -138,8 +136,8 @@ func TestFileInDoubtWaitsForFailoverAfter(t *testing.T) {
 			t.Fatalf("offered to another after %d tries, before failover_after", n)
 		}
 		b.stop()
-		// After the restart the collector is down, which says nothing about what
-		// became of the item in the run before.
+		// After the restart the collector is unreachable, which does not resolve the doubt
+		// from the earlier run.
 		b.net.setResponder(func(to string, _ link.Offer, _ bool) error {
 			if to == first {
 				return failWith(link.Refused, link.CodeUnreachable)
@@ -162,8 +160,7 @@ func TestFileInDoubtWaitsForFailoverAfter(t *testing.T) {
 	})
 }
 
-// What moves from a failing collector to another is sent from there. Nothing else would
-// wake that one.
+// No new file wakes the new collector's queue, so the fail-over alone must get the files there.
 func TestFilesFailOverToACollectorWithAnIdleQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("one", "all"), cluster("one", fsm.ModeOne, "x"), cluster("all", fsm.ModeAll, "z"))

@@ -15,16 +15,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// fakeNet stands for all collectors. Each remembers what it published, as a
-// real one's ledger does; answer decides what goes wrong.
+// fakeNet simulates all collectors. Like a real ledger, it remembers the published files by id.
 type fakeNet struct {
 	mu        sync.Mutex
 	published map[string]map[string]string // collector → id → content
 	offers    []offered
-	respond   func(to string, o link.Offer, batch bool) error // nil: accept
-	legacy    map[string]bool                                 // the original's collectors
-	hang      map[string]bool                                 // never answers, until the request is given up
-	delay     time.Duration                                   // of every request; not changed while the net is in use
+	respond   func(to string, o link.Offer, batch bool) error // injects failures; nil accepts every file
+	legacy    map[string]bool                                 // Node.js collectors
+	hang      map[string]bool                                 // collectors that block until the request is canceled
+	delay     time.Duration                                   // duration of every request; set before the first request
 	marks     map[string][]spool.Mark                         // by collector: the watermarks that were sent without a file
 }
 
@@ -126,7 +125,7 @@ func (f *fakeNet) hangs(id string) bool {
 	return f.hang[id]
 }
 
-// got returns what a collector has, sorted.
+// received returns a collector's files as sorted "name=content" strings.
 func (f *fakeNet) received(collector string) []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -159,11 +158,11 @@ func failWith(o link.Outcome, code string) error {
 	return &link.Error{Outcome: o, Code: code, Detail: "made up by the test"}
 }
 
-// gateNet is a fakeNet whose collector "a" answers only once the gate is open.
+// gateNet is a fakeNet whose collector "a" responds only after gate is closed.
 type gateNet struct {
 	*fakeNet
 	gate     chan struct{}
-	canceled atomic.Int32 // requests that were given up before
+	canceled atomic.Int32 // requests that were canceled while they waited
 }
 
 func newGateNet(n *fakeNet) *gateNet { return &gateNet{fakeNet: n, gate: make(chan struct{})} }

@@ -22,8 +22,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// bench is one uploader over a real outbox and a fake network. Tests with it
-// run in a synctest bubble, so hours of back-off pass at once.
+// fixture is an uploader with a real outbox and a fake network. Tests run it in a synctest bubble, so
+// hours of backoff pass at once.
 type fixture struct {
 	t   *testing.T
 	dir string
@@ -34,10 +34,10 @@ type fixture struct {
 	r   Routes
 
 	ready   intake.Readiness
-	openDir func(path string) (disk.Dir, error) // nil: the disk as it is
+	openDir func(path string) (disk.Dir, error) // nil for the real disk
 }
 
-// ruleset are rules as a function; named are the clusters that it can lead to.
+// ruleset implements Rules with a function.
 type ruleset struct {
 	rule  func(name string) []fsm.ClusterName
 	named []fsm.ClusterName
@@ -52,12 +52,12 @@ func (r ruleset) Clusters(name string, _ int64) ([]fsm.ClusterName, string) {
 
 func (r ruleset) Named() []fsm.ClusterName { return r.named }
 
-// to sends every file to the clusters.
+// to returns rules that send every file to the clusters.
 func to(clusters ...fsm.ClusterName) ruleset {
 	return ruleset{func(string) []fsm.ClusterName { return clusters }, clusters}
 }
 
-// byPrefix sends files that begin with x to one cluster, and the others to another.
+// byPrefix returns rules that send names beginning with "x" to the cluster x, and the rest to others.
 func byPrefix(x, others fsm.ClusterName) ruleset {
 	return ruleset{func(name string) []fsm.ClusterName {
 		if strings.HasPrefix(name, "x") {
@@ -67,7 +67,7 @@ func byPrefix(x, others fsm.ClusterName) ruleset {
 	}, nil}
 }
 
-// cluster makes a cluster of collectors whose address is their id.
+// cluster returns a cluster whose collectors have their ids as addresses.
 func cluster(name string, mode fsm.Mode, ids ...string) fsm.Cluster {
 	cl := fsm.Cluster{Name: fsm.ClusterName(name), Mode: mode, FailoverAfter: fsm.DefaultFailoverAfter}
 	for _, id := range ids {
@@ -86,12 +86,12 @@ func tableOf(cs ...fsm.Cluster) fsm.Table {
 	return t
 }
 
-// newBench opens an uploader with rules over the clusters.
+// newFixture prepares an uploader. The test may change its settings before it calls start.
 func newFixture(t *testing.T, rules ruleset, cs ...fsm.Cluster) *fixture {
 	t.Helper()
 	b := &fixture{
 		t: t, dir: t.TempDir(),
-		// An answer takes time, or who is free first is up to the scheduler.
+		// Without a delay, the goroutine scheduler would decide which collector is free first.
 		net: &fakeNet{published: map[string]map[string]string{}, marks: map[string][]spool.Mark{}, delay: time.Millisecond},
 		cfg: Config{MaxConn: 8, Window: 4096, Network: func() string { return "" }, Logger: slog.New(slog.DiscardHandler)},
 		r:   Routes{Rules: rules, Table: tableOf(cs...)},
@@ -116,7 +116,7 @@ func (b *fixture) startWith(open link.Opener) {
 	b.up = Open(b.cfg, ob, open, b.r)
 }
 
-// routes replaces rules and table.
+// routes replaces the rules and the table.
 func (b *fixture) routes(rules ruleset, cs ...fsm.Cluster) {
 	b.r = Routes{Rules: rules, Table: tableOf(cs...)}
 	b.up.SetRoutes(b.r)
@@ -137,7 +137,7 @@ func (b *fixture) stop() {
 	b.up = nil
 }
 
-// drop puts files into the outbox and has it scanned.
+// drop writes files to the outbox and requests a scan.
 func (b *fixture) drop(names ...string) {
 	b.t.Helper()
 	for _, n := range names {
@@ -150,7 +150,7 @@ func (b *fixture) drop(names ...string) {
 	}
 }
 
-// pass lets time go by, in the bubble's clock.
+// advance advances the bubble's clock and waits until all goroutines are idle.
 func (b *fixture) advance(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
@@ -168,7 +168,7 @@ func (b *fixture) wantHas(collector string, names ...string) {
 	}
 }
 
-// wantEmpty checks that nothing is left on the outbox side.
+// wantEmpty checks that no file remains in the outbox, its queues or its dead letters.
 func (b *fixture) wantEmpty() {
 	b.t.Helper()
 	if left := b.remaining(); len(left) > 0 {
@@ -176,8 +176,8 @@ func (b *fixture) wantEmpty() {
 	}
 }
 
-// left lists the files in the outbox, in its queues and those that were set aside; one with
-// markers counts once.
+// remaining lists the files in the outbox, its queues and its dead letters. A file that several queues
+// share is listed once.
 func (b *fixture) remaining() (out []string) {
 	err := filepath.WalkDir(b.dir, func(path string, d os.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
@@ -201,7 +201,7 @@ func (b *fixture) dump() string {
 	return string(raw)
 }
 
-// target returns the status of a collector's queue.
+// status returns the status of a collector's queue.
 func (b *fixture) status(id fsm.CollectorID) QueueStatus {
 	b.t.Helper()
 	for _, s := range b.up.Status() {
@@ -261,7 +261,7 @@ func (b *fixture) unreachable(collector string) *atomic.Bool {
 	return &dead
 }
 
-// refusesAt makes one collector unreachable while down is true.
+// refusesAt returns a responder that makes one collector unreachable while down is true.
 func refusesAt(collector string, down *atomic.Bool) func(string, link.Offer, bool) error {
 	return func(to string, _ link.Offer, _ bool) error {
 		if to == collector && down.Load() {

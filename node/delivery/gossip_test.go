@@ -11,7 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/link"
 )
 
-// down names the collectors whose nodes gossip does not reach.
+// down returns an argument for SetDown.
 func down(ids ...fsm.CollectorID) map[fsm.CollectorID]bool {
 	out := map[fsm.CollectorID]bool{}
 	for _, id := range ids {
@@ -44,7 +44,6 @@ func TestDownCollectorGetsNothingUntilItResponds(t *testing.T) {
 	}
 }
 
-// A refusal for good is an answer too.
 func TestDownCollectorThatRejectsAFileIsHealthy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
@@ -60,7 +59,6 @@ func TestDownCollectorThatRejectsAFileIsHealthy(t *testing.T) {
 	})
 }
 
-// The set that was passed belongs to the caller, who goes on with it.
 func TestSetDownCopiesItsArgument(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
@@ -76,7 +74,6 @@ func TestSetDownCopiesItsArgument(t *testing.T) {
 	})
 }
 
-// A collector that comes into the table while gossip does not reach its node has to answer, too.
 func TestNewCollectorThatIsDownGetsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "b"))
@@ -92,8 +89,8 @@ func TestNewCollectorThatIsDownGetsNothing(t *testing.T) {
 	})
 }
 
-// What was surely not offered moves on at once and is no duplicate; what is
-// under way stays with the collector that may have it.
+// Files that were never offered move at once and are not flagged as duplicates. The file in flight
+// stays, because the collector may have it.
 func TestQueuedFilesLeaveADownCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
@@ -119,8 +116,7 @@ func TestQueuedFilesLeaveADownCollector(t *testing.T) {
 	})
 }
 
-// An all cluster keeps what waits for a collector, serves the others, and goes on when the
-// node is back: at once, although the collector failed for long.
+// Delivery resumes as soon as gossip sees the node again, even after a long outage.
 func TestFilesWaitForADownCollectorInModeAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
@@ -141,8 +137,7 @@ func TestFilesWaitForADownCollectorInModeAll(t *testing.T) {
 	})
 }
 
-// Gossip can be wrong: the collector is asked all the same, and when it answers it gets its
-// share.
+// Gossip can be wrong, so the collector is probed and gets its share once it responds.
 func TestDownCollectorThatRespondsIsUsed(t *testing.T) {
 	for _, mode := range []fsm.Mode{fsm.ModeOne, fsm.ModeKey} {
 		t.Run(string(mode), func(t *testing.T) {
@@ -150,11 +145,11 @@ func TestDownCollectorThatRespondsIsUsed(t *testing.T) {
 				b := newFixture(t, to("c"), cluster("c", mode, "a", "b"))
 				b.start()
 				b.up.SetDown(down("a"))
-				for range 20 { // in a key cluster the probe is a file whose key is at home there
+				for range 20 { // in mode key, only some routing keys select collector a
 					b.advance(time.Second)
 					b.drop(numbered("probe"+time.Now().Format("0405")+"-", 4)...)
 				}
-				b.up.SetDown(down("a")) // the same again is no news
+				b.up.SetDown(down("a")) // repeating the same set has no effect
 				b.advance(time.Second)
 				before := len(b.net.received("a"))
 				b.drop(numbered("f", 400)...)
@@ -172,7 +167,6 @@ func TestDownCollectorThatRespondsIsUsed(t *testing.T) {
 	}
 }
 
-// A node that sees nobody, since its gossip is cut off, delivers as ever.
 func TestDeliveryContinuesWhenGossipIsCutOff(t *testing.T) {
 	for _, mode := range []fsm.Mode{fsm.ModeAll, fsm.ModeOne, fsm.ModeKey} {
 		t.Run(string(mode), func(t *testing.T) {
@@ -189,8 +183,8 @@ func TestDeliveryContinuesWhenGossipIsCutOff(t *testing.T) {
 	}
 }
 
-// Files that wait for a collector which refuses them try the one that gossip
-// lost, also when no new file comes.
+// Files that wait for an unreachable collector move to one that only gossip considers failed, even if
+// no new file arrives.
 func TestWaitingFilesProbeADownCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
@@ -206,7 +200,6 @@ func TestWaitingFilesProbeADownCollector(t *testing.T) {
 	})
 }
 
-// Gossip has never seen the node of a new collector, but it works: it gets its share.
 func TestNewCollectorThatGossipNeverSawIsProbed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "b"))

@@ -8,7 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// Files for a paused collector are kept for it; where others may take new ones, they do.
+// In mode all, its files are kept. In the other modes, new files go to other collectors.
 func TestPausedCollectorGetsNothing(t *testing.T) {
 	for _, mode := range []fsm.Mode{fsm.ModeAll, fsm.ModeOne, fsm.ModeKey} {
 		synctest.Test(t, func(t *testing.T) {
@@ -41,7 +41,7 @@ func TestPausedCollectorGetsNothing(t *testing.T) {
 	}
 }
 
-// With all of a cluster paused its files wait for whoever goes on first.
+// The files wait in the pool, which has a pause of its own.
 func TestPausedClusterKeepsItsFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))

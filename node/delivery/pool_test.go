@@ -10,7 +10,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// All collectors of a one cluster down: nothing is lost, and nothing spins.
 func TestModeOneWaitsWhileAllCollectorsAreDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
@@ -32,7 +31,6 @@ func TestModeOneWaitsWhileAllCollectorsAreDown(t *testing.T) {
 	})
 }
 
-// Files that wait for whoever has room are handed out also when the cluster's mode became all.
 func TestPoolIsEmptiedAfterAChangeToModeAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
@@ -51,10 +49,9 @@ func TestPoolIsEmptiedAfterAChangeToModeAll(t *testing.T) {
 	})
 }
 
-// After a restart a member that has enough of its own does not keep the cluster's files from
-// being noticed.
+// The pool's files must be noticed even if the only collector's queue is already full.
 func TestPoolIsNoticedAfterARestart(t *testing.T) {
-	for range 10 { // the loops begin in any order
+	for range 10 { // the loops start in any order
 		synctest.Test(t, func(t *testing.T) {
 			b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
 			dead := b.unreachable("a")
@@ -74,7 +71,6 @@ func TestPoolIsNoticedAfterARestart(t *testing.T) {
 	}
 }
 
-// Nobody is left in the cluster, and the node restarts: what waits is told.
 func TestFilesOfAnEmptyClusterAreStuckAfterARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
@@ -95,8 +91,8 @@ func TestFilesOfAnEmptyClusterAreStuckAfterARestart(t *testing.T) {
 	})
 }
 
-// After a restart so much may wait for a collector already that nothing is taken out of the
-// queue of its cluster. What is in there has to be known all the same.
+// After a restart, a collector's queue may be so full that no file leaves the pool. The pool's files
+// must still be counted.
 func TestPoolIsCountedAndDeliveredAfterRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))

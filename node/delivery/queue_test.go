@@ -12,14 +12,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/link"
 )
 
-// A dead collector of an all cluster holds up only what is for it, however
-// much that is: beyond the window it is on disk only, and all of it arrives once the
-// collector is back.
+// Files beyond the window stay on disk, and all of them arrive when the collector returns.
 func TestDeadCollectorDelaysOnlyItsOwnFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, byPrefix("other", "c"),
 			cluster("c", fsm.ModeAll, "a", "b"), cluster("other", fsm.ModeAll, "o"))
-		b.cfg.Window = 1 // the least: one batch per collector
+		b.cfg.Window = 1 // each collector gets the minimum window
 		b.net.setResponder(func(to string, _ link.Offer, _ bool) error {
 			if to == "b" {
 				return failWith(link.Refused, link.CodeUnreachable)
@@ -47,7 +45,7 @@ func TestDeadCollectorDelaysOnlyItsOwnFiles(t *testing.T) {
 	})
 }
 
-// held counts the files in memory for a collector of cluster c.
+// loaded returns the number of files in memory for a collector of cluster c.
 func (u *Uploader) loaded(id fsm.CollectorID) int {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -57,13 +55,12 @@ func (u *Uploader) loaded(id fsm.CollectorID) int {
 	return q.loaded
 }
 
-// A collector that takes files but hardly gets on holds up neither the files of
-// other clusters behind its own in the directory, nor the memory.
+// A collector that hangs neither delays later files for other clusters nor fills the memory.
 func TestSlowCollectorDelaysOnlyItsOwnFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, byPrefix("other", "c"),
 			cluster("c", fsm.ModeAll, "slow"), cluster("other", fsm.ModeAll, "o"))
-		b.cfg.Window = 1 // the least: one batch per collector
+		b.cfg.Window = 1 // each collector gets the minimum window
 		b.net.hang = map[string]bool{"slow": true}
 		others := numbered("x", 700)
 		b.drop(numbered("f", 2000)...)
@@ -78,8 +75,8 @@ func TestSlowCollectorDelaysOnlyItsOwnFiles(t *testing.T) {
 	})
 }
 
-// Files that are in memory for one dead collector and on disk only for another: when
-// the second is back it gets them at once, and none of them is forgotten.
+// Some files are in memory for one dead collector and only on disk for the other. Each collector gets
+// all files when it returns.
 func TestTwoCollectorsDieInTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
@@ -143,8 +140,8 @@ func TestRestartKeepsIDs(t *testing.T) {
 	})
 }
 
-// The original's collector gets bare PUTs, never a batch, and counts as
-// at-least-once; a collector that was not spoken to yet gets one PUT first.
+// A Node.js collector never gets a batch and is reported as at-least-once. Any new collector gets a
+// single file first.
 func TestLegacyCollectorGetsSingleFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c", "d"), cluster("c", fsm.ModeAll, "old"), cluster("d", fsm.ModeAll, "new"))
@@ -192,8 +189,8 @@ func TestMaxAgeCreatesDeadLetters(t *testing.T) {
 	})
 }
 
-// A collector is killed in the middle of a batch. Once it is back it gets the files in the
-// order in which they were claimed.
+// A collector is killed in the middle of a batch. When it returns, it gets the files in the order of
+// their claims.
 func TestOrderSurvivesAFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
@@ -223,7 +220,6 @@ func TestOrderSurvivesAFailure(t *testing.T) {
 	})
 }
 
-// What becomes due while the loop is at work is due when it goes to sleep.
 func TestLoopWakesForADeadlineThatPassedDuringWork(t *testing.T) {
 	begun := time.Now()
 	meanwhile := begun.Add(time.Microsecond)
@@ -240,8 +236,8 @@ func TestLoopWakesForADeadlineThatPassedDuringWork(t *testing.T) {
 	}
 }
 
-// A failing collector is tried with one file, but not before the requests to it have ended.
-// Otherwise that file would go to and fro between it and the others.
+// A failing collector gets a file for a trial only after its requests have ended. Otherwise that file
+// would bounce between it and the other collectors.
 func TestFailingCollectorWithRequestsInFlightGetsNoFile(t *testing.T) {
 	q := newIdleQueue()
 	q.schedule.Breaker.Fail(time.Now().Add(-time.Minute), schedule.Failure{})
@@ -257,8 +253,8 @@ func TestFailingCollectorWithRequestsInFlightGetsNoFile(t *testing.T) {
 	}
 }
 
-// Close waits for a request to a collector that has left the table as well: cut
-// off, the file might be there and be sent to another after the next start.
+// If Close canceled the request, the file would be in doubt and might go to another collector after
+// the next start.
 func TestCloseWaitsForACollectorThatLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
@@ -276,7 +272,8 @@ func TestCloseWaitsForACollectorThatLeft(t *testing.T) {
 	})
 }
 
-// SetDown may start the loop of a queue. Close waits for it, so that none outlives it.
+// SetDown may start the loop of a queue. Close waits for SetDown, so that no loop outlives the
+// uploader.
 func TestCloseWaitsForSetDown(t *testing.T) {
 	b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
 	b.start()

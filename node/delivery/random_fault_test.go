@@ -16,12 +16,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// seeds is how many stories are told. More have found nothing.
+// seeds is the number of random scenarios. More seeds have found no further bug.
 const seeds = 12
 
-// Files come and go while everything else changes: members fail in every way, leave, drain,
-// change address and mode, gossip errs, and the uploader restarts. Once all is well again each
-// file is where it belongs.
+// Files arrive while collectors fail in various ways, leave and drain, gossip is wrong, and the
+// uploader restarts. After the faults end, every file has reached its collectors.
 func TestEverythingArrivesAfterAnyChange(t *testing.T) {
 	for seed := range uint64(seeds) {
 		synctest.Test(t, func(t *testing.T) {

@@ -20,8 +20,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// Of what is under way only files up to schedule.MaxBufferedSize are in memory. Larger ones are
-// hashed, and then read again by whoever sends them.
+// Only files up to MaxBufferedSize are in memory while in flight. Larger ones are hashed, and the link
+// reads them again.
 func TestLargerFilesOfABatchStayOnDisk(t *testing.T) {
 	for size, held := range map[int64]bool{0: true, 1: true, schedule.MaxBufferedSize: true, schedule.MaxBufferedSize + 1: false, schedule.MaxSmallSize: false} {
 		dir, content := t.TempDir(), make([]byte, size)
@@ -57,7 +57,7 @@ func TestLargerFilesOfABatchStayOnDisk(t *testing.T) {
 		if _, inMemory := o.Body.(*bytes.Reader); inMemory != held {
 			t.Errorf("%d bytes: in memory %v, want %v", size, inMemory, held)
 		}
-		// The buffer that it was hashed in may be another file's by now.
+		// Another file may have reused the buffer that this one was hashed in.
 		lent := r.buffers.get(max(size, 1))
 		if !held {
 			clear(*lent)

@@ -31,8 +31,8 @@ func TestModeAllGivesEachCollectorACopy(t *testing.T) {
 	})
 }
 
-// A refused file of a cluster without a mode stays with the collector that is
-// lacks it: the other one has it already.
+// A cluster without a mode behaves like mode all: a refused file waits for the collector that lacks
+// it.
 func TestEmptyModeGivesEachCollectorACopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", "", "a", "b"))
@@ -96,7 +96,7 @@ func TestModeKeyKeepsFilesTogether(t *testing.T) {
 	})
 }
 
-// Rendezvous hashing moves only the keys of the collector that went.
+// Rendezvous hashing moves only the routing keys of the removed collector.
 func TestRoutingKeyMovesOnlyWithItsCollector(t *testing.T) {
 	all := []fsm.CollectorID{"a", "b", "c", "d"}
 	moved, stayed := 0, 0
@@ -142,7 +142,6 @@ func TestFileWaitsForAnUnknownOrEmptyCluster(t *testing.T) {
 	})
 }
 
-// New rules hold for what is claimed from then on. What is in a queue stays there.
 func TestNewRulesDoNotAffectQueuedFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("old"), cluster("old", fsm.ModeAll, "a"), cluster("new", fsm.ModeAll, "n"))
@@ -162,7 +161,6 @@ func TestNewRulesDoNotAffectQueuedFiles(t *testing.T) {
 	})
 }
 
-// A reload that changes nothing changes nothing for files that are on disk only.
 func TestReloadKeepsFilesThatAreNotLoaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c1", "c2"), cluster("c1", fsm.ModeAll, "a"), cluster("c2", fsm.ModeAll, "b"))
@@ -180,7 +178,7 @@ func TestReloadKeepsFilesThatAreNotLoaded(t *testing.T) {
 		b.advance(10 * time.Second)
 		b.wantHas("a", files...)
 		b.net.mu.Lock()
-		taken = 600 // b takes some, with some among them that were on disk only, and is gone again
+		taken = 600 // b accepts more files than were in memory, and then fails again
 		b.net.mu.Unlock()
 		b.advance(time.Minute)
 		b.up.SetRoutes(b.r)
@@ -194,8 +192,8 @@ func TestReloadKeepsFilesThatAreNotLoaded(t *testing.T) {
 	})
 }
 
-// What a file and a change of the table cost in a cluster of a thousand collectors. Both happen
-// with the uploader's lock held.
+// Routing a file and applying a table both hold the uploader's lock, so they must stay cheap in a
+// large cluster.
 func BenchmarkThousandCollectors(b *testing.B) {
 	for _, mode := range []fsm.Mode{fsm.ModeOne, fsm.ModeKey, fsm.ModeAll} {
 		ob, err := outbox.Open(b.Context(), outbox.Config{Dir: b.TempDir()})

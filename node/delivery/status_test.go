@@ -14,7 +14,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// Each collector's deliveries are counted apart, and a failed attempt is none.
 func TestDeliveriesAreCountedPerCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
@@ -37,8 +36,6 @@ func TestDeliveriesAreCountedPerCollector(t *testing.T) {
 	})
 }
 
-// What is counted of an outbox: files and bytes of each queue, how long they took, why attempts
-// failed, and what was set aside.
 func TestTotals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
@@ -73,7 +70,7 @@ func TestTotals(t *testing.T) {
 	})
 }
 
-// Codes are made up by whoever answers.
+// A collector can return arbitrary codes.
 func TestFailureCodesAreBounded(t *testing.T) {
 	var a Totals
 	for i := range 1000 {
@@ -113,7 +110,6 @@ func TestReasonNamesTheCollectorAndItsNode(t *testing.T) {
 	}
 }
 
-// A file that waits for a reason of its own is told, although its collector works.
 func TestStatusReportsAFailingFileAtAHealthyCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
@@ -136,7 +132,6 @@ func TestStatusReportsAFailingFileAtAHealthyCollector(t *testing.T) {
 	})
 }
 
-// A file that can't be read waits for a person, also while its collector takes others.
 func TestStatusReportsAnUnreadableFile(t *testing.T) {
 	q := newIdleQueue()
 	q.dir = &directory{}

@@ -13,7 +13,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// No change of the table has a collector offered again what it has.
 func TestTableChangesDoNotResendFiles(t *testing.T) {
 	moved, slowFailover := cluster("c", fsm.ModeAll, "a", "b"), cluster("c", fsm.ModeAll, "a", "b")
 	moved.Collectors[0].Address = "a2"
@@ -51,7 +50,6 @@ func TestTableChangesDoNotResendFiles(t *testing.T) {
 	}
 }
 
-// What waits goes to the address that its collector has now, within a second.
 func TestQueuedFilesFollowAnAddressChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
@@ -70,8 +68,8 @@ func TestQueuedFilesFollowAnAddressChange(t *testing.T) {
 	})
 }
 
-// A table without a cluster, or without anybody in it, forgives nothing: what was
-// to go to others than those who have it already still does when the table is back.
+// A collector that lacks a file still gets it after the table has temporarily lost the cluster or its
+// collectors.
 func TestEmptyTableDiscardsNothing(t *testing.T) {
 	for name, lost := range map[string]fsm.Table{
 		"no table":   {},
@@ -99,8 +97,8 @@ func TestEmptyTableDiscardsNothing(t *testing.T) {
 	}
 }
 
-// What waits for a collector that left the table stays, is shown, and is delivered when it
-// returns, also after a restart. The others go on.
+// Files for a collector that has left the table are kept and reported, also across a restart. They are
+// delivered when it returns, and other collectors are not affected.
 func TestFilesWaitForACollectorThatLeft(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -138,8 +136,8 @@ func TestFilesWaitForACollectorThatLeft(t *testing.T) {
 	}
 }
 
-// The collector of a one cluster leaves and there is no other: the file waits,
-// although another cluster has it already, and goes to the next that comes.
+// The only collector of a cluster in mode one leaves. Its files wait for the next collector, although
+// another cluster already has them.
 func TestFileOutlivesTheOnlyCollectorOfItsCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		one := func(ids ...string) fsm.Table {
@@ -172,7 +170,7 @@ func TestFileOutlivesTheOnlyCollectorOfItsCluster(t *testing.T) {
 	})
 }
 
-// A collector that moves to another cluster takes nothing of its old one along.
+// A collector that moves to another cluster gets no files of its old cluster.
 func TestFilesStayInTheirCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"), cluster("o", fsm.ModeOne, "x"))
@@ -192,7 +190,6 @@ func TestFilesStayInTheirCluster(t *testing.T) {
 	})
 }
 
-// The collector left when no other worked. Its files go to the first that does again.
 func TestFilesOfARemovedCollectorGoToTheFirstThatRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
@@ -213,8 +210,8 @@ func TestFilesOfARemovedCollectorGoToTheFirstThatRecovers(t *testing.T) {
 	})
 }
 
-// A collector moves while its old address is asked whether it is there. The answer says
-// nothing about the new address, but the files have waited for it.
+// A collector moves while its old address is being probed. The result says nothing about the new
+// address, but the probe has blocked all requests, so its end must wake the queue.
 func TestSendingResumesAfterAProbeOfTheOldAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
@@ -234,8 +231,7 @@ func TestSendingResumesAfterAProbeOfTheOldAddress(t *testing.T) {
 	})
 }
 
-// An answer from an address that the collector left says nothing about what is at
-// the new one. That may be one of the original's, which must not be asked.
+// The new address may belong to a Node.js collector, which must not get a batch.
 func TestResponseFromAnOldAddressIsNotAppliedToTheNewOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))

@@ -17,28 +17,27 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// link is a way to a collector. A request takes a round trip, and the longer of the
-// times that its bytes take on a connection of its own and on the way that all
-// share.
+// profile describes a network path. A request takes one round trip plus its transfer time, which is
+// limited by the bandwidth of one connection and by the shared bandwidth.
 type profile struct {
 	roundTrip time.Duration
-	perConn   float64 // bytes per second; 0: no bound
+	perConn   float64 // bytes per second; 0 means unlimited
 	shared    float64 // bytes per second, of all requests together
-	legacy    bool    // knows no batches
+	legacy    bool    // the collector is a Node.js collector, which accepts no batches
 }
 
-// linkNet stands for a collector at the end of a link, in a bubble's time.
+// linkNet is a link.Link that simulates a collector behind a network path, in a bubble's time.
 type linkNet struct {
 	profile
 
 	mu       sync.Mutex
-	free     time.Time // when the link is through with what was given to it
+	free     time.Time // when the path has transferred all bytes so far
 	arrivals []time.Time
-	peak     int // requests under way
+	peak     int // highest value of inFlight
 	inFlight int
 }
 
-// perFile is what a file costs on the link beside its content.
+// perFile is the protocol overhead of a file, in bytes.
 const perFile = 300
 
 func (n *linkNet) open(link.Endpoint) link.Link { return n }
@@ -69,7 +68,7 @@ func (n *linkNet) Capabilities() link.Capabilities {
 	return link.Capabilities{Known: true, Legacy: n.legacy, Batches: !n.legacy}
 }
 
-// carry returns when the files have arrived and the answer is back.
+// carry returns when the files have arrived and the response is back.
 func (n *linkNet) carry(ctx context.Context, files int, bytes int64) error {
 	n.mu.Lock()
 	now := time.Now()
@@ -107,15 +106,14 @@ func (n *linkNet) carry(ctx context.Context, files int, bytes int64) error {
 	return nil
 }
 
-// goodput is the rate, in files per second, at which those between two shares of
-// all files arrived.
+// goodput returns the files per second between two points of the transfer, given as fractions of all files.
 func (n *linkNet) goodput(from, to float64) float64 {
 	a, b := int(from*float64(len(n.arrivals))), int(to*float64(len(n.arrivals)))-1
 	return float64(b-a) / n.arrivals[b].Sub(n.arrivals[a]).Seconds()
 }
 
-// overLink sends files over a link, with a number of requests that finds itself
-// or, if fixed is not 0, is that.
+// overLink sends files over a link. If fixed is 30, that many requests are in flight. If it is 0, the
+// limiter chooses.
 func overLink(t *testing.T, net *linkNet, files, fixed int) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -148,10 +146,10 @@ var links = []struct {
 	name    string
 	profile profile
 	files   int
-	// best is what the best number of requests up to 30 gives, in files per second.
+	// best is the files per second at the best fixed number of requests up to 30.
 	// TestUploaderFillsTheLinkLikeTheBestFixedNumber measures it.
 	best  float64
-	quick bool // few enough files for every run of the tests
+	quick bool // small enough to run without BUCKET_RELAY_FULL
 }{
 	{"loopback", profile{roundTrip: 2 * time.Millisecond, shared: 12 << 20}, 12_000, 9500, false},
 	{"20 ms", profile{roundTrip: 20 * time.Millisecond, shared: 20 << 20}, 12_000, 15_900, false},
@@ -161,8 +159,7 @@ var links = []struct {
 	{"200 ms, the original", profile{roundTrip: 200 * time.Millisecond, shared: 4 << 20, legacy: true}, 1_000, 150, true},
 }
 
-// Once it is found, the number of requests gives at least eight tenths of what the
-// best fixed number does.
+// After the limiter has settled, the goodput is at least 80 % of that of the best fixed limit.
 func TestUploaderFillsTheLink(t *testing.T) {
 	for _, c := range links {
 		t.Run(c.name, func(t *testing.T) {
@@ -181,8 +178,8 @@ func TestUploaderFillsTheLink(t *testing.T) {
 	}
 }
 
-// The goodput that the other test compares with is what the best fixed number really gives. On
-// each of these links that is the largest: 1, 4 and 16 requests give less, or the same.
+// This test verifies the reference values in links. On each link, 30 requests give at least as much
+// goodput as 1, 4 or 16.
 func TestUploaderFillsTheLinkLikeTheBestFixedNumber(t *testing.T) {
 	for _, c := range links {
 		t.Run(c.name, func(t *testing.T) {

@@ -38,7 +38,7 @@ func TestPermanentRejectionCreatesADeadLetter(t *testing.T) {
 		if why := dead[0].Reason; why.Code != "too-large" || why.Collector != "b" || !slices.Equal(why.Pending, []string{"b"}) {
 			t.Errorf("reason %+v", why)
 		}
-		// A retry reaches only the one that lacks it, under a new id.
+		// A retry goes only to the collector that lacks the file, under a new id.
 		b.net.setResponder(nil)
 		b.retry()
 		b.advance(time.Second)
@@ -87,7 +87,6 @@ func TestSettledFileBecomesADeadLetter(t *testing.T) {
 	})
 }
 
-// A file that a collector can't digest waits behind the others.
 func TestPoisonFileDoesNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
@@ -108,7 +107,6 @@ func TestPoisonFileDoesNotBlockOthers(t *testing.T) {
 	})
 }
 
-// Some files can't be delivered although the collector works. They hold up no other.
 func TestUndeliverableFilesDoNotUseUpCapacity(t *testing.T) {
 	for _, n := range []int{1, 20} {
 		synctest.Test(t, func(t *testing.T) { undeliverable(t, n) })
@@ -133,7 +131,7 @@ func undeliverable(t *testing.T, n int) {
 	b.stop()
 }
 
-// More files than fit into memory can't be delivered. Those behind them are all the same.
+// More files are undeliverable than fit into the window. The files behind them still arrive.
 func TestManyUndeliverableFilesDoNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
@@ -158,9 +156,8 @@ func TestManyUndeliverableFilesDoNotBlockOthers(t *testing.T) {
 	})
 }
 
-// A writer that still had the file open and wrote after it was delivered: the
-// new content is sent as a new item, and the claim is not removed on the old
-// receipt.
+// A writer keeps the file open and appends to it after the delivery. The old receipt must not remove
+// the file, and the new content is sent under a new id.
 func TestFileChangedAfterDeliveryIsSentAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
@@ -181,7 +178,7 @@ func TestFileChangedAfterDeliveryIsSentAgain(t *testing.T) {
 		if f, err = os.OpenFile(filepath.Join(b.dir, "log"), os.O_RDWR|os.O_APPEND, 0); err != nil {
 			t.Fatal(err)
 		}
-		// The lease shows the writer, so take it by a claim that does not look.
+		// The default readiness check would detect the writer, so claim the file without that check.
 		b.stop()
 		b.ready = "rename"
 		b.start()

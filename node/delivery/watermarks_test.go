@@ -11,7 +11,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// A collector is told that everything is over up to the first file that it still lacks.
 func TestWatermarkStopsBeforeTheFirstUndeliveredFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
@@ -57,8 +56,7 @@ func TestWatermarkStopsBeforeTheFirstUndeliveredFile(t *testing.T) {
 	})
 }
 
-// While one collector of an all cluster is dead, the others are told marks that keep up with
-// what they got: their ledgers need not remember it.
+// The healthy collectors can therefore drop the ledger rows of the files that they have received.
 func TestWatermarksAdvanceWhileAnotherCollectorIsDead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b", "dead"))
@@ -88,8 +86,8 @@ func TestWatermarksAdvanceWhileAnotherCollectorIsDead(t *testing.T) {
 	})
 }
 
-// After a restart with files that wait for a dead collector, the others are offered nothing
-// again, and are told that all is over of the run before.
+// Files still wait for a dead collector after a restart. The healthy collectors get the final
+// watermark of the earlier run, and no file twice.
 func TestRestartResendsNothingToHealthyCollectors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b", "dead"))
