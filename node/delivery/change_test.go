@@ -62,7 +62,7 @@ func TestMoveFlagsFilesInDoubt(t *testing.T) {
 			}
 			b.advance(time.Second)
 			if offers := b.net.offersTo("x"); len(offers) != 1 || !offers[0].dup {
-				t.Errorf("offers %+v, want one, marked", offers)
+				t.Errorf("offers %+v, want one, flagged as a possible duplicate", offers)
 			}
 			b.stop()
 		})
@@ -84,7 +84,7 @@ func TestDropWaitsForARemoval(t *testing.T) {
 		b.advance(10 * time.Second)
 		b.wantHas("a", "f")
 		if len(b.remaining()) == 0 {
-			t.Skip("this file system does not tell who writes")
+			t.Skip("this file system cannot detect writers")
 		}
 		time.AfterFunc(5*time.Second, func() { _ = f.Close() })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -86,7 +86,7 @@ func TestFailingDiskIsReported(t *testing.T) {
 				b.drop("good", "bad")
 				b.advance(time.Hour)
 				if strings.Contains(log.String(), name) {
-					t.Errorf("the log tells of it:\n%.2000s", log.String())
+					t.Errorf("the fault is logged:\n%.2000s", log.String())
 				}
 				if st := b.status("a"); st.Condition.Status != spool.StatusStuck || !strings.Contains(st.Condition.Reason, name) || !strings.Contains(st.Condition.Remedy, b.dir) {
 					t.Errorf("reported as %q (%s; %s)", st.Condition.Status, st.Condition.Reason, st.Condition.Remedy)
@@ -153,7 +153,7 @@ func TestDeadLetterIsLoggedOnlyAfterItIsStored(t *testing.T) {
 		})
 		b.advance(time.Hour + 10*time.Minute)
 		if strings.Contains(log.String(), "dead letter") {
-			t.Errorf("the log tells of files that still wait:\n%.1000s", log.String())
+			t.Errorf("the log reports queued files as dead letters:\n%.1000s", log.String())
 		}
 		b.stop()
 	})

@@ -30,7 +30,7 @@ func TestRefusedFilesMoveAtOnce(t *testing.T) {
 				b.wantEmpty()
 				for _, o := range b.net.offersTo("b") {
 					if o.dup {
-						t.Fatalf("%s is marked as a possible duplicate, but was surely refused", o.name)
+						t.Fatalf("%s is flagged as a possible duplicate, but was refused", o.name)
 					}
 				}
 				b.stop()
@@ -153,7 +153,7 @@ func TestFileInDoubtWaitsForFailoverAfter(t *testing.T) {
 		b.wantHas(other, "f")
 		offers := b.net.offersTo(other)
 		if len(offers) != 1 || !offers[0].dup {
-			t.Errorf("offers to the other: %+v, want one, marked", offers)
+			t.Errorf("offers to the other: %+v, want one, flagged as a possible duplicate", offers)
 		}
 		b.wantEmpty()
 		b.stop()

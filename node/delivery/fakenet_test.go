@@ -155,7 +155,7 @@ func (f *fakeNet) setResponder(respond func(to string, o link.Offer, batch bool)
 }
 
 func failWith(o link.Outcome, code string) error {
-	return &link.Error{Outcome: o, Code: code, Detail: "made up by the test"}
+	return &link.Error{Outcome: o, Code: code, Detail: "injected by the test"}
 }
 
 // gateNet is a fakeNet whose collector "a" responds only after gate is closed.

@@ -35,7 +35,7 @@ func TestDownCollectorGetsNothingUntilItResponds(t *testing.T) {
 				}
 				b.wantHas("b", files...)
 				if n := len(b.net.offersTo("a")); n != 0 {
-					t.Errorf("%d files were offered to a, whose node gossip does not reach", n)
+					t.Errorf("%d files were offered to a, whose node is down", n)
 				}
 				b.wantEmpty()
 				b.stop()
@@ -53,7 +53,7 @@ func TestDownCollectorThatRejectsAFileIsHealthy(t *testing.T) {
 		b.drop("one")
 		b.advance(time.Second)
 		if st := b.status("a"); st.State != StateOK {
-			t.Errorf("a answers and is %s (%s)", st.State, st.Condition.Reason)
+			t.Errorf("a responds and is %s (%s)", st.State, st.Condition.Reason)
 		}
 		b.stop()
 	})
@@ -109,7 +109,7 @@ func TestQueuedFilesLeaveADownCollector(t *testing.T) {
 		}
 		for _, o := range b.net.offersTo("b") {
 			if o.dup {
-				t.Fatalf("%s is marked as a possible duplicate, but was never offered", o.name)
+				t.Fatalf("%s is flagged as a possible duplicate, but was never offered", o.name)
 			}
 		}
 		b.stop()
@@ -155,10 +155,10 @@ func TestDownCollectorThatRespondsIsUsed(t *testing.T) {
 				b.drop(numbered("f", 400)...)
 				b.advance(time.Second)
 				if n := len(b.net.received("a")) - before; n < 100 {
-					t.Fatalf("a answers and got %d of 400 files\n%s", n, b.dump())
+					t.Fatalf("a responds and got %d of 400 files\n%s", n, b.dump())
 				}
 				if st := b.status("a"); st.State != StateOK {
-					t.Errorf("a answers and is %s (%s)", st.State, st.Condition.Reason)
+					t.Errorf("a responds and is %s (%s)", st.State, st.Condition.Reason)
 				}
 				b.wantEmpty()
 				b.stop()
@@ -224,12 +224,12 @@ func TestStatusOfADownCollector(t *testing.T) {
 		b.start()
 		b.up.SetDown(down("a"))
 		if st := b.status("a"); st.State != StateBackoff || !strings.Contains(st.Condition.Reason, "gossip reports its node as failed") {
-			t.Errorf("before a try: %s (%s)", st.State, st.Condition.Reason)
+			t.Errorf("before the first probe: %s (%s)", st.State, st.Condition.Reason)
 		}
 		b.drop("one")
 		b.advance(time.Second)
-		if st := b.status("a"); st.State != StateBackoff || !strings.Contains(st.Condition.Reason, "made up by the test") {
-			t.Errorf("after a failure: %s (%s), want what failed", st.State, st.Condition.Reason)
+		if st := b.status("a"); st.State != StateBackoff || !strings.Contains(st.Condition.Reason, "injected by the test") {
+			t.Errorf("after a failure: %s (%s), want the cause of the failure", st.State, st.Condition.Reason)
 		}
 		b.stop()
 	})

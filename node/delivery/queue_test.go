@@ -155,7 +155,7 @@ func TestLegacyCollectorGetsSingleFiles(t *testing.T) {
 		b.wantEmpty()
 		for _, o := range b.net.offersTo("old") {
 			if o.batch {
-				t.Fatalf("%s went to the original's collector in a batch", o.name)
+				t.Fatalf("%s went to the Node.js collector in a batch", o.name)
 			}
 		}
 		offers := b.net.offersTo("new")
@@ -163,7 +163,7 @@ func TestLegacyCollectorGetsSingleFiles(t *testing.T) {
 			t.Errorf("first offer in a batch: %v; want one PUT, then batches", offers[0].batch)
 		}
 		if s := b.dump(); !b.status("old").AtLeastOnce || b.status("new").AtLeastOnce {
-			t.Errorf("not said:\n%s", s)
+			t.Errorf("only the Node.js collector should be at-least-once:\n%s", s)
 		}
 		b.stop()
 	})
@@ -178,7 +178,7 @@ func TestMaxAgeCreatesDeadLetters(t *testing.T) {
 		b.drop("late")
 		b.advance(50 * time.Minute)
 		if dead := b.dead(); len(dead) != 0 {
-			t.Fatalf("set aside too early: %+v", dead)
+			t.Fatalf("dead letters before max_age: %+v", dead)
 		}
 		b.advance(20 * time.Minute)
 		dead := b.dead()
@@ -224,14 +224,14 @@ func TestLoopWakesForADeadlineThatPassedDuringWork(t *testing.T) {
 	begun := time.Now()
 	meanwhile := begun.Add(time.Microsecond)
 	for name, set := range map[string]func(q *queue){
-		"the end of a pause":   func(q *queue) { q.schedule.Breaker.Suspect(meanwhile) },
-		"another look at disk": func(q *queue) { q.loadAt = meanwhile },
+		"end of a backoff": func(q *queue) { q.schedule.Breaker.Suspect(meanwhile) },
+		"retry of a load":  func(q *queue) { q.loadAt = meanwhile },
 	} {
 		q := newIdleQueue()
 		q.loaded = 1
 		set(q)
 		if q.sleepTime(begun) == 0 {
-			t.Errorf("%s: the loop sleeps for ever", name)
+			t.Errorf("%s: the loop sleeps forever", name)
 		}
 	}
 }
@@ -242,14 +242,14 @@ func TestFailingCollectorWithRequestsInFlightGetsNoFile(t *testing.T) {
 	q := newIdleQueue()
 	q.schedule.Breaker.Fail(time.Now().Add(-time.Minute), schedule.Failure{})
 	if n, _ := q.capacity(time.Now(), false, false); n != 1 {
-		t.Errorf("takes %d files, want one to try", n)
+		t.Errorf("capacity is %d, want 1 for a trial", n)
 	}
 	q.schedule.Borrow([]*file{{}}, 0)
 	if n, _ := q.capacity(time.Now(), false, false); n != 0 {
-		t.Errorf("takes %d files while a request is under way and others work", n)
+		t.Errorf("capacity is %d, want 0 while a request is in flight", n)
 	}
 	if n, _ := q.capacity(time.Now(), false, true); n != 1 {
-		t.Errorf("takes %d files although nobody else works", n)
+		t.Errorf("capacity is %d, want 1 because no other collector is available", n)
 	}
 }
 
@@ -267,7 +267,7 @@ func TestCloseWaitsForACollectorThatLeft(t *testing.T) {
 		time.AfterFunc(500*time.Millisecond, func() { close(net.gate) })
 		b.stop() // waits for a second
 		if n := net.canceled.Load(); n != 0 {
-			t.Errorf("%d requests were cut", n)
+			t.Errorf("%d requests were canceled", n)
 		}
 	})
 }

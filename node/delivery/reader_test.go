@@ -65,7 +65,7 @@ func TestLargerFilesOfABatchStayOnDisk(t *testing.T) {
 		for range 2 { // a request may be sent twice
 			body, err := io.ReadAll(io.NewSectionReader(o.Body, 0, o.Size))
 			if err != nil || !bytes.Equal(body, content) || *o.Digest != sha256.Sum256(body) {
-				t.Errorf("%d bytes: not the file's, or not the digest's: %v", size, err)
+				t.Errorf("%d bytes: the body does not match the file or the digest: %v", size, err)
 			}
 		}
 		release()
@@ -106,7 +106,7 @@ func TestBuffersHaveTheRequestedSizeAndKeepTheirClass(t *testing.T) {
 			t.Errorf("asked for %d, got %d of %d", n, len(*p), cap(*p))
 		}
 		if c := classOf(int64(cap(*p))); c != classOf(n) || c >= classCount {
-			t.Errorf("lent from class %d, put back into %d", classOf(n), c)
+			t.Errorf("taken from class %d, returned to %d", classOf(n), c)
 		}
 		b.put(p)
 	}

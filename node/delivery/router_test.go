@@ -128,7 +128,7 @@ func TestFileWaitsForAnUnknownOrEmptyCluster(t *testing.T) {
 		b.wantHas("a", "4.x")
 		for _, reason := range []string{"cluster none is unknown", "cluster empty has no collectors"} {
 			if s := b.dump(); !strings.Contains(s, reason) {
-				t.Errorf("%q is not told:\n%s", reason, s)
+				t.Errorf("%q is not reported:\n%s", reason, s)
 			}
 		}
 		b.routes(byEnding, cluster("none", fsm.ModeAll, "n"), cluster("empty", fsm.ModeAll, "e"), cluster("c", fsm.ModeAll, "a"))

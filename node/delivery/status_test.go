@@ -54,7 +54,7 @@ func TestTotals(t *testing.T) {
 		b.advance(time.Minute)
 		got := b.up.Totals()
 		if want := map[string]uint64{"too-large": 1, codeOther: 1}; !maps.Equal(got.Failures, want) || got.DeadLetters != 2 {
-			t.Errorf("failures %v, %d set aside; want %v and 2", got.Failures, got.DeadLetters, want)
+			t.Errorf("failures %v, %d dead letters; want %v and 2", got.Failures, got.DeadLetters, want)
 		}
 		if x, y := b.status("a"), b.status("b"); x.Totals.Delivered != 3 || y.Totals.Delivered != 1 || y.Totals.DeliveredBytes == 0 || x.Totals.DeliveredBytes != 3*y.Totals.DeliveredBytes {
 			t.Errorf("delivered: %+v, %+v", x, y)

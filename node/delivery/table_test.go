@@ -156,10 +156,10 @@ func TestFileOutlivesTheOnlyCollectorOfItsCluster(t *testing.T) {
 		b.up.SetRoutes(Routes{Rules: b.r.Rules, Table: one()})
 		b.advance(time.Minute)
 		if left := b.remaining(); len(left) != 3 {
-			t.Fatalf("%d claims left, want 3: nobody of c2 has them", len(left))
+			t.Fatalf("%d claims left, want 3: no collector of c2 has them", len(left))
 		}
 		if s := b.dump(); !strings.Contains(s, string(spool.StatusStuck)) {
-			t.Errorf("not told:\n%s", s)
+			t.Errorf("no queue is stuck:\n%s", s)
 		}
 		b.up.SetRoutes(Routes{Rules: b.r.Rules, Table: one("y")})
 		b.advance(time.Minute)

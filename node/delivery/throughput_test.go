@@ -155,8 +155,8 @@ var links = []struct {
 	{"20 ms", profile{roundTrip: 20 * time.Millisecond, shared: 20 << 20}, 12_000, 15_900, false},
 	{"200 ms", profile{roundTrip: 200 * time.Millisecond, shared: 8 << 20}, 20_000, 6350, false},
 	{"200 ms, slow connections", profile{roundTrip: 200 * time.Millisecond, perConn: 89e3, shared: 4 << 20}, 40_000, 1650, false},
-	{"20 ms, the original", profile{roundTrip: 20 * time.Millisecond, shared: 4 << 20, legacy: true}, 1_000, 1470, true},
-	{"200 ms, the original", profile{roundTrip: 200 * time.Millisecond, shared: 4 << 20, legacy: true}, 1_000, 150, true},
+	{"20 ms, Node.js", profile{roundTrip: 20 * time.Millisecond, shared: 4 << 20, legacy: true}, 1_000, 1470, true},
+	{"200 ms, Node.js", profile{roundTrip: 200 * time.Millisecond, shared: 4 << 20, legacy: true}, 1_000, 150, true},
 }
 
 // After the limiter has settled, the goodput is at least 80 % of that of the best fixed limit.

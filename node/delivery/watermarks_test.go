@@ -78,7 +78,7 @@ func TestWatermarksAdvanceWhileAnotherCollectorIsDead(t *testing.T) {
 				}
 				marks := offers[i].settled
 				if len(marks) == 0 || marks[len(marks)-1].Epoch != before.Epoch || marks[len(marks)-1].Seq < before.Seq {
-					t.Fatalf("%s got %s, and was then told %+v", id, offers[i-1].id, marks)
+					t.Fatalf("%s got %s, and then the watermarks %+v", id, offers[i-1].id, marks)
 				}
 			}
 		}
@@ -110,7 +110,7 @@ func TestRestartResendsNothingToHealthyCollectors(t *testing.T) {
 			offers := b.net.offersTo(id)
 			marks := offers[len(offers)-1].settled
 			if len(marks) == 0 || marks[0].Seq != spool.Closed {
-				t.Errorf("%s was told %+v, want that the run before is closed", id, marks)
+				t.Errorf("%s got the watermarks %+v, want the earlier run closed", id, marks)
 			}
 		}
 		dead.Store(false)
