@@ -180,3 +180,32 @@ func TestVanishedFilesAreLoggedInOneLine(t *testing.T) {
 		b.stop()
 	})
 }
+
+// The files of an unreachable collector cannot be moved to another one. The move is retried after a
+// delay, not in a busy loop.
+func TestFailedReassignmentIsRetriedAfterADelay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, d := newFaultyFixture(t, to("c"), cluster("c", fsm.ModeKey, "a"))
+		b.unreachable("a")
+		b.start()
+		b.drop("f")
+		b.advance(10 * time.Second)
+		const maxAttempts = 100 // ends a busy loop, which would stop the bubble's clock
+		var attempts atomic.Int32
+		d.FailWhen(func(op disktest.Op) error {
+			if op.Kind == "rename" && strings.HasSuffix(op.Dir, "queues/c@a") && attempts.Add(1) < maxAttempts {
+				return syscall.EIO
+			}
+			return nil
+		})
+		b.routes(to("c"), cluster("c", fsm.ModeKey, "a", "b"))
+		b.advance(10 * time.Second)
+		if n, c := attempts.Load(), b.status("a").Condition; n < 5 || n > 20 || c.Status != spool.StatusStuck {
+			t.Errorf("%d attempts in 10 s and %+v, want about 10 and a stuck queue", n, c)
+		}
+		d.FailWhen(nil)
+		b.advance(5 * time.Second)
+		b.wantHas("b", "f")
+		b.wantEmpty()
+	})
+}

@@ -16,8 +16,9 @@ type failover struct {
 	q *queue
 
 	// Guarded by q.mu:
-	standInBusy bool     // a request to a stand-in is in flight
-	standIns    []*queue // the queues of the collectors that have acted as stand-ins
+	reassignAt  time.Time // no reassignment before this time, because a move has failed
+	standInBusy bool      // a request to a stand-in is in flight
+	standIns    []*queue  // the queues of the collectors that have acted as stand-ins
 }
 
 // substitutes returns the queue's cluster and its other available collectors, if the queue has
@@ -66,12 +67,16 @@ func (fo *failover) deadlineLocked(now time.Time) (first time.Time, ok bool) {
 // table. In mode key a file goes to the next collector for its routing key, otherwise to the pool.
 // It reports whether it moved any file, in which case more may be on disk.
 func (fo *failover) reassign() bool {
-	q := fo.q
-	cl, others := fo.substitutes(time.Now())
+	q, now := fo.q, time.Now()
+	cl, others := fo.substitutes(now)
 	if len(others) == 0 {
 		return false
 	}
 	q.mu.Lock()
+	if now.Before(fo.reassignAt) {
+		q.mu.Unlock()
+		return false
+	}
 	files := q.schedule.Remove(func(f *file, isDelayed bool) bool {
 		// A file that failed at several collectors waits for its backoff, or it would circle forever.
 		return !f.item.Fixed && !f.inDoubt() && !(isDelayed && f.Suspect())
@@ -148,6 +153,11 @@ func (fo *failover) move(files []*file, to fsm.CollectorID, refused bool) int {
 		q.u.attach(target) // also without moved files: moves that are not durable yet appear later
 	}
 	q.dir.setFault(opMove, err)
+	if err != nil {
+		q.mu.Lock()
+		fo.reassignAt = time.Now().Add(diskRetryDelay)
+		q.mu.Unlock()
+	}
 	kept := make([]*file, len(left))
 	for i, it := range left {
 		kept[i] = newFile(it, time.Now())
