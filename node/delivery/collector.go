@@ -52,7 +52,7 @@ func (c *collector) setEntry(e tableEntry, open link.Opener, now time.Time) {
 	}
 	if e.endpoint.Address != c.endpoint.Address || e.endpoint.Node != c.endpoint.Node { // another process
 		c.schedule.Breaker.Reset()
-		c.hasEarlierMarks = false
+		c.failure, c.hasEarlierMarks = nil, false
 	}
 	if !c.listed { // the collector has returned to the table
 		c.schedule.Breaker.EndBackoff(now)
