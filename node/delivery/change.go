@@ -15,8 +15,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// Changed is the result of a move or a drop. Files counts the affected files, and Left those that
-// could not be moved or dropped.
+// Changed is the result of a move or a drop. Files counts the affected files. Left counts the files
+// that could not be moved or dropped.
 type Changed struct{ Files, Left int }
 
 // Count returns how many files Drop would delete now, without stopping the queue.

@@ -158,7 +158,7 @@ func (d *directory) deadLetter(ctx context.Context, files []*file) (kept []*file
 }
 
 // renew assigns new ids to files that have changed after they were offered, because an id
-// identifies exactly one content. The results are those of [outbox.Queue.Move].
+// identifies exactly one content. See [outbox.Queue.Move] for the results.
 func (d *directory) renew(ctx context.Context, files []*file) (renewed, failed []outbox.Item) {
 	items := itemsOf(files)
 	for i, f := range files {

@@ -2,21 +2,26 @@
 //
 // A file passes through these steps:
 //
-//  1. A producer renames the file into the outbox, and pickLoop finds it.
-//  2. The rules select clusters, and each cluster's mode selects collectors.
+//  1. A producer renames the file into the outbox, and the claim loop finds it (claim.go).
+//  2. The rules select clusters, and each cluster's mode selects collectors (router.go).
 //  3. The file is renamed into the collector's queue, which is a directory. If there are several
 //     recipients, each queue gets a marker instead.
-//  4. The queue's loop loads the first files of the directory into memory and starts requests.
-//  5. A request reads its files and sends them with their digests and the queue's watermarks.
-//  6. The response reports for each file whether it was published.
-//  7. A published file is removed from the queue. The last queue to release it deletes the data.
-//     Any other file is retried, moved to another collector, or made a dead letter.
+//  4. The queue's loop loads the first files of the directory into its schedule, and starts the
+//     requests that the schedule allows (loop.go, package schedule).
+//  5. A request reads its files and sends them over the collector's link, with their digests and
+//     the queue's watermarks (request.go, reader.go, package link).
+//  6. The result of each file decides what becomes of it (triage.go).
+//  7. A published file is removed from the queue (directory.go). The last queue to release it
+//     deletes the data. Any other file is retried, given to another collector (failover.go,
+//     standin.go), or made a dead letter.
 //
 // Neither a collector failure nor a change to the table discards a queued file. A file leaves its
-// queue only through step 7, or when an operator moves or drops it.
+// queue only through step 7, or when an operator moves or drops it (change.go).
 //
-// [Uploader] is the entry point. A queue (queue.go) serves one collector in one cluster, and
-// collector.go tracks that collector's health. A pool (pool.go) holds the files that any collector
-// of a cluster may take. The package does not know where the table comes from. The layout on disk
+// [Uploader] is the entry point, and its comment has the lock order. A queue (queue.go) serves one
+// collector in one cluster. A pool (pool.go) holds the files that any collector of a cluster may
+// take. Both report a [QueueStatus] (status.go), whose reasons and remedies are in condition.go.
+//
+// The package knows neither the wire protocol nor where the table comes from. The layout on disk
 // belongs to package outbox.
 package delivery

@@ -128,7 +128,7 @@ func (fo *failover) passOn(files []*file) {
 }
 
 // move moves files to the queue of a collector, or to the pool if to is empty, and returns how many
-// it moved. The files must not be in the schedule. Those that cannot be moved return to it. refused
+// it moved. The files must not be in the schedule. A file that stays returns to it. refused
 // means that this collector refused them individually, so the next queue must not pass them back.
 func (fo *failover) move(files []*file, to fsm.CollectorID, refused bool) int {
 	q := fo.q

@@ -22,8 +22,8 @@ func NewOpenFiles(limit int) *OpenFiles {
 	return &OpenFiles{free: limit / 4}
 }
 
-// reserve calls start with the number of free descriptors, and subtracts those that the resulting
-// request needs. start must not block.
+// reserve calls start with the number of free descriptors, and subtracts the descriptors of the
+// resulting request. start must not block.
 func (o *OpenFiles) reserve(start func(free int) (schedule.Request[*file], bool)) (schedule.Request[*file], bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -52,7 +52,7 @@ func (r *request) start() {
 	})
 }
 
-// send opens the files and sends those that are readable. It closes them before it returns, so that
+// send opens the files and sends the readable ones. It closes them before it returns, so that
 // their resources are free when the next request starts.
 func (r *request) send() {
 	began, u := time.Now(), r.from.u
