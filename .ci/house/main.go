@@ -1,7 +1,6 @@
-// Command house checks what the general linters cannot know: which room may
-// import which, and the few calls that are forbidden in some of them. It reads
-// every Go file below the working directory, prints one finding a line and
-// exits 1 if there are any.
+// Command house checks the rules of this project that general linters do not know: which package
+// may import which, and which calls are forbidden where. It reads every Go file below the working
+// directory, prints one line per violation, and exits with 1 if there are any.
 package main
 
 import (
@@ -25,8 +24,8 @@ func main() {
 	}
 }
 
-// check reads every Go file of the tree and returns what breaks a rule, in the
-// order of the files. Folders that begin with a dot and testdata are left out.
+// check reads every Go file of the tree and returns the violations in file order.
+// It skips testdata and directories whose names begin with a dot.
 func check(tree fs.FS) ([]string, error) {
 	var findings []string
 	err := fs.WalkDir(tree, ".", func(path string, d fs.DirEntry, err error) error {

@@ -1,0 +1,125 @@
+package main
+
+import (
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+)
+
+const module = "github.com/bucket-relay/bucket-relay"
+
+// allowedImports lists the packages of this module that each area may import. An area is a listed
+// directory with its unlisted subdirectories, and may always import its own packages. An entry
+// includes its subpackages unless it starts with "=". A new entry is a design decision: explain it
+// in the area's DESIGN.md.
+var allowedImports = map[string][]string{
+	"cmd":        {"node", "httpapi", "=spool", "spool/bucket", "spool/each"},
+	"node":       {"httpapi", "membership", "spool", "fsm"},
+	"httpapi":    {"fsm", "=spool"},
+	"membership": {},
+	"spool":      {},
+	"fsm":        {},
+
+	"cmd/bucket-relay/console":  {},
+	"cmd/bucket-relay/bench":    {"=node", "node/keyring", "spool/disk", "spool/outbox/intake"},
+	"cmd/bucket-relay/importer": {"node/config", "node/routing", "=spool", "fsm"},
+
+	// The parts of a node, each after the parts that it imports. None imports package node.
+	"node/nodetest":          {},
+	"node/keyring":           {},
+	"node/datadir":           {},
+	"node/health":            {"=spool"},
+	"node/history":           {"=spool"},
+	"node/routing":           {"spool", "fsm"},
+	"node/config":            {"node/keyring", "node/routing", "spool", "fsm"},
+	"node/link":              {"=spool", "fsm"},
+	"node/link/httplink":     {"node/link", "httpapi", "spool"},
+	"node/link/linktest":     {"=node/link", "httpapi", "spool"},
+	"node/delivery/schedule": {},
+	"node/delivery":          {"node/history", "=node/link", "node/routing", "spool", "fsm"},
+	"node/direct":            {"node/config", "node/link", "node/routing", "httpapi", "=spool", "fsm"},
+	"node/consensus/voters":  {"fsm"},
+	"node/consensus/wire":    {},
+	"node/consensus/store":   {},
+	"node/consensus":         {"fsm"},
+	"node/network":           {"node/config", "node/consensus", "node/datadir", "node/keyring", "httpapi", "membership", "=spool", "fsm"},
+	"node/offline":           {"node/consensus", "node/datadir", "httpapi", "spool", "fsm"},
+	"node/access":            {"node/config", "node/datadir", "node/keyring", "httpapi", "fsm"},
+	"node/volume":            {"node/datadir", "node/health", "=spool", "spool/disk"},
+	"node/deadletter":        {"node/history", "httpapi", "spool"},
+	"node/trace":             {"node/history", "httpapi", "spool"},
+	"node/overview":          {"node/network", "node/trace", "httpapi"},
+	"node/sending": {
+		"node/config", "node/datadir", "node/deadletter", "node/delivery", "node/health", "node/history", "node/link",
+		"node/network", "node/routing", "node/trace", "node/volume", "httpapi", "spool", "fsm",
+	},
+	"node/receiving": {
+		"node/access", "node/config", "node/datadir", "node/deadletter", "node/health", "node/history", "node/keyring",
+		"node/network", "node/trace", "node/volume", "httpapi", "spool", "fsm",
+	},
+	"node/report": {
+		"node/config", "node/delivery", "node/health", "node/history", "node/keyring", "node/network", "node/receiving",
+		"node/sending", "node/volume", "httpapi", "spool", "fsm",
+	},
+
+	"spool/disk":            {"=spool"},
+	"spool/inbox":           {"=spool", "spool/disk"},
+	"spool/outbox":          {"=spool", "spool/disk"},
+	"spool/outbox/intake":   {"=spool", "spool/disk"},
+	"spool/outbox/version1": {"=spool", "spool/disk"},
+	"spool/bucket":          {"=spool", "spool/disk"},
+	"spool/each":            {"=spool", "spool/disk", "spool/outbox/intake"},
+
+	"httpapi/dial":     {},
+	"httpapi/transfer": {"httpapi", "=node/link", "=spool", "fsm"}, // see node/link/DESIGN.md
+	"httpapi/wiretest": {},
+}
+
+// reserved lists the only areas that may import a library or its subpackages.
+var reserved = map[string][]string{
+	"github.com/hashicorp/memberlist":  {"membership"},
+	"github.com/hashicorp/raft":        {"node", "fsm"},
+	"github.com/hashicorp/raft-boltdb": {"node"},
+	"github.com/spf13/cobra":           {"cmd"},
+	"github.com/expr-lang/expr":        {"node/routing"},
+	"github.com/goccy/go-yaml":         {"node/config", "httpapi/wiretest"},
+	"github.com/golang-jwt/jwt":        {"node/keyring"},
+	"go.etcd.io/bbolt":                 {"spool", "node"},
+	"github.com/prometheus":            {"httpapi", "node", "cmd/bucket-relay/bench"},
+	"net/http":                         {"httpapi", "node", "cmd"},
+	"log/slog":                         {"httpapi", "node", "cmd", "spool", "membership"}, // fsm does not log
+}
+
+// areaOf returns the innermost listed directory of a file, or else its top-level directory.
+func areaOf(file string) string {
+	top, _, _ := strings.Cut(file, "/")
+	for dir := path.Dir(file); dir != "."; dir = path.Dir(dir) {
+		if _, ok := allowedImports[dir]; ok {
+			return dir
+		}
+	}
+	return top
+}
+
+// badImport returns why an area may not import a package, or "" if it may.
+func badImport(area, imported string) string {
+	if ours, ok := strings.CutPrefix(imported, module+"/"); ok {
+		if within(ours, area) || slices.ContainsFunc(allowedImports[area], func(allowed string) bool {
+			only, exact := strings.CutPrefix(allowed, "=")
+			return ours == only || !exact && within(ours, allowed)
+		}) {
+			return ""
+		}
+		return fmt.Sprintf("%s may not import %s; allowed are {%s}", area, ours, strings.Join(allowedImports[area], ", "))
+	}
+	for prefix, areas := range reserved {
+		if within(imported, prefix) && !slices.ContainsFunc(areas, func(allowed string) bool { return within(area, allowed) }) {
+			return fmt.Sprintf("%s may not import %s", area, imported)
+		}
+	}
+	return ""
+}
+
+// within reports whether pkg is top or one of its subpackages.
+func within(pkg, top string) bool { return pkg == top || strings.HasPrefix(pkg, top+"/") }
