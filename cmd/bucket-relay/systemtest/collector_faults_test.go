@@ -241,7 +241,7 @@ func TestEmptyClusterDoesNotBlockOthers(t *testing.T) {
 		stuck = append(stuck, dropFiles(t, out.dir, cluster, fileSizes...)...)
 	}
 	awaitFiles(t, dropFiles(t, out.dir, "well", fileSizes...), healthy)
-	awaitWaiting(t, up, "empty", "has no members")
+	awaitWaiting(t, up, "empty", "has no collectors")
 	awaitWaiting(t, up, "nobody-knows", "unknown")
 	if left := len(out.waiting()); left != len(stuck) {
 		t.Errorf("%d files wait in the outbox, want %d", left, len(stuck))
@@ -249,7 +249,7 @@ func TestEmptyClusterDoesNotBlockOthers(t *testing.T) {
 
 	static := filepath.Join(w.dir, "up-static.yaml")
 	w.writeFile(static, "clusters: [ no mapping ]\n")
-	up.sighup("the old one stays")
+	up.sighup("the previous one stays")
 	if !strings.Contains(up.output(), filepath.Base(static)) {
 		t.Errorf("the log does not name the invalid file\n%s", up.tail())
 	}
@@ -317,7 +317,7 @@ func TestReloadedRulesMoveWaitingFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.writeFile(config, strings.ReplaceAll(string(good), `startsWith "other."`, `startsWith (`))
-	up.sighup("the old one stays")
+	up.sighup("the previous one stays")
 	awaitFiles(t, dropFiles(t, out.dir, "other", 5, 6), healthy)
 	w.writeFile(config, strings.ReplaceAll(string(good), `"other."`, `""`))
 	up.sighup("")

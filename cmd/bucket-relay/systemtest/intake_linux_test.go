@@ -23,7 +23,7 @@ func TestIgnoredFilesKeepTheOutboxStatusOK(t *testing.T) {
 	n := w.node("both", out, in)
 	n.startReady()
 	awaitFiles(t, []string{"b.csv"}, in)
-	awaitWaitingFor(t, n, "gives no cluster")
+	awaitWaitingFor(t, n, "returns no cluster")
 	awaitWaitingFor(t, n, "temporary name")
 	if s := outboxOf(n); s.Status != httpapi.StatusOK || len(s.Rejected) > 0 {
 		t.Errorf("outbox: %+v", s)

@@ -36,7 +36,7 @@ func TestLostQuorumIsLoggedOnce(t *testing.T) {
 	nodes[1].kill()
 	nodes[2].kill()
 	elapsed := time.After(span)
-	warning := regexp.MustCompile(`level=WARN msg="held up" kind=node name=n1 .*reason="no leader: only 1 of 3 voters are reachable.* remedy="start n2, n3: `)
+	warning := regexp.MustCompile(`level=WARN msg="problem persists" kind=node name=n1 .*reason="no leader: only 1 of 3 voters are reachable.* remedy="start n2, n3: `)
 	nodetest.Within(t, waitLimit, "the warning about the lost quorum", func() (bool, string) {
 		lines := last.logged(from, "WARN")
 		return warning.MatchString(strings.Join(lines, "\n")), strings.Join(lines, "\n")
@@ -50,7 +50,7 @@ func TestLostQuorumIsLoggedOnce(t *testing.T) {
 	nodes[1].startReady()
 	nodetest.Within(t, waitLimit, "the log line about the recovery", func() (bool, string) {
 		text := strings.Join(last.logged(from, "INFO"), "\n")
-		return strings.Contains(text, `msg="no longer held up" kind=node`), text
+		return strings.Contains(text, `msg="problem resolved" kind=node`), text
 	})
 }
 
@@ -116,7 +116,7 @@ func TestRoutineOperationsLogNoError(t *testing.T) {
 		}
 		warnings = append(warnings, n.logged(0, "WARN")...)
 	}
-	known := regexp.MustCompile(`msg="(member failed|held up)"`) // one node was killed
+	known := regexp.MustCompile(`msg="(member failed|problem persists)"`) // one node was killed
 	for _, line := range warnings {
 		if isFull() && !known.MatchString(line) {
 			t.Errorf("unexpected warning: %s", line)

@@ -92,7 +92,7 @@ func TestReloadRenewsTheOperatorsCertificate(t *testing.T) {
 		}
 	}
 	checkStatus("at the start", "https    relay.example.com, until ")
-	checkStatus("at the start", "the certificate for relay.example.com ends on ")
+	checkStatus("at the start", "the certificate for relay.example.com expires on ")
 	for name, roots := range map[string]string{"relay.example.com": cert, "localhost": ca} {
 		if status, err := n.browse(name, "/v1/status", roots); status != http.StatusOK {
 			t.Errorf("request for host %s: %d, %v", name, status, err)
@@ -104,8 +104,8 @@ func TestReloadRenewsTheOperatorsCertificate(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.writeSelfSigned(cert, filepath.Join(w.dir, "another.key"), 90, "relay.example.com")
-	n.sighup("configuration not reloaded, the old one stays")
-	checkStatus("after reloading an invalid certificate", "cert.key is not the key of the first certificate")
+	n.sighup("configuration not reloaded; the previous one stays")
+	checkStatus("after reloading an invalid certificate", "cert.key is not the private key of the first certificate")
 	w.writeFile(filepath.Join(w.dir, "old.pem"), string(old))
 	if status, err := n.browse("relay.example.com", "/v1/status", filepath.Join(w.dir, "old.pem")); status != http.StatusOK {
 		t.Errorf("after reloading an invalid certificate: %d, %v", status, err)
@@ -117,7 +117,7 @@ func TestReloadRenewsTheOperatorsCertificate(t *testing.T) {
 		t.Errorf("after its renewal: %d, %v", status, err)
 	}
 	checkStatus("after its renewal", "https    relay.example.com, www.example.com, until ")
-	if text, _ := n.cli("status"); strings.Contains(text, "warning") || strings.Count(n.output(), "ends on") != 1 {
+	if text, _ := n.cli("status"); strings.Contains(text, "warning") || strings.Count(n.output(), "expires on") != 1 {
 		t.Errorf("the warning is repeated:\n%s\n%s", text, n.output())
 	}
 	if !strings.Contains(n.output(), "level=WARN msg=configuration") {

@@ -37,7 +37,7 @@ func TestCheckAsRootTestsTheServiceUser(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	denied := fmt.Sprintf("user %d may not read and write %s", user, in.dir)
+	denied := fmt.Sprintf("user %d cannot read and write %s", user, in.dir)
 	if _, out := runWithConfig(t, n, "check"); !strings.Contains(out, denied) {
 		t.Errorf("root's inbox:\n%s", out)
 	}
