@@ -19,7 +19,7 @@ func manyCollectors(n int) fsm.Table {
 		c.Name, c.Mode, c.FailoverAfter = name, fsm.ModeAll, fsm.DefaultFailoverAfter
 		c.Collectors = append(c.Collectors, fsm.Collector{
 			ID: fsm.CollectorID(fmt.Sprintf("consumer_%05d", i)), Cluster: name,
-			Node:    fmt.Sprintf("%08x-%04x-4%03x-a%03x-%012x", uint32(i*2654435761), i%65536, i%4096, i*7%4096, i*i*40503),
+			Node:    fmt.Sprintf("%08x-%04x-4%03x-a%03x-%012x", uint32(i)*2654435761, i%65536, i%4096, i*7%4096, int64(i)*int64(i)*40503),
 			Address: fmt.Sprintf("10.%d.%d.%d", i>>16, i>>8&255, i&255), Port: 10100 + i%20, State: fsm.StateActive,
 		})
 		t.Clusters[name] = c

@@ -103,7 +103,7 @@ func (m *Maker) put(entry []byte) (spaceFreed <-chan struct{}, err error) {
 	switch {
 	case m.closed:
 		return nil, ErrClosed
-	case need > m.cfg.MaxPending || len(entry) > math.MaxUint32: // the limit of a record's length field
+	case need > m.cfg.MaxPending || int64(len(entry)) > math.MaxUint32: // the limit of a record's length field
 		return nil, fmt.Errorf("%w: it needs %d bytes, but the buffer for unwritten entries holds only %d", ErrTooLarge, need, m.cfg.MaxPending)
 	case m.pending+need > m.cfg.MaxPending:
 		m.endLocked() // otherwise no memory would be freed before the slot ends

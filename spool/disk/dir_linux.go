@@ -62,11 +62,11 @@ func retry(call func() error) error {
 }
 
 func (d *osDir) Stat(name string) (Stat, error) {
-	var st unix.Stat_t
-	if err := retry(func() error { return unix.Fstatat(d.fd(), name, &st, unix.AT_SYMLINK_NOFOLLOW) }); err != nil {
+	var st Stat
+	if err := retry(func() error { return statAt(d.fd(), name, &st) }); err != nil {
 		return Stat{}, d.fail("stat", name, err)
 	}
-	return fromStat(&st), nil
+	return st, nil
 }
 
 func (d *osDir) Self() (Stat, error) { return statFD(d.f) }
@@ -198,8 +198,9 @@ func SpaceAt(path string) (Space, error) {
 }
 
 func spaceOf(st *unix.Statfs_t) Space {
+	blockBytes := int64(st.Bsize) // the field's size depends on the architecture
 	return Space{
-		FreeBytes: int64(st.Bavail) * st.Bsize, TotalBytes: int64(st.Blocks) * st.Bsize,
+		FreeBytes: int64(st.Bavail) * blockBytes, TotalBytes: int64(st.Blocks) * blockBytes,
 		FreeInodes: int64(st.Ffree), TotalInodes: int64(st.Files),
 	}
 }

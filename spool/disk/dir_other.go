@@ -245,3 +245,12 @@ func Where(Dir) string { return "" }
 
 // MayWrite returns nil, because write access is not checked on these systems.
 func MayWrite(Dir) error { return nil }
+
+// ModTime returns the modification time of an open file.
+func ModTime(f *os.File) (time.Time, error) {
+	info, err := f.Stat()
+	if err != nil {
+		return time.Time{}, err
+	}
+	return info.ModTime().UTC(), nil
+}

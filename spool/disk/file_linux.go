@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"sync"
 	"time"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -156,11 +155,9 @@ func (f *osFile) ReadCached(p []byte) bool {
 }
 
 func (f *osFile) Stat() (Stat, error) {
-	var st unix.Stat_t
-	if err := f.use("fstat", func(fd int) error { return unix.Fstat(fd, &st) }); err != nil {
-		return Stat{}, err
-	}
-	return fromStat(&st), nil
+	var st Stat
+	err := f.use("fstat", func(fd int) error { return statOpen(fd, &st) })
+	return st, err
 }
 
 func (f *osFile) Opened() Stat { return f.opened }
@@ -235,21 +232,6 @@ func (f *osFile) SetTimes(mtime time.Time) error {
 	return f.use("utimens", func(fd int) error { return futimens(fd, mtime) })
 }
 
-// futimens implements futimens(3), which is utimensat(2) without a path. x/sys has no wrapper for
-// it, and the alternative would require /proc to be mounted.
-func futimens(fd int, mtime time.Time) error {
-	at, err := unix.TimeToTimespec(mtime) // any year, unlike UnixNano
-	if err != nil {
-		return err
-	}
-	ts := [2]unix.Timespec{{Nsec: unix.UTIME_NOW}, at}
-	_, _, errno := unix.Syscall6(unix.SYS_UTIMENSAT, uintptr(fd), 0, uintptr(unsafe.Pointer(&ts)), 0, 0, 0)
-	if errno != 0 {
-		return errno
-	}
-	return nil
-}
-
 func (f *osFile) SetOwner(mode fs.FileMode, gid int) error {
 	return f.use("chmod", func(fd int) error {
 		if gid >= 0 {
@@ -279,44 +261,4 @@ func (f *osFile) Reserve(n int64) error {
 		}
 		return err
 	})
-}
-
-func statFD(f *os.File) (Stat, error) {
-	var st unix.Stat_t
-	if err := retry(func() error { return unix.Fstat(int(f.Fd()), &st) }); err != nil {
-		return Stat{}, &fs.PathError{Op: "fstat", Path: f.Name(), Err: err}
-	}
-	return fromStat(&st), nil
-}
-
-func fromStat(st *unix.Stat_t) Stat {
-	return Stat{
-		Size: st.Size, MTime: time.Unix(st.Mtim.Unix()).UTC(), CTime: time.Unix(st.Ctim.Unix()).UTC(),
-		Mode: modeOf(st.Mode), Ino: st.Ino, Dev: uint64(st.Dev), Links: uint64(st.Nlink), UID: st.Uid, GID: st.Gid,
-		Used: st.Blocks * 512,
-	}
-}
-
-func modeOf(m uint32) fs.FileMode {
-	mode := fs.FileMode(m & 0o777)
-	switch m & unix.S_IFMT {
-	case unix.S_IFREG:
-	case unix.S_IFDIR:
-		mode |= fs.ModeDir
-		if m&unix.S_ISGID != 0 { // new entries inherit the directory's group
-			mode |= fs.ModeSetgid
-		}
-		if m&unix.S_ISVTX != 0 {
-			mode |= fs.ModeSticky
-		}
-	case unix.S_IFLNK:
-		mode |= fs.ModeSymlink
-	case unix.S_IFIFO:
-		mode |= fs.ModeNamedPipe
-	case unix.S_IFSOCK:
-		mode |= fs.ModeSocket
-	default:
-		mode |= fs.ModeDevice
-	}
-	return mode
 }

@@ -1,0 +1,113 @@
+package disk
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// hasTime32 reports whether stat(2) and utimensat(2) use 32-bit seconds, which overflow in January
+// 2038. Such architectures need statx(2) and utimensat_time64 instead.
+const hasTime32 = unsafe.Sizeof(unix.Timespec{}.Sec) < 8
+
+// ModTime returns the modification time of an open file. Unlike the result of f.Stat, it is correct
+// for dates after 2038 on 32-bit systems.
+func ModTime(f *os.File) (time.Time, error) {
+	st, err := statFD(f)
+	return st.MTime, err
+}
+
+func statFD(f *os.File) (Stat, error) {
+	var st Stat
+	if err := retry(func() error { return statOpen(int(f.Fd()), &st) }); err != nil {
+		return Stat{}, &fs.PathError{Op: "fstat", Path: f.Name(), Err: err}
+	}
+	return st, nil
+}
+
+// statOpen describes an open file.
+func statOpen(fd int, into *Stat) error {
+	if hasTime32 {
+		if err := statx(fd, "", unix.AT_EMPTY_PATH, into); !isMissingSyscall(err) {
+			return err
+		}
+	}
+	var st unix.Stat_t
+	err := unix.Fstat(fd, &st)
+	if err == nil {
+		*into = fromStat(&st)
+	}
+	return err
+}
+
+// statAt describes an entry of the directory dirFD. It does not follow a symbolic link.
+func statAt(dirFD int, name string, into *Stat) error {
+	if hasTime32 {
+		if err := statx(dirFD, name, unix.AT_SYMLINK_NOFOLLOW|unix.AT_NO_AUTOMOUNT, into); !isMissingSyscall(err) {
+			return err
+		}
+	}
+	var st unix.Stat_t
+	err := unix.Fstatat(dirFD, name, &st, unix.AT_SYMLINK_NOFOLLOW)
+	if err == nil {
+		*into = fromStat(&st)
+	}
+	return err
+}
+
+// statx needs Linux 4.11.
+func statx(dirFD int, name string, flags int, into *Stat) error {
+	var st unix.Statx_t
+	if err := unix.Statx(dirFD, name, flags, unix.STATX_BASIC_STATS, &st); err != nil {
+		return err
+	}
+	*into = Stat{
+		Size:  int64(st.Size),
+		MTime: time.Unix(st.Mtime.Sec, int64(st.Mtime.Nsec)).UTC(), CTime: time.Unix(st.Ctime.Sec, int64(st.Ctime.Nsec)).UTC(),
+		Mode: modeOf(uint32(st.Mode)), Ino: st.Ino, Dev: unix.Mkdev(st.Dev_major, st.Dev_minor), Links: uint64(st.Nlink),
+		UID: st.Uid, GID: st.Gid, Used: int64(st.Blocks) * 512,
+	}
+	return nil
+}
+
+// isMissingSyscall reports whether err may mean that a system call is not available. An old kernel
+// returns ENOSYS, and the seccomp filter of an old container runtime returns EPERM.
+func isMissingSyscall(err error) bool {
+	return errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM)
+}
+
+func fromStat(st *unix.Stat_t) Stat {
+	return Stat{
+		Size: st.Size, MTime: time.Unix(st.Mtim.Unix()).UTC(), CTime: time.Unix(st.Ctim.Unix()).UTC(),
+		Mode: modeOf(st.Mode), Ino: st.Ino, Dev: uint64(st.Dev), Links: uint64(st.Nlink), UID: st.Uid, GID: st.Gid,
+		Used: st.Blocks * 512,
+	}
+}
+
+func modeOf(m uint32) fs.FileMode {
+	mode := fs.FileMode(m & 0o777)
+	switch m & unix.S_IFMT {
+	case unix.S_IFREG:
+	case unix.S_IFDIR:
+		mode |= fs.ModeDir
+		if m&unix.S_ISGID != 0 { // new entries inherit the directory's group
+			mode |= fs.ModeSetgid
+		}
+		if m&unix.S_ISVTX != 0 {
+			mode |= fs.ModeSticky
+		}
+	case unix.S_IFLNK:
+		mode |= fs.ModeSymlink
+	case unix.S_IFIFO:
+		mode |= fs.ModeNamedPipe
+	case unix.S_IFSOCK:
+		mode |= fs.ModeSocket
+	default:
+		mode |= fs.ModeDevice
+	}
+	return mode
+}
