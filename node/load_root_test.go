@@ -55,7 +55,7 @@ func TestObstaclesIncludeUnwritableDirectories(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	expect("data_dir: this user may not read and write " + filepath.Join(cfg.DataDir, datadir.IdentityFile))
+	expect("data_dir: this user cannot read and write " + filepath.Join(cfg.DataDir, datadir.IdentityFile))
 	if err := os.Chown(filepath.Join(cfg.DataDir, datadir.IdentityFile), user, user); err != nil {
 		t.Fatal(err)
 	}

@@ -28,7 +28,7 @@ func TestObstaclesIncludeUnavailableAddresses(t *testing.T) {
 		t.Errorf("port in use: %v", ps)
 	}
 	taken.HTTP = "192.0.2.77:10088" // reserved for documentation (RFC 5737)
-	if ps := Obstacles(t.Context(), taken); len(ps) != 1 || !strings.Contains(ps[0].Message, "192.0.2.77 is no address of this machine") {
+	if ps := Obstacles(t.Context(), taken); len(ps) != 1 || !strings.Contains(ps[0].Message, "192.0.2.77 is not an address of this machine") {
 		t.Errorf("an address of another machine: %v", ps)
 	}
 	n := mustOpen(t, cfg) // the node now uses both ports

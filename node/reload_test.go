@@ -111,7 +111,7 @@ func TestReloadChangesOutboxes(t *testing.T) {
 		return s.Queued == 1 && s.InFlight == 0 && len(s.Waiting) == 1 && s.Waiting[0].Sample == "stays", fmt.Sprintf("%+v", s)
 	})
 	done = reload(func(c *config.Config) { c.Uploaders = []config.Uploader{with(other, 3)} })
-	if len(done.Changed) != 2 || !strings.HasSuffix(done.Changed[0], "out is gone") || !strings.HasSuffix(done.Changed[1], "again: 1") {
+	if len(done.Changed) != 2 || !strings.HasSuffix(done.Changed[0], "out was removed") || !strings.HasSuffix(done.Changed[1], "again: 1") {
 		t.Errorf("removed outbox: %+v", done)
 	}
 	if _, err := os.Stat(filepath.Join(out, "stays")); err != nil || len(n.Spools().Spools) != 2 {

@@ -38,7 +38,7 @@ func TestExpiringCertificateIsLoggedOnce(t *testing.T) {
 			synctest.Wait()
 		}
 		var st httpapi.Status
-		if s.fill(&st); !strings.Contains(strings.Join(st.Warnings, "\n"), "ended on ") {
+		if s.fill(&st); !strings.Contains(strings.Join(st.Warnings, "\n"), "expired on ") {
 			t.Errorf("the status warns of %q", st.Warnings)
 		}
 	})
