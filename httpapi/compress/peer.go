@@ -1,0 +1,106 @@
+package compress
+
+import (
+	"log/slog"
+	"net"
+	"sync"
+	"time"
+)
+
+const (
+	// DistantFrom is the round trip from which a link does not count as a LAN.
+	DistantFrom = 5 * time.Millisecond
+	// SlowRate is the rate in bytes per second below which a link counts as slow. Even a small
+	// device compresses faster than that.
+	SlowRate = 2 << 20
+	// slowFor is how long a link counts as slow after the last measurement.
+	slowFor = time.Hour
+)
+
+// After a failed negotiation, a Peer opens ordinary connections for a while. The pause is multiplied
+// by pauseFactor for each failure in a row, because every attempt costs a connection.
+const (
+	pauseAfterFailure = time.Second // the connection broke before the reply
+	pauseAfterDecline = 10 * time.Minute
+	maxPause          = 6 * time.Hour
+	pauseFactor       = 4
+)
+
+// Peer decides whether the connections to one address are compressed. In mode Auto they are if the
+// link is distant or slow. It is safe for concurrent use.
+type Peer struct {
+	mode Mode
+	log  *slog.Logger
+
+	mu          sync.Mutex // guards the fields below
+	distant     bool       // according to the latest connection
+	slowUntil   time.Time
+	pausedUntil time.Time
+	lastPause   time.Duration // 0 unless the last negotiation failed
+	declined    bool          // the server has declined since it last accepted
+}
+
+// NewPeer returns a Peer that knows nothing about its link yet. It logs when the server starts to
+// decline compression.
+func NewPeer(mode Mode, log *slog.Logger) *Peer { return &Peer{mode: mode, log: log} }
+
+// Wrap returns a compressed connection over conn if compression is wanted, and otherwise conn
+// itself. conn is new and has completed any TLS handshake. roundTrip is its measured round trip.
+func (p *Peer) Wrap(conn net.Conn, roundTrip time.Duration) net.Conn {
+	p.mu.Lock()
+	p.distant = roundTrip >= DistantFrom
+	p.mu.Unlock()
+	if !p.Wanted() {
+		return conn
+	}
+	return newClientConn(conn, p)
+}
+
+// Wanted reports whether a new connection would be compressed. The caller should then stop reusing
+// ordinary connections.
+func (p *Peer) Wanted() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := time.Now()
+	if p.mode == Never || now.Before(p.pausedUntil) {
+		return false
+	}
+	return p.mode == Always || p.distant || now.Before(p.slowUntil)
+}
+
+// RecordSlow records that a body has arrived at less than SlowRate.
+func (p *Peer) RecordSlow() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.slowUntil = time.Now().Add(slowFor)
+}
+
+func (p *Peer) recordAccepted() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.lastPause, p.declined = 0, false
+}
+
+func (p *Peer) recordDeclined(reason string) {
+	p.pause(pauseAfterDecline)
+	p.mu.Lock()
+	first := !p.declined
+	p.declined = true
+	p.mu.Unlock()
+	if first {
+		p.log.Info("sending without compression", "reason", reason)
+	}
+}
+
+// pause turns compression off for at least the given time. Connections that fail together count as
+// one failure.
+func (p *Peer) pause(least time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := time.Now()
+	if !now.Before(p.pausedUntil) {
+		p.lastPause *= pauseFactor
+	}
+	p.lastPause = min(max(p.lastPause, least), maxPause)
+	p.pausedUntil = now.Add(p.lastPause)
+}
