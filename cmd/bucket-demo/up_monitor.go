@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -20,6 +21,9 @@ const (
 	// is reported without its output.
 	crashLoopWindow = 30 * time.Second
 )
+
+// stackDumpStart matches the first line that the Go runtime prints when a program crashes.
+var stackDumpStart = regexp.MustCompile(`^(panic|fatal error|SIG[A-Z]+): `)
 
 // monitor prints a line when a process of the demo dies, stops or restarts. It is not safe for
 // concurrent use.
@@ -73,9 +77,7 @@ func (m *monitor) crashOutput(p manager.Process) string {
 // of the panic instead, because the end of a stack dump does not show the cause.
 func lastOutput(log string) string {
 	lines := slices.Collect(strings.Lines(log))
-	first := slices.IndexFunc(lines, func(line string) bool {
-		return strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: ")
-	})
+	first := slices.IndexFunc(lines, stackDumpStart.MatchString)
 	if first < 0 {
 		first = max(0, len(lines)-outputLines)
 	}

@@ -113,6 +113,7 @@ func TestStartupTimeoutShowsTheCause(t *testing.T) {
 
 func TestLastOutput(t *testing.T) {
 	for log, want := range map[string]string{
+		"1\nSIGQUIT: quit\n":              "  SIGQUIT: quit\n",
 		"":                                "",
 		"1\n2\n3\n4\n5\n6\n":              "  2\n  3\n  4\n  5\n  6\n",
 		"1\npanic: boom\n2\n3\n4\n5\n6\n": "  panic: boom\n  2\n  3\n  4\n  5\n",
