@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // asDemo makes the test binary a bucket-demo.
@@ -50,19 +52,10 @@ func await(t *testing.T, limit time.Duration, check func(context.Context) error)
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for {
+	nodetest.Within(t, limit, "the demo", func() (bool, string) {
 		err := check(ctx)
-		if err == nil {
-			return
-		}
-		select {
-		case <-ctx.Done():
-			t.Fatalf("after %s: %v", limit, err)
-		case <-tick.C:
-		}
-	}
+		return err == nil, fmt.Sprint(err)
+	})
 }
 
 // relayBinary builds bucket-relay, once for all tests.

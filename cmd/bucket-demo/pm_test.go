@@ -16,6 +16,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-demo/manager"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 const pmChildVar = "BUCKET_DEMO_TEST_CHILD"
@@ -102,19 +103,14 @@ func TestPMChanges(t *testing.T) {
 
 func TestPMLogs(t *testing.T) {
 	addr := mustManage(t)
-	deadline := time.After(time.Minute)
 	for _, stream := range []string{"out", "err"} {
-		for out := ""; out != stream+" of the child\n"; {
-			var err error
-			if out, err = runPM(t, newLogs(), "node1", "--std"+stream, "--addr", addr); err != nil {
+		nodetest.Eventually(t, "std"+stream, func() (bool, string) {
+			out, err := runPM(t, newLogs(), "node1", "--std"+stream, "--addr", addr)
+			if err != nil {
 				t.Fatal(err)
 			}
-			select {
-			case <-deadline:
-				t.Fatalf("std%s: %q", stream, out)
-			case <-time.After(5 * time.Millisecond):
-			}
-		}
+			return out == stream+" of the child\n", out
+		})
 	}
 	out, err := runPM(t, newLogs(), "node1", "--addr", addr)
 	if err != nil || !strings.Contains(out, "out of") || !strings.Contains(out, "err of") {

@@ -150,22 +150,3 @@ func within(limit time.Duration) time.Duration {
 	}
 	return 4 * limit
 }
-
-// eventually waits until wrong says nothing.
-func eventually(t *testing.T, wrong func() string) {
-	t.Helper()
-	limit, tick := time.NewTimer(time.Minute), time.NewTicker(5*time.Millisecond)
-	defer limit.Stop()
-	defer tick.Stop()
-	for {
-		what := wrong()
-		if what == "" {
-			return
-		}
-		select {
-		case <-limit.C:
-			t.Fatal(what)
-		case <-tick.C:
-		}
-	}
-}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/ui/uitest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 func TestPictureHasNodesClustersAndSpools(t *testing.T) {
@@ -45,12 +46,7 @@ func TestAHungNodeDelaysNobody(t *testing.T) {
 
 	asked := r.Asked("n2")
 	r.Hang("n2")
-	eventually(t, func() string {
-		if r.Asked("n2") == asked {
-			return "the hung node is not asked"
-		}
-		return ""
-	})
+	nodetest.Eventually(t, "a request to the hung node", func() (bool, string) { return r.Asked("n2") != asked, "no request" })
 	for i := range uint64(3) {
 		r.Pass("n1", "gateway", "n3", 1)
 		p := s.want("a file of another node", total("n1", "gateway", "visualize_n3", i+1))
@@ -163,21 +159,19 @@ func TestNobodyIsAskedWhileNobodyWatches(t *testing.T) {
 	one.end()
 	two.want("nodes", states("n1 up, n2 up, n3 up"))
 	asked := r.Asked("n1")
-	eventually(t, func() string {
-		if n := r.Asked("n1"); n <= asked {
-			return fmt.Sprintf("asked %d times, no more while one of two still watches", n)
-		}
-		return ""
+	nodetest.Eventually(t, "polling for the remaining viewer", func() (bool, string) {
+		n := r.Asked("n1")
+		return n > asked, fmt.Sprintf("%d requests", n)
 	})
 	two.end()
-	eventually(t, func() string {
+	nodetest.Eventually(t, "the end of polling", func() (bool, string) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		select {
 		case <-w.ended:
-			return ""
+			return true, ""
 		default:
-			return "the nodes are still asked"
+			return false, "still polling"
 		}
 	})
 	again := follow(t, base)
@@ -195,13 +189,10 @@ func TestTheFirstPictureOfARunMovesNothing(t *testing.T) {
 	r.Pass("n1", "gateway", "n1", 3)
 	one.want("three files", total("n1", "gateway", "visualize_n1", 3))
 	one.end()
-	eventually(t, func() string {
+	nodetest.Eventually(t, "removal of the viewer", func() (bool, string) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if w.cancel != nil {
-			return "the viewer is not gone"
-		}
-		return ""
+		return w.cancel == nil, "still subscribed"
 	})
 	p := follow(t, base).want("the same total", total("n1", "gateway", "visualize_n1", 3))
 	if n := p.Flows[0].Files; n != 0 {

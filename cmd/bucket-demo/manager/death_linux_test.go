@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // TestKilledManagerLeavesNothing kills a process that runs a manager, which can
@@ -72,5 +74,5 @@ func onDyingThread(t *testing.T, f func()) {
 		return
 	}
 	task := fmt.Sprintf("/proc/self/task/%d", id)
-	eventually(t, func() bool { _, err := os.Stat(task); return err != nil }, func() any { return task + " is there" })
+	nodetest.Eventually(t, "thread exit", func() (bool, string) { _, err := os.Stat(task); return err != nil, task + " exists" })
 }

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // alive reports whether a process exists that has not ended.
@@ -20,7 +22,7 @@ func alive(pid int) bool {
 
 func eventuallyDead(t *testing.T, pid int) {
 	t.Helper()
-	eventually(t, func() bool { return !alive(pid) }, func() any { return fmt.Sprint(pid, " lives") })
+	nodetest.Eventually(t, "process exit", func() (bool, string) { return !alive(pid), fmt.Sprint(pid, " is running") })
 }
 
 // childPID waits until process a has told the pid of a child of its own.

@@ -4,13 +4,18 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 func TestLogGoesOnOverRuns(t *testing.T) {
 	m := mustOpen(t, Config{Specs: []Spec{spec("a", "say", "one\nno end")}})
 	eventuallyPrints(t, m, "a", "one\n")
 	mustChange(t, m, Restart, "a")
-	eventually(t, func() bool { return m.Log("a") == "one\nno end\none\n" }, func() any { return m.Log("a") })
+	nodetest.Eventually(t, "output of both runs", func() (bool, string) { return m.Log("a") == "one\nno end\none\n", m.Log("a") })
+	if got := m.LastRunLog("a"); got != "one\n" {
+		t.Errorf("LastRunLog = %q, want only the second run", got)
+	}
 }
 
 func TestLogOfAFloodIsBounded(t *testing.T) {

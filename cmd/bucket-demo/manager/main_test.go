@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // roleVar makes the test binary play a process instead of testing.
@@ -122,33 +124,18 @@ func mustChange(t *testing.T, m *Manager, change, name string) Process {
 	return list[0]
 }
 
-// eventually waits until what is true, and shows state if it never is.
-func eventually(t *testing.T, what func() bool, state func() any) {
-	t.Helper()
-	deadline := time.After(time.Minute)
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for !what() {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("it did not come true; now: %v", state())
-		}
-	}
-}
-
 // eventuallyIs waits until the first process is as described.
 func eventuallyIs(t *testing.T, m *Manager, like func(Process) bool) Process {
 	t.Helper()
 	var p Process
-	eventually(t, func() bool { p = m.List()[0]; return like(p) }, func() any { return p })
+	nodetest.Eventually(t, "process state", func() (bool, string) { p = m.List()[0]; return like(p), fmt.Sprintf("%+v", p) })
 	return p
 }
 
 // eventuallyPrints waits until a process has printed text, and returns all of it.
 func eventuallyPrints(t *testing.T, m *Manager, name, text string) string {
 	t.Helper()
-	eventually(t, func() bool { return strings.Contains(m.Log(name), text) }, func() any { return m.Log(name) })
+	nodetest.Eventually(t, "output "+text, func() (bool, string) { log := m.Log(name); return strings.Contains(log, text), log })
 	return m.Log(name)
 }
 

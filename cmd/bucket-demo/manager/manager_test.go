@@ -2,6 +2,7 @@ package manager
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 func TestOpenRunsAllInOrder(t *testing.T) {
@@ -161,8 +163,8 @@ func TestConcurrentChanges(t *testing.T) {
 	}
 	all.Wait()
 	mustChange(t, m, Start, All)
-	eventually(t, func() bool {
+	nodetest.Eventually(t, "a and b running", func() (bool, string) {
 		list := m.List()
-		return list[0].State == Running && list[1].State == Running
-	}, func() any { return m.List() })
+		return list[0].State == Running && list[1].State == Running, fmt.Sprintf("%+v", list)
+	})
 }
