@@ -45,12 +45,12 @@ type broker struct {
 }
 
 // batchSize is the number of files in a full batch.
-func (t turn) batchSize() int { return int(min(batchFiles, max(batchBytes/t.bytes, 1))) }
+func (t trial) batchSize() int { return int(min(batchFiles, max(batchBytes/t.bytes, 1))) }
 
 // through moves all files of a turn through a broker. A source file is removed when the
 // broker has confirmed its message. With durable, the consumer syncs each batch before
 // it acknowledges the messages.
-func (t turn) through(ctx context.Context, b broker, durable bool) (result, error) {
+func (t trial) viaBroker(ctx context.Context, b broker, durable bool) (result, error) {
 	begin := time.Now()
 	files, err := os.ReadDir(t.source)
 	if err != nil {
@@ -89,7 +89,7 @@ func (t turn) through(ctx context.Context, b broker, durable bool) (result, erro
 	return result{took: time.Since(begin), syncs: int(syncs.Load())}, err
 }
 
-func (t turn) publish(ctx context.Context, b broker, worker int, files []os.DirEntry) error {
+func (t trial) publish(ctx context.Context, b broker, worker int, files []os.DirEntry) error {
 	batch := make([]message, 0, len(files))
 	for _, f := range files {
 		data, err := os.ReadFile(filepath.Join(t.source, f.Name()))
@@ -150,7 +150,7 @@ func fill(ctx context.Context, received <-chan message, size int) (batch []messa
 // store writes a batch under temporary names and renames the files, so that a reader
 // never sees part of a file. With durable, it syncs the data before the renames and the
 // directory after them.
-func (t turn) store(batch []message, durable bool) error {
+func (t trial) store(batch []message, durable bool) error {
 	dir, err := os.Open(t.target)
 	if err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 )
 
 // turnLimit ends a turn that hangs. The slowest take a minute.
-const turnLimit = 5 * time.Minute
+const trialTimeout = 5 * time.Minute
 
 // benchLarge and benchLargeMin are the full and the smallest size of the large file of bucket-relay bench.
 const benchLarge, benchLargeMin = 2 << 30, 16 << 20
@@ -32,10 +32,10 @@ func (s setup) loads() []load {
 	if large == 0 {
 		large = max(int64(math.Round(benchLarge*s.scale)), benchLargeMin)
 	}
-	some := func(n float64) int { return max(int(math.Round(n*s.scale)), 1) }
+	scaled := func(n float64) int { return max(int(math.Round(n*s.scale)), 1) }
 	return []load{
-		{"small", s.scale, some(10_000), 1 << 10},
-		{"medium", 0.3 * s.scale, some(3_000), 100 << 10}, // bench has 10,000
+		{"small", s.scale, scaled(10_000), 1 << 10},
+		{"medium", 0.3 * s.scale, scaled(3_000), 100 << 10}, // bench has 10,000
 		{"large", float64(large) / benchLarge, 1, large},
 	}
 }
@@ -60,14 +60,14 @@ func (l load) create(dir string) error {
 }
 
 // turn is one load carried once by one tool, in a directory of its own.
-type turn struct {
+type trial struct {
 	load
 	bin, dir       string
 	source, target string // both within dir
 }
 
 // carryOthers runs one turn for each of the other tools.
-func (s setup) carryOthers(ctx context.Context, l load, tools []*tool) (failed error) {
+func (s setup) measureOthers(ctx context.Context, l load, tools []*tool) (failed error) {
 	originals := filepath.Join(s.dir, "originals")
 	if err := l.create(originals); err != nil {
 		return err
@@ -76,7 +76,7 @@ func (s setup) carryOthers(ctx context.Context, l load, tools []*tool) (failed e
 		if tool.largest > 0 && l.bytes > tool.largest {
 			continue
 		}
-		r, err := s.turn(ctx, l, tool, originals)
+		r, err := s.trial(ctx, l, tool, originals)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -92,10 +92,10 @@ func (s setup) carryOthers(ctx context.Context, l load, tools []*tool) (failed e
 	return errors.Join(failed, os.RemoveAll(originals))
 }
 
-func (s setup) turn(ctx context.Context, l load, tool *tool, originals string) (r result, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, turnLimit, fmt.Errorf("not done within %v", turnLimit))
+func (s setup) trial(ctx context.Context, l load, tool *tool, originals string) (r result, err error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, trialTimeout, fmt.Errorf("not done within %v", trialTimeout))
 	defer cancel()
-	t := turn{load: l, bin: s.bin, dir: filepath.Join(s.dir, "turn")}
+	t := trial{load: l, bin: s.bin, dir: filepath.Join(s.dir, "turn")}
 	t.source, t.target = filepath.Join(t.dir, "source"), filepath.Join(t.dir, "target")
 	defer func() { err = errors.Join(err, os.RemoveAll(t.dir)) }()
 	if err := os.MkdirAll(t.target, 0o750); err != nil {
@@ -108,7 +108,7 @@ func (s setup) turn(ctx context.Context, l load, tool *tool, originals string) (
 	if err := run(ctx, "sync"); err != nil {
 		return result{}, err
 	}
-	if r, err = tool.carry(ctx, t); err != nil {
+	if r, err = tool.transfer(ctx, t); err != nil {
 		return result{}, errors.Join(err, context.Cause(ctx))
 	}
 	left, err := os.ReadDir(t.source)

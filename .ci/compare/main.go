@@ -66,19 +66,19 @@ func (s setup) measure(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(s.dir)) }()
-	loads, ours, others := s.loads(), ours(), others()
+	loads, relayRows, otherRows := s.loads(), relayTools(), otherTools()
 	var failed error
 	for run := range s.runs {
 		for _, l := range loads {
 			fmt.Fprintf(os.Stderr, "run %d of %d: %d x %d bytes\n", run+1, s.runs, l.files, l.bytes)
-			turns := slices.Clone(others)
+			ordered := slices.Clone(otherRows)
 			sides := []func() error{
-				func() error { return s.carryOurs(ctx, l, ours) },
-				func() error { return s.carryOthers(ctx, l, turns) },
+				func() error { return s.measureRelay(ctx, l, relayRows) },
+				func() error { return s.measureOthers(ctx, l, ordered) },
 			}
 			if run%2 == 1 { // a turn affects the next one, so alternate the order
 				slices.Reverse(sides)
-				slices.Reverse(turns)
+				slices.Reverse(ordered)
 			}
 			for _, side := range sides {
 				failed = errors.Join(failed, side()) // the table shows the failure, and the other tools continue
@@ -88,12 +88,12 @@ func (s setup) measure(ctx context.Context) (err error) {
 			}
 		}
 	}
-	alone, err := s.bench(ctx, "latency,queue", s.scale/2, s.runs, false)
+	relayOnly, err := s.bench(ctx, "latency,queue", s.scale/2, s.runs, false)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	printTable(os.Stdout, loads, append(ours, others...))
-	printBatches(os.Stdout, loads, others)
-	printNotes(os.Stdout, alone, versions, time.Since(begun))
+	printTable(os.Stdout, loads, append(relayRows, otherRows...))
+	printBatches(os.Stdout, loads, otherRows)
+	printNotes(os.Stdout, relayOnly, versions, time.Since(begun))
 	return errors.Join(failed, err)
 }

@@ -14,8 +14,8 @@ import (
 
 // carryNATS moves the files through JetStream with file storage. With syncAlways, the
 // server syncs each message before it confirms it. With durable, the consumer syncs.
-func carryNATS(syncAlways, durable bool) carrier {
-	return func(ctx context.Context, t turn) (_ result, err error) {
+func natsTransfer(syncAlways, durable bool) transferFunc {
+	return func(ctx context.Context, t trial) (_ result, err error) {
 		address, err := freeAddress()
 		if err != nil {
 			return result{}, err
@@ -45,15 +45,15 @@ func carryNATS(syncAlways, durable bool) carrier {
 			return result{}, err
 		}
 		if t.bytes > int64(conn.MaxPayload()) {
-			return t.throughObjects(ctx, js, durable)
+			return t.viaObjectStore(ctx, js, durable)
 		}
-		return t.throughStreams(ctx, js, durable)
+		return t.viaStreams(ctx, js, durable)
 	}
 }
 
 // throughStreams sends each file as one message. Each publisher has its own stream,
 // because the server writes and syncs the messages of one stream one at a time.
-func (t turn) throughStreams(ctx context.Context, js jetstream.JetStream, durable bool) (result, error) {
+func (t trial) viaStreams(ctx context.Context, js jetstream.JetStream, durable bool) (result, error) {
 	received := make(chan message, inFlight)
 	for worker := range workers {
 		consuming, err := consumeStream(ctx, js, streamOf(worker), received)
@@ -62,7 +62,7 @@ func (t turn) throughStreams(ctx context.Context, js jetstream.JetStream, durabl
 		}
 		defer consuming.Stop()
 	}
-	return t.through(ctx, broker{received: received, publish: func(ctx context.Context, worker int, batch []message) error {
+	return t.viaBroker(ctx, broker{received: received, publish: func(ctx context.Context, worker int, batch []message) error {
 		return publishToStream(ctx, js, streamOf(worker), batch)
 	}}, durable)
 }
@@ -114,7 +114,7 @@ func publishToStream(ctx context.Context, js jetstream.JetStream, subject string
 
 // throughObjects moves files that are too large for a message through the object store,
 // which splits them into chunks. An object can be read only when it is complete.
-func (t turn) throughObjects(ctx context.Context, js jetstream.JetStream, durable bool) (result, error) {
+func (t trial) viaObjectStore(ctx context.Context, js jetstream.JetStream, durable bool) (result, error) {
 	objects, err := js.CreateObjectStore(ctx, jetstream.ObjectStoreConfig{Bucket: "files"})
 	if err != nil {
 		return result{}, err

@@ -12,8 +12,8 @@ import (
 )
 
 // carryNSQ moves the files through nsqd with its default settings. With durable, the consumer syncs.
-func carryNSQ(durable bool) carrier {
-	return func(ctx context.Context, t turn) (_ result, err error) {
+func nsqTransfer(durable bool) transferFunc {
+	return func(ctx context.Context, t trial) (_ result, err error) {
 		address, err := freeAddress()
 		if err != nil {
 			return result{}, err
@@ -55,7 +55,7 @@ func carryNSQ(durable bool) carrier {
 			return result{}, err
 		}
 
-		return t.through(ctx, broker{received: received, publish: func(_ context.Context, _ int, batch []message) error {
+		return t.viaBroker(ctx, broker{received: received, publish: func(_ context.Context, _ int, batch []message) error {
 			bodies := make([][]byte, len(batch))
 			for i, m := range batch {
 				bodies[i] = append(append([]byte(m.name), 0), m.data...)

@@ -81,7 +81,7 @@ func size(bytes int64) string {
 }
 
 // printNotes prints the figures that are measured only for bucket-relay, and the test setup.
-func printNotes(w io.Writer, r report, others string, took time.Duration) {
+func printNotes(w io.Writer, r report, versions string, took time.Duration) {
 	for _, row := range r.Rows {
 		relay := row.Relay
 		switch row.Name {
@@ -98,7 +98,7 @@ func printNotes(w io.Writer, r report, others string, took time.Duration) {
 		runs = fmt.Sprintf("Median of %d runs, with the slowest and the fastest in brackets", r.Runs)
 	}
 	fmt.Fprintf(w, "- %s. Measured on %s in %v with bucket-relay %s, %s, %d cores, %s, %s, %s.\n\n", runs, r.Started.Format(time.DateOnly),
-		took.Round(time.Second), r.Version, others, r.Machine.Cores, r.Machine.CPU, r.Machine.Kernel, r.Machine.Disk)
+		took.Round(time.Second), r.Version, versions, r.Machine.Cores, r.Machine.CPU, r.Machine.Kernel, r.Machine.Disk)
 }
 
 // versions returns the versions that the other tools report.

@@ -6,7 +6,7 @@ import (
 )
 
 // carrier moves all files of a turn.
-type carrier func(context.Context, turn) (result, error)
+type transferFunc func(context.Context, trial) (result, error)
 
 // result is the measurement of one turn.
 type result struct {
@@ -19,7 +19,7 @@ type tool struct {
 	name     string
 	powerCut string // what a power cut can lose or duplicate
 	backlog  string // where undelivered files wait, and what happens when there are too many
-	carry    carrier
+	transfer transferFunc
 	largest  int64                // file size in bytes; 0 means no limit
 	seconds  map[string][]float64 // of each run, by workload
 	syncs    map[string]int       // of all runs together, by workload
@@ -36,7 +36,7 @@ func (t *tool) record(l load, seconds float64, syncs int) {
 
 // ours returns the rows that bucket-relay bench measures: the relay, the relay with a
 // network key, and the best durable copy.
-func ours() []*tool {
+func relayTools() []*tool {
 	return []*tool{
 		{
 			name:     "**bucket-relay**",
@@ -55,50 +55,50 @@ func ours() []*tool {
 // others returns the other tools. The claims about NSQ follow nsqd/topic.go, channel.go and
 // options.go. Those about NATS follow server/filestore.go (defaultSyncInterval). Those about
 // rsync follow its system calls.
-func others() []*tool {
+func otherTools() []*tool {
 	const largestNSQ = 1<<20 - 1<<10 // nsqd's --max-msg-size, with room for the name
 	return []*tool{
 		{
 			name:     "NSQ",
 			powerCut: "loses confirmed messages that are in memory, and recently written files",
 			backlog:  "10,000 in memory, the rest on disk until it is full; then publishing fails",
-			carry:    carryNSQ(false), largest: largestNSQ,
+			transfer: nsqTransfer(false), largest: largestNSQ,
 		}, {
 			name:     "NSQ, consumer syncs",
 			powerCut: "loses confirmed messages that are in memory",
 			backlog:  "the same",
-			carry:    carryNSQ(true), largest: largestNSQ,
+			transfer: nsqTransfer(true), largest: largestNSQ,
 		}, {
 			name:     "NATS JetStream",
 			powerCut: "can lose confirmed messages of the last 2 minutes, and recently written files",
 			backlog:  "on disk, in the stream, up to its limit; then publishing fails or the oldest are dropped, as configured",
-			carry:    carryNATS(false, false),
+			transfer: natsTransfer(false, false),
 		}, {
 			name:     "NATS, consumer syncs",
 			powerCut: "can lose confirmed messages of the last 2 minutes",
 			backlog:  "the same",
-			carry:    carryNATS(false, true),
+			transfer: natsTransfer(false, true),
 		}, {
 			name:     "NATS, `sync_interval: always`, consumer syncs",
 			powerCut: "no loss; duplicates are possible",
 			backlog:  "the same",
-			carry:    carryNATS(true, true),
+			transfer: natsTransfer(true, true),
 		}, {
 			name:     "`rsync --remove-source-files`",
 			powerCut: "loses files: it removes sources without a sync",
 			backlog:  "in the source directory, until the next run",
-			carry:    carryRsync(),
+			transfer: rsyncTransfer(),
 		}, {
 			name:     "the same with `--fsync`",
 			powerCut: "can lose a file: it syncs the data but not the new name",
 			backlog:  "the same",
-			carry:    carryRsync("--fsync"),
+			transfer: rsyncTransfer("--fsync"),
 		},
 	}
 }
 
-func carryRsync(more ...string) carrier {
-	return func(ctx context.Context, t turn) (result, error) {
+func rsyncTransfer(more ...string) transferFunc {
+	return func(ctx context.Context, t trial) (result, error) {
 		begin := time.Now()
 		err := run(ctx, "rsync", append(more, "--archive", "--remove-source-files", t.source+"/", t.target+"/")...)
 		return result{took: time.Since(begin)}, err

@@ -35,7 +35,7 @@ each exactly once, also when this service is killed in the middle.`,
 		if err != nil {
 			return err
 		}
-		a := &archive{dir: warehouse, open: true}
+		a := &archive{dir: warehouse, needsRecovery: true}
 		if err := os.MkdirAll(warehouse, 0o755); err != nil {
 			return err
 		}
@@ -51,7 +51,7 @@ each exactly once, also when this service is killed in the middle.`,
 		for _, r := range relays {
 			inboxes = append(inboxes, r.inbox())
 		}
-		takeLoop(cmd.Context(), inboxes, a.take, newLogger(cmd.ErrOrStderr()))
+		consumeLoop(cmd.Context(), inboxes, a.process, newLogger(cmd.ErrOrStderr()))
 		return nil
 	}
 	return cmd
@@ -63,13 +63,13 @@ each exactly once, also when this service is killed in the middle.`,
 // appended again. One archive at a time has a warehouse, by a lock: two would cut off
 // what the other appended.
 type archive struct {
-	dir  string
-	open bool // the journal's file may not be all over
+	dir           string
+	needsRecovery bool // the journal's file may not be all over
 }
 
 // take appends one file to its day. If the one before failed in the middle, that
 // is ended first.
-func (a *archive) take(path string) error {
+func (a *archive) process(path string) error {
 	if err := a.recover(); err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func (a *archive) take(path string) error {
 	if err != nil {
 		return err
 	}
-	n := newNote(path, content)
+	n := newJournalEntry(path, content)
 	if info, err := os.Stat(filepath.Join(a.dir, n.Day)); err == nil {
 		n.Size = info.Size()
 	} else if !errors.Is(err, fs.ErrNotExist) {
@@ -93,7 +93,7 @@ func (a *archive) take(path string) error {
 }
 
 // append writes content at the end that the day had, and lets go of the file.
-func (a *archive) append(n note, content []byte) error {
+func (a *archive) append(n journalEntry, content []byte) error {
 	if len(content) > 0 && !bytes.HasSuffix(content, []byte("\n")) {
 		content = append(content, '\n')
 	}
@@ -110,7 +110,7 @@ func (a *archive) append(n note, content []byte) error {
 	if err := syncDir(filepath.Dir(n.Path)); err != nil {
 		return err
 	}
-	a.open = false
+	a.needsRecovery = false
 	return nil
 }
 
@@ -128,7 +128,7 @@ func dayOf(path string, content []byte) string {
 }
 
 // note is what the journal holds.
-type note struct {
+type journalEntry struct {
 	Path   string   `json:"path"` // of the file in the inbox
 	SHA256 [32]byte `json:"sha256"`
 	MTime  int64    `json:"mtime"` // of the file, in nanoseconds since 1970
@@ -136,8 +136,8 @@ type note struct {
 	Size   int64    `json:"size"` // of the day before the file
 }
 
-func newNote(path string, content []byte) note {
-	return note{Path: path, SHA256: sha256.Sum256(content), MTime: mtimeOf(path), Day: dayOf(path, content)}
+func newJournalEntry(path string, content []byte) journalEntry {
+	return journalEntry{Path: path, SHA256: sha256.Sum256(content), MTime: mtimeOf(path), Day: dayOf(path, content)}
 }
 
 func mtimeOf(path string) int64 {
@@ -151,7 +151,7 @@ func mtimeOf(path string) int64 {
 func (a *archive) journal() string { return filepath.Join(a.dir, ".journal") }
 
 // begin makes n durable, in the place of the note before it.
-func (a *archive) begin(n note) error {
+func (a *archive) begin(n journalEntry) error {
 	text, err := json.Marshal(n)
 	if err != nil {
 		return err
@@ -162,28 +162,28 @@ func (a *archive) begin(n note) error {
 	if err := os.Rename(a.journal()+".tmp", a.journal()); err != nil {
 		return err
 	}
-	a.open = true
+	a.needsRecovery = true
 	return syncDir(a.dir)
 }
 
 // recover ends what was begun, by this run or the one before. Digest and time tell whether
 // the file in the inbox is still that one, or a later one that has its name.
 func (a *archive) recover() error {
-	if !a.open {
+	if !a.needsRecovery {
 		return nil
 	}
 	text, err := os.ReadFile(a.journal())
 	if errors.Is(err, fs.ErrNotExist) {
-		a.open = false
+		a.needsRecovery = false
 		return nil
 	}
-	var n note
+	var n journalEntry
 	if err := errors.Join(err, json.Unmarshal(text, &n)); err != nil {
 		return err
 	}
 	content, err := os.ReadFile(n.Path)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && (sha256.Sum256(content) != n.SHA256 || mtimeOf(n.Path) != n.MTime) {
-		a.open = false
+		a.needsRecovery = false
 		return nil
 	}
 	if err != nil {

@@ -21,34 +21,34 @@ const reportDay = "2026-03-04"
 func TestArchiveAppendsEachFileToItsDay(t *testing.T) {
 	a, in := newTestArchive(t)
 	for seq := range 3 {
-		if err := a.take(mustDrop(t, in, fmt.Sprint("f", seq), reportLine(seq))); err != nil {
+		if err := a.process(mustWrite(t, in, fmt.Sprint("f", seq), reportLine(seq))); err != nil {
 			t.Fatal(err)
 		}
 	}
 	wantDay(t, a, reportLine(0)+"\n"+reportLine(1)+"\n"+reportLine(2)+"\n")
-	if left := waiting([]string{in}, mustBeRead(t)); len(left) > 0 {
+	if left := listFiles([]string{in}, failOnReadError(t)); len(left) > 0 {
 		t.Errorf("left in the inbox: %v", left)
 	}
 }
 
 // An archive that is killed anywhere between the note and the removal begins
 // again from the length that the day had.
-func TestArchiveKilledInTheMiddleAppendsOnce(t *testing.T) {
+func TestArchiveAppendsOnceAfterACrash(t *testing.T) {
 	for _, written := range []int{0, 1, 40, len(reportLine(1)), len(reportLine(1)) + 1} {
 		t.Run(fmt.Sprint(written, " bytes written"), func(t *testing.T) {
 			a, in := newTestArchive(t)
-			if err := a.take(mustDrop(t, in, "f0", reportLine(0))); err != nil {
+			if err := a.process(mustWrite(t, in, "f0", reportLine(0))); err != nil {
 				t.Fatal(err)
 			}
-			path := mustDrop(t, in, "f1", reportLine(1))
+			path := mustWrite(t, in, "f1", reportLine(1))
 			killAfter(t, a, path, written)
 
-			next := &archive{dir: a.dir, open: true}
+			next := &archive{dir: a.dir, needsRecovery: true}
 			if err := next.recover(); err != nil {
 				t.Fatal(err)
 			}
-			for _, path := range waiting([]string{in}, mustBeRead(t)) {
-				if err := next.take(path); err != nil {
+			for _, path := range listFiles([]string{in}, failOnReadError(t)) {
+				if err := next.process(path); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -59,22 +59,22 @@ func TestArchiveKilledInTheMiddleAppendsOnce(t *testing.T) {
 
 // A file that came later under the name of one that is archived is another file:
 // what its predecessor left in the warehouse stays.
-func TestArchiveTellsALaterFileOfTheSameNameApart(t *testing.T) {
+func TestArchiveDistinguishesFilesWithTheSameName(t *testing.T) {
 	for what, later := range map[string]string{"another content": reportLine(1), "the same": reportLine(0)} {
 		t.Run(what, func(t *testing.T) {
 			a, in := newTestArchive(t)
-			if err := a.take(mustDrop(t, in, "f", reportLine(0))); err != nil {
+			if err := a.process(mustWrite(t, in, "f", reportLine(0))); err != nil {
 				t.Fatal(err)
 			}
-			path := mustDrop(t, in, "f", later)
+			path := mustWrite(t, in, "f", later)
 			if err := os.Chtimes(path, time.Time{}, time.Now().Add(time.Second)); err != nil {
 				t.Fatal(err)
 			}
-			next := &archive{dir: a.dir, open: true}
+			next := &archive{dir: a.dir, needsRecovery: true}
 			if err := next.recover(); err != nil {
 				t.Fatal(err)
 			}
-			if err := next.take(path); err != nil {
+			if err := next.process(path); err != nil {
 				t.Fatal(err)
 			}
 			wantDay(t, a, reportLine(0)+"\n"+later+"\n")
@@ -83,15 +83,15 @@ func TestArchiveTellsALaterFileOfTheSameNameApart(t *testing.T) {
 }
 
 // What a failed attempt left behind is cut off by the next one in the same run.
-func TestArchiveFailedInTheMiddleAppendsOnce(t *testing.T) {
+func TestArchiveAppendsOnceAfterAFailedWrite(t *testing.T) {
 	a, in := newTestArchive(t)
-	path := mustDrop(t, in, "f1", reportLine(1))
+	path := mustWrite(t, in, "f1", reportLine(1))
 	killAfter(t, a, path, 7)
-	other := mustDrop(t, in, "f2", reportLine(2))
-	if err := a.take(other); err != nil {
+	other := mustWrite(t, in, "f2", reportLine(2))
+	if err := a.process(other); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.take(path); err != nil { // gone: the other's turn ended it
+	if err := a.process(path); err != nil { // gone: the other's turn ended it
 		t.Fatal(err)
 	}
 	wantDay(t, a, reportLine(1)+"\n"+reportLine(2)+"\n")
@@ -101,7 +101,7 @@ func TestArchiveFailedInTheMiddleAppendsOnce(t *testing.T) {
 func killAfter(t *testing.T, a *archive, path string, written int) {
 	t.Helper()
 	content := mustRead(t, path)
-	n := newNote(path, []byte(content))
+	n := newJournalEntry(path, []byte(content))
 	if info, err := os.Stat(filepath.Join(a.dir, n.Day)); err == nil {
 		n.Size = info.Size()
 	}
@@ -117,7 +117,7 @@ func killAfter(t *testing.T, a *archive, path string, written int) {
 
 func newTestArchive(t *testing.T) (a *archive, inbox string) {
 	t.Helper()
-	return &archive{dir: t.TempDir(), open: true}, t.TempDir()
+	return &archive{dir: t.TempDir(), needsRecovery: true}, t.TempDir()
 }
 
 func wantDay(t *testing.T, a *archive, want string) {
@@ -127,7 +127,7 @@ func wantDay(t *testing.T, a *archive, want string) {
 	}
 }
 
-func mustDrop(t *testing.T, dir, name, content string) string {
+func mustWrite(t *testing.T, dir, name, content string) string {
 	t.Helper()
 	path := filepath.Join(dir, name)
 	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
@@ -146,7 +146,7 @@ func mustRead(t *testing.T, path string) string {
 }
 
 // Two archives would cut off each other's files.
-func TestArchiveIsAloneInItsWarehouse(t *testing.T) {
+func TestArchiveLocksItsWarehouse(t *testing.T) {
 	a, in := newTestArchive(t)
 	lock, err := lockDir(a.dir, ".lock")
 	if err != nil {

@@ -73,7 +73,7 @@ func TestContainersLoseNothing(t *testing.T) {
 		c.awaitChart(10)
 	})
 	c.step("closed to strangers", func() {
-		t.Run("closed", func(t *testing.T) { c.testClosed(t, nodes) })
+		t.Run("closed", func(t *testing.T) { c.testAuthentication(t, nodes) })
 	})
 	c.stopLoad()
 	c.awaitStored()
@@ -87,12 +87,12 @@ const (
 
 // containers is the demo in containers.
 type containers struct {
-	t       *testing.T
-	command []string        // docker compose, or docker-compose, with its flags
-	client  *httpapi.Client // of n1
-	taken   []byte          // the reports that the gateway took of the load, lines
-	loading bool
-	etc     string // the directory that closed nodes have as /etc/bucket-relay
+	t        *testing.T
+	command  []string        // docker compose, or docker-compose, with its flags
+	client   *httpapi.Client // of n1
+	accepted []byte          // the reports that the gateway took of the load, lines
+	loading  bool
+	etc      string // the directory that closed nodes have as /etc/bucket-relay
 }
 
 func startContainers(t *testing.T) *containers {
@@ -206,7 +206,7 @@ func (c *containers) stopLoad() {
 			c.t.Error(err)
 		}
 		if args[0] == "logs" {
-			c.taken = append(c.taken, out...)
+			c.accepted = append(c.accepted, out...)
 		}
 	}
 }
@@ -316,12 +316,12 @@ func (c *containers) addresses(names []string) []string {
 // one is there twice.
 func (c *containers) awaitStored() {
 	c.t.Helper()
-	taken, err := countReports(c.taken)
+	accepted, err := countReports(c.accepted)
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	if len(taken[loadHost]) < 100 {
-		c.t.Fatalf("the gateway took %d reports of the load", len(taken[loadHost]))
+	if len(accepted[loadHost]) < 100 {
+		c.t.Fatalf("the gateway took %d reports of the load", len(accepted[loadHost]))
 	}
 	var stored map[string]map[uint64]int
 	await(c.t, 90*time.Second, func(context.Context) error {
@@ -329,13 +329,13 @@ func (c *containers) awaitStored() {
 			return err
 		}
 		missing := 0
-		for seq := range taken[loadHost] {
+		for seq := range accepted[loadHost] {
 			if stored[loadHost][seq] == 0 {
 				missing++
 			}
 		}
 		if missing > 0 {
-			return fmt.Errorf("%d of %d reports are not in the warehouse", missing, len(taken[loadHost]))
+			return fmt.Errorf("%d of %d reports are not in the warehouse", missing, len(accepted[loadHost]))
 		}
 		return nil
 	})
@@ -345,7 +345,7 @@ func (c *containers) awaitStored() {
 			twice += times - 1
 		}
 	}
-	c.t.Logf("%d reports of the load taken, all stored; twice: %d", len(taken[loadHost]), twice)
+	c.t.Logf("%d reports of the load taken, all stored; twice: %d", len(accepted[loadHost]), twice)
 	if twice > 0 {
 		c.t.Errorf("%d reports are in the warehouse more than once", twice)
 	}

@@ -39,8 +39,8 @@ func TestDemoLosesNothing(t *testing.T) {
 		d.kill(service)
 		load.await(20)
 	}
-	taken := load.stop()
-	d.awaitStored(taken)
+	accepted := load.stop()
+	d.awaitStored(accepted)
 	d.stop()
 }
 
@@ -68,15 +68,15 @@ func TestDemoLeavesNothingBehind(t *testing.T) {
 	}
 	defer func() { _ = log.Close() }()
 	d.stop()
-	if said, err := io.ReadAll(log); err != nil || !strings.Contains(string(said), "msg=\"stopping: ") {
-		t.Errorf("n1 is the last to be stopped, but its log ended with %v and\n%s", err, said[max(0, len(said)-500):])
+	if output, err := io.ReadAll(log); err != nil || !strings.Contains(string(output), "msg=\"stopping: ") {
+		t.Errorf("n1 is the last to be stopped, but its log ended with %v and\n%s", err, output[max(0, len(output)-500):])
 	}
 	for _, p := range processes {
 		if processRuns(p.PID) {
 			t.Errorf("%s still runs as %d", p.Name, p.PID)
 		}
 	}
-	if listener, err := d.reserve(); err != nil {
+	if listener, err := d.reservePorts(); err != nil {
 		t.Error(err)
 	} else {
 		_ = listener.Close()
@@ -86,13 +86,13 @@ func TestDemoLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-func TestUpSaysWhichPortIsTaken(t *testing.T) {
+func TestUpReportsAPortInUse(t *testing.T) {
 	l := freeLayout(t)
-	taken, err := net.Listen("tcp", l.addr(portPage))
+	accepted, err := net.Listen("tcp", l.addr(portPage))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = taken.Close() }()
+	defer func() { _ = accepted.Close() }()
 	var stderr bytes.Buffer
 	code := run(t.Context(), []string{"up", "--relay", os.Args[0], "--shift", fmt.Sprint(l.shift), "--dir", t.TempDir()}, io.Discard, &stderr)
 	if code != 1 || !strings.Contains(stderr.String(), l.addr(portPage)) || !strings.Contains(stderr.String(), "--shift") {
@@ -127,7 +127,7 @@ func freeLayout(t *testing.T) layout {
 	for range shifts {
 		n := int(nextShift.Add(1)) % len(shifts)
 		l := layout{nodes: 3, shift: 12_000 + 400*shifts[n]}
-		if listener, err := l.reserve(); err == nil {
+		if listener, err := l.reservePorts(); err == nil {
 			_ = listener.Close()
 			return l
 		}
@@ -165,7 +165,7 @@ func startDemo(t *testing.T, static bool, flags ...string) *demo {
 			fmt.Fprintln(log, lines.Text())
 			var took float64
 			if _, err := fmt.Sscanf(lines.Text(), "ready after %f s", &took); err == nil {
-				if t.Logf("ready after %.1f s", took); alone() && took > 10 {
+				if t.Logf("ready after %.1f s", took); hasMachineAlone() && took > 10 {
 					t.Error("want 10 s")
 				}
 				ready <- true
@@ -225,15 +225,15 @@ func (d *demo) kill(name string) {
 func (d *demo) awaitNode(i int) {
 	d.t.Helper()
 	await(d.t, time.Minute, func(ctx context.Context) error {
-		if why := nodeNotReadyReason(ctx, d.url(d.nodePort(i))); why != "" {
-			return fmt.Errorf("%s: %s", d.nodeName(i), why)
+		if reason := nodeNotReadyReason(ctx, d.url(d.nodePort(i))); reason != "" {
+			return fmt.Errorf("%s: %s", d.nodeName(i), reason)
 		}
 		return nil
 	})
 }
 
 // awaitStored waits until all reports are in the warehouse, and fails if one is there twice.
-func (d *demo) awaitStored(taken []uint64) {
+func (d *demo) awaitStored(accepted []uint64) {
 	d.t.Helper()
 	await(d.t, time.Minute, func(context.Context) error {
 		stored, err := storedReports(d.warehouse())
@@ -241,13 +241,13 @@ func (d *demo) awaitStored(taken []uint64) {
 			return err
 		}
 		missing := 0
-		for _, seq := range taken {
+		for _, seq := range accepted {
 			if stored[loadHost][seq] == 0 {
 				missing++
 			}
 		}
 		if missing > 0 {
-			return fmt.Errorf("%d of %d reports are not in the warehouse", missing, len(taken))
+			return fmt.Errorf("%d of %d reports are not in the warehouse", missing, len(accepted))
 		}
 		return nil
 	})
@@ -313,8 +313,8 @@ type load struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	mu    sync.Mutex // guards taken
-	taken []uint64
+	mu       sync.Mutex // guards taken
+	accepted []uint64
 }
 
 // startLoad sends so many reports a second.
@@ -339,7 +339,7 @@ func startLoad(t *testing.T, url string, rate int) *load {
 			_ = resp.Body.Close()
 			if resp.StatusCode == http.StatusCreated {
 				l.mu.Lock()
-				l.taken = append(l.taken, seq)
+				l.accepted = append(l.accepted, seq)
 				l.mu.Unlock()
 			}
 		})
@@ -351,7 +351,7 @@ func startLoad(t *testing.T, url string, rate int) *load {
 func (l *load) count() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.taken)
+	return len(l.accepted)
 }
 
 // await waits until so many more reports are taken.
@@ -372,5 +372,5 @@ func (l *load) stop() []uint64 {
 	l.wg.Wait()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.taken
+	return l.accepted
 }

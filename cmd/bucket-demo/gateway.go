@@ -59,9 +59,9 @@ crash of this service; with 503 when no node of the relay can be used.`,
 
 // gateway writes reports into the outbox of the first node that can be used.
 type gateway struct {
-	outboxes []outbox
-	log      *slog.Logger
-	refusing news
+	outboxes  []outbox
+	log       *slog.Logger
+	putErrors errorFilter
 }
 
 // outbox is one way out. Its bucket gathers reports, and writes a file whole and at
@@ -96,7 +96,7 @@ func (g *gateway) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /report", g.report)
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ok\n") })
-	return fromNoPage(mux)
+	return rejectBrowsers(mux)
 }
 
 // report takes one report. 201 says that it will not be lost.
@@ -113,7 +113,7 @@ func (g *gateway) report(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	err = g.put(line.Bytes())
-	if g.refusing.is("reports", err) {
+	if g.putErrors.changed("reports", err) {
 		g.log.Warn("reports are not taken", "err", err)
 	}
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestGatewayTakesReports(t *testing.T) {
+func TestGatewayAcceptsOnlyValidReports(t *testing.T) {
 	g, relays := newTestGateway(t, "n1", "n2")
 	relays[1].alive.Store(true)
 	for _, c := range []struct {
@@ -40,18 +40,18 @@ func TestGatewayTakesReports(t *testing.T) {
 		t.Fatal(err)
 	}
 	var text string
-	for _, path := range waiting([]string{relays[1].outbox()}, mustBeRead(t)) {
+	for _, path := range listFiles([]string{relays[1].outbox()}, failOnReadError(t)) {
 		text += mustRead(t, path) + "\n"
 	}
 	if want := reportLine(1) + "\n" + reportLine(2) + "\n"; text != want {
 		t.Errorf("in the outbox of the node that answers:\n%swant\n%s", text, want)
 	}
-	if files := waiting([]string{relays[0].outbox()}, mustBeRead(t)); len(files) > 0 {
+	if files := listFiles([]string{relays[0].outbox()}, failOnReadError(t)); len(files) > 0 {
 		t.Errorf("in the outbox of a node that does not answer: %v", files)
 	}
 }
 
-func TestGatewayWithoutANodeTakesNothing(t *testing.T) {
+func TestGatewayRejectsReportsWithoutANode(t *testing.T) {
 	g, _ := newTestGateway(t, "n1")
 	if got := post(g, reportLine(1), ""); got != http.StatusServiceUnavailable {
 		t.Errorf("answered %d, want 503", got)
@@ -59,7 +59,7 @@ func TestGatewayWithoutANodeTakesNothing(t *testing.T) {
 }
 
 // What was answered with 201 is there again after a gateway that was killed.
-func TestGatewayKilledKeepsWhatItTook(t *testing.T) {
+func TestGatewayJournalsAcceptedReports(t *testing.T) {
 	g, relays := newTestGateway(t, "n1")
 	relays[0].alive.Store(true)
 	if got := post(g, reportLine(1), ""); got != http.StatusCreated {

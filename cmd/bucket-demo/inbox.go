@@ -19,19 +19,19 @@ import (
 //
 // take removes the file when it is done with it. One that it returns an error for
 // stays, is logged, and comes again in the next round; the others go on.
-func takeLoop(ctx context.Context, inboxes []string, take func(path string) error, log *slog.Logger) {
-	var failing news
-	tell := func(inbox string, err error) {
-		if failing.is(inbox, err) {
+func consumeLoop(ctx context.Context, inboxes []string, process func(path string) error, log *slog.Logger) {
+	var failing errorFilter
+	onRead := func(inbox string, err error) {
+		if failing.changed(inbox, err) {
 			log.Warn("inbox not read", "path", inbox, "err", err)
 		}
 	}
 	every(ctx, 100*time.Millisecond, func() {
-		for _, path := range waiting(inboxes, tell) {
+		for _, path := range listFiles(inboxes, onRead) {
 			if ctx.Err() != nil {
 				return
 			}
-			if err := take(path); failing.is(path, err) {
+			if err := process(path); failing.changed(path, err) {
 				log.Warn("file stays for now", "path", path, "err", err)
 			}
 		}
@@ -41,7 +41,7 @@ func takeLoop(ctx context.Context, inboxes []string, take func(path string) erro
 // waiting lists the files of some inboxes, oldest first, and tells of each inbox
 // whether it could be read. One that is not there is the relay's business: its node
 // makes the directory, or says why not.
-func waiting(inboxes []string, tell func(inbox string, err error)) []string {
+func listFiles(inboxes []string, onRead func(inbox string, err error)) []string {
 	type file struct {
 		path string
 		at   time.Time
@@ -52,7 +52,7 @@ func waiting(inboxes []string, tell func(inbox string, err error)) []string {
 		if errors.Is(err, fs.ErrNotExist) {
 			err = nil
 		}
-		tell(dir, err)
+		onRead(dir, err)
 		for _, e := range entries {
 			if strings.HasPrefix(e.Name(), ".") || !e.Type().IsRegular() {
 				continue
@@ -72,23 +72,23 @@ func waiting(inboxes []string, tell func(inbox string, err error)) []string {
 
 // news knows what was said of each thing last, so that what fails every second is
 // logged once. Its zero value knows nothing; it is safe for concurrent use.
-type news struct {
+type errorFilter struct {
 	mu   sync.Mutex // guards said
-	said map[string]string
+	last map[string]string
 }
 
 // is reports whether an error is another one than the thing's last. None is no news.
-func (n *news) is(thing string, err error) bool {
+func (n *errorFilter) changed(subject string, err error) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if err == nil {
-		delete(n.said, thing)
+		delete(n.last, subject)
 		return false
 	}
-	if n.said == nil {
-		n.said = make(map[string]string)
+	if n.last == nil {
+		n.last = make(map[string]string)
 	}
-	before := n.said[thing]
-	n.said[thing] = err.Error()
-	return n.said[thing] != before
+	before := n.last[subject]
+	n.last[subject] = err.Error()
+	return n.last[subject] != before
 }

@@ -11,20 +11,20 @@ import (
 	"time"
 )
 
-func TestWaitingListsTheOldestFirstAndNothingOfTheRelay(t *testing.T) {
+func TestListFilesSortsByAgeAndSkipsHiddenFiles(t *testing.T) {
 	one, two := t.TempDir(), t.TempDir()
 	at := time.Unix(1_700_000_000, 0)
 	for i, path := range []string{filepath.Join(one, "c"), filepath.Join(two, "b"), filepath.Join(one, "a")} {
-		mustDrop(t, filepath.Dir(path), filepath.Base(path), "")
+		mustWrite(t, filepath.Dir(path), filepath.Base(path), "")
 		if err := os.Chtimes(path, at, at.Add(time.Duration(i)*time.Second)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	mustDrop(t, one, ".hidden", "")
+	mustWrite(t, one, ".hidden", "")
 	if err := os.Mkdir(filepath.Join(one, "dir"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	got := waiting([]string{one, two, filepath.Join(one, "not there")}, mustBeRead(t))
+	got := listFiles([]string{one, two, filepath.Join(one, "not there")}, failOnReadError(t))
 	want := []string{filepath.Join(one, "c"), filepath.Join(two, "b"), filepath.Join(one, "a")}
 	if !slices.Equal(got, want) {
 		t.Errorf("waiting: %q, want %q", got, want)
@@ -32,14 +32,14 @@ func TestWaitingListsTheOldestFirstAndNothingOfTheRelay(t *testing.T) {
 }
 
 // One file that can't be taken holds up no other, and is tried again.
-func TestTakeLoopGoesOnPastAFailure(t *testing.T) {
+func TestConsumeLoopContinuesAfterAFailure(t *testing.T) {
 	dir := t.TempDir()
-	mustDrop(t, dir, "bad", "")
-	mustDrop(t, dir, "good", "")
+	mustWrite(t, dir, "bad", "")
+	mustWrite(t, dir, "good", "")
 	ctx, cancel := contextWithLimit(t, 10*time.Second)
 	defer cancel()
 	bad, good := 0, 0
-	takeLoop(ctx, []string{dir}, func(path string) error {
+	consumeLoop(ctx, []string{dir}, func(path string) error {
 		if filepath.Base(path) == "good" {
 			good++
 			return os.Remove(path)
@@ -55,7 +55,7 @@ func TestTakeLoopGoesOnPastAFailure(t *testing.T) {
 }
 
 // mustBeRead fails the test when an inbox can't be read.
-func mustBeRead(t *testing.T) func(inbox string, err error) {
+func failOnReadError(t *testing.T) func(inbox string, err error) {
 	return func(inbox string, err error) {
 		t.Helper()
 		if err != nil {
@@ -65,19 +65,19 @@ func mustBeRead(t *testing.T) func(inbox string, err error) {
 }
 
 // What goes wrong in every round is logged once, and again after it went well.
-func TestTakeLoopLogsWhatChanges(t *testing.T) {
+func TestConsumeLoopLogsRepeatedErrorsOnce(t *testing.T) {
 	dir := t.TempDir()
-	noInbox := mustDrop(t, dir, "no directory", "")
+	noInbox := mustWrite(t, dir, "no directory", "")
 	inbox := filepath.Join(dir, "in")
 	if err := os.Mkdir(inbox, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	mustDrop(t, inbox, "bad", "")
+	mustWrite(t, inbox, "bad", "")
 	ctx, cancel := contextWithLimit(t, 10*time.Second)
 	defer cancel()
 	rounds := 0
-	var said bytes.Buffer
-	takeLoop(ctx, []string{noInbox, inbox}, func(string) error {
+	var output bytes.Buffer
+	consumeLoop(ctx, []string{noInbox, inbox}, func(string) error {
 		if rounds++; rounds == 4 {
 			cancel()
 		}
@@ -85,8 +85,8 @@ func TestTakeLoopLogsWhatChanges(t *testing.T) {
 			return nil
 		}
 		return errors.New("not now")
-	}, newLogger(&said))
-	if files, inboxes := strings.Count(said.String(), "file stays"), strings.Count(said.String(), "inbox not read"); files != 2 || inboxes != 1 {
-		t.Errorf("logged %d times of the file and %d times of the inbox, want 2 and 1:\n%s", files, inboxes, &said)
+	}, newLogger(&output))
+	if files, inboxes := strings.Count(output.String(), "file stays"), strings.Count(output.String(), "inbox not read"); files != 2 || inboxes != 1 {
+		t.Errorf("logged %d times of the file and %d times of the inbox, want 2 and 1:\n%s", files, inboxes, &output)
 	}
 }

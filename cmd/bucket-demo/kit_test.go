@@ -28,8 +28,8 @@ func TestMain(m *testing.M) {
 		panic(err)
 	}
 	code := m.Run()
-	if builtIn != "" {
-		_ = os.RemoveAll(builtIn)
+	if buildDir != "" {
+		_ = os.RemoveAll(buildDir)
 	}
 	os.Exit(code)
 }
@@ -69,14 +69,14 @@ func relayBinary(t *testing.T) string {
 }
 
 // builtIn is removed when the tests are over.
-var builtIn string
+var buildDir string
 
 var buildRelay = sync.OnceValues(func() (string, error) {
 	dir, err := os.MkdirTemp("", "bucket-demo-test.")
 	if err != nil {
 		return "", err
 	}
-	builtIn = dir
+	buildDir = dir
 	path := filepath.Join(dir, "bucket-relay")
 	if runtime.GOOS == "windows" {
 		path += ".exe"

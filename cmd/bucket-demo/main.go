@@ -20,11 +20,11 @@ import (
 // patience is how long a stop may take before another signal ends the process at
 // once. Until then another one changes nothing: timeout(1) sends two, a person who
 // waits presses Ctrl-C again, and what was begun shall be tidied up.
-const patience = 10 * time.Second
+const shutdownGrace = 10 * time.Second
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), stopSignals()...)
-	context.AfterFunc(ctx, func() { time.AfterFunc(patience, stop) })
+	context.AfterFunc(ctx, func() { time.AfterFunc(shutdownGrace, stop) })
 	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr))
 }
 

@@ -14,7 +14,7 @@ import (
 )
 
 // A terminal that is closed ends what runs in it as Ctrl-C does.
-func TestAClosedTerminalIsAStop(t *testing.T) {
+func TestSIGHUPStopsCleanly(t *testing.T) {
 	// A test under nohup has the signal ignored, and so would what it starts. One that
 	// is caught is the system's default again in a new program.
 	caught := make(chan os.Signal, 1)
@@ -22,7 +22,7 @@ func TestAClosedTerminalIsAStop(t *testing.T) {
 	defer signal.Stop(caught)
 	cmd := exec.Command(os.Args[0], "sensor", "--interval", "1ms", "--gateway", "http://127.0.0.1:1/")
 	cmd.Env = append(os.Environ(), asDemo+"=1")
-	said, err := cmd.StderrPipe()
+	output, err := cmd.StderrPipe()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +30,7 @@ func TestAClosedTerminalIsAStop(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer time.AfterFunc(30*time.Second, func() { _ = cmd.Process.Kill() }).Stop()
-	if _, err := bufio.NewReader(said).ReadString('\n'); err != nil { // that it runs
+	if _, err := bufio.NewReader(output).ReadString('\n'); err != nil { // that it runs
 		t.Fatal(err)
 	}
 	if err := cmd.Process.Signal(syscall.SIGHUP); err != nil {
@@ -41,7 +41,7 @@ func TestAClosedTerminalIsAStop(t *testing.T) {
 	}
 }
 
-func TestNohupIsHeeded(t *testing.T) {
+func TestIgnoredSIGHUPStaysIgnored(t *testing.T) {
 	signal.Ignore(syscall.SIGHUP)
 	defer signal.Reset(syscall.SIGHUP)
 	if slices.Contains(stopSignals(), os.Signal(syscall.SIGHUP)) {

@@ -31,11 +31,11 @@ func TestTheManualsServiceWorks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	config := mustDrop(t, mine, "node.yaml", here.Replace(manualBlock(t, text, "yaml")))
+	config := mustWrite(t, mine, "node.yaml", here.Replace(manualBlock(t, text, "yaml")))
 	runInBackground(t, exec.Command(relayBinary(t), "start", "--config", config))
 	service := strings.ReplaceAll(here.Replace(manualBlock(t, text, "sh")), "bin/bucket-relay", relayBinary(t))
 	runInBackground(t, exec.Command("sh", "-c", "exec "+service))
-	file := mustDrop(t, t.TempDir(), "hello", `{"host":"me","seq":1,"time":"2026-11-26T12:00:00Z","load":[1,2,3]}`)
+	file := mustWrite(t, t.TempDir(), "hello", `{"host":"me","seq":1,"time":"2026-11-26T12:00:00Z","load":[1,2,3]}`)
 	await(t, 30*time.Second, func(ctx context.Context) error { // until the collector is registered
 		out, err := exec.CommandContext(ctx, relayBinary(t), "send", "--to", "mine", "--addr", d.url(10088), file).CombinedOutput()
 		if err != nil {

@@ -15,7 +15,7 @@ const greyWithin = 2 * time.Second
 
 // alone reports whether the test has the machine to itself. Only then is it held to the
 // times that a user is promised.
-func alone() bool { return os.Getenv("BUCKET_RELAY_FULL") == "1" }
+func hasMachineAlone() bool { return os.Getenv("BUCKET_RELAY_FULL") == "1" }
 
 // The page of a demo that runs: the chart goes on while a node is down, which
 // turns grey, and comes back.
@@ -59,7 +59,7 @@ func TestPageOfTheDemo(t *testing.T) {
 	killed := time.Now()
 	d.kill("n3")
 	b.Want("a grey node", nodeIs("n3", "down"))
-	if took := time.Since(killed); alone() && took > greyWithin {
+	if took := time.Since(killed); hasMachineAlone() && took > greyWithin {
 		t.Errorf("the killed node was grey after %s, want %s", took, greyWithin)
 	} else {
 		t.Logf("the killed node was grey after %s", took)

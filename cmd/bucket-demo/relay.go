@@ -21,8 +21,8 @@ type relay struct {
 	dir    string
 	client *httpapi.Client
 
-	alive   atomic.Bool // it answers
-	settled atomic.Bool // its table had the next cluster with mode one: from then on it keeps that
+	alive    atomic.Bool // it answers
+	routable atomic.Bool // its table had the next cluster with mode one: from then on it keeps that
 }
 
 func (r *relay) outbox() string { return filepath.Join(r.dir, "out") }
@@ -62,7 +62,7 @@ func watchLoop(ctx context.Context, relays []*relay, cluster string, log *slog.L
 			last := "" // what was logged
 			every(ctx, 250*time.Millisecond, func() {
 				state := "ready"
-				if err := r.look(ctx, cluster); err != nil {
+				if err := r.poll(ctx, cluster); err != nil {
 					state = err.Error()
 				}
 				if state != last && ctx.Err() == nil {
@@ -84,7 +84,7 @@ const failoverAfter = "1h"
 // collectors and not to all of them, so a node whose table does not say so yet is
 // asked to see to it, and gets no files until it does. (A static network has it in
 // its file.)
-func (r *relay) look(ctx context.Context, cluster string) error {
+func (r *relay) poll(ctx context.Context, cluster string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	table, err := r.client.Clusters(ctx, 0, 0)
@@ -96,7 +96,7 @@ func (r *relay) look(ctx context.Context, cluster string) error {
 			err = fmt.Errorf("%w: %w", err, refused)
 		}
 	} else if err == nil {
-		r.settled.Store(true)
+		r.routable.Store(true)
 	}
 	r.alive.Store(err == nil)
 	return err

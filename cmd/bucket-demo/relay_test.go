@@ -10,7 +10,7 @@ import (
 
 // A node whose table does not have the cluster as mode one gets no files, and is
 // asked to change that.
-func TestRelayIsUsedOnceItsTableIsRight(t *testing.T) {
+func TestRelayIsUsedOnlyWithModeOne(t *testing.T) {
 	mode, asked := "", ""
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.Method {
@@ -37,7 +37,7 @@ func TestRelayIsUsedOnceItsTableIsRight(t *testing.T) {
 	}
 	for _, m := range []string{"", "all"} {
 		mode, asked = m, ""
-		if err := r.look(t.Context(), "archive"); err == nil || r.alive.Load() || r.settled.Load() {
+		if err := r.poll(t.Context(), "archive"); err == nil || r.alive.Load() || r.routable.Load() {
 			t.Errorf("mode %q: used (%v)", mode, err)
 		}
 		if !strings.HasPrefix(asked, "/v1/clusters/archive ") || !strings.Contains(asked, `"mode":"one"`) {
@@ -45,16 +45,16 @@ func TestRelayIsUsedOnceItsTableIsRight(t *testing.T) {
 		}
 	}
 	mode = "one"
-	if err := r.look(t.Context(), "archive"); err != nil || !r.alive.Load() || !r.settled.Load() {
+	if err := r.poll(t.Context(), "archive"); err != nil || !r.alive.Load() || !r.routable.Load() {
 		t.Errorf("mode one: not used (%v)", err)
 	}
 	node.Close()
-	if err := r.look(t.Context(), "archive"); err == nil || r.alive.Load() || !r.settled.Load() {
+	if err := r.poll(t.Context(), "archive"); err == nil || r.alive.Load() || !r.routable.Load() {
 		t.Errorf("node gone: alive or no more settled (%v)", err)
 	}
 }
 
-func TestRelayFlagsWithMistakes(t *testing.T) {
+func TestInvalidRelayFlags(t *testing.T) {
 	for _, flags := range [][]string{nil, {"http://127.0.0.1:1"}, {"http://127.0.0.1:1="}, {"ftp://x=/spool"}, {"=/spool"}} {
 		if _, err := parseRelays(flags); err == nil {
 			t.Errorf("%q: no error", flags)

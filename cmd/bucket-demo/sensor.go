@@ -42,33 +42,33 @@ again. A report whose answer was lost is sent twice; its seq tells.`,
 		if _, err := loadAverage(); err != nil {
 			return err
 		}
-		s.log, s.taken = newLogger(cmd.ErrOrStderr()), io.Discard
+		s.log, s.echo = newLogger(cmd.ErrOrStderr()), io.Discard
 		if show {
-			s.taken = cmd.OutOrStdout()
+			s.echo = cmd.OutOrStdout()
 		}
-		every(cmd.Context(), interval, func() { s.turn(cmd.Context()) })
+		every(cmd.Context(), interval, func() { s.sample(cmd.Context()) })
 		return nil
 	}
 	return cmd
 }
 
 // maxKept bounds the reports that wait for a gateway; the oldest go first.
-const maxKept = 3600
+const maxPending = 3600
 
 // sensor reports the load.
 type sensor struct {
 	url    string
 	client *http.Client
 	log    *slog.Logger
-	taken  io.Writer // gets each report that was taken, a line
+	echo   io.Writer // gets each report that was taken, a line
 
 	seq     uint64   // of the last report
-	kept    [][]byte // not taken by the gateway, oldest first
+	pending [][]byte // not taken by the gateway, oldest first
 	failing bool     // the last attempt failed; said once
 }
 
 // turn makes one report and sends what was not sent yet.
-func (s *sensor) turn(ctx context.Context) {
+func (s *sensor) sample(ctx context.Context) {
 	load, err := loadAverage()
 	if err != nil {
 		s.log.Error("load not known", "err", err)
@@ -82,18 +82,18 @@ func (s *sensor) turn(ctx context.Context) {
 		s.log.Error("report not made", "err", err)
 		return
 	}
-	s.kept = append(s.kept, report)
-	if lost := len(s.kept) - maxKept; lost > 0 {
+	s.pending = append(s.pending, report)
+	if lost := len(s.pending) - maxPending; lost > 0 {
 		s.log.Error("reports given up, no gateway took them", "reports", lost)
-		s.kept = s.kept[lost:]
+		s.pending = s.pending[lost:]
 	}
 	s.send(ctx)
 }
 
 // send hands over the reports in their order, until one is not taken.
 func (s *sensor) send(ctx context.Context) {
-	for len(s.kept) > 0 {
-		err := s.post(ctx, s.kept[0])
+	for len(s.pending) > 0 {
+		err := s.post(ctx, s.pending[0])
 		switch {
 		case ctx.Err() != nil:
 			return
@@ -104,8 +104,8 @@ func (s *sensor) send(ctx context.Context) {
 			s.failing = true
 			return
 		}
-		_, _ = fmt.Fprintf(s.taken, "%s\n", s.kept[0])
-		s.kept = s.kept[1:]
+		_, _ = fmt.Fprintf(s.echo, "%s\n", s.pending[0])
+		s.pending = s.pending[1:]
 	}
 	if s.failing {
 		s.log.Info("gateway takes reports again")

@@ -28,22 +28,22 @@ func TestSensorKeepsReportsForTheGateway(t *testing.T) {
 		w.WriteHeader(http.StatusCreated)
 	}))
 	defer gateway.Close()
-	s := &sensor{url: gateway.URL, client: gateway.Client(), log: newLogger(t.Output()), taken: t.Output()}
+	s := &sensor{url: gateway.URL, client: gateway.Client(), log: newLogger(t.Output()), echo: t.Output()}
 	for range 3 {
-		s.turn(t.Context())
+		s.sample(t.Context())
 	}
 	closed = false
-	s.turn(t.Context())
-	if len(slices.Compact(slices.Clone(got))) != 4 || !slices.IsSorted(got) || len(s.kept) != 0 {
-		t.Errorf("gateway took %v, sensor kept %d, want 4 reports in order and none", got, len(s.kept))
+	s.sample(t.Context())
+	if len(slices.Compact(slices.Clone(got))) != 4 || !slices.IsSorted(got) || len(s.pending) != 0 {
+		t.Errorf("gateway took %v, sensor kept %d, want 4 reports in order and none", got, len(s.pending))
 	}
 }
 
-func TestSensorGivesUpTheOldestReports(t *testing.T) {
-	s := &sensor{url: "http://127.0.0.1:1/", client: &http.Client{}, log: newLogger(t.Output()), taken: t.Output()}
-	s.kept = make([][]byte, maxKept)
-	s.turn(t.Context())
-	if len(s.kept) != maxKept || s.kept[maxKept-1] == nil {
-		t.Errorf("keeps %d reports, want %d and the newest among them", len(s.kept), maxKept)
+func TestSensorDropsTheOldestReports(t *testing.T) {
+	s := &sensor{url: "http://127.0.0.1:1/", client: &http.Client{}, log: newLogger(t.Output()), echo: t.Output()}
+	s.pending = make([][]byte, maxPending)
+	s.sample(t.Context())
+	if len(s.pending) != maxPending || s.pending[maxPending-1] == nil {
+		t.Errorf("keeps %d reports, want %d and the newest among them", len(s.pending), maxPending)
 	}
 }

@@ -60,7 +60,7 @@ The demo needs Linux or macOS, because the sensor reads the load average.`,
 		if l.relay, err = findRelay(l.relay, l.demo); err != nil {
 			return err
 		}
-		remove, err := l.place()
+		remove, err := l.chooseDir()
 		if err != nil {
 			return err
 		}
@@ -99,7 +99,7 @@ func isFile(path string) bool {
 }
 
 // place settles where the demo lies. The function removes what shall not stay.
-func (l *layout) place() (remove func() error, err error) {
+func (l *layout) chooseDir() (remove func() error, err error) {
 	if l.dir != "" {
 		l.dir, err = filepath.Abs(l.dir)
 		return func() error { return nil }, err
@@ -111,11 +111,11 @@ func (l *layout) place() (remove func() error, err error) {
 
 // up runs the demo until ctx ends.
 func up(ctx context.Context, l layout, stdout, logs io.Writer, color bool) (err error) {
-	listener, err := l.reserve()
+	listener, err := l.reservePorts()
 	if err != nil {
 		return err
 	}
-	lock, err := l.lay()
+	lock, err := l.prepare()
 	if err != nil {
 		return errors.Join(err, listener.Close())
 	}
@@ -128,7 +128,7 @@ func up(ctx context.Context, l layout, stdout, logs io.Writer, color bool) (err 
 	}
 	served := make(chan error, 1)
 	serving, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	go func() { served <- serveOn(serving, listener, pmHandler(m)) }()
+	go func() { served <- serveOn(serving, listener, managerHandler(m)) }()
 	defer func() {
 		fmt.Fprintln(stdout, "stopping")
 		m.Close()
@@ -148,7 +148,7 @@ func up(ctx context.Context, l layout, stdout, logs io.Writer, color bool) (err 
 }
 
 // reserve finds out whether the demo's ports are free, and takes the manager's.
-func (l layout) reserve() (net.Listener, error) {
+func (l layout) reservePorts() (net.Listener, error) {
 	ports := []int{portGateway, portPage}
 	for i := range l.nodes {
 		for j := range 3 {

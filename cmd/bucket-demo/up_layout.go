@@ -70,7 +70,7 @@ collectors:
 // lay makes the directories and writes the configurations. The demo has the
 // directory until the lock is closed: another one, with other ports, would write
 // its own over them.
-func (l layout) lay() (lock *os.File, err error) {
+func (l layout) prepare() (lock *os.File, err error) {
 	if err := os.MkdirAll(l.warehouse(), 0o755); err != nil {
 		return nil, err
 	}

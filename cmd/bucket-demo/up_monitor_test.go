@@ -38,7 +38,7 @@ func TestUpPrintsOnlyURLsAndProcessEvents(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitTerminal("sensor stopped\n")
-	if log, err := runPM(t, newLogs(), "gateway", "--addr", d.url(portManager)); err != nil || !strings.Contains(log, "msg=listening") {
+	if log, err := runCommand(t, newLogs(), "gateway", "--addr", d.url(portManager)); err != nil || !strings.Contains(log, "msg=listening") {
 		t.Errorf("logs gateway lacks the startup output: %v\n%s", err, log)
 	}
 	d.stop()

@@ -35,10 +35,10 @@ func TestLayoutIsValid(t *testing.T) {
 
 // Two demos have different ports and different directories: the second one must
 // not write its configurations over those of the first.
-func TestUpLeavesTheDirectoryOfAnotherDemoAlone(t *testing.T) {
+func TestUpRejectsADirectoryInUse(t *testing.T) {
 	l := freeLayout(t)
 	l.dir = t.TempDir()
-	lock, err := l.lay()
+	lock, err := l.prepare()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +57,7 @@ func TestUpLeavesTheDirectoryOfAnotherDemoAlone(t *testing.T) {
 
 // A process that does not stay up is told of with what it said. Which of the nodes
 // is named is chance: all three fail, each at its own time.
-func TestUpSaysWhyANodeDoesNotStayUp(t *testing.T) {
+func TestUpReportsWhyANodeKeepsCrashing(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("the node that fails is a shell script")
 	}
@@ -70,8 +70,8 @@ func TestUpSaysWhyANodeDoesNotStayUp(t *testing.T) {
 	var stderr bytes.Buffer
 	begin := time.Now()
 	code := run(t.Context(), []string{"up", "--relay", failing, "--shift", fmt.Sprint(l.shift), "--dir", t.TempDir()}, io.Discard, &stderr)
-	said := regexp.MustCompile(`(?m)^bucket-demo up: n[123] keeps crashing:\n(?s:.*)no such luck(?s:.*)^  n[123] +waiting +exit status 3$`)
-	if code != 1 || !said.MatchString(stderr.String()) || time.Since(begin) > 40*time.Second {
+	output := regexp.MustCompile(`(?m)^bucket-demo up: n[123] keeps crashing:\n(?s:.*)no such luck(?s:.*)^  n[123] +waiting +exit status 3$`)
+	if code != 1 || !output.MatchString(stderr.String()) || time.Since(begin) > 40*time.Second {
 		t.Errorf("exit code %d after %s, said %q", code, time.Since(begin), &stderr)
 	}
 }

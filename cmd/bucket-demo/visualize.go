@@ -58,7 +58,7 @@ say.`,
 		ctx, cancel := context.WithCancel(cmd.Context())
 		var wg sync.WaitGroup
 		wg.Go(func() { watchLoop(ctx, relays, next, log) })
-		wg.Go(func() { takeLoop(ctx, inboxes, v.take, log) })
+		wg.Go(func() { consumeLoop(ctx, inboxes, v.process, log) })
 		defer wg.Wait()
 		defer cancel()
 		defer func() { err = errors.Join(err, picture.Close()) }()
@@ -81,7 +81,7 @@ func (v *visualize) handler(picture *ui.Watcher) http.Handler {
 	mux.Handle("GET /events", v.points)
 	mux.Handle("GET /relay/", http.StripPrefix("/relay", picture.Handler()))
 	mux.HandleFunc("GET /readyz", v.ready)
-	return byAddress(mux)
+	return requireIPHost(mux)
 }
 
 // ready answers 200 once a report has come.
@@ -94,9 +94,9 @@ func (v *visualize) ready(w http.ResponseWriter, _ *http.Request) {
 // take passes a file on and shows the reports of it, in this order: a file that
 // can't be passed on comes again. A crash in between matters not, since the chart
 // starts anew then.
-func (v *visualize) take(path string) error {
+func (v *visualize) process(path string) error {
 	r := v.out[filepath.Dir(path)]
-	if !r.settled.Load() {
+	if !r.routable.Load() {
 		return errNoRelay
 	}
 	content, err := os.ReadFile(path)

@@ -22,14 +22,14 @@ func newTestVisualize(t *testing.T) (*visualize, *relay) {
 
 // A file waits in the inbox until the next cluster is of mode one: else the relay
 // would give each of its collectors a copy.
-func TestVisualizePassesOnOnceTheNextClusterIsSettled(t *testing.T) {
+func TestVisualizeForwardsOnlyWithModeOne(t *testing.T) {
 	v, r := newTestVisualize(t)
-	path := mustDrop(t, r.inbox(), "a", reportLine(1))
-	if err := v.take(path); err == nil {
+	path := mustWrite(t, r.inbox(), "a", reportLine(1))
+	if err := v.process(path); err == nil {
 		t.Error("passed on before the cluster was settled")
 	}
-	r.settled.Store(true)
-	if err := v.take(path); err != nil {
+	r.routable.Store(true)
+	if err := v.process(path); err != nil {
 		t.Fatal(err)
 	}
 	if got := mustRead(t, filepath.Join(r.outbox(), "a")); got != reportLine(1) {
@@ -40,12 +40,12 @@ func TestVisualizePassesOnOnceTheNextClusterIsSettled(t *testing.T) {
 	}
 }
 
-func TestVisualizeReplacesNothing(t *testing.T) {
+func TestVisualizeDoesNotOverwriteFiles(t *testing.T) {
 	v, r := newTestVisualize(t)
-	r.settled.Store(true)
-	mustDrop(t, r.outbox(), "a", "another file")
-	path := mustDrop(t, r.inbox(), "a", reportLine(1))
-	if err := v.take(path); err == nil {
+	r.routable.Store(true)
+	mustWrite(t, r.outbox(), "a", "another file")
+	path := mustWrite(t, r.inbox(), "a", reportLine(1))
+	if err := v.process(path); err == nil {
 		t.Error("took a file whose name is taken in the outbox")
 	}
 	if v.shown.Load() {
@@ -60,11 +60,11 @@ func TestVisualizeReplacesNothing(t *testing.T) {
 }
 
 // A line that is no report is passed over, the file goes on whole.
-func TestVisualizePassesOnWhatItDoesNotUnderstand(t *testing.T) {
+func TestVisualizeForwardsInvalidLines(t *testing.T) {
 	v, r := newTestVisualize(t)
-	r.settled.Store(true)
+	r.routable.Store(true)
 	content := "not a report\n\n{}\n" + reportLine(2)
-	if err := v.take(mustDrop(t, r.inbox(), "a", content)); err != nil {
+	if err := v.process(mustWrite(t, r.inbox(), "a", content)); err != nil {
 		t.Fatal(err)
 	}
 	if got := mustRead(t, filepath.Join(r.outbox(), "a")); got != content {

@@ -48,7 +48,7 @@ func serveOn(ctx context.Context, listener net.Listener, handler http.Handler) e
 // byAddress refuses a request whose Host is a name other than localhost. Else a page
 // from anywhere could read this one, by a name of its own that it makes resolve to
 // 127.0.0.1.
-func byAddress(next http.Handler) http.Handler {
+func requireIPHost(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host, _, err := net.SplitHostPort(r.Host)
 		if err != nil {
@@ -64,7 +64,7 @@ func byAddress(next http.Handler) http.Handler {
 
 // fromNoPage refuses what a browser sends for a web page: no sensor is one. That a
 // page is of this address means nothing, for it can make its name resolve to it.
-func fromNoPage(next http.Handler) http.Handler {
+func rejectBrowsers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" {
 			http.Error(w, "reports are not taken from web pages", http.StatusForbidden)

@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-func TestPageIsForThisMachine(t *testing.T) {
+func TestPageChecksTheHostHeader(t *testing.T) {
 	v, _ := newTestVisualize(t)
 	v.shown.Store(true)
-	handler := byAddress(http.HandlerFunc(v.ready))
+	handler := requireIPHost(http.HandlerFunc(v.ready))
 	for host, want := range map[string]int{
 		"127.0.0.1:10092": 200, "localhost:10092": 200, "localhost": 200, "[::1]:10092": 200, "[::1]": 200,
 		"rebound.example": 403, "rebound.example:10092": 403, "localhost.rebound.example": 403, "": 403,

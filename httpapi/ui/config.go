@@ -21,7 +21,7 @@ const (
 	// answerTime is how long a node may take to answer. It is asked once more for
 	// half as long before it counts as down, so a node that hangs is grey after
 	// less than two seconds.
-	answerTime = 800 * time.Millisecond
+	pollTimeout = 800 * time.Millisecond
 )
 
 // Config says which relay to watch.
@@ -38,7 +38,7 @@ type Config struct {
 // withDefaults fills in what is not set.
 func (c Config) withDefaults() Config {
 	if c.timeout == 0 {
-		c.timeout = answerTime
+		c.timeout = pollTimeout
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -12,7 +12,7 @@ import (
 type flowKey struct{ node, outbox, collector, cluster string }
 
 // way is one way out of a node.
-type way struct{ outbox, collector string }
+type target struct{ outbox, collector string }
 
 // counts are the counters of a node as they stood when it was last heard. They
 // begin at 0 with each start of its process.
@@ -20,21 +20,21 @@ type counts struct {
 	known     bool
 	nodeID    string
 	at        time.Time
-	delivered map[way]uint64
+	delivered map[target]uint64
 }
 
 // add adds what was delivered since the last answer to the flows. The first
 // answer gives only what to count from.
-func (c *counts) add(node string, a answer, flows map[flowKey]uint64) {
+func (c *counts) add(node string, a pollResult, flows map[flowKey]uint64) {
 	// A process that was there at the last answer has been up since, at least.
-	fresh := c.known && (a.status.NodeID != c.nodeID || a.status.UptimeS < a.asked.Sub(c.at).Seconds())
-	now := map[way]uint64{}
+	restarted := c.known && (a.status.NodeID != c.nodeID || a.status.UptimeS < a.started.Sub(c.at).Seconds())
+	now := map[target]uint64{}
 	for _, s := range a.spools.Spools {
 		for _, t := range s.Targets {
-			w := way{s.Name, t.Collector}
+			w := target{s.Name, t.Collector}
 			now[w] = t.Delivered
 			before := c.delivered[w]
-			if fresh || before > t.Delivered {
+			if restarted || before > t.Delivered {
 				before = 0 // the process is new, or the collector is back in the table
 			}
 			if n := t.Delivered - before; c.known && n > 0 && s.Kind == httpapi.KindOutbox {
@@ -59,7 +59,7 @@ func flowList(flows map[flowKey]uint64) []Flow {
 }
 
 // since returns the flows with the files that each had beyond an earlier list.
-func since(before, now []Flow) []Flow {
+func withFileDeltas(before, now []Flow) []Flow {
 	had := map[flowKey]uint64{}
 	for _, f := range before {
 		had[flowKey{f.Node, f.Outbox, f.Collector, f.Cluster}] = f.Total

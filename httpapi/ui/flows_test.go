@@ -8,11 +8,11 @@ import (
 )
 
 // told is an answer of one node with one counter.
-func told(at time.Time, id string, uptime time.Duration, delivered uint64) answer {
-	return answer{
-		asked:  at.Add(-time.Second), // it took its time
-		at:     at,
-		status: httpapi.Status{NodeID: id, Name: "n", UptimeS: uptime.Seconds()},
+func resultWithCounter(at time.Time, id string, uptime time.Duration, delivered uint64) pollResult {
+	return pollResult{
+		started: at.Add(-time.Second), // it took its time
+		at:      at,
+		status:  httpapi.Status{NodeID: id, Name: "n", UptimeS: uptime.Seconds()},
 		spools: httpapi.Spools{Spools: []httpapi.Spool{{
 			Name: "out", Kind: httpapi.KindOutbox,
 			Targets: []httpapi.Target{{Collector: "c", Cluster: "cl", Delivered: delivered}},
@@ -25,18 +25,18 @@ func TestCounters(t *testing.T) {
 	base := time.Now()
 	for _, c := range []struct {
 		what        string
-		first, next answer
+		first, next pollResult
 		want        uint64
 	}{
-		{"rises", told(base, "a", time.Hour, 10), told(base.Add(time.Second), "a", time.Hour+time.Second, 13), 3},
-		{"stays", told(base, "a", time.Hour, 10), told(base.Add(time.Second), "a", time.Hour+time.Second, 10), 0},
-		{"restarted, lower", told(base, "a", time.Hour, 10), told(base.Add(time.Second), "a", time.Second/2, 4), 4},
-		{"restarted, higher", told(base, "a", time.Hour, 10), told(base.Add(time.Minute), "a", 50*time.Second, 14), 14},
-		{"restarted, longer up than before", told(base, "a", time.Second, 10), told(base.Add(time.Minute), "a", 50*time.Second, 14), 14},
-		{"a collector that came back", told(base, "a", time.Hour, 10), told(base.Add(time.Second), "a", time.Hour+time.Second, 2), 2},
-		{"another node at the address", told(base, "a", time.Hour, 10), told(base.Add(time.Second), "b", time.Hour+time.Second, 12), 12},
-		{"a late answer", told(base, "a", time.Hour, 10), told(base.Add(1900*time.Millisecond), "a", time.Hour+time.Second, 11), 1},
-		{"an hour later, by another clock", told(base, "a", time.Hour, 10), told(base.Add(time.Hour+time.Second), "a", 2*time.Hour, 11), 1},
+		{"rises", resultWithCounter(base, "a", time.Hour, 10), resultWithCounter(base.Add(time.Second), "a", time.Hour+time.Second, 13), 3},
+		{"stays", resultWithCounter(base, "a", time.Hour, 10), resultWithCounter(base.Add(time.Second), "a", time.Hour+time.Second, 10), 0},
+		{"restarted, lower", resultWithCounter(base, "a", time.Hour, 10), resultWithCounter(base.Add(time.Second), "a", time.Second/2, 4), 4},
+		{"restarted, higher", resultWithCounter(base, "a", time.Hour, 10), resultWithCounter(base.Add(time.Minute), "a", 50*time.Second, 14), 14},
+		{"restarted, longer up than before", resultWithCounter(base, "a", time.Second, 10), resultWithCounter(base.Add(time.Minute), "a", 50*time.Second, 14), 14},
+		{"a collector that came back", resultWithCounter(base, "a", time.Hour, 10), resultWithCounter(base.Add(time.Second), "a", time.Hour+time.Second, 2), 2},
+		{"another node at the address", resultWithCounter(base, "a", time.Hour, 10), resultWithCounter(base.Add(time.Second), "b", time.Hour+time.Second, 12), 12},
+		{"a late answer", resultWithCounter(base, "a", time.Hour, 10), resultWithCounter(base.Add(1900*time.Millisecond), "a", time.Hour+time.Second, 11), 1},
+		{"an hour later, by another clock", resultWithCounter(base, "a", time.Hour, 10), resultWithCounter(base.Add(time.Hour+time.Second), "a", 2*time.Hour, 11), 1},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			t.Parallel()

@@ -60,8 +60,8 @@ func TestPictureOnceWaitsForEveryNode(t *testing.T) {
 	if err := json.NewDecoder(resp.Body).Decode(&p); err != nil {
 		t.Fatal(err)
 	}
-	if wrong := states("n1 up, n2 down")(p); wrong != "" {
-		t.Error(wrong)
+	if mismatch := states("n1 up, n2 down")(p); mismatch != "" {
+		t.Error(mismatch)
 	}
 }
 
@@ -86,7 +86,7 @@ func TestTooManyWatchers(t *testing.T) {
 	w := mustOpen(t, uitest.New(t, "n1"))
 	base := mustServe(t, w)
 	for range MaxWatchers {
-		if _, err := w.watch(); err != nil {
+		if _, err := w.subscribe(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -127,7 +127,7 @@ func TestValidate(t *testing.T) {
 
 // Names come from the network, and the page may forbid inline style: the script
 // makes no text into elements and sets no style.
-func TestScriptMakesNoElementsOfText(t *testing.T) {
+func TestScriptUsesNoHTMLInjectionOrInlineStyle(t *testing.T) {
 	t.Parallel()
 	raw, err := static.ReadFile("static/relay.js")
 	if err != nil {

@@ -97,12 +97,12 @@ func (s *stream) line(line string) {
 
 // want waits for a picture of which wrong says nothing, and returns it. It may be the
 // one that was wanted before: no other comes while nothing changes.
-func (s *stream) want(what string, wrong func(Picture) string) Picture {
+func (s *stream) want(what string, mismatch func(Picture) string) Picture {
 	s.t.Helper()
 	limit := time.NewTimer(time.Minute)
 	defer limit.Stop()
 	for {
-		state := wrong(s.last)
+		state := mismatch(s.last)
 		if state == "" {
 			return s.last
 		}

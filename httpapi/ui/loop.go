@@ -11,10 +11,10 @@ import (
 // watchLoop asks every node and shows what comes of it, until ctx ends. It owns
 // the board meanwhile, and waits for the goroutines it started.
 func (w *Watcher) watchLoop(ctx context.Context) {
-	run := &run{w: w, ctx: ctx, answers: make(chan answer), last: Picture{Flows: flowList(w.board.flows)}}
+	run := &run{w: w, ctx: ctx, results: make(chan pollResult), last: Picture{Flows: flowList(w.model.flows)}}
 	defer run.polls.Wait()
-	w.board.begin(time.Now())
-	for _, r := range w.board.records {
+	w.model.begin(time.Now())
+	for _, r := range w.model.records {
 		run.poll(r)
 	}
 	tick := time.NewTicker(interval)
@@ -22,71 +22,71 @@ func (w *Watcher) watchLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
-			w.board.pause(time.Now())
+			w.model.pause(time.Now())
 			return
-		case a := <-run.answers:
-			run.take(a)
+		case a := <-run.results:
+			run.apply(a)
 		case <-tick.C:
-			run.draw()
+			run.publishIfChanged()
 		}
 	}
 }
 
 // run is the time from the first viewer to the last.
 type run struct {
-	w       *Watcher
-	ctx     context.Context // of this run
-	answers chan answer     // from every pollLoop
-	polls   sync.WaitGroup
-	last    Picture // as it was shown last, without the files of each flow
-	ripe    bool    // every node was asked once, which takes answerTime at most
+	w        *Watcher
+	ctx      context.Context // of this run
+	results  chan pollResult // from every pollLoop
+	polls    sync.WaitGroup
+	last     Picture // as it was shown last, without the files of each flow
+	complete bool    // every node was asked once, which takes answerTime at most
 }
 
 // poll starts to ask a node.
 func (run *run) poll(r *record) {
 	ctx, cancel := context.WithCancel(run.ctx)
 	r.stop = cancel
-	run.polls.Go(func() { run.w.pollLoop(ctx, r.node, run.answers) })
+	run.polls.Go(func() { run.w.pollLoop(ctx, r.node, run.results) })
 }
 
 // take files one answer. That a node came or went is shown at once, numbers with
 // the next turn.
-func (run *run) take(a answer) {
-	b := run.w.board
-	r := b.of(a.from)
+func (run *run) apply(a pollResult) {
+	m := run.w.model
+	r := m.recordFor(a.from)
 	if r == nil {
 		return // not drawn any more
 	}
 	before := r.state
-	r.take(a, b.flows)
+	r.apply(a, m.flows)
 	if r.state != before {
-		run.w.log.Info("node of the picture changed", "node", r.title(), "state", r.state, "reason", r.reason)
+		run.w.log.Info("node of the picture changed", "node", r.displayName(), "state", r.state, "reason", r.reason)
 	}
-	for _, r := range b.learn() {
+	for _, r := range m.discover() {
 		run.poll(r)
 	}
-	run.ripe = run.ripe || b.asked()
+	run.complete = run.complete || m.allPolled()
 	if r.state != before {
-		run.draw()
+		run.publishIfChanged()
 	}
 }
 
 // draw shows the board, if it looks different from what was shown.
-func (run *run) draw() {
-	if !run.ripe {
+func (run *run) publishIfChanged() {
+	if !run.complete {
 		return // nodes that were not asked yet would flash by in grey
 	}
-	p := run.w.board.picture()
+	p := run.w.model.picture()
 	if reflect.DeepEqual(p, run.last) {
 		return
 	}
 	shown := p
-	shown.Flows = since(run.last.Flows, p.Flows)
+	shown.Flows = withFileDeltas(run.last.Flows, p.Flows)
 	run.last = p
 	raw, err := json.Marshal(shown)
 	if err != nil {
 		run.w.log.Error("picture could not be encoded", "err", err)
 		return
 	}
-	run.w.show(run.ctx, raw)
+	run.w.broadcast(run.ctx, raw)
 }

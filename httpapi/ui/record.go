@@ -12,28 +12,28 @@ import (
 )
 
 // missesAllowed is how many silences in a row a node is allowed.
-const missesAllowed = 1
+const timeoutsAllowed = 1
 
 // record is what is known about one node. All of it belongs to watchLoop.
 type record struct {
-	node  *httpapi.Client
-	named bool // in the configuration, so it is always drawn
-	stop  context.CancelFunc
+	node       *httpapi.Client
+	configured bool // in the configuration, so it is always drawn
+	stop       context.CancelFunc
 
-	state  State
-	since  time.Time
-	reason string // why it is not up
-	asked  bool   // in this run
-	misses int    // silences since it was heard
+	state    State
+	since    time.Time
+	reason   string // why it is not up
+	polled   bool   // in this run
+	timeouts int    // silences since it was heard
 
-	heard    bool // ever; what follows is void before
-	status   httpapi.Status
-	spools   []httpapi.Spool
-	members  *httpapi.Members
-	clusters *httpapi.Clusters
+	responded bool // ever; what follows is void before
+	status    httpapi.Status
+	spools    []httpapi.Spool
+	members   *httpapi.Members
+	clusters  *httpapi.Clusters
 
-	called string // its name by the members list, while it was not heard
-	counts counts
+	memberName string // its name by the members list, while it was not heard
+	counts     counts
 }
 
 // address is where the node's admin API is, as host:port.
@@ -46,18 +46,18 @@ func (r *record) address() string {
 }
 
 // title is what to call the node: its name, or its address.
-func (r *record) title() string {
+func (r *record) displayName() string {
 	switch {
-	case r.heard && r.status.Name != "":
+	case r.responded && r.status.Name != "":
 		return r.status.Name
-	case r.called != "":
-		return r.called
+	case r.memberName != "":
+		return r.memberName
 	}
 	return r.address()
 }
 
 // enter puts the node into a state, and notes since when if that is news.
-func (r *record) enter(s State, at time.Time, reason string) {
+func (r *record) setState(s State, at time.Time, reason string) {
 	if r.state != s {
 		r.state, r.since = s, at
 	}
@@ -66,42 +66,42 @@ func (r *record) enter(s State, at time.Time, reason string) {
 
 // take files an answer, and adds what passed meanwhile to the flows. A node that
 // refuses is down at once, one that hangs when it was silent twice.
-func (r *record) take(a answer, flows map[flowKey]uint64) {
-	r.asked = true
+func (r *record) apply(a pollResult, flows map[flowKey]uint64) {
+	r.polled = true
 	switch {
 	case a.err == nil:
-		r.misses = 0
-		r.hear(a, flows)
-	case errors.Is(a.err, errSilent):
-		if r.misses++; r.misses > missesAllowed {
-			r.enter(StateDown, a.at, "does not answer")
+		r.timeouts = 0
+		r.applyResponse(a, flows)
+	case errors.Is(a.err, errTimeout):
+		if r.timeouts++; r.timeouts > timeoutsAllowed {
+			r.setState(StateDown, a.at, "does not answer")
 		}
 	case errors.Is(a.err, httpapi.ErrNoNode):
-		r.enter(StateDown, a.at, "nobody answers there")
+		r.setState(StateDown, a.at, "nobody answers there")
 	default:
-		r.enter(StateUnknown, a.at, "what answers is no node: "+short(a.err.Error()))
+		r.setState(StateUnknown, a.at, "what answers is no node: "+truncate(a.err.Error()))
 	}
 }
 
 // hear takes over what an answering node says.
-func (r *record) hear(a answer, flows map[flowKey]uint64) {
-	r.enter(StateUp, a.at, "")
-	r.status, r.spools, r.heard = a.status, a.spools.Spools, true
+func (r *record) applyResponse(a pollResult, flows map[flowKey]uint64) {
+	r.setState(StateUp, a.at, "")
+	r.status, r.spools, r.responded = a.status, a.spools.Spools, true
 	if a.members != nil {
 		r.members = a.members
 	}
 	if a.clusters != nil {
 		r.clusters = a.clusters
 	}
-	r.counts.add(r.title(), a, flows)
+	r.counts.add(r.displayName(), a, flows)
 }
 
 // leads reports whether the node says that it leads, and can be believed: one
 // that does not answer leads nobody.
-func (r *record) leads() bool { return r.state == StateUp && r.status.Role == httpapi.RoleLeader }
+func (r *record) isLeader() bool { return r.state == StateUp && r.status.Role == httpapi.RoleLeader }
 
 // votes reports whether the node is part of a network that has a leader.
-func (r *record) votes() bool {
+func (r *record) runsRaft() bool {
 	switch r.status.Role {
 	case httpapi.RoleLeader, httpapi.RoleVoter, httpapi.RoleNonvoter, httpapi.RoleFollower:
 		return r.state == StateUp
@@ -110,10 +110,10 @@ func (r *record) votes() bool {
 }
 
 // short cuts what a stranger says to a length that can be shown.
-func short(s string) string {
-	const most = 200
-	if s = strings.ToValidUTF8(s, "?"); len(s) <= most {
+func truncate(s string) string {
+	const limit = 200
+	if s = strings.ToValidUTF8(s, "?"); len(s) <= limit {
 		return s
 	}
-	return fmt.Sprintf("%s…", strings.ToValidUTF8(s[:most], ""))
+	return fmt.Sprintf("%s…", strings.ToValidUTF8(s[:limit], ""))
 }

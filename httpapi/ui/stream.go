@@ -12,18 +12,18 @@ const (
 	// comments and has no other way to tell a quiet relay from a cut wire.
 	keepAlive = 2 * time.Second
 	// writeStall is how long a viewer may take to take one message.
-	writeStall = 5 * time.Second
+	writeTimeout = 5 * time.Second
 )
 
 // events answers GET events: pictures as they come, until the viewer goes, is too
 // slow, or the watcher closes.
 func (w *Watcher) events(rw http.ResponseWriter, r *http.Request) {
-	v, err := w.watch()
+	v, err := w.subscribe()
 	if err != nil {
 		unavailable(rw, err)
 		return
 	}
-	defer w.leave(v)
+	defer w.unsubscribe(v)
 	h := rw.Header()
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-store")
@@ -33,7 +33,7 @@ func (w *Watcher) events(rw http.ResponseWriter, r *http.Request) {
 	defer tick.Stop()
 	message := []byte(": the relay, drawn again whenever it looks different\n\n")
 	for {
-		_ = out.SetWriteDeadline(time.Now().Add(writeStall))
+		_ = out.SetWriteDeadline(time.Now().Add(writeTimeout))
 		if _, err := rw.Write(message); err != nil {
 			return
 		}
@@ -56,12 +56,12 @@ func (w *Watcher) events(rw http.ResponseWriter, r *http.Request) {
 // picture answers GET picture: the relay as it is now, asked for this once if
 // nobody else watches.
 func (w *Watcher) picture(rw http.ResponseWriter, r *http.Request) {
-	v, err := w.watch()
+	v, err := w.subscribe()
 	if err != nil {
 		unavailable(rw, err)
 		return
 	}
-	defer w.leave(v)
+	defer w.unsubscribe(v)
 	select {
 	case <-r.Context().Done():
 	case <-w.closed:

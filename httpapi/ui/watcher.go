@@ -18,7 +18,7 @@ type Watcher struct {
 	wg     sync.WaitGroup
 	closed chan struct{} // closed by Close: every stream ends
 
-	board *board // of watchLoop alone
+	model *model // of watchLoop alone
 
 	mu      sync.Mutex
 	closing bool
@@ -40,10 +40,10 @@ func Open(cfg Config) (*Watcher, error) {
 	}
 	cfg = cfg.withDefaults()
 	w := &Watcher{
-		cfg: cfg, log: cfg.Logger, closed: make(chan struct{}), viewers: map[*viewer]bool{}, board: newBoard(),
+		cfg: cfg, log: cfg.Logger, closed: make(chan struct{}), viewers: map[*viewer]bool{}, model: newModel(),
 	}
 	for _, addr := range cfg.Nodes {
-		if _, err := w.board.add(addr, true); err != nil {
+		if _, err := w.model.add(addr, true); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 		}
 	}
@@ -64,13 +64,13 @@ func (w *Watcher) Close() error {
 	}
 	w.mu.Unlock()
 	w.wg.Wait()
-	w.board.close()
+	w.model.close()
 	return nil
 }
 
 // watch begins to watch; leave ends it. The first viewer starts the questions.
 // ErrClosed, ErrCrowded.
-func (w *Watcher) watch() (*viewer, error) {
+func (w *Watcher) subscribe() (*viewer, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closing {
@@ -90,7 +90,7 @@ func (w *Watcher) watch() (*viewer, error) {
 }
 
 // leave ends what watch began. The last one out stops the questions.
-func (w *Watcher) leave(v *viewer) {
+func (w *Watcher) unsubscribe(v *viewer) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.viewers, v)
@@ -117,7 +117,7 @@ func (w *Watcher) startLocked() {
 
 // show hands a picture to every viewer, unless the run that drew it was stopped:
 // a newer one may have begun.
-func (w *Watcher) show(ctx context.Context, picture []byte) {
+func (w *Watcher) broadcast(ctx context.Context, picture []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if ctx.Err() != nil {

@@ -38,20 +38,20 @@ func TestPictureHasNodesClustersAndSpools(t *testing.T) {
 
 // While a node hangs, the others are told of as if nothing were: nobody waits for the
 // end of its time to answer, which here does not come.
-func TestAHungNodeDelaysNobody(t *testing.T) {
+func TestHungNodeDoesNotDelayOthers(t *testing.T) {
 	t.Parallel()
 	r := uitest.New(t, "n1", "n2", "n3")
 	s := follow(t, mustServe(t, mustOpenWith(t, Config{Nodes: r.Addrs(), timeout: time.Hour})))
 	s.want("nodes", states("n1 up, n2 up, n3 up"))
 
-	asked := r.Asked("n2")
+	polled := r.Requests("n2")
 	r.Hang("n2")
-	nodetest.Eventually(t, "a request to the hung node", func() (bool, string) { return r.Asked("n2") != asked, "no request" })
+	nodetest.Eventually(t, "a request to the hung node", func() (bool, string) { return r.Requests("n2") != polled, "no request" })
 	for i := range uint64(3) {
 		r.Pass("n1", "gateway", "n3", 1)
 		p := s.want("a file of another node", total("n1", "gateway", "visualize_n3", i+1))
-		if wrong := states("n1 up, n2 up, n3 up")(p); wrong != "" {
-			t.Errorf("the file was told of when the hung node had been given up: %s", wrong)
+		if mismatch := states("n1 up, n2 up, n3 up")(p); mismatch != "" {
+			t.Errorf("the file was told of when the hung node had been given up: %s", mismatch)
 		}
 	}
 }
@@ -66,8 +66,8 @@ func TestAHungNodeTurnsGrey(t *testing.T) {
 	hung := time.Now()
 	r.Hang("n2")
 	p := s.want("a grey node", states("n1 up, n2 down, n3 up"))
-	if took, most := time.Since(hung), within(2*time.Second); took > most {
-		t.Errorf("the hung node turned grey after %s, want %s at most", took, most)
+	if took, limit := time.Since(hung), within(2*time.Second); took > limit {
+		t.Errorf("the hung node turned grey after %s, want %s at most", took, limit)
 	}
 	if n := p.Nodes[1]; n.Reason != "does not answer" || len(n.Spools) != 4 || n.Since.Before(hung) {
 		t.Errorf("the hung node: %+v", n)
@@ -80,19 +80,19 @@ func TestAHungNodeTurnsGrey(t *testing.T) {
 }
 
 // One slow answer is no reason to turn grey.
-func TestOneSilenceIsForgiven(t *testing.T) {
+func TestOneTimeoutIsTolerated(t *testing.T) {
 	t.Parallel()
 	r := &record{state: StateUp}
-	r.take(answer{err: errSilent}, nil)
+	r.apply(pollResult{err: errTimeout}, nil)
 	if r.state != StateUp {
 		t.Fatalf("after one silence: %s", r.state)
 	}
-	r.take(answer{at: time.Now(), status: httpapi.Status{Name: "n"}}, nil)
-	r.take(answer{err: errSilent}, nil)
+	r.apply(pollResult{at: time.Now(), status: httpapi.Status{Name: "n"}}, nil)
+	r.apply(pollResult{err: errTimeout}, nil)
 	if r.state != StateUp {
 		t.Fatalf("after two silences with an answer between: %s", r.state)
 	}
-	r.take(answer{err: errSilent}, nil)
+	r.apply(pollResult{err: errTimeout}, nil)
 	if r.state != StateDown {
 		t.Fatalf("after two silences in a row: %s", r.state)
 	}
@@ -121,7 +121,7 @@ func TestADeadNodeTurnsGreyAtOnce(t *testing.T) {
 	s.want("all nodes", states("n1 up, n2 up, n3 up"))
 }
 
-func TestFlowsGoOnThroughRestarts(t *testing.T) {
+func TestFlowTotalsSurviveRestarts(t *testing.T) {
 	t.Parallel()
 	r := uitest.New(t, "n1", "n2", "n3")
 	r.Pass("n1", "gateway", "n2", 100) // before anybody watched
@@ -146,22 +146,22 @@ func TestFlowsGoOnThroughRestarts(t *testing.T) {
 	s.want("seven more, of a counter that rose", total("n1", "gateway", "visualize_n2", 12))
 }
 
-func TestNobodyIsAskedWhileNobodyWatches(t *testing.T) {
+func TestPollingRunsOnlyWithViewers(t *testing.T) {
 	t.Parallel()
 	r := uitest.New(t, "n1", "n2", "n3")
 	w := mustOpen(t, r)
 	base := mustServe(t, w)
-	if n := r.Asked("n1"); n != 0 {
+	if n := r.Requests("n1"); n != 0 {
 		t.Fatalf("asked %d times before anybody watched", n)
 	}
 	one, two := follow(t, base), follow(t, base)
 	one.want("nodes", states("n1 up, n2 up, n3 up"))
 	one.end()
 	two.want("nodes", states("n1 up, n2 up, n3 up"))
-	asked := r.Asked("n1")
+	polled := r.Requests("n1")
 	nodetest.Eventually(t, "polling for the remaining viewer", func() (bool, string) {
-		n := r.Asked("n1")
-		return n > asked, fmt.Sprintf("%d requests", n)
+		n := r.Requests("n1")
+		return n > polled, fmt.Sprintf("%d requests", n)
 	})
 	two.end()
 	nodetest.Eventually(t, "the end of polling", func() (bool, string) {
@@ -179,7 +179,7 @@ func TestNobodyIsAskedWhileNobodyWatches(t *testing.T) {
 }
 
 // The totals go on with the next viewer, but nothing passes because one came.
-func TestTheFirstPictureOfARunMovesNothing(t *testing.T) {
+func TestFirstPictureOfARunHasNoNewFiles(t *testing.T) {
 	t.Parallel()
 	r := uitest.New(t, "n1")
 	w := mustOpen(t, r)
@@ -208,7 +208,7 @@ func TestASlowViewerGetsTheNewestPicture(t *testing.T) {
 	slow := &viewer{pictures: make(chan []byte, 1)}
 	w.viewers[slow] = true // and not by watch, whose loop shows pictures of its own
 	for _, p := range []string{"1", "2", "3"} {
-		w.show(t.Context(), []byte(p))
+		w.broadcast(t.Context(), []byte(p))
 	}
 	if p := string(<-slow.pictures); p != "3" {
 		t.Errorf("picture %s, want the newest", p)
@@ -219,14 +219,14 @@ func TestASlowViewerGetsTheNewestPicture(t *testing.T) {
 func TestAStoppedRunShowsNothing(t *testing.T) {
 	t.Parallel()
 	w := mustOpen(t, uitest.New(t, "n1"))
-	v, err := w.watch()
+	v, err := w.subscribe()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer w.leave(v)
+	defer w.unsubscribe(v)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	w.show(ctx, []byte("old"))
+	w.broadcast(ctx, []byte("old"))
 	if p := string(<-v.pictures); p == "old" {
 		t.Error("a stopped run was heard")
 	}
@@ -248,7 +248,7 @@ func TestClose(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Error("the stream goes on after Close")
 	}
-	if _, err := w.watch(); !errors.Is(err, ErrClosed) {
+	if _, err := w.subscribe(); !errors.Is(err, ErrClosed) {
 		t.Errorf("watch after Close: %v", err)
 	}
 }

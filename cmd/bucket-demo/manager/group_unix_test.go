@@ -36,14 +36,14 @@ func childPID(t *testing.T, m *Manager) int {
 	return pid
 }
 
-func TestStopAsksFirst(t *testing.T) {
+func TestStopSendsSIGTERMFirst(t *testing.T) {
 	m := mustOpen(t, Config{Specs: []Spec{spec("a", "sleep")}})
 	if p := mustChange(t, m, Stop, "a"); p.Exit != "terminated" {
 		t.Errorf("%+v: want it to end by SIGTERM", p)
 	}
 }
 
-func TestStopKillsTheStubborn(t *testing.T) {
+func TestStopKillsAfterTheTimeout(t *testing.T) {
 	m := mustOpen(t, Config{Specs: []Spec{spec("a", "stubborn")}, StopTimeout: 50 * time.Millisecond})
 	eventuallyPrints(t, m, "a", "ready")
 	pid, begin := m.List()[0].PID, time.Now()

@@ -17,9 +17,9 @@ import (
 // Errors of a Client.
 var (
 	// ErrNobody is returned when nobody answers at the address.
-	ErrNobody = errors.New("nobody answers")
+	ErrUnreachable = errors.New("nobody answers")
 	// ErrForeign is returned when somebody else answers there.
-	ErrForeign = errors.New("this is not the answer of a process manager")
+	ErrNotManager = errors.New("this is not the answer of a process manager")
 )
 
 // processList is the form of a list of processes on the wire.
@@ -32,8 +32,8 @@ type processList struct {
 // have the last words of the processes.
 func (m *Manager) Handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /processes", answer(func(string) (any, error) { return processList{m.List()}, nil }))
-	mux.HandleFunc("GET /processes/{name}", answer(func(name string) (any, error) {
+	mux.HandleFunc("GET /processes", jsonHandler(func(string) (any, error) { return processList{m.List()}, nil }))
+	mux.HandleFunc("GET /processes/{name}", jsonHandler(func(name string) (any, error) {
 		p, err := m.find(name)
 		if err != nil {
 			return nil, err
@@ -41,7 +41,7 @@ func (m *Manager) Handler() http.Handler {
 		return p.snapshot(), nil
 	}))
 	for _, change := range []string{Start, Stop, Restart, Kill} {
-		mux.HandleFunc("POST /processes/{name}/"+change, answer(func(name string) (any, error) {
+		mux.HandleFunc("POST /processes/{name}/"+change, jsonHandler(func(name string) (any, error) {
 			list, err := m.Change(change, name)
 			return processList{list}, err
 		}))
@@ -53,7 +53,7 @@ func (m *Manager) Handler() http.Handler {
 }
 
 // answer serves the document that f returns for the name in the path.
-func answer(f func(name string) (any, error)) http.HandlerFunc {
+func jsonHandler(f func(name string) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		document, err := f(r.PathValue("name"))
 		if err != nil {
@@ -139,7 +139,7 @@ func (c *Client) processes(ctx context.Context, method, path string) ([]Process,
 	defer func() { _ = body.Close() }()
 	var list processList
 	if err := json.NewDecoder(body).Decode(&list); err != nil {
-		return nil, fmt.Errorf("%s%s: %w: %w", c.base, path, ErrForeign, err)
+		return nil, fmt.Errorf("%s%s: %w: %w", c.base, path, ErrNotManager, err)
 	}
 	return list.Processes, nil
 }
@@ -152,7 +152,7 @@ func (c *Client) do(ctx context.Context, method, path string) (io.ReadCloser, er
 	}
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil && ctx.Err() == nil {
-		return nil, fmt.Errorf("%w: %w", ErrNobody, err)
+		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
 	if err != nil {
 		return nil, err
@@ -163,7 +163,7 @@ func (c *Client) do(ctx context.Context, method, path string) (io.ReadCloser, er
 	defer func() { _ = resp.Body.Close() }()
 	var p httpapi.Problem
 	if err := json.NewDecoder(resp.Body).Decode(&p); err != nil || p.Code == "" {
-		return nil, fmt.Errorf("%s%s: %w: status %s", c.base, path, ErrForeign, resp.Status)
+		return nil, fmt.Errorf("%s%s: %w: status %s", c.base, path, ErrNotManager, resp.Status)
 	}
 	return nil, &p
 }

@@ -30,7 +30,7 @@ func mustServe(t *testing.T, h http.Handler) (c *Client, end context.CancelFunc)
 	return c, end
 }
 
-func TestClientSeesAndChanges(t *testing.T) {
+func TestClientListsAndChangesProcesses(t *testing.T) {
 	m := mustOpen(t, Config{Specs: []Spec{spec("a", "sleep"), spec("b", "sleep")}, RestartDelay: time.Hour})
 	c, _ := mustServe(t, m.Handler())
 	list, err := c.List(t.Context())
@@ -57,7 +57,7 @@ func TestClientSeesAndChanges(t *testing.T) {
 	}
 }
 
-func TestClientTellsWhatIsWrong(t *testing.T) {
+func TestClientErrors(t *testing.T) {
 	m := mustOpen(t, Config{Specs: []Spec{spec("a", "sleep")}})
 	c, _ := mustServe(t, m.Handler())
 	_, err := c.Change(t.Context(), Stop, "z/z")
@@ -74,15 +74,15 @@ func TestClientTellsWhatIsWrong(t *testing.T) {
 	page, _ := mustServe(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "<html>") }))
 	noPage, _ := mustServe(t, http.NotFoundHandler())
 	for _, c := range []*Client{page, noPage} {
-		if _, err := c.List(t.Context()); !errors.Is(err, ErrForeign) {
+		if _, err := c.List(t.Context()); !errors.Is(err, ErrNotManager) {
 			t.Errorf("somebody else: %v, want ErrForeign", err)
 		}
 	}
 	server := httptest.NewServer(nil)
 	server.Close() // nobody answers at its address now
-	nobody, err := NewClient(server.URL)
+	unreachable, err := NewClient(server.URL)
 	mustDo(t, err)
-	if _, err := nobody.List(t.Context()); !errors.Is(err, ErrNobody) {
+	if _, err := unreachable.List(t.Context()); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("nobody: %v, want ErrNobody", err)
 	}
 	for _, addr := range []string{"https://127.0.0.1:1", "http://", "http://127.0.0.1:1/path", "http://a b"} {
@@ -108,7 +108,7 @@ func TestStreamsAreKeptApart(t *testing.T) {
 	}
 }
 
-func TestFollowGoesOnToTheEnd(t *testing.T) {
+func TestFollowStreamsUntilClose(t *testing.T) {
 	m := mustOpen(t, Config{Specs: []Spec{spec("a", "say", "one\nno end")}}) // in one write
 	c, end := mustServe(t, m.Handler())
 	log, err := c.Log(t.Context(), "a", "log", true)
@@ -133,7 +133,7 @@ func TestFollowGoesOnToTheEnd(t *testing.T) {
 	mustDo(t, errors.Join(lines.Err(), log.Close()))
 }
 
-func TestFormOnTheWire(t *testing.T) {
+func TestWireFormat(t *testing.T) {
 	m := mustOpen(t, Config{Specs: []Spec{spec("a", "sleep")}})
 	for request, want := range map[string]struct {
 		status int

@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	bothStreams  = "log"     // beside "stdout" and "stderr", as in the paths of the API
-	maxLogBytes  = 256 << 10 // of the last lines of a process
-	maxLineBytes = 16 << 10  // a longer line becomes several
-	maxWaiting   = 10_000    // lines for a slow Output
+	bothStreams    = "log"     // beside "stdout" and "stderr", as in the paths of the API
+	maxLogBytes    = 256 << 10 // of the last lines of a process
+	maxLineBytes   = 16 << 10  // a longer line becomes several
+	maxQueuedLines = 10_000    // lines for a slow Output
 )
 
 // colors are of the names in the merged log, as parameters of an ANSI sequence.
@@ -111,7 +111,7 @@ type merged struct {
 }
 
 func newMerged(out io.Writer) *merged {
-	m := &merged{lines: make(chan string, maxWaiting), done: make(chan struct{})}
+	m := &merged{lines: make(chan string, maxQueuedLines), done: make(chan struct{})}
 	go func() { // close waits for it
 		defer close(m.done)
 		for line := range m.lines {
@@ -137,6 +137,6 @@ func (m *merged) close() {
 	close(m.lines)
 	select {
 	case <-m.done:
-	case <-time.After(flushTime):
+	case <-time.After(flushTimeout):
 	}
 }

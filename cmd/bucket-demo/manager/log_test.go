@@ -8,7 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-func TestLogGoesOnOverRuns(t *testing.T) {
+func TestLogSpansRestarts(t *testing.T) {
 	m := mustOpen(t, Config{Specs: []Spec{spec("a", "say", "one\nno end")}})
 	eventuallyPrints(t, m, "a", "one\n")
 	mustChange(t, m, Restart, "a")
@@ -26,7 +26,7 @@ func TestLogOfAFloodIsBounded(t *testing.T) {
 	}
 }
 
-func TestLineWithoutEndIsBounded(t *testing.T) {
+func TestUnterminatedLineIsBounded(t *testing.T) {
 	m := mustOpen(t, Config{Specs: []Spec{spec("a", "say", strings.Repeat("x", 3*maxLineBytes))}})
 	eventuallyPrints(t, m, "a", "x\n") // it is still running
 }
@@ -67,7 +67,7 @@ func TestMergedLogHasColors(t *testing.T) {
 
 // A terminal that is held, or a pipe that nobody reads, stops no process, and not
 // the end of the manager either.
-func TestBlockedOutputHoldsNobodyUp(t *testing.T) {
+func TestBlockedOutputDoesNotBlockProcesses(t *testing.T) {
 	reader, blocked := io.Pipe()
 	m := mustOpen(t, Config{Specs: []Spec{spec("a", "flood")}, Output: blocked})
 	eventuallyPrints(t, m, "a", "ready")

@@ -22,14 +22,14 @@ const roleVar = "MANAGER_TEST_ROLE"
 
 func TestMain(m *testing.M) {
 	if role := os.Getenv(roleVar); role != "" {
-		play(role, os.Args[1:])
+		runRole(role, os.Args[1:])
 		return
 	}
 	goleak.VerifyTestMain(m)
 }
 
 // play is what the children do. Whatever blocks has said "ready" first, but for "mute".
-func play(role string, args []string) {
+func runRole(role string, args []string) {
 	switch role {
 	case "sleep":
 	case "stubborn":
@@ -125,10 +125,10 @@ func mustChange(t *testing.T, m *Manager, change, name string) Process {
 }
 
 // eventuallyIs waits until the first process is as described.
-func eventuallyIs(t *testing.T, m *Manager, like func(Process) bool) Process {
+func eventuallyIs(t *testing.T, m *Manager, match func(Process) bool) Process {
 	t.Helper()
 	var p Process
-	nodetest.Eventually(t, "process state", func() (bool, string) { p = m.List()[0]; return like(p), fmt.Sprintf("%+v", p) })
+	nodetest.Eventually(t, "process state", func() (bool, string) { p = m.List()[0]; return match(p), fmt.Sprintf("%+v", p) })
 	return p
 }
 

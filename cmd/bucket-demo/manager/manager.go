@@ -24,7 +24,7 @@ const (
 )
 
 // flushTime is how long Output has at the end for the lines that still wait.
-const flushTime = 2 * time.Second
+const flushTimeout = 2 * time.Second
 
 // Spec says how one process is run.
 type Spec struct {
@@ -86,19 +86,19 @@ func Open(cfg Config) (*Manager, error) {
 //
 // Errors: httpapi.ErrNotFound for an unknown name, httpapi.ErrUnavailable after Close.
 func (m *Manager) Change(change, name string) ([]Process, error) {
-	some := m.processes
+	selected := m.processes
 	if name != All {
 		p, err := m.find(name)
 		if err != nil {
 			return nil, err
 		}
-		some = []*process{p}
+		selected = []*process{p}
 	}
 	if change == Kill {
-		for _, p := range some {
+		for _, p := range selected {
 			p.kill()
 		}
-		return snapshots(some), nil
+		return snapshots(selected), nil
 	}
 	m.changing.Lock()
 	defer m.changing.Unlock()
@@ -106,16 +106,16 @@ func (m *Manager) Change(change, name string) ([]Process, error) {
 		return nil, httpapi.ErrUnavailable
 	}
 	if change != Start {
-		for _, p := range slices.Backward(some) {
+		for _, p := range slices.Backward(selected) {
 			p.stop()
 		}
 	}
 	if change != Stop {
-		for _, p := range some {
+		for _, p := range selected {
 			p.start()
 		}
 	}
-	return snapshots(some), nil
+	return snapshots(selected), nil
 }
 
 // List returns all processes, in the order of Config.Specs. After Close too.
@@ -167,9 +167,9 @@ func (m *Manager) find(name string) (*process, error) {
 	return nil, fmt.Errorf("process %q: %w; there are %s", name, httpapi.ErrNotFound, strings.Join(names, ", "))
 }
 
-func snapshots(some []*process) []Process {
-	list := make([]Process, len(some))
-	for i, p := range some {
+func snapshots(selected []*process) []Process {
+	list := make([]Process, len(selected))
+	for i, p := range selected {
 		list[i] = p.snapshot()
 	}
 	return list

@@ -36,7 +36,7 @@ func TestOpenStartsNothingWhenAProgramIsMissing(t *testing.T) {
 	} // goleak sees what is left of the first
 }
 
-func TestCrashIsStartedAgain(t *testing.T) {
+func TestCrashedProcessRestarts(t *testing.T) {
 	m := mustOpen(t, Config{Specs: []Spec{spec("c", "crash"), spec("calm", "sleep")}})
 	p := eventuallyIs(t, m, func(p Process) bool { return p.Restarts >= 3 })
 	if p.Exit != "exit status 3" {
@@ -61,7 +61,7 @@ func TestCrashWaitsForItsDelay(t *testing.T) {
 	}
 }
 
-func TestFailedStartIsTriedAgain(t *testing.T) {
+func TestFailedStartIsRetried(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "program")
 	mustDo(t, os.Symlink(os.Args[0], program))
 	s := spec("a", "sleep")
@@ -130,7 +130,7 @@ func TestKillIsACrash(t *testing.T) {
 	}
 }
 
-func TestClosedRefuses(t *testing.T) {
+func TestChangeFailsAfterClose(t *testing.T) {
 	m := mustOpen(t, Config{Specs: []Spec{spec("a", "sleep")}})
 	var all sync.WaitGroup
 	for range 3 {

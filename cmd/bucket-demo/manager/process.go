@@ -48,7 +48,7 @@ type process struct {
 
 	mu      sync.Mutex
 	changed *sync.Cond // of view
-	view    Process
+	status  Process
 }
 
 func newProcess(spec Spec, cfg Config, log *processLog) *process {
@@ -56,7 +56,7 @@ func newProcess(spec Spec, cfg Config, log *processLog) *process {
 		spec: spec, log: log, cancel: func() {},
 		stopTimeout:  cmp.Or(cfg.StopTimeout, 5*time.Second),
 		restartDelay: cmp.Or(cfg.RestartDelay, 3*time.Second),
-		view:         Process{Name: spec.Name, State: Stopped},
+		status:       Process{Name: spec.Name, State: Stopped},
 	}
 	p.changed = sync.NewCond(&p.mu)
 	return p
@@ -71,14 +71,14 @@ func (p *process) start() {
 	p.stop() // it may wait for its next start
 	ctx, cancel := context.WithCancel(context.Background())
 	p.cancel = cancel
-	go p.keepLoop(ctx) // stop waits for it
-	p.await(func() bool { return p.view.State != Stopped })
+	go p.superviseLoop(ctx) // stop waits for it
+	p.await(func() bool { return p.status.State != Stopped })
 }
 
 // stop asks the process to end and waits until it has.
 func (p *process) stop() {
 	p.cancel()
-	p.await(func() bool { return p.view.State == Stopped })
+	p.await(func() bool { return p.status.State == Stopped })
 }
 
 // kill ends the process and its group at once, and waits until it is gone.
@@ -88,38 +88,38 @@ func (p *process) kill() {
 		return
 	}
 	killGroup(pid)
-	p.await(func() bool { return p.view.PID != pid })
+	p.await(func() bool { return p.status.PID != pid })
 }
 
 // snapshot returns how the process is now.
 func (p *process) snapshot() Process {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.view
+	return p.status
 }
 
 // await waits until something is true of the view.
-func (p *process) await(what func() bool) {
+func (p *process) await(condition func() bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for !what() {
+	for !condition() {
 		p.changed.Wait()
 	}
 }
 
 // become changes the view, and notes since when it has its state.
-func (p *process) become(change func(*Process)) {
+func (p *process) update(change func(*Process)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	before := p.view.State
-	if change(&p.view); p.view.State != before {
-		p.view.Since = time.Now().UTC()
+	before := p.status.State
+	if change(&p.status); p.status.State != before {
+		p.status.Since = time.Now().UTC()
 	}
 	p.changed.Broadcast()
 }
 
 // keepLoop runs the process, and runs it again when it has ended, until ctx ends.
-func (p *process) keepLoop(ctx context.Context) {
+func (p *process) superviseLoop(ctx context.Context) {
 	// On Linux the process is killed when the thread ends that started it, and Go ends
 	// threads as it likes (golang/go#27505): this one is kept until the process is gone.
 	runtime.LockOSThread()
@@ -127,13 +127,13 @@ func (p *process) keepLoop(ctx context.Context) {
 	for restarts := p.snapshot().Restarts; ; {
 		exit := p.run(ctx, restarts)
 		if ctx.Err() != nil { // skip Waiting, which would look like a crash
-			p.become(func(v *Process) { v.State, v.PID, v.Exit = Stopped, 0, exit })
+			p.update(func(v *Process) { v.State, v.PID, v.Exit = Stopped, 0, exit })
 			return
 		}
-		p.become(func(v *Process) { v.State, v.PID, v.Exit, v.Restarts = Waiting, 0, exit, restarts })
+		p.update(func(v *Process) { v.State, v.PID, v.Exit, v.Restarts = Waiting, 0, exit, restarts })
 		select {
 		case <-ctx.Done():
-			p.become(func(v *Process) { v.State = Stopped })
+			p.update(func(v *Process) { v.State = Stopped })
 			return
 		case <-time.After(p.restartDelay):
 			restarts++
@@ -155,7 +155,7 @@ func (p *process) run(ctx context.Context, restarts int) string {
 	cmd.SysProcAttr = ownGroup()
 	cmd.WaitDelay = p.stopTimeout // also for what left the group and holds the output
 	cmd.Cancel = func() error {
-		p.become(func(v *Process) { v.State = Stopping })
+		p.update(func(v *Process) { v.State = Stopping })
 		if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
 			return cmd.Process.Kill() // Windows has no signal to ask with
 		}
@@ -164,7 +164,7 @@ func (p *process) run(ctx context.Context, restarts int) string {
 	if err := cmd.Start(); err != nil {
 		return err.Error()
 	}
-	p.become(func(v *Process) { v.State, v.PID, v.Restarts = Running, cmd.Process.Pid, restarts })
+	p.update(func(v *Process) { v.State, v.PID, v.Restarts = Running, cmd.Process.Pid, restarts })
 	err := cmd.Wait()
 	// What is left of the group may hold the ports. The pid is free if nothing is,
 	// but systems give pids out in turn: it is nobody else's so soon.

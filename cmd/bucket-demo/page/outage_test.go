@@ -12,29 +12,29 @@ import (
 
 // A stream that is cut and then refused comes back by itself, though a browser
 // never asks again after a refusal; and so does one that is open and dead.
-func TestPageComesBackAfterAnOutage(t *testing.T) {
-	b, s := pagetest.Open(t), newScene(t, "n1", "n2", "n3")
+func TestPageReconnectsAfterAnOutage(t *testing.T) {
+	b, s := pagetest.Open(t), newFixture(t, "n1", "n2", "n3")
 	b.Visit(s.addr, 1280, 800)
 	b.Want("the nodes", allUp)
-	reports, pictures := s.asked("/events"), s.asked("/relay/events")
-	s.refuse(true)
+	reports, pictures := s.requests("/events"), s.requests("/relay/events")
+	s.reject(true)
 	b.Want("the banner", `/No data for \d+ s. The connection to the demo is cut/.test(document.querySelector('#banner').textContent)`)
 	b.Want("an old picture", `/No picture of the relay for \d+ s/.test(document.querySelector('.rp-status').textContent)`)
 	b.Shot("light-cut")
 	pagetest.WaitFor(t, 11*time.Second, func() string {
-		if n, m := s.asked("/events")-reports, s.asked("/relay/events")-pictures; n < 3 || m < 3 {
+		if n, m := s.requests("/events")-reports, s.requests("/relay/events")-pictures; n < 3 || m < 3 {
 			return fmt.Sprintf("the page asked %d and %d times for streams that are refused, want 3 or more", n, m)
 		}
 		return ""
 	})
-	s.refuse(false)
+	s.reject(false)
 	b.Want("no banner", `document.querySelector('#banner').hidden`)
 	b.Want("the picture", `/3 of 3 nodes up/.test(document.querySelector('.rp-status').textContent)`)
 
-	reports, pictures = s.asked("/events"), s.asked("/relay/events")
+	reports, pictures = s.requests("/events"), s.requests("/relay/events")
 	again := func(what string) func() string {
 		return func() string {
-			if s.asked("/events") <= reports || s.asked("/relay/events") <= pictures {
+			if s.requests("/events") <= reports || s.requests("/relay/events") <= pictures {
 				return what
 			}
 			return ""
@@ -43,7 +43,7 @@ func TestPageComesBackAfterAnOutage(t *testing.T) {
 	s.mute()
 	pagetest.WaitFor(t, 20*time.Second, again("the browser did not come back after a cut"))
 	b.Want("the banner of the other kind", `/No data for \d+ s. The connection stands/.test(document.querySelector('#banner').textContent)`)
-	reports, pictures = s.asked("/events"), s.asked("/relay/events")
+	reports, pictures = s.requests("/events"), s.requests("/relay/events")
 	// A minute passes for the page, in which it heard nothing.
 	b.Run(pagetest.Eval(`{ const now = Date.now; Date.now = () => now() + 60000; }`))
 	pagetest.WaitFor(t, 10*time.Second, again("a stream that was silent for a minute was not opened anew"))
@@ -51,30 +51,30 @@ func TestPageComesBackAfterAnOutage(t *testing.T) {
 
 // A page in the background holds no connection: a browser has six for a server.
 func TestHiddenPageHoldsNoStream(t *testing.T) {
-	b, s := pagetest.Open(t), newScene(t, "n1", "n2", "n3")
+	b, s := pagetest.Open(t), newFixture(t, "n1", "n2", "n3")
 	b.Visit(s.addr, 1280, 800)
 	b.Want("the nodes", allUp)
 	hide := `Object.defineProperty(document, 'hidden', { value: %v, configurable: true });
 		document.dispatchEvent(new Event('visibilitychange'));`
 	b.Run(pagetest.Eval(fmt.Sprintf(hide, true)))
 	pagetest.WaitFor(t, 10*time.Second, func() string {
-		if n := s.watching(); n != 0 {
+		if n := s.viewerCount(); n != 0 {
 			return fmt.Sprintf("%d streams of a hidden page", n)
 		}
 		return ""
 	})
-	asked := s.relay.Asked("n1")
+	requests := s.relay.Requests("n1")
 	pagetest.WaitFor(t, 10*time.Second, func() string {
-		before := asked
-		asked = s.relay.Asked("n1")
-		if <-time.After(600 * time.Millisecond); s.relay.Asked("n1") != before {
+		before := requests
+		requests = s.relay.Requests("n1")
+		if <-time.After(600 * time.Millisecond); s.relay.Requests("n1") != before {
 			return "the nodes are still asked"
 		}
 		return ""
 	})
 	b.Run(pagetest.Eval(fmt.Sprintf(hide, false)))
 	pagetest.WaitFor(t, 10*time.Second, func() string {
-		if s.watching() != 1 || s.relay.Asked("n1") == asked {
+		if s.viewerCount() != 1 || s.relay.Requests("n1") == requests {
 			return "no stream of a page that is seen again"
 		}
 		return ""
@@ -86,7 +86,7 @@ func TestHiddenPageHoldsNoStream(t *testing.T) {
 // Names are text, whatever they look like.
 func TestHostileNamesAreText(t *testing.T) {
 	name := `<img src=x onerror="console.error('ran')"><b>n1</b>`
-	b, s := pagetest.Open(t), newScene(t, name, `"];--`, "n3")
+	b, s := pagetest.Open(t), newFixture(t, name, `"];--`, "n3")
 	b.Visit(s.addr, 1280, 800)
 	b.Want("the nodes", allUp)
 	b.Want("the name as text", `[...document.querySelectorAll('.rp-words li')].some((li) => li.textContent.includes('<b>n1</b>'))`)
@@ -96,7 +96,7 @@ func TestHostileNamesAreText(t *testing.T) {
 }
 
 // The chart draws what the stream says, and the page lives without the picture.
-func TestReportsBecomeALine(t *testing.T) {
+func TestPageDrawsReportsAsALine(t *testing.T) {
 	b := pagetest.Open(t)
 	report := func(second, seq int) string {
 		return fmt.Sprintf(`{"host":"h","seq":%d,"time":%q,"load":[%d,1,1]}`, seq, time.Unix(int64(1e9+second), 0).UTC().Format(time.RFC3339), seq)

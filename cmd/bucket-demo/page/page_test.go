@@ -13,7 +13,7 @@ const allUp = `document.querySelectorAll('[data-node][data-state="up"]').length 
 
 // The page as a visitor sees it, while nodes die and data stops.
 func TestPageInABrowser(t *testing.T) {
-	b, s := pagetest.Open(t), newScene(t, "n1", "n2", "n3")
+	b, s := pagetest.Open(t), newFixture(t, "n1", "n2", "n3")
 	b.Scheme("light", "no-preference")
 	b.Visit(s.addr, 1280, 800)
 
@@ -64,7 +64,7 @@ func TestPageInABrowser(t *testing.T) {
 // A phone has everything below each other and nothing beside the screen, and one
 // who wants no motion sees which way files took all the same.
 func TestPageOnAPhone(t *testing.T) {
-	b, s := pagetest.Open(t), newScene(t, "n1", "n2", "n3")
+	b, s := pagetest.Open(t), newFixture(t, "n1", "n2", "n3")
 	b.Scheme("light", "reduce")
 	b.Visit(s.addr, 360, 800)
 	b.Want("the nodes", allUp)

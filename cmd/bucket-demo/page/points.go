@@ -17,8 +17,8 @@ const (
 	// maxAhead is how far a report may be ahead of the clock here.
 	maxAhead = time.Minute
 
-	keepAlive  = 10 * time.Second // pause after which a viewer is told the same again
-	writeStall = 5 * time.Second  // how long a viewer may take to take it
+	keepAlive    = 10 * time.Second // pause after which a viewer is told the same again
+	writeTimeout = 5 * time.Second  // how long a viewer may take to take it
 )
 
 // Points keeps the last [Kept] reports, and tells those who watch whenever there is a new one. The
@@ -98,7 +98,7 @@ func (p *Points) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	out := http.NewResponseController(w)
 	for {
 		message, changed := p.message()
-		_ = out.SetWriteDeadline(time.Now().Add(writeStall))
+		_ = out.SetWriteDeadline(time.Now().Add(writeTimeout))
 		if _, err := w.Write(message); err != nil {
 			return
 		}

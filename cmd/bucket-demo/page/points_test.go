@@ -24,7 +24,7 @@ func at(second int, host string, seq uint64) Report {
 	return Report{Host: host, Seq: seq, Time: time.Unix(int64(second), 0).UTC(), Load: [3]float64{float64(second)}}
 }
 
-func TestReportOnTheWire(t *testing.T) {
+func TestReportWireFormat(t *testing.T) {
 	t.Parallel()
 	r := Report{"h", 123, time.Date(2026, 11, 26, 6, 45, 1, 123e6, time.UTC), [3]float64{0.1, 0.2, 0.3}}
 	raw, err := json.Marshal(r)
@@ -37,7 +37,7 @@ func TestReportOnTheWire(t *testing.T) {
 	}
 }
 
-func TestPointsAreSortedAndOnce(t *testing.T) {
+func TestPointsAreSortedAndUnique(t *testing.T) {
 	t.Parallel()
 	p := NewPoints()
 	for _, c := range []struct {
@@ -75,7 +75,7 @@ func TestPointsKeepTheNewest(t *testing.T) {
 
 // A clock that was ahead and is set back leaves nothing that would keep later
 // reports out.
-func TestPointsOutliveAClockSetBack(t *testing.T) {
+func TestPointsRecoverFromAClockSetBack(t *testing.T) {
 	t.Parallel()
 	p := NewPoints()
 	now := time.Unix(10_000, 0)
@@ -92,7 +92,7 @@ func TestPointsOutliveAClockSetBack(t *testing.T) {
 	}
 }
 
-func TestReportsThatAreNone(t *testing.T) {
+func TestReportValidate(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(10_000, 0)
 	for _, c := range []struct {
@@ -133,7 +133,7 @@ func readEvent(t *testing.T, in *bufio.Reader) (event, data string) {
 	}
 }
 
-func TestStreamBeginsWithWhatIsThere(t *testing.T) {
+func TestStreamStartsWithStoredReports(t *testing.T) {
 	t.Parallel()
 	p := NewPoints()
 	srv := httptest.NewServer(p)
@@ -169,17 +169,17 @@ func TestStreamBeginsWithWhatIsThere(t *testing.T) {
 
 // wire is the answer of a stream that a test reads. It takes nothing while it
 // is stuck.
-type wire struct {
+type streamRecorder struct {
 	header http.Header
 	mu     sync.Mutex
 	got    bytes.Buffer
 	stuck  chan struct{}
 }
 
-func (w *wire) Header() http.Header { return w.header }
-func (w *wire) WriteHeader(int)     {}
-func (w *wire) Flush()              {}
-func (w *wire) Write(b []byte) (int, error) {
+func (w *streamRecorder) Header() http.Header { return w.header }
+func (w *streamRecorder) WriteHeader(int)     {}
+func (w *streamRecorder) Flush()              {}
+func (w *streamRecorder) Write(b []byte) (int, error) {
 	if w.stuck != nil {
 		<-w.stuck
 	}
@@ -189,13 +189,13 @@ func (w *wire) Write(b []byte) (int, error) {
 }
 
 // A viewer that takes nothing holds up nobody, and has all that it missed with the next word.
-func TestSlowViewerHoldsUpNobody(t *testing.T) {
+func TestSlowViewerDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		p := NewPoints()
-		slow := &wire{header: http.Header{}, stuck: make(chan struct{})}
-		fast := &wire{header: http.Header{}}
-		for _, w := range []*wire{slow, fast} {
+		slow := &streamRecorder{header: http.Header{}, stuck: make(chan struct{})}
+		fast := &streamRecorder{header: http.Header{}}
+		for _, w := range []*streamRecorder{slow, fast} {
 			go p.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/events", nil))
 		}
 		synctest.Wait()
@@ -218,7 +218,7 @@ func TestStreamIsKeptAliveAndEnds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		p := NewPoints()
-		w := &wire{header: http.Header{}}
+		w := &streamRecorder{header: http.Header{}}
 		ctx, cancel := context.WithCancel(t.Context())
 		go p.ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "/events", nil))
 		<-time.After(25 * time.Second)
@@ -234,7 +234,7 @@ func TestStreamIsKeptAliveAndEnds(t *testing.T) {
 	})
 }
 
-func TestStreamRefusesOneTooMany(t *testing.T) {
+func TestStreamLimitsViewers(t *testing.T) {
 	t.Parallel()
 	p := NewPoints()
 	for range maxViewers {
@@ -248,7 +248,7 @@ func TestStreamRefusesOneTooMany(t *testing.T) {
 }
 
 // A server with time limits for requests does not cut the stream by them.
-func TestStreamOutlivesTheServersLimits(t *testing.T) {
+func TestStreamIgnoresServerTimeouts(t *testing.T) {
 	t.Parallel()
 	p := NewPoints()
 	srv := httptest.NewUnstartedServer(p)

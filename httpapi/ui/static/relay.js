@@ -4,8 +4,8 @@
 // the page may forbid inline script and style.
 
 const SVG = 'http://www.w3.org/2000/svg';
-const SILENCE = 6000; // ms without a word after which the picture is called old
-const GIVE_UP = 12000; // ms after which a stream that says nothing is opened anew
+const STALE_AFTER = 6000; // ms without a word after which the picture is called old
+const RECONNECT_AFTER = 12000; // ms after which a stream that says nothing is opened anew
 const TRAVEL = 1000; // ms that a dot needs for its way
 const SPREAD = 600; // ms within which the dots of one picture set out
 const MAX_DOTS = 8; // on one way for one picture; the dots of more files are larger
@@ -37,7 +37,7 @@ function styleSheet() {
 // connections for one server, and pages in the background would hold them all.
 class Stream {
   constructor(url, picture, silence) {
-    Object.assign(this, { url, picture, silence, heard: Date.now(), opened: 0, pause: 1000 });
+    Object.assign(this, { url, picture, silence, lastEvent: Date.now(), opened: 0, pause: 1000 });
     this.watch = setInterval(() => this.check(), 500);
     this.followVisibility = () => (document.hidden ? this.disconnect() : this.open());
     document.addEventListener('visibilitychange', this.followVisibility);
@@ -47,10 +47,10 @@ class Stream {
   open() {
     this.disconnect();
     this.opened = Date.now();
-    this.heard = Math.max(this.heard, this.opened - SILENCE / 2);
+    this.lastEvent = Math.max(this.lastEvent, this.opened - STALE_AFTER / 2);
     this.source = new EventSource(this.url);
     const alive = () => {
-      this.heard = Date.now();
+      this.lastEvent = Date.now();
       this.pause = 1000;
       this.silence(0);
     };
@@ -63,20 +63,20 @@ class Stream {
       // After an HTTP error it is closed for good, and nobody would try again.
       if (this.source?.readyState !== EventSource.CLOSED) return;
       this.disconnect();
-      this.again = setTimeout(() => this.open(), this.pause);
+      this.retryTimer = setTimeout(() => this.open(), this.pause);
       this.pause = Math.min(this.pause * 2, 8000);
     };
   }
 
   check() {
     if (document.hidden) return;
-    const silent = Date.now() - this.heard;
-    if (silent > SILENCE) this.silence(silent);
-    if (this.source && silent > GIVE_UP && Date.now() - this.opened > GIVE_UP) this.open();
+    const silent = Date.now() - this.lastEvent;
+    if (silent > STALE_AFTER) this.silence(silent);
+    if (this.source && silent > RECONNECT_AFTER && Date.now() - this.opened > RECONNECT_AFTER) this.open();
   }
 
   disconnect() {
-    clearTimeout(this.again);
+    clearTimeout(this.retryTimer);
     this.source?.close();
     this.source = null;
   }
@@ -94,16 +94,16 @@ class View {
     this.root = html('div', 'relay-picture');
     this.status = html('p', 'rp-status');
     this.status.setAttribute('role', 'status');
-    this.said = [document.createTextNode(''), html('span', ''), document.createTextNode('')];
-    this.said[1].setAttribute('aria-hidden', 'true'); // seconds, which nobody wants to hear count
-    this.status.append(...this.said);
+    this.statusParts = [document.createTextNode(''), html('span', ''), document.createTextNode('')];
+    this.statusParts[1].setAttribute('aria-hidden', 'true'); // seconds, which nobody wants to hear count
+    this.status.append(...this.statusParts);
     this.svg = svg('svg', { role: 'img', class: 'rp-drawing' });
     this.legend = html('ul', 'rp-legend');
     this.notes = html('ul', 'rp-notes');
-    this.words = html('ul', 'rp-words');
-    this.root.append(this.status, this.svg, this.legend, this.notes, this.words);
+    this.textVersion = html('ul', 'rp-words');
+    this.root.append(this.status, this.svg, this.legend, this.notes, this.textVersion);
     element.replaceChildren(this.root);
-    this.say('Looking for the relay …', 'quiet');
+    this.setStatus('Looking for the relay …', 'quiet');
     this.totals = null;
     this.resize = new ResizeObserver(() => this.draw());
     this.resize.observe(this.root);
@@ -118,19 +118,19 @@ class View {
   silence(ms) {
     const old = ms > 0;
     this.root.classList.toggle('rp-old', old && Boolean(this.picture));
-    if (old) this.say('No picture of the relay', 'bad', ` for ${Math.floor(ms / 1000)} s`, '. Trying again …');
-    else if (this.picture) this.say(...summary(this.picture));
+    if (old) this.setStatus('No picture of the relay', 'bad', ` for ${Math.floor(ms / 1000)} s`, '. Trying again …');
+    else if (this.picture) this.setStatus(...summary(this.picture));
   }
 
   show(picture) {
     this.picture = picture;
-    this.say(...summary(picture));
+    this.setStatus(...summary(picture));
     this.draw();
-    this.pass(picture.flows);
+    this.animate(picture.flows);
   }
 
-  say(text, mood, seconds = '', rest = '') {
-    [text, seconds, rest].forEach((part, i) => put(this.said[i], part));
+  setStatus(text, mood, seconds = '', rest = '') {
+    [text, seconds, rest].forEach((part, i) => put(this.statusParts[i], part));
     this.status.dataset.mood = mood;
   }
 
@@ -146,12 +146,12 @@ class View {
     this.svg.setAttribute('aria-label', `The relay: ${summary(this.picture)[0]} The list below says the same in words.`);
     list(this.legend, legend(this.picture));
     list(this.notes, notes(this.picture).map((text) => ({ text })));
-    list(this.words, words(this.picture).map((text) => ({ text })));
+    list(this.textVersion, textVersion(this.picture).map((text) => ({ text })));
   }
 
   // pass sends off the dots of what passed since the picture before. It counts
   // by the totals, so a picture that was missed costs nothing.
-  pass(flows) {
+  animate(flows) {
     const now = new Map(flows.map((f) => [flowKey(f), f.total]));
     if (this.totals) {
       for (const [key, total] of now) {
@@ -175,7 +175,7 @@ function layout(picture, width) {
   const bands = [], outs = [], ports = new Map();
   let y = 22; // below the captions
   for (const node of picture.nodes) {
-    const lists = shelves(node);
+    const lists = spoolColumns(node);
     const rows = Math.max(1, lists[0].length, lists[1].length);
     const height = head + rows * (chip + between) + pad - between;
     const band = { node: node.name, x: 1, y, width: width - 2, height, chips: [] };
@@ -212,7 +212,7 @@ function layout(picture, width) {
 // shelves are the outboxes of a node, and its inboxes in the same order: those of
 // the cluster that the first outbox sends to come first. A node tells them in the
 // order in which they registered, and wires would cross for nothing.
-function shelves(node) {
+function spoolColumns(node) {
   const outs = node.spools.filter((s) => s.kind === 'outbox');
   const order = outs.flatMap((s) => s.targets.map((t) => t.cluster));
   const place = (s) => (order.includes(s.cluster) ? order.indexOf(s.cluster) : order.length);
@@ -273,7 +273,7 @@ class NodeBox {
     const base = band.y + 26, right = band.x + band.width - 12;
     const name = fit(band.node, band.width / 2 - 50, NAME);
     label(this.group, 'rp-name', 13, base, name);
-    this.crown = crown(13 + wide(name, NAME) + 9, base - 14);
+    this.crown = crown(13 + textWidth(name, NAME) + 9, base - 14);
     this.role = label(this.group, 'rp-role', right, base, '');
     this.group.append(this.crown);
     this.tip = svg('title');
@@ -287,7 +287,7 @@ class NodeBox {
     this.group.dataset.leader = String(node.leader);
     this.box.dataset.leader = String(node.leader);
     this.crown.classList.toggle('rp-gone', !node.leader);
-    put(this.role, standing(node));
+    put(this.role, statusLabel(node));
     this.role.classList.toggle('rp-bad', node.state !== 'up');
     this.role.classList.toggle('rp-warn', node.state === 'up' && !node.ready);
     put(this.tip, [`${node.name} at ${node.address}`, node.reason].filter(Boolean).join(': '));
@@ -308,7 +308,7 @@ class Chip {
     this.end = x + width - (side ? 10 : 19);
     this.text = at.name;
     this.fonts = at.small ? ['400 11.5px', '650 11.5px'] : ['400 12.5px', '650 12.5px']; // of label and count
-    this.most = at.small ? 999 : 99999;
+    this.maxCount = at.small ? 999 : 99999;
     this.start = x + (side ? 14 : 11);
     this.label = svg('text', { class: 'rp-label', x: this.start, y: y + 19.5 });
     this.group.append(
@@ -324,9 +324,9 @@ class Chip {
 
   update(spool, node) {
     const inbox = spool.kind === 'inbox';
-    const text = compact(inbox ? spool.published : spool.queued, this.most);
+    const text = compact(inbox ? spool.published : spool.queued, this.maxCount);
     put(this.count, text);
-    const width = wide(text, this.fonts[1]) + 12;
+    const width = textWidth(text, this.fonts[1]) + 12;
     this.pill.setAttribute('width', width);
     this.pill.setAttribute('x', this.end - width + 6);
     put(this.label, fit(this.text, this.end - width + (inbox ? 8 : 3) - this.start, this.fonts[0]));
@@ -344,7 +344,7 @@ class Traffic {
     this.layer = layer;
     this.edges = new Map(edges.map((e) => [e.key, e]));
     this.dots = new Set();
-    this.still = matchMedia('(prefers-reduced-motion: reduce)');
+    this.reducedMotion = matchMedia('(prefers-reduced-motion: reduce)');
   }
 
   stop() {
@@ -365,7 +365,7 @@ class Traffic {
   send(key, files) {
     const edge = this.edges.get(key);
     if (!edge || !edge.open || this.dots.size > 400) return;
-    if (this.still.matches) {
+    if (this.reducedMotion.matches) {
       this.light(edge);
       return;
     }
@@ -435,7 +435,7 @@ function summary(p) {
   return [p.leader ? `${nodes}, ${p.leader} leads.` : `${nodes}.`, mood];
 }
 
-function standing(node) {
+function statusLabel(node) {
   if (node.state === 'down') return `down since ${clock(node.since)}`;
   if (node.state === 'unknown') return 'unknown';
   if (!node.ready) return 'not ready';
@@ -470,10 +470,10 @@ function notes(p) {
 }
 
 // words are the whole picture for those who do not see it.
-function words(p) {
+function textVersion(p) {
   const out = [];
   for (const node of p.nodes) {
-    out.push(`Node ${node.name}: ${standing(node)}`);
+    out.push(`Node ${node.name}: ${statusLabel(node)}`);
     for (const spool of node.spools) out.push(describe(spool, node));
   }
   for (const c of p.clusters) {
@@ -503,7 +503,7 @@ const NAME = '650 16px'; // the font of a node's name in the style sheet, withou
 const ruler = document.createElement('canvas').getContext('2d');
 
 // wide is how many pixels a text takes in the font of the picture.
-function wide(text, font) {
+function textWidth(text, font) {
   ruler.font = `${font} ${family}`;
   return ruler.measureText(text).width;
 }
@@ -511,10 +511,10 @@ function wide(text, font) {
 let family = 'sans-serif'; // of the picture, once it is drawn
 
 // fit cuts a text to a room in pixels.
-function fit(text, room, font) {
-  if (wide(text, font) <= room) return text;
+function fit(text, maxWidth, font) {
+  if (textWidth(text, font) <= maxWidth) return text;
   const letters = [...text].slice(0, 200);
-  while (letters.length > 1 && wide(`${letters.join('')}…`, font) > room) letters.pop();
+  while (letters.length > 1 && textWidth(`${letters.join('')}…`, font) > maxWidth) letters.pop();
   return `${letters.join('')}…`;
 }
 

@@ -39,7 +39,7 @@ type node struct {
 	started    time.Time
 	hang       chan struct{} // closed when it answers again; nil while it does
 	hidden     bool          // no other node tells of it
-	asked      int
+	requests   int
 	delivered  map[string]uint64 // "outbox collector"
 	published  map[string]uint64 // collector
 	queued     map[string]int    // outbox
@@ -78,10 +78,10 @@ func (r *Relay) Addrs(names ...string) (out []string) {
 }
 
 // Asked is how many questions a node got.
-func (r *Relay) Asked(name string) int {
+func (r *Relay) Requests(name string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.of(name).asked
+	return r.find(name).requests
 }
 
 // Lead makes a node the leader; nobody for an empty name.
@@ -95,11 +95,11 @@ func (r *Relay) Lead(name string) {
 func (r *Relay) Pass(from, outbox, to string, files int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, way := range routes {
-		if way.outbox == outbox {
-			collector := way.cluster + "_" + to
-			r.of(from).delivered[outbox+" "+collector] += uint64(files)
-			r.of(to).published[collector] += uint64(files)
+	for _, route := range routes {
+		if route.outbox == outbox {
+			collector := route.cluster + "_" + to
+			r.find(from).delivered[outbox+" "+collector] += uint64(files)
+			r.find(to).published[collector] += uint64(files)
 		}
 	}
 }
@@ -108,13 +108,13 @@ func (r *Relay) Pass(from, outbox, to string, files int) {
 func (r *Relay) Queue(name, outbox string, files int, reason string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.of(name).queued[outbox], r.of(name).reason[outbox] = files, reason
+	r.find(name).queued[outbox], r.find(name).reason[outbox] = files, reason
 }
 
 // Kill ends a node: it refuses connections.
 func (r *Relay) Kill(name string) {
 	r.mu.Lock()
-	n := r.of(name)
+	n := r.find(name)
 	srv := n.srv
 	n.srv = nil
 	r.mu.Unlock()
@@ -128,7 +128,7 @@ func (r *Relay) Kill(name string) {
 func (r *Relay) Start(name string) {
 	r.t.Helper()
 	r.mu.Lock()
-	n := r.of(name)
+	n := r.find(name)
 	r.mu.Unlock()
 	r.start(n)
 }
@@ -137,7 +137,7 @@ func (r *Relay) Start(name string) {
 func (r *Relay) Hang(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if n := r.of(name); n.hang == nil {
+	if n := r.find(name); n.hang == nil {
 		n.hang = make(chan struct{})
 	}
 }
@@ -146,7 +146,7 @@ func (r *Relay) Hang(name string) {
 func (r *Relay) Resume(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if n := r.of(name); n.hang != nil {
+	if n := r.find(name); n.hang != nil {
 		close(n.hang)
 		n.hang = nil
 	}
@@ -156,10 +156,10 @@ func (r *Relay) Resume(name string) {
 func (r *Relay) Forget(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.of(name).hidden = true
+	r.find(name).hidden = true
 }
 
-func (r *Relay) of(name string) *node {
+func (r *Relay) find(name string) *node {
 	for _, n := range r.nodes {
 		if n.name == name {
 			return n
@@ -192,7 +192,7 @@ func (r *Relay) start(n *node) {
 func (r *Relay) serve(n *node) http.HandlerFunc {
 	return func(w http.ResponseWriter, q *http.Request) {
 		r.mu.Lock()
-		n.asked++
+		n.requests++
 		hang := n.hang
 		r.mu.Unlock()
 		if hang != nil {
@@ -204,15 +204,15 @@ func (r *Relay) serve(n *node) http.HandlerFunc {
 		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		answer := map[string]any{
+		response := map[string]any{
 			"/v1/status": r.status(n), "/v1/spools": r.spools(n), "/v1/members": r.members(), "/v1/clusters": r.clusters(),
 		}[strings.TrimSuffix(q.URL.Path, "/")]
-		if answer == nil {
+		if response == nil {
 			http.NotFound(w, q)
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(answer)
+		_ = json.NewEncoder(w).Encode(response)
 	}
 }
 
@@ -237,7 +237,7 @@ func (r *Relay) members() httpapi.Members {
 			continue
 		}
 		m := httpapi.Member{NodeID: "id-" + n.name, Name: n.name, HTTP: n.addr, State: "alive", Role: r.role(n), Leader: n.name == r.leader}
-		if !n.lives() {
+		if !n.responsive() {
 			m.State = "failed"
 		}
 		out.Members = append(out.Members, m)
@@ -245,40 +245,40 @@ func (r *Relay) members() httpapi.Members {
 	return out
 }
 
-func (n *node) lives() bool { return n.srv != nil && n.hang == nil }
+func (n *node) responsive() bool { return n.srv != nil && n.hang == nil }
 
 func (r *Relay) clusters() httpapi.Clusters {
 	out := httpapi.Clusters{Index: 7, Clusters: map[string]httpapi.Cluster{}}
-	for _, way := range routes {
+	for _, route := range routes {
 		c := httpapi.Cluster{Mode: fsm.ModeOne, Collectors: []httpapi.ClusterCollector{}}
 		for _, n := range r.nodes {
 			c.Collectors = append(c.Collectors, httpapi.ClusterCollector{
-				ID: way.cluster + "_" + n.name, Node: "id-" + n.name, Address: "127.0.0.1", Port: 1,
-				State: fsm.StateActive, Alive: n.lives(),
+				ID: route.cluster + "_" + n.name, Node: "id-" + n.name, Address: "127.0.0.1", Port: 1,
+				State: fsm.StateActive, Alive: n.responsive(),
 			})
 		}
-		out.Clusters[way.cluster] = c
+		out.Clusters[route.cluster] = c
 	}
 	return out
 }
 
 func (r *Relay) spools(n *node) httpapi.Spools {
 	out := httpapi.Spools{Spools: []httpapi.Spool{}}
-	for _, way := range routes {
-		s := httpapi.Spool{Name: way.outbox, Kind: httpapi.KindOutbox, Queued: n.queued[way.outbox], Targets: []httpapi.Target{}}
+	for _, route := range routes {
+		s := httpapi.Spool{Name: route.outbox, Kind: httpapi.KindOutbox, Queued: n.queued[route.outbox], Targets: []httpapi.Target{}}
 		for _, to := range r.nodes {
-			s.Targets = append(s.Targets, r.target(n, way.outbox, way.cluster, to))
+			s.Targets = append(s.Targets, r.target(n, route.outbox, route.cluster, to))
 		}
 		if s.Queued > 0 {
-			s.OldestS, s.Reason = 3.5, n.reason[way.outbox]
+			s.OldestS, s.Reason = 3.5, n.reason[route.outbox]
 		}
 		out.Spools = append(out.Spools, s)
 	}
-	for _, way := range routes {
-		id := way.cluster + "_" + n.name
+	for _, route := range routes {
+		id := route.cluster + "_" + n.name
 		out.Spools = append(out.Spools, httpapi.Spool{
 			Name: id, Kind: httpapi.KindInbox, Targets: []httpapi.Target{},
-			Inbox: &httpapi.InboxCounts{Collector: id, Cluster: way.cluster, Published: n.published[id]},
+			Inbox: &httpapi.InboxCounts{Collector: id, Cluster: route.cluster, Published: n.published[id]},
 		})
 	}
 	return out
@@ -287,7 +287,7 @@ func (r *Relay) spools(n *node) httpapi.Spools {
 func (r *Relay) target(n *node, outbox, cluster string, to *node) httpapi.Target {
 	id := cluster + "_" + to.name
 	t := httpapi.Target{Collector: id, Cluster: cluster, State: httpapi.TargetOK, Delivered: n.delivered[outbox+" "+id]}
-	if !to.lives() {
+	if !to.responsive() {
 		t.State, t.Reason = httpapi.TargetBackoff, "its node is not in sight"
 	}
 	return t

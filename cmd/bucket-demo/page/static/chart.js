@@ -82,8 +82,8 @@ export class Chart {
     put(this.when, at ? `at ${clock(at.t)}` : '');
     this.mark(at);
     const now = this.points.at(-1);
-    const said = now ? SERIES.map((s) => `${s.name} ${now.load[s.index].toFixed(2)}`).join(', ') : 'no report yet';
-    this.svg.setAttribute('aria-label', `Load average of the last ${this.points.length} reports. Now: ${said}. Left and right read single reports.`);
+    const values = now ? SERIES.map((s) => `${s.name} ${now.load[s.index].toFixed(2)}`).join(', ') : 'no report yet';
+    this.svg.setAttribute('aria-label', `Load average of the last ${this.points.length} reports. Now: ${values}. Left and right read single reports.`);
   }
 
   mark(at) {
@@ -101,8 +101,8 @@ export class Chart {
 
   // picked is the report that is read: kept by time, as the line moves on below.
   picked() {
-    if (this.wanted === undefined || !this.points.length) return undefined;
-    const far = (p) => Math.abs(p.t - this.wanted);
+    if (this.cursorTime === undefined || !this.points.length) return undefined;
+    const far = (p) => Math.abs(p.t - this.cursorTime);
     return this.points.reduce((best, p) => (far(p) < far(best) ? p : best));
   }
 
@@ -110,11 +110,11 @@ export class Chart {
     const pick = (event) => {
       const frame = this.svg.getBoundingClientRect();
       const px = ((event.clientX - frame.left) / frame.width) * this.scale.width;
-      this.wanted = this.scale.time(px);
+      this.cursorTime = this.scale.time(px);
       this.read();
     };
     const end = () => {
-      this.wanted = undefined;
+      this.cursorTime = undefined;
       this.read();
     };
     this.svg.addEventListener('pointermove', pick);
@@ -127,12 +127,12 @@ export class Chart {
 
   key(event) {
     const step = { ArrowLeft: -1, ArrowRight: 1, Home: -Infinity, End: Infinity }[event.key];
-    if (event.key === 'Escape') this.wanted = undefined;
+    if (event.key === 'Escape') this.cursorTime = undefined;
     else if (step && this.points.length) {
       const last = this.points.length - 1;
       const at = this.picked();
       const from = at ? this.points.indexOf(at) : last + 1;
-      this.wanted = this.points[Math.min(last, Math.max(0, from + step))].t;
+      this.cursorTime = this.points[Math.min(last, Math.max(0, from + step))].t;
     } else return;
     event.preventDefault();
     this.read();
@@ -154,9 +154,9 @@ function scale(points, width, height) {
 
 // nice chooses round ticks from 0 to above the highest load.
 function nice(most) {
-  const wish = (most * 1.08) / 5;
-  const power = 10 ** Math.floor(Math.log10(wish));
-  const step = [1, 2, 2.5, 5, 10].map((m) => m * power).find((s) => s >= wish);
+  const roughStep = (most * 1.08) / 5;
+  const power = 10 ** Math.floor(Math.log10(roughStep));
+  const step = [1, 2, 2.5, 5, 10].map((m) => m * power).find((s) => s >= roughStep);
   const n = Math.ceil((most * 1.08) / step);
   const digits = [0, 1, 2, 3].find((d) => Math.abs(step - Number(step.toFixed(d))) < 1e-9) ?? 3;
   return { top: n * step, digits, ticks: Array.from({ length: n + 1 }, (_, i) => i * step) };

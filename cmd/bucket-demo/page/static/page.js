@@ -4,14 +4,14 @@
 import { Chart } from './chart.js';
 
 const QUIET = 3000; // ms without a report after which the page says so
-const GIVE_UP = 15000; // ms without a report after which the stream is opened anew
+const RECONNECT_AFTER = 15000; // ms without a report after which the stream is opened anew
 
 const nameOf = (report) => JSON.stringify([report.host, report.seq]);
 
 // Feed is the stream of reports and what came by it last: sorted by time, each once.
 class Feed {
   constructor(url, changed) {
-    Object.assign(this, { url, changed, points: [], arrived: null, ahead: 0, pause: 500, opened: 0, cut: false, began: Date.now() });
+    Object.assign(this, { url, changed, points: [], arrived: null, ahead: 0, pause: 500, opened: 0, disconnected: false, began: Date.now() });
     document.addEventListener('visibilitychange', () => this.followVisibility());
     setInterval(() => this.check(), 250);
     this.followVisibility();
@@ -29,18 +29,18 @@ class Feed {
     this.opened = Date.now();
     const source = (this.source = new EventSource(this.url));
     source.onopen = () => {
-      this.cut = false;
+      this.disconnected = false;
       this.pause = 500;
       this.changed();
     };
     source.addEventListener('clock', (event) => this.clock(JSON.parse(event.data)));
     source.addEventListener('points', (event) => this.all(JSON.parse(event.data)));
     source.onerror = () => {
-      this.cut = true;
+      this.disconnected = true;
       // After an HTTP error the browser closes it for good; then we try again.
       if (source.readyState === EventSource.CLOSED && source === this.source) {
         this.disconnect();
-        this.again = setTimeout(() => this.open(), this.pause);
+        this.retryTimer = setTimeout(() => this.open(), this.pause);
         this.pause = Math.min(this.pause * 2, 5000);
       }
       this.changed();
@@ -48,7 +48,7 @@ class Feed {
   }
 
   disconnect() {
-    clearTimeout(this.again);
+    clearTimeout(this.retryTimer);
     this.source?.close();
     this.source = null;
   }
@@ -73,7 +73,7 @@ class Feed {
   check() {
     if (document.hidden) return;
     // A stream may be open and dead, when the server was stopped or the wire cut.
-    if (this.source && this.silent() > GIVE_UP && Date.now() - this.opened > GIVE_UP) this.open();
+    if (this.source && this.silent() > RECONNECT_AFTER && Date.now() - this.opened > RECONNECT_AFTER) this.open();
     this.changed();
   }
 }
@@ -91,7 +91,7 @@ function ago(ms) {
   return s < 120 ? `${s} s ago` : `${Math.floor(s / 60)} min ago`;
 }
 
-function tellState(feed) {
+function showState(feed) {
   put(byId('points-count'), String(feed.points.length));
   const last = feed.points.at(-1);
   put(byId('data-age'), last ? ago(Date.now() - feed.ahead - Date.parse(last.time)) : 'not yet');
@@ -101,7 +101,7 @@ function tellState(feed) {
   banner.hidden = !quiet;
   document.body.classList.toggle('quiet', quiet);
   if (!quiet) return;
-  const why = feed.cut ? 'The connection to the demo is cut; trying again.' : 'The connection stands, but no report comes through.';
+  const why = feed.disconnected ? 'The connection to the demo is cut; trying again.' : 'The connection stands, but no report comes through.';
   put(byId('banner-seconds'), ` for ${Math.floor(silent / 1000)} s`);
   put(byId('banner-why'), `. ${why}`);
 }
@@ -109,7 +109,7 @@ function tellState(feed) {
 const chart = new Chart(byId('chart'));
 let drawn = '';
 const feed = new Feed('events', () => queueMicrotask(() => {
-  tellState(feed);
+  showState(feed);
   const now = feed.points.map(nameOf).join();
   if (now !== drawn) chart.show(feed.points);
   drawn = now;
@@ -120,7 +120,7 @@ import('./relay/relay.js')
   .catch(() => put(byId('relay'), 'The picture of the relay could not be loaded.'));
 
 // Each node has a page of its own, which this browser reaches where the demo runs on its machine.
-fetch('relay/picture').then((answer) => answer.json()).then(({ nodes }) => {
+fetch('relay/picture').then((response) => response.json()).then(({ nodes }) => {
   const near = nodes.filter((node) => /^127\.|^localhost:/.test(node.address));
   if (near.length) byId('nodes').append('Operate it: ');
   for (const node of near) {

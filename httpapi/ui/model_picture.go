@@ -8,58 +8,58 @@ import (
 )
 
 // picture draws the board as it stands. It shares nothing with it.
-func (b *board) picture() Picture {
-	leader := b.leader()
-	p := Picture{Nodes: make([]Node, 0, len(b.records)), Flows: flowList(b.flows)}
-	votes := false
-	for _, r := range b.records {
-		votes = votes || r.votes()
-		p.Nodes = append(p.Nodes, r.drawn(r == leader))
+func (m *model) picture() Picture {
+	leader := m.leader()
+	p := Picture{Nodes: make([]Node, 0, len(m.records)), Flows: flowList(m.flows)}
+	hasRaftNode := false
+	for _, r := range m.records {
+		hasRaftNode = hasRaftNode || r.runsRaft()
+		p.Nodes = append(p.Nodes, r.toNode(r == leader))
 	}
 	if leader != nil {
-		p.Leader = leader.title()
+		p.Leader = leader.displayName()
 	}
-	p.NoLeader = votes && leader == nil
+	p.NoLeader = hasRaftNode && leader == nil
 	slices.SortFunc(p.Nodes, func(x, y Node) int {
 		return cmp.Or(cmp.Compare(x.Name, y.Name), cmp.Compare(x.Address, y.Address))
 	})
-	p.Clusters = b.clusters()
+	p.Clusters = m.clusters()
 	return p
 }
 
 // leader is the node that leads. One that was cut off may still think that it
 // does; of two, the one that more nodes name is right.
-func (b *board) leader() *record {
-	named := map[string]int{}
-	for _, r := range b.records {
+func (m *model) leader() *record {
+	supporters := map[string]int{}
+	for _, r := range m.records {
 		if r.state == StateUp {
-			named[r.status.Leader]++
+			supporters[r.status.Leader]++
 		}
 	}
 	var out *record
-	for _, r := range b.records {
-		if r.leads() && (out == nil || named[r.title()] > named[out.title()]) {
+	for _, r := range m.records {
+		if r.isLeader() && (out == nil || supporters[r.displayName()] > supporters[out.displayName()]) {
 			out = r
 		}
 	}
 	return out
 }
 
-func (r *record) drawn(leader bool) Node {
+func (r *record) toNode(leader bool) Node {
 	n := Node{
-		Name: r.title(), Address: r.address(), State: r.state, Since: r.since.UTC().Round(0), Reason: r.reason,
+		Name: r.displayName(), Address: r.address(), State: r.state, Since: r.since.UTC().Round(0), Reason: r.reason,
 		Role: r.status.Role, Leader: leader, Spools: make([]Spool, 0, len(r.spools)),
 	}
 	if r.state == StateUp {
 		n.Ready, n.Reason = r.status.Ready, r.status.Reason
 	}
 	for _, s := range r.spools {
-		n.Spools = append(n.Spools, drawnSpool(s))
+		n.Spools = append(n.Spools, toSpool(s))
 	}
 	return n
 }
 
-func drawnSpool(s httpapi.Spool) Spool {
+func toSpool(s httpapi.Spool) Spool {
 	out := Spool{
 		Name: s.Name, Kind: s.Kind, Queued: s.Queued, InFlight: s.InFlight, Dead: s.Dead, OldestS: int(s.OldestS),
 		Reason: s.Reason, Targets: make([]Target, 0, len(s.Targets)),
@@ -77,17 +77,17 @@ func drawnSpool(s httpapi.Spool) Spool {
 
 // clusters are those of the newest table that a node knows which answers, or
 // knew when none does.
-func (b *board) clusters() []Cluster {
+func (m *model) clusters() []Cluster {
 	out := []Cluster{}
-	from := b.newest()
+	from := m.newest()
 	if from == nil {
 		return out
 	}
 	for name, c := range from.clusters.Clusters {
 		one := Cluster{Name: name, Mode: c.Mode, Collectors: make([]Collector, 0, len(c.Collectors))}
-		for _, m := range c.Collectors {
-			node, down := b.nodeOf(m.Node)
-			one.Collectors = append(one.Collectors, Collector{ID: m.ID, Node: node, State: m.State, Alive: m.Alive && !down})
+		for _, col := range c.Collectors {
+			node, down := m.nodeOf(col.Node)
+			one.Collectors = append(one.Collectors, Collector{ID: col.ID, Node: node, State: col.State, Alive: col.Alive && !down})
 		}
 		out = append(out, one)
 	}
@@ -96,7 +96,7 @@ func (b *board) clusters() []Cluster {
 }
 
 // newest is the node whose table to draw; nil when none is known.
-func (b *board) newest() *record {
+func (m *model) newest() *record {
 	var out *record
 	better := func(x, y *record) bool {
 		if up := x.state == StateUp; up != (y.state == StateUp) {
@@ -104,7 +104,7 @@ func (b *board) newest() *record {
 		}
 		return x.clusters.Index > y.clusters.Index
 	}
-	for _, r := range b.records {
+	for _, r := range m.records {
 		if r.clusters != nil && (out == nil || better(r, out)) {
 			out = r
 		}
@@ -113,15 +113,15 @@ func (b *board) newest() *record {
 }
 
 // nodeOf names the node of an id, and says whether it is known not to be up.
-func (b *board) nodeOf(id string) (name string, down bool) {
-	for _, r := range b.records {
-		if r.heard && r.status.NodeID == id {
-			return r.title(), r.state == StateDown
+func (m *model) nodeOf(id string) (name string, down bool) {
+	for _, r := range m.records {
+		if r.responded && r.status.NodeID == id {
+			return r.displayName(), r.state == StateDown
 		}
 	}
-	for _, m := range b.members() {
-		if m.NodeID == id {
-			return m.Name, false
+	for _, member := range m.members() {
+		if member.NodeID == id {
+			return member.Name, false
 		}
 	}
 	return id, false

@@ -11,12 +11,12 @@ import (
 
 // errSilent says that a node did not answer in time: it hangs, or the network
 // drops what is sent to it.
-var errSilent = errors.New("no answer")
+var errTimeout = errors.New("no answer")
 
 // answer is what a node said when it was asked once.
-type answer struct {
+type pollResult struct {
 	from     *httpapi.Client
-	asked    time.Time
+	started  time.Time
 	at       time.Time // when it had answered
 	err      error     // nil, errSilent, or what went wrong; the rest is then void
 	status   httpapi.Status
@@ -27,7 +27,7 @@ type answer struct {
 
 // pollLoop asks one node again and again, until ctx ends. After a silence it
 // asks once more at once and for half as long.
-func (w *Watcher) pollLoop(ctx context.Context, node *httpapi.Client, out chan<- answer) {
+func (w *Watcher) pollLoop(ctx context.Context, node *httpapi.Client, out chan<- pollResult) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	limit := w.cfg.timeout
@@ -37,14 +37,14 @@ func (w *Watcher) pollLoop(ctx context.Context, node *httpapi.Client, out chan<-
 			return
 		case <-timer.C:
 		}
-		a := ask(ctx, node, limit)
+		a := pollNode(ctx, node, limit)
 		select {
 		case <-ctx.Done():
 			return
 		case out <- a:
 		}
 		pause, again := interval, w.cfg.timeout
-		if errors.Is(a.err, errSilent) && limit == w.cfg.timeout {
+		if errors.Is(a.err, errTimeout) && limit == w.cfg.timeout {
 			pause, again = 0, w.cfg.timeout/2
 		}
 		limit = again
@@ -54,28 +54,28 @@ func (w *Watcher) pollLoop(ctx context.Context, node *httpapi.Client, out chan<-
 
 // ask puts all four questions at the same time. Who a node is and what it holds
 // must be answered; the rest may be refused.
-func ask(ctx context.Context, node *httpapi.Client, limit time.Duration) answer {
+func pollNode(ctx context.Context, node *httpapi.Client, limit time.Duration) pollResult {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	a := answer{from: node, asked: time.Now()}
+	a := pollResult{from: node, started: time.Now()}
 	var members httpapi.Members
 	var clusters httpapi.Clusters
-	var noStatus, noSpools, noMembers, noClusters error
+	var statusErr, spoolsErr, membersErr, clustersErr error
 	var wg sync.WaitGroup
-	wg.Go(func() { a.status, noStatus = node.Status(ctx) })
-	wg.Go(func() { a.spools, noSpools = node.Spools(ctx) })
-	wg.Go(func() { members, noMembers = node.Members(ctx) })
-	wg.Go(func() { clusters, noClusters = node.Clusters(ctx, 0, 0) })
+	wg.Go(func() { a.status, statusErr = node.Status(ctx) })
+	wg.Go(func() { a.spools, spoolsErr = node.Spools(ctx) })
+	wg.Go(func() { members, membersErr = node.Members(ctx) })
+	wg.Go(func() { clusters, clustersErr = node.Clusters(ctx, 0, 0) })
 	wg.Wait()
 	a.at = time.Now()
-	a.err = errors.Join(noStatus, noSpools)
+	a.err = errors.Join(statusErr, spoolsErr)
 	if a.err != nil && ctx.Err() != nil {
-		a.err = errSilent
+		a.err = errTimeout
 	}
-	if noMembers == nil {
+	if membersErr == nil {
 		a.members = &members
 	}
-	if noClusters == nil {
+	if clustersErr == nil {
 		a.clusters = &clusters
 	}
 	return a

@@ -8,7 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/ui/uitest"
 )
 
-func TestMembersAreLearnedAndForgotten(t *testing.T) {
+func TestMembersAreDiscoveredAndRemoved(t *testing.T) {
 	t.Parallel()
 	r := uitest.New(t, "n1", "n2", "n3")
 	s := follow(t, mustServe(t, mustOpen(t, r, "n1")))
@@ -33,86 +33,86 @@ func TestADeadNodeHasItsName(t *testing.T) {
 }
 
 // upRecord is a node that answered.
-func upRecord(t *testing.T, b *board, addr string, named bool, st httpapi.Status) *record {
+func upRecord(t *testing.T, m *model, addr string, configured bool, st httpapi.Status) *record {
 	t.Helper()
-	r, err := b.add(addr, named)
+	r, err := m.add(addr, configured)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.take(answer{at: time.Now(), status: st}, b.flows)
+	r.apply(pollResult{at: time.Now(), status: st}, m.flows)
 	return r
 }
 
 // A member may listen at several addresses. It is drawn once.
 func TestANodeIsDrawnOnce(t *testing.T) {
 	t.Parallel()
-	b := newBoard()
-	one := upRecord(t, b, "n1:1", true, httpapi.Status{NodeID: "a", Name: "n1"})
-	upRecord(t, b, "10.0.0.1:1", false, httpapi.Status{NodeID: "a", Name: "n1"})
+	m := newModel()
+	one := upRecord(t, m, "n1:1", true, httpapi.Status{NodeID: "a", Name: "n1"})
+	upRecord(t, m, "10.0.0.1:1", false, httpapi.Status{NodeID: "a", Name: "n1"})
 	one.members = &httpapi.Members{Members: []httpapi.Member{{NodeID: "a", Name: "n1", HTTP: "10.0.0.1:1", State: "alive"}}}
-	if added := b.learn(); len(added) != 0 || len(b.records) != 1 || b.records[0] != one {
-		t.Errorf("learned %d, nodes %d", len(added), len(b.records))
+	if added := m.discover(); len(added) != 0 || len(m.records) != 1 || m.records[0] != one {
+		t.Errorf("learned %d, nodes %d", len(added), len(m.records))
 	}
 }
 
 // A dead node of the configuration may be the dead member that is listed with
 // another address; a living member is surely none that does not answer.
-func TestADeadMemberMayBeADeadNode(t *testing.T) {
+func TestFailedMemberIsNotAddedBesideAnUnidentifiedNode(t *testing.T) {
 	t.Parallel()
-	b := newBoard()
-	one := upRecord(t, b, "n1:1", true, httpapi.Status{NodeID: "a", Name: "n1"})
-	two, err := b.add("n2:1", true)
+	m := newModel()
+	one := upRecord(t, m, "n1:1", true, httpapi.Status{NodeID: "a", Name: "n1"})
+	two, err := m.add("n2:1", true)
 	if err != nil {
 		t.Fatal(err)
 	}
-	two.take(answer{err: errSilent}, b.flows)
+	two.apply(pollResult{err: errTimeout}, m.flows)
 	one.members = &httpapi.Members{Members: []httpapi.Member{
 		{NodeID: "a", Name: "n1", HTTP: "10.0.0.1:1", State: "alive"},
 		{NodeID: "b", Name: "n2", HTTP: "10.0.0.2:1", State: "failed"},
 		{NodeID: "c", Name: "n3", HTTP: "10.0.0.3:1", State: "alive"},
 		{NodeID: "d", Name: "n4", HTTP: "10.0.0.4:1", State: "left"},
 	}}
-	added := b.learn()
-	if len(added) != 1 || added[0].title() != "n3" || len(b.records) != 3 {
-		t.Errorf("learned %d nodes, %d in all, want n3 alone", len(added), len(b.records))
+	added := m.discover()
+	if len(added) != 1 || added[0].displayName() != "n3" || len(m.records) != 3 {
+		t.Errorf("learned %d nodes, %d in all, want n3 alone", len(added), len(m.records))
 	}
 }
 
 // A node that was cut off does not hear that another leads by now; the others do.
-func TestOfTwoLeadersTheOneThatIsNamedLeads(t *testing.T) {
+func TestMajorityDecidesBetweenTwoLeaders(t *testing.T) {
 	t.Parallel()
-	b := newBoard()
-	upRecord(t, b, "n1:1", true, httpapi.Status{NodeID: "1", Name: "n1", Role: httpapi.RoleLeader, Leader: "n1"})
-	upRecord(t, b, "n2:1", true, httpapi.Status{NodeID: "2", Name: "n2", Role: httpapi.RoleLeader, Leader: "n2"})
-	upRecord(t, b, "n3:1", true, httpapi.Status{NodeID: "3", Name: "n3", Role: httpapi.RoleVoter, Leader: "n2"})
-	if p := b.picture(); p.Leader != "n2" || p.Nodes[0].Leader || !p.Nodes[1].Leader {
+	m := newModel()
+	upRecord(t, m, "n1:1", true, httpapi.Status{NodeID: "1", Name: "n1", Role: httpapi.RoleLeader, Leader: "n1"})
+	upRecord(t, m, "n2:1", true, httpapi.Status{NodeID: "2", Name: "n2", Role: httpapi.RoleLeader, Leader: "n2"})
+	upRecord(t, m, "n3:1", true, httpapi.Status{NodeID: "3", Name: "n3", Role: httpapi.RoleVoter, Leader: "n2"})
+	if p := m.picture(); p.Leader != "n2" || p.Nodes[0].Leader || !p.Nodes[1].Leader {
 		t.Errorf("leader %q, nodes %+v", p.Leader, p.Nodes)
 	}
 }
 
-func TestAStaticNetworkMissesNoLeader(t *testing.T) {
+func TestStaticNetworkNeedsNoLeader(t *testing.T) {
 	t.Parallel()
-	b := newBoard()
-	upRecord(t, b, "n1:1", true, httpapi.Status{NodeID: "1", Name: "n1", Role: httpapi.RoleStatic})
-	if p := b.picture(); p.Leader != "" || p.NoLeader {
+	m := newModel()
+	upRecord(t, m, "n1:1", true, httpapi.Status{NodeID: "1", Name: "n1", Role: httpapi.RoleStatic})
+	if p := m.picture(); p.Leader != "" || p.NoLeader {
 		t.Errorf("leader %q, no leader: %v", p.Leader, p.NoLeader)
 	}
 }
 
 func TestStatesOutliveAReload(t *testing.T) {
 	t.Parallel()
-	b := newBoard()
-	r := upRecord(t, b, "n1:1", true, httpapi.Status{NodeID: "1", Name: "n1"})
+	m := newModel()
+	r := upRecord(t, m, "n1:1", true, httpapi.Status{NodeID: "1", Name: "n1"})
 	then := time.Now()
-	b.begin(then)
-	r.enter(StateDown, then, "does not answer")
-	b.pause(then.Add(time.Minute))
-	b.begin(then.Add(time.Minute + forgetAfter))
+	m.begin(then)
+	r.setState(StateDown, then, "does not answer")
+	m.pause(then.Add(time.Minute))
+	m.begin(then.Add(time.Minute + forgetAfter))
 	if r.state != StateDown || !r.since.Equal(then) {
 		t.Errorf("after a reload: %s since %s", r.state, r.since)
 	}
-	b.pause(then.Add(2 * time.Minute))
-	b.begin(then.Add(2*time.Minute + forgetAfter + 1))
+	m.pause(then.Add(2 * time.Minute))
+	m.begin(then.Add(2*time.Minute + forgetAfter + 1))
 	if r.state != StateUnknown {
 		t.Errorf("after nobody looked for long: %s", r.state)
 	}

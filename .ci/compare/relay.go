@@ -67,8 +67,8 @@ func (s setup) bench(ctx context.Context, workloads string, scale float64, runs 
 }
 
 // carryOurs measures the relay without and with a network key. Both runs also measure the best durable copy.
-func (s setup) carryOurs(ctx context.Context, l load, ours []*tool) (failed error) {
-	plain, keyed, limit := ours[0], ours[1], ours[2]
+func (s setup) measureRelay(ctx context.Context, l load, rows []*tool) (failed error) {
+	plain, keyed, limit := rows[0], rows[1], rows[2]
 	for _, relay := range []*tool{plain, keyed} {
 		r, err := s.bench(ctx, l.workload, l.scale, 1, relay == keyed)
 		if err != nil {

@@ -19,14 +19,14 @@ import (
 )
 
 const (
-	pmAddrVar     = "BUCKET_DEMO_ADDR"
-	pmAddrDefault = "http://127.0.0.1:10093"
+	managerAddrVar     = "BUCKET_DEMO_ADDR"
+	managerAddrDefault = "http://127.0.0.1:10093"
 )
 
-// pmHandler serves a manager to this machine, and to no web page: neither one that
+// managerHandler serves a manager to this machine, and to no web page: neither one that
 // makes its own name resolve to here, nor one that sends changes from elsewhere.
-func pmHandler(m *manager.Manager) http.Handler {
-	return byAddress(http.NewCrossOriginProtection().Handler(m.Handler()))
+func managerHandler(m *manager.Manager) http.Handler {
+	return requireIPHost(http.NewCrossOriginProtection().Handler(m.Handler()))
 }
 
 func newStatus() *cobra.Command {
@@ -42,17 +42,17 @@ the starts after a crash, EXIT is how it ended last.`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
-	return pmCommand(cmd, func(cmd *cobra.Command, c *manager.Client, _ []string) error {
+	return managerCommand(cmd, func(cmd *cobra.Command, c *manager.Client, _ []string) error {
 		list, err := c.List(cmd.Context())
 		if err != nil {
 			return err
 		}
-		return pmPrint(cmd.OutOrStdout(), *asJSON, list)
+		return printProcesses(cmd.OutOrStdout(), *asJSON, list)
 	})
 }
 
 func newStartCmd() *cobra.Command {
-	return pmChange(manager.Start, &cobra.Command{
+	return changeCommand(manager.Start, &cobra.Command{
 		Use:   "start NAME… | all",
 		Short: "Start processes of the demo that do not run",
 		Long: `Start processes of the demo that do not run, at once also if they wait for their
@@ -63,7 +63,7 @@ next start after a crash.`,
 }
 
 func newStopCmd() *cobra.Command {
-	return pmChange(manager.Stop, &cobra.Command{
+	return changeCommand(manager.Stop, &cobra.Command{
 		Use:   "stop NAME… | all",
 		Short: "Stop processes of the demo, until they are started",
 		Long: `Stop processes of the demo, by SIGTERM and after some seconds by SIGKILL, and wait
@@ -75,7 +75,7 @@ to the first.`,
 }
 
 func newRestartCmd() *cobra.Command {
-	return pmChange(manager.Restart, &cobra.Command{
+	return changeCommand(manager.Restart, &cobra.Command{
 		Use:   "restart NAME… | all",
 		Short: "Stop processes of the demo and start them",
 		Example: `  bucket-demo restart n2
@@ -84,7 +84,7 @@ func newRestartCmd() *cobra.Command {
 }
 
 func newKillCmd() *cobra.Command {
-	return pmChange(manager.Kill, &cobra.Command{
+	return changeCommand(manager.Kill, &cobra.Command{
 		Use:   "kill NAME… | all",
 		Short: "Kill processes of the demo, as a crash would",
 		Long: `Kill processes of the demo by SIGKILL, as a crash would. They are started again
@@ -102,12 +102,12 @@ With --follow it goes on until the demo ends, or you interrupt it.`,
 		Example: `  bucket-demo logs n2
   bucket-demo logs n2 --stderr --follow`,
 		Args:              args(cobra.ExactArgs(1)),
-		ValidArgsFunction: pmNames,
+		ValidArgsFunction: completeNames,
 	}
 	stdout := cmd.Flags().Bool("stdout", false, "only its standard output")
 	stderr := cmd.Flags().Bool("stderr", false, "only its standard error")
 	follow := cmd.Flags().BoolP("follow", "f", false, "go on with what it prints from now on")
-	return pmCommand(cmd, func(cmd *cobra.Command, c *manager.Client, args []string) error {
+	return managerCommand(cmd, func(cmd *cobra.Command, c *manager.Client, args []string) error {
 		stream := "log"
 		switch {
 		case *stdout && *stderr:
@@ -130,16 +130,16 @@ With --follow it goes on until the demo ends, or you interrupt it.`,
 	})
 }
 
-// pmChange makes cmd ask for one change for each name, in the order given. It goes
+// changeCommand makes cmd ask for one change for each name, in the order given. It goes
 // on after a refusal, and prints the processes that were changed.
-func pmChange(change string, cmd *cobra.Command) *cobra.Command {
+func changeCommand(change string, cmd *cobra.Command) *cobra.Command {
 	cmd.Args = args(cobra.MinimumNArgs(1))
-	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
-		names, directive := pmNames(cmd, args, begun)
+	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+		names, directive := completeNames(cmd, args, prefix)
 		return append(names, manager.All), directive
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
-	return pmCommand(cmd, func(cmd *cobra.Command, c *manager.Client, names []string) error {
+	return managerCommand(cmd, func(cmd *cobra.Command, c *manager.Client, names []string) error {
 		var list []manager.Process
 		var failed []error
 		for _, name := range names {
@@ -151,16 +151,16 @@ func pmChange(change string, cmd *cobra.Command) *cobra.Command {
 			}
 		}
 		if len(list) > 0 {
-			failed = append(failed, pmPrint(cmd.OutOrStdout(), *asJSON, list))
+			failed = append(failed, printProcesses(cmd.OutOrStdout(), *asJSON, list))
 		}
 		return errors.Join(failed...)
 	})
 }
 
-// pmCommand completes a command that asks the process manager.
-func pmCommand(cmd *cobra.Command, do func(*cobra.Command, *manager.Client, []string) error) *cobra.Command {
-	addr := cmd.Flags().String("addr", cmp.Or(os.Getenv(pmAddrVar), pmAddrDefault),
-		"the process manager to ask, as host:port or URL ($"+pmAddrVar+")")
+// managerCommand completes a command that asks the process manager.
+func managerCommand(cmd *cobra.Command, do func(*cobra.Command, *manager.Client, []string) error) *cobra.Command {
+	addr := cmd.Flags().String("addr", cmp.Or(os.Getenv(managerAddrVar), managerAddrDefault),
+		"the process manager to ask, as host:port or URL ($"+managerAddrVar+")")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		client, err := manager.NewClient(*addr)
 		if err != nil {
@@ -168,18 +168,18 @@ func pmCommand(cmd *cobra.Command, do func(*cobra.Command, *manager.Client, []st
 		}
 		err = do(cmd, client, args)
 		switch {
-		case errors.Is(err, manager.ErrNobody):
-			return fmt.Errorf("%w\nStart the demo with 'bucket-demo up'; --addr or %s names another one", err, pmAddrVar)
-		case errors.Is(err, manager.ErrForeign):
-			return fmt.Errorf("%w\nIs the address that of 'bucket-demo up'? --addr or %s names another one", err, pmAddrVar)
+		case errors.Is(err, manager.ErrUnreachable):
+			return fmt.Errorf("%w\nStart the demo with 'bucket-demo up'; --addr or %s names another one", err, managerAddrVar)
+		case errors.Is(err, manager.ErrNotManager):
+			return fmt.Errorf("%w\nIs the address that of 'bucket-demo up'? --addr or %s names another one", err, managerAddrVar)
 		}
 		return err
 	}
 	return cmd
 }
 
-// pmNames completes the names of processes. It never takes long: a shell waits for it.
-func pmNames(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
+// completeNames completes the names of processes. It never takes long: a shell waits for it.
+func completeNames(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), time.Second)
 	defer cancel()
 	var names []string
@@ -192,8 +192,8 @@ func pmNames(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCom
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
-// pmPrint prints processes as the API gives them, or as a table.
-func pmPrint(w io.Writer, asJSON bool, list []manager.Process) error {
+// printProcesses prints processes as the API gives them, or as a table.
+func printProcesses(w io.Writer, asJSON bool, list []manager.Process) error {
 	if asJSON {
 		enc := json.NewEncoder(w)
 		enc.SetIndent("", "  ")

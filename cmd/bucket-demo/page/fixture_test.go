@@ -15,25 +15,25 @@ import (
 
 // scene is the page with everything behind it: a relay of three make-believe
 // nodes and reports that come four times a second while it plays.
-type scene struct {
+type fixture struct {
 	t      *testing.T
 	addr   string
 	relay  *uitest.Relay
 	points *Points
 	cut    func() // every connection
 
-	mu      sync.Mutex
-	playing bool
-	refuses bool           // streams are answered 503
-	mutes   bool           // streams are open and say nothing
-	opened  map[string]int // how often each stream was asked for
-	seq     uint64
+	mu        sync.Mutex
+	playing   bool
+	rejecting bool           // streams are answered 503
+	muted     bool           // streams are open and say nothing
+	opened    map[string]int // how often each stream was asked for
+	seq       uint64
 }
 
 // newScene begins to play, with nodes of the given names.
-func newScene(t *testing.T, names ...string) *scene {
+func newFixture(t *testing.T, names ...string) *fixture {
 	t.Helper()
-	s := &scene{t: t, relay: uitest.New(t, names...), points: NewPoints(), playing: true, opened: map[string]int{}}
+	s := &fixture{t: t, relay: uitest.New(t, names...), points: NewPoints(), playing: true, opened: map[string]int{}}
 	watcher, err := ui.Open(ui.Config{Nodes: s.relay.Addrs()})
 	if err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func newScene(t *testing.T, names ...string) *scene {
 }
 
 // play reports and passes files on until done.
-func (s *scene) play(done chan struct{}, names []string) {
+func (s *fixture) play(done chan struct{}, names []string) {
 	tick := time.NewTicker(250 * time.Millisecond)
 	defer tick.Stop()
 	for i := 0; ; i++ {
@@ -83,7 +83,7 @@ func (s *scene) play(done chan struct{}, names []string) {
 	}
 }
 
-func (s *scene) report(at time.Time) {
+func (s *fixture) report(at time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.seq++
@@ -93,25 +93,25 @@ func (s *scene) report(at time.Time) {
 	}})
 }
 
-func (s *scene) pause(on bool) {
+func (s *fixture) pause(on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.playing = !on
 }
 
 // gate counts the streams that are asked for, and refuses them if it is to.
-func (s *scene) gate(next http.Handler) http.Handler {
+func (s *fixture) gate(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/events") {
 			s.mu.Lock()
 			s.opened[r.URL.Path]++
-			refuses, mutes := s.refuses, s.mutes
+			rejecting, muted := s.rejecting, s.muted
 			s.mu.Unlock()
 			switch {
-			case refuses:
+			case rejecting:
 				http.Error(w, "refused by the test", http.StatusServiceUnavailable)
 				return
-			case mutes:
+			case muted:
 				w.Header().Set("Content-Type", "text/event-stream")
 				_ = http.NewResponseController(w).Flush()
 				<-r.Context().Done()
@@ -122,9 +122,9 @@ func (s *scene) gate(next http.Handler) http.Handler {
 	})
 }
 
-func (s *scene) refuse(on bool) {
+func (s *fixture) reject(on bool) {
 	s.mu.Lock()
-	s.refuses = on
+	s.rejecting = on
 	s.mu.Unlock()
 	if on {
 		s.cut()
@@ -132,21 +132,21 @@ func (s *scene) refuse(on bool) {
 }
 
 // mute has streams that are open from now on say nothing.
-func (s *scene) mute() {
+func (s *fixture) mute() {
 	s.mu.Lock()
-	s.mutes = true
+	s.muted = true
 	s.mu.Unlock()
 	s.cut()
 }
 
 // asked is how often a stream was asked for.
-func (s *scene) asked(path string) int {
+func (s *fixture) requests(path string) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.opened[path]
 }
 
 // watching is how many viewers the stream of reports has.
-func (s *scene) watching() int {
+func (s *fixture) viewerCount() int {
 	return len(s.points.viewers)
 }

@@ -21,7 +21,7 @@ const awaitShort = 30 * time.Second
 
 // closing is what docker-compose.yml lacks for nodes with a network key. The test changes the file of
 // their configuration.
-const closing = `
+const keyOverride = `
 services:
   n1: &closed
     volumes: ["%[1]s:/etc/bucket-relay:ro"]
@@ -43,7 +43,7 @@ func (c *containers) withKey() {
 	}
 	c.write("network.key", keyring.NewKey(time.Now()).Secret())
 	c.write("node.yaml", string(config))
-	c.write("closing.yml", fmt.Sprintf(closing, c.etc))
+	c.write("closing.yml", fmt.Sprintf(keyOverride, c.etc))
 	c.command = append(c.command, "-f", filepath.Join(c.etc, "closing.yml"))
 }
 
@@ -56,7 +56,7 @@ func (c *containers) write(name, text string) {
 }
 
 // lockOut closes the network to all but its nodes and the demo's services, which know no keys.
-func (c *containers) lockOut(nodes []string) {
+func (c *containers) requireAuth(nodes []string) {
 	c.t.Helper()
 	config, err := os.ReadFile(filepath.Join(c.etc, "node.yaml"))
 	if err != nil {
@@ -77,7 +77,7 @@ func (c *containers) lockOut(nodes []string) {
 
 // A node without the key, and whoever else is on the network, finds closed doors and is told why. Who listens there
 // learns nothing, while files flow.
-func (c *containers) testClosed(t *testing.T, nodes []string) {
+func (c *containers) testAuthentication(t *testing.T, nodes []string) {
 	outer := c.t
 	c.t = t
 	defer func() { c.t = outer }()
@@ -85,8 +85,8 @@ func (c *containers) testClosed(t *testing.T, nodes []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	heard := record(t, "br-"+c.docker("network", "inspect", "--format", "{{.Id}}", network)[:12])
-	c.lockOut(nodes)
+	capture := startCapture(t, "br-"+c.docker("network", "inspect", "--format", "{{.Id}}", network)[:12])
+	c.requireAuth(nodes)
 	c.docker("run", "--detach", "--name", "stranger", "--network", network, "--volume", "/srv", "bucket-relay:demo",
 		"start", "--config", "/etc/bucket-relay/node.yaml", "--name", "stranger", "--advertise", "stranger")
 	t.Cleanup(func() { c.docker("rm", "--force", "--volumes", "stranger") })
@@ -107,7 +107,7 @@ func (c *containers) testClosed(t *testing.T, nodes []string) {
 	c.docker("exec", "n1", "/bucket-relay", "spools", "--addr", "n2:10088") // by a token
 	c.awaitChart(10)
 
-	between, others := heard.stop(at[1:])
+	between, others := capture.stop(at[1:])
 	t.Logf("%d bytes between nodes, %d others", len(between), len(others))
 	for _, secret := range []string{"load-n", `"seq":`, `"host":"` + loadHost, "visualize", "archive", "eyJhbGciOi"} {
 		if i := bytes.Index(between, []byte(secret)); i >= 0 {
@@ -127,12 +127,12 @@ func (c *containers) testClosed(t *testing.T, nodes []string) {
 }
 
 // awaitLog waits until a container has said something, and returns how often it did.
-func (c *containers) awaitLog(name, words string) (times int) {
+func (c *containers) awaitLog(name, text string) (times int) {
 	c.t.Helper()
 	await(c.t, awaitShort, func(context.Context) error {
 		out, err := c.run([]string{"sh", "-c", `docker logs "$0" 2>&1`}, name)
-		if times = strings.Count(out, words); err == nil && times == 0 {
-			err = fmt.Errorf("%s has not said %q yet:\n%s", name, words, out)
+		if times = strings.Count(out, text); err == nil && times == 0 {
+			err = fmt.Errorf("%s has not said %q yet:\n%s", name, text, out)
 		}
 		return err
 	})

@@ -19,11 +19,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-const pmChildVar = "BUCKET_DEMO_TEST_CHILD"
+const managerChildVar = "BUCKET_DEMO_TEST_CHILD"
 
-// TestPMChild is no test but the process that the tests manage.
-func TestPMChild(t *testing.T) {
-	if os.Getenv(pmChildVar) == "" {
+// TestControlChild is no test but the process that the tests manage.
+func TestControlChild(t *testing.T) {
+	if os.Getenv(managerChildVar) == "" {
 		t.Skip("only as a child")
 	}
 	_, _ = os.Stdout.WriteString("out of the child\n")
@@ -36,7 +36,7 @@ func mustManage(t *testing.T) string {
 	t.Helper()
 	child := func(name string) manager.Spec {
 		return manager.Spec{
-			Name: name, Command: []string{os.Args[0], "-test.run=^TestPMChild$"}, Env: []string{pmChildVar + "=1"},
+			Name: name, Command: []string{os.Args[0], "-test.run=^TestControlChild$"}, Env: []string{managerChildVar + "=1"},
 		}
 	}
 	m, err := manager.Open(manager.Config{
@@ -45,14 +45,14 @@ func mustManage(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := httptest.NewServer(pmHandler(m))
+	server := httptest.NewServer(managerHandler(m))
 	t.Cleanup(server.Close)
 	t.Cleanup(m.Close)
 	return server.URL
 }
 
-// runPM runs one of the commands and returns what it printed.
-func runPM(t *testing.T, cmd *cobra.Command, args ...string) (string, error) {
+// runCommand runs one of the commands and returns what it printed.
+func runCommand(t *testing.T, cmd *cobra.Command, args ...string) (string, error) {
 	t.Helper()
 	var out bytes.Buffer
 	cmd.SetArgs(append([]string{}, args...)) // nil would stand for those of the test binary
@@ -63,21 +63,21 @@ func runPM(t *testing.T, cmd *cobra.Command, args ...string) (string, error) {
 	return out.String(), err
 }
 
-func TestPMStatus(t *testing.T) {
+func TestControlStatus(t *testing.T) {
 	addr := mustManage(t)
-	t.Setenv(pmAddrVar, addr)
-	out, err := runPM(t, newStatus())
+	t.Setenv(managerAddrVar, addr)
+	out, err := runCommand(t, newStatus())
 	if want := regexp.MustCompile(`^NAME +STATE +PID +RESTARTS +SINCE +EXIT\nnode1 +running +\d+ +0 +\ds +-\nnode2 +running .*\n$`); err != nil || !want.MatchString(out) {
 		t.Errorf("%v\n%s", err, out)
 	}
-	out, err = runPM(t, newStatus(), "--json")
+	out, err = runCommand(t, newStatus(), "--json")
 	var list struct{ Processes []manager.Process }
 	if err != nil || json.Unmarshal([]byte(out), &list) != nil || len(list.Processes) != 2 || list.Processes[1].Name != "node2" {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
 
-func TestPMChanges(t *testing.T) {
+func TestControlChanges(t *testing.T) {
 	addr := mustManage(t)
 	steps := []struct {
 		cmd  *cobra.Command
@@ -90,39 +90,39 @@ func TestPMChanges(t *testing.T) {
 		{newRestartCmd(), []string{"all"}, `(?s)\nnode1 +running.*\nnode2 +running`},
 	}
 	for _, s := range steps {
-		out, err := runPM(t, s.cmd, append(s.args, "--addr", addr)...)
+		out, err := runCommand(t, s.cmd, append(s.args, "--addr", addr)...)
 		if err != nil || !regexp.MustCompile(s.want).MatchString(out) {
 			t.Errorf("%s %s: %v\n%s", s.cmd.Name(), s.args, err, out)
 		}
 	}
-	out, err := runPM(t, newStopCmd(), "zz", "node1", "--addr", addr)
+	out, err := runCommand(t, newStopCmd(), "zz", "node1", "--addr", addr)
 	if !errors.Is(err, httpapi.ErrNotFound) || !strings.Contains(err.Error(), "node1, node2") || !strings.Contains(out, "stopped") {
 		t.Errorf("an unknown name: %v\n%s", err, out)
 	}
 }
 
-func TestPMLogs(t *testing.T) {
+func TestControlLogs(t *testing.T) {
 	addr := mustManage(t)
 	for _, stream := range []string{"out", "err"} {
 		nodetest.Eventually(t, "std"+stream, func() (bool, string) {
-			out, err := runPM(t, newLogs(), "node1", "--std"+stream, "--addr", addr)
+			out, err := runCommand(t, newLogs(), "node1", "--std"+stream, "--addr", addr)
 			if err != nil {
 				t.Fatal(err)
 			}
 			return out == stream+" of the child\n", out
 		})
 	}
-	out, err := runPM(t, newLogs(), "node1", "--addr", addr)
+	out, err := runCommand(t, newLogs(), "node1", "--addr", addr)
 	if err != nil || !strings.Contains(out, "out of") || !strings.Contains(out, "err of") {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
 
-func TestPMMistakes(t *testing.T) {
+func TestControlErrors(t *testing.T) {
 	server := httptest.NewServer(nil)
 	server.Close() // nobody answers at its address now
-	_, err := runPM(t, newStatus(), "--addr", server.URL)
-	if !errors.Is(err, manager.ErrNobody) || !strings.Contains(err.Error(), "bucket-demo up") {
+	_, err := runCommand(t, newStatus(), "--addr", server.URL)
+	if !errors.Is(err, manager.ErrUnreachable) || !strings.Contains(err.Error(), "bucket-demo up") {
 		t.Errorf("nobody: %v", err)
 	}
 	for _, c := range []struct {
@@ -132,14 +132,14 @@ func TestPMMistakes(t *testing.T) {
 		{newStatus(), []string{"node1"}}, {newStatus(), []string{"--addr", "ftp://x"}}, {newStopCmd(), nil},
 		{newLogs(), nil}, {newLogs(), []string{"a", "b"}}, {newLogs(), []string{"a", "--stdout", "--stderr"}},
 	} {
-		_, err := runPM(t, c.cmd, c.args...)
+		_, err := runCommand(t, c.cmd, c.args...)
 		if _, usage := errors.AsType[usageError](err); !usage {
 			t.Errorf("%s %s: %v, want a usage error", c.cmd.Name(), c.args, err)
 		}
 	}
 }
 
-func TestPMNamesAreCompleted(t *testing.T) {
+func TestControlNamesAreCompleted(t *testing.T) {
 	addr := mustManage(t)
 	cmd := newStopCmd()
 	if err := cmd.Flags().Set("addr", addr); err != nil {
@@ -152,7 +152,7 @@ func TestPMNamesAreCompleted(t *testing.T) {
 	}
 }
 
-func TestPMIsForNoWebPage(t *testing.T) {
+func TestControlRejectsCrossOriginRequests(t *testing.T) {
 	addr := mustManage(t)
 	for name, change := range map[string]func(*http.Request){
 		"rebound name": func(r *http.Request) { r.Host = "rebound.example:10093" },

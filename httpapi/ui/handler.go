@@ -12,7 +12,7 @@ import (
 var static embed.FS
 
 // types are the files that are served, with what they are.
-var types = map[string]string{
+var contentTypes = map[string]string{
 	"relay.js":  "text/javascript; charset=utf-8",
 	"relay.css": "text/css; charset=utf-8",
 }
@@ -32,7 +32,7 @@ func (w *Watcher) Handler() http.Handler {
 		rw.Header().Set("X-Content-Type-Options", "nosniff")
 		name := strings.TrimPrefix(r.URL.Path, "/")
 		serve := map[string]http.HandlerFunc{"events": w.events, "picture": w.picture}[name]
-		if _, ok := types[name]; ok {
+		if _, ok := contentTypes[name]; ok {
 			serve = asset
 		}
 		switch {
@@ -41,7 +41,7 @@ func (w *Watcher) Handler() http.Handler {
 		case r.Method != http.MethodGet && r.Method != http.MethodHead:
 			rw.Header().Set("Allow", "GET, HEAD")
 			http.Error(rw, "only GET is possible here", http.StatusMethodNotAllowed)
-		case r.Method == http.MethodHead && types[name] == "":
+		case r.Method == http.MethodHead && contentTypes[name] == "":
 			rw.WriteHeader(http.StatusNoContent) // nobody would see the stream
 		default:
 			serve(rw, r)
@@ -58,7 +58,7 @@ func asset(rw http.ResponseWriter, r *http.Request) {
 		http.NotFound(rw, r)
 		return
 	}
-	rw.Header().Set("Content-Type", types[name])
+	rw.Header().Set("Content-Type", contentTypes[name])
 	rw.Header().Set("Cache-Control", "no-cache")
 	http.ServeContent(rw, r, name, time.Time{}, bytes.NewReader(raw))
 }

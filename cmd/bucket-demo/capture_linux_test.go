@@ -10,7 +10,7 @@ import (
 )
 
 // recording is all that goes over a bridge of the test's own.
-type recording struct {
+type packetCapture struct {
 	t      *testing.T
 	socket *os.File
 	done   chan struct{}
@@ -18,7 +18,7 @@ type recording struct {
 }
 
 // record begins to record. It takes root.
-func record(t *testing.T, bridge string) *recording {
+func startCapture(t *testing.T, bridge string) *packetCapture {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("what nodes say to each other is recorded by root alone")
@@ -32,7 +32,7 @@ func record(t *testing.T, bridge string) *recording {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &recording{t: t, socket: os.NewFile(uintptr(fd), bridge), done: make(chan struct{})}
+	r := &packetCapture{t: t, socket: os.NewFile(uintptr(fd), bridge), done: make(chan struct{})}
 	t.Cleanup(func() { _ = r.socket.Close() })
 	const everything = unix.ETH_P_ALL<<8&0xff00 | unix.ETH_P_ALL>>8 // in the order of the network
 	for _, err := range []error{
@@ -48,7 +48,7 @@ func record(t *testing.T, bridge string) *recording {
 	return r
 }
 
-func (r *recording) loop() {
+func (r *packetCapture) loop() {
 	defer close(r.done)
 	buf := make([]byte, 1<<17)
 	for {
@@ -61,7 +61,7 @@ func (r *recording) loop() {
 }
 
 // stop ends the recording and returns what hosts said to each other, and all else.
-func (r *recording) stop(hosts []string) (between, others []byte) {
+func (r *packetCapture) stop(hosts []string) (between, others []byte) {
 	r.t.Helper()
 	if err := r.socket.Close(); err != nil {
 		r.t.Fatal(err)

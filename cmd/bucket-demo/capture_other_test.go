@@ -1,0 +1,15 @@
+//go:build !linux
+
+package main
+
+import "testing"
+
+type packetCapture struct{}
+
+func startCapture(t *testing.T, _ string) *packetCapture {
+	t.Helper()
+	t.Skip("what nodes say to each other is recorded on Linux alone")
+	return nil
+}
+
+func (*packetCapture) stop([]string) (between, others []byte) { return nil, nil }
