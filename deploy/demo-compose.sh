@@ -1,10 +1,9 @@
 #!/usr/bin/env bash
-# Runs the demo in containers: lays out what goes into the image, builds it from
-# scratch, and starts deploy/docker-compose.yml. Needs Go, and docker with
-# `docker compose` or docker-compose.
+# Runs the demo in containers. It builds the image from scratch and starts
+# deploy/docker-compose.yml. Needs Go, and docker with `docker compose` or docker-compose.
 #
 #   deploy/demo-compose.sh           start, and show the logs until Ctrl-C
-#   DETACH=1 deploy/demo-compose.sh  start, and return when all is up
+#   DETACH=1 deploy/demo-compose.sh  start, and return when the demo is ready
 #   deploy/demo-compose.sh down      stop, and remove containers, volumes and image
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -21,11 +20,11 @@ compose+=(-p bucket-demo -f deploy/docker-compose.yml)
 
 if [[ ${1:-} == down ]]; then
   "${compose[@]}" down --volumes --remove-orphans
-  docker image rm bucket-relay:demo &>/dev/null || true # may be in use, or gone
+  docker image rm bucket-relay:demo &>/dev/null || true # may be in use or already removed
   exit
 fi
 
-# The services' health checks, in the order in which they become healthy.
+# Containers with a health check, in the order in which they become healthy.
 checked=(n1 n2 n3 gateway visualize)
 
 build_image() {
@@ -35,18 +34,18 @@ build_image() {
   for dir in srv relay/n1 relay/n2 relay/n3; do
     mkdir -p "$context/root/$dir"/{gateway/out,visualize/in,visualize/out,archive/in}
   done
-  # For the machine that docker runs on, which may be another kind than this one.
+  # Build for the docker host, whose architecture may differ from this machine's.
   GOOS=linux GOARCH=$(docker version --format '{{.Server.Arch}}') \
     make --no-print-directory build BIN="$context/root/"
   cp deploy/compose-node.yaml "$context/root/etc/bucket-relay/node.yaml"
   cp deploy/Dockerfile "$context/"
   docker build --quiet --label bucket-relay.demo=true --tag bucket-relay:demo "$context"
-  docker image prune --force --filter label=bucket-relay.demo >/dev/null # the one before
+  docker image prune --force --filter label=bucket-relay.demo >/dev/null # remove the previous image
 }
 
 health() { docker inspect --format '{{if .State.Health}}{{.State.Health.Status}}{{end}}' "$1" 2>/dev/null || true; }
 
-await_up() { # at most two minutes; says what it waits for
+await_up() { # waits up to two minutes and prints its progress
   local end=$((SECONDS + 120)) name last=
   for name in "${checked[@]}"; do
     until [[ $(health "$name") == healthy ]]; do
@@ -62,7 +61,7 @@ await_up() { # at most two minutes; says what it waits for
   done
 }
 
-# Those without a check run, and were not started again.
+# Containers without a health check must be running and must not have restarted.
 unchecked=(sensor archive)
 
 await_running() {
@@ -78,8 +77,8 @@ await_running() {
 }
 
 build_image
-trap 'echo; "${compose[@]}" stop' EXIT # whatever ends this before all is up
-"${compose[@]}" up --detach --remove-orphans n1 n2 n3 # first: they fill the volumes that the services share
+trap 'echo; "${compose[@]}" stop' EXIT # also stops the containers if startup fails
+"${compose[@]}" up --detach --remove-orphans n1 n2 n3 # nodes first: they initialize the shared volumes
 "${compose[@]}" up --detach --remove-orphans
 await_up
 await_running

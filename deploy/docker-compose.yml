@@ -1,12 +1,12 @@
 # The demo in containers: three nodes that form a network, and four services.
 #
 #   make demo-compose              build the image, start it, show the logs
-#   DETACH=1 make demo-compose     start it and return when all is up
-#   docker stop n2                 and look at http://127.0.0.1:10092/
+#   DETACH=1 make demo-compose     start it and return when it is ready
+#   docker stop n2                 stop a node, and watch http://127.0.0.1:10092/
 #   make demo-down                 stop it and remove everything
 #
-# The nodes find each other by name, so they may come back with other addresses. A
-# service shares a volume with each node, as it would a directory on one machine.
+# The nodes find each other by name, so their addresses may change on a restart. Each
+# service shares a volume with each node, in place of a directory on one machine.
 # Works with `docker compose` and with docker-compose 1.29.
 
 x-common: &common

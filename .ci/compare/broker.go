@@ -30,7 +30,7 @@ const (
 	inFlight = (workers + 1) * batchFiles
 )
 
-// message is a file on its way through a broker.
+// message is a file in transit through a broker.
 type message struct {
 	name string
 	data []byte
@@ -47,7 +47,7 @@ type broker struct {
 // batchSize is the number of files in a full batch.
 func (t trial) batchSize() int { return int(min(batchFiles, max(batchBytes/t.bytes, 1))) }
 
-// through moves all files of a turn through a broker. A source file is removed when the
+// viaBroker moves all files of a trial through a broker. A source file is removed when the
 // broker has confirmed its message. With durable, the consumer syncs each batch before
 // it acknowledges the messages.
 func (t trial) viaBroker(ctx context.Context, b broker, durable bool) (result, error) {

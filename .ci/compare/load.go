@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// turnLimit ends a turn that hangs. The slowest take a minute.
+// trialTimeout ends a trial that hangs. The slowest take a minute.
 const trialTimeout = 5 * time.Minute
 
 // benchLarge and benchLargeMin are the full and the smallest size of the large file of bucket-relay bench.
@@ -24,7 +24,7 @@ type load struct {
 	workload string  // of bucket-relay bench
 	scale    float64 // of that workload
 	files    int
-	bytes    int64 // of each
+	bytes    int64 // per file
 }
 
 func (s setup) loads() []load {
@@ -59,14 +59,14 @@ func (l load) create(dir string) error {
 	return nil
 }
 
-// turn is one load carried once by one tool, in a directory of its own.
+// trial is one transfer of one load by one tool, in its own directory.
 type trial struct {
 	load
 	bin, dir       string
 	source, target string // both within dir
 }
 
-// carryOthers runs one turn for each of the other tools.
+// measureOthers runs one trial for each of the other tools.
 func (s setup) measureOthers(ctx context.Context, l load, tools []*tool) (failed error) {
 	originals := filepath.Join(s.dir, "originals")
 	if err := l.create(originals); err != nil {

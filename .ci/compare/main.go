@@ -2,7 +2,7 @@
 // table. The tools take turns moving the same files between two directories on one file
 // system. ../benchmarks builds the programs and runs this command.
 //
-// A turn starts when the source files are synced and the tool's servers are ready. It ends
+// A trial starts when the source files are synced and the tool's servers are ready. It ends
 // when every file has its final name in the target directory and the source directory is
 // empty. Every copy is then compared byte for byte.
 //
@@ -76,7 +76,7 @@ func (s setup) measure(ctx context.Context) (err error) {
 				func() error { return s.measureRelay(ctx, l, relayRows) },
 				func() error { return s.measureOthers(ctx, l, ordered) },
 			}
-			if run%2 == 1 { // a turn affects the next one, so alternate the order
+			if run%2 == 1 { // a trial affects the next one, so alternate the order
 				slices.Reverse(sides)
 				slices.Reverse(ordered)
 			}

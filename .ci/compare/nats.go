@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// carryNATS moves the files through JetStream with file storage. With syncAlways, the
+// natsTransfer moves the files through JetStream with file storage. With syncAlways, the
 // server syncs each message before it confirms it. With durable, the consumer syncs.
 func natsTransfer(syncAlways, durable bool) transferFunc {
 	return func(ctx context.Context, t trial) (_ result, err error) {
@@ -51,7 +51,7 @@ func natsTransfer(syncAlways, durable bool) transferFunc {
 	}
 }
 
-// throughStreams sends each file as one message. Each publisher has its own stream,
+// viaStreams sends each file as one message. Each publisher has its own stream,
 // because the server writes and syncs the messages of one stream one at a time.
 func (t trial) viaStreams(ctx context.Context, js jetstream.JetStream, durable bool) (result, error) {
 	received := make(chan message, inFlight)
@@ -112,7 +112,7 @@ func publishToStream(ctx context.Context, js jetstream.JetStream, subject string
 	return nil
 }
 
-// throughObjects moves files that are too large for a message through the object store,
+// viaObjectStore moves files that are too large for a message through the object store,
 // which splits them into chunks. An object can be read only when it is complete.
 func (t trial) viaObjectStore(ctx context.Context, js jetstream.JetStream, durable bool) (result, error) {
 	objects, err := js.CreateObjectStore(ctx, jetstream.ObjectStoreConfig{Bucket: "files"})

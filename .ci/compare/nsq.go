@@ -11,7 +11,7 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-// carryNSQ moves the files through nsqd with its default settings. With durable, the consumer syncs.
+// nsqTransfer moves the files through nsqd with its default settings. With durable, the consumer syncs.
 func nsqTransfer(durable bool) transferFunc {
 	return func(ctx context.Context, t trial) (_ result, err error) {
 		address, err := freeAddress()

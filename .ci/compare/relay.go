@@ -66,7 +66,7 @@ func (s setup) bench(ctx context.Context, workloads string, scale float64, runs 
 	return r, errors.Join(err, json.Unmarshal(out, &r)) // a failed bench still reports its other workloads
 }
 
-// carryOurs measures the relay without and with a network key. Both runs also measure the best durable copy.
+// measureRelay measures the relay without and with a network key. Both runs also measure the best durable copy.
 func (s setup) measureRelay(ctx context.Context, l load, rows []*tool) (failed error) {
 	plain, keyed, limit := rows[0], rows[1], rows[2]
 	for _, relay := range []*tool{plain, keyed} {

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// carrier moves all files of a turn.
+// transferFunc moves all files of a trial.
 type transferFunc func(context.Context, trial) (result, error)
 
-// result is the measurement of one turn.
+// result is the measurement of one trial.
 type result struct {
 	took  time.Duration // without starting and stopping servers
 	syncs int           // batches that a broker's consumer synced; 0 for other tools
@@ -34,7 +34,7 @@ func (t *tool) record(l load, seconds float64, syncs int) {
 	t.syncs[l.workload] += syncs
 }
 
-// ours returns the rows that bucket-relay bench measures: the relay, the relay with a
+// relayTools returns the rows that bucket-relay bench measures: the relay, the relay with a
 // network key, and the best durable copy.
 func relayTools() []*tool {
 	return []*tool{
@@ -52,11 +52,11 @@ func relayTools() []*tool {
 	}
 }
 
-// others returns the other tools. The claims about NSQ follow nsqd/topic.go, channel.go and
-// options.go. Those about NATS follow server/filestore.go (defaultSyncInterval). Those about
-// rsync follow its system calls.
+// otherTools returns the rows of the other tools. The sources for their guarantees are
+// nsqd/topic.go, channel.go and options.go for NSQ, server/filestore.go (defaultSyncInterval)
+// for NATS, and a system call trace for rsync.
 func otherTools() []*tool {
-	const largestNSQ = 1<<20 - 1<<10 // nsqd's --max-msg-size, with room for the name
+	const largestNSQ = 1<<20 - 1<<10 // nsqd's --max-msg-size, minus space for the name
 	return []*tool{
 		{
 			name:     "NSQ",

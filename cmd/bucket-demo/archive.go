@@ -57,25 +57,25 @@ each exactly once, also when this service is killed in the middle.`,
 	return cmd
 }
 
-// archive appends files to a warehouse. Before it appends it notes in a journal
-// what file it takes, and how long the day was before: if it is killed before the
-// file is removed from the inbox, the day is cut to that length and the file
-// appended again. One archive at a time has a warehouse, by a lock: two would cut off
-// what the other appended.
+// archive appends files to the daily files of a warehouse, exactly once.
+//
+// Before each append, it records the input file and the size of the daily file in a journal. If
+// the process dies before the input file is removed, recovery truncates the daily file to that
+// size and appends again. A lock limits a warehouse to one archive, because two archives would
+// truncate each other's data.
 type archive struct {
 	dir           string
-	needsRecovery bool // the journal's file may not be all over
+	needsRecovery bool // the append in the journal may be incomplete
 }
 
-// take appends one file to its day. If the one before failed in the middle, that
-// is ended first.
+// process appends one file to its daily file. It first completes any interrupted append.
 func (a *archive) process(path string) error {
 	if err := a.recover(); err != nil {
 		return err
 	}
 	content, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // it was the one before
+		return nil // recover has just archived this file
 	}
 	if err != nil {
 		return err
@@ -92,7 +92,7 @@ func (a *archive) process(path string) error {
 	return a.append(n, content)
 }
 
-// append writes content at the end that the day had, and lets go of the file.
+// append writes content at the journaled offset and removes the input file.
 func (a *archive) append(n journalEntry, content []byte) error {
 	if len(content) > 0 && !bytes.HasSuffix(content, []byte("\n")) {
 		content = append(content, '\n')
@@ -106,7 +106,8 @@ func (a *archive) append(n journalEntry, content []byte) error {
 	if err := os.Remove(n.Path); err != nil {
 		return err
 	}
-	// Before the next note: a file that a power cut brings back would be a new one.
+	// Sync before the next journal entry. Otherwise a power cut could restore the file, and it would
+	// be archived twice.
 	if err := syncDir(filepath.Dir(n.Path)); err != nil {
 		return err
 	}
@@ -114,7 +115,7 @@ func (a *archive) append(n journalEntry, content []byte) error {
 	return nil
 }
 
-// dayOf returns the day of the first report in a file, or of the file itself.
+// dayOf returns the date of the first report in a file, or else the file's modification date.
 func dayOf(path string, content []byte) string {
 	var first page.Report
 	line, _, _ := bytes.Cut(content, []byte("\n"))
@@ -127,13 +128,13 @@ func dayOf(path string, content []byte) string {
 	return time.Now().UTC().Format(time.DateOnly)
 }
 
-// note is what the journal holds.
+// journalEntry describes the most recent append.
 type journalEntry struct {
-	Path   string   `json:"path"` // of the file in the inbox
+	Path   string   `json:"path"` // input file in the inbox
 	SHA256 [32]byte `json:"sha256"`
-	MTime  int64    `json:"mtime"` // of the file, in nanoseconds since 1970
+	MTime  int64    `json:"mtime"` // of the input file, in Unix nanoseconds
 	Day    string   `json:"day"`
-	Size   int64    `json:"size"` // of the day before the file
+	Size   int64    `json:"size"` // of the daily file before the append
 }
 
 func newJournalEntry(path string, content []byte) journalEntry {
@@ -150,7 +151,7 @@ func mtimeOf(path string) int64 {
 
 func (a *archive) journal() string { return filepath.Join(a.dir, ".journal") }
 
-// begin makes n durable, in the place of the note before it.
+// begin durably replaces the journal entry with n.
 func (a *archive) begin(n journalEntry) error {
 	text, err := json.Marshal(n)
 	if err != nil {
@@ -166,8 +167,8 @@ func (a *archive) begin(n journalEntry) error {
 	return syncDir(a.dir)
 }
 
-// recover ends what was begun, by this run or the one before. Digest and time tell whether
-// the file in the inbox is still that one, or a later one that has its name.
+// recover completes an append that this process or an earlier one left unfinished. The digest and
+// modification time distinguish the journaled file from a later file with the same name.
 func (a *archive) recover() error {
 	if !a.needsRecovery {
 		return nil
@@ -192,8 +193,8 @@ func (a *archive) recover() error {
 	return a.append(n, content)
 }
 
-// writeDurably makes content what a file has from offset on, and syncs it. The
-// file is made if it is not there; what it had beyond offset goes.
+// writeDurably truncates a file to offset, appends content and syncs the file. It creates the file
+// if necessary.
 func writeDurably(path string, offset int64, content []byte) (err error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {
@@ -212,10 +213,10 @@ func writeDurably(path string, offset int64, content []byte) (err error) {
 	return f.Sync()
 }
 
-// syncDir makes the names in a directory durable.
+// syncDir makes the entries of a directory durable.
 func syncDir(dir string) error {
 	if runtime.GOOS == "windows" {
-		return nil // which has no such call
+		return nil // Windows cannot sync a directory
 	}
 	d, err := os.Open(dir)
 	if err != nil {

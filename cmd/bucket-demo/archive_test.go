@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// reportLine is one report of a day, as it lies in a file.
+// reportLine returns a report dated reportDay, as a line without the newline.
 func reportLine(seq int) string {
 	return fmt.Sprintf(`{"host":"h","seq":%d,"time":"2026-03-04T05:06:07Z","load":[1,2,3]}`, seq)
 }
@@ -31,8 +31,8 @@ func TestArchiveAppendsEachFileToItsDay(t *testing.T) {
 	}
 }
 
-// An archive that is killed anywhere between the note and the removal begins
-// again from the length that the day had.
+// After a crash between the journal entry and the removal of the input file, recovery restarts at
+// the journaled size.
 func TestArchiveAppendsOnceAfterACrash(t *testing.T) {
 	for _, written := range []int{0, 1, 40, len(reportLine(1)), len(reportLine(1)) + 1} {
 		t.Run(fmt.Sprint(written, " bytes written"), func(t *testing.T) {
@@ -57,8 +57,7 @@ func TestArchiveAppendsOnceAfterACrash(t *testing.T) {
 	}
 }
 
-// A file that came later under the name of one that is archived is another file:
-// what its predecessor left in the warehouse stays.
+// A new file with the name of an archived file must not overwrite the archived data.
 func TestArchiveDistinguishesFilesWithTheSameName(t *testing.T) {
 	for what, later := range map[string]string{"another content": reportLine(1), "the same": reportLine(0)} {
 		t.Run(what, func(t *testing.T) {
@@ -82,7 +81,7 @@ func TestArchiveDistinguishesFilesWithTheSameName(t *testing.T) {
 	}
 }
 
-// What a failed attempt left behind is cut off by the next one in the same run.
+// The next attempt in the same process truncates the partial data of a failed attempt.
 func TestArchiveAppendsOnceAfterAFailedWrite(t *testing.T) {
 	a, in := newTestArchive(t)
 	path := mustWrite(t, in, "f1", reportLine(1))
@@ -91,13 +90,13 @@ func TestArchiveAppendsOnceAfterAFailedWrite(t *testing.T) {
 	if err := a.process(other); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.process(path); err != nil { // gone: the other's turn ended it
+	if err := a.process(path); err != nil { // already archived by the previous call
 		t.Fatal(err)
 	}
 	wantDay(t, a, reportLine(1)+"\n"+reportLine(2)+"\n")
 }
 
-// killAfter does what take does, until so many bytes are in the day.
+// killAfter simulates a crash in process after written bytes have been appended.
 func killAfter(t *testing.T, a *archive, path string, written int) {
 	t.Helper()
 	content := mustRead(t, path)
@@ -145,7 +144,7 @@ func mustRead(t *testing.T, path string) string {
 	return string(text)
 }
 
-// Two archives would cut off each other's files.
+// Two archives would truncate each other's data.
 func TestArchiveLocksItsWarehouse(t *testing.T) {
 	a, in := newTestArchive(t)
 	lock, err := lockDir(a.dir, ".lock")

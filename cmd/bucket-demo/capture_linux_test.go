@@ -9,15 +9,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// recording is all that goes over a bridge of the test's own.
+// packetCapture records all traffic on the test's own docker bridge.
 type packetCapture struct {
 	t      *testing.T
 	socket *os.File
 	done   chan struct{}
-	frames [][]byte // of the loop until done
+	frames [][]byte // owned by loop until done is closed
 }
 
-// record begins to record. It takes root.
+// startCapture starts recording. It needs root.
 func startCapture(t *testing.T, bridge string) *packetCapture {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -27,14 +27,14 @@ func startCapture(t *testing.T, bridge string) *packetCapture {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Without a protocol it hears nothing until it is bound to the bridge.
+	// With protocol 0, the socket receives nothing until it is bound to the bridge.
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	r := &packetCapture{t: t, socket: os.NewFile(uintptr(fd), bridge), done: make(chan struct{})}
 	t.Cleanup(func() { _ = r.socket.Close() })
-	const everything = unix.ETH_P_ALL<<8&0xff00 | unix.ETH_P_ALL>>8 // in the order of the network
+	const everything = unix.ETH_P_ALL<<8&0xff00 | unix.ETH_P_ALL>>8 // network byte order
 	for _, err := range []error{
 		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 64<<20),
 		unix.SetsockoptPacketMreq(fd, unix.SOL_PACKET, unix.PACKET_ADD_MEMBERSHIP, &unix.PacketMreq{Ifindex: int32(on.Index), Type: unix.PACKET_MR_PROMISC}),
@@ -60,14 +60,14 @@ func (r *packetCapture) loop() {
 	}
 }
 
-// stop ends the recording and returns what hosts said to each other, and all else.
+// stop ends the capture. It returns the traffic between hosts, and all other traffic.
 func (r *packetCapture) stop(hosts []string) (between, others []byte) {
 	r.t.Helper()
 	if err := r.socket.Close(); err != nil {
 		r.t.Fatal(err)
 	}
 	<-r.done
-	const header, from, to, end = 14, 26, 30, 34 // of Ethernet and IPv4
+	const header, from, to, end = 14, 26, 30, 34 // offsets in an Ethernet frame with IPv4
 	for _, f := range r.frames {
 		if len(f) > end && slices.Contains(hosts, net.IP(f[from:to]).String()) && slices.Contains(hosts, net.IP(f[to:end]).String()) {
 			between = append(between, f[header:]...)

@@ -16,11 +16,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-// awaitShort is for what takes a second on a machine with nothing else to do.
+// awaitShort is the limit for steps that take about a second on an idle machine.
 const awaitShort = 30 * time.Second
 
-// closing is what docker-compose.yml lacks for nodes with a network key. The test changes the file of
-// their configuration.
+// keyOverride is a compose override that gives the nodes a network key, and a configuration file
+// that the test can change.
 const keyOverride = `
 services:
   n1: &closed
@@ -33,8 +33,8 @@ secrets:
   network.key: { file: "%[1]s/network.key" }
 `
 
-// withKey gives the nodes a network key from the next time on that they are made. Whoever has none is
-// let in as before.
+// withKey gives the nodes a network key when they are next created. Clients without the key are
+// still accepted.
 func (c *containers) withKey() {
 	c.t.Helper()
 	config, err := os.ReadFile("../../deploy/compose-node.yaml")
@@ -47,7 +47,8 @@ func (c *containers) withKey() {
 	c.command = append(c.command, "-f", filepath.Join(c.etc, "closing.yml"))
 }
 
-// write writes a file that the nodes see in /etc/bucket-relay, where it stays the same file.
+// write writes a file in the nodes' /etc/bucket-relay. It writes in place, so that bind mounts see
+// the change.
 func (c *containers) write(name, text string) {
 	c.t.Helper()
 	if err := errors.Join(os.Chmod(c.etc, 0o755), os.WriteFile(filepath.Join(c.etc, name), []byte(text), 0o644)); err != nil {
@@ -55,7 +56,8 @@ func (c *containers) write(name, text string) {
 	}
 }
 
-// lockOut closes the network to all but its nodes and the demo's services, which know no keys.
+// requireAuth makes the nodes reject unauthenticated clients, except for the demo's services,
+// which have no credentials.
 func (c *containers) requireAuth(nodes []string) {
 	c.t.Helper()
 	config, err := os.ReadFile(filepath.Join(c.etc, "node.yaml"))
@@ -75,8 +77,8 @@ func (c *containers) requireAuth(nodes []string) {
 	}
 }
 
-// A node without the key, and whoever else is on the network, finds closed doors and is told why. Who listens there
-// learns nothing, while files flow.
+// testAuthentication checks that a node or client without credentials is rejected with an
+// explanation, and that traffic between nodes is encrypted while files flow.
 func (c *containers) testAuthentication(t *testing.T, nodes []string) {
 	outer := c.t
 	c.t = t
@@ -104,7 +106,7 @@ func (c *containers) testAuthentication(t *testing.T, nodes []string) {
 			t.Errorf("a file put at %s is answered %d", address, status)
 		}
 	}
-	c.docker("exec", "n1", "/bucket-relay", "spools", "--addr", "n2:10088") // by a token
+	c.docker("exec", "n1", "/bucket-relay", "spools", "--addr", "n2:10088") // authenticates with a token
 	c.awaitChart(10)
 
 	between, others := capture.stop(at[1:])
@@ -114,7 +116,7 @@ func (c *containers) testAuthentication(t *testing.T, nodes []string) {
 			t.Errorf("nodes say %q to each other for all to hear: %q", secret, between[max(0, i-100):min(len(between), i+100)])
 		}
 	}
-	for _, open := range []string{`"seq":`, `"host":"` + loadHost, "visualize"} { // of the services, which speak in plain
+	for _, open := range []string{`"seq":`, `"host":"` + loadHost, "visualize"} { // the services' traffic is not encrypted
 		if !bytes.Contains(others, []byte(open)) {
 			t.Errorf("the recording has no %q at all: it proves nothing", open)
 		}
@@ -126,7 +128,7 @@ func (c *containers) testAuthentication(t *testing.T, nodes []string) {
 	}
 }
 
-// awaitLog waits until a container has said something, and returns how often it did.
+// awaitLog waits until a container has logged text, and returns the number of occurrences.
 func (c *containers) awaitLog(name, text string) (times int) {
 	c.t.Helper()
 	await(c.t, awaitShort, func(context.Context) error {

@@ -22,13 +22,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// containersVar asks for the test of the containers, which takes the names n1, n2,
-// … and the ports 10088 and 10092 of this machine.
+// containersVar enables the container test, which uses fixed container names such as n1 and the
+// host ports 10088 and 10092.
 const containersVar = "BUCKET_DEMO_CONTAINERS"
 
-// The demo in containers: whichever of them is stopped, killed or cut off, the
-// chart goes on without it where it can, and in the end every report that the gateway took
-// is in the warehouse, once.
+// The chart keeps updating while containers are stopped, killed or disconnected. In the end, every
+// accepted report is in the warehouse exactly once.
 func TestContainersLoseNothing(t *testing.T) {
 	c := startContainers(t)
 	nodes := []string{"n1", "n2", "n3"}
@@ -63,7 +62,7 @@ func TestContainersLoseNothing(t *testing.T) {
 		c.compose("down")
 		c.withKey()
 		other := slices.IndexFunc(before, func(ip string) bool { return !strings.HasSuffix(ip, ".2") })
-		c.compose("up", "--detach", nodes[other]) // the first gets .2
+		c.compose("up", "--detach", nodes[other]) // the first container gets the address .2
 		c.compose("up", "--detach")
 		c.awaitHealthy(nodes...)
 		if after := c.addresses(nodes); slices.Equal(before, after) {
@@ -79,20 +78,20 @@ func TestContainersLoseNothing(t *testing.T) {
 	c.awaitStored()
 }
 
-// The names that compose gives to what is in deploy/docker-compose.yml.
+// The project and network names that compose uses for deploy/docker-compose.yml.
 const (
 	project = "bucket-demo"
 	network = project + "_default"
 )
 
-// containers is the demo in containers.
+// containers controls the demo in containers.
 type containers struct {
 	t        *testing.T
 	command  []string        // docker compose, or docker-compose, with its flags
 	client   *httpapi.Client // of n1
-	accepted []byte          // the reports that the gateway took of the load, lines
+	accepted []byte          // reports of the load container that the gateway accepted, one per line
 	loading  bool
-	etc      string // the directory that closed nodes have as /etc/bucket-relay
+	etc      string // mounted as /etc/bucket-relay in nodes with a network key
 }
 
 func startContainers(t *testing.T) *containers {
@@ -125,8 +124,8 @@ func startContainers(t *testing.T) *containers {
 	return c
 }
 
-// composeCommand returns how compose is called here, and skips the test where no
-// docker is to be used.
+// composeCommand returns the compose command line. It skips the test if the test is not enabled or
+// docker is unavailable.
 func composeCommand(t *testing.T) []string {
 	t.Helper()
 	if os.Getenv(containersVar) == "" {
@@ -141,14 +140,14 @@ func composeCommand(t *testing.T) []string {
 	}
 	for _, command := range [][]string{{"docker", "compose"}, {"docker-compose"}} {
 		if exec.Command(command[0], append(command[1:], "version")...).Run() == nil {
-			return append(command, "-f", file) // the project is said in deploy/.env
+			return append(command, "-f", file) // deploy/.env sets the project name
 		}
 	}
 	t.Skip("neither docker compose nor docker-compose here")
 	return nil
 }
 
-// step does one part and says how long it took.
+// step runs one part of the test and logs its duration.
 func (c *containers) step(name string, do func()) {
 	c.t.Helper()
 	begin := time.Now()
@@ -172,7 +171,7 @@ func (c *containers) compose(args ...string) {
 	}
 }
 
-// run runs a command within two minutes and returns its standard output.
+// run runs a command with a timeout of two minutes and returns its standard output.
 func (c *containers) run(command []string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
@@ -194,7 +193,7 @@ func (c *containers) startLoad() {
 	c.loading = true
 }
 
-// stopLoad ends it, after which nothing of it is under way, and keeps what it said.
+// stopLoad stops the second sensor and records its accepted reports.
 func (c *containers) stopLoad() {
 	if !c.loading {
 		return
@@ -211,7 +210,7 @@ func (c *containers) stopLoad() {
 	}
 }
 
-// awaitChart waits until so many reports that were made from now on are on the chart.
+// awaitChart waits until the chart has the given number of reports created after the call.
 func (c *containers) awaitChart(reports int) {
 	c.t.Helper()
 	from := time.Now()
@@ -233,7 +232,7 @@ func (c *containers) awaitChart(reports int) {
 	})
 }
 
-// chartPoints returns what the chart's stream begins with: the last reports.
+// chartPoints returns the reports in the first event of the chart's stream.
 func chartPoints(ctx context.Context) ([]page.Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
@@ -276,7 +275,7 @@ func (c *containers) awaitHealthy(names ...string) {
 	}
 }
 
-// leader asks n1 who leads.
+// leader returns the leader's name according to n1.
 func (c *containers) leader() string {
 	c.t.Helper()
 	var name string
@@ -291,7 +290,7 @@ func (c *containers) leader() string {
 	return name
 }
 
-// awaitMember waits until n1 has a node in sight, or out of it.
+// awaitMember waits until n1 reports a member as alive, or as not alive.
 func (c *containers) awaitMember(name string, alive bool) {
 	c.t.Helper()
 	await(c.t, time.Minute, func(ctx context.Context) error {
@@ -312,8 +311,7 @@ func (c *containers) addresses(names []string) []string {
 	return strings.Fields(c.docker(append([]string{"inspect", "--format", format}, names...)...))
 }
 
-// awaitStored waits until each report that was taken is in the warehouse, and fails if
-// one is there twice.
+// awaitStored waits until every accepted report is in the warehouse. It fails on duplicates.
 func (c *containers) awaitStored() {
 	c.t.Helper()
 	accepted, err := countReports(c.accepted)
@@ -351,7 +349,7 @@ func (c *containers) awaitStored() {
 	}
 }
 
-// stored reads the warehouse out of the archive's container.
+// stored counts the reports in the archive container's warehouse.
 func (c *containers) stored() (map[string]map[uint64]int, error) {
 	out, err := c.run([]string{"docker"}, "cp", "archive:/warehouse", "-")
 	if err != nil {
@@ -377,7 +375,7 @@ func (c *containers) stored() (map[string]map[uint64]int, error) {
 	}
 }
 
-// report shows what a person would look at after a failure.
+// report logs the containers' status and recent output after a failure.
 func (c *containers) report() {
 	for _, args := range [][]string{{"ps"}, {"logs", "--no-color", "--tail", "60"}} {
 		out, err := c.run(c.command, args...)

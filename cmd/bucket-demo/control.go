@@ -124,7 +124,7 @@ With --follow it goes on until the demo ends, or you interrupt it.`,
 		defer func() { _ = log.Close() }()
 		_, err = io.Copy(cmd.OutOrStdout(), log)
 		if *follow && cmd.Context().Err() != nil {
-			return nil // an interrupt is the way to end it
+			return nil // Ctrl-C is the normal way to end --follow
 		}
 		return err
 	})
@@ -147,7 +147,7 @@ func changeCommand(change string, cmd *cobra.Command) *cobra.Command {
 			list = append(list, changed...)
 			failed = append(failed, err)
 			if _, refused := errors.AsType[*httpapi.Problem](err); err != nil && !refused {
-				break // nobody is there who would answer for the others
+				break // the remaining requests would fail too
 			}
 		}
 		if len(list) > 0 {
@@ -184,7 +184,7 @@ func completeNames(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.Sh
 	defer cancel()
 	var names []string
 	if client, err := manager.NewClient(cmd.Flag("addr").Value.String()); err == nil {
-		list, _ := client.List(ctx) // without a demo there are no names
+		list, _ := client.List(ctx) // no names if the demo is not running
 		for _, p := range list {
 			names = append(names, cobra.CompletionWithDesc(p.Name, string(p.State)))
 		}

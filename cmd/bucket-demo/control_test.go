@@ -28,7 +28,7 @@ func TestControlChild(t *testing.T) {
 	}
 	_, _ = os.Stdout.WriteString("out of the child\n")
 	_, _ = os.Stderr.WriteString("err of the child\n")
-	<-time.After(time.Hour) // nothing at all would be a deadlock
+	<-time.After(time.Hour) // blocking without a timer would be reported as a deadlock
 }
 
 // mustManage serves a manager of two processes and returns its address.
@@ -55,7 +55,7 @@ func mustManage(t *testing.T) string {
 func runCommand(t *testing.T, cmd *cobra.Command, args ...string) (string, error) {
 	t.Helper()
 	var out bytes.Buffer
-	cmd.SetArgs(append([]string{}, args...)) // nil would stand for those of the test binary
+	cmd.SetArgs(append([]string{}, args...)) // nil would select the test binary's arguments
 	cmd.SetOut(&out)
 	cmd.SetErr(&out)
 	cmd.SilenceErrors, cmd.SilenceUsage = true, true
@@ -82,7 +82,7 @@ func TestControlChanges(t *testing.T) {
 	steps := []struct {
 		cmd  *cobra.Command
 		args []string
-		want string // of the table
+		want string // pattern for the output
 	}{
 		{newStopCmd(), []string{"node2"}, `(?s)^NAME.*\nnode2 +stopped +- [^\n]*\n$`},
 		{newStartCmd(), []string{"node2", "node1"}, `(?s)\nnode2 +running.*\nnode1 +running`},
@@ -120,7 +120,7 @@ func TestControlLogs(t *testing.T) {
 
 func TestControlErrors(t *testing.T) {
 	server := httptest.NewServer(nil)
-	server.Close() // nobody answers at its address now
+	server.Close() // its address now refuses connections
 	_, err := runCommand(t, newStatus(), "--addr", server.URL)
 	if !errors.Is(err, manager.ErrUnreachable) || !strings.Contains(err.Error(), "bucket-demo up") {
 		t.Errorf("nobody: %v", err)

@@ -1,31 +1,30 @@
-// Command bucket-demo shows Bucket-Relay at work: four small services that hand
-// files to each other through a relay of three nodes, and what runs all of it on
-// one machine.
+// Command bucket-demo demonstrates Bucket-Relay on one machine. It runs four small services that
+// exchange files through a network of three nodes.
 //
 //	sensor ─HTTP─▶ gateway ─file─▶ relay ─▶ visualize ─file─▶ relay ─▶ archive
 //
-// The sensor reports the load of the machine every second. The gateway turns the
-// reports into files, one for each second. Visualize shows the last hundred
-// reports as a chart, with a picture of the relay beside it, and passes the files
-// on. The archive appends them to warehouse/YYYY-MM-DD.
+// The sensor reports the machine's load every second. The gateway writes the reports to one file
+// per second. Visualize shows the last 100 reports as a chart, next to a diagram of the relay, and
+// forwards the files. The archive appends them to warehouse/YYYY-MM-DD.
 //
-// Each service is one file of this folder, to be copied by who writes their own:
+// Each service is one file that you can copy as a template:
 //
-//	sensor.go     speaks HTTP, knows no relay
-//	gateway.go    has outboxes: writes files with package spool/bucket
-//	visualize.go  has inboxes and outboxes: takes files and passes them on
-//	archive.go    has inboxes: takes files and keeps what is in them
-//	inbox.go      how files are taken from an inbox
-//	relay.go      which nodes are there, for a service that may use several
+//	sensor.go     sends HTTP requests; does not use the relay
+//	gateway.go    writes files to outboxes with package spool/bucket
+//	visualize.go  reads files from inboxes and moves them to outboxes
+//	archive.go    reads files from inboxes and stores their content
+//	inbox.go      shared code: consumes the files in an inbox
+//	relay.go      shared code: tracks which nodes are available
 //
-// A service shares a directory with every node that it uses: DIR/out is an outbox
-// of the node, DIR/in an inbox. With several nodes a service goes on when one of
-// them is gone: the gateway writes to the outbox of a node that answers, and in a
-// cluster of mode one each file goes to one of the collectors that work.
+// A service shares a directory with each node that it uses: DIR/out is an outbox of the node, and
+// DIR/in is an inbox. With several nodes, a service survives the failure of one node. The gateway
+// writes to the outbox of a responding node, and a cluster in mode one sends each file to one
+// working collector.
 //
-// The command up lays the directories and configurations out, and runs the nodes
-// and services under package manager; status, start, stop, restart, kill and logs
-// speak to it. Unlike in cmd/bucket-relay there are decisions and goroutines here:
-// the demo is a user of the relay, not a part of it, and is built from the same
-// things that any user has.
+// The up command creates the directories and configuration files, and runs the nodes and services
+// with package manager. It prints the URLs and then only process events. The commands status,
+// start, stop, restart, kill and logs are clients of the manager.
+//
+// Unlike cmd/bucket-relay, this command contains application logic and goroutines. The demo is an
+// application of the relay, not a part of it.
 package main

@@ -24,15 +24,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-demo/page"
 )
 
-// The whole demo: every report that the gateway took is in the warehouse, once,
-// though each node in turn was killed while reports came, and then each service.
+// Every accepted report reaches the warehouse exactly once, although each node and then each
+// service except the sensor is killed under load.
 func TestDemoLosesNothing(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t, false)
 	load := startLoad(t, d.url(portGateway)+"/report", 20)
 	for i := range d.nodes {
 		d.kill(d.nodeName(i))
-		load.await(20) // on with two nodes
+		load.await(20) // with two nodes
 		d.awaitNode(i)
 	}
 	for _, service := range []string{"gateway", "visualize", "archive"} {
@@ -49,12 +49,11 @@ func TestDemoInAStaticNetwork(t *testing.T) {
 	d := startDemo(t, true)
 	load := startLoad(t, d.url(portGateway)+"/report", 20)
 	d.kill("n1")
-	load.await(40) // on with two nodes
+	load.await(40) // with two nodes
 	d.awaitStored(load.stop())
 }
 
-// Ctrl-C leaves no process, no port and no directory behind, and who follows a log
-// reads it to its end.
+// Ctrl-C leaves no process, listener or directory behind, and a followed log is complete.
 func TestDemoLeavesNothingBehind(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t, false, "--dir", "")
@@ -100,28 +99,26 @@ func TestUpReportsAPortInUse(t *testing.T) {
 	}
 }
 
-// demo is a demo that runs.
+// demo is a running 'bucket-demo up'.
 type demo struct {
 	layout
 	t        *testing.T
-	tmp      string        // where it makes temporary directories
+	tmp      string        // its TMPDIR
 	terminal *lockedBuffer // stdout and stderr
 	cmd      *exec.Cmd
 	client   *manager.Client
 	ended    chan error
 }
 
-// shifts are tried one after the other, by all tests of this run: between the look
-// at the ports and the demo that takes them, another demo must not take them. The ports
-// lie between those that the tests of the nodes take at the same time, up to 22000, and
-// those that the system takes by itself.
+// All tests draw from one sequence of port shifts, so that two demos cannot choose the same ports
+// between the check and the start. The ports are above the range of the node tests (up to 22000)
+// and below the ephemeral range.
 var (
 	shifts    = rand.Perm(24)
 	nextShift atomic.Int64
 )
 
-// freeLayout returns one whose ports nobody has now, below those that the system
-// gives to connections.
+// freeLayout returns a layout whose ports are currently free.
 func freeLayout(t *testing.T) layout {
 	t.Helper()
 	for range shifts {
@@ -136,7 +133,7 @@ func freeLayout(t *testing.T) layout {
 	return layout{}
 }
 
-// startDemo runs `bucket-demo up` until it says that it is ready.
+// startDemo starts 'bucket-demo up' and waits until it is ready.
 func startDemo(t *testing.T, static bool, flags ...string) *demo {
 	t.Helper()
 	d := &demo{layout: freeLayout(t), t: t, tmp: t.TempDir(), ended: make(chan error, 1)}
@@ -189,7 +186,7 @@ func startDemo(t *testing.T, static bool, flags ...string) *demo {
 	return d
 }
 
-// stop ends the demo as Ctrl-C does, twice.
+// stop interrupts the demo twice, like an impatient user, and waits for it to exit.
 func (d *demo) stop() {
 	d.t.Helper()
 	if d.cmd == nil {
@@ -221,7 +218,7 @@ func (d *demo) kill(name string) {
 	}
 }
 
-// awaitNode waits until a node that was killed serves again.
+// awaitNode waits until a killed node is ready again.
 func (d *demo) awaitNode(i int) {
 	d.t.Helper()
 	await(d.t, time.Minute, func(ctx context.Context) error {
@@ -232,7 +229,7 @@ func (d *demo) awaitNode(i int) {
 	})
 }
 
-// awaitStored waits until all reports are in the warehouse, and fails if one is there twice.
+// awaitStored waits until all accepted reports are in the warehouse. It fails on duplicates.
 func (d *demo) awaitStored(accepted []uint64) {
 	d.t.Helper()
 	await(d.t, time.Minute, func(context.Context) error {
@@ -258,7 +255,7 @@ func (d *demo) awaitStored(accepted []uint64) {
 	if len(stored) < 2 {
 		d.t.Errorf("reports in the warehouse are of %d hosts, want the load and the sensor", len(stored))
 	}
-	// Not so the sensor's: it sends again what it has no answer for.
+	// The sensor's reports are not checked, because it resends a report if the response is lost.
 	for seq, times := range stored[loadHost] {
 		if times != 1 {
 			d.t.Errorf("report %d is in the warehouse %d times", seq, times)
@@ -266,7 +263,7 @@ func (d *demo) awaitStored(accepted []uint64) {
 	}
 }
 
-// storedReports counts what is in a warehouse, by host and seq.
+// storedReports counts the reports in a warehouse by host and sequence number.
 func storedReports(warehouse string) (map[string]map[uint64]int, error) {
 	days, err := os.ReadDir(warehouse)
 	if err != nil {
@@ -290,7 +287,7 @@ func countReports(text []byte) (map[string]map[uint64]int, error) {
 	stored := make(map[string]map[uint64]int)
 	for line := range bytes.Lines(text) {
 		if !bytes.HasSuffix(line, []byte("\n")) {
-			break // is being written
+			break // still being written
 		}
 		var r page.Report
 		if err := json.Unmarshal(line, &r); err != nil {
@@ -304,20 +301,20 @@ func countReports(text []byte) (map[string]map[uint64]int, error) {
 	return stored, nil
 }
 
-// loadHost is the host in the reports of a load.
+// loadHost is the host name in generated reports.
 const loadHost = "load"
 
-// load sends reports to a gateway and remembers which of them it took.
+// load sends reports to a gateway and records which were accepted.
 type load struct {
 	t      *testing.T
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	mu       sync.Mutex // guards taken
+	mu       sync.Mutex // guards accepted
 	accepted []uint64
 }
 
-// startLoad sends so many reports a second.
+// startLoad starts sending rate reports per second.
 func startLoad(t *testing.T, url string, rate int) *load {
 	ctx, cancel := context.WithCancel(t.Context())
 	l := &load{t: t, cancel: cancel}
@@ -334,7 +331,7 @@ func startLoad(t *testing.T, url string, rate int) *load {
 			}
 			resp, err := client.Post(url, "application/json", bytes.NewReader(body))
 			if err != nil {
-				return // the gateway does not know it, or its answer is lost: nothing was promised
+				return // not acknowledged, so the report may be lost
 			}
 			_ = resp.Body.Close()
 			if resp.StatusCode == http.StatusCreated {
@@ -354,7 +351,7 @@ func (l *load) count() int {
 	return len(l.accepted)
 }
 
-// await waits until so many more reports are taken.
+// await waits until the gateway has accepted more additional reports.
 func (l *load) await(more int) {
 	l.t.Helper()
 	want := l.count() + more
@@ -366,7 +363,7 @@ func (l *load) await(more int) {
 	})
 }
 
-// stop returns what was taken, once nothing is under way any more.
+// stop waits for the request in flight and returns the accepted sequence numbers.
 func (l *load) stop() []uint64 {
 	l.cancel()
 	l.wg.Wait()

@@ -57,15 +57,15 @@ crash of this service; with 503 when no node of the relay can be used.`,
 	return cmd
 }
 
-// gateway writes reports into the outbox of the first node that can be used.
+// gateway writes reports to the outbox of the first available node.
 type gateway struct {
 	outboxes  []outbox
 	log       *slog.Logger
 	putErrors errorFilter
 }
 
-// outbox is one way out. Its bucket gathers reports, and writes a file whole and at
-// once when their second is over.
+// outbox is the outbox of one node. Its bucket collects reports and publishes one complete file at
+// the end of each interval.
 type outbox struct {
 	relay  *relay
 	bucket *bucket.Maker
@@ -83,7 +83,7 @@ func (g *gateway) add(r *relay, unit time.Duration) error {
 	return nil
 }
 
-// close writes what was not written yet.
+// close flushes the buffered reports.
 func (g *gateway) close() error {
 	var errs []error
 	for _, o := range g.outboxes {
@@ -99,9 +99,9 @@ func (g *gateway) handler() http.Handler {
 	return rejectBrowsers(mux)
 }
 
-// report takes one report. 201 says that it will not be lost.
+// report handles POST /report. Status 201 means that the report is in the journal.
 func (g *gateway) report(w http.ResponseWriter, r *http.Request) {
-	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(5 * time.Second)) // one that sends nothing holds nothing
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(5 * time.Second)) // drop stalled clients
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 16<<10))
 	var line bytes.Buffer
 	var report page.Report
@@ -125,7 +125,7 @@ func (g *gateway) report(w http.ResponseWriter, r *http.Request) {
 
 var errNoRelay = errors.New("no node of the relay can be used now")
 
-// put hands a line to the outbox of the first node that can be used.
+// put adds a line to the outbox of the first available node.
 func (g *gateway) put(line []byte) error {
 	err := errNoRelay
 	for _, o := range g.outboxes {

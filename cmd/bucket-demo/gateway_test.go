@@ -30,7 +30,7 @@ func TestGatewayAcceptsOnlyValidReports(t *testing.T) {
 			t.Errorf("%s: answered %d, want %d", c.name, got, c.want)
 		}
 	}
-	// The other one is of a page whose name was made to resolve to this address.
+	// The second origin simulates DNS rebinding.
 	for _, origin := range []string{"https://elsewhere.example", "http://127.0.0.1"} {
 		if got := post(g, reportLine(5), origin); got != http.StatusForbidden {
 			t.Errorf("from a page of %s: answered %d, want 403", origin, got)
@@ -58,7 +58,7 @@ func TestGatewayRejectsReportsWithoutANode(t *testing.T) {
 	}
 }
 
-// What was answered with 201 is there again after a gateway that was killed.
+// An accepted report is in the journal, so it survives a crash of the gateway.
 func TestGatewayJournalsAcceptedReports(t *testing.T) {
 	g, relays := newTestGateway(t, "n1")
 	relays[0].alive.Store(true)

@@ -13,12 +13,12 @@ import (
 	"time"
 )
 
-// takeLoop looks into inboxes ten times a second and calls take for each file
-// that is there, oldest first, until ctx ends. Whatever is in an inbox is whole;
-// names with a leading dot are the relay's own.
+// consumeLoop scans the inboxes ten times per second and calls process for each file, oldest
+// first, until ctx is canceled. Files in an inbox are always complete. Names that start with a dot
+// belong to the relay.
 //
-// take removes the file when it is done with it. One that it returns an error for
-// stays, is logged, and comes again in the next round; the others go on.
+// process must remove the file when it succeeds. If it fails, consumeLoop logs the error,
+// continues with the other files and retries in the next scan.
 func consumeLoop(ctx context.Context, inboxes []string, process func(path string) error, log *slog.Logger) {
 	var failing errorFilter
 	onRead := func(inbox string, err error) {
@@ -38,9 +38,9 @@ func consumeLoop(ctx context.Context, inboxes []string, process func(path string
 	})
 }
 
-// waiting lists the files of some inboxes, oldest first, and tells of each inbox
-// whether it could be read. One that is not there is the relay's business: its node
-// makes the directory, or says why not.
+// listFiles returns the files in the inboxes, oldest first. It calls onRead with the result of
+// reading each inbox. A missing inbox is not an error: the node creates the directory or reports
+// why it cannot.
 func listFiles(inboxes []string, onRead func(inbox string, err error)) []string {
 	type file struct {
 		path string
@@ -70,14 +70,14 @@ func listFiles(inboxes []string, onRead func(inbox string, err error)) []string 
 	return paths
 }
 
-// news knows what was said of each thing last, so that what fails every second is
-// logged once. Its zero value knows nothing; it is safe for concurrent use.
+// errorFilter remembers the last error for each subject, so that a repeated error is logged once.
+// The zero value is ready to use. It is safe for concurrent use.
 type errorFilter struct {
-	mu   sync.Mutex // guards said
+	mu   sync.Mutex // guards last
 	last map[string]string
 }
 
-// is reports whether an error is another one than the thing's last. None is no news.
+// changed reports whether err is non-nil and differs from the last error for subject.
 func (n *errorFilter) changed(subject string, err error) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -31,7 +31,7 @@ func TestListFilesSortsByAgeAndSkipsHiddenFiles(t *testing.T) {
 	}
 }
 
-// One file that can't be taken holds up no other, and is tried again.
+// A failing file is retried and does not block other files.
 func TestConsumeLoopContinuesAfterAFailure(t *testing.T) {
 	dir := t.TempDir()
 	mustWrite(t, dir, "bad", "")
@@ -54,7 +54,7 @@ func TestConsumeLoopContinuesAfterAFailure(t *testing.T) {
 	}
 }
 
-// mustBeRead fails the test when an inbox can't be read.
+// failOnReadError returns a callback that fails the test if an inbox cannot be read.
 func failOnReadError(t *testing.T) func(inbox string, err error) {
 	return func(inbox string, err error) {
 		t.Helper()
@@ -64,7 +64,7 @@ func failOnReadError(t *testing.T) func(inbox string, err error) {
 	}
 }
 
-// What goes wrong in every round is logged once, and again after it went well.
+// A repeated error is logged once, and again if it recurs after a success.
 func TestConsumeLoopLogsRepeatedErrorsOnce(t *testing.T) {
 	dir := t.TempDir()
 	noInbox := mustWrite(t, dir, "no directory", "")

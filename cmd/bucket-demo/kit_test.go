@@ -16,14 +16,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// asDemo makes the test binary a bucket-demo.
+// asDemo is the environment variable that makes the test binary act as bucket-demo.
 const asDemo = "BUCKET_DEMO_TEST_AS_DEMO"
 
 func TestMain(m *testing.M) {
 	if os.Getenv(asDemo) != "" {
 		main()
 	}
-	// Demos mostly wait, for what is started again after some seconds.
+	// The demo tests mostly wait for restarts, so more of them can run than there are cores.
 	if err := flag.Set("test.parallel", "4"); err != nil {
 		panic(err)
 	}
@@ -34,7 +34,8 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// contextWithLimit ends with the test, and fails it when the limit is reached.
+// contextWithLimit returns a context with a timeout. The cancel function fails the test if the
+// timeout was reached.
 func contextWithLimit(t *testing.T, limit time.Duration) (context.Context, context.CancelFunc) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
@@ -46,8 +47,7 @@ func contextWithLimit(t *testing.T, limit time.Duration) (context.Context, conte
 	}
 }
 
-// await calls check until it returns nil, and fails with its last error when that
-// takes longer than limit.
+// await adapts nodetest.Within to checks that need a context and return an error.
 func await(t *testing.T, limit time.Duration, check func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
@@ -68,7 +68,7 @@ func relayBinary(t *testing.T) string {
 	return path
 }
 
-// builtIn is removed when the tests are over.
+// buildDir holds the built binary. TestMain removes it.
 var buildDir string
 
 var buildRelay = sync.OnceValues(func() (string, error) {
@@ -88,7 +88,7 @@ var buildRelay = sync.OnceValues(func() (string, error) {
 	return path, nil
 })
 
-// lockedBuffer is written to and read at the same time.
+// lockedBuffer is a buffer that is safe for concurrent use.
 type lockedBuffer struct {
 	mu  sync.Mutex // guards buf
 	buf bytes.Buffer

@@ -4,5 +4,5 @@ package main
 
 import "golang.org/x/sys/unix"
 
-// processRuns reports whether there is a process of that number.
+// processRuns reports whether a process with this ID exists.
 func processRuns(pid int) bool { return unix.Kill(pid, 0) == nil }

@@ -2,7 +2,7 @@ package main
 
 import "os"
 
-// processRuns reports whether there is a process of that number.
+// processRuns reports whether a process with this ID exists.
 func processRuns(pid int) bool {
 	p, err := os.FindProcess(pid)
 	if err != nil {

@@ -17,9 +17,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
-// patience is how long a stop may take before another signal ends the process at
-// once. Until then another one changes nothing: timeout(1) sends two, a person who
-// waits presses Ctrl-C again, and what was begun shall be tidied up.
+// shutdownGrace is how long further signals are ignored after the first one, so that cleanup can
+// finish. timeout(1) sends two signals, and users often press Ctrl-C twice. After this time,
+// another signal ends the process immediately.
 const shutdownGrace = 10 * time.Second
 
 func main() {
@@ -28,8 +28,8 @@ func main() {
 	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr))
 }
 
-// stopSignals are those that end a command in order. The one of a terminal that was
-// closed is one of them, unless nohup made it to be ignored.
+// stopSignals returns the signals that start a clean shutdown. They include SIGHUP unless it is
+// ignored, as it is under nohup.
 func stopSignals() []os.Signal {
 	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
 	if !signal.Ignored(syscall.SIGHUP) {
@@ -38,14 +38,14 @@ func stopSignals() []os.Signal {
 	return signals
 }
 
-// The groups of commands in the help.
+// Command groups in the help.
 const (
 	groupDemo    = "demo"
 	groupService = "service"
 )
 
-// run executes one command line, prints what is wrong with it, and returns the
-// exit code: 0 done, 1 failed, 2 usage.
+// run executes one command line, prints any error and returns the exit code: 0 for success, 1 for
+// failure and 2 for a usage error.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root := newRoot()
 	root.SetArgs(args)
@@ -99,16 +99,16 @@ func inGroup(id string, cmds ...*cobra.Command) []*cobra.Command {
 	return cmds
 }
 
-// usageError is a command line that makes no sense. It exits with 2.
+// usageError marks an invalid command line. The exit code is 2.
 type usageError struct{ err error }
 
-// Error says what is wrong with the command line.
+// Error returns the message of the cause.
 func (e usageError) Error() string { return e.err.Error() }
 
 // Unwrap returns the cause.
 func (e usageError) Unwrap() error { return e.err }
 
-// args makes a check of the arguments whose failure is a usage error.
+// args wraps an argument check so that it fails with a usageError.
 func args(check cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if err := check(cmd, args); err != nil {
@@ -118,7 +118,7 @@ func args(check cobra.PositionalArgs) cobra.PositionalArgs {
 	}
 }
 
-// newLogger returns the logger of a service. The time is in UTC, to the millisecond.
+// newLogger returns the logger of a service. Times are in UTC, with milliseconds.
 func newLogger(w io.Writer) *slog.Logger {
 	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{
 		ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
@@ -130,8 +130,8 @@ func newLogger(w io.Writer) *slog.Logger {
 	}))
 }
 
-// every calls do at once and then in each interval, until ctx ends. A call that
-// takes longer than the interval delays the next one.
+// every calls do immediately and then once per interval, until ctx is canceled. A slow call delays
+// the next call.
 func every(ctx context.Context, interval time.Duration, do func()) {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
@@ -145,7 +145,7 @@ func every(ctx context.Context, interval time.Duration, do func()) {
 	}
 }
 
-// isTerminal reports whether w is one that shows colours to a person.
+// isTerminal reports whether w is a terminal that should get colored output.
 func isTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	if !ok || os.Getenv("NO_COLOR") != "" || os.Getenv("TERM") == "dumb" {
@@ -155,11 +155,12 @@ func isTerminal(w io.Writer) bool {
 	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
 
-// errLocked says that another process has a directory.
+// errLocked is returned when another process has locked a directory.
 var errLocked = errors.New("another demo uses this directory: end that one, or name another directory")
 
-// lockDir takes the directory, by a lock on a file in it that is made if needed. The
-// lock ends with the process, however that ends. errLocked when another has it.
+// lockDir locks dir with the lock file name, which it creates if necessary. The lock is released
+// when the file is closed or the process exits. It returns errLocked if another process holds the
+// lock.
 func lockDir(dir, name string) (*os.File, error) {
 	lock, err := datadir.Lock(filepath.Join(dir, name))
 	if errors.Is(err, datadir.ErrLocked) {

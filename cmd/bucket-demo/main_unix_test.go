@@ -13,10 +13,10 @@ import (
 	"time"
 )
 
-// A terminal that is closed ends what runs in it as Ctrl-C does.
+// Closing the terminal has the same effect as Ctrl-C.
 func TestSIGHUPStopsCleanly(t *testing.T) {
-	// A test under nohup has the signal ignored, and so would what it starts. One that
-	// is caught is the system's default again in a new program.
+	// Under nohup, SIGHUP is ignored and the child would inherit that. A caught signal is reset to
+	// its default in the child.
 	caught := make(chan os.Signal, 1)
 	signal.Notify(caught, syscall.SIGHUP)
 	defer signal.Stop(caught)
@@ -30,7 +30,7 @@ func TestSIGHUPStopsCleanly(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer time.AfterFunc(30*time.Second, func() { _ = cmd.Process.Kill() }).Stop()
-	if _, err := bufio.NewReader(output).ReadString('\n'); err != nil { // that it runs
+	if _, err := bufio.NewReader(output).ReadString('\n'); err != nil { // wait until it has started
 		t.Fatal(err)
 	}
 	if err := cmd.Process.Signal(syscall.SIGHUP); err != nil {

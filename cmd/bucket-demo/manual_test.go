@@ -12,9 +12,8 @@ import (
 	"time"
 )
 
-// What the manual says about a service of one's own is done here, word for word but
-// for the directory and the ports: a file sent to it comes out of the other end of
-// the chain.
+// This test follows "Your own service in the chain" in the manual, changing only the directory and
+// the ports. A file sent to the new service must reach the warehouse.
 func TestTheManualsServiceWorks(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS != "linux" {
@@ -52,7 +51,7 @@ func TestTheManualsServiceWorks(t *testing.T) {
 	})
 }
 
-// manualBlock returns the first block of a language.
+// manualBlock returns the first code block in the given language.
 func manualBlock(t *testing.T, text, language string) string {
 	t.Helper()
 	_, block, found := strings.Cut(text, "```"+language+"\n")
@@ -68,7 +67,7 @@ func runInBackground(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	log := &lockedBuffer{}
 	cmd.Stdout, cmd.Stderr = log, log
-	cmd.WaitDelay = 5 * time.Second // what it started may hold the pipe
+	cmd.WaitDelay = 5 * time.Second // its children may keep the pipe open
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

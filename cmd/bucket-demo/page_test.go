@@ -10,15 +10,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/pagetest"
 )
 
-// greyWithin is how long a killed node may look alive.
+// greyWithin is how long a killed node may still be shown as up.
 const greyWithin = 2 * time.Second
 
-// alone reports whether the test has the machine to itself. Only then is it held to the
-// times that a user is promised.
+// hasMachineAlone reports whether no other tests are running. Time limits are enforced only then.
 func hasMachineAlone() bool { return os.Getenv("BUCKET_RELAY_FULL") == "1" }
 
-// The page of a demo that runs: the chart goes on while a node is down, which
-// turns grey, and comes back.
+// With a real demo, the chart keeps updating while a node is down. The node turns grey and
+// recovers.
 func TestPageOfTheDemo(t *testing.T) {
 	b := pagetest.Open(t)
 	d := startDemo(t, false)
@@ -40,7 +39,7 @@ func TestPageOfTheDemo(t *testing.T) {
 	more()
 	b.Shot("demo")
 
-	if _, err := d.client.Change(t.Context(), manager.Stop, "n2"); err != nil { // so that it stays away
+	if _, err := d.client.Change(t.Context(), manager.Stop, "n2"); err != nil { // unlike Kill, Stop does not restart it
 		t.Fatal(err)
 	}
 	b.Want("a grey node", nodeIs("n2", "down"))

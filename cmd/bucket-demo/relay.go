@@ -14,24 +14,23 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// relay is one node of the relay as a service sees it: its admin API, and the
-// directory that they share.
+// relay is a service's view of one node: its admin API and their shared directory.
 type relay struct {
-	name   string // the directory is <root>/<name>/<service>
+	name   string // node name, taken from dir: <root>/<name>/<service>
 	dir    string
 	client *httpapi.Client
 
-	alive    atomic.Bool // it answers
-	routable atomic.Bool // its table had the next cluster with mode one: from then on it keeps that
+	alive    atomic.Bool // the last poll succeeded
+	routable atomic.Bool // the node's table has shown the next cluster in mode one; never reset
 }
 
 func (r *relay) outbox() string { return filepath.Join(r.dir, "out") }
 func (r *relay) inbox() string  { return filepath.Join(r.dir, "in") }
 
-// relayUsage explains the flag that parseRelays reads.
+// relayUsage is the help text of the --relay flag.
 const relayUsage = "URL=DIR: admin API of a node, and the directory whose out/ and in/ it shares with this service; once for each node"
 
-// parseRelays reads the flags --relay URL=DIR.
+// parseRelays parses the values of --relay URL=DIR.
 func parseRelays(flags []string) ([]*relay, error) {
 	var relays []*relay
 	for _, flag := range flags {
@@ -52,14 +51,14 @@ func parseRelays(flags []string) ([]*relay, error) {
 	return relays, nil
 }
 
-// watchLoop keeps alive and settled true to life for the cluster that the service
-// sends to, until ctx ends. Each node is asked four times a second, and by itself,
-// so that one which hangs holds up no other.
+// watchLoop updates alive and routable until ctx is canceled. cluster is the service's
+// destination. Each node is polled four times per second by its own goroutine, so a hung node does
+// not delay the others.
 func watchLoop(ctx context.Context, relays []*relay, cluster string, log *slog.Logger) {
 	var wg sync.WaitGroup
 	for _, r := range relays {
 		wg.Go(func() {
-			last := "" // what was logged
+			last := "" // last logged state
 			every(ctx, 250*time.Millisecond, func() {
 				state := "ready"
 				if err := r.poll(ctx, cluster); err != nil {
@@ -75,15 +74,14 @@ func watchLoop(ctx context.Context, relays []*relay, cluster string, log *slog.L
 	wg.Wait()
 }
 
-// failoverAfter is how long a file waits for a node that went away before it said
-// whether it has it. Afterwards another one gets it too, and the report would be in the
-// warehouse twice: here a late one is better.
+// failoverAfter is how long a file waits for a collector that failed before it acknowledged the
+// file. The file is then sent to another collector, which can duplicate reports in the warehouse.
+// The demo prefers a late report to a duplicate.
 const failoverAfter = "1h"
 
-// look asks the node for its table. A file shall go to one of the next cluster's
-// collectors and not to all of them, so a node whose table does not say so yet is
-// asked to see to it, and gets no files until it does. (A static network has it in
-// its file.)
+// poll reads the node's table and checks that cluster is in mode one, so that each file goes to
+// only one collector. If it is not, poll asks the node to set the mode, and the node gets no files
+// until its table shows the change. In a static network the table file sets the mode.
 func (r *relay) poll(ctx context.Context, cluster string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

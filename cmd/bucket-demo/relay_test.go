@@ -8,8 +8,7 @@ import (
 	"testing"
 )
 
-// A node whose table does not have the cluster as mode one gets no files, and is
-// asked to change that.
+// If the cluster is not in mode one, the node gets no files and is asked to set the mode.
 func TestRelayIsUsedOnlyWithModeOne(t *testing.T) {
 	mode, asked := "", ""
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

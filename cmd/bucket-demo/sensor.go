@@ -20,7 +20,7 @@ import (
 )
 
 func newSensor() *cobra.Command {
-	s := &sensor{client: &http.Client{Timeout: 10 * time.Second}} // a report is sent again after it
+	s := &sensor{client: &http.Client{Timeout: 10 * time.Second}} // a report that times out is sent again
 	var interval time.Duration
 	var show bool
 	cmd := &cobra.Command{
@@ -52,31 +52,31 @@ again. A report whose answer was lost is sent twice; its seq tells.`,
 	return cmd
 }
 
-// maxKept bounds the reports that wait for a gateway; the oldest go first.
+// maxPending limits the reports that wait for the gateway. The oldest are dropped first.
 const maxPending = 3600
 
-// sensor reports the load.
+// sensor sends load reports to a gateway.
 type sensor struct {
 	url    string
 	client *http.Client
 	log    *slog.Logger
-	echo   io.Writer // gets each report that was taken, a line
+	echo   io.Writer // receives each accepted report as a line
 
 	seq     uint64   // of the last report
-	pending [][]byte // not taken by the gateway, oldest first
-	failing bool     // the last attempt failed; said once
+	pending [][]byte // not yet accepted by the gateway, oldest first
+	failing bool     // the last attempt failed and was logged
 }
 
-// turn makes one report and sends what was not sent yet.
+// sample creates one report and sends all pending reports.
 func (s *sensor) sample(ctx context.Context) {
 	load, err := loadAverage()
 	if err != nil {
 		s.log.Error("load not known", "err", err)
 		return
 	}
-	host, _ := os.Hostname() // a report without it is a report
+	host, _ := os.Hostname() // the host name is optional
 	now := time.Now().UTC()
-	s.seq = max(s.seq+1, uint64(now.UnixMilli())) // by the clock, so that another run goes on from there
+	s.seq = max(s.seq+1, uint64(now.UnixMilli())) // based on the clock, so numbers are not reused after a restart
 	report, err := json.Marshal(page.Report{Host: host, Seq: s.seq, Time: now, Load: load})
 	if err != nil {
 		s.log.Error("report not made", "err", err)
@@ -90,7 +90,7 @@ func (s *sensor) sample(ctx context.Context) {
 	s.send(ctx)
 }
 
-// send hands over the reports in their order, until one is not taken.
+// send posts the pending reports in order and stops at the first failure.
 func (s *sensor) send(ctx context.Context) {
 	for len(s.pending) > 0 {
 		err := s.post(ctx, s.pending[0])

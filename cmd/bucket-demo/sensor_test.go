@@ -10,8 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-demo/page"
 )
 
-// A sensor keeps what the gateway does not take and sends it later, in order and
-// once.
+// The sensor keeps rejected reports and sends them later, in order and without duplicates.
 func TestSensorKeepsReportsForTheGateway(t *testing.T) {
 	closed := true
 	var got []uint64

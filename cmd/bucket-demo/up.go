@@ -74,7 +74,7 @@ The demo needs Linux or macOS, because the sensor reads the load average.`,
 	return cmd
 }
 
-// findRelay returns the path of the binary of the nodes.
+// findRelay returns the absolute path of the bucket-relay binary.
 func findRelay(given, demo string) (string, error) {
 	if given != "" {
 		return filepath.Abs(given)
@@ -98,7 +98,8 @@ func isFile(path string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// place settles where the demo lies. The function removes what shall not stay.
+// chooseDir sets l.dir to an absolute path, and creates a temporary directory if l.dir is empty.
+// remove deletes the directory only if it is temporary.
 func (l *layout) chooseDir() (remove func() error, err error) {
 	if l.dir != "" {
 		l.dir, err = filepath.Abs(l.dir)
@@ -109,7 +110,7 @@ func (l *layout) chooseDir() (remove func() error, err error) {
 	return func() error { return os.RemoveAll(dir) }, err
 }
 
-// up runs the demo until ctx ends.
+// up runs the demo until ctx is canceled. The output of the processes goes to logs.
 func up(ctx context.Context, l layout, stdout, logs io.Writer, color bool) (err error) {
 	listener, err := l.reservePorts()
 	if err != nil {
@@ -132,13 +133,13 @@ func up(ctx context.Context, l layout, stdout, logs io.Writer, color bool) (err 
 	defer func() {
 		fmt.Fprintln(stdout, "stopping")
 		m.Close()
-		cancel() // after the manager: who follows a log gets the last words, too
+		cancel() // after Close, so that followed logs include the final lines
 		err = errors.Join(err, <-served)
 	}()
 	mon := newMonitor(m, l, stdout)
 	if err := l.awaitReady(ctx, mon, readyLimit); err != nil {
 		if ctx.Err() != nil {
-			return nil // told to stop before it was ready
+			return nil // interrupted during startup
 		}
 		return err
 	}
@@ -147,7 +148,7 @@ func up(ctx context.Context, l layout, stdout, logs io.Writer, color bool) (err 
 	return nil
 }
 
-// reserve finds out whether the demo's ports are free, and takes the manager's.
+// reservePorts checks that the demo's ports are free, and returns the manager's listener.
 func (l layout) reservePorts() (net.Listener, error) {
 	ports := []int{portGateway, portPage}
 	for i := range l.nodes {
@@ -155,7 +156,7 @@ func (l layout) reservePorts() (net.Listener, error) {
 			ports = append(ports, l.nodePort(i)+j)
 		}
 	}
-	if l.static { // else the network passes over those that are taken
+	if l.static { // a raft network skips collector ports that are in use
 		for i := range 2 * l.nodes {
 			ports = append(ports, portCollectors+i)
 		}

@@ -11,26 +11,26 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-demo/manager"
 )
 
-// The ports of the demo on loopback. Each is raised by what --shift says. A node
-// has its three in a row; the second node's are 100 above the first's.
+// The demo's loopback ports. --shift is added to each. A node uses three consecutive ports, and
+// each further node starts 100 higher.
 const (
 	portNode       = 10088 // HTTP, raft, gossip
 	portGateway    = 10091
 	portPage       = 10092
 	portManager    = 10093
-	portCollectors = 10100 // and up: counted on by the network
+	portCollectors = 10100 // first port that is assigned to a collector
 )
 
-// services are those of the demo, in the order of their start.
+// services lists the demo's services in start order.
 var services = []string{"archive", "visualize", "gateway", "sensor"}
 
-// layout is where everything of one demo is.
+// layout describes the directories, ports and binaries of one demo.
 type layout struct {
-	dir    string // has data/, spool/, warehouse/, the configurations and a lock
+	dir    string // contains data/, spool/, warehouse/, the configuration files and a lock file
 	nodes  int
 	shift  int // added to every port
 	static bool
-	relay  string // the binaries
+	relay  string // path of bucket-relay
 	demo   string
 }
 
@@ -43,11 +43,11 @@ func (l layout) config(i int) string          { return filepath.Join(l.dir, l.no
 func (l layout) warehouse() string            { return filepath.Join(l.dir, "warehouse") }
 func (l layout) share(i int, s string) string { return filepath.Join(l.dir, "spool", l.nodeName(i), s) }
 
-// shared are the directories that a node shares with services, below spool/NODE.
+// shared lists the directories below spool/NODE that a node shares with the services.
 var shared = []string{"gateway/out", "visualize/in", "visualize/out", "archive/in"}
 
-// nodeConfig is the configuration of one node. Every node serves every service, so
-// each file has several ways to go.
+// nodeConfig is the configuration of one node. Every node serves every service, so each file has
+// several possible routes.
 var nodeConfig = template.Must(template.New("node").Parse(`# {{.Name}} of the demo, written anew at each 'bucket-demo up'.
 name: {{.Name}}
 data_dir: {{printf "%q" .Data}}
@@ -67,9 +67,8 @@ collectors:
   - { id: archive_{{.Name}}, cluster: archive, address: 127.0.0.1, spool: {{printf "%q" .ArchiveIn}} }
 `))
 
-// lay makes the directories and writes the configurations. The demo has the
-// directory until the lock is closed: another one, with other ports, would write
-// its own over them.
+// prepare creates the directories and writes the configuration files. The returned lock prevents a
+// second demo with other ports from overwriting them.
 func (l layout) prepare() (lock *os.File, err error) {
 	if err := os.MkdirAll(l.warehouse(), 0o755); err != nil {
 		return nil, err
@@ -121,7 +120,7 @@ func (l layout) writeConfig(i int) error {
 	return os.WriteFile(l.config(i), text.Bytes(), 0o644)
 }
 
-// seeds are the gossip addresses of all nodes.
+// seeds returns the gossip addresses of all nodes.
 func (l layout) seeds() string {
 	var text bytes.Buffer
 	for i := range l.nodes {
@@ -133,7 +132,7 @@ func (l layout) seeds() string {
 	return text.String()
 }
 
-// staticTable is the table of a static network: what the nodes would agree on else.
+// staticTable returns the table file of a static network.
 func (l layout) staticTable() []byte {
 	var text bytes.Buffer
 	text.WriteString("# The static network of the demo, written anew at each 'bucket-demo up --static'.\nclusters:\n")
@@ -147,8 +146,8 @@ func (l layout) staticTable() []byte {
 	return text.Bytes()
 }
 
-// specs are the processes of the demo: nodes first, and services from the end of
-// the chain to its beginning.
+// specs returns the demo's processes in start order: first the nodes, then the services from the
+// end of the chain to its beginning.
 func (l layout) specs() []manager.Spec {
 	var specs []manager.Spec
 	for i := range l.nodes {
@@ -172,7 +171,7 @@ func (l layout) specs() []manager.Spec {
 	return specs
 }
 
-// relayFlags name all nodes to a service.
+// relayFlags returns a service's --relay flags, one per node.
 func (l layout) relayFlags(service string) []string {
 	var flags []string
 	for i := range l.nodes {

@@ -15,7 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-// Both layouts are configurations that a node takes.
+// A node accepts the generated configuration, for a raft network and for a static network.
 func TestLayoutIsValid(t *testing.T) {
 	for _, static := range []bool{false, true} {
 		l := layout{dir: t.TempDir(), nodes: 3, shift: 700, static: static, relay: "/bin/relay", demo: "/bin/demo"}
@@ -33,8 +33,7 @@ func TestLayoutIsValid(t *testing.T) {
 	}
 }
 
-// Two demos have different ports and different directories: the second one must
-// not write its configurations over those of the first.
+// A second demo with other ports must not overwrite the first demo's configuration files.
 func TestUpRejectsADirectoryInUse(t *testing.T) {
 	l := freeLayout(t)
 	l.dir = t.TempDir()
@@ -55,8 +54,8 @@ func TestUpRejectsADirectoryInUse(t *testing.T) {
 	}
 }
 
-// A process that does not stay up is told of with what it said. Which of the nodes
-// is named is chance: all three fail, each at its own time.
+// The error includes the output of the crashing process. All three nodes crash, so it may name any
+// of them.
 func TestUpReportsWhyANodeKeepsCrashing(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("the node that fails is a shell script")

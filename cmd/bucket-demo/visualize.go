@@ -67,12 +67,12 @@ say.`,
 	return cmd
 }
 
-// visualize shows what passes through it.
+// visualize charts reports and forwards their files.
 type visualize struct {
 	points *page.Points
-	out    map[string]*relay // by inbox: the node whose outbox a file of it goes to
+	out    map[string]*relay // by inbox path: the node whose outbox receives the inbox's files
 	log    *slog.Logger
-	shown  atomic.Bool // a report has come
+	shown  atomic.Bool // at least one report has arrived
 }
 
 func (v *visualize) handler(picture *ui.Watcher) http.Handler {
@@ -84,16 +84,16 @@ func (v *visualize) handler(picture *ui.Watcher) http.Handler {
 	return requireIPHost(mux)
 }
 
-// ready answers 200 once a report has come.
+// ready responds with 200 after the first report has arrived, and 503 before.
 func (v *visualize) ready(w http.ResponseWriter, _ *http.Request) {
 	if !v.shown.Load() {
 		http.Error(w, "no report has come yet", http.StatusServiceUnavailable)
 	}
 }
 
-// take passes a file on and shows the reports of it, in this order: a file that
-// can't be passed on comes again. A crash in between matters not, since the chart
-// starts anew then.
+// process forwards a file and then adds its reports to the chart. In this order, a file that must
+// be retried is not charted early. A crash between the steps is harmless, because the chart is not
+// persistent.
 func (v *visualize) process(path string) error {
 	r := v.out[filepath.Dir(path)]
 	if !r.routable.Load() {
@@ -103,7 +103,7 @@ func (v *visualize) process(path string) error {
 	if err != nil {
 		return err
 	}
-	// Durable is for the relay to make it: it syncs before it offers the file.
+	// No sync is needed here: the node syncs the file before it sends it.
 	if err := move(path, filepath.Join(r.outbox(), filepath.Base(path))); err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (v *visualize) process(path string) error {
 	return nil
 }
 
-// reports reads the lines of a file; one that is no report is logged and passed over.
+// reports parses the lines of a file. It logs and skips invalid lines.
 func reports(content []byte, log *slog.Logger) []page.Report {
 	var found []page.Report
 	for line := range bytes.Lines(content) {
@@ -131,9 +131,9 @@ func reports(content []byte, log *slog.Logger) []page.Report {
 	return found
 }
 
-// move gives a file another place on the same file system. A name that is taken there is
-// fs.ErrExist, and nothing is done: os.Rename would replace that file. It takes two steps,
-// which is enough in an outbox that nobody else fills.
+// move renames a file within one file system. Unlike os.Rename, it returns fs.ErrExist if the
+// destination exists. The check is not atomic, which is safe because this service is the outbox's
+// only writer.
 func move(from, to string) error {
 	_, err := os.Lstat(to)
 	switch {

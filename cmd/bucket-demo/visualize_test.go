@@ -20,8 +20,8 @@ func newTestVisualize(t *testing.T) (*visualize, *relay) {
 	return v, r
 }
 
-// A file waits in the inbox until the next cluster is of mode one: else the relay
-// would give each of its collectors a copy.
+// A file stays in the inbox until the next cluster is in mode one. Otherwise every collector would
+// get a copy.
 func TestVisualizeForwardsOnlyWithModeOne(t *testing.T) {
 	v, r := newTestVisualize(t)
 	path := mustWrite(t, r.inbox(), "a", reportLine(1))
@@ -59,7 +59,7 @@ func TestVisualizeDoesNotOverwriteFiles(t *testing.T) {
 	}
 }
 
-// A line that is no report is passed over, the file goes on whole.
+// Invalid lines are left out of the chart, but the file is forwarded unchanged.
 func TestVisualizeForwardsInvalidLines(t *testing.T) {
 	v, r := newTestVisualize(t)
 	r.routable.Store(true)

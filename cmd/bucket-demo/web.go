@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// serveHTTP serves handler at addr until ctx ends.
+// serveHTTP serves handler at addr until ctx is canceled.
 func serveHTTP(ctx context.Context, addr string, handler http.Handler, log *slog.Logger) error {
 	listener, err := net.Listen("tcp", addr)
 	if err != nil {
@@ -23,14 +23,14 @@ func serveHTTP(ctx context.Context, addr string, handler http.Handler, log *slog
 	return serveOn(ctx, listener, handler)
 }
 
-// serveOn serves handler until ctx ends, then lets the requests under way end for
-// three seconds. It closes the listener.
+// serveOn serves handler until ctx is canceled, and then gives requests in flight three seconds to
+// finish. It closes the listener.
 func serveOn(ctx context.Context, listener net.Listener, handler http.Handler) error {
 	server := &http.Server{
 		Handler:           handler,
 		ReadHeaderTimeout: 5 * time.Second,
 		IdleTimeout:       time.Minute,
-		// Streams end with the service and not after the time that requests are given.
+		// Cancel streams at shutdown instead of waiting for the grace period.
 		BaseContext: func(net.Listener) context.Context { return ctx },
 	}
 	stopped := make(chan error, 1)
@@ -45,9 +45,8 @@ func serveOn(ctx context.Context, listener net.Listener, handler http.Handler) e
 	return <-stopped
 }
 
-// byAddress refuses a request whose Host is a name other than localhost. Else a page
-// from anywhere could read this one, by a name of its own that it makes resolve to
-// 127.0.0.1.
+// requireIPHost rejects a request unless its Host is an IP address or localhost. This prevents DNS
+// rebinding, in which a foreign web page resolves its own name to 127.0.0.1.
 func requireIPHost(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host, _, err := net.SplitHostPort(r.Host)
@@ -62,8 +61,8 @@ func requireIPHost(next http.Handler) http.Handler {
 	})
 }
 
-// fromNoPage refuses what a browser sends for a web page: no sensor is one. That a
-// page is of this address means nothing, for it can make its name resolve to it.
+// rejectBrowsers rejects requests from web pages, because a sensor is never a web page.
+// Same-origin requests are rejected too, since DNS rebinding can produce them.
 func rejectBrowsers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" {

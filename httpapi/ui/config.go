@@ -10,32 +10,31 @@ import (
 )
 
 const (
-	// MaxWatchers is how many may watch at the same time; one more is answered 503.
+	// MaxWatchers limits the number of concurrent viewers. Further requests get 503.
 	MaxWatchers = 64
-	// MaxNodes bounds the picture. Members beyond it are not drawn.
+	// MaxNodes limits the size of the picture. Further members are not drawn.
 	MaxNodes = 64
 
-	// interval is the pause between two questions to a node while somebody watches.
-	// A picture is sent no more often, save when a node comes or goes.
+	// interval is the pause between two polls of a node. It is also the minimum time between two
+	// pictures, unless a node's state changes.
 	interval = 250 * time.Millisecond
-	// answerTime is how long a node may take to answer. It is asked once more for
-	// half as long before it counts as down, so a node that hangs is grey after
-	// less than two seconds.
+	// pollTimeout limits one poll. A node is marked as down after one retry with half this timeout,
+	// so a hung node turns grey in less than two seconds.
 	pollTimeout = 800 * time.Millisecond
 )
 
-// Config says which relay to watch.
+// Config selects the relay to watch.
 type Config struct {
-	// Nodes are addresses of the admin API, host:port or http://host:port; at
-	// least one. Other members of their network are found through them.
+	// Nodes lists at least one admin API address, as host:port or http://host:port. The other
+	// members of the network are discovered through these nodes.
 	Nodes []string
-	// Logger hears of nodes that come and go; nil discards.
+	// Logger receives changes of node state. nil discards them.
 	Logger *slog.Logger
 
-	timeout time.Duration // for tests; 0: answerTime
+	timeout time.Duration // for tests; 0 means pollTimeout
 }
 
-// withDefaults fills in what is not set.
+// withDefaults fills in unset fields.
 func (c Config) withDefaults() Config {
 	if c.timeout == 0 {
 		c.timeout = pollTimeout
@@ -46,7 +45,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Validate reports everything that is wrong, as one error that wraps ErrConfig.
+// Validate reports all problems in one error that wraps ErrConfig.
 func (c Config) Validate() error {
 	var errs []error
 	if len(c.Nodes) == 0 {

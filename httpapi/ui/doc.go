@@ -1,10 +1,9 @@
-// Package ui draws a relay while it works: its nodes, what waits in their
-// outboxes, and the files that pass from one to the other.
+// Package ui draws a live diagram of a relay: its nodes, the files queued in their outboxes, and
+// the files delivered between them.
 //
-// A [Watcher] asks the nodes by the admin API, like any other client, and makes a
-// [Picture] of the answers. [Watcher.Handler] serves it as JSON and as a stream of
-// server-sent events, and with it the script and the style sheet that draw it in
-// any page:
+// A [Watcher] polls the nodes' admin API like any other client, and combines the responses into a
+// [Picture]. [Watcher.Handler] serves the picture as JSON and as server-sent events. It also
+// serves the script and style sheet that draw the picture in any page:
 //
 //	<div id="relay"></div>
 //	<script type="module">
@@ -12,17 +11,16 @@
 //	  mount(document.getElementById('relay'), '/relay/events');
 //	</script>
 //
-// The nodes are asked only while somebody looks. Each is asked by a goroutine of
-// its own, so one that hangs turns grey and holds up nobody else.
+// Nodes are polled only while there is a viewer. Each node has its own goroutine, so a hung node
+// turns grey without delaying the others.
 //
-// The nodes push nothing: one that hangs would push nothing either, and its silence is
-// what we want to see. Flows are drawn from what each outbox counts as delivered, since an
-// inbox does not know where its files came from. A node that is down stays in the picture
-// with what it said last: nobody else knows how much it still holds.
+// The watcher polls because it must detect hung nodes, which would push nothing. Flows come from
+// the outboxes' delivery counters, because an inbox does not record where its files came from. A
+// node that is down keeps its last known state in the picture, because no other node knows how
+// many files it holds.
 //
 // # What it does not do
 //
-// It changes nothing, keeps no history, and knows nothing that the admin API does
-// not say. Collectors that no node of the picture runs are not drawn. It checks
-// no rights: whoever may reach the handler may look.
+// The package changes nothing, keeps no history and uses only the admin API. It draws only
+// collectors that run on a node in the picture. The handler has no access control.
 package ui

@@ -3,10 +3,10 @@ package ui
 import "errors"
 
 var (
-	// ErrConfig is returned when a Config cannot work. The message has every reason.
+	// ErrConfig is returned when a Config is invalid. The message lists every problem.
 	ErrConfig = errors.New("relay picture: bad configuration")
-	// ErrClosed is returned to whoever would watch after Close.
+	// ErrClosed is returned when a viewer connects after Close.
 	ErrClosed = errors.New("relay picture: closed")
-	// ErrCrowded is returned when MaxWatchers watch already. Come back later.
+	// ErrCrowded is returned when there are already MaxWatchers viewers. Retry later.
 	ErrCrowded = errors.New("relay picture: too many watch already")
 )

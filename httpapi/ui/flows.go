@@ -8,14 +8,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// flowKey is one way through the relay.
+// flowKey identifies the route from one outbox to one collector.
 type flowKey struct{ node, outbox, collector, cluster string }
 
-// way is one way out of a node.
+// target identifies such a route within one node.
 type target struct{ outbox, collector string }
 
-// counts are the counters of a node as they stood when it was last heard. They
-// begin at 0 with each start of its process.
+// counts holds a node's delivery counters from its last response. The counters restart at 0 when
+// the node restarts.
 type counts struct {
 	known     bool
 	nodeID    string
@@ -23,10 +23,10 @@ type counts struct {
 	delivered map[target]uint64
 }
 
-// add adds what was delivered since the last answer to the flows. The first
-// answer gives only what to count from.
+// add adds the deliveries since the last response to flows. The first response only sets the
+// baseline.
 func (c *counts) add(node string, a pollResult, flows map[flowKey]uint64) {
-	// A process that was there at the last answer has been up since, at least.
+	// The node has restarted if its uptime is shorter than the time since its last response.
 	restarted := c.known && (a.status.NodeID != c.nodeID || a.status.UptimeS < a.started.Sub(c.at).Seconds())
 	now := map[target]uint64{}
 	for _, s := range a.spools.Spools {
@@ -35,7 +35,7 @@ func (c *counts) add(node string, a pollResult, flows map[flowKey]uint64) {
 			now[w] = t.Delivered
 			before := c.delivered[w]
 			if restarted || before > t.Delivered {
-				before = 0 // the process is new, or the collector is back in the table
+				before = 0 // the node has restarted, or the collector was added to the table again
 			}
 			if n := t.Delivered - before; c.known && n > 0 && s.Kind == httpapi.KindOutbox {
 				flows[flowKey{node, s.Name, t.Collector, t.Cluster}] += n
@@ -45,7 +45,7 @@ func (c *counts) add(node string, a pollResult, flows map[flowKey]uint64) {
 	*c = counts{true, a.status.NodeID, a.at, now}
 }
 
-// flowList sorts the flows. None has files yet.
+// flowList returns the flows in sorted order, with Files set to 0.
 func flowList(flows map[flowKey]uint64) []Flow {
 	out := make([]Flow, 0, len(flows))
 	for k, total := range flows {
@@ -58,7 +58,7 @@ func flowList(flows map[flowKey]uint64) []Flow {
 	return out
 }
 
-// since returns the flows with the files that each had beyond an earlier list.
+// withFileDeltas returns a copy of now in which Files is the increase of Total since before.
 func withFileDeltas(before, now []Flow) []Flow {
 	had := map[flowKey]uint64{}
 	for _, f := range before {

@@ -7,10 +7,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// told is an answer of one node with one counter.
+// resultWithCounter returns a poll result with one delivery counter.
 func resultWithCounter(at time.Time, id string, uptime time.Duration, delivered uint64) pollResult {
 	return pollResult{
-		started: at.Add(-time.Second), // it took its time
+		started: at.Add(-time.Second), // a slow response
 		at:      at,
 		status:  httpapi.Status{NodeID: id, Name: "n", UptimeS: uptime.Seconds()},
 		spools: httpapi.Spools{Spools: []httpapi.Spool{{

@@ -11,22 +11,21 @@ import (
 //go:embed static
 var static embed.FS
 
-// types are the files that are served, with what they are.
+// contentTypes maps the served files to their content types.
 var contentTypes = map[string]string{
 	"relay.js":  "text/javascript; charset=utf-8",
 	"relay.css": "text/css; charset=utf-8",
 }
 
-// Handler serves the picture and what draws it. Mount it below a prefix of your
-// choice, with http.StripPrefix:
+// Handler serves the picture and its assets. Mount it below any prefix with http.StripPrefix:
 //
 //	GET events     server-sent events; the data of each is a Picture
 //	GET picture    one Picture
-//	GET relay.js   the script: mount(element, address of events)
-//	GET relay.css  its style sheet, which the script asks for by itself
+//	GET relay.js   the script, which exports mount(element, eventsURL)
+//	GET relay.css  the style sheet, which the script loads automatically
 //
-// 503 when MaxWatchers watch, or after Close. A server that shuts down should
-// close the watcher first, as its streams do not end by themselves.
+// The first two routes respond with 503 if there are already MaxWatchers viewers, and after Close.
+// Close the watcher before you shut down the server, because streams do not end by themselves.
 func (w *Watcher) Handler() http.Handler {
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		rw.Header().Set("X-Content-Type-Options", "nosniff")
@@ -42,15 +41,15 @@ func (w *Watcher) Handler() http.Handler {
 			rw.Header().Set("Allow", "GET, HEAD")
 			http.Error(rw, "only GET is possible here", http.StatusMethodNotAllowed)
 		case r.Method == http.MethodHead && contentTypes[name] == "":
-			rw.WriteHeader(http.StatusNoContent) // nobody would see the stream
+			rw.WriteHeader(http.StatusNoContent) // do not start polling for a HEAD request
 		default:
 			serve(rw, r)
 		}
 	})
 }
 
-// asset serves a file of the binary. It changes only with the binary, but a
-// page that is open must not mix two of them, so it is asked for each time.
+// asset serves an embedded file. Browsers must revalidate it on each load, so that a page never
+// mixes files from two versions.
 func asset(rw http.ResponseWriter, r *http.Request) {
 	name := strings.TrimPrefix(r.URL.Path, "/")
 	raw, err := static.ReadFile("static/" + name)

@@ -65,7 +65,7 @@ func TestPictureOnceWaitsForEveryNode(t *testing.T) {
 	}
 }
 
-// A quiet relay is told from a cut wire by what comes between pictures.
+// Heartbeats let the page distinguish an idle relay from a broken connection.
 func TestStreamIsKeptAlive(t *testing.T) {
 	t.Parallel()
 	s := follow(t, mustServe(t, mustOpen(t, uitest.New(t, "n1"))))
@@ -107,7 +107,7 @@ func TestValidate(t *testing.T) {
 	for _, c := range []struct {
 		what string
 		cfg  Config
-		want string // empty: fine
+		want string // empty if the configuration is valid
 	}{
 		{"defaults", Config{Nodes: []string{"127.0.0.1:1", "http://[::1]:1"}}, ""},
 		{"nobody", Config{}, "want the address of at least one"},
@@ -125,8 +125,8 @@ func TestValidate(t *testing.T) {
 	}
 }
 
-// Names come from the network, and the page may forbid inline style: the script
-// makes no text into elements and sets no style.
+// Names are untrusted, and the page may forbid inline styles. The script must not parse text as
+// HTML or set styles.
 func TestScriptUsesNoHTMLInjectionOrInlineStyle(t *testing.T) {
 	t.Parallel()
 	raw, err := static.ReadFile("static/relay.js")

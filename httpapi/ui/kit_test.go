@@ -14,7 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/ui/uitest"
 )
 
-// mustOpen opens a watcher of the relay's named nodes, of all for none.
+// mustOpen opens a watcher for the named nodes, or for all nodes if names is empty.
 func mustOpen(t *testing.T, r *uitest.Relay, names ...string) *Watcher {
 	t.Helper()
 	return mustOpenWith(t, Config{Nodes: r.Addrs(names...)})
@@ -30,32 +30,32 @@ func mustOpenWith(t *testing.T, cfg Config) *Watcher {
 	return w
 }
 
-// mustServe serves a watcher below /relay/ and returns the address of that.
+// mustServe serves a watcher below /relay/ and returns that URL.
 func mustServe(t *testing.T, w *Watcher) string {
 	t.Helper()
 	mux := http.NewServeMux()
 	mux.Handle("/relay/", http.StripPrefix("/relay/", w.Handler()))
 	srv := httptest.NewUnstartedServer(mux)
-	srv.Config.WriteTimeout = keepAlive * 3 / 4 // meant for answers, not for streams
+	srv.Config.WriteTimeout = keepAlive * 3 / 4 // must not apply to streams
 	srv.Start()
 	t.Cleanup(func() {
-		_ = w.Close() // its streams would hold the server up
+		_ = w.Close() // open streams would block srv.Close
 		srv.Close()
 	})
 	return srv.URL + "/relay/"
 }
 
-// stream is a viewer as a browser is one.
+// stream reads the event stream like a browser.
 type stream struct {
 	t        *testing.T
 	pictures chan Picture
-	last     Picture     // that want looked at
-	lines    chan string // what is no picture; dropped when nobody reads
+	last     Picture     // last picture that want checked
+	lines    chan string // lines other than pictures; dropped when the channel is full
 	end      func()
 	ended    chan struct{}
 }
 
-// follow watches the events below base until the test ends or end is called.
+// follow reads the events below base until the test ends or end is called.
 func follow(t *testing.T, base string) *stream {
 	t.Helper()
 	resp, err := http.Get(base + "events")
@@ -95,8 +95,8 @@ func (s *stream) line(line string) {
 	}
 }
 
-// want waits for a picture of which wrong says nothing, and returns it. It may be the
-// one that was wanted before: no other comes while nothing changes.
+// want waits for a picture for which mismatch returns "", and returns it. It checks the last
+// picture first, because no new picture arrives while nothing changes.
 func (s *stream) want(what string, mismatch func(Picture) string) Picture {
 	s.t.Helper()
 	limit := time.NewTimer(time.Minute)
@@ -116,7 +116,7 @@ func (s *stream) want(what string, mismatch func(Picture) string) Picture {
 	}
 }
 
-// states says what is wrong with the states of the nodes: want is like "n1 up, n2 down".
+// states returns a check of the node states. want has the form "n1 up, n2 down".
 func states(want string) func(Picture) string {
 	return func(p Picture) string {
 		var has []string
@@ -130,7 +130,7 @@ func states(want string) func(Picture) string {
 	}
 }
 
-// total says what is wrong with the files that took a way so far.
+// total returns a check of one flow's total.
 func total(from, outbox, collector string, want uint64) func(Picture) string {
 	return func(p Picture) string {
 		for _, f := range p.Flows {
@@ -142,8 +142,8 @@ func total(from, outbox, collector string, want uint64) func(Picture) string {
 	}
 }
 
-// within is a limit that a test holds itself to: exact where BUCKET_RELAY_FULL=1 says
-// that it has the machine to itself, and four times as wide beside other tests.
+// within returns limit if BUCKET_RELAY_FULL=1 indicates that no other tests are running, and four
+// times the limit otherwise.
 func within(limit time.Duration) time.Duration {
 	if os.Getenv("BUCKET_RELAY_FULL") == "1" {
 		return limit

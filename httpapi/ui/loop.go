@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// watchLoop asks every node and shows what comes of it, until ctx ends. It owns
-// the board meanwhile, and waits for the goroutines it started.
+// watchLoop polls all nodes and publishes pictures until ctx is canceled. It owns the model while
+// it runs, and waits for its goroutines before it returns.
 func (w *Watcher) watchLoop(ctx context.Context) {
 	run := &run{w: w, ctx: ctx, results: make(chan pollResult), last: Picture{Flows: flowList(w.model.flows)}}
 	defer run.polls.Wait()
@@ -32,30 +32,31 @@ func (w *Watcher) watchLoop(ctx context.Context) {
 	}
 }
 
-// run is the time from the first viewer to the last.
+// run is the state of one watchLoop, which lasts from the first viewer until the last viewer
+// leaves.
 type run struct {
 	w        *Watcher
 	ctx      context.Context // of this run
 	results  chan pollResult // from every pollLoop
 	polls    sync.WaitGroup
-	last     Picture // as it was shown last, without the files of each flow
-	complete bool    // every node was asked once, which takes answerTime at most
+	last     Picture // last published picture, without Flow.Files
+	complete bool    // every node has been polled once, which takes at most pollTimeout
 }
 
-// poll starts to ask a node.
+// poll starts polling a node.
 func (run *run) poll(r *record) {
 	ctx, cancel := context.WithCancel(run.ctx)
 	r.stop = cancel
 	run.polls.Go(func() { run.w.pollLoop(ctx, r.node, run.results) })
 }
 
-// take files one answer. That a node came or went is shown at once, numbers with
-// the next turn.
+// apply records one poll result. A change of node state is published immediately, and counters
+// with the next tick.
 func (run *run) apply(a pollResult) {
 	m := run.w.model
 	r := m.recordFor(a.from)
 	if r == nil {
-		return // not drawn any more
+		return // the node was removed
 	}
 	before := r.state
 	r.apply(a, m.flows)
@@ -71,10 +72,10 @@ func (run *run) apply(a pollResult) {
 	}
 }
 
-// draw shows the board, if it looks different from what was shown.
+// publishIfChanged publishes the picture if it differs from the previous one.
 func (run *run) publishIfChanged() {
 	if !run.complete {
-		return // nodes that were not asked yet would flash by in grey
+		return // unpolled nodes would briefly appear grey
 	}
 	p := run.w.model.picture()
 	if reflect.DeepEqual(p, run.last) {

@@ -7,11 +7,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// forgetAfter is how long the states of the nodes stay true while nobody looks:
-// a page that is loaded anew shows since when a node has been down.
+// forgetAfter is how long node states remain valid without a viewer. It lets a reloaded page still
+// show since when a node has been down.
 const forgetAfter = 10 * time.Second
 
-// board is everything that is known about the relay. It belongs to watchLoop.
+// model holds all known state of the relay. Only watchLoop uses it.
 type model struct {
 	records []*record
 	flows   map[flowKey]uint64
@@ -20,7 +20,7 @@ type model struct {
 
 func newModel() *model { return &model{flows: map[flowKey]uint64{}} }
 
-// add puts a node on the board that is not on it. The caller starts to ask it.
+// add adds a new node. The caller must start polling it.
 func (m *model) add(addr string, configured bool) (*record, error) {
 	client, err := httpapi.NewClient(addr)
 	if err != nil {
@@ -31,7 +31,8 @@ func (m *model) add(addr string, configured bool) (*record, error) {
 	return r, nil
 }
 
-// begin readies the board for a run. Nobody counted what passed meanwhile.
+// begin prepares the model for a run. It resets the counters, so deliveries between runs are not
+// counted.
 func (m *model) begin(at time.Time) {
 	stale := !m.paused.IsZero() && at.Sub(m.paused) > forgetAfter
 	for _, r := range m.records {
@@ -40,7 +41,7 @@ func (m *model) begin(at time.Time) {
 			r.state, r.since, r.reason = StateUnknown, at, ""
 		}
 		if r.state == StateUnknown {
-			r.timeouts = timeoutsAllowed // the first silence says all that there is to know
+			r.timeouts = timeoutsAllowed // without a known state, one timeout marks the node as down
 		}
 	}
 }
@@ -53,7 +54,7 @@ func (m *model) close() {
 	}
 }
 
-// of finds the node that a client speaks to; nil when it is on the board no more.
+// recordFor returns the record that uses c, or nil if the node was removed.
 func (m *model) recordFor(c *httpapi.Client) *record {
 	for _, r := range m.records {
 		if r.node == c {
@@ -63,16 +64,15 @@ func (m *model) recordFor(c *httpapi.Client) *record {
 	return nil
 }
 
-// asked reports whether every node has answered, or failed to, in this run.
+// allPolled reports whether every node has responded or failed in this run.
 func (m *model) allPolled() bool {
 	return !slices.ContainsFunc(m.records, func(r *record) bool { return !r.polled })
 }
 
-// learn makes the board agree with the lists of members that the nodes tell. It
-// returns the nodes that are new on it.
+// discover adds and removes nodes to match the member list. It returns the added nodes.
 func (m *model) discover() []*record {
 	if !m.allPolled() {
-		return nil // one of the list may be the very member, by another address
+		return nil // an unpolled node may be a listed member under another address
 	}
 	m.dropDuplicates()
 	members := m.members()
@@ -93,8 +93,8 @@ func (m *model) discover() []*record {
 	return added
 }
 
-// knows reports whether a member is on the board, and tells a node there that
-// was not heard yet what it is called.
+// matchMember reports whether member may already be in the model. If the matching node has never
+// responded, matchMember also records the member's name for it.
 func (m *model) matchMember(member httpapi.Member) bool {
 	for _, r := range m.records {
 		if r.responded && r.status.NodeID == member.NodeID {
@@ -109,12 +109,11 @@ func (m *model) matchMember(member httpapi.Member) bool {
 			return true
 		}
 	}
-	// A node of the configuration that never answered may be this one.
+	// A failed member may be a configured node that has never responded.
 	return member.State != "alive" && slices.ContainsFunc(m.records, func(r *record) bool { return r.configured && !r.responded })
 }
 
-// members is the list of the node that answers and knows most members; nil when
-// none tells any.
+// members returns the longest member list of any node that is up, or nil.
 func (m *model) members() []httpapi.Member {
 	var out []httpapi.Member
 	for _, r := range m.records {
@@ -125,7 +124,7 @@ func (m *model) members() []httpapi.Member {
 	return out
 }
 
-// dropTwins removes learned nodes that are others by another address.
+// dropDuplicates removes discovered nodes that are configured nodes under another address.
 func (m *model) dropDuplicates() {
 	m.drop(func(r *record) bool {
 		return slices.ContainsFunc(m.records, func(o *record) bool {
@@ -134,8 +133,8 @@ func (m *model) dropDuplicates() {
 	})
 }
 
-// dropLeft removes learned nodes that left the network, or were removed from it.
-// One that is only dead stays on the list of members, and on the board.
+// dropLeft removes discovered nodes that have left the network or were removed from it. A failed
+// node stays in the member list, and therefore in the model.
 func (m *model) dropLeft(members []httpapi.Member) {
 	m.drop(func(r *record) bool {
 		return r.state != StateUp && !slices.ContainsFunc(members, func(member httpapi.Member) bool {
@@ -144,7 +143,7 @@ func (m *model) dropLeft(members []httpapi.Member) {
 	})
 }
 
-// drop removes those learned nodes for which gone is true.
+// drop removes the discovered nodes for which gone returns true.
 func (m *model) drop(gone func(*record) bool) {
 	var kept []*record
 	for _, r := range m.records {

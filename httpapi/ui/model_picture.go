@@ -7,7 +7,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// picture draws the board as it stands. It shares nothing with it.
+// picture returns a snapshot that shares no memory with the model.
 func (m *model) picture() Picture {
 	leader := m.leader()
 	p := Picture{Nodes: make([]Node, 0, len(m.records)), Flows: flowList(m.flows)}
@@ -27,8 +27,8 @@ func (m *model) picture() Picture {
 	return p
 }
 
-// leader is the node that leads. One that was cut off may still think that it
-// does; of two, the one that more nodes name is right.
+// leader returns the leader's record, or nil. A partitioned node may still claim to be the leader.
+// In that case, the claimant that more nodes report as leader wins.
 func (m *model) leader() *record {
 	supporters := map[string]int{}
 	for _, r := range m.records {
@@ -75,8 +75,7 @@ func toSpool(s httpapi.Spool) Spool {
 	return out
 }
 
-// clusters are those of the newest table that a node knows which answers, or
-// knew when none does.
+// clusters returns the clusters in the newest known table.
 func (m *model) clusters() []Cluster {
 	out := []Cluster{}
 	from := m.newest()
@@ -95,7 +94,8 @@ func (m *model) clusters() []Cluster {
 	return out
 }
 
-// newest is the node whose table to draw; nil when none is known.
+// newest returns the node with the newest table, preferring nodes that are up. It returns nil if
+// no node has a table.
 func (m *model) newest() *record {
 	var out *record
 	better := func(x, y *record) bool {
@@ -112,7 +112,7 @@ func (m *model) newest() *record {
 	return out
 }
 
-// nodeOf names the node of an id, and says whether it is known not to be up.
+// nodeOf returns the name for a node ID, and whether that node is known to be down.
 func (m *model) nodeOf(id string) (name string, down bool) {
 	for _, r := range m.records {
 		if r.responded && r.status.NodeID == id {

@@ -19,8 +19,7 @@ func TestMembersAreDiscoveredAndRemoved(t *testing.T) {
 	s.want("the dead one gone for good", states("n1 up, n2 up"))
 }
 
-// A node that is dead when the first viewer comes is drawn by its name, if
-// others know it.
+// A node that is down from the start gets its name from the member list.
 func TestADeadNodeHasItsName(t *testing.T) {
 	t.Parallel()
 	r := uitest.New(t, "n1", "n2", "n3")
@@ -32,7 +31,7 @@ func TestADeadNodeHasItsName(t *testing.T) {
 	}
 }
 
-// upRecord is a node that answered.
+// upRecord adds a node that has responded with st.
 func upRecord(t *testing.T, m *model, addr string, configured bool, st httpapi.Status) *record {
 	t.Helper()
 	r, err := m.add(addr, configured)
@@ -43,7 +42,7 @@ func upRecord(t *testing.T, m *model, addr string, configured bool, st httpapi.S
 	return r
 }
 
-// A member may listen at several addresses. It is drawn once.
+// A member with several addresses is drawn once.
 func TestANodeIsDrawnOnce(t *testing.T) {
 	t.Parallel()
 	m := newModel()
@@ -55,8 +54,8 @@ func TestANodeIsDrawnOnce(t *testing.T) {
 	}
 }
 
-// A dead node of the configuration may be the dead member that is listed with
-// another address; a living member is surely none that does not answer.
+// A failed member may be the configured node that does not respond, under another address, so it
+// is not added. An alive member is added.
 func TestFailedMemberIsNotAddedBesideAnUnidentifiedNode(t *testing.T) {
 	t.Parallel()
 	m := newModel()
@@ -78,7 +77,7 @@ func TestFailedMemberIsNotAddedBesideAnUnidentifiedNode(t *testing.T) {
 	}
 }
 
-// A node that was cut off does not hear that another leads by now; the others do.
+// A partitioned leader does not know about its successor, but the other nodes do.
 func TestMajorityDecidesBetweenTwoLeaders(t *testing.T) {
 	t.Parallel()
 	m := newModel()

@@ -7,39 +7,38 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// Picture is the relay at one moment. No list is ever null.
+// Picture is a snapshot of the relay. Its lists are never null.
 type Picture struct {
 	Nodes    []Node    `json:"nodes"`    // sorted by name
 	Clusters []Cluster `json:"clusters"` // sorted by name
-	Flows    []Flow    `json:"flows"`    // sorted; only those that files ever took
-	// Leader is the name of the node that leads; empty when none does, or none
-	// is needed.
+	Flows    []Flow    `json:"flows"`    // sorted; only routes that have delivered files
+	// Leader is the leader's name. It is empty if there is no leader or the network is static.
 	Leader string `json:"leader"`
-	// NoLeader is set when the nodes agree by vote and none of those that answer
-	// leads. Files keep flowing then; changes wait.
+	// NoLeader is set if the network uses raft and no responding node is the leader. Files are still
+	// delivered, but the table cannot change.
 	NoLeader bool `json:"no_leader"`
 }
 
-// State says how a node stands to the one who draws.
+// State is a node's reachability from the watcher.
 type State string
 
 // The states of a node.
 const (
-	StateUp      State = "up"      // it answers
-	StateDown    State = "down"    // it refuses, or does not answer in time
-	StateUnknown State = "unknown" // not asked yet, or what answers is no node
+	StateUp      State = "up"      // responding
+	StateDown    State = "down"    // unreachable or timing out
+	StateUnknown State = "unknown" // not polled yet, or the response is invalid
 )
 
-// Node is one node. What is told of a node that is not up is what it said last.
+// Node describes one node. If the node is not up, the fields hold its last known values.
 type Node struct {
-	Name    string       `json:"name"`    // its address while the name is not known
+	Name    string       `json:"name"`    // the address, if the name is unknown
 	Address string       `json:"address"` // of its admin API, host:port
 	State   State        `json:"state"`
-	Since   time.Time    `json:"since"` // since when it is in this state, as far as was watched
+	Since   time.Time    `json:"since"` // when the watcher first saw this state
 	Role    httpapi.Role `json:"role"`
 	Leader  bool         `json:"leader"`
 	Ready   bool         `json:"ready"`
-	Reason  string       `json:"reason"` // why it is not up, or not ready; in words
+	Reason  string       `json:"reason"` // why the node is not up or not ready
 	Spools  []Spool      `json:"spools"` // in the order of its configuration
 }
 
@@ -50,8 +49,8 @@ type Spool struct {
 	Queued   int          `json:"queued"`
 	InFlight int          `json:"in_flight"`
 	Dead     int          `json:"dead"`
-	OldestS  int          `json:"oldest_s"` // age of the oldest queued file in whole seconds
-	Reason   string       `json:"reason"`   // why it does not work, or why files wait; in words
+	OldestS  int          `json:"oldest_s"` // age of the oldest queued file, in whole seconds
+	Reason   string       `json:"reason"`   // why the spool is failing or files are waiting
 	Targets  []Target     `json:"targets"`  // outbox: the collectors that it can send to
 
 	Collector string `json:"collector,omitempty"` // inbox
@@ -59,7 +58,7 @@ type Spool struct {
 	Published uint64 `json:"published"`           // inbox: files since its node started
 }
 
-// Target is what waits in an outbox for a collector.
+// Target is an outbox's queue for one collector.
 type Target struct {
 	Collector string `json:"collector"`
 	Cluster   string `json:"cluster"`
@@ -68,7 +67,7 @@ type Target struct {
 	Reason    string `json:"reason"`
 }
 
-// Cluster is a named group of collectors, by the newest table that was seen.
+// Cluster is a named group of collectors, from the newest known table.
 type Cluster struct {
 	Name       string      `json:"name"`
 	Mode       fsm.Mode    `json:"mode"`
@@ -78,21 +77,21 @@ type Cluster struct {
 // Collector is one collector of a cluster.
 type Collector struct {
 	ID    string    `json:"id"`
-	Node  string    `json:"node"` // name of the node that runs it, or its id when the name is not known
+	Node  string    `json:"node"` // name of its node, or the node ID if the name is unknown
 	Alive bool      `json:"alive"`
 	State fsm.State `json:"state"`
 }
 
-// Flow is the way of files from an outbox to a collector.
+// Flow counts the files delivered from one outbox to one collector.
 type Flow struct {
 	Node      string `json:"node"`
 	Outbox    string `json:"outbox"`
 	Collector string `json:"collector"`
 	Cluster   string `json:"cluster"`
-	// Files were acknowledged since the picture before this one.
+	// Files is the number of files acknowledged since the previous picture.
 	Files uint64 `json:"files"`
-	// Total grows by Files with every picture and never falls, through restarts of
-	// the nodes too. It starts at 0 when the watcher does, and files that passed
-	// while nobody watched are not in it. Who misses a picture still counts right.
+	// Total is the sum of Files over all pictures, so a viewer that misses a picture can still count
+	// correctly. It starts at 0 and never decreases, even if a node restarts. It excludes files that
+	// were delivered while there was no viewer.
 	Total uint64 `json:"total"`
 }

@@ -9,24 +9,24 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// errSilent says that a node did not answer in time: it hangs, or the network
-// drops what is sent to it.
+// errTimeout means that a node did not respond in time. The node is hung, or the network drops its
+// packets.
 var errTimeout = errors.New("no answer")
 
-// answer is what a node said when it was asked once.
+// pollResult holds a node's responses to one poll.
 type pollResult struct {
 	from     *httpapi.Client
 	started  time.Time
-	at       time.Time // when it had answered
-	err      error     // nil, errSilent, or what went wrong; the rest is then void
+	at       time.Time // when the poll finished
+	err      error     // if not nil, the fields below are invalid
 	status   httpapi.Status
 	spools   httpapi.Spools
-	members  *httpapi.Members  // nil when it has none to tell, as in a static network
-	clusters *httpapi.Clusters // nil when it does not know them yet
+	members  *httpapi.Members  // nil if unavailable, as in a static network
+	clusters *httpapi.Clusters // nil if the node has no table yet
 }
 
-// pollLoop asks one node again and again, until ctx ends. After a silence it
-// asks once more at once and for half as long.
+// pollLoop polls one node until ctx is canceled. After a timeout it retries immediately, once,
+// with half the timeout.
 func (w *Watcher) pollLoop(ctx context.Context, node *httpapi.Client, out chan<- pollResult) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -52,8 +52,8 @@ func (w *Watcher) pollLoop(ctx context.Context, node *httpapi.Client, out chan<-
 	}
 }
 
-// ask puts all four questions at the same time. Who a node is and what it holds
-// must be answered; the rest may be refused.
+// pollNode sends four requests concurrently. Status and spools are required. Members and clusters
+// are optional.
 func pollNode(ctx context.Context, node *httpapi.Client, limit time.Duration) pollResult {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -11,32 +11,32 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// missesAllowed is how many silences in a row a node is allowed.
+// timeoutsAllowed is the number of consecutive timeouts that do not mark a node as down.
 const timeoutsAllowed = 1
 
-// record is what is known about one node. All of it belongs to watchLoop.
+// record holds the known state of one node. Only watchLoop uses it.
 type record struct {
 	node       *httpapi.Client
-	configured bool // in the configuration, so it is always drawn
+	configured bool // listed in Config.Nodes, so never removed
 	stop       context.CancelFunc
 
 	state    State
 	since    time.Time
 	reason   string // why it is not up
 	polled   bool   // in this run
-	timeouts int    // silences since it was heard
+	timeouts int    // consecutive timeouts
 
-	responded bool // ever; what follows is void before
+	responded bool // at least once; the fields below are invalid until then
 	status    httpapi.Status
 	spools    []httpapi.Spool
 	members   *httpapi.Members
 	clusters  *httpapi.Clusters
 
-	memberName string // its name by the members list, while it was not heard
+	memberName string // name from the member list, used until the node responds
 	counts     counts
 }
 
-// address is where the node's admin API is, as host:port.
+// address returns the node's admin API address as host:port.
 func (r *record) address() string {
 	u, err := url.Parse(r.node.Addr())
 	if err != nil {
@@ -45,7 +45,7 @@ func (r *record) address() string {
 	return u.Host
 }
 
-// title is what to call the node: its name, or its address.
+// displayName returns the node's name, or its address if the name is unknown.
 func (r *record) displayName() string {
 	switch {
 	case r.responded && r.status.Name != "":
@@ -56,7 +56,7 @@ func (r *record) displayName() string {
 	return r.address()
 }
 
-// enter puts the node into a state, and notes since when if that is news.
+// setState sets the state and reason. It updates since only if the state changes.
 func (r *record) setState(s State, at time.Time, reason string) {
 	if r.state != s {
 		r.state, r.since = s, at
@@ -64,8 +64,8 @@ func (r *record) setState(s State, at time.Time, reason string) {
 	r.reason = reason
 }
 
-// take files an answer, and adds what passed meanwhile to the flows. A node that
-// refuses is down at once, one that hangs when it was silent twice.
+// apply records a poll result and adds new deliveries to flows. A node is down after one
+// connection error or two consecutive timeouts.
 func (r *record) apply(a pollResult, flows map[flowKey]uint64) {
 	r.polled = true
 	switch {
@@ -83,7 +83,7 @@ func (r *record) apply(a pollResult, flows map[flowKey]uint64) {
 	}
 }
 
-// hear takes over what an answering node says.
+// applyResponse records a successful poll.
 func (r *record) applyResponse(a pollResult, flows map[flowKey]uint64) {
 	r.setState(StateUp, a.at, "")
 	r.status, r.spools, r.responded = a.status, a.spools.Spools, true
@@ -96,11 +96,10 @@ func (r *record) applyResponse(a pollResult, flows map[flowKey]uint64) {
 	r.counts.add(r.displayName(), a, flows)
 }
 
-// leads reports whether the node says that it leads, and can be believed: one
-// that does not answer leads nobody.
+// isLeader reports whether the node is up and claims to be the leader.
 func (r *record) isLeader() bool { return r.state == StateUp && r.status.Role == httpapi.RoleLeader }
 
-// votes reports whether the node is part of a network that has a leader.
+// runsRaft reports whether the node is up and belongs to a network that elects a leader.
 func (r *record) runsRaft() bool {
 	switch r.status.Role {
 	case httpapi.RoleLeader, httpapi.RoleVoter, httpapi.RoleNonvoter, httpapi.RoleFollower:
@@ -109,7 +108,7 @@ func (r *record) runsRaft() bool {
 	return false
 }
 
-// short cuts what a stranger says to a length that can be shown.
+// truncate makes untrusted text valid UTF-8 and short enough to display.
 func truncate(s string) string {
 	const limit = 200
 	if s = strings.ToValidUTF8(s, "?"); len(s) <= limit {

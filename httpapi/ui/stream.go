@@ -7,16 +7,16 @@ import (
 )
 
 const (
-	// keepAlive is how often a stream says that it is there: a comment for proxies
-	// that cut quiet connections, and an event for the page, which cannot see
-	// comments and has no other way to tell a quiet relay from a cut wire.
+	// keepAlive is the interval between heartbeats. A heartbeat has a comment, for proxies that
+	// close idle connections, and an event. The page cannot see comments, and needs the event to
+	// distinguish an idle relay from a broken connection.
 	keepAlive = 2 * time.Second
-	// writeStall is how long a viewer may take to take one message.
+	// writeTimeout limits one write to a viewer.
 	writeTimeout = 5 * time.Second
 )
 
-// events answers GET events: pictures as they come, until the viewer goes, is too
-// slow, or the watcher closes.
+// events handles GET events. It streams pictures until the viewer disconnects or is too slow, or
+// the watcher closes.
 func (w *Watcher) events(rw http.ResponseWriter, r *http.Request) {
 	v, err := w.subscribe()
 	if err != nil {
@@ -27,7 +27,7 @@ func (w *Watcher) events(rw http.ResponseWriter, r *http.Request) {
 	h := rw.Header()
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-store")
-	h.Set("X-Accel-Buffering", "no") // a proxy would hold pictures back to fill its buffer
+	h.Set("X-Accel-Buffering", "no") // disable buffering in proxies
 	out := http.NewResponseController(rw)
 	tick := time.NewTicker(keepAlive)
 	defer tick.Stop()
@@ -53,8 +53,7 @@ func (w *Watcher) events(rw http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// picture answers GET picture: the relay as it is now, asked for this once if
-// nobody else watches.
+// picture handles GET picture. If there is no other viewer, it polls the nodes for this request.
 func (w *Watcher) picture(rw http.ResponseWriter, r *http.Request) {
 	v, err := w.subscribe()
 	if err != nil {
@@ -69,11 +68,11 @@ func (w *Watcher) picture(rw http.ResponseWriter, r *http.Request) {
 	case p := <-v.pictures:
 		rw.Header().Set("Content-Type", "application/json")
 		rw.Header().Set("Cache-Control", "no-store")
-		_, _ = rw.Write(p) // shared with other viewers, so nothing is appended
+		_, _ = rw.Write(p) // p is shared with other viewers and must not be modified
 	}
 }
 
-// unavailable refuses a viewer in words.
+// unavailable rejects a request with status 503 and the text of err.
 func unavailable(rw http.ResponseWriter, err error) {
 	rw.Header().Set("Retry-After", "1")
 	http.Error(rw, err.Error(), http.StatusServiceUnavailable)

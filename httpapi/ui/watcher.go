@@ -7,33 +7,32 @@ import (
 	"sync"
 )
 
-// Watcher keeps the picture of a relay for those who watch it. Every method may
-// be called at any time from any goroutine.
+// Watcher maintains the picture of a relay for its viewers. It is safe for concurrent use.
 //
-// One goroutine, watchLoop, owns everything known about the nodes; it runs while
-// there is at least one viewer, and there is never more than one of it.
+// The watchLoop goroutine owns all node state. It runs while there is at least one viewer, and two
+// instances never run at the same time.
 type Watcher struct {
 	cfg    Config
 	log    *slog.Logger
 	wg     sync.WaitGroup
-	closed chan struct{} // closed by Close: every stream ends
+	closed chan struct{} // closed by Close to end all streams
 
-	model *model // of watchLoop alone
+	model *model // owned by watchLoop
 
 	mu      sync.Mutex
 	closing bool
 	viewers map[*viewer]bool
-	latest  []byte             // the last picture of the run under way; nil before its first
-	cancel  context.CancelFunc // of that run; nil while nobody watches
-	ended   chan struct{}      // closed when the last run that was started has ended
+	latest  []byte             // latest picture of the current run; nil before its first
+	cancel  context.CancelFunc // ends the current run; nil if there are no viewers
+	ended   chan struct{}      // closed when the most recent run has ended
 }
 
-// viewer is one who watches. pictures holds the newest picture only: one that is
-// slow misses those between, and makes nobody wait.
+// viewer is one subscriber. pictures holds only the newest picture, so a slow viewer skips
+// pictures and blocks nothing.
 type viewer struct{ pictures chan []byte }
 
-// Open returns a watcher of the relay. It asks nobody anything before somebody
-// watches. Errors wrap ErrConfig.
+// Open returns a watcher. It sends no requests until the first viewer connects. Errors wrap
+// ErrConfig.
 func Open(cfg Config) (*Watcher, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -50,8 +49,8 @@ func Open(cfg Config) (*Watcher, error) {
 	return w, nil
 }
 
-// Close ends every stream, stops asking and waits until that is so. It returns
-// nil always, and may be called again.
+// Close ends all streams and waits until polling has stopped. It is idempotent and always returns
+// nil.
 func (w *Watcher) Close() error {
 	w.mu.Lock()
 	if !w.closing {
@@ -68,8 +67,8 @@ func (w *Watcher) Close() error {
 	return nil
 }
 
-// watch begins to watch; leave ends it. The first viewer starts the questions.
-// ErrClosed, ErrCrowded.
+// subscribe adds a viewer, and starts polling if it is the first. It returns ErrClosed or
+// ErrCrowded on failure.
 func (w *Watcher) subscribe() (*viewer, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -89,7 +88,7 @@ func (w *Watcher) subscribe() (*viewer, error) {
 	return v, nil
 }
 
-// leave ends what watch began. The last one out stops the questions.
+// unsubscribe removes a viewer, and stops polling if it was the last.
 func (w *Watcher) unsubscribe(v *viewer) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -100,8 +99,8 @@ func (w *Watcher) unsubscribe(v *viewer) {
 	}
 }
 
-// startLocked starts a run of watchLoop, after the one before it, which owns the
-// board until it has ended.
+// startLocked starts a run of watchLoop. The run first waits for the previous run, which owns the
+// model until it ends.
 func (w *Watcher) startLocked() {
 	ctx, cancel := context.WithCancel(context.Background())
 	before, ended := w.ended, make(chan struct{})
@@ -115,8 +114,8 @@ func (w *Watcher) startLocked() {
 	})
 }
 
-// show hands a picture to every viewer, unless the run that drew it was stopped:
-// a newer one may have begun.
+// broadcast sends a picture to every viewer. It does nothing if the run of ctx was stopped,
+// because a newer run may have started.
 func (w *Watcher) broadcast(ctx context.Context, picture []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -126,7 +125,7 @@ func (w *Watcher) broadcast(ctx context.Context, picture []byte) {
 	w.latest = picture
 	for v := range w.viewers {
 		select {
-		case <-v.pictures: // not fetched yet: this one is newer
+		case <-v.pictures: // discard the unread, older picture
 		default:
 		}
 		v.pictures <- picture

@@ -36,8 +36,8 @@ func TestPictureHasNodesClustersAndSpools(t *testing.T) {
 	}
 }
 
-// While a node hangs, the others are told of as if nothing were: nobody waits for the
-// end of its time to answer, which here does not come.
+// Other nodes are updated while one node hangs. The timeout is so long that waiting for it would
+// fail the test.
 func TestHungNodeDoesNotDelayOthers(t *testing.T) {
 	t.Parallel()
 	r := uitest.New(t, "n1", "n2", "n3")
@@ -56,7 +56,7 @@ func TestHungNodeDoesNotDelayOthers(t *testing.T) {
 	}
 }
 
-// What a node that hangs costs: its own colour, after less than 2 s.
+// A hung node turns grey in less than 2 s.
 func TestAHungNodeTurnsGrey(t *testing.T) {
 	t.Parallel()
 	r := uitest.New(t, "n1", "n2", "n3")
@@ -79,7 +79,7 @@ func TestAHungNodeTurnsGrey(t *testing.T) {
 	s.want("all nodes", states("n1 up, n2 up, n3 up"))
 }
 
-// One slow answer is no reason to turn grey.
+// One timeout does not mark a node as down.
 func TestOneTimeoutIsTolerated(t *testing.T) {
 	t.Parallel()
 	r := &record{state: StateUp}
@@ -98,8 +98,7 @@ func TestOneTimeoutIsTolerated(t *testing.T) {
 	}
 }
 
-// A node that refuses turns grey without the wait for one that hangs, which here would
-// not end.
+// A node that refuses connections turns grey without waiting for the timeout.
 func TestADeadNodeTurnsGreyAtOnce(t *testing.T) {
 	t.Parallel()
 	r := uitest.New(t, "n1", "n2", "n3")
@@ -124,7 +123,7 @@ func TestADeadNodeTurnsGreyAtOnce(t *testing.T) {
 func TestFlowTotalsSurviveRestarts(t *testing.T) {
 	t.Parallel()
 	r := uitest.New(t, "n1", "n2", "n3")
-	r.Pass("n1", "gateway", "n2", 100) // before anybody watched
+	r.Pass("n1", "gateway", "n2", 100) // before the first viewer
 	s := follow(t, mustServe(t, mustOpen(t, r)))
 	s.want("nodes", states("n1 up, n2 up, n3 up"))
 
@@ -178,7 +177,7 @@ func TestPollingRunsOnlyWithViewers(t *testing.T) {
 	again.want("nodes", states("n1 up, n2 up, n3 up"))
 }
 
-// The totals go on with the next viewer, but nothing passes because one came.
+// Totals carry over to the next run, but its first picture reports no new files.
 func TestFirstPictureOfARunHasNoNewFiles(t *testing.T) {
 	t.Parallel()
 	r := uitest.New(t, "n1")
@@ -200,13 +199,13 @@ func TestFirstPictureOfARunHasNoNewFiles(t *testing.T) {
 	}
 }
 
-// A viewer that takes nothing holds nobody up, and then gets the newest.
+// A viewer that does not read blocks nothing, and later gets the newest picture.
 func TestASlowViewerGetsTheNewestPicture(t *testing.T) {
 	t.Parallel()
 	r := uitest.New(t, "n1")
 	w := mustOpen(t, r)
 	slow := &viewer{pictures: make(chan []byte, 1)}
-	w.viewers[slow] = true // and not by watch, whose loop shows pictures of its own
+	w.viewers[slow] = true // subscribe would start a loop that publishes its own pictures
 	for _, p := range []string{"1", "2", "3"} {
 		w.broadcast(t.Context(), []byte(p))
 	}
@@ -215,7 +214,7 @@ func TestASlowViewerGetsTheNewestPicture(t *testing.T) {
 	}
 }
 
-// The last words of a run that was stopped are not taken for news of the next.
+// A late picture from a stopped run does not reach the viewers of the next run.
 func TestAStoppedRunShowsNothing(t *testing.T) {
 	t.Parallel()
 	w := mustOpen(t, uitest.New(t, "n1"))

@@ -1,41 +1,37 @@
-// Package manager runs the processes of the demo on one machine: three nodes and
-// the services between them. It starts them in order, starts again what crashes,
-// keeps the end of what each one prints, and merges all of it into one log with
-// a name before every line.
+// Package manager runs the demo's nodes and services on one machine. It starts the processes in
+// order, restarts them after a crash, and keeps their recent output. It can also merge all output
+// into one log, with the process name before each line.
 //
-// The types to begin with are [Manager], which owns the processes; [Spec], which
-// says how one of them is run; [Process], which says how it is; and [Client],
-// which speaks to the [Manager.Handler] of another process.
+// [Manager] owns the processes. [Spec] describes how to run a process, and [Process] is its
+// current status. [Client] calls [Manager.Handler] from another process.
 //
-// # The states of a process
+// # Process states
 //
 //	           start                    stop
 //	stopped ──────────▶ running ──────────────────▶ stopping ──▶ stopped
 //	                     │   ▲                       SIGTERM to the process,
-//	      it ends, or    │   │  after a delay        SIGKILL after StopTimeout
-//	      kill           ▼   │
+//	        exit or kill │   │  after a delay        SIGKILL after StopTimeout
+//	                     ▼   │
 //	                    waiting ──────────────────▶ stopped
 //	                                    stop
 //
-// Each process has a process group of its own. When it has ended, for whatever
-// reason, what is left of its group is killed: what starts again finds its ports
-// free. On Linux the processes (but not what they started themselves) also end
-// with the manager when that is killed and can do nothing any more.
+// Each process has its own process group. When the process exits for any reason, the rest of its
+// group is killed, so that its ports are free for the restart. On Linux the processes, but not
+// their children, also die when the manager is killed.
 //
-// # The API over HTTP
+// # HTTP API
 //
 //	GET  /processes                         {"processes":[{"name":"n1","state":"running",…}]}
 //	GET  /processes/n1                      {"name":"n1",…}
-//	POST /processes/n1/stop                 also start, restart, kill, and all in place of a name;
-//	                                        the processes named, as they are afterwards
+//	POST /processes/n1/stop                 also start, restart and kill; the name may be "all";
+//	                                        returns the new status of the named processes
 //	GET  /processes/n1/log?follow=1         also stdout, stderr; text/plain
 //
-// What is refused for its process is told in a document with title, status and
-// detail. Who may ask is up to the caller, who listens on loopback only and keeps
-// web pages away.
+// Errors are problem documents with title, status and detail. The handler has no access control.
+// The caller must listen only on loopback and reject requests from web pages.
 //
 // # What it does not do
 //
-// It is for a demonstration: it keeps no state on disk, limits no resources, and
-// asks nobody for a password. Use systemd for the real thing.
+// The manager is only for demonstrations. It keeps no state on disk, limits no resources and has
+// no authentication. Use systemd in production.
 package manager

@@ -2,11 +2,11 @@ package manager
 
 import "syscall"
 
-// ownGroup gives a process a group of its own, and lets the kernel kill it when
-// the thread ends that started it.
+// ownGroup puts a process in its own group, and makes the kernel kill it when the thread that
+// started it exits.
 func ownGroup() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
 
-// killGroup ends the group that a process leads. It may be empty.
+// killGroup kills the process group that pid leads. The group may be empty.
 func killGroup(pid int) { _ = syscall.Kill(-pid, syscall.SIGKILL) }

@@ -4,8 +4,8 @@ package manager
 
 import "syscall"
 
-// ownGroup gives a process a group of its own.
+// ownGroup puts a process in its own group.
 func ownGroup() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// killGroup ends the group that a process leads. It may be empty.
+// killGroup kills the process group that pid leads. The group may be empty.
 func killGroup(pid int) { _ = syscall.Kill(-pid, syscall.SIGKILL) }

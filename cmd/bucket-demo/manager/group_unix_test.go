@@ -14,9 +14,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// alive reports whether a process exists that has not ended.
+// alive reports whether a process exists and is not a zombie.
 func alive(pid int) bool {
-	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid)) // of Linux, where somebody may leave a zombie
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid)) // Linux only
 	return syscall.Kill(pid, 0) == nil && !bytes.Contains(stat, []byte(") Z "))
 }
 
@@ -25,7 +25,7 @@ func eventuallyDead(t *testing.T, pid int) {
 	nodetest.Eventually(t, "process exit", func() (bool, string) { return !alive(pid), fmt.Sprint(pid, " is running") })
 }
 
-// childPID waits until process a has told the pid of a child of its own.
+// childPID waits until process "a" has printed the ID of its child, and returns it.
 func childPID(t *testing.T, m *Manager) int {
 	t.Helper()
 	text := eventuallyPrints(t, m, "a", "child ")

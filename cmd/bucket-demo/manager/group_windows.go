@@ -5,13 +5,13 @@ import (
 	"syscall"
 )
 
-// ownGroup keeps the interrupt of the console from the process: the manager
-// gets it, and stops the processes in their order.
+// ownGroup shields a process from the console's Ctrl-C. The manager receives the interrupt and
+// stops the processes in order.
 func ownGroup() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{CreationFlags: syscall.CREATE_NEW_PROCESS_GROUP}
 }
 
-// killGroup ends the process, but not what it started itself.
+// killGroup kills the process, but not its children.
 func killGroup(pid int) {
 	if p, err := os.FindProcess(pid); err == nil {
 		_ = p.Kill()

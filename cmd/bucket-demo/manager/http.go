@@ -16,20 +16,20 @@ import (
 
 // Errors of a Client.
 var (
-	// ErrNobody is returned when nobody answers at the address.
+	// ErrUnreachable is returned when a request gets no response.
 	ErrUnreachable = errors.New("nobody answers")
-	// ErrForeign is returned when somebody else answers there.
+	// ErrNotManager is returned when the response comes from another kind of server.
 	ErrNotManager = errors.New("this is not the answer of a process manager")
 )
 
-// processList is the form of a list of processes on the wire.
+// processList is the wire format of a list of processes.
 type processList struct {
 	Processes []Process `json:"processes"`
 }
 
-// Handler returns the API of the manager, which package manager's comment draws.
-// Followed logs end with the context of the server: end it after Close, and they
-// have the last words of the processes.
+// Handler returns the HTTP API that the package comment describes. Followed logs end when the
+// server's context is canceled. Cancel it after Close, so that they include the final output of
+// the processes.
 func (m *Manager) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /processes", jsonHandler(func(string) (any, error) { return processList{m.List()}, nil }))
@@ -52,7 +52,7 @@ func (m *Manager) Handler() http.Handler {
 	return mux
 }
 
-// answer serves the document that f returns for the name in the path.
+// jsonHandler calls f with the name in the path and responds with the result as JSON.
 func jsonHandler(f func(name string) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		document, err := f(r.PathValue("name"))
@@ -61,12 +61,12 @@ func jsonHandler(f func(name string) (any, error)) http.HandlerFunc {
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(document) // the client may be gone: nobody to tell
+		_ = json.NewEncoder(w).Encode(document) // fails only if the client has disconnected
 	}
 }
 
-// serveLog sends what there is and, to who follows, what comes until the request's
-// context ends.
+// serveLog sends the retained output. With follow, it then streams new output until the request's
+// context is canceled.
 func (m *Manager) serveLog(w http.ResponseWriter, r *http.Request, stream string) {
 	p, err := m.find(r.PathValue("name"))
 	if err != nil {
@@ -87,22 +87,22 @@ func (m *Manager) serveLog(w http.ResponseWriter, r *http.Request, stream string
 		select {
 		case <-more:
 		case <-r.Context().Done():
-			follow = false // one more look
+			follow = false // send the remaining lines, then return
 		}
 	}
 }
 
-// Client speaks to the [Manager.Handler] of another process. Every method waits for
-// the answer, and ends with its context.
+// Client calls [Manager.Handler] in another process. Each method blocks until the response arrives
+// or its context is canceled.
 //
-// Errors: a refusal is an *[httpapi.Problem]; ErrNobody when nobody answers at the
-// address, and ErrForeign when somebody else does.
+// Errors: *[httpapi.Problem] if the manager rejects the request, [ErrUnreachable] and
+// [ErrNotManager].
 type Client struct {
-	base string // scheme and host, no slash at the end
+	base string // scheme and host, without a trailing slash
 }
 
-// NewClient returns a client of the manager at addr, which is host:port or
-// http://host:port. It connects to nothing yet.
+// NewClient returns a client for the manager at addr, which is host:port or http://host:port. It
+// does not connect.
 func NewClient(addr string) (*Client, error) {
 	if !strings.Contains(addr, "://") {
 		addr = "http://" + addr
@@ -114,19 +114,19 @@ func NewClient(addr string) (*Client, error) {
 	return &Client{"http://" + u.Host}, nil
 }
 
-// List returns all processes, in the order in which they are started.
+// List returns all processes in start order.
 func (c *Client) List(ctx context.Context) ([]Process, error) {
 	return c.processes(ctx, http.MethodGet, "/processes")
 }
 
-// Change does what [Manager.Change] does.
+// Change calls [Manager.Change].
 func (c *Client) Change(ctx context.Context, change, name string) ([]Process, error) {
 	return c.processes(ctx, http.MethodPost, "/processes/"+url.PathEscape(name)+"/"+change)
 }
 
-// Log returns what a process printed to "stdout", "stderr", or, for "log", to both.
-// With follow it goes on, line by line, until the manager closes, the context
-// ends, or the caller closes it.
+// Log returns the output of a process. stream is "stdout", "stderr", or "log" for both. With
+// follow, the reader streams new lines until the manager closes, ctx is canceled, or the caller
+// closes the reader.
 func (c *Client) Log(ctx context.Context, name, stream string, follow bool) (io.ReadCloser, error) {
 	return c.do(ctx, http.MethodGet, fmt.Sprintf("/processes/%s/%s?follow=%t", url.PathEscape(name), stream, follow))
 }
@@ -144,7 +144,7 @@ func (c *Client) processes(ctx context.Context, method, path string) ([]Process,
 	return list.Processes, nil
 }
 
-// do sends one request. The caller closes what it returns.
+// do sends one request. The caller must close the returned body.
 func (c *Client) do(ctx context.Context, method, path string) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, method, c.base+path, nil)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// mustServe serves h until end is called, and returns a client of it.
+// mustServe serves h and returns a client for it. end cancels the server's context.
 func mustServe(t *testing.T, h http.Handler) (c *Client, end context.CancelFunc) {
 	t.Helper()
 	ctx, end := context.WithCancel(t.Context())
@@ -79,7 +79,7 @@ func TestClientErrors(t *testing.T) {
 		}
 	}
 	server := httptest.NewServer(nil)
-	server.Close() // nobody answers at its address now
+	server.Close() // its address now refuses connections
 	unreachable, err := NewClient(server.URL)
 	mustDo(t, err)
 	if _, err := unreachable.List(t.Context()); !errors.Is(err, ErrUnreachable) {
@@ -121,7 +121,7 @@ func TestFollowStreamsUntilClose(t *testing.T) {
 		}
 	}
 	expect("one")
-	mustChange(t, m, Restart, "a") // its last words come, and then those of the next
+	mustChange(t, m, Restart, "a") // flushes the unterminated line before the next run prints
 	expect("no end")
 	expect("one")
 	m.Close()

@@ -9,29 +9,29 @@ import (
 )
 
 const (
-	bothStreams    = "log"     // beside "stdout" and "stderr", as in the paths of the API
-	maxLogBytes    = 256 << 10 // of the last lines of a process
-	maxLineBytes   = 16 << 10  // a longer line becomes several
-	maxQueuedLines = 10_000    // lines for a slow Output
+	bothStreams    = "log"     // stream name for stdout and stderr together, as in the API paths
+	maxLogBytes    = 256 << 10 // output retained per process
+	maxLineBytes   = 16 << 10  // longer lines are split
+	maxQueuedLines = 10_000    // lines queued for a slow Config.Output
 )
 
-// colors are of the names in the merged log, as parameters of an ANSI sequence.
+// colors are the ANSI color codes for the names in the merged log.
 var colors = []string{"36", "33", "32", "35", "34", "31", "96", "93", "92", "95", "94", "91"}
 
-// processLog holds the last lines that one process printed, over all its runs.
+// processLog holds the most recent output of one process, across restarts.
 type processLog struct {
 	prefix string // in the merged log
 	merged *merged
 
 	mu    sync.Mutex
 	lines []line
-	first int           // number of lines that were before lines[0]
+	first int           // number of lines discarded before lines[0]
 	run   int           // number of the first line of the latest run
-	bytes int           // of lines
-	more  chan struct{} // closed with the next line
+	bytes int           // total size of lines
+	more  chan struct{} // closed when a line is added
 }
 
-type line struct{ stream, text string } // with its end
+type line struct{ stream, text string } // text includes the newline
 
 func (l *processLog) add(stream, text string) {
 	l.merged.add(l.prefix + text)
@@ -62,9 +62,8 @@ func (l *processLog) lastRun() string {
 	return text
 }
 
-// since returns the lines of a stream from the one of a number on, as far as they
-// are still there, the number to go on from, and a channel that closes with the
-// next line.
+// since returns the retained lines of a stream, starting at line number. It also returns the
+// number for the next call, and a channel that is closed when a line is added.
 func (l *processLog) since(number int, stream string) (text string, next int, more <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -77,14 +76,14 @@ func (l *processLog) since(number int, stream string) (text string, next int, mo
 	return b.String(), l.first + len(l.lines), l.more
 }
 
-// lineWriter cuts what one run prints to a stream into lines.
+// lineWriter splits one output stream of one run into lines.
 type lineWriter struct {
 	log    *processLog
 	stream string
-	rest   []byte // the beginning of a line
+	rest   []byte // incomplete last line
 }
 
-// Write takes the next bytes, of any number of lines. It never fails.
+// Write adds the complete lines in b to the log. It never fails.
 func (w *lineWriter) Write(b []byte) (int, error) {
 	w.rest = append(w.rest, b...)
 	for {
@@ -97,7 +96,7 @@ func (w *lineWriter) Write(b []byte) (int, error) {
 	}
 }
 
-// flush adds a last line that has no end.
+// flush adds a final line that has no newline.
 func (w *lineWriter) flush() {
 	if len(w.rest) > 0 {
 		w.log.add(w.stream, string(w.rest)+"\n")
@@ -107,7 +106,7 @@ func (w *lineWriter) flush() {
 // merged writes the lines of all processes to one Output.
 type merged struct {
 	lines chan string
-	done  chan struct{} // closed when all are written
+	done  chan struct{} // closed when all lines are written
 }
 
 func newMerged(out io.Writer) *merged {
@@ -116,14 +115,14 @@ func newMerged(out io.Writer) *merged {
 		defer close(m.done)
 		for line := range m.lines {
 			if out != nil {
-				_, _ = io.WriteString(out, line) // may be closed, which is no reason to stop the processes
+				_, _ = io.WriteString(out, line) // a closed output must not stop the processes
 			}
 		}
 	}()
 	return m
 }
 
-// add never makes a process wait.
+// add queues a line without blocking. It drops the line if the queue is full.
 func (m *merged) add(line string) {
 	select {
 	case m.lines <- line:
@@ -131,8 +130,8 @@ func (m *merged) add(line string) {
 	}
 }
 
-// close waits until all is written, or out has had its time for it. Nothing may be
-// added any more.
+// close waits up to flushTimeout for the queued lines to be written. add must not be called
+// afterwards.
 func (m *merged) close() {
 	close(m.lines)
 	select {

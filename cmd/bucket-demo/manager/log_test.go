@@ -65,13 +65,12 @@ func TestMergedLogHasColors(t *testing.T) {
 	}
 }
 
-// A terminal that is held, or a pipe that nobody reads, stops no process, and not
-// the end of the manager either.
+// A paused terminal or an unread pipe blocks neither the processes nor Close.
 func TestBlockedOutputDoesNotBlockProcesses(t *testing.T) {
 	reader, blocked := io.Pipe()
 	m := mustOpen(t, Config{Specs: []Spec{spec("a", "flood")}, Output: blocked})
 	eventuallyPrints(t, m, "a", "ready")
 	m.Close()
-	mustDo(t, reader.Close()) // and now it is broken
+	mustDo(t, reader.Close()) // unblocks the pending write with an error
 	<-m.merged.done
 }

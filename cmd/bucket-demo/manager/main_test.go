@@ -17,7 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// roleVar makes the test binary play a process instead of testing.
+// roleVar makes the test binary act as a child process instead of running tests.
 const roleVar = "MANAGER_TEST_ROLE"
 
 func TestMain(m *testing.M) {
@@ -28,19 +28,20 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// play is what the children do. Whatever blocks has said "ready" first, but for "mute".
+// runRole is the main function of a child. Roles that block print "ready" first, except "mute" and
+// "say".
 func runRole(role string, args []string) {
 	switch role {
 	case "sleep":
 	case "stubborn":
 		signal.Ignore(syscall.SIGTERM)
-	case "mute": // for those who outlive the reader of their output, and would die of a word
+	case "mute": // prints nothing, because its reader may be gone and a write would raise SIGPIPE
 		signal.Ignore(syscall.SIGTERM)
 		block()
 	case "crash":
 		fmt.Println("crashing")
 		os.Exit(3)
-	case "say": // each argument as it is: "2" before one sends it to stderr
+	case "say": // prints each argument; the prefix "2" selects stderr
 		for _, a := range args {
 			if text, ok := strings.CutPrefix(a, "2"); ok {
 				fmt.Fprint(os.Stderr, text)
@@ -53,7 +54,7 @@ func runRole(role string, args []string) {
 		for i := range 40_000 {
 			fmt.Printf("line %05d of a flood\n", i)
 		}
-	case "parent", "orphan": // a child lives on in its group, and has its output
+	case "parent", "orphan": // starts a child in the same group that inherits stdout
 		cmd := exec.Command(os.Args[0])
 		cmd.Env = append(os.Environ(), roleVar+"=mute")
 		cmd.Stdout = os.Stdout
@@ -72,11 +73,11 @@ func runRole(role string, args []string) {
 	block()
 }
 
-// block never returns; a timer keeps the runtime from calling it a deadlock.
+// block blocks for an hour. The timer prevents the runtime from reporting a deadlock.
 func block() { <-time.After(time.Hour) }
 
-// supervise runs a manager of its own and tells the pids of its processes, when
-// they will print no more: what prints to a manager that is dead dies of that.
+// supervise runs a manager and prints the IDs of its processes after their last output. A later
+// write to the dead manager would kill them with SIGPIPE and hide a bug.
 func supervise() {
 	m, err := Open(Config{Specs: []Spec{spec("a", "stubborn"), spec("b", "stubborn")}})
 	if err != nil {
@@ -91,13 +92,12 @@ func supervise() {
 	}
 }
 
-// spec is of a process that plays a role.
+// spec returns the Spec of a child with the given role.
 func spec(name, role string, args ...string) Spec {
 	return Spec{Name: name, Command: append([]string{os.Args[0]}, args...), Env: []string{roleVar + "=" + role}}
 }
 
-// mustOpen opens a manager that the end of the test closes. Crashes are followed
-// by a start at once.
+// mustOpen opens a manager that is closed when the test ends. The default restart delay is 1 ms.
 func mustOpen(t *testing.T, cfg Config) *Manager {
 	t.Helper()
 	if cfg.RestartDelay == 0 {
@@ -124,7 +124,7 @@ func mustChange(t *testing.T, m *Manager, change, name string) Process {
 	return list[0]
 }
 
-// eventuallyIs waits until the first process is as described.
+// eventuallyIs waits until the first process satisfies match.
 func eventuallyIs(t *testing.T, m *Manager, match func(Process) bool) Process {
 	t.Helper()
 	var p Process
@@ -132,14 +132,14 @@ func eventuallyIs(t *testing.T, m *Manager, match func(Process) bool) Process {
 	return p
 }
 
-// eventuallyPrints waits until a process has printed text, and returns all of it.
+// eventuallyPrints waits until a process has printed text, and returns its whole log.
 func eventuallyPrints(t *testing.T, m *Manager, name, text string) string {
 	t.Helper()
 	nodetest.Eventually(t, "output "+text, func() (bool, string) { log := m.Log(name); return strings.Contains(log, text), log })
 	return m.Log(name)
 }
 
-// buffer is an Output that can be read while it is written.
+// buffer is an Output that is safe for concurrent use.
 type buffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer

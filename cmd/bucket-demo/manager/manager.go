@@ -12,52 +12,51 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// All is the name that stands for every process.
+// All selects every process when it is used as a name.
 const All = "all"
 
-// The changes that can be asked for.
+// The operations of [Manager.Change].
 const (
-	Start   = "start"   // what does not run, at once if it waits for its next start
-	Stop    = "stop"    // by SIGTERM, after Config.StopTimeout by SIGKILL
-	Restart = "restart" // stop and start
-	Kill    = "kill"    // as a crash would: it is started again after its delay
+	Start   = "start"   // starts a stopped process, or a waiting process without its delay
+	Stop    = "stop"    // sends SIGTERM, then SIGKILL after Config.StopTimeout
+	Restart = "restart" // stops and starts
+	Kill    = "kill"    // simulates a crash; the process restarts after Config.RestartDelay
 )
 
-// flushTime is how long Output has at the end for the lines that still wait.
+// flushTimeout is how long Close waits for Output to accept the queued lines.
 const flushTimeout = 2 * time.Second
 
-// Spec says how one process is run.
+// Spec describes how to run one process.
 type Spec struct {
-	Name    string   // no other process's, and not "all"
-	Command []string // the program, by its path or to be found in PATH, and its arguments
-	Dir     string   // where it runs; empty is the directory of the manager
+	Name    string   // unique, and not "all"
+	Command []string // the program (a path, or a name in PATH) and its arguments
+	Dir     string   // working directory; empty means the manager's
 	Env     []string // "KEY=value", added to the environment of the manager
 }
 
-// Config is what a Manager needs to know. Only Specs has to be set.
+// Config configures a Manager. Only Specs is required.
 type Config struct {
-	Specs []Spec // in the order in which they are started; stopped in reverse
-	// Output takes the merged log, one Write for each line, with the name of the
-	// process before it. nil discards. No process waits for it: what comes while
-	// maxWaiting lines wait is left out of the merged log.
+	Specs []Spec // in start order; processes are stopped in reverse
+	// Output receives the merged log, one Write per line, prefixed with the process name. nil
+	// discards it. A slow Output never blocks a process: when 10,000 lines are queued, new lines are
+	// omitted from the merged log.
 	Output       io.Writer
-	Color        bool          // gives the names in Output colours, by ANSI sequences
-	StopTimeout  time.Duration // from SIGTERM to SIGKILL; 0 is 5 s
-	RestartDelay time.Duration // how long what ended by itself stays down; 0 is 3 s
+	Color        bool          // colors the names in Output with ANSI sequences
+	StopTimeout  time.Duration // time between SIGTERM and SIGKILL; 0 means 5 s
+	RestartDelay time.Duration // time between a crash and the restart; 0 means 3 s
 }
 
-// Manager runs processes. Every method may be called at any time from any
-// goroutine.
+// Manager runs processes. It is safe for concurrent use.
 type Manager struct {
 	processes []*process // in the order of Specs; never changes
 	merged    *merged
 
-	changing sync.Mutex // held by one change after the other, but not by Kill
+	changing sync.Mutex // serializes all changes except Kill
 	closed   bool       // guarded by changing
 }
 
-// Open starts all processes in order. It starts none, and returns an error, if a
-// program is missing. That a process ends soon is no error.
+// Open starts all processes in order. If a program is missing, it starts none and returns an
+// error. A process that exits early is not an error.
 func Open(cfg Config) (*Manager, error) {
 	width := 0
 	for _, s := range cfg.Specs {
@@ -79,10 +78,9 @@ func Open(cfg Config) (*Manager, error) {
 	return m, nil
 }
 
-// Change does one of the changes to the process of a name, or to all: stops go
-// from the last to the first, starts in order. It returns them as they are when it
-// is done, which for a stop takes as long as they have for it, each. Kill may come
-// in the middle of a stop, which then ends sooner.
+// Change applies an operation to the named process, or to [All]. Processes start in order and stop
+// in reverse order. Change blocks until it is done, which can take StopTimeout per process, and
+// returns the new status of the processes. A concurrent Kill shortens a stop.
 //
 // Errors: httpapi.ErrNotFound for an unknown name, httpapi.ErrUnavailable after Close.
 func (m *Manager) Change(change, name string) ([]Process, error) {
@@ -118,11 +116,11 @@ func (m *Manager) Change(change, name string) ([]Process, error) {
 	return snapshots(selected), nil
 }
 
-// List returns all processes, in the order of Config.Specs. After Close too.
+// List returns all processes in the order of Config.Specs. It also works after Close.
 func (m *Manager) List() []Process { return snapshots(m.processes) }
 
-// Log returns the last lines that a process printed, over all its runs, at most
-// 256 KiB; nothing for an unknown one. After Close too.
+// Log returns the last 256 KiB of a process's output, across restarts, or "" for an unknown name.
+// It also works after Close.
 func (m *Manager) Log(name string) string {
 	p, err := m.find(name)
 	if err != nil {
@@ -141,8 +139,8 @@ func (m *Manager) LastRunLog(name string) string {
 	return p.log.lastRun()
 }
 
-// Close stops all processes, the last first, and waits until nothing is left of
-// them and the merged log is written, or Output has had two seconds for it.
+// Close stops all processes in reverse order and waits for them to exit. It then waits up to two
+// seconds for the merged log to be written.
 func (m *Manager) Close() {
 	m.changing.Lock()
 	defer m.changing.Unlock()

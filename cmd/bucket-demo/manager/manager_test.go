@@ -33,7 +33,7 @@ func TestOpenStartsNothingWhenAProgramIsMissing(t *testing.T) {
 	_, err := Open(Config{Specs: []Spec{spec("a", "sleep"), missing}})
 	if !errors.Is(err, os.ErrNotExist) || !strings.HasPrefix(err.Error(), "b: ") {
 		t.Errorf("%v; want the process and that its program is missing", err)
-	} // goleak sees what is left of the first
+	} // goleak fails the tests if "a" was started
 }
 
 func TestCrashedProcessRestarts(t *testing.T) {
@@ -54,7 +54,7 @@ func TestCrashWaitsForItsDelay(t *testing.T) {
 	if first.PID != 0 || first.Restarts != 0 || first.Exit != "exit status 3" {
 		t.Errorf("%+v", first)
 	}
-	mustChange(t, m, Start, "c") // nobody has to wait for it
+	mustChange(t, m, Start, "c") // Start skips the delay
 	eventuallyIs(t, m, func(p Process) bool { return waiting(p) && strings.Count(m.Log("c"), "crashing") == 2 })
 	if p := mustChange(t, m, Stop, "c"); p.State != Stopped || p.Exit != "exit status 3" {
 		t.Errorf("after stop: %+v", p)
@@ -78,7 +78,7 @@ func TestStopStartRestart(t *testing.T) {
 	m := mustOpen(t, Config{Specs: []Spec{spec("a", "sleep"), spec("b", "sleep")}})
 	first := m.List()[0]
 	mustChange(t, m, Stop, "a")
-	stopped := mustChange(t, m, Stop, "a") // of what is stopped: nothing
+	stopped := mustChange(t, m, Stop, "a") // a second Stop has no effect
 	if stopped.State != Stopped || stopped.PID != 0 || stopped.Exit == "" {
 		t.Errorf("after stop: %+v", stopped)
 	}
@@ -86,7 +86,7 @@ func TestStopStartRestart(t *testing.T) {
 		t.Errorf("b after stop of a: %+v", b)
 	}
 	second := mustChange(t, m, Start, "a")
-	again := mustChange(t, m, Start, "a") // of what runs: nothing
+	again := mustChange(t, m, Start, "a") // a second Start has no effect
 	if again != second || second.State != Running || second.PID == first.PID {
 		t.Errorf("after start: %+v, then %+v", second, again)
 	}

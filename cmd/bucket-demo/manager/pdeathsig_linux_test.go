@@ -14,8 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// TestKilledManagerLeavesNothing kills a process that runs a manager, which can
-// then do nothing any more for its processes.
+// The managed processes die with a manager that is killed and cannot clean up.
 func TestKilledManagerLeavesNothing(t *testing.T) {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), roleVar+"=supervisor")
@@ -41,8 +40,7 @@ func TestKilledManagerLeavesNothing(t *testing.T) {
 	}
 }
 
-// TestProcessesOutliveThreads starts a process on behalf of a thread that then
-// ends: it must not be the one whose death is the process's.
+// A process must survive the exit of the thread that requested its start.
 func TestProcessesOutliveThreads(t *testing.T) {
 	m := mustOpen(t, Config{Specs: []Spec{spec("a", "sleep")}})
 	onDyingThread(t, func() {
@@ -55,14 +53,14 @@ func TestProcessesOutliveThreads(t *testing.T) {
 	}
 }
 
-// onDyingThread calls f on a thread, and returns when that has ended.
+// onDyingThread calls f on a dedicated thread and waits until that thread has exited.
 func onDyingThread(t *testing.T, f func()) {
 	t.Helper()
 	tid := make(chan int)
 	go func() {
-		runtime.LockOSThread() // and never unlock it: the thread ends with the goroutine
+		runtime.LockOSThread() // never unlocked, so the thread exits with the goroutine
 		if unix.Gettid() == os.Getpid() {
-			tid <- 0 // the first thread of a process, which Go never ends
+			tid <- 0 // Go never ends the main thread
 			return
 		}
 		f()
@@ -70,7 +68,7 @@ func onDyingThread(t *testing.T, f func()) {
 	}()
 	id := <-tid
 	if id == 0 {
-		onDyingThread(t, f) // the first thread is taken now, and kept
+		onDyingThread(t, f) // the main thread is now parked, so the retry gets another thread
 		return
 	}
 	task := fmt.Sprintf("/proc/self/task/%d", id)

@@ -12,42 +12,41 @@ import (
 	"time"
 )
 
-// State is what a process is doing.
+// State is the lifecycle state of a process.
 type State string
 
 // The states of a process.
 const (
 	Running  State = "running"
-	Stopping State = "stopping" // asked to end
-	Stopped  State = "stopped"  // by request; stays so until it is started
-	Waiting  State = "waiting"  // ended by itself; will be started again
+	Stopping State = "stopping" // was sent SIGTERM
+	Stopped  State = "stopped"  // stopped on request; not restarted automatically
+	Waiting  State = "waiting"  // crashed or was killed; will be restarted
 )
 
-// Process is how a process is at one moment.
+// Process is a snapshot of a process's status.
 type Process struct {
 	Name  string `json:"name"`
 	State State  `json:"state"`
-	PID   int    `json:"pid"` // 0 if there is none
-	// Restarts counts how often it was started again after it had ended by itself
-	// or by Kill; not what Start and Restart did.
+	PID   int    `json:"pid"` // 0 if it is not running
+	// Restarts counts automatic restarts after a crash or Kill. Start and Restart do not count.
 	Restarts int `json:"restarts"`
-	// Since is when it came into its State, UTC.
+	// Since is when the process entered State, in UTC.
 	Since time.Time `json:"since"`
-	// Exit is how it ended last, in words: "killed", "exit status 1"; or why it
-	// could not be started. Empty if it never ended.
+	// Exit describes the last exit, such as "killed" or "exit status 1", or why the process could
+	// not be started. It is empty before the first exit.
 	Exit string `json:"exit,omitempty"`
 }
 
-// process keeps one process going, by a goroutine from start to stop.
+// process supervises one process. A goroutine runs superviseLoop from start until stop.
 type process struct {
 	spec         Spec
 	log          *processLog
 	stopTimeout  time.Duration
 	restartDelay time.Duration
-	cancel       context.CancelFunc // ends keepLoop; of start and stop, which the manager calls one at a time
+	cancel       context.CancelFunc // ends superviseLoop; used by start and stop, which the manager serializes
 
 	mu      sync.Mutex
-	changed *sync.Cond // of view
+	changed *sync.Cond // signals changes of status
 	status  Process
 }
 
@@ -62,26 +61,25 @@ func newProcess(spec Spec, cfg Config, log *processLog) *process {
 	return p
 }
 
-// start starts the process unless it runs. If that fails it is tried again, as
-// after a crash.
+// start starts the process unless it is running. A failed start is retried like a crash.
 func (p *process) start() {
 	if p.snapshot().State == Running {
 		return
 	}
-	p.stop() // it may wait for its next start
+	p.stop() // cancels a pending restart
 	ctx, cancel := context.WithCancel(context.Background())
 	p.cancel = cancel
 	go p.superviseLoop(ctx) // stop waits for it
 	p.await(func() bool { return p.status.State != Stopped })
 }
 
-// stop asks the process to end and waits until it has.
+// stop terminates the process and waits for it to exit.
 func (p *process) stop() {
 	p.cancel()
 	p.await(func() bool { return p.status.State == Stopped })
 }
 
-// kill ends the process and its group at once, and waits until it is gone.
+// kill kills the process group and waits for the process to exit.
 func (p *process) kill() {
 	pid := p.snapshot().PID
 	if pid == 0 {
@@ -91,14 +89,14 @@ func (p *process) kill() {
 	p.await(func() bool { return p.status.PID != pid })
 }
 
-// snapshot returns how the process is now.
+// snapshot returns the current status.
 func (p *process) snapshot() Process {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.status
 }
 
-// await waits until something is true of the view.
+// await blocks until condition is true. It calls condition with mu held.
 func (p *process) await(condition func() bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -107,7 +105,7 @@ func (p *process) await(condition func() bool) {
 	}
 }
 
-// become changes the view, and notes since when it has its state.
+// update changes the status, and sets Since if the state has changed.
 func (p *process) update(change func(*Process)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -118,10 +116,10 @@ func (p *process) update(change func(*Process)) {
 	p.changed.Broadcast()
 }
 
-// keepLoop runs the process, and runs it again when it has ended, until ctx ends.
+// superviseLoop runs the process and restarts it after each exit, until ctx is canceled.
 func (p *process) superviseLoop(ctx context.Context) {
-	// On Linux the process is killed when the thread ends that started it, and Go ends
-	// threads as it likes (golang/go#27505): this one is kept until the process is gone.
+	// On Linux the process is killed when the thread that started it exits, and the Go runtime may
+	// end a thread at any time (golang/go#27505). Lock this thread until the process is gone.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	for restarts := p.snapshot().Restarts; ; {
@@ -141,8 +139,8 @@ func (p *process) superviseLoop(ctx context.Context) {
 	}
 }
 
-// run runs the process once and returns how it ended: "exit status 1", "killed",
-// "terminated". When ctx ends it asks the process to end.
+// run runs the process once and describes its exit: "exit status 1", "killed" or "terminated". It
+// sends SIGTERM when ctx is canceled. restarts is the new value of Process.Restarts.
 func (p *process) run(ctx context.Context, restarts int) string {
 	p.log.beginRun()
 	stdout, stderr := &lineWriter{log: p.log, stream: "stdout"}, &lineWriter{log: p.log, stream: "stderr"}
@@ -153,11 +151,11 @@ func (p *process) run(ctx context.Context, restarts int) string {
 	cmd.Env = append(os.Environ(), p.spec.Env...)
 	cmd.Stdout, cmd.Stderr = stdout, stderr
 	cmd.SysProcAttr = ownGroup()
-	cmd.WaitDelay = p.stopTimeout // also for what left the group and holds the output
+	cmd.WaitDelay = p.stopTimeout // also limits the wait for children that keep the output open
 	cmd.Cancel = func() error {
 		p.update(func(v *Process) { v.State = Stopping })
 		if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
-			return cmd.Process.Kill() // Windows has no signal to ask with
+			return cmd.Process.Kill() // Windows has no SIGTERM
 		}
 		return nil
 	}
@@ -166,8 +164,8 @@ func (p *process) run(ctx context.Context, restarts int) string {
 	}
 	p.update(func(v *Process) { v.State, v.PID, v.Restarts = Running, cmd.Process.Pid, restarts })
 	err := cmd.Wait()
-	// What is left of the group may hold the ports. The pid is free if nothing is,
-	// but systems give pids out in turn: it is nobody else's so soon.
+	// Remaining members of the group may hold ports. If the group is empty, its ID is free, but
+	// systems assign IDs in sequence and do not reuse one so soon.
 	killGroup(cmd.Process.Pid)
 	if cmd.ProcessState == nil {
 		return err.Error()

@@ -1,20 +1,20 @@
-// Package page is the web page of the demo: a live chart of the reports that
-// came through the relay, and beside it a live picture of the relay.
+// Package page is the demo's web page. It shows a live chart of the reports that passed through
+// the relay, next to a live diagram of the relay.
 //
-// [Handler] serves the files of the page, and [Points] is the stream that feeds
-// its chart. The page expects, all at the same origin:
+// [Handler] serves the static files, and [Points] streams the chart's data. The page expects these
+// routes on one origin:
 //
 //	/               Handler
 //	/events         Points
 //	/relay/         ui.Watcher.Handler, below http.StripPrefix
 //
-// The page loads nothing from anywhere else, and its headers forbid it to.
+// The page loads nothing from other origins, and its Content-Security-Policy enforces that.
 //
-// # The stream
+// # The event stream
 //
 //	event: clock    {"now":"2026-11-26T06:45:02Z","silent_s":0.4}
 //	event: points   [{"host":…,"seq":…,"time":…,"load":[…]},…]      oldest first
 //
-// Both come at first, with each new report, and every ten seconds without one. silent_s is how
-// long ago the last report came, -1 when none did.
+// Both events are sent on connection, after each new report, and after ten seconds without a
+// report. silent_s is the time in seconds since the last report arrived, or -1 before the first.
 package page

@@ -13,24 +13,24 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/ui/uitest"
 )
 
-// scene is the page with everything behind it: a relay of three make-believe
-// nodes and reports that come four times a second while it plays.
+// fixture serves the page with three fake nodes. It generates four reports per second unless it is
+// paused.
 type fixture struct {
 	t      *testing.T
 	addr   string
 	relay  *uitest.Relay
 	points *Points
-	cut    func() // every connection
+	cut    func() // closes all client connections
 
 	mu        sync.Mutex
 	playing   bool
-	rejecting bool           // streams are answered 503
-	muted     bool           // streams are open and say nothing
-	opened    map[string]int // how often each stream was asked for
+	rejecting bool           // stream requests get 503
+	muted     bool           // streams open but send nothing
+	opened    map[string]int // number of requests by path
 	seq       uint64
 }
 
-// newScene begins to play, with nodes of the given names.
+// newFixture starts a fixture with the given node names.
 func newFixture(t *testing.T, names ...string) *fixture {
 	t.Helper()
 	s := &fixture{t: t, relay: uitest.New(t, names...), points: NewPoints(), playing: true, opened: map[string]int{}}
@@ -56,13 +56,13 @@ func newFixture(t *testing.T, names ...string) *fixture {
 		close(done)
 		wg.Wait()
 		_ = watcher.Close()
-		srv.CloseClientConnections() // streams of the test's own making do not end by themselves
+		srv.CloseClientConnections() // muted streams do not end by themselves
 		srv.Close()
 	})
 	return s
 }
 
-// play reports and passes files on until done.
+// play generates reports and deliveries until done is closed.
 func (s *fixture) play(done chan struct{}, names []string) {
 	tick := time.NewTicker(250 * time.Millisecond)
 	defer tick.Stop()
@@ -99,7 +99,7 @@ func (s *fixture) pause(on bool) {
 	s.playing = !on
 }
 
-// gate counts the streams that are asked for, and refuses them if it is to.
+// gate counts stream requests, and rejects or mutes them as configured.
 func (s *fixture) gate(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/events") {
@@ -131,7 +131,7 @@ func (s *fixture) reject(on bool) {
 	}
 }
 
-// mute has streams that are open from now on say nothing.
+// mute closes the open streams and makes new streams silent.
 func (s *fixture) mute() {
 	s.mu.Lock()
 	s.muted = true
@@ -139,14 +139,14 @@ func (s *fixture) mute() {
 	s.cut()
 }
 
-// asked is how often a stream was asked for.
+// requests returns the number of requests for a stream.
 func (s *fixture) requests(path string) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.opened[path]
 }
 
-// watching is how many viewers the stream of reports has.
+// viewerCount returns the number of open report streams.
 func (s *fixture) viewerCount() int {
 	return len(s.points.viewers)
 }

@@ -11,7 +11,7 @@ import (
 //go:embed static
 var static embed.FS
 
-// files are the paths that are served, with their file and what it is.
+// files maps each URL path to its file and content type.
 var files = map[string]struct{ file, typ string }{
 	"/":            {"index.html", "text/html; charset=utf-8"},
 	"/page.js":     {"page.js", "text/javascript; charset=utf-8"},
@@ -20,13 +20,13 @@ var files = map[string]struct{ file, typ string }{
 	"/favicon.svg": {"favicon.svg", "image/svg+xml"},
 }
 
-// policy lets the page use what is beside it and nothing else: no other host, no
-// script or style within the page, no frame around it.
+// policy allows only resources from the same origin. It forbids inline scripts, inline styles and
+// framing.
 const policy = "default-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; object-src 'none'"
 
-// Handler serves the files of the page: / and those that it asks for. Every
-// other path is answered 404, and any method but GET and HEAD 405. Files are
-// asked for at each load, so that a page never mixes those of two binaries.
+// Handler serves the page at / and its assets. Other paths get 404, and methods other than GET and
+// HEAD get 405. Browsers must revalidate the files on each load, so that a page never mixes files
+// from two versions.
 func Handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()

@@ -44,8 +44,8 @@ func TestHandlerServesThePageAndNothingElse(t *testing.T) {
 	}
 }
 
-// The policy of the page allows no inline script or style, and nothing of the
-// page makes text into elements. A browser would refuse, or worse, not.
+// The Content-Security-Policy forbids inline scripts and styles, and the page must never parse
+// text as HTML.
 func TestPageIsWithoutInlineCode(t *testing.T) {
 	t.Parallel()
 	if strings.Contains(policy, "unsafe") || strings.Contains(policy, "*") {

@@ -10,8 +10,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/pagetest"
 )
 
-// A stream that is cut and then refused comes back by itself, though a browser
-// never asks again after a refusal; and so does one that is open and dead.
+// The page reconnects after an HTTP error, although EventSource does not retry in that case. It
+// also reopens a stream that is open but silent.
 func TestPageReconnectsAfterAnOutage(t *testing.T) {
 	b, s := pagetest.Open(t), newFixture(t, "n1", "n2", "n3")
 	b.Visit(s.addr, 1280, 800)
@@ -44,12 +44,12 @@ func TestPageReconnectsAfterAnOutage(t *testing.T) {
 	pagetest.WaitFor(t, 20*time.Second, again("the browser did not come back after a cut"))
 	b.Want("the banner of the other kind", `/No data for \d+ s. The connection stands/.test(document.querySelector('#banner').textContent)`)
 	reports, pictures = s.requests("/events"), s.requests("/relay/events")
-	// A minute passes for the page, in which it heard nothing.
+	// Advance the page's clock by a minute.
 	b.Run(pagetest.Eval(`{ const now = Date.now; Date.now = () => now() + 60000; }`))
 	pagetest.WaitFor(t, 10*time.Second, again("a stream that was silent for a minute was not opened anew"))
 }
 
-// A page in the background holds no connection: a browser has six for a server.
+// A hidden page closes its streams, because a browser allows only six connections per server.
 func TestHiddenPageHoldsNoStream(t *testing.T) {
 	b, s := pagetest.Open(t), newFixture(t, "n1", "n2", "n3")
 	b.Visit(s.addr, 1280, 800)
@@ -83,7 +83,7 @@ func TestHiddenPageHoldsNoStream(t *testing.T) {
 	b.WantClean(s.addr)
 }
 
-// Names are text, whatever they look like.
+// Names are displayed as text even if they contain HTML.
 func TestHostileNamesAreText(t *testing.T) {
 	name := `<img src=x onerror="console.error('ran')"><b>n1</b>`
 	b, s := pagetest.Open(t), newFixture(t, name, `"];--`, "n3")
@@ -95,7 +95,7 @@ func TestHostileNamesAreText(t *testing.T) {
 	b.WantClean(s.addr)
 }
 
-// The chart draws what the stream says, and the page lives without the picture.
+// The chart shows the latest event, and the page works without the relay diagram.
 func TestPageDrawsReportsAsALine(t *testing.T) {
 	b := pagetest.Open(t)
 	report := func(second, seq int) string {

@@ -11,7 +11,7 @@ import (
 
 const allUp = `document.querySelectorAll('[data-node][data-state="up"]').length === 3`
 
-// The page as a visitor sees it, while nodes die and data stops.
+// The page reflects node failures and gaps in the data.
 func TestPageInABrowser(t *testing.T) {
 	b, s := pagetest.Open(t), newFixture(t, "n1", "n2", "n3")
 	b.Scheme("light", "no-preference")
@@ -61,8 +61,8 @@ func TestPageInABrowser(t *testing.T) {
 	b.WantClean(s.addr)
 }
 
-// A phone has everything below each other and nothing beside the screen, and one
-// who wants no motion sees which way files took all the same.
+// On a narrow screen the page does not scroll horizontally. With reduced motion, routes are
+// highlighted instead of animated.
 func TestPageOnAPhone(t *testing.T) {
 	b, s := pagetest.Open(t), newFixture(t, "n1", "n2", "n3")
 	b.Scheme("light", "reduce")

@@ -10,27 +10,26 @@ import (
 )
 
 const (
-	// Kept is how many reports are kept for the chart.
+	// Kept is the number of reports in the chart.
 	Kept = 100
-	// maxViewers is how many may watch at the same time.
+	// maxViewers limits the number of concurrent streams.
 	maxViewers = 64
-	// maxAhead is how far a report may be ahead of the clock here.
+	// maxAhead is how far a report's time may be ahead of the local clock.
 	maxAhead = time.Minute
 
-	keepAlive    = 10 * time.Second // pause after which a viewer is told the same again
-	writeTimeout = 5 * time.Second  // how long a viewer may take to take it
+	keepAlive    = 10 * time.Second // idle time after which the events are repeated
+	writeTimeout = 5 * time.Second  // limit for one write to a viewer
 )
 
-// Points keeps the last [Kept] reports, and tells those who watch whenever there is a new one. The
-// zero value is not usable; see [NewPoints]. Every method may be called at any time from any
-// goroutine; Add waits for no viewer.
+// Points stores the last [Kept] reports and streams them to viewers. Create it with [NewPoints].
+// It is safe for concurrent use, and Add never waits for a viewer.
 type Points struct {
-	viewers chan struct{} // has something of each
+	viewers chan struct{} // semaphore with one element per stream
 
 	mu      sync.Mutex
 	reports []Report      // sorted by order, at most Kept
-	last    time.Time     // when the last one came; zero before the first
-	changed chan struct{} // closed with the next one
+	last    time.Time     // arrival of the last report; zero before the first
+	changed chan struct{} // closed when a report is added
 }
 
 // NewPoints returns an empty list. It starts nothing.
@@ -38,9 +37,9 @@ func NewPoints() *Points {
 	return &Points{viewers: make(chan struct{}, maxViewers), changed: make(chan struct{})}
 }
 
-// Add puts a report into its place by time. It reports whether it was new: one
-// that is there already, older than all of a full list, or ahead of the clock by
-// more than a minute, changes nothing, nor does one that JSON can't say.
+// Add inserts a report in time order and reports whether it was added. It ignores a duplicate, a
+// report that is older than all reports in a full list, a report more than a minute in the future,
+// and a report that cannot be encoded as JSON.
 func (p *Points) Add(r Report) bool { return p.add(r, time.Now()) }
 
 func (p *Points) add(r Report, now time.Time) bool {
@@ -50,7 +49,7 @@ func (p *Points) add(r Report, now time.Time) bool {
 	_, err := json.Marshal(r)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	// What came before the clock was set back would be the newest for as long as that.
+	// After the clock is set back, reports from the future would displace new reports.
 	p.reports = slices.DeleteFunc(p.reports, isAhead)
 	at, _ := slices.BinarySearchFunc(p.reports, r, order)
 	if err != nil || isAhead(r) || slices.ContainsFunc(p.reports, isSame) || at == 0 && len(p.reports) == Kept {
@@ -64,7 +63,7 @@ func (p *Points) add(r Report, now time.Time) bool {
 	return true
 }
 
-// message is what a viewer is told now, and a channel that is closed when there is more to tell.
+// message returns the current events, and a channel that is closed when a report is added.
 func (p *Points) message() ([]byte, <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -74,14 +73,14 @@ func (p *Points) message() ([]byte, <-chan struct{}) {
 	}
 	reports, err := json.Marshal(append([]Report{}, p.reports...))
 	if err != nil {
-		panic("page: " + err.Error()) // only for reports that Add does not take
+		panic("page: " + err.Error()) // Add rejects reports that cannot be encoded
 	}
 	return fmt.Appendf(nil, "event: clock\ndata: {\"now\":%q,\"silent_s\":%.3f}\n\nevent: points\ndata: %s\n\n",
 		now.UTC().Format(time.RFC3339Nano), silent, reports), p.changed
 }
 
-// ServeHTTP streams the reports as server-sent events, as the package says, until
-// the viewer goes or is too slow. 503 when too many watch.
+// ServeHTTP streams the events that the package comment describes, until the viewer disconnects or
+// is too slow. It responds with 503 if there are too many viewers.
 func (p *Points) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	select {
@@ -94,7 +93,7 @@ func (p *Points) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
-	w.Header().Set("X-Accel-Buffering", "no") // a proxy would hold reports back to fill its buffer
+	w.Header().Set("X-Accel-Buffering", "no") // disable buffering in proxies
 	out := http.NewResponseController(w)
 	for {
 		message, changed := p.message()

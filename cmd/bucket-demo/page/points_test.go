@@ -19,7 +19,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// at is a report of some second.
+// at returns a report for the given Unix time.
 func at(second int, host string, seq uint64) Report {
 	return Report{Host: host, Seq: seq, Time: time.Unix(int64(second), 0).UTC(), Load: [3]float64{float64(second)}}
 }
@@ -73,8 +73,7 @@ func TestPointsKeepTheNewest(t *testing.T) {
 	}
 }
 
-// A clock that was ahead and is set back leaves nothing that would keep later
-// reports out.
+// After the clock is set back, reports from the future do not displace new reports.
 func TestPointsRecoverFromAClockSetBack(t *testing.T) {
 	t.Parallel()
 	p := NewPoints()
@@ -112,7 +111,7 @@ func TestReportValidate(t *testing.T) {
 	}
 }
 
-// readEvent reads one event of a stream: its name and its data.
+// readEvent returns the name and data of the next event.
 func readEvent(t *testing.T, in *bufio.Reader) (event, data string) {
 	t.Helper()
 	for {
@@ -167,8 +166,8 @@ func TestStreamStartsWithStoredReports(t *testing.T) {
 	}
 }
 
-// wire is the answer of a stream that a test reads. It takes nothing while it
-// is stuck.
+// streamRecorder is a ResponseWriter for streams. If stuck is not nil, Write blocks until stuck is
+// closed.
 type streamRecorder struct {
 	header http.Header
 	mu     sync.Mutex
@@ -188,7 +187,7 @@ func (w *streamRecorder) Write(b []byte) (int, error) {
 	return w.got.Write(b)
 }
 
-// A viewer that takes nothing holds up nobody, and has all that it missed with the next word.
+// A blocked viewer delays no other viewer, and catches up with the next event.
 func TestSlowViewerDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -247,7 +246,7 @@ func TestStreamLimitsViewers(t *testing.T) {
 	}
 }
 
-// A server with time limits for requests does not cut the stream by them.
+// The server's read and write timeouts do not end the stream.
 func TestStreamIgnoresServerTimeouts(t *testing.T) {
 	t.Parallel()
 	p := NewPoints()

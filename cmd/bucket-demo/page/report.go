@@ -7,9 +7,8 @@ import (
 	"time"
 )
 
-// Report is what a sensor reports: the load averages of its machine over 1, 5
-// and 15 minutes. Host and Seq name it, so a sensor must not use a number twice,
-// also after a restart.
+// Report holds a machine's load averages over 1, 5 and 15 minutes. Host and Seq identify the
+// report, so a sensor must never reuse a number, even after a restart.
 type Report struct {
 	Host string     `json:"host"`
 	Seq  uint64     `json:"seq"`
@@ -17,11 +16,11 @@ type Report struct {
 	Load [3]float64 `json:"load"`
 }
 
-// maxLoad is more than any machine has: a chart can't show what is beyond.
+// maxLoad is above any real load. The chart cannot show extreme values.
 const maxLoad = 1e6
 
-// Validate reports why something that has the form of a report is none: it has no
-// time, or a load that is negative or more than a million. A host is not needed.
+// Validate returns an error if the report has no time, or if a load is negative or above one
+// million. Host is optional.
 func (r Report) Validate() error {
 	if r.Time.IsZero() {
 		return errors.New("it has no time")
@@ -34,7 +33,7 @@ func (r Report) Validate() error {
 	return nil
 }
 
-// order sorts reports by time, and those of one moment by name.
+// order compares reports by time, then by host and sequence number.
 func order(x, y Report) int {
 	return cmp.Or(x.Time.Compare(y.Time), cmp.Compare(x.Host, y.Host), cmp.Compare(x.Seq, y.Seq))
 }

@@ -1,18 +1,17 @@
-// The picture of a relay: its nodes, what waits in them, and the files that pass.
-// mount() is all there is to call. Every name comes from the network, so text is
-// only ever set as textContent, and colours and sizes are classes and attributes:
-// the page may forbid inline script and style.
+// Draws a relay: its nodes, their queued files, and the deliveries between them. The only entry
+// point is mount(). Names are untrusted, so text is set only through textContent. Colors and sizes
+// are classes and attributes, because the page may forbid inline scripts and styles.
 
 const SVG = 'http://www.w3.org/2000/svg';
-const STALE_AFTER = 6000; // ms without a word after which the picture is called old
-const RECONNECT_AFTER = 12000; // ms after which a stream that says nothing is opened anew
-const TRAVEL = 1000; // ms that a dot needs for its way
-const SPREAD = 600; // ms within which the dots of one picture set out
-const MAX_DOTS = 8; // on one way for one picture; the dots of more files are larger
+const STALE_AFTER = 6000; // ms without an event before the picture is marked as stale
+const RECONNECT_AFTER = 12000; // ms without an event before the stream is reopened
+const TRAVEL = 1000; // ms for a dot to travel along its edge
+const SPREAD = 600; // ms over which the dots of one picture start
+const MAX_DOTS = 8; // per edge and picture; more files make the dots larger
 const COLOURS = 6; // classes k0 … k5 of the style sheet
 
-// mount draws the relay into element, from the server-sent events at url, until
-// the function that it returns is called.
+// mount draws the relay into element from the server-sent events at url. It returns a function
+// that removes the drawing and closes the stream.
 export function mount(element, url) {
   styleSheet();
   const view = new View(element);
@@ -23,7 +22,7 @@ export function mount(element, url) {
   };
 }
 
-// styleSheet asks for the sheet beside this script, unless the page did.
+// styleSheet loads relay.css from the script's directory, unless the page already links to it.
 function styleSheet() {
   const href = new URL('relay.css', import.meta.url).href;
   if ([...document.querySelectorAll('link[rel=stylesheet]')].some((link) => link.href === href)) return;
@@ -33,8 +32,8 @@ function styleSheet() {
   document.head.append(link);
 }
 
-// Stream keeps an event stream open while the page is visible. A browser has few
-// connections for one server, and pages in the background would hold them all.
+// Stream keeps an event stream open while the page is visible. A browser allows few connections
+// per server, and background tabs would use them up.
 class Stream {
   constructor(url, picture, silence) {
     Object.assign(this, { url, picture, silence, lastEvent: Date.now(), opened: 0, pause: 1000 });
@@ -60,7 +59,7 @@ class Stream {
       this.picture(JSON.parse(event.data));
     };
     this.source.onerror = () => {
-      // After an HTTP error it is closed for good, and nobody would try again.
+      // EventSource does not reconnect after an HTTP error, so retry with backoff.
       if (this.source?.readyState !== EventSource.CLOSED) return;
       this.disconnect();
       this.retryTimer = setTimeout(() => this.open(), this.pause);
@@ -88,14 +87,14 @@ class Stream {
   }
 }
 
-// View is the picture in its element.
+// View renders pictures into an element.
 class View {
   constructor(element) {
     this.root = html('div', 'relay-picture');
     this.status = html('p', 'rp-status');
     this.status.setAttribute('role', 'status');
     this.statusParts = [document.createTextNode(''), html('span', ''), document.createTextNode('')];
-    this.statusParts[1].setAttribute('aria-hidden', 'true'); // seconds, which nobody wants to hear count
+    this.statusParts[1].setAttribute('aria-hidden', 'true'); // screen readers should not announce every second
     this.status.append(...this.statusParts);
     this.svg = svg('svg', { role: 'img', class: 'rp-drawing' });
     this.legend = html('ul', 'rp-legend');
@@ -149,8 +148,8 @@ class View {
     list(this.textVersion, textVersion(this.picture).map((text) => ({ text })));
   }
 
-  // pass sends off the dots of what passed since the picture before. It counts
-  // by the totals, so a picture that was missed costs nothing.
+  // animate starts dots for the files delivered since the previous picture. It uses the totals,
+  // so a missed picture loses no files.
   animate(flows) {
     const now = new Map(flows.map((f) => [flowKey(f), f.total]));
     if (this.totals) {
@@ -165,8 +164,8 @@ class View {
 
 const flowKey = (f) => JSON.stringify([f.node, f.outbox, f.collector]);
 
-// layout places everything for a width in pixels. Its key changes when there is
-// more to do than to set texts and classes.
+// layout computes all positions for a width in pixels. The plan's key changes when the scene must
+// be rebuilt, rather than updated with new texts and classes.
 function layout(picture, width) {
   const pad = 12, gap = 14, head = 40, chip = 30, between = 6;
   const column = Math.round(Math.min(190, Math.max(108, width * 0.37)));
@@ -209,9 +208,8 @@ function layout(picture, width) {
   return plan;
 }
 
-// shelves are the outboxes of a node, and its inboxes in the same order: those of
-// the cluster that the first outbox sends to come first. A node tells them in the
-// order in which they registered, and wires would cross for nothing.
+// spoolColumns returns a node's outboxes and inboxes. The inboxes are sorted to match the
+// outboxes' destination clusters. In the node's own order, edges would cross needlessly.
 function spoolColumns(node) {
   const outs = node.spools.filter((s) => s.kind === 'outbox');
   const order = outs.flatMap((s) => s.targets.map((t) => t.cluster));
@@ -221,14 +219,14 @@ function spoolColumns(node) {
   return [outs, ins];
 }
 
-// inboxName is the cluster, as ids are often made up by the network; the id where
-// a node has several of one cluster.
+// inboxName returns the cluster name, because collector IDs are often generated. It returns the ID
+// if the node has several inboxes in that cluster.
 function inboxName(spool, inboxes) {
   const alone = inboxes.filter((s) => s.cluster === spool.cluster).length === 1;
   return alone && spool.cluster ? spool.cluster : spool.name;
 }
 
-// Scene is what is drawn by one layout.
+// Scene holds the SVG elements of one layout.
 class Scene {
   constructor(root, plan) {
     this.key = plan.key;
@@ -261,8 +259,8 @@ class Scene {
   }
 }
 
-// NodeBox is one node: a band with its outboxes on the left and its inboxes on
-// the right. The middle is left free for the wires.
+// NodeBox draws one node as a band with outboxes on the left and inboxes on the right. The middle
+// is left free for the edges.
 class NodeBox {
   constructor(band, boxes, labels) {
     this.box = svg('g', { class: 'rp-box' });
@@ -337,8 +335,7 @@ class Chip {
   }
 }
 
-// Traffic moves the dots. Every dot is an element with data-flow while its file
-// is on the way.
+// Traffic animates deliveries. Each moving dot is an element with a data-flow attribute.
 class Traffic {
   constructor(layer, edges) {
     this.layer = layer;
@@ -353,7 +350,7 @@ class Traffic {
     this.dots.clear();
   }
 
-  // clear takes away what is on a way that is no more.
+  // clear removes the dots and highlights from an edge.
   clear(key) {
     for (const e of [...this.layer.children]) {
       if (e.dataset.flow !== key) continue;
@@ -381,7 +378,7 @@ class Traffic {
     this.frame = requestAnimationFrame((now) => this.move(now));
   }
 
-  // light shows a way that is taken, where nothing may move.
+  // light highlights an edge briefly. It replaces the dots if the user prefers reduced motion.
   light(edge) {
     const path = svg('path', { class: `rp-lit ${edge.colour}`, d: curve(edge), 'data-flow': edge.key });
     this.layer.append(path);
@@ -404,8 +401,7 @@ class Traffic {
   }
 }
 
-// controls are the inner points of an edge's curve, which leaves and arrives
-// level.
+// controls returns the control points of an edge's curve, which is horizontal at both ends.
 function controls({ a, b }) {
   const bend = (b[0] - a[0]) * 0.5;
   return [[a[0] + bend, a[1]], [b[0] - bend, b[1]]];
@@ -423,9 +419,9 @@ function point(edge, t) {
 
 const ease = (t) => (t < 0.5 ? 2 * t * t : 1 - 2 * (1 - t) * (1 - t));
 
-// What is said in words.
+// Text.
 
-// summary is the line above the picture, and how serious it is.
+// summary returns the status line above the diagram, and its severity.
 function summary(p) {
   const up = p.nodes.filter((n) => n.state === 'up').length;
   const nodes = `${up} of ${p.nodes.length} nodes up`;
@@ -452,7 +448,7 @@ function describe(spool, node) {
 const because = (spool) => (spool.reason ? `. ${spool.reason}` : '');
 const files = (n) => (n === 1 ? '1 file' : `${n} files`);
 
-// notes are what somebody should look at. Files that only just came are none.
+// notes returns the problems that need attention. It ignores files that were only just queued.
 function notes(p) {
   const out = [];
   for (const node of p.nodes) {
@@ -469,7 +465,7 @@ function notes(p) {
   return out;
 }
 
-// words are the whole picture for those who do not see it.
+// textVersion describes the whole diagram for screen readers.
 function textVersion(p) {
   const out = [];
   for (const node of p.nodes) {
@@ -492,7 +488,7 @@ function legend(p) {
 
 const clock = (time) => new Date(time).toLocaleTimeString('en-GB');
 
-// compact writes numbers above most with fewer digits: 4321 as 4.3k.
+// compact abbreviates numbers above most, for example 4321 as 4.3k.
 function compact(n, most) {
   if (n <= most) return String(n);
   const [value, unit] = n < 1e6 ? [n / 1000, 'k'] : [n / 1e6, 'M'];
@@ -502,15 +498,15 @@ function compact(n, most) {
 const NAME = '650 16px'; // the font of a node's name in the style sheet, without the family
 const ruler = document.createElement('canvas').getContext('2d');
 
-// wide is how many pixels a text takes in the font of the picture.
+// textWidth returns the width of a text in pixels.
 function textWidth(text, font) {
   ruler.font = `${font} ${family}`;
   return ruler.measureText(text).width;
 }
 
-let family = 'sans-serif'; // of the picture, once it is drawn
+let family = 'sans-serif'; // replaced by the diagram's font family when it is drawn
 
-// fit cuts a text to a room in pixels.
+// fit shortens a text to maxWidth pixels.
 function fit(text, maxWidth, font) {
   if (textWidth(text, font) <= maxWidth) return text;
   const letters = [...text].slice(0, 200);
@@ -549,8 +545,7 @@ function put(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
 
-// list makes the items of a list say what they should, with as few changes as
-// that takes.
+// list updates the items of a list with as few DOM changes as possible.
 function list(ul, items) {
   while (ul.children.length > items.length) ul.lastElementChild.remove();
   while (ul.children.length < items.length) ul.append(document.createElement('li'));

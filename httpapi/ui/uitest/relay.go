@@ -1,6 +1,6 @@
-// Package uitest is a relay of make-believe nodes for tests of what draws one:
-// they answer the questions of the picture by HTTP, and say what a test has them
-// say. Nothing is sent anywhere.
+// Package uitest provides fake nodes for testing package ui and pages that use it. The nodes serve
+// the admin API routes that a watcher polls, with data that the test controls. They transfer no
+// files.
 package uitest
 
 import (
@@ -19,9 +19,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// Relay is a few nodes. Each has two outboxes, gateway for the cluster visualize
-// and visualize for the cluster archive, and a collector of both clusters. Its
-// methods may be called at any time from any goroutine.
+// Relay is a set of fake nodes. Each node has two outboxes: gateway sends to the cluster
+// visualize, and visualize sends to the cluster archive. Each node also has a collector in both
+// clusters. Relay is safe for concurrent use.
 type Relay struct {
 	t testing.TB
 
@@ -30,15 +30,15 @@ type Relay struct {
 	leader string
 }
 
-// routes are the clusters by the outboxes whose files they get.
+// routes lists the destination cluster of each outbox.
 var routes = []struct{ outbox, cluster string }{{"gateway", "visualize"}, {"visualize", "archive"}}
 
 type node struct {
 	name, addr string
 	srv        *httptest.Server // nil while it is down
 	started    time.Time
-	hang       chan struct{} // closed when it answers again; nil while it does
-	hidden     bool          // no other node tells of it
+	hang       chan struct{} // closed by Resume; nil unless the node is hung
+	hidden     bool          // omitted from member lists
 	requests   int
 	delivered  map[string]uint64 // "outbox collector"
 	published  map[string]uint64 // collector
@@ -46,8 +46,7 @@ type node struct {
 	reason     map[string]string // outbox
 }
 
-// New starts a relay of the named nodes, of which the first leads. It ends with
-// the test.
+// New starts the named nodes and stops them when the test ends. The first node is the leader.
 func New(t testing.TB, names ...string) *Relay {
 	t.Helper()
 	r := &Relay{t: t, leader: names[0]}
@@ -65,7 +64,7 @@ func New(t testing.TB, names ...string) *Relay {
 	return r
 }
 
-// Addrs are the addresses of the named nodes' admin API, of all for none.
+// Addrs returns the admin API addresses of the named nodes, or of all nodes if names is empty.
 func (r *Relay) Addrs(names ...string) (out []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -77,21 +76,21 @@ func (r *Relay) Addrs(names ...string) (out []string) {
 	return out
 }
 
-// Asked is how many questions a node got.
+// Requests returns the number of requests that a node has received.
 func (r *Relay) Requests(name string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.find(name).requests
 }
 
-// Lead makes a node the leader; nobody for an empty name.
+// Lead makes a node the leader. An empty name means that there is no leader.
 func (r *Relay) Lead(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.leader = name
 }
 
-// Pass lets files pass from an outbox of one node to the collector of another.
+// Pass counts files as delivered from an outbox on one node to the collector on another.
 func (r *Relay) Pass(from, outbox, to string, files int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -104,14 +103,14 @@ func (r *Relay) Pass(from, outbox, to string, files int) {
 	}
 }
 
-// Queue has files wait in an outbox for a reason.
+// Queue sets the number of files waiting in an outbox, and the reason.
 func (r *Relay) Queue(name, outbox string, files int, reason string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.find(name).queued[outbox], r.find(name).reason[outbox] = files, reason
 }
 
-// Kill ends a node: it refuses connections.
+// Kill stops a node, so that it refuses connections.
 func (r *Relay) Kill(name string) {
 	r.mu.Lock()
 	n := r.find(name)
@@ -124,7 +123,7 @@ func (r *Relay) Kill(name string) {
 	}
 }
 
-// Start brings a node back that was killed: its counters begin at 0.
+// Start restarts a killed node and resets its counters.
 func (r *Relay) Start(name string) {
 	r.t.Helper()
 	r.mu.Lock()
@@ -133,7 +132,7 @@ func (r *Relay) Start(name string) {
 	r.start(n)
 }
 
-// Hang has a node take questions and answer none, as if it were stopped.
+// Hang makes a node accept requests without responding, like a suspended process.
 func (r *Relay) Hang(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -142,7 +141,7 @@ func (r *Relay) Hang(name string) {
 	}
 }
 
-// Resume ends what Hang began.
+// Resume undoes Hang.
 func (r *Relay) Resume(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -152,7 +151,7 @@ func (r *Relay) Resume(name string) {
 	}
 }
 
-// Forget takes a node off the lists of members, as if it had left for good.
+// Forget removes a node from the member lists, as if it had left the network.
 func (r *Relay) Forget(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -168,7 +167,7 @@ func (r *Relay) find(name string) *node {
 	panic(fmt.Sprintf("no node %q", name))
 }
 
-// start starts a node, at the address it had before.
+// start starts a node, at its previous address if it had one.
 func (r *Relay) start(n *node) {
 	r.t.Helper()
 	addr := n.addr

@@ -1,5 +1,5 @@
-// The chart: three lines over time, drawn in SVG. Sizes are attributes and
-// colours are classes, as the page forbids inline style.
+// The chart draws three load averages over time in SVG. It uses attributes for sizes and classes
+// for colors, because the page forbids inline styles.
 
 const SVG = 'http://www.w3.org/2000/svg';
 const SERIES = [
@@ -7,8 +7,8 @@ const SERIES = [
   { key: '5', index: 1, name: '5 min' },
   { key: '15', index: 2, name: '15 min' },
 ];
-const GAP = 4000; // ms between two reports from which the line is broken
-const SPAN = 30000; // ms that the time axis shows at least
+const GAP = 4000; // a gap of more than this many ms breaks the line
+const SPAN = 30000; // minimum length of the time axis in ms
 const STEPS = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1800, 3600].map((s) => s * 1000);
 
 export class Chart {
@@ -24,7 +24,7 @@ export class Chart {
     this.cursor = svg('g', { class: 'cursor' });
     this.hint = html('p', 'hint');
     this.hint.textContent = 'Waiting for the first report …';
-    // The shortest average is drawn last, above the calmer ones.
+    // Draw the 1-minute average last, on top of the smoother lines.
     this.svg.append(this.grid, ...[...this.lines].reverse(), this.cursor);
     element.replaceChildren(this.legend, this.svg, this.hint);
     this.listen();
@@ -74,7 +74,7 @@ export class Chart {
     this.grid.replaceChildren(...parts);
   }
 
-  // read shows the values under the cursor, or the newest when there is none.
+  // read shows the values at the cursor, or the newest values if there is no cursor.
   read() {
     const at = this.picked();
     const point = at ?? this.points.at(-1);
@@ -99,7 +99,8 @@ export class Chart {
     this.cursor.replaceChildren(...parts);
   }
 
-  // picked is the report that is read: kept by time, as the line moves on below.
+  // picked returns the report nearest to the cursor. The cursor is stored as a time because the
+  // chart scrolls.
   picked() {
     if (this.cursorTime === undefined || !this.points.length) return undefined;
     const far = (p) => Math.abs(p.t - this.cursorTime);
@@ -162,7 +163,7 @@ function nice(most) {
   return { top: n * step, digits, ticks: Array.from({ length: n + 1 }, (_, i) => i * step) };
 }
 
-// timeTicks are round times, as many as there is room for.
+// timeTicks returns as many round times as fit on the axis.
 function timeTicks(start, end, box, x) {
   const most = Math.max(2, Math.floor((box.right - box.left) / 76));
   const step = STEPS.find((s) => (end - start) / s <= most) ?? STEPS.at(-1) * Math.ceil((end - start) / STEPS.at(-1) / most);
@@ -173,7 +174,7 @@ function timeTicks(start, end, box, x) {
   return ticks;
 }
 
-// trace is the line of one series, broken where reports are missing.
+// trace returns the SVG path of one series, with gaps where reports are missing.
 function trace(points, index, { x, y }) {
   return points.map((p, i) => {
     const begins = i === 0 || p.t - points[i - 1].t > GAP;

@@ -1,14 +1,15 @@
-// The page: feeds the chart from the stream of reports, says when they stop, and
-// mounts the picture of the relay beside it.
+// This script feeds the report stream to the chart, shows a banner when reports stop, and mounts
+// the relay diagram.
 
 import { Chart } from './chart.js';
 
-const QUIET = 3000; // ms without a report after which the page says so
-const RECONNECT_AFTER = 15000; // ms without a report after which the stream is opened anew
+const QUIET = 3000; // ms without a report before the banner appears
+const RECONNECT_AFTER = 15000; // ms without a report before the stream is reopened
 
 const nameOf = (report) => JSON.stringify([report.host, report.seq]);
 
-// Feed is the stream of reports and what came by it last: sorted by time, each once.
+// Feed manages the event stream and holds the latest reports, sorted by time and without
+// duplicates.
 class Feed {
   constructor(url, changed) {
     Object.assign(this, { url, changed, points: [], arrived: null, ahead: 0, pause: 500, opened: 0, disconnected: false, began: Date.now() });
@@ -17,8 +18,8 @@ class Feed {
     this.followVisibility();
   }
 
-  // followVisibility keeps the stream only while the page is seen: a browser has six
-  // connections for one server, and pages in the background would use them up.
+  // followVisibility keeps the stream open only while the page is visible. A browser allows six
+  // connections per server, and background tabs would use them up.
   followVisibility() {
     if (document.hidden) this.disconnect();
     else this.open();
@@ -37,7 +38,7 @@ class Feed {
     source.addEventListener('points', (event) => this.all(JSON.parse(event.data)));
     source.onerror = () => {
       this.disconnected = true;
-      // After an HTTP error the browser closes it for good; then we try again.
+      // EventSource does not reconnect after an HTTP error, so retry with backoff.
       if (source.readyState === EventSource.CLOSED && source === this.source) {
         this.disconnect();
         this.retryTimer = setTimeout(() => this.open(), this.pause);
@@ -53,8 +54,7 @@ class Feed {
     this.source = null;
   }
 
-  // clock learns by how much this clock is ahead of the server's, and how long
-  // ago the last report had come.
+  // clock records the offset from the server's clock and the arrival time of the last report.
   clock({ now, silent_s: silent }) {
     this.ahead = Date.now() - Date.parse(now);
     this.arrived = silent < 0 ? null : Date.now() - silent * 1000;
@@ -65,14 +65,14 @@ class Feed {
     this.changed();
   }
 
-  // silent is for how many milliseconds no report came.
+  // silent returns the milliseconds since the last report.
   silent() {
     return Date.now() - (this.arrived ?? this.began);
   }
 
   check() {
     if (document.hidden) return;
-    // A stream may be open and dead, when the server was stopped or the wire cut.
+    // A stream can stay open without data if the server is suspended or the network fails.
     if (this.source && this.silent() > RECONNECT_AFTER && Date.now() - this.opened > RECONNECT_AFTER) this.open();
     this.changed();
   }
@@ -84,7 +84,7 @@ function put(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
 
-// ago says an age in words that do not jump about.
+// ago formats an age in whole seconds or minutes.
 function ago(ms) {
   const s = Math.max(0, Math.floor(ms / 1000));
   if (s < 1) return 'just now';
@@ -119,7 +119,7 @@ import('./relay/relay.js')
   .then(({ mount }) => mount(byId('relay'), 'relay/events'))
   .catch(() => put(byId('relay'), 'The picture of the relay could not be loaded.'));
 
-// Each node has a page of its own, which this browser reaches where the demo runs on its machine.
+// Link to the nodes' own pages if they have loopback addresses, which this browser can reach.
 fetch('relay/picture').then((response) => response.json()).then(({ nodes }) => {
   const near = nodes.filter((node) => /^127\.|^localhost:/.test(node.address));
   if (near.length) byId('nodes').append('Operate it: ');
@@ -129,4 +129,4 @@ fetch('relay/picture').then((response) => response.json()).then(({ nodes }) => {
     link.textContent = node.name;
     byId('nodes').append(link);
   }
-}).catch(() => {}); // the picture says what is wrong
+}).catch(() => {}); // the diagram reports the error
