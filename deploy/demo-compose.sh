@@ -13,7 +13,7 @@ if docker compose version &>/dev/null; then
 elif docker-compose version &>/dev/null; then
   compose=(docker-compose)
 else
-  echo "demo-compose: neither 'docker compose' nor 'docker-compose' works here" >&2
+  echo "demo-compose: cannot run 'docker compose' or 'docker-compose'; install one of them" >&2
   exit 1
 fi
 compose+=(-p bucket-demo -f deploy/docker-compose.yml)
@@ -50,7 +50,7 @@ await_up() { # waits up to two minutes and prints its progress
   for name in "${checked[@]}"; do
     until [[ $(health "$name") == healthy ]]; do
       if ((SECONDS >= end)); then
-        echo "demo-compose: $name is not healthy; what the containers said last:" >&2
+        echo "demo-compose: $name is not healthy; last output of the containers:" >&2
         "${compose[@]}" logs --tail 20 >&2
         return 1
       fi
@@ -67,9 +67,9 @@ unchecked=(sensor archive)
 await_running() {
   local name state
   for name in "${unchecked[@]}"; do
-    state=$(docker inspect --format '{{.State.Status}}, started again {{.RestartCount}} times' "$name")
-    if [[ $state != "running, started again 0 times" ]]; then
-      echo "demo-compose: $name is $state; what it said last:" >&2
+    state=$(docker inspect --format '{{.State.Status}}, restarted {{.RestartCount}} times' "$name")
+    if [[ $state != "running, restarted 0 times" ]]; then
+      echo "demo-compose: $name is $state; its last output:" >&2
       "${compose[@]}" logs --tail 20 "$name" >&2
       return 1
     fi
@@ -84,12 +84,12 @@ await_up
 await_running
 cat <<END
 
-  the page     http://127.0.0.1:10092/
-  a node       http://127.0.0.1:10088
+  Demo page   http://127.0.0.1:10092/
+  Node n1     http://127.0.0.1:10088
 
-  docker stop n2          and look at the page: the files go another way
-  docker start n2         brings what n2 still had
-  make demo-down          stops and removes everything
+  docker stop n2          stop a node; files take another route
+  docker start n2         restart it; n2 delivers its remaining files
+  make demo-down          stop the demo and remove everything
 
 END
 if [[ -n ${DETACH:-} ]]; then

@@ -206,7 +206,7 @@ func serve(ctx context.Context, address, name string, args ...string) (stop func
 		}
 		select {
 		case <-ready.Done():
-			return nil, errors.Join(fmt.Errorf("%s does not listen: %w", filepath.Base(name), err), stop())
+			return nil, errors.Join(fmt.Errorf("%s is not listening: %w", filepath.Base(name), err), stop())
 		case <-time.After(10 * time.Millisecond):
 		}
 	}

@@ -93,7 +93,7 @@ func (s setup) measureOthers(ctx context.Context, l load, tools []*tool) (failed
 }
 
 func (s setup) trial(ctx context.Context, l load, tool *tool, originals string) (r result, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, trialTimeout, fmt.Errorf("not done within %v", trialTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, trialTimeout, fmt.Errorf("timed out after %v", trialTimeout))
 	defer cancel()
 	t := trial{load: l, bin: s.bin, dir: filepath.Join(s.dir, "turn")}
 	t.source, t.target = filepath.Join(t.dir, "source"), filepath.Join(t.dir, "target")

@@ -23,13 +23,13 @@ func newArchive() *cobra.Command {
 	var warehouse string
 	cmd := &cobra.Command{
 		Use:   "archive --relay URL=DIR… --warehouse DIR",
-		Short: "Append the files of an inbox to one file a day",
-		Long: `Take files from the inboxes and append what is in them to warehouse/YYYY-MM-DD,
-each exactly once, also when this service is killed in the middle.`,
+		Short: "Append incoming files to one file per day",
+		Long: `Append the content of each file in the inboxes to warehouse/YYYY-MM-DD, and then
+remove the file. Each file is appended exactly once, even if the service crashes.`,
 		Args: args(cobra.NoArgs),
 	}
 	cmd.Flags().StringArrayVar(&relays, "relay", nil, relayUsage)
-	cmd.Flags().StringVar(&warehouse, "warehouse", "warehouse", "directory of the files")
+	cmd.Flags().StringVar(&warehouse, "warehouse", "warehouse", "directory for the daily files")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		relays, err := parseRelays(relays)
 		if err != nil {

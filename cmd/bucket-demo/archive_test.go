@@ -59,7 +59,7 @@ func TestArchiveAppendsOnceAfterACrash(t *testing.T) {
 
 // A new file with the name of an archived file must not overwrite the archived data.
 func TestArchiveDistinguishesFilesWithTheSameName(t *testing.T) {
-	for what, later := range map[string]string{"another content": reportLine(1), "the same": reportLine(0)} {
+	for what, later := range map[string]string{"different content": reportLine(1), "same content": reportLine(0)} {
 		t.Run(what, func(t *testing.T) {
 			a, in := newTestArchive(t)
 			if err := a.process(mustWrite(t, in, "f", reportLine(0))); err != nil {
@@ -122,7 +122,7 @@ func newTestArchive(t *testing.T) (a *archive, inbox string) {
 func wantDay(t *testing.T, a *archive, want string) {
 	t.Helper()
 	if got := mustRead(t, filepath.Join(a.dir, reportDay)); got != want {
-		t.Errorf("the day holds\n%swant\n%s", got, want)
+		t.Errorf("the daily file contains\n%swant\n%s", got, want)
 	}
 }
 
@@ -156,7 +156,7 @@ func TestArchiveLocksItsWarehouse(t *testing.T) {
 	defer cancel()
 	code := run(ctx, []string{"archive", "--warehouse", a.dir, "--relay", "http://127.0.0.1:1=" + in}, io.Discard, &stderr)
 	if code != 1 || !strings.Contains(stderr.String(), errLocked.Error()) {
-		t.Errorf("exit code %d, said %q", code, &stderr)
+		t.Errorf("exit code %d, stderr %q", code, &stderr)
 	}
 	if err := lock.Close(); err != nil {
 		t.Fatal(err)

@@ -21,7 +21,7 @@ type packetCapture struct {
 func startCapture(t *testing.T, bridge string) *packetCapture {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("what nodes say to each other is recorded by root alone")
+		t.Skip("packet capture needs root")
 	}
 	on, err := net.InterfaceByName(bridge)
 	if err != nil {

@@ -8,7 +8,7 @@ type packetCapture struct{}
 
 func startCapture(t *testing.T, _ string) *packetCapture {
 	t.Helper()
-	t.Skip("what nodes say to each other is recorded on Linux alone")
+	t.Skip("packet capture needs Linux")
 	return nil
 }
 

@@ -43,8 +43,8 @@ func (c *containers) withKey() {
 	}
 	c.write("network.key", keyring.NewKey(time.Now()).Secret())
 	c.write("node.yaml", string(config))
-	c.write("closing.yml", fmt.Sprintf(keyOverride, c.etc))
-	c.command = append(c.command, "-f", filepath.Join(c.etc, "closing.yml"))
+	c.write("key-override.yml", fmt.Sprintf(keyOverride, c.etc))
+	c.command = append(c.command, "-f", filepath.Join(c.etc, "key-override.yml"))
 }
 
 // write writes a file in the nodes' /etc/bucket-relay. It writes in place, so that bind mounts see
@@ -70,7 +70,7 @@ func (c *containers) requireAuth(nodes []string) {
 	for _, n := range nodes {
 		await(c.t, awaitShort, func(context.Context) error {
 			if out, err := c.run([]string{"docker"}, "exec", n, "/bucket-relay", "status"); err != nil || strings.Contains(out, "insecure") {
-				return fmt.Errorf("%s is still open: %w\n%s", n, err, out)
+				return fmt.Errorf("%s still accepts unauthenticated clients: %w\n%s", n, err, out)
 			}
 			return nil
 		})
@@ -89,21 +89,21 @@ func (c *containers) testAuthentication(t *testing.T, nodes []string) {
 	}
 	capture := startCapture(t, "br-"+c.docker("network", "inspect", "--format", "{{.Id}}", network)[:12])
 	c.requireAuth(nodes)
-	c.docker("run", "--detach", "--name", "stranger", "--network", network, "--volume", "/srv", "bucket-relay:demo",
-		"start", "--config", "/etc/bucket-relay/node.yaml", "--name", "stranger", "--advertise", "stranger")
-	t.Cleanup(func() { c.docker("rm", "--force", "--volumes", "stranger") })
-	c.awaitLog("stranger", "see network.key_file")
-	at := c.addresses(append([]string{"stranger"}, nodes...))
+	c.docker("run", "--detach", "--name", "outsider", "--network", network, "--volume", "/srv", "bucket-relay:demo",
+		"start", "--config", "/etc/bucket-relay/node.yaml", "--name", "outsider", "--advertise", "outsider")
+	t.Cleanup(func() { c.docker("rm", "--force", "--volumes", "outsider") })
+	c.awaitLog("outsider", "see network.key_file")
+	at := c.addresses(append([]string{"outsider"}, nodes...))
 	for _, args := range [][]string{{"members"}, {"send", "--to", "visualize", "/etc/bucket-relay/node.yaml"}} {
-		args = append([]string{"exec", "stranger", "/bucket-relay"}, args...)
+		args = append([]string{"exec", "outsider", "/bucket-relay"}, args...)
 		if out, err := c.run([]string{"docker"}, append(args, "--addr", "n1:10088")...); err == nil || !strings.Contains(err.Error(), "this node is closed: use https:// and a token") {
 			t.Errorf("%q: %v\n%s", args, err, out)
 		}
 	}
 	for _, to := range table.Clusters["visualize"].Collectors {
-		address := fmt.Sprintf("http://%s:%d/stranger", at[1+slices.Index(nodes, to.Address)], to.Port)
+		address := fmt.Sprintf("http://%s:%d/outsider", at[1+slices.Index(nodes, to.Address)], to.Port)
 		if status := put(t, address); status != http.StatusUnauthorized {
-			t.Errorf("a file put at %s is answered %d", address, status)
+			t.Errorf("PUT %s: status %d, want 401", address, status)
 		}
 	}
 	c.docker("exec", "n1", "/bucket-relay", "spools", "--addr", "n2:10088") // authenticates with a token
@@ -113,17 +113,17 @@ func (c *containers) testAuthentication(t *testing.T, nodes []string) {
 	t.Logf("%d bytes between nodes, %d others", len(between), len(others))
 	for _, secret := range []string{"load-n", `"seq":`, `"host":"` + loadHost, "visualize", "archive", "eyJhbGciOi"} {
 		if i := bytes.Index(between, []byte(secret)); i >= 0 {
-			t.Errorf("nodes say %q to each other for all to hear: %q", secret, between[max(0, i-100):min(len(between), i+100)])
+			t.Errorf("traffic between nodes contains %q in plain text: %q", secret, between[max(0, i-100):min(len(between), i+100)])
 		}
 	}
 	for _, open := range []string{`"seq":`, `"host":"` + loadHost, "visualize"} { // the services' traffic is not encrypted
 		if !bytes.Contains(others, []byte(open)) {
-			t.Errorf("the recording has no %q at all: it proves nothing", open)
+			t.Errorf("the capture lacks %q, so it does not show that nodes encrypt", open)
 		}
 	}
 	for _, n := range nodes {
 		if times := c.awaitLog(n, `msg="connection refused" component=security remote=`+at[0]+" "); times != 1 {
-			t.Errorf("%s has told %d times who knocked", n, times)
+			t.Errorf("%s logged the rejected peer %d times, want 1", n, times)
 		}
 	}
 }
@@ -134,7 +134,7 @@ func (c *containers) awaitLog(name, text string) (times int) {
 	await(c.t, awaitShort, func(context.Context) error {
 		out, err := c.run([]string{"sh", "-c", `docker logs "$0" 2>&1`}, name)
 		if times = strings.Count(out, text); err == nil && times == 0 {
-			err = fmt.Errorf("%s has not said %q yet:\n%s", name, text, out)
+			err = fmt.Errorf("%s has not logged %q yet:\n%s", name, text, out)
 		}
 		return err
 	})

@@ -71,7 +71,7 @@ func TestContainersLoseNothing(t *testing.T) {
 		c.startLoad()
 		c.awaitChart(10)
 	})
-	c.step("closed to strangers", func() {
+	c.step("authentication required", func() {
 		t.Run("closed", func(t *testing.T) { c.testAuthentication(t, nodes) })
 	})
 	c.stopLoad()
@@ -102,7 +102,7 @@ func startContainers(t *testing.T) *containers {
 	}
 	c := &containers{t: t, command: composeCommand(t), client: client, etc: t.TempDir()}
 	if names := c.docker("ps", "--all", "--format", "{{.Names}}"); slices.Contains(strings.Fields(names), "n1") {
-		t.Fatal("a container n1 is there already: end that demo with `make demo-down`")
+		t.Fatal("container n1 already exists; remove that demo with `make demo-down`")
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -132,7 +132,7 @@ func composeCommand(t *testing.T) []string {
 		t.Skip("the containers are tested by `make containers`")
 	}
 	if out, err := exec.Command("docker", "version").CombinedOutput(); err != nil {
-		t.Skipf("no docker here: %v\n%s", err, out)
+		t.Skipf("docker is unavailable: %v\n%s", err, out)
 	}
 	file, err := filepath.Abs("../../deploy/docker-compose.yml")
 	if err != nil {
@@ -143,7 +143,7 @@ func composeCommand(t *testing.T) []string {
 			return append(command, "-f", file) // deploy/.env sets the project name
 		}
 	}
-	t.Skip("neither docker compose nor docker-compose here")
+	t.Skip("neither docker compose nor docker-compose is available")
 	return nil
 }
 
@@ -300,7 +300,7 @@ func (c *containers) awaitMember(name string, alive bool) {
 				return nil
 			}
 		}
-		return cmp.Or(err, fmt.Errorf("to n1, the members are %+v", members.Members))
+		return cmp.Or(err, fmt.Errorf("n1 lists the members %+v", members.Members))
 	})
 }
 
@@ -319,7 +319,7 @@ func (c *containers) awaitStored() {
 		c.t.Fatal(err)
 	}
 	if len(accepted[loadHost]) < 100 {
-		c.t.Fatalf("the gateway took %d reports of the load", len(accepted[loadHost]))
+		c.t.Fatalf("the gateway accepted only %d generated reports", len(accepted[loadHost]))
 	}
 	var stored map[string]map[uint64]int
 	await(c.t, 90*time.Second, func(context.Context) error {
@@ -343,7 +343,7 @@ func (c *containers) awaitStored() {
 			twice += times - 1
 		}
 	}
-	c.t.Logf("%d reports of the load taken, all stored; twice: %d", len(accepted[loadHost]), twice)
+	c.t.Logf("%d generated reports accepted and stored; duplicates: %d", len(accepted[loadHost]), twice)
 	if twice > 0 {
 		c.t.Errorf("%d reports are in the warehouse more than once", twice)
 	}

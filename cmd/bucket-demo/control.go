@@ -32,10 +32,10 @@ func managerHandler(m *manager.Manager) http.Handler {
 func newStatus() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show the processes of the demo",
-		Long: `Show the processes of the demo. A process that is waiting has ended by itself and
-will be started again; one that is stopped was stopped by request. RESTARTS counts
-the starts after a crash, EXIT is how it ended last.`,
+		Short: "List the demo's processes",
+		Long: `List the demo's processes. A "waiting" process has crashed and will be restarted.
+A "stopped" process was stopped on request. RESTARTS counts restarts after a crash,
+and EXIT shows how the process last exited.`,
 		Example: `  bucket-demo status
   bucket-demo status --json`,
 		Args:              args(cobra.NoArgs),
@@ -54,9 +54,9 @@ the starts after a crash, EXIT is how it ended last.`,
 func newStartCmd() *cobra.Command {
 	return changeCommand(manager.Start, &cobra.Command{
 		Use:   "start NAME… | all",
-		Short: "Start processes of the demo that do not run",
-		Long: `Start processes of the demo that do not run, at once also if they wait for their
-next start after a crash.`,
+		Short: "Start stopped processes",
+		Long: `Start processes that are not running. A crashed process starts immediately, without
+the usual delay.`,
 		Example: `  bucket-demo start n2
   bucket-demo start all`,
 	})
@@ -65,10 +65,10 @@ next start after a crash.`,
 func newStopCmd() *cobra.Command {
 	return changeCommand(manager.Stop, &cobra.Command{
 		Use:   "stop NAME… | all",
-		Short: "Stop processes of the demo, until they are started",
-		Long: `Stop processes of the demo, by SIGTERM and after some seconds by SIGKILL, and wait
-until they are gone. They stay so until they are started. 'all' goes from the last
-to the first.`,
+		Short: "Stop processes",
+		Long: `Stop processes with SIGTERM, followed by SIGKILL after five seconds, and wait for
+them to exit. They stay stopped until you start them. 'all' stops the processes in
+reverse start order.`,
 		Example: `  bucket-demo stop n2
   bucket-demo stop all`,
 	})
@@ -77,7 +77,7 @@ to the first.`,
 func newRestartCmd() *cobra.Command {
 	return changeCommand(manager.Restart, &cobra.Command{
 		Use:   "restart NAME… | all",
-		Short: "Stop processes of the demo and start them",
+		Short: "Stop processes and start them again",
 		Example: `  bucket-demo restart n2
   bucket-demo restart all`,
 	})
@@ -85,10 +85,9 @@ func newRestartCmd() *cobra.Command {
 
 func newKillCmd() *cobra.Command {
 	return changeCommand(manager.Kill, &cobra.Command{
-		Use:   "kill NAME… | all",
-		Short: "Kill processes of the demo, as a crash would",
-		Long: `Kill processes of the demo by SIGKILL, as a crash would. They are started again
-after three seconds.`,
+		Use:     "kill NAME… | all",
+		Short:   "Kill processes to simulate a crash",
+		Long:    `Kill processes with SIGKILL to simulate a crash. They restart after three seconds.`,
 		Example: `  bucket-demo kill n2`,
 	})
 }
@@ -96,22 +95,22 @@ after three seconds.`,
 func newLogs() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "logs NAME [--stdout | --stderr] [--follow]",
-		Short: "Show what a process of the demo printed last",
-		Long: `Show what a process of the demo printed last, over all its runs: at most 256 KiB.
-With --follow it goes on until the demo ends, or you interrupt it.`,
+		Short: "Show the output of a process",
+		Long: `Show the last 256 KiB of a process's output, including output from before a restart.
+With --follow, keep printing new output until the demo stops or you press Ctrl-C.`,
 		Example: `  bucket-demo logs n2
   bucket-demo logs n2 --stderr --follow`,
 		Args:              args(cobra.ExactArgs(1)),
 		ValidArgsFunction: completeNames,
 	}
-	stdout := cmd.Flags().Bool("stdout", false, "only its standard output")
-	stderr := cmd.Flags().Bool("stderr", false, "only its standard error")
-	follow := cmd.Flags().BoolP("follow", "f", false, "go on with what it prints from now on")
+	stdout := cmd.Flags().Bool("stdout", false, "show only standard output")
+	stderr := cmd.Flags().Bool("stderr", false, "show only standard error")
+	follow := cmd.Flags().BoolP("follow", "f", false, "keep printing new output")
 	return managerCommand(cmd, func(cmd *cobra.Command, c *manager.Client, args []string) error {
 		stream := "log"
 		switch {
 		case *stdout && *stderr:
-			return usageError{errors.New("give --stdout or --stderr, or none of them for both")}
+			return usageError{errors.New("cannot combine --stdout and --stderr; omit both to see all output")}
 		case *stdout:
 			stream = "stdout"
 		case *stderr:
@@ -160,7 +159,7 @@ func changeCommand(change string, cmd *cobra.Command) *cobra.Command {
 // managerCommand completes a command that asks the process manager.
 func managerCommand(cmd *cobra.Command, do func(*cobra.Command, *manager.Client, []string) error) *cobra.Command {
 	addr := cmd.Flags().String("addr", cmp.Or(os.Getenv(managerAddrVar), managerAddrDefault),
-		"the process manager to ask, as host:port or URL ($"+managerAddrVar+")")
+		"address of the demo's process manager, as host:port or URL ($"+managerAddrVar+")")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		client, err := manager.NewClient(*addr)
 		if err != nil {
@@ -169,9 +168,9 @@ func managerCommand(cmd *cobra.Command, do func(*cobra.Command, *manager.Client,
 		err = do(cmd, client, args)
 		switch {
 		case errors.Is(err, manager.ErrUnreachable):
-			return fmt.Errorf("%w\nStart the demo with 'bucket-demo up'; --addr or %s names another one", err, managerAddrVar)
+			return fmt.Errorf("%w\nStart the demo with 'bucket-demo up', or set its address with --addr or %s", err, managerAddrVar)
 		case errors.Is(err, manager.ErrNotManager):
-			return fmt.Errorf("%w\nIs the address that of 'bucket-demo up'? --addr or %s names another one", err, managerAddrVar)
+			return fmt.Errorf("%w\nSet --addr or %s to the demo's process manager (port 10093 plus --shift)", err, managerAddrVar)
 		}
 		return err
 	}

@@ -123,7 +123,7 @@ func TestControlErrors(t *testing.T) {
 	server.Close() // its address now refuses connections
 	_, err := runCommand(t, newStatus(), "--addr", server.URL)
 	if !errors.Is(err, manager.ErrUnreachable) || !strings.Contains(err.Error(), "bucket-demo up") {
-		t.Errorf("nobody: %v", err)
+		t.Errorf("unreachable manager: %v", err)
 	}
 	for _, c := range []struct {
 		cmd  *cobra.Command

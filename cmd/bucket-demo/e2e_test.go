@@ -95,7 +95,7 @@ func TestUpReportsAPortInUse(t *testing.T) {
 	var stderr bytes.Buffer
 	code := run(t.Context(), []string{"up", "--relay", os.Args[0], "--shift", fmt.Sprint(l.shift), "--dir", t.TempDir()}, io.Discard, &stderr)
 	if code != 1 || !strings.Contains(stderr.String(), l.addr(portPage)) || !strings.Contains(stderr.String(), "--shift") {
-		t.Errorf("exit code %d, said %q", code, &stderr)
+		t.Errorf("exit code %d, stderr %q", code, &stderr)
 	}
 }
 
@@ -153,7 +153,7 @@ func startDemo(t *testing.T, static bool, flags ...string) *demo {
 	t.Cleanup(func() {
 		d.stop()
 		if t.Failed() {
-			t.Logf("what the processes said:\n%s", log.tail(6_000))
+			t.Logf("output of the demo:\n%s", log.tail(6_000))
 		}
 	})
 	ready, cmd := make(chan bool, 2), d.cmd
@@ -163,7 +163,7 @@ func startDemo(t *testing.T, static bool, flags ...string) *demo {
 			var took float64
 			if _, err := fmt.Sscanf(lines.Text(), "ready after %f s", &took); err == nil {
 				if t.Logf("ready after %.1f s", took); hasMachineAlone() && took > 10 {
-					t.Error("want 10 s")
+					t.Error("startup took more than 10 s")
 				}
 				ready <- true
 			}
@@ -178,7 +178,7 @@ func startDemo(t *testing.T, static bool, flags ...string) *demo {
 		}
 		t.Fatalf("the demo did not start:\n%s", log.tail(6_000))
 	case <-time.After(2 * readyLimit):
-		t.Fatalf("the demo says neither that it is ready nor why not:\n%s", log.tail(6_000))
+		t.Fatalf("the demo neither became ready nor failed:\n%s", log.tail(6_000))
 	}
 	if d.client, err = manager.NewClient(d.url(portManager)); err != nil {
 		t.Fatal(err)
@@ -253,7 +253,7 @@ func (d *demo) awaitStored(accepted []uint64) {
 		d.t.Fatal(err)
 	}
 	if len(stored) < 2 {
-		d.t.Errorf("reports in the warehouse are of %d hosts, want the load and the sensor", len(stored))
+		d.t.Errorf("the warehouse has reports from %d hosts, want the load and the sensor", len(stored))
 	}
 	// The sensor's reports are not checked, because it resends a report if the response is lost.
 	for seq, times := range stored[loadHost] {
@@ -357,7 +357,7 @@ func (l *load) await(more int) {
 	want := l.count() + more
 	await(l.t, time.Minute, func(context.Context) error {
 		if got := l.count(); got < want {
-			return fmt.Errorf("the gateway took %d reports, want %d", got, want)
+			return fmt.Errorf("the gateway accepted %d reports, want %d", got, want)
 		}
 		return nil
 	})

@@ -23,18 +23,18 @@ func newGateway() *cobra.Command {
 	var unit time.Duration
 	cmd := &cobra.Command{
 		Use:   "gateway --relay URL=DIR…",
-		Short: "Turn reports that come by HTTP into files in an outbox",
-		Long: `Take reports at POST /report and write them to files, one for each --unit of
-time, into the outbox of a node that answers.
+		Short: "Receive reports over HTTP and write them to an outbox",
+		Long: `Accept reports at POST /report and write one file per --unit of time to the outbox
+of an available node.
 
-A report is answered with 201 when it is in a journal on disk, which survives a
-crash of this service; with 503 when no node of the relay can be used.`,
+The response is 201 when the report is in a journal on disk, which survives a crash
+of this service. It is 503 if no node is available.`,
 		Args: args(cobra.NoArgs),
 	}
-	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:10091", "host:port to take reports at")
+	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:10091", "host:port to listen on")
 	cmd.Flags().StringArrayVar(&relays, "relay", nil, relayUsage)
-	cmd.Flags().StringVar(&next, "cluster", "visualize", "the cluster that the files go to")
-	cmd.Flags().DurationVar(&unit, "unit", time.Second, "how much time one file stands for")
+	cmd.Flags().StringVar(&next, "cluster", "visualize", "destination cluster")
+	cmd.Flags().DurationVar(&unit, "unit", time.Second, "time interval that each file covers")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		relays, err := parseRelays(relays)
 		if err != nil {
@@ -74,7 +74,7 @@ type outbox struct {
 func (g *gateway) add(r *relay, unit time.Duration) error {
 	maker, err := bucket.Open(bucket.Config{
 		Dir: r.outbox(), Unit: unit, Prefix: "load-" + r.name + "-", Journal: true,
-		OnError: func(err error) { g.log.Warn("file not written, tried again", "node", r.name, "err", err) },
+		OnError: func(err error) { g.log.Warn("cannot write file; will retry", "node", r.name, "err", err) },
 	})
 	if err != nil {
 		return err
@@ -109,12 +109,12 @@ func (g *gateway) report(w http.ResponseWriter, r *http.Request) {
 		err = cmp.Or(json.Unmarshal(body, &report), report.Validate(), json.Compact(&line, body))
 	}
 	if err != nil {
-		http.Error(w, "not a report: "+err.Error(), http.StatusBadRequest)
+		http.Error(w, "invalid report: "+err.Error(), http.StatusBadRequest)
 		return
 	}
 	err = g.put(line.Bytes())
 	if g.putErrors.changed("reports", err) {
-		g.log.Warn("reports are not taken", "err", err)
+		g.log.Warn("rejecting reports", "err", err)
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
@@ -123,7 +123,7 @@ func (g *gateway) report(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusCreated)
 }
 
-var errNoRelay = errors.New("no node of the relay can be used now")
+var errNoRelay = errors.New("no relay node is available")
 
 // put adds a line to the outbox of the first available node.
 func (g *gateway) put(line []byte) error {

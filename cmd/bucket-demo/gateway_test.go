@@ -27,13 +27,13 @@ func TestGatewayAcceptsOnlyValidReports(t *testing.T) {
 		{"a report that is too long", `{"host":"` + strings.Repeat("x", 17<<10) + `"}`, 400},
 	} {
 		if got := post(g, c.body, ""); got != c.want {
-			t.Errorf("%s: answered %d, want %d", c.name, got, c.want)
+			t.Errorf("%s: status %d, want %d", c.name, got, c.want)
 		}
 	}
 	// The second origin simulates DNS rebinding.
 	for _, origin := range []string{"https://elsewhere.example", "http://127.0.0.1"} {
 		if got := post(g, reportLine(5), origin); got != http.StatusForbidden {
-			t.Errorf("from a page of %s: answered %d, want 403", origin, got)
+			t.Errorf("from a page of %s: status %d, want 403", origin, got)
 		}
 	}
 	if err := g.close(); err != nil {
@@ -44,17 +44,17 @@ func TestGatewayAcceptsOnlyValidReports(t *testing.T) {
 		text += mustRead(t, path) + "\n"
 	}
 	if want := reportLine(1) + "\n" + reportLine(2) + "\n"; text != want {
-		t.Errorf("in the outbox of the node that answers:\n%swant\n%s", text, want)
+		t.Errorf("in the outbox of the available node:\n%swant\n%s", text, want)
 	}
 	if files := listFiles([]string{relays[0].outbox()}, failOnReadError(t)); len(files) > 0 {
-		t.Errorf("in the outbox of a node that does not answer: %v", files)
+		t.Errorf("in the outbox of the unavailable node: %v", files)
 	}
 }
 
 func TestGatewayRejectsReportsWithoutANode(t *testing.T) {
 	g, _ := newTestGateway(t, "n1")
 	if got := post(g, reportLine(1), ""); got != http.StatusServiceUnavailable {
-		t.Errorf("answered %d, want 503", got)
+		t.Errorf("status %d, want 503", got)
 	}
 }
 
@@ -63,7 +63,7 @@ func TestGatewayJournalsAcceptedReports(t *testing.T) {
 	g, relays := newTestGateway(t, "n1")
 	relays[0].alive.Store(true)
 	if got := post(g, reportLine(1), ""); got != http.StatusCreated {
-		t.Fatalf("answered %d, want 201", got)
+		t.Fatalf("status %d, want 201", got)
 	}
 	journals, err := filepath.Glob(filepath.Join(relays[0].outbox(), ".bucket", "*", "*.journal"))
 	if err != nil || len(journals) != 1 || !strings.Contains(mustRead(t, journals[0]), reportLine(1)) {

@@ -23,7 +23,7 @@ func consumeLoop(ctx context.Context, inboxes []string, process func(path string
 	var failing errorFilter
 	onRead := func(inbox string, err error) {
 		if failing.changed(inbox, err) {
-			log.Warn("inbox not read", "path", inbox, "err", err)
+			log.Warn("cannot read inbox", "path", inbox, "err", err)
 		}
 	}
 	every(ctx, 100*time.Millisecond, func() {
@@ -32,7 +32,7 @@ func consumeLoop(ctx context.Context, inboxes []string, process func(path string
 				return
 			}
 			if err := process(path); failing.changed(path, err) {
-				log.Warn("file stays for now", "path", path, "err", err)
+				log.Warn("cannot process file; will retry", "path", path, "err", err)
 			}
 		}
 	})

@@ -27,7 +27,7 @@ func TestListFilesSortsByAgeAndSkipsHiddenFiles(t *testing.T) {
 	got := listFiles([]string{one, two, filepath.Join(one, "not there")}, failOnReadError(t))
 	want := []string{filepath.Join(one, "c"), filepath.Join(two, "b"), filepath.Join(one, "a")}
 	if !slices.Equal(got, want) {
-		t.Errorf("waiting: %q, want %q", got, want)
+		t.Errorf("listFiles = %q, want %q", got, want)
 	}
 }
 
@@ -50,7 +50,7 @@ func TestConsumeLoopContinuesAfterAFailure(t *testing.T) {
 		return errors.New("not now")
 	}, newLogger(t.Output()))
 	if bad != 3 || good != 1 {
-		t.Errorf("took the bad file %d times and the good one %d times, want 3 and 1", bad, good)
+		t.Errorf("processed the bad file %d times and the good file %d times, want 3 and 1", bad, good)
 	}
 }
 
@@ -86,7 +86,7 @@ func TestConsumeLoopLogsRepeatedErrorsOnce(t *testing.T) {
 		}
 		return errors.New("not now")
 	}, newLogger(&output))
-	if files, inboxes := strings.Count(output.String(), "file stays"), strings.Count(output.String(), "inbox not read"); files != 2 || inboxes != 1 {
-		t.Errorf("logged %d times of the file and %d times of the inbox, want 2 and 1:\n%s", files, inboxes, &output)
+	if files, inboxes := strings.Count(output.String(), "cannot process file"), strings.Count(output.String(), "cannot read inbox"); files != 2 || inboxes != 1 {
+		t.Errorf("logged %d file errors and %d inbox errors, want 2 and 1:\n%s", files, inboxes, &output)
 	}
 }

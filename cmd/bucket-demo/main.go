@@ -57,7 +57,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	}
 	fmt.Fprintf(stderr, "%s: %s\n", cmd.CommandPath(), err)
 	if _, usage := errors.AsType[usageError](err); usage {
-		fmt.Fprintf(stderr, "Run '%s --help' for what it takes.\n", cmd.CommandPath())
+		fmt.Fprintf(stderr, "Run '%s --help' for usage.\n", cmd.CommandPath())
 		return 2
 	}
 	return 1
@@ -66,16 +66,16 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 func newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "bucket-demo",
-		Short: "See Bucket-Relay at work on this machine",
-		Long: `bucket-demo shows Bucket-Relay at work. 'bucket-demo up' runs all of it: three
-nodes that form a network, and four services that hand files to each other:
+		Short: "Run a demo of Bucket-Relay on this machine",
+		Long: `bucket-demo demonstrates Bucket-Relay. 'bucket-demo up' runs a network of three
+nodes, and four services that exchange files through it:
 
   sensor -> gateway -> relay -> visualize -> relay -> archive
 
-The other commands speak to a demo that runs, or are the services themselves.`,
-		Example: `  bucket-demo up                    then open http://127.0.0.1:10092/
-  bucket-demo status                what runs
-  bucket-demo kill n2               and look at the page
+The other commands control a running demo or run a single service.`,
+		Example: `  bucket-demo up                    start the demo at http://127.0.0.1:10092/
+  bucket-demo status                list the processes
+  bucket-demo kill n2               crash a node, and watch the page
   bucket-demo logs --follow gateway`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -84,7 +84,7 @@ The other commands speak to a demo that runs, or are the services themselves.`,
 	}
 	root.AddGroup(
 		&cobra.Group{ID: groupDemo, Title: "Run the demo:"},
-		&cobra.Group{ID: groupService, Title: "The services:"},
+		&cobra.Group{ID: groupService, Title: "Run a single service:"},
 	)
 	root.AddCommand(inGroup(groupDemo, newUp(), newStatus(), newStartCmd(), newStopCmd(), newRestartCmd(), newKillCmd(), newLogs())...)
 	root.AddCommand(inGroup(groupService, newSensor(), newGateway(), newVisualize(), newArchive(), newAlive())...)
@@ -156,7 +156,7 @@ func isTerminal(w io.Writer) bool {
 }
 
 // errLocked is returned when another process has locked a directory.
-var errLocked = errors.New("another demo uses this directory: end that one, or name another directory")
+var errLocked = errors.New("directory is in use by another demo; stop that demo or choose another directory")
 
 // lockDir locks dir with the lock file name, which it creates if necessary. The lock is released
 // when the file is closed or the process exits. It returns errLocked if another process holds the

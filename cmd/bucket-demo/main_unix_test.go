@@ -45,6 +45,6 @@ func TestIgnoredSIGHUPStaysIgnored(t *testing.T) {
 	signal.Ignore(syscall.SIGHUP)
 	defer signal.Reset(syscall.SIGHUP)
 	if slices.Contains(stopSignals(), os.Signal(syscall.SIGHUP)) {
-		t.Error("SIGHUP is a reason to stop though it is ignored")
+		t.Error("stopSignals includes SIGHUP although it is ignored")
 	}
 }

@@ -75,7 +75,7 @@ func runInBackground(t *testing.T, cmd *exec.Cmd) {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 		if t.Failed() {
-			t.Logf("%s said:\n%s", cmd.Args[0], log.tail(5000))
+			t.Logf("output of %s:\n%s", cmd.Args[0], log.tail(5000))
 		}
 	})
 }

@@ -33,8 +33,8 @@ func TestPageOfTheDemo(t *testing.T) {
 	more := func() {
 		t.Helper()
 		b.Run(pagetest.Eval(`window.count = Number(document.querySelector('#points-count').textContent)`))
-		b.Want("points that come", `Number(document.querySelector('#points-count').textContent) >= window.count + 3`)
-		b.Want("files that pass", `document.querySelector('[data-flow]')`)
+		b.Want("new reports", `Number(document.querySelector('#points-count').textContent) >= window.count + 3`)
+		b.Want("deliveries", `document.querySelector('[data-flow]')`)
 	}
 	more()
 	b.Shot("demo")
@@ -48,7 +48,7 @@ func TestPageOfTheDemo(t *testing.T) {
 		new MutationObserver((all) => all.forEach((m) => m.addedNodes.forEach((n) => n.dataset?.flow && window.ways.push(n.dataset.flow))))
 			.observe(document.body, { subtree: true, childList: true })`))
 	more()
-	b.Want("files that go another way", `window.ways.length > 0 && !window.ways.some((w) => w.includes('n2'))`)
+	b.Want("deliveries that avoid n2", `window.ways.length > 0 && !window.ways.some((w) => w.includes('n2'))`)
 	b.Shot("demo-without-n2")
 	if _, err := d.client.Change(t.Context(), manager.Start, "n2"); err != nil {
 		t.Fatal(err)

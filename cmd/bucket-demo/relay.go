@@ -28,7 +28,7 @@ func (r *relay) outbox() string { return filepath.Join(r.dir, "out") }
 func (r *relay) inbox() string  { return filepath.Join(r.dir, "in") }
 
 // relayUsage is the help text of the --relay flag.
-const relayUsage = "URL=DIR: admin API of a node, and the directory whose out/ and in/ it shares with this service; once for each node"
+const relayUsage = "a node's admin API and the directory with its out/ and in/, as URL=DIR; repeat for each node"
 
 // parseRelays parses the values of --relay URL=DIR.
 func parseRelays(flags []string) ([]*relay, error) {
@@ -46,7 +46,7 @@ func parseRelays(flags []string) ([]*relay, error) {
 		relays = append(relays, &relay{name: name, dir: dir, client: client})
 	}
 	if len(relays) == 0 {
-		return nil, usageError{errors.New("name at least one node with --relay URL=DIR")}
+		return nil, usageError{errors.New("at least one --relay URL=DIR is required")}
 	}
 	return relays, nil
 }
@@ -65,7 +65,7 @@ func watchLoop(ctx context.Context, relays []*relay, cluster string, log *slog.L
 					state = err.Error()
 				}
 				if state != last && ctx.Err() == nil {
-					log.Info("node of the relay", "node", r.name, "state", state)
+					log.Info("node state changed", "node", r.name, "state", state)
 					last = state
 				}
 			})
@@ -88,10 +88,10 @@ func (r *relay) poll(ctx context.Context, cluster string) error {
 	table, err := r.client.Clusters(ctx, 0, 0)
 	found, ok := table.Clusters[cluster]
 	if err == nil && (!ok || found.Mode != "one") {
-		err = fmt.Errorf("cluster %s is not of mode one there yet", cluster)
+		err = fmt.Errorf("cluster %s is not in mode one yet", cluster)
 		spec := httpapi.ClusterSpec{Mode: "one", FailoverAfter: failoverAfter}
-		if refused := r.client.SetCluster(ctx, cluster, spec); refused != nil {
-			err = fmt.Errorf("%w: %w", err, refused)
+		if setErr := r.client.SetCluster(ctx, cluster, spec); setErr != nil {
+			err = fmt.Errorf("%w: %w", err, setErr)
 		}
 	} else if err == nil {
 		r.routable.Store(true)

@@ -40,7 +40,7 @@ func TestRelayIsUsedOnlyWithModeOne(t *testing.T) {
 			t.Errorf("mode %q: used (%v)", mode, err)
 		}
 		if !strings.HasPrefix(asked, "/v1/clusters/archive ") || !strings.Contains(asked, `"mode":"one"`) {
-			t.Errorf("mode %q: asked %q", mode, asked)
+			t.Errorf("mode %q: request %q", mode, asked)
 		}
 	}
 	mode = "one"
@@ -49,7 +49,7 @@ func TestRelayIsUsedOnlyWithModeOne(t *testing.T) {
 	}
 	node.Close()
 	if err := r.poll(t.Context(), "archive"); err == nil || r.alive.Load() || !r.routable.Load() {
-		t.Errorf("node gone: alive or no more settled (%v)", err)
+		t.Errorf("stopped node: want not alive but still routable (%v)", err)
 	}
 }
 

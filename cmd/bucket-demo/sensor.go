@@ -28,13 +28,13 @@ func newSensor() *cobra.Command {
 		Short: "Report the load of this machine to the gateway",
 		Long: `Report the load average of this machine, over 1, 5 and 15 minutes, to a gateway.
 
-What the gateway does not take is kept, for the last hour of reports, and sent
-again. A report whose answer was lost is sent twice; its seq tells.`,
+The sensor keeps up to 3,600 reports that the gateway has not accepted, and retries
+them. If a response is lost, the report is sent twice with the same "seq" value.`,
 		Args: args(cobra.NoArgs),
 	}
-	cmd.Flags().StringVar(&s.url, "gateway", "http://127.0.0.1:10091/report", "where to report")
-	cmd.Flags().DurationVar(&interval, "interval", time.Second, "time between two reports")
-	cmd.Flags().BoolVar(&show, "print", false, "print each report that the gateway took")
+	cmd.Flags().StringVar(&s.url, "gateway", "http://127.0.0.1:10091/report", "URL to post reports to")
+	cmd.Flags().DurationVar(&interval, "interval", time.Second, "time between reports")
+	cmd.Flags().BoolVar(&show, "print", false, "print each report that the gateway accepts")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if interval < time.Millisecond {
 			return usageError{fmt.Errorf("--interval %s: want at least 1ms", interval)}
@@ -71,7 +71,7 @@ type sensor struct {
 func (s *sensor) sample(ctx context.Context) {
 	load, err := loadAverage()
 	if err != nil {
-		s.log.Error("load not known", "err", err)
+		s.log.Error("cannot read the load average", "err", err)
 		return
 	}
 	host, _ := os.Hostname() // the host name is optional
@@ -79,12 +79,12 @@ func (s *sensor) sample(ctx context.Context) {
 	s.seq = max(s.seq+1, uint64(now.UnixMilli())) // based on the clock, so numbers are not reused after a restart
 	report, err := json.Marshal(page.Report{Host: host, Seq: s.seq, Time: now, Load: load})
 	if err != nil {
-		s.log.Error("report not made", "err", err)
+		s.log.Error("cannot encode report", "err", err)
 		return
 	}
 	s.pending = append(s.pending, report)
 	if lost := len(s.pending) - maxPending; lost > 0 {
-		s.log.Error("reports given up, no gateway took them", "reports", lost)
+		s.log.Error("buffer is full; dropping the oldest reports", "reports", lost)
 		s.pending = s.pending[lost:]
 	}
 	s.send(ctx)
@@ -99,7 +99,7 @@ func (s *sensor) send(ctx context.Context) {
 			return
 		case err != nil:
 			if !s.failing {
-				s.log.Warn("gateway takes no reports, they are kept", "err", err)
+				s.log.Warn("cannot send reports to the gateway; will retry", "err", err)
 			}
 			s.failing = true
 			return
@@ -108,7 +108,7 @@ func (s *sensor) send(ctx context.Context) {
 		s.pending = s.pending[1:]
 	}
 	if s.failing {
-		s.log.Info("gateway takes reports again")
+		s.log.Info("gateway is accepting reports again")
 	}
 	s.failing = false
 }
@@ -125,7 +125,7 @@ func (s *sensor) post(ctx context.Context, report []byte) error {
 	}
 	_ = resp.Body.Close()
 	if resp.StatusCode/100 != 2 {
-		return fmt.Errorf("gateway answered %s", resp.Status)
+		return fmt.Errorf("gateway responded with %s", resp.Status)
 	}
 	return nil
 }
@@ -139,7 +139,7 @@ func loadAverage() (load [3]float64, err error) {
 	case "darwin":
 		text, err = exec.Command("sysctl", "-n", "vm.loadavg").Output() // { 1.00 0.75 0.50 }
 	default:
-		err = fmt.Errorf("%s has no load average to report", runtime.GOOS)
+		err = fmt.Errorf("cannot read the load average on %s; the sensor needs Linux or macOS", runtime.GOOS)
 	}
 	if err == nil {
 		_, err = fmt.Sscan(strings.Trim(string(text), "{ "), &load[0], &load[1], &load[2])

@@ -34,7 +34,7 @@ func TestSensorKeepsReportsForTheGateway(t *testing.T) {
 	closed = false
 	s.sample(t.Context())
 	if len(slices.Compact(slices.Clone(got))) != 4 || !slices.IsSorted(got) || len(s.pending) != 0 {
-		t.Errorf("gateway took %v, sensor kept %d, want 4 reports in order and none", got, len(s.pending))
+		t.Errorf("gateway accepted %v, sensor kept %d, want 4 reports in order and none", got, len(s.pending))
 	}
 }
 

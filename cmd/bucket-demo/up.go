@@ -39,14 +39,14 @@ output of the processes, use 'bucket-demo logs NAME' or --verbose.
 All files are in a temporary directory that is removed on exit, unless you set --dir.
 The demo needs Linux or macOS, because the sensor reads the load average.`,
 		Example: `  bucket-demo up
-  bucket-demo up --static             without raft and gossip: the table is in a file
-  bucket-demo up --dir /tmp/demo      keep nodes, files and warehouse for the next time`,
+  bucket-demo up --static             read the table from a file instead of using raft and gossip
+  bucket-demo up --dir /tmp/demo      keep node state, files and warehouse for the next run`,
 		Args: args(cobra.NoArgs),
 	}
-	cmd.Flags().BoolVar(&l.static, "static", false, "a static network: the table in a file, no raft, no gossip")
-	cmd.Flags().StringVar(&l.dir, "dir", "", "keep everything in this directory; default: a temporary one")
-	cmd.Flags().StringVar(&l.relay, "relay", "", "the binary bucket-relay; default: beside this one, or in PATH")
-	cmd.Flags().IntVar(&l.shift, "shift", 0, "add this to every port")
+	cmd.Flags().BoolVar(&l.static, "static", false, "run a static network, without raft and gossip")
+	cmd.Flags().StringVar(&l.dir, "dir", "", "keep all files in this directory (default: a temporary directory)")
+	cmd.Flags().StringVar(&l.relay, "relay", "", "path of bucket-relay (default: next to bucket-demo, or in PATH)")
+	cmd.Flags().IntVar(&l.shift, "shift", 0, "add this number to every port")
 	cmd.Flags().BoolVar(&verbose, "verbose", false, "show the output of all processes")
 	cmd.Flags().BoolVar(&quiet, "quiet", true, "hide the output of the processes")
 	cmd.Flags().Lookup("quiet").Hidden = true // the default; kept for existing scripts
@@ -88,7 +88,7 @@ func findRelay(given, demo string) (string, error) {
 	}
 	found, err := exec.LookPath(name)
 	if err != nil {
-		return "", fmt.Errorf("%s is neither beside %s nor in PATH: build it with 'make build', or name it with --relay", name, demo)
+		return "", fmt.Errorf("cannot find %s next to %s or in PATH; build it with 'make build', or set --relay", name, demo)
 	}
 	return filepath.Abs(found)
 }
@@ -178,5 +178,5 @@ func (l layout) reservePorts() (net.Listener, error) {
 }
 
 func portTaken(err error) error {
-	return fmt.Errorf("%w\nDoes a demo run already ('bucket-demo status')? --shift 1000 uses other ports", err)
+	return fmt.Errorf("%w\nCheck for a running demo with 'bucket-demo status', or use other ports with --shift 1000", err)
 }

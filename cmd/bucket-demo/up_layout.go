@@ -48,7 +48,7 @@ var shared = []string{"gateway/out", "visualize/in", "visualize/out", "archive/i
 
 // nodeConfig is the configuration of one node. Every node serves every service, so each file has
 // several possible routes.
-var nodeConfig = template.Must(template.New("node").Parse(`# {{.Name}} of the demo, written anew at each 'bucket-demo up'.
+var nodeConfig = template.Must(template.New("node").Parse(`# Demo node {{.Name}}. 'bucket-demo up' overwrites this file.
 name: {{.Name}}
 data_dir: {{printf "%q" .Data}}
 http: {{.HTTP}}
@@ -135,7 +135,7 @@ func (l layout) seeds() string {
 // staticTable returns the table file of a static network.
 func (l layout) staticTable() []byte {
 	var text bytes.Buffer
-	text.WriteString("# The static network of the demo, written anew at each 'bucket-demo up --static'.\nclusters:\n")
+	text.WriteString("# The demo's static table. 'bucket-demo up --static' overwrites this file.\nclusters:\n")
 	for c, cluster := range []string{"visualize", "archive"} {
 		fmt.Fprintf(&text, "  %s:\n    mode: one\n    failover_after: %s\n    collectors:\n", cluster, failoverAfter)
 		for i := range l.nodes {

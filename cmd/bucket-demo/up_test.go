@@ -47,7 +47,7 @@ func TestUpRejectsADirectoryInUse(t *testing.T) {
 	var stderr bytes.Buffer
 	code := run(t.Context(), []string{"up", "--relay", os.Args[0], "--shift", fmt.Sprint(other.shift), "--dir", l.dir}, io.Discard, &stderr)
 	if code != 1 || !strings.Contains(stderr.String(), errLocked.Error()) {
-		t.Errorf("exit code %d, said %q", code, &stderr)
+		t.Errorf("exit code %d, stderr %q", code, &stderr)
 	}
 	if now := mustRead(t, l.config(0)); now != before {
 		t.Errorf("the configuration is now\n%s", now)
@@ -71,6 +71,6 @@ func TestUpReportsWhyANodeKeepsCrashing(t *testing.T) {
 	code := run(t.Context(), []string{"up", "--relay", failing, "--shift", fmt.Sprint(l.shift), "--dir", t.TempDir()}, io.Discard, &stderr)
 	output := regexp.MustCompile(`(?m)^bucket-demo up: n[123] keeps crashing:\n(?s:.*)no such luck(?s:.*)^  n[123] +waiting +exit status 3$`)
 	if code != 1 || !output.MatchString(stderr.String()) || time.Since(begin) > 40*time.Second {
-		t.Errorf("exit code %d after %s, said %q", code, time.Since(begin), &stderr)
+		t.Errorf("exit code %d after %s, stderr %q", code, time.Since(begin), &stderr)
 	}
 }

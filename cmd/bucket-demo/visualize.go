@@ -26,17 +26,16 @@ func newVisualize() *cobra.Command {
 	var relays, nodes []string
 	cmd := &cobra.Command{
 		Use:   "visualize --relay URL=DIR…",
-		Short: "Show the reports of the files in an inbox, and pass the files on",
-		Long: `Take files from the inboxes, show the last hundred reports in them as a live
-chart, and pass each file on by renaming it into the outbox of the same node.
-Beside the chart the page has a picture of the relay, drawn from what its nodes
-say.`,
+		Short: "Chart incoming reports and forward their files",
+		Long: `Read files from the inboxes and show the last 100 reports as a live chart. Forward
+each file by renaming it into the outbox of the same node. The page also shows a
+diagram of the relay, based on the nodes' admin API.`,
 		Args: args(cobra.NoArgs),
 	}
-	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:10092", "host:port to show the page at")
+	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:10092", "host:port to serve the page on")
 	cmd.Flags().StringArrayVar(&relays, "relay", nil, relayUsage)
-	cmd.Flags().StringVar(&next, "cluster", "archive", "the cluster that the files go to")
-	cmd.Flags().StringSliceVar(&nodes, "nodes", nil, "admin APIs that the picture is drawn from; default: those of --relay")
+	cmd.Flags().StringVar(&next, "cluster", "archive", "destination cluster")
+	cmd.Flags().StringSliceVar(&nodes, "nodes", nil, "admin API addresses for the diagram (default: the --relay URLs)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		relays, err := parseRelays(relays)
 		if err != nil {
@@ -87,7 +86,7 @@ func (v *visualize) handler(picture *ui.Watcher) http.Handler {
 // ready responds with 200 after the first report has arrived, and 503 before.
 func (v *visualize) ready(w http.ResponseWriter, _ *http.Request) {
 	if !v.shown.Load() {
-		http.Error(w, "no report has come yet", http.StatusServiceUnavailable)
+		http.Error(w, "no report has arrived yet", http.StatusServiceUnavailable)
 	}
 }
 
@@ -123,7 +122,7 @@ func reports(content []byte, log *slog.Logger) []page.Report {
 			continue
 		}
 		if err := cmp.Or(json.Unmarshal(line, &r), r.Validate()); err != nil {
-			log.Warn("line is no report", "err", err)
+			log.Warn("skipping invalid report", "err", err)
 			continue
 		}
 		found = append(found, r)

@@ -26,14 +26,14 @@ func TestVisualizeForwardsOnlyWithModeOne(t *testing.T) {
 	v, r := newTestVisualize(t)
 	path := mustWrite(t, r.inbox(), "a", reportLine(1))
 	if err := v.process(path); err == nil {
-		t.Error("passed on before the cluster was settled")
+		t.Error("forwarded before the cluster was in mode one")
 	}
 	r.routable.Store(true)
 	if err := v.process(path); err != nil {
 		t.Fatal(err)
 	}
 	if got := mustRead(t, filepath.Join(r.outbox(), "a")); got != reportLine(1) {
-		t.Errorf("passed on %q", got)
+		t.Errorf("forwarded %q", got)
 	}
 	if !v.shown.Load() {
 		t.Error("not ready after a report")
@@ -46,10 +46,10 @@ func TestVisualizeDoesNotOverwriteFiles(t *testing.T) {
 	mustWrite(t, r.outbox(), "a", "another file")
 	path := mustWrite(t, r.inbox(), "a", reportLine(1))
 	if err := v.process(path); err == nil {
-		t.Error("took a file whose name is taken in the outbox")
+		t.Error("forwarded a file whose name exists in the outbox")
 	}
 	if v.shown.Load() {
-		t.Error("shown though it comes again")
+		t.Error("charted a file that will be retried")
 	}
 	if got := mustRead(t, filepath.Join(r.outbox(), "a")); got != "another file" {
 		t.Errorf("the file of that name is now %q", got)
@@ -68,7 +68,7 @@ func TestVisualizeForwardsInvalidLines(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := mustRead(t, filepath.Join(r.outbox(), "a")); got != content {
-		t.Errorf("passed on %q", got)
+		t.Errorf("forwarded %q", got)
 	}
 	if got := reports([]byte(content), newLogger(t.Output())); len(got) != 1 || got[0].Seq != 2 {
 		t.Errorf("reports in it: %v", got)

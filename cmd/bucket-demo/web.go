@@ -54,7 +54,7 @@ func requireIPHost(next http.Handler) http.Handler {
 			host = r.Host
 		}
 		if host != "localhost" && net.ParseIP(strings.Trim(host, "[]")) == nil {
-			http.Error(w, "ask for this page by an IP address or as localhost", http.StatusForbidden)
+			http.Error(w, "host name not allowed; use an IP address or localhost", http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -66,7 +66,7 @@ func requireIPHost(next http.Handler) http.Handler {
 func rejectBrowsers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" {
-			http.Error(w, "reports are not taken from web pages", http.StatusForbidden)
+			http.Error(w, "reports from web pages are not allowed", http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -76,10 +76,10 @@ func rejectBrowsers(next http.Handler) http.Handler {
 func newAlive() *cobra.Command {
 	return &cobra.Command{
 		Use:   "alive URL",
-		Short: "Ask whether a service answers (the health check of a container)",
-		Long: `Ask a service, and exit with 0 when it answers 200. A container that has nothing
-but its binary checks its health with it.`,
-		Example: `  bucket-demo alive http://127.0.0.1:10092/healthz`,
+		Short: "Check that a service responds (for container health checks)",
+		Long: `Send a GET request and exit with 0 if the response is 200. The demo's containers use
+this command as their health check, because their image has no other HTTP client.`,
+		Example: `  bucket-demo alive http://127.0.0.1:10091/healthz`,
 		Args:    args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, cancel := context.WithTimeout(cmd.Context(), 2*time.Second)
@@ -94,7 +94,7 @@ but its binary checks its health with it.`,
 			}
 			_ = resp.Body.Close()
 			if resp.StatusCode != http.StatusOK {
-				return fmt.Errorf("%s answers %s", args[0], resp.Status)
+				return fmt.Errorf("%s responded with %s", args[0], resp.Status)
 			}
 			return nil
 		},

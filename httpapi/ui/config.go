@@ -49,10 +49,10 @@ func (c Config) withDefaults() Config {
 func (c Config) Validate() error {
 	var errs []error
 	if len(c.Nodes) == 0 {
-		errs = append(errs, errors.New("nodes: want the address of at least one"))
+		errs = append(errs, errors.New("nodes: at least one address is required"))
 	}
 	if len(c.Nodes) > MaxNodes {
-		errs = append(errs, fmt.Errorf("nodes: %d, at most %d can be drawn", len(c.Nodes), MaxNodes))
+		errs = append(errs, fmt.Errorf("nodes: got %d addresses, want at most %d", len(c.Nodes), MaxNodes))
 	}
 	seen := map[string]bool{}
 	for _, addr := range c.Nodes {
@@ -61,7 +61,7 @@ func (c Config) Validate() error {
 		case err != nil:
 			errs = append(errs, err)
 		case seen[client.Addr()]:
-			errs = append(errs, fmt.Errorf("nodes: %s is named twice", addr))
+			errs = append(errs, fmt.Errorf("nodes: %s is listed twice", addr))
 		default:
 			seen[client.Addr()] = true
 		}

@@ -32,10 +32,10 @@ func TestCounters(t *testing.T) {
 		{"stays", resultWithCounter(base, "a", time.Hour, 10), resultWithCounter(base.Add(time.Second), "a", time.Hour+time.Second, 10), 0},
 		{"restarted, lower", resultWithCounter(base, "a", time.Hour, 10), resultWithCounter(base.Add(time.Second), "a", time.Second/2, 4), 4},
 		{"restarted, higher", resultWithCounter(base, "a", time.Hour, 10), resultWithCounter(base.Add(time.Minute), "a", 50*time.Second, 14), 14},
-		{"restarted, longer up than before", resultWithCounter(base, "a", time.Second, 10), resultWithCounter(base.Add(time.Minute), "a", 50*time.Second, 14), 14},
+		{"restarted, higher uptime than before", resultWithCounter(base, "a", time.Second, 10), resultWithCounter(base.Add(time.Minute), "a", 50*time.Second, 14), 14},
 		{"a collector that came back", resultWithCounter(base, "a", time.Hour, 10), resultWithCounter(base.Add(time.Second), "a", time.Hour+time.Second, 2), 2},
 		{"another node at the address", resultWithCounter(base, "a", time.Hour, 10), resultWithCounter(base.Add(time.Second), "b", time.Hour+time.Second, 12), 12},
-		{"a late answer", resultWithCounter(base, "a", time.Hour, 10), resultWithCounter(base.Add(1900*time.Millisecond), "a", time.Hour+time.Second, 11), 1},
+		{"a late response", resultWithCounter(base, "a", time.Hour, 10), resultWithCounter(base.Add(1900*time.Millisecond), "a", time.Hour+time.Second, 11), 1},
 		{"an hour later, by another clock", resultWithCounter(base, "a", time.Hour, 10), resultWithCounter(base.Add(time.Hour+time.Second), "a", 2*time.Hour, 11), 1},
 	} {
 		t.Run(c.what, func(t *testing.T) {
@@ -44,7 +44,7 @@ func TestCounters(t *testing.T) {
 			var counted counts
 			counted.add("n", c.first, flows)
 			if len(flows) != 0 {
-				t.Fatalf("the first answer made files pass: %v", flows)
+				t.Fatalf("the first response counted deliveries: %v", flows)
 			}
 			counted.add("n", c.next, flows)
 			if got := flows[flowKey{"n", "out", "c", "cl"}]; got != c.want {

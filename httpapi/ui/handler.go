@@ -39,7 +39,7 @@ func (w *Watcher) Handler() http.Handler {
 			http.NotFound(rw, r)
 		case r.Method != http.MethodGet && r.Method != http.MethodHead:
 			rw.Header().Set("Allow", "GET, HEAD")
-			http.Error(rw, "only GET is possible here", http.StatusMethodNotAllowed)
+			http.Error(rw, "only GET and HEAD are allowed", http.StatusMethodNotAllowed)
 		case r.Method == http.MethodHead && contentTypes[name] == "":
 			rw.WriteHeader(http.StatusNoContent) // do not start polling for a HEAD request
 		default:

@@ -41,7 +41,7 @@ func TestHandler(t *testing.T) {
 			t.Errorf("%s %s: %d %s %.60q", c.method, c.path, rec.Code, h.Get("Content-Type"), rec.Body)
 		}
 		if h.Get("X-Content-Type-Options") != "nosniff" {
-			t.Errorf("%s %s: may be sniffed", c.method, c.path)
+			t.Errorf("%s %s: nosniff header is missing", c.method, c.path)
 		}
 	}
 }
@@ -110,9 +110,9 @@ func TestValidate(t *testing.T) {
 		want string // empty if the configuration is valid
 	}{
 		{"defaults", Config{Nodes: []string{"127.0.0.1:1", "http://[::1]:1"}}, ""},
-		{"nobody", Config{}, "want the address of at least one"},
+		{"no nodes", Config{}, "at least one address is required"},
 		{"no address", Config{Nodes: []string{"https://n1:1"}}, "want http://host:port"},
-		{"twice", Config{Nodes: []string{"n1:1", "http://n1:1"}}, "named twice"},
+		{"twice", Config{Nodes: []string{"n1:1", "http://n1:1"}}, "listed twice"},
 		{"many", Config{Nodes: make([]string, MaxNodes+1)}, "at most 64"},
 	} {
 		_, err := Open(c.cfg)

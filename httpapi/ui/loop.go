@@ -61,7 +61,7 @@ func (run *run) apply(a pollResult) {
 	before := r.state
 	r.apply(a, m.flows)
 	if r.state != before {
-		run.w.log.Info("node of the picture changed", "node", r.displayName(), "state", r.state, "reason", r.reason)
+		run.w.log.Info("node state changed in the diagram", "node", r.displayName(), "state", r.state, "reason", r.reason)
 	}
 	for _, r := range m.discover() {
 		run.poll(r)
@@ -86,7 +86,7 @@ func (run *run) publishIfChanged() {
 	run.last = p
 	raw, err := json.Marshal(shown)
 	if err != nil {
-		run.w.log.Error("picture could not be encoded", "err", err)
+		run.w.log.Error("cannot encode picture", "err", err)
 		return
 	}
 	run.w.broadcast(run.ctx, raw)

@@ -12,11 +12,11 @@ func TestMembersAreDiscoveredAndRemoved(t *testing.T) {
 	t.Parallel()
 	r := uitest.New(t, "n1", "n2", "n3")
 	s := follow(t, mustServe(t, mustOpen(t, r, "n1")))
-	s.want("all nodes, of which one was named", states("n1 up, n2 up, n3 up"))
+	s.want("all nodes, discovered through n1", states("n1 up, n2 up, n3 up"))
 	r.Kill("n3")
-	s.want("a dead one", states("n1 up, n2 up, n3 down"))
+	s.want("n3 down", states("n1 up, n2 up, n3 down"))
 	r.Forget("n3")
-	s.want("the dead one gone for good", states("n1 up, n2 up"))
+	s.want("n3 removed", states("n1 up, n2 up"))
 }
 
 // A node that is down from the start gets its name from the member list.
@@ -26,7 +26,7 @@ func TestADeadNodeHasItsName(t *testing.T) {
 	r.Kill("n2")
 	s := follow(t, mustServe(t, mustOpen(t, r)))
 	p := s.want("its name", states("n1 up, n2 down, n3 up"))
-	if n := p.Nodes[1]; n.Reason != "nobody answers there" {
+	if n := p.Nodes[1]; n.Reason != "unreachable" {
 		t.Errorf("reason: %q", n.Reason)
 	}
 }
@@ -50,7 +50,7 @@ func TestANodeIsDrawnOnce(t *testing.T) {
 	upRecord(t, m, "10.0.0.1:1", false, httpapi.Status{NodeID: "a", Name: "n1"})
 	one.members = &httpapi.Members{Members: []httpapi.Member{{NodeID: "a", Name: "n1", HTTP: "10.0.0.1:1", State: "alive"}}}
 	if added := m.discover(); len(added) != 0 || len(m.records) != 1 || m.records[0] != one {
-		t.Errorf("learned %d, nodes %d", len(added), len(m.records))
+		t.Errorf("discovered %d, nodes %d", len(added), len(m.records))
 	}
 }
 
@@ -73,7 +73,7 @@ func TestFailedMemberIsNotAddedBesideAnUnidentifiedNode(t *testing.T) {
 	}}
 	added := m.discover()
 	if len(added) != 1 || added[0].displayName() != "n3" || len(m.records) != 3 {
-		t.Errorf("learned %d nodes, %d in all, want n3 alone", len(added), len(m.records))
+		t.Errorf("discovered %d nodes, %d in all, want n3 alone", len(added), len(m.records))
 	}
 }
 
@@ -104,7 +104,7 @@ func TestStatesOutliveAReload(t *testing.T) {
 	r := upRecord(t, m, "n1:1", true, httpapi.Status{NodeID: "1", Name: "n1"})
 	then := time.Now()
 	m.begin(then)
-	r.setState(StateDown, then, "does not answer")
+	r.setState(StateDown, then, "not responding")
 	m.pause(then.Add(time.Minute))
 	m.begin(then.Add(time.Minute + forgetAfter))
 	if r.state != StateDown || !r.since.Equal(then) {
@@ -113,6 +113,6 @@ func TestStatesOutliveAReload(t *testing.T) {
 	m.pause(then.Add(2 * time.Minute))
 	m.begin(then.Add(2*time.Minute + forgetAfter + 1))
 	if r.state != StateUnknown {
-		t.Errorf("after nobody looked for long: %s", r.state)
+		t.Errorf("after a long time without viewers: %s", r.state)
 	}
 }

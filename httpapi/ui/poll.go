@@ -11,7 +11,7 @@ import (
 
 // errTimeout means that a node did not respond in time. The node is hung, or the network drops its
 // packets.
-var errTimeout = errors.New("no answer")
+var errTimeout = errors.New("request timed out")
 
 // pollResult holds a node's responses to one poll.
 type pollResult struct {

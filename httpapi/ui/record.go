@@ -74,12 +74,12 @@ func (r *record) apply(a pollResult, flows map[flowKey]uint64) {
 		r.applyResponse(a, flows)
 	case errors.Is(a.err, errTimeout):
 		if r.timeouts++; r.timeouts > timeoutsAllowed {
-			r.setState(StateDown, a.at, "does not answer")
+			r.setState(StateDown, a.at, "not responding")
 		}
 	case errors.Is(a.err, httpapi.ErrNoNode):
-		r.setState(StateDown, a.at, "nobody answers there")
+		r.setState(StateDown, a.at, "unreachable")
 	default:
-		r.setState(StateUnknown, a.at, "what answers is no node: "+truncate(a.err.Error()))
+		r.setState(StateUnknown, a.at, "unexpected response: "+truncate(a.err.Error()))
 	}
 }
 

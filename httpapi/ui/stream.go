@@ -31,7 +31,7 @@ func (w *Watcher) events(rw http.ResponseWriter, r *http.Request) {
 	out := http.NewResponseController(rw)
 	tick := time.NewTicker(keepAlive)
 	defer tick.Stop()
-	message := []byte(": the relay, drawn again whenever it looks different\n\n")
+	message := []byte(": a picture follows whenever the relay changes\n\n")
 	for {
 		_ = out.SetWriteDeadline(time.Now().Add(writeTimeout))
 		if _, err := rw.Write(message); err != nil {

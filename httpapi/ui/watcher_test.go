@@ -51,7 +51,7 @@ func TestHungNodeDoesNotDelayOthers(t *testing.T) {
 		r.Pass("n1", "gateway", "n3", 1)
 		p := s.want("a file of another node", total("n1", "gateway", "visualize_n3", i+1))
 		if mismatch := states("n1 up, n2 up, n3 up")(p); mismatch != "" {
-			t.Errorf("the file was told of when the hung node had been given up: %s", mismatch)
+			t.Errorf("the delivery was reported only after the hung node timed out: %s", mismatch)
 		}
 	}
 }
@@ -69,7 +69,7 @@ func TestAHungNodeTurnsGrey(t *testing.T) {
 	if took, limit := time.Since(hung), within(2*time.Second); took > limit {
 		t.Errorf("the hung node turned grey after %s, want %s at most", took, limit)
 	}
-	if n := p.Nodes[1]; n.Reason != "does not answer" || len(n.Spools) != 4 || n.Since.Before(hung) {
+	if n := p.Nodes[1]; n.Reason != "not responding" || len(n.Spools) != 4 || n.Since.Before(hung) {
 		t.Errorf("the hung node: %+v", n)
 	}
 	if c := p.Clusters[0].Collectors[1]; c.Node != "n2" || c.Alive {
@@ -85,16 +85,16 @@ func TestOneTimeoutIsTolerated(t *testing.T) {
 	r := &record{state: StateUp}
 	r.apply(pollResult{err: errTimeout}, nil)
 	if r.state != StateUp {
-		t.Fatalf("after one silence: %s", r.state)
+		t.Fatalf("after one timeout: %s", r.state)
 	}
 	r.apply(pollResult{at: time.Now(), status: httpapi.Status{Name: "n"}}, nil)
 	r.apply(pollResult{err: errTimeout}, nil)
 	if r.state != StateUp {
-		t.Fatalf("after two silences with an answer between: %s", r.state)
+		t.Fatalf("after two timeouts with a response between them: %s", r.state)
 	}
 	r.apply(pollResult{err: errTimeout}, nil)
 	if r.state != StateDown {
-		t.Fatalf("after two silences in a row: %s", r.state)
+		t.Fatalf("after two consecutive timeouts: %s", r.state)
 	}
 }
 
@@ -107,7 +107,7 @@ func TestADeadNodeTurnsGreyAtOnce(t *testing.T) {
 	r.Kill("n1")
 	p := s.want("a grey node", states("n1 down, n2 up, n3 up"))
 	if p.Leader != "" || !p.NoLeader {
-		t.Errorf("a dead node leads: %q, no leader: %v", p.Leader, p.NoLeader)
+		t.Errorf("leader after n1 died: %q, no leader: %v", p.Leader, p.NoLeader)
 	}
 	r.Lead("n2")
 	s.want("the next leader", func(p Picture) string {
@@ -139,10 +139,10 @@ func TestFlowTotalsSurviveRestarts(t *testing.T) {
 	}
 	restart()
 	r.Pass("n1", "gateway", "n2", 3)
-	s.want("three more, of a counter that fell", total("n1", "gateway", "visualize_n2", 5))
+	s.want("three more files, with a lower counter", total("n1", "gateway", "visualize_n2", 5))
 	restart()
 	r.Pass("n1", "gateway", "n2", 7)
-	s.want("seven more, of a counter that rose", total("n1", "gateway", "visualize_n2", 12))
+	s.want("seven more files, with a higher counter", total("n1", "gateway", "visualize_n2", 12))
 }
 
 func TestPollingRunsOnlyWithViewers(t *testing.T) {
@@ -151,7 +151,7 @@ func TestPollingRunsOnlyWithViewers(t *testing.T) {
 	w := mustOpen(t, r)
 	base := mustServe(t, w)
 	if n := r.Requests("n1"); n != 0 {
-		t.Fatalf("asked %d times before anybody watched", n)
+		t.Fatalf("%d requests before the first viewer", n)
 	}
 	one, two := follow(t, base), follow(t, base)
 	one.want("nodes", states("n1 up, n2 up, n3 up"))
@@ -227,7 +227,7 @@ func TestAStoppedRunShowsNothing(t *testing.T) {
 	cancel()
 	w.broadcast(ctx, []byte("old"))
 	if p := string(<-v.pictures); p == "old" {
-		t.Error("a stopped run was heard")
+		t.Error("got a picture from a stopped run")
 	}
 }
 
@@ -245,9 +245,9 @@ func TestClose(t *testing.T) {
 	select {
 	case <-s.ended:
 	case <-time.After(time.Minute):
-		t.Error("the stream goes on after Close")
+		t.Error("the stream is still open after Close")
 	}
 	if _, err := w.subscribe(); !errors.Is(err, ErrClosed) {
-		t.Errorf("watch after Close: %v", err)
+		t.Errorf("subscribe after Close: %v", err)
 	}
 }

@@ -17,9 +17,9 @@ import (
 // Errors of a Client.
 var (
 	// ErrUnreachable is returned when a request gets no response.
-	ErrUnreachable = errors.New("nobody answers")
+	ErrUnreachable = errors.New("cannot reach the process manager")
 	// ErrNotManager is returned when the response comes from another kind of server.
-	ErrNotManager = errors.New("this is not the answer of a process manager")
+	ErrNotManager = errors.New("the server is not a process manager")
 )
 
 // processList is the wire format of a list of processes.
@@ -109,7 +109,7 @@ func NewClient(addr string) (*Client, error) {
 	}
 	u, err := url.Parse(addr)
 	if err != nil || u.Scheme != "http" || u.Hostname() == "" || strings.Trim(u.Path, "/") != "" {
-		return nil, fmt.Errorf("address of the process manager: %q: want http://host:port", addr)
+		return nil, fmt.Errorf("invalid process manager address %q: want http://host:port", addr)
 	}
 	return &Client{"http://" + u.Host}, nil
 }

@@ -35,7 +35,7 @@ func TestClientListsAndChangesProcesses(t *testing.T) {
 	c, _ := mustServe(t, m.Handler())
 	list, err := c.List(t.Context())
 	if err != nil || len(list) != 2 || list[0] != m.List()[0] || list[1] != m.List()[1] {
-		t.Fatalf("%+v, %v; want what List says: %+v", list, err, m.List())
+		t.Fatalf("%+v, %v; want %+v", list, err, m.List())
 	}
 	for _, s := range []struct {
 		change, name string
@@ -61,7 +61,7 @@ func TestClientErrors(t *testing.T) {
 	m := mustOpen(t, Config{Specs: []Spec{spec("a", "sleep")}})
 	c, _ := mustServe(t, m.Handler())
 	_, err := c.Change(t.Context(), Stop, "z/z")
-	if !errors.Is(err, httpapi.ErrNotFound) || !strings.Contains(err.Error(), "there are a") {
+	if !errors.Is(err, httpapi.ErrNotFound) || !strings.Contains(err.Error(), "valid names are a") {
 		t.Errorf("unknown process: %v", err)
 	}
 	if _, err := c.Log(t.Context(), "zz", "stdout", false); !errors.Is(err, httpapi.ErrNotFound) {
@@ -75,7 +75,7 @@ func TestClientErrors(t *testing.T) {
 	noPage, _ := mustServe(t, http.NotFoundHandler())
 	for _, c := range []*Client{page, noPage} {
 		if _, err := c.List(t.Context()); !errors.Is(err, ErrNotManager) {
-			t.Errorf("somebody else: %v, want ErrForeign", err)
+			t.Errorf("other server: %v, want ErrNotManager", err)
 		}
 	}
 	server := httptest.NewServer(nil)
@@ -83,11 +83,11 @@ func TestClientErrors(t *testing.T) {
 	unreachable, err := NewClient(server.URL)
 	mustDo(t, err)
 	if _, err := unreachable.List(t.Context()); !errors.Is(err, ErrUnreachable) {
-		t.Errorf("nobody: %v, want ErrNobody", err)
+		t.Errorf("closed port: %v, want ErrUnreachable", err)
 	}
 	for _, addr := range []string{"https://127.0.0.1:1", "http://", "http://127.0.0.1:1/path", "http://a b"} {
 		if _, err := NewClient(addr); err == nil {
-			t.Errorf("%q is an address", addr)
+			t.Errorf("NewClient(%q) succeeded, want an error", addr)
 		}
 	}
 }

@@ -44,7 +44,7 @@ func TestMergedLogHasNamesBeforeWholeLines(t *testing.T) {
 		rest, fromLong := strings.CutPrefix(rest, "long | ")
 		whole := rest == "ready\n" || strings.HasPrefix(rest, "line ") && strings.HasSuffix(rest, " of a flood\n")
 		if (!fromA && !fromLong || !whole) && line != "say  | one\n" && line != "say  | no end\n" {
-			t.Fatalf("%q is no line of one process", line)
+			t.Fatalf("%q is not a complete line from one process", line)
 		}
 	}
 	if !strings.Contains(text, "a    | line ") || !strings.Contains(text, "long | line ") {

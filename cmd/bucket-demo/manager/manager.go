@@ -162,7 +162,7 @@ func (m *Manager) find(name string) (*process, error) {
 		}
 		names = append(names, p.spec.Name)
 	}
-	return nil, fmt.Errorf("process %q: %w; there are %s", name, httpapi.ErrNotFound, strings.Join(names, ", "))
+	return nil, fmt.Errorf("process %q: %w; valid names are %s", name, httpapi.ErrNotFound, strings.Join(names, ", "))
 }
 
 func snapshots(selected []*process) []Process {

@@ -24,7 +24,7 @@ func TestOpenRunsAllInOrder(t *testing.T) {
 		}
 	}
 	if names != "cab" {
-		t.Errorf("order %s, want that of Specs", names)
+		t.Errorf("order %s, want the order of Specs", names)
 	}
 }
 
@@ -32,7 +32,7 @@ func TestOpenStartsNothingWhenAProgramIsMissing(t *testing.T) {
 	missing := Spec{Name: "b", Command: []string{filepath.Join(t.TempDir(), "missing")}}
 	_, err := Open(Config{Specs: []Spec{spec("a", "sleep"), missing}})
 	if !errors.Is(err, os.ErrNotExist) || !strings.HasPrefix(err.Error(), "b: ") {
-		t.Errorf("%v; want the process and that its program is missing", err)
+		t.Errorf("%v; want the process name and ErrNotExist", err)
 	} // goleak fails the tests if "a" was started
 }
 
@@ -43,7 +43,7 @@ func TestCrashedProcessRestarts(t *testing.T) {
 		t.Errorf("exit %q, want its status", p.Exit)
 	}
 	if calm := m.List()[1]; calm.Restarts != 0 || calm.State != Running {
-		t.Errorf("%+v: it was touched by the crash of another", calm)
+		t.Errorf("%+v: affected by another process's crash", calm)
 	}
 }
 
@@ -126,7 +126,7 @@ func TestKillIsACrash(t *testing.T) {
 	}
 	mustChange(t, m, Stop, "a")
 	if p := mustChange(t, m, Kill, "a"); p.State != Stopped {
-		t.Errorf("a kill of what is stopped: %+v", p)
+		t.Errorf("after killing a stopped process: %+v", p)
 	}
 }
 

@@ -31,7 +31,7 @@ func TestKilledManagerLeavesNothing(t *testing.T) {
 		children = append(children, pid)
 	}
 	if len(children) != 2 || !alive(children[0]) || !alive(children[1]) {
-		t.Errorf("children %v: want two that live", children)
+		t.Errorf("children %v: want two running processes", children)
 	}
 	mustDo(t, cmd.Process.Kill())
 	_ = cmd.Wait() // it was killed
@@ -49,7 +49,7 @@ func TestProcessesOutliveThreads(t *testing.T) {
 		}
 	})
 	if p := mustChange(t, m, Stop, "a"); p.Exit != "terminated" || p.Restarts != 0 {
-		t.Errorf("%+v: it ended before it was asked to", p)
+		t.Errorf("%+v: exited before Stop", p)
 	}
 }
 

@@ -54,7 +54,7 @@ func TestPageIsWithoutInlineCode(t *testing.T) {
 	bad := regexp.MustCompile(`<style|style=|\son[a-z]+=|<script>|javascript:|innerHTML|outerHTML|insertAdjacentHTML|document\.write|https?://[^w]|//cdn`)
 	names, err := fs.Glob(static, "static/*")
 	if err != nil || len(names) != len(files) {
-		t.Fatalf("files %v (%v), want those that are served", names, err)
+		t.Fatalf("files %v (%v), want exactly the served files", names, err)
 	}
 	for _, name := range names {
 		raw, err := static.ReadFile(name)

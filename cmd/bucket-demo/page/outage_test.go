@@ -18,12 +18,12 @@ func TestPageReconnectsAfterAnOutage(t *testing.T) {
 	b.Want("the nodes", allUp)
 	reports, pictures := s.requests("/events"), s.requests("/relay/events")
 	s.reject(true)
-	b.Want("the banner", `/No data for \d+ s. The connection to the demo is cut/.test(document.querySelector('#banner').textContent)`)
-	b.Want("an old picture", `/No picture of the relay for \d+ s/.test(document.querySelector('.rp-status').textContent)`)
+	b.Want("the banner", `/No data for \d+ s. The connection to the demo was lost/.test(document.querySelector('#banner').textContent)`)
+	b.Want("a stale diagram", `/No relay status for \d+ s/.test(document.querySelector('.rp-status').textContent)`)
 	b.Shot("light-cut")
 	pagetest.WaitFor(t, 11*time.Second, func() string {
 		if n, m := s.requests("/events")-reports, s.requests("/relay/events")-pictures; n < 3 || m < 3 {
-			return fmt.Sprintf("the page asked %d and %d times for streams that are refused, want 3 or more", n, m)
+			return fmt.Sprintf("the page made %d and %d requests for the rejected streams, want 3 or more", n, m)
 		}
 		return ""
 	})
@@ -41,12 +41,12 @@ func TestPageReconnectsAfterAnOutage(t *testing.T) {
 		}
 	}
 	s.mute()
-	pagetest.WaitFor(t, 20*time.Second, again("the browser did not come back after a cut"))
-	b.Want("the banner of the other kind", `/No data for \d+ s. The connection stands/.test(document.querySelector('#banner').textContent)`)
+	pagetest.WaitFor(t, 20*time.Second, again("the page did not reconnect"))
+	b.Want("the banner for a silent stream", `/No data for \d+ s. The demo is reachable/.test(document.querySelector('#banner').textContent)`)
 	reports, pictures = s.requests("/events"), s.requests("/relay/events")
 	// Advance the page's clock by a minute.
 	b.Run(pagetest.Eval(`{ const now = Date.now; Date.now = () => now() + 60000; }`))
-	pagetest.WaitFor(t, 10*time.Second, again("a stream that was silent for a minute was not opened anew"))
+	pagetest.WaitFor(t, 10*time.Second, again("a stream that was silent for a minute was not reopened"))
 }
 
 // A hidden page closes its streams, because a browser allows only six connections per server.
@@ -68,14 +68,14 @@ func TestHiddenPageHoldsNoStream(t *testing.T) {
 		before := requests
 		requests = s.relay.Requests("n1")
 		if <-time.After(600 * time.Millisecond); s.relay.Requests("n1") != before {
-			return "the nodes are still asked"
+			return "the nodes are still polled"
 		}
 		return ""
 	})
 	b.Run(pagetest.Eval(fmt.Sprintf(hide, false)))
 	pagetest.WaitFor(t, 10*time.Second, func() string {
 		if s.viewerCount() != 1 || s.relay.Requests("n1") == requests {
-			return "no stream of a page that is seen again"
+			return "the page did not reconnect when it became visible"
 		}
 		return ""
 	})
@@ -90,8 +90,8 @@ func TestHostileNamesAreText(t *testing.T) {
 	b.Visit(s.addr, 1280, 800)
 	b.Want("the nodes", allUp)
 	b.Want("the name as text", `[...document.querySelectorAll('.rp-words li')].some((li) => li.textContent.includes('<b>n1</b>'))`)
-	b.Want("files that pass", `document.querySelector('[data-flow]')`)
-	b.Want("no element of a name", `!document.querySelector('#relay img, #relay b')`)
+	b.Want("deliveries", `document.querySelector('[data-flow]')`)
+	b.Want("no element created from a name", `!document.querySelector('#relay img, #relay b')`)
 	b.WantClean(s.addr)
 }
 
@@ -117,11 +117,11 @@ func TestPageDrawsReportsAsALine(t *testing.T) {
 		srv.Close()
 	})
 	b.Visit(srv.URL+"/", 1280, 800)
-	b.Want("all of the last word", `document.querySelector('#points-count').textContent === '4'`)
+	b.Want("the reports of the last event", `document.querySelector('#points-count').textContent === '4'`)
 	// Load and time rise together, so the line does too.
 	b.Want("a line that rises", `(() => {
 		const nums = document.querySelector('#chart [data-series="1"]').getAttribute('d').match(/[ML][^ML]+/g).map((s) => s.slice(1).split(' ').map(Number));
 		return nums.length === 4 && nums.every((p, i) => i === 0 || (p[0] > nums[i - 1][0] && p[1] < nums[i - 1][1]));
 	})()`)
-	b.Want("words for the missing picture", `/could not be loaded/.test(document.querySelector('#relay').textContent)`)
+	b.Want("an error about the missing diagram", `/could not be loaded/.test(document.querySelector('#relay').textContent)`)
 }

@@ -88,7 +88,7 @@ func (p *Points) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		defer func() { <-p.viewers }()
 	default:
 		w.Header().Set("Retry-After", "1")
-		http.Error(w, "too many watch already, come back later", http.StatusServiceUnavailable)
+		http.Error(w, "too many viewers; retry later", http.StatusServiceUnavailable)
 		return
 	}
 	w.Header().Set("Content-Type", "text/event-stream")

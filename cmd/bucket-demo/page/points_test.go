@@ -65,7 +65,7 @@ func TestPointsKeepTheNewest(t *testing.T) {
 		p.Add(at(10+i, "h", uint64(i)))
 	}
 	if p.Add(at(1, "h", 1000)) {
-		t.Error("a report older than all of a full list was taken")
+		t.Error("a full list accepted a report older than all its reports")
 	}
 	got := p.reports
 	if len(got) != Kept || got[0].Seq != 5 {
@@ -79,12 +79,12 @@ func TestPointsRecoverFromAClockSetBack(t *testing.T) {
 	p := NewPoints()
 	now := time.Unix(10_000, 0)
 	if p.add(at(10_061, "h", 0), now) || !p.add(at(9_998, "h", 0), now) {
-		t.Error("want what is of the past, and not what is ahead by more than a minute")
+		t.Error("want a past report accepted and a report more than a minute ahead rejected")
 	}
 	p.add(at(9_999, "h", 1), now)
 	p.add(at(20_000, "h", 2), now.Add(10_000*time.Second))
 	if !p.add(at(10_000, "h", 3), now) {
-		t.Error("a report was not taken after the clock was set back")
+		t.Error("a report was rejected after the clock was set back")
 	}
 	if diff := cmp.Diff([]Report{at(9_998, "h", 0), at(9_999, "h", 1), at(10_000, "h", 3)}, p.reports); diff != "" {
 		t.Errorf("reports (-want +got):\n%s", diff)
@@ -205,10 +205,10 @@ func TestSlowViewerDoesNotBlockOthers(t *testing.T) {
 		close(slow.stuck)
 		synctest.Wait()
 		if n, m := strings.Count(fast.got.String(), "event: points\n"), strings.Count(slow.got.String(), "event: points\n"); n != 51 || m != 2 {
-			t.Errorf("the fast one was told %d times and the slow one %d times, want 51 and 2", n, m)
+			t.Errorf("the fast viewer got %d events and the slow viewer %d, want 51 and 2", n, m)
 		}
 		if !strings.Contains(slow.got.String(), `"seq":49,`) {
-			t.Error("the slow one lacks the newest report")
+			t.Error("the slow viewer lacks the newest report")
 		}
 	})
 }
@@ -223,12 +223,12 @@ func TestStreamIsKeptAliveAndEnds(t *testing.T) {
 		<-time.After(25 * time.Second)
 		synctest.Wait()
 		if n := strings.Count(w.got.String(), "event: clock\n"); n != 3 {
-			t.Errorf("told %d times in 25 s, want 3", n)
+			t.Errorf("got %d events in 25 s, want 3", n)
 		}
 		cancel()
 		synctest.Wait()
 		if len(p.viewers) != 0 {
-			t.Error("its viewer is still told")
+			t.Error("the viewer was not removed")
 		}
 	})
 }

@@ -23,7 +23,7 @@ const maxLoad = 1e6
 // million. Host is optional.
 func (r Report) Validate() error {
 	if r.Time.IsZero() {
-		return errors.New("it has no time")
+		return errors.New("time is missing")
 	}
 	for _, load := range r.Load {
 		if !(load >= 0 && load <= maxLoad) {

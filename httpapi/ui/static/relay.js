@@ -102,7 +102,7 @@ class View {
     this.textVersion = html('ul', 'rp-words');
     this.root.append(this.status, this.svg, this.legend, this.notes, this.textVersion);
     element.replaceChildren(this.root);
-    this.setStatus('Looking for the relay …', 'quiet');
+    this.setStatus('Connecting to the relay …', 'quiet');
     this.totals = null;
     this.resize = new ResizeObserver(() => this.draw());
     this.resize.observe(this.root);
@@ -117,7 +117,7 @@ class View {
   silence(ms) {
     const old = ms > 0;
     this.root.classList.toggle('rp-old', old && Boolean(this.picture));
-    if (old) this.setStatus('No picture of the relay', 'bad', ` for ${Math.floor(ms / 1000)} s`, '. Trying again …');
+    if (old) this.setStatus('No relay status', 'bad', ` for ${Math.floor(ms / 1000)} s`, '. Reconnecting …');
     else if (this.picture) this.setStatus(...summary(this.picture));
   }
 
@@ -142,7 +142,7 @@ class View {
       this.scene = new Scene(this.svg, plan);
     }
     this.scene.update(this.picture, plan);
-    this.svg.setAttribute('aria-label', `The relay: ${summary(this.picture)[0]} The list below says the same in words.`);
+    this.svg.setAttribute('aria-label', `The relay: ${summary(this.picture)[0]} A text version follows.`);
     list(this.legend, legend(this.picture));
     list(this.notes, notes(this.picture).map((text) => ({ text })));
     list(this.textVersion, textVersion(this.picture).map((text) => ({ text })));
@@ -425,10 +425,10 @@ const ease = (t) => (t < 0.5 ? 2 * t * t : 1 - 2 * (1 - t) * (1 - t));
 function summary(p) {
   const up = p.nodes.filter((n) => n.state === 'up').length;
   const nodes = `${up} of ${p.nodes.length} nodes up`;
-  if (!up) return ['No node answers.', 'bad'];
-  if (p.no_leader) return [`${nodes}. No leader: files flow, changes wait.`, 'bad'];
+  if (!up) return ['No node is responding.', 'bad'];
+  if (p.no_leader) return [`${nodes}. No leader: files are still delivered, but the table cannot change.`, 'bad'];
   const mood = up < p.nodes.length ? 'warn' : 'good';
-  return [p.leader ? `${nodes}, ${p.leader} leads.` : `${nodes}.`, mood];
+  return [p.leader ? `${nodes}, ${p.leader} is the leader.` : `${nodes}.`, mood];
 }
 
 function statusLabel(node) {
@@ -439,13 +439,14 @@ function statusLabel(node) {
 }
 
 function describe(spool, node) {
-  const was = node.state === 'up' ? '' : ' when last heard';
+  const was = node.state === 'up' ? '' : ' at last contact';
   if (spool.kind === 'inbox') return `Inbox ${spool.name} of ${node.name}: ${files(spool.published)} published${was}${because(spool)}`;
-  const dead = spool.dead ? `, ${files(spool.dead)} set aside` : '';
+  const dead = spool.dead ? `, ${deadLetters(spool.dead)}` : '';
   return `Outbox ${spool.name} of ${node.name}: ${files(spool.queued)} waiting${dead}${was}${because(spool)}`;
 }
 
 const because = (spool) => (spool.reason ? `. ${spool.reason}` : '');
+const deadLetters = (n) => (n === 1 ? '1 dead letter' : `${n} dead letters`);
 const files = (n) => (n === 1 ? '1 file' : `${n} files`);
 
 // notes returns the problems that need attention. It ignores files that were only just queued.
@@ -459,7 +460,7 @@ function notes(p) {
       const waits = s.kind === 'outbox' && s.queued > 0 && (s.reason || s.oldest_s >= 2);
       if (waits) out.push(`${node.name}, outbox ${s.name}: ${files(s.queued)} waiting${s.oldest_s ? `, the oldest for ${s.oldest_s} s` : ''}${because(s)}`);
       else if (s.reason) out.push(`${node.name}, ${s.kind} ${s.name}: ${s.reason}`);
-      if (s.kind === 'outbox' && s.dead) out.push(`${node.name}, outbox ${s.name}: ${files(s.dead)} set aside`);
+      if (s.kind === 'outbox' && s.dead) out.push(`${node.name}, outbox ${s.name}: ${deadLetters(s.dead)}`);
     }
   }
   return out;
@@ -473,7 +474,7 @@ function textVersion(p) {
     for (const spool of node.spools) out.push(describe(spool, node));
   }
   for (const c of p.clusters) {
-    const members = c.collectors.map((m) => `${m.id} on ${m.node}${m.alive ? '' : ', not in sight'}`);
+    const members = c.collectors.map((m) => `${m.id} on ${m.node}${m.alive ? '' : ', unreachable'}`);
     out.push(`Cluster ${c.name}, mode ${c.mode}: ${members.join('; ') || 'no collectors'}`);
   }
   return out;

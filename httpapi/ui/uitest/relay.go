@@ -287,7 +287,7 @@ func (r *Relay) target(n *node, outbox, cluster string, to *node) httpapi.Target
 	id := cluster + "_" + to.name
 	t := httpapi.Target{Collector: id, Cluster: cluster, State: httpapi.TargetOK, Delivered: n.delivered[outbox+" "+id]}
 	if !to.responsive() {
-		t.State, t.Reason = httpapi.TargetBackoff, "its node is not in sight"
+		t.State, t.Reason = httpapi.TargetBackoff, "its node is unreachable"
 	}
 	return t
 }

@@ -83,7 +83,7 @@ export class Chart {
     this.mark(at);
     const now = this.points.at(-1);
     const values = now ? SERIES.map((s) => `${s.name} ${now.load[s.index].toFixed(2)}`).join(', ') : 'no report yet';
-    this.svg.setAttribute('aria-label', `Load average of the last ${this.points.length} reports. Now: ${values}. Left and right read single reports.`);
+    this.svg.setAttribute('aria-label', `Load average of the last ${this.points.length} reports. Now: ${values}. Use the left and right arrow keys to read individual reports.`);
   }
 
   mark(at) {

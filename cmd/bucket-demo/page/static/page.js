@@ -101,7 +101,7 @@ function showState(feed) {
   banner.hidden = !quiet;
   document.body.classList.toggle('quiet', quiet);
   if (!quiet) return;
-  const why = feed.disconnected ? 'The connection to the demo is cut; trying again.' : 'The connection stands, but no report comes through.';
+  const why = feed.disconnected ? 'The connection to the demo was lost. Reconnecting.' : 'The demo is reachable, but no reports are arriving.';
   put(byId('banner-seconds'), ` for ${Math.floor(silent / 1000)} s`);
   put(byId('banner-why'), `. ${why}`);
 }
@@ -117,12 +117,12 @@ const feed = new Feed('events', () => queueMicrotask(() => {
 
 import('./relay/relay.js')
   .then(({ mount }) => mount(byId('relay'), 'relay/events'))
-  .catch(() => put(byId('relay'), 'The picture of the relay could not be loaded.'));
+  .catch(() => put(byId('relay'), 'The relay diagram could not be loaded.'));
 
 // Link to the nodes' own pages if they have loopback addresses, which this browser can reach.
 fetch('relay/picture').then((response) => response.json()).then(({ nodes }) => {
   const near = nodes.filter((node) => /^127\.|^localhost:/.test(node.address));
-  if (near.length) byId('nodes').append('Operate it: ');
+  if (near.length) byId('nodes').append('Node pages: ');
   for (const node of near) {
     const link = document.createElement('a');
     link.href = `//${node.address}/`;
