@@ -23,8 +23,8 @@ const (
 	managerAddrDefault = "http://127.0.0.1:10093"
 )
 
-// managerHandler serves a manager to this machine, and to no web page: neither one that
-// makes its own name resolve to here, nor one that sends changes from elsewhere.
+// managerHandler serves the manager's API, with protection against DNS rebinding and cross-origin
+// requests from web pages.
 func managerHandler(m *manager.Manager) http.Handler {
 	return requireIPHost(http.NewCrossOriginProtection().Handler(m.Handler()))
 }
@@ -129,8 +129,8 @@ With --follow, keep printing new output until the demo stops or you press Ctrl-C
 	})
 }
 
-// changeCommand makes cmd ask for one change for each name, in the order given. It goes
-// on after a refusal, and prints the processes that were changed.
+// changeCommand makes cmd request change for each named process, in order. It continues after a
+// rejected request, and prints the changed processes.
 func changeCommand(change string, cmd *cobra.Command) *cobra.Command {
 	cmd.Args = args(cobra.MinimumNArgs(1))
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
@@ -156,7 +156,7 @@ func changeCommand(change string, cmd *cobra.Command) *cobra.Command {
 	})
 }
 
-// managerCommand completes a command that asks the process manager.
+// managerCommand adds the --addr flag to cmd and makes it call do with a manager client.
 func managerCommand(cmd *cobra.Command, do func(*cobra.Command, *manager.Client, []string) error) *cobra.Command {
 	addr := cmd.Flags().String("addr", cmp.Or(os.Getenv(managerAddrVar), managerAddrDefault),
 		"address of the demo's process manager, as host:port or URL ($"+managerAddrVar+")")
@@ -177,7 +177,8 @@ func managerCommand(cmd *cobra.Command, do func(*cobra.Command, *manager.Client,
 	return cmd
 }
 
-// completeNames completes the names of processes. It never takes long: a shell waits for it.
+// completeNames provides shell completion for process names. The timeout is short because the
+// shell waits for the result.
 func completeNames(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), time.Second)
 	defer cancel()
@@ -191,7 +192,7 @@ func completeNames(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.Sh
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
-// printProcesses prints processes as the API gives them, or as a table.
+// printProcesses prints processes as a table, or as JSON in the format of the API.
 func printProcesses(w io.Writer, asJSON bool, list []manager.Process) error {
 	if asJSON {
 		enc := json.NewEncoder(w)

@@ -21,7 +21,7 @@ import (
 
 const managerChildVar = "BUCKET_DEMO_TEST_CHILD"
 
-// TestControlChild is no test but the process that the tests manage.
+// TestControlChild is not a test. It is the child process that the other tests manage.
 func TestControlChild(t *testing.T) {
 	if os.Getenv(managerChildVar) == "" {
 		t.Skip("only as a child")
@@ -51,7 +51,7 @@ func mustManage(t *testing.T) string {
 	return server.URL
 }
 
-// runCommand runs one of the commands and returns what it printed.
+// runCommand runs a command and returns its output.
 func runCommand(t *testing.T, cmd *cobra.Command, args ...string) (string, error) {
 	t.Helper()
 	var out bytes.Buffer
