@@ -96,7 +96,7 @@ func (c *containers) testAuthentication(t *testing.T, nodes []string) {
 	at := c.addresses(append([]string{"outsider"}, nodes...))
 	for _, args := range [][]string{{"members"}, {"send", "--to", "visualize", "/etc/bucket-relay/node.yaml"}} {
 		args = append([]string{"exec", "outsider", "/bucket-relay"}, args...)
-		if out, err := c.run([]string{"docker"}, append(args, "--addr", "n1:10088")...); err == nil || !strings.Contains(err.Error(), "this node is closed: use https:// and a token") {
+		if out, err := c.run([]string{"docker"}, append(args, "--addr", "n1:10088")...); err == nil || !strings.Contains(err.Error(), "this node requires https:// and a token") {
 			t.Errorf("%q: %v\n%s", args, err, out)
 		}
 	}
@@ -122,7 +122,7 @@ func (c *containers) testAuthentication(t *testing.T, nodes []string) {
 		}
 	}
 	for _, n := range nodes {
-		if times := c.awaitLog(n, `msg="connection refused" component=security remote=`+at[0]+" "); times != 1 {
+		if times := c.awaitLog(n, `msg="connection rejected" component=security remote=`+at[0]+" "); times != 1 {
 			t.Errorf("%s logged the rejected peer %d times, want 1", n, times)
 		}
 	}
