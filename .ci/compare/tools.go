@@ -54,7 +54,7 @@ func relayTools() []*tool {
 
 // otherTools returns the rows of the other tools. The sources for their guarantees are
 // nsqd/topic.go, channel.go and options.go for NSQ, server/filestore.go (defaultSyncInterval)
-// for NATS, and a system call trace for rsync.
+// for NATS, and the system calls that rsync makes.
 func otherTools() []*tool {
 	const largestNSQ = 1<<20 - 1<<10 // nsqd's --max-msg-size, minus space for the name
 	return []*tool{
