@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/http"
 	"time"
@@ -11,8 +12,8 @@ import (
 
 // DialConfig configures outgoing connections. All fields are required.
 type DialConfig struct {
-	Timeout time.Duration // name lookup and TCP handshake together
-	Stall   time.Duration // timeout for a write that makes no progress
+	Timeout time.Duration // for the TCP handshake on a LAN; see [dial.Dialer]
+	Stall   time.Duration // for written data that makes no progress on a LAN; see [dial.Dialer]
 	MaxIdle int           // idle connections kept per peer; 0 closes each after its request
 	// Expect is how long a request with Expect: 100-continue waits for 100 Continue before it sends
 	// its body anyway (RFC 9110 10.1.1).
@@ -21,13 +22,18 @@ type DialConfig struct {
 	Access Access
 }
 
-// idleTimeout is shorter than the servers' idle timeout of 60 s, so that the client usually closes
-// an idle connection first.
-const idleTimeout = 45 * time.Second
+// idleTimeout lets a node that sends a file every few minutes keep its connection, because a new TLS
+// handshake costs many times the bytes of a small file. It is shorter than the servers' idle
+// timeout, so that the client usually closes an idle connection first.
+const idleTimeout = 10 * time.Minute
 
-// proofTime limits connecting and mutual authentication. The transport continues a dial after its
-// request has ended, so without a limit each attempt to a hung node would hold a connection.
-const proofTime = 10 * time.Second
+// handshakeTimeout limits the time without progress in a TLS handshake, and maxHandshakeTime limits
+// the whole handshake. The transport continues a dial after its request has ended, so without a
+// limit each attempt to a hung node would hold a connection.
+const (
+	handshakeTimeout = 10 * time.Second
+	maxHandshakeTime = 5 * time.Minute
+)
 
 // maxAnswerHeader limits the size of response headers in bytes.
 const maxAnswerHeader = 64 << 10
@@ -36,11 +42,23 @@ const maxAnswerHeader = 64 << 10
 // variables, so it connects only to the given address. HTTP/2 and transparent compression are off.
 // Call RoundTrip directly, or use a client that does not follow redirects.
 func NewTransport(cfg DialConfig) *http.Transport {
-	connect := dial.Dialer{Timeout: cfg.Timeout, Stall: cfg.Stall}.Dial
+	connect := func(ctx context.Context, addr string) (net.Conn, error) {
+		conn, err := dial.Dialer{Timeout: cfg.Timeout, Stall: cfg.Stall}.Dial(ctx, addr)
+		if err == nil {
+			followDialed(ctx, conn)
+		}
+		return conn, err
+	}
 	secured := func(ctx context.Context, _, addr string) (net.Conn, error) {
-		ctx, cancel := context.WithTimeout(ctx, proofTime)
+		ctx, cancel := context.WithTimeout(ctx, maxHandshakeTime)
 		defer cancel()
-		return cfg.Access.Secure(ctx, addr, connect)
+		ctx, timer := newProgressTimer(ctx, handshakeTimeout)
+		defer timer.stop()
+		conn, err := cfg.Access.Secure(ctx, addr, connect)
+		if errors.Is(err, context.Canceled) && ctx.Err() != nil {
+			err = context.Cause(ctx) // crypto/tls does not report the cause
+		}
+		return conn, err
 	}
 	if cfg.Access.Secure == nil {
 		secured = nil // the transport then verifies with the system's root certificates

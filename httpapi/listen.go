@@ -12,10 +12,13 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 )
 
 // Limits restricts the server resources that unauthenticated clients can hold. A zero field takes
-// its value from DefaultLimits.
+// its value from DefaultLimits. On a [Listener], the timeouts count the time without progress and are
+// longer for distant clients; see [dial.ServerConn].
 type Limits struct {
 	ReadHeaderTimeout time.Duration // from the first byte of a request to the end of its headers
 	IdleTimeout       time.Duration // a connection without a request
@@ -29,7 +32,7 @@ type Limits struct {
 func DefaultLimits() Limits {
 	return Limits{
 		ReadHeaderTimeout: 5 * time.Second,
-		IdleTimeout:       60 * time.Second,
+		IdleTimeout:       idleTimeout + time.Minute,
 		MaxHeaderBytes:    64 << 10,
 		ConnsPerPeer:      2048,
 		Conns:             4096,
@@ -90,7 +93,7 @@ type Listener struct {
 // Listen opens a TCP listener on addr, which is host:port. The port may be 0. All HTTP listeners of
 // a node are created here. ctx applies only to opening the listener.
 func Listen(ctx context.Context, addr string, limits Limits) (*Listener, error) {
-	var lc net.ListenConfig
+	lc := net.ListenConfig{KeepAlive: -1} // probes cost idle clients bytes, and the idle timeout removes dead ones
 	ln, err := lc.Listen(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
@@ -116,7 +119,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 		peer := conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap().WithZone("")
 		reason := l.admit(peer)
 		if reason == "" {
-			return &countedConn{TCPConn: conn, release: sync.OnceFunc(func() { l.release(peer) })}, nil
+			return &countedConn{ServerConn: dial.Accepted(conn), release: sync.OnceFunc(func() { l.release(peer) })}, nil
 		}
 		l.reject(conn, reason)
 	}
@@ -215,11 +218,14 @@ func busyResponse(reason string) []byte {
 
 // countedConn releases its slot in the connection limits when it is closed.
 type countedConn struct {
-	*net.TCPConn
+	*dial.ServerConn
 	release func()
 }
 
+// NetConn returns the wrapped connection.
+func (c *countedConn) NetConn() net.Conn { return c.ServerConn }
+
 func (c *countedConn) Close() error {
 	defer c.release()
-	return c.TCPConn.Close()
+	return c.ServerConn.Close()
 }

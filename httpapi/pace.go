@@ -25,12 +25,11 @@ type PacedBody struct {
 	ended bool          // nothing is left to read
 }
 
-// PaceBody wraps the body of r, whose response is w, and requires perSecond bytes per second in
-// each window.
-func PaceBody(w http.ResponseWriter, r *http.Request, window time.Duration, perSecond int64) *PacedBody {
+// PaceBody wraps the body of r, whose response is w, and requires quota bytes in each window.
+func PaceBody(w http.ResponseWriter, r *http.Request, window time.Duration, quota int64) *PacedBody {
 	return &PacedBody{
 		r: r.Body, rc: http.NewResponseController(w),
-		window: window, quota: max(1, int64(window.Seconds()*float64(perSecond))),
+		window: window, quota: quota,
 		left:  window,
 		ended: r.Body == nil || r.Body == http.NoBody,
 	}

@@ -38,7 +38,7 @@ func (p *slowPeer) Close() error { return nil }
 
 // paced requires 10 bytes per 10 seconds.
 func paced(p *slowPeer) *PacedBody {
-	return PaceBody(p, &http.Request{Body: p}, 10*time.Second, 1)
+	return PaceBody(p, &http.Request{Body: p}, 10*time.Second, 10)
 }
 
 func TestPaceAcceptsMinimumRate(t *testing.T) {

@@ -15,18 +15,17 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 )
 
 const (
 	// maxAdminBody bounds the body of an admin request in bytes.
 	maxAdminBody = 1 << 20
-	// adminBodyTimeout is the timeout for reading such a body.
+	// adminBodyTimeout is how long such a body may make no progress.
 	adminBodyTimeout = 10 * time.Second
 	// maxSnapshot limits the body of PUT /v1/snapshot in bytes. It is enough for a million
 	// collectors.
 	maxSnapshot = 256 << 20
-	// snapshotRate is the minimum rate of a snapshot upload in bytes per second.
-	snapshotRate = 16 << 10
 )
 
 // limitBody returns the request with size and time limits on its body. The connection's deadline
@@ -45,7 +44,7 @@ func limitBody(w http.ResponseWriter, r *http.Request) *http.Request {
 		return &bounded
 	}
 	bounded.Body = http.MaxBytesReader(w, r.Body, maxSnapshot)
-	paced := PaceBody(w, &bounded, adminBodyTimeout, snapshotRate)
+	paced := PaceBody(w, &bounded, adminBodyTimeout, dial.MinProgress)
 	paced.GiveUp()
 	bounded.Body = struct {
 		io.Reader
@@ -138,7 +137,7 @@ func bodyProblem(err error) error {
 	}
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, ErrTooSlow):
-		return problemf(ErrTooSlow, "the body must arrive within %v", adminBodyTimeout)
+		return problemf(ErrTooSlow, "the body made no progress for %v", adminBodyTimeout)
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return problemf(ErrShort, "the body is truncated")
 	}

@@ -1,54 +1,331 @@
 package dial
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 	"sync"
 	"time"
 )
 
-// writeChunk is how many bytes a peer must accept per stall timeout. A timeout of 5 s disconnects
-// peers slower than 13 KiB/s, which is below the minimum rate that the servers require.
-const writeChunk = 64 << 10
+const (
+	// MinProgress is how many received bytes count as progress. A peer cannot keep a connection
+	// open by sending single bytes.
+	MinProgress = 256
+	// maxPatience limits how far a slow link lengthens a timeout.
+	maxPatience = 2 * time.Minute
+	// checksPerStall is how often per stall timeout a connection with pending data is sampled.
+	checksPerStall = 10
+	// maxCheckInterval keeps the samples fresh for other connections if the stall timeout is long.
+	maxCheckInterval = 500 * time.Millisecond
+	// assumedRate, in bytes per second, estimates when written data has reached a distant peer if
+	// the kernel does not report it.
+	assumedRate = 1 << 10
+)
 
-// stallConn is a connection whose writes fail with os.ErrDeadlineExceeded if the peer accepts less
-// than 64 KiB within stall. TCP alone would wait as long as the peer acknowledges probes.
-type stallConn struct {
+// Conn is a connection from a [Dialer]. It fails if its peer stops acknowledging data, which TCP
+// alone would tolerate for a quarter of an hour. It is safe for concurrent use.
+//
+// The methods that [net.Conn] lacks accept a nil Conn, which stands for a connection about which
+// nothing is known.
+type Conn struct {
 	net.Conn
-	stall time.Duration
+	to       netip.Addr
+	near     bool
+	observed bool          // the kernel reports the socket's state
+	stall    time.Duration // 0 for no limit
+	paths    *paths
+	peer     *peer
+
+	mu         sync.Mutex  // guards the fields below
+	state      socketState // the latest sample; without kernel support, an estimate from the handshake
+	progressAt time.Time   // when the peer last acknowledged data or completed MinProgress bytes
+	heardAt    time.Time   // when the peer last acknowledged or sent any data
+	received   int         // bytes since progressAt
+	drainedAt  time.Time   // without kernel support, when the written data should have arrived
+	writers    int         // calls to Write in progress
+	watchdog   *time.Timer // runs check; nil before the first write
+	busySince  time.Time   // when the watchdog was started; zero while it is stopped
+	failure    error       // set when the connection is closed or aborted
 }
 
-// stallChecks is how many times per stall timeout a blocked write checks its progress.
-const stallChecks = 10
+// newConn wraps a connection to address whose handshake has just completed.
+func newConn(conn net.Conn, address string, handshake, stall time.Duration, p *paths) *Conn {
+	to, now := peerOf(conn), time.Now()
+	c := &Conn{Conn: conn, to: to.Addr(), stall: stall, paths: p, peer: p.recordConnect(address, to), progressAt: now, heardAt: now}
+	if c.state, c.observed = readSocket(conn); c.state.least == 0 {
+		handshake = max(handshake, time.Microsecond) // the clock may be coarse
+		c.state.least, c.state.smoothed, c.state.variation = handshake, handshake, handshake/2
+	}
+	c.near = isNear(c.to, c.state.least)
+	p.recordSample(c.to, c.measurementLocked(), c.state.smoothed)
+	return c
+}
 
-// Write passes all of p to the operating system at once. One call per chunk would cost the sender a
-// tenth more CPU time for a large file.
-func (c *stallConn) Write(p []byte) (sent int, err error) {
-	for checkpoint, checks := 0, 0; checks < stallChecks; {
-		if err := c.SetWriteDeadline(time.Now().Add(c.stall / stallChecks)); err != nil {
-			return sent, err
-		}
-		var n int
-		n, err = c.Conn.Write(p[sent:])
-		if sent += n; !errors.Is(err, os.ErrDeadlineExceeded) {
-			break
-		}
-		if checks++; sent-checkpoint >= writeChunk {
-			checkpoint, checks = sent, 0
+// Of returns the Conn below conn, or nil if conn does not come from a [Dialer]. See [Unwrap].
+func Of(conn net.Conn) *Conn {
+	c, _ := Unwrap[*Conn](conn)
+	return c
+}
+
+// Read implements [net.Conn].
+func (c *Conn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if n > 0 {
+		c.heardAt, c.drainedAt = time.Now(), time.Time{}
+		if c.received += n; c.received >= MinProgress {
+			c.progressAt, c.received = c.heardAt, 0
 		}
 	}
-	return sent, err
+	return n, c.explainLocked(err)
+}
+
+// Write implements [net.Conn].
+func (c *Conn) Write(p []byte) (n int, err error) {
+	c.beginWrite()
+	if c.observed || c.stall == 0 {
+		n, err = c.Conn.Write(p)
+	} else {
+		n, err = c.writeUnobserved(p)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.writers--
+	return n, c.explainLocked(err)
 }
 
 // copyBuffers holds the buffers of ReadFrom, so that a stream of large files allocates none.
-var copyBuffers = sync.Pool{New: func() any { return new([2 * writeChunk]byte) }}
+var copyBuffers = sync.Pool{New: func() any { return new([128 << 10]byte) }}
 
 // ReadFrom sends the contents of r with larger reads than io.Copy uses, which saves a seventh of
 // the CPU time for a large file.
-func (c *stallConn) ReadFrom(r io.Reader) (int64, error) {
-	buf := copyBuffers.Get().(*[2 * writeChunk]byte)
+func (c *Conn) ReadFrom(r io.Reader) (int64, error) {
+	buf := copyBuffers.Get().(*[128 << 10]byte)
 	defer copyBuffers.Put(buf)
 	return io.CopyBuffer(struct{ io.Writer }{c}, r, buf[:]) // hide ReadFrom to avoid recursion
+}
+
+// Close implements [net.Conn].
+func (c *Conn) Close() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.stopWatchdogLocked()
+	c.failure = cmp.Or(c.failure, net.ErrClosed)
+	return c.Conn.Close()
+}
+
+// Measure returns the current measurement of the connection.
+func (c *Conn) Measure() Measurement {
+	if c == nil {
+		return Measurement{}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.sampleLocked()
+	return c.measurementLocked()
+}
+
+// Remaining returns how much longer a caller should wait for the peer. timeout is the caller's limit
+// on a LAN, and start is when it began to wait. Progress restarts the timeout, and a slow link
+// lengthens it. If the result is positive, the caller must ask again after that time.
+func (c *Conn) Remaining(timeout time.Duration, start time.Time) time.Duration {
+	if c == nil {
+		return timeout - time.Since(start)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.sampleLocked()
+	return c.remainingLocked(timeout, start)
+}
+
+// Pending reports whether written data has not reached the peer yet. The connection fails by itself
+// if that takes too long.
+func (c *Conn) Pending() bool {
+	if c == nil {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.sampleLocked()
+	return !c.busySince.IsZero() && c.pendingLocked()
+}
+
+// Stalled reports whether the connection was aborted for lack of progress.
+func (c *Conn) Stalled() bool {
+	if c == nil {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return errors.Is(c.failure, os.ErrDeadlineExceeded)
+}
+
+// Closed reports whether the connection was closed or aborted at this end.
+func (c *Conn) Closed() bool {
+	if c == nil {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.failure != nil
+}
+
+// Retired reports whether the connection has been silent since before another connection to the
+// same address stalled. Such a connection should not be reused. After a NAT has lost its mappings,
+// each idle connection would otherwise cost another timeout.
+func (c *Conn) Retired() bool {
+	if c == nil {
+		return false
+	}
+	since := c.peer.silentSince.Load()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return since != nil && c.heardAt.Before(*since)
+}
+
+// Abandon records that the caller gives up on a peer for which it has waited since start. It retires
+// the idle connections to that address.
+func (c *Conn) Abandon(start time.Time) {
+	if c == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.retireOthersLocked(start)
+}
+
+// beginWrite counts a writer and starts the watchdog.
+func (c *Conn) beginWrite() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.writers++
+	if c.stall == 0 || !c.busySince.IsZero() {
+		return
+	}
+	c.busySince = time.Now()
+	if c.watchdog == nil {
+		c.watchdog = time.AfterFunc(c.checkInterval(), c.check)
+	} else {
+		c.watchdog.Reset(c.checkInterval())
+	}
+}
+
+// writeUnobserved writes without the kernel's help. Data counts as progress when the socket buffer
+// accepts it, and short deadlines reveal how much that is.
+func (c *Conn) writeUnobserved(p []byte) (sent int, err error) {
+	for {
+		if err := c.SetWriteDeadline(time.Now().Add(c.checkInterval())); err != nil {
+			return sent, err
+		}
+		n, err := c.Conn.Write(p[sent:])
+		if sent += n; n > 0 {
+			c.recordBuffered(n)
+		}
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
+			return sent, err
+		}
+	}
+}
+
+func (c *Conn) recordBuffered(n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.progressAt = time.Now()
+	if !c.near {
+		backlog := max(time.Until(c.drainedAt), 0) + time.Duration(n)*(time.Second/assumedRate)
+		c.drainedAt = c.progressAt.Add(min(backlog, maxPatience))
+	}
+}
+
+// check is the watchdog. It runs while data is pending and aborts the connection if that data makes
+// no progress.
+func (c *Conn) check() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.busySince.IsZero() {
+		return
+	}
+	if c.sampleLocked(); !c.pendingLocked() {
+		c.stopWatchdogLocked()
+		return
+	}
+	if left := c.remainingLocked(c.stall, c.busySince); left > 0 {
+		c.watchdog.Reset(min(left, c.checkInterval()))
+		return
+	}
+	c.retireOthersLocked(c.busySince)
+	c.stopWatchdogLocked()
+	c.failure = &net.OpError{Op: "write", Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: os.ErrDeadlineExceeded}
+	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+		_ = tcp.SetLinger(0) // otherwise the kernel would send the stale data when the link returns
+	}
+	_ = c.Conn.Close() // reads and writes report c.failure
+}
+
+func (c *Conn) checkInterval() time.Duration { return min(c.stall/checksPerStall, maxCheckInterval) }
+
+func (c *Conn) stopWatchdogLocked() {
+	if c.busySince = (time.Time{}); c.watchdog != nil {
+		c.watchdog.Stop()
+	}
+}
+
+// sampleLocked reads the socket's state and records any progress.
+func (c *Conn) sampleLocked() {
+	if !c.observed {
+		return
+	}
+	s, ok := readSocket(c.Conn)
+	if !ok {
+		c.state.pending = false
+		return
+	}
+	progressed := s.delivered != c.state.delivered
+	s.least = cmp.Or(s.least, c.state.least)
+	if c.state = s; progressed {
+		acknowledgedAt := time.Now().Add(-s.sinceAck)
+		c.progressAt, c.heardAt = latest(c.progressAt, acknowledgedAt), latest(c.heardAt, acknowledgedAt)
+		c.paths.recordSample(c.to, c.measurementLocked(), s.smoothed)
+	}
+}
+
+func (c *Conn) measurementLocked() Measurement {
+	return Measurement{RoundTrip: c.state.least, Near: c.near, Rate: c.state.rate}
+}
+
+func (c *Conn) pendingLocked() bool { return c.writers > 0 || c.state.pending }
+
+// remainingLocked implements Remaining. Four retransmission timeouts cover a packet that is lost
+// twice, because TCP doubles its timeout each time.
+func (c *Conn) remainingLocked(timeout time.Duration, start time.Time) time.Duration {
+	if !c.near || c.state.smoothed >= congested {
+		resend := max(c.state.retransmitTimeout(), c.state.least+c.paths.queueDelay())
+		timeout = max(timeout+c.state.least, min(4*resend, maxPatience))
+	}
+	return timeout - time.Since(latest(start, latest(c.progressAt, c.drainedAt)))
+}
+
+func (c *Conn) retireOthersLocked(start time.Time) {
+	since := latest(start, c.heardAt)
+	c.peer.silentSince.Store(&since)
+}
+
+// explainLocked replaces the error of an aborted connection with the reason for the abort.
+func (c *Conn) explainLocked(err error) error {
+	if err != nil && errors.Is(c.failure, os.ErrDeadlineExceeded) {
+		return c.failure
+	}
+	return err
+}
+
+func latest(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
 }

@@ -1,8 +1,9 @@
-// Package dial opens the TCP connections to collectors and to the admin API of other nodes.
+// Package dial opens and supervises the TCP connections to collectors and to the admin API of other
+// nodes. Its timeouts measure a lack of progress and grow with the round trip, so the same settings
+// work on a LAN and on a satellite link.
 //
-// All such connections come from a [Dialer], so that name lookup, timeouts and keep-alives are
-// implemented in one place. [Cause] shortens a network error for an operator.
+// A [Dialer] opens a [Conn]. [Accepted] adapts the server's end of a connection. [Measured] returns
+// what is known about the way to an address, and [Cause] shortens a network error for an operator.
 //
-// The package knows nothing of HTTP or TLS and imports only the standard library. Raft and gossip
-// have their own transports.
+// The package knows nothing of HTTP or TLS. Raft and gossip have their own transports.
 package dial

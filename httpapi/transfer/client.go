@@ -127,7 +127,10 @@ func (c *Client) PutLegacy(ctx context.Context, to link.Endpoint, o link.Offer) 
 	if err := checkOffer(o); err != nil {
 		return spool.Receipt{}, badOffer(err)
 	}
-	target, _ := legacyTarget(o.Name)
+	target, ok := legacyTarget(o.Name)
+	if !ok {
+		target = escapeName(o.Name)
+	}
 	return c.put(ctx, to, o, fromStart, target)
 }
 
@@ -135,8 +138,8 @@ func (c *Client) PutLegacy(ctx context.Context, to link.Endpoint, o link.Offer) 
 const fromStart = -1
 
 // put sends a file from offset on. Unless offset is fromStart, it may return a
-// *[spool.OffsetError], which means that nothing was accepted. A target that is not empty replaces
-// the escaped name in the request line.
+// *[spool.OffsetError], which means that nothing was accepted. target is the request target for
+// the Node.js collector, and empty for other collectors.
 func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset int64, target string) (spool.Receipt, error) {
 	method, via, start := http.MethodPut, c.pooled, max(0, offset)
 	if offset > 0 {
@@ -157,6 +160,7 @@ func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset
 		h.Set(headerLength, formatCount(o.Size))
 	}
 	x := &exchange{body: io.NewSectionReader(o.Body, start, o.Size-start), size: o.Size - start, timeout: c.timeouts.response(o.Size), access: c.access}
+	x.mayResume, x.noReplay = offset == 0, target != ""
 	var hashed *hashedFile
 	if o.Unchanged != nil {
 		hashed = newHashedFile(x.body, o)

@@ -30,7 +30,7 @@ type Identity struct {
 
 // Identify asks a collector what it is. The request is safe for every kind of collector.
 func (c *Client) Identify(ctx context.Context, to link.Endpoint) (Identity, error) {
-	resp, body, err := c.query(ctx, methodWho, to, c.timeouts.firstByte)
+	resp, body, err := c.query(ctx, c.oneShot, methodWho, to, c.timeouts.firstByte)
 	if err != nil {
 		return Identity{}, err
 	}
@@ -42,9 +42,10 @@ func (c *Client) Identify(ctx context.Context, to link.Endpoint) (Identity, erro
 }
 
 // Ping checks that the intended collector responds. It must not be called for a collector that may
-// be bucket-relay for Node.js, which would store the request as a file.
+// be bucket-relay for Node.js, which would store the request as a file. The connection is kept for
+// the files that follow.
 func (c *Client) Ping(ctx context.Context, to link.Endpoint) error {
-	resp, body, err := c.query(ctx, http.MethodGet, to, pingTimeout)
+	resp, body, err := c.query(ctx, c.pooled, http.MethodGet, to, pingTimeout)
 	if err == nil && resp.StatusCode >= 400 {
 		return errorFromProblem(httpapi.ReadProblem(resp.StatusCode, resp.Header, body), false)
 	}
@@ -74,7 +75,9 @@ func (c *Client) Settle(ctx context.Context, to link.Endpoint, outbox spool.Spoo
 	last := marks[len(marks)-1]
 	req.Header.Set(headerKey, formatKey(spool.ID{Spool: outbox, Epoch: last.Epoch, Seq: last.Seq}.String()))
 	req.Header.Set(headerSettled, formatMarks(marks))
-	resp, err := c.pooled.RoundTrip(req.WithContext(ctx))
+	limited, cancel := httpapi.WithResponseTimeout(ctx, c.timeouts.firstByte)
+	defer cancel()
+	resp, err := c.pooled.RoundTrip(req.WithContext(limited))
 	if err != nil {
 		return unreachable(ctx, to, err)
 	}
@@ -82,12 +85,12 @@ func (c *Client) Settle(ctx context.Context, to link.Endpoint, outbox spool.Spoo
 	return nil
 }
 
-// query sends a request for the root path on a new connection and reads the response.
-func (c *Client) query(ctx context.Context, method string, to link.Endpoint, timeout time.Duration) (*http.Response, []byte, error) {
-	limited, cancel := context.WithTimeout(ctx, timeout)
+// query sends a request for the root path and reads the response.
+func (c *Client) query(ctx context.Context, via *http.Transport, method string, to link.Endpoint, timeout time.Duration) (*http.Response, []byte, error) {
+	limited, cancel := httpapi.WithResponseTimeout(ctx, timeout)
 	defer cancel()
 	var body []byte
-	resp, err := c.oneShot.RoundTrip(c.newRequest(method, to, "").WithContext(limited))
+	resp, err := via.RoundTrip(c.newRequest(method, to, "").WithContext(limited))
 	if err == nil {
 		body, err = io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 		_ = resp.Body.Close()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
@@ -18,11 +19,9 @@ import (
 const (
 	// maxHops is how many nodes a file may pass through before it is rejected.
 	maxHops = 16
-	// minRate is the minimum rate of a body in bytes per second. It is measured over rateWindow,
-	// which is therefore also the longest allowed stall.
-	minRate    = 16 << 10
+	// rateWindow is the time in which a body must advance by dial.MinProgress bytes.
 	rateWindow = 10 * time.Second
-	// responseTimeout is the timeout for writing a response.
+	// responseTimeout is how long writing a response may make no progress.
 	responseTimeout = 30 * time.Second
 )
 
@@ -104,7 +103,7 @@ func NewCollector(cfg CollectorConfig) *Collector {
 
 // ServeHTTP implements [http.Handler].
 func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	body := httpapi.PaceBody(w, r, c.window, minRate)
+	body := httpapi.PaceBody(w, r, c.window, dial.MinProgress)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.Header().Set("Cache-Control", "no-store")
 	if c.cfg.Subdirectories {

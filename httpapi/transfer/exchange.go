@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,6 +27,8 @@ const (
 	maxResponseBytes = 64 << 10
 	// legacySuccess is the response body that identifies the Node.js collector.
 	legacySuccess = "success"
+	// resumeAbove is the size in bytes above which resuming a body is cheaper than sending it again.
+	resumeAbove = 8 << 10
 )
 
 var (
@@ -42,22 +45,37 @@ type exchange struct {
 	body    io.Reader
 	size    int64         // of body
 	trailer http.Header   // sent after the body, with its content at that time; nil for none
-	timeout time.Duration // response timeout, counted from the end of the request
+	timeout time.Duration // response timeout, counted from the arrival of the request
 	access  httpapi.Access
+	// mayResume reports that the collector may reject the body in favor of a partial upload.
+	mayResume bool
+	// noReplay forbids the transport to send the request twice. The Node.js collector crashes if
+	// the same name arrives again within milliseconds.
+	noReplay bool
 
 	caller context.Context
 	ctx    context.Context // of the request; canceled by caller, timer or end
 	cancel context.CancelCauseFunc
 	timer  *time.Timer
 
-	exposed   atomic.Bool    // the peer may have part of the body, or all of an empty one
-	left      atomic.Int64   // body bytes that the transport has not read yet
-	written   atomic.Bool    // the whole request is written to the connection; may be long after left is 0
-	repeated  atomic.Bool    // the body was exposed on an earlier connection, which gave no response
-	responded atomic.Bool    // resp is set
-	reading   sync.WaitGroup // done when the transport has stopped reading the body
-	readErr   error          // error from reading the local file; valid after reading is done
+	try       atomic.Pointer[try] // nil until the transport has chosen a connection
+	exposed   atomic.Bool         // the peer may have part of the body, or all of an empty one
+	left      atomic.Int64        // body bytes that the transport has not read yet
+	written   atomic.Bool         // the whole request is written to the connection; may be long after left is 0
+	repeated  atomic.Bool         // the body was exposed on an earlier connection, which gave no response
+	responded atomic.Bool         // resp is set
+	reading   sync.WaitGroup      // done when the transport has stopped reading the body
+	readErr   error               // error from reading the local file; valid after reading is done
 	resp      *http.Response
+}
+
+// try is the use of one connection by an exchange.
+type try struct {
+	conn      *dial.Conn    // nil in tests
+	retired   bool          // conn was closed before the request, so nothing reaches the peer
+	continued chan struct{} // closed when 100 Continue arrives
+	// waitingSince is when the response timeout was last started.
+	waitingSince atomic.Pointer[time.Time]
 }
 
 // send sends a request and returns when the response headers have arrived. The caller must then
@@ -78,7 +96,7 @@ func (x *exchange) send(ctx context.Context, via *http.Transport, req *http.Requ
 		return x.failed(req.Host, err)
 	}
 	x.responded.Store(true)
-	x.timer.Reset(x.timeout)
+	x.startTimer()
 	return nil
 }
 
@@ -86,10 +104,8 @@ func (x *exchange) send(ctx context.Context, via *http.Transport, req *http.Requ
 // the headers, in one packet if it fits.
 func (x *exchange) setBody(req *http.Request) error {
 	req.ContentLength = x.size
-	if _, has := req.Header[headerKey]; !has {
-		req.Header[headerKey] = nil // not sent, but allows the transport to retry the request
-	}
-	if x.size > expectAbove {
+	x.setReplay(req.Header)
+	if x.size > expectAbove || x.mayResume && x.size > resumeAbove {
 		req.Header.Set("Expect", "100-continue")
 		x.left.Store(x.size)
 		req.GetBody = x.open
@@ -105,12 +121,25 @@ func (x *exchange) setBody(req *http.Request) error {
 			if len(small) == 0 {
 				return http.NoBody, nil
 			}
+			if t := x.try.Load(); t != nil && x.size > resumeAbove && t.conn.Stalled() {
+				return nil, errBodyStarted
+			}
 			return io.NopCloser(bytes.NewReader(small)), nil // the transport recognizes this type as in memory
 		}
 	}
 	var err error
 	req.Body, err = req.GetBody()
 	return err
+}
+
+// setReplay tells the transport whether it may resend the request when a reused connection breaks.
+// The transport does so if the header map has the canonical name of the idempotency key.
+func (x *exchange) setReplay(h http.Header) {
+	key := h[headerKey] // a nil value is not sent
+	if h[headerKey] = key; x.noReplay {
+		delete(h, headerKey)
+		h[strings.ToLower(headerKey)] = key
+	}
 }
 
 // open returns the body for the transport. It fails if any of the body has been read before.
@@ -136,6 +165,11 @@ func (b openBody) Close() error {
 // Read is called by one goroutine of the transport at a time. It fills p, so that small
 // files do not become small packets.
 func (x *exchange) Read(p []byte) (int, error) {
+	if !x.exposed.Load() {
+		if err := x.awaitContinue(); err != nil {
+			return 0, err
+		}
+	}
 	x.exposed.Store(true)
 	n, err := readFull(x.body, p)
 	if x.left.Add(-int64(n)) > 0 && errors.Is(err, io.EOF) {
@@ -145,6 +179,36 @@ func (x *exchange) Read(p []byte) (int, error) {
 		x.readErr = err
 	}
 	return n, err
+}
+
+// awaitContinue prolongs the transport's wait for 100 Continue on a slow link, where the response
+// takes longer than continueTimeout. A body that the collector rejects would waste the link.
+func (x *exchange) awaitContinue() error {
+	t := x.try.Load()
+	if t == nil || t.waitingSince.Load() == nil {
+		return nil
+	}
+	start := *t.waitingSince.Load()
+	for {
+		select {
+		case <-t.continued:
+			return nil
+		default:
+		}
+		left := t.conn.Remaining(continueTimeout, start)
+		switch {
+		case t.retired || t.conn.Closed():
+			return net.ErrClosed
+		case left <= 0 || t.conn == nil:
+			return nil
+		}
+		select {
+		case <-t.continued:
+		case <-time.After(min(left, continueTimeout/4)):
+		case <-x.ctx.Done():
+			return x.ctx.Err()
+		}
+	}
 }
 
 // WriteTo sends a chunked body. io.Copy would use chunks of 32 KiB, and each chunk costs both ends
@@ -159,35 +223,55 @@ func (x *exchange) WriteTo(w io.Writer) (int64, error) {
 // writing have their own timeouts.
 func (x *exchange) trace() *httptrace.ClientTrace {
 	return &httptrace.ClientTrace{
+		GetConn: func(string) { x.timer.Stop() },
 		GotConn: func(c httptrace.GotConnInfo) {
 			x.access.Check(c.Conn)
 			x.repeated.Store(x.exposed.Load())
+			x.try.Store(&try{conn: dial.Of(c.Conn), retired: httpapi.CloseIfRetired(c), continued: make(chan struct{})})
 		},
+		Got100Continue: func() { close(x.try.Load().continued) },
 		WroteHeaders: func() {
-			x.written.Store(false)  // a connection that was closed before the body also counts as written
-			if x.left.Load() == 0 { // a small body is sent with the headers
+			x.written.Store(false)                           // a connection that was closed before the body also counts as written
+			if x.left.Load() == 0 && !x.try.Load().retired { // a small body is sent with the headers
 				x.exposed.Store(true)
 			}
 		},
-		Wait100Continue: func() { x.timer.Reset(x.timeout) },
+		Wait100Continue: x.startTimer,
 		WroteRequest: func(w httptrace.WroteRequestInfo) {
 			if w.Err == nil {
-				x.timer.Reset(x.timeout)
+				x.startTimer()
 				x.written.Store(true)
 			}
 		},
 	}
 }
 
-// onTimeout runs when the timer fires and cancels the request, unless the body is still being sent. A
-// slow local disk is not the collector's fault, and the connection's write deadline handles a
-// stalled collector.
+// startTimer starts or restarts the response timeout.
+func (x *exchange) startTimer() {
+	now := time.Now()
+	x.try.Load().waitingSince.Store(&now)
+	x.timer.Reset(x.timeout)
+}
+
+// onTimeout runs when the timer fires and cancels the request, unless it is still being sent or its
+// connection has made progress. A slow local disk is not the collector's fault, and the connection
+// itself detects data that the collector does not acknowledge.
 func (x *exchange) onTimeout() {
-	sending := x.left.Load() > 0 || !x.written.Load()
-	if x.exposed.Load() && sending && !x.responded.Load() && x.ctx.Err() == nil {
+	t := x.try.Load()
+	start := t.waitingSince.Load()
+	if x.ctx.Err() != nil || start == nil {
+		return
+	}
+	sending := x.exposed.Load() && (x.left.Load() > 0 || !x.written.Load())
+	if !x.responded.Load() && (sending || t.conn.Pending()) {
 		x.timer.Reset(x.timeout)
 		return
 	}
+	if left := t.conn.Remaining(x.timeout, *start); left > 0 {
+		x.timer.Reset(left)
+		return
+	}
+	t.conn.Abandon(*start)
 	x.cancel(errResponseTimeout)
 }
 
@@ -223,10 +307,10 @@ func (x *exchange) failed(address string, err error) *link.Error {
 		e.Code = accessErrorCode(err)
 	case op != nil && op.Op == "dial":
 		e.Code = link.CodeUnreachable
-	case timeout != nil && timeout.Timeout():
+	case timeout != nil && timeout.Timeout() || errors.Is(err, errBodyStarted) && x.try.Load().conn.Stalled():
 		e.Code = link.CodeStalled
 		if x.exposed.Load() {
-			e.Detail = "the collector stopped reading the request"
+			e.Detail = "the collector stopped reading the request, or the link is down"
 		}
 	}
 	return e

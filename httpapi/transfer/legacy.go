@@ -73,6 +73,9 @@ type legacyConn struct {
 	names legacyReader
 }
 
+// NetConn returns the wrapped connection.
+func (c *legacyConn) NetConn() net.Conn { return c.halfCloser }
+
 func (c *legacyConn) Read(p []byte) (int, error) { return c.names.Read(p) }
 
 // legacyReader reads from a connection. If the first request comes from the Node.js uploader, it

@@ -5,6 +5,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 )
 
 func TestTheManualHasTheLimits(t *testing.T) {
@@ -13,7 +15,7 @@ func TestTheManualHasTheLimits(t *testing.T) {
 		t.Fatal(err)
 	}
 	for limit, value := range map[string]string{
-		"Slowest body":                 fmt.Sprintf("%d KiB/s", minRate>>10),
+		"Slowest body":                 fmt.Sprintf("%d bytes in %v", dial.MinProgress, rateWindow),
 		"Nodes that a file passes":     fmt.Sprint(maxHops),
 		"Files in a batch":             fmt.Sprint(maxBatchParts),
 		"File in a batch":              fmt.Sprintf("%d MiB", maxBatchPartBytes>>20),

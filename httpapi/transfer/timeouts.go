@@ -2,12 +2,13 @@ package transfer
 
 import "time"
 
-// This file holds all timeouts of a Client.
+// This file holds all timeouts of a Client. They are the values for a LAN. Package dial restarts them
+// on progress and lengthens them on slow links.
 
 const (
 	// continueTimeout is how long a PUT waits for 100 Continue, which a collector may not support.
 	continueTimeout = time.Second
-	// pingTimeout limits a whole call to Ping.
+	// pingTimeout is the response timeout of Ping. It also applies to the TLS handshake.
 	pingTimeout = time.Second
 	// perPart is added to a batch's response timeout for each file, in addition to the time for its
 	// bytes. A slow disk manages about 100 syncs per second.
@@ -16,7 +17,7 @@ const (
 
 // timeouts holds the timeouts that tests change.
 type timeouts struct {
-	dial      time.Duration // name lookup and TCP handshake together
+	dial      time.Duration // for the TCP handshake
 	firstByte time.Duration // for the response to an empty file
 	stall     time.Duration // for a body that makes no progress
 	diskRate  int64         // the assumed write rate of a collector's disk, in bytes per second

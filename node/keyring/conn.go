@@ -153,6 +153,9 @@ func (u *peekedConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// NetConn returns the wrapped connection.
+func (u *peekedConn) NetConn() net.Conn { return u.Conn }
+
 // CloseWrite lets net/http finish sending a response before it closes the connection.
 func (u *peekedConn) CloseWrite() error {
 	if half, ok := u.Conn.(interface{ CloseWrite() error }); ok {

@@ -243,6 +243,9 @@ func (g *Guard) track(conn net.Conn) (net.Conn, error) {
 	return k, nil
 }
 
+// NetConn returns the wrapped connection.
+func (k *trackedConn) NetConn() net.Conn { return k.Conn }
+
 // Close closes the connection and forgets it.
 func (k *trackedConn) Close() error {
 	k.guard.mu.Lock()

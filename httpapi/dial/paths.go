@@ -1,0 +1,184 @@
+package dial
+
+import (
+	"cmp"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// maxLengthened is the limit up to which a connect timeout doubles after each expiry. A longer
+	// attempt would notice the end of an outage late, because TCP resends its SYN ever more rarely.
+	maxLengthened = 8 * time.Second
+	// nearRetries is how often a connect to a near host expires before one attempt gets
+	// maxLengthened. The host is probably down, but this machine may have moved to a slow link.
+	nearRetries = 20
+	// maxResendTime is the most time that a connect gets for resending lost packets.
+	maxResendTime = 3 * time.Second
+	// maxConnect limits a connect however slow the link is.
+	maxConnect = time.Minute
+	// fresh is how long a sample describes the queues of a link.
+	fresh = 5 * time.Second
+	// congested is the round trip from which a near host is treated like a distant one.
+	congested = 100 * time.Millisecond
+	// maxRemembered limits the hosts and the addresses in a paths. Beyond it, all are measured anew.
+	maxRemembered = 8192
+)
+
+// Measurement describes the way to a peer. The zero value means that nothing is known.
+type Measurement struct {
+	RoundTrip time.Duration // without queues
+	Near      bool          // the peer is on this machine or less than 10 ms away
+	// Rate is the recent rate of one connection in bytes per second, or 0 if it is unknown. It is a
+	// lower bound for the link, because the sender may have had little to send.
+	Rate int64
+}
+
+// Measured returns the latest measurement of the host of address, which is a host:port that this
+// process has dialed.
+func Measured(address string) Measurement { return machine.measured(address) }
+
+// machine is shared by all dialers, because their connections share the machine's links. One
+// outbox can fill the queue in which the packets of another outbox wait.
+var machine = new(paths)
+
+// paths remembers what connections have measured. It is safe for concurrent use.
+type paths struct {
+	mu       sync.Mutex // guards the fields below, and peer.expiries
+	hosts    map[netip.Addr]host
+	peers    map[netip.AddrPort]*peer
+	resolved map[string]netip.Addr // by the address as it was dialed
+	queue    time.Duration         // the longest recent queueing delay of a distant connection
+	queueAt  time.Time
+}
+
+// host is the latest sample of a connection to one IP address.
+type host struct {
+	Measurement
+	smoothed time.Duration // round trip including queues
+	at       time.Time
+}
+
+// peer is the state that all connections to one IP address and port share.
+type peer struct {
+	expiries int // consecutive connects that timed out
+	// silentSince is the start of the silence that ended the last stalled connection.
+	silentSince atomic.Pointer[time.Time]
+}
+
+func (p *paths) measured(address string) Measurement {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.hosts[p.resolved[address]].Measurement
+}
+
+// expiries returns how many consecutive connects to an address have timed out.
+func (p *paths) expiries(to netip.AddrPort) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.peerLocked(to).expiries
+}
+
+// recordExpiry records a connect that timed out. earlier is the number of expiries when it started,
+// so that concurrent connects count once.
+func (p *paths) recordExpiry(to netip.AddrPort, earlier int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if state := p.peerLocked(to); state.expiries == earlier {
+		state.expiries++
+	}
+}
+
+// recordConnect records a successful connect to address, which resolved to the peer to.
+func (p *paths) recordConnect(address string, to netip.AddrPort) *peer {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	remember(&p.resolved, address, to.Addr())
+	state := p.peerLocked(to)
+	state.expiries = 0
+	return state
+}
+
+// recordSample records the state of a connection that has just made progress.
+func (p *paths) recordSample(to netip.Addr, m Measurement, smoothed time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := time.Now()
+	m.Rate = cmp.Or(m.Rate, p.hosts[to].Rate)
+	remember(&p.hosts, to, host{m, smoothed, now})
+	if queue := smoothed - m.RoundTrip; !m.Near && queue >= p.queueLocked() {
+		p.queue, p.queueAt = queue, now
+	}
+}
+
+// queueDelay returns how long packets currently wait behind this process's own traffic.
+func (p *paths) queueDelay() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.queueLocked()
+}
+
+// connectTimeout returns the time for a connect that began at start. base is the timeout on an idle
+// LAN, and expiries counts the preceding timeouts. The result may grow while the connect waits.
+func (p *paths) connectTimeout(to netip.Addr, base time.Duration, expiries int, start time.Time) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	h, known := p.hosts[to]
+	if time.Since(h.at) > fresh {
+		h.smoothed = 0
+	}
+	if to.IsLoopback() {
+		return base
+	}
+	if h.Near && h.smoothed < congested {
+		if expiries%nearRetries == nearRetries-1 {
+			return max(base, maxLengthened)
+		}
+		return base
+	}
+	if !known {
+		h.RoundTrip = p.nearestLocked()
+	}
+	roundTrip := max(h.smoothed, h.RoundTrip+p.queueLocked())
+	timeout := max(base, min(base<<min(expiries, 10), maxLengthened)) + 4*roundTrip + min(40*roundTrip, maxResendTime)
+	if h.at.After(start) { // another connection is making progress, so the host is up and the link is busy
+		timeout += h.at.Sub(start)
+	}
+	return min(timeout, max(base, maxConnect))
+}
+
+// nearestLocked returns the shortest round trip to another machine, or 0 if none is known. It is the
+// best guess for a new host, because a site behind a slow link reaches every host through it.
+func (p *paths) nearestLocked() time.Duration {
+	var nearest time.Duration
+	for address, h := range p.hosts {
+		if !address.IsLoopback() && (nearest == 0 || h.RoundTrip < nearest) {
+			nearest = h.RoundTrip
+		}
+	}
+	return nearest
+}
+
+func (p *paths) queueLocked() time.Duration {
+	if time.Since(p.queueAt) > fresh+p.queue {
+		return 0
+	}
+	return p.queue
+}
+
+func (p *paths) peerLocked(to netip.AddrPort) *peer {
+	if p.peers[to] == nil {
+		remember(&p.peers, to, new(peer))
+	}
+	return p.peers[to]
+}
+
+// remember sets an entry of a map that is created on demand and holds at most maxRemembered entries.
+func remember[K comparable, V any](m *map[K]V, key K, value V) {
+	if _, has := (*m)[key]; *m == nil || !has && len(*m) >= maxRemembered {
+		*m = make(map[K]V)
+	}
+	(*m)[key] = value
+}

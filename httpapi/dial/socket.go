@@ -1,0 +1,50 @@
+package dial
+
+import (
+	"net"
+	"net/netip"
+	"time"
+)
+
+// nearRoundTrip is the round trip below which a peer counts as part of the local network.
+const nearRoundTrip = 10 * time.Millisecond
+
+// socketState is the kernel's view of a TCP connection.
+type socketState struct {
+	least     time.Duration // minimum round trip; 0 if there is no sample yet
+	smoothed  time.Duration // current round trip, including queues
+	variation time.Duration // mean deviation of the round trip
+	rate      int64         // recent delivery rate in bytes per second
+	delivered uint64        // changes whenever the peer acknowledges new data, also selectively
+	sinceAck  time.Duration // time since the last acknowledgement
+	pending   bool          // the socket buffer holds unsent or unacknowledged data
+}
+
+// retransmitTimeout returns about how long TCP waits before it resends a packet (RFC 6298).
+func (s socketState) retransmitTimeout() time.Duration { return s.smoothed + 4*s.variation }
+
+// isNear reports whether a peer with this minimum round trip is on the local network.
+func isNear(peer netip.Addr, least time.Duration) bool {
+	return peer.IsLoopback() || least > 0 && least < nearRoundTrip
+}
+
+// peerOf returns the remote address of a TCP connection, or the zero value for other connections.
+func peerOf(conn net.Conn) netip.AddrPort {
+	tcp, _ := conn.RemoteAddr().(*net.TCPAddr)
+	return netip.AddrPortFrom(tcp.AddrPort().Addr().Unmap(), tcp.AddrPort().Port())
+}
+
+// Unwrap returns the first connection of type T in a chain of wrappers. Each wrapper must have the
+// method NetConn, as [crypto/tls.Conn] does.
+func Unwrap[T net.Conn](conn net.Conn) (found T, ok bool) {
+	for {
+		if found, ok = conn.(T); ok {
+			return found, true
+		}
+		wrapper, ok := conn.(interface{ NetConn() net.Conn })
+		if !ok {
+			return found, false
+		}
+		conn = wrapper.NetConn()
+	}
+}

@@ -1,0 +1,54 @@
+package dial
+
+import (
+	"math"
+	"net"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// maxUnsent limits the bytes that wait in a socket buffer behind those in flight. A sender then
+// knows closely how far it has come, and an aborted request leaves few files in doubt.
+const maxUnsent = 128 << 10
+
+// readSocket returns the state of a TCP connection. ok is false if the connection is closed or the
+// kernel reports too little, as Linux before 4.6 and some emulators do.
+func readSocket(conn net.Conn) (s socketState, ok bool) {
+	control(conn, func(fd int) {
+		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+		if ok = err == nil && info.Min_rtt != 0; !ok {
+			return
+		}
+		s = socketState{
+			smoothed:  time.Duration(info.Rtt) * time.Microsecond,
+			variation: time.Duration(info.Rttvar) * time.Microsecond,
+			rate:      int64(info.Delivery_rate),
+			delivered: info.Bytes_acked + uint64(info.Sacked),
+			sinceAck:  time.Duration(info.Last_ack_recv) * time.Millisecond,
+			pending:   info.Unacked > 0 || info.Notsent_bytes > 0,
+		}
+		if info.Min_rtt != math.MaxUint32 {
+			s.least = time.Duration(info.Min_rtt) * time.Microsecond
+		}
+	})
+	return s, ok
+}
+
+// tuneForDistance requests BBR, which tolerates random loss and keeps the link's queue short, and
+// limits the unsent backlog. The connection works without either, so errors are ignored.
+func tuneForDistance(conn net.Conn) {
+	control(conn, func(fd int) {
+		_ = unix.SetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION, "bbr")
+		_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsent)
+	})
+}
+
+// control calls f with the descriptor of conn, if conn is an open TCP connection.
+func control(conn net.Conn, f func(fd int)) {
+	if tcp, ok := conn.(*net.TCPConn); ok {
+		if raw, err := tcp.SyscallConn(); err == nil {
+			_ = raw.Control(func(fd uintptr) { f(int(fd)) })
+		}
+	}
+}

@@ -1,0 +1,11 @@
+//go:build !linux
+
+package dial
+
+import "net"
+
+// readSocket reports that the state of a connection is not available on this system.
+func readSocket(net.Conn) (socketState, bool) { return socketState{}, false }
+
+// tuneForDistance does nothing on this system.
+func tuneForDistance(net.Conn) {}
