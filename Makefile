@@ -1,6 +1,7 @@
 # `make` without a target lists the targets.
 # Only Go is needed, except for `race` (a C compiler), `root` (root),
-# `benchmarks` (rsync), and `demo-compose` and `containers` (docker and docker-compose).
+# `arm` (root, qemu-user and faketime), `benchmarks` (see .ci/benchmarks),
+# and `demo-compose` and `containers` (docker and docker-compose).
 
 SHELL   := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -8,12 +9,13 @@ SHELL   := /bin/bash
 
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 LDFLAGS  := -s -w -X main.version=$(VERSION)
-GOBUILD  := CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)'
+# GOARM applies only to 32-bit ARM. ARMv6 binaries also run on ARMv7 and on the Raspberry Pi Zero.
+GOBUILD  := CGO_ENABLED=0 GOARM=6 go build -trimpath -ldflags '$(LDFLAGS)'
 FUZZRUNS ?= 100000x
 TESTFLAGS ?=
 BIN      := bin/
 export BENCHFLAGS ?=
-TARGETS  := linux/amd64 linux/arm64 darwin/arm64 windows/amd64
+TARGETS  := linux/amd64 linux/arm64 linux/arm darwin/arm64 windows/amd64
 
 .PHONY: help
 help: ## list these targets
@@ -46,7 +48,7 @@ bench: build ## measure a relay against the disk's own speed (BENCHFLAGS: see bi
 	bin/bucket-relay bench $(BENCHFLAGS)
 
 .PHONY: benchmarks
-benchmarks: build ## compare with NSQ, NATS and rsync, and update deploy/manual/benchmarks.md (Linux, rsync; BENCHFLAGS="--runs 1")
+benchmarks: build ## compare with NSQ, NATS, rsync and Syncthing, and update deploy/manual/benchmarks.md (see that page)
 	.ci/benchmarks
 
 .PHONY: microbench
@@ -68,8 +70,13 @@ cross: ## build for every platform into dist/
 	  done; \
 	done
 
+.PHONY: arm
+arm: ## test the 32-bit ARM build under qemu-arm: dates after 2038 and a file above 4 GiB (needs root)
+	GOOS=linux GOARCH=arm $(GOBUILD) -o dist/bucket-relay-linux-arm ./cmd/bucket-relay
+	.ci/arm
+
 .PHONY: packages
-packages: export ARCHS ?= amd64 arm64
+packages: export ARCHS ?= amd64 arm64 arm
 packages: export DIST ?= dist
 packages: ## build deb, rpm and tarballs for Linux into dist/, with checksums
 	@for arch in $$(printf '%s\n' $$(go env GOHOSTARCH) $$ARCHS | sort -u); do \

@@ -1,6 +1,6 @@
 # The contents of the packages. Relative paths refer to the directory that `build` prepares.
 name: bucket-relay
-arch: ${ARCH}
+arch: ${PACKAGE_ARCH}
 platform: linux
 version: ${PACKAGE_VERSION}
 version_schema: none
