@@ -1,0 +1,86 @@
+//go:build linux
+
+package main
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"text/template"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/wan"
+)
+
+// syncthingConfig turns off everything that contacts a third party: discovery, relays, NAT
+// traversal, usage and crash reports, and upgrades. Two settings favour Syncthing in the comparison:
+// it compresses file data, and it waits 1 s instead of 10 s before it scans a change.
+var syncthingConfig = template.Must(template.New("config").Parse(`<configuration version="36">
+  <folder id="f" path="{{html .Folder}}" type="{{.FolderType}}" rescanIntervalS="3600" fsWatcherEnabled="true" fsWatcherDelayS="1">
+    <device id="{{.ID}}"></device>
+    <device id="{{.Peer.ID}}"></device>
+  </folder>
+  <device id="{{.Peer.ID}}" compression="always"><address>{{.PeerAddress}}</address></device>
+  <gui enabled="false"></gui>
+  <options>
+    <listenAddress>tcp://{{.Host.Address}}:22000</listenAddress>
+    <globalAnnounceEnabled>false</globalAnnounceEnabled>
+    <localAnnounceEnabled>false</localAnnounceEnabled>
+    <relaysEnabled>false</relaysEnabled>
+    <natEnabled>false</natEnabled>
+    <stunKeepaliveStartS>0</stunKeepaliveStartS>
+    <urAccepted>-1</urAccepted>
+    <crashReportingEnabled>false</crashReportingEnabled>
+    <autoUpgradeIntervalH>0</autoUpgradeIntervalH>
+    <startBrowser>false</startBrowser>
+    <setLowPriority>false</setLowPriority>
+  </options>
+</configuration>
+`))
+
+// syncthingDevice is one end of a Syncthing pair.
+type syncthingDevice struct {
+	Name, ID           string
+	Host               *wan.Host
+	Folder, FolderType string
+	Peer               *syncthingDevice
+	PeerAddress        string // "dynamic" never resolves, because discovery is off
+}
+
+// startSyncthing shares the outbox with the inbox. Only the site opens connections.
+func startSyncthing(b *testbed) error {
+	centre := &syncthingDevice{Name: "centre", Host: b.link.Centre, Folder: b.path(inboxDir), FolderType: "receiveonly", PeerAddress: "dynamic"}
+	site := &syncthingDevice{
+		Name: "site", Host: b.link.Site, Folder: b.path(outboxDir), FolderType: "sendonly", PeerAddress: "tcp://" + wan.CentreAddress + ":22000",
+	}
+	centre.Peer, site.Peer = site, centre
+	if err := errors.Join(centre.generateID(b), site.generateID(b)); err != nil {
+		return err
+	}
+	if err := centre.start(b); err != nil {
+		return err
+	}
+	if err := b.awaitPort(22000); err != nil {
+		return err
+	}
+	return site.start(b)
+}
+
+func (d *syncthingDevice) generateID(b *testbed) error {
+	err := b.runLogged(d.Name, b.command(d.Host, "syncthing", "generate", "--no-default-folder", "--skip-port-probing", "--home", b.path(d.Name)))
+	if err == nil {
+		d.ID, err = b.output(d.Name, b.command(d.Host, "syncthing", "serve", "--device-id", "--home", b.path(d.Name)))
+	}
+	return err
+}
+
+func (d *syncthingDevice) start(b *testbed) error {
+	var config strings.Builder
+	if err := syncthingConfig.Execute(&config, d); err != nil {
+		return err
+	}
+	if err := errors.Join(b.write(d.Name+"/config.xml", config.String()), os.Mkdir(d.Folder+"/.stfolder", 0o700)); err != nil {
+		return err
+	}
+	b.serve(d.Name, b.command(d.Host, "syncthing", "serve", "--no-browser", "--no-restart", "--no-upgrade", "--home", b.path(d.Name)))
+	return nil
+}

@@ -1,0 +1,140 @@
+//go:build linux
+
+package main
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/wan"
+)
+
+// class determines which trials run at the same time.
+type class int
+
+const (
+	linkBound    class = iota // a backlog that mostly waits for the link
+	machineBound              // a backlog that needs much CPU or disk time
+	steady                    // minutes with little or no traffic
+)
+
+// workload is a row of a table.
+type workload struct {
+	name    string // in --workloads
+	title   string
+	profile wan.Profile
+	class   class
+	bare    time.Duration // the link's bare time, if the payload is incompressible
+	measure func(*testbed) (result, error)
+	format  func(result) string
+}
+
+// backlogSizes keeps every transfer between a few seconds and about half a minute.
+var backlogSizes = []struct {
+	profile                    wan.Profile
+	readings, logs, largeBytes int
+}{
+	{wan.Broadband(), 5000, 500, 100 << 20},
+	{wan.LTE(), 5000, 60, 6 << 20},
+	{wan.Satellite(), 2000, 20, 2 << 20},
+	{wan.GPRS(), 200, 2, 200 << 10},
+}
+
+func selectWorkloads(o options) []*workload {
+	scaled := func(n int) int { return max(1, int(float64(n)*o.scale)) }
+	var all []*workload
+	for _, s := range backlogSizes {
+		if !slices.Contains(o.profiles, s.profile.Name) {
+			continue
+		}
+		readings, logs, size := scaled(s.readings), scaled(s.logs), scaled(s.largeBytes)
+		large := backlog("large", formatSize(size), s.profile, 1, func() []wan.File { return []wan.File{wan.Incompressible(1, size)} })
+		large.bare = s.profile.BareTime(int64(size))
+		all = append(all,
+			backlog("readings", count(readings, "reading"), s.profile, readings, func() []wan.File { return wan.Readings(1, readings) }),
+			backlog("logs", count(logs, "log"), s.profile, logs, func() []wan.File { return wan.Logs(0, logs) }),
+			large)
+	}
+	window := time.Duration(float64(o.window) * o.scale)
+	all = append(all, trickle("second", time.Second, min(window, time.Minute)), trickle("minute", time.Minute, window), idle(window))
+	return slices.DeleteFunc(all, func(w *workload) bool { return !slices.Contains(o.workloads, w.name) })
+}
+
+// backlog drops all files at once. Its result is the time until the last file has arrived, and the
+// IP bytes per payload byte.
+func backlog(name, title string, p wan.Profile, files int, generate func() []wan.File) *workload {
+	w := &workload{name: name, title: title, profile: p}
+	if p.BitsPerSecond >= 50e6 || files >= 3000 {
+		w.class = machineBound
+	}
+	w.format = func(r result) string { return fmt.Sprintf("%.1f s (%.2f)", r.took.Seconds(), r.bytes) }
+	w.measure = func(b *testbed) (result, error) {
+		files := generate()
+		if err := b.stage(files); err != nil {
+			return result{}, err
+		}
+		b.link.ResetCounts()
+		took, err := b.deliverStaged(files)
+		if err != nil {
+			return result{}, err
+		}
+		b.awaitQuiet()
+		return result{took, float64(b.link.Counts().Bytes()) / float64(wan.TotalBytes(files))}, b.verify(files)
+	}
+	return w
+}
+
+// trickle drops one reading after each interval, whether or not the previous one has arrived. Its
+// result is the median latency, and the IP bytes per reading.
+func trickle(unit string, interval, window time.Duration) *workload {
+	n := max(1, int(window/interval))
+	return &workload{
+		name: unit, title: fmt.Sprintf("One reading per %s, %s", unit, count(n, "time")), profile: wan.LTE(), class: steady,
+		format: func(r result) string { return fmt.Sprintf("%.0f bytes each (%d ms)", r.bytes, r.took.Milliseconds()) },
+		measure: func(b *testbed) (result, error) {
+			files := wan.Readings(1, n)
+			if err := b.stage(files); err != nil {
+				return result{}, err
+			}
+			b.link.ResetCounts()
+			latencies, err := b.deliverEach(files, interval)
+			if err != nil {
+				return result{}, err
+			}
+			b.awaitQuiet()
+			return result{median(latencies), float64(b.link.Counts().Bytes()) / float64(n)}, b.verify(files)
+		},
+	}
+}
+
+// idle drops nothing. Its result is the IP bytes of the window, extrapolated to a day.
+func idle(window time.Duration) *workload {
+	return &workload{
+		name: "idle", title: fmt.Sprintf("Idle for %.0f s", window.Seconds()), profile: wan.LTE(), class: steady,
+		format: func(r result) string { return fmt.Sprintf("%.2f MB per day", r.bytes/1e6) },
+		measure: func(b *testbed) (result, error) {
+			b.link.ResetCounts()
+			if err := b.sleep(window); err != nil {
+				return result{}, err
+			}
+			perDay := float64(b.link.Counts().Bytes()) * 24 / window.Hours()
+			_, err := b.deliver(wan.Readings(1, 1)) // a tool that has stopped working must not win
+			return result{bytes: perDay}, err
+		},
+	}
+}
+
+func count(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+func formatSize(bytes int) string {
+	if bytes >= 1<<20 {
+		return fmt.Sprintf("%.4g MiB", float64(bytes)/(1<<20))
+	}
+	return fmt.Sprintf("%.4g KiB", float64(bytes)/(1<<10))
+}
